@@ -53,11 +53,12 @@ func createSegment(d directory, name string, seq uint64, h head, b *frameBuilder
 
 // committer writes the segments. Only one goroutine uses it. The state that others read is in Journal, under mu.
 type committer struct {
-	j       *Journal
-	builder frameBuilder
-	file    File  // the file of Journal.active; nil: the next commit begins a segment
-	start   int64 // offset of the end of its head
-	empty   bool  // whether it has no commit after its head
+	j        *Journal
+	builder  frameBuilder
+	file     File  // the file of Journal.active; nil: the next commit begins a segment
+	start    int64 // offset of the end of its head
+	reserved int64 // offset of the end of its reserve
+	empty    bool  // whether it has no commit after its head
 	// The content of the head of the active segment. If there is none, the content of the next head.
 	base  prev
 	carry []byte // records after base that must be repeated
@@ -258,7 +259,7 @@ func (c *committer) write(group []*Batch) error {
 		return err
 	}
 	began := time.Now()
-	if err := c.put(frame); err != nil {
+	if err := c.put(c.withReserve(frame)); err != nil {
 		return c.failed(err)
 	}
 	took := time.Since(began)
@@ -431,7 +432,7 @@ func (c *committer) begin() error {
 		c.fail(err, !isTransient(err))
 		return err
 	}
-	c.file, c.start, c.empty = file, int64(len(c.builder.buf)), true
+	c.file, c.start, c.reserved, c.empty = file, int64(len(c.builder.buf)), 0, true
 	c.block = lastBlock{}
 	c.block.add(0, len(c.builder.buf), c.carry)
 	s.end = c.start
@@ -479,6 +480,9 @@ func (c *committer) end() {
 	}
 	c.builder.begin(frameEnd, c.j.active.seq)
 	frame, err := c.builder.finish(c.j.active.end)
+	if err == nil {
+		err = c.dropReserve()
+	}
 	if err == nil {
 		err = c.put(frame)
 	}

@@ -176,6 +176,9 @@ func newEnumeration(t testing.TB, seed uint64) *enumeration {
 	e.memory.now = 1_000_000
 	e.cfg = config("/j", e.fs)
 	e.cfg.SegmentBytes, e.cfg.SealAge = 1500, 10*time.Second
+	if seed%2 == 1 {
+		e.cfg = e.cfg.WithReserve()
+	}
 	e.fs.before = e.before
 	return e
 }

@@ -39,3 +39,9 @@ func (c RestoreConfig) WithSegments(bytes int64) RestoreConfig {
 	c.segmentBytes = bytes
 	return c
 }
+
+// WithReserve gives even the smallest segment a reserve.
+func (c Config) WithReserve() Config {
+	c.reserveAtOnce = true
+	return c
+}

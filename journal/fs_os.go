@@ -132,6 +132,9 @@ func (f osFile) Size() (int64, error) {
 }
 
 func (f osFile) Linked() (bool, error) {
+	if n, ok := links(f.File); ok {
+		return n > 0, nil
+	}
 	info, err := f.Stat()
 	if err != nil {
 		return false, err

@@ -117,7 +117,7 @@ func (m *image) findLast(d directory) error {
 	case last.typ == frameEnd && cut.bytes > 0:
 		return &DamageError{[]Damage{*damageOf(s.name(), cut, m.format.recordSize)}}
 	}
-	m.meta, m.cut = meta, cut
+	m.meta, m.cut = meta, sc.withoutReserve(cut)
 	switch last.typ {
 	case frameHead: // nothing follows it, and the next head repeats it
 		m.next, m.tail, m.void = origin, last.records, true

@@ -100,7 +100,7 @@ func (d directory) openReading(recordSize int, l listing) (*Reading, error) {
 	default:
 		r.format = have
 	}
-	m, err := d.inspect(r.format)
+	m, err := d.inspectBeside(r.format)
 	var damage *DamageError
 	switch {
 	case err == nil:
@@ -121,6 +121,21 @@ func (d directory) openReading(recordSize int, l listing) (*Reading, error) {
 		return nil, err
 	}
 	return r, nil
+}
+
+// inspectBeside is inspect for a directory that another process may write to. A reader that sees the reserve, and behind it a later commit, takes that for
+// damage. Real damage stays in its place.
+func (d directory) inspectBeside(f format) (m *image, err error) {
+	var before []Damage
+	for range readAttempts {
+		m, err = d.inspect(f)
+		found, ok := errors.AsType[*DamageError](err)
+		if !ok || slices.Equal(found.Damage, before) {
+			break
+		}
+		before = found.Damage
+	}
+	return m, err
 }
 
 func (r *Reading) open(s source, whole bool) error {

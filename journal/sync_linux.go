@@ -4,6 +4,8 @@ import (
 	"errors"
 	"os"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 func fdatasync(f *os.File) error {
@@ -13,4 +15,12 @@ func fdatasync(f *os.File) error {
 			return os.NewSyscallError("fdatasync", err)
 		}
 	}
+}
+
+// links returns the number of names of a file, if the system can tell that alone. A full stat reads the file's times. Linux 6.13 and later then give the next
+// write an exact time, and its sync may have to write the inode.
+func links(f *os.File) (n uint32, ok bool) {
+	var st unix.Statx_t
+	err := unix.Statx(int(f.Fd()), "", unix.AT_EMPTY_PATH, unix.STATX_NLINK, &st)
+	return st.Nlink, err == nil && st.Mask&unix.STATX_NLINK != 0
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/revokd/revokd/cluster/replication"
@@ -110,10 +111,12 @@ func (w *writing) prepare(requests []revocation.Request) error {
 	}
 	w.reading = w.node.tick()
 	w.entries = make([]entry, 0, len(requests)) // not a part of w, because results point to it and would keep the matches in memory
-	if run := min(len(requests), revocation.MaxRun); run == 1 {
+	if len(requests) == 1 {
 		w.plans, w.records = w.one.plan[:0], w.one.record[:0]
 	} else {
-		w.plans, w.records = make([]planned, 0, run), make([]revocation.Record, 0, run)
+		room := runRooms.Get().(*runRoom)
+		defer room.free()
+		w.plans, w.records = room.plans[:0], room.records[:0]
 	}
 	for first := 0; first < len(requests); first += revocation.MaxRun {
 		w.plan(requests, first)
@@ -248,6 +251,19 @@ type writing struct {
 		bytes  [entrySize]byte
 	}
 	batch journal.Batch
+}
+
+// runRoom holds the plans of several requests while they are prepared. Calls take turns with it, because fresh memory is in no cache of the processor.
+type runRoom struct {
+	plans   [revocation.MaxRun]planned
+	records [revocation.MaxRun]revocation.Record
+}
+
+var runRooms = sync.Pool{New: func() any { return new(runRoom) }}
+
+func (r *runRoom) free() {
+	clear(r.plans[:]) // they hold the values of claims
+	runRooms.Put(r)
 }
 
 // planned is a request with its plan and records. The last record is the requested one, and the others are its keeps.

@@ -54,7 +54,7 @@ func (e *Event) appendContent(b []byte) []byte {
 	b = append(b, `,"event":`...)
 	b = appendString(b, e.Kind)
 	b = append(b, `,"time":"`...)
-	b = e.Time.UTC().AppendFormat(b, timeFormat)
+	b = appendTime(b, e.Time)
 	b = append(b, '"')
 	b = member(b, "method", e.Method)
 	b = member(b, "request", e.Request)
@@ -94,6 +94,15 @@ func (e *Event) appendContent(b []byte) []byte {
 }
 
 const timeFormat = "2006-01-02T15:04:05.000000Z"
+
+// appendTime appends a time in timeFormat. Package time is several times faster for RFC 3339 than for other layouts.
+func appendTime(b []byte, t time.Time) []byte {
+	b = t.UTC().AppendFormat(b, time.RFC3339)
+	zone := len(b) - 1
+	b = strconv.AppendInt(b[:zone], int64(1e6+t.Nanosecond()/1e3), 10) // the leading 1 keeps the zeros
+	b[zone] = '.'
+	return append(b, 'Z')
+}
 
 func member(b []byte, name, value string) []byte {
 	if value == "" {
@@ -177,7 +186,7 @@ func (c *chain) sealed(b, content []byte) []byte {
 // begin returns the content of the first line of a file. If there are torn bytes before it, the line describes them.
 func (c *chain) begin(now time.Time, node string, t torn) []byte {
 	b := append([]byte(nil), `,"event":"begin","time":"`...)
-	b = now.UTC().AppendFormat(b, timeFormat)
+	b = appendTime(b, now)
 	b = append(b, `","format":1`...)
 	b = member(b, "node", node)
 	b = member(b, "prev", hex.EncodeToString(c.sum[:]))
@@ -188,7 +197,7 @@ func (c *chain) begin(now time.Time, node string, t torn) []byte {
 
 func (t torn) content(now time.Time) []byte {
 	b := append([]byte(nil), `,"event":"torn","time":"`...)
-	b = now.UTC().AppendFormat(b, timeFormat)
+	b = appendTime(b, now)
 	return t.append(append(b, '"'))
 }
 

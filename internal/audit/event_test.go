@@ -1,0 +1,15 @@
+package audit
+
+import (
+	"testing"
+	"time"
+)
+
+func TestAppendTime(t *testing.T) {
+	for _, ns := range []int{0, 999, 1000, 120_000_000, 999_999_999} {
+		at := time.Date(2026, 1, 1, 0, 30, 5, ns, time.FixedZone("", 3600))
+		if got, want := string(appendTime([]byte("at "), at)), "at "+at.UTC().Format(timeFormat); got != want {
+			t.Errorf("%s, want %s", got, want)
+		}
+	}
+}

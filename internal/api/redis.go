@@ -81,7 +81,8 @@ type redisClient struct {
 	at     int64 // time in ids
 	check  revocation.Pending
 
-	single single // the revocation that is under way
+	single    single // the revocation that is under way
+	onRevoked func(*node.Receipt, error)
 }
 
 // redisRight is the answer to whether a client may send certain commands.
@@ -402,18 +403,33 @@ func (c *redisClient) Revoke(ctx context.Context, list []redis.Revocation) (resu
 	return results, receipt, nil
 }
 
-// revokeID revokes an id, together with those of other clients.
-func (c *redisClient) revokeID(ctx context.Context, r *redis.Revocation) ([]node.Result, node.Receipt, error) {
+// RevokeID implements [redis.Client].
+func (c *redisClient) RevokeID(ctx context.Context, jti string, until int64, done func(*node.Receipt, error)) {
 	w := &c.single
 	if w.done == nil {
-		w.done = make(chan struct{}, 1)
+		w.done = c.revoked
 	}
-	w.jti, w.until, w.from, w.caller = r.JTI, r.Until, c.request.RemoteAddr, c.caller
+	w.jti, w.until, w.from, w.caller, c.onRevoked = jti, until, c.request.RemoteAddr, c.caller, done
 	c.server.together.revoke(ctx, w)
-	if w.result.Err != nil {
-		return nil, w.receipt, c.server.redisRefusal(w.result.Err, redisWrite)
+}
+
+// revoked reports the result of RevokeID.
+func (c *redisClient) revoked() {
+	err := c.single.result.Err
+	if err != nil {
+		err = c.server.redisRefusal(err, redisWrite)
 	}
-	return []node.Result{w.result}, w.receipt, nil
+	c.onRevoked(&c.single.receipt, err)
+}
+
+// revokeID is RevokeID for a caller that waits.
+func (c *redisClient) revokeID(ctx context.Context, r *redis.Revocation) ([]node.Result, node.Receipt, error) {
+	done := make(chan error, 1)
+	c.RevokeID(ctx, r.JTI, r.Until, func(_ *node.Receipt, err error) { done <- err })
+	if err := <-done; err != nil {
+		return nil, c.single.receipt, err
+	}
+	return []node.Result{c.single.result}, c.single.receipt, nil
 }
 
 // write carries out revocations and records them before the client is answered.

@@ -13,13 +13,13 @@ import (
 )
 
 // together joins revocations of one id each, so that clients of Redis share the cost of a write. A client that comes alone writes at once. Those that come
-// meanwhile share the next write, which begins when the first one is on disk.
+// meanwhile share the next write, which begins when the first one is answered or waits for other nodes.
 type together struct {
 	server *Server
 
 	mu      sync.Mutex
 	waiting []*single
-	writing int // writes that are not on disk yet
+	writing int // goroutines that will look for waiting revocations
 }
 
 // single is the revocation of one id, and its result.
@@ -31,25 +31,26 @@ type single struct {
 
 	result  node.Result
 	receipt node.Receipt
-	alone   bool          // the shared write failed, perhaps because of another client, so w needs its own
-	done    chan struct{} // has room for its only signal: the write has ended
+	done    func() // is called once, when the result is there; it must not wait
 }
 
-// revoke returns when w has its result.
+// revoke adds w to the next write. If no write is under way, the caller carries that one out.
 func (t *together) revoke(ctx context.Context, w *single) {
 	t.mu.Lock()
 	t.waiting = append(t.waiting, w)
-	begin := t.writing == 0 || len(t.waiting) >= maxUrgent
-	if begin {
+	first, full := t.writing == 0, len(t.waiting) == maxUrgent+1
+	if first || full {
 		t.writing++
 	}
 	t.mu.Unlock()
-	if begin {
+	switch {
+	case first:
 		runtime.Gosched() // clients that are about to come share the write
-		t.write(ctx)
-	}
-	if <-w.done; w.alone {
-		t.server.revokeIDs(ctx, []*single{w}, func() {})
+		if t.write(ctx) {
+			t.passOn(ctx)
+		}
+	case full:
+		go t.run(ctx)
 	}
 }
 
@@ -66,44 +67,73 @@ func (t *together) take(ctx context.Context) []*single {
 	}
 	if t.waiting = list[n:]; len(t.waiting) > 0 {
 		t.writing++
-		go t.write(ctx)
+		go t.run(ctx)
 	}
 	return list[:n:n]
 }
 
-// onDisk ends a write, or begins the next one in its place.
-func (t *together) onDisk(ctx context.Context) {
+// more reports whether revocations are waiting. If not, the next one that comes begins a write.
+func (t *together) more() bool {
+	t.server.redis.Gather()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.waiting) > 0 {
-		go t.write(ctx)
-	} else {
+	if len(t.waiting) == 0 {
 		t.writing--
+		t.server.redis.Release()
+	}
+	return len(t.waiting) > 0
+}
+
+// passOn leaves the next writes to another goroutine.
+func (t *together) passOn(ctx context.Context) {
+	if t.more() {
+		go t.run(ctx)
 	}
 }
 
-// write carries out what is waiting.
-func (t *together) write(ctx context.Context) {
-	list, onDisk := t.take(ctx), sync.OnceFunc(func() { t.onDisk(ctx) })
-	for _, w := range list {
-		w.result, w.alone = node.Result{Err: errPanic}, false // stays if the write panics
+// run writes until nothing is waiting.
+func (t *together) run(ctx context.Context) {
+	for t.write(ctx) && t.more() {
 	}
+}
+
+// write carries out what is waiting. It returns false if it has passed the next writes on.
+func (t *together) write(ctx context.Context) (goOn bool) {
+	goOn = true
+	t.finish(ctx, t.take(ctx), func() {
+		goOn = false
+		t.passOn(ctx)
+	})
+	return goOn
+}
+
+// finish gives each revocation its result, even after a panic.
+func (t *together) finish(ctx context.Context, list []*single, onDisk func()) {
+	apart := false
 	defer func() {
-		if p := recover(); p != nil {
+		p := recover()
+		if p != nil {
 			t.server.panicked("redis", p)
 		}
-		onDisk()
-		for _, w := range list {
-			w.done <- struct{}{}
+		for i, w := range list {
+			if p != nil {
+				w.result = node.Result{Err: errPanic}
+			}
+			if apart {
+				go t.finish(ctx, list[i:i+1], func() {})
+			} else {
+				w.done()
+			}
 		}
 	}()
-	t.server.revokeIDs(ctx, list, onDisk)
+	apart = t.server.revokeIDs(ctx, list, onDisk)
 }
 
-// revokeIDs carries out revocations of one author in one durable write, and records them. It calls onDisk before it waits for other nodes.
-func (s *Server) revokeIDs(ctx context.Context, list []*single, onDisk func()) {
+// revokeIDs carries out revocations of one author in one durable write, and records them. It calls onDisk if it has to wait for other nodes. A shared write may
+// fail because of one client. Then revokeIDs gives no results, and reports that the revocations must be written apart.
+func (s *Server) revokeIDs(ctx context.Context, list []*single, onDisk func()) (apart bool) {
 	if len(list) == 0 {
-		return
+		return false
 	}
 	made := new(call)
 	ctx, cancel := context.WithTimeout(context.WithValue(ctx, callKey{}, made), s.cfg.Limits.Deadline)
@@ -114,14 +144,11 @@ func (s *Server) revokeIDs(ctx context.Context, list []*single, onDisk func()) {
 	err := s.auditor.ready()
 	if err == nil {
 		_, _, err = s.writeEach(ctx, len(list), func(i int) (revocation.Request, error) { return s.idRequest(ctx, list[i]) }, node.WriteOptions{Ack: node.AckLocal, NoAfter: true})
-		onDisk()
 		if err != nil && len(list) > 1 && ctx.Err() == nil {
-			for _, w := range list {
-				w.alone = true
-			}
-			return
+			return true
 		}
 		if w := made.wrote; err == nil && len(w.receipt.Confirmed)+len(w.receipt.Unconfirmed) > 1 { // there are other nodes
+			onDisk()
 			w.receipt, err = s.node.Confirm(ctx, w.receipt.Positions, node.AckDefault, 0)
 		}
 		t := s.trail(ctx, redisWrite, "", "")
@@ -136,6 +163,7 @@ func (s *Server) revokeIDs(ctx context.Context, list []*single, onDisk func()) {
 			w.result, w.receipt = made.wrote.results[i], made.wrote.receipt
 		}
 	}
+	return false
 }
 
 // idRequest returns the request for an id, by the rules for a match with a jti.

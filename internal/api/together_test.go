@@ -128,15 +128,11 @@ func (f *fixture) share(ids ...string) (errs []error) {
 	t.writing++ // so all of them wait
 	var running sync.WaitGroup
 	for i, id := range ids {
-		list[i].jti, list[i].done = id, make(chan struct{}, 1)
-		running.Go(func() { t.revoke(f.Context(), &list[i]) })
+		running.Add(1)
+		list[i].jti, list[i].done = id, running.Done
+		t.revoke(f.Context(), &list[i])
 	}
-	eventually(f, "all are waiting", func() bool {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		return len(t.waiting) == len(ids)
-	})
-	t.onDisk(f.Context())
+	t.run(f.Context())
 	running.Wait()
 	for i := range list {
 		errs = append(errs, list[i].result.Err)
@@ -167,5 +163,38 @@ func TestRedisTogetherFails(t *testing.T) {
 	audits.on.Store(true)
 	if errs := f.share("canary-old", "undefined"); !errors.Is(errs[0], errUnaudited) || !refused(errs[1]) {
 		t.Errorf("the audit cannot be written: %v", errs)
+	}
+}
+
+// More clients than one write takes send long rows of SETs. Each acknowledged id is revoked, and each answer is that of its command.
+func TestRedisStreaks(t *testing.T) {
+	f := start(t, func(c *setup) { c.node.Durability, c.node.Dir = node.DurabilityDisk, t.TempDir() })
+	addr := f.serveRedis()
+	const clients, each = 2*maxUrgent + 1, 40
+	var running sync.WaitGroup
+	for i := range clients {
+		c := dialRedis(t, addr)
+		running.Go(func() {
+			for j := range each {
+				key := fmt.Sprintf("blacklist:canary-%d-%d", i, j)
+				if got := c.do("SET", key, "1", "EX", "100"); got != "+OK" {
+					t.Errorf("SET: %s", got)
+				}
+				switch (i + j) % 31 {
+				case 0:
+					if got := c.do("EXISTS", key); got != "1" {
+						t.Errorf("EXISTS: %s", got)
+					}
+				case 15:
+					if got := c.do("SET", "blacklist:undefined", "1"); !strings.HasPrefix(got, "-REFUSED") {
+						t.Errorf("SET of no id: %s", got)
+					}
+				}
+			}
+		})
+	}
+	running.Wait()
+	if n := f.node.Status().Table.Items; n != clients*each {
+		t.Errorf("%d records", n)
 	}
 }

@@ -30,6 +30,9 @@ type Client interface {
 
 	// Revoke carries out revocations in one durable write for each [node.MaxBatch]. Each has its own result. After an error nothing is acknowledged.
 	Revoke(ctx context.Context, list []Revocation) ([]node.Result, node.Receipt, error)
+	// RevokeID is Revoke for one jti, and may return before the write has ended. It calls done once, from any goroutine. done must not wait. The Client must not
+	// be used in between.
+	RevokeID(ctx context.Context, jti string, until int64, done func(*node.Receipt, error))
 }
 
 // Subject names tokens by the people and programs they belong to. Empty parts are not compared.

@@ -42,6 +42,11 @@ func (m moody) CheckClaims(Subject) (revocation.Verdict, error) { return m.verdi
 
 func (m moody) Holds(context.Context, string) bool { return rapid.Bool().Draw(m.T, "holds") }
 
+func (m moody) RevokeID(ctx context.Context, jti string, until int64, done func(*node.Receipt, error)) {
+	_, receipt, err := m.Revoke(ctx, []Revocation{{Subject: Subject{JTI: jti}, Until: until}})
+	done(&receipt, err)
+}
+
 func (m moody) Revoke(_ context.Context, list []Revocation) ([]node.Result, node.Receipt, error) {
 	results := make([]node.Result, len(list))
 	for i := range results {

@@ -5,6 +5,9 @@ import (
 	"errors"
 	"net"
 	"strings"
+	"sync"
+
+	"github.com/revokd/revokd/node"
 )
 
 // conn is a connection with the state that Redis keeps for a client.
@@ -12,6 +15,7 @@ type conn struct {
 	server *Server
 	ctx    context.Context // of the commands
 	net    net.Conn
+	socket socket // the same connection as net, or nil
 	client Client
 	id     int64
 	name   string
@@ -25,6 +29,12 @@ type conn struct {
 	revocations []Revocation
 	promised    []promise
 	confirmed   int // other nodes that hold the last write
+
+	// While a write is handed over, the goroutine of the connection may only read into its buffer.
+	away      sync.WaitGroup
+	onWritten func(*node.Receipt, error) // one function for all calls, so that none allocates
+	streak    int                        // lone SETs since the last command that does not write
+	lent      bool                       // the goroutine does not even read; see [streaks]
 
 	transaction *transaction // nil outside of MULTI
 	watched     []watched
@@ -41,10 +51,38 @@ type promise struct {
 // flushAt is the size at which answers are sent before more commands are carried out.
 const flushAt = 32 << 10
 
-// serve carries out commands until the client or the server ends the connection. It sends the answers to all commands that have arrived together.
+// serve carries out commands until the client or the server ends the connection.
 func (c *conn) serve() {
 	c.in.known = c.client.Known()
-	for !c.closing {
+	if c.socket != nil {
+		c.socket.serve(c.turn)
+		c.away.Wait()
+		return
+	}
+	for c.turn() != ended {
+	}
+}
+
+// survive ends only this connection after a panic. It must be deferred.
+func (c *conn) survive() {
+	if p := recover(); p != nil {
+		name := ""
+		if c.command != nil {
+			name = c.command.name
+		}
+		c.closing = true
+		c.server.cfg.Panicked(name, p)
+	}
+}
+
+// turn reads once and carries out the commands that have arrived. It sends their answers together.
+func (c *conn) turn() (p progress) {
+	err := c.in.fill(c.net)
+	c.away.Wait()
+	if errors.Is(err, errBuffers) {
+		c.fail(errMemory)
+	}
+	for c.closing = err != nil; !c.closing; {
 		args, err := c.in.command()
 		switch {
 		case err != nil:
@@ -52,19 +90,26 @@ func (c *conn) serve() {
 			c.closing = true
 		case args != nil:
 			c.execute(args)
-		case !c.send() || c.server.ending.Load():
-			return
-		default:
-			if err := c.in.fill(c.net); err != nil {
-				if errors.Is(err, errBuffers) {
-					c.fail(errMemory)
-					c.send()
-				}
-				return
+			p = answered
+		case c.server.ending.Load():
+			c.closing = true
+		case !c.lone():
+			c.in.shrink()
+			if !c.send() {
+				return ended
 			}
+			return p
+		case c.streak < minStreak:
+			c.in.shrink()
+			c.handOver()
+			return answered
+		default:
+			c.lend()
+			p = incomplete
 		}
 	}
 	c.send()
+	return ended
 }
 
 // send carries out what is due and sends the answers.
@@ -140,6 +185,9 @@ func (c *conn) run(cmd *command, args [][]byte) {
 	c.command = cmd
 	if cmd.free {
 		c.settle() // the client may become another one, which did not ask for earlier revocations
+	}
+	if !cmd.writes {
+		c.streak = 0
 	}
 	c.server.counters.calls[cmd.index].Inc()
 	cmd.run(c, args)

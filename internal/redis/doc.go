@@ -15,5 +15,6 @@
 //
 // # Concurrency
 //
-// Each connection has a goroutine. A Server is made by [New], which starts nothing. [Keys] may be used concurrently, and its zero value is ready.
+// Each connection has a goroutine. The goroutine that writes a lone SET also answers it; see handover.go and streak.go.
+// A Server is made by [New], which starts nothing. [Keys] may be used concurrently, and its zero value is ready.
 package redis

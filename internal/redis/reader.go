@@ -40,6 +40,10 @@ type reader struct {
 	places  []place
 	args    [][]byte
 
+	// See unread.
+	again    [][]byte
+	againErr error
+
 	known  bool          // the client has shown a credential, or needs none
 	shared *atomic.Int64 // bytes of the buffers of all readers beyond the small ones; may be nil
 }
@@ -47,16 +51,22 @@ type reader struct {
 // place is that of an argument, counted from the start of the command.
 type place struct{ from, to int }
 
+// shrink empties the buffer if all its commands have been carried out.
+func (r *reader) shrink() {
+	if r.start != r.end {
+		return
+	}
+	r.start, r.next, r.end = 0, 0, 0
+	// Many connections that had a pipeline once, and are idle, must leave memory for others.
+	if len(r.buf) > largeBuffer || len(r.buf) > smallBuffer && r.shared != nil && r.shared.Load() > maxBuffers/2 {
+		r.resize(smallBuffer)
+		r.places, r.args = nil, nil
+	}
+}
+
 // fill reads more. It first makes room, but keeps the command that is not complete.
 func (r *reader) fill(from io.Reader) error {
-	if r.start == r.end {
-		r.start, r.next, r.end = 0, 0, 0
-		// Many connections that had a pipeline once, and are idle, must leave memory for others.
-		if len(r.buf) > largeBuffer || len(r.buf) > smallBuffer && r.shared != nil && r.shared.Load() > maxBuffers/2 {
-			r.resize(smallBuffer)
-			r.places, r.args = nil, nil
-		}
-	}
+	r.shrink()
 	if r.end == len(r.buf) {
 		if err := r.room(); err != nil {
 			return err
@@ -107,9 +117,16 @@ func (r *reader) release() {
 	r.buf = nil
 }
 
+// unread makes command return its last result once more.
+func (r *reader) unread(args [][]byte, err error) { r.again, r.againErr = args, err }
+
 // command returns the arguments of the next command, the first of which is its name. They are valid until fill is called. It returns nil if the command is not
 // complete. After an error nobody can tell where the next command begins.
 func (r *reader) command() ([][]byte, error) {
+	if args, err := r.again, r.againErr; args != nil || err != nil {
+		r.unread(nil, nil)
+		return args, err
+	}
 	for r.missing == 0 {
 		if r.next == r.end {
 			return nil, nil

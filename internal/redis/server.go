@@ -3,7 +3,9 @@ package redis
 import (
 	"context"
 	"errors"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -41,6 +43,7 @@ type Server struct {
 	cfg      Config
 	counters *counters
 	values   values
+	streaks  streaks
 	buffers  atomic.Int64 // see reader.shared
 	ids      atomic.Int64 // of connections
 	ending   atomic.Bool  // no more commands are read
@@ -112,10 +115,12 @@ func (s *Server) keepValues() {
 	}
 }
 
+// each calls fn without the lock, because Close may wait for a command that needs it.
 func (s *Server) each(fn func(net.Conn)) {
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	for c := range s.conns {
+	conns := slices.Collect(maps.Keys(s.conns))
+	s.mu.Unlock()
+	for _, c := range conns {
 		fn(c)
 	}
 }
@@ -140,17 +145,12 @@ func (s *Server) answer(ctx context.Context, raw net.Conn) {
 		return
 	}
 	defer opened.Close() // with TLS it says good-bye
-	c := &conn{server: s, ctx: ctx, net: direct(opened), client: client, id: s.ids.Add(1)}
+	c := &conn{server: s, ctx: ctx, net: opened, socket: direct(opened), client: client, id: s.ids.Add(1)}
+	if c.socket != nil {
+		c.net = c.socket
+	}
 	c.in.shared = &s.buffers
 	defer c.in.release()
-	defer func() {
-		if p := recover(); p != nil {
-			name := ""
-			if c.command != nil {
-				name = c.command.name
-			}
-			s.cfg.Panicked(name, p)
-		}
-	}()
+	defer c.survive()
 	c.serve()
 }

@@ -21,6 +21,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 type fake struct {
 	Client
 	revoke func([]Revocation)
+	writes chan func(*node.Receipt, error) // of RevokeID, which the test ends
 }
 
 func (fake) Known() bool      { return true }
@@ -36,6 +37,10 @@ func (fake) CheckID(jti string) (revocation.Verdict, error) {
 func (f fake) Revoke(_ context.Context, list []Revocation) ([]node.Result, node.Receipt, error) {
 	f.revoke(list)
 	return make([]node.Result, len(list)), node.Receipt{}, nil
+}
+
+func (f fake) RevokeID(_ context.Context, _ string, _ int64, done func(*node.Receipt, error)) {
+	f.writes <- done
 }
 
 // serve answers with a fake. stop ends the server and returns its error.

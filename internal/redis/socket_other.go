@@ -1,8 +1,8 @@
-//go:build !linux || race
+//go:build !linux
 
 package redis
 
 import "net"
 
-// direct returns the connection. The race detector must see what its calls synchronise.
-func direct(c net.Conn) net.Conn { return c }
+// direct returns nil, because this system has no faster form of a connection.
+func direct(net.Conn) socket { return nil }

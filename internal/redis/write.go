@@ -203,7 +203,7 @@ func (c *conn) options(args [][]byte, command string) (o options, ok bool) {
 	set := command == "set"
 	times := 0
 	for i := 0; i < len(args); i++ {
-		switch option := strings.ToUpper(string(args[i])); {
+		switch option := optionOf(args[i]); {
 		case set && option == "NX":
 			o.nx = true
 		case set && option == "XX":
@@ -229,6 +229,16 @@ func (c *conn) options(args [][]byte, command string) (o options, ok bool) {
 		return o, false
 	}
 	return o, true
+}
+
+// optionOf returns an option of SET or GETEX in capitals, or "". It allocates nothing.
+func optionOf(arg []byte) string {
+	for _, name := range [...]string{"EX", "PX", "NX", "XX", "GET", "EXAT", "PXAT", "KEEPTTL", "PERSIST"} {
+		if len(arg) == len(name) && strings.EqualFold(string(arg), name) {
+			return name
+		}
+	}
+	return ""
 }
 
 // end finds out until when a key is to last. It answers if the time is wrong.

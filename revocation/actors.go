@@ -193,32 +193,9 @@ func (p *Pending) follow() bool {
 	if p.explained != nil {
 		p.explained.actor = next + 1
 	}
-	p.fillActor()
+	p.plain = false
+	p.fill()
 	return true
-}
-
-// fillActor is [Pending.fill] for an actor. It makes only the probes that can concern one.
-func (p *Pending) fillActor() {
-	p.n, p.done = 0, false
-	for ; int(p.next) < len(p.route.steps); p.next++ {
-		s := &p.route.steps[p.next]
-		if s.horizon.Load() < p.now || !p.claims.concerned(s.shape.names) {
-			continue
-		}
-		if p.n == maxPending {
-			return
-		}
-		behind, elems, outcome := s.hash(p.claims, p.elem)
-		if outcome != KindString || elems >= 0 {
-			if !p.spread(s, behind, elems, outcome) {
-				return
-			}
-			continue
-		}
-		hi, tail := behind.high()
-		p.ask(s, hi, tail)
-	}
-	p.done = true
 }
 
 // remembers reports whether a revocation of the actor would still be held. Its issuer has the settings s, and may keep revocations for a shorter time than that of

@@ -20,16 +20,18 @@ type Pending struct {
 	now    uint32 // seconds
 	cause  Cause  // why the token cannot be Active
 	doubt  bool   // the answer depends on a record that may or may not exist in rest
+	plain  bool   // the claims are those of a token, not of an actor, and nothing is explained
 	done   bool   // all steps have been walked; only the probes in flight are left
 	used   uint8  // probes of earlier rounds
 	n      uint8  // probes in flight
+	tailOf uint8  // number of the probe in flight that tail belongs to, from 1; 0: none
 
 	// The walk continues with this step, and with this element of an array claim.
 	next int32
 	elem int32
 
 	asked [maxPending]asked
-	tail  sip // state that yields the low half of the last probe's fingerprint
+	tail  sip // state that yields the low half of a fingerprint
 
 	rest      Rest         // records that are not in the table; nil if there are none
 	explained *explanation // records all steps for [Table.Explain]; the walk then goes on after a record that revokes
@@ -46,7 +48,7 @@ type asked struct {
 // for the first token of an issuer.
 func (t *Table) Check(c *Claims, now int64) (v Verdict) {
 	var p Pending
-	p.begin(t, c, now)
+	t.Begin(c, now, &p)
 	p.end(&v)
 	return v
 }
@@ -54,90 +56,86 @@ func (t *Table) Check(c *Claims, now int64) (v Verdict) {
 // Begin starts a check. It hashes the claims and requests memory, so that [Pending.End] finds it in the cache. Call Begin before you verify the signature and
 // End afterwards. c must not change in between.
 func (t *Table) Begin(c *Claims, now int64, p *Pending) {
-	p.begin(t, c, now)
-	if p.n > 0 {
-		p.filter.Request(p.asked[p.n-1].hi)
-	}
-}
-
-func (p *Pending) begin(t *Table, c *Claims, now int64) {
 	v := t.view.Load()
 	r := v.route(c)
 	p.table, p.view, p.filter, p.route, p.claims, p.now = t, v, t.store.Filter(), r, c, unixSeconds(now)
 	p.issued, p.cause = r.judge(v, c, now, int64(t.slack)*1000)
-	p.doubt, p.used, p.next, p.elem = false, 0, 0, 0
+	p.doubt, p.plain, p.used, p.next, p.elem = false, p.explained == nil, 0, 0, 0
 	p.fill()
 }
 
-// fill makes the next fingerprints and requests the filter's memory for them, until there is no room for more or all steps are done. A single step requests
-// nothing, because its probe follows at once.
+// fill makes the next fingerprints and requests the filter's memory for them, until there is no room for more or all steps are done.
 func (p *Pending) fill() {
-	p.n, p.done = 0, false
-	for ; int(p.next) < len(p.route.steps); p.next++ {
-		s := &p.route.steps[p.next]
+	p.n, p.tailOf, p.done = 0, 0, false
+	steps := p.route.steps
+	for i := uint(p.next); i < uint(len(steps)); i++ {
+		s := &steps[i]
 		if s.horizon.Load() < p.now {
 			continue
 		}
-		if p.n == maxPending {
-			return
-		}
-		if s.shared != nil {
-			if h := s.shared.find(p.claims); h != nil {
-				p.ask(s, h.hi, h.tail)
+		if only := uint8(s.only); only < knownNames && p.plain && p.n < maxPending {
+			switch v := &p.claims.known[only]; {
+			case v.kind != KindString:
+			case s.shared != nil:
+				if h := s.shared.slot(v.s).Load(); h != nil && h.value == v.s {
+					p.ask(s, h.hi) // other tokens keep this line of the filter in the cache
+					continue
+				}
+			case len(v.s) >= 8:
+				p.filter.Request(p.ask(s, s.prefix.highOf(v.s, &p.tail)))
+				p.tailOf = p.n
 				continue
 			}
 		}
-		behind, elems, outcome := s.hash(p.claims, p.elem)
-		if outcome != KindString || elems >= 0 {
-			if !p.spread(s, behind, elems, outcome) {
-				return
-			}
-			continue
+		if !p.spread(s) {
+			p.next = int32(i)
+			return
 		}
-		hi, tail := behind.high()
-		if s.shared != nil {
-			s.shared.learn(p.claims, hi, tail)
-		}
-		p.ask(s, hi, tail)
 	}
 	p.done = true
 }
 
-// ask adds a probe to those in flight.
-func (p *Pending) ask(s *step, hi uint64, tail sip) {
-	q := &p.asked[p.n]
-	q.hi, q.step, q.elem = hi^s.tweak.Hi, s, p.elem
-	p.tail = tail
-	if len(p.route.steps) > 1 {
-		p.filter.Request(q.hi)
-	}
-	if p.explained != nil {
-		p.explained.asks(int(p.n), s)
-	}
+// ask adds a probe to those in flight, and returns its key for the filter.
+func (p *Pending) ask(s *step, hi uint64) uint64 {
+	hi ^= s.tweak.Hi
+	p.asked[p.n%maxPending] = asked{hi, s, p.elem}
 	p.n++
+	return hi
 }
 
-// spread adds a probe for each element of an array. The first probe uses the hash state behind. If a claim is missing or unusable, spread notes that instead.
-// It returns false if there was no room for all elements.
-func (p *Pending) spread(s *step, behind sip, elems int32, outcome Kind) bool {
-	if outcome == KindUnusable {
-		p.cause = CauseClaim
+// spread adds the probes of any step: one, or one for each element of an array. If a claim is missing or unusable, spread notes that instead. It returns false
+// if there was no room for all elements.
+func (p *Pending) spread(s *step) bool {
+	if p.claims.token() != nil && !p.claims.concerned(s.shape.names) {
+		return true
 	}
-	if (outcome != KindString || elems == 0) && p.explained != nil {
-		p.explained.skips(s, outcome)
-	}
-	for outcome == KindString && p.elem < elems {
-		if p.n == maxPending {
-			return false
+	for p.n < maxPending {
+		behind, elems, outcome := s.hash(p.claims, p.elem)
+		if outcome != KindString || elems == 0 {
+			if outcome == KindUnusable {
+				p.cause = CauseClaim
+			}
+			if p.explained != nil {
+				p.explained.skips(s, outcome)
+			}
+			return true
 		}
-		hi, tail := behind.high()
-		p.ask(s, hi, tail)
-		if p.elem++; p.elem < elems {
-			behind, _, _ = s.hash(p.claims, p.elem)
+		if p.explained != nil {
+			p.explained.asks(int(p.n), s)
+		}
+		var hi uint64
+		hi, p.tail = behind.high()
+		p.filter.Request(p.ask(s, hi))
+		p.tailOf = p.n
+		if s.shared != nil && p.plain {
+			s.shared.learn(&p.claims.known[s.only], hi)
+		}
+		if p.elem++; p.elem >= elems {
+			p.elem = 0
+			return true
 		}
 	}
-	p.elem = 0
-	return true
+	return false
 }
 
 // End finishes the check. The verdict of a Pending that was never begun is the zero Verdict.
@@ -151,8 +149,11 @@ func (p *Pending) End() (v Verdict) {
 // end looks at all probes. It writes the answer into *v, which must be zero.
 func (p *Pending) end(v *Verdict) {
 	for {
-		for i := range p.asked[:p.n] {
-			if (p.rest != nil || p.filter.MayHave(p.asked[i].hi)) && p.look(i, v) {
+		for i := 0; i < int(p.n); i++ {
+			if !p.filter.MayHave(p.asked[i].hi) && p.rest == nil {
+				continue
+			}
+			if p.look(i, v) {
 				return
 			}
 		}
@@ -163,11 +164,7 @@ func (p *Pending) end(v *Verdict) {
 			break
 		}
 		p.used += p.n
-		if p.claims.token() != nil {
-			p.fillActor()
-		} else {
-			p.fill()
-		}
+		p.fill()
 		if p.used == p.view.maxProbes && p.n > 0 && p.explained == nil {
 			p.cause = CauseProbes
 			break
@@ -189,7 +186,7 @@ func (p *Pending) look(i int, v *Verdict) bool {
 	p.table.store.Approach(q.hi)
 	s := q.step
 	f := Fingerprint{Hi: q.hi}
-	if i == int(p.n)-1 {
+	if i+1 == int(p.tailOf) {
 		f.Lo = p.tail.low()
 	} else {
 		behind, _, _ := s.hash(p.claims, q.elem)

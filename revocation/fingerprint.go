@@ -105,6 +105,44 @@ func (p *prefix) last(v *Value) sip {
 	return sip{v0 ^ rest, v1, v2, v3}
 }
 
+// highOf is [prefix.last] and [sip.high] in one function, for a string of at least eight bytes, as most ids are. The state stays in registers throughout.
+func (p *prefix) highOf(text string, tail *sip) uint64 {
+	v0, v1, v2, v3 := p.v0, p.v1, p.v2, p.v3
+	head := uint64(KindString) | uint64(bits.ReverseBytes16(uint16(len(text))))<<8
+	w, used := p.rest|head<<(p.used&63), p.used+24
+	if used >= 64 {
+		v3 ^= w
+		v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
+		v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
+		v0 ^= w
+		w, used = head>>(-p.used&63), used-64
+	}
+	w |= word(text, 0) << (used & 63)
+	size := p.size + 3 + uint32(len(text))
+	last := word(text, len(text)-8)>>1>>(63-size%8*8) | uint64(size)<<56
+	for at := 8 - int(used/8); ; at += 8 {
+		v3 ^= w
+		v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
+		v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
+		v0 ^= w
+		if at > len(text)-8 {
+			break
+		}
+		w = word(text, at)
+	}
+	v3 ^= last
+	v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
+	v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
+	v0 ^= last
+	v2 ^= 0xee
+	v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
+	v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
+	v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
+	v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
+	*tail = sip{v0, v1, v2, v3}
+	return v0 ^ v1 ^ v2 ^ v3
+}
+
 // take adds a value to the message: its type, its length and its text. It hashes each word as soon as the word is complete. The loop contains the rounds
 // because a function call would take longer than they do.
 func (p *prefix) take(v *Value) (v0, v1, v2, v3, rest uint64, used, size uint32) {

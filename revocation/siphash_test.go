@@ -43,6 +43,23 @@ func TestSipHashLikeLibrary(t *testing.T) {
 	})
 }
 
+// The short way for strings hashes as the general one does, for every length and every place in a word.
+func TestHighOf(t *testing.T) {
+	text := strings.Repeat("0123456789abcdefghi", 30)
+	for before := range 8 {
+		first, start := String(text[:before]), newSip(testKey).behind()
+		p := start.with(&first)
+		for n := 8; n <= MaxValueBytes; n++ {
+			v := String(text[:n])
+			var tail sip
+			hi := p.highOf(v.s, &tail)
+			if got, want := (Fingerprint{hi, tail.low()}), p.last(&v).fingerprint(); got != want {
+				t.Fatalf("%d bytes after %d: %x, want %x", n, before, got, want)
+			}
+		}
+	}
+}
+
 // The digest of a record is the same PRF under a key of its own.
 func TestDigestLikeLibrary(t *testing.T) {
 	key := sha256.Sum256(append([]byte("revokd digest\x00"), testKey[:]...))

@@ -33,9 +33,10 @@ type step struct {
 	prefix  prefix              // state of the PRF after the names; in the route of an issuer also after the issuer, if that comes first
 	places  [maxShapeNames]int8 // index in Claims.known of each claim that is still to be hashed, or -1
 	n       int8                // number of these claims
+	only    int8                // in a route: place of the one claim in which tokens differ, if it is hashed alone or shared; otherwise -1
 	shared  *shared             // cache of hashes, in a route; may be nil
-	names   []claimName
 	tweak   Fingerprint
+	names   []claimName
 	shape   *shape
 	class   Class
 	slot    uint8 // of the key
@@ -185,7 +186,7 @@ func (v *view) next(ring Ring, shapes []*shape) *view {
 }
 
 func newStep(s *shape, slot uint8) step {
-	made := step{prefix: s.starts[slot].behind(), n: int8(len(s.names)), names: s.names, shape: s, slot: slot}
+	made := step{only: -1, prefix: s.starts[slot].behind(), n: int8(len(s.names)), names: s.names, shape: s, slot: slot}
 	for i, n := range s.names {
 		made.places[i] = n.known
 	}
@@ -200,7 +201,11 @@ func (s step) of(issuer *Value) step {
 		s.names = s.names[1:]
 		s.n--
 	}
-	s.shared = newShared(&s)
+	if s.only = s.sharedPlace(); s.only >= 0 {
+		s.shared = new(shared)
+	} else if s.n == 1 {
+		s.only = s.places[0]
+	}
 	return s
 }
 

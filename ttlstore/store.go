@@ -175,6 +175,9 @@ func (s *Store) Read(k Key, now uint32, it *Item) bool {
 	for range maxTries {
 		t := s.tables[n].Load()
 		seq := t.seq.Load()
+		if len(t.chunks) > 1 {
+			t.requestChunks()
+		}
 		slot := t.get(k, it)
 		runtime.KeepAlive(t)
 		if slot < 0 {

@@ -137,6 +137,17 @@ func (t *table) item(number uint32) *record {
 	return &t.chunks[number/chunkItems][number%chunkItems]
 }
 
+// requestChunks requests the list of chunks while a lookup waits for its slot. Only the slot tells which entry is needed, and a read after it would wait for
+// memory once more. Of a long list it requests a few lines, which at least finds their pages.
+func (t *table) requestChunks() {
+	const most = 40 // lines
+	at, size := uintptr(unsafe.Pointer(unsafe.SliceData(t.chunks))), uintptr(len(t.chunks))*unsafe.Sizeof(t.first)
+	step := max(lineBytes, size/most)
+	for end := at + size; at < end; at += 2 * step {
+		prefetch(at, at+step)
+	}
+}
+
 func (t *table) number(slot int) uint32 {
 	return uint32(atomic.LoadUint64(&t.slots[slot])&numberMask) - 1
 }

@@ -100,7 +100,7 @@ examples: ## the examples, a module of their own, with their tests
 	go vet -C examples ./... && go test -C examples -count=1 ./...
 
 .PHONY: bench
-bench: ## the full set beside Redis, memcached, NATS, PostgreSQL and others: about 25 minutes on an idle machine; see bench/README.md
+bench: ## the full set beside Redis, memcached, NATS, PostgreSQL and others: about 40 minutes on an idle machine; see bench/README.md
 	bench/deps
 	go run -C bench . $(ARGS)
 

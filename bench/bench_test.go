@@ -97,6 +97,9 @@ func TestFit(t *testing.T) {
 			t.Errorf("%+v, at a million %g and not %g", f, f.at(1e6), c.y(1e6))
 		}
 	}
+	if f := fitCurve(x, []float64{1999, 1990, 1900, 1000}); f.at(1e6) <= 0 {
+		t.Errorf("%v predicts %g", f, f.at(1e6))
+	}
 }
 
 func TestNumbers(t *testing.T) {

@@ -76,7 +76,7 @@ func fitCurve(x, y []float64) fit {
 	a, b := leastSquares(lx, ly)
 	power = fit{power: true, a: math.Exp(a), b: b}
 	line.r2, power.r2 = r2(line), r2(power)
-	if left(power) <= left(line) {
+	if left(power) <= left(line) || line.b < 0 { // a falling line would predict less than nothing
 		return power
 	}
 	return line
@@ -87,12 +87,8 @@ var growths = []struct {
 	title, table, subject, metric, param string // table: a pattern, * is the size
 	beyond                               float64
 }{
-	{"single check, p50", "lookup/*/0", tableCheck, "p50", "records", 100e6},
-	{"single check, p99", "lookup/*/0", tableCheck, "p99", "records", 100e6},
 	{"one key, hashed, p50", "lookup/*/0", "revokd ttlstore, one key, hashed", "p50", "records", 100e6},
-	{"checks/s, all cores", "lookup/*/0", tableCheck, "all cores", "records", 100e6},
 	{"Redis EXISTS, TCP, p50", "lookup/*/0", "Redis EXISTS, go-redis, TCP", "p50", "records", 100e6},
-	{"map + RWMutex, p50", "lookup/*/0", "map + RWMutex", "p50", "records", 100e6},
 	{"resident bytes for a record, agent", "memory/*", "revokd agent (the whole process)", "resident", "records", 100e6},
 	{"start, warm", "restart/start", "revokd, warm", "*", "records", 100e6},
 	{"start, cold", "restart/start", "revokd, cold", "*", "records", 100e6},

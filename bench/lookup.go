@@ -35,9 +35,13 @@ const (
 func runLookup(ctx context.Context, r *Result, o options) error {
 	debug.SetMemoryLimit(14 << 30)
 	r.note("The garbage collector stood still while lookups were timed. The clock's own cost (%d ns, median of two readings) has been taken off every single call.", clockCost())
-	sizes, rounds, slot := []int{10_000, 100_000, 1_000_000, 10_000_000}, 5, 30*time.Millisecond
+	r.note("Maps and otter are made for their final size, so they never grow. otter has no maximum, so it keeps no order for evictions. Their keys are the bare ids: " +
+		"revokd also compares the issuer and judges the token's times. revokd asks the system for huge pages; the others have those that the Go heap gets.")
+	r.note("node.Check and client.Check are those of a single node. In a cluster each check also reads the processor's counter for the age of its view.")
+	largest := 100_000_000
+	sizes, rounds, slot := []int{10_000, 100_000, 1_000_000, 10_000_000}, 9, 30*time.Millisecond
 	if o.quick {
-		sizes, rounds, slot = []int{20_000}, 2, 5*time.Millisecond
+		sizes, largest, rounds, slot = []int{20_000}, 50_000, 2, 5*time.Millisecond
 	}
 	yardstick(r, rounds, slot)
 	for _, n := range sizes {
@@ -47,7 +51,21 @@ func runLookup(ctx context.Context, r *Result, o options) error {
 		debug.SetGCPercent(100)
 		debug.FreeOSMemory()
 	}
-	return nil
+	return lookupLargest(ctx, r, largest, rounds, slot)
+}
+
+// lookupLargest compares only the table and a map, because the memory holds no more stores of this size.
+func lookupLargest(ctx context.Context, r *Result, n, rounds int, slot time.Duration) error {
+	progress("%s records: filling the table and a map", size(n))
+	now := time.Now()
+	table, err := tableSubject(tableCheck, n, 1, now)
+	if err != nil {
+		return err
+	}
+	defer table.close()
+	runtime.GC()
+	debug.SetGCPercent(-1)
+	return lookupRounds(ctx, r, []*subject{table, mapSubject(n, now)}, n, rounds, slot, now)
 }
 
 func lookupSize(ctx context.Context, r *Result, o options, n, rounds int, slot time.Duration) error {
@@ -74,6 +92,20 @@ func lookupSize(ctx context.Context, r *Result, o options, n, rounds int, slot t
 			return err
 		}
 	}
+	if err := lookupRounds(ctx, r, list, n, rounds, slot, now); err != nil {
+		return err
+	}
+	if err := underWrites(ctx, r, list, n, rounds, slot*4, now); err != nil {
+		return err
+	}
+	if m := missed.Load(); m > 0 {
+		r.note("With %s records KrakenD's filter said %d times that a revoked token was not: its hash functions are shared by concurrent callers.", size(n), m)
+	}
+	return nil
+}
+
+// lookupRounds lets the subjects take turns, for each share of hits.
+func lookupRounds(ctx context.Context, r *Result, list []*subject, n, rounds int, slot time.Duration, now time.Time) error {
 	for _, hits := range []float64{0, 0.01, 1} {
 		p := newProbes(n, hits, now)
 		id := fmt.Sprintf("lookup/%d/%g", n, hits*100)
@@ -106,12 +138,6 @@ func lookupSize(ctx context.Context, r *Result, o options, n, rounds int, slot t
 				}
 			}
 		}
-	}
-	if err := underWrites(ctx, r, list, n, rounds, slot*4, now); err != nil {
-		return err
-	}
-	if m := missed.Load(); m > 0 {
-		r.note("With %s records KrakenD's filter said %d times that a revoked token was not: its hash functions are shared by concurrent callers.", size(n), m)
 	}
 	return nil
 }
@@ -186,17 +212,24 @@ func subjects(ctx context.Context, r *Result, o options, dir string, n int, now 
 	if agents, err = filled(ctx, o.program, dir, n); err != nil {
 		return list, end, err
 	}
+	p := newProbes(n, 0, now)
 	nd, err := nodeSubject(ctx, dir, n)
 	if err != nil {
 		return list, end, err
 	}
 	list = append(list, nd)
+	if err := firstChecks(r, nd, p, n); err != nil {
+		return list, end, err
+	}
 	for name, mode := range map[string]client.Mode{clientFull: client.Full, "revokd client.Check, Filter": client.Filter} {
 		s, err := clientSubject(ctx, agents.nodes[0], name, mode, false)
 		if err != nil {
 			return list, end, err
 		}
 		list = append(list, s)
+		if err := firstChecks(r, s, p, n); err != nil {
+			return list, end, err
+		}
 	}
 	progress("%s records: revokd is filled, %s", size(n), time.Since(began).Round(time.Second))
 	filter := krakendSubject(n, missed)

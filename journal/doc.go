@@ -62,6 +62,9 @@
 // are cut. Any other unreadable data is damage. A new run never writes to older files,
 // except after the valid length of those in exp/. It begins a segment, whose head repeats the last commit if that may not be durable.
 //
+// A segment without an end frame may end in a reserve of up to 64 KiB of the byte 0x2e, which later commits overwrite. The reserve is cut like a torn tail, but
+// is not reported.
+//
 // # Use
 //
 // Call [Open], then [Journal.Replay], and [Journal.Run] in a goroutine. To end, cancel the context of Run and call [Journal.Close]. Open starts no goroutine,

@@ -259,7 +259,10 @@ func (c *committer) write(group []*Batch) error {
 		return err
 	}
 	began := time.Now()
-	if err := c.put(c.withReserve(frame)); err != nil {
+	if err := c.extend(len(frame)); err != nil {
+		return c.failed(err)
+	}
+	if err := c.put(frame); err != nil {
 		return c.failed(err)
 	}
 	took := time.Since(began)

@@ -176,9 +176,7 @@ func newEnumeration(t testing.TB, seed uint64) *enumeration {
 	e.memory.now = 1_000_000
 	e.cfg = config("/j", e.fs)
 	e.cfg.SegmentBytes, e.cfg.SealAge = 1500, 10*time.Second
-	if seed%2 == 1 {
-		e.cfg = e.cfg.WithReserve()
-	}
+	e.cfg = e.cfg.WithReserve(800) // a segment begins without one, and then has two
 	e.fs.before = e.before
 	return e
 }

@@ -40,8 +40,8 @@ func (c RestoreConfig) WithSegments(bytes int64) RestoreConfig {
 	return c
 }
 
-// WithReserve gives even the smallest segment a reserve.
-func (c Config) WithReserve() Config {
-	c.reserveAtOnce = true
+// WithReserve makes small reserves.
+func (c Config) WithReserve(bytes int64) Config {
+	c.reserve = bytes
 	return c
 }

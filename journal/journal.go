@@ -53,8 +53,8 @@ type Config struct {
 	QueueBatches int           // largest number of waiting batches; default 16384
 	QueueBytes   int           // largest size of waiting batches; default 64 MiB
 
-	mutant        func(name string) bool // enables bugs in tests
-	reserveAtOnce bool                   // for tests with small segments
+	mutant  func(name string) bool // enables bugs in tests
+	reserve int64                  // replaces reserveBytes, for tests with small segments
 }
 
 func (c *Config) validate() error {

@@ -218,6 +218,10 @@ func (r *Reading) openAll() error {
 		if err := r.open(src, true); err != nil {
 			return err
 		}
+		if _, ok := lengths[src.id]; !ok { // without the next head, only the filler tells where the commits end
+			f := &r.files[len(r.files)-1]
+			f.length = (&scanner{file: f.file, limit: f.length}).withoutReserve(gap{bytes: f.length}).bytes
+		}
 	}
 	counts := map[string]int64{}
 	for _, f := range files.files {

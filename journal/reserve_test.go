@@ -107,3 +107,17 @@ func TestReaderIsOvertaken(t *testing.T) {
 		t.Errorf("%d records, and the damage is %v", stats.Records, damage)
 	}
 }
+
+// A damaged head does not make the reserve of the segment before it count as lost records.
+func TestReserveBeforeDamage(t *testing.T) {
+	s, j, name, _ := reserved(t)
+	defer j.end(t)
+	s.fs = s.with(name, bytes.Clone(s.content(name)))
+	again, _ := start(t, config("/j", s.fs))
+	again.end(t)
+	next := slices.Max(s.names("/j/wal"))
+	_, damage := readBeside(t, s.with(next, make([]byte, 100)))
+	if len(damage) != 1 || "/j/"+damage[0].File != next {
+		t.Errorf("the damage is %v", damage)
+	}
+}

@@ -134,7 +134,8 @@ func TestDamage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b[bytes.Index(b[len(b)/2:], []byte{0x7f, 0xab, 0x46, '\n'})+len(b)/2+40] ^= 1
+	half := len(bytes.TrimRight(b, ".")) / 2 // without the reserve
+	b[bytes.Index(b[half:], []byte{0x7f, 0xab, 0x46, '\n'})+half+40] ^= 1
 	if err := os.WriteFile(names[0], b, 0o600); err != nil {
 		t.Fatal(err)
 	}

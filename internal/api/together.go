@@ -4,6 +4,8 @@ import (
 	"context"
 	"runtime"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/revokd/revokd/internal/audit"
 	"github.com/revokd/revokd/internal/credentials"
@@ -99,13 +101,17 @@ func (t *together) run(ctx context.Context) {
 
 // write carries out what is waiting. It returns false if it has passed the next writes on.
 func (t *together) write(ctx context.Context) (goOn bool) {
-	goOn = true
+	var over atomic.Bool
 	t.finish(ctx, t.take(ctx), func() {
-		goOn = false
-		t.passOn(ctx)
+		if !over.Swap(true) {
+			t.passOn(ctx)
+		}
 	})
-	return goOn
+	return !over.Swap(true)
 }
+
+// slowAudit is how long the audit may hold back the next write.
+const slowAudit = 20 * time.Millisecond
 
 // finish gives each revocation its result, even after a panic.
 func (t *together) finish(ctx context.Context, list []*single, onDisk func()) {
@@ -129,8 +135,8 @@ func (t *together) finish(ctx context.Context, list []*single, onDisk func()) {
 	apart = t.server.revokeIDs(ctx, list, onDisk)
 }
 
-// revokeIDs carries out revocations of one author in one durable write, and records them. It calls onDisk if it has to wait for other nodes. A shared write may
-// fail because of one client. Then revokeIDs gives no results, and reports that the revocations must be written apart.
+// revokeIDs carries out revocations of one author in one durable write, and records them. It calls onDisk if it has to wait for other nodes or a slow audit.
+// A shared write may fail because of one client. Then revokeIDs gives no results, and reports that the revocations must be written apart.
 func (s *Server) revokeIDs(ctx context.Context, list []*single, onDisk func()) (apart bool) {
 	if len(list) == 0 {
 		return false
@@ -151,6 +157,7 @@ func (s *Server) revokeIDs(ctx context.Context, list []*single, onDisk func()) (
 			onDisk()
 			w.receipt, err = s.node.Confirm(ctx, w.receipt.Positions, node.AckDefault, 0)
 		}
+		defer time.AfterFunc(slowAudit, onDisk).Stop()
 		t := s.trail(ctx, redisWrite, "", "")
 		t.base.Method, t.base.Item = "redis", 1
 		if failed := t.ids(ctx, list, made.wrote, err); err == nil {

@@ -198,3 +198,52 @@ func TestRedisStreaks(t *testing.T) {
 		t.Errorf("%d records", n)
 	}
 }
+
+// stalling is a file system whose writes wait while it is locked.
+type stalling struct {
+	journal.FS
+	mu sync.Mutex
+}
+
+type stallingFile struct {
+	journal.File
+	fs *stalling
+}
+
+func (s *stalling) Create(name string) (journal.File, error) {
+	file, err := s.FS.Create(name)
+	return stallingFile{file, s}, err
+}
+
+func (f stallingFile) WriteAt(b []byte, off int64) (int, error) {
+	f.fs.mu.Lock()
+	defer f.fs.mu.Unlock()
+	return f.File.WriteAt(b, off)
+}
+
+// An audit that hangs delays the answers, but not the revocations of other clients.
+func TestRedisTogetherSlowAudit(t *testing.T) {
+	audits, dir := &stalling{FS: journal.OS()}, t.TempDir()
+	f := start(t, func(c *setup) {
+		var err error
+		if c.audit, err = audit.Open(audit.Config{Dir: dir, FS: audits}); err != nil {
+			t.Fatal(err)
+		}
+	})
+	f.audits = dir
+	addr := f.serveRedis()
+	clients := []*redisConn{dialRedis(t, addr), dialRedis(t, addr)}
+	audits.mu.Lock()
+	resume := sync.OnceFunc(audits.mu.Unlock)
+	defer resume()
+	for i, c := range clients {
+		c.send("SETEX", fmt.Sprint("blacklist:canary-", i), "100", "1")
+		eventually(f, "the id is revoked", func() bool { return f.node.Status().Table.Items == i+1 })
+	}
+	resume()
+	for _, c := range clients {
+		if got := c.answer(); got != "+OK" {
+			t.Error(got)
+		}
+	}
+}

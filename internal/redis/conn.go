@@ -33,7 +33,7 @@ type conn struct {
 	// While a write is handed over, the goroutine of the connection may only read into its buffer.
 	away      sync.WaitGroup
 	onWritten func(*node.Receipt, error) // one function for all calls, so that none allocates
-	streak    int                        // lone SETs since the last command that does not write
+	streak    int                        // lone SETs in a row
 	lent      bool                       // the goroutine does not even read; see [streaks]
 
 	transaction *transaction // nil outside of MULTI
@@ -54,7 +54,13 @@ const flushAt = 32 << 10
 // serve carries out commands until the client or the server ends the connection.
 func (c *conn) serve() {
 	c.in.known = c.client.Known()
-	if c.socket != nil {
+	for !c.in.known { // a stranger gets no socket, because Close must not wait when a new client takes its place
+		if c.turn() == ended {
+			return
+		}
+	}
+	if c.socket = direct(c.net); c.socket != nil {
+		c.net = c.socket
 		c.socket.serve(c.turn)
 		c.away.Wait()
 		return
@@ -90,6 +96,9 @@ func (c *conn) turn() (p progress) {
 			c.closing = true
 		case args != nil:
 			c.execute(args)
+			if c.streak > 0 && !isPlainSet(args) {
+				c.streak = 0
+			}
 			p = answered
 		case c.server.ending.Load():
 			c.closing = true
@@ -185,9 +194,6 @@ func (c *conn) run(cmd *command, args [][]byte) {
 	c.command = cmd
 	if cmd.free {
 		c.settle() // the client may become another one, which did not ask for earlier revocations
-	}
-	if !cmd.writes {
-		c.streak = 0
 	}
 	c.server.counters.calls[cmd.index].Inc()
 	cmd.run(c, args)

@@ -145,10 +145,7 @@ func (s *Server) answer(ctx context.Context, raw net.Conn) {
 		return
 	}
 	defer opened.Close() // with TLS it says good-bye
-	c := &conn{server: s, ctx: ctx, net: opened, socket: direct(opened), client: client, id: s.ids.Add(1)}
-	if c.socket != nil {
-		c.net = c.socket
-	}
+	c := &conn{server: s, ctx: ctx, net: opened, client: client, id: s.ids.Add(1)}
 	c.in.shared = &s.buffers
 	defer c.in.release()
 	defer c.survive()

@@ -99,8 +99,8 @@ func (s *tcpSocket) Write(p []byte) (int, error) {
 }
 
 func (s *tcpSocket) mute(on bool) error {
-	s.empty = false // what came meanwhile was not announced
-	least := 1      // bytes that make the socket ready; a read that does not wait also returns fewer
+	s.empty, s.drained = false, false // what came meanwhile was not announced
+	least := 1                        // bytes that make the socket ready; a read that does not wait also returns fewer
 	if on {
 		least = smallBuffer
 	}

@@ -178,14 +178,42 @@ func TestHeld(t *testing.T) {
 	}
 }
 
+// gather calls Gather until the held connection has been read.
+func (r *rig) gather() {
+	for limit := time.Now().Add(20 * time.Second); len(r.streaks.held) > 0; r.Gather() {
+		if time.Now().After(limit) {
+			r.Fatal("the connection is not read")
+		}
+	}
+}
+
+// Gather itself starts the next write. When the server ends, the command that has arrived is still answered.
+func TestGather(t *testing.T) {
+	r := newRig(t)
+	r.streaks.timer = time.NewTimer(time.Hour) // no tick comes
+	r.start()
+	r.sets(minStreak)(new(node.Receipt), nil)
+	r.send(loneSet)
+	if r.gather(); len(r.writes) != 1 {
+		t.Fatal("no write has begun")
+	}
+	(<-r.writes)(new(node.Receipt), nil)
+	r.send(loneSet)
+	r.ending.Store(true)
+	r.gather()
+	r.finish()
+	r.expect(strings.Repeat(okReply, 3))
+}
+
 func TestPanicInStreak(t *testing.T) {
 	r := newRig(t)
+	r.streaks.timer = time.NewTimer(time.Hour) // no tick comes
 	r.start()
 	done := r.sets(minStreak)
 	r.panics.Store(true)
 	r.send(loneSet)
 	done(new(node.Receipt), nil)
-	r.Gather()
+	r.gather()
 	r.finish()
 	if got, err := io.ReadAll(r.client); err != nil || string(got) != okReply {
 		t.Errorf("%q, %v", got, err)

@@ -10,7 +10,7 @@ func firstChecks(r *Result, s *subject, p *probes, n int) error {
 	id := fmt.Sprintf("lookup-first/%d", n)
 	r.table(Table{
 		ID: id, Title: fmt.Sprintf("%s records, the first checks after a start", size(n)),
-		Note: "One call each, with cold caches. The first token of an issuer also makes its route.",
+		Note: "One call each, in a process that has checked other stores before. The first token of an issuer also makes its route.",
 	})
 	ask := s.ask(p, 0)
 	for i, which := range []string{"first", "second"} {

@@ -36,12 +36,19 @@ type CheckOptions struct {
 }
 
 // Check reports whether a token is revoked, from memory. The claims must be verified. Check allocates nothing, unless it has to ask a node: see [Filter].
-func (c *Client) Check(claims *revocation.Claims) revocation.Verdict {
-	return c.CheckFresh(claims, CheckOptions{Freshness: c.cfg.Freshness})
+func (c *Client) Check(claims *revocation.Claims) (v revocation.Verdict) {
+	c.check(claims, CheckOptions{Freshness: c.cfg.Freshness}, &v)
+	return v
 }
 
 // CheckFresh is Check with options.
 func (c *Client) CheckFresh(claims *revocation.Claims, o CheckOptions) (v revocation.Verdict) {
+	c.check(claims, o, &v)
+	return v
+}
+
+// check makes the verdict in its place: see [revocation.Table.CheckInto].
+func (c *Client) check(claims *revocation.Claims, o CheckOptions, v *revocation.Verdict) {
 	f := c.fresh.Load() // before the records: they then have at least what the view says
 	h := c.held.Load()
 	limit := o.MaxStaleness
@@ -49,15 +56,16 @@ func (c *Client) CheckFresh(claims *revocation.Claims, o CheckOptions) (v revoca
 		limit = c.cfg.MaxStaleness
 	}
 	if h.part != nil {
-		return c.checkPart(f, h, claims, o, limit)
+		*v = c.checkPart(f, h, claims, o, limit)
+		return
 	}
-	v = h.table.Check(claims, c.now.Load())
+	h.table.CheckInto(claims, c.now.Load(), v)
 	runtime.KeepAlive(h) // keeps the memory of the table in use; see letGo
 	if !c.ready.Load() {
-		return notReady(v)
+		*v = notReady(*v)
+		return
 	}
-	f.Judge(&v, c.elapsed, o.Freshness == All, o.Freshness == Any, limit)
-	return v
+	f.Judge(v, c.elapsed, o.Freshness == All, o.Freshness == Any, limit)
 }
 
 // notReady replaces Active by Unknown while the replica is incomplete.

@@ -452,7 +452,7 @@ func (n *Node) Check(c *revocation.Claims) revocation.Verdict { return n.CheckFr
 // CheckFresh is Check with options.
 func (n *Node) CheckFresh(c *revocation.Claims, o CheckOptions) (v revocation.Verdict) {
 	f := n.fresh.Load() // before the table, which then has at least what the view says
-	v = n.table.Check(c, n.now.Load())
+	n.table.CheckInto(c, n.now.Load(), &v)
 	n.judge(&v, f, o)
 	n.sampled(c, &v)
 	return v

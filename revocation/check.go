@@ -53,6 +53,14 @@ func (t *Table) Check(c *Claims, now int64) (v Verdict) {
 	return v
 }
 
+// CheckInto is [Table.Check] for a caller that goes on to change the verdict. A copy of a verdict that was just written takes a fifth as long as the check.
+func (t *Table) CheckInto(c *Claims, now int64, v *Verdict) {
+	var p Pending
+	t.Begin(c, now, &p)
+	*v = Verdict{}
+	p.end(v)
+}
+
 // Begin starts a check. It hashes the claims and requests memory, so that [Pending.End] finds it in the cache. Call Begin before you verify the signature and
 // End afterwards. c must not change in between.
 func (t *Table) Begin(c *Claims, now int64, p *Pending) {
@@ -78,7 +86,7 @@ func (p *Pending) fill() {
 			case v.kind != KindString:
 			case s.shared != nil:
 				if h := s.shared.slot(v.s).Load(); h != nil && h.value == v.s {
-					p.ask(s, h.hi) // other tokens keep this line of the filter in the cache
+					p.filter.Request(p.ask(s, h.hi))
 					continue
 				}
 			case len(v.s) >= 8:

@@ -30,6 +30,11 @@ func newPipe() (a, b *pipe) {
 
 func (p *pipe) Send(b []byte) error {
 	select {
+	case <-p.closed: // the next select would choose at random while there is room
+		return io.ErrClosedPipe
+	default:
+	}
+	select {
 	case p.out <- append([]byte{}, b...):
 		return nil
 	case <-p.closed:

@@ -36,7 +36,7 @@ func TestWithFigures(t *testing.T) {
 		for _, f := range []struct {
 			subject, metric string
 			value           float64
-		}{{tableCheck, "p50", 100}, {tableCheck, "p99", 300}, {redisTCP, "p50", 45_000}, {redisTCP, "p99", 90_000}} {
+		}{{clientFull, "p50", 100}, {clientFull, "p99", 300}, {redisTCP, "p50", 45_000}, {redisTCP, "p99", 90_000}} {
 			r.add("lookup/1000000/0", f.subject, f.metric, "ns", f.value, nil)
 		}
 		if err := r.write(filepath.Join(dir, day)); err != nil {
@@ -47,7 +47,7 @@ func TestWithFigures(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, part := range []string{"before\n", "bench/results/2026-01-02-new/report.md", "| Redis `EXISTS` over TCP | 45 us | 90 us |", "\nafter"} {
+	for _, part := range []string{"before\n", "bench/results/2026-01-02-new/report.md", "| Redis `EXISTS` over TCP |  | 450x |  | 45 us | 90 us |", "\nafter"} {
 		if !strings.Contains(string(got), part) {
 			t.Errorf("%q is missing in\n%s", part, got)
 		}
@@ -168,7 +168,7 @@ func TestReport(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, part := range []string{
-		"| sync.Map | 1.05 us [1 us, 1.1 us] | 10x |", "**Absent:** Redis: not there", "**FAILED:** otter: broke",
+		"| sync.Map | 10x | 1.05 us [1 us, 1.1 us] |", "**Absent:** Redis: not there", "**FAILED:** otter: broke",
 		"| one key, hashed, nothing found, 1 M: p50 | ≤ 50 ns | 52.5 ns | **missed** (1) |", "cdf-lookup-1000000-0.svg", "lookup-p50-by-records.svg",
 	} {
 		if !strings.Contains(string(text), part) {

@@ -116,7 +116,7 @@ func lookupRounds(ctx context.Context, r *Result, list []*subject, n, rounds int
 		curves := map[string]*hdrhistogram.Histogram{}
 		for round := range rounds + 1 { // the first one warms up
 			for _, s := range list {
-				if s.name == newToken && hits > 0 {
+				if s.missesOnly && hits > 0 {
 					continue
 				}
 				if err := ctx.Err(); err != nil {
@@ -209,6 +209,13 @@ func subjects(ctx context.Context, r *Result, o options, dir string, n int, now 
 		return list, end, err
 	}
 	list = append(list, table, six, one, batch)
+	if n >= 1_000_000 || o.quick { // the clock cannot tell a read of a smaller filter from nothing
+		floor, err := floorSubject(n)
+		if err != nil {
+			return list, end, err
+		}
+		list = append(list, floor)
+	}
 	if agents, err = filled(ctx, o.program, dir, n); err != nil {
 		return list, end, err
 	}

@@ -59,17 +59,23 @@ func readmeFigures(all []*Result, dir string) string {
 		return "\n" + dir + " holds no results.\n"
 	}
 	var b strings.Builder
-	b.WriteString("\n| Is this token revoked? It is not, among 1 M revocations | median | p99 |\n|---|--:|--:|\n")
+	b.WriteString("\nHow long it takes to learn that a token is not revoked, as a multiple of revokd's median. Below 1x, revokd is slower.\n\n")
+	b.WriteString("| Revocations held | 10 k | 1 M | 10 M | median at 1 M | p99 at 1 M |\n|---|--:|--:|--:|--:|--:|\n")
 	for _, row := range []struct{ what, subject string }{
-		{"**revokd**, in the memory of a Go service", "revokd client.Check, Full"},
-		{"map with an RWMutex", "map + RWMutex"},
-		{"otter, a cache for Go", "otter"},
+		{"**revokd**, in the memory of a Go service", clientFull},
+		{"map with an RWMutex", mapLock},
+		{"otter, a cache for Go", otterCache},
 		{"Redis `EXISTS` over TCP", redisTCP},
 	} {
 		p50, p99 := find(all, "lookup/1000000/0", row.subject, "p50"), find(all, "lookup/1000000/0", row.subject, "p99")
-		if p50 != nil && p99 != nil {
-			fmt.Fprintf(&b, "| %s | %s | %s |\n", row.what, number(p50.Median(), "ns"), number(p99.Median(), "ns"))
+		if p50 == nil || p99 == nil {
+			continue
 		}
+		fmt.Fprintf(&b, "| %s |", row.what)
+		for _, table := range []string{"lookup/10000/0", "lookup/1000000/0", "lookup/10000000/0"} {
+			fmt.Fprintf(&b, " %s |", ratio(find(all, table, clientFull, "p50"), find(all, table, row.subject, "p50"), false))
+		}
+		fmt.Fprintf(&b, " %s | %s |\n", number(p50.Median(), "ns"), number(p99.Median(), "ns"))
 	}
 	own, redis := find(all, "memory/slope", "revokd table", "resident"), find(all, "memory/slope", "Redis, SET key 1 EX", "resident")
 	if own != nil && redis != nil {

@@ -117,13 +117,13 @@ func markdown(r *Result, t Table) string {
 	}
 	b.WriteString("| |")
 	rule := "|---|"
-	for _, c := range columns {
-		fmt.Fprintf(&b, " %s |", c)
-		rule += "--:|"
-	}
 	reference := cells[[2]string{t.Reference, t.Ratio}]
 	if reference != nil {
 		fmt.Fprintf(&b, " x (%s) |", t.Ratio)
+		rule += "--:|"
+	}
+	for _, c := range columns {
+		fmt.Fprintf(&b, " %s |", c)
 		rule += "--:|"
 	}
 	b.WriteString("\n" + rule + "\n")
@@ -133,11 +133,11 @@ func markdown(r *Result, t Table) string {
 			star = " *"
 		}
 		fmt.Fprintf(&b, "| %s%s |", row, star)
-		for _, c := range columns {
-			b.WriteString(" " + cell(cells[[2]string{row, c}]) + " |")
-		}
 		if reference != nil {
 			b.WriteString(" " + ratio(reference, cells[[2]string{row, t.Ratio}], t.Higher) + " |")
+		}
+		for _, c := range columns {
+			b.WriteString(" " + cell(cells[[2]string{row, c}]) + " |")
 		}
 		b.WriteByte('\n')
 	}
@@ -162,7 +162,7 @@ func cell(f *Figure) string {
 
 // ratio says how many times better the reference is.
 func ratio(reference, f *Figure, higher bool) string {
-	if f == nil || f.Median() == 0 || reference.Median() == 0 {
+	if f == nil || reference == nil || f.Median() == 0 || reference.Median() == 0 {
 		return ""
 	}
 	v := f.Median() / reference.Median()

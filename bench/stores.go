@@ -32,6 +32,8 @@ type subject struct {
 	batch  int  // keys in a question; 0: one
 	failed bool // it is not asked any more
 	ask    func(p *probes, worker int) question
+	// missesOnly is set if the subject cannot be asked for a revoked token.
+	missesOnly bool
 	// put revokes a key for a second and del forgets it, for those that are measured while they are written to. A store that forgets by
 	// itself has no del.
 	put   func(i int)
@@ -481,7 +483,7 @@ func redisSubjects(ctx context.Context, s *server) (list []*subject, err error) 
 	list = append(list,
 		&subject{name: "Redis GET, rueidis", remote: true, ask: asks(false), close: r.Close},
 		&subject{name: "Redis GET, rueidis client cache, token seen before", ask: asks(true)},
-		&subject{name: newToken, remote: true, ask: func(*probes, int) question {
+		&subject{name: newToken, remote: true, missesOnly: true, ask: func(*probes, int) question {
 			return func(int) bool {
 				found, err := get(key(2*absentFrom+int(fresh.Add(1))), true)
 				return err == nil && !found

@@ -13,7 +13,8 @@ const SegmentLine = 8
 const SegmentBits = 12
 
 // A segment is a blocked Bloom filter (Putze, Sanders, Singler: Cache-, Hash- and Space-Efficient Bloom Filters, 2007). It is a slice of whole lines that the
-// caller allocates, so it can be outside the Go heap. The functions may be called concurrently. SegmentHas sees every key that was added before its call.
+// caller allocates, so it can be outside the Go heap. SegmentHas and SegmentAdd may be called concurrently. SegmentHas sees every key that was added before its
+// call.
 
 // SegmentIndex returns the index of the first word of a key's line, in a segment with this number of lines.
 func SegmentIndex(lo uint64, lines uint64) uint64 {
@@ -46,6 +47,16 @@ func SegmentAdd(line *[SegmentLine]uint64, hi uint64) {
 		if bit := uint64(1) << (x & 63); atomic.LoadUint64(&line[i])&bit == 0 {
 			atomic.OrUint64(&line[i], bit)
 		}
+		x >>= 6
+	}
+}
+
+// SegmentFill is [SegmentAdd] without atomic instructions, for the only writer of a line.
+func SegmentFill(line *[SegmentLine]uint64, hi uint64) {
+	x := hi * segmentMix
+	x ^= x >> 32
+	for i := range line {
+		line[i] |= 1 << (x & 63)
 		x >>= 6
 	}
 }

@@ -108,7 +108,10 @@ const readChunk = 1024 * entrySize
 // mergeRead merges records of the journal.
 func (n *Node) mergeRead(records []byte, disk *restored) error {
 	now, ring := n.Now(), n.table.Ring()
-	for ; len(records) > 0; records = records[entrySize:] {
+	for i := 0; len(records) > 0; i, records = i+1, records[entrySize:] {
+		if i%revocation.MaxRun == 0 {
+			n.readAhead(records)
+		}
 		r, dot, err := parseEntry(records[:entrySize])
 		if err != nil {
 			return fmt.Errorf("a record in the journal: %w", err)
@@ -129,6 +132,17 @@ func (n *Node) mergeRead(records []byte, disk *restored) error {
 		}
 	}
 	return nil
+}
+
+// readAhead requests the memory for the next records of the journal, so that their merges wait for it together.
+func (n *Node) readAhead(records []byte) {
+	var room [revocation.MaxRun]revocation.Fingerprint
+	run := room[:min(len(room), len(records)/entrySize)]
+	for i := range run {
+		r, _, _ := parseEntry(records[i*entrySize:][:entrySize]) // mergeRead reports errors
+		run[i] = r.Fingerprint
+	}
+	n.table.Ahead(run)
 }
 
 // slackOf returns the slack with which a journal was written. ok is false for a new journal.

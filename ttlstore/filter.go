@@ -19,6 +19,8 @@ type Filter struct {
 	room  int64 // the number of keys that it is made for
 	block *block
 
+	within uint64 // the bits of a high half that do not choose the shard
+
 	// These fields are for a filter that is being filled.
 	news   atomic.Int64 // keys added by writers since it was begun
 	taken  atomic.Int64 // shards whose copy has begun
@@ -30,10 +32,15 @@ func (f *Filter) line(hi uint64) *[bloom.SegmentLine]uint64 {
 	return (*[bloom.SegmentLine]uint64)(unsafe.Add(f.base, bloom.SegmentIndex(hi, f.lines)*8))
 }
 
-// add adds a key. Another filter may replace this one meanwhile, and its memory must not be used again before the key is in it.
-func (f *Filter) add(hi uint64) {
-	bloom.SegmentAdd(f.line(hi), hi)
-	runtime.KeepAlive(f)
+// add adds a key, under the lock of its shard. plain allows stores that are not atomic. The lock does not cover the first and the last line of the shard,
+// because its neighbours may share them.
+func (f *Filter) add(hi uint64, plain bool) {
+	if line := f.line(hi); plain && line != f.line(hi&^f.within) && line != f.line(hi|f.within) {
+		bloom.SegmentFill(line, hi)
+	} else {
+		bloom.SegmentAdd(line, hi)
+	}
+	runtime.KeepAlive(f) // another filter may have replaced f, and its memory must not be used again before the key is in it
 }
 
 // minFilter is the number of lines in the smallest filter.
@@ -46,7 +53,8 @@ func (s *Store) newFilter(keys int64, apart bool) (*Filter, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Filter{base: unsafe.Pointer(unsafe.SliceData(b.words)), lines: lines, room: int64(lines * lineBytes * 8 / bloom.SegmentBits), block: b}, nil
+	room := int64(lines * lineBytes * 8 / bloom.SegmentBits)
+	return &Filter{base: unsafe.Pointer(unsafe.SliceData(b.words)), lines: lines, room: room, block: b, within: 1<<s.shift - 1}, nil
 }
 
 // Filter returns the current filter. It has all keys that were added before the call, and may have later ones.
@@ -79,9 +87,9 @@ func (f *Filter) request(hi uint64) {
 // The order of the two loads matters. If there is no filter that is being filled, the last such filter is in use already, and the second load returns it.
 func (s *Store) note(hi uint64) {
 	if f := s.filling.Load(); f != nil {
-		f.add(hi)
+		f.add(hi, plainStores)
 	}
-	s.filter.Load().add(hi)
+	s.filter.Load().add(hi, plainStores)
 }
 
 // growFilter is called after each new key, without a lock. When the filter is full, it begins a larger one. Each new key then copies a part of the old ones,
@@ -140,8 +148,12 @@ func (s *Store) copyShard(f *Filter) bool {
 	sh.mu.Lock()
 	t := s.tables[n].Load()
 	for number := range sh.next {
+		if number+chunkItems < sh.next {
+			at := uintptr(unsafe.Pointer(t.item(number + chunkItems)))
+			prefetch(at, at)
+		}
 		if r := t.item(number); r.used() {
-			f.add(atomic.LoadUint64(&r[0]))
+			f.add(atomic.LoadUint64(&r[0]), true) // no lookup reads f yet
 		}
 	}
 	sh.mu.Unlock()

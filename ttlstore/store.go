@@ -256,6 +256,7 @@ func (s *Store) Ahead(keys []Key) {
 func (s *Store) Update(k Key, now uint32, limited bool, f func(old Item, ok bool) (Item, bool)) error {
 	n := s.shardOf(k)
 	sh := &s.shards[n]
+	prefetch(uintptr(unsafe.Pointer(s.Filter().line(k.Hi))), sh.room.Load()) // a new key needs both after its slots
 	added, err := s.update(n, sh, k, now, limited, f)
 	if added {
 		s.growFilter()

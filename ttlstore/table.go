@@ -35,7 +35,7 @@ type record [itemWords]uint64
 
 type chunk [chunkItems]record
 
-// table is a header of which only seq changes. Its memory is written under the lock of the shard, with atomic stores. What a lookup needs is in its first cache
+// table is a header of which only seq changes. Its memory is written under the lock of the shard, in whole words. What a lookup needs is in its first cache
 // line.
 type table struct {
 	seq    atomic.Uint64 // odd while an item changes, and for ever when another table has replaced this one
@@ -131,10 +131,12 @@ func spread(hi uint64) uint64 { return hi * 0xff51afd7ed558ccd }
 
 // item returns the item with a number. A header that is older than a slot may lack the chunk of its number.
 func (t *table) item(number uint32) *record {
-	if number < chunkItems {
-		return &t.first[number]
+	c := t.first
+	if number >= chunkItems {
+		c = t.chunks[number/chunkItems]
 	}
-	return &t.chunks[number/chunkItems][number%chunkItems]
+	// An index would test c for nil by reading its first byte, which is one more wait for memory.
+	return (*record)(unsafe.Add(unsafe.Pointer(c), uintptr(number%chunkItems)*unsafe.Sizeof(record{})))
 }
 
 // requestChunks requests the list of chunks while a lookup waits for its slot. Only the slot tells which entry is needed, and a read after it would wait for
@@ -193,7 +195,7 @@ func (t *table) link(k Key, number uint32) {
 		for n := range uint64(perBucket) {
 			i := (k.Lo + n) % perBucket
 			if w := atomic.LoadUint64(&slots[i]); w&numberMask == 0 {
-				atomic.StoreUint64(&slots[i], k.Lo&tagMask|w&overflow|uint64(number+1))
+				storeWord(&slots[i], k.Lo&tagMask|w&overflow|uint64(number+1))
 				return
 			}
 		}
@@ -253,10 +255,10 @@ func (r *record) get() Item {
 }
 
 func (r *record) set(it Item) {
-	atomic.StoreUint64(&r[0], it.Hi)
-	atomic.StoreUint64(&r[1], it.Lo&restMask<<restShift|uint64(it.Deadline)<<deadlineShift|flagUsed)
+	storeWord(&r[0], it.Hi)
+	storeWord(&r[1], it.Lo&restMask<<restShift|uint64(it.Deadline)<<deadlineShift|flagUsed)
 	for i, d := range it.Data {
-		atomic.StoreUint64(&r[2+i], d)
+		storeWord(&r[2+i], d)
 	}
 }
 

@@ -31,7 +31,11 @@ func (l *hotLog) append(o *origin, first uint64, records []byte) {
 			c = o.chunks[n-1]
 		}
 		if c == nil || len(c.data) >= chunkRecords*RecordSize || c.last()+1 != first {
+			full := c != nil && len(c.data) >= chunkRecords*RecordSize
 			c = &chunk{origin: o, first: first}
+			if full { // an origin that has filled one chunk will probably fill the next
+				c.data = make([]byte, 0, chunkRecords*RecordSize)
+			}
 			o.chunks = append(o.chunks, c)
 			l.order = append(l.order, c)
 		}

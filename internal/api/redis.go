@@ -233,7 +233,23 @@ func (c *redisClient) CheckID(jti string) (v revocation.Verdict, err error) {
 		}
 	}
 	c.at = now
-	return c.judge(c.ids), nil
+	v = c.judge(c.ids)
+	c.server.metrics.checked(v)
+	return v, nil
+}
+
+// CheckPast implements [redis.Client].
+func (c *redisClient) CheckPast(now int64) revocation.Verdict {
+	for i := range c.ids {
+		_, steps := c.server.node.Explain(&c.ids[i])
+		for _, s := range steps {
+			if s.Result == "revokes" && slices.Contains(s.Shape.Names, "jti") && int64(s.Found.ExpiresAt)*1000 > now {
+				return revocation.Verdict{Status: revocation.Revoked, Rule: *s.Found}
+			}
+		}
+		_ = c.ids[i].Set("jti", revocation.Value{}) // CheckID has set this claim before
+	}
+	return c.judge(c.ids) // without the id, what is left are revocations of an issuer and the age of the view
 }
 
 // judgeable adds the times without which a token is Unknown.
@@ -251,16 +267,13 @@ func (c *redisClient) judge(claims []revocation.Claims) (v revocation.Verdict) {
 		next := c.server.node.End(&c.check)
 		switch {
 		case next.Status == revocation.Revoked && !slices.Equal(next.Rule.Shape.Names, []string{"iss"}):
-			v = next
-			c.server.metrics.checked(v)
-			return v
+			return next
 		case i == 0 || next.Status == revocation.Unknown:
 			v = next
 		case next.Status != v.Status && v.Status != revocation.Unknown: // all tokens of one of the issuers are revoked
 			v = revocation.Verdict{Cause: revocation.CauseClaim}
 		}
 	}
-	c.server.metrics.checked(v)
 	return v
 }
 
@@ -294,7 +307,9 @@ func (c *redisClient) CheckClaims(subject redis.Subject) (v revocation.Verdict, 
 			return v, c.server.redisRefusal(errOldTokens, redisRead)
 		}
 	}
-	return c.judge(claims), nil
+	v = c.judge(claims)
+	c.server.metrics.checked(v)
+	return v, nil
 }
 
 // errOldTokens: a question is about tokens that are so old that all have expired.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -505,5 +506,60 @@ func TestRedisFromBrowser(t *testing.T) {
 	}
 	if got := c.answer(); got != "closed" || f.node.Status().Table.Items != 0 {
 		t.Errorf("%s, %d records", got, f.node.Status().Table.Items)
+	}
+}
+
+// Applications use these commands to let a refresh token pass only once.
+func TestRedisOneWinner(t *testing.T) {
+	addr := start(t).serveRedis()
+	var clients [8]*redisConn
+	for i := range clients {
+		clients[i] = dialRedis(t, addr)
+	}
+	for n, c := range []struct{ command, first, later string }{
+		{"SET %s 1 NX EX 60", "+OK", "nil"},
+		{"SETNX %s 1", "1", "0"},
+		{"GETSET %s 1", "nil", `"1"`},
+		{"SET %s 1 GET EX 60", "nil", `"1"`},
+	} {
+		for round := range 20 {
+			for _, client := range clients {
+				client.send(strings.Fields(fmt.Sprintf(c.command, fmt.Sprintf("blacklist:canary-%d-%d", n, round)))...)
+			}
+			answers := map[string]int{}
+			for _, client := range clients {
+				answers[client.answer()]++
+			}
+			if answers[c.first] != 1 || answers[c.later] != len(clients)-1 {
+				t.Fatalf("%s: %v", c.command, answers)
+			}
+		}
+	}
+}
+
+// A revocation stays in the table a little longer than its key exists. It must not hide another revocation of the id.
+func TestRedisEndedBesideLive(t *testing.T) {
+	const dev, other = "https://dev.revokd.test", "https://other.revokd.test"
+	for _, issuers := range [][2]string{{dev, other}, {other, dev}, {dev, ""}, {"", dev}} {
+		f := start(t, func(s *setup) { s.others = []string{other} })
+		for i, lasts := range []time.Duration{2 * time.Second, time.Minute} {
+			values := map[string]revocation.Value{"jti": revocation.String("canary")}
+			if issuers[i] != "" {
+				values["iss"] = revocation.String(issuers[i])
+			}
+			m, err := revocation.NewMatch(values)
+			if err != nil {
+				t.Fatal(err)
+			}
+			results, _, err := f.node.Write(t.Context(), []revocation.Request{{Match: m, ExpiresAt: noon.Add(lasts).UnixMilli()}}, node.WriteOptions{})
+			if err != nil || results[0].Err != nil {
+				t.Fatal(err, results)
+			}
+		}
+		c := dialRedis(t, f.serveRedis())
+		f.clock.Advance(3 * time.Second)
+		c.script("EXISTS blacklist:canary -> 1")
+		f.clock.Advance(time.Minute)
+		c.script("EXISTS blacklist:canary -> 0")
 	}
 }

@@ -36,6 +36,11 @@ func (m moody) Allow(bool) error   { return m.fails() }
 
 func (m moody) CheckID(string) (revocation.Verdict, error) { return m.verdict() }
 
+func (m moody) CheckPast(int64) revocation.Verdict {
+	v, _ := m.verdict()
+	return v
+}
+
 func (m moody) CheckToken(context.Context, string) (revocation.Verdict, error) { return m.verdict() }
 
 func (m moody) CheckClaims(Subject) (revocation.Verdict, error) { return m.verdict() }

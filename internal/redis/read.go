@@ -35,10 +35,17 @@ func (c *conn) look(key []byte) (e entry, err error) {
 		return e, err
 	}
 	e.prefix = name.Prefix
+	// Revocations count a little longer than their time, but a key is gone when its time is over. Such a revocation must not hide another answer.
+	var now int64
+	if v.Status == revocation.Revoked && !name.JWT {
+		wall, guarded := c.server.cfg.Clock()
+		if now = min(wall, guarded); int64(v.Rule.ExpiresAt)*1000 <= now {
+			v = c.client.CheckPast(now)
+		}
+	}
 	switch v.Status {
 	case revocation.Revoked:
-		// Revocations count a little longer than their time. A key is gone when its time is over.
-		if until := int64(v.Rule.ExpiresAt); name.JWT || c.left(until) > 0 {
+		if until := int64(v.Rule.ExpiresAt); name.JWT || until*1000 > now {
 			e.revoked, e.until = true, until
 		}
 	case revocation.Active:

@@ -44,6 +44,7 @@ type Server struct {
 	counters *counters
 	values   values
 	streaks  streaks
+	locks    idLocks
 	buffers  atomic.Int64 // see reader.shared
 	ids      atomic.Int64 // of connections
 	ending   atomic.Bool  // no more commands are read

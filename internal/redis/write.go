@@ -90,32 +90,12 @@ func (c *conn) put(key, value []byte, o options, reply string) {
 	case !c.accepts(value):
 		return
 	}
-	if o.nx || o.xx || o.get || o.keepTTL {
-		e, err := c.look(key)
-		if err != nil {
-			c.refuse(err)
-			return
-		}
-		if o.get {
-			reply = c.valueText(&e)
-		}
-		if o.nx && e.revoked || o.xx && !e.revoked {
-			switch {
-			case o.get:
-				c.reply().raw(reply)
-			case reply == oneReply: // SETNX
-				c.reply().integer(0)
-			default:
-				c.reply().null()
-			}
-			return
-		}
-		if o.keepTTL && e.revoked {
-			o.until = e.until * 1000
-		}
-	}
 	if r.JWT == "" {
 		r.Until = o.until
+	}
+	if o.nx || o.xx || o.get || o.keepTTL {
+		c.putIf(key, value, r, o, reply)
+		return
 	}
 	c.revoke(reply, c.server.values.lesson(prefix, r.JWT+r.JTI, value), r)
 }

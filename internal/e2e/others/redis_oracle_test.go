@@ -41,6 +41,8 @@ var sessions = []session{
 		"SET A 1 XX EX 60", "GET A", "SET A 1 NX EX 60", "SET A 1 NX EX 60", "SET A 1 NX GET", "SET B 1 GET EX 60", "SET B 1 GET EX 60", "SET A 1 XX EX 90", "SET A 1 KEEPTTL", "~ TTL A",
 		"SET C 1 EXAT T", "SET B 1 PXAT T000", "SETNX A 1", "GETEX A EX 120", "~ TTL A", "GETEX A", "SET A 1 nx ex 60", "GETSET A 1", "GETSET A 1",
 	}},
+	{"new keys", []string{"SETNX A 1", "SETNX A 1", "GETSET B 1", "GET B", "SET C 1 NX GET EX 60", "EXISTS A B C"}},
+	{"several keys", []string{"MSET A 1 B 1", "MGET A B C", "MSET B 1 C 1", "EXISTS A B C"}},
 	{"for ever", []string{"SET A 1 EX 315360000", "GET A", "SETEX B 315360000 1", "EXPIRE B 999999999", "EXISTS A B"}},
 	{"mistakes", []string{
 		"SET A 1 EX 0", "SET A 1 EX -1", "SETEX A 0 1", "PSETEX A -5 1", "SET A 1 EX abc", "SET A 1 EX", "SET A 1 EX 10 PX 10", "SET A 1 FOO", "SET A 1 NX XX", "SET A 1 EX 10 KEEPTTL", "SETEX A abc 1",

@@ -61,11 +61,16 @@ func (c *Client) check(claims *revocation.Claims, o CheckOptions, v *revocation.
 	}
 	h.table.CheckInto(claims, c.now.Load(), v)
 	runtime.KeepAlive(h) // keeps the memory of the table in use; see letGo
+	c.judge(v, f, o.Freshness, limit)
+}
+
+// judge makes an Active verdict of the table Unknown if the replica is incomplete or too old.
+func (c *Client) judge(v *revocation.Verdict, f *view.Freshness, want Freshness, limit time.Duration) {
 	if !c.ready.Load() {
 		*v = notReady(*v)
 		return
 	}
-	f.Judge(v, c.elapsed, o.Freshness == All, o.Freshness == Any, limit)
+	f.Judge(v, c.elapsed, want == All, want == Any, limit)
 }
 
 // notReady replaces Active by Unknown while the replica is incomplete.

@@ -23,7 +23,7 @@ func floorSubject(n int) (*subject, error) {
 	return &subject{
 		name: oneRead, missesOnly: true, close: func() { _ = syscall.Munmap(memory) },
 		ask: func(*probes, int) question {
-			return func(i int) bool { return memory[mix(uint64(i&probeMask))>>32*size>>32] == 1 }
+			return func(i int) bool { return memory[mix(uint64(i))>>32*size>>32] == 1 }
 		},
 	}, nil
 }

@@ -94,15 +94,7 @@ func lookupKinds(r *Result, n, rounds int, slot time.Duration, now time.Time) er
 		}
 		for round := range rounds + 1 {
 			h := histogram()
-			touch := p.touch
-			if k.batch > 1 {
-				touch = func(i int) {
-					for j := range k.batch {
-						p.touch(i*k.batch + j)
-					}
-				}
-			}
-			if _, err := single(slot, k.ask(p), touch, round*30_011, h); err != nil {
+			if _, err := single(slot, k.ask(p), p.touchBatch(k.batch), round*30_011, h); err != nil {
 				return fmt.Errorf("%s: %w", k.name, err)
 			}
 			if round == 0 {

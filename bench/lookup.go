@@ -35,9 +35,10 @@ const (
 func runLookup(ctx context.Context, r *Result, o options) error {
 	debug.SetMemoryLimit(14 << 30)
 	r.note("The garbage collector stood still while lookups were timed. The clock's own cost (%d ns, median of two readings) has been taken off every single call.", clockCost())
-	r.note("Maps and otter are made for their final size, so they never grow. otter has no maximum, so it keeps no order for evictions. Their keys are the bare ids: " +
+	r.note("Maps and otter are made for the number of records. otter has its coarse clock and no maximum, so it keeps no order for evictions. Their keys are the bare ids: " +
 		"revokd also compares the issuer and judges the token's times. revokd asks the system for huge pages; the others have those that the Go heap gets.")
 	r.note("node.Check and client.Check are those of a single node. In a cluster each check also reads the processor's counter for the age of its view.")
+	r.note("The questions repeat after %d tokens. Back to back, the rows of ttlstore and the floor read so little else that a large cache can hold their lines.", probeMask+1)
 	largest := 100_000_000
 	sizes, rounds, slot := []int{10_000, 100_000, 1_000_000, 10_000_000}, 9, 30*time.Millisecond
 	if o.quick {
@@ -149,7 +150,7 @@ func lookupSlot(r *Result, id string, s *subject, p *probes, round int, slot tim
 	if s.remote {
 		slot *= 2
 	}
-	next, err := single(slot, ask, p.touch, round*30_011, h)
+	next, err := single(slot, ask, p.touchBatch(max(1, s.batch)), round*30_011, h)
 	if err != nil {
 		return err
 	}
@@ -228,12 +229,15 @@ func subjects(ctx context.Context, r *Result, o options, dir string, n int, now 
 	if err := firstChecks(r, nd, p, n); err != nil {
 		return list, end, err
 	}
+	var batches *subject
 	for name, mode := range map[string]client.Mode{clientFull: client.Full, "revokd client.Check, Filter": client.Filter} {
 		s, err := clientSubject(ctx, agents.nodes[0], name, mode, false)
 		if err != nil {
 			return list, end, err
 		}
-		list = append(list, s)
+		if list = append(list, s); mode == client.Full {
+			batches = s.inBatches
+		}
 		if err := firstChecks(r, s, p, n); err != nil {
 			return list, end, err
 		}
@@ -250,7 +254,7 @@ func subjects(ctx context.Context, r *Result, o options, dir string, n int, now 
 	if err != nil {
 		return list, end, err
 	}
-	list = append(list, mapSubject(n, now), sixMapsSubject(n, now), syncMapSubject(n, now), ot, filter)
+	list = append(list, mapSubject(n, now), sixMapsSubject(n, now), syncMapSubject(n, now), ot, filter, batches) // not behind its client, which would fill the cache for it
 	list = append(list, asked...)
 	progress("%s records: stores in memory are filled, %s", size(n), time.Since(began).Round(time.Second))
 	return list, end, nil
@@ -263,7 +267,7 @@ func underWrites(ctx context.Context, r *Result, list []*subject, n, rounds int,
 	id := fmt.Sprintf("lookup-writes/%d", n)
 	r.table(Table{
 		ID: id, Title: fmt.Sprintf("%s records, 1 %% are revoked, while %s revocations/s come and go", size(n), size(rate)), Reference: tableCheck, Ratio: "p99",
-		Note: "quiet: the same without writes, in the same round. Maps and otter are told which entries to delete; that is cheaper than finding them.",
+		Note: "Each store also holds about 60 000 revocations that pass. quiet: the same without writes, in the same round. Maps and otter are told which entries to delete; that is cheaper than finding them.",
 	})
 	params := map[string]float64{"records": float64(n), "writes": rate}
 	for round := range rounds + 1 {
@@ -274,12 +278,15 @@ func underWrites(ctx context.Context, r *Result, list []*subject, n, rounds int,
 			if err := ctx.Err(); err != nil {
 				return err
 			}
+			for s.written < passing { // so that keys go from the first round on
+				s.churn()
+			}
 			quiet, busy := histogram(), histogram()
 			next, err := single(slot/2, s.ask(p, 0), p.touch, round*30_011, quiet)
 			if err != nil {
 				return fmt.Errorf("%s: %w", s.name, err)
 			}
-			stop := write(s, rate, round)
+			stop := write(s, rate)
 			_, err = single(slot, s.ask(p, 0), p.touch, next, busy)
 			wrote := stop()
 			if err != nil {
@@ -299,12 +306,24 @@ func underWrites(ctx context.Context, r *Result, list []*subject, n, rounds int,
 	return nil
 }
 
-// write puts keys at a rate, and deletes those put a second ago where the store does not forget by itself; stop returns the rate that was reached.
-func write(s *subject, rate, round int) (stop func() float64) {
+// passing is the number of writes after which a key goes. The table's writer has a clock that makes it so.
+const passing = 60_000
+
+// churn puts a key, and deletes an old one unless the store forgets by itself.
+func (s *subject) churn() {
+	const first = 4 * absentFrom
+	s.put(first + s.written)
+	if s.del != nil && s.written >= passing {
+		s.del(first + s.written - passing)
+	}
+	s.written++
+}
+
+// write lets keys come and go at a rate; stop returns the rate that was reached.
+func write(s *subject, rate int) (stop func() float64) {
 	done := make(chan struct{})
 	var wg sync.WaitGroup
 	began := time.Now()
-	first := 4*absentFrom + round<<32
 	written := 0
 	wg.Go(func() {
 		t := time.NewTicker(time.Millisecond)
@@ -316,23 +335,14 @@ func write(s *subject, rate, round int) (stop func() float64) {
 			case <-t.C:
 			}
 			for due := int(time.Since(began).Seconds() * float64(rate)); written < due; written++ {
-				s.put(first + written)
-				if s.del != nil && written >= rate {
-					s.del(first + written - rate)
-				}
+				s.churn()
 			}
 		}
 	})
 	return func() float64 {
 		close(done)
 		wg.Wait()
-		reached := float64(written) / time.Since(began).Seconds()
-		if s.del != nil {
-			for i := max(0, written-rate); i < written; i++ {
-				s.del(first + i)
-			}
-		}
-		return reached
+		return float64(written) / time.Since(began).Seconds()
 	}
 }
 

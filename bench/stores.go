@@ -39,6 +39,10 @@ type subject struct {
 	put   func(i int)
 	del   func(i int)
 	close func()
+
+	written int // keys that were put
+	// inBatches is the same store, asked for several tokens at once; may be nil.
+	inBatches *subject
 }
 
 // probes are the keys that are asked for, ready as a service has them. There are more than caches hold, and the hits among them lie
@@ -83,6 +87,15 @@ func (p *probes) touch(i int) {
 		}
 	}
 	touched.Store(sum)
+}
+
+// touchBatch returns touch for questions about so many tokens.
+func (p *probes) touchBatch(batch int) func(i int) {
+	return func(i int) {
+		for j := range batch {
+			p.touch(i*batch + j)
+		}
+	}
 }
 
 var benchKey = revocation.Key{1, 2, 3}
@@ -256,7 +269,7 @@ func sixMapsSubject(n int, now time.Time) *subject {
 				found := false
 				mu.RLock()
 				for j := range maps {
-					found = maps[j][p.texts[i][j]] >= at || found
+					found = found || maps[j][p.texts[i][j]] >= at
 				}
 				mu.RUnlock()
 				return found == p.want[i]
@@ -287,7 +300,8 @@ func syncMapSubject(n int, now time.Time) *subject {
 
 func otterSubject(n int) (*subject, error) {
 	// Without a maximum: with one it drops live entries.
-	c, err := otter.New(&otter.Options[string, struct{}]{InitialCapacity: n, ExpiryCalculator: otter.ExpiryWriting[string, struct{}](lifetime)})
+	clock := otter.NewCoarseClock(time.Second)
+	c, err := otter.New(&otter.Options[string, struct{}]{InitialCapacity: n, Clock: clock, ExpiryCalculator: otter.ExpiryWriting[string, struct{}](lifetime)})
 	if err != nil {
 		return nil, err
 	}
@@ -295,7 +309,7 @@ func otterSubject(n int) (*subject, error) {
 		c.Set(key(i), struct{}{})
 	}
 	return &subject{
-		name: otterCache, close: func() { c.StopAllGoroutines() },
+		name: otterCache, close: func() { c.StopAllGoroutines(); clock.Stop() },
 		ask: func(p *probes, _ int) question {
 			return func(i int) bool {
 				i &= probeMask
@@ -390,7 +404,7 @@ func clientSubject(ctx context.Context, a *agent, name string, mode client.Mode,
 		return nil, errors.Join(err, c.Close())
 	}
 	return &subject{
-		name: name, remote: remote, close: func() { _ = c.Close() },
+		name: name, remote: remote, close: func() { _ = c.Close() }, inBatches: clientBatches(c),
 		ask: func(p *probes, _ int) question {
 			return func(i int) bool {
 				i &= probeMask
@@ -398,6 +412,25 @@ func clientSubject(ctx context.Context, a *agent, name string, mode client.Mode,
 			}
 		},
 	}, nil
+}
+
+func clientBatches(c *client.Client) *subject {
+	const batch = 16
+	return &subject{
+		name: "revokd client.CheckBatch of 16, Full", batch: batch,
+		ask: func(p *probes, _ int) question {
+			room := make([]revocation.Verdict, 0, batch)
+			return func(i int) bool {
+				first := i * batch & probeMask
+				for j, v := range c.CheckBatch(room, p.claims[first:first+batch]) {
+					if v.Status != status(p.want[first+j]) {
+						return false
+					}
+				}
+				return true
+			}
+		},
+	}
 }
 
 // newToken is measured for what is not found only: it asks for a key once.

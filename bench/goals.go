@@ -22,9 +22,10 @@ const (
 	batchKeys = "revokd ttlstore, batch of 128"
 	redisTCP  = "Redis EXISTS, go-redis, TCP"
 
-	mapLock    = "map + RWMutex"
-	otterCache = "otter"
-	clientFull = "revokd client.Check, Full"
+	mapLock      = "map + RWMutex"
+	otterCache   = "otter"
+	otterDefault = "otter, default clock"
+	clientFull   = "revokd client.Check, Full"
 )
 
 // Hints name a profile that -profile writes, and what would have to change.

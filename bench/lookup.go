@@ -19,6 +19,7 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 	"github.com/golang-jwt/jwt/v5"
+	"github.com/maypok86/otter/v2"
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/revocation"
@@ -250,7 +251,12 @@ func subjects(ctx context.Context, r *Result, o options, dir string, n int, now 
 	// From here on the collector would run for seconds through the maps of the others and disturb everybody: the scenario memory says what it costs.
 	runtime.GC()
 	debug.SetGCPercent(-1)
-	ot, err := otterSubject(n)
+	plain, err := otterSubject(otterDefault, n, nil)
+	if err != nil {
+		return list, end, err
+	}
+	list = append(list, plain)
+	ot, err := otterSubject(otterCache, n, otter.NewCoarseClock(time.Second))
 	if err != nil {
 		return list, end, err
 	}
@@ -282,7 +288,10 @@ func underWrites(ctx context.Context, r *Result, list []*subject, n, rounds int,
 				s.churn()
 			}
 			quiet, busy := histogram(), histogram()
-			next, err := single(slot/2, s.ask(p, 0), p.touch, round*30_011, quiet)
+			next, err := single(slot/2, s.ask(p, 0), p.touch, round*30_011, histogram()) // both measurements find warm caches
+			if err == nil {
+				next, err = single(slot/2, s.ask(p, 0), p.touch, next, quiet)
+			}
 			if err != nil {
 				return fmt.Errorf("%s: %w", s.name, err)
 			}

@@ -49,7 +49,10 @@ var holders = []struct {
 	{"revokd client, Filter", func(_ int, arg string) (any, int64, int64, error) { return holdClient(arg, client.Filter) }},
 	{"map[string]int64 + RWMutex", func(n int, _ string) (any, int64, int64, error) { return mapSubject(n, time.Now()), 0, 0, nil }},
 	{"sync.Map", func(n int, _ string) (any, int64, int64, error) { return syncMapSubject(n, time.Now()), 0, 0, nil }},
-	{"otter", func(n int, _ string) (any, int64, int64, error) { s, err := otterSubject(n); return s, 0, 0, err }},
+	{"otter", func(n int, _ string) (any, int64, int64, error) {
+		s, err := otterSubject(otterCache, n, nil)
+		return s, 0, 0, err
+	}},
 	{"KrakenD bloomfilter, optimal, 1e-3", func(n int, _ string) (any, int64, int64, error) {
 		return krakendSubject(n, new(atomic.Int64)), 0, 0, nil
 	}},

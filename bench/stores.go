@@ -298,9 +298,9 @@ func syncMapSubject(n int, now time.Time) *subject {
 	}
 }
 
-func otterSubject(n int) (*subject, error) {
+// otterSubject is the cache with a clock; nil is its default, which reads the time in each call.
+func otterSubject(name string, n int, clock otter.Clock) (*subject, error) {
 	// Without a maximum: with one it drops live entries.
-	clock := otter.NewCoarseClock(time.Second)
 	c, err := otter.New(&otter.Options[string, struct{}]{InitialCapacity: n, Clock: clock, ExpiryCalculator: otter.ExpiryWriting[string, struct{}](lifetime)})
 	if err != nil {
 		return nil, err
@@ -309,7 +309,7 @@ func otterSubject(n int) (*subject, error) {
 		c.Set(key(i), struct{}{})
 	}
 	return &subject{
-		name: otterCache, close: func() { c.StopAllGoroutines(); clock.Stop() },
+		name: name, close: func() { c.StopAllGoroutines() },
 		ask: func(p *probes, _ int) question {
 			return func(i int) bool {
 				i &= probeMask

@@ -20,7 +20,7 @@ type Client interface {
 
 	// CheckID judges a token of which only the jti is known. It does not keep the text.
 	CheckID(jti string) (revocation.Verdict, error)
-	// CheckPast judges the id of the last CheckID again, without its revocations that have ended by now, in Unix milliseconds.
+	// CheckPast judges the id of the last CheckID again, without the revocations of that id that have ended by now, in Unix milliseconds.
 	CheckPast(now int64) revocation.Verdict
 	// CheckToken verifies and judges a JWT.
 	CheckToken(ctx context.Context, jwt string) (revocation.Verdict, error)

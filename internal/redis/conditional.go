@@ -2,24 +2,46 @@ package redis
 
 import (
 	"hash/maphash"
-	"sync"
+	"time"
 )
 
 // idLocks orders the writes whose answer depends on an earlier revocation. Of several clients that set one key with NX, only one may succeed.
-type idLocks [1024]sync.Mutex
+type idLocks struct {
+	seed  maphash.Seed
+	taken [1024]chan struct{}
+}
 
-var lockSeed = maphash.MakeSeed()
+// lockWait limits the wait for a lock. While writes hang, the repeats of a client would otherwise each wait for all earlier ones.
+const lockWait = 10 * time.Second
 
-func (l *idLocks) of(id string) *sync.Mutex {
-	return &l[maphash.String(lockSeed, id)%uint64(len(l))]
+func newIDLocks() *idLocks {
+	l := &idLocks{seed: maphash.MakeSeed()}
+	for i := range l.taken {
+		l.taken[i] = make(chan struct{}, 1)
+	}
+	return l
+}
+
+// lock returns nil if the lock stays taken for too long.
+func (l *idLocks) lock(id string) (unlock func()) {
+	taken := l.taken[maphash.String(l.seed, id)%uint64(len(l.taken))]
+	select {
+	case taken <- struct{}{}:
+		return func() { <-taken }
+	case <-time.After(lockWait):
+		return nil
+	}
 }
 
 // putIf is put for options that depend on whether the key exists.
 func (c *conn) putIf(key, value []byte, r Revocation, o options, reply string) {
 	out := c.reply() // may wait for the client, so it comes before the lock
-	lock := c.server.locks.of(r.JWT + r.JTI)
-	lock.Lock()
-	defer lock.Unlock()
+	unlock := c.server.locks.lock(r.JWT + r.JTI)
+	if unlock == nil {
+		c.wrong(errLocked)
+		return
+	}
+	defer unlock()
 	e, err := c.look(key)
 	if err != nil {
 		c.wrong(lineOf(err))

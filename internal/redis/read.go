@@ -36,18 +36,13 @@ func (c *conn) look(key []byte) (e entry, err error) {
 	}
 	e.prefix = name.Prefix
 	// Revocations count a little longer than their time, but a key is gone when its time is over. Such a revocation must not hide another answer.
-	var now int64
-	if v.Status == revocation.Revoked && !name.JWT {
+	if v.Status == revocation.Revoked && !name.JWT && c.left(int64(v.Rule.ExpiresAt)) == 0 {
 		wall, guarded := c.server.cfg.Clock()
-		if now = min(wall, guarded); int64(v.Rule.ExpiresAt)*1000 <= now {
-			v = c.client.CheckPast(now)
-		}
+		v = c.client.CheckPast(min(wall, guarded))
 	}
 	switch v.Status {
 	case revocation.Revoked:
-		if until := int64(v.Rule.ExpiresAt); name.JWT || until*1000 > now {
-			e.revoked, e.until = true, until
-		}
+		e.revoked, e.until = true, int64(v.Rule.ExpiresAt)
 	case revocation.Active:
 	default:
 		return e, Unjudged(v.Cause, "")

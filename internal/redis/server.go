@@ -44,7 +44,7 @@ type Server struct {
 	counters *counters
 	values   values
 	streaks  streaks
-	locks    idLocks
+	locks    *idLocks
 	buffers  atomic.Int64 // see reader.shared
 	ids      atomic.Int64 // of connections
 	ending   atomic.Bool  // no more commands are read
@@ -58,7 +58,7 @@ func New(cfg Config) *Server {
 	if cfg.Keys == nil {
 		cfg.Keys = new(Keys)
 	}
-	s := &Server{cfg: cfg, counters: newCounters(), conns: map[net.Conn]struct{}{}, values: values{stated: cfg.Value, file: valuesFile{cfg.ValuesFile, cfg.Secret}}}
+	s := &Server{cfg: cfg, counters: newCounters(), locks: newIDLocks(), conns: map[net.Conn]struct{}{}, values: values{stated: cfg.Value, file: valuesFile{cfg.ValuesFile, cfg.Secret}}}
 	if err := s.values.load(); err != nil {
 		cfg.Logger.Warn("keys have the default value until another one is written", "error", err)
 	}

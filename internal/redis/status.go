@@ -101,6 +101,7 @@ const (
 // Errors of our own. phpredis returns false for those that begin with ERR, as it does for a missing key. So what an application could take for "not revoked" begins otherwise.
 const (
 	errMemory   = "TRYAGAIN too many long commands at once"
+	errLocked   = "TRYAGAIN an earlier write has not ended"
 	errValue    = "REFUSED the value is too long: revokd remembers at most 1024 bytes"
 	errInUse    = "REFUSED the value says that the token is not revoked, and revokd keeps revoked tokens only: keep a list of tokens in use in Redis"
 	errNames    = "REFUSED revokd stores fingerprints and cannot list keys"

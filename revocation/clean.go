@@ -16,11 +16,34 @@ import (
 // or JSON. It refuses texts that name nobody, because a revocation of them would be accepted and have no effect: an empty text, a whole token in the place of
 // an id, and the words that programs write for a missing value, such as undefined. Errors are *FieldError and do not contain the text.
 func Clean(name, text string) (string, error) {
+	if name != "token" && tidy(text) {
+		return text, nil
+	}
+	return clean(name, text)
+}
+
+// inID marks the bytes of ordinary ids, issuers and mail addresses.
+var inID = func() (in [256]bool) {
+	for c := range rune(utf8.RuneSelf) {
+		in[c] = inToken(c) || strings.ContainsRune(":/@|", c)
+	}
+	return in
+}()
+
+// tidy recognises most ids that clean would return unchanged. Without it, cleaning takes a third of a request in a bulk load.
+func tidy(text string) bool {
+	for _, c := range []byte(text) {
+		if !inID[c] {
+			return false
+		}
+	}
+	return text != "" && len(text) <= MaxValueBytes && !slices.Contains(nobody, text) && !strings.EqualFold(text, "Bearer") &&
+		!strings.HasSuffix(text, ".0") && !strings.HasPrefix(text, "mailto:") && !strings.Contains(text, "ey")
+}
+
+func clean(name, text string) (string, error) {
 	refuse := func(kind, what, limit string) (string, error) {
 		return "", &FieldError{Field: name, Kind: kind, ValueKind: what, Limit: limit}
-	}
-	if isUUID(text) { // as most ids are: nothing is around it
-		return text, nil
 	}
 	if !utf8.ValidString(text) {
 		return refuse("malformed", "string", "must be valid UTF-8")

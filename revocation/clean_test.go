@@ -101,6 +101,31 @@ func TestClean(t *testing.T) {
 }
 
 // FuzzClean: what is clean stays as it is.
+func TestTidyIsClean(t *testing.T) {
+	parts := append([]string{
+		"", "a", "42", ".0", ".", "-", "_", ":", "/", "@", "|", "bearer", "mailto:", "https://id.example", "1.2E", "+15", " ", ",", "'", "\u200b",
+		"eyJhbGciOiJIUzI1NiJ9.e30.c2ln", "1b4e28ba-2fa1-11d2-883f-0016d3cca427", strings.Repeat("x", MaxValueBytes),
+	}, nobody...)
+	quick := 0
+	for _, a := range parts {
+		for _, b := range parts {
+			for _, c := range parts {
+				text := a + b + c
+				if !tidy(text) {
+					continue
+				}
+				quick++
+				if id, err := clean("jti", text); id != text || err != nil {
+					t.Errorf("%q is tidy, but becomes %q: %v", text, id, err)
+				}
+			}
+		}
+	}
+	if quick == 0 {
+		t.Error("no text is tidy")
+	}
+}
+
 func FuzzClean(f *testing.F) {
 	for _, seed := range []string{"a", ` "Bearer 'a'" `, "``", "Bearer Bearer", "“", "\uFEFF"} {
 		f.Add(seed)

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// Neighbouring shards write to the line between them at the same time, each under its own lock.
+// Neighbouring shards write to the line between them at the same time, each under its own lock. A wrong owner rarely loses a key, but the race detector
+// reports it.
 func TestSharedLineLosesNoKey(t *testing.T) {
 	const border, each = 1 << 63, 16
 	s := newStore(t, Config{Shards: 2})

@@ -22,3 +22,12 @@ func mapMemory(size int) (whole, use []byte, err error) {
 }
 
 func unmapMemory(whole []byte) error { return unix.Munmap(whole) }
+
+// dropPages returns the whole huge pages of a free piece to the system, and keeps their addresses. A replaced filter may wait long for its next use.
+func dropPages(words []uint64) {
+	at := unsafe.Pointer(unsafe.SliceData(words))
+	skip := -int(uintptr(at)) & (hugeBytes - 1)
+	if size := (len(words)*8 - skip) / hugeBytes * hugeBytes; size > 0 {
+		_ = unix.Madvise(unsafe.Slice((*byte)(unsafe.Add(at, skip)), size), unix.MADV_DONTNEED) // otherwise the pages stay
+	}
+}

@@ -9,3 +9,5 @@ const canMap = false
 func mapMemory(int) (whole, use []byte, err error) { return nil, nil, errors.ErrUnsupported }
 
 func unmapMemory([]byte) error { return nil }
+
+func dropPages([]uint64) {}

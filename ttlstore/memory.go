@@ -102,6 +102,7 @@ func (m *memory) give(words []uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.closed {
+		dropPages(words)
 		m.put(words)
 	}
 }

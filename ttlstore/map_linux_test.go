@@ -1,0 +1,33 @@
+package ttlstore
+
+import (
+	"testing"
+	"unsafe"
+)
+
+// The neighbours of a free piece are in use, so only pages that lie within it may go.
+func TestDropPages(t *testing.T) {
+	const page = hugeBytes / 8
+	whole, use, err := mapMemory(3 * hugeBytes)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = unmapMemory(whole) })
+	words := unsafe.Slice((*uint64)(unsafe.Pointer(&use[0])), 3*page)
+	for _, c := range []struct{ from, to, goneFrom, goneTo int }{
+		{8, 16, 0, 0},
+		{8, 2*page - 8, 0, 0},
+		{8, 3*page - 8, page, 2 * page},
+		{0, 2 * page, 0, 2 * page},
+	} {
+		for i := range words {
+			words[i] = 1
+		}
+		dropPages(words[c.from:c.to])
+		for i, w := range words {
+			if gone := i >= c.goneFrom && i < c.goneTo; gone != (w == 0) {
+				t.Fatalf("%+v: word %d is %d", c, i, w)
+			}
+		}
+	}
+}

@@ -79,7 +79,7 @@ type Store struct {
 	shift  uint                    // shift from a key's high half to the number of its shard
 	memory *memory                 // apart from the Store: cleanups refer to it, and must not keep the Store
 	tables []atomic.Pointer[table] // the tables that readers use, by shard
-	places []atomic.Uint64         // where the slots of these tables are: see [table.place]
+	places []place                 // where the slots and items of these tables are
 	shards []shard
 
 	items  atomic.Int64
@@ -116,7 +116,7 @@ func New(cfg Config) (*Store, error) {
 	}
 	s := &Store{
 		cfg: cfg, shift: uint(64 - bits.TrailingZeros(uint(cfg.Shards))), memory: new(memory),
-		tables: make([]atomic.Pointer[table], cfg.Shards), places: make([]atomic.Uint64, cfg.Shards), shards: make([]shard, cfg.Shards),
+		tables: make([]atomic.Pointer[table], cfg.Shards), places: make([]place, cfg.Shards), shards: make([]shard, cfg.Shards),
 	}
 	s.memory.init(cfg.MaxBytes, cfg.Heap)
 	for i := range s.tables {
@@ -161,9 +161,15 @@ func (s *Store) Lookup(k Key, now uint32) (Item, bool) {
 // because each takes as long as half a lookup in a small store.
 func (s *Store) Approach(hi uint64) {
 	n := s.shardOf(Key{Hi: hi})
-	place := s.places[n].Load()
+	place := s.places[n].slots.Load()
 	b, _ := bits.Mul64(spread(hi), place&maxBuckets)
 	prefetch(uintptr(unsafe.Pointer(s.tables[n].Load())), uintptr(place>>bucketBits*lineBytes+b*lineBytes))
+	if place&maxBuckets <= fewBuckets { // the item is probably among the first ten
+		at := s.places[n].items.Load()
+		prefetch(at, at+lineBytes)
+		prefetch(at+2*lineBytes, at+3*lineBytes)
+		prefetch(at+4*lineBytes, at+5*lineBytes)
+	}
 }
 
 // maxTries is the number of times that a lookup reads an item while it is being changed. Then it waits for the lock of the shard.

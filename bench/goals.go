@@ -30,12 +30,12 @@ const (
 
 // Hints name a profile that -profile writes, and what would have to change.
 const (
-	hintLookup  = "`-scenario lookup -profile DIR`, lookup.cpu.pprof: siphash and the filter line. One access to memory that is in no cache is the floor; a cheaper keyed hash would take what is left (ADR 3)"
-	hintSitu    = "`-scenario lookup -profile DIR`, lookup.cpu.pprof, below inSitu: six SipHash-2-4 of 34 ns each with cold code. Needs another fingerprint, that is another format (ADR 3)"
+	hintLookup  = "BenchmarkCheck and the instruction counts in profiles.txt: SipHash, then one line of the filter, which cannot be requested before the hash ends. The rows \"floor\" and \"one key, hashed\" show what these two cost alone. A cheaper hash is another format (ADR 3)"
+	hintSitu    = "BenchmarkInSitu in profiles.txt: three SipHashes and six lines of the filter, with cold caches. A cheaper hash is another format (ADR 3)"
 	hintSpread  = "`-scenario everywhere,micro -profile DIR`, node-Propagation*.pprof: all nodes share the cores, so the p99 is waiting for a core. Needs less work for each record, or more cores"
 	hintBulk    = "`-scenario micro -profile DIR`, node-Propagation*.pprof: the table's misses of the cache, five times for each record. Needs requests for a run of records before the first is merged (ADR 7)"
 	hintCatchUp = "`-scenario micro -profile DIR`, node-Difference*.pprof: the scan and the merge of each record (ADR 7)"
-	hintStart   = "node.BenchmarkStart with -cpuprofile: merging each record into the table, one core; reading shards in parallel is not done"
+	hintStart   = "node.BenchmarkStart with -cpuprofile: merging each record into the table"
 	hintWrites  = "`-scenario writes -profile DIR`, writes.cpu.pprof: planning and hashing before the journal; the agent's share is in HTTP/2 and protobuf"
 	hintRedis   = "`revokd agent --pprof-addr`, while `-scenario redis` runs: system calls and waiting for a core"
 	hintGateway = "`revokd agent --pprof-addr`, while `-scenario gateway` runs: nearly all of it is system calls and waiting for a core"
@@ -65,10 +65,12 @@ func goals() []goal {
 		}{
 			{"a whole check over a map + RWMutex", lookup(n), tableCheck, mapLock, "p50", [3]float64{2.2, 0.75, 0.45}, false},
 			{"a whole check over otter", lookup(n), tableCheck, otterCache, "p50", [3]float64{1.1, 0.9, 0.7}, false},
+			{"a whole check over otter with its default clock", lookup(n), tableCheck, otterDefault, "p50", [3]float64{1.1, 0.9, 0.7}, false},
 			{"six shapes over six maps", lookup(n), tableSix, sixMaps, "p50", [3]float64{2.4, 0.85, 0.65}, false},
 			{"a hit over a map + RWMutex", hit, tableCheck, mapLock, "p50", [3]float64{2, 1, 1}, false},
 			{"client.Check over the table's", lookup(n), clientFull, tableCheck, "p50", [3]float64{1.6, 1.3, 1.2}, false},
 			{"back to back on all cores, over otter", lookup(n), tableCheck, otterCache, "all cores", [3]float64{0.4, 1.2, 1.3}, true},
+			{"the same over otter with its default clock", lookup(n), tableCheck, otterDefault, "all cores", [3]float64{0.4, 1.2, 1.3}, true},
 		} {
 			list = append(list, goal{
 				what: g.what + ", " + size(n), figure: [3]string{g.table, g.figure, g.metric}, over: [3]string{g.table, g.over, g.metric},

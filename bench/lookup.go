@@ -112,7 +112,7 @@ func lookupRounds(ctx context.Context, r *Result, list []*subject, n, rounds int
 		p := newProbes(n, hits, now)
 		id := fmt.Sprintf("lookup/%d/%g", n, hits*100)
 		title := map[float64]string{0: "nothing is found", 0.01: "1 % are revoked", 1: "all are revoked"}[hits]
-		r.table(Table{ID: id, Title: fmt.Sprintf("%s records, %s", size(n), title), Reference: tableCheck, Ratio: "p50", Note: "p50 to p99.9 of calls one at a time; calls/s back to back."})
+		r.table(Table{ID: id, Title: fmt.Sprintf("%s records, %s", size(n), title), Reference: tableCheck, Ratio: "p50", Note: "p50 to p99.9 of calls one at a time; calls/s back to back. A batch is divided by its size, which hides its slowest checks."})
 		progress("%s records, %s: %d subjects, %d rounds", size(n), title, len(list), rounds)
 		params := map[string]float64{"records": float64(n), "hits": hits}
 		curves := map[string]*hdrhistogram.Histogram{}

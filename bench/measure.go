@@ -69,7 +69,7 @@ func backToBack(d time.Duration, goroutines int, ask func(worker int) question, 
 	for w := range goroutines {
 		wg.Go(func() {
 			q := ask(w)
-			i := first + w*(probeMask*8/7)/goroutines // far apart, so that no core fills the cache for another
+			i := first + w*(probeMask*6/7)/goroutines // far apart, so that no core fills the cache for another
 			n := 0
 			for time.Since(began) < d {
 				for range 32 {

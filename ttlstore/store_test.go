@@ -592,7 +592,7 @@ func TestChurn(t *testing.T) {
 		}
 		return least
 	}
-	var bytes int64
+	var bytes, got int64
 	for round := range rounds {
 		now := uint32(round * 10_000)
 		for i := range size {
@@ -601,11 +601,12 @@ func TestChurn(t *testing.T) {
 		if got := s.Sweep(now + 10_000); got.Expired != size {
 			t.Fatalf("round %d: %+v", round, got)
 		}
-		if round == rounds/3 {
-			bytes = settled()
+		// Every round settles. Otherwise up to gcBytes wait for the collector, and a small store keeps the regions that it maps meanwhile.
+		if got = settled(); round == rounds/3 {
+			bytes = got
 		}
 	}
-	if got := settled(); got > bytes*3/2 || s.Stats().Items != 0 {
+	if got > bytes*3/2 || s.Stats().Items != 0 {
 		t.Fatalf("%d bytes after %d rounds, %d after a third of them", got, rounds, bytes)
 	}
 	for n := range s.tables {

@@ -226,9 +226,6 @@ func options(list []Option) (w write, o *revokdv1.WriteOptions, reason revokdv1.
 	return w, o, reason, nil
 }
 
-// attempts is the number of nodes on which a write is tried.
-const attempts = 5
-
 type writeCall = func(ctx context.Context, s revokdv1connect.RevocationServiceClient, attempt int) (*connect.Response[revokdv1.RevokeResponse], error)
 
 // do carries out a write on the node in use, or on another one if that does not answer. It waits until this replica holds the result.
@@ -257,44 +254,6 @@ func (c *Client) do(ctx context.Context, call writeCall) (Receipt, error) {
 
 func notConfirmed(r Receipt) error {
 	return fmt.Errorf("%w: %d have confirmed it, %d have not", ErrNotConfirmed, len(r.Confirmed), len(r.Unconfirmed))
-}
-
-// try calls one node after another, beginning with the one in use. It stops at the first answer, or at an error that another attempt cannot mend. attempt
-// counts from 0.
-func (c *Client) try(ctx context.Context, call func(ctx context.Context, s revokdv1connect.RevocationServiceClient, attempt int) error) error {
-	var errs error
-	for attempt := range attempts {
-		addrs := c.addresses(ctx)
-		if len(addrs) == 0 {
-			errs = errors.New("no address")
-		} else {
-			addr := addrs[attempt%len(addrs)]
-			err := call(ctx, c.service(addr), attempt)
-			if err == nil {
-				return nil
-			}
-			errs = fmt.Errorf("%s: %w", addr, err)
-			if _, answered := receiptIn(err); answered || !retriable(err) && ctx.Err() == nil {
-				return errs
-			}
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("%w: %w", ErrUnavailable, errors.Join(ctx.Err(), errs))
-		case <-time.After(c.backoff(attempt)):
-		}
-	}
-	return fmt.Errorf("%w: %w", ErrUnavailable, errs)
-}
-
-// retriable reports whether another node may accept what one has refused. Queues, disks, rates and quotas are counted on each node. A node that goes away
-// during a call can cause any of the other codes.
-func retriable(err error) bool {
-	switch connect.CodeOf(err) {
-	case connect.CodeUnavailable, connect.CodeResourceExhausted, connect.CodeAborted, connect.CodeInternal, connect.CodeUnknown, connect.CodeCanceled, connect.CodeDeadlineExceeded:
-		return true
-	}
-	return false
 }
 
 // writeTime estimates the time of the nodes, in Unix milliseconds. It is the later of this machine's clock and the cluster's guarded time, so that a slow clock

@@ -62,14 +62,12 @@ func TestClientBulkFailover(t *testing.T) {
 		t.Fatal("invalid run: no node was killed meanwhile")
 	}
 	t.Logf("%d items, %d kills: %d revoked, %d covered", n, kills, o.b.Revoked, o.b.Covered)
-	missing := 0
+	verdicts := make(map[string]int)
 	for i := range n {
-		if verdict(c, fmt.Sprint("bulk-", i)) != revocation.Revoked {
-			missing++
-		}
+		verdicts[verdict(c, fmt.Sprint("bulk-", i)).String()]++
 	}
-	if missing > 0 {
-		t.Errorf("%d of %d acknowledged items are not there", missing, n)
+	if verdicts[revocation.Revoked.String()] != n {
+		t.Errorf("the verdicts of %d acknowledged items are %v; the client: %+v", n, verdicts, c.Status())
 	}
 }
 

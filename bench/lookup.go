@@ -287,6 +287,7 @@ func underWrites(ctx context.Context, r *Result, list []*subject, n, rounds int,
 			for s.written < passing { // so that keys go from the first round on
 				s.churn()
 			}
+			s.settle()
 			quiet, busy := histogram(), histogram()
 			next, err := single(slot/2, s.ask(p, 0), p.touch, round*30_011, histogram()) // both measurements find warm caches
 			if err == nil {
@@ -298,6 +299,7 @@ func underWrites(ctx context.Context, r *Result, list []*subject, n, rounds int,
 			stop := write(s, rate)
 			_, err = single(slot, s.ask(p, 0), p.touch, next, busy)
 			wrote := stop()
+			s.settle()
 			if err != nil {
 				return fmt.Errorf("%s under writes: %w", s.name, err)
 			}
@@ -328,28 +330,29 @@ func (s *subject) churn() {
 	s.written++
 }
 
+// settle waits for the end of a sweep, which would disturb the next measurement.
+func (s *subject) settle() {
+	if s.sweeping != nil {
+		s.sweeping <- struct{}{}
+		<-s.sweeping
+	}
+}
+
 // write lets keys come and go at a rate; stop returns the rate that was reached.
 func write(s *subject, rate int) (stop func() float64) {
-	done := make(chan struct{})
+	var done atomic.Bool
 	var wg sync.WaitGroup
 	began := time.Now()
 	written := 0
 	wg.Go(func() {
-		t := time.NewTicker(time.Millisecond)
-		defer t.Stop()
-		for {
-			select {
-			case <-done:
-				return
-			case <-t.C:
-			}
-			for due := int(time.Since(began).Seconds() * float64(rate)); written < due; written++ {
+		for ; !done.Load(); time.Sleep(time.Millisecond) {
+			for due := int(time.Since(began).Seconds() * float64(rate)); written < due && !done.Load(); written++ {
 				s.churn()
 			}
 		}
 	})
 	return func() float64 {
-		close(done)
+		done.Store(true)
 		wg.Wait()
 		return float64(written) / time.Since(began).Seconds()
 	}

@@ -41,6 +41,8 @@ type subject struct {
 	close func()
 
 	written int // keys that were put
+	// sweeping is full while a sweep runs that put has started; may be nil.
+	sweeping chan struct{}
 	// inBatches is the same store, asked for several tokens at once; may be nil.
 	inBatches *subject
 }
@@ -144,6 +146,7 @@ func tableSubject(name string, n, shapes int, now time.Time) (*subject, error) {
 	if err != nil {
 		return nil, err
 	}
+	sweeping := make(chan struct{}, 1)
 	later := ms // guarded time of the writer, a thousand times as fast: what it writes lives a second and the slack of ten minutes
 	return &subject{
 		name: name, close: func() { _ = t.Close() },
@@ -163,10 +166,15 @@ func tableSubject(name string, n, shapes int, now time.Time) (*subject, error) {
 			if err != nil {
 				panic(err) // an unknown shape or a full table: this program's fault
 			}
-			if i%5000 == 0 { // every 50 ms at the rate of writes
-				t.Sweep(later)
+			if i%5000 == 0 && len(sweeping) == 0 { // every 50 ms at the rate of writes, unless a sweep takes longer
+				sweeping <- struct{}{}
+				go func(at int64) { // beside the writer, as in a node
+					t.Sweep(at)
+					<-sweeping
+				}(later)
 			}
 		},
+		sweeping: sweeping,
 	}, nil
 }
 

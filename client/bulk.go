@@ -82,7 +82,7 @@ type CountedNote struct {
 // RevokeAll revokes any number of items, in order, and returns when all of them are settled. It calls progress, unless nil, after every few thousand items.
 //
 // A refused item does not stop the others. When a node goes away, the client sends the unacknowledged items to another node. Repeating an item is harmless: its
-// cutoff stays the one that the first attempt took. The error says why RevokeAll stopped early; the items that Bulk.Acknowledged counts are done. The error
+// cutoff stays that of the first attempt, if nodes allow. The error says why RevokeAll stopped early; the items that Bulk.Acknowledged counts are done. The error
 // matches [ErrNotConfirmed] when too few voters confirmed in time (the items are durable on one node), and [ErrUnavailable] when no node answered. The options
 // [IssuedBefore], [ExpiresAt] and [IdempotencyKey] are refused, because they belong to single items.
 //
@@ -124,7 +124,6 @@ type bulk struct {
 // run is a series of items that are acknowledged together.
 type run struct {
 	began    time.Duration // when its first item came, on the monotonic clock
-	at       int64         // the same moment on the wall clock, in Unix milliseconds; the cutoff of a second attempt
 	read     int64         // items taken from the sequence
 	requests []*revokdv1.RevokeRequest
 	index    []int64 // position of each request in the sequence
@@ -135,7 +134,7 @@ type run struct {
 func (b *bulk) add(item Item) {
 	r := &b.run
 	if r.read == 0 {
-		r.began, r.at = b.client.cfg.clock.Mono(), b.client.writeTime()
+		r.began = b.client.cfg.clock.Mono()
 	}
 	index := b.total.Acknowledged + r.read
 	r.read++
@@ -252,11 +251,12 @@ func (b *bulk) send(ctx context.Context) (Bulk, error) {
 		return Bulk{}, ctx.Err()
 	}
 	c := b.client
+	at := c.writeTime()
 	var step Bulk
 	err := c.try(ctx, func(ctx context.Context, s revokdv1connect.RevocationServiceClient, attempt int) (err error) {
-		if attempt == 1 {
+		if attempt > 0 {
 			for i, req := range b.run.requests {
-				b.run.requests[i] = c.fixCutoff(req, b.run.at)
+				b.run.requests[i] = c.fixCutoff(req, at)
 			}
 		}
 		step, err = b.stream(ctx, s)

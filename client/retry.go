@@ -48,7 +48,7 @@ func (c *Client) try(ctx context.Context, call func(ctx context.Context, s revok
 	}
 }
 
-var errNoAddress = errors.New("no address")
+var errNoAddress = errors.New("no address: the names of the nodes do not resolve")
 
 // pause waits between two attempts of a write. It returns false if ctx ends first.
 func (c *Client) pause(ctx context.Context, attempt int) bool {

@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
+	"github.com/hashicorp/go-hclog"
 
+	"github.com/revokd/revokd/internal/clock"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -107,4 +109,19 @@ func TestWriteFindsANode(t *testing.T) {
 			}
 		})
 	}
+}
+
+// While no name resolves, the client says so and pauses like after any other failure.
+func TestFollowWithoutAddress(t *testing.T) {
+	c := &Client{cfg: Config{MinBackoff: time.Hour, MaxBackoff: time.Hour, clock: clock.System()}, log: hclog.NewNullLogger()}
+	go c.follow(t.Context())
+	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
+		c.mu.Lock()
+		err := c.lastError
+		c.mu.Unlock()
+		if errors.Is(err, errNoAddress) {
+			return
+		}
+	}
+	t.Error("the client does not name the cause")
 }

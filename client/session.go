@@ -48,30 +48,34 @@ func (s *stream) signal() {
 
 // follow holds sessions with one node after another until ctx ends.
 func (c *Client) follow(ctx context.Context) {
-	attempt := 0
-	for ctx.Err() == nil {
-		for _, addr := range c.addresses(ctx) {
-			began := c.cfg.clock.Mono()
-			err := c.session(ctx, addr)
-			if ctx.Err() != nil {
-				return
-			}
-			c.mu.Lock()
-			c.lastError = err
-			if c.node == addr {
-				c.node = ""
-			}
-			c.mu.Unlock()
-			c.log.Debug("no session", "node", addr, "error", err)
-			if c.cfg.clock.Mono()-began > settled {
-				attempt = 0
-			}
-			select {
-			case <-ctx.Done():
-				return
-			case <-time.After(c.backoff(attempt)):
-			}
-			attempt++
+	var untried []string
+	for attempt := 0; ; attempt++ {
+		if len(untried) == 0 {
+			untried = c.addresses(ctx)
+		}
+		began := c.cfg.clock.Mono()
+		addr, err := "", errNoAddress
+		if len(untried) > 0 {
+			addr, untried = untried[0], untried[1:]
+			err = c.session(ctx, addr)
+		}
+		if ctx.Err() != nil {
+			return
+		}
+		c.mu.Lock()
+		c.lastError = err
+		if c.node == addr {
+			c.node = ""
+		}
+		c.mu.Unlock()
+		c.log.Debug("no session", "node", addr, "error", err)
+		if c.cfg.clock.Mono()-began > settled {
+			attempt = 0
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(c.backoff(attempt)):
 		}
 	}
 }

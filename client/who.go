@@ -7,7 +7,6 @@ import (
 
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
-	"github.com/revokd/revokd/revocation"
 )
 
 // Who names the owner of tokens by role: user, session, client or tenant. The node knows which claim has the role. The user, for example, is in sub for most
@@ -82,20 +81,4 @@ func (c *Client) unblock(ctx context.Context, req *revokdv1.UnblockRequest, o []
 	return c.do(ctx, func(ctx context.Context, s revokdv1connect.RevocationServiceClient, _ int) (*connect.Response[revokdv1.RevokeResponse], error) {
 		return s.Unblock(ctx, connect.NewRequest(req))
 	})
-}
-
-// matchOfWho returns the match that a node would make of who.
-func (c *Client) matchOfWho(w *revokdv1.Who) (revocation.Match, error) {
-	text := func(s string) (v revocation.Value) {
-		if s != "" {
-			v = revocation.String(s)
-		}
-		return v
-	}
-	who := revocation.Who{User: text(w.GetUser()), Session: text(w.GetSession()), Client: text(w.GetClient()), Tenant: text(w.GetTenant())}
-	if w.Issuer != nil {
-		who.Issuer = revocation.String(w.GetIssuer())
-	}
-	place, err := c.held.Load().table.Policy().Find(who)
-	return place.Match, err
 }

@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"runtime"
 	"time"
 
 	"connectrpc.com/connect"
@@ -254,52 +253,6 @@ func (c *Client) do(ctx context.Context, call writeCall) (Receipt, error) {
 
 func notConfirmed(r Receipt) error {
 	return fmt.Errorf("%w: %d have confirmed it, %d have not", ErrNotConfirmed, len(r.Confirmed), len(r.Unconfirmed))
-}
-
-// writeTime estimates the time of the nodes, in Unix milliseconds. It is the later of this machine's clock and the cluster's guarded time, so that a slow clock
-// does not make a cutoff miss the latest tokens.
-func (c *Client) writeTime() int64 { return max(c.cfg.clock.Now().UnixMilli(), c.now.Load()) }
-
-// fixCutoff sets the cutoff that a node would have chosen at a given time. It leaves requests alone that have a cutoff or need none. The first node may have
-// carried out the request before it failed. A second node must not move the cutoff, which would revoke tokens issued meanwhile. The idempotency key goes,
-// because it belongs to the original request.
-func (c *Client) fixCutoff(req *revokdv1.RevokeRequest, at int64) *revokdv1.RevokeRequest {
-	if req.GetIssuedBefore() != nil || req.GetBelow() != nil || req.GetMatch() == nil && req.GetWho() == nil {
-		return req
-	}
-	m, err := matchOf(req.GetMatch())
-	if req.GetWho() != nil {
-		m, err = c.matchOfWho(req.GetWho())
-	}
-	if err != nil {
-		return req // the node says what is wrong
-	}
-	h := c.held.Load()
-	plan, err := h.table.Plan(revocation.Request{Match: m, Cutoff: req.GetKeep() != nil || len(req.GetKeeps()) > 0}, at, at)
-	runtime.KeepAlive(h)
-	if err != nil || plan.AlreadyExpired || plan.Main().Class != revocation.ClassIssuedBefore {
-		return req
-	}
-	fixed := proto.CloneOf(req)
-	fixed.IssuedBefore = timestamppb.New(time.UnixMilli(plan.Main().Value))
-	if fixed.GetOptions() != nil {
-		fixed.Options.IdempotencyKey = ""
-	}
-	return fixed
-}
-
-func matchOf(m *revokdv1.Match) (revocation.Match, error) {
-	values := map[string]revocation.Value{}
-	for name, v := range m.GetClaims() {
-		values[name] = revocation.String(v)
-	}
-	for name, v := range m.GetIntegers() {
-		values[name] = revocation.Int(v)
-	}
-	for name, v := range m.GetBooleans() {
-		values[name] = revocation.Bool(v)
-	}
-	return revocation.NewMatch(values)
 }
 
 // seenTimeout limits the wait for this replica if ctx has no deadline.

@@ -100,7 +100,6 @@ func TestClean(t *testing.T) {
 	}
 }
 
-// FuzzClean: what is clean stays as it is.
 func TestTidyIsClean(t *testing.T) {
 	parts := append([]string{
 		"", "a", "42", ".0", ".", "-", "_", ":", "/", "@", "|", "bearer", "mailto:", "https://id.example", "1.2E", "+15", " ", ",", "'", "\u200b",
@@ -126,6 +125,7 @@ func TestTidyIsClean(t *testing.T) {
 	}
 }
 
+// FuzzClean: what is clean stays as it is.
 func FuzzClean(f *testing.F) {
 	for _, seed := range []string{"a", ` "Bearer 'a'" `, "``", "Bearer Bearer", "“", "\uFEFF"} {
 		f.Add(seed)

@@ -273,7 +273,8 @@ func underWrites(ctx context.Context, r *Result, list []*subject, n, rounds int,
 	id := fmt.Sprintf("lookup-writes/%d", n)
 	r.table(Table{
 		ID: id, Title: fmt.Sprintf("%s records, 1 %% are revoked, while %s revocations/s come and go", size(n), size(rate)), Reference: tableCheck, Ratio: "p99",
-		Note: "Each store also holds about 60 000 revocations that pass. quiet: the same without writes, in the same round. Maps and otter are told which entries to delete; that is cheaper than finding them.",
+		Note: "Each store also holds about 60 000 revocations that pass. quiet: the same without writes, in the same round. Maps and otter are told which entries to delete; that is cheaper than finding them. " +
+			"The table finds them in a third goroutine, which competes for the cores.",
 	})
 	params := map[string]float64{"records": float64(n), "writes": rate}
 	for round := range rounds + 1 {

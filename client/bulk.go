@@ -253,8 +253,8 @@ func (b *bulk) send(ctx context.Context) (Bulk, error) {
 	c := b.client
 	at := c.writeTime()
 	var step Bulk
-	err := c.try(ctx, func(ctx context.Context, s revokdv1connect.RevocationServiceClient, attempt int) (err error) {
-		if attempt > 0 {
+	err := c.try(ctx, func(ctx context.Context, s revokdv1connect.RevocationServiceClient, maybeDone bool) (err error) {
+		if maybeDone {
 			for i, req := range b.run.requests {
 				b.run.requests[i] = c.fixCutoff(req, at)
 			}

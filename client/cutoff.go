@@ -36,7 +36,10 @@ func (c *Client) fixCutoff(req *revokdv1.RevokeRequest, at int64) *revokdv1.Revo
 	if !slices.ContainsFunc(place.Match.Names(), func(name string) bool { return name != "iss" }) {
 		return req // it needs a code, which confirms only an equal request
 	}
-	plan, err := h.table.Spell(revocation.Request{Match: place.Match, Also: place.Also, Cutoff: req.GetKeep() != nil || len(req.GetKeeps()) > 0}, at, at)
+	plan, err := h.table.Spell(revocation.Request{
+		Match: place.Match, Also: place.Also, Cutoff: req.GetKeep() != nil || len(req.GetKeeps()) > 0,
+		ExpiresAt: req.GetExpiresAt().AsTime().UnixMilli(), // 0 if there is none
+	}, at, at)
 	if err != nil || plan.AlreadyExpired || slices.ContainsFunc(plan.Revocations, func(r revocation.Revocation) bool { return r.Class != revocation.ClassIssuedBefore }) {
 		return req
 	}

@@ -3,6 +3,7 @@ package client
 import (
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -16,11 +17,12 @@ import (
 // dropping loses one write before it reaches the node.
 type dropping struct {
 	http.RoundTripper
+	op   string // the operation that fails
 	drop atomic.Bool
 }
 
-func dropWrite(c *Client) *dropping {
-	d := &dropping{RoundTripper: c.http.Transport}
+func dropWrite(c *Client, op string) *dropping {
+	d := &dropping{RoundTripper: c.http.Transport, op: op}
 	d.drop.Store(true)
 	c.http.Transport = d
 	return d
@@ -28,7 +30,7 @@ func dropWrite(c *Client) *dropping {
 
 func (d *dropping) RoundTrip(r *http.Request) (*http.Response, error) {
 	if strings.Contains(r.URL.Path, "/Revoke") && d.drop.Swap(false) {
-		return nil, errors.Join(errors.New("connection refused"), r.Body.Close())
+		return nil, errors.Join(&net.OpError{Op: d.op, Err: errors.New("the node is gone")}, r.Body.Close())
 	}
 	return d.RoundTripper.RoundTrip(r)
 }
@@ -80,7 +82,7 @@ func TestSecondAttemptRevokesNoLess(t *testing.T) {
 					t.Fatal(err)
 				}
 				c := open(t, Config{Addrs: []string{s.addr}, MinBackoff: time.Millisecond})
-				transport := dropWrite(c)
+				transport := dropWrite(c, "read")
 
 				iat := time.Now().Add(test.issued).Unix()
 				if err := test.revoke(c, written); err != nil || transport.drop.Load() {
@@ -101,7 +103,7 @@ func TestSecondAttemptRevokesNoLess(t *testing.T) {
 // Items may come slowly. The cutoff of each covers the tokens from before it came.
 func TestSecondAttemptOfALateItem(t *testing.T) {
 	c := open(t, Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}})
-	dropWrite(c)
+	dropWrite(c, "read")
 	token := claims(t, "t")
 	_, err := c.RevokeAll(t.Context(), func(yield func(Item) bool) {
 		if yield(Item{Match: Match{"iss": "i", "sub": "bob"}}) {
@@ -112,5 +114,18 @@ func TestSecondAttemptOfALateItem(t *testing.T) {
 	}, nil)
 	if v := c.Check(token); err != nil || v.Status != revocation.Revoked {
 		t.Errorf("the token is %s: %v", v.Status, err)
+	}
+}
+
+// After an attempt that reached no node, the next node plans the write. Its policy may be newer than the client's.
+func TestAttemptAfterADeadNode(t *testing.T) {
+	s := newServer(t, "127.0.0.1:0")
+	c := open(t, Config{Addrs: []string{s.addr}})
+	if err := s.node.SetPolicy(t.Context(), revocation.Policy{Default: revocation.Settings{SessionClaim: "family"}}); err != nil {
+		t.Fatal(err)
+	}
+	dropWrite(c, "dial")
+	if r, err := c.Revoke(t.Context(), Match{"iss": "i", "family": "7"}); err != nil || !r.UsableAfter.IsZero() {
+		t.Errorf("the session is usable after %s: %v", r.UsableAfter, err)
 	}
 }

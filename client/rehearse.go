@@ -59,7 +59,7 @@ func (c *Client) RehearseBlock(ctx context.Context, m Match, o ...Option) (Rehea
 }
 
 func (c *Client) rehearse(ctx context.Context, req *revokdv1.RehearseRequest) (r Rehearsal, err error) {
-	err = c.try(ctx, func(ctx context.Context, s revokdv1connect.RevocationServiceClient, _ int) error {
+	err = c.try(ctx, func(ctx context.Context, s revokdv1connect.RevocationServiceClient, _ bool) error {
 		res, err := s.Rehearse(ctx, connect.NewRequest(req))
 		if err != nil {
 			return err

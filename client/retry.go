@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"time"
 
 	"connectrpc.com/connect"
@@ -22,24 +23,31 @@ const (
 )
 
 // try calls one node after another, beginning with the one in use. No node gets a second call before each has had one. try stops at the first answer, or at an
-// error that another attempt cannot mend. attempt counts from 0.
-func (c *Client) try(ctx context.Context, call func(ctx context.Context, s revokdv1connect.RevocationServiceClient, attempt int) error) error {
+// error that another attempt cannot mend. maybeDone says that an earlier call may have been carried out.
+func (c *Client) try(ctx context.Context, call func(ctx context.Context, s revokdv1connect.RevocationServiceClient, maybeDone bool) error) error {
 	var untried []string
+	maybeDone := false
 	for attempt, limit := 0, attempts; ; attempt++ {
 		if len(untried) == 0 {
 			untried = c.addresses(ctx)
 		}
 		err := errNoAddress
 		if len(untried) > 0 {
-			if err = call(ctx, c.service(untried[0]), attempt); err == nil {
+			if err = call(ctx, c.service(untried[0]), maybeDone); err == nil {
 				return nil
 			}
 			err, untried = fmt.Errorf("%s: %w", untried[0], err), untried[1:]
 			if _, answered := receiptIn(err); answered || !retriable(err) && ctx.Err() == nil {
 				return err
 			}
-			if detail, _ := detailIn[*revokdv1.ErrorDetail](err); detail.GetKind() == "not_ready" {
+			detail, _ := detailIn[*revokdv1.ErrorDetail](err)
+			var failed *net.OpError
+			switch {
+			case detail.GetKind() == "not_ready":
 				limit = startAttempts
+			case detail.GetKind() == "clock", errors.As(err, &failed) && failed.Op == "dial":
+			default:
+				maybeDone = true
 			}
 		}
 		if attempt+1 == limit || !c.pause(ctx, attempt) {

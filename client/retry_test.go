@@ -95,7 +95,7 @@ func TestWriteFindsANode(t *testing.T) {
 			}
 			c.node = c.cfg.Addrs[0]
 			for range 30 { // the order of the other nodes is random
-				err := c.try(t.Context(), func(ctx context.Context, s revokdv1connect.RevocationServiceClient, _ int) error {
+				err := c.try(t.Context(), func(ctx context.Context, s revokdv1connect.RevocationServiceClient, _ bool) error {
 					_, err := s.Revoke(ctx, connect.NewRequest(&revokdv1.RevokeRequest{}))
 					return err
 				})

@@ -66,7 +66,7 @@ func (c *Client) block(ctx context.Context, req *revokdv1.BlockRequest, o []Opti
 	}
 	req.Reason, req.Comment, req.Options, req.ExpiresAt = reason, w.comment, opts, stamp(w.expiresAt)
 	return w.confirmed(opts, func() (Receipt, error) {
-		return c.do(ctx, func(ctx context.Context, s revokdv1connect.RevocationServiceClient, _ int) (*connect.Response[revokdv1.RevokeResponse], error) {
+		return c.do(ctx, func(ctx context.Context, s revokdv1connect.RevocationServiceClient, _ bool) (*connect.Response[revokdv1.RevokeResponse], error) {
 			return s.Block(ctx, connect.NewRequest(req))
 		})
 	})
@@ -78,7 +78,7 @@ func (c *Client) unblock(ctx context.Context, req *revokdv1.UnblockRequest, o []
 		return Receipt{}, err
 	}
 	req.Reason, req.Comment, req.Options = reason, w.comment, opts
-	return c.do(ctx, func(ctx context.Context, s revokdv1connect.RevocationServiceClient, _ int) (*connect.Response[revokdv1.RevokeResponse], error) {
+	return c.do(ctx, func(ctx context.Context, s revokdv1connect.RevocationServiceClient, _ bool) (*connect.Response[revokdv1.RevokeResponse], error) {
 		return s.Unblock(ctx, connect.NewRequest(req))
 	})
 }

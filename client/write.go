@@ -189,8 +189,8 @@ func (c *Client) revoke(ctx context.Context, req *revokdv1.RevokeRequest, o []Op
 	req.IssuedBefore, req.ExpiresAt, req.Keeps = stamp(w.issuedBefore), stamp(w.expiresAt), w.keeps
 	at := c.writeTime()
 	return w.confirmed(opts, func() (Receipt, error) {
-		return c.do(ctx, func(ctx context.Context, s revokdv1connect.RevocationServiceClient, attempt int) (*connect.Response[revokdv1.RevokeResponse], error) {
-			if attempt > 0 {
+		return c.do(ctx, func(ctx context.Context, s revokdv1connect.RevocationServiceClient, maybeDone bool) (*connect.Response[revokdv1.RevokeResponse], error) {
+			if maybeDone {
 				return s.Revoke(ctx, connect.NewRequest(c.fixCutoff(req, at)))
 			}
 			return s.Revoke(ctx, connect.NewRequest(req))
@@ -225,13 +225,13 @@ func options(list []Option) (w write, o *revokdv1.WriteOptions, reason revokdv1.
 	return w, o, reason, nil
 }
 
-type writeCall = func(ctx context.Context, s revokdv1connect.RevocationServiceClient, attempt int) (*connect.Response[revokdv1.RevokeResponse], error)
+type writeCall = func(ctx context.Context, s revokdv1connect.RevocationServiceClient, maybeDone bool) (*connect.Response[revokdv1.RevokeResponse], error)
 
 // do carries out a write on the node in use, or on another one if that does not answer. It waits until this replica holds the result.
 func (c *Client) do(ctx context.Context, call writeCall) (Receipt, error) {
 	var res *connect.Response[revokdv1.RevokeResponse]
-	err := c.try(ctx, func(ctx context.Context, s revokdv1connect.RevocationServiceClient, attempt int) (err error) {
-		res, err = call(ctx, s, attempt)
+	err := c.try(ctx, func(ctx context.Context, s revokdv1connect.RevocationServiceClient, maybeDone bool) (err error) {
+		res, err = call(ctx, s, maybeDone)
 		return err
 	})
 	if err != nil {

@@ -45,7 +45,7 @@ func (c *Client) try(ctx context.Context, call func(ctx context.Context, s revok
 			switch {
 			case detail.GetKind() == "not_ready":
 				limit = startAttempts
-			case detail.GetKind() == "clock", errors.As(err, &failed) && failed.Op == "dial":
+			case errors.As(err, &failed) && failed.Op == "dial":
 			default:
 				maybeDone = true
 			}

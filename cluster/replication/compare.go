@@ -346,6 +346,11 @@ func (r *Replica) receiveLeaf(p *peer, f *reader) error {
 		// Other records are no repair: they have arrived since the comparison began, or no vector claims them.
 		if o := r.reg.get(d.Index()); s.covers(d, r.cfg.Deadline(rec)) && d.Number() <= o.applied {
 			r.stats.Repaired++
+			// Clients may have copied the gap. Their vectors cover the old dot, so only a new one brings them the record.
+			if !r.without("repair-unsaid") {
+				r.out.Reissue = append(r.out.Reissue, *rec)
+				r.stats.Reissued++
+			}
 		}
 	}); errors.Is(err, ErrDefinition) {
 		return err

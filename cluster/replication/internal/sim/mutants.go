@@ -31,6 +31,7 @@ var Mutants = map[string]string{
 	"ack-applied":           "what a voter has in memory counts as acknowledged",
 	"compare-level":         "sums are compared with who holds just the same only",
 	"compare-horizon":       "sums are compared with who has the same horizon only",
+	"repair-unsaid":         "clients do not get what a comparison has repaired",
 	"no-compare":            "nobody compares sums",
 	// Votes and views
 	"silent-votes":         "a voter that lost its disk goes on voting",

@@ -278,6 +278,9 @@ func (w *World) command(f []string) error {
 	case "clock":
 		h.wall, h.guarded = d.Milliseconds(), min(0, d.Milliseconds())
 	case "follow":
+		if n := w.byName[arg(2)]; n != nil && n.rotten {
+			h.rotten = true // the client copies the gap, and must be whole at the end like its node
+		}
 		h.links[0].ends[1] = w.byName[arg(2)]
 		if c := h.links[0].conn; c != nil {
 			c.close(true)

@@ -32,6 +32,7 @@ const (
 const (
 	hintLookup  = "BenchmarkCheck and the instruction counts in profiles.txt: SipHash, then one line of the filter, which cannot be requested before the hash ends. The rows \"floor\" and \"one key, hashed\" show what these two cost alone. A cheaper hash is another format (ADR 3)"
 	hintSitu    = "BenchmarkInSitu in profiles.txt: three SipHashes and six lines of the filter, with cold caches. A cheaper hash is another format (ADR 3)"
+	hintChurn   = "`-scenario lookup -profile DIR`: reader, writer and a sweep that never pauses share the cores. The p99 above holds only for this rate"
 	hintSpread  = "`-scenario everywhere,micro -profile DIR`, node-Propagation*.pprof: all nodes share the cores, so the p99 is waiting for a core. Needs less work for each record, or more cores"
 	hintBulk    = "`-scenario micro -profile DIR`, node-Propagation*.pprof: the table's misses of the cache, five times for each record. Needs requests for a run of records before the first is merged (ADR 7)"
 	hintCatchUp = "`-scenario micro -profile DIR`, node-Difference*.pprof: the scan and the merge of each record (ADR 7)"
@@ -108,6 +109,7 @@ func goals() []goal {
 		goal{what: "a collection with 10 M records", figure: [3]string{"memory/10000000", "revokd table", "collection"}, unit: "ms", limit: 5, hint: hintMemory},
 		goal{what: "p99 of checks under 100 k writes/s over the quiet one, 1 M", figure: [3]string{"lookup-writes/1000000", tableCheck, "p99"}, over: [3]string{"lookup-writes/1000000", tableCheck, "quiet p99"}, unit: "x", limit: 1.5, hint: hintLookup},
 		goal{what: "the same, 10 M", figure: [3]string{"lookup-writes/10000000", tableCheck, "p99"}, over: [3]string{"lookup-writes/10000000", tableCheck, "quiet p99"}, unit: "x", limit: 1.5, hint: hintLookup},
+		goal{what: "the writes that were made meanwhile, 10 M", figure: [3]string{"lookup-writes/10000000", tableCheck, "writes"}, unit: "/s", limit: 95_000, atLeast: true, hint: hintChurn},
 		goal{what: "fsynced, 64 writers, in process: p50", figure: [3]string{"writes/64", "revokd node.Write, in process", "p50"}, unit: "ms", limit: 1, hint: hintWrites},
 		goal{what: "the same: p99", figure: [3]string{"writes/64", "revokd node.Write, in process", "p99"}, unit: "ms", limit: 15, hint: hintWrites},
 		goal{what: "fsynced, 64 writers, over gRPC: p50", figure: [3]string{"writes/64", agentRevoke, "p50"}, unit: "ms", limit: 1, hint: hintWrites},

@@ -346,7 +346,7 @@ func write(s *subject, rate int) (stop func() float64) {
 	began := time.Now()
 	written := 0
 	wg.Go(func() {
-		for ; !done.Load(); time.Sleep(time.Millisecond) {
+		for ; !done.Load(); time.Sleep(time.Millisecond) { // until more writes are due
 			for due := int(time.Since(began).Seconds() * float64(rate)); written < due && !done.Load(); written++ {
 				s.churn()
 			}

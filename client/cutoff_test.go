@@ -107,7 +107,7 @@ func TestSecondAttemptOfALateItem(t *testing.T) {
 	token := claims(t, "t")
 	_, err := c.RevokeAll(t.Context(), func(yield func(Item) bool) {
 		if yield(Item{Match: Match{"iss": "i", "sub": "bob"}}) {
-			time.Sleep(20 * time.Millisecond)
+			time.Sleep(20 * time.Millisecond) // so that the token is younger than the first item
 			token.SetIssuedAt(time.Now().UnixMilli() - 1)
 			yield(Item{Match: Match{"iss": "i", "sub": "alice"}})
 		}

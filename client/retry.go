@@ -45,12 +45,12 @@ func (c *Client) try(ctx context.Context, call func(ctx context.Context, s revok
 			switch {
 			case detail.GetKind() == "not_ready":
 				limit = startAttempts
-			case errors.As(err, &failed) && failed.Op == "dial":
+			case errors.As(err, &failed) && failed.Op == "dial": // nothing was sent
 			default:
 				maybeDone = true
 			}
 		}
-		if attempt+1 == limit || !c.pause(ctx, attempt) {
+		if attempt+1 == limit || !c.pause(ctx, min(attempt, doublings)) {
 			return fmt.Errorf("%w: %w", ErrUnavailable, errors.Join(ctx.Err(), err))
 		}
 	}
@@ -58,12 +58,12 @@ func (c *Client) try(ctx context.Context, call func(ctx context.Context, s revok
 
 var errNoAddress = errors.New("no address: the names of the nodes do not resolve")
 
-// pause waits between two attempts of a write. It returns false if ctx ends first.
+// pause waits between two attempts. It returns false if ctx ends first.
 func (c *Client) pause(ctx context.Context, attempt int) bool {
 	select {
 	case <-ctx.Done():
 		return false
-	case <-time.After(c.backoff(min(attempt, doublings))):
+	case <-time.After(c.backoff(attempt)):
 		return true
 	}
 }

@@ -115,7 +115,7 @@ func TestWriteFindsANode(t *testing.T) {
 func TestFollowWithoutAddress(t *testing.T) {
 	c := &Client{cfg: Config{MinBackoff: time.Hour, MaxBackoff: time.Hour, clock: clock.System()}, log: hclog.NewNullLogger()}
 	go c.follow(t.Context())
-	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) { // nothing signals a new error
 		c.mu.Lock()
 		err := c.lastError
 		c.mu.Unlock()

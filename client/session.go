@@ -72,10 +72,8 @@ func (c *Client) follow(ctx context.Context) {
 		if c.cfg.clock.Mono()-began > settled {
 			attempt = 0
 		}
-		select {
-		case <-ctx.Done():
+		if !c.pause(ctx, attempt) {
 			return
-		case <-time.After(c.backoff(attempt)):
 		}
 	}
 }

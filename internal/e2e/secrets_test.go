@@ -76,6 +76,13 @@ func (p *pages) answered(where string, answer any, err error, fails bool) {
 	}
 }
 
+// has reports whether a page contains a text. Clients go on writing their log until the test ends.
+func (p *pages) has(where, text string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.texts[where] != nil && bytes.Contains(p.texts[where].Bytes(), []byte(text))
+}
+
 // without reports where a secret is.
 func (p *pages) without(name, secret string) (where []string) {
 	p.mu.Lock()
@@ -258,7 +265,7 @@ func TestSecrets(t *testing.T) {
 		"journal commit": "spans", `"@level":"trace"`: "log of n1", "revokd_writes_total": "n1/metrics", `"who":"token:login/`: "file n1/audit/audit-0000000000000001.jsonl",
 		"remark-of-a-caller": "file n1/audit/audit-0000000000000001.jsonl", "credentials.yaml": "revokd config print", "session": "log of the client",
 	} {
-		if out.texts[where] == nil || !strings.Contains(out.texts[where].String(), what) {
+		if !out.has(where, what) {
 			t.Errorf("no %q in %s", what, where)
 		}
 	}

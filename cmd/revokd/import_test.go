@@ -21,6 +21,7 @@ type oldRedis struct {
 	begun    time.Time
 	keys     []oldKey
 	cluster  []string // addresses of the masters
+	closesAt string   // the beginning of a command that ends the connection; may be empty
 }
 
 type oldKey struct {
@@ -73,6 +74,9 @@ func (r *oldRedis) serve(conn net.Conn) error {
 				return err
 			}
 			args[i] = string(b[:size])
+		}
+		if r.closesAt != "" && strings.HasPrefix(strings.Join(args, " "), r.closesAt) {
+			return nil
 		}
 		answer := "-NOAUTH Authentication required.\r\n"
 		if args[0] == "AUTH" {
@@ -186,16 +190,24 @@ func TestImportCluster(t *testing.T) {
 
 // A Redis that goes away does not look like one that has been read.
 func TestImportInterrupted(t *testing.T) {
-	n := &fakeNode{}
-	url := n.start(t)
-	r := &oldRedis{keys: []oldKey{{"blacklist:1", "1", ""}, {"blacklist:2", "1", "x"}}}
-	addr, stop, err := r.start()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer stop()
-	code, stdout, stderr := runLine("import", addr, "--addr", url)
-	if code != exitError || stdout != "" || !strings.Contains(stderr, "redis at "+addr) || !strings.Contains(stderr, "run the same command again") {
-		t.Errorf("exit code %d; %s%s", code, stdout, stderr)
+	keys := []oldKey{{"blacklist:1", "1", ""}, {"blacklist:2", "1", ""}, {"blacklist:3", "1", ""}, {"blacklist:4", "1", ""}}
+	for name, r := range map[string]*oldRedis{
+		"a wrong answer":        {keys: []oldKey{{"blacklist:1", "1", ""}, {"blacklist:2", "1", "x"}}},
+		"closed between pages":  {keys: keys, closesAt: "SCAN 3"},
+		"closed within a page":  {keys: keys, closesAt: "PEXPIRETIME blacklist:4"},
+		"closed before any key": {keys: keys, closesAt: "SCAN 0 COUNT 1000"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			url := new(fakeNode).start(t)
+			addr, stop, err := r.start()
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer stop()
+			code, stdout, stderr := runLine("import", addr, "--addr", url)
+			if code != exitError || stdout != "" || !strings.Contains(stderr, "redis at "+addr) || !strings.Contains(stderr, "run the same command again") {
+				t.Errorf("exit code %d; %s%s", code, stdout, stderr)
+			}
+		})
 	}
 }

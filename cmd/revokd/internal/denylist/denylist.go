@@ -41,10 +41,8 @@ type Config struct {
 	Scanned func(keys, total int64) // called after some keys; may be nil
 }
 
-// Error is an error of a Redis, or of the way to it.
+// Error is an error of a Redis, or of the way to it. It hides its cause, because a reader of the lines would take [io.EOF] for the end of the list.
 type Error struct{ error }
-
-func (e *Error) Unwrap() error { return e.error }
 
 // Why a key was skipped.
 type Why uint8
@@ -183,6 +181,9 @@ func (l *List) with(ctx context.Context, a *address, fn func(redis.Conn) error) 
 	}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
+	}
+	if errors.Is(err, io.EOF) {
+		err = errors.New("the connection was closed (EOF)")
 	}
 	if err != nil {
 		return &Error{fmt.Errorf("redis at %s: %w", a, err)}

@@ -68,7 +68,7 @@ func (k *Keys) find(text []byte) (from, to int, ok bool) {
 		}
 	}
 	if from, to, ok = findUUID(text); ok && (from == 0 && to == len(text) || read(text[:from]).names(true)) {
-		return from, to, true
+		return from, to, isLabel(text[to:])
 	}
 	if from = afterWord(text); from > 0 {
 		return from, len(text), true
@@ -147,6 +147,12 @@ func isHeader(text []byte) bool {
 	}
 	var header struct{ Alg json.RawMessage }
 	return json.Unmarshal(b, &header) == nil && header.Alg != nil
+}
+
+// isLabel reports whether the text behind a UUID at most says which kind of token it is, as :access does. Other text may be the id, and the UUID that of a user.
+func isLabel(text []byte) bool {
+	text = bytes.TrimFunc(text, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
+	return len(text) == 0 || classOf(text)&(token|other) == token
 }
 
 const uuidLength = 36

@@ -32,6 +32,7 @@ func TestFind(t *testing.T) {
 		"laravel_database_laravel_cache_jwt_blacklist_abc": "abc", "laravel_database_laravel_cache:jwt_blacklist_abc": "abc", "app:bl_7": "7",
 		// A UUID needs no known place
 		"blacklist:user:42:" + uuid: uuid, "blacklist:" + second + ":" + uuid: uuid, "blacklist:" + uuid + ":access": uuid, "bl:prod:" + uuid: uuid,
+		"blacklist:{" + uuid + "}": uuid, "blacklist:" + uuid + "_refresh_token": uuid, uuid + ":blacklist:abc": "abc",
 		// Keycloak
 		"blacklist:onrtac:" + uuid: "onrtac:" + uuid, "trltcc:" + uuid: "trltcc:" + uuid, "blacklist:tokens:" + uuid: uuid,
 		// Spring's default serializer
@@ -58,6 +59,7 @@ func TestFindNothing(t *testing.T) {
 		"user:42:logout_7", "ratelimit:user:logout_7", "revoked:42:bl_7", "app:logout_count", "revoked:user:42", "revoked:user:" + uuid, "revoked_users:42", "user_blacklist:42", "ipBlacklist:10.0.0.1", "ipblacklist:10.0.0.1", "blacklist_user_42", "revoked:session:abc", "revoked-sessions:" + uuid,
 		// The id may be in two places
 		"blacklist:abc:mobile", "blacklist:abc:access", "blacklist:prod:abc", "blacklist_abc:mobile", "blacklist:7:mobile",
+		"blacklist:" + uuid + ":9f86d081884c7d65", "blacklist:" + uuid + ":abc", "bl_" + uuid + "_7", "blacklist:" + uuid + ".7", "revoked:" + uuid + ":token:7", "revoked:" + uuid + ":count",
 		// JWTs in use
 		"session:" + jwt, "cache:token:" + jwt, "whitelist:" + jwt, "refresh_token:" + jwt, "user:42:" + jwt, "userSession_" + jwt,
 	} {
@@ -80,6 +82,8 @@ func TestLayouts(t *testing.T) {
 		{"app:{jti} x:at-{jti}.v1", "x:at-abc.v1", "abc"},
 		{"app:{jti} x:at-{jti}.v1", "x:at-.v1", ""},
 		{"revoked:*:{jti}", "revoked:42:abc", "abc"},
+		{"revoked:*:{jti}", "revoked:" + uuid + ":abc", "abc"},
+		{"revoked:{jti}:*", "revoked:" + uuid + ":mobile", uuid},
 		{"revoked:{jti}:*", "revoked:abc:mobile", "abc"},
 		{"revoked:{jti}:m*", "revoked:abc:mobile", "abc"},
 		{"revoked:{jti}:m*", "revoked:abc:web", ""},

@@ -182,6 +182,8 @@ func TestRedis(t *testing.T) {
 		GET bl_b -> ""
 		GET blacklist:a -> "true"
 		SET blacklist:a x NX -> nil
+		SET blacklist:a x NX GET EX 7200 -> "true"
+		TTL blacklist:a -> 3600
 		SET blacklist:c x XX -> nil
 		SET blacklist:c true NX GET EX 10 -> nil
 		SETNX blacklist:c true -> 0
@@ -290,6 +292,11 @@ func TestRedisTokens(t *testing.T) {
 		EXISTS blacklist:EXPIRED blacklist:FORGED -> 2
 		SET blacklist:EXPIRED 1 -> +OK
 		SET blacklist:FORGED 1 -> -REFUSED the token's signature is wrong...
+		SET blacklist:FORGED 1 NX -> -REFUSED the token's signature is wrong...
+		SET blacklist:FORGED 1 NX GET -> -REFUSED the token's signature is wrong...
+		SETNX blacklist:FORGED 1 -> -REFUSED the token's signature is wrong...
+		SETNX blacklist:EXPIRED 1 -> 0
+		SETNX blacklist:RAW 1 -> 0
 		REVOKD.CHECK EXPIRED -> ["verdict" "expired" "reason" "the token has expired"]
 		REVOKD.CHECK FORGED -> ["verdict" "invalid" "reason" "the token's signature is wrong...
 
@@ -298,6 +305,8 @@ func TestRedisTokens(t *testing.T) {
 		REVOKD.REVOKE USER canary USER canary -> -ERR syntax error: USER occurs twice
 		REVOKD.REVOKE USER canary REASON x -> -ERR syntax error: REASON is one of...
 		REVOKD.REVOKE TOKEN RAW USER canary -> -ERR syntax error: either a token or ids
+		REVOKD.REVOKE ID canary SCOPE USER -> -ERR syntax error: SCOPE needs TOKEN
+		REVOKD.REVOKE SCOPE TOKEN USER canary -> -ERR syntax error: SCOPE needs TOKEN
 		REVOKD.CHECK RAW USER canary -> -ERR syntax error...
 		REVOKD.REVOKE NAME canary -> -ERR syntax error: want TOKEN token...
 		REVOKD.REVOKE REASON logout -> -REFUSED ...

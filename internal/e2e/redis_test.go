@@ -57,4 +57,16 @@ func TestRedisInACluster(t *testing.T) {
 	revoke("+OK")
 	f.kill(f.nodes[2])
 	revoke("-TRYAGAIN")
+
+	// Client libraries repeat a command after TRYAGAIN. That the key exists by then does not make it durable.
+	c := conns[0]
+	for _, command := range []string{"SET blacklist:once 1 NX EX 100", "SET blacklist:once 1 NX EX 100", "SETNX blacklist:once 1"} {
+		fmt.Fprintf(c, "%s\r\n", command)
+		if err := c.Flush(); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := c.ReadString('\n'); err != nil || !strings.HasPrefix(got, "-TRYAGAIN") {
+			t.Errorf("%s: %q, %v", command, got, err)
+		}
+	}
 }

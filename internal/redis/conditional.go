@@ -47,23 +47,27 @@ func (c *conn) putIf(key, value []byte, r Revocation, o options, reply string) {
 		c.wrong(lineOf(err))
 		return
 	}
-	if o.get {
+	switch {
+	case o.get:
 		reply = c.valueText(&e)
+	case o.nx && e.revoked && reply == oneReply: // SETNX
+		reply = zeroReply
+	case o.nx && e.revoked, o.xx && !e.revoked:
+		reply = c.valueText(&entry{})
 	}
-	if o.nx && e.revoked || o.xx && !e.revoked {
-		switch {
-		case o.get:
-			out.raw(reply)
-		case reply == oneReply: // SETNX
-			out.integer(0)
-		default:
-			out.null()
-		}
+	if o.xx && !e.revoked {
+		out.raw(reply)
 		return
+	}
+	learned := c.server.values.lesson(e.prefix, r.JWT+r.JTI, value)
+	if o.nx && e.revoked {
+		// The client takes the token for revoked, so the write is made all the same. It waits for other nodes, and it refuses a token that is not genuine.
+		learned = nil
+		o.keepTTL = r.Until == 0 || r.Until > e.until*1000
 	}
 	if o.keepTTL && e.revoked && r.JWT == "" {
 		r.Until = e.until * 1000
 	}
-	c.revoke(reply, c.server.values.lesson(e.prefix, r.JWT+r.JTI, value), r)
+	c.revoke(reply, learned, r)
 	c.settle()
 }

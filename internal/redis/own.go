@@ -140,6 +140,9 @@ func (c *conn) ask(asked Revocation, args [][]byte, more ...string) (_ Revocatio
 	if asked.JWT != "" && asked.Subject != (Subject{}) {
 		return refuse("either a token or ids")
 	}
+	if asked.JWT == "" && slices.Contains(seen, "SCOPE") {
+		return refuse("SCOPE needs TOKEN")
+	}
 	return asked, true
 }
 

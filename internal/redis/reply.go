@@ -86,6 +86,7 @@ func (r *replies) page(s string) {
 
 // Replies that are the same each time.
 const (
-	okReply  = "+OK\r\n"
-	oneReply = ":1\r\n"
+	okReply   = "+OK\r\n"
+	zeroReply = ":0\r\n"
+	oneReply  = ":1\r\n"
 )

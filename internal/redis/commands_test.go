@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"pgregory.net/rapid"
@@ -71,6 +72,8 @@ func (s *sent) Read([]byte) (int, error)    { return 0, io.EOF }
 func (s *sent) RemoteAddr() net.Addr        { return new(net.TCPAddr) }
 func (s *sent) LocalAddr() net.Addr         { return new(net.TCPAddr) }
 
+func (s *sent) SetWriteDeadline(time.Time) error { return nil }
+
 // skip returns what follows the first answer in b. ok is false if there is none.
 func skip(b []byte) (rest []byte, ok bool) {
 	line, rest, ok := bytes.Cut(b, []byte("\r\n"))
@@ -111,7 +114,7 @@ func TestOneAnswer(t *testing.T) {
 	s := New(Config{Clock: func() (int64, int64) { return 2 * year2000, 2 * year2000 }, Info: func() Info { return Info{} }, Logger: hclog.NewNullLogger()})
 	rapid.Check(t, func(t *rapid.T) {
 		out := new(sent)
-		c := &conn{server: s, ctx: t.Context(), client: moody{t}, net: out}
+		c := &conn{server: s, ctx: t.Context(), client: moody{t}, net: out, backlog: backlog{server: s}}
 		n := rapid.IntRange(1, 50).Draw(t, "commands")
 		for range n {
 			args := [][]byte{[]byte(rapid.SampledFrom(names).Draw(t, "name"))}
@@ -120,7 +123,7 @@ func TestOneAnswer(t *testing.T) {
 			}
 			c.execute(args)
 		}
-		if !c.send() {
+		if !c.send() || !c.backlog.drain() {
 			t.Fatal("not sent")
 		}
 		rest := out.Bytes()

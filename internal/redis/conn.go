@@ -22,6 +22,7 @@ type conn struct {
 
 	in      reader
 	out     replies
+	backlog backlog
 	command *command // that is being carried out
 	closing bool     // after the answers that are due
 
@@ -124,14 +125,20 @@ func (c *conn) turn() (p progress) {
 // send carries out what is due and sends the answers.
 func (c *conn) send() (ok bool) {
 	c.settle()
-	if len(c.out.b) == 0 {
-		return true
+	return c.post() && c.in.known || c.backlog.drain() // a stranger gets no memory for a backlog
+}
+
+// post sends the answers without waiting for the client. It returns false if the backlog takes no more.
+func (c *conn) post() (room bool) {
+	rest := c.out.b
+	if len(rest) > 0 && c.socket != nil && c.backlog.idle() {
+		rest = c.socket.offer(rest)
 	}
-	_, err := c.net.Write(c.out.b)
+	room = len(rest) == 0 || c.backlog.add(c.net, rest)
 	if c.out.b = c.out.b[:0]; cap(c.out.b) > 2*flushAt {
 		c.out.b = nil
 	}
-	return err == nil
+	return room
 }
 
 // reply returns the place for the next answer, behind those of earlier commands.

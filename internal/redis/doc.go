@@ -11,10 +11,10 @@
 //   - Nil is said only of a token that is not revoked. If nobody can tell, the answer is an error that client libraries repeat or raise; see status.go.
 //   - A command that revokes is answered when the revocation is durable. Commands that follow each other in a pipeline share a write, and so do those of several clients.
 //   - No command ends a revocation or shortens it.
-//   - Memory is allocated for what a client has sent, not for what it announces. Each connection has a limit, and so have the long commands of all clients together.
+//   - Memory is allocated for what a client has sent, not for what it announces. Each connection has a limit, and so have the long commands and the unread answers of all clients together.
 //
 // # Concurrency
 //
-// Each connection has a goroutine. The goroutine that writes a lone SET also answers it; see handover.go and streak.go.
+// Each connection has a goroutine. The goroutine that writes a lone SET also answers it; see handover.go and streak.go. Answers that would wait for the client have another one; see backlog.go.
 // A Server is made by [New], which starts nothing. [Keys] may be used concurrently, and its zero value is ready.
 package redis

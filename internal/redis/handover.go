@@ -1,15 +1,11 @@
 package redis
 
-import (
-	"time"
-
-	"github.com/revokd/revokd/node"
-)
+import "github.com/revokd/revokd/node"
 
 // lone reports whether a single SET of an id is all that is due, and whether another goroutine can answer it.
 func (c *conn) lone() bool {
 	return c.socket != nil && len(c.out.b) == 0 && len(c.promised) == 1 && c.promised[0].reply != "" && c.promised[0].value == nil &&
-		len(c.revocations) == 1 && c.revocations[0].OnlyID()
+		len(c.revocations) == 1 && c.revocations[0].OnlyID() && c.backlog.idle()
 }
 
 // handOver starts the write of a lone SET, and leaves the answer to the goroutine that writes. That goroutine answers many clients in a row, which costs less
@@ -40,22 +36,10 @@ func (c *conn) written(receipt *node.Receipt, err error) {
 	}
 	clear(c.revocations)
 	c.revocations, c.promised = c.revocations[:0], c.promised[:0]
-	rest := c.socket.offer(c.out.b)
-	c.out.b = c.out.b[:0]
-	switch {
-	case len(rest) > 0:
-		go c.sendRest(rest)
-	case c.lent && c.streak > 0:
+	c.post() // no further SET is handed over while a backlog exists
+	if c.lent && c.streak > 0 {
 		c.server.streaks.hold(c)
-	default:
+	} else {
 		c.away.Done()
-	}
-}
-
-// sendRest waits for a client that is slow to read its answers.
-func (c *conn) sendRest(rest []byte) {
-	defer c.away.Done()
-	if _, err := c.net.Write(rest); err != nil {
-		_ = c.net.SetReadDeadline(time.Unix(1, 0)) // ends the connection, unless it has ended
 	}
 }

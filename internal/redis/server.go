@@ -46,6 +46,7 @@ type Server struct {
 	streaks  streaks
 	locks    *idLocks
 	buffers  atomic.Int64 // see reader.shared
+	unsent   atomic.Int64 // bytes in all backlogs
 	ids      atomic.Int64 // of connections
 	ending   atomic.Bool  // no more commands are read
 
@@ -147,7 +148,8 @@ func (s *Server) answer(ctx context.Context, raw net.Conn) {
 	}
 	defer opened.Close() // with TLS it says good-bye
 	c := &conn{server: s, ctx: ctx, net: opened, client: client, id: s.ids.Add(1)}
-	c.in.shared = &s.buffers
+	c.in.shared, c.backlog.server = &s.buffers, s
+	defer func() { c.backlog.close(c.in.known) }()
 	defer c.in.release()
 	defer c.survive()
 	c.serve()

@@ -1,0 +1,97 @@
+package redis
+
+import (
+	"errors"
+	"net"
+	"os"
+	"sync"
+	"time"
+)
+
+const (
+	maxUnsent = 64 << 20 // bytes in the backlogs of all connections
+	// unsentWait is how long a client has to read its backlog when there is no room for more, or when the connection ends.
+	unsentWait = 10 * time.Second
+)
+
+// backlog has the answers that a client has not read yet, and a goroutine that sends them. Many libraries send a whole pipeline before they read. If the
+// goroutine of the connection waited for such a client, each would wait for the other.
+type backlog struct {
+	server *Server
+	sender sync.WaitGroup
+	run    func() // one function for all senders, so that none allocates
+
+	mu      sync.Mutex
+	to      net.Conn
+	waiting []byte
+	spare   []byte
+	busy    bool  // the sender is running
+	err     error // of a write
+}
+
+// idle reports whether all answers have been sent.
+func (b *backlog) idle() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return !b.busy && b.err == nil
+}
+
+// add sends a copy of p after the earlier answers, and does not wait. If it returns false, [backlog.drain] must come before the next call.
+func (b *backlog) add(to net.Conn, p []byte) (room bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.err != nil {
+		return false
+	}
+	b.to, b.waiting = to, append(b.waiting, p...)
+	if !b.busy {
+		if b.run == nil {
+			b.run = b.send
+		}
+		b.busy = true
+		b.sender.Add(1)
+		go b.run()
+	}
+	return b.server.unsent.Add(int64(len(p))) <= maxUnsent
+}
+
+// send writes until nothing is waiting.
+func (b *backlog) send() {
+	defer b.sender.Done()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for len(b.waiting) > 0 && b.err == nil {
+		p, to := b.waiting, b.to
+		b.waiting, b.spare = b.spare, nil
+		b.mu.Unlock()
+		_, err := to.Write(p)
+		b.mu.Lock()
+		b.server.unsent.Add(-int64(len(p)))
+		if b.err = err; cap(p) <= smallBuffer {
+			b.spare = p[:0]
+		}
+	}
+	if b.busy = false; b.err != nil {
+		b.server.unsent.Add(-int64(len(b.waiting)))
+		b.waiting = nil
+		_ = b.to.SetReadDeadline(time.Unix(1, 0)) // ends the connection, unless it has ended
+	}
+}
+
+// drain waits until all answers have been sent, and reports whether they have. No call of add may be under way.
+func (b *backlog) drain() (ok bool) {
+	if b.idle() {
+		return true
+	}
+	_ = b.to.SetWriteDeadline(time.Now().Add(unsentWait)) // a connection that refuses this refuses the write too
+	b.sender.Wait()
+	_ = b.to.SetWriteDeadline(time.Time{})
+	return b.err == nil
+}
+
+// close sends what is left at the end of a connection. A stranger causes no line in the log.
+func (b *backlog) close(known bool) {
+	if !b.drain() && known && errors.Is(b.err, os.ErrDeadlineExceeded) {
+		b.server.cfg.Logger.Warn("a connection was closed because its client does not read the answers; a pipeline may be too long", "client", b.to.RemoteAddr().String(), "limit", maxUnsent)
+	}
+}

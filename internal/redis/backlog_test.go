@@ -1,0 +1,131 @@
+package redis
+
+import (
+	"context"
+	"io"
+	"net"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/node"
+)
+
+// answering answers a connection until its end, which closes ended.
+func answering(t *testing.T, served net.Conn, f fake) (s *Server, ended chan struct{}) {
+	s = New(Config{
+		Open:  func(_ context.Context, c net.Conn) (net.Conn, Client, error) { return c, f, nil },
+		Clock: func() (int64, int64) { return year2000, year2000 }, Panicked: func(_ string, p any) { t.Error(p) }, Logger: hclog.NewNullLogger(),
+	})
+	ended = make(chan struct{})
+	go func() {
+		defer close(ended)
+		s.answer(t.Context(), served)
+	}()
+	return s, ended
+}
+
+// echoes returns commands with answers of a kilobyte that all differ.
+func echoes(n int) (commands, answers string) {
+	var c, a strings.Builder
+	for i := range n {
+		text := strings.Repeat("x", 990) + strconv.Itoa(1e9+i)
+		c.WriteString("ECHO " + text + "\r\n")
+		a.WriteString("$1000\r\n" + text + "\r\n")
+	}
+	return c.String(), a.String()
+}
+
+// smallPair returns a TCP connection for which the system buffers little.
+func smallPair(t *testing.T) (client, served net.Conn) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	if client, err = net.Dial("tcp", ln.Addr().String()); err == nil {
+		served, err = ln.Accept()
+	}
+	for _, c := range []net.Conn{client, served} {
+		if err == nil {
+			err = c.(*net.TCPConn).SetWriteBuffer(128 << 10)
+		}
+		if err == nil {
+			err = c.(*net.TCPConn).SetReadBuffer(128 << 10)
+		}
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return client, served
+}
+
+// Libraries such as redis-py send a whole pipeline before they read the first answer.
+func TestPipelineBeforeReading(t *testing.T) {
+	for name, connect := range map[string]func(*testing.T) (net.Conn, net.Conn){
+		"TCP":              smallPair,
+		"without a socket": func(*testing.T) (net.Conn, net.Conn) { return net.Pipe() }, // as with TLS
+	} {
+		t.Run(name, func(t *testing.T) {
+			client, served := connect(t)
+			defer client.Close()
+			written := make(chan bool, 1)
+			writes := make(chan func(*node.Receipt, error)) // a SET that is handed over would overtake the backlog, and hang here
+			s, ended := answering(t, served, fake{revoke: func([]Revocation) { written <- true }, writes: writes})
+			if err := client.SetDeadline(time.Now().Add(20 * time.Second)); err != nil {
+				t.Fatal(err)
+			}
+			commands, answers := echoes(4000)
+			if _, err := io.WriteString(client, commands+"SETEX blacklist:a 10 a\r\n"); err != nil {
+				t.Fatal(err)
+			}
+			<-written
+			if _, err := io.WriteString(client, "QUIT\r\n"); err != nil {
+				t.Fatal(err)
+			}
+			if got, err := io.ReadAll(client); err != nil || string(got) != answers+okReply+okReply {
+				t.Errorf("%d bytes, %v", len(got), err)
+			}
+			if <-ended; s.unsent.Load() != 0 {
+				t.Errorf("%d bytes are still counted", s.unsent.Load())
+			}
+		})
+	}
+}
+
+// Beyond the limit a client is served as fast as it reads. A client that does not read loses its connection.
+func TestBacklogLimit(t *testing.T) {
+	for _, reads := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			client, served := net.Pipe()
+			defer client.Close()
+			s, ended := answering(t, served, fake{})
+			const others = maxUnsent - 100_000
+			s.unsent.Add(others)
+			commands, answers := echoes(1000)
+			sent := make(chan error, 1)
+			go func() {
+				_, err := io.WriteString(client, commands+"QUIT\r\n")
+				sent <- err
+			}()
+			if synctest.Wait(); s.unsent.Load() > maxUnsent+2*flushAt {
+				t.Errorf("%d bytes beyond the limit", s.unsent.Load()-maxUnsent)
+			}
+			if reads {
+				if got, err := io.ReadAll(client); err != nil || string(got) != answers+okReply {
+					t.Errorf("%d bytes, %v", len(got), err)
+				}
+			}
+			if err := <-sent; (err == nil) != reads {
+				t.Errorf("the client reads: %t; it has sent with %v", reads, err)
+			}
+			if <-ended; s.unsent.Load() != others {
+				t.Errorf("%d bytes are still counted", s.unsent.Load()-others)
+			}
+		})
+	}
+}

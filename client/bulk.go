@@ -254,7 +254,7 @@ func (b *bulk) send(ctx context.Context) (Bulk, error) {
 	at := c.writeTime()
 	var step Bulk
 	err := c.try(ctx, func(ctx context.Context, s revokdv1connect.RevocationServiceClient, maybeDone bool) (err error) {
-		if maybeDone {
+		if maybeDone || step.Acknowledged > 0 { // a node that stops is not ready either
 			for i, req := range b.run.requests {
 				b.run.requests[i] = c.fixCutoff(req, at)
 			}

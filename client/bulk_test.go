@@ -7,12 +7,17 @@ import (
 	"io"
 	"iter"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"connectrpc.com/connect"
+
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -209,5 +214,48 @@ func TestRevokeAllAnswerLost(t *testing.T) {
 	cancel()
 	if _, err := c.RevokeAll(ctx, ids(0, 10), nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("an ended context: %v", err)
+	}
+}
+
+// stoppingNode acknowledges some items of each stream, and then says that it is not ready.
+type stoppingNode struct {
+	revokdv1connect.UnimplementedRevocationServiceHandler
+	acknowledged int64
+	stated       atomic.Bool // an item has come with a cutoff
+}
+
+func (n *stoppingNode) RevokeStream(_ context.Context, s *connect.BidiStream[revokdv1.RevokeStreamRequest, revokdv1.RevokeStreamResponse]) error {
+	m, err := s.Receive()
+	if err != nil {
+		return err
+	}
+	n.stated.Store(m.GetItems()[0].GetIssuedBefore() != nil)
+	if err := s.Send(&revokdv1.RevokeStreamResponse{Acknowledged: n.acknowledged}); err != nil {
+		return err
+	}
+	return unavailable("not_ready")
+}
+
+// A node that stops has the same error as one that starts, but it may have written a part of the run.
+func TestRevokeAllAfterStop(t *testing.T) {
+	s := newServer(t, "127.0.0.1:0")
+	c := open(t, Config{Addrs: []string{s.addr}, MinBackoff: time.Millisecond})
+	for acknowledged, stated := range []bool{false, true} {
+		n := &stoppingNode{acknowledged: int64(acknowledged)}
+		_, handler := revokdv1connect.NewRevocationServiceHandler(n)
+		server := httptest.NewUnstartedServer(handler)
+		server.Config.Protocols = new(http.Protocols)
+		server.Config.Protocols.SetUnencryptedHTTP2(true)
+		server.Start()
+		t.Cleanup(server.Close)
+		writer := newClient(c.cfg)
+		t.Cleanup(func() { _ = writer.conn.Close() })
+		writer.cfg.Addrs = []string{server.Listener.Addr().String()}
+		writer.held.Store(c.held.Load())
+		writer.now.Store(c.now.Load())
+		users := []Item{{Match: Match{"iss": "i", "sub": "a"}}, {Match: Match{"iss": "i", "sub": "b"}}}
+		if _, err := writer.RevokeAll(t.Context(), slices.Values(users), nil); !errors.Is(err, ErrUnavailable) || n.stated.Load() != stated {
+			t.Errorf("%d acknowledged: cutoff stated: %t; %v", acknowledged, n.stated.Load(), err)
+		}
 	}
 }

@@ -60,13 +60,17 @@ func (n *refusingNode) Revoke(context.Context, *connect.Request[revokdv1.RevokeR
 	if n.calls.Add(1) > n.refusals {
 		return connect.NewResponse(&revokdv1.RevokeResponse{}), nil
 	}
-	detail, err := connect.NewErrorDetail(&revokdv1.ErrorDetail{Kind: n.kind})
+	return nil, unavailable(n.kind)
+}
+
+func unavailable(kind string) error {
+	detail, err := connect.NewErrorDetail(&revokdv1.ErrorDetail{Kind: kind})
 	if err != nil {
-		return nil, err
+		return err
 	}
 	refusal := connect.NewError(connect.CodeUnavailable, errors.New("refused"))
 	refusal.AddDetail(detail)
-	return nil, refusal
+	return refusal
 }
 
 func TestWriteFindsANode(t *testing.T) {

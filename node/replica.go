@@ -54,7 +54,7 @@ type replica struct {
 	disk news
 }
 
-// maxReissues is the number of records that can wait for a dot of this node. The state machine asks again for others.
+// maxReissues is the number of records that can wait for a dot of this node. The state machine asks again for others, except repaired ones.
 const maxReissues = 1 << 14
 
 func newReplica(n *Node) *replica {
@@ -308,7 +308,7 @@ func (r *replica) newOrigin(id replication.OriginID) (uint32, error) {
 	return r.core.NewOrigin(id)
 }
 
-// reissues writes records that have no valid dot again, under dots of this node, until ctx ends. The state machine asks again for records whose write fails.
+// reissues writes records that have no valid dot again, under dots of this node, until ctx ends. The state machine asks again for joined records whose write fails.
 func (r *replica) reissues(ctx context.Context) error {
 	for {
 		select {

@@ -238,7 +238,7 @@ var whys = []struct {
 	why          denylist.Why
 	keys, advice string
 }{
-	{denylist.Unclear, "keys that seem to belong to a denylist, although it is not clear which part names a token", ". If one does, say so, as in --redis-key 'blacklist:{jti}:*'"},
+	{denylist.Unclear, "keys that seem to belong to a denylist, although it is not clear which part names a token", ". If one does, say so, as in --redis-key 'blacklist:{jti}:*' or 'blacklist:*:{jti}'"},
 	{denylist.Grouped, "sets, lists and hashes", ". For their members use revoke --from-file - --as jti"},
 	{denylist.InUse, "keys with a value such as false, which says that the token is not revoked", ""},
 	{denylist.Other, "keys that name no revoked token", ""},

@@ -10,8 +10,8 @@ import (
 
 const (
 	maxUnsent = 64 << 20 // bytes in the backlogs of all connections
-	// unsentWait is how long a client has to read its backlog when there is no room for more, or when the connection ends.
-	unsentWait = 10 * time.Second
+	// unsentWait is how long a backlog may stand still. The connection then ends, so that other clients have room.
+	unsentWait = 30 * time.Second
 )
 
 // backlog has the answers that a client has not read yet, and a goroutine that sends them. Many libraries send a whole pipeline before they read. If the
@@ -24,7 +24,6 @@ type backlog struct {
 	mu      sync.Mutex
 	to      net.Conn
 	waiting []byte
-	spare   []byte
 	busy    bool  // the sender is running
 	err     error // of a write
 }
@@ -44,6 +43,7 @@ func (b *backlog) add(to net.Conn, p []byte) (room bool) {
 		return false
 	}
 	b.to, b.waiting = to, append(b.waiting, p...)
+	renew(to) // the client is still sending
 	if !b.busy {
 		if b.run == nil {
 			b.run = b.send
@@ -55,43 +55,45 @@ func (b *backlog) add(to net.Conn, p []byte) (room bool) {
 	return b.server.unsent.Add(int64(len(p))) <= maxUnsent
 }
 
+// renew gives a client more time to read. A connection that refuses the deadline refuses the write too.
+func renew(c net.Conn) { _ = c.SetWriteDeadline(time.Now().Add(unsentWait)) }
+
 // send writes until nothing is waiting.
 func (b *backlog) send() {
 	defer b.sender.Done()
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	to, whole := b.to, b.waiting
 	for len(b.waiting) > 0 && b.err == nil {
-		p, to := b.waiting, b.to
-		b.waiting, b.spare = b.spare, nil
+		piece := b.waiting[:min(len(b.waiting), flushAt)]
 		b.mu.Unlock()
-		_, err := to.Write(p)
+		_, err := to.Write(piece)
 		b.mu.Lock()
-		b.server.unsent.Add(-int64(len(p)))
-		if b.err = err; cap(p) <= smallBuffer {
-			b.spare = p[:0]
+		b.server.unsent.Add(-int64(len(piece)))
+		if b.waiting, b.err = b.waiting[len(piece):], err; len(b.waiting) > 0 {
+			renew(to)
 		}
 	}
-	if b.busy = false; b.err != nil {
-		b.server.unsent.Add(-int64(len(b.waiting)))
-		b.waiting = nil
-		_ = b.to.SetReadDeadline(time.Unix(1, 0)) // ends the connection, unless it has ended
+	b.server.unsent.Add(-int64(len(b.waiting)))
+	if b.busy, b.waiting = false, nil; cap(whole) <= smallBuffer {
+		b.waiting = whole[:0]
 	}
+	if b.err != nil {
+		_ = to.SetReadDeadline(time.Unix(1, 0)) // ends the connection, unless it has ended
+		return
+	}
+	_ = to.SetWriteDeadline(time.Time{}) // for writes without the backlog
 }
 
 // drain waits until all answers have been sent, and reports whether they have. No call of add may be under way.
 func (b *backlog) drain() (ok bool) {
-	if b.idle() {
-		return true
-	}
-	_ = b.to.SetWriteDeadline(time.Now().Add(unsentWait)) // a connection that refuses this refuses the write too
 	b.sender.Wait()
-	_ = b.to.SetWriteDeadline(time.Time{})
 	return b.err == nil
 }
 
 // close sends what is left at the end of a connection. A stranger causes no line in the log.
 func (b *backlog) close(known bool) {
 	if !b.drain() && known && errors.Is(b.err, os.ErrDeadlineExceeded) {
-		b.server.cfg.Logger.Warn("a connection was closed because its client does not read the answers; a pipeline may be too long", "client", b.to.RemoteAddr().String(), "limit", maxUnsent)
+		b.server.cfg.Logger.Warn("a connection was closed because its client does not read the answers; a pipeline may be too long", "client", b.to.RemoteAddr().String())
 	}
 }

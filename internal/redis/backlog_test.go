@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -74,20 +75,27 @@ func TestPipelineBeforeReading(t *testing.T) {
 			client, served := connect(t)
 			defer client.Close()
 			written := make(chan bool, 1)
-			writes := make(chan func(*node.Receipt, error)) // a SET that is handed over would overtake the backlog, and hang here
+			writes := make(chan func(*node.Receipt, error), 1)
 			s, ended := answering(t, served, fake{revoke: func([]Revocation) { written <- true }, writes: writes})
 			if err := client.SetDeadline(time.Now().Add(20 * time.Second)); err != nil {
 				t.Fatal(err)
 			}
 			commands, answers := echoes(4000)
-			if _, err := io.WriteString(client, commands+"SETEX blacklist:a 10 a\r\n"); err != nil {
-				t.Fatal(err)
+			for _, before := range []string{commands, ""} { // the second SET comes alone
+				if _, err := io.WriteString(client, before+"SETEX blacklist:a 10 a\r\n"); err != nil {
+					t.Fatal(err)
+				}
+				select {
+				case <-written:
+				case done := <-writes:
+					t.Error("a SET was handed over, which escapes the limit of the backlog")
+					done(new(node.Receipt), nil)
+				}
 			}
-			<-written
 			if _, err := io.WriteString(client, "QUIT\r\n"); err != nil {
 				t.Fatal(err)
 			}
-			if got, err := io.ReadAll(client); err != nil || string(got) != answers+okReply+okReply {
+			if got, err := io.ReadAll(client); err != nil || string(got) != answers+strings.Repeat(okReply, 3) {
 				t.Errorf("%d bytes, %v", len(got), err)
 			}
 			if <-ended; s.unsent.Load() != 0 {
@@ -97,35 +105,53 @@ func TestPipelineBeforeReading(t *testing.T) {
 	}
 }
 
-// Beyond the limit a client is served as fast as it reads. A client that does not read loses its connection.
-func TestBacklogLimit(t *testing.T) {
-	for _, reads := range []bool{true, false} {
-		synctest.Test(t, func(t *testing.T) {
-			client, served := net.Pipe()
-			defer client.Close()
-			s, ended := answering(t, served, fake{})
-			const others = maxUnsent - 100_000
-			s.unsent.Add(others)
-			commands, answers := echoes(1000)
-			sent := make(chan error, 1)
-			go func() {
-				_, err := io.WriteString(client, commands+"QUIT\r\n")
-				sent <- err
-			}()
-			if synctest.Wait(); s.unsent.Load() > maxUnsent+2*flushAt {
-				t.Errorf("%d bytes beyond the limit", s.unsent.Load()-maxUnsent)
-			}
-			if reads {
-				if got, err := io.ReadAll(client); err != nil || string(got) != answers+okReply {
-					t.Errorf("%d bytes, %v", len(got), err)
+// A client keeps its connection as long as it reads or sends, however slowly. Beyond the limit it is served as fast as it reads.
+func TestSlowPipeline(t *testing.T) {
+	const pause, little = unsentWait * 9 / 10, maxUnsent - 100_000
+	commands, answers := echoes(1000)
+	for name, c := range map[string]struct {
+		others    int64 // bytes in other backlogs
+		sendPause time.Duration
+		readPause time.Duration
+		whole     bool
+	}{
+		"reads slowly":              {readPause: pause, whole: true},
+		"reads slowly at the limit": {others: little, readPause: pause, whole: true},
+		"sends slowly, then reads":  {sendPause: pause, whole: true},
+		"stalls":                    {readPause: 2 * unsentWait},
+		"stalls at the limit":       {others: little, readPause: 2 * unsentWait},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				client, served := net.Pipe()
+				s, ended := answering(t, served, fake{})
+				s.unsent.Add(c.others)
+				sent := make(chan struct{})
+				go func() {
+					defer close(sent)
+					for piece := range slices.Chunk([]byte(commands+"QUIT\r\n"), flushAt) {
+						time.Sleep(c.sendPause)    // of the bubble
+						_, _ = client.Write(piece) // a failure shows in the answers
+					}
+				}()
+				if c.sendPause > 0 {
+					<-sent
 				}
-			}
-			if err := <-sent; (err == nil) != reads {
-				t.Errorf("the client reads: %t; it has sent with %v", reads, err)
-			}
-			if <-ended; s.unsent.Load() != others {
-				t.Errorf("%d bytes are still counted", s.unsent.Load()-others)
-			}
+				if synctest.Wait(); s.unsent.Load() > maxUnsent+2*flushAt {
+					t.Errorf("%d bytes beyond the limit", s.unsent.Load()-maxUnsent)
+				}
+				var got strings.Builder
+				for err := error(nil); err == nil; _, err = io.CopyN(&got, client, flushAt) {
+					time.Sleep(c.readPause) // of the bubble
+				}
+				if whole := got.String() == answers+okReply; whole != c.whole {
+					t.Errorf("%d bytes of %d", got.Len(), len(answers+okReply))
+				}
+				<-sent
+				if <-ended; s.unsent.Load() != c.others {
+					t.Errorf("%d bytes are still counted", s.unsent.Load()-c.others)
+				}
+			})
 		})
 	}
 }

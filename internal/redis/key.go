@@ -152,7 +152,8 @@ func isHeader(text []byte) bool {
 // isLabel reports whether the text behind a UUID at most says which kind of token it is, as :access does. Other text may be the id, and the UUID that of a user.
 func isLabel(text []byte) bool {
 	text = bytes.TrimFunc(text, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
-	return len(text) == 0 || classOf(text)&(token|other) == token
+	c := classOf(text)
+	return len(text) == 0 || c&(token|denies) != 0 && c&other == 0
 }
 
 const uuidLength = 36

@@ -32,7 +32,7 @@ func TestFind(t *testing.T) {
 		"laravel_database_laravel_cache_jwt_blacklist_abc": "abc", "laravel_database_laravel_cache:jwt_blacklist_abc": "abc", "app:bl_7": "7",
 		// A UUID needs no known place
 		"blacklist:user:42:" + uuid: uuid, "blacklist:" + second + ":" + uuid: uuid, "blacklist:" + uuid + ":access": uuid, "bl:prod:" + uuid: uuid,
-		"blacklist:{" + uuid + "}": uuid, "blacklist:" + uuid + "_refresh_token": uuid, uuid + ":blacklist:abc": "abc",
+		"blacklist:{" + uuid + "}": uuid, "blacklist:" + uuid + "_refresh_token": uuid, "blacklist:" + uuid + ":revoked": uuid, uuid + ":blacklist:abc": "abc",
 		// Keycloak
 		"blacklist:onrtac:" + uuid: "onrtac:" + uuid, "trltcc:" + uuid: "trltcc:" + uuid, "blacklist:tokens:" + uuid: uuid,
 		// Spring's default serializer

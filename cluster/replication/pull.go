@@ -81,7 +81,7 @@ func (r *Replica) chaseOne(o *origin) bool {
 		return false
 	}
 	var best *peer
-	more, direct, n := false, false, uint64(0)
+	more, direct, scannable, n := false, false, false, uint64(0)
 	behind := uint64(0)
 	for _, p := range r.order {
 		if !p.hello || p.client || at(p.applied, o.Index) <= o.applied {
@@ -95,7 +95,8 @@ func (r *Replica) chaseOne(o *origin) bool {
 		more = true
 		behind = max(behind, claim-o.applied)
 		if at(p.below, o.Index) > o.applied+1 {
-			continue // only a scan can bring the records
+			scannable = true // only a scan can bring the records from this peer
+			continue
 		}
 		if p.name == o.Node && !r.cfg.Client {
 			direct = true
@@ -113,15 +114,16 @@ func (r *Replica) chaseOne(o *origin) bool {
 	case behind <= pullFew && !direct:
 		wait = 0
 	}
+	pending := o.asked != 0 && r.now.Mono < o.askedAt.Mono+pullTimeout
+	// A peer that claims to have the records in its log and sends none must not keep this replica from the others.
+	ignored := o.asked != 0 && !pending && !o.refused && r.now.Mono >= o.since.Mono+pullPatience
 	switch {
 	case !more || o.own:
 		return false
 	case o.refused && r.now.Mono < o.refusedAt.Mono+refusedRetry:
-	case best == nil:
-		if r.scan == nil && behind > 0 {
-			r.startScan()
-		}
-	case o.asked != 0 && r.now.Mono < o.askedAt.Mono+pullTimeout:
+	case scannable && r.scan == nil && (best == nil || ignored):
+		r.startScan()
+	case best == nil, pending:
 	case r.now.Mono < o.since.Mono+wait: // the node of the origin will probably send the records soon
 	case r.cfg.Client && !o.refused && r.now.Mono < o.since.Mono+pullTimeout: // the node that this client follows will probably send the records soon
 	case best.waiting() >= maxOut:

@@ -10,6 +10,7 @@ import (
 // Limits and intervals that need no configuration.
 const (
 	pullTimeout   = 250 * time.Millisecond // time before another peer is asked
+	pullPatience  = 2 * time.Second        // time without progress before a scan begins beside the pulls
 	pullFew       = 4096                   // if more records are missing, they are probably on their way, and are asked for later
 	refusedRetry  = time.Second            // pause after the store has refused a record
 	originsEvery  = time.Minute            // interval between searches for origins that are no longer in use

@@ -117,6 +117,16 @@ func TestRogue(t *testing.T) {
 			})
 			x.exchange(100 * time.Millisecond)
 		}, ok: func(x *rogueTest) bool { return x.r[0].Stats().Scans == 0 }},
+		{name: "the only log that reaches back, and no answer", do: func(x *rogueTest) {
+			x.step(0, Disconnected{1})
+			x.step(1, Disconnected{1})
+			x.write(1, testRecord(60, 1))
+			x.r[1].log.forget(x.r[1].own[Urgent])
+			x.say(func(w *writer) { w.names(5, x.id(), "b", 0, 0, false); w.claims(5, 3) })
+			x.step(0, Connected{Peer: 1, Name: "b"})
+			x.step(1, Connected{Peer: 1, Name: "a"})
+			x.exchange(10 * time.Second)
+		}, ok: func(x *rogueTest) bool { return held(x, 60) && x.r[0].Stats().Scans == 1 }},
 		{name: "a scan that nobody asked for", do: func(x *rogueTest) {
 			x.say(func(w *writer) {
 				w.names(5, x.id(), "b", 0, 0, false)

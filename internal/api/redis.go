@@ -32,7 +32,7 @@ const (
 // newRedis returns the front for clients of Redis. It has the rules of the API about addresses, TLS and credentials.
 func (s *Server) newRedis() *redis.Server {
 	return redis.New(redis.Config{
-		Settings: s.cfg.Redis, Secret: s.node.Secret("redis values"), Open: s.openRedis, Drain: s.cfg.Drain, Logger: s.cfg.Logger.Named("redis"),
+		Settings: s.cfg.Redis, Secret: s.node.Secret("redis values"), Open: s.openRedis, Drain: s.cfg.Drain, Now: time.Now, Logger: s.cfg.Logger.Named("redis"),
 		Panicked: func(command string, p any) { s.panicked("redis "+command, p) },
 		Clock:    func() (wall, guarded int64) { wall, _ = s.node.Wall(); return wall, s.node.Now() },
 		Info: func() redis.Info {

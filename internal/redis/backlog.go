@@ -43,7 +43,7 @@ func (b *backlog) add(to net.Conn, p []byte) (room bool) {
 		return false
 	}
 	b.to, b.waiting = to, append(b.waiting, p...)
-	renew(to) // the client is still sending
+	b.renew() // the client is still sending
 	if !b.busy {
 		if b.run == nil {
 			b.run = b.send
@@ -56,7 +56,7 @@ func (b *backlog) add(to net.Conn, p []byte) (room bool) {
 }
 
 // renew gives a client more time to read. A connection that refuses the deadline refuses the write too.
-func renew(c net.Conn) { _ = c.SetWriteDeadline(time.Now().Add(unsentWait)) }
+func (b *backlog) renew() { _ = b.to.SetWriteDeadline(b.server.cfg.Now().Add(unsentWait)) }
 
 // send writes until nothing is waiting.
 func (b *backlog) send() {
@@ -71,7 +71,7 @@ func (b *backlog) send() {
 		b.mu.Lock()
 		b.server.unsent.Add(-int64(len(piece)))
 		if b.waiting, b.err = b.waiting[len(piece):], err; len(b.waiting) > 0 {
-			renew(to)
+			b.renew()
 		}
 	}
 	b.server.unsent.Add(-int64(len(b.waiting)))

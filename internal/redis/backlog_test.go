@@ -20,7 +20,7 @@ import (
 func answering(t *testing.T, served net.Conn, f fake) (s *Server, ended chan struct{}) {
 	s = New(Config{
 		Open:  func(_ context.Context, c net.Conn) (net.Conn, Client, error) { return c, f, nil },
-		Clock: func() (int64, int64) { return year2000, year2000 }, Panicked: func(_ string, p any) { t.Error(p) }, Logger: hclog.NewNullLogger(),
+		Clock: func() (int64, int64) { return year2000, year2000 }, Panicked: func(_ string, p any) { t.Error(p) }, Now: time.Now, Logger: hclog.NewNullLogger(),
 	})
 	ended = make(chan struct{})
 	go func() {

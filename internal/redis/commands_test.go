@@ -111,7 +111,7 @@ func TestOneAnswer(t *testing.T) {
 	names := append(slices.Sorted(maps.Keys(commands)), "FLUSHALL", "HGET", "x", "")
 	words := append(slices.Clone(names), strings.Fields(`blacklist:a bl_b revoked:c session:d blacklist:`+jwt+` 0 1 -1 3 2 10 99999999999999999999 EX PX EXAT PXAT NX XX GT LT GET KEEPTTL PERSIST AUTH SETNAME
 		GETNAME ID INFO LIST TRACKING ON OFF DOCS COUNT * save USER SESSION CLIENT TENANT ISSUER ISSUED TOKEN SCOPE REASON logout AFTER false`)...)
-	s := New(Config{Clock: func() (int64, int64) { return 2 * year2000, 2 * year2000 }, Info: func() Info { return Info{} }, Logger: hclog.NewNullLogger()})
+	s := New(Config{Clock: func() (int64, int64) { return 2 * year2000, 2 * year2000 }, Info: func() Info { return Info{} }, Now: time.Now, Logger: hclog.NewNullLogger()})
 	rapid.Check(t, func(t *rapid.T) {
 		out := new(sent)
 		c := &conn{server: s, ctx: t.Context(), client: moody{t}, net: out, backlog: backlog{server: s}}

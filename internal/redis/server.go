@@ -31,6 +31,8 @@ type Config struct {
 	// Secret encrypts ValuesFile.
 	Secret [32]byte
 	Clock  func() (wall, guarded int64) // Unix milliseconds
+	// Now is the clock of the system, for the deadlines of connections.
+	Now func() time.Time
 	// Panicked is told of a panic, which ends only its connection.
 	Panicked func(command string, value any)
 	// Drain is how long commands may go on after the context of Serve has ended.

@@ -52,7 +52,7 @@ func serve(t *testing.T, f fake) (dial func(send string) net.Conn, stop func() e
 	}
 	s := New(Config{
 		Open:  func(_ context.Context, c net.Conn) (net.Conn, Client, error) { return c, f, nil },
-		Clock: func() (int64, int64) { return year2000, year2000 }, Panicked: func(string, any) {}, Drain: 20 * time.Second, Logger: hclog.NewNullLogger(),
+		Clock: func() (int64, int64) { return year2000, year2000 }, Panicked: func(string, any) {}, Drain: 20 * time.Second, Now: time.Now, Logger: hclog.NewNullLogger(),
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	served := make(chan error, 1)

@@ -40,7 +40,7 @@ func newRig(t *testing.T) *rig {
 			}
 			return year2000, year2000
 		},
-		Panicked: func(string, any) {}, Logger: hclog.NewNullLogger(),
+		Panicked: func(string, any) {}, Now: time.Now, Logger: hclog.NewNullLogger(),
 	})
 	return r
 }

@@ -51,13 +51,13 @@ check: ## format, vet, staticcheck
 	go vet -tags faults ./...
 	go vet -tags nextversion ./...
 	go vet -tags long ./...
-	go vet -C internal/e2e/others -tags long ./...
+	go vet -C internal/testkit/e2e/others -tags long ./...
 	$(TOOL) staticcheck ./...
-	$(TOOL) staticcheck -tags long ./internal/e2e ./cmd/revokd
+	$(TOOL) staticcheck -tags long ./internal/testkit/e2e ./cmd/revokd
 
 .PHONY: pictures
 pictures: ## those of the console in docs/guide, made by its tests in Chromium
-	REVOKD_SHOTS=$(CURDIR)/docs/guide/console go test -C internal/e2e/others -tags long -count=1 -run '^TestConsole' .
+	REVOKD_SHOTS=$(CURDIR)/docs/guide/console go test -C internal/testkit/e2e/others -tags long -count=1 -run '^TestConsole' .
 
 .PHONY: fuzz
 fuzz: ## every fuzz target, FACTOR times as long as in CI (default 10)
@@ -65,7 +65,7 @@ fuzz: ## every fuzz target, FACTOR times as long as in CI (default 10)
 
 .PHONY: crash
 crash: ## kill -9 loop on the real process, REVOKD_CRASH_ROUNDS rounds (default 300)
-	REVOKD_CRASH_ROUNDS=$${REVOKD_CRASH_ROUNDS:-300} go test -tags long -count=1 -timeout 20m -run 'TestCrashLoop' -v ./internal/e2e
+	REVOKD_CRASH_ROUNDS=$${REVOKD_CRASH_ROUNDS:-300} go test -tags long -count=1 -timeout 20m -run 'TestCrashLoop' -v ./internal/testkit/e2e
 
 .PHONY: crashes
 crashes: ## every crash of recorded histories of the journal, FACTOR times as many as in CI (default 10)
@@ -73,27 +73,27 @@ crashes: ## every crash of recorded histories of the journal, FACTOR times as ma
 
 .PHONY: partitions
 partitions: ## a cluster in network namespaces: cuts and loss, REVOKD_PARTITION_SECONDS each (default 60); root, iproute2, nftables
-	REVOKD_PARTITION_SECONDS=$${REVOKD_PARTITION_SECONDS:-60} go test -tags long -count=1 -timeout 20m -run 'TestPartition|TestStrangers' -v ./internal/e2e
+	REVOKD_PARTITION_SECONDS=$${REVOKD_PARTITION_SECONDS:-60} go test -tags long -count=1 -timeout 20m -run 'TestPartition|TestStrangers' -v ./internal/testkit/e2e
 
 .PHONY: figures
 figures: ## five fsyncing processes: 10 000 revocations a second for a minute until all have them, and a million in one stream with single ones beside it
-	REVOKD_FIGURES_RATE=10000 REVOKD_FIGURES_SECONDS=60 REVOKD_FIGURES_BULK=1000000 go test -tags long -count=1 -timeout 20m -run '^Test(Propagation|BulkBesideSingles)$$' -v ./internal/e2e
+	REVOKD_FIGURES_RATE=10000 REVOKD_FIGURES_SECONDS=60 REVOKD_FIGURES_BULK=1000000 go test -tags long -count=1 -timeout 20m -run '^Test(Propagation|BulkBesideSingles)$$' -v ./internal/testkit/e2e
 
 .PHONY: hostile
 hostile: ## every port attacked while others use it
-	go test -tags long -count=1 -timeout 5m -run '^TestHostile$$' -v ./internal/e2e
+	go test -tags long -count=1 -timeout 5m -run '^TestHostile$$' -v ./internal/testkit/e2e
 
 .PHONY: load
 load: ## a burst, a crowd of REVOKD_LOAD subscribers (default 100; each needs 3 MiB in the test), slow ones, a reconnect storm, logouts, while others are served
-	go test -tags long -count=1 -timeout 20m -run '^TestLoad$$' -v ./internal/e2e
+	go test -tags long -count=1 -timeout 20m -run '^TestLoad$$' -v ./internal/testkit/e2e
 
 .PHONY: compose
 compose: ## the cluster of docker-compose.yml, started and hurt; a Docker Engine
-	go test -tags long -count=1 -timeout 8m -run '^TestCompose$$' -v ./internal/e2e
+	go test -tags long -count=1 -timeout 8m -run '^TestCompose$$' -v ./internal/testkit/e2e
 
 .PHONY: failover
 failover: ## kill -9 of the node that a client uses, REVOKD_FAILOVER_ROUNDS times (default 100), and a thousand clients that lose theirs
-	REVOKD_FAILOVER_ROUNDS=$${REVOKD_FAILOVER_ROUNDS:-100} REVOKD_CROWD=1000 go test -tags long -count=1 -timeout 60m -run 'TestClient(Failover|Crowd)' -v ./internal/e2e
+	REVOKD_FAILOVER_ROUNDS=$${REVOKD_FAILOVER_ROUNDS:-100} REVOKD_CROWD=1000 go test -tags long -count=1 -timeout 60m -run 'TestClient(Failover|Crowd)' -v ./internal/testkit/e2e
 
 .PHONY: examples
 examples: ## the examples, a module of their own, with their tests
@@ -129,11 +129,11 @@ sim: ## simulated clusters: SEEDS seeds (default 3000) of 3 to 9 nodes, from SEE
 
 .PHONY: nemesis
 nemesis: ## faults against a cluster of hosts, judged: REVOKD_NEMESIS_ROUNDS rounds (default 12); root, iproute2, nftables
-	REVOKD_NEMESIS_ROUNDS=$${REVOKD_NEMESIS_ROUNDS:-12} go test -tags long -count=1 -timeout 12h -run '^TestNemesis$$' -v ./internal/e2e
+	REVOKD_NEMESIS_ROUNDS=$${REVOKD_NEMESIS_ROUNDS:-12} go test -tags long -count=1 -timeout 12h -run '^TestNemesis$$' -v ./internal/testkit/e2e
 
 .PHONY: mutants
 mutants: ## the tests against known bugs, one after the other
-	go run ./internal/mutants
+	go run ./internal/testkit/mutants
 
 .PHONY: nightly
 nightly: ## the fault programme of docs/reliability.md, 2 to 4 hours; FRACTION divides its counts

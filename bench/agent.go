@@ -19,7 +19,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/revokd/revokd/internal/e2e"
+	"github.com/revokd/revokd/internal/testkit/e2e"
 	"github.com/revokd/revokd/journal"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"

@@ -13,7 +13,7 @@ import (
 
 	library "github.com/bits-and-blooms/bloom/v3"
 
-	"github.com/revokd/revokd/internal/alloctest"
+	"github.com/revokd/revokd/internal/testkit/alloctest"
 )
 
 // small returns a filter of two words with three keys, and its envelope.

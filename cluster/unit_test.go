@@ -19,8 +19,8 @@ import (
 	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/memberlist"
 
-	"github.com/revokd/revokd/internal/alloctest"
 	"github.com/revokd/revokd/internal/clock/clocktest"
+	"github.com/revokd/revokd/internal/testkit/alloctest"
 )
 
 func TestNewRefuses(t *testing.T) {

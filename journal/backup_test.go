@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/revokd/revokd/internal/alloctest"
+	"github.com/revokd/revokd/internal/testkit/alloctest"
 	"github.com/revokd/revokd/journal"
 )
 

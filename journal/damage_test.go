@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/revokd/revokd/internal/alloctest"
+	"github.com/revokd/revokd/internal/testkit/alloctest"
 	"github.com/revokd/revokd/journal"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/revokd/revokd/internal/alloctest"
+	"github.com/revokd/revokd/internal/testkit/alloctest"
 )
 
 // FuzzFrame: a frame whose checksum is right is accepted only if it is to the byte what the builder makes of its content.

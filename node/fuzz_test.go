@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/alloctest"
+	"github.com/revokd/revokd/internal/testkit/alloctest"
 	"github.com/revokd/revokd/revocation"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/revokd/revokd/internal/alloctest"
+	"github.com/revokd/revokd/internal/testkit/alloctest"
 )
 
 // Each parser is given what it must refuse and what it must take, and may allocate only in proportion to its input.

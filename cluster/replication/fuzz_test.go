@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/internal/alloctest"
+	"github.com/revokd/revokd/internal/testkit/alloctest"
 )
 
 // seeds are messages of each kind.

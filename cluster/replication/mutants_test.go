@@ -53,7 +53,7 @@ func defended(rule string) func(*testing.T, string) []bool {
 	}
 }
 
-// Every rule that is left out is noticed. internal/mutants reads what this logs.
+// Every rule that is left out is noticed. internal/testkit/mutants reads what this logs.
 func TestMutants(t *testing.T) {
 	for _, name := range slices.Sorted(maps.Keys(mutants)) {
 		m := mutants[name]

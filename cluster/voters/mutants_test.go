@@ -38,7 +38,7 @@ func describe(taken rule) (name, what string) {
 	return strings.Join(names, "+"), strings.Join(whats, "; ")
 }
 
-// Each history breaks a promise when its rules are taken out. internal/mutants reads what this logs.
+// Each history breaks a promise when its rules are taken out. internal/testkit/mutants reads what this logs.
 func TestMutants(t *testing.T) {
 	by := map[rule][]string{}
 	var order []rule

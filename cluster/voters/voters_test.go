@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/revokd/revokd/internal/alloctest"
+	"github.com/revokd/revokd/internal/testkit/alloctest"
 )
 
 func inc(b byte) (i Incarnation) {

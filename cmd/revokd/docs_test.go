@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/revokd/revokd/internal/e2e"
+	"github.com/revokd/revokd/internal/testkit/e2e"
 )
 
 // Agents that documents start in a terminal of their own. The test runs them in the background:

@@ -23,8 +23,8 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/revokd/revokd/internal/clock"
-	"github.com/revokd/revokd/internal/e2e"
 	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/testkit/e2e"
 )
 
 func TestMain(m *testing.M) {

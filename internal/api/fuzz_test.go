@@ -13,8 +13,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/revokd/revokd/internal/alloctest"
 	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/testkit/alloctest"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 

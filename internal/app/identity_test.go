@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/internal/alloctest"
 	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/testkit/alloctest"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )

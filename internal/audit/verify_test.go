@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/revokd/revokd/internal/alloctest"
 	"github.com/revokd/revokd/internal/clock/clocktest"
+	"github.com/revokd/revokd/internal/testkit/alloctest"
 )
 
 // small returns the files of a chain of two files, as bytes, and their names.

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/internal/alloctest"
 	"github.com/revokd/revokd/internal/bearer"
 	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/testkit/alloctest"
 	"github.com/revokd/revokd/revocation"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/revokd/revokd/internal/alloctest"
+	"github.com/revokd/revokd/internal/testkit/alloctest"
 )
 
 func TestParse(t *testing.T) {

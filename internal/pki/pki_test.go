@@ -26,8 +26,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"go.uber.org/goleak"
 
-	"github.com/revokd/revokd/internal/alloctest"
 	"github.com/revokd/revokd/internal/clock/clocktest"
+	"github.com/revokd/revokd/internal/testkit/alloctest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/revokd/revokd/bloom"
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/alloctest"
+	"github.com/revokd/revokd/internal/testkit/alloctest"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/ttlstore"
 )

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/revokd/revokd/internal/alloctest"
+	"github.com/revokd/revokd/internal/testkit/alloctest"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/ttlstore"
 )

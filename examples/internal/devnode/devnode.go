@@ -13,7 +13,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/revokd/revokd/client"
-	"github.com/revokd/revokd/internal/e2e"
+	"github.com/revokd/revokd/internal/testkit/e2e"
 )
 
 // Start builds and starts a node, with more flags of the agent, and returns where its API is. The end of the test kills it.

@@ -12,7 +12,7 @@ import (
 // byRogue are mutants that show only where there is one.
 var byRogue = map[string]bool{"no-meter": true, "no-bounds": true}
 
-// Every rule that is left out is noticed, by each scenario that names it, or by chance. internal/mutants reads what this logs.
+// Every rule that is left out is noticed, by each scenario that names it, or by chance. internal/testkit/mutants reads what this logs.
 func TestMutants(t *testing.T) {
 	byScript := make(map[string][]string)
 	list := scripts(t)

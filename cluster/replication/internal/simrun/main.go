@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication/internal/sim"
-	"github.com/revokd/revokd/internal/history"
+	"github.com/revokd/revokd/internal/testkit/history"
 )
 
 func main() {

@@ -1,0 +1,100 @@
+//go:build long
+
+package e2e_test
+
+import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base64"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+)
+
+// signed is a token as an application signs it.
+func signed(secret, claims string) string {
+	text := base64.RawURLEncoding.EncodeToString([]byte(`{"alg":"HS256","typ":"JWT"}`)) + "." + base64.RawURLEncoding.EncodeToString([]byte(claims))
+	mac := hmac.New(sha256.New, []byte(secret))
+	mac.Write([]byte(text))
+	return text + "." + base64.RawURLEncoding.EncodeToString(mac.Sum(nil))
+}
+
+// TestComposeBesideApplication follows docs/guide/containers.md: an application in another
+// container checks and revokes over their network and gets no keys, and a container that is made
+// anew on the same volume remembers.
+func TestComposeBesideApplication(t *testing.T) {
+	const secret = "a secret of an ordinary application"
+	c := newComposed(t)
+	page, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "guide", "containers.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, file, _ := strings.Cut(string(page), "```yaml\n")
+	file, _, _ = strings.Cut(file, "```")
+	file = strings.NewReplacer("image: revokd\n", "image: "+c.project+"\n    mem_limit: 256m\n    build: {context: ., target: prebuilt}\n", "image: your-application", "build: app").Replace(file)
+	app := filepath.Join(c.dir, "app")
+	if err := os.Mkdir(app, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for name, text := range map[string]string{
+		"docker-compose.yml": file, "jwt-secret.txt": secret + "\n", "app/Dockerfile": "FROM scratch\nCOPY ask /ask\nENTRYPOINT [\"/ask\"]\n",
+	} {
+		path := filepath.Join(c.dir, name)
+		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Chmod(path, 0o644); err != nil { // whatever the umask is: the agent has a user of its own
+			t.Fatal(err)
+		}
+	}
+	build := exec.Command("go", "build", "-trimpath", "-o", filepath.Join(app, "ask"), "./testdata/ask")
+	build.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("go build: %v\n%s", err, out)
+	}
+
+	c.run("up", "-d", "--build")
+	c.healthy("revokd")
+	ask := func(service, method, body string) string {
+		t.Helper()
+		return c.docker("exec", c.id("app"), "/ask", "/revokd.v1."+service+"/"+method, body)
+	}
+	now := time.Now().Unix()
+	token := func(user, at int64) string {
+		return `{"token":"` + signed(secret, fmt.Sprintf(`{"sub":%d,"iat":%d,"exp":%d}`, user, at, at+3600)) + `"}`
+	}
+	out, stays := token(1, now), token(2, now)
+	expect := func(got, want string) {
+		t.Helper()
+		if !strings.Contains(got, want) {
+			t.Errorf("%s; want %s", got, want)
+		}
+	}
+	expect(ask("RevocationService", "Check", out), "VERDICT_ACTIVE")
+	expect(ask("RevocationService", "Revoke", out), "OUTCOME_REVOKED")
+	expect(ask("RevocationService", "Check", out), "VERDICT_REVOKED")
+	expect(ask("ClusterService", "Identity", "{}"), "403")
+	expect(ask("ClusterService", "FingerprintKeys", "{}"), "403")
+	expect(c.docker("exec", c.id("revokd"), "/revokd", "status"), "ready")
+
+	before := c.docker("inspect", "--format", "{{.Config.Hostname}}", c.id("revokd"))
+	c.run("down")
+	clear(c.ids)
+	c.run("up", "-d")
+	c.healthy("revokd")
+	if again := c.docker("inspect", "--format", "{{.Config.Hostname}}", c.id("revokd")); again == before {
+		t.Errorf("the host name is still %s: this shows nothing", again)
+	}
+	expect(ask("RevocationService", "Check", out), "VERDICT_REVOKED")
+	expect(ask("RevocationService", "Check", stays), "VERDICT_ACTIVE")
+	log := c.try("logs", "--no-color", "revokd")
+	expect(log, "limit=256MiB max_memory=192MiB")
+	if !regexp.MustCompile(`uses the name of the existing data.*name=` + before).MatchString(log) {
+		t.Errorf("the log does not say that the node is still %s:\n%s", before, log)
+	}
+}

@@ -112,7 +112,7 @@ type Receipt struct {
 	positions []*revokdv1.Position
 }
 
-// Note is advice or a warning; docs/api.md lists the kinds.
+// Note is advice or a warning; docs/api/refusals.md lists the kinds.
 type Note struct{ Kind, Message string }
 
 // RevokeToken revokes a signed token. The node verifies it first.

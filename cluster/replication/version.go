@@ -2,7 +2,7 @@
 
 package replication
 
-// protocolVersion is the protocol version of this program. A peer with another version is not refused for that reason: see wire.go, and docs/operations.md on
+// protocolVersion is the protocol version of this program. A peer with another version is not refused for that reason: see wire.go, and docs/operations/upgrade.md on
 // upgrades.
 const protocolVersion = 1
 

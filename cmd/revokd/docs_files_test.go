@@ -2,6 +2,7 @@ package main
 
 import (
 	"flag"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -11,6 +12,20 @@ import (
 
 var updateDocs = flag.Bool("update", false, "write the files that documents show into them anew")
 
+// pages returns the pages of the manual, relative to the root of the repository.
+func pages(t *testing.T) []string {
+	t.Helper()
+	var all []string
+	for _, pattern := range []string{"README.md", "docs/*.md", "docs/*/*.md"} {
+		found, err := fs.Glob(os.DirFS(filepath.Join("..", "..")), pattern)
+		if err != nil || len(found) == 0 {
+			t.Fatalf("%s: no pages: %v", pattern, err)
+		}
+		all = append(all, found...)
+	}
+	return all
+}
+
 // shown is a file in a document: <!-- file NAME --> and a block of code. NAME is relative to the
 // root of the repository.
 var shown = regexp.MustCompile("(?s)<!-- file (\\S+) -->\n```(\\w+)\n(.*?)\n```\n")
@@ -18,12 +33,9 @@ var shown = regexp.MustCompile("(?s)<!-- file (\\S+) -->\n```(\\w+)\n(.*?)\n```\
 // TestFilesInDocuments compares files with what documents show of them.
 func TestFilesInDocuments(t *testing.T) {
 	root := filepath.Join("..", "..")
-	documents, err := filepath.Glob(filepath.Join(root, "docs", "*", "*.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	found := 0
-	for _, path := range append(documents, filepath.Join(root, "README.md")) {
+	for _, page := range pages(t) {
+		path := filepath.Join(root, page)
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)

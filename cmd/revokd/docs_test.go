@@ -122,15 +122,8 @@ func TestDocs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	documents, err := filepath.Glob(filepath.Join(root, "docs", "*.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	guides, err := filepath.Glob(filepath.Join(root, "docs", "guide", "*.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, path := range append(append(documents, guides...), filepath.Join(root, "README.md")) {
+	for _, page := range pages(t) {
+		path := filepath.Join(root, page)
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
@@ -142,10 +135,10 @@ func TestDocs(t *testing.T) {
 		if len(blocks) == 0 {
 			continue
 		}
-		t.Run(filepath.Base(path), func(t *testing.T) {
+		t.Run(page, func(t *testing.T) {
 			t.Parallel()
 			for _, complaint := range runExamples(t, root, blocks) {
-				t.Errorf("%s: %s", filepath.Base(path), complaint)
+				t.Errorf("%s: %s", page, complaint)
 			}
 		})
 	}

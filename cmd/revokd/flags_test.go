@@ -63,7 +63,7 @@ func wrongFlags(text string, known map[string]map[string]bool) (wrong []string, 
 // TestFlagsInDocuments: whoever renames a flag finds the documents that still have the old name.
 func TestFlagsInDocuments(t *testing.T) {
 	known := flagsOf()
-	for _, pattern := range []string{"*.md", "docs/*.md", "docs/guide/*.md"} {
+	for _, pattern := range []string{"*.md", "docs/*.md", "docs/guide/*.md", "docs/operations/*.md", "docs/api/*.md"} {
 		paths, err := filepath.Glob(filepath.Join("..", "..", pattern))
 		if err != nil {
 			t.Fatal(err)
@@ -108,7 +108,7 @@ func TestExamplesInHelp(t *testing.T) {
 
 // TestOperations: the handbook has a row for every flag of an agent.
 func TestOperations(t *testing.T) {
-	text, err := os.ReadFile("../../docs/operations.md")
+	text, err := os.ReadFile("../../docs/operations/settings.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,7 +120,7 @@ func TestOperations(t *testing.T) {
 	}
 	for name := range flagsOf()["agent"] {
 		if name != "help" && !strings.Contains(rows, "`--"+name+"`") {
-			t.Errorf("docs/operations.md has no row for --%s", name)
+			t.Errorf("docs/operations/settings.md has no row for --%s", name)
 		}
 	}
 }

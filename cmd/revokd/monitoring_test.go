@@ -11,10 +11,10 @@ import (
 
 var metricName = regexp.MustCompile(`\brevokd_[a-z0-9_]+`)
 
-// documented returns the metrics of docs/api.md: all that are in the first column of a table. The tests of internal/api hold that table against the program.
+// documented returns the metrics of docs/operations/metrics.md: all that are in the first column of a table. The tests of internal/api hold that table against the program.
 func documented(t *testing.T) map[string]bool {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/api.md")
+	text, err := os.ReadFile("../../docs/operations/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,7 +27,7 @@ func documented(t *testing.T) map[string]bool {
 		}
 	}
 	if len(names) < 40 {
-		t.Fatalf("only %d metrics found in docs/api.md", len(names))
+		t.Fatalf("only %d metrics found in docs/operations/metrics.md", len(names))
 	}
 	return names
 }
@@ -86,7 +86,7 @@ func tested(t *testing.T) (fires, quiet map[string]bool) {
 // TestMonitoring: alerts and dashboard ask for metrics that exist, the handbook says what each alert means, and each is tested.
 func TestMonitoring(t *testing.T) {
 	known := documented(t)
-	handbook, err := os.ReadFile("../../docs/operations.md")
+	handbook, err := os.ReadFile("../../docs/operations/alerts.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +98,7 @@ func TestMonitoring(t *testing.T) {
 		}
 		exprs = append(exprs, at(t, rule, "expr").(string))
 		if !strings.Contains(string(handbook), "| `"+name+"` |") {
-			t.Errorf("docs/operations.md does not say what %s means", name)
+			t.Errorf("docs/operations/alerts.md does not say what %s means", name)
 		}
 	}
 	text, err := os.ReadFile(filepath.Join(deployDir, "grafana", "revokd.json"))

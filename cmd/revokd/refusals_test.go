@@ -21,10 +21,10 @@ var (
 	letters    = regexp.MustCompile(`[a-z]{2}`)
 )
 
-// TestRefusals: a script, or another test, produces each row of the table in docs/api.md that has an
+// TestRefusals: a script, or another test, produces each row of the table in docs/api/refusals.md that has an
 // exit code, and the table has words of every message.
 func TestRefusals(t *testing.T) {
-	doc, err := os.ReadFile("../../docs/api.md")
+	doc, err := os.ReadFile("../../docs/api/refusals.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +49,7 @@ func TestRefusals(t *testing.T) {
 			known = known || strings.Contains(text, words)
 		}
 		if !known {
-			t.Errorf("docs/api.md has no row for %q", text)
+			t.Errorf("docs/api/refusals.md has no row for %q", text)
 		}
 	}
 }

@@ -62,9 +62,9 @@ func TestWho(t *testing.T) {
 	}
 }
 
-// Each claim in the table of docs/api.md says who a token is for, and no other does.
+// Each claim in the table of docs/api/who.md says who a token is for, and no other does.
 func TestWhoIsDocumented(t *testing.T) {
-	doc, err := os.ReadFile("../../docs/api.md")
+	doc, err := os.ReadFile("../../docs/api/who.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +93,7 @@ func TestWhoIsDocumented(t *testing.T) {
 	}
 	const places = 4 // the others stand in for one of them
 	if n := places + len(regexp.MustCompile(`return place\w+, [1-9]`).FindAll(roles, -1)); documented != n {
-		t.Errorf("docs/api.md has %d claims, revocation/roles.go %d", documented, n)
+		t.Errorf("docs/api/who.md has %d claims, revocation/roles.go %d", documented, n)
 	}
 }
 

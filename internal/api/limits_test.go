@@ -24,7 +24,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// published has a row for each limit in docs/operations.md: its text there, the value that the code has, the value that the text means, and the test that
+// published has a row for each limit in docs/operations/limits.md: its text there, the value that the code has, the value that the text means, and the test that
 // holds it at its edge.
 func published() []struct {
 	what     string
@@ -82,13 +82,13 @@ func published() []struct {
 
 // Every limit that is published is the one in the code, and a test holds it at its edge.
 func TestPublishedLimits(t *testing.T) {
-	text, err := os.ReadFile("../../docs/operations.md")
+	text, err := os.ReadFile("../../docs/operations/limits.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, ok := strings.Cut(string(text), "\n## Limits\n")
+	_, section, ok := strings.Cut(string(text), "\n## Limits of a node\n")
 	if !ok {
-		t.Fatal("docs/operations.md has no limits")
+		t.Fatal("docs/operations/limits.md has no limits")
 	}
 	section, _, _ = strings.Cut(section, "\n## ")
 	rows := map[string]bool{}
@@ -102,14 +102,14 @@ func TestPublishedLimits(t *testing.T) {
 			t.Errorf("%s: the code has %v, not %v", p.what, p.has, p.say)
 		}
 		if !rows[p.what] {
-			t.Errorf("docs/operations.md does not know: %s", p.what)
+			t.Errorf("docs/operations/limits.md does not know: %s", p.what)
 		}
 		delete(rows, p.what)
 		dir, name, _ := strings.Cut(p.test, " ")
 		sourceOf(t, dir, name)
 	}
 	for what := range rows {
-		t.Errorf("no test holds what docs/operations.md says of: %s", what)
+		t.Errorf("no test holds what docs/operations/limits.md says of: %s", what)
 	}
 }
 

@@ -20,7 +20,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// metrics counts the calls of the API and shows the counters of the node. docs/api.md lists all metrics.
+// metrics counts the calls of the API and shows the counters of the node. docs/operations/metrics.md lists all metrics.
 type metrics struct {
 	server   *Server
 	registry *prometheus.Registry

@@ -27,7 +27,7 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// row is one of the table in docs/api.md.
+// row is one of the table in docs/api/refusals.md.
 type row struct {
 	kind, answer, text string
 }
@@ -40,15 +40,13 @@ var (
 	secondsIn = regexp.MustCompile(`\$([+-]\d+[hms])`)
 )
 
-// refusals returns the rows of the table in docs/api.md for what the API answers.
+// refusals returns the rows of the table in docs/api/refusals.md for what the API answers.
 func refusals(t *testing.T) (rows []row) {
-	doc, err := os.ReadFile("../../docs/api.md")
+	doc, err := os.ReadFile("../../docs/api/refusals.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(doc), "\n## Refusals and notes\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	for _, m := range rowLine.FindAllStringSubmatch(section, -1) {
+	for _, m := range rowLine.FindAllStringSubmatch(string(doc), -1) {
 		if !strings.HasPrefix(m[2], "exit code") {
 			rows = append(rows, row{m[1], m[2], m[3]})
 		}
@@ -56,7 +54,7 @@ func refusals(t *testing.T) (rows []row) {
 	return rows
 }
 
-// TestRefusals produces each row of the table in docs/api.md, as testdata/refusals says.
+// TestRefusals produces each row of the table in docs/api/refusals.md, as testdata/refusals says.
 func TestRefusals(t *testing.T) {
 	rows := refusals(t)
 	text, err := os.ReadFile("testdata/refusals")
@@ -70,7 +68,7 @@ func TestRefusals(t *testing.T) {
 			return strings.HasPrefix("| `"+r.kind+"` | "+r.answer+" | "+r.text, head) && !produced[r]
 		})
 		if i < 0 {
-			t.Errorf("docs/api.md has no row %s", head)
+			t.Errorf("docs/api/refusals.md has no row %s", head)
 			continue
 		}
 		produced[rows[i]] = true
@@ -100,7 +98,7 @@ func TestEveryRefusalHasARow(t *testing.T) {
 	want := func(kind, answer string) {
 		t.Helper()
 		if !slices.ContainsFunc(rows, func(r row) bool { return r.kind == kind && strings.HasPrefix(r.answer, answer) }) {
-			t.Errorf("docs/api.md has no row for %s, %s", kind, answer)
+			t.Errorf("docs/api/refusals.md has no row for %s, %s", kind, answer)
 		}
 	}
 	for _, o := range outcomes {

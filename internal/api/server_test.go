@@ -835,7 +835,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 			t.Errorf("no %s", want)
 		}
 	}
-	doc, err := os.ReadFile("../../docs/api.md")
+	doc, err := os.ReadFile("../../docs/operations/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -848,12 +848,12 @@ func TestMetricsAreDocumented(t *testing.T) {
 	}
 	for name := range shown {
 		if !documented[name] {
-			t.Errorf("docs/api.md does not know %s", name)
+			t.Errorf("docs/operations/metrics.md does not know %s", name)
 		}
 	}
 	for name := range documented {
 		if !shown[name] && !strings.HasPrefix(name, "revokd_journal_") {
-			t.Errorf("docs/api.md knows %s, which is not there", name)
+			t.Errorf("docs/operations/metrics.md knows %s, which is not there", name)
 		}
 	}
 }

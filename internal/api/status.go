@@ -55,7 +55,7 @@ var (
 // outcome is the part of an error that the caller sees.
 type outcome struct {
 	code    connect.Code
-	kind    string // kind in the ErrorDetail, one of those in docs/api.md
+	kind    string // kind in the ErrorDetail, one of those in docs/api/refusals.md
 	field   string
 	limit   string
 	message string // constant, because errors of other packages may contain secrets

@@ -201,7 +201,7 @@ type deed struct {
 	Asked            bool // it was a rehearsal
 }
 
-// auditLine has the members of a line that people read: see docs/api.md.
+// auditLine has the members of a line that people read: see docs/operations/audit.md.
 type auditLine struct {
 	Event, Method, Request, Who, From, Target, Rule, Change, Name, Reason, Comment, Outcome, Error string
 	Claims                                                                                         []string

@@ -11,7 +11,7 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// saying is something that a node says while it is not ready. The texts are those of docs/operations.md, and a test compares them.
+// saying is something that a node says while it is not ready. The texts are those of docs/operations/troubleshooting.md, and a test compares them.
 type saying struct {
 	says, cause, helps string
 	// find finds it in what a node says. What its group has, or else the voters that are missing, takes the place of the example in helps.
@@ -69,7 +69,7 @@ var sayings = []saying{
 	},
 }
 
-// sign is something that the states of the nodes show. Its name is that of an alert, and the texts are those of docs/operations.md. sees returns what is wrong
+// sign is something that the states of the nodes show. Its name is that of an alert, and the texts are those of docs/operations/alerts.md. sees returns what is wrong
 // with a node, or nothing.
 type sign struct {
 	alert, means, helps string
@@ -133,7 +133,7 @@ var signs = []sign{
 	},
 	{
 		"RevokdCertificateEnding", "The certificate of a node ends within 30 days. After that nobody connects to it",
-		"`revokd ca renew`, and copy the files: [Certificates](#certificates)", false,
+		"`revokd ca renew`, and copy the files: [Certificates](keys.md#certificates)", false,
 		func(c *states, m *machine) string {
 			if end := m.Status.GetCertificateEnds(); end != nil && end.AsTime().Sub(c.now) < 30*24*time.Hour {
 				return fmt.Sprintf("The certificate of %s ends %s", m.Name, distance(end.AsTime(), c.now))

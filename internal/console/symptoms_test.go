@@ -20,10 +20,10 @@ var unseen = map[string]string{
 	"RevokdInsecure": "the setting is no state of the node, and the log repeats it", "RevokdPanic": "an increase",
 }
 
-// handbook returns the rows of a table of docs/operations.md, with the first column as it is between its backquotes.
-func handbook(t *testing.T, section string) map[string][2]string {
+// handbook returns the rows of a table in docs/operations, with the first column as it is between its backquotes.
+func handbook(t *testing.T, page, section string) map[string][2]string {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/operations.md")
+	text, err := os.ReadFile("../../docs/operations/" + page)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func handbook(t *testing.T, section string) map[string][2]string {
 
 // The page and the handbook say the same.
 func TestSymptomsAreThoseOfTheHandbook(t *testing.T) {
-	rows := handbook(t, "What goes wrong")
+	rows := handbook(t, "troubleshooting.md", "What goes wrong")
 	for _, s := range sayings {
 		if rows[s.says] != [2]string{s.cause, s.helps} {
 			t.Errorf("%q: %q, %q\nin the handbook %q", s.says, s.cause, s.helps, rows[s.says])
@@ -60,7 +60,7 @@ func TestSymptomsAreThoseOfTheHandbook(t *testing.T) {
 	for says := range rows {
 		t.Errorf("the page does not know %q", says)
 	}
-	rows = handbook(t, "Alerts")
+	rows = handbook(t, "alerts.md", "Alerts")
 	for _, s := range signs {
 		if rows[s.alert] != [2]string{s.means, s.helps} {
 			t.Errorf("%s: %q, %q\nin the handbook %q", s.alert, s.means, s.helps, rows[s.alert])

@@ -853,7 +853,7 @@ func (tr *trial) within(m *member, u footprint) {
 	}
 }
 
-// memoryLimit is what a node may use (docs/operations.md): 60 bytes for each record, twice that for a part of the table while it grows, 64 MiB for requests, so much for
+// memoryLimit is what a node may use (docs/operations/capacity.md): 60 bytes for each record, twice that for a part of the table while it grows, 64 MiB for requests, so much for
 // connections, and the program; and half as much again, which the garbage collector may leave.
 func memoryLimit(records, connections int64) int64 {
 	const program = 64 << 20

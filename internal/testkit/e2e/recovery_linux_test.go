@@ -180,7 +180,7 @@ func (m *machines) formed() {
 // manual returns the commands of a section of the handbook, without comments.
 func manual(t *testing.T, section string) (lines []string) {
 	t.Helper()
-	text, err := os.ReadFile("../../../docs/operations.md")
+	text, err := os.ReadFile("../../../docs/operations/backup.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,7 @@ import (
 // TestWhatGoesWrong does each thing that the handbook lists: the node says what is in the table,
 // the command that stands beside it is carried out, and the node answers.
 func TestWhatGoesWrong(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/operations.md")
+	text, err := os.ReadFile("../../../docs/operations/troubleshooting.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -645,7 +645,7 @@ func (x *Who) GetMatch() *Match {
 	return nil
 }
 
-// Note is advice or a warning that goes with an answer. The kinds are listed in docs/api.md.
+// Note is advice or a warning that goes with an answer. The kinds are listed in docs/api/refusals.md.
 type Note struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/revokd/revokd/internal/clock"
 	"github.com/revokd/revokd/internal/view"
 	"github.com/revokd/revokd/revocation"
 )
@@ -58,13 +57,12 @@ func (c *Client) checkAfter(ctx context.Context, claims *revocation.Claims, afte
 		return c.Check(claims)
 	}
 	o := CheckOptions{Freshness: c.cfg.Freshness, after: &after}
-	held := readable && c.holds(needs) // before the records
-	v := c.CheckFresh(claims, o)
-	if !held && v.Status == revocation.Active && readable && c.reach(ctx, needs) {
-		held, v = true, c.CheckFresh(claims, o)
-	}
-	// If a node was asked and has not answered, perhaps no node has the revocations.
-	if !held && (v.Status == revocation.Active || old(v)) || v.Cause == revocation.CauseUnanswered {
+	v, held := c.after.Check(ctx, afterReplica{c}, needs, readable, func() revocation.Verdict {
+		return c.CheckFresh(claims, o)
+	})
+	// A Policy can accept these causes too. If a node was asked and has not answered, perhaps no node has the
+	// revocations.
+	if !held && old(v) || v.Cause == revocation.CauseUnanswered {
 		v.Status, v.Cause = revocation.Unknown, revocation.CauseAfter
 	}
 	return v
@@ -75,24 +73,20 @@ func (c *Client) AllowContext(ctx context.Context, claims *revocation.Claims) er
 	return c.Decide(c.CheckContext(ctx, claims))
 }
 
-// holds reports whether this replica has everything up to these positions.
-func (c *Client) holds(needs []view.Position) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.holdsLocked(needs)
+// afterReplica is a client as a [view.Replica]. It keeps these methods out of the API of Client.
+type afterReplica struct{ c *Client }
+
+func (r afterReplica) Holds(needs []view.Position) bool {
+	r.c.mu.Lock()
+	defer r.c.mu.Unlock()
+	return r.holdsLocked(needs)
 }
 
-func (c *Client) holdsLocked(needs []view.Position) bool {
-	return !slices.ContainsFunc(needs, func(p view.Position) bool { return !c.core.ReachedOrigin(p.Origin, p.Number) })
+func (r afterReplica) Reach(ctx context.Context, needs []view.Position) bool {
+	return r.c.wait(ctx, func() bool { return r.holdsLocked(needs) }) == nil
 }
 
-// reach waits until this replica has everything up to these positions, and reports whether it has.
-func (c *Client) reach(ctx context.Context, needs []view.Position) bool {
-	defer c.waiting.Add(-1)
-	if c.waiting.Add(1) > view.MaxWaiting {
-		return false
-	}
-	ctx, cancel := clock.Within(ctx, view.AfterWait)
-	defer cancel()
-	return c.wait(ctx, func() bool { return c.holdsLocked(needs) }) == nil
+func (r afterReplica) holdsLocked(needs []view.Position) bool {
+	missing := func(p view.Position) bool { return !r.c.core.ReachedOrigin(p.Origin, p.Number) }
+	return !slices.ContainsFunc(needs, missing)
 }

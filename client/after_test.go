@@ -52,7 +52,7 @@ func TestCheckContext(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if needs, _ := c.after.Read([]string{bulk.Receipt.After}, c.now.Load()); len(needs) == 0 || !c.holds(needs) || !s.node.Holds(t.Context(), []string{bulk.Receipt.After}) || other.node.Holds(t.Context(), []string{bulk.Receipt.After}) {
+	if needs, _ := c.after.Read([]string{bulk.Receipt.After}, c.now.Load()); len(needs) == 0 || !(afterReplica{c}).Holds(needs) || !s.node.Holds(t.Context(), []string{bulk.Receipt.After}) || other.node.Holds(t.Context(), []string{bulk.Receipt.After}) {
 		t.Errorf("the text of a series stands for %v", needs)
 	}
 	known := WithAfter(t.Context(), receipt.After)

@@ -196,8 +196,6 @@ type Client struct {
 	now   atomic.Int64 // guarded time, Unix milliseconds
 	ready atomic.Bool  // whether the replica has caught up with a node since Open
 
-	waiting atomic.Int32 // checks that wait for revocations
-
 	// For Filter mode.
 	asking   chan struct{} // limits the calls to nodes
 	askAfter atomic.Int64  // no node is asked before this time on the monotonic clock

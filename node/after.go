@@ -4,8 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/revokd/revokd/internal/clock"
-	"github.com/revokd/revokd/internal/faults"
 	"github.com/revokd/revokd/internal/view"
 	"github.com/revokd/revokd/revocation"
 )
@@ -19,21 +17,14 @@ func (n *Node) CheckAfter(ctx context.Context, c *revocation.Claims, o CheckOpti
 		return n.CheckFresh(c, o)
 	}
 	needs, readable := n.after.Read(after, n.Now())
-	held := readable && n.replica.holds(needs) || faults.Mutant("after-ignored") // before the table, which then has at least these writes
-	v := n.CheckFresh(c, o)
-	if !held && v.Status == revocation.Active && readable && n.reach(ctx, needs) {
-		held, v = true, n.CheckFresh(c, o)
-	}
-	if !held && (v.Status == revocation.Active || v.Cause == revocation.CauseStale) { // some callers accept an old view
-		v.Status, v.Cause = revocation.Unknown, revocation.CauseAfter
-	}
+	v, _ := n.after.Check(ctx, n.replica, needs, readable, func() revocation.Verdict { return n.CheckFresh(c, o) })
 	return v
 }
 
 // Holds reports whether this node has the writes that the caller knows of. It waits for them as CheckAfter does.
 func (n *Node) Holds(ctx context.Context, after []string) bool {
 	needs, readable := n.after.Read(after, n.Now())
-	return readable && (n.replica.holds(needs) || n.reach(ctx, needs))
+	return readable && (n.replica.Holds(needs) || n.after.Wait(ctx, n.replica, needs))
 }
 
 // textOf returns the text for the positions of a write.
@@ -45,21 +36,14 @@ func (n *Node) textOf(list []Position) string {
 	return n.after.Text(positions, n.Now())
 }
 
-// reach waits a moment until this node has everything up to these positions, and reports whether it has.
-func (n *Node) reach(ctx context.Context, needs []view.Position) bool {
-	ctx, cancel := clock.Within(ctx, view.AfterWait)
-	defer cancel()
-	return n.replica.reach(ctx, needs)
-}
-
 // reader is a check that waits for records. It is under replica.mu until done is closed.
 type reader struct {
 	needs []view.Position
 	done  chan struct{}
 }
 
-// holds reports whether this node has everything up to these positions.
-func (r *replica) holds(needs []view.Position) bool {
+// Holds reports whether this node has everything up to these positions.
+func (r *replica) Holds(needs []view.Position) bool {
 	if len(needs) == 0 {
 		return true
 	}
@@ -77,15 +61,15 @@ func (r *replica) holdsLocked(needs []view.Position) bool {
 	return true
 }
 
-// reach waits until this node has everything up to these positions, or ctx ends. It reports whether the node has it.
-func (r *replica) reach(ctx context.Context, needs []view.Position) bool {
+// Reach waits until this node has everything up to these positions, or ctx ends. It reports whether the node has it.
+func (r *replica) Reach(ctx context.Context, needs []view.Position) bool {
 	w := &reader{needs, make(chan struct{})}
 	r.mu.Lock()
 	if r.holdsLocked(needs) {
 		r.mu.Unlock()
 		return true
 	}
-	if len(r.readers) >= view.MaxWaiting || r.ended {
+	if r.ended {
 		r.mu.Unlock()
 		return false
 	}

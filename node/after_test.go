@@ -9,7 +9,6 @@ import (
 
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/clock/clocktest"
-	"github.com/revokd/revokd/internal/view"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -77,7 +76,7 @@ func TestCheckAfter(t *testing.T) {
 	// A check that waits gets its answer when the record comes.
 	needs, _ := b.after.Read([]string{after}, b.Now())
 	reached := make(chan bool)
-	go func() { reached <- b.replica.reach(t.Context(), needs) }()
+	go func() { reached <- b.replica.Reach(t.Context(), needs) }()
 	m.until("it waits", func() bool {
 		b.replica.mu.Lock()
 		defer b.replica.mu.Unlock()
@@ -104,22 +103,6 @@ func TestAfterInOldView(t *testing.T) {
 	m.until("a's view is old", func() bool { return a.CheckFresh(c, fresh).Cause == revocation.CauseStale })
 	if v := a.CheckAfter(t.Context(), c, fresh, after); v.Status != revocation.Unknown || v.Cause != revocation.CauseAfter {
 		t.Errorf("%s %s", v.Status, v.Cause)
-	}
-}
-
-// Checks that wait take few places, and the others are answered at once.
-func TestManyWait(t *testing.T) {
-	t.Parallel()
-	n := testNode(t, Config{Clock: clocktest.New(start)})
-	text := n.textOf([]Position{{Origin: 42, Number: 1}})
-	n.replica.mu.Lock()
-	for range view.MaxWaiting {
-		n.replica.readers = append(n.replica.readers, &reader{needs: []view.Position{{Origin: 42, Number: 1}}, done: make(chan struct{})})
-	}
-	n.replica.mu.Unlock()
-	wantAfter(t, n, "x", start, revocation.Unknown, revocation.CauseAfter, text)
-	if got := len(n.replica.readers); got != view.MaxWaiting {
-		t.Errorf("%d checks wait", got)
 	}
 }
 

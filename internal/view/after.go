@@ -9,6 +9,7 @@ import (
 	"iter"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
@@ -46,7 +47,12 @@ const (
 // A text is the version "1" and, in base32, the AES-GCM encryption of the time, 4 bytes, and of the positions: origin, 8 bytes, and number, a varint. Texts of
 // other versions are ignored. So a release that introduces a version must send version 1 too, separated by a comma, until all nodes and clients know the new
 // one.
-type After struct{ aead cipher.AEAD }
+//
+// Each replica has an After of its own, which also counts the checks that wait.
+type After struct {
+	aead    cipher.AEAD
+	waiting atomic.Int32
+}
 
 const afterVersion = "1"
 
@@ -58,7 +64,7 @@ func NewAfter(first revocation.Key) *After {
 	key := sha256.Sum256(append([]byte("revokd after\x00"), first[:]...))
 	block, _ := aes.NewCipher(key[:16]) // errors are impossible: the key has the right length, and the cipher is AES
 	aead, _ := cipher.NewGCMWithRandomNonce(block)
-	return &After{aead}
+	return &After{aead: aead}
 }
 
 // Text returns the text for a list of positions. now is guarded time. The text is empty if there are no positions, or too many.

@@ -1,5 +1,5 @@
 // Package view has the code that a node and a client replica share. [Store] gives the state machine of cluster/replication access to a table of revocations.
-// [Freshness] says how old a view is.
+// [Freshness] says how old a view is. [After] reads the header Revokd-After, and waits for the writes that it names.
 //
 // An Active verdict never comes from a view that is older than the caller allows. The package starts no goroutine. A Store may be used only while the lock of
 // the state machine is held. A Freshness is immutable. The zero Store is not usable. The zero Freshness means that there is

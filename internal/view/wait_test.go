@@ -1,0 +1,103 @@
+package view
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/revokd/revokd/revocation"
+)
+
+// lateReplica holds the writes from a certain time on.
+type lateReplica struct{ from time.Time }
+
+func (r lateReplica) Holds([]Position) bool { return !time.Now().Before(r.from) }
+
+func (r lateReplica) Reach(ctx context.Context, needs []Position) bool {
+	select {
+	case <-time.After(time.Until(r.from)):
+	case <-ctx.Done():
+	}
+	return r.Holds(needs)
+}
+
+func TestAfterCheck(t *testing.T) {
+	type verdict = revocation.Verdict
+	var (
+		active   = verdict{Status: revocation.Active}
+		revoked  = verdict{Status: revocation.Revoked}
+		stale    = verdict{Cause: revocation.CauseStale}
+		notReady = verdict{Cause: revocation.CauseNotReady}
+		missing  = verdict{Cause: revocation.CauseAfter}
+	)
+	const soon, never = 100 * time.Millisecond, time.Hour
+	for _, test := range []struct {
+		name              string
+		arrives, deadline time.Duration
+		unreadable        bool
+		before, after     verdict // of the table, without and with the writes
+		want              verdict
+		held              bool
+		waits             time.Duration
+	}{
+		{name: "held", after: active, want: active, held: true},
+		{name: "held in an old view", after: stale, want: stale, held: true},
+		{name: "on its way", arrives: soon, before: active, after: revoked, want: revoked, held: true, waits: soon},
+		{name: "missing", arrives: never, before: active, want: missing, waits: AfterWait},
+		{name: "in a hurry", arrives: never, deadline: soon, before: active, want: missing, waits: soon / 2},
+		{name: "revoked anyway", arrives: never, before: revoked, want: revoked},
+		{name: "missing in an old view", arrives: never, before: stale, want: missing},
+		{name: "not ready", arrives: never, before: notReady, want: notReady},
+		{name: "unreadable", unreadable: true, after: active, want: missing},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx, began := t.Context(), time.Now()
+				if test.deadline > 0 {
+					var cancel context.CancelFunc
+					ctx, cancel = context.WithTimeout(ctx, test.deadline)
+					defer cancel()
+				}
+				r := lateReplica{began.Add(test.arrives)}
+				v, held := NewAfter(afterKey).Check(ctx, r, []Position{{16, 1}}, !test.unreadable, func() verdict {
+					if r.Holds(nil) {
+						return test.after
+					}
+					return test.before
+				})
+				if v.Status != test.want.Status || v.Cause != test.want.Cause || held != test.held {
+					t.Errorf("%s %s, held %t", v.Status, v.Cause, held)
+				}
+				if took := time.Since(began); took != test.waits {
+					t.Errorf("the check took %v, want %v", took, test.waits)
+				}
+			})
+		})
+	}
+}
+
+// Only MaxWaiting checks wait. The others are answered at once, until there is room again.
+func TestManyWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, needs := NewAfter(afterKey), []Position{{16, 1}}
+		for range 2 {
+			began := time.Now()
+			r := lateReplica{began.Add(AfterWait / 2)}
+			var waiting sync.WaitGroup
+			for range MaxWaiting {
+				waiting.Go(func() {
+					if !a.Wait(t.Context(), r, needs) {
+						t.Error("a check within the limit did not wait")
+					}
+				})
+			}
+			synctest.Wait()
+			if a.Wait(t.Context(), r, needs) || time.Since(began) > 0 {
+				t.Error("a check beyond the limit waited")
+			}
+			waiting.Wait()
+		}
+	})
+}

@@ -62,11 +62,11 @@ type head struct {
 
 type member struct {
 	reg *registration
-	at  int // position in reg.places
+	at  int // position in reg.links
 }
 
-// place is the position of a registration among the members of a head.
-type place struct {
+// headLink is the position of a registration among the members of a head.
+type headLink struct {
 	head *head
 	at   int
 }
@@ -74,7 +74,7 @@ type place struct {
 type registration struct {
 	claims  *revocation.Claims
 	fn      func(revocation.Verdict)
-	places  []place
+	links   []headLink
 	index   int // position in watch.all
 	lists   int // the number of lists that index it, from the first
 	over    bool
@@ -199,15 +199,15 @@ func (w *watch) index(r *registration) {
 	for ; r.lists < len(w.lists); r.lists++ {
 		bases = w.lists[r.lists].AppendBases(bases, r.claims)
 	}
-	r.places = slices.Grow(r.places, len(bases))
+	r.links = slices.Grow(r.links, len(bases))
 	for _, b := range bases {
 		h := w.heads[b.Hi]
 		if h == nil {
 			h = &head{base: b.Hi}
 			w.heads[b.Hi] = h
 		}
-		h.members = append(h.members, member{r, len(r.places)})
-		r.places = append(r.places, place{h, len(h.members) - 1})
+		h.members = append(h.members, member{r, len(r.links)})
+		r.links = append(r.links, headLink{h, len(h.members) - 1})
 	}
 }
 
@@ -217,17 +217,17 @@ func (w *watch) drop(r *registration) {
 		return
 	}
 	r.over = true
-	for _, p := range r.places {
+	for _, p := range r.links {
 		last := len(p.head.members) - 1
 		moved := p.head.members[last]
 		p.head.members[p.at] = moved
-		moved.reg.places[moved.at].at = p.at
+		moved.reg.links[moved.at].at = p.at
 		p.head.members[last] = member{}
 		if p.head.members = p.head.members[:last]; last == 0 {
 			delete(w.heads, p.head.base)
 		}
 	}
-	r.places = nil
+	r.links = nil
 	last := w.all[len(w.all)-1]
 	w.all[r.index], last.index = last, r.index
 	w.all[len(w.all)-1] = nil

@@ -60,8 +60,8 @@ type Member struct {
 	Since  time.Time // time of the last change of Status, on the wall clock of this node
 }
 
-// entry is a member with information from accepted messages. Its Status is Alive, Dead or Left. Suspicion is stored separately.
-type entry struct {
+// memberState is a member with information from accepted messages. Its Status is Alive, Dead or Left. Suspicion is stored separately.
+type memberState struct {
 	Member
 	alive     uint32 // the highest incarnation of its announcements
 	left      uint32 // the incarnation of its departure
@@ -86,7 +86,7 @@ type table struct {
 	conflicts, refused atomic.Uint64
 
 	mu      sync.Mutex
-	members map[string]*entry
+	members map[string]*memberState
 	moved   time.Duration // time when a member last came or went, on the monotonic clock
 	rival   rival
 	refusal refusal // the latest one
@@ -101,7 +101,7 @@ var (
 )
 
 func newTable(self string, loopback bool, c clock.Clock) *table {
-	return &table{self: self, loopback: loopback, clock: c, changed: make(chan struct{}, 1), arrived: make(chan struct{}, 1), members: map[string]*entry{}}
+	return &table{self: self, loopback: loopback, clock: c, changed: make(chan struct{}, 1), arrived: make(chan struct{}, 1), members: map[string]*memberState{}}
 }
 
 // setOwn sets the metadata for the next announcement of this node.
@@ -205,7 +205,7 @@ func (t *table) update(n *memberlist.Node) {
 	defer t.mu.Unlock()
 	e := t.members[n.Name]
 	if e == nil {
-		e = &entry{Member: Member{Name: n.Name}}
+		e = &memberState{Member: Member{Name: n.Name}}
 		t.members[n.Name] = e
 	}
 	if e.Status != Alive {
@@ -258,7 +258,7 @@ func (t *table) unsettled(d time.Duration) bool {
 
 // trim removes the members that have been gone longest; mu is held.
 func (t *table) trim() {
-	var gone []*entry
+	var gone []*memberState
 	for _, e := range t.members {
 		if e.Status != Alive {
 			gone = append(gone, e)
@@ -267,7 +267,7 @@ func (t *table) trim() {
 	if len(gone) <= maxGone {
 		return
 	}
-	oldest := slices.MinFunc(gone, func(a, b *entry) int { return a.Since.Compare(b.Since) })
+	oldest := slices.MinFunc(gone, func(a, b *memberState) int { return a.Since.Compare(b.Since) })
 	delete(t.members, oldest.Name)
 }
 
@@ -302,7 +302,7 @@ func (t *table) sawSuspect(name string, incarnation uint32) {
 	e.suspect = incarnation
 }
 
-func (e *entry) isSuspect(mono time.Duration) bool {
+func (e *memberState) isSuspect(mono time.Duration) bool {
 	return e.suspected && mono-e.suspectAt < maxSuspicion
 }
 

@@ -19,10 +19,10 @@ type disk Node
 func (d *disk) commit(ctx context.Context, w *writing) error {
 	b := &w.batch
 	b.User = w
-	if b.Records = w.one.bytes[:0]; len(w.entries) > 1 {
-		b.Records = make([]byte, 0, len(w.entries)*entrySize)
+	if b.Records = w.one.bytes[:0]; len(w.staged) > 1 {
+		b.Records = make([]byte, 0, len(w.staged)*entrySize)
 	}
-	for _, e := range w.entries {
+	for _, e := range w.staged {
 		var err error
 		if b.Records, err = appendEntry(b.Records, e); err != nil {
 			(*Node)(d).merged(w, err)
@@ -56,7 +56,7 @@ func (w *writing) assign(n *Node, b *journal.Batch) {
 		b.Put(originKey(made.Index), appendOrigin(nil, *made))
 	}
 	n.bringKeyIDs(b)
-	for i, e := range w.entries {
+	for i, e := range w.staged {
 		binary.BigEndian.PutUint64(b.Records[i*entrySize+revocation.RecordSize:], e.dot)
 		n.bring(b, e.record.Shape, e.shape)
 	}
@@ -68,45 +68,45 @@ func (w *writing) committed(n *Node, _ *journal.Batch, err error) {
 		n.own[w.lane] = origin{} // the numbers may be on disk anyway, so they are never used again
 		n.replica.disk.again(w.origins)
 	} else {
-		for _, e := range w.entries {
+		for _, e := range w.staged {
 			n.onDisk.holds(e.record.Shape)
 		}
 	}
 	n.merged(w, err)
 }
 
-// merged merges the entries of w after they have become durable. If err is not nil, they have not. Calls come in the order of the commits.
+// merged merges the staged records of w after they have become durable. If err is not nil, they have not. Calls come in the order of the commits.
 func (n *Node) merged(w *writing, err error) {
 	defer w.release(err != nil)
 	if err != nil {
 		return
 	}
 	now := n.Now()
-	e := replication.Written{Index: replication.Dot(w.entries[0].dot).Index(), First: replication.Dot(w.entries[0].dot).Number()}
-	e.Records = make([]replication.Record, len(w.entries))
+	e := replication.Written{Index: replication.Dot(w.staged[0].dot).Index(), First: replication.Dot(w.staged[0].dot).Number()}
+	e.Records = make([]replication.Record, len(w.staged))
 	var run [revocation.MaxRun]revocation.Fingerprint
-	for i := range w.entries {
-		if next := w.entries[i:]; i%len(run) == 0 && len(next) > 1 {
+	for i := range w.staged {
+		if next := w.staged[i:]; i%len(run) == 0 && len(next) > 1 {
 			next = next[:min(len(next), len(run))]
 			for j := range next {
 				run[j] = next[j].record.Fingerprint
 			}
 			n.table.Ahead(run[:len(next)])
 		}
-		entry := &w.entries[i]
-		e.Records[i] = view.Encode(entry.record)
-		if _, err := n.table.Define(entry.shape, entry.record.RetainUntil(), now, revocation.Unbound); err != nil {
-			entry.err = err
+		staged := &w.staged[i]
+		e.Records[i] = view.Encode(staged.record)
+		if _, err := n.table.Define(staged.shape, staged.record.RetainUntil(), now, revocation.Unbound); err != nil {
+			staged.err = err
 			continue
 		}
 		// The limits for writers were checked before. Everything on disk must also get into memory.
 		var delta revocation.Delta
-		delta, entry.err = n.table.Merge(entry.record, entry.dot, now, false)
+		delta, staged.err = n.table.Merge(staged.record, staged.dot, now, false)
 		if delta.Joined {
 			e.Unnamed = append(e.Unnamed, e.Records[i])
 		}
-		if w.renames && !delta.Changed && delta.Dot != entry.dot {
-			n.table.Rename(entry.record, entry.dot, now)
+		if w.renames && !delta.Changed && delta.Dot != staged.dot {
+			n.table.Rename(staged.record, staged.dot, now)
 		}
 	}
 	n.replica.step(e)
@@ -147,7 +147,7 @@ func (n *Node) number(w *writing) (made *replication.Origin, err error) {
 		n.own = [2]origin{}
 	}
 	o := &n.own[w.lane]
-	if o.id == 0 || o.next+uint64(len(w.entries)) > replication.MaxNumber {
+	if o.id == 0 || o.next+uint64(len(w.staged)) > replication.MaxNumber {
 		id := replication.MakeOrigin(random(), w.lane)
 		index, err := n.replica.newOrigin(id)
 		if err != nil {
@@ -156,9 +156,9 @@ func (n *Node) number(w *writing) (made *replication.Origin, err error) {
 		*o = origin{index: index, id: id}
 		made = &replication.Origin{Index: index, ID: id, Node: n.cfg.Name}
 	}
-	for i := range w.entries {
+	for i := range w.staged {
 		o.next++
-		w.entries[i].dot = uint64(replication.MakeDot(o.index, o.next))
+		w.staged[i].dot = uint64(replication.MakeDot(o.index, o.next))
 	}
 	return made, nil
 }
@@ -166,7 +166,7 @@ func (n *Node) number(w *writing) (made *replication.Origin, err error) {
 // entrySize is the size of a record with its dot in the journal.
 const entrySize = revocation.RecordSize + 8
 
-func appendEntry(b []byte, e entry) ([]byte, error) {
+func appendEntry(b []byte, e stagedRecord) ([]byte, error) {
 	b, err := e.record.AppendBinary(b)
 	if err != nil {
 		return b, err

@@ -12,7 +12,7 @@ import (
 // FuzzDisk: an entry or an origin in the journal is accepted only as it is written.
 func FuzzDisk(f *testing.F) {
 	r := revocation.Record{Fingerprint: revocation.Fingerprint{Hi: 1, Lo: 2}, Value: start.UnixMilli(), Shape: 3, ExpiresAt: 4, Class: revocation.ClassDeny}
-	b, err := appendEntry(nil, entry{record: r, dot: 5})
+	b, err := appendEntry(nil, stagedRecord{record: r, dot: 5})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -22,7 +22,7 @@ func FuzzDisk(f *testing.F) {
 	f.Add(appendOrigin(nil, replication.Origin{ID: 1, Sealed: 2, Expires: 3, Node: "n1", Partial: true, Fenced: true}))
 	f.Add(appendOrigin(nil, replication.Origin{ID: 1}))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		var e entry
+		var e stagedRecord
 		var o replication.Origin
 		var err, errOrigin error
 		alloctest.AtMost(t, 4*len(b)+64<<10, func() {

@@ -435,7 +435,7 @@ func TestEndedBlockOnDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantStatus(t, n, c, revocation.Active)
-	if until := n.deadline(must(appendEntry(nil, entry{record: old}))); until != int64(old.RetainUntil())+600 {
+	if until := n.deadline(must(appendEntry(nil, stagedRecord{record: old}))); until != int64(old.RetainUntil())+600 {
 		t.Errorf("on disk until %d", until)
 	}
 }

@@ -196,7 +196,7 @@ func TestRepairUnusable(t *testing.T) {
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
 	write(t, n, deny(t, "kept"))
 	record := revocation.Record{Shape: 1, Value: start.UnixMilli(), ExpiresAt: uint32(start.Add(time.Hour).Unix()), Class: revocation.ClassDeny}
-	bytes, err := appendEntry(nil, entry{record: record})
+	bytes, err := appendEntry(nil, stagedRecord{record: record})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -326,10 +326,10 @@ func (r *replica) reissues(ctx context.Context) error {
 				record, err := revocation.ParseRecord(rec[:])
 				shape, ok := r.n.table.Shape(record.Shape)
 				if err == nil && ok {
-					w.entries = append(w.entries, entry{record: record, shape: shape})
+					w.staged = append(w.staged, stagedRecord{record: record, shape: shape})
 				}
 			}
-			if len(w.entries) > 0 {
+			if len(w.staged) > 0 {
 				_ = r.n.commits.commit(ctx, w) // a failure shows in the state of the journal
 			}
 		}

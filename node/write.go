@@ -103,14 +103,14 @@ func (n *Node) write(ctx context.Context, requests []revocation.Request, done wr
 	return w.done, nil
 }
 
-// prepare plans the requests. It makes entries for records that the table does not cover and that admission allows. A rehearsal ends here.
+// prepare plans the requests. It stages records that the table does not cover and that admission allows. A rehearsal ends here.
 func (w *writing) prepare(requests []revocation.Request) error {
 	w.holdRing()
 	if w.node.table.Leaving() { // the disk refuses the new keys of the cluster, and no node would accept a record under the old one
 		return fmt.Errorf("%w: the fingerprint keys of the cluster are not in use here", ErrNotReady)
 	}
 	w.reading = w.node.tick()
-	w.entries = make([]entry, 0, len(requests)) // not a part of w, because results point to it and would keep the matches in memory
+	w.staged = make([]stagedRecord, 0, len(requests)) // not a part of w, because results point to it and would keep the matches in memory
 	if len(requests) == 1 {
 		w.plans, w.records = w.one.plan[:0], w.one.record[:0]
 	} else {
@@ -136,21 +136,21 @@ func (w *writing) prepare(requests []revocation.Request) error {
 	return nil
 }
 
-// commit makes the entries durable and then merges them: see [Node.merged].
+// commit makes the staged records durable and then merges them: see [Node.merged].
 func (w *writing) commit(ctx context.Context) error {
-	if len(w.entries) == 0 {
+	if len(w.staged) == 0 {
 		return nil
 	}
 	w.sent = true
 	if err := w.node.commits.commit(ctx, w); err != nil {
 		return err
 	}
-	for i := range w.entries {
-		if err := w.entries[i].err; err != nil {
+	for i := range w.staged {
+		if err := w.staged[i].err; err != nil {
 			return err // durable, but refused by memory, so it is not acknowledged
 		}
 	}
-	w.done.needs = append(w.done.needs, replication.Dot(w.entries[len(w.entries)-1].dot)) // the last one of its origin
+	w.done.needs = append(w.done.needs, replication.Dot(w.staged[len(w.staged)-1].dot)) // the last one of its origin
 	return nil
 }
 
@@ -236,10 +236,10 @@ type writing struct {
 	done    written
 	plans   []planned
 	records []revocation.Record // records of all plans
-	entries []entry             // records to write
+	staged  []stagedRecord      // records to write
 	lane    replication.Lane
 	origins broughtOrigins // changes of origins in the same batch
-	renames bool           // records that the table already holds get the dots of these entries
+	renames bool           // records that the table already holds get the dots of the staged ones
 
 	holdsRing bool // the ring cannot change until these records are in the table
 	sent      bool // it belongs to the goroutine that commits
@@ -276,8 +276,8 @@ type planned struct {
 
 func (p *planned) main() *revocation.Record { return &p.records[len(p.records)-1] }
 
-// entry is a record with the definition of its shape.
-type entry struct {
+// stagedRecord is a record that waits for its commit, with the definition of its shape.
+type stagedRecord struct {
 	record revocation.Record
 	shape  revocation.Shape
 	dot    uint64
@@ -295,8 +295,8 @@ func (w *writing) holdRing() {
 func (w *writing) release(failed bool) {
 	w.ticket.Close(failed)
 	if failed {
-		for i := range w.entries {
-			w.node.table.Withdraw(w.entries[i].shape, w.now())
+		for i := range w.staged {
+			w.node.table.Withdraw(w.staged[i].shape, w.now())
 		}
 	}
 	if w.holdsRing {
@@ -366,8 +366,8 @@ func (w *writing) latestStamp(records []revocation.Record) (latest int64) {
 	if !records[len(records)-1].Stamped() {
 		return 0
 	}
-	for i := range w.entries {
-		r := &w.entries[i].record
+	for i := range w.staged {
+		r := &w.staged[i].record
 		if r.Stamped() && slices.ContainsFunc(records, func(o revocation.Record) bool { return o.Fingerprint == r.Fingerprint }) {
 			latest = max(latest, r.Value)
 		}
@@ -384,7 +384,7 @@ func (w *writing) admit(p *planned) error {
 	return err
 }
 
-// accept stores the result of a plan, and its entries unless it is covered. inForce is the record that the table holds or will hold.
+// accept stores the result of a plan, and stages its records unless it is covered. inForce is the record that the table holds or will hold.
 func (w *writing) accept(p *planned, inForce *revocation.Record, outcome Outcome) {
 	main := p.main()
 	result := &w.done.results[p.request]
@@ -400,9 +400,9 @@ func (w *writing) accept(p *planned, inForce *revocation.Record, outcome Outcome
 		}
 	} else {
 		for i, r := range p.records {
-			w.entries = append(w.entries, entry{record: r, shape: p.plan.Revocations[i].Shape})
+			w.staged = append(w.staged, stagedRecord{record: r, shape: p.plan.Revocations[i].Shape})
 		}
-		result.Rule.Shape = &w.entries[len(w.entries)-1].shape
+		result.Rule.Shape = &w.staged[len(w.staged)-1].shape
 		if main.Class == revocation.ClassUnblock {
 			result.Outcome = OutcomeUnblocked
 		}

@@ -120,7 +120,7 @@ func (t *Table) SetRing(next Ring, now int64) error {
 	for i, s := range shapes {
 		made := *s
 		made.starts = next.starts(s.Names)
-		made.classes = slices.DeleteFunc(slices.Clone(s.classes), func(e classEntry) bool { return next.keys[e.slot] != old.ring.keys[e.slot] })
+		made.classes = slices.DeleteFunc(slices.Clone(s.classes), func(e shapeClass) bool { return next.keys[e.slot] != old.ring.keys[e.slot] })
 		shapes[i] = &made
 	}
 	v := old.next(next, shapes)
@@ -304,14 +304,14 @@ func (t *Table) Record(r Revocation) Record {
 	if s == nil {
 		return v.ring.Record(r)
 	}
-	e := s.entry(r.Class.group(), v.ring.primary&1)
+	e := s.findClass(r.Class.group(), v.ring.primary&1)
 	if e == nil {
 		return v.ring.Record(r)
 	}
 	return s.record(r, e, v.ring.primary)
 }
 
-func (s *shape) record(r Revocation, e *classEntry, number uint8) Record {
+func (s *shape) record(r Revocation, e *shapeClass, number uint8) Record {
 	return Record{
 		Fingerprint: s.starts[e.slot].hash(r.Match.values()).xor(e.tweak),
 		Value:       r.Value, Shape: s.id, ExpiresAt: r.ExpiresAt, Class: r.Class, Reason: r.Reason, Flags: writtenFlags | uint16(number),
@@ -363,7 +363,7 @@ func (t *Table) activate(r Record, deadline uint32) (*shape, error) {
 	raise(s.horizon, deadline)
 	group := r.Class.group()
 	made := *s
-	made.classes = append(slices.Clone(s.classes), classEntry{group, number & 1, tweak(s.Shape, group), t.newHorizon(deadline)})
+	made.classes = append(slices.Clone(s.classes), shapeClass{group, number & 1, tweak(s.Shape, group), t.newHorizon(deadline)})
 	next := old.with(&made)
 	t.view.Store(next)
 	return next.byID[r.Shape], nil

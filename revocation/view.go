@@ -51,7 +51,7 @@ type shape struct {
 	index    uint32         // identifies the shape in items
 	starts   [2]sip         // state of the PRF after the names, by slot of the key
 	horizon  *atomic.Uint32 // until when the shape must be known, for present and announced records, with slack
-	classes  []classEntry   // the classes that have records
+	classes  []shapeClass   // the classes that have records
 	names    []claimName
 	compared claimName
 	unsure   bool     // a match can hit the wrong token: see tokenMaybe and tokenNoKID
@@ -59,15 +59,15 @@ type shape struct {
 	keeps    []*shape // for a cutoff: the shapes of its keeps
 }
 
-type classEntry struct {
+type shapeClass struct {
 	class   Class // group
 	slot    uint8 // of the key
 	tweak   Fingerprint
 	horizon *atomic.Uint32
 }
 
-// entry returns the entry of a class group under a key, or nil if there never was such a record.
-func (s *shape) entry(class Class, slot uint8) *classEntry {
+// findClass returns the shapeClass of a class group under a key, or nil if there never was such a record.
+func (s *shape) findClass(class Class, slot uint8) *shapeClass {
 	for i := range s.classes {
 		if s.classes[i].class == class && s.classes[i].slot == slot {
 			return &s.classes[i]
@@ -76,16 +76,16 @@ func (s *shape) entry(class Class, slot uint8) *classEntry {
 	return nil
 }
 
-// otherLive returns the entry of a class group under the other key, or nil if it has no live records.
-func (s *shape) otherLive(class Class, slot uint8, now uint32) *classEntry {
-	if e := s.entry(class, 1-slot); e != nil && e.horizon.Load() >= now {
+// otherLive returns the shapeClass of a class group under the other key, or nil if it has no live records.
+func (s *shape) otherLive(class Class, slot uint8, now uint32) *shapeClass {
+	if e := s.findClass(class, 1-slot); e != nil && e.horizon.Load() >= now {
 		return e
 	}
 	return nil
 }
 
 // fingerprint returns the fingerprint that a record about the token would have. ok is false if there can be no such record.
-func (s *shape) fingerprint(e *classEntry, c *Claims, elem int32) (Fingerprint, bool) {
+func (s *shape) fingerprint(e *shapeClass, c *Claims, elem int32) (Fingerprint, bool) {
 	var room [maxShapeNames]*Value
 	values := room[:len(s.names)]
 	for i := range values {
@@ -103,7 +103,7 @@ func (s *shape) fingerprint(e *classEntry, c *Claims, elem int32) (Fingerprint, 
 
 // raise makes checks look up a class until a deadline, and keeps s known as long. It returns false and does nothing if the class is not in the view yet.
 func (s *shape) raise(class Class, slot uint8, deadline uint32) bool {
-	e := s.entry(class.group(), slot)
+	e := s.findClass(class.group(), slot)
 	if e == nil {
 		return false
 	}

@@ -79,7 +79,7 @@ type Store struct {
 	shift  uint                    // shift from a key's high half to the number of its shard
 	memory *memory                 // apart from the Store: cleanups refer to it, and must not keep the Store
 	tables []atomic.Pointer[table] // the tables that readers use, by shard
-	places []place                 // where the slots and items of these tables are
+	hints  []tableHint             // where the slots and items of these tables are
 	shards []shard
 
 	items  atomic.Int64
@@ -116,7 +116,7 @@ func New(cfg Config) (*Store, error) {
 	}
 	s := &Store{
 		cfg: cfg, shift: uint(64 - bits.TrailingZeros(uint(cfg.Shards))), memory: new(memory),
-		tables: make([]atomic.Pointer[table], cfg.Shards), places: make([]place, cfg.Shards), shards: make([]shard, cfg.Shards),
+		tables: make([]atomic.Pointer[table], cfg.Shards), hints: make([]tableHint, cfg.Shards), shards: make([]shard, cfg.Shards),
 	}
 	s.memory.init(cfg.MaxBytes, cfg.Heap)
 	for i := range s.tables {
@@ -161,11 +161,11 @@ func (s *Store) Lookup(k Key, now uint32) (Item, bool) {
 // because each takes as long as half a lookup in a small store.
 func (s *Store) Approach(hi uint64) {
 	n := s.shardOf(Key{Hi: hi})
-	place := s.places[n].slots.Load()
-	b, _ := bits.Mul64(spread(hi), place&maxBuckets)
-	prefetch(uintptr(unsafe.Pointer(s.tables[n].Load())), uintptr(place>>bucketBits*lineBytes+b*lineBytes))
-	if place&maxBuckets <= fewBuckets { // the item is probably among the first ten
-		at := s.places[n].items.Load()
+	hint := s.hints[n].slots.Load()
+	b, _ := bits.Mul64(spread(hi), hint&maxBuckets)
+	prefetch(uintptr(unsafe.Pointer(s.tables[n].Load())), uintptr(hint>>bucketBits*lineBytes+b*lineBytes))
+	if hint&maxBuckets <= fewBuckets { // the item is probably among the first ten
+		at := s.hints[n].items.Load()
 		prefetch(at, at+lineBytes)
 		prefetch(at+2*lineBytes, at+3*lineBytes)
 		prefetch(at+4*lineBytes, at+5*lineBytes)
@@ -313,7 +313,7 @@ func (s *Store) insert(n int, sh *shard, it Item, now uint32, limited bool) erro
 			return fmt.Errorf("%w: %d items", ErrFull, limit)
 		}
 	}
-	number, err := s.place(n, sh, now)
+	number, err := s.freeNumber(n, sh, now)
 	if err != nil {
 		s.items.Add(-1)
 		return err
@@ -330,8 +330,8 @@ func (s *Store) insert(n int, sh *shard, it Item, now uint32, limited bool) erro
 	return nil
 }
 
-// place makes room in the table if necessary, and returns the number of a free item.
-func (s *Store) place(n int, sh *shard, now uint32) (uint32, error) {
+// freeNumber makes room in the table if necessary, and returns the number of a free item.
+func (s *Store) freeNumber(n int, sh *shard, now uint32) (uint32, error) {
 	t := s.tables[n].Load()
 	// A sweep is worthwhile only if it frees many items.
 	if sh.used >= t.capacity() && (sh.soonest >= now || s.sweep(n, sh, now).Expired < t.capacity()/16+1) {

@@ -49,16 +49,16 @@ type table struct {
 	_ [48]byte // aligns tables to cache lines
 }
 
-// place repeats addresses of a table, so that a lookup can request their memory before it has the header. They are only hints.
-type place struct {
-	slots atomic.Uint64  // see [table.place]
+// tableHint repeats addresses of a table, so that a lookup can request their memory before it has the header. They are only hints.
+type tableHint struct {
+	slots atomic.Uint64  // see [table.slotsHint]
 	items atomic.Uintptr // the first chunk
 }
 
 // use makes t the table of a shard, whose lock is held. A lookup that finds an item by the old one begins again.
 func (s *Store) use(n int, t *table) {
-	s.places[n].slots.Store(t.place())
-	s.places[n].items.Store(uintptr(unsafe.Pointer(t.first)))
+	s.hints[n].slots.Store(t.slotsHint())
+	s.hints[n].items.Store(uintptr(unsafe.Pointer(t.first)))
 	if old := s.tables[n].Swap(t); old != nil {
 		old.seq.Add(1)
 	}
@@ -70,8 +70,8 @@ const (
 	fewBuckets = 4 // a table of this size has one chunk
 )
 
-// place returns the address and the number of t's buckets in one word, so that a lookup can request its slots together with t itself.
-func (t *table) place() uint64 {
+// slotsHint returns the address and the number of t's buckets in one word, so that a lookup can request its slots together with t itself.
+func (t *table) slotsHint() uint64 {
 	return uint64(uintptr(unsafe.Pointer(unsafe.SliceData(t.slots))))/lineBytes<<bucketBits | t.buckets()
 }
 

@@ -26,8 +26,8 @@ DATA/NAME/audit. Each line has a hash of itself and of the line before.`,
 	return cmd
 }
 
-// place is a line in a file, as JSON.
-type place struct {
+// damagedLine is a line that is torn or breaks the chain, as JSON.
+type damagedLine struct {
 	File   string `json:"file"`
 	Line   int    `json:"line"`
 	Reason string `json:"reason"`
@@ -99,36 +99,36 @@ write a chain anew, and this command needs --key-file.`,
 
 // auditReport is the output of verify.
 type auditReport struct {
-	Whole   bool       `json:"whole"`
-	Files   int        `json:"files"`
-	Lines   uint64     `json:"lines"`
-	Bytes   int64      `json:"bytes"`
-	Nodes   []string   `json:"nodes"`
-	First   uint64     `json:"firstLine"`
-	Last    uint64     `json:"lastLine"`
-	Head    string     `json:"head,omitempty"`
-	From    *time.Time `json:"from,omitempty"`
-	Until   *time.Time `json:"until,omitempty"`
-	Lost    uint64     `json:"lostLines"`
-	Open    int64      `json:"openBytes"`
-	Torn    []place    `json:"torn"`
-	Break   *place     `json:"break,omitempty"`
-	Missing string     `json:"missingHead,omitempty"`
+	Whole   bool          `json:"whole"`
+	Files   int           `json:"files"`
+	Lines   uint64        `json:"lines"`
+	Bytes   int64         `json:"bytes"`
+	Nodes   []string      `json:"nodes"`
+	First   uint64        `json:"firstLine"`
+	Last    uint64        `json:"lastLine"`
+	Head    string        `json:"head,omitempty"`
+	From    *time.Time    `json:"from,omitempty"`
+	Until   *time.Time    `json:"until,omitempty"`
+	Lost    uint64        `json:"lostLines"`
+	Open    int64         `json:"openBytes"`
+	Torn    []damagedLine `json:"torn"`
+	Break   *damagedLine  `json:"break,omitempty"`
+	Missing string        `json:"missingHead,omitempty"`
 }
 
 func auditReportOf(r *audit.Report) auditReport {
 	out := auditReport{
 		Whole: r.Whole(), Files: r.Files, Lines: r.Lines, Bytes: r.Bytes, Nodes: append([]string{}, r.Nodes...), First: r.First.N, Last: r.Last.N,
-		From: known(r.From), Until: known(r.Until), Lost: r.Lost, Open: r.Open, Torn: []place{},
+		From: known(r.From), Until: known(r.Until), Lost: r.Lost, Open: r.Open, Torn: []damagedLine{},
 	}
 	for _, t := range r.Torn {
-		out.Torn = append(out.Torn, place(t))
+		out.Torn = append(out.Torn, damagedLine(t))
 	}
 	if r.Last.N > 0 {
 		out.Head = r.Last.String()
 	}
 	if r.Break != nil {
-		out.Break = (*place)(r.Break)
+		out.Break = (*damagedLine)(r.Break)
 	}
 	if r.Missing != nil {
 		out.Missing = r.Missing.String()

@@ -269,7 +269,7 @@ func (w *World) difference() string {
 		}
 	}
 	stranded := w.stranded()
-	maps.DeleteFunc(expected, func(k replication.Key, _ *entry) bool { return stranded[k] })
+	maps.DeleteFunc(expected, func(k replication.Key, _ *dottedRecord) bool { return stranded[k] })
 	for _, h := range w.hosts {
 		if h.rogue != nil {
 			continue
@@ -291,7 +291,7 @@ func (w *World) difference() string {
 			continue
 		}
 		live := w.live(h)
-		maps.DeleteFunc(live, func(k replication.Key, _ *entry) bool { return stranded[k] })
+		maps.DeleteFunc(live, func(k replication.Key, _ *dottedRecord) bool { return stranded[k] })
 		if w.rogue != nil {
 			live, expected = nil, nil
 		}
@@ -337,7 +337,7 @@ func (w *World) stranded() map[replication.Key]bool {
 		for _, v := range h.core.Vector() {
 			applied[v.Index] = v.Number
 		}
-		for k, e := range h.store.entries {
+		for k, e := range h.store.records {
 			if e.dot.Index() != 0 && e.dot.Number() > applied[e.dot.Index()] {
 				keys[k] = true
 			}
@@ -347,7 +347,7 @@ func (w *World) stranded() map[replication.Key]bool {
 }
 
 // lacks says what a client lacks of what the nodes hold.
-func (w *World) lacks(h *host, expected map[replication.Key]*entry, vector map[replication.OriginID]uint64) string {
+func (w *World) lacks(h *host, expected map[replication.Key]*dottedRecord, vector map[replication.OriginID]uint64) string {
 	for _, e := range expected {
 		if !h.store.covers(&e.record) {
 			return h.name + " lacks content"
@@ -363,9 +363,9 @@ func (w *World) lacks(h *host, expected map[replication.Key]*entry, vector map[r
 }
 
 // live returns what a replica holds that will not expire while one looks.
-func (w *World) live(h *host) map[replication.Key]*entry {
-	live := make(map[replication.Key]*entry, len(h.store.entries))
-	for k, e := range h.store.entries {
+func (w *World) live(h *host) map[replication.Key]*dottedRecord {
+	live := make(map[replication.Key]*dottedRecord, len(h.store.records))
+	for k, e := range h.store.records {
 		if !expired(&e.record, h.now().Guarded+int64(time.Minute/time.Millisecond)) {
 			live[k] = e
 		}
@@ -399,7 +399,7 @@ func (w *World) checkEnd() {
 		if w.rogue != nil {
 			break
 		}
-		if r := first.store.entries[k].record; !all.covers(&r) {
+		if r := first.store.records[k].record; !all.covers(&r) {
 			w.failf("all hold content that nobody wrote")
 		}
 	}
@@ -436,7 +436,7 @@ func (w *World) checkEnd() {
 func (h *host) checkRogue() {
 	w := h.w
 	n := 0
-	for _, e := range h.store.entries {
+	for _, e := range h.store.records {
 		if o, ok := h.nodeOf(e.dot.Index()); ok && o == rogueName {
 			n++
 		}
@@ -449,7 +449,7 @@ func (h *host) checkRogue() {
 			w.failf("%s lacks a write of %s at %v that a majority acknowledged: %s", h.name, wr.by, wr.began, h.store.describe(&wr.record))
 		}
 	}
-	for _, e := range h.store.entries {
+	for _, e := range h.store.records {
 		if parse(&e.record).Plausible(epoch+int64(w.now/time.Millisecond)) != nil {
 			w.failf("%s holds a record that is out of bounds: %s", h.name, h.store.describe(&e.record))
 		}
@@ -480,7 +480,7 @@ func describe(r *replication.Record) string {
 
 // describe compares a record with what is held under its key.
 func (s *store) describe(r *replication.Record) string {
-	if e := s.entries[r.Key()]; e != nil {
+	if e := s.records[r.Key()]; e != nil {
 		return fmt.Sprintf("%s; held is %s as %d:%d", describe(r), describe(&e.record), e.dot.Index(), e.dot.Number())
 	}
 	return describe(r) + "; nothing is held"

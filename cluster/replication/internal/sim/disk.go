@@ -10,8 +10,8 @@ import (
 
 // disk is what has been synced.
 type disk struct {
-	entries []entry
-	byKey   map[replication.Key][]replication.Record // of entries
+	records []dottedRecord
+	byKey   map[replication.Key][]replication.Record // of records
 	origins map[uint32]replication.Origin
 	vector  map[uint32]uint64
 	voters  []byte
@@ -31,7 +31,7 @@ func (d *disk) apply(h *host, b *batch) {
 		d.origins[o.Index] = o
 	}
 	for i := range b.records {
-		d.entries = append(d.entries, entry{b.records[i], b.dots[i]})
+		d.records = append(d.records, dottedRecord{b.records[i], b.dots[i]})
 		d.byKey[b.records[i].Key()] = append(d.byKey[b.records[i].Key()], b.records[i])
 	}
 	d.raise(h, b.vector)
@@ -81,8 +81,8 @@ func (d *disk) restore(h *host) ([]replication.Origin, []replication.VectorEntry
 	now := h.now()
 	last, latest := make(map[uint32]uint64), make(map[uint32]uint32)
 	gone := h.w.chance(0.5) // files of what has expired
-	for i := range d.entries {
-		e := &d.entries[i]
+	for i := range d.records {
+		e := &d.records[i]
 		h.store.defs[definition(&e.record)] = true
 		if gone && expired(&e.record, now.Guarded-1000) {
 			continue

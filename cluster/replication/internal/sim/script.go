@@ -257,7 +257,7 @@ func (w *World) command(f []string) error {
 		r := makeRecord(k, 0, 1)
 		h.stop()
 		h.rotten = true
-		h.disk.entries = slices.DeleteFunc(h.disk.entries, func(e entry) bool { return e.record.Key() == r.Key() })
+		h.disk.records = slices.DeleteFunc(h.disk.records, func(e dottedRecord) bool { return e.record.Key() == r.Key() })
 		delete(h.disk.byKey, r.Key())
 		h.start()
 		return err

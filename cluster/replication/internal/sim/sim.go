@@ -479,9 +479,9 @@ func nextRecord(r replication.Record, key uint64) replication.Record {
 	return r
 }
 
-func sortedKeys(entries map[replication.Key]*entry) []replication.Key {
-	keys := make([]replication.Key, 0, len(entries))
-	for k := range entries {
+func sortedKeys(records map[replication.Key]*dottedRecord) []replication.Key {
+	keys := make([]replication.Key, 0, len(records))
+	for k := range records {
 		keys = append(keys, k)
 	}
 	slices.SortFunc(keys, compareKeys)

@@ -11,7 +11,7 @@ import (
 
 // store is a replica's records: what revocation.Table does, on a map.
 type store struct {
-	entries map[replication.Key]*entry
+	records map[replication.Key]*dottedRecord
 	keys    []replication.Key // sorted
 	defs    map[uint64]bool
 	broken  rule
@@ -20,13 +20,13 @@ type store struct {
 	arrived func(replication.Key)
 }
 
-type entry struct {
+type dottedRecord struct {
 	record replication.Record
 	dot    replication.Dot
 }
 
 func newStore(broken rule) *store {
-	return &store{entries: make(map[replication.Key]*entry), defs: make(map[uint64]bool), broken: broken}
+	return &store{records: make(map[replication.Key]*dottedRecord), defs: make(map[uint64]bool), broken: broken}
 }
 
 func compareKeys(a, b replication.Key) int {
@@ -71,7 +71,7 @@ func (s *store) join(a, b *replication.Record) replication.Record {
 
 // covers reports whether what is held is at least r.
 func (s *store) covers(r *replication.Record) bool {
-	e := s.entries[r.Key()]
+	e := s.records[r.Key()]
 	return e != nil && (e.record == *r || join(&e.record, r) == e.record)
 }
 
@@ -93,7 +93,7 @@ func (s *store) Merge(r *replication.Record, d replication.Dot, now replication.
 	if expired(r, now.Guarded) {
 		return replication.Merged{}, nil
 	}
-	if s.full && s.entries[r.Key()] == nil {
+	if s.full && s.records[r.Key()] == nil {
 		return replication.Merged{}, errFull
 	}
 	return s.merge(r, d, now.Guarded), nil
@@ -103,13 +103,13 @@ var errFull = errors.New("full")
 
 func (s *store) merge(r *replication.Record, d replication.Dot, guarded int64) replication.Merged {
 	key := r.Key()
-	e := s.entries[key]
+	e := s.records[key]
 	if e != nil && expired(&e.record, guarded) {
-		*e = entry{*r, d}
+		*e = dottedRecord{*r, d}
 		return replication.Merged{Changed: true, Unnamed: d == 0}
 	}
 	if e == nil {
-		s.entries[key] = &entry{*r, d}
+		s.records[key] = &dottedRecord{*r, d}
 		i, _ := slices.BinarySearchFunc(s.keys, key, compareKeys)
 		s.keys = slices.Insert(s.keys, i, key)
 		if s.arrived != nil {
@@ -125,9 +125,9 @@ func (s *store) merge(r *replication.Record, d replication.Dot, guarded int64) r
 		e.dot = d
 		return replication.Merged{Changed: true}
 	case *r:
-		*e = entry{*r, d}
+		*e = dottedRecord{*r, d}
 	default:
-		*e = entry{joined, 0}
+		*e = dottedRecord{joined, 0}
 		if s.broken == "one-of-two-dots" {
 			e.dot = d
 		}
@@ -137,13 +137,13 @@ func (s *store) merge(r *replication.Record, d replication.Dot, guarded int64) r
 
 // rename gives content another dot, if it is what is held.
 func (s *store) rename(r *replication.Record, d replication.Dot) {
-	if e := s.entries[r.Key()]; e != nil && e.record == *r {
+	if e := s.records[r.Key()]; e != nil && e.record == *r {
 		e.dot = d
 	}
 }
 
 func (s *store) Held(r *replication.Record, now replication.Now) (replication.Record, replication.Dot, bool) {
-	e := s.entries[r.Key()]
+	e := s.records[r.Key()]
 	if e == nil || expired(&e.record, now.Guarded) {
 		return replication.Record{}, 0, false
 	}
@@ -156,7 +156,7 @@ func (s *store) Scan(from replication.Key, budget int, now replication.Now, keep
 		if budget--; budget < 0 {
 			return s.keys[i], true
 		}
-		e := s.entries[s.keys[i]]
+		e := s.records[s.keys[i]]
 		if expired(&e.record, now.Guarded) || !keep(e.dot) {
 			continue
 		}
@@ -178,7 +178,7 @@ func (s *store) Each(from replication.Key, budget int, now replication.Now, fn f
 	})
 }
 
-func (s *store) Size() int { return len(s.entries) }
+func (s *store) Size() int { return len(s.records) }
 
 // Early stands for keeps: half of all.
 func (s *store) Early(replication.Now) func(*replication.Record) bool {

@@ -128,16 +128,16 @@ type run struct {
 	mu      sync.Mutex // guards the fields below
 	changed sync.Cond  // signals changes of these fields and of the context
 
-	window   []entry // unsettled lines in order
-	bytes    int     // size of their text
-	sent     int     // lines of the window that were sent on the current stream
-	eof      bool    // there are no more lines
+	window   []parsedLine // unsettled lines in order
+	bytes    int          // size of their text
+	sent     int          // lines of the window that were sent on the current stream
+	eof      bool         // there are no more lines
 	readErr  error
 	progress Progress
 }
 
-// entry is a line.
-type entry struct {
+// parsedLine is a line of the input with its request.
+type parsedLine struct {
 	line, end int64
 	size      int
 	req       *revokdv1.RevokeRequest
@@ -479,15 +479,15 @@ func newLineReader(in io.Reader, form Form, at Progress) *lineReader {
 }
 
 // next returns the next line that is not empty, or io.EOF.
-func (l *lineReader) next(defaults *revokdv1.RevokeRequest) (entry, error) {
+func (l *lineReader) next(defaults *revokdv1.RevokeRequest) (parsedLine, error) {
 	for {
 		size, err := l.read()
 		if err != nil {
-			return entry{}, err
+			return parsedLine{}, err
 		}
 		l.at.Offset += size
 		l.at.Line++
-		e := entry{line: l.at.Line, end: l.at.Offset, size: len(l.line)}
+		e := parsedLine{line: l.at.Line, end: l.at.Offset, size: len(l.line)}
 		if isBlank(l.line) || l.header {
 			l.header = l.header && (isBlank(l.line) || isSeparator(l.line))
 			continue

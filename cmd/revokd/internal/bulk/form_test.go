@@ -146,7 +146,7 @@ func TestFormsStream(t *testing.T) {
 	r, w := io.Pipe()
 	defer w.Close()
 	go func() { _, _ = io.WriteString(w, "a\n") }()
-	done := make(chan entry)
+	done := make(chan parsedLine)
 	go func() {
 		if lines, form, err := Open(r, "user"); err == nil {
 			e, _ := newLineReader(lines, form, Progress{}).next(&revokdv1.RevokeRequest{})

@@ -114,8 +114,8 @@ func TestJoinedContent(t *testing.T) {
 	})
 }
 
-// The sums of an audit are over all of a record: a cutoff that lies higher on one node, though both have it under one name, comes to the other one.
-func TestAuditSumsCutoffs(t *testing.T) {
+// The sums of a comparison are over all of a record: a cutoff that lies higher on one node, though both have it under one name, comes to the other one.
+func TestComparisonSumsCutoffs(t *testing.T) {
 	m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}, AuditEvery: 20 * time.Millisecond}, "a", "b")
 	m.ready()
 	a, b := m.nodes["a"], m.nodes["b"]

@@ -31,7 +31,7 @@ func (c *cli) membersCommand() *cobra.Command {
   BEHIND     records of this node that the other one lacks.
   AHEAD      records of the other node that this one lacks.
   VIEW       the age of this node's knowledge about the other one.
-  AUDIT      the time since sums over all records were last found equal.
+  COMPARED   the time since a comparison of sums over all records last found no difference.
   LAG        how long it takes until the other node confirms revocations that were made here, for half
              of them and for 99 in 100. Without new revocations there is no LAG; look at RTT and VIEW.`,
 		Example: `  revokd members
@@ -94,7 +94,7 @@ func (c *cli) members(cmd *cobra.Command) (*revokdv1.MembersResponse, error) {
 }
 
 func membersText(w io.Writer, m *revokdv1.MembersResponse) {
-	rows := [][]string{{"NAME", "STATUS", "STATE", "VOTER", "CONNECTED", "VERSION", "EPOCH", "RECORDS", "RTT", "CLOCK", "BEHIND", "AHEAD", "VIEW", "AUDIT", "LAG P50", "LAG P99"}}
+	rows := [][]string{{"NAME", "STATUS", "STATE", "VOTER", "CONNECTED", "VERSION", "EPOCH", "RECORDS", "RTT", "CLOCK", "BEHIND", "AHEAD", "VIEW", "COMPARED", "LAG P50", "LAG P99"}}
 	for _, p := range m.GetMembers() {
 		row := []string{p.GetName(), p.GetStatus(), p.GetState(), yesNo(p.GetVoter())}
 		connected := yesNo(p.GetConnected())

@@ -124,7 +124,7 @@ func replicationRows(r *revokdv1.ReplicationStatus) [][]string {
 		{"connected", amount(r.GetPeers(), "node") + ", " + amount(r.GetClients(), "client replica")},
 		{"view", fmt.Sprintf("of a majority of the voters %s, of all %s", age(r.GetQuorumAge()), age(r.GetAllAge()))},
 		{"behind", "in " + amount(r.GetBehind(), "origin") + " of records"},
-		{"from peers", fmt.Sprintf("%s refused, %d repaired by audits", amount(r.GetRefused(), "record"), r.GetRepaired())},
+		{"from peers", fmt.Sprintf("%s refused, %d repaired by comparisons", amount(r.GetRefused(), "record"), r.GetRepaired())},
 	}
 }
 

@@ -78,7 +78,7 @@ groups:
       - alert: RevokdRecordsRepaired
         expr: increase(revokd_replication_records_repaired_total[1h]) > 0
         labels: {severity: ticket}
-        annotations: {summary: "an audit found records that {{ $labels.instance }} lacked: a lost disk, a flipped bit or a bug"}
+        annotations: {summary: "a comparison of sums found records that {{ $labels.instance }} lacked: a lost disk, a flipped bit or a bug"}
       - alert: RevokdAuditOld
         expr: revokd_peer_audit_age_seconds > 3600 and on (instance) revokd_uptime_seconds > 7200
         for: 15m

@@ -213,7 +213,7 @@ tests:
         alertname: RevokdRecordsRepaired
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1}
-            exp_annotations: {summary: "an audit found records that n1 lacked: a lost disk, a flipped bit or a bug"}
+            exp_annotations: {summary: "a comparison of sums found records that n1 lacked: a lost disk, a flipped bit or a bug"}
       - eval_time: 40m
         alertname: RevokdAuditOld
         exp_alerts:

@@ -61,7 +61,7 @@ var suites = map[string]struct {
 	"unknown-key":      {pkg: "./node", test: "TestNodeWithoutKey"},
 	"trust-repaired":   {pkg: "./node", test: "TestRepairedNode"},
 	"after-ignored":    {pkg: "./node", test: "TestCheckAfter"},
-	"sum-no-cutoff":    {pkg: "./node", test: "TestAuditSumsCutoffs"},
+	"sum-no-cutoff":    {pkg: "./node", test: "TestComparisonSumsCutoffs"},
 }
 
 // tables are the packages whose test TestMutants leaves out rules of their own, and logs a line for each: its name, what it does, what caught it.

@@ -329,7 +329,7 @@ func (w *World) difference() string {
 // stranded are the keys of what a node has taken above a hole that nobody can fill, since its origin's disk is lost: only a comparison of sums moves it on. None if sums are compared.
 func (w *World) stranded() map[replication.Key]bool {
 	keys := make(map[replication.Key]bool)
-	if w.audits {
+	if w.compares {
 		return keys
 	}
 	for _, h := range w.nodes {

@@ -14,7 +14,7 @@ import (
 // Script is a history in text. Lines, in the order in which they happen; # begins a comment:
 //
 //	nodes 3, clients 1, seed 7         who there is; before everything else
-//	set log=600 audit=50ms window=3    small logs (bytes), audits, windows (records)
+//	set log=600 compare=50ms window=3  small logs (bytes), comparisons, windows (records)
 //	chance 700ms                       first, writes and faults by chance for so long
 //	mutants raise-early no-pull        rules without which the history must break a promise
 //	write n1 5 or 5..40 [at 17 [2s]]   writes keys at a node, with that threshold, or a later one each time, that ends so long after the beginning, or in an hour
@@ -122,7 +122,7 @@ func setting(fields []string) (func(*replication.Config), error) {
 				c.Scans = int(v)
 			case "piece":
 				c.ScanPiece = int(v)
-			case "audit":
+			case "compare":
 				c.AuditEvery = v
 			case "probe":
 				c.ProbeEvery = v

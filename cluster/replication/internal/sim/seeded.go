@@ -17,9 +17,9 @@ func Seeded(seed uint64, o Options) Options {
 	window := []int{3, 50, 16384}[rng.IntN(3)]
 	piece := []int{1, 5, 4096}[rng.IntN(3)]
 	scans := 1 + rng.IntN(4)
-	audit := []time.Duration{-1, -1, 200 * time.Millisecond}[rng.IntN(3)]
+	compareEvery := []time.Duration{-1, -1, 200 * time.Millisecond}[rng.IntN(3)]
 	if o.Rogue { // what it has others believe only a comparison of sums finds
-		audit = 200 * time.Millisecond
+		compareEvery = 200 * time.Millisecond
 	}
 	if o.Nodes == 0 {
 		o.Nodes = min(nodes, 9)
@@ -32,7 +32,7 @@ func Seeded(seed uint64, o Options) Options {
 	}
 	earlier := o.Config
 	o.Config = func(c *replication.Config) {
-		c.LogBytes, c.Window, c.Scans, c.ScanPiece, c.AuditEvery = logBytes, window, scans, piece, audit
+		c.LogBytes, c.Window, c.Scans, c.ScanPiece, c.AuditEvery = logBytes, window, scans, piece, compareEvery
 		if earlier != nil {
 			earlier(c)
 		}

@@ -94,12 +94,12 @@ type World struct {
 	ambiguous map[replication.OriginID]bool // origins of nodes that were cloned
 	setup     bool                          // the first voters are still being agreed on
 
-	latency [2]time.Duration
-	silent  time.Duration
-	syncs   [2]time.Duration
-	large   bool // no checks on the way
-	audits  bool // replicas compare sums
-	arrived func(replication.Key)
+	latency  [2]time.Duration
+	silent   time.Duration
+	syncs    [2]time.Duration
+	large    bool // no checks on the way
+	compares bool // replicas compare sums
+	arrived  func(replication.Key)
 }
 
 type action struct {

@@ -48,6 +48,24 @@
 //
 // # Concurrency
 //
-// All methods of [Client] may be called concurrently. Open starts the goroutines that keep the replica. [Client.Close] ends them and returns when they have
-// ended. The zero Client is not usable.
+// All methods of [Client] may be called concurrently. The zero Client is not usable.
+//
+// # Goroutines
+//
+// [Open] starts the goroutines that keep the replica. [Client.Close] ends them and returns when they have ended. None
+// of them may wait while it holds the lock of the client.
+//
+//   - The follower keeps a session with a node and reads it. Each session has a writer, which ends with the session.
+//   - The ticker advances the time and the state machine, ends a silent session, and frees expired records.
+//   - The reader of the policy asks the node about once a minute. The client must not judge by a policy that it has not
+//     read.
+//   - In [Filter] mode, the refresher fetches the next filter.
+//   - The lookout checks the tokens that were registered with [Client.OnRevoked]. It must not take the lock of the
+//     client while it holds its own. It starts up to 16 goroutines for the callbacks, and Close waits for running
+//     callbacks.
+//
+// [Client.RevokeAll] starts a sender for each stream, and waits for its end before it goes on.
+//
+// The table of the replica can start a garbage collection of the whole process in a goroutine, when much of its memory
+// has been replaced. Close runs one itself if the table is large.
 package client

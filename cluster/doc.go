@@ -30,7 +30,23 @@
 //
 // # Concurrency
 //
-// All methods of [Members] may be called concurrently. [New] starts no goroutine. [Members.Run] must be called once. It returns when everything that it has
-// started has ended, except timers of memberlist, which expire within seconds and do nothing. memberlist calls the delegates
-// while it holds its lock. They take one short lock of their own and never wait. The zero Members is not usable.
+// All methods of [Members] may be called concurrently. The zero Members is not usable.
+//
+// # Goroutines
+//
+// [New] starts no goroutine. [Members.Run] must be called once. It ends when its context ends, the node leaves, or its
+// name is taken. It returns when everything that it has started has ended, except timers of memberlist, which expire
+// within seconds and do nothing. Run starts these goroutines:
+//
+//   - The goroutines of memberlist run until the departure is announced. They must never have to wait for this package.
+//     memberlist calls the delegates while it holds its lock, so they take only one short lock of their own.
+//   - Two goroutines take packets and streams from the transport, and hand to memberlist what may pass. They end when
+//     the transport is shut down.
+//   - One goroutine joins the seeds and the remembered peers, and keeps the file of peers. It starts a goroutine for
+//     each lookup and each join, and waits for them. It must never give up.
+//   - The publisher announces changed metadata.
+//   - The notifier calls Config.OnChange.
+//
+// A [Council] asks each member in a goroutine of its own, for at most ten seconds. These goroutines end before the call
+// returns.
 package cluster

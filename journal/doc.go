@@ -67,11 +67,18 @@
 //
 // # Use
 //
-// Call [Open], then [Journal.Replay], and [Journal.Run] in a goroutine. To end, cancel the context of Run and call [Journal.Close]. Open starts no goroutine,
-// and Run returns when every queued batch has its result. [Config] needs Dir and RecordSize.
-// Its other fields have defaults. The zero [Journal] is not usable.
+// Call [Open], then [Journal.Replay], and [Journal.Run] in a goroutine. To end, cancel the context of Run and call
+// [Journal.Close]. [Config] needs Dir and RecordSize. Its other fields have defaults. The zero [Journal] is not usable.
 //
 // Append, AppendAsync, Expire, Backup, Stats, Err, Get and Keys may be called concurrently, also while Run works. The goroutine of Run calls Assign,
 // Committed and the callbacks of AppendAsync, one at a time and in commit order. They must not wait
 // for the journal. A batch belongs to the journal until it has a result. Slices that Get returns belong to the caller. The queue has a limit: [ErrBusy].
+//
+// # Goroutines
+//
+// The package starts no goroutine. The goroutine that calls [Journal.Run] is the committer, which appends to the open
+// segment. Run returns when its context has ended and every queued batch has its result. The committer must not
+// acknowledge a batch before the sync that the configuration asks for.
+//
+// [Journal.Expire] works on sealed files, in the goroutine of its caller. It must not delay an append.
 package journal

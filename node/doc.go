@@ -23,6 +23,42 @@
 //
 // # Concurrency
 //
-// All methods of [Node] may be called concurrently. [New] takes the lock of the data directory and starts no goroutine. [Node.Run] must be called once. It
-// ends when its context ends or the start fails, and returns when everything that it has started has ended. The zero Node is not usable.
+// All methods of [Node] may be called concurrently. [New] takes the lock of the data directory. The zero Node is not
+// usable.
+//
+// # Goroutines
+//
+// [New] starts no goroutine. [Node.Run] must be called once. It ends when its context ends or the start fails, and
+// returns when everything that it has started has ended. Run starts these goroutines on every node:
+//
+//   - The ticker advances guarded time ten times a second. It must not wait for the disk or the network.
+//   - The reader of the journal feeds one merger for each processor. The mergers end when everything is read. No check
+//     may answer Active before that. The goroutines below start afterwards.
+//   - The sweeper frees expired records, counts the others, and drops old answers that were kept for idempotency. It
+//     must not hold a shard of the table for long.
+//   - One goroutine ticks the state machine of replication and ends silent sessions. It must not wait while it holds
+//     the lock of the replica.
+//   - One goroutine writes joined and repaired records again, as bulk writes of this node, so that they get a dot.
+//   - One goroutine adopts the fingerprint keys that peers offer: first in the file, then in the table. It must not
+//     hold the lock of the replica meanwhile.
+//   - One goroutine logs when checks become Unknown, and when they get real answers again.
+//
+// With a journal, Run also starts these:
+//
+//   - The committer is [journal.Journal.Run]. It numbers the records, and merges them when they are durable.
+//   - The housekeeper stores the time and the policy, and removes the definitions of shapes without records.
+//   - The mender writes again what the disk has refused.
+//   - One goroutine removes expired records from the disk. It must not delay an append.
+//
+// In a cluster, Run also starts these:
+//
+//   - One goroutine drives the machine of the voters. It must not answer before the state of the machine is on disk.
+//   - One goroutine compares the wall clock with those of the peers. Another one logs why their records are refused.
+//   - One goroutine asks the connected nodes for their policies once a minute. The node must not become ready before
+//     they were asked.
+//   - Gossip is [cluster.Members.Run].
+//   - The dialer starts a goroutine for each session that this node begins. It must never give up on a member.
+//
+// [Node.Session] reads the stream in the goroutine of its caller, and starts one writer. Both end with the session. The
+// reader must pause while the disk is far behind.
 package node

@@ -16,6 +16,14 @@
 //
 // # Concurrency
 //
-// A [Verifier] may be used concurrently. [NewVerifier] starts no goroutine. [Verifier.Run] fetches key sets and refreshes them until its context ends. Keys
-// from the configuration or from files also work without Run, but then changed files are not read again. The zero Verifier is not usable.
+// A [Verifier] may be used concurrently. The zero Verifier is not usable.
+//
+// # Goroutines
+//
+// [NewVerifier] starts no goroutine. [Verifier.Run] starts one for each issuer whose keys come from a URL or a file.
+// That goroutine fetches the key set and refreshes it. It must not put a set into use that it has not checked. One more
+// goroutine ends the others when the context ends or the issuers are replaced. Run then starts those of the new
+// issuers.
+//
+// Keys from the configuration or from files also work without Run, but then changed files are not read again.
 package token

@@ -52,4 +52,10 @@
 // # Concurrency
 //
 // All methods of [Store] except Close may be called concurrently. The zero Store is not usable: see [New].
+//
+// # Goroutines
+//
+// A store has no goroutine that stays, and its owner calls [Store.Sweep]. When much replaced memory is waiting, the
+// store starts a goroutine that runs one garbage collection of the whole process and ends. A store has at most one such
+// goroutine at a time. A writer must not wait for it.
 package ttlstore

@@ -23,5 +23,13 @@
 //
 // # Concurrency
 //
-// [Open] starts no goroutine. [Log.Run] must be called once, and returns when everything that it has started has ended. Any number of goroutines may call Append and Stats. The zero Log is not usable.
+// Any number of goroutines may call Append and Stats. The zero Log is not usable.
+//
+// # Goroutines
+//
+// [Open] starts no goroutine. [Log.Run] must be called once. Its goroutine is the writer, which owns the last file and
+// the chain. The writer ends when the context has ended and the queue is written.
+//
+// Run starts the syncer, which syncs that file once a second. So a caller of Append does not wait for that sync. The
+// syncer ends after the writer, and before Run returns.
 package audit

@@ -25,4 +25,9 @@
 //
 // The methods of a Source may be called concurrently, but [Source.Run] only once. An Authority may be used concurrently too. The package does not read the
 // clock. The zero Source and the zero Authority are not usable. The zero Identity is nobody.
+//
+// # Goroutines
+//
+// The package starts no goroutine. [Source.Run] follows the TLS files in the goroutine of its caller, until the context
+// ends. It replaces the configuration for new connections. It must not apply only a part of the files.
 package pki

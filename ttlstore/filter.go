@@ -32,15 +32,21 @@ func (f *Filter) line(hi uint64) *[bloom.SegmentLine]uint64 {
 	return (*[bloom.SegmentLine]uint64)(unsafe.Add(f.base, bloom.SegmentIndex(hi, f.lines)*8))
 }
 
-// add adds a key, under the lock of its shard. plain allows stores that are not atomic. The lock does not cover the first and the last line of the shard,
-// because its neighbours may share them.
-func (f *Filter) add(hi uint64, plain bool) {
-	if line := f.line(hi); plain && line != f.line(hi&^f.within) && line != f.line(hi|f.within) {
+// add adds a key while lookups may be reading f.
+func (f *Filter) add(hi uint64) {
+	bloom.SegmentAdd(f.line(hi), hi)
+	runtime.KeepAlive(f) // another filter may have replaced f, and its memory must not be used again before the key is in it
+}
+
+// fill adds a key to a filter that no lookup reads yet, under the lock of the key's shard. The lock does not cover the
+// first and the last line of the shard, because its neighbours may share them. Only these need atomic instructions.
+func (f *Filter) fill(hi uint64) {
+	if line := f.line(hi); line != f.line(hi&^f.within) && line != f.line(hi|f.within) {
 		bloom.SegmentFill(line, hi)
 	} else {
 		bloom.SegmentAdd(line, hi)
 	}
-	runtime.KeepAlive(f) // another filter may have replaced f, and its memory must not be used again before the key is in it
+	runtime.KeepAlive(f)
 }
 
 // minFilter is the number of lines in the smallest filter.
@@ -87,9 +93,9 @@ func (f *Filter) request(hi uint64) {
 // The order of the two loads matters. If there is no filter that is being filled, the last such filter is in use already, and the second load returns it.
 func (s *Store) note(hi uint64) {
 	if f := s.filling.Load(); f != nil {
-		f.add(hi, plainStores)
+		f.add(hi)
 	}
-	s.filter.Load().add(hi, plainStores)
+	s.filter.Load().add(hi)
 }
 
 // growFilter is called after each new key, without a lock. When the filter is full, it begins a larger one. Each new key then copies a part of the old ones,
@@ -153,7 +159,7 @@ func (s *Store) copyShard(f *Filter) bool {
 			prefetch(at, at)
 		}
 		if r := t.item(number); r.used() {
-			f.add(atomic.LoadUint64(&r[0]), true) // no lookup reads f yet
+			f.fill(atomic.LoadUint64(&r[0]))
 		}
 	}
 	sh.mu.Unlock()

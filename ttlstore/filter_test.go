@@ -25,7 +25,7 @@ func TestSharedLineLosesNoKey(t *testing.T) {
 		for _, first := range sides {
 			writers.Go(func() {
 				for i := range uint64(each) {
-					f.add(first+i, true)
+					f.fill(first + i)
 				}
 			})
 		}

@@ -203,7 +203,7 @@ func (t *table) link(k Key, number uint32) {
 		for n := range uint64(perBucket) {
 			i := (k.Lo + n) % perBucket
 			if w := atomic.LoadUint64(&slots[i]); w&numberMask == 0 {
-				storeWord(&slots[i], k.Lo&tagMask|w&overflow|uint64(number+1))
+				atomic.StoreUint64(&slots[i], k.Lo&tagMask|w&overflow|uint64(number+1))
 				return
 			}
 		}
@@ -263,10 +263,10 @@ func (r *record) get() Item {
 }
 
 func (r *record) set(it Item) {
-	storeWord(&r[0], it.Hi)
-	storeWord(&r[1], it.Lo&restMask<<restShift|uint64(it.Deadline)<<deadlineShift|flagUsed)
+	atomic.StoreUint64(&r[0], it.Hi)
+	atomic.StoreUint64(&r[1], it.Lo&restMask<<restShift|uint64(it.Deadline)<<deadlineShift|flagUsed)
 	for i, d := range it.Data {
-		storeWord(&r[2+i], d)
+		atomic.StoreUint64(&r[2+i], d)
 	}
 }
 

@@ -28,18 +28,26 @@ func TestReadme(t *testing.T) {
 
 func TestWithFigures(t *testing.T) {
 	dir := t.TempDir()
-	for _, day := range []string{"2026-01-01-old", "2026-01-02-new"} {
-		if err := os.Mkdir(filepath.Join(dir, day), 0o755); err != nil {
+	for i, run := range []struct {
+		day, cpu   string
+		own, redis float64
+	}{
+		{"2026-01-01-other", "another", 100, 1000},
+		{"2026-01-02-old", "this", 200, 30_000},
+		{"2026-01-03-new", "this", 100, 45_300},
+	} {
+		if err := os.Mkdir(filepath.Join(dir, run.day), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		r := &Result{Scenario: "lookup", Machine: Environment{Commit: day}}
-		for _, f := range []struct {
-			subject, metric string
-			value           float64
-		}{{clientFull, "p50", 100}, {clientFull, "p99", 300}, {redisTCP, "p50", 45_000}, {redisTCP, "p99", 90_000}} {
-			r.add("lookup/1000000/0", f.subject, f.metric, "ns", f.value, nil)
+		r := &Result{Scenario: "lookup", Began: time.Unix(int64(i), 0), Machine: Environment{CPU: run.cpu}}
+		r.add("lookup/1000000/0", clientFull, "p50", "ns", run.own, nil)
+		r.add("lookup/1000000/0", redisTCP, "p50", "ns", run.redis, nil)
+		r.add("remote/1", checkByJSON, "p50", "us", 5*run.redis, nil)
+		r.add("remote/1", redisTCP, "p50", "us", run.redis, nil)
+		if err := r.write(filepath.Join(dir, run.day)); err != nil {
+			t.Fatal(err)
 		}
-		if err := r.write(filepath.Join(dir, day)); err != nil {
+		if err := keepRun(dir); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -47,7 +55,11 @@ func TestWithFigures(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, part := range []string{"before\n", "bench/results/2026-01-02-new/report.md", "| Redis `EXISTS` over TCP |  | 450x |  | 45 us | 90 us |", "\nafter"} {
+	for _, part := range []string{
+		"before\n", "bench/results/2026-01-03-new/report.md", "Each range covers 2 runs",
+		"5 times as long as Redis**: 227 ms against 45.3 ms",
+		"| Redis `EXISTS` over TCP |  | 150x to 450x |  | 30 us to 45.3 us |", "|  | 1x |  | 100 ns to 200 ns |", "\nafter",
+	} {
 		if !strings.Contains(string(got), part) {
 			t.Errorf("%q is missing in\n%s", part, got)
 		}
@@ -61,6 +73,32 @@ func TestWithFigures(t *testing.T) {
 	}
 	if _, err := withFigures([]byte("no lines"), dir); err == nil {
 		t.Error("a README without the lines is accepted")
+	}
+}
+
+// The committed results have the form that the program writes: one series on each line.
+func TestResultsAsWritten(t *testing.T) {
+	paths, err := filepath.Glob("results/*/*.json")
+	if err != nil || len(paths) == 0 {
+		t.Fatalf("%d files: %v", len(paths), err)
+	}
+	again := filepath.Join(t.TempDir(), "again.json")
+	for _, path := range paths {
+		r, err := readResult(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := r.writeFile(again); err != nil {
+			t.Fatal(err)
+		}
+		have, err1 := os.ReadFile(path)
+		want, err2 := os.ReadFile(again)
+		if err1 != nil || err2 != nil || !bytes.Equal(have, want) {
+			t.Errorf("%s changes when it is read and written: %v, %v", path, err1, err2)
+		}
+		if n := bytes.Count(have, []byte("\n  {\"table\":")); n != len(r.Figures)+len(r.Curves) {
+			t.Errorf("%s has %d lines for %d series", path, n, len(r.Figures)+len(r.Curves))
+		}
 	}
 }
 

@@ -82,7 +82,7 @@ func run() error {
 	flag.StringVar(&o.program, "program", "", "for this program only: revokd, as it was built for this run")
 	child := flag.String("child", "", "for this program only: the scenario to run in this process")
 	report := flag.String("report", "", "make report and plots of a directory of results anew, and measure nothing")
-	readme := flag.Bool("readme", false, "write the figures of the latest committed results into the README, and measure nothing")
+	readme := flag.Bool("readme", false, "keep the latest run and write the figures into the README, and measure nothing")
 	flag.Parse()
 	if flag.NArg() > 0 {
 		return fmt.Errorf("unexpected argument %q", flag.Arg(0))

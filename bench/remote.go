@@ -66,6 +66,8 @@ func runRemote(ctx context.Context, r *Result, o options) error {
 	return askRemotely(ctx, r, list, n, rounds, slot)
 }
 
+const checkByJSON = "revokd Check, JSON over HTTP/1.1"
+
 // revokdCallers ask an agent.
 func revokdCallers(ctx context.Context, a *agent, p *probes, now time.Time) []caller {
 	url := "http://127.0.0.1:" + a.port
@@ -97,7 +99,7 @@ func revokdCallers(ctx context.Context, a *agent, p *probes, now time.Time) []ca
 	}
 	return []caller{
 		{"revokd Check, gRPC", 0, check(grpc)},
-		{"revokd Check, JSON over HTTP/1.1", 0, check(json)},
+		{checkByJSON, 0, check(json)},
 		{"revokd CheckBatch of 100, gRPC", 100, func(worker, i int) error {
 			i = i*100 + worker*7919
 			req := new(revokdv1.CheckBatchRequest)

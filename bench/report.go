@@ -52,7 +52,8 @@ func report(all []*Result, plots map[string][]string) string {
 		fmt.Fprintf(&b, "| [%s](#%s) | %s | %s | %s | %s | %s |\n", r.Scenario, r.Scenario, r.Machine.Commit, r.Began.UTC().Format("2006-01-02 15:04"), r.Ended.Sub(r.Began).Round(time.Second), r.LoadBegan, r.LoadEnded)
 	}
 	fmt.Fprintf(&b, `
-How it is measured: everybody in the same run, in rounds that take turns, the first of which warms up and is thrown away. A figure is the median of the
+Each scenario is a run of its own, of the commit above: compare figures of one scenario only.
+How it is measured: all competitors of a scenario in the same run, in rounds that take turns, the first of which warms up and is thrown away. A figure is the median of the
 rounds, with the least and the greatest in brackets; ! marks one whose quartiles are further apart than %.0f %% of it: do not build on it. "x" says how many times better the
 row marked * is; below 1 it is worse. Latencies at a rate are taken from when a call was due (no coordinated omission), in HdrHistograms of three digits.
 All servers run on this machine, on loopback, on the same cores as everybody else. Raw data: the JSON files and figures.csv.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"encoding/csv"
 	"encoding/json"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -122,28 +124,73 @@ func (r *Result) fail(what string, err error) {
 	r.Failed = append(r.Failed, fmt.Sprintf("%s: %v", what, err))
 }
 
-func (r *Result) write(dir string) error {
-	b, err := json.MarshalIndent(r, "", " ")
+func (r *Result) write(dir string) error { return r.writeFile(filepath.Join(dir, r.Scenario+".json")) }
+
+func (r *Result) writeFile(path string) error {
+	compact, err := json.Marshal(r)
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(filepath.Join(dir, r.Scenario+".json"), append(b, '\n'), 0o644)
+	b, err := seriesByLine(compact)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(path, b, 0o644)
+}
+
+// seriesByLine puts each member of a JSON object on a line, and each element of a member that is a list.
+// A figure with all its repetitions is then one line of a diff.
+func seriesByLine(object []byte) ([]byte, error) {
+	d := json.NewDecoder(bytes.NewReader(object))
+	if _, err := d.Token(); err != nil {
+		return nil, err
+	}
+	var members []string
+	for d.More() {
+		name, err := d.Token()
+		if err != nil {
+			return nil, err
+		}
+		var value json.RawMessage
+		if err := d.Decode(&value); err != nil {
+			return nil, err
+		}
+		text := string(value)
+		var list []json.RawMessage
+		if json.Unmarshal(value, &list) == nil && len(list) > 0 {
+			lines := make([]string, len(list))
+			for i, element := range list {
+				lines[i] = "  " + string(element)
+			}
+			text = "[\n" + strings.Join(lines, ",\n") + "\n ]"
+		}
+		members = append(members, fmt.Sprintf(" %q: %s", name, text))
+	}
+	return []byte("{\n" + strings.Join(members, ",\n") + "\n}\n"), nil
+}
+
+func readResult(path string) (*Result, error) {
+	b, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	r := new(Result)
+	if err := json.Unmarshal(b, r); err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return r, nil
 }
 
 // readResults returns what a directory holds, in the order of the scenarios.
 func readResults(dir string) ([]*Result, error) {
 	var all []*Result
 	for _, s := range scenarios() {
-		b, err := os.ReadFile(filepath.Join(dir, s.name+".json"))
+		r, err := readResult(filepath.Join(dir, s.name+".json"))
 		if os.IsNotExist(err) {
 			continue
 		}
 		if err != nil {
 			return nil, err
-		}
-		r := new(Result)
-		if err := json.Unmarshal(b, r); err != nil {
-			return nil, fmt.Errorf("%s: %w", s.name, err)
 		}
 		all = append(all, r)
 	}

@@ -106,23 +106,16 @@ func TestExamplesInHelp(t *testing.T) {
 	}
 }
 
-// TestOperations: the handbook has a row for every flag of an agent.
+// TestOperations: the page of settings has a row for every flag of an agent, and for no other.
 func TestOperations(t *testing.T) {
-	text, err := os.ReadFile("../../docs/operations/settings.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	rows := ""
-	for line := range strings.Lines(string(text)) {
-		if column, _, ok := strings.Cut(strings.TrimPrefix(line, "|"), "|"); ok && strings.HasPrefix(line, "|") {
-			rows += column
-		}
-	}
+	const page = "docs/operations/settings.md"
+	var flags []string
 	for name := range flagsOf()["agent"] {
-		if name != "help" && !strings.Contains(rows, "`--"+name+"`") {
-			t.Errorf("docs/operations/settings.md has no row for --%s", name)
+		if name != "help" {
+			flags = append(flags, "--"+name)
 		}
 	}
+	sameNames(t, page, firstColumn(readPage(t, page)), flags)
 }
 
 // TestPromises: every test that docs/promises.md names is there.

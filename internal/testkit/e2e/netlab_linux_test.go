@@ -82,8 +82,14 @@ func (l *lab) ip(args ...string) {
 // add makes the next host: 10.77.0.1, 10.77.0.2 and so on.
 func (l *lab) add() *host {
 	l.t.Helper()
+	return l.addAt(netip.AddrFrom4([4]byte{10, 77, 0, byte(len(l.hosts) + 1)}))
+}
+
+// addAt makes a host with an address in a network of 24 bits.
+func (l *lab) addAt(addr netip.Addr) *host {
+	l.t.Helper()
 	n := len(l.hosts) + 1
-	h := &host{t: l.t, ns: fmt.Sprintf("revokd-%d-h%d", os.Getpid(), n), addr: netip.AddrFrom4([4]byte{10, 77, 0, byte(n)})}
+	h := &host{t: l.t, ns: fmt.Sprintf("revokd-%d-h%d", os.Getpid(), n), addr: addr}
 	l.ip("netns", "add", h.ns)
 	l.t.Cleanup(func() { _ = exec.Command("ip", "netns", "del", h.ns).Run() })
 	port := fmt.Sprint("p", n)

@@ -24,12 +24,19 @@ func signed(secret, claims string) string {
 	return text + "." + base64.RawURLEncoding.EncodeToString(mac.Sum(nil))
 }
 
-// TestComposeBesideApplication follows docs/guide/containers.md: an application in another
+func TestComposeBesideApplication(t *testing.T) {
+	composeBesideApplication(t, newComposed(t, newDockerEngine))
+}
+
+func TestComposeBesideApplicationInNamespaces(t *testing.T) {
+	composeBesideApplication(t, newComposed(t, newNamespaceEngine))
+}
+
+// composeBesideApplication follows docs/guide/containers.md: an application in another
 // container checks and revokes over their network and gets no keys, and a container that is made
 // anew on the same volume remembers.
-func TestComposeBesideApplication(t *testing.T) {
+func composeBesideApplication(t *testing.T, c *composed) {
 	const secret = "a secret of an ordinary application"
-	c := newComposed(t)
 	page, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "guide", "containers.md"))
 	if err != nil {
 		t.Fatal(err)
@@ -58,11 +65,19 @@ func TestComposeBesideApplication(t *testing.T) {
 		t.Fatalf("go build: %v\n%s", err, out)
 	}
 
-	c.run("up", "-d", "--build")
+	c.buildAndUp()
 	c.healthy("revokd")
+	must := func(service string, args ...string) string {
+		t.Helper()
+		code, out := c.exec(service, args...)
+		if code != 0 {
+			t.Fatalf("%s in %s: exit code %d: %s", args[0], service, code, out)
+		}
+		return out
+	}
 	ask := func(service, method, body string) string {
 		t.Helper()
-		return c.docker("exec", c.id("app"), "/ask", "/revokd.v1."+service+"/"+method, body)
+		return must("app", "/ask", "/revokd.v1."+service+"/"+method, body)
 	}
 	now := time.Now().Unix()
 	token := func(user, at int64) string {
@@ -80,19 +95,18 @@ func TestComposeBesideApplication(t *testing.T) {
 	expect(ask("RevocationService", "Check", out), "VERDICT_REVOKED")
 	expect(ask("ClusterService", "Identity", "{}"), "403")
 	expect(ask("ClusterService", "FingerprintKeys", "{}"), "403")
-	expect(c.docker("exec", c.id("revokd"), "/revokd", "status"), "ready")
+	expect(must("revokd", "/revokd", "status"), "ready")
 
-	before := c.docker("inspect", "--format", "{{.Config.Hostname}}", c.id("revokd"))
-	c.run("down")
-	clear(c.ids)
-	c.run("up", "-d")
+	before := c.hostname("revokd")
+	c.down()
+	c.up()
 	c.healthy("revokd")
-	if again := c.docker("inspect", "--format", "{{.Config.Hostname}}", c.id("revokd")); again == before {
+	if again := c.hostname("revokd"); again == before {
 		t.Errorf("the host name is still %s: this shows nothing", again)
 	}
 	expect(ask("RevocationService", "Check", out), "VERDICT_REVOKED")
 	expect(ask("RevocationService", "Check", stays), "VERDICT_ACTIVE")
-	log := c.try("logs", "--no-color", "revokd")
+	log := c.logs("revokd")
 	expect(log, "limit=256MiB max_memory=192MiB")
 	if !regexp.MustCompile(`uses the name of the existing data.*name=` + before).MatchString(log) {
 		t.Errorf("the log does not say that the node is still %s:\n%s", before, log)

@@ -116,9 +116,9 @@ func claims(session string) string {
 
 // Exit codes of revokd check.
 const (
-	composeActive  = 0
-	composeRevoked = 3
-	composeUnknown = 4
+	exitActive  = 0
+	exitRevoked = 3
+	exitUnknown = 4
 )
 
 func (c *composed) check(node, session string, want int) {
@@ -164,8 +164,8 @@ func composeCluster(c *composed) {
 
 	c.revoke("n1", "first")
 	for _, node := range composeNodes {
-		c.check(node, "first", composeRevoked)
-		c.check(node, "other", composeActive)
+		c.check(node, "first", exitRevoked)
+		c.check(node, "other", exitActive)
 	}
 	c.fromOutside()
 	c.renew()
@@ -175,18 +175,18 @@ func composeCluster(c *composed) {
 
 	c.pause("n3")
 	c.revoke("n1", "while-n3-is-paused")
-	c.check("n2", "while-n3-is-paused", composeRevoked)
+	c.check("n2", "while-n3-is-paused", exitRevoked)
 	c.unpause("n3")
-	c.check("n3", "while-n3-is-paused", composeRevoked)
+	c.check("n3", "while-n3-is-paused", exitRevoked)
 	c.healthy("n3")
 
 	c.kill("n2")
 	c.revoke("n3", "while-n2-is-dead")
-	c.check("n1", "while-n2-is-dead", composeRevoked)
+	c.check("n1", "while-n2-is-dead", exitRevoked)
 	c.start("n2")
 	c.healthy("n2")
-	c.check("n2", "while-n2-is-dead", composeRevoked)
-	c.check("n2", "first", composeRevoked)
+	c.check("n2", "while-n2-is-dead", exitRevoked)
+	c.check("n2", "first", exitRevoked)
 
 	c.cutOff()
 
@@ -202,9 +202,9 @@ func composeCluster(c *composed) {
 	c.healthy(composeNodes...)
 	for _, node := range composeNodes {
 		for _, session := range sessions {
-			c.check(node, session, composeRevoked)
+			c.check(node, session, exitRevoked)
 		}
-		c.check(node, "other", composeActive)
+		c.check(node, "other", exitActive)
 	}
 }
 
@@ -221,7 +221,7 @@ func (c *composed) fromOutside() {
 	cmd := exec.Command(c.binary, args...)
 	out, err := cmd.CombinedOutput()
 	var exit *exec.ExitError
-	if !errors.As(err, &exit) || exit.ExitCode() != composeRevoked {
+	if !errors.As(err, &exit) || exit.ExitCode() != exitRevoked {
 		c.Fatalf("check from outside: %v: %s", err, out)
 	}
 }
@@ -253,16 +253,16 @@ func (c *composed) cutOff() {
 	c.Helper()
 	connect := c.disconnect("n1")
 	c.revoke("n2", "while-n1-is-cut-off")
-	c.check("n3", "while-n1-is-cut-off", composeRevoked)
+	c.check("n3", "while-n1-is-cut-off", exitRevoked)
 	if code, out := c.call("n1", "revoke", "--issuer", issuer, "--match", "sid=nobody-confirms"); code != 1 {
 		c.Fatalf("revoke on n1, which is cut off: exit code %d: %s", code, out)
 	}
-	c.check("n1", "other", composeUnknown)
-	c.check("n1", "while-n1-is-cut-off", composeUnknown)
-	c.check("n1", "first", composeRevoked)
+	c.check("n1", "other", exitUnknown)
+	c.check("n1", "while-n1-is-cut-off", exitUnknown)
+	c.check("n1", "first", exitRevoked)
 	connect()
-	c.check("n1", "while-n1-is-cut-off", composeRevoked)
-	c.check("n1", "other", composeActive)
-	c.check("n2", "nobody-confirms", composeRevoked) // it was durable on n1, and nothing is rolled back
+	c.check("n1", "while-n1-is-cut-off", exitRevoked)
+	c.check("n1", "other", exitActive)
+	c.check("n2", "nobody-confirms", exitRevoked) // it was durable on n1, and nothing is rolled back
 	c.healthy("n1")
 }

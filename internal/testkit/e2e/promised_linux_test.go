@@ -5,35 +5,52 @@ package e2e_test
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
 	"connectrpc.com/connect"
+	redigo "github.com/gomodule/redigo/redis"
 
+	"github.com/revokd/revokd/internal/testkit/e2e"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
+
+// earlierReleases are the commits before that of .ci/promised whose data and backups still open.
+var earlierReleases = []string{"06a678b439ba0fd04333d1ef9cc12eab89149efe"}
+
+func promisedCommit(t *testing.T) string {
+	t.Helper()
+	return strings.TrimSpace(read(t, filepath.Join("..", "..", "..", ".ci", "promised")))
+}
 
 // promised builds the program of the commit that .ci/promised names: it and those after it work in
 // one cluster, and its data is opened whole.
 func promised(t *testing.T, tags string) string {
 	t.Helper()
-	return build(t, promisedTree(t), "-trimpath", "-tags", tags, "./cmd/revokd") // without the path what was compiled is found again, wherever the tree is
+	return programOf(t, promisedCommit(t), tags)
 }
 
-// promisedTree returns a copy of the tree of that commit.
-func promisedTree(t *testing.T) string {
+// programOf builds the program of a commit. With -trimpath the build cache serves a tree wherever the tree is.
+func programOf(t *testing.T, commit, tags string) string {
+	t.Helper()
+	return build(t, treeOf(t, commit), "-trimpath", "-tags", tags, "./cmd/revokd")
+}
+
+// treeOf returns a copy of the tree of a commit.
+func treeOf(t *testing.T, commit string) string {
 	t.Helper()
 	today := program(t, "") // makes the directory
-	tree := filepath.Join(filepath.Dir(today), "promised")
+	tree := filepath.Join(filepath.Dir(today), commit)
 	if err := os.Mkdir(tree, 0o700); err == nil {
-		commit := strings.TrimSpace(read(t, filepath.Join("..", "..", "..", ".ci", "promised")))
 		unpack := exec.Command("bash", "-o", "pipefail", "-c", `git -C ../../.. archive "$0" | tar -x -C "$1"`, commit, tree)
 		if out, err := unpack.CombinedOutput(); err != nil {
 			t.Fatalf("the tree of %s (git fetch --unshallow, if this clone lacks its history): %v\n%s", commit, err, out)
@@ -132,7 +149,7 @@ func TestPromisedCluster(t *testing.T) {
 func TestPromisedClient(t *testing.T) {
 	n := newNode(t, "")
 	p, api := n.start(t)
-	tree := promisedTree(t)
+	tree := treeOf(t, promisedCommit(t))
 	main := filepath.Join(tree, "cmd", "service", "main.go")
 	if err := errors.Join(os.MkdirAll(filepath.Dir(main), 0o700), os.WriteFile(main, []byte(read(t, "testdata/service/main.go")), 0o600)); err != nil {
 		t.Fatal(err)
@@ -191,11 +208,17 @@ func TestPromisedClient(t *testing.T) {
 	}
 }
 
-// TestPromisedData: today's program opens the data and the backup of the promised one, and nothing is missing.
+// TestPromisedData: today's program opens the data and the backup of each release, and nothing is missing.
 func TestPromisedData(t *testing.T) {
+	for _, commit := range append([]string{promisedCommit(t)}, earlierReleases...) {
+		t.Run(commit[:7], func(t *testing.T) { opensDataOf(t, programOf(t, commit, "")) })
+	}
+}
+
+func opensDataOf(t *testing.T, old string) {
 	n := newNode(t, "")
 	today := n.program
-	n.program = promised(t, "")
+	n.program = old
 	p, h, kill := n.underLoad(t)
 	all := n.happen(t, p.URL, "the promised program")
 	h.mu.Lock()
@@ -219,6 +242,101 @@ func TestPromisedData(t *testing.T) {
 	restored, _ := n.restored(t, "b")
 	whole(restored, before)
 	whole(n, h.acked)
+}
+
+// TestPromisedFiles: today's program opens the files that a node of the promised one keeps beside its journal. Without
+// the node's own key a revoked token is active, and without the values an application that compares them accepts it.
+func TestPromisedFiles(t *testing.T) {
+	n := newNode(t, "")
+	today := n.program
+	n.program = promised(t, "")
+	if err := os.WriteFile(filepath.Join(n.home, "secret"), []byte("a secret of an ordinary application"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	start := func(dataDir string) *e2e.Process {
+		t.Helper()
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		defer cancel()
+		p, err := e2e.Start(ctx, e2e.Config{Env: n.env, Dir: n.home, Args: []string{
+			n.program, "agent", "--jwt-secret-file=secret", "--data-dir=" + dataDir, "--node-name=alone",
+			"--api-addr=127.0.0.1:0", "--redis-addr=127.0.0.1:0",
+		}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(p.Kill)
+		return p
+	}
+	token := func(subject string) string {
+		return strings.TrimSpace(n.must(t, "dev", "token", "--jwt-secret-file=secret", "--sub", subject))
+	}
+	denied, spared := token("alice"), token("bob")
+	values := map[string]string{"blacklist:first": "true", "revoked:second": "logged-out"}
+
+	p := start("data")
+	n.must(t, "revoke", denied, "--addr", p.URL)
+	for key, value := range values {
+		if got, err := redisOf(t, p).Do("SETEX", key, 3600, value); got != "OK" {
+			t.Fatalf("SETEX %s: %v, %v", key, got, err)
+		}
+	}
+	n.must(t, "backup", "b", "--addr", p.URL)
+	p.Kill()
+	dir := filepath.Join(n.home, "data", "alone")
+	if strings.Contains(read(t, filepath.Join(dir, "redis-values.json")), values["revoked:second"]) {
+		t.Fatal("redis-values.json is not encrypted, so this shows nothing about its key")
+	}
+	key := read(t, filepath.Join(dir, "fingerprint.key"))
+
+	n.program = today
+	verdicts := func(p *e2e.Process) {
+		t.Helper()
+		for token, want := range map[string]int{denied: exitRevoked, spared: exitActive} {
+			if code, out := n.run(t, "check", "--token", token, "--addr", p.URL); code != want {
+				t.Errorf("exit code %d, want %d: %s", code, want, out)
+			}
+		}
+	}
+	p = start("data")
+	verdicts(p)
+	for key, want := range values {
+		if got, err := redigo.String(redisOf(t, p).Do("GET", key)); got != want {
+			t.Errorf("GET %s: %q, %v, want %q", key, got, err, want)
+		}
+	}
+	if read(t, filepath.Join(dir, "fingerprint.key")) != key {
+		t.Error("the key of the node has changed")
+	}
+
+	other := filepath.Join(n.home, "restored", "alone")
+	if err := errors.Join(os.MkdirAll(other, 0o700), os.WriteFile(filepath.Join(other, "fingerprint.key"), []byte(key), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	n.must(t, "restore", "b", "--data-dir=restored", "--node-name=alone")
+	verdicts(start("restored"))
+}
+
+var redisListens = regexp.MustCompile(`redis: listening: address=(\S+)`)
+
+// redisOf connects to a node as a client of Redis.
+func redisOf(t *testing.T, p *e2e.Process) redigo.Conn {
+	t.Helper()
+	var addr []string
+	waitFor(t, "the node says where it answers clients of Redis", func() error {
+		if addr = redisListens.FindStringSubmatch(p.Stderr()); addr == nil {
+			return errors.New(p.Stderr())
+		}
+		return nil
+	})
+	if addr == nil {
+		t.FailNow()
+	}
+	conn, err := redigo.Dial("tcp", addr[1], redigo.DialReadTimeout(patience))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { conn.Close() })
+	return conn
 }
 
 // TestPromisedUpgrade: a cluster of the promised program goes over to today's under load, node by

@@ -3,6 +3,10 @@ SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 TOOL := go tool -modfile=tools/go.mod
 DEPLOY_TOOL := go tool -modfile=tools/deploy/go.mod
+# A file that is not built without tags is built with one of these sets.
+ALL_TAGS := long faults,nextversion,race
+# The modules with Go code beside the main one.
+MODULES := examples bench internal/testkit/e2e/others
 # What `revokd version` says; without git the Go command's own notes.
 STAMP = -X main.version=$(shell git describe --tags --always --dirty 2>/dev/null)
 
@@ -45,15 +49,18 @@ race: ## the same under the race detector
 	go test -race ./...
 
 .PHONY: check
-check: ## format, vet, staticcheck
+check: ## format, vet and staticcheck, for all modules and build tags
 	@unformatted="$$($(TOOL) gofumpt -l . | grep -v '^proto/' || true)"; if [ -n "$$unformatted" ]; then echo "not gofumpt-ed:"; echo "$$unformatted"; exit 1; fi
-	go vet ./...
-	go vet -tags faults ./...
-	go vet -tags nextversion ./...
-	go vet -tags long ./...
-	go vet -C internal/testkit/e2e/others -tags long ./...
-	$(TOOL) staticcheck ./...
-	$(TOOL) staticcheck -tags long ./internal/testkit/e2e ./cmd/revokd
+	for tags in "" $(ALL_TAGS); do go vet -tags "$$tags" ./...; $(TOOL) staticcheck -tags "$$tags" ./...; done
+	staticcheck=$$($(TOOL) -n staticcheck); for module in $(MODULES); do \
+	  (cd $$module; go vet -tags long ./...; $$staticcheck -tags long ./...); \
+	done
+
+.PHONY: cross-vet
+cross-vet: ## vet for the other systems that revokd is built for
+	for target in darwin/arm64 windows/amd64 linux/arm64; do \
+	  echo "go vet for $$target"; GOOS=$${target%/*} GOARCH=$${target#*/} CGO_ENABLED=0 go vet -tags long ./...; \
+	done
 
 .PHONY: pictures
 pictures: ## those of the console in docs/guide, made by its tests in Chromium
@@ -88,8 +95,8 @@ load: ## a burst, a crowd of REVOKD_LOAD subscribers (default 100; each needs 3 
 	go test -tags long -count=1 -timeout 20m -run '^TestLoad$$' -v ./internal/testkit/e2e
 
 .PHONY: compose
-compose: ## the cluster of docker-compose.yml, started and hurt; a Docker Engine
-	go test -tags long -count=1 -timeout 8m -run '^TestCompose$$' -v ./internal/testkit/e2e
+compose: ## the cluster of docker-compose.yml, started and hurt: with Docker if an engine answers, and as root in namespaces
+	go test -tags long -count=1 -timeout 8m -run '^TestCompose(InNamespaces)?$$' -v ./internal/testkit/e2e
 
 .PHONY: failover
 failover: ## kill -9 of the node that a client uses, REVOKD_FAILOVER_ROUNDS times (default 100), and a thousand clients that lose theirs

@@ -14,7 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/api"
+	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/clock"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -28,13 +28,13 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 type server struct {
 	node *node.Node
 	addr string
-	api  *api.Server
+	api  *edge.Edge
 	stop func()
 
 	written map[replication.OriginID]uint64 // by revoke
 }
 
-func newServer(t *testing.T, addr string, change ...func(*api.Config)) *server {
+func newServer(t *testing.T, addr string, change ...func(*edge.Config)) *server {
 	t.Helper()
 	key := revocation.Key{1, 2, 3}
 	n, err := node.New(node.Config{Name: "n1", Durability: node.DurabilityMemory, Key: key})
@@ -47,13 +47,13 @@ func newServer(t *testing.T, addr string, change ...func(*api.Config)) *server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg := api.Config{Node: n, Verifier: verifier, AnyIssuer: true, Identity: func() *revokdv1.IdentityResponse {
+	cfg := edge.Config{Node: n, Verifier: verifier, AnyIssuer: true, Identity: func() *revokdv1.IdentityResponse {
 		return &revokdv1.IdentityResponse{FingerprintKey: key[:]}
 	}}
 	for _, f := range change {
 		f(&cfg)
 	}
-	s, err := api.New(cfg)
+	s, err := edge.New(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/revokd/revokd/internal/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
@@ -57,42 +58,13 @@ func (c *Client) fixCutoff(req *revokdv1.RevokeRequest, at int64) *revokdv1.Revo
 
 // placeOf returns the matches that a node would make of a request.
 func placeOf(policy *revocation.Policy, req *revokdv1.RevokeRequest) (revocation.Place, error) {
-	w := req.GetWho()
-	if w == nil {
-		m, err := matchOf(req.GetMatch())
+	if req.GetWho() == nil {
+		m, err := wire.Match(req.GetMatch())
 		return revocation.Place{Match: m}, err
 	}
-	text := func(s string) (v revocation.Value) {
-		if s != "" {
-			v = revocation.String(s)
-		}
-		return v
-	}
-	who := revocation.Who{User: text(w.GetUser()), Session: text(w.GetSession()), Client: text(w.GetClient()), Tenant: text(w.GetTenant())}
-	if w.Issuer != nil {
-		issuer, err := revocation.CleanClaim("iss", w.GetIssuer())
-		if err != nil {
-			return revocation.Place{}, err
-		}
-		who.Issuer = revocation.String(issuer)
+	who, err := wire.Who(req.GetWho())
+	if err != nil {
+		return revocation.Place{}, err
 	}
 	return policy.Find(who)
-}
-
-func matchOf(m *revokdv1.Match) (revocation.Match, error) {
-	values := map[string]revocation.Value{}
-	for name, v := range m.GetClaims() {
-		text, err := revocation.CleanClaim(name, v)
-		if err != nil {
-			return revocation.Match{}, err
-		}
-		values[name] = revocation.String(text)
-	}
-	for name, v := range m.GetIntegers() {
-		values[name] = revocation.Int(v)
-	}
-	for name, v := range m.GetBooleans() {
-		values[name] = revocation.Bool(v)
-	}
-	return revocation.NewMatch(values)
 }

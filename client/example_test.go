@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/client"
-	"github.com/revokd/revokd/internal/api"
+	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
@@ -24,7 +24,7 @@ func startNode() (addr string, stop func()) {
 		Name: "https://login.example", Algorithms: []string{"HS256"}, KeysJSON: []byte(`{"keys":[{"kty":"oct","alg":"HS256","k":"MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY"}]}`),
 	}}})
 	must(err)
-	s, err := api.New(api.Config{Node: n, Verifier: verifier, Identity: func() *revokdv1.IdentityResponse {
+	s, err := edge.New(edge.Config{Node: n, Verifier: verifier, Identity: func() *revokdv1.IdentityResponse {
 		return &revokdv1.IdentityResponse{FingerprintKey: key[:]}
 	}})
 	must(err)

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/internal/api"
+	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
@@ -184,7 +184,7 @@ func (d deafTo) CloseIdleConnections() {
 
 // A replica with a filter answers like one with everything, while records come and filters take each other's place.
 func TestFilterLikeFull(t *testing.T) {
-	s := newServer(t, "127.0.0.1:0", func(*api.Config) {})
+	s := newServer(t, "127.0.0.1:0", func(*edge.Config) {})
 	random := rand.New(rand.NewPCG(1, 2))
 	draw := func() revocation.Request {
 		expires := time.Now().Add(time.Hour).UnixMilli()

@@ -14,10 +14,10 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/revokd/revokd/internal/api"
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/bearer"
 	"github.com/revokd/revokd/internal/clock"
-	"github.com/revokd/revokd/internal/credentials"
 	"github.com/revokd/revokd/internal/pki"
 	"github.com/revokd/revokd/revocation"
 )
@@ -47,7 +47,7 @@ func TestTLS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := newServer(t, "127.0.0.1:0", func(c *api.Config) { c.TLS = source.ServerConfig() })
+	s := newServer(t, "127.0.0.1:0", func(c *edge.Config) { c.TLS = source.ServerConfig() })
 	with := func(files pki.Issued) Config {
 		cfg, err := LoadTLS(files.Cert, files.Key, files.Root)
 		if err != nil {
@@ -111,11 +111,11 @@ func TestTokenFile(t *testing.T) {
 	}
 	now := time.Now()
 	tokens := []string{bearer.New(), bearer.New()}
-	known := func(tokens ...string) *credentials.Set {
+	known := func(tokens ...string) *access.Credentials {
 		t.Helper()
 		text := []byte("tokens:\n")
 		for _, token := range tokens {
-			e, err := credentials.NewEntry(token, "shop", pki.RoleSubscriberWriter, nil, 0, 0, now.Add(time.Hour), now)
+			e, err := access.NewEntry(token, "shop", pki.RoleSubscriberWriter, nil, 0, 0, now.Add(time.Hour), now)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -125,13 +125,13 @@ func TestTokenFile(t *testing.T) {
 			}
 			text = append(text, b...)
 		}
-		set, err := credentials.Parse(text, now)
+		set, err := access.Parse(text, now)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return set
 	}
-	s := newServer(t, "127.0.0.1:0", func(c *api.Config) { c.TLS, c.Credentials = source.ServerConfig(), known(tokens[:1]...) })
+	s := newServer(t, "127.0.0.1:0", func(c *edge.Config) { c.TLS, c.Credentials = source.ServerConfig(), known(tokens[:1]...) })
 	bare, err := LoadTLS("", "", node.Root)
 	if err != nil {
 		t.Fatal(err)
@@ -162,13 +162,13 @@ func TestTokenFile(t *testing.T) {
 		want(t, c, id, revocation.Revoked)
 	}
 	// The old one is good beside the new one, and then no more.
-	s.api.SetCredentials(known(tokens...))
+	s.api.Guard.SetCredentials(known(tokens...))
 	put(tokens[1])
 	if _, err := byToken.Revoke(t.Context(), Match{"iss": "i", "jti": "t4"}); err != nil {
 		t.Fatal(err)
 	}
 	mono.by.Store(int64(6 * time.Second))
-	s.api.SetCredentials(known(tokens[1]))
+	s.api.Guard.SetCredentials(known(tokens[1]))
 	if _, err := byToken.Revoke(t.Context(), Match{"iss": "i", "jti": "t5"}); err != nil {
 		t.Fatalf("after a rotation: %v", err)
 	}

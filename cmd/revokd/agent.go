@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/revokd/revokd/internal/app"
-	"github.com/revokd/revokd/internal/gateway"
+	"github.com/revokd/revokd/internal/app/edge"
 )
 
 // agentSettings are the flags of an agent and the configuration that they fill.
@@ -76,7 +76,7 @@ config" checks and prints the result.`,
 		signal.Notify(reload, syscall.SIGHUP)
 		defer signal.Stop(reload)
 		cfg.Reload = reload
-		cfg.Reread = func() (app.Rates, func(), error) { return a.reread(c) }
+		cfg.Reread = func() (edge.Rates, func(), error) { return a.reread(c) }
 		return app.Agent(cmd.Context(), cfg)
 	}
 	return cmd
@@ -117,19 +117,16 @@ func (c *cli) agentFlags(cmd *cobra.Command) *agentSettings {
 	flags.BoolVar(&a.cfg.Insecure, "insecure", false, "allow addresses beyond loopback without TLS. Anybody who reaches the port can read everything and do everything. The log repeats this warning every hour")
 	flags.StringArrayVar((*[]string)(&a.cfg.Apps), "app-network", nil, "network whose applications may check and revoke without TLS, such as 10.0.0.0/8, or attached for the networks of this container; may be repeated. They get neither keys nor administration. The API then listens on all interfaces")
 	fileVar(flags, &a.cfg.CredentialsFile, "credentials", "", "YAML file with the accepted bearer tokens (revokd credentials new), and with the issuers and tenants that each writer may revoke for")
-	flags.IntVar(&a.cfg.Rates.Writer, "writer-rate", 1000, "records per second that one writer may write in single calls; admins have no limit")
-	flags.IntVar(&a.cfg.Rates.Bulk, "bulk-rate", 50_000, "records per second that one writer may write in streams; a faster stream is slowed down")
-	flags.IntVar(&a.cfg.Rates.Issuer, "issuer-rate", 50_000, "records per second that all writers together may write for one issuer")
+	flags.IntVar(&a.cfg.Rates.Writer, "writer-rate", edge.DefaultWriterRate, "records per second that one writer may write in single calls; admins have no limit")
+	flags.IntVar(&a.cfg.Rates.Bulk, "bulk-rate", edge.DefaultBulkRate, "records per second that one writer may write in streams; a faster stream is slowed down")
+	flags.IntVar(&a.cfg.Rates.Issuer, "issuer-rate", edge.DefaultIssuerRate, "records per second that all writers together may write for one issuer")
 	flags.IntVar(&a.cfg.IssuerRecords, "issuer-records", 0, "live records that all writers together may have on this node for one issuer; admins have no limit (default: only the limits of the node)")
 	flags.IntVar(&a.cfg.Cluster.NodeRecords, "max-node-records", 0, "live records that one node of the cluster may have written; use the same value on all nodes (default: as many as writers may write)")
 	flags.IntVar(&a.cfg.Cluster.NodeRate, "max-node-rate", 0, "records per second that one node of the cluster may write, on average over ten seconds (default 250000)")
 	flags.IntVar(&a.cfg.MaxRecords, "max-records", 0, "largest number of records; a full node refuses writes (default 100 million)")
 	flags.Var(&a.memory, "max-memory", "largest amount of memory for records, such as 512MiB; a full node refuses writes (default 8GiB, or three quarters of the container's memory limit)")
 	spanVar(flags, &a.cfg.ShutdownDelay, "shutdown-delay", "how long the node still answers after SIGTERM, while it is not ready; give a load balancer enough time to notice")
-	gatewayFlags(flags, &a.cfg.Gateway)
-	flags.StringVar(&a.cfg.Redis.Addr, "redis-addr", "", "address for clients of Redis, such as 127.0.0.1:7952, for code that keeps its denylist there; the rules are those of --api-addr (default: none)")
-	flags.StringArrayVar(&a.cfg.Redis.Keys, "redis-key", nil, "layout of the keys that name a revoked token, such as app:{jti}; may be repeated. Usual ones, such as blacklist:{jti}, are known")
-	flags.StringVar(&a.cfg.Redis.Value, "redis-value", "", "value that clients of Redis get for a revoked token until one of them writes another; for applications that compare it, such as with true (default 1)")
+	a.cfg.Fronts.Flags(flags)
 	flags.StringVar(&a.cfg.Trace.Endpoint, "trace-endpoint", "", "URL of an OTLP receiver over HTTP for the spans of writes, such as http://127.0.0.1:4318 (default OTEL_EXPORTER_OTLP_ENDPOINT; without either there are no spans)")
 	flags.StringVar(&a.cfg.Trace.Sample, "trace-sample", "", "share of the writes to trace if the caller does not decide (default OTEL_TRACES_SAMPLER, else 0.01)")
 	flags.StringVar(&a.cfg.PprofAddr, "pprof-addr", "", "loopback address for runtime profiles (/debug/pprof/), which everybody on this machine can read (default: none)")
@@ -158,14 +155,6 @@ func domainFlags(flags *pflag.FlagSet, d *app.DomainConfig, lifetime *duration, 
 	fileVar(flags, issuers, "issuers", "", `JSON file with several issuers: {"issuers":[{"issuer":"https://id.example","discovery":true}]}`)
 }
 
-// gatewayFlags adds the settings for gateways that ask at /gateway/check.
-func gatewayFlags(flags *pflag.FlagSet, s *gateway.Settings) {
-	flags.StringVar(&s.Cookie, "gateway-cookie", "", "cookie in which a gateway's requests may have the token, besides the header Authorization")
-	flags.StringVar(&s.UserHeader, "gateway-user-header", "", "response header that tells a gateway the verified user, such as X-User")
-	flags.BoolVar(&s.OtherIssuers, "gateway-other-issuers", false, "accept tokens of issuers that are not configured here; the application has to judge them")
-	flags.BoolVar(&s.Verified, "gateway-verified", false, "trust the claims of tokens, because the gateway has verified them; the gateway must be on this machine or show a certificate")
-}
-
 // config returns the configuration of the agent from flags, environment, file and defaults.
 func (a *agentSettings) config(cmd *cobra.Command, c *cli) (cfg app.AgentConfig, err error) {
 	if err := a.settings.resolve(cmd, c.environ); err != nil {
@@ -191,7 +180,7 @@ var reloadable = []string{"log-level", "writer-rate", "bulk-rate", "issuer-rate"
 
 // reread reads flags, environment and file again. The caller applies the rates, and apply sets the log levels. For other changes in the file reread logs that
 // they need a restart.
-func (a *agentSettings) reread(c *cli) (rates app.Rates, apply func(), err error) {
+func (a *agentSettings) reread(c *cli) (rates edge.Rates, apply func(), err error) {
 	again := &cobra.Command{}
 	next := c.agentFlags(again)
 	for _, f := range a.settings.flags {

@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/atomicfile"
 	"github.com/revokd/revokd/internal/bearer"
-	"github.com/revokd/revokd/internal/credentials"
 	"github.com/revokd/revokd/internal/pki"
 	"github.com/revokd/revokd/revocation"
 )
@@ -93,7 +93,7 @@ under "tokens:" in the file of --credentials on every node.`,
 				return usagef("--expires: out of range: more than 0")
 			}
 			token := bearer.New()
-			e, err := credentials.NewEntry(token, name, pki.Role(role), matches, rate, records, now.Add(life), now)
+			e, err := access.NewEntry(token, name, pki.Role(role), matches, rate, records, now.Add(life), now)
 			if err != nil {
 				return &usageError{err}
 			}
@@ -118,7 +118,7 @@ under "tokens:" in the file of --credentials on every node.`,
 }
 
 // printToken prints a token once, or writes it to a file.
-func (c *cli) printToken(token, out string, e *credentials.TokenEntry, entry []byte) error {
+func (c *cli) printToken(token, out string, e *access.TokenEntry, entry []byte) error {
 	if out != "" {
 		if err := atomicfile.Create(out, []byte(token+"\n")); errors.Is(err, os.ErrExist) {
 			return fmt.Errorf("--out: %w: nothing is overwritten", err)
@@ -128,14 +128,14 @@ func (c *cli) printToken(token, out string, e *credentials.TokenEntry, entry []b
 		token = ""
 	}
 	r := struct {
-		Token   string               `json:"token,omitempty"`
-		Name    string               `json:"name"`
-		SHA256  string               `json:"sha256"`
-		Role    string               `json:"role"`
-		Grants  []credentials.Claims `json:"grants,omitempty"`
-		Rate    int                  `json:"rate,omitempty"`
-		Records int                  `json:"records,omitempty"`
-		Expiry  string               `json:"expires"`
+		Token   string          `json:"token,omitempty"`
+		Name    string          `json:"name"`
+		SHA256  string          `json:"sha256"`
+		Role    string          `json:"role"`
+		Grants  []access.Claims `json:"grants,omitempty"`
+		Rate    int             `json:"rate,omitempty"`
+		Records int             `json:"records,omitempty"`
+		Expiry  string          `json:"expires"`
 	}{token, e.Name, e.SHA256, e.Role, e.Grants, e.Rate, e.Records, e.Expires}
 	return c.printValue(r, func(w io.Writer) {
 		if token != "" { // to stderr, because stdout may be redirected into the file of credentials

@@ -42,7 +42,7 @@ Settings work as for "revokd agent": use flags, the environment, or the file tha
 	flags.StringVar(&cfg.APIAddr, "api-addr", app.DefaultAPIAddr, "address to listen on; port 0 takes a free port")
 	flags.BoolVar(&cfg.Insecure, "insecure", false, "allow addresses beyond loopback; tokens then cross the network unencrypted")
 	domainFlags(flags, &cfg.Domain, &lifetime, &cfg.IssuersFile)
-	gatewayFlags(flags, &cfg.Gateway)
+	cfg.Gateway.Flags(flags)
 	spanVar(flags, &cfg.MaxStaleness, "max-staleness", "largest age of the view that a majority shares; with an older view the answer is 503 (default 30s)")
 	spanVar(flags, &cfg.ShutdownDelay, "shutdown-delay", "how long to answer after SIGTERM, while not ready")
 	flags.Var(&levels, "log-level", "lowest level to log: "+strings.Join(logLevels, ", "))

@@ -16,7 +16,7 @@ import (
 
 	"github.com/revokd/revokd/cmd/revokd/internal/bulk"
 	"github.com/revokd/revokd/cmd/revokd/internal/denylist"
-	"github.com/revokd/revokd/internal/redis"
+	"github.com/revokd/revokd/internal/front/redis"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -82,7 +82,7 @@ func (c *cli) takeOver(ctx context.Context, f *importFlags, text string) error {
 		return err
 	}
 	if len(f.keys) == 0 {
-		f.keys = c.agentHere().Redis.Keys
+		f.keys = c.agentHere().Fronts.Redis.Keys
 	}
 	layouts, err := redis.NewKeys(f.keys...)
 	if err != nil {

@@ -1,14 +1,25 @@
 // Package app assembles a node from its parts and runs it: identity, issuers, node, API and listener.
 //
-// It knows the order in which the parts start and end, and the reasons to refuse a start. [Agent] returns only when everything that it has started has ended,
-// and returns nil if its context has ended it. Only the command calls the package, once for each
-// process, and nothing in it is for concurrent use. The zero AgentConfig is refused, because it names neither Dev nor a signer of the tokens.
+// It knows the order in which the parts start and end, and the reasons to refuse a start. [Agent] returns only when
+// everything that it has started has ended. Only the command calls the package, once for each process. The zero
+// AgentConfig is refused, because it names neither Dev nor a signer of the tokens. Package edge lists the fronts.
+//
+// # Goroutines
+//
+// Besides those that run the parts, these last until the agent ends:
+//
+//   - The reloader reads the settings, issuers, credentials and TLS files at SIGHUP. It applies all of them or none.
+//   - The supervisor's messenger never reports a node as alive whose clock stands still or whose locks are stuck.
+//   - The sender of spans never makes a write wait, and ends at most 5 s after the agent.
+//   - The server of profiles runs with --pprof-addr.
+//
+// [Gateway] has a goroutine that keeps its replica, and opens another one if no node takes the first. It ends after the
+// front, and never makes an answer wait.
 package app
 
 import (
 	"bytes"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -19,21 +30,17 @@ import (
 	"path/filepath"
 	"regexp"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/revokd/revokd/internal/api"
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/audit"
-	"github.com/revokd/revokd/internal/clock"
-	"github.com/revokd/revokd/internal/credentials"
 	"github.com/revokd/revokd/internal/devissuer"
-	"github.com/revokd/revokd/internal/gateway"
 	"github.com/revokd/revokd/internal/pki"
-	"github.com/revokd/revokd/internal/redis"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
@@ -60,7 +67,7 @@ type AgentConfig struct {
 	KeyFile     string // required in a cluster, and refused with Dev; a single node makes its own key
 	MaxRecords  int    // 0: see ttlstore.Config
 	MaxMemory   int64  // bytes; 0: see ttlstore.Config
-	Rates       Rates
+	Rates       edge.Rates
 	// IssuerRecords is the largest number of live records that writers may have on this node for one issuer. 0: only the limits of the node apply.
 	IssuerRecords int
 
@@ -73,8 +80,7 @@ type AgentConfig struct {
 	Apps    AppNetworks
 	Cluster ClusterConfig
 	Audit   AuditConfig
-	Gateway gateway.Settings
-	Redis   RedisConfig
+	Fronts  edge.Settings
 
 	Trace     TraceConfig
 	PprofAddr string // loopback address for profiles; empty: none
@@ -83,26 +89,11 @@ type AgentConfig struct {
 	Reload        <-chan os.Signal // each signal makes the agent reload its files; nil: never
 	// Reread reads the settings again at a reload. Its rates, and the settings that apply changes, take effect together with everything else. Nil: the
 	// settings do not change.
-	Reread     func() (rates Rates, apply func(), err error)
+	Reread     func() (rates edge.Rates, apply func(), err error)
 	Supervisor Supervisor
 
 	Logger hclog.Logger // nil: no log
 	Stdout io.Writer    // for the addresses and first commands; nil: not printed
-}
-
-// Rates are the numbers of records that may be written per second. Zero fields mean the defaults of [api.Limits].
-type Rates struct{ Writer, Bulk, Issuer int }
-
-// minRate is high enough for one message of a stream to pass within the time limit of a call.
-const minRate = 50
-
-func (r Rates) validate() error {
-	for _, n := range []int{r.Writer, r.Bulk, r.Issuer} {
-		if n != 0 && n < minRate {
-			return fmt.Errorf("--writer-rate, --bulk-rate, --issuer-rate: out of range: at least %d records a second", minRate)
-		}
-	}
-	return nil
 }
 
 // The values of Durability.
@@ -149,12 +140,10 @@ func (c *AgentConfig) validate() error {
 		return c.validateApps()
 	case c.Trace.validate() != nil:
 		return c.Trace.validate()
-	case c.Rates.validate() != nil:
-		return c.Rates.validate()
-	case c.Gateway.Validate() != nil:
-		return c.Gateway.Validate()
-	case c.Redis.validate() != nil:
-		return c.Redis.validate()
+	case c.Rates.Validate() != nil:
+		return c.Rates.Validate()
+	case c.Fronts.Validate() != nil:
+		return c.Fronts.Validate()
 	case c.IssuerRecords < 0:
 		return errors.New("--issuer-records: out of range: not negative")
 	case c.ShutdownDelay < 0 || c.ShutdownDelay > maxShutdownDelay:
@@ -182,7 +171,7 @@ type agent struct {
 	node     *node.Node
 	audit    *audit.Log
 	verifier *token.Verifier
-	server   *api.Server
+	edge     *edge.Edge
 	listener net.Listener
 	apiAddr  string       // address of the API
 	redis    net.Listener // may be nil
@@ -193,7 +182,7 @@ type agent struct {
 	identityAnswer *revokdv1.IdentityResponse // what this dev node sends to nodes that join it
 	left           chan struct{}              // closed when the node was told to leave its cluster
 
-	known *credentials.Set // the credentials at the start; may be nil
+	known *access.Credentials // the credentials at the start; may be nil
 
 	tls     *pki.Source // nil without TLS
 	peersMu sync.Mutex
@@ -307,63 +296,22 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 	if err := a.openAudit(); err != nil {
 		return errors.Join(err, a.node.Close())
 	}
-	var serverTLS *tls.Config
-	var certificateEnds func() time.Time
-	if a.tls != nil {
-		serverTLS, certificateEnds = a.tls.ServerConfig(), a.tls.NotAfter
-	}
-	var hosts []string
-	if a.cfg.Insecure {
-		hosts = []string{"*"} // the names that clients use for it are unknown
-	}
-	front, err := gateway.New(gateway.Config{
-		Settings: a.cfg.Gateway, Verifier: a.verifier, Clock: (&clocks{node: a.node}).read, Logger: a.cfg.Logger,
-		Check: func(ctx context.Context, c *revocation.Claims, after []string) revocation.Verdict {
-			return a.node.CheckAfter(ctx, c, node.CheckOptions{}, after)
-		},
-	})
-	if err != nil {
-		return errors.Join(err, a.audit.Close(), a.node.Close())
-	}
-	keys, err := redis.NewKeys(a.cfg.Redis.Keys...)
-	if err != nil {
-		return errors.Join(err, a.audit.Close(), a.node.Close())
-	}
-	a.server, err = api.New(api.Config{
-		Front: front, Redis: redis.Settings{Keys: keys, Value: a.cfg.Redis.Value, ValuesFile: filepath.Join(a.dir, redisValuesFile)},
+	c := edge.Config{
+		Settings: a.cfg.Fronts, Node: a.node, Verifier: a.verifier, Dev: a.dev, Version: a.cfg.Version,
+		RedisValues: filepath.Join(a.dir, redisValuesFile), Linger: a.cfg.ShutdownDelay, Rates: a.cfg.Rates,
+		Insecure: a.cfg.Insecure, Apps: a.cfg.Apps.contain(), Credentials: a.known,
 		Audit: a.audit, AuditValues: a.cfg.Audit.Values, AuditGoOn: a.cfg.Audit.OnFailure == auditContinue,
-		Limits: api.Limits{WriterRate: a.cfg.Rates.Writer, BulkRate: a.cfg.Rates.Bulk, IssuerRate: a.cfg.Rates.Issuer},
-		Hosts:  hosts, Insecure: a.cfg.Insecure, Apps: a.cfg.Apps.contain(), TLS: serverTLS, CertificateEnds: certificateEnds, Credentials: a.known, Linger: a.cfg.ShutdownDelay, Node: a.node, Verifier: a.verifier, Dev: a.dev, Version: a.cfg.Version, Logger: a.cfg.Logger, Tracer: a.tracing.tracer(),
-		KeyFile: a.keyFile(), Identity: a.tellIdentity, Peer: a.peer, Leave: sync.OnceFunc(func() { close(a.left) }),
-	})
+		Logger: a.cfg.Logger, Tracer: a.tracing.tracer(),
+	}
+	c.KeyFile, c.Identity, c.Peer, c.Leave = a.keyFile(), a.tellIdentity, a.peer, sync.OnceFunc(func() { close(a.left) })
+	if a.tls != nil {
+		c.TLS, c.CertificateEnds = a.tls.ServerConfig(), a.tls.NotAfter
+	}
+	a.edge, err = edge.New(c)
 	if err != nil {
 		return errors.Join(err, a.audit.Close(), a.node.Close())
 	}
 	return nil
-}
-
-// clocks tells the time for tokens: the wall clock, and guarded time as long as that may be right.
-type clocks struct {
-	node     *node.Node
-	looked   atomic.Int64 // time of the last question to the node, on the wall clock
-	believed atomic.Bool
-}
-
-// lookEach is how long, in milliseconds, the wall clock is used without asking the node, which takes four times as long. After a jump the node is asked at
-// once.
-const lookEach = 100
-
-func (c *clocks) read() (wall, guarded int64) {
-	wall = clock.System().Now().UnixMilli()
-	if last := c.looked.Load(); wall < last || wall >= last+lookEach {
-		_, believed := c.node.Wall()
-		c.believed.Store(believed)
-		c.looked.Store(wall)
-	}
-	if c.believed.Load() {
-		return wall, wall
-	}
-	return wall, c.node.Now()
 }
 
 // identity returns the fingerprint key. It also sets the issuer of a dev node.

@@ -59,7 +59,7 @@ func (c *AgentConfig) validateApps() error {
 	return err
 }
 
-// contain returns the test of a connection's addresses for [api.Config.Apps], or nil if there are no networks.
+// contain returns the test of a connection's addresses for [access.Config.Apps], or nil if there are no networks.
 func (n AppNetworks) contain() func(local, remote netip.Addr) bool {
 	prefixes, attached, err := n.parse()
 	if err != nil || len(n) == 0 {

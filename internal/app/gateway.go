@@ -15,9 +15,13 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/revokd/revokd/client"
-	"github.com/revokd/revokd/internal/api"
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/clock"
-	"github.com/revokd/revokd/internal/gateway"
+	"github.com/revokd/revokd/internal/front/gateway"
+	"github.com/revokd/revokd/internal/metrics"
+	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
@@ -69,8 +73,8 @@ func (c *GatewayConfig) validate() error {
 	return c.Domain.validate(c.IssuersFile, false)
 }
 
-// beside answers a gateway from its own replica.
-type beside struct {
+// follower is the replica of a gateway.
+type follower struct {
 	cfg      GatewayConfig
 	replicas client.Config
 	replica  atomic.Pointer[client.Client] // nil until a node has answered
@@ -83,28 +87,31 @@ func Gateway(ctx context.Context, cfg GatewayConfig) (err error) {
 	if err := cfg.validate(); err != nil {
 		return err
 	}
-	b := &beside{cfg: cfg, replicas: client.Config{Addrs: cfg.Follow, TokenFile: cfg.TokenFile, MaxStaleness: cfg.MaxStaleness, Logger: cfg.Logger}}
-	if b.verifier, err = newVerifier(&cfg.Domain, cfg.IssuersFile, cfg.Logger); err != nil {
+	f := &follower{cfg: cfg, replicas: client.Config{Addrs: cfg.Follow, TokenFile: cfg.TokenFile, MaxStaleness: cfg.MaxStaleness, Logger: cfg.Logger}}
+	if f.verifier, err = newVerifier(&cfg.Domain, cfg.IssuersFile, cfg.Logger); err != nil {
 		return err
 	}
 	if cfg.TLS.enabled() {
-		if b.replicas.TLS, err = client.LoadTLS(cfg.TLS.Cert, cfg.TLS.Key, cfg.TLS.CA); err != nil {
+		if f.replicas.TLS, err = client.LoadTLS(cfg.TLS.Cert, cfg.TLS.Key, cfg.TLS.CA); err != nil {
 			return fmt.Errorf("--tls-cert, --tls-key, --tls-ca: %w", err)
 		}
 	}
-	wall := clock.System()
-	front, err := gateway.New(gateway.Config{
-		Settings: cfg.Gateway, Verifier: b.verifier, Check: b.checkAfter, Logger: cfg.Logger,
-		Clock: func() (wallMs, guarded int64) { ms := wall.Now().UnixMilli(); return ms, ms },
+	s, err := server.New(server.Config{
+		Guard: access.NewGuard(access.Config{Now: clock.System().Now}), Ready: f.Ready, Linger: cfg.ShutdownDelay,
+		Hosts: []string{"*"}, Logger: cfg.Logger.Named("api"),
 	})
 	if err != nil {
+		return err
+	}
+	checker := service.NewChecker(f, f.verifier, s.Logger)
+	fronts := []server.Front{gateway.New(cfg.Gateway, checker)}
+	if err := edge.Mount(s, cfg.Version, fronts, checker, metrics.Follower(f.status)); err != nil {
 		return err
 	}
 	listener, err := listen(ctx, apiFlag, cfg.APIAddr, false, cfg.Insecure, net.DefaultResolver.LookupNetIP)
 	if err != nil {
 		return err
 	}
-	server := api.NewBeside(api.BesideConfig{Front: front, Check: b.check, Status: b.status, Now: wall.Now, Version: cfg.Version, Linger: cfg.ShutdownDelay, Logger: cfg.Logger})
 	fmt.Fprintf(cfg.Stdout, "revokd %s, beside a gateway\n  API          http://%s\n", cfg.Version, listener.Addr())
 
 	below, stop := context.WithCancel(context.WithoutCancel(ctx))
@@ -113,54 +120,66 @@ func Gateway(ctx context.Context, cfg GatewayConfig) (err error) {
 	serving, stopFront := context.WithCancel(ctx)
 	defer stopFront()
 	defer context.AfterFunc(below, stopFront)()
-	g.Go(func() error { return b.follow(below) })
-	g.Go(func() error { return b.verifier.Run(below) })
+	g.Go(func() error { return f.follow(below) })
+	g.Go(func() error { return f.verifier.Run(below) })
 	g.Go(func() error {
-		reloads(below, cfg.Reload, cfg.Logger, b.reload, func() []any { return []any{"issuers", len(b.verifier.Keys())} })
+		reloads(below, cfg.Reload, cfg.Logger, f.reload, func() []any { return []any{"issuers", len(f.verifier.Keys())} })
 		return nil
 	})
 	g.Go(func() error {
-		supervise(below, cfg.Supervisor.watchdog, besidePulse{server}, func(lines ...string) bool { return cfg.Supervisor.told(cfg.Logger, lines...) })
+		supervise(below, cfg.Supervisor.watchdog, f, func(lines ...string) bool { return cfg.Supervisor.told(cfg.Logger, lines...) })
 		return nil
 	})
 	g.Go(func() error {
 		defer stop()
-		return server.Serve(serving, listener)
+		return s.Serve(serving, listener)
 	})
 	return g.Wait()
 }
 
-// besidePulse is a [pulse] for a process without a journal.
-type besidePulse struct{ *api.Beside }
+// Replayed implements [pulse]. A follower has no journal.
+func (*follower) Replayed() bool { return true }
 
-func (besidePulse) Replayed() bool { return true }
-func (besidePulse) Now() int64     { return clock.System().Now().UnixNano() }
-
-func (b *beside) check(c *revocation.Claims) revocation.Verdict {
-	return b.checkAfter(context.Background(), c, nil)
+// Ready returns the reasons why checks do not get real answers.
+func (f *follower) Ready() []string {
+	c := new(revocation.Claims) // a token that was issued just now
+	c.SetIssuedAt(f.Now())
+	c.SetExpiresAt(f.Now() + 1000)
+	switch v := f.CheckAfter(context.Background(), c, service.Freshness{}, nil); v.Cause {
+	case revocation.CauseNotReady:
+		return []string{"no node has answered yet, or the revocations are being copied"}
+	case revocation.CauseStale:
+		return []string{fmt.Sprintf("the view of a majority of the nodes is %s old", v.Age.Round(time.Second))}
+	}
+	return nil
 }
 
-func (b *beside) checkAfter(ctx context.Context, c *revocation.Claims, after []string) revocation.Verdict {
-	replica := b.replica.Load()
+// CheckAfter implements [service.Replica]. The freshness is that of the client.
+func (f *follower) CheckAfter(ctx context.Context, c *revocation.Claims, _ service.Freshness, after []string) revocation.Verdict {
+	replica := f.replica.Load()
 	if replica == nil {
 		return revocation.Verdict{Cause: revocation.CauseNotReady}
 	}
 	return replica.CheckContext(client.WithAfter(ctx, after...), c)
 }
 
-func (b *beside) status() api.ReplicaStatus {
-	replica := b.replica.Load()
+func (f *follower) Wall() (ms int64, believed bool) { return f.Now(), true }
+func (*follower) Now() int64                        { return clock.System().Now().UnixMilli() }
+func (f *follower) Policy() *revocation.Policy      { return new(f.verifier.Policy()) }
+
+func (f *follower) status() metrics.Replica {
+	replica := f.replica.Load()
 	if replica == nil {
-		return api.ReplicaStatus{QuorumAge: math.MaxInt64, AllAge: math.MaxInt64}
+		return metrics.Replica{QuorumAge: math.MaxInt64, AllAge: math.MaxInt64}
 	}
 	st := replica.Status()
-	return api.ReplicaStatus{Records: st.Records, Bytes: st.Bytes, QuorumAge: st.QuorumAge, AllAge: st.AllAge}
+	return metrics.Replica{Records: st.Records, Bytes: st.Bytes, QuorumAge: st.QuorumAge, AllAge: st.AllAge}
 }
 
-func (b *beside) reload(context.Context) error {
-	next, err := newVerifier(&b.cfg.Domain, b.cfg.IssuersFile, b.cfg.Logger)
+func (f *follower) reload(context.Context) error {
+	next, err := newVerifier(&f.cfg.Domain, f.cfg.IssuersFile, f.cfg.Logger)
 	if err == nil {
-		b.verifier.Replace(next)
+		f.verifier.Replace(next)
 	}
 	return err
 }
@@ -173,16 +192,16 @@ const (
 )
 
 // follow keeps a replica until ctx ends. If no node accepts the replica any more, because the cluster has a new key, follow replaces it.
-func (b *beside) follow(ctx context.Context) error {
-	replica, err := client.Open(ctx, b.replicas)
+func (f *follower) follow(ctx context.Context) error {
+	replica, err := client.Open(ctx, f.replicas)
 	if err != nil {
 		if ctx.Err() != nil {
 			return nil
 		}
 		return fmt.Errorf("--follow: %w", err)
 	}
-	b.replica.Store(replica)
-	defer func() { _ = b.replica.Load().Close() }() // an error would concern only memory that the process returns anyway
+	f.replica.Store(replica)
+	defer func() { _ = f.replica.Load().Close() }() // an error would concern only memory that the process returns anyway
 	look := time.NewTicker(lookEvery)
 	defer look.Stop()
 	for alone := 0; ; {
@@ -198,8 +217,8 @@ func (b *beside) follow(ctx context.Context) error {
 			continue
 		}
 		alone = 0
-		if next := b.renew(ctx); next != nil {
-			b.replica.Store(next)
+		if next := f.renew(ctx); next != nil {
+			f.replica.Store(next)
 			_ = replica.Close() // as above
 			replica = next
 		}
@@ -207,10 +226,10 @@ func (b *beside) follow(ctx context.Context) error {
 }
 
 // renew returns a replica that has caught up with a node, or nil if there is none.
-func (b *beside) renew(ctx context.Context) *client.Client {
+func (f *follower) renew(ctx context.Context) *client.Client {
 	ctx, cancel := context.WithTimeout(ctx, renewTime)
 	defer cancel()
-	next, err := client.Open(ctx, b.replicas)
+	next, err := client.Open(ctx, f.replicas)
 	if err != nil {
 		return nil
 	}

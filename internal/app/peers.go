@@ -17,7 +17,7 @@ import (
 
 	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/api"
+	"github.com/revokd/revokd/internal/front/peer"
 	"github.com/revokd/revokd/internal/textfile"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/node"
@@ -166,7 +166,7 @@ func (a *agent) dial(ctx context.Context, name, addr string) (node.Stream, error
 	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, cancel)
 	stream := service.Exchange(life)
-	stream.RequestHeader().Set(api.HeaderNode, a.cfg.NodeName)
+	stream.RequestHeader().Set(peer.HeaderNode, a.cfg.NodeName)
 	err := stream.Send(nil) // sends the headers
 	if err == nil {
 		_, err = stream.Receive() // the first message is empty: the other node accepts the session

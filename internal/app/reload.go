@@ -28,7 +28,7 @@ func (a *agent) reload(ctx context.Context) error {
 		if rates, apply, err = a.cfg.Reread(); err != nil {
 			return err
 		}
-		if err := rates.validate(); err != nil {
+		if err := rates.Validate(); err != nil {
 			return err
 		}
 	}
@@ -49,8 +49,8 @@ func (a *agent) reload(ctx context.Context) error {
 		return fmt.Errorf("the settings of the issuers: %w", err)
 	}
 	a.verifier.Replace(next)
-	a.server.SetCredentials(known)
-	a.server.SetRates(rates.Writer, rates.Bulk, rates.Issuer)
+	a.edge.Guard.SetCredentials(known)
+	rates.Apply(a.node)
 	apply()
 	if a.tls != nil {
 		// The files were good a moment ago. If they no longer are, Source.Run logs that and tries again.

@@ -8,8 +8,8 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/clock"
-	"github.com/revokd/revokd/internal/credentials"
 	"github.com/revokd/revokd/internal/pki"
 	"github.com/revokd/revokd/internal/transport"
 )
@@ -48,12 +48,12 @@ func (a *agent) loadTLS() error {
 }
 
 // readCredentials reads the file of credentials, if there is one.
-func (a *agent) readCredentials() (*credentials.Set, error) {
+func (a *agent) readCredentials() (*access.Credentials, error) {
 	path := a.cfg.CredentialsFile
 	if path == "" {
 		return nil, nil
 	}
-	set, err := credentials.Load(path, clock.System().Now())
+	set, err := access.Load(path, clock.System().Now())
 	if err != nil {
 		return nil, fmt.Errorf("--credentials: %s: %w", path, err)
 	}

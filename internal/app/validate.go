@@ -53,7 +53,7 @@ func (a *agent) rehearse(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if addr := a.cfg.Redis.Addr; addr != "" {
+	if addr := a.cfg.Fronts.Redis.Addr; addr != "" {
 		if _, err := serverAddress(ctx, redisFlag, addr, a.cfg.Dev, a.beyond(), unasked); err != nil {
 			return err
 		}

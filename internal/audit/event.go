@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"crypto/rand"
 	"encoding/hex"
 	"strconv"
 	"time"
@@ -213,4 +214,11 @@ func (t torn) append(b []byte) []byte {
 type torn struct {
 	bytes int64
 	sum   [32]byte
+}
+
+// NewRequestID returns a random id for [Event.Request].
+func NewRequestID() string {
+	var b [8]byte
+	rand.Read(b[:])
+	return hex.EncodeToString(b[:])
 }

@@ -1,7 +1,7 @@
 // Package bearer defines the bearer tokens of the API and sends them.
 //
 // A token is never sent where others could read it, and no error contains one. A replaced token file is used within five seconds, by the same client. Any
-// number of goroutines may use a [Transport]. Its zero value sends no token. Package credentials knows what the owner of a
+// number of goroutines may use a [Transport]. Its zero value sends no token. Package access knows what the owner of a
 // token may do.
 package bearer
 
@@ -48,11 +48,19 @@ func Valid(text string) bool {
 
 // FromHeader returns the token in an Authorization header, or "" if there is none.
 func FromHeader(value string) string {
-	scheme, token, _ := strings.Cut(value, " ")
-	if !strings.EqualFold(scheme, "Bearer") || !Valid(token) {
-		return ""
+	if token, ok := CutScheme(value); ok && Valid(token) {
+		return token
 	}
-	return token
+	return ""
+}
+
+// CutScheme returns an Authorization header without the scheme Bearer, and reports whether the header has it. The case
+// of a scheme does not matter (RFC 9110, section 11.1).
+func CutScheme(value string) (rest string, found bool) {
+	if scheme, rest, _ := strings.Cut(value, " "); strings.EqualFold(scheme, "Bearer") {
+		return rest, true
+	}
+	return value, false
 }
 
 // ReadFile reads a file that contains only a token, with optional blanks around it. Errors match [ErrMalformed] or are those of [textfile.Read].

@@ -21,7 +21,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/api"
+	"github.com/revokd/revokd/internal/front/peer"
 	"github.com/revokd/revokd/internal/testkit/e2e"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
@@ -87,7 +87,7 @@ func (w *watcher) follow(ctx context.Context, f *fleet, m *member, keyID uint64)
 	}
 	service := revokdv1connect.NewReplicationServiceClient(f.client, m.proc.URL, connect.WithGRPC())
 	ex := service.Exchange(ctx)
-	ex.RequestHeader().Set(api.HeaderClient, "figures")
+	ex.RequestHeader().Set(peer.HeaderClient, "figures")
 	if err := ex.Send(nil); err != nil {
 		return err
 	}

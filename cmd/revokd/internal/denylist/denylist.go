@@ -23,7 +23,7 @@ import (
 
 	"github.com/gomodule/redigo/redis"
 
-	keys "github.com/revokd/revokd/internal/redis"
+	keys "github.com/revokd/revokd/internal/front/redis"
 )
 
 // patience is how long Redis may take for one answer.

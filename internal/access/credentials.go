@@ -1,0 +1,363 @@
+package access
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"crypto/subtle"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/revokd/revokd/internal/admission"
+	"github.com/revokd/revokd/internal/bearer"
+	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/textfile"
+	"github.com/revokd/revokd/revocation"
+)
+
+// Limits of a file.
+const (
+	MaxFile     = 1 << 20
+	MaxEntries  = 1000
+	MaxGrants   = 16
+	MaxLifetime = 400 * 24 * time.Hour // from the time when the file is read
+	maxLive     = 2                    // valid tokens with the same name: the old one and the new one
+	minRate     = 50                   // per second; a full message of a stream must fit into the time limit of a call
+	maxRate     = 1_000_000
+	maxRecords  = 1_000_000_000
+)
+
+// ErrFile: the file cannot be used. The message says where and why.
+var ErrFile = errors.New("malformed")
+
+// Credentials is the content of a credentials file: bearer tokens by their hashes, and the limits of writers by name.
+// It is immutable. The nil Credentials has no tokens and limits nobody.
+type Credentials struct {
+	tokens       []token
+	certificates map[string]limits // by name
+}
+
+type token struct {
+	hash   [sha256.Size]byte
+	caller Caller
+}
+
+// limits has the fields that certificates and tokens share in the file.
+type limits struct {
+	Name    string   `yaml:"name"`
+	Grants  []Claims `yaml:"grants,omitempty,flow"`
+	Rate    int      `yaml:"rate,omitempty"`
+	Records int      `yaml:"records,omitempty"`
+
+	grants []revocation.Match
+}
+
+// Claims maps names of claims to the required values: texts, integers, true or false.
+type Claims map[string]any
+
+// UnmarshalYAML preserves the text of an id. YAML would read 0042 as the number 34.
+func (c *Claims) UnmarshalYAML(n *yaml.Node) error {
+	var nodes map[string]yaml.Node
+	if err := n.Decode(&nodes); err != nil {
+		return err
+	}
+	*c = make(Claims, len(nodes))
+	for name, value := range nodes {
+		var plain any
+		if err := value.Decode(&plain); err != nil {
+			return err
+		}
+		for value.Kind == yaml.AliasNode {
+			value = *value.Alias
+		}
+		switch v := plain.(type) {
+		case int:
+			if strconv.Itoa(v) != value.Value {
+				plain = value.Value
+			}
+		case float64: // YAML reads 0089 and very long numbers as floats
+			if strings.Trim(value.Value, "0123456789") == "" {
+				plain = value.Value
+			}
+		}
+		(*c)[name] = plain
+	}
+	return nil
+}
+
+// file is the content of the file. It has only the hashes of tokens, because files are easily copied.
+type file struct {
+	Tokens       []TokenEntry `yaml:"tokens"`
+	Certificates []limits      `yaml:"certificates"`
+}
+
+// TokenEntry is the entry of a token in a file.
+type TokenEntry struct {
+	limits   `yaml:",inline"`
+	SHA256  string `yaml:"sha256"`
+	Role    string `yaml:"role"`
+	Expires string `yaml:"expires"` // RFC 3339
+}
+
+// Load reads a file. Errors match [ErrFile] or are those of [textfile.Read]; the caller adds the path.
+func Load(path string, now time.Time) (*Credentials, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	b, err := textfile.ReadAll(f, MaxFile)
+	if err != nil {
+		return nil, err
+	}
+	return Parse(b, now)
+}
+
+// Parse reads the content of a file in YAML or JSON. Expired tokens are accepted but useless. Errors match [ErrFile].
+func Parse(b []byte, now time.Time) (*Credentials, error) {
+	var in file
+	if err := decode(b, &in); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrFile, err)
+	}
+	if len(in.Tokens) > MaxEntries || len(in.Certificates) > MaxEntries {
+		return nil, fmt.Errorf("%w: at most %d tokens and %d certificates", ErrFile, MaxEntries, MaxEntries)
+	}
+	s := &Credentials{certificates: map[string]limits{}}
+	live := map[string]int{}
+	for i := range in.Tokens {
+		t, err := in.Tokens[i].token(now)
+		if err == nil && slices.ContainsFunc(s.tokens, func(other token) bool { return other.hash == t.hash }) {
+			err = errors.New("sha256: conflict: the token occurs twice")
+		}
+		if err == nil && now.Before(t.caller.Expires) {
+			if live[t.caller.Name]++; live[t.caller.Name] > maxLive {
+				err = fmt.Errorf("name: conflict: more than %d valid tokens have this name", maxLive)
+			}
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%w: tokens[%d]: %w", ErrFile, i, err)
+		}
+		s.tokens = append(s.tokens, t)
+	}
+	for i, e := range in.Certificates {
+		err := e.check()
+		if _, twice := s.certificates[e.Name]; err == nil && twice {
+			err = errors.New("name: conflict: the name occurs twice")
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%w: certificates[%d]: %w", ErrFile, i, err)
+		}
+		s.certificates[e.Name] = e
+	}
+	return s, nil
+}
+
+// Tokens returns the number of valid tokens.
+func (s *Credentials) Tokens(now time.Time) (n int) {
+	if s == nil {
+		return 0
+	}
+	for i := range s.tokens {
+		if now.Before(s.tokens[i].caller.Expires) {
+			n++
+		}
+	}
+	return n
+}
+
+// Token returns the caller for a token that has not expired. It compares all entries, so its time does not depend on the token.
+func (s *Credentials) Token(text string, now time.Time) (c Caller, ok bool) {
+	if s == nil || !bearer.Valid(text) {
+		return c, false
+	}
+	hash := sha256.Sum256([]byte(text))
+	at := -1
+	for i := range s.tokens {
+		at = subtle.ConstantTimeSelect(subtle.ConstantTimeCompare(hash[:], s.tokens[i].hash[:]), i, at)
+	}
+	if at < 0 || !now.Before(s.tokens[at].caller.Expires) {
+		return c, false
+	}
+	return s.tokens[at].caller, true
+}
+
+// Certificate returns the caller for a verified certificate. Its role and the limits for its name apply. A node has no limits.
+func (s *Credentials) Certificate(id pki.Identity) Caller {
+	c := Caller{Caller: admission.Caller{Name: id.Name}, Role: id.Role, cluster: id.Cluster}
+	if s != nil && id.Role != pki.RoleNode {
+		e := s.certificates[id.Name]
+		c.Grants, c.Rate, c.Records = e.grants, e.Rate, e.Records
+	}
+	return c.remote()
+}
+
+// Still reports whether the caller would have the same rights under this set.
+func (s *Credentials) Still(c *Caller, now time.Time) bool {
+	if c.without == "network" {
+		return s == nil
+	}
+	if !c.ByToken() {
+		again := s.Certificate(pki.Identity{Cluster: c.cluster, Role: c.Role, Name: c.Name})
+		return again.Equal(c)
+	}
+	return s != nil && now.Before(c.Expires) && slices.ContainsFunc(s.tokens, func(t token) bool { return t.caller.Equal(c) })
+}
+
+// decode reads one document. It replaces errors of the library that quote a value, because that may be a token in the wrong place.
+func decode(b []byte, to *file) error {
+	if len(b) > MaxFile {
+		return fmt.Errorf("too large: at most %d bytes", MaxFile)
+	}
+	decoder := yaml.NewDecoder(bytes.NewReader(b))
+	decoder.KnownFields(true)
+	err := decoder.Decode(to)
+	if errors.Is(err, io.EOF) { // the file is empty
+		return nil
+	}
+	if err == nil {
+		if next := decoder.Decode(new(yaml.Node)); !errors.Is(next, io.EOF) {
+			return errors.New("the file must have a single document")
+		}
+		return nil
+	}
+	if m := unknownKey.FindStringSubmatch(err.Error()); m != nil {
+		return fmt.Errorf("line %s: unknown key", m[1])
+	}
+	if m := wrongType.FindStringSubmatch(err.Error()); m != nil {
+		want := whole
+		switch m[2] {
+		case "string":
+			want = "a text"
+		case "int":
+			want = "a number"
+		case "[]access.Claims":
+			want = "a list such as [{iss: https://id.example}]"
+		}
+		return fmt.Errorf("line %s: want %s", m[1], want)
+	}
+	if m := lineNumber.FindStringSubmatch(err.Error()); m != nil {
+		return fmt.Errorf("line %s: not valid YAML, perhaps because of a tab or a missing quote: want %s", m[1], whole)
+	}
+	return errors.New("want YAML or JSON")
+}
+
+const whole = "tokens: and certificates:, each a list of entries"
+
+var (
+	unknownKey = regexp.MustCompile(`line (\d+): field .* not found`)
+	wrongType  = regexp.MustCompile(`line (\d+): cannot unmarshal .* into (\S+)`)
+	lineNumber = regexp.MustCompile(`line (\d+)`)
+	validName  = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
+)
+
+func (e *TokenEntry) token(now time.Time) (t token, err error) {
+	role, roleErr := pki.ParseRole(strings.ToLower(strings.ReplaceAll(e.Role, " ", "")))
+	b, hexErr := hex.DecodeString(e.SHA256)
+	expires, timeErr := textfile.Time(e.Expires)
+	switch err := e.check(); {
+	case err != nil:
+		return t, err
+	case hexErr != nil || copy(t.hash[:], b) != len(t.hash) || len(b) != len(t.hash):
+		return t, errors.New("sha256: malformed: must be the SHA-256 of the token as 64 hex digits, and never the token (revokd credentials new)")
+	case roleErr != nil:
+		return t, roleErr
+	case role == pki.RoleAdmin && len(e.grants) > 0:
+		return t, errors.New("grants: conflict: an admin cannot be limited")
+	case timeErr != nil:
+		return t, errors.New("expires: malformed or missing: want a time such as 2027-01-31T00:00:00Z")
+	case expires.Sub(now) > MaxLifetime:
+		return t, fmt.Errorf("expires: out of range: at most %d days from now", int(MaxLifetime/(24*time.Hour)))
+	}
+	t.caller = Caller{
+		Caller: admission.Caller{Name: e.Name, Grants: e.grants, Rate: e.Rate, Records: e.Records}, Role: role, Expires: expires, token: hex.EncodeToString(t.hash[:4]),
+	}.remote()
+	return t, nil
+}
+
+func (e *limits) check() error {
+	switch {
+	case !validName.MatchString(e.Name):
+		return errors.New("name: malformed: 1 to 64 letters, digits, dots, dashes and underscores, the first a letter or digit")
+	case e.Rate != 0 && (e.Rate < minRate || e.Rate > maxRate):
+		return fmt.Errorf("rate: out of range: %d to %d records a second, or none", minRate, maxRate)
+	case e.Records < 0 || e.Records > maxRecords:
+		return fmt.Errorf("records: out of range: 1 to %d, or none", maxRecords)
+	case e.Records != 0 && len(e.Grants) == 0:
+		return errors.New("records: conflict: the limit applies to each grant, and there are no grants")
+	case len(e.Grants) > MaxGrants:
+		return fmt.Errorf("grants: too large: at most %d", MaxGrants)
+	}
+	for i, claims := range e.Grants {
+		m, err := grant(claims)
+		if err != nil {
+			return fmt.Errorf("grants[%d]: %w", i, err)
+		}
+		e.grants = append(e.grants, m)
+	}
+	return nil
+}
+
+// grant converts claims to a match.
+func grant(claims Claims) (revocation.Match, error) {
+	if len(claims) == 0 {
+		return revocation.Match{}, errors.New("malformed: want claims such as iss: https://id.example")
+	}
+	values := make(map[string]revocation.Value, len(claims))
+	for name, value := range claims {
+		switch v := value.(type) {
+		case string:
+			values[name] = revocation.String(v)
+		case int:
+			values[name] = revocation.Int(int64(v))
+		case bool:
+			values[name] = revocation.Bool(v)
+		default:
+			return revocation.Match{}, errors.New("malformed: a value must be a text, an integer, true or false; with quotes everything is a text")
+		}
+	}
+	return revocation.NewMatch(values)
+}
+
+// NewEntry returns the entry for a token. The grants are in the form of [revocation.ParseMatch]. Errors match [ErrFile].
+func NewEntry(text, name string, role pki.Role, grants []revocation.Match, rate, records int, expires, now time.Time) (*TokenEntry, error) {
+	hash := sha256.Sum256([]byte(text))
+	e := &TokenEntry{limits: limits{Name: name, Rate: rate, Records: records}, SHA256: hex.EncodeToString(hash[:]), Role: strings.ReplaceAll(string(role), "+", ","), Expires: expires.UTC().Format(time.RFC3339)}
+	for _, g := range grants {
+		claims := Claims{}
+		for _, n := range g.Names() {
+			v, _ := g.Get(n)
+			claims[n] = plain(v)
+		}
+		e.Grants = append(e.Grants, claims)
+	}
+	check := *e
+	if _, err := check.token(now); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrFile, err)
+	}
+	return e, nil
+}
+
+func plain(v revocation.Value) any {
+	if text, ok := v.AsString(); ok {
+		return text
+	}
+	if n, ok := v.AsInt(); ok {
+		return int(n)
+	}
+	b, _ := v.AsBool()
+	return b
+}
+
+// YAML returns the entry as an element of the list of tokens in a file.
+func (e *TokenEntry) YAML() ([]byte, error) {
+	return yaml.Marshal([]*TokenEntry{e})
+}

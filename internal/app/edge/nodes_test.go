@@ -1,0 +1,242 @@
+package edge
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/revokd/revokd/cluster"
+	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/front/gateway"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+)
+
+// two starts a node that sees another one in gossip and asks its API. cut makes the other one silent.
+func two(t *testing.T) (n1, n2 *fixture, cut func(error)) {
+	t.Helper()
+	n2 = start(t, func(c *setup) { c.node.Name = "n2" })
+	var silent atomic.Pointer[error]
+	n1 = start(t, func(c *setup) {
+		c.paired = true
+		c.api.Peer = func(cluster.Member) revokdv1connect.ClusterServiceClient {
+			if err := silent.Load(); err != nil {
+				return revokdv1connect.NewClusterServiceClient(mute{*err}, n2.url)
+			}
+			return revokdv1connect.NewClusterServiceClient(n2.http, n2.url)
+		}
+	})
+	t.Cleanup(n1.passing())
+	m, err := cluster.New(cluster.Config{
+		Name: "n2", Bind: "127.0.0.1:0", Seeds: []string{n1.node.Gossip().Local().Addr.String()}, Meta: func() cluster.Meta { return cluster.Meta{State: cluster.Ready} },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var running sync.WaitGroup
+	running.Go(func() {
+		if err := m.Run(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
+	t.Cleanup(running.Wait) // after the context of the test has ended
+	eventually(t, "n2 is seen", func() bool {
+		return slices.ContainsFunc(n1.node.Gossip().Members(), func(m cluster.Member) bool { return m.Name == "n2" })
+	})
+	return n1, n2, func(err error) { silent.Store(&err) }
+}
+
+// mute is a way to a node that does not answer.
+type mute struct{ err error }
+
+func (m mute) Do(*http.Request) (*http.Response, error) { return nil, m.err }
+
+func (f *fixture) clusters() revokdv1connect.ClusterServiceClient {
+	return revokdv1connect.NewClusterServiceClient(f.http, f.url)
+}
+
+func TestNodes(t *testing.T) {
+	n1, _, cut := two(t)
+	ask := func(f *fixture) string {
+		t.Helper()
+		res, err := f.clusters().Nodes(t.Context(), connect.NewRequest(&revokdv1.NodesRequest{}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		var list []string
+		for _, n := range res.Msg.GetNodes() {
+			list = append(list, fmt.Sprint(n.GetName(), " ", n.GetStatus().GetNode(), " ", n.GetError()))
+		}
+		return strings.Join(list, "; ")
+	}
+	if got := ask(n1); got != "n1 n1 ; n2 n2 " {
+		t.Error(got)
+	}
+	cut(errors.New("connection refused"))
+	if got := ask(n1); got != "n1 n1 ; n2  it cannot be reached" {
+		t.Error(got)
+	}
+	if _, err := n1.clusters().Load(t.Context(), connect.NewRequest(&revokdv1.LoadRequest{Node: "n2"})); err == nil || !strings.Contains(err.Error(), "the other node does not answer") {
+		t.Error(err)
+	}
+	if _, err := n1.clusters().Load(t.Context(), connect.NewRequest(&revokdv1.LoadRequest{Node: "n7"})); connect.CodeOf(err) != connect.CodeInvalidArgument {
+		t.Error(err)
+	}
+	lone := start(t) // without a cluster
+	if got := ask(lone); got != "n1 n1 " {
+		t.Error(got)
+	}
+	if res, err := lone.clusters().Load(t.Context(), connect.NewRequest(&revokdv1.LoadRequest{Node: "n1"})); err != nil || res.Msg.GetNode() != "n1" {
+		t.Error(res, err)
+	}
+}
+
+// released is a node of a release that knows nothing of Nodes.
+type released struct {
+	revokdv1connect.UnimplementedClusterServiceHandler
+}
+
+func (released) Members(context.Context, *connect.Request[revokdv1.MembersRequest]) (*connect.Response[revokdv1.MembersResponse], error) {
+	return connect.NewResponse(&revokdv1.MembersResponse{
+		Members: []*revokdv1.Member{{Name: "n1", State: "ready"}, {Name: "n2", Self: true, State: "syncing", Version: "v0", Records: proto.Uint64(7)}},
+	}), nil
+}
+
+// A node of an earlier release answers too.
+func TestNodesOfAnEarlierRelease(t *testing.T) {
+	mux := http.NewServeMux()
+	mux.Handle(revokdv1connect.NewClusterServiceHandler(released{}))
+	old := httptest.NewServer(mux)
+	t.Cleanup(old.Close)
+	n, err := byMembers(t.Context(), revokdv1connect.NewClusterServiceClient(old.Client(), old.URL))
+	if err != nil || n.GetStatus().GetVersion() != "v0" || n.GetStatus().GetRecords() != 7 || n.GetStatus().GetReady() || fmt.Sprint(n.GetStatus().GetWaitingFor()) != "[it is syncing]" {
+		t.Errorf("%v, %v", n, err)
+	}
+}
+
+// Load counts what callers have asked for in each protocol.
+func TestLoad(t *testing.T) {
+	f := start(t, func(c *setup) { c.front = &gateway.Settings{} })
+	now := noon
+	var l loads
+	l.add(f.server, now)
+	good, bad := f.mint(devissuer.Params{Sub: canary}), f.mint(devissuer.Params{Sub: canary})
+	f.post("Revoke", `{"token":"`+bad+`"}`)
+	for range 3 {
+		f.post("Check", `{"token":"`+good+`"}`)
+	}
+	f.post("Check", `{"token":"`+bad+`"}`)
+	for range 200 { // so that some are timed
+		for _, token := range []string{bad, ""} {
+			req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, f.url+gateway.CheckPath, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			req.Header.Set("Authorization", "Bearer "+token)
+			res, err := f.http.Do(req)
+			if err != nil {
+				t.Fatal(err)
+			}
+			res.Body.Close()
+		}
+	}
+	l.add(f.server, now.Add(10*time.Second))
+	list := l.list()
+	if len(list) != 1 || !list[0].GetUntil().AsTime().Equal(now.Add(10*time.Second)) || list[0].GetPeriod().AsDuration() != 10*time.Second {
+		t.Fatalf("%v", list)
+	}
+	s := list[0]
+	if s.GetChecks() != 204 || s.GetRefused() != 201 || s.GetRevocations() != 1 || s.GetRecords() != 1 || s.GetMemoryBytes() == 0 {
+		t.Errorf("%v", s)
+	}
+	for name, d := range map[string]interface{ AsDuration() time.Duration }{
+		"half of the checks": s.GetCheckP50(), "99 in 100": s.GetCheckP99(), "half of the revocations": s.GetRevocationP50(), "99 in 100 of them": s.GetRevocationP99(),
+	} {
+		if d := d.AsDuration(); d <= 0 || d > 10*time.Second {
+			t.Errorf("%s took %s", name, d)
+		}
+	}
+	if s.GetCheckP50().AsDuration() > s.GetCheckP99().AsDuration() {
+		t.Errorf("%v", s)
+	}
+	for i := range 2 * sampleCount {
+		l.add(f.server, now.Add(time.Duration(i)*time.Minute))
+	}
+	if n := len(l.list()); n != sampleCount {
+		t.Errorf("%d samples are kept", n)
+	}
+}
+
+// The audits of all nodes are one, from the newest line to the oldest.
+func TestAuditSearch(t *testing.T) {
+	n1, n2, cut := two(t)
+	ask := func(m *revokdv1.AuditRequest) *revokdv1.AuditResponse {
+		t.Helper()
+		res, err := n1.clusters().Audit(t.Context(), connect.NewRequest(m))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return res.Msg
+	}
+	want := []string{}
+	for i := range 12 {
+		f := []*fixture{n1, n2, n2}[i%3]
+		n2.clock.Advance(n1.clock.Now().Sub(n2.clock.Now()))
+		if r := f.post("Revoke", fmt.Sprintf(`{"who":{"user":"user-%d"},"comment":"ticket %d"}`, i%4, i)); r.code != "ok" {
+			t.Fatal(r.text)
+		}
+		want = append(want, fmt.Sprintf("%s ticket %d", f.node.Status().Name, i))
+		for before := n1.clock.Now(); !n1.clock.Now().After(before); time.Sleep(time.Millisecond) { // between looks: the next line needs a later time
+		}
+	}
+	slices.Reverse(want)
+	all := func(m *revokdv1.AuditRequest) (list []string) {
+		t.Helper()
+		for {
+			found := ask(m)
+			for _, l := range found.GetLines() {
+				_, comment, _ := strings.Cut(l.GetLine(), `"comment":"`)
+				comment, _, _ = strings.Cut(comment, `"`)
+				list = append(list, l.GetNode()+" "+comment)
+			}
+			if m.Before = found.GetNext(); m.GetBefore() == "" {
+				return list
+			}
+		}
+	}
+	if got := all(&revokdv1.AuditRequest{Most: 5}); !slices.Equal(got, want) {
+		t.Errorf("%q\nwant %q", got, want)
+	}
+	about := &revokdv1.AuditRequest{Who: &revokdv1.Who{User: "user-1"}}
+	if got := all(about); !slices.Equal(got, []string{"n1 ticket 9", "n2 ticket 5", "n2 ticket 1"}) {
+		t.Errorf("%q", got)
+	}
+	if got := all(&revokdv1.AuditRequest{Outcomes: []string{"refused"}}); len(got) > 0 {
+		t.Errorf("%q", got)
+	}
+	cut(errors.New("connection refused"))
+	found := ask(&revokdv1.AuditRequest{})
+	if len(found.GetLines()) != 4 || len(found.GetSilent()) != 1 || found.GetSilent()[0].GetName() != "n2" {
+		t.Errorf("%v", found)
+	}
+	for name, m := range map[string]*revokdv1.AuditRequest{
+		"most": {Most: 1001}, "before": {Before: "x"}, "a place of one node": {Before: "x", Local: true}, "fingerprints": {Fingerprints: []byte("short")},
+		"two questions": {Who: &revokdv1.Who{User: "a"}, Match: &revokdv1.Match{}}, "nobody": {Who: &revokdv1.Who{}}, "from": {From: &timestamppb.Timestamp{Nanos: -1}},
+	} {
+		if _, err := n1.clusters().Audit(t.Context(), connect.NewRequest(m)); connect.CodeOf(err) != connect.CodeInvalidArgument {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}

@@ -1,0 +1,130 @@
+package edge
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/front/oauth"
+)
+
+func basic(name, password string) string {
+	return "Basic " + base64.StdEncoding.EncodeToString([]byte(name+":"+password))
+}
+
+// Whoever has a token may end it, from a page of any origin too. Clients with a credential are held to their grants.
+func TestOAuthRevoke(t *testing.T) {
+	const grants = "grants: [{iss: https://dev.revokd.test, tenant_id: canary-acme}]"
+	f := start(t, func(c *setup) {
+		c.api.Dev, c.api.Now = nil, func() time.Time { return noon }
+		c.api.Credentials = parse(t, "tokens: [{name: till, sha256: $WRITER, role: writer, expires: 2026-12-01T00:00:00Z, "+grants+"}]")
+	})
+	mint := func(claims map[string]any) string {
+		return f.mint(devissuer.Params{Sub: "canary-ann", Sid: "canary-1", Claims: claims})
+	}
+	acme := map[string]any{"tenant_id": "canary-acme"}
+	access, other, refresh, hinted := mint(nil), mint(nil), mint(map[string]any{"typ": "Refresh"}), mint(nil)
+	expired := f.mint(devissuer.Params{Sub: "canary-ann", IssuedAt: noon.Add(-3 * time.Hour)})
+	for _, c := range []struct {
+		name       string
+		form       string
+		header     []string
+		status     int
+		code, line string
+	}{
+		{"an opaque token", "token=2YotnFZFEjr1zCsicMWpAA", nil, 400, "unsupported_token_type", ""},
+		{"a logout token", "token=" + f.logoutToken(devissuer.Params{Sub: "canary-ann"}), nil, 400, "unsupported_token_type", ""},
+		{"another issuer", "token=" + "eyJhbGciOiJFZERTQSJ9." + base64.RawURLEncoding.EncodeToString([]byte(`{"iss":"https://canary.example"}`)) + ".AAAA", nil, 400, "unsupported_token_type", ""},
+		{"a forged token", "token=" + access[:len(access)-8] + "AAAAAAAA", nil, 200, "", ""},
+		{"an expired token", "token=" + expired, nil, 200, "", "already_expired|token|||network:203.0.113.9"},
+		{"no token", "client_id=web", nil, 400, "invalid_request", ""},
+		{"two tokens", "token=a&token=b", nil, 400, "invalid_request", ""},
+		{"an access token", "client_id=web&token=" + access, nil, 200, "", "revoked|token|deny|[iss jti]|network:203.0.113.9"},
+		{"again, with a wrong hint", "token_type_hint=saml2_bearer&token=" + access, nil, 200, "", "covered|token|deny|[iss jti]|network:203.0.113.9"},
+		{"a public client", "token=" + access, []string{"Authorization", basic("web", "")}, 200, "", "covered|token|deny|[iss jti]|network:203.0.113.9"},
+		{"a wrong password", "token=" + other, []string{"Authorization", basic("web", "secret")}, 401, "invalid_client", ""},
+		{"a wrong secret", "client_secret=secret&token=" + other, nil, 401, "invalid_client", ""},
+		{"a refresh token", "token=" + refresh, nil, 200, "", "revoked|session|deny|[iss sid]|network:203.0.113.9"},
+		{"one by its hint", "token_type_hint=refresh_token&token=" + hinted, nil, 200, "", "covered|session|deny|[iss sid]|network:203.0.113.9"},
+	} {
+		before := len(f.auditOf("write"))
+		form, err := url.ParseQuery(c.form)
+		if err != nil {
+			t.Fatal(err)
+		}
+		res, text := f.sendForm(oauth.RevokePath, form, c.header...)
+		var said struct{ Error string }
+		if text != "" {
+			if err := json.Unmarshal([]byte(text), &said); err != nil {
+				t.Errorf("%s: %s", c.name, text)
+			}
+		}
+		if res.StatusCode != c.status || said.Error != c.code || res.Header.Get("Access-Control-Allow-Origin") != "*" || res.Header.Get("Cache-Control") != "no-store" || (c.status == 401) != (res.Header.Get("WWW-Authenticate") != "") {
+			t.Errorf("%s: %s %s %v", c.name, res.Status, text, res.Header)
+		}
+		line := ""
+		for _, l := range f.auditOf("write")[before:] {
+			line += fmt.Sprintf("%v|%v|%v|%v|%v", l["outcome"], l["target"], l["rule"], l["claims"], l["who"])
+		}
+		if line = strings.ReplaceAll(line, "<nil>", ""); line != c.line {
+			t.Errorf("%s: the audit has %q, want %q", c.name, line, c.line)
+		}
+	}
+	// Beyond loopback a credential is not taken without TLS.
+	for name, c := range map[string]struct {
+		token string
+		want  int
+	}{"inside of the grants": {mint(acme), 200}, "outside": {f.mint(devissuer.Params{Sub: "canary-bob"}), 400}} {
+		w := f.ask("POST", local, "localhost", oauth.RevokePath, "token="+c.token, "Content-Type", formType, "Authorization", basic("any", tokenOf("writer")))
+		if w.Code != c.want {
+			t.Errorf("%s: %d %s", name, w.Code, w.Body)
+		}
+	}
+	if w := f.ask("OPTIONS", "203.0.113.9:443", "revokd.example", oauth.RevokePath, "", "Origin", "https://shop.example", "Access-Control-Request-Method", "POST"); w.Code != 204 || !strings.Contains(w.Header().Get("Access-Control-Allow-Headers"), "Authorization") {
+		t.Errorf("a preflight: %d %v", w.Code, w.Header())
+	}
+}
+
+// A resource server learns what the token says if it is active, and nothing else if it is not. What cannot be judged is no answer.
+func TestIntrospect(t *testing.T) {
+	f := start(t, func(c *setup) {
+		c.api.Dev, c.api.Credentials, c.api.Now = nil, tokens(t), func() time.Time { return noon }
+	})
+	active := f.mint(devissuer.Params{Sub: "canary-ann", Claims: map[string]any{"jti": "j", "aud": []string{"api"}, "scp": []string{"read", "write"}, "azp": "web", "email": "canary@example.com"}})
+	bound := f.mint(devissuer.Params{Sub: "7", Claims: map[string]any{"jti": "j", "scope": "read", "cnf": map[string]string{"jkt": "x"}}})
+	revoked := f.mint(devissuer.Params{Sub: "canary-ann"})
+	if w := f.ask("POST", local, "localhost", oauth.RevokePath, "token="+revoked, "Content-Type", formType); w.Code != 200 {
+		t.Fatal(w.Code, w.Body)
+	}
+	times := fmt.Sprintf(`"exp":%d,"iat":%d,"iss":%q,"jti":"j"`, noon.Add(devissuer.DefaultTTL).Unix(), noon.Unix(), devissuer.Name)
+	for _, c := range []struct {
+		name, form, auth string
+		status           int
+		body             string
+	}{
+		{"active", "token=" + active, basic("api", tokenOf("reader")), 200, `{"active":true,"aud":["api"],"client_id":"web",` + times + `,"scope":"read write","sub":"canary-ann","token_type":"Bearer"}`},
+		{"bound to a key", "token_type_hint=access_token&token=" + bound, "Bearer " + tokenOf("reader"), 200, `{"active":true,"cnf":{"jkt":"x"},` + times + `,"scope":"read","sub":"7","token_type":"DPoP"}`},
+		{"revoked", "token=" + revoked, basic("api", tokenOf("reader")), 200, `{"active":false}`},
+		{"expired", "token=" + f.mint(devissuer.Params{IssuedAt: noon.Add(-3 * time.Hour)}), basic("api", tokenOf("reader")), 200, `{"active":false}`},
+		{"opaque", "token=abc", basic("api", tokenOf("reader")), 200, `{"active":false}`},
+		{"a logout token", "token=" + f.logoutToken(devissuer.Params{Sub: "canary-ann"}), basic("api", tokenOf("reader")), 200, `{"active":false}`},
+		{"cannot be judged", "token=" + f.mint(devissuer.Params{Sub: "canary-ann", TTL: 300 * 24 * time.Hour}), basic("api", tokenOf("reader")), 503, `{"error":"temporarily_unavailable"}`},
+		{"no token", "", basic("api", tokenOf("reader")), 400, `{"error":"invalid_request"}`},
+		{"nobody", "token=" + active, "", 401, ""},
+		{"a wrong password", "token=" + active, basic("api", "secret"), 401, ""},
+	} {
+		header := []string{"Content-Type", formType}
+		if c.auth != "" {
+			header = append(header, "Authorization", c.auth)
+		}
+		w := f.ask("POST", local, "localhost", oauth.IntrospectPath, c.form, header...)
+		if w.Code != c.status || c.body != "" && strings.TrimSpace(w.Body.String()) != c.body || w.Header().Get("Cache-Control") != "no-store" {
+			t.Errorf("%s: %d %s, want %d %s", c.name, w.Code, w.Body, c.status, c.body)
+		}
+	}
+}

@@ -1,0 +1,250 @@
+package edge
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/internal/audit"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/journal"
+	"github.com/revokd/revokd/node"
+)
+
+// Clients that revoke at the same time share writes, but each has its own answer, its own line in the audit, and its own limits.
+func TestRedisTogether(t *testing.T) {
+	f := start(t, func(s *setup) {
+		s.api.Credentials, s.api.Dev = parse(t, "tokens: [{name: shop, sha256: $WRITER, role: writer, expires: 2026-12-01T00:00:00Z, records: 100, grants: [{iss: https://dev.revokd.test}]}, "+
+			"{name: root, sha256: $ADMIN, role: admin, expires: 2026-12-01T00:00:00Z}]"), nil
+		s.api.Now = func() time.Time { return noon }
+	})
+	addr := f.serveRedis()
+	const clients, each = 32, 10
+	var mu sync.Mutex
+	answers := map[string]int{}
+	var running sync.WaitGroup
+	for i := range clients {
+		who := []string{"writer", "admin"}[i%2]
+		c := dialRedis(t, addr)
+		if got := c.do("AUTH", tokenOf(who)); got != "+OK" {
+			t.Fatal(got)
+		}
+		running.Go(func() {
+			for j := range each {
+				id := fmt.Sprintf("canary-%d-%d", i, j)
+				if j == 0 {
+					id = "undefined"
+				}
+				got := c.do("SETEX", "blacklist:"+id, "100", "1")
+				word, _, _ := strings.Cut(got, " ")
+				mu.Lock()
+				answers[who+" "+word]++
+				mu.Unlock()
+				if exists := c.do("EXISTS", "blacklist:"+id); exists != map[bool]string{true: "1", false: "0"}[got == "+OK"] {
+					t.Errorf("%s: SETEX %s, EXISTS %s", id, got, exists)
+				}
+			}
+		})
+	}
+	running.Wait()
+	const wrong, right = clients / 2, clients / 2 * (each - 1)
+	if want := map[string]int{"writer +OK": 100, "writer -OOM": right - 100, "admin +OK": right, "writer -REFUSED": wrong, "admin -REFUSED": wrong}; fmt.Sprint(answers) != fmt.Sprint(want) {
+		t.Errorf("%v, want %v", answers, want)
+	}
+	lines, calls, from := f.auditOf("write"), map[any]bool{}, map[string]int{}
+	for _, line := range lines {
+		calls[line["request"]] = true
+		from[fmt.Sprint(line["from"], line["role"])]++
+		if line["outcome"] == "refused" && fmt.Sprint(line["claims"]) != "[jti]" {
+			t.Errorf("the audit has %v", line)
+		}
+	}
+	if len(lines) != clients*each || len(calls) != len(lines) || len(from) != clients {
+		t.Errorf("%d lines of %d calls from %d clients", len(lines), len(calls), len(from))
+	}
+	for who, n := range from {
+		if n != each {
+			t.Errorf("%s: %d lines", who, n)
+		}
+	}
+}
+
+// A writer may write up to its rate, whoever else does so at the same time.
+func TestRedisTogetherAtARate(t *testing.T) {
+	f := start(t, func(s *setup) {
+		s.api.Credentials, s.api.Dev = parse(t, "tokens: [{name: shop, sha256: $WRITER, role: writer, expires: 2026-12-01T00:00:00Z}]"), nil
+		s.api.Now = func() time.Time { return noon }
+	})
+	addr := f.serveRedis()
+	const clients, each, burst = 30, 40, 1000
+	var accepted atomic.Int64
+	var running sync.WaitGroup
+	for i := range clients {
+		c := dialRedis(t, addr)
+		if got := c.do("AUTH", tokenOf("writer")); got != "+OK" {
+			t.Fatal(got)
+		}
+		running.Go(func() {
+			for j := range each {
+				switch got := c.do("SETEX", fmt.Sprintf("blacklist:canary-%d-%d", i, j), "100", "1"); {
+				case got == "+OK":
+					accepted.Add(1)
+				case !strings.HasPrefix(got, "-TRYAGAIN this writer"):
+					t.Error(got)
+				}
+			}
+		})
+	}
+	running.Wait()
+	if n := accepted.Load(); n != burst || f.node.Status().Table.Items != burst {
+		t.Errorf("%d writes were accepted, and there are %d records", n, f.node.Status().Table.Items)
+	}
+}
+
+// After a panic in a shared write its clients have an answer, and others can go on.
+func TestRedisTogetherPanics(t *testing.T) {
+	f := start(t)
+	auditor := f.server.auditor
+	f.server.auditor = nil
+	defer func() { f.server.auditor = auditor }()
+	c := dialRedis(t, f.serveRedis())
+	for range 2 {
+		if got := c.do("SETEX", "blacklist:canary", "100", "1"); got != "-TRYAGAIN internal error" {
+			t.Error(got)
+		}
+	}
+	if got := c.do("EXISTS", "blacklist:canary"); got != "0" {
+		t.Error(got)
+	}
+}
+
+// share revokes ids in one write, one for each client, and returns what the clients learn.
+func (f *fixture) share(ids ...string) (errs []error) {
+	f.Helper()
+	t, list := &f.server.together, make([]single, len(ids))
+	t.writing++ // so all of them wait
+	var running sync.WaitGroup
+	for i, id := range ids {
+		running.Add(1)
+		list[i].jti, list[i].done = id, running.Done
+		t.revoke(f.Context(), &list[i])
+	}
+	t.run(f.Context())
+	running.Wait()
+	for i := range list {
+		errs = append(errs, list[i].result.Err)
+	}
+	return errs
+}
+
+// Each client learns what became of its own id, although the write that they share has failed.
+func TestRedisTogetherFails(t *testing.T) {
+	disk, audits, dir := &full{FS: journal.OS()}, &full{FS: journal.OS()}, t.TempDir()
+	f := start(t, func(c *setup) {
+		c.node.Durability, c.node.Dir, c.node.FS = node.DurabilityDisk, t.TempDir(), disk
+		var err error
+		if c.audit, err = audit.Open(audit.Config{Dir: dir, FS: audits}); err != nil {
+			t.Fatal(err)
+		}
+	})
+	f.audits = dir
+	if errs := f.share("canary-old"); errs[0] != nil {
+		t.Fatal(errs)
+	}
+	refused := func(err error) bool { o, _, _ := outcomeOf(err); return o.field == "match.jti" }
+	disk.on.Store(true)
+	if errs := f.share("canary-new", "canary-old", "undefined"); !errors.Is(errs[0], journal.ErrFull) || errs[1] != nil || !refused(errs[2]) {
+		t.Errorf("the disk is full: %v", errs)
+	}
+	disk.on.Store(false)
+	audits.on.Store(true)
+	if errs := f.share("canary-old", "undefined"); !errors.Is(errs[0], refusal.ErrUnaudited) || !refused(errs[1]) {
+		t.Errorf("the audit cannot be written: %v", errs)
+	}
+}
+
+// More clients than one write takes send long rows of SETs. Each acknowledged id is revoked, and each answer is that of its command.
+func TestRedisStreaks(t *testing.T) {
+	f := start(t, func(c *setup) { c.node.Durability, c.node.Dir = node.DurabilityDisk, t.TempDir() })
+	addr := f.serveRedis()
+	const clients, each = 2*maxUrgent + 1, 40
+	var running sync.WaitGroup
+	for i := range clients {
+		c := dialRedis(t, addr)
+		running.Go(func() {
+			for j := range each {
+				key := fmt.Sprintf("blacklist:canary-%d-%d", i, j)
+				if got := c.do("SET", key, "1", "EX", "100"); got != "+OK" {
+					t.Errorf("SET: %s", got)
+				}
+				switch (i + j) % 31 {
+				case 0:
+					if got := c.do("EXISTS", key); got != "1" {
+						t.Errorf("EXISTS: %s", got)
+					}
+				case 15:
+					if got := c.do("SET", "blacklist:undefined", "1"); !strings.HasPrefix(got, "-REFUSED") {
+						t.Errorf("SET of no id: %s", got)
+					}
+				}
+			}
+		})
+	}
+	running.Wait()
+	if n := f.node.Status().Table.Items; n != clients*each {
+		t.Errorf("%d records", n)
+	}
+}
+
+// stalling is a file system whose writes wait while it is locked.
+type stalling struct {
+	journal.FS
+	mu sync.Mutex
+}
+
+type stallingFile struct {
+	journal.File
+	fs *stalling
+}
+
+func (s *stalling) Create(name string) (journal.File, error) {
+	file, err := s.FS.Create(name)
+	return stallingFile{file, s}, err
+}
+
+func (f stallingFile) WriteAt(b []byte, off int64) (int, error) {
+	f.fs.mu.Lock()
+	defer f.fs.mu.Unlock()
+	return f.File.WriteAt(b, off)
+}
+
+// An audit that hangs delays the answers, but not the revocations of other clients.
+func TestRedisTogetherSlowAudit(t *testing.T) {
+	audits, dir := &stalling{FS: journal.OS()}, t.TempDir()
+	f := start(t, func(c *setup) {
+		var err error
+		if c.audit, err = audit.Open(audit.Config{Dir: dir, FS: audits}); err != nil {
+			t.Fatal(err)
+		}
+	})
+	f.audits = dir
+	addr := f.serveRedis()
+	clients := []*redisConn{dialRedis(t, addr), dialRedis(t, addr)}
+	audits.mu.Lock()
+	resume := sync.OnceFunc(audits.mu.Unlock)
+	defer resume()
+	for i, c := range clients {
+		c.send("SETEX", fmt.Sprint("blacklist:canary-", i), "100", "1")
+		eventually(f, "the id is revoked", func() bool { return f.node.Status().Table.Items == i+1 })
+	}
+	resume()
+	for _, c := range clients {
+		if got := c.answer(); got != "+OK" {
+			t.Error(got)
+		}
+	}
+}

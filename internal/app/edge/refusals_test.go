@@ -1,0 +1,333 @@
+package edge
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/golang-jwt/jwt/v5"
+
+	"github.com/revokd/revokd/journal"
+	"github.com/revokd/revokd/node"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
+)
+
+// row is one of the table in docs/api/refusals.md.
+type row struct {
+	kind, answer, text string
+}
+
+var (
+	rowLine   = regexp.MustCompile("(?m)^\\| `([a-z_]+)` \\| ([^|]+) \\| ([^|]+) \\|$")
+	tokenLine = regexp.MustCompile(`^([A-Z]) = (mint|sign) (.*)$`)
+	testLine  = regexp.MustCompile(`^([a-z/0-9]+) (Test\w+) ?(.*)$`)
+	callLine  = regexp.MustCompile(`^(first )?([a-z]+ )?([\w/]+) (\{.*\})$`)
+	secondsIn = regexp.MustCompile(`\$([+-]\d+[hms])`)
+)
+
+// refusals returns the rows of the table in docs/api/refusals.md for what the API answers.
+func refusals(t *testing.T) (rows []row) {
+	doc, err := os.ReadFile("../../../docs/api/refusals.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range rowLine.FindAllStringSubmatch(string(doc), -1) {
+		if !strings.HasPrefix(m[2], "exit code") {
+			rows = append(rows, row{m[1], m[2], m[3]})
+		}
+	}
+	return rows
+}
+
+// TestRefusals produces each row of the table in docs/api/refusals.md, as testdata/refusals says.
+func TestRefusals(t *testing.T) {
+	rows := refusals(t)
+	text, err := os.ReadFile("testdata/refusals")
+	if err != nil {
+		t.Fatal(err)
+	}
+	produced := map[row]bool{}
+	for _, block := range strings.Split(string(text), "\n| ")[1:] {
+		head, lines, _ := strings.Cut("| "+block, "\n")
+		i := slices.IndexFunc(rows, func(r row) bool {
+			return strings.HasPrefix("| `"+r.kind+"` | "+r.answer+" | "+r.text, head) && !produced[r]
+		})
+		if i < 0 {
+			t.Errorf("docs/api/refusals.md has no row %s", head)
+			continue
+		}
+		produced[rows[i]] = true
+		t.Run(head, func(t *testing.T) {
+			t.Parallel()
+			p := &producer{T: t, row: rows[i], nodes: map[string]*fixture{}, tokens: map[string]string{"LONG": strings.Repeat("a", 64<<10+1)}}
+			for line := range strings.Lines(lines) {
+				if line = strings.TrimSpace(line); line != "" {
+					p.play(line)
+				}
+			}
+			if !p.done {
+				t.Error("nothing produces it")
+			}
+		})
+	}
+	for _, r := range rows {
+		if !produced[r] {
+			t.Errorf("testdata/refusals does not have %s, %s: %s", r.kind, r.answer, r.text)
+		}
+	}
+}
+
+// Every kind of refusal, note and cause in the program has a row.
+func TestEveryRefusalHasARow(t *testing.T) {
+	rows := refusals(t)
+	want := func(kind, answer string) {
+		t.Helper()
+		if !slices.ContainsFunc(rows, func(r row) bool { return r.kind == kind && strings.HasPrefix(r.answer, answer) }) {
+			t.Errorf("docs/api/refusals.md has no row for %s, %s", kind, answer)
+		}
+	}
+	for _, o := range outcomes {
+		want(o.kind, "`"+o.code.String()+"`")
+	}
+	for cause := revocation.CauseNotReady; cause.String() != ""; cause++ {
+		want(cause.String(), "unknown")
+	}
+	for _, source := range []struct{ files, kind, answer string }{
+		{"../../../revocation/*.go", `FieldError\{.*? Kind: "(\w+)"`, "`invalid_argument`"},
+		{"*.go", `\bbad\([^,]+, "(\w+)"`, "`invalid_argument`"},
+		{"../../../revocation/who.go", `\tNote\w+ += "(\w+)"`, "note"},
+		{"notes.go", `\badd\("(\w+)"`, "`Status`"},
+	} {
+		files, err := filepath.Glob(source.files)
+		if err != nil {
+			t.Fatal(err)
+		}
+		found := 0
+		for _, file := range files {
+			text, err := os.ReadFile(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, m := range regexp.MustCompile(source.kind).FindAllStringSubmatch(string(text), -1) {
+				found++
+				want(m[1], source.answer)
+			}
+		}
+		if found == 0 {
+			t.Errorf("nothing in %s is like %s", source.files, source.kind)
+		}
+	}
+}
+
+// producer makes what a row is about.
+type producer struct {
+	*testing.T
+	row    row
+	nodes  map[string]*fixture
+	tokens map[string]string
+	done   bool
+}
+
+func (p *producer) play(line string) {
+	p.Helper()
+	if m := testLine.FindStringSubmatch(line); m != nil {
+		word := m[3]
+		if word == "" {
+			word = p.row.kind
+		}
+		if !strings.Contains(sourceOf(p.T, m[1], m[2]), word) {
+			p.Errorf("%s does not have %q", line, word)
+		}
+		p.done = true
+		return
+	}
+	line = secondsIn.ReplaceAllStringFunc(line, func(s string) string {
+		d, err := time.ParseDuration(s[1:])
+		if err != nil {
+			p.Fatal(err)
+		}
+		return strconv.FormatInt(noon.Add(d).Unix(), 10)
+	})
+	if m := tokenLine.FindStringSubmatch(line); m != nil {
+		if m[2] == "sign" {
+			p.tokens[m[1]] = signed(p.T, m[3])
+		} else {
+			p.tokens[m[1]] = p.node("").mintJSON(m[3])
+		}
+		return
+	}
+	m := callLine.FindStringSubmatch(line)
+	if m == nil {
+		p.Fatalf("%s is neither a token, a test nor a request", line)
+	}
+	for name, token := range p.tokens {
+		m[4] = strings.ReplaceAll(m[4], "$"+name, token)
+	}
+	if missing := regexp.MustCompile(`\$[A-Z]`).FindString(m[4]); missing != "" {
+		p.Fatalf("%s: there is no %s", line, missing)
+	}
+	r := p.node(strings.TrimSpace(m[2])).post(m[3], m[4])
+	if m[1] != "" {
+		if r.code != "ok" {
+			p.Errorf("%s: %s %s", line, r.code, r.text)
+		}
+		return
+	}
+	p.done = true
+	answer, kinds := r.code, []string{r.detail.GetKind()}
+	switch m := r.message.(type) {
+	case interface{ GetNotes() []*revokdv1.Note }:
+		if answer = "note"; p.row.answer == "`Status`" {
+			answer = p.row.answer
+		}
+		for _, n := range m.GetNotes() {
+			kinds = append(kinds, n.GetKind())
+		}
+	case *revokdv1.CheckResponse:
+		answer, kinds = "unknown", []string{m.GetUnknownCause()}
+	case *revokdv1.RevokeBatchResponse:
+		refused := m.GetResults()[0].GetError()
+		answer, kinds = fmt.Sprintf("`%s` (400)", refused.GetCode()), []string{refused.GetDetail().GetKind()}
+	case nil:
+		answer = fmt.Sprintf("`%s` (%d)", r.code, r.status)
+	}
+	if answer != p.row.answer || !slices.Contains(kinds, p.row.kind) {
+		p.Errorf("%s: %s %q %s", line, answer, kinds, r.text)
+	}
+	for _, token := range p.tokens {
+		if strings.Contains(r.text, token) {
+			p.Errorf("%s: the token is in the answer", line)
+		}
+	}
+}
+
+// sourceOf returns the text of a test.
+func sourceOf(t *testing.T, dir, name string) string {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join("../../..", dir, "*_test.go"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, test, ok := strings.Cut(string(text), "\nfunc "+name+"("); ok {
+			test, _, _ = strings.Cut(test, "\n}\n")
+			return test
+		}
+	}
+	t.Errorf("%s has no %s", dir, name)
+	return ""
+}
+
+// An application that issues tokens of its own.
+const (
+	appIssuer = "https://app.example"
+	appSecret = "super-secret"
+)
+
+// signed returns a token of the application. The given claims are put over the usual ones, and null takes one away.
+func signed(t *testing.T, body string) string {
+	t.Helper()
+	claims := jwt.MapClaims{"iss": appIssuer, "aud": "shop", "jti": "canary", "iat": noon.Add(-time.Minute).Unix(), "exp": noon.Add(time.Hour).Unix()}
+	var given struct {
+		Header map[string]any
+	}
+	if err := errors.Join(json.Unmarshal([]byte(body), &given), json.Unmarshal([]byte(body), &claims)); err != nil {
+		t.Fatal(err)
+	}
+	delete(claims, "header")
+	maps.DeleteFunc(claims, func(_ string, v any) bool { return v == nil })
+	token := jwt.NewWithClaims(jwt.SigningMethodHS256, claims)
+	maps.Copy(token.Header, given.Header)
+	var key any = []byte(appSecret)
+	if token.Method = jwt.GetSigningMethod(token.Header["alg"].(string)); token.Method == jwt.SigningMethodNone {
+		key = jwt.UnsafeAllowNoneSignatureType
+	}
+	text, err := token.SignedString(key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return text
+}
+
+// node returns one of the nodes that testdata/refusals names. The usual one is for development, and
+// knows the application besides.
+func (p *producer) node(name string) *fixture {
+	p.Helper()
+	if f := p.nodes[name]; f != nil {
+		return f
+	}
+	secret := filepath.Join(p.TempDir(), "secret.txt")
+	if err := os.WriteFile(secret, []byte(appSecret), 0o600); err != nil {
+		p.Fatal(err)
+	}
+	app := token.Issuer{Name: appIssuer, SecretFiles: []string{secret}, Algorithms: []string{"HS256"}, Types: []string{"JWT"}, Audiences: []string{"shop"}}
+	disk := &full{FS: journal.OS()}
+	f := start(p, func(c *setup) {
+		switch name {
+		case "":
+			c.tokens.Issuers = []token.Issuer{app}
+		case "together": // all tokens are one application's
+			oneFlag(c)
+			c.issuer = func(i *token.Issuer) { *i = token.Issuer{SecretFiles: app.SecretFiles} }
+		case "several":
+			c.api.Dev, c.others = nil, []string{"https://b.example"}
+		case "silent": // the server with the keys is out of order
+			keys := httptest.NewServer(http.NotFoundHandler())
+			p.Cleanup(keys.Close)
+			c.issuer = func(i *token.Issuer) { i.KeysJSON, i.Algorithms, i.JWKSURL = nil, nil, keys.URL }
+		case "starting":
+			c.noRun = true
+		case "cluster":
+			c.paired = true
+		case "locked":
+			c.api.Credentials = tokens(p)
+		case "full", "broken":
+			c.node.Durability, c.node.Dir, c.node.FS = node.DurabilityDisk, p.TempDir(), disk
+			if name == "broken" {
+				disk.err = syscall.EIO
+			}
+		case "watched":
+		default:
+			p.Fatalf("there is no node %s", name)
+		}
+	})
+	p.nodes[name] = f
+	if name == "silent" {
+		ctx, stop := context.WithCancel(context.Background())
+		ended := make(chan error, 1)
+		go func() { ended <- f.cfg.Verifier.Run(ctx) }()
+		p.Cleanup(func() { stop(); <-ended })
+		eventually(p, "the keys were asked for", func() bool { return f.cfg.Verifier.Keys()[0].Err != "" })
+	}
+	disk.on.Store(true)
+	p.Cleanup(func() { disk.on.Store(false) })
+	if name == "watched" { // by a client of an earlier release
+		stream, other := newPipe()
+		ended := make(chan error, 1)
+		go func() {
+			ended <- f.node.Session(p.Context(), stream, node.SessionPeer{Name: "c", Client: true, Earlier: true})
+		}()
+		p.Cleanup(func() { other.Close(); <-ended })
+		eventually(p, "the client is connected", func() bool { return f.node.Status().EarlierClients == 1 })
+	}
+	return f
+}

@@ -1,0 +1,155 @@
+package connectapi
+
+import (
+	"errors"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/node"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+)
+
+func at(ms int64) *timestamppb.Timestamp { return timestamppb.New(time.UnixMilli(ms)) }
+
+// Verdict converts an answer without an error. A token that has ended by its age is unknown, with the cause expired.
+func Verdict(c *service.Checker, a *service.Answer) *pb.CheckResponse {
+	m := &pb.CheckResponse{Age: durationpb.New(a.Verdict.Age)}
+	switch a.Status {
+	case service.Active:
+		m.Verdict = pb.Verdict_VERDICT_ACTIVE
+	case service.Revoked:
+		m.Verdict, m.Rule = pb.Verdict_VERDICT_REVOKED, rule(a.Verdict.Rule)
+	default:
+		m.Verdict, m.UnknownCause, m.Hint = pb.Verdict_VERDICT_UNKNOWN, a.Verdict.Cause.String(), c.Hint(a)
+	}
+	return m
+}
+
+var ruleKinds = map[revocation.Class]pb.RuleKind{
+	revocation.ClassDeny: pb.RuleKind_RULE_KIND_DENY, revocation.ClassIssuedBefore: pb.RuleKind_RULE_KIND_ISSUED_BEFORE,
+	revocation.ClassBelow: pb.RuleKind_RULE_KIND_BELOW, revocation.ClassBlock: pb.RuleKind_RULE_KIND_BLOCK,
+	revocation.ClassUnblock: pb.RuleKind_RULE_KIND_UNBLOCK, revocation.ClassKeep: pb.RuleKind_RULE_KIND_KEEP,
+}
+
+func rule(r revocation.Rule) *pb.Rule {
+	m := &pb.Rule{Kind: ruleKinds[r.Class], Reason: pb.Reason(r.Reason), ExpiresAt: at(int64(r.ExpiresAt) * 1000)}
+	if r.Shape != nil {
+		m.Claims, m.Compared = r.Shape.Names, r.Shape.Compared
+	}
+	switch since, known := r.Since(); {
+	case r.Class == revocation.ClassBelow:
+		m.Below = r.Value
+	case r.Class == revocation.ClassIssuedBefore || r.Class == revocation.ClassKeep:
+		m.IssuedBefore = at(since)
+	case known:
+		m.Since = at(since)
+	}
+	return m
+}
+
+// Explanation converts an explanation.
+func Explanation(c *service.Checker, e *service.Explanation) *pb.ExplainResponse {
+	m := &pb.ExplainResponse{Verdict: Verdict(c, &e.Answer)}
+	for _, s := range e.Steps {
+		step := &pb.ExplainResponse_Step{
+			Kind: ruleKinds[s.Class], Result: s.Result, ComparedClaim: s.ComparedClaim, Actor: int32(s.Actor),
+		}
+		if s.Result == "missing_claim" {
+			step.Result = "skipped_missing_claim"
+		}
+		if s.Shape != nil {
+			step.Claims, step.Compared = s.Shape.Names, s.Shape.Compared
+		}
+		if s.Found != nil {
+			step.Found = rule(*s.Found)
+		}
+		if s.Held != nil {
+			step.Held = Receipt(s.Held)
+		}
+		m.Steps = append(m.Steps, step)
+	}
+	return m
+}
+
+var outcomes = map[node.Outcome]pb.Outcome{
+	node.OutcomeRevoked: pb.Outcome_OUTCOME_REVOKED, node.OutcomeAlreadyExpired: pb.Outcome_OUTCOME_ALREADY_EXPIRED,
+	node.OutcomeCovered: pb.Outcome_OUTCOME_COVERED, node.OutcomeUnblocked: pb.Outcome_OUTCOME_UNBLOCKED,
+}
+
+// Outcome converts the outcome of a result.
+func Outcome(r *service.Result) pb.Outcome { return outcomes[r.Outcome] }
+
+// Result converts a result without an error.
+func Result(r *service.Result) *pb.RevokeResponse {
+	m := &pb.RevokeResponse{Outcome: Outcome(r)}
+	if r.Rule.Class != 0 {
+		m.Rule = rule(r.Rule)
+	}
+	if r.UsableAfter != 0 {
+		m.UsableAfter = at(r.UsableAfter)
+	}
+	for _, n := range r.Notes() {
+		m.Notes = append(m.Notes, &pb.Note{Kind: n.Kind, Message: n.Message})
+	}
+	return m
+}
+
+// Rehearsal converts a rehearsal.
+func Rehearsal(r node.Rehearsal) *pb.RehearseResponse {
+	m := &pb.RehearseResponse{
+		Result: Result(&r.Result), ShapeLive: r.ShapeLive, ShapeRecords: r.ShapeRecords,
+		ShapeRecordsEstimated: r.ShapeRecordsEstimated, Checks: int64(r.Checks.Checks), Unclear: int64(r.Checks.Unclear),
+		WouldRefuse: int64(r.Checks.Refused), AlreadyRefused: int64(r.Checks.Already),
+	}
+	if r.Checks.Checks > 0 {
+		m.ChecksSince = at(r.Checks.Since)
+	}
+	return m
+}
+
+// Durability converts a durability.
+func Durability(d node.Durability) pb.Durability {
+	if d == node.DurabilityMemory {
+		return pb.Durability_DURABILITY_MEMORY
+	}
+	return pb.Durability_DURABILITY_DISK
+}
+
+// Written reports whether a receipt is that of a write.
+func Written(r *service.Receipt) bool { return r.Ack != node.AckDefault }
+
+// Receipt converts a receipt.
+func Receipt(r *service.Receipt) *pb.Receipt {
+	m := &pb.Receipt{Durability: Durability(r.Durability), Confirmed: r.Confirmed, Unconfirmed: r.Unconfirmed, After: r.After}
+	for level, ack := range acks {
+		if ack == r.Ack {
+			m.Ack = level
+		}
+	}
+	for _, p := range r.Positions {
+		m.Positions = append(m.Positions, &pb.Position{Origin: uint64(p.Origin), Number: p.Number})
+	}
+	return m
+}
+
+// Unconfirmed reports whether a write is durable, but confirmed by too few nodes.
+func Unconfirmed(err error) bool { return errors.Is(err, node.ErrAck) }
+
+// WriteError adds the receipt to the error of an unconfirmed write, and the code to an error that asks for one.
+func WriteError(err error, r *service.Receipt) error {
+	if asked, ok := errors.AsType[*service.ConfirmError](err); ok {
+		return server.WithDetail(err, &pb.Confirmation{
+			Code: asked.Code, ExpiresAt: timestamppb.New(asked.Ends), Effect: asked.Effect, Issuers: asked.Issuers,
+			LiveRecords: int64(asked.LiveRecords), LiveShapes: int32(asked.LiveShapes),
+		})
+	}
+	if Unconfirmed(err) {
+		return server.WithDetail(err, Receipt(r))
+	}
+	return err
+}

@@ -1,0 +1,116 @@
+// Package connectapi has what the fronts of the API share. It makes routes of methods, which answer as gRPC, gRPC-Web
+// and JSON. It decodes messages strictly, converts errors to codes, and converts between messages and the types of the
+// service.
+//
+// An unknown field in a write or a check is refused, because a misspelled field could revoke less than intended. No
+// method accepts GET, because tokens must not be in URLs.
+package connectapi
+
+import (
+	"context"
+	"errors"
+	"path"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/server"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// Method answers a message. Its error is a plain one, for package refusal.
+type Method[Q, A any] func(context.Context, *server.Request, *Q) (*A, error)
+
+// Unary returns the route of a method that changes nothing.
+func Unary[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Method[Q, A]) server.Route {
+	unary := func(ctx context.Context, r *connect.Request[Q]) (*connect.Response[A], error) {
+		m, err := fn(ctx, server.RequestOf(ctx), r.Msg)
+		if err != nil {
+			return nil, err
+		}
+		answer := connect.NewResponse(m)
+		if m, ok := answer.Any().(interface{ GetReceipt() *pb.Receipt }); ok && m.GetReceipt().GetAfter() != "" {
+			answer.Header().Set(server.HeaderAfter, m.GetReceipt().GetAfter())
+		}
+		return answer, nil
+	}
+	handler := connect.NewUnaryHandler(procedure, unary, Options(s)...)
+	return server.Route{Path: procedure, Roles: roles, MaxBody: s.Limits.Message, Handler: handler.ServeHTTP}
+}
+
+// Audited returns the route of a method that may change something. The method is also called for a message that cannot
+// be decoded. The Call then has the error, and the service records it.
+func Audited[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Method[Q, A]) server.Route {
+	r := Unary(s, procedure, roles, fn)
+	r.Audit = path.Base(procedure)
+	return r
+}
+
+// Stream returns the route of a method with a stream in both directions.
+func Stream[Q, A any](
+	s *server.Server, procedure string, roles []pki.Role, fn func(context.Context, *connect.BidiStream[Q, A]) error,
+) server.Route {
+	handler := connect.NewBidiStreamHandler(procedure, fn, Options(s)...)
+	return server.Route{Path: procedure, Roles: roles, Stream: true, Handler: handler.ServeHTTP}
+}
+
+// Options returns the options for every handler of Connect.
+func Options(s *server.Server) []connect.HandlerOption {
+	return []connect.HandlerOption{
+		connect.WithCodec(protoCodec{}), connect.WithCodec(jsonCodec{"json"}),
+		connect.WithCodec(jsonCodec{"json; charset=utf-8"}),
+		// Loopback connections need no compression, and strangers could send compression bombs.
+		connect.WithCompression("gzip", nil, nil),
+		connect.WithConditionalHandlerOptions(func(spec connect.Spec) []connect.HandlerOption {
+			if spec.StreamType == connect.StreamTypeUnary {
+				return nil // the server limits the body
+			}
+			return []connect.HandlerOption{connect.WithReadMaxBytes(s.Limits.Batch)}
+		}),
+		connect.WithInterceptors(interceptor{s}),
+	}
+}
+
+// interceptor refuses messages that could not be decoded, converts errors and panics to codes, and counts calls.
+type interceptor struct{ server *server.Server }
+
+func (i interceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
+	return func(ctx context.Context, m connect.AnyRequest) (answer connect.AnyResponse, err error) {
+		r := server.RequestOf(ctx)
+		r.Decoded()
+		defer func() { err = i.end(r, m.Spec().Procedure, err, recover()) }()
+		if r.Err = Decoded(m.Any()); r.Err != nil && r.Method == "" {
+			return nil, r.Err
+		}
+		return next(ctx, m)
+	}
+}
+
+func (i interceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
+	return func(ctx context.Context, conn connect.StreamingHandlerConn) (err error) {
+		defer func() {
+			if cause := context.Cause(ctx); err != nil && errors.Is(cause, refusal.ErrNoCredential) {
+				err = cause
+			}
+			err = i.end(server.RequestOf(ctx), conn.Spec().Procedure, err, recover())
+		}()
+		return next(ctx, conn)
+	}
+}
+
+func (interceptor) WrapStreamingClient(next connect.StreamingClientFunc) connect.StreamingClientFunc {
+	return next
+}
+
+// end finishes a call. p is the result of recover.
+func (i interceptor) end(r *server.Request, procedure string, err error, p any) error {
+	if p != nil {
+		i.server.Panicked(procedure, p)
+		err = refusal.ErrPanic
+	}
+	if coded := r.Done(err); coded != nil {
+		return coded
+	}
+	return nil
+}

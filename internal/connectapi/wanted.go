@@ -1,0 +1,150 @@
+package connectapi
+
+import (
+	"bytes"
+	"encoding/json"
+	"strings"
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+)
+
+// wanted describes the required value for a JSON member with the wrong type, such as "token must be a text in quotes". It returns "" if the position is not
+// that of a value in the schema.
+func wanted(b []byte, d protoreflect.MessageDescriptor, line, column int) string {
+	keys, ok := memberAt(b, offsetOf(b, line, column))
+	if !ok || len(keys) == 0 {
+		return ""
+	}
+	var names []string
+	var f protoreflect.FieldDescriptor
+	for _, key := range keys {
+		if f = d.Fields().ByJSONName(key); f == nil {
+			f = d.Fields().ByTextName(key)
+		}
+		if f == nil {
+			return ""
+		}
+		names = append(names, f.JSONName())
+		if f.IsMap() || f.Message() == nil || strings.HasPrefix(string(f.Message().FullName()), "google.") {
+			break // the following names were chosen by the caller
+		}
+		d = f.Message()
+	}
+	want := typeText(f)
+	if f.IsMap() {
+		want = "an object, and each value in it " + typeText(f.MapValue())
+	} else if f.IsList() {
+		want = "a list, and each element " + want
+	}
+	return strings.Join(names, ".") + " must be " + want
+}
+
+// members returns the valid names for the position of an unknown JSON member.
+func members(b []byte, d protoreflect.MessageDescriptor, line, column int) string {
+	at := offsetOf(b, line, column)
+	colon := bytes.IndexByte(b[at:], ':')
+	if colon < 0 {
+		return ""
+	}
+	keys, ok := memberAt(b, at+colon+1)
+	if !ok {
+		return ""
+	}
+	for _, key := range keys[:max(0, len(keys)-1)] {
+		f := d.Fields().ByJSONName(key)
+		if f == nil {
+			f = d.Fields().ByTextName(key)
+		}
+		if f == nil || f.Message() == nil || f.IsMap() {
+			return ""
+		}
+		d = f.Message()
+	}
+	var names []string
+	for i := range d.Fields().Len() {
+		names = append(names, d.Fields().Get(i).JSONName())
+	}
+	return strings.Join(names, ", ")
+}
+
+func typeText(f protoreflect.FieldDescriptor) string {
+	switch f.Kind() {
+	case protoreflect.StringKind:
+		return "a text in quotes"
+	case protoreflect.BytesKind:
+		return "bytes in base64"
+	case protoreflect.BoolKind:
+		return "true or false"
+	case protoreflect.FloatKind, protoreflect.DoubleKind:
+		return "a number"
+	case protoreflect.EnumKind:
+		var names []string
+		for i := 1; i < f.Enum().Values().Len(); i++ { // without the first value, which means unspecified
+			names = append(names, string(f.Enum().Values().Get(i).Name()))
+		}
+		return "one of " + strings.Join(names, ", ")
+	case protoreflect.MessageKind:
+		switch f.Message().FullName() {
+		case "google.protobuf.Timestamp":
+			return "a time such as 2026-01-31T12:00:00Z, in quotes"
+		case "google.protobuf.Duration":
+			return `a duration such as "30s", in quotes`
+		}
+		return "an object"
+	}
+	return "an integer"
+}
+
+// offsetOf converts a line and a column to an offset. Both count from 1, and columns are in characters.
+func offsetOf(b []byte, line, column int) int {
+	at := 0
+	for range line - 1 {
+		at += bytes.IndexByte(b[at:], '\n') + 1
+	}
+	for ; column > 1 && at < len(b); column-- {
+		_, size := utf8.DecodeRune(b[at:])
+		at += size
+	}
+	return at
+}
+
+// memberAt returns the keys that lead to the value at an offset. ok is false if there is no value.
+func memberAt(b []byte, at int) (keys []string, ok bool) {
+	type open struct {
+		object, value bool // value: the next token is a value
+	}
+	var stack []open
+	decoder := json.NewDecoder(bytes.NewReader(b))
+	for {
+		token, err := decoder.Token()
+		if err != nil {
+			return nil, false
+		}
+		top := len(stack) - 1
+		here := decoder.InputOffset() > int64(at)
+		if key, isText := token.(string); isText && top >= 0 && stack[top].object && !stack[top].value {
+			if here {
+				return nil, false
+			}
+			keys = append(keys, key)
+			stack[top].value = true
+			continue
+		}
+		if here {
+			return keys, true
+		}
+		switch token {
+		case json.Delim('{'), json.Delim('['):
+			stack = append(stack, open{object: token == json.Delim('{')})
+			continue
+		case json.Delim('}'), json.Delim(']'):
+			stack = stack[:top]
+			top--
+		}
+		if top >= 0 && stack[top].object { // the member has ended
+			keys = keys[:len(keys)-1]
+			stack[top].value = false
+		}
+	}
+}

@@ -1,0 +1,111 @@
+// Package admin is the front for operators: the status of a node, ClusterService, and backups. Every change goes
+// through [service.Writer.Change], which records it.
+//
+// # Goroutines
+//
+// [Front.Run] has two until its context ends. One samples the metrics every 10 s, so that no call takes longer. The
+// other installs the gossip keys that a returning member lacks, and never a key that was removed. A question to all
+// nodes has a goroutine for each member. They end with the call, after 2 s at most.
+package admin
+
+import (
+	"context"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/revokd/revokd/cluster"
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/audit"
+	"github.com/revokd/revokd/internal/connectapi"
+	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/node"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+	"github.com/revokd/revokd/token"
+)
+
+// Agent has what only the program around the node knows. All fields may be zero.
+type Agent struct {
+	KeyFile         string                      // path of the fingerprint key; a backup names it as a reminder
+	CertificateEnds func() time.Time            // nil without TLS
+	Identity        func() *pb.IdentityResponse // the secrets for a follower or a joining node; nil: none
+	Leave           func()                      // is called when the node has left its cluster on request
+	// Peer returns the API of another member. Nil: changes and questions concern this node only.
+	Peer func(cluster.Member) rpc.ClusterServiceClient
+}
+
+// Config of a [Front].
+type Config struct {
+	Agent
+	Server   *server.Server
+	Checker  *service.Checker
+	Writer   *service.Writer
+	Node     *node.Node
+	Verifier *token.Verifier
+	Audit    *audit.Log // may be nil
+	Dev      bool
+	Notes    func(add func(kind, format string, args ...any)) // adds the notes of other fronts to the status
+	Recent   prometheus.Gatherer                              // the metrics that are sampled for Load
+}
+
+// Front answers operators.
+type Front struct {
+	cfg     Config
+	node    *node.Node
+	backups server.Slots
+	loads   loads
+}
+
+// New returns a Front. It starts no goroutine.
+func New(cfg Config) *Front { return &Front{cfg: cfg, node: cfg.Node, backups: make(server.Slots, 1)} }
+
+// Routes implements [server.Front].
+func (f *Front) Routes() []server.Route {
+	s := f.cfg.Server
+	return []server.Route{
+		connectapi.Unary(s, rpc.RevocationServiceStatusProcedure, access.Readers, f.status),
+		connectapi.Unary(s, rpc.ClusterServiceMembersProcedure, access.Readers, f.listMembers),
+		connectapi.Unary(s, rpc.ClusterServiceNodesProcedure, access.Readers, f.nodes),
+		connectapi.Unary(s, rpc.ClusterServiceLoadProcedure, access.Readers, f.load),
+		connectapi.Unary(s, rpc.ClusterServiceIdentityProcedure, access.Followers, f.identity),
+		connectapi.Unary(s, rpc.ClusterServiceAuditProcedure, access.AdminsAndNodes, f.searchAudit),
+		connectapi.Audited(s, rpc.ClusterServiceJoinProcedure, access.Admins, f.join),
+		connectapi.Audited(s, rpc.ClusterServiceLeaveProcedure, access.Admins, f.leave),
+		connectapi.Audited(s, rpc.ClusterServiceChangeVotersProcedure, access.Admins, f.changeVoters),
+		connectapi.Audited(s, rpc.ClusterServiceForgetProcedure, access.AdminsAndNodes, f.forget),
+		connectapi.Audited(s, rpc.ClusterServiceGossipKeysProcedure, access.AdminsAndNodes, f.gossipKeys),
+		connectapi.Audited(s, rpc.ClusterServiceFingerprintKeysProcedure, access.Admins, f.fingerprintKeys),
+		{Path: "/backup", Method: http.MethodPost, Roles: access.Admins, Audit: "backup", Handler: f.backup},
+	}
+}
+
+// Run does the work in the background until ctx ends.
+func (f *Front) Run(ctx context.Context) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	if council, err := f.council(); err == nil && council.Peer != nil {
+		running.Go(func() { council.ShareKeys(ctx) })
+	}
+	tick := time.NewTicker(sampleEvery)
+	defer tick.Stop()
+	for f.Sample(time.Now()); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case now := <-tick.C:
+			f.Sample(now)
+		}
+	}
+}
+
+// change runs do as a change of the cluster. A request that names no change only reads, and is not recorded.
+func (f *Front) change(ctx context.Context, r *server.Request, c service.Change, do func(context.Context) error) error {
+	if c.What == "" && r.Err == nil {
+		return do(ctx)
+	}
+	return f.cfg.Writer.Change(ctx, r.Call, c, do)
+}

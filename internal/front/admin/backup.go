@@ -1,0 +1,38 @@
+package admin
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/url"
+
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/service"
+)
+
+// headerKeyFile has the escaped path of the fingerprint key on the node. A backup is useless without that key.
+const headerKeyFile = "Revokd-Key-File"
+
+// backup streams a backup, one at a time. It is no RPC method, because a backup is a file for curl and pipes.
+func (f *Front) backup(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set(headerKeyFile, url.PathEscape(f.cfg.KeyFile))
+	server.SendFile(w, r, func(out io.Writer) error {
+		return f.change(r.Context(), server.RequestOf(r.Context()), service.Change{What: "backup"},
+			func(ctx context.Context) error { return f.writeBackup(ctx, out) })
+	})
+}
+
+func (f *Front) writeBackup(ctx context.Context, out io.Writer) error {
+	if !f.backups.Take() {
+		return refusal.ErrBackups
+	}
+	defer f.backups.Free()
+	info, err := f.node.Backup(ctx, out)
+	if err != nil {
+		f.cfg.Server.Logger.Warn("a backup was interrupted", "error", err)
+		return err
+	}
+	f.cfg.Server.Logger.Info("backup", "records", info.Records, "bytes", info.Bytes)
+	return nil
+}

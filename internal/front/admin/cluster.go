@@ -1,0 +1,273 @@
+package admin
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/revokd/revokd/cluster"
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/connectapi"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/node"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+)
+
+func (f *Front) gossip() (*cluster.Members, error) {
+	if g := f.node.Gossip(); g != nil {
+		return g, nil
+	}
+	return nil, node.ErrNoCluster
+}
+
+func (f *Front) listMembers(context.Context, *server.Request, *pb.MembersRequest) (*pb.MembersResponse, error) {
+	g, err := f.gossip()
+	if err != nil {
+		return nil, err
+	}
+	return f.members(g), nil
+}
+
+func (f *Front) members(g *cluster.Members) *pb.MembersResponse {
+	self, st := f.node.Status(), f.node.Voters()
+	m := &pb.MembersResponse{Voters: f.voters()}
+	peers := f.node.Peers()
+	for _, p := range g.Members() {
+		member := &pb.Member{
+			Name: p.Name, GossipAddr: p.Addr.String(), ApiAddr: p.Meta.APIAddr, Version: p.Meta.Version,
+			Status: p.Status.String(), State: p.Meta.State.String(), Self: p.Name == self.Name,
+			Since: timestamppb.New(p.Since), Epoch: epochAnswer(p.Meta.Epoch),
+		}
+		if member.Self {
+			member.Records = proto.Uint64(uint64(self.Table.Items))
+		}
+		for _, v := range st.Config.Voters {
+			member.Voter = member.Voter || v.Name == p.Name
+		}
+		if i := slices.IndexFunc(peers, func(q node.Peer) bool { return q.Name == p.Name && !q.Client }); i >= 0 {
+			q := peers[i]
+			member.Connected = true
+			member.Behind, member.Ahead = q.Behind, q.Ahead
+			if q.Counted {
+				member.Records = &q.Records
+			}
+			if q.Timed {
+				member.Rtt, member.ClockOffset = durationpb.New(q.RTT), durationpb.New(q.Offset)
+			}
+			member.ViewAge, member.AuditAge = ageAnswer(q.ViewAge), ageAnswer(q.AuditAge)
+			member.Lag = lagAnswer(q.Lag)
+		}
+		m.Members = append(m.Members, member)
+	}
+	for _, v := range st.Config.Voters {
+		if !slices.ContainsFunc(m.GetMembers(), func(p *pb.Member) bool { return p.GetName() == v.Name }) {
+			m.Members = append(m.Members, &pb.Member{Name: v.Name, Status: "unseen", Voter: true})
+		}
+	}
+	return m
+}
+
+// epochAnswer returns the epoch as text. It is empty for nodes of releases that do not send it.
+func epochAnswer(epoch uint64) string {
+	if epoch == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%016x", epoch)
+}
+
+// ageAnswer returns nil if there is no view.
+func ageAnswer(d time.Duration) *durationpb.Duration {
+	if d == math.MaxInt64 {
+		return nil
+	}
+	return durationpb.New(d)
+}
+
+func lagAnswer(l replication.Lag) *pb.Lag {
+	p50, p99 := durationpb.New(l.Quantile(0.5)), durationpb.New(l.Quantile(0.99))
+	return &pb.Lag{Count: l.Count, P50: p50, P99: p99, Last: durationpb.New(l.Last)}
+}
+
+func (f *Front) voters() *pb.Voters {
+	st := f.node.Voters()
+	v := &pb.Voters{Number: st.Config.Number, Hash: strconv.FormatUint(st.Hash, 16), Pending: strings.Join(st.Waits, "; ")}
+	for _, voter := range st.Config.Voters {
+		v.Names = append(v.Names, voter.Name)
+	}
+	return v
+}
+
+func (f *Front) join(ctx context.Context, r *server.Request, m *pb.JoinRequest) (*pb.JoinResponse, error) {
+	c := service.Change{What: "join", Name: strings.Join(m.GetAddresses(), ",")}
+	return &pb.JoinResponse{}, f.change(ctx, r, c, func(context.Context) error {
+		g, err := f.gossip()
+		switch {
+		case err != nil:
+			return err
+		case len(m.GetAddresses()) == 0:
+			const limit = "1 to 64 addresses of gossip: host:port, dns+name:port or dnssrv+name"
+			return refusal.Bad("addresses", "missing", "", limit)
+		}
+		return refusal.InField("addresses", g.Join(m.GetAddresses()))
+	})
+}
+
+func (f *Front) leave(ctx context.Context, r *server.Request, _ *pb.LeaveRequest) (*pb.LeaveResponse, error) {
+	return &pb.LeaveResponse{}, f.change(ctx, r, service.Change{What: "leave"}, func(ctx context.Context) error {
+		g, err := f.gossip()
+		if err == nil {
+			err = g.Leave(ctx)
+		}
+		if err == nil && f.cfg.Leave != nil {
+			f.cfg.Leave()
+		}
+		return err
+	})
+}
+
+func (f *Front) changeVoters(
+	ctx context.Context, r *server.Request, m *pb.ChangeVotersRequest,
+) (*pb.ChangeVotersResponse, error) {
+	change := node.VoterChange{Add: m.GetAdd(), Remove: m.GetRemove(), AcceptLoss: m.GetAcceptLoss()}
+	if change == (node.VoterChange{}) && r.Err == nil {
+		r.Err = refusal.Bad("change", "missing", "", "one of add, remove, accept_loss with the name of a node")
+	}
+	c := service.Change{What: changeIn(m), Name: change.Add + change.Remove + change.AcceptLoss}
+	err := f.change(ctx, r, c, func(ctx context.Context) error {
+		limit, err := timeout(m.GetTimeout())
+		if err != nil {
+			return err
+		}
+		return f.node.ChangeVoters(ctx, change, limit)
+	})
+	return &pb.ChangeVotersResponse{Voters: f.voters()}, err
+}
+
+// changeIn returns the name of the field that is set in the oneof "change" of a request, or "".
+func changeIn(m proto.Message) string {
+	r := m.ProtoReflect()
+	if field := r.WhichOneof(r.Descriptor().Oneofs().ByName("change")); field != nil {
+		return string(field.Name())
+	}
+	return ""
+}
+
+// timeout converts the time that a change may take. 0 means the default.
+func timeout(d *durationpb.Duration) (time.Duration, error) {
+	return connectapi.Duration("timeout", d, time.Minute)
+}
+
+// council returns the council for changes that concern all members. It asks the others through their API.
+func (f *Front) council() (*cluster.Council, error) {
+	g, err := f.gossip()
+	if err != nil {
+		return nil, err
+	}
+	c := &cluster.Council{
+		Members: g, Logger: f.cfg.Server.Logger, Voters: func() []string { return f.voters().GetNames() },
+		Seen: func(name string) cluster.Seen { return seenIn(f.members(g), name) },
+	}
+	if f.cfg.Peer != nil {
+		c.Peer = func(m cluster.Member) cluster.Peer { return peer{f.cfg.Peer(m)} }
+	}
+	return c, nil
+}
+
+// peer is the API of another member.
+type peer struct {
+	api rpc.ClusterServiceClient
+}
+
+func (p peer) Seen(ctx context.Context, name string) (cluster.Seen, error) {
+	res, err := p.api.Members(ctx, connect.NewRequest(&pb.MembersRequest{}))
+	if err != nil {
+		return cluster.Seen{}, err
+	}
+	return seenIn(res.Msg, name), nil
+}
+
+func (p peer) Forget(ctx context.Context, name string) error {
+	_, err := p.api.Forget(ctx, connect.NewRequest(&pb.ForgetRequest{Name: name, Local: true}))
+	return err
+}
+
+func (p peer) Keys(ctx context.Context, c cluster.KeyChange) ([]string, error) {
+	req := &pb.GossipKeysRequest{Local: true}
+	switch {
+	case c.Install != nil:
+		req.Change = &pb.GossipKeysRequest_Install{Install: base64.StdEncoding.EncodeToString(c.Install)}
+	case c.Use != "":
+		req.Change = &pb.GossipKeysRequest_Use{Use: c.Use}
+	case c.Remove != "":
+		req.Change = &pb.GossipKeysRequest_Remove{Remove: c.Remove}
+	}
+	res, err := p.api.GossipKeys(ctx, connect.NewRequest(req))
+	if err != nil || len(res.Msg.GetNodes()) == 0 {
+		return nil, err
+	}
+	return res.Msg.GetNodes()[0].GetIds(), nil
+}
+
+// seenIn returns what an answer says about a member.
+func seenIn(m *pb.MembersResponse, name string) cluster.Seen {
+	seen := cluster.Seen{Voter: slices.Contains(m.GetVoters().GetNames(), name)}
+	for _, p := range m.GetMembers() {
+		if p.GetName() == name {
+			seen.Status, seen.Connected = p.GetStatus(), p.GetConnected()
+		}
+	}
+	return seen
+}
+
+func (f *Front) forget(ctx context.Context, r *server.Request, m *pb.ForgetRequest) (*pb.ForgetResponse, error) {
+	answer := &pb.ForgetResponse{Nodes: []string{f.node.Status().Name}}
+	return answer, f.change(ctx, r, service.Change{What: "forget", Name: m.GetName()}, func(ctx context.Context) error {
+		council, err := f.council()
+		switch {
+		case err != nil:
+		case m.GetName() == "":
+			err = refusal.Bad("name", "missing", "string", "the name of a member")
+		case m.GetLocal(): // another node has asked all members before
+			err = council.ForgetHere(m.GetName())
+		default:
+			answer.Nodes, err = council.Forget(ctx, m.GetName())
+		}
+		return err
+	})
+}
+
+// identity returns the fingerprint key and the policy. On a loopback address without TLS everybody may have them,
+// because anybody there can ask about every token anyway. A development node adds the key of its issuer.
+func (f *Front) identity(context.Context, *server.Request, *pb.IdentityRequest) (*pb.IdentityResponse, error) {
+	if f.cfg.Identity == nil {
+		return nil, refusal.ErrNoIdentity
+	}
+	m := f.cfg.Identity()
+	inForce := *f.node.Policy()
+	inForce.Unused = f.node.Unused()
+	policy, err := json.Marshal(inForce)
+	if err != nil {
+		return nil, err
+	}
+	m.Policy, m.Slack = policy, durationpb.New(f.node.Slack())
+	if ring := f.node.Ring(); !ring.Single() {
+		if m.Ring, err = ring.MarshalBinary(); err != nil {
+			return nil, err
+		}
+	}
+	return m, nil
+}

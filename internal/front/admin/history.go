@@ -1,0 +1,242 @@
+package admin
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/binary"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/audit"
+	"github.com/revokd/revokd/internal/connectapi"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/server"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+)
+
+// Limits of Audit.
+const (
+	usualLines      = 100 // default number of lines in an answer
+	fingerprintSize = 16
+	maxFingerprints = 16_384
+	maxCursor       = 16 << 10 // bytes of AuditRequest.before
+)
+
+// searchAudit searches the audits of all nodes and joins the lines. Each node has recorded its own callers.
+func (f *Front) searchAudit(ctx context.Context, r *server.Request, m *pb.AuditRequest) (*pb.AuditResponse, error) {
+	switch {
+	case m.GetMost() == 0:
+		m.Most = usualLines
+	case m.GetMost() < 0 || m.GetMost() > audit.MaxFound:
+		return nil, refusal.Bad("most", "out_of_range", "integer", "1 to 1000")
+	}
+	if err := f.toFingerprints(ctx, r.Caller, m); err != nil {
+		return nil, err
+	}
+	if m.GetLocal() {
+		return f.auditHere(ctx, m)
+	}
+	at, err := parseCursor(m.GetBefore())
+	if err != nil {
+		return nil, err
+	}
+	self := f.node.Status().Name
+	own, err := f.auditHere(ctx, at.request(m, self))
+	if err != nil {
+		return nil, err
+	}
+	found := &pb.AuditResponse{}
+	parts := []*part{{node: self, AuditResponse: own}}
+	ask := func(ctx context.Context, name string, api rpc.ClusterServiceClient) (*pb.AuditResponse, error) {
+		res, err := api.Audit(ctx, connect.NewRequest(at.request(m, name)))
+		if err != nil {
+			return nil, err
+		}
+		return res.Msg, nil
+	}
+	for _, other := range askAll(ctx, f, ask) {
+		if other.err != nil {
+			found.Silent = append(found.Silent, &pb.NodeStatus{Name: other.node, Error: silence(other.err)})
+			continue
+		}
+		parts = append(parts, &part{node: other.node, AuditResponse: other.answer})
+	}
+	join(found, parts, at, int(m.GetMost()))
+	return found, nil
+}
+
+// toFingerprints replaces the names in a request by fingerprints.
+func (f *Front) toFingerprints(ctx context.Context, by *access.Caller, m *pb.AuditRequest) error {
+	given := m.GetFingerprints()
+	if len(given)%fingerprintSize != 0 || len(given) > maxFingerprints*fingerprintSize {
+		return refusal.Bad("fingerprints", "out_of_range", "bytes", "16 bytes each, at most 16384")
+	}
+	if m.GetMatch() == nil && m.GetWho() == nil {
+		return nil
+	}
+	if m.GetMatch() != nil && m.GetWho() != nil || len(given) > 0 {
+		return refusal.Bad("who", "conflict", "", "one of match, who and fingerprints")
+	}
+	r, err := f.cfg.Writer.Resolve(ctx, by, new(connectapi.Named(m.GetMatch(), m.GetWho())))
+	if err != nil {
+		return err
+	}
+	for _, match := range append(r.Also, r.Match) {
+		for _, p := range f.node.Fingerprints(match) {
+			m.Fingerprints = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(m.Fingerprints, p.Hi), p.Lo)
+		}
+	}
+	if len(m.GetFingerprints()) > maxFingerprints*fingerprintSize {
+		return refusal.Bad("who.issuer", "missing", "", "an issuer, because there are too many to look for")
+	}
+	m.Match, m.Who = nil, nil
+	return nil
+}
+
+// auditHere searches the audit of this node.
+func (f *Front) auditHere(ctx context.Context, m *pb.AuditRequest) (*pb.AuditResponse, error) {
+	answer := &pb.AuditResponse{}
+	if f.cfg.Audit == nil || m.GetBefore() == atEnd {
+		return answer, nil
+	}
+	q := audit.Query{Who: m.GetCaller(), Outcomes: m.GetOutcomes(), Most: int(m.GetMost())}
+	var err error
+	if q.Before, err = audit.ParseMark(m.GetBefore()); err != nil {
+		return nil, errCursor
+	}
+	for _, t := range []struct {
+		field string
+		given *timestamppb.Timestamp
+		to    *time.Time
+	}{{"from", m.GetFrom(), &q.From}, {"until", m.GetUntil(), &q.Until}} {
+		if t.given != nil {
+			if *t.to = t.given.AsTime(); t.given.CheckValid() != nil {
+				return nil, refusal.Bad(t.field, "out_of_range", "time", "a time between the years 1 and 9999")
+			}
+		}
+	}
+	for p := range slices.Chunk(m.GetFingerprints(), fingerprintSize) {
+		q.Matches = append(q.Matches, [fingerprintSize]byte(p))
+	}
+	found, err := f.cfg.Audit.Search(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	self := f.node.Status().Name
+	for _, e := range found.Entries {
+		line := &pb.AuditLine{Node: self, Line: e.Line, Time: timestamppb.New(e.Time), Place: e.At.String()}
+		answer.Lines = append(answer.Lines, line)
+	}
+	if !found.Next.IsZero() {
+		answer.Next = found.Next.String()
+	}
+	if !found.Back.IsZero() {
+		answer.Back = timestamppb.New(found.Back)
+	}
+	return answer, nil
+}
+
+// atEnd is the mark of a node that has no older lines.
+const atEnd = "end"
+
+var errCursor = refusal.Bad("before", "malformed", "string", "the next of another answer")
+
+// cursor says where a search of all nodes goes on.
+type cursor struct {
+	Until time.Time         // of the last line that was shown: nodes without a mark go on there
+	Nodes map[string]string // marks in the audits of nodes
+}
+
+func parseCursor(text string) (p cursor, err error) {
+	if text == "" {
+		return p, nil
+	}
+	b, err := base64.RawURLEncoding.DecodeString(text)
+	if len(text) > maxCursor || err != nil || json.Unmarshal(b, &p) != nil {
+		return p, errCursor
+	}
+	return p, nil
+}
+
+func (p cursor) String() string {
+	b, _ := json.Marshal(p) // a time of the audit and texts can always be encoded
+	return base64.RawURLEncoding.EncodeToString(b)
+}
+
+// request returns the request for one node.
+func (p cursor) request(m *pb.AuditRequest, node string) *pb.AuditRequest {
+	one := proto.CloneOf(m)
+	one.Local, one.Before = true, p.Nodes[node]
+	next := p.Until.Add(time.Microsecond)
+	if one.GetBefore() == "" && !p.Until.IsZero() && (m.GetUntil() == nil || next.Before(m.GetUntil().AsTime())) {
+		one.Until = timestamppb.New(next)
+	}
+	return one
+}
+
+// part is what one node has found.
+type part struct {
+	node string
+	*pb.AuditResponse
+	used int // lines that are in the answer
+}
+
+// head returns the time of the next line. If the node has not searched further, wall is true. Then no older line of another node may follow.
+func (p *part) head() (t time.Time, wall bool) {
+	if p.used < len(p.GetLines()) {
+		return p.GetLines()[p.used].GetTime().AsTime(), false
+	}
+	if p.GetNext() == "" {
+		return time.Time{}, false
+	}
+	return p.GetBack().AsTime(), true
+}
+
+// join puts the newest lines of all parts into the answer. The lines of one node stay in its order.
+func join(found *pb.AuditResponse, parts []*part, from cursor, most int) {
+	next := cursor{Until: from.Until, Nodes: map[string]string{}}
+	for len(found.GetLines()) < most {
+		var newest *part
+		var when time.Time
+		stop := false
+		for _, p := range parts {
+			if t, wall := p.head(); !t.IsZero() && (newest == nil || t.After(when)) {
+				newest, when, stop = p, t, wall
+			}
+		}
+		if newest == nil {
+			break
+		}
+		if found.Back = timestamppb.New(when); stop {
+			break
+		}
+		found.Lines = append(found.Lines, newest.GetLines()[newest.used])
+		newest.used++
+		next.Until = when
+	}
+	more := false
+	for _, p := range parts {
+		switch {
+		case p.used == len(p.GetLines()) && p.GetNext() == "":
+			next.Nodes[p.node] = atEnd
+			continue
+		case p.used == len(p.GetLines()):
+			next.Nodes[p.node] = p.GetNext()
+		case p.used > 0:
+			next.Nodes[p.node] = p.GetLines()[p.used-1].GetPlace()
+		case from.Nodes[p.node] != "":
+			next.Nodes[p.node] = from.Nodes[p.node]
+		}
+		more = true
+	}
+	if more {
+		found.Next = next.String()
+	}
+}

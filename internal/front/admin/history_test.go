@@ -1,0 +1,78 @@
+package admin
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// Whatever the nodes find, and wherever they stop, each line is shown once and in order.
+func TestJoin(t *testing.T) {
+	for seed := range uint64(300) {
+		r := rand.New(rand.NewPCG(seed, 0))
+		nodes, total := map[string][]int{}, 0
+		for i := range 1 + r.IntN(4) {
+			at := 1000
+			for range r.IntN(30) {
+				at -= 1 + r.IntN(20)
+				nodes[fmt.Sprint("n", i)] = append(nodes[fmt.Sprint("n", i)], at)
+				total++
+			}
+		}
+		time := func(i int) *timestamppb.Timestamp { return &timestamppb.Timestamp{Seconds: int64(i)} }
+		// search answers as a node does: with at most as many lines as asked for, or fewer if it has read enough.
+		search := func(node, before string, until, most int) *revokdv1.AuditResponse {
+			lines, from, m := nodes[node], 0, &revokdv1.AuditResponse{}
+			if before != "" {
+				fmt.Sscan(before, &from)
+			}
+			for from < len(lines) && until > 0 && lines[from] > until {
+				from++
+			}
+			for i := from; i < len(lines) && before != atEnd; i++ {
+				m.Back = time(lines[i])
+				if len(m.GetLines()) == most || i > from && r.IntN(5) == 0 {
+					m.Next = fmt.Sprint(i)
+					break
+				}
+				m.Lines = append(m.Lines, &revokdv1.AuditLine{Node: node, Time: time(lines[i]), Place: fmt.Sprint(i + 1)})
+			}
+			return m
+		}
+		seen, last, before := 0, 1001, ""
+		for pages := 0; ; pages++ {
+			from, err := parseCursor(before)
+			if err != nil || pages > 1000 {
+				t.Fatal(seed, err)
+			}
+			var parts []*part
+			for node := range nodes {
+				until := 0
+				if from.Nodes[node] == "" && !from.Until.IsZero() {
+					until = int(from.Until.Unix())
+				}
+				parts = append(parts, &part{node: node, AuditResponse: search(node, from.Nodes[node], until, 7)})
+			}
+			found := &revokdv1.AuditResponse{}
+			join(found, parts, from, 7)
+			for _, l := range found.GetLines() {
+				if at := int(l.GetTime().GetSeconds()); at > last {
+					t.Fatalf("seed %d: %d after %d", seed, at, last)
+				} else {
+					last = at
+				}
+				seen++
+			}
+			if before = found.GetNext(); before == "" {
+				break
+			}
+		}
+		if seen != total {
+			t.Errorf("seed %d: %d lines of %d", seed, seen, total)
+		}
+	}
+}

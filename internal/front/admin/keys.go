@@ -1,0 +1,105 @@
+package admin
+
+import (
+	"context"
+	"encoding/base64"
+	"strconv"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/revokd/revokd/cluster"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/node"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+)
+
+// gossipKeys lists or changes the gossip keys. The audit gets the id of a key, and never the key.
+func (f *Front) gossipKeys(ctx context.Context, r *server.Request, m *pb.GossipKeysRequest) (*pb.GossipKeysResponse, error) {
+	change := cluster.KeyChange{Use: m.GetUse(), Remove: m.GetRemove()}
+	c := service.Change{What: changeIn(m), Name: change.Use + change.Remove}
+	key, malformed := base64.StdEncoding.DecodeString(m.GetInstall())
+	if m.GetInstall() != "" && malformed == nil {
+		change.Install, c.Name = key, cluster.KeyID(key)
+	}
+	var done []cluster.NodeKeys
+	err := f.change(ctx, r, c, func(ctx context.Context) error {
+		council, err := f.council()
+		switch {
+		case err != nil:
+		case malformed != nil:
+			err = refusal.Bad("install", "malformed", "string", "16, 24 or 32 random bytes in base64")
+		case m.GetLocal():
+			err = council.Members.ChangeKeys(change)
+			done = append(done, council.Keys())
+		default:
+			done, err = council.ChangeKeys(ctx, change)
+		}
+		return err
+	})
+	answer := new(pb.GossipKeysResponse)
+	for _, k := range done {
+		keys := &pb.GossipKeysResponse_NodeKeys{Node: k.Node, Ids: k.IDs}
+		if k.Err != nil {
+			keys.Error = k.Err.Error()
+		}
+		answer.Nodes = append(answer.Nodes, keys)
+	}
+	return answer, err
+}
+
+// fingerprintKeys lists or changes the fingerprint keys. A call never contains a key. The node makes it, and the others
+// receive it in their sessions.
+func (f *Front) fingerprintKeys(
+	ctx context.Context, r *server.Request, asked *pb.FingerprintKeysRequest,
+) (*pb.FingerprintKeysResponse, error) {
+	c := service.Change{What: changeIn(asked), Name: asked.GetUse() + asked.GetDrop()}
+	err := f.change(ctx, r, c, func(ctx context.Context) error {
+		limit, err := timeout(asked.GetTimeout())
+		if err != nil || c.What == "" {
+			return err
+		}
+		change, err := keyChange(asked)
+		if err != nil {
+			return err
+		}
+		return f.node.ChangeKeys(ctx, change, limit)
+	})
+	if err != nil {
+		return nil, err
+	}
+	f.node.Recount()
+	m := &pb.FingerprintKeysResponse{}
+	for _, k := range f.node.Keys() {
+		key := &pb.FingerprintKey{Id: k.ID.String(), InUse: k.Primary, Records: uint64(k.Records)}
+		if !k.LiveUntil.IsZero() {
+			key.LiveUntil = timestamppb.New(k.LiveUntil)
+		}
+		m.Keys = append(m.Keys, key)
+	}
+	return m, nil
+}
+
+func keyChange(m *pb.FingerprintKeysRequest) (c node.KeyChange, err error) {
+	id := func(field, text string) (revocation.KeyID, error) {
+		v, err := strconv.ParseUint(text, 16, 64)
+		if err != nil || len(text) != 16 || v == 0 {
+			return 0, refusal.Bad(field, "malformed", "string", "the id of a key: 16 hex digits")
+		}
+		return revocation.KeyID(v), nil
+	}
+	switch change := m.GetChange().(type) {
+	case *pb.FingerprintKeysRequest_Add:
+		if !change.Add {
+			return c, refusal.Bad("add", "malformed", "boolean", "true")
+		}
+		c.New = true
+	case *pb.FingerprintKeysRequest_Use:
+		c.Use, err = id("use", change.Use)
+	case *pb.FingerprintKeysRequest_Drop:
+		c.Drop, err = id("drop", change.Drop)
+	}
+	return c, err
+}

@@ -1,0 +1,166 @@
+package admin
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/server"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+)
+
+// An hour of samples.
+const (
+	sampleEvery = 10 * time.Second
+	sampleCount = 360
+)
+
+// loads remembers what the node has done in the last hour, for people who have no Prometheus. It reads the counters of the metrics, so calls take no longer.
+type loads struct {
+	mu      sync.Mutex
+	last    totals // at the end of the last sample
+	samples []*pb.LoadSample
+}
+
+// totals are counters since the start.
+type totals struct {
+	at                                    time.Time
+	checks, refused, unknown, revocations uint64
+	checkTimes, writeTimes                times
+	memory                                int64
+}
+
+// times is a histogram: the number of calls by the upper bound of their time in seconds.
+type times map[float64]uint64
+
+// Sample ends a period of the load. The first call only begins one.
+func (f *Front) Sample(now time.Time) {
+	l, next, records := &f.loads, totalsOf(f.cfg.Recent), f.node.Status()
+	next.at, next.revocations = now, records.Writes.Revoked+records.Writes.Covered+records.Writes.Unblocked
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	last := l.last
+	if l.last = next; last.at.IsZero() {
+		return
+	}
+	sample := &pb.LoadSample{
+		Until: timestamppb.New(now), Period: durationpb.New(now.Sub(last.at)),
+		Checks: next.checks - last.checks, Refused: next.refused - last.refused, Unknown: next.unknown - last.unknown,
+		Revocations: next.revocations - last.revocations, Records: int64(records.Table.Items), MemoryBytes: next.memory,
+	}
+	sample.CheckP50, sample.CheckP99 = next.checkTimes.since(last.checkTimes)
+	sample.RevocationP50, sample.RevocationP99 = next.writeTimes.since(last.writeTimes)
+	if len(l.samples) == sampleCount {
+		l.samples = slices.Delete(l.samples, 0, 1)
+	}
+	l.samples = append(l.samples, sample)
+}
+
+func (l *loads) list() []*pb.LoadSample {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.samples)
+}
+
+// totalsOf adds up the metrics of all fronts.
+func totalsOf(recent prometheus.Gatherer) totals {
+	t := totals{checkTimes: times{}, writeTimes: times{}}
+	families, _ := recent.Gather() // what could not be read is missing in both totals of a sample
+	for _, f := range families {
+		for _, metric := range f.GetMetric() {
+			labels := map[string]string{}
+			for _, l := range metric.GetLabel() {
+				labels[l.GetName()] = l.GetValue()
+			}
+			var into times
+			n := uint64(metric.GetCounter().GetValue())
+			switch f.GetName() {
+			case "revokd_checks_total":
+				t.answered(labels["verdict"], n)
+			case "revokd_gateway_answer_seconds":
+				into = t.checkTimes
+			case "revokd_api_request_seconds":
+				switch labels["method"] {
+				case rpc.RevocationServiceCheckProcedure, rpc.RevocationServiceCheckBatchProcedure:
+					into = t.checkTimes
+				case rpc.RevocationServiceRevokeProcedure, rpc.RevocationServiceRevokeBatchProcedure,
+					rpc.RevocationServiceBlockProcedure, rpc.RevocationServiceUnblockProcedure:
+					into = t.writeTimes
+				}
+			case "process_resident_memory_bytes":
+				t.memory = int64(metric.GetGauge().GetValue())
+			}
+			if into == nil {
+				continue
+			}
+			before := uint64(0)
+			for _, b := range metric.GetHistogram().GetBucket() {
+				into[b.GetUpperBound()] += b.GetCumulativeCount() - before
+				before = b.GetCumulativeCount()
+			}
+		}
+	}
+	return t
+}
+
+// answered counts answers about tokens.
+func (t *totals) answered(verdict string, n uint64) {
+	switch verdict {
+	case "revoked":
+		t.refused += n
+	case "unknown":
+		t.unknown += n
+	}
+	t.checks += n
+}
+
+// since returns the median and the 99th percentile of the calls after an earlier state, or nil if there were none.
+func (t times) since(before times) (p50, p99 *durationpb.Duration) {
+	calls := uint64(0)
+	for bound, n := range t {
+		calls += n - before[bound]
+	}
+	if calls == 0 {
+		return nil, nil
+	}
+	sum := uint64(0)
+	for _, bound := range slices.Sorted(maps.Keys(t)) {
+		sum += t[bound] - before[bound]
+		within := durationpb.New(time.Duration(bound * float64(time.Second)))
+		if p50 == nil && 2*sum >= calls {
+			p50 = within
+		}
+		if 100*sum >= 99*calls {
+			return p50, within
+		}
+	}
+	return p50, p50
+}
+
+// load returns the samples of this node, or asks another one for its own.
+func (f *Front) load(ctx context.Context, _ *server.Request, m *pb.LoadRequest) (*pb.LoadResponse, error) {
+	self := f.node.Status().Name
+	if name := m.GetNode(); name != "" && name != self {
+		api, err := f.api(name)
+		if err != nil {
+			return nil, err
+		}
+		ctx, cancel := context.WithTimeout(ctx, nodePatience)
+		defer cancel()
+		res, err := api.Load(ctx, connect.NewRequest(&pb.LoadRequest{}))
+		if err != nil {
+			return nil, refusal.Because(refusal.ErrSilent, name+": "+silence(err))
+		}
+		return res.Msg, nil
+	}
+	return &pb.LoadResponse{Node: self, Samples: f.loads.list()}, nil
+}

@@ -1,0 +1,143 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/cluster"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/server"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+)
+
+// nodePatience is how long a question waits for a node that does not answer.
+const nodePatience = 2 * time.Second
+
+// reply is the answer of another node.
+type reply[T any] struct {
+	node   string
+	answer T
+	err    error
+}
+
+// question asks the member with a name.
+type question[T any] func(ctx context.Context, name string, api rpc.ClusterServiceClient) (T, error)
+
+// askAll asks all other members at the same time, except those that have left. It does not wait for dead ones.
+func askAll[T any](ctx context.Context, f *Front, call question[T]) []reply[T] {
+	g := f.node.Gossip()
+	if g == nil || f.cfg.Peer == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, nodePatience)
+	defer cancel()
+	var list []reply[T]
+	members, self := g.Members(), f.node.Status().Name
+	for _, m := range members {
+		if m.Name != self && m.Status != cluster.Left {
+			list = append(list, reply[T]{node: m.Name})
+		}
+	}
+	var asking sync.WaitGroup
+	for i := range list {
+		one := &list[i]
+		api, err := f.api(one.node)
+		if one.err = err; err == nil {
+			asking.Go(func() { one.answer, one.err = call(ctx, one.node, api) })
+		}
+	}
+	asking.Wait()
+	return list
+}
+
+// api returns the API of another member that is not dead.
+func (f *Front) api(name string) (rpc.ClusterServiceClient, error) {
+	g, err := f.gossip()
+	if err != nil {
+		return nil, err
+	}
+	for _, m := range g.Members() {
+		switch {
+		case m.Name != name:
+		case m.Status == cluster.Dead || m.Status == cluster.Left || f.cfg.Peer == nil:
+			return nil, refusal.Because(refusal.ErrSilent, fmt.Sprintf("the members have declared it %s", m.Status))
+		default:
+			return f.cfg.Peer(m), nil
+		}
+	}
+	return nil, refusal.Bad("node", "missing", "string", "the name of a member")
+}
+
+// silence says why a node has not answered.
+func silence(err error) string {
+	if r := refusal.Of(err); r.Cause == refusal.ErrSilent && r.Limit != "" {
+		return r.Limit
+	}
+	switch connect.CodeOf(err) {
+	case connect.CodeUnimplemented:
+		return "it runs an earlier release"
+	case connect.CodeDeadlineExceeded:
+		return fmt.Sprintf("no answer within %s", nodePatience)
+	case connect.CodePermissionDenied, connect.CodeUnauthenticated:
+		return "it does not accept the certificate of this node"
+	}
+	return "it cannot be reached"
+}
+
+// nodes returns the status of this node and of all others.
+func (f *Front) nodes(ctx context.Context, _ *server.Request, asked *pb.NodesRequest) (*pb.NodesResponse, error) {
+	own := f.ownStatus()
+	m := &pb.NodesResponse{Nodes: []*pb.NodeStatus{{Name: own.GetNode(), Status: own}}}
+	if asked.GetLocal() {
+		return m, nil
+	}
+	for _, other := range askAll(ctx, f, statusOf) {
+		if other.err != nil {
+			other.answer = &pb.NodeStatus{Error: silence(other.err)}
+		}
+		other.answer.Name = other.node
+		m.Nodes = append(m.Nodes, other.answer)
+	}
+	return m, nil
+}
+
+func statusOf(ctx context.Context, _ string, api rpc.ClusterServiceClient) (*pb.NodeStatus, error) {
+	res, err := api.Nodes(ctx, connect.NewRequest(&pb.NodesRequest{Local: true}))
+	if connect.CodeOf(err) == connect.CodeUnimplemented {
+		return byMembers(ctx, api)
+	}
+	if err != nil || len(res.Msg.GetNodes()) != 1 {
+		return nil, errors.Join(refusal.ErrSilent, err)
+	}
+	return res.Msg.GetNodes()[0], nil
+}
+
+// byMembers returns what a node of an earlier release says about itself among the members.
+func byMembers(ctx context.Context, api rpc.ClusterServiceClient) (*pb.NodeStatus, error) {
+	res, err := api.Members(ctx, connect.NewRequest(&pb.MembersRequest{}))
+	if err != nil {
+		return nil, err
+	}
+	for _, m := range res.Msg.GetMembers() {
+		if !m.GetSelf() {
+			continue
+		}
+		voters := res.Msg.GetVoters()
+		st := &pb.StatusResponse{
+			Node: m.GetName(), Version: m.GetVersion(), Epoch: m.GetEpoch(), Records: int64(m.GetRecords()),
+			Ready:       m.GetState() == cluster.Ready.String(),
+			Replication: &pb.ReplicationStatus{VotersNumber: voters.GetNumber(), Voters: voters.GetNames()},
+		}
+		if !st.GetReady() {
+			st.WaitingFor = []string{"it is " + m.GetState()}
+		}
+		return &pb.NodeStatus{Status: st}, nil
+	}
+	return nil, refusal.ErrSilent
+}

@@ -1,0 +1,76 @@
+package oauth
+
+import (
+	"encoding/json"
+	"net/http"
+	"strings"
+
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/token"
+)
+
+// introspect answers a resource server that does not verify tokens itself.
+func (f *Front) introspect(w http.ResponseWriter, r *http.Request) {
+	req, q := server.RequestOf(r.Context()), service.Question{After: r.Header[server.HeaderAfter]}
+	form, err := req.Body.Form()
+	if err == nil {
+		q.Token, err = server.OnlyValue(form, "token")
+	}
+	if err != nil {
+		req.Done(err)
+		refuse(w, refusal.Of(err), "invalid_request")
+		return
+	}
+	a := f.checker.Check(r.Context(), q)
+	switch req.Done(a.Err); a.Status {
+	case service.Active:
+		answer(w, http.StatusOK, describe(a.Token))
+	case service.Unknown:
+		unavailable(w)
+	default:
+		answer(w, http.StatusOK, map[string]any{"active": false})
+	}
+}
+
+// echoed are the members of a token that its introspection shows.
+var echoed = []string{"iss", "sub", "aud", "exp", "iat", "nbf", "jti", "cnf", "act"}
+
+// describe returns the answer about an active token.
+func describe(t *token.Token) map[string]any {
+	answer := map[string]any{"active": true, "token_type": "Bearer"}
+	var claims map[string]json.RawMessage
+	if json.Unmarshal([]byte(t.Payload), &claims) != nil { // the verifier has read it before
+		return answer
+	}
+	for _, name := range echoed {
+		if v, ok := claims[name]; ok {
+			answer[name] = v
+		}
+	}
+	if client, ok := t.Claims.Find("client_id").AsString(); ok {
+		answer["client_id"] = client
+	}
+	for _, name := range []string{"scope", "scp"} {
+		if scope := words(claims[name]); scope != "" {
+			answer["scope"] = scope
+			break
+		}
+	}
+	var bound struct{ JKT string }
+	if json.Unmarshal(claims["cnf"], &bound) == nil && bound.JKT != "" { // RFC 9449, section 6.2
+		answer["token_type"] = "DPoP"
+	}
+	return answer
+}
+
+// words reads a text of words, or an array of them.
+func words(b json.RawMessage) string {
+	var one string
+	var many []string
+	if json.Unmarshal(b, &one) != nil && json.Unmarshal(b, &many) == nil {
+		one = strings.Join(many, " ")
+	}
+	return one
+}

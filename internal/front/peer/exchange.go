@@ -1,0 +1,144 @@
+// Package peer is the front for other replicas: the sessions of nodes and clients, and the filter and the lookups of
+// clients that hold no table.
+//
+// # Goroutines
+//
+// The handler of Exchange reads its session. A second goroutine ends the session when the server stops.
+package peer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"sync"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/connectapi"
+	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/node"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+)
+
+// Headers of Exchange that name the caller.
+const (
+	HeaderNode   = "Revokd-Node"
+	HeaderClient = "Revokd-Client"
+	headerFinds  = "Revokd-Finds" // set by client replicas that find the user in whichever claim has it
+)
+
+// sendTimeout is how long a peer may take to accept a message.
+const sendTimeout = 10 * time.Second
+
+// renewEvery is how often the deadline for sending is renewed. Each renewal wakes the goroutine of the connection.
+const renewEvery = time.Second
+
+// Front answers other replicas.
+type Front struct {
+	server  *server.Server
+	node    *node.Node
+	filters server.Slots
+}
+
+// New returns a Front.
+func New(s *server.Server, n *node.Node) *Front {
+	return &Front{server: s, node: n, filters: make(server.Slots, filterSends)}
+}
+
+// Routes implements [server.Front].
+func (f *Front) Routes() []server.Route {
+	return []server.Route{
+		connectapi.Stream(f.server, rpc.ReplicationServiceExchangeProcedure, access.Followers, f.exchange),
+		connectapi.Unary(f.server, rpc.ReplicationServiceLookupProcedure, access.Followers, f.lookup),
+		{Path: "/filter", Method: http.MethodGet, Roles: access.Followers, Handler: f.filter},
+	}
+}
+
+// mayExchange compares the name of a caller with its certificate. A node must use the name in the certificate. A client
+// may use any name, because several processes may share a certificate.
+func mayExchange(caller *access.Caller, peer node.SessionPeer) error {
+	if peer.Name == "" || len(peer.Name) > 64 {
+		return refusal.Bad(HeaderNode, "missing", "", "the name of the calling node, 1 to 64 bytes")
+	}
+	if caller != nil && !peer.Client && (caller.Role != pki.RoleNode || caller.Name != peer.Name) {
+		wrong := refusal.Bad(HeaderNode, "not_allowed", "", "the name in a node's certificate")
+		return fmt.Errorf("%w: %w", refusal.ErrRole, wrong)
+	}
+	return nil
+}
+
+// exchange holds a session with another replica.
+func (f *Front) exchange(ctx context.Context, stream *connect.BidiStream[pb.ExchangeMessage, pb.ExchangeMessage]) error {
+	call := server.RequestOf(ctx)
+	peer := node.SessionPeer{Name: call.Header.Get(HeaderNode)}
+	if name := call.Header.Get(HeaderClient); name != "" {
+		peer = node.SessionPeer{Name: name, Client: true, Earlier: call.Header.Get(headerFinds) == ""}
+	}
+	if err := mayExchange(call.Caller, peer); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go func() { // ends with the handler, because of ctx
+		select {
+		case <-f.server.Stopping():
+			cancel(refusal.ErrStopping)
+		case <-ctx.Done():
+		}
+	}()
+	_ = call.Control.SetReadDeadline(time.Time{})
+	_ = call.Control.SetWriteDeadline(time.Time{})
+	// This sends the headers, so that the other side knows that the session has begun.
+	if err := stream.Send(&pb.ExchangeMessage{}); err != nil {
+		return err
+	}
+	err := f.node.Session(ctx, &session{call: call, stream: stream}, peer)
+	_ = call.Control.SetWriteDeadline(time.Now().Add(f.server.Limits.Read)) // for the end of the stream
+	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, context.Canceled) {
+		return cause
+	}
+	return err
+}
+
+// session is the server's side of a session.
+type session struct {
+	call   *server.Request
+	stream *connect.BidiStream[pb.ExchangeMessage, pb.ExchangeMessage]
+	once   sync.Once
+	renew  time.Time // time when the deadline for sending must be renewed; used by Send
+}
+
+func (e *session) Send(message []byte) error {
+	if now := time.Now(); now.After(e.renew) {
+		_ = e.call.Control.SetWriteDeadline(now.Add(sendTimeout))
+		e.renew = now.Add(renewEvery)
+	}
+	return e.stream.Send(&pb.ExchangeMessage{Frames: message})
+}
+
+func (e *session) Receive() ([]byte, error) {
+	m, err := e.stream.Receive()
+	if err != nil {
+		return nil, err
+	}
+	e.call.Body.Release(e.call.Body.Take())
+	if len(m.GetFrames()) > replication.MaxMessage {
+		return nil, fmt.Errorf("%w: %d bytes", replication.ErrProtocol, len(m.GetFrames()))
+	}
+	return m.GetFrames(), nil
+}
+
+// Close ends both directions.
+func (e *session) Close() {
+	e.once.Do(func() {
+		_ = e.call.Control.SetReadDeadline(time.Unix(1, 0))
+		_ = e.call.Control.SetWriteDeadline(time.Unix(1, 0))
+	})
+}

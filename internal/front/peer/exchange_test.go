@@ -1,0 +1,37 @@
+package peer
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/node"
+)
+
+// A node must use the name in its certificate. Without TLS nobody is known, and nobody is refused.
+func TestMayExchange(t *testing.T) {
+	with := func(role pki.Role) *access.Caller {
+		return new((*access.Credentials)(nil).Certificate(pki.Identity{Cluster: "prod", Role: role, Name: "n1"}))
+	}
+	node1, reader := with(pki.RoleNode), with(pki.RoleSubscriber)
+	for _, c := range []struct {
+		caller *access.Caller
+		peer   node.SessionPeer
+		want   error
+	}{
+		{nil, node.SessionPeer{Name: "n1"}, nil},
+		{node1, node.SessionPeer{Name: "n1"}, nil},
+		{node1, node.SessionPeer{Name: "n2"}, refusal.ErrRole},
+		{reader, node.SessionPeer{Name: "n1"}, refusal.ErrRole},
+		{reader, node.SessionPeer{Name: "edge-7", Client: true}, nil},
+	} {
+		if err := mayExchange(c.caller, c.peer); !errors.Is(err, c.want) {
+			t.Errorf("%+v: %v, want %v", c.peer, err, c.want)
+		}
+	}
+	if err := mayExchange(node1, node.SessionPeer{}); err == nil {
+		t.Error("a peer without a name")
+	}
+}

@@ -1,0 +1,76 @@
+package peer
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"io"
+	"math"
+	"net/http"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/server"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+)
+
+const (
+	// filterSends is how many callers can receive a filter at the same time. Others retry, or ask another node.
+	filterSends = 16
+
+	fingerprintSize = 16
+	maxLookup       = 256
+)
+
+// filter sends a filter of all records; see view.Filtered. The parameter max_age limits its age.
+func (f *Front) filter(w http.ResponseWriter, r *http.Request) {
+	server.SendFile(w, r, func(out io.Writer) error {
+		maxAge, err := time.ParseDuration(cmp.Or(r.URL.Query().Get("max_age"), "0s"))
+		if err != nil {
+			return refusal.Bad("max_age", "malformed", "duration", "a duration such as 5s")
+		}
+		if !f.filters.Take() {
+			return refusal.ErrFilters
+		}
+		defer f.filters.Free()
+		filter, err := f.node.Filter(r.Context(), maxAge)
+		if err == nil {
+			_, err = filter.WriteTo(out)
+		}
+		return err
+	})
+}
+
+// lookup returns the records under fingerprints. A client sends only these keyed hashes, and no names.
+func (f *Front) lookup(ctx context.Context, _ *server.Request, asked *pb.LookupRequest) (*pb.LookupResponse, error) {
+	b := asked.GetFingerprints()
+	switch {
+	case len(b)%fingerprintSize != 0 || len(b) == 0 || len(b) > maxLookup*fingerprintSize:
+		return nil, refusal.Bad("fingerprints", "out_of_range", "bytes", "16 bytes each, 1 to 256")
+	case asked.GetKeyId() != uint64(f.node.KeyID()):
+		return nil, refusal.ErrOtherKey
+	}
+	list := make([]revocation.Fingerprint, 0, len(b)/fingerprintSize)
+	for ; len(b) > 0; b = b[fingerprintSize:] {
+		list = append(list, revocation.Fingerprint{Hi: binary.BigEndian.Uint64(b), Lo: binary.BigEndian.Uint64(b[8:])})
+	}
+	holds := f.node.Holds(ctx, asked.GetAfter()) // before the records
+	records, quorum, all, err := f.node.Lookup(list)
+	if err != nil {
+		return nil, err
+	}
+	m := &pb.LookupResponse{Holds: holds}
+	for _, r := range records {
+		m.Records, _ = r.AppendBinary(m.Records)
+	}
+	if quorum != math.MaxInt64 {
+		m.QuorumAge = durationpb.New(quorum)
+	}
+	if all != math.MaxInt64 {
+		m.AllAge = durationpb.New(all)
+	}
+	return m, nil
+}

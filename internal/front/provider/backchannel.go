@@ -1,0 +1,82 @@
+package provider
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"net/http"
+	"slices"
+
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
+)
+
+// BackchannelPath is where providers send logout tokens.
+const BackchannelPath = "/logout/backchannel"
+
+// logoutEvent is the member of events that makes a token a logout token.
+const logoutEvent = "http://schemas.openid.net/event/backchannel-logout"
+
+func (f *Front) readBackchannel(ctx context.Context, _ http.Header, body []byte) (service.Logout, error) {
+	raw, err := logoutTokenIn(body)
+	if err != nil {
+		return service.Logout{}, err
+	}
+	return f.checker.ReadLogout(ctx, raw, LogoutToken)
+}
+
+func logoutTokenIn(body []byte) (string, error) {
+	form, err := server.ParseForm(body)
+	if err != nil {
+		return "", err
+	}
+	return server.OnlyValue(form, "logout_token")
+}
+
+// LogoutToken is the [service.LogoutReader] for a logout token. It returns one order.
+func LogoutToken(t *token.Report, p *revocation.Policy, now int64) (l service.Logout, err error) {
+	var claims, events object
+	switch {
+	case !slices.Contains([]string{"", "jwt", "logout+jwt"}, t.Type):
+		return l, token.ErrType
+	case json.Unmarshal([]byte(t.Payload), &claims) != nil, json.Unmarshal(claims["events"], &events) != nil,
+		!bytes.HasPrefix(events[logoutEvent], []byte("{")):
+		return l, refusal.Bad("events", "malformed", "", "an object with the member "+logoutEvent+", an object too")
+	case claims["nonce"] != nil:
+		return l, refusal.Bad("nonce", "not_allowed", "", "an ID token has one, a logout token none")
+	case !isID(t.Claims.Lookup("jti")):
+		return l, refusal.Bad("jti", "missing", "", "")
+	}
+	issued, err := inForce(claims, now)
+	switch session := t.Claims.Lookup(revocation.DefaultSessionClaim); {
+	case err != nil:
+		return l, err
+	case isID(t.Claims.Lookup("sub")) && (t.Entry.LogoutUser || !isID(session)):
+		match, err := p.User(t.Claims)
+		return endUser(issued, now, match), err
+	case isID(session):
+		return endSession(p, session, min(issued, now), t.Issuer)
+	}
+	return l, refusal.Bad("sid", "missing", "", "sid, sub or both")
+}
+
+// isID reports whether a value can name a user, a session or a token.
+func isID(v revocation.Value) bool {
+	text, _ := v.AsString()
+	return text != "" || v.Kind() == revocation.KindInt
+}
+
+// answerBackchannel answers with 200, 400 or 503. Some providers take no other status for success.
+func answerBackchannel(w http.ResponseWriter, err error) {
+	if err == nil {
+		return
+	}
+	status, why := classify(err)
+	if status != http.StatusServiceUnavailable {
+		status = http.StatusBadRequest
+	}
+	refuse(w, status, why)
+}

@@ -1,0 +1,166 @@
+// Package provider is the front for identity providers that report logouts. Each kind of message has a file with a
+// [receiver]: OpenID Connect Back-Channel Logout 1.0, Universal Logout, and the events of Shared Signals.
+//
+// # What it promises
+//
+//   - The message says what is revoked, since when, and for how long. So a repeat changes nothing, no message has to be
+//     remembered, and a second try after a failure is as good as the first.
+//   - A message may lack what real providers leave out: typ, and exp while the message is young. A token of another
+//     kind is refused.
+//   - The audience does not matter if the signed token names the user. Universal Logout names the user outside of its
+//     token, so that token must be for this address.
+//   - A provider speaks for its own users, and for those of the issuers that the configuration names.
+//   - Success means that the logout is as durable as any write. A failure that may pass gets 503, because some
+//     providers try again.
+//   - Errors contain no value of a claim.
+package provider
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/service"
+)
+
+// receivers has one for each kind of message.
+var receivers = []receiver{
+	{BackchannelPath, (*Front).readBackchannel, answerBackchannel},
+	{UniversalPath, (*Front).readUniversal, answerUniversal},
+	{SignalsPath, (*Front).readSignals, answerSignals},
+}
+
+// receiver takes one kind of message.
+type receiver struct {
+	path string
+	// read verifies a message and returns what it asks for.
+	read func(f *Front, ctx context.Context, h http.Header, body []byte) (service.Logout, error)
+	// answer tells the provider the result. err is nil if the logout was carried out.
+	answer func(w http.ResponseWriter, err error)
+}
+
+// Front answers identity providers. It is also the collector of its metrics.
+type Front struct {
+	checker *service.Checker
+	writer  *service.Writer
+	*logoutStats
+}
+
+// New returns a Front.
+func New(c *service.Checker, w *service.Writer, clock func() time.Time, log hclog.Logger) *Front {
+	return &Front{c, w, newLogoutStats(clock, log)}
+}
+
+// Routes implements [server.Front].
+func (f *Front) Routes() (routes []server.Route) {
+	for _, r := range receivers {
+		routes = append(routes, server.Route{
+			Path: r.path, Method: http.MethodPost, Open: server.Signed,
+			MaxBody: server.MaxForm, Detached: true, Audit: r.path, Handler: f.handler(r),
+		})
+	}
+	return routes
+}
+
+func (f *Front) handler(kind receiver) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		ctx, req := r.Context(), server.RequestOf(r.Context())
+		var l service.Logout
+		body, err := io.ReadAll(r.Body)
+		if err == nil {
+			l, err = kind.read(f, ctx, r.Header, body)
+		}
+		if l.Issuer != nil {
+			req.Caller = access.Issuer(l.Issuer.Name)
+		}
+		if err != nil {
+			req.Refuse(ctx, err)
+		} else {
+			server.MarkAuthenticated(ctx)
+			err = f.applyLogout(ctx, req.Call, l, w.Header())
+		}
+		if req.Done(err) != nil {
+			f.refused(err)
+		}
+		kind.answer(w, err)
+	}
+}
+
+// applyLogout carries out a logout in the name of its provider. It adds Revokd-After to the header.
+func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Logout, h http.Header) error {
+	var all []service.Result
+	for orders := range slices.Chunk(l.Orders, service.MaxOrders) {
+		// A late logout is better than a lost one, so the write waits for the rate.
+		results, receipt, err := f.writer.Write(ctx, by, orders, service.Options{Patient: true})
+		if receipt.After != "" {
+			h.Add(server.HeaderAfter, receipt.After)
+		}
+		for _, r := range results {
+			err = cmp.Or(err, r.Err)
+		}
+		if all = append(all, results...); err != nil {
+			return err
+		}
+	}
+	if len(all) > 0 { // otherwise the event was no reason to log anybody out
+		f.done(l, all)
+	}
+	return nil
+}
+
+// onlyMatching leaves out the orders that match no token that the node has seen. If none is left, nobody would be
+// logged out.
+func (f *Front) onlyMatching(l service.Logout, err error) (service.Logout, error) {
+	if err != nil || len(l.Orders) == 0 {
+		return l, err
+	}
+	if l.Orders, err = f.writer.Matching(l.Orders); err == nil && len(l.Orders) == 0 {
+		err = errSubject
+	}
+	return l, err
+}
+
+// classify returns the status that Global Token Revocation has for an error, and a text for the provider.
+func classify(err error) (status int, why string) {
+	r := refusal.Of(err)
+	switch why = r.Message; {
+	case !r.Final():
+		return http.StatusServiceUnavailable, why
+	case errors.Is(err, errAddress):
+		return http.StatusForbidden, why
+	case errors.Is(err, errSubject), r.Kind == "lockout":
+		return http.StatusUnprocessableEntity, why
+	case r.Field == "token" && r.Cause != nil:
+		return http.StatusUnauthorized, r.Cause.Error()
+	}
+	return http.StatusBadRequest, why
+}
+
+// refuse answers with an error in the form of OAuth.
+func refuse(w http.ResponseWriter, status int, why string) {
+	body := map[string]string{"error": "invalid_request", "error_description": why}
+	switch status {
+	case http.StatusServiceUnavailable:
+		w.Header().Set("Retry-After", "1")
+		body = map[string]string{"error": "temporarily_unavailable"}
+	case http.StatusUnauthorized:
+		w.Header().Set("WWW-Authenticate", `Bearer error="invalid_token"`)
+	}
+	answer(w, status, body)
+}
+
+func answer(w http.ResponseWriter, status int, body map[string]string) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(body) // the provider has gone
+}

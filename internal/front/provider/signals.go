@@ -1,0 +1,119 @@
+package provider
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
+)
+
+// SignalsPath is where transmitters of Shared Signals push their events (RFC 8935).
+const SignalsPath = "/ssf/push"
+
+const eventPrefix = "https://schemas.openid.net/secevent/"
+
+// endingEvents end the tokens of their subject. A disabled account gets no new tokens, so nothing has to be lifted when
+// it is enabled again.
+var endingEvents = []string{
+	"caep/event-type/session-revoked", "caep/event-type/credential-change",
+	"risc/event-type/account-disabled", "risc/event-type/account-purged", "risc/event-type/sessions-revoked",
+	"risc/event-type/credential-compromise", "risc/event-type/account-credential-change-required",
+}
+
+type event struct {
+	Subject    *subject        `json:"subject"` // of older transmitters; others use sub_id of the token
+	Timestamp  json.RawMessage `json:"event_timestamp"`
+	ChangeType string          `json:"change_type"`
+}
+
+func (f *Front) readSignals(ctx context.Context, _ http.Header, body []byte) (service.Logout, error) {
+	return f.onlyMatching(f.checker.ReadLogout(ctx, string(body), signals))
+}
+
+// signals returns what the events in a token ask for. Most events ask for nothing.
+func signals(t *token.Report, p *revocation.Policy, now int64) (l service.Logout, err error) {
+	var claims, events object
+	switch {
+	case t.Type != "secevent+jwt":
+		return l, token.ErrType
+	case json.Unmarshal([]byte(t.Payload), &claims) != nil, json.Unmarshal(claims["events"], &events) != nil, len(events) == 0:
+		return l, refusal.Bad("events", "malformed", "", "an object with an event")
+	}
+	issued, err := issuedAt(claims, now)
+	if err != nil {
+		return l, err
+	}
+	for name, b := range events {
+		var e event
+		if json.Unmarshal(b, &e) != nil || string(b) == "null" {
+			return l, refusal.Bad("events", "malformed", "", "objects")
+		}
+		name, known := strings.CutPrefix(name, eventPrefix)
+		if !known || !slices.Contains(endingEvents, name) || e.ChangeType == "create" { // a new credential ends nothing
+			continue
+		}
+		if e.Subject == nil && (json.Unmarshal(claims["sub_id"], &e.Subject) != nil || e.Subject == nil) {
+			return l, refusal.Bad("sub_id", "missing", "", "an object")
+		}
+		when := issued
+		for _, stated := range []json.RawMessage{claims["toe"], e.Timestamp} {
+			if ms, ok := instant(stated); ok {
+				when = min(ms, issued) // an event cannot happen after its report
+			}
+		}
+		one, err := endSubject(t, *e.Subject, strings.HasSuffix(name, "/session-revoked"), p, when, now)
+		if err != nil {
+			return l, err
+		}
+		l.Orders, l.Ahead = append(l.Orders, one.Orders...), l.Ahead || one.Ahead
+	}
+	return l, nil
+}
+
+// endSubject ends a token, a session or a user. session says that the event is about one session.
+func endSubject(t *token.Report, s subject, session bool, p *revocation.Policy, when, now int64) (service.Logout, error) {
+	if session && s.Format == "opaque" {
+		s = subject{Session: &subject{ID: s.ID}}
+	}
+	switch {
+	case s.Format == "jwt_id" && !slices.Contains(speaksFor(t, p), s.Iss):
+		return service.Logout{}, errSubject
+	case s.Format == "jwt_id":
+		m, err := matchOf(p, s.Iss, "jti", s.JTI)
+		r := revocation.Request{Match: m, ExpiresAt: when + p.Settings(s.Iss).MaxTokenLifetime.Milliseconds()}
+		return service.Logout{Orders: []service.Order{order(service.ScopeToken, r)}}, err
+	case s.Session != nil && session && (s.User == nil || !t.Entry.LogoutUser):
+		return endSession(p, revocation.String(s.Session.ID), when, speaksFor(t, p)...)
+	case s.User != nil:
+		s = *s.User
+	}
+	matches, err := findUser(t, s, p)
+	return endUser(when, now, matches...), err
+}
+
+// answerSignals also accepts events about a user that no token names, because the transmitter could not mend that.
+func answerSignals(w http.ResponseWriter, err error) {
+	status, why := classify(err)
+	code := "invalid_request"
+	switch refusal.Of(err).Kind {
+	case "unknown_issuer":
+		code = "invalid_issuer"
+	case "signature", "unknown_key", "algorithm":
+		code = "invalid_key"
+	}
+	switch {
+	case err == nil || status == http.StatusUnprocessableEntity:
+		w.WriteHeader(http.StatusAccepted)
+	case status == http.StatusServiceUnavailable:
+		refuse(w, status, why)
+	default:
+		w.Header().Set("Content-Language", "en")
+		answer(w, http.StatusBadRequest, map[string]string{"err": code, "description": why})
+	}
+}

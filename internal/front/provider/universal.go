@@ -1,0 +1,76 @@
+package provider
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"net/http"
+	"slices"
+
+	"github.com/revokd/revokd/internal/bearer"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
+)
+
+// UniversalPath is where Okta asks for a Universal Logout (draft-parecki-oauth-global-token-revocation).
+const UniversalPath = "/global-token-revocation"
+
+var errAddress = refusal.Bad("aud", "not_allowed", "",
+	"the request is for another address than the logout_address of its issuer")
+
+func (f *Front) readUniversal(ctx context.Context, h http.Header, body []byte) (service.Logout, error) {
+	raw, _ := bearer.CutScheme(h.Get("Authorization"))
+	read := func(t *token.Report, p *revocation.Policy, now int64) (service.Logout, error) {
+		return universal(t, body, p, now)
+	}
+	return f.onlyMatching(f.checker.ReadLogout(ctx, raw, read))
+}
+
+// universal returns what a request asks for. The token does not cover the body, so another receiver of such tokens
+// could send one here with a body of its own. Therefore the token must be for this address.
+func universal(t *token.Report, body []byte, p *revocation.Policy, now int64) (l service.Logout, err error) {
+	var claims object
+	switch {
+	case t.Type != "global-token-revocation+jwt":
+		return l, token.ErrType
+	case json.Unmarshal([]byte(t.Payload), &claims) != nil:
+		return l, token.ErrMalformed
+	case t.Entry.LogoutAddress == "" || !slices.Contains(texts(claims["aud"]), t.Entry.LogoutAddress):
+		return l, errAddress
+	}
+	issued, err := inForce(claims, now)
+	if err != nil {
+		return l, err
+	}
+	var in struct {
+		SubID   subject `json:"sub_id"`
+		Subject subject `json:"subject"` // of older senders
+	}
+	if json.Unmarshal(body, &in) != nil {
+		return l, refusal.Bad("body", "malformed", "", "JSON with sub_id")
+	}
+	matches, err := findUser(t, cmp.Or(in.SubID, in.Subject), p)
+	return endUser(issued, now, matches...), err
+}
+
+// texts reads a text, or an array of texts.
+func texts(b json.RawMessage) []string {
+	var one string
+	if json.Unmarshal(b, &one) == nil {
+		return []string{one}
+	}
+	var many []string
+	_ = json.Unmarshal(b, &many) // after an error there are none
+	return many
+}
+
+func answerUniversal(w http.ResponseWriter, err error) {
+	if err == nil {
+		w.WriteHeader(http.StatusNoContent)
+		return
+	}
+	status, why := classify(err)
+	refuse(w, status, why)
+}

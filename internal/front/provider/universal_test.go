@@ -1,0 +1,93 @@
+package provider
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
+)
+
+// A request means the users of the issuers that its sender may speak for, and nobody else's.
+func TestUniversal(t *testing.T) {
+	const address = "https://shop.example/global-token-revocation"
+	org, api, self := issuer("https://org.example"), issuer("https://api.example"), issuer("https://self.example")
+	org.LogoutAddress, org.LogoutFor, self.LogoutAddress, api.UserClaim = address, []string{api.Name}, address, "uid"
+	v, policy := verifier(t, org, api, self, issuer("https://silent.example"))
+	const (
+		jwt   = `{"alg":"HS256","typ":"global-token-revocation+jwt","kid":"k"}`
+		email = `{"sub_id":{"format":"email","email":"ann@shop.example"}}`
+	)
+	claims := fmt.Sprintf(`{"iss":"https://org.example","sub":"client","jti":"j","aud":%q,"iat":%d,"nbf":%[2]d,"exp":%d}`, address, noon.Unix(), noon.Add(5*time.Minute).Unix())
+	for name, c := range map[string]struct {
+		header, claims, body string
+		want                 string
+	}{
+		"by e-mail, for another issuer": {jwt, claims, email, `[{"iss":"https://api.example","uid":"ann@shop.example"} {"email":"ann@shop.example","iss":"https://api.example"}]`},
+		"as older senders say it":       {jwt, claims, `{"subject":{"format":"opaque","id":"7"}}`, `[{"iss":"https://api.example","uid":"7"}]`},
+		"by its own id":                 {jwt, claims, `{"sub_id":{"format":"iss_sub","iss":"https://org.example","sub":"7"}}`, `[{"iss":"https://api.example","uid":"7"}]`},
+		"by the id of that issuer":      {jwt, claims, `{"sub_id":{"format":"iss_sub","iss":"https://api.example","sub":"7"}}`, `[{"iss":"https://api.example","uid":"7"}]`},
+		"for itself":                    {jwt, strings.Replace(claims, "org.", "self.", 1), email, `[{"iss":"https://self.example","sub":"ann@shop.example"} {"email":"ann@shop.example","iss":"https://self.example"}]`},
+		"for a stranger":                {jwt, claims, `{"sub_id":{"format":"iss_sub","iss":"https://self.example","sub":"7"}}`, logout.ErrSubject.Error()},
+		"by telephone":                  {jwt, claims, `{"sub_id":{"format":"phone_number","phone_number":"+1"}}`, logout.ErrSubject.Error()},
+		"by nothing":                    {jwt, claims, `{"sub_id":{"format":"email"}}`, "who.user: malformed"},
+		"nobody":                        {jwt, claims, `{}`, "sub_id: missing"},
+		"no JSON":                       {jwt, claims, `sub_id=7`, "body: malformed"},
+		"for another address":           {jwt, strings.Replace(claims, "shop.", "other.", 1), email, logout.ErrAddress.Error()},
+		"from an issuer without one":    {jwt, strings.Replace(claims, "org.", "silent.", 1), email, logout.ErrAddress.Error()},
+		"no address at all":             {jwt, strings.Replace(claims, "aud", "for", 1), email, logout.ErrAddress.Error()},
+		"an access token":               {`{"alg":"HS256","typ":"at+jwt"}`, claims, email, token.ErrType.Error()},
+		"an expired one":                {jwt, strings.Replace(claims, fmt.Sprint(noon.Add(5*time.Minute).Unix()), fmt.Sprint(noon.Unix()), 1), email, token.ErrExpired.Error()},
+	} {
+		report, err := v.VerifyReport(t.Context(), sign(c.header, c.claims))
+		if err != nil {
+			t.Fatal(name, err)
+		}
+		l, err := logout.Universal(report, []byte(c.body), policy, noon.UnixMilli())
+		got := fmt.Sprint(err)
+		if err == nil {
+			var matches []string
+			for _, r := range l.Requests {
+				match, err := json.Marshal(r.Match)
+				if err != nil || r.IssuedBefore != noon.UnixMilli()+999 {
+					t.Errorf("%s: %+v, %v", name, r, err)
+				}
+				matches = append(matches, string(match))
+			}
+			got = fmt.Sprint(matches)
+		}
+		if !strings.HasPrefix(got, c.want) {
+			t.Errorf("%s: %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestAnswerUniversal(t *testing.T) {
+	for _, c := range []struct {
+		err    error
+		status int
+	}{
+		{nil, 204},
+		{&revocation.FieldError{Field: "sub_id", Kind: "missing"}, 400},
+		{token.ErrMalformed, 401},
+		{token.ErrSignature, 401},
+		{logout.ErrAddress, 403},
+		{logout.ErrSubject, 422},
+		{&node.LockoutError{}, 422},
+		{token.ErrKeysUnavailable, 503},
+		{node.ErrAck, 503},
+		{errors.New("unforeseen"), 503},
+	} {
+		w := httptest.NewRecorder()
+		logout.AnswerUniversal(w, c.err)
+		if w.Code != c.status || (w.Code == 503) != (w.Header().Get("Retry-After") != "") || (w.Code == 401) != (w.Header().Get("WWW-Authenticate") != "") {
+			t.Errorf("%v: %d %v", c.err, w.Code, w.Header())
+		}
+	}
+}

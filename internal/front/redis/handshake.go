@@ -1,0 +1,335 @@
+package redis
+
+import (
+	"bytes"
+	"fmt"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// version is that of the Redis whose answers revokd gives.
+const version = "7.0.15"
+
+const databases = 16
+
+func (c *conn) hello(args [][]byte) {
+	v3, name, user, token, logs := c.out.v3, c.name, "", "", false
+	if len(args) > 1 {
+		n, err := strconv.Atoi(string(args[1]))
+		if err != nil {
+			c.fail("ERR Protocol version is not an integer or out of range")
+			return
+		}
+		if n != 2 && n != 3 {
+			c.fail(errProto)
+			return
+		}
+		v3 = n == 3
+	}
+	for i := 2; i < len(args); i++ {
+		switch option := strings.ToUpper(string(args[i])); {
+		case option == "AUTH" && i+2 < len(args):
+			user, token, logs = string(args[i+1]), string(args[i+2]), true
+			i += 2
+		case option == "SETNAME" && i+1 < len(args):
+			i++
+			if name = string(args[i]); !isClientName(name) {
+				c.fail(errClientName)
+				return
+			}
+		default:
+			c.fail("ERR Syntax error in HELLO option '" + cut(args[i], 128) + "'")
+			return
+		}
+	}
+	if logs && !c.login(user, token) {
+		return
+	}
+	if err := c.allow(false); err != nil {
+		c.refuseLogin(err, errHelloNoAuth)
+		return
+	}
+	c.in.known = true
+	r := c.reply()
+	r.v3, c.name = v3, name
+	r.pairs(7)
+	r.text("server")
+	r.text("redis")
+	r.text("version")
+	r.text(version)
+	r.text("proto")
+	r.integer(2 + int64(b2i(v3)))
+	r.text("id")
+	r.integer(c.id)
+	r.text("mode")
+	r.text("standalone")
+	r.text("role")
+	r.text("master")
+	r.text("modules")
+	r.array(0)
+}
+
+func b2i(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
+}
+
+// auth identifies the client by a bearer token. The name in front of it does not matter, because the token says who its owner is.
+func (c *conn) auth(args [][]byte) {
+	switch len(args) {
+	case 2:
+		if c.login("", string(args[1])) {
+			c.reply().ok()
+		}
+	case 3:
+		if c.login(string(args[1]), string(args[2])) {
+			c.reply().ok()
+		}
+	default:
+		c.fail(errSyntax)
+	}
+}
+
+func (c *conn) quit([][]byte) {
+	c.reply().ok()
+	c.closing = true
+}
+
+func (c *conn) reset([][]byte) {
+	c.transaction, c.watched, c.name = nil, nil, ""
+	c.logout()
+	r := c.reply()
+	r.v3 = false
+	r.simple("RESET")
+}
+
+func (c *conn) ping(args [][]byte) {
+	switch len(args) {
+	case 1:
+		c.reply().simple("PONG")
+	case 2:
+		c.reply().text(string(args[1]))
+	default:
+		c.fail(wrongNumber("ping"))
+	}
+}
+
+func (c *conn) echo(args [][]byte) { c.reply().text(string(args[1])) }
+
+// selectDB accepts every database of Redis. All of them show the same revocations.
+func (c *conn) selectDB(args [][]byte) {
+	switch n, err := strconv.Atoi(string(args[1])); {
+	case err != nil:
+		c.fail(errInteger)
+	case n < 0 || n >= databases:
+		c.fail("ERR DB index is out of range")
+	default:
+		c.reply().ok()
+	}
+}
+
+const errClientName = "ERR Client names cannot contain spaces, newlines or special characters."
+
+func isClientName(name string) bool {
+	return !strings.ContainsFunc(name, func(r rune) bool { return r < '!' || r > '~' })
+}
+
+// clientCommand has what client libraries send when they connect.
+func (c *conn) clientCommand(args [][]byte) {
+	name := strings.ToLower(string(args[1]))
+	sizes := map[string]int{"id": 2, "getname": 2, "setname": 3, "setinfo": 4, "info": 2, "list": 2, "no-evict": 3, "no-touch": 3}
+	if size, ok := sizes[name]; ok && len(args) != size {
+		c.fail(wrongNumber("client|" + name))
+		return
+	}
+	switch name {
+	case "id":
+		c.reply().integer(c.id)
+	case "getname":
+		if r := c.reply(); c.name == "" {
+			r.null()
+		} else {
+			r.text(c.name)
+		}
+	case "setname":
+		if !isClientName(string(args[2])) {
+			c.fail(errClientName)
+			return
+		}
+		c.name = string(args[2])
+		c.reply().ok()
+	case "setinfo", "no-evict", "no-touch":
+		c.reply().ok()
+	case "info", "list":
+		proto := 2 + b2i(c.out.v3)
+		c.reply().page(fmt.Sprintf("id=%d addr=%s laddr=%s name=%s db=0 resp=%d\n", c.id, c.net.RemoteAddr(), c.net.LocalAddr(), c.name, proto))
+	case "tracking":
+		if len(args) > 2 && strings.EqualFold(string(args[2]), "off") {
+			c.reply().ok()
+			return
+		}
+		c.fail(errTracking)
+	default:
+		c.fail("ERR unknown subcommand '" + cut(args[1], 128) + "'. Try CLIENT HELP.")
+	}
+}
+
+func (c *conn) cluster([][]byte) { c.fail(errNoCluster) }
+
+// settings are the parameters that programs look up, in the way that they hold for revokd.
+var settings = [][2]string{
+	{"appendfsync", "always"},
+	{"appendonly", "yes"},
+	{"databases", strconv.Itoa(databases)},
+	{"maxmemory", "0"},
+	{"maxmemory-policy", "noeviction"},
+	{"notify-keyspace-events", ""},
+	{"replica-read-only", "no"},
+	{"save", ""},
+	{"slave-read-only", "no"},
+	{"timeout", "0"},
+}
+
+func (c *conn) config(args [][]byte) {
+	if !strings.EqualFold(string(args[1]), "get") {
+		c.fail("ERR revokd is configured by the flags of its agent")
+		return
+	}
+	if len(args) < 3 {
+		c.fail(wrongNumber("config|get"))
+		return
+	}
+	var found [][2]string
+	for _, s := range settings {
+		if slices.ContainsFunc(args[2:], func(pattern []byte) bool {
+			ok, _ := path.Match(string(bytes.ToLower(pattern)), s[0])
+			return ok
+		}) {
+			found = append(found, s)
+		}
+	}
+	r := c.reply()
+	r.pairs(len(found))
+	for _, s := range found {
+		r.text(s[0])
+		r.text(s[1])
+	}
+}
+
+// info answers like Redis for the sections that programs read.
+func (c *conn) info([][]byte) {
+	n := c.server.cfg.Info()
+	c.reply().page(fmt.Sprintf("# Server\r\nredis_version:%s\r\nredis_mode:standalone\r\nrevokd_version:%s\r\nrevokd_node:%s\r\nuptime_in_seconds:%d\r\n\r\n"+
+		"# Clients\r\nconnected_clients:%d\r\n\r\n# Memory\r\nmaxmemory_policy:noeviction\r\n\r\n# Persistence\r\nloading:%d\r\n\r\n# Replication\r\nrole:master\r\nconnected_slaves:0\r\n\r\n"+
+		"# Cluster\r\ncluster_enabled:0\r\n\r\n# Keyspace\r\ndb0:keys=%d,expires=%[7]d,avg_ttl=0\r\n",
+		version, n.Version, n.Node, n.Uptime, c.server.open(), b2i(!n.Ready), n.Records))
+}
+
+func (c *conn) dbsize([][]byte) { c.reply().integer(int64(c.server.cfg.Info().Records)) }
+
+func (c *conn) time([][]byte) {
+	wall, _ := c.server.cfg.Checker.Clocks()
+	r := c.reply()
+	r.array(2)
+	r.text(strconv.FormatInt(wall/1000, 10))
+	r.text(strconv.FormatInt(wall%1000*1000, 10))
+}
+
+// wait answers with the number of other nodes that hold the last write. A write has waited for them already.
+func (c *conn) wait(args [][]byte) {
+	for _, a := range args[1:] {
+		if _, err := strconv.Atoi(string(a)); err != nil {
+			c.fail(errInteger)
+			return
+		}
+	}
+	r := c.reply() // also ends the writes before it
+	r.integer(int64(c.confirmed))
+}
+
+// commandCommand lists the commands, and explains our own.
+func (c *conn) commandCommand(args [][]byte) {
+	what := ""
+	if len(args) > 1 {
+		what = strings.ToUpper(string(args[1]))
+	}
+	asked := make([]string, 0, len(commands))
+	if len(args) > 2 && what != "LIST" { // whose filters are for modules and categories
+		for _, a := range args[2:] {
+			asked = append(asked, strings.ToUpper(string(a)))
+		}
+	} else {
+		for name := range commands {
+			asked = append(asked, name)
+		}
+		slices.Sort(asked)
+	}
+	switch what {
+	case "COUNT":
+		c.reply().integer(int64(len(commands)))
+	case "LIST":
+		r := c.reply()
+		r.array(len(commands))
+		for _, name := range asked {
+			r.text(strings.ToLower(name))
+		}
+	case "", "INFO":
+		c.reply().array(len(asked))
+		for _, name := range asked {
+			c.describe(commands[name])
+		}
+	case "DOCS":
+		asked = slices.DeleteFunc(asked, func(name string) bool { return commands[name] == nil || commands[name].summary == "" })
+		c.reply().pairs(len(asked))
+		for _, name := range asked {
+			c.explain(commands[name])
+		}
+	default:
+		c.fail("ERR unknown subcommand '" + cut(args[1], 128) + "'. Try COMMAND HELP.")
+	}
+}
+
+// describe appends what client libraries read of a command.
+func (c *conn) describe(cmd *command) {
+	r := c.reply()
+	if cmd == nil {
+		r.nullArray()
+		return
+	}
+	kind := "readonly"
+	if cmd.writes {
+		kind = "write"
+	}
+	r.array(6)
+	r.text(strings.ToLower(cmd.name))
+	r.integer(int64(cmd.arity))
+	r.array(1)
+	r.simple(kind)
+	for range 3 { // places of keys; only clients of a Redis cluster need them
+		r.integer(0)
+	}
+}
+
+// explain appends the documentation of a command, as redis-cli reads it.
+func (c *conn) explain(cmd *command) {
+	r := c.reply()
+	r.text(cmd.name)
+	r.pairs(4)
+	r.text("summary")
+	r.text(cmd.summary)
+	r.text("group")
+	r.text("module")
+	r.text("complexity")
+	r.text(cmd.complexity)
+	r.text("arguments")
+	r.array(1)
+	r.pairs(2)
+	r.text("name")
+	r.text(cmd.syntax)
+	r.text("type")
+	r.text("string")
+}

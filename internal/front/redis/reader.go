@@ -1,0 +1,309 @@
+package redis
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"sync/atomic"
+)
+
+// Limits of what a client sends.
+const (
+	maxCommand  = 1 << 20  // bytes of a command
+	maxArgs     = 10_000   // arguments of a command
+	maxArgument = 72 << 10 // bytes of an argument: a key with a JWT
+	maxInline   = 64 << 10 // bytes of a command without lengths
+
+	// The same for clients that have not shown a credential yet.
+	strangerArgs, strangerArgument = 10, 16 << 10
+
+	smallBuffer = 4 << 10
+	largeBuffer = 64 << 10 // is enough for a pipeline
+	maxBuffers  = 64 << 20 // bytes of all buffers beyond the small ones
+)
+
+// errBuffers: all clients together have sent too much that is not complete yet.
+var errBuffers = errors.New("too many long commands at once")
+
+// reader finds the commands in what a client has sent. It keeps its place in an incomplete command, so the time to read a command does not depend on the number
+// of pieces in which it arrives.
+type reader struct {
+	buf   []byte
+	start int // of the command
+	next  int // the first byte that was not looked at
+	end   int // of what was received
+
+	missing int // arguments of the command that are not complete
+	length  int // of the next argument; -1: unknown
+	spans   []span
+	args    [][]byte
+
+	known  bool          // the client has shown a credential, or needs none
+	shared *atomic.Int64 // bytes of the buffers of all readers beyond the small ones; may be nil
+}
+
+// span is that of an argument, counted from the start of the command.
+type span struct{ from, to int }
+
+// shrink empties the buffer if all its commands have been carried out.
+func (r *reader) shrink() {
+	if r.start != r.end {
+		return
+	}
+	r.start, r.next, r.end = 0, 0, 0
+	// Many connections that had a pipeline once, and are idle, must leave memory for others.
+	if len(r.buf) > largeBuffer || len(r.buf) > smallBuffer && r.shared != nil && r.shared.Load() > maxBuffers/2 {
+		r.resize(smallBuffer)
+		r.spans, r.args = nil, nil
+	}
+}
+
+// fill reads more. It first makes room, but keeps the command that is not complete.
+func (r *reader) fill(from io.Reader) error {
+	r.shrink()
+	if r.end == len(r.buf) {
+		if err := r.room(); err != nil {
+			return err
+		}
+	}
+	n, err := from.Read(r.buf[r.end:])
+	r.end += n
+	if n > 0 {
+		return nil // the next read returns the error again
+	}
+	return err
+}
+
+// room makes room behind what was received.
+func (r *reader) room() error {
+	if r.start > 0 {
+		copy(r.buf, r.buf[r.start:r.end])
+		r.next, r.end, r.start = r.next-r.start, r.end-r.start, 0
+	}
+	// A client that fills the small buffer has a pipeline or a long command.
+	if len(r.buf) < largeBuffer || r.end > len(r.buf)/2 {
+		if !r.resize(max(smallBuffer, 2*len(r.buf))) && r.end == len(r.buf) {
+			return errBuffers
+		}
+	}
+	return nil
+}
+
+// resize respans the buffer. It returns false if all buffers together would be too large.
+func (r *reader) resize(size int) bool {
+	if more := int64(size - max(len(r.buf), smallBuffer)); more != 0 && r.shared != nil {
+		if r.shared.Add(more) > maxBuffers && more > 0 {
+			r.shared.Add(-more)
+			return false
+		}
+	}
+	buf := make([]byte, size)
+	copy(buf, r.buf[:r.end])
+	r.buf = buf
+	return true
+}
+
+// release returns the reader's part of the shared memory.
+func (r *reader) release() {
+	if r.shared != nil && len(r.buf) > smallBuffer {
+		r.shared.Add(int64(smallBuffer - len(r.buf)))
+	}
+	r.buf = nil
+}
+
+// command returns the arguments of the next command, the first of which is its name. They are valid until fill is called. It returns nil if the command is not
+// complete. After an error nobody can tell where the next command begins.
+func (r *reader) command() ([][]byte, error) {
+	for r.missing == 0 {
+		if r.next == r.end {
+			return nil, nil
+		}
+		r.spans, r.length = r.spans[:0], -1
+		if r.buf[r.next] != '*' {
+			if args, ok, err := r.inline(); len(args) > 0 || !ok {
+				return args, err
+			}
+			continue // the line is empty
+		}
+		n, ok, err := r.number("invalid multibulk length")
+		switch {
+		case err != nil || !ok:
+			return nil, err
+		case n > strangerArgs && !r.known:
+			return nil, protocolError("unauthenticated multibulk length")
+		case n > maxArgs:
+			return nil, protocolError(fmt.Sprintf("invalid multibulk length: at most %d arguments", maxArgs))
+		}
+		if r.missing = max(n, 0); n <= 0 {
+			r.start = r.next
+		}
+	}
+	for ; r.missing > 0; r.missing-- {
+		if r.length < 0 {
+			if ok, err := r.argument(); !ok {
+				return nil, err
+			}
+		}
+		if r.end-r.next < r.length+len("\r\n") {
+			return nil, nil
+		}
+		r.spans = append(r.spans, span{r.next - r.start, r.next - r.start + r.length})
+		r.next += r.length + len("\r\n")
+		r.length = -1
+	}
+	r.args = r.args[:0]
+	for _, p := range r.spans {
+		r.args = append(r.args, r.buf[r.start+p.from:r.start+p.to:r.start+p.to])
+	}
+	r.start = r.next
+	return r.args, nil
+}
+
+// argument reads the length of the next argument.
+func (r *reader) argument() (ok bool, err error) {
+	if r.next == r.end {
+		return false, nil
+	}
+	if c := r.buf[r.next]; c != '$' {
+		return false, protocolError(fmt.Sprintf("expected '$', got '%c'", printable(c)))
+	}
+	n, ok, err := r.number("invalid bulk length")
+	switch {
+	case err != nil || !ok:
+		return false, err
+	case n > strangerArgument && !r.known:
+		return false, protocolError("unauthenticated bulk length")
+	case n < 0:
+		return false, protocolError("invalid bulk length")
+	case n > maxArgument || r.next-r.start+n > maxCommand:
+		return false, protocolError(fmt.Sprintf("invalid bulk length: at most %d bytes, and %d in a command: revokd keeps revocations, and nothing that needs more", maxArgument, maxCommand))
+	}
+	r.length = n
+	return true, nil
+}
+
+// number reads a line with a mark and a number. ok is false if the line is not complete.
+func (r *reader) number(invalid string) (n int, ok bool, err error) {
+	at, sign := r.next+1, 1
+	if at < r.end && r.buf[at] == '-' {
+		at, sign = at+1, -1
+	}
+	first := at
+	for ; at < r.end; at++ {
+		c := r.buf[at]
+		if isDigit(c) && at-first < 9 {
+			n = n*10 + int(c-'0')
+			continue
+		}
+		if c != '\r' || at == first {
+			return 0, false, protocolError(invalid)
+		}
+		if at+1 == r.end {
+			return 0, false, nil
+		}
+		if r.buf[at+1] != '\n' {
+			return 0, false, protocolError(invalid)
+		}
+		r.next = at + 2
+		return sign * n, true, nil
+	}
+	return 0, false, nil
+}
+
+// inline reads a command that somebody has typed: a line with words. ok is false if the line is not complete, or after an error.
+func (r *reader) inline() (args [][]byte, ok bool, err error) {
+	length := bytes.IndexByte(r.buf[r.next:r.end], '\n')
+	if length < 0 {
+		if r.end-r.next > maxInline {
+			err = protocolError("too big inline request")
+		}
+		return nil, false, err
+	}
+	line := bytes.TrimSuffix(r.buf[r.next:r.next+length], []byte("\r"))
+	r.next += length + 1
+	r.start = r.next
+	if r.args, ok = split(r.args[:0], line); !ok {
+		return nil, false, protocolError("unbalanced quotes in request")
+	}
+	return r.args, true, nil
+}
+
+// protocolError says why what a client sends is no command.
+type protocolError string
+
+func (e protocolError) Error() string { return "Protocol error: " + string(e) } // clients know this text
+
+func printable(c byte) rune {
+	if c < ' ' || c > '~' {
+		return '?'
+	}
+	return rune(c)
+}
+
+const white = " \t\r\n\v\f\x00"
+
+// split appends the words of a line. A word can have quotes around it, with escapes as redis-cli writes them.
+func split(words [][]byte, line []byte) (_ [][]byte, ok bool) {
+	for {
+		line = bytes.TrimLeft(line, white)
+		if len(line) == 0 {
+			return words, true
+		}
+		var word []byte
+		switch line[0] {
+		case '"', '\'':
+			if word, line, ok = unquote(line); !ok {
+				return words, false
+			}
+		default:
+			end := bytes.IndexAny(line, white)
+			if end < 0 {
+				end = len(line)
+			}
+			word, line = line[:end], line[end:]
+		}
+		words = append(words, word)
+	}
+}
+
+// unquote returns the word in the quotes at the beginning of a line, and what follows. It writes the word in the place of its spelling, which is never shorter.
+func unquote(line []byte) (word, rest []byte, ok bool) {
+	quote := line[0]
+	word = line[:0]
+	for at := 1; at < len(line); at++ {
+		c := line[at]
+		switch {
+		case c == quote:
+			rest = line[at+1:]
+			return word, rest, len(rest) == 0 || strings.IndexByte(white, rest[0]) >= 0
+		case c != '\\' || at+1 == len(line):
+		case quote == '\'':
+			if line[at+1] == quote {
+				at++
+				c = quote
+			}
+		case line[at+1] == 'x' && at+3 < len(line) && isHex(line[at+2]) && isHex(line[at+3]):
+			c = unhex(line[at+2])<<4 | unhex(line[at+3])
+			at += 3
+		default:
+			at++
+			c = line[at]
+			if i := strings.IndexByte("nrtba", c); i >= 0 {
+				c = "\n\r\t\b\a"[i]
+			}
+		}
+		word = append(word, c)
+	}
+	return nil, nil, false
+}
+
+func isHex(c byte) bool { return isDigit(c) || 'a' <= c|0x20 && c|0x20 <= 'f' }
+
+func unhex(c byte) byte {
+	if isDigit(c) {
+		return c - '0'
+	}
+	return c | 0x20 - 'a' + 10
+}

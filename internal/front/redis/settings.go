@@ -1,0 +1,39 @@
+package redis
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/spf13/pflag"
+)
+
+// Settings are those of the operator. The zero Settings are the defaults. [Settings.Flags] explains the fields.
+type Settings struct {
+	Addr  string
+	Keys  []string
+	Value string
+}
+
+// Flags declares the flags that fill the settings.
+func (s *Settings) Flags(f *pflag.FlagSet) {
+	f.StringVar(&s.Addr, "redis-addr", "", "address for clients of Redis, such as 127.0.0.1:7952, for code that keeps "+
+		"its denylist there; the rules are those of --api-addr (default: none)")
+	f.StringArrayVar(&s.Keys, "redis-key", nil, "layout of the keys that name a revoked token, such as app:{jti}; "+
+		"may be repeated. Usual ones, such as blacklist:{jti}, are known")
+	f.StringVar(&s.Value, "redis-value", "", "value that clients of Redis get for a revoked token until one of them "+
+		"writes another; for applications that compare it, such as with true (default 1)")
+}
+
+// Validate returns an error that names the flag.
+func (s Settings) Validate() error {
+	switch _, err := NewKeys(s.Keys...); {
+	case (len(s.Keys) > 0 || s.Value != "") && s.Addr == "":
+		return errors.New("--redis-key, --redis-value: conflict: they are for clients of --redis-addr, which is missing")
+	case InUse([]byte(s.Value)):
+		return errors.New("--redis-value: malformed: this value says that a token is not revoked, " +
+			"so applications would accept revoked tokens")
+	case err != nil:
+		return fmt.Errorf("--redis-key: %w", err)
+	}
+	return nil
+}

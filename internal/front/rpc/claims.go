@@ -1,0 +1,117 @@
+package rpc
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/revocation"
+)
+
+// deepest is the largest depth of claims with a chain of actors. ParseClaims has the exact limit.
+const deepest = revocation.MaxDepth + revocation.MaxActors
+
+// maxExact is the limit below which a double can represent every integer.
+const maxExact = 1 << 53
+
+var (
+	errLongClaims = refusal.Bad("claims", "too_large", "object",
+		fmt.Sprintf("at most %d bytes as JSON", revocation.MaxPayloadBytes))
+	errRounded = refusal.Bad("claims", "out_of_range", "number",
+		"numbers here are doubles: an integer beyond 2^53 may have been rounded; use payload")
+)
+
+// claimsOf converts claims from a Struct by the rules for a token's payload. Numbers in a Struct are doubles, so an integer that may have been rounded is
+// refused.
+func claimsOf(s *structpb.Struct) (*revocation.Claims, error) {
+	b, err := appendObject(make([]byte, 0, 256), s, 1)
+	if err != nil {
+		return nil, err
+	}
+	c, err := revocation.ParseClaims(b)
+	if f := (*revocation.FieldError)(nil); errors.As(err, &f) {
+		f.Field = "claims"
+	}
+	return c, err
+}
+
+func appendObject(b []byte, s *structpb.Struct, depth int) ([]byte, error) {
+	if depth > deepest {
+		return nil, refusal.Bad("claims", "too_large", "JSON", "depth at most 8")
+	}
+	b = append(b, '{')
+	first := true
+	for name, v := range s.GetFields() {
+		if !first {
+			b = append(b, ',')
+		}
+		first = false
+		var err error
+		if b, err = appendString(b, name); err != nil {
+			return nil, err
+		}
+		b = append(b, ':')
+		if b, err = appendValue(b, v, depth); err != nil {
+			return nil, err
+		}
+		if len(b) > revocation.MaxPayloadBytes {
+			return nil, errLongClaims
+		}
+	}
+	return append(b, '}'), nil
+}
+
+func appendValue(b []byte, v *structpb.Value, depth int) ([]byte, error) {
+	switch v := v.GetKind().(type) {
+	case *structpb.Value_NullValue:
+		return append(b, "null"...), nil
+	case *structpb.Value_BoolValue:
+		return strconv.AppendBool(b, v.BoolValue), nil
+	case *structpb.Value_StringValue:
+		return appendString(b, v.StringValue)
+	case *structpb.Value_NumberValue:
+		f := v.NumberValue
+		switch {
+		case math.IsNaN(f) || math.Abs(f) >= maxExact:
+			return nil, errRounded
+		case f == math.Trunc(f) && (f != 0 || !math.Signbit(f)):
+			return strconv.AppendInt(b, int64(f), 10), nil
+		}
+		return strconv.AppendFloat(b, f, 'g', -1, 64), nil
+	case *structpb.Value_StructValue:
+		return appendObject(b, v.StructValue, depth+1)
+	case *structpb.Value_ListValue:
+		if depth >= deepest {
+			return nil, refusal.Bad("claims", "too_large", "JSON", "depth at most 8")
+		}
+		b = append(b, '[')
+		for i, e := range v.ListValue.GetValues() {
+			if i > 0 {
+				b = append(b, ',')
+			}
+			var err error
+			if b, err = appendValue(b, e, depth+1); err != nil {
+				return nil, err
+			}
+			if len(b) > revocation.MaxPayloadBytes {
+				return nil, errLongClaims
+			}
+		}
+		return append(b, ']'), nil
+	}
+	return nil, refusal.Bad("claims", "malformed", "nothing", "a value of every claim")
+}
+
+func appendString(b []byte, s string) ([]byte, error) {
+	if !utf8.ValidString(s) {
+		return nil, refusal.Bad("claims", "malformed", "string", "valid UTF-8")
+	}
+	text, err := json.Marshal(s)
+	return append(b, text...), err
+}

@@ -1,0 +1,68 @@
+package rpc
+
+import (
+	"context"
+	"math"
+	"time"
+
+	"github.com/revokd/revokd/internal/connectapi"
+	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/server"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+)
+
+func (f *Front) mintToken(_ context.Context, _ *server.Request, m *pb.MintTokenRequest) (*pb.MintTokenResponse, error) {
+	p := devissuer.Params{Sub: m.GetSub(), Sid: m.GetSid(), Alg: m.GetAlg()}
+	if revocation.String(p.Sub).Kind() != revocation.KindString {
+		return nil, refusal.Bad("sub", "too_large", "string", "at most 512 bytes")
+	}
+	if revocation.String(p.Sid).Kind() != revocation.KindString {
+		return nil, refusal.Bad("sid", "too_large", "string", "at most 512 bytes")
+	}
+	switch p.Alg {
+	case "", "EdDSA", "ES256", "RS256", "HS256":
+	default:
+		return nil, refusal.Bad("alg", "out_of_range", "string", "EdDSA, ES256, RS256 or HS256")
+	}
+	var err error
+	if p.TTL, err = connectapi.Duration("ttl", m.GetTtl(), revocation.MaxCeiling); err != nil {
+		return nil, err
+	}
+	iat, err := connectapi.Millis("iat", m.GetIat())
+	if err != nil {
+		return nil, err
+	}
+	if iat != 0 {
+		p.IssuedAt = time.UnixMilli(iat)
+	}
+	if _, err := claimsOf(m.GetClaims()); err != nil { // the limits are the same as for a check
+		return nil, err
+	}
+	if len(m.GetClaims().GetFields()) > 0 {
+		p.Claims = whole(m.GetClaims().AsMap()).(map[string]any)
+	}
+	wall, _ := f.checker.Clocks()
+	t, err := f.dev.Mint(p, time.UnixMilli(wall))
+	return &pb.MintTokenResponse{Token: t}, err
+}
+
+// whole turns whole numbers in a Struct, which are doubles, into integers. Otherwise a token could contain 7e0 in place of 7.
+func whole(v any) any {
+	switch v := v.(type) {
+	case float64:
+		if v == math.Trunc(v) && math.Abs(v) < maxExact {
+			return int64(v)
+		}
+	case map[string]any:
+		for name, e := range v {
+			v[name] = whole(e)
+		}
+	case []any:
+		for i, e := range v {
+			v[i] = whole(e)
+		}
+	}
+	return v
+}

@@ -1,0 +1,98 @@
+package rpc
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"connectrpc.com/connect"
+	"connectrpc.com/grpchealth"
+	"connectrpc.com/grpcreflect"
+
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/connectapi"
+	"github.com/revokd/revokd/internal/server"
+	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+)
+
+// pages returns the routes that describe the API, and those of a development node.
+func (f *Front) pages() []server.Route {
+	s, options := f.server, connectapi.Options(f.server)
+	routes := []server.Route{{Path: "/", Method: http.MethodGet, Open: server.Anybody, Handler: f.index}}
+	services := []string{
+		rpc.RevocationServiceName, rpc.ClusterServiceName, rpc.ReplicationServiceName, grpchealth.HealthV1ServiceName,
+	}
+	if f.dev != nil {
+		services = append(services, rpc.DevServiceName)
+		routes = append(routes, connectapi.Unary(s, rpc.DevServiceMintTokenProcedure, access.Readers, f.mintToken),
+			server.Route{Path: "/.well-known/jwks.json", Method: http.MethodGet, Open: server.Anybody, Handler: f.jwks})
+	}
+	add := func(r server.Route, h http.Handler) {
+		r.MaxBody, r.Handler = s.Limits.Message, h.ServeHTTP
+		routes = append(routes, r)
+	}
+	root, h := grpchealth.NewHandler(health{s, services}, options...)
+	add(server.Route{Path: root + "Check", Open: server.Anybody}, h)
+	add(server.Route{Path: root + "Watch", Open: server.Anybody}, h)
+	reflector := grpcreflect.NewStaticReflector(services...)
+	root, h = grpcreflect.NewHandlerV1(reflector, options...)
+	add(server.Route{Path: root + "ServerReflectionInfo", Roles: access.Readers}, h)
+	root, h = grpcreflect.NewHandlerV1Alpha(reflector, options...)
+	add(server.Route{Path: root + "ServerReflectionInfo", Roles: access.Readers}, h)
+	return routes
+}
+
+// index shows a short introduction.
+func (f *Front) index(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	url := "http://" + r.Host
+	if f.server.TLS != nil {
+		url = "--cacert ca.crt --cert me.crt --key me.key https://" + r.Host
+	}
+	fmt.Fprintf(w, `revokd answers whether a JWT has been revoked.
+
+Revoke a token, then check it:
+
+  curl -H 'content-type: application/json' -d "{\"token\":\"$TOKEN\"}" %[1]s/revokd.v1.RevocationService/Revoke
+  curl -H 'content-type: application/json' -d "{\"token\":\"$TOKEN\"}" %[1]s/revokd.v1.RevocationService/Check
+
+  POST /revokd.v1.RevocationService/{Revoke,RevokeBatch,Block,Unblock,Check,CheckBatch,Explain,Status}
+  POST the same, and RevokeStream, as gRPC and gRPC-Web; reflection and grpc.health.v1 are there
+  ANY  /gateway/check   for nginx, Caddy and others: 200, or 401 for a revoked token
+  GET  /console   pages for people
+  GET  /healthz   the process is alive
+  GET  /readyz    the node is ready, or what it waits for
+  GET  /metrics   Prometheus
+  POST /backup    everything that is durable, as one file
+`, url)
+	if f.dev != nil {
+		fmt.Fprintf(w, `
+This is a development node. It signs tokens:
+
+  curl -H 'content-type: application/json' -d '{"sub":"alice"}' %s/revokd.v1.DevService/MintToken
+  GET  /.well-known/jwks.json   the keys that verify them
+`, url)
+	}
+}
+
+func (f *Front) jwks(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("Content-Type", "application/jwk-set+json")
+	_, _ = w.Write(f.dev.JWKS())
+}
+
+// health implements grpc.health.v1. Every service is as ready as the node.
+type health struct {
+	server   *server.Server
+	services []string
+}
+
+func (h health) Check(_ context.Context, r *grpchealth.CheckRequest) (*grpchealth.CheckResponse, error) {
+	if r.Service != "" && !slices.Contains(h.services, r.Service) {
+		return nil, connect.NewError(connect.CodeNotFound, nil)
+	}
+	if len(h.server.WaitingFor()) > 0 {
+		return &grpchealth.CheckResponse{Status: grpchealth.StatusNotServing}, nil
+	}
+	return &grpchealth.CheckResponse{Status: grpchealth.StatusServing}, nil
+}

@@ -1,0 +1,127 @@
+package rpc
+
+import (
+	"cmp"
+
+	"github.com/revokd/revokd/internal/connectapi"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/service"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+)
+
+func question(r *server.Request, m *pb.CheckRequest) (q service.Question, err error) {
+	if q.Freshness, err = connectapi.Freshness(m); err != nil {
+		return q, err
+	}
+	switch q.After = r.Header[server.HeaderAfter]; m.GetSubject().(type) {
+	case *pb.CheckRequest_Token:
+		q.Token = m.GetToken()
+		return q, nil
+	case *pb.CheckRequest_Payload:
+		q.Claims, err = revocation.ParseClaims(m.GetPayload())
+	case *pb.CheckRequest_Claims:
+		q.Claims, err = claimsOf(m.GetClaims())
+	default:
+		err = refusal.Bad("token", "missing", "", "a token, claims or a payload")
+	}
+	if err == nil && m.KeyId != nil {
+		q.Claims.SetHeaderKID(m.GetKeyId())
+	}
+	return q, err
+}
+
+func revokeOrders(items []*pb.RevokeRequest) []service.Order {
+	orders := make([]service.Order, len(items))
+	for i, m := range items {
+		orders[i] = revokeOrder(m)
+	}
+	return orders
+}
+
+func revokeOrder(m *pb.RevokeRequest) (o service.Order) {
+	switch m.GetTarget().(type) {
+	case *pb.RevokeRequest_Token:
+		o.Target, o.Token = service.ByToken, m.GetToken()
+	case *pb.RevokeRequest_Match, *pb.RevokeRequest_Who:
+		o = connectapi.Named(m.GetMatch(), m.GetWho())
+	}
+	var errs [3]error
+	o.IssuedBefore, errs[0] = connectapi.Millis("issued_before", m.GetIssuedBefore())
+	o.ExpiresAt, errs[1] = connectapi.Millis("expires_at", m.GetExpiresAt())
+	o.Scope, errs[2] = scopeOf(m.GetScope())
+	o.Err = cmp.Or(setWords(&o, m.GetReason(), m.GetComment()), cmp.Or(errs[:]...), o.Err)
+	if b := m.GetBelow(); b != nil {
+		o.Below = &revocation.Below{Claim: b.GetClaim(), Value: b.GetValue()}
+	}
+	if m.GetKeep() != nil {
+		o.Keeps = append(o.Keeps, keepOf(m.GetKeep()))
+	}
+	for _, k := range m.GetKeeps() {
+		o.Keeps = append(o.Keeps, keepOf(k))
+	}
+	return o
+}
+
+func scopeOf(s pb.Scope) (service.Scope, error) {
+	switch s {
+	case pb.Scope_SCOPE_UNSPECIFIED:
+		return service.ScopeDefault, nil
+	case pb.Scope_SCOPE_TOKEN:
+		return service.ScopeToken, nil
+	case pb.Scope_SCOPE_SESSION:
+		return service.ScopeSession, nil
+	case pb.Scope_SCOPE_SUBJECT:
+		return service.ScopeUser, nil
+	}
+	return 0, refusal.Bad("scope", "out_of_range", "integer", "SCOPE_TOKEN, SCOPE_SESSION or SCOPE_SUBJECT")
+}
+
+func keepOf(k *pb.Keep) service.Keep {
+	switch k := k.GetKept().(type) {
+	case *pb.Keep_Token:
+		return service.Keep{Kind: service.KeepToken, Value: k.Token}
+	case *pb.Keep_Session:
+		return service.Keep{Kind: service.KeepSession, Value: k.Session}
+	case *pb.Keep_Jti:
+		return service.Keep{Kind: service.KeepJTI, Value: k.Jti}
+	}
+	return service.Keep{}
+}
+
+func blockOrder(m *pb.BlockRequest) service.Order {
+	o := connectapi.Named(m.GetMatch(), m.GetWho())
+	until, err := connectapi.Millis("expires_at", m.GetExpiresAt())
+	o.Action, o.ExpiresAt = revocation.Block, until
+	o.Err = cmp.Or(o.Err, setWords(&o, m.GetReason(), m.GetComment()), err)
+	return o
+}
+
+func unblockOrder(m *pb.UnblockRequest) service.Order {
+	o := connectapi.Named(m.GetMatch(), m.GetWho())
+	o.Action, o.Err = revocation.Unblock, cmp.Or(o.Err, setWords(&o, m.GetReason(), m.GetComment()))
+	return o
+}
+
+func rehearsedOrder(m *pb.RehearseRequest) service.Order {
+	switch r := m.GetRequest().(type) {
+	case *pb.RehearseRequest_Revoke:
+		return revokeOrder(r.Revoke)
+	case *pb.RehearseRequest_Block:
+		return blockOrder(r.Block)
+	case *pb.RehearseRequest_Unblock:
+		return unblockOrder(r.Unblock)
+	}
+	return service.Order{Err: refusal.Bad("request", "missing", "", "a revoke, a block or an unblock")}
+}
+
+// setWords sets the reason and the comment. Both lists of reasons have the same numbers, which a test checks.
+func setWords(o *service.Order, reason pb.Reason, comment string) error {
+	o.Comment = comment
+	if _, ok := pb.Reason_name[int32(reason)]; !ok {
+		return refusal.Bad("reason", "out_of_range", "integer", "a reason of the closed list")
+	}
+	o.Reason = revocation.Reason(reason)
+	return nil
+}

@@ -1,0 +1,177 @@
+// Package rpc is the front for applications that call the API: the checks and writes of RevocationService, DevService,
+// gRPC health and reflection, and the first page.
+//
+// # What it promises
+//
+//   - A revoked token, and one that cannot be judged, are answers with status 200 and not errors.
+//   - A write without an error has the durability in its receipt.
+//   - Every refusal names the field, the kind and the limit.
+//
+// # Goroutines
+//
+// Each RevokeStream has one that reads ahead. It ends before the handler returns.
+package rpc
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/connectapi"
+	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/service"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+)
+
+// Front answers the API. It is also the collector of its metrics.
+type Front struct {
+	prometheus.GaugeFunc
+	server  *server.Server
+	checker *service.Checker
+	writer  *service.Writer
+	dev     *devissuer.Issuer
+	streams server.Slots
+}
+
+// New returns a Front. Without dev there is no DevService.
+func New(s *server.Server, c *service.Checker, w *service.Writer, dev *devissuer.Issuer) *Front {
+	f := &Front{server: s, checker: c, writer: w, dev: dev, streams: make(server.Slots, s.Limits.Streams)}
+	open := prometheus.GaugeOpts{Name: "revokd_api_streams", Help: "Calls of RevokeStream that are open."}
+	f.GaugeFunc = prometheus.NewGaugeFunc(open, func() float64 { return float64(len(f.streams)) })
+	return f
+}
+
+// Routes implements [server.Front].
+func (f *Front) Routes() []server.Route {
+	s := f.server
+	large := func(r server.Route) server.Route { r.MaxBody = s.Limits.Batch; return r }
+	stream := connectapi.Stream(s, rpc.RevocationServiceRevokeStreamProcedure, access.Writers, f.revokeStream)
+	stream.Audit = "RevokeStream"
+	return append(f.pages(), stream,
+		connectapi.Unary(s, rpc.RevocationServiceCheckProcedure, access.Readers, f.check),
+		large(connectapi.Unary(s, rpc.RevocationServiceCheckBatchProcedure, access.Readers, f.checkBatch)),
+		connectapi.Unary(s, rpc.RevocationServiceExplainProcedure, access.Readers, f.explain),
+		connectapi.Audited(s, rpc.RevocationServiceRevokeProcedure, access.Writers, f.revoke),
+		large(connectapi.Audited(s, rpc.RevocationServiceRevokeBatchProcedure, access.Writers, f.revokeBatch)),
+		connectapi.Audited(s, rpc.RevocationServiceBlockProcedure, access.Writers, f.block),
+		connectapi.Audited(s, rpc.RevocationServiceUnblockProcedure, access.Writers, f.unblock),
+		connectapi.Audited(s, rpc.RevocationServiceRehearseProcedure, access.Writers, f.rehearse),
+	)
+}
+
+func (f *Front) check(ctx context.Context, r *server.Request, m *pb.CheckRequest) (*pb.CheckResponse, error) {
+	return f.ask(ctx, r, m, false)
+}
+
+// ask answers an expired token with an error, as any verifier would. Its revocation may have been forgotten.
+func (f *Front) ask(ctx context.Context, r *server.Request, m *pb.CheckRequest, noWait bool) (*pb.CheckResponse, error) {
+	q, err := question(r, m)
+	if err != nil {
+		return nil, err
+	}
+	q.NoWait = noWait
+	a := f.checker.Check(ctx, q)
+	if a.Err != nil {
+		return nil, a.Err
+	}
+	return connectapi.Verdict(f.checker, &a), nil
+}
+
+func (f *Front) checkBatch(ctx context.Context, r *server.Request, m *pb.CheckBatchRequest) (*pb.CheckBatchResponse, error) {
+	if err := connectapi.Count(len(m.GetItems()), 1); err != nil {
+		return nil, err
+	}
+	results := make([]*pb.CheckResult, len(m.GetItems()))
+	held := f.checker.Await(ctx, r.Header[server.HeaderAfter]) // once for all items
+	for i, item := range m.GetItems() {
+		answer, err := f.ask(ctx, r, item, !held)
+		if err != nil && ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
+		results[i] = &pb.CheckResult{Response: answer, Error: f.itemError(err, r, rpc.RevocationServiceCheckBatchProcedure)}
+	}
+	return &pb.CheckBatchResponse{Results: results}, nil
+}
+
+func (f *Front) explain(ctx context.Context, r *server.Request, m *pb.CheckRequest) (*pb.ExplainResponse, error) {
+	q, err := question(r, m)
+	if err != nil {
+		return nil, err
+	}
+	found, err := f.checker.Explain(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	return connectapi.Explanation(f.checker, &found[0]), nil
+}
+
+func (f *Front) revoke(ctx context.Context, r *server.Request, m *pb.RevokeRequest) (*pb.RevokeResponse, error) {
+	return f.writeOne(ctx, r.Call, revokeOrder(m), m.GetOptions())
+}
+
+func (f *Front) block(ctx context.Context, r *server.Request, m *pb.BlockRequest) (*pb.RevokeResponse, error) {
+	return f.writeOne(ctx, r.Call, blockOrder(m), m.GetOptions())
+}
+
+func (f *Front) unblock(ctx context.Context, r *server.Request, m *pb.UnblockRequest) (*pb.RevokeResponse, error) {
+	return f.writeOne(ctx, r.Call, unblockOrder(m), m.GetOptions())
+}
+
+func (f *Front) writeOne(ctx context.Context, by service.Call, o service.Order, m *pb.WriteOptions) (*pb.RevokeResponse, error) {
+	options, err := connectapi.WriteOptions(m)
+	by.Err = cmp.Or(by.Err, err)
+	results, receipt, err := f.writer.Write(ctx, by, []service.Order{o}, options)
+	if err = cmp.Or(err, results[0].Err); err != nil {
+		return nil, connectapi.WriteError(err, &receipt)
+	}
+	answer := connectapi.Result(&results[0])
+	answer.Receipt = connectapi.Receipt(&receipt)
+	return answer, nil
+}
+
+func (f *Front) revokeBatch(ctx context.Context, r *server.Request, m *pb.RevokeBatchRequest) (*pb.RevokeBatchResponse, error) {
+	var orders []service.Order
+	count := connectapi.Count(len(m.GetItems()), 1)
+	if count == nil {
+		orders = revokeOrders(m.GetItems())
+	}
+	options, err := connectapi.WriteOptions(m.GetOptions())
+	r.Err, options.FirstItem = cmp.Or(r.Err, err, count), 1
+	results, receipt, err := f.writer.Write(ctx, r.Call, orders, options)
+	if err != nil {
+		return nil, connectapi.WriteError(err, &receipt)
+	}
+	answer := &pb.RevokeBatchResponse{Results: make([]*pb.RevokeResult, len(results))}
+	if connectapi.Written(&receipt) {
+		answer.Receipt = connectapi.Receipt(&receipt)
+	}
+	for i := range results {
+		if refused := f.itemError(results[i].Err, r, rpc.RevocationServiceRevokeBatchProcedure); refused != nil {
+			answer.Results[i] = &pb.RevokeResult{Error: refused}
+		} else {
+			answer.Results[i] = &pb.RevokeResult{Response: connectapi.Result(&results[i])}
+		}
+	}
+	return answer, nil
+}
+
+func (f *Front) rehearse(ctx context.Context, r *server.Request, m *pb.RehearseRequest) (*pb.RehearseResponse, error) {
+	would, err := f.writer.Rehearse(ctx, r.Call, rehearsedOrder(m))
+	if err != nil {
+		return nil, err
+	}
+	return connectapi.Rehearsal(would), nil
+}
+
+// itemError converts the error of one of several items, and counts it. It returns nil for nil.
+func (f *Front) itemError(err error, r *server.Request, procedure string) *pb.ItemError {
+	if err == nil {
+		return nil
+	}
+	refused := f.server.Refusal(err, procedure, r.ID)
+	return &pb.ItemError{Code: string(refused.Code), Message: refused.Message, Detail: server.Detail(refused)}
+}

@@ -1,0 +1,155 @@
+// Package refusal says what an error means to a caller: its kind, the field, the limit, and whether the same request
+// may succeed later. A front maps a [Refusal] to the codes of its protocol.
+//
+// No refusal contains a token, a key or the value of a claim. The package has no state.
+package refusal
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/revokd/revokd/cluster"
+	"github.com/revokd/revokd/cluster/voters"
+	"github.com/revokd/revokd/internal/admission"
+	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
+)
+
+// Code is the class of a refusal, as metrics and traces name it. The names are those of gRPC.
+type Code string
+
+// The codes.
+const (
+	OK                 Code = "ok"
+	Aborted            Code = "aborted"
+	AlreadyExists      Code = "already_exists"
+	Canceled           Code = "canceled"
+	DeadlineExceeded   Code = "deadline_exceeded"
+	FailedPrecondition Code = "failed_precondition"
+	Internal           Code = "internal"
+	InvalidArgument    Code = "invalid_argument"
+	PermissionDenied   Code = "permission_denied"
+	ResourceExhausted  Code = "resource_exhausted"
+	Unauthenticated    Code = "unauthenticated"
+	Unavailable        Code = "unavailable"
+)
+
+// Refusal is the part of an error that a caller may see.
+type Refusal struct {
+	Code       Code
+	Kind       string // one of those in the manual
+	Field      string
+	ValueKind  string
+	Limit      string
+	Message    string // never the text of an unknown error, which may contain secrets
+	RetryAfter int    // seconds; 0: no advice
+	Cause      error  // the error of the row in the table; nil if there is no row
+}
+
+// Final reports whether the same request would be refused again. Otherwise it may succeed later.
+func (r Refusal) Final() bool {
+	return r.RetryAfter == 0 && r.Code != DeadlineExceeded && r.Code != Canceled && r.Code != Internal
+}
+
+// Unexpected reports whether the table does not know the error. Such an error belongs in the log.
+func (r Refusal) Unexpected() bool { return r.Code == Internal && r.Cause == nil }
+
+// Of returns the refusal for an error. For nil it has only the code OK.
+func Of(err error) (r Refusal) {
+	if err == nil {
+		return Refusal{Code: OK}
+	}
+	for i := range table {
+		if errors.Is(err, table[i].err) {
+			r = table[i].Refusal
+			r.Cause = table[i].err
+			break
+		}
+	}
+	if e, ok := errors.AsType[*revocation.FieldError](err); ok {
+		if r.Cause == nil {
+			r = Refusal{Code: InvalidArgument, Kind: e.Kind, Field: e.Field, Message: e.Error()}
+		}
+		if e.Field == "exp" && errors.Is(err, token.ErrMalformed) { // the token is otherwise genuine
+			r.Message = "the token's " + e.Error()
+		}
+		if r.Limit == "" {
+			r.Limit, r.ValueKind = e.Limit, e.ValueKind
+		}
+	}
+	if r.Code == "" {
+		return internal
+	}
+	r.refine(err)
+	return r
+}
+
+// refine adds the details that some errors carry.
+func (r *Refusal) refine(err error) {
+	if e, ok := errors.AsType[*voters.WaitError](err); ok {
+		r.Limit = "it waits for " + e.For
+	}
+	if e, ok := errors.AsType[*node.KeysError](err); ok {
+		r.Limit = e.Why
+	}
+	if e, ok := errors.AsType[*node.LockoutError](err); ok {
+		r.Limit = e.Advice()
+	}
+	if e, ok := errors.AsType[*because](err); ok {
+		r.Limit = e.why
+	}
+	if e, ok := errors.AsType[*cluster.ReasonError](err); ok {
+		r.Limit = e.Why
+	}
+	if e, ok := errors.AsType[*admission.RateError](err); ok {
+		if r.RetryAfter, r.Field = int(e.Wait/time.Second)+1, "writer"; e.Issuer {
+			r.Field = "match.iss"
+		}
+	}
+	if e, ok := errors.AsType[*node.QuotaError](err); ok {
+		r.Limit = fmt.Sprintf("at most %d live revocations for one {%s}: ", e.Limit, strings.Join(e.Claims, ","))
+		if e.Grant {
+			r.Limit += "records of the credential"
+		} else {
+			r.Field, r.Limit = "match.iss", r.Limit+"--issuer-records"
+		}
+	}
+	if e, ok := errors.AsType[*inField](err); ok {
+		r.Field = e.field
+	}
+}
+
+// Bad returns the error for a field that can never be accepted as it is.
+func Bad(field, kind, valueKind, limit string) error {
+	return &revocation.FieldError{Field: field, Kind: kind, ValueKind: valueKind, Limit: limit}
+}
+
+// InField adds the field of the request to an error. It returns nil for nil.
+func InField(field string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return &inField{field, err}
+}
+
+type inField struct {
+	field string
+	err   error
+}
+
+func (e *inField) Error() string { return e.field + ": " + e.err.Error() }
+func (e *inField) Unwrap() error { return e.err }
+
+// Because adds a text to an error, which the caller sees as its limit.
+func Because(err error, why string) error { return &because{err, why} }
+
+type because struct {
+	err error
+	why string
+}
+
+func (e *because) Error() string { return e.err.Error() + ": " + e.why }
+func (e *because) Unwrap() error { return e.err }

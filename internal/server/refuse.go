@@ -1,0 +1,152 @@
+package server
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"runtime/debug"
+	"strconv"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/revokd/revokd/internal/audit"
+	"github.com/revokd/revokd/internal/refusal"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// Refusal counts an error that a caller gets, and returns what the caller may see. An unexpected error is logged with
+// the id of the request, which may be empty.
+func (s *Server) Refusal(err error, method, id string) refusal.Refusal {
+	r := refusal.Of(err)
+	s.stats.refusals.WithLabelValues(r.Kind, method).Inc()
+	if r.Unexpected() {
+		s.logError(err, method, id)
+	}
+	return r
+}
+
+// Unexpected logs an error about which the caller can do nothing, and returns the id of the line.
+func (s *Server) Unexpected(err error, method string) (id string) {
+	id = audit.NewRequestID()
+	s.logError(err, method, id)
+	return id
+}
+
+func (s *Server) logError(err error, method, id string) {
+	s.Logger.Error("request failed", "method", method, "request", id, "type", fmt.Sprintf("%T", err), "error", err)
+}
+
+// Error is Refusal for the protocols of Connect. It returns an error of Connect unchanged, and does not count it again.
+func (s *Server) Error(err error, method, id string) *connect.Error {
+	if coded, ok := errors.AsType[*connect.Error](err); ok {
+		return coded
+	}
+	logged := cmp.Or(id, audit.NewRequestID())
+	r := s.Refusal(err, method, logged)
+	code := connect.CodeInternal
+	_ = code.UnmarshalText([]byte(r.Code)) // the names are the same
+	coded := connect.NewError(code, &shown{r.Message, err})
+	details := []proto.Message{Detail(r)}
+	if more, ok := errors.AsType[*withDetail](err); ok {
+		details = append(details, more.detail)
+		if receipt, ok := more.detail.(*pb.Receipt); ok && receipt.GetAfter() != "" {
+			coded.Meta().Set(HeaderAfter, receipt.GetAfter())
+		}
+	}
+	for _, m := range details {
+		if detail, err := connect.NewErrorDetail(m); err == nil {
+			coded.AddDetail(detail)
+		}
+	}
+	if r.RetryAfter > 0 {
+		coded.Meta().Set("Retry-After", strconv.Itoa(r.RetryAfter))
+	}
+	if r.Unexpected() && id == "" {
+		coded.Meta().Set(HeaderRequestID, logged)
+	}
+	return coded
+}
+
+// Detail returns the detail that every error of the API has.
+func Detail(r refusal.Refusal) *pb.ErrorDetail {
+	return &pb.ErrorDetail{Kind: r.Kind, Field: r.Field, Limit: r.Limit, ValueKind: r.ValueKind}
+}
+
+// shown is an error with a text for the caller.
+type shown struct {
+	message string
+	cause   error
+}
+
+func (e *shown) Error() string { return e.message }
+func (e *shown) Unwrap() error { return e.cause }
+
+// WithDetail adds a second detail to an error: a receipt, or a confirmation.
+func WithDetail(err error, detail proto.Message) error { return &withDetail{err, detail} }
+
+type withDetail struct {
+	error
+	detail proto.Message
+}
+
+func (e *withDetail) Unwrap() error { return e.error }
+
+// Done counts a call that has ended, with its time. It returns the error for the caller, or nil.
+func (r *Request) Done(err error) (coded *connect.Error) {
+	s, path, code, took := r.server, r.route.Path, string(refusal.OK), time.Since(r.began)
+	if err != nil {
+		coded = s.Error(err, path, r.ID)
+		code = coded.Code().String()
+	}
+	s.stats.calls.WithLabelValues(path, code).Inc()
+	s.stats.seconds.WithLabelValues(path, code).Observe(took.Seconds())
+	if s.Logger.IsTrace() {
+		s.Logger.Trace("call", "method", path, "code", code, "took", took.String())
+	}
+	return coded
+}
+
+// Decoded starts the time of a call anew, so that a slow sender does not count.
+func (r *Request) Decoded() { r.began = time.Now() }
+
+// refuse answers a request before it reaches a handler, in the protocol of the caller.
+func (s *Server) refuse(w http.ResponseWriter, r *http.Request, err error) {
+	coded := s.Error(err, "", "")
+	if coded.Code() == connect.CodeUnauthenticated && s.Guard.Credentials() != nil {
+		w.Header().Set("WWW-Authenticate", `Bearer realm="revokd"`)
+	}
+	if retry := coded.Meta().Get("Retry-After"); retry != "" {
+		w.Header().Set("Retry-After", retry)
+	}
+	if isCall(r.URL.Path) && s.refuser.IsSupported(r) {
+		_ = s.refuser.Write(w, r, coded) // the caller has gone
+		return
+	}
+	status := map[connect.Code]int{
+		connect.CodePermissionDenied:  http.StatusForbidden,
+		connect.CodeUnauthenticated:   http.StatusUnauthorized,
+		connect.CodeResourceExhausted: http.StatusTooManyRequests,
+	}[coded.Code()]
+	http.Error(w, coded.Message(), cmp.Or(status, http.StatusBadRequest))
+}
+
+// recovered answers a request after a panic in its handler. It must be deferred.
+func (s *Server) recovered(w http.ResponseWriter, path string) {
+	if p := recover(); p != nil {
+		s.Panicked(path, p)
+		http.Error(w, refusal.Of(refusal.ErrPanic).Message, http.StatusInternalServerError)
+	}
+}
+
+// Panicked counts a panic and logs its place, but not its value, which may quote the request. It passes
+// http.ErrAbortHandler on.
+func (s *Server) Panicked(method string, p any) {
+	if p == http.ErrAbortHandler {
+		panic(p)
+	}
+	s.stats.panics.Inc()
+	s.Logger.Error("handler panicked", "method", method, "type", fmt.Sprintf("%T", p), "stack", string(debug.Stack()))
+}

@@ -1,0 +1,90 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+)
+
+// Serve answers on a listener until ctx ends. Then the server is not ready, and asks streams to end. It accepts requests
+// for the time of Linger, gives calls the time of Drain, and returns nil when all have ended. It closes ln.
+func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
+	l := s.Limits
+	protocols := new(http.Protocols)
+	protocols.SetHTTP1(true)
+	protocols.SetHTTP2(true)
+	protocols.SetUnencryptedHTTP2(s.TLS == nil)
+	srv := &http.Server{
+		Handler: http.HandlerFunc(s.counted), ConnContext: s.ConnContext, Protocols: protocols, TLSConfig: s.TLS,
+		ReadHeaderTimeout: l.Headers, ReadTimeout: l.Read, WriteTimeout: l.Read + l.Deadline, IdleTimeout: l.Idle,
+		MaxHeaderBytes: MaxProxyHeaders,
+		HTTP2: &http.HTTP2Config{
+			MaxReceiveBufferPerConnection: http2Window, MaxReceiveBufferPerStream: http2Stream,
+			MaxConcurrentStreams: HTTP2Streams, SendPingTimeout: l.Idle, PingTimeout: l.Read, WriteByteTimeout: l.Read,
+		},
+		ErrorLog: s.Logger.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}),
+	}
+	failed := make(chan error, 1)
+	accept := s.newListener(ln)
+	accept.direct = s.shortcut != nil && s.TLS == nil
+	go func() {
+		if s.TLS != nil {
+			failed <- srv.ServeTLS(accept, "", "")
+			return
+		}
+		failed <- srv.Serve(accept)
+	}()
+	s.Logger.Info("listening", "address", ln.Addr().String(), "tls", s.TLS != nil)
+	var err error
+	select {
+	case err = <-failed:
+		close(s.stopping)
+	case <-ctx.Done():
+		close(s.stopping)
+		linger := time.NewTimer(s.Linger)
+		defer linger.Stop()
+		select {
+		case <-linger.C:
+		case err := <-failed:
+			failed <- err
+		}
+		drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.Drain)
+		defer cancel()
+		defer time.AfterFunc(strangersStay, accept.dismiss).Stop()
+		if srv.Shutdown(drain) != nil {
+			s.Logger.Warn("some calls were interrupted at the end", "drain", s.Drain.String())
+		}
+		<-failed
+	}
+	err = errors.Join(err, srv.Close())
+	s.mu.Lock()
+	s.ended = true
+	s.mu.Unlock()
+	s.running.Wait()
+	s.Logger.Info("stopped")
+	return err
+}
+
+// counted makes Serve wait for handlers. That includes HTTP/2 handlers whose connections Shutdown has closed.
+func (s *Server) counted(w http.ResponseWriter, r *http.Request) {
+	if !s.begin() {
+		panic(http.ErrAbortHandler)
+	}
+	defer s.running.Done()
+	s.ServeHTTP(w, r)
+}
+
+// begin counts a handler, unless the server has ended.
+func (s *Server) begin() bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if s.ended {
+		return false
+	}
+	s.running.Add(1)
+	return true
+}

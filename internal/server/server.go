@@ -1,0 +1,153 @@
+// Package server serves the routes of the fronts on a port. It knows connections, limits and who may call a route, and
+// nothing about tokens. The agent and revokd gateway both use it.
+//
+// # What it promises
+//
+//   - Every route says who may call it. With TLS or credentials, a path without a route is refused.
+//   - Everything has a limit: connections, headers, bodies, the total size of all requests, and time.
+//   - A web page cannot use a node on a developer's machine. Foreign Host names and cross-site requests are refused.
+//   - Neither a refusal nor the log contains a token, a key or the value of a claim.
+//
+// # Goroutines
+//
+// [New] starts nothing. [Server.Serve] runs an http.Server with a goroutine for each connection. It must be called once,
+// and returns when all handlers have ended, so none outlives the node.
+package server
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/bearer"
+	"github.com/revokd/revokd/revocation"
+)
+
+// Config of a [Server]. Zero fields mean the defaults.
+type Config struct {
+	Guard *access.Guard   // required
+	Ready func() []string // returns what the process waits for; required
+	// Refused records a request for an audited route that is refused before its handler can read it.
+	Refused func(context.Context, access.Call, error)
+
+	TLS *tls.Config // nil: no TLS
+	// Hosts are the names of the server besides localhost, without ports. "*" means any name. Other names are refused,
+	// because a web page could let its own name point to this server.
+	Hosts  []string
+	Limits Limits
+	// Linger is how long Serve accepts requests after its context has ended, while the server is not ready. A load
+	// balancer needs that time to notice.
+	Linger time.Duration
+	// Drain is how long calls may go on after that. The default of 6 s is longer than a write waits for other nodes, and
+	// leaves time to stop the node within the 10 s of Docker.
+	Drain  time.Duration
+	Logger hclog.Logger // required
+}
+
+// Limits of a [Server]. Zero fields mean the defaults.
+type Limits struct {
+	Connections int           // open connections on a port; further ones are closed. Default 10 000
+	Strangers   int           // unauthenticated connections; a new one closes an old one. Default 1000
+	Streams     int           // open calls of RevokeStream. Default 64
+	Message     int           // bytes of a request. Default 1 MiB
+	Batch       int           // bytes of a batch, and of one message in a stream. Default 8 MiB
+	Total       int64         // bytes of all requests in progress. Default 64 MiB
+	Headers     time.Duration // for the headers of a request, and for a TLS handshake. Default 10 s
+	Read        time.Duration // for a request to arrive, and for the caller to read a part of an answer. Default 15 s
+	Deadline    time.Duration // of a call, whatever the caller asks for. Default 30 s
+	Idle        time.Duration // for a connection without calls, and for a stream without messages. Default 2 min
+}
+
+// Share returns how many strangers one network may have while there are too many.
+func (l Limits) Share() int { return max(1, l.Strangers/10) }
+
+// Fixed limits.
+const (
+	MaxHeaderBytes  = 16 << 10
+	MaxProxyHeaders = 64 << 10 // proxies forward all cookies
+	HTTP2Streams    = 250      // on one connection
+	http2Window     = 512 << 10
+	// http2Stream is the window of one stream. A waiting stream must not stop others, and a message of a peer must fit.
+	http2Stream   = 256 << 10
+	envelopeBytes = 5 // of gRPC, before a message
+)
+
+func (c *Config) validate() error {
+	l, negative := &c.Limits, false
+	for v, usual := range map[*int]int{
+		&l.Connections: 10_000, &l.Strangers: 1000, &l.Streams: 64, &l.Message: 1 << 20, &l.Batch: 8 << 20,
+	} {
+		*v, negative = cmp.Or(*v, usual), negative || *v < 0
+	}
+	for v, seconds := range map[*time.Duration]time.Duration{
+		&l.Headers: 10, &l.Read: 15, &l.Deadline: 30, &l.Idle: 120, &c.Drain: 6, &c.Linger: 0,
+	} {
+		*v, negative = cmp.Or(*v, seconds*time.Second), negative || *v < 0
+	}
+	if l.Total = cmp.Or(l.Total, 64<<20); negative || l.Total < 0 {
+		return fmt.Errorf("server: limits: %w: not negative", revocation.ErrInvalid)
+	}
+	return nil
+}
+
+// Server serves routes. See the package comment.
+type Server struct {
+	Config // with the defaults filled in; not to be changed
+
+	routes   map[string]*Route
+	subtrees []*Route
+	shortcut Shortcut // may be nil
+	refuser  *connect.ErrorWriter
+	stats    stats
+	pending  atomic.Int64 // bytes of all requests in progress
+
+	stopping chan struct{} // closed when the context of Serve has ended
+	mu       sync.RWMutex  // held for reading while running is increased
+	ended    bool          // no further handler may begin
+	running  sync.WaitGroup
+}
+
+// New returns a Server with the routes for health and readiness. Errors match [revocation.ErrInvalid].
+func New(cfg Config) (*Server, error) {
+	if err := cfg.validate(); err != nil {
+		return nil, err
+	}
+	s := &Server{Config: cfg, routes: map[string]*Route{}, refuser: connect.NewErrorWriter(), stopping: make(chan struct{})}
+	s.stats.init()
+	return s, s.Add(
+		Route{Path: "/healthz", Method: http.MethodGet, Open: Anybody, Handler: healthz},
+		Route{Path: "/readyz", Method: http.MethodGet, Open: Anybody, Handler: s.readyz},
+	)
+}
+
+// Stopping returns a channel that is closed when the server begins to end. Streams must end then.
+func (s *Server) Stopping() <-chan struct{} { return s.stopping }
+
+// WaitingFor returns the reasons why the process is not ready.
+func (s *Server) WaitingFor() []string {
+	waiting := s.Ready()
+	select {
+	case <-s.stopping:
+		return append(waiting, "the node is stopping")
+	default:
+		return waiting
+	}
+}
+
+// ownsHost reports whether a Host header names this server.
+func (s *Server) ownsHost(host string) bool {
+	name := hostName(host)
+	return bearer.Loopback(name) ||
+		slices.ContainsFunc(s.Hosts, func(own string) bool { return own == "*" || strings.EqualFold(own, name) })
+}

@@ -1,0 +1,197 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/revokd/revokd/internal/audit"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/revocation"
+)
+
+// Ready returns an error if changes are refused because they could not be recorded.
+func (w *Writer) Ready() error {
+	if w.cfg.Audit == nil || w.cfg.AuditGoOn || w.cfg.Audit.Failed() == nil {
+		return nil
+	}
+	return refusal.ErrAudit
+}
+
+// auditPatience limits the wait for the disk of the audit.
+const auditPatience = 10 * time.Second
+
+// append writes n lines, also if the caller has gone. After an error the caller must not hear that anything was done.
+func (w *Writer) append(ctx context.Context, n int, line func(i int, e *audit.Event)) error {
+	if w.cfg.Audit == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), auditPatience)
+	defer cancel()
+	if err := w.cfg.Audit.AppendEach(ctx, n, line); err != nil && !w.cfg.AuditGoOn {
+		return refusal.ErrUnaudited
+	}
+	return nil
+}
+
+// record writes a line for each order of a job, or one line if the job has no order.
+func (w *Writer) record(ctx context.Context, j *job, event string) error {
+	if errors.Is(j.err, errApart) {
+		return nil // each order gets its line from its own write
+	}
+	line := func(i int, e *audit.Event) {
+		if j.calls != nil {
+			begin(e, event, j.calls[i])
+			e.Item = j.options.FirstItem
+		} else if begin(e, event, j.by); j.options.FirstItem > 0 && len(j.orders) > 0 {
+			e.Item = j.options.FirstItem + i
+		}
+		if len(j.orders) == 0 {
+			failed(e, j.err)
+			return
+		}
+		describe(e, &j.orders[i])
+		j.describeResult(e, i)
+	}
+	if j.by.Stranger && len(j.results) == 1 && j.results[0].Outcome == 0 && j.err == nil {
+		w.recordStranger(ctx, func(e *audit.Event) { line(0, e) })
+		return nil
+	}
+	return w.append(ctx, max(1, len(j.orders)), line)
+}
+
+// begin fills in the caller and the call.
+func begin(e *audit.Event, event string, by *Call) {
+	e.Kind, e.Method, e.Request, e.From = event, by.Method, by.ID, by.From
+	if by.Caller != nil {
+		e.Who, e.Role = by.Caller.String(), string(by.Caller.Role)
+	}
+}
+
+// describe fills in what an order asks for. Its texts may be the cause of a refusal, so they are shortened.
+func describe(e *audit.Event, o *Order) {
+	switch {
+	case o.Target != ByToken && o.Target != ByLogout:
+		e.Target = "match"
+	case o.Scope == ScopeSession:
+		e.Target = "session"
+	case o.Scope == ScopeUser:
+		e.Target = "subject"
+	default:
+		e.Target = "token"
+	}
+	switch o.Action {
+	case revocation.Block:
+		e.Rule = revocation.ClassBlock.String()
+	case revocation.Unblock:
+		e.Rule = revocation.ClassUnblock.String()
+	}
+	if e.Comment = cut(o.Comment, MaxComment); o.Reason != 0 {
+		e.Reason = o.Reason.String()
+	}
+}
+
+// describeResult fills in what became of the i-th order.
+func (j *job) describeResult(e *audit.Event, i int) {
+	r := &j.results[i]
+	if j.matches != nil {
+		if values, err := j.matches[i].MarshalJSON(); err == nil && len(values) > len("{}") {
+			e.Values = values
+		}
+	}
+	binary.BigEndian.PutUint64(e.Match[:8], r.Fingerprint.Hi)
+	binary.BigEndian.PutUint64(e.Match[8:], r.Fingerprint.Lo)
+	if shape := r.Rule.Shape; shape != nil {
+		e.Rule, e.Expires = r.Rule.Class.String(), int64(r.Rule.ExpiresAt)
+		e.Claims, e.Compared = shape.Names, shape.Compared
+	} else {
+		e.Claims = claimNames(&j.orders[i])
+	}
+	if e.Kind == "write" && r.Outcome != 0 && r.Outcome != node.OutcomeAlreadyExpired {
+		held(e, &j.receipt)
+	}
+	e.Outcome = r.Outcome.String()
+	failed(e, cmp.Or(r.Err, j.err))
+}
+
+// claimNames returns the names in the match of an order that made no rule.
+func claimNames(o *Order) []string {
+	switch {
+	case o.Err == nil || o.Names == nil:
+		return o.Match.Names()
+	case len(o.Names) > revocation.MaxMatchClaims:
+		return []string{"(too many)"}
+	}
+	names := slices.Sorted(slices.Values(o.Names))
+	for i, name := range names {
+		names[i] = cut(name, revocation.MaxNameBytes)
+	}
+	return names
+}
+
+func held(e *audit.Event, r *Receipt) {
+	e.Durability, e.Ack, e.Confirmed = r.Durability.String(), r.Ack.String(), r.Confirmed
+}
+
+// failed fills in why nothing was acknowledged, unless err is nil. "refused" means that nothing has changed, and
+// "unconfirmed" that the write is in force on this node. After "failed" the write may or may not have happened.
+func failed(e *audit.Event, err error) {
+	if err == nil {
+		return
+	}
+	r := refusal.Of(err)
+	e.Outcome, e.Error, e.Field = "refused", r.Kind, r.Field
+	switch {
+	case errors.Is(err, node.ErrAck):
+		e.Outcome = "unconfirmed"
+	case errors.Is(err, refusal.ErrAudit), e.Kind == "access":
+	case r.Code == refusal.Internal, r.Code == refusal.Unavailable,
+		errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
+		e.Outcome = "failed"
+	}
+}
+
+func cut(s string, most int) string { return strings.ToValidUTF8(s[:min(len(s), most)], "?") }
+
+// The limits for lines about strangers, who could otherwise fill the disk.
+const (
+	strangersPerSecond = 10
+	strangersAtOnce    = 100
+)
+
+type strangers struct {
+	lines     *rate.Limiter
+	unwritten atomic.Uint64 // refusals without a line, since the last line
+}
+
+// Refused records a request that never became an order, within the limit for strangers.
+func (w *Writer) Refused(ctx context.Context, by Call, err error) {
+	w.recordStranger(ctx, func(e *audit.Event) {
+		begin(e, "access", &by)
+		failed(e, err)
+	})
+}
+
+// recordStranger writes a line, or only counts it if there are too many. The count follows the next line.
+func (w *Writer) recordStranger(ctx context.Context, line func(*audit.Event)) {
+	if !w.strangers.lines.Allow() {
+		w.strangers.unwritten.Add(1)
+		return
+	}
+	others := w.strangers.unwritten.Swap(0)
+	_ = w.append(ctx, 1+int(min(1, others)), func(i int, e *audit.Event) { // the request is refused in any case
+		if i == 0 {
+			line(e)
+		} else {
+			e.Kind, e.Outcome, e.Count = "access", "refused", others
+		}
+	})
+}

@@ -1,0 +1,261 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/wire"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
+)
+
+// IDs names a token by its jti, or by the people and programs that it belongs to. The Checker makes up a token with
+// these ids for each issuer that can be meant. It keeps none of the texts.
+type IDs struct {
+	JTI string
+	wire.Roles
+	Issued int64          // Unix milliseconds; 0: now
+	Caller *access.Caller // its grants may name the issuer
+	// OnTime ignores a revocation of the jti whose time is over. The table keeps such a revocation a little longer.
+	OnTime  bool
+	Scratch *Scratch // required for Check
+}
+
+// Scratch is the memory for the questions of one connection. With it, a question about a jti allocates nothing.
+type Scratch struct {
+	policy *revocation.Policy // tokens was made for this policy and this caller
+	caller *access.Caller
+	tokens []revocation.Claims // one for each issuer
+	at     int64               // the time in tokens
+	check  revocation.Pending
+}
+
+func (c *Checker) checkIDs(ctx context.Context, q *Question, a *Answer) {
+	if c.node == nil {
+		a.Verdict.Cause = revocation.CauseUnanswered
+		return
+	}
+	ids := q.IDs
+	held := c.Await(ctx, q.After) // before the table, which then has these writes
+	var tokens []revocation.Claims
+	if ids.Roles == (wire.Roles{}) && ids.Issued == 0 && isPlain(ids.JTI) {
+		tokens, a.Err = c.tokensOfJTI(ids)
+	} else {
+		tokens, a.Err = c.tokensOf(ids)
+	}
+	if a.Err != nil {
+		return
+	}
+	a.Verdict = c.judge(tokens, &ids.Scratch.check)
+	if ids.OnTime && a.Verdict.Status == revocation.Revoked {
+		if now := min(c.Clocks()); int64(a.Verdict.Rule.ExpiresAt)*1000 <= now {
+			a.Verdict = c.judgeOnTime(tokens, now, &ids.Scratch.check)
+		}
+	}
+	unlessHeld(&a.Verdict, held)
+}
+
+// judge joins the verdicts of made-up tokens. It avoids Check, from which the node learns what real tokens look like.
+func (c *Checker) judge(tokens []revocation.Claims, p *revocation.Pending) (v revocation.Verdict) {
+	for i := range tokens {
+		c.node.Begin(&tokens[i], p)
+		next := c.node.End(p)
+		switch {
+		case next.Status == revocation.Revoked && !slices.Equal(next.Rule.Shape.Names, []string{"iss"}):
+			return next
+		case i == 0 || next.Status == revocation.Unknown:
+			v = next
+		case next.Status != v.Status && v.Status != revocation.Unknown: // all tokens of one of the issuers are revoked
+			v = revocation.Verdict{Cause: revocation.CauseClaim}
+		}
+	}
+	return v
+}
+
+// judgeOnTime is judge without the revocations of the jti that have ended by now.
+func (c *Checker) judgeOnTime(tokens []revocation.Claims, now int64, p *revocation.Pending) revocation.Verdict {
+	for i := range tokens {
+		_, steps := c.node.Explain(&tokens[i])
+		for _, s := range steps {
+			if s.Result == "revokes" && slices.Contains(s.Shape.Names, "jti") && int64(s.Found.ExpiresAt)*1000 > now {
+				return revocation.Verdict{Status: revocation.Revoked, Rule: *s.Found}
+			}
+		}
+		_ = tokens[i].Set("jti", revocation.Value{}) // the claim was set before
+	}
+	return c.judge(tokens, p) // the revocations of whole issuers and the age of the view still count
+}
+
+// isPlain recognises most ids that revocation.Clean does not change.
+func isPlain(id string) bool {
+	for _, c := range []byte(id) {
+		if (c|0x20 < 'a' || 'z' < c|0x20) && (c < '0' || '9' < c) && c != '-' && c != '_' {
+			return false
+		}
+	}
+	return id != "" && len(id) <= revocation.MaxValueBytes
+}
+
+// tokensOfJTI is tokensOf for a plain jti. It reuses the tokens of the last question.
+func (c *Checker) tokensOfJTI(ids *IDs) (_ []revocation.Claims, err error) {
+	s, now := ids.Scratch, c.node.Now()
+	if policy := c.node.Policy(); s.policy != policy || s.caller != ids.Caller {
+		s.policy = nil
+		if s.tokens, err = c.tokensOf(&IDs{JTI: "any", Caller: ids.Caller}); err != nil {
+			return nil, err
+		}
+		s.policy, s.caller, s.at = policy, ids.Caller, 0
+	}
+	for i := range s.tokens {
+		if s.at != now {
+			s.tokens[i].SetIssuedAt(now)
+			s.tokens[i].SetExpiresAt(now + restOfLife)
+		}
+		if err := s.tokens[i].Set("jti", revocation.String(ids.JTI)); err != nil {
+			return nil, err
+		}
+	}
+	s.at = now
+	return s.tokens, nil
+}
+
+// restOfLife is the time that a made-up token has left, in milliseconds. A token without times would be Unknown.
+const restOfLife = 1000
+
+// ErrTooOld says why a token is expired although it has no exp.
+var ErrTooOld = refusal.Because(token.ErrExpired,
+	"those of its issuer live no longer, by max_token_lifetime or --token-lifetime")
+
+// tokensOf makes up the tokens that ids can mean. It cleans the ids as a write does.
+func (c *Checker) tokensOf(ids *IDs) (tokens []revocation.Claims, err error) {
+	who, err := ids.Who()
+	if err == nil && ids.JTI != "" {
+		var jti string
+		if jti, err = revocation.Clean("jti", ids.JTI); err == nil {
+			who.Match, err = who.Match.With("jti", revocation.String(jti))
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	issuers, err := c.issuersFor(who.Issuer, ids.Caller)
+	if err != nil {
+		return nil, err
+	}
+	policy, now := c.node.Policy(), max(c.Clocks())
+	for _, who.Issuer = range issuers {
+		place := revocation.Place{Match: who.Match}
+		if ids.JTI == "" || ids.hasRole() {
+			if place, err = policy.Find(who); err != nil {
+				return nil, err
+			}
+		}
+		for _, m := range append([]revocation.Match{place.Match}, place.Also...) {
+			var t revocation.Claims
+			if err := errors.Join(t.Set("iss", who.Issuer), setClaims(&t, m, ids.Issued, now)); err != nil {
+				return nil, err
+			}
+			issued, _ := policy.IssuedAt(&t)
+			if ids.Issued == 0 || now+restOfLife-issued <= policy.Settings(t.Issuer()).MaxTokenLifetime.Milliseconds() {
+				tokens = append(tokens, t)
+			}
+		}
+	}
+	if len(tokens) == 0 {
+		return nil, ErrTooOld
+	}
+	return tokens, nil
+}
+
+func (ids *IDs) hasRole() bool { return ids.Roles != wire.Roles{Issuer: ids.Issuer} }
+
+// setClaims makes up a token with the claims of a match. If issued is 0, the token is issued now.
+func setClaims(t *revocation.Claims, m revocation.Match, issued, now int64) error {
+	if issued == 0 {
+		issued = now
+	}
+	t.SetIssuedAt(issued)
+	t.SetExpiresAt(now + restOfLife)
+	for _, name := range m.Names() {
+		value, _ := m.Get(name)
+		if err := t.Set(name, value); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// maxIssuers is how many issuers an id may belong to.
+const maxIssuers = 16
+
+// issuersFor returns the issuers that a question can mean. A missing value stands for all tokens, if they belong
+// together and their issuers are not known.
+func (c *Checker) issuersFor(stated revocation.Value, caller *access.Caller) ([]revocation.Value, error) {
+	policy := c.node.Policy()
+	if name, ok := stated.AsString(); ok {
+		name, _ = policy.KnownIssuer(name)
+		return []revocation.Value{revocation.String(name)}, nil
+	}
+	if iss, ok := caller.GrantedIssuer(); ok {
+		return []revocation.Value{iss}, nil
+	}
+	names := c.Issuers()
+	many := len(names) > maxIssuers || slices.ContainsFunc(names, isPattern)
+	switch {
+	case len(names) == 0, many && policy.Together:
+		return []revocation.Value{{}}, nil
+	case many:
+		return nil, refusal.Because(refusal.ErrAnyIssuer, "use a credential whose grants name one iss, or whole tokens")
+	}
+	values := make([]revocation.Value, len(names))
+	for i, name := range names {
+		values[i] = revocation.String(name)
+	}
+	return values, nil
+}
+
+func isPattern(issuer string) bool { return strings.Contains(issuer, "*") }
+
+// Issuers returns the accepted values of iss, or none if every value is accepted.
+func (c *Checker) Issuers() (names []string) {
+	if policy := c.replica.Policy(); !policy.Together {
+		return policy.IssuerNames()
+	}
+	for _, k := range c.verifier.Keys() {
+		if k.Issuer == "" {
+			return nil
+		}
+		names = append(names, k.Issuer)
+	}
+	return names
+}
+
+// Order returns the order that revokes the tokens with these ids.
+func (ids *IDs) Order() (o Order) {
+	claim := func(name, text string) {
+		var v revocation.Value
+		if o.Err == nil {
+			v, o.Err = wire.Claim(name, text)
+		}
+		if o.Err == nil {
+			o.Match, o.Err = o.Match.With(name, v)
+		}
+		o.Names = append(o.Names, name)
+	}
+	if ids.Issuer != nil && !ids.hasRole() {
+		claim("iss", *ids.Issuer)
+	}
+	if ids.JTI != "" {
+		claim("jti", ids.JTI)
+	}
+	if o.Target = ByMatch; o.Err == nil && ids.hasRole() {
+		who, err := ids.Who()
+		who.Match = o.Match
+		return Order{Target: ByWho, Who: &who, Err: err}
+	}
+	return o
+}

@@ -1,0 +1,238 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
+)
+
+// MaxComment is the largest size of a comment in bytes.
+const MaxComment = 256
+
+// Resolve returns the request that an order means for a caller. It replaces a scope that depends on the token.
+func (w *Writer) Resolve(ctx context.Context, by *access.Caller, o *Order) (r revocation.Request, err error) {
+	r = o.Request
+	switch {
+	case o.Err != nil:
+		err = o.Err
+	case len(o.Comment) > MaxComment:
+		err = refusal.Bad("comment", "too_large", "string", "at most 256 bytes")
+	case !utf8.ValidString(o.Comment):
+		err = refusal.Bad("comment", "malformed", "string", "valid UTF-8")
+	case len(o.Keeps) > revocation.MaxKeeps:
+		err = refusal.Bad("keeps", "too_large", "array", "at most 8")
+	case o.Target == ByLogout:
+	case o.Target == ByToken:
+		err = w.byToken(ctx, by, o, &r)
+	case o.Target != ByMatch && o.Target != ByWho:
+		err = refusal.Bad("token", "missing", "", "a token, a match or who")
+	case o.Scope != ScopeDefault:
+		err = refusal.Bad("scope", "conflict", "", "only with a token: a match already says what it covers")
+	case o.Target == ByMatch:
+		err = w.byMatch(by, &r)
+	default:
+		err = w.byWho(by, *o.Who, &r)
+	}
+	for i := 0; i < len(o.Keeps) && err == nil; i++ {
+		err = w.keep(ctx, o.Keeps[i], &r)
+	}
+	return r, err
+}
+
+func (w *Writer) byMatch(by *access.Caller, r *revocation.Request) error {
+	if _, ok := r.Match.Get("iss"); ok {
+		return nil
+	}
+	iss, err := w.onlyIssuer(by)
+	if err == nil && iss.Kind() != revocation.KindMissing {
+		r.Match, err = r.Match.With("iss", iss)
+	}
+	return err
+}
+
+func (w *Writer) byWho(by *access.Caller, who revocation.Who, r *revocation.Request) (err error) {
+	if who.Issuer.Kind() == revocation.KindMissing {
+		if who.Issuer, err = w.onlyIssuer(by); err != nil {
+			return err
+		}
+	}
+	place, err := w.node.Policy().Find(who)
+	r.Match, r.Also = place.Match, place.Also
+	return err
+}
+
+// onlyIssuer returns the issuer for an order that names none. There is none if all tokens belong together, or if the
+// caller may write for every issuer. Otherwise it is the only one that the caller is granted, or that is configured.
+func (w *Writer) onlyIssuer(by *access.Caller) (revocation.Value, error) {
+	policy := w.node.Policy()
+	if policy.Together || w.cfg.AnyIssuer || by != nil && by.Role == pki.RoleAdmin {
+		return revocation.Value{}, nil
+	}
+	if iss, ok := by.GrantedIssuer(); ok {
+		return iss, nil
+	}
+	names := policy.IssuerNames()
+	if len(names) == 1 && !isPattern(names[0]) {
+		return revocation.String(names[0]), nil
+	}
+	for i, name := range names {
+		names[i] = strconv.Quote(name)
+	}
+	return revocation.Value{}, refusal.Because(refusal.ErrAnyIssuer, "one of "+strings.Join(names, ", "))
+}
+
+// byToken fills in the request for a token. An expired token still names its session and its user. If it names only
+// itself, the node answers already_expired.
+func (w *Writer) byToken(ctx context.Context, by *access.Caller, o *Order, r *revocation.Request) error {
+	t, err := w.checker.verify(ctx, "token", o.Token)
+	if errors.Is(err, token.ErrKind) && o.Scope < ScopeRefresh {
+		return w.byLogoutToken(ctx, by, o, r)
+	}
+	if t == nil {
+		return err
+	}
+	claims, policy := t.Claims, w.node.Policy()
+	w.node.Saw(claims)
+	if o.Scope >= ScopeRefresh {
+		refresh := o.Scope == ScopeRefresh || isRefresh(claims)
+		o.Scope = ScopeToken
+		if _, err := policy.Session(claims); err == nil && refresh {
+			o.Scope = ScopeSession
+		}
+	}
+	switch o.Scope {
+	case ScopeSession:
+		r.Match, err = policy.Session(claims)
+	case ScopeUser:
+		if _, dated := policy.IssuedAt(claims); !dated && r.Below == nil {
+			return &node.LockoutError{}
+		}
+		r.Match, err = policy.User(claims)
+		r.Cutoff = r.Below == nil
+	default:
+		err = w.oneToken(claims, o, r)
+	}
+	if err != nil {
+		return err
+	}
+	return narrow(by, claims, r)
+}
+
+// oneToken fills in the request that ends only this token. The revocation lasts until the token's exp. Without an exp,
+// or with a very distant one, it lasts until the token has the greatest age of valid tokens, which is the default.
+func (w *Writer) oneToken(c *revocation.Claims, o *Order, r *revocation.Request) error {
+	const wider = "only with a scope wider than the token"
+	policy, now := w.node.Policy(), w.node.Now()
+	exp, ends := c.ExpiresAt()
+	if ends = ends && exp < now+(policy.Ceiling-time.Minute).Milliseconds(); ends && r.ExpiresAt == 0 {
+		r.ExpiresAt = exp
+	}
+	switch {
+	case r.Below != nil:
+		return refusal.Bad("below", "conflict", "", wider)
+	case r.IssuedBefore != 0:
+		return refusal.Bad("issued_before", "conflict", "", wider)
+	case len(o.Keeps) > 0:
+		return refusal.Bad("keep", "conflict", "", wider)
+	case ends && r.ExpiresAt < exp:
+		return refusal.Bad("expires_at", "out_of_range", "time", "not before the token's exp")
+	case !ends && r.ExpiresAt != 0 && r.ExpiresAt < now+policy.Settings(c.Issuer()).MaxTokenLifetime.Milliseconds():
+		const limit = "not before the token is as old as tokens get: leave it out"
+		return refusal.Bad("expires_at", "out_of_range", "time", limit)
+	}
+	place, err := policy.Token(c)
+	r.Match, r.Also = place.Match, place.Also
+	return err
+}
+
+// byLogoutToken fills in the request for a logout token that an identity provider has sent to the caller.
+func (w *Writer) byLogoutToken(ctx context.Context, by *access.Caller, o *Order, r *revocation.Request) error {
+	l, err := w.checker.ReadLogout(ctx, o.Token, w.cfg.LogoutToken)
+	switch {
+	case err != nil:
+		return refusal.InField("token", err)
+	case r.Below != nil || r.IssuedBefore != 0 || r.ExpiresAt != 0 || len(o.Keeps) > 0 || o.Scope != ScopeDefault:
+		const limit = "a logout token already says what it ends, so scope, times and keeps are not allowed"
+		return refusal.Bad("token", "conflict", "", limit)
+	}
+	if *r, o.Scope = l.Orders[0].Request, l.Orders[0].Scope; o.Reason != 0 {
+		r.Reason = o.Reason
+	}
+	return narrow(by, l.Claims, r)
+}
+
+// narrow restricts the request for a token to the caller's grants.
+func narrow(by *access.Caller, claims *revocation.Claims, r *revocation.Request) (err error) {
+	if by == nil {
+		return nil
+	}
+	for i := range r.Also {
+		if m, err := by.Narrow(r.Also[i], claims.Find); err == nil {
+			r.Also[i] = m // otherwise there are too many claims, but the match names only this token anyway
+		}
+	}
+	r.Match, err = by.Narrow(r.Match, claims.Find)
+	return err
+}
+
+// keep adds a token or a session to spare. It must be active. A keep exempts from a cutoff that replaces earlier ones,
+// so the owner of a revoked token could otherwise get it back.
+func (w *Writer) keep(ctx context.Context, k Keep, r *revocation.Request) (err error) {
+	var claims *revocation.Claims
+	var kept []revocation.Match
+	switch k.Kind {
+	case KeepToken:
+		var t *token.Token
+		if t, err = w.checker.verify(ctx, "keep.token", k.Value); err == nil {
+			claims = t.Claims
+			kept, err = w.node.Policy().Keep(claims)
+		}
+	case KeepSession, KeepJTI:
+		kept, claims = make([]revocation.Match, 1), new(revocation.Claims)
+		if kept[0], err = w.keptByID(k, r.Match); err == nil {
+			err = setClaims(claims, kept[0], 0, w.node.Now()) // issued now, so only denies and blocks apply
+		}
+	default:
+		err = refusal.Bad("keep", "missing", "", "a token, a session or a jti")
+	}
+	if err != nil {
+		return err
+	}
+	if w.node.Check(claims).Status != revocation.Active {
+		return refusal.ErrKeepDenied
+	}
+	r.Keep = append(r.Keep, kept...)
+	return nil
+}
+
+// keptByID returns the match for a session or a jti, with the issuer of the cutoff.
+func (w *Writer) keptByID(k Keep, cutoff revocation.Match) (revocation.Match, error) {
+	policy, values, name := w.node.Policy(), map[string]revocation.Value{}, "jti"
+	iss, hasIssuer := cutoff.Get("iss")
+	issuer, _ := iss.AsString()
+	if hasIssuer {
+		if !policy.Together {
+			issuer, _ = policy.KnownIssuer(issuer) // as the write will spell it
+		}
+		values["iss"] = revocation.String(issuer)
+	}
+	if k.Kind == KeepSession {
+		name = policy.Settings(issuer).SessionClaim
+	}
+	if k.Value == "" {
+		return revocation.Match{}, refusal.InField("keep", refusal.Bad(name, "missing", "", "a value"))
+	}
+	values[name] = revocation.String(k.Value)
+	m, err := revocation.NewMatch(values)
+	return m, refusal.InField("keep", err)
+}

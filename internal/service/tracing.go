@@ -1,0 +1,73 @@
+package service
+
+import (
+	"context"
+	"time"
+
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/codes"
+	"go.opentelemetry.io/otel/propagation"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/node"
+)
+
+// beganKey is the context key for the time at which the span of a write began.
+type beganKey struct{}
+
+// startSpan begins the span of a write. Many people may read traces, so a span has no claim, no name and no text of the
+// caller. Of the caller's trace data only traceparent counts.
+func (w *Writer) startSpan(ctx context.Context, by *Call) (_ context.Context, end func(error)) {
+	if w.cfg.Tracer == nil {
+		return ctx, func(error) {}
+	}
+	ctx = propagation.TraceContext{}.Extract(ctx, propagation.MapCarrier{"traceparent": by.Trace})
+	name, began := by.Method, time.Now()
+	attributes := []attribute.KeyValue{attribute.String("revokd.request", by.ID)} // as in the audit
+	if by.Service != "" {
+		name = by.Service + "/" + by.Method
+		attributes = append(attributes, attribute.String("rpc.system", "connect_rpc"),
+			attribute.String("rpc.service", by.Service), attribute.String("rpc.method", by.Method))
+	}
+	ctx, span := w.cfg.Tracer.Start(ctx, name,
+		trace.WithSpanKind(trace.SpanKindServer), trace.WithTimestamp(began), trace.WithAttributes(attributes...))
+	return context.WithValue(ctx, beganKey{}, began), func(err error) {
+		code := string(refusal.Of(err).Code)
+		if span.SetAttributes(attribute.String("revokd.code", code)); err != nil {
+			span.SetStatus(codes.Error, code)
+		}
+		span.End()
+	}
+}
+
+// traceParts lets the node time the parts of a write that is sampled. end adds a span for each part.
+func (w *Writer) traceParts(ctx context.Context, o *node.WriteOptions) (end func(requests int, r *Receipt, err error)) {
+	span := trace.SpanFromContext(ctx)
+	if !span.IsRecording() {
+		return func(int, *Receipt, error) {}
+	}
+	timing, began := new(node.Timing), time.Now()
+	o.Timing = timing
+	return func(requests int, r *Receipt, err error) {
+		span.SetAttributes(attribute.Int("revokd.requests", requests),
+			attribute.Int("revokd.confirmed", len(r.Confirmed)), attribute.Int("revokd.unconfirmed", len(r.Unconfirmed)))
+		from, _ := ctx.Value(beganKey{}).(time.Time)
+		for _, part := range []struct {
+			name  string
+			ended time.Duration // since began; 0: the part has not ended
+		}{{"validate", timing.Validated}, {"journal commit", timing.Durable}, {"quorum ack", timing.Confirmed}} {
+			if part.ended == 0 && err == nil {
+				continue // an earlier call with the same idempotency key has done this part
+			}
+			_, child := w.cfg.Tracer.Start(ctx, part.name, trace.WithTimestamp(from))
+			if part.ended == 0 {
+				child.SetStatus(codes.Error, string(refusal.Of(err).Code))
+				child.End()
+				return
+			}
+			from = began.Add(part.ended)
+			child.End(trace.WithTimestamp(from))
+		}
+	}
+}

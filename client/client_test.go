@@ -47,9 +47,8 @@ func newServer(t *testing.T, addr string, change ...func(*edge.Config)) *server 
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg := edge.Config{Node: n, Verifier: verifier, AnyIssuer: true, Identity: func() *revokdv1.IdentityResponse {
-		return &revokdv1.IdentityResponse{FingerprintKey: key[:]}
-	}}
+	cfg := edge.Config{Node: n, Verifier: verifier, AnyIssuer: true}
+	cfg.Identity = func() *revokdv1.IdentityResponse { return &revokdv1.IdentityResponse{FingerprintKey: key[:]} }
 	for _, f := range change {
 		f(&cfg)
 	}

@@ -24,9 +24,9 @@ func startNode() (addr string, stop func()) {
 		Name: "https://login.example", Algorithms: []string{"HS256"}, KeysJSON: []byte(`{"keys":[{"kty":"oct","alg":"HS256","k":"MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY"}]}`),
 	}}})
 	must(err)
-	s, err := edge.New(edge.Config{Node: n, Verifier: verifier, Identity: func() *revokdv1.IdentityResponse {
-		return &revokdv1.IdentityResponse{FingerprintKey: key[:]}
-	}})
+	cfg := edge.Config{Node: n, Verifier: verifier}
+	cfg.Identity = func() *revokdv1.IdentityResponse { return &revokdv1.IdentityResponse{FingerprintKey: key[:]} }
+	s, err := edge.New(cfg)
 	must(err)
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	must(err)

@@ -13,7 +13,7 @@ import (
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/revokd/revokd/internal/credentials"
+	"github.com/revokd/revokd/internal/access"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -63,7 +63,7 @@ func TestFieldsOfCredentials(t *testing.T) {
 	_, section, _ := strings.Cut(readPage(t, page), "\n## Credentials\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	var fields []string
-	for _, f := range reflect.VisibleFields(reflect.TypeFor[credentials.TokenEntry]()) {
+	for _, f := range reflect.VisibleFields(reflect.TypeFor[access.TokenEntry]()) {
 		if name, _, _ := strings.Cut(f.Tag.Get("yaml"), ","); name != "" {
 			fields = append(fields, name)
 		}

@@ -18,7 +18,7 @@ groups:
         labels: {severity: page}
         annotations: {summary: "{{ $labels.instance }} has not heard of a majority of the voters for {{ $value }} s: checks become unknown at --max-staleness"}
       - alert: RevokdUnknownVerdicts
-        expr: sum by (instance) (rate(revokd_checks_total{verdict="unknown"}[5m])) / sum by (instance) (rate(revokd_checks_total[5m])) > 0.01
+        expr: sum by (instance) (rate(revokd_checks_total{verdict="unknown"}[5m])) / sum by (instance) (rate(revokd_checks_total{verdict=~"active|revoked|unknown"}[5m])) > 0.01
         for: 5m
         labels: {severity: page}
         annotations: {summary: "{{ $labels.instance }} cannot judge {{ $value | humanizePercentage }} of the tokens"}
@@ -55,6 +55,11 @@ groups:
         labels: {severity: page}
         annotations: {summary: "{{ $labels.instance }} refuses records of another node, and is not fresh until it accepts them"}
 
+      - alert: RevokdTokensInvalid
+        expr: sum by (instance) (rate(revokd_checks_total{verdict="invalid"}[5m])) / sum by (instance) (rate(revokd_checks_total[5m])) > 0.5
+        for: 10m
+        labels: {severity: ticket}
+        annotations: {summary: "{{ $labels.instance }} finds {{ $value | humanizePercentage }} of the tokens invalid: revokd check says why"}
       - alert: RevokdFillingUp
         expr: revokd_memory_bytes / revokd_memory_limit_bytes > 0.8 or revokd_records / revokd_records_limit > 0.8
         for: 10m

@@ -30,7 +30,7 @@ func encoded(t testing.TB, m proto.Message) []byte {
 func plainItem(i int) *revokdv1.RevokeRequest {
 	return &revokdv1.RevokeRequest{
 		Target:    &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: map[string]string{"iss": "https://issuer.example", "jti": fmt.Sprint("bulk-", i)}}},
-		ExpiresAt: timestamppb.New(noon.Add(time.Hour)),
+		ExpiresAt: timestamppb.New(time.Unix(1793624400, 5e8)),
 	}
 }
 
@@ -137,8 +137,8 @@ func sameAsGeneral(t testing.TB, name string, raw []byte) {
 		return
 	}
 	want := new(revokdv1.RevokeStreamRequest)
-	p := protoParts{left: partsOfMany}
-	if p.count(raw, want.ProtoReflect().Descriptor(), maxNesting); p.left < 0 {
+	p := protoParts{left: PartsOfMany}
+	if p.count(raw, want.ProtoReflect().Descriptor(), MaxNesting); p.left < 0 {
 		t.Errorf("%s: more parts than allowed", name)
 	}
 	if err := proto.Unmarshal(raw, want); err != nil {

@@ -153,3 +153,11 @@ type because struct {
 
 func (e *because) Error() string { return e.err.Error() + ": " + e.why }
 func (e *because) Unwrap() error { return e.err }
+
+// All returns the refusal of each row in the table.
+func All() (list []Refusal) {
+	for _, row := range table {
+		list = append(list, row.Refusal)
+	}
+	return list
+}

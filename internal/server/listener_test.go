@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"fmt"
 	"net"
 	"slices"
@@ -80,7 +79,7 @@ func TestListenerFull(t *testing.T) {
 	var all []*visitor
 	for i := range 3 {
 		g, v := come(d, fmt.Sprintf("192.0.2.1:%d", i+1))
-		known(d.context(context.Background(), g))
+		g.markAuthenticated()
 		all = append(all, v)
 	}
 	if g, v := come(d, "192.0.2.2:1"); g != nil || v.closed != 0 { // Accept closes it
@@ -97,7 +96,7 @@ func TestListenerFull(t *testing.T) {
 	// At the limit of all connections a stranger makes place too.
 	d, _ = newTestListener(2, 2)
 	g, v := come(d, "192.0.2.1:1")
-	known(d.context(context.Background(), g))
+	g.markAuthenticated()
 	_, stranger := come(d, "192.0.2.2:1")
 	if g, _ := come(d, "192.0.2.3:1"); g == nil || stranger.closed != 1 || v.closed != 0 {
 		t.Error("the place of a stranger was not given away")
@@ -127,7 +126,7 @@ func TestListenerHolds(t *testing.T) {
 				}
 			case 2:
 				if g := drawn(); g != nil {
-					known(d.context(context.Background(), g))
+					g.markAuthenticated()
 					isKnown[g] = true
 				}
 			case 3:
@@ -155,8 +154,8 @@ func TestListenerHolds(t *testing.T) {
 				}
 				waiting += l.Len()
 			}
-			if strangers > d.strangers || strangers != d.waiting.Len() || strangers != waiting || len(here) > connections ||
-				len(here) != d.open || int64(d.open) != valueOf(m.open) {
+			if strangers > min(d.server.Limits.Strangers, connections) || strangers != d.waiting.Len() || strangers != waiting || len(here) > connections ||
+				len(here) != d.open || d.open != valueOf(m.open) {
 				t.Fatalf("%d here, %d strangers; counted %d, %d, %d", len(here), strangers, d.open, d.waiting.Len(), waiting)
 			}
 		}

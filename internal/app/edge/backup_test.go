@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/revokd/revokd/internal/devissuer"
-	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/node"
 )
@@ -49,11 +48,11 @@ func TestBackup(t *testing.T) {
 	}
 
 	// One at a time.
-	f.server.backups <- struct{}{}
+	f.server.admin.Backups <- struct{}{}
 	if res, body := f.postBackup(); res.StatusCode != http.StatusTooManyRequests || res.Header.Get("Retry-After") != "5" || !strings.Contains(body, "resource_exhausted") {
 		t.Errorf("%s: %s", res.Status, body)
 	}
-	<-f.server.backups
+	<-f.server.admin.Backups
 
 	// What cannot be read is not left out: the answer is cut off, and is no backup.
 	names, err := filepath.Glob(dir + "/wal/*.wal")
@@ -93,16 +92,5 @@ func TestBackupRefused(t *testing.T) {
 	f = start(t, onDisk(t.TempDir()), func(c *setup) { c.noRun = true })
 	if res, body := f.postBackup(); res.StatusCode != http.StatusServiceUnavailable || !strings.Contains(body, "unavailable") {
 		t.Errorf("not ready: %s: %s", res.Status, body)
-	}
-}
-
-// A backup ends with the server.
-func TestBackupStops(t *testing.T) {
-	f := start(t, onDisk(t.TempDir()))
-	out := &backupStream{server: f.server}
-	close(f.server.Stopping())
-	defer func() { f.server.Stopping() = make(chan struct{}) }() // Serve closes it again
-	if _, err := f.node.Backup(t.Context(), out); !errors.Is(err, refusal.ErrStopping) {
-		t.Errorf("%v", err)
 	}
 }

@@ -93,6 +93,8 @@ type Edge struct {
 	checker *service.Checker
 	writer  *service.Writer
 	admin   *admin.Front
+	peer    *peer.Front
+	recent  *prometheus.Registry // the metrics that are sampled for the load
 }
 
 // New returns an Edge. It starts no goroutine.
@@ -136,11 +138,12 @@ func New(cfg Config) (_ *Edge, err error) {
 func (e *Edge) addFronts(cfg *Config) error {
 	s, c, w, n := e.Server, e.checker, e.writer, cfg.Node
 	proxies, providers := gateway.New(cfg.Gateway, c), provider.New(c, w, cfg.Now, s.Logger)
-	recent := prometheus.NewRegistry()
-	recent.MustRegister(append(s.Collectors(), c, proxies, collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))...)
+	e.recent = prometheus.NewRegistry()
+	e.recent.MustRegister(append(s.Collectors(), c, proxies, collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))...)
+	e.peer = peer.New(s, n)
 	e.admin = admin.New(admin.Config{
 		Agent: cfg.Agent, Server: s, Checker: c, Writer: w, Node: n, Verifier: cfg.Verifier, Audit: cfg.Audit,
-		Dev: cfg.Dev != nil, Notes: providers.Notes, Recent: recent,
+		Dev: cfg.Dev != nil, Notes: providers.Notes, Recent: e.recent,
 	})
 	pages, err := console.New(console.Config{
 		Node: n.Status().Name, Version: cfg.Version, Server: s, Checker: c, Writer: w,
@@ -163,7 +166,7 @@ func (e *Edge) addFronts(cfg *Config) error {
 	return Mount(s, cfg.Version, []server.Front{
 		rpc.New(s, c, w, cfg.Dev),
 		e.admin,
-		peer.New(s, n),
+		e.peer,
 		proxies,
 		providers,
 		oauth.New(s.Guard, c, w),

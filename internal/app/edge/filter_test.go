@@ -36,14 +36,14 @@ func TestFilter(t *testing.T) {
 	if res, body := f.getFilter("?max_age=soon"); res.StatusCode != http.StatusBadRequest || !strings.Contains(body, "max_age") {
 		t.Errorf("%s: %s", res.Status, body)
 	}
-	for range filterSends {
-		f.server.filters <- struct{}{}
+	for range cap(f.server.peer.Filters) {
+		f.server.peer.Filters <- struct{}{}
 	}
 	if res, body := f.getFilter(""); res.StatusCode != http.StatusTooManyRequests || res.Header.Get("Retry-After") == "" {
 		t.Errorf("%s: %s", res.Status, body)
 	}
-	for range filterSends {
-		<-f.server.filters
+	for range cap(f.server.peer.Filters) {
+		<-f.server.peer.Filters
 	}
 }
 
@@ -67,7 +67,7 @@ func TestLookup(t *testing.T) {
 	if code, text := lookup(id+1, fp); code != http.StatusForbidden || !strings.Contains(text, "incompatible") {
 		t.Errorf("another key: %d %s", code, text)
 	}
-	for _, n := range []int{0, 15, 16 * (maxLookup + 1)} {
+	for _, n := range []int{0, 15, 16 * (256 + 1)} {
 		if code, text := lookup(id, make([]byte, n)); code != http.StatusBadRequest || !strings.Contains(text, "fingerprints") {
 			t.Errorf("%d bytes: %d %s", n, code, text)
 		}

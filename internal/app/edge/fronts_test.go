@@ -17,6 +17,8 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/revokd/revokd/internal/clock/clocktest"
+	"github.com/revokd/revokd/internal/connectapi"
+	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
@@ -297,7 +299,9 @@ func (p *frontProgram) direct(k frontToken) *revokdv1.CheckResponse {
 	if err != nil {
 		p.Fatal(err)
 	}
-	return verdictAnswer(p.node.Check(c))
+	v := p.node.Check(c)
+	status := map[revocation.Status]service.Status{revocation.Active: service.Active, revocation.Revoked: service.Revoked}
+	return connectapi.Verdict(p.server.checker, &service.Answer{Status: status[v.Status], Verdict: v})
 }
 
 func (p *frontProgram) done(by front, what string, err error, refused bool) {

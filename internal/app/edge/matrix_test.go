@@ -1,12 +1,12 @@
 package edge
 
 import (
+	"cmp"
 	"crypto/tls"
 	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -17,9 +17,10 @@ import (
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/server"
 )
 
-// Groups of roles in the matrix. This is the second place, beside access, that says who may do what, so that neither changes unseen.
+// Groups of roles in the matrix. This is the second place, beside the routes, that says who may do what, so that neither changes unseen.
 const (
 	anyone    = "nobody stranger reader subscriber writer admin node subscriber+writer"
 	asks      = "reader subscriber writer admin node subscriber+writer"
@@ -89,12 +90,14 @@ var matrix = map[string]string{
 
 // Whoever adds a method or a page is reminded to say who may call it.
 func TestEveryMethodHasARow(t *testing.T) {
+	routes := start(t).server.Routes()
 	check := func(method, path string) {
 		if _, ok := matrix[method+" "+path]; !ok {
 			t.Errorf("%s %s has no row in the matrix", method, path)
 		}
-		if _, ok := access[path]; !ok && matrix[method+" "+path] != noOne {
-			t.Errorf("%s has no row in the table of access", path)
+		routed := slices.ContainsFunc(routes, func(r server.Route) bool { return r.Path == path })
+		if !routed && matrix[method+" "+path] != noOne {
+			t.Errorf("%s has no route", path)
 		}
 	}
 	n := 0
@@ -113,22 +116,20 @@ func TestEveryMethodHasARow(t *testing.T) {
 	if n < 18 {
 		t.Errorf("%d methods in the descriptors", n)
 	}
-	source, err := os.ReadFile("server.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	constants := map[string]string{"backupPath": "/backup", "filterPath": "/filter"}
-	pages := regexp.MustCompile(`s\.mux\.Handle(?:Func)?\("(GET|POST) (/[^"{]*)?(?:\{\$\})?"(?: ?\+ ?(\w+))?,`).FindAllStringSubmatch(string(source), -1)
-	if len(pages) < 7 {
-		t.Errorf("%d pages found", len(pages))
-	}
-	for _, m := range pages {
-		check(m[1], m[2]+constants[m[3]])
-	}
-	for path := range access {
-		if _, post := matrix["POST "+path]; !post {
-			check(http.MethodGet, path)
+}
+
+// Every route stands in a file with its roles and limits, so that none changes unseen.
+func TestRoutes(t *testing.T) {
+	var got strings.Builder
+	for _, r := range start(t).server.Routes() {
+		fmt.Fprintf(&got, "%s %s subtree=%t roles=%v open=%s body=%d stream=%t audit=%s\n",
+			cmp.Or(r.Method, "*"), r.Path, r.Subtree, r.Roles, r.Open, r.MaxBody, r.Stream, r.Audit)
+		if _, ok := matrix[cmp.Or(r.Method, http.MethodPost)+" "+r.Path]; !ok && (r.Open == "" || r.Open == server.Anybody) {
+			t.Errorf("%s has no row in the matrix", r.Path)
 		}
+	}
+	if want, err := os.ReadFile("testdata/routes"); err != nil || string(want) != got.String() {
+		t.Errorf("testdata/routes differs (%v). The routes are:\n%s", err, &got)
 	}
 }
 

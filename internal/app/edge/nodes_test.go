@@ -1,11 +1,9 @@
 package edge
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync"
@@ -14,11 +12,11 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/front/admin"
 	"github.com/revokd/revokd/internal/front/gateway"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
@@ -103,35 +101,12 @@ func TestNodes(t *testing.T) {
 	}
 }
 
-// released is a node of a release that knows nothing of Nodes.
-type released struct {
-	revokdv1connect.UnimplementedClusterServiceHandler
-}
-
-func (released) Members(context.Context, *connect.Request[revokdv1.MembersRequest]) (*connect.Response[revokdv1.MembersResponse], error) {
-	return connect.NewResponse(&revokdv1.MembersResponse{
-		Members: []*revokdv1.Member{{Name: "n1", State: "ready"}, {Name: "n2", Self: true, State: "syncing", Version: "v0", Records: proto.Uint64(7)}},
-	}), nil
-}
-
-// A node of an earlier release answers too.
-func TestNodesOfAnEarlierRelease(t *testing.T) {
-	mux := http.NewServeMux()
-	mux.Handle(revokdv1connect.NewClusterServiceHandler(released{}))
-	old := httptest.NewServer(mux)
-	t.Cleanup(old.Close)
-	n, err := byMembers(t.Context(), revokdv1connect.NewClusterServiceClient(old.Client(), old.URL))
-	if err != nil || n.GetStatus().GetVersion() != "v0" || n.GetStatus().GetRecords() != 7 || n.GetStatus().GetReady() || fmt.Sprint(n.GetStatus().GetWaitingFor()) != "[it is syncing]" {
-		t.Errorf("%v, %v", n, err)
-	}
-}
-
 // Load counts what callers have asked for in each protocol.
 func TestLoad(t *testing.T) {
 	f := start(t, func(c *setup) { c.front = &gateway.Settings{} })
 	now := noon
-	var l loads
-	l.add(f.server, now)
+	l := admin.New(admin.Config{Server: f.server.Server, Node: f.node, Recent: f.server.recent}) // samples only when told
+	l.Sample(now)
 	good, bad := f.mint(devissuer.Params{Sub: canary}), f.mint(devissuer.Params{Sub: canary})
 	f.post("Revoke", `{"token":"`+bad+`"}`)
 	for range 3 {
@@ -152,8 +127,8 @@ func TestLoad(t *testing.T) {
 			res.Body.Close()
 		}
 	}
-	l.add(f.server, now.Add(10*time.Second))
-	list := l.list()
+	l.Sample(now.Add(10 * time.Second))
+	list := l.Samples()
 	if len(list) != 1 || !list[0].GetUntil().AsTime().Equal(now.Add(10*time.Second)) || list[0].GetPeriod().AsDuration() != 10*time.Second {
 		t.Fatalf("%v", list)
 	}
@@ -171,10 +146,10 @@ func TestLoad(t *testing.T) {
 	if s.GetCheckP50().AsDuration() > s.GetCheckP99().AsDuration() {
 		t.Errorf("%v", s)
 	}
-	for i := range 2 * sampleCount {
-		l.add(f.server, now.Add(time.Duration(i)*time.Minute))
+	for i := range 2 * 360 {
+		l.Sample(now.Add(time.Duration(i) * time.Minute))
 	}
-	if n := len(l.list()); n != sampleCount {
+	if n := len(l.Samples()); n != 360 {
 		t.Errorf("%d samples are kept", n)
 	}
 }

@@ -27,6 +27,7 @@ func TestOAuthRevoke(t *testing.T) {
 	mint := func(claims map[string]any) string {
 		return f.mint(devissuer.Params{Sub: "canary-ann", Sid: "canary-1", Claims: claims})
 	}
+	const refused = "refused|token|||network:203.0.113.9"
 	acme := map[string]any{"tenant_id": "canary-acme"}
 	access, other, refresh, hinted := mint(nil), mint(nil), mint(map[string]any{"typ": "Refresh"}), mint(nil)
 	expired := f.mint(devissuer.Params{Sub: "canary-ann", IssuedAt: noon.Add(-3 * time.Hour)})
@@ -37,13 +38,13 @@ func TestOAuthRevoke(t *testing.T) {
 		status     int
 		code, line string
 	}{
-		{"an opaque token", "token=2YotnFZFEjr1zCsicMWpAA", nil, 400, "unsupported_token_type", ""},
-		{"a logout token", "token=" + f.logoutToken(devissuer.Params{Sub: "canary-ann"}), nil, 400, "unsupported_token_type", ""},
-		{"another issuer", "token=" + "eyJhbGciOiJFZERTQSJ9." + base64.RawURLEncoding.EncodeToString([]byte(`{"iss":"https://canary.example"}`)) + ".AAAA", nil, 400, "unsupported_token_type", ""},
-		{"a forged token", "token=" + access[:len(access)-8] + "AAAAAAAA", nil, 200, "", ""},
+		{"an opaque token", "token=2YotnFZFEjr1zCsicMWpAA", nil, 400, "unsupported_token_type", refused},
+		{"a logout token", "token=" + f.logoutToken(devissuer.Params{Sub: "canary-ann"}), nil, 400, "unsupported_token_type", refused},
+		{"another issuer", "token=" + "eyJhbGciOiJFZERTQSJ9." + base64.RawURLEncoding.EncodeToString([]byte(`{"iss":"https://canary.example"}`)) + ".AAAA", nil, 400, "unsupported_token_type", refused},
+		{"a forged token", "token=" + access[:len(access)-8] + "AAAAAAAA", nil, 200, "", refused},
 		{"an expired token", "token=" + expired, nil, 200, "", "already_expired|token|||network:203.0.113.9"},
-		{"no token", "client_id=web", nil, 400, "invalid_request", ""},
-		{"two tokens", "token=a&token=b", nil, 400, "invalid_request", ""},
+		{"no token", "client_id=web", nil, 400, "invalid_request", refused},
+		{"two tokens", "token=a&token=b", nil, 400, "invalid_request", refused},
 		{"an access token", "client_id=web&token=" + access, nil, 200, "", "revoked|token|deny|[iss jti]|network:203.0.113.9"},
 		{"again, with a wrong hint", "token_type_hint=saml2_bearer&token=" + access, nil, 200, "", "covered|token|deny|[iss jti]|network:203.0.113.9"},
 		{"a public client", "token=" + access, []string{"Authorization", basic("web", "")}, 200, "", "covered|token|deny|[iss jti]|network:203.0.113.9"},

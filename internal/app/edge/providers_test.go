@@ -71,7 +71,7 @@ func TestBackchannelLogout(t *testing.T) {
 	} {
 		before, _ := f.auditLines()
 		res, text := f.sendForm(provider.BackchannelPath, url.Values{"logout_token": {c.token}})
-		if res.StatusCode != c.status || verdict(old) != c.old || verdict(phone) != c.phone || verdict(later) != "ACTIVE" {
+		if res.StatusCode != c.status || res.Header.Get("Cache-Control") != "no-store" || verdict(old) != c.old || verdict(phone) != c.phone || verdict(later) != "ACTIVE" {
 			t.Errorf("%s: %s %s; %s, %s, %s", c.name, res.Status, text, verdict(old), verdict(phone), verdict(later))
 		}
 		f.clean("an answer", text)

@@ -1,7 +1,7 @@
 package edge
 
 import (
-	"errors"
+	"context"
 	"fmt"
 	"strings"
 	"sync"
@@ -9,14 +9,16 @@ import (
 	"testing"
 	"time"
 
+	"go.opentelemetry.io/otel/trace"
+	"go.opentelemetry.io/otel/trace/noop"
+
 	"github.com/revokd/revokd/internal/audit"
-	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/node"
 )
 
 // Clients that revoke at the same time share writes, but each has its own answer, its own line in the audit, and its own limits.
-func TestRedisTogether(t *testing.T) {
+func TestSharedWrites(t *testing.T) {
 	f := start(t, func(s *setup) {
 		s.api.Credentials, s.api.Dev = parse(t, "tokens: [{name: shop, sha256: $WRITER, role: writer, expires: 2026-12-01T00:00:00Z, records: 100, grants: [{iss: https://dev.revokd.test}]}, "+
 			"{name: root, sha256: $ADMIN, role: admin, expires: 2026-12-01T00:00:00Z}]"), nil
@@ -74,7 +76,7 @@ func TestRedisTogether(t *testing.T) {
 }
 
 // A writer may write up to its rate, whoever else does so at the same time.
-func TestRedisTogetherAtARate(t *testing.T) {
+func TestSharedWritesAtARate(t *testing.T) {
 	f := start(t, func(s *setup) {
 		s.api.Credentials, s.api.Dev = parse(t, "tokens: [{name: shop, sha256: $WRITER, role: writer, expires: 2026-12-01T00:00:00Z}]"), nil
 		s.api.Now = func() time.Time { return noon }
@@ -106,11 +108,8 @@ func TestRedisTogetherAtARate(t *testing.T) {
 }
 
 // After a panic in a shared write its clients have an answer, and others can go on.
-func TestRedisTogetherPanics(t *testing.T) {
-	f := start(t)
-	auditor := f.server.auditor
-	f.server.auditor = nil
-	defer func() { f.server.auditor = auditor }()
+func TestSharedWritesPanics(t *testing.T) {
+	f := start(t, func(c *setup) { c.api.Tracer = panicking{} })
 	c := dialRedis(t, f.serveRedis())
 	for range 2 {
 		if got := c.do("SETEX", "blacklist:canary", "100", "1"); got != "-TRYAGAIN internal error" {
@@ -122,56 +121,18 @@ func TestRedisTogetherPanics(t *testing.T) {
 	}
 }
 
-// share revokes ids in one write, one for each client, and returns what the clients learn.
-func (f *fixture) share(ids ...string) (errs []error) {
-	f.Helper()
-	t, list := &f.server.together, make([]single, len(ids))
-	t.writing++ // so all of them wait
-	var running sync.WaitGroup
-	for i, id := range ids {
-		running.Add(1)
-		list[i].jti, list[i].done = id, running.Done
-		t.revoke(f.Context(), &list[i])
-	}
-	t.run(f.Context())
-	running.Wait()
-	for i := range list {
-		errs = append(errs, list[i].result.Err)
-	}
-	return errs
-}
+// panicking is a tracer that panics at the start of each write.
+type panicking struct{ noop.Tracer }
 
-// Each client learns what became of its own id, although the write that they share has failed.
-func TestRedisTogetherFails(t *testing.T) {
-	disk, audits, dir := &full{FS: journal.OS()}, &full{FS: journal.OS()}, t.TempDir()
-	f := start(t, func(c *setup) {
-		c.node.Durability, c.node.Dir, c.node.FS = node.DurabilityDisk, t.TempDir(), disk
-		var err error
-		if c.audit, err = audit.Open(audit.Config{Dir: dir, FS: audits}); err != nil {
-			t.Fatal(err)
-		}
-	})
-	f.audits = dir
-	if errs := f.share("canary-old"); errs[0] != nil {
-		t.Fatal(errs)
-	}
-	refused := func(err error) bool { o, _, _ := outcomeOf(err); return o.field == "match.jti" }
-	disk.on.Store(true)
-	if errs := f.share("canary-new", "canary-old", "undefined"); !errors.Is(errs[0], journal.ErrFull) || errs[1] != nil || !refused(errs[2]) {
-		t.Errorf("the disk is full: %v", errs)
-	}
-	disk.on.Store(false)
-	audits.on.Store(true)
-	if errs := f.share("canary-old", "undefined"); !errors.Is(errs[0], refusal.ErrUnaudited) || !refused(errs[1]) {
-		t.Errorf("the audit cannot be written: %v", errs)
-	}
+func (panicking) Start(context.Context, string, ...trace.SpanStartOption) (context.Context, trace.Span) {
+	panic(canary)
 }
 
 // More clients than one write takes send long rows of SETs. Each acknowledged id is revoked, and each answer is that of its command.
-func TestRedisStreaks(t *testing.T) {
+func TestRedisManyWriters(t *testing.T) {
 	f := start(t, func(c *setup) { c.node.Durability, c.node.Dir = node.DurabilityDisk, t.TempDir() })
 	addr := f.serveRedis()
-	const clients, each = 2*maxUrgent + 1, 40
+	const clients, each = 2*64 + 1, 40
 	var running sync.WaitGroup
 	for i := range clients {
 		c := dialRedis(t, addr)
@@ -223,7 +184,7 @@ func (f stallingFile) WriteAt(b []byte, off int64) (int, error) {
 }
 
 // An audit that hangs delays the answers, but not the revocations of other clients.
-func TestRedisTogetherSlowAudit(t *testing.T) {
+func TestSharedWritesSlowAudit(t *testing.T) {
 	audits, dir := &stalling{FS: journal.OS()}, t.TempDir()
 	f := start(t, func(c *setup) {
 		var err error

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/http"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -465,28 +465,17 @@ func TestRedisOneIssuer(t *testing.T) {
 	}
 }
 
-// Clients from networks that the node does not serve get little memory.
-func TestRedisFromOutside(t *testing.T) {
-	f := start(t)
-	for at, want := range map[place]bool{machine: true, apps: true, outside: false} {
-		r := new(http.Request).WithContext(context.WithValue(t.Context(), placeKey{}, at))
-		if got := (&redisClient{server: f.server, request: r}).Known(); got != want {
-			t.Errorf("place %d: %t", at, got)
-		}
-	}
-}
-
 // To ask for an id allocates nothing.
 func TestRedisAllocations(t *testing.T) {
 	f := start(t)
-	c := &redisClient{server: f.server, guest: new(guest), request: &http.Request{Header: http.Header{}, RemoteAddr: "127.0.0.1:1"}}
-	c.guest.known.Store(true)
-	if n := testing.AllocsPerRun(100, func() {
-		if err := c.Allow(false); err != nil {
+	c := dialRedis(t, f.serveRedis())
+	ask, answer := []byte("*2\r\n$6\r\nEXISTS\r\n$16\r\nblacklist:canary\r\n"), make([]byte, 4)
+	if n := testing.AllocsPerRun(1000, func() {
+		if _, err := c.Write(ask); err != nil {
 			t.Fatal(err)
 		}
-		if v, err := c.CheckID("canary"); err != nil || v.Status != revocation.Active {
-			t.Fatal(v, err)
+		if _, err := io.ReadFull(c.Conn, answer); err != nil || string(answer) != ":0\r\n" {
+			t.Fatal(answer, err)
 		}
 	}); n > 0 {
 		t.Errorf("%v allocations", n)
@@ -570,5 +559,33 @@ func TestRedisEndedBesideLive(t *testing.T) {
 		c.script("EXISTS blacklist:canary -> 1")
 		f.clock.Advance(time.Minute)
 		c.script("EXISTS blacklist:canary -> 0")
+	}
+}
+
+// A write that waits in a pipeline keeps its author when a later command finds that the credential has ended.
+func TestRedisCredentialEndsInPipeline(t *testing.T) {
+	var calls atomic.Int64
+	f := start(t, func(s *setup) {
+		s.api.Dev, s.api.Credentials = nil, tokens(t)
+		s.api.Now = func() time.Time { return noon.Add(time.Duration(calls.Add(1)) * time.Minute) }
+	})
+	c := dialRedis(t, f.serveRedis())
+	c.script("AUTH " + tokenOf("writer") + " -> +OK")
+	const n = 100 // each command takes a minute, and the credential lasts an hour
+	if _, err := io.WriteString(c, strings.Repeat("SETEX blacklist:canary 10 1\r\n", n)); err != nil {
+		t.Fatal(err)
+	}
+	answers := map[string]int{}
+	for range n {
+		answers[c.answer()]++
+	}
+	lines := f.auditOf("write")
+	if len(answers) != 2 || len(lines) != answers["+OK"] || len(f.auditOf("access")) != n-len(lines) {
+		t.Errorf("%v, %d lines of writes", answers, len(lines))
+	}
+	for _, line := range lines {
+		if line["role"] != "writer" {
+			t.Fatalf("the audit has %v", line)
+		}
 	}
 }

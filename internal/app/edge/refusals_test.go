@@ -20,6 +20,7 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
+	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -101,17 +102,18 @@ func TestEveryRefusalHasARow(t *testing.T) {
 			t.Errorf("docs/api/refusals.md has no row for %s, %s", kind, answer)
 		}
 	}
-	for _, o := range outcomes {
-		want(o.kind, "`"+o.code.String()+"`")
+	for _, o := range refusal.All() {
+		want(o.Kind, "`"+string(o.Code)+"`")
 	}
 	for cause := revocation.CauseNotReady; cause.String() != ""; cause++ {
 		want(cause.String(), "unknown")
 	}
 	for _, source := range []struct{ files, kind, answer string }{
 		{"../../../revocation/*.go", `FieldError\{.*? Kind: "(\w+)"`, "`invalid_argument`"},
-		{"*.go", `\bbad\([^,]+, "(\w+)"`, "`invalid_argument`"},
+		{"../../*/*.go", `\bBad\([^,]+, "(\w+)"`, "`invalid_argument`"},
+		{"../../front/*/*.go", `\bBad\([^,]+, "(\w+)"`, "`invalid_argument`"},
 		{"../../../revocation/who.go", `\tNote\w+ += "(\w+)"`, "note"},
-		{"notes.go", `\badd\("(\w+)"`, "`Status`"},
+		{"../../front/*/sta*.go", `\badd\("(\w+)"`, "`Status`"},
 	} {
 		files, err := filepath.Glob(source.files)
 		if err != nil {

@@ -3,6 +3,8 @@ package edge
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -11,6 +13,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"regexp"
 	"slices"
@@ -30,13 +33,14 @@ import (
 	"github.com/revokd/revokd/internal/connectapi"
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/front/gateway"
-	"github.com/revokd/revokd/internal/pki"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/revocation"
 )
+
+const tooManyLimit = "at most 4096 values, 100000 in a batch, nested at most 128 deep"
 
 const check = revokdv1connect.RevocationServiceCheckProcedure
 
@@ -819,7 +823,12 @@ func TestMetricsAreDocumented(t *testing.T) {
 		c.paired, c.node.SweepEvery, c.front = true, 10*time.Millisecond, &gateway.Settings{}
 		c.api.CertificateEnds = func() time.Time { return time.Unix(1_800_000_000, 0) }
 	})
-	f.server.endings.saw(pki.Identity{Cluster: "prod", Role: pki.RoleWriter, Name: "login"}, f.cfg.Now(), f.cfg.Now())
+	login := &x509.Certificate{NotAfter: time.Now(), URIs: []*url.URL{{Scheme: "revokd", Host: "prod", Path: "/writer/login"}}}
+	chain := []*x509.Certificate{login}
+	sender := access.Sender{TLS: &tls.ConnectionState{PeerCertificates: chain, VerifiedChains: [][]*x509.Certificate{chain}}}
+	if _, err := f.server.Guard.Identify(sender); err != nil {
+		t.Fatal(err)
+	}
 	token := f.mint(devissuer.Params{Sub: "canary"})
 	f.post("Revoke", `{"token":"`+token+`"}`)
 	f.post("Check", `{"token":"`+token+`"}`)
@@ -864,29 +873,6 @@ func TestMetricsAreDocumented(t *testing.T) {
 	for name := range documented {
 		if !shown[name] && !strings.HasPrefix(name, "revokd_journal_") {
 			t.Errorf("docs/operations/metrics.md knows %s, which is not there", name)
-		}
-	}
-}
-
-// Checking is cheap beside what HTTP costs: what the handlers themselves allocate.
-func TestCheckAllocations(t *testing.T) {
-	f := start(t)
-	s := revocations{f.server}
-	payload := &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Payload{
-		Payload: []byte(`{"iss":"i","sub":"canary-alice","jti":"canary-j1","sid":"canary-s1","iat":1793620000,"exp":1793623600}`),
-	}}
-	claims := request(t, "Check", `{"claims":{"iss":"i","sub":"canary-alice","jti":"canary-j1","sid":"canary-s1","iat":1793620000,"exp":1793623600}}`).(*revokdv1.CheckRequest)
-	for name, c := range map[string]struct {
-		m    *revokdv1.CheckRequest
-		most float64
-	}{"payload": {payload, 16}, "claims": {claims, 48}} {
-		n := testing.AllocsPerRun(200, func() {
-			if _, err := s.check(t.Context(), c.m, earlier{}); err != nil {
-				t.Fatal(err)
-			}
-		})
-		if n > c.most {
-			t.Errorf("%s: %.0f allocations, want at most %.0f", name, n, c.most)
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/revokd/revokd/internal/devissuer"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -261,7 +262,7 @@ func TestStreamLimit(t *testing.T) {
 	if _, err := receiveAll(first); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the place is free", func() bool { return len(f.server.streams) == 0 })
+	eventually(t, "the place is free", func() bool { return f.noStreams() })
 }
 
 // A caller who goes away leaves nothing behind; goleak sees to that.
@@ -277,7 +278,7 @@ func TestStreamCanceled(t *testing.T) {
 	}
 	cancel()
 	_ = s.CloseResponse()
-	eventually(t, "the stream has ended", func() bool { return len(f.server.streams) == 0 && f.gauge("pending_bytes") == 0 })
+	eventually(t, "the stream has ended", func() bool { return f.noStreams() && f.gauge("pending_bytes") == 0 })
 }
 
 // The end of the server ends streams, with what was acknowledged.
@@ -365,3 +366,10 @@ func TestStreamTokens(t *testing.T) {
 		t.Errorf("%v", all)
 	}
 }
+
+func (f *fixture) noStreams() bool {
+	_, text := f.get("/metrics")
+	return strings.Contains(text, "\nrevokd_api_streams 0\n")
+}
+
+func at(ms int64) *timestamppb.Timestamp { return timestamppb.New(time.UnixMilli(ms)) }

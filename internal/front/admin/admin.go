@@ -1,4 +1,4 @@
-// Package admin is the front for operators: the status of a node, ClusterService, and backups. Every change goes
+// Package admin is the front for operators: the status of a node, ClusterService, and Backups. Every change goes
 // through [service.Writer.Change], which records it.
 //
 // # Goroutines
@@ -56,12 +56,12 @@ type Config struct {
 type Front struct {
 	cfg     Config
 	node    *node.Node
-	backups server.Slots
+	Backups server.Slots
 	loads   loads
 }
 
 // New returns a Front. It starts no goroutine.
-func New(cfg Config) *Front { return &Front{cfg: cfg, node: cfg.Node, backups: make(server.Slots, 1)} }
+func New(cfg Config) *Front { return &Front{cfg: cfg, node: cfg.Node, Backups: make(server.Slots, 1)} }
 
 // Routes implements [server.Front].
 func (f *Front) Routes() []server.Route {

@@ -24,10 +24,10 @@ func (f *Front) backup(w http.ResponseWriter, r *http.Request) {
 }
 
 func (f *Front) writeBackup(ctx context.Context, out io.Writer) error {
-	if !f.backups.Take() {
+	if !f.Backups.Take() {
 		return refusal.ErrBackups
 	}
-	defer f.backups.Free()
+	defer f.Backups.Free()
 	info, err := f.node.Backup(ctx, out)
 	if err != nil {
 		f.cfg.Server.Logger.Warn("a backup was interrupted", "error", err)

@@ -65,7 +65,9 @@ func (f *Front) Sample(now time.Time) {
 	l.samples = append(l.samples, sample)
 }
 
-func (l *loads) list() []*pb.LoadSample {
+// Samples returns the load of the last hour.
+func (f *Front) Samples() []*pb.LoadSample {
+	l := &f.loads
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.samples)
@@ -162,5 +164,5 @@ func (f *Front) load(ctx context.Context, _ *server.Request, m *pb.LoadRequest) 
 		}
 		return res.Msg, nil
 	}
-	return &pb.LoadResponse{Node: self, Samples: f.loads.list()}, nil
+	return &pb.LoadResponse{Node: self, Samples: f.Samples()}, nil
 }

@@ -19,6 +19,10 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/server"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -82,11 +86,21 @@ func (a *api) pages(t *testing.T) func(path string, form url.Values) (status int
 	mux := http.NewServeMux()
 	mux.Handle(revokdv1connect.NewClusterServiceHandler(a))
 	a.now = noon
-	c, err := New(Config{
-		Node: "n1", Version: "v1", API: mux, Who: func(*http.Request) (Caller, error) { return Caller{Writes: true}, nil },
-		Tokens: func() bool { return false }, Secret: [32]byte{1}, Now: func() time.Time { return a.now },
+	s, err := server.New(server.Config{
+		Guard: access.NewGuard(access.Config{}), Hosts: []string{"*"}, Logger: hclog.NewNullLogger(),
 	})
 	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := New(Config{Node: "n1", Version: "v1", Server: s, Secret: [32]byte{1}, Now: func() time.Time { return a.now }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	calls := server.Route{
+		Path: "/" + revokdv1connect.ClusterServiceName, Subtree: true, Roles: access.Readers, MaxBody: 1 << 20,
+		Handler: mux.ServeHTTP,
+	}
+	if err := s.Add(append(c.Routes(), calls)...); err != nil {
 		t.Fatal(err)
 	}
 	return func(path string, form url.Values) (int, string, string) {
@@ -97,7 +111,7 @@ func (a *api) pages(t *testing.T) func(path string, form url.Values) (status int
 			r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 		}
 		w := httptest.NewRecorder()
-		c.ServeHTTP(w, r)
+		s.ServeHTTP(w, r)
 		if w.Code == http.StatusOK {
 			wellFormed(t, w.Body.String())
 		}

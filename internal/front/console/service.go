@@ -1,6 +1,8 @@
 package console
 
 import (
+	"net/http"
+
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/connectapi"
 	"github.com/revokd/revokd/internal/server"
@@ -9,7 +11,10 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// person returns the sender of the request. The text of an error is shown. A wrong token at the sign-in is audited.
+// audited has the names in the audit of the forms that sign in or change something.
+var audited = map[string]string{Path + signInPath: "sign-in", Path + "/act": Path + "/act"}
+
+// person returns the sender of the request. The text of an error is shown.
 func (v *visit) person() (Caller, error) {
 	ctx, s := v.r.Context(), v.cfg.Server
 	var caller *access.Caller
@@ -19,8 +24,8 @@ func (v *visit) person() (Caller, error) {
 		if caller, err = s.Guard.Identify(sender); err != nil && !sender.HasSecret {
 			return Caller{}, err // the person has not signed in yet
 		} else if err != nil {
-			if v.r.URL.Path == Path+signInPath {
-				v.cfg.Writer.Refused(ctx, service.Call{From: req.From, Method: "sign-in"}, err)
+			if method := audited[v.r.URL.Path]; method != "" && v.r.Method == http.MethodPost {
+				v.cfg.Writer.Refused(ctx, service.Call{From: req.From, Method: method}, err)
 			}
 			return Caller{}, s.Error(err, Path, "")
 		}

@@ -23,7 +23,7 @@ var unseen = map[string]string{
 // handbook returns the rows of a table in docs/operations, with the first column as it is between its backquotes.
 func handbook(t *testing.T, page, section string) map[string][2]string {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/operations/" + page)
+	text, err := os.ReadFile("../../../docs/operations/" + page)
 	if err != nil {
 		t.Fatal(err)
 	}

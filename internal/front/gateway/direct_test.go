@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/revokd/revokd/internal/server"
 )
 
 // direct returns the answer to a request without net/http; false if it is left to that.
@@ -53,7 +55,7 @@ func TestDirect(t *testing.T) {
 					t.Fatal(err)
 				}
 				w := httptest.NewRecorder()
-				f.Serve(w, r)
+				f.server.ServeHTTP(w, r)
 				want := w.Result()
 				got.Header.Del("Date")
 				got.Header.Del("Content-Length")
@@ -110,7 +112,7 @@ func FuzzDirect(f *testing.F) {
 		if r.Method != http.MethodGet || r.ContentLength != 0 || r.Close || len(r.TransferEncoding) > 0 || reader.Buffered() > 0 || r.Host == "" && !bytes.Contains(bytes.ToLower(b), []byte("host:")) {
 			t.Fatalf("net/http reads %+v, and %d bytes are left", r, reader.Buffered())
 		}
-		if !under(r.URL.Path, CheckPath) && !under(r.URL.Path, RequirePath) || slices.Contains(r.Header["Authorization"], "\r") {
+		if !server.Under(r.URL.Path, CheckPath) && !server.Under(r.URL.Path, RequirePath) || slices.Contains(r.Header["Authorization"], "\r") {
 			t.Fatalf("net/http reads %+v", r)
 		}
 	})

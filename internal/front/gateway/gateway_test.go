@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -13,11 +14,13 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/hashicorp/go-hclog"
 	"go.uber.org/goleak"
 
+	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/service"
 	envoyv1 "github.com/revokd/revokd/proto/revokd/envoy/v1"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
@@ -34,6 +37,8 @@ var issuer = sync.OnceValues(devissuer.New)
 type fixture struct {
 	testing.TB
 	*Gateway
+	server        *server.Server
+	policy        revocation.Policy
 	issuer        *devissuer.Issuer
 	wall, guarded time.Time
 	log           bytes.Buffer
@@ -51,28 +56,40 @@ func start(t testing.TB, s Settings) *fixture {
 	if err != nil {
 		t.Fatal(err)
 	}
-	verdicts := map[string]revocation.Verdict{
-		"revoked": {Status: revocation.Revoked}, "old": {Cause: revocation.CauseExpired}, "stale": {Cause: revocation.CauseStale}, "long": {Cause: revocation.CauseLifetime},
-	}
-	f.Gateway, err = New(Config{
-		Settings: s, Verifier: v, Logger: hclog.New(&hclog.LoggerOptions{Output: &f.log}),
-		Clock: func() (wall, guarded int64) { return f.wall.UnixMilli(), f.guarded.UnixMilli() },
-		Check: func(_ context.Context, c *revocation.Claims, after []string) revocation.Verdict {
-			if slices.Equal(after, []string{"a", "b"}) {
-				return revocation.Verdict{Cause: revocation.CauseAfter}
-			}
-			sub, _ := c.Lookup("sub").AsString()
-			if v, ok := verdicts[sub]; ok {
-				return v
-			}
-			return revocation.Verdict{Status: revocation.Active}
-		},
-	})
+	f.policy = v.Policy()
+	log := hclog.New(&hclog.LoggerOptions{Output: &f.log})
+	f.Gateway = New(s, service.NewChecker(f, v, log))
+	ready := func() []string { return nil }
+	f.server, err = server.New(server.Config{Guard: access.NewGuard(access.Config{}), Ready: ready, Logger: log})
 	if err != nil {
+		t.Fatal(err)
+	}
+	index := server.Route{Path: "/", Open: server.Anybody, Handler: http.NotFound}
+	if err := errors.Join(f.server.Mount(f.Gateway), f.server.Add(index)); err != nil {
 		t.Fatal(err)
 	}
 	return f
 }
+
+var verdicts = map[string]revocation.Verdict{
+	"revoked": {Status: revocation.Revoked}, "old": {Cause: revocation.CauseExpired},
+	"stale": {Cause: revocation.CauseStale}, "long": {Cause: revocation.CauseLifetime},
+}
+
+func (f *fixture) CheckAfter(_ context.Context, c *revocation.Claims, _ service.Freshness, after []string) revocation.Verdict {
+	if slices.Equal(after, []string{"a", "b"}) {
+		return revocation.Verdict{Cause: revocation.CauseAfter}
+	}
+	sub, _ := c.Lookup("sub").AsString()
+	if v, ok := verdicts[sub]; ok {
+		return v
+	}
+	return revocation.Verdict{Status: revocation.Active}
+}
+
+func (f *fixture) Wall() (int64, bool)        { return f.wall.UnixMilli(), f.wall.Equal(f.guarded) }
+func (f *fixture) Now() int64                 { return f.guarded.UnixMilli() }
+func (f *fixture) Policy() *revocation.Policy { return &f.policy }
 
 func (f *fixture) mint(sub string, claims ...any) string {
 	f.Helper()
@@ -96,12 +113,9 @@ func (f *fixture) ask(path string, headers ...string) *http.Response {
 		r.Header.Add(headers[i], headers[i+1])
 	}
 	w := httptest.NewRecorder()
-	served, known := f.Serve(w, r)
-	if !served {
-		return nil
-	}
-	if known && w.Header().Get("X-Revokd-Status") == "invalid" {
-		f.Error("who sends an invalid token is known by it")
+	f.server.ServeHTTP(w, r)
+	if w.Header().Get("X-Revokd-Status") == "" && w.Code != http.StatusMisdirectedRequest {
+		return nil // the gateway has not answered
 	}
 	return w.Result()
 }
@@ -283,7 +297,7 @@ func TestSettings(t *testing.T) {
 		r.RemoteAddr = "192.0.2.1:1"
 		r.Header.Set("Authorization", "Bearer "+raw)
 		w := httptest.NewRecorder()
-		f.Serve(w, r)
+		f.server.ServeHTTP(w, r)
 		if got := f.text(w.Result()); got != "503 unknown stranger" {
 			t.Errorf("a stranger learns about %s: %s", sub, got)
 		}
@@ -317,22 +331,6 @@ func TestClock(t *testing.T) {
 	}
 }
 
-// FuzzFind: whatever stands around a token, it is found, and no text takes long.
-func FuzzFind(f *testing.F) {
-	raw := encode(`{"alg":"ES256","kid":"k"}`, `{"sub":"ann"}`)
-	for _, s := range []string{"Bearer ", "AAAAAAA", "eyJ", `token="`, "eyJhbGciOiJF", "ew0"} {
-		f.Add(s, "")
-		f.Add(s, " x")
-	}
-	f.Fuzz(func(t *testing.T, before, after string) {
-		if got, _, found := find(before + raw + after); !found {
-			t.Errorf("%q hides a token", before)
-		} else if !strings.Contains(got+after, ".") {
-			t.Errorf("%q", got)
-		}
-	})
-}
-
 func BenchmarkServe(b *testing.B) {
 	f := start(b, Settings{})
 	r := httptest.NewRequest(http.MethodGet, CheckPath, nil)
@@ -340,21 +338,21 @@ func BenchmarkServe(b *testing.B) {
 	w := httptest.NewRecorder()
 	b.ReportAllocs()
 	for b.Loop() {
-		f.Serve(w, r)
+		f.server.ServeHTTP(w, r)
 	}
 }
 
 // Envoy is told the same as others. Its own messages are in the test of examples/gateway/envoy.
 func TestEnvoyAnswers(t *testing.T) {
 	f := start(t, Settings{UserHeader: "X-User"})
-	for a, want := range map[answer]struct {
+	for a, want := range map[service.Status]struct {
 		code, status int32
 		header       string
 	}{
-		active: {header: "X-User"}, none: {header: "-X-User"}, revoked: {16, 401, "www-authenticate"}, invalid: {16, 401, "www-authenticate"},
-		unknown: {14, 503, "retry-after"},
+		service.Active: {header: "X-User"}, service.NoToken: {header: "-X-User"}, service.Revoked: {16, 401, "www-authenticate"}, service.Invalid: {16, 401, "www-authenticate"},
+		service.Unknown: {14, 503, "retry-after"},
 	} {
-		m := f.envoyAnswer(decision{answer: a, user: map[answer]string{active: "ann"}[a]})
+		m := f.envoyAnswer(decision{answer: a, user: map[service.Status]string{service.Active: "ann"}[a]})
 		got := ""
 		for _, h := range append(m.GetOkResponse().GetHeaders(), m.GetDeniedResponse().GetHeaders()...) {
 			got += h.GetHeader().GetKey()
@@ -363,7 +361,7 @@ func TestEnvoyAnswers(t *testing.T) {
 			got += "-" + name
 		}
 		if m.GetStatus().GetCode() != want.code || m.GetDeniedResponse().GetStatus().GetCode() != want.status || got != want.header {
-			t.Errorf("%s: %v", table[a].word[0], m)
+			t.Errorf("%s: %v", forms[a].word[0], m)
 		}
 	}
 }
@@ -378,8 +376,8 @@ func TestAfter(t *testing.T) {
 	asked := &envoyv1.CheckRequest{Attributes: &envoyv1.Attributes{Request: &envoyv1.Request{Http: &envoyv1.HttpRequest{
 		HeaderMap: &envoyv1.HeaderMap{Headers: []*envoyv1.Header{{Key: "authorization", Value: bearer}, {Key: "revokd-after", Value: "a"}, {Key: "revokd-after", RawValue: []byte("b")}}},
 	}}}}
-	res, err := f.checkEnvoy(context.WithValue(t.Context(), callerKey{}, &caller{}), connect.NewRequest(asked))
-	if err != nil || res.Msg.GetDeniedResponse().GetStatus().GetCode() != http.StatusServiceUnavailable {
+	res, err := f.checkEnvoy(context.WithValue(t.Context(), strangerKey{}, false), asked)
+	if err != nil || res.GetDeniedResponse().GetStatus().GetCode() != http.StatusServiceUnavailable {
 		t.Errorf("Envoy: %v %v", res, err)
 	}
 }

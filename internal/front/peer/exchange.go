@@ -44,12 +44,12 @@ const renewEvery = time.Second
 type Front struct {
 	server  *server.Server
 	node    *node.Node
-	filters server.Slots
+	Filters server.Slots
 }
 
 // New returns a Front.
 func New(s *server.Server, n *node.Node) *Front {
-	return &Front{server: s, node: n, filters: make(server.Slots, filterSends)}
+	return &Front{server: s, node: n, Filters: make(server.Slots, filterSends)}
 }
 
 // Routes implements [server.Front].

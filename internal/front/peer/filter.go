@@ -32,10 +32,10 @@ func (f *Front) filter(w http.ResponseWriter, r *http.Request) {
 		if err != nil {
 			return refusal.Bad("max_age", "malformed", "duration", "a duration such as 5s")
 		}
-		if !f.filters.Take() {
+		if !f.Filters.Take() {
 			return refusal.ErrFilters
 		}
-		defer f.filters.Free()
+		defer f.Filters.Free()
 		filter, err := f.node.Filter(r.Context(), maxAge)
 		if err == nil {
 			_, err = filter.WriteTo(out)

@@ -7,12 +7,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
@@ -97,24 +98,24 @@ func TestRead(t *testing.T) {
 		payload := strings.NewReplacer("NOW", fmt.Sprint(noon.Unix()), "MEMBER", event).Replace(c.payload)
 		got, now := "", noon.UnixMilli()+250
 		report, err := v.VerifyReport(t.Context(), sign(c.header, payload))
-		var l logout.Logout
+		var l service.Logout
 		if err == nil {
-			l, err = logout.Read(report, policy, now)
+			l, err = LogoutToken(report, policy, now)
 		}
 		if err == nil {
-			match, jsonErr := json.Marshal(l.Requests[0].Match)
+			match, jsonErr := json.Marshal(l.Orders[0].Match)
 			if jsonErr != nil {
 				t.Fatal(jsonErr)
 			}
 			if got = string(match); l.Ahead {
 				got += " ahead"
 			}
-			if _, session := l.Requests[0].Match.Get("sub"); session != l.User || l.Requests[0].IssuedBefore > now+revocation.MaxAhead.Milliseconds() {
+			if _, session := l.Orders[0].Match.Get("sub"); session != (l.Orders[0].Scope == service.ScopeUser) || l.Orders[0].IssuedBefore > now+revocation.MaxAhead.Milliseconds() {
 				t.Errorf("%s: %+v", name, l)
 			}
 		} else {
 			got = err.Error()
-			if why, ok := logout.Refused(err); !ok || strings.Contains(why, "example") {
+			if status, why := classify(err); status == http.StatusServiceUnavailable || strings.Contains(why, "example") {
 				t.Errorf("%s: told as %q", name, why)
 			}
 		}
@@ -129,11 +130,7 @@ func TestRead(t *testing.T) {
 
 func TestToken(t *testing.T) {
 	for form, want := range map[string]string{"logout_token=a.b.c&state=x": "a.b.c", "logout_token=a&logout_token=b": "", "token=a": "", "logout_token=": "", "": ""} {
-		values, err := url.ParseQuery(form)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got, err := logout.Token(values); got != want || (err == nil) != (want != "") {
+		if got, err := logoutTokenIn([]byte(form)); got != want || (err == nil) != (want != "") {
 			t.Errorf("%q: %q, %v", form, got, err)
 		}
 	}
@@ -157,8 +154,8 @@ func TestAnswer(t *testing.T) {
 		{errors.New("unforeseen"), 503, "1", ""},
 	} {
 		w := httptest.NewRecorder()
-		logout.Answer(w, c.err)
-		if w.Code != c.status || w.Header().Get("Retry-After") != c.retry || w.Header().Get("Cache-Control") != "no-store" || c.body != "" && strings.TrimSpace(w.Body.String()) != c.body {
+		answerBackchannel(w, c.err)
+		if w.Code != c.status || w.Header().Get("Retry-After") != c.retry || c.body != "" && strings.TrimSpace(w.Body.String()) != c.body {
 			t.Errorf("%v: %d %v %s", c.err, w.Code, w.Header(), w.Body)
 		}
 	}

@@ -43,9 +43,9 @@ func TestSignals(t *testing.T) {
 		"one more key":                 {set, of("caep/event-type/credential-change", "{"+user+"}", `,"change_type":"create"`), ""},
 		"a verification":               {set, of("ssf/event-type/verification", `{"format":"opaque","id":"stream"}`, `,"state":"x"`), ""},
 		"an event to come":             {set, strings.Replace(of(revoked, "{"+user+"}", ""), fmt.Sprint(hour), fmt.Sprint(noon.Add(time.Hour).Unix()), 1), fmt.Sprintf(`{"iss":"https://id.example","sub":"7"} %d999`, noon.Unix())},
-		"a user of another issuer":     {set, of(revoked, strings.Replace("{"+user+"}", "id.", "wide.", 1), ""), logout.ErrSubject.Error()},
-		"a token of another issuer":    {set, of(revoked, `{"format":"jwt_id","iss":"https://wide.example","jti":"j7"}`, ""), logout.ErrSubject.Error()},
-		"a device":                     {set, of(revoked, `{"format":"complex","device":{"format":"opaque","id":"d1"}}`, ""), logout.ErrSubject.Error()},
+		"a user of another issuer":     {set, of(revoked, strings.Replace("{"+user+"}", "id.", "wide.", 1), ""), errSubject.Error()},
+		"a token of another issuer":    {set, of(revoked, `{"format":"jwt_id","iss":"https://wide.example","jti":"j7"}`, ""), errSubject.Error()},
+		"a device":                     {set, of(revoked, `{"format":"complex","device":{"format":"opaque","id":"d1"}}`, ""), errSubject.Error()},
 		"nobody":                       {set, of(revoked, "null", ""), "sub_id: missing"},
 		"null as the event":            {set, `{"iss":"https://id.example","iat":` + fmt.Sprint(noon.Unix()) + `,"events":{"a":null}}`, "events: malformed"},
 		"a logout token":               {`{"alg":"HS256","typ":"logout+jwt","kid":"k"}`, of(revoked, "{"+user+"}", ""), token.ErrType.Error()},
@@ -54,9 +54,9 @@ func TestSignals(t *testing.T) {
 		if err != nil {
 			t.Fatal(name, err)
 		}
-		l, err := logout.Signals(report, policy, noon.UnixMilli())
+		l, err := signals(report, policy, noon.UnixMilli())
 		got := ""
-		for _, r := range l.Requests {
+		for _, r := range l.Orders {
 			match, err := json.Marshal(r.Match)
 			if err != nil {
 				t.Fatal(err)
@@ -79,14 +79,14 @@ func TestAnswerSignals(t *testing.T) {
 		body   string
 	}{
 		{nil, 202, ""},
-		{logout.ErrSubject, 202, ""},
+		{errSubject, 202, ""},
 		{token.ErrUnknownIssuer, 400, `"err":"invalid_issuer"`},
 		{token.ErrSignature, 400, `"err":"invalid_key"`},
 		{token.ErrType, 400, `"err":"invalid_request"`},
 		{node.ErrAck, 503, ""},
 	} {
 		w := httptest.NewRecorder()
-		logout.AnswerSignals(w, c.err)
+		answerSignals(w, c.err)
 		if w.Code != c.status || !strings.Contains(w.Body.String(), c.body) || (w.Code == 400) != (w.Header().Get("Content-Language") != "") || w.Code == 202 && w.Body.Len() > 0 {
 			t.Errorf("%v: %d %v %s", c.err, w.Code, w.Header(), w.Body)
 		}

@@ -34,14 +34,14 @@ func TestUniversal(t *testing.T) {
 		"by its own id":                 {jwt, claims, `{"sub_id":{"format":"iss_sub","iss":"https://org.example","sub":"7"}}`, `[{"iss":"https://api.example","uid":"7"}]`},
 		"by the id of that issuer":      {jwt, claims, `{"sub_id":{"format":"iss_sub","iss":"https://api.example","sub":"7"}}`, `[{"iss":"https://api.example","uid":"7"}]`},
 		"for itself":                    {jwt, strings.Replace(claims, "org.", "self.", 1), email, `[{"iss":"https://self.example","sub":"ann@shop.example"} {"email":"ann@shop.example","iss":"https://self.example"}]`},
-		"for a stranger":                {jwt, claims, `{"sub_id":{"format":"iss_sub","iss":"https://self.example","sub":"7"}}`, logout.ErrSubject.Error()},
-		"by telephone":                  {jwt, claims, `{"sub_id":{"format":"phone_number","phone_number":"+1"}}`, logout.ErrSubject.Error()},
+		"for a stranger":                {jwt, claims, `{"sub_id":{"format":"iss_sub","iss":"https://self.example","sub":"7"}}`, errSubject.Error()},
+		"by telephone":                  {jwt, claims, `{"sub_id":{"format":"phone_number","phone_number":"+1"}}`, errSubject.Error()},
 		"by nothing":                    {jwt, claims, `{"sub_id":{"format":"email"}}`, "who.user: malformed"},
 		"nobody":                        {jwt, claims, `{}`, "sub_id: missing"},
 		"no JSON":                       {jwt, claims, `sub_id=7`, "body: malformed"},
-		"for another address":           {jwt, strings.Replace(claims, "shop.", "other.", 1), email, logout.ErrAddress.Error()},
-		"from an issuer without one":    {jwt, strings.Replace(claims, "org.", "silent.", 1), email, logout.ErrAddress.Error()},
-		"no address at all":             {jwt, strings.Replace(claims, "aud", "for", 1), email, logout.ErrAddress.Error()},
+		"for another address":           {jwt, strings.Replace(claims, "shop.", "other.", 1), email, errAddress.Error()},
+		"from an issuer without one":    {jwt, strings.Replace(claims, "org.", "silent.", 1), email, errAddress.Error()},
+		"no address at all":             {jwt, strings.Replace(claims, "aud", "for", 1), email, errAddress.Error()},
 		"an access token":               {`{"alg":"HS256","typ":"at+jwt"}`, claims, email, token.ErrType.Error()},
 		"an expired one":                {jwt, strings.Replace(claims, fmt.Sprint(noon.Add(5*time.Minute).Unix()), fmt.Sprint(noon.Unix()), 1), email, token.ErrExpired.Error()},
 	} {
@@ -49,11 +49,11 @@ func TestUniversal(t *testing.T) {
 		if err != nil {
 			t.Fatal(name, err)
 		}
-		l, err := logout.Universal(report, []byte(c.body), policy, noon.UnixMilli())
+		l, err := universal(report, []byte(c.body), policy, noon.UnixMilli())
 		got := fmt.Sprint(err)
 		if err == nil {
 			var matches []string
-			for _, r := range l.Requests {
+			for _, r := range l.Orders {
 				match, err := json.Marshal(r.Match)
 				if err != nil || r.IssuedBefore != noon.UnixMilli()+999 {
 					t.Errorf("%s: %+v, %v", name, r, err)
@@ -77,15 +77,15 @@ func TestAnswerUniversal(t *testing.T) {
 		{&revocation.FieldError{Field: "sub_id", Kind: "missing"}, 400},
 		{token.ErrMalformed, 401},
 		{token.ErrSignature, 401},
-		{logout.ErrAddress, 403},
-		{logout.ErrSubject, 422},
+		{errAddress, 403},
+		{errSubject, 422},
 		{&node.LockoutError{}, 422},
 		{token.ErrKeysUnavailable, 503},
 		{node.ErrAck, 503},
 		{errors.New("unforeseen"), 503},
 	} {
 		w := httptest.NewRecorder()
-		logout.AnswerUniversal(w, c.err)
+		answerUniversal(w, c.err)
 		if w.Code != c.status || (w.Code == 503) != (w.Header().Get("Retry-After") != "") || (w.Code == 401) != (w.Header().Get("WWW-Authenticate") != "") {
 			t.Errorf("%v: %d %v", c.err, w.Code, w.Header())
 		}

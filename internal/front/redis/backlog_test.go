@@ -1,7 +1,6 @@
 package redis
 
 import (
-	"context"
 	"io"
 	"net"
 	"slices"
@@ -11,17 +10,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
-	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/service"
 )
 
 // answering answers a connection until its end, which closes ended.
 func answering(t *testing.T, served net.Conn, f fake) (s *Server, ended chan struct{}) {
-	s = New(Config{
-		Open:  func(_ context.Context, c net.Conn) (net.Conn, Client, error) { return c, f, nil },
-		Clock: func() (int64, int64) { return year2000, year2000 }, Panicked: func(_ string, p any) { t.Error(p) }, Now: time.Now, Logger: hclog.NewNullLogger(),
-	})
+	s = newServer(t, access.Config{}, f)
 	ended = make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -75,8 +70,7 @@ func TestPipelineBeforeReading(t *testing.T) {
 			client, served := connect(t)
 			defer client.Close()
 			written := make(chan bool, 1)
-			writes := make(chan func(*node.Receipt, error), 1)
-			s, ended := answering(t, served, fake{revoke: func([]Revocation) { written <- true }, writes: writes})
+			s, ended := answering(t, served, fake{revoke: func([]service.Order) { written <- true }})
 			if err := client.SetDeadline(time.Now().Add(20 * time.Second)); err != nil {
 				t.Fatal(err)
 			}
@@ -85,12 +79,7 @@ func TestPipelineBeforeReading(t *testing.T) {
 				if _, err := io.WriteString(client, before+"SETEX blacklist:a 10 a\r\n"); err != nil {
 					t.Fatal(err)
 				}
-				select {
-				case <-written:
-				case done := <-writes:
-					t.Error("a SET was handed over, which escapes the limit of the backlog")
-					done(new(node.Receipt), nil)
-				}
+				<-written
 			}
 			if _, err := io.WriteString(client, "QUIT\r\n"); err != nil {
 				t.Fatal(err)

@@ -12,53 +12,43 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"pgregory.net/rapid"
 
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/admission"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/service"
 )
 
 // moody is a node that answers everything there is.
 type moody struct{ *rapid.T }
 
 func (m moody) fails() error {
-	return rapid.SampledFrom([]error{nil, nil, nil, &Refusal{Kind: "grant", Text: "no\r\n+OK"}, &Refusal{Kind: kindNoCredential}, &Refusal{Kind: KindOpen}, &Refusal{Kind: "busy", Again: true}}).Draw(m.T, "error")
+	return rapid.SampledFrom([]error{
+		nil, nil, nil, refusal.Because(admission.ErrGrant, "no\r\n+OK"), refusal.ErrNoCredential, refusal.ErrOverload,
+	}).Draw(m.T, "error")
 }
 
-func (m moody) verdict() (revocation.Verdict, error) {
-	return revocation.Verdict{Status: rapid.SampledFrom([]revocation.Status{revocation.Unknown, revocation.Active, revocation.Revoked}).Draw(m.T, "verdict")}, m.fails()
+func (moody) Hint(*service.Answer) string                  { return "no\r\n+OK" }
+func (moody) Clocks() (wall, guarded int64)                { return 2 * year2000, 2 * year2000 }
+func (moody) Refused(context.Context, service.Call, error) {}
+
+func (m moody) Check(context.Context, service.Question) service.Answer {
+	a := service.Answer{Status: service.Status(rapid.IntRange(0, int(service.Invalid)).Draw(m.T, "status"))}
+	if a.Status != service.Active && a.Status != service.Revoked {
+		a.Err = m.fails()
+	}
+	return a
 }
 
-func (m moody) Known() bool        { return true }
-func (m moody) Login(string) error { return m.fails() }
-func (m moody) Logout()            {}
-func (m moody) Allow(bool) error   { return m.fails() }
-
-func (m moody) CheckID(string) (revocation.Verdict, error) { return m.verdict() }
-
-func (m moody) CheckPast(int64) revocation.Verdict {
-	v, _ := m.verdict()
-	return v
-}
-
-func (m moody) CheckToken(context.Context, string) (revocation.Verdict, error) { return m.verdict() }
-
-func (m moody) CheckClaims(Subject) (revocation.Verdict, error) { return m.verdict() }
-
-func (m moody) Holds(context.Context, string) bool { return rapid.Bool().Draw(m.T, "holds") }
-
-func (m moody) RevokeID(ctx context.Context, jti string, until int64, done func(*node.Receipt, error)) {
-	_, receipt, err := m.Revoke(ctx, []Revocation{{Subject: Subject{JTI: jti}, Until: until}})
-	done(&receipt, err)
-}
-
-func (m moody) Revoke(_ context.Context, list []Revocation) ([]node.Result, node.Receipt, error) {
-	results := make([]node.Result, len(list))
+func (m moody) Write(
+	_ context.Context, _ service.Call, orders []service.Order, _ service.Options,
+) ([]service.Result, service.Receipt, error) {
+	results := make([]service.Result, len(orders))
 	for i := range results {
 		results[i].Err = m.fails()
 	}
-	return results, node.Receipt{}, m.fails()
+	return results, service.Receipt{}, m.fails()
 }
 
 // sent is a connection that keeps what is written.
@@ -111,10 +101,17 @@ func TestOneAnswer(t *testing.T) {
 	names := append(slices.Sorted(maps.Keys(commands)), "FLUSHALL", "HGET", "x", "")
 	words := append(slices.Clone(names), strings.Fields(`blacklist:a bl_b revoked:c session:d blacklist:`+jwt+` 0 1 -1 3 2 10 99999999999999999999 EX PX EXAT PXAT NX XX GT LT GET KEEPTTL PERSIST AUTH SETNAME
 		GETNAME ID INFO LIST TRACKING ON OFF DOCS COUNT * save USER SESSION CLIENT TENANT ISSUER ISSUED TOKEN SCOPE REASON logout AFTER false`)...)
-	s := New(Config{Clock: func() (int64, int64) { return 2 * year2000, 2 * year2000 }, Info: func() Info { return Info{} }, Now: time.Now, Logger: hclog.NewNullLogger()})
+	known, err := access.Parse(nil, time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	open := newServer(t, access.Config{}, fake{})
+	locked := newServer(t, access.Config{Credentials: known, Now: time.Now}, fake{})
 	rapid.Check(t, func(t *rapid.T) {
-		out := new(sent)
-		c := &conn{server: s, ctx: t.Context(), client: moody{t}, net: out, backlog: backlog{server: s}}
+		out, s := new(sent), []*Server{open, open, open, locked}[rapid.IntRange(0, 3).Draw(t, "server")]
+		s.cfg.Checker, s.cfg.Writer = moody{t}, moody{t}
+		c := &conn{server: s, ctx: t.Context(), net: out, backlog: backlog{server: s}}
+		c.marking, c.sender.Addr = t.Context(), "127.0.0.1:1"
 		n := rapid.IntRange(1, 50).Draw(t, "commands")
 		for range n {
 			args := [][]byte{[]byte(rapid.SampledFrom(names).Draw(t, "name"))}

@@ -11,36 +11,51 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"go.uber.org/goleak"
 
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/service"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // fake is a node on which nothing is revoked.
-type fake struct {
-	Client
-	revoke func([]Revocation)
-	writes chan func(*node.Receipt, error) // of RevokeID, which the test ends
-}
+type fake struct{ revoke func([]service.Order) }
 
-func (fake) Known() bool      { return true }
-func (fake) Allow(bool) error { return nil }
+func (fake) Hint(*service.Answer) string                  { return "" }
+func (fake) Clocks() (wall, guarded int64)                { return year2000, year2000 }
+func (fake) Refused(context.Context, service.Call, error) {}
 
-func (fake) CheckID(jti string) (revocation.Verdict, error) {
-	if jti == "panic" {
-		panic(jti)
+func (fake) Check(_ context.Context, q service.Question) service.Answer {
+	if q.IDs.JTI == "panic" {
+		panic("panic")
 	}
-	return revocation.Verdict{Status: revocation.Active}, nil
+	return service.Answer{Status: service.Active}
 }
 
-func (f fake) Revoke(_ context.Context, list []Revocation) ([]node.Result, node.Receipt, error) {
-	f.revoke(list)
-	return make([]node.Result, len(list)), node.Receipt{}, nil
+func (f fake) Write(
+	_ context.Context, _ service.Call, orders []service.Order, _ service.Options,
+) ([]service.Result, service.Receipt, error) {
+	f.revoke(orders)
+	return make([]service.Result, len(orders)), service.Receipt{}, nil
 }
 
-func (f fake) RevokeID(_ context.Context, _ string, _ int64, done func(*node.Receipt, error)) {
-	f.writes <- done
+// newServer returns a Server on a stand-in for the service. Without credentials its clients need none.
+func newServer(t testing.TB, guard access.Config, node interface {
+	Checker
+	Writer
+},
+) *Server {
+	t.Helper()
+	log := hclog.NewNullLogger()
+	host, err := server.New(server.Config{Guard: access.NewGuard(guard), Drain: 20 * time.Second, Logger: log})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, err := New(Config{Server: host, Checker: node, Writer: node, Info: func() Info { return Info{} }, Now: time.Now, Logger: log})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
 }
 
 // serve answers with a fake. stop ends the server and returns its error.
@@ -50,10 +65,7 @@ func serve(t *testing.T, f fake) (dial func(send string) net.Conn, stop func() e
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := New(Config{
-		Open:  func(_ context.Context, c net.Conn) (net.Conn, Client, error) { return c, f, nil },
-		Clock: func() (int64, int64) { return year2000, year2000 }, Panicked: func(string, any) {}, Drain: 20 * time.Second, Now: time.Now, Logger: hclog.NewNullLogger(),
-	})
+	s := newServer(t, access.Config{}, f)
 	ctx, cancel := context.WithCancel(context.Background())
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(ctx, ln) }()
@@ -78,7 +90,7 @@ func serve(t *testing.T, f fake) (dial func(send string) net.Conn, stop func() e
 // At the end of the server the commands that have arrived are answered, and connections without one are closed.
 func TestEnd(t *testing.T) {
 	writing, finish := make(chan bool), make(chan bool)
-	dial, stop := serve(t, fake{revoke: func([]Revocation) { writing <- true; <-finish }})
+	dial, stop := serve(t, fake{revoke: func([]service.Order) { writing <- true; <-finish }})
 	idle, busy := dial("PING\r\n"), dial("SETEX blacklist:a 10 1\r\nSETEX blacklist:b 10 1\r\n")
 	if _, err := io.ReadFull(idle, make([]byte, len("+PONG\r\n"))); err != nil {
 		t.Fatal(err)
@@ -143,5 +155,15 @@ func TestKept(t *testing.T) {
 	}
 	if err := stop(); err != nil {
 		t.Error(err)
+	}
+}
+
+// Clients from networks that the node does not serve get little memory.
+func TestFromOutside(t *testing.T) {
+	s := newServer(t, access.Config{}, fake{})
+	for zone, want := range map[access.Zone]bool{access.Usual: true, access.Apps: true, access.Outside: false} {
+		if got := (&conn{server: s, identity: identity{sender: access.Sender{Zone: zone}}}).needsNoLogin(); got != want {
+			t.Errorf("zone %d: %t", zone, got)
+		}
 	}
 }

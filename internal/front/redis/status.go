@@ -59,10 +59,10 @@ func textOf(r refusal.Refusal) string {
 // token that is expired or invalid is an answer. Invalid ids are an error.
 func (c *conn) check(q service.Question) (a service.Answer, err error) {
 	switch a = c.server.cfg.Checker.Check(c.ctx, q); {
-	case a.Status == service.Unknown && a.Err == nil:
-		why := strings.TrimSuffix(a.Cause+": "+c.server.cfg.Checker.Hint(&a), ": ")
+	case a.Status == service.Unknown:
+		why := strings.TrimSuffix(a.Cause+": "+c.server.cfg.Checker.Hint(new(a)), ": ") // a copy, so that a stays on the stack
 		return a, errorLine("LOADING revokd cannot judge: " + why)
-	case a.Status == service.Unknown, a.Status == service.Invalid && q.IDs != nil:
+	case a.Status == service.Invalid && q.IDs != nil:
 		return a, a.Err
 	case a.Err != nil:
 		r := c.server.cfg.Server.Refusal(a.Err, methods[0], "")

@@ -155,6 +155,9 @@ func stale[V any](p *problems, table string, rows map[string]V) {
 func checkImports(files []file, allowed map[string]string) []string {
 	var p problems
 	for _, f := range files {
+		if among(f.pkg, edge...) {
+			continue
+		}
 		p.use(f.pkg)
 		row, known := allowed[f.pkg]
 		if !known {
@@ -299,7 +302,7 @@ func checkLibraries(files []file, allowed []library) []string {
 				continue
 			}
 			p.use(allowed[i].path)
-			if !f.test && !slices.Contains(strings.Fields(allowed[i].users), f.pkg) {
+			if !f.test && !among(f.pkg, strings.Fields(allowed[i].users)...) {
 				p.add("%s: %s may not import %s", f.name, f.pkg, imp)
 			}
 		}

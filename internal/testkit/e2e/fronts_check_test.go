@@ -174,7 +174,6 @@ func checkByEnvoy(c *frontCell) meanings {
 var redisErrors = answerTable{
 	"LOADING revokd cannot judge: lifetime": {"unknown lifetime"},
 	"LOADING revokd cannot judge: keys":     {"unknown keys"},
-	"TRYAGAIN the issuer's keys":            {"unknown keys"},
 	"REFUSED the token's signature":         {"signature"},
 	"REFUSED the token is no signed JWT":    {"malformed"},
 	"NOPERM":                                {"grant"},

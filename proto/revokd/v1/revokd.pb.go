@@ -17,14 +17,15 @@
 package revokdv1
 
 import (
+	reflect "reflect"
+	sync "sync"
+	unsafe "unsafe"
+
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	structpb "google.golang.org/protobuf/types/known/structpb"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
-	reflect "reflect"
-	sync "sync"
-	unsafe "unsafe"
 )
 
 const (
@@ -3025,7 +3026,7 @@ type ReplicationStatus struct {
 	QuorumAge     *durationpb.Duration   `protobuf:"bytes,6,opt,name=quorum_age,json=quorumAge,proto3" json:"quorum_age,omitempty"` // how old the view of a majority of the voters is; absent: there is none
 	AllAge        *durationpb.Duration   `protobuf:"bytes,7,opt,name=all_age,json=allAge,proto3" json:"all_age,omitempty"`          // likewise of all voters
 	Behind        int64                  `protobuf:"varint,8,opt,name=behind,proto3" json:"behind,omitempty"`                       // origins of which a peer holds more
-	Repaired      uint64                 `protobuf:"varint,9,opt,name=repaired,proto3" json:"repaired,omitempty"`                   // records that only an audit found
+	Repaired      uint64                 `protobuf:"varint,9,opt,name=repaired,proto3" json:"repaired,omitempty"`                   // records that only a comparison found
 	Refused       uint64                 `protobuf:"varint,10,opt,name=refused,proto3" json:"refused,omitempty"`                    // records of peers that were refused
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

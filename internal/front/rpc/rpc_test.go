@@ -1,0 +1,46 @@
+package rpc
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/node"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+)
+
+// A check is cheap beside what HTTP costs. This counts what the handler itself allocates.
+func TestCheckAllocations(t *testing.T) {
+	n, err := node.New(node.Config{Name: "n1", Durability: node.DurabilityMemory, Key: revocation.Key{1}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer n.Close()
+	f := &Front{checker: service.NewChecker(service.OnNode(n, clock.System()), nil, hclog.NewNullLogger())}
+	now := time.Now().Unix()
+	text := fmt.Appendf(nil, `{"iss":"i","sub":"alice","jti":"j1","sid":"s1","iat":%d,"exp":%d}`, now, now+3600)
+	claims := new(structpb.Struct)
+	if err := claims.UnmarshalJSON(text); err != nil {
+		t.Fatal(err)
+	}
+	for most, m := range map[float64]*pb.CheckRequest{
+		16: {Subject: &pb.CheckRequest_Payload{Payload: text}},
+		48: {Subject: &pb.CheckRequest_Claims{Claims: claims}},
+	} {
+		r := new(server.Request)
+		if got := testing.AllocsPerRun(200, func() {
+			if _, err := f.check(t.Context(), r, m); err != nil {
+				t.Fatal(err)
+			}
+		}); got > most {
+			t.Errorf("%T: %.0f allocations, want at most %.0f", m.GetSubject(), got, most)
+		}
+	}
+}

@@ -55,6 +55,7 @@ tests:
       - {eval_time: 15m, alertname: RevokdFull}
       - {eval_time: 15m, alertname: RevokdClockWrong}
       - {eval_time: 15m, alertname: RevokdRecordsRefused}
+      - {eval_time: 15m, alertname: RevokdTokensInvalid}
       - {eval_time: 15m, alertname: RevokdFillingUp}
       - {eval_time: 15m, alertname: RevokdShapes}
       - {eval_time: 15m, alertname: RevokdVoterMissing}
@@ -78,6 +79,7 @@ tests:
       - {series: 'revokd_clock_offset_seconds{instance="n1"}', values: "-3x100"}
       - {series: 'revokd_checks_total{instance="n1",verdict="active",cause=""}', values: "0+90x100"}
       - {series: 'revokd_checks_total{instance="n1",verdict="unknown",cause="stale"}', values: "0+10x100"}
+      - {series: 'revokd_checks_total{instance="n1",verdict="invalid",cause=""}', values: "0+9900x100"} # they hide no unknown one
       - {series: 'revokd_replication_records_refused_total{instance="n1"}', values: "0x50 1x50"}
     alert_rule_test:
       - eval_time: 80s
@@ -95,6 +97,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, instance: n1}
             exp_annotations: {summary: "n1 cannot judge 10% of the tokens"}
+      - eval_time: 15m
+        alertname: RevokdTokensInvalid
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: n1}
+            exp_annotations: {summary: "n1 finds 99% of the tokens invalid: revokd check says why"}
       - eval_time: 10m
         alertname: RevokdRecordsRefused
         exp_alerts:

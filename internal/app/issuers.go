@@ -18,10 +18,10 @@ const maxIssuersFile = 1 << 20
 
 // issuersFile is the content of the file that --issuers names. docs/issuers.md describes each field.
 type issuersFile struct {
-	Issuers []issuerEntry `json:"issuers"`
+	Issuers []issuerJSON `json:"issuers"`
 }
 
-type issuerEntry struct {
+type issuerJSON struct {
 	Issuer             *string      `json:"issuer"` // nil is an error; "" means tokens without iss
 	Discovery          bool         `json:"discovery"`
 	JWKSURL            string       `json:"jwks_url"`
@@ -48,7 +48,7 @@ type issuerEntry struct {
 // issuerFields returns the names of the fields of an entry.
 func issuerFields() []string {
 	var names []string
-	for f := range reflect.TypeFor[issuerEntry]().Fields() {
+	for f := range reflect.TypeFor[issuerJSON]().Fields() {
 		names = append(names, f.Tag.Get("json"))
 	}
 	return names

@@ -87,7 +87,7 @@ func (v *visit) findToken(f *finding, s subject) error {
 		return err
 	}
 	f.Token = v.factsOf(claims)
-	if late {
+	if late || res.Msg.GetVerdict().GetUnknownCause() == "expired" { // the latter has ended by its age
 		f.State, f.Why = stateExpired, "No application accepts this token any more, whether it was revoked or not."
 		return nil
 	}

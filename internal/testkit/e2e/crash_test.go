@@ -26,13 +26,13 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// entry is one revocation of a crash test: what to send, and by its number the claims that it must deny.
-type entry struct{ round, n int }
+// crashWrite is one revocation of a crash test: what to send, and by its number the claims that it must deny.
+type crashWrite struct{ round, n int }
 
-func (e entry) id() string { return fmt.Sprintf("r%d-%d", e.round, e.n) }
+func (e crashWrite) id() string { return fmt.Sprintf("r%d-%d", e.round, e.n) }
 
 // request covers every rule; most entries are the usual logout.
-func (e entry) request(now time.Time) *revokdv1.RevokeRequest {
+func (e crashWrite) request(now time.Time) *revokdv1.RevokeRequest {
 	match := &revokdv1.Match{Claims: map[string]string{"iss": issuer}}
 	req := &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Match{Match: match}, Reason: revokdv1.Reason_REASON_LOGOUT}
 	switch e.n % 16 {
@@ -49,8 +49,8 @@ func (e entry) request(now time.Time) *revokdv1.RevokeRequest {
 	return req
 }
 
-// check asks for a token that the entry denies, issued well before it.
-func (e entry) check(now time.Time) *revokdv1.CheckRequest {
+// check asks for a token that the crashWrite denies, issued well before it.
+func (e crashWrite) check(now time.Time) *revokdv1.CheckRequest {
 	id := structpb.NewStringValue(e.id())
 	return &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Claims{Claims: &structpb.Struct{Fields: map[string]*structpb.Value{
 		"iss": structpb.NewStringValue(issuer), "jti": id, "sid": id, "sub": id, "token_version": structpb.NewNumberValue(1),
@@ -70,9 +70,9 @@ type ledger struct {
 
 func newLedger(round int) *ledger { return &ledger{round: round, first: make(chan struct{})} }
 
-func (h *ledger) entry() entry { return entry{h.round, int(h.next.Add(1))} }
+func (h *ledger) entry() crashWrite { return crashWrite{h.round, int(h.next.Add(1))} }
 
-func (h *ledger) ack(entries ...entry) {
+func (h *ledger) ack(entries ...crashWrite) {
 	if len(entries) == 0 {
 		return
 	}
@@ -134,7 +134,7 @@ func (h *ledger) stream(ctx context.Context, client revokdv1connect.RevocationSe
 			case <-ended:
 				return
 			}
-			batch := make([]entry, message)
+			batch := make([]crashWrite, message)
 			items := make([]*revokdv1.RevokeRequest, message)
 			for i := range batch {
 				batch[i] = h.entry()
@@ -173,7 +173,7 @@ func (h *ledger) stream(ctx context.Context, client revokdv1connect.RevocationSe
 }
 
 // lost returns the entries for which the node does not answer Revoked.
-func lost(t *testing.T, client revokdv1connect.RevocationServiceClient, entries []entry) []entry {
+func lost(t *testing.T, client revokdv1connect.RevocationServiceClient, entries []crashWrite) []crashWrite {
 	t.Helper()
 	var missing []entry
 	for batch := range slices.Chunk(entries, 1000) {
@@ -201,9 +201,9 @@ func lost(t *testing.T, client revokdv1connect.RevocationServiceClient, entries 
 func neverSent(t *testing.T, client revokdv1connect.RevocationServiceClient, round int) {
 	t.Helper()
 	const n = 100
-	entries := make([]entry, n)
+	entries := make([]crashWrite, n)
 	for i := range entries {
-		entries[i] = entry{round, -1 - i}
+		entries[i] = crashWrite{round, -1 - i}
 	}
 	if missing := lost(t, client, entries); len(missing) != n {
 		t.Errorf("round %d: %d of %d tokens that nobody revoked are revoked", round, n-len(missing), n)

@@ -199,7 +199,8 @@ func signedIn(text string) (found string, several bool) {
 			return found, false
 		}
 		at += from
-		if at > 0 && inToken(rune(text[at-1])) {
+		escaped := at >= 3 && text[at-3] == '%' // such as the blank in Bearer%20, which cookies have
+		if at > 0 && inToken(rune(text[at-1])) && !escaped {
 			from = at + 2
 			continue
 		}

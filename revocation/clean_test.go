@@ -33,6 +33,8 @@ func TestClean(t *testing.T) {
 		{"token", "Authorization: Bearer " + token, token},
 		{"token", "-H 'authorization:Bearer " + token + "'", token},
 		{"token", "JWT " + token, token},
+		{"token", "Bearer%20" + token, token},
+		{"token", "%22" + token + "%22", token},
 		{"token", "access_token=" + token + "; Path=/; HttpOnly", token},
 		{"token", "https://app.example/#access_token=" + token + "&token_type=bearer", token},
 		{"token", `{"access_token": "` + token + `", "expires_in": 900}`, token},

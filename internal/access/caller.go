@@ -21,7 +21,8 @@ type Call struct {
 	Err      error   // why the front has refused the request as a whole; then the service only records it
 }
 
-// Caller is the sender of a request. Role says which methods the caller may use, and the [admission.Caller] what the caller may write.
+// Caller is the sender of a request. Role says which methods the caller may use, and the [admission.Caller] what the
+// caller may write.
 type Caller struct {
 	admission.Caller
 	Role pki.Role
@@ -39,7 +40,8 @@ func (c Caller) remote() Caller {
 	return c
 }
 
-// Application returns the caller for an address on an application network. Callers there need no credential, and may check and revoke.
+// Application returns the caller for an address on an application network. Callers there need no credential, and may
+// check and revoke.
 func Application(address string) *Caller { return withoutCredential("network", address) }
 
 // Issuer returns the caller for an identity provider, which identifies itself by the signature of its messages.
@@ -53,8 +55,8 @@ func withoutCredential(kind, name string) *Caller {
 // ByToken reports whether the caller has used a token.
 func (c *Caller) ByToken() bool { return c.token != "" }
 
-// String returns the name of the caller for logs: the URI from the certificate, network:ADDRESS, issuer:NAME, or token:NAME/ID. The id is the beginning of
-// the token's hash.
+// String returns the name of the caller for logs: the URI from the certificate, network:ADDRESS, issuer:NAME, or
+// token:NAME/ID. The id is the beginning of the token's hash.
 func (c *Caller) String() string {
 	if c.ByToken() {
 		return "token:" + c.Name + "/" + c.token
@@ -67,10 +69,10 @@ func (c *Caller) String() string {
 
 // Equal reports whether two callers have the same credential and the same rights.
 func (c *Caller) Equal(o *Caller) bool {
-	return c.String() == o.String() && c.Role == o.Role && c.Rate == o.Rate && c.Records == o.Records && c.Expires.Equal(o.Expires) &&
-		slices.EqualFunc(c.Grants, o.Grants, func(a, b revocation.Match) bool { return a.Contains(b) && b.Contains(a) })
+	same := func(a, b revocation.Match) bool { return a.Contains(b) && b.Contains(a) }
+	return c.String() == o.String() && c.Role == o.Role && c.Rate == o.Rate && c.Records == o.Records &&
+		c.Expires.Equal(o.Expires) && slices.EqualFunc(c.Grants, o.Grants, same)
 }
-
 
 // GrantedIssuer returns the issuer that all grants name. The caller may be nil.
 func (c *Caller) GrantedIssuer() (iss revocation.Value, ok bool) {
@@ -88,4 +90,6 @@ func (c *Caller) GrantedIssuer() (iss revocation.Value, ok bool) {
 }
 
 // Has reports whether the caller has one of these roles. A nil caller needs no credential, and has every role.
-func (c *Caller) Has(roles []pki.Role) bool { return c == nil || slices.ContainsFunc(roles, c.Role.Has) }
+func (c *Caller) Has(roles []pki.Role) bool {
+	return c == nil || slices.ContainsFunc(roles, c.Role.Has)
+}

@@ -97,12 +97,12 @@ func (c *Claims) UnmarshalYAML(n *yaml.Node) error {
 // file is the content of the file. It has only the hashes of tokens, because files are easily copied.
 type file struct {
 	Tokens       []TokenEntry `yaml:"tokens"`
-	Certificates []limits      `yaml:"certificates"`
+	Certificates []limits     `yaml:"certificates"`
 }
 
 // TokenEntry is the entry of a token in a file.
 type TokenEntry struct {
-	limits   `yaml:",inline"`
+	limits  `yaml:",inline"`
 	SHA256  string `yaml:"sha256"`
 	Role    string `yaml:"role"`
 	Expires string `yaml:"expires"` // RFC 3339
@@ -174,7 +174,8 @@ func (s *Credentials) Tokens(now time.Time) (n int) {
 	return n
 }
 
-// Token returns the caller for a token that has not expired. It compares all entries, so its time does not depend on the token.
+// Token returns the caller for a token that has not expired. It compares all entries, so its time does not depend on
+// the token.
 func (s *Credentials) Token(text string, now time.Time) (c Caller, ok bool) {
 	if s == nil || !bearer.Valid(text) {
 		return c, false
@@ -190,7 +191,8 @@ func (s *Credentials) Token(text string, now time.Time) (c Caller, ok bool) {
 	return s.tokens[at].caller, true
 }
 
-// Certificate returns the caller for a verified certificate. Its role and the limits for its name apply. A node has no limits.
+// Certificate returns the caller for a verified certificate. Its role and the limits for its name apply. A node has no
+// limits.
 func (s *Credentials) Certificate(id pki.Identity) Caller {
 	c := Caller{Caller: admission.Caller{Name: id.Name}, Role: id.Role, cluster: id.Cluster}
 	if s != nil && id.Role != pki.RoleNode {
@@ -209,10 +211,12 @@ func (s *Credentials) Still(c *Caller, now time.Time) bool {
 		again := s.Certificate(pki.Identity{Cluster: c.cluster, Role: c.Role, Name: c.Name})
 		return again.Equal(c)
 	}
-	return s != nil && now.Before(c.Expires) && slices.ContainsFunc(s.tokens, func(t token) bool { return t.caller.Equal(c) })
+	return s != nil && now.Before(c.Expires) &&
+		slices.ContainsFunc(s.tokens, func(t token) bool { return t.caller.Equal(c) })
 }
 
-// decode reads one document. It replaces errors of the library that quote a value, because that may be a token in the wrong place.
+// decode reads one document. It replaces errors of the library that quote a value, because that may be a token in the
+// wrong place.
 func decode(b []byte, to *file) error {
 	if len(b) > MaxFile {
 		return fmt.Errorf("too large: at most %d bytes", MaxFile)
@@ -267,7 +271,8 @@ func (e *TokenEntry) token(now time.Time) (t token, err error) {
 	case err != nil:
 		return t, err
 	case hexErr != nil || copy(t.hash[:], b) != len(t.hash) || len(b) != len(t.hash):
-		return t, errors.New("sha256: malformed: must be the SHA-256 of the token as 64 hex digits, and never the token (revokd credentials new)")
+		return t, errors.New("sha256: malformed: must be the SHA-256 of the token as 64 hex digits, " +
+			"and never the token (revokd credentials new)")
 	case roleErr != nil:
 		return t, roleErr
 	case role == pki.RoleAdmin && len(e.grants) > 0:
@@ -278,7 +283,8 @@ func (e *TokenEntry) token(now time.Time) (t token, err error) {
 		return t, fmt.Errorf("expires: out of range: at most %d days from now", int(MaxLifetime/(24*time.Hour)))
 	}
 	t.caller = Caller{
-		Caller: admission.Caller{Name: e.Name, Grants: e.grants, Rate: e.Rate, Records: e.Records}, Role: role, Expires: expires, token: hex.EncodeToString(t.hash[:4]),
+		Caller: admission.Caller{Name: e.Name, Grants: e.grants, Rate: e.Rate, Records: e.Records},
+		Role:   role, Expires: expires, token: hex.EncodeToString(t.hash[:4]),
 	}.remote()
 	return t, nil
 }
@@ -286,7 +292,8 @@ func (e *TokenEntry) token(now time.Time) (t token, err error) {
 func (e *limits) check() error {
 	switch {
 	case !validName.MatchString(e.Name):
-		return errors.New("name: malformed: 1 to 64 letters, digits, dots, dashes and underscores, the first a letter or digit")
+		return errors.New("name: malformed: 1 to 64 letters, digits, dots, dashes and underscores, " +
+			"the first a letter or digit")
 	case e.Rate != 0 && (e.Rate < minRate || e.Rate > maxRate):
 		return fmt.Errorf("rate: out of range: %d to %d records a second, or none", minRate, maxRate)
 	case e.Records < 0 || e.Records > maxRecords:
@@ -321,16 +328,21 @@ func grant(claims Claims) (revocation.Match, error) {
 		case bool:
 			values[name] = revocation.Bool(v)
 		default:
-			return revocation.Match{}, errors.New("malformed: a value must be a text, an integer, true or false; with quotes everything is a text")
+			return revocation.Match{}, errors.New("malformed: a value must be a text, an integer, true or false; " +
+				"with quotes everything is a text")
 		}
 	}
 	return revocation.NewMatch(values)
 }
 
-// NewEntry returns the entry for a token. The grants are in the form of [revocation.ParseMatch]. Errors match [ErrFile].
-func NewEntry(text, name string, role pki.Role, grants []revocation.Match, rate, records int, expires, now time.Time) (*TokenEntry, error) {
+// NewEntry returns the entry for a token. The grants are in the form of [revocation.ParseMatch]. Errors match
+// [ErrFile].
+func NewEntry(
+	text, name string, role pki.Role, grants []revocation.Match, rate, records int, expires, now time.Time,
+) (*TokenEntry, error) {
 	hash := sha256.Sum256([]byte(text))
-	e := &TokenEntry{limits: limits{Name: name, Rate: rate, Records: records}, SHA256: hex.EncodeToString(hash[:]), Role: strings.ReplaceAll(string(role), "+", ","), Expires: expires.UTC().Format(time.RFC3339)}
+	e := &TokenEntry{limits: limits{Name: name, Rate: rate, Records: records}, SHA256: hex.EncodeToString(hash[:])}
+	e.Role, e.Expires = strings.ReplaceAll(string(role), "+", ","), expires.UTC().Format(time.RFC3339)
 	for _, g := range grants {
 		claims := Claims{}
 		for _, n := range g.Names() {

@@ -1,12 +1,14 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"math"
 	"net"
+	"net/http"
 	"os"
 	"sync/atomic"
 	"time"
@@ -103,9 +105,10 @@ func Gateway(ctx context.Context, cfg GatewayConfig) (err error) {
 	if err != nil {
 		return err
 	}
-	checker := service.NewChecker(f, f.verifier, s.Logger)
+	checker := service.NewChecker(f, f.verifier, cfg.Logger.Named("gateway"))
 	fronts := []server.Front{gateway.New(cfg.Gateway, checker)}
-	if err := edge.Mount(s, cfg.Version, fronts, checker, metrics.Follower(f.status)); err != nil {
+	root := server.Route{Path: "/", Open: server.Anybody, Handler: http.NotFound} // a proxy that asks here gets 421
+	if err := cmp.Or(s.Add(root), edge.Mount(s, cfg.Version, fronts, checker, metrics.Follower(f.status))); err != nil {
 		return err
 	}
 	listener, err := listen(ctx, apiFlag, cfg.APIAddr, false, cfg.Insecure, net.DefaultResolver.LookupNetIP)
@@ -127,7 +130,7 @@ func Gateway(ctx context.Context, cfg GatewayConfig) (err error) {
 		return nil
 	})
 	g.Go(func() error {
-		supervise(below, cfg.Supervisor.watchdog, f, func(lines ...string) bool { return cfg.Supervisor.told(cfg.Logger, lines...) })
+		supervise(below, cfg.Supervisor.watchdog, followerPulse{s, f}, func(lines ...string) bool { return cfg.Supervisor.told(cfg.Logger, lines...) })
 		return nil
 	})
 	g.Go(func() error {
@@ -137,8 +140,14 @@ func Gateway(ctx context.Context, cfg GatewayConfig) (err error) {
 	return g.Wait()
 }
 
-// Replayed implements [pulse]. A follower has no journal.
-func (*follower) Replayed() bool { return true }
+// followerPulse is the [pulse] of a process without a journal.
+type followerPulse struct {
+	server *server.Server
+	*follower
+}
+
+func (followerPulse) Replayed() bool    { return true }
+func (p followerPulse) Ready() []string { return p.server.WaitingFor() }
 
 // Ready returns the reasons why checks do not get real answers.
 func (f *follower) Ready() []string {
@@ -155,7 +164,9 @@ func (f *follower) Ready() []string {
 }
 
 // CheckAfter implements [service.Replica]. The freshness is that of the client.
-func (f *follower) CheckAfter(ctx context.Context, c *revocation.Claims, _ service.Freshness, after []string) revocation.Verdict {
+func (f *follower) CheckAfter(
+	ctx context.Context, c *revocation.Claims, _ service.Freshness, after []string,
+) revocation.Verdict {
 	replica := f.replica.Load()
 	if replica == nil {
 		return revocation.Verdict{Cause: revocation.CauseNotReady}

@@ -103,8 +103,9 @@ func Result(r *service.Result) *pb.RevokeResponse {
 func Rehearsal(r node.Rehearsal) *pb.RehearseResponse {
 	m := &pb.RehearseResponse{
 		Result: Result(&r.Result), ShapeLive: r.ShapeLive, ShapeRecords: r.ShapeRecords,
-		ShapeRecordsEstimated: r.ShapeRecordsEstimated, Checks: int64(r.Checks.Checks), Unclear: int64(r.Checks.Unclear),
-		WouldRefuse: int64(r.Checks.Refused), AlreadyRefused: int64(r.Checks.Already),
+		ShapeRecordsEstimated: r.ShapeRecordsEstimated, Checks: int64(r.Checks.Checks),
+		WouldRefuse:    int64(r.Checks.Refused),
+		AlreadyRefused: int64(r.Checks.Already), Unclear: int64(r.Checks.Unclear),
 	}
 	if r.Checks.Checks > 0 {
 		m.ChecksSince = at(r.Checks.Since)
@@ -125,7 +126,8 @@ func Written(r *service.Receipt) bool { return r.Ack != node.AckDefault }
 
 // Receipt converts a receipt.
 func Receipt(r *service.Receipt) *pb.Receipt {
-	m := &pb.Receipt{Durability: Durability(r.Durability), Confirmed: r.Confirmed, Unconfirmed: r.Unconfirmed, After: r.After}
+	m := &pb.Receipt{Durability: Durability(r.Durability), Confirmed: r.Confirmed, Unconfirmed: r.Unconfirmed}
+	m.After = r.After
 	for level, ack := range acks {
 		if ack == r.Ack {
 			m.Ack = level

@@ -21,11 +21,11 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// These codecs replace those of connect for two reasons. The errors of connect quote the message, including tokens. And its JSON codec ignores unknown
-// members, so a misspelled field could revoke less than intended.
+// These codecs replace those of connect for two reasons. The errors of connect quote the message, including tokens. And
+// its JSON codec ignores unknown members, so a misspelled field could revoke less than intended.
 //
-// A codec never returns an error, because connect would then answer before any interceptor runs, without an ErrorDetail. Instead an unreadable message
-// becomes an empty one with a mark, which [Decoded] finds.
+// A codec never returns an error, because connect would then answer before any interceptor runs, without an
+// ErrorDetail. Instead an unreadable message becomes an empty one with a mark, which [Decoded] finds.
 type jsonCodec struct{ name string }
 
 func (c jsonCodec) Name() string { return c.name }
@@ -82,8 +82,8 @@ func (protoCodec) Unmarshal(b []byte, m any) error {
 	return nil
 }
 
-// strict reports whether unknown fields are an error. That is so for writes and checks, because an unknown field could narrow them. Nodes and replicas ignore
-// unknown fields of each other, so that two releases work in one cluster.
+// strict reports whether unknown fields are an error. That is so for writes and checks, because an unknown field could
+// narrow them. Nodes and replicas ignore unknown fields of each other, so that two releases work in one cluster.
 func strict(m proto.Message) bool {
 	switch m.(type) {
 	case *pb.RevokeRequest, *pb.RevokeBatchRequest, *pb.RevokeStreamRequest, *pb.BlockRequest, *pb.UnblockRequest,
@@ -93,8 +93,9 @@ func strict(m proto.Message) bool {
 	return false
 }
 
-// Limits for the parts of a message. Two bytes can become a value of a hundred bytes, so the length of a message does not limit its memory. Therefore the
-// parts are counted before decoding. In JSON they are objects, arrays and values after a comma. In the binary format they are messages within messages.
+// Limits for the parts of a message. Two bytes can become a value of a hundred bytes, so the length of a message does
+// not limit its memory. Therefore the parts are counted before decoding. In JSON they are objects, arrays and values
+// after a comma. In the binary format they are messages within messages.
 const (
 	PartsOfOne   = 4096    // for a message about one token
 	PartsOfMany  = 100_000 // for a batch, with a hundred for each item

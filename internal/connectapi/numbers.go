@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// numbersAsText converts the integer ids in a JSON message to text, because the schema requires text and many applications have numeric ids. It returns nil
-// if there are none.
+// numbersAsText converts the integer ids in a JSON message to text, because the schema requires text and many
+// applications have numeric ids. It returns nil if there are none.
 func numbersAsText(b []byte) []byte {
 	if !bytes.Contains(b, []byte(`"who"`)) {
 		return nil
@@ -38,7 +38,8 @@ func quoteIDs(value any, who bool) (changed bool) {
 	case map[string]any:
 		for name, e := range v {
 			n, isNumber := e.(json.Number)
-			if _, err := n.Int64(); who && isNumber && err == nil && slices.Contains([]string{"user", "session", "client", "tenant"}, name) {
+			isID := who && slices.Contains([]string{"user", "session", "client", "tenant"}, name)
+			if _, err := n.Int64(); isID && isNumber && err == nil {
 				v[name], changed = n.String(), true
 				continue
 			}

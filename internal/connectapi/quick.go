@@ -14,9 +14,10 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// A million revocations arrive as a million small messages. The general decoder uses reflection and needs sixteen allocations for each. This file decodes the
-// usual form: a match of strings with times, a reason and a comment, where each field occurs once. For any other or malformed message the functions
-// return false, and the general decoder takes over.
+// A million revocations arrive as a million small messages. The general decoder uses reflection and needs sixteen
+// allocations for each. This file decodes the usual form: a match of strings with times, a reason and a comment, where
+// each field occurs once. For any other or malformed message the functions return false, and the general decoder takes
+// over.
 
 // quickMessage decodes the messages that hold many items.
 func quickMessage(b []byte, m proto.Message) bool {
@@ -66,7 +67,8 @@ type field struct {
 	bytes    bool
 }
 
-// each calls fn for the fields in a part of the message until fn returns false. It returns false for fields that are neither varints nor bytes.
+// each calls fn for the fields in a part of the message until fn returns false. It returns false for fields that are
+// neither varints nor bytes.
 func each(b []byte, from, to int, fn func(field) bool) bool {
 	for from < to {
 		number, kind, n := protowire.ConsumeTag(b[from:to])

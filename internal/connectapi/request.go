@@ -53,7 +53,8 @@ func Freshness(m *pb.CheckRequest) (f service.Freshness, err error) {
 	case pb.Freshness_FRESHNESS_ALL:
 		f.Freshness = node.FreshnessAll
 	default:
-		return f, refusal.Bad("freshness", "out_of_range", "integer", "FRESHNESS_ANY, FRESHNESS_QUORUM or FRESHNESS_ALL")
+		return f, refusal.Bad("freshness", "out_of_range", "integer",
+			"FRESHNESS_ANY, FRESHNESS_QUORUM or FRESHNESS_ALL")
 	}
 	f.MaxStaleness, err = Duration("max_staleness", m.GetMaxStaleness(), maxMaxStaleness)
 	return f, err
@@ -70,7 +71,8 @@ func WriteOptions(m *pb.WriteOptions) (o service.Options, err error) {
 	o.Ack, o.Confirmation, o.IdempotencyKey = ack, m.GetConfirmation(), m.GetIdempotencyKey()
 	switch {
 	case !known:
-		err = refusal.Bad("options.ack", "out_of_range", "integer", "ACK_LEVEL_LOCAL, ACK_LEVEL_QUORUM or ACK_LEVEL_ALL")
+		err = refusal.Bad("options.ack", "out_of_range", "integer",
+			"ACK_LEVEL_LOCAL, ACK_LEVEL_QUORUM or ACK_LEVEL_ALL")
 	case len(o.IdempotencyKey) > MaxKey:
 		err = refusal.Bad("options.idempotency_key", "too_large", "string", "at most 64 bytes")
 	default:

@@ -79,7 +79,7 @@ func (i interceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, m connect.AnyRequest) (answer connect.AnyResponse, err error) {
 		r := server.RequestOf(ctx)
 		r.Decoded()
-		defer func() { err = i.end(r, m.Spec().Procedure, err, recover()) }()
+		defer func() { err = i.end(r, err, recover()) }()
 		if r.Err = Decoded(m.Any()); r.Err != nil && r.Method == "" {
 			return nil, r.Err
 		}
@@ -93,7 +93,7 @@ func (i interceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) con
 			if cause := context.Cause(ctx); err != nil && errors.Is(cause, refusal.ErrNoCredential) {
 				err = cause
 			}
-			err = i.end(server.RequestOf(ctx), conn.Spec().Procedure, err, recover())
+			err = i.end(server.RequestOf(ctx), err, recover())
 		}()
 		return next(ctx, conn)
 	}
@@ -104,9 +104,9 @@ func (interceptor) WrapStreamingClient(next connect.StreamingClientFunc) connect
 }
 
 // end finishes a call. p is the result of recover.
-func (i interceptor) end(r *server.Request, procedure string, err error, p any) error {
+func (i interceptor) end(r *server.Request, err error, p any) error {
 	if p != nil {
-		i.server.Panicked(procedure, p)
+		i.server.Panicked(r.Path(), p)
 		err = refusal.ErrPanic
 	}
 	if coded := r.Done(err); coded != nil {

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// wanted describes the required value for a JSON member with the wrong type, such as "token must be a text in quotes". It returns "" if the position is not
-// that of a value in the schema.
+// wanted describes the required value for a JSON member with the wrong type, such as "token must be a text in quotes".
+// It returns "" if the position is not that of a value in the schema.
 func wanted(b []byte, d protoreflect.MessageDescriptor, line, column int) string {
 	keys, ok := memberAt(b, offsetOf(b, line, column))
 	if !ok || len(keys) == 0 {

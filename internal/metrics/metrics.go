@@ -19,12 +19,11 @@ import (
 // Serve adds /metrics to a server, with the metrics of the process, of the server, and of the collectors.
 func Serve(s *server.Server, version string, more ...prometheus.Collector) error {
 	registry := prometheus.NewRegistry()
-	process := collectors.NewProcessCollector(collectors.ProcessCollectorOpts{})
 	own := collector(func(m out) {
 		gauge(m, "build_info", "1, with the versions.", 1, "version", version, "goversion", runtime.Version())
 		gauge(m, "ready", "1 if the node is ready.", truth(len(s.WaitingFor()) == 0))
 	})
-	for _, c := range append(append(s.Collectors(), own, process, collectors.NewGoCollector()), more...) {
+	for _, c := range append(append(s.Collectors(), own, Process(), collectors.NewGoCollector()), more...) {
 		if err := registry.Register(c); err != nil {
 			return err
 		}
@@ -32,6 +31,11 @@ func Serve(s *server.Server, version string, more ...prometheus.Collector) error
 	options := promhttp.HandlerOpts{MaxRequestsInFlight: 4, Timeout: 10 * time.Second, DisableCompression: true}
 	page := promhttp.HandlerFor(registry, options)
 	return s.Add(server.Route{Path: "/metrics", Method: http.MethodGet, Roles: access.Readers, Handler: page.ServeHTTP})
+}
+
+// Process returns a collector for the memory, the time and the files of the process.
+func Process() prometheus.Collector {
+	return collectors.NewProcessCollector(collectors.ProcessCollectorOpts{})
 }
 
 // Replica is the state of a node or a follower. An age is the largest Duration if there is no view.

@@ -114,7 +114,8 @@ func (m out) replication(st *node.Status) {
 	gauge(m, "voters_number", "Number of the list of voters; it grows with each change.", st.VotersNumber)
 	gauge(m, "votes", "1 if this node, with its present data, is one of the voters.", truth(st.Votes))
 	m.counters("replication_records_sent_total", "Records sent.", "by", counts{"log": r.Sent, "scan": r.ScanSent})
-	m.counters("replication_records_received_total", "Records taken.", "by", counts{"log": r.Received, "scan": r.Scanned})
+	m.counters("replication_records_received_total", "Records taken.", "by",
+		counts{"log": r.Received, "scan": r.Scanned})
 	m.counter("replication_records_duplicate_total", "Records received by log that were held already.", r.Duplicates)
 	m.counter("replication_records_scanned_new_total", "Records received by scan that were not held.", r.ScannedNew)
 	m.counter("replication_records_refused_total", "Records of peers that were refused.", r.Refused)
@@ -130,7 +131,7 @@ func (m out) replication(st *node.Status) {
 	gauge(m, "replication_behind_origins", "Origins of which a peer holds more than this node.", r.Behind)
 	gauge(m, "replication_log_bytes", "Memory for recent records that peers may still need.", r.LogBytes)
 	for _, n := range st.Nodes {
-		gauge(m, "replication_node_records", "Live records that a node has written, at most.", n.Records, "node", n.Name)
+		gauge(m, "replication_node_records", "Live records of a node, at most.", n.Records, "node", n.Name)
 		m.counter("replication_node_refused_total", "Runs of records beyond a node's quota.", n.Refused, "node", n.Name)
 	}
 }
@@ -145,7 +146,7 @@ func (m out) peers(peers []node.Peer) {
 		}
 		sessions["node"]++
 		peer := []string{"peer", p.Name}
-		gauge(m, "peer_view_age_seconds", "Age of the view of a peer; +Inf without one.", ageSeconds(p.ViewAge), peer...)
+		gauge(m, "peer_view_age_seconds", "Age of the view of a peer, or +Inf.", ageSeconds(p.ViewAge), peer...)
 		gauge(m, "peer_audit_age_seconds", "Time since sums were found equal.", ageSeconds(p.AuditAge), peer...)
 		gauge(m, "peer_behind_records", "Records that this node holds and a peer lacks.", p.Behind, peer...)
 		gauge(m, "peer_ahead_records", "Records that a peer holds and this node lacks.", p.Ahead, peer...)
@@ -177,7 +178,7 @@ func (m out) gossip(g cluster.Stats) {
 	m.counter("gossip_joins_total", "Exchanges of states that began here to join.", g.Joins)
 	m.counter("gossip_joins_failed_total", "Exchanges of states that failed.", g.JoinsFailed)
 	m.counter("gossip_unresolved_total", "Names of seeds that could not be resolved, in each round.", g.Unresolved)
-	m.counters("gossip_packets_total", "Packets of gossip.", "direction", counts{"in": g.PacketsIn, "out": g.PacketsOut})
+	m.counters("gossip_packets_total", "Packets.", "direction", counts{"in": g.PacketsIn, "out": g.PacketsOut})
 	m.counters("gossip_bytes_total", "Bytes of gossip.", "direction", counts{"in": g.BytesIn, "out": g.BytesOut})
 	m.counters("gossip_refused_total", "Gossip that was refused.", "reason", counts{
 		"key": g.RefusedKey, "kind": g.RefusedKind, "incarnation": g.RefusedIncarnation,

@@ -79,7 +79,8 @@ var table = []row{
 		"the token is of a type that its issuer's settings do not accept"),
 	is(token.ErrKind, InvalidArgument, "type", "token",
 		"the token reports an event or proves something else, and is none of a user").
-		limit("an access token or ID token. A logout token says whose session has ended, and can be revoked in its place"),
+		limit("an access token or ID token. A logout token says whose session has ended, " +
+			"and can be revoked in its place"),
 	is(token.ErrAudience, InvalidArgument, "audience", "token", "the token is for another audience"),
 	is(token.ErrDuplicateClaim, InvalidArgument, "duplicate_claim", "token", "the token names a claim twice"),
 	is(token.ErrNotYetValid, FailedPrecondition, "not_yet_valid", "token", "the token is not valid yet"),

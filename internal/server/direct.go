@@ -33,7 +33,8 @@ func (c *conn) Read(p []byte) (int, error) {
 	return c.Conn.Read(p)
 }
 
-// answer lets the shortcut answer requests until it leaves one to net/http. It takes all bytes that have arrived, or none.
+// answer lets the shortcut answer requests until it leaves one to net/http. It takes all bytes that have arrived, or
+// none.
 func (c *conn) answer() error {
 	b := make([]byte, directBytes)
 	for answered := false; ; answered = true {

@@ -39,6 +39,9 @@ type requestKey struct{}
 // RequestOf returns the request that the context of a handler belongs to.
 func RequestOf(ctx context.Context) *Request { return ctx.Value(requestKey{}).(*Request) }
 
+// Path returns the path of the route.
+func (r *Request) Path() string { return r.route.Path }
+
 // ServeHTTP applies the rules for all requests, and calls the handler of the route.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer s.recovered(w, r.URL.Path)
@@ -68,10 +71,10 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	switch {
-	case route.Method != "" && r.Method != route.Method && (r.Method != http.MethodHead || route.Method != http.MethodGet):
-		w.Header().Set("Allow", route.Method)
-		http.Error(w, "use the method "+route.Method, http.StatusMethodNotAllowed)
+	case route.Method != "" && r.Method != route.Method && (r.Method != "HEAD" || route.Method != "GET"):
+		req.RefuseMethod(r.Context(), w, route.Method)
 	case isCall(r.URL.Path) && untyped(r):
+		req.Refuse(r.Context(), refusal.Bad("content-type", "malformed", "", ""))
 		http.Error(w, "JSON needs a header: -H 'content-type: application/json'", http.StatusUnsupportedMediaType)
 	default:
 		s.call(w, r, req)
@@ -84,8 +87,8 @@ func (s *Server) newRequest(w http.ResponseWriter, r *http.Request, route *Route
 		header = route.Authorization(r)
 	}
 	req := &Request{
-		Call: access.Call{From: r.RemoteAddr, Method: route.Audit}, Sender: WithSecret(sender, header), Header: r.Header,
-		Control: http.NewResponseController(w), server: s, route: route, began: time.Now(),
+		Call: access.Call{From: r.RemoteAddr, Method: route.Audit}, Sender: WithSecret(sender, header),
+		Header: r.Header, Control: http.NewResponseController(w), server: s, route: route, began: time.Now(),
 	}
 	if route.Audit != "" {
 		req.ID, req.Trace = audit.NewRequestID(), r.Header.Get("Traceparent")
@@ -203,6 +206,13 @@ func (r *Request) Refuse(ctx context.Context, err error) {
 	if r.route.Audit != "" && r.server.Refused != nil {
 		r.server.Refused(ctx, r.Call, err)
 	}
+}
+
+// RefuseMethod answers a request that does not have the wanted method.
+func (r *Request) RefuseMethod(ctx context.Context, w http.ResponseWriter, want string) {
+	r.Refuse(ctx, refusal.Bad("method", "not_allowed", "", ""))
+	w.Header().Set("Allow", want)
+	http.Error(w, "use the method "+want, http.StatusMethodNotAllowed)
 }
 
 func headerBytes(r *http.Request) int {

@@ -40,8 +40,8 @@ type Openness string
 const (
 	// Anybody is for a page without secrets.
 	Anybody Openness = "anybody"
-	// SignIn is for pages that identify people themselves. Networks of applications are refused, because the credentials
-	// of people would cross them unencrypted.
+	// SignIn is for pages that identify people themselves. Networks of applications are refused, because the
+	// credentials of people would cross them unencrypted.
 	SignIn Openness = "sign-in"
 	// Signed is for senders that prove their right by the token that they send. Host and Origin are not checked.
 	Signed Openness = "signed"
@@ -124,10 +124,18 @@ func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) {
 		Ready      bool     `json:"ready"`
 		WaitingFor []string `json:"waitingFor,omitempty"`
 	}{WaitingFor: s.WaitingFor()}
-	w.Header().Set("Content-Type", "application/json")
+	status := http.StatusOK
 	if answer.Ready = len(answer.WaitingFor) == 0; !answer.Ready {
-		w.Header().Set("Retry-After", "1")
-		w.WriteHeader(http.StatusServiceUnavailable)
+		status = http.StatusServiceUnavailable
 	}
-	_ = json.NewEncoder(w).Encode(answer) // the caller has gone
+	JSON(w, status, answer)
+}
+
+// JSON answers with a value. With the status 503 it asks the caller to try again in a second.
+func JSON(w http.ResponseWriter, status int, value any) {
+	if w.Header().Set("Content-Type", "application/json"); status == http.StatusServiceUnavailable {
+		w.Header().Set("Retry-After", "1")
+	}
+	w.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(value) // the caller has gone
 }

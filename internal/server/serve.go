@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// Serve answers on a listener until ctx ends. Then the server is not ready, and asks streams to end. It accepts requests
-// for the time of Linger, gives calls the time of Drain, and returns nil when all have ended. It closes ln.
+// Serve answers on a listener until ctx ends. Then the server is not ready, and asks streams to end. It accepts
+// requests for the time of Linger, gives calls the time of Drain, and returns nil when all have ended. It closes ln.
 func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	l := s.Limits
 	protocols := new(http.Protocols)

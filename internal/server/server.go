@@ -10,8 +10,8 @@
 //
 // # Goroutines
 //
-// [New] starts nothing. [Server.Serve] runs an http.Server with a goroutine for each connection. It must be called once,
-// and returns when all handlers have ended, so none outlives the node.
+// [New] starts nothing. [Server.Serve] runs an http.Server with a goroutine for each connection. It must be called
+// once, and returns when all handlers have ended, so none outlives the node.
 package server
 
 import (
@@ -49,8 +49,8 @@ type Config struct {
 	// Linger is how long Serve accepts requests after its context has ended, while the server is not ready. A load
 	// balancer needs that time to notice.
 	Linger time.Duration
-	// Drain is how long calls may go on after that. The default of 6 s is longer than a write waits for other nodes, and
-	// leaves time to stop the node within the 10 s of Docker.
+	// Drain is how long calls may go on after that. The default of 6 s is longer than a write waits for other nodes,
+	// and leaves time to stop the node within the 10 s of Docker.
 	Drain  time.Duration
 	Logger hclog.Logger // required
 }
@@ -123,7 +123,8 @@ func New(cfg Config) (*Server, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	s := &Server{Config: cfg, routes: map[string]*Route{}, refuser: connect.NewErrorWriter(), stopping: make(chan struct{})}
+	s := &Server{Config: cfg, routes: map[string]*Route{}, refuser: connect.NewErrorWriter()}
+	s.stopping = make(chan struct{})
 	s.stats.init()
 	return s, s.Add(
 		Route{Path: "/healthz", Method: http.MethodGet, Open: Anybody, Handler: healthz},

@@ -61,7 +61,7 @@ func (w *Writer) record(ctx context.Context, j *job, event string) error {
 		describe(e, &j.orders[i])
 		j.describeResult(e, i)
 	}
-	if j.by.Stranger && len(j.results) == 1 && j.results[0].Outcome == 0 && j.err == nil {
+	if j.by.Stranger && len(j.results) == 1 && j.results[0].Err != nil {
 		w.recordStranger(ctx, func(e *audit.Event) { line(0, e) })
 		return nil
 	}

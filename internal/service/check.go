@@ -73,7 +73,7 @@ type Checker struct {
 	loggedAt atomic.Int64 // when the log last said why tokens cannot be judged
 }
 
-// NewChecker returns a Checker.
+// NewChecker returns a Checker. The log gets the hints that a gateway cannot show.
 func NewChecker(r Replica, v *token.Verifier, log hclog.Logger) *Checker {
 	c := &Checker{replica: r, verifier: v, log: log, CounterVec: prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "revokd_checks_total", Help: "Checks of all fronts, by verdict and the cause of unknown.",

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -133,11 +134,9 @@ var ErrTooOld = refusal.Because(token.ErrExpired,
 // tokensOf makes up the tokens that ids can mean. It cleans the ids as a write does.
 func (c *Checker) tokensOf(ids *IDs) (tokens []revocation.Claims, err error) {
 	who, err := ids.Who()
-	if err == nil && ids.JTI != "" {
-		var jti string
-		if jti, err = revocation.Clean("jti", ids.JTI); err == nil {
-			who.Match, err = who.Match.With("jti", revocation.String(jti))
-		}
+	jti := ids.JTI
+	if err == nil && jti != "" {
+		jti, err = revocation.Clean("jti", jti)
 	}
 	if err != nil {
 		return nil, err
@@ -146,9 +145,10 @@ func (c *Checker) tokensOf(ids *IDs) (tokens []revocation.Claims, err error) {
 	if err != nil {
 		return nil, err
 	}
-	policy, now := c.node.Policy(), max(c.Clocks())
+	policy, now := c.node.Policy(), c.node.Now()
+	issued := cmp.Or(ids.Issued, max(c.Clocks())) // a new token has the time of the wall clock, which may be ahead
 	for _, who.Issuer = range issuers {
-		place := revocation.Place{Match: who.Match}
+		var place revocation.Place
 		if ids.JTI == "" || ids.hasRole() {
 			if place, err = policy.Find(who); err != nil {
 				return nil, err
@@ -156,11 +156,12 @@ func (c *Checker) tokensOf(ids *IDs) (tokens []revocation.Claims, err error) {
 		}
 		for _, m := range append([]revocation.Match{place.Match}, place.Also...) {
 			var t revocation.Claims
-			if err := errors.Join(t.Set("iss", who.Issuer), setClaims(&t, m, ids.Issued, now)); err != nil {
+			err := errors.Join(t.Set("iss", who.Issuer), t.Set("jti", revocation.String(jti)))
+			if err = cmp.Or(err, setClaims(&t, m, issued, now)); err != nil {
 				return nil, err
 			}
-			issued, _ := policy.IssuedAt(&t)
-			if ids.Issued == 0 || now+restOfLife-issued <= policy.Settings(t.Issuer()).MaxTokenLifetime.Milliseconds() {
+			dated, _ := policy.IssuedAt(&t)
+			if ids.Issued == 0 || now+restOfLife-dated <= policy.Settings(t.Issuer()).MaxTokenLifetime.Milliseconds() {
 				tokens = append(tokens, t)
 			}
 		}
@@ -173,11 +174,8 @@ func (c *Checker) tokensOf(ids *IDs) (tokens []revocation.Claims, err error) {
 
 func (ids *IDs) hasRole() bool { return ids.Roles != wire.Roles{Issuer: ids.Issuer} }
 
-// setClaims makes up a token with the claims of a match. If issued is 0, the token is issued now.
+// setClaims makes up a token with the claims of a match.
 func setClaims(t *revocation.Claims, m revocation.Match, issued, now int64) error {
-	if issued == 0 {
-		issued = now
-	}
 	t.SetIssuedAt(issued)
 	t.SetExpiresAt(now + restOfLife)
 	for _, name := range m.Names() {

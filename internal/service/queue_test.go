@@ -123,3 +123,17 @@ func TestSharedWriteFails(t *testing.T) {
 		t.Errorf("the audit cannot be written: %v", errs)
 	}
 }
+
+// A stranger whose request has timed out gets no more lines than other strangers.
+func TestStrangersAfterTimeout(t *testing.T) {
+	w := start(t, journal.OS(), journal.OS())
+	const calls = 20 * strangersAtOnce
+	for range calls {
+		if _, _, err := w.Write(ended, Call{Stranger: true}, []Order{{Err: refusal.ErrSlow}}, Options{}); err == nil {
+			t.Fatal("no error")
+		}
+	}
+	if lines := w.cfg.Audit.Stats().Lines; lines < strangersAtOnce || lines >= calls {
+		t.Errorf("%d lines for %d calls", lines, calls)
+	}
+}

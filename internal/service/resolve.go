@@ -200,7 +200,7 @@ func (w *Writer) keep(ctx context.Context, k Keep, r *revocation.Request) (err e
 	case KeepSession, KeepJTI:
 		kept, claims = make([]revocation.Match, 1), new(revocation.Claims)
 		if kept[0], err = w.keptByID(k, r.Match); err == nil {
-			err = setClaims(claims, kept[0], 0, w.node.Now()) // issued now, so only denies and blocks apply
+			err = setClaims(claims, kept[0], w.node.Now(), w.node.Now()) // so no cutoff applies
 		}
 	default:
 		err = refusal.Bad("keep", "missing", "", "a token, a session or a jti")

@@ -50,8 +50,8 @@ func (w *Writer) traceParts(ctx context.Context, o *node.WriteOptions) (end func
 	timing, began := new(node.Timing), time.Now()
 	o.Timing = timing
 	return func(requests int, r *Receipt, err error) {
-		span.SetAttributes(attribute.Int("revokd.requests", requests),
-			attribute.Int("revokd.confirmed", len(r.Confirmed)), attribute.Int("revokd.unconfirmed", len(r.Unconfirmed)))
+		span.SetAttributes(attribute.Int("revokd.requests", requests), attribute.Int("revokd.confirmed", len(r.Confirmed)),
+			attribute.Int("revokd.unconfirmed", len(r.Unconfirmed)))
 		from, _ := ctx.Value(beganKey{}).(time.Time)
 		for _, part := range []struct {
 			name  string

@@ -66,8 +66,8 @@ func NewWriter(c *Checker, cfg WriterConfig) *Writer {
 type Options struct {
 	node.WriteOptions // without Writer and Timing
 
-	// FirstItem makes the orders part of a list, and is the position of the first one, from 1. An order in a list cannot
-	// be confirmed.
+	// FirstItem makes the orders part of a list, and is the position of the first one, from 1. An order in a list
+	// cannot be confirmed.
 	FirstItem int
 	// Patient lets the write wait for the caller's rate, which is that of streams, instead of being refused.
 	Patient bool
@@ -138,13 +138,12 @@ func (w *Writer) resolve(ctx context.Context, j *job) (requests []revocation.Req
 	}
 	for i := range j.orders {
 		r, err := w.Resolve(ctx, j.by.Caller, &j.orders[i])
-		if err != nil && ctx.Err() != nil {
-			return nil, nil, ctx.Err()
-		}
 		if j.results[i].Err = err; err == nil {
 			if requests, index = append(requests, r), append(index, i); j.matches != nil {
 				j.matches[i] = r.Match
 			}
+		} else if ctx.Err() != nil {
+			return nil, nil, ctx.Err()
 		}
 	}
 	return requests, index, nil

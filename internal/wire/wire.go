@@ -67,7 +67,7 @@ type Roles struct {
 
 // RolesOf returns the ids of a message, which must not be nil.
 func RolesOf(w *pb.Who) Roles {
-	return Roles{User: w.GetUser(), Session: w.GetSession(), Client: w.GetClient(), Tenant: w.GetTenant(), Issuer: w.Issuer}
+	return Roles{w.GetUser(), w.GetSession(), w.GetClient(), w.GetTenant(), w.Issuer}
 }
 
 // Who cleans the ids. Errors are *revocation.FieldError.

@@ -354,3 +354,39 @@ func TestRehearse(t *testing.T) {
 		t.Errorf("the write after it: %v, %v", res, err)
 	}
 }
+
+// A write that a front refuses before the service sees it has one line too. A refused read has none.
+func TestAuditOfUnreadWrites(t *testing.T) {
+	f := start(t)
+	c := dialRedis(t, f.serveRedis())
+	redis := func(command string) func() { return func() { c.do(strings.Fields(command)...) } }
+	http := func(method, path, kind string) func() {
+		return func() { f.ask(method, local, "localhost", path, "{}", "Content-Type", kind) }
+	}
+	for _, x := range []struct {
+		send func()
+		want string
+	}{
+		{redis("SETEX blacklist:canary 3599.5 1"), "redis command"},
+		{redis("SETEX blacklist:canary 0 1"), "redis command"},
+		{redis("SET blacklist:canary false"), "redis command"},
+		{redis("SET session:canary 1"), "redis command"},
+		{redis("SET blacklist:canary"), "redis command"},
+		{redis("REVOKD.REVOKE USER canary REASON x"), "redis command"},
+		{redis("GET session:canary"), ""},
+		{redis("SETEX blacklist:undefined 10 1"), ""}, // the service refuses it, with the event write
+		{http("POST", revokdv1connect.RevocationServiceRevokeProcedure, "text/plain"), "Revoke content-type"},
+		{http("POST", check, "text/plain"), ""},
+		{http("GET", "/oauth2/revoke", formType), "/oauth2/revoke method"},
+		{http("GET", "/ssf/push", formType), "/ssf/push method"},
+	} {
+		before, got := len(f.auditOf("access")), ""
+		x.send()
+		for _, l := range f.auditOf("access")[before:] {
+			got += fmt.Sprint(l["method"], " ", l["field"])
+		}
+		if got != x.want {
+			t.Errorf("the audit has %q, want %q", got, x.want)
+		}
+	}
+}

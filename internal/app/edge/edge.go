@@ -17,7 +17,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/spf13/pflag"
 	"go.opentelemetry.io/otel/trace"
 
@@ -111,10 +110,10 @@ func New(cfg Config) (_ *Edge, err error) {
 	}
 	cfg.Rates.Apply(cfg.Node)
 	e := new(Edge)
-	guard := access.NewGuard(access.Config{TLS: cfg.TLS != nil, Credentials: cfg.Credentials, Apps: cfg.Apps, Now: cfg.Now})
+	rules := access.Config{TLS: cfg.TLS != nil, Credentials: cfg.Credentials, Apps: cfg.Apps, Now: cfg.Now}
 	e.Server, err = server.New(server.Config{
-		Guard: guard, TLS: cfg.TLS, Hosts: cfg.Hosts, Limits: cfg.Limits, Linger: cfg.Linger, Drain: cfg.Drain,
-		Logger:  cfg.Logger.Named("api"),
+		Guard: access.NewGuard(rules), TLS: cfg.TLS, Hosts: cfg.Hosts, Limits: cfg.Limits,
+		Linger: cfg.Linger, Drain: cfg.Drain, Logger: cfg.Logger.Named("api"),
 		Refused: func(ctx context.Context, by access.Call, err error) { e.writer.Refused(ctx, by, err) },
 		Ready: func() []string {
 			if e.writer.Ready() != nil {
@@ -126,10 +125,11 @@ func New(cfg Config) (_ *Edge, err error) {
 	if err != nil {
 		return nil, err
 	}
-	e.checker = service.NewChecker(service.OnNode(cfg.Node, cfg.Clock), cfg.Verifier, e.Logger)
+	e.checker = service.NewChecker(service.OnNode(cfg.Node, cfg.Clock), cfg.Verifier, cfg.Logger.Named("gateway"))
 	e.writer = service.NewWriter(e.checker, service.WriterConfig{
 		LogoutToken: provider.LogoutToken, Deadline: e.Limits.Deadline, AnyIssuer: cfg.AnyIssuer || cfg.Dev != nil,
-		Panicked: e.Panicked, Audit: cfg.Audit, AuditValues: cfg.AuditValues, AuditGoOn: cfg.AuditGoOn, Tracer: cfg.Tracer,
+		Panicked: e.Panicked, Audit: cfg.Audit, AuditValues: cfg.AuditValues, AuditGoOn: cfg.AuditGoOn,
+		Tracer: cfg.Tracer,
 	})
 	return e, e.addFronts(&cfg)
 }
@@ -139,7 +139,7 @@ func (e *Edge) addFronts(cfg *Config) error {
 	s, c, w, n := e.Server, e.checker, e.writer, cfg.Node
 	proxies, providers := gateway.New(cfg.Gateway, c), provider.New(c, w, cfg.Now, s.Logger)
 	e.recent = prometheus.NewRegistry()
-	e.recent.MustRegister(append(s.Collectors(), c, proxies, collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))...)
+	e.recent.MustRegister(append(s.Collectors(), c, proxies, metrics.Process())...)
 	e.peer = peer.New(s, n)
 	e.admin = admin.New(admin.Config{
 		Agent: cfg.Agent, Server: s, Checker: c, Writer: w, Node: n, Verifier: cfg.Verifier, Audit: cfg.Audit,
@@ -171,7 +171,8 @@ func (e *Edge) addFronts(cfg *Config) error {
 		providers,
 		oauth.New(s.Guard, c, w),
 		pages,
-	}, c, e.Redis, metrics.Node(n), metrics.Audit(cfg.Audit), metrics.Access(s.Guard, cfg.Insecure, cfg.CertificateEnds))
+	}, c, e.Redis, metrics.Node(n), metrics.Audit(cfg.Audit),
+		metrics.Access(s.Guard, cfg.Insecure, cfg.CertificateEnds))
 }
 
 // Mount adds fronts to a server, and the page with their metrics and those of the other collectors.

@@ -19,7 +19,8 @@ const (
 
 // Apply sets the rates of a node. Earlier writes count against the new rates.
 func (r Rates) Apply(n *node.Node) {
-	n.SetRates(cmp.Or(r.Writer, DefaultWriterRate), cmp.Or(r.Bulk, DefaultBulkRate), cmp.Or(r.Issuer, DefaultIssuerRate))
+	n.SetRates(cmp.Or(r.Writer, DefaultWriterRate), cmp.Or(r.Bulk, DefaultBulkRate),
+		cmp.Or(r.Issuer, DefaultIssuerRate))
 }
 
 // minRate is high enough for one message of a stream to pass within the time limit of a call.

@@ -271,6 +271,7 @@ func TestRedisTokens(t *testing.T) {
 		EXPIRE blacklist:RAW 100000 -> 0
 		REVOKD.CHECK RAW -> ["verdict" "revoked" "reason" "unspecified" "until" 1793624400]
 		REVOKD.CHECK ID canary-1 -> ["verdict" "revoked"...
+		REVOKD.CHECK ID canary-1 USER canary-u SESSION canary-x CLIENT canary-c -> ["verdict" "revoked"...
 		GET blacklist:OTHER -> nil
 
 		REVOKD.REVOKE USER canary-ann REASON logout -> ["outcome" "revoked" "until" 1793707201 "usable-after" 1793620801 "notes" [] "after"...
@@ -588,4 +589,11 @@ func TestRedisCredentialEndsInPipeline(t *testing.T) {
 			t.Fatalf("the audit has %v", line)
 		}
 	}
+}
+
+// A wall clock that has jumped ahead does not make the tokens of a user expired.
+func TestRedisAfterJump(t *testing.T) {
+	f := start(t)
+	f.clock.Jump(48 * time.Hour)
+	dialRedis(t, f.serveRedis()).script(`REVOKD.CHECK USER canary ISSUED 1793620000 -> ["verdict" "active"...`)
 }

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"net/url"
@@ -18,8 +19,12 @@ const headerKeyFile = "Revokd-Key-File"
 func (f *Front) backup(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set(headerKeyFile, url.PathEscape(f.cfg.KeyFile))
 	server.SendFile(w, r, func(out io.Writer) error {
-		return f.change(r.Context(), server.RequestOf(r.Context()), service.Change{What: "backup"},
+		err := f.change(r.Context(), server.RequestOf(r.Context()), service.Change{What: "backup"},
 			func(ctx context.Context) error { return f.writeBackup(ctx, out) })
+		if errors.Is(err, refusal.ErrUnaudited) {
+			return nil // the data has been sent, and the audit counts the lost line
+		}
+		return err
 	})
 }
 

@@ -104,7 +104,8 @@ func lagAnswer(l replication.Lag) *pb.Lag {
 
 func (f *Front) voters() *pb.Voters {
 	st := f.node.Voters()
-	v := &pb.Voters{Number: st.Config.Number, Hash: strconv.FormatUint(st.Hash, 16), Pending: strings.Join(st.Waits, "; ")}
+	v := &pb.Voters{Number: st.Config.Number, Hash: strconv.FormatUint(st.Hash, 16)}
+	v.Pending = strings.Join(st.Waits, "; ")
 	for _, voter := range st.Config.Voters {
 		v.Names = append(v.Names, voter.Name)
 	}

@@ -188,7 +188,8 @@ type part struct {
 	used int // lines that are in the answer
 }
 
-// head returns the time of the next line. If the node has not searched further, wall is true. Then no older line of another node may follow.
+// head returns the time of the next line. If the node has not searched further, wall is true. Then no older line of
+// another node may follow.
 func (p *part) head() (t time.Time, wall bool) {
 	if p.used < len(p.GetLines()) {
 		return p.GetLines()[p.used].GetTime().AsTime(), false

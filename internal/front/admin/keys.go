@@ -17,7 +17,9 @@ import (
 )
 
 // gossipKeys lists or changes the gossip keys. The audit gets the id of a key, and never the key.
-func (f *Front) gossipKeys(ctx context.Context, r *server.Request, m *pb.GossipKeysRequest) (*pb.GossipKeysResponse, error) {
+func (f *Front) gossipKeys(
+	ctx context.Context, r *server.Request, m *pb.GossipKeysRequest,
+) (*pb.GossipKeysResponse, error) {
 	change := cluster.KeyChange{Use: m.GetUse(), Remove: m.GetRemove()}
 	c := service.Change{What: changeIn(m), Name: change.Use + change.Remove}
 	key, malformed := base64.StdEncoding.DecodeString(m.GetInstall())

@@ -24,7 +24,8 @@ const (
 	sampleCount = 360
 )
 
-// loads remembers what the node has done in the last hour, for people who have no Prometheus. It reads the counters of the metrics, so calls take no longer.
+// loads remembers what the node has done in the last hour, for people who have no Prometheus. It reads the counters of
+// the metrics, so calls take no longer.
 type loads struct {
 	mu      sync.Mutex
 	last    totals // at the end of the last sample

@@ -97,8 +97,8 @@ func (f *Front) notes(st node.Status) []*pb.Note {
 	return notes
 }
 
-// forAllIssuers describes the revocations without an issuer, if there are several issuers. A revocation from the time of a single issuer then applies to user
-// 1 of each.
+// forAllIssuers describes the revocations without an issuer, if there are several issuers. A revocation from the time
+// of a single issuer then applies to user 1 of each.
 func (f *Front) forAllIssuers(st node.Status) (list []string) {
 	if policy := f.node.Policy(); policy.Together || len(policy.IssuerNames()) < 2 {
 		return nil
@@ -106,7 +106,8 @@ func (f *Front) forAllIssuers(st node.Status) (list []string) {
 	for _, k := range st.Census.Kinds {
 		if names := k.Shape.Names; k.Class.Revokes() && len(names) > 0 && !slices.Contains(names, "iss") {
 			until := time.Unix(int64(k.Until), 0).UTC().Format(time.DateOnly)
-			list = append(list, fmt.Sprintf("%s (records: %d, until %s)", strings.Join(names, " and "), k.Records, until))
+			claims := strings.Join(names, " and ")
+			list = append(list, fmt.Sprintf("%s (records: %d, until %s)", claims, k.Records, until))
 		}
 	}
 	return list

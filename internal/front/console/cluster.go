@@ -52,7 +52,8 @@ func (v *visit) nodes() error {
 // askEvery is how long an answer of the other nodes counts.
 const askEvery = 3 * time.Second
 
-// others is the last answer of the other nodes. Everybody who looks at the cluster shares it, so many open pages cost the other nodes no more than one.
+// others is the last answer of the other nodes. Everybody who looks at the cluster shares it, so many open pages cost
+// the other nodes no more than one.
 type others struct {
 	mu    sync.Mutex
 	asked time.Time

@@ -1,8 +1,11 @@
-// Package console serves the pages under [Path], on which people see why somebody is logged out, log somebody out, and see how the cluster is.
+// Package console serves the pages under [Path], on which people see why somebody is logged out, log somebody out, and
+// see how the cluster is.
 //
-// It is a client of the API that runs in the same process. Each call carries the credential of the person who is signed in, so the API decides who may do what,
-// asks for confirmations, and writes the audit. The package knows how to show answers, and how to stay signed in. It keeps nothing but the last answers of the
-// other nodes: a session is a sealed cookie, which every node of the cluster can open. Any number of goroutines may use a [Console]; the zero value is not usable.
+// It is a client of the API that runs in the same process. Each call carries the credential of the person who is signed
+// in, so the API decides who may do what, asks for confirmations, and writes the audit. The package knows how to show
+// answers, and how to stay signed in. It keeps nothing but the last answers of the other nodes: a session is a sealed
+// cookie, which every node of the cluster can open. Any number of goroutines may use a [Console]; the zero value is not
+// usable.
 //
 // # To add a page
 //
@@ -15,8 +18,9 @@
 //
 // Data that the API does not have comes from the service; see service.go.
 //
-// The content policy allows no inline scripts and no style attributes: looks belong into style.css, and the size of a bar into the attributes of an SVG. An
-// element with an id and data-refresh="5" is fetched again every 5 seconds, from the address of the page or from that in data-from. A page must read without that.
+// The content policy allows no inline scripts and no style attributes: looks belong into style.css, and the size of a
+// bar into the attributes of an SVG. An element with an id and data-refresh="5" is fetched again every 5 seconds, from
+// the address of the page or from that in data-from. A page must read without that.
 package console
 
 import (

@@ -167,7 +167,8 @@ func (v *visit) findWho(f *finding, s subject) error {
 	return nil
 }
 
-// judge fills in verdict and reasons from the answers for a subject. Several answers come from several issuers, or from several spellings of an id.
+// judge fills in verdict and reasons from the answers for a subject. Several answers come from several issuers, or from
+// several spellings of an id.
 func (f *finding) judge(answers ...explained) {
 	f.State = stateActive
 	for _, a := range answers {

@@ -14,7 +14,8 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// filter is what somebody looks for in the history. It is sealed in the address of the page, because it may have the name of a user.
+// filter is what somebody looks for in the history. It is sealed in the address of the page, because it may have the
+// name of a user.
 type filter struct {
 	From, Until string // as the browser writes local times; they mean UTC
 	Caller      string

@@ -10,7 +10,8 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// maxPositions is the largest number of records in the address of a receipt. A write from a page has a few, one for each spelling of an id.
+// maxPositions is the largest number of records in the address of a receipt. A write from a page has a few, one for
+// each spelling of an id.
 const maxPositions = 64
 
 // holders says which nodes hold something.

@@ -27,7 +27,8 @@ type refusal struct {
 	Field   string // id of the field that is wrong; empty: it is none, or not known
 }
 
-// Mark returns attributes for a field of a form, which say whether it is wrong. Help has the ids of the texts that describe the field.
+// Mark returns attributes for a field of a form, which say whether it is wrong. Help has the ids of the texts that
+// describe the field.
 func (r refusal) Mark(id string, help ...string) template.HTMLAttr {
 	attributes := ""
 	if r.Field == id {
@@ -74,7 +75,8 @@ func (v *visit) fail(err error) {
 	}
 }
 
-// typed returns the text of a field for the page that shows it again. A token is in no page, and neither is a credential.
+// typed returns the text of a field for the page that shows it again. A token is in no page, and neither is a
+// credential.
 func (v *visit) typed(name string) string {
 	text := v.form.Get(name)
 	if strings.Contains(text, "eyJ") || strings.Contains(text, credential) {
@@ -86,7 +88,8 @@ func (v *visit) typed(name string) string {
 // credential is how the bearer tokens of revokd begin. See package bearer.
 const credential = "rvk_"
 
-// words describes an error for the person, with the status of the answer. Errors of the API have a text for callers, and say which limit was passed.
+// words describes an error for the person, with the status of the answer. Errors of the API have a text for callers,
+// and say which limit was passed.
 func words(err error) (text string, status int) {
 	var own say
 	var field wrong

@@ -24,8 +24,8 @@ const (
 	signOutPath = "/sign-out"
 )
 
-// session is the content of a cookie. The token itself is in it, because whoever knows the secret of the cluster could otherwise make sessions of others. It is
-// looked up for each request, so the session ends with the credential.
+// session is the content of a cookie. The token itself is in it, because the secret of the cluster alone must not be
+// enough to make a session. It is looked up for each request, so the session ends with the credential.
 type session struct {
 	Token       string
 	Began, Used int64 // Unix seconds
@@ -58,7 +58,8 @@ func (c *Console) opened(purpose, text string, value any) bool {
 	return err == nil && json.Unmarshal(b, value) == nil
 }
 
-// cookieName is the same on all nodes of a cluster. Clusters on one host have different ones, because browsers do not tell ports apart.
+// cookieName is the same on all nodes of a cluster. Clusters on one host have different ones, because browsers do not
+// tell ports apart.
 func cookieName(secret [32]byte) string {
 	sum := sha256.Sum256(append([]byte("name of the cookie"), secret[:]...))
 	return "revokd-" + hex.EncodeToString(sum[:4])

@@ -11,10 +11,12 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// saying is something that a node says while it is not ready. The texts are those of docs/operations/troubleshooting.md, and a test compares them.
+// saying is something that a node says while it is not ready. The texts are those of
+// docs/operations/troubleshooting.md, and a test compares them.
 type saying struct {
 	says, cause, helps string
-	// find finds it in what a node says. What its group has, or else the voters that are missing, takes the place of the example in helps.
+	// find finds it in what a node says. What its group has, or else the voters that are missing, takes the place of
+	// the example in helps.
 	find    *regexp.Regexp
 	example string
 }
@@ -69,8 +71,8 @@ var sayings = []saying{
 	},
 }
 
-// sign is something that the states of the nodes show. Its name is that of an alert, and the texts are those of docs/operations/alerts.md. sees returns what is wrong
-// with a node, or nothing.
+// sign is something that the states of the nodes show. Its name is that of an alert, and the texts are those of
+// docs/operations/alerts.md. sees returns what is wrong with a node, or nothing.
 type sign struct {
 	alert, means, helps string
 	urgent              bool

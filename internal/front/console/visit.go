@@ -125,7 +125,8 @@ func (v *visit) cluster() revokdv1connect.ClusterServiceClient {
 	return revokdv1connect.NewClusterServiceClient(inside{v}, "http://node")
 }
 
-// inside carries calls to the API in this process. They look as if the browser had sent them, with the token of the session.
+// inside carries calls to the API in this process. They look as if the browser had sent them, with the token of the
+// session.
 type inside struct{ visit *visit }
 
 func (i inside) Do(r *http.Request) (*http.Response, error) {

@@ -7,10 +7,11 @@ import (
 	"unicode/utf8"
 )
 
-// cookieValue returns what an application may take for the value of a cookie. pair is a part of the header between two semicolons.
+// cookieValue returns what an application may take for the value of a cookie. pair is a part of the header between two
+// semicolons.
 //
-// Applications read this header in many ways. Some accept commas and blanks between cookies, blanks around a name, or a name in capital letters. Many decode
-// escaped characters. The result therefore has everything after the name, decoded.
+// Applications read this header in many ways. Some accept commas and blanks between cookies, blanks around a name, or a
+// name in capital letters. Many decode escaped characters. The result therefore has everything after the name, decoded.
 func cookieValue(pair, name string) (value string, ok bool) {
 	if strings.ContainsAny(pair, `%\`) {
 		pair = unescape(pair)
@@ -19,14 +20,16 @@ func cookieValue(pair, name string) (value string, ok bool) {
 		if !standsFor(pair[at:at+len(name)], name) || at > 0 && isName(pair[at-1:at]) {
 			continue
 		}
-		if between, value, ok := strings.Cut(pair[at+len(name):], "="); ok && !strings.ContainsFunc(between, inCookieName) {
+		between, value, ok := strings.Cut(pair[at+len(name):], "=")
+		if ok && !strings.ContainsFunc(between, inCookieName) {
 			return value, true
 		}
 	}
 	return "", false
 }
 
-// standsFor reports whether an application may take a text for a name of the same length. PHP turns dots, blanks and brackets of a name into underscores.
+// standsFor reports whether an application may take a text for a name of the same length. PHP turns dots, blanks and
+// brackets of a name into underscores.
 func standsFor(text, name string) bool {
 	for i := range len(name) {
 		have, want := text[i], name[i]

@@ -16,7 +16,8 @@ func (g *Gateway) Direct(b, out []byte, now time.Time) (answer []byte, ok bool) 
 	line, rest, _ := bytes.Cut(b, crlf)
 	target, get := bytes.CutPrefix(line, []byte("GET "))
 	target, version := bytes.CutSuffix(target, []byte(" HTTP/1.1"))
-	if !get || !version || !bytes.HasSuffix(rest, []byte("\r\n\r\n")) || !all(target, &inTarget) || g.settings.Verified {
+	if !get || !version || !bytes.HasSuffix(rest, []byte("\r\n\r\n")) || !all(target, &inTarget) ||
+		g.settings.Verified {
 		return out, false
 	}
 	path, _, _ := bytes.Cut(target, []byte("?"))
@@ -37,7 +38,7 @@ func (g *Gateway) Direct(b, out []byte, now time.Time) (answer []byte, ok bool) 
 			if is(name, "cookie") && g.settings.Cookie != "" {
 				a.cookies = append(a.cookies, string(value))
 			}
-			for _, unusual := range []string{"te", "expect", "upgrade", "trailer", "content-length", "transfer-encoding"} {
+			for _, unusual := range unusualHeaders {
 				if is(name, unusual) {
 					return out, false
 				}
@@ -74,6 +75,8 @@ func (g *Gateway) Direct(b, out []byte, now time.Time) (answer []byte, ok bool) 
 }
 
 var crlf = []byte("\r\n")
+
+var unusualHeaders = [...]string{"te", "expect", "upgrade", "trailer", "content-length", "transfer-encoding"}
 
 // The characters that have no special meaning in each part of a request.
 var inTarget, inName, inValue [256]bool

@@ -22,7 +22,8 @@ func newCounters() *counters {
 		Name: "revokd_gateway_answers_total", Help: "Answers to gateways, and the cause of unknown.",
 	}, []string{"answer", "cause"}), seconds: prometheus.NewHistogram(prometheus.HistogramOpts{
 		Name: "revokd_gateway_answer_seconds", Help: "Time from a gateway's question to its answer, of 100 a second.",
-		Buckets: []float64{1e-5, 2.5e-5, 5e-5, 1e-4, 2.5e-4, 5e-4, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 10},
+		Buckets: append([]float64{1e-5, 2.5e-5, 5e-5, 1e-4, 2.5e-4, 5e-4},
+			.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 10),
 	})}
 	for a := service.Active; a <= required; a++ {
 		c.plain[a] = c.answers.WithLabelValues(forms[a].word[0], "")

@@ -26,11 +26,11 @@ func (f *Front) introspect(w http.ResponseWriter, r *http.Request) {
 	a := f.checker.Check(r.Context(), q)
 	switch req.Done(a.Err); a.Status {
 	case service.Active:
-		answer(w, http.StatusOK, describe(a.Token))
+		server.JSON(w, http.StatusOK, describe(a.Token))
 	case service.Unknown:
 		unavailable(w)
 	default:
-		answer(w, http.StatusOK, map[string]any{"active": false})
+		server.JSON(w, http.StatusOK, map[string]any{"active": false})
 	}
 }
 

@@ -2,7 +2,6 @@ package oauth
 
 import (
 	"cmp"
-	"encoding/json"
 	"net/http"
 	"net/url"
 	"slices"
@@ -75,8 +74,7 @@ func (f *Front) revoke(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if r.Method != http.MethodPost {
-		h.Set("Allow", http.MethodPost)
-		http.Error(w, "send a form, with POST", http.StatusMethodNotAllowed)
+		req.RefuseMethod(r.Context(), w, http.MethodPost)
 		return
 	}
 	form, unreadable := req.Body.Form()
@@ -89,10 +87,11 @@ func (f *Front) revoke(w http.ResponseWriter, r *http.Request) {
 		req.Refuse(r.Context(), err)
 		req.Done(err)
 		h.Set("WWW-Authenticate", `Basic realm="revokd"`)
-		answer(w, http.StatusUnauthorized, map[string]any{"error": "invalid_client"})
+		server.JSON(w, http.StatusUnauthorized, map[string]any{"error": "invalid_client"})
 		return
 	}
-	results, receipt, err := f.writer.Write(r.Context(), req.Call, []service.Order{order(form, unreadable)}, service.Options{})
+	orders := []service.Order{order(form, unreadable)}
+	results, receipt, err := f.writer.Write(r.Context(), req.Call, orders, service.Options{})
 	if receipt.After != "" {
 		h.Set(server.HeaderAfter, receipt.After)
 	}
@@ -135,16 +134,9 @@ func refuse(w http.ResponseWriter, r refusal.Refusal, code string) {
 		unavailable(w)
 		return
 	}
-	answer(w, http.StatusBadRequest, map[string]any{"error": code})
+	server.JSON(w, http.StatusBadRequest, map[string]any{"error": code})
 }
 
 func unavailable(w http.ResponseWriter) {
-	w.Header().Set("Retry-After", "1")
-	answer(w, http.StatusServiceUnavailable, map[string]any{"error": "temporarily_unavailable"})
-}
-
-func answer(w http.ResponseWriter, status int, body map[string]any) {
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(body) // the caller has gone
+	server.JSON(w, http.StatusServiceUnavailable, map[string]any{"error": "temporarily_unavailable"})
 }

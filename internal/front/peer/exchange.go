@@ -40,6 +40,8 @@ const sendTimeout = 10 * time.Second
 // renewEvery is how often the deadline for sending is renewed. Each renewal wakes the goroutine of the connection.
 const renewEvery = time.Second
 
+type bidiStream = connect.BidiStream[pb.ExchangeMessage, pb.ExchangeMessage]
+
 // Front answers other replicas.
 type Front struct {
 	server  *server.Server
@@ -75,7 +77,7 @@ func mayExchange(caller *access.Caller, peer node.SessionPeer) error {
 }
 
 // exchange holds a session with another replica.
-func (f *Front) exchange(ctx context.Context, stream *connect.BidiStream[pb.ExchangeMessage, pb.ExchangeMessage]) error {
+func (f *Front) exchange(ctx context.Context, stream *bidiStream) error {
 	call := server.RequestOf(ctx)
 	peer := node.SessionPeer{Name: call.Header.Get(HeaderNode)}
 	if name := call.Header.Get(HeaderClient); name != "" {
@@ -110,7 +112,7 @@ func (f *Front) exchange(ctx context.Context, stream *connect.BidiStream[pb.Exch
 // session is the server's side of a session.
 type session struct {
 	call   *server.Request
-	stream *connect.BidiStream[pb.ExchangeMessage, pb.ExchangeMessage]
+	stream *bidiStream
 	once   sync.Once
 	renew  time.Time // time when the deadline for sending must be renewed; used by Send
 }

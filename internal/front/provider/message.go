@@ -66,13 +66,15 @@ func endUser(when, now int64, matches ...revocation.Match) service.Logout {
 	cutoff, latest := when+999, now+revocation.MaxAhead.Milliseconds()
 	l := service.Logout{Ahead: cutoff > latest}
 	for _, m := range matches {
-		l.Orders = append(l.Orders, order(service.ScopeUser, revocation.Request{Match: m, IssuedBefore: min(cutoff, latest)}))
+		r := revocation.Request{Match: m, IssuedBefore: min(cutoff, latest)}
+		l.Orders = append(l.Orders, order(service.ScopeUser, r))
 	}
 	return l
 }
 
 // endSession denies a session of each issuer for as long as the session can have tokens.
-func endSession(p *revocation.Policy, id revocation.Value, when int64, issuers ...string) (l service.Logout, err error) {
+func endSession(p *revocation.Policy, id revocation.Value, when int64, issuers ...string) (service.Logout, error) {
+	var l service.Logout
 	for _, issuer := range issuers {
 		place, err := p.Find(revocation.Who{Session: id, Issuer: issuerValue(p, issuer)})
 		if err != nil {

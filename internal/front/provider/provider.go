@@ -18,7 +18,6 @@ package provider
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
@@ -151,16 +150,9 @@ func refuse(w http.ResponseWriter, status int, why string) {
 	body := map[string]string{"error": "invalid_request", "error_description": why}
 	switch status {
 	case http.StatusServiceUnavailable:
-		w.Header().Set("Retry-After", "1")
 		body = map[string]string{"error": "temporarily_unavailable"}
 	case http.StatusUnauthorized:
 		w.Header().Set("WWW-Authenticate", `Bearer error="invalid_token"`)
 	}
-	answer(w, status, body)
-}
-
-func answer(w http.ResponseWriter, status int, body map[string]string) {
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(body) // the provider has gone
+	server.JSON(w, status, body)
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
@@ -42,7 +43,8 @@ func signals(t *token.Report, p *revocation.Policy, now int64) (l service.Logout
 	switch {
 	case t.Type != "secevent+jwt":
 		return l, token.ErrType
-	case json.Unmarshal([]byte(t.Payload), &claims) != nil, json.Unmarshal(claims["events"], &events) != nil, len(events) == 0:
+	case json.Unmarshal([]byte(t.Payload), &claims) != nil, json.Unmarshal(claims["events"], &events) != nil,
+		len(events) == 0:
 		return l, refusal.Bad("events", "malformed", "", "an object with an event")
 	}
 	issued, err := issuedAt(claims, now)
@@ -77,7 +79,9 @@ func signals(t *token.Report, p *revocation.Policy, now int64) (l service.Logout
 }
 
 // endSubject ends a token, a session or a user. session says that the event is about one session.
-func endSubject(t *token.Report, s subject, session bool, p *revocation.Policy, when, now int64) (service.Logout, error) {
+func endSubject(
+	t *token.Report, s subject, session bool, p *revocation.Policy, when, now int64,
+) (service.Logout, error) {
 	if session && s.Format == "opaque" {
 		s = subject{Session: &subject{ID: s.ID}}
 	}
@@ -114,6 +118,6 @@ func answerSignals(w http.ResponseWriter, err error) {
 		refuse(w, status, why)
 	default:
 		w.Header().Set("Content-Language", "en")
-		answer(w, http.StatusBadRequest, map[string]string{"err": code, "description": why})
+		server.JSON(w, http.StatusBadRequest, map[string]string{"err": code, "description": why})
 	}
 }

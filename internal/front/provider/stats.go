@@ -34,7 +34,7 @@ type logoutStats struct {
 func newLogoutStats(clock func() time.Time, log hclog.Logger) *logoutStats {
 	s := &logoutStats{clock: clock, log: log, lines: rate.NewLimiter(10, 100)}
 	s.CounterVec = prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "revokd_provider_logouts_total", Help: "Logouts that identity providers have sent, by what became of them.",
+		Name: "revokd_provider_logouts_total", Help: "Logouts of identity providers, by what became of them.",
 	}, []string{"outcome"})
 	for _, outcome := range []string{"done", "refused", "failed"} {
 		s.WithLabelValues(outcome)
@@ -62,7 +62,8 @@ func (s *logoutStats) done(l service.Logout, results []service.Result) {
 	issuer, advice := l.Issuer.Name, ""
 	user := slices.ContainsFunc(l.Orders, func(o service.Order) bool { return o.Scope == service.ScopeUser })
 	unseen := func(n revocation.Note) bool { return n.Kind == revocation.NoteClaimNotSeen }
-	if !user && slices.ContainsFunc(results, func(r service.Result) bool { return slices.ContainsFunc(r.Notes(), unseen) }) {
+	missed := func(r service.Result) bool { return slices.ContainsFunc(r.Notes(), unseen) }
+	if !user && slices.ContainsFunc(results, missed) {
 		advice = "have the provider put the session into its access tokens"
 		if l.Claims != nil && l.Claims.Lookup("sub").Kind() != revocation.KindMissing {
 			advice += `, or set "logout": "user" in the issuers file: then a logout ends all tokens of the user`
@@ -77,7 +78,8 @@ func (s *logoutStats) done(l service.Logout, results []service.Result) {
 	switch {
 	case !s.lines.Allow():
 	case advice != "":
-		s.log.Warn("a logout names a session, and no token that was seen of its issuer does", "issuer", issuer, "hint", advice)
+		s.log.Warn("a logout names a session, and no token that was seen of its issuer does",
+			"issuer", issuer, "hint", advice)
 	case l.Ahead:
 		s.log.Warn("the clock of an identity provider is ahead: tokens of the last seconds before a logout may stay",
 			"issuer", issuer)
@@ -91,7 +93,8 @@ func (s *logoutStats) Notes(add func(kind, format string, args ...any)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.good+s.bad > 0 {
-		add("logouts", "logouts of identity providers since the start: %d carried out, %d not%s", s.good, s.bad, s.lastBad)
+		add("logouts", "logouts of identity providers since the start: %d carried out, %d not%s",
+			s.good, s.bad, s.lastBad)
 	}
 	if s.unnamedAdvice != "" {
 		add("unnamed_sessions", "the logouts of %s name a session, and no token that this node has seen of it does: %s",

@@ -14,8 +14,9 @@ const (
 	unsentWait = 30 * time.Second
 )
 
-// backlog has the answers that a client has not read yet, and a goroutine that sends them. Many libraries send a whole pipeline before they read. If the
-// goroutine of the connection waited for such a client, each would wait for the other.
+// backlog has the answers that a client has not read yet, and a goroutine that sends them. Many libraries send a whole
+// pipeline before they read. If the goroutine of the connection waited for such a client, each would wait for the
+// other.
 type backlog struct {
 	server *Server
 	sender sync.WaitGroup
@@ -35,7 +36,8 @@ func (b *backlog) idle() bool {
 	return !b.busy && b.err == nil
 }
 
-// add sends a copy of p after the earlier answers, and does not wait. If it returns false, [backlog.drain] must come before the next call.
+// add sends a copy of p after the earlier answers, and does not wait. If it returns false, [backlog.drain] must come
+// before the next call.
 func (b *backlog) add(to net.Conn, p []byte) (room bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -5,13 +5,15 @@ import (
 	"time"
 )
 
-// idLocks orders the writes whose answer depends on an earlier revocation. Of several clients that set one key with NX, only one may succeed.
+// idLocks orders the writes whose answer depends on an earlier revocation. Of several clients that set one key with NX,
+// only one may succeed.
 type idLocks struct {
 	seed  maphash.Seed
 	taken [1024]chan struct{}
 }
 
-// lockWait limits the wait for a lock. While writes hang, the repeats of a client would otherwise each wait for all earlier ones.
+// lockWait limits the wait for a lock. While writes hang, the repeats of a client would otherwise each wait for all
+// earlier ones.
 const lockWait = 10 * time.Second
 
 func newIDLocks() *idLocks {
@@ -61,7 +63,8 @@ func (c *conn) putIf(key, value []byte, r request, o options, reply string) {
 	}
 	learned := c.server.values.lesson(e.prefix, r.JWT+r.JTI, value)
 	if o.nx && e.revoked {
-		// The client takes the token for revoked, so the write is made all the same. It waits for other nodes, and it refuses a token that is not genuine.
+		// The client takes the token for revoked, so the write is made all the same. It waits for other nodes, and it
+		// refuses a token that is not genuine.
 		learned = nil
 		o.keepTTL = r.Until == 0 || r.Until > e.until*1000
 	}

@@ -91,7 +91,7 @@ func (c *conn) turn() (p progress) {
 			c.closing = true
 		case args != nil:
 			c.execute(args)
-			p = answered
+			c.command, p = nil, answered
 		case c.server.ending.Load():
 			c.closing = true
 		default:
@@ -131,10 +131,13 @@ func (c *conn) reply() *replies {
 	return &c.out
 }
 
-// fail answers with an error.
+// fail answers with an error. A write that the front refuses may be a lost logout, so it gets a line in the audit.
 func (c *conn) fail(text string) {
 	c.reply()
 	c.wrong(text)
+	if c.command != nil && c.command.writes {
+		c.server.cfg.Writer.Refused(c.ctx, c.call(c.caller), errCommand)
+	}
 }
 
 // wrong appends an error at this place, and counts it.
@@ -188,6 +191,7 @@ func (c *conn) run(cmd *command, args [][]byte) {
 // allowed reports whether the client may read, or also write, and otherwise answers.
 func (c *conn) allowed(write bool) bool {
 	if err := c.allow(write); err != nil {
+		c.command = nil // allow has recorded the refusal
 		c.reject(c.lineOf(err, write))
 		return false
 	}

@@ -78,7 +78,8 @@ func b2i(b bool) int {
 	return 0
 }
 
-// auth identifies the client by a bearer token. The name in front of it does not matter, because the token says who its owner is.
+// auth identifies the client by a bearer token. The name in front of it does not matter, because the token says who its
+// owner is.
 func (c *conn) auth(args [][]byte) {
 	switch len(args) {
 	case 2:

@@ -8,8 +8,8 @@ import (
 	"unicode"
 )
 
-// Keys finds the token that a key of a denylist names. Its zero value knows the keys that most applications write, and accepts no others: sessions and caches
-// are often kept in the same Redis. A Keys may be used concurrently.
+// Keys finds the token that a key of a denylist names. Its zero value knows the keys that most applications write, and
+// accepts no others: sessions and caches are often kept in the same Redis. A Keys may be used concurrently.
 type Keys struct {
 	layouts []layout
 	bare    bool // a key without a colon is an id
@@ -25,7 +25,8 @@ type Name struct {
 // placeholder stands for the id in a layout.
 const placeholder = "{jti}"
 
-// NewKeys returns a Keys that knows further layouts of keys, such as app:{jti} or revoked:*:{jti}. A star stands for text that does not matter. Neither matches a colon.
+// NewKeys returns a Keys that knows further layouts of keys, such as app:{jti} or revoked:*:{jti}. A star stands for
+// text that does not matter. Neither matches a colon.
 func NewKeys(layouts ...string) (*Keys, error) {
 	k := &Keys{}
 	for _, text := range layouts {
@@ -43,8 +44,9 @@ func NewKeys(layouts ...string) (*Keys, error) {
 	return k, nil
 }
 
-// Find returns the token that a key names. ok is false if the key names none, or something else, such as a user. A JWT is found anywhere in a key and is
-// neither complete nor genuine until somebody has verified it. Find allocates nothing unless the key has a JWT.
+// Find returns the token that a key names. ok is false if the key names none, or something else, such as a user. A JWT
+// is found anywhere in a key and is neither complete nor genuine until somebody has verified it. Find allocates nothing
+// unless the key has a JWT.
 func (k *Keys) Find(key []byte) (name Name, ok bool) {
 	text := application(key)
 	from, to, isJWT := findJWT(text)
@@ -76,8 +78,8 @@ func (k *Keys) find(text []byte) (from, to int, ok bool) {
 	return 0, len(text), k.bare && len(text) > 0 && bytes.IndexByte(text, ':') < 0
 }
 
-// application returns a key as the application has written it, without what its library puts in front: Spring's default serializer the header of a Java string,
-// and Django a version, as in :1:blacklist:7.
+// application returns a key as the application has written it, without what its library puts in front: Spring's default
+// serializer the header of a Java string, and Django a version, as in :1:blacklist:7.
 func application(key []byte) []byte {
 	const java = "\xac\xed\x00\x05t" // two bytes with the length follow
 	if len(key) >= len(java)+2 && string(key[:len(java)]) == java {
@@ -99,7 +101,8 @@ func application(key []byte) []byte {
 // maxLookalikes is how many beginnings of a JWT a key may have that are none. By chance hardly any key has two.
 const maxLookalikes = 8
 
-// findJWT returns the place of the first JWT. It can follow an underscore, which JWTs have too, so its beginning is found by the header.
+// findJWT returns the place of the first JWT. It can follow an underscore, which JWTs have too, so its beginning is
+// found by the header.
 func findJWT(text []byte) (from, to int, ok bool) {
 	for at, dot, tries := 0, -1, 0; tries < maxLookalikes && at < len(text); at++ {
 		if dot < at {
@@ -149,7 +152,8 @@ func isHeader(text []byte) bool {
 	return json.Unmarshal(b, &header) == nil && header.Alg != nil
 }
 
-// isLabel reports whether the text behind a UUID at most says which kind of token it is, as :access does. Other text may be the id, and the UUID that of a user.
+// isLabel reports whether the text behind a UUID at most says which kind of token it is, as :access does. Other text
+// may be the id, and the UUID that of a user.
 func isLabel(text []byte) bool {
 	text = bytes.TrimFunc(text, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
 	c := classOf(text)
@@ -158,7 +162,8 @@ func isLabel(text []byte) bool {
 
 const uuidLength = 36
 
-// findUUID returns the place of the last UUID. The id of a Keycloak token has six letters and a colon in front, such as onrtac:, which say how it was issued.
+// findUUID returns the place of the last UUID. The id of a Keycloak token has six letters and a colon in front, such as
+// onrtac:, which say how it was issued.
 func findUUID(text []byte) (from, to int, ok bool) {
 	for from = len(text) - uuidLength; from >= 0; from-- {
 		if to = from + uuidLength; !isUUID(text[from:to]) || from > 0 && isAlphanumeric(text[from-1]) || to < len(text) && isAlphanumeric(text[to]) {
@@ -188,11 +193,13 @@ func isUUID(text []byte) bool {
 	return digits == uuidLength-4
 }
 
-// maxSeparators is how many underscores of a key may precede the id, as in laravel_database_laravel_cache_jwt_blacklist_7.
+// maxSeparators is how many underscores of a key may precede the id, as in
+// laravel_database_laravel_cache_jwt_blacklist_7.
 const maxSeparators = 8
 
-// afterWord returns where the id begins in keys such as blacklist:7 and revoked_token_7, or 0. Text between the words and the last part could be the id as well.
-// The last part would then be the same for many tokens, so such a key needs a layout.
+// afterWord returns where the id begins in keys such as blacklist:7 and revoked_token_7, or 0. Text between the words
+// and the last part could be the id as well. The last part would then be the same for many tokens, so such a key needs
+// a layout.
 func afterWord(text []byte) int {
 	if colon := bytes.LastIndexByte(text, ':'); colon >= 0 {
 		id, before := text[colon+1:], read(text[:colon])

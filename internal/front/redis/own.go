@@ -79,7 +79,8 @@ func (c *conn) outcome(result *service.Result, after string) {
 	r.pair("after", after)
 }
 
-// ask reads words with their values. Apart from more, the words are those that name tokens. It answers if something is wrong.
+// ask reads words with their values. Apart from more, the words are those that name tokens. It answers if something is
+// wrong.
 func (c *conn) ask(asked request, args [][]byte, more ...string) (_ request, ok bool) {
 	refuse := func(why string) (request, bool) {
 		c.fail(errSyntax + ": " + why)

@@ -4,7 +4,8 @@ package redis
 
 import "syscall"
 
-// The race detector learns only from Write and Read of package syscall that a write comes before the read at the other end.
+// The race detector learns only from Write and Read of package syscall that a write comes before the read at the other
+// end.
 
 func send(fd uintptr, p []byte) int {
 	n, _ := syscall.Write(int(fd), p) // the write of the rest finds an error, too

@@ -27,8 +27,8 @@ const (
 // errBuffers: all clients together have sent too much that is not complete yet.
 var errBuffers = errors.New("too many long commands at once")
 
-// reader finds the commands in what a client has sent. It keeps its place in an incomplete command, so the time to read a command does not depend on the number
-// of pieces in which it arrives.
+// reader finds the commands in what a client has sent. It keeps its place in an incomplete command, so the time to read
+// a command does not depend on the number of pieces in which it arrives.
 type reader struct {
 	buf   []byte
 	start int // of the command
@@ -113,8 +113,8 @@ func (r *reader) release() {
 	r.buf = nil
 }
 
-// command returns the arguments of the next command, the first of which is its name. They are valid until fill is called. It returns nil if the command is not
-// complete. After an error nobody can tell where the next command begins.
+// command returns the arguments of the next command, the first of which is its name. They are valid until fill is
+// called. It returns nil if the command is not complete. After an error nobody can tell where the next command begins.
 func (r *reader) command() ([][]byte, error) {
 	for r.missing == 0 {
 		if r.next == r.end {
@@ -212,7 +212,8 @@ func (r *reader) number(invalid string) (n int, ok bool, err error) {
 	return 0, false, nil
 }
 
-// inline reads a command that somebody has typed: a line with words. ok is false if the line is not complete, or after an error.
+// inline reads a command that somebody has typed: a line with words. ok is false if the line is not complete, or after
+// an error.
 func (r *reader) inline() (args [][]byte, ok bool, err error) {
 	length := bytes.IndexByte(r.buf[r.next:r.end], '\n')
 	if length < 0 {
@@ -268,7 +269,8 @@ func split(words [][]byte, line []byte) (_ [][]byte, ok bool) {
 	}
 }
 
-// unquote returns the word in the quotes at the beginning of a line, and what follows. It writes the word in the place of its spelling, which is never shorter.
+// unquote returns the word in the quotes at the beginning of a line, and what follows. It writes the word in the place
+// of its spelling, which is never shorter.
 func unquote(line []byte) (word, rest []byte, ok bool) {
 	quote := line[0]
 	word = line[:0]

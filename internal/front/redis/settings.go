@@ -28,7 +28,8 @@ func (s *Settings) Flags(f *pflag.FlagSet) {
 func (s Settings) Validate() error {
 	switch _, err := NewKeys(s.Keys...); {
 	case (len(s.Keys) > 0 || s.Value != "") && s.Addr == "":
-		return errors.New("--redis-key, --redis-value: conflict: they are for clients of --redis-addr, which is missing")
+		return errors.New("--redis-key, --redis-value: conflict: they are for clients of --redis-addr, " +
+			"which is missing")
 	case InUse([]byte(s.Value)):
 		return errors.New("--redis-value: malformed: this value says that a token is not revoked, " +
 			"so applications would accept revoked tokens")

@@ -10,8 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// tcpSocket implements [socket]. It does not tell Go's scheduler about its system calls. The scheduler expects that each of them may block, and wakes threads
-// for that case. On a socket of package net they never block. That saves a quarter of the processor time of a lone GET.
+// tcpSocket implements [socket]. It does not tell Go's scheduler about its system calls. The scheduler expects that
+// each of them may block, and wakes threads for that case. On a socket of package net they never block. That saves a
+// quarter of the processor time of a lone GET.
 type tcpSocket struct {
 	net.Conn
 	raw syscall.RawConn
@@ -36,7 +37,8 @@ func direct(c net.Conn) socket {
 	if err != nil {
 		return nil
 	}
-	// With TCP_INQ each read says whether more is waiting. Linux before 4.18 refuses the option, which costs a second read.
+	// With TCP_INQ each read says whether more is waiting. Linux before 4.18 refuses the option, which costs a second
+	// read.
 	_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_TCP, unix.TCP_INQ, 1) })
 	s := &tcpSocket{Conn: c, raw: raw}
 	s.write = func(fd uintptr) bool {
@@ -46,7 +48,8 @@ func direct(c net.Conn) socket {
 	return s
 }
 
-// serve stays within one read of package net for as long as it can. Each new read forgets whether the socket is ready, and would have to ask the system.
+// serve stays within one read of package net for as long as it can. Each new read forgets whether the socket is ready,
+// and would have to ask the system.
 func (s *tcpSocket) serve(turn func() progress) {
 	var last progress
 	ready := func(fd uintptr) (done bool) {

@@ -13,7 +13,8 @@ type errorLine string
 
 func (e errorLine) Error() string { return string(e) }
 
-// codes has the first words of errors, by which client libraries choose what to do. Libraries repeat a command after LOADING and TRYAGAIN.
+// codes has the first words of errors, by which client libraries choose what to do. Libraries repeat a command after
+// LOADING and TRYAGAIN.
 var codes = map[string]string{
 	"attempts":    "WRONGPASS",
 	"plaintext":   "NOPERM",
@@ -94,7 +95,8 @@ const (
 	errNoCluster   = "ERR This instance has cluster support disabled"
 )
 
-// Errors of our own. phpredis returns false for those that begin with ERR, as it does for a missing key. So what an application could take for "not revoked" begins otherwise.
+// Errors of our own. phpredis returns false for those that begin with ERR, as it does for a missing key. So what an
+// application could take for "not revoked" begins otherwise.
 const (
 	errMemory   = "TRYAGAIN too many long commands at once"
 	errLocked   = "TRYAGAIN an earlier write has not ended"
@@ -105,6 +107,9 @@ const (
 	errOther    = "REFUSED revokd keeps revoked tokens, and no other data: use Redis for this command"
 	errTracking = "ERR revokd does not support client-side caching: a client that has lost touch would go on accepting revoked tokens. Turn it off"
 )
+
+// errCommand stands in the audit for the errors above.
+var errCommand = refusal.Bad("command", "malformed", "", "")
 
 // errNoToken: a key names no token.
 const errNoToken errorLine = "REFUSED revokd keeps revoked tokens, and this key does not name one. " +

@@ -58,7 +58,8 @@ func (c *conn) enqueue(cmd *command, args [][]byte) {
 	c.reply().simple("QUEUED")
 }
 
-// exec carries out the commands of a transaction, unless a watched key has changed. Plain writes that follow each other are one durable write.
+// exec carries out the commands of a transaction, unless a watched key has changed. Plain writes that follow each other
+// are one durable write.
 func (c *conn) exec([][]byte) {
 	t, watched := c.transaction, c.watched
 	if t == nil {

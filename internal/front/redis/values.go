@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// values remembers what applications write as the value of their keys, because records have no room for it. All keys with the same prefix have the value that
-// was written last. A file keeps the values, as an application that compares them would accept revoked tokens after a restart of the node.
+// values remembers what applications write as the value of their keys, because records have no room for it. All keys
+// with the same prefix have the value that was written last. A file keeps the values, as an application that compares
+// them would accept revoked tokens after a restart of the node.
 type values struct {
 	stated string // the value under prefixes that nobody has written; empty: the last one that was written anywhere
 	file   valuesFile
@@ -30,7 +31,8 @@ const (
 	maxPrefixes = 64
 	// betweenSaves is how long values that replace others wait, to share a write.
 	betweenSaves = time.Second
-	// maxSaves limits the writes to the file between start and end. If each key has a value of its own, no application compares them.
+	// maxSaves limits the writes to the file between start and end. If each key has a value of its own, no application
+	// compares them.
 	maxSaves = 256
 )
 
@@ -53,8 +55,8 @@ func (v *values) get(prefix []byte) string {
 	return "1"
 }
 
-// lesson returns what is new about the value of a key with an id, or nil. A value that is the id or a token belongs to this key only. Others must not get it, and
-// the file must not have it.
+// lesson returns what is new about the value of a key with an id, or nil. A value that is the id or a token belongs to
+// this key only. Others must not get it, and the file must not have it.
 func (v *values) lesson(prefix []byte, id string, value []byte) *lesson {
 	if _, _, isJWT := findJWT(value); isJWT || string(value) == id {
 		return nil
@@ -67,8 +69,8 @@ func (v *values) lesson(prefix []byte, id string, value []byte) *lesson {
 	return &lesson{append([]byte{}, prefix...), append([]byte{}, value...)}
 }
 
-// learn remembers a value that was written. An error says that the file does not have it. The first value under a prefix does not wait, because for most
-// applications it is the only one.
+// learn remembers a value that was written. An error says that the file does not have it. The first value under a
+// prefix does not wait, because for most applications it is the only one.
 func (v *values) learn(l *lesson) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()

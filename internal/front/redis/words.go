@@ -125,7 +125,8 @@ func read(text []byte) (w words) {
 	return w
 }
 
-// InUse reports whether a value says that its token is not revoked. Some applications store every token at login, with false, and true when it is revoked.
+// InUse reports whether a value says that its token is not revoked. Some applications store every token at login, with
+// false, and true when it is revoked.
 func InUse(value []byte) bool {
 	if len(value) > len(`"active"`) {
 		return false
@@ -137,8 +138,9 @@ func InUse(value []byte) bool {
 	return false
 }
 
-// Purpose returns the words at the beginning of a key, such as session: for session:7. They say what the key is for, and nothing of whom. Without such words it is
-// empty. revoked reports whether the key seems to belong to a denylist although Find may have found no token in it.
+// Purpose returns the words at the beginning of a key, such as session: for session:7. They say what the key is for,
+// and nothing of whom. Without such words it is empty. revoked reports whether the key seems to belong to a denylist
+// although Find may have found no token in it.
 func Purpose(key []byte) (words string, revoked bool) {
 	text := application(key)
 	revoked = read(text[:min(len(text), maxPrefix)]).has(denies)

@@ -50,7 +50,8 @@ func (c *conn) write(list []request) (all []service.Result, receipt service.Rece
 	return all, receipt, err
 }
 
-// revoke carries out revocations before the next answer is given. reply is the answer if all of them succeed. If it is empty, the answer describes the only one.
+// revoke carries out revocations before the next answer is given. reply is the answer if all of them succeed. If it is
+// empty, the answer describes the only one.
 func (c *conn) revoke(reply string, value *lesson, list ...request) {
 	if len(c.revocations)+len(list) > service.MaxOrders {
 		c.settle()
@@ -273,7 +274,8 @@ func (c *conn) end(o *options, command string) (ok bool) {
 // units are the milliseconds in the times of options.
 var units = map[string]int64{"EX": 1000, "PX": 1, "EXAT": 1000, "PXAT": 1}
 
-// deadline reads a time in Unix milliseconds, which the client states as a number of units. It answers if there is none.
+// deadline reads a time in Unix milliseconds, which the client states as a number of units. It answers if there is
+// none.
 func (c *conn) deadline(text []byte, command string, unit int64, at bool) (ms int64, ok bool) {
 	n, err := strconv.ParseInt(string(text), 10, 64)
 	if err != nil {
@@ -293,7 +295,8 @@ func (c *conn) deadline(text []byte, command string, unit int64, at bool) (ms in
 	return 0, false
 }
 
-// longest is how far ahead a revocation may end. Some applications state ten years and mean for ever, and no token that can be judged lives longer.
+// longest is how far ahead a revocation may end. Some applications state ten years and mean for ever, and no token that
+// can be judged lives longer.
 const longest = int64((revocation.MaxCeiling - time.Hour) / time.Millisecond)
 
 const year2000 = 946_684_800_000 // Unix milliseconds

@@ -67,13 +67,14 @@ func (f *Front) check(ctx context.Context, r *server.Request, m *pb.CheckRequest
 	return f.ask(ctx, r, m, false)
 }
 
-// ask answers an expired token with an error, as any verifier would. Its revocation may have been forgotten.
-func (f *Front) ask(ctx context.Context, r *server.Request, m *pb.CheckRequest, noWait bool) (*pb.CheckResponse, error) {
+// ask answers an expired token with an error, as any verifier would. Its revocation may have been forgotten. late says
+// that the wait for Revokd-After is over.
+func (f *Front) ask(ctx context.Context, r *server.Request, m *pb.CheckRequest, late bool) (*pb.CheckResponse, error) {
 	q, err := question(r, m)
 	if err != nil {
 		return nil, err
 	}
-	q.NoWait = noWait
+	q.NoWait = late
 	a := f.checker.Check(ctx, q)
 	if a.Err != nil {
 		return nil, a.Err
@@ -81,7 +82,9 @@ func (f *Front) ask(ctx context.Context, r *server.Request, m *pb.CheckRequest, 
 	return connectapi.Verdict(f.checker, &a), nil
 }
 
-func (f *Front) checkBatch(ctx context.Context, r *server.Request, m *pb.CheckBatchRequest) (*pb.CheckBatchResponse, error) {
+func (f *Front) checkBatch(
+	ctx context.Context, r *server.Request, m *pb.CheckBatchRequest,
+) (*pb.CheckBatchResponse, error) {
 	if err := connectapi.Count(len(m.GetItems()), 1); err != nil {
 		return nil, err
 	}
@@ -92,7 +95,7 @@ func (f *Front) checkBatch(ctx context.Context, r *server.Request, m *pb.CheckBa
 		if err != nil && ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		results[i] = &pb.CheckResult{Response: answer, Error: f.itemError(err, r, rpc.RevocationServiceCheckBatchProcedure)}
+		results[i] = &pb.CheckResult{Response: answer, Error: f.itemError(err, r)}
 	}
 	return &pb.CheckBatchResponse{Results: results}, nil
 }
@@ -121,7 +124,9 @@ func (f *Front) unblock(ctx context.Context, r *server.Request, m *pb.UnblockReq
 	return f.writeOne(ctx, r.Call, unblockOrder(m), m.GetOptions())
 }
 
-func (f *Front) writeOne(ctx context.Context, by service.Call, o service.Order, m *pb.WriteOptions) (*pb.RevokeResponse, error) {
+func (f *Front) writeOne(
+	ctx context.Context, by service.Call, o service.Order, m *pb.WriteOptions,
+) (*pb.RevokeResponse, error) {
 	options, err := connectapi.WriteOptions(m)
 	by.Err = cmp.Or(by.Err, err)
 	results, receipt, err := f.writer.Write(ctx, by, []service.Order{o}, options)
@@ -133,7 +138,9 @@ func (f *Front) writeOne(ctx context.Context, by service.Call, o service.Order, 
 	return answer, nil
 }
 
-func (f *Front) revokeBatch(ctx context.Context, r *server.Request, m *pb.RevokeBatchRequest) (*pb.RevokeBatchResponse, error) {
+func (f *Front) revokeBatch(
+	ctx context.Context, r *server.Request, m *pb.RevokeBatchRequest,
+) (*pb.RevokeBatchResponse, error) {
 	var orders []service.Order
 	count := connectapi.Count(len(m.GetItems()), 1)
 	if count == nil {
@@ -150,7 +157,7 @@ func (f *Front) revokeBatch(ctx context.Context, r *server.Request, m *pb.Revoke
 		answer.Receipt = connectapi.Receipt(&receipt)
 	}
 	for i := range results {
-		if refused := f.itemError(results[i].Err, r, rpc.RevocationServiceRevokeBatchProcedure); refused != nil {
+		if refused := f.itemError(results[i].Err, r); refused != nil {
 			answer.Results[i] = &pb.RevokeResult{Error: refused}
 		} else {
 			answer.Results[i] = &pb.RevokeResult{Response: connectapi.Result(&results[i])}
@@ -168,10 +175,10 @@ func (f *Front) rehearse(ctx context.Context, r *server.Request, m *pb.RehearseR
 }
 
 // itemError converts the error of one of several items, and counts it. It returns nil for nil.
-func (f *Front) itemError(err error, r *server.Request, procedure string) *pb.ItemError {
+func (f *Front) itemError(err error, r *server.Request) *pb.ItemError {
 	if err == nil {
 		return nil
 	}
-	refused := f.server.Refusal(err, procedure, r.ID)
+	refused := f.server.Refusal(err, r.Path(), r.ID)
 	return &pb.ItemError{Code: string(refused.Code), Message: refused.Message, Detail: server.Detail(refused)}
 }

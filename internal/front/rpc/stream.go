@@ -14,7 +14,6 @@ import (
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
-	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -182,7 +181,7 @@ func (s *stream) write(ctx context.Context, items []*pb.RevokeRequest) error {
 		}
 		switch outcome := connectapi.Outcome(r); {
 		case r.Err != nil:
-			refused := s.front.itemError(r.Err, s.request, rpc.RevocationServiceRevokeStreamProcedure)
+			refused := s.front.itemError(r.Err, s.request)
 			t.Errors = append(t.Errors, &pb.IndexedError{Index: t.GetAcknowledged() + int64(i), Error: refused})
 			t.Refused++
 		case outcome == pb.Outcome_OUTCOME_COVERED:

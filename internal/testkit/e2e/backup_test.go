@@ -92,10 +92,10 @@ func TestBackupUnderLoad(t *testing.T) {
 	t.Parallel()
 	n := newNode(t, "")
 	p, h, kill := n.underLoad(t)
-	var before []entry
+	var before []crashWrite
 	for range 5 { // the last one counts
 		h.mu.Lock()
-		before = append([]entry{}, h.acked...)
+		before = append([]crashWrite{}, h.acked...)
 		h.mu.Unlock()
 		if err := os.RemoveAll(filepath.Join(n.home, "b")); err != nil {
 			t.Fatal(err)

@@ -25,10 +25,10 @@ func TestBulkSurvivesKill(t *testing.T) {
 	n := newNode(t, "")
 	p, api := n.start(t)
 	h := newLedger(0)
-	entries := make([]entry, lines)
+	entries := make([]crashWrite, lines)
 	var text bytes.Buffer
 	for i := range entries {
-		for entries[i] = h.entry(); entries[i].n%16 < 3; entries[i] = h.entry() { // those without jti
+		for entries[i] = h.crashWrite(); entries[i].n%16 < 3; entries[i] = h.crashWrite() { // those without jti
 		}
 		fmt.Fprintf(&text, `{"jti":%q,"iss":%q}`+"\n", entries[i].id(), issuer)
 	}

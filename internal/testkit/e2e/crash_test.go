@@ -49,7 +49,7 @@ func (e crashWrite) request(now time.Time) *revokdv1.RevokeRequest {
 	return req
 }
 
-// check asks for a token that the crashWrite denies, issued well before it.
+// check asks for a token that the entry denies, issued well before it.
 func (e crashWrite) check(now time.Time) *revokdv1.CheckRequest {
 	id := structpb.NewStringValue(e.id())
 	return &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Claims{Claims: &structpb.Struct{Fields: map[string]*structpb.Value{
@@ -64,13 +64,13 @@ type ledger struct {
 	ends  bool // the node will be asked to end, and may say so
 	next  atomic.Int64
 	mu    sync.Mutex
-	acked []entry
+	acked []crashWrite
 	first chan struct{} // closed at the first acknowledgement
 }
 
 func newLedger(round int) *ledger { return &ledger{round: round, first: make(chan struct{})} }
 
-func (h *ledger) entry() crashWrite { return crashWrite{h.round, int(h.next.Add(1))} }
+func (h *ledger) crashWrite() crashWrite { return crashWrite{h.round, int(h.next.Add(1))} }
 
 func (h *ledger) ack(entries ...crashWrite) {
 	if len(entries) == 0 {
@@ -105,7 +105,7 @@ func (h *ledger) gone(err error) bool {
 
 func (h *ledger) call(ctx context.Context, client revokdv1connect.RevocationServiceClient) error {
 	for {
-		e := h.entry()
+		e := h.crashWrite()
 		_, err := client.Revoke(ctx, connect.NewRequest(e.request(time.Now())))
 		switch {
 		case err == nil:
@@ -123,7 +123,7 @@ func (h *ledger) stream(ctx context.Context, client revokdv1connect.RevocationSe
 	const window, message = 4000, 100
 	s := client.RevokeStream(ctx)
 	var mu sync.Mutex
-	var sent []entry
+	var sent []crashWrite
 	room := make(chan struct{}, window/message)
 	ended := make(chan struct{})
 	go func() {
@@ -137,7 +137,7 @@ func (h *ledger) stream(ctx context.Context, client revokdv1connect.RevocationSe
 			batch := make([]crashWrite, message)
 			items := make([]*revokdv1.RevokeRequest, message)
 			for i := range batch {
-				batch[i] = h.entry()
+				batch[i] = h.crashWrite()
 				items[i] = batch[i].request(time.Now())
 			}
 			mu.Lock()
@@ -175,7 +175,7 @@ func (h *ledger) stream(ctx context.Context, client revokdv1connect.RevocationSe
 // lost returns the entries for which the node does not answer Revoked.
 func lost(t *testing.T, client revokdv1connect.RevocationServiceClient, entries []crashWrite) []crashWrite {
 	t.Helper()
-	var missing []entry
+	var missing []crashWrite
 	for batch := range slices.Chunk(entries, 1000) {
 		req := &revokdv1.CheckBatchRequest{}
 		for _, e := range batch {
@@ -215,7 +215,7 @@ func neverSent(t *testing.T, client revokdv1connect.RevocationServiceClient, rou
 func crashes(t *testing.T, n *node, rounds int, seed uint64, untilLoss bool) (forgotten int) {
 	t.Helper()
 	random := rand.New(rand.NewPCG(seed, 0))
-	var all []entry
+	var all []crashWrite
 	open, checks, pauses := 0, 0, 0
 	for round := range rounds {
 		if random.IntN(4) == 0 {

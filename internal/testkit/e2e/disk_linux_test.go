@@ -22,7 +22,7 @@ import (
 // revoke sends an entry and remembers it if it is acknowledged.
 func revoke(t *testing.T, api revokdv1connect.RevocationServiceClient, h *ledger) error {
 	t.Helper()
-	e := h.entry()
+	e := h.crashWrite()
 	_, err := api.Revoke(t.Context(), connect.NewRequest(e.request(time.Now())))
 	if err == nil {
 		h.ack(e)
@@ -163,10 +163,10 @@ func TestDiskFull(t *testing.T) {
 	h := newLedger(0)
 	var full error
 	for full == nil {
-		batch := make([]entry, 200)
+		batch := make([]crashWrite, 200)
 		req := &revokdv1.RevokeBatchRequest{}
 		for i := range batch {
-			batch[i] = h.entry()
+			batch[i] = h.crashWrite()
 			req.Items = append(req.Items, batch[i].request(time.Now()))
 		}
 		if _, full = api.RevokeBatch(t.Context(), connect.NewRequest(req)); full == nil {

@@ -130,11 +130,11 @@ func TestGRPCStream(t *testing.T) {
 		t.Fatal(err)
 	}
 	h := newLedger(0)
-	var entries []entry
+	var entries []crashWrite
 	for range 10 {
 		var m revokdv1.RevokeStreamRequest
 		for range 100 {
-			e := h.entry()
+			e := h.crashWrite()
 			entries = append(entries, e)
 			m.Items = append(m.Items, &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: map[string]string{"iss": issuer, "jti": e.id()}}}})
 		}

@@ -222,12 +222,12 @@ func opensDataOf(t *testing.T, old string) {
 	p, h, kill := n.underLoad(t)
 	all := n.happen(t, p.URL, "the promised program")
 	h.mu.Lock()
-	before := append([]entry{}, h.acked...)
+	before := append([]crashWrite{}, h.acked...)
 	h.mu.Unlock()
 	n.must(t, "backup", "b", "--addr", p.URL)
 	kill()
 
-	whole := func(n *node, acked []entry) {
+	whole := func(n *node, acked []crashWrite) {
 		t.Helper()
 		n.program = today
 		n.must(t, "journal", "verify")

@@ -96,6 +96,9 @@ func TestGatewayBeside(t *testing.T) {
 	if got := status("/gateway/check", ann); got != 503 {
 		t.Errorf("without a node: %d", got)
 	}
+	if got := status("/", ann); got != 421 {
+		t.Errorf("a proxy that asks the wrong path: %d", got)
+	}
 	agent := func() *e2e.Process {
 		return start(false, "agent", "--api-addr", addr, "--issuers", issuers, "--data-dir", filepath.Join(n.home, "data"), "--node-name", "n1")
 	}

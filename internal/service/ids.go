@@ -239,10 +239,11 @@ func (ids *IDs) Order() (o Order) {
 		if o.Err == nil {
 			v, o.Err = wire.Claim(name, text)
 		}
-		if o.Err == nil {
+		if o.Err != nil {
+			o.Names = append(o.Match.Names(), name)
+		} else {
 			o.Match, o.Err = o.Match.With(name, v)
 		}
-		o.Names = append(o.Names, name)
 	}
 	if ids.Issuer != nil && !ids.hasRole() {
 		claim("iss", *ids.Issuer)

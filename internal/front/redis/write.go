@@ -45,6 +45,9 @@ func (c *conn) write(list []request) (all []service.Result, receipt service.Rece
 		if results, receipt, err = c.server.cfg.Writer.Write(c.ctx, c.call(c.caller), orders, o); err != nil {
 			break
 		}
+		if len(some) == len(list) {
+			return results, receipt, nil
+		}
 		all = append(all, results...)
 	}
 	return all, receipt, err

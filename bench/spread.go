@@ -194,7 +194,7 @@ func (w *watcher) follow(ctx context.Context, a *agent, keyID uint64, began func
 		return err
 	}
 	ex := a.repl.Exchange(ctx)
-	ex.RequestHeader().Set("Revokd-Client", "bench") // the name that package internal/api knows it by, which links too much
+	ex.RequestHeader().Set("Revokd-Client", "bench") // the name that package internal/front/peer knows it by, which links too much
 	if err := ex.Send(nil); err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 
 var metricName = regexp.MustCompile(`\brevokd_[a-z0-9_]+`)
 
-// documented returns the metrics of docs/operations/metrics.md: all that are in the first column of a table. The tests of internal/api hold that table against the program.
+// documented returns the metrics of docs/operations/metrics.md: all that are in the first column of a table. The tests of internal/app/edge hold that table against the program.
 func documented(t *testing.T) map[string]bool {
 	t.Helper()
 	text, err := os.ReadFile("../../docs/operations/metrics.md")

@@ -69,7 +69,7 @@ func TestGrow(t *testing.T) {
 	}
 	alone.Kill()
 
-	lines := manual(t, "One node becomes three")
+	lines := manual(t, "cluster.md", "One node becomes three")
 	if len(lines) != 5 {
 		t.Fatalf("%d lines", len(lines))
 	}

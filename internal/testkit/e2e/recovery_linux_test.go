@@ -178,9 +178,9 @@ func (m *machines) formed() {
 }
 
 // manual returns the commands of a section of the handbook, without comments.
-func manual(t *testing.T, section string) (lines []string) {
+func manual(t *testing.T, page, section string) (lines []string) {
 	t.Helper()
-	text, err := os.ReadFile("../../../docs/operations/backup.md")
+	text, err := os.ReadFile("../../../docs/operations/" + page)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -205,7 +205,7 @@ func TestAllLost(t *testing.T) {
 	m.formed()
 	m.kill("n1", "n2", "n3")
 	m.lose("n1", "n2", "n3")
-	commands := manual(t, "All nodes are lost")
+	commands := manual(t, "backup.md", "All nodes are lost")
 	for _, line := range commands {
 		switch words := strings.Fields(line); {
 		case line == "systemctl start revokd": // on each

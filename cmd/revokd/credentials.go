@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/admission"
 	"github.com/revokd/revokd/internal/atomicfile"
 	"github.com/revokd/revokd/internal/bearer"
 	"github.com/revokd/revokd/internal/pki"
@@ -22,12 +23,13 @@ func (c *cli) credentialsCommand() *cobra.Command {
 		Short: "Make bearer tokens for callers that cannot use a certificate",
 		Long: `A caller identifies itself with a certificate (revokd ca) or a bearer token. The file of
 --credentials lists the accepted tokens. It contains their SHA-256 and never a token. It can also
-limit writers to issuers and tenants, whether they use a token or a certificate:
+limit writers to actions, issuers and tenants, whether they use a token or a certificate:
 
   tokens:
     - name: login
       sha256: 3f1c...                     # from "revokd credentials new"
       role: subscriber,writer
+      actions: [logout, block, unblock]   # for single users, sessions and tokens
       grants: [{iss: https://id.example}]
       expires: 2027-01-31T00:00:00Z
   certificates:                           # by the name in them
@@ -41,7 +43,7 @@ nothing changes.
 
 To replace a token, add the new one under the same name and reload. Then give it to the callers,
 remove the old one and reload again.`,
-		Example: `  revokd credentials new --name login --role subscriber,writer --issuer https://id.example --out login.token >>credentials.yaml`,
+		Example: `  revokd credentials new --name login --role subscriber,writer --actions logout,block,unblock --out login.token >>credentials.yaml`,
 		Args:    noArguments,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -54,6 +56,7 @@ func (c *cli) credentialsNewCommand() *cobra.Command {
 	var role roleFlag
 	var issuers, grants []string
 	var rate, records int
+	var actions admission.Actions
 	expires := duration{}
 	cmd := &cobra.Command{
 		Use:   "new",
@@ -61,7 +64,7 @@ func (c *cli) credentialsNewCommand() *cobra.Command {
 		Long: `Make a bearer token from 256 random bits. The command prints it once to stderr, or writes it to the
 file of --out, and does not store it anywhere else. The entry for the token goes to stdout. Put it
 under "tokens:" in the file of --credentials on every node.`,
-		Example: `  revokd credentials new --name login --role writer --issuer https://id.example
+		Example: `  revokd credentials new --name login --role writer --actions logout --issuer https://id.example
   revokd credentials new --name till --role writer --grant iss=https://id.example,tenant_id=acme --rate 50
   revokd credentials new --name gateway --role subscriber --expires 30d --out gateway.token`,
 		Args: noArguments,
@@ -94,6 +97,9 @@ under "tokens:" in the file of --credentials on every node.`,
 			}
 			token := bearer.New()
 			e, err := access.NewEntry(token, name, pki.Role(role), matches, rate, records, now.Add(life), now)
+			if err == nil && actions != 0 {
+				err = e.Limit(actions, now)
+			}
 			if err != nil {
 				return &usageError{err}
 			}
@@ -109,6 +115,8 @@ under "tokens:" in the file of --credentials on every node.`,
 	addRoleFlag(cmd, &role, "what the caller may do")
 	cmd.Flags().StringArrayVar(&issuers, "issuer", nil, "allow revocations for this issuer only; may be repeated")
 	cmd.Flags().StringArrayVar(&grants, "grant", nil, "allow only revocations with these claims, such as iss=https://id.example,tenant_id=acme; may be repeated")
+	cmd.Flags().Var(&actions, "actions", "allow only these of logout, block and unblock; "+
+		"without wide only for single users, sessions and tokens (default: all)")
 	cmd.Flags().IntVar(&rate, "rate", 0, "records per second that the caller may write (default: the rate of the node)")
 	cmd.Flags().IntVar(&records, "records", 0, "live records on a node under each of these grants, from all writers that have the grant (default: only the limits of the node)")
 	cmd.Flags().Var(&expires, "expires", "how long the token is valid, at most 400d (default 90d)")
@@ -133,10 +141,11 @@ func (c *cli) printToken(token, out string, e *access.TokenEntry, entry []byte) 
 		SHA256  string          `json:"sha256"`
 		Role    string          `json:"role"`
 		Grants  []access.Claims `json:"grants,omitempty"`
+		Actions []string        `json:"actions,omitempty"`
 		Rate    int             `json:"rate,omitempty"`
 		Records int             `json:"records,omitempty"`
 		Expiry  string          `json:"expires"`
-	}{token, e.Name, e.SHA256, e.Role, e.Grants, e.Rate, e.Records, e.Expires}
+	}{token, e.Name, e.SHA256, e.Role, e.Grants, e.ActionNames(), e.Rate, e.Records, e.Expires}
 	return c.printValue(r, func(w io.Writer) {
 		if token != "" { // to stderr, because stdout may be redirected into the file of credentials
 			fmt.Fprintf(c.stderr, "%s\nThis is the token. It is not shown again. Put the following entry under tokens: in the file of --credentials.\n", token)

@@ -12,7 +12,7 @@ import (
 // Call says who sends a request, and by which way.
 type Call struct {
 	Caller   *Caller // nil if callers need no credential
-	Stranger bool    // anybody could have sent the request, so its refusal need not have a line in the audit
+	Stranger bool    // anybody could have sent the request, so it has a line in the audit only if it changes something
 	From     string  // address of the connection
 	Service  string  // full name of the service of an RPC; empty for other protocols
 	Method   string  // as the audit names it
@@ -52,6 +52,14 @@ func withoutCredential(kind, name string) *Caller {
 	return &c
 }
 
+// Provider returns the name for logs of a caller that is an identity provider, and otherwise "". The caller may be nil.
+func (c *Caller) Provider() string {
+	if c == nil || c.without != "issuer" {
+		return ""
+	}
+	return c.String()
+}
+
 // ByToken reports whether the caller has used a token.
 func (c *Caller) ByToken() bool { return c.token != "" }
 
@@ -71,7 +79,7 @@ func (c *Caller) String() string {
 func (c *Caller) Equal(o *Caller) bool {
 	same := func(a, b revocation.Match) bool { return a.Contains(b) && b.Contains(a) }
 	return c.String() == o.String() && c.Role == o.Role && c.Rate == o.Rate && c.Records == o.Records &&
-		c.Expires.Equal(o.Expires) && slices.EqualFunc(c.Grants, o.Grants, same)
+		c.Actions == o.Actions && c.Expires.Equal(o.Expires) && slices.EqualFunc(c.Grants, o.Grants, same)
 }
 
 // GrantedIssuer returns the issuer that all grants name. The caller may be nil.

@@ -53,12 +53,14 @@ type token struct {
 
 // limits has the fields that certificates and tokens share in the file.
 type limits struct {
-	Name    string   `yaml:"name"`
-	Grants  []Claims `yaml:"grants,omitempty,flow"`
-	Rate    int      `yaml:"rate,omitempty"`
-	Records int      `yaml:"records,omitempty"`
+	Name    string    `yaml:"name"`
+	Grants  []Claims  `yaml:"grants,omitempty,flow"`
+	Actions yaml.Node `yaml:"actions,omitempty"` // a node, because a key without a value must not mean all actions
+	Rate    int       `yaml:"rate,omitempty"`
+	Records int       `yaml:"records,omitempty"`
 
-	grants []revocation.Match
+	grants  []revocation.Match
+	actions admission.Actions
 }
 
 // Claims maps names of claims to the required values: texts, integers, true or false.
@@ -197,7 +199,7 @@ func (s *Credentials) Certificate(id pki.Identity) Caller {
 	c := Caller{Caller: admission.Caller{Name: id.Name}, Role: id.Role, cluster: id.Cluster}
 	if s != nil && id.Role != pki.RoleNode {
 		e := s.certificates[id.Name]
-		c.Grants, c.Rate, c.Records = e.grants, e.Rate, e.Records
+		c.Grants, c.Actions, c.Rate, c.Records = e.grants, e.actions, e.Rate, e.Records
 	}
 	return c.remote()
 }
@@ -277,13 +279,15 @@ func (e *TokenEntry) token(now time.Time) (t token, err error) {
 		return t, roleErr
 	case role == pki.RoleAdmin && len(e.grants) > 0:
 		return t, errors.New("grants: conflict: an admin cannot be limited")
+	case e.actions != 0 && !role.Has(pki.RoleWriter):
+		return t, errors.New("actions: conflict: only for the role writer")
 	case timeErr != nil:
 		return t, errors.New("expires: malformed or missing: want a time such as 2027-01-31T00:00:00Z")
 	case expires.Sub(now) > MaxLifetime:
 		return t, fmt.Errorf("expires: out of range: at most %d days from now", int(MaxLifetime/(24*time.Hour)))
 	}
 	t.caller = Caller{
-		Caller: admission.Caller{Name: e.Name, Grants: e.grants, Rate: e.Rate, Records: e.Records},
+		Caller: admission.Caller{Name: e.Name, Grants: e.grants, Actions: e.actions, Rate: e.Rate, Records: e.Records},
 		Role:   role, Expires: expires, token: hex.EncodeToString(t.hash[:4]),
 	}.remote()
 	return t, nil
@@ -309,6 +313,22 @@ func (e *limits) check() error {
 			return fmt.Errorf("grants[%d]: %w", i, err)
 		}
 		e.grants = append(e.grants, m)
+	}
+	return e.readActions()
+}
+
+// readActions reads a list of names, or one text with commas.
+func (e *limits) readActions() (err error) {
+	if e.Actions.IsZero() {
+		return nil
+	}
+	var names []string
+	if e.Actions.Decode(&names) != nil { // it is no list
+		names = make([]string, 1)
+		_ = e.Actions.Decode(&names[0]) // after an error the name is empty, which is refused
+	}
+	if e.actions, err = admission.ParseActions(names); err != nil {
+		return fmt.Errorf("actions: %w", err)
 	}
 	return nil
 }
@@ -357,6 +377,23 @@ func NewEntry(
 	}
 	return e, nil
 }
+
+// Limit limits the token of a new entry to a set of actions that is not empty. Errors match [ErrFile].
+func (e *TokenEntry) Limit(to admission.Actions, now time.Time) error {
+	if err := e.Actions.Encode(to.Names()); err != nil {
+		return err
+	}
+	e.Actions.Style = yaml.FlowStyle
+	e.actions = to
+	check := *e
+	if _, err := check.token(now); err != nil {
+		return fmt.Errorf("%w: %w", ErrFile, err)
+	}
+	return nil
+}
+
+// ActionNames returns the actions to which a new entry is limited.
+func (e *TokenEntry) ActionNames() []string { return e.actions.Names() }
 
 func plain(v revocation.Value) any {
 	if text, ok := v.AsString(); ok {

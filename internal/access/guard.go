@@ -39,7 +39,9 @@ type Config struct {
 	// Apps reports whether a connection comes from an application that may check and revoke without TLS. Loopback
 	// addresses keep their rights, and all others are refused. Nil: addresses do not matter. Not with TLS.
 	Apps func(local, remote netip.Addr) bool
-	Now  func() time.Time // the wall clock, for the end of credentials; required
+	// AppActions limits the applications that show no credential. 0: no limit.
+	AppActions admission.Actions
+	Now        func() time.Time // the wall clock, for the end of credentials; required
 }
 
 // Guard identifies callers.
@@ -103,8 +105,11 @@ type Sender struct {
 // Certified reports whether the sender has shown a certificate of the cluster.
 func (s Sender) Certified() bool { return s.TLS != nil && len(s.TLS.VerifiedChains) > 0 }
 
-func (s Sender) host() string {
-	host, _, _ := net.SplitHostPort(s.Addr)
+func (s Sender) host() string { return HostOf(s.Addr) }
+
+// HostOf returns an address without its port.
+func HostOf(addr string) string {
+	host, _, _ := net.SplitHostPort(addr)
 	return host
 }
 
@@ -123,7 +128,9 @@ func (g *Guard) Authorize(s Sender, roles []pki.Role) (*Caller, error) {
 	case s.Zone == Apps && !slices.Contains(roles, pki.RoleWriter):
 		return nil, refusal.ErrNotForApps
 	case g.Open() && s.Zone == Apps:
-		return Application(s.host()), nil
+		c := Application(s.host())
+		c.Actions = g.cfg.AppActions
+		return c, nil
 	case g.Open():
 		return nil, nil
 	}

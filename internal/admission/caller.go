@@ -27,6 +27,10 @@ type Caller struct {
 	Rate int
 	// Stream: the caller uses a stream. It has the rate of streams, and waits for it instead of being refused.
 	Stream bool
+	// Actions limits what the caller may do within its grants. 0: no limit.
+	Actions Actions
+	// Idle: the call is known to change nothing, so it uses up no rate.
+	Idle bool
 }
 
 // bound reports whether limits apply to the caller. The nil Caller has none.

@@ -1,4 +1,4 @@
-// Package admission decides whether a write is allowed. All limits of writers are here: grants, confirmations, rates, quotas, memory, and the shares of the
+// Package admission decides whether a write is allowed. All limits of writers are here: actions, grants, confirmations, rates, quotas, memory, and the shares of the
 // shapes.
 //
 // A write passes in two steps. [Gate.Enter] checks the caller and the request. [Ticket.Admit] reserves what the records need, or names the limit that
@@ -59,7 +59,7 @@ func (g *Gate) Enter(ctx context.Context, by *Caller, requests []revocation.Requ
 		return nil, nil
 	}
 	for i := range requests {
-		err := by.allowed(&requests[i])
+		err := by.allowed(g.cfg.Table.Policy(), &requests[i])
 		if err == nil {
 			err = g.confirmed(by, &requests[i], code)
 		}
@@ -70,7 +70,7 @@ func (g *Gate) Enter(ctx context.Context, by *Caller, requests []revocation.Requ
 			refused[i] = err
 		}
 	}
-	if by.Admin {
+	if by.Admin || by.Idle {
 		return refused, nil
 	}
 	return refused, g.charge(ctx, by, requests, refused)
@@ -81,11 +81,14 @@ func (g *Gate) Rehearse(by *Caller, r *revocation.Request) error {
 	if by == nil || !by.Remote {
 		return nil
 	}
-	return by.allowed(r)
+	return by.allowed(g.cfg.Table.Policy(), r)
 }
 
 // allowed checks what a request denies. Its keeps are always within that.
-func (c *Caller) allowed(r *revocation.Request) error {
+func (c *Caller) allowed(p *revocation.Policy, r *revocation.Request) error {
+	if err := c.Actions.allow(p, r); err != nil {
+		return err
+	}
 	if !c.Granted(r.Match) {
 		return ErrGrant
 	}

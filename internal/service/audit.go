@@ -7,10 +7,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
-
-	"golang.org/x/time/rate"
 
 	"github.com/revokd/revokd/internal/audit"
 	"github.com/revokd/revokd/internal/refusal"
@@ -61,9 +58,8 @@ func (w *Writer) record(ctx context.Context, j *job, event string) error {
 		describe(e, &j.orders[i])
 		j.describeResult(e, i)
 	}
-	if j.by.Stranger && len(j.results) == 1 && j.results[0].Err != nil {
-		w.recordStranger(ctx, func(e *audit.Event) { line(0, e) })
-		return nil
+	if j.by.Stranger && len(j.orders) > 0 {
+		return w.recordForStranger(ctx, j, line)
 	}
 	return w.append(ctx, max(1, len(j.orders)), line)
 }
@@ -160,38 +156,3 @@ func failed(e *audit.Event, err error) {
 }
 
 func cut(s string, most int) string { return strings.ToValidUTF8(s[:min(len(s), most)], "?") }
-
-// The limits for lines about strangers, who could otherwise fill the disk.
-const (
-	strangersPerSecond = 10
-	strangersAtOnce    = 100
-)
-
-type strangers struct {
-	lines     *rate.Limiter
-	unwritten atomic.Uint64 // refusals without a line, since the last line
-}
-
-// Refused records a request that never became an order, within the limit for strangers.
-func (w *Writer) Refused(ctx context.Context, by Call, err error) {
-	w.recordStranger(ctx, func(e *audit.Event) {
-		begin(e, "access", &by)
-		failed(e, err)
-	})
-}
-
-// recordStranger writes a line, or only counts it if there are too many. The count follows the next line.
-func (w *Writer) recordStranger(ctx context.Context, line func(*audit.Event)) {
-	if !w.strangers.lines.Allow() {
-		w.strangers.unwritten.Add(1)
-		return
-	}
-	others := w.strangers.unwritten.Swap(0)
-	_ = w.append(ctx, 1+int(min(1, others)), func(i int, e *audit.Event) { // the request is refused in any case
-		if i == 0 {
-			line(e)
-		} else {
-			e.Kind, e.Outcome, e.Count = "access", "refused", others
-		}
-	})
-}

@@ -7,8 +7,8 @@
 // # What it promises
 //
 //   - Active is said only of a genuine token, or of claims that the caller vouches for, that the replica finds active.
-//   - Every order has its line in the audit before Write returns, also if the order is refused. The refusals of
-//     strangers have lines up to a limit, and beyond it a count.
+//   - Every order has its line in the audit before Write returns, also if the order is refused. Strangers are the
+//     exception: their refusals have lines up to a limit, and [Writer.Run] sums up their orders that change nothing.
 //   - Errors are for package refusal. Neither errors, spans nor the log contain a token or the value of a claim.
 //
 // # Goroutines

@@ -21,6 +21,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/admission"
 	"github.com/revokd/revokd/internal/audit"
 	"github.com/revokd/revokd/internal/clock"
 	"github.com/revokd/revokd/internal/devissuer"
@@ -44,6 +45,8 @@ import (
 type Settings struct {
 	Gateway gateway.Settings
 	Redis   redis.Settings
+
+	AppActions admission.Actions // see [access.Config]
 }
 
 // Flags declares the flags of all fronts.
@@ -111,6 +114,7 @@ func New(cfg Config) (_ *Edge, err error) {
 	cfg.Rates.Apply(cfg.Node)
 	e := new(Edge)
 	rules := access.Config{TLS: cfg.TLS != nil, Credentials: cfg.Credentials, Apps: cfg.Apps, Now: cfg.Now}
+	rules.AppActions = cfg.AppActions
 	e.Server, err = server.New(server.Config{
 		Guard: access.NewGuard(rules), TLS: cfg.TLS, Hosts: cfg.Hosts, Limits: cfg.Limits,
 		Linger: cfg.Linger, Drain: cfg.Drain, Logger: cfg.Logger.Named("api"),
@@ -195,5 +199,8 @@ func (e *Edge) Serve(ctx context.Context, ln net.Listener) error {
 	defer running.Wait()
 	defer stop()
 	running.Go(func() { e.admin.Run(background) })
+	counting, sumUp := context.WithCancel(context.WithoutCancel(ctx)) // until the last request has been answered
+	defer sumUp()
+	running.Go(func() { e.writer.Run(counting) })
 	return e.Server.Serve(ctx, ln)
 }

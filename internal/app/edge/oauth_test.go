@@ -42,16 +42,16 @@ func TestOAuthRevoke(t *testing.T) {
 		{"a logout token", "token=" + f.logoutToken(devissuer.Params{Sub: "canary-ann"}), nil, 400, "unsupported_token_type", refused},
 		{"another issuer", "token=" + "eyJhbGciOiJFZERTQSJ9." + base64.RawURLEncoding.EncodeToString([]byte(`{"iss":"https://canary.example"}`)) + ".AAAA", nil, 400, "unsupported_token_type", refused},
 		{"a forged token", "token=" + access[:len(access)-8] + "AAAAAAAA", nil, 200, "", refused},
-		{"an expired token", "token=" + expired, nil, 200, "", "already_expired|token|||network:203.0.113.9"},
+		{"an expired token", "token=" + expired, nil, 200, "", ""},
 		{"no token", "client_id=web", nil, 400, "invalid_request", refused},
 		{"two tokens", "token=a&token=b", nil, 400, "invalid_request", refused},
 		{"an access token", "client_id=web&token=" + access, nil, 200, "", "revoked|token|deny|[iss jti]|network:203.0.113.9"},
-		{"again, with a wrong hint", "token_type_hint=saml2_bearer&token=" + access, nil, 200, "", "covered|token|deny|[iss jti]|network:203.0.113.9"},
-		{"a public client", "token=" + access, []string{"Authorization", basic("web", "")}, 200, "", "covered|token|deny|[iss jti]|network:203.0.113.9"},
+		{"again, with a wrong hint", "token_type_hint=saml2_bearer&token=" + access, nil, 200, "", ""},
+		{"a public client", "token=" + access, []string{"Authorization", basic("web", "")}, 200, "", ""},
 		{"a wrong password", "token=" + other, []string{"Authorization", basic("web", "secret")}, 401, "invalid_client", ""},
 		{"a wrong secret", "client_secret=secret&token=" + other, nil, 401, "invalid_client", ""},
 		{"a refresh token", "token=" + refresh, nil, 200, "", "revoked|session|deny|[iss sid]|network:203.0.113.9"},
-		{"one by its hint", "token_type_hint=refresh_token&token=" + hinted, nil, 200, "", "covered|session|deny|[iss sid]|network:203.0.113.9"},
+		{"one by its hint", "token_type_hint=refresh_token&token=" + hinted, nil, 200, "", ""},
 	} {
 		before := len(f.auditOf("write"))
 		form, err := url.ParseQuery(c.form)

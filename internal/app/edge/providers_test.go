@@ -65,9 +65,9 @@ func TestBackchannelLogout(t *testing.T) {
 		{"no token", "a.b.c", 400, "ACTIVE", "ACTIVE", ""},
 		{"an access token", old, 400, "ACTIVE", "ACTIVE", ""},
 		{"a session", one, 200, "REVOKED", "ACTIVE", "/logout/backchannel|revoked|session|deny|[iss sid]||logout||||"},
-		{"the same again", one, 200, "REVOKED", "ACTIVE", "/logout/backchannel|covered|session|deny|[iss sid]||logout||||"},
+		{"the same again", one, 200, "REVOKED", "ACTIVE", ""},
 		{"a user", all, 200, "REVOKED", "REVOKED", "/logout/backchannel|revoked|subject|issued_before|[iss sub]|iat|logout||||"},
-		{"the same again, after the next login", all, 200, "REVOKED", "REVOKED", "/logout/backchannel|covered|subject|issued_before|[iss sub]|iat|logout||||"},
+		{"the same again, after the next login", all, 200, "REVOKED", "REVOKED", ""},
 	} {
 		before, _ := f.auditLines()
 		res, text := f.sendForm(provider.BackchannelPath, url.Values{"logout_token": {c.token}})
@@ -224,7 +224,7 @@ func TestSharedSignals(t *testing.T) {
 			t.Errorf("%s: %d %s, %s", c.event, w.Code, w.Body, verdict)
 		}
 	}
-	if lines := f.auditOf("write"); len(lines) != 2 || lines[1]["outcome"] != "covered" || lines[1]["who"] != "issuer:"+appIssuer {
+	if lines := f.auditOf("write"); len(lines) != 1 || lines[0]["outcome"] != "revoked" || lines[0]["who"] != "issuer:"+appIssuer {
 		t.Errorf("the audit has %v", lines)
 	}
 }

@@ -229,7 +229,7 @@ func newDeed(m *revokdv1.AuditLine) deed {
 	switch l.Outcome {
 	case "covered":
 		d.Outcome = "was so already"
-	case "already_expired":
+	case "already_expired", "expired":
 		d.Outcome = "nothing to do: the tokens had expired"
 	case "unconfirmed":
 		d.Outcome, d.Class = "done, but not confirmed by enough nodes", "doubt"
@@ -254,6 +254,8 @@ func (l *auditLine) what() string {
 		return grouped(l.Count) + " lines could not be written"
 	case l.Event == "receipt":
 		return "Confirmed " + grouped(l.Count) + " revocations of a list"
+	case l.Event == "unchanged":
+		return grouped(l.Count) + " requests to " + l.Method + " that changed nothing"
 	case l.Event == "access" && l.Count > 0:
 		return grouped(l.Count) + " more attempts without a credential in force"
 	case l.Event == "access":

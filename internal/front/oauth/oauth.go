@@ -91,7 +91,7 @@ func (f *Front) revoke(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	orders := []service.Order{order(form, unreadable)}
-	results, receipt, err := f.writer.Write(r.Context(), req.Call, orders, service.Options{})
+	results, receipt, err := f.writer.WriteSigned(r.Context(), req.Call, orders, service.Options{})
 	if receipt.After != "" {
 		h.Set(server.HeaderAfter, receipt.After)
 	}
@@ -113,7 +113,7 @@ func order(form url.Values, unreadable error) service.Order {
 
 func refuseRevocation(w http.ResponseWriter, r refusal.Refusal) {
 	switch {
-	case r.Kind == "grant":
+	case r.Kind == "grant", r.Kind == "action":
 		refuse(w, r, "unauthorized_client")
 	case r.Kind == "not_yet_valid": // the token will let somebody in, and can be revoked then
 		unavailable(w)

@@ -74,6 +74,7 @@ func (f *Front) Routes() (routes []server.Route) {
 func (f *Front) handler(kind receiver) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, req := r.Context(), server.RequestOf(r.Context())
+		req.Stranger = true // anybody can repeat a message
 		var l service.Logout
 		body, err := io.ReadAll(r.Body)
 		if err == nil {
@@ -100,7 +101,7 @@ func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Logo
 	var all []service.Result
 	for orders := range slices.Chunk(l.Orders, service.MaxOrders) {
 		// A late logout is better than a lost one, so the write waits for the rate.
-		results, receipt, err := f.writer.Write(ctx, by, orders, service.Options{Patient: true})
+		results, receipt, err := f.writer.WriteSigned(ctx, by, orders, service.Options{Patient: true})
 		if receipt.After != "" {
 			h.Add(server.HeaderAfter, receipt.After)
 		}
@@ -111,9 +112,11 @@ func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Logo
 			return err
 		}
 	}
-	if len(all) > 0 { // otherwise the event was no reason to log anybody out
-		f.done(l, all)
+	if len(all) == 0 { // the event was no reason to log anybody out
+		f.writer.Ignored(by)
+		return nil
 	}
+	f.done(l, all)
 	return nil
 }
 

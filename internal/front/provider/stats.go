@@ -76,6 +76,7 @@ func (s *logoutStats) done(l service.Logout, results []service.Result) {
 	}
 	s.mu.Unlock()
 	switch {
+	case !slices.ContainsFunc(results, service.Changed): // a repeat
 	case !s.lines.Allow():
 	case advice != "":
 		s.log.Warn("a logout names a session, and no token that was seen of its issuer does",

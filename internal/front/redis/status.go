@@ -19,6 +19,7 @@ var codes = map[string]string{
 	"attempts":    "WRONGPASS",
 	"plaintext":   "NOPERM",
 	"not_allowed": "NOPERM",
+	"action":      "NOPERM",
 	"grant":       "NOPERM",
 	"network":     "NOPERM",
 	"full":        "OOM",

@@ -1,0 +1,98 @@
+package admission
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/revokd/revokd/revocation"
+)
+
+// ErrAction: the caller is limited to other actions. The error also has a [*revocation.FieldError] that names them.
+var ErrAction = errors.New("the caller is limited to other actions")
+
+// Actions is a set of things that a writer may do. The empty set means no limit.
+type Actions uint8
+
+// The actions. Without Wide, the others apply only to a single user, session or token.
+const (
+	Logout Actions = 1 << iota
+	Block
+	Unblock
+	Wide
+)
+
+// OfApplications is what an application needs.
+const OfApplications = Logout | Block | Unblock
+
+var actionNames = []string{"logout", "block", "unblock", "wide"}
+
+// ParseActions reads names. Each text may have several, with commas between them. Errors do not quote the texts.
+func ParseActions(texts []string) (set Actions, err error) {
+	for name := range strings.SplitSeq(strings.Join(texts, ","), ",") {
+		i := slices.Index(actionNames, strings.ToLower(strings.TrimSpace(name)))
+		if i < 0 {
+			return 0, fmt.Errorf("malformed: one or more of %s", strings.Join(actionNames, ", "))
+		}
+		set |= 1 << i
+	}
+	if set == Wide {
+		return 0, errors.New("missing: wide only widens logout, block or unblock: name one of them first")
+	}
+	return set, nil
+}
+
+// Set adds the actions in a text. With String and Type it makes a flag.
+func (a *Actions) Set(text string) error {
+	more, err := ParseActions(append(a.Names(), text))
+	if err == nil {
+		*a = more
+	}
+	return err
+}
+
+func (a *Actions) String() string { return strings.Join(a.Names(), ",") }
+
+// Type names the value of the flag.
+func (*Actions) Type() string { return "actions" }
+
+// Names returns the names of the actions in the set.
+func (a Actions) Names() (names []string) {
+	for i, name := range actionNames {
+		if a&(1<<i) != 0 {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// allow refuses a request that needs an action outside of the set.
+func (a Actions) allow(p *revocation.Policy, r *revocation.Request) error {
+	if a == 0 {
+		return nil
+	}
+	var needs Actions
+	switch r.Action {
+	case revocation.Revoke:
+		needs = Logout
+	case revocation.Block:
+		needs = Block
+	case revocation.Unblock:
+		needs = Unblock
+	default:
+		return ErrAction
+	}
+	if !p.Single(r.Match) { // the other matches of a request name the same users by other claims
+		needs |= Wide
+	}
+	if needs&^a == 0 {
+		return nil
+	}
+	limit := "the credential has the actions " + strings.Join(a.Names(), ", ") + ", and lacks " +
+		strings.Join((needs&^a).Names(), ", ")
+	if needs&^a&Wide != 0 {
+		limit += ": the match names no single user, session or token"
+	}
+	return fmt.Errorf("%w: %w", ErrAction, &revocation.FieldError{Field: "match", Kind: "not_allowed", Limit: limit})
+}

@@ -1,0 +1,162 @@
+package edge
+
+import (
+	"fmt"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/front/oauth"
+	"github.com/revokd/revokd/internal/front/provider"
+	"github.com/revokd/revokd/token"
+)
+
+// summaries stops the server, and returns the lines about requests that changed nothing.
+func (f *fixture) summaries() (lines []string) {
+	f.Helper()
+	if err := f.stop(); err != nil {
+		f.Fatal(err)
+	}
+	for _, l := range f.auditOf("unchanged") {
+		line := fmt.Sprintln(l["method"], l["who"], l["from"], l["outcome"], l["count"])
+		lines = append(lines, strings.TrimSpace(strings.ReplaceAll(line, "<nil>", "-")))
+	}
+	return lines
+}
+
+// On every route without a credential, a request that changes nothing has no line of its own. It is in a sum.
+func TestRepeatsAreSummedUp(t *testing.T) {
+	const address, proxy = "https://shop.example/global-token-revocation", "203.0.113.9"
+	secret := filepath.Join(t.TempDir(), "secret.txt")
+	if err := os.WriteFile(secret, []byte(appSecret), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	f := start(t, func(c *setup) {
+		c.tokens.Issuers = []token.Issuer{{Name: appIssuer, SecretFiles: []string{secret}, LogoutAddress: address}}
+	})
+	old := noon.Add(-365 * 24 * time.Hour)
+	event := func(kind string) string {
+		return signed(t, fmt.Sprintf(`{"header":{"typ":"secevent+jwt"},"exp":null,"iat":%d,`+
+			`"sub_id":{"format":"opaque","id":"canary-1"},"events":{"https://schemas.openid.net/secevent/%s":{}}}`,
+			noon.Unix(), kind))
+	}
+	okta := "Bearer " + signed(t, fmt.Sprintf(
+		`{"header":{"typ":"global-token-revocation+jwt"},"sub":"client","aud":%q,"iat":%d}`, address, noon.Unix()))
+	session := f.mint(devissuer.Params{Sub: "canary-ann", Sid: "canary-old", IssuedAt: old})
+	requests := []struct {
+		path, body, authorization string
+		status                    int
+	}{
+		{oauth.RevokePath, "token=" + f.mint(devissuer.Params{Sub: "canary-ann", IssuedAt: old}), "", 200},
+		{oauth.RevokePath, "token=" + f.mint(devissuer.Params{Sub: "canary-ann"}), "", 200},
+		{oauth.RevokePath, "token_type_hint=refresh_token&token=" + session, "", 200},
+		{provider.BackchannelPath, "logout_token=" + f.logoutToken(devissuer.Params{Sid: "canary-2"}), "", 200},
+		{provider.BackchannelPath, "logout_token=" + f.logoutToken(devissuer.Params{Sid: "x", IssuedAt: old}), "", 400},
+		{provider.SignalsPath, event("risc/event-type/account-disabled"), "", 202},
+		{provider.SignalsPath, event("risc/event-type/account-enabled"), "", 202},
+		{provider.UniversalPath, `{"sub_id":{"format":"opaque","id":"canary-3"}}`, okta, 204},
+	}
+	for range 3 {
+		for i, r := range requests {
+			header := []string{"Content-Type", formType}
+			if r.authorization != "" {
+				header = append(header, "Authorization", r.authorization)
+			}
+			if w := f.ask("POST", proxy+":443", "shop.example", r.path, r.body, header...); w.Code != r.status {
+				t.Fatalf("request %d: %d %s", i, w.Code, w.Body)
+			}
+		}
+		f.advance(2 * time.Second) // a deadline that counts from now moves
+	}
+	if lines := f.auditOf("write", "access"); len(lines) != 5 {
+		t.Errorf("%d lines, want one for each of the 5 changes: %v", len(lines), lines)
+	}
+	dev, app := " issuer:"+devissuer.Name+" "+proxy, " issuer:"+appIssuer+" "+proxy
+	want := []string{
+		provider.UniversalPath + app + " covered 2",
+		provider.BackchannelPath + dev + " covered 2",
+		provider.BackchannelPath + dev + " expired 3",
+		oauth.RevokePath + " - " + proxy + " already_expired 3",
+		oauth.RevokePath + " - " + proxy + " covered 4",
+		provider.SignalsPath + app + " covered 2",
+		provider.SignalsPath + app + " ignored 3",
+	}
+	if got := f.summaries(); !slices.Equal(got, want) {
+		t.Errorf("the sums are\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+	}
+}
+
+// All requests come through one proxy, and the clock stands still. Repeats leave the rates and the quota to others.
+func TestRepeatsUseNoRate(t *testing.T) {
+	f := start(t, func(c *setup) { c.api.Rates, c.node.IssuerRecords = Rates{Writer: 50, Bulk: 50, Issuer: 50}, 4 })
+	send := func(path, field, raw string) {
+		t.Helper()
+		if res, text := f.sendForm(path, url.Values{field: {raw}}); res.StatusCode != 200 {
+			t.Fatalf("%s: %s %s", path, res.Status, text)
+		}
+	}
+	expired := f.mint(devissuer.Params{Sub: "canary-ann", IssuedAt: noon.Add(-3 * time.Hour)})
+	live, logout := f.mint(devissuer.Params{Sub: "canary-ann"}), f.logoutToken(devissuer.Params{Sid: "canary-1"})
+	for range 350 { // together more than may come at once
+		send(oauth.RevokePath, "token", expired)
+		send(oauth.RevokePath, "token", live)
+		send(provider.BackchannelPath, "logout_token", logout)
+	}
+	bob, eve := f.mint(devissuer.Params{Sub: "canary-bob"}), f.mint(devissuer.Params{Sub: "canary-eve", Sid: "canary-2"})
+	send(oauth.RevokePath, "token", bob)
+	send(provider.BackchannelPath, "logout_token", f.logoutToken(devissuer.Params{Sid: "canary-2"}))
+	for _, raw := range []string{bob, eve} {
+		if got := f.post("Check", `{"token":"`+raw+`"}`).field("verdict"); got != "VERDICT_REVOKED" {
+			t.Errorf("after the repeats a logout leaves %s", got)
+		}
+	}
+}
+
+// Malformed requests do not take the lines of refused credentials, and each refusal is in a line or in a count.
+func TestRefusedCredentialsKeepTheirLine(t *testing.T) {
+	f := start(t, func(c *setup) {
+		c.api.Dev, c.api.Credentials, c.api.Now = nil, tokens(t), func() time.Time { return noon }
+	})
+	const malformed = 150
+	flood := func() {
+		for range malformed {
+			f.sendForm(provider.BackchannelPath, nil)
+		}
+	}
+	flood()
+	f.ask("POST", local, "localhost", oauth.RevokePath, "client_secret=wrong", "Content-Type", formType)
+	f.ask("POST", local, "localhost", "/console/sign-in", "token=wrong", "Content-Type", formType)
+	flood()
+	f.summaries()
+	var all float64
+	var methods []any
+	for _, l := range f.auditOf("access") {
+		count, _ := l["count"].(float64)
+		if all += max(count, 1); l["error"] == "unauthenticated" {
+			methods = append(methods, l["method"])
+		}
+	}
+	if all != 2*malformed+2 || !slices.Equal(methods, []any{oauth.RevokePath, "sign-in"}) {
+		t.Errorf("%v refusals, and lines for the credentials at %v", all, methods)
+	}
+}
+
+// A node that cannot write does not give each repeat a line either.
+func TestRepeatsAtANodeThatIsNotReady(t *testing.T) {
+	f := start(t, func(c *setup) { c.noRun = true })
+	form := url.Values{"token": {f.mint(devissuer.Params{Sub: "canary-ann"})}}
+	began := time.Now()
+	for range 300 {
+		if res, _ := f.sendForm(oauth.RevokePath, form); res.StatusCode != 503 {
+			t.Fatal(res.Status)
+		}
+	}
+	if got, most := len(f.auditOf("write")), 100+int(10*time.Since(began).Seconds()); got == 0 || got > most {
+		t.Errorf("%d lines, want 1 to %d", got, most)
+	}
+}

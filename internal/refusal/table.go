@@ -185,6 +185,7 @@ var table = []row{
 	is(ErrFailures, ResourceExhausted, "attempts", "authorization",
 		"too many attempts with tokens that are not in force").retry(6).
 		limit("10 tokens a minute that are not in force, from one address"),
+	is(admission.ErrAction, PermissionDenied, "action", "match", "the caller is limited to other actions"),
 	is(admission.ErrGrant, PermissionDenied, "grant", "match",
 		"the caller is limited to certain issuers or tenants, and the match must name one of them").
 		limit("the claims and values that the caller is granted"),

@@ -53,6 +53,8 @@ type Settings struct {
 func (s *Settings) Flags(f *pflag.FlagSet) {
 	s.Gateway.Flags(f)
 	s.Redis.Flags(f)
+	f.Var(&s.AppActions, "app-actions",
+		"what callers without a credential on an --app-network may write, such as logout,block,unblock (default: all)")
 }
 
 // Validate returns an error that names the flag.

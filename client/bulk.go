@@ -81,21 +81,20 @@ type CountedNote struct {
 
 // RevokeAll revokes any number of items, in order, and returns when all of them are settled. It calls progress, unless nil, after every few thousand items.
 //
-// A refused item does not stop the others. When a node goes away, the client sends the unacknowledged items to another node. Repeating an item is harmless: its
-// cutoff stays that of the first attempt, if nodes allow. The error says why RevokeAll stopped early; the items that Bulk.Acknowledged counts are done. The error
+// A refused item does not stop the others. When a node goes away, the client sends the unacknowledged items to another node. An item without IssuedBefore then
+// gets a later cutoff. The error says why RevokeAll stopped early; the items that Bulk.Acknowledged counts are done. The error
 // matches [ErrNotConfirmed] when too few voters confirmed in time (the items are durable on one node), and [ErrUnavailable] when no node answered. The options
 // [IssuedBefore], [ExpiresAt] and [IdempotencyKey] are refused, because they belong to single items.
 //
 // RevokeAll calls items and progress from its own goroutine. While items blocks, nothing is sent and the end of ctx goes unnoticed.
 func (c *Client) RevokeAll(ctx context.Context, items iter.Seq[Item], progress func(Bulk), o ...Option) (Bulk, error) {
-	w, opts, reason, err := options(append([]Option{IdempotencyKey("")}, o...))
+	w, opts, reason, err := options(o)
 	if err == nil && (w.key != "" || !w.issuedBefore.IsZero() || !w.expiresAt.IsZero()) {
 		err = fmt.Errorf("%w: IssuedBefore, ExpiresAt and IdempotencyKey apply to single items, not to RevokeAll", ErrConfig)
 	}
 	if err != nil {
 		return Bulk{}, err
 	}
-	opts.IdempotencyKey = ""
 	b := &bulk{client: c, options: opts, reason: reason, comment: w.comment, progress: progress, reached: make(map[replication.OriginID]uint64)}
 	for item := range items {
 		b.add(item)
@@ -241,7 +240,7 @@ func (b *bulk) confirmed(r Receipt) {
 	for id, number := range b.reached {
 		list = append(list, view.Position{Origin: id, Number: number})
 	}
-	r.After = b.client.after.Text(list, b.client.writeTime())
+	r.After = b.client.after.Text(list, max(b.client.cfg.clock.Now().UnixMilli(), b.client.now.Load()))
 	b.total.Receipt = r
 }
 
@@ -251,34 +250,26 @@ func (b *bulk) send(ctx context.Context) (Bulk, error) {
 		return Bulk{}, ctx.Err()
 	}
 	c := b.client
-	at := c.writeTime()
-	var step Bulk
-	err := c.try(ctx, func(ctx context.Context, s revokdv1connect.RevocationServiceClient, maybeDone bool) (err error) {
-		if maybeDone || step.Acknowledged > 0 { // a node that stops is not ready either
-			for i, req := range b.run.requests {
-				b.run.requests[i] = c.fixCutoff(req, at)
-			}
-		}
-		step, err = b.stream(ctx, s)
-		return err
+	o := try(ctx, c, streaming, func(ctx context.Context, addr string, alive func()) (Bulk, error) {
+		return b.stream(ctx, c.service(addr), alive)
 	})
-	if err != nil {
-		if r, ok := receiptIn(err); ok {
+	if o.err != nil {
+		if r, ok := receiptIn(o.err); ok {
 			b.confirmed(r)
 			return Bulk{}, notConfirmed(r)
 		}
-		return Bulk{}, err
+		return Bulk{}, o.err
 	}
-	return step, c.seen(ctx, step.Receipt)
+	return o.value, c.seen(ctx, o.value.Receipt, o.addr)
 }
 
 // stream sends the run over one stream and returns the summary that the node sends at its end.
-func (b *bulk) stream(ctx context.Context, s revokdv1connect.RevocationServiceClient) (Bulk, error) {
+func (b *bulk) stream(ctx context.Context, s revokdv1connect.RevocationServiceClient, alive func()) (Bulk, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	stream := s.RevokeStream(ctx)
 	sent := make(chan error, 1)
 	go func() { sent <- b.write(stream) }()
-	step, err := b.read(stream)
+	step, err := b.read(stream, alive)
 	if err != nil {
 		cancel() // a sender that can still send would not notice the end
 	}
@@ -313,7 +304,7 @@ func (b *bulk) write(stream *revokeStream) error {
 	return stream.CloseRequest()
 }
 
-func (b *bulk) read(stream *revokeStream) (Bulk, error) {
+func (b *bulk) read(stream *revokeStream, alive func()) (Bulk, error) {
 	var step Bulk
 	for {
 		m, err := stream.Receive()
@@ -325,6 +316,7 @@ func (b *bulk) read(stream *revokeStream) (Bulk, error) {
 		case err != nil:
 			return step, err
 		}
+		alive()
 		step.Acknowledged, step.Revoked, step.Covered, step.AlreadyExpired = m.GetAcknowledged(), m.GetRevoked(), m.GetCovered(), m.GetAlreadyExpired()
 		if m.GetReceipt() != nil {
 			step.Receipt = receiptOf(m.GetReceipt())

@@ -7,17 +7,12 @@ import (
 	"io"
 	"iter"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
-	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -133,6 +128,7 @@ type lossy struct {
 	http.RoundTripper
 	path string
 	lose atomic.Int32
+	lost func() // called after each loss, unless nil
 }
 
 func (l *lossy) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -142,52 +138,48 @@ func (l *lossy) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	_, _ = io.Copy(io.Discard, res.Body)
 	_ = res.Body.Close()
+	if l.lost != nil {
+		l.lost()
+	}
 	return nil, errors.New("connection reset by peer")
 }
 
-// A write whose answer was lost is tried again and moves no cutoff over a token issued meanwhile.
+// A retry revokes the tokens that were issued since the first attempt, unless the caller has fixed the cutoff.
 func TestAnswerLost(t *testing.T) {
-	s := newServer(t, "127.0.0.1:0")
-	c := open(t, Config{Addrs: []string{s.addr}})
-	l := &lossy{RoundTripper: c.http.Transport, path: "/Revoke"}
-	l.lose.Store(2)
-	c.http.Transport = l
-	before := time.Now()
-	r, err := c.RevokeSubject(t.Context(), "i", "alice")
-	if err != nil || r.Outcome != "covered" || r.UsableAfter.IsZero() {
-		t.Fatalf("%+v %v", r, err)
-	}
-	token := func(at time.Time) *revocation.Claims {
-		cl := claims(t, "t")
-		cl.SetIssuedAt(at.UnixMilli())
-		return cl
-	}
-	if v := c.Check(token(before.Add(-time.Millisecond))); v.Status != revocation.Revoked {
-		t.Errorf("issued before the call: %v", v)
-	}
-	if got := c.held.Load().table.Stats(c.now.Load()).Items; got != 1 {
-		t.Errorf("%d records", got)
-	}
-	// What a second node would be told.
-	at := before.UnixMilli()
-	for name, f := range map[string]struct {
-		m     Match
-		fixed bool
-	}{
-		"a subject":           {Match{"iss": "i", "sub": "a"}, true},
-		"typed claims":        {Match{"iss": "i", "tenant": 7, "x": true}, true},
-		"everything":          {Match{}, false}, // its code confirms only an equal request
-		"a token":             {Match{"iss": "i", "jti": "t"}, false},
-		"a session":           {Match{"iss": "i", "sid": "s"}, false},
-		"a key":               {Match{"iss": "i", "header.kid": "k"}, false},
-		"what nobody accepts": {Match{"": "x"}, false},
-	} {
-		req, refusal := Item{Match: f.m}.request(0)
-		if refusal != nil {
-			t.Fatal(refusal)
+	subject := func(o ...Option) func(*Client) error {
+		return func(c *Client) error {
+			_, err := c.RevokeSubject(t.Context(), "i", "alice", o...)
+			return err
 		}
-		if got := c.fixCutoff(req, at); (got.GetIssuedBefore() != nil) != f.fixed || got.GetIssuedBefore() != nil && got.GetIssuedBefore().AsTime().UnixMilli() != at {
-			t.Errorf("%s: %v", name, got)
+	}
+	inBulk := func(c *Client) error {
+		_, err := c.RevokeAll(t.Context(), slices.Values([]Item{{Match: Match{"iss": "i", "sub": "alice"}}}), nil)
+		return err
+	}
+	for _, test := range []struct {
+		name, path string
+		revoke     func(*Client) error
+		renewed    revocation.Status
+	}{
+		{"default", "/Revoke", subject(), revocation.Revoked},
+		{"in bulk", "/RevokeStream", inBulk, revocation.Revoked},
+		{"own cutoff", "/Revoke", subject(IssuedBefore(time.Now())), revocation.Active},
+		{"own key", "/Revoke", subject(IdempotencyKey("k")), revocation.Active},
+	} {
+		c := open(t, Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}, MinBackoff: time.Millisecond})
+		old, renewed := claims(t, "old"), claims(t, "renewed")
+		l := &lossy{RoundTripper: c.http.Transport, path: test.path, lost: func() {
+			at := time.Now().UnixMilli() + 1
+			renewed.SetIssuedAt(at)
+			time.Sleep(time.Until(time.UnixMilli(at + 2))) // cutoffs have milliseconds
+		}}
+		l.lose.Store(1)
+		c.http.Transport = l
+		if err := test.revoke(c); err != nil {
+			t.Fatalf("%s: %v", test.name, err)
+		}
+		if a, b := c.Check(old).Status, c.Check(renewed).Status; a != revocation.Revoked || b != test.renewed {
+			t.Errorf("%s: the old token is %s, the renewed one %s", test.name, a, b)
 		}
 	}
 }
@@ -214,48 +206,5 @@ func TestRevokeAllAnswerLost(t *testing.T) {
 	cancel()
 	if _, err := c.RevokeAll(ctx, ids(0, 10), nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("an ended context: %v", err)
-	}
-}
-
-// stoppingNode acknowledges some items of each stream, and then says that it is not ready.
-type stoppingNode struct {
-	revokdv1connect.UnimplementedRevocationServiceHandler
-	acknowledged int64
-	stated       atomic.Bool // an item has come with a cutoff
-}
-
-func (n *stoppingNode) RevokeStream(_ context.Context, s *connect.BidiStream[revokdv1.RevokeStreamRequest, revokdv1.RevokeStreamResponse]) error {
-	m, err := s.Receive()
-	if err != nil {
-		return err
-	}
-	n.stated.Store(m.GetItems()[0].GetIssuedBefore() != nil)
-	if err := s.Send(&revokdv1.RevokeStreamResponse{Acknowledged: n.acknowledged}); err != nil {
-		return err
-	}
-	return unavailable("not_ready")
-}
-
-// A node that stops has the same error as one that starts, but it may have written a part of the run.
-func TestRevokeAllAfterStop(t *testing.T) {
-	s := newServer(t, "127.0.0.1:0")
-	c := open(t, Config{Addrs: []string{s.addr}, MinBackoff: time.Millisecond})
-	for acknowledged, stated := range []bool{false, true} {
-		n := &stoppingNode{acknowledged: int64(acknowledged)}
-		_, handler := revokdv1connect.NewRevocationServiceHandler(n)
-		server := httptest.NewUnstartedServer(handler)
-		server.Config.Protocols = new(http.Protocols)
-		server.Config.Protocols.SetUnencryptedHTTP2(true)
-		server.Start()
-		t.Cleanup(server.Close)
-		writer := newClient(c.cfg)
-		t.Cleanup(func() { _ = writer.conn.Close() })
-		writer.cfg.Addrs = []string{server.Listener.Addr().String()}
-		writer.held.Store(c.held.Load())
-		writer.now.Store(c.now.Load())
-		users := []Item{{Match: Match{"iss": "i", "sub": "a"}}, {Match: Match{"iss": "i", "sub": "b"}}}
-		if _, err := writer.RevokeAll(t.Context(), slices.Values(users), nil); !errors.Is(err, ErrUnavailable) || n.stated.Load() != stated {
-			t.Errorf("%d acknowledged: cutoff stated: %t; %v", acknowledged, n.stated.Load(), err)
-		}
 	}
 }

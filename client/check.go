@@ -134,9 +134,10 @@ func old(v revocation.Verdict) bool {
 	return v.Cause == revocation.CauseStale || v.Cause == revocation.CauseNotReady
 }
 
-// Ready waits until the replica has caught up with a node. It returns an error if ctx ends first.
+// Ready waits until the replica has caught up with a node. If the view of that node is old, Ready also waits for a better
+// node, unless there is none. It returns an error if ctx ends first.
 func (c *Client) Ready(ctx context.Context) error {
-	return c.wait(ctx, c.ready.Load)
+	return c.wait(ctx, func() bool { return c.ready.Load() && (c.answers() || !c.worried() || c.scouting.hopeless) })
 }
 
 // wait waits until ok returns true. Each step of the state machine checks it again.
@@ -206,6 +207,9 @@ func (c *Client) Status() Status {
 	s := Status{
 		Ready: c.ready.Load(), Sessions: c.sessions, Records: items, Bytes: bytes, BytesIn: c.bytesIn,
 		QuorumAge: f.Age(mono, false), AllAge: f.Age(mono, true), LastError: c.lastError,
+	}
+	if c.scouting.otherKey {
+		s.LastError = ErrKeyChanged
 	}
 	if h.part != nil {
 		meta := h.part.filter.Meta()

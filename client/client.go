@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -9,6 +8,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"net"
 	"net/http"
 	"os"
@@ -24,7 +24,6 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/bearer"
 	"github.com/revokd/revokd/internal/clock"
-	"github.com/revokd/revokd/internal/pki"
 	"github.com/revokd/revokd/internal/transport"
 	"github.com/revokd/revokd/internal/view"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -84,7 +83,7 @@ const (
 
 // Config of a [Client]. Zero fields mean the defaults.
 type Config struct {
-	// Addrs are the API addresses of nodes: host:port, or dns+name:port for all addresses of a name. Names are resolved before each connection. Required.
+	// Addrs are the API addresses of nodes: host:port, or dns+name:port for all addresses of a name. Names are resolved before each session. Required.
 	Addrs []string
 	// TLS is required for addresses other than loopback: see [LoadTLS]. Nil: no TLS.
 	TLS *tls.Config
@@ -110,13 +109,16 @@ type Config struct {
 	// MinBackoff and MaxBackoff limit the pause before the client tries another node. Default 100 ms and 5 s, with jitter.
 	MinBackoff, MaxBackoff time.Duration
 
-	Logger hclog.Logger // nil: no log
+	// Logger is told once, with the cause, when a node refuses the client, when checks become Unknown, and when they
+	// recover. Nil: no log.
+	Logger hclog.Logger
 
 	// For tests.
-	clock       clock.Clock
-	freshEvery  time.Duration
-	freshAbove  int
-	policyEvery time.Duration
+	clock        clock.Clock
+	freshEvery   time.Duration
+	freshAbove   int
+	policyEvery  time.Duration
+	balanceFirst time.Duration
 }
 
 // maxProbeEvery is short enough that neither side takes a session for dead; see silent.
@@ -146,6 +148,7 @@ func (c *Config) validate() error {
 	def(&c.AskTimeout, 500*time.Millisecond)
 	def(&c.freshEvery, freshEvery)
 	def(&c.policyEvery, policyEvery)
+	def(&c.balanceFirst, balanceFirst)
 	if c.freshAbove == 0 {
 		c.freshAbove = freshAbove
 	}
@@ -190,6 +193,8 @@ type Client struct {
 
 	elapsed *clock.Elapsed // measures the age of views and all times of replication
 
+	// begun: a node has sent the fingerprint key. Until then ring and after are not set.
+	begun atomic.Bool
 	ring  revocation.KeyID // identifies the cluster's ring of fingerprint keys
 	after *view.After
 	fresh atomic.Pointer[view.Freshness]
@@ -205,13 +210,19 @@ type Client struct {
 
 	watch watch
 
+	moved chan struct{} // signals that wish is set
 	stop  context.CancelFunc
 	ended sync.WaitGroup
 
 	mu          sync.Mutex // guards the fields below, and the ring and the policy in tableConfig
 	core        *replication.Replica
 	offered     revocation.Ring // the newest that a node has sent
-	stream      *stream         // nil: not connected
+	nodes       nodes
+	scouting    scouting
+	news        news
+	wish        string  // address that the next session must go to
+	visit       *visit  // nil: between two attempts
+	stream      *stream // nil: not connected
 	lastPeer    replication.PeerID
 	node        string // address of the node in use, or of the one to try first
 	connected   time.Time
@@ -239,6 +250,7 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 	c.stop = stop
 	c.ended.Go(func() { c.follow(run) })
 	c.ended.Go(func() { c.tick(run) })
+	c.ended.Go(func() { c.scout(run) })
 	c.ended.Go(func() { c.look(run) })
 	c.ended.Go(func() { c.renewPolicy(run) })
 	if cfg.Mode == Filter {
@@ -257,6 +269,13 @@ func newClient(cfg Config) *Client {
 		c.http.Transport = &bearer.Transport{Base: conn, File: cfg.TokenFile, Mono: cfg.clock.Mono}
 	}
 	c.reached = sync.NewCond(&c.mu)
+	c.moved = make(chan struct{}, 1)
+	c.nodes = nodes{
+		seed: maphash.MakeSeed(), resolved: make(map[string][]string), far: make(map[string]bool),
+		shunned: make(map[string]time.Duration),
+	}
+	c.scouting = scouting{wake: make(chan struct{}, 1), earlier: make(map[string]earlier)}
+	c.news = news{due: cfg.clock.Mono() + startingTime, refusals: make(map[string]refusal)}
 	c.watch.init()
 	c.fresh.Store(&view.Freshness{})
 	return c
@@ -321,33 +340,37 @@ func (c *Client) introduce(ctx context.Context) error {
 	}
 }
 
-// identify asks one node after another for its identity, until one answers or ctx ends.
+// identify asks the nodes for their identity, until one answers or ctx ends.
 func (c *Client) identify(ctx context.Context) (*revokdv1.IdentityResponse, error) {
-	var errs error // of the last attempt that ran to its end
+	var cause error // of the last attempt that ran to its end
 	for attempt := 0; ; attempt++ {
-		var failed error
-		for _, addr := range c.addresses(ctx) {
-			callCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
-			res, err := c.clusterService(addr).Identity(callCtx, connect.NewRequest(&revokdv1.IdentityRequest{}))
-			cancel()
-			if err == nil {
-				c.mu.Lock()
-				c.node = addr // the next calls use the same connection
-				c.mu.Unlock()
-				return res.Msg, nil
-			}
-			if !connect.IsWireError(err) && !pki.IsRefusal(err) {
-				err = cmp.Or(c.conn.Refused(ctx, addr, err), err)
-			}
-			failed = errors.Join(failed, fmt.Errorf("%s: %w", addr, err))
+		if attempt > 0 {
+			c.addresses(ctx) // the names may stand for other nodes by now
 		}
-		if errs == nil || ctx.Err() == nil {
-			errs = failed
+		o := try(ctx, c, reading, func(ctx context.Context, addr string, _ func()) (*revokdv1.IdentityResponse, error) {
+			ctx, cancel := context.WithTimeout(ctx, silent)
+			defer cancel()
+			res, err := c.clusterService(addr).Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{}))
+			if err != nil {
+				return nil, c.failed(ctx, addr, err)
+			}
+			return res.Msg, nil
+		})
+		if cause == nil || ctx.Err() == nil {
+			cause = o.err
 		}
-		select {
-		case <-ctx.Done():
-			return nil, fmt.Errorf("%w: %w", ErrUnavailable, errors.Join(ctx.Err(), errs))
-		case <-time.After(c.backoff(attempt)):
+		c.mu.Lock()
+		c.node, c.lastError = o.addr, cause // the next calls use the same connection
+		c.mu.Unlock()
+		if o.err == nil {
+			return o.value, nil
+		}
+		c.tell()
+		if !c.pause(ctx, attempt) {
+			if !errors.Is(cause, ctx.Err()) {
+				cause = errors.Join(cause, ctx.Err())
+			}
+			return nil, cause
 		}
 	}
 }
@@ -402,6 +425,8 @@ func (c *Client) begin(ctx context.Context, identity *revokdv1.IdentityResponse)
 	if c.core, err = c.newCore(c.tableConfig.Slack, origins, vector); err != nil {
 		return errors.Join(err, h.table.Close())
 	}
+	c.scouting.notBefore = c.cfg.clock.Mono() + min(settled, c.worry())
+	c.begun.Store(true)
 	return nil
 }
 
@@ -440,46 +465,4 @@ func (c *Client) clusterService(addr string) revokdv1connect.ClusterServiceClien
 
 func (c *Client) service(addr string) revokdv1connect.RevocationServiceClient {
 	return revokdv1connect.NewRevocationServiceClient(c.http, c.url(addr), connect.WithReadMaxBytes(16<<20))
-}
-
-// addresses lists the addresses of nodes: the one in use first, the others in random order.
-func (c *Client) addresses(ctx context.Context) []string {
-	var list []string
-	for _, a := range c.cfg.Addrs {
-		name, dns := strings.CutPrefix(a, "dns+")
-		if !dns {
-			list = append(list, a)
-			continue
-		}
-		host, port, _ := net.SplitHostPort(name) // validate has checked it
-		lookup, cancel := context.WithTimeout(ctx, 3*time.Second)
-		ips, err := net.DefaultResolver.LookupHost(lookup, host)
-		cancel()
-		if err != nil {
-			c.log.Debug("a name does not resolve", "name", host, "error", err)
-		}
-		for _, ip := range ips[:min(len(ips), 64)] {
-			list = append(list, net.JoinHostPort(ip, port))
-		}
-	}
-	for i := len(list) - 1; i > 0; i-- {
-		j := int(random() % uint64(i+1))
-		list[i], list[j] = list[j], list[i]
-	}
-	c.mu.Lock()
-	used := c.node
-	c.mu.Unlock()
-	for i, a := range list {
-		if a == used {
-			list[0], list[i] = list[i], list[0]
-		}
-	}
-	return list
-}
-
-// backoff returns a pause that grows from MinBackoff to MaxBackoff. Half of it is random, so that a thousand replicas that lose a node together return one by
-// one.
-func (c *Client) backoff(attempt int) time.Duration {
-	d := min(c.cfg.MinBackoff<<min(attempt, 16), c.cfg.MaxBackoff)
-	return d/2 + time.Duration(random()%uint64(d/2+1))
 }

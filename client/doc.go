@@ -16,7 +16,8 @@
 // # What it knows
 //
 // [Open] connects to any of the given nodes, takes the fingerprint key and the policy from it, copies the records and follows their changes. When that node goes
-// away, the client follows another one. It keeps its records and receives only the difference.
+// away or loses touch with the majority, the client follows another one. It keeps its records and receives only the difference. Among healthy nodes it prefers
+// a near one.
 //
 // # What it promises
 //
@@ -57,6 +58,7 @@
 //
 //   - The follower keeps a session with a node and reads it. Each session has a writer, which ends with the session.
 //   - The ticker advances the time and the state machine, ends a silent session, and frees expired records.
+//   - The scout asks all nodes how old their views are, each in a goroutine, and moves the session to a better node.
 //   - The reader of the policy asks the node about once a minute. The client must not judge by a policy that it has not
 //     read.
 //   - In [Filter] mode, the refresher fetches the next filter.
@@ -64,6 +66,7 @@
 //     client while it holds its own. It starts up to 16 goroutines for the callbacks, and Close waits for running
 //     callbacks.
 //
+// A call to the nodes starts a goroutine for each attempt, and waits for their end before it returns.
 // [Client.RevokeAll] starts a sender for each stream, and waits for its end before it goes on.
 //
 // The table of the replica can start a garbage collection of the whole process in a goroutine, when much of its memory

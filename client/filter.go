@@ -19,7 +19,6 @@ import (
 	"github.com/revokd/revokd/internal/faults"
 	"github.com/revokd/revokd/internal/view"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -249,7 +248,7 @@ func (c *Client) land(p *part, list []revocation.Fingerprint, answers map[revoca
 	}
 }
 
-// lookup asks one node after another, beginning with the one in use. Answers of nodes that lack the writes of after do not count.
+// lookup asks the nodes, beginning with the one in use. Answers of nodes that lack the writes of after do not count.
 func (c *Client) lookup(ctx context.Context, list []revocation.Fingerprint, after []string) (map[revocation.Fingerprint]answer, error) {
 	select {
 	case c.asking <- struct{}{}:
@@ -261,25 +260,19 @@ func (c *Client) lookup(ctx context.Context, list []revocation.Fingerprint, afte
 	for _, f := range list {
 		req.Fingerprints = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(req.Fingerprints, f.Hi), f.Lo)
 	}
-	var errs error
-	for _, addr := range c.addresses(ctx) {
+	o := try(ctx, c, reading, func(ctx context.Context, addr string, _ func()) (map[revocation.Fingerprint]answer, error) {
 		sent := c.elapsed.Mono()
-		callCtx, cancel := context.WithTimeout(ctx, c.cfg.AskTimeout/2) // leaves time for a second node
-		res, err := revokdv1connect.NewReplicationServiceClient(c.http, c.url(addr), connect.WithReadMaxBytes(1<<20)).Lookup(callCtx, connect.NewRequest(req))
-		cancel()
 		c.asks.Add(1)
-		if err == nil && len(after) > 0 && !res.Msg.GetHolds() {
-			err = errBehind
+		res, err := c.replication(addr).Lookup(ctx, connect.NewRequest(req))
+		if err != nil {
+			return nil, err
 		}
-		if err == nil {
-			return answersOf(list, res.Msg, sent)
+		if len(after) > 0 && !res.Msg.GetHolds() {
+			return nil, errBehind
 		}
-		errs = errors.Join(errs, fmt.Errorf("%s: %w", addr, err))
-		if ctx.Err() != nil {
-			break
-		}
-	}
-	return nil, fmt.Errorf("%w: %w", ErrUnavailable, errs)
+		return answersOf(list, res.Msg, sent)
+	})
+	return o.value, o.err
 }
 
 func answersOf(list []revocation.Fingerprint, m *revokdv1.LookupResponse, sent time.Duration) (map[revocation.Fingerprint]answer, error) {

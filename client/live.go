@@ -112,7 +112,7 @@ func (c *Client) OnRevoked(claims *revocation.Claims, fn func(revocation.Verdict
 	w.mu.Unlock()
 	// The registration sees every record from here on. The check covers the earlier ones.
 	w.judge(r, c.Check(claims))
-	w.signal()
+	signal(w.wake)
 	return func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -148,14 +148,7 @@ func (c *Client) changed(records []replication.Record) {
 		}
 	}
 	if len(w.due) > 0 || w.sweep {
-		w.signal()
-	}
-}
-
-func (w *watch) signal() {
-	select {
-	case w.wake <- struct{}{}:
-	default:
+		signal(w.wake)
 	}
 }
 

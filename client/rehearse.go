@@ -7,7 +7,6 @@ import (
 	"connectrpc.com/connect"
 
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
 // Rehearsal says what a write would do at this moment on the node that was asked.
@@ -58,11 +57,11 @@ func (c *Client) RehearseBlock(ctx context.Context, m Match, o ...Option) (Rehea
 	}}})
 }
 
-func (c *Client) rehearse(ctx context.Context, req *revokdv1.RehearseRequest) (r Rehearsal, err error) {
-	err = c.try(ctx, func(ctx context.Context, s revokdv1connect.RevocationServiceClient, _ bool) error {
-		res, err := s.Rehearse(ctx, connect.NewRequest(req))
+func (c *Client) rehearse(ctx context.Context, req *revokdv1.RehearseRequest) (Rehearsal, error) {
+	o := try(ctx, c, writing, func(ctx context.Context, addr string, _ func()) (r Rehearsal, err error) {
+		res, err := c.service(addr).Rehearse(ctx, connect.NewRequest(req))
 		if err != nil {
-			return err
+			return r, err
 		}
 		m := res.Msg
 		r = Rehearsal{
@@ -78,7 +77,7 @@ func (c *Client) rehearse(ctx context.Context, req *revokdv1.RehearseRequest) (r
 		if t := m.GetChecksSince(); t != nil {
 			r.Since = t.AsTime()
 		}
-		return nil
+		return r, nil
 	})
-	return r, err
+	return o.value, o.err
 }

@@ -3,16 +3,17 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
+	"hash/maphash"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"connectrpc.com/connect"
-	"github.com/hashicorp/go-hclog"
 
-	"github.com/revokd/revokd/internal/clock"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -73,6 +74,108 @@ func unavailable(kind string) error {
 	return refusal
 }
 
+// unopened returns a client that has no addresses and runs nothing.
+func unopened(t *testing.T, cfg Config) *Client {
+	cfg.Addrs = []string{"127.0.0.1:1"}
+	if err := cfg.validate(); err != nil {
+		t.Fatal(err)
+	}
+	cfg.Addrs = nil
+	return newClient(cfg)
+}
+
+// The last of many addresses is called within half of the caller's time.
+func TestSilentNodesShareTheTime(t *testing.T) {
+	for _, n := range []int{2, 3, 64} {
+		c := unopened(t, Config{})
+		for i := range n {
+			c.cfg.Addrs = append(c.cfg.Addrs, fmt.Sprint("node:", i))
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		if wait := c.newTour(ctx, writing).patience * time.Duration(n-1); wait > time.Second/2 {
+			t.Errorf("%d nodes: the last one is called after %s", n, wait)
+		}
+		cancel()
+		healthy := c.listed()[n-1]
+		var running atomic.Int64
+		o := try(t.Context(), c, manner{patience: time.Millisecond}, func(ctx context.Context, addr string, _ func()) (int, error) {
+			running.Add(1)
+			defer running.Add(-1)
+			if addr != healthy {
+				<-ctx.Done()
+			}
+			return 0, ctx.Err()
+		})
+		if o.err != nil || o.addr != healthy || o.overtaken || running.Load() != 0 {
+			t.Errorf("%d nodes: %+v; %d calls are left", n, o, running.Load())
+		}
+	}
+}
+
+// A node that is only slow is not given up when the next one is called.
+func TestSlowNodeMayWin(t *testing.T) {
+	c := unopened(t, Config{})
+	c.cfg.Addrs, c.node = []string{"slow:1", "frozen:1"}, "slow:1"
+	called := make(chan struct{})
+	o := try(t.Context(), c, manner{patience: time.Millisecond}, func(ctx context.Context, addr string, _ func()) (int, error) {
+		if addr == "frozen:1" {
+			close(called)
+			<-ctx.Done()
+		}
+		<-called
+		return 0, ctx.Err()
+	})
+	if o.err != nil || o.addr != "slow:1" || !o.overtaken {
+		t.Errorf("%+v", o)
+	}
+}
+
+// A write that a node cannot get confirmed goes to another one, unless the node has reached a majority.
+func TestUnconfirmedWriteGoesOn(t *testing.T) {
+	confirmedBy := func(n int) error {
+		names := []string{"n1", "n2", "n3"}
+		detail, err := connect.NewErrorDetail(&revokdv1.Receipt{Confirmed: names[:n], Unconfirmed: names[n:]})
+		if err != nil {
+			t.Fatal(err)
+		}
+		refusal := connect.NewError(connect.CodeDeadlineExceeded, errors.New("too few"))
+		refusal.AddDetail(detail)
+		return refusal
+	}
+	invalid := connect.NewError(connect.CodeInvalidArgument, errors.New("refused"))
+	for _, test := range []struct {
+		name      string
+		answers   []error // errSilent: none
+		patience  time.Duration
+		calls     int64
+		confirmed int // by the receipt in the error; 0: success
+	}{
+		{"cut off", []error{confirmedBy(1), nil, nil}, time.Hour, 2, 0},
+		{"cut off, and one is dead", []error{confirmedBy(1), unavailable(""), nil}, time.Hour, 3, 0},
+		{"all are cut off", []error{confirmedBy(1), confirmedBy(1), confirmedBy(1)}, time.Hour, 3, 1},
+		{"the others refuse", []error{confirmedBy(1), unavailable("not_ready"), invalid}, time.Hour, 3, 1},
+		{"the others are frozen", []error{confirmedBy(1), errSilent, errSilent}, time.Millisecond, 3, 1},
+		{"a majority is too few", []error{confirmedBy(2), nil, nil}, time.Hour, 1, 2},
+	} {
+		c := unopened(t, Config{})
+		c.cfg.Addrs = []string{"a:1", "b:1", "c:1"}
+		order := c.listed()
+		var calls atomic.Int64
+		o := try(t.Context(), c, manner{patience: test.patience}, func(ctx context.Context, addr string, _ func()) (int, error) {
+			calls.Add(1)
+			err := test.answers[slices.Index(order, addr)]
+			if errors.Is(err, errSilent) {
+				<-ctx.Done()
+			}
+			return 0, err
+		})
+		r, _ := receiptIn(o.err)
+		if calls.Load() != test.calls || len(r.Confirmed) != test.confirmed || test.confirmed == 0 && o.err != nil {
+			t.Errorf("%s: %d calls: %v", test.name, calls.Load(), o.err)
+		}
+	}
+}
+
 func TestWriteFindsANode(t *testing.T) {
 	const always = 1000
 	broken := func() *refusingNode { return &refusingNode{kind: "disk", refusals: always} }
@@ -84,13 +187,15 @@ func TestWriteFindsANode(t *testing.T) {
 	}{
 		{"one of three works", []*refusingNode{broken(), broken(), {}}, nil, 3},
 		{"one of five works", []*refusingNode{broken(), broken(), broken(), broken(), {}}, nil, 5},
+		{"one of seven works", []*refusingNode{broken(), broken(), broken(), broken(), broken(), broken(), {}}, nil, 7},
 		{"none works", []*refusingNode{broken(), broken()}, ErrUnavailable, 5},
 		{"the only node starts", []*refusingNode{{kind: "not_ready", refusals: 19}}, nil, 20},
 		{"one of three starts", []*refusingNode{broken(), broken(), {kind: "not_ready", refusals: 5}}, nil, 18},
 		{"the start does not end", []*refusingNode{{kind: "not_ready", refusals: always}}, ErrUnavailable, 20},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			c := &Client{cfg: Config{MinBackoff: time.Nanosecond, MaxBackoff: time.Nanosecond}, http: &http.Client{}}
+			c := unopened(t, Config{MinBackoff: time.Nanosecond, MaxBackoff: time.Nanosecond})
+			c.http = &http.Client{}
 			for _, n := range test.nodes {
 				_, handler := revokdv1connect.NewRevocationServiceHandler(n)
 				server := httptest.NewServer(handler)
@@ -99,10 +204,11 @@ func TestWriteFindsANode(t *testing.T) {
 			}
 			c.node = c.cfg.Addrs[0]
 			for range 30 { // the order of the other nodes is random
-				err := c.try(t.Context(), func(ctx context.Context, s revokdv1connect.RevocationServiceClient, _ bool) error {
-					_, err := s.Revoke(ctx, connect.NewRequest(&revokdv1.RevokeRequest{}))
-					return err
-				})
+				c.nodes.seed = maphash.MakeSeed()
+				patient := manner{patience: time.Hour}
+				err := try(t.Context(), c, patient, func(ctx context.Context, addr string, _ func()) (*writeResponse, error) {
+					return c.service(addr).Revoke(ctx, connect.NewRequest(&revokdv1.RevokeRequest{}))
+				}).err
 				var calls int64
 				for _, n := range test.nodes {
 					calls += n.calls.Swap(0)
@@ -117,7 +223,7 @@ func TestWriteFindsANode(t *testing.T) {
 
 // While no name resolves, the client says so and pauses like after any other failure.
 func TestFollowWithoutAddress(t *testing.T) {
-	c := &Client{cfg: Config{MinBackoff: time.Hour, MaxBackoff: time.Hour, clock: clock.System()}, log: hclog.NewNullLogger()}
+	c := unopened(t, Config{MinBackoff: time.Hour, MaxBackoff: time.Hour})
 	go c.follow(t.Context())
 	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) { // nothing signals a new error
 		c.mu.Lock()

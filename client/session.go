@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -39,43 +40,104 @@ type stream struct {
 	heard  time.Duration // on the monotonic clock; under Client.mu
 }
 
-func (s *stream) signal() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+// visit is an attempt to follow a node, from the dialing to the end of the session.
+type visit struct {
+	addr   string
+	wished bool          // the client has chosen the node, and has not just lost another one
+	began  time.Duration // on the monotonic clock
+	cancel context.CancelFunc
 }
 
 // follow holds sessions with one node after another until ctx ends.
 func (c *Client) follow(ctx context.Context) {
-	var untried []string
+	untried := c.listed()
 	for attempt := 0; ; attempt++ {
-		if len(untried) == 0 {
-			untried = c.addresses(ctx)
+		sessionCtx, cancel := context.WithCancel(ctx)
+		v := &visit{cancel: cancel}
+		untried = c.arrive(v, untried)
+		err := errNoAddress
+		if v.addr != "" {
+			err = c.session(sessionCtx, v.addr)
 		}
-		began := c.cfg.clock.Mono()
-		addr, err := "", errNoAddress
-		if len(untried) > 0 {
-			addr, untried = untried[0], untried[1:]
-			err = c.session(ctx, addr)
+		lasted := c.cfg.clock.Mono()-v.began > settled
+		if sessionCtx.Err() == nil && v.addr != "" && !lasted {
+			err = c.failed(sessionCtx, v.addr, err)
 		}
+		cancel()
 		if ctx.Err() != nil {
 			return
 		}
-		c.mu.Lock()
-		c.lastError = err
-		if c.node == addr {
-			c.node = ""
-		}
-		c.mu.Unlock()
-		c.log.Debug("no session", "node", addr, "error", err)
-		if c.cfg.clock.Mono()-began > settled {
+		if lasted {
 			attempt = 0
+		}
+		if c.leave(v, lasted, err) {
+			continue
+		}
+		c.log.Debug("no session", "node", v.addr, "error", err)
+		if lasted || len(untried) == 0 {
+			untried = c.addresses(ctx)
+			slices.SortStableFunc(untried, func(a, b string) int { return last(a == v.addr, b == v.addr) })
 		}
 		if !c.pause(ctx, attempt) {
 			return
 		}
 	}
+}
+
+// arrive begins a visit to the node that is wished for, or else to the first untried one. It returns the others.
+func (c *Client) arrive(v *visit, untried []string) []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	select {
+	case <-c.moved:
+	default:
+	}
+	v.addr, v.wished, v.began = c.wish, c.wish != "", c.cfg.clock.Mono()
+	if !v.wished && len(untried) > 0 {
+		v.addr = untried[0]
+	}
+	c.visit, c.wish = v, ""
+	c.scouting.interval = c.cfg.balanceFirst
+	c.scouting.balanceAt = v.began + jitter(c.cfg.balanceFirst)
+	return slices.DeleteFunc(untried, func(a string) bool { return a == v.addr })
+}
+
+// leave ends a visit. It reports whether the client has ended it for a better node.
+func (c *Client) leave(v *visit, lasted bool, err error) (moved bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.visit = nil; c.wish != "" {
+		return true
+	}
+	if c.lastError = err; v.addr != "" {
+		c.lastError = fmt.Errorf("%s: %w", v.addr, err)
+	}
+	if c.node == v.addr {
+		c.node = ""
+	}
+	if v.wished && !lasted {
+		c.nodes.shunned[v.addr] = c.cfg.clock.Mono()
+	}
+	return false
+}
+
+// move ends the session, and begins one with another node at once; mu is held. The view stays as it is meanwhile.
+func (c *Client) move(addr string) {
+	c.wish = addr
+	if c.visit != nil {
+		c.visit.cancel()
+	}
+	signal(c.moved)
+}
+
+// pause waits between two attempts to connect, unless a node is known to answer. It returns false if ctx ends first.
+func (c *Client) pause(ctx context.Context, attempt int) bool {
+	select {
+	case <-ctx.Done():
+	case <-c.moved:
+	case <-time.After(c.backoff(attempt)):
+	}
+	return ctx.Err() == nil
 }
 
 // session follows one node until the session or ctx ends.
@@ -159,6 +221,9 @@ func (c *Client) receive(s *stream, message []byte) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s.heard = c.cfg.clock.Mono()
+	if len(c.news.refusals) > 0 && !c.worried() {
+		c.accepted(c.node)
+	}
 	c.bytesIn += uint64(len(message))
 	return c.step(replication.Received{Peer: s.id, Message: message})
 }
@@ -171,7 +236,7 @@ func (c *Client) clockNow() replication.Now {
 func (c *Client) step(e replication.Event) (err error) {
 	out := c.core.Step(c.clockNow(), e)
 	if len(out.Wake) > 0 && c.stream != nil {
-		c.stream.signal()
+		signal(c.stream.wake)
 	}
 	for _, closing := range out.Close {
 		if c.stream != nil && closing.Peer == c.stream.id {
@@ -230,6 +295,7 @@ func (c *Client) publish() {
 	}
 	if c.keepTime(); c.now.Load() > 0 { // without a time, tokens of any age would pass
 		c.ready.Store(true)
+		c.scouting.notBefore = 0 // if the view is old now, the node is to blame
 		c.log.Info("the replica has caught up with a node", "records", c.held.Load().table.Stats(c.now.Load()).Items)
 	}
 }
@@ -267,8 +333,10 @@ func (c *Client) tick(ctx context.Context) {
 		if s := c.stream; s != nil && mono-s.heard > silent {
 			s.cancel()
 		}
+		c.planSurvey(mono)
 		next := c.core.Deadline() - c.elapsed.Mono()
 		c.mu.Unlock()
+		c.tell()
 		if mono >= sweep {
 			sweep = mono + sweepEvery
 			c.held.Load().table.Sweep(c.now.Load())

@@ -75,13 +75,20 @@ func TestTLS(t *testing.T) {
 	}{
 		"of another authority": {with(stranger), "certificate is untrusted"},
 		"refused by the node":  {trusting, "remote error: tls: unknown certificate authority"},
-		"a reader":             {with(issue(pki.Request{Role: pki.RoleReader, Name: "looker"})), "role"},
+		"a reader":             {with(issue(pki.Request{Role: pki.RoleReader, Name: "looker"})), "role may not"},
 		"without TLS":          {Config{Addrs: []string{s.addr}}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel() // each waits
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 			defer cancel()
+			var log logbook
+			tc.cfg.Logger = log.logger()
+			defer func() {
+				if tc.says != "" && (log.count("is refused") != 1 || log.count(tc.says) != 1) {
+					t.Errorf("the log must name the cause once:\n%s", &log)
+				}
+			}()
 			if c, err := Open(ctx, tc.cfg); !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), tc.says) {
 				t.Error(err)
 				if c != nil {

@@ -6,7 +6,6 @@ import (
 	"connectrpc.com/connect"
 
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
 // Who names the owner of tokens by role: user, session, client or tenant. The node knows which claim has the role. The user, for example, is in sub for most
@@ -66,8 +65,8 @@ func (c *Client) block(ctx context.Context, req *revokdv1.BlockRequest, o []Opti
 	}
 	req.Reason, req.Comment, req.Options, req.ExpiresAt = reason, w.comment, opts, stamp(w.expiresAt)
 	return w.confirmed(opts, func() (Receipt, error) {
-		return c.do(ctx, func(ctx context.Context, s revokdv1connect.RevocationServiceClient, _ bool) (*connect.Response[revokdv1.RevokeResponse], error) {
-			return s.Block(ctx, connect.NewRequest(req))
+		return c.do(ctx, func(ctx context.Context, addr string) (*writeResponse, error) {
+			return c.service(addr).Block(ctx, connect.NewRequest(req))
 		})
 	})
 }
@@ -78,7 +77,11 @@ func (c *Client) unblock(ctx context.Context, req *revokdv1.UnblockRequest, o []
 		return Receipt{}, err
 	}
 	req.Reason, req.Comment, req.Options = reason, w.comment, opts
-	return c.do(ctx, func(ctx context.Context, s revokdv1connect.RevocationServiceClient, _ bool) (*connect.Response[revokdv1.RevokeResponse], error) {
-		return s.Unblock(ctx, connect.NewRequest(req))
+	return c.do(ctx, func(ctx context.Context, addr string) (*writeResponse, error) {
+		// A frozen node would carry out the request when it wakes, and might lift a later block. So it gets none.
+		if _, err := c.clusterService(addr).Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{})); err != nil {
+			return nil, err
+		}
+		return c.service(addr).Unblock(ctx, connect.NewRequest(req))
 	})
 }

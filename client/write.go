@@ -2,10 +2,9 @@ package client
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"connectrpc.com/connect"
@@ -15,7 +14,6 @@ import (
 
 	"github.com/revokd/revokd/cluster/replication"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -65,8 +63,8 @@ func IssuedBefore(t time.Time) Option { return func(w *write) { w.issuedBefore =
 // ExpiresAt sets the time when the node may forget the revocation.
 func ExpiresAt(t time.Time) Option { return func(w *write) { w.expiresAt = t } }
 
-// IdempotencyKey makes several calls count as one, if they have the same key and reach the same node within ten minutes. By default each call has a random key,
-// which its retries share.
+// IdempotencyKey makes several calls count as one, if they have the same key and reach the same node within ten minutes.
+// They then share the cutoff of the first one, which spares the tokens issued in between. By default a call has no key.
 func IdempotencyKey(key string) Option { return func(w *write) { w.key = key } }
 
 // Confirm lets a call revoke every token, or every token of an issuer. The node first describes the effect, and carries out the call if ask returns true.
@@ -187,13 +185,9 @@ func (c *Client) revoke(ctx context.Context, req *revokdv1.RevokeRequest, o []Op
 	}
 	req.Reason, req.Comment, req.Options = reason, w.comment, opts
 	req.IssuedBefore, req.ExpiresAt, req.Keeps = stamp(w.issuedBefore), stamp(w.expiresAt), w.keeps
-	at := c.writeTime()
 	return w.confirmed(opts, func() (Receipt, error) {
-		return c.do(ctx, func(ctx context.Context, s revokdv1connect.RevocationServiceClient, maybeDone bool) (*connect.Response[revokdv1.RevokeResponse], error) {
-			if maybeDone {
-				return s.Revoke(ctx, connect.NewRequest(c.fixCutoff(req, at)))
-			}
-			return s.Revoke(ctx, connect.NewRequest(req))
+		return c.do(ctx, func(ctx context.Context, addr string) (*writeResponse, error) {
+			return c.service(addr).Revoke(ctx, connect.NewRequest(req))
 		})
 	})
 }
@@ -205,11 +199,9 @@ func stamp(t time.Time) *timestamppb.Timestamp {
 	return timestamppb.New(t)
 }
 
-// options converts options to the message that is sent. It sets the idempotency key once, for all attempts of a call.
+// options converts options to the message that is sent. It adds no idempotency key: a node would answer a retry with the
+// cutoff of the first attempt, and a token that was renewed in between would stay valid.
 func options(list []Option) (w write, o *revokdv1.WriteOptions, reason revokdv1.Reason, err error) {
-	var b [16]byte
-	rand.Read(b[:])
-	w.key = hex.EncodeToString(b[:])
 	for _, apply := range list {
 		apply(&w)
 	}
@@ -225,55 +217,75 @@ func options(list []Option) (w write, o *revokdv1.WriteOptions, reason revokdv1.
 	return w, o, reason, nil
 }
 
-type writeCall = func(ctx context.Context, s revokdv1connect.RevocationServiceClient, maybeDone bool) (*connect.Response[revokdv1.RevokeResponse], error)
+type writeResponse = connect.Response[revokdv1.RevokeResponse]
 
-// do carries out a write on the node in use, or on another one if that does not answer. It waits until this replica holds the result.
-func (c *Client) do(ctx context.Context, call writeCall) (Receipt, error) {
-	var res *connect.Response[revokdv1.RevokeResponse]
-	err := c.try(ctx, func(ctx context.Context, s revokdv1connect.RevocationServiceClient, maybeDone bool) (err error) {
-		res, err = call(ctx, s, maybeDone)
-		return err
+// do carries out a write on the node in use, or on another one if that fails. It waits until this replica holds the
+// result.
+func (c *Client) do(ctx context.Context, call func(context.Context, string) (*writeResponse, error)) (Receipt, error) {
+	o := try(ctx, c, writing, func(ctx context.Context, addr string, _ func()) (*writeResponse, error) {
+		return call(ctx, addr)
 	})
-	if err != nil {
-		if r, ok := receiptIn(err); ok {
-			return r, errors.Join(notConfirmed(r), c.seen(ctx, r))
+	if o.err != nil {
+		if r, ok := receiptIn(o.err); ok {
+			return r, errors.Join(notConfirmed(r), c.seen(ctx, r, o.addr))
 		}
-		return Receipt{}, err
+		return Receipt{}, o.err
 	}
+	res := o.value
 	r := receiptOf(res.Msg.GetReceipt())
 	r.Outcome = outcomeOf(res.Msg.GetOutcome())
 	if u := res.Msg.GetUsableAfter(); u != nil {
 		r.UsableAfter = u.AsTime()
+		if o.overtaken { // the other attempt has a later cutoff
+			r.UsableAfter = r.UsableAfter.Add(o.took.Truncate(time.Second) + time.Second)
+		}
 	}
 	for _, n := range res.Msg.GetNotes() {
 		r.Notes = append(r.Notes, Note{n.GetKind(), n.GetMessage()})
 	}
-	return r, c.seen(ctx, r)
+	return r, c.seen(ctx, r, o.addr)
 }
 
 func notConfirmed(r Receipt) error {
 	return fmt.Errorf("%w: %d have confirmed it, %d have not", ErrNotConfirmed, len(r.Confirmed), len(r.Unconfirmed))
 }
 
-// seenTimeout limits the wait for this replica if ctx has no deadline.
-const seenTimeout = 5 * time.Second
+const (
+	// seenTimeout limits the wait for this replica if ctx has no deadline.
+	seenTimeout = 5 * time.Second
+	// seenPatience is how long the node in use has to deliver what another node has written.
+	seenPatience = 250 * time.Millisecond
+)
 
-// seen waits until this replica holds a write, so that the next check sees it.
-func (c *Client) seen(ctx context.Context, r Receipt) error {
+// seen waits until this replica holds a write, so that the next check sees it. If the node in use does not deliver the
+// write, the client follows the node that has taken it, at addr.
+func (c *Client) seen(ctx context.Context, r Receipt, addr string) error {
 	ctx, cancel := context.WithTimeout(ctx, seenTimeout)
 	defer cancel()
-	err := c.wait(ctx, func() bool {
-		for _, p := range r.positions {
-			if !c.core.ReachedOrigin(replication.OriginID(p.GetOrigin()), p.GetNumber()) {
-				return false
-			}
-		}
-		return true
-	})
-	if err != nil {
-		return fmt.Errorf("the write is done, but this replica does not have it yet: %w", err)
+	holds := func() bool {
+		return !slices.ContainsFunc(r.positions, func(p *revokdv1.Position) bool {
+			return !c.core.ReachedOrigin(replication.OriginID(p.GetOrigin()), p.GetNumber())
+		})
 	}
-	return nil
+	patience := c.share(ctx, seenPatience, 4)
+	for moved := false; ; {
+		step, cancel := context.WithTimeout(ctx, max(patience, time.Millisecond))
+		err := c.wait(step, holds)
+		cancel()
+		if err == nil {
+			return nil
+		}
+		if ctx.Err() != nil || errors.Is(err, ErrClosed) {
+			return fmt.Errorf("the write is done, but this replica does not have it yet: %w", err)
+		}
+		c.mu.Lock()
+		// A new session gets its time too, or writes on different nodes would keep ending each other's.
+		if v := c.visit; !moved && (v == nil || v.addr != addr && c.cfg.clock.Mono()-v.began >= patience) {
+			moved = true
+			c.move(addr)
+		}
+		c.mu.Unlock()
+	}
 }
 
 func receiptOf(m *revokdv1.Receipt) Receipt {

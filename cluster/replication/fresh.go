@@ -159,15 +159,18 @@ func (r *Replica) receiveVoters(p *peer, f *reader) {
 		return
 	}
 	r.out.Acks, r.out.Views = true, true
-	// Nodes agree on their voters among themselves. A client follows the peer that knows the latest configuration.
-	if !r.cfg.Client || v.Hash == r.voters.Hash || v.Number < r.voters.Number {
+	if !r.cfg.Client { // nodes agree on their voters among themselves
 		f.take(len(f.b))
 		return
 	}
 	for range n {
 		v.Names = append(v.Names, f.string(maxName))
 	}
-	if f.err == nil {
+	if f.err != nil {
+		return
+	}
+	// A client follows the peer that knows the latest configuration. Only its host can go back to an earlier one.
+	if p.voters = v; v.Hash != r.voters.Hash && v.Number >= r.voters.Number {
 		r.setVoters(v, false)
 	}
 }

@@ -44,6 +44,7 @@ type peer struct {
 	// The voters under which the peer acknowledges and answers, and what it was told about ours.
 	hash, toldHash   uint64
 	votes, toldVotes bool
+	voters           Voters // the whole list of the peer; only a client keeps it
 
 	toldKeys  uint64 // version of our keys that the peer was last sent
 	knowsKeys bool   // the peer understands frameKeys

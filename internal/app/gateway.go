@@ -195,7 +195,7 @@ func (f *follower) reload(context.Context) error {
 	return err
 }
 
-// Intervals and limits for a replica that finds no node.
+// Intervals and limits for a replica whose cluster has a new key.
 const (
 	lookEvery  = 10 * time.Second
 	renewAfter = 3 // failed looks in a row
@@ -221,7 +221,8 @@ func (f *follower) follow(ctx context.Context) error {
 			return nil
 		case <-look.C:
 		}
-		if alone++; replica.Status().Node != "" {
+		// A new replica lacks what the nodes have lost, so nothing but another key is a reason for one.
+		if alone++; !errors.Is(replica.Status().LastError, client.ErrKeyChanged) {
 			alone = 0
 		}
 		if alone < renewAfter {

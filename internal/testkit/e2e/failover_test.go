@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -242,9 +243,15 @@ func TestClientFailover(t *testing.T) {
 func TestClientCrowd(t *testing.T) {
 	crowd := fromEnv(t, "REVOKD_CROWD", 200)
 	f := newFleet(t, 3)
-	// All of them on n1: the others are away while they connect.
-	f.kill(f.nodes[1])
-	f.kill(f.nodes[2])
+	// All of them on n1: the others cannot be reached until n1 is killed.
+	old := addrs(f.nodes[0])[0]
+	var spread atomic.Bool
+	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if addr != old && !spread.Load() {
+			return nil, errors.New("no route")
+		}
+		return new(net.Dialer).DialContext(ctx, network, addr)
+	}
 	all := make([]*replica.Client, crowd)
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*patience)
@@ -255,7 +262,7 @@ func TestClientCrowd(t *testing.T) {
 		opening.Go(func() {
 			places <- struct{}{}
 			defer func() { <-places }()
-			c, err := replica.Open(ctx, replica.Config{Addrs: addrs(f.nodes...), ProbeEvery: 2 * time.Second})
+			c, err := replica.Open(ctx, replica.Config{Addrs: addrs(f.nodes...), ProbeEvery: 2 * time.Second, Dial: dial})
 			if err != nil {
 				t.Error(err)
 				return
@@ -276,8 +283,6 @@ func TestClientCrowd(t *testing.T) {
 		t.FailNow()
 	}
 	t.Logf("%d replicas connected to one node after %v", crowd, time.Since(began).Round(time.Millisecond))
-	f.start(f.nodes[1])
-	f.start(f.nodes[2])
 	on := func(addr string) (n, fresh int, bytes uint64) {
 		for _, c := range all {
 			s := c.Status()
@@ -291,7 +296,6 @@ func TestClientCrowd(t *testing.T) {
 		}
 		return n, fresh, bytes
 	}
-	old := addrs(f.nodes[0])[0]
 	n, _, _ := on(old)
 	if n < crowd*9/10 {
 		for _, c := range all {
@@ -314,6 +318,7 @@ func TestClientCrowd(t *testing.T) {
 	loadCtx, stop := context.WithCancel(t.Context())
 	var work sync.WaitGroup
 	_, _, before := on(old)
+	spread.Store(true)
 	f.kill(f.nodes[0])
 	began = time.Now()
 	work.Go(func() { l.run(loadCtx, f, 0, time.Millisecond) })

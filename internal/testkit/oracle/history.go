@@ -1,0 +1,125 @@
+package oracle
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+// Writer is a credential.
+type Writer struct {
+	Name  string
+	Grant Claims
+}
+
+// The writers without grants.
+var (
+	Admin       = Writer{Name: "admin"}
+	Application = Writer{Name: "application"}
+)
+
+// Step is a write or a login.
+type Step struct {
+	Request  *Request
+	Writer   Writer
+	Provider string // the issuer that sends the request as an event, in the place of a writer
+	Repeats  *Step  // the event that is sent again
+	AtOnce   bool   // the next step does not wait for this one
+
+	Login func(now time.Time) *Token
+}
+
+// Story is a part of a history, about people of its own. In one long story nearly every token would soon be revoked.
+type Story struct {
+	Tokens []*Token // that exist at its beginning
+	Steps  []*Step
+}
+
+// History is a row of stories on one cluster. Only its times depend on anything but the seed.
+type History struct {
+	Model   *Model // without requests: the driver adds those that the nodes acknowledge
+	Writers []Writer
+	stories []*story
+}
+
+// NewHistory returns the history of a seed. The nodes of an odd seed have an issuers file, and those of an even seed
+// have one secret.
+func NewHistory(seed uint64, stories int) *History {
+	h := &History{Model: &Model{}, Writers: []Writer{Admin, Application}}
+	if seed%2 == 1 {
+		h.Model.UserClaims = map[string]string{entra: "oid"}
+		for _, f := range frameworks {
+			if !slices.Contains(h.Model.Issuers, f.issuer) {
+				h.Model.Issuers = append(h.Model.Issuers, f.issuer)
+			}
+		}
+	}
+	for n := range stories {
+		s := &story{Rand: rand.New(rand.NewPCG(seed, uint64(n))), model: h.Model, number: n, left: stories - n - 1}
+		s.frameworks = []framework{pick(s, multiTenant...), pick(s, frameworks...)}
+		iss := s.frameworks[0].issuer
+		s.limited = []Writer{
+			{s.own("tenant"), Claims{"iss": iss, "tenant_id": s.own("acme")}},
+			{s.own("issuer"), Claims{"iss": iss}},
+		}
+		h.Writers, h.stories = append(h.Writers, s.limited...), append(h.stories, s)
+	}
+	return h
+}
+
+// Story returns story number n, which begins now.
+func (h *History) Story(n int, now time.Time) Story {
+	s := h.stories[n]
+	s.begin = now.Truncate(time.Second)
+	s.people()
+	for range 6 + s.IntN(6) {
+		s.step()
+	}
+	for i, step := range s.Steps[1:] {
+		// Revocations mean the same in any order. Blocks and withdrawals do not.
+		if before := s.Steps[i]; before.revokes() && step.revokes() && step.Repeats == nil {
+			before.AtOnce = s.oneIn(4)
+		}
+	}
+	return s.Story
+}
+
+func (s *Step) revokes() bool { return s.Request != nil && s.Request.Action == Revoke }
+
+// story makes a Story.
+type story struct {
+	Story
+	*rand.Rand
+	model        *Model
+	number, left int // stories before and after it
+	begin        time.Time
+	frameworks   []framework
+	limited      []Writer
+	devices      []device
+	made         int // tokens
+}
+
+// device is where a user has logged in.
+type device struct {
+	framework
+	claims Claims
+	tokens []*Token
+}
+
+func pick[T any](s *story, from ...T) T { return from[s.IntN(len(from))] }
+
+func (s *story) oneIn(n int) bool { return s.IntN(n) == 0 }
+
+// own returns a name that no other story has.
+func (s *story) own(name string) string { return fmt.Sprintf("%s-%d", name, s.number) }
+
+func (s *story) uuid() string {
+	return fmt.Sprintf("%08x-%04x-4%03x-a%03x-%012x",
+		s.Uint32(), s.IntN(1<<16), s.IntN(1<<12), s.IntN(1<<12), s.Int64N(1<<48))
+}
+
+// date returns one of a few moments of the last minutes, so that tokens and cutoffs often have the same one.
+func (s *story) date() time.Time {
+	return s.begin.Add(time.Duration(-30*(1+s.IntN(5))+pick(s, 0, 0, 0, 1, -1)) * time.Second)
+}

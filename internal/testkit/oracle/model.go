@@ -1,0 +1,294 @@
+// Package oracle is a model of what the manual promises, and makes seeded histories to hold real nodes against it.
+//
+// The model keeps every request as it was given, and reads all of them for each question. It is written from the
+// manual and imports nothing of the product, so it does not share the product's mistakes. If the two differ, correct
+// the product or the manual first. TestOracle in internal/testkit/e2e plays the histories.
+package oracle
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Role is what a claim says about a token.
+type Role string
+
+// The roles of docs/api/who.md.
+const (
+	User    Role = "user"
+	Session Role = "session"
+	Client  Role = "client"
+	Tenant  Role = "tenant"
+)
+
+// roleClaims has those claims of each role that the histories use. The first one that a token has counts.
+var roleClaims = map[Role][]string{
+	User:    {"sub", "user_id", "userId", "id", "nameid"},
+	Session: {"sid", "session_id", "origin_jti"},
+	Client:  {"client_id", "azp", "appid"},
+	Tenant:  {"tenant_id", "tid", "org_id"},
+}
+
+// KeyClaim is the name of the signing key in a match.
+const KeyClaim = "header.kid"
+
+// Claims has texts, integers and lists of texts. In a match, "iss" with an empty text means tokens without iss.
+type Claims map[string]any
+
+// Span is a moment that is only known to lie between two others.
+type Span struct{ From, To time.Time }
+
+// At returns the span of a moment that is known.
+func At(t time.Time) Span { return Span{t, t} }
+
+// Token is a token as its issuer made it.
+type Token struct {
+	Name    string // for reports
+	Claims  Claims // with KeyClaim, if the header has a kid
+	Issued  Span
+	Text    string
+	Expired bool
+}
+
+// Issuer returns iss, or an empty text.
+func (t *Token) Issuer() string {
+	iss, _ := t.Claims["iss"].(string)
+	return iss
+}
+
+// Action is the method of a request.
+type Action string
+
+// The actions.
+const (
+	Revoke   Action = "revoke"
+	Block    Action = "block"
+	Unblock  Action = "unblock"
+	Withdraw Action = "withdraw"
+)
+
+// Keep has one of its fields.
+type Keep struct {
+	Token        *Token
+	Session, JTI string
+}
+
+// Request is a write. It names either a token with a scope, or Who and Match.
+type Request struct {
+	Action Action
+	Grant  Claims // of the writer; nil: the writer is not limited
+
+	Token *Token
+	Scope Role // empty: the token itself
+	Who   map[Role]string
+	Match Claims
+
+	Before  Span   // the stated cutoff; zero: none
+	Below   string // the compared claim; empty: none
+	Version int64  // what it is compared with. In a withdrawal: the threshold that remains, or 0
+	Keeps   []Keep
+
+	Made Span // from the call to its answer
+}
+
+// Model has the settings of the nodes, and the requests that they have acknowledged.
+type Model struct {
+	Issuers    []string          // nil: the nodes have one secret, and take all tokens for those of one issuer
+	UserClaims map[string]string // user_claim, by issuer
+	Requests   []*Request
+}
+
+// ClaimOf returns the claim that has a role in a token, or an empty text.
+func (m *Model) ClaimOf(t *Token, role Role) string {
+	if name := m.UserClaims[t.Issuer()]; name != "" && role == User {
+		return name
+	}
+	for _, name := range roleClaims[role] {
+		if t.Claims[name] != nil {
+			return name
+		}
+	}
+	return ""
+}
+
+// ID returns the user, session, client or tenant of a token, or an empty text.
+func (m *Model) ID(t *Token, role Role) string {
+	if value := t.Claims[m.ClaimOf(t, role)]; value != nil {
+		return fmt.Sprint(value)
+	}
+	return ""
+}
+
+// spelled returns one spelling for all that are one value: 1 and "1", and a UUID in small and in capital letters.
+func spelled(value any) string {
+	text := fmt.Sprint(value)
+	if len(text) == 36 && strings.Count(text, "-") == 4 {
+		return strings.ToLower(text)
+	}
+	return text
+}
+
+// has reports whether a token has all claims of a match. A list has each of its members.
+func (m *Model) has(t *Token, match Claims) bool {
+	for name, want := range match {
+		value := t.Claims[name]
+		if name == "iss" {
+			value = t.Issuer()
+		}
+		if list, ok := value.([]string); ok {
+			if !slices.Contains(list, spelled(want)) {
+				return false
+			}
+		} else if value == nil || spelled(value) != spelled(want) {
+			return false
+		}
+	}
+	return true
+}
+
+// isToken reports whether t is the token that a request has shown.
+func isToken(t, shown *Token) bool {
+	if jti := shown.Claims["jti"]; jti != nil {
+		return t.Claims["jti"] == jti
+	}
+	return t.Text == shown.Text
+}
+
+// names reports whether a request is about a token, whatever its rule then says.
+func (m *Model) names(r *Request, t *Token) bool {
+	switch {
+	case !m.has(t, r.Grant) || !m.has(t, r.Match):
+		return false
+	case r.Token == nil:
+		for role, id := range r.Who {
+			if spelled(m.ID(t, role)) != spelled(id) {
+				return false
+			}
+		}
+		return true
+	case m.Issuers != nil && t.Issuer() != r.Token.Issuer():
+		return false
+	case r.Scope == "":
+		return isToken(t, r.Token)
+	}
+	return spelled(m.ID(t, r.Scope)) == spelled(m.ID(r.Token, r.Scope))
+}
+
+// Cutoff reports whether a request ends the tokens that were issued before some time.
+func (r *Request) Cutoff() bool {
+	forGood := r.Token != nil && r.Scope != User || r.Who[Session] != "" || r.Match["jti"] != nil ||
+		r.Match[KeyClaim] != nil
+	return r.Action == Revoke && r.Below == "" && (!forGood || r.Before != Span{})
+}
+
+// Keeps reports whether a request asks to exempt a token from its own cutoff.
+func (m *Model) Keeps(r *Request, t *Token) bool {
+	return slices.ContainsFunc(r.Keeps, func(k Keep) bool { return m.spares(k, t) })
+}
+
+func (m *Model) spares(k Keep, t *Token) bool {
+	switch {
+	case k.JTI != "":
+		return t.Claims["jti"] == k.JTI
+	case k.Session != "":
+		return m.ID(t, Session) == k.Session
+	case m.ID(k.Token, Session) != "":
+		return m.ID(t, Session) == m.ID(k.Token, Session)
+	}
+	return isToken(t, k.Token)
+}
+
+// kept says whether request number i has kept a token. A token that has expired or is revoked keeps nothing.
+func (m *Model) kept(i int, t *Token) (kept truth) {
+	r := m.Requests[i]
+	for _, k := range r.Keeps {
+		switch {
+		case !m.spares(k, t):
+		case k.Token == nil:
+			return yes
+		case !k.Token.Expired:
+			kept = max(kept, yes-m.endedBefore(r, k.Token))
+		}
+	}
+	return kept
+}
+
+// endedBefore says whether a token was revoked when a node got a request.
+func (m *Model) endedBefore(r *Request, t *Token) (ended truth) {
+	then := *m
+	then.Requests = slices.DeleteFunc(slices.Clone(m.Requests), func(other *Request) bool {
+		return other == r || earlier(other.Made, r.Made) == no
+	})
+	for i, other := range then.Requests {
+		ended = max(ended, min(then.ends(i, t), earlier(other.Made, r.Made)))
+	}
+	return ended
+}
+
+// sameMatch reports whether two requests name the same tokens in the same way.
+func sameMatch(a, b *Request) bool {
+	return maps.EqualFunc(a.Who, b.Who, func(x, y string) bool { return spelled(x) == spelled(y) }) &&
+		maps.EqualFunc(a.Match, b.Match, func(x, y any) bool { return spelled(x) == spelled(y) })
+}
+
+// truth is maybe where the answer depends on a moment that only the node knows.
+type truth int
+
+const (
+	no truth = iota
+	maybe
+	yes
+)
+
+func earlier(a, b Span) truth {
+	switch {
+	case a.To.Before(b.From):
+		return yes
+	case a.From.Before(b.To):
+		return maybe
+	}
+	return no
+}
+
+// ends says whether request number i ends a token. Each request is judged by itself. Only an unblock or a withdrawal
+// of the same match changes it afterwards.
+func (m *Model) ends(i int, t *Token) truth {
+	r := m.Requests[i]
+	if r.Action == Unblock || r.Action == Withdraw || !m.names(r, t) {
+		return no
+	}
+	threshold := r.Version
+	for _, later := range m.Requests[i+1:] {
+		undoes := r.Action == Block && later.Action == Unblock || r.Action == Revoke && later.Action == Withdraw
+		if undoes && later.Below == r.Below && sameMatch(r, later) {
+			if later.Version == 0 {
+				return no
+			}
+			threshold = min(threshold, later.Version)
+		}
+	}
+	switch version, ok := t.Claims[r.Below].(int64); {
+	case r.Below != "" && ok && version >= threshold:
+		return no
+	case r.Cutoff() && r.Before != Span{}:
+		return min(earlier(t.Issued, r.Before), yes-m.kept(i, t))
+	case r.Cutoff():
+		return min(earlier(t.Issued, r.Made), yes-m.kept(i, t))
+	}
+	return yes
+}
+
+// Granted reports whether a request lies within the grant of its writer.
+func (m *Model) Granted(r *Request) bool {
+	if r.Token != nil {
+		return m.has(r.Token, r.Grant)
+	}
+	named := maps.Clone(r.Match)
+	for role, id := range r.Who {
+		named[roleClaims[role][0]] = id
+	}
+	return m.has(&Token{Claims: named}, r.Grant)
+}

@@ -1,0 +1,156 @@
+package oracle
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+)
+
+// Question is a token, and what a caller tells about it. Without further fields, the caller shows the whole token.
+type Question struct {
+	Token  *Token
+	NoText bool // only claims or payload
+	NoKey  bool // and no key id either
+	IDs    *IDs // only these
+}
+
+// IDs is a question in the way of REVOKD.CHECK, or of a key with a jti.
+type IDs struct {
+	JTI, Issuer bool
+	Roles       []Role
+	Issued      Span
+}
+
+// Answers has the verdicts that the manual allows, and the requests that forbid Active.
+type Answers struct {
+	Active, Revoked, Unknown bool
+	Because                  []*Request
+}
+
+// Ask returns the right answers to a question.
+func (m *Model) Ask(q Question) Answers {
+	a, sure := Answers{Active: true}, false
+	told := m.told(q)
+	for i, r := range m.Requests {
+		ended, open := no, no
+		for _, t := range told {
+			ended = max(ended, m.ends(i, t))
+			open = max(open, m.leftOpen(i, q, t))
+		}
+		if q.NoText && m.revokesTwin(r, q.Token) {
+			ended = max(ended, maybe)
+		} else if q.NoText && m.keepsTwin(r, q.Token) {
+			ended = min(ended, maybe)
+		}
+		// What the question leaves open, the token decides: it must not pass if it is revoked.
+		hidden := min(open, m.ends(i, q.Token))
+		a.Revoked = a.Revoked || ended != no || hidden != no
+		a.Unknown = a.Unknown || open != no
+		sure = sure || ended == yes
+		if ended == yes || hidden == yes {
+			a.Active, a.Because = false, append(a.Because, r)
+		}
+	}
+	a.Unknown = a.Unknown && (!sure || len(told) > 1)
+	return a
+}
+
+// told returns the tokens that a question describes. Ids without an issuer stand for a token of each issuer.
+func (m *Model) told(q Question) (all []*Token) {
+	if q.IDs == nil {
+		t := *q.Token
+		if q.NoKey {
+			t.Claims = maps.Clone(t.Claims)
+			delete(t.Claims, KeyClaim)
+		}
+		return []*Token{&t}
+	}
+	issuers := m.Issuers
+	if q.IDs.Issuer {
+		issuers = []string{q.Token.Issuer()}
+	} else if issuers == nil {
+		issuers = []string{""}
+	}
+	for _, iss := range issuers {
+		t := &Token{Claims: Claims{"iss": iss}, Issued: q.IDs.Issued}
+		if q.IDs.JTI {
+			t.Claims["jti"] = q.Token.Claims["jti"]
+		}
+		for _, role := range q.IDs.Roles {
+			t.Claims[cmp.Or(m.ClaimOf(t, role), roleClaims[role][0])] = m.ID(q.Token, role)
+		}
+		all = append(all, t)
+	}
+	return all
+}
+
+// leftOpen says whether request number i would end t if t had something about which the question is silent: the
+// signing key, or a claim of the writer's grant. Only then may the verdict be Unknown.
+func (m *Model) leftOpen(i int, q Question, t *Token) truth {
+	r, unsaid, limit := m.Requests[i], Claims{}, yes
+	if kid := r.Match[KeyClaim]; kid != nil && (q.NoKey || q.IDs != nil) {
+		unsaid[KeyClaim] = kid
+		limit = earlier(t.Issued, r.Made)
+		if q.IDs != nil {
+			limit = min(limit, maybe) // ids need not be those of a signed token
+		}
+	}
+	if q.IDs != nil && r.narrow() {
+		if tenant := r.Grant["tenant_id"]; tenant != nil && !slices.Contains(q.IDs.Roles, Tenant) {
+			unsaid["tenant_id"] = tenant
+		}
+		for _, named := range []Claims{r.Match, r.Grant} {
+			if iss := named["iss"]; iss != nil && m.Issuers == nil && !q.IDs.Issuer {
+				unsaid["iss"] = iss
+			}
+		}
+	}
+	if len(unsaid) == 0 {
+		return no
+	}
+	whole := *t
+	whole.Claims = maps.Clone(t.Claims)
+	maps.Copy(whole.Claims, unsaid)
+	if r.Action == Revoke { // keeps and withdrawals do not make the question complete
+		bare := *r
+		bare.Keeps = nil
+		m, i = &Model{m.Issuers, m.UserClaims, []*Request{&bare}}, 0
+	}
+	return min(limit, m.ends(i, &whole))
+}
+
+// narrow reports whether a request names more than an issuer and a tenant.
+func (r *Request) narrow() bool {
+	names := len(r.Who) + len(r.Match)
+	for _, wide := range []bool{r.Who[Tenant] != "", r.Match["iss"] != nil} {
+		if wide {
+			names--
+		}
+	}
+	return names > 0 || r.Token != nil
+}
+
+// twins reports whether only their texts can tell two tokens apart: both lack a jti, are of one user, and begin and end
+// in the same second.
+func (m *Model) twins(a, b *Token) bool {
+	return a != nil && a.Claims["jti"] == nil && b.Claims["jti"] == nil && a.Issued.From.Unix() == b.Issued.From.Unix() &&
+		(m.Issuers == nil || a.Issuer() == b.Issuer()) && spelled(m.ID(a, User)) == spelled(m.ID(b, User))
+}
+
+func (m *Model) revokesTwin(r *Request, t *Token) bool { return r.Scope == "" && m.twins(r.Token, t) }
+
+func (m *Model) keepsTwin(r *Request, t *Token) bool {
+	return slices.ContainsFunc(r.Keeps, func(k Keep) bool { return m.twins(k.Token, t) && m.ID(k.Token, Session) == "" })
+}
+
+// Concerning returns the requests that name a token, or a part of what a question tells about it.
+func (m *Model) Concerning(q Question) (all []*Request) {
+	told := append(m.told(q), q.Token)
+	for i, r := range m.Requests {
+		if m.revokesTwin(r, q.Token) ||
+			slices.ContainsFunc(told, func(t *Token) bool { return m.names(r, t) || m.leftOpen(i, q, t) != no }) {
+			all = append(all, r)
+		}
+	}
+	return all
+}

@@ -1,0 +1,86 @@
+package oracle
+
+import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"time"
+)
+
+const (
+	// Secret signs the tokens of all issuers.
+	Secret = "the secret of the oracle's issuers, of 32 bytes or more"
+	// Lifetime is that of all tokens.
+	Lifetime = time.Hour
+
+	entra = "https://login.entra.test/acme/v2.0"
+)
+
+// framework says which claims the tokens of one kind have. An empty name stands for a claim that they lack.
+type framework struct {
+	issuer                        string
+	user, session, client, tenant string
+	numbers                       bool // ids that are numbers stand as numbers
+	jti, kid, groups, version     bool
+	noIat                         bool
+}
+
+// multiTenant are the frameworks that limited writers have a grant for.
+var multiTenant = []framework{
+	{ // Keycloak
+		issuer: "https://keycloak.test/realms/shop", user: "sub", session: "sid", client: "azp", tenant: "tenant_id",
+		jti: true, kid: true, groups: true,
+	},
+	{ // an application's own login
+		issuer: "https://shop.test", user: "sub", session: "sid", client: "client_id", tenant: "tenant_id",
+		jti: true, kid: true, groups: true, version: true,
+	},
+	{issuer: "https://nest.test", user: "userId", tenant: "tenant_id", numbers: true, version: true},
+	{issuer: "https://supabase.test/auth/v1", user: "sub", session: "session_id", tenant: "tenant_id", kid: true},
+	{issuer: "https://dotnet.test", user: "nameid", tenant: "tenant_id", jti: true, groups: true},
+}
+
+var frameworks = append([]framework{
+	{issuer: "https://auth0.test/", user: "sub", client: "azp", tenant: "org_id", kid: true},
+	{issuer: entra, user: "oid", session: "sid", client: "appid", tenant: "tid", kid: true, groups: true},
+	{issuer: "https://cognito.test/pool", user: "sub", session: "origin_jti", client: "client_id", jti: true, kid: true},
+	{issuer: "https://laravel.test/api/login", user: "sub", numbers: true, jti: true},
+	{user: "user_id", numbers: true, jti: true, version: true}, // Django with Simple JWT
+	{user: "id", numbers: true}, // Express with jsonwebtoken
+	{user: "sub", noIat: true},  // FastAPI with PyJWT
+}, multiTenant...)
+
+// Sign returns a JWT with these claims. KeyClaim goes into the header.
+func Sign(typ string, claims Claims) string {
+	header, payload := Claims{"alg": "HS256", "typ": typ}, maps.Clone(claims)
+	if kid := claims[KeyClaim]; kid != nil {
+		header["kid"] = kid
+		delete(payload, KeyClaim)
+	}
+	part := func(c Claims) string {
+		b, _ := json.Marshal(c) // texts, numbers, and lists and maps of them
+		return base64.RawURLEncoding.EncodeToString(b)
+	}
+	text := part(header) + "." + part(payload)
+	mac := hmac.New(sha256.New, []byte(Secret))
+	mac.Write([]byte(text))
+	return text + "." + base64.RawURLEncoding.EncodeToString(mac.Sum(nil))
+}
+
+// issue gives a token its times and its text. A time that is no whole second becomes an iat with a fraction.
+func (f framework) issue(t *Token, at time.Time) {
+	switch {
+	case f.noIat:
+		at = at.Truncate(time.Second)
+	case at.Nanosecond() == 0:
+		t.Claims["iat"] = at.Unix()
+	default:
+		at = at.Truncate(time.Millisecond)
+		t.Claims["iat"] = json.Number(fmt.Sprintf("%d.%03d", at.Unix(), at.UnixMilli()%1000))
+	}
+	t.Claims["exp"] = at.Add(Lifetime).Unix()
+	t.Issued, t.Text = At(at), Sign("JWT", t.Claims)
+}

@@ -9,9 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/netip"
 	"net/url"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -21,7 +19,6 @@ import (
 
 	"github.com/revokd/revokd/internal/app"
 	"github.com/revokd/revokd/internal/bearer"
-	"github.com/revokd/revokd/internal/clock"
 	"github.com/revokd/revokd/internal/pki"
 	"github.com/revokd/revokd/internal/textfile"
 	"github.com/revokd/revokd/internal/transport"
@@ -37,7 +34,7 @@ const maxAnswer = 16 << 20
 // clientFlags adds the flags of all commands that talk to a node.
 func (c *cli) clientFlags(cmd *cobra.Command) {
 	cmd.Flags().SortFlags = false // in the order of the calls
-	cmd.Flags().StringVar(&c.addr, "addr", "", "URL or host:port of the node (env REVOKD_ADDR, default the node that REVOKD_CONFIG configures, else "+defaultAddr+")")
+	cmd.Flags().StringVar(&c.addr, "addr", "", "URL or host:port of the node (env REVOKD_ADDR, default the nodes of REVOKD_URL or REVOKD_CONFIG, else "+defaultAddr+")")
 	fileVar(cmd.Flags(), &c.tls.ca, "tls-ca", "", "file with the authority of the cluster; it turns on TLS (env REVOKD_TLS_CA)")
 	fileVar(cmd.Flags(), &c.tls.cert, "tls-cert", "", "file with your certificate, whose role says what you may do (env REVOKD_TLS_CERT)")
 	fileVar(cmd.Flags(), &c.tls.key, "tls-key", "", "file with the key of the certificate (env REVOKD_TLS_KEY)")
@@ -60,55 +57,10 @@ func (c *cli) agentHere() *app.AgentConfig {
 		c.here = &app.AgentConfig{}
 	case a.settings.sources["api-addr"] == fromDefault:
 		c.here.APIAddr = ""
+	case a.settings.sources["api-addr"] != variable("api-addr"): // the variable names one node
+		c.otherNodes = a.settings.otherNodes
 	}
 	return c.here
-}
-
-// addrHere returns the address of the agent in the same environment.
-func (c *cli) addrHere() string {
-	host, port, err := net.SplitHostPort(c.agentHere().APIAddr)
-	if err != nil || port == "0" {
-		return defaultAddr
-	}
-	if ip, err := netip.ParseAddr(host); host == "" || err == nil && ip.IsUnspecified() {
-		host = "127.0.0.1"
-	}
-	return net.JoinHostPort(host, port)
-}
-
-// baseURL returns the URL of the node from the flag, else from REVOKD_ADDR, else the default.
-func (c *cli) baseURL() (string, error) {
-	addr, source := c.addr, "--addr"
-	if addr == "" {
-		if addr = c.getenv("REVOKD_ADDR"); addr == "" {
-			addr = c.addrHere()
-		}
-		source = "REVOKD_ADDR"
-	}
-	addr = strings.Trim(addr, ` "'`)
-	if _, err := strconv.ParseUint(addr, 10, 16); err == nil {
-		addr = "127.0.0.1:" + addr
-	}
-	ca := c.tlsConfig().CA
-	if !strings.Contains(addr, "://") && ca != "" {
-		addr = "https://" + addr
-	} else if !strings.Contains(addr, "://") {
-		addr = "http://" + addr
-	}
-	u, err := url.Parse(addr)
-	switch {
-	case err != nil || u.Hostname() == "" || u.User != nil || u.RawQuery != "" || u.Fragment != "" || strings.ContainsAny(u.Host, ",; ") || strings.HasPrefix(u.Path, "//"):
-		return "", usagef("%s: malformed: want a URL such as %s, or host:port", source, defaultAddr)
-	case u.Scheme != "http" && u.Scheme != "https":
-		return "", usagef("%s: malformed: scheme %q: want http or https", source, u.Scheme)
-	case u.Scheme == "https" && ca == "":
-		return "", usagef("--tls-ca: missing: https needs the file with the authority of the cluster (or REVOKD_TLS_CA)")
-	case u.Scheme == "http" && c.tls != tlsFiles{}:
-		return "", usagef("%s: conflict: http has no TLS; use https, or only host:port", source)
-	case u.Port() == "":
-		u.Host = net.JoinHostPort(u.Hostname(), "7950")
-	}
-	return strings.TrimSuffix(u.String(), "/"), nil
 }
 
 func (c *cli) getenv(name string) string {
@@ -120,40 +72,30 @@ func (c *cli) getenv(name string) string {
 	return ""
 }
 
-// tlsFiles are the flags for TLS.
-type tlsFiles struct{ ca, cert, key string }
-
-// tlsConfig returns the files for TLS. Each flag wins over its variable, and the variable over the file of REVOKD_CONFIG.
-func (c *cli) tlsConfig() pki.Config {
-	here := c.agentHere().TLS
-	return pki.Config{
-		CA: cmp.Or(c.tls.ca, c.getenv("REVOKD_TLS_CA"), here.CA), Cert: cmp.Or(c.tls.cert, c.getenv("REVOKD_TLS_CERT"), here.Cert),
-		Key: cmp.Or(c.tls.key, c.getenv("REVOKD_TLS_KEY"), here.Key), Clock: clock.System(),
-	}
-}
-
-// httpClient returns a client for the node, and its URL.
+// httpClient returns a client for a node, and its URL. Of several nodes it takes one that is ready.
 func (c *cli) httpClient() (client *http.Client, base string, err error) {
-	if base, err = c.baseURL(); err != nil {
+	n, err := c.findNodes()
+	if err != nil {
 		return nil, "", err
 	}
 	var cfg *tls.Config
-	if strings.HasPrefix(base, "https:") {
-		source, err := pki.Load(c.tlsConfig())
+	if n.current().Scheme == "https" {
+		source, err := pki.Load(n.tls)
 		if err != nil {
 			return nil, "", fmt.Errorf("--tls-ca, --tls-cert, --tls-key: %w", err)
 		}
 		cfg = source.ClientConfig("")
 	}
-	client = &http.Client{Transport: telling{transport.New(cfg, nil)}}
+	token := n.token
 	if path := cmp.Or(c.bearer, c.getenv("REVOKD_TOKEN_FILE")); path != "" {
-		token, err := bearer.ReadFile(path)
-		if err != nil {
+		if token, err = bearer.ReadFile(path); err != nil {
 			return nil, "", fmt.Errorf("--token-file: %w", err)
 		}
-		client.Transport = &bearer.Transport{Base: client.Transport, Token: token}
 	}
-	return client, base, nil
+	conn := transport.New(cfg, nil)
+	n.begin(conn, c.timeout)
+	base, err = c.baseURL()
+	return &http.Client{Transport: toNodeInUse{&bearer.Transport{Base: telling{conn}, Token: token}, n}}, base, err
 }
 
 // likely is the probable reason for an error. It was found out afterwards, so the failed call may have come further.
@@ -197,20 +139,25 @@ var retries = []time.Duration{50 * time.Millisecond, 200 * time.Millisecond, 800
 type method[Req, Res any] func(context.Context, *connect.Request[Req]) (*connect.Response[Res], error)
 
 // call calls a method. While the node is unavailable, it repeats the same request a few times. A repeated write changes nothing, because it carries an
-// idempotency key.
+// idempotency key. Only one node knows that key, so a write goes to another node only if no attempt has been begun.
 func call[Req, Res any](ctx context.Context, c *cli, m method[Req, Res], req *Req) (*Res, error) {
 	if c.timeout <= 0 {
 		return nil, usagef("--timeout: out of range: more than 0")
 	}
+	if c.nodes.several() && isForOneNode(req) {
+		return nil, usagef("--addr: missing: this changes one node, and the settings name several")
+	}
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
 	arrived := false // the request may have arrived
+	begun := false   // a node may have carried it out
 	var whole error  // the last error that was not a timeout; it gives the reason
 	for attempt := 0; ; attempt++ {
 		res, err := m(ctx, connect.NewRequest(req))
 		if err == nil {
 			return res.Msg, nil
 		}
+		begun = begun || !turnedAway(err) && !notDialed(err)
 		if ctx.Err() == nil || whole == nil {
 			whole = err
 		}
@@ -222,9 +169,15 @@ func call[Req, Res any](ctx context.Context, c *cli, m method[Req, Res], req *Re
 		if again {
 			select {
 			case <-time.After(retries[attempt]):
+				if c.nodes.several() && (!begun || changesNothing(req)) {
+					c.nodes.moveOn(ctx, c.timeout)
+				}
 				continue
 			case <-ctx.Done():
 			}
+		}
+		if c.nodes.several() && !begun && notDialed(err) {
+			return nil, fmt.Errorf("nobody listens at any of the %d addresses: %s", len(c.nodes.urls), rootCause(err))
 		}
 		err = c.explainFailure(err)
 		if arrived {
@@ -232,6 +185,12 @@ func call[Req, Res any](ctx context.Context, c *cli, m method[Req, Res], req *Re
 		}
 		return nil, err
 	}
+}
+
+// notDialed reports whether a call has failed before there was a connection.
+func notDialed(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "dial"
 }
 
 // noHandshake reports whether one side has refused the other's certificate. Then no request was sent, or none was read.
@@ -275,6 +234,9 @@ func (c *cli) explainFailure(err error) error {
 	case errors.As(err, &remote) && connect.IsWireError(err):
 		return err
 	case errors.Is(err, bearer.ErrPlaintext):
+		if c.nodes.token != "" {
+			return fmt.Errorf("%s: REVOKD_URL: not allowed: %w", base, bearer.ErrPlaintext)
+		}
 		return fmt.Errorf("%s: --token-file: not allowed: %w (--tls-ca)", base, bearer.ErrPlaintext)
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return fmt.Errorf("nobody listens at %s: is `revokd agent` running there? (--addr or REVOKD_ADDR names the node)", base)

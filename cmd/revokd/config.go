@@ -15,6 +15,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/revokd/revokd/internal/app"
+	"github.com/revokd/revokd/internal/nodeurl"
 	"github.com/revokd/revokd/internal/textfile"
 )
 
@@ -24,7 +25,10 @@ const (
 )
 
 // notFlags are variables for other commands and for test builds.
-var notFlags = []string{"REVOKD_ADDR", "REVOKD_FAULTS"}
+var notFlags = []string{"REVOKD_ADDR", "REVOKD_FAULTS", nodeurl.Variable, nodeurl.FileVariable}
+
+// otherNodesKey is the only key of a file that is no flag. It lists the nodes that commands ask besides api-addr.
+const otherNodesKey = "other-nodes"
 
 // Sources of a setting. The first one that has the setting wins.
 const (
@@ -37,6 +41,8 @@ type settings struct {
 	flags   []*pflag.Flag
 	sources map[string]string // by flag; set by resolve
 	unknown []string          // variables that match no flag
+
+	otherNodes []string // see otherNodesKey
 }
 
 // resolve sets the flags that were not given on the command line: from the environment, else from the file of --config. An unknown variable may belong to
@@ -149,6 +155,14 @@ func (s *settings) read(cmd *cobra.Command, path string, b []byte) error {
 	seen := map[string]bool{}
 	for i := 0; i < len(root.Content); i += 2 {
 		key, value := root.Content[i], root.Content[i+1]
+		if key.Value == otherNodesKey {
+			more, err := scalars(value, true)
+			if err != nil {
+				return fmt.Errorf("line %d: %s: %w", value.Line, otherNodesKey, err)
+			}
+			s.otherNodes = append(s.otherNodes, more...)
+			continue
+		}
 		at := slices.IndexFunc(s.flags, func(f *pflag.Flag) bool { return f.Name == key.Value && f.Name != "config" })
 		switch {
 		case at < 0:

@@ -54,7 +54,8 @@ remove the old one and reload again.`,
 func (c *cli) credentialsNewCommand() *cobra.Command {
 	var name, out string
 	var role roleFlag
-	var issuers, grants []string
+	var issuers, grants, addrs []string
+	var asURL bool
 	var rate, records int
 	var actions admission.Actions
 	expires := duration{}
@@ -63,10 +64,15 @@ func (c *cli) credentialsNewCommand() *cobra.Command {
 		Short: "Make a bearer token and its entry",
 		Long: `Make a bearer token from 256 random bits. The command prints it once to stderr, or writes it to the
 file of --out, and does not store it anywhere else. The entry for the token goes to stdout. Put it
-under "tokens:" in the file of --credentials on every node.`,
+under "tokens:" in the file of --credentials on every node.
+
+With --url the token comes in a URL that also has the addresses of the nodes and their authority.
+That is all that an application or a command needs, in REVOKD_URL or in the file of REVOKD_URL_FILE.
+The nodes and the authority are those that other commands would use, for example from REVOKD_CONFIG.`,
 		Example: `  revokd credentials new --name login --role writer --actions logout --issuer https://id.example
   revokd credentials new --name till --role writer --grant iss=https://id.example,tenant_id=acme --rate 50
-  revokd credentials new --name gateway --role subscriber --expires 30d --out gateway.token`,
+  revokd credentials new --name gateway --role subscriber --expires 30d --out gateway.token
+  revokd credentials new --name shop --role subscriber,writer --actions logout,block,unblock --url --out shop.url`,
 		Args: noArguments,
 		RunE: func(*cobra.Command, []string) error {
 			if role == "" {
@@ -107,7 +113,18 @@ under "tokens:" in the file of --credentials on every node.`,
 			if err != nil {
 				return err
 			}
-			return c.printToken(token, out, e, entry)
+			if !asURL {
+				if len(addrs) > 0 || c.tls.ca != "" {
+					return usagef("--addr, --tls-ca: conflict: only with --url")
+				}
+				return c.printToken(token, "", out, e, entry)
+			}
+			u, err := c.clusterURL(addrs)
+			if err != nil {
+				return err
+			}
+			u.Name, u.Token = name, token
+			return c.printToken("", u.Secret(), out, e, entry)
 		},
 	}
 	cmd.Flags().SortFlags = false
@@ -120,23 +137,27 @@ under "tokens:" in the file of --credentials on every node.`,
 	cmd.Flags().IntVar(&rate, "rate", 0, "records per second that the caller may write (default: the rate of the node)")
 	cmd.Flags().IntVar(&records, "records", 0, "live records on a node under each of these grants, from all writers that have the grant (default: only the limits of the node)")
 	cmd.Flags().Var(&expires, "expires", "how long the token is valid, at most 400d (default 90d)")
+	cmd.Flags().BoolVar(&asURL, "url", false, "give the token as a value for REVOKD_URL, with the nodes and their authority")
+	cmd.Flags().Var(&list{to: &addrs}, "addr", "with --url: host:port of a node; for several, repeat the flag or use commas")
+	fileVar(cmd.Flags(), &c.tls.ca, "tls-ca", "", "with --url: file with the authority of the cluster")
 	fileVar(cmd.Flags(), &out, "out", "", "new file for the token, with mode 0600; the token is then not printed")
 	c.outputFlag(cmd)
 	return cmd
 }
 
-// printToken prints a token once, or writes it to a file.
-func (c *cli) printToken(token, out string, e *access.TokenEntry, entry []byte) error {
+// printToken prints a token or a URL once, or writes it to a file. The other one is empty.
+func (c *cli) printToken(token, url, out string, e *access.TokenEntry, entry []byte) error {
 	if out != "" {
-		if err := atomicfile.Create(out, []byte(token+"\n")); errors.Is(err, os.ErrExist) {
+		if err := atomicfile.Create(out, []byte(token+url+"\n")); errors.Is(err, os.ErrExist) {
 			return fmt.Errorf("--out: %w: nothing is overwritten", err)
 		} else if err != nil {
 			return fmt.Errorf("--out: %w", err)
 		}
-		token = ""
+		token, url = "", ""
 	}
 	r := struct {
 		Token   string          `json:"token,omitempty"`
+		URL     string          `json:"url,omitempty"`
 		Name    string          `json:"name"`
 		SHA256  string          `json:"sha256"`
 		Role    string          `json:"role"`
@@ -145,10 +166,14 @@ func (c *cli) printToken(token, out string, e *access.TokenEntry, entry []byte) 
 		Rate    int             `json:"rate,omitempty"`
 		Records int             `json:"records,omitempty"`
 		Expiry  string          `json:"expires"`
-	}{token, e.Name, e.SHA256, e.Role, e.Grants, e.ActionNames(), e.Rate, e.Records, e.Expires}
+	}{token, url, e.Name, e.SHA256, e.Role, e.Grants, e.ActionNames(), e.Rate, e.Records, e.Expires}
 	return c.printValue(r, func(w io.Writer) {
 		if token != "" { // to stderr, because stdout may be redirected into the file of credentials
 			fmt.Fprintf(c.stderr, "%s\nThis is the token. It is not shown again. Put the following entry under tokens: in the file of --credentials.\n", token)
+		}
+		if url != "" {
+			fmt.Fprintf(c.stderr, "%s\nThis is the value of REVOKD_URL. It has the token, and is not shown again. "+
+				"Put the following entry under tokens: in the file of --credentials.\n", url)
 		}
 		_, _ = w.Write(entry)
 	})

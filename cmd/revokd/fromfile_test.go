@@ -259,7 +259,7 @@ func TestBaseURL(t *testing.T) {
 	if got, err := c.baseURL(); err != nil || got != "http://h:2" {
 		t.Errorf("%q, %v", got, err)
 	}
-	c.addr = "h:3"
+	c = &cli{environ: c.environ, addr: "h:3"}
 	if got, err := c.baseURL(); err != nil || got != "http://h:3" {
 		t.Errorf("the flag does not win: %q, %v", got, err)
 	}
@@ -290,8 +290,8 @@ func TestNodeHere(t *testing.T) {
 		{"REVOKD_API_ADDR=127.0.0.1:0", "", defaultAddr, ""},
 	} {
 		c := &cli{environ: []string{x.env}, addr: x.addr}
-		if got, err := c.baseURL(); got != x.want || err != nil || c.tlsConfig().CA != x.ca {
-			t.Errorf("%s, --addr %q: %s, %s, %v; want %s, %s", x.env, x.addr, got, c.tlsConfig().CA, err, x.want, x.ca)
+		if got, err := c.baseURL(); got != x.want || err != nil || c.tlsConfig(nil).CA != x.ca {
+			t.Errorf("%s, --addr %q: %s, %s, %v; want %s, %s", x.env, x.addr, got, c.tlsConfig(nil).CA, err, x.want, x.ca)
 		}
 	}
 }

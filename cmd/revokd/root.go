@@ -41,6 +41,9 @@ type cli struct {
 	timeout time.Duration
 	output  string
 	here    *app.AgentConfig // see agentHere
+
+	otherNodes []string // from the file of REVOKD_CONFIG; set by agentHere
+	nodes      *nodes   // see findNodes
 }
 
 // usageError is a mistake of the user. The exit code is 2.
@@ -126,7 +129,7 @@ that it names have expired.
 
 "revokd agent" runs a node. "revokd journal" and "revokd restore" work on the data of a stopped or
 running node, and "revokd ca" makes certificates. Most other commands talk to the node that --addr
-or REVOKD_ADDR names.
+or REVOKD_ADDR names, or to one of the nodes in REVOKD_URL or REVOKD_URL_FILE.
 
 Exit codes: 0 done, or the token is active; 1 error; 2 wrong usage; 3 the token is revoked; 4 unknown.`,
 		Example: `  revokd agent --dev

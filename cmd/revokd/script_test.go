@@ -199,7 +199,7 @@ func runFor(ts *testscript.TestScript, args ...string) int {
 // Files that args name are not relative, and of the environment a client's variables are there.
 func inside(ts *testscript.TestScript, args ...string) (code int, stdout string) {
 	var environ []string
-	for _, name := range []string{"HOME", "REVOKD_ADDR", "REVOKD_TLS_CA", "REVOKD_TLS_CERT", "REVOKD_TLS_KEY", "REVOKD_TOKEN_FILE"} {
+	for _, name := range []string{"HOME", "REVOKD_ADDR", "REVOKD_TLS_CA", "REVOKD_TLS_CERT", "REVOKD_TLS_KEY", "REVOKD_TOKEN_FILE", "REVOKD_URL_FILE"} {
 		v := ts.Getenv(name)
 		if v != "" && name != "REVOKD_ADDR" {
 			v = ts.MkAbs(v)

@@ -33,6 +33,7 @@ const (
 	setupGossipKey      = "gossip.key"
 	setupFingerprintKey = "fingerprint.key"
 	setupIssuers        = "issuers.json"
+	setupCredentials    = "credentials.yaml"
 	setupJWKS           = "jwks.json"
 )
 
@@ -42,8 +43,12 @@ const (
 	setupCA      = "ca"
 	setupNodes   = "nodes"
 	setupAdmin   = "admin"
+	setupApp     = "app"     // also the name of its credential
 	setupClients = "clients" // certificates from ca issue
 )
+
+// setupURL is the file in setupApp.
+const setupURL = "revokd.url"
 
 const maxSetupNodes = 64
 
@@ -74,6 +79,7 @@ type nodeConfig struct {
 	TLSCA           string         `yaml:"tls-ca"`
 	GossipKeyFile   string         `yaml:"gossip-key-file"`
 	KeyFile         string         `yaml:"key-file"`
+	Credentials     string         `yaml:"credentials,omitempty"`
 	Rest            map[string]any `yaml:",inline"` // the settings that say who signs the tokens
 }
 
@@ -92,7 +98,9 @@ machine, and start the node with "revokd agent --config config.yaml".
   OUT/ca/            the authority; keep its key off the nodes
   OUT/admin/         the certificate of an admin, and settings for commands:
                      export REVOKD_CONFIG=OUT/admin/config.yaml
-  OUT/nodes/NAME/    config.yaml and the files that it names: certificate, keys, issuers
+  OUT/app/           revokd.url, the REVOKD_URL of applications. For a year it can check, and log
+                     out, block and unblock single users
+  OUT/nodes/NAME/    config.yaml and the files that it names: certificate, keys, issuers, credentials
 
 Keep the fingerprint key safe: without it all revocations are lost. If a node has run alone before,
 pass its key with --key-file, and the node brings its revocations into the cluster. If you do not
@@ -124,6 +132,10 @@ If OUT exists already, the command adds nodes to that cluster. They join it, and
 			if a, b := n.together(); a != "" {
 				fmt.Fprintf(c.stderr, "note: %s and %s have the same address and ports, so only one of them can run. On one machine with Linux, give them 127.0.0.1, 127.0.0.2 and so on\n", a, b)
 			}
+			if even := len(names); !there && even%2 == 0 {
+				fmt.Fprintf(c.stderr, "note: an even number of voters does not help: %d survive the loss of %d, "+
+					"and so do %d. With %d the cluster survives the loss of %d\n", even, even/2-1, even-1, even+1, even/2)
+			}
 			r := struct {
 				Out     string   `json:"out"`
 				Cluster string   `json:"cluster"`
@@ -135,13 +147,16 @@ If OUT exists already, the command adds nodes to that cluster. They join it, and
 					fmt.Fprintf(w, "  node   %s  %s\n", name, filepath.Join(out, setupNodes, name))
 				}
 				if !there {
-					fmt.Fprintf(w, "  admin  %s\n  keep   %s off the nodes\n", filepath.Join(out, setupAdmin), filepath.Join(out, setupCA, pki.AuthorityKey))
+					fmt.Fprintf(w, "  admin  %s\n  app    %s\n", filepath.Join(out, setupAdmin), filepath.Join(out, setupApp, setupURL))
+					fmt.Fprintf(w, "  keep   %s off the nodes\n", filepath.Join(out, setupCA, pki.AuthorityKey))
 				}
 				fmt.Fprintf(w, "\nCopy the directory of each node to its machine, and start the node there:\n\n  %s agent --config %s\n\n", programName(), setupConfig)
 				if there {
 					fmt.Fprintf(w, "The new node joins the others. When it is ready, make it a voter:\n\n  %s voters add %s\n", programName(), names[0])
+					fmt.Fprintf(w, "\nKeep the number of voters odd. Add its address to REVOKD_URL, and to %s in REVOKD_CONFIG.\n", otherNodesKey)
 					return
 				}
+				fmt.Fprintf(w, "Give applications the content of %s as REVOKD_URL. It is a secret.\n\n", setupURL)
 				fmt.Fprintf(w, "To use commands with this cluster as an admin:\n\n  export REVOKD_CONFIG=%s\n", filepath.Join(out, setupAdmin, setupConfig))
 			})
 		},
@@ -182,27 +197,56 @@ func (n *newCluster) make(out string, now time.Time) (names []string, err error)
 		return nil, err
 	}
 	template := nodeConfig{BootstrapExpect: len(n.nodes), GossipKeyFile: setupGossipKey, KeyFile: setupFingerprintKey, Rest: settings}
+	var addrs []string
 	for _, text := range n.nodes {
 		_, hosts := nameAndHosts(text)
 		template.Join = append(template.Join, net.JoinHostPort(hosts[0], setupGossipPort))
+		addrs = append(addrs, net.JoinHostPort(hosts[0], setupAPIPort))
 	}
+	template.Credentials = setupCredentials
 	if names, err = n.makeNodes(aside, authority, template, files, now); err != nil {
+		return nil, err
+	}
+	if err := writeApplication(aside, names, addrs, now); err != nil {
 		return nil, err
 	}
 	if _, err := authority.Issue(filepath.Join(aside, setupAdmin), pki.Request{Role: pki.RoleAdmin, Name: "admin"}, false, now); err != nil {
 		return nil, err
 	}
-	if err := atomicfile.Create(filepath.Join(aside, setupAdmin, setupConfig), adminConfig(n.nodes[0])); err != nil {
+	if err := atomicfile.Create(filepath.Join(aside, setupAdmin, setupConfig), adminConfig(addrs)); err != nil {
 		return nil, err
 	}
 	return names, os.Rename(aside, out)
 }
 
-// adminConfig returns the settings with which commands find a node and act as an admin.
-func adminConfig(node string) []byte {
-	_, hosts := nameAndHosts(node)
-	return fmt.Appendf(nil, "# For commands: export REVOKD_CONFIG=FILE, with the path of this file.\napi-addr: %q\ntls-cert: admin.crt\ntls-key: admin.key\ntls-ca: %s\n",
-		net.JoinHostPort(hosts[0], setupAPIPort), pki.AuthorityCert)
+// writeApplication writes the URL for applications, and gives each node the credentials that accept it.
+func writeApplication(dir string, nodes, addrs []string, now time.Time) error {
+	url, credentials, err := applicationFiles(filepath.Join(dir, setupCA), addrs, now)
+	if err != nil {
+		return err
+	}
+	for _, name := range nodes {
+		if err := atomicfile.Create(filepath.Join(dir, setupNodes, name, setupCredentials), credentials); err != nil {
+			return err
+		}
+	}
+	if err := os.Mkdir(filepath.Join(dir, setupApp), 0o700); err != nil {
+		return err
+	}
+	return atomicfile.Create(filepath.Join(dir, setupApp, setupURL), url)
+}
+
+// adminConfig returns the settings with which commands find the nodes and act as an admin.
+func adminConfig(addrs []string) []byte {
+	text := fmt.Appendf(nil, "# For commands: export REVOKD_CONFIG=FILE, with the path of this file.\napi-addr: %q\ntls-cert: admin.crt\ntls-key: admin.key\ntls-ca: %s\n",
+		addrs[0], pki.AuthorityCert)
+	if len(addrs) > 1 {
+		text = append(text, otherNodesKey+":\n"...)
+	}
+	for _, addr := range addrs[1:] {
+		text = fmt.Appendf(text, "  - %q\n", addr)
+	}
+	return text
 }
 
 // add makes the files of further nodes like those of the existing ones. The new nodes join the cluster and do not form a list of voters.
@@ -356,7 +400,7 @@ func (n *newCluster) shared() (files map[string][]byte, settings map[string]any,
 		return nil, nil, err
 	}
 	copied := func(flag, from, as string) error {
-		if files[as] != nil || as == setupConfig {
+		if files[as] != nil || as == setupConfig || as == setupCredentials {
 			return fmt.Errorf("--%s: %s: conflict: another file of the node has that name: rename it", flag, as)
 		}
 		if files[as], err = os.ReadFile(from); err != nil {

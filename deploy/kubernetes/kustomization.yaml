@@ -27,6 +27,7 @@ secretGenerator:
       - gossip.key=cluster/nodes/revokd-0/gossip.key
       - fingerprint.key=cluster/nodes/revokd-0/fingerprint.key
       - issuers.json=cluster/nodes/revokd-0/issuers.json
+      - credentials.yaml=cluster/nodes/revokd-0/credentials.yaml
       - revokd-0.crt=cluster/nodes/revokd-0/revokd-0.crt
       - revokd-0.key=cluster/nodes/revokd-0/revokd-0.key
       - revokd-1.crt=cluster/nodes/revokd-1/revokd-1.crt

@@ -61,6 +61,7 @@ spec:
             - {name: REVOKD_GOSSIP_KEY_FILE, value: /secrets/gossip.key}
             - {name: REVOKD_KEY_FILE, value: /secrets/fingerprint.key}
             - {name: REVOKD_ISSUERS, value: /secrets/issuers.json}
+            - {name: REVOKD_CREDENTIALS, value: /secrets/credentials.yaml}
             - {name: REVOKD_MAX_MEMORY, value: 1GiB}
             - {name: REVOKD_SHUTDOWN_DELAY, value: 5s}
             - {name: REVOKD_LOG_FORMAT, value: json}

@@ -7,7 +7,7 @@ import (
 	"github.com/revokd/revokd/internal/pki"
 )
 
-// The metrics show client certificates that end within endsSoon, if the client has called within seenLately.
+// The metrics show credentials of clients that end within endsSoon, if the client has called within seenLately.
 const (
 	endsSoon   = 30 * 24 * time.Hour
 	seenLately = time.Hour
@@ -22,11 +22,12 @@ type endings struct {
 
 type ending struct{ end, seen time.Time }
 
-// saw notes the certificate of a caller.
+// saw notes the certificate or the token of a caller.
 func (e *endings) saw(id pki.Identity, end, now time.Time) {
 	if id.Role == pki.RoleNode || end.Sub(now) > endsSoon {
 		return
 	}
+	id.Cluster = "" // a token has none, and the metrics have one series for a name and a role
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if _, known := e.seen[id]; !known && len(e.seen) >= maxEndings {
@@ -38,7 +39,7 @@ func (e *endings) saw(id pki.Identity, end, now time.Time) {
 	e.seen[id] = ending{end, now}
 }
 
-// EndingCertificates returns the ends of the client certificates that end soon and were shown lately.
+// EndingCertificates returns the ends of the client certificates and tokens that end soon and were shown lately.
 func (g *Guard) EndingCertificates() map[pki.Identity]time.Time {
 	e, now := &g.endings, g.cfg.Now()
 	e.mu.Lock()

@@ -193,6 +193,7 @@ func (g *Guard) byToken(s Sender, known *Credentials) (*Caller, error) {
 		return nil, refusal.ErrPlaintext
 	}
 	if c, ok := known.Token(s.Secret, g.cfg.Now()); ok {
+		g.endings.saw(pki.Identity{Role: c.Role, Name: c.Name}, c.Expires, g.cfg.Now())
 		return &c, nil
 	}
 	g.wrongTokens.Add(1)

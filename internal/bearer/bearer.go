@@ -24,7 +24,8 @@ const (
 	MinBytes = 22
 	MaxBytes = 256
 
-	prefix = "rvk_" // lets scanners for secrets recognise a token
+	// Prefix begins the tokens that [New] makes. It lets scanners for secrets recognise them.
+	Prefix = "rvk_"
 )
 
 // The errors of this package.
@@ -37,7 +38,7 @@ var (
 func New() string {
 	var b [32]byte
 	rand.Read(b[:])
-	return prefix + base64.RawURLEncoding.EncodeToString(b[:])
+	return Prefix + base64.RawURLEncoding.EncodeToString(b[:])
 }
 
 // Valid reports whether a text can be a token.
@@ -85,6 +86,8 @@ type Transport struct {
 	Token string               // either this
 	File  string               // or a file, which is read again from time to time
 	Mono  func() time.Duration // required with File: a monotonic clock
+	// Read returns the token in File. Nil: [ReadFile].
+	Read func(path string) (string, error)
 
 	mu   sync.Mutex
 	held string
@@ -126,7 +129,11 @@ func (t *Transport) token() (string, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if now := t.Mono(); t.held == "" || now-t.read >= rereadEvery {
-		token, err := ReadFile(t.File)
+		read := t.Read
+		if read == nil {
+			read = ReadFile
+		}
+		token, err := read(t.File)
 		if err != nil && t.held == "" {
 			return "", err
 		}

@@ -20,6 +20,8 @@ import (
 type Config struct {
 	// CA has the trusted authorities in PEM. There can be several while one replaces another. Required.
 	CA string
+	// CAText has the authorities in place of a file. CA is then only their name in errors.
+	CAText []byte
 	// Cert has our certificate, and after it any intermediate ones. Key has its key. Set both or none. Without them the Source is only for clients, which then
 	// send no certificate.
 	Cert, Key string
@@ -100,9 +102,9 @@ func (s *Source) Check() error {
 
 // read returns the content of the files, or nil if it has not changed.
 func (s *Source) read() (*material, error) {
-	var files [3][]byte
+	files := [3][]byte{s.cfg.CAText}
 	for i, path := range []string{s.cfg.CA, s.cfg.Cert, s.cfg.Key} {
-		if path == "" {
+		if path == "" || files[i] != nil {
 			continue
 		}
 		b, err := readFile(path)

@@ -9,19 +9,20 @@ var edge = []string{
 // imports has a row for each other package: what it may import of this module. Tests may import anything.
 var imports = map[string]string{
 	// Commands, and what the edge shares with them
-	"cmd/revokd":                   "internal/audit internal/devissuer cluster cmd/revokd/internal/bulk cmd/revokd/internal/denylist internal/app internal/app/edge internal/atomicfile internal/bearer internal/clock internal/access internal/pki internal/front/redis internal/textfile internal/transport node proto/revokd/v1 proto/revokd/v1/revokdv1connect revocation",
+	"cmd/revokd":                   "internal/admission internal/nodeurl internal/audit internal/devissuer cluster cmd/revokd/internal/bulk cmd/revokd/internal/denylist internal/app internal/app/edge internal/atomicfile internal/bearer internal/clock internal/access internal/pki internal/front/redis internal/textfile internal/transport node proto/revokd/v1 proto/revokd/v1/revokdv1connect revocation",
 	"cmd/revokd/internal/denylist": "internal/front/redis revocation",
 	"cmd/revokd/internal/bulk":     "internal/textfile proto/revokd/v1 proto/revokd/v1/revokdv1connect revocation",
 	"internal/wire":                "proto/revokd/v1 revocation",
 	"internal/devissuer":           "token revocation",
 	"internal/pki":                 "internal/atomicfile internal/clock internal/textfile",
 	"internal/bearer":              "internal/textfile",
+	"internal/nodeurl":             "internal/bearer internal/textfile",
 	"internal/transport":           "",
 
 	"internal/audit": "internal/clock journal",
 
 	// In other programs
-	"client": "bloom cluster/replication internal/bearer internal/clock internal/faults internal/pki internal/transport internal/view internal/wire proto/revokd/v1 proto/revokd/v1/revokdv1connect revocation ttlstore",
+	"client": "bloom cluster/replication internal/bearer internal/clock internal/faults internal/nodeurl internal/pki internal/transport internal/view internal/wire proto/revokd/v1 proto/revokd/v1/revokdv1connect revocation ttlstore",
 
 	"client/revokdgrpc": "client revocation",
 	"client/revokdhttp": "client revocation",

@@ -24,6 +24,7 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/bearer"
 	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/internal/nodeurl"
 	"github.com/revokd/revokd/internal/transport"
 	"github.com/revokd/revokd/internal/view"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -83,7 +84,8 @@ const (
 
 // Config of a [Client]. Zero fields mean the defaults.
 type Config struct {
-	// Addrs are the API addresses of nodes: host:port, or dns+name:port for all addresses of a name. Names are resolved before each session. Required.
+	// Addrs are the API addresses of nodes: host:port, or dns+name:port for all addresses of a name. Names are resolved before each session.
+	// Empty: the addresses, the authority and the token are those of REVOKD_URL, or of the file in REVOKD_URL_FILE.
 	Addrs []string
 	// TLS is required for addresses other than loopback: see [LoadTLS]. Nil: no TLS.
 	TLS *tls.Config
@@ -113,6 +115,8 @@ type Config struct {
 	// recover. Nil: no log.
 	Logger hclog.Logger
 
+	url *nodeurl.URL // set by useURL
+
 	// For tests.
 	clock        clock.Clock
 	freshEvery   time.Duration
@@ -125,6 +129,9 @@ type Config struct {
 const maxProbeEvery = 2 * time.Second
 
 func (c *Config) validate() error {
+	if err := c.useURL(); err != nil {
+		return err
+	}
 	if len(c.Addrs) == 0 || len(c.Addrs) > 64 {
 		return fmt.Errorf("%w: Addrs: must have 1 to 64 addresses", ErrConfig)
 	}
@@ -265,9 +272,7 @@ func newClient(cfg Config) *Client {
 	c := &Client{
 		cfg: cfg, elapsed: clock.NewElapsed(cfg.clock), log: cfg.Logger.Named("revokd"), http: &http.Client{Transport: conn}, conn: conn, asking: make(chan struct{}, maxAsking),
 	}
-	if cfg.TokenFile != "" {
-		c.http.Transport = &bearer.Transport{Base: conn, File: cfg.TokenFile, Mono: cfg.clock.Mono}
-	}
+	c.http.Transport = cfg.withToken(conn)
 	c.reached = sync.NewCond(&c.mu)
 	c.moved = make(chan struct{}, 1)
 	c.nodes = nodes{

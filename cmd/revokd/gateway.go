@@ -34,7 +34,7 @@ Settings work as for "revokd agent": use flags, the environment, or the file tha
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	fileVar(flags, &path, "config", "", "YAML file with values for these flags, by their names; flags and the environment win over it")
-	flags.Var(&list{to: &cfg.Follow}, "follow", "API address of a node: host:port or dns+name:port. For several, repeat the flag or use commas")
+	flags.Var(&list{to: &cfg.Follow}, "follow", "API address of a node: host:port or dns+name:port. For several, repeat the flag or use commas (default: REVOKD_URL)")
 	fileVar(flags, &cfg.TLS.CA, "tls-ca", "", "file with the authority of the cluster; it turns on TLS")
 	fileVar(flags, &cfg.TLS.Cert, "tls-cert", "", "file with a certificate with the role subscriber (revokd ca issue client web1 --role subscriber)")
 	fileVar(flags, &cfg.TLS.Key, "tls-key", "", "file with the key of the certificate")

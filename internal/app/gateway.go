@@ -22,6 +22,7 @@ import (
 	"github.com/revokd/revokd/internal/clock"
 	"github.com/revokd/revokd/internal/front/gateway"
 	"github.com/revokd/revokd/internal/metrics"
+	"github.com/revokd/revokd/internal/nodeurl"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/revocation"
@@ -32,7 +33,7 @@ import (
 type GatewayConfig struct {
 	Version string
 
-	Follow    []string  // API addresses of nodes: see client.Config.Addrs. Required
+	Follow    []string  // API addresses of nodes: see client.Config.Addrs. Empty: REVOKD_URL
 	TLS       TLSConfig // for calls to nodes; the certificate must be that of a client, and can be missing if there is a TokenFile
 	TokenFile string    // file with a bearer token, in place of a certificate
 	// MaxStaleness is the largest age of the view that a majority of the nodes shares. Default 30 s.
@@ -63,8 +64,8 @@ func (c *GatewayConfig) validate() error {
 		c.Stdout = io.Discard
 	}
 	switch {
-	case len(c.Follow) == 0:
-		return errors.New("--follow: missing: the address of a node, host:port, whose revocations are copied")
+	case len(c.Follow) == 0 && !nodeurl.IsSet():
+		return errors.New("--follow: missing: the address of a node, host:port, whose revocations are copied; or REVOKD_URL")
 	case c.TLS.enabled() && c.TLS.CA == "":
 		return errors.New("--tls-ca: missing: the file with the authority of the nodes, to verify their certificates")
 	case c.ShutdownDelay < 0 || c.ShutdownDelay > maxShutdownDelay:
@@ -209,7 +210,7 @@ func (f *follower) follow(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		return fmt.Errorf("--follow: %w", err)
+		return fmt.Errorf("--follow or REVOKD_URL: %w", err)
 	}
 	f.replica.Store(replica)
 	defer func() { _ = f.replica.Load().Close() }() // an error would concern only memory that the process returns anyway

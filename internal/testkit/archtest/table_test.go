@@ -69,6 +69,7 @@ var imports = map[string]string{
 	"internal/testkit/history":        "internal/clock revocation",
 	"internal/testkit/history/totals": "internal/testkit/history",
 	"internal/testkit/mutants":        "internal/faults",
+	"internal/testkit/oracle":         "", // it must not share the ideas of the code
 }
 
 // wordless packages are mechanism: they could be used elsewhere, and the word token does not occur in them.

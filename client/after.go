@@ -52,6 +52,9 @@ func (c *Client) CheckContext(ctx context.Context, claims *revocation.Claims) re
 }
 
 func (c *Client) checkAfter(ctx context.Context, claims *revocation.Claims, after []string) revocation.Verdict {
+	if !c.begun.Load() { // the texts cannot be read without the key
+		return revocation.Verdict{Cause: revocation.CauseAfter}
+	}
 	needs, readable := c.after.Read(after, c.now.Load())
 	if readable && len(needs) == 0 {
 		return c.Check(claims)

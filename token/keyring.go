@@ -27,6 +27,7 @@ const (
 type key struct {
 	kid, alg string // alg is empty if the set does not name one
 	key      any    // *rsa.PublicKey, *ecdsa.PublicKey, ed25519.PublicKey, []byte
+	cut      bool   // jjwt has made a key of fewer than minSecret bytes from a longer secret
 }
 
 // same reports whether two keys accept the same tokens.
@@ -60,14 +61,6 @@ func (k key) fits(alg string) bool {
 		return strings.HasPrefix(alg, "HS")
 	}
 	return false
-}
-
-// canonicalAlgorithm replaces Ed25519 by EdDSA. RFC 9864 introduced that name, and both mean the same for the keys of this package.
-func canonicalAlgorithm(alg string) string {
-	if alg == "Ed25519" {
-		return "EdDSA"
-	}
-	return alg
 }
 
 // keyring is the content of one key source.

@@ -75,6 +75,16 @@ func newIssuer(c Issuer, client *http.Client, log hclog.Logger) *issuer {
 
 // signer returns the key that has signed a token. It may read the key set again.
 func (i *issuer) signer(ctx context.Context, p *parsed) (key, error) {
+	k, err := i.findSigner(ctx, p)
+	// Only a token shows that the application reads its secret as jjwt does. Before that, a warning would be noise.
+	if k.cut && !i.short.Load() && !i.short.Swap(true) {
+		i.log.Warn("tokens are signed with fewer than 32 bytes, because jjwt reads the secret as base64: "+
+			"anybody who has a token can try to guess them, and could then forge tokens", "issuer", i.Name)
+	}
+	return k, err
+}
+
+func (i *issuer) findSigner(ctx context.Context, p *parsed) (key, error) {
 	keys := i.keys.Load()
 	if keys == nil {
 		i.want()

@@ -46,7 +46,8 @@ func parseSecret(b []byte) (s keyring, err error) {
 			return s, s.usable()
 		}
 	}
-	if publicText.Match(text) || publicBytes(b) || publicBytes(decoded) {
+	loose, letters := decodeAsJJWT(text)
+	if publicText.Match(text) || publicBytes(b) || publicBytes(decoded) || publicBytes(loose) {
 		return s, invalid("secret_file", "malformed", "a secret, or a public key in PEM: the file has a public key in another format, or a part of one")
 	}
 	if isSettings(text) {
@@ -60,6 +61,7 @@ func parseSecret(b []byte) (s keyring, err error) {
 		}
 	}
 	s.short = len(line) < minSecret
+	s.addJJWT(loose, letters, len(text))
 	return s, nil
 }
 

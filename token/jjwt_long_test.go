@@ -1,0 +1,68 @@
+//go:build long && unix
+
+package token
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// TestRealJJWT has jjwt 0.9.1 and 0.13.0 sign tokens. Maven fetches both.
+func TestRealJJWT(t *testing.T) {
+	repository := filepath.Join(must(os.UserCacheDir()), "revokd", "jjwt")
+	mvn := exec.CommandContext(t.Context(), "mvn", "-B", "-q", "-f", "testdata/jjwt/pom.xml",
+		"-Dmaven.repo.local="+repository, "validate")
+	if out, err := mvn.CombinedOutput(); err != nil {
+		t.Fatalf("%v; .ci/deps javac mvn installs what the test needs\n%s", err, out)
+	}
+	sign := func(program string, secrets []string, jars ...string) []string {
+		var path []string
+		for _, jar := range jars {
+			path = append(path, must(filepath.Glob(filepath.Join(repository, jar, "*.jar")))...)
+		}
+		var errs bytes.Buffer
+		java := exec.CommandContext(t.Context(), "java", "-cp", strings.Join(path, ":"),
+			"testdata/jjwt/"+program+".java", fmt.Sprint(now.UnixMilli()))
+		java.Stdin, java.Stderr = strings.NewReader(strings.Join(secrets, "\n")+"\n"), &errs
+		out, err := java.Output()
+		tokens := strings.Fields(string(out))
+		if err != nil || len(tokens) != len(secrets) {
+			t.Fatalf("%s made %d tokens of %d: %v\n%s", program, len(tokens), len(secrets), err, &errs)
+		}
+		return tokens
+	}
+	old := []string{"io/jsonwebtoken/jjwt/0.9.1", "javax/xml/bind/*/*", "com/fasterxml/jackson/core/*/2.9.*"}
+	current := []string{"io/jsonwebtoken/jjwt-*/0.13.0", "com/fasterxml/jackson/core/*/2.12.*"}
+
+	// The tokens that the ordinary tests use are those of jjwt.
+	for program, jars := range map[string][]string{"Old": old, "Current": current} {
+		secrets, saved := savedByJJWT(t, program)
+		for i, token := range sign(program, secrets, jars...) {
+			if token != saved[i] {
+				t.Errorf("%s.txt: line %d should have the token %s", program, i+1, token)
+			}
+		}
+	}
+
+	random := rand.New(rand.NewPCG(1, 2))
+	secrets := make([]string, 1000)
+	for i := range secrets {
+		const chars = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/====-_ .!$%"
+		secrets[i] = fmt.Sprintf("some%04d", i)
+		for range random.IntN(80) {
+			secrets[i] += string(chars[random.IntN(len(chars))])
+		}
+		secrets[i] = strings.TrimRight(secrets[i], "=") // jjwt throws an exception for = after an incomplete group
+	}
+	for i, token := range sign("Old", secrets, old...) {
+		if _, err := must(together(t, secrets[i]+"\n")).Verify(t.Context(), token, now.UnixMilli()); err != nil {
+			t.Errorf("%q: %v", secrets[i], err)
+		}
+	}
+}

@@ -195,6 +195,9 @@ func (j *Journal) open() (err error) {
 	if j.image, err = j.dir.inspect(have); err != nil {
 		return err
 	}
+	if err := j.dir.makeMissing(); err != nil {
+		return err
+	}
 	if err := j.probe(); err != nil {
 		return err
 	}

@@ -302,6 +302,20 @@ func (d directory) make() error {
 	return nil
 }
 
+// makeMissing creates the subdirectories that a journal lacks. Many ways to copy files leave out empty directories.
+// That hides no loss: the log lists the files that must exist, and inspect looks for each.
+func (d directory) makeMissing() error {
+	for _, sub := range []string{walDir, expDir} {
+		if _, err := d.fs.ReadDir(d.path(sub)); !notExist(err) {
+			continue
+		}
+		if err := d.makeDir(d.path(sub)); err != nil {
+			return diskError("make "+sub, err)
+		}
+	}
+	return nil
+}
+
 func (d directory) makeDir(name string) error {
 	parent := path.Dir(name)
 	if parent != name {

@@ -83,6 +83,9 @@ func repair(ctx context.Context, cfg RepairConfig) (RepairReport, error) {
 	if r.format.incarnation == (Incarnation{}) {
 		return report, &DamageError{append(report.Damage, Damage{File: formatName, Reason: "no readable part says which key the records belong to"})}
 	}
+	if err := d.makeMissing(); err != nil {
+		return report, err
+	}
 	report.Kept = 0
 	next := r.format
 	next.incarnation = newIncarnation()

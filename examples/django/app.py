@@ -103,8 +103,9 @@ class Password(PrivateView):
         if not request.data.get("password"):
             raise ValidationError("There is no password")
         request.user.set_password(request.data["password"])
+        revokd("Revoke", who={"user": request.user.id})  # first: if this fails, nothing has changed
         request.user.save()
-        answer = revokd("Revoke", who={"user": request.user.id})
+        answer = revokd("Revoke", who={"user": request.user.id})  # again: for logins with the old password meanwhile
         # Access tokens have the iat of their refresh token, so this session needs new ones. They count in a second.
         usable = datetime.fromisoformat(answer["usableAfter"].replace("Z", "+00:00"))
         time.sleep(max(0, usable.timestamp() - time.time()))

@@ -61,9 +61,11 @@ app.post('/logout-everywhere', answer(async (req) => {
 
 app.post('/password', answer(async (req) => {
   const id = await userOf(bearer(req), ACCESS);
-  const keeps = session(req).map((token) => ({ token }));
-  users.set(id, { ...users.get(id), password: req.body.password || refuse(400, 'there is no password') });
-  await revokd('Revoke', { who: { user: id }, keeps });
+  const password = req.body.password || refuse(400, 'there is no password');
+  const others = { who: { user: id }, keeps: session(req).map((token) => ({ token })) };
+  await revokd('Revoke', others); // first: if this fails, nothing has changed
+  users.set(id, { ...users.get(id), password });
+  await revokd('Revoke', others); // again: for logins with the old password meanwhile
 }));
 
 app.delete('/me', answer(async (req) => {

@@ -64,9 +64,11 @@ def logout_everywhere() -> dict:
 @app.post("/password")
 @jwt_required()
 def change_password() -> dict:
-    keeps = [{"token": token} for token in session()]
-    users[get_jwt_identity()]["password"] = request.json.get("password") or abort(400)
-    revokd("Revoke", who={"user": get_jwt_identity()}, keeps=keeps)
+    id, password = get_jwt_identity(), request.json.get("password") or abort(400)
+    others = {"who": {"user": id}, "keeps": [{"token": token} for token in session()]}
+    revokd("Revoke", **others)  # first: if this fails, nothing has changed
+    users[id]["password"] = password
+    revokd("Revoke", **others)  # again: for logins with the old password meanwhile
     return {}
 
 

@@ -94,8 +94,9 @@ try {
         case 'POST /password':
             $id = user();
             $users[$id]['password'] = $input['password'] ?: answer(400, ['error' => 'there is no password']);
-            file_put_contents('users.json', json_encode($users));
-            $done = revokd('Revoke', ['who' => ['user' => $id]]);
+            revokd('Revoke', ['who' => ['user' => $id]]); // first: if this fails, nothing has changed
+            file_put_contents('users.json', json_encode($users)) ?: answer(500, ['error' => 'the password is not saved']);
+            $done = revokd('Revoke', ['who' => ['user' => $id]]); // again: for logins with the old password meanwhile
             // Renewed tokens keep their iat, so this session needs a new one. It counts in a second.
             @time_sleep_until(strtotime($done['usableAfter']));
             answer(200, ['access' => JWTAuth::fromUser(new User($id))]);

@@ -56,12 +56,17 @@ post '/logout-everywhere' do
   '{}'
 end
 
+def end_other_sessions(id)
+  REFRESH.delete_if { |token, owner| owner == id && token != input['refresh'] }
+  revokd('Revoke', who: { user: id }, keeps: [{ token: bearer }])
+end
+
 post '/password' do
   id = user
   halt 400, { error: 'there is no password' }.to_json if input['password'].to_s.empty?
+  end_other_sessions(id) # first: if this fails, the password has not changed
   USERS[id][:password] = input['password']
-  REFRESH.delete_if { |token, owner| owner == id && token != input['refresh'] }
-  revokd('Revoke', who: { user: id }, keeps: [{ token: bearer }])
+  end_other_sessions(id) # again: for logins with the old password meanwhile
   '{}'
 end
 

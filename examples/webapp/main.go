@@ -140,10 +140,17 @@ func (a *app) password(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	user := claim(r, "sub")
-	a.mu.Lock()
-	a.passwords[user] = in.Password
-	a.mu.Unlock()
-	_, err := a.revoked.RevokeSubject(r.Context(), issuer, user, client.Reason("password-changed"))
+	revoke := func() error {
+		_, err := a.revoked.RevokeSubject(r.Context(), issuer, user, client.Reason("password-changed"))
+		return err
+	}
+	err := revoke() // first: if this fails, nothing has changed
+	if err == nil {
+		a.mu.Lock()
+		a.passwords[user] = in.Password
+		a.mu.Unlock()
+		err = revoke() // again: for logins with the old password meanwhile
+	}
 	if err == nil {
 		err = a.issue(w, user)
 	}

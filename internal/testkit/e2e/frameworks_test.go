@@ -119,8 +119,14 @@ func TestFrameworks(t *testing.T) {
 			a := &application{T: t, framework: f, seen: map[string]bool{}}
 			n, args := a.node()
 			a.startAgent(n, args)
-			a.startProgram(filepath.Join(examples, f.name))
+			a.startProgram(filepath.Join(examples, f.name), a.agent.URL)
 			a.journey(func() { a.startAgent(n, args) })
+		})
+		t.Run(f.name+" with failures", func(t *testing.T) {
+			t.Parallel()
+			a := &application{T: t, framework: f, seen: map[string]bool{}}
+			a.startAgent(a.node())
+			a.passwordFailures(filepath.Join(examples, f.name))
 		})
 	}
 }
@@ -152,7 +158,7 @@ func (a *application) startAgent(n *node, args []string) {
 }
 
 // startProgram runs the example in a directory of its own, where it may keep its users.
-func (a *application) startProgram(file string) {
+func (a *application) startProgram(file, agentURL string) {
 	a.Helper()
 	port := freePort(a.T)
 	a.url = "http://127.0.0.1:" + port
@@ -160,7 +166,7 @@ func (a *application) startProgram(file string) {
 	var output bytes.Buffer
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = a.TempDir(), &output, &output
-	cmd.Env = append([]string{"PATH=/usr/bin:/bin", "HOME=" + cmd.Dir, "PYTHONDONTWRITEBYTECODE=1", "PORT=" + port, "REVOKD_ADDR=" + a.agent.URL}, a.env...)
+	cmd.Env = append([]string{"PATH=/usr/bin:/bin", "HOME=" + cmd.Dir, "PYTHONDONTWRITEBYTECODE=1", "PORT=" + port, "REVOKD_ADDR=" + agentURL}, a.env...)
 	if err := cmd.Start(); err != nil {
 		a.Fatalf("%v; .ci/frameworks installs what the examples need", err)
 	}
@@ -384,17 +390,23 @@ func (a *application) judge(after string) {
 // old asks with a token so old that its revocation may be forgotten: its user logs in again.
 func (a *application) old() {
 	a.Helper()
-	claims := jwt.MapClaims{"iat": time.Now().AddDate(0, 0, -100).Unix(), "exp": time.Now().Add(time.Hour).Unix()}
+	token := a.tokenOfBob(time.Now().AddDate(0, 0, -100), time.Now().Add(time.Hour))
+	if status, _ := a.ask(http.MethodGet, "/me", token, device{}); status != http.StatusUnauthorized {
+		a.Errorf("a token that is as old as tokens get: %d", status)
+	}
+}
+
+// tokenOfBob signs an access token as the program does.
+func (a *application) tokenOfBob(issued, expires time.Time) string {
+	claims := jwt.MapClaims{"iat": issued.Unix(), "exp": expires.Unix()}
 	for name, value := range a.claims {
 		claims[name] = value
 	}
 	token, err := jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString([]byte(a.secrets[0]))
 	if err != nil {
-		a.Fatal(err)
+		a.Error(err)
 	}
-	if status, _ := a.ask(http.MethodGet, "/me", token, device{}); status != http.StatusUnauthorized {
-		a.Errorf("a token that is as old as tokens get: %d", status)
-	}
+	return token
 }
 
 // verdicts asks revokd itself about the last tokens of all users.

@@ -40,10 +40,11 @@ func After(ctx context.Context) string {
 	return strings.Join(texts, ", ")
 }
 
-// CheckContext is Check for the request that ctx belongs to. If ctx has texts (see [WithAfter]), the verdict is Active only if this replica holds the
-// revocations that they stand for. CheckContext waits for revocations that are on their way: half a second, or half of the time that ctx has left if that is
-// less. Then the verdict is Unknown with the cause [revocation.CauseAfter], which no [Policy] accepts. Texts that are not of this cluster, or older than an
-// hour, are ignored.
+// CheckContext is Check for the request that ctx belongs to. If ctx has texts (see [WithAfter]), the verdict includes
+// the writes that they stand for, also unblocks and keeps. CheckContext waits for writes that are on their way: half a
+// second, or half of the time that ctx has left if that is less. Then the verdict is Unknown with the cause
+// [revocation.CauseAfter], which no [Policy] accepts. A token that is denied by its id is Revoked at once. Texts that
+// are not of this cluster, or older than an hour, are ignored.
 func (c *Client) CheckContext(ctx context.Context, claims *revocation.Claims) revocation.Verdict {
 	if after, _ := ctx.Value(afterKey{}).([]string); len(after) > 0 {
 		return c.checkAfter(ctx, claims, after)

@@ -144,3 +144,33 @@ func TestCheckContextFilter(t *testing.T) {
 		t.Errorf("%s (%s)", v.Status, v.Cause)
 	}
 }
+
+// A replica that holds a block does not refuse the token of a caller who knows of a later write, which may lift it.
+func TestCheckContextUnblock(t *testing.T) {
+	for _, mode := range []Mode{Full, Filter} {
+		s, other := newServer(t, "127.0.0.1:0"), newServer(t, "127.0.0.1:0")
+		r := revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,jti=x")}
+		s.revoke(t, r)
+		other.revoke(t, r)
+		c := open(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
+		if v := c.Check(claims(t, "x")); v.Status != revocation.Revoked {
+			t.Fatalf("blocked: %s (%s)", v.Status, v.Cause)
+		}
+		r.Action = revocation.Unblock
+		if mode == Full { // a filter would wait for the node that it asks
+			hurried, cancel := context.WithCancel(WithAfter(t.Context(), other.revoke(t, r)))
+			cancel()
+			if v := c.CheckContext(hurried, claims(t, "x")); v.Cause != revocation.CauseAfter {
+				t.Errorf("without the unblock: %s (%s)", v.Status, v.Cause)
+			}
+		}
+		ctx := WithAfter(t.Context(), s.revoke(t, r))
+		v := c.CheckContext(ctx, claims(t, "x"))
+		for v.Cause == revocation.CauseAfter { // on a slow machine
+			v = c.CheckContext(ctx, claims(t, "x"))
+		}
+		if v.Status != revocation.Active {
+			t.Errorf("mode %v, unblocked: %s (%s)", mode, v.Status, v.Cause)
+		}
+	}
+}

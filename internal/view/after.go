@@ -83,14 +83,24 @@ func (a *After) Text(list []Position, now int64) string {
 // Read returns the positions in the values of a header. Each value may have several texts, separated by commas. Texts that no node of this cluster has made,
 // and those older than [AfterLife], are ignored. ok is false if the values are too long to be read.
 func (a *After) Read(values []string, now int64) (list []Position, ok bool) {
-	size := 0
+	if !Readable(values) {
+		return nil, false
+	}
 	for text := range SplitAfter(values) {
-		if size += len(text); size > MaxAfter {
-			return nil, false
-		}
 		list = a.read(list, text, now)
 	}
 	return list, true
+}
+
+// Readable reports whether the values of a header are short enough to be read.
+func Readable(values []string) bool {
+	size := 0
+	for text := range SplitAfter(values) {
+		if size += len(text); size > MaxAfter {
+			return false
+		}
+	}
+	return true
 }
 
 // SplitAfter returns the texts in the values of a header, without what is too short for a text of any version.

@@ -25,9 +25,20 @@ func (r lateReplica) Reach(ctx context.Context, needs []Position) bool {
 
 func TestAfterCheck(t *testing.T) {
 	type verdict = revocation.Verdict
+	by := func(class revocation.Class, names ...string) verdict {
+		rule := revocation.Rule{Class: class, Shape: &revocation.Shape{Names: names}}
+		return verdict{Status: revocation.Revoked, Rule: rule}
+	}
 	var (
 		active   = verdict{Status: revocation.Active}
-		revoked  = verdict{Status: revocation.Revoked}
+		revoked  = by(revocation.ClassDeny, "iss", "jti")
+		hashed   = by(revocation.ClassDeny, revocation.TokenSHA256)
+		key      = by(revocation.ClassDeny, revocation.HeaderKID)
+		blocked  = by(revocation.ClassBlock, "jti")
+		cut      = by(revocation.ClassIssuedBefore, "sub")
+		below    = by(revocation.ClassBelow, "sub")
+		claim    = verdict{Cause: revocation.CauseClaim}
+		expired  = verdict{Cause: revocation.CauseExpired}
 		stale    = verdict{Cause: revocation.CauseStale}
 		notReady = verdict{Cause: revocation.CauseNotReady}
 		missing  = verdict{Cause: revocation.CauseAfter}
@@ -48,6 +59,16 @@ func TestAfterCheck(t *testing.T) {
 		{name: "missing", arrives: never, before: active, want: missing, waits: AfterWait},
 		{name: "in a hurry", arrives: never, deadline: soon, before: active, want: missing, waits: soon / 2},
 		{name: "revoked anyway", arrives: never, before: revoked, want: revoked},
+		{name: "revoked by its hash", arrives: never, before: hashed, want: hashed},
+		{name: "expired anyway", arrives: never, before: expired, want: expired},
+		{name: "unblocked", arrives: soon, before: blocked, after: active, want: active, held: true, waits: soon},
+		{name: "kept", arrives: soon, before: cut, after: active, want: active, held: true, waits: soon},
+		{name: "key allowed", arrives: soon, before: key, after: active, want: active, held: true, waits: soon},
+		{name: "lower threshold", arrives: soon, before: below, after: active, want: active, held: true, waits: soon},
+		{name: "doubt lifted", arrives: soon, before: claim, after: active, want: active, held: true, waits: soon},
+		{name: "still cut off", arrives: soon, before: cut, after: cut, want: cut, held: true, waits: soon},
+		{name: "perhaps unblocked", arrives: never, before: blocked, want: missing, waits: AfterWait},
+		{name: "blocked and unreadable", unreadable: true, after: blocked, want: blocked},
 		{name: "missing in an old view", arrives: never, before: stale, want: missing},
 		{name: "not ready", arrives: never, before: notReady, want: notReady},
 		{name: "unreadable", unreadable: true, after: active, want: missing},

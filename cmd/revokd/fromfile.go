@@ -1,23 +1,17 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/revokd/revokd/cmd/revokd/internal/bulk"
-	"github.com/revokd/revokd/internal/atomicfile"
-	"github.com/revokd/revokd/internal/textfile"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -25,15 +19,18 @@ import (
 type bulkFlags struct {
 	file, errors, resume string
 	as                   choice
-	restart              bool
+	prefix               string
+	restart, whole       bool
 }
 
 func (f *bulkFlags) add(cmd *cobra.Command) {
 	fileVar(cmd.Flags(), &f.file, "from-file", "",
-		`revoke all entries of a list, or of stdin with -. The list can be CSV with a header such as user, jti,iss,exp or token; with --as it has one id or token per line; or it has JSON, one object per line or an array: {"user":".."}, `+
+		`revoke all entries of a list, or of stdin with -. The list can be CSV or the table of a database, with a header such as user, jti,iss,exp or token; with --as it has one id or token per line; or it has JSON, one object per line or an array: {"user":".."}, `+
 			`{"jti":"..","iss":"..","exp":..}, {"match":{..},"expires_at":..,"issued_before":..,"below":{..}} or {"token":"..","scope":".."}, each with an optional "reason"`)
 	f.as.allowed = bulk.Roles
 	choiceFlag(cmd, &f.as, "as", "with --from-file: what each line of a plain list names")
+	cmd.Flags().StringVar(&f.prefix, "prefix", "", "with --as: the lines are keys, and this text stands before each id")
+	cmd.Flags().BoolVar(&f.whole, "whole-ids", false, "with --as: colons, blanks, | and # belong to the ids")
 	fileVar(cmd.Flags(), &f.errors, "errors", "", "with --from-file: append a JSON object for each refused line to this file")
 	fileVar(cmd.Flags(), &f.resume, "resume-file", "", "with --from-file: file for the progress (default: the name of the list + "+resumeSuffix+")")
 	cmd.Flags().BoolVar(&f.restart, "restart", false, "with --from-file: begin again, although an earlier run has left a resume file")
@@ -43,12 +40,10 @@ const resumeSuffix = ".revokd-progress"
 
 // perLine are the flags of revoke that can be combined with --from-file. The content of other flags belongs into the lines.
 var perLine = map[string]bool{
-	"from-file": true, "as": true, "errors": true, "resume-file": true, "restart": true,
+	"from-file": true, "as": true, "prefix": true, "whole-ids": true,
+	"errors": true, "resume-file": true, "restart": true,
 	"reason": true, "comment": true, "ack": true, "ack-timeout": true, "addr": true, "timeout": true, "output": true,
 }
-
-// maxShown is the number of refused lines that are printed. The file of --errors has all of them.
-const maxShown = 50
 
 // revokeFile revokes the entries of a file.
 func (c *cli) revokeFile(cmd *cobra.Command, f *revokeFlags) error {
@@ -68,12 +63,15 @@ func (c *cli) revokeFile(cmd *cobra.Command, f *revokeFlags) error {
 	if _, err := call(cmd.Context(), c, svc.Status, &revokdv1.StatusRequest{}); err != nil {
 		return err
 	}
-	input, form, err := bulk.Open(src.in, f.bulk.as.value)
+	input, form, err := bulk.Open(src.in, bulk.Plain{As: f.bulk.as.value, Prefix: f.bulk.prefix, Whole: f.bulk.whole})
 	if err == nil {
 		_, err = io.CopyN(io.Discard, input, src.start.Offset)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", src.name, err)
+	}
+	if note := form.Note(); note != "" {
+		fmt.Fprintf(c.stderr, "note: %s\n", note)
 	}
 	refusals, err := openRefusals(c.stderr, src.name, form.Entries(), f.bulk.errors)
 	if err != nil {
@@ -143,6 +141,9 @@ func checkFileFlags(cmd *cobra.Command, f *revokeFlags) error {
 			err = usagef("--%s: conflict: with --from-file, put it into the lines", flag.Name)
 		}
 	})
+	if err == nil && f.bulk.as.value == "" && (f.bulk.prefix != "" || f.bulk.whole) {
+		err = usagef("--as: missing: --prefix and --whole-ids need it to know what the ids name")
+	}
 	if err == nil && f.bulk.file == "-" && (f.bulk.resume != "" || f.bulk.restart) {
 		err = usagef("--from-file: conflict: stdin cannot be resumed: use a file")
 	}
@@ -196,206 +197,4 @@ func ofCluster(r *revokdv1.Receipt) (json.RawMessage, error) {
 		return nil, nil
 	}
 	return compactJSON(r)
-}
-
-// source is the input of a bulk revocation, with its progress.
-type source struct {
-	name   string
-	in     io.Reader
-	file   *os.File // nil for stdin
-	size   int64    // 0 if unknown
-	resume string   // empty if the source cannot be resumed
-	head   string   // hash of the beginning of the file
-	start  bulk.Progress
-	saved  time.Time
-}
-
-// resumeState is the content of the resume file.
-type resumeState struct {
-	Version    int    `json:"version"`
-	Size       int64  `json:"size"`
-	HeadSHA256 string `json:"head_sha256"`
-	bulk.Progress
-}
-
-const (
-	resumeVersion = 1
-	headBytes     = 64 << 10
-	saveEvery     = 200 * time.Millisecond
-)
-
-func (c *cli) openSource(f *bulkFlags) (*source, error) {
-	if f.file == "-" {
-		return &source{name: "stdin", in: textfile.NewReader(c.stdin)}, nil
-	}
-	file, err := os.Open(f.file)
-	if err != nil {
-		return nil, fmt.Errorf("--from-file: %w", err)
-	}
-	s := &source{name: f.file, in: textfile.NewReader(file), file: file, resume: f.resume}
-	if s.resume == "" {
-		s.resume = f.file + resumeSuffix
-	}
-	if err := s.open(f.restart); err != nil {
-		return nil, errors.Join(err, file.Close())
-	}
-	if s.start.Line > 0 {
-		fmt.Fprintf(c.stderr, "revokd: continuing after line %d, according to %s (--restart begins anew)\n", s.start.Line, s.resume)
-	}
-	return s, nil
-}
-
-func (s *source) open(restart bool) error {
-	info, err := s.file.Stat()
-	switch {
-	case err != nil:
-		return fmt.Errorf("--from-file: %w", err)
-	case !info.Mode().IsRegular(): // a pipe can be read only once
-		s.resume = ""
-		return nil
-	}
-	s.size = info.Size()
-	head, err := io.ReadAll(io.LimitReader(s.file, headBytes))
-	if err != nil {
-		return fmt.Errorf("--from-file: %w", err)
-	}
-	sum := sha256.Sum256(head)
-	s.head = hex.EncodeToString(sum[:])
-	if !restart {
-		if err := s.load(); err != nil {
-			return err
-		}
-	}
-	if _, err := s.file.Seek(0, io.SeekStart); err != nil {
-		return fmt.Errorf("--from-file: %w", err)
-	}
-	return nil
-}
-
-// load reads the resume file of an earlier run, if it exists.
-func (s *source) load() error {
-	b, err := os.ReadFile(s.resume)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("--resume-file: %w", err)
-	}
-	var state resumeState
-	dec := json.NewDecoder(bytes.NewReader(b))
-	dec.DisallowUnknownFields()
-	switch err := dec.Decode(&state); {
-	case err != nil || state.Version != resumeVersion || state.Offset < 0 || state.Offset > s.size || state.Line < 0:
-		return fmt.Errorf("%s: malformed: not a resume file of this version; --restart begins anew", s.resume)
-	case state.Size != s.size || state.HeadSHA256 != s.head:
-		return fmt.Errorf("%s: conflict: it belongs to another version of %s; --restart begins anew", s.resume, s.name)
-	}
-	s.start = state.Progress
-	return nil
-}
-
-// save stores the progress from time to time. Lines after the stored progress are repeated, which changes nothing.
-func (s *source) save(p bulk.Progress, now time.Time) error {
-	if s.resume == "" || now.Sub(s.saved) < saveEvery {
-		return nil
-	}
-	s.saved = now
-	return s.write(p)
-}
-
-func (s *source) write(p bulk.Progress) error {
-	b, err := json.Marshal(resumeState{Version: resumeVersion, Size: s.size, HeadSHA256: s.head, Progress: p})
-	if err != nil {
-		return err
-	}
-	if err := atomicfile.Write(s.resume, append(b, '\n')); err != nil {
-		return fmt.Errorf("--resume-file: %w", err)
-	}
-	return nil
-}
-
-func (s *source) remove() error {
-	if s.resume == "" {
-		return nil
-	}
-	if err := os.Remove(s.resume); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("--resume-file: %w", err)
-	}
-	return nil
-}
-
-func (s *source) close() {
-	if s.file != nil {
-		s.file.Close() // it was only read
-	}
-}
-
-// refusals reports refused lines by number, and never shows their content.
-type refusals struct {
-	stderr io.Writer
-	name   string
-	entry  string   // the word for what is counted
-	file   *os.File // nil without --errors
-	before func()   // called before a line is written to stderr
-	shown  int
-}
-
-func openRefusals(stderr io.Writer, name, entry, path string) (*refusals, error) {
-	r := &refusals{stderr: stderr, name: name, entry: entry}
-	if path == "" {
-		return r, nil
-	}
-	var err error
-	if r.file, err = os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err != nil {
-		return nil, fmt.Errorf("--errors: %w", err)
-	}
-	return r, nil
-}
-
-func (r *refusals) add(x bulk.Refusal) error {
-	line := struct {
-		Line    int64  `json:"line"`
-		Code    string `json:"code"`
-		Message string `json:"message"`
-	}{x.Line, "invalid_argument", ""}
-	if x.Err != nil {
-		line.Message = oneLine(x.Err.Error())
-	} else {
-		line.Code, line.Message = x.Item.GetCode(), withDetail(x.Item.GetMessage(), x.Item.GetDetail())
-	}
-	if r.file != nil {
-		b, err := json.Marshal(line)
-		if err == nil {
-			_, err = r.file.Write(append(b, '\n'))
-		}
-		if err != nil {
-			return fmt.Errorf("--errors: %w", err)
-		}
-	}
-	r.shown++
-	switch {
-	case r.shown <= maxShown:
-		r.before()
-		if r.entry == "line" {
-			fmt.Fprintf(r.stderr, "%s:%d: %s\n", r.name, x.Line, line.Message)
-		} else {
-			fmt.Fprintf(r.stderr, "%s: %s %d: %s\n", r.name, r.entry, x.Line, line.Message)
-		}
-	case r.shown == maxShown+1:
-		r.before()
-		fmt.Fprintf(r.stderr, "%s: more lines are refused; --errors FILE lists all of them\n", r.name)
-	}
-	return nil
-}
-
-func (r *refusals) close() error {
-	if r.file == nil {
-		return nil
-	}
-	err := r.file.Close()
-	r.file = nil
-	if err != nil {
-		return fmt.Errorf("--errors: %w", err)
-	}
-	return nil
 }

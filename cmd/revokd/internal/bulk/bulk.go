@@ -9,7 +9,8 @@
 //	{"match":{"iss":"...","sub":"..."},"expires_at":"2026-01-31T12:00:00Z","issued_before":...,"below":{...}}
 //	{"token":"...","scope":"session"}
 //
-// Each form can have a "reason". Empty lines are skipped. [Open] converts arrays, CSV and plain lists to such lines.
+// Each form can have a "reason". Empty lines and comments are skipped. [Open] also recognises arrays, CSV, the tables
+// of databases and plain lists.
 //
 // # What it promises
 //
@@ -467,15 +468,14 @@ func linesFault(e *revokdv1.ItemError) bool {
 
 // lineReader splits the input into lines.
 type lineReader struct {
-	in     *bufio.Reader
-	rows   rows
-	header bool // the next line that is not blank is a header
-	at     Progress
-	line   []byte
+	in   *bufio.Reader
+	rows rows
+	at   Progress
+	line []byte
 }
 
 func newLineReader(in io.Reader, form Form, at Progress) *lineReader {
-	return &lineReader{in: bufio.NewReaderSize(in, 64<<10), rows: rows{Form: form}, header: form.keys != nil && at.Line == 0, at: at}
+	return &lineReader{in: bufio.NewReaderSize(in, 64<<10), rows: rows{Form: form}, at: at}
 }
 
 // next returns the next line that is not empty, or io.EOF.
@@ -488,13 +488,12 @@ func (l *lineReader) next(defaults *revokdv1.RevokeRequest) (parsedLine, error) 
 		l.at.Offset += size
 		l.at.Line++
 		e := parsedLine{line: l.at.Line, end: l.at.Offset, size: len(l.line)}
-		if isBlank(l.line) || l.header {
-			l.header = l.header && (isBlank(l.line) || isSeparator(l.line))
+		if isBlank(l.line) || e.line <= l.rows.skip {
 			continue
 		}
 		o, err := l.rows.object(l.line)
 		if err == nil && o == nil {
-			continue // the cells are empty
+			continue // the line names no token
 		}
 		if err == nil {
 			e.req, e.exp, err = o.request()

@@ -18,8 +18,8 @@ import (
 const jwt = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhbm4ifQ.c2lnbmF0dXJl"
 
 // entries reads a list and returns what each line is, or why it is refused.
-func entries(in io.Reader, as string) (list []string, err error) {
-	lines, form, err := Open(in, as)
+func entries(in io.Reader, plain Plain) (list []string, err error) {
+	lines, form, err := Open(in, plain)
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +78,7 @@ func TestForms(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			for _, in := range []io.Reader{strings.NewReader(c.text), iotest.OneByteReader(strings.NewReader(c.text))} {
-				got, err := entries(in, c.as)
+				got, err := entries(in, Plain{As: c.as})
 				if err != nil || !slices.EqualFunc(got, c.want, strings.HasPrefix) {
 					t.Errorf("%q, %v; want %q", got, err, c.want)
 				}
@@ -100,7 +100,7 @@ func TestFormsRefused(t *testing.T) {
 		{"array with an element without end", `["` + strings.Repeat("a", maxElement), "too large"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			_, err := entries(strings.NewReader(c.text), "")
+			_, err := entries(strings.NewReader(c.text), Plain{})
 			if err == nil || !strings.Contains(err.Error(), c.says) || strings.Contains(err.Error(), "secret") {
 				t.Errorf("%v; want %q", err, c.says)
 			}
@@ -128,7 +128,7 @@ func (e *endless) Read(p []byte) (int, error) {
 func TestFormsStream(t *testing.T) {
 	for _, c := range []struct{ head, line string }{{"[", `{"user":"a"},`}, {"user\n", "a\n"}, {"", `{"user":"a"}` + "\n"}} {
 		in := &endless{line: c.line}
-		lines, form, err := Open(io.MultiReader(strings.NewReader(c.head), in), "")
+		lines, form, err := Open(io.MultiReader(strings.NewReader(c.head), in), Plain{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -148,7 +148,7 @@ func TestFormsStream(t *testing.T) {
 	go func() { _, _ = io.WriteString(w, "a\n") }()
 	done := make(chan parsedLine)
 	go func() {
-		if lines, form, err := Open(r, "user"); err == nil {
+		if lines, form, err := Open(r, Plain{As: "user"}); err == nil {
 			e, _ := newLineReader(lines, form, Progress{}).next(&revokdv1.RevokeRequest{})
 			done <- e
 		}

@@ -398,12 +398,17 @@ func (o *object) reason(req *revokdv1.RevokeRequest) error {
 	if err != nil || !ok {
 		return err
 	}
-	n, known := revokdv1.Reason_value["REASON_"+strings.ToUpper(strings.NewReplacer("-", "_", " ", "_").Replace(strings.TrimSpace(s)))]
-	if !known || n == 0 {
+	if req.Reason = reasonOf(s); req.Reason == revokdv1.Reason_REASON_UNSPECIFIED {
 		return malformed("reason", "string", "a reason of the closed list such as logout")
 	}
-	req.Reason = revokdv1.Reason(n)
 	return nil
+}
+
+var underscores = strings.NewReplacer("-", "_", " ", "_")
+
+// reasonOf returns the reason of a name, or the unspecified one.
+func reasonOf(name string) revokdv1.Reason {
+	return revokdv1.Reason(revokdv1.Reason_value["REASON_"+strings.ToUpper(underscores.Replace(strings.TrimSpace(name)))])
 }
 
 // ProtoMatch returns a match as a message of the API.

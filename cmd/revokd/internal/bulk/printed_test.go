@@ -1,0 +1,195 @@
+package bulk
+
+import (
+	"io"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"testing/iotest"
+
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+func testdata(t *testing.T, name string) string {
+	t.Helper()
+	b, err := os.ReadFile("testdata/" + name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(b)
+}
+
+// meant returns the entries of a list without their numbers. The list is read at once and byte by byte, and also with
+// the line ends of Windows.
+func meant(t *testing.T, text string, plain Plain) []string {
+	t.Helper()
+	var first []string
+	windows := strings.ReplaceAll(strings.ReplaceAll(text, "\r\n", "\n"), "\n", "\r\n")
+	for i, in := range []io.Reader{
+		strings.NewReader(text), iotest.OneByteReader(strings.NewReader(text)), strings.NewReader(windows),
+		strings.NewReader(strings.TrimRight(text, "\r\n")),
+	} {
+		list, err := entries(in, plain)
+		for n := range list {
+			_, list[n], _ = strings.Cut(list[n], " ")
+		}
+		if err != nil {
+			list = append(list, "all: "+err.Error())
+		}
+		if i == 0 {
+			first = list
+		} else if !slices.Equal(list, first) {
+			t.Errorf("reader %d: %q, but at first %q", i, list, first)
+		}
+	}
+	return first
+}
+
+// printed.txt has what redis-cli 7, sqlite3 3.40, psql 15 and mariadb 10.11 have printed for the ids a1 and a2.
+func TestPrinted(t *testing.T) {
+	text, title := testdata(t, "printed.txt"), regexp.MustCompile(`(?m)^-- (.*) --\n`)
+	lists, want := title.Split(text, -1)[1:], []string{"{match:{claims:{jti:a1}}}", "{match:{claims:{jti:a2}}}"}
+	if len(lists) < 30 {
+		t.Fatalf("%d lists", len(lists))
+	}
+	for i, name := range title.FindAllStringSubmatch(text, -1) {
+		t.Run(name[1], func(t *testing.T) {
+			if got := meant(t, lists[i], Plain{As: "jti"}); !slices.Equal(got, want) {
+				t.Errorf("%q", got)
+			}
+			if got := meant(t, lists[i], Plain{}); strings.Contains(name[1], "*") && !slices.Equal(got, want) {
+				t.Errorf("without --as: %q", got)
+			}
+		})
+	}
+}
+
+// A list that is continued after any line gives the remaining entries.
+func TestPrintedResumes(t *testing.T) {
+	const text = "# old\n+-----+\n| jti |\n+-----+\n| a1  |\n| a2  |\n+-----+\n"
+	_, form, err := Open(strings.NewReader(text), Plain{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var at Progress
+	for _, want := range []string{"a1", "a2"} {
+		e, err := newLineReader(strings.NewReader(text[at.Offset:]), form, at).next(&revokdv1.RevokeRequest{})
+		if err != nil || e.req.GetMatch().GetClaims()["jti"] != want {
+			t.Fatalf("after line %d: %+v, %v", at.Line, e, err)
+		}
+		at = Progress{Offset: e.end, Line: e.line}
+	}
+}
+
+func TestExactOrRefused(t *testing.T) {
+	const (
+		a1, a2, ann = "{jti:a1}}}", "{jti:a2}}}", "{user:ann}}"
+		key, note   = "a key with a prefix", "may begin a comment"
+		ofA1        = "eyJhbGciOiJIUzI1NiJ9.eyJqdGkiOiJhMSJ9.c2ln"
+	)
+	jti, user := Plain{As: "jti"}, Plain{As: "user"}
+	type want = []string // a part of each entry; "all" begins the refusal of the whole list
+	for _, c := range []struct {
+		name, text string
+		plain      Plain
+		want       want
+	}{
+		{"keys", "blacklist:a1\n\"jwt:a1\"\n1) \"x:a1\"\nblacklist_a1\nbl_a1\n", jti, want{key, key, key, key, key}},
+		{"keys of users", "user:7\nrevoked-7\nbl_smith\n", user, want{key, key, "{user:bl_smith}"}},
+		{"keys in an array", `["bl:a1","a2",["a3"]]`, jti, want{key, a2, "in each entry"}},
+		{"keys below a header", "jti\nblacklist:a1\nonrtro:a2\n", Plain{}, want{key, "{jti:onrtro:a2}"}},
+		{
+			"prefix", "bl:a1\n2) \"bl:a2\"\nsession:a3\nbl:7:a4\n",
+			Plain{As: "jti", Prefix: "bl:"},
+			want{a1, a2, "begins with the text of --prefix", key},
+		},
+		{"prefix below a header", "jti,id\nbl:a1,1\n", Plain{As: "jti", Prefix: "bl:"}, want{a1}},
+		{"prefix and colons", "bl:rt:a1\n", Plain{As: "jti", Prefix: "bl:", Whole: true}, want{"{jti:rt:a1}"}},
+		{
+			"whole ids", "f:1:ann\n#7\na|b\nTeam 1\n# a comment\n1) \"x:y\"\n",
+			Plain{As: "user", Whole: true},
+			want{"{user:f:1:ann}", "{user:#7}", "{user:a|b}", "{user:Team1}", "{user:x:y}"},
+		},
+		{
+			"ids with signs of their own", "auth0|7\nemail|8\nurn:x:1\nhttps://id.example/7\nann#EXT#@x\n\"#7\"\nAnn O'Neil\n",
+			user,
+			want{":auth0|7}", ":email|8}", ":urn:x:1}", "/7}", ":ann#EXT#@x}", ":#7}", ":AnnO'Neil}"},
+		},
+		{"comments", "# left\n#\n// old\n-- new\nann\n-----\n#bob\nbob # left\n", user, want{ann, note, note}},
+		{"comments in CSV", "# left\nuser\nann\n# old\n#bob\nbob # left\n\"#7\"\n", Plain{}, want{ann, note, note, ":#7}"}},
+		{"comments in JSON", "# left\n{\"user\":\"ann\"}\n// old\n", Plain{}, want{ann}},
+		{"other text", "a1 2026-01-01\n1. a1\n- a1\n  jti = a1\nNULL\n(nil)\n", jti, want{
+			"a blank", "a blank", "a blank", "a blank", "missing value", "missing value",
+		}},
+		{"redis-cli", " 9) \"a1\"\n10) \"\\xc3\\xa4\"\n1~ \"a2\"\n2) \"\\xff\"\n", jti, want{a1, "{jti:ä}", a2, "UTF-8"}},
+		{"redis-cli with tokens", "1) \"" + jwt + "\"\n", Plain{As: "token"}, want{jwt}},
+		{"redis-cli --csv", `"a1","a2"`, jti, want{"on each line"}},
+		{"redis-cli with escapes", `"\xc3\xa4"`, user, want{"--raw"}},
+		{"nothing in Redis", "(empty array)\n", jti, nil},
+		{"errors of Redis", "NOAUTH Authentication required.\n(error) ERR x\n", user, want{"of Redis", "of Redis"}},
+		{"SCAN", "1) \"0\"\n2) 1) \"a1\"\n   2) \"a2\"\n", jti, want{"all: line 1: malformed (text): " + wantFlat}},
+		{"numbers in Redis", "1) \"7\"\n2) \"8\"\n", user, want{"{user:7}", "{user:8}"}},
+		{"HGETALL", `1# "a1" => "1"`, jti, want{wantFlat}},
+		{"one row without a header", "+-----+\n| ann |\n+-----+\n1 row in set (0.00 sec)\n", user, want{ann}},
+		{"no row", " jti \n-----\n(0 rows)\n", jti, nil},
+		{"bars in a table", " sub     | tid\n---------+----\n auth0|7 | t\n a | b | t\n", Plain{}, want{
+			"{user:auth0|7,tenant:t}", "as many values",
+		}},
+		{"columns without a header", "+---+----+\n| 1 | a1 |\n+---+----+\n", jti, want{"all: "}},
+		{"rows without a header", "1|a1|access\n  1 | a1  | access\n", jti, want{"separate columns", "separate columns"}},
+		{"a prompt above a table", "mysql> select 1\n+----+\n| a1 |\n+----+\n", jti, want{wantTable}},
+		{"a statement above a table", "-----\nselect jti\n-----\n\n+----+\n| a1 |\n+----+\n", jti, want{"all: "}},
+		{"sqlite3 -column", "id  jti\n--  ---\n1   a1\n", jti, want{"as CSV"}},
+		{"psql -x", "-[ RECORD 1 ]\njti | a1\n", jti, want{`without \x`}},
+		{"mysql -E", "****** 1. row ******\njti: a1\n", jti, want{`without \x`}},
+
+		// A date without a zone may be twelve hours behind UTC.
+		{"SimpleJWT, joined", testdata(t, "simplejwt.csv"), Plain{}, want{"}},expiresAt:"}},
+		{"SimpleJWT, rows only", "id,blacklisted_at,token_id\n1,2026-01-01 10:00:00,5\n", Plain{}, want{"Join the tables"}},
+		{"numbers of rows", "token_id\n5\na1\n", Plain{}, want{"Join the tables", a1}},
+		{
+			"devise-jwt", "id,jti,exp,created_at,updated_at\n1,a1,2026-01-01 10:00:00.5,x,x\n2,a2,2026-01-01 10:00:00+01,x,x\n",
+			Plain{},
+			want{"a1}},expiresAt:2026-01-01T22:00:00.500Z}", "a2}},expiresAt:2026-01-01T09:00:00Z}"},
+		},
+		{"dates", "jti,expiry_date\na1,2026-01-01\na2,NULL\na3,01/02/2026\n", Plain{}, want{
+			"expiresAt:2026-01-02T11:59:59.999Z", a2, "Without this column",
+		}},
+		{"a flag", "id,jti,revoked\n1,a1,t\n2,a2,0\n3,a3,\n4,a4,maybe\n", Plain{}, want{a1, "missing", "true or false"}},
+		{"no date of revocation", "jti,revoked_at\na1,2026-01-01\na2,\n", Plain{}, want{a1, "may be in use"}},
+		{"reasons in other words", "id,jti,reason\n1,a1,left\n2,a2,logout\n", Plain{}, want{a1, "REASON_LOGOUT"}},
+		{"whole tokens", "id,token,user_id,expires_at\n1," + jwt + ",7,2026-01-01\n", Plain{}, want{jwt}},
+		{"jti and token", "jti,token\na1," + ofA1 + "\na2," + ofA1 + "\n", Plain{}, want{a1, "does not have this jti"}},
+		{"two tokens", "jti,access_token,refresh_token\na1,b,c\n", Plain{}, want{"column 3"}},
+		{"users are asked for", "user_id,jti\n7,a1\n", user, want{"each row names one token, and not a user"}},
+		{"bookkeeping beside a user", "user_id,created_at\n7,2026-01-01\n", user, want{"column 2 is unknown"}},
+		{"an unknown column", "jti,active\na1,0\n", jti, want{"column 2 is unknown"}},
+		{
+			"JSON", `[{"_id":{"$oid":"1"},"jti":"a1","expiresAt":null},{"jti":"a2","revoked":false},{"jti":"a3","x":1}]`,
+			Plain{},
+			want{a1, `"x": not_allowed`},
+		},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			if got := meant(t, c.text, c.plain); !slices.EqualFunc(got, c.want, strings.Contains) {
+				t.Errorf("%q, want %q", got, c.want)
+			}
+		})
+	}
+}
+
+func TestNotes(t *testing.T) {
+	for header, want := range map[string]string{
+		"id,token,created_at,expires_at,user_id,jti": "every row is revoked",
+		"jti,revoked":                "left out",
+		"id,jti,exp":                 "",
+		testdata(t, "simplejwt.csv"): "",
+	} {
+		_, form, err := Open(strings.NewReader(header), Plain{})
+		if err != nil || !strings.Contains(form.Note(), want) || want == "" && form.Note() != "" {
+			t.Errorf("%s: %q, %v", header, form.Note(), err)
+		}
+	}
+}

@@ -137,8 +137,10 @@ The nodes and the authority are those that other commands would use, for example
 	cmd.Flags().IntVar(&rate, "rate", 0, "records per second that the caller may write (default: the rate of the node)")
 	cmd.Flags().IntVar(&records, "records", 0, "live records on a node under each of these grants, from all writers that have the grant (default: only the limits of the node)")
 	cmd.Flags().Var(&expires, "expires", "how long the token is valid, at most 400d (default 90d)")
-	cmd.Flags().BoolVar(&asURL, "url", false, "give the token as a value for REVOKD_URL, with the nodes and their authority")
-	cmd.Flags().Var(&list{to: &addrs}, "addr", "with --url: host:port of a node; for several, repeat the flag or use commas")
+	cmd.Flags().BoolVar(&asURL, "url", false,
+		"give the token as a value for REVOKD_URL, with the nodes and their authority")
+	cmd.Flags().Var(&list{to: &addrs}, "addr",
+		"with --url: host:port of a node; for several, repeat the flag or use commas")
 	fileVar(cmd.Flags(), &c.tls.ca, "tls-ca", "", "with --url: file with the authority of the cluster")
 	fileVar(cmd.Flags(), &out, "out", "", "new file for the token, with mode 0600; the token is then not printed")
 	c.outputFlag(cmd)

@@ -253,7 +253,8 @@ func changesNothing(req any) bool {
 // turnedAway reports whether a node has answered that it has not begun to carry out a request.
 func turnedAway(err error) bool {
 	detail, _ := detailOf[*revokdv1.ErrorDetail](err)
-	return connect.IsWireError(err) && slices.Contains([]string{"not_ready", "clock", "keys_unavailable"}, detail.GetKind())
+	kinds := []string{"not_ready", "clock", "keys_unavailable"}
+	return connect.IsWireError(err) && slices.Contains(kinds, detail.GetKind())
 }
 
 // isForOneNode reports whether a request changes only the node that gets it.

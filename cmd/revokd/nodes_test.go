@@ -96,7 +96,8 @@ func TestCommandsUseEveryNodeOfSetup(t *testing.T) {
 	if code != exitOK || err != nil || strings.Contains(out, "rvk_") {
 		t.Fatal(out, err)
 	}
-	for _, env := range []string{"REVOKD_CONFIG=" + filepath.Join(dir, setupAdmin, setupConfig), "REVOKD_URL=" + string(url)} {
+	config := filepath.Join(dir, setupAdmin, setupConfig)
+	for _, env := range []string{"REVOKD_CONFIG=" + config, "REVOKD_URL=" + string(url)} {
 		n, err := (&cli{environ: []string{env}}).findNodes()
 		if err != nil {
 			t.Fatal(err)
@@ -114,7 +115,8 @@ func TestCommandsUseEveryNodeOfSetup(t *testing.T) {
 func TestCommandsForOneNode(t *testing.T) {
 	a, b := newStandInNode(t, ""), newStandInNode(t, "")
 	env := []string{"REVOKD_URL=http://" + a.addr + "," + b.addr}
-	if code, out := commandWith(env, "keys", "use", "0123abcd", "--local"); code != exitUsage || !strings.Contains(out, "--addr: missing") {
+	code, out := commandWith(env, "keys", "use", "0123abcd", "--local")
+	if code != exitUsage || !strings.Contains(out, "--addr: missing") {
 		t.Errorf("exit code %d: %s", code, out)
 	}
 	if code, out := commandWith(env, "block", "--user", "1", "--addr", b.addr); code != exitOK || b.writes.Load() != 1 {

@@ -147,13 +147,15 @@ If OUT exists already, the command adds nodes to that cluster. They join it, and
 					fmt.Fprintf(w, "  node   %s  %s\n", name, filepath.Join(out, setupNodes, name))
 				}
 				if !there {
-					fmt.Fprintf(w, "  admin  %s\n  app    %s\n", filepath.Join(out, setupAdmin), filepath.Join(out, setupApp, setupURL))
+					fmt.Fprintf(w, "  admin  %s\n  app    %s\n",
+						filepath.Join(out, setupAdmin), filepath.Join(out, setupApp, setupURL))
 					fmt.Fprintf(w, "  keep   %s off the nodes\n", filepath.Join(out, setupCA, pki.AuthorityKey))
 				}
 				fmt.Fprintf(w, "\nCopy the directory of each node to its machine, and start the node there:\n\n  %s agent --config %s\n\n", programName(), setupConfig)
 				if there {
 					fmt.Fprintf(w, "The new node joins the others. When it is ready, make it a voter:\n\n  %s voters add %s\n", programName(), names[0])
-					fmt.Fprintf(w, "\nKeep the number of voters odd. Add its address to REVOKD_URL, and to %s in REVOKD_CONFIG.\n", otherNodesKey)
+					fmt.Fprintf(w, "\nKeep the number of voters odd. Add its address to REVOKD_URL, and to %s in REVOKD_CONFIG.\n",
+						otherNodesKey)
 					return
 				}
 				fmt.Fprintf(w, "Give applications the content of %s as REVOKD_URL. It is a secret.\n\n", setupURL)

@@ -11,7 +11,8 @@ import (
 // The token that setup makes ends after a year. That must not come without a warning.
 func TestEndOfATokenIsShown(t *testing.T) {
 	text, now := bearer.New(), noon
-	set, err := Parse([]byte("tokens: [{name: app, role: writer, expires: 2027-01-01T00:00:00Z, sha256: "+hashOf(text)+"}]"), now)
+	file := "tokens: [{name: app, role: writer, expires: 2027-01-01T00:00:00Z, sha256: " + hashOf(text) + "}]"
+	set, err := Parse([]byte(file), now)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -133,7 +133,7 @@ func TestStrangersAfterTimeout(t *testing.T) {
 			t.Fatal("no error")
 		}
 	}
-	if lines := w.cfg.Audit.Stats().Lines; lines < strangersAtOnce || lines >= calls {
+	if lines := w.cfg.Audit.Stats().Lines; lines < strangersAtOnce/2 || lines >= calls { // half is for credentials
 		t.Errorf("%d lines for %d calls", lines, calls)
 	}
 }

@@ -119,7 +119,8 @@ var errInterrupted = errors.New("the call was interrupted")
 func (c *calls) carryOut(mine *call, fn func() (written, error)) (written, error) {
 	mine.err = errInterrupted
 	defer func() {
-		if mine.err != nil {
+		// The caller repeats a lockout with its code, and with the same key.
+		if r := mine.results.results; mine.err != nil || len(r) == 1 && errors.Is(r[0].Err, ErrLockout) {
 			c.mu.Lock()
 			c.forget(mine)
 			c.mu.Unlock()

@@ -3,6 +3,7 @@ package node
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/revokd/revokd/internal/clock/clocktest"
@@ -48,7 +49,11 @@ func TestRehearse(t *testing.T) {
 	if err != nil || results[0].Outcome != r.Outcome || results[0].Fingerprint != r.Fingerprint {
 		t.Errorf("%+v, %v", results, err)
 	}
-	if r, err = n.Rehearse(revocation.Request{Match: m, ExpiresAt: n.Now() + 90*24*3600_000, IssuedBefore: n.Now()}, nil); err != nil || r.ShapeLive || r.UsableAfter == 0 {
+	if r, err = n.Rehearse(revocation.Request{Match: m, ExpiresAt: n.Now() + 90*24*3600_000, IssuedBefore: n.Now()}, nil); err != nil || r.ShapeLive ||
+		r.UsableAfter != 0 || !strings.Contains(noteKinds(r.Notes()), "still_blocked") {
+		t.Errorf("%+v, %v", r, err)
+	}
+	if r, err = n.Rehearse(revocation.Request{Match: match(t, "sub=bob")}, nil); err != nil || r.UsableAfter == 0 {
 		t.Errorf("%+v, %v", r, err)
 	}
 	if r, err = n.Rehearse(block, nil); err != nil || !r.ShapeLive || r.ShapeRecords != 1 || r.ShapeRecordsEstimated {

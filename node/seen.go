@@ -1,51 +1,57 @@
 package node
 
 import (
+	"cmp"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
 )
 
-// ErrLockout: the tokens do not say when they were issued, so "log out everywhere" would also refuse the next login. Nothing was written.
+// ErrLockout: the revocation would also refuse the next login, because the tokens do not say when they were issued or
+// lack the claim that is compared. Nothing was written.
 var ErrLockout = errors.New("the next login would be refused too")
 
-// LockoutError has the longest remaining lifetime of such tokens that was seen. It matches [ErrLockout].
-type LockoutError struct{ Left time.Duration }
+// LockoutError says why the next login would be refused. It matches [ErrLockout].
+type LockoutError struct {
+	// Left is the longest remaining lifetime that was seen of tokens without iat, if no lifetime is stated for them.
+	Left time.Duration
+	// Code carries out the same request anyway, as [WriteOptions.Confirmation]. It is empty if none is offered.
+	Code string
+
+	why string
+}
 
 func (e *LockoutError) Error() string { return ErrLockout.Error() + ": " + e.Advice() }
 func (e *LockoutError) Unwrap() error { return ErrLockout }
 
-// Advice returns what the operator can do.
-func (e *LockoutError) Advice() string {
-	advice := "the tokens have no iat in seconds: add it, or set their lifetime with --token-lifetime (lifetime_without_iat in an issuers file) when you start the node"
-	if e.Left > 0 {
-		advice += fmt.Sprintf("; the longest remaining lifetime so far was %s", e.Left.Round(time.Second))
-	}
-	return advice
-}
+// Advice returns the cause, and what the operator can do.
+func (e *LockoutError) Advice() string { return cmp.Or(e.why, revocation.UndatedAdvice(e.Left)) }
 
 // Saw informs the node about a genuine token, so that it can warn of revocations that match no such token. Checks do the same as long as there are few.
 func (n *Node) Saw(c *revocation.Claims) {
 	n.seen.Add(n.Policy(), c, n.Now())
 }
 
-// lockout refuses a cutoff that would also apply to later tokens. If that is unknown, it adds a note.
+// lockout completes a plan by what the node knows of the tokens. If the next login would be refused too, it returns a
+// [*LockoutError], and the plan is the one for a caller who confirms that.
 func (n *Node) lockout(plan *revocation.Plan) error {
-	main := plan.Main()
-	if main.Class != revocation.ClassIssuedBefore {
-		return nil
+	policy, main, now := n.Policy(), plan.Main(), n.Now()
+	if note, ok := n.seen.Several(policy, main.Match); ok {
+		plan.Notes = append(plan.Notes, note)
 	}
-	left, none := n.seen.Undated(n.Policy(), main.Match)
-	switch {
-	case left > 0:
-		return &LockoutError{left}
-	case none:
-		plan.Notes = append(plan.Notes, revocation.Note{
-			Kind: revocation.NoteNeedsIAT, Message: "later logins pass if their tokens have iat; if not, start the node with --token-lifetime",
-		})
+	n.seen.Literal(policy, plan)
+	next := n.seen.Outlook(policy, main, now)
+	if next.Note.Kind != "" {
+		plan.Notes = append(plan.Notes, next.Note)
+	}
+	if next.Doubtful {
+		plan.UsableAfter = 0
+	}
+	n.table.Passes(plan, now)
+	if next.Lockout != "" {
+		return &LockoutError{Left: next.Left, why: next.Lockout}
 	}
 	return nil
 }

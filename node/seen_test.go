@@ -80,7 +80,7 @@ func TestFormNotSeen(t *testing.T) {
 		n, stop = runNode(t, cfg)
 	}
 	n.Check(parsed(t, `{"sub":1,"email":"ann@example.com","iat":%d}`, start.Unix()))
-	if notes := write(t, n, revocation.Request{Match: match(t, "sub=ann@example.com")}).Notes(); len(notes) != 1 || !strings.Contains(notes[0].Message, "also have email") {
+	if notes := write(t, n, revocation.Request{Match: match(t, "sub=ann@example.com")}).Notes(); noteKinds(notes) != "form_not_seen several_claims" || !strings.Contains(notes[0].Message, "also have email") {
 		t.Errorf("%+v", notes)
 	}
 	stop()

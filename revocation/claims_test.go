@@ -64,7 +64,7 @@ func TestClaimValues(t *testing.T) {
 		"`+strings.Repeat("n", MaxNameBytes)+`":1,"`+strings.Repeat("m", MaxNameBytes+1)+`":1}`)
 	for name, want := range map[string]Value{
 		"s": String("xA/\n😀😀"), "n": Int(-7), "b": Bool(false), "null": {}, "nothing": {}, "o": unusable, "/o/in": unusable, "/o/in/deep": Int(1), "/o/in/nothing": {},
-		"empty": {kind: KindArray}, "aud": String("x"), "sub": Int(7), "jti": {}, "f": unusable, "e": unusable, "big": Int(1<<63 - 1), "bigger": unusable,
+		"empty": {kind: KindArray}, "aud": String("x"), "sub": Int(7), "jti": {}, "f": {wholeFloat, 1, KindUnusable}, "e": {wholeFloat, 100, KindUnusable}, "big": Int(1<<63 - 1), "bigger": unusable,
 		"/a~1b/c~0d": String("p"), "/a/b": {}, "/": String("empty name"), "/~1x": String("slash"), "/header.kid": String("payload"), HeaderKID: {}, TokenSHA256: {},
 		"/org/id": unusable, "/org/0/id": unusable, "/list/0": unusable, "/s/x": {},
 		strings.Repeat("n", MaxNameBytes): Int(1), strings.Repeat("m", MaxNameBytes+1): {},

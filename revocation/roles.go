@@ -60,64 +60,6 @@ func knownIndex(name string) int {
 	return -1
 }
 
-// standIn returns the place that a claim can stand in for, and its rank. The claim with the lowest rank is used. Rank 0 means that it stands in for none.
-func standIn(name string) (place int, rank uint8) {
-	switch name {
-	case "user_id":
-		return placeUser, 1
-	case "userId":
-		return placeUser, 2
-	case "uid":
-		return placeUser, 3
-	case "_id":
-		return placeUser, 4
-	case "id":
-		return placeUser, 5
-	case "/user/id":
-		return placeUser, 6
-	case "/user/_id":
-		return placeUser, 7
-	case "nameid":
-		return placeUser, 8
-	case xmlClaims + "nameidentifier":
-		return placeUser, 9
-	case "username":
-		return placeUser, 10
-	case "unique_name":
-		return placeUser, 11
-	case xmlClaims + "name":
-		return placeUser, 12
-	case "email":
-		return placeUser, 13
-	case "session_id":
-		return placeSession, 1
-	case "session_state":
-		return placeSession, 2
-	case "origin_jti":
-		return placeSession, 3
-	case "azp":
-		return placeClient, 1
-	case "appid":
-		return placeClient, 2
-	case "cid":
-		return placeClient, 3
-	case "tid":
-		return placeTenant, 1
-	case "org_id":
-		return placeTenant, 2
-	case "/o/id":
-		return placeTenant, 3
-	case "/firebase/tenant":
-		return placeTenant, 4
-	case "urn:zitadel:iam:user:resourceowner:id":
-		return placeTenant, 5
-	}
-	return 0, 0
-}
-
-// xmlClaims is the prefix of claim names in ASP.NET.
-const xmlClaims = "http://schemas.xmlsoap.org/ws/2005/05/identity/claims/"
-
 // place sets a claim in Claims.known.
 func (c *Claims) place(i int, v Value) {
 	if i <= placeTenant && c.ranks[i] != 0 && v.empty() {
@@ -133,6 +75,10 @@ func (c *Claims) place(i int, v Value) {
 func (c *Claims) standIn(name string, v Value) {
 	place, rank := standIn(name)
 	if rank == 0 || !v.names() {
+		return
+	}
+	// An actor that lacks a role gets it from another claim or from its token, and stored revocations rely on that.
+	if late(place, rank) && c.token() != nil {
 		return
 	}
 	held := &c.known[place]
@@ -194,7 +140,8 @@ func (c *Claims) implied(place int8) *Value {
 			return &c.times
 		}
 	case placeMaybe:
-		if !c.told() && !c.known[placeUser].names() && !c.known[placeSession].names() {
+		// Nodes that do not know the stand-in of this token have revoked it as one that names nobody.
+		if !c.told() && !c.namesEarly(placeUser) && !c.namesEarly(placeSession) {
 			return &c.times
 		}
 	case placeNoKey:

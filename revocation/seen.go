@@ -34,6 +34,14 @@ type seenTokens struct {
 	Dated   bool            // some have iat
 	Undated time.Duration   // the longest remaining lifetime of a token without iat; 0 if there was none
 	Actors  *seenTokens     // Names and Forms of the actors, by the claims that they have themselves; nil if there were none
+
+	Roles        [len(rolePlaces)]seenRole
+	UndatedUntil int64 // by this time the tokens without iat have expired, in Unix milliseconds
+
+	// These describe the tokens since the start.
+	tokens   uint64
+	versions map[string]*uint64 // how many of them had a whole number in a claim
+	ages     ages
 }
 
 // NewSeen returns an empty Seen.
@@ -70,9 +78,13 @@ func (s *Seen) Marshal() (b []byte, changed bool) {
 func (s *Seen) Add(p *Policy, c *Claims, now int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.add(p, c, now)
+	if t := s.add(p, c); t != nil {
+		s.describeRoles(t, c)
+		s.describeTimes(t, c, p.settings(c.Issuer()).LifetimeWithoutIAT, now)
+		s.describeVersions(t, c)
+	}
 	for _, a := range c.actors() {
-		if t := s.add(p, a.under(p.settings(a.Issuer())), now); t != nil {
+		if t := s.add(p, a.under(p.settings(a.Issuer()))); t != nil {
 			if t.Actors == nil {
 				t.Actors = &seenTokens{}
 			}
@@ -82,7 +94,7 @@ func (s *Seen) Add(p *Policy, c *Claims, now int64) {
 }
 
 // add returns nil if the issuer is not known, or one too many. mu is held.
-func (s *Seen) add(p *Policy, c *Claims, now int64) *seenTokens {
+func (s *Seen) add(p *Policy, c *Claims) *seenTokens {
 	name, ok := p.entry(c.Issuer())
 	if !ok {
 		return nil
@@ -96,13 +108,6 @@ func (s *Seen) add(p *Policy, c *Claims, now int64) *seenTokens {
 		s.issuers[name], s.changed = t, true
 	}
 	s.describe(t, c)
-	switch left := time.Duration(min(c.exp-now, tooLong)) * time.Millisecond; {
-	case c.hasIAT:
-		s.changed = s.changed || !t.Dated
-		t.Dated = true
-	case c.hasExp && left > t.Undated+t.Undated/8:
-		t.Undated, s.changed = left, true
-	}
 	return t
 }
 
@@ -198,13 +203,17 @@ func namesIn(seen []*seenTokens) string {
 	var have []string
 	for _, t := range seen {
 		for _, name := range slices.Concat(t.Names, t.others) {
-			if name != "iss" && name != "exp" && name != "iat" && name != "nbf" && !slices.Contains(have, name) {
+			if name != "iss" && !slices.Contains(timeClaims, name) && !slices.Contains(have, name) {
 				have = append(have, name)
 			}
 		}
 	}
-	return strings.Join(have[:min(len(have), 12)], ", ")
+	return listNames(have)
 }
+
+var timeClaims = []string{"exp", "iat", "nbf"}
+
+func listNames(names []string) string { return strings.Join(names[:min(len(names), 12)], ", ") }
 
 // actorless returns a warning if a match names a user or a client by a claim that no actor has. The match then misses tokens in which they act for others. mu is held.
 func (s *Seen) actorless(p *Policy, m Match) (Note, bool) {
@@ -327,6 +336,8 @@ func (t *seenTokens) has(name string) bool {
 
 // Undated says whether a cutoff would also refuse the next login. That happens if no token of the issuer has iat and the settings do not say how long such
 // tokens live. left is then the longest remaining lifetime that was seen. none is true if this cannot be decided, because no valid token was seen.
+//
+// Deprecated: [Seen.Outlook] also judges tokens whose lifetime is stated.
 func (s *Seen) Undated(p *Policy, m Match) (left time.Duration, none bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

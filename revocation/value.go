@@ -1,7 +1,9 @@
 package revocation
 
 import (
+	"math"
 	"strconv"
+	"strings"
 	"unicode/utf8"
 )
 
@@ -88,13 +90,37 @@ func (v Value) AsInt() (int64, bool) { return v.n, v.kind == KindInt }
 // AsBool returns the boolean, and whether v is one.
 func (v Value) AsBool() (value, ok bool) { return v.n != 0, v.kind == KindBool }
 
+// Version returns the whole number that a below rule compares, and whether v is one. Applications also write it as a
+// text, "3", or as a float, 3.0.
+func (v Value) Version() (int64, bool) {
+	switch v.kind {
+	case KindInt:
+		return v.n, true
+	case KindString:
+		if digits(strings.TrimPrefix(v.s, "-")) { // the error of ParseInt would allocate
+			n, err := strconv.ParseInt(v.s, 10, 64)
+			return n, err == nil
+		}
+	case KindUnusable:
+		return v.n, v.s == wholeFloat
+	}
+	return 0, false
+}
+
+// wholeFloat marks an unusable value that is a whole number in another notation. No match compares it.
+const wholeFloat = "float"
+
 func (v *Value) scalar() bool { return v.kind == KindString || v.kind == KindInt || v.kind == KindBool }
 
 // parseNumber reads a JSON number. A number that is not a 64-bit integer in plain notation is unusable, because parsers disagree about its value.
 func parseNumber(lit string) Value {
 	n, err := strconv.ParseInt(lit, 10, 64)
-	if err != nil || lit == "-0" {
-		return Value{kind: KindUnusable}
+	if err == nil && lit != "-0" {
+		return Int(n)
 	}
-	return Int(n)
+	const exact = 1 << 53 // a float has every whole number below it
+	if f, err := strconv.ParseFloat(lit, 64); err == nil && f == math.Trunc(f) && math.Abs(f) < exact {
+		return Value{kind: KindUnusable, s: wholeFloat, n: int64(f)}
+	}
+	return Value{kind: KindUnusable}
 }

@@ -176,11 +176,18 @@ func (p *Policy) Token(c *Claims) (Place, error) {
 
 // Keep returns the matches that spare a token from a cutoff: its session if it has one, else the token itself. Errors are *FieldError.
 func (p *Policy) Keep(c *Claims) ([]Match, error) {
-	if session, err := p.Session(c); err == nil {
+	session, noSession := p.Session(c)
+	if _, byPlace := session.Get(DefaultSessionClaim); noSession == nil && (!byPlace || c.namesEarly(placeSession)) {
 		return []Match{session}, nil
 	}
 	token, err := p.Token(c)
-	return append(token.Also, token.Match), err
+	switch {
+	case noSession != nil:
+		return append(token.Also, token.Match), err
+	case err != nil:
+		return []Match{session}, nil
+	}
+	return []Match{token.Match, session}, nil // replicas that do not know the stand-in still spare the token
 }
 
 // KnownIssuer returns the name under which the policy knows an issuer. That can be the same name with or without a slash at its end. ok is false if the
@@ -213,7 +220,8 @@ const (
 	NoteIssuerUnknown = "issuer_unknown"
 	// NoteNotBlocked: there was no block to lift.
 	NoteNotBlocked = "not_blocked"
-	// NoteStillBlocked: an unblock for one issuer leaves a block for all issuers in force.
+	// NoteStillBlocked: an unblock for one issuer leaves a block for all issuers in force, or another rule refuses the
+	// logins after a cutoff.
 	NoteStillBlocked = "still_blocked"
 	// NoteClaimNotSeen: the match has a claim that no token seen by the node has.
 	NoteClaimNotSeen = "claim_not_seen"
@@ -221,8 +229,12 @@ const (
 	NoteFormNotSeen = "form_not_seen"
 	// NoteActorNotSeen: the match names a user or a client by a claim that the actors in act do not have.
 	NoteActorNotSeen = "actor_not_seen"
-	// NoteNeedsIAT: the cutoff also refuses later logins, because their tokens do not say when they were issued.
+	// NoteSeveralClaims: the tokens have several claims for the user, session, client or tenant, and one was matched.
+	NoteSeveralClaims = "several_claims"
+	// NoteNeedsIAT: the cutoff may also refuse later logins, if their tokens do not say when they were issued.
 	NoteNeedsIAT = "needs_iat"
+	// NoteNeedsVersion: the below rule may also refuse later logins, if their tokens lack the claim that it compares.
+	NoteNeedsVersion = "needs_version"
 	// NoteEarlierClient: a connected client replica is of an earlier release and may not find all these tokens.
 	NoteEarlierClient = "earlier_client"
 )

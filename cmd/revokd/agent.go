@@ -152,6 +152,8 @@ func domainFlags(flags *pflag.FlagSet, d *app.DomainConfig, lifetime *duration, 
 	flags.StringVar(&d.Issuer, "issuer", "", "URL of the identity provider that issues the tokens (their iss); discovery finds its keys")
 	flags.StringVar(&d.JWKSURL, "jwks-url", "", "URL of the key set for the tokens, whatever their iss is")
 	flags.Var(lifetime, "token-lifetime", "lifetime of the tokens, such as 30m or 30d; needed for tokens without iat (default 90d)")
+	flags.StringVar(&d.UserClaim, "user-claim", "", "claim that names the user in the tokens, such as userId or /user/id (default: sub, or what frameworks use in its place)")
+	flags.StringVar(&d.SessionClaim, "session-claim", "", "claim that names the session in the tokens (default: sid, or what frameworks use in its place)")
 	fileVar(flags, issuers, "issuers", "", `JSON file with several issuers: {"issuers":[{"issuer":"https://id.example","discovery":true}]}`)
 }
 

@@ -185,7 +185,10 @@ var apiName = regexp.MustCompile(`^(?:[a-z]+(?:[A-Z][a-z0-9]+)+|[A-Z]+(?:_[A-Z]+
 // TestFieldsInDocuments finds fields and values in the prose about the API that the proto files do not have.
 func TestFieldsInDocuments(t *testing.T) {
 	known := maps.Clone(newAPITables().names)
-	known["userId"] = true // a claim of some frameworks
+	const claims = "userId userName sessionId sessionHandle clientId tenantId tId orgId organizationId" // of frameworks
+	for name := range strings.FieldsSeq(claims) {
+		known[name] = true
+	}
 	found := 0
 	for _, page := range pages(t) {
 		if !strings.HasPrefix(page, "docs/api/") && page != "docs/operations/limits.md" {

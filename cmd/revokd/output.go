@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
 )
 
 func (c *cli) outputFlag(cmd *cobra.Command) {
@@ -104,7 +106,12 @@ func (c *cli) printError(err error) {
 	if c.output != "json" {
 		open, ask := errors.AsType[*unasked](err)
 		if ask {
-			message = fmt.Sprintf("nothing was done, because this would deny every token, or every token of an issuer\n%s To do it, repeat the command with --confirm %s", confirmText(open.asked), open.asked.GetCode())
+			why := "deny every token, or every token of an issuer"
+			if detail.GetKind() == "lockout" {
+				why = "refuse the next login too"
+			}
+			message = fmt.Sprintf("nothing was done, because this would %s\n%s To do it, repeat the command with --confirm %s",
+				why, confirmText(open.asked), open.asked.GetCode())
 		}
 		fmt.Fprintf(c.stderr, "revokd: %s\n", message)
 		if receipt != nil {
@@ -127,7 +134,7 @@ func (c *cli) printError(err error) {
 			Receipt        json.RawMessage `json:"receipt,omitempty"`
 			IdempotencyKey string          `json:"idempotencyKey,omitempty"`
 
-			Confirmation json.RawMessage `json:"confirmation,omitempty"` // for a global deny that was not confirmed yet
+			Confirmation json.RawMessage `json:"confirmation,omitempty"` // for a write that was not confirmed yet
 		} `json:"error"`
 	}
 	if open, ok := errors.AsType[*unasked](err); ok {
@@ -313,8 +320,20 @@ func writeText(w io.Writer, res *revokdv1.RevokeResponse) {
 		fmt.Fprint(w, "  ", receiptText(res.Receipt))
 	}
 	fmt.Fprintln(w)
-	if res.UsableAfter != nil {
+	needsIAT := func(n *revokdv1.Note) bool { return n.GetKind() == revocation.NoteNeedsIAT }
+	switch {
+	case res.UsableAfter == nil:
+	case slices.ContainsFunc(res.GetNotes(), needsIAT):
+		fmt.Fprintf(w, "tokens issued from %s on are accepted if they have iat\n", formatTime(res.UsableAfter))
+	default:
 		fmt.Fprintf(w, "tokens issued from %s on are accepted\n", formatTime(res.UsableAfter))
+	}
+}
+
+// printNotes writes the notes of a write to stderr.
+func (c *cli) printNotes(res *revokdv1.RevokeResponse) {
+	for _, note := range res.GetNotes() {
+		fmt.Fprintln(c.stderr, "note:", oneLine(note.GetMessage()))
 	}
 }
 

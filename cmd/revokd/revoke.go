@@ -46,7 +46,7 @@ type writeFlags struct {
 
 func (f *writeFlags) add(cmd *cobra.Command) {
 	f.addShared(cmd)
-	cmd.Flags().StringVar(&f.confirm, "confirm", "", "code that confirms a command that would deny every token, or every token of an issuer; the first call prints it")
+	cmd.Flags().StringVar(&f.confirm, "confirm", "", "code that confirms a command that would deny every token, every token of an issuer, or later logins too; the first call prints it")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "write nothing, and print what the command would do and which checks of the last minutes it would have refused")
 	cmd.Flags().StringVar(&f.key, "idempotency-key", "", "repeat an earlier call with the same key and get its answer. Use fixed times, because --ttl and other relative times would make it a different call (default: a new key)")
 }
@@ -144,11 +144,11 @@ certain claims.
 
 If the claims name a token, a session or a signing key, it is denied for good. Anything wider denies
 the tokens that were issued before now, or before --issued-before, or whose integer claim is --below
-a value. Later logins are accepted.
+a value. The answer says what a later login needs to pass.
 
-The command asks before it denies every token, or every token of an issuer. At a terminal it waits
-for "yes". Elsewhere it ends with exit code 1 and prints a code. Repeat it within two minutes with
---confirm CODE.
+The command asks before it denies every token, or every token of an issuer, and if the node knows
+that later logins would be refused too. At a terminal it waits for "yes". Elsewhere it ends with
+exit code 1 and prints a code. Repeat it within two minutes with --confirm CODE.
 
 When the command returns, the revocation has the durability that it prints. In a cluster it also
 lists the nodes that hold the revocation. If there are fewer than --ack asks for, the exit code is
@@ -206,7 +206,7 @@ soon as possible.`,
 	cmd.Flags().StringVar(&f.token, "token", "", "a signed token, which the node verifies; @file reads it from a file, - from stdin")
 	choiceFlag(cmd, &f.scope, "scope", "with --token: deny the token, its session, or all tokens of its subject (default token)")
 	f.match.add(cmd)
-	cmd.Flags().StringVar(&f.below, "below", "", "deny matching tokens whose integer claim is less than a value, missing or not an integer: token_version=7 (the token must have it as a number, token_version:=7, and not as text)")
+	cmd.Flags().StringVar(&f.below, "below", "", "deny matching tokens whose claim is less than a value, missing or not a whole number: token_version=7")
 	cmd.Flags().Var(&f.issuedBefore, "issued-before", "deny matching tokens that were issued before this time: RFC 3339, Unix milliseconds, or relative to now such as -10m")
 	f.expiry.add(cmd, "when the node may forget the revocation (default: when all tokens that it names have expired)")
 	cmd.Flags().StringArrayVar(&f.keepTokens, "keep-token", nil, "spare the session of this token, or the token itself if it has none; @file reads it from a file, - from stdin; repeat the flag for a refresh token")
@@ -317,19 +317,25 @@ func rehearse(ctx context.Context, c *cli, svc revokdv1connect.RevocationService
 	if err != nil {
 		return err
 	}
+	c.printNotes(res.GetResult())
 	return c.print(res, func(w io.Writer) { rehearsalText(w, res) })
 }
 
-// sendWrite sends a write and prints the answer. If it is unknown whether the write has happened, the error says how to repeat it. A write that would deny
-// everything is sent again after the user has confirmed it.
+// sendWrite sends a write and prints the answer. If it is unknown whether the write has happened, the error says how to repeat it. A write that needs a
+// confirmation is sent again after the user has given it.
 func sendWrite[Req any](ctx context.Context, c *cli, m method[Req, revokdv1.RevokeResponse], req *Req, o *revokdv1.WriteOptions) error {
 	key := o.GetIdempotencyKey()
 	res, err := call(ctx, c, m, req)
-	if asked, ok := detailOf[*revokdv1.Confirmation](err); ok {
-		if err = c.agree(asked, err); err == nil {
-			o.Confirmation = asked.GetCode()
-			res, err = call(ctx, c, m, req)
+	for range 2 { // a write can deny every token, and later logins too
+		asked, ok := detailOf[*revokdv1.Confirmation](err)
+		if !ok {
+			break
 		}
+		if err = c.agree(asked, err); err != nil {
+			break
+		}
+		o.Confirmation = asked.GetCode()
+		res, err = call(ctx, c, m, req)
 	}
 	if err != nil {
 		var lost *lostAnswer
@@ -341,13 +347,11 @@ func sendWrite[Req any](ctx context.Context, c *cli, m method[Req, revokdv1.Revo
 		}
 		return err
 	}
-	for _, note := range res.GetNotes() {
-		fmt.Fprintln(c.stderr, "note:", note.GetMessage())
-	}
+	c.printNotes(res)
 	return c.print(res, func(w io.Writer) { writeText(w, res) })
 }
 
-// agree asks the user at the terminal to confirm a global deny. Without a terminal it returns an error with the code.
+// agree asks the user at the terminal to confirm a write. Without a terminal it returns an error with the code.
 func (c *cli) agree(asked *revokdv1.Confirmation, err error) error {
 	in, ok := c.stdin.(*os.File)
 	if !ok || !isatty.IsTerminal(in.Fd()) || c.output == "json" {
@@ -369,7 +373,7 @@ func confirmText(asked *revokdv1.Confirmation) string {
 	return fmt.Sprintf("This denies %s%s. The node has %s now.", asked.GetEffect(), whose, amount(asked.GetLiveRecords(), "revocation"))
 }
 
-// unasked is the error of a global deny that was not confirmed yet.
+// unasked is the error of a write that was not confirmed yet.
 type unasked struct {
 	error
 	asked *revokdv1.Confirmation

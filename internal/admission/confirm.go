@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/base32"
@@ -26,10 +27,13 @@ type ConfirmError struct {
 	Ends    time.Time
 	Effect  string   // a description of what the request would deny
 	Issuers []string // the known issuers that are concerned
+	// Lockout is the refusal that the code overrides, if the request would also deny later logins. The error then
+	// matches it, and not [ErrConfirm].
+	Lockout error
 }
 
-func (e *ConfirmError) Error() string { return ErrConfirm.Error() }
-func (e *ConfirmError) Unwrap() error { return ErrConfirm }
+func (e *ConfirmError) Error() string { return e.Unwrap().Error() }
+func (e *ConfirmError) Unwrap() error { return cmp.Or(e.Lockout, ErrConfirm) }
 
 // codes makes and checks codes. A code consists of its end and a keyed hash of that end, the caller and the request. So nothing needs to be stored, and every
 // node of the cluster accepts the codes of the others. Until its end a code confirms any number of equal requests. The key is derived
@@ -78,14 +82,43 @@ func (c *codes) confirms(code, caller string, r *revocation.Request, now int64) 
 
 // confirmed refuses a request that denies every token, or every token of an issuer, unless it has its code. A typing error must not log out everybody.
 func (g *Gate) confirmed(by *Caller, r *revocation.Request, code string) error {
-	narrow := slices.ContainsFunc(r.Match.Names(), func(name string) bool { return name != "iss" })
-	now := g.cfg.Now()
-	if narrow || r.Action == revocation.Unblock || g.codes.confirms(code, by.ID, r, now.UnixMilli()) {
+	if narrow(r) || r.Action == revocation.Unblock || g.confirms(code, by.ID, r) || g.confirms(code, lockoutID(by), r) {
 		return nil
 	}
-	asked := &ConfirmError{Ends: now.Add(ConfirmTime).Truncate(time.Millisecond), Effect: effectOf(r)}
-	var err error
-	if asked.Code, err = g.codes.code(by.ID, r, asked.Ends.UnixMilli()); err != nil {
+	return g.ask(by.ID, r, &ConfirmError{Effect: effectOf(r)})
+}
+
+// ConfirmLockout returns nil if a code confirms a request that would also deny later logins. Otherwise it returns a
+// [*ConfirmError] for the refusal. why is the cause in words. A rehearsal gets the refusal alone.
+func (t *Ticket) ConfirmLockout(r *revocation.Request, code string, refusal error, why string) error {
+	id := lockoutID(t.by)
+	switch {
+	case t.rehearsal:
+		return refusal
+	case t.gate.confirms(code, id, r):
+		return nil
+	}
+	effect := effectOf(r) + ", and the tokens of later logins too: " + why
+	return t.gate.ask(id, r, &ConfirmError{Effect: effect, Lockout: refusal})
+}
+
+// lockoutID gives lockouts codes of their own. A caller who has agreed to log out everybody has not agreed to lock
+// everybody out.
+func lockoutID(by *Caller) string {
+	if by == nil {
+		return "lockout\x00"
+	}
+	return "lockout\x00" + by.ID
+}
+
+func (g *Gate) confirms(code, id string, r *revocation.Request) bool {
+	return g.codes.confirms(code, id, r, g.cfg.Now().UnixMilli())
+}
+
+// ask completes a question with its code and its issuers, and returns it.
+func (g *Gate) ask(id string, r *revocation.Request, asked *ConfirmError) (err error) {
+	asked.Ends = g.cfg.Now().Add(ConfirmTime).Truncate(time.Millisecond)
+	if asked.Code, err = g.codes.code(id, r, asked.Ends.UnixMilli()); err != nil {
 		return err
 	}
 	iss, one := r.Match.Get("iss")
@@ -97,10 +130,17 @@ func (g *Gate) confirmed(by *Caller, r *revocation.Request, code string) error {
 	return asked
 }
 
-// effectOf describes what a request would deny. The text contains no names.
+// narrow reports whether a request names more than an issuer.
+func narrow(r *revocation.Request) bool {
+	return slices.ContainsFunc(r.Match.Names(), func(name string) bool { return name != "iss" })
+}
+
+// effectOf describes what a request would deny. The text contains no values of the match.
 func effectOf(r *revocation.Request) string {
 	tokens := "every token of every issuer"
-	if len(r.Match.Names()) > 0 {
+	if narrow(r) {
+		tokens = "every matching token"
+	} else if len(r.Match.Names()) > 0 {
 		tokens = "every token of the issuer"
 	}
 	switch {

@@ -20,6 +20,8 @@ type DomainConfig struct {
 	Issuer      string // accept only tokens of this issuer, whose keys are found by discovery
 	// TokenLifetime is the lifetime of the tokens. The default of 90 days does not apply to tokens without iat, whose lifetime is then unknown.
 	TokenLifetime time.Duration
+	// UserClaim and SessionClaim name the user and the session in the tokens. Empty: the usual claims.
+	UserClaim, SessionClaim string
 }
 
 const defaultTokenLifetime = 90 * 24 * time.Hour
@@ -61,6 +63,11 @@ func (d *DomainConfig) validate(issuersFile string, dev bool) error {
 	case d.TokenLifetime != 0 && (d.TokenLifetime < time.Second || d.TokenLifetime > revocation.MaxCeiling):
 		return errors.New("--token-lifetime: out of range: 1s to 400d")
 	}
+	for _, c := range [][2]string{{"user", d.UserClaim}, {"session", d.SessionClaim}} {
+		if err := validClaim(c[0], c[1], len(given) > 0, issuersFile); err != nil {
+			return err
+		}
+	}
 	if d.JWKSURL != "" {
 		if u, err := url.Parse(d.JWKSURL); err == nil && slices.Contains(sharedKeys, strings.ToLower(u.Hostname())) {
 			return errors.New("--jwks-url: not allowed: the provider uses these keys for all its customers, so tokens of strangers would be accepted. " +
@@ -70,6 +77,27 @@ func (d *DomainConfig) validate(issuersFile string, dev bool) error {
 	if u, err := url.Parse(d.Issuer); err == nil && u.Hostname() == "login.microsoftonline.com" && manyTenants.MatchString(u.Path) {
 		return errors.New("--issuer: not allowed: this URL stands for all tenants, whose tokens have a different iss. Put the id of your tenant into it. For several tenants use " +
 			`--issuers with a file that has "issuer": "https://login.microsoftonline.com/*/v2.0"`)
+	}
+	return nil
+}
+
+// validClaim checks the flag that names the claim of a role.
+func validClaim(role, name string, domain bool, issuersFile string) error {
+	flag := "--" + role + "-claim"
+	_, err := revocation.CanonicalName(name)
+	switch {
+	case name == "":
+		return nil
+	case issuersFile != "":
+		return fmt.Errorf("%s, --issuers: conflict: each entry in the file of --issuers has its own %s_claim", flag, role)
+	case !domain:
+		return fmt.Errorf("%s: conflict: it needs --jwt-secret-file, --issuer or --jwks-url", flag)
+	case err != nil:
+		return fmt.Errorf("%s: %w", flag, err)
+	case strings.ContainsAny(name, "=,\"' \t\r\n"):
+		return fmt.Errorf("%s: malformed: want the name of one claim, such as %sId, or a path such as /%[2]s/id", flag, role)
+	case slices.Contains([]string{"iss", "iat", "exp", "nbf"}, name):
+		return fmt.Errorf("%s: not allowed: %s names no %s", flag, name, role)
 	}
 	return nil
 }
@@ -87,5 +115,6 @@ func (d *DomainConfig) issuer() (i token.Issuer, ok bool) {
 	return token.Issuer{
 		Name: name, Discovery: d.Issuer != "", JWKSURL: d.JWKSURL, SecretFiles: d.SecretFiles,
 		MaxTokenLifetime: lifetime, LifetimeWithoutIAT: d.TokenLifetime,
+		UserClaim: d.UserClaim, SessionClaim: d.SessionClaim,
 	}, len(d.given()) > 0
 }

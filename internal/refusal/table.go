@@ -100,7 +100,7 @@ var table = []row{
 	is(node.ErrQuota, ResourceExhausted, "quota", "match",
 		"the quota of live revocations of this issuer, or of this grant, is used up; nothing was dropped").retry(30),
 	is(node.ErrLockout, FailedPrecondition, "lockout", "match",
-		"nothing was done: the tokens do not say when they were issued, so the next login would be refused too"),
+		"nothing was revoked, because the next login would be refused too"),
 	is(node.ErrNotReady, Unavailable, "not_ready", "", "the node is not ready").retry(1),
 	is(node.ErrClock, Unavailable, "clock", "",
 		"the node's wall clock cannot be believed, and the request, or the time of its token, needs it").retry(5).

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -62,13 +63,10 @@ func TestWho(t *testing.T) {
 	}
 }
 
-// Each claim in the table of docs/api/who.md says who a token is for, and no other does.
+// Each claim in the table of docs/api/who.md says who a token is for. TestEveryStandInNamesItsRole of package
+// revocation shows that the table lacks none.
 func TestWhoIsDocumented(t *testing.T) {
 	doc, err := os.ReadFile("../../../docs/api/who.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	roles, err := os.ReadFile("../../../revocation/roles.go")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,8 +80,11 @@ func TestWhoIsDocumented(t *testing.T) {
 			documented++
 			value := `"canary"`
 			if path, nested := strings.CutPrefix(claim[1], "/"); nested {
-				outer, inner, _ := strings.Cut(path, "/")
-				claim[1], value = outer, `{"`+inner+`":"canary"}`
+				names := strings.Split(path, "/")
+				for _, inner := range slices.Backward(names[1:]) {
+					value = `{"` + inner + `":` + value + `}`
+				}
+				claim[1] = strings.ReplaceAll(names[0], "~1", "/")
 			}
 			body := fmt.Sprintf(`{"claims":{%q:%s,"iat":%d,"exp":%d}}`, claim[1], value, noon.Add(-time.Minute).Unix(), noon.Add(time.Hour).Unix())
 			if r := f.post("Check", body); r.field("verdict") != "VERDICT_REVOKED" {
@@ -91,9 +92,8 @@ func TestWhoIsDocumented(t *testing.T) {
 			}
 		}
 	}
-	const places = 4 // the others stand in for one of them
-	if n := places + len(regexp.MustCompile(`return place\w+, [1-9]`).FindAll(roles, -1)); documented != n {
-		t.Errorf("docs/api/who.md has %d claims, revocation/roles.go %d", documented, n)
+	if documented == 0 {
+		t.Error("docs/api/who.md has no table of claims")
 	}
 }
 

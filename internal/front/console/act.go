@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/rand"
 	"errors"
+	"slices"
 	"strconv"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
 
@@ -41,7 +43,16 @@ func (a act) Undo() string {
 	case actUnblock:
 		return ""
 	}
-	return "This cannot be taken back. Whoever is logged out by mistake can sign in again."
+	return "This cannot be taken back."
+}
+
+// signsIn says that people can sign in again after a logout, if the answer to it allows that promise.
+func signsIn(r *revokdv1.RevokeResponse) string {
+	doubt := func(n *revokdv1.Note) bool { return n.GetKind() == revocation.NoteNeedsIAT }
+	if r.GetUsableAfter() == nil || slices.ContainsFunc(r.GetNotes(), doubt) {
+		return ""
+	}
+	return "A new login is accepted, so whoever is logged out by mistake can sign in again."
 }
 
 // describe describes an act on a subject.
@@ -53,13 +64,13 @@ func describe(s *subject, name string) (a act, ok bool) {
 	case name == actSession && (s.Kind == aToken || s.Kind == aSession):
 		a.Text, a.Effect = "Log out this session", "All tokens of this session are refused, also renewed ones. Other sessions of the user stay valid."
 	case name == actAll && (s.Kind == aToken || s.Kind == aUser):
-		a.Text, a.Effect = "Log out all devices", "All tokens of this user that were issued until now are refused. A new login is accepted."
+		a.Text, a.Effect = "Log out all devices", "All tokens of this user that were issued until now are refused."
 	case name == actOthers && (s.Kind == aToken || s.Kind == aUser):
 		a.Text, a.Effect = "Log out all other devices", "All tokens of this user that were issued until now are refused, except those of the session that is kept."
 	case name == actAll && (s.Kind == aClient || s.Kind == aTenant):
-		a.Text, a.Effect = "Log out everybody of this "+s.Kind, "All tokens of this "+s.Kind+" that were issued until now are refused, of every user. A new login is accepted."
+		a.Text, a.Effect = "Log out everybody of this "+s.Kind, "All tokens of this "+s.Kind+" that were issued until now are refused, of every user."
 	case name == actAll && s.Kind == everybody:
-		a.Text, a.Effect = "Log out everybody", "All tokens that were issued until now are refused, of every user. A new login is accepted."
+		a.Text, a.Effect = "Log out everybody", "All tokens that were issued until now are refused, of every user."
 	case name == actBlock && s.Kind != aSession && s.Kind != everybody:
 		a.Text, a.Effect, a.Reason = "Block the "+blocked(s), "All tokens of this "+blocked(s)+" are refused, also those of a new login.", revokdv1.Reason_REASON_USER_SUSPENDED
 	case name == actUnblock && s.Kind != aSession && s.Kind != everybody:
@@ -135,6 +146,7 @@ type plan struct {
 	Ends    time.Time
 	Wide    bool
 	Nothing string // why the act would change nothing; empty: it would
+	Later   string // see signsIn
 	Notes   []string
 	Checks  *revokdv1.RehearseResponse
 	Since   time.Time
@@ -251,6 +263,12 @@ func (v *visit) rehearse(s *subject, m *revokdv1.RehearseRequest, p *plan) error
 	if p.Name == actBlock && (fieldIn(err) == "expires_at" || err == nil && res.Msg.GetResult().GetOutcome() == revokdv1.Outcome_OUTCOME_ALREADY_EXPIRED) {
 		err = v.wrongDay()
 	}
+	if refused, ok := errors.AsType[*connect.Error](err); ok && s.Kind != aToken {
+		if d := detail[*revokdv1.ErrorDetail](refused); d.GetKind() == "lockout" { // the write offers a confirmation
+			p.Subject, p.Notes = v.sealed("subject", *s), []string{sentence("the next login would be refused too: " + d.GetLimit())}
+			return v.showPlan(p)
+		}
+	}
 	if err != nil {
 		if s.Kind == everybody {
 			return v.searchAgain(err)
@@ -258,6 +276,7 @@ func (v *visit) rehearse(s *subject, m *revokdv1.RehearseRequest, p *plan) error
 		return v.find(*s, err)
 	}
 	p.Subject, p.Checks, p.Notes = v.sealed("subject", *s), res.Msg, notesIn(res.Msg.GetResult())
+	p.Later = signsIn(res.Msg.GetResult())
 	if res.Msg.GetChecks() > 0 {
 		p.Since = res.Msg.GetChecksSince().AsTime()
 	}
@@ -292,6 +311,7 @@ func notesIn(r *revokdv1.RevokeResponse) (notes []string) {
 type done struct {
 	Text    string
 	Problem string // the write is in force here, but too few nodes have confirmed it
+	Later   string // see signsIn
 	Notes   []string
 	Changed *act     // nil: nothing was changed
 	Holders *holders // nil: nothing was written
@@ -306,7 +326,7 @@ func (v *visit) carryOut(s *subject, m *revokdv1.RehearseRequest, p *plan) error
 		return v.showPlan(p)
 	}
 	res, err := v.write(m, &revokdv1.WriteOptions{IdempotencyKey: p.Once, Confirmation: v.form.Get("confirmation")})
-	d := &done{Notes: notesIn(res)}
+	d := &done{Notes: notesIn(res), Later: signsIn(res)}
 	if s.Kind != everybody {
 		d.Subject = v.sealed("subject", *s)
 	}

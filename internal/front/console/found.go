@@ -206,7 +206,7 @@ func (f *finding) judge(answers ...explained) {
 	newer := f.State
 	switch {
 	case len(f.Rules) > 0 && newer == stateActive:
-		f.State, f.Why = stateRevoked, "Those of a new login are accepted."
+		f.State, f.Why = stateRevoked, "Those of a new login are accepted if they have iat."
 	case newer == stateActive:
 		f.Why = "Nothing is revoked for this " + f.Kind + " as a whole. A single token still can be: paste it to see."
 	}

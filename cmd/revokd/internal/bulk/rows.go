@@ -23,7 +23,8 @@ func (r *rows) object(line []byte) (*object, error) {
 		return parseObject(line) // which refuses it
 	}
 	isObject := len(line) > 0 && line[0] == '{'
-	if !isObject && !r.array && (isRemark(string(line)) || (r.table || r.columns == nil && r.plain.As != "") && isRule(string(line))) {
+	mayHaveRules := r.table || r.columns == nil && r.plain.As != ""
+	if !isObject && !r.array && (isRemark(string(line)) || mayHaveRules && isRule(string(line))) {
 		return nil, nil
 	}
 	if r.plain.As == "" && r.columns == nil || r.array && isObject {

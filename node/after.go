@@ -10,8 +10,10 @@ import (
 
 // CheckAfter is CheckFresh for a caller that knows of earlier writes. after has values of the header Revokd-After: see [Receipt.After].
 //
-// A verdict is Active only if the view includes these writes. If they are still on their way, CheckAfter waits for them: half a second, or half of the time that
-// ctx has left if that is less. Then the verdict is Unknown, with the cause [revocation.CauseAfter]. Values that no node of this cluster has made are ignored.
+// The verdict includes these writes, also unblocks and keeps. If they are still on their way, CheckAfter waits for
+// them: half a second, or half of the time that ctx has left if that is less. Then the verdict is Unknown, with the
+// cause [revocation.CauseAfter]. A token that is denied by its id is Revoked at once. Values that no node of this
+// cluster has made are ignored.
 func (n *Node) CheckAfter(ctx context.Context, c *revocation.Claims, o CheckOptions, after []string) revocation.Verdict {
 	if len(after) == 0 {
 		return n.CheckFresh(c, o)

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/revokd/revokd/internal/view"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
@@ -172,10 +173,10 @@ func (c *Checker) Await(ctx context.Context, after []string) bool {
 	return len(after) == 0 || c.node != nil && c.node.Holds(ctx, after)
 }
 
-// unlessHeld makes an active verdict unknown if the node lacks a write that the caller knows of.
-func unlessHeld(v *revocation.Verdict, held bool) {
-	if !held && v.Status == revocation.Active {
-		v.Status, v.Cause = revocation.Unknown, revocation.CauseAfter
+// unlessHeld corrects a verdict if the node lacks a write in after; see [view.Lacking].
+func unlessHeld(v *revocation.Verdict, held bool, after []string) {
+	if !held {
+		view.Lacking(v, view.Readable(after))
 	}
 }
 
@@ -245,7 +246,7 @@ func (c *Checker) Explain(ctx context.Context, q Question) ([]Explanation, error
 	for i := range list {
 		e := &list[i]
 		v, steps := c.node.Explain(&tokens[i])
-		unlessHeld(&v, held)
+		unlessHeld(&v, held, q.After)
 		e.Answer = Answer{Verdict: v, Token: a.Token, claims: &tokens[i]}
 		e.settle()
 		for _, s := range steps {

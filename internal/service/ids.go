@@ -57,7 +57,7 @@ func (c *Checker) checkIDs(ctx context.Context, q *Question, a *Answer) {
 			a.Verdict = c.judgeOnTime(tokens, now, &ids.Scratch.check)
 		}
 	}
-	unlessHeld(&a.Verdict, held)
+	unlessHeld(&a.Verdict, held, q.After)
 }
 
 // judge joins the verdicts of made-up tokens. It avoids Check, from which the node learns what real tokens look like.

@@ -220,7 +220,7 @@ soon as possible.`,
 
 // request turns the flags into one request.
 func (f *revokeFlags) request(c *cli, cmd *cobra.Command) (*revokdv1.RevokeRequest, error) {
-	for _, name := range []string{"errors", "resume-file", "restart"} {
+	for _, name := range []string{"errors", "resume-file", "restart", "prefix", "whole-ids"} {
 		if cmd.Flags().Changed(name) {
 			return nil, usagef("--%s: only with --from-file", name)
 		}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/revokd/revokd/internal/admission"
 	"github.com/revokd/revokd/internal/clock/clocktest"
 	"github.com/revokd/revokd/revocation"
 )
@@ -117,5 +118,39 @@ func TestUsableAfterAmongOtherRules(t *testing.T) {
 		if r.UsableAfter != want || (noteKinds(r.Notes()) == "still_blocked") != (want == 0) {
 			t.Errorf("%s: usable after %d, want %d; %+v", text, r.UsableAfter, want, r.Notes())
 		}
+	}
+}
+
+func TestLockoutIsConfirmed(t *testing.T) {
+	n := oneFlagNode(t, 0)
+	n.Saw(parsed(t, `{"sub":1,"exp":%d}`, start.Unix()+1800))
+	asked := func(r Result) *admission.ConfirmError {
+		t.Helper()
+		e, ok := errors.AsType[*admission.ConfirmError](r.Err)
+		if !ok {
+			t.Fatalf("no question: %+v", r)
+		}
+		return e
+	}
+	// The code for everybody does not confirm a lockout. All calls have one key, as those of the command do.
+	all, o := revocation.Request{}, WriteOptions{Writer: &Writer{Remote: true, Admin: true, ID: "a"}, IdempotencyKey: "k"}
+	o.Confirmation = asked(tryWrite(t, n, all, o)).Code
+	second := asked(tryWrite(t, n, all, o))
+	if !errors.Is(second, ErrLockout) || !strings.Contains(second.Effect, "later logins too") {
+		t.Fatalf("%v: %s", second, second.Effect)
+	}
+	o.Confirmation = second.Code
+	for _, want := range []Outcome{OutcomeRevoked, OutcomeCovered} {
+		if r := tryWrite(t, n, all, o); r.Outcome != want || r.UsableAfter != 0 || noteKinds(r.Notes()) != "needs_iat" {
+			t.Errorf("%+v, %+v", r, r.Notes())
+		}
+		o.IdempotencyKey = ""
+	}
+	// A code is for one request, and a program that has the node itself gets one too.
+	user := revocation.Request{Match: match(t, "sub=1")}
+	asked(tryWrite(t, n, user, o))
+	lockout, _ := errors.AsType[*LockoutError](tryWrite(t, n, user, WriteOptions{}).Err)
+	if r := tryWrite(t, n, user, WriteOptions{Confirmation: lockout.Code}); r.Err != nil {
+		t.Error(r.Err)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/revokd/revokd/internal/admission"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
 )
@@ -34,9 +35,9 @@ func (n *Node) Saw(c *revocation.Claims) {
 	n.seen.Add(n.Policy(), c, n.Now())
 }
 
-// lockout completes a plan by what the node knows of the tokens. If the next login would be refused too, it returns a
+// advise completes a plan by what the node knows of the tokens. If the next login would be refused too, it returns a
 // [*LockoutError], and the plan is the one for a caller who confirms that.
-func (n *Node) lockout(plan *revocation.Plan) error {
+func (n *Node) advise(plan *revocation.Plan) error {
 	policy, main, now := n.Policy(), plan.Main(), n.Now()
 	if note, ok := n.seen.Several(policy, main.Match); ok {
 		plan.Notes = append(plan.Notes, note)
@@ -54,6 +55,20 @@ func (n *Node) lockout(plan *revocation.Plan) error {
 		return &LockoutError{Left: next.Left, why: next.Lockout}
 	}
 	return nil
+}
+
+// unlessConfirmed returns the error of a request. A lockout is none if the caller has confirmed it, and otherwise gets
+// the code for that.
+func (w *writing) unlessConfirmed(r *revocation.Request, err error) error {
+	lockout, ok := errors.AsType[*LockoutError](err)
+	if !ok {
+		return err
+	}
+	err = w.ticket.ConfirmLockout(r, w.code, lockout, lockout.Advice())
+	if asked, ok := errors.AsType[*admission.ConfirmError](err); ok {
+		lockout.Code = asked.Code
+	}
+	return err
 }
 
 // lockedOut warns if a cutoff refuses a new login. That can happen with a cutoff from before tokens of this kind were seen.

@@ -84,7 +84,7 @@ func (n *Node) writeOnce(ctx context.Context, requests []revocation.Request, don
 // write carries out the requests that have no result yet. Its steps are plan, cover and admit (in prepare), and then commit and merge. The last step,
 // confirm, is in Write.
 func (n *Node) write(ctx context.Context, requests []revocation.Request, done written, o WriteOptions) (written, error) {
-	w := &writing{node: n, done: done, ticket: n.gate.Ticket((*admission.Caller)(o.Writer), false)}
+	w := &writing{node: n, done: done, ticket: n.gate.Ticket((*admission.Caller)(o.Writer), false), code: o.Confirmation}
 	if o.Bulk {
 		w.lane = replication.Bulk
 	}
@@ -233,6 +233,7 @@ type writing struct {
 	node    *Node
 	reading clock.Reading
 	ticket  admission.Ticket
+	code    string // see [WriteOptions.Confirmation]
 	done    written
 	plans   []planned
 	records []revocation.Record // records of all plans
@@ -328,6 +329,9 @@ func (w *writing) plan(requests []revocation.Request, first int) {
 		if p.plan, result.Err = w.node.plan(requests[i], w.reading); p.plan.AlreadyExpired {
 			result.Outcome = OutcomeAlreadyExpired
 		}
+		if result.Err != nil {
+			result.Err = w.unlessConfirmed(&requests[i], result.Err)
+		}
 		if result.decided() {
 			w.plans = w.plans[:last]
 			continue
@@ -395,8 +399,8 @@ func (w *writing) accept(p *planned, inForce *revocation.Record, outcome Outcome
 	if outcome == OutcomeCovered {
 		shape := p.plan.Main().Shape
 		result.Rule.Shape = &shape
-		if inForce.Class == revocation.ClassIssuedBefore {
-			result.UsableAfter = revocation.UsableAfter(inForce.Value)
+		if inForce.Class == revocation.ClassIssuedBefore && result.UsableAfter != 0 {
+			result.UsableAfter = max(result.UsableAfter, revocation.UsableAfter(inForce.Value))
 		}
 	} else {
 		for i, r := range p.records {
@@ -463,7 +467,7 @@ func (n *Node) plan(r revocation.Request, reading clock.Reading) (revocation.Pla
 	if n.replica.earlier.Load() > 0 {
 		plan.Notes = append(plan.Notes, revocation.Note{Kind: revocation.NoteEarlierClient, Message: "a Go service with a client of an earlier release is connected, which may not apply this revocation"})
 	}
-	return plan, n.lockout(&plan)
+	return plan, n.advise(&plan)
 }
 
 // needsClock reports whether the meaning of a request depends on the current time.

@@ -65,7 +65,7 @@ func (t *Table) Spell(r Request, wall, guarded int64) (Plan, error) {
 	if r.Action == Unblock && t.blockedElsewhere(r.Match, guarded) {
 		notes = append(notes, Note{NoteStillBlocked, "a block for all issuers is still in force: to lift it, unblock without an issuer"})
 	} else if r.Action == Unblock && !slices.ContainsFunc(all.Revocations, func(r Revocation) bool { return t.blocked(r.Match, guarded) }) {
-		notes = append(notes, Note{NoteNotBlocked, "there was no such block. Tokens that were revoked stay revoked, and a new login passes"})
+		notes = append(notes, Note{NoteNotBlocked, "there was no such block. Tokens that were revoked stay revoked"})
 	}
 	all.Notes = notes
 	if all.AlreadyExpired { // the other spellings have expired too

@@ -208,7 +208,8 @@ func (w *Writer) keep(ctx context.Context, k Keep, r *revocation.Request) (err e
 	if err != nil {
 		return err
 	}
-	if w.node.Check(claims).Status != revocation.Active {
+	// From Check the node would learn that tokens look like these claims, which may be made up.
+	if v, _ := w.node.Explain(claims); v.Status != revocation.Active {
 		return refusal.ErrKeepDenied
 	}
 	r.Keep = append(r.Keep, kept...)

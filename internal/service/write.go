@@ -199,7 +199,7 @@ func (w *Writer) toConfirm(err error, list bool) error {
 	case !ok:
 		return err
 	case list:
-		return refusal.ErrConfirmInList
+		return cmp.Or(asked.Lockout, refusal.ErrConfirmInList)
 	}
 	table := w.node.Status().Table
 	return &ConfirmError{asked, table.Items, table.LiveShapes}

@@ -268,7 +268,7 @@ func TestOtherIdentities(t *testing.T) {
 		},
 		{"unblocked for one issuer only", listed, []Request{blocked, unblocked}, t0, map[string]Status{`"sub":1`: Revoked}, NoteStillBlocked},
 		{"below a version", oneFlag, []Request{below}, t0, map[string]Status{
-			`"id":1,"tokenVersion":3`: Active, `"id":1,"tokenVersion":2`: Revoked, `"id":1`: Revoked, `"id":1,"tokenVersion":"3"`: Revoked,
+			`"id":1,"tokenVersion":3`: Active, `"id":1,"tokenVersion":2`: Revoked, `"id":1`: Revoked, `"id":1,"tokenVersion":"3"`: Active,
 		}, ""},
 		{
 			"a session on day 31", year,

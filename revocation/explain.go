@@ -67,7 +67,7 @@ func (e *explanation) found(p *Pending, n int, r *Record, does result) {
 // uncompared says why a threshold could not compare its claim. It returns "" if it did compare, or if the rule has no threshold.
 func uncompared(r *Record, s *shape, c *Claims, issued int64) string {
 	v := c.own(&s.compared)
-	_, isInt := v.AsInt()
+	_, isInt := v.Version()
 	switch {
 	case r.Class == ClassIssuedBefore && issued != unknownTime, r.Class == ClassBelow && isInt, r.Class != ClassIssuedBefore && r.Class != ClassBelow:
 		return ""

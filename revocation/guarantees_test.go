@@ -233,7 +233,8 @@ func TestMissingComparedClaim(t *testing.T) {
 		wantUnknown(t, "no cutoff"+iat, table.Check(c, t0), CauseLifetime)
 	}
 	for ver, want := range map[string]Status{
-		``: Revoked, `,"ver":null`: Revoked, `,"ver":2`: Revoked, `,"ver":-9223372036854775808`: Revoked, `,"ver":"3"`: Revoked, `,"ver":3.0`: Revoked, `,"ver":3e0`: Revoked,
+		``: Revoked, `,"ver":null`: Revoked, `,"ver":2`: Revoked, `,"ver":-9223372036854775808`: Revoked, `,"ver":"3"`: Active, `,"ver":3.0`: Active, `,"ver":3e0`: Active,
+		`,"ver":"2"`: Revoked, `,"ver":2.0`: Revoked, `,"ver":3.5`: Revoked, `,"ver":"v3"`: Revoked,
 		`,"ver":[3]`: Revoked, `,"ver":{}`: Revoked, `,"ver":true`: Revoked, `,"ver":9223372036854775808`: Revoked, `,"ver":3`: Active, `,"ver":9223372036854775807`: Active,
 	} {
 		c := claims(t, fmt.Sprintf(`{"sub":"version","iat":%d,"exp":%d%s}`, t0/1000, t0/1000+60, ver))

@@ -78,7 +78,7 @@ func effect(r *Record, s *shape, c *Claims, issued int64, now uint32) result {
 		return revokes
 	case ClassBelow:
 		v := c.own(&s.compared) // the version of the user says nothing about an actor
-		if n, ok := v.AsInt(); ok && n >= r.Value {
+		if n, ok := v.Version(); ok && n >= r.Value {
 			return notBelow
 		}
 		return revokes

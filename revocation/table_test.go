@@ -393,7 +393,7 @@ func TestExplainUncompared(t *testing.T) {
 		want   string
 	}{
 		{map[string]any{"sub": "u"}, "missing"},
-		{map[string]any{"sub": "u", "ver": "9"}, "malformed"},
+		{map[string]any{"sub": "u", "ver": "v9"}, "malformed"},
 		{map[string]any{"sub": "u", "ver": 6}, ""},
 		{map[string]any{"sub": "v", "iat": "x"}, "malformed"},
 		{map[string]any{"sub": "v", "iat": nil}, "missing"},

@@ -67,8 +67,9 @@ func ExpiresAt(t time.Time) Option { return func(w *write) { w.expiresAt = t } }
 // They then share the cutoff of the first one, which spares the tokens issued in between. By default a call has no key.
 func IdempotencyKey(key string) Option { return func(w *write) { w.key = key } }
 
-// Confirm lets a call revoke every token, or every token of an issuer. The node first describes the effect, and carries out the call if ask returns true.
-// Without Confirm such a call fails with the code FailedPrecondition.
+// Confirm lets a call revoke every token, every token of an issuer, or the tokens of later logins too. The node first
+// describes the effect, and carries out the call if ask returns true. Without Confirm such a call fails with the code
+// FailedPrecondition, and nothing is revoked.
 func Confirm(ask func(Confirmation) bool) Option { return func(w *write) { w.confirm = ask } }
 
 // Confirmation describes the effect of a call that would revoke a large number of tokens.
@@ -99,7 +100,8 @@ type Receipt struct {
 	Ack     Ack    // the level that was reached
 	// Confirmed and Unconfirmed are names of nodes.
 	Confirmed, Unconfirmed []string
-	// UsableAfter is the time from which new tokens are accepted again if their iat has whole seconds. It is zero without a cutoff.
+	// UsableAfter is the time from which new tokens are accepted again if their iat has whole seconds. It is zero without a cutoff,
+	// and if the node expects that new tokens are refused too. Notes then say why.
 	UsableAfter time.Time
 	// Notes are advice and warnings from the node, for example that no known token has the named claim.
 	Notes []Note

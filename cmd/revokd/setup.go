@@ -442,6 +442,12 @@ func (n *newCluster) shared() (files map[string][]byte, settings map[string]any,
 	if n.domain.JWKSURL != "" {
 		settings["jwks-url"] = n.domain.JWKSURL
 	}
+	if n.domain.UserClaim != "" {
+		settings["user-claim"] = n.domain.UserClaim
+	}
+	if n.domain.SessionClaim != "" {
+		settings["session-claim"] = n.domain.SessionClaim
+	}
 	if n.domain.TokenLifetime != 0 {
 		settings["token-lifetime"] = n.domain.TokenLifetime.String()
 	}

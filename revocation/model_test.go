@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sort"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -259,8 +260,14 @@ func (m *model) revokes(rules []Revocation, tok modelToken, now int64) bool {
 		if own, isActor := tok[modelActor].(modelToken); isActor {
 			version = own
 		}
-		n, ok := version.lookup(first.Shape.Compared).(int64)
-		return !ok || n < threshold
+		switch v := version.lookup(first.Shape.Compared).(type) {
+		case int64:
+			return v < threshold
+		case string:
+			n, err := strconv.ParseInt(v, 10, 64)
+			return err != nil || n < threshold
+		}
+		return true
 	case ClassIssuedBefore:
 		iat, ok := tok.time("iat")
 		return (!ok || iat < threshold) && !m.kept(first, threshold, tok, now)

@@ -55,7 +55,7 @@ type kind struct {
 
 // head is the group of registrations with one base fingerprint.
 type head struct {
-	base    uint64 // the high half of the fingerprint; a collision costs one needless check
+	base    uint64 // the low half of the fingerprint; a collision costs one needless check
 	due     bool
 	members []member
 }
@@ -131,6 +131,10 @@ func (c *Client) changed(records []replication.Record) {
 	for i := range records {
 		rec := &records[i]
 		id := kindID{revocation.ShapeID(binary.BigEndian.Uint64(rec[24:32])), revocation.Class(rec[36]), rec[39]}
+		if (revocation.Record{Shape: id.shape}).IsPart() { // it can end a kept token, although its parent has not changed
+			w.wakes(rec.Key().Lo)
+			continue
+		}
 		if !id.class.Revokes() {
 			continue
 		}
@@ -141,14 +145,18 @@ func (c *Client) changed(records []replication.Record) {
 			w.sweep = true
 			continue
 		}
-		k := rec.Key()
-		if h := w.heads[k.Hi^w.latest.tweak.Hi]; h != nil && !h.due {
-			h.due = true
-			w.due = append(w.due, h)
-		}
+		w.wakes(rec.Key().Lo ^ w.latest.tweak.Lo)
 	}
 	if len(w.due) > 0 || w.sweep {
 		signal(w.wake)
+	}
+}
+
+// wakes makes the registrations with a base fingerprint due; mu is held.
+func (w *watch) wakes(base uint64) {
+	if h := w.heads[base]; h != nil && !h.due {
+		h.due = true
+		w.due = append(w.due, h)
 	}
 }
 
@@ -194,10 +202,10 @@ func (w *watch) index(r *registration) {
 	}
 	r.links = slices.Grow(r.links, len(bases))
 	for _, b := range bases {
-		h := w.heads[b.Hi]
+		h := w.heads[b.Lo]
 		if h == nil {
-			h = &head{base: b.Hi}
-			w.heads[b.Hi] = h
+			h = &head{base: b.Lo}
+			w.heads[b.Lo] = h
 		}
 		h.members = append(h.members, member{r, len(r.links)})
 		r.links = append(r.links, headLink{h, len(h.members) - 1})

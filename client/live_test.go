@@ -189,3 +189,16 @@ func TestOnRevokedSlowCallback(t *testing.T) {
 		t.Errorf("%d left, %d at once", c.watch.count.Load(), most.Load())
 	}
 }
+
+// A late logout changes only a part of the cutoff that has kept the session.
+func TestOnRevokedAfterALateLogout(t *testing.T) {
+	s := newServer(t, "127.0.0.1:0")
+	ann := match(t, "iss=i,sub=ann")
+	s.revoke(t, revocation.Request{Match: ann, Keep: []revocation.Match{match(t, "jti=kept")}})
+	c, k := open(t, Config{Addrs: []string{s.addr}}), newCalls()
+	c.OnRevoked(session(t, "ann", "kept"), k.of("kept"))
+	c.OnRevoked(session(t, "ann", "other"), k.of("other"))
+	k.until(t, 1)
+	s.revoke(t, revocation.Request{Match: ann, IssuedBefore: time.Now().UnixMilli() - 5000})
+	k.until(t, 2)
+}

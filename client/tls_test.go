@@ -276,7 +276,7 @@ func TestConfirm(t *testing.T) {
 			t.Errorf("%v, %v", r, err)
 		}
 	}
-	if len(asked) != 3 || asked[0].Effect != "every token of the issuer, old or new, until it is unblocked" || asked[2].Held != 1 {
+	if len(asked) != 3 || asked[0].Effect != "every token of the issuer, old or new, until it is unblocked" || asked[2].Held != 2 { // the cutoff and its part
 		t.Errorf("%+v", asked)
 	}
 }

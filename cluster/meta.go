@@ -48,6 +48,8 @@ type Meta struct {
 	Certificate [32]byte
 	// Joins: the node joins an existing cluster and does not help to form the first list of voters. Earlier releases do not send this.
 	Joins bool
+	// Withdraws: the node applies withdrawals of rules. Earlier releases do not.
+	Withdraws bool
 }
 
 // Limits for texts in a [Meta].
@@ -83,10 +85,14 @@ func (m *Meta) encode() ([]byte, error) {
 	b = append(b, m.Certificate[:]...)
 	b = append(append(b, byte(len(m.APIAddr))), m.APIAddr...)
 	b = append(append(b, byte(len(m.Version))), m.Version...)
+	var flags byte
 	if m.Joins {
-		return append(b, 1), nil
+		flags |= 1
 	}
-	return append(b, 0), nil
+	if m.Withdraws {
+		flags |= 2
+	}
+	return append(b, flags), nil
 }
 
 // decodeMeta decodes the known fields and ignores data after them, which later releases may append.
@@ -119,6 +125,7 @@ func decodeMeta(b []byte) (Meta, error) {
 		}
 	}
 	m.Joins = len(b) > 0 && b[0]&1 != 0
+	m.Withdraws = len(b) > 0 && b[0]&2 != 0
 	return m, nil
 }
 

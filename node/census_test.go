@@ -72,7 +72,7 @@ func TestRecount(t *testing.T) {
 		t.Errorf("%d live, nothing was written", got)
 	}
 	for _, sub := range []string{"a", "b", "c"} {
-		write(t, n, revocation.Request{Match: match(t, "iss=i,sub="+sub)})
+		write(t, n, revocation.Request{Match: match(t, "iss=i,sid="+sub)})
 	}
 	if got := live(); got != 0 {
 		t.Errorf("%d live: counted again at once", got)

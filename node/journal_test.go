@@ -396,7 +396,7 @@ func TestSupersededOnDisk(t *testing.T) {
 		expire(t, n)
 		clk.Advance(time.Hour)
 	}
-	if s := n.Status().Journal; s.Kept != 2 || s.ExpiryFiles == 0 || s.Bytes > 4096 {
+	if s := n.Status().Journal; s.Kept != 3 || s.ExpiryFiles == 0 || s.Bytes > 4096 { // two users, and their marker
 		t.Errorf("%+v", s)
 	}
 	stop()

@@ -473,6 +473,9 @@ func (n *Node) End(p *revocation.Pending) revocation.Verdict {
 	return v
 }
 
+// Narrowed is [revocation.Table.Narrowed], for a token of which a caller knows only some claims.
+func (n *Node) Narrowed(c *revocation.Claims) bool { return n.table.Narrowed(c, n.now.Load()) }
+
 // Explain answers like [Node.Check] and also returns every shape that it tried, with the result. It allocates.
 func (n *Node) Explain(c *revocation.Claims) (revocation.Verdict, []revocation.Step) {
 	f := n.fresh.Load()

@@ -160,7 +160,9 @@ func shapesOf(r *journal.Reading) map[revocation.ShapeID]bool {
 
 func describeRecord(r revocation.Record) JournalRecord {
 	d := JournalRecord{Fingerprint: fmt.Sprintf("%016x%016x", r.Fingerprint.Hi, r.Fingerprint.Lo), Rule: r.Class.String(), ExpiresAt: time.Unix(int64(r.ExpiresAt), 0).UTC()}
-	d.Since, _ = madeAt(r)
+	if d.Since, _ = madeAt(r); r.IsPart() {
+		d.Rule = "part"
+	}
 	return d
 }
 
@@ -168,7 +170,9 @@ func describeRecord(r revocation.Record) JournalRecord {
 func madeAt(r revocation.Record) (time.Time, bool) {
 	switch r.Class {
 	case revocation.ClassDeny, revocation.ClassIssuedBefore, revocation.ClassBlock, revocation.ClassUnblock, revocation.ClassKeep:
-		return time.UnixMilli(r.Value).UTC(), true
+		if !r.IsPart() {
+			return time.UnixMilli(r.Value).UTC(), true
+		}
 	}
 	return time.Time{}, false
 }

@@ -32,10 +32,10 @@ func TestBackupRestore(t *testing.T) {
 	for i := range 10 {
 		write(t, n, deny(t, fmt.Sprint("j", i)))
 	}
-	write(t, n, revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=carol")})
+	write(t, n, revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=carol")}) // with a part
 	var image bytes.Buffer
 	info, err := n.Backup(t.Context(), &image)
-	if err != nil || info.Records != 11 || info.Shapes != 2 || info.KeyID != testKey.ID() || info.Bytes != int64(image.Len()) {
+	if err != nil || info.Records != 12 || info.Shapes != 3 || info.KeyID != testKey.ID() || info.Bytes != int64(image.Len()) {
 		t.Fatalf("%+v, %v", info, err)
 	}
 	before, incarnation := dots(t, n), n.journal.Incarnation()
@@ -72,7 +72,7 @@ func TestBackupRestore(t *testing.T) {
 	for dot := range dots(t, n) {
 		delete(before, dot)
 	}
-	if len(before) != 0 || len(dots(t, n)) != 12 {
+	if len(before) != 0 || len(dots(t, n)) != 13 {
 		t.Errorf("%d records lost their dots, %d dots", len(before), len(dots(t, n)))
 	}
 }
@@ -103,7 +103,7 @@ func TestDescribeJournal(t *testing.T) {
 	write(t, n, short)
 	clk.Advance(time.Second)
 	write(t, n, long)
-	write(t, n, revocation.Request{Match: match(t, "iss=i,sub=bob"), Below: &revocation.Below{Claim: "ver", Value: 7}})
+	write(t, n, revocation.Request{Match: match(t, "iss=i,sub=bob"), Below: &revocation.Below{Claim: "ver", Value: 7}}) // with 3 parts
 	describe := func(now time.Time) (JournalReport, []JournalRecord) {
 		t.Helper()
 		var list []JournalRecord
@@ -118,17 +118,17 @@ func TestDescribeJournal(t *testing.T) {
 	}
 	// While the node runs.
 	report, list := describe(start)
-	if !report.Whole() || report.Records != 3 || report.Live != 3 || report.Shapes != 2 || report.KeyID != testKey.ID() || len(list) != 3 {
+	if !report.Whole() || report.Records != 6 || report.Live != 6 || report.Shapes != 3 || report.KeyID != testKey.ID() || len(list) != 6 {
 		t.Errorf("%+v", report)
 	}
 	stop()
 	report, list = describe(start.Add(2 * time.Hour))
-	if report.Live != 2 || report.Expired != 1 || !report.Oldest.Equal(start.Add(time.Second)) || !report.Newest.Equal(report.Oldest) ||
+	if report.Live != 5 || report.Expired != 1 || !report.Oldest.Equal(start.Add(time.Second)) || !report.Newest.Equal(report.Oldest) ||
 		!report.Latest.Equal(start.Add(48*time.Hour)) || !report.Earliest.Equal(start.Add(time.Second+24*time.Hour)) {
 		t.Errorf("%+v", report)
 	}
 	for _, r := range list {
-		if len(r.Fingerprint) != 32 || r.Since.IsZero() != (r.Rule == "below") {
+		if len(r.Fingerprint) != 32 || r.Since.IsZero() != (r.Rule == "below" || r.Rule == "part") {
 			t.Errorf("%+v", r)
 		}
 	}
@@ -173,7 +173,7 @@ func TestRepairJournal(t *testing.T) {
 		t.Errorf("%+v, %v", report, err)
 	}
 	repaired, err := RepairJournal(t.Context(), dir, start)
-	if err != nil || !repaired.Repaired || len(repaired.Damage) != 1 || repaired.Kept != 1 || repaired.Unusable != 1 || len(repaired.Quarantined) != 1 || repaired.Incarnation == report.Incarnation {
+	if err != nil || !repaired.Repaired || len(repaired.Damage) != 1 || repaired.Kept != 2 || repaired.Unusable != 1 || len(repaired.Quarantined) != 1 || repaired.Incarnation == report.Incarnation {
 		t.Fatalf("%+v, %v", repaired, err)
 	}
 	if report, err := DescribeJournal(t.Context(), dir, start, nil); err != nil || !report.Whole() {

@@ -292,7 +292,7 @@ func TestPeersHaveNoQuota(t *testing.T) {
 	for i := range 20 { // of as many shapes
 		as(t, m.nodes["a"], nil, until(match(t, fmt.Sprintf("iss=i,c%d=x,jti=y", i)), at))
 	}
-	m.until("b has them", func() bool { all, _ := m.nodes["b"].table.Size(); return all == 20 })
+	m.until("b has them", func() bool { all, _ := m.nodes["b"].table.Size(); return all == 40 }) // each has a marker
 	wantDone(t, "a writer there", as(t, m.nodes["b"], w, until(match(t, "iss=i,jti=a"), at)), OutcomeRevoked)
 	wantQuota(t, "the second", as(t, m.nodes["b"], w, until(match(t, "iss=i,jti=b"), at)), "iss", 1)
 }

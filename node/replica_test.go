@@ -100,7 +100,7 @@ func TestJoinedContent(t *testing.T) {
 				unnamed = unnamed || dot == 0
 				return true
 			})
-			if len(set) != 50 || unnamed {
+			if len(set) != 2*50+1 || unnamed { // each cutoff has a part, and all share a marker
 				return false
 			}
 			all = append(all, set)

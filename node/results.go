@@ -109,10 +109,11 @@ const (
 	OutcomeCovered                           // an earlier revocation already denies at least as much for at least as long
 	OutcomeAlreadyExpired                    // all matching tokens have expired, so nothing was stored
 	OutcomeUnblocked                         // the unblock was stored
+	OutcomeWithdrawn                         // the withdrawal was stored
 )
 
 func (o Outcome) String() string {
-	return nameOf(o, "refused", "revoked", "covered", "already_expired", "unblocked")
+	return nameOf(o, "refused", "revoked", "covered", "already_expired", "unblocked", "withdrawn")
 }
 
 // nameOf returns the name with an index, or the first name if there is none.
@@ -126,7 +127,7 @@ func nameOf[T ~uint8](at T, names ...string) string {
 // Result is the answer to one request.
 type Result struct {
 	Outcome     Outcome
-	Rule        revocation.Rule        // the rule in force now; zero if nothing was stored
+	Rule        revocation.Rule        // the rule in force now, or the one that was withdrawn; zero if nothing was stored
 	Fingerprint revocation.Fingerprint // fingerprint of the requested revocation; zero if there is none
 	UsableAfter int64                  // Unix milliseconds; 0 without a cutoff; see revocation.Plan
 	// Err: the request was refused and has changed nothing, or it is not in force ([ErrSuperseded]). The other requests of the call are not affected. Err
@@ -168,19 +169,21 @@ type Position struct {
 // WriteStats counts requests by their results.
 type WriteStats struct {
 	Revoked, Covered, AlreadyExpired, Unblocked uint64
+	Withdrawn                                   uint64
 	Refused                                     uint64 // invalid requests, and those beyond a limit
 	Failed                                      uint64 // failures of the disk, full queues and ended contexts
 }
 
 type writeCounts struct {
-	by     [OutcomeUnblocked + 1]atomic.Uint64 // outcome; 0: refused
+	by     [OutcomeWithdrawn + 1]atomic.Uint64 // outcome; 0: refused
 	failed atomic.Uint64
 }
 
 func (c *writeCounts) stats() WriteStats {
 	return WriteStats{
 		Revoked: c.by[OutcomeRevoked].Load(), Covered: c.by[OutcomeCovered].Load(), AlreadyExpired: c.by[OutcomeAlreadyExpired].Load(),
-		Unblocked: c.by[OutcomeUnblocked].Load(), Refused: c.by[0].Load(), Failed: c.failed.Load(),
+		Unblocked: c.by[OutcomeUnblocked].Load(), Withdrawn: c.by[OutcomeWithdrawn].Load(),
+		Refused: c.by[0].Load(), Failed: c.failed.Load(),
 	}
 }
 

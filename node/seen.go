@@ -42,7 +42,6 @@ func (n *Node) advise(plan *revocation.Plan) error {
 	if note, ok := n.seen.Several(policy, main.Match); ok {
 		plan.Notes = append(plan.Notes, note)
 	}
-	n.seen.Literal(policy, plan)
 	next := n.seen.Outlook(policy, main, now)
 	if next.Note.Kind != "" {
 		plan.Notes = append(plan.Notes, next.Note)

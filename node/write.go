@@ -267,7 +267,7 @@ func (r *runRoom) free() {
 	runRooms.Put(r)
 }
 
-// planned is a request with its plan and records. The last record is the requested one, and the others are its keeps.
+// planned is a request with its plan and records. The last record is the requested one, and the others go with it.
 type planned struct {
 	request int // index in the call
 	plan    revocation.Plan
@@ -331,6 +331,8 @@ func (w *writing) plan(requests []revocation.Request, first int) {
 		}
 		if result.Err != nil {
 			result.Err = w.unlessConfirmed(&requests[i], result.Err)
+		} else if p.plan.Effect != "" {
+			result.Err = w.ticket.ConfirmWithdrawal(&requests[i], p.plan.Effect, w.code)
 		}
 		if result.decided() {
 			w.plans = w.plans[:last]
@@ -353,16 +355,29 @@ func (w *writing) cover(p *planned) (held revocation.Record, covered bool, err e
 	if p.stamp, err = table.StampPlan(p.plan, p.records, w.latestStamp(p.records), w.now(), w.reading.Wall.UnixMilli()); err != nil {
 		return held, false, err
 	}
-	needs := w.done.needs
+	// A part that the table has is left out, because many revocations can share it. The answer waits for its dot.
+	var dots []replication.Dot
+	left, all := 0, true
 	for i, r := range p.records {
+		rev := &p.plan.Revocations[i]
 		var dot uint64
-		if held, dot, covered = table.Covering(p.plan.Revocations[i], r, w.now()); !covered {
-			return held, false, nil
+		held, dot, covered = table.Covering(*rev, r, w.now())
+		if all = all && covered; covered && rev.IsPart() {
+			w.done.needs = append(w.done.needs, replication.Dot(dot))
+			continue
+		} else if all {
+			dots = append(dots, replication.Dot(dot))
 		}
-		needs = append(needs, replication.Dot(dot))
+		if left < i {
+			p.records[left], p.plan.Revocations[left] = r, *rev
+		}
+		left++
 	}
-	w.done.needs = needs
-	return held, true, nil
+	p.records, p.plan.Revocations = p.records[:left], p.plan.Revocations[:left]
+	if all {
+		w.done.needs = append(w.done.needs, dots...)
+	}
+	return held, all, nil
 }
 
 // latestStamp returns the highest stamp that earlier requests of the call have given to these records, because the table does not have them yet.
@@ -409,6 +424,8 @@ func (w *writing) accept(p *planned, inForce *revocation.Record, outcome Outcome
 		result.Rule.Shape = &w.staged[len(w.staged)-1].shape
 		if main.Class == revocation.ClassUnblock {
 			result.Outcome = OutcomeUnblocked
+		} else if p.plan.Effect != "" {
+			result.Outcome = OutcomeWithdrawn
 		}
 	}
 	if len(p.plan.Notes) > 0 {
@@ -457,9 +474,12 @@ func (n *Node) plan(r revocation.Request, reading clock.Reading) (revocation.Pla
 		// The request has its own times. This time only says when it was made.
 		wall = reading.Guarded
 	}
-	plan, err := n.table.Spell(r, wall.UnixMilli(), reading.Guarded.UnixMilli())
+	plan, err := n.table.SpellFor(n.seen, r, wall.UnixMilli(), reading.Guarded.UnixMilli())
 	if err != nil || plan.AlreadyExpired {
 		return plan, err
+	}
+	if r.Action == revocation.Withdraw {
+		return plan, n.canWithdraw()
 	}
 	if note, ok := n.seen.Unmatched(n.Policy(), plan.Main().Match); ok {
 		plan.Notes = append(plan.Notes, note)

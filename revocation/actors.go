@@ -186,7 +186,7 @@ func (p *Pending) follow() bool {
 		named = token
 	}
 	settings := p.view.policy.settings(named.Issuer())
-	p.claims, p.route, p.used, p.next, p.elem = a.under(settings), p.view.route(named), 0, 0, 0
+	p.claims, p.route, p.next, p.elem = a.under(settings), p.view.route(named), 0, 0
 	if p.cause == CauseNone && !p.remembers(token, settings) {
 		p.cause = CauseLifetime
 	}

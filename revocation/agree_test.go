@@ -278,10 +278,10 @@ func TestOtherIdentities(t *testing.T) {
 			"",
 		},
 		{
-			"a list that is too long", listed,
+			"a long list", listed,
 			[]Request{{Match: match(t, "iss=,roles=x")}},
 			t0,
-			map[string]Status{`"roles":[1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17]`: Unknown, `"roles":["x"]`: Revoked},
+			map[string]Status{`"roles":[1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17]`: Active, `"roles":[1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,"x"]`: Revoked},
 			"",
 		},
 		{

@@ -2,8 +2,11 @@ package revocation
 
 import "github.com/revokd/revokd/ttlstore"
 
-// maxPending is the number of probes that a check keeps in flight. Further probes wait for the next round. [MaxProbes] is a multiple.
+// maxPending is the number of probes that a check keeps in flight. Further probes wait for the next round.
 const maxPending = 8
+
+// maxCombinations limits the probes of a shape that names several lists. One list in a token is always shorter.
+const maxCombinations = 1 << 16
 
 // Pending is a check that has begun: it has made its fingerprints and requested the memory that they need. It belongs to one goroutine. The zero value is ready
 // for [Table.Begin], and a Pending may be used again.
@@ -22,11 +25,10 @@ type Pending struct {
 	doubt  bool   // the answer depends on a record that may or may not exist in rest
 	plain  bool   // the claims are those of a token, not of an actor, and nothing is explained
 	done   bool   // all steps have been walked; only the probes in flight are left
-	used   uint8  // probes of earlier rounds
 	n      uint8  // probes in flight
 	tailOf uint8  // number of the probe in flight that tail belongs to, from 1; 0: none
 
-	// The walk continues with this step, and with this element of an array claim.
+	// The walk continues with this step, and with this combination of the elements of its lists.
 	next int32
 	elem int32
 
@@ -68,7 +70,7 @@ func (t *Table) Begin(c *Claims, now int64, p *Pending) {
 	r := v.route(c)
 	p.table, p.view, p.filter, p.route, p.claims, p.now = t, v, t.store.Filter(), r, c, unixSeconds(now)
 	p.issued, p.cause = r.judge(v, c, now, int64(t.slack)*1000)
-	p.doubt, p.plain, p.used, p.next, p.elem = false, p.explained == nil, 0, 0, 0
+	p.doubt, p.plain, p.next, p.elem = false, p.explained == nil, 0, 0
 	p.fill()
 }
 
@@ -119,24 +121,30 @@ func (p *Pending) spread(s *step) bool {
 	}
 	for p.n < maxPending {
 		behind, elems, outcome := s.hash(p.claims, p.elem)
-		if outcome != KindString || elems == 0 {
-			if outcome == KindUnusable {
-				p.cause = CauseClaim
+		switch {
+		case outcome == KindMissing || elems == 0 || elems > maxCombinations:
+			if elems > maxCombinations {
+				p.cause, outcome = CauseProbes, KindUnusable
 			}
 			if p.explained != nil {
 				p.explained.skips(s, outcome)
 			}
 			return true
-		}
-		if p.explained != nil {
-			p.explained.asks(int(p.n), s)
-		}
-		var hi uint64
-		hi, p.tail = behind.high()
-		p.filter.Request(p.ask(s, hi))
-		p.tailOf = p.n
-		if s.shared != nil && p.plain {
-			s.shared.learn(&p.claims.known[s.only], hi)
+		case outcome == KindUnusable:
+			if p.unclear(s); p.explained != nil {
+				p.explained.skips(s, outcome)
+			}
+		default:
+			if p.explained != nil {
+				p.explained.asks(int(p.n), s)
+			}
+			var hi uint64
+			hi, p.tail = behind.high()
+			p.filter.Request(p.ask(s, hi))
+			p.tailOf = p.n
+			if s.shared != nil && p.plain {
+				s.shared.learn(&p.claims.known[s.only], hi)
+			}
 		}
 		if p.elem++; p.elem >= elems {
 			p.elem = 0
@@ -171,12 +179,7 @@ func (p *Pending) end(v *Verdict) {
 			}
 			break
 		}
-		p.used += p.n
 		p.fill()
-		if p.used == p.view.maxProbes && p.n > 0 && p.explained == nil {
-			p.cause = CauseProbes
-			break
-		}
 	}
 	switch {
 	case p.doubt:
@@ -209,7 +212,7 @@ func (p *Pending) look(i int, v *Verdict) bool {
 	if !p.table.store.Read(f.key(), p.now, &it) {
 		return false
 	}
-	if class := Class(it.Data[2] >> 24); class == ClassDeny && !s.shape.unsure { // most records need no judgement
+	if class := Class(it.Data[2] >> 24); class == ClassDeny && !s.shape.careful { // most records need no judgement
 		v.revoked(s.shape, class, Reason(it.Data[2]>>16), it.Deadline-p.table.slack, int64(it.Data[0]))
 		return true
 	}

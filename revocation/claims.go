@@ -66,16 +66,14 @@ func (c *Claims) SetStrings(name string, values ...string) error {
 	if err != nil {
 		return err
 	}
-	start, comparable := len(c.elems), true
-	for _, s := range values[:min(len(values), MaxArrayElements+1)] {
-		v := String(s)
-		c.elems = append(c.elems, v)
-		comparable = comparable && v.scalar()
+	start := len(c.elems)
+	for _, s := range values {
+		c.elems = append(c.elems, String(s))
 	}
 	if name == "act" {
 		c.setActors(c.elems[start:])
 	}
-	c.set(name, c.array(start, comparable))
+	c.set(name, c.array(start))
 	if name == "iat" || name == "exp" {
 		c.setTime(name, "")
 	}
@@ -186,7 +184,7 @@ func (c *Claims) value(n *claimName) *Value {
 	}
 	for i := range n.above {
 		// A pointer cannot reach into an array. The claim might be there, so it must not count as missing.
-		if v := c.value(&n.above[i]); v.kind == KindArray || v.kind == KindUnusable && v.s == unusableArray {
+		if v := c.value(&n.above[i]); v.kind == KindArray {
 			return &unusable
 		}
 	}
@@ -218,30 +216,22 @@ func (c *Claims) set(name string, v Value) {
 	c.others = slices.Insert(c.others, i, claim{name, v})
 }
 
-// array returns an array value of the elements from start on. An array that cannot be compared is unusable and keeps no elements.
-func (c *Claims) array(start int, comparable bool) Value {
-	n := len(c.elems) - start
-	if !comparable || n > MaxArrayElements {
-		c.elems = c.elems[:start]
-		return Value{kind: KindUnusable, s: unusableArray}
-	}
-	v := Value{kind: KindArray, n: int64(start)<<8 | int64(n)}
+// array returns an array value of the elements from start on.
+func (c *Claims) array(start int) Value {
+	v := Value{kind: KindArray, n: int64(start)<<32 | int64(len(c.elems)-start)}
 	if c.token() != nil {
 		v.s = actorsArray
 	}
 	return v
 }
 
-const (
-	unusableArray = "array"
-	actorsArray   = "actor" // an actor has the elements, and not its token
-)
+const actorsArray = "actor" // an actor has the elements, and not its token
 
 func (c *Claims) elements(v *Value) []Value {
 	if of := c.token(); of != nil && v.s != actorsArray {
 		c = of
 	}
-	start, n := v.n>>8, v.n&0xff
+	start, n := v.n>>32, int64(uint32(v.n))
 	return c.elems[start : start+n]
 }
 

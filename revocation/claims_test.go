@@ -155,8 +155,8 @@ func TestSetIsLikeParse(t *testing.T) {
 		t.Error("exp in words is a time")
 	}
 	_ = set.SetStrings("aud", slices.Repeat([]string{"x"}, 1000)...)
-	if set.Lookup("aud").Kind() != KindUnusable {
-		t.Error("a long array can be compared")
+	if set.Lookup("aud").Kind() != KindArray {
+		t.Error("a long array cannot be compared")
 	}
 }
 
@@ -259,25 +259,21 @@ func compareWithOracle(payload []byte) error {
 			expect = parseNumber(v.String())
 		case []any:
 			expect.kind = KindArray
+			var elements []Value
 			for _, e := range v {
 				switch e := e.(type) {
+				case nil:
 				case string:
-					if s := String(e); s.kind != KindString {
-						expect.kind = KindUnusable
-					}
+					elements = append(elements, String(e))
 				case bool:
+					elements = append(elements, Bool(e))
 				case json.Number:
-					if n := parseNumber(e.String()); n.kind != KindInt {
-						expect.kind = KindUnusable
-					}
+					elements = append(elements, parseNumber(e.String()))
 				default:
-					expect.kind = KindUnusable
+					elements = append(elements, unusable)
 				}
 			}
-			if len(v) > MaxArrayElements {
-				expect.kind = KindUnusable
-			}
-			if got.kind == expect.kind && (got.kind != KindArray || len(c.elements(&got)) == len(v)) {
+			if got.kind == KindArray && slices.Equal(c.elements(&got), elements) {
 				continue
 			}
 		default:

@@ -10,6 +10,8 @@
 //   - block revokes every matching token, whenever it was issued, until an unblock.
 //   - keep exempts tokens from one issued-before cutoff, the one that it was made with.
 //
+// A deny of a signing key and a below can be taken back: see [Withdraw].
+//
 // The [Shape] of a revocation is the list of claim names in its match, with the claim that the rule compares. A check computes one keyed [Fingerprint] for each
 // list of names that has live records. Shapes need no configuration, and unused shapes cost nothing. Records contain the fingerprints only, never the
 // identifiers.
@@ -23,7 +25,7 @@
 //   - A token is Revoked if a deny or an active block matches, or if its claim is below a threshold and no keep belongs to that threshold. No record can hide another.
 //   - A token that cannot be judged is Unknown, never Active. The zero [Verdict] is Unknown.
 //   - [Join] is commutative, associative and idempotent. Nodes with the same records therefore agree, whatever the order of arrival. A join never weakens a deny or a cutoff, and never
-//     shortens its life.
+//     shortens its life. What a join forgets is in parts, which [Table.Spell] adds to a plan.
 //   - A request that exceeds a limit is refused with a [*FieldError]. Limits never change a value silently: a shortened deadline would let a revoked token pass.
 //   - A check finds a record until its ExpiresAt plus the slack of the table, by the time that the caller passes.
 //

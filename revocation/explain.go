@@ -5,7 +5,7 @@ type Step struct {
 	Actor int // 0 for the token itself, or the number of the actor in act whose claims were looked up: 1 is the latest
 	Shape *Shape
 	Class Class // the class that was looked up; it stands for its group
-	// Result is miss, missing_claim, unusable_claim, revokes, may_revoke, kept, not_below, lifted, ended or unknown_class.
+	// Result is miss, missing_claim, unusable_claim, revokes, may_revoke, kept, not_below, lifted, withdrawn, ended or unknown_class.
 	Result string
 	Found  *Rule // nil if nothing was found
 	// ComparedClaim says why a threshold applies to the token without a comparison: "missing", "malformed" (not an integer or not a time), or "".
@@ -13,7 +13,7 @@ type Step struct {
 	Dot           uint64 // names the record that was found, for the node; 0: it has no name yet
 }
 
-// Explain answers like [Table.Check] and also returns every shape that it tried, with the result. It allocates, and has no limit on probes.
+// Explain answers like [Table.Check] and also returns every shape that it tried, with the result. It allocates.
 func (t *Table) Explain(c *Claims, now int64) (Verdict, []Step) {
 	var e explanation
 	p := Pending{explained: &e}

@@ -252,8 +252,10 @@ func TestUnusableClaims(t *testing.T) {
 		`1.0`: Unknown, `1e0`: Unknown, `-0`: Unknown, `9223372036854775808`: Unknown,
 		`{}`: Unknown, `{"a":"hit"}`: Unknown,
 		`[]`: Active, `["miss"]`: Active, `["miss","hit"]`: Revoked, `["miss",1]`: Revoked, `["1",true]`: Revoked,
-		array(16): Revoked, array(17): Unknown, `["x"` + strings.Repeat(`,"x"`, 15) + `]`: Active,
-		`["hit",null]`: Unknown, `["hit",{}]`: Unknown, `["hit",["hit"]]`: Unknown, `["hit",1.5]`: Unknown, `["hit","` + longer + `"]`: Unknown,
+		array(16): Revoked, array(17): Revoked, array(10_000): Revoked, `["x"` + strings.Repeat(`,"x"`, 15) + `]`: Active,
+		`[null,"hit"]`: Revoked, `[{},"hit"]`: Revoked, `[1.5,"hit"]`: Revoked, `["` + longer + `","hit"]`: Revoked,
+		`["miss",null]`: Active, `["miss",{}]`: Unknown, `["miss",["hit"]]`: Unknown, `["miss",1.5]`: Unknown,
+		`["miss","` + longer + `"]`: Unknown,
 	}
 	values := map[string]Value{"hit": String("hit"), "long": String(long), "one": Int(1), "true": Bool(true)}
 	live, quiet := newTable(t, Policy{}), newTable(t, Policy{})
@@ -284,7 +286,7 @@ func TestUnusableClaims(t *testing.T) {
 	}
 }
 
-// Two arrays in one shape are more combinations than a check looks at.
+// A check looks at every combination of the elements of several arrays.
 func TestTwoArraysInAShape(t *testing.T) {
 	table := newTable(t, Policy{})
 	write(t, table, Request{Match: match(t, "aud=a,grp=g")}, t0)
@@ -294,8 +296,15 @@ func TestTwoArraysInAShape(t *testing.T) {
 	wantStatus(t, "one array", check(`"aud":["x","a"],"grp":"g"`), Revoked)
 	wantStatus(t, "the other", check(`"aud":"a","grp":["x","g"]`), Revoked)
 	wantStatus(t, "an array and no second claim", check(`"aud":["a","b"]`), Active)
-	wantUnknown(t, "two", check(`"aud":["a"],"grp":["g"]`), CauseClaim)
-	wantUnknown(t, "two, one empty", check(`"aud":[],"grp":["g"]`), CauseClaim)
+	wantStatus(t, "two", check(`"aud":["x","y","a"],"grp":["x","g"]`), Revoked)
+	wantStatus(t, "two, and one fits", check(`"aud":["x","y","a"],"grp":["x","a"]`), Active)
+	wantStatus(t, "two, one empty", check(`"aud":[],"grp":["g"]`), Active)
+	lists := func(n int) string {
+		many := strings.Repeat(`"x",`, n-1)
+		return `"aud":[` + many + `"a"],"grp":[` + many + `"g"]`
+	}
+	wantStatus(t, "the last combination", check(lists(256)), Revoked)
+	wantUnknown(t, "too many", check(lists(257)), CauseProbes)
 }
 
 // A pointer reaches through objects; into an array it does not, and what it names there cannot be judged.

@@ -214,10 +214,10 @@ func (p *parser) arr(depth int, keep bool) (Value, error) {
 		return Value{}, tooDeep()
 	}
 	p.pos++ // [
-	start, comparable := len(p.claims.elems), true
+	start := len(p.claims.elems)
 	if p.space(); p.peek() == ']' {
 		p.pos++
-		return p.claims.array(start, comparable), nil
+		return p.claims.array(start), nil
 	}
 	for {
 		p.space()
@@ -225,8 +225,10 @@ func (p *parser) arr(depth int, keep bool) (Value, error) {
 		if err != nil {
 			return v, err
 		}
-		comparable = comparable && v.scalar() // null is not a value to compare
-		if keep && comparable && len(p.claims.elems)-start <= MaxArrayElements {
+		if v.kind == KindArray {
+			v = unusable
+		}
+		if keep && v.kind != KindMissing { // null equals no value of a match
 			p.claims.elems = append(p.claims.elems, v)
 		}
 		p.space()
@@ -235,7 +237,7 @@ func (p *parser) arr(depth int, keep bool) (Value, error) {
 			p.pos++
 		case ']':
 			p.pos++
-			return p.claims.array(start, comparable), nil
+			return p.claims.array(start), nil
 		default:
 			return Value{}, p.errorf("a comma or the end of the array")
 		}

@@ -16,11 +16,15 @@ const (
 	unknownClass
 	missingClaim // the token lacks a claim, so nothing was looked up
 	unusableClaim
+	withdrawn
 )
 
 // String returns the text for [Step].
 func (r result) String() string {
-	return [...]string{"miss", "revokes", "may_revoke", "kept", "not_below", "lifted", "ended", "unknown_class", "missing_claim", "unusable_claim"}[r]
+	return [...]string{
+		"miss", "revokes", "may_revoke", "kept", "not_below", "lifted", "ended", "unknown_class", "missing_claim",
+		"unusable_claim", "withdrawn",
+	}[r]
 }
 
 // judge decides about a record that a probe has found. If the record leaves the token in doubt, judge notes that in p.
@@ -40,14 +44,18 @@ func (p *Pending) judge(r *Record, holding Holding, q *asked) result {
 		p.doubt = p.doubt || holding == Doubtful
 		return does
 	}
-	certain := true // whether no doubtful record can save the token
+	passes, certain := p.withdrawn(r, q) // certain: no doubtful record can save the token
+	if passes && certain {
+		p.doubt = p.doubt || holding == Doubtful
+		return withdrawn
+	}
 	switch r.Class {
 	case ClassIssuedBefore:
-		exempt, sure := p.kept(s, q.elem, r.Value)
+		exempt, sure := p.kept(r, q)
 		if exempt && sure && holding != Doubtful {
 			return kept
 		}
-		certain = sure && !exempt
+		certain = certain && sure && !exempt
 	case ClassBlock:
 		outranked, sure := p.outranked(r, q)
 		if outranked {
@@ -125,33 +133,6 @@ func (p *Pending) held(f Fingerprint, s *shape, class Class) (r Record, holding 
 		r = other
 	}
 	return r, holding
-}
-
-// kept reports whether a keep exempts the token from a cutoff. The keep must belong to the same shape and the same values (for an array, those of element
-// elem), and the cutoff that it was made with must not be lower. If sure is false, exempt may be wrong.
-func (p *Pending) kept(s *shape, elem int32, threshold int64) (exempt, sure bool) {
-	sure = true
-	for _, k := range s.keeps {
-		if k.horizon.Load() < p.now {
-			continue
-		}
-		for i := range k.classes { // one for each key
-			e := &k.classes[i]
-			if e.class != ClassKeep || e.horizon.Load() < p.now {
-				continue
-			}
-			f, ok := k.fingerprint(e, p.claims, elem)
-			if !ok {
-				continue
-			}
-			r, holding := p.held(f, k, ClassKeep)
-			if r.Class == ClassKeep && (r.Value >= threshold || faults.Mutant("wide-keep")) {
-				return true, true
-			}
-			sure = sure && holding != Doubtful
-		}
-	}
-	return false, sure
 }
 
 // outranked reports whether the other key has a later block or unblock of the same match, which then decides. If sure is false, there may be one.

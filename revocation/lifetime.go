@@ -79,7 +79,7 @@ func (p *Policy) Hint(c *Claims, cause Cause) string {
 	case cause == CauseClaim && c.chain != nil && c.chain.partial:
 		return fmt.Sprintf("the token's act names more than %d actors, or one that is neither an object nor a text", MaxActors)
 	case cause == CauseClaim:
-		return "a live revocation names a claim that is an object, a fraction or a long list in this token"
+		return "a live revocation names a claim that is an object, a fraction or a very long text in this token"
 	case cause == CauseAfter:
 		return "the request names a revocation, in Revokd-After, that this node does not have yet: ask again"
 	case cause != CauseLifetime:

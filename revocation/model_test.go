@@ -21,10 +21,11 @@ type model struct {
 	policy *Policy
 	rules  map[string][]Revocation // by what contends for one record: match, shape and class group
 	live   map[string]int64        // by shape and class group: latest deadline of a record, seconds
+	force  map[string]int64        // likewise, but only as long as the record can revoke a token
 }
 
 func newModel(p *Policy) *model {
-	return &model{slack: int64(DefaultSlack / time.Second), policy: p, rules: map[string][]Revocation{}, live: map[string]int64{}}
+	return &model{slack: int64(DefaultSlack / time.Second), policy: p, rules: map[string][]Revocation{}, live: map[string]int64{}, force: map[string]int64{}}
 }
 
 func modelGroup(c Class) string {
@@ -73,6 +74,9 @@ func (m *model) merge(r Revocation, now int64) {
 	}
 	shape := r.Shape.String() + " " + modelGroup(r.Class)
 	m.live[shape] = max(m.live[shape], retained(r)+m.slack)
+	if r.Class != ClassUnblock {
+		m.force[shape] = max(m.force[shape], int64(r.ExpiresAt)+m.slack)
+	}
 	key := shape
 	for _, c := range r.Match.claims {
 		key += fmt.Sprintf(" %q=%d:%q:%d", c.name, c.value.kind, c.value.s, c.value.n)
@@ -175,7 +179,7 @@ func comparable_(v any) bool {
 				return false
 			}
 		}
-		return len(s) <= MaxArrayElements
+		return true
 	}
 	return v == nil
 }
@@ -209,25 +213,21 @@ func (tok modelToken) matches(m Match) bool {
 	return true
 }
 
-// judgeable: a shape names no claim that cannot be compared, and at most one array.
-func (tok modelToken) judgeable(names []string) bool {
-	arrays := 0
+// judgeable: a shape names no claim that cannot be compared. If its records have no force, one other claim is enough
+// to show that, except beside an issuer, a jti or a session that cannot be compared.
+func (tok modelToken) judgeable(names []string, force bool) bool {
+	var open []string
 	for _, n := range names {
 		claim := tok.lookup(n)
-		if claim == nil {
+		if list, ok := claim.([]any); claim == nil || ok && len(list) == 0 {
 			return true // nothing can match
 		}
-	}
-	for _, n := range names {
-		claim := tok.lookup(n)
 		if !comparable_(claim) {
-			return false
-		}
-		if _, ok := claim.([]any); ok {
-			arrays++
+			open = append(open, n)
 		}
 	}
-	return arrays <= 1
+	id := func(n string) bool { return n == "iss" || n == "jti" || n == "sid" }
+	return len(open) == 0 || !force && len(open) < len(names) && !slices.ContainsFunc(open, id)
 }
 
 func (tok modelToken) time(name string) (ms int64, ok bool) {
@@ -242,7 +242,7 @@ func (tok modelToken) time(name string) (ms int64, ok bool) {
 
 // revokes says whether the rules that contend for one record revoke a token.
 func (m *model) revokes(rules []Revocation, tok modelToken, now int64) bool {
-	if len(rules) == 0 || m.deadline(rules) < now/1000 || !tok.concerned(rules[0].Shape.Names) || !tok.matches(rules[0].Match) || !tok.judgeable(rules[0].Shape.Names) {
+	if len(rules) == 0 || m.deadline(rules) < now/1000 || !tok.concerned(rules[0].Shape.Names) || !tok.matches(rules[0].Match) {
 		return false
 	}
 	first := m.inForce(rules)[0]
@@ -329,7 +329,8 @@ func (m *model) checkOne(tok modelToken, now int64) Status {
 		if names[0] == "" {
 			names = nil
 		}
-		if until >= now/1000 && !strings.HasSuffix(shape, " keep") && tok.concerned(names) && !tok.judgeable(names) {
+		if until >= now/1000 && !strings.HasSuffix(shape, " keep") && tok.concerned(names) &&
+			!tok.judgeable(names, m.force[shape] >= now/1000) {
 			return Unknown
 		}
 	}

@@ -35,7 +35,9 @@ func TestNotes(t *testing.T) {
 
 // A revoked key may sign any iat, so there is no time from which its tokens pass.
 func TestNoTokenOfAKeyPasses(t *testing.T) {
-	if plan := carryOut(t, newTable(t, oneFlag), Request{Match: match(t, "header.kid=k1")}, t0); plan.UsableAfter != 0 || len(plan.Revocations) != 2 {
+	plan := carryOut(t, newTable(t, oneFlag), Request{Match: match(t, "header.kid=k1")}, t0)
+	rules := slices.DeleteFunc(plan.Revocations, func(r Revocation) bool { return r.IsPart() })
+	if plan.UsableAfter != 0 || len(rules) != 2 {
 		t.Errorf("%+v", plan)
 	}
 }

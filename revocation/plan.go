@@ -20,6 +20,9 @@ const (
 	Revoke Action = iota
 	Block
 	Unblock
+	// Withdraw takes back the deny of a signing key, or a threshold. Below then has the threshold that remains, or
+	// [NoThreshold]. Only [Table.Spell] plans it.
+	Withdraw
 )
 
 // Below is a threshold for an integer claim, such as a token version.
@@ -39,6 +42,8 @@ type Request struct {
 	ExpiresAt    int64   // default: as long as a matching token can live
 	Keep         []Match // with a cutoff: tokens to spare, each named by {jti}, {token.sha256} or the session claim, with or without iss
 	Reason       Reason
+	Within       Match  // the grant of a limited writer, whose claims the match has: see [Table.Narrowed]
+	Notes        []Note // for the writer, from those who have made the request; [Table.Spell] passes them on
 }
 
 // MaxKeeps is the largest length of Request.Keep.
@@ -52,28 +57,42 @@ type Revocation struct {
 	Value     int64 // see [Record]
 	ExpiresAt uint32
 	Reason    Reason
+
+	part   part
+	marked bool // the plan has its markers
+}
+
+func (r *Revocation) flags() uint16 {
+	if r.marked {
+		return writtenFlags | flagMarked
+	}
+	return writtenFlags
 }
 
 // Record returns the record of a revocation under this key.
 func (k Key) Record(r Revocation) Record {
+	if r.IsPart() {
+		return partRecord(&r, parent{k.start(r.part.of.Names).hash(r.Match.values()), tweak(r.part.of, r.part.class).Hi}, 0)
+	}
 	return Record{
 		Fingerprint: k.fingerprint(r.Match, r.Shape, r.Class),
-		Value:       r.Value, Shape: r.Shape.ID(), ExpiresAt: r.ExpiresAt, Class: r.Class, Reason: r.Reason, Flags: writtenFlags,
+		Value:       r.Value, Shape: r.Shape.ID(), ExpiresAt: r.ExpiresAt, Class: r.Class, Reason: r.Reason, Flags: r.flags(),
 	}
 }
 
 // Plan is the result of [Table.Plan].
 type Plan struct {
-	// Revocations in writing order: keeps come before their cutoff.
+	// Revocations in writing order: parts come first, and keeps before their cutoff.
 	Revocations []Revocation
 	// AlreadyExpired: no verifier accepts a token that the request names, whatever its leeway. There is nothing to store.
 	AlreadyExpired bool
 	// UsableAfter belongs to the cutoff and is 0 without one. See [UsableAfter].
 	UsableAfter int64
 	Notes       []Note // for the writer
+	Effect      string // of a withdrawal: which tokens pass again, in words
 }
 
-// Main returns the revocation that was asked for. The others are its keeps. A plan that is AlreadyExpired has no main revocation.
+// Main returns the revocation that was asked for. The others are its parts, keeps and spellings. A plan that is AlreadyExpired has no main revocation.
 func (p Plan) Main() Revocation { return p.Revocations[len(p.Revocations)-1] }
 
 // UsableAfter returns the first whole second, in Unix milliseconds, that passes a cutoff as the iat of a token.

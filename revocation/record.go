@@ -128,7 +128,7 @@ type Record struct {
 	ExpiresAt uint32 // in Unix seconds: the last second in which a matching token can be alive or a block is in force
 	Class     Class
 	Reason    Reason
-	Flags     uint16 // the low byte is the number of the key in the [Ring]; the other bits are not defined yet and are preserved
+	Flags     uint16 // the low byte is the number of the key in the [Ring]; see flagMarked; the other bits are preserved
 }
 
 // AppendBinary appends the [RecordSize] bytes of r. The error is always nil.

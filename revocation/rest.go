@@ -33,6 +33,8 @@ type LiveClass struct {
 	Class Class
 	Key   uint8  // the number of the key
 	Until uint32 // Unix seconds, slack included
+	// Marked: all these records have their markers, which earlier releases do not write.
+	Marked bool
 }
 
 // LiveClasses returns the classes that checks look up. After a scan the list covers every record that the scan has seen.
@@ -43,7 +45,8 @@ func (t *Table) LiveClasses(now int64) []LiveClass {
 	for _, s := range v.shapes {
 		for _, e := range s.classes {
 			if until := e.horizon.Load(); until >= sec {
-				list = append(list, LiveClass{s.Shape, e.class, v.ring.keys[e.slot].number, until})
+				marked := s.openable != 0 && e.bare.Load() < sec
+				list = append(list, LiveClass{s.Shape, e.class, v.ring.keys[e.slot].number, until, marked})
 			}
 		}
 	}
@@ -55,7 +58,7 @@ func (t *Table) Keeps(now int64) bool {
 	sec := unixSeconds(now)
 	for _, s := range t.view.Load().shapes {
 		for _, e := range s.classes {
-			if e.class == ClassKeep && e.horizon.Load() >= sec {
+			if e.class == ClassKeep && e.horizon.Load() >= sec && s.id != partShapeID {
 				return true
 			}
 		}
@@ -69,7 +72,11 @@ func (t *Table) Await(l LiveClass, now int64) error {
 	if _, err := t.Define(l.Shape, min(l.Until, maxExpiresAt), now, Unbound); err != nil {
 		return err
 	}
-	_, err := t.activate(Record{Shape: l.Shape.ID(), Class: l.Class, Flags: uint16(l.Key)}, l.Until)
+	like := Record{Shape: l.Shape.ID(), Class: l.Class, ExpiresAt: l.Until, Flags: uint16(l.Key)}
+	if l.Marked {
+		like.Flags |= flagMarked
+	}
+	_, err := t.activate(like, l.Until)
 	return err
 }
 

@@ -471,11 +471,11 @@ func TestTiesOfTwoKeys(t *testing.T) {
 	}
 }
 
-// The limit of probes is for each key: records of a second one take no check away from the first.
-func TestMaxProbesOfTwoKeys(t *testing.T) {
+// Records of a second key take no check away from the first.
+func TestManyShapesOfTwoKeys(t *testing.T) {
 	table := ringTable(t, twoKeys(t), Policy{})
 	payload := map[string]any{"iss": "a"}
-	for i := range MaxProbes {
+	for i := range MaxLiveShapes {
 		name := fmt.Sprintf("c%02d", i)
 		payload[name] = "x"
 		for number := range uint8(2) {
@@ -487,7 +487,7 @@ func TestMaxProbesOfTwoKeys(t *testing.T) {
 	for number := range uint8(2) {
 		putUnder(t, table, number, writtenBy(t, Request{Match: match(t, "iss=z,c00=y"), Cutoff: true, IssuedBefore: t0}, t0), t0)
 	}
-	wantUnknown(t, "65", table.Check(token(t, t0-minute, payload), t0), CauseProbes)
+	wantStatus(t, "65", table.Check(token(t, t0-minute, payload), t0), Active)
 }
 
 func TestCheckOfTwoKeysAllocatesNothing(t *testing.T) {

@@ -165,6 +165,9 @@ type net struct {
 func (s *Sample) nets(p Plan) (list []net) {
 	var keeps [][]claimPrint
 	for _, r := range p.Revocations {
+		if r.IsPart() {
+			continue
+		}
 		if r.Class == ClassKeep {
 			keeps = append(keeps, s.rule(r))
 			continue
@@ -217,13 +220,7 @@ func (s *Sample) rule(r Revocation) []claimPrint {
 // match reports whether a check had all claims of a rule. clear is false if that is undecided.
 func (r *sampled) match(rule []claimPrint) (matches, clear bool) {
 	matches, clear = true, true
-	arrays := 0
 	for _, p := range rule {
-		if first := slices.Index(r.names[:r.n], p.name); first >= 0 && slices.Contains(r.names[first+1:r.n], p.name) {
-			if arrays++; arrays > 1 {
-				matches, clear = false, false // a shape cannot compare two arrays
-			}
-		}
 		switch {
 		case slices.Contains(r.values[:r.n], p.value):
 		case r.cut || slices.Contains(r.values[:r.n], p.unusable):

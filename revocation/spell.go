@@ -10,8 +10,13 @@ import (
 )
 
 // Spell is [Table.Plan] for all spellings of a request. The number 1 and the text "1" are the same user, and a UUID can have capital letters. Spell also plans
-// the other matches of the request. The last revocation in the plan is the requested one.
+// the other matches of the request, and adds the parts. The last revocation in the plan is the requested one.
 func (t *Table) Spell(r Request, wall, guarded int64) (Plan, error) {
+	return t.SpellFor(nil, r, wall, guarded)
+}
+
+// SpellFor is [Table.Spell] that also spells the names of claims as the tokens that were seen have them. seen may be nil.
+func (t *Table) SpellFor(seen *Seen, r Request, wall, guarded int64) (Plan, error) {
 	p, now := t.Policy(), clocks{wall, guarded, int64(t.slack) * 1000}
 	var notes []Note
 	var err error
@@ -20,6 +25,13 @@ func (t *Table) Spell(r Request, wall, guarded int64) (Plan, error) {
 	}
 	if len(r.Keep) > 2*MaxKeeps { // a token can need two keeps
 		return Plan{}, errKeeps()
+	}
+	withdraws := r.Action == Withdraw
+	if withdraws {
+		if r.IssuedBefore != 0 || r.Cutoff || r.ExpiresAt != 0 || len(r.Keep) > 0 {
+			return Plan{}, &FieldError{Field: "match", Kind: "conflict", Limit: "a withdrawal takes a match and below only"}
+		}
+		r.Action = Revoke
 	}
 	var all Plan
 	kept := make([]bool, len(r.Keep))
@@ -60,16 +72,26 @@ func (t *Table) Spell(r Request, wall, guarded int64) (Plan, error) {
 		}
 	}
 	if slices.Contains(kept, false) {
-		return Plan{}, &FieldError{Field: "keep", Kind: "not_allowed", Limit: "must match the tokens that are revoked"}
+		notes = append(notes, Note{NoteKeepIgnored, "a keep names a token that this revocation does not concern"})
 	}
 	if r.Action == Unblock && t.blockedElsewhere(r.Match, guarded) {
 		notes = append(notes, Note{NoteStillBlocked, "a block for all issuers is still in force: to lift it, unblock without an issuer"})
 	} else if r.Action == Unblock && !slices.ContainsFunc(all.Revocations, func(r Revocation) bool { return t.blocked(r.Match, guarded) }) {
 		notes = append(notes, Note{NoteNotBlocked, "there was no such block. Tokens that were revoked stay revoked"})
 	}
-	all.Notes = notes
-	if all.AlreadyExpired { // the other spellings have expired too
+	switch all.Notes = append(notes, r.Notes...); {
+	case all.AlreadyExpired: // the other spellings have expired too
 		all.Revocations = nil
+	case withdraws:
+		err = t.planWithdrawal(&all, &r, wall, guarded)
+	default:
+		if seen != nil {
+			seen.literal(p, &all)
+		}
+		err = t.addParts(&all, &r, wall, guarded)
+	}
+	if err != nil {
+		return Plan{}, err
 	}
 	return all, nil
 }

@@ -38,6 +38,9 @@ func (t *Table) StampPlan(p Plan, records []Record, above, now, wall int64) (int
 	}
 	latest := above
 	for i, r := range records {
+		if !r.Stamped() { // a part
+			continue
+		}
 		twin, _ := t.Twin(p.Revocations[i], now)
 		for _, r := range [2]Record{r, twin} {
 			if r.Class != 0 {
@@ -52,6 +55,9 @@ func (t *Table) StampPlan(p Plan, records []Record, above, now, wall int64) (int
 		}
 		for i := range records {
 			r := &records[i]
+			if !r.Stamped() {
+				continue
+			}
 			if r.Value = latest; r.Class == ClassUnblock {
 				r.ExpiresAt = max(r.ExpiresAt, unblockExpiry(latest))
 			}
@@ -65,7 +71,7 @@ func (t *Table) Superseded(p Plan, stamp, now int64) bool {
 	for _, rev := range p.Revocations {
 		twin, _ := t.Twin(rev, now)
 		for _, r := range [2]Record{t.Record(rev), twin} {
-			if r.Class == 0 {
+			if !r.Stamped() {
 				continue
 			}
 			if held, _, ok := t.Held(r, now); ok && held.Class != rev.Class && held.Value >= stamp {

@@ -88,12 +88,12 @@ func (c *Claims) namesEarly(place int) bool {
 	return c.known[place].names() && !late(place, c.ranks[place])
 }
 
-// Literal adds a copy of each revocation in a plan that depends on a late stand-in. The copy has the claim under the
+// literal adds a copy of each revocation in a plan that depends on a late stand-in. The copy has the claim under the
 // name that the tokens have, so replicas of commit 68432e6 find it.
 //
 // Only rules that are never lifted are copied. The node that lifts a rule may have seen other tokens, and would leave
 // the copy in force.
-func (s *Seen) Literal(p *Policy, plan *Plan) {
+func (s *Seen) literal(p *Policy, plan *Plan) {
 	main := plan.Main()
 	if _, key := main.Match.Get(HeaderKID); key || main.Class != ClassDeny && main.Class != ClassIssuedBefore {
 		return

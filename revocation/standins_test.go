@@ -104,12 +104,11 @@ func TestEarlierReplicasFindLateStandIns(t *testing.T) {
 		for _, claims := range all {
 			seen.Add(policy, datedClaims(t, claims), t0)
 		}
-		plan, err := table.Spell(c.request, t0, t0)
+		plan, err := table.SpellFor(seen, c.request, t0, t0)
 		if err != nil {
 			t.Fatal(err)
 		}
-		main := plan.Main()
-		if seen.Literal(policy, &plan); !plan.Main().Match.Contains(main.Match) {
+		if !plan.Main().Match.Contains(c.request.Match) {
 			t.Errorf("%s: the main revocation has changed", name)
 		}
 		for _, r := range plan.Revocations {
@@ -142,9 +141,10 @@ func TestNoLiteralCopies(t *testing.T) {
 		for _, claims := range c.tokens {
 			seen.Add(table.Policy(), datedClaims(t, claims), t0)
 		}
-		plan, err := table.Spell(c.request, t0, t0)
-		if seen.Literal(table.Policy(), &plan); err != nil || len(plan.Revocations) != 1 {
-			t.Errorf("%s: %d revocations, %v", name, len(plan.Revocations), err)
+		plan, err := table.SpellFor(seen, c.request, t0, t0)
+		rules := slices.DeleteFunc(plan.Revocations, func(r Revocation) bool { return r.IsPart() })
+		if err != nil || len(rules) != 1 {
+			t.Errorf("%s: %d revocations, %v", name, len(rules), err)
 		}
 	}
 }

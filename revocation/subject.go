@@ -58,11 +58,13 @@ func (c *Claims) forms(names []claimName) []*Claims {
 func (n *Names) appendBases(dst []Fingerprint, c *Claims) []Fingerprint {
 	for i := int32(0); ; i++ {
 		behind, elems, outcome := n.step.hash(c, i)
-		if outcome != KindString || i == elems {
+		if outcome == KindMissing || elems == 0 || elems > maxCombinations {
 			return dst
 		}
-		dst = append(dst, behind.fingerprint())
-		if elems < 0 {
+		if outcome == KindString {
+			dst = append(dst, behind.fingerprint())
+		}
+		if i+1 >= elems {
 			return dst
 		}
 	}

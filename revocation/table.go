@@ -192,7 +192,9 @@ func (t *Table) Define(s Shape, until uint32, now int64, by Definer) (created bo
 		return false, ErrShapeConflict
 	}
 	live := held != nil && held.horizon.Load() >= sec
-	if !live {
+	if id == partShapeID {
+		by = Unbound
+	} else if !live {
 		if err := t.place(by, sec); err != nil {
 			return false, err
 		}
@@ -210,7 +212,10 @@ func (t *Table) Define(s Shape, until uint32, now int64, by Definer) (created bo
 	made := &shape{
 		Shape: s, id: id, by: by, text: s.String(), index: t.nextIndex, starts: old.ring.starts(s.Names), horizon: t.newHorizon(deadline),
 		names: newClaimNames(s.Names), compared: newClaimName(s.Compared),
-		unsure: unsure(s.Names),
+		unsure: unsure(s.Names), careful: unsure(s.Names) || slices.Contains(s.Names, HeaderKID),
+	}
+	if markable(s.Names) {
+		made.openable = openable(s.Names)
 	}
 	for _, n := range s.Names {
 		made.inCutoff = append(made.inCutoff, slices.Contains(s.KeepOf, n))
@@ -256,7 +261,7 @@ func DefinerOf(name string) Definer {
 func (t *Table) place(by Definer, now uint32) error {
 	all, own := 0, 0
 	for _, s := range t.view.Load().shapes {
-		if s.horizon.Load() >= now {
+		if s.horizon.Load() >= now && s.id != partShapeID {
 			all++
 			if s.by == by {
 				own++
@@ -283,6 +288,9 @@ func (t *Table) Admits(s Shape, now int64, by Definer) (live bool, err error) {
 	if !s.valid() {
 		return false, fmt.Errorf("%w: shape", ErrRecord)
 	}
+	if s.ofParts() {
+		return false, nil
+	}
 	return false, t.place(by, sec)
 }
 
@@ -300,6 +308,9 @@ func (t *Table) newHorizon(until uint32) *atomic.Uint32 {
 // Record is [Ring.Record] for the ring in force. It is faster if the table knows the shape.
 func (t *Table) Record(r Revocation) Record {
 	v := t.view.Load()
+	if r.IsPart() {
+		return partRecord(&r, v.parents(&r)[v.ring.primary&1], v.ring.primary)
+	}
 	s := v.find(r.Shape)
 	if s == nil {
 		return v.ring.Record(r)
@@ -314,7 +325,7 @@ func (t *Table) Record(r Revocation) Record {
 func (s *shape) record(r Revocation, e *shapeClass, number uint8) Record {
 	return Record{
 		Fingerprint: s.starts[e.slot].hash(r.Match.values()).xor(e.tweak),
-		Value:       r.Value, Shape: s.id, ExpiresAt: r.ExpiresAt, Class: r.Class, Reason: r.Reason, Flags: writtenFlags | uint16(number),
+		Value:       r.Value, Shape: s.id, ExpiresAt: r.ExpiresAt, Class: r.Class, Reason: r.Reason, Flags: r.flags() | uint16(number),
 	}
 }
 
@@ -322,7 +333,7 @@ func (s *shape) record(r Revocation, e *shapeClass, number uint8) Record {
 func (t *Table) Twin(r Revocation, now int64) (twin Record, ok bool) {
 	v := t.view.Load()
 	other := 1 - v.ring.primary&1
-	if v.ring.keys[other].key == (Key{}) {
+	if v.ring.keys[other].key == (Key{}) || r.IsPart() { // a part counts for the parent under the same key
 		return Record{}, false
 	}
 	s := v.find(r.Shape)
@@ -338,11 +349,14 @@ func (t *Table) Twin(r Revocation, now int64) (twin Record, ok bool) {
 
 // activate makes checks look up records with the shape and class of r until a deadline. It returns before the record is stored, so that no check can miss it.
 func (t *Table) activate(r Record, deadline uint32) (*shape, error) {
-	number := r.KeyNumber()
+	number, bare := r.KeyNumber(), uint32(0)
+	if r.Flags&flagMarked == 0 && r.Class != ClassUnblock {
+		bare = min(deadline, t.deadline(r.ExpiresAt))
+	}
 	t.mu.RLock()
 	v := t.view.Load()
 	s := v.byID[r.Shape]
-	active := s != nil && v.accepts(number) && s.raise(r.Class, number&1, deadline)
+	active := s != nil && v.accepts(number) && s.raise(r.Class, number&1, deadline, bare)
 	t.mu.RUnlock()
 	if active {
 		return s, nil
@@ -357,13 +371,15 @@ func (t *Table) activate(r Record, deadline uint32) (*shape, error) {
 		return nil, ErrUnknownShape
 	case !s.fits(r.Class):
 		return nil, fmt.Errorf("%w: class %s in shape %s", ErrRecord, r.Class, s.text)
-	case s.raise(r.Class, number&1, deadline): // another writer was faster
+	case s.raise(r.Class, number&1, deadline, bare): // another writer was faster
 		return s, nil
 	}
 	raise(s.horizon, deadline)
 	group := r.Class.group()
 	made := *s
-	made.classes = append(slices.Clone(s.classes), shapeClass{group, number & 1, tweak(s.Shape, group), t.newHorizon(deadline)})
+	added := shapeClass{group, number & 1, tweak(s.Shape, group), t.newHorizon(deadline), new(atomic.Uint32)}
+	added.bare.Store(bare)
+	made.classes = append(slices.Clone(s.classes), added)
 	next := old.with(&made)
 	t.view.Store(next)
 	return next.byID[r.Shape], nil
@@ -373,7 +389,7 @@ func (t *Table) activate(r Record, deadline uint32) (*shape, error) {
 func (t *Table) liveShapes(now uint32) int {
 	n := 0
 	for _, s := range t.view.Load().shapes {
-		if s.horizon.Load() >= now {
+		if s.horizon.Load() >= now && s.id != partShapeID {
 			n++
 		}
 	}

@@ -136,32 +136,26 @@ func TestUnknownClass(t *testing.T) {
 	}
 }
 
-// A check looks at 64 combinations of shapes and array elements. What lies beyond them is Unknown, never Active.
-func TestMaxProbes(t *testing.T) {
+// Long lists under many shapes are all compared.
+func TestLongLists(t *testing.T) {
 	table := newTable(t, Policy{})
-	elems := func(prefix string) (list []string) {
-		for i := range MaxArrayElements {
-			list = append(list, fmt.Sprint(prefix, i))
-		}
-		return list
-	}
-	for i := range 4 {
+	payload := map[string]any{}
+	for i := range 8 {
 		write(t, table, Request{Match: match(t, fmt.Sprintf("a%d=other", i))}, t0)
+		var list []string
+		for j := range 500 {
+			list = append(list, fmt.Sprint("x", j))
+		}
+		payload[fmt.Sprint("a", i)] = list
 	}
-	payload := map[string]any{"a0": elems("x"), "a1": elems("x"), "a2": elems("x"), "a3": elems("x"), "z": "z"}
-	wantStatus(t, "64", table.Check(token(t, t0-minute, payload), t0), Active)
-	write(t, table, Request{Match: match(t, "a3=x15")}, t0)
-	wantStatus(t, "the 64th is revoked", table.Check(token(t, t0-minute, payload), t0), Revoked)
-	payload["a3"] = elems("y")
-	write(t, table, Request{Match: match(t, "z=other")}, t0)
-	wantUnknown(t, "65", table.Check(token(t, t0-minute, payload), t0), CauseProbes)
-	payload["a3"] = "y"
-	wantStatus(t, "50", table.Check(token(t, t0-minute, payload), t0), Active)
+	wantStatus(t, "no element is revoked", table.Check(token(t, t0-minute, payload), t0), Active)
+	write(t, table, Request{Match: match(t, "a7=x499")}, t0)
+	wantStatus(t, "the last one is", table.Check(token(t, t0-minute, payload), t0), Revoked)
 }
 
 // More live shapes than are kept in flight at once are asked in rounds; each of them decides.
 func TestManyShapes(t *testing.T) {
-	const n = MaxProbes
+	const n = MaxLiveShapes
 	table := newTable(t, Policy{})
 	for i := range n {
 		write(t, table, Request{Match: match(t, fmt.Sprintf("c%02d=revoked", i))}, t0)
@@ -214,7 +208,7 @@ func TestCheckAllocatesNothing(t *testing.T) {
 		write(t, table, r, t0)
 	}
 	long := strings.Repeat("x", MaxValueBytes)
-	list := slices.Repeat([]string{"x"}, MaxArrayElements)
+	list := slices.Repeat([]string{"x"}, 40)
 	for name, c := range map[string]*Claims{
 		"kept":    token(t, t0-minute, map[string]any{"iss": "i", "sub": "u", "sid": "s", "jti": "2"}),
 		"revoked": token(t, t0-minute, map[string]any{"iss": "i", "sub": "u", "sid": "t", "jti": "2"}),

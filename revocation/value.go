@@ -9,23 +9,29 @@ import (
 
 // Limits for claims. They apply to tokens and to writers.
 const (
-	MaxValueBytes    = 512      // of a string value
-	MaxNameBytes     = 128      // of a claim name
-	MaxMatchClaims   = 4        // of a match
-	MaxArrayElements = 16       // in a claim that a live shape names
-	MaxPayloadBytes  = 64 << 10 // of a token's payload
-	MaxDepth         = 8        // nesting of the payload
-	MaxProbes        = 64       // of one check
-	MaxLiveShapes    = 64       // for all writers together
-	AdminShapes      = 8        // of these, reserved for admins
-	WriterShapes     = 16       // live shapes of one writer who is not an admin
+	MaxValueBytes   = 512      // of a string value
+	MaxNameBytes    = 128      // of a claim name
+	MaxMatchClaims  = 4        // of a match
+	MaxPayloadBytes = 64 << 10 // of a token's payload
+	MaxDepth        = 8        // nesting of the payload
+	MaxLiveShapes   = 64       // for all writers together
+	AdminShapes     = 8        // of these, reserved for admins
+	WriterShapes    = 16       // live shapes of one writer who is not an admin
+)
+
+// Limits of earlier releases.
+//
+// Deprecated: A check compares lists of any length, with any number of shapes.
+const (
+	MaxArrayElements = 16
+	MaxProbes        = 64
 )
 
 // Kind is the JSON type of a claim's value, as far as a match needs it.
 type Kind uint8
 
 // The kinds. KindUnusable stands for values that cannot be compared: objects, numbers that are not 64-bit integers in plain notation, strings longer than
-// [MaxValueBytes], and arrays that are too long or contain anything but scalars. If a shape names such a claim, the verdict is Unknown.
+// [MaxValueBytes], and arrays within arrays. If a revocation may concern the token but for such a value, the verdict is Unknown.
 const (
 	KindMissing Kind = iota
 	KindString
@@ -54,7 +60,7 @@ func (k Kind) String() string {
 // Value is the value of a claim. The zero Value is a missing claim. Two values are equal if their types and bytes are equal: String("1") and Int(1) differ.
 type Value struct {
 	s    string
-	n    int64 // the integer; 0 or 1 for a boolean; start<<8|length within Claims.elems for an array
+	n    int64 // the integer; 0 or 1 for a boolean; start<<32|length within Claims.elems for an array
 	kind Kind
 }
 

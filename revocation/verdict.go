@@ -34,7 +34,7 @@ const (
 	CauseExpired        // the token expired so long ago that its revocation may be forgotten
 	CauseClaim          // a claim that a live shape names cannot be compared
 	CauseClass          // a matching record has a class that this version does not know
-	CauseProbes         // more than MaxProbes combinations of shapes and array elements
+	CauseProbes         // too many combinations of several lists, or too many cutoffs with keeps
 	// CauseUnanswered: the filter cannot exclude that the token is revoked, and no node has answered.
 	CauseUnanswered
 	// CauseText: the claims do not identify the token exactly enough. The check needs the token itself, or its key id.

@@ -15,10 +15,10 @@ type view struct {
 	shapes  []*shape
 	byID    map[ShapeID]*shape
 	byIndex map[uint32]*shape
+	parts   *shape // nil if there are none: see parts.go
 
-	ring      Ring
-	retired   [2]bool // by slot: the key is about to be removed, and its records are refused
-	maxProbes uint8
+	ring    Ring
+	retired [2]bool // by slot: the key is about to be removed, and its records are refused
 
 	policy *Policy
 	routes *routes // by issuer
@@ -55,6 +55,8 @@ type shape struct {
 	names    []claimName
 	compared claimName
 	unsure   bool     // a match can hit the wrong token: see tokenMaybe and tokenNoKID
+	careful  bool     // a deny needs a judgement: the shape is unsure, or names a signing key
+	openable uint     // see [openable]; 0 if the records have no markers
 	inCutoff []bool   // for a keep: whether each name also belongs to its cutoff
 	keeps    []*shape // for a cutoff: the shapes of its keeps
 }
@@ -64,6 +66,7 @@ type shapeClass struct {
 	slot    uint8 // of the key
 	tweak   Fingerprint
 	horizon *atomic.Uint32
+	bare    *atomic.Uint32 // the horizon of the records that lack their markers
 }
 
 // findClass returns the shapeClass of a class group under a key, or nil if there never was such a record.
@@ -87,28 +90,42 @@ func (s *shape) otherLive(class Class, slot uint8, now uint32) *shapeClass {
 // fingerprint returns the fingerprint that a record about the token would have. ok is false if there can be no such record.
 func (s *shape) fingerprint(e *shapeClass, c *Claims, elem int32) (Fingerprint, bool) {
 	var room [maxShapeNames]*Value
-	values := room[:len(s.names)]
-	for i := range values {
-		v := c.value(&s.names[i])
-		if v.kind == KindArray && (!s.Keep || s.inCutoff[i]) {
-			v = &c.elements(v)[elem]
-		}
+	values := s.values(c, elem, &room)
+	for _, v := range values {
 		if !v.scalar() {
 			return Fingerprint{}, false // a keep that cannot be judged does not apply
 		}
-		values[i] = v
 	}
 	return s.starts[e.slot].hash(values).xor(e.tweak), true
 }
 
-// raise makes checks look up a class until a deadline, and keeps s known as long. It returns false and does nothing if the class is not in the view yet.
-func (s *shape) raise(class Class, slot uint8, deadline uint32) bool {
+// values returns the values of a token for the names of s. elem selects the elements of lists, as in [step.hash].
+func (s *shape) values(c *Claims, elem int32, room *[maxShapeNames]*Value) []*Value {
+	values := room[:len(s.names)]
+	for i := range values {
+		v := c.value(&s.names[i])
+		if v.kind == KindArray && (!s.Keep || s.inCutoff[i]) {
+			if list := c.elements(v); len(list) > 0 {
+				v, elem = &list[elem%int32(len(list))], elem/int32(len(list))
+			}
+		}
+		values[i] = v
+	}
+	return values
+}
+
+// raise makes checks look up a class until a deadline, and keeps s known as long. bare is the deadline of a record
+// without markers, or 0. It returns false and does nothing if the class is not in the view yet.
+func (s *shape) raise(class Class, slot uint8, deadline, bare uint32) bool {
 	e := s.findClass(class.group(), slot)
 	if e == nil {
 		return false
 	}
 	raise(s.horizon, deadline)
 	raise(e.horizon, deadline)
+	if s.openable != 0 {
+		raise(e.bare, bare)
+	}
 	return true
 }
 
@@ -137,7 +154,7 @@ func (v *view) next(ring Ring, shapes []*shape) *view {
 	was := v
 	v = &view{
 		byID: make(map[ShapeID]*shape, len(shapes)), byIndex: make(map[uint32]*shape, len(shapes)),
-		ring: ring, retired: was.retired, maxProbes: MaxProbes, policy: was.policy,
+		ring: ring, retired: was.retired, policy: was.policy,
 	}
 	for _, s := range shapes {
 		c := *s
@@ -152,13 +169,14 @@ func (v *view) next(ring Ring, shapes []*shape) *view {
 		return strings.Compare(a.text, b.text)
 	})
 	for _, s := range v.shapes {
-		if s.Keep {
+		if s.id == partShapeID {
+			v.parts = s
+		} else if s.Keep {
 			if cutoff := v.byID[s.cutoff().ID()]; cutoff != nil {
 				cutoff.keeps = append(cutoff.keeps, s)
 			}
 		}
 	}
-	var slots [2]bool
 	for rest := v.shapes; len(rest) > 0; {
 		n := 1
 		for n < len(rest) && slices.Equal(rest[n].Names, rest[0].Names) {
@@ -171,15 +189,11 @@ func (v *view) next(ring Ring, shapes []*shape) *view {
 						made := newStep(s, slot)
 						made.horizon, made.tweak, made.class = c.horizon, c.tweak, c.class
 						v.steps = append(v.steps, made)
-						slots[slot] = true
 					}
 				}
 			}
 		}
 		rest = rest[n:]
-	}
-	if slots[0] && slots[1] {
-		v.maxProbes = 2 * MaxProbes
 	}
 	v.routes = newRoutes(v, was.routes)
 	return v
@@ -209,7 +223,7 @@ func (s step) of(issuer *Value) step {
 	return s
 }
 
-// hash returns the state of the PRF after the values in a token. If one of the claims is an array, elems is its length and the element at elem is hashed.
+// hash returns the state of the PRF after the values in a token. If claims are lists, elems counts the combinations of their elements, and elem selects one.
 // Otherwise elems is -1. outcome is KindMissing if a claim is missing, so that nothing can match. It is KindUnusable if a claim cannot be compared, and
 // KindString otherwise.
 func (s *step) hash(c *Claims, elem int32) (behind sip, elems int32, outcome Kind) {
@@ -232,16 +246,17 @@ func (s *step) hash(c *Claims, elem int32) (behind sip, elems int32, outcome Kin
 		case v.kind == KindString:
 		case v.kind == KindMissing:
 			return behind, -1, KindMissing
-		case v.kind == KindUnusable, v.kind == KindArray && elems >= 0: // a shape can have one array claim
-			outcome = KindUnusable
-			continue
 		case v.kind == KindArray:
 			list := c.elements(v)
-			elems = int32(len(list))
-			if elem >= elems {
-				continue
+			if len(list) == 0 {
+				return behind, 0, KindString
 			}
-			v = &list[elem]
+			elems = int32(min(int64(max(elems, 1))*int64(len(list)), maxCombinations+1))
+			if v, elem = &list[elem%int32(len(list))], elem/int32(len(list)); !v.scalar() {
+				outcome = KindUnusable
+			}
+		case v.kind == KindUnusable:
+			outcome = KindUnusable
 		}
 		if i == s.n-1 {
 			return p.last(v), elems, outcome

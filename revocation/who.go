@@ -237,6 +237,12 @@ const (
 	NoteNeedsVersion = "needs_version"
 	// NoteEarlierClient: a connected client replica is of an earlier release and may not find all these tokens.
 	NoteEarlierClient = "earlier_client"
+	// NoteKeepIgnored: a keep spares nothing, for example because its token has expired. The logout was carried out.
+	NoteKeepIgnored = "keep_ignored"
+	// NoteWithdrawn says which tokens pass again after a withdrawal.
+	NoteWithdrawn = "withdrawn"
+	// NoteKeyIDNeeded: after the withdrawal, checks that do not know the key id of a token may still be Unknown.
+	NoteKeyIDNeeded = "key_id_needed"
 )
 
 // correct replaces the issuer in a match by the known one.

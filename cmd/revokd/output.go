@@ -107,11 +107,14 @@ func (c *cli) printError(err error) {
 		open, ask := errors.AsType[*unasked](err)
 		if ask {
 			why := "deny every token, or every token of an issuer"
-			if detail.GetKind() == "lockout" {
+			switch detail.GetKind() {
+			case "lockout":
 				why = "refuse the next login too"
+			case "withdrawal":
+				why = "let tokens pass again"
 			}
 			message = fmt.Sprintf("nothing was done, because this would %s\n%s To do it, repeat the command with --confirm %s",
-				why, confirmText(open.asked), open.asked.GetCode())
+				why, confirmText(open.asked, err), open.asked.GetCode())
 		}
 		fmt.Fprintf(c.stderr, "revokd: %s\n", message)
 		if receipt != nil {

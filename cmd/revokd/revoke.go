@@ -357,7 +357,7 @@ func (c *cli) agree(asked *revokdv1.Confirmation, err error) error {
 	if !ok || !isatty.IsTerminal(in.Fd()) || c.output == "json" {
 		return &unasked{err, asked}
 	}
-	fmt.Fprintf(c.stderr, "%s\nType yes to do it: ", confirmText(asked))
+	fmt.Fprintf(c.stderr, "%s\nType yes to do it: ", confirmText(asked, err))
 	line, readErr := bufio.NewReader(io.LimitReader(in, 64)).ReadString('\n')
 	if readErr != nil || strings.TrimSpace(line) != "yes" {
 		return errors.New("not confirmed: nothing was done")
@@ -365,12 +365,16 @@ func (c *cli) agree(asked *revokdv1.Confirmation, err error) error {
 	return nil
 }
 
-func confirmText(asked *revokdv1.Confirmation) string {
+// confirmText says what the user is asked to confirm. err is the refusal that has asked.
+func confirmText(asked *revokdv1.Confirmation, err error) string {
+	if detail, _ := detailOf[*revokdv1.ErrorDetail](err); detail.GetKind() == "withdrawal" {
+		return "After the withdrawal, " + asked.GetEffect() + "."
+	}
 	whose := ""
 	if len(asked.GetIssuers()) > 0 {
 		whose = " (" + strings.Join(asked.GetIssuers(), ", ") + ")"
 	}
-	return fmt.Sprintf("This denies %s%s. The node has %s now.", asked.GetEffect(), whose, amount(asked.GetLiveRecords(), "revocation"))
+	return fmt.Sprintf("This denies %s%s. The node has %s now.", asked.GetEffect(), whose, amount(asked.GetLiveRecords(), "record"))
 }
 
 // unasked is the error of a write that was not confirmed yet.
@@ -439,7 +443,7 @@ func (c *cli) unblockCommand() *cobra.Command {
 		Use:   "unblock",
 		Short: "Lift a block",
 		Long: `Lift the block of exactly these claims. Other revocations stay: cutoffs and denied tokens cannot be
-lifted. After a revocation, issue a new token.`,
+lifted. After a revocation, issue a new token. "revokd withdraw" takes back a --kid or a --below.`,
 		Example: `  revokd unblock --user mallory --reason reinstated`,
 		Args:    namedByFlag,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -149,7 +149,7 @@ Exit codes: 0 done, or the token is active; 1 error; 2 wrong usage; 3 the token 
 	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), ".FlagUsages ", ".FlagUsagesWrapped 110 "))
 	root.AddCommand(
 		c.agentCommand(), c.gatewayCommand(),
-		c.revokeCommand(), c.blockCommand(), c.unblockCommand(), c.importCommand(),
+		c.revokeCommand(), c.blockCommand(), c.unblockCommand(), c.withdrawCommand(), c.importCommand(),
 		c.checkCommand(), c.explainCommand(),
 		c.statusCommand(), c.healthCommand(), c.benchCommand(), c.validateCommand(), c.configCommand(),
 		c.membersCommand(), c.joinCommand(), c.leaveCommand(), c.votersCommand(), c.keysCommand(),

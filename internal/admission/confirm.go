@@ -27,13 +27,13 @@ type ConfirmError struct {
 	Ends    time.Time
 	Effect  string   // a description of what the request would deny
 	Issuers []string // the known issuers that are concerned
-	// Lockout is the refusal that the code overrides, if the request would also deny later logins. The error then
-	// matches it, and not [ErrConfirm].
-	Lockout error
+	// Refusal is what the code overrides, if that is a lockout or [ErrWithdrawal]. The error then matches it, and not
+	// [ErrConfirm].
+	Refusal error
 }
 
 func (e *ConfirmError) Error() string { return e.Unwrap().Error() }
-func (e *ConfirmError) Unwrap() error { return cmp.Or(e.Lockout, ErrConfirm) }
+func (e *ConfirmError) Unwrap() error { return cmp.Or(e.Refusal, ErrConfirm) }
 
 // codes makes and checks codes. A code consists of its end and a keyed hash of that end, the caller and the request. So nothing needs to be stored, and every
 // node of the cluster accepts the codes of the others. Until its end a code confirms any number of equal requests. The key is derived
@@ -99,7 +99,7 @@ func (t *Ticket) ConfirmLockout(r *revocation.Request, code string, refusal erro
 		return nil
 	}
 	effect := effectOf(r) + ", and the tokens of later logins too: " + why
-	return t.gate.ask(id, r, &ConfirmError{Effect: effect, Lockout: refusal})
+	return t.gate.ask(id, r, &ConfirmError{Effect: effect, Refusal: refusal})
 }
 
 // lockoutID gives lockouts codes of their own. A caller who has agreed to log out everybody has not agreed to lock

@@ -60,7 +60,7 @@ func (g *Gate) Enter(ctx context.Context, by *Caller, requests []revocation.Requ
 	}
 	for i := range requests {
 		err := by.allowed(g.cfg.Table.Policy(), &requests[i])
-		if err == nil {
+		if err == nil && requests[i].Action != revocation.Withdraw { // see ConfirmWithdrawal
 			err = g.confirmed(by, &requests[i], code)
 		}
 		if err != nil {
@@ -86,6 +86,9 @@ func (g *Gate) Rehearse(by *Caller, r *revocation.Request) error {
 
 // allowed checks what a request denies. Its keeps are always within that.
 func (c *Caller) allowed(p *revocation.Policy, r *revocation.Request) error {
+	if r.Action == revocation.Withdraw && !c.Admin {
+		return ErrAction
+	}
 	if err := c.Actions.allow(p, r); err != nil {
 		return err
 	}

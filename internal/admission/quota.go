@@ -274,14 +274,22 @@ func (t *Ticket) charge(plan *revocation.Plan, records []revocation.Record, now 
 		return nil, nil
 	}
 	var until []uint32
+	var part uint32 // parts come free with a record, and count once without one
 	for i, r := range records {
 		paid := t.paid[r.Fingerprint]
 		if held, _, _ := g.cfg.Table.Covering(plan.Revocations[i], r, now); held.Class != 0 {
 			paid = max(paid, g.bucketOf(&held, now))
 		}
-		if in := g.bucketOf(&r, now); paid < in {
+		switch in, rev := g.bucketOf(&r, now), &plan.Revocations[i]; {
+		case paid >= in, rev.Incidental():
+		case rev.IsPart():
+			part = max(part, in)
+		default:
 			until = append(until, in)
 		}
+	}
+	if len(until) == 0 && part != 0 {
+		until = append(until, part)
 	}
 	charges := g.charges(t.by, plan.Main().Match, until)
 	if err := g.quotas.take(charges, uint32(now/1000), t.rehearsal); err != nil || t.rehearsal {

@@ -55,6 +55,9 @@ func rule(r revocation.Rule) *pb.Rule {
 // Explanation converts an explanation.
 func Explanation(c *service.Checker, e *service.Explanation) *pb.ExplainResponse {
 	m := &pb.ExplainResponse{Verdict: Verdict(c, &e.Answer)}
+	if e.Status == service.Revoked {
+		m.Verdict.Hint = e.WayOut()
+	}
 	for _, s := range e.Steps {
 		step := &pb.ExplainResponse_Step{
 			Kind: ruleKinds[s.Class], Result: s.Result, ComparedClaim: s.ComparedClaim, Actor: int32(s.Actor),
@@ -79,6 +82,7 @@ func Explanation(c *service.Checker, e *service.Explanation) *pb.ExplainResponse
 var outcomes = map[node.Outcome]pb.Outcome{
 	node.OutcomeRevoked: pb.Outcome_OUTCOME_REVOKED, node.OutcomeAlreadyExpired: pb.Outcome_OUTCOME_ALREADY_EXPIRED,
 	node.OutcomeCovered: pb.Outcome_OUTCOME_COVERED, node.OutcomeUnblocked: pb.Outcome_OUTCOME_UNBLOCKED,
+	node.OutcomeWithdrawn: pb.Outcome_OUTCOME_WITHDRAWN,
 }
 
 // Outcome converts the outcome of a result.

@@ -84,7 +84,7 @@ func (m out) table(st *node.Status) {
 	m.counter("expired_total", "Records freed because their time had passed.", t.Expired)
 	m.counters("writes_total", "Requests to write, by what became of them.", "outcome", counts{
 		"revoked": w.Revoked, "covered": w.Covered, "already_expired": w.AlreadyExpired,
-		"unblocked": w.Unblocked, "refused": w.Refused, "failed": w.Failed,
+		"unblocked": w.Unblocked, "withdrawn": w.Withdrawn, "refused": w.Refused, "failed": w.Failed,
 	})
 	for _, k := range st.Keys {
 		gauge(m, "fingerprint_key_records", "Live records by their fingerprint key, counted every ten minutes.",

@@ -19,7 +19,6 @@ var (
 	ErrHost          = errors.New("host is not one of ours")
 	ErrCrossSite     = errors.New("cross-site request")
 	ErrAnyIssuer     = errors.New("match without iss")
-	ErrKeepDenied    = errors.New("what is to be kept is not active")
 	ErrTooLarge      = errors.New("message is too large")
 	ErrSlow          = errors.New("request did not arrive in time")
 	ErrBody          = errors.New("request could not be read")
@@ -192,14 +191,19 @@ var table = []row{
 	is(admission.ErrConfirm, FailedPrecondition, "confirm", "options.confirmation",
 		"nothing was done: this would deny every token there is, or of an issuer; the same request with the code"+
 			" does it").limit("the code of the Confirmation in the details, within 2 minutes"),
+	is(admission.ErrWithdrawal, FailedPrecondition, "withdrawal", "options.confirmation",
+		"nothing was done: this would let tokens pass again; the same request with the code does it").
+		limit("the code of the Confirmation in the details, within 2 minutes"),
 	is(ErrConfirmInList, InvalidArgument, "confirm", "match",
 		"what denies every token, or every token of an issuer, has to be confirmed, which many at once cannot be").
 		limit("in a call of its own"),
 	is(ErrRole, PermissionDenied, "not_allowed", "certificate", "the caller's role may not do this"),
 	is(ErrAnyIssuer, PermissionDenied, "not_allowed", "match.iss",
 		"this node knows several issuers: say whose tokens are meant").limit("an issuer"),
-	is(ErrKeepDenied, FailedPrecondition, "conflict", "keep", "what is to be kept is revoked, or cannot be judged").
-		limit("what is kept must be active"),
+	is(revocation.ErrNoRule, FailedPrecondition, "no_rule", "match", "nothing was withdrawn: no such rule is in force").
+		limit("the match that the rule was made with, and for a threshold a lower one"),
+	is(node.ErrEarlierNode, FailedPrecondition, "earlier_node", "",
+		"nothing was withdrawn: not every node is known to run a release with withdrawals"),
 	is(ErrTooLarge, InvalidArgument, "too_large", "body", "the request's message is too large"),
 	is(ErrSlow, DeadlineExceeded, "timeout", "body", "the request did not arrive in time"),
 	is(ErrBody, Canceled, "canceled", "body", "the request could not be read to its end"),

@@ -89,6 +89,8 @@ func describe(e *audit.Event, o *Order) {
 		e.Rule = revocation.ClassBlock.String()
 	case revocation.Unblock:
 		e.Rule = revocation.ClassUnblock.String()
+	case revocation.Withdraw:
+		e.Rule = "withdraw"
 	}
 	if e.Comment = cut(o.Comment, MaxComment); o.Reason != 0 {
 		e.Reason = o.Reason.String()

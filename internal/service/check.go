@@ -225,6 +225,23 @@ type Explanation struct {
 	Steps []Step
 }
 
+// WayOut names the command that takes back a rule which refuses the token and later ones too. It is empty if there is
+// no such rule.
+func (e *Explanation) WayOut() string {
+	for _, s := range e.Steps {
+		if s.Result != "revokes" || !s.Found.Withdrawable() {
+			continue
+		}
+		command := "revokd withdraw with the same --kid"
+		if s.Found.Class == revocation.ClassBelow {
+			command = "revokd withdraw with the same match and --below " + s.Shape.Compared + "=N, where N is the " +
+				"threshold that remains, or none"
+		}
+		return "this rule refuses new logins too. If it is a mistake, an administrator takes it back: " + command
+	}
+	return ""
+}
+
 // Step is the result for one shape.
 type Step struct {
 	revocation.Step
@@ -246,7 +263,9 @@ func (c *Checker) Explain(ctx context.Context, q Question) ([]Explanation, error
 	for i := range list {
 		e := &list[i]
 		v, steps := c.node.Explain(&tokens[i])
-		unlessHeld(&v, held, q.After)
+		if unlessHeld(&v, held, q.After); q.IDs != nil {
+			c.unlessNarrowed(&v, &tokens[i])
+		}
 		e.Answer = Answer{Verdict: v, Token: a.Token, claims: &tokens[i]}
 		e.settle()
 		for _, s := range steps {

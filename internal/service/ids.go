@@ -43,7 +43,8 @@ func (c *Checker) checkIDs(ctx context.Context, q *Question, a *Answer) {
 	ids := q.IDs
 	held := c.Await(ctx, q.After) // before the table, which then has these writes
 	var tokens []revocation.Claims
-	if ids.Roles == (wire.Roles{}) && ids.Issued == 0 && isPlain(ids.JTI) {
+	quick := ids.Roles == (wire.Roles{}) && ids.Issued == 0 && isPlain(ids.JTI)
+	if quick {
 		tokens, a.Err = c.tokensOfJTI(ids)
 	} else {
 		tokens, a.Err = c.tokensOf(ids)
@@ -52,6 +53,13 @@ func (c *Checker) checkIDs(ctx context.Context, q *Question, a *Answer) {
 		return
 	}
 	a.Verdict = c.judge(tokens, &ids.Scratch.check)
+	// The quick tokens are issued at guarded time, which is behind after a start. A cutoff could take them for old.
+	if v := &a.Verdict; quick && (v.Cause == revocation.CauseText || v.Rule.Class == revocation.ClassIssuedBefore) {
+		if tokens, a.Err = c.tokensOf(ids); a.Err != nil {
+			return
+		}
+		a.Verdict = c.judge(tokens, &ids.Scratch.check)
+	}
 	if ids.OnTime && a.Verdict.Status == revocation.Revoked {
 		if now := min(c.Clocks()); int64(a.Verdict.Rule.ExpiresAt)*1000 <= now {
 			a.Verdict = c.judgeOnTime(tokens, now, &ids.Scratch.check)
@@ -65,6 +73,7 @@ func (c *Checker) judge(tokens []revocation.Claims, p *revocation.Pending) (v re
 	for i := range tokens {
 		c.node.Begin(&tokens[i], p)
 		next := c.node.End(p)
+		c.unlessNarrowed(&next, &tokens[i])
 		switch {
 		case next.Status == revocation.Revoked && !slices.Equal(next.Rule.Shape.Names, []string{"iss"}):
 			return next
@@ -75,6 +84,14 @@ func (c *Checker) judge(tokens []revocation.Claims, p *revocation.Pending) (v re
 		}
 	}
 	return v
+}
+
+// unlessNarrowed makes the active verdict of a made-up token unknown if a writer with grants may have revoked the real
+// one. Such a revocation also names a claim that the question lacks, such as the tenant.
+func (c *Checker) unlessNarrowed(v *revocation.Verdict, madeUp *revocation.Claims) {
+	if v.Status == revocation.Active && c.node.Narrowed(madeUp) {
+		v.Status, v.Cause = revocation.Unknown, revocation.CauseText
+	}
 }
 
 // judgeOnTime is judge without the revocations of the jti that have ended by now.
@@ -148,16 +165,19 @@ func (c *Checker) tokensOf(ids *IDs) (tokens []revocation.Claims, err error) {
 	policy, now := c.node.Policy(), c.node.Now()
 	issued := cmp.Or(ids.Issued, max(c.Clocks())) // a new token has the time of the wall clock, which may be ahead
 	for _, who.Issuer = range issuers {
-		var place revocation.Place
+		forms := [][]revocation.Match{{{}}}
 		if ids.JTI == "" || ids.hasRole() {
-			if place, err = policy.Find(who); err != nil {
+			if forms, err = formsOf(policy, who); err != nil {
 				return nil, err
 			}
 		}
-		for _, m := range append([]revocation.Match{place.Match}, place.Also...) {
+		for _, form := range forms {
 			var t revocation.Claims
 			err := errors.Join(t.Set("iss", who.Issuer), t.Set("jti", revocation.String(jti)))
-			if err = cmp.Or(err, setClaims(&t, m, issued, now)); err != nil {
+			for _, m := range form {
+				err = cmp.Or(err, setClaims(&t, m, issued, now))
+			}
+			if err != nil {
 				return nil, err
 			}
 			dated, _ := policy.IssuedAt(&t)
@@ -170,6 +190,26 @@ func (c *Checker) tokensOf(ids *IDs) (tokens []revocation.Claims, err error) {
 		return nil, ErrTooOld
 	}
 	return tokens, nil
+}
+
+// formsOf returns the claims of each kind of token that has these ids. A question can have more ids than a match can,
+// so the tenant has a match of its own.
+func formsOf(policy *revocation.Policy, who revocation.Who) (forms [][]revocation.Match, err error) {
+	var tenant revocation.Place
+	if none := (revocation.Value{}); who.Tenant != none && who.Client != none {
+		if tenant, err = policy.Find(revocation.Who{Issuer: who.Issuer, Tenant: who.Tenant}); err != nil {
+			return nil, err
+		}
+		who.Tenant = none
+	}
+	place, err := policy.Find(who)
+	for _, m := range append(place.Also, place.Match) {
+		for _, of := range append(tenant.Also, tenant.Match) {
+			forms = append(forms, []revocation.Match{m, of})
+		}
+	}
+	slices.Reverse(forms) // the usual form comes first
+	return forms, err
 }
 
 func (ids *IDs) hasRole() bool { return ids.Roles != wire.Roles{Issuer: ids.Issuer} }

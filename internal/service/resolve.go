@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -46,6 +47,11 @@ func (w *Writer) Resolve(ctx context.Context, by *access.Caller, o *Order) (r re
 	for i := 0; i < len(o.Keeps) && err == nil; i++ {
 		err = w.keep(ctx, o.Keeps[i], &r)
 	}
+	if by != nil && !by.Admin {
+		if i := slices.IndexFunc(by.Grants, r.Match.Contains); i >= 0 {
+			r.Within = by.Grants[i]
+		}
+	}
 	return r, err
 }
 
@@ -71,15 +77,17 @@ func (w *Writer) byWho(by *access.Caller, who revocation.Who, r *revocation.Requ
 	return err
 }
 
-// onlyIssuer returns the issuer for an order that names none. There is none if all tokens belong together, or if the
-// caller may write for every issuer. Otherwise it is the only one that the caller is granted, or that is configured.
+// onlyIssuer returns the issuer for an order that names none. It is the only one that the caller is granted. Without
+// one there is none if all tokens belong together, or if the caller may write for every issuer. Otherwise it is the
+// only one that is configured.
 func (w *Writer) onlyIssuer(by *access.Caller) (revocation.Value, error) {
 	policy := w.node.Policy()
-	if policy.Together || w.cfg.AnyIssuer || by != nil && by.Role == pki.RoleAdmin {
-		return revocation.Value{}, nil
-	}
-	if iss, ok := by.GrantedIssuer(); ok {
+	admin := by != nil && by.Role == pki.RoleAdmin
+	if iss, ok := by.GrantedIssuer(); ok && !admin {
 		return iss, nil
+	}
+	if policy.Together || w.cfg.AnyIssuer || admin {
+		return revocation.Value{}, nil
 	}
 	names := policy.IssuerNames()
 	if len(names) == 1 && !isPattern(names[0]) {
@@ -185,35 +193,57 @@ func narrow(by *access.Caller, claims *revocation.Claims, r *revocation.Request)
 	return err
 }
 
-// keep adds a token or a session to spare. It must be active. A keep exempts from a cutoff that replaces earlier ones,
-// so the owner of a revoked token could otherwise get it back.
-func (w *Writer) keep(ctx context.Context, k Keep, r *revocation.Request) (err error) {
-	var claims *revocation.Claims
-	var kept []revocation.Match
-	switch k.Kind {
-	case KeepToken:
-		var t *token.Token
-		if t, err = w.checker.verify(ctx, "keep.token", k.Value); err == nil {
-			claims = t.Claims
-			kept, err = w.node.Policy().Keep(claims)
-		}
-	case KeepSession, KeepJTI:
-		kept, claims = make([]revocation.Match, 1), new(revocation.Claims)
-		if kept[0], err = w.keptByID(k, r.Match); err == nil {
-			err = setClaims(claims, kept[0], w.node.Now(), w.node.Now()) // so no cutoff applies
-		}
-	default:
-		err = refusal.Bad("keep", "missing", "", "a token, a session or a jti")
+// keep adds a token or a session to spare. A keep that spares nothing gets a note. A refusal would leave all other
+// devices logged in.
+func (w *Writer) keep(ctx context.Context, k Keep, r *revocation.Request) error {
+	switch {
+	case k.Kind == 0 || k.Kind > KeepJTI:
+		return refusal.Bad("keep", "missing", "", "a token, a session or a jti")
+	case r.Below != nil:
+		return refusal.Bad("keep", "not_allowed", "", "only with an iat cutoff")
 	}
-	if err != nil {
-		return err
+	r.Cutoff = true
+	kept, claims, err := w.kept(ctx, k, r.Match)
+	why := "what it names is revoked already"
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case err != nil:
+		why = refusal.Of(err).Message
+	case !w.revoked(claims):
+		r.Keep = append(r.Keep, kept...)
+		return nil
 	}
-	// From Check the node would learn that tokens look like these claims, which may be made up.
-	if v, _ := w.node.Explain(claims); v.Status != revocation.Active {
-		return refusal.ErrKeepDenied
-	}
-	r.Keep = append(r.Keep, kept...)
+	r.Notes = append(r.Notes, revocation.Note{
+		Kind: revocation.NoteKeepIgnored, Message: "the logout was carried out without one of its keeps: " + why,
+	})
 	return nil
+}
+
+// revoked avoids Check, from which the node would learn that tokens look like these claims. They may be made up.
+func (w *Writer) revoked(claims *revocation.Claims) bool {
+	v, _ := w.node.Explain(claims)
+	return v.Status == revocation.Revoked
+}
+
+// kept returns the matches that spare what a keep names, and the claims of such a token.
+func (w *Writer) kept(
+	ctx context.Context, k Keep, cutoff revocation.Match,
+) ([]revocation.Match, *revocation.Claims, error) {
+	if k.Kind == KeepToken {
+		t, err := w.checker.verify(ctx, "keep.token", k.Value)
+		if err != nil {
+			return nil, nil, err
+		}
+		kept, err := w.node.Policy().Keep(t.Claims)
+		return kept, t.Claims, err
+	}
+	m, err := w.keptByID(k, cutoff)
+	claims := new(revocation.Claims)
+	if err == nil {
+		err = setClaims(claims, m, w.node.Now(), w.node.Now()) // so no cutoff applies
+	}
+	return []revocation.Match{m}, claims, err
 }
 
 // keptByID returns the match for a session or a jti, with the issuer of the cutoff.

@@ -199,7 +199,7 @@ func (w *Writer) toConfirm(err error, list bool) error {
 	case !ok:
 		return err
 	case list:
-		return cmp.Or(asked.Lockout, refusal.ErrConfirmInList)
+		return cmp.Or(asked.Refusal, refusal.ErrConfirmInList)
 	}
 	table := w.node.Status().Table
 	return &ConfirmError{asked, table.Items, table.LiveShapes}

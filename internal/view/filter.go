@@ -99,10 +99,11 @@ type describedKey struct {
 }
 
 type describedLive struct {
-	Shape []byte `json:"shape"` // its definition
-	Class uint8  `json:"class"`
-	Key   uint8  `json:"key,omitempty"` // its number
-	Until uint32 `json:"until"`
+	Shape  []byte `json:"shape"` // its definition
+	Class  uint8  `json:"class"`
+	Key    uint8  `json:"key,omitempty"` // its number
+	Until  uint32 `json:"until"`
+	Marked bool   `json:"marked,omitempty"`
 }
 
 const filteredVersion = 1
@@ -118,7 +119,7 @@ func (f *Filtered) WriteTo(w io.Writer) (int64, error) {
 	}
 	for _, l := range f.Live {
 		b, _ := l.Shape.AppendBinary(nil)
-		d.Live = append(d.Live, describedLive{b, uint8(l.Class), l.Key, l.Until})
+		d.Live = append(d.Live, describedLive{b, uint8(l.Class), l.Key, l.Until, l.Marked})
 	}
 	text, err := json.Marshal(d)
 	if err != nil {
@@ -177,7 +178,9 @@ func ReadFiltered(r io.Reader, limit int64) (*Filtered, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrFilter, err)
 		}
-		f.Live = append(f.Live, revocation.LiveClass{Shape: shape, Class: revocation.Class(l.Class), Key: l.Key, Until: l.Until})
+		f.Live = append(f.Live, revocation.LiveClass{
+			Shape: shape, Class: revocation.Class(l.Class), Key: l.Key, Until: l.Until, Marked: l.Marked,
+		})
 	}
 	if f.Filter, err = bloom.ReadFrom(in, limit); err != nil {
 		return nil, err

@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -146,13 +147,13 @@ func (k frontToken) payload() []byte {
 type frontRule struct {
 	at, until int64
 	lifted    bool
+	keeps     string // the session that a cutoff spares
 }
 
 // frontModel is a list of what was revoked: what DESIGN says about it, by names and without fingerprints, records or joins.
 type frontModel struct {
 	denied  map[[2]string][]frontRule // by claim and value
-	cutoffs map[string]frontRule      // the latest, by sub
-	keeps   map[[2]string]frontRule   // the latest, by sub and sid
+	cutoffs map[string][]frontRule    // by sub
 	blocks  map[string]frontRule      // the latest, or what lifted it, by sub
 }
 
@@ -161,15 +162,19 @@ func (r frontRule) kept(now int64) bool {
 	return r.until != 0 && r.until+int64(revocation.DefaultSlack/time.Second) >= now/1000
 }
 
-func (m *frontModel) deny(claim, value string, until int64) {
+// deny reports false if the tokens have expired so long ago that nothing is stored.
+func (m *frontModel) deny(claim, value string, until, now int64) bool {
+	if until+revocation.DefaultSlack.Milliseconds() <= now {
+		return false
+	}
 	key := [2]string{claim, value}
 	m.denied[key] = append(m.denied[key], frontRule{until: seconds(until)})
+	return true
 }
 
-func (m *frontModel) cutOff(sub string, at int64) {
-	if at > m.cutoffs[sub].at {
-		m.cutoffs[sub] = frontRule{at: at, until: seconds(at + frontLifetime.Milliseconds())}
-	}
+func (m *frontModel) cutOff(sub string, at int64, keeps string) {
+	until := seconds(at + frontLifetime.Milliseconds())
+	m.cutoffs[sub] = append(m.cutoffs[sub], frontRule{at: at, until: until, keeps: keeps})
 }
 
 func (m *frontModel) denies(claim, value string, now int64) bool {
@@ -188,8 +193,9 @@ func (m *frontModel) revokes(k frontToken, now int64) bool {
 	if b := m.blocks[k.sub]; !b.lifted && b.until >= now/1000 {
 		return true
 	}
-	cutoff, keep := m.cutoffs[k.sub], m.keeps[[2]string{k.sub, k.sid}]
-	return cutoff.kept(now) && k.iat < cutoff.at && (!keep.kept(now) || keep.at < cutoff.at)
+	return slices.ContainsFunc(m.cutoffs[k.sub], func(r frontRule) bool {
+		return r.kept(now) && k.iat < r.at && r.keeps != k.sid
+	})
 }
 
 func (m *frontModel) verdict(k frontToken, now int64) revokdv1.Verdict {
@@ -340,14 +346,12 @@ func (p *frontProgram) deny(by front, batch bool, claim, value string, stated, n
 	}
 	outcome, err := p.revoke(by, batch, m)
 	p.done(by, claim, err, false)
-	past := until+revocation.DefaultSlack.Milliseconds() <= p.now()
+	past := !p.model.deny(claim, value, until, p.now())
 	if got := outcome == revokdv1.Outcome_OUTCOME_ALREADY_EXPIRED; got != past {
 		p.Fatalf("%s by %s: %s, until %d at %d", claim, by.name, outcome, until, p.now())
 	}
 	if past {
 		p.seen["already expired"] = true
-	} else {
-		p.model.deny(claim, value, until)
 	}
 }
 
@@ -357,17 +361,15 @@ func (p *frontProgram) cutoff(by front, batch bool, sub, sid string, keep bool) 
 	if keep {
 		m.Keep = &revokdv1.Keep{Kept: &revokdv1.Keep_Session{Session: sid}}
 	}
-	refused := keep && p.model.denies("sid", sid, p.now())
 	_, err := p.revoke(by, batch, m)
-	p.done(by, "cutoff", err, refused)
-	if refused {
-		p.seen["keep refused"] = true
-		return
+	p.done(by, "cutoff", err, false)
+	if keep && p.model.denies("sid", sid, p.now()) {
+		p.seen["keep ignored"], keep = true, false
 	}
-	p.model.cutOff(sub, p.now())
-	if keep {
-		p.model.keeps[[2]string{sub, sid}] = frontRule{at: p.now(), until: seconds(p.now() + frontLifetime.Milliseconds())}
+	if !keep {
+		sid = ""
 	}
+	p.model.cutOff(sub, p.now(), sid)
 }
 
 // ask asks every front about every token: all must say what the node says, to the last field, in whichever form the token comes.
@@ -440,7 +442,7 @@ func FuzzFronts(f *testing.F) {
 			w = newFronts(t)
 		}
 		p := &frontProgram{T: t, fronts: w, id: fmt.Sprint(programs), seen: seen, model: frontModel{
-			denied: map[[2]string][]frontRule{}, cutoffs: map[string]frontRule{}, keeps: map[[2]string]frontRule{}, blocks: map[string]frontRule{},
+			denied: map[[2]string][]frontRule{}, cutoffs: map[string][]frontRule{}, blocks: map[string]frontRule{},
 		}}
 		for i := 0; i+1 < min(len(program), 2*maxFrontSteps); i += 2 {
 			p.step(program[i], program[i+1])

@@ -20,6 +20,7 @@ import (
 // metricOf says which metric shows a field of the owners' Stats. A new field needs its row here, and so its metric, or a reason for none.
 var metricOf = map[string]string{
 	"WriteStats.Revoked": "revokd_writes_total", "WriteStats.Covered": "revokd_writes_total", "WriteStats.AlreadyExpired": "revokd_writes_total",
+	"WriteStats.Withdrawn": "revokd_writes_total",
 	"WriteStats.Unblocked": "revokd_writes_total", "WriteStats.Refused": "revokd_writes_total", "WriteStats.Failed": "revokd_writes_total",
 	"TableStats.LiveShapes": "revokd_live_shapes",
 	"Stats.Items":           "revokd_records", "Stats.Limit": "revokd_records_limit", "Stats.Bytes": "revokd_memory_bytes",

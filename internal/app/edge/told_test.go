@@ -31,13 +31,13 @@ func (p *frontProgram) tell(op, arg byte) (done bool) {
 	case what == 1 && len(p.tokens) > 0:
 		k := p.tokens[int(arg>>1)%len(p.tokens)]
 		p.send(oauth.RevokePath, "", url.Values{"token": {signed(p.T, string(k.payload()))}}.Encode(), http.StatusOK)
-		p.model.deny("jti", k.jti, k.exp)
+		p.model.deny("jti", k.jti, k.exp, now)
 	case what == 2 && way == byLogoutToken:
 		p.logoutToken("sid", p.sid(arg))
-		p.model.deny("sid", p.sid(arg), second+frontSession.Milliseconds())
+		p.model.deny("sid", p.sid(arg), second+frontSession.Milliseconds(), now)
 	case what == 2:
 		p.signal("caep/event-type/session-revoked", `{"format":"complex","session":{"format":"opaque","id":"`+p.sid(arg)+`"}}`)
-		p.model.deny("sid", p.sid(arg), second+frontSession.Milliseconds())
+		p.model.deny("sid", p.sid(arg), second+frontSession.Milliseconds(), now)
 	case what == 3:
 		user := fmt.Sprintf(`{"format":"iss_sub","iss":%q,"sub":%q}`, frontIssuer, p.sub(arg))
 		switch way {
@@ -48,7 +48,7 @@ func (p *frontProgram) tell(op, arg byte) (done bool) {
 		case bySignal:
 			p.signal("risc/event-type/sessions-revoked", user)
 		}
-		p.model.cutOff(p.sub(arg), second+999) // tokens of the same second may be older
+		p.model.cutOff(p.sub(arg), second+999, "") // tokens of the same second may be older
 	default:
 		return false
 	}

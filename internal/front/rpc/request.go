@@ -104,6 +104,18 @@ func unblockOrder(m *pb.UnblockRequest) service.Order {
 	return o
 }
 
+func withdrawOrder(m *pb.WithdrawRequest) service.Order {
+	o := connectapi.Named(m.GetMatch(), m.GetWho())
+	o.Action, o.Comment = revocation.Withdraw, m.GetComment()
+	switch r := m.GetRemains().(type) {
+	case *pb.WithdrawRequest_Below:
+		o.Below = &revocation.Below{Claim: r.Below.GetClaim(), Value: r.Below.GetValue()}
+	case *pb.WithdrawRequest_NoThreshold:
+		o.Below = &revocation.Below{Claim: r.NoThreshold, Value: revocation.NoThreshold}
+	}
+	return o
+}
+
 func rehearsedOrder(m *pb.RehearseRequest) service.Order {
 	switch r := m.GetRequest().(type) {
 	case *pb.RehearseRequest_Revoke:
@@ -112,8 +124,10 @@ func rehearsedOrder(m *pb.RehearseRequest) service.Order {
 		return blockOrder(r.Block)
 	case *pb.RehearseRequest_Unblock:
 		return unblockOrder(r.Unblock)
+	case *pb.RehearseRequest_Withdraw:
+		return withdrawOrder(r.Withdraw)
 	}
-	return service.Order{Err: refusal.Bad("request", "missing", "", "a revoke, a block or an unblock")}
+	return service.Order{Err: refusal.Bad("request", "missing", "", "a revoke, a block, an unblock or a withdraw")}
 }
 
 // setWords sets the reason and the comment. Both lists of reasons have the same numbers, which a test checks.

@@ -59,6 +59,7 @@ func (f *Front) Routes() []server.Route {
 		large(connectapi.Audited(s, rpc.RevocationServiceRevokeBatchProcedure, access.Writers, f.revokeBatch)),
 		connectapi.Audited(s, rpc.RevocationServiceBlockProcedure, access.Writers, f.block),
 		connectapi.Audited(s, rpc.RevocationServiceUnblockProcedure, access.Writers, f.unblock),
+		connectapi.Audited(s, rpc.RevocationServiceWithdrawProcedure, access.Admins, f.withdraw),
 		connectapi.Audited(s, rpc.RevocationServiceRehearseProcedure, access.Writers, f.rehearse),
 	)
 }
@@ -122,6 +123,10 @@ func (f *Front) block(ctx context.Context, r *server.Request, m *pb.BlockRequest
 
 func (f *Front) unblock(ctx context.Context, r *server.Request, m *pb.UnblockRequest) (*pb.RevokeResponse, error) {
 	return f.writeOne(ctx, r.Call, unblockOrder(m), m.GetOptions())
+}
+
+func (f *Front) withdraw(ctx context.Context, r *server.Request, m *pb.WithdrawRequest) (*pb.RevokeResponse, error) {
+	return f.writeOne(ctx, r.Call, withdrawOrder(m), m.GetOptions())
 }
 
 func (f *Front) writeOne(

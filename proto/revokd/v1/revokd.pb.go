@@ -17,15 +17,14 @@
 package revokdv1
 
 import (
-	reflect "reflect"
-	sync "sync"
-	unsafe "unsafe"
-
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	structpb "google.golang.org/protobuf/types/known/structpb"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
+	reflect "reflect"
+	sync "sync"
+	unsafe "unsafe"
 )
 
 const (
@@ -285,6 +284,7 @@ const (
 	Outcome_OUTCOME_COVERED         Outcome = 2 // what was there already denies at least as much for at least as long
 	Outcome_OUTCOME_ALREADY_EXPIRED Outcome = 3 // no matching token has been valid for longer than the slack: nothing was stored
 	Outcome_OUTCOME_UNBLOCKED       Outcome = 4
+	Outcome_OUTCOME_WITHDRAWN       Outcome = 5 // the rule in the answer was taken back
 )
 
 // Enum value maps for Outcome.
@@ -295,6 +295,7 @@ var (
 		2: "OUTCOME_COVERED",
 		3: "OUTCOME_ALREADY_EXPIRED",
 		4: "OUTCOME_UNBLOCKED",
+		5: "OUTCOME_WITHDRAWN",
 	}
 	Outcome_value = map[string]int32{
 		"OUTCOME_UNSPECIFIED":     0,
@@ -302,6 +303,7 @@ var (
 		"OUTCOME_COVERED":         2,
 		"OUTCOME_ALREADY_EXPIRED": 3,
 		"OUTCOME_UNBLOCKED":       4,
+		"OUTCOME_WITHDRAWN":       5,
 	}
 )
 
@@ -1101,15 +1103,15 @@ func (x *WriteOptions) GetConfirmation() string {
 }
 
 // Confirmation goes with the error, of kind confirm, of a request to deny or block every token, or every token of an
-// issuer: nothing has been done. The same request of the same caller with its code does it, on any node of the cluster.
+// issuer, and with those of the kinds lockout and withdrawal: nothing has been done. The same request of the same caller with its code does it, on any node of the cluster.
 // A code may repeat its request until it expires.
 type Confirmation struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Code          string                 `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
 	ExpiresAt     *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`        // of the code
-	Effect        string                 `protobuf:"bytes,3,opt,name=effect,proto3" json:"effect,omitempty"`                               // what would be denied, in words
+	Effect        string                 `protobuf:"bytes,3,opt,name=effect,proto3" json:"effect,omitempty"`                               // what would be denied or pass again, in words
 	Issuers       []string               `protobuf:"bytes,4,rep,name=issuers,proto3" json:"issuers,omitempty"`                             // whose tokens it would concern, as far as they are configured on the node
-	LiveRecords   int64                  `protobuf:"varint,5,opt,name=live_records,json=liveRecords,proto3" json:"live_records,omitempty"` // revocations held now, of all kinds
+	LiveRecords   int64                  `protobuf:"varint,5,opt,name=live_records,json=liveRecords,proto3" json:"live_records,omitempty"` // records held now, of all kinds
 	LiveShapes    int32                  `protobuf:"varint,6,opt,name=live_shapes,json=liveShapes,proto3" json:"live_shapes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1191,7 +1193,8 @@ type RevokeResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Outcome Outcome                `protobuf:"varint,1,opt,name=outcome,proto3,enum=revokd.v1.Outcome" json:"outcome,omitempty"`
 	Rule    *Rule                  `protobuf:"bytes,2,opt,name=rule,proto3" json:"rule,omitempty"`
-	// For cutoffs: a token with a whole-second iat is accepted again from this instant on.
+	// For cutoffs: a token with a whole-second iat is accepted again from this instant on. Absent if the node
+	// expects later logins to be refused.
 	UsableAfter   *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=usable_after,json=usableAfter,proto3" json:"usable_after,omitempty"`
 	Receipt       *Receipt               `protobuf:"bytes,4,opt,name=receipt,proto3" json:"receipt,omitempty"`
 	Notes         []*Note                `protobuf:"bytes,5,rep,name=notes,proto3" json:"notes,omitempty"`
@@ -1273,6 +1276,7 @@ type RehearseRequest struct {
 	//	*RehearseRequest_Revoke
 	//	*RehearseRequest_Block
 	//	*RehearseRequest_Unblock
+	//	*RehearseRequest_Withdraw
 	Request       isRehearseRequest_Request `protobuf_oneof:"request"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1342,6 +1346,15 @@ func (x *RehearseRequest) GetUnblock() *UnblockRequest {
 	return nil
 }
 
+func (x *RehearseRequest) GetWithdraw() *WithdrawRequest {
+	if x != nil {
+		if x, ok := x.Request.(*RehearseRequest_Withdraw); ok {
+			return x.Withdraw
+		}
+	}
+	return nil
+}
+
 type isRehearseRequest_Request interface {
 	isRehearseRequest_Request()
 }
@@ -1358,11 +1371,17 @@ type RehearseRequest_Unblock struct {
 	Unblock *UnblockRequest `protobuf:"bytes,3,opt,name=unblock,proto3,oneof"`
 }
 
+type RehearseRequest_Withdraw struct {
+	Withdraw *WithdrawRequest `protobuf:"bytes,4,opt,name=withdraw,proto3,oneof"`
+}
+
 func (*RehearseRequest_Revoke) isRehearseRequest_Request() {}
 
 func (*RehearseRequest_Block) isRehearseRequest_Request() {}
 
 func (*RehearseRequest_Unblock) isRehearseRequest_Request() {}
+
+func (*RehearseRequest_Withdraw) isRehearseRequest_Request() {}
 
 // RehearseResponse is what a request would do on this node now.
 type RehearseResponse struct {
@@ -1775,6 +1794,123 @@ func (x *UnblockRequest) GetWho() *Who {
 	return nil
 }
 
+// WithdrawRequest names a rule by the match or who that it was made with.
+type WithdrawRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Match *Match                 `protobuf:"bytes,1,opt,name=match,proto3" json:"match,omitempty"` // with header.kid, for the revocation of a signing key
+	Who   *Who                   `protobuf:"bytes,2,opt,name=who,proto3" json:"who,omitempty"`     // instead of a match
+	// For a threshold, exactly one of these.
+	//
+	// Types that are valid to be assigned to Remains:
+	//
+	//	*WithdrawRequest_Below
+	//	*WithdrawRequest_NoThreshold
+	Remains       isWithdrawRequest_Remains `protobuf_oneof:"remains"`
+	Comment       string                    `protobuf:"bytes,5,opt,name=comment,proto3" json:"comment,omitempty"`
+	Options       *WriteOptions             `protobuf:"bytes,6,opt,name=options,proto3" json:"options,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WithdrawRequest) Reset() {
+	*x = WithdrawRequest{}
+	mi := &file_revokd_v1_revokd_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WithdrawRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WithdrawRequest) ProtoMessage() {}
+
+func (x *WithdrawRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_revokd_v1_revokd_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WithdrawRequest.ProtoReflect.Descriptor instead.
+func (*WithdrawRequest) Descriptor() ([]byte, []int) {
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *WithdrawRequest) GetMatch() *Match {
+	if x != nil {
+		return x.Match
+	}
+	return nil
+}
+
+func (x *WithdrawRequest) GetWho() *Who {
+	if x != nil {
+		return x.Who
+	}
+	return nil
+}
+
+func (x *WithdrawRequest) GetRemains() isWithdrawRequest_Remains {
+	if x != nil {
+		return x.Remains
+	}
+	return nil
+}
+
+func (x *WithdrawRequest) GetBelow() *Below {
+	if x != nil {
+		if x, ok := x.Remains.(*WithdrawRequest_Below); ok {
+			return x.Below
+		}
+	}
+	return nil
+}
+
+func (x *WithdrawRequest) GetNoThreshold() string {
+	if x != nil {
+		if x, ok := x.Remains.(*WithdrawRequest_NoThreshold); ok {
+			return x.NoThreshold
+		}
+	}
+	return ""
+}
+
+func (x *WithdrawRequest) GetComment() string {
+	if x != nil {
+		return x.Comment
+	}
+	return ""
+}
+
+func (x *WithdrawRequest) GetOptions() *WriteOptions {
+	if x != nil {
+		return x.Options
+	}
+	return nil
+}
+
+type isWithdrawRequest_Remains interface {
+	isWithdrawRequest_Remains()
+}
+
+type WithdrawRequest_Below struct {
+	Below *Below `protobuf:"bytes,3,opt,name=below,proto3,oneof"` // the threshold that remains; larger ones are taken back
+}
+
+type WithdrawRequest_NoThreshold struct {
+	NoThreshold string `protobuf:"bytes,4,opt,name=no_threshold,json=noThreshold,proto3,oneof"` // the claim for which no threshold remains
+}
+
+func (*WithdrawRequest_Below) isWithdrawRequest_Remains() {}
+
+func (*WithdrawRequest_NoThreshold) isWithdrawRequest_Remains() {}
+
 type RevokeBatchRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Items         []*RevokeRequest       `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"` // options of items are ignored
@@ -1785,7 +1921,7 @@ type RevokeBatchRequest struct {
 
 func (x *RevokeBatchRequest) Reset() {
 	*x = RevokeBatchRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[15]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1797,7 +1933,7 @@ func (x *RevokeBatchRequest) String() string {
 func (*RevokeBatchRequest) ProtoMessage() {}
 
 func (x *RevokeBatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[15]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1810,7 +1946,7 @@ func (x *RevokeBatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeBatchRequest.ProtoReflect.Descriptor instead.
 func (*RevokeBatchRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{15}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RevokeBatchRequest) GetItems() []*RevokeRequest {
@@ -1837,7 +1973,7 @@ type RevokeBatchResponse struct {
 
 func (x *RevokeBatchResponse) Reset() {
 	*x = RevokeBatchResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[16]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1849,7 +1985,7 @@ func (x *RevokeBatchResponse) String() string {
 func (*RevokeBatchResponse) ProtoMessage() {}
 
 func (x *RevokeBatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[16]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1862,7 +1998,7 @@ func (x *RevokeBatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeBatchResponse.ProtoReflect.Descriptor instead.
 func (*RevokeBatchResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{16}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RevokeBatchResponse) GetResults() []*RevokeResult {
@@ -1889,7 +2025,7 @@ type RevokeResult struct {
 
 func (x *RevokeResult) Reset() {
 	*x = RevokeResult{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[17]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1901,7 +2037,7 @@ func (x *RevokeResult) String() string {
 func (*RevokeResult) ProtoMessage() {}
 
 func (x *RevokeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[17]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1914,7 +2050,7 @@ func (x *RevokeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeResult.ProtoReflect.Descriptor instead.
 func (*RevokeResult) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{17}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RevokeResult) GetResponse() *RevokeResponse {
@@ -1942,7 +2078,7 @@ type ItemError struct {
 
 func (x *ItemError) Reset() {
 	*x = ItemError{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[18]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1954,7 +2090,7 @@ func (x *ItemError) String() string {
 func (*ItemError) ProtoMessage() {}
 
 func (x *ItemError) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[18]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1967,7 +2103,7 @@ func (x *ItemError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemError.ProtoReflect.Descriptor instead.
 func (*ItemError) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{18}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ItemError) GetCode() string {
@@ -2001,7 +2137,7 @@ type RevokeStreamRequest struct {
 
 func (x *RevokeStreamRequest) Reset() {
 	*x = RevokeStreamRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[19]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2013,7 +2149,7 @@ func (x *RevokeStreamRequest) String() string {
 func (*RevokeStreamRequest) ProtoMessage() {}
 
 func (x *RevokeStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[19]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2026,7 +2162,7 @@ func (x *RevokeStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeStreamRequest.ProtoReflect.Descriptor instead.
 func (*RevokeStreamRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{19}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RevokeStreamRequest) GetItems() []*RevokeRequest {
@@ -2059,7 +2195,7 @@ type RevokeStreamResponse struct {
 
 func (x *RevokeStreamResponse) Reset() {
 	*x = RevokeStreamResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[20]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2071,7 +2207,7 @@ func (x *RevokeStreamResponse) String() string {
 func (*RevokeStreamResponse) ProtoMessage() {}
 
 func (x *RevokeStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[20]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2084,7 +2220,7 @@ func (x *RevokeStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeStreamResponse.ProtoReflect.Descriptor instead.
 func (*RevokeStreamResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{20}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RevokeStreamResponse) GetAcknowledged() int64 {
@@ -2153,7 +2289,7 @@ type CountedNote struct {
 
 func (x *CountedNote) Reset() {
 	*x = CountedNote{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[21]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2165,7 +2301,7 @@ func (x *CountedNote) String() string {
 func (*CountedNote) ProtoMessage() {}
 
 func (x *CountedNote) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[21]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2178,7 +2314,7 @@ func (x *CountedNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountedNote.ProtoReflect.Descriptor instead.
 func (*CountedNote) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{21}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CountedNote) GetNote() *Note {
@@ -2205,7 +2341,7 @@ type IndexedError struct {
 
 func (x *IndexedError) Reset() {
 	*x = IndexedError{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[22]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2217,7 +2353,7 @@ func (x *IndexedError) String() string {
 func (*IndexedError) ProtoMessage() {}
 
 func (x *IndexedError) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[22]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2230,7 +2366,7 @@ func (x *IndexedError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexedError.ProtoReflect.Descriptor instead.
 func (*IndexedError) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{22}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *IndexedError) GetIndex() int64 {
@@ -2266,7 +2402,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[23]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2278,7 +2414,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[23]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2291,7 +2427,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{23}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CheckRequest) GetSubject() isCheckRequest_Subject {
@@ -2380,7 +2516,7 @@ type CheckBatchRequest struct {
 
 func (x *CheckBatchRequest) Reset() {
 	*x = CheckBatchRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[24]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2392,7 +2528,7 @@ func (x *CheckBatchRequest) String() string {
 func (*CheckBatchRequest) ProtoMessage() {}
 
 func (x *CheckBatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[24]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2405,7 +2541,7 @@ func (x *CheckBatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckBatchRequest.ProtoReflect.Descriptor instead.
 func (*CheckBatchRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{24}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CheckBatchRequest) GetItems() []*CheckRequest {
@@ -2424,7 +2560,7 @@ type CheckBatchResponse struct {
 
 func (x *CheckBatchResponse) Reset() {
 	*x = CheckBatchResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[25]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2436,7 +2572,7 @@ func (x *CheckBatchResponse) String() string {
 func (*CheckBatchResponse) ProtoMessage() {}
 
 func (x *CheckBatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[25]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2449,7 +2585,7 @@ func (x *CheckBatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckBatchResponse.ProtoReflect.Descriptor instead.
 func (*CheckBatchResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{25}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CheckBatchResponse) GetResults() []*CheckResult {
@@ -2469,7 +2605,7 @@ type CheckResult struct {
 
 func (x *CheckResult) Reset() {
 	*x = CheckResult{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[26]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2481,7 +2617,7 @@ func (x *CheckResult) String() string {
 func (*CheckResult) ProtoMessage() {}
 
 func (x *CheckResult) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[26]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2494,7 +2630,7 @@ func (x *CheckResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResult.ProtoReflect.Descriptor instead.
 func (*CheckResult) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{26}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CheckResult) GetResponse() *CheckResponse {
@@ -2518,14 +2654,14 @@ type CheckResponse struct {
 	// not_ready, stale, lifetime, expired, claim, class, probes, text, after
 	UnknownCause  string               `protobuf:"bytes,3,opt,name=unknown_cause,json=unknownCause,proto3" json:"unknown_cause,omitempty"`
 	Age           *durationpb.Duration `protobuf:"bytes,4,opt,name=age,proto3" json:"age,omitempty"`   // age of the view that answered
-	Hint          string               `protobuf:"bytes,5,opt,name=hint,proto3" json:"hint,omitempty"` // what would make an unknown token known: the setting to change, or what to ask with
+	Hint          string               `protobuf:"bytes,5,opt,name=hint,proto3" json:"hint,omitempty"` // what would make an unknown token known: the setting to change, or what to ask with. From Explain also how to withdraw a rule
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[27]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2537,7 +2673,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[27]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2550,7 +2686,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{27}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CheckResponse) GetVerdict() Verdict {
@@ -2605,7 +2741,7 @@ type Rule struct {
 
 func (x *Rule) Reset() {
 	*x = Rule{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[28]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2617,7 +2753,7 @@ func (x *Rule) String() string {
 func (*Rule) ProtoMessage() {}
 
 func (x *Rule) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[28]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2630,7 +2766,7 @@ func (x *Rule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rule.ProtoReflect.Descriptor instead.
 func (*Rule) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{28}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Rule) GetKind() RuleKind {
@@ -2699,7 +2835,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[29]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2711,7 +2847,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[29]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2724,7 +2860,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{29}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ExplainResponse) GetVerdict() *CheckResponse {
@@ -2749,7 +2885,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[30]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2761,7 +2897,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[30]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2774,7 +2910,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{30}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{31}
 }
 
 type StatusResponse struct {
@@ -2813,7 +2949,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[31]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2825,7 +2961,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[31]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2838,7 +2974,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{31}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *StatusResponse) GetNode() string {
@@ -3034,7 +3170,7 @@ type ReplicationStatus struct {
 
 func (x *ReplicationStatus) Reset() {
 	*x = ReplicationStatus{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[32]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3046,7 +3182,7 @@ func (x *ReplicationStatus) String() string {
 func (*ReplicationStatus) ProtoMessage() {}
 
 func (x *ReplicationStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[32]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3059,7 +3195,7 @@ func (x *ReplicationStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicationStatus.ProtoReflect.Descriptor instead.
 func (*ReplicationStatus) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{32}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ReplicationStatus) GetVoters() []string {
@@ -3145,7 +3281,7 @@ type JournalStatus struct {
 
 func (x *JournalStatus) Reset() {
 	*x = JournalStatus{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[33]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3157,7 +3293,7 @@ func (x *JournalStatus) String() string {
 func (*JournalStatus) ProtoMessage() {}
 
 func (x *JournalStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[33]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3170,7 +3306,7 @@ func (x *JournalStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JournalStatus.ProtoReflect.Descriptor instead.
 func (*JournalStatus) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{33}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *JournalStatus) GetDir() string {
@@ -3222,7 +3358,7 @@ type MintTokenRequest struct {
 
 func (x *MintTokenRequest) Reset() {
 	*x = MintTokenRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[34]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3234,7 +3370,7 @@ func (x *MintTokenRequest) String() string {
 func (*MintTokenRequest) ProtoMessage() {}
 
 func (x *MintTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[34]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3247,7 +3383,7 @@ func (x *MintTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MintTokenRequest.ProtoReflect.Descriptor instead.
 func (*MintTokenRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{34}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *MintTokenRequest) GetSub() string {
@@ -3301,7 +3437,7 @@ type MintTokenResponse struct {
 
 func (x *MintTokenResponse) Reset() {
 	*x = MintTokenResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[35]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3313,7 +3449,7 @@ func (x *MintTokenResponse) String() string {
 func (*MintTokenResponse) ProtoMessage() {}
 
 func (x *MintTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[35]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3326,7 +3462,7 @@ func (x *MintTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MintTokenResponse.ProtoReflect.Descriptor instead.
 func (*MintTokenResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{35}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *MintTokenResponse) GetToken() string {
@@ -3349,7 +3485,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[36]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3361,7 +3497,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[36]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3374,7 +3510,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{36}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ErrorDetail) GetKind() string {
@@ -3411,7 +3547,7 @@ type ExplainResponse_Step struct {
 	Claims   []string               `protobuf:"bytes,1,rep,name=claims,proto3" json:"claims,omitempty"`
 	Compared string                 `protobuf:"bytes,2,opt,name=compared,proto3" json:"compared,omitempty"`
 	Kind     RuleKind               `protobuf:"varint,3,opt,name=kind,proto3,enum=revokd.v1.RuleKind" json:"kind,omitempty"`
-	// miss, skipped_missing_claim, unusable_claim, revokes, may_revoke, kept, not_below, lifted, ended, unknown_class
+	// miss, skipped_missing_claim, unusable_claim, revokes, may_revoke, kept, not_below, lifted, withdrawn, ended, unknown_class
 	Result string `protobuf:"bytes,4,opt,name=result,proto3" json:"result,omitempty"`
 	Found  *Rule  `protobuf:"bytes,5,opt,name=found,proto3" json:"found,omitempty"`
 	// Why a threshold caught the token without a comparison: missing (the compared claim is not there), malformed (it is no
@@ -3426,7 +3562,7 @@ type ExplainResponse_Step struct {
 
 func (x *ExplainResponse_Step) Reset() {
 	*x = ExplainResponse_Step{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[40]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3438,7 +3574,7 @@ func (x *ExplainResponse_Step) String() string {
 func (*ExplainResponse_Step) ProtoMessage() {}
 
 func (x *ExplainResponse_Step) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[40]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3451,7 +3587,7 @@ func (x *ExplainResponse_Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse_Step.ProtoReflect.Descriptor instead.
 func (*ExplainResponse_Step) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{29, 0}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{30, 0}
 }
 
 func (x *ExplainResponse_Step) GetClaims() []string {
@@ -3583,11 +3719,12 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x04rule\x18\x02 \x01(\v2\x0f.revokd.v1.RuleR\x04rule\x12=\n" +
 	"\fusable_after\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\vusableAfter\x12,\n" +
 	"\areceipt\x18\x04 \x01(\v2\x12.revokd.v1.ReceiptR\areceipt\x12%\n" +
-	"\x05notes\x18\x05 \x03(\v2\x0f.revokd.v1.NoteR\x05notes\"\xb8\x01\n" +
+	"\x05notes\x18\x05 \x03(\v2\x0f.revokd.v1.NoteR\x05notes\"\xf2\x01\n" +
 	"\x0fRehearseRequest\x122\n" +
 	"\x06revoke\x18\x01 \x01(\v2\x18.revokd.v1.RevokeRequestH\x00R\x06revoke\x12/\n" +
 	"\x05block\x18\x02 \x01(\v2\x17.revokd.v1.BlockRequestH\x00R\x05block\x125\n" +
-	"\aunblock\x18\x03 \x01(\v2\x19.revokd.v1.UnblockRequestH\x00R\aunblockB\t\n" +
+	"\aunblock\x18\x03 \x01(\v2\x19.revokd.v1.UnblockRequestH\x00R\aunblock\x128\n" +
+	"\bwithdraw\x18\x04 \x01(\v2\x1a.revokd.v1.WithdrawRequestH\x00R\bwithdrawB\t\n" +
 	"\arequest\"\xfe\x02\n" +
 	"\x10RehearseResponse\x121\n" +
 	"\x06result\x18\x01 \x01(\v2\x19.revokd.v1.RevokeResponseR\x06result\x12\x1d\n" +
@@ -3625,7 +3762,15 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x06reason\x18\x02 \x01(\x0e2\x11.revokd.v1.ReasonR\x06reason\x12\x18\n" +
 	"\acomment\x18\x03 \x01(\tR\acomment\x121\n" +
 	"\aoptions\x18\x04 \x01(\v2\x17.revokd.v1.WriteOptionsR\aoptions\x12 \n" +
-	"\x03who\x18\x05 \x01(\v2\x0e.revokd.v1.WhoR\x03who\"w\n" +
+	"\x03who\x18\x05 \x01(\v2\x0e.revokd.v1.WhoR\x03who\"\x82\x02\n" +
+	"\x0fWithdrawRequest\x12&\n" +
+	"\x05match\x18\x01 \x01(\v2\x10.revokd.v1.MatchR\x05match\x12 \n" +
+	"\x03who\x18\x02 \x01(\v2\x0e.revokd.v1.WhoR\x03who\x12(\n" +
+	"\x05below\x18\x03 \x01(\v2\x10.revokd.v1.BelowH\x00R\x05below\x12#\n" +
+	"\fno_threshold\x18\x04 \x01(\tH\x00R\vnoThreshold\x12\x18\n" +
+	"\acomment\x18\x05 \x01(\tR\acomment\x121\n" +
+	"\aoptions\x18\x06 \x01(\v2\x17.revokd.v1.WriteOptionsR\aoptionsB\t\n" +
+	"\aremains\"w\n" +
 	"\x12RevokeBatchRequest\x12.\n" +
 	"\x05items\x18\x01 \x03(\v2\x18.revokd.v1.RevokeRequestR\x05items\x121\n" +
 	"\aoptions\x18\x02 \x01(\v2\x17.revokd.v1.WriteOptionsR\aoptions\"v\n" +
@@ -3797,13 +3942,14 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x15FRESHNESS_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rFRESHNESS_ANY\x10\x01\x12\x14\n" +
 	"\x10FRESHNESS_QUORUM\x10\x02\x12\x11\n" +
-	"\rFRESHNESS_ALL\x10\x03*\x80\x01\n" +
+	"\rFRESHNESS_ALL\x10\x03*\x97\x01\n" +
 	"\aOutcome\x12\x17\n" +
 	"\x13OUTCOME_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fOUTCOME_REVOKED\x10\x01\x12\x13\n" +
 	"\x0fOUTCOME_COVERED\x10\x02\x12\x1b\n" +
 	"\x17OUTCOME_ALREADY_EXPIRED\x10\x03\x12\x15\n" +
-	"\x11OUTCOME_UNBLOCKED\x10\x04*T\n" +
+	"\x11OUTCOME_UNBLOCKED\x10\x04\x12\x15\n" +
+	"\x11OUTCOME_WITHDRAWN\x10\x05*T\n" +
 	"\n" +
 	"Durability\x12\x1a\n" +
 	"\x16DURABILITY_UNSPECIFIED\x10\x00\x12\x15\n" +
@@ -3821,13 +3967,14 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x0fRULE_KIND_BELOW\x10\x03\x12\x13\n" +
 	"\x0fRULE_KIND_BLOCK\x10\x04\x12\x15\n" +
 	"\x11RULE_KIND_UNBLOCK\x10\x05\x12\x12\n" +
-	"\x0eRULE_KIND_KEEP\x10\x062\xd7\x05\n" +
+	"\x0eRULE_KIND_KEEP\x10\x062\x9a\x06\n" +
 	"\x11RevocationService\x12=\n" +
 	"\x06Revoke\x12\x18.revokd.v1.RevokeRequest\x1a\x19.revokd.v1.RevokeResponse\x12L\n" +
 	"\vRevokeBatch\x12\x1d.revokd.v1.RevokeBatchRequest\x1a\x1e.revokd.v1.RevokeBatchResponse\x12S\n" +
 	"\fRevokeStream\x12\x1e.revokd.v1.RevokeStreamRequest\x1a\x1f.revokd.v1.RevokeStreamResponse(\x010\x01\x12;\n" +
 	"\x05Block\x12\x17.revokd.v1.BlockRequest\x1a\x19.revokd.v1.RevokeResponse\x12?\n" +
-	"\aUnblock\x12\x19.revokd.v1.UnblockRequest\x1a\x19.revokd.v1.RevokeResponse\x12H\n" +
+	"\aUnblock\x12\x19.revokd.v1.UnblockRequest\x1a\x19.revokd.v1.RevokeResponse\x12A\n" +
+	"\bWithdraw\x12\x1a.revokd.v1.WithdrawRequest\x1a\x19.revokd.v1.RevokeResponse\x12H\n" +
 	"\bRehearse\x12\x1a.revokd.v1.RehearseRequest\x1a\x1b.revokd.v1.RehearseResponse\"\x03\x90\x02\x01\x12?\n" +
 	"\x05Check\x12\x17.revokd.v1.CheckRequest\x1a\x18.revokd.v1.CheckResponse\"\x03\x90\x02\x01\x12N\n" +
 	"\n" +
@@ -3851,7 +3998,7 @@ func file_revokd_v1_revokd_proto_rawDescGZIP() []byte {
 }
 
 var file_revokd_v1_revokd_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_revokd_v1_revokd_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_revokd_v1_revokd_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_revokd_v1_revokd_proto_goTypes = []any{
 	(Scope)(0),                    // 0: revokd.v1.Scope
 	(Reason)(0),                   // 1: revokd.v1.Reason
@@ -3876,150 +4023,158 @@ var file_revokd_v1_revokd_proto_goTypes = []any{
 	(*Position)(nil),              // 20: revokd.v1.Position
 	(*BlockRequest)(nil),          // 21: revokd.v1.BlockRequest
 	(*UnblockRequest)(nil),        // 22: revokd.v1.UnblockRequest
-	(*RevokeBatchRequest)(nil),    // 23: revokd.v1.RevokeBatchRequest
-	(*RevokeBatchResponse)(nil),   // 24: revokd.v1.RevokeBatchResponse
-	(*RevokeResult)(nil),          // 25: revokd.v1.RevokeResult
-	(*ItemError)(nil),             // 26: revokd.v1.ItemError
-	(*RevokeStreamRequest)(nil),   // 27: revokd.v1.RevokeStreamRequest
-	(*RevokeStreamResponse)(nil),  // 28: revokd.v1.RevokeStreamResponse
-	(*CountedNote)(nil),           // 29: revokd.v1.CountedNote
-	(*IndexedError)(nil),          // 30: revokd.v1.IndexedError
-	(*CheckRequest)(nil),          // 31: revokd.v1.CheckRequest
-	(*CheckBatchRequest)(nil),     // 32: revokd.v1.CheckBatchRequest
-	(*CheckBatchResponse)(nil),    // 33: revokd.v1.CheckBatchResponse
-	(*CheckResult)(nil),           // 34: revokd.v1.CheckResult
-	(*CheckResponse)(nil),         // 35: revokd.v1.CheckResponse
-	(*Rule)(nil),                  // 36: revokd.v1.Rule
-	(*ExplainResponse)(nil),       // 37: revokd.v1.ExplainResponse
-	(*StatusRequest)(nil),         // 38: revokd.v1.StatusRequest
-	(*StatusResponse)(nil),        // 39: revokd.v1.StatusResponse
-	(*ReplicationStatus)(nil),     // 40: revokd.v1.ReplicationStatus
-	(*JournalStatus)(nil),         // 41: revokd.v1.JournalStatus
-	(*MintTokenRequest)(nil),      // 42: revokd.v1.MintTokenRequest
-	(*MintTokenResponse)(nil),     // 43: revokd.v1.MintTokenResponse
-	(*ErrorDetail)(nil),           // 44: revokd.v1.ErrorDetail
-	nil,                           // 45: revokd.v1.Match.ClaimsEntry
-	nil,                           // 46: revokd.v1.Match.IntegersEntry
-	nil,                           // 47: revokd.v1.Match.BooleansEntry
-	(*ExplainResponse_Step)(nil),  // 48: revokd.v1.ExplainResponse.Step
-	(*timestamppb.Timestamp)(nil), // 49: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 50: google.protobuf.Duration
-	(*structpb.Struct)(nil),       // 51: google.protobuf.Struct
+	(*WithdrawRequest)(nil),       // 23: revokd.v1.WithdrawRequest
+	(*RevokeBatchRequest)(nil),    // 24: revokd.v1.RevokeBatchRequest
+	(*RevokeBatchResponse)(nil),   // 25: revokd.v1.RevokeBatchResponse
+	(*RevokeResult)(nil),          // 26: revokd.v1.RevokeResult
+	(*ItemError)(nil),             // 27: revokd.v1.ItemError
+	(*RevokeStreamRequest)(nil),   // 28: revokd.v1.RevokeStreamRequest
+	(*RevokeStreamResponse)(nil),  // 29: revokd.v1.RevokeStreamResponse
+	(*CountedNote)(nil),           // 30: revokd.v1.CountedNote
+	(*IndexedError)(nil),          // 31: revokd.v1.IndexedError
+	(*CheckRequest)(nil),          // 32: revokd.v1.CheckRequest
+	(*CheckBatchRequest)(nil),     // 33: revokd.v1.CheckBatchRequest
+	(*CheckBatchResponse)(nil),    // 34: revokd.v1.CheckBatchResponse
+	(*CheckResult)(nil),           // 35: revokd.v1.CheckResult
+	(*CheckResponse)(nil),         // 36: revokd.v1.CheckResponse
+	(*Rule)(nil),                  // 37: revokd.v1.Rule
+	(*ExplainResponse)(nil),       // 38: revokd.v1.ExplainResponse
+	(*StatusRequest)(nil),         // 39: revokd.v1.StatusRequest
+	(*StatusResponse)(nil),        // 40: revokd.v1.StatusResponse
+	(*ReplicationStatus)(nil),     // 41: revokd.v1.ReplicationStatus
+	(*JournalStatus)(nil),         // 42: revokd.v1.JournalStatus
+	(*MintTokenRequest)(nil),      // 43: revokd.v1.MintTokenRequest
+	(*MintTokenResponse)(nil),     // 44: revokd.v1.MintTokenResponse
+	(*ErrorDetail)(nil),           // 45: revokd.v1.ErrorDetail
+	nil,                           // 46: revokd.v1.Match.ClaimsEntry
+	nil,                           // 47: revokd.v1.Match.IntegersEntry
+	nil,                           // 48: revokd.v1.Match.BooleansEntry
+	(*ExplainResponse_Step)(nil),  // 49: revokd.v1.ExplainResponse.Step
+	(*timestamppb.Timestamp)(nil), // 50: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 51: google.protobuf.Duration
+	(*structpb.Struct)(nil),       // 52: google.protobuf.Struct
 }
 var file_revokd_v1_revokd_proto_depIdxs = []int32{
-	45, // 0: revokd.v1.Match.claims:type_name -> revokd.v1.Match.ClaimsEntry
-	46, // 1: revokd.v1.Match.integers:type_name -> revokd.v1.Match.IntegersEntry
-	47, // 2: revokd.v1.Match.booleans:type_name -> revokd.v1.Match.BooleansEntry
-	8,  // 3: revokd.v1.Who.match:type_name -> revokd.v1.Match
-	8,  // 4: revokd.v1.RevokeRequest.match:type_name -> revokd.v1.Match
-	9,  // 5: revokd.v1.RevokeRequest.who:type_name -> revokd.v1.Who
-	0,  // 6: revokd.v1.RevokeRequest.scope:type_name -> revokd.v1.Scope
-	11, // 7: revokd.v1.RevokeRequest.below:type_name -> revokd.v1.Below
-	49, // 8: revokd.v1.RevokeRequest.issued_before:type_name -> google.protobuf.Timestamp
-	49, // 9: revokd.v1.RevokeRequest.expires_at:type_name -> google.protobuf.Timestamp
-	12, // 10: revokd.v1.RevokeRequest.keep:type_name -> revokd.v1.Keep
-	1,  // 11: revokd.v1.RevokeRequest.reason:type_name -> revokd.v1.Reason
-	14, // 12: revokd.v1.RevokeRequest.options:type_name -> revokd.v1.WriteOptions
-	12, // 13: revokd.v1.RevokeRequest.keeps:type_name -> revokd.v1.Keep
-	2,  // 14: revokd.v1.WriteOptions.ack:type_name -> revokd.v1.AckLevel
-	50, // 15: revokd.v1.WriteOptions.ack_timeout:type_name -> google.protobuf.Duration
-	49, // 16: revokd.v1.Confirmation.expires_at:type_name -> google.protobuf.Timestamp
-	4,  // 17: revokd.v1.RevokeResponse.outcome:type_name -> revokd.v1.Outcome
-	36, // 18: revokd.v1.RevokeResponse.rule:type_name -> revokd.v1.Rule
-	49, // 19: revokd.v1.RevokeResponse.usable_after:type_name -> google.protobuf.Timestamp
-	19, // 20: revokd.v1.RevokeResponse.receipt:type_name -> revokd.v1.Receipt
-	10, // 21: revokd.v1.RevokeResponse.notes:type_name -> revokd.v1.Note
-	13, // 22: revokd.v1.RehearseRequest.revoke:type_name -> revokd.v1.RevokeRequest
-	21, // 23: revokd.v1.RehearseRequest.block:type_name -> revokd.v1.BlockRequest
-	22, // 24: revokd.v1.RehearseRequest.unblock:type_name -> revokd.v1.UnblockRequest
-	16, // 25: revokd.v1.RehearseResponse.result:type_name -> revokd.v1.RevokeResponse
-	49, // 26: revokd.v1.RehearseResponse.checks_since:type_name -> google.protobuf.Timestamp
-	5,  // 27: revokd.v1.Receipt.durability:type_name -> revokd.v1.Durability
-	2,  // 28: revokd.v1.Receipt.ack:type_name -> revokd.v1.AckLevel
-	20, // 29: revokd.v1.Receipt.positions:type_name -> revokd.v1.Position
-	8,  // 30: revokd.v1.BlockRequest.match:type_name -> revokd.v1.Match
-	49, // 31: revokd.v1.BlockRequest.expires_at:type_name -> google.protobuf.Timestamp
-	1,  // 32: revokd.v1.BlockRequest.reason:type_name -> revokd.v1.Reason
-	14, // 33: revokd.v1.BlockRequest.options:type_name -> revokd.v1.WriteOptions
-	9,  // 34: revokd.v1.BlockRequest.who:type_name -> revokd.v1.Who
-	8,  // 35: revokd.v1.UnblockRequest.match:type_name -> revokd.v1.Match
-	1,  // 36: revokd.v1.UnblockRequest.reason:type_name -> revokd.v1.Reason
-	14, // 37: revokd.v1.UnblockRequest.options:type_name -> revokd.v1.WriteOptions
-	9,  // 38: revokd.v1.UnblockRequest.who:type_name -> revokd.v1.Who
-	13, // 39: revokd.v1.RevokeBatchRequest.items:type_name -> revokd.v1.RevokeRequest
-	14, // 40: revokd.v1.RevokeBatchRequest.options:type_name -> revokd.v1.WriteOptions
-	25, // 41: revokd.v1.RevokeBatchResponse.results:type_name -> revokd.v1.RevokeResult
-	19, // 42: revokd.v1.RevokeBatchResponse.receipt:type_name -> revokd.v1.Receipt
-	16, // 43: revokd.v1.RevokeResult.response:type_name -> revokd.v1.RevokeResponse
-	26, // 44: revokd.v1.RevokeResult.error:type_name -> revokd.v1.ItemError
-	44, // 45: revokd.v1.ItemError.detail:type_name -> revokd.v1.ErrorDetail
-	13, // 46: revokd.v1.RevokeStreamRequest.items:type_name -> revokd.v1.RevokeRequest
-	14, // 47: revokd.v1.RevokeStreamRequest.options:type_name -> revokd.v1.WriteOptions
-	30, // 48: revokd.v1.RevokeStreamResponse.errors:type_name -> revokd.v1.IndexedError
-	19, // 49: revokd.v1.RevokeStreamResponse.receipt:type_name -> revokd.v1.Receipt
-	29, // 50: revokd.v1.RevokeStreamResponse.notes:type_name -> revokd.v1.CountedNote
-	10, // 51: revokd.v1.CountedNote.note:type_name -> revokd.v1.Note
-	26, // 52: revokd.v1.IndexedError.error:type_name -> revokd.v1.ItemError
-	51, // 53: revokd.v1.CheckRequest.claims:type_name -> google.protobuf.Struct
-	3,  // 54: revokd.v1.CheckRequest.freshness:type_name -> revokd.v1.Freshness
-	50, // 55: revokd.v1.CheckRequest.max_staleness:type_name -> google.protobuf.Duration
-	31, // 56: revokd.v1.CheckBatchRequest.items:type_name -> revokd.v1.CheckRequest
-	34, // 57: revokd.v1.CheckBatchResponse.results:type_name -> revokd.v1.CheckResult
-	35, // 58: revokd.v1.CheckResult.response:type_name -> revokd.v1.CheckResponse
-	26, // 59: revokd.v1.CheckResult.error:type_name -> revokd.v1.ItemError
-	6,  // 60: revokd.v1.CheckResponse.verdict:type_name -> revokd.v1.Verdict
-	36, // 61: revokd.v1.CheckResponse.rule:type_name -> revokd.v1.Rule
-	50, // 62: revokd.v1.CheckResponse.age:type_name -> google.protobuf.Duration
-	7,  // 63: revokd.v1.Rule.kind:type_name -> revokd.v1.RuleKind
-	49, // 64: revokd.v1.Rule.issued_before:type_name -> google.protobuf.Timestamp
-	49, // 65: revokd.v1.Rule.since:type_name -> google.protobuf.Timestamp
-	49, // 66: revokd.v1.Rule.expires_at:type_name -> google.protobuf.Timestamp
-	1,  // 67: revokd.v1.Rule.reason:type_name -> revokd.v1.Reason
-	35, // 68: revokd.v1.ExplainResponse.verdict:type_name -> revokd.v1.CheckResponse
-	48, // 69: revokd.v1.ExplainResponse.steps:type_name -> revokd.v1.ExplainResponse.Step
-	5,  // 70: revokd.v1.StatusResponse.durability:type_name -> revokd.v1.Durability
-	49, // 71: revokd.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
-	49, // 72: revokd.v1.StatusResponse.guarded:type_name -> google.protobuf.Timestamp
-	50, // 73: revokd.v1.StatusResponse.uptime:type_name -> google.protobuf.Duration
-	41, // 74: revokd.v1.StatusResponse.journal:type_name -> revokd.v1.JournalStatus
-	40, // 75: revokd.v1.StatusResponse.replication:type_name -> revokd.v1.ReplicationStatus
-	10, // 76: revokd.v1.StatusResponse.notes:type_name -> revokd.v1.Note
-	49, // 77: revokd.v1.StatusResponse.certificate_ends:type_name -> google.protobuf.Timestamp
-	50, // 78: revokd.v1.ReplicationStatus.quorum_age:type_name -> google.protobuf.Duration
-	50, // 79: revokd.v1.ReplicationStatus.all_age:type_name -> google.protobuf.Duration
-	50, // 80: revokd.v1.MintTokenRequest.ttl:type_name -> google.protobuf.Duration
-	49, // 81: revokd.v1.MintTokenRequest.iat:type_name -> google.protobuf.Timestamp
-	51, // 82: revokd.v1.MintTokenRequest.claims:type_name -> google.protobuf.Struct
-	7,  // 83: revokd.v1.ExplainResponse.Step.kind:type_name -> revokd.v1.RuleKind
-	36, // 84: revokd.v1.ExplainResponse.Step.found:type_name -> revokd.v1.Rule
-	19, // 85: revokd.v1.ExplainResponse.Step.held:type_name -> revokd.v1.Receipt
-	13, // 86: revokd.v1.RevocationService.Revoke:input_type -> revokd.v1.RevokeRequest
-	23, // 87: revokd.v1.RevocationService.RevokeBatch:input_type -> revokd.v1.RevokeBatchRequest
-	27, // 88: revokd.v1.RevocationService.RevokeStream:input_type -> revokd.v1.RevokeStreamRequest
-	21, // 89: revokd.v1.RevocationService.Block:input_type -> revokd.v1.BlockRequest
-	22, // 90: revokd.v1.RevocationService.Unblock:input_type -> revokd.v1.UnblockRequest
-	17, // 91: revokd.v1.RevocationService.Rehearse:input_type -> revokd.v1.RehearseRequest
-	31, // 92: revokd.v1.RevocationService.Check:input_type -> revokd.v1.CheckRequest
-	32, // 93: revokd.v1.RevocationService.CheckBatch:input_type -> revokd.v1.CheckBatchRequest
-	31, // 94: revokd.v1.RevocationService.Explain:input_type -> revokd.v1.CheckRequest
-	38, // 95: revokd.v1.RevocationService.Status:input_type -> revokd.v1.StatusRequest
-	42, // 96: revokd.v1.DevService.MintToken:input_type -> revokd.v1.MintTokenRequest
-	16, // 97: revokd.v1.RevocationService.Revoke:output_type -> revokd.v1.RevokeResponse
-	24, // 98: revokd.v1.RevocationService.RevokeBatch:output_type -> revokd.v1.RevokeBatchResponse
-	28, // 99: revokd.v1.RevocationService.RevokeStream:output_type -> revokd.v1.RevokeStreamResponse
-	16, // 100: revokd.v1.RevocationService.Block:output_type -> revokd.v1.RevokeResponse
-	16, // 101: revokd.v1.RevocationService.Unblock:output_type -> revokd.v1.RevokeResponse
-	18, // 102: revokd.v1.RevocationService.Rehearse:output_type -> revokd.v1.RehearseResponse
-	35, // 103: revokd.v1.RevocationService.Check:output_type -> revokd.v1.CheckResponse
-	33, // 104: revokd.v1.RevocationService.CheckBatch:output_type -> revokd.v1.CheckBatchResponse
-	37, // 105: revokd.v1.RevocationService.Explain:output_type -> revokd.v1.ExplainResponse
-	39, // 106: revokd.v1.RevocationService.Status:output_type -> revokd.v1.StatusResponse
-	43, // 107: revokd.v1.DevService.MintToken:output_type -> revokd.v1.MintTokenResponse
-	97, // [97:108] is the sub-list for method output_type
-	86, // [86:97] is the sub-list for method input_type
-	86, // [86:86] is the sub-list for extension type_name
-	86, // [86:86] is the sub-list for extension extendee
-	0,  // [0:86] is the sub-list for field type_name
+	46,  // 0: revokd.v1.Match.claims:type_name -> revokd.v1.Match.ClaimsEntry
+	47,  // 1: revokd.v1.Match.integers:type_name -> revokd.v1.Match.IntegersEntry
+	48,  // 2: revokd.v1.Match.booleans:type_name -> revokd.v1.Match.BooleansEntry
+	8,   // 3: revokd.v1.Who.match:type_name -> revokd.v1.Match
+	8,   // 4: revokd.v1.RevokeRequest.match:type_name -> revokd.v1.Match
+	9,   // 5: revokd.v1.RevokeRequest.who:type_name -> revokd.v1.Who
+	0,   // 6: revokd.v1.RevokeRequest.scope:type_name -> revokd.v1.Scope
+	11,  // 7: revokd.v1.RevokeRequest.below:type_name -> revokd.v1.Below
+	50,  // 8: revokd.v1.RevokeRequest.issued_before:type_name -> google.protobuf.Timestamp
+	50,  // 9: revokd.v1.RevokeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	12,  // 10: revokd.v1.RevokeRequest.keep:type_name -> revokd.v1.Keep
+	1,   // 11: revokd.v1.RevokeRequest.reason:type_name -> revokd.v1.Reason
+	14,  // 12: revokd.v1.RevokeRequest.options:type_name -> revokd.v1.WriteOptions
+	12,  // 13: revokd.v1.RevokeRequest.keeps:type_name -> revokd.v1.Keep
+	2,   // 14: revokd.v1.WriteOptions.ack:type_name -> revokd.v1.AckLevel
+	51,  // 15: revokd.v1.WriteOptions.ack_timeout:type_name -> google.protobuf.Duration
+	50,  // 16: revokd.v1.Confirmation.expires_at:type_name -> google.protobuf.Timestamp
+	4,   // 17: revokd.v1.RevokeResponse.outcome:type_name -> revokd.v1.Outcome
+	37,  // 18: revokd.v1.RevokeResponse.rule:type_name -> revokd.v1.Rule
+	50,  // 19: revokd.v1.RevokeResponse.usable_after:type_name -> google.protobuf.Timestamp
+	19,  // 20: revokd.v1.RevokeResponse.receipt:type_name -> revokd.v1.Receipt
+	10,  // 21: revokd.v1.RevokeResponse.notes:type_name -> revokd.v1.Note
+	13,  // 22: revokd.v1.RehearseRequest.revoke:type_name -> revokd.v1.RevokeRequest
+	21,  // 23: revokd.v1.RehearseRequest.block:type_name -> revokd.v1.BlockRequest
+	22,  // 24: revokd.v1.RehearseRequest.unblock:type_name -> revokd.v1.UnblockRequest
+	23,  // 25: revokd.v1.RehearseRequest.withdraw:type_name -> revokd.v1.WithdrawRequest
+	16,  // 26: revokd.v1.RehearseResponse.result:type_name -> revokd.v1.RevokeResponse
+	50,  // 27: revokd.v1.RehearseResponse.checks_since:type_name -> google.protobuf.Timestamp
+	5,   // 28: revokd.v1.Receipt.durability:type_name -> revokd.v1.Durability
+	2,   // 29: revokd.v1.Receipt.ack:type_name -> revokd.v1.AckLevel
+	20,  // 30: revokd.v1.Receipt.positions:type_name -> revokd.v1.Position
+	8,   // 31: revokd.v1.BlockRequest.match:type_name -> revokd.v1.Match
+	50,  // 32: revokd.v1.BlockRequest.expires_at:type_name -> google.protobuf.Timestamp
+	1,   // 33: revokd.v1.BlockRequest.reason:type_name -> revokd.v1.Reason
+	14,  // 34: revokd.v1.BlockRequest.options:type_name -> revokd.v1.WriteOptions
+	9,   // 35: revokd.v1.BlockRequest.who:type_name -> revokd.v1.Who
+	8,   // 36: revokd.v1.UnblockRequest.match:type_name -> revokd.v1.Match
+	1,   // 37: revokd.v1.UnblockRequest.reason:type_name -> revokd.v1.Reason
+	14,  // 38: revokd.v1.UnblockRequest.options:type_name -> revokd.v1.WriteOptions
+	9,   // 39: revokd.v1.UnblockRequest.who:type_name -> revokd.v1.Who
+	8,   // 40: revokd.v1.WithdrawRequest.match:type_name -> revokd.v1.Match
+	9,   // 41: revokd.v1.WithdrawRequest.who:type_name -> revokd.v1.Who
+	11,  // 42: revokd.v1.WithdrawRequest.below:type_name -> revokd.v1.Below
+	14,  // 43: revokd.v1.WithdrawRequest.options:type_name -> revokd.v1.WriteOptions
+	13,  // 44: revokd.v1.RevokeBatchRequest.items:type_name -> revokd.v1.RevokeRequest
+	14,  // 45: revokd.v1.RevokeBatchRequest.options:type_name -> revokd.v1.WriteOptions
+	26,  // 46: revokd.v1.RevokeBatchResponse.results:type_name -> revokd.v1.RevokeResult
+	19,  // 47: revokd.v1.RevokeBatchResponse.receipt:type_name -> revokd.v1.Receipt
+	16,  // 48: revokd.v1.RevokeResult.response:type_name -> revokd.v1.RevokeResponse
+	27,  // 49: revokd.v1.RevokeResult.error:type_name -> revokd.v1.ItemError
+	45,  // 50: revokd.v1.ItemError.detail:type_name -> revokd.v1.ErrorDetail
+	13,  // 51: revokd.v1.RevokeStreamRequest.items:type_name -> revokd.v1.RevokeRequest
+	14,  // 52: revokd.v1.RevokeStreamRequest.options:type_name -> revokd.v1.WriteOptions
+	31,  // 53: revokd.v1.RevokeStreamResponse.errors:type_name -> revokd.v1.IndexedError
+	19,  // 54: revokd.v1.RevokeStreamResponse.receipt:type_name -> revokd.v1.Receipt
+	30,  // 55: revokd.v1.RevokeStreamResponse.notes:type_name -> revokd.v1.CountedNote
+	10,  // 56: revokd.v1.CountedNote.note:type_name -> revokd.v1.Note
+	27,  // 57: revokd.v1.IndexedError.error:type_name -> revokd.v1.ItemError
+	52,  // 58: revokd.v1.CheckRequest.claims:type_name -> google.protobuf.Struct
+	3,   // 59: revokd.v1.CheckRequest.freshness:type_name -> revokd.v1.Freshness
+	51,  // 60: revokd.v1.CheckRequest.max_staleness:type_name -> google.protobuf.Duration
+	32,  // 61: revokd.v1.CheckBatchRequest.items:type_name -> revokd.v1.CheckRequest
+	35,  // 62: revokd.v1.CheckBatchResponse.results:type_name -> revokd.v1.CheckResult
+	36,  // 63: revokd.v1.CheckResult.response:type_name -> revokd.v1.CheckResponse
+	27,  // 64: revokd.v1.CheckResult.error:type_name -> revokd.v1.ItemError
+	6,   // 65: revokd.v1.CheckResponse.verdict:type_name -> revokd.v1.Verdict
+	37,  // 66: revokd.v1.CheckResponse.rule:type_name -> revokd.v1.Rule
+	51,  // 67: revokd.v1.CheckResponse.age:type_name -> google.protobuf.Duration
+	7,   // 68: revokd.v1.Rule.kind:type_name -> revokd.v1.RuleKind
+	50,  // 69: revokd.v1.Rule.issued_before:type_name -> google.protobuf.Timestamp
+	50,  // 70: revokd.v1.Rule.since:type_name -> google.protobuf.Timestamp
+	50,  // 71: revokd.v1.Rule.expires_at:type_name -> google.protobuf.Timestamp
+	1,   // 72: revokd.v1.Rule.reason:type_name -> revokd.v1.Reason
+	36,  // 73: revokd.v1.ExplainResponse.verdict:type_name -> revokd.v1.CheckResponse
+	49,  // 74: revokd.v1.ExplainResponse.steps:type_name -> revokd.v1.ExplainResponse.Step
+	5,   // 75: revokd.v1.StatusResponse.durability:type_name -> revokd.v1.Durability
+	50,  // 76: revokd.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
+	50,  // 77: revokd.v1.StatusResponse.guarded:type_name -> google.protobuf.Timestamp
+	51,  // 78: revokd.v1.StatusResponse.uptime:type_name -> google.protobuf.Duration
+	42,  // 79: revokd.v1.StatusResponse.journal:type_name -> revokd.v1.JournalStatus
+	41,  // 80: revokd.v1.StatusResponse.replication:type_name -> revokd.v1.ReplicationStatus
+	10,  // 81: revokd.v1.StatusResponse.notes:type_name -> revokd.v1.Note
+	50,  // 82: revokd.v1.StatusResponse.certificate_ends:type_name -> google.protobuf.Timestamp
+	51,  // 83: revokd.v1.ReplicationStatus.quorum_age:type_name -> google.protobuf.Duration
+	51,  // 84: revokd.v1.ReplicationStatus.all_age:type_name -> google.protobuf.Duration
+	51,  // 85: revokd.v1.MintTokenRequest.ttl:type_name -> google.protobuf.Duration
+	50,  // 86: revokd.v1.MintTokenRequest.iat:type_name -> google.protobuf.Timestamp
+	52,  // 87: revokd.v1.MintTokenRequest.claims:type_name -> google.protobuf.Struct
+	7,   // 88: revokd.v1.ExplainResponse.Step.kind:type_name -> revokd.v1.RuleKind
+	37,  // 89: revokd.v1.ExplainResponse.Step.found:type_name -> revokd.v1.Rule
+	19,  // 90: revokd.v1.ExplainResponse.Step.held:type_name -> revokd.v1.Receipt
+	13,  // 91: revokd.v1.RevocationService.Revoke:input_type -> revokd.v1.RevokeRequest
+	24,  // 92: revokd.v1.RevocationService.RevokeBatch:input_type -> revokd.v1.RevokeBatchRequest
+	28,  // 93: revokd.v1.RevocationService.RevokeStream:input_type -> revokd.v1.RevokeStreamRequest
+	21,  // 94: revokd.v1.RevocationService.Block:input_type -> revokd.v1.BlockRequest
+	22,  // 95: revokd.v1.RevocationService.Unblock:input_type -> revokd.v1.UnblockRequest
+	23,  // 96: revokd.v1.RevocationService.Withdraw:input_type -> revokd.v1.WithdrawRequest
+	17,  // 97: revokd.v1.RevocationService.Rehearse:input_type -> revokd.v1.RehearseRequest
+	32,  // 98: revokd.v1.RevocationService.Check:input_type -> revokd.v1.CheckRequest
+	33,  // 99: revokd.v1.RevocationService.CheckBatch:input_type -> revokd.v1.CheckBatchRequest
+	32,  // 100: revokd.v1.RevocationService.Explain:input_type -> revokd.v1.CheckRequest
+	39,  // 101: revokd.v1.RevocationService.Status:input_type -> revokd.v1.StatusRequest
+	43,  // 102: revokd.v1.DevService.MintToken:input_type -> revokd.v1.MintTokenRequest
+	16,  // 103: revokd.v1.RevocationService.Revoke:output_type -> revokd.v1.RevokeResponse
+	25,  // 104: revokd.v1.RevocationService.RevokeBatch:output_type -> revokd.v1.RevokeBatchResponse
+	29,  // 105: revokd.v1.RevocationService.RevokeStream:output_type -> revokd.v1.RevokeStreamResponse
+	16,  // 106: revokd.v1.RevocationService.Block:output_type -> revokd.v1.RevokeResponse
+	16,  // 107: revokd.v1.RevocationService.Unblock:output_type -> revokd.v1.RevokeResponse
+	16,  // 108: revokd.v1.RevocationService.Withdraw:output_type -> revokd.v1.RevokeResponse
+	18,  // 109: revokd.v1.RevocationService.Rehearse:output_type -> revokd.v1.RehearseResponse
+	36,  // 110: revokd.v1.RevocationService.Check:output_type -> revokd.v1.CheckResponse
+	34,  // 111: revokd.v1.RevocationService.CheckBatch:output_type -> revokd.v1.CheckBatchResponse
+	38,  // 112: revokd.v1.RevocationService.Explain:output_type -> revokd.v1.ExplainResponse
+	40,  // 113: revokd.v1.RevocationService.Status:output_type -> revokd.v1.StatusResponse
+	44,  // 114: revokd.v1.DevService.MintToken:output_type -> revokd.v1.MintTokenResponse
+	103, // [103:115] is the sub-list for method output_type
+	91,  // [91:103] is the sub-list for method input_type
+	91,  // [91:91] is the sub-list for extension type_name
+	91,  // [91:91] is the sub-list for extension extendee
+	0,   // [0:91] is the sub-list for field type_name
 }
 
 func init() { file_revokd_v1_revokd_proto_init() }
@@ -4042,8 +4197,13 @@ func file_revokd_v1_revokd_proto_init() {
 		(*RehearseRequest_Revoke)(nil),
 		(*RehearseRequest_Block)(nil),
 		(*RehearseRequest_Unblock)(nil),
+		(*RehearseRequest_Withdraw)(nil),
 	}
-	file_revokd_v1_revokd_proto_msgTypes[23].OneofWrappers = []any{
+	file_revokd_v1_revokd_proto_msgTypes[15].OneofWrappers = []any{
+		(*WithdrawRequest_Below)(nil),
+		(*WithdrawRequest_NoThreshold)(nil),
+	}
+	file_revokd_v1_revokd_proto_msgTypes[24].OneofWrappers = []any{
 		(*CheckRequest_Token)(nil),
 		(*CheckRequest_Claims)(nil),
 		(*CheckRequest_Payload)(nil),
@@ -4054,7 +4214,7 @@ func file_revokd_v1_revokd_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_revokd_v1_revokd_proto_rawDesc), len(file_revokd_v1_revokd_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   41,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

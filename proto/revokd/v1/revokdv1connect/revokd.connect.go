@@ -58,6 +58,9 @@ const (
 	// RevocationServiceUnblockProcedure is the fully-qualified name of the RevocationService's Unblock
 	// RPC.
 	RevocationServiceUnblockProcedure = "/revokd.v1.RevocationService/Unblock"
+	// RevocationServiceWithdrawProcedure is the fully-qualified name of the RevocationService's
+	// Withdraw RPC.
+	RevocationServiceWithdrawProcedure = "/revokd.v1.RevocationService/Withdraw"
 	// RevocationServiceRehearseProcedure is the fully-qualified name of the RevocationService's
 	// Rehearse RPC.
 	RevocationServiceRehearseProcedure = "/revokd.v1.RevocationService/Rehearse"
@@ -91,7 +94,10 @@ type RevocationServiceClient interface {
 	Block(context.Context, *connect.Request[v1.BlockRequest]) (*connect.Response[v1.RevokeResponse], error)
 	// Unblock lifts a block. It lifts nothing else: cutoffs and denied tokens stay.
 	Unblock(context.Context, *connect.Request[v1.UnblockRequest]) (*connect.Response[v1.RevokeResponse], error)
-	// Rehearse tells what a Revoke, Block or Unblock would do now: it is checked, and refused, like the request itself, and nothing
+	// Withdraw takes back the revocation of a signing key, or a threshold. It is for administrators, and takes two
+	// steps: see Confirmation. It is refused until every node of the cluster knows the method.
+	Withdraw(context.Context, *connect.Request[v1.WithdrawRequest]) (*connect.Response[v1.RevokeResponse], error)
+	// Rehearse tells what a Revoke, Block, Unblock or Withdraw would do now: it is checked, and refused, like the request itself, and nothing
 	// is written. A method of its own, because a node that did not know of it must not carry the request out.
 	Rehearse(context.Context, *connect.Request[v1.RehearseRequest]) (*connect.Response[v1.RehearseResponse], error)
 	// Check answers whether one token is revoked.
@@ -145,6 +151,12 @@ func NewRevocationServiceClient(httpClient connect.HTTPClient, baseURL string, o
 			connect.WithSchema(revocationServiceMethods.ByName("Unblock")),
 			connect.WithClientOptions(opts...),
 		),
+		withdraw: connect.NewClient[v1.WithdrawRequest, v1.RevokeResponse](
+			httpClient,
+			baseURL+RevocationServiceWithdrawProcedure,
+			connect.WithSchema(revocationServiceMethods.ByName("Withdraw")),
+			connect.WithClientOptions(opts...),
+		),
 		rehearse: connect.NewClient[v1.RehearseRequest, v1.RehearseResponse](
 			httpClient,
 			baseURL+RevocationServiceRehearseProcedure,
@@ -190,6 +202,7 @@ type revocationServiceClient struct {
 	revokeStream *connect.Client[v1.RevokeStreamRequest, v1.RevokeStreamResponse]
 	block        *connect.Client[v1.BlockRequest, v1.RevokeResponse]
 	unblock      *connect.Client[v1.UnblockRequest, v1.RevokeResponse]
+	withdraw     *connect.Client[v1.WithdrawRequest, v1.RevokeResponse]
 	rehearse     *connect.Client[v1.RehearseRequest, v1.RehearseResponse]
 	check        *connect.Client[v1.CheckRequest, v1.CheckResponse]
 	checkBatch   *connect.Client[v1.CheckBatchRequest, v1.CheckBatchResponse]
@@ -220,6 +233,11 @@ func (c *revocationServiceClient) Block(ctx context.Context, req *connect.Reques
 // Unblock calls revokd.v1.RevocationService.Unblock.
 func (c *revocationServiceClient) Unblock(ctx context.Context, req *connect.Request[v1.UnblockRequest]) (*connect.Response[v1.RevokeResponse], error) {
 	return c.unblock.CallUnary(ctx, req)
+}
+
+// Withdraw calls revokd.v1.RevocationService.Withdraw.
+func (c *revocationServiceClient) Withdraw(ctx context.Context, req *connect.Request[v1.WithdrawRequest]) (*connect.Response[v1.RevokeResponse], error) {
+	return c.withdraw.CallUnary(ctx, req)
 }
 
 // Rehearse calls revokd.v1.RevocationService.Rehearse.
@@ -262,7 +280,10 @@ type RevocationServiceHandler interface {
 	Block(context.Context, *connect.Request[v1.BlockRequest]) (*connect.Response[v1.RevokeResponse], error)
 	// Unblock lifts a block. It lifts nothing else: cutoffs and denied tokens stay.
 	Unblock(context.Context, *connect.Request[v1.UnblockRequest]) (*connect.Response[v1.RevokeResponse], error)
-	// Rehearse tells what a Revoke, Block or Unblock would do now: it is checked, and refused, like the request itself, and nothing
+	// Withdraw takes back the revocation of a signing key, or a threshold. It is for administrators, and takes two
+	// steps: see Confirmation. It is refused until every node of the cluster knows the method.
+	Withdraw(context.Context, *connect.Request[v1.WithdrawRequest]) (*connect.Response[v1.RevokeResponse], error)
+	// Rehearse tells what a Revoke, Block, Unblock or Withdraw would do now: it is checked, and refused, like the request itself, and nothing
 	// is written. A method of its own, because a node that did not know of it must not carry the request out.
 	Rehearse(context.Context, *connect.Request[v1.RehearseRequest]) (*connect.Response[v1.RehearseResponse], error)
 	// Check answers whether one token is revoked.
@@ -312,6 +333,12 @@ func NewRevocationServiceHandler(svc RevocationServiceHandler, opts ...connect.H
 		connect.WithSchema(revocationServiceMethods.ByName("Unblock")),
 		connect.WithHandlerOptions(opts...),
 	)
+	revocationServiceWithdrawHandler := connect.NewUnaryHandler(
+		RevocationServiceWithdrawProcedure,
+		svc.Withdraw,
+		connect.WithSchema(revocationServiceMethods.ByName("Withdraw")),
+		connect.WithHandlerOptions(opts...),
+	)
 	revocationServiceRehearseHandler := connect.NewUnaryHandler(
 		RevocationServiceRehearseProcedure,
 		svc.Rehearse,
@@ -359,6 +386,8 @@ func NewRevocationServiceHandler(svc RevocationServiceHandler, opts ...connect.H
 			revocationServiceBlockHandler.ServeHTTP(w, r)
 		case RevocationServiceUnblockProcedure:
 			revocationServiceUnblockHandler.ServeHTTP(w, r)
+		case RevocationServiceWithdrawProcedure:
+			revocationServiceWithdrawHandler.ServeHTTP(w, r)
 		case RevocationServiceRehearseProcedure:
 			revocationServiceRehearseHandler.ServeHTTP(w, r)
 		case RevocationServiceCheckProcedure:
@@ -396,6 +425,10 @@ func (UnimplementedRevocationServiceHandler) Block(context.Context, *connect.Req
 
 func (UnimplementedRevocationServiceHandler) Unblock(context.Context, *connect.Request[v1.UnblockRequest]) (*connect.Response[v1.RevokeResponse], error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("revokd.v1.RevocationService.Unblock is not implemented"))
+}
+
+func (UnimplementedRevocationServiceHandler) Withdraw(context.Context, *connect.Request[v1.WithdrawRequest]) (*connect.Response[v1.RevokeResponse], error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("revokd.v1.RevocationService.Withdraw is not implemented"))
 }
 
 func (UnimplementedRevocationServiceHandler) Rehearse(context.Context, *connect.Request[v1.RehearseRequest]) (*connect.Response[v1.RehearseResponse], error) {

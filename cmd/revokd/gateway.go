@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"os"
 	"os/signal"
 	"strings"
@@ -14,11 +15,7 @@ import (
 )
 
 func (c *cli) gatewayCommand() *cobra.Command {
-	cfg := app.GatewayConfig{Version: version, Stdout: c.stdout}
-	var lifetime duration
-	var all settings
-	var path string
-	levels, format := levels{text: "info", least: hclog.Info}, choice{value: "text", allowed: []string{"text", "json"}}
+	cfg := new(app.GatewayConfig)
 	cmd := &cobra.Command{
 		Use:   "gateway",
 		Short: "Answer a gateway on this machine from a copy of the revocations",
@@ -31,6 +28,19 @@ Settings work as for "revokd agent": use flags, the environment, or the file tha
 		Example: `  revokd gateway --follow 10.0.0.1:7950 --tls-ca ca.crt --tls-cert web1.crt --tls-key web1.key --issuer https://id.example`,
 		Args:    noArguments,
 	}
+	c.asFollower(cmd, cfg, func(*pflag.FlagSet) {}, func(ctx context.Context) error { return app.Gateway(ctx, *cfg) })
+	return cmd
+}
+
+// asFollower gives a command the flags of a process with a replica, and more. run gets a cfg that is filled.
+func (c *cli) asFollower(
+	cmd *cobra.Command, cfg *app.GatewayConfig, more func(*pflag.FlagSet), run func(context.Context) error,
+) {
+	cfg.Version, cfg.Stdout = version, c.stdout
+	var lifetime duration
+	var all settings
+	var path string
+	levels, format := levels{text: "info", least: hclog.Info}, choice{value: "text", allowed: []string{"text", "json"}}
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	fileVar(flags, &path, "config", "", "YAML file with values for these flags, by their names; flags and the environment win over it")
@@ -41,6 +51,7 @@ Settings work as for "revokd agent": use flags, the environment, or the file tha
 	fileVar(flags, &cfg.TokenFile, "token-file", "", "file with a bearer token, in place of a certificate")
 	flags.StringVar(&cfg.APIAddr, "api-addr", app.DefaultAPIAddr, "address to listen on; port 0 takes a free port")
 	flags.BoolVar(&cfg.Insecure, "insecure", false, "allow addresses beyond loopback; tokens then cross the network unencrypted")
+	more(flags)
 	domainFlags(flags, &cfg.Domain, &lifetime, &cfg.IssuersFile)
 	cfg.Gateway.Flags(flags)
 	spanVar(flags, &cfg.MaxStaleness, "max-staleness", "largest age of the view that a majority shares; with an older view the answer is 503 (default 30s)")
@@ -66,7 +77,6 @@ Settings work as for "revokd agent": use flags, the environment, or the file tha
 		signal.Notify(reload, syscall.SIGHUP)
 		defer signal.Stop(reload)
 		cfg.Reload = reload
-		return app.Gateway(cmd.Context(), cfg)
+		return run(cmd.Context())
 	}
-	return cmd
 }

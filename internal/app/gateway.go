@@ -76,7 +76,7 @@ func (c *GatewayConfig) validate() error {
 	return c.Domain.validate(c.IssuersFile, false)
 }
 
-// follower is the replica of a gateway.
+// follower is the replica of a gateway or a sidecar.
 type follower struct {
 	cfg      GatewayConfig
 	replicas client.Config
@@ -84,20 +84,31 @@ type follower struct {
 	verifier *token.Verifier
 }
 
-// Gateway answers a proxy on this machine until ctx ends. It has a replica that follows the nodes, so an answer does not need the network. It starts and ends
-// like [Agent], even if no node can be reached.
-func Gateway(ctx context.Context, cfg GatewayConfig) (err error) {
-	if err := cfg.validate(); err != nil {
-		return err
-	}
-	f := &follower{cfg: cfg, replicas: client.Config{Addrs: cfg.Follow, TokenFile: cfg.TokenFile, MaxStaleness: cfg.MaxStaleness, Logger: cfg.Logger}}
+// newFollower returns a follower without a replica.
+func newFollower(cfg GatewayConfig) (f *follower, err error) {
+	f = &follower{cfg: cfg, replicas: client.Config{
+		Addrs: cfg.Follow, TokenFile: cfg.TokenFile, MaxStaleness: cfg.MaxStaleness, Logger: cfg.Logger,
+	}}
 	if f.verifier, err = newVerifier(&cfg.Domain, cfg.IssuersFile, cfg.Logger); err != nil {
-		return err
+		return nil, err
 	}
 	if cfg.TLS.enabled() {
 		if f.replicas.TLS, err = client.LoadTLS(cfg.TLS.Cert, cfg.TLS.Key, cfg.TLS.CA); err != nil {
-			return fmt.Errorf("--tls-cert, --tls-key, --tls-ca: %w", err)
+			return nil, fmt.Errorf("--tls-cert, --tls-key, --tls-ca: %w", err)
 		}
+	}
+	return f, nil
+}
+
+// Gateway answers a proxy on this machine until ctx ends. It has a replica that follows the nodes, so an answer does not need the network. It starts and ends
+// like [Agent], even if no node can be reached.
+func Gateway(ctx context.Context, cfg GatewayConfig) error {
+	if err := cfg.validate(); err != nil {
+		return err
+	}
+	f, err := newFollower(cfg)
+	if err != nil {
+		return err
 	}
 	s, err := server.New(server.Config{
 		Guard: access.NewGuard(access.Config{Now: clock.System().Now}), Ready: f.Ready, Linger: cfg.ShutdownDelay,
@@ -117,7 +128,12 @@ func Gateway(ctx context.Context, cfg GatewayConfig) (err error) {
 		return err
 	}
 	fmt.Fprintf(cfg.Stdout, "revokd %s, beside a gateway\n  API          http://%s\n", cfg.Version, listener.Addr())
+	return f.run(ctx, s, func(ctx context.Context) error { return s.Serve(ctx, listener) })
+}
 
+// run calls serve, and keeps the replica and the keys up to date until serve returns.
+func (f *follower) run(ctx context.Context, s *server.Server, serve func(context.Context) error) error {
+	cfg := &f.cfg
 	below, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	g, below := errgroup.WithContext(below)
@@ -136,7 +152,7 @@ func Gateway(ctx context.Context, cfg GatewayConfig) (err error) {
 	})
 	g.Go(func() error {
 		defer stop()
-		return s.Serve(serving, listener)
+		return serve(serving)
 	})
 	return g.Wait()
 }

@@ -16,7 +16,7 @@ func (c *Client) CheckBatch(dst []revocation.Verdict, tokens []*revocation.Claim
 	for len(tokens) > 0 {
 		f := c.fresh.Load() // before the records, as in check
 		h := c.held.Load()
-		if h.part != nil {
+		if h.part != nil || h.blank {
 			dst, tokens = append(dst, c.Check(tokens[0])), tokens[1:]
 			continue
 		}

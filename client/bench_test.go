@@ -73,7 +73,7 @@ func offline(b *testing.B, mode Mode, n int) (c *Client, heap, mapped int64) {
 	}
 	c.held.Store(h)
 	c.store = &store{Store: view.Store{Table: h.table}}
-	if c.core, err = c.newCore(revocation.DefaultSlack, nil, nil); err != nil {
+	if c.core, err = c.newCore(replication.Config{}, revocation.DefaultSlack, nil, nil); err != nil {
 		b.Fatal(err)
 	}
 	c.now.Store(now)

@@ -250,6 +250,14 @@ func (b *bulk) send(ctx context.Context) (Bulk, error) {
 		return Bulk{}, ctx.Err()
 	}
 	c := b.client
+	if !c.begun.Load() { // the text of the receipt needs the key
+		signal(c.moved)
+		brief, cancel := context.WithTimeout(ctx, seenTimeout)
+		defer cancel()
+		if err := c.wait(brief, c.begun.Load); err != nil {
+			return Bulk{}, err
+		}
+	}
 	o := try(ctx, c, streaming, func(ctx context.Context, addr string, alive func()) (Bulk, error) {
 		return b.stream(ctx, c.service(addr), alive)
 	})

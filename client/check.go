@@ -21,10 +21,11 @@ type Policy struct {
 // Deny refuses the token, with status 503. It is the default.
 func Deny() Policy { return Policy{} }
 
-// Allow accepts the token. A revoked token may then pass while no node can be reached.
+// Allow accepts the token. A revoked token may then pass while no node can be reached. [Open] needs no node then.
 func Allow() Policy { return Policy{allow: true} }
 
 // DenyAfter accepts the token as long as the view is at most d older than MaxStaleness, and refuses it after that.
+// [Open] needs no node then, but tokens are refused until there is a first view.
 func DenyAfter(d time.Duration) Policy { return Policy{after: d} }
 
 // CheckOptions narrow a check.
@@ -57,6 +58,10 @@ func (c *Client) check(claims *revocation.Claims, o CheckOptions, v *revocation.
 	}
 	if h.part != nil {
 		*v = c.checkPart(f, h, claims, o, limit)
+		return
+	}
+	if h.blank {
+		*v = revocation.Verdict{Cause: revocation.CauseNotReady}
 		return
 	}
 	h.table.CheckInto(claims, c.now.Load(), v)
@@ -137,7 +142,9 @@ func old(v revocation.Verdict) bool {
 // Ready waits until the replica has caught up with a node. If the view of that node is old, Ready also waits for a better
 // node, unless there is none. It returns an error if ctx ends first.
 func (c *Client) Ready(ctx context.Context) error {
-	return c.wait(ctx, func() bool { return c.ready.Load() && (c.answers() || !c.worried() || c.scouting.hopeless) })
+	return c.wait(ctx, func() bool {
+		return c.ready.Load() && (c.answers() || !c.worried() || c.scouting.hopeless || c.otherKey)
+	})
 }
 
 // wait waits until ok returns true. Each step of the state machine checks it again.
@@ -208,7 +215,7 @@ func (c *Client) Status() Status {
 		Ready: c.ready.Load(), Sessions: c.sessions, Records: items, Bytes: bytes, BytesIn: c.bytesIn,
 		QuorumAge: f.Age(mono, false), AllAge: f.Age(mono, true), LastError: c.lastError,
 	}
-	if c.scouting.otherKey {
+	if c.scouting.otherKey || c.otherKey {
 		s.LastError = ErrKeyChanged
 	}
 	if h.part != nil {

@@ -27,7 +27,6 @@ import (
 	"github.com/revokd/revokd/internal/nodeurl"
 	"github.com/revokd/revokd/internal/transport"
 	"github.com/revokd/revokd/internal/view"
-	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/ttlstore"
@@ -230,6 +229,7 @@ type Client struct {
 	wish        string  // address that the next session must go to
 	visit       *visit  // nil: between two attempts
 	stream      *stream // nil: not connected
+	otherKey    bool    // a node uses another key under the number of one that this replica has
 	lastPeer    replication.PeerID
 	node        string // address of the node in use, or of the one to try first
 	connected   time.Time
@@ -245,24 +245,32 @@ type Client struct {
 
 // Open connects to a node, takes the fingerprint key and the policy from it, and begins to copy the records. It returns when the replica exists, or when ctx
 // ends. [Client.Ready] waits until the replica can answer Active. Errors match [ErrConfig] or [ErrUnavailable].
+//
+// If [Config.OnUnknown] is [Allow] or [DenyAfter], Open also succeeds while no node can be reached, after at most 2 s.
+// The client then connects when it can. Open still fails if a node refuses the client.
 func Open(ctx context.Context, cfg Config) (*Client, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
 	c := newClient(cfg)
-	if err := c.introduce(ctx); err != nil {
+	if err := c.start(ctx); err != nil {
 		return nil, errors.Join(err, c.conn.Close())
 	}
 	run, stop := context.WithCancel(context.WithoutCancel(ctx))
 	c.stop = stop
-	c.ended.Go(func() { c.follow(run) })
-	c.ended.Go(func() { c.tick(run) })
-	c.ended.Go(func() { c.scout(run) })
-	c.ended.Go(func() { c.look(run) })
-	c.ended.Go(func() { c.renewPolicy(run) })
-	if cfg.Mode == Filter {
-		c.ended.Go(func() { c.refresh(run) })
-	}
+	c.ended.Go(func() {
+		if !c.connect(run) {
+			return
+		}
+		c.ended.Go(func() { c.tick(run) })
+		c.ended.Go(func() { c.scout(run) })
+		c.ended.Go(func() { c.look(run) })
+		c.ended.Go(func() { c.renewPolicy(run) })
+		if cfg.Mode == Filter {
+			c.ended.Go(func() { c.refresh(run) })
+		}
+		c.follow(run)
+	})
 	return c, nil
 }
 
@@ -309,9 +317,7 @@ const gcBytes = 8 << 20
 // the table any more.
 func (c *Client) letGo() error {
 	c.ready.Store(false) // first, so that no check answers from the empty table
-	cfg := c.tableConfig
-	cfg.Store = ttlstore.Config{Heap: true, Shards: 1}
-	empty, err := revocation.NewTable(cfg)
+	empty, err := c.emptyTable()
 	if err != nil {
 		return err
 	}
@@ -325,130 +331,6 @@ func (c *Client) letGo() error {
 		runtime.GC()
 	}
 	return nil
-}
-
-// introduce takes the fingerprint key and the policy from a node and makes the first table.
-func (c *Client) introduce(ctx context.Context) error {
-	for attempt := 0; ; attempt++ {
-		identity, err := c.identify(ctx)
-		if err != nil {
-			return err
-		}
-		if err = c.begin(ctx, identity); !errors.Is(err, errKeys) { // errKeys: the keys changed between two calls, or one node is ahead of another
-			return err
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("%w: %w", ErrUnavailable, err)
-		case <-time.After(c.backoff(attempt)):
-		}
-	}
-}
-
-// identify asks the nodes for their identity, until one answers or ctx ends.
-func (c *Client) identify(ctx context.Context) (*revokdv1.IdentityResponse, error) {
-	var cause error // of the last attempt that ran to its end
-	for attempt := 0; ; attempt++ {
-		if attempt > 0 {
-			c.addresses(ctx) // the names may stand for other nodes by now
-		}
-		o := try(ctx, c, reading, func(ctx context.Context, addr string, _ func()) (*revokdv1.IdentityResponse, error) {
-			ctx, cancel := context.WithTimeout(ctx, silent)
-			defer cancel()
-			res, err := c.clusterService(addr).Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{}))
-			if err != nil {
-				return nil, c.failed(ctx, addr, err)
-			}
-			return res.Msg, nil
-		})
-		if cause == nil || ctx.Err() == nil {
-			cause = o.err
-		}
-		c.mu.Lock()
-		c.node, c.lastError = o.addr, cause // the next calls use the same connection
-		c.mu.Unlock()
-		if o.err == nil {
-			return o.value, nil
-		}
-		c.tell()
-		if !c.pause(ctx, attempt) {
-			if !errors.Is(cause, ctx.Err()) {
-				cause = errors.Join(cause, ctx.Err())
-			}
-			return nil, cause
-		}
-	}
-}
-
-// begin makes the table and the state machine.
-func (c *Client) begin(ctx context.Context, identity *revokdv1.IdentityResponse) error {
-	var first revocation.Key
-	if copy(first[:], identity.GetFingerprintKey()) != len(first) || len(identity.GetFingerprintKey()) != len(first) {
-		return fmt.Errorf("%w: the node sent no fingerprint key", ErrUnavailable)
-	}
-	ring := revocation.NewRing(first)
-	if b := identity.GetRing(); len(b) > 0 {
-		var err error
-		if ring, err = revocation.ParseRing(b); err != nil || ring.Name() != first.ID() {
-			return fmt.Errorf("%w: the node's fingerprint keys: %w", ErrUnavailable, errors.Join(err, ErrKeyChanged))
-		}
-	}
-	c.ring, c.after = ring.Name(), view.NewAfter(first)
-	policy, err := revocation.ParsePolicy(identity.GetPolicy())
-	if err != nil {
-		return fmt.Errorf("%w: the node's policy: %w", ErrUnavailable, err)
-	}
-	c.tableConfig = revocation.TableConfig{Ring: ring, Slack: identity.GetSlack().AsDuration(), Store: c.cfg.Store, Policy: policy}
-	var origins []replication.Origin
-	var vector []replication.VectorEntry
-	var h *held
-	if c.cfg.Mode == Filter {
-		f, err := c.firstFilter(ctx)
-		if err != nil {
-			return err
-		}
-		if h, err = c.newHeld(f); err != nil {
-			return err
-		}
-		for _, o := range f.Origins {
-			origins = append(origins, o.Origin)
-			if o.Number > 0 {
-				vector = append(vector, replication.VectorEntry{Index: o.Index, Number: o.Number})
-			}
-		}
-		c.guarded, c.guardedAt = f.Guarded, c.cfg.clock.Mono()
-		c.now.Store(f.Guarded)
-	} else {
-		table, err := revocation.NewTable(c.tableConfig)
-		if err != nil {
-			return err
-		}
-		h = &held{table: table}
-	}
-	c.held.Store(h)
-	c.store = &store{Store: view.Store{Table: h.table}}
-	if c.core, err = c.newCore(c.tableConfig.Slack, origins, vector); err != nil {
-		return errors.Join(err, h.table.Close())
-	}
-	c.scouting.notBefore = c.cfg.clock.Mono() + min(settled, c.worry())
-	c.begun.Store(true)
-	return nil
-}
-
-func (c *Client) newCore(slack time.Duration, origins []replication.Origin, vector []replication.VectorEntry) (*replication.Replica, error) {
-	return replication.New(replication.Config{
-		Name: c.cfg.Name, Boot: random(), KeyID: uint64(c.ring), Client: true,
-		Deadline: func(rec *replication.Record) uint32 {
-			until := view.RetainUntil(rec)
-			if d := until + uint32(slack/time.Second); d > until {
-				return d
-			}
-			return ^uint32(0)
-		},
-		DefinitionID: func(rec *replication.Record) uint64 { return binary.BigEndian.Uint64(rec[24:32]) },
-		Random:       random,
-		ProbeEvery:   c.cfg.ProbeEvery,
-	}, c.store, origins, vector)
 }
 
 func random() uint64 {

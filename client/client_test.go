@@ -34,10 +34,18 @@ type server struct {
 	written map[replication.OriginID]uint64 // by revoke
 }
 
+var testKey = revocation.Key{1, 2, 3}
+
 func newServer(t *testing.T, addr string, change ...func(*edge.Config)) *server {
 	t.Helper()
-	key := revocation.Key{1, 2, 3}
-	n, err := node.New(node.Config{Name: "n1", Durability: node.DurabilityMemory, Key: key})
+	return newServerWith(t, addr, node.Config{Key: testKey}, change...)
+}
+
+func newServerWith(t *testing.T, addr string, of node.Config, change ...func(*edge.Config)) *server {
+	t.Helper()
+	key := of.Key
+	of.Name, of.Durability = "n1", node.DurabilityMemory
+	n, err := node.New(of)
 	if err != nil {
 		t.Fatal(err)
 	}

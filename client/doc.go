@@ -56,7 +56,8 @@
 // [Open] starts the goroutines that keep the replica. [Client.Close] ends them and returns when they have ended. None
 // of them may wait while it holds the lock of the client.
 //
-//   - The follower keeps a session with a node and reads it. Each session has a writer, which ends with the session.
+//   - The follower first makes the replica, if Open has reached no node. It keeps a session with a node and reads it.
+//     Each session has a writer, which ends with the session.
 //   - The ticker advances the time and the state machine, ends a silent session, and frees expired records.
 //   - The scout asks all nodes how old their views are, each in a goroutine, and moves the session to a better node.
 //   - The reader of the policy asks the node about once a minute. The client must not judge by a policy that it has not

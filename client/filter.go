@@ -28,6 +28,8 @@ const (
 	freshAbove = 1 << 16
 	freshShare = 16
 	freshEvery = 30 * time.Second
+	// A filter has no sums to compare. It is replaced after about this many intervals, in case it has copied a gap.
+	freshLatest = 100
 
 	recentShards  = 64      // each takes a kilobyte, and there are few recent records
 	maxFilter     = 4 << 30 // bytes
@@ -48,6 +50,7 @@ const (
 type held struct {
 	table *revocation.Table
 	part  *part // nil if the table has all records
+	blank bool  // no node has answered yet, so the table knows neither key nor policy
 }
 
 // part stands for the records that came before the table: a filter, and the answers of nodes.
@@ -337,21 +340,6 @@ func (c *Client) fetchFrom(ctx context.Context, addr string, maxAge time.Duratio
 	return view.ReadFiltered(res.Body, maxFilter)
 }
 
-// firstFilter gets the filter that a new replica begins with. It tries until ctx ends.
-func (c *Client) firstFilter(ctx context.Context) (*view.Filtered, error) {
-	for attempt := 0; ; attempt++ {
-		f, err := c.fetch(ctx, 0)
-		if err == nil || errors.Is(err, ErrKeyChanged) {
-			return f, err
-		}
-		select {
-		case <-ctx.Done():
-			return nil, fmt.Errorf("%w: %w", ErrUnavailable, errors.Join(ctx.Err(), err))
-		case <-time.After(c.backoff(attempt)):
-		}
-	}
-}
-
 // newHeld makes the table for a new filter. The table is small, so it is on the Go heap, and the garbage collector frees it after the last check that reads
 // it.
 func (c *Client) newHeld(f *view.Filtered) (*held, error) {
@@ -379,14 +367,14 @@ func (c *Client) newHeld(f *view.Filtered) (*held, error) {
 			return nil, fmt.Errorf("%w: %w", ErrUnavailable, err)
 		}
 	}
-	return &held{table, newPart(f)}, nil
+	return &held{table: table, part: newPart(f)}, nil
 }
 
-// refresh fetches a new filter whenever many records have come since the last one, until ctx ends.
+// refresh fetches a new filter whenever many records have come since the last one, or that is old, until ctx ends.
 func (c *Client) refresh(ctx context.Context) {
 	every, above := c.cfg.freshEvery, c.cfg.freshAbove
 	maxAge := time.Duration(0)
-	for {
+	for waited := 1; ; waited++ {
 		pause := every + time.Duration(random()%uint64(every/4+1))
 		select {
 		case <-ctx.Done():
@@ -394,9 +382,11 @@ func (c *Client) refresh(ctx context.Context) {
 		case <-time.After(pause):
 		}
 		h := c.held.Load()
-		if records, _ := h.table.Size(); uint64(records) <= uint64(above)+h.part.filter.Meta().Count/freshShare {
+		records, _ := h.table.Size()
+		if uint64(records) <= uint64(above)+h.part.filter.Meta().Count/freshShare && waited < freshLatest {
 			continue
 		}
+		waited = 0
 		f, err := c.fetch(ctx, maxAge)
 		maxAge = 0
 		if err == nil {

@@ -362,7 +362,7 @@ func TestFilterKeepsPolicy(t *testing.T) {
 	s := newServer(t, "127.0.0.1:0")
 	c := open(t, Config{Addrs: []string{s.addr}, Mode: Filter})
 	level(t, c, s)
-	f, err := c.firstFilter(t.Context())
+	f, err := c.fetch(t.Context(), 0)
 	if err != nil {
 		t.Fatal(err)
 	}

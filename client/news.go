@@ -101,6 +101,9 @@ func (c *Client) tell() {
 
 // obstacle says why checks get no real answers; mu is held.
 func (c *Client) obstacle() string {
+	if c.otherKey {
+		return "the cluster has another fingerprint key: restart this program"
+	}
 	if c.stream == nil {
 		if kinds := slices.Sorted(maps.Keys(c.news.refusals)); len(kinds) > 0 {
 			r := c.news.refusals[kinds[0]]

@@ -17,6 +17,7 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/clock"
 	"github.com/revokd/revokd/internal/view"
+	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -85,6 +86,31 @@ func TestWriteLeavesFrozenNode(t *testing.T) {
 	want(t, c, "t", revocation.Revoked)
 }
 
+// A node that reaches no other one answers, but its view is of no use.
+func TestClientLeavesLonelyNode(t *testing.T) {
+	t.Parallel()
+	lonely := newServerWith(t, "127.0.0.1:0", node.Config{Key: testKey, Cluster: &node.ClusterConfig{}})
+	healthy := newServer(t, "127.0.0.1:0")
+	healthy.revoke(t, logouts(t, 0, 1)...)
+	var reachable atomic.Bool
+	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if addr == healthy.addr && !reachable.Load() {
+			return nil, errors.New("connection refused")
+		}
+		return new(net.Dialer).DialContext(ctx, network, addr)
+	}
+	c, err := Open(t.Context(), Config{Addrs: []string{lonely.addr, healthy.addr}, Dial: dial, MaxStaleness: time.Second})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	until(t, c, "on the lonely node", func() bool { return c.Status().Node == lonely.addr })
+	want(t, c, "old0", revocation.Unknown)
+	reachable.Store(true)
+	until(t, c, "on the healthy node", func() bool { return c.Status().Node == healthy.addr && c.answers() })
+	want(t, c, "old0", revocation.Revoked)
+}
+
 // A client finds the last healthy node, and returns to the one that it prefers when that is back.
 func TestClientReturns(t *testing.T) {
 	t.Parallel()
@@ -119,8 +145,7 @@ func following(t *testing.T) (c *Client, a, b, other string) {
 	c.cfg.Addrs = threeNodes
 	order := c.listed()
 	c.visit = &visit{addr: order[2], cancel: func() {}}
-	var err error
-	if c.core, err = c.newCore(0, nil, nil); err != nil {
+	if err := c.blank(); err != nil {
 		t.Fatal(err)
 	}
 	return c, order[2], order[0], order[1]

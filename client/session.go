@@ -244,9 +244,8 @@ func (c *Client) step(e replication.Event) (err error) {
 		}
 	}
 	for _, m := range out.Keys {
-		if told, err := view.ParseKeys(m.Keys); err == nil && told.Ring.Name() == c.ring && told.Ring.Compare(c.offered) > 0 {
-			c.offered = told.Ring
-			c.adopt()
+		if told, err := view.ParseKeys(m.Keys); err == nil && told.Ring.Name() == c.ring {
+			c.offer(told.Ring)
 		}
 	}
 	if out.Views {
@@ -260,6 +259,20 @@ func (c *Client) step(e replication.Event) (err error) {
 	}
 	c.reached.Broadcast()
 	return err
+}
+
+// offer handles the fingerprint keys of a node; mu is held.
+func (c *Client) offer(ring revocation.Ring) {
+	if ring.Compare(c.offered) > 0 {
+		c.offered = ring
+		c.adopt()
+	}
+	// A cluster that was recovered from a backup can give the number of a key to another one. No check here would find
+	// the records under it, so no view counts any more.
+	used := ring.Keys()[0]
+	for _, k := range c.tableConfig.Ring.Keys() {
+		c.otherKey = c.otherKey || k.Number == used.Number && k.ID != used.ID
+	}
 }
 
 // adopt puts newer fingerprint keys of the node into force; mu is held. Until then records under a new key are refused, and the view grows old.
@@ -289,7 +302,9 @@ func (c *Client) adopt() {
 
 // publish tells checks the age of the view, and takes over the guarded time of the node. Records expire by that time, never by the clock of this machine.
 func (c *Client) publish() {
-	c.fresh.Store(view.NewFreshness(c.core.FreshSince()))
+	if !c.otherKey {
+		c.fresh.Store(view.NewFreshness(c.core.FreshSince()))
+	}
 	if c.ready.Load() || !c.core.Leveled() {
 		return
 	}

@@ -54,6 +54,8 @@ func (s *sums) covers(d Dot, deadline uint32) bool {
 	return d.Index() != 0 && d.Number() <= at(s.cut, d.Index()) && deadline > s.horizon
 }
 
+func (s *sums) running() bool { return s != nil && !s.done }
+
 // add sums the next records of the store.
 func (s *sums) add(r *Replica) {
 	if s.done {
@@ -83,9 +85,14 @@ func (s *sums) top() []uint64 {
 
 // runComparison begins a comparison if one is due, and continues those in progress.
 func (r *Replica) runComparison() {
-	if r.cfg.Client || r.cfg.AuditEvery < 0 {
+	if r.cfg.Digest == nil || r.cfg.AuditEvery < 0 {
 		return
 	}
+	if r.cfg.Client {
+		r.followRounds()
+		return
+	}
+	r.runRound()
 	if s := r.served; s != nil {
 		wasDone := s.done
 		s.add(r)
@@ -150,21 +157,24 @@ func (r *Replica) beginComparison() {
 		}
 	}
 	r.comparison = &comparison{sums: s, lastHeard: r.now.Mono}
-	r.say(best, frameCompare, func(w *writer) {
-		w.uint(s.id)
-		w.uint(uint64(s.horizon))
-		n := 0
-		for _, c := range s.cut {
-			n += int(bit(c > 0))
+	r.say(best, frameCompare, func(w *writer) { r.writeCut(w, s) })
+}
+
+// writeCut writes which records the sums cover.
+func (r *Replica) writeCut(w *writer, s *sums) {
+	w.uint(s.id)
+	w.uint(uint64(s.horizon))
+	n := 0
+	for _, c := range s.cut {
+		n += int(bit(c > 0))
+	}
+	w.uint(uint64(n))
+	for i, c := range s.cut {
+		if c > 0 {
+			w.fixed(uint64(r.reg.list[i].ID))
+			w.uint(c)
 		}
-		w.uint(uint64(n))
-		for i, c := range s.cut {
-			if c > 0 {
-				w.fixed(uint64(r.reg.list[i].ID))
-				w.uint(c)
-			}
-		}
-	})
+	}
 }
 
 func (r *Replica) lastEqual(p *peer) time.Duration {
@@ -214,19 +224,13 @@ func (r *Replica) sendSums(p *peer, id uint64, node uint64, list []uint64) {
 	r.say(p, frameSums, func(w *writer) {
 		w.uint(id)
 		w.uint(node)
-		for _, v := range list {
-			w.fixed(v)
-		}
+		w.sums(list)
 	})
 }
 
 // receiveSums handles the sums of a peer. In a comparison that this replica has begun, they are the top. In one that it serves, they are the leaves of a node.
 func (r *Replica) receiveSums(p *peer, f *reader) {
-	id, node := f.uint(), f.limited(sumNodes)
-	list := make([]uint64, sumNodes)
-	for i := range list {
-		list[i] = f.fixed()
-	}
+	id, node, list := f.uint(), f.limited(sumNodes), f.sums()
 	if f.err != nil {
 		return
 	}
@@ -278,7 +282,7 @@ func (r *Replica) askNode(a *comparison) {
 
 func (r *Replica) receiveCompareEnd(p *peer, f *reader) {
 	a := r.comparison
-	if a == nil || a.peer != p || a.id != f.uint() || !a.compared {
+	if a == nil || a.peer != p || a.id != f.uint() || !a.compared || r.cfg.Client {
 		return
 	}
 	if len(a.next) > 0 && a.exchanged < maxLeaves {
@@ -302,12 +306,26 @@ func (r *Replica) endComparison(a *comparison, equal bool) {
 
 // sendLeaf sends the records of a leaf, which the peer merges. If answer is true, the peer sends back its own records.
 func (r *Replica) sendLeaf(p *peer, s *sums, leaf int, answer bool) {
-	from := Key{Hi: uint64(leaf) << 48}
-	var b []byte
+	b := r.gather(p, leaf, leaf, func(int) bool { return true })
+	r.say(p, frameLeaf, func(w *writer) {
+		w.uint(s.id)
+		w.uint(uint64(leaf))
+		w.flag(answer)
+		w.records(b)
+	})
+}
+
+// gather returns the records and dots of the wanted leaves from first to last, as far as the queue of the peer has room.
+// It queues the definitions that they need.
+func (r *Replica) gather(p *peer, first, last int, wanted func(leaf int) bool) (b []byte) {
 	n := 0
-	r.store.Scan(from, maxLeaf, r.now, func(Dot) bool { return true }, func(rec *Record, d Dot) bool {
-		if leafOf(rec.Key()) != leaf || n >= maxLeaf || len(b)+p.waiting() > maxOut/2 {
+	r.store.Scan(Key{Hi: uint64(first) << 48}, maxLeaf, r.now, func(Dot) bool { return true }, func(rec *Record, d Dot) bool {
+		leaf := leafOf(rec.Key())
+		if leaf > last || n >= maxLeaf || len(b)+p.waiting() > maxOut/2 {
 			return false
+		}
+		if !wanted(leaf) {
+			return true
 		}
 		n++
 		if o := r.reg.get(d.Index()); o != nil {
@@ -319,12 +337,7 @@ func (r *Replica) sendLeaf(p *peer, s *sums, leaf int, answer bool) {
 		p.queue(func(w *writer) { r.fillDefinition(w, p, r.cfg.DefinitionID(rec)) })
 		return true
 	})
-	r.say(p, frameLeaf, func(w *writer) {
-		w.uint(s.id)
-		w.uint(uint64(leaf))
-		w.flag(answer)
-		w.records(b)
-	})
+	return b
 }
 
 func (r *Replica) receiveLeaf(p *peer, f *reader) error {
@@ -335,7 +348,7 @@ func (r *Replica) receiveLeaf(p *peer, f *reader) error {
 	}
 	mine := r.comparison != nil && r.comparison.peer == p && r.comparison.id == id
 	theirs := r.served != nil && r.served.peer == p && r.served.id == id
-	if !mine && !theirs {
+	if !mine && !theirs || r.cfg.Client {
 		return nil
 	}
 	s := r.served
@@ -346,7 +359,8 @@ func (r *Replica) receiveLeaf(p *peer, f *reader) error {
 		// Other records are no repair: they have arrived since the comparison began, or no vector claims them.
 		if o := r.reg.get(d.Index()); s.covers(d, r.cfg.Deadline(rec)) && d.Number() <= o.applied {
 			r.stats.Repaired++
-			// Clients may have copied the gap. Their vectors cover the old dot, so only a new one brings them the record.
+			// Clients may have copied the gap. Their vectors cover the old dot, so a new one brings them the record at once,
+			// and also to those that compare no sums.
 			if !r.without("repair-unsaid") {
 				r.out.Reissue = append(r.out.Reissue, *rec)
 				r.stats.Reissued++

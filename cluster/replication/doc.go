@@ -25,7 +25,8 @@
 //   - Scan: records that no log has any more come from the store, in the order of keys. The server leaves out what the vector of the asking replica covers.
 //     Several peers can serve parts of the key space. The vector rises when all parts have arrived.
 //   - Comparison: two replicas compare sums over the records that both vectors cover. If the vectors have been equal for long, the sums cover all records. The
-//     replicas exchange the records that differ, because vectors cannot show such differences.
+//     replicas exchange the records that differ, because vectors cannot show such differences. A client compares with its node at the start of each session, and
+//     in rounds that the node makes for all its clients at once.
 //
 // The host chooses the peers with which it has sessions. In a small cluster these are all nodes. In a large cluster they are a few, and pulls relay the
 // records.

@@ -151,7 +151,11 @@ func (r *Replica) lookUp(p *peer) {
 
 // receiveVoters handles the configuration under which the peer acknowledges and answers from this point on.
 func (r *Replica) receiveVoters(p *peer, f *reader) {
-	p.hash, p.votes = f.fixed(), f.flag()
+	hash, votes := f.fixed(), f.flag()
+	if p.answered > 0 && hash == r.voters.Hash && (hash != p.hash || votes != p.votes) {
+		p.probeAt = -time.Hour // the earlier answers of the peer have not counted
+	}
+	p.hash, p.votes = hash, votes
 	v := Voters{Hash: p.hash, Number: f.uint()}
 	n := f.count(1)
 	if n > maxVoters {
@@ -175,8 +179,21 @@ func (r *Replica) receiveVoters(p *peer, f *reader) {
 	}
 }
 
+// carried is the result of FreshSince at the moment when the configuration changed. It stays true, as it does for a
+// replica that has not heard of the change. Without it, checks would be Unknown until a majority has answered again.
+type carried struct{ quorum, all time.Duration }
+
 func (r *Replica) setVoters(v Voters, votes bool) {
-	if v.Hash != r.voters.Hash {
+	changed := v.Hash != r.voters.Hash
+	switch {
+	case changed && v.Number <= r.voters.Number, r.votes && !votes && slices.Contains(v.Names, r.cfg.Name):
+		// The list is not a successor, or names another directory than this one. The views may be of another cluster.
+		r.carried = carried{never, never}
+	case changed:
+		quorum, all := r.FreshSince()
+		r.carried = carried{min(quorum, r.now.Mono), min(all, r.now.Mono)}
+	}
+	if changed {
 		// A view counts only under the configuration in which it was taken.
 		clear(r.views)
 		for _, p := range r.order {
@@ -241,6 +258,7 @@ func (r *Replica) View(name string) time.Duration {
 
 // FreshSince returns two times on the monotonic clock. This replica holds everything that a majority of the voters held at the first time, and everything that
 // all voters held at the second. If there is no such time, it is the smallest Duration. If this replica votes, its view of itself is always current.
+// The voters can be those of an earlier configuration, as long as their times are the later ones.
 func (r *Replica) FreshSince() (quorum, all time.Duration) {
 	n := len(r.voters.Names)
 	if n == 0 {
@@ -268,7 +286,7 @@ func (r *Replica) FreshSince() (quorum, all time.Duration) {
 		}
 		return 0
 	})
-	return at[r.voters.Majority()-1], at[n-1]
+	return max(at[r.voters.Majority()-1], r.carried.quorum), max(at[n-1], r.carried.all)
 }
 
 // Leveled reports whether, during this run, this replica has held everything that a peer held at some moment.

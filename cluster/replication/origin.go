@@ -320,6 +320,9 @@ func (r *Replica) drop(o *origin) {
 	if r.comparison != nil {
 		numbers = append(numbers, r.comparison.cut)
 	}
+	if r.rounds.sums != nil {
+		numbers = append(numbers, r.rounds.sums.cut)
+	}
 	if r.served != nil {
 		numbers = append(numbers, r.served.cut)
 	}

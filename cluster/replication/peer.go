@@ -60,7 +60,8 @@ type peer struct {
 	answered  uint64 // last probe that the peer has answered
 	probeAt   time.Duration
 	overflows bool          // the peer has named more origins of one node than are accepted
-	compareAt time.Duration // when a comparison with the peer last began
+	compareAt time.Duration // when a comparison with the peer last began; in a client: when to ask for the next
+	member    member
 	sample    sample
 
 	scan      *serving // scan that this replica sends to the peer

@@ -32,7 +32,7 @@ func (r *Replica) receive(p *peer, message []byte) error {
 func (r *Replica) frame(p *peer, t frameType, f *reader) error {
 	if p.client && t < frameUnknown {
 		switch t {
-		case frameHello, frameOrigin, frameVector, framePull, frameScan, frameProbe, frameWindow:
+		case frameHello, frameOrigin, frameVector, framePull, frameScan, frameProbe, frameWindow, frameWantRound, frameBranch:
 		default:
 			return fmt.Errorf("%w: frame %d from a client", ErrProtocol, t)
 		}
@@ -97,6 +97,14 @@ func (r *Replica) frame(p *peer, t frameType, f *reader) error {
 		return r.receiveLeaf(p, f)
 	case frameCompareEnd:
 		r.receiveCompareEnd(p, f)
+	case frameWantRound:
+		r.receiveWantRound(p)
+	case frameRound:
+		r.receiveRound(p, f)
+	case frameBranch:
+		r.receiveBranch(p, f)
+	case frameMend:
+		return r.receiveMend(p, f)
 	default: // frames of later versions are skipped
 		f.take(len(f.b))
 	}

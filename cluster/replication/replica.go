@@ -80,6 +80,8 @@ type Replica struct {
 	votes      bool // whether this replica is a voter
 	views      map[string]time.Duration
 	leveled    bool
+	carried    carried
+	rounds     rounds
 	comparison *comparison
 	equalAt    map[string]time.Duration // time of the last comparison without a difference, by name of the peer
 	served     *sums
@@ -104,6 +106,7 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 	r := &Replica{
 		cfg: cfg, store: store, reg: newRegistry(), peers: make(map[PeerID]*peer), views: make(map[string]time.Duration),
 		failed: make(map[OriginID]uint32), equalAt: make(map[string]time.Duration), meters: make(map[string]*meter), log: hotLog{limit: cfg.LogBytes}, looking: !cfg.Client,
+		carried: carried{never, never},
 	}
 	for _, o := range origins {
 		if o.Index == 0 || o.Index >= 1<<24 || o.ID == 0 || r.reg.byID[o.ID] != nil || r.reg.get(o.Index) != nil {
@@ -277,7 +280,7 @@ func (r *Replica) Deadline() time.Duration {
 	if len(r.unnamed) > 0 {
 		next = min(next, r.now.Mono+r.cfg.ReissueAfter)
 	}
-	if r.counting != nil || r.comparison != nil || r.served != nil && !r.served.done {
+	if r.counting != nil || r.comparison != nil || r.served.running() || !r.cfg.Client && r.rounds.sums.running() {
 		next = min(next, r.now.Mono+comparePause)
 	}
 	for _, p := range r.order {

@@ -171,7 +171,7 @@ type Config struct {
 	KeyID       uint64
 	Client      bool // a client only reads: it accepts everything from its peers, and serves no records
 
-	// Digest is a keyed PRF over a record, for comparisons. Required unless Client is set.
+	// Digest is a keyed PRF over a record, for comparisons. Required unless Client is set. A client without it makes no comparisons.
 	Digest func(*Record) uint64
 	// Deadline returns the Unix second until which a record is kept.
 	Deadline func(*Record) uint32

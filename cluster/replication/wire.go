@@ -34,7 +34,11 @@ const (
 	frameEarly      frameType = 21 // scan, n times a record as in frameScanned, before its place in the order
 	frameVoters     frameType = 20 // hash 8 of the configuration, whether the sender votes 1, number, n, n names; valid from here on
 	frameKeys       frameType = 22 // length, description of the fingerprint keys; only from nodes, before records under these keys
-	frameUnknown    frameType = 23 // this type and all higher ones belong to later versions and are skipped
+	frameWantRound  frameType = 23 // nothing; only from clients
+	frameRound      frameType = 24 // as frameCompare, to a client; frameSums with the top follows
+	frameBranch     frameType = 25 // round, node, 256 times sum 8; only from clients
+	frameMend       frameType = 26 // round, n, n times record and dot 8
+	frameUnknown    frameType = 27 // this type and all higher ones belong to later versions and are skipped
 )
 
 // Limits of the format.
@@ -87,6 +91,20 @@ func (w *writer) key(k Key)        { w.fixed(k.Hi); w.fixed(k.Lo) }
 func (w *writer) flag(v bool)      { w.b = append(w.b, bit(v)) }
 func (w *writer) string(s string)  { w.uint(uint64(len(s))); w.b = append(w.b, s...) }
 func (w *writer) records(b []byte) { w.b = append(w.b, b...) }
+
+func (w *writer) sums(list []uint64) {
+	for _, v := range list {
+		w.fixed(v)
+	}
+}
+
+func (r *reader) sums() []uint64 {
+	list := make([]uint64, sumNodes)
+	for i := range list {
+		list[i] = r.fixed()
+	}
+	return list
+}
 
 func bit(v bool) byte {
 	if v {

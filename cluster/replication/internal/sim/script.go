@@ -124,6 +124,10 @@ func setting(fields []string) (func(*replication.Config), error) {
 				c.ScanPiece = int(v)
 			case "compare":
 				c.AuditEvery = v
+			case "client-sums":
+				if v == 0 && c.Client {
+					c.Digest = nil
+				}
 			case "probe":
 				c.ProbeEvery = v
 			}

@@ -1,0 +1,105 @@
+package replication
+
+import (
+	"testing"
+	"time"
+)
+
+// followed returns a node with 300 records, and a client that has copied them.
+func followed(t *testing.T) *pair {
+	p := newPair(t, func(side int, c *Config) { c.Client, c.AuditEvery = side == 1, 120*time.Millisecond })
+	for i := range uint64(300) {
+		p.write(0, testRecord(i+1, 5))
+	}
+	p.exchange(50 * time.Millisecond)
+	return p
+}
+
+func (p *pair) reconnect() {
+	for side := range 2 {
+		p.step(side, Disconnected{Peer: 1})
+		p.step(side, Connected{Peer: 1, Name: p.r[1-side].cfg.Name, Client: p.r[1-side].cfg.Client})
+	}
+}
+
+// A client gets what its vector claims and its store lacks: in a new session at once, otherwise in the next round.
+func TestClientMendsAGap(t *testing.T) {
+	lose := func(n uint64) func(*table) {
+		return func(s *table) {
+			for i := range n {
+				r := testRecord(i+1, 5)
+				delete(s.records, r.Key())
+			}
+		}
+	}
+	older := func(s *table) { r := testRecord(7, 4); s.records[r.Key()] = r }
+	for _, test := range []struct {
+		name      string
+		damage    func(*table)
+		reconnect bool
+		within    time.Duration
+		repaired  uint64
+	}{
+		{"a new session", lose(1), true, 50 * time.Millisecond, 1},
+		{"the same session", lose(1), false, 1300 * time.Millisecond, 1},
+		{"another value", older, true, 50 * time.Millisecond, 1},
+		{"more than one round brings", lose(200), true, 300 * time.Millisecond, 200},
+	} {
+		p := followed(t)
+		p.r[0].cfg.Digest = func(r *Record) uint64 { return r.Key().Hi * uint64(r[23]) }
+		p.r[1].cfg.Digest = p.r[0].cfg.Digest
+		test.damage(p.store[1])
+		if test.reconnect {
+			p.reconnect()
+		}
+		p.exchange(test.within)
+		for key, want := range p.store[0].records {
+			if p.store[1].records[key] != want {
+				t.Fatalf("%s: a record is missing: %+v", test.name, p.r[1].Stats())
+			}
+		}
+		if got := p.r[1].Stats().Repaired; got != test.repaired || p.ended != nil {
+			t.Errorf("%s: %d repaired: %v", test.name, got, p.ended)
+		}
+	}
+}
+
+// What only the client holds stays there, reaches no node, and causes no further rounds.
+func TestClientHoldsMore(t *testing.T) {
+	p := followed(t)
+	lost := testRecord(7, 5)
+	delete(p.store[0].records, lost.Key())
+	before := p.r[0].rounds.count
+	p.reconnect()
+	p.exchange(500 * time.Millisecond)
+	st := p.r[1].Stats()
+	if len(p.store[0].records) != 299 || len(p.store[1].records) != 300 || st.AuditDifferences != 1 {
+		t.Errorf("%d and %d records: %+v", len(p.store[0].records), len(p.store[1].records), st)
+	}
+	if n := p.r[0].rounds.count - before; n != 1 {
+		t.Errorf("%d rounds", n)
+	}
+}
+
+// A node reads its store once for any number of clients, however often they ask.
+func TestClientsShareARound(t *testing.T) {
+	p := followed(t)
+	node, digests := p.r[0], 0
+	node.cfg.Digest = func(*Record) uint64 { digests++; return 1 }
+	want := frames(func(w *writer) { w.frame(frameWantRound); w.end() })
+	for id := PeerID(2); id < 300; id++ {
+		p.step(0, Connected{Peer: id, Name: "c", Client: true})
+		p.step(0, Received{id, frames(func(w *writer) { w.hello(hello{1, 0, "c", Incarnation{}, 1, true, true}) })})
+		p.step(0, Received{id, want})
+		p.step(0, Received{id, want})
+	}
+	p.exchange(50 * time.Millisecond)
+	for _, c := range node.order {
+		if c.member.round == 0 || c.member.waits {
+			t.Fatalf("client %d: %+v", c.id, c.member)
+		}
+	}
+	if digests > 2*300 { // the first client had a round of its own
+		t.Errorf("%d digests of 300 records", digests)
+	}
+}

@@ -1,0 +1,304 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/json"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/revokd/revokd/internal/testkit/e2e"
+	"github.com/revokd/revokd/internal/testkit/oracle"
+)
+
+// cluster is three real nodes with TLS and bearer tokens.
+type cluster struct {
+	home   string
+	model  *oracle.Model
+	tokens []string // the flags that say whose tokens the nodes take
+	nodes  []*node
+	ca     []byte // DER
+	web    *http.Client
+}
+
+// node keeps its addresses when it is started again.
+type node struct {
+	name, host  string
+	api, gossip string
+	process     *e2e.Process // nil: it is down
+}
+
+func secretOf(w oracle.Writer) string { return fmt.Sprintf("rvk_%x", sha256.Sum256([]byte(w.Name))) }
+
+// startCluster starts the nodes for a history. The caller closes the cluster, also after an error.
+func startCluster(h *oracle.History) (c *cluster, err error) {
+	c = &cluster{model: h.Model}
+	if *program == "" {
+		return c, errors.New("real nodes need -revokd or REVOKD_BIN")
+	}
+	if c.home, err = os.MkdirTemp("", "conformance"); err != nil {
+		return c, err
+	}
+	if err := c.configure(h.Writers); err != nil {
+		return c, err
+	}
+	for i := 1; i <= 3; i++ {
+		// A loopback address of its own, so that no other program takes a port while the node is down.
+		host := fmt.Sprintf("127.33.%d.%d", os.Getpid()%256, i)
+		n := &node{name: fmt.Sprint("n", i), host: host, api: host + ":0", gossip: host + ":0"}
+		c.nodes = append(c.nodes, n)
+		if _, err := c.run("ca", "issue", "node", n.name, "--ca", "ca", "--out", n.name, "--host", host); err != nil {
+			return c, err
+		}
+		if err := c.start(n); err != nil {
+			return c, err
+		}
+	}
+	return c, c.ready()
+}
+
+func (c *cluster) close() {
+	for _, n := range c.running() {
+		c.kill(n)
+	}
+	_ = os.RemoveAll(c.home) // it is in the directory for temporary files
+}
+
+func (c *cluster) configure(writers []oracle.Writer) error {
+	var credentials []object
+	for _, w := range writers {
+		entry := object{
+			"name": w.Name, "role": "writer", "sha256": fmt.Sprintf("%x", sha256.Sum256([]byte(secretOf(w)))),
+			"expires": time.Now().Add(24 * time.Hour).UTC().Format(time.RFC3339),
+		}
+		if w.Grant != nil {
+			entry["grants"] = []oracle.Claims{w.Grant}
+		} else if w.Name == oracle.Admin.Name {
+			entry["role"] = "admin"
+		}
+		credentials = append(credentials, entry)
+	}
+	c.tokens = []string{"--issuers", "issuers.json"}
+	if c.model.Issuers == nil {
+		c.tokens = []string{"--jwt-secret-file", "secret", "--token-lifetime", oracle.Lifetime.String()}
+	}
+	_, err := c.run("ca", "init", "--cluster", "conformance", "--out", "ca")
+	err = errors.Join(err, c.save("secret", oracle.Secret), c.save("admin.token", secretOf(oracle.Admin)),
+		c.save("fingerprint.key", "636f6e666f726d616e63652c206b6579"),
+		c.save("credentials.json", string(encode(object{"tokens": credentials}))), c.saveIssuers(oracle.Lifetime))
+	if err != nil {
+		return err
+	}
+	text, err := os.ReadFile(filepath.Join(c.home, "ca", "ca.crt"))
+	block, _ := pem.Decode(text)
+	if block == nil {
+		return errors.Join(errors.New("the authority has no certificate"), err)
+	}
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(text)
+	c.ca = block.Bytes
+	c.web = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}, Timeout: patience}
+	return nil
+}
+
+func (c *cluster) save(name, text string) error {
+	return os.WriteFile(filepath.Join(c.home, name), []byte(text), 0o600)
+}
+
+func (c *cluster) saveIssuers(lifetime time.Duration) error {
+	var issuers []object
+	for _, iss := range c.model.Issuers {
+		entry := object{"issuer": iss, "secret_file": "secret", "max_token_lifetime": lifetime.String()}
+		if iss == "" {
+			entry["lifetime_without_iat"] = lifetime.String()
+		}
+		if claim := c.model.UserClaims[iss]; claim != "" {
+			entry["user_claim"] = claim
+		}
+		issuers = append(issuers, entry)
+	}
+	return c.save("issuers.json", string(encode(object{"issuers": issuers})))
+}
+
+// run runs a command of revokd and returns its standard output.
+func (c *cluster) run(args ...string) (string, error) {
+	var stderr bytes.Buffer
+	cmd := exec.Command(*program, args...)
+	cmd.Dir, cmd.Env, cmd.Stderr = c.home, []string{"HOME=" + c.home}, &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("revokd %v: %w: %s", args, err, &stderr)
+	}
+	return string(out), nil
+}
+
+// start starts a node and learns its addresses. To be ready, the node may need others.
+func (c *cluster) start(n *node) (err error) {
+	files := n.name + "/" + n.name
+	args := append([]string{
+		*program, "agent", "--node-name", n.name, "--data-dir", "data", "--key-file", "fingerprint.key",
+		"--bootstrap-expect", "3", "--credentials", "credentials.json", "--api-addr", n.api, "--gossip-addr", n.gossip,
+		"--tls-ca", "ca/ca.crt", "--tls-cert", files + ".crt", "--tls-key", files + ".key",
+	}, c.tokens...)
+	for _, other := range c.running() {
+		args = append(args, "--join", other.gossip)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	config := e2e.Config{Args: args, Dir: c.home, Env: []string{"HOME=" + c.home}, HTTP: c.web, Unready: true}
+	if n.process, err = e2e.Start(ctx, config); err != nil {
+		return err
+	}
+	n.api = strings.TrimPrefix(n.process.URL, "https://")
+	return until(func() error {
+		members, err := c.members(n)
+		for _, m := range members {
+			if m.Self && m.GossipAddr != "" {
+				n.gossip = m.GossipAddr
+				return nil
+			}
+		}
+		return errors.Join(fmt.Errorf("%s does not tell its address for gossip", n.name), err)
+	})
+}
+
+type member struct {
+	Self, Voter, Connected bool
+	GossipAddr             string
+}
+
+func (c *cluster) members(n *node) ([]member, error) {
+	var answer struct{ Members []member }
+	_, err := c.call(n, oracle.Admin, "ClusterService/Members", "", object{}, &answer)
+	return answer.Members, err
+}
+
+// ready waits until each node is ready, and has both others as voters and peers.
+func (c *cluster) ready() error {
+	return until(func() error {
+		for _, n := range c.nodes {
+			members, err := c.members(n)
+			peers := 0
+			for _, m := range members {
+				if m.Voter && m.Connected && !m.Self {
+					peers++
+				}
+			}
+			if peers != 2 || !n.process.Ready(context.Background()) {
+				return errors.Join(fmt.Errorf("%s is not ready:\n%s", n.name, n.process.Stderr()), err)
+			}
+		}
+		return nil
+	})
+}
+
+// kill ends a node as kill -9 does.
+func (c *cluster) kill(n *node) {
+	n.process.Kill()
+	n.process = nil
+	c.web.CloseIdleConnections()
+}
+
+func (c *cluster) restart(n *node) error {
+	if err := c.start(n); err != nil {
+		return err
+	}
+	return c.ready()
+}
+
+func (c *cluster) running() (nodes []*node) {
+	for _, n := range c.nodes {
+		if n.process != nil {
+			nodes = append(nodes, n)
+		}
+	}
+	return nodes
+}
+
+// url returns the REVOKD_URL of the application.
+func (c *cluster) url(addresses []string) string {
+	return fmt.Sprintf("https://application:%s@%s?ca=%s", secretOf(oracle.Application), strings.Join(addresses, ","),
+		base64.RawURLEncoding.EncodeToString(c.ca))
+}
+
+// refusal is an error of the API.
+type refusal struct {
+	Message string
+	Details []struct{ Debug struct{ Kind, Code string } }
+}
+
+func (r *refusal) Error() string { return r.Message }
+
+// call calls a method of the API, and returns the Revokd-After of its answer.
+func (c *cluster) call(n *node, as oracle.Writer, method, after string, question object, answer any) (string, error) {
+	r, err := http.NewRequest(http.MethodPost, "https://"+n.api+"/revokd.v1."+method, bytes.NewReader(encode(question)))
+	if err != nil {
+		return "", err
+	}
+	r.Header.Set("Content-Type", "application/json")
+	r.Header.Set("Authorization", "Bearer "+secretOf(as))
+	if after != "" {
+		r.Header.Set("Revokd-After", after)
+	}
+	res, err := c.web.Do(r)
+	if err != nil {
+		return "", err
+	}
+	defer res.Body.Close()
+	if res.StatusCode != http.StatusOK {
+		refused := &refusal{Message: res.Status}
+		_ = json.NewDecoder(res.Body).Decode(refused) // else the status tells
+		return "", refused
+	}
+	return res.Header.Get("Revokd-After"), json.NewDecoder(res.Body).Decode(answer)
+}
+
+// check returns the verdict of Check in the words of the service.
+func (c *cluster) check(n *node, token, after string) (string, error) {
+	var answer struct{ Verdict string }
+	_, err := c.call(n, oracle.Admin, "RevocationService/Check", after, object{"token": token}, &answer)
+	return strings.ToLower(strings.TrimPrefix(answer.Verdict, "VERDICT_")), err
+}
+
+// spread waits until all running nodes have a write: they call a token active that no request names.
+func (c *cluster) spread(after string) error {
+	return until(func() error {
+		for _, n := range c.running() {
+			if verdict, err := c.check(n, c.newToken("bystander", "s").Text, after); verdict != "active" {
+				return errors.Join(fmt.Errorf("%s does not get a write: the verdict is %q", n.name, verdict), err)
+			}
+		}
+		return nil
+	})
+}
+
+var tokensMade int
+
+// newToken returns a token of the first issuer. It is a little old, so that a cutoff surely ends it.
+func (c *cluster) newToken(user, session string) *oracle.Token {
+	tokensMade++
+	issued := time.Now().Truncate(time.Second).Add(-2 * time.Second)
+	claims := oracle.Claims{
+		"iss": c.issuer(), "sub": user, "sid": session, "jti": fmt.Sprint("own-", tokensMade), oracle.KeyClaim: "spare",
+		"iat": issued.Unix(), "exp": issued.Add(oracle.Lifetime).Unix(),
+	}
+	return &oracle.Token{Name: user, Claims: claims, Issued: oracle.At(issued), Text: oracle.Sign("JWT", claims)}
+}
+
+func (c *cluster) issuer() string {
+	if c.model.Issuers == nil {
+		return "https://own.test"
+	}
+	return c.model.Issuers[0]
+}

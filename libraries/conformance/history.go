@@ -1,0 +1,322 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"regexp"
+	"syscall"
+	"time"
+
+	"github.com/revokd/revokd/internal/testkit/oracle"
+)
+
+const (
+	stories = 8
+	maxLag  = 2600  // ms, a little more than the library's
+	stale   = 31000 // ms, a little more than the nodes' --max-staleness
+	retry   = 600   // ms, a little more than the library's pause after a failure
+)
+
+// history is one seeded history of the model on real nodes. The library's clocks stand still, so a verdict is judged
+// exactly: after a step of max_lag it must be the model's, whether it comes from memory or from a node.
+type history struct {
+	*cluster
+	*suite
+	random  *rand.Rand
+	proxies []*proxy
+	after   string // of the latest write
+	count   *counts
+}
+
+type counts struct{ writes, active, revoked, hits int }
+
+func (s *suite) histories() (string, error) {
+	var count counts
+	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
+		if err := s.history(seed, &count); err != nil {
+			return "", fmt.Errorf("-parts nodes -seed %d: %w", seed, err)
+		}
+	}
+	all := count.active + count.revoked
+	result := fmt.Sprintf("%d writes; %d active and %d revoked verdicts, %d from memory",
+		count.writes, count.active, count.revoked, count.hits)
+	if min(count.active, count.revoked, count.hits) < all/10 {
+		return "", fmt.Errorf("too few verdicts could have been wrong: %s", result)
+	}
+	return result, nil
+}
+
+func (s *suite) history(seed uint64, count *counts) error {
+	// The last story of the model may revoke everybody, which would leave nothing to see. It is not told.
+	model := oracle.NewHistory(seed, stories+1)
+	c, err := startCluster(model)
+	defer c.close()
+	if err != nil {
+		return err
+	}
+	h := &history{cluster: c, suite: s, random: rand.New(rand.NewPCG(seed, 33)), count: count}
+	var addresses []string
+	for _, n := range c.nodes {
+		p, err := startProxy(n)
+		if err != nil {
+			return err
+		}
+		defer p.close()
+		h.proxies, addresses = append(h.proxies, p), append(addresses, p.listener.Addr().String())
+	}
+	for half, follower := range []bool{false, s.follows()} {
+		create := object{"url": c.url(addresses), "frozen": true, "follower": follower, "timeout_ms": 20000}
+		if _, err := s.library.do("create", create); err != nil {
+			return err
+		}
+		err := h.half(model, half)
+		status, _ := s.library.do("status", nil) // close tells if the service has gone
+		count.hits += status.Hits
+		if _, closing := s.library.do("close", nil); err != nil || closing != nil {
+			return fmt.Errorf("follower %v: %w", follower, cmp.Or(err, closing))
+		}
+	}
+	return nil
+}
+
+// half tells half of the stories to one client. Each has its trouble, which begins when its tokens are remembered.
+func (h *history) half(model *oracle.History, half int) error {
+	var all []*oracle.Token
+	troubles := []func() error{func() error { return nil }, h.cutConnections, h.killNode, h.newKey}
+	if half == 1 {
+		troubles[2], troubles[3] = h.cutNode, h.cutConnections
+	}
+	for i, trouble := range troubles {
+		tokens, err := h.tell(model.Story(half*stories/2+i, time.Now()), trouble)
+		all = append(all, tokens...)
+		if err = cmp.Or(err, h.mend()); err != nil {
+			return fmt.Errorf("story %d: %w", half*stories/2+i, err)
+		}
+	}
+	for _, part := range []func() error{
+		func() error { return h.judgeLater(all) },
+		func() error { return h.writeItself(fmt.Sprint("own-user-", half)) },
+		h.outage,
+	} {
+		if err := part(); err != nil {
+			return err
+		}
+	}
+	if half == 1 && h.model.Issuers != nil {
+		return h.newPolicy()
+	}
+	return nil
+}
+
+func (h *history) tell(s oracle.Story, trouble func() error) ([]*oracle.Token, error) {
+	tokens := s.Tokens
+	if err := h.judgeLater(tokens); err != nil {
+		return nil, err
+	}
+	if err := trouble(); err != nil {
+		return nil, err
+	}
+	for _, step := range s.Steps {
+		if step.Login != nil {
+			tokens = append(tokens, step.Login(time.Now()))
+		} else if err := h.carryOut(step); err != nil {
+			return nil, err
+		}
+		if err := h.judgeLater(tokens); err != nil {
+			return nil, err
+		}
+	}
+	return tokens, nil
+}
+
+// carryOut writes at one of the nodes. The admin reports the events of providers.
+func (h *history) carryOut(step *oracle.Step) error {
+	if !h.model.Granted(step.Request) {
+		return nil
+	}
+	as, nodes := step.Writer, h.running()
+	if step.Provider != "" {
+		as = oracle.Admin
+	}
+	return h.record(step.Request, func() (string, error) {
+		return h.write(nodes[h.random.IntN(len(nodes))], as, step.Request)
+	})
+}
+
+// record gives the model a request that send has carried out.
+func (h *history) record(r *oracle.Request, send func() (string, error)) (err error) {
+	r.Made.From = time.Now().Add(-time.Millisecond) // nodes count in milliseconds
+	if h.after, err = send(); err != nil {
+		return fmt.Errorf("%v: %w", r, err)
+	}
+	r.Made.To = time.Now().Add(time.Millisecond)
+	h.model.Requests = append(h.model.Requests, r)
+	h.count.writes++
+	return nil
+}
+
+// judgeLater judges tokens when all nodes have the latest write, and max_lag has passed.
+func (h *history) judgeLater(tokens []*oracle.Token) error {
+	if err := cmp.Or(h.spread(h.after), h.library.pass(maxLag)); err != nil {
+		return err
+	}
+	return h.judge(tokens)
+}
+
+// judge holds the library's verdicts against the model. A wrong one fails at once, and an Unknown has to end.
+func (h *history) judge(tokens []*oracle.Token) error {
+	for _, i := range h.random.Perm(len(tokens)) {
+		question := oracle.Question{Token: tokens[i]}
+		want := h.model.Ask(question)
+		got, err := h.verdict(tokens[i])
+		switch {
+		case err != nil:
+			return err
+		case got.Verdict == "active" && want.Active:
+			h.count.active++
+		case got.Verdict == "revoked" && want.Revoked:
+			h.count.revoked++
+		default:
+			direct, _ := h.check(h.running()[0], tokens[i].Text, h.after) // only for the report
+			text := fmt.Sprintf("the library says %s, the model %v and Check %s\ntoken %v", got.Verdict, want, direct, tokens[i])
+			for _, r := range h.model.Concerning(question) {
+				text += fmt.Sprintf("\n- %v: %v", r.Made, r)
+			}
+			return errors.New(text)
+		}
+	}
+	return nil
+}
+
+// verdict checks a token until the library knows.
+func (h *history) verdict(t *oracle.Token) (r reply, err error) {
+	never := until(func() error {
+		if r, err = h.library.do("check", object{"token": t.Text}); err != nil || r.Verdict != "unknown" {
+			return nil
+		}
+		return cmp.Or(h.library.pass(retry), fmt.Errorf("the verdict stays unknown: %s\ntoken %v", r.Message, t))
+	})
+	return r, cmp.Or(err, never)
+}
+
+func (h *history) cutConnections() error {
+	for _, p := range h.proxies {
+		p.cut(false)
+	}
+	return nil
+}
+
+// inUse returns the number of the node with which the library has spoken last.
+func (h *history) inUse() (latest int) {
+	for i, p := range h.proxies {
+		if p.busy.Load() > h.proxies[latest].busy.Load() {
+			latest = i
+		}
+	}
+	return latest
+}
+
+func (h *history) killNode() error {
+	h.kill(h.nodes[h.inUse()])
+	return nil
+}
+
+func (h *history) cutNode() error {
+	h.proxies[h.inUse()].cut(true)
+	return nil
+}
+
+// mend ends the trouble of a story.
+func (h *history) mend() error {
+	for i, n := range h.nodes {
+		h.proxies[i].open()
+		if n.process == nil {
+			return h.restart(n)
+		}
+	}
+	return nil
+}
+
+var keyID = regexp.MustCompile(`keys fingerprint use (\w+)`)
+
+// newKey makes the nodes write with a new fingerprint key, under which the remembered tokens have other slots.
+func (h *history) newKey() error {
+	keys := func(args ...string) (string, error) {
+		return h.run(append(append([]string{"keys", "fingerprint"}, args...),
+			"--addr", "https://"+h.nodes[0].api, "--tls-ca", "ca/ca.crt", "--token-file", "admin.token")...)
+	}
+	out, err := keys("add")
+	id := keyID.FindStringSubmatch(out)
+	if id == nil {
+		return errors.Join(fmt.Errorf("no new key in %q", out), err)
+	}
+	return until(func() error { // all nodes must have it
+		_, err := keys("use", id[1])
+		return err
+	})
+}
+
+// writeItself writes through the library, which must see its own write without a step of the clocks.
+func (h *history) writeItself(user string) error {
+	tokens, writes := h.ownWrites(user)
+	if err := h.judgeLater(tokens); err != nil {
+		return err
+	}
+	for _, w := range writes {
+		err := h.record(w.request, func() (string, error) {
+			r, err := h.library.do("write", w.command)
+			return r.After, err
+		})
+		if err = cmp.Or(err, h.judge(tokens)); err != nil {
+			return fmt.Errorf("after the library's write of the kind %s: %w", w.command["kind"], err)
+		}
+	}
+	return nil
+}
+
+// outage revokes a remembered token while the library reaches no node.
+func (h *history) outage() error {
+	t := h.newToken("cut-off", "s")
+	if err := h.judgeLater([]*oracle.Token{t}); err != nil {
+		return err
+	}
+	for _, p := range h.proxies {
+		p.cut(true)
+	}
+	err := h.carryOut(&oracle.Step{Writer: oracle.Admin, Request: &oracle.Request{Action: oracle.Revoke, Token: t}})
+	if err = cmp.Or(err, h.library.pass(stale)); err != nil {
+		return err
+	}
+	r, err := h.library.do("check", object{"token": t.Text})
+	if err = cmp.Or(err, expect(r, "unknown", "")); err != nil {
+		return fmt.Errorf("without a node for longer than --max-staleness: %w", err)
+	}
+	return cmp.Or(h.mend(), h.judgeLater([]*oracle.Token{t}))
+}
+
+// newPolicy allows tokens a shorter life than a remembered one has. The model has no policies, so Check is the judge.
+func (h *history) newPolicy() error {
+	t := h.newToken("long-lived", "s")
+	// The second time the library has surely settled on a node.
+	err := cmp.Or(h.judgeLater([]*oracle.Token{t}), h.judgeLater([]*oracle.Token{t}), h.saveIssuers(oracle.Lifetime/2))
+	for _, n := range h.nodes {
+		err = cmp.Or(err, n.process.Signal(syscall.SIGHUP), until(func() error {
+			if verdict, err := h.check(n, t.Text, ""); verdict != "unknown" {
+				return errors.Join(fmt.Errorf("%s does not take the new policy: the verdict is %q", n.name, verdict), err)
+			}
+			return nil
+		}))
+	}
+	if err = cmp.Or(err, h.library.pass(maxLag)); err != nil {
+		return err
+	}
+	// Another token brings the news, so that only the changed slots can void the verdict.
+	_, err = h.library.do("check", object{"token": h.newToken("other", "s").Text})
+	r, failure := h.library.do("check", object{"token": t.Text})
+	if err = cmp.Or(err, failure, expect(r, "unknown", "")); err != nil {
+		return fmt.Errorf("after a new policy: %w", err)
+	}
+	return nil
+}

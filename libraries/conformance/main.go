@@ -1,0 +1,131 @@
+// Command conformance tests a library for revokd through its test service. README.md describes both.
+package main
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+)
+
+var (
+	parts     = flag.String("parts", "scripts,bugs,nodes", "what to run: scripts, bugs, nodes, delay, failover")
+	program   = flag.String("revokd", os.Getenv("REVOKD_BIN"), "absolute path of the program for real nodes")
+	firstSeed = flag.Uint64("seed", 1, "the first history on real nodes")
+	seeds     = flag.Uint64("seeds", 1, "the number of histories")
+	only      = flag.String("script", "", "play only the scripts whose name has this text")
+)
+
+func main() {
+	flag.Usage = func() {
+		fmt.Fprintln(os.Stderr, "usage: conformance [flags] COMMAND OF THE SERVICE...")
+		flag.PrintDefaults()
+	}
+	flag.Parse()
+	if flag.NArg() == 0 {
+		flag.Usage()
+		os.Exit(2)
+	}
+	if err := run(flag.Args()); err != nil {
+		logs.show()
+		fmt.Fprintf(os.Stderr, "FAIL\n%v\n", err)
+		os.Exit(1)
+	}
+}
+
+// suite tests one service.
+type suite struct {
+	command []string
+	library *service
+	can     []string
+}
+
+func run(command []string) (err error) {
+	s := &suite{command: command}
+	if s.library, err = startService(command); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, s.library.stop()) }()
+	if s.can, err = s.abilities(); err != nil {
+		return err
+	}
+	known := map[string]func() (string, error){
+		"scripts": s.scripts, "bugs": s.bugs, "nodes": s.histories, "delay": s.delay, "failover": s.failover,
+	}
+	for name := range strings.SplitSeq(*parts, ",") {
+		if known[name] == nil {
+			return fmt.Errorf("there is no part %q", name)
+		}
+		begin := time.Now()
+		if result, failure := known[name](); failure != nil {
+			err = errors.Join(err, failure)
+		} else {
+			fmt.Printf("ok  %s: %s (%.1f s)\n", name, result, time.Since(begin).Seconds())
+		}
+	}
+	return errors.Join(err, s.leaveOpen())
+}
+
+func (s *suite) abilities() ([]string, error) {
+	nodes := newStage(1)
+	defer nodes.close()
+	r, err := s.library.do("create", object{"url": nodes.url(), "frozen": true, "follower": false})
+	if err == nil {
+		_, err = s.library.do("close", nil)
+	}
+	return r.Can, err
+}
+
+// leaveOpen leaves a client with a follower behind, which must not keep the service from ending.
+func (s *suite) leaveOpen() error {
+	nodes := newStage(1) // it ends with the suite
+	_, err := s.library.do("create", object{"url": nodes.url(), "frozen": false, "follower": s.follows()})
+	if err == nil {
+		_, err = s.library.do("check", object{"token": tokenOf("A")})
+	}
+	return err
+}
+
+func (s *suite) follows() bool { return slices.Contains(s.can, "follower") }
+
+// playable returns the scripts for which the service has what they need.
+func (s *suite) playable() []*script {
+	return slices.DeleteFunc(parseScripts(scriptsText), func(sc *script) bool {
+		return !strings.Contains(sc.name, *only) ||
+			slices.ContainsFunc(sc.needs, func(need string) bool { return !slices.Contains(s.can, need) })
+	})
+}
+
+func (s *suite) scripts() (result string, err error) {
+	all := s.playable()
+	if len(all) == 0 {
+		return "", errors.New("no script has that name")
+	}
+	for _, sc := range all {
+		if failure := sc.play(s.library, ""); failure != nil {
+			err = errors.Join(err, fmt.Errorf("%s\n    %w", sc.name, failure))
+		}
+	}
+	return fmt.Sprintf("%d of %d apply", len(all), len(parseScripts(scriptsText))), err
+}
+
+// bugs switches each rule off. The script of that rule must then see a difference: a crash does not count.
+func (s *suite) bugs() (result string, err error) {
+	found := 0
+	for _, sc := range s.playable() {
+		for _, rule := range sc.finds {
+			switch failure := sc.play(s.library, rule); {
+			case errors.As(failure, new(difference)):
+				found++
+			case failure == nil:
+				err = errors.Join(err, fmt.Errorf("the rule %s is off, and this script passes: %s", rule, sc.name))
+			default:
+				err = errors.Join(err, fmt.Errorf("the rule %s is off: %w", rule, failure))
+			}
+		}
+	}
+	return fmt.Sprintf("%d found", found), err
+}

@@ -1,0 +1,141 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/revokd/revokd/internal/testkit/oracle"
+)
+
+// crew is 16 processes of the service with real clocks and the library's own settings, and three nodes with TLS.
+type crew struct {
+	*cluster
+	workers  []*service
+	follower bool
+}
+
+// measure takes so many samples, after a tenth as many that warm the processes up.
+func (s *suite) measure(rounds int, sample func(*crew, int) (time.Duration, error)) (result string, err error) {
+	cluster, err := startCluster(oracle.NewHistory(2, 0))
+	defer cluster.close()
+	if err != nil {
+		return "", err
+	}
+	c := &crew{cluster: cluster, follower: s.follows()}
+	for range 16 {
+		w, err := startService(s.command)
+		if err != nil {
+			return "", err
+		}
+		defer func() { _ = w.stop() }() // run tests the end of a service
+		c.workers = append(c.workers, w)
+	}
+	var samples []time.Duration
+	for round := range rounds + rounds/10 {
+		took, err := sample(c, round)
+		if err != nil {
+			return "", err
+		}
+		samples = append(samples, took)
+	}
+	samples = slices.Sorted(slices.Values(samples[rounds/10:]))
+	ms := func(percent int) float64 { return samples[(rounds*percent+99)/100-1].Seconds() * 1000 }
+	return fmt.Sprintf("the slowest of 16 workers in %d rounds: median %.1f ms, p99 %.1f ms", rounds, ms(50), ms(99)), nil
+}
+
+// each runs fn for all workers at the same time.
+func (c *crew) each(fn func(int, *service) error) error {
+	errs := make([]error, len(c.workers))
+	var wg sync.WaitGroup
+	for i, w := range c.workers {
+		wg.Go(func() { errs[i] = fn(i, w) })
+	}
+	wg.Wait()
+	return cmp.Or(errs...)
+}
+
+// create gives each worker a client whose URL begins with the node that first names for it.
+func (c *crew) create(first func(worker int) int) error {
+	return c.each(func(i int, w *service) error {
+		var addresses []string
+		for j := range c.nodes {
+			addresses = append(addresses, c.nodes[(first(i)+j)%len(c.nodes)].api)
+		}
+		_, err := w.do("create", object{"url": c.url(addresses), "frozen": false, "follower": c.follower})
+		return err
+	})
+}
+
+// answered checks a new token until all workers call it active, and returns when the last one did.
+func (c *crew) answered(token string) (time.Time, error) {
+	times := make([]time.Time, len(c.workers))
+	err := c.each(func(i int, w *service) error {
+		return until(func() error {
+			r, err := w.do("check", object{"token": token})
+			times[i] = r.at
+			return cmp.Or(err, expect(r, "active", ""))
+		})
+	})
+	return slices.MaxFunc(times, time.Time.Compare), err
+}
+
+// delay measures from the acknowledgement of a revocation until each worker has called back. A worker does that when it
+// has the verdict Revoked, which is a call later than it stops to let the token pass.
+func (s *suite) delay() (string, error) {
+	if !s.follows() {
+		return "", errors.New("without a follower the delay is max_lag")
+	}
+	return s.measure(300, func(c *crew, round int) (time.Duration, error) {
+		if round == 0 {
+			if err := c.create(func(worker int) int { return worker }); err != nil {
+				return 0, err
+			}
+		}
+		t := c.newToken("ann", "s")
+		if _, err := c.answered(t.Text); err != nil {
+			return 0, err
+		}
+		var watches []<-chan reply
+		for _, w := range c.workers {
+			watches = append(watches, w.send("watch", object{"token": t.Text}))
+		}
+		time.Sleep(50 * time.Millisecond) // the workers come to rest
+		_, err := c.write(c.nodes[round%3], oracle.Application, &oracle.Request{Action: oracle.Revoke, Token: t})
+		if err != nil {
+			return 0, err
+		}
+		acknowledged, slowest := time.Now(), time.Duration(0)
+		for i, w := range c.workers {
+			r, err := w.await(watches[i])
+			if err = cmp.Or(err, expect(r, "", "")); err != nil {
+				return 0, err
+			}
+			slowest = max(slowest, r.at.Sub(acknowledged))
+		}
+		return slowest, nil
+	})
+}
+
+// failover measures from the kill of a node until each worker has the verdict for a new token.
+func (s *suite) failover() (string, error) {
+	return s.measure(30, func(c *crew, round int) (time.Duration, error) {
+		if err := c.create(func(int) int { return round }); err != nil {
+			return 0, err
+		}
+		if _, err := c.answered(c.newToken("ann", "s").Text); err != nil {
+			return 0, err
+		}
+		time.Sleep(100 * time.Millisecond) // the followers connect
+		victim, killed := c.nodes[round%3], time.Now()
+		c.kill(victim)
+		last, err := c.answered(c.newToken("ann", "s").Text)
+		return last.Sub(killed), cmp.Or(err, c.each(func(_ int, w *service) error {
+			_, err := w.do("close", nil)
+			return err
+		}), c.restart(victim))
+	})
+}

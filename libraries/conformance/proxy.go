@@ -1,0 +1,97 @@
+package main
+
+import (
+	"math/rand/v2"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// proxy stands between the library and a real node. It delays and splits what passes, and cuts connections.
+type proxy struct {
+	listener net.Listener
+	target   string
+	busy     atomic.Int64 // when something last passed, in Unix nanoseconds
+
+	mu    sync.Mutex
+	shut  bool
+	conns []net.Conn
+}
+
+func startProxy(n *node) (*proxy, error) {
+	listener, err := net.Listen("tcp", n.host+":0") // the certificate of the node has that host
+	if err != nil {
+		return nil, err
+	}
+	p := &proxy{listener: listener, target: n.api}
+	go func() {
+		for {
+			conn, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			go p.serve(conn)
+		}
+	}()
+	return p, nil
+}
+
+func (p *proxy) serve(library net.Conn) {
+	defer library.Close()
+	node, err := net.Dial("tcp", p.target)
+	if err != nil {
+		return
+	}
+	p.mu.Lock()
+	shut := p.shut
+	p.conns = append(p.conns, library)
+	p.mu.Unlock()
+	if shut {
+		_ = node.Close()
+		return
+	}
+	go p.relay(node, library)
+	p.relay(library, node)
+}
+
+// relay holds back the end of some pieces, so that answers come in parts and overtake each other.
+func (p *proxy) relay(to, from net.Conn) {
+	defer to.Close()
+	for buffer := make([]byte, 16<<10); ; {
+		n, err := from.Read(buffer)
+		piece := buffer[:n]
+		if n > 0 {
+			p.busy.Store(time.Now().UnixNano())
+		}
+		if n > 1 && rand.IntN(8) == 0 {
+			_, _ = to.Write(piece[:n/2]) // the next write tells
+			piece = piece[n/2:]
+			time.Sleep(rand.N(3 * time.Millisecond))
+		}
+		if _, failure := to.Write(piece); failure != nil || err != nil {
+			return
+		}
+	}
+}
+
+// cut ends all connections. While the proxy is shut, it ends new ones too.
+func (p *proxy) cut(shut bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, conn := range p.conns {
+		_ = conn.Close() // it may have ended
+	}
+	p.shut, p.conns = shut, nil
+}
+
+func (p *proxy) open() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.shut = false
+}
+
+func (p *proxy) close() {
+	_ = p.listener.Close()
+	p.cut(true)
+}

@@ -1,0 +1,338 @@
+package main
+
+import (
+	"cmp"
+	_ "embed"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+//go:embed scripts.txt
+var scriptsText string
+
+// script is one of scripts.txt, which explains the steps.
+type script struct {
+	name         string
+	needs, finds []string
+	create       map[string]string
+	steps        []step
+}
+
+type step struct {
+	line    int
+	text    string
+	words   []string
+	options map[string]string
+}
+
+// word returns word number i, or an empty text.
+func (s step) word(i int) string {
+	if i < len(s.words) {
+		return s.words[i]
+	}
+	return ""
+}
+
+// number reads a number of scripts.txt.
+func number(text string) int {
+	n, err := strconv.Atoi(text)
+	if err != nil {
+		panic(err)
+	}
+	return n
+}
+
+func parseScripts(text string) (all []*script) {
+	var s *script
+	for i, line := range strings.Split(text, "\n") {
+		line, _, _ = strings.Cut(line, "#")
+		st := step{line: i + 1, text: strings.TrimSpace(line), options: map[string]string{}}
+		for _, word := range strings.Fields(line) {
+			if name, value, ok := strings.Cut(word, "="); ok {
+				st.options[name] = value
+			} else {
+				st.words = append(st.words, word)
+			}
+		}
+		switch st.word(0) {
+		case "":
+		case "script":
+			s = &script{name: strings.TrimPrefix(st.text, "script ")}
+			all = append(all, s)
+		case "needs":
+			s.needs = st.words[1:]
+		case "finds":
+			s.finds = st.words[1:]
+		case "create":
+			s.create = st.options
+		default:
+			s.steps = append(s.steps, st)
+		}
+	}
+	return all
+}
+
+// difference is an answer of the library that a script forbids. Other errors say that the script could not be played.
+type difference struct{ error }
+
+func differs(format string, args ...any) error { return difference{fmt.Errorf(format, args...)} }
+
+// player plays one script.
+type player struct {
+	*stage
+	service *service
+	chosen  []*scriptedNode
+	open    map[string]<-chan reply
+	holds   map[string]*held
+}
+
+// play plays a script, with one rule switched off or none.
+func (s *script) play(library *service, off string) (err error) {
+	p := &player{
+		stage: newStage(number(cmp.Or(s.create["nodes"], "1"))), service: library,
+		open: map[string]<-chan reply{}, holds: map[string]*held{},
+	}
+	defer p.close()
+	p.chosen = p.nodes
+	create := object{
+		"url": p.url(), "frozen": true, "follower": slices.Contains(s.needs, "follower"), "timeout_ms": 20000, "settle_ms": 0,
+	}
+	for name, value := range s.create {
+		create[name] = number(value)
+	}
+	delete(create, "nodes")
+	if off != "" {
+		create["off"] = off
+	}
+	if _, err := library.do("create", create); err != nil {
+		return err
+	}
+	defer func() {
+		for _, h := range p.holds {
+			close(h.release)
+		}
+		_, closing := library.do("close", nil)
+		err = cmp.Or(err, closing)
+	}()
+	for _, st := range s.steps {
+		if err := p.step(st); err != nil {
+			return fmt.Errorf("scripts.txt:%d: %s: %w", st.line, st.text, err)
+		}
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.complaints != nil {
+		return differs("%s", p.complaints[0])
+	}
+	return nil
+}
+
+func (p *player) step(s step) error {
+	switch s.word(0) {
+	case "check", "claims", "fork":
+		return p.check(s)
+	case "eventually":
+		return until(func() error {
+			if err := p.service.pass(number(cmp.Or(s.options["pass"], "0"))); err != nil {
+				return err
+			}
+			return p.check(s)
+		})
+	case "many":
+		return p.many(number(s.word(1)), s.word(2))
+	case "begin":
+		return p.begin(s)
+	case "start", "watch":
+		do := map[string]string{"start": "check", "watch": "watch"}[s.word(0)]
+		p.open[s.word(1)] = p.service.send(do, object{"token": tokenOf(s.word(2))})
+		return p.moment()
+	case "finish":
+		return p.finish(s)
+	case "open":
+		if err := p.moment(); err != nil || len(p.open[s.word(1)]) == 0 {
+			return err
+		}
+		return differs("the library has called back")
+	case "write":
+		return p.write(s)
+	case "sent", "unsent":
+		if _, sent := p.seen(); strings.Contains(sent, s.word(1)) != (s.word(0) == "sent") {
+			return differs("the latest call is %.300s", sent)
+		}
+	case "pass":
+		return p.service.pass(number(s.word(1)))
+	case "clock":
+		_, err := p.service.do("clock", object{"monotonic_ms": number(s.word(1)), "wall_ms": number(s.word(2))})
+		return err
+	case "status":
+		return until(func() error { return p.status(s) })
+	case "calm":
+		return p.calm(time.Duration(number(s.word(1))) * time.Millisecond)
+	default:
+		return p.direct(s)
+	}
+	return nil
+}
+
+// moment gives the library time to do something wrong. A machine on which it is too short only lets a bug pass.
+func (p *player) moment() error {
+	_, err := p.service.do("status", nil)
+	time.Sleep(30 * time.Millisecond)
+	return err
+}
+
+func (p *player) check(s step) error {
+	do, command := "check", object{"token": tokenOf(s.word(1))}
+	switch s.word(0) {
+	case "fork":
+		do = "fork"
+	case "claims":
+		command = object{"claims": claimsOf(s.word(1))}
+	}
+	for _, name := range []string{"after", "key_id"} {
+		if value := s.options[name]; value != "" {
+			command[name] = value
+		}
+	}
+	before, _ := p.seen()
+	r, err := p.service.do(do, command)
+	if err != nil {
+		return err
+	}
+	if err := expect(r, s.word(2), s.options["says"]); err != nil {
+		return err
+	}
+	after, _ := p.seen()
+	want, orMore := strings.CutSuffix(cmp.Or(s.word(3), "0+"), "+")
+	if calls := after - before; calls < number(want) || calls > number(want) && !orMore {
+		return differs("the library made %d calls", calls)
+	}
+	return nil
+}
+
+func expect(r reply, verdicts, says string) error {
+	switch {
+	case r.Error != "":
+		return errors.New(r.Error)
+	case verdicts != "" && !slices.Contains(strings.Split(verdicts, "|"), r.Verdict):
+		return differs("the verdict is %s %s", r.Verdict, r.Message)
+	case !strings.Contains(strings.ToLower(r.Message), says):
+		return differs("the message is %q", r.Message)
+	}
+	return nil
+}
+
+// many checks new tokens at the same time. Every other one is revoked.
+func (p *player) many(n int, size string) error {
+	verdicts := []string{"active", "revoked"}
+	var answers []<-chan reply
+	for i := range n {
+		name := fmt.Sprint("M", i)
+		p.change(func() { p.nodes[0].verdicts[name] = verdicts[i%2] })
+		answers = append(answers, p.service.send("check", object{"token": tokenOf(name + "+" + size)}))
+	}
+	for i, answer := range answers {
+		r, err := p.service.await(answer)
+		if err = cmp.Or(err, expect(r, verdicts[i%2], "")); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *player) begin(s step) error {
+	h := &held{made: make(chan struct{}), release: make(chan struct{})}
+	p.change(func() { p.hold = h })
+	answer := p.service.send("check", object{"token": tokenOf(s.word(2))})
+	p.open[s.word(1)], p.holds[s.word(1)] = answer, h
+	select {
+	case <-h.made:
+		return nil
+	case r := <-answer:
+		return differs("the library answers without a call: %s%s", r.Verdict, r.Error)
+	case <-time.After(patience):
+		return errors.New("the library makes no call")
+	}
+}
+
+func (p *player) finish(s step) error {
+	if h := p.holds[s.word(1)]; h != nil {
+		close(h.release)
+		delete(p.holds, s.word(1))
+	}
+	r, err := p.service.await(p.open[s.word(1)])
+	return cmp.Or(err, expect(r, s.word(2), ""))
+}
+
+func (p *player) write(s step) error {
+	r, err := p.service.await(p.service.send("write", object{"kind": s.word(1), "user": "ann"}))
+	switch refusal := s.options["fails"]; {
+	case err != nil:
+		return err
+	case refusal != "" && !strings.Contains(r.Error, refusal):
+		return differs("the error is %q", r.Error)
+	case refusal == "" && (r.After != scriptedAfter || len(r.Notes) != 1 || !strings.Contains(r.Notes[0], "words-of-the-note")):
+		return differs("the answer has after %q, the notes %q and the error %q", r.After, r.Notes, r.Error)
+	}
+	return nil
+}
+
+func (p *player) status(s step) error {
+	r, err := p.service.do("status", nil)
+	for name, got := range map[string]any{"hits": r.Hits, "following": r.Following} {
+		if want := s.options[name]; err == nil && want != "" && want != fmt.Sprint(got) {
+			err = differs("%s is %v", name, got)
+		}
+	}
+	return err
+}
+
+// calm counts the follower's calls for a while. A slow machine makes them fewer, never more.
+func (p *player) calm(apart time.Duration) error {
+	begin := time.Now()
+	before, _ := p.seen()
+	time.Sleep(250 * time.Millisecond)
+	after, _ := p.seen()
+	if took := time.Since(begin); after-before > 3+int(took/apart) {
+		return differs("the library made %d calls in %v", after-before, took)
+	}
+	return nil
+}
+
+// direct carries out a step for the chosen nodes.
+func (p *player) direct(s step) (err error) {
+	p.change(func() {
+		if s.word(0) == "node" {
+			p.chosen = slices.DeleteFunc(slices.Clone(p.nodes), func(n *scriptedNode) bool {
+				return s.word(1) != "all" && (n == p.asked) != (s.word(1) == "asked")
+			})
+			return
+		}
+		for _, n := range p.chosen {
+			switch s.word(0) {
+			case "revoke":
+				n.verdicts[s.word(1)] = "revoked"
+				n.ring = append(n.ring, slotsOf(s.word(1))[1])
+			case "verdict":
+				n.verdicts[s.word(1)] = s.word(2)
+			case "change":
+				n.ring = append(n.ring, number(s.word(1)))
+			case "restart":
+				n.run, n.first, n.ring = n.run+"f", number(s.word(1)), nil
+			case "fault":
+				n.fault = s.word(1)
+			case "set":
+				for name, value := range s.options {
+					n.settings[name] = number(value)
+				}
+			default:
+				err = errors.New("there is no such step")
+			}
+		}
+	})
+	return err
+}

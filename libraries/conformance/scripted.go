@@ -1,0 +1,283 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	scriptedBearer = "rvk_of/the+scripts"
+	scriptedAfter  = "text-of-the-write"
+	lastSlot       = 1<<18 - 1
+)
+
+// stage has the scripted nodes of one script, and what they have seen.
+type stage struct {
+	mu         sync.Mutex
+	nodes      []*scriptedNode
+	asked      *scriptedNode // by the latest call with tokens
+	calls      int           // of /v1/sync
+	sent       string        // the body of the latest call with tokens, or of the latest write
+	complaints []string      // about calls that break the protocol
+	hold       *held         // takes the next call with tokens
+	moved      chan struct{} // closed and replaced by every change
+	over       chan struct{}
+}
+
+// held is an answer that is made at once and sent later.
+type held struct{ made, release chan struct{} }
+
+// scriptedNode has a ring as a real node has. A script sets its verdicts and its faults.
+type scriptedNode struct {
+	*stage
+	server   *httptest.Server
+	run      string
+	first    int // the position before the ring
+	ring     []int
+	verdicts map[string]string // by the name of the token; the default is active
+	settings map[string]int
+	fault    string
+}
+
+func newStage(nodes int) *stage {
+	s := &stage{moved: make(chan struct{}), over: make(chan struct{})}
+	for i := range nodes {
+		n := &scriptedNode{
+			stage: s, run: fmt.Sprint("a", i), first: 1000, verdicts: map[string]string{},
+			settings: map[string]int{"fresh_ms": 30000, "keep_ms": 300000, "holds": 1},
+		}
+		n.server = httptest.NewServer(n)
+		s.nodes = append(s.nodes, n)
+	}
+	return s
+}
+
+func (s *stage) url() string {
+	var addresses []string
+	for _, n := range s.nodes {
+		addresses = append(addresses, n.server.Listener.Addr().String())
+	}
+	return "http://scripts:rvk_of%2Fthe%2Bscripts@" + strings.Join(addresses, ",")
+}
+
+func (s *stage) close() {
+	close(s.over)
+	for _, n := range s.nodes {
+		n.server.CloseClientConnections()
+		n.server.Close()
+	}
+}
+
+// change runs fn under the lock, and wakes the calls that wait.
+func (s *stage) change(fn func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	fn()
+	close(s.moved)
+	s.moved = make(chan struct{})
+}
+
+func (s *stage) seen() (calls int, sent string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.calls, s.sent
+}
+
+// claimsOf returns the claims of a token of the scripts. Only a claim in the middle tells two tokens apart, so a library
+// that goes by the jti, the user or the end of the text mixes them up. A name such as A+9000 adds so many bytes.
+func claimsOf(name string) object {
+	name, size, _ := strings.Cut(name, "+")
+	padding, _ := strconv.Atoi(size)
+	return object{"jti": "j", "name": name, "padding": strings.Repeat("x", 48+padding), "sub": "ann"}
+}
+
+func tokenOf(name string) string {
+	part := base64.RawURLEncoding.EncodeToString
+	return part([]byte(`{"alg":"HS256"}`)) + "." + part(encode(claimsOf(name))) + "." + part(make([]byte, 32))
+}
+
+// slotsOf returns three slots that no token with another first letter has. Those of A include the last one.
+func slotsOf(name string) []int {
+	n := int(name[0] - 'A')
+	return []int{1 + n, 70000 + n, lastSlot - n}
+}
+
+type syncCall struct {
+	Run      string
+	Position int
+	WaitMS   int `json:"wait_ms"`
+	After    []string
+	Tokens   []struct {
+		Signed, Payload string
+		KeyID           string `json:"key_id"`
+	}
+}
+
+func (n *scriptedNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		return
+	}
+	n.mu.Lock()
+	if r.Method != http.MethodPost || r.Header.Get("Authorization") != "Bearer "+scriptedBearer ||
+		!strings.HasPrefix(r.Header.Get("Content-Type"), "application/json") {
+		n.complaints = append(n.complaints, "a call is no POST of JSON with the bearer token of the URL")
+	}
+	var answer object
+	var hold *held
+	if r.URL.Path == "/v1/sync" {
+		answer, hold = n.sync(r, body)
+	} else {
+		n.sent = r.URL.Path + " " + string(body)
+		w.Header().Set("Revokd-After", scriptedAfter)
+		answer = object{
+			"outcome": "OUTCOME_REVOKED", "receipt": object{"after": scriptedAfter},
+			"notes": []object{{"kind": "needs_iat", "message": "words-of-the-note"}},
+		}
+	}
+	fault, once := strings.CutSuffix(n.fault, "-once")
+	if once {
+		n.fault = ""
+	}
+	n.mu.Unlock()
+	if hold != nil {
+		close(hold.made)
+		select {
+		case <-hold.release:
+		case <-n.over:
+		}
+	}
+	if fault == "silent" {
+		<-n.over
+	}
+	respond(w, fault, answer)
+}
+
+// sync is called with the lock, and gives it up while the call waits.
+func (n *scriptedNode) sync(r *http.Request, body []byte) (answer object, hold *held) {
+	var call syncCall
+	decoder := json.NewDecoder(bytes.NewReader(body))
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(&call); err != nil || len(call.Tokens) > 100 {
+		n.complaints = append(n.complaints, fmt.Sprintf("a call with %d tokens: error %v", len(call.Tokens), err))
+	}
+	n.calls++
+	if len(call.Tokens) > 0 {
+		n.asked, n.sent = n, string(body)
+		hold, n.hold = n.hold, nil
+	}
+	timeout := time.After(time.Duration(call.WaitMS) * time.Millisecond)
+	for wait := call.WaitMS > 0; wait && n.fault == "" && call.Run == n.run && call.Position == n.first+len(n.ring); {
+		moved := n.moved
+		n.mu.Unlock()
+		select {
+		case <-moved:
+		case <-timeout:
+			wait = false
+		case <-r.Context().Done():
+			wait = false
+		}
+		n.mu.Lock()
+	}
+	changed := []int{0}
+	if from := call.Position - n.first; call.Run == n.run && from >= 0 && from <= len(n.ring) {
+		changed = append([]int{}, n.ring[from:]...)
+	}
+	holds := len(call.After) == 0 || n.settings["holds"] == 1
+	answers := []object{}
+	for _, t := range call.Tokens {
+		answers = append(answers, n.judge(n.nameIn(t.Signed, t.Payload)+t.KeyID, holds))
+	}
+	return object{
+		"run": n.run, "position": n.first + len(n.ring), "changed": changed, "fresh_ms": n.settings["fresh_ms"],
+		"holds": holds, "pause_ms": n.settings["pause_ms"], "features": []string{"of-a-later-version"}, "answers": answers,
+		"later": object{"list": []any{1.5e-7, nil, true, "}\"\\ ë\u2028"}},
+	}, hold
+}
+
+func (n *scriptedNode) nameIn(signed, payload string) string {
+	if parts := strings.Split(signed, "."); len(parts) == 2 {
+		decoded, _ := base64.RawURLEncoding.DecodeString(parts[1]) // the name is missing then
+		payload = string(decoded)
+	}
+	var claims struct{ Name string }
+	if json.Unmarshal([]byte(payload), &claims) != nil || claims.Name == "" {
+		n.complaints = append(n.complaints, "a question has neither HEADER.PAYLOAD without the signature, nor the claims")
+		return "Z"
+	}
+	return claims.Name
+}
+
+func (n *scriptedNode) judge(name string, holds bool) object {
+	verdict, cause, _ := strings.Cut(cmp.Or(n.verdicts[name], "active"), ":")
+	switch {
+	case !holds:
+		verdict, cause = "unknown", "after"
+	case n.settings["fresh_ms"] == 0 && verdict == "active":
+		verdict, cause = "unknown", "stale"
+	}
+	if verdict == "unknown" {
+		return object{"verdict": verdict, "cause": cause, "hint": "words-of-the-hint", "keep_ms": 0}
+	}
+	slots := slotsOf(name)
+	if extra := n.settings["slot"]; extra != 0 {
+		slots = append(slots, extra)
+	}
+	return object{"verdict": verdict, "keep_ms": n.settings["keep_ms"], "slots": slots, "later": []int{1}}
+}
+
+var codes = map[int]string{
+	400: "invalid_argument", 401: "unauthenticated", 403: "permission_denied", 429: "resource_exhausted",
+	503: "unavailable",
+}
+
+// respond sends an answer as the fault wants it.
+func respond(w http.ResponseWriter, fault string, answer object) {
+	w.Header().Set("Content-Type", "application/json")
+	if missing, ok := strings.CutPrefix(fault, "without-"); ok {
+		delete(answer, missing)
+	}
+	body := encode(answer)
+	status, _ := strconv.Atoi(fault)
+	switch {
+	case codes[status] != "":
+		w.WriteHeader(status)
+		body = encode(object{"code": codes[status], "message": "words-of-the-refusal"})
+	case status != 0:
+		http.Error(w, "<html>"+http.StatusText(status)+"</html>", status)
+		return
+	case fault == "cut", fault == "silent":
+		panic(http.ErrAbortHandler)
+	case fault == "short": // the JSON is whole, but the answer is not
+		w.Header().Set("Content-Length", strconv.Itoa(len(body)+1))
+		_, _ = w.Write(body)
+		_ = http.NewResponseController(w).Flush()
+		panic(http.ErrAbortHandler)
+	case fault == "half":
+		body = body[:len(body)/2]
+	case fault == "null":
+		body = []byte("null")
+	case fault == "twice":
+		answers, _ := answer["answers"].([]object)
+		answer["answers"] = append(answers, answers...)
+		body = encode(answer)
+	case fault == "chunks":
+		for ; len(body) > 7; body = body[7:] {
+			_, _ = w.Write(body[:7])
+			_ = http.NewResponseController(w).Flush()
+		}
+	case fault == "close":
+		w.Header().Set("Connection", "close")
+	}
+	_, _ = w.Write(body) // the library may have gone
+}

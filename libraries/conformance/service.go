@@ -1,0 +1,171 @@
+package main
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"sync"
+	"time"
+)
+
+// patience is how long the suite waits for what must happen.
+const patience = 60 * time.Second
+
+type object = map[string]any
+
+// reply is an answer of the service.
+type reply struct {
+	ID                             int
+	Error, Verdict, Message, After string
+	Can, Notes                     []string
+	Hits                           int
+	Following                      bool
+
+	at time.Time // when it was read
+}
+
+// service is the running test service of a library.
+type service struct {
+	cmd   *exec.Cmd
+	ended chan struct{}
+	err   error // why its output has ended
+
+	mu      sync.Mutex
+	in      io.WriteCloser
+	last    int
+	waiting map[int]chan reply
+}
+
+func startService(command []string) (*service, error) {
+	s := &service{cmd: exec.Command(command[0], command[1:]...), ended: make(chan struct{})}
+	s.cmd.Stderr, s.waiting = &logs, map[int]chan reply{}
+	s.cmd.WaitDelay = time.Second
+	out, err := s.cmd.StdoutPipe()
+	if err != nil {
+		return nil, err
+	}
+	if s.in, err = s.cmd.StdinPipe(); err != nil {
+		return nil, err
+	}
+	if err := s.cmd.Start(); err != nil {
+		return nil, err
+	}
+	go s.read(out)
+	return s, nil
+}
+
+func (s *service) read(out io.Reader) {
+	defer close(s.ended)
+	s.err = errors.New("the service has ended")
+	for lines := bufio.NewScanner(out); lines.Scan(); {
+		r := reply{at: time.Now()}
+		if err := json.Unmarshal(lines.Bytes(), &r); err != nil {
+			s.err = fmt.Errorf("the service wrote %.200q: %w", lines.Text(), err)
+			return
+		}
+		s.mu.Lock()
+		if waiter := s.waiting[r.ID]; waiter != nil {
+			waiter <- r
+			delete(s.waiting, r.ID)
+		}
+		s.mu.Unlock()
+	}
+}
+
+// send sends a command and does not wait for its answer.
+func (s *service) send(do string, members object) <-chan reply {
+	s.mu.Lock()
+	s.last++
+	command, answer := object{"id": s.last, "do": do}, make(chan reply, 1)
+	s.waiting[s.last] = answer
+	s.mu.Unlock()
+	for name, value := range members {
+		command[name] = value
+	}
+	_, _ = s.in.Write(append(encode(command), '\n')) // await tells that the service has ended
+	return answer
+}
+
+// await returns an answer, also one that has an error of the library.
+func (s *service) await(answer <-chan reply) (reply, error) {
+	select {
+	case r := <-answer:
+		return r, nil
+	case <-s.ended:
+		return reply{}, s.err
+	case <-time.After(patience):
+		return reply{}, errors.New("the service does not answer")
+	}
+}
+
+// do carries out a command that must succeed.
+func (s *service) do(do string, members object) (reply, error) {
+	r, err := s.await(s.send(do, members))
+	if err == nil && r.Error != "" {
+		err = fmt.Errorf("%s: %s", do, r.Error)
+	}
+	return r, err
+}
+
+// pass moves both clocks.
+func (s *service) pass(ms int) error {
+	_, err := s.do("clock", object{"monotonic_ms": ms, "wall_ms": ms})
+	return err
+}
+
+// stop ends the input. A library must not keep its process alive, even if nobody has closed it.
+func (s *service) stop() error {
+	_ = s.in.Close() // the service may have ended
+	select {
+	case <-s.ended:
+		return s.cmd.Wait()
+	case <-time.After(patience):
+		_ = s.cmd.Process.Kill() // Wait tells
+		return errors.Join(errors.New("the service does not end with its input"), s.cmd.Wait())
+	}
+}
+
+func encode(value any) []byte {
+	b, err := json.Marshal(value)
+	if err != nil {
+		panic(err) // only texts, numbers, and lists and maps of them
+	}
+	return b
+}
+
+// logs has the end of what the services have logged. Libraries warn about many things that the suite does on purpose.
+var logs tail
+
+type tail struct {
+	mu   sync.Mutex
+	text []byte
+}
+
+func (t *tail) Write(p []byte) (int, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.text = append(t.text, p...)
+	t.text = t.text[max(0, len(t.text)-4096):]
+	return len(p), nil
+}
+
+func (t *tail) show() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.text) > 0 {
+		fmt.Fprintf(os.Stderr, "The last lines of the service:\n%s\n", t.text)
+	}
+}
+
+// until repeats try until it succeeds, and returns its last error if it never does.
+func until(try func() error) error {
+	for deadline := time.Now().Add(patience); ; time.Sleep(5 * time.Millisecond) {
+		if err := try(); err == nil || time.Now().After(deadline) {
+			return err
+		}
+	}
+}

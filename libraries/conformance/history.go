@@ -239,7 +239,7 @@ func (h *history) mend() error {
 	return nil
 }
 
-var keyID = regexp.MustCompile(`keys fingerprint use (\w+)`)
+var keyID = regexp.MustCompile(`(?m)^([0-9a-f]{16}) +- `) // a key that is not in use
 
 // newKey makes the nodes write with a new fingerprint key, under which the remembered tokens have other slots.
 func (h *history) newKey() error {

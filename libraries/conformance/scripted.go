@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	scriptedBearer = "rvk_of/the+scripts"
+	scriptedBearer = "rvk_bearer_token_of/the+scripts"
 	scriptedAfter  = "text-of-the-write"
 	lastSlot       = 1<<18 - 1
 )
@@ -67,7 +67,7 @@ func (s *stage) url() string {
 	for _, n := range s.nodes {
 		addresses = append(addresses, n.server.Listener.Addr().String())
 	}
-	return "http://scripts:rvk_of%2Fthe%2Bscripts@" + strings.Join(addresses, ",")
+	return "http://scripts:rvk_bearer_token_of%2Fthe%2Bscripts@" + strings.Join(addresses, ",")
 }
 
 func (s *stage) close() {

@@ -2,12 +2,14 @@ package node
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/ttlstore"
 )
 
 func TestWithdrawBesideEarlierNodes(t *testing.T) {
@@ -60,5 +62,22 @@ func TestRevocationOnANodeThatLacksTheWithdrawal(t *testing.T) {
 		m.until("5 is the threshold on "+name, func() bool {
 			return status(name, 4) == revocation.Revoked && status(name, 5) == revocation.Active
 		})
+	}
+}
+
+// Parts and spellings multiply the records of a request. The items that fit into a batch are carried out.
+func TestTooManyRecordsInACall(t *testing.T) {
+	n, stop := runNode(t, Config{Dir: t.TempDir(), Store: ttlstore.Config{MaxItems: 1 << 17}})
+	defer stop()
+	requests := make([]revocation.Request, MaxBatch)
+	for i := range requests {
+		requests[i].Match = match(t, fmt.Sprintf("iss=i,sub=%d,tenant_id=7", i))
+		for k := range revocation.MaxKeeps {
+			requests[i].Keep = append(requests[i].Keep, match(t, fmt.Sprint("sid=", k)))
+		}
+	}
+	results, _, err := n.Write(t.Context(), requests, WriteOptions{})
+	if err != nil || results[0].Outcome != OutcomeRevoked || !errors.Is(results[MaxBatch-1].Err, revocation.ErrInvalid) {
+		t.Errorf("%v", err)
 	}
 }

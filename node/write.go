@@ -154,6 +154,9 @@ func (w *writing) commit(ctx context.Context) error {
 	return nil
 }
 
+// maxStaged is the largest number of records in a write. They must fit into one batch of the journal.
+const maxStaged = 1 << 16
+
 // maxRestamps is how often a block is written again because another node has a later stamp.
 const maxRestamps = 3
 
@@ -396,6 +399,12 @@ func (w *writing) latestStamp(records []revocation.Record) (latest int64) {
 
 // admit reserves room for the records of a plan, or names the limit that prevents it.
 func (w *writing) admit(p *planned) error {
+	if len(w.staged)+len(p.records) > maxStaged {
+		return &revocation.FieldError{
+			Field: "items", Kind: "too_large", ValueKind: "array",
+			Limit: "at most 65 536 records in a call, with keeps, parts and spellings: send this item again",
+		}
+	}
 	err := w.ticket.Admit(&p.plan, p.records, w.now())
 	if quota, ok := errors.AsType[*admission.QuotaError](err); ok {
 		return (*QuotaError)(quota)

@@ -75,7 +75,7 @@ func (p *Policy) Hint(c *Claims, cause Cause) string {
 	oldSession := s.MaxSessionLifetime < longest && s.hasSession(c)
 	switch {
 	case cause == CauseText:
-		return "a token like this one, or a key of its issuer, was revoked: send the token itself, or its key_id"
+		return "a token like this one, or a key of its issuer, was revoked: send the token itself, or its key_id or tenant"
 	case cause == CauseClaim && c.chain != nil && c.chain.partial:
 		return fmt.Sprintf("the token's act names more than %d actors, or one that is neither an object nor a text", MaxActors)
 	case cause == CauseClaim:

@@ -295,6 +295,13 @@ func TestWithdrawOnlyRulesForLaterTokens(t *testing.T) {
 	}
 }
 
+func TestStampFromAClockThatWasAhead(t *testing.T) {
+	n, user := &replica{Table: newTable(t, Policy{})}, match(t, "sub=u")
+	n.do(t, Request{Match: user, Below: &Below{"ver", 2}}, t0+day)
+	n.do(t, Request{Match: user, Below: &Below{"ver", 3}}, t0)
+	wantStatus(t, "version 2", n.Check(token(t, t0, map[string]any{"sub": "u", "ver": 2}), t0), Revoked)
+}
+
 // The withdrawn threshold stays in its record, whose life each later revocation lengthens.
 func TestWithdrawalOutlivesItsRule(t *testing.T) {
 	n, user := &replica{Table: newTable(t, Policy{Default: Settings{MaxTokenLifetime: 200 * 24 * 3600e9}})}, match(t, "sub=u")

@@ -51,24 +51,28 @@ func keyNumber(m Match) uint64 {
 	return idOf(Match{claims: []claim{{HeaderKID, kid}}})
 }
 
-// above returns a stamp that is later than all that the rules have, and that no known withdrawal lifts.
-func (r *partReader) above(rules []Revocation) (stamp int64) {
+// stamps returns the latest stamp of the rules, and that of their latest withdrawal. Each may be noPart.
+func (r *partReader) stamps(rules []Revocation) (latest, lifted int64) {
+	latest, lifted = noPart, noPart
 	for i := range rules {
 		if rule := &rules[i]; rule.withdrawable() && !rule.shadow() {
 			of := r.check.view.parents(rule)
-			stamp = max(stamp, r.latest(of[0], pathStamps)+1, r.latest(of[1], pathStamps)+1, r.lifted(&of, 0))
+			latest = max(latest, r.latest(of[0], pathStamps), r.latest(of[1], pathStamps))
+			lifted = max(lifted, r.lifted(&of, 0))
 		}
 	}
-	return stamp
+	return latest, lifted
 }
 
-// stamp returns the stamp for a revocation.
+// stamp returns the stamp for a revocation. No known withdrawal lifts it, nor does a withdrawal of the known stamps
+// on another node. A stamp from a clock that was far ahead is no reason to refuse a revocation, until it is withdrawn.
 func (r *partReader) stamp(rules []Revocation, wall int64) (int64, error) {
-	stamp := max(wall, r.above(rules))
-	if stamp > wall+MaxAheadAbsolute.Milliseconds() {
+	latest, lifted := r.stamps(rules)
+	limit := wall + MaxAheadAbsolute.Milliseconds()
+	if lifted > limit {
 		return 0, errStamp()
 	}
-	return stamp, nil
+	return max(wall, lifted, min(latest+1, limit)), nil
 }
 
 // appendStamp appends the parts of a rule that can be withdrawn.
@@ -143,9 +147,10 @@ func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 		return &FieldError{Field: "match", Kind: "not_allowed", Limit: "a signing key (header.kid), or a match with below"}
 	}
 	reader := t.reader(now)
-	stamp := reader.above(plan.Revocations)
-	if _, err := reader.stamp(plan.Revocations, wall); err != nil {
-		return err
+	latest, lifted := reader.stamps(plan.Revocations)
+	stamp := max(latest+1, lifted)
+	if stamp > wall+MaxAheadAbsolute.Milliseconds() {
+		return errStamp()
 	}
 	var parts, rules []Revocation
 	var thresholds []int64

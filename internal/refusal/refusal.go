@@ -62,6 +62,9 @@ func Of(err error) (r Refusal) {
 	if err == nil {
 		return Refusal{Code: OK}
 	}
+	if r, ok := passedIn(err); ok {
+		return r
+	}
 	for i := range table {
 		if errors.Is(err, table[i].err) {
 			r = table[i].Refusal

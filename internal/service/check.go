@@ -21,6 +21,8 @@ type Question struct {
 	IDs    *IDs
 	Text   Text
 	Token  string // may have quotes, blanks or a scheme around it
+	// Message has Claims as the caller has sent them, for [Checker.Sampled]. It may be nil.
+	Message any
 
 	Freshness Freshness
 	After     []string // the texts of Revokd-After
@@ -67,8 +69,12 @@ type Checker struct {
 	*prometheus.CounterVec
 	counters [NoToken]prometheus.Counter // for the statuses without a cause
 
+	// Sampled is told of each check that a node would learn from. It may be nil, and must be set before any check.
+	Sampled func(Sample)
+
 	replica  Replica
-	node     *node.Node // nil on a follower, which cannot judge IDs or explain
+	node     *node.Node // nil on a follower, which cannot explain
+	table    Table      // nil on a replica that cannot judge IDs
 	verifier *token.Verifier
 	log      hclog.Logger
 	loggedAt atomic.Int64 // when the log last said why tokens cannot be judged
@@ -79,6 +85,7 @@ func NewChecker(r Replica, v *token.Verifier, log hclog.Logger) *Checker {
 	c := &Checker{replica: r, verifier: v, log: log, CounterVec: prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "revokd_checks_total", Help: "Checks of all fronts, by verdict and the cause of unknown.",
 	}, []string{"verdict", "cause"})}
+	c.table, _ = r.(Table)
 	if on, ok := r.(*nodeReplica); ok {
 		c.node = on.Node
 	}
@@ -104,6 +111,7 @@ func (c *Checker) Check(ctx context.Context, q Question) (a Answer) {
 			ctx = ended
 		}
 		a.Verdict = c.replica.CheckAfter(ctx, a.claims, q.Freshness, q.After)
+		c.sample(&q, &a)
 	}
 	switch a.settle(); a.Status {
 	case NoToken:
@@ -170,7 +178,7 @@ func (a *Answer) settle() {
 
 // Await waits a moment for the writes in after, and reports whether the node has them.
 func (c *Checker) Await(ctx context.Context, after []string) bool {
-	return len(after) == 0 || c.node != nil && c.node.Holds(ctx, after)
+	return len(after) == 0 || c.table != nil && c.table.Holds(ctx, after)
 }
 
 // unlessHeld corrects a verdict if the node lacks a write in after; see [view.Lacking].

@@ -36,7 +36,7 @@ type Scratch struct {
 }
 
 func (c *Checker) checkIDs(ctx context.Context, q *Question, a *Answer) {
-	if c.node == nil {
+	if c.table == nil {
 		a.Verdict.Cause = revocation.CauseUnanswered
 		return
 	}
@@ -68,11 +68,10 @@ func (c *Checker) checkIDs(ctx context.Context, q *Question, a *Answer) {
 	unlessHeld(&a.Verdict, held, q.After)
 }
 
-// judge joins the verdicts of made-up tokens. It avoids Check, from which the node learns what real tokens look like.
+// judge joins the verdicts of made-up tokens.
 func (c *Checker) judge(tokens []revocation.Claims, p *revocation.Pending) (v revocation.Verdict) {
 	for i := range tokens {
-		c.node.Begin(&tokens[i], p)
-		next := c.node.End(p)
+		next := c.checkMadeUp(&tokens[i], p)
 		c.unlessNarrowed(&next, &tokens[i])
 		switch {
 		case next.Status == revocation.Revoked && !slices.Equal(next.Rule.Shape.Names, []string{"iss"}):
@@ -89,7 +88,7 @@ func (c *Checker) judge(tokens []revocation.Claims, p *revocation.Pending) (v re
 // unlessNarrowed makes the active verdict of a made-up token unknown if a writer with grants may have revoked the real
 // one. Such a revocation also names a claim that the question lacks, such as the tenant.
 func (c *Checker) unlessNarrowed(v *revocation.Verdict, madeUp *revocation.Claims) {
-	if v.Status == revocation.Active && c.node.Narrowed(madeUp) {
+	if v.Status == revocation.Active && c.table.Narrowed(madeUp) {
 		v.Status, v.Cause = revocation.Unknown, revocation.CauseText
 	}
 }
@@ -97,7 +96,7 @@ func (c *Checker) unlessNarrowed(v *revocation.Verdict, madeUp *revocation.Claim
 // judgeOnTime is judge without the revocations of the jti that have ended by now.
 func (c *Checker) judgeOnTime(tokens []revocation.Claims, now int64, p *revocation.Pending) revocation.Verdict {
 	for i := range tokens {
-		_, steps := c.node.Explain(&tokens[i])
+		_, steps := c.table.Explain(&tokens[i])
 		for _, s := range steps {
 			if s.Result == "revokes" && slices.Contains(s.Shape.Names, "jti") && int64(s.Found.ExpiresAt)*1000 > now {
 				return revocation.Verdict{Status: revocation.Revoked, Rule: *s.Found}
@@ -120,8 +119,8 @@ func isPlain(id string) bool {
 
 // tokensOfJTI is tokensOf for a plain jti. It reuses the tokens of the last question.
 func (c *Checker) tokensOfJTI(ids *IDs) (_ []revocation.Claims, err error) {
-	s, now := ids.Scratch, c.node.Now()
-	if policy := c.node.Policy(); s.policy != policy || s.caller != ids.Caller {
+	s, now := ids.Scratch, c.replica.Now()
+	if policy := c.replica.Policy(); s.policy != policy || s.caller != ids.Caller {
 		s.policy = nil
 		if s.tokens, err = c.tokensOf(&IDs{JTI: "any", Caller: ids.Caller}); err != nil {
 			return nil, err
@@ -162,7 +161,7 @@ func (c *Checker) tokensOf(ids *IDs) (tokens []revocation.Claims, err error) {
 	if err != nil {
 		return nil, err
 	}
-	policy, now := c.node.Policy(), c.node.Now()
+	policy, now := c.replica.Policy(), c.replica.Now()
 	issued := cmp.Or(ids.Issued, max(c.Clocks())) // a new token has the time of the wall clock, which may be ahead
 	for _, who.Issuer = range issuers {
 		forms := [][]revocation.Match{{{}}}
@@ -233,7 +232,7 @@ const maxIssuers = 16
 // issuersFor returns the issuers that a question can mean. A missing value stands for all tokens, if they belong
 // together and their issuers are not known.
 func (c *Checker) issuersFor(stated revocation.Value, caller *access.Caller) ([]revocation.Value, error) {
-	policy := c.node.Policy()
+	policy := c.replica.Policy()
 	if name, ok := stated.AsString(); ok {
 		name, _ = policy.KnownIssuer(name)
 		return []revocation.Value{revocation.String(name)}, nil

@@ -20,6 +20,30 @@ type Replica interface {
 	Policy() *revocation.Policy
 }
 
+// Table is what questions about [IDs] need of a replica. The methods are those of [node.Node].
+type Table interface {
+	Holds(ctx context.Context, after []string) bool
+	Explain(c *revocation.Claims) (revocation.Verdict, []revocation.Step)
+	Narrowed(c *revocation.Claims) bool
+}
+
+var _ Table = (*node.Node)(nil)
+
+// Follower is a Replica that is no node, and can judge [IDs] all the same.
+type Follower interface {
+	Replica
+	Table
+}
+
+// checkMadeUp judges a token that nobody has. It avoids the Check of a node, which learns what real tokens look like.
+func (c *Checker) checkMadeUp(t *revocation.Claims, p *revocation.Pending) revocation.Verdict {
+	if c.node == nil {
+		return c.replica.CheckAfter(ended, t, Freshness{}, nil)
+	}
+	c.node.Begin(t, p)
+	return c.node.End(p)
+}
+
 // Freshness says how old the view of a replica may be.
 type Freshness = node.CheckOptions
 

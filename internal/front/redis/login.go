@@ -58,10 +58,10 @@ func (c *conn) call(by *access.Caller) service.Call {
 // credentials it is as in Redis: the default user may have any password, and there is no other user.
 func (c *conn) login(user, token string) bool {
 	if c.server.cfg.Server.Guard.Credentials() == nil {
-		switch user {
-		case "default":
+		switch {
+		case user == "default", c.server.cfg.AnyPassword:
 			return true
-		case "":
+		case user == "":
 			c.fail(errNoPassword)
 		default:
 			c.fail(errWrongPass)

@@ -30,7 +30,7 @@ type Writer interface {
 	Refused(context.Context, service.Call, error)
 }
 
-// Config of a [Server]. Except for Settings and ValuesFile, everything is required.
+// Config of a [Server]. Except for Settings, ValuesFile and AnyPassword, everything is required.
 type Config struct {
 	Settings
 	Server     *server.Server // its rules for connections, TLS and credentials apply
@@ -41,6 +41,9 @@ type Config struct {
 	Secret     [32]byte         // encrypts ValuesFile
 	Now        func() time.Time // the clock of the system, for the deadlines of connections
 	Logger     hclog.Logger
+	// AnyPassword lets every login succeed if no credential is needed. A client can then keep the password that it
+	// had for a node.
+	AnyPassword bool
 }
 
 // Info is what INFO and similar commands tell about the node.

@@ -17,12 +17,13 @@ var imports = map[string]string{
 	"internal/pki":                 "internal/atomicfile internal/clock internal/textfile",
 	"internal/bearer":              "internal/textfile",
 	"internal/nodeurl":             "internal/bearer internal/textfile",
+	"internal/inside":              "proto/revokd/v1 revocation",
 	"internal/transport":           "",
 
 	"internal/audit": "internal/clock journal",
 
 	// In other programs
-	"client": "bloom cluster/replication internal/bearer internal/clock internal/faults internal/nodeurl internal/pki internal/transport internal/view internal/wire proto/revokd/v1 proto/revokd/v1/revokdv1connect revocation ttlstore",
+	"client": "bloom cluster/replication internal/bearer internal/clock internal/faults internal/inside internal/nodeurl internal/pki internal/transport internal/view internal/wire proto/revokd/v1 proto/revokd/v1/revokdv1connect revocation ttlstore",
 
 	"client/revokdgrpc": "client revocation",
 	"client/revokdhttp": "client revocation",

@@ -1,0 +1,119 @@
+package edge
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/front/gateway"
+	"github.com/revokd/revokd/internal/front/oauth"
+	"github.com/revokd/revokd/internal/front/provider"
+	"github.com/revokd/revokd/internal/front/redis"
+	"github.com/revokd/revokd/internal/front/relay"
+	"github.com/revokd/revokd/internal/front/rpc"
+	"github.com/revokd/revokd/internal/inside"
+	"github.com/revokd/revokd/internal/metrics"
+	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/token"
+)
+
+// SidecarConfig configures a [Sidecar]. The first group of fields is required.
+type SidecarConfig struct {
+	Replica  service.Follower
+	Nodes    func() inside.Nodes // returns nil until a node has answered
+	Ready    func() []string
+	Status   func() metrics.Replica
+	Verifier *token.Verifier
+
+	Gateway gateway.Settings
+	Redis   redis.Settings
+	Apps    func(local, remote netip.Addr) bool // see [access.Config]
+	Linger  time.Duration
+	Version string
+	Logger  hclog.Logger
+}
+
+// Sidecar answers in place of a lone node. Checks come from its replica, and the nodes do all else.
+type Sidecar struct {
+	*server.Server
+	Redis *redis.Server
+
+	relay *relay.Front
+}
+
+// NewSidecar returns a Sidecar. It starts no goroutine.
+func NewSidecar(cfg SidecarConfig) (*Sidecar, error) {
+	log, now := cmp.Or(cfg.Logger, hclog.NewNullLogger()), time.Now
+	began := now()
+	s, err := server.New(server.Config{
+		Guard: access.NewGuard(access.Config{Apps: cfg.Apps, Now: now}),
+		Ready: cfg.Ready, Linger: cfg.Linger, Logger: log.Named("api"),
+	})
+	if err != nil {
+		return nil, err
+	}
+	e := &Sidecar{Server: s, relay: relay.New(s, cfg.Nodes, now)}
+	c := service.NewChecker(cfg.Replica, cfg.Verifier, log.Named("gateway"))
+	c.Sampled = e.relay.Sample
+	e.Redis, err = redis.New(redis.Config{
+		Settings: cfg.Redis, Server: s, Checker: c, Writer: e.relay, AnyPassword: true, Now: now,
+		Logger: log.Named("redis"), Info: func() redis.Info {
+			return redis.Info{
+				Node: "sidecar", Version: cfg.Version, Ready: len(s.WaitingFor()) == 0,
+				Records: cfg.Status().Records, Uptime: int64(now().Sub(began) / time.Second),
+			}
+		},
+	})
+	if err != nil {
+		return nil, err
+	}
+	// This is the list of all fronts. They get no writer, so each route that writes must become one of the relay.
+	return e, Mount(s, cfg.Version, []server.Front{
+		e.relay,
+		e.checks(rpc.New(s, c, nil, nil)),
+		gateway.New(cfg.Gateway, c),
+		e.passWrites(oauth.New(s.Guard, c, nil), true),
+		e.passWrites(provider.New(c, nil, now, s.Logger), false),
+	}, c, e.Redis, metrics.Follower(cfg.Status))
+}
+
+type routes []server.Route
+
+func (r routes) Routes() []server.Route { return r }
+
+// checks returns the routes of the API that the relay does not have, and that write nothing.
+func (e *Sidecar) checks(f server.Front) routes {
+	passed := e.relay.Routes()
+	return slices.DeleteFunc(f.Routes(), func(r server.Route) bool {
+		return r.Audit != "" || slices.ContainsFunc(passed, func(p server.Route) bool { return p.Path == r.Path })
+	})
+}
+
+// passWrites returns the routes of a front, of which those that write are passed on; see [relay.Front.Pass].
+func (e *Sidecar) passWrites(f server.Front, credential bool) routes {
+	list := f.Routes()
+	for i, r := range list {
+		if r.Audit != "" {
+			list[i] = e.relay.Pass(r, credential)
+		}
+	}
+	return list
+}
+
+// Serve is [server.Server.Serve] with the work that the relay does in the background.
+func (e *Sidecar) Serve(ctx context.Context, ln net.Listener) error {
+	background, stop := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer stop()
+	running.Go(func() { e.relay.Run(background) })
+	return e.Server.Serve(ctx, ln)
+}

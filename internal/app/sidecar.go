@@ -1,0 +1,149 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/app/edge"
+	"github.com/revokd/revokd/internal/front/redis"
+	"github.com/revokd/revokd/internal/inside"
+	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/revocation"
+)
+
+// SidecarConfig configures [Sidecar]. Zero fields mean the defaults.
+type SidecarConfig struct {
+	GatewayConfig
+	Redis redis.Settings
+	Apps  AppNetworks
+}
+
+func (c *SidecarConfig) validate() error {
+	if c.Insecure {
+		return errors.New("--insecure: not allowed: anybody who reached a sidecar could write with its credential. " +
+			"Name the network of your applications with --app-network")
+	}
+	_, _, err := c.Apps.parse()
+	if err := errors.Join(c.GatewayConfig.validate(), c.Redis.Validate(), err); err != nil {
+		return err
+	}
+	if len(c.Apps) > 0 && c.APIAddr == DefaultAPIAddr { // which no network reaches
+		c.APIAddr = strings.TrimPrefix(DefaultAPIAddr, "127.0.0.1")
+	}
+	return nil
+}
+
+// listen opens the address in a flag.
+func (c *SidecarConfig) listen(ctx context.Context, flag, addr string) (net.Listener, error) {
+	ln, err := listen(ctx, flag, addr, false, len(c.Apps) > 0, net.DefaultResolver.LookupNetIP)
+	if errors.Is(err, errBeyond) {
+		err = fmt.Errorf("%s %s: %w: anybody who reached this address could write with the credential of the sidecar. "+
+			"Use a loopback address, or name the network of your applications with --app-network", flag, addr, errBeyond)
+	}
+	return ln, err
+}
+
+// Sidecar is [Gateway] with all that an application calls at a lone node. It answers checks from its replica, and
+// passes writes on under its own credential.
+func Sidecar(ctx context.Context, cfg SidecarConfig) error {
+	if err := cfg.validate(); err != nil {
+		return err
+	}
+	f, err := newFollower(cfg.GatewayConfig)
+	if err != nil {
+		return err
+	}
+	r := sidecarReplica{f}
+	e, err := edge.NewSidecar(edge.SidecarConfig{
+		Replica: r, Nodes: r.nodes, Ready: f.Ready, Status: f.status, Verifier: f.verifier,
+		Gateway: cfg.Gateway, Redis: cfg.Redis, Apps: cfg.Apps.contain(),
+		Linger: cfg.ShutdownDelay, Version: cfg.Version, Logger: cfg.Logger,
+	})
+	if err != nil {
+		return err
+	}
+	api, err := cfg.listen(ctx, apiFlag, cfg.APIAddr)
+	if err != nil {
+		return err
+	}
+	defer api.Close()
+	banner := fmt.Sprintf("revokd %s, a sidecar\n  API          http://%s\n", cfg.Version, api.Addr())
+	var clients net.Listener
+	if cfg.Redis.Addr != "" {
+		if clients, err = cfg.listen(ctx, redisFlag, cfg.Redis.Addr); err != nil {
+			return err
+		}
+		banner += fmt.Sprintf("  Redis        %s\n", clients.Addr())
+	}
+	fmt.Fprint(cfg.Stdout, banner)
+	if len(cfg.Apps) > 0 {
+		cfg.Logger.Info("applications on these networks may check and revoke without TLS", "networks", cfg.Apps)
+	}
+	return f.run(ctx, e.Server, func(ctx context.Context) error {
+		g, ctx := errgroup.WithContext(ctx)
+		g.Go(func() error { return e.Serve(ctx, api) })
+		if clients != nil {
+			g.Go(func() error { return e.Redis.Serve(ctx, clients) })
+		}
+		return g.Wait()
+	})
+}
+
+// sidecarReplica is a [service.Follower]. It judges as a node does, also by the freshness that a caller asks for.
+type sidecarReplica struct{ *follower }
+
+// client returns nil until a node has answered.
+func (r sidecarReplica) client() inside.Client {
+	if replica := r.replica.Load(); replica != nil {
+		return client.Inside(replica)
+	}
+	return nil
+}
+
+func (r sidecarReplica) nodes() inside.Nodes { return r.client() }
+
+var notReady = revocation.Verdict{Cause: revocation.CauseNotReady}
+
+func (r sidecarReplica) CheckAfter(
+	ctx context.Context, c *revocation.Claims, f service.Freshness, after []string,
+) revocation.Verdict {
+	in := r.client()
+	if in == nil {
+		return notReady
+	}
+	return in.CheckAfter(ctx, c, inside.Freshness{
+		All: f.Freshness == node.FreshnessAll, Any: f.Freshness == node.FreshnessAny, MaxStaleness: f.MaxStaleness,
+	}, after)
+}
+
+func (r sidecarReplica) Holds(ctx context.Context, after []string) bool {
+	in := r.client()
+	return in != nil && in.Holds(ctx, after)
+}
+
+func (r sidecarReplica) Explain(c *revocation.Claims) (revocation.Verdict, []revocation.Step) {
+	if in := r.client(); in != nil {
+		return in.Explain(c)
+	}
+	return notReady, nil
+}
+
+func (r sidecarReplica) Narrowed(c *revocation.Claims) bool {
+	in := r.client()
+	return in == nil || in.Narrowed(c)
+}
+
+// Policy returns that of the nodes, by which they have written the records.
+func (r sidecarReplica) Policy() *revocation.Policy {
+	if in := r.client(); in != nil {
+		return in.Policy()
+	}
+	return r.follower.Policy()
+}

@@ -1,0 +1,90 @@
+package relay
+
+import (
+	"context"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/connectapi"
+	"github.com/revokd/revokd/internal/inside"
+	"github.com/revokd/revokd/internal/server"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+)
+
+// Routes implements [server.Front]. It has the methods of the API that are passed on.
+func (f *Front) Routes() []server.Route {
+	read, write := inside.Nodes.Read, inside.Nodes.Write
+	batch := unary[pb.RevokeBatchRequest, pb.RevokeBatchResponse](f, rpc.RevocationServiceRevokeBatchProcedure, write)
+	batch.MaxBody = f.server.Limits.Batch
+	return []server.Route{
+		batch,
+		unary[pb.RevokeRequest, pb.RevokeResponse](f, rpc.RevocationServiceRevokeProcedure, write),
+		unary[pb.BlockRequest, pb.RevokeResponse](f, rpc.RevocationServiceBlockProcedure, write),
+		unary[pb.UnblockRequest, pb.RevokeResponse](f, rpc.RevocationServiceUnblockProcedure, writeIfAwake),
+		unary[pb.RehearseRequest, pb.RehearseResponse](f, rpc.RevocationServiceRehearseProcedure, read),
+		unary[pb.CheckRequest, pb.ExplainResponse](f, rpc.RevocationServiceExplainProcedure, read),
+		unary[pb.StatusRequest, pb.StatusResponse](f, rpc.RevocationServiceStatusProcedure, read),
+		connectapi.Stream(f.server, rpc.RevocationServiceRevokeStreamProcedure, access.Writers, f.revokeStream),
+	}
+}
+
+// requestHeaders are those of the caller that the node gets. Authorization is not among them.
+var requestHeaders = []string{server.HeaderAfter, "Traceparent"}
+
+// unary returns the route of a method that is passed on. The role of the sidecar's credential decides at the node.
+func unary[Q, A any](f *Front, procedure string, how way) server.Route {
+	pass := func(ctx context.Context, r *connect.Request[Q]) (*connect.Response[A], error) {
+		o := f.ask(ctx, how, func(ctx context.Context, n inside.Node, _ func()) (any, error) {
+			on := connect.NewRequest(r.Msg)
+			copyHeaders(on.Header(), r.Header(), requestHeaders)
+			return connect.NewClient[Q, A](n.HTTP, n.URL+procedure, connect.WithReadMaxBytes(maxAnswer)).CallUnary(ctx, on)
+		})
+		if o.Err != nil {
+			return nil, f.settle(ctx, &o, nil)
+		}
+		theirs := o.Value.(*connect.Response[A])
+		if m, ok := theirs.Any().(interface{ GetReceipt() *pb.Receipt }); ok {
+			if err := f.settle(ctx, &o, m.GetReceipt()); err != nil {
+				return nil, err
+			}
+		}
+		delay(theirs.Any(), o.Later)
+		ours := connect.NewResponse(theirs.Msg)
+		copyHeaders(ours.Header(), theirs.Header(), answerHeaders)
+		return ours, nil
+	}
+	handler := connect.NewUnaryHandler(procedure, pass, connectapi.Options(f.server)...)
+	return server.Route{Path: procedure, Roles: access.Writers, MaxBody: f.server.Limits.Message, Handler: handler.ServeHTTP}
+}
+
+// delay moves usable_after in an answer, because a second node may have carried out the write with a later cutoff.
+func delay(answer any, by time.Duration) {
+	switch m := answer.(type) {
+	case *pb.RevokeResponse:
+		if at := m.GetUsableAfter(); at != nil {
+			m.UsableAfter = timestamppb.New(at.AsTime().Add(by))
+		}
+	case *pb.RevokeBatchResponse:
+		for _, r := range m.GetResults() {
+			delay(r.GetResponse(), by)
+		}
+	}
+}
+
+// writeIfAwake is for an unblock. A frozen node would carry it out when it wakes, and might lift a later block.
+func writeIfAwake(nodes inside.Nodes, ctx context.Context, call inside.Call) inside.Outcome {
+	return nodes.Write(ctx, func(ctx context.Context, n inside.Node, alive func()) (any, error) {
+		if _, err := status(ctx, n); err != nil {
+			return nil, err
+		}
+		return call(ctx, n, alive)
+	})
+}
+
+func status(ctx context.Context, n inside.Node) (*connect.Response[pb.StatusResponse], error) {
+	return api(n).Status(ctx, connect.NewRequest(&pb.StatusRequest{}))
+}

@@ -1,0 +1,87 @@
+package relay
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/revokd/revokd/internal/service"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// A node learns from checks what tokens look like. That is how it warns of a revocation that matches no token, and
+// refuses one that would lock a user out. Behind sidecars it would see no check, so each sidecar repeats a few.
+const (
+	samplesAtOnce = 32
+	sampleEvery   = time.Second
+	sampleTimeout = 2 * time.Second
+)
+
+type samples struct {
+	due     *atomic.Int32 // how many checks may be repeated now
+	waiting chan *pb.CheckRequest
+}
+
+func newSamples() samples {
+	s := samples{new(atomic.Int32), make(chan *pb.CheckRequest, samplesAtOnce)}
+	s.due.Store(samplesAtOnce)
+	return s
+}
+
+// Sample takes a check of a genuine token for the nodes, if one is due. The nodes get the claims without the signature.
+func (f *Front) Sample(s service.Sample) {
+	if due := f.samples.due; due.Load() <= 0 || due.Add(-1) < 0 {
+		return
+	}
+	m, ok := s.Message.(*pb.CheckRequest)
+	if ok {
+		m = proto.CloneOf(m)
+	} else {
+		payload, kid := s.Token()
+		m = &pb.CheckRequest{Subject: &pb.CheckRequest_Payload{Payload: payload}, KeyId: &kid}
+	}
+	select {
+	case f.samples.waiting <- m:
+	default:
+	}
+}
+
+// Run sends the samples to every node until ctx ends, because any node may get the next write.
+func (f *Front) Run(ctx context.Context) {
+	tick := time.NewTicker(sampleEvery)
+	defer tick.Stop()
+	for s := &f.samples; ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			s.due.Store(min(max(s.due.Load(), 0)+1, samplesAtOnce))
+		case first := <-s.waiting:
+			items := []*pb.CheckRequest{first}
+			for range len(s.waiting) {
+				items = append(items, <-s.waiting)
+			}
+			f.repeat(ctx, items)
+		}
+	}
+}
+
+func (f *Front) repeat(ctx context.Context, items []*pb.CheckRequest) {
+	nodes := f.nodes()
+	if nodes == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
+	defer cancel()
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	for _, n := range nodes.All(ctx) {
+		calls.Go(func() { // a node that misses these gets later ones
+			_, _ = api(n).CheckBatch(ctx, connect.NewRequest(&pb.CheckBatchRequest{Items: items}))
+		})
+	}
+}

@@ -1,0 +1,121 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/internal/connectapi"
+	"github.com/revokd/revokd/internal/inside"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/server"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+type (
+	fromCaller = connect.BidiStream[pb.RevokeStreamRequest, pb.RevokeStreamResponse]
+	toNode     = connect.BidiStreamForClient[pb.RevokeStreamRequest, pb.RevokeStreamResponse]
+)
+
+var errNotReady = connect.NewError(connect.CodeUnavailable, errors.New("the node is not ready"))
+
+// revokeStream joins a stream with one to a node that is ready. If that node goes away, the stream ends, and the caller
+// resumes at acknowledged.
+func (f *Front) revokeStream(ctx context.Context, caller *fromCaller) error {
+	if !f.streams.Take() {
+		return refusal.ErrStreams
+	}
+	defer f.streams.Free()
+	o := f.ask(ctx, inside.Nodes.Read, func(ctx context.Context, n inside.Node, _ func()) (any, error) {
+		st, err := status(ctx, n)
+		if err == nil && !st.Msg.GetReady() {
+			err = errNotReady
+		}
+		return nil, err
+	})
+	if o.Err != nil {
+		return o.Err
+	}
+	r := server.RequestOf(ctx)
+	_ = r.Control.SetWriteDeadline(time.Time{}) // the deadline of the server is for a whole call
+	both, end := context.WithCancelCause(ctx)
+	node := api(o.Node).RevokeStream(both)
+	copyHeaders(node.RequestHeader(), r.Header, requestHeaders)
+	_ = node.Send(nil) // opens the stream; Receive has the error
+	sent := make(chan struct{})
+	go func() {
+		defer close(sent)
+		if err := f.send(both, r, caller, node); err != nil {
+			end(err)
+		}
+	}()
+	stopped := make(chan struct{})
+	go func() {
+		defer close(stopped)
+		select {
+		case <-f.server.Stopping():
+			end(refusal.ErrStopping)
+		case <-both.Done():
+		}
+	}()
+	defer func() {
+		end(nil)
+		_ = r.Control.SetReadDeadline(time.Unix(1, 0)) // interrupts the reader, which must not outlive the handler
+		<-sent
+		<-stopped
+		_ = node.CloseResponse()
+		_ = r.Control.SetWriteDeadline(f.now().Add(f.server.Limits.Read)) // for the end of the stream
+	}()
+	for first := true; ; first = false {
+		m, err := node.Receive()
+		switch {
+		case finished(err):
+			copyHeaders(caller.ResponseTrailer(), node.ResponseTrailer(), answerHeaders)
+			return nil
+		case both.Err() != nil:
+			return context.Cause(both)
+		case err != nil:
+			return forCaller(err)
+		case first:
+			copyHeaders(caller.ResponseHeader(), node.ResponseHeader(), answerHeaders)
+		}
+		if err := f.settle(ctx, &o, m.GetReceipt()); err != nil {
+			return err
+		}
+		_ = r.Control.SetWriteDeadline(f.now().Add(f.server.Limits.Read))
+		if err := caller.Send(m); err != nil {
+			return err
+		}
+		_ = r.Control.SetWriteDeadline(time.Time{})
+	}
+}
+
+// send passes the caller's messages on. The node ends a stream that is idle.
+func (f *Front) send(ctx context.Context, r *server.Request, caller *fromCaller, node *toNode) error {
+	for {
+		_ = r.Control.SetReadDeadline(time.Time{})
+		if ctx.Err() != nil { // the handler may have set a deadline before the line above
+			return nil
+		}
+		m, err := caller.Receive()
+		switch {
+		case errors.Is(err, io.EOF):
+			return node.CloseRequest()
+		case connect.CodeOf(err) == connect.CodeResourceExhausted && !errors.Is(err, refusal.ErrOverload):
+			return refusal.ErrTooLarge // from Connect, which knows the length of one message
+		case err == nil:
+			err = connectapi.Decoded(m)
+		}
+		if err != nil {
+			return err
+		}
+		failed := node.Send(m)
+		r.Body.Release(r.Body.Take())
+		if failed != nil {
+			return nil // Receive has the reason
+		}
+	}
+}

@@ -1,0 +1,41 @@
+package refusal
+
+import "errors"
+
+// The errors that only a sidecar has.
+var (
+	ErrNoNode = Passed(Refusal{
+		Code: Unavailable, Kind: "no_node", RetryAfter: 1,
+		Message: "no node has answered this sidecar; whether a write was carried out is open",
+	})
+	ErrSidecarRefused = Passed(Refusal{
+		Code: Unavailable, Kind: "no_node", RetryAfter: 1,
+		Message: "the nodes do not accept the credential of this sidecar",
+	})
+	ErrNotHere = Passed(Refusal{
+		Code: Unavailable, Kind: "no_node", RetryAfter: 1,
+		Message: "the write was carried out, but the checks of this sidecar do not see it yet",
+	})
+)
+
+// Passed returns an error for a refusal that another process has made.
+func Passed(r Refusal) error {
+	for i := range table {
+		if row := &table[i]; row.Code == r.Code && row.Kind == r.Kind && row.Message == r.Message {
+			r.Cause, r.RetryAfter = row.err, max(r.RetryAfter, row.RetryAfter) // the item of a batch has no advice
+			break
+		}
+	}
+	return &passed{r}
+}
+
+type passed struct{ Refusal }
+
+func (p *passed) Error() string { return p.Message }
+
+func passedIn(err error) (Refusal, bool) {
+	if p, ok := errors.AsType[*passed](err); ok {
+		return p.Refusal, true
+	}
+	return Refusal{}, false
+}

@@ -71,6 +71,9 @@ var imports = map[string]string{
 	"internal/testkit/history/totals": "internal/testkit/history",
 	"internal/testkit/mutants":        "internal/faults",
 	"internal/testkit/oracle":         "", // it must not share the ideas of the code
+
+	// Tests of the libraries in other languages
+	"libraries/conformance": "internal/testkit/e2e internal/testkit/oracle",
 }
 
 // wordless packages are mechanism: they could be used elsewhere, and the word token does not occur in them.
@@ -88,6 +91,7 @@ var clockReaders = map[string]string{
 	"internal/front/admin":                "the periods of the load",
 	"journal":                             "how long an fsync took, and when to try a full disk again; no record depends on it",
 	"cluster/replication/internal/simrun": "how long a simulation takes",
+	"libraries/conformance":               "deadlines, measurements, and the times of tokens for real nodes",
 	"cmd/revokd":                          "turns the durations that a user types into instants, and shows progress",
 }
 

@@ -148,7 +148,7 @@ Exit codes: 0 done, or the token is active; 1 error; 2 wrong usage; 3 the token 
 	root.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)
 	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), ".FlagUsages ", ".FlagUsagesWrapped 110 "))
 	root.AddCommand(
-		c.agentCommand(), c.gatewayCommand(),
+		c.agentCommand(), c.gatewayCommand(), c.sidecarCommand(),
 		c.revokeCommand(), c.blockCommand(), c.unblockCommand(), c.withdrawCommand(), c.importCommand(),
 		c.checkCommand(), c.explainCommand(),
 		c.statusCommand(), c.healthCommand(), c.benchCommand(), c.validateCommand(), c.configCommand(),

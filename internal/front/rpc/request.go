@@ -26,7 +26,7 @@ func question(r *server.Request, m *pb.CheckRequest) (q service.Question, err er
 	default:
 		err = refusal.Bad("token", "missing", "", "a token, claims or a payload")
 	}
-	if err == nil && m.KeyId != nil {
+	if q.Message = m; err == nil && m.KeyId != nil {
 		q.Claims.SetHeaderKID(m.GetKeyId())
 	}
 	return q, err

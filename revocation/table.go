@@ -33,6 +33,8 @@ type Table struct {
 	store *ttlstore.Store
 	view  atomic.Pointer[view]
 
+	changes atomic.Pointer[Changes] // nil until somebody asks for them
+
 	// mu is held exclusively to replace view, and shared to raise a horizon. Sweep must not forget a shape whose horizon a writer has just
 	// raised.
 	mu        sync.RWMutex
@@ -126,6 +128,7 @@ func (t *Table) SetRing(next Ring, now int64) error {
 	v := old.next(next, shapes)
 	v.retired = [2]bool{}
 	t.view.Store(v)
+	t.voidAll("sync-old-keys")
 	return nil
 }
 
@@ -146,6 +149,7 @@ func (t *Table) SetPolicy(p *Policy) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.view.Store(t.view.Load().under(p))
+	t.voidAll("sync-old-policy")
 }
 
 func (t *Table) deadline(until uint32) uint32 {
@@ -382,6 +386,7 @@ func (t *Table) activate(r Record, deadline uint32) (*shape, error) {
 	made.classes = append(slices.Clone(s.classes), added)
 	next := old.with(&made)
 	t.view.Store(next)
+	t.voidAll("sync-old-shapes")
 	return next.byID[r.Shape], nil
 }
 
@@ -477,6 +482,9 @@ func (t *Table) Merge(r Record, dot uint64, now int64, limited bool) (Delta, err
 	}
 	if err != nil {
 		return Delta{}, err
+	}
+	if c := t.changes.Load(); c != nil {
+		c.merged(&r, s, d.Changed)
 	}
 	return d, nil
 }

@@ -1,0 +1,230 @@
+package revocation
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+)
+
+// library remembers verdicts by the rules of docs/api/sync.md.
+type library struct {
+	table    *Table
+	run      string
+	position uint64
+	changed  map[Slot]uint64
+	verdicts map[*Claims]remembered
+}
+
+type remembered struct {
+	status   Status
+	position uint64
+	end      int64
+	slots    []Slot
+}
+
+func newLibrary(table *Table) *library {
+	return &library{table: table, changed: map[Slot]uint64{}, verdicts: map[*Claims]remembered{}}
+}
+
+func (l *library) follow() {
+	var changed []Slot
+	l.position, changed = l.table.Changes().Since(l.run, l.position)
+	l.run = l.table.Changes().Run()
+	for _, s := range changed {
+		l.changed[s] = l.position
+	}
+}
+
+// check returns a verdict, and whether it comes from memory.
+func (l *library) check(c *Claims, now int64) (status Status, hit bool) {
+	l.follow()
+	v := l.verdicts[c]
+	if now < v.end && !slices.ContainsFunc(v.slots, func(s Slot) bool { return l.changed[s] > v.position }) {
+		return v.status, true
+	}
+	status = l.table.Check(c, now).Status
+	lease := l.table.Lease(c, status, now, now)
+	l.verdicts[c] = remembered{status, l.position, now + ms(lease.For), append(lease.Slots, Everything)}
+	return status, false
+}
+
+// leaseWorld is a table with random tokens and writes. Few values and short lives make them meet often.
+type leaseWorld struct {
+	*testing.T
+	*rand.Rand
+	table  *Table
+	now    int64
+	tokens []*Claims
+	late   []shaped // records that are still on their way
+	kinds  []int    // of the writes in this world; few kinds revoke few tokens
+}
+
+func (w *leaseWorld) of(list ...string) string { return list[w.IntN(len(list))] }
+func (w *leaseWorld) id(prefix string) string  { return fmt.Sprint(prefix, w.IntN(3)) }
+
+func (w *leaseWorld) policy() Policy {
+	return Policy{Default: Settings{
+		MaxTokenLifetime: time.Duration(4+8*w.IntN(2)) * time.Minute, MaxSessionLifetime: 12 * time.Minute,
+		AgesOut: w.IntN(2) == 0,
+	}}
+}
+
+func (w *leaseWorld) newToken() *Claims {
+	iat := w.now - w.Int64N(90)*second
+	payload := map[string]any{
+		"iss": "i", "sub": w.id("u"), "sid": w.id("s"), "jti": w.id(w.id("j")), "ver": w.IntN(3), "org": w.id("o"),
+		"groups": []string{w.id("g"), w.id("g")}, "exp": (iat + (3+w.Int64N(8))*minute) / 1000,
+	}
+	switch w.IntN(12) {
+	case 0, 1:
+		payload["exp"] = nil
+	case 2, 3:
+		payload["act"] = map[string]any{"sub": w.id("u"), "act": map[string]any{"client_id": w.id("u")}}
+	case 4:
+		payload["org"] = 1.5
+	case 5:
+		var groups []string
+		for i := range 2 * MaxSlots {
+			groups = append(groups, fmt.Sprint("other", i))
+		}
+		payload["groups"] = append(groups, w.id("g"))
+	}
+	c := token(w, iat, payload)
+	c.SetHeaderKID(w.id("k"))
+	return c
+}
+
+const writeKinds = 7
+
+func (w *leaseWorld) request() (r Request) {
+	named := func(text string) Match { return match(w, "iss=i,"+text) }
+	switch w.kinds[w.IntN(len(w.kinds))] {
+	case 0:
+		r.Match = named(w.of("jti="+w.id(w.id("j")), "sid="+w.id("s")))
+	case 1:
+		r.Match = named(w.of("groups="+w.id("g"), "org="+w.id("o"), "org="+w.id("o")+",sub="+w.id("u")))
+	case 2:
+		r.Match, r.IssuedBefore = named("sub="+w.id("u")), w.now-w.Int64N(60)*second
+		for range w.IntN(3) {
+			r.Keep = append(r.Keep, match(w, w.of("sid="+w.id("s"), "jti="+w.id(w.id("j")))))
+		}
+	case 3:
+		r.Action, r.Match = Block+Action(w.IntN(2)), named(w.of("sub="+w.id("u"), "org="+w.id("o")))
+		if r.Action == Block {
+			r.ExpiresAt = w.now + (5+w.Int64N(200))*second
+		}
+	case 4:
+		r.Action, r.Match = Withdraw*Action(w.IntN(2)), named(HeaderKID+"="+w.id("k"))
+	case 5:
+		r.Action, r.Match = Withdraw*Action(w.IntN(2)), named("sub="+w.id("u"))
+		r.Below = &Below{"ver", 1 + w.Int64N(2)}
+	case 6:
+		r.Match = named("sub=" + w.id("u"))
+	}
+	return r
+}
+
+// write plans a request. Its records arrive one by one, and in any order.
+func (w *leaseWorld) write() {
+	plan, err := w.table.Spell(w.request(), w.now, w.now)
+	if err != nil || plan.AlreadyExpired { // such as a withdrawal of nothing
+		return
+	}
+	var records []Record
+	for _, rev := range plan.Revocations {
+		records = append(records, w.table.Record(rev))
+	}
+	if _, err := w.table.StampPlan(plan, records, 0, w.now, w.now); err != nil {
+		w.Fatal(err)
+	}
+	for i, r := range records {
+		w.late = append(w.late, shaped{r, plan.Revocations[i].Shape})
+	}
+}
+
+func (w *leaseWorld) arrive() {
+	i := w.IntN(len(w.late))
+	r := w.late[i]
+	w.late = slices.Delete(w.late, i, i+1)
+	if _, err := w.table.Define(r.of, r.RetainUntil(), w.now, Unbound); err != nil {
+		w.Fatal(err)
+	}
+	if _, err := w.table.Merge(r.Record, 1, w.now, false); err != nil {
+		w.Fatal(err)
+	}
+}
+
+// rotate adds a second key, and from then on makes the other one primary.
+func (w *leaseWorld) rotate() {
+	ring := w.table.Ring()
+	next, err := ring.Add(Key{7})
+	if err != nil {
+		next, err = ring.Use(ring.keys[1-ring.primary&1].key.ID())
+	}
+	if err == nil {
+		err = w.table.SetRing(next, w.now)
+	}
+	if err != nil {
+		w.Fatal(err)
+	}
+}
+
+func (w *leaseWorld) step() {
+	switch n := w.IntN(200); {
+	case len(w.late) > 0 && n < 180:
+		w.arrive()
+	case n%20 < 7:
+		w.write()
+	case n%20 < 13:
+		w.tokens[w.IntN(len(w.tokens))] = w.newToken()
+	case n%20 < 19:
+		w.now += w.Int64N(50 * second)
+	case n < 80:
+		w.table.SetPolicy(policy(w, w.policy()))
+	case n < 140:
+		w.rotate()
+	default:
+		w.now += w.Int64N(30 * minute)
+		w.table.Sweep(w.now)
+		for i := range w.tokens {
+			w.tokens[i] = w.newToken()
+		}
+	}
+}
+
+// After every single record, and at every time, a remembered verdict is the one that the table would give.
+func TestLeaseModel(t *testing.T) {
+	hits, turned := map[Status]int{}, map[[2]Status]int{}
+	for seed := range uint64(60) {
+		w := &leaseWorld{T: t, Rand: rand.New(rand.NewPCG(seed, 0)), now: t0}
+		w.table, w.kinds = newTable(t, w.policy()), w.Perm(writeKinds)[:1+w.IntN(3)]
+		for range 10 {
+			w.tokens = append(w.tokens, w.newToken())
+		}
+		l := newLibrary(w.table)
+		for step := range 500 {
+			w.step()
+			maps.DeleteFunc(l.verdicts, func(c *Claims, _ remembered) bool { return !slices.Contains(w.tokens, c) })
+			for i, c := range w.tokens {
+				before, known := l.verdicts[c]
+				got, hit := l.check(c, w.now)
+				if want := w.table.Check(c, w.now); got != want.Status {
+					t.Fatalf("seed %d, step %d, token %d: %s is remembered, and the table says %+v", seed, step, i, got, want)
+				}
+				if hit {
+					hits[got]++
+				} else if known && w.now < before.end && before.status != got {
+					turned[[2]Status{before.status, got}]++
+				}
+			}
+		}
+	}
+	t.Logf("answers from memory: %v; verdicts that a change has turned: %v", hits, turned)
+	if hits[Active] < 20_000 || hits[Revoked] < 10_000 || hits[Unknown] > 0 ||
+		turned[[2]Status{Active, Revoked}] < 200 || turned[[2]Status{Revoked, Active}] < 100 {
+		t.Error("the worlds have not tried enough")
+	}
+}

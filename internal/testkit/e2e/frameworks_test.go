@@ -113,6 +113,7 @@ func TestFrameworks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	onRedisCommands(t)
 	for _, f := range frameworks(standIns) {
 		t.Run(f.name, func(t *testing.T) {
 			t.Parallel()

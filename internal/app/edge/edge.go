@@ -28,6 +28,7 @@ import (
 	"github.com/revokd/revokd/internal/front/admin"
 	"github.com/revokd/revokd/internal/front/console"
 	"github.com/revokd/revokd/internal/front/gateway"
+	"github.com/revokd/revokd/internal/front/library"
 	"github.com/revokd/revokd/internal/front/oauth"
 	"github.com/revokd/revokd/internal/front/peer"
 	"github.com/revokd/revokd/internal/front/provider"
@@ -176,6 +177,7 @@ func (e *Edge) addFronts(cfg *Config) error {
 		proxies,
 		providers,
 		oauth.New(s.Guard, c, w),
+		library.New(s, c),
 		pages,
 	}, c, e.Redis, metrics.Node(n), metrics.Audit(cfg.Audit),
 		metrics.Access(s.Guard, cfg.Insecure, cfg.CertificateEnds))

@@ -72,6 +72,7 @@ var matrix = map[string]string{
 	"GET /filter":                follows,
 	"POST /backup":               adminOnly,
 	"POST /oauth2/introspect":    asks,
+	"POST /v1/sync":              asks,
 	"GET /console/style.css":     anyone,
 	"GET /console/":              asks,
 

@@ -88,6 +88,7 @@ var clockReaders = map[string]string{
 	"internal/front/rpc":                  "deadlines of streams",
 	"internal/front/peer":                 "the same",
 	"internal/front/gateway":              "durations in metrics",
+	"internal/front/library":              "how long followers wait and pause",
 	"internal/front/admin":                "the periods of the load",
 	"journal":                             "how long an fsync took, and when to try a full disk again; no record depends on it",
 	"cluster/replication/internal/simrun": "how long a simulation takes",

@@ -1,0 +1,131 @@
+// Package library answers POST /v1/sync, the call of the libraries for other languages. A library asks once about each
+// token and remembers the verdict. Every answer says which verdicts have become void. docs/api/sync.md has the
+// protocol.
+//
+// The front holds nothing for a caller between two calls.
+package library
+
+import (
+	"context"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/revocation"
+)
+
+// Path is that of the call.
+const Path = "/v1/sync"
+
+// Limits of the call.
+const (
+	MaxTokens  = 100
+	MaxWait    = 10 * time.Second
+	MaxWaiting = 4096 // calls at the same time; further ones are answered at once, with a pause
+)
+
+// Front answers the libraries. It is also the collector of its metrics.
+type Front struct {
+	metrics
+	server  *server.Server
+	checker *service.Checker
+	waiting server.Slots
+	pace    pace
+}
+
+// New returns a Front.
+func New(s *server.Server, c *service.Checker) *Front {
+	f := &Front{server: s, checker: c, waiting: make(server.Slots, MaxWaiting)}
+	f.metrics.init(func() int { return len(f.waiting) })
+	return f
+}
+
+// Routes implements [server.Front].
+func (f *Front) Routes() []server.Route {
+	return []server.Route{{
+		Path: Path, Method: http.MethodPost, Roles: access.Readers, MaxBody: f.server.Limits.Message, Handler: f.sync,
+	}}
+}
+
+func (f *Front) sync(w http.ResponseWriter, r *http.Request) {
+	ctx := r.Context()
+	req := server.RequestOf(ctx)
+	q, err := read(&req.Body, r.ContentLength)
+	if err != nil {
+		refuse(w, req, err)
+		return
+	}
+	q.after = append(q.after, r.Header[server.HeaderAfter]...)
+	var pause time.Duration
+	if q.wait > 0 && len(q.tokens) == 0 && len(q.after) == 0 {
+		pause = f.wait(ctx, q)
+	}
+	req.Decoded() // the wait is not the node's time
+	s := f.checker.Sync(ctx, q.from, q.after, q.tokens)
+	f.count(q, &s)
+	answer := f.encode(&s, pause)
+	req.Done(nil)
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Content-Length", strconv.Itoa(len(answer)))
+	_, _ = w.Write(answer) // the caller has gone
+}
+
+// wait waits for a change, and returns the pause that the caller is to make before it waits again.
+func (f *Front) wait(ctx context.Context, q *question) time.Duration {
+	next := f.checker.NextChange(q.from)
+	if next == nil {
+		return f.pace.pause(time.Now())
+	}
+	if !f.waiting.Take() {
+		f.crowded.Inc()
+		return longestPause
+	}
+	defer f.waiting.Free()
+	over := time.NewTimer(q.wait)
+	defer over.Stop()
+	select {
+	case <-next:
+		return f.pace.pause(time.Now())
+	case <-f.server.Stopping(): // the server goes on for a while, and every call would return at once
+		return stoppingPause
+	case <-over.C:
+	case <-ctx.Done():
+	}
+	return 0
+}
+
+func (f *Front) count(q *question, s *service.Synced) {
+	if len(s.Changed) > 0 && s.Changed[0] == revocation.Everything && q.from.Run != "" {
+		if q.from.Run == s.Run {
+			f.voided.Inc()
+		} else {
+			f.otherRun.Inc()
+		}
+	}
+	for i := range s.Answers {
+		if s.Answers[i].Lease.For > 0 {
+			f.leased.Inc()
+		} else {
+			f.unleased.Inc()
+		}
+	}
+}
+
+// refuse answers with the status and the members that the API has for an error in JSON.
+func refuse(w http.ResponseWriter, req *server.Request, err error) {
+	coded, status := req.Done(err), http.StatusBadRequest
+	switch refusal.Code(coded.Code().String()) {
+	case refusal.ResourceExhausted:
+		status = http.StatusTooManyRequests
+	case refusal.DeadlineExceeded:
+		status = http.StatusGatewayTimeout
+	}
+	if retry := coded.Meta().Get("Retry-After"); retry != "" {
+		w.Header().Set("Retry-After", retry)
+	}
+	server.JSON(w, status, map[string]string{"code": coded.Code().String(), "message": coded.Message()})
+}

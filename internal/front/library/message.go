@@ -1,0 +1,129 @@
+package library
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"strconv"
+	"time"
+	"unicode/utf8"
+
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/revocation"
+)
+
+// causeMalformed is the cause of Unknown for a token that the node cannot read. The caller has verified the token, so
+// a new login would not help.
+const causeMalformed = "malformed"
+
+type question struct {
+	from   service.Cursor
+	wait   time.Duration
+	after  []string
+	tokens []service.Vouched
+}
+
+// The errors quote nothing of a request, which may have a token in any place.
+var (
+	errBody = refusal.Bad("body", "malformed", "",
+		"a JSON object in UTF-8, with no other members than run, position, wait_ms, after and tokens")
+	errWait   = refusal.Bad("wait_ms", "out_of_range", "integer", fmt.Sprintf("0 to %d", MaxWait.Milliseconds()))
+	errTokens = refusal.Bad("tokens", "too_large", "array", fmt.Sprintf("at most %d", MaxTokens))
+	errToken  = refusal.Bad("tokens", "malformed", "object", "either signed, or payload with an optional key_id")
+)
+
+// read reads a request. size is its length, or -1.
+func read(body io.Reader, size int64) (*question, error) {
+	text := bytes.NewBuffer(make([]byte, 0, min(max(size, 0), 16<<10)+bytes.MinRead))
+	if _, err := text.ReadFrom(body); err != nil {
+		return nil, err
+	}
+	var m *struct {
+		Run      string   `json:"run"`
+		Position uint64   `json:"position"`
+		Wait     int64    `json:"wait_ms"`
+		After    []string `json:"after"`
+		Tokens   []struct {
+			Signed  string  `json:"signed"`
+			Payload string  `json:"payload"`
+			KeyID   *string `json:"key_id"`
+		} `json:"tokens"`
+	}
+	// The decoder would replace bytes that are not UTF-8, and so change a claim.
+	if !utf8.Valid(text.Bytes()) {
+		return nil, errBody
+	}
+	d := json.NewDecoder(text)
+	d.DisallowUnknownFields()
+	if d.Decode(&m) != nil || m == nil {
+		return nil, errBody
+	}
+	switch _, more := d.Token(); {
+	case more != io.EOF:
+		return nil, errBody
+	case m.Wait < 0 || m.Wait > MaxWait.Milliseconds():
+		return nil, errWait
+	case len(m.Tokens) > MaxTokens:
+		return nil, errTokens
+	}
+	q := &question{
+		from: service.Cursor{Run: m.Run, Position: m.Position}, wait: time.Duration(m.Wait) * time.Millisecond,
+		after: m.After, tokens: make([]service.Vouched, len(m.Tokens)),
+	}
+	for i, t := range m.Tokens {
+		if (t.Signed == "") == (t.Payload == "") || t.Signed != "" && t.KeyID != nil {
+			return nil, errToken
+		}
+		q.tokens[i] = service.Vouched(t)
+	}
+	return q, nil
+}
+
+// encode returns the answer. Times are rounded down, because a library may use all of them.
+func (f *Front) encode(s *service.Synced, pause time.Duration) []byte {
+	b := make([]byte, 0, 160+8*len(s.Changed)+96*len(s.Answers))
+	b = append(append(b, `{"run":"`...), s.Run...)
+	b = strconv.AppendUint(append(b, `","position":`...), s.Position, 10)
+	b = appendSlots(append(b, `,"changed":`...), s.Changed)
+	b = strconv.AppendInt(append(b, `,"fresh_ms":`...), s.FreshFor.Milliseconds(), 10)
+	b = strconv.AppendBool(append(b, `,"holds":`...), s.Holds)
+	b = strconv.AppendInt(append(b, `,"pause_ms":`...), pause.Milliseconds(), 10)
+	b = append(b, `,"features":[],"answers":[`...)
+	for i := range s.Answers {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = f.appendAnswer(b, &s.Answers[i])
+	}
+	return append(b, "]}\n"...)
+}
+
+func (f *Front) appendAnswer(b []byte, a *service.Leased) []byte {
+	status, cause, hint := a.Status, a.Cause, f.checker.Hint(&a.Answer)
+	if status == service.Invalid {
+		status, cause, hint = service.Unknown, causeMalformed, refusal.Of(a.Err).Message
+	}
+	b = append(append(append(b, `{"verdict":"`...), status.String()...), '"')
+	if cause != "" {
+		b = append(append(append(b, `,"cause":"`...), cause...), '"')
+	}
+	if hint != "" {
+		quoted, _ := json.Marshal(hint) // a string cannot fail
+		b = append(append(b, `,"hint":`...), quoted...)
+	}
+	b = strconv.AppendInt(append(b, `,"keep_ms":`...), a.Lease.For.Milliseconds(), 10)
+	return append(appendSlots(append(b, `,"slots":`...), a.Lease.Slots), '}')
+}
+
+func appendSlots(b []byte, slots []revocation.Slot) []byte {
+	b = append(b, '[')
+	for i, s := range slots {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = strconv.AppendUint(b, uint64(s), 10)
+	}
+	return append(b, ']')
+}

@@ -16,11 +16,14 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+// idsEnd is the same for all calls of ids, so that a repeated item is covered however much later it comes.
+var idsEnd = time.Now().Add(2 * time.Hour)
+
 // ids names tokens t0, t1, ... from one index to another.
 func ids(from, to int) iter.Seq[Item] {
 	return func(yield func(Item) bool) {
 		for i := from; i < to; i++ {
-			if !yield(Item{Match: Match{"iss": "i", "jti": fmt.Sprint("t", i)}}) {
+			if !yield(Item{Match: Match{"iss": "i", "jti": fmt.Sprint("t", i)}, ExpiresAt: idsEnd}) {
 				return
 			}
 		}

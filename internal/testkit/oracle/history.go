@@ -73,8 +73,9 @@ func (h *History) Story(n int, now time.Time) Story {
 	s := h.stories[n]
 	s.begin = now.Truncate(time.Second)
 	s.people()
+	kinds := s.kinds()
 	for range 6 + s.IntN(6) {
-		s.step()
+		s.step(kinds)
 	}
 	for i, step := range s.Steps[1:] {
 		// Revocations mean the same in any order. Blocks and withdrawals do not.

@@ -281,6 +281,20 @@ func (m *Model) ends(i int, t *Token) truth {
 	return yes
 }
 
+// Withdraws reports whether a withdrawal has anything to take back.
+func (m *Model) Withdraws(w *Request) (found bool) {
+	for _, r := range m.Requests {
+		switch above := w.Below == "" || r.Version > w.Version; {
+		case r.Below != w.Below || !sameMatch(r, w):
+		case r.Action == Revoke:
+			found = found || above
+		case r.Action == Withdraw:
+			found = found && w.Below != "" && above
+		}
+	}
+	return found
+}
+
 // Granted reports whether a request lies within the grant of its writer.
 func (m *Model) Granted(r *Request) bool {
 	if r.Token != nil {

@@ -92,7 +92,7 @@ func (s *story) expired(d device) *Token {
 }
 
 // login renews the token of a device, or begins a new session.
-func (s *story) login(d device) {
+func (s *story) login(d device, _ *Token, _ Writer) {
 	if s.oneIn(2) {
 		d = s.device(d.framework, fmt.Sprint(d.claims[d.user]))
 	}

@@ -6,8 +6,24 @@ import (
 	"time"
 )
 
-// step adds a step about one of the tokens. It tries until the token has what the step needs.
-func (s *story) step() {
+// stepKind adds a step about a token of a device, unless the token or the story lacks what the step needs.
+type stepKind func(device, *Token, Writer)
+
+// kinds returns all kinds of steps, and more of a few that belong together.
+func (s *story) kinds() []stepKind {
+	return append(slices.Repeat(pick(s,
+		[]stepKind{s.otherDevices, s.otherDevices, s.user, s.event},
+		[]stepKind{s.oneToken, s.session, s.otherDevices, s.login},
+		[]stepKind{s.below, s.key, s.withdraw, s.withdraw},
+		[]stepKind{s.block, s.unblock, s.unblock, s.many},
+	), 4),
+		s.oneToken, s.oneToken, s.session, s.user, s.otherDevices, s.many, s.below, s.key, s.withdraw, s.block, s.unblock,
+		s.event, s.event, s.again, s.again, s.everybody, s.everybody, s.login, s.login,
+	)
+}
+
+// step adds a step of one of the kinds. Now and then a limited writer tries what its grant does not allow.
+func (s *story) step(kinds []stepKind) {
 	for n := len(s.Steps); len(s.Steps) == n; {
 		d := pick(s, s.devices...)
 		t := pick(s, d.tokens...)
@@ -15,11 +31,7 @@ func (s *story) step() {
 		if limited := pick(s, s.limited...); s.model.has(t, limited.Grant) && s.oneIn(2) || s.oneIn(30) {
 			w = limited
 		}
-		pick(s,
-			s.oneToken, s.oneToken, s.session, s.user, s.otherDevices, s.otherDevices, s.otherDevices,
-			s.many, s.below, s.key, s.block, s.unblock, s.unblock, s.event, s.event, s.again, s.everybody,
-			func(d device, _ *Token, _ Writer) { s.login(d) }, func(d device, _ *Token, _ Writer) { s.login(d) },
-		)(d, t, w)
+		pick(s, kinds...)(d, t, w)
 	}
 }
 
@@ -173,6 +185,23 @@ func (s *story) unblock(device, *Token, Writer) {
 		r := &Request{Action: pick(s, Unblock, Unblock, Block), Who: step.Request.Who, Match: step.Request.Match}
 		s.add(pick(s, step.Writer, Admin), r)
 	}
+}
+
+// withdraw takes back a threshold or the revocation of a key, or makes it once more.
+func (s *story) withdraw(device, *Token, Writer) {
+	step := s.earlier(func(step *Step) bool {
+		return step.revokes() && (step.Request.Below != "" || step.Request.Match[KeyClaim] != nil)
+	})
+	if step == nil {
+		return
+	}
+	r := *step.Request
+	if s.oneIn(3) {
+		s.add(step.Writer, &r)
+		return
+	}
+	r.Action, r.Version = Withdraw, s.Int64N(max(r.Version, 1))
+	s.add(Admin, &r)
 }
 
 // event is what the issuer of a token reports, late: the end of the token, its session or all tokens of its user.

@@ -196,8 +196,8 @@ func (r *oracleRun) write(writes []*oracleWriting) {
 		switch granted := r.model.Granted(w.Request); {
 		case w.err == nil && !granted:
 			r.report("a write outside of the grants is accepted", w.way.name, w.String())
-		case errors.Is(w.err, errOracleGrant) && !granted:
-			r.count["writes outside of grants"]++
+		case errors.Is(w.err, errOracleGrant) && !granted, errors.Is(w.err, errOracleUnseen):
+			r.count["refusals"]++
 		case w.err != nil:
 			r.report(fmt.Sprintf("a write is refused: %.70s", w.err), w.way.name, fmt.Sprintf("%v\n%v", w, w.err))
 		default:

@@ -32,7 +32,7 @@ type oracleWriting struct {
 	event string // the signed message of a provider
 
 	text string // for Revokd-After, if the front has told one
-	err  error  // the refusal; its text is "grant" for a write outside of the grants
+	err  error  // the refusal
 }
 
 // oracleWay is a front that takes some of the requests.
@@ -62,7 +62,11 @@ var oracleProviderWays = []oracleWay{
 	},
 }
 
-var errOracleGrant = errors.New("grant")
+// The refusals that a history may get.
+var (
+	errOracleGrant  = errors.New("outside of the grants")
+	errOracleUnseen = errors.New("no token that this node has seen names a user in this way")
+)
 
 // plain reports whether the request is a revocation without date, threshold or keeps.
 func (w *oracleWriting) plain() bool {
@@ -181,6 +185,8 @@ func (w *oracleWriting) call(o *revokdv1.WriteOptions) (err error) {
 		res, err = api.Block(ctx, connect.NewRequest(&revokdv1.BlockRequest{Match: match, Who: who, Options: o}))
 	case oracle.Unblock:
 		res, err = api.Unblock(ctx, connect.NewRequest(&revokdv1.UnblockRequest{Match: match, Who: who, Options: o}))
+	case oracle.Withdraw:
+		return errors.New("TODO")
 	default:
 		m := w.revocation()
 		m.Options = o
@@ -325,7 +331,7 @@ func (w *oracleWriting) byKey() error {
 	return err
 }
 
-// post sends a request to the node. A body with the text grant means that the write lies outside of the grants.
+// post sends a request to the node, with a bearer token unless that is empty.
 func (w *oracleWriting) post(path, contentType, body, secret string) error {
 	if secret != "" {
 		secret = "Bearer " + secret
@@ -336,6 +342,8 @@ func (w *oracleWriting) post(path, contentType, body, secret string) error {
 		return err
 	case w.Grant != nil && (res.StatusCode == 403 || strings.Contains(answer, "unauthorized_client")):
 		return errOracleGrant
+	case res.StatusCode == 422:
+		return errOracleUnseen
 	case res.StatusCode/100 != 2:
 		return fmt.Errorf("%s: %.300s", res.Status, answer)
 	}

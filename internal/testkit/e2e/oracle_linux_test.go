@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"connectrpc.com/connect"
+
 	"github.com/revokd/revokd/internal/testkit/oracle"
 )
 
@@ -193,16 +195,20 @@ func (r *oracleRun) write(writes []*oracleWriting) {
 	wg.Wait()
 	var texts []string
 	for _, w := range writes {
-		switch granted := r.model.Granted(w.Request); {
+		granted, void := r.model.Granted(w.Request), w.Action == oracle.Withdraw && !r.model.Withdraws(w.Request)
+		switch {
+		case w.err == nil && void:
+			r.report("a withdrawal of nothing is accepted", w.way.name, w.String())
 		case w.err == nil && !granted:
 			r.report("a write outside of the grants is accepted", w.way.name, w.String())
-		case errors.Is(w.err, errOracleGrant) && !granted, errors.Is(w.err, errOracleUnseen):
+		case errors.Is(w.err, errOracleGrant) && !granted, errors.Is(w.err, errOracleUnseen),
+			connect.CodeOf(w.err) == connect.CodeNotFound && void:
 			r.count["refusals"]++
 		case w.err != nil:
 			r.report(fmt.Sprintf("a write is refused: %.70s", w.err), w.way.name, fmt.Sprintf("%v\n%v", w, w.err))
 		default:
 			r.model.Requests = append(r.model.Requests, w.Request)
-			r.count["writes"]++
+			r.count[string(w.Action)]++
 			if w.text == "" {
 				w.text = r.mark(w.node)
 			}

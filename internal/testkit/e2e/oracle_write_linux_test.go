@@ -186,7 +186,13 @@ func (w *oracleWriting) call(o *revokdv1.WriteOptions) (err error) {
 	case oracle.Unblock:
 		res, err = api.Unblock(ctx, connect.NewRequest(&revokdv1.UnblockRequest{Match: match, Who: who, Options: o}))
 	case oracle.Withdraw:
-		return errors.New("TODO")
+		m := &revokdv1.WithdrawRequest{Match: match, Who: who, Options: o}
+		if w.Version != 0 {
+			m.Remains = &revokdv1.WithdrawRequest_Below{Below: &revokdv1.Below{Claim: w.Below, Value: w.Version}}
+		} else if w.Below != "" {
+			m.Remains = &revokdv1.WithdrawRequest_NoThreshold{NoThreshold: w.Below}
+		}
+		res, err = api.Withdraw(ctx, connect.NewRequest(m))
 	default:
 		m := w.revocation()
 		m.Options = o

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -26,10 +27,10 @@ const (
 
 // roleClaims has those claims of each role that the histories use. The first one that a token has counts.
 var roleClaims = map[Role][]string{
-	User:    {"sub", "user_id", "userId", "id", "nameid"},
-	Session: {"sid", "session_id", "origin_jti"},
-	Client:  {"client_id", "azp", "appid"},
-	Tenant:  {"tenant_id", "tid", "org_id"},
+	User:    {"sub", "user_id", "userId", "id", "nameid", "userID"},
+	Session: {"sid", "session_id", "origin_jti", "sessionId"},
+	Client:  {"client_id", "azp", "appid", "clientId"},
+	Tenant:  {"tenant_id", "tid", "org_id", "tenantId"},
 }
 
 // KeyClaim is the name of the signing key in a match.
@@ -270,8 +271,8 @@ func (m *Model) ends(i int, t *Token) truth {
 			threshold = min(threshold, later.Version)
 		}
 	}
-	switch version, ok := t.Claims[r.Below].(int64); {
-	case r.Below != "" && ok && version >= threshold:
+	switch version, err := strconv.ParseInt(fmt.Sprint(t.Claims[r.Below]), 10, 64); {
+	case r.Below != "" && err == nil && version >= threshold:
 		return no
 	case r.Cutoff() && r.Before != Span{}:
 		return min(earlier(t.Issued, r.Before), yes-m.kept(i, t))

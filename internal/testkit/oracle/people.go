@@ -78,7 +78,8 @@ func (s *story) token(d device) *Token {
 		t.Claims["jti"] = pick(s, s.uuid(), fmt.Sprintf("%016x%016x", s.Uint64(), s.Uint64()))
 	}
 	if d.version && !s.oneIn(8) {
-		t.Claims["ver"] = int64(1 + s.IntN(4))
+		version := 1 + s.IntN(4)
+		t.Claims["ver"] = pick[any](s, int64(version), int64(version), strconv.Itoa(version))
 	}
 	return t
 }

@@ -88,7 +88,7 @@ func (m *Model) told(q Question) (all []*Token) {
 // signing key, or a claim of the writer's grant. Only then may the verdict be Unknown.
 func (m *Model) leftOpen(i int, q Question, t *Token) truth {
 	r, unsaid, limit := m.Requests[i], Claims{}, yes
-	if kid := r.Match[KeyClaim]; kid != nil && (q.NoKey || q.IDs != nil) {
+	if kid := r.Match[KeyClaim]; kid != nil && (q.NoKey || q.IDs != nil) && m.anyKeyRevoked() {
 		unsaid[KeyClaim] = kid
 		limit = earlier(t.Issued, r.Made)
 		if q.IDs != nil {
@@ -117,6 +117,10 @@ func (m *Model) leftOpen(i int, q Question, t *Token) truth {
 		m, i = &Model{m.Issuers, m.UserClaims, []*Request{&bare}}, 0
 	}
 	return min(limit, m.ends(i, &whole))
+}
+
+func (m *Model) anyKeyRevoked() bool {
+	return slices.ContainsFunc(m.Requests, func(r *Request) bool { return r.Match[KeyClaim] != nil && m.Withdraws(r) })
 }
 
 // narrow reports whether a request names more than an issuer and a tenant.

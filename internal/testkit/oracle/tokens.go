@@ -48,6 +48,7 @@ var frameworks = append([]framework{
 	{issuer: entra, user: "oid", session: "sid", client: "appid", tenant: "tid", kid: true, groups: true},
 	{issuer: "https://cognito.test/pool", user: "sub", session: "origin_jti", client: "client_id", jti: true, kid: true},
 	{issuer: "https://laravel.test/api/login", user: "sub", numbers: true, jti: true},
+	{issuer: "https://go.test", user: "userID", session: "sessionId", client: "clientId", tenant: "tenantId", jti: true},
 	{user: "user_id", numbers: true, jti: true, version: true}, // Django with Simple JWT
 	{user: "id", numbers: true}, // Express with jsonwebtoken
 	{user: "sub", noIat: true},  // FastAPI with PyJWT

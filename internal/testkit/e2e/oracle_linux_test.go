@@ -13,8 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"github.com/revokd/revokd/internal/testkit/oracle"
 )
 
@@ -202,7 +200,7 @@ func (r *oracleRun) write(writes []*oracleWriting) {
 		case w.err == nil && !granted:
 			r.report("a write outside of the grants is accepted", w.way.name, w.String())
 		case errors.Is(w.err, errOracleGrant) && !granted, errors.Is(w.err, errOracleUnseen),
-			connect.CodeOf(w.err) == connect.CodeNotFound && void:
+			w.err != nil && errorKind(w.err) == "no_rule" && void:
 			r.count["refusals"]++
 		case w.err != nil:
 			r.report(fmt.Sprintf("a write is refused: %.70s", w.err), w.way.name, fmt.Sprintf("%v\n%v", w, w.err))

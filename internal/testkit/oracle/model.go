@@ -136,6 +136,11 @@ func spelled(value any) string {
 func (m *Model) has(t *Token, match Claims) bool {
 	for name, want := range match {
 		value := t.Claims[name]
+		for role, names := range roleClaims {
+			if value == nil && name == names[0] { // another claim stands in for sub, sid, client_id or tenant_id
+				value = t.Claims[m.ClaimOf(t, role)]
+			}
+		}
 		if name == "iss" {
 			value = t.Issuer()
 		}

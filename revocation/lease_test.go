@@ -228,3 +228,44 @@ func TestLeaseModel(t *testing.T) {
 		t.Error("the worlds have not tried enough")
 	}
 }
+
+func TestLeaseEnds(t *testing.T) {
+	table := newTable(t, Policy{})
+	user := func(name string, exp int64) *Claims {
+		return token(t, t0-minute, map[string]any{"iss": "i", "sub": name, "sid": "s", "exp": exp / 1000})
+	}
+	write(t, table, Request{Action: Block, Match: match(t, "iss=i,sub=blocked"), ExpiresAt: t0 + 20*second}, t0)
+
+	// This token is Active, then Revoked from the end of its keep, and Active again from the end of the cutoff.
+	plan, err := table.Plan(Request{Match: match(t, "iss=i,sub=kept"), Keep: []Match{match(t, "sid=s")}}, t0, t0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, r := range plan.Revocations {
+		if r.ExpiresAt = uint32((t0 + 2*minute - ms(DefaultSlack)) / 1000); r.Class == ClassKeep {
+			r.ExpiresAt -= 60
+		}
+		put(t, table, r, t0)
+	}
+	wantStatus(t, "between the two ends", table.Check(user("kept", t0+hour/2), t0+90*second), Revoked)
+
+	for _, c := range []struct {
+		name       string
+		token      *Claims
+		verdict    Status
+		wall, want int64
+	}{
+		{"usual", user("u", t0+hour/2), Active, t0, 5 * minute},
+		{"exp", user("u", t0+minute), Active, t0, minute},
+		{"the wall clock is ahead", user("u", t0+minute), Active, t0 + 50*second, 10 * second},
+		{"past exp", user("u", t0-second), Active, t0, 0},
+		{"unknown", user("u", t0+400*day), Unknown, t0, 0},
+		{"the verdict was overtaken", user("blocked", t0+hour/2), Active, t0, 0},
+		{"block", user("blocked", t0+hour/2), Revoked, t0, 21 * second},
+		{"keep", user("kept", t0+hour/2), Active, t0, 61 * second},
+	} {
+		if got := table.Lease(c.token, c.verdict, c.wall, t0); ms(got.For) != c.want {
+			t.Errorf("%s: %s, want %d ms", c.name, got.For, c.want)
+		}
+	}
+}

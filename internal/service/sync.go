@@ -6,16 +6,13 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/faults"
+	"github.com/revokd/revokd/internal/inside"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
 
-// Feed is what callers that remember verdicts need of one table. The methods are those of [node.Node].
-type Feed interface {
-	Changes() *revocation.Changes
-	FreshFor() time.Duration
-	Lease(c *revocation.Claims, verdict revocation.Status) revocation.Lease
-}
+// Feed is what callers that remember verdicts need of one table.
+type Feed = inside.Feed
 
 // Feeder is a [Replica] with a Feed.
 type Feeder interface {
@@ -30,8 +27,9 @@ type noFeed struct{}
 
 var noChanges = revocation.NewChanges()
 
-func (noFeed) Changes() *revocation.Changes { return noChanges }
-func (noFeed) FreshFor() time.Duration      { return 0 }
+func (noFeed) Changes() *revocation.Changes         { return noChanges }
+func (noFeed) Holds(context.Context, []string) bool { return false }
+func (noFeed) FreshFor() time.Duration              { return 0 }
 func (noFeed) Lease(*revocation.Claims, revocation.Status) revocation.Lease {
 	return revocation.Lease{}
 }
@@ -59,8 +57,8 @@ type Vouched struct {
 }
 
 func (v *Vouched) claims() (*revocation.Claims, error) {
-	if v.Signed != "" {
-		return token.ParseUnverified(v.whole())
+	if raw := v.whole(); raw != "" {
+		return token.ParseUnverified(raw)
 	}
 	c, err := revocation.ParseClaims([]byte(v.Payload))
 	if err == nil && v.KeyID != nil {
@@ -69,8 +67,13 @@ func (v *Vouched) claims() (*revocation.Claims, error) {
 	return c, err
 }
 
-// whole returns Signed with a signature of one zero byte. No claim depends on the signature.
-func (v *Vouched) whole() string { return v.Signed + ".AA" }
+// whole returns Signed with a signature of one zero byte, or "". No claim depends on the signature.
+func (v *Vouched) whole() string {
+	if v.Signed == "" {
+		return ""
+	}
+	return v.Signed + ".AA"
+}
 
 // Synced is the result of [Checker.Sync].
 type Synced struct {
@@ -100,7 +103,7 @@ func (c *Checker) NextChange(at Cursor) <-chan struct{} {
 func (c *Checker) Sync(ctx context.Context, from Cursor, after []string, tokens []Vouched) (s Synced) {
 	feed := c.feed()
 	changes := feed.Changes()
-	s.Holds = c.Await(ctx, after) || faults.Mutant("sync-always-holds")
+	s.Holds = len(after) == 0 || feed.Holds(ctx, after) || faults.Mutant("sync-always-holds")
 	s.FreshFor, s.Run = feed.FreshFor(), changes.Run()
 	s.Position, s.Changed = changes.Since(from.Run, from.Position)
 	if faults.Mutant("sync-fresh-last") {
@@ -120,6 +123,9 @@ func (c *Checker) Sync(ctx context.Context, from Cursor, after []string, tokens 
 		}
 		a.Answer = c.Check(ctx, Question{Claims: claims, After: after, NoWait: true})
 		a.Lease = feed.Lease(claims, a.Verdict.Status)
+		if c.Sampled != nil {
+			c.Sampled(Sample{claims: claims, payload: tokens[i].Payload, text: tokens[i].whole()})
+		}
 	}
 	if faults.Mutant("sync-position-last") {
 		s.Position, s.Changed = changes.Since(from.Run, from.Position)

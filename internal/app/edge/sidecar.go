@@ -13,6 +13,7 @@ import (
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/front/gateway"
+	"github.com/revokd/revokd/internal/front/library"
 	"github.com/revokd/revokd/internal/front/oauth"
 	"github.com/revokd/revokd/internal/front/provider"
 	"github.com/revokd/revokd/internal/front/redis"
@@ -80,6 +81,7 @@ func NewSidecar(cfg SidecarConfig) (*Sidecar, error) {
 		e.relay,
 		e.checks(rpc.New(s, c, nil, nil)),
 		gateway.New(cfg.Gateway, c),
+		library.New(s, c),
 		e.passWrites(oauth.New(s.Guard, c, nil), true),
 		e.passWrites(provider.New(c, nil, now, s.Logger), false),
 	}, c, e.Redis, metrics.Follower(cfg.Status))

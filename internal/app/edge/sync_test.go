@@ -1,12 +1,14 @@
 package edge
 
 import (
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"net/http"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/front/library"
@@ -90,5 +92,130 @@ func TestSync(t *testing.T) {
 	}
 	if s := f.sync(t, third, vouch(alice)); s.Answers[0].Verdict != "revoked" {
 		t.Fatalf("after the logout: %+v", s)
+	}
+}
+
+// Each form of a token gets the verdict of Check, and a token that cannot be read spoils no other.
+func TestSyncAnswers(t *testing.T) {
+	f := start(t)
+	write := func(match string) {
+		t.Helper()
+		if r := f.post("Revoke", `{"match":{"claims":{"iss":"`+devissuer.Name+`",`+match+`}}}`); r.code != "ok" {
+			t.Fatalf("%+v", r)
+		}
+	}
+	whole := f.mint(devissuer.Params{Sub: "canary-ann"})
+	write(`"token.sha256":"` + fmt.Sprintf("%x", sha256.Sum256([]byte(whole[:strings.LastIndex(whole, ".")]))) + `"`)
+	if a := f.sync(t, synced{}, vouch(whole)).Answers[0]; a.Verdict != "revoked" {
+		t.Errorf("a token that was revoked by its text: %+v", a)
+	}
+	write(`"sub":"9007199254740993"`)
+	write(`"header.kid":"stolen"`)
+	payload := func(sub string, from, to time.Duration, more string) string {
+		return fmt.Sprintf(`{"payload":%q%s}`, fmt.Sprintf(`{"iss":%q,"jti":"j","sub":%s,"iat":%d,"exp":%d}`,
+			devissuer.Name, sub, noon.Add(from).Unix(), noon.Add(to).Unix()), more)
+	}
+	const key, m = `,"key_id":"good"`, time.Minute // noon is half a second past a whole one
+	rows := []struct {
+		token, verdict, cause string
+		keep                  int
+	}{
+		{payload(`"u"`, -m, m, key), "active", "", 59_500},
+		{`{"signed":"canary-1"}`, "unknown", "malformed", 0},
+		{`{"signed":"` + whole + `"}`, "unknown", "malformed", 0},
+		{`{"payload":"canary-1"}`, "unknown", "malformed", 0},
+		{payload(`9007199254740993`, -m, m, key), "revoked", "", 59_500},
+		{payload(`9007199254740992`, -m, m, key), "active", "", 59_500},
+		{payload(`"u"`, -m, m, `,"key_id":"stolen"`), "revoked", "", 59_500},
+		{payload(`"u"`, -m, m, ""), "unknown", "text", 0},
+		{payload(`1.5`, -m, m, key), "unknown", "claim", 0},
+		{payload(`"u"`, -m, 1000*time.Hour, key), "unknown", "lifetime", 0},
+		{payload(`"u"`, -2*m, -m, key), "active", "", 0},
+		{payload(`"u"`, -30*m, -20*m, key), "expired", "", 0},
+	}
+	var tokens []string
+	for _, r := range rows {
+		tokens = append(tokens, r.token)
+	}
+	answers := f.sync(t, synced{}, `,"tokens":[`+strings.Join(tokens, ",")+`]`).Answers
+	for i, r := range rows {
+		a := answers[i]
+		if a.Verdict != r.verdict || a.Cause != r.cause || a.KeepMS != r.keep || (a.Hint == "") != (r.cause == "") {
+			t.Errorf("%s: %+v", r.token, a)
+		}
+		f.clean("the hint", a.Hint)
+	}
+	for _, line := range []string{
+		`revokd_sync_verdicts_total{remembered="yes"} 5`, `revokd_sync_verdicts_total{remembered="no"} 8`,
+		`revokd_checks_total{cause="",verdict="invalid"} 3`, `revokd_sync_resets_total{cause="other_run"} 0`,
+	} {
+		if !f.shows(line) {
+			t.Errorf("the metrics lack %s", line)
+		}
+	}
+}
+
+func TestSyncRefuses(t *testing.T) {
+	f := start(t)
+	many := func(n int) string {
+		return `{"tokens":[` + strings.Repeat(`{"payload":"{}"},`, n-1) + `{"payload":"{}"}]}`
+	}
+	for body, want := range map[string]string{
+		`{}`:                              `"changed":[0]`,
+		`{"run":null,"tokens":null} `:     `"changed":[0]`,
+		many(library.MaxTokens):           `"cause":"lifetime"`,
+		many(library.MaxTokens + 1):       "at most 100",
+		``:                                "a JSON object",
+		`null`:                            "a JSON object",
+		`{}{}`:                            "a JSON object",
+		`{"canary-1":1}`:                  "no other members",
+		`{"position":-1}`:                 "a JSON object",
+		"{\"run\":\"\xff\"}":              "UTF-8",
+		`{"tokens":[{"token":"a.b.c"}]}`:  "no other members",
+		`{"tokens":[{}]}`:                 "either signed",
+		`{"wait_ms":10001}`:               "0 to 10000",
+		`{"wait_ms":-1}`:                  "0 to 10000",
+		strings.Repeat(" ", 1<<20) + "{}": "too large",
+
+		`{"tokens":[{"signed":"a.b","payload":"{}"}]}`: "either signed",
+		`{"tokens":[{"signed":"a.b","key_id":"k"}]}`:   "either signed",
+	} {
+		res, got := f.send(http.MethodPost, library.Path, "application/json", body)
+		status := http.StatusBadRequest
+		if want[0] == '"' {
+			status = http.StatusOK
+		}
+		if f.clean("the answer", got); res.StatusCode != status || !strings.Contains(got, want) {
+			t.Errorf("%.50q: %s %.200s, want %s", body, res.Status, got, want)
+		}
+	}
+}
+
+// A node that lacks a write says so, and lets no verdict be remembered that the write could change.
+func TestSyncAfter(t *testing.T) {
+	t.Parallel()
+	writer, behind := start(t), start(t) // two clusters with one key are like two nodes that have lost each other
+	token := writer.mint(devissuer.Params{Sub: "ann"})
+	res, _ := writer.send(http.MethodPost, revocationPath+"Revoke", "application/json", `{"token":"`+token+`"}`)
+	after := res.Header.Get("Revokd-After")
+	members := fmt.Sprintf(`,"wait_ms":10000,"after":[%q]`, after) + vouch(token)
+	if s := writer.sync(t, synced{}, members); !s.Holds || s.Answers[0].Verdict != "revoked" {
+		t.Errorf("the writer: %+v", s)
+	}
+	if s := behind.sync(t, synced{}, members); s.Holds || s.Answers[0].Cause != "after" || s.Answers[0].KeepMS != 0 {
+		t.Errorf("the other node: %+v", s)
+	}
+	tooLong := strings.Repeat(after+",", 100)
+	_, body := writer.send(http.MethodPost, library.Path, "", "{}", "Revokd-After", tooLong)
+	if !strings.Contains(body, `"holds":false`) {
+		t.Errorf("with a header that cannot be read: %s", body)
+	}
+}
+
+func TestSyncNotReady(t *testing.T) {
+	f := start(t, func(s *setup) { s.noRun = true })
+	s := f.sync(t, synced{}, vouch(f.mint(devissuer.Params{Sub: "ann"})))
+	if s.FreshMS != 0 || s.Answers[0].Cause != "not_ready" || s.Answers[0].KeepMS != 0 {
+		t.Errorf("%+v", s)
 	}
 }

@@ -1,0 +1,39 @@
+package library
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+// Followers that are woken at once by every change get a call each turn, and a few of them no pause.
+func TestPace(t *testing.T) {
+	for _, c := range []struct {
+		followers int
+		every     time.Duration // between two changes
+		pause     time.Duration // the longest
+	}{
+		{16, 10 * time.Millisecond, 0},
+		{128, time.Second, 0},
+		{1000, 10 * time.Millisecond, 250 * time.Millisecond},
+		{4000, 10 * time.Millisecond, longestPause},
+	} {
+		var p pace
+		var longest time.Duration
+		back, calls := make([]time.Duration, c.followers), 0
+		const run = 5 * time.Second
+		for now := time.Duration(0); now < run; now += c.every {
+			for i := range back {
+				if back[i] <= now {
+					pause := p.pause(time.Unix(1e9, 0).Add(now))
+					back[i], longest = now+pause, max(longest, pause)
+					calls++
+				}
+			}
+		}
+		most := max(int(run/turn), c.followers*int(run/longestPause)) + 2*c.followers
+		if longest > c.pause || calls > most || slices.Min(back) < run-c.every-c.pause {
+			t.Errorf("%d followers: %d calls, and pauses of up to %s", c.followers, calls, longest)
+		}
+	}
+}

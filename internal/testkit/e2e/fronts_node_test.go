@@ -67,9 +67,13 @@ func newFrontCallers(t *testing.T) frontCallers {
 type frontNode struct {
 	*node
 	frontCallers
+	process        *e2e.Process
 	url, redisAddr string
-	replicaURL     string // of "revokd gateway"; empty: there is none
+	replicaURL     string // of "revokd gateway" or a sidecar; empty: there is none
 	started        time.Time
+
+	sidecars map[string]sidecar // by their credential; nil: the cells call the node
+	column   string             // keeps the ids of columns apart that share the node
 }
 
 func startFrontNode(t *testing.T, callers frontCallers) *frontNode {
@@ -81,6 +85,7 @@ func startFrontNode(t *testing.T, callers frontCallers) *frontNode {
 	t.Cleanup(keys.Close)
 	for name, text := range map[string]string{
 		"key": frontKey, "credentials.yaml": callers.file, "writer.token": callers.secrets["writer"],
+		"narrow.token": callers.secrets["narrow"],
 		"issuers.json": fmt.Sprintf(`{"issuers": [
 			{"issuer": %q, "secret_file": "key", "max_token_lifetime": "1h", "logout_address": %q},
 			{"issuer": %q, "jwks_url": %q}]}`, frontIssuer, logoutAddress, keylessIssuer, keys.URL),
@@ -91,7 +96,7 @@ func startFrontNode(t *testing.T, callers frontCallers) *frontNode {
 	}
 	p := n.launch(t, "agent", "--credentials", "credentials.yaml", "--redis-addr", "127.0.0.1:0",
 		"--node-name", "n1", "--data-dir", "data", "--audit-dir", "audit")
-	n.url = p.URL
+	n.process, n.url = p, p.URL
 	waitFor(t, "the log has the address for Redis", func() error {
 		m := regexp.MustCompile(`redis: listening: address=(\S+)`).FindStringSubmatch(p.Stderr())
 		if m == nil {
@@ -108,6 +113,20 @@ func (n *frontNode) startReplica(t *testing.T) {
 	t.Helper()
 	follow := strings.TrimPrefix(n.url, "http://")
 	n.replicaURL = n.launch(t, "gateway", "--follow", follow, "--token-file", "writer.token").URL
+}
+
+// sidecar is a process of "revokd sidecar".
+type sidecar struct {
+	*e2e.Process
+	redisAddr string
+}
+
+// startSidecar starts a sidecar with one of the credentials.
+func (n *frontNode) startSidecar(t *testing.T, credential string, flags ...string) sidecar {
+	t.Helper()
+	args := []string{"sidecar", "--follow", strings.TrimPrefix(n.url, "http://"), "--redis-addr", "127.0.0.1:0"}
+	p := n.launch(t, append(append(args, "--token-file", credential+".token"), flags...)...)
+	return sidecar{p, regexp.MustCompile(`Redis +(\S+)`).FindStringSubmatch(p.Stdout())[1]}
 }
 
 func (n *frontNode) launch(t *testing.T, args ...string) *e2e.Process {

@@ -27,6 +27,37 @@ func TestFronts(t *testing.T) {
 	for _, f := range writeFronts {
 		t.Run("write/"+f.name, func(t *testing.T) { t.Parallel(); f.run(t, startFrontNode(t, callers)) })
 	}
+	t.Run("sidecar", func(t *testing.T) { t.Parallel(); runOnSidecar(t, startFrontNode(t, callers)) })
+}
+
+// onSidecar has a column for each way that a request can take through a sidecar.
+var onSidecar = []string{
+	"JSON", "Explain", "gateway direct", "EXISTS", "introspection",
+	"Revoke", "RevokeStream", "REVOKD.REVOKE", "OAuth", "Universal Logout",
+}
+
+// runOnSidecar sends columns through "revokd sidecar". Its callers show no credential, so they can share the node.
+func runOnSidecar(t *testing.T, n *frontNode) {
+	n.sidecars = map[string]sidecar{"writer": n.startSidecar(t, "writer"), "narrow": n.startSidecar(t, "narrow")}
+	n.replicaURL = n.sidecars["writer"].URL
+	for i, f := range checkFronts {
+		if n.column = fmt.Sprint("c", i, "-"); slices.Contains(onSidecar, f.name) {
+			t.Run("check/"+f.name, func(t *testing.T) { f.run(t, n) })
+		}
+	}
+	for i, f := range writeFronts {
+		if f.method == "redis" {
+			f.method = "RevokeBatch"
+		}
+		if n.column = fmt.Sprint("w", i, "-"); slices.Contains(onSidecar, f.name) {
+			t.Run("write/"+f.name, func(t *testing.T) { f.run(t, n) })
+		}
+	}
+}
+
+// skips reports whether a row makes no sense for a column.
+func (n *frontNode) skips(in rowInput, lacks rowNeeds) bool {
+	return in.needs&lacks != 0 || n.sidecars != nil && in.credential == wrongCredential.credential
 }
 
 // meanings lists what an answer can mean. There are several if the protocol cannot tell them apart. An answer that a
@@ -147,11 +178,13 @@ func (f checkFront) run(t *testing.T, n *frontNode) {
 	}
 	process := "node"
 	if f.onReplica {
-		process = "replica"
 		n.startReplica(t)
 	}
+	if n.replicaURL != "" {
+		process = "replica"
+	}
 	for _, row := range checkRows {
-		if row.needs&f.lacks != 0 {
+		if n.skips(row.rowInput, f.lacks) {
 			continue
 		}
 		t.Run(row.name, func(t *testing.T) {
@@ -173,7 +206,7 @@ func (f checkFront) run(t *testing.T, n *frontNode) {
 
 func (f writeFront) run(t *testing.T, n *frontNode) {
 	for _, row := range writeRows {
-		if row.needs&f.lacks != 0 {
+		if n.skips(row.rowInput, f.lacks) {
 			continue
 		}
 		t.Run(row.name, func(t *testing.T) {
@@ -191,7 +224,11 @@ func (f writeFront) run(t *testing.T, n *frontNode) {
 			line, counters := f.records(row)
 			c.begin()
 			c.expect(f.send(c), row.want)
-			c.expectAudit(line)
+			if f.provider && row.want == "covered" { // anybody can repeat a message, so repeats are only summed up
+				c.expectAudit()
+			} else {
+				c.expectAudit(line)
+			}
 			c.expectCounters(counters, "checks", "writes", "api_refused")
 			after := before
 			if row.want == "revoked" || row.want == "covered" {
@@ -246,12 +283,18 @@ type frontCell struct {
 	kind   string // of a check: see checkRow
 	target string // of a write: see writeRow
 
+	url, redisAddr string // of the node, or of the sidecar with the credential of the row
+
 	lines    int            // of the audit, before the request
 	counters map[string]int // before the request
 }
 
 func (n *frontNode) cell(t *testing.T, name string, in rowInput) *frontCell {
-	c := &frontCell{frontNode: n, t: t, in: in, id: strings.ReplaceAll(name, " ", "-")}
+	c := &frontCell{frontNode: n, t: t, in: in, id: n.column + strings.ReplaceAll(name, " ", "-")}
+	c.url, c.redisAddr = n.url, n.redisAddr
+	if s, ok := n.sidecars[cmp.Or(in.credential, "writer")]; ok {
+		c.url, c.redisAddr = s.URL, s.redisAddr
+	}
 	claims := jwt.MapClaims{"jti": c.id, "sid": c.id, "sub": c.id, "exp": fromStart(30 * time.Minute)}
 	claims["iat"] = fromStart(-time.Minute)
 	maps.Copy(claims, in.claims)
@@ -280,6 +323,10 @@ func (c *frontCell) expectCounters(want map[string]int, names ...string) {
 	c.t.Helper()
 	got := map[string]int{}
 	for key, value := range c.scrape(c.t) {
+		// A sidecar repeats some checks at the node at any time. Of a write, the node's counters are compared.
+		if c.sidecars != nil && (strings.HasPrefix(key, "node checks") || strings.HasPrefix(key, "replica api_refused")) {
+			continue
+		}
 		if rise := value - c.counters[key]; rise != 0 && slices.Contains(names, strings.Fields(key)[1]) {
 			got[key] = rise
 		}

@@ -24,12 +24,12 @@ import (
 
 // cluster is three real nodes with TLS and bearer tokens.
 type cluster struct {
-	home   string
-	model  *oracle.Model
-	tokens []string // the flags that say whose tokens the nodes take
-	nodes  []*node
-	ca     []byte // DER
-	web    *http.Client
+	home  string
+	model *oracle.Model
+	flags []string // of all nodes
+	nodes []*node
+	ca    []byte // DER
+	web   *http.Client
 }
 
 // node keeps its addresses when it is started again.
@@ -42,8 +42,8 @@ type node struct {
 func secretOf(w oracle.Writer) string { return fmt.Sprintf("rvk_%x", sha256.Sum256([]byte(w.Name))) }
 
 // startCluster starts the nodes for a history. The caller closes the cluster, also after an error.
-func startCluster(h *oracle.History) (c *cluster, err error) {
-	c = &cluster{model: h.Model}
+func startCluster(h *oracle.History, flags ...string) (c *cluster, err error) {
+	c = &cluster{model: h.Model, flags: flags}
 	if *program == "" {
 		return c, errors.New("real nodes need -revokd or REVOKD_BIN")
 	}
@@ -89,9 +89,10 @@ func (c *cluster) configure(writers []oracle.Writer) error {
 		}
 		credentials = append(credentials, entry)
 	}
-	c.tokens = []string{"--issuers", "issuers.json"}
 	if c.model.Issuers == nil {
-		c.tokens = []string{"--jwt-secret-file", "secret", "--token-lifetime", oracle.Lifetime.String()}
+		c.flags = append(c.flags, "--jwt-secret-file", "secret", "--token-lifetime", oracle.Lifetime.String())
+	} else {
+		c.flags = append(c.flags, "--issuers", "issuers.json")
 	}
 	_, err := c.run("ca", "init", "--cluster", "conformance", "--out", "ca")
 	err = errors.Join(err, c.save("secret", oracle.Secret), c.save("admin.token", secretOf(oracle.Admin)),
@@ -150,7 +151,7 @@ func (c *cluster) start(n *node) (err error) {
 		*program, "agent", "--node-name", n.name, "--data-dir", "data", "--key-file", "fingerprint.key",
 		"--bootstrap-expect", "3", "--credentials", "credentials.json", "--api-addr", n.api, "--gossip-addr", n.gossip,
 		"--tls-ca", "ca/ca.crt", "--tls-cert", files + ".crt", "--tls-key", files + ".key",
-	}, c.tokens...)
+	}, c.flags...)
 	for _, other := range c.running() {
 		args = append(args, "--join", other.gossip)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"regexp"
+	"slices"
 	"syscall"
 	"time"
 
@@ -68,6 +69,9 @@ func (s *suite) history(seed uint64, count *counts) error {
 	}
 	for half, follower := range []bool{false, s.follows()} {
 		create := object{"url": c.url(addresses), "frozen": true, "follower": follower, "timeout_ms": 20000}
+		if *offInHistories != "" {
+			create["off"] = *offInHistories
+		}
 		if _, err := s.library.do("create", create); err != nil {
 			return err
 		}
@@ -140,18 +144,25 @@ func (h *history) carryOut(step *oracle.Step) error {
 	if step.Provider != "" {
 		as = oracle.Admin
 	}
-	return h.record(step.Request, func() (string, error) {
+	err := h.record(step.Request, func() (string, error) {
 		return h.write(nodes[h.random.IntN(len(nodes))], as, step.Request)
 	})
+	// A withdrawal may have nothing to take back, or wait for a node that is down. Nothing is written then.
+	if refused, ok := errors.AsType[*refusal](err); ok && len(refused.Details) > 0 &&
+		slices.Contains([]string{"no_rule", "earlier_node"}, refused.Details[0].Debug.Kind) {
+		return nil
+	}
+	return err
 }
 
 // record gives the model a request that send has carried out.
-func (h *history) record(r *oracle.Request, send func() (string, error)) (err error) {
+func (h *history) record(r *oracle.Request, send func() (string, error)) error {
 	r.Made.From = time.Now().Add(-time.Millisecond) // nodes count in milliseconds
-	if h.after, err = send(); err != nil {
+	after, err := send()
+	if err != nil {
 		return fmt.Errorf("%v: %w", r, err)
 	}
-	r.Made.To = time.Now().Add(time.Millisecond)
+	h.after, r.Made.To = after, time.Now().Add(time.Millisecond)
 	h.model.Requests = append(h.model.Requests, r)
 	h.count.writes++
 	return nil

@@ -12,11 +12,12 @@ import (
 )
 
 var (
-	parts     = flag.String("parts", "scripts,bugs,nodes", "what to run: scripts, bugs, nodes, delay, failover")
-	program   = flag.String("revokd", os.Getenv("REVOKD_BIN"), "absolute path of the program for real nodes")
-	firstSeed = flag.Uint64("seed", 1, "the first history on real nodes")
-	seeds     = flag.Uint64("seeds", 1, "the number of histories")
-	only      = flag.String("script", "", "play only the scripts whose name has this text")
+	parts          = flag.String("parts", "scripts,bugs,nodes", "what to run: scripts, bugs, nodes, majority, delay, failover")
+	program        = flag.String("revokd", os.Getenv("REVOKD_BIN"), "absolute path of the program for real nodes")
+	firstSeed      = flag.Uint64("seed", 1, "the first history on real nodes")
+	seeds          = flag.Uint64("seeds", 1, "the number of histories")
+	offInHistories = flag.String("off", "", "a rule to switch off in the histories, to see whether they find that")
+	only           = flag.String("script", "", "play only the scripts whose name has this text")
 )
 
 func main() {
@@ -53,7 +54,8 @@ func run(command []string) (err error) {
 		return err
 	}
 	known := map[string]func() (string, error){
-		"scripts": s.scripts, "bugs": s.bugs, "nodes": s.histories, "delay": s.delay, "failover": s.failover,
+		"scripts": s.scripts, "bugs": s.bugs, "nodes": s.histories, "majority": s.majority,
+		"delay": s.delay, "failover": s.failover,
 	}
 	for name := range strings.SplitSeq(*parts, ",") {
 		if known[name] == nil {

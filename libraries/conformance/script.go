@@ -275,7 +275,7 @@ func (p *player) write(s step) error {
 		return err
 	case refusal != "" && !strings.Contains(r.Error, refusal):
 		return differs("the error is %q", r.Error)
-	case refusal == "" && (r.After != scriptedAfter || len(r.Notes) != 1 || !strings.Contains(r.Notes[0], "words-of-the-note")):
+	case refusal == "" && (r.After != scriptedAfter || !strings.Contains(fmt.Sprint(r.Notes), "words-of-the-note")):
 		return differs("the answer has after %q, the notes %q and the error %q", r.After, r.Notes, r.Error)
 	}
 	return nil

@@ -177,7 +177,8 @@ func (n *scriptedNode) sync(r *http.Request, body []byte) (answer object, hold *
 		hold, n.hold = n.hold, nil
 	}
 	timeout := time.After(time.Duration(call.WaitMS) * time.Millisecond)
-	for wait := call.WaitMS > 0; wait && n.fault == "" && call.Run == n.run && call.Position == n.first+len(n.ring); {
+	wait := call.WaitMS > 0 && len(call.Tokens)+len(call.After) == 0
+	for wait && n.fault == "" && call.Run == n.run && call.Position == n.first+len(n.ring) {
 		moved := n.moved
 		n.mu.Unlock()
 		select {
@@ -226,8 +227,11 @@ func (n *scriptedNode) judge(name string, holds bool) object {
 	case n.settings["fresh_ms"] == 0 && verdict == "active":
 		verdict, cause = "unknown", "stale"
 	}
-	if verdict == "unknown" {
-		return object{"verdict": verdict, "cause": cause, "hint": "words-of-the-hint", "keep_ms": 0}
+	switch verdict {
+	case "unknown":
+		return object{"verdict": verdict, "cause": cause, "hint": "words-of-the-hint", "keep_ms": 0, "slots": []int{}}
+	case "expired":
+		return object{"verdict": verdict, "keep_ms": 0, "slots": []int{}}
 	}
 	slots := slotsOf(name)
 	if extra := n.settings["slot"]; extra != 0 {
@@ -236,9 +240,9 @@ func (n *scriptedNode) judge(name string, holds bool) object {
 	return object{"verdict": verdict, "keep_ms": n.settings["keep_ms"], "slots": slots, "later": []int{1}}
 }
 
+// codes has the errors that come as JSON. The others come as a line of text.
 var codes = map[int]string{
-	400: "invalid_argument", 401: "unauthenticated", 403: "permission_denied", 429: "resource_exhausted",
-	503: "unavailable",
+	400: "invalid_argument", 401: "unauthenticated", 429: "resource_exhausted", 503: "unavailable",
 }
 
 // respond sends an answer as the fault wants it.
@@ -254,7 +258,7 @@ func respond(w http.ResponseWriter, fault string, answer object) {
 		w.WriteHeader(status)
 		body = encode(object{"code": codes[status], "message": "words-of-the-refusal"})
 	case status != 0:
-		http.Error(w, "<html>"+http.StatusText(status)+"</html>", status)
+		http.Error(w, "words-of-the-text", status)
 		return
 	case fault == "cut", fault == "silent":
 		panic(http.ErrAbortHandler)

@@ -2,7 +2,6 @@ package main
 
 import (
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/revokd/revokd/internal/testkit/oracle"
@@ -10,9 +9,8 @@ import (
 
 // write sends a request of the model to a node, with its second step if it needs one.
 func (c *cluster) write(n *node, as oracle.Writer, r *oracle.Request) (after string, err error) {
-	methods := map[oracle.Action]string{oracle.Revoke: "Revoke", oracle.Block: "Block", oracle.Unblock: "Unblock"}
-	if methods[r.Action] == "" {
-		return "", fmt.Errorf("the suite cannot %s", r.Action)
+	methods := map[oracle.Action]string{
+		oracle.Revoke: "Revoke", oracle.Block: "Block", oracle.Unblock: "Unblock", oracle.Withdraw: "Withdraw",
 	}
 	method, body := "RevocationService/"+methods[r.Action], bodyOf(r)
 	options := object{"ackTimeout": "30s"} // for a slow machine
@@ -58,7 +56,9 @@ func bodyOf(r *oracle.Request) object {
 	if r.Before != (oracle.Span{}) {
 		body["issuedBefore"] = r.Before.From.UTC().Format(time.RFC3339Nano)
 	}
-	if r.Below != "" {
+	if r.Below != "" && r.Action == oracle.Withdraw && r.Version == 0 {
+		body["noThreshold"] = r.Below
+	} else if r.Below != "" {
 		body["below"] = object{"claim": r.Below, "value": r.Version}
 	}
 	var keeps []object
@@ -91,9 +91,10 @@ func (c *cluster) ownWrites(user string) ([]*oracle.Token, []ownWrite) {
 		tokens = append(tokens, c.newToken(user, user+session))
 	}
 	about := func(kind string, action oracle.Action, role oracle.Role, id string) ownWrite {
-		w := ownWrite{object{"kind": kind, string(role): id}, &oracle.Request{Action: action, Who: map[oracle.Role]string{role: id}}}
+		r := &oracle.Request{Action: action, Who: map[oracle.Role]string{role: id}}
+		w := ownWrite{object{"kind": kind, string(role): id}, r}
 		if c.model.Issuers != nil {
-			w.command["issuer"], w.request.Match = c.issuer(), oracle.Claims{"iss": c.issuer()}
+			w.command["issuer"], r.Match = c.issuer(), oracle.Claims{"iss": c.issuer()}
 		}
 		return w
 	}

@@ -42,6 +42,12 @@ func TestCheckBatch(t *testing.T) {
 			}
 			agree(23)
 			if mode == Full {
+				until(t, c, "the first comparison is over", func() bool { // its allocations would be counted
+					c.mu.Lock()
+					defer c.mu.Unlock()
+					stats := c.core.Stats()
+					return stats.AuditsEqual+stats.AuditDifferences > 0
+				})
 				room := make([]revocation.Verdict, 0, len(tokens))
 				if n := testing.AllocsPerRun(1000, func() { c.CheckBatch(room, tokens) }); n != 0 {
 					t.Errorf("%v allocations", n)

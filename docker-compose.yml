@@ -8,6 +8,11 @@
 #
 #   docker-compose exec n1 revokd members
 #
+# An application or a sidecar on the network "cluster" needs only this file, as REVOKD_URL_FILE. It is a secret, and
+# lasts a year. Do not give them the volume, which has the key of the authority.
+#
+#   docker cp "$(docker-compose ps -q n1)":/secrets/all/app/revokd.url .
+#
 # Once a year, new certificates for all, which the nodes take without a restart:
 #
 #   docker-compose run --rm setup ca renew /secrets/all
@@ -31,7 +36,7 @@ services:
   setup:
     image: ${REVOKD_IMAGE:-revokd}
     build: {context: ., target: prebuilt}
-    command: [setup, --if-missing, --out, /secrets/all, --cluster, compose, --node, n1, --node, n2, --node, n3]
+    command: [setup, --if-missing, --add-app, --out, /secrets/all, --cluster, compose, --node, n1, --node, n2, --node, n3]
     volumes: ["secrets:/secrets"]
     network_mode: none
 
@@ -55,6 +60,7 @@ services:
       - --gossip-key-file=/secrets/all/nodes/n1/gossip.key
       - --key-file=/secrets/all/nodes/n1/fingerprint.key
       - --issuers=/secrets/all/nodes/n1/issuers.json
+      - --credentials=/secrets/all/nodes/n1/credentials.yaml
     volumes: ["secrets:/secrets:ro", "n1:/data"]
     ports: ["127.0.0.1:${REVOKD_PORT-7950}:7950"]
     networks: {cluster: {ipv4_address: "${REVOKD_NET:-172.29.79}.11"}}
@@ -84,6 +90,7 @@ services:
       - --gossip-key-file=/secrets/all/nodes/n2/gossip.key
       - --key-file=/secrets/all/nodes/n2/fingerprint.key
       - --issuers=/secrets/all/nodes/n2/issuers.json
+      - --credentials=/secrets/all/nodes/n2/credentials.yaml
     volumes: ["secrets:/secrets:ro", "n2:/data"]
     networks: {cluster: {ipv4_address: "${REVOKD_NET:-172.29.79}.12"}}
     healthcheck: *health
@@ -108,6 +115,7 @@ services:
       - --gossip-key-file=/secrets/all/nodes/n3/gossip.key
       - --key-file=/secrets/all/nodes/n3/fingerprint.key
       - --issuers=/secrets/all/nodes/n3/issuers.json
+      - --credentials=/secrets/all/nodes/n3/credentials.yaml
     volumes: ["secrets:/secrets:ro", "n3:/data"]
     networks: {cluster: {ipv4_address: "${REVOKD_NET:-172.29.79}.13"}}
     healthcheck: *health

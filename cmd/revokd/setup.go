@@ -87,7 +87,7 @@ func (c *cli) setupCommand() *cobra.Command {
 	var n newCluster
 	var out string
 	var lifetime duration
-	var ifMissing bool
+	var ifMissing, addApp bool
 	cmd := &cobra.Command{
 		Use:   "setup",
 		Short: "Make all files of a new cluster, or of another node",
@@ -118,7 +118,16 @@ If OUT exists already, the command adds nodes to that cluster. They join it, and
 			}
 			n.domain.TokenLifetime = lifetime.d
 			there := exists(out)
-			if there && ifMissing {
+			switch {
+			case addApp && !ifMissing:
+				return usagef("--add-app: conflict: it needs --if-missing")
+			case there && addApp && !exists(filepath.Join(out, setupApp)):
+				if err := n.addApplication(out, time.Now()); err != nil {
+					return caFailure(err)
+				}
+				return c.write(fmt.Appendf(nil, "%s was added: start each node with --credentials and the %s in its directory\n",
+					filepath.Join(out, setupApp, setupURL), setupCredentials))
+			case there && ifMissing:
 				return c.write([]byte(out + " exists already: nothing was made\n"))
 			}
 			build := n.make
@@ -170,6 +179,8 @@ If OUT exists already, the command adds nodes to that cluster. They join it, and
 	cmd.Flags().StringVar(&n.name, "cluster", "", "name of the cluster in its certificates: lower-case letters, digits, dashes (default revokd)")
 	fileVar(cmd.Flags(), &out, "out", setupOut, "directory for the files")
 	cmd.Flags().BoolVar(&ifMissing, "if-missing", false, "succeed without a change if the directory exists")
+	cmd.Flags().BoolVar(&addApp, "add-app", false,
+		"with --if-missing: add OUT/app and the credentials of the nodes, if an earlier release has made the directory")
 	c.outputFlag(cmd)
 	return cmd
 }

@@ -208,7 +208,8 @@ func composeCluster(c *composed) {
 	}
 }
 
-// fromOutside calls the port that is published on the machine, with the certificate of the admin.
+// fromOutside calls the port that is published on the machine, with the certificate of the admin and with the URL
+// of applications.
 func (c *composed) fromOutside() {
 	c.Helper()
 	dir := c.TempDir()
@@ -217,12 +218,16 @@ func (c *composed) fromOutside() {
 		c.copyOut("n1", "/secrets/all/admin/"+file, filepath.Join(dir, file))
 		args = append(args, flag, filepath.Join(dir, file))
 	}
-	args = append(args, "--addr", "https://"+c.published("n1", "7950"))
-	cmd := exec.Command(c.binary, args...)
-	out, err := cmd.CombinedOutput()
-	var exit *exec.ExitError
-	if !errors.As(err, &exit) || exit.ExitCode() != exitRevoked {
-		c.Fatalf("check from outside: %v: %s", err, out)
+	addr, url := "--addr=https://"+c.published("n1", "7950"), filepath.Join(dir, "revokd.url")
+	c.copyOut("n1", "/secrets/all/app/revokd.url", url)
+	app := exec.Command(c.binary, "check", "--claims", claims("first"), addr)
+	app.Env = []string{"REVOKD_URL_FILE=" + url}
+	for name, cmd := range map[string]*exec.Cmd{"admin": exec.Command(c.binary, append(args, addr)...), "app": app} {
+		out, err := cmd.CombinedOutput()
+		var exit *exec.ExitError
+		if !errors.As(err, &exit) || exit.ExitCode() != exitRevoked {
+			c.Fatalf("check from outside as %s: %v: %s", name, err, out)
+		}
 	}
 }
 

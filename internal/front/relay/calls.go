@@ -58,7 +58,9 @@ func unary[Q, A any](f *Front, procedure string, how way) server.Route {
 		return ours, nil
 	}
 	handler := connect.NewUnaryHandler(procedure, pass, connectapi.Options(f.server)...)
-	return server.Route{Path: procedure, Roles: access.Writers, MaxBody: f.server.Limits.Message, Handler: handler.ServeHTTP}
+	return server.Route{
+		Path: procedure, Roles: access.Writers, MaxBody: f.server.Limits.Message, Handler: handler.ServeHTTP,
+	}
 }
 
 // delay moves usable_after in an answer, because a second node may have carried out the write with a later cutoff.

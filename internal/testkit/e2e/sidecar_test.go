@@ -78,7 +78,8 @@ func sidecarTeaches(t *testing.T, n *frontNode, s sidecar) {
 }
 
 // varying matches what differs between two calls: times, positions and codes.
-var varying = regexp.MustCompile(`"(expiresAt|issuedBefore|usableAfter|since|after|number|age|value|code|liveRecords)":\s*"[^"]*"|\s`)
+var varying = regexp.MustCompile(
+	`"(expiresAt|issuedBefore|usableAfter|since|after|number|age|value|code|liveRecords)":\s*"[^"]*"|\s`)
 
 func sidecarAnswersAlike(t *testing.T, n *frontNode, s sidecar) {
 	who := fmt.Sprintf(`{"issuer":%q,"user":"USER"}`, frontIssuer)
@@ -230,7 +231,8 @@ func sidecarAlone(t *testing.T, n *frontNode, s sidecar) {
 			t.Errorf("%s: %s, want %s", body, got, want)
 		}
 	}
-	if _, err := dialSidecar(t, strict.redisAddr, "").Do("EXISTS", "blacklist:x"); !strings.HasPrefix(fmt.Sprint(err), "LOADING") {
+	_, err = dialSidecar(t, strict.redisAddr, "").Do("EXISTS", "blacklist:x")
+	if !strings.HasPrefix(fmt.Sprint(err), "LOADING") {
 		t.Errorf("Redis with an old view: %v", err)
 	}
 	for name, failed := range map[string]func(*testing.T) (got, want string){

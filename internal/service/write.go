@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
@@ -217,22 +216,6 @@ func (w *Writer) Rehearse(ctx context.Context, by Call, o Order) (would node.Reh
 		return cmp.Or(err, j.results[0].Err)
 	})
 	return would, j.err
-}
-
-// Matching returns the orders of a [Logout] without those that match no kind of token that the node has seen.
-func (w *Writer) Matching(orders []Order) (left []Order, err error) {
-	for _, o := range orders {
-		would, err := w.node.Foresee(o.Request, author(nil, false))
-		if err != nil {
-			return nil, err
-		}
-		if !slices.ContainsFunc(would.Notes(), func(n revocation.Note) bool {
-			return n.Kind == revocation.NoteClaimNotSeen || n.Kind == revocation.NoteFormNotSeen
-		}) {
-			left = append(left, o)
-		}
-	}
-	return left, nil
 }
 
 // Confirm waits until enough nodes hold the streamed writes of a call, and records that. items is their number.

@@ -228,3 +228,28 @@ func TestSharedSignals(t *testing.T) {
 		t.Errorf("the audit has %v", lines)
 	}
 }
+
+// A node that has just started has seen few kinds of tokens. It must not drop the logouts of the others.
+func TestSignalsAboutUnseenTokens(t *testing.T) {
+	secret := filepath.Join(t.TempDir(), "secret.txt")
+	if err := os.WriteFile(secret, []byte(appSecret), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const uuid = "0b6f4c1e-6d0a-4a52-9c57-1f1f6a3c9d10"
+	for subject, claims := range map[string]string{
+		`"format":"jwt_id","jti":"` + uuid + `"`:      `{"sub":"7","jti":"` + uuid + `"}`,
+		`"format":"iss_sub","sub":"canary@shop.test"`: `{"sub":"canary@shop.test"}`,
+	} {
+		f := start(t, func(c *setup) { c.tokens.Issuers = []token.Issuer{{Name: appIssuer, SecretFiles: []string{secret}}} })
+		f.post("Check", `{"token":"`+signed(t, `{"sub":"1008","jti":"canary"}`)+`"}`)
+		event := signed(t, fmt.Sprintf(`{"header":{"typ":"secevent+jwt"},"iat":%d,"exp":null,"sub_id":{"iss":%q,%s},`+
+			`"events":{"https://schemas.openid.net/secevent/caep/event-type/session-revoked":{}}}`,
+			noon.Unix(), appIssuer, subject))
+		if w := f.ask("POST", "203.0.113.9:443", "shop.example", provider.SignalsPath, event); w.Code != 202 {
+			t.Errorf("%s: %d %s", subject, w.Code, w.Body)
+		}
+		if got := f.post("Check", `{"token":"`+signed(t, claims)+`"}`).field("verdict"); got != "VERDICT_REVOKED" {
+			t.Errorf("%s: %s", subject, got)
+		}
+	}
+}

@@ -120,6 +120,9 @@ type subject struct {
 
 var errSubject = refusal.Bad("sub_id", "not_allowed", "", "the user is named in a way that no access token has")
 
+var errUnseen = refusal.Bad("sub_id", "not_allowed", "",
+	"the user is named in a way that no access token has which this node has seen; the logout is stored anyway")
+
 // findUser returns all matches that may mean a user, with each issuer that the sender may speak for.
 func findUser(t *token.Report, s subject, p *revocation.Policy) (matches []revocation.Match, err error) {
 	issuers, user := speaksFor(t, p), ""

@@ -30,6 +30,7 @@ import (
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/revocation"
 )
 
 // receivers has one for each kind of message.
@@ -87,7 +88,7 @@ func (f *Front) handler(kind receiver) http.HandlerFunc {
 			req.Refuse(ctx, err)
 		} else {
 			server.MarkAuthenticated(ctx)
-			err = f.applyLogout(ctx, req.Call, l, w.Header())
+			err = f.applyLogout(ctx, req.Call, kind, l, w.Header())
 		}
 		if req.Done(err) != nil {
 			f.refused(err)
@@ -97,7 +98,9 @@ func (f *Front) handler(kind receiver) http.HandlerFunc {
 }
 
 // applyLogout carries out a logout in the name of its provider. It adds Revokd-After to the header.
-func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Logout, h http.Header) error {
+func (f *Front) applyLogout(
+	ctx context.Context, by service.Call, kind receiver, l service.Logout, h http.Header,
+) error {
 	var all []service.Result
 	for orders := range slices.Chunk(l.Orders, service.MaxOrders) {
 		// A late logout is better than a lost one, so the write waits for the rate.
@@ -116,20 +119,19 @@ func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Logo
 		f.writer.Ignored(by)
 		return nil
 	}
+	// The logout is stored anyway, because this node may have seen only some kinds of tokens.
+	if kind.path != BackchannelPath && !slices.ContainsFunc(all, func(r service.Result) bool { return !mayMiss(r) }) {
+		return errUnseen
+	}
 	f.done(l, all)
 	return nil
 }
 
-// onlyMatching leaves out the orders that match no token that the node has seen. If none is left, nobody would be
-// logged out.
-func (f *Front) onlyMatching(l service.Logout, err error) (service.Logout, error) {
-	if err != nil || len(l.Orders) == 0 {
-		return l, err
-	}
-	if l.Orders, err = f.writer.Matching(l.Orders); err == nil && len(l.Orders) == 0 {
-		err = errSubject
-	}
-	return l, err
+// mayMiss reports whether a revocation names its tokens in a way that none has which the node has seen.
+func mayMiss(r service.Result) bool {
+	return slices.ContainsFunc(r.Notes(), func(n revocation.Note) bool {
+		return n.Kind == revocation.NoteClaimNotSeen || n.Kind == revocation.NoteFormNotSeen
+	})
 }
 
 // classify returns the status that Global Token Revocation has for an error, and a text for the provider.
@@ -140,7 +142,7 @@ func classify(err error) (status int, why string) {
 		return http.StatusServiceUnavailable, why
 	case errors.Is(err, errAddress):
 		return http.StatusForbidden, why
-	case errors.Is(err, errSubject), r.Kind == "lockout":
+	case errors.Is(err, errSubject), errors.Is(err, errUnseen), r.Kind == "lockout":
 		return http.StatusUnprocessableEntity, why
 	case r.Field == "token" && r.Cause != nil:
 		return http.StatusUnauthorized, r.Cause.Error()

@@ -34,7 +34,7 @@ type event struct {
 }
 
 func (f *Front) readSignals(ctx context.Context, _ http.Header, body []byte) (service.Logout, error) {
-	return f.onlyMatching(f.checker.ReadLogout(ctx, string(body), signals))
+	return f.checker.ReadLogout(ctx, string(body), signals)
 }
 
 // signals returns what the events in a token ask for. Most events ask for nothing.

@@ -25,7 +25,7 @@ func (f *Front) readUniversal(ctx context.Context, h http.Header, body []byte) (
 	read := func(t *token.Report, p *revocation.Policy, now int64) (service.Logout, error) {
 		return universal(t, body, p, now)
 	}
-	return f.onlyMatching(f.checker.ReadLogout(ctx, raw, read))
+	return f.checker.ReadLogout(ctx, raw, read)
 }
 
 // universal returns what a request asks for. The token does not cover the body, so another receiver of such tokens

@@ -1,0 +1,180 @@
+"""The service that libraries/conformance drives: service.py threads|asyncio."""
+
+import asyncio
+import importlib
+import importlib.machinery
+import json
+import logging
+import os
+import sys
+import threading
+import warnings
+
+# Each known bug replaces texts in a module of the installed package.
+BUGS = {
+    "slots": ("_memory", {"if changed[slot] > position:": "if False:"}),
+    "slot_zero": ("_memory", {"if changed[0] > position:": "if False:"}),
+    "max_lag": ("_memory", {"if now - heard > max_lag:": "if False:"}),
+    "fresh": ("_memory", {"if now >= fresh:": "if False:"}),
+    "end": ("_memory", {"if now >= end:": "if False:"}),
+    "only_grow": ("_memory", {"max(changed[slot], position)": "position"}),
+    "from_sending": (
+        "_process",
+        {"memory.apply(answer, sent)": "memory.apply(answer, now)", "sent + keep": "now + keep"},
+    ),
+    "late_active": ("_process", {"late = now >= sent + answer.fresh": "late = False"}),
+    "position": ("_process", {"(verdict, answer.position,": "(verdict, memory.position,"}),
+    "delete_older": ("_process", {"    memory.forget(key)": "    pass"}),
+    "other_run": ("_process", {"own = answer.run == memory.run": "own = True"}),
+    "after_write": ("_process", {"self.writes[next(self._numbers)] = (after, now)": "pass"}),
+    "wall_clock": ("_clock", {"    steady = monotonic() + to_monotonic\n": "    return monotonic()\n"}),
+    "monotonic_clock": ("_clock", {"    steady = monotonic() + to_monotonic\n": "    return time()\n"}),
+    "after_header": ("_client", {"if after or process.writes": "if process.writes"}),
+    "fork": ("_client", {"from os import getpid": "getpid = lambda: 1"}),
+}
+SETTINGS = {"timeout_ms": "timeout", "max_lag_ms": "max_lag", "grace_ms": "grace", "settle_ms": "settle"}
+
+
+def load(bug):
+    """Imports the package anew, with a bug or without one."""
+    for name in [name for name in sys.modules if name.partition(".")[0] == "revokd"]:
+        del sys.modules[name]
+    if not bug:
+        return importlib.import_module("revokd")
+    module, changes = BUGS[bug]
+    loader = importlib.machinery.SourceFileLoader
+    get_code = loader.get_code
+
+    def get_changed_code(self, name):
+        if name != "revokd." + module:
+            return get_code(self, name)
+        source = self.get_source(name)
+        for old, new in changes.items():
+            if source.count(old) != 1:
+                raise LookupError(f"{name} does not have {old!r} once")
+            source = source.replace(old, new)
+        return compile(source, self.path, "exec")
+
+    loader.get_code = get_changed_code
+    try:
+        return importlib.import_module("revokd")
+    finally:
+        loader.get_code = get_code
+
+
+class Service:
+    def __init__(self, style):
+        self.package = self.client = self.loop = None
+        self.clocks = [0, 0]  # monotonic and wall, in milliseconds
+        self.output = threading.Lock()
+        if style == "asyncio":
+            self.loop = asyncio.new_event_loop()
+            threading.Thread(target=self.loop.run_forever, daemon=True).start()
+
+    def serve(self):
+        for line in sys.stdin:
+            command = json.loads(line)
+            if command["do"] in ("check", "write", "watch"):
+                threading.Thread(target=self.run, args=(command,), daemon=True).start()
+            else:
+                self.run(command)
+
+    def run(self, command):
+        try:
+            answer = getattr(self, command["do"])(command) or {}
+        except Exception as error:
+            answer = {"error": f"{type(error).__name__}: {error}"}
+        with self.output:
+            print(json.dumps({"id": command["id"], **answer}), flush=True)
+
+    def call(self, method, *args, **kwargs):
+        """Calls a method of the client in the style of this service."""
+        if not self.loop:
+            return getattr(self.client, method)(*args, **kwargs)
+
+        async def call():
+            result = getattr(self.client.aio, method)(*args, **kwargs)
+            return await result if asyncio.iscoroutine(result) else result
+
+        return asyncio.run_coroutine_threadsafe(call(), self.loop).result()
+
+    def create(self, command):
+        self.close(command)
+        self.package = load(command.get("off"))
+        if command.get("frozen"):
+            clocks = self.clocks = [0, 0]
+            clock = self.package._clock
+            clock.monotonic, clock.time = (lambda: clocks[0] / 1000), (lambda: clocks[1] / 1000)
+            clock._offsets = (0.0, 0.0)
+        settings = {name: command[member] / 1000 for member, name in SETTINGS.items() if member in command}
+        if "memory" in command:
+            settings["memory"] = command["memory"]
+        self.client = self.package.Revokd(command["url"], follow=bool(command.get("follower")), **settings)
+        return {"can": ["follower", "fork"]}
+
+    def check(self, command):
+        try:
+            if "claims" in command:
+                self.call("allow_claims", command["claims"], key_id=command.get("key_id"), after=command.get("after"))
+            else:
+                self.call("allow", command["token"], after=command.get("after"))
+        except self.package.Revoked:
+            return {"verdict": "revoked"}
+        except self.package.Expired:
+            return {"verdict": "expired"}
+        except self.package.Unknown as error:
+            return {"verdict": "unknown", "message": str(error)}
+        return {"verdict": "active"}
+
+    def write(self, command):
+        kind, issuer = command["kind"], command.get("issuer")
+        if kind == "token":
+            receipt = self.call("revoke", command["token"])
+        elif kind == "session":
+            receipt = self.call("revoke_session", id=command["session"], issuer=issuer)
+        elif kind == "user":
+            receipt = self.call("revoke_user", command["user"], keep=command.get("keep") or (), issuer=issuer)
+        else:
+            receipt = self.call(kind, user=command["user"], issuer=issuer)
+        return {"after": receipt.after, "notes": [note.message for note in receipt.notes]}
+
+    def watch(self, command):
+        revoked = threading.Event()
+        self.call("on_revoked", command["token"], revoked.set)
+        revoked.wait()
+
+    def clock(self, command):
+        # One assignment, so that the follower does not see one clock move before the other.
+        self.clocks[:] = self.clocks[0] + command.get("monotonic_ms", 0), self.clocks[1] + command.get("wall_ms", 0)
+
+    def fork(self, command):
+        reader, writer = os.pipe()
+        with warnings.catch_warnings():
+            warnings.simplefilter("ignore", DeprecationWarning)  # The threads are what is tested.
+            child = os.fork()
+        if child == 0:
+            try:
+                if self.loop:
+                    self.loop = asyncio.new_event_loop()
+                    threading.Thread(target=self.loop.run_forever, daemon=True).start()
+                os.write(writer, json.dumps(self.check(command)).encode())
+            finally:
+                os._exit(0)
+        os.close(writer)
+        with open(reader) as stream:
+            answer = stream.read()
+        os.waitpid(child, 0)
+        return json.loads(answer)
+
+    def status(self, _):
+        status = self.client.status()
+        return {"hits": status.hits, "following": status.following}
+
+    def close(self, _):
+        if self.client:
+            self.client.close()
+
+
+if __name__ == "__main__":
+    logging.getLogger("revokd").setLevel(logging.ERROR)
+    Service(sys.argv[1]).serve()

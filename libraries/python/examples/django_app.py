@@ -1,0 +1,98 @@
+"""Django REST framework and SimpleJWT with revokd: python django_app.py runserver.
+
+In your project the parts belong into settings.py, views.py and urls.py.
+"""
+
+# ruff: noqa: E402
+
+import sys
+
+import django
+from django.conf import settings
+from users import PASSWORDS, SECRET
+
+SIMPLE_JWT = {}
+MIDDLEWARE = ["django.middleware.security.SecurityMiddleware"]
+
+SIMPLE_JWT["AUTH_TOKEN_CLASSES"] = ["revokd.simplejwt.AccessToken"]
+SIMPLE_JWT["TOKEN_REFRESH_SERIALIZER"] = "revokd.simplejwt.TokenRefreshSerializer"
+SIMPLE_JWT["TOKEN_VERIFY_SERIALIZER"] = "revokd.simplejwt.TokenVerifySerializer"
+SIMPLE_JWT["TOKEN_BLACKLIST_SERIALIZER"] = "revokd.simplejwt.TokenBlacklistSerializer"
+MIDDLEWARE += ["revokd.simplejwt.Middleware"]
+
+settings.configure(
+    SIMPLE_JWT=SIMPLE_JWT,
+    MIDDLEWARE=MIDDLEWARE,
+    REVOKD={"remember": 10},
+    REST_FRAMEWORK={
+        "DEFAULT_AUTHENTICATION_CLASSES": ["rest_framework_simplejwt.authentication.JWTAuthentication"],
+        "DEFAULT_PERMISSION_CLASSES": ["rest_framework.permissions.IsAuthenticated"],
+    },
+    SECRET_KEY=SECRET,
+    INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes", "rest_framework"],
+    DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "users.sqlite3"}},
+    PASSWORD_HASHERS=["django.contrib.auth.hashers.MD5PasswordHasher"],  # quick, and only for a trial
+    ROOT_URLCONF=__name__,
+    ALLOWED_HOSTS=["127.0.0.1"],
+    USE_TZ=True,
+)
+django.setup()
+
+from django.contrib.auth.models import User
+from django.core.management import call_command, execute_from_command_line
+from django.urls import path
+from rest_framework.decorators import api_view
+from rest_framework.response import Response
+from rest_framework_simplejwt import views
+
+from revokd.simplejwt import client
+
+
+@api_view(["GET", "DELETE"])
+def me(request):
+    if request.method == "DELETE":
+        client().block(user=request.user.id)  # the user is deleted or suspended
+    return Response({"user": request.user.username})
+
+
+@api_view(["POST"])
+def logout(request):
+    receipt = client().revoke(request.auth.token, request.data.get("refresh"))  # log out
+    return Response({}, headers={"Revokd-After": receipt.after})
+
+
+@api_view(["POST"])
+def logout_everywhere(request):
+    client().revoke_user(request.user.id)  # log out everywhere
+    return Response({})
+
+
+@api_view(["POST"])
+def change_password(request):
+    user, password, refresh = request.user, request.data["password"], request.data.get("refresh")
+    client().revoke_user(user.id, keep=[request.auth.token, refresh])  # log out the other devices
+    user.set_password(password)
+    user.save()
+    # Again, for logins with the old password meanwhile. A renewed token counts only after the wait.
+    client().revoke_user(user.id, keep=[request.auth.token, refresh], wait=True)
+    return Response({})
+
+
+urlpatterns = [
+    path("login", views.TokenObtainPairView.as_view()),
+    path("refresh", views.TokenRefreshView.as_view()),
+    path("verify", views.TokenVerifyView.as_view()),
+    path("blacklist", views.TokenBlacklistView.as_view()),
+    path("me", me),
+    path("logout", logout),
+    path("logout-everywhere", logout_everywhere),
+    path("password", change_password),
+]
+
+call_command("migrate", verbosity=0)
+for name, password in PASSWORDS.items():
+    if not User.objects.filter(username=name).exists():
+        User.objects.create_user(name, password=password)
+
+if __name__ == "__main__":
+    execute_from_command_line(sys.argv)

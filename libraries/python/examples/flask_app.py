@@ -1,0 +1,63 @@
+"""Flask-JWT-Extended with revokd: flask --app flask_app run."""
+
+from flask import Flask, abort, request
+from flask_jwt_extended import create_access_token, create_refresh_token, get_jwt_identity, jwt_required
+from users import PASSWORDS, SECRET
+
+from revokd.flask import JWTManager  # in place of that of flask_jwt_extended
+
+app = Flask(__name__)
+app.config["JWT_SECRET_KEY"] = SECRET
+jwt = JWTManager(app, remember=10)
+revokd = jwt.revokd
+
+
+@app.post("/login")
+def login():
+    user = request.json["username"]
+    if user not in PASSWORDS or PASSWORDS[user] != request.json["password"]:
+        abort(401)
+    return {"access": create_access_token(user), "refresh": create_refresh_token(user)}
+
+
+@app.post("/refresh")
+@jwt_required(refresh=True)
+def refresh():
+    return {"access": create_access_token(get_jwt_identity())}
+
+
+@app.get("/me")
+@jwt_required()
+def me():
+    return {"user": get_jwt_identity()}
+
+
+@app.post("/logout")
+@jwt_required()
+def logout():
+    receipt = revokd.revoke(jwt.token, request.json["refresh"])  # log out
+    return {}, {"Revokd-After": receipt.after}
+
+
+@app.post("/logout-everywhere")
+@jwt_required()
+def logout_everywhere():
+    revokd.revoke_user(get_jwt_identity())  # log out everywhere
+    return {}
+
+
+@app.post("/password")
+@jwt_required()
+def change_password():
+    user, password = get_jwt_identity(), request.json["password"]
+    revokd.revoke_user(user, keep=[jwt.token, request.json["refresh"]])  # log out the other devices
+    PASSWORDS[user] = password
+    revokd.revoke_user(user, keep=[jwt.token, request.json["refresh"]])  # for logins with the old password meanwhile
+    return {}
+
+
+@app.delete("/me")
+@jwt_required()
+def delete_user():
+    revokd.block(user=get_jwt_identity())  # the user is deleted or suspended
+    return {}

@@ -1,0 +1,15 @@
+"""What stands for the user table and the settings of your application."""
+
+import os
+import time
+import uuid
+
+import jwt
+
+SECRET = os.environ["JWT_SECRET"]  # as in the file that revokd reads
+PASSWORDS = {"ann": "tulip", "bob": "daisy"}
+
+
+def sign(user: str, kind: str, seconds: int) -> str:
+    now = int(time.time())
+    return jwt.encode({"sub": user, "aud": kind, "jti": uuid.uuid4().hex, "iat": now, "exp": now + seconds}, SECRET)

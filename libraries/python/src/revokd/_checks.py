@@ -1,0 +1,115 @@
+"""A check that the memory cannot answer."""
+
+import time
+
+from . import _clock
+from ._memory import length
+from ._process import Process
+from ._protocol import MAX_AFTER, MAX_TOKENS
+from ._results import Verdict
+from ._steps import AnyDriver, Flight, Key, Steps, Wait
+
+_MAX_TOKEN = 64 << 10
+_MAX_FLYING = 8  # Further checks gather, and share a call.
+_MAX_PASSENGER = 4 << 10  # A shared call must stay below 1 MiB, also if JSON doubles every character.
+_BOARDING = 0.02  # seconds for which they gather at most
+
+_NO_JWT = Verdict("unknown", "malformed", "want a signed JWT with three parts; for an encrypted one, check its claims")
+_TOO_LARGE = Verdict("unknown", "malformed", f"a token has at most {_MAX_TOKEN} bytes")
+_BAD_AFTER = Verdict("unknown", "after", f"Revokd-After has at most {MAX_AFTER} characters, all of them ASCII")
+
+
+def unfit(key: Key) -> Verdict | None:
+    """Returns the verdict for a text that must not be sent. An opaque token, for example, is a whole secret."""
+    if isinstance(key, str) and (key.count(".") != 1 or not key.isascii()):
+        return _NO_JWT
+    return _TOO_LARGE if length(key) > _MAX_TOKEN else None
+
+
+def check(process: Process, driver: AnyDriver, key: Key, after: str) -> Steps[Verdict]:
+    verdict = unfit(key)
+    if verdict is None:
+        deadline = time.monotonic() + process.settings.timeout
+        if after:
+            verdict = yield from _ask_after(process, driver, key, after, deadline)
+        else:
+            verdict = yield from _ask(process, driver, key, deadline)
+    if verdict.kind == "unknown" and verdict.cause != "unanswered":  # The failure of the nodes is logged already.
+        process.warn(verdict.cause, str(verdict.error()))
+    return verdict
+
+
+def _ask_after(process: Process, driver: AnyDriver, key: Key, after: str, deadline: float) -> Steps[Verdict]:
+    if len(after) > MAX_AFTER or not after.isascii():
+        return _BAD_AFTER
+    if _clock.now() < process.rest_until:
+        return _unanswered(process)
+    answer = yield from process.sync(driver, [key], deadline, after)
+    return answer.verdicts[0] if answer else _unanswered(process)
+
+
+def _ask(process: Process, driver: AnyDriver, key: Key, deadline: float) -> Steps[Verdict]:
+    # A call that is under way was sent before this check began. So its answer counts only by way of the memory.
+    flight = driver.flights.get(key)
+    if flight and flight is not driver.boarding and process.settings.max_lag:
+        yield from _wait(process, driver, flight, deadline - time.monotonic())
+        if (verdict := process.recall(key)) is not None:
+            return verdict
+    while _clock.now() >= process.rest_until and time.monotonic() < deadline:
+        with process.lock:
+            flight = driver.boarding
+            if flight and len(flight.keys) < MAX_TOKENS and length(key) <= _MAX_PASSENGER:
+                seat = len(flight.keys)
+                flight.keys.append(key)
+            else:
+                flight, seat = Flight(key), 0
+                if len(driver.flying) >= _MAX_FLYING:
+                    driver.boarding = flight
+            driver.flights[key] = flight
+        if seat:
+            yield from _wait(process, driver, flight, deadline - time.monotonic())
+        else:
+            yield from _fly(process, driver, flight, deadline)
+        if flight.verdicts:
+            return flight.verdicts[seat]
+        if not seat:
+            break
+    verdict = process.recall_unanswered(key)
+    return _unanswered(process) if verdict is None else verdict
+
+
+def _fly(process: Process, driver: AnyDriver, flight: Flight, deadline: float) -> Steps[None]:
+    try:
+        if driver.boarding is flight:
+            for latest in driver.flying[-1:]:
+                yield from _wait(process, driver, latest, _BOARDING)
+        with process.lock:
+            if driver.boarding is flight:
+                driver.boarding = None
+            driver.flying.append(flight)
+        if answer := (yield from process.sync(driver, flight.keys, deadline)):
+            flight.verdicts = answer.verdicts
+    finally:
+        with process.lock:
+            if driver.boarding is flight:
+                driver.boarding = None
+            if flight in driver.flying:
+                driver.flying.remove(flight)
+            for key in flight.keys:
+                if driver.flights.get(key) is flight:
+                    del driver.flights[key]
+            flight.done = True
+        if flight.signal:
+            flight.signal.set()
+
+
+def _wait(process: Process, driver: AnyDriver, flight: Flight, seconds: float) -> Steps[None]:
+    with process.lock:
+        if flight.done:
+            return
+        flight.signal = flight.signal or driver.signal()
+    yield Wait(max(seconds, 0), flight)
+
+
+def _unanswered(process: Process) -> Verdict:
+    return Verdict("unknown", "unanswered", process.last_error or "timed out")

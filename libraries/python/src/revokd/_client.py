@@ -1,0 +1,330 @@
+"""The public methods, for threads and for asyncio."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterable, Mapping
+from datetime import datetime
+from os import getpid
+from typing import TYPE_CHECKING, Any
+
+from . import _checks, _clock, _url, _writes
+from ._follower import Follower
+from ._memory import NEVER
+from ._nodes import File, Settings
+from ._process import Process
+from ._protocol import claims_key
+from ._results import ACTIVE, Receipt, Status, Verdict
+from ._steps import Key
+from ._writes import Body, Id, Who, token_text
+
+if TYPE_CHECKING:
+    import asyncio
+
+    from typing_extensions import Unpack
+
+Token = str | bytes
+
+
+class Revokd:
+    """A client for all threads of a process. It may be made before a fork, and connects with the first call.
+
+    No method verifies a signature. Times are in seconds.
+
+    Args:
+        url: the nodes and the credentials. The default is REVOKD_URL, or the file that REVOKD_URL_FILE names.
+        url_file: a file with the URL. A new token in the file counts within 5 seconds.
+        ca_file: authorities in PEM, which replace those of the URL.
+        cert_file: a client certificate in PEM.
+        key_file: its key, unless that is in cert_file.
+        max_lag: how long remembered verdicts count without news from a node that answers. 0 asks every time.
+        grace: how much longer than otherwise remembered active verdicts count while no node answers.
+        memory: bytes for remembered verdicts.
+        timeout: how long a check waits for the nodes. A write waits ten times as long.
+        settle: how long a write waits before it returns, so that other processes hear of it.
+        follow: whether a thread listens for changes. Without it, other processes may need max_lag for a revocation.
+    """
+
+    def __init__(
+        self,
+        url: str | None = None,
+        *,
+        url_file: File | None = None,
+        ca_file: File | None = None,
+        cert_file: File | None = None,
+        key_file: File | None = None,
+        max_lag: float = 2.5,
+        grace: float = 0.0,
+        memory: int = 16 << 20,
+        timeout: float = 1.0,
+        settle: float = 0.02,
+        follow: bool = True,
+    ) -> None:
+        self._settings = Settings(
+            _url.find(url, url_file), ca_file, cert_file, key_file, max_lag, grace, memory, timeout, settle, follow
+        )
+        self._max_lag = max_lag
+        self._follows = follow and max_lag > 0
+        self._local = _Local(0, None)
+        self.aio = AsyncRevokd(self)
+        """The same methods for asyncio. Both share the remembered verdicts."""
+
+    def allow(self, token: Token, *, after: str | None = None) -> None:
+        """Returns if a verified token still counts. Raises Revoked, Expired or Unknown.
+
+        With after, the value of a header Revokd-After, the verdict includes the write that it stands for.
+        """
+        key = (token if type(token) is str else token_text(token)).rpartition(".")[0]
+        verdict = self._recall(key, after)
+        if verdict is not ACTIVE:
+            _raise(self._ask(key, after) if verdict is None else verdict)
+
+    def check(self, token: Token, *, after: str | None = None) -> Verdict:
+        """Returns the verdict about a verified token."""
+        key = token_text(token).rpartition(".")[0]
+        verdict = self._recall(key, after)
+        return self._ask(key, after) if verdict is None else verdict
+
+    def allow_claims(self, claims: Mapping[str, Any], *, key_id: str | None = None, after: str | None = None) -> None:
+        """Is allow for the claims of a token whose text cannot be had. key_id is the kid of its header."""
+        _raise(self.check_claims(claims, key_id=key_id, after=after))
+
+    def check_claims(
+        self, claims: Mapping[str, Any], *, key_id: str | None = None, after: str | None = None
+    ) -> Verdict:
+        """Is check for the claims of a token whose text cannot be had. key_id is the kid of its header."""
+        key = claims_key(claims, key_id)
+        if isinstance(key, Verdict):
+            return key
+        verdict = self._recall(key, after)
+        return self._ask(key, after) if verdict is None else verdict
+
+    def revoke(self, token: Token, *more: Token, reason: str | None = None) -> Receipt:
+        """Revokes tokens, also expired ones. The node verifies them. Every write raises Refused or Unavailable."""
+        return self._write("Revoke", _writes.for_tokens((token, *more), reason))
+
+    def revoke_session(
+        self, token: Token | None = None, *, id: Id | None = None, issuer: str | None = None, reason: str | None = None
+    ) -> Receipt:
+        """Revokes all tokens of the session that a token belongs to, or that has an id."""
+        return self._write("Revoke", _writes.for_session(token, id, issuer, reason))
+
+    def revoke_user(
+        self,
+        user: Id,
+        *,
+        keep: Iterable[Token] = (),
+        issuer: str | None = None,
+        reason: str | None = None,
+        wait: bool = False,
+    ) -> Receipt:
+        """Revokes the tokens that a user has now, except those in keep and their sessions.
+
+        New tokens count from the next second on. With wait, the call returns only then.
+        """
+        return self._write("Revoke", _writes.for_user(user, issuer, keep, reason), wait)
+
+    def block(self, *, until: datetime | None = None, reason: str | None = None, **who: Unpack[Who]) -> Receipt:
+        """Refuses all tokens of a user, session, client or tenant, also later ones. The default is for 400 days."""
+        return self._write("Block", _writes.for_who(who, reason, until))
+
+    def unblock(self, *, reason: str | None = None, **who: Unpack[Who]) -> Receipt:
+        """Lifts a block."""
+        return self._write("Unblock", _writes.for_who(who, reason))
+
+    def write(self, method: str, request: Mapping[str, Any]) -> Receipt:
+        """Sends any other request to Revoke, Block or Unblock, in the JSON of the API."""
+        return self._write(method, [dict(request)])
+
+    def on_revoked(self, token: Token, callback: Callable[[], object]) -> Callable[[], None]:
+        """Calls back once when a verified token is revoked. Returns a function that stops watching.
+
+        The callback runs in the library's thread, and must not block. It is not called while no node answers.
+        """
+        key = token_text(token).rpartition(".")[0]
+        if (verdict := _checks.unfit(key)) is not None:
+            raise verdict.error()
+        return self._follower().watch(key, callback)
+
+    def status(self) -> Status:
+        follower = self._follower()
+        process, memory = follower.process, follower.process.memory
+        return Status(
+            hits=process.hits,
+            calls=process.calls,
+            remembered=len(memory.entries),
+            memory=memory.size,
+            age=None if memory.heard == NEVER else _clock.now() - memory.heard,
+            last_error=process.last_error,
+            following=follower.following(),
+        )
+
+    def close(self) -> None:
+        """Ends the thread, the watchers and the connections. A program can also exit without it."""
+        follower = self._follower()
+        follower.close()
+        follower.process.close()
+
+    def __enter__(self) -> Revokd:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _follower(self) -> Follower:
+        """Returns the state of this process. uWSGI forks without Python's hooks, so the process id decides."""
+        local = self._local
+        if local.pid != (pid := getpid()):
+            # setdefault needs no lock, and an inherited lock might never be released.
+            fresh = _Local(pid, Follower(Process(self._settings)), local)
+            local = self._local = local.children.setdefault(pid, fresh)
+        return local.follower
+
+    def _recall(self, key: Key, after: str | None) -> Verdict | None:
+        """Is Process.recall with the bookkeeping of a check. Each call that it saves is a tenth of a check."""
+        local = self._local
+        follower = local.follower if local.pid == getpid() else self._follower()
+        process = follower.process
+        now = _clock.now()
+        if self._follows:
+            follower.used = now
+        if after or process.writes or not self._max_lag:
+            return None
+        verdict = process.memory.recall(key, now, self._max_lag)
+        if verdict is not None:
+            process.hits += 1
+            if not follower.running and self._follows:
+                follower.start()
+        return verdict
+
+    def _ask(self, key: Key, after: str | None) -> Verdict:
+        follower = self._follower()
+        process = follower.process
+        verdict = process.threads.run(_checks.check(process, process.threads, key, after or ""))
+        if not follower.running and self._follows:
+            follower.start()
+        return verdict
+
+    def _write(self, method: str, bodies: list[Body], wait: bool = False) -> Receipt:
+        process = self._follower().process
+        return process.threads.run(_writes.write(process, process.threads, method, bodies, wait))
+
+
+class AsyncRevokd:
+    """The methods of Revokd for asyncio, as revokd.aio has them. They may be used from several loops."""
+
+    def __init__(self, revokd: Revokd) -> None:
+        self._revokd = revokd
+        self._callbacks: set[asyncio.Future[object]] = set()  # A loop holds its tasks only weakly.
+
+    async def allow(self, token: Token, *, after: str | None = None) -> None:
+        key = (token if type(token) is str else token_text(token)).rpartition(".")[0]
+        verdict = self._revokd._recall(key, after)
+        if verdict is not ACTIVE:
+            _raise(await self._ask(key, after) if verdict is None else verdict)
+
+    async def check(self, token: Token, *, after: str | None = None) -> Verdict:
+        key = token_text(token).rpartition(".")[0]
+        verdict = self._revokd._recall(key, after)
+        return await self._ask(key, after) if verdict is None else verdict
+
+    async def allow_claims(
+        self, claims: Mapping[str, Any], *, key_id: str | None = None, after: str | None = None
+    ) -> None:
+        _raise(await self.check_claims(claims, key_id=key_id, after=after))
+
+    async def check_claims(
+        self, claims: Mapping[str, Any], *, key_id: str | None = None, after: str | None = None
+    ) -> Verdict:
+        key = claims_key(claims, key_id)
+        if isinstance(key, Verdict):
+            return key
+        verdict = self._revokd._recall(key, after)
+        return await self._ask(key, after) if verdict is None else verdict
+
+    async def revoke(self, token: Token, *more: Token, reason: str | None = None) -> Receipt:
+        return await self._write("Revoke", _writes.for_tokens((token, *more), reason))
+
+    async def revoke_session(
+        self, token: Token | None = None, *, id: Id | None = None, issuer: str | None = None, reason: str | None = None
+    ) -> Receipt:
+        return await self._write("Revoke", _writes.for_session(token, id, issuer, reason))
+
+    async def revoke_user(
+        self,
+        user: Id,
+        *,
+        keep: Iterable[Token] = (),
+        issuer: str | None = None,
+        reason: str | None = None,
+        wait: bool = False,
+    ) -> Receipt:
+        return await self._write("Revoke", _writes.for_user(user, issuer, keep, reason), wait)
+
+    async def block(self, *, until: datetime | None = None, reason: str | None = None, **who: Unpack[Who]) -> Receipt:
+        return await self._write("Block", _writes.for_who(who, reason, until))
+
+    async def unblock(self, *, reason: str | None = None, **who: Unpack[Who]) -> Receipt:
+        return await self._write("Unblock", _writes.for_who(who, reason))
+
+    async def write(self, method: str, request: Mapping[str, Any]) -> Receipt:
+        return await self._write(method, [dict(request)])
+
+    def on_revoked(self, token: Token, callback: Callable[[], object]) -> Callable[[], None]:
+        """Calls back once, in the running loop. The callback may be a coroutine function."""
+        import asyncio
+        import inspect
+
+        loop = asyncio.get_running_loop()
+        stopped = False
+
+        def call() -> None:
+            if not stopped and inspect.isawaitable(result := callback()):
+                task = asyncio.ensure_future(result)
+                self._callbacks.add(task)
+                task.add_done_callback(self._callbacks.discard)
+
+        def hand_over() -> None:
+            with contextlib.suppress(RuntimeError):  # The loop has ended.
+                loop.call_soon_threadsafe(call)
+
+        unwatch = self._revokd.on_revoked(token, hand_over)
+
+        def stop() -> None:
+            nonlocal stopped
+            stopped = True
+            unwatch()
+
+        return stop
+
+    async def _ask(self, key: Key, after: str | None) -> Verdict:
+        follower = self._revokd._follower()
+        driver = follower.process.tasks()
+        verdict = await driver.run(_checks.check(follower.process, driver, key, after or ""))
+        if not follower.running and self._revokd._follows:
+            follower.start()
+        return verdict
+
+    async def _write(self, method: str, bodies: list[Body], wait: bool = False) -> Receipt:
+        process = self._revokd._follower().process
+        driver = process.tasks()
+        return await driver.run(_writes.write(process, driver, method, bodies, wait))
+
+
+class _Local:
+    """The state of one process. It is made on first use, when gevent has patched the locks."""
+
+    follower: Follower
+
+    def __init__(self, pid: int, follower: Follower | None, parent: _Local | None = None) -> None:
+        self.pid = pid
+        if follower:
+            self.follower = follower
+        self.children: dict[int, _Local] = {}
+        # A collected socket would close its descriptor, which the child may have closed and used again.
+        self._parent = parent
+
+
+def _raise(verdict: Verdict) -> None:
+    if verdict is not ACTIVE:
+        raise verdict.error()

@@ -1,0 +1,118 @@
+"""The thread that hears of changes at once, and calls the watchers back. No verdict is wrong without it."""
+
+import random
+import threading
+import time
+from collections.abc import Callable
+
+from . import _clock
+from ._memory import MAX_KEY, NEVER, length
+from ._process import Process
+from ._protocol import MAX_TOKENS
+from ._results import log
+from ._steps import Key
+
+_IDLE = 60.0  # seconds without checks and watchers after which the thread ends
+_MIN_PAUSE, _MAX_PAUSE = 0.05, 2.0
+
+
+class Follower:
+    def __init__(self, process: Process) -> None:
+        self.process = process
+        self.running = False
+        self.used = NEVER  # the time of the latest check
+        self._closed = False
+        self._retry_at = NEVER
+        self._watchers: dict[object, tuple[Key, Callable[[], object]]] = {}
+
+    def start(self) -> None:
+        with self.process.lock:
+            if self.running or self._closed or _clock.now() < self._retry_at:
+                return
+            self.running = True
+        try:
+            threading.Thread(target=self._run, name="revokd", daemon=True).start()
+        except RuntimeError as error:  # The process has no room for a thread, or is about to end.
+            self.running, self._retry_at = False, _clock.now() + _MAX_PAUSE
+            self.process.warn("follower", f"the follower cannot start, so revocations may take max_lag: {error}")
+
+    def close(self) -> None:
+        self._closed = True
+        self._watchers.clear()
+
+    def following(self) -> bool:
+        return self.running and not self._closed
+
+    def watch(self, key: Key, callback: Callable[[], object]) -> Callable[[], None]:
+        handle = object()
+
+        def stop() -> None:
+            self._watchers.pop(handle, None)
+
+        self._watchers[handle] = (key, callback)
+        self.start()
+        return stop
+
+    def _run(self) -> None:
+        pause = _MIN_PAUSE
+        while self._wanted():
+            try:
+                well = self._round()
+            except Exception:
+                log.exception("the follower has failed, and goes on")
+                well = False
+            if well:
+                pause = _MIN_PAUSE
+            else:
+                time.sleep(random.uniform(max(pause / 2, _MIN_PAUSE), pause))
+                pause = min(2 * pause, _MAX_PAUSE)
+
+    def _wanted(self) -> bool:
+        with self.process.lock:
+            self.running = not self._closed and (bool(self._watchers) or _clock.now() - self.used < _IDLE)
+            return self.running
+
+    def _round(self) -> bool:
+        """Waits for a change. Reports whether the next call may follow at once."""
+        process, settings = self.process, self.process.settings
+        self._ask_for_watchers()
+        # Two calls must fit into max_lag, because it counts from the sending of the call before.
+        wait = min(1.0, max(0.4 * settings.max_lag, 0.1))
+        began, memory = time.monotonic(), process.memory
+        run, position, writes = memory.run, memory.position, bool(process.writes)
+        answer = process.threads.run(process.sync(process.threads, [], began + settings.timeout, wait=wait))
+        if answer is None:
+            return False
+        if answer.pause:
+            time.sleep(min(answer.pause, _MAX_PAUSE))
+        if answer.run != process.memory.run or not answer.fresh or (writes and not answer.holds):
+            return False
+        # A node that neither waits nor has news must not make this thread spin.
+        return writes or (answer.run, answer.position) != (run, position) or time.monotonic() - began > wait / 2
+
+    def _ask_for_watchers(self) -> None:
+        process = self.process
+        began = time.monotonic()
+        watchers = self._watchers.copy()
+        verdicts = {key: process.recall(key) for key, _ in watchers.values()}
+        busy = time.monotonic() - began
+        void = [key for key, verdict in verdicts.items() if verdict is None]
+        small = [key for key in void if length(key) <= MAX_KEY]
+        batches = [small[start : start + MAX_TOKENS] for start in range(0, len(small), MAX_TOKENS)]
+        for keys in batches + [[key] for key in void if length(key) > MAX_KEY]:
+            deadline = time.monotonic() + process.settings.timeout
+            answer = process.threads.run(process.sync(process.threads, keys, deadline))
+            if answer is None:
+                break
+            verdicts.update(zip(keys, answer.verdicts, strict=True))
+        for handle, (key, callback) in watchers.items():
+            verdict = verdicts[key]
+            if verdict is None or verdict.kind not in ("revoked", "expired"):
+                continue
+            if self._watchers.pop(handle, None) is not None:  # The watcher may have stopped meanwhile.
+                try:
+                    callback()
+                except Exception:
+                    log.exception("a callback of on_revoked has failed")
+        if busy > 0.001:
+            time.sleep(min(4 * busy, 0.5))  # Many watchers and many changes must leave time for requests.

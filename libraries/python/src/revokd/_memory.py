@@ -1,0 +1,96 @@
+"""The remembered verdicts, and what makes them void."""
+
+from array import array
+from collections import OrderedDict
+
+from ._protocol import SLOTS, Answer
+from ._results import ACTIVE, Verdict
+from ._steps import Key
+
+MAX_KEY = 8 << 10
+NEVER = float("-inf")
+
+# The verdict, the position of its answer, its end, and its slots.
+Entry = tuple[Verdict, int, float, tuple[int, ...]]
+
+
+class Memory:
+    """What a process knows from one run of a node.
+
+    Readers take no lock. So a writer, which holds one, stores slots before times, and a reader loads times first.
+    """
+
+    def __init__(self, limit: int, run: str = "") -> None:
+        self.run = run
+        self.position = 0
+        self.heard = NEVER  # when the latest answered call was sent
+        self.heard_fresh = NEVER  # the same for an answer that was fresh
+        self.fresh = NEVER
+        self.entries: OrderedDict[Key, Entry] = OrderedDict()
+        self.size = 0
+        self._limit = limit
+        self._changed = array("q")  # 2 MiB from the first answer on
+
+    def recall(self, key: Key, now: float, max_lag: float, grace: float = 0.0) -> Verdict | None:
+        """Returns the remembered verdict if it counts."""
+        heard, fresh = self.heard, self.fresh
+        entry = self.entries.get(key)
+        if entry is None:
+            return None
+        verdict, position, end, slots = entry
+        if now - heard > max_lag:
+            return None
+        if grace and verdict is ACTIVE:
+            now -= grace
+        if now >= fresh:
+            return None
+        if now >= end:
+            return None
+        changed = self._changed
+        if changed[0] > position:
+            return None
+        for slot in slots:
+            if changed[slot] > position:
+                return None
+        return verdict
+
+    def apply(self, answer: Answer, sent: float) -> None:
+        """Takes the changes and the times of an answer of this run. Answers may come in any order."""
+        if not self._changed:
+            self._changed = array("q", [0]) * SLOTS
+        changed, position = self._changed, answer.position
+        for slot in answer.changed:
+            changed[slot] = max(changed[slot], position)
+        if position > self.position:
+            self.position = position
+        if sent > self.heard:
+            self.heard = sent
+        if answer.fresh:
+            self.heard_fresh = max(self.heard_fresh, sent)
+            self.fresh = max(self.fresh, sent + answer.fresh)
+
+    def remember(self, key: Key, entry: Entry) -> None:
+        older = self.entries.get(key)
+        if older:
+            if older[1] > entry[1]:
+                return
+            self.forget(key)
+        if length(key) > MAX_KEY:
+            return
+        self.size += _size(key, entry)
+        self.entries[key] = entry
+        while self.size > self._limit:
+            self.size -= _size(*self.entries.popitem(last=False))
+
+    def forget(self, key: Key) -> None:
+        if entry := self.entries.pop(key, None):
+            self.size -= _size(key, entry)
+
+
+def length(key: Key) -> int:
+    return len(key) if isinstance(key, str) else len(key[0]) + len(key[1] or "")
+
+
+def _size(key: Key, entry: Entry) -> int:
+    """Returns a little more than the bytes that CPython needs for an entry."""
+    return length(key) + (400 if isinstance(key, str) else 520) + 40 * len(entry[3])

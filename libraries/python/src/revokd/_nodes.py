@@ -1,0 +1,99 @@
+"""The settings, and what a process needs to reach the nodes."""
+
+import os
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from . import _clock, _url
+from ._results import log
+
+if TYPE_CHECKING:
+    import ssl
+
+File = str | os.PathLike[str]
+
+_REREAD = 5.0  # seconds until a new token in the URL's file counts
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    url: _url.URL
+    ca_file: File | None
+    cert_file: File | None
+    key_file: File | None
+    max_lag: float
+    grace: float
+    memory: int
+    timeout: float
+    settle: float
+    follow: bool
+
+    def __post_init__(self) -> None:
+        for name, most in (("max_lag", 300), ("grace", 86400), ("timeout", 300), ("settle", 60)):
+            if not 0 <= getattr(self, name) <= most:
+                raise ValueError(f"{name}: out of range: 0 to {most} seconds")
+        if self.timeout == 0:
+            raise ValueError("timeout: out of range: a node needs some time to answer")
+        if self.memory < 0:
+            raise ValueError("memory: out of range: want a number of bytes")
+        if not self.url.tls and (self.ca_file or self.cert_file):
+            raise ValueError("conflict: http has no TLS, so it takes no ca_file and no cert_file")
+        if self.key_file and not self.cert_file:
+            raise ValueError("key_file: only with cert_file")
+
+
+class Nodes:
+    """The addresses, which are known by their index, and the credentials."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.addresses = settings.url.addresses
+        self.current = 0
+        self._settings = settings
+        self._context: ssl.SSLContext | None = None
+        self._heads = self._make_heads(settings.url.token)
+        self._read_at = float("-inf")
+
+    def tour(self) -> list[int]:
+        """Returns all nodes, beginning with the one in use."""
+        return [*range(self.current, len(self.addresses)), *range(self.current)]
+
+    def leave(self, node: int) -> None:
+        """Turns to the next node, unless another call has done so."""
+        if self.current == node:
+            self.current = (node + 1) % len(self.addresses)
+
+    def request(self, node: int, path: bytes, body: bytes) -> bytes:
+        file = self._settings.url.file
+        if file and (now := _clock.now()) > self._read_at + _REREAD:
+            self._read_at = now
+            try:
+                token = _url.read(file).token
+                if self._may_send_token():  # The addresses are still those of the start.
+                    self._heads = self._make_heads(token)
+            except (OSError, ValueError) as error:
+                log.warning("%s cannot be read, so the earlier token stays in use: %s", file, error)
+        return b"POST %b HTTP/1.1\r\n%bContent-Length: %d\r\n\r\n%b" % (path, self._heads[node], len(body), body)
+
+    def tls(self) -> "ssl.SSLContext | None":
+        settings = self._settings
+        if settings.url.tls and self._context is None:
+            import ssl  # late, because gevent must patch the module first
+
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            if settings.ca_file:
+                context.load_verify_locations(settings.ca_file)
+            elif settings.url.authorities:
+                context.load_verify_locations(cadata=settings.url.authorities)
+            else:
+                context.load_default_certs()
+            if settings.cert_file:
+                context.load_cert_chain(settings.cert_file, settings.key_file)
+            self._context = context
+        return self._context
+
+    def _may_send_token(self) -> bool:
+        return self._settings.url.tls or all(address.is_loopback() for address in self.addresses)
+
+    def _make_heads(self, token: str) -> list[bytes]:
+        rest = "Content-Type: application/json\r\n" + (f"Authorization: Bearer {token}\r\n" if token else "")
+        return [f"Host: {address}\r\n{rest}".encode() for address in self.addresses]

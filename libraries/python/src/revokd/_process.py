@@ -1,0 +1,245 @@
+"""The state of one process, and the call that keeps it up to date."""
+
+import itertools
+import math
+import threading
+import time
+from typing import TYPE_CHECKING
+
+from . import _clock, _protocol
+from ._http import Response, refusal
+from ._memory import NEVER, Memory
+from ._nodes import Nodes, Settings
+from ._protocol import Answer
+from ._results import ACTIVE, Verdict, log
+from ._steps import AnyDriver, Key, Post, Steps
+from ._threads import Threads
+
+if TYPE_CHECKING:
+    import asyncio
+
+    from ._tasks import Tasks
+
+_REST = 0.5  # seconds without calls after a failure, so that workers do not pile up
+_SHARE = 0.6  # of the remaining time, for a node that is not the last
+_AFTER_LIFE = 3600.0  # seconds for which nodes heed a text of Revokd-After
+_OTHER_RUNS = 20  # returns to the remembered run that betray a balancer
+
+_Write = tuple[int, str]  # its number, and its text of Revokd-After
+
+_LATE = Verdict("unknown", "stale", "the node is not up to date, or its answer took too long")
+_BEHIND = Verdict("unknown", "after", "the node does not have an earlier write yet")
+
+
+class Process:
+    """Everything that a fork must not share."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.settings = settings
+        self.nodes = Nodes(settings)
+        self.threads = Threads(self.nodes)
+        self.lock = threading.Lock()  # never held during I/O
+        self.memory = Memory(settings.memory)
+        # The writes that no call has shown the node to hold: their texts of Revokd-After, and their times.
+        self.writes: dict[int, tuple[str, float]] = {}
+        self.hits = self.calls = 0
+        self.last_error: str | None = None
+        self.rest_until = NEVER
+        self._numbers = itertools.count()
+        self._loops: dict[asyncio.AbstractEventLoop, Tasks] = {}
+        self._warned: dict[str, float] = {}
+        self._strayed = False
+        self._returns = 0
+
+    def tasks(self) -> "Tasks":
+        """Returns the driver of the running loop."""
+        import asyncio  # late, because it imports ssl, which gevent must patch first
+
+        loop = asyncio.get_running_loop()
+        driver = self._loops.get(loop)
+        if driver is None:
+            from ._tasks import Tasks
+
+            driver = Tasks(self.nodes, loop)
+            with self.lock:
+                self._loops = {old: its for old, its in self._loops.items() if not old.is_closed()} | {loop: driver}
+        return driver
+
+    def close(self) -> None:
+        self.threads.close()
+        for driver in self._loops.values():
+            driver.close_soon()
+
+    def recall(self, key: Key) -> Verdict | None:
+        """Returns the remembered verdict if it counts."""
+        max_lag = self.settings.max_lag
+        if self.writes or not max_lag:
+            return None
+        return self.memory.recall(key, _clock.now(), max_lag)
+
+    def recall_unanswered(self, key: Key) -> Verdict | None:
+        """Returns the remembered verdict that counts while no node answers."""
+        if self.writes:
+            return None
+        return self.memory.recall(key, _clock.now(), math.inf, self.settings.grace)
+
+    def wrote(self, after: str) -> None:
+        now = _clock.now()
+        with self.lock:
+            while self.writes and self.writes[oldest := next(iter(self.writes))][1] < now - _AFTER_LIFE:
+                del self.writes[oldest]
+            self.writes[next(self._numbers)] = (after, now)
+        self.rest_until = NEVER
+
+    def warn(self, topic: str, message: str) -> None:
+        """Logs a message, but only once a minute for a topic."""
+        now = _clock.now()
+        if now > self._warned.get(topic, NEVER) + 60:
+            if len(self._warned) > 100:
+                self._warned.clear()
+            self._warned[topic] = now
+            log.warning("%s", message)
+
+    def sync(
+        self, driver: AnyDriver, keys: list[Key], deadline: float, after: str = "", wait: float = 0.0
+    ) -> Steps[Answer | None]:
+        """Asks one node after the other. Returns None if none has answered by the deadline."""
+        errors: list[str] = []
+        stale: Answer | None = None
+        tour = self.nodes.tour()
+        for node in tour:
+            left = deadline - time.monotonic()
+            if left <= 0:
+                break
+            timeout = left if node == tour[-1] else left * _SHARE
+            try:
+                if self.writes:
+                    answer = yield from self._exchange_after_writes(driver, node, keys, timeout, after)
+                else:
+                    answer = yield from self._exchange(driver, node, keys, timeout, after, [], wait)
+            except OSError as error:
+                errors.append(f"{self.nodes.addresses[node]}: {str(error) or 'timed out'}")
+                driver.drop(node)
+            else:
+                if answer.fresh:
+                    self.nodes.current, self.rest_until = node, NEVER
+                    if errors:
+                        self._failed(errors)
+                    return answer
+                stale = answer
+                errors.append(f"{self.nodes.addresses[node]}: the node is not up to date")
+            self.nodes.leave(node)
+            if stale and keys and all(verdict.kind != "unknown" for verdict in stale.verdicts):
+                break
+            deadline, wait = deadline + min(wait, time.monotonic() + left - deadline), 0.0  # Waiting does not count.
+        self._failed(errors or ["timed out"])
+        if stale is None and errors:
+            self.rest_until = _clock.now() + _REST
+        return stale
+
+    def _failed(self, errors: list[str]) -> None:
+        self.last_error = "; ".join(errors)
+        self.warn("nodes", self.last_error)
+
+    def _exchange_after_writes(
+        self, driver: AnyDriver, node: int, keys: list[Key], timeout: float, after: str
+    ) -> Steps[Answer]:
+        """Sends the texts of the writes along. Those that do not fit get calls of their own."""
+        deadline = time.monotonic() + timeout
+        with self.lock:
+            writes = [(number, text) for number, (text, _) in self.writes.items()]
+        while writes and len(after) + sum(len(text) + 1 for _, text in writes) >= _protocol.MAX_AFTER:
+            sizes = itertools.accumulate(len(text) + 1 for _, text in writes)
+            count = max(1, sum(size <= _protocol.MAX_AFTER for size in sizes))
+            answer = yield from self._exchange(driver, node, [], timeout, "", writes[:count], 0.0)
+            if not answer.holds:
+                raise ConnectionError(_BEHIND.hint)
+            writes, timeout = writes[count:], deadline - time.monotonic()
+        return (yield from self._exchange(driver, node, keys, timeout, after, writes, 0.0))
+
+    def _exchange(
+        self,
+        driver: AnyDriver,
+        node: int,
+        keys: list[Key],
+        timeout: float,
+        after: str,
+        writes: list[_Write],
+        wait: float,
+    ) -> Steps[Answer]:
+        texts = [text for _, text in writes if text] if writes else []
+        if after:
+            texts.append(after)
+        memory = self.memory  # A late answer goes to the memory that has asked.
+        run, position = memory.run, memory.position
+        body = _protocol.question(run, position, wait, texts, keys)
+        post = Post(node, self.nodes.request(node, b"/v1/sync", body), timeout + wait)
+        self.calls += 1
+        sent = _clock.now()
+        response: Response = yield post
+        reuse = False
+        try:
+            answer = _read(response, len(keys), run, position)
+            own = self._take(memory, answer, sent, keys, bool(texts), writes)
+            reuse = own and response.reusable  # A new connection may lead back to the remembered run.
+        finally:
+            driver.release(post, reuse)
+        return answer
+
+    def _take(
+        self, memory: Memory, answer: Answer, sent: float, keys: list[Key], after: bool, writes: list[_Write]
+    ) -> bool:
+        """Applies an answer, and corrects its verdicts. Reports whether it is of the remembered run."""
+        now = _clock.now()
+        late = now >= sent + answer.fresh
+        behind = after and not answer.holds
+        with self.lock:
+            memory = self._memory_for(answer, memory, now)
+            own = answer.run == memory.run
+            if own:
+                memory.apply(answer, sent)
+            for index, key in enumerate(keys):
+                verdict, (keep, slots) = answer.verdicts[index], answer.terms[index]
+                if verdict is ACTIVE and (late or behind):
+                    answer.verdicts[index], keep = _LATE if late else _BEHIND, 0
+                if own and keep and not behind:
+                    memory.remember(key, (verdict, answer.position, sent + keep, slots))
+                else:
+                    memory.forget(key)
+                if memory is not self.memory:
+                    self.memory.forget(key)
+            if own and memory is self.memory and not behind:
+                for number, _ in writes:
+                    self.writes.pop(number, None)
+        self._notice_balancer(own)
+        return own
+
+    def _memory_for(self, answer: Answer, asked: Memory, now: float) -> Memory:
+        """Begins an empty memory for the answer's run if the remembered run has been silent for too long."""
+        if answer.run == asked.run or asked is not self.memory or not answer.fresh:
+            return asked
+        if not asked.run:
+            asked.run = answer.run
+        elif now - asked.heard_fresh >= self.settings.max_lag:
+            self.memory = Memory(self.settings.memory, answer.run)
+            self._strayed = False
+        return self.memory
+
+    def _notice_balancer(self, own: bool) -> None:
+        if own and self._strayed:
+            self._returns += 1
+            if self._returns == _OTHER_RUNS:
+                log.warning("several nodes answer at one address, so few verdicts are remembered: let it keep to one")
+        self._strayed = not own
+
+
+def _read(response: Response, asked: int, run: str, position: int) -> Answer:
+    if response.status != 200:
+        raise ConnectionError(refusal(response))
+    try:
+        answer = Answer(response.json(), asked)
+        if answer.run != run or answer.position >= position:
+            return answer
+    except ValueError:
+        pass
+    raise ConnectionError("the answer is malformed; is this a revokd node?")

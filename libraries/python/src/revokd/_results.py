@@ -1,0 +1,128 @@
+"""What the library returns and raises."""
+
+import logging
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, Literal, NoReturn
+
+log = logging.getLogger("revokd")
+
+
+class RevokdError(Exception):
+    """The base of the library's errors. The text is for the developer: it may name the nodes."""
+
+    status = 503
+    """The HTTP status for the application's own answer."""
+    public = "Logins cannot be checked or changed now. Try again later."
+    """A text for the application's user."""
+
+
+class Denied(RevokdError):
+    """The user has to log in again."""
+
+    status = 401
+
+
+class Revoked(Denied):
+    """The token is revoked."""
+
+    public = "The token is revoked."
+
+
+class Expired(Denied):
+    """The token expired so long ago that its revocation may be forgotten."""
+
+    public = "The token has expired."
+
+
+class Unknown(RevokdError):
+    """The token cannot be judged. Refuse the request, but do not end the login."""
+
+    def __init__(self, message: str, cause: str = "") -> None:
+        super().__init__(message)
+        self.cause = cause
+
+
+class Unavailable(RevokdError):
+    """No node has confirmed a write. It may have been carried out, and repeating it is safe."""
+
+
+class Refused(RevokdError):
+    """A node has refused a write. docs/api/refusals.md lists the kinds."""
+
+    def __init__(self, message: str, code: str = "", kind: str = "", details: tuple[Any, ...] = ()) -> None:
+        super().__init__(message)
+        self.code = code
+        self.kind = kind
+        self.details = details
+        if code == "invalid_argument":
+            self.status = 400
+            self.public = "The request names no valid token or user."
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    """The result of a check."""
+
+    kind: Literal["active", "revoked", "expired", "unknown"]
+    cause: str = ""
+    """Why the verdict is unknown: a cause of the node, or "unanswered"."""
+    hint: str = ""
+
+    def __bool__(self) -> NoReturn:
+        raise TypeError('a verdict is no boolean: compare its kind with "active", or call allow')
+
+    def error(self) -> RevokdError:
+        """Returns the error for a verdict that is not active."""
+        if self.kind == "revoked":
+            return Revoked("the token is revoked")
+        if self.kind == "expired":
+            return Expired("the token has expired")
+        return Unknown(": ".join(filter(None, ["the token cannot be judged", self.cause, self.hint])), self.cause)
+
+
+# Every active verdict is this object, so that the fast path compares identities.
+ACTIVE = Verdict("active")
+REVOKED = Verdict("revoked")
+EXPIRED = Verdict("expired")
+
+
+@dataclass(frozen=True, slots=True)
+class Note:
+    """Advice or a warning of the node about a write."""
+
+    kind: str
+    message: str
+
+
+@dataclass(frozen=True, slots=True)
+class Receipt:
+    """The result of a write."""
+
+    outcome: str
+    """One of "revoked", "covered", "already_expired" and "unblocked"."""
+    after: str
+    """The text for the header Revokd-After. A check that is given the text includes the write, in any process."""
+    usable_after: datetime | None
+    """For a revoked user: the time from which new tokens count."""
+    notes: tuple[Note, ...]
+    answer: Mapping[str, Any]
+    """The node's whole answer."""
+
+
+@dataclass(frozen=True, slots=True)
+class Status:
+    """What the library has done in this process."""
+
+    hits: int
+    """Checks that were answered from memory."""
+    calls: int
+    """Calls of /v1/sync, with those of the follower."""
+    remembered: int
+    memory: int
+    """Bytes that the remembered verdicts take."""
+    age: float | None
+    """Seconds since the latest answered call was sent."""
+    last_error: str | None
+    following: bool

@@ -1,0 +1,87 @@
+"""The adapter for Flask-JWT-Extended."""
+
+from collections.abc import Callable
+from typing import Any
+
+import flask_jwt_extended
+from flask import Flask, current_app, g, has_request_context, jsonify, request
+from flask.wrappers import Response
+
+from ._client import Revokd
+from ._results import Denied, RevokdError
+from ._verified import Verified
+
+__all__ = ["JWTManager"]
+
+_Claims = dict[str, Any]
+
+
+class JWTManager(flask_jwt_extended.JWTManager):
+    """Takes the place of the framework's JWTManager, so that every jwt_required asks revokd.
+
+    Args:
+        revokd: the client. The default reads REVOKD_URL.
+        remember: seconds for which a verified token is not verified again.
+    """
+
+    def __init__(
+        self,
+        app: Flask | None = None,
+        add_context_processor: bool = False,
+        *,
+        revokd: Revokd | None = None,
+        remember: float = 0,
+    ) -> None:
+        self.revokd = revokd or Revokd()
+        self._verified = Verified(remember)
+        self._own_blocklist: Callable[[_Claims, _Claims], bool] | None = None
+        super().__init__(app, add_context_processor)
+        super().token_in_blocklist_loader(self._is_revoked)
+
+    @property
+    def token(self) -> str:
+        """The text of the token that jwt_required has accepted for this request."""
+        text: str | None = g.get("_revokd_token")
+        if text is None:
+            raise RuntimeError("the request has no accepted token: use jwt_required")
+        return text
+
+    def init_app(self, app: Flask, add_context_processor: bool = False) -> None:
+        super().init_app(app, add_context_processor)
+        app.register_error_handler(RevokdError, _answer)
+
+    def token_in_blocklist_loader(self, callback: Callable[..., Any]) -> Callable[..., Any]:
+        """Adds the application's own blocklist. It does not replace revokd."""
+        self._own_blocklist = callback
+        return callback
+
+    # The public hook gets only the claims. The text is exact, and finds revocations of tokens without a jti.
+    def _decode_jwt_from_config(
+        self, encoded_token: str, csrf_value: str | None = None, allow_expired: bool = False
+    ) -> _Claims:
+        once = isinstance(encoded_token, str) and not allow_expired
+        context = (id(current_app.config), csrf_value)
+        claims: _Claims | None = self._verified.get(encoded_token, context) if once else None
+        if claims is None:
+            claims = super()._decode_jwt_from_config(encoded_token, csrf_value, allow_expired)
+            if once:
+                self._verified.put(encoded_token, claims, context)
+        g._revokd_decoded = (claims, encoded_token)
+        return claims
+
+    def _is_revoked(self, header: _Claims, claims: _Claims) -> bool:
+        after = request.environ.get("HTTP_REVOKD_AFTER") if has_request_context() else None
+        decoded, text = g.get("_revokd_decoded", (None, None))
+        try:
+            if decoded is claims:
+                self.revokd.allow(text, after=after)
+                g._revokd_token = text
+            else:
+                self.revokd.allow_claims(claims, key_id=header.get("kid"), after=after)
+        except Denied:
+            return True
+        return bool(self._own_blocklist and self._own_blocklist(header, claims))
+
+
+def _answer(error: RevokdError) -> tuple[Response, int]:
+    return jsonify({current_app.config["JWT_ERROR_MESSAGE_KEY"]: error.public}), error.status

@@ -1,0 +1,121 @@
+"""The adapter for servers of the Model Context Protocol."""
+
+from collections.abc import Callable
+from contextvars import ContextVar
+
+import anyio
+from mcp.server.auth.provider import AccessToken, TokenVerifier
+from starlette.applications import Starlette
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from . import _asgi
+from ._client import Revokd
+from ._results import Denied, RevokdError
+from ._verified import Verified
+
+__all__ = ["Verifier"]
+
+
+class Verifier:
+    """A TokenVerifier that asks revokd about the tokens that another one accepts.
+
+    Args:
+        revokd: the client.
+        verifier: verifies the signature.
+        remember: seconds for which a verified token is not verified again.
+    """
+
+    def __init__(self, revokd: Revokd, verifier: TokenVerifier, *, remember: float = 0) -> None:
+        self._revokd = revokd
+        self._verifier = verifier
+        self._verified = Verified(remember)
+
+    async def verify_token(self, token: str) -> AccessToken | None:
+        """Returns None for a revoked token. Unknown is raised, because a 401 would make the client drop its login."""
+        access: AccessToken | None = self._verified.get(token)
+        if access is None:
+            access = await self._verifier.verify_token(token)
+            if access is None:
+                return None
+            self._verified.put(token, access)
+        exchange = _exchange.get(None)
+        try:
+            await self._revokd.aio.allow(token, after=exchange.after if exchange else None)
+        except Denied:
+            return None
+        if exchange:
+            exchange.token = token
+        return access
+
+    def protect(self, app: Starlette) -> Starlette:
+        """Makes the server's app answer 503 for Unknown, heed Revokd-After, and end the streams of revoked tokens."""
+        app.add_middleware(_Middleware, revokd=self._revokd)
+        return app
+
+
+class _Exchange:
+    """A request and its answer. When the token is revoked, a stream ends as if the client had gone."""
+
+    def __init__(self, revokd: Revokd, scope: Scope, receive: Receive, send: Send) -> None:
+        self.after = _asgi.after(scope)
+        self.token: str | None = None
+        self.started = self.ended = self.revoked = False
+        self.unwatch: Callable[[], None] = lambda: None
+        self._revokd = revokd
+        self._receive = receive
+        self._send = send
+        self._waits: set[anyio.CancelScope] = set()
+
+    async def receive(self) -> Message:
+        if not self.revoked:
+            with anyio.CancelScope() as wait:
+                self._waits.add(wait)
+                try:
+                    return await self._receive()
+                finally:
+                    self._waits.discard(wait)
+        return {"type": "http.disconnect"}
+
+    async def send(self, message: Message) -> None:
+        if self.revoked:
+            return
+        if message["type"] == "http.response.start":
+            self.started = True
+            kind = dict(message.get("headers", ())).get(b"content-type", b"")
+            if self.token and kind.startswith(b"text/event-stream"):
+                self.unwatch = self._revokd.aio.on_revoked(self.token, self._revoke)
+        elif not message.get("more_body"):
+            self.ended = True
+        await self._send(message)
+
+    def _revoke(self) -> None:
+        self.revoked = True
+        for wait in self._waits:
+            wait.cancel()
+
+
+_exchange: ContextVar[_Exchange] = ContextVar("revokd_exchange")
+
+
+class _Middleware:
+    def __init__(self, app: ASGIApp, revokd: Revokd) -> None:
+        self._app = app
+        self._revokd = revokd
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["type"] != "http":
+            await self._app(scope, receive, send)
+            return
+        exchange = _Exchange(self._revokd, scope, receive, send)
+        earlier = _exchange.set(exchange)
+        try:
+            await self._app(scope, exchange.receive, exchange.send)
+        except RevokdError as error:
+            if exchange.started:
+                raise
+            await _asgi.response(error)(scope, receive, send)
+        finally:
+            exchange.unwatch()
+            _exchange.reset(earlier)
+        if exchange.revoked and not exchange.ended:
+            await send({"type": "http.response.body"})

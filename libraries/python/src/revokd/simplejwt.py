@@ -1,0 +1,165 @@
+"""The adapter for Django REST framework with SimpleJWT.
+
+The setting REVOKD may hold the arguments of Revokd, and "remember": seconds for which a verified token is not verified
+again.
+"""
+
+import functools
+from collections.abc import Awaitable, Callable
+from contextvars import ContextVar
+from typing import Any, cast
+
+from asgiref.sync import iscoroutinefunction, markcoroutinefunction
+from django.conf import settings
+from django.http import HttpRequest, JsonResponse
+from rest_framework.exceptions import APIException
+from rest_framework_simplejwt import serializers, tokens
+from rest_framework_simplejwt.exceptions import TokenError
+
+from ._client import Revokd
+from ._results import Denied, RevokdError
+from ._verified import Verified
+from ._writes import token_text
+
+__all__ = [
+    "AccessToken",
+    "Middleware",
+    "RefreshToken",
+    "TokenBlacklistSerializer",
+    "TokenRefreshSerializer",
+    "TokenVerifySerializer",
+    "UntypedToken",
+    "client",
+]
+
+_after: ContextVar[str | None] = ContextVar("revokd_after", default=None)
+
+
+@functools.cache
+def client() -> Revokd:
+    """Returns the client of the project. It is made late, so that commands such as migrate need no REVOKD_URL."""
+    return Revokd(**{name: value for name, value in getattr(settings, "REVOKD", {}).items() if name != "remember"})
+
+
+@functools.cache
+def _verified() -> Verified:
+    return Verified(getattr(settings, "REVOKD", {}).get("remember", 0))
+
+
+def _api_error(error: RevokdError) -> Exception:
+    """SimpleJWT answers a TokenError with 401, which would end the login of a user whose token is only unknown."""
+    if isinstance(error, Denied):
+        return TokenError(error.public)
+    refusal = APIException(error.public, "revokd")
+    refusal.status_code = error.status
+    return cast("Exception", refusal)
+
+
+class _Backend:
+    """SimpleJWT's backend, with a decode that remembers."""
+
+    def __init__(self, backend: Any) -> None:
+        self._backend = backend
+
+    def __getattr__(self, name: str) -> Any:
+        if name == "_backend":  # A copy asks for attributes before it has any.
+            raise AttributeError(name)
+        return getattr(self._backend, name)
+
+    def decode(self, token: str | bytes, verify: bool = True) -> Any:
+        if not verify or not isinstance(token, str | bytes):
+            return self._backend.decode(token, verify=verify)
+        text, context = token_text(token), id(self._backend)
+        claims = _verified().get(text, context)
+        if claims is None:
+            claims = self._backend.decode(token, verify=True)
+            _verified().put(text, claims, context)
+        return claims
+
+
+class _Checked(tokens.Token):
+    def get_token_backend(self) -> Any:
+        return _Backend(super().get_token_backend())
+
+    def verify(self, *args: Any, **kwargs: Any) -> None:
+        super().verify(*args, **kwargs)
+        try:
+            client().allow(self._text(), after=_after.get())
+        except RevokdError as error:
+            raise _api_error(error) from error
+
+    def _text(self) -> str:
+        # str signs anew, which suits only a token that was made in this request.
+        return cast("str | None", self.token) or str(self)
+
+
+class AccessToken(_Checked, tokens.AccessToken):
+    """For AUTH_TOKEN_CLASSES."""
+
+
+class UntypedToken(_Checked, tokens.UntypedToken):
+    """A token of any type that is not revoked."""
+
+
+class RefreshToken(_Checked, tokens.RefreshToken):  # type: ignore[misc]  # SimpleJWT types for_user in two ways
+    """A refresh token that is not revoked."""
+
+    def blacklist(self) -> Any:
+        """Revokes the token. SimpleJWT calls this for BLACKLIST_AFTER_ROTATION, and in its TokenBlacklistView."""
+        try:
+            client().revoke(self._text())
+        except RevokdError as error:
+            raise _api_error(error) from error
+        inherited = getattr(super(), "blacklist", None)  # only with the app token_blacklist
+        return inherited() if inherited else None
+
+
+class TokenRefreshSerializer(serializers.TokenRefreshSerializer):
+    """For TOKEN_REFRESH_SERIALIZER. A renewal does not pass the authentication classes."""
+
+    token_class = RefreshToken
+
+
+class TokenBlacklistSerializer(serializers.TokenBlacklistSerializer):
+    """For TOKEN_BLACKLIST_SERIALIZER."""
+
+    token_class = RefreshToken
+
+
+class TokenVerifySerializer(serializers.TokenVerifySerializer):
+    """For TOKEN_VERIFY_SERIALIZER."""
+
+    def validate(self, attrs: dict[str, Any]) -> dict[Any, Any]:
+        UntypedToken(attrs["token"])
+        return super().validate(attrs)
+
+
+class Middleware:
+    """Passes the header Revokd-After to the checks, and answers for the errors of writes."""
+
+    sync_capable = async_capable = True
+
+    def __init__(self, get_response: Callable[[HttpRequest], Any]) -> None:
+        self._next = get_response
+        self._async = iscoroutinefunction(get_response)
+        if self._async:
+            markcoroutinefunction(self)
+
+    def __call__(self, request: HttpRequest) -> Any:
+        if self._async:
+            return self._call_async(request, self._next)
+        earlier = _after.set(request.META.get("HTTP_REVOKD_AFTER"))
+        try:
+            return self._next(request)
+        finally:
+            _after.reset(earlier)
+
+    async def _call_async(self, request: HttpRequest, get_response: Callable[[HttpRequest], Awaitable[Any]]) -> Any:
+        earlier = _after.set(request.META.get("HTTP_REVOKD_AFTER"))
+        try:
+            return await get_response(request)
+        finally:
+            _after.reset(earlier)
+
+    def process_exception(self, _: HttpRequest, error: Exception) -> JsonResponse | None:
+        return JsonResponse({"detail": error.public}, status=error.status) if isinstance(error, RevokdError) else None

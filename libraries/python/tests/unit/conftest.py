@@ -1,0 +1,55 @@
+import json
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+
+from revokd import _clock
+
+
+class Fake(ThreadingHTTPServer):
+    """Stands for a node where the test is about Python. Tokens that begin with r are revoked."""
+
+    request_queue_size = 128
+
+    def __init__(self):
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.url = f"http://127.0.0.1:{self.server_port}"
+        self.requests = []
+        self.open = threading.Event()
+        self.open.set()
+
+    def handle_error(self, *_):
+        """Clients go away on purpose."""
+
+
+class Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
+    def do_POST(self):
+        question = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        self.server.requests.append((self.headers, question))
+        self.server.open.wait()
+        verdicts = ["revoked" if token["signed"][0] == "r" else "active" for token in question["tokens"]]
+        answers = [{"verdict": verdict, "keep_ms": 300000, "slots": [1]} for verdict in verdicts]
+        answer = {"run": "r", "position": 1, "changed": [], "fresh_ms": 300000, "holds": True, "answers": answers}
+        body = json.dumps(answer).encode()
+        self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body))
+
+
+@pytest.fixture
+def fake():
+    with Fake() as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        yield server
+        server.open.set()
+        server.shutdown()
+
+
+@pytest.fixture
+def clock(monkeypatch):
+    """Makes the library's time stand still at the first item of a list."""
+    now = [0.0]
+    monkeypatch.setattr(_clock, "now", lambda: now[0])
+    return now

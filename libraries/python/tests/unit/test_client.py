@@ -1,0 +1,150 @@
+"""What is particular to Python. libraries/conformance tests the rules of the protocol."""
+
+import asyncio
+import os
+import re
+import subprocess
+import sys
+import time
+import tracemalloc
+from pathlib import Path
+
+import pytest
+from rig import EXAMPLES, PATIENCE, sign
+
+from revokd import Revokd, _verified
+from revokd._memory import Memory
+from revokd._results import ACTIVE
+
+
+@pytest.fixture
+def client(fake, clock):
+    with Revokd(fake.url, follow=False, timeout=PATIENCE) as made:
+        yield made
+
+
+async def asked(fake, calls):
+    for _ in range(100 * PATIENCE):
+        if len(fake.requests) >= calls:
+            return
+        await asyncio.sleep(0.01)
+    pytest.fail("the calls did not come")
+
+
+def test_threads_and_loops_share_the_verdicts(client, fake):
+    client.allow("a.1.s")
+    for token in "a.1.s", "a.2.s", "a.3.s":
+        asyncio.run(client.aio.allow(token))
+    client.allow(b"a.3.s")
+    assert [question["tokens"] for _, question in fake.requests] == [[{"signed": f"a.{n}"}] for n in (1, 2, 3)]
+    assert (client.status().hits, client.status().calls, client.status().remembered) == (2, 3, 3)
+
+
+def test_concurrent_checks_share_calls(client, fake):
+    async def main():
+        tokens = [f"{'ar'[number % 2]}.{number}.s" for number in range(300)] * 2
+        verdicts = await asyncio.gather(*map(client.aio.check, tokens))
+        assert [verdict.kind for verdict in verdicts] == ["active", "revoked"] * 300
+
+    asyncio.run(main())
+    assert len(fake.requests) < 20
+
+
+def test_a_cancelled_check_leaves_the_others_their_verdicts(client, fake):
+    async def main():
+        fake.open.clear()
+        tasks = [asyncio.create_task(client.aio.check(f"a.{number}.s")) for number in range(8)]
+        await asked(fake, 8)
+        leader, *others = [asyncio.create_task(client.aio.check(token)) for token in ("a.x.s", "r.y.s", "a.0.s")]
+        await asked(fake, 9)
+        leader.cancel()
+        tasks[0].cancel()
+        fake.open.set()
+        assert [verdict.kind for verdict in await asyncio.gather(*others)] == ["revoked", "active"]
+        assert (await client.aio.check("r.z.s")).kind == "revoked"
+
+    asyncio.run(main())
+
+
+def test_a_blocking_check_in_a_loop_does_not_wait_for_a_task(client, fake):
+    async def main():
+        task = asyncio.create_task(client.aio.allow("a.1.s"))
+        await asyncio.sleep(0)
+        client.allow("a.1.s")
+        await task
+
+    asyncio.run(main())
+    assert len(fake.requests) == 2
+
+
+def test_a_child_takes_no_inherited_lock(client, fake):
+    client.allow("a.1.s")
+    with client._follower().process.lock:
+        child = os.fork()
+        if child == 0:
+            try:
+                os._exit(int(client.check("r.1.s").kind != "revoked" or client.status().remembered != 1))
+            finally:
+                os._exit(2)
+    assert os.waitpid(child, 0)[1] == 0
+    client.allow("a.2.s")
+
+
+def test_a_new_token_in_the_file_counts(fake, clock, tmp_path):
+    file = tmp_path / "url"
+    file.write_text(fake.url.replace("://", "://first@"))
+    client = Revokd(url_file=file, follow=False, timeout=PATIENCE)
+    for number, text in enumerate([None, "", fake.url.replace("://", "://second@")]):
+        if text is not None:
+            file.write_text(text)
+        clock[0] += 6
+        client.allow(f"a.{number}.s")
+    assert [headers["Authorization"] for headers, _ in fake.requests] == ["Bearer first"] * 2 + ["Bearer second"]
+
+
+def test_a_program_ends_without_close_and_loads_only_what_it_needs(fake):
+    script = f"""
+import sys, revokd
+client = revokd.Revokd("{fake.url}", timeout={PATIENCE})
+client.allow("a.b.c")
+client.on_revoked("a.b.c", print)
+assert client.status().following and not {{"ssl", "asyncio"}} & sys.modules.keys()
+"""
+    subprocess.run([sys.executable, "-c", script], check=True, timeout=PATIENCE)
+
+
+@pytest.mark.parametrize("key", [lambda n: f"{n:460}", lambda n: f"{n:20}", lambda n: (f"{n:300}", f"{n:8}")])
+def test_the_memory_keeps_to_its_limit(key):
+    tracemalloc.start()
+    memory = Memory(1 << 20)
+    for number in range(1000, 7000):
+        memory.remember(key(number), (ACTIVE, number + 1, number / 2, (number + 2, number + 3, number + 4)))
+    used, _ = tracemalloc.get_traced_memory()
+    tracemalloc.stop()
+    assert 0.7 * (1 << 20) < used < 1 << 20
+
+
+def test_a_verified_token_is_remembered_briefly_and_never_beyond_its_exp(clock, monkeypatch):
+    verified, token, short = _verified.Verified(10), sign(), sign(exp=time.time() - 1)
+    for text in token, short, "opaque":
+        verified.put(text, {"roles": []})
+    verified.get(token)["roles"].append("changed")
+    assert verified.get(token) == {"roles": []}
+    assert [verified.get(text) for text in (short, "opaque", token + "x")] == [None] * 3
+    clock[0] += 10
+    assert verified.get(token) is None
+
+    monkeypatch.setattr(_verified, "_MAX_BYTES", 10000)
+    tokens = [sign() for _ in range(100)]
+    for text in tokens:
+        verified.put(text, {})
+    assert 0 < sum(verified.get(text) is not None for text in tokens) < 20
+
+
+def test_the_page_shows_the_code_that_the_framework_tests_run():
+    page = (Path(__file__).parents[4] / "docs/guide/python.md").read_text()
+    excerpts = re.findall(r"<!-- from (\S+) -->\n```python\n(.*?)```", page, re.DOTALL)
+    assert len({name for name, _ in excerpts}) == 4
+    for name, code in excerpts:
+        lines = {line.strip().replace(", remember=10", "") for line in (EXAMPLES / name).read_text().splitlines()}
+        assert {line.strip() for line in code.splitlines()} <= lines, name

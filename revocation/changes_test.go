@@ -91,3 +91,15 @@ func TestChangesBeginLate(t *testing.T) {
 		t.Errorf("the slots in two runs: %v", slots)
 	}
 }
+
+func TestChangesOfKeys(t *testing.T) {
+	table := newTable(t, Policy{})
+	c := table.Changes()
+	ring, err := table.Ring().Add(Key{7})
+	if err != nil || table.SetRing(ring, t0) != nil {
+		t.Fatal("no second key: ", err)
+	}
+	if _, changed := c.Since(c.Run(), 0); !slices.Equal(changed, everything) {
+		t.Errorf("changed: %v", changed)
+	}
+}

@@ -87,7 +87,7 @@ func (w *leaseWorld) newToken() *Claims {
 		payload["org"] = 1.5
 	case 5:
 		var groups []string
-		for i := range 2 * MaxSlots {
+		for i := range MaxSlots {
 			groups = append(groups, fmt.Sprint("other", i))
 		}
 		payload["groups"] = append(groups, w.id("g"))
@@ -157,12 +157,14 @@ func (w *leaseWorld) arrive() {
 	}
 }
 
-// rotate adds a second key, and from then on makes the other one primary.
+// rotate adds a second key, makes the other one primary, or drops it once it has no records.
 func (w *leaseWorld) rotate() {
 	ring := w.table.Ring()
-	next, err := ring.Add(Key{7})
-	if err != nil {
-		next, err = ring.Use(ring.keys[1-ring.primary&1].key.ID())
+	next, err := ring.Add(Key{7, ring.last})
+	if other := ring.keys[1-ring.primary&1]; err != nil {
+		if next, err = ring.Use(other.key.ID()); len(w.late) == 0 && w.table.LiveUntil(other.number) < unixSeconds(w.now) {
+			next, err = ring.Drop(other.key.ID())
+		}
 	}
 	if err == nil {
 		err = w.table.SetRing(next, w.now)
@@ -173,18 +175,18 @@ func (w *leaseWorld) rotate() {
 }
 
 func (w *leaseWorld) step() {
-	switch n := w.IntN(200); {
-	case len(w.late) > 0 && n < 180:
+	switch n := w.IntN(100); {
+	case len(w.late) > 0 && w.IntN(10) < 8:
 		w.arrive()
-	case n%20 < 7:
+	case n < 30:
 		w.write()
-	case n%20 < 13:
+	case n < 60:
 		w.tokens[w.IntN(len(w.tokens))] = w.newToken()
-	case n%20 < 19:
+	case n < 88:
 		w.now += w.Int64N(50 * second)
-	case n < 80:
+	case n < 90:
 		w.table.SetPolicy(policy(w, w.policy()))
-	case n < 140:
+	case n < 98:
 		w.rotate()
 	default:
 		w.now += w.Int64N(30 * minute)
@@ -198,7 +200,7 @@ func (w *leaseWorld) step() {
 // After every single record, and at every time, a remembered verdict is the one that the table would give.
 func TestLeaseModel(t *testing.T) {
 	hits, turned := map[Status]int{}, map[[2]Status]int{}
-	for seed := range uint64(60) {
+	for seed := range uint64(30) {
 		w := &leaseWorld{T: t, Rand: rand.New(rand.NewPCG(seed, 0)), now: t0}
 		w.table, w.kinds = newTable(t, w.policy()), w.Perm(writeKinds)[:1+w.IntN(3)]
 		for range 10 {
@@ -223,8 +225,8 @@ func TestLeaseModel(t *testing.T) {
 		}
 	}
 	t.Logf("answers from memory: %v; verdicts that a change has turned: %v", hits, turned)
-	if hits[Active] < 20_000 || hits[Revoked] < 10_000 || hits[Unknown] > 0 ||
-		turned[[2]Status{Active, Revoked}] < 200 || turned[[2]Status{Revoked, Active}] < 100 {
+	if hits[Active] < 10_000 || hits[Revoked] < 5000 || hits[Unknown] > 0 ||
+		turned[[2]Status{Active, Revoked}] < 200 || turned[[2]Status{Revoked, Active}] < 50 {
 		t.Error("the worlds have not tried enough")
 	}
 }

@@ -65,7 +65,7 @@ var suites = map[string]struct {
 
 	"sync-old-shapes":    {pkg: "./revocation", test: "TestLeaseModel"},
 	"sync-old-policy":    {pkg: "./revocation", test: "TestLeaseModel"},
-	"sync-old-keys":      {pkg: "./revocation", test: "TestLeaseModel"},
+	"sync-old-keys":      {pkg: "./revocation", test: "TestChangesOfKeys"},
 	"sync-live-only":     {pkg: "./revocation", test: "TestLeaseModel"},
 	"sync-one-key":       {pkg: "./revocation", test: "TestLeaseModel"},
 	"sync-no-actors":     {pkg: "./revocation", test: "TestLeaseModel"},

@@ -22,7 +22,7 @@ func TestOracle(t *testing.T) {
 	first := fromEnv(t, "REVOKD_ORACLE_SEED", 1)
 	for seed := first; seed < first+fromEnv(t, "REVOKD_ORACLE_SEEDS", 2); seed++ {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			r := newOracleRun(t, program(t, ""), uint64(seed))
+			r := newOracleRun(t, program(t, ""), uint64(seed), 20)
 			defer func() {
 				for _, kind := range slices.Sorted(maps.Keys(r.found)) {
 					t.Errorf("REVOKD_ORACLE_SEED=%d REVOKD_ORACLE_SEEDS=1: %s\n%s", seed, kind, r.found[kind])
@@ -37,10 +37,11 @@ func TestOracle(t *testing.T) {
 	}
 }
 
-// TestOracleFindsFaults plays histories on a program whose faults are known.
+// TestOracleFindsFaults plays a history on a program whose faults are known. The seed is one that meets all three in few
+// stories: a change of the histories may need another one.
 func TestOracleFindsFaults(t *testing.T) {
 	faulty := programOf(t, "68432e62f3032b302bc1153bb51e7543d07dc823", "")
-	r := newOracleRun(t, faulty, 1)
+	r := newOracleRun(t, faulty, 301, 4)
 	r.play()
 	for _, kind := range []string{oracleForeignKeep, oracleLimitedMissed, oracleLongList} {
 		if r.found[kind] == nil {
@@ -57,8 +58,6 @@ const (
 	oracleLimitedMissed = "a form of question misses what a limited writer has revoked"
 	oracleLongList      = "a token with a long list is Unknown, although no request names it"
 )
-
-const oracleStories = 20
 
 // oracleRun is one history on one cluster.
 type oracleRun struct {
@@ -82,19 +81,20 @@ func (f *oracleFinding) String() string {
 	return fmt.Sprintf("%s\nseen at: %s", f.example, strings.TrimPrefix(fmt.Sprint(f.fronts), "map"))
 }
 
-func newOracleRun(t *testing.T, program string, seed uint64) *oracleRun {
+func newOracleRun(t *testing.T, program string, seed uint64, stories int) *oracleRun {
 	t.Helper()
-	h := oracle.NewHistory(seed, oracleStories)
+	h := oracle.NewHistory(seed, stories)
 	return &oracleRun{
-		oracleCluster: newOracleCluster(t, program, h), history: h, model: h.Model, random: rand.New(rand.NewPCG(seed, seed)),
-		sent: map[*oracle.Request]*oracleWriting{}, found: map[string]*oracleFinding{}, count: map[string]int{},
+		oracleCluster: newOracleCluster(t, program, h), history: h, model: h.Model,
+		random: rand.New(rand.NewPCG(seed, seed)), sent: map[*oracle.Request]*oracleWriting{},
+		found: map[string]*oracleFinding{}, count: map[string]int{},
 	}
 }
 
 // play plays the history. One node misses the writes of every eighth story, and all are started again at the end.
 func (r *oracleRun) play() {
 	var all []*oracle.Token
-	for n := range oracleStories {
+	for n := range r.history.Len() {
 		var down *oracleNode
 		if n%8 == 3 {
 			down = r.anyNode()

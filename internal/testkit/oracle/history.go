@@ -68,6 +68,9 @@ func NewHistory(seed uint64, stories int) *History {
 	return h
 }
 
+// Len returns the number of stories.
+func (h *History) Len() int { return len(h.stories) }
+
 // Story returns story number n, which begins now.
 func (h *History) Story(n int, now time.Time) Story {
 	s := h.stories[n]

@@ -116,6 +116,9 @@ func (s *story) otherDevices(d device, t *Token, w Writer) {
 	if r := s.logout(d, t, w); r != nil {
 		r.Keeps = s.keeps(t)
 		s.add(w, r)
+		if s.oneIn(2) { // another logout of the user arrives afterwards, often with an earlier date
+			pick[stepKind](s, s.event, s.user)(d, t, w)
+		}
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"path"
 	"regexp"
 	"strings"
 
@@ -41,7 +42,8 @@ var checkFronts = []checkFront{
 	{name: "REVOKD.CHECK", ask: checkByRedis},
 	{name: "EXISTS", ask: checkByExists, lacks: needsAnyText}, // any other text is a jti
 	{name: "introspection", ask: checkByIntrospection},
-	{name: "console", ask: checkByConsole, lacks: needsAnyText, uncounted: true}, // any other text is an id
+	{name: "sync", ask: checkBySync, lacks: needsVerifier | needsScheme | needsLineEnd}, // a library sends the token
+	{name: "console", ask: checkByConsole, lacks: needsAnyText, uncounted: true},        // any other text is an id
 }
 
 const notInHeader = needsCredential | needsLineEnd
@@ -207,6 +209,22 @@ func checkByIntrospection(c *frontCell) meanings {
 		`200 {"active":true`: {"active"}, `200 {"active":false}`: anyInactive,
 		"401": {"unauthenticated"}, "503": anyUnknown,
 	}.read(status, body)
+}
+
+// syncCall returns the status and the body of a call of a library.
+func (c *frontCell) syncCall(request string) (status int, body string) {
+	res, body := frontRequest(c.t, http.MethodPost, c.url+"/v1/sync", "application/json", request, "Bearer "+c.secret)
+	return res.StatusCode, body
+}
+
+func checkBySync(c *frontCell) meanings {
+	status, body := c.syncCall(fmt.Sprintf(`{"tokens":[{"signed":%q}]}`, strings.TrimSuffix(c.text, path.Ext(c.text))))
+	_, answer, _ := strings.Cut(body, `"verdict":`)
+	return answerTable{
+		`200 "active"`: {"active"}, `200 "revoked"`: {"revoked"}, `200 "expired"`: {"expired"},
+		`200 "unknown","cause":"lifetime"`: {"unknown lifetime"}, `200 "unknown","cause":"malformed"`: {"invalid"},
+		"401": {"unauthenticated"},
+	}.read(status, answer)
 }
 
 var consoleHeading = regexp.MustCompile(`<h1[^>]*>([^<]*)`)

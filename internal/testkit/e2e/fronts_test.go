@@ -32,7 +32,7 @@ func TestFronts(t *testing.T) {
 
 // onSidecar has a column for each way that a request can take through a sidecar.
 var onSidecar = []string{
-	"JSON", "Explain", "gateway direct", "EXISTS", "introspection",
+	"JSON", "Explain", "gateway direct", "EXISTS", "introspection", "sync",
 	"Revoke", "RevokeStream", "REVOKD.REVOKE", "OAuth", "Universal Logout",
 }
 
@@ -76,6 +76,7 @@ const (
 	needsOneToken                        // the end of one token
 	needsSession                         // the end of a session
 	needsUser                            // the end of all tokens of a user
+	needsVerifier                        // the node verifies the token
 )
 
 // rowInput is what a row sends.
@@ -98,14 +99,14 @@ type checkRow struct {
 var checkRows = []checkRow{
 	{name: "active", want: "active"},
 	{name: "revoked", revoked: true, want: "revoked"},
-	{name: "expired", rowInput: expiredToken, want: "expired", kind: "expired"},
+	{name: "expired", rowInput: expiredToken.and(needsVerifier), want: "expired", kind: "expired"},
 	{name: "too old without exp", rowInput: oldToken, want: "expired"},
-	{name: "not yet valid", rowInput: earlyToken, want: "invalid", kind: "not_yet_valid"},
-	{name: "forged", rowInput: rowInput{forged: true}, want: "invalid", kind: "signature"},
-	{name: "unknown issuer", rowInput: tokenWith("iss", "https://other.test"), want: "invalid", kind: "unknown_issuer"},
+	{name: "not yet valid", rowInput: earlyToken.and(needsVerifier), want: "invalid", kind: "not_yet_valid"},
+	{name: "forged", rowInput: rowInput{forged: true, needs: needsVerifier}, want: "invalid", kind: "signature"},
+	{name: "unknown issuer", rowInput: foreignToken, want: "invalid", kind: "unknown_issuer"},
 	{name: "no JWT", rowInput: noJWT, want: "invalid", kind: "malformed"},
 	{name: "lives too long", rowInput: tokenWith("exp", fromStart(24*time.Hour)), want: "unknown lifetime"},
-	{name: "no keys", rowInput: tokenWith("iss", keylessIssuer), want: "unknown keys", kind: "keys_unavailable"},
+	{name: "no keys", rowInput: keylessToken, want: "unknown keys", kind: "keys_unavailable"},
 	{name: "active with Bearer", rowInput: withScheme, want: "active"},
 	{name: "active with bearer", rowInput: withSmallScheme, want: "active"},
 	{name: "active with line end", rowInput: withLineEnd, want: "active"},
@@ -143,6 +144,8 @@ var (
 	expiredToken    = tokenWith("iat", fromStart(-90*time.Minute), "exp", fromStart(-time.Hour)).and(needsWholeToken)
 	oldToken        = tokenWith("iat", fromStart(-100*24*time.Hour), "exp", nil)
 	earlyToken      = tokenWith("nbf", fromStart(20*time.Minute))
+	foreignToken    = tokenWith("iss", "https://other.test").and(needsVerifier)
+	keylessToken    = tokenWith("iss", keylessIssuer).and(needsVerifier)
 	noJWT           = rowInput{text: "nothing", needs: needsAnyText}
 	withScheme      = rowInput{text: "Bearer JWT", needs: needsScheme}
 	withSmallScheme = rowInput{text: "bearer JWT", needs: needsScheme}

@@ -1,0 +1,76 @@
+//go:build unix
+
+package e2e_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/golang-jwt/jwt/v5"
+)
+
+// A library that asks a sidecar learns of writes at the node, and the node learns what the library's tokens look like.
+func TestSyncOnSidecar(t *testing.T) {
+	t.Parallel()
+	n := startFrontNode(t, newFrontCallers(t))
+	c, writer := n.cell(t, "ann", rowInput{claims: jwt.MapClaims{"sid": nil}}), "Bearer "+n.secrets["writer"]
+	c.url = n.startSidecar(t, "writer").URL
+	var s struct {
+		Run      string
+		Position int
+		Changed  []int
+		FreshMS  int `json:"fresh_ms"`
+		Holds    bool
+		Answers  []struct {
+			Verdict string
+			Slots   []int
+		}
+	}
+	sync := func(members string) {
+		t.Helper()
+		_, body := c.syncCall(fmt.Sprintf(`{"run":%q,"position":%d,%s}`, s.Run, s.Position, members))
+		if err := json.Unmarshal([]byte(body), &s); err != nil || !s.Holds || s.FreshMS == 0 {
+			t.Fatal(body)
+		}
+	}
+	logOut := func(user string) (after string) {
+		res, _ := callAPI(t, n.url, "Revoke", fmt.Sprintf(`{"who":{"issuer":%q,"user":%q}}`, frontIssuer, user), writer)
+		return res.Header.Get("Revokd-After")
+	}
+	token := fmt.Sprintf(`"tokens":[{"signed":%q}]`, strings.TrimSuffix(c.text, path.Ext(c.text)))
+
+	after := logOut("bob")
+	waitFor(t, "the sidecar has the first logout", func() error {
+		if _, body := c.syncCall(fmt.Sprintf(`{"after":[%q]}`, after)); !strings.Contains(body, `"holds":true`) {
+			return fmt.Errorf("%s", body)
+		}
+		return nil
+	})
+	sync(token)
+	first := s.Answers[0]
+	first.Slots = slices.Clone(first.Slots) // later answers are read into the same memory
+	if first.Verdict != "active" || len(first.Slots) != 1 {
+		t.Fatalf("before the logout: %+v", s)
+	}
+	waitFor(t, "the node knows that the tokens have no session", func() error {
+		rehearsal := fmt.Sprintf(`{"revoke":{"who":{"issuer":%q,"session":"s"}}}`, frontIssuer)
+		if _, body := callAPI(t, n.url, "Rehearse", rehearsal, writer); !strings.Contains(body, "claim_not_seen") {
+			return fmt.Errorf("%s", body)
+		}
+		return nil
+	})
+	logOut("ann")
+	for s.Answers[0].Verdict == "active" { // the parts of a logout may come before it
+		if sync(`"wait_ms":10000`); !slices.Equal(s.Changed, first.Slots) {
+			t.Fatalf("the follower got %+v, and the token has %v", s, first.Slots)
+		}
+		sync(token)
+	}
+	if s.Answers[0].Verdict != "revoked" {
+		t.Errorf("after the logout: %+v", s)
+	}
+}

@@ -65,7 +65,10 @@ var oracleForms = []oracleForm{
 	{name: "Go filter, payload", ask: func(a *oracleAsking) string { return a.inClient(a.filter) }, tells: oracleNoKey},
 	{name: "REVOKD.CHECK token", ask: func(a *oracleAsking) string { return a.redisCheck(a.Token.Text) }},
 	{name: "EXISTS token", ask: func(a *oracleAsking) string { return a.exists(oracleReader, a.Token.Text) }, blind: true},
-	{name: "EXISTS jti", ask: func(a *oracleAsking) string { return a.existsID(oracle.Writer{Name: oracleReader}) }, blind: true},
+	{
+		name: "EXISTS jti", blind: true,
+		ask: func(a *oracleAsking) string { return a.existsID(oracle.Writer{Name: oracleReader}) },
+	},
 	{name: "EXISTS jti, by a limited writer", ask: (*oracleAsking).existsIDAsWriter, blind: true},
 	{name: "REVOKD.CHECK ID", ask: oracleByIDs(oracle.IDs{JTI: true})},
 	{name: "REVOKD.CHECK SESSION", ask: oracleByIDs(oracle.IDs{Roles: []oracle.Role{oracle.Session}})},

@@ -37,8 +37,8 @@ func TestOracle(t *testing.T) {
 	}
 }
 
-// TestOracleFindsFaults plays a history on a program whose faults are known. The seed is one that meets all three in few
-// stories: a change of the histories may need another one.
+// TestOracleFindsFaults plays a history on a program whose faults are known. The seed is one that meets all three in
+// few stories: a change of the histories may need another one.
 func TestOracleFindsFaults(t *testing.T) {
 	faulty := programOf(t, "68432e62f3032b302bc1153bb51e7543d07dc823", "")
 	r := newOracleRun(t, faulty, 301, 4)

@@ -1,0 +1,71 @@
+import { type OnceOptions, Verified } from '../verified.js';
+import { checkRequest, type Checks, demandInPublic, type WithHeaders } from './request.js';
+
+type Middleware = (request: WithHeaders, response: unknown, next: (error?: unknown) => void) => unknown;
+
+/** The options of express-jwt that the adapter reads. */
+interface Params {
+  getToken?: (request: WithHeaders) => string | undefined | Promise<string | undefined>;
+  isRevoked?: (request: WithHeaders, token: { payload: unknown }) => boolean | Promise<boolean>;
+  requestProperty?: string;
+}
+
+/**
+ * Returns `expressjwt(params)`, which also refuses revoked tokens. A token that cannot be judged goes to the error
+ * handler with the status 503.
+ */
+export function protect<P extends object, M>(
+  revokd: Checks,
+  expressjwt: (params: P) => M,
+  params: NoInfer<P> & OnceOptions,
+): M {
+  const { verifyOnceMs, ...rest } = params;
+  const { getToken, isRevoked, requestProperty = 'auth' } = params as Params;
+  const verified = Verified.for<unknown>(verifyOnceMs);
+  if (verified && (isRevoked || /[.[]/.test(requestProperty))) {
+    throw new TypeError('revokd: verifyOnceMs goes neither with isRevoked nor with a nested requestProperty');
+  }
+  // The hook does not get the token's text, and the claims alone may have rounded numbers.
+  const found = new WeakMap<WithHeaders, string | undefined>();
+  const find = async (request: WithHeaders): Promise<string | undefined> => {
+    const token = await getToken?.(request);
+    found.set(request, token);
+    return token;
+  };
+
+  const hook: Params['isRevoked'] = async (request, decoded) => {
+    if (await isRevoked?.(request, decoded)) return true;
+    const token = (getToken ? found.get(request) : bearer(request)) ?? '';
+    const verdict = await checkRequest(revokd, request, token);
+    if (verdict.verdict === 'unknown') demandInPublic(verdict);
+    if (verdict.verdict !== 'active') return true;
+    verified?.put(token, decoded.payload);
+    return false;
+  };
+  const inner = expressjwt({ ...rest, ...(getToken && { getToken: find }), isRevoked: hook } as P) as Middleware;
+  if (!verified) return inner as M;
+
+  const recall = async (request: WithHeaders): Promise<unknown> => {
+    const token = (getToken ? await getToken(request) : bearer(request)) ?? '';
+    const claims = verified.get(token);
+    if (claims === undefined) return undefined;
+    const verdict = await checkRequest(revokd, request, token);
+    if (verdict.verdict === 'unknown') demandInPublic(verdict);
+    return verdict.verdict === 'active' ? claims : undefined; // express-jwt words the refusal
+  };
+  const middleware: Middleware = (request, response, next) => {
+    recall(request).then((claims) => {
+      if (claims === undefined) return inner(request, response, next);
+      (request as unknown as Record<string, unknown>)[requestProperty] = claims;
+      next();
+      return undefined;
+    }, next);
+  };
+  return Object.assign(middleware, inner) as M; // with `unless`
+}
+
+/** Reads the header as express-jwt does. */
+function bearer({ headers }: WithHeaders): string | undefined {
+  const value = headers.Authorization ?? headers.authorization;
+  return typeof value === 'string' && /^bearer /i.test(value) ? value.slice(7) : undefined;
+}

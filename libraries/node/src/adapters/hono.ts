@@ -1,0 +1,63 @@
+import type { Context, MiddlewareHandler } from 'hono';
+import { getCookie, getSignedCookie } from 'hono/cookie';
+import { HTTPException } from 'hono/http-exception';
+import { type OnceOptions, Verified } from '../verified.js';
+import { type Checks, UNAVAILABLE } from './request.js';
+
+/** The options of `jwt` and `jwk` that say where the token is. */
+interface Place {
+  headerName?: string;
+  cookie?: string | { key: string; secret?: string; prefixOptions?: 'host' | 'secure' };
+}
+
+/** Returns `jwt(options)` or `jwk(options)` of Hono, which also refuses revoked tokens. */
+export function protect<O extends object>(
+  revokd: Checks,
+  jwt: (options: O) => MiddlewareHandler,
+  options: NoInfer<O> & OnceOptions,
+): MiddlewareHandler {
+  const { verifyOnceMs, ...rest } = options;
+  const verify = jwt(rest as O);
+  const place: Place = rest;
+  const verified = Verified.for<unknown>(verifyOnceMs);
+
+  const allow = async (c: Context, token: string): Promise<void> => {
+    const { verdict } = await revokd.check(token, { after: c.req.header('Revokd-After') });
+    if (verdict === 'active') return;
+    if (verdict === 'unknown') throw new HTTPException(503, { message: UNAVAILABLE });
+    const headers = { 'WWW-Authenticate': `Bearer error="invalid_token",error_description="the token is ${verdict}"` };
+    const res = new Response('Unauthorized', { status: 401, headers });
+    throw new HTTPException(401, { message: `the token is ${verdict}`, res });
+  };
+
+  return async (c, next) => {
+    const token = await tokenOf(c, place);
+    // The key has the whole header, so that a scheme which Hono refuses is never remembered.
+    const key = c.req.header(place.headerName || 'Authorization') || token;
+    const known = verified?.get(key);
+    if (known !== undefined) {
+      await allow(c, token);
+      c.set('jwtPayload', known);
+      return next();
+    }
+    const before: unknown = c.get('jwtPayload');
+    return verify(c, async () => {
+      const claims: unknown = c.get('jwtPayload');
+      // `jwk` with allow_anon also goes on without a token.
+      if (token || claims !== before) await allow(c, token);
+      if (claims !== before) verified?.put(key, claims);
+      await next();
+    });
+  };
+}
+
+/** Hono does not hand the token's text on, so this looks where Hono does: in the header, and else in the cookie. */
+async function tokenOf(c: Context, { headerName, cookie }: Place): Promise<string> {
+  const header = c.req.header(headerName || 'Authorization');
+  if (header) return /^\S+\s+(\S+)$/.exec(header)?.[1] ?? '';
+  if (!cookie) return '';
+  if (typeof cookie === 'string') return getCookie(c, cookie) ?? '';
+  const { key, secret, prefixOptions } = cookie;
+  if (!secret) return getCookie(c, key, prefixOptions) ?? '';
+  return (await getSignedCookie(c, secret, key, prefixOptions)) || '';
+}

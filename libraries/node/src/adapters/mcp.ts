@@ -1,0 +1,53 @@
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { checkRequest, UNAVAILABLE, type Watches } from './request.js';
+
+export interface Options {
+  /** As given to `requireBearerAuth`. A refused client finds the authorization server there. */
+  resourceMetadataUrl?: string | undefined;
+}
+
+/**
+ * Returns a middleware for the place behind `requireBearerAuth`. It refuses revoked tokens, and cuts a running stream
+ * when its token is revoked. The verifier of the SDK is not the place for this, because it cannot answer 503.
+ */
+export function protect(
+  revokd: Watches,
+  { resourceMetadataUrl }: Options = {},
+): (request: IncomingMessage, response: ServerResponse, next: (error?: unknown) => void) => void {
+  return (request, response, next) => {
+    const token = (request as { auth?: { token?: string } }).auth?.token;
+    if (token === undefined) {
+      next(new TypeError('revokd: this middleware belongs behind requireBearerAuth'));
+      return;
+    }
+    checkRequest(revokd, request, token).then(({ verdict }) => {
+      if (verdict === 'active') {
+        // A response that has closed during the check would never end the watch.
+        if (response.closed) return;
+        response.once(
+          'close',
+          revokd.onRevoked(token, () => {
+            cut(response);
+          }),
+        );
+        next();
+        return;
+      }
+      const [status, error, description] =
+        verdict === 'unknown'
+          ? [503, 'temporarily_unavailable', UNAVAILABLE]
+          : [401, 'invalid_token', `the token is ${verdict}`];
+      const metadata = resourceMetadataUrl ? `, resource_metadata="${resourceMetadataUrl}"` : '';
+      if (status === 401) response.setHeader('WWW-Authenticate', `Bearer error="${error}"${metadata}`);
+      response.writeHead(status, { 'Content-Type': 'application/json' });
+      response.end(JSON.stringify({ error, error_description: description }));
+    }, next);
+  };
+}
+
+/** Cuts a response once it is a stream. A plain one may finish: it may be the answer to the logout itself. */
+function cut(response: ServerResponse): void {
+  if (response.closed || response.writableEnded) return;
+  if (response.headersSent) response.destroy();
+  else setTimeout(cut, 50, response).unref();
+}

@@ -1,0 +1,45 @@
+import { readFileSync, statSync } from 'node:fs';
+import { homedir } from 'node:os';
+import { DEFAULT_URL, MAX_URL, type NodeUrl, parseUrl, unquote } from './url.js';
+import { messageOf } from './verdict.js';
+
+const REREAD_MS = 5000;
+
+/** Returns a function that has the URL. It reads a file at the first call, and takes a new token from it later. */
+export function findUrl(url: string | undefined, urlFile: string | undefined): () => NodeUrl {
+  const given = url !== undefined || urlFile !== undefined;
+  const text = unquote(given ? url : process.env.REVOKD_URL);
+  const path = unquote(given ? urlFile : process.env.REVOKD_URL_FILE);
+  if (text && path) throw new TypeError('REVOKD_URL, REVOKD_URL_FILE: set only one of them');
+  if (path.includes('://')) {
+    throw new TypeError('REVOKD_URL_FILE: want the name of a file; the URL itself belongs in REVOKD_URL');
+  }
+  if (!path) {
+    const parsed = parseUrl(given ? text : text || DEFAULT_URL);
+    return () => parsed;
+  }
+  let known: NodeUrl | undefined;
+  let read = 0;
+  return () => {
+    if (known && performance.now() - read < REREAD_MS) return known;
+    read = performance.now();
+    try {
+      const next = parseUrl(readText(path.replace(/^~(?=[/\\])/, homedir())));
+      // The token of another kind of URL must not go to the old addresses without TLS.
+      known = known && !known.tls && next.tls ? known : { ...(known ?? next), token: next.token };
+    } catch (error) {
+      // A file that is being replaced leaves the old token in force.
+      if (!known) throw new Error(`REVOKD_URL_FILE: ${messageOf(error)}`, { cause: error });
+    }
+    return known;
+  };
+}
+
+/** PowerShell writes UTF-16. */
+function readText(path: string): string {
+  const file = statSync(path);
+  if (!file.isFile() || file.size > 2 * MAX_URL) throw new Error('want a file of at most 32 KiB');
+  const bytes = readFileSync(path);
+  if (bytes[0] === 0xfe && bytes[1] === 0xff) bytes.swap16();
+  return bytes.toString(bytes[0] === 0xff && bytes[1] === 0xfe ? 'utf16le' : 'utf8');
+}

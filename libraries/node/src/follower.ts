@@ -1,0 +1,117 @@
+import type { Checker } from './checker.js';
+import { backoff, now, since } from './clock.js';
+import type { Question } from './protocol.js';
+import type { Settings } from './settings.js';
+import { messageOf, type Verdict } from './verdict.js';
+
+const IDLE_MS = 60_000;
+
+/** A watched token whose verdict cannot be remembered is asked about so often. */
+const AGAIN_MS = 1000;
+
+interface Watcher {
+  readonly question: Question;
+  readonly callback: () => unknown;
+  busy: boolean;
+}
+
+/**
+ * Follower lets the node report changes at once, and calls the watchers. Safety does not rest on it: without it a
+ * check asks after maxLagMs. Its timers and its socket do not keep the process alive.
+ */
+export class Follower {
+  running = false;
+  private closed = false;
+  private readonly watchers = new Set<Watcher>();
+  private sweep: NodeJS.Immediate | undefined;
+
+  constructor(
+    private readonly checker: Checker,
+    private readonly settings: Settings,
+    private readonly ask: (question: Question) => Promise<Verdict>,
+  ) {
+    checker.onAnswer = () => {
+      this.sweepSoon();
+    };
+  }
+
+  start(): void {
+    if (this.running || this.closed) return;
+    this.running = true;
+    void this.follow();
+  }
+
+  watch(question: Question, callback: () => unknown): () => void {
+    const watcher = { question, callback, busy: false };
+    this.watchers.add(watcher);
+    void this.judge(watcher);
+    this.start();
+    return () => void this.watchers.delete(watcher);
+  }
+
+  close(): void {
+    this.closed = true;
+    this.running = false;
+    this.watchers.clear();
+  }
+
+  private async follow(): Promise<void> {
+    const { checker } = this;
+    // Two waits must fit into maxLagMs, because time counts from the sending of the earlier call.
+    const waitMs = Math.round(Math.min(1000, Math.max(100, 0.4 * (this.settings.maxLagMs || Infinity))));
+    let failures = 0;
+    while (!this.closed && (this.watchers.size > 0 || since(checker.used, now()) < IDLE_MS)) {
+      const { state, writing } = checker;
+      const began = now();
+      const sync = await checker.sync([], '', waitMs).then(
+        (outcome) => outcome.sync,
+        () => undefined,
+      );
+      // A call that comes back at once with nothing to say must not be repeated at once.
+      const news = sync && (sync.changed.length > 0 || (writing && sync.holds));
+      const useful = news || (sync && since(began, now()) >= waitMs / 2);
+      if (sync || state !== checker.state) failures = Math.min(failures, useful ? 0 : 2);
+      if (!sync) this.sweepSoon();
+      const pauseMs = Math.max(Math.min(sync?.pauseMs ?? 0, IDLE_MS), useful ? 0 : backoff(failures++));
+      if (pauseMs > 0) await rest(pauseMs);
+    }
+    this.running = false;
+  }
+
+  private sweepSoon(): void {
+    if (this.watchers.size === 0) return;
+    this.sweep ??= setImmediate(() => {
+      this.sweep = undefined;
+      const at = now();
+      for (const watcher of this.watchers) {
+        if (!watcher.busy && this.recall(watcher, at)?.verdict !== 'active') void this.judge(watcher);
+      }
+    });
+  }
+
+  private recall({ question }: Watcher, at = now()): Verdict | undefined {
+    return this.checker.recall(this.checker.state.entries.get(question.text), at);
+  }
+
+  private async judge(watcher: Watcher): Promise<void> {
+    watcher.busy = true;
+    const { verdict } = await (this.recall(watcher) ?? this.ask(watcher.question));
+    if (verdict === 'revoked' || verdict === 'expired') {
+      try {
+        if (this.watchers.delete(watcher)) await watcher.callback();
+      } catch (error) {
+        this.settings.warn('callback', `the callback of onRevoked has failed: ${messageOf(error)}`);
+      }
+      return;
+    }
+    // If a change has overtaken the answer, the entry is there but void. That is no reason to wait.
+    const remembered = this.settings.maxLagMs > 0 && this.checker.state.entries.get(watcher.question.text);
+    if (!this.recall(watcher)) await rest(remembered && verdict === 'active' ? 50 : AGAIN_MS);
+    watcher.busy = false;
+    if (!this.recall(watcher)) this.sweepSoon();
+  }
+}
+
+function rest(ms: number): Promise<void> {
+  return new Promise((resolve) => setTimeout(resolve, ms).unref());
+}

@@ -1,0 +1,63 @@
+import type { SecureContextOptions } from 'node:tls';
+import { Client, type Status } from './client.js';
+import { findUrl } from './environment.js';
+import { Follower } from './follower.js';
+import { aboutToken, type Question } from './protocol.js';
+import { Queue } from './queue.js';
+import { type Options, settingsOf } from './settings.js';
+import { Sockets } from './sockets.js';
+import type { Verdict } from './verdict.js';
+
+export * from './api.js';
+
+export interface RevokdOptions extends Options {
+  /** A file with the URL. Default: REVOKD_URL_FILE. */
+  urlFile?: string | undefined;
+  /** `ca` replaces the authority of the URL. `cert` and `key` are a client certificate. All are contents, not paths. */
+  tls?: SecureContextOptions | undefined;
+  /** With false only checks and watchers call a node, and a revocation may take maxLagMs. Default: true. */
+  follower?: boolean | undefined;
+}
+
+/** Asks a node once about each token, and remembers the verdict until the node voids it. Make one for a process. */
+export class Revokd extends Client {
+  private readonly queue: Queue;
+  private readonly follower: Follower;
+  private readonly follows: boolean;
+
+  /** It does no I/O. */
+  constructor(options: RevokdOptions = {}) {
+    const settings = settingsOf(options, ['urlFile', 'tls', 'follower']);
+    super(new Sockets(findUrl(options.url, options.urlFile), options.tls), settings);
+    this.follows = options.follower ?? true;
+    this.queue = new Queue(this.checker);
+    this.follower = new Follower(this.checker, settings, (question) => this.queue.ask(question));
+  }
+
+  /**
+   * Calls back once when the token is revoked, also if it is so already, or when the node calls it expired. The result
+   * ends the watch. While no node answers nothing is called.
+   */
+  onRevoked(token: string, callback: () => unknown): () => void {
+    const question = aboutToken(token);
+    if ('verdict' in question) throw new TypeError('revokd: onRevoked wants a signed JWT');
+    return this.follower.watch(question, callback);
+  }
+
+  override status(): Status {
+    return { ...super.status(), following: this.follower.running };
+  }
+
+  override close(): void {
+    this.follower.close();
+    super.close();
+  }
+
+  protected override ask(question: Question, after: string): Promise<Verdict> {
+    return after ? super.ask(question, after) : this.queue.ask(question);
+  }
+
+  protected used(): void {
+    if (this.follows) this.follower.start();
+  }
+}

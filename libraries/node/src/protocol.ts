@@ -1,0 +1,149 @@
+// The messages of POST /v1/sync, and the refusals of all calls. See docs/api/sync.md.
+
+import type { Reply } from './nodes.js';
+import { ACTIVE, EXPIRED, REVOKED, unknown, type Verdict } from './verdict.js';
+
+export const SLOTS = 1 << 18;
+
+/** The node reads no more characters of Revokd-After in one call. */
+export const MAX_AFTER = 2048;
+
+const MAX_TOKEN = 64 << 10;
+
+/** A token as a node is asked about it. */
+export interface Question {
+  /** The key of its verdict: the token without its signature, or `json`. */
+  readonly text: string;
+  /** An element of `tokens`. */
+  readonly json: string;
+}
+
+export interface Answer {
+  readonly verdict: Verdict;
+  readonly keepMs: number;
+  readonly slots: readonly number[];
+}
+
+export interface Sync {
+  readonly run: string;
+  readonly position: number;
+  readonly changed: readonly number[];
+  readonly freshMs: number;
+  readonly holds: boolean;
+  readonly pauseMs: number;
+  readonly answers: readonly Answer[];
+}
+
+/** Returns the question, or the verdict about what is no token. The signature never travels. */
+export function aboutToken(token: unknown): Question | Verdict {
+  if (typeof token !== 'string') return unknown('malformed', 'want the text of a JWT');
+  if (token.length > MAX_TOKEN) return unknown('too_large', 'a token has at most 64 KiB');
+  const text = /^\s*(?:bearer\s+)?([\w+/=-]+\.[\w+/=-]+)\.[\w+/=-]*\s*$/i.exec(token)?.[1];
+  if (text === undefined) return unknown('malformed', 'want a signed JWT; for other tokens check the claims');
+  return { text, json: `{"signed":"${text}"}` };
+}
+
+export function aboutClaims(claims: unknown, keyId: string | undefined): Question | Verdict {
+  if (!isObject(claims)) return unknown('malformed', 'want the claims as an object');
+  const unsafe: string[] = [];
+  const payload = JSON.stringify(claims, (name, value: unknown) => {
+    if (typeof value !== 'bigint' && !(typeof value === 'number' && !(Math.abs(value) < 2 ** 53))) return value;
+    unsafe.push(name);
+    return null;
+  });
+  if (unsafe.length > 0) {
+    return unknown('claim', `JavaScript may have rounded the number in "${unsafe.join('", "')}": check the token`);
+  }
+  if (payload.length > MAX_TOKEN) return unknown('too_large', 'claims have at most 64 KiB');
+  const json = JSON.stringify({ payload, key_id: keyId });
+  return { text: json, json };
+}
+
+/** Throws unless the reply is a whole answer to so many questions. */
+export function readSync(reply: Reply, questions: number): Sync {
+  if (reply.status === 404) throw new Error('status 404: this server has no /v1/sync: update the node');
+  if (reply.status === 403) throw new Error(`${readRefusal(reply).message} (an older node says so too: update it)`);
+  if (reply.status !== 200) throw new Error(readRefusal(reply).message);
+  const body = readObject(reply.body);
+  const answers = list(body.answers ?? []);
+  if (typeof body.run !== 'string' || body.run === '' || answers.length !== questions) malformed();
+  return {
+    run: body.run,
+    position: count(body.position),
+    changed: slots(body.changed),
+    freshMs: count(body.fresh_ms),
+    holds: body.holds === true,
+    pauseMs: count(body.pause_ms ?? 0),
+    answers: answers.map(readAnswer),
+  };
+}
+
+function readAnswer(answer: unknown): Answer {
+  if (!isObject(answer)) malformed();
+  const { verdict, cause, hint } = answer;
+  if (verdict === 'active' || verdict === 'revoked') {
+    const keepMs = count(answer.keep_ms ?? 0);
+    return { verdict: verdict === 'active' ? ACTIVE : REVOKED, keepMs, slots: keepMs > 0 ? slots(answer.slots) : [] };
+  }
+  const expired = verdict === 'expired' || (verdict === 'unknown' && cause === 'expired');
+  return { verdict: expired ? EXPIRED : unknown(text(cause) || 'verdict', text(hint)), keepMs: 0, slots: [] };
+}
+
+export interface Refusal {
+  readonly code: string;
+  readonly kind: string;
+  readonly message: string;
+  readonly confirmation: string | undefined;
+}
+
+/** Reads an error in the JSON of Connect, or a line of text. A proxy may have answered with anything else. */
+export function readRefusal({ status, body }: Reply): Refusal {
+  let error: Record<string, unknown> = {};
+  try {
+    error = readObject(body);
+  } catch {
+    error.message = /^[^<\n]{1,300}$/.exec(body.trim())?.[0];
+  }
+  const details = Array.isArray(error.details) ? (error.details as unknown[]) : [];
+  const [detail, more] = details.map((one) => (isObject(one) && isObject(one.debug) ? one.debug : {}));
+  return {
+    code: text(error.code),
+    kind: text(detail?.kind) || text(error.code) || 'refused',
+    message: `status ${status}: ${text(error.message) || 'is this a revokd node?'}`,
+    confirmation: text(more?.code) || undefined,
+  };
+}
+
+export function readObject(body: string): Record<string, unknown> {
+  let value: unknown;
+  try {
+    value = JSON.parse(body);
+  } catch {
+    malformed();
+  }
+  return isObject(value) ? value : malformed();
+}
+
+export function isObject(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
+export function text(value: unknown): string {
+  return typeof value === 'string' ? value : '';
+}
+
+export function list(value: unknown): unknown[] {
+  return Array.isArray(value) ? value : malformed();
+}
+
+function count(value: unknown): number {
+  return typeof value === 'number' && Number.isSafeInteger(value) && value >= 0 ? value : malformed();
+}
+
+function slots(value: unknown): number[] {
+  return list(value).map((slot) => (count(slot) < SLOTS ? count(slot) : malformed()));
+}
+
+function malformed(): never {
+  throw new Error('the answer is malformed; is this a revokd node?');
+}

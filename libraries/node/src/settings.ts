@@ -1,0 +1,63 @@
+export interface Options {
+  /** The nodes, their authority and a bearer token. Default: REVOKD_URL, or a node on this machine. */
+  url?: string | undefined;
+  /** How long after the last answer of a node remembered verdicts count. 0 asks every time. Default: 2500. */
+  maxLagMs?: number | undefined;
+  /** How much longer remembered Active verdicts count while no node answers. Default: 0. */
+  graceMs?: number | undefined;
+  /** How long a check waits for a node. Default: 1000. */
+  timeoutMs?: number | undefined;
+  /** How long a write waits before it returns, so that other workers learn of it. Default: 20. */
+  settleMs?: number | undefined;
+  /** The most bytes for remembered verdicts. Default: 16 MiB. */
+  memory?: number | undefined;
+  /** Gets the notes of the node, and why tokens cannot be judged: each kind once a minute. Default: console.warn. */
+  log?: ((message: string) => void) | undefined;
+}
+
+export interface Settings {
+  readonly maxLagMs: number;
+  readonly graceMs: number;
+  readonly timeoutMs: number;
+  readonly settleMs: number;
+  readonly memory: number;
+  readonly warn: (kind: string, message: string) => void;
+}
+
+const DAY = 86_400_000;
+
+export function settingsOf(options: Options, more: readonly string[]): Settings {
+  refuseOthers(options, ['url', 'maxLagMs', 'graceMs', 'timeoutMs', 'settleMs', 'memory', 'log', ...more]);
+  const log = options.log ?? console.warn;
+  const logged = new Map<string, number>();
+  return {
+    maxLagMs: inRange('maxLagMs', options.maxLagMs ?? 2500, 0, DAY),
+    graceMs: inRange('graceMs', options.graceMs ?? 0, 0, DAY),
+    timeoutMs: inRange('timeoutMs', options.timeoutMs ?? 1000, 1, DAY),
+    settleMs: inRange('settleMs', options.settleMs ?? 20, 0, DAY),
+    memory: inRange('memory', options.memory ?? 16 << 20, 0, 2 ** 32),
+    warn(kind, message) {
+      const at = performance.now();
+      if (at - (logged.get(kind) ?? -Infinity) < 60_000) return;
+      if (logged.size >= 256) logged.clear();
+      logged.set(kind, at);
+      try {
+        log(`revokd: ${message}`);
+      } catch {
+        // A broken logger must not change a verdict.
+      }
+    },
+  };
+}
+
+export function inRange(name: string, value: number, least: number, most: number): number {
+  if (Number.isFinite(value) && value >= least && value <= most) return value;
+  throw new RangeError(`revokd: ${name} must be a number from ${least} to ${most}`);
+}
+
+/** A misspelled option must not do less than was meant. */
+export function refuseOthers(options: unknown, names: readonly string[]): void {
+  if (typeof options !== 'object' || options === null) throw new TypeError('revokd: want the options as an object');
+  const other = Object.keys(options).find((name) => !names.includes(name));
+  if (other !== undefined) throw new TypeError(`revokd: there is no option ${other}, only ${names.join(', ')}`);
+}

@@ -1,0 +1,88 @@
+/** A longer token is not remembered. */
+const MAX_TEXT = 8 << 10;
+
+/** What an entry takes beside its text: the objects and its place in the map. */
+const OVERHEAD = 400;
+
+const PLACES = 1 << 15;
+
+export interface Item {
+  /** The key. It is a copy, because a part of a header would keep the whole header in memory. */
+  readonly text: string;
+  readonly bytes: number;
+  /** Its place in the index, or -1. */
+  place: number;
+}
+
+export function item(text: string, moreBytes: number): Item {
+  const width = /[^\0-\xff]/.test(text) ? 2 : 1;
+  const copy = JSON.parse(JSON.stringify(text)) as string;
+  return { text: copy, bytes: width * text.length + moreBytes + OVERHEAD, place: -1 };
+}
+
+/**
+ * Shelf is a map by the text of a token, which drops the oldest items beyond a size.
+ *
+ * A Map would hash the whole text in each request, which takes longer than all the rest of a check. So an index by the
+ * last characters of the signature stands before it. The index only suggests an item: the caller compares the text.
+ */
+export class Shelf<T extends Item> {
+  bytes = 0;
+  private readonly items = new Map<string, T>();
+  private readonly index = new Array<T | undefined>(PLACES).fill(undefined);
+
+  constructor(private readonly limit: number) {}
+
+  get size(): number {
+    return this.items.size;
+  }
+
+  get(text: string): T | undefined {
+    return this.items.get(text);
+  }
+
+  suggest(token: string): T | undefined {
+    return this.index[placeOf(token)];
+  }
+
+  /** Makes the index suggest an item of this shelf for a token. */
+  point(token: string, item: T): void {
+    this.unpoint(item);
+    this.index[(item.place = placeOf(token))] = item;
+  }
+
+  /** Replaces the item with the same text, and reports whether there was room. */
+  put(item: T): boolean {
+    this.delete(item.text);
+    if (item.text.length > MAX_TEXT || item.bytes > this.limit) return false;
+    if (this.bytes + item.bytes > this.limit) {
+      // A Map finds its first key slowly after many deletions, so several items go at once.
+      for (const text of this.items.keys()) {
+        this.delete(text);
+        if (this.bytes + item.bytes <= this.limit - this.limit / 64) break;
+      }
+    }
+    this.items.set(item.text, item);
+    this.bytes += item.bytes;
+    return true;
+  }
+
+  delete(text: string): void {
+    const item = this.items.get(text);
+    if (!item) return;
+    this.items.delete(text);
+    this.unpoint(item);
+    this.bytes -= item.bytes;
+  }
+
+  private unpoint(item: T): void {
+    if (item.place >= 0 && this.index[item.place] === item) this.index[item.place] = undefined;
+  }
+}
+
+function placeOf(token: string): number {
+  const end = token.length;
+  if (end < 5) return 0;
+  const high = (token.charCodeAt(end - 5) << 24) | (token.charCodeAt(end - 4) << 16);
+  return Math.imul(high | (token.charCodeAt(end - 3) << 8) | token.charCodeAt(end - 2), 0x9e3779b1) >>> 17;
+}

@@ -1,0 +1,153 @@
+// A small keep-alive client. node:http and fetch cost several times as much for each call.
+
+import { connect, isIP, type OnReadOpts, type Socket } from 'node:net';
+import { connect as connectTls, createSecureContext, type SecureContext, type SecureContextOptions } from 'node:tls';
+import { readResponse } from './http.js';
+import type { Post, Reply, Transport } from './nodes.js';
+import type { Address, NodeUrl } from './url.js';
+import { messageOf } from './verdict.js';
+
+const MAX_IDLE = 20;
+
+/** A firewall may forget a connection in silence, so one that was idle for so long is not used again. */
+const IDLE_MS = 30_000;
+
+const NOTHING = Buffer.alloc(0);
+
+/** All sockets read into this buffer, which saves an allocation and the work of a stream for each answer. */
+const SHARED = Buffer.alloc(64 << 10);
+
+class Connection {
+  readonly socket: Socket;
+  idleSince = 0;
+  /** Gets the bytes of the current response so far. */
+  listener: ((bytes: Buffer, end?: Error) => void) | undefined;
+  private bytes: Buffer = NOTHING;
+
+  constructor(open: (onread: OnReadOpts) => Socket) {
+    const socket = (this.socket = open({ buffer: SHARED, callback: (length) => this.read(length) }));
+    let failure: Error | undefined;
+    socket.setNoDelay(true);
+    socket.on('error', (error) => (failure = error));
+    socket.on('end', () => socket.destroy());
+    socket.on('close', () => this.listener?.(this.bytes, failure ?? new Error('the connection was closed')));
+    // The timer of a call keeps the process alive, if anything does.
+    socket.unref();
+  }
+
+  release(): void {
+    this.listener = undefined;
+    this.bytes = NOTHING;
+  }
+
+  private read(length: number): boolean {
+    const { listener } = this;
+    if (!listener) {
+      this.socket.destroy();
+      return false;
+    }
+    const data = SHARED.subarray(0, length);
+    const bytes = this.bytes.length === 0 ? data : Buffer.concat([this.bytes, data]);
+    listener(bytes);
+    if (this.listener === listener) this.bytes = bytes === data ? Buffer.from(data) : bytes;
+    return true;
+  }
+}
+
+export class Sockets implements Transport {
+  private readonly idle = new Map<string, Connection[]>();
+  private readonly open = new Set<Socket>();
+  private context: SecureContext | undefined;
+  private current: NodeUrl | undefined;
+  private closed = false;
+
+  constructor(
+    private readonly url: () => NodeUrl,
+    private readonly tls: SecureContextOptions | undefined,
+  ) {}
+
+  addresses(): readonly Address[] {
+    const url = (this.current = this.url());
+    if (this.tls && !url.tls) throw new Error('the option tls needs a URL with https');
+    if (url.tls) {
+      this.context ??= createSecureContext({
+        ...(url.authorities.length > 0 && { ca: [...url.authorities] }),
+        ...this.tls,
+      });
+    }
+    return url.addresses;
+  }
+
+  post(address: Address, { path, body }: Post, done: (reply: Reply | Error) => void): () => void {
+    const token = this.current?.token;
+    const request =
+      `POST ${path} HTTP/1.1\r\nHost: ${address.text}\r\nContent-Type: application/json\r\n` +
+      (token ? `Authorization: Bearer ${token}\r\n` : '') +
+      `Content-Length: ${Buffer.byteLength(body)}\r\n\r\n${body}`;
+    let active: Connection | undefined;
+
+    const cancel = (): void => {
+      active?.release();
+      active?.socket.destroy();
+      active = undefined;
+    };
+    const send = (reused: Connection | undefined): void => {
+      const connection = (active = reused ?? this.connect(address));
+      connection.listener = (bytes, end) => {
+        let response;
+        try {
+          response = readResponse(bytes, end !== undefined);
+          if (!response && end) throw end;
+        } catch (error) {
+          cancel();
+          // The node may have closed an idle connection just now.
+          if (reused && bytes.length === 0 && !this.closed) send(undefined);
+          else done(new Error(messageOf(error)));
+          return;
+        }
+        if (!response) return;
+        active = undefined;
+        connection.release();
+        const hangUp = (): void => void connection.socket.destroy();
+        if (response.reusable) this.keep(address, connection);
+        else hangUp();
+        done({ status: response.status, body: response.body, after: response.after, hangUp });
+      };
+      connection.socket.write(request);
+    };
+    send(this.take(address));
+    return cancel;
+  }
+
+  close(): void {
+    this.closed = true;
+    for (const socket of this.open) socket.destroy();
+  }
+
+  private connect({ host, port }: Address): Connection {
+    const secureContext = this.context;
+    const tls = { secureContext, rejectUnauthorized: true, ...(!isIP(host) && { servername: host }) };
+    return new Connection((onread) => {
+      const options = { host, port, onread };
+      const socket = secureContext ? connectTls({ ...options, ...tls }) : connect(options);
+      this.open.add(socket);
+      return socket.on('close', () => this.open.delete(socket));
+    });
+  }
+
+  private take(address: Address): Connection | undefined {
+    const idle = this.idle.get(address.text);
+    for (let connection = idle?.pop(); connection; connection = idle?.pop()) {
+      if (!connection.socket.destroyed && Math.abs(Date.now() - connection.idleSince) < IDLE_MS) return connection;
+      connection.socket.destroy();
+    }
+    return undefined;
+  }
+
+  private keep(address: Address, connection: Connection): void {
+    let idle = this.idle.get(address.text);
+    if (!idle) this.idle.set(address.text, (idle = []));
+    connection.idleSince = Date.now();
+    if (idle.push(connection) > MAX_IDLE) idle.shift()?.socket.destroy();
+  }
+}

@@ -1,0 +1,84 @@
+import { add, later, NEVER, since, type Time } from './clock.js';
+import { type Answer, SLOTS, type Sync } from './protocol.js';
+import { item, type Item, Shelf } from './shelf.js';
+import type { Verdict } from './verdict.js';
+
+export interface Entry extends Item {
+  readonly verdict: Verdict;
+  readonly position: number;
+  readonly end: Time;
+  readonly slots: readonly number[];
+  /** The state's number of changes when the slots were last found unchanged. */
+  seen: number;
+}
+
+/** State is what one run of one node has said. */
+export class State {
+  run = '';
+  position = 0;
+  /** When the latest answered call was sent. */
+  heard = NEVER;
+  /** The same for calls whose answer was fresh. */
+  heardFresh = NEVER;
+  readonly entries: Shelf<Entry>;
+  private fresh = NEVER;
+  private changes = 0;
+  private readonly changed = new Float64Array(SLOTS);
+
+  constructor(memory: number) {
+    this.entries = new Shelf(memory);
+  }
+
+  /** Takes the changes of an answer. Answers come in any order, so everything only grows. */
+  apply(sync: Sync, sent: Time, at: Time): void {
+    this.run = sync.run;
+    for (const slot of sync.changed) this.changed[slot] = Math.max(this.changedAt(slot), sync.position);
+    this.changes += sync.changed.length;
+    this.position = Math.max(this.position, sync.position);
+    this.heard = later(this.heard, sent, at);
+    this.fresh = later(this.fresh, add(sent, sync.freshMs), at);
+    if (sync.freshMs > 0) this.heardFresh = later(this.heardFresh, sent, at);
+  }
+
+  remember(text: string, answer: Answer, sync: Sync, sent: Time): void {
+    const { verdict, slots } = answer;
+    const { text: copy, bytes, place } = item(text, 8 * slots.length);
+    this.entries.put({
+      text: copy,
+      bytes,
+      place,
+      verdict,
+      slots,
+      seen: -1,
+      position: sync.position,
+      end: add(sent, answer.keepMs),
+    });
+  }
+
+  /** Returns the entry of a token if the index has it. */
+  find(token: string): Entry | undefined {
+    const entry = this.entries.suggest(token);
+    if (!entry) return undefined;
+    const end = entry.text.length;
+    // This comparison is several times as fast as startsWith.
+    return end < token.length && token.charCodeAt(end) === 0x2e && token.slice(0, end) === entry.text
+      ? entry
+      : undefined;
+  }
+
+  /** Reports whether nothing that the node has said, and no time, has voided an entry. */
+  counts(entry: Entry, at: Time, graceMs: number): boolean {
+    if (since(this.fresh, at) >= graceMs) return false;
+    if (since(entry.end, at) >= graceMs) return false;
+    // The table is too large for the processor's cache, so it is read only after a change.
+    if (entry.seen === this.changes) return true;
+    if (this.changedAt(0) > entry.position) return false;
+    for (const slot of entry.slots) if (this.changedAt(slot) > entry.position) return false;
+    entry.seen = this.changes;
+    return true;
+  }
+
+  private changedAt(slot: number): number {
+    return this.changed[slot] ?? Infinity;
+  }
+}

@@ -1,0 +1,92 @@
+/** What is known about a token. Every verdict is truthy, so compare its member `verdict`, or use `allow`. */
+export type Verdict =
+  | { readonly verdict: 'active' | 'revoked' | 'expired' }
+  | {
+      readonly verdict: 'unknown';
+      /** One word. `unanswered` means that no node has answered. */
+      readonly cause: string;
+      readonly message: string;
+    };
+
+export const ACTIVE: Verdict = Object.freeze({ verdict: 'active' });
+export const REVOKED: Verdict = Object.freeze({ verdict: 'revoked' });
+export const EXPIRED: Verdict = Object.freeze({ verdict: 'expired' });
+
+export function unknown(cause: string, hint: string): Verdict {
+  return { verdict: 'unknown', cause, message: `the token cannot be judged (${cause})${hint && ': '}${hint}` };
+}
+
+/** The errors of this package. Express, Fastify and NestJS answer with their status. */
+export class RevokdError extends Error {
+  override name = 'RevokdError';
+  readonly status: number;
+  readonly statusCode: number;
+
+  constructor(status: number, message: string, options?: ErrorOptions) {
+    super(message, options);
+    this.status = this.statusCode = status;
+  }
+}
+
+export class RevokedError extends RevokdError {
+  override name = 'RevokedError';
+
+  constructor() {
+    super(401, 'the token is revoked');
+  }
+}
+
+export class ExpiredError extends RevokdError {
+  override name = 'ExpiredError';
+
+  constructor() {
+    super(401, 'the token has expired');
+  }
+}
+
+/** The token cannot be judged. The user stays logged in, and tries again later. */
+export class UnknownError extends RevokdError {
+  override name = 'UnknownError';
+
+  constructor(
+    readonly kind: string,
+    message: string,
+  ) {
+    super(503, message);
+  }
+}
+
+/** A write has failed. The status is 400 if the node refuses the token or the id, and otherwise 503. */
+export class WriteError extends RevokdError {
+  override name = 'WriteError';
+
+  constructor(
+    status: number,
+    /** The node's kind of refusal, or `unanswered`. */
+    readonly kind: string,
+    message: string,
+    /** For the kinds `confirm` and `lockout`: the option `confirmation` that carries the write out anyway. */
+    readonly confirmation?: string,
+  ) {
+    super(status, message);
+  }
+}
+
+/** Throws unless the verdict is Active. */
+export function demand(verdict: Verdict): void {
+  switch (verdict.verdict) {
+    case 'active':
+      return;
+    case 'revoked':
+      throw new RevokedError();
+    case 'expired':
+      throw new ExpiredError();
+    case 'unknown':
+      throw new UnknownError(verdict.cause, verdict.message);
+  }
+}
+
+export function messageOf(error: unknown): string {
+  if (error instanceof AggregateError && !error.message) return error.errors.map(messageOf).join(', ');
+  return error instanceof Error ? error.message : String(error);
+}

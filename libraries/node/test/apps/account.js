@@ -1,0 +1,58 @@
+// The login of all applications. The tests put the code of the guide in the place of each comment that names it.
+import { randomUUID } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+import jwt from 'jsonwebtoken';
+/* guide: client */
+
+/* global revokd, claims */
+/* eslint no-unused-vars: off */
+
+const client = revokd;
+export { client as revokd };
+export const SECRET = process.env.SECRET;
+
+const issue = (sub, sid) => jwt.sign({ sub, sid }, SECRET, { expiresIn: '1h', jwtid: randomUUID() });
+
+/** The routes that need no token. */
+export const open = {
+  login({ user }) {
+    const sid = randomUUID();
+    return { access: issue(user, sid), refresh: issue(user, sid) };
+  },
+  async refresh({ refresh }) {
+    /* guide: renew */
+    return { access: issue(claims.sub, claims.sid), refresh };
+  },
+};
+
+const actions = {
+  me: ({ id }) => ({ user: id }),
+  async logout({ token: access, refresh }) {
+    let receipt;
+    for (const token of [refresh, access]) receipt = /* guide: log out */ 0;
+    return receipt;
+  },
+  session: async ({ token }) => /* guide: end the session of a token with `sid` */ 0,
+  sid: async ({ sid }) => /* guide: end a session by its id */ 0,
+  everywhere: async ({ id }) => /* guide: log out everywhere */ 0,
+  async password({ id, token, refresh }) {
+    const change = async () => /* guide: new password */ 0;
+    await change();
+    await sleep(1); // saves it
+    return change();
+  },
+  block: async ({ other: id }) => /* guide: suspend or delete a user */ 0,
+  unblock: async ({ other: id }) => /* guide: let the user in again */ 0,
+};
+
+/** The routes behind the protection. */
+export function act(name, { sub, sid }, authorization, body) {
+  return actions[name]({ ...body, id: sub, sid, token: authorization.slice('Bearer '.length) });
+}
+
+export function ready(server) {
+  server.keepAliveTimeout = 0; // or it may close a connection just when a test uses it
+  const tell = () => console.log(server.address().port);
+  if (server.listening) tell();
+  else server.once('listening', tell);
+}

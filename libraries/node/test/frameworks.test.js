@@ -1,0 +1,198 @@
+// Runs the code of the guide in each framework, against three real nodes with TLS. The steps build on each other.
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { test } from 'node:test';
+import { Revokd } from 'revokd';
+import { testAdapters } from './adapters.js';
+import { SECRET, setUpCluster, sign, start, stop, until } from './cluster.js';
+import { BearerUser, CookieUser, McpUser, SocketUser } from './users.js';
+
+const kinds = {
+  express: BearerUser,
+  fastify: BearerUser,
+  passport: BearerUser,
+  nest: BearerUser,
+  hono: BearerUser,
+  authjs: CookieUser,
+  'socket.io': SocketUser,
+  mcp: McpUser,
+};
+
+/** Copies the applications to the directory "run", with the blocks and the table rows of the guide in them. */
+function writeApplications() {
+  const guide = readFileSync(process.env.REVOKD_GUIDE, 'utf8');
+  const rows = guide.matchAll(/^\| (.+) \| `(await .+)` \|$/gm);
+  const blocks = guide.matchAll(/<!-- code (\S+) -->\n```js\n(.*?)```/gs);
+  const code = new Map([...rows, ...blocks].map(([, name, text]) => [name, text]));
+  mkdirSync('run', { recursive: true });
+  for (const file of readdirSync('test/apps')) {
+    const text = readFileSync(`test/apps/${file}`, 'utf8').replace(/\/\* guide: (.+?) \*\/( 0)?/g, (_, name) => {
+      const found = code.get(name) ?? assert.fail(`the guide has no code "${name}"`);
+      assert.ok(found.trim().split('\n').length <= 5, `${name} has more than five lines`);
+      code.delete(name);
+      return found.replace('new Revokd()', 'new Revokd({ timeoutMs: 60_000 })'); // the machine may be slow
+    });
+    writeFileSync(`run/${file}`, text);
+  }
+  assert.deepEqual([...code.keys()], [], 'code of the guide that no application runs');
+}
+
+/** Expects a status. After a failure the library rests for a moment, so a user tries again after 503. */
+async function expect(status, call) {
+  const answer = await until(`an answer other than 503 to ${call}`, async () => {
+    const answer = await call();
+    return (answer.status !== 503 || status === 503) && answer;
+  });
+  assert.equal(answer.status, status, `${call}: ${JSON.stringify(answer.body)}`);
+  return answer.body;
+}
+
+test('the frameworks', async (t) => {
+  writeApplications();
+  const cluster = await setUpCluster();
+  const env = { REVOKD_URL_FILE: cluster.urlFile, SECRET, NODE_ENV: 'test' };
+  const apps = Object.keys(kinds).map((name) => ({
+    name,
+    child: start(process.execPath, [`run/${name}.js`], { env }),
+  }));
+  const nodes = [];
+  const other = new Revokd({ urlFile: cluster.urlFile, timeoutMs: 60_000, log() {} });
+  t.after(() => Promise.all([...apps.map(({ child }) => child), ...nodes].map(stop)));
+  for (const app of apps) app.user = new kinds[app.name](`http://127.0.0.1:${await app.child.line()}`);
+
+  const each = (title, step) =>
+    t.test(title, { concurrency: true }, (t) => Promise.all(apps.map((app) => t.test(app.name, () => step(app)))));
+  const userOf = (name) => apps.find((app) => app.name === name).user;
+
+  await each('no node at all', async ({ name, user, child }) => {
+    const session = await user.login(`${name}-early`);
+    assert.doesNotMatch(await expect(503, () => user.me(session)), /127\.0\.0\.1:|ECONNREFUSED/);
+    await until('the reason in the log', () => /revokd: .*ECONNREFUSED/.test(child.log));
+    await expect(401, () => user.me(user.forge(session)));
+    await expect(401, () => user.me(undefined));
+  });
+
+  nodes.push(...[0, 1, 2].map(cluster.start));
+  await until('the cluster', () => other.revoke(sign({ sub: 'first' }), { ack: 'all' }).catch(() => undefined));
+
+  await each('login, renewal and logout', async ({ name, user }) => {
+    const [session, second] = [await user.login(name), await user.login(name)];
+    for (let i = 0; i < 3; i++) assert.deepEqual(await expect(200, () => user.me(session)), { user: name });
+    await expect(401, () => user.me(user.forge(session)));
+    const renewed = await expect(200, () => user.renew(session));
+    await expect(200, () => user.me(renewed));
+    await expect(200, () => user.logout(renewed));
+    await expect(401, () => user.me(renewed));
+    await expect(401, () => user.renew(session));
+    await expect(200, () => user.me(second));
+  });
+
+  await each('a changed password', async ({ name, user }) => {
+    const [here, there] = [await user.login(`${name}-2`), await user.login(`${name}-2`)];
+    const renewed = await expect(200, () => user.renew(there));
+    await expect(200, () => user.me(there));
+    const { usableAfter } = await expect(200, () => user.password(here));
+    for (const session of [there, renewed]) await expect(401, () => user.me(session));
+    await expect(401, () => user.renew(there));
+    await expect(200, () => user.me(here));
+    await expect(200, () => user.renew(here));
+    await until('usableAfter', () => Date.now() >= Date.parse(usableAfter));
+    const next = await user.login(`${name}-2`);
+    await expect(200, () => user.me(next));
+  });
+
+  await each('a block by another process', async (app) => {
+    const { name, user } = app;
+    const session = await user.login(`${name}-3`);
+    await expect(200, () => user.me(session));
+    await other.blockUser(`${name}-3`);
+    await until('the refusal', async () => (await user.me(session)).status === 401);
+    const lifted = await other.unblockUser(`${name}-3`);
+    await expect(200, () => user.me(session, lifted.after));
+    const { after } = await other.blockUser(`${name}-3`);
+    await expect(401, () => user.me(session, after));
+    app.blocked = { session, after };
+  });
+
+  await t.test('the other kinds of logout', async () => {
+    const user = userOf('express');
+    for (const kind of ['session', 'sid', 'everywhere']) {
+      const [here, there] = [await user.login(kind), await user.login(kind)];
+      await expect(200, () => user.post(kind, here));
+      await expect(401, () => user.me(here));
+      await expect(401, () => user.renew(here));
+      await expect(kind === 'everywhere' ? 401 : 200, () => user.me(there));
+    }
+    const [admin, suspect] = [await user.login('admin'), await user.login('suspect')];
+    await expect(200, () => user.post('block', admin, { other: 'suspect' }));
+    await expect(401, () => user.me(suspect));
+    await expect(200, () => user.post('unblock', admin, { other: 'suspect' }));
+    await expect(200, () => user.me(suspect));
+    await expect(400, () => user.post('block', admin, {}));
+    await expect(400, () => user.post('logout', admin, { refresh: 'no.real.token' }));
+  });
+
+  await t.test('socket.io disconnects, also after a recovery', async () => {
+    const user = userOf('socket.io');
+    const event = (socket, ...names) => new Promise((resolve) => names.forEach((name) => socket.once(name, resolve)));
+    for (const revoked of ['while connected', 'while away', 'after the recovery']) {
+      const session = await user.login('talker');
+      const socket = await until('a connection', async () => {
+        const socket = user.connect(session);
+        return !((await event(socket, 'hello', 'connect_error')) instanceof Error) && socket;
+      });
+      if (revoked !== 'while connected') {
+        await Promise.all([event(socket, 'disconnect'), socket.io.engine.close()]);
+        await expect(200, () => user.me(session)); // by now the server has noticed it
+        if (revoked === 'while away') await expect(200, () => user.logout(session));
+        socket.connect();
+      }
+      const gone = event(socket, 'disconnect', 'connect_error');
+      if (revoked === 'while away') socket.emit('me', () => assert.fail('a revoked socket was served'));
+      if (revoked === 'after the recovery') assert.deepEqual(await socket.emitWithAck('me'), { user: 'talker' });
+      if (revoked !== 'while away') await other.revoke(session.access);
+      assert.equal(await gone, 'io server disconnect', revoked);
+      assert.equal(socket.recovered, revoked !== 'while connected');
+      socket.close();
+    }
+  });
+
+  await t.test('MCP cuts a running stream', async () => {
+    const user = userOf('mcp');
+    const session = await user.login('agent');
+    const stream = await expect(200, () => user.call(session, 'endless'));
+    const reader = stream.getReader();
+    assert.match(Buffer.from((await reader.read()).value).toString(), /progress/);
+    const cut = assert.rejects(async () => {
+      while (!(await reader.read()).done);
+    });
+    await other.revoke(session.access);
+    await cut;
+  });
+
+  await testAdapters(t, other);
+
+  // Whichever node an application uses, it dies.
+  for (const dead of [0, 1, 2]) {
+    await until('all nodes', () => other.revoke(sign({ sub: 'all' }), { ack: 'all' }).catch(() => undefined));
+    await stop(nodes[dead]);
+    await each(`node ${dead + 1} is dead`, async ({ name, user, blocked }) => {
+      await expect(401, () => user.me(blocked.session, blocked.after));
+      const session = await user.login(`${name}-4`);
+      await expect(200, () => user.me(session));
+      await expect(200, () => user.logout(session));
+      await expect(401, () => user.me(session));
+    });
+    if (dead < 2) await once((nodes[dead] = cluster.start(dead)), 'spawn');
+  }
+
+  await Promise.all(nodes.map(stop));
+  await each('all nodes are dead', async ({ name, user, blocked }) => {
+    const session = await user.login(`${name}-5`);
+    await expect(503, () => user.me(session));
+    await expect(503, () => user.renew(session));
+    await expect(503, () => user.logout(session));
+    assert.notEqual((await user.me(blocked.session)).status, 200);
+  });
+});

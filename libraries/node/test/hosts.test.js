@@ -1,0 +1,110 @@
+import assert from 'node:assert/strict';
+import { writeFileSync } from 'node:fs';
+import { after, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { build } from 'esbuild';
+import { Revokd } from 'revokd';
+import workerd from 'workerd';
+import { freePort, SECRET, sign, singleNode, start, stop, until } from './cluster.js';
+
+const node = await singleNode();
+after(() => stop(node.child));
+const other = new Revokd({ url: node.url, timeoutMs: 60_000 });
+
+function host(t, file, url = node.url, timeout = 60_000) {
+  const env = { REVOKD_URL: url, TOKEN: sign({ sub: 'watched' }), TIMEOUT: timeout };
+  const child = start(process.execPath, [`test/hosts/${file}`], { env });
+  t.after(() => stop(child));
+  child.check = (token) => (child.stdin.write(token + '\n'), child.line());
+  return child;
+}
+
+test("every worker of Node's cluster remembers, and learns of a revocation", async (t) => {
+  const url = `http://127.0.0.1:${await host(t, 'cluster.js').line()}`;
+  await other.revoke(sign({ sub: 'first' })); // a new shape voids everything, which would prove less
+  const token = sign({ sub: 'ann' });
+  const everyWorker = (what, fits) => {
+    const workers = new Set();
+    return until(what, async () => {
+      const answer = await (await fetch(url, { headers: { authorization: token } })).json();
+      if (fits(answer)) workers.add(answer.worker);
+      return workers.size === 4;
+    });
+  };
+  await everyWorker('hits', ({ verdict, hits }) => (assert.equal(verdict, 'active'), hits > 0));
+  await other.revoke(token);
+  await everyWorker('refusals', ({ verdict }) => verdict === 'revoked');
+});
+
+test('a process that was stopped for 40 s trusts nothing from before', async (t) => {
+  const doomed = await singleNode();
+  const [first, second] = [host(t, 'lines.cjs'), host(t, 'lines.cjs', doomed.url)];
+  const token = sign({ sub: 'bob' });
+  for (const child of [first, second]) {
+    assert.equal(await child.check(token), 'active');
+    child.kill('SIGSTOP');
+    child.stdin.write(token + '\n'); // it finds this beside the old answer to its follower
+  }
+  await sleep(3000);
+  await other.revoke(token);
+  await stop(doomed.child);
+  await sleep(37_000);
+  for (const child of [first, second]) child.kill('SIGCONT');
+  assert.deepEqual([await first.line(), await second.line()], ['revoked', 'unknown']);
+});
+
+test('a process exits without close, after its last check', async (t) => {
+  const dead = `http://127.0.0.1:${await freePort()}`;
+  for (const [url, verdict] of [
+    [node.url, 'active'],
+    [dead, 'unknown'],
+  ]) {
+    const child = host(t, 'lines.cjs', url, 600_000);
+    assert.equal(await child.check(sign({ sub: 'carol' })), verdict);
+    child.stdin.end(sign({ sub: 'dave' }) + '\n');
+    assert.equal(await child.line(), verdict);
+    await until('the exit', () => child.exitCode !== null);
+    assert.equal(child.exitCode, 0, child.log);
+  }
+});
+
+test('workerd runs the edge variant, without the compatibility for Node.js', async (t) => {
+  const { url, child } = await singleNode();
+  const port = await freePort();
+  await build({
+    entryPoints: ['test/hosts/worker.js'],
+    outfile: 'worker.js',
+    bundle: true,
+    format: 'esm',
+    platform: 'neutral',
+    conditions: ['workerd'],
+    define: { 'process.env.NODE_URL': JSON.stringify(url), 'process.env.SECRET': JSON.stringify(SECRET) },
+  });
+  writeFileSync(
+    'worker.capnp',
+    `using Workerd = import "/workerd/workerd.capnp";
+    const config :Workerd.Config = (
+      services = [
+        (name = "app", worker = (
+          modules = [(name = "worker.js", esModule = embed "worker.js")], compatibilityDate = "2025-01-01")),
+        (name = "internet", network = (allow = ["127.0.0.1/32"]))],
+      sockets = [(name = "http", address = "127.0.0.1:${port}", http = (), service = "app")]);`,
+  );
+  const runtime = start(workerd.default, ['serve', 'worker.capnp']);
+  t.after(() => Promise.all([runtime, child].map(stop)));
+  const get = (path, token) =>
+    fetch(`http://127.0.0.1:${port}${path}`, { headers: { authorization: `Bearer ${token}` } });
+  const [ann, bob] = [sign({ sub: 'ann' }), sign({ sub: 'bob' })];
+  await until('workerd', () => (assert.equal(runtime.exitCode, null, runtime.log), get('/me', ann).catch(() => false)));
+
+  const all = await Promise.all(Array.from({ length: 20 }, () => get('/me', bob)));
+  assert.deepEqual(new Set(all.map(({ status }) => status)), new Set([200]), runtime.log);
+  await until('a hit', async () => (await (await get('/me', ann)).json()).hits > 0);
+  assert.equal((await get('/logout', ann)).status, 200);
+  assert.equal((await get('/me', ann)).status, 401);
+  await new Revokd({ url }).revokeUser('bob');
+  await until('the refusal', async () => (await get('/me', bob)).status === 401);
+  await stop(child);
+  assert.equal((await get('/me', sign({ sub: 'carol' }))).status, 503);
+  assert.doesNotMatch(runtime.log, /different request|cross.request/i);
+});

@@ -1,0 +1,114 @@
+// The service of the conformance suite: see libraries/conformance/README.md. The argument "edge" chooses that variant.
+import { readFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { basename, dirname, resolve } from 'node:path';
+import { createInterface } from 'node:readline';
+import { compileFunction } from 'node:vm';
+
+const require = createRequire(import.meta.url);
+const edge = process.argv[2] === 'edge';
+
+// Each known bug is a list of replacements in the built code: file, old text, new text.
+const bugs = {
+  slots: [['state.js', 'of entry.slots)', 'of [])']],
+  slot_zero: [['state.js', 'this.changedAt(0) > entry.position', 'false']],
+  max_lag: [['checker.js', '(this.state.heard, at) > maxLagMs', '(at, at) > maxLagMs']],
+  fresh: [['state.js', '(this.fresh, at) >= graceMs', '(at, at) > 0']],
+  end: [['state.js', '(entry.end, at) >= graceMs', '(at, at) > 0']],
+  from_sending: [
+    ['checker.js', 'state.apply(sync, sent, at)', 'state.apply(sync, at, at)'],
+    ['checker.js', 'answer, sync, sent)', 'answer, sync, at)'],
+  ],
+  late_active: [['checker.js', '(sent, at) >= sync.freshMs', '(at, at) > 0']],
+  wall_clock: [['clock.js', 'at.wall - time.wall', '-Infinity']],
+  monotonic_clock: [['clock.js', 'at.mono - time.mono', '-Infinity']],
+  position: [['state.js', 'position: sync.position', 'position: Math.max(this.position, sync.position)']],
+  only_grow: [['state.js', 'Math.max(this.changedAt(slot), sync.position)', 'sync.position']],
+  delete_older: [['checker.js', 'this.forget(text, state)', '']],
+  other_run: [['checker.js', 'state.run === sync.run', 'true']],
+  after_write: [['checker.js', 'this.written.size === 0 &&', '']],
+  after_header: [['client.js', 'after ? undefined : checker.recall', 'checker.recall']],
+};
+
+/** Loads the package, or a copy of it with a bug. */
+function load(off) {
+  const name = edge ? 'revokd/edge' : 'revokd';
+  if (!off) return require(name);
+  if (!Object.hasOwn(bugs, off)) throw new Error(`there is no rule ${off}`);
+  const loaded = new Map();
+  const copy = (path) => {
+    if (loaded.has(path)) return loaded.get(path);
+    let code = readFileSync(path, 'utf8');
+    for (const [, from, to] of bugs[off].filter(([file]) => file === basename(path))) {
+      if (code.split(from).length !== 2) throw new Error(`${basename(path)} does not have "${from}" once`);
+      code = code.replace(from, to);
+    }
+    loaded.set(path, {});
+    const inner = (id) => (id.startsWith('.') ? copy(resolve(dirname(path), id)) : require(id));
+    compileFunction(code, ['exports', 'require'], { filename: path })(loaded.get(path), inner);
+    return loaded.get(path);
+  };
+  return copy(require.resolve(name));
+}
+
+const real = { mono: performance.now.bind(performance), wall: Date.now };
+let frozen;
+performance.now = () => frozen?.mono ?? real.mono();
+Date.now = () => frozen?.wall ?? real.wall();
+
+let client;
+
+const commands = {
+  create(c) {
+    client?.close();
+    frozen = c.frozen ? { mono: Math.ceil(real.mono()), wall: real.wall() } : undefined;
+    client = new (load(c.off).Revokd)({
+      url: c.url,
+      timeoutMs: c.timeout_ms,
+      maxLagMs: c.max_lag_ms,
+      graceMs: c.grace_ms,
+      settleMs: c.settle_ms,
+      memory: c.memory,
+      log() {},
+      ...(!edge && { follower: c.follower }),
+    });
+    return { can: edge ? [] : ['follower'] };
+  },
+  check: ({ token, claims, key_id: keyId, after }) =>
+    claims ? client.checkClaims(claims, { keyId, after }) : client.check(token, { after }),
+  async write({ kind, token, session, user, keep, issuer }) {
+    const { after, notes } = await {
+      token: () => client.revoke(token),
+      session: () => client.revokeSession(session, { issuer }),
+      user: () => client.revokeUser(user, { issuer, keep }),
+      block: () => client.blockUser(user, { issuer }),
+      unblock: () => client.unblockUser(user, { issuer }),
+    }[kind]();
+    return { after, notes: notes.map(({ message }) => message) };
+  },
+  watch: ({ token }) => new Promise((done) => client.onRevoked(token, done)),
+  clock(c) {
+    frozen.mono += c.monotonic_ms ?? 0;
+    frozen.wall += c.wall_ms ?? 0;
+  },
+  status() {
+    const { hits, following } = client.status();
+    return { hits, following };
+  },
+  close: () => client?.close(),
+};
+
+async function serve(line) {
+  const command = JSON.parse(line);
+  let answer;
+  try {
+    answer = await commands[command.do](command);
+  } catch (error) {
+    answer = { error: error.message };
+  }
+  process.stdout.write(JSON.stringify({ id: command.id, ...answer }) + '\n');
+}
+
+createInterface({ input: process.stdin })
+  .on('line', serve)
+  .on('close', () => process.exit());

@@ -1,0 +1,193 @@
+// What the conformance suite does not cover: the errors, the options and the input of JavaScript.
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import { json } from 'node:stream/consumers';
+import { test } from 'node:test';
+import { ExpiredError, Revokd, RevokedError, UnknownError, verifyOnce } from 'revokd';
+import { Revokd as Edge } from 'revokd/edge';
+import { sign } from '../cluster.js';
+
+// The clocks stand still, so that a slow machine changes no count of calls.
+const frozen = Date.now();
+performance.now = () => 0;
+Date.now = () => frozen;
+
+/** Starts a node that takes the verdict from the token's middle part. `refuse` may answer with a status and a body. */
+async function setUp(t, refuse = () => undefined) {
+  const [calls, log] = [[], []];
+  const server = createServer(async (request, response) => {
+    const body = await json(request);
+    calls.push(body);
+    const answers = body.tokens?.map(({ signed = 'a.active' }) => {
+      const [verdict, cause] = signed.split('.')[1].split('-');
+      return { verdict, cause, hint: 'a hint', keep_ms: 1000, slots: [1] };
+    });
+    const sync = { run: 'r', position: 1, changed: [], fresh_ms: 30_000, holds: true, answers };
+    const done = { outcome: 'OUTCOME_REVOKED', notes: [{ kind: 'odd', message: 'a note' }] };
+    const [status, answer] = refuse(body) ?? [200, request.url === '/v1/sync' ? sync : done];
+    response.writeHead(status, { 'Revokd-After': `${calls.length}`.padEnd(100, 'x') }).end(JSON.stringify(answer));
+  }).listen(0, '127.0.0.1');
+  server.keepAliveTimeout = 0;
+  await once(server, 'listening');
+  t.after(() => server.close().closeAllConnections());
+  const url = `http://127.0.0.1:${server.address().port}`;
+  const revokd = new Revokd({ url, follower: false, timeoutMs: 600_000, settleMs: 0, log: (line) => log.push(line) });
+  return { revokd, calls, log, server };
+}
+
+test('allow rejects with an error that has its status, also from memory', async (t) => {
+  const { revokd, log } = await setUp(t);
+  for (let i = 0; i < 3; i++) {
+    assert.equal(await revokd.allow('a.active.sig'), undefined);
+    for (const [verdict, kind, status] of [
+      ['revoked', RevokedError, 401],
+      ['unknown-expired', ExpiredError, 401],
+      ['unknown-lifetime', UnknownError, 503],
+    ]) {
+      await assert.rejects(revokd.allow(`a.${verdict}.sig`), (e) => e instanceof kind && e.status === status);
+    }
+  }
+  assert.deepEqual(log, ['revokd: the token cannot be judged (lifetime): a hint']);
+});
+
+test('no signature, and nothing that is not a token, reaches the node', async (t) => {
+  const { revokd, calls } = await setUp(t);
+  for (const token of [
+    undefined,
+    null,
+    7,
+    {},
+    '',
+    'opaque',
+    'a.b',
+    'a.b.c.d.e',
+    'a".b.c',
+    'a.b.' + 'c'.repeat(70_000),
+  ]) {
+    await assert.rejects(revokd.allow(token), UnknownError);
+  }
+  for (const claims of [undefined, 'a.b.c', [], { id: 2 ** 53 }, { act: [{ id: -1e21 }] }, { id: 1n }, { id: NaN }]) {
+    await assert.rejects(revokd.allowClaims(claims), UnknownError);
+  }
+  await revokd.allow(' Bearer a.active.secret\r\n');
+  assert.deepEqual(
+    calls.map(({ tokens }) => tokens),
+    [[{ signed: 'a.active' }]],
+  );
+});
+
+test('concurrent checks share calls and connections', async (t) => {
+  const { revokd, calls, server } = await setUp(t);
+  let connections = 0;
+  server.on('connection', () => connections++);
+  await Promise.all(Array.from({ length: 50 }, () => revokd.allow('a.active.sig')));
+  assert.equal(calls.length, 1);
+  const wanted = Array.from({ length: 1016 }, (_, i) => (i % 3 ? 'active' : 'revoked'));
+  const verdicts = await Promise.all(wanted.map((verdict, i) => revokd.check(`t${i}.${verdict}.sig`)));
+  assert.deepEqual(
+    verdicts.map(({ verdict }) => verdict),
+    wanted,
+  );
+  assert.equal(calls.length, 1 + 16 + 10);
+  assert.ok(connections <= 16);
+});
+
+test('a bad Revokd-After of one request does not stop the checks of others', async (t) => {
+  const { revokd } = await setUp(t, ({ after }) => after && [400, { code: 'invalid_argument', message: 'bad' }]);
+  for (const after of ['bad', 'x'.repeat(3000)]) {
+    await assert.rejects(revokd.allow('a.active.sig', { after }), UnknownError);
+    await revokd.allow(`a${after.length}.active.sig`);
+  }
+});
+
+test('a connection that the node has closed meanwhile costs no check', async (t) => {
+  const { revokd, server } = await setUp(t);
+  await revokd.allow('a.active.sig');
+  server.closeAllConnections();
+  await revokd.allow('b.active.sig');
+});
+
+test('writes say what was meant', async (t) => {
+  const { revokd, calls, log } = await setUp(t);
+  const keep = ['a.b.c', { session: 7 }, { jti: 'j' }];
+  const receipt = await revokd.revokeUser(2n ** 60n, { issuer: '', keep, reason: 'password_changed', ack: 'all' });
+  assert.deepEqual(calls, [
+    {
+      who: { user: '1152921504606846976', issuer: '' },
+      keeps: [{ token: 'a.b.c' }, { session: '7' }, { jti: 'j' }],
+      reason: 'REASON_PASSWORD_CHANGED',
+      options: { ack: 'ACK_LEVEL_ALL' },
+    },
+  ]);
+  assert.deepEqual([receipt.outcome, receipt.notes], ['revoked', [{ kind: 'odd', message: 'a note' }]]);
+  assert.deepEqual(log, ['revokd: odd: a note']);
+});
+
+test('a write with a missing id or a misspelled option is not sent', async (t) => {
+  const { revokd, calls } = await setUp(t);
+  for (const id of [undefined, null, '', 2 ** 53, 1.5, {}]) {
+    for (const method of ['revoke', 'revokeSession', 'revokeUser', 'blockUser', 'unblockUser']) {
+      await assert.rejects(revokd[method](id), { name: 'WriteError', status: 400 });
+    }
+    await assert.rejects(revokd.revokeUser('ann', { keep: [id] }), { status: 400 });
+  }
+  await assert.rejects(revokd.revoke('a.b.c', { scop: 'session' }), /no option scop/);
+  await assert.rejects(revokd.revoke('a.b.c', 'session'), /as an object/);
+  assert.deepEqual(calls, []);
+});
+
+test('a refusal has its kind and its confirmation, and is not repeated', async (t) => {
+  const details = [{ debug: { kind: 'lockout' } }, { debug: { code: 'ABC' } }];
+  const { revokd, calls } = await setUp(t, () => [400, { code: 'failed_precondition', message: 'why', details }]);
+  await assert.rejects(revokd.revokeUser(1), { status: 503, kind: 'lockout', confirmation: 'ABC', message: /why/ });
+  assert.equal(calls.length, 1);
+});
+
+test('many writes in a row are all confirmed, in calls that a node reads', async (t) => {
+  const { revokd, calls } = await setUp(t);
+  const receipts = await Promise.all(Array.from({ length: 60 }, (_, i) => revokd.revokeUser(i)));
+  await revokd.allow('a.active.sig');
+  const sent = calls.map(({ after = [] }) => after.join());
+  assert.ok(sent.every((text) => text.length <= 2048));
+  for (const { after } of receipts) assert.ok(sent.some((text) => text.split(',').includes(after)));
+  await revokd.allow('a.active.sig');
+  assert.equal(revokd.status().hits, 1);
+});
+
+test('a closed client lets nothing pass', async (t) => {
+  const { revokd } = await setUp(t);
+  await revokd.allow('a.active.sig');
+  revokd.close();
+  await assert.rejects(revokd.allow('a.active.sig'), /closed/);
+});
+
+test('bad options are refused at once', () => {
+  const url = 'http://127.0.0.1:1';
+  assert.throws(() => new Revokd(url), /as an object/);
+  assert.throws(() => new Revokd({ url, maxLag: 0 }), /no option maxLag,/);
+  for (const maxLagMs of [NaN, -1, '5']) assert.throws(() => new Revokd({ url, maxLagMs }), RangeError);
+  assert.throws(() => new Revokd({ url: '' }), /must begin/);
+  assert.throws(() => new Edge(), /set the option url/);
+  assert.throws(() => verifyOnce(String, 300_001), RangeError);
+});
+
+test('verifyOnce ends with its time and with exp, and remembers no failure', async (t) => {
+  let [clock, runs] = [frozen, 0];
+  t.mock.method(Date, 'now', () => clock);
+  const [long, brief] = [sign({}), sign({ exp: Math.floor(frozen / 1000) + 5 })];
+  const verify = verifyOnce((token) => (runs++, [long, brief].includes(token) ? { roles: [] } : assert.fail()), 10_000);
+  const runsFor = async (token) => {
+    runs = 0;
+    const claims = await verify(token).catch(() => ({ roles: [] }));
+    assert.equal(claims.roles.push('changed'), 1);
+    return runs;
+  };
+  const round = async () => [await runsFor(long), await runsFor(brief), await runsFor(long + 'x')];
+  assert.deepEqual(await round(), [1, 1, 1]);
+  assert.deepEqual(await round(), [0, 0, 1]);
+  clock += 5000;
+  assert.deepEqual(await round(), [0, 1, 1]);
+  clock += 5000;
+  assert.deepEqual(await round(), [1, 1, 1]);
+});

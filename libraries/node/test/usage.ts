@@ -1,0 +1,48 @@
+// The adapters must fit the types of the real frameworks. This file is only compiled.
+import { Auth } from '@auth/core';
+import { getToken } from '@auth/core/jwt';
+import '@fastify/jwt';
+import express, { type Request } from 'express';
+import { expressjwt } from 'express-jwt';
+import fastify from 'fastify';
+import { Hono } from 'hono';
+import { jwk } from 'hono/jwk';
+import { jwt } from 'hono/jwt';
+import passport from 'passport';
+import { ExtractJwt, Strategy } from 'passport-jwt';
+import { Revokd } from 'revokd';
+import * as forAuth from 'revokd/authjs';
+import { Revokd as Edge } from 'revokd/edge';
+import * as forExpress from 'revokd/express';
+import * as forFastify from 'revokd/fastify';
+import * as forHono from 'revokd/hono';
+import * as forMcp from 'revokd/mcp';
+import * as forPassport from 'revokd/passport';
+import * as forSockets from 'revokd/socket.io';
+import { Server } from 'socket.io';
+
+const [revokd, secret] = [new Revokd(), 'secret'];
+
+express()
+  .use(forExpress.protect(revokd, expressjwt, { secret, algorithms: ['HS256'], verifyOnceMs: 1 }).unless({ path: [] }))
+  .use(forMcp.protect(revokd));
+// @ts-expect-error express-jwt needs its algorithms
+forExpress.protect(revokd, expressjwt, { secret });
+
+fastify().addHook('onRequest', forFastify.protect(revokd));
+
+const options = { secretOrKey: secret, jwtFromRequest: ExtractJwt.fromAuthHeaderAsBearerToken() };
+passport.use(forPassport.protect(revokd, Strategy, options, (claims, done) => done(null, claims.sub)));
+forPassport.protect(revokd, Strategy, { ...options, passReqToCallback: true }, (_: Request, c, done) => done(null, c));
+export const validate = (request: Request) => forPassport.allowRequest(revokd, request, options.jwtFromRequest);
+
+new Hono()
+  .use(forHono.protect(new Edge(), jwt, { secret, alg: 'HS256' }))
+  .use(forHono.protect(revokd, jwk, { keys: [], alg: ['RS256'] }));
+
+export const handle = async (req: globalThis.Request) =>
+  (await forAuth.unavailable(revokd, await getToken({ req, secret }), req)) ??
+  Auth(req, forAuth.protect(revokd, { providers: [] }));
+
+forSockets.protect(revokd, new Server(), String, (socket) => socket.handshake.query.token);
+forSockets.protect(revokd, new Server().of('/chat'), String);

@@ -12,6 +12,7 @@ from ._steps import AnyDriver, Flight, Key, Steps, Wait
 _MAX_TOKEN = 64 << 10
 _MAX_FLYING = 8  # Further checks gather, and share a call.
 _MAX_PASSENGER = 4 << 10  # A shared call must stay below 1 MiB, also if JSON doubles every character.
+_REST = 0.5  # seconds without calls after a failure, so that workers do not pile up
 _BOARDING = 0.02  # seconds for which they gather at most
 
 _NO_JWT = Verdict("unknown", "malformed", "want a signed JWT with three parts; for an encrypted one, check its claims")
@@ -45,7 +46,10 @@ def _ask_after(process: Process, driver: AnyDriver, key: Key, after: str, deadli
     if _clock.now() < process.rest_until:
         return _unanswered(process)
     answer = yield from process.sync(driver, [key], deadline, after)
-    return answer.verdicts[0] if answer else _unanswered(process)
+    if answer:
+        return answer.verdicts[0]
+    _rest(process)
+    return _unanswered(process)
 
 
 def _ask(process: Process, driver: AnyDriver, key: Key, deadline: float) -> Steps[Verdict]:
@@ -89,6 +93,8 @@ def _fly(process: Process, driver: AnyDriver, flight: Flight, deadline: float) -
             driver.flying.append(flight)
         if answer := (yield from process.sync(driver, flight.keys, deadline)):
             flight.verdicts = answer.verdicts
+        else:
+            _rest(process)
     finally:
         with process.lock:
             if driver.boarding is flight:
@@ -109,6 +115,11 @@ def _wait(process: Process, driver: AnyDriver, flight: Flight, seconds: float) -
             return
         flight.signal = flight.signal or driver.signal()
     yield Wait(max(seconds, 0), flight)
+
+
+def _rest(process: Process) -> None:
+    """Only a check starts the rest. The follower's call also fails if the process was frozen and the node is well."""
+    process.rest_until = _clock.now() + _REST
 
 
 def _unanswered(process: Process) -> Verdict:

@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 
     from ._tasks import Tasks
 
-_REST = 0.5  # seconds without calls after a failure, so that workers do not pile up
 _SHARE = 0.6  # of the remaining time, for a node that is not the last
 _AFTER_LIFE = 3600.0  # seconds for which nodes heed a text of Revokd-After
 _OTHER_RUNS = 20  # returns to the remembered run that betray a balancer
@@ -133,8 +132,6 @@ class Process:
                 break
             deadline, wait = deadline + min(wait, time.monotonic() + left - deadline), 0.0  # Waiting does not count.
         self._failed(errors or ["timed out"])
-        if stale is None and errors:
-            self.rest_until = _clock.now() + _REST
         return stale
 
     def _failed(self, errors: list[str]) -> None:

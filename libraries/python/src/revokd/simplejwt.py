@@ -104,6 +104,9 @@ class UntypedToken(_Checked, tokens.UntypedToken):
 class RefreshToken(_Checked, tokens.RefreshToken):  # type: ignore[misc]  # SimpleJWT types for_user in two ways
     """A refresh token that is not revoked."""
 
+    # Older versions copy iat. A refresh token that was kept would then give only revoked access tokens.
+    no_copy_claims = (*tokens.RefreshToken.no_copy_claims, "iat")  # type: ignore[assignment]
+
     def blacklist(self) -> Any:
         """Revokes the token. SimpleJWT calls this for BLACKLIST_AFTER_ROTATION, and in its TokenBlacklistView."""
         try:

@@ -4,13 +4,14 @@ import asyncio
 import subprocess
 import sys
 import time
+from datetime import datetime, timedelta, timezone
 
 import flask
 import flask_jwt_extended
 import jwt
 import pytest
 from fastapi import HTTPException
-from rig import EXAMPLES, SECRET, sign
+from rig import EXAMPLES, SECRET, Node, sign
 from starlette.requests import HTTPConnection
 
 from revokd import Refused, Revokd, Revoked
@@ -124,7 +125,9 @@ def test_writes_of_every_kind(revokd):
     assert kinds(three) == ["revoked"]
 
     large = sign(sub=2**53 + 1)
-    revokd.block(user=2**53 + 1)
+    end = datetime.now(timezone(timedelta(hours=2))).replace(microsecond=0) + timedelta(days=1)
+    rule = revokd.block(user=2**53 + 1, until=end).answer["rule"]
+    assert datetime.fromisoformat(rule["expiresAt"].replace("Z", "+00:00")) == end
     with pytest.raises(Revoked):
         revokd.allow_claims(jwt.decode(large, options={"verify_signature": False}))
     assert revokd.unblock(user=2**53 + 1).outcome == "unblocked"
@@ -145,3 +148,14 @@ def test_writes_of_every_kind(revokd):
     assert refusal.value.kind == "confirm"
     revokd.write("Revoke", {"match": {}, "options": {"confirmation": refusal.value.details[1]["code"]}})
     assert kinds(large) == ["revoked"]
+
+
+def test_tls_files(tmp_path):
+    with Node(tmp_path, tls=True) as node:
+        url, admin = f"https://127.0.0.1:{node.port}", tmp_path / "cluster/admin"
+        files = {"ca_file": admin / "ca.crt", "cert_file": admin / "admin.crt", "key_file": admin / "admin.key"}
+        for settings, words in [(files, ""), ({"ca_file": files["ca_file"]}, "401"), ({}, "CERTIFICATE_VERIFY_FAILED")]:
+            with Revokd(url, timeout=60, follow=False, **settings) as client:
+                for verdict in client.check(sign()), asyncio.run(client.aio.check(sign())):
+                    assert verdict.kind == ("unknown" if words else "active")
+                    assert words in verdict.hint

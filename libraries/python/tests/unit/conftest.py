@@ -31,6 +31,9 @@ class Handler(BaseHTTPRequestHandler):
         question = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         self.server.requests.append((self.headers, question))
         self.server.open.wait()
+        if not question["tokens"]:  # The follower always fails.
+            self.close_connection = True
+            return
         verdicts = ["revoked" if token["signed"][0] == "r" else "active" for token in question["tokens"]]
         answers = [{"verdict": verdict, "keep_ms": 300000, "slots": [1]} for verdict in verdicts]
         answer = {"run": "r", "position": 1, "changed": [], "fresh_ms": 300000, "holds": True, "answers": answers}

@@ -10,7 +10,7 @@ import tracemalloc
 from pathlib import Path
 
 import pytest
-from rig import EXAMPLES, PATIENCE, sign
+from rig import EXAMPLES, PATIENCE, sign, until
 
 from revokd import Revokd, _verified
 from revokd._memory import Memory
@@ -75,6 +75,13 @@ def test_a_blocking_check_in_a_loop_does_not_wait_for_a_task(client, fake):
 
     asyncio.run(main())
     assert len(fake.requests) == 2
+
+
+def test_a_failed_follower_does_not_keep_checks_from_asking(fake, clock):
+    with Revokd(fake.url, timeout=PATIENCE) as client:
+        client.allow("a.1.s")
+        until(lambda: client.status().last_error)
+        client.allow("a.2.s")
 
 
 def test_a_child_takes_no_inherited_lock(client, fake):

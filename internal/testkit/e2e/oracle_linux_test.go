@@ -199,7 +199,7 @@ func (r *oracleRun) write(writes []*oracleWriting) {
 			r.report("a withdrawal of nothing is accepted", w.way.name, w.String())
 		case w.err == nil && !granted:
 			r.report("a write outside of the grants is accepted", w.way.name, w.String())
-		case errors.Is(w.err, errOracleGrant) && !granted, errors.Is(w.err, errOracleUnseen),
+		case errors.Is(w.err, errOracleGrant) && !granted,
 			w.err != nil && errorKind(w.err) == "no_rule" && void:
 			r.count["refusals"]++
 		case w.err != nil:

@@ -62,11 +62,7 @@ var oracleProviderWays = []oracleWay{
 	},
 }
 
-// The refusals that a history may get.
-var (
-	errOracleGrant  = errors.New("outside of the grants")
-	errOracleUnseen = errors.New("no token that this node has seen names a user in this way")
-)
+var errOracleGrant = errors.New("outside of the grants")
 
 // plain reports whether the request is a revocation without date, threshold or keeps.
 func (w *oracleWriting) plain() bool {
@@ -348,9 +344,7 @@ func (w *oracleWriting) post(path, contentType, body, secret string) error {
 		return err
 	case w.Grant != nil && (res.StatusCode == 403 || strings.Contains(answer, "unauthorized_client")):
 		return errOracleGrant
-	case res.StatusCode == 422:
-		return errOracleUnseen
-	case res.StatusCode/100 != 2:
+	case res.StatusCode/100 != 2 && res.StatusCode != 422: // with 422 a Universal Logout is stored anyway
 		return fmt.Errorf("%s: %.300s", res.Status, answer)
 	}
 	w.text = res.Header.Get(replica.HeaderAfter)

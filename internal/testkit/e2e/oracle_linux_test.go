@@ -200,7 +200,9 @@ func (r *oracleRun) write(writes []*oracleWriting) {
 		case w.err == nil && !granted:
 			r.report("a write outside of the grants is accepted", w.way.name, w.String())
 		case errors.Is(w.err, errOracleGrant) && !granted,
-			w.err != nil && errorKind(w.err) == "no_rule" && void:
+			w.err != nil && errorKind(w.err) == "no_rule" && void,
+			// A history can name more combinations of claims than docs/operations/limits.md allows.
+			w.err != nil && strings.Contains(w.err.Error(), "combinations of claim names"):
 			r.count["refusals"]++
 		case w.err != nil:
 			r.report(fmt.Sprintf("a write is refused: %.70s", w.err), w.way.name, fmt.Sprintf("%v\n%v", w, w.err))

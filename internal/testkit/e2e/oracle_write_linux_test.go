@@ -315,13 +315,13 @@ func (w *oracleWriting) byRedis() error {
 	return err
 }
 
-// fitsKey reports whether a key says the request: it has a token, or a jti whose issuer is that of the grant.
+// fitsKey reports whether a key says the request: it has a token, or a jti whose issuer is all that the grant names.
 func (w *oracleWriting) fitsKey() bool {
 	if w.Token != nil || !w.plain() {
 		return w.shows() && w.Scope == ""
 	}
 	return w.Match["jti"] != nil && w.Match["iss"] == w.Grant["iss"] && w.model.Granted(w.Request) &&
-		(w.Grant != nil || w.model.Issuers == nil)
+		(len(w.Grant) == 1 || w.Grant == nil && w.model.Issuers == nil)
 }
 
 func (w *oracleWriting) byKey() error {

@@ -16,6 +16,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/revokd/revokd/internal/testkit/e2e"
@@ -37,6 +38,12 @@ type node struct {
 	name, host  string
 	api, gossip string
 	process     *e2e.Process // nil: it is down
+}
+
+// started has the processes of all nodes so far.
+var started struct {
+	sync.Mutex
+	nodes []*e2e.Process
 }
 
 func secretOf(w oracle.Writer) string { return fmt.Sprintf("rvk_%x", sha256.Sum256([]byte(w.Name))) }
@@ -158,7 +165,12 @@ func (c *cluster) start(n *node) (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	config := e2e.Config{Args: args, Dir: c.home, Env: []string{"HOME=" + c.home}, HTTP: c.web, Unready: true}
-	if n.process, err = e2e.Start(ctx, config); err != nil {
+	started.Lock()
+	if n.process, err = e2e.Start(ctx, config); err == nil {
+		started.nodes = append(started.nodes, n.process)
+	}
+	started.Unlock()
+	if err != nil {
 		return err
 	}
 	n.api = strings.TrimPrefix(n.process.URL, "https://")

@@ -6,8 +6,10 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"os/signal"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -17,6 +19,7 @@ var (
 	firstSeed      = flag.Uint64("seed", 1, "the first history on real nodes")
 	seeds          = flag.Uint64("seeds", 1, "the number of histories")
 	offInHistories = flag.String("off", "", "a rule to switch off in the histories, to see whether they find that")
+	chosenRounds   = flag.Int("rounds", 0, "the samples of a measurement (default 300 for delay, 30 for failover)")
 	only           = flag.String("script", "", "play only the scripts whose name has this text")
 )
 
@@ -30,11 +33,24 @@ func main() {
 		flag.Usage()
 		os.Exit(2)
 	}
+	go endOnSignal()
 	if err := run(flag.Args()); err != nil {
 		logs.show()
 		fmt.Fprintf(os.Stderr, "FAIL\n%v\n", err)
 		os.Exit(1)
 	}
+}
+
+// endOnSignal takes the real nodes along when the suite is interrupted. The services end with their input.
+func endOnSignal() {
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+	<-signals
+	started.Lock() // for good: no further node starts
+	for _, p := range started.nodes {
+		p.Kill()
+	}
+	os.Exit(1)
 }
 
 // suite tests one service.

@@ -10,7 +10,8 @@ func BenchmarkChanges(b *testing.B) {
 	table := newTable(b, Policy{})
 	var records []Record
 	for i := range 1024 {
-		records = append(records, table.Record(write(b, table, Request{Match: match(b, fmt.Sprint("iss=i,jti=", i))}, t0).Main()))
+		plan := write(b, table, Request{Match: match(b, fmt.Sprint("iss=i,jti=", i))}, t0)
+		records = append(records, table.Record(plan.Main()))
 	}
 	merge := func(b *testing.B) {
 		for i := 0; b.Loop(); i++ {

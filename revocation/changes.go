@@ -124,9 +124,9 @@ func (c *Changes) merged(r *Record, s *shape, changed bool) {
 }
 
 // voidAll follows a new view in which tokens have other slots or other verdicts. mu is held, so that no other writer
-// can use the view and acknowledge a record before this is done. mutant names the bug that leaves it out.
-func (t *Table) voidAll(mutant string) {
-	if c := t.changes.Load(); c != nil && !faults.Mutant(mutant) {
+// can use the view and acknowledge a record before this is done.
+func (t *Table) voidAll() {
+	if c := t.changes.Load(); c != nil {
 		c.add(Everything)
 	}
 }

@@ -128,7 +128,9 @@ func (t *Table) SetRing(next Ring, now int64) error {
 	v := old.next(next, shapes)
 	v.retired = [2]bool{}
 	t.view.Store(v)
-	t.voidAll("sync-old-keys")
+	if !faults.Mutant("sync-old-keys") {
+		t.voidAll()
+	}
 	return nil
 }
 
@@ -149,7 +151,9 @@ func (t *Table) SetPolicy(p *Policy) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.view.Store(t.view.Load().under(p))
-	t.voidAll("sync-old-policy")
+	if !faults.Mutant("sync-old-policy") {
+		t.voidAll()
+	}
 }
 
 func (t *Table) deadline(until uint32) uint32 {
@@ -386,7 +390,9 @@ func (t *Table) activate(r Record, deadline uint32) (*shape, error) {
 	made.classes = append(slices.Clone(s.classes), added)
 	next := old.with(&made)
 	t.view.Store(next)
-	t.voidAll("sync-old-shapes")
+	if !faults.Mutant("sync-old-shapes") {
+		t.voidAll()
+	}
 	return next.byID[r.Shape], nil
 }
 

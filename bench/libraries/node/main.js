@@ -39,25 +39,24 @@ const fromHeader = (token) => Buffer.from(`Bearer ${token}`).toString('latin1').
 
 const parts = {
   async checks() {
+    const allow = (token) => revokd.allow(token);
+    const lookUp = (key) => redis.get(key);
+    const keys = (n) => times(n, () => `denied:${users++}`);
+    // The compiler needs many calls, and they go faster side by side.
+    await Promise.all(times(12, () => cost(keys(1500), lookUp)));
+    await Promise.all(times(12, () => cost(times(1500, newToken).map(fromHeader), allow)));
+
     const costs = { redis: [], fresh: [], known: [] };
-    for (let round = 0; round < 12; round++) {
-      const tokens = times(3000, newToken);
-      costs.redis.push(
-        await cost(
-          times(3000, (i) => `denied:${round}-${i}`),
-          (key) => redis.get(key),
-        ),
-      );
-      costs.fresh.push(await cost(tokens.map(fromHeader), (token) => revokd.allow(token)));
+    for (let round = 0; round < 9; round++) {
+      const tokens = times(500, newToken);
+      costs.redis.push(await cost(keys(500), lookUp));
+      costs.fresh.push(await cost(tokens.map(fromHeader), allow));
       // Each token is checked soon after it was read, as in a server. The reading is not measured.
       const known = [];
-      for (let i = 0; i < 50; i++) {
-        known.push(await cost(tokens.slice(0, 1000).map(fromHeader), (token) => revokd.allow(token)));
-      }
+      for (let i = 0; i < 50; i++) known.push(await cost(tokens.map(fromHeader), allow));
       costs.known.push(known.reduce((a, b) => a + b) / known.length);
     }
-    // The first rounds are for the compiler.
-    const [get, fresh, known] = Object.values(costs).map((rounds) => median(rounds.slice(5)));
+    const [get, fresh, known] = Object.values(costs).map((rounds) => median(rounds.slice(2)));
     row('Redis GET, processor time', `${get.toFixed(1)} us`);
     row('a token seen before', `${known.toFixed(2)} us, 1/${(get / known).toFixed(0)}`);
     row('a new token', `${fresh.toFixed(1)} us, ${(fresh / get).toFixed(2)}x`);
@@ -67,7 +66,7 @@ const parts = {
     const workers = times(16, () => start(process.execPath, ['worker.js'], { env: { REVOKD_URL: node.url } }));
     const lines = () => Promise.all(workers.map((worker) => worker.line()));
     const ms = [];
-    for (let round = 0; round < 220; round++) {
+    for (let round = 0; round < 110; round++) {
       const token = newToken();
       for (const worker of workers) worker.stdin.write(token + '\n');
       await lines();
@@ -77,7 +76,7 @@ const parts = {
       ms.push(Math.max(0, ...(await lines()).map((refused) => Number(BigInt(refused) - acknowledged) / 1e6)));
     }
     await Promise.all(workers.map(stop));
-    row('from the acknowledgement until 16 workers refuse', delays(ms.slice(20)));
+    row('from the acknowledgement until 16 workers refuse', delays(ms.slice(10)));
   },
 
   async kill() {
@@ -86,7 +85,7 @@ const parts = {
     const ms = [];
     for (let round = 0; round < 5; round++) {
       // A new client begins with the first node.
-      const clients = times(20, () => new Revokd({ urlFile: cluster.urlFile, log() {} }));
+      const clients = times(6, () => new Revokd({ urlFile: cluster.urlFile, timeoutMs: 30_000, log() {} }));
       await until('all nodes', () => clients[0].revoke(newToken(), { ack: 'all' }).catch(() => undefined));
       await sleep(2000);
       clients[0].close();
@@ -109,25 +108,30 @@ const parts = {
     const env = { REVOKD_URL: node.url, REDIS_URL: redisUrl, SECRET, NODE_ENV: 'production' };
     const apps = [];
     for (const name of ['redis', 'revokd', 'once', 'none']) {
-      const child = start(process.execPath, ['app.js', name], { env });
-      apps.push({ name, child, port: Number(await child.line()), rates: [], costs: [] });
+      apps.push({ name, child: start(process.execPath, ['app.js', name], { env }), rates: [], costs: [] });
     }
-    for (let round = 0; round < 7; round++) {
+    for (const app of apps) app.port = Number(await app.child.line());
+    const run = async (app, count) => {
+      const tokens = times(count, newToken);
+      const queue = times(50 * count, (i) => tokens[i % count]);
+      const used = async () => (app.child.stdin.write('\n'), Number(await app.child.line()));
+      const [before, began] = [await used(), performance.now()];
+      await Promise.all(times(16, () => load(app.port, queue)));
+      return { rate: (1000 * 50 * count) / (performance.now() - began), us: ((await used()) - before) / (50 * count) };
+    };
+    await Promise.all(apps.map((app) => run(app, 100))); // for the compiler
+    for (let round = 0; round < 5; round++) {
       for (const app of apps) {
-        const tokens = times(100, newToken);
-        const queue = times(50 * tokens.length, (i) => tokens[i % tokens.length]);
-        const used = async () => (app.child.stdin.write('\n'), Number(await app.child.line()));
-        const [requests, before, began] = [queue.length, await used(), performance.now()];
-        await Promise.all(times(16, () => load(app.port, queue)));
-        app.rates.push((1000 * requests) / (performance.now() - began));
-        app.costs.push(((await used()) - before) / requests);
+        const { rate, us } = await run(app, 32);
+        app.rates.push(rate);
+        app.costs.push(us);
       }
     }
     await Promise.all(apps.map(({ child }) => stop(child)));
     const [base] = apps;
     for (const { name, rates, costs } of apps) {
-      const [rate, us] = [median(rates.slice(2)), median(costs.slice(2))];
-      const ratios = [rate / median(base.rates.slice(2)), median(base.costs.slice(2)) / us].map((r) => r.toFixed(2));
+      const [rate, us] = [median(rates), median(costs)];
+      const ratios = [rate / median(base.rates), median(base.costs) / us].map((r) => r.toFixed(2));
       row(`Express with ${name}`, `${rate.toFixed(0)}/s, ${ratios[0]}x; ${us.toFixed(0)} us, ${ratios[1]}x`);
     }
   },

@@ -132,7 +132,9 @@ func (c *cli) healthCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "health",
 		Short: "Report with the exit code whether the node is ready",
-		Long:  `Exit with 0 if the node is ready to answer, and with 1 if not. Use it as a health check for containers and in scripts.`,
+		Long: `Exit with 0 if the node is ready to answer, and with 1 if not. Use it as a health check for
+containers and in scripts. A cluster of several nodes with only one voter gets a warning on stderr,
+which does not change the exit code.`,
 		Example: `  revokd health
   until revokd health >/dev/null 2>&1; do sleep 0.1; done`,
 		Args: noArguments,
@@ -148,6 +150,11 @@ func (c *cli) healthCommand() *cobra.Command {
 			default:
 				err = c.write([]byte("not ready: " + oneLine(strings.Join(r.WaitingFor, "; ")) + "\n"))
 			}
+			if c.output != "json" {
+				for _, warning := range r.Warnings {
+					fmt.Fprintln(c.stderr, "warning:", oneLine(warning))
+				}
+			}
 			if err == nil && !r.Ready {
 				err = exitCode(exitError)
 			}
@@ -162,6 +169,7 @@ func (c *cli) healthCommand() *cobra.Command {
 type readiness struct {
 	Ready      bool     `json:"ready"`
 	WaitingFor []string `json:"waitingFor,omitempty"`
+	Warnings   []string `json:"warnings,omitempty"`
 }
 
 // readiness asks once. A caller that waits for a node asks again.

@@ -75,6 +75,11 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations: {summary: "{{ $labels.instance }} has not heard of every voter for 5 min: a majority is there, but one more must not fail"}
+      - alert: RevokdOneVoter
+        expr: revokd_voters == 1 and on (instance) sum by (instance) (revokd_gossip_members{status!="left"}) > 1
+        for: 10m
+        labels: {severity: ticket}
+        annotations: {summary: "{{ $labels.instance }} sees several nodes but only one voter, whose failure stops all: revokd voters add"}
       - alert: RevokdVotersDiffer
         expr: max(revokd_voters_number) != min(revokd_voters_number)
         for: 5m
@@ -120,7 +125,7 @@ groups:
       - alert: RevokdClientCertificateEnding
         expr: min by (client, role) (revokd_client_certificate_end_timestamp_seconds) - time() < 30 * 86400
         labels: {severity: ticket}
-        annotations: {summary: "the certificate of the client {{ $labels.client }} ends in {{ $value | humanizeDuration }}: revokd ca renew"}
+        annotations: {summary: "the certificate or bearer token of the client {{ $labels.client }} ends in {{ $value | humanizeDuration }}: revokd ca renew, or revokd credentials new"}
       - alert: RevokdInsecure
         expr: revokd_insecure == 1
         labels: {severity: ticket}

@@ -9,6 +9,11 @@ tests:
       - {series: 'revokd_ready{instance="n1"}', values: "1x100"}
       - {series: 'revokd_view_age_seconds{instance="n1",freshness="quorum"}', values: "1x100"}
       - {series: 'revokd_clock_ok{instance="n1"}', values: "1x100"}
+      - {series: 'revokd_voters{instance="n1"}', values: "1x100"}
+      - {series: 'revokd_gossip_members{instance="n1",status="alive"}', values: "1x100"}
+      - {series: 'revokd_gossip_members{instance="n1",status="left"}', values: "2x100"}
+      - {series: 'revokd_voters{instance="n2"}', values: "3x100"}
+      - {series: 'revokd_gossip_members{instance="n2",status="alive"}', values: "3x100"}
       - {series: 'revokd_clock_offset_seconds{instance="n1"}', values: "-1x100"}
       - {series: 'revokd_memory_bytes{instance="n1"}', values: "79x100"}
       - {series: 'revokd_memory_limit_bytes{instance="n1"}', values: "100x100"}
@@ -59,6 +64,7 @@ tests:
       - {eval_time: 15m, alertname: RevokdFillingUp}
       - {eval_time: 15m, alertname: RevokdShapes}
       - {eval_time: 15m, alertname: RevokdVoterMissing}
+      - {eval_time: 15m, alertname: RevokdOneVoter}
       - {eval_time: 15m, alertname: RevokdVotersDiffer}
       - {eval_time: 15m, alertname: RevokdRecordsRepaired}
       - {eval_time: 15m, alertname: RevokdAuditOld}
@@ -126,6 +132,9 @@ tests:
       - {series: 'revokd_live_shapes{instance="n1"}', values: "60x300"}
       - {series: 'revokd_live_shapes_limit{instance="n1"}', values: "64x300"}
       - {series: 'revokd_view_age_seconds{instance="n1",freshness="all"}', values: "400x300"}
+      - {series: 'revokd_voters{instance="n1"}', values: "1x300"}
+      - {series: 'revokd_gossip_members{instance="n1",status="alive"}', values: "1x300"}
+      - {series: 'revokd_gossip_members{instance="n1",status="dead"}', values: "2x300"}
       - {series: 'revokd_voters_number{instance="n1"}', values: "3x300"}
       - {series: 'revokd_voters_number{instance="n2"}', values: "4x300"}
       - {series: 'revokd_replication_records_repaired_total{instance="n1"}', values: "0+1x300"}
@@ -212,6 +221,11 @@ tests:
           - exp_labels: {severity: ticket, instance: n1, freshness: all}
             exp_annotations: {summary: "n1 has not heard of every voter for 5 min: a majority is there, but one more must not fail"}
       - eval_time: 40m
+        alertname: RevokdOneVoter
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: n1}
+            exp_annotations: {summary: "n1 sees several nodes but only one voter, whose failure stops all: revokd voters add"}
+      - eval_time: 40m
         alertname: RevokdVotersDiffer
         exp_alerts:
           - exp_labels: {severity: ticket}
@@ -262,7 +276,7 @@ tests:
         alertname: RevokdClientCertificateEnding
         exp_alerts:
           - exp_labels: {severity: ticket, client: login, role: writer}
-            exp_annotations: {summary: "the certificate of the client login ends in 1d 0h 0m 0s: revokd ca renew"}
+            exp_annotations: {summary: "the certificate or bearer token of the client login ends in 1d 0h 0m 0s: revokd ca renew, or revokd credentials new"}
       - eval_time: 40m
         alertname: RevokdInsecure
         exp_alerts:

@@ -25,7 +25,8 @@ func Access(g *access.Guard, insecure bool, certificateEnds func() time.Time) pr
 			gauge(m, "certificate_end_timestamp_seconds", "End of the node's certificate.", certificateEnds().Unix())
 		}
 		for id, end := range g.EndingCertificates() {
-			gauge(m, "client_certificate_end_timestamp_seconds", "End of a client's certificate, if within 30 days.",
+			gauge(m, "client_certificate_end_timestamp_seconds",
+				"End of a client's certificate or bearer token, if within 30 days.",
 				end.Unix(), "client", id.Name, "role", string(id.Role))
 		}
 	})

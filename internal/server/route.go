@@ -123,7 +123,11 @@ func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) {
 	answer := struct {
 		Ready      bool     `json:"ready"`
 		WaitingFor []string `json:"waitingFor,omitempty"`
+		Warnings   []string `json:"warnings,omitempty"`
 	}{WaitingFor: s.WaitingFor()}
+	if s.Warnings != nil {
+		answer.Warnings = s.Warnings()
+	}
 	status := http.StatusOK
 	if answer.Ready = len(answer.WaitingFor) == 0; !answer.Ready {
 		status = http.StatusServiceUnavailable

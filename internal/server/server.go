@@ -38,6 +38,8 @@ import (
 type Config struct {
 	Guard *access.Guard   // required
 	Ready func() []string // returns what the process waits for; required
+	// Warnings returns what /readyz tells an operator, whether the process is ready or not. It may be nil.
+	Warnings func() []string
 	// Refused records a request for an audited route that is refused before its handler can read it.
 	Refused func(context.Context, access.Call, error)
 

@@ -121,7 +121,8 @@ func New(cfg Config) (_ *Edge, err error) {
 	e.Server, err = server.New(server.Config{
 		Guard: access.NewGuard(rules), TLS: cfg.TLS, Hosts: cfg.Hosts, Limits: cfg.Limits,
 		Linger: cfg.Linger, Drain: cfg.Drain, Logger: cfg.Logger.Named("api"),
-		Refused: func(ctx context.Context, by access.Call, err error) { e.writer.Refused(ctx, by, err) },
+		Refused:  func(ctx context.Context, by access.Call, err error) { e.writer.Refused(ctx, by, err) },
+		Warnings: cfg.Node.Warnings,
 		Ready: func() []string {
 			if e.writer.Ready() != nil {
 				return append(cfg.Node.Ready(), "the audit cannot be written, so changes are refused: the log says why")

@@ -3,6 +3,7 @@ package edge
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"slices"
 	"strings"
@@ -98,6 +99,30 @@ func TestNodes(t *testing.T) {
 	}
 	if res, err := lone.clusters().Load(t.Context(), connect.NewRequest(&revokdv1.LoadRequest{Node: "n1"})); err != nil || res.Msg.GetNode() != "n1" {
 		t.Error(res, err)
+	}
+}
+
+// A lone voter is worth a warning only if there are other nodes. The node stays ready.
+func TestOneVoter(t *testing.T) {
+	readyz := func(f *fixture) string {
+		t.Helper()
+		res, err := f.http.Get(f.url + "/readyz")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer res.Body.Close()
+		body, err := io.ReadAll(res.Body)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(body)
+	}
+	n1, lone, _ := two(t)
+	eventually(t, "n1 warns", func() bool {
+		return strings.HasPrefix(readyz(n1), `{"ready":true,"warnings":["only one of 2 nodes votes`)
+	})
+	if got := readyz(lone); got != `{"ready":true}`+"\n" {
+		t.Error(got)
 	}
 }
 

@@ -144,6 +144,15 @@ var signs = []sign{
 		},
 	},
 	{
+		"RevokdOneVoter", "A cluster of several nodes has only one voter. Revocations are acknowledged from one disk, " +
+			"and all checks become Unknown when that node fails",
+		"`revokd voters add NAME` for the other nodes, until three vote", false,
+		func(c *states, m *machine) string {
+			another := slices.ContainsFunc(c.machines, func(o *machine) bool { return o != m && o.Member.GetVoter() })
+			return m.when(m.Member.GetVoter() && !another && len(c.machines) > 1, "%s is the only voter")
+		},
+	},
+	{
 		"RevokdVotersDiffer", "A node has an old list of voters", "It is cut off, or has just come back", false,
 		func(c *states, m *machine) string {
 			number := m.Status.GetReplication().GetVotersNumber()

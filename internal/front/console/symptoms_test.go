@@ -106,6 +106,9 @@ func TestProblems(t *testing.T) {
 			n.Nodes[1] = &revokdv1.NodeStatus{Name: "n2", Error: "no answer within 2s"}
 			m.Members[1].Voter = false
 		}, "n2 does not answer: no answer within 2s", "The node does not answer", "The log says why it ended"},
+		"one voter": {func(_ *revokdv1.NodesResponse, m *revokdv1.MembersResponse) {
+			m.Members[0].Voter, m.Members[2].Voter = false, false
+		}, "n2 is the only voter", "has only one voter", "`revokd voters add NAME`"},
 		"a voter that was never met": {func(n *revokdv1.NodesResponse, m *revokdv1.MembersResponse) {
 			n.Nodes, m.Members[2].Status = n.GetNodes()[:2], "unseen"
 		}, "n3 does not answer: this node has not met it", "A voter does not answer", "`revokd members forget n3`"},

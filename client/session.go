@@ -148,6 +148,7 @@ func (c *Client) session(ctx context.Context, addr string) error {
 	ex := service.Exchange(ctx)
 	ex.RequestHeader().Set(headerClient, c.cfg.Name)
 	ex.RequestHeader().Set(headerFinds, "1")
+	ex.RequestHeader().Set(headerVersion, version())
 	hurry := time.AfterFunc(silent, cancel) // limits dialing and the first answer
 	err := ex.Send(nil)
 	if err == nil {
@@ -209,7 +210,7 @@ func (c *Client) write(ctx context.Context, s *stream, ex *connect.BidiStreamFor
 			if len(b) == 0 {
 				break
 			}
-			if err := ex.Send(&revokdv1.ExchangeMessage{Frames: b}); err != nil {
+			if err := ex.Send(&revokdv1.ExchangeMessage{Frames: b, ViewAgeMs: c.viewAge()}); err != nil {
 				s.cancel()
 				return
 			}

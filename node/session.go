@@ -28,6 +28,8 @@ type SessionPeer struct {
 	// Earlier: the client is of an earlier release, which finds tokens only by sub, sid, client_id, tenant_id and jti.
 	Earlier bool
 	Dialed  bool // this node has dialed
+	// These describe a client in [Node.Followers].
+	Version, Address, Credential string
 }
 
 const (
@@ -48,6 +50,7 @@ type session struct {
 	ended  chan struct{}
 	once   sync.Once
 	err    error
+	began  time.Duration // on the monotonic clock
 	heard  time.Duration // on the monotonic clock; under replica.mu
 	told   *view.Keys    // the latest keys from the peer; nil if there are none; under replica.mu
 }
@@ -123,7 +126,7 @@ func (r *replica) open(stream Stream, peer SessionPeer) (*session, error) {
 	}
 	r.lastPeer++
 	s := &session{id: r.lastPeer, peer: peer, stream: stream, wake: make(chan struct{}, 1), ended: make(chan struct{}), heard: r.n.cfg.Clock.Mono()}
-	r.sessions[s.id] = s
+	s.began, r.sessions[s.id] = s.heard, s
 	if !peer.Client {
 		r.byName[peer.Name] = s
 	}

@@ -244,7 +244,8 @@ func (t toNodeInUse) CloseIdleConnections() { (&http.Client{Transport: t.base}).
 // changesNothing reports whether a request may be repeated at any node, whatever became of it.
 func changesNothing(req any) bool {
 	switch req.(type) {
-	case *revokdv1.CheckRequest, *revokdv1.StatusRequest, *revokdv1.RehearseRequest, *revokdv1.MembersRequest:
+	case *revokdv1.CheckRequest, *revokdv1.StatusRequest, *revokdv1.RehearseRequest, *revokdv1.MembersRequest,
+		*revokdv1.NodesRequest:
 		return true
 	}
 	return false

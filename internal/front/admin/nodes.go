@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
+	"unicode"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/internal/refusal"
@@ -94,10 +97,13 @@ func silence(err error) string {
 func (f *Front) nodes(ctx context.Context, _ *server.Request, asked *pb.NodesRequest) (*pb.NodesResponse, error) {
 	own := f.ownStatus()
 	m := &pb.NodesResponse{Nodes: []*pb.NodeStatus{{Name: own.GetNode(), Status: own}}}
+	if asked.GetFollowers() {
+		m.Nodes[0].Followers = f.followers()
+	}
 	if asked.GetLocal() {
 		return m, nil
 	}
-	for _, other := range askAll(ctx, f, statusOf) {
+	for _, other := range askAll(ctx, f, statusOf(asked.GetFollowers())) {
 		if other.err != nil {
 			other.answer = &pb.NodeStatus{Error: silence(other.err)}
 		}
@@ -107,15 +113,40 @@ func (f *Front) nodes(ctx context.Context, _ *server.Request, asked *pb.NodesReq
 	return m, nil
 }
 
-func statusOf(ctx context.Context, _ string, api rpc.ClusterServiceClient) (*pb.NodeStatus, error) {
-	res, err := api.Nodes(ctx, connect.NewRequest(&pb.NodesRequest{Local: true}))
-	if connect.CodeOf(err) == connect.CodeUnimplemented {
-		return byMembers(ctx, api)
+// followers lists the followers of this node.
+func (f *Front) followers() *pb.Followers {
+	all := new(pb.Followers)
+	for _, one := range f.node.Followers() {
+		all.List = append(all.List, &pb.Follower{
+			Name: printable(one.Name), Version: printable(one.Version), Address: one.Address, Credential: one.Credential,
+			Connected: durationpb.New(one.Connected), ViewAge: ageAnswer(one.ViewAge),
+		})
 	}
-	if err != nil || len(res.Msg.GetNodes()) != 1 {
-		return nil, errors.Join(refusal.ErrSilent, err)
+	return all
+}
+
+// printable cleans a text that a follower has chosen. One byte that is not UTF-8 would make the whole answer invalid.
+func printable(text string) string {
+	return strings.Map(func(r rune) rune {
+		if !unicode.IsPrint(r) {
+			return unicode.ReplacementChar
+		}
+		return r
+	}, text)
+}
+
+// statusOf returns the question for the status of a member, with its followers or without.
+func statusOf(followers bool) question[*pb.NodeStatus] {
+	return func(ctx context.Context, _ string, api rpc.ClusterServiceClient) (*pb.NodeStatus, error) {
+		res, err := api.Nodes(ctx, connect.NewRequest(&pb.NodesRequest{Local: true, Followers: followers}))
+		if connect.CodeOf(err) == connect.CodeUnimplemented {
+			return byMembers(ctx, api)
+		}
+		if err != nil || len(res.Msg.GetNodes()) != 1 {
+			return nil, errors.Join(refusal.ErrSilent, err)
+		}
+		return res.Msg.GetNodes()[0], nil
 	}
-	return res.Msg.GetNodes()[0], nil
 }
 
 // byMembers returns what a node of an earlier release says about itself among the members.

@@ -61,7 +61,7 @@ type others struct {
 }
 
 // get returns what the other nodes say. Callers at the same time wait for one answer, which the API limits to seconds.
-func (o *others) get(v *visit) ([]*revokdv1.NodeStatus, error) {
+func (o *others) get(v *visit, followers bool) ([]*revokdv1.NodeStatus, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	now := v.cfg.Now()
@@ -69,7 +69,8 @@ func (o *others) get(v *visit) ([]*revokdv1.NodeStatus, error) {
 		return o.nodes, nil
 	}
 	// The answer is for everybody, so it does not end with the page that has asked.
-	res, err := v.cluster().Nodes(context.WithoutCancel(v.r.Context()), connect.NewRequest(&revokdv1.NodesRequest{}))
+	req := connect.NewRequest(&revokdv1.NodesRequest{Followers: followers})
+	res, err := v.cluster().Nodes(context.WithoutCancel(v.r.Context()), req)
 	if err != nil {
 		return nil, err
 	}
@@ -77,17 +78,28 @@ func (o *others) get(v *visit) ([]*revokdv1.NodeStatus, error) {
 	return o.nodes, nil
 }
 
-// states asks all nodes how they are. The question to this node also finds out whether the person may ask.
-func (v *visit) states() (*states, error) {
-	res, err := v.cluster().Nodes(v.r.Context(), connect.NewRequest(&revokdv1.NodesRequest{Local: true}))
+// allNodes asks all nodes how they are. The question to this node also finds out whether the person may ask.
+func (v *visit) allNodes(followers bool) (*revokdv1.NodesResponse, error) {
+	req := connect.NewRequest(&revokdv1.NodesRequest{Local: true, Followers: followers})
+	res, err := v.cluster().Nodes(v.r.Context(), req)
 	if err != nil {
 		return nil, err
 	}
-	others, err := v.others.get(v)
-	if err != nil {
-		return nil, err
+	shared := &v.others
+	if followers {
+		shared = &v.followed
 	}
+	others, err := shared.get(v, followers)
 	res.Msg.Nodes = append(res.Msg.GetNodes(), others...)
+	return res.Msg, err
+}
+
+// states returns what is known of all nodes.
+func (v *visit) states() (*states, error) {
+	nodes, err := v.allNodes(false)
+	if err != nil {
+		return nil, err
+	}
 	members, err := v.cluster().Members(v.r.Context(), connect.NewRequest(&revokdv1.MembersRequest{}))
 	var refused *connect.Error
 	if errors.As(err, &refused) && refused.Code() == connect.CodeFailedPrecondition { // a node without a cluster
@@ -96,7 +108,7 @@ func (v *visit) states() (*states, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newStates(res.Msg, members.Msg, v.cfg.Node, v.cfg.Now()), nil
+	return newStates(nodes, members.Msg, v.cfg.Node, v.cfg.Now()), nil
 }
 
 // newStates joins what the nodes say about themselves with what one node says about all.

@@ -64,6 +64,7 @@ type Console struct {
 	templates map[string]*template.Template
 	assets    map[string]asset
 	others    others
+	followed  others // the same with the lists of followers, which can be long
 }
 
 // page is a row of the table of pages.
@@ -81,6 +82,7 @@ func (c *Console) table() []*page {
 	return []*page{
 		{path: "/", menu: "Look up", get: (*visit).lookup, post: (*visit).found},
 		{path: "/cluster", menu: "Cluster", get: (*visit).nodes},
+		{path: "/followers", menu: "Followers", get: (*visit).followers},
 		{path: "/live", menu: "Live", get: (*visit).live},
 		{path: historyPath, menu: "History", audit: true, get: (*visit).history, post: (*visit).search},
 		{path: "/act", get: (*visit).home, post: (*visit).act},

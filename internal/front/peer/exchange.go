@@ -81,7 +81,7 @@ func (f *Front) exchange(ctx context.Context, stream *bidiStream) error {
 	call := server.RequestOf(ctx)
 	peer := node.SessionPeer{Name: call.Header.Get(HeaderNode)}
 	if name := call.Header.Get(HeaderClient); name != "" {
-		peer = node.SessionPeer{Name: name, Client: true, Earlier: call.Header.Get(headerFinds) == ""}
+		peer = follower(name, call)
 	}
 	if err := mayExchange(call.Caller, peer); err != nil {
 		return err
@@ -115,6 +115,7 @@ type session struct {
 	stream *bidiStream
 	once   sync.Once
 	renew  time.Time // time when the deadline for sending must be renewed; used by Send
+	statedAge
 }
 
 func (e *session) Send(message []byte) error {
@@ -131,6 +132,7 @@ func (e *session) Receive() ([]byte, error) {
 		return nil, err
 	}
 	e.call.Body.Release(e.call.Body.Take())
+	e.note(m)
 	if len(m.GetFrames()) > replication.MaxMessage {
 		return nil, fmt.Errorf("%w: %d bytes", replication.ErrProtocol, len(m.GetFrames()))
 	}

@@ -26,8 +26,10 @@ const (
 )
 
 type ExchangeMessage struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Frames        []byte                 `protobuf:"bytes,1,opt,name=frames,proto3" json:"frames,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Frames []byte                 `protobuf:"bytes,1,opt,name=frames,proto3" json:"frames,omitempty"`
+	// From a client replica: the age of its view of a majority, in milliseconds; -1: it has none. Only lists show it.
+	ViewAgeMs     *int64 `protobuf:"zigzag64,2,opt,name=view_age_ms,json=viewAgeMs,proto3,oneof" json:"view_age_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -67,6 +69,13 @@ func (x *ExchangeMessage) GetFrames() []byte {
 		return x.Frames
 	}
 	return nil
+}
+
+func (x *ExchangeMessage) GetViewAgeMs() int64 {
+	if x != nil && x.ViewAgeMs != nil {
+		return *x.ViewAgeMs
+	}
+	return 0
 }
 
 type LookupRequest struct {
@@ -1510,7 +1519,8 @@ func (x *IdentityResponse) GetRing() []byte {
 
 type NodesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Local         bool                   `protobuf:"varint,1,opt,name=local,proto3" json:"local,omitempty"` // this node only
+	Local         bool                   `protobuf:"varint,1,opt,name=local,proto3" json:"local,omitempty"`         // this node only
+	Followers     bool                   `protobuf:"varint,2,opt,name=followers,proto3" json:"followers,omitempty"` // list the followers of each node too
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1548,6 +1558,13 @@ func (*NodesRequest) Descriptor() ([]byte, []int) {
 func (x *NodesRequest) GetLocal() bool {
 	if x != nil {
 		return x.Local
+	}
+	return false
+}
+
+func (x *NodesRequest) GetFollowers() bool {
+	if x != nil {
+		return x.Followers
 	}
 	return false
 }
@@ -1600,8 +1617,9 @@ func (x *NodesResponse) GetNodes() []*NodeStatus {
 type NodeStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Status        *StatusResponse        `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"` // absent: it has not answered
-	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`   // why not
+	Status        *StatusResponse        `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`       // absent: it has not answered
+	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`         // why not
+	Followers     *Followers             `protobuf:"bytes,4,opt,name=followers,proto3" json:"followers,omitempty"` // absent: they were not asked for, or the node runs an earlier release
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1657,6 +1675,144 @@ func (x *NodeStatus) GetError() string {
 	return ""
 }
 
+func (x *NodeStatus) GetFollowers() *Followers {
+	if x != nil {
+		return x.Followers
+	}
+	return nil
+}
+
+type Followers struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	List          []*Follower            `protobuf:"bytes,1,rep,name=list,proto3" json:"list,omitempty"` // by name
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Followers) Reset() {
+	*x = Followers{}
+	mi := &file_revokd_v1_cluster_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Followers) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Followers) ProtoMessage() {}
+
+func (x *Followers) ProtoReflect() protoreflect.Message {
+	mi := &file_revokd_v1_cluster_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Followers.ProtoReflect.Descriptor instead.
+func (*Followers) Descriptor() ([]byte, []int) {
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *Followers) GetList() []*Follower {
+	if x != nil {
+		return x.List
+	}
+	return nil
+}
+
+// Follower is a Go client, a gateway or a sidecar that has a session with a node. It states its name, its version and
+// the age of its view itself.
+type Follower struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Version    string                 `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`       // empty: an earlier release, which states neither its version nor the age of its view
+	Address    string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`       // from which it has connected
+	Credential string                 `protobuf:"bytes,4,opt,name=credential,proto3" json:"credential,omitempty"` // name of its certificate or bearer token; empty: it needs none
+	Connected  *durationpb.Duration   `protobuf:"bytes,5,opt,name=connected,proto3" json:"connected,omitempty"`   // age of the session
+	// Age of its view of a majority at its last message, plus the time since. Absent: it has no view, or does not say.
+	ViewAge       *durationpb.Duration `protobuf:"bytes,6,opt,name=view_age,json=viewAge,proto3" json:"view_age,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Follower) Reset() {
+	*x = Follower{}
+	mi := &file_revokd_v1_cluster_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Follower) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Follower) ProtoMessage() {}
+
+func (x *Follower) ProtoReflect() protoreflect.Message {
+	mi := &file_revokd_v1_cluster_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Follower.ProtoReflect.Descriptor instead.
+func (*Follower) Descriptor() ([]byte, []int) {
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *Follower) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Follower) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
+func (x *Follower) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *Follower) GetCredential() string {
+	if x != nil {
+		return x.Credential
+	}
+	return ""
+}
+
+func (x *Follower) GetConnected() *durationpb.Duration {
+	if x != nil {
+		return x.Connected
+	}
+	return nil
+}
+
+func (x *Follower) GetViewAge() *durationpb.Duration {
+	if x != nil {
+		return x.ViewAge
+	}
+	return nil
+}
+
 type LoadRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"` // the name of a member; empty: this node
@@ -1666,7 +1822,7 @@ type LoadRequest struct {
 
 func (x *LoadRequest) Reset() {
 	*x = LoadRequest{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[26]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1678,7 +1834,7 @@ func (x *LoadRequest) String() string {
 func (*LoadRequest) ProtoMessage() {}
 
 func (x *LoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[26]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1691,7 +1847,7 @@ func (x *LoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRequest.ProtoReflect.Descriptor instead.
 func (*LoadRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LoadRequest) GetNode() string {
@@ -1711,7 +1867,7 @@ type LoadResponse struct {
 
 func (x *LoadResponse) Reset() {
 	*x = LoadResponse{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[27]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1723,7 +1879,7 @@ func (x *LoadResponse) String() string {
 func (*LoadResponse) ProtoMessage() {}
 
 func (x *LoadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[27]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1736,7 +1892,7 @@ func (x *LoadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadResponse.ProtoReflect.Descriptor instead.
 func (*LoadResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LoadResponse) GetNode() string {
@@ -1776,7 +1932,7 @@ type LoadSample struct {
 
 func (x *LoadSample) Reset() {
 	*x = LoadSample{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[28]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1788,7 +1944,7 @@ func (x *LoadSample) String() string {
 func (*LoadSample) ProtoMessage() {}
 
 func (x *LoadSample) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[28]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1801,7 +1957,7 @@ func (x *LoadSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadSample.ProtoReflect.Descriptor instead.
 func (*LoadSample) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LoadSample) GetUntil() *timestamppb.Timestamp {
@@ -1908,7 +2064,7 @@ type AuditRequest struct {
 
 func (x *AuditRequest) Reset() {
 	*x = AuditRequest{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[29]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1920,7 +2076,7 @@ func (x *AuditRequest) String() string {
 func (*AuditRequest) ProtoMessage() {}
 
 func (x *AuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[29]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1933,7 +2089,7 @@ func (x *AuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRequest.ProtoReflect.Descriptor instead.
 func (*AuditRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AuditRequest) GetFrom() *timestamppb.Timestamp {
@@ -2018,7 +2174,7 @@ type AuditResponse struct {
 
 func (x *AuditResponse) Reset() {
 	*x = AuditResponse{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[30]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2030,7 +2186,7 @@ func (x *AuditResponse) String() string {
 func (*AuditResponse) ProtoMessage() {}
 
 func (x *AuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[30]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2043,7 +2199,7 @@ func (x *AuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditResponse.ProtoReflect.Descriptor instead.
 func (*AuditResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AuditResponse) GetLines() []*AuditLine {
@@ -2086,7 +2242,7 @@ type AuditLine struct {
 
 func (x *AuditLine) Reset() {
 	*x = AuditLine{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[31]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2098,7 +2254,7 @@ func (x *AuditLine) String() string {
 func (*AuditLine) ProtoMessage() {}
 
 func (x *AuditLine) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[31]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2111,7 +2267,7 @@ func (x *AuditLine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditLine.ProtoReflect.Descriptor instead.
 func (*AuditLine) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AuditLine) GetNode() string {
@@ -2153,7 +2309,7 @@ type GossipKeysResponse_NodeKeys struct {
 
 func (x *GossipKeysResponse_NodeKeys) Reset() {
 	*x = GossipKeysResponse_NodeKeys{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[32]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2165,7 +2321,7 @@ func (x *GossipKeysResponse_NodeKeys) String() string {
 func (*GossipKeysResponse_NodeKeys) ProtoMessage() {}
 
 func (x *GossipKeysResponse_NodeKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[32]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2206,9 +2362,11 @@ var File_revokd_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_revokd_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x17revokd/v1/cluster.proto\x12\trevokd.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16revokd/v1/revokd.proto\")\n" +
+	"\x17revokd/v1/cluster.proto\x12\trevokd.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16revokd/v1/revokd.proto\"^\n" +
 	"\x0fExchangeMessage\x12\x16\n" +
-	"\x06frames\x18\x01 \x01(\fR\x06frames\"`\n" +
+	"\x06frames\x18\x01 \x01(\fR\x06frames\x12#\n" +
+	"\vview_age_ms\x18\x02 \x01(\x12H\x00R\tviewAgeMs\x88\x01\x01B\x0e\n" +
+	"\f_view_age_ms\"`\n" +
 	"\rLookupRequest\x12\x15\n" +
 	"\x06key_id\x18\x01 \x01(\x04R\x05keyId\x12\"\n" +
 	"\ffingerprints\x18\x02 \x01(\fR\ffingerprints\x12\x14\n" +
@@ -2312,16 +2470,29 @@ const file_revokd_v1_cluster_proto_rawDesc = "" +
 	"gossipAddr\x12\x16\n" +
 	"\x06policy\x18\x05 \x01(\fR\x06policy\x12/\n" +
 	"\x05slack\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x05slack\x12\x12\n" +
-	"\x04ring\x18\a \x01(\fR\x04ring\"$\n" +
+	"\x04ring\x18\a \x01(\fR\x04ring\"B\n" +
 	"\fNodesRequest\x12\x14\n" +
-	"\x05local\x18\x01 \x01(\bR\x05local\"<\n" +
+	"\x05local\x18\x01 \x01(\bR\x05local\x12\x1c\n" +
+	"\tfollowers\x18\x02 \x01(\bR\tfollowers\"<\n" +
 	"\rNodesResponse\x12+\n" +
-	"\x05nodes\x18\x01 \x03(\v2\x15.revokd.v1.NodeStatusR\x05nodes\"i\n" +
+	"\x05nodes\x18\x01 \x03(\v2\x15.revokd.v1.NodeStatusR\x05nodes\"\x9d\x01\n" +
 	"\n" +
 	"NodeStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x121\n" +
 	"\x06status\x18\x02 \x01(\v2\x19.revokd.v1.StatusResponseR\x06status\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"!\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\x122\n" +
+	"\tfollowers\x18\x04 \x01(\v2\x14.revokd.v1.FollowersR\tfollowers\"4\n" +
+	"\tFollowers\x12'\n" +
+	"\x04list\x18\x01 \x03(\v2\x13.revokd.v1.FollowerR\x04list\"\xe1\x01\n" +
+	"\bFollower\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\tR\aversion\x12\x18\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x1e\n" +
+	"\n" +
+	"credential\x18\x04 \x01(\tR\n" +
+	"credential\x127\n" +
+	"\tconnected\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\tconnected\x124\n" +
+	"\bview_age\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\aviewAge\"!\n" +
 	"\vLoadRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\"S\n" +
 	"\fLoadResponse\x12\x12\n" +
@@ -2393,7 +2564,7 @@ func file_revokd_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_revokd_v1_cluster_proto_rawDescData
 }
 
-var file_revokd_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_revokd_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_revokd_v1_cluster_proto_goTypes = []any{
 	(*ExchangeMessage)(nil),             // 0: revokd.v1.ExchangeMessage
 	(*LookupRequest)(nil),               // 1: revokd.v1.LookupRequest
@@ -2421,88 +2592,94 @@ var file_revokd_v1_cluster_proto_goTypes = []any{
 	(*NodesRequest)(nil),                // 23: revokd.v1.NodesRequest
 	(*NodesResponse)(nil),               // 24: revokd.v1.NodesResponse
 	(*NodeStatus)(nil),                  // 25: revokd.v1.NodeStatus
-	(*LoadRequest)(nil),                 // 26: revokd.v1.LoadRequest
-	(*LoadResponse)(nil),                // 27: revokd.v1.LoadResponse
-	(*LoadSample)(nil),                  // 28: revokd.v1.LoadSample
-	(*AuditRequest)(nil),                // 29: revokd.v1.AuditRequest
-	(*AuditResponse)(nil),               // 30: revokd.v1.AuditResponse
-	(*AuditLine)(nil),                   // 31: revokd.v1.AuditLine
-	(*GossipKeysResponse_NodeKeys)(nil), // 32: revokd.v1.GossipKeysResponse.NodeKeys
-	(*durationpb.Duration)(nil),         // 33: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),       // 34: google.protobuf.Timestamp
-	(*StatusResponse)(nil),              // 35: revokd.v1.StatusResponse
-	(*Match)(nil),                       // 36: revokd.v1.Match
-	(*Who)(nil),                         // 37: revokd.v1.Who
+	(*Followers)(nil),                   // 26: revokd.v1.Followers
+	(*Follower)(nil),                    // 27: revokd.v1.Follower
+	(*LoadRequest)(nil),                 // 28: revokd.v1.LoadRequest
+	(*LoadResponse)(nil),                // 29: revokd.v1.LoadResponse
+	(*LoadSample)(nil),                  // 30: revokd.v1.LoadSample
+	(*AuditRequest)(nil),                // 31: revokd.v1.AuditRequest
+	(*AuditResponse)(nil),               // 32: revokd.v1.AuditResponse
+	(*AuditLine)(nil),                   // 33: revokd.v1.AuditLine
+	(*GossipKeysResponse_NodeKeys)(nil), // 34: revokd.v1.GossipKeysResponse.NodeKeys
+	(*durationpb.Duration)(nil),         // 35: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),       // 36: google.protobuf.Timestamp
+	(*StatusResponse)(nil),              // 37: revokd.v1.StatusResponse
+	(*Match)(nil),                       // 38: revokd.v1.Match
+	(*Who)(nil),                         // 39: revokd.v1.Who
 }
 var file_revokd_v1_cluster_proto_depIdxs = []int32{
-	33, // 0: revokd.v1.LookupResponse.quorum_age:type_name -> google.protobuf.Duration
-	33, // 1: revokd.v1.LookupResponse.all_age:type_name -> google.protobuf.Duration
+	35, // 0: revokd.v1.LookupResponse.quorum_age:type_name -> google.protobuf.Duration
+	35, // 1: revokd.v1.LookupResponse.all_age:type_name -> google.protobuf.Duration
 	6,  // 2: revokd.v1.MembersResponse.members:type_name -> revokd.v1.Member
 	5,  // 3: revokd.v1.MembersResponse.voters:type_name -> revokd.v1.Voters
-	34, // 4: revokd.v1.Member.since:type_name -> google.protobuf.Timestamp
-	33, // 5: revokd.v1.Member.rtt:type_name -> google.protobuf.Duration
-	33, // 6: revokd.v1.Member.clock_offset:type_name -> google.protobuf.Duration
-	33, // 7: revokd.v1.Member.view_age:type_name -> google.protobuf.Duration
-	33, // 8: revokd.v1.Member.audit_age:type_name -> google.protobuf.Duration
+	36, // 4: revokd.v1.Member.since:type_name -> google.protobuf.Timestamp
+	35, // 5: revokd.v1.Member.rtt:type_name -> google.protobuf.Duration
+	35, // 6: revokd.v1.Member.clock_offset:type_name -> google.protobuf.Duration
+	35, // 7: revokd.v1.Member.view_age:type_name -> google.protobuf.Duration
+	35, // 8: revokd.v1.Member.audit_age:type_name -> google.protobuf.Duration
 	7,  // 9: revokd.v1.Member.lag:type_name -> revokd.v1.Lag
-	33, // 10: revokd.v1.Lag.p50:type_name -> google.protobuf.Duration
-	33, // 11: revokd.v1.Lag.p99:type_name -> google.protobuf.Duration
-	33, // 12: revokd.v1.Lag.last:type_name -> google.protobuf.Duration
-	33, // 13: revokd.v1.ChangeVotersRequest.timeout:type_name -> google.protobuf.Duration
+	35, // 10: revokd.v1.Lag.p50:type_name -> google.protobuf.Duration
+	35, // 11: revokd.v1.Lag.p99:type_name -> google.protobuf.Duration
+	35, // 12: revokd.v1.Lag.last:type_name -> google.protobuf.Duration
+	35, // 13: revokd.v1.ChangeVotersRequest.timeout:type_name -> google.protobuf.Duration
 	5,  // 14: revokd.v1.ChangeVotersResponse.voters:type_name -> revokd.v1.Voters
-	32, // 15: revokd.v1.GossipKeysResponse.nodes:type_name -> revokd.v1.GossipKeysResponse.NodeKeys
-	33, // 16: revokd.v1.FingerprintKeysRequest.timeout:type_name -> google.protobuf.Duration
+	34, // 15: revokd.v1.GossipKeysResponse.nodes:type_name -> revokd.v1.GossipKeysResponse.NodeKeys
+	35, // 16: revokd.v1.FingerprintKeysRequest.timeout:type_name -> google.protobuf.Duration
 	20, // 17: revokd.v1.FingerprintKeysResponse.keys:type_name -> revokd.v1.FingerprintKey
-	34, // 18: revokd.v1.FingerprintKey.live_until:type_name -> google.protobuf.Timestamp
-	33, // 19: revokd.v1.IdentityResponse.slack:type_name -> google.protobuf.Duration
+	36, // 18: revokd.v1.FingerprintKey.live_until:type_name -> google.protobuf.Timestamp
+	35, // 19: revokd.v1.IdentityResponse.slack:type_name -> google.protobuf.Duration
 	25, // 20: revokd.v1.NodesResponse.nodes:type_name -> revokd.v1.NodeStatus
-	35, // 21: revokd.v1.NodeStatus.status:type_name -> revokd.v1.StatusResponse
-	28, // 22: revokd.v1.LoadResponse.samples:type_name -> revokd.v1.LoadSample
-	34, // 23: revokd.v1.LoadSample.until:type_name -> google.protobuf.Timestamp
-	33, // 24: revokd.v1.LoadSample.period:type_name -> google.protobuf.Duration
-	33, // 25: revokd.v1.LoadSample.check_p50:type_name -> google.protobuf.Duration
-	33, // 26: revokd.v1.LoadSample.check_p99:type_name -> google.protobuf.Duration
-	33, // 27: revokd.v1.LoadSample.revocation_p50:type_name -> google.protobuf.Duration
-	33, // 28: revokd.v1.LoadSample.revocation_p99:type_name -> google.protobuf.Duration
-	34, // 29: revokd.v1.AuditRequest.from:type_name -> google.protobuf.Timestamp
-	34, // 30: revokd.v1.AuditRequest.until:type_name -> google.protobuf.Timestamp
-	36, // 31: revokd.v1.AuditRequest.match:type_name -> revokd.v1.Match
-	37, // 32: revokd.v1.AuditRequest.who:type_name -> revokd.v1.Who
-	31, // 33: revokd.v1.AuditResponse.lines:type_name -> revokd.v1.AuditLine
-	34, // 34: revokd.v1.AuditResponse.back:type_name -> google.protobuf.Timestamp
-	25, // 35: revokd.v1.AuditResponse.silent:type_name -> revokd.v1.NodeStatus
-	34, // 36: revokd.v1.AuditLine.time:type_name -> google.protobuf.Timestamp
-	0,  // 37: revokd.v1.ReplicationService.Exchange:input_type -> revokd.v1.ExchangeMessage
-	1,  // 38: revokd.v1.ReplicationService.Lookup:input_type -> revokd.v1.LookupRequest
-	3,  // 39: revokd.v1.ClusterService.Members:input_type -> revokd.v1.MembersRequest
-	8,  // 40: revokd.v1.ClusterService.Join:input_type -> revokd.v1.JoinRequest
-	10, // 41: revokd.v1.ClusterService.Leave:input_type -> revokd.v1.LeaveRequest
-	12, // 42: revokd.v1.ClusterService.Forget:input_type -> revokd.v1.ForgetRequest
-	14, // 43: revokd.v1.ClusterService.ChangeVoters:input_type -> revokd.v1.ChangeVotersRequest
-	16, // 44: revokd.v1.ClusterService.GossipKeys:input_type -> revokd.v1.GossipKeysRequest
-	18, // 45: revokd.v1.ClusterService.FingerprintKeys:input_type -> revokd.v1.FingerprintKeysRequest
-	21, // 46: revokd.v1.ClusterService.Identity:input_type -> revokd.v1.IdentityRequest
-	23, // 47: revokd.v1.ClusterService.Nodes:input_type -> revokd.v1.NodesRequest
-	26, // 48: revokd.v1.ClusterService.Load:input_type -> revokd.v1.LoadRequest
-	29, // 49: revokd.v1.ClusterService.Audit:input_type -> revokd.v1.AuditRequest
-	0,  // 50: revokd.v1.ReplicationService.Exchange:output_type -> revokd.v1.ExchangeMessage
-	2,  // 51: revokd.v1.ReplicationService.Lookup:output_type -> revokd.v1.LookupResponse
-	4,  // 52: revokd.v1.ClusterService.Members:output_type -> revokd.v1.MembersResponse
-	9,  // 53: revokd.v1.ClusterService.Join:output_type -> revokd.v1.JoinResponse
-	11, // 54: revokd.v1.ClusterService.Leave:output_type -> revokd.v1.LeaveResponse
-	13, // 55: revokd.v1.ClusterService.Forget:output_type -> revokd.v1.ForgetResponse
-	15, // 56: revokd.v1.ClusterService.ChangeVoters:output_type -> revokd.v1.ChangeVotersResponse
-	17, // 57: revokd.v1.ClusterService.GossipKeys:output_type -> revokd.v1.GossipKeysResponse
-	19, // 58: revokd.v1.ClusterService.FingerprintKeys:output_type -> revokd.v1.FingerprintKeysResponse
-	22, // 59: revokd.v1.ClusterService.Identity:output_type -> revokd.v1.IdentityResponse
-	24, // 60: revokd.v1.ClusterService.Nodes:output_type -> revokd.v1.NodesResponse
-	27, // 61: revokd.v1.ClusterService.Load:output_type -> revokd.v1.LoadResponse
-	30, // 62: revokd.v1.ClusterService.Audit:output_type -> revokd.v1.AuditResponse
-	50, // [50:63] is the sub-list for method output_type
-	37, // [37:50] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	37, // 21: revokd.v1.NodeStatus.status:type_name -> revokd.v1.StatusResponse
+	26, // 22: revokd.v1.NodeStatus.followers:type_name -> revokd.v1.Followers
+	27, // 23: revokd.v1.Followers.list:type_name -> revokd.v1.Follower
+	35, // 24: revokd.v1.Follower.connected:type_name -> google.protobuf.Duration
+	35, // 25: revokd.v1.Follower.view_age:type_name -> google.protobuf.Duration
+	30, // 26: revokd.v1.LoadResponse.samples:type_name -> revokd.v1.LoadSample
+	36, // 27: revokd.v1.LoadSample.until:type_name -> google.protobuf.Timestamp
+	35, // 28: revokd.v1.LoadSample.period:type_name -> google.protobuf.Duration
+	35, // 29: revokd.v1.LoadSample.check_p50:type_name -> google.protobuf.Duration
+	35, // 30: revokd.v1.LoadSample.check_p99:type_name -> google.protobuf.Duration
+	35, // 31: revokd.v1.LoadSample.revocation_p50:type_name -> google.protobuf.Duration
+	35, // 32: revokd.v1.LoadSample.revocation_p99:type_name -> google.protobuf.Duration
+	36, // 33: revokd.v1.AuditRequest.from:type_name -> google.protobuf.Timestamp
+	36, // 34: revokd.v1.AuditRequest.until:type_name -> google.protobuf.Timestamp
+	38, // 35: revokd.v1.AuditRequest.match:type_name -> revokd.v1.Match
+	39, // 36: revokd.v1.AuditRequest.who:type_name -> revokd.v1.Who
+	33, // 37: revokd.v1.AuditResponse.lines:type_name -> revokd.v1.AuditLine
+	36, // 38: revokd.v1.AuditResponse.back:type_name -> google.protobuf.Timestamp
+	25, // 39: revokd.v1.AuditResponse.silent:type_name -> revokd.v1.NodeStatus
+	36, // 40: revokd.v1.AuditLine.time:type_name -> google.protobuf.Timestamp
+	0,  // 41: revokd.v1.ReplicationService.Exchange:input_type -> revokd.v1.ExchangeMessage
+	1,  // 42: revokd.v1.ReplicationService.Lookup:input_type -> revokd.v1.LookupRequest
+	3,  // 43: revokd.v1.ClusterService.Members:input_type -> revokd.v1.MembersRequest
+	8,  // 44: revokd.v1.ClusterService.Join:input_type -> revokd.v1.JoinRequest
+	10, // 45: revokd.v1.ClusterService.Leave:input_type -> revokd.v1.LeaveRequest
+	12, // 46: revokd.v1.ClusterService.Forget:input_type -> revokd.v1.ForgetRequest
+	14, // 47: revokd.v1.ClusterService.ChangeVoters:input_type -> revokd.v1.ChangeVotersRequest
+	16, // 48: revokd.v1.ClusterService.GossipKeys:input_type -> revokd.v1.GossipKeysRequest
+	18, // 49: revokd.v1.ClusterService.FingerprintKeys:input_type -> revokd.v1.FingerprintKeysRequest
+	21, // 50: revokd.v1.ClusterService.Identity:input_type -> revokd.v1.IdentityRequest
+	23, // 51: revokd.v1.ClusterService.Nodes:input_type -> revokd.v1.NodesRequest
+	28, // 52: revokd.v1.ClusterService.Load:input_type -> revokd.v1.LoadRequest
+	31, // 53: revokd.v1.ClusterService.Audit:input_type -> revokd.v1.AuditRequest
+	0,  // 54: revokd.v1.ReplicationService.Exchange:output_type -> revokd.v1.ExchangeMessage
+	2,  // 55: revokd.v1.ReplicationService.Lookup:output_type -> revokd.v1.LookupResponse
+	4,  // 56: revokd.v1.ClusterService.Members:output_type -> revokd.v1.MembersResponse
+	9,  // 57: revokd.v1.ClusterService.Join:output_type -> revokd.v1.JoinResponse
+	11, // 58: revokd.v1.ClusterService.Leave:output_type -> revokd.v1.LeaveResponse
+	13, // 59: revokd.v1.ClusterService.Forget:output_type -> revokd.v1.ForgetResponse
+	15, // 60: revokd.v1.ClusterService.ChangeVoters:output_type -> revokd.v1.ChangeVotersResponse
+	17, // 61: revokd.v1.ClusterService.GossipKeys:output_type -> revokd.v1.GossipKeysResponse
+	19, // 62: revokd.v1.ClusterService.FingerprintKeys:output_type -> revokd.v1.FingerprintKeysResponse
+	22, // 63: revokd.v1.ClusterService.Identity:output_type -> revokd.v1.IdentityResponse
+	24, // 64: revokd.v1.ClusterService.Nodes:output_type -> revokd.v1.NodesResponse
+	29, // 65: revokd.v1.ClusterService.Load:output_type -> revokd.v1.LoadResponse
+	32, // 66: revokd.v1.ClusterService.Audit:output_type -> revokd.v1.AuditResponse
+	54, // [54:67] is the sub-list for method output_type
+	41, // [41:54] is the sub-list for method input_type
+	41, // [41:41] is the sub-list for extension type_name
+	41, // [41:41] is the sub-list for extension extendee
+	0,  // [0:41] is the sub-list for field type_name
 }
 
 func init() { file_revokd_v1_cluster_proto_init() }
@@ -2511,6 +2688,7 @@ func file_revokd_v1_cluster_proto_init() {
 		return
 	}
 	file_revokd_v1_revokd_proto_init()
+	file_revokd_v1_cluster_proto_msgTypes[0].OneofWrappers = []any{}
 	file_revokd_v1_cluster_proto_msgTypes[6].OneofWrappers = []any{}
 	file_revokd_v1_cluster_proto_msgTypes[14].OneofWrappers = []any{
 		(*ChangeVotersRequest_Add)(nil),
@@ -2533,7 +2711,7 @@ func file_revokd_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_revokd_v1_cluster_proto_rawDesc), len(file_revokd_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   33,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -1,0 +1,36 @@
+package console
+
+import (
+	"fmt"
+	"net/http"
+	"regexp"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// The page has the followers of all nodes, those in trouble first. It says whose followers it lacks.
+func TestFollowers(t *testing.T) {
+	second := durationpb.New(time.Second)
+	own := []*revokdv1.Follower{{Name: "<old>", Address: "10.0.0.9", Connected: second}}
+	for i := range maxFollowerRows {
+		own = append(own, &revokdv1.Follower{Name: fmt.Sprint("app-", i), Version: "v1", ViewAge: second})
+	}
+	other := []*revokdv1.Follower{{Name: "shop", Version: "v2", ViewAge: durationpb.New(time.Minute), Connected: second}}
+	a := &api{nodes: &revokdv1.NodesResponse{Nodes: []*revokdv1.NodeStatus{
+		{Name: "n1", Status: &revokdv1.StatusResponse{}, Followers: &revokdv1.Followers{List: own}},
+		{Name: "n2", Status: &revokdv1.StatusResponse{}, Followers: &revokdv1.Followers{List: other}},
+		{Name: "n3", Error: "it cannot be reached"},
+		{Name: "n4", Status: &revokdv1.StatusResponse{Replication: &revokdv1.ReplicationStatus{Clients: 7}}},
+	}}}
+	status, text, _ := a.pages(t)(Path+"/followers", nil)
+	want := regexp.MustCompile(`(?s)n3 are missing: it cannot be reached.*n4 are missing: [^<]* counts them: 7.*` +
+		`shop</th><td>v2</td><td>60 s</td><td>n2</td><td>1 s<.*` +
+		`&lt;old&gt;</th><td>earlier</td><td>-</td><td>n1</td><td>1 s</td><td>10.0.0.9<.*app-0<.*There are 2 more`)
+	if status != http.StatusOK || !want.MatchString(text) {
+		t.Errorf("%d: %.3000s", status, text)
+	}
+}

@@ -1,0 +1,49 @@
+package peer
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/node"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+const (
+	headerVersion = "Revokd-Version" // of a client replica; earlier releases do not send it
+	maxVersion    = 64               // bytes that are kept of it
+	// maxViewAge keeps a stated age from overflowing.
+	maxViewAge = 100 * 365 * 24 * time.Hour
+)
+
+// follower describes the client replica that begins a session.
+func follower(name string, call *server.Request) node.SessionPeer {
+	version := call.Header.Get(headerVersion)
+	peer := node.SessionPeer{
+		Name: name, Client: true, Earlier: call.Header.Get(headerFinds) == "",
+		Version: version[:min(len(version), maxVersion)], Address: call.From,
+	}
+	if call.Caller != nil {
+		peer.Credential = call.Caller.Name
+	}
+	return peer
+}
+
+// statedAge is the age that a client replica has last stated for its view.
+type statedAge struct {
+	ms atomic.Int64 // the age + 1; 0: none
+}
+
+var _ node.AgedStream = (*session)(nil)
+
+func (a *statedAge) note(m *pb.ExchangeMessage) {
+	if m.ViewAgeMs != nil {
+		a.ms.Store(min(max(m.GetViewAgeMs(), -1), maxViewAge.Milliseconds()) + 1)
+	}
+}
+
+// ViewAge implements [node.AgedStream].
+func (a *statedAge) ViewAge() (time.Duration, bool) {
+	ms := a.ms.Load()
+	return time.Duration(ms-1) * time.Millisecond, ms > 0
+}

@@ -4,6 +4,7 @@
 
 const express = require('express');
 const jwt = require('jsonwebtoken');
+const { Revokd } = require('revokd');
 
 const ACCESS = 'super-secret', REFRESH = 'refresh-secret'; // as in the two files that revokd reads
 const users = new Map([[1, { name: 'ann', password: 'tulip' }], [2, { name: 'bob', password: 'daisy' }]]); // your table
@@ -25,26 +26,12 @@ const bearer = (req) => (req.headers.authorization ?? '').replace('Bearer ', '')
 
 // What revokd adds begins here.
 
-const REVOKD = process.env.REVOKD_ADDR ?? 'http://127.0.0.1:7950';
-
-/** @param {string} method @param {object} question @returns {Promise<any>} */
-async function revokd(method, question) {
-  const response = await fetch(`${REVOKD}/revokd.v1.RevocationService/${method}`, {
-    method: 'POST',
-    headers: { 'Content-Type': 'application/json' },
-    body: JSON.stringify(question),
-    signal: AbortSignal.timeout(5000),
-  });
-  if (!response.ok) refuse(response.status === 400 ? 400 : 503, await response.text()); // 400: that is no token
-  return response.json();
-}
+const revokd = new Revokd(); // asks the nodes of REVOKD_URL
 
 /** Whose token it is, if it still counts. @param {string} token @param {string} secret @returns {Promise<number>} */
 async function userOf(token, secret) {
   const { id } = /** @type {any} */ (jwt.verify(token, secret));
-  const { verdict, unknownCause } = await revokd('Check', { token });
-  if (verdict === 'VERDICT_REVOKED' || unknownCause === 'expired') refuse(401, 'logged out'); // tokens without exp end after 90 days
-  if (verdict !== 'VERDICT_ACTIVE') refuse(503, 'revokd cannot judge the token');
+  await revokd.allow(token); // its errors have the status 401 or 503
   return id;
 }
 
@@ -52,25 +39,24 @@ async function userOf(token, secret) {
 const session = (req) => [bearer(req), req.body.refresh || refuse(400, 'there is no refresh token')];
 
 app.post('/logout', answer(async (req) => { // also with an access token that has expired
-  for (const token of session(req)) await revokd('Revoke', { token });
+  for (const token of session(req)) await revokd.revoke(token);
 }));
 
 app.post('/logout-everywhere', answer(async (req) => {
-  await revokd('Revoke', { who: { user: await userOf(bearer(req), ACCESS) } });
+  await revokd.revokeUser(await userOf(bearer(req), ACCESS));
 }));
 
 app.post('/password', answer(async (req) => {
   const id = await userOf(bearer(req), ACCESS);
   const password = req.body.password || refuse(400, 'there is no password');
-  const others = { who: { user: id }, keeps: session(req).map((token) => ({ token })) };
-  await revokd('Revoke', others); // first: if this fails, nothing has changed
+  await revokd.revokeUser(id, { keep: session(req) }); // first: if this fails, nothing has changed
   users.set(id, { ...users.get(id), password });
-  await revokd('Revoke', others); // again: for logins with the old password meanwhile
+  await revokd.revokeUser(id, { keep: session(req) }); // again: for logins with the old password meanwhile
 }));
 
 app.delete('/me', answer(async (req) => {
   const id = await userOf(bearer(req), ACCESS);
-  await revokd('Block', { who: { user: id } });
+  await revokd.blockUser(id);
   users.delete(id);
 }));
 
@@ -94,7 +80,7 @@ app.post('/refresh', answer(async (req) => {
 app.get('/me', answer(async (req) => ({ user: await userOf(bearer(req), ACCESS) })));
 
 app.use(/** @type {express.ErrorRequestHandler} */ ((error, req, res, next) => {
-  res.status(error instanceof jwt.JsonWebTokenError ? 401 : error.status ?? 503).json({ error: error.message });
+  res.status(error instanceof jwt.JsonWebTokenError ? 401 : error.status ?? 500).json({ error: error.message });
 }));
 
 app.listen(Number(process.env.PORT ?? 3000), '127.0.0.1');

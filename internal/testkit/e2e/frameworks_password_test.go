@@ -18,7 +18,7 @@ import (
 
 // interference is what happens to the calls of Revoke during one change of a password.
 type interference struct {
-	refuse     int32  // the number of the call that fails
+	refuse     int32  // the number of the first call that fails; libraries repeat it
 	afterFirst func() // runs when the first call is carried out, before the program hears of that
 	calls      atomic.Int32
 }
@@ -38,7 +38,7 @@ func (a *application) passwordFailures(file string) {
 			return
 		}
 		call := i.calls.Add(1)
-		if call == i.refuse {
+		if i.refuse != 0 && call >= i.refuse {
 			http.Error(w, `{"code":"unavailable"}`, http.StatusServiceUnavailable)
 			return
 		}

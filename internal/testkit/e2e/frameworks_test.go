@@ -33,11 +33,14 @@ type framework struct {
 	flags   []string       // more flags of the agent
 	claims  map[string]any // what makes a token one of the user bob, besides iat and exp
 	opaque  bool           // its refresh tokens are no JWTs
+	library bool           // it remembers verdicts
 }
 
 // frameworks returns all of them, with their default claims and the secrets of their tutorials.
 // standIns is the directory of what stands for libraries without a package.
 func frameworks(standIns string) []framework {
+	source, _ := filepath.Abs("../../../libraries/python/src") // without it the programs do not start
+	python := []string{"PYTHONPATH=" + source}
 	return []framework{
 		{
 			name: "flask/app.py",
@@ -45,7 +48,8 @@ func frameworks(standIns string) []framework {
 				return []string{"/usr/bin/python3", "-m", "flask", "--app", file, "run", "--port", port}
 			},
 			secrets: []string{"super-secret"},
-			claims:  map[string]any{"sub": "2", "jti": "j", "type": "access", "fresh": false},
+			env:     python, library: true,
+			claims: map[string]any{"sub": "2", "jti": "j", "type": "access", "fresh": false},
 		},
 		{
 			name: "django/app.py",
@@ -53,12 +57,13 @@ func frameworks(standIns string) []framework {
 				return []string{"/usr/bin/python3", file, "runserver", "--noreload", port}
 			},
 			secrets: []string{"super-secret"},
-			claims:  map[string]any{"user_id": 2, "jti": "j", "token_type": "access"},
+			env:     python, library: true,
+			claims: map[string]any{"user_id": 2, "jti": "j", "token_type": "access"},
 		},
 		{
 			name:    "express/app.js",
 			command: func(file, _ string) []string { return []string{"/usr/bin/node", file} },
-			env:     []string{"NODE_PATH=" + standIns + ":/usr/share/nodejs"},
+			library: true,
 			secrets: []string{"super-secret", "refresh-secret"},
 			claims:  map[string]any{"id": 2},
 		},
@@ -101,6 +106,7 @@ type application struct {
 	revoked revokdv1connect.RevocationServiceClient
 	devices []*device
 	seen    map[string]bool // access tokens that were issued
+	made    int             // tokens of newToken
 }
 
 // TestFrameworks walks through the guide "Your app has a JWT login" with each of its programs.
@@ -115,6 +121,9 @@ func TestFrameworks(t *testing.T) {
 	}
 	onRedisCommands(t)
 	for _, f := range frameworks(standIns) {
+		if f.name == "express/app.js" {
+			f.env = []string{"NODE_PATH=" + nodePackages(t) + ":/usr/share/nodejs"}
+		}
 		t.Run(f.name, func(t *testing.T) {
 			t.Parallel()
 			a := &application{T: t, framework: f, seen: map[string]bool{}}
@@ -130,6 +139,16 @@ func TestFrameworks(t *testing.T) {
 			a.passwordFailures(filepath.Join(examples, f.name))
 		})
 	}
+}
+
+// nodePackages installs jsonwebtoken and the built library outside the checkout, and returns their directory.
+func nodePackages(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	if out, err := exec.CommandContext(t.Context(), "testdata/frameworks/express/install", dir).CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	return filepath.Join(dir, "node_modules")
 }
 
 // node is one that is started as the guide says, on a port that it has again after a restart.
@@ -167,7 +186,12 @@ func (a *application) startProgram(file, agentURL string) {
 	var output bytes.Buffer
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = a.TempDir(), &output, &output
-	cmd.Env = append([]string{"PATH=/usr/bin:/bin", "HOME=" + cmd.Dir, "PYTHONDONTWRITEBYTECODE=1", "PORT=" + port, "REVOKD_ADDR=" + agentURL}, a.env...)
+	cmd.Env = append([]string{"PATH=/usr/bin:/bin", "HOME=" + cmd.Dir, "PYTHONDONTWRITEBYTECODE=1", "PORT=" + port}, a.env...)
+	if a.library {
+		cmd.Env = append(cmd.Env, "REVOKD_URL="+agentURL)
+	} else {
+		cmd.Env = append(cmd.Env, "REVOKD_ADDR="+agentURL)
+	}
 	if err := cmd.Start(); err != nil {
 		a.Fatalf("%v; .ci/frameworks installs what the examples need", err)
 	}
@@ -238,11 +262,17 @@ func (a *application) journey(restart func()) {
 
 	a.agent.Kill()
 	for _, d := range a.devices {
-		if status, _ := a.ask(http.MethodGet, "/me", d.access, device{}); status != http.StatusServiceUnavailable {
+		status, _ := a.ask(http.MethodGet, "/me", d.access, device{})
+		remembered := a.library && (d.out && status == http.StatusUnauthorized || !d.out && status == http.StatusOK)
+		if status != http.StatusServiceUnavailable && !remembered {
 			a.Errorf("%s, while revokd is not there: %d", d.what, status)
 		}
 	}
+	if status := a.newToken(); status != http.StatusServiceUnavailable {
+		a.Errorf("a new token, while revokd is not there: %d", status)
+	}
 	restart()
+	a.recovers()
 	a.judge("restart of the agent")
 	a.old()
 
@@ -272,6 +302,26 @@ func (a *application) journey(restart func()) {
 		a.Errorf("login of a deleted user: %d", status)
 	}
 	a.verdicts()
+}
+
+// newToken returns the status for a token that the program has not seen.
+func (a *application) newToken() int {
+	a.Helper()
+	a.made++
+	token := a.tokenOfBob(time.Now(), time.Now().Add(time.Hour+time.Duration(a.made)*time.Second))
+	status, _ := a.ask(http.MethodGet, "/me", token, device{})
+	return status
+}
+
+// recovers waits until a library asks again: it pauses for half a second after a failure.
+func (a *application) recovers() {
+	a.Helper()
+	for deadline := time.Now().Add(patience); a.library && a.newToken() != http.StatusOK; {
+		if time.Now().After(deadline) {
+			a.Fatal("the program does not accept new tokens again")
+		}
+		time.Sleep(50 * time.Millisecond) // between polls
+	}
 }
 
 // tokens is what the programs answer.

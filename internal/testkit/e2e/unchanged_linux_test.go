@@ -85,6 +85,7 @@ func TestFrameworksOutliveNodes(t *testing.T) {
 	}
 	sidecar := strings.Fields(manual(t, "sidecar.md", "Start it")[0])
 	start("sidecar", false, []string{address, sidecar[0]}, sidecar[2:]...)
+	a.recovers()
 	a.judge("the move to a cluster")
 
 	requests := a.keepAsking(map[string]int{stays.access: http.StatusOK, left.access: http.StatusUnauthorized})

@@ -90,11 +90,26 @@ func (r *partReader) appendNarrowed(list []Revocation, rev *Revocation, set uint
 	}
 	switch {
 	case rev.Class == ClassBlock:
-		return open.appendNumber(list, pathStamps, id, max(wall, stamp+1, r.lifted(&of, id)))
+		stamp = max(wall, stamp+1, r.lifted(&of, id))
+		list = append(list, open.partAt(pathBlock.to(id).to(uint64(stamp)), stamp, false))
+		return open.appendNumber(list, pathStamps, id, stamp)
 	case stamp != noPart:
 		return append(list, open.lift(id, stamp+1, wall))
 	}
 	return list
+}
+
+// blocked reports whether the marker of a block has one that is neither lifted nor over.
+func (r *partReader) blocked(of *parents, slot uint8) bool {
+	for n := numbersOf(of[slot], pathStamps, 0); ; {
+		id, stamp, ok := n.next(r)
+		if !ok {
+			return r.tired()
+		}
+		if stamp >= r.lifted(of, id) && r.time(of[slot], pathBlock.to(id).to(uint64(stamp))) != noPart {
+			return true
+		}
+	}
 }
 
 // unclear is called for a probe with claims that cannot be compared. It notes a doubt, unless the other claims show
@@ -158,7 +173,7 @@ func (t *Table) Narrowed(c *Claims, now int64) bool {
 				return true
 			}
 		case ClassBlock:
-			if reader.time(of[s.slot], pathStamps.to(idDigits)) != noPart && !reader.allLifted(&of, s.slot) {
+			if reader.blocked(&of, s.slot) {
 				return true
 			}
 		default:

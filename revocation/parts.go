@@ -41,6 +41,8 @@ const (
 	pathLifted
 	// pathMarker says that the shape has a record with the same other claims: see markers.go.
 	pathMarker
+	// pathBlock leads to the number of a block in a marker, and then to its stamp. The part ends with the block.
+	pathBlock
 )
 
 // to returns the path that is one step longer.
@@ -276,6 +278,7 @@ func (t *Table) addParts(plan *Plan, r *Request, wall, now int64) error {
 	if err != nil {
 		return err
 	}
+	reader.warn(plan)
 	var list []Revocation
 	keeps := 0 // they come directly before their cutoff
 	for i := range plan.Revocations {

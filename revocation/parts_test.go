@@ -231,6 +231,51 @@ func TestWithdrawThresholds(t *testing.T) {
 	})
 }
 
+func TestWithdrawSparesAnUnseenThreshold(t *testing.T) {
+	a, b, user := &replica{Table: newTable(t, Policy{})}, &replica{Table: newTable(t, Policy{})}, match(t, "sub=u")
+	b.do(t, Request{Match: user, Below: &Below{"ver", 8}}, t0-2*second)
+	a.do(t, Request{Match: user, Below: &Below{"ver", 7000}}, t0-second)
+	if notes := a.do(t, Request{Match: user, Below: &Below{"ver", 7}}, t0).Notes; len(notes) != 1 ||
+		notes[0].Kind != NoteHigherThreshold {
+		t.Errorf("the notes of a lower threshold: %v", notes)
+	}
+	a.do(t, Request{Action: Withdraw, Match: user, Below: &Below{"ver", 7}}, t0)
+	a.learn(t, b, 0)
+	for ver, want := range map[int]Status{7: Revoked, 8: Active} {
+		if got := a.status(t, token(t, t0, map[string]any{"sub": "u", "ver": ver})); got != want {
+			t.Errorf("version %d: %s", ver, got)
+		}
+	}
+}
+
+func TestKeepBesideAnotherKey(t *testing.T) {
+	n := &replica{Table: newTable(t, Policy{})}
+	n.do(t, Request{Match: match(t, "iss=i,header.kid=k1")}, t0-second)
+	n.do(t, Request{Match: match(t, "iss=i,header.kid=k2"), Keep: []Match{match(t, "sid=s")}}, t0)
+	wantUnknown(t, "without a key id", n.Check(token(t, t0-minute, map[string]any{"iss": "i", "sid": "s"}), t0), CauseText)
+}
+
+func TestIDsAsOthersWriteThem(t *testing.T) {
+	const uuid = "0a1b2c3d-0000-4000-8000-00000000000a"
+	for _, c := range []struct {
+		revoked, token string
+		want           Status
+	}{
+		{"jti=" + strings.ToUpper(uuid), `"jti":"` + uuid + `"`, Revoked},
+		{"sid=" + strings.ToUpper(uuid), `"sid":"` + uuid + `"`, Revoked},
+		{"sub=7", `"nameid":["7","7"]`, Revoked},
+		{"tenant_id=a", `"tid":["b","a"]`, Revoked},
+		{"sub=ann", `"nameid":["7"],"email":"ann"`, Revoked},
+		{"sub=ann", `"email":"ann","nameid":["7"]`, Revoked},
+		{"sub=7", `"nameid":["7"],"sub":"ann"`, Active},
+		{"sub=7", `"sub":["ann"],"nameid":"7"`, Active},
+	} {
+		n := &replica{Table: newTable(t, Policy{})}
+		n.do(t, Request{Match: match(t, c.revoked)}, t0)
+		wantStatus(t, c.token, n.Check(claims(t, payloadOf(c.token)), t0), c.want)
+	}
+}
+
 func TestWithdrawKey(t *testing.T) {
 	a, b := &replica{Table: newTable(t, Policy{})}, &replica{Table: newTable(t, Policy{})}
 	key := func(kid string) Match { return match(t, "iss=i,header.kid="+kid) }
@@ -387,6 +432,12 @@ func TestNarrowed(t *testing.T) {
 	by("zeta", Block, ",sub=7")
 	want(`"iss":"i","sub":"7"`, 0, true)
 
+	grant := match(t, "iss=i,tenant_id=zeta")
+	n.do(t, Request{Action: Block, Match: match(t, "iss=i,tenant_id=zeta,sub=7"), Within: grant, ExpiresAt: t0 + hour}, t0)
+	if c := claims(t, `{"iss":"i","sub":7}`); !n.Narrowed(c, t0) || n.Narrowed(c, t0+2*hour) {
+		t.Error("a block that was shortened")
+	}
+
 	n = &replica{Table: newTable(t, oneFlag)} // questions have no issuer here
 	n.do(t, Request{Match: match(t, "iss=i,jti=1")}, t0)
 	want(`"jti":"1"`, 0, true)
@@ -419,7 +470,7 @@ func TestFormatOfParts(t *testing.T) {
 	for _, r := range records {
 		sum = mix(sum^r.Fingerprint.Hi) + r.Fingerprint.Lo + uint64(r.Shape) + uint64(r.Value)
 	}
-	if got := fmt.Sprintf("%d %016x", len(records), sum); got != "43 06dce33d76a49450" {
+	if got := fmt.Sprintf("%d %016x", len(records), sum); got != "45 fca1e0b1c0716763" {
 		t.Errorf("records and their sum: %s", got)
 	}
 }

@@ -74,15 +74,20 @@ func (c *Claims) place(i int, v Value) {
 // standIn uses a claim for a role, if it can stand in for one.
 func (c *Claims) standIn(name string, v Value) {
 	place, rank := standIn(name)
-	if rank == 0 || !v.names() {
+	list := v.kind == KindArray // .NET makes a list of a claim that is added twice
+	if rank == 0 || !v.names() && !list {
 		return
 	}
 	// An actor that lacks a role gets it from another claim or from its token, and stored revocations rely on that.
-	if late(place, rank) && c.token() != nil {
+	if (late(place, rank) || list) && c.token() != nil {
 		return
 	}
 	held := &c.known[place]
-	if held.kind == KindMissing || held.empty() || c.ranks[place] >= rank {
+	better := c.ranks[place] >= rank
+	if c.ranks[place] != 0 && list != (held.kind == KindArray) { // a single value counts before any list
+		better = !list
+	}
+	if held.kind == KindMissing || held.empty() || better {
 		*held, c.ranks[place] = v, rank
 	}
 }

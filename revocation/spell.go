@@ -23,6 +23,9 @@ func (t *Table) SpellFor(seen *Seen, r Request, wall, guarded int64) (Plan, erro
 	if r.Match, notes, err = p.correct(r.Match); err != nil {
 		return Plan{}, err
 	}
+	if _, granted := r.Within.Get("iss"); granted && p.Together {
+		notes = nil // the writer cannot leave the issuer out
+	}
 	if len(r.Keep) > 2*MaxKeeps { // a token can need two keeps
 		return Plan{}, errKeeps()
 	}
@@ -37,7 +40,10 @@ func (t *Table) SpellFor(seen *Seen, r Request, wall, guarded int64) (Plan, erro
 	kept := make([]bool, len(r.Keep))
 	add := func(m Match, cutoff bool) error {
 		one := r
-		one.Match, one.Keep = m, p.keepsOf(m, r.Keep, kept)
+		one.Match, one.Keep = m, nil
+		if _, shared := m.Get(tokenNoKID); !shared { // the record stands for other keys too
+			one.Keep = p.keepsOf(m, r.Keep, kept)
+		}
 		one.Cutoff = r.Cutoff || cutoff || len(r.Keep) > 0 && r.Below == nil && r.Action == Revoke
 		plan, err := p.planAll(one, now)
 		if err != nil {
@@ -183,6 +189,12 @@ func (p *Policy) namesSomebody(name string) bool {
 // as one or two characters.
 func spellValue(name string, v Value, somebody bool) []Value {
 	switch i := knownIndex(name); {
+	case (i == placeID || i == placeSession) && isUUID(v.s):
+		// Some databases print UUIDs in capitals. Small letters get no second record, because these ids are many.
+		if strings.ContainsAny(v.s, "ABCDEF") {
+			return []Value{String(strings.ToLower(v.s))}
+		}
+		return nil
 	case i == placeIssuer || i == placeID || i >= placeKey:
 		return nil
 	case v.kind == KindInt:

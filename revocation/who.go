@@ -241,7 +241,9 @@ const (
 	NoteKeepIgnored = "keep_ignored"
 	// NoteWithdrawn says which tokens pass again after a withdrawal.
 	NoteWithdrawn = "withdrawn"
-	// NoteKeyIDNeeded: after the withdrawal, checks that do not know the key id of a token may still be Unknown.
+	// NoteHigherThreshold: a higher threshold of the same match stays in force.
+	NoteHigherThreshold = "higher_threshold"
+	// NoteKeyIDNeeded: a key is revoked, so checks must know the key id of their token.
 	NoteKeyIDNeeded = "key_id_needed"
 )
 

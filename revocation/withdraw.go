@@ -11,7 +11,8 @@ import (
 
 // Two rules also refuse tokens that are issued later: a deny of a signing key, and a threshold. They can be withdrawn.
 // Their records stay, because no join weakens a record. Each revocation puts its threshold, or 0 for a key, into the
-// set pathStamps. A withdrawal lifts the stamps that it has seen, so a revocation that it has not seen still counts.
+// set pathStamps. A withdrawal lifts the stamps that it has seen, so another threshold, or a later revocation, still
+// counts. It always lifts the number 0, which tells a check to go by the stamps and not by the record.
 
 // NoThreshold is the value of [Below] in a withdrawal after which no threshold remains.
 const NoThreshold = math.MinInt64
@@ -105,15 +106,15 @@ func (r *Revocation) lift(number uint64, stamp, wall int64) Revocation {
 // inForce applies the withdrawals to a record under the key in a slot. It returns false if nothing is left of the
 // record. Otherwise a threshold becomes the largest one that counts.
 func (r *partReader) inForce(rec *Record, of *parents, slot uint8) bool {
-	lifted := r.lifted(of, 0)
-	if lifted == noPart {
+	if r.lifted(of, 0) == noPart {
 		return true
 	}
-	for n := numbersOf(of[slot], pathStamps, lifted); ; {
-		number, _, ok := n.next(r)
+	for n := numbersOf(of[slot], pathStamps, 0); ; {
+		number, time, ok := n.next(r)
 		switch {
 		case !ok:
 			return false
+		case time < r.lifted(of, number):
 		case r.vague: // the reader goes on, to ask all its questions at once
 		case rec.Class == ClassBelow:
 			rec.Value = min(rec.Value, int64(number))
@@ -162,13 +163,16 @@ func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 			continue
 		}
 		remains := rule.Value
-		held, stamped := reader.held(&rule)
+		held, stamped := reader.held(&rule, remains)
 		if len(held) > 0 && rule.Class == ClassBelow && remains != NoThreshold {
 			rule.Value = min(remains, held[0]) // another spelling may have a lower threshold
 			parts = rule.appendNumber(parts, pathStamps, rule.number(), stamp)
 		}
 		if len(held) > 0 {
 			rule.Value, thresholds = held[0], append(append(thresholds, held...), stamped...)
+			for _, threshold := range stamped {
+				parts = append(parts, rule.partAt(pathLifted.to(uint64(threshold)), stamp, false))
+			}
 			parts = reader.appendMarkers(parts, &rule, Match{}, wall)
 			rules = append(rules, rule)
 		}
@@ -177,7 +181,10 @@ func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 	if r.Below != nil {
 		thresholds = slices.DeleteFunc(thresholds, func(n int64) bool { return n <= r.Below.Value })
 	}
-	if len(thresholds) == 0 {
+	switch {
+	case reader.tired():
+		return &FieldError{Field: "below", Kind: "too_large", Limit: "some dozen thresholds: state a larger one first"}
+	case len(thresholds) == 0:
 		return ErrNoRule
 	}
 	plan.Revocations, plan.Effect = append(parts, rules...), withdrawalEffect(r, thresholds)
@@ -189,9 +196,9 @@ func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 	return nil
 }
 
-// held returns the values of the records in force for a rule, the largest first, and the thresholds that they have
-// replaced. The rule gets the end and the reason of these records.
-func (r *partReader) held(rule *Revocation) (values, replaced []int64) {
+// held returns the values of the records in force for a rule, the largest first, and the stamped thresholds above a
+// given one. The rule gets the end and the reason of these records.
+func (r *partReader) held(rule *Revocation, above int64) (values, stamped []int64) {
 	t, now, of := r.check.table, int64(r.check.now)*1000, r.check.view.parents(rule)
 	twin, _ := t.Twin(*rule, now)
 	rule.ExpiresAt = 0
@@ -203,17 +210,34 @@ func (r *partReader) held(rule *Revocation) (values, replaced []int64) {
 		}
 		values, rule.ExpiresAt = append(values, rec.Value), max(rule.ExpiresAt, rec.ExpiresAt)
 		rule.Reason = rec.Reason
-		for n := numbersOf(of[slot], pathStamps, r.lifted(&of, 0)); rec.Class == ClassBelow && len(replaced) < maxShown; {
-			number, _, ok := n.next(r)
-			if !ok {
+		for n := numbersOf(of[slot], pathStamps, 0); rec.Class == ClassBelow; {
+			number, time, ok := n.next(r)
+			if !ok || int64(number) <= above {
 				break
 			}
-			replaced = append(replaced, int64(number))
+			if time >= r.lifted(&of, number) {
+				stamped = append(stamped, int64(number))
+			}
 		}
 	}
 	slices.Sort(values)
 	slices.Reverse(values)
-	return values, replaced
+	return values, stamped
+}
+
+// warn adds the notes for a rule that can be withdrawn.
+func (r *partReader) warn(plan *Plan) {
+	rule := plan.Main()
+	if !rule.withdrawable() {
+		return
+	}
+	if rule.Class == ClassDeny {
+		plan.Notes = append(plan.Notes, Note{NoteKeyIDNeeded, "checks by claims must now send key_id: without it older " +
+			"tokens of all keys are unknown, and new tokens of this key pass. revokd withdraw takes a mistake back"})
+	} else if held, _ := r.held(&rule, math.MaxInt64); len(held) > 0 && held[0] > rule.Value {
+		plan.Notes = append(plan.Notes, Note{NoteHigherThreshold, fmt.Sprintf(
+			"the threshold %d stays in force. If it is a mistake, revokd withdraw takes it back", held[0])})
+	}
 }
 
 // otherKeys reports whether a shadow stays in force after these parts of a withdrawal.

@@ -60,7 +60,7 @@ function check(): void
 {
     $claims = json_decode(base64_decode(strtr(explode('.', (string) JWTAuth::getToken())[1], '-_', '+/')), true);
     unset($claims['exp']); // an expired token can be renewed
-    ['verdict' => $verdict, 'unknownCause' => $cause] = revokd('Check', ['claims' => $claims]) + ['unknownCause' => ''];
+    ['verdict' => $verdict, 'unknownCause' => $cause] = revokd('Check', ['claims' => $claims, 'keyId' => '']) + ['unknownCause' => ''];
     if ($verdict !== 'VERDICT_ACTIVE') {
         answer($verdict === 'VERDICT_REVOKED' || $cause === 'expired' ? 401 : 503, ['error' => $verdict]);
     }

@@ -1,6 +1,7 @@
 package connectapi
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
@@ -55,9 +56,7 @@ func rule(r revocation.Rule) *pb.Rule {
 // Explanation converts an explanation.
 func Explanation(c *service.Checker, e *service.Explanation) *pb.ExplainResponse {
 	m := &pb.ExplainResponse{Verdict: Verdict(c, &e.Answer)}
-	if e.Status == service.Revoked {
-		m.Verdict.Hint = e.WayOut()
-	}
+	m.Verdict.Hint = cmp.Or(e.WayOut(), m.Verdict.Hint)
 	for _, s := range e.Steps {
 		step := &pb.ExplainResponse_Step{
 			Kind: ruleKinds[s.Class], Result: s.Result, ComparedClaim: s.ComparedClaim, Actor: int32(s.Actor),

@@ -201,7 +201,7 @@ var table = []row{
 	is(ErrAnyIssuer, PermissionDenied, "not_allowed", "match.iss",
 		"this node knows several issuers: say whose tokens are meant").limit("an issuer"),
 	is(revocation.ErrNoRule, FailedPrecondition, "no_rule", "match", "nothing was withdrawn: no such rule is in force").
-		limit("the match that the rule was made with, and for a threshold a lower one"),
+		limit("the match that the rule was made with, and the threshold that is to remain, not the wrong one"),
 	is(node.ErrEarlierNode, FailedPrecondition, "earlier_node", "",
 		"nothing was withdrawn: not every node is known to run a release with withdrawals"),
 	is(ErrTooLarge, InvalidArgument, "too_large", "body", "the request's message is too large"),

@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -111,6 +112,12 @@ func (c *Checker) Check(ctx context.Context, q Question) (a Answer) {
 			ctx = ended
 		}
 		a.Verdict = c.replica.CheckAfter(ctx, a.claims, q.Freshness, q.After)
+		// At a gateway the header comes from the holder of the token, and some proxies let Unknown pass.
+		if q.Text.Value != "" && a.Verdict.Cause == revocation.CauseAfter {
+			if v := c.replica.CheckAfter(ctx, a.claims, q.Freshness, nil); v.Status == revocation.Revoked {
+				a.Verdict = v
+			}
+		}
 		c.sample(&q, &a)
 	}
 	switch a.settle(); a.Status {
@@ -237,6 +244,10 @@ type Explanation struct {
 // no such rule.
 func (e *Explanation) WayOut() string {
 	for _, s := range e.Steps {
+		if s.Result == "may_revoke" && slices.Contains(s.Shape.Names, "token.nokid") {
+			return "a signing key is revoked, and this check does not know the key id of its token: send it. If the " +
+				"revocation is a mistake, an administrator takes it back: revokd withdraw with the same --kid"
+		}
 		if s.Result != "revokes" || !s.Found.Withdrawable() {
 			continue
 		}

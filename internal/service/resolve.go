@@ -210,7 +210,7 @@ func (w *Writer) keep(ctx context.Context, k Keep, r *revocation.Request) error 
 		return ctx.Err()
 	case err != nil:
 		why = refusal.Of(err).Message
-	case !w.revoked(claims):
+	case !w.revoked(k, claims):
 		r.Keep = append(r.Keep, kept...)
 		return nil
 	}
@@ -220,10 +220,11 @@ func (w *Writer) keep(ctx context.Context, k Keep, r *revocation.Request) error 
 	return nil
 }
 
-// revoked avoids Check, from which the node would learn that tokens look like these claims. They may be made up.
-func (w *Writer) revoked(claims *revocation.Claims) bool {
+// revoked avoids Check, from which the node would learn that tokens look like these claims. Those of an id are made
+// up, and lack what a threshold compares.
+func (w *Writer) revoked(k Keep, claims *revocation.Claims) bool {
 	v, _ := w.node.Explain(claims)
-	return v.Status == revocation.Revoked
+	return v.Status == revocation.Revoked && (k.Kind == KeepToken || v.Rule.Class == revocation.ClassDeny)
 }
 
 // kept returns the matches that spare what a keep names, and the claims of such a token.

@@ -11,7 +11,7 @@ import (
 	"github.com/revokd/revokd/internal/front/oauth"
 )
 
-// A node that holds a block, and lacks the unblock that the caller knows of, does not say Revoked at any front.
+// A node that holds a block, and lacks the unblock that the caller knows of, says Revoked only at the gateway.
 func TestRevokdAfterUnblock(t *testing.T) {
 	front := func(s *setup) { s.front = &gateway.Settings{} }
 	writer, behind := start(t, front), start(t, front) // like two nodes that have lost each other
@@ -44,7 +44,7 @@ func TestRevokdAfterUnblock(t *testing.T) {
 	t.Run("gateway and introspection", func(t *testing.T) {
 		t.Parallel()
 		res, _ := behind.send(http.MethodGet, "/gateway/check", "", "", "Authorization", "Bearer "+token, "Revokd-After", after)
-		if res.StatusCode != http.StatusServiceUnavailable {
+		if res.StatusCode != http.StatusUnauthorized { // a proxy may let 503 pass
 			t.Errorf("the gateway: %s", res.Status)
 		}
 		const form = "application/x-www-form-urlencoded"

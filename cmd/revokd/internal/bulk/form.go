@@ -173,9 +173,9 @@ func isSeparator(line string) bool {
 	return len(line) == len("sep=;") && strings.EqualFold(line[:4], "sep=")
 }
 
-// remark matches a comment, and what redis-cli, psql and mysql say about their answer.
+// remark matches a comment, and what redis-cli, psql, mysql and sqlcmd say about their answer.
 var remark = regexp.MustCompile(`^(?:(?:#+|//|--)(?:$|\s+[^-\s])|\((?:\d+ rows?|empty (?:array|set|list or set))\)$|` +
-	`(?:\d+ rows? in|Empty) set \(.* sec\)$)`)
+	`(?:\d+ rows? in|Empty) set \(.* sec\)$|\(\d+ rows? affected\)$|Time: \d[\d.,]* ms)`)
 
 // isRemark reports whether a line is blank or a remark. #ann is none, because an id may begin so.
 func isRemark(line string) bool {

@@ -11,6 +11,8 @@
 //   - [Overdue]: still enforced long after its time, with [Config].Overdue;
 //   - [False]: a token that nobody has revoked, or not yet, is called revoked.
 //
+// [Calls] adds the view of applications: an [Outage] is a call that fails while a majority is healthy.
+//
 // An attempt whose end is not known ([Unsure]: a time-out, a connection that ended, too few acknowledgements) may have happened or not, at any time from
 // its beginning on, so only Flap, Early, Resurrected and False apply to it.
 //

@@ -16,6 +16,7 @@ type Report struct {
 	Rounds  int
 	Seconds int `json:",omitempty"`
 	Counts  Counts
+	Calls   CallCounts `json:",omitzero"`
 }
 
 // Simulation is the Test of a report about simulated clusters.

@@ -32,6 +32,8 @@ type Transport struct {
 	*http.Transport
 	secure bool // net/http also makes a TLS configuration where there is no TLS
 
+	endDials context.CancelFunc // net/http lets a dial outlive its request
+
 	mu     sync.Mutex
 	open   map[*conn]struct{}
 	closed bool
@@ -43,11 +45,15 @@ func New(cfg *tls.Config, dial func(ctx context.Context, network, addr string) (
 	if dial == nil {
 		dial = (&net.Dialer{Timeout: dialTimeout}).DialContext
 	}
-	t := &Transport{secure: cfg != nil, open: map[*conn]struct{}{}}
+	dials, endDials := context.WithCancel(context.Background())
+	t := &Transport{secure: cfg != nil, open: map[*conn]struct{}{}, endDials: endDials}
 	// The configuration is copied, because the transport adds its protocols and callers may share it.
 	t.Transport = &http.Transport{
 		Protocols: new(http.Protocols), TLSClientConfig: cfg.Clone(), TLSHandshakeTimeout: 5 * time.Second, IdleConnTimeout: idleTimeout,
 		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
+			ctx, cancel := context.WithCancel(ctx)
+			defer cancel()
+			defer context.AfterFunc(dials, cancel)()
 			c, err := dial(ctx, network, addr)
 			if err != nil {
 				return nil, err
@@ -111,8 +117,9 @@ func (t *Transport) Refused(ctx context.Context, addr string, failure error) err
 	return nil
 }
 
-// Close ends all connections, including those in use, and prevents new ones.
+// Close ends all connections, including those in use or being dialed, and prevents new ones.
 func (t *Transport) Close() error {
+	t.endDials()
 	t.CloseIdleConnections() // ends them in an orderly way if possible
 	t.mu.Lock()
 	t.closed = true

@@ -360,7 +360,7 @@ func (f *fixture) readJSON(method string, res *http.Response, b []byte) reply {
 			f.Fatal(err)
 		}
 	}
-	if r.detail.GetKind() == "confirm" && len(e.Details) > 1 {
+	if kind := r.detail.GetKind(); (kind == "confirm" || kind == "withdrawal") && len(e.Details) > 1 {
 		var c revokdv1.Confirmation
 		if err := protojson.Unmarshal(e.Details[1].Debug, &c); err != nil {
 			f.Fatal(err)

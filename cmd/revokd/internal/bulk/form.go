@@ -184,6 +184,7 @@ func isRemark(line string) bool {
 		return true
 	}
 	// The expression is too slow for every line.
-	possible := strings.IndexByte("#/-(", line[0]) >= 0 || strings.HasSuffix(line, "sec)")
+	possible := strings.IndexByte("#/-(", line[0]) >= 0 || strings.HasSuffix(line, "sec)") ||
+		strings.HasPrefix(line, "Time: ")
 	return possible && !strings.Contains(line, "\r") && remark.MatchString(line)
 }

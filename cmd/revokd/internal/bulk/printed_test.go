@@ -133,7 +133,7 @@ func TestExactOrRefused(t *testing.T) {
 		{"numbers in Redis", "1) \"7\"\n2) \"8\"\n", user, want{"{user:7}", "{user:8}"}},
 		{"HGETALL", `1# "a1" => "1"`, jti, want{wantFlat}},
 		{"one row without a header", "+-----+\n| ann |\n+-----+\n1 row in set (0.00 sec)\n", user, want{ann}},
-		{"timing", "ann\nTime: 0.4 ms\n(1 rows affected)\n", user, want{ann, note, note}},
+		{"timing", "ann\nTime: 0.4 ms\n(1 rows affected)\n", user, want{ann}},
 		{"no row", " jti \n-----\n(0 rows)\n", jti, nil},
 		{"bars in a table", " sub     | tid\n---------+----\n auth0|7 | t\n a | b | t\n", Plain{}, want{
 			"{user:auth0|7,tenant:t}", "as many values",

@@ -55,10 +55,13 @@ func New(cfg *tls.Config, dial func(ctx context.Context, network, addr string) (
 			defer cancel()
 			defer context.AfterFunc(dials, cancel)()
 			c, err := dial(ctx, network, addr)
-			if err != nil {
-				return nil, err
+			switch {
+			case err == nil:
+				return t.add(c)
+			case dials.Err() != nil:
+				return nil, net.ErrClosed
 			}
-			return t.add(c)
+			return nil, err
 		},
 		HTTP2: &http.HTTP2Config{SendPingTimeout: 5 * time.Second, PingTimeout: 3 * time.Second, MaxReadFrameSize: frameBytes},
 	}

@@ -8,7 +8,7 @@ import (
 // Every change ends the calls of all followers, and each of them calls again. The pauses keep these calls to one for
 // each turn, however many followers there are. A pause delays revocations, so a few followers get none.
 const (
-	turn          = 250 * time.Microsecond
+	turn          = 400 * time.Microsecond
 	freeTurns     = 128
 	longestPause  = 500 * time.Millisecond // with two waits of a second, a library still hears within its 2.5 s
 	stoppingPause = 100 * time.Millisecond

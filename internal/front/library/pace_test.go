@@ -15,7 +15,7 @@ func TestPace(t *testing.T) {
 	}{
 		{16, 10 * time.Millisecond, 0},
 		{128, time.Second, 0},
-		{1000, 10 * time.Millisecond, 250 * time.Millisecond},
+		{1000, 10 * time.Millisecond, 400 * time.Millisecond},
 		{4000, 10 * time.Millisecond, longestPause},
 	} {
 		var p pace

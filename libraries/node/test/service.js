@@ -1,8 +1,11 @@
 // The service of the conformance suite: see libraries/conformance/README.md. The argument "edge" chooses that variant.
+import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
+import { request } from 'node:https';
 import { createRequire } from 'node:module';
 import { basename, dirname, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
+import { Readable } from 'node:stream';
 import { compileFunction } from 'node:vm';
 
 const require = createRequire(import.meta.url);
@@ -51,6 +54,18 @@ function load(off) {
   return copy(require.resolve(name));
 }
 
+/** Returns a fetch that trusts the authorities of a URL, if it has any. The global one cannot be given them. */
+function fetchFor(url) {
+  const list = url.split('?ca=')[1]?.split(',');
+  if (!list) return undefined;
+  const ca = list.map((text) => new X509Certificate(Buffer.from(text, 'base64url')).toString());
+  return (to, { method, headers, body, signal }) =>
+    new Promise((resolve, reject) => {
+      const answer = (r) => resolve(new Response(Readable.toWeb(r), { status: r.statusCode, headers: r.headers }));
+      request(to, { method, headers, signal, ca }, answer).on('error', reject).end(body);
+    });
+}
+
 const real = { mono: performance.now.bind(performance), wall: Date.now };
 let frozen;
 performance.now = () => frozen?.mono ?? real.mono();
@@ -70,7 +85,7 @@ const commands = {
       settleMs: c.settle_ms,
       memory: c.memory,
       log() {},
-      ...(!edge && { follower: c.follower }),
+      ...(edge ? { fetch: fetchFor(c.url) } : { follower: c.follower }),
     });
     return { can: edge ? [] : ['follower'] };
   },

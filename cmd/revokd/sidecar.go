@@ -20,8 +20,9 @@ the rights of its own credential, which needs the roles subscriber and writer. G
 issuers as the nodes. SIGHUP makes it read them again.
 
 Settings work as for "revokd agent": use flags, the environment, or the file that --config names.`,
-		Example: `  REVOKD_URL_FILE=cluster/app/revokd.url revokd sidecar --jwt-secret-file secret.txt`,
-		Args:    noArguments,
+		Example: `  export REVOKD_URL_FILE=cluster/app/revokd.url
+  revokd sidecar --jwt-secret-file secret.txt`,
+		Args: noArguments,
 	}
 	more := func(flags *pflag.FlagSet) {
 		_ = flags.MarkHidden("insecure") // it is there to be refused with advice

@@ -446,7 +446,7 @@ func embed(t *testing.T, out *pages, s *secured, token func(jti string) string) 
 		receipt, err = c.RevokeSession(t.Context(), token(jti+"-3")+"canary", remark)
 		out.answered(where, receipt, err, true)
 		receipt, err = c.LogoutOthers(t.Context(), issuer, "canary-sub", "canary", remark)
-		out.answered(where, receipt, err, true)
+		out.answered(where, receipt, err, false) // with a note about the keep
 		receipt, err = c.RevokeSubject(t.Context(), issuer, strings.Repeat("canary", 200), remark)
 		out.answered(where, receipt, err, true)
 		receipt, err = c.Block(t.Context(), replica.Match{"iss": issuer, "sub": "canary-blocked"}, remark)

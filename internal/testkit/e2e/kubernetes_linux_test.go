@@ -147,7 +147,8 @@ func TestKubernetesBase(t *testing.T) {
 	k.read(k.file("restore/job.yaml"))
 	k.run("restore", k.objects["Job/revokd-restore"].Spec.Template)
 	k.start(set, 0, 5)
-	if out := k.sh("revokd status"); !regexp.MustCompile(`(?m)^records +1 of`).MatchString(out) {
+	// The logout of one user, with its two parts.
+	if out := k.sh("revokd status"); !regexp.MustCompile(`(?m)^records +3 of`).MatchString(out) {
 		t.Errorf("what was revoked before the backup is not there: %s", out)
 	}
 }

@@ -277,7 +277,7 @@ func (c *Client) rescue(reports []report, mono time.Duration) {
 	case outranked && c.recovered(c.nodes.count):
 		clear(s.earlier)
 		c.news.recovered = true
-		_ = c.step(replication.SetVoters{Voters: peer.Voters})
+		_ = c.step(replication.SetVoters{Voters: c.core.VotersOf(peer.ID)})
 	default:
 		s.hopeless = len(reports) == c.nodes.count
 	}
@@ -286,7 +286,7 @@ func (c *Client) rescue(reports []report, mono time.Duration) {
 // outranked returns the node of the session if this replica has passed over its list of voters; mu is held.
 func (c *Client) outranked() (replication.PeerStats, bool) {
 	for _, p := range c.core.Peers() {
-		if len(p.Voters.Names) > 0 && p.Voters.Hash != c.core.Voters().Hash {
+		if v := c.core.VotersOf(p.ID); len(v.Names) > 0 && v.Hash != c.core.Voters().Hash {
 			return p, true
 		}
 	}

@@ -45,7 +45,6 @@ type PeerStats struct {
 	Counted bool
 	View    time.Duration
 	Votes   bool
-	Voters  Voters // that the peer follows; only a client knows them
 	// Guarded is the guarded time of the peer in Unix milliseconds, as it answered at GuardedAt. 0: it has not answered.
 	Guarded   int64
 	GuardedAt time.Duration
@@ -68,7 +67,7 @@ func (r *Replica) Peers() []PeerStats {
 	for _, p := range r.order {
 		s := PeerStats{
 			ID: p.id, Name: p.name, Client: p.client, RTT: p.rtt, Offset: time.Duration(p.offset) * time.Millisecond, Timed: p.timed,
-			View: p.viewed, Votes: p.votes, Voters: p.voters, Guarded: p.guarded, GuardedAt: p.guardedAt, Audit: r.lastEqual(p), Lag: p.lag,
+			View: p.viewed, Votes: p.votes, Guarded: p.guarded, GuardedAt: p.guardedAt, Audit: r.lastEqual(p), Lag: p.lag,
 			Incarnation: p.incarnation, Records: p.records, Counted: p.counted,
 		}
 		for i, o := range r.reg.list {
@@ -106,6 +105,16 @@ func (r *Replica) DurableVector() []uint64 {
 		}
 	}
 	return list
+}
+
+// VotersOf returns the configuration that a peer follows. Only a client knows it.
+func (r *Replica) VotersOf(id PeerID) Voters {
+	for _, p := range r.order {
+		if p.id == id {
+			return p.voters
+		}
+	}
+	return Voters{}
 }
 
 // Voters returns the configuration that this replica follows.

@@ -373,7 +373,14 @@ func (w *network) connected() error {
 }
 
 // counts returns nil when every node has that many records.
-func (w *network) counts(want int) error {
+func (w *network) counts(keys map[string]bool) error {
+	want, marker := len(keys), 0
+	for key := range keys {
+		if strings.HasPrefix(key, "sub:") { // a cutoff has a part, and all cutoffs share a marker
+			want, marker = want+1, 1
+		}
+	}
+	want += marker
 	for _, m := range w.nodes {
 		st, err := m.api.Status(w.t.Context(), connect.NewRequest(&revokdv1.StatusRequest{}))
 		if err != nil {
@@ -547,7 +554,7 @@ func TestPartitions(t *testing.T) {
 				}
 			}
 			quiet := time.Now()
-			w.until("all nodes have as many records as were written", func() error { return w.counts(len(keys)) })
+			w.until("all nodes have as many records as were written", func() error { return w.counts(keys) })
 			level := time.Since(quiet)
 			if err := w.revokes(keys); err != nil {
 				t.Error(err)
@@ -755,7 +762,7 @@ func TestPartitionedStart(t *testing.T) {
 			}
 			return nil
 		})
-		w.until("all have everything", func() error { return w.counts(len(keys)) })
+		w.until("all have everything", func() error { return w.counts(keys) })
 		if took := time.Since(healed); took > 10*time.Second {
 			t.Errorf("whole only %s after healing", took)
 		}

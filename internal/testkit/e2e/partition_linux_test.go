@@ -372,7 +372,7 @@ func (w *network) connected() error {
 	return nil
 }
 
-// counts returns nil when every node has that many records.
+// counts returns nil when every node has as many records as these keys need.
 func (w *network) counts(keys map[string]bool) error {
 	want, marker := len(keys), 0
 	for key := range keys {

@@ -67,8 +67,8 @@ pictures: ## those of the console in docs/guide, made by its tests in Chromium
 	REVOKD_SHOTS=$(CURDIR)/docs/guide/console go test -C internal/testkit/e2e/others -tags long -count=1 -run '^TestConsole' .
 
 .PHONY: fuzz
-fuzz: ## every fuzz target, FACTOR times as long as in CI (default 10)
-	.ci/fuzz $${FACTOR:-10}
+fuzz: ## every fuzz target, FACTOR times as long as in CI (default 50)
+	.ci/fuzz $${FACTOR:-50}
 
 .PHONY: crash
 crash: ## kill -9 loop on the real process, REVOKD_CRASH_ROUNDS rounds (default 300)

@@ -474,3 +474,20 @@ func TestFormatOfParts(t *testing.T) {
 		t.Errorf("records and their sum: %s", got)
 	}
 }
+
+// A block of an earlier release has no markers. After its end, a client with a filter knows that it concerns nobody.
+func TestEndedBlockWithoutMarkers(t *testing.T) {
+	table := newTable(t, Policy{})
+	write(t, table, Request{Action: Block, Match: match(t, "iss=a,g=x"), ExpiresAt: t0 + minute}, t0)
+	client := newTable(t, Policy{})
+	for _, l := range table.LiveClasses(t0) {
+		if err := client.Await(l, t0); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for at, want := range map[int64]Status{t0 + 11*minute: Unknown, t0 + 11*minute + second: Active} {
+		c := token(t, at, map[string]any{"iss": "b", "g": 1.5})
+		wantStatus(t, "the table", table.Check(c, at), want)
+		wantStatus(t, "a filter", client.CheckWith(c, at, older{table, at, false}), want)
+	}
+}

@@ -33,8 +33,9 @@ type LiveClass struct {
 	Class Class
 	Key   uint8  // the number of the key
 	Until uint32 // Unix seconds, slack included
-	// Marked: all these records have their markers, which earlier releases do not write.
-	Marked bool
+	// MarkedFrom is the first Unix second in which all records in force have their markers, which earlier releases do
+	// not write. 0: never.
+	MarkedFrom uint32
 }
 
 // LiveClasses returns the classes that checks look up. After a scan the list covers every record that the scan has seen.
@@ -45,7 +46,10 @@ func (t *Table) LiveClasses(now int64) []LiveClass {
 	for _, s := range v.shapes {
 		for _, e := range s.classes {
 			if until := e.horizon.Load(); until >= sec {
-				marked := s.openable != 0 && e.bare.Load() < sec
+				marked := uint32(0)
+				if s.openable != 0 {
+					marked = addSat(e.bare.Load(), 1)
+				}
 				list = append(list, LiveClass{s.Shape, e.class, v.ring.keys[e.slot].number, until, marked})
 			}
 		}
@@ -73,7 +77,10 @@ func (t *Table) Await(l LiveClass, now int64) error {
 		return err
 	}
 	like := Record{Shape: l.Shape.ID(), Class: l.Class, ExpiresAt: l.Until, Flags: uint16(l.Key)}
-	if l.Marked {
+	switch {
+	case l.MarkedFrom > t.slack:
+		like.ExpiresAt = l.MarkedFrom - 1 - t.slack
+	case l.MarkedFrom != 0:
 		like.Flags |= flagMarked
 	}
 	_, err := t.activate(like, l.Until)

@@ -99,11 +99,11 @@ type describedKey struct {
 }
 
 type describedLive struct {
-	Shape  []byte `json:"shape"` // its definition
-	Class  uint8  `json:"class"`
-	Key    uint8  `json:"key,omitempty"` // its number
-	Until  uint32 `json:"until"`
-	Marked bool   `json:"marked,omitempty"`
+	Shape      []byte `json:"shape"` // its definition
+	Class      uint8  `json:"class"`
+	Key        uint8  `json:"key,omitempty"` // its number
+	Until      uint32 `json:"until"`
+	MarkedFrom uint32 `json:"marked_from,omitempty"`
 }
 
 const filteredVersion = 1
@@ -119,7 +119,7 @@ func (f *Filtered) WriteTo(w io.Writer) (int64, error) {
 	}
 	for _, l := range f.Live {
 		b, _ := l.Shape.AppendBinary(nil)
-		d.Live = append(d.Live, describedLive{b, uint8(l.Class), l.Key, l.Until, l.Marked})
+		d.Live = append(d.Live, describedLive{b, uint8(l.Class), l.Key, l.Until, l.MarkedFrom})
 	}
 	text, err := json.Marshal(d)
 	if err != nil {
@@ -179,7 +179,7 @@ func ReadFiltered(r io.Reader, limit int64) (*Filtered, error) {
 			return nil, fmt.Errorf("%w: %w", ErrFilter, err)
 		}
 		f.Live = append(f.Live, revocation.LiveClass{
-			Shape: shape, Class: revocation.Class(l.Class), Key: l.Key, Until: l.Until, Marked: l.Marked,
+			Shape: shape, Class: revocation.Class(l.Class), Key: l.Key, Until: l.Until, MarkedFrom: l.MarkedFrom,
 		})
 	}
 	if f.Filter, err = bloom.ReadFrom(in, limit); err != nil {

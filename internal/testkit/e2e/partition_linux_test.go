@@ -372,15 +372,19 @@ func (w *network) connected() error {
 	return nil
 }
 
-// counts returns nil when every node has as many records as these keys need.
-func (w *network) counts(keys map[string]bool) error {
+// recordsFor returns how many records the revocations of these keys take.
+func recordsFor(keys map[string]bool) int {
 	want, marker := len(keys), 0
 	for key := range keys {
 		if strings.HasPrefix(key, "sub:") { // a cutoff has a part, and all cutoffs share a marker
 			want, marker = want+1, 1
 		}
 	}
-	want += marker
+	return want + marker
+}
+
+// counts returns nil when every node has that many records.
+func (w *network) counts(want int) error {
 	for _, m := range w.nodes {
 		st, err := m.api.Status(w.t.Context(), connect.NewRequest(&revokdv1.StatusRequest{}))
 		if err != nil {
@@ -554,7 +558,7 @@ func TestPartitions(t *testing.T) {
 				}
 			}
 			quiet := time.Now()
-			w.until("all nodes have as many records as were written", func() error { return w.counts(keys) })
+			w.until("all nodes have as many records as were written", func() error { return w.counts(recordsFor(keys)) })
 			level := time.Since(quiet)
 			if err := w.revokes(keys); err != nil {
 				t.Error(err)
@@ -591,7 +595,7 @@ func TestPartitions(t *testing.T) {
 		}
 	}
 	w.t = t
-	w.dumps(len(keys))
+	w.dumps(recordsFor(keys))
 }
 
 // What is dropped, in the words of nft.
@@ -762,7 +766,7 @@ func TestPartitionedStart(t *testing.T) {
 			}
 			return nil
 		})
-		w.until("all have everything", func() error { return w.counts(keys) })
+		w.until("all have everything", func() error { return w.counts(recordsFor(keys)) })
 		if took := time.Since(healed); took > 10*time.Second {
 			t.Errorf("whole only %s after healing", took)
 		}
@@ -794,7 +798,7 @@ func TestPartitionedStart(t *testing.T) {
 	silent(w.nodes...)
 	whole(w.nodes...)
 	write(w.nodes[1], "after", revokdv1.AckLevel_ACK_LEVEL_ALL)
-	w.dumps(len(keys))
+	w.dumps(recordsFor(keys))
 }
 
 // What gossip says of a node does not keep the others from it: a session is made anew though everybody has been declared dead.

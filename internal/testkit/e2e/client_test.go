@@ -242,7 +242,7 @@ func TestClientAnswerLost(t *testing.T) {
 			return err
 		})
 		renewed := claimsFor(sub, between)
-		time.Sleep(time.Until(between.Add(2 * time.Millisecond)))
+		time.Sleep(time.Until(between.Add(2 * time.Millisecond))) // the retry's cutoff must be a later millisecond
 		f.kill(m)
 		used.cut()
 		o := <-done

@@ -34,9 +34,10 @@ type Transport struct {
 
 	endDials context.CancelFunc // net/http lets a dial outlive its request
 
-	mu     sync.Mutex
-	open   map[*conn]struct{}
-	closed bool
+	mu      sync.Mutex
+	open    map[*conn]struct{}
+	dialing map[chan struct{}]struct{} // a channel is closed when its dial has ended
+	closed  bool
 }
 
 // New returns a transport that identifies itself with cfg, or uses no TLS if cfg is nil. It notices a dead connection within seconds. dial opens connections.
@@ -47,10 +48,16 @@ func New(cfg *tls.Config, dial func(ctx context.Context, network, addr string) (
 	}
 	dials, endDials := context.WithCancel(context.Background())
 	t := &Transport{secure: cfg != nil, open: map[*conn]struct{}{}, endDials: endDials}
+	t.dialing = map[chan struct{}]struct{}{}
 	// The configuration is copied, because the transport adds its protocols and callers may share it.
 	t.Transport = &http.Transport{
 		Protocols: new(http.Protocols), TLSClientConfig: cfg.Clone(), TLSHandshakeTimeout: 5 * time.Second, IdleConnTimeout: idleTimeout,
 		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
+			end, ok := t.beginDial()
+			if !ok {
+				return nil, net.ErrClosed
+			}
+			defer end()
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
 			defer context.AfterFunc(dials, cancel)()
@@ -126,12 +133,38 @@ func (t *Transport) Close() error {
 	t.CloseIdleConnections() // ends them in an orderly way if possible
 	t.mu.Lock()
 	t.closed = true
-	open := slices.Collect(maps.Keys(t.open))
+	open, dialing := slices.Collect(maps.Keys(t.open)), slices.Collect(maps.Keys(t.dialing))
 	t.mu.Unlock()
 	for _, c := range open {
 		_ = c.Close() // the connection is not used any more, so errors do not matter
 	}
+	// A dial may succeed just as it is ended. The wait has a limit, because a caller's dialer may ignore its context.
+	limit := time.After(dialTimeout)
+	for _, ended := range dialing {
+		select {
+		case <-ended:
+		case <-limit:
+			return nil
+		}
+	}
 	return nil
+}
+
+// beginDial makes a dial known to Close. It returns false if the transport is closed.
+func (t *Transport) beginDial() (end func(), ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.closed {
+		return nil, false
+	}
+	ended := make(chan struct{})
+	t.dialing[ended] = struct{}{}
+	return func() {
+		t.mu.Lock()
+		delete(t.dialing, ended)
+		t.mu.Unlock()
+		close(ended)
+	}, true
 }
 
 func (t *Transport) add(c net.Conn) (net.Conn, error) {
@@ -153,10 +186,11 @@ type conn struct {
 }
 
 func (c *conn) Close() error {
+	err := c.Conn.Close() // first, so that Transport.Close misses no connection that is still open
 	c.of.mu.Lock()
 	delete(c.of.open, c)
 	c.of.mu.Unlock()
-	return c.Conn.Close()
+	return err
 }
 
 // headBytes is the number of bytes before each message: flags 1, length 4.

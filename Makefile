@@ -3,8 +3,11 @@ SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 TOOL := go tool -modfile=tools/go.mod
 DEPLOY_TOOL := go tool -modfile=tools/deploy/go.mod
-# A file that is not built without tags is built with one of these sets.
-ALL_TAGS := long faults,nextversion,race
+# Every file is built with one of these sets, but for a few lines that need the tag race. That tag builds all
+# dependencies once more, so only the nightly adds it.
+ALL_TAGS := long faults,nextversion
+# darwin/arm64 and this machine together cover linux/arm64. The nightly vets for it too.
+SYSTEMS := darwin/arm64 windows/amd64
 # The modules with Go code beside the main one.
 MODULES := examples bench internal/testkit/e2e/others
 # What `revokd version` says; without git the Go command's own notes.
@@ -51,15 +54,17 @@ race: ## the same under the race detector
 .PHONY: check
 check: ## format, vet and staticcheck, for all modules and build tags
 	@unformatted="$$($(TOOL) gofumpt -l . | grep -v '^proto/' || true)"; if [ -n "$$unformatted" ]; then echo "not gofumpt-ed:"; echo "$$unformatted"; exit 1; fi
-	for tags in "" $(ALL_TAGS); do go vet -tags "$$tags" ./...; $(TOOL) staticcheck -tags "$$tags" ./...; done
+	for tags in $(ALL_TAGS); do go vet -tags "$$tags" ./...; $(TOOL) staticcheck -tags "$$tags" ./...; done
 	staticcheck=$$($(TOOL) -n staticcheck); for module in $(MODULES); do \
 	  (cd $$module; go vet -tags long ./...; $$staticcheck -tags long ./...); \
 	done
 
+# Vet needs only the types of the dependencies, so the compiler does not optimize.
 .PHONY: cross-vet
 cross-vet: ## vet for the other systems that revokd is built for
-	for target in darwin/arm64 windows/amd64 linux/arm64; do \
-	  echo "go vet for $$target"; GOOS=$${target%/*} GOARCH=$${target#*/} CGO_ENABLED=0 go vet -tags long ./...; \
+	for target in $(SYSTEMS); do \
+	  echo "go vet for $$target"; GOOS=$${target%/*} GOARCH=$${target#*/} CGO_ENABLED=0 \
+	    go vet -gcflags 'all=-N -l -dwarf=false' -tags long ./...; \
 	done
 
 .PHONY: pictures

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"sync"
 	"syscall"
@@ -87,6 +88,9 @@ func build(t *testing.T, root string, args ...string) string {
 	path := filepath.Join(programs.dir, fmt.Sprint("revokd-", len(programs.path)))
 	cmd := exec.Command("go", append([]string{"build", "-o", path}, args...)...)
 	cmd.Dir = root
+	if slices.Contains(args, "-trimpath") { // as releases are built, so that all such builds share the build cache
+		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)
 	}

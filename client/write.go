@@ -359,8 +359,12 @@ func (m Match) proto() (*revokdv1.Match, error) {
 		case bool:
 			out.Booleans[name] = v
 		default:
-			return nil, fmt.Errorf("%w: the value of a claim is a %T, must be string, int, int64 or bool", ErrConfig, value)
+			return nil, errValueType(value)
 		}
 	}
 	return out, nil
+}
+
+func errValueType(value any) error {
+	return fmt.Errorf("%w: the value of a claim is a %T, must be string, int, int64 or bool", ErrConfig, value)
 }

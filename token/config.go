@@ -40,6 +40,9 @@ type Issuer struct {
 	// JWKs. A token may be signed with any of them. The files are read again when they change.
 	SecretFiles []string
 	KeysJSON    []byte // a JWK set (RFC 7517)
+	// NoKeys takes the place of keys if issuers are together. The verifier then refuses every token, and only the
+	// settings for the node count.
+	NoKeys bool
 
 	// Algorithms that tokens may be signed with (RFC 7518). By default the asymmetric ones are allowed: RS, PS, ES and EdDSA. With SecretFiles all are allowed.
 	// Otherwise HS256, HS384 and HS512 must be listed. They work only with secrets.
@@ -113,6 +116,9 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 		if err := c.validate(); err != nil {
 			return nil, in(err)
 		}
+		if c.NoKeys && (!cfg.Together || len(cfg.Issuers) > 1) {
+			return nil, in(invalid("keys", "conflict", "an issuer without keys is the only one, and needs Together"))
+		}
 		i := newIssuer(c, v.client, v.log)
 		i.any, i.anySlash = cfg.Together && c.Name == "", cfg.Together && c.Discovery
 		if err := i.readStatic(); err != nil {
@@ -148,7 +154,7 @@ func (i *Issuer) validate() error {
 		return invalid("issuer", "out_of_range", "at most 512 bytes of UTF-8")
 	}
 	sources := 0
-	for _, given := range []bool{i.JWKSURL != "", i.Discovery, i.KeysFile != "", len(i.SecretFiles) > 0, i.KeysJSON != nil} {
+	for _, given := range []bool{i.JWKSURL != "", i.Discovery, i.KeysFile != "", len(i.SecretFiles) > 0, i.KeysJSON != nil, i.NoKeys} {
 		if given {
 			sources++
 		}

@@ -23,6 +23,9 @@ type issuers struct {
 func newIssuers(list []*issuer, together bool) (*issuers, error) {
 	s := &issuers{byName: make(map[string]*issuer, len(list)), together: together}
 	for _, i := range list {
+		if i.NoKeys {
+			continue
+		}
 		if s.byName[i.Name] != nil {
 			return nil, invalid("issuer", "conflict", "each issuer once")
 		}

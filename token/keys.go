@@ -179,7 +179,7 @@ func (i *issuer) url() string {
 
 // readStatic reads keys that do not need the network.
 func (i *issuer) readStatic() error {
-	if i.url() != "" {
+	if i.url() != "" || i.NoKeys {
 		return nil
 	}
 	return i.read(context.Background())

@@ -175,6 +175,7 @@ If OUT exists already, the command adds nodes to that cluster. They join it, and
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringArrayVar(&n.nodes, "node", nil, "name and addresses of a node: NAME or NAME=HOST,HOST; may be repeated")
 	domainFlags(cmd.Flags(), &n.domain, &lifetime, &n.issuers)
+	noIssuerFlag(cmd.Flags(), &n.domain)
 	fileVar(cmd.Flags(), &n.keyFile, "key-file", "", "file with the fingerprint key of a node that has run alone (default: a new key)")
 	cmd.Flags().StringVar(&n.name, "cluster", "", "name of the cluster in its certificates: lower-case letters, digits, dashes (default revokd)")
 	fileVar(cmd.Flags(), &out, "out", setupOut, "directory for the files")
@@ -452,6 +453,9 @@ func (n *newCluster) shared() (files map[string][]byte, settings map[string]any,
 	}
 	if n.domain.JWKSURL != "" {
 		settings["jwks-url"] = n.domain.JWKSURL
+	}
+	if n.domain.NoIssuer {
+		settings["no-issuer"] = true
 	}
 	if n.domain.UserClaim != "" {
 		settings["user-claim"] = n.domain.UserClaim

@@ -42,7 +42,7 @@ level and rates in the file of --config. If one of them is wrong, none changes.
 
 One flag says who signs the tokens: --jwt-secret-file, --issuer or --jwks-url. For several issuers,
 --issuers names a file. With --dev nothing needs to be configured: the node has its own issuer, and
-"revokd dev token" makes tokens.
+"revokd dev token" makes tokens. A node for API keys alone takes --no-issuer.
 
 Each flag can also be set in the environment (for example REVOKD_API_ADDR for --api-addr) and in the
 file that --config names. Flags win over the environment, and the environment over the file. "revokd
@@ -101,6 +101,7 @@ func (c *cli) agentFlags(cmd *cobra.Command) *agentSettings {
 	flags.StringVar(&a.cfg.NodeName, "node-name", "", "name of the node (default: dev with --dev, else the node that has data in --data-dir, else the host name)")
 	choiceFlag(cmd, &a.durability, "durability", "disk: acknowledged revocations survive a restart; memory: they do not")
 	domainFlags(flags, &a.cfg.Domain, &a.lifetime, &a.cfg.IssuersFile)
+	noIssuerFlag(flags, &a.cfg.Domain)
 	fileVar(flags, &a.cfg.KeyFile, "key-file", "", "file with the fingerprint key of the cluster: 16 random bytes as 32 hex digits; a single node makes its own key and keeps it with its data")
 	flags.Var(&list{to: &a.cfg.Cluster.Join}, "join", "gossip address of another node: host:port, dns+name:port or dnssrv+name; with --dev the address of its API. For several, repeat the flag or use commas")
 	flags.StringVar(&a.cfg.Cluster.GossipAddr, "gossip-addr", "", "ip:port for gossip, over UDP and TCP (default "+app.DefaultGossipAddr+" in a cluster, a free port with --dev)")
@@ -155,6 +156,11 @@ func domainFlags(flags *pflag.FlagSet, d *app.DomainConfig, lifetime *duration, 
 	flags.StringVar(&d.UserClaim, "user-claim", "", "claim that names the user in the tokens, such as userId or /user/id (default: sub, or what frameworks use in its place)")
 	flags.StringVar(&d.SessionClaim, "session-claim", "", "claim that names the session in the tokens (default: sid, or what frameworks use in its place)")
 	fileVar(flags, issuers, "issuers", "", `JSON file with several issuers: {"issuers":[{"issuer":"https://id.example","discovery":true}]}`)
+}
+
+// noIssuerFlag adds the flag of a node that verifies no tokens. A gateway does not have it.
+func noIssuerFlag(flags *pflag.FlagSet, d *app.DomainConfig) {
+	flags.BoolVar(&d.NoIssuer, "no-issuer", false, "verify no tokens, and answer about claims only; for API keys")
 }
 
 // config returns the configuration of the agent from flags, environment, file and defaults.

@@ -18,6 +18,8 @@ type DomainConfig struct {
 	SecretFiles []string // each has a secret or a public key; a token may be signed with any of them
 	JWKSURL     string
 	Issuer      string // accept only tokens of this issuer, whose keys are found by discovery
+	// NoIssuer: the node verifies no tokens, and answers about claims only.
+	NoIssuer bool
 	// TokenLifetime is the lifetime of the tokens. The default of 90 days does not apply to tokens without iat, whose lifetime is then unknown.
 	TokenLifetime time.Duration
 	// UserClaim and SessionClaim name the user and the session in the tokens. Empty: the usual claims.
@@ -37,6 +39,9 @@ func (d *DomainConfig) given() []string {
 	if d.Issuer != "" {
 		flags = append(flags, "--issuer")
 	}
+	if d.NoIssuer {
+		flags = append(flags, "--no-issuer")
+	}
 	return flags
 }
 
@@ -49,6 +54,9 @@ var sharedKeys = []string{
 func (d *DomainConfig) validate(issuersFile string, dev bool) error {
 	given := d.given()
 	switch {
+	case d.NoIssuer && (len(given) > 1 || issuersFile != "" || dev):
+		return errors.New("--no-issuer: conflict: another flag says who signs the tokens. " +
+			"Such a node also answers about claims, so remove --no-issuer")
 	case len(given) > 0 && issuersFile != "":
 		return fmt.Errorf("%s, --issuers: conflict: the file of --issuers says who signs the tokens. Add an entry to it (with secret_file, jwks_url or discovery), or remove --issuers", given[0])
 	case len(given) > 1:
@@ -59,7 +67,8 @@ func (d *DomainConfig) validate(issuersFile string, dev bool) error {
 		return errors.New("--token-lifetime: conflict: it needs --jwt-secret-file, --issuer or --jwks-url")
 	case len(given) == 0 && issuersFile == "" && !dev:
 		return errors.New("--jwt-secret-file, --issuer, --jwks-url or --issuers: missing: a node needs to know who signs the tokens. " +
-			"Name a file with the secret or public key of your application, the URL of your identity provider or of its key set, or a file with several issuers. To try revokd without configuration, use --dev")
+			"Name a file with the secret or public key of your application, the URL of your identity provider or of its key set, or a file with several issuers. To try revokd without configuration, use --dev. " +
+			"A node for API keys alone takes --no-issuer")
 	case d.TokenLifetime != 0 && (d.TokenLifetime < time.Second || d.TokenLifetime > revocation.MaxCeiling):
 		return errors.New("--token-lifetime: out of range: 1s to 400d")
 	}
@@ -113,7 +122,7 @@ func (d *DomainConfig) issuer() (i token.Issuer, ok bool) {
 	}
 	name := strings.TrimSuffix(d.Issuer, "/.well-known/openid-configuration") // providers show the URL with this suffix
 	return token.Issuer{
-		Name: name, Discovery: d.Issuer != "", JWKSURL: d.JWKSURL, SecretFiles: d.SecretFiles,
+		Name: name, Discovery: d.Issuer != "", JWKSURL: d.JWKSURL, SecretFiles: d.SecretFiles, NoKeys: d.NoIssuer,
 		MaxTokenLifetime: lifetime, LifetimeWithoutIAT: d.TokenLifetime,
 		UserClaim: d.UserClaim, SessionClaim: d.SessionClaim,
 	}, len(d.given()) > 0

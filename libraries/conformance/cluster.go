@@ -37,6 +37,7 @@ type cluster struct {
 type node struct {
 	name, host  string
 	api, gossip string
+	advertise   string       // for other nodes, if it is not api
 	process     *e2e.Process // nil: it is down
 }
 
@@ -48,8 +49,9 @@ var started struct {
 
 func secretOf(w oracle.Writer) string { return fmt.Sprintf("rvk_%x", sha256.Sum256([]byte(w.Name))) }
 
-// startCluster starts the nodes for a history. The caller closes the cluster, also after an error.
-func startCluster(h *oracle.History, flags ...string) (c *cluster, err error) {
+// startCluster starts the nodes for a history. With wires their streams can be cut. The caller closes the cluster,
+// also after an error.
+func startCluster(h *oracle.History, wires *wiring, flags ...string) (c *cluster, err error) {
 	c = &cluster{model: h.Model, flags: flags}
 	if *program == "" {
 		return c, errors.New("real nodes need -revokd or REVOKD_BIN")
@@ -68,9 +70,16 @@ func startCluster(h *oracle.History, flags ...string) (c *cluster, err error) {
 		if _, err := c.run("ca", "issue", "node", n.name, "--ca", "ca", "--out", n.name, "--host", host); err != nil {
 			return c, err
 		}
+		wire := func(string) {}
+		if wires != nil {
+			if n.advertise, wire, err = wires.listen(n); err != nil {
+				return c, err
+			}
+		}
 		if err := c.start(n); err != nil {
 			return c, err
 		}
+		wire(n.api)
 	}
 	return c, c.ready()
 }
@@ -159,6 +168,9 @@ func (c *cluster) start(n *node) (err error) {
 		"--bootstrap-expect", "3", "--credentials", "credentials.json", "--api-addr", n.api, "--gossip-addr", n.gossip,
 		"--tls-ca", "ca/ca.crt", "--tls-cert", files + ".crt", "--tls-key", files + ".key",
 	}, c.flags...)
+	if n.advertise != "" {
+		args = append(args, "--api-advertise", n.advertise)
+	}
 	for _, other := range c.running() {
 		args = append(args, "--join", other.gossip)
 	}

@@ -52,7 +52,7 @@ func (s *suite) histories() (string, error) {
 func (s *suite) history(seed uint64, count *counts) error {
 	// The last story of the model may revoke everybody, which would leave nothing to see. It is not told.
 	model := oracle.NewHistory(seed, stories+1)
-	c, err := startCluster(model)
+	c, err := startCluster(model, nil)
 	defer c.close()
 	if err != nil {
 		return err
@@ -69,8 +69,8 @@ func (s *suite) history(seed uint64, count *counts) error {
 	}
 	for half, follower := range []bool{false, s.follows()} {
 		create := object{"url": c.url(addresses), "frozen": true, "follower": follower, "timeout_ms": 20000}
-		if *offInHistories != "" {
-			create["off"] = *offInHistories
+		if *ruleOff != "" {
+			create["off"] = *ruleOff
 		}
 		if _, err := s.library.do("create", create); err != nil {
 			return err

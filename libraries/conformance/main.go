@@ -14,13 +14,14 @@ import (
 )
 
 var (
-	parts          = flag.String("parts", "scripts,bugs,nodes", "what to run: scripts, bugs, nodes, majority, delay, failover")
-	program        = flag.String("revokd", os.Getenv("REVOKD_BIN"), "absolute path of the program for real nodes")
-	firstSeed      = flag.Uint64("seed", 1, "the first history on real nodes")
-	seeds          = flag.Uint64("seeds", 1, "the number of histories")
-	offInHistories = flag.String("off", "", "a rule to switch off in the histories, to see whether they find that")
-	chosenRounds   = flag.Int("rounds", 0, "the samples of a measurement (default 300 for delay, 30 for failover)")
-	only           = flag.String("script", "", "play only the scripts whose name has this text")
+	parts        = flag.String("parts", "scripts,bugs,vectors,nodes", "what to run; also majority, delay, failover")
+	vectorsFile  = flag.String("vectors", "revocation/testdata/vectors.txt", "the test vectors")
+	program      = flag.String("revokd", os.Getenv("REVOKD_BIN"), "absolute path of the program for real nodes")
+	firstSeed    = flag.Uint64("seed", 1, "the first history on real nodes")
+	seeds        = flag.Uint64("seeds", 1, "the number of histories")
+	ruleOff      = flag.String("off", "", "a rule to switch off with real nodes, to see whether they find that")
+	chosenRounds = flag.Int("rounds", 0, "the samples of a measurement (default 300 for delay, 30 for failover)")
+	only         = flag.String("script", "", "play only the scripts whose name has this text")
 )
 
 func main() {
@@ -70,7 +71,7 @@ func run(command []string) (err error) {
 		return err
 	}
 	known := map[string]func() (string, error){
-		"scripts": s.scripts, "bugs": s.bugs, "nodes": s.histories, "majority": s.majority,
+		"scripts": s.scripts, "bugs": s.bugs, "vectors": s.vectors, "nodes": s.histories, "majority": s.majority,
 		"delay": s.delay, "failover": s.failover,
 	}
 	for name := range strings.SplitSeq(*parts, ",") {

@@ -3,49 +3,78 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"net"
 	"time"
 
 	"github.com/revokd/revokd/internal/testkit/oracle"
 )
 
+const staleness = 5 * time.Second
+
 // majority tests "Fresh or unknown" with real clocks, because the node's clock cannot be moved. The node of the library
-// keeps answering, so only fresh_ms can end the remembered verdict.
-func (s *suite) majority() (result string, err error) {
-	const staleness = 5 * time.Second
-	c, err := startCluster(oracle.NewHistory(2, 0), "--max-staleness", staleness.String())
+// is parted from the others, which revoke a remembered token. The node keeps answering and has no change to report, so
+// only fresh_ms can end the verdict.
+func (s *suite) majority() (string, error) {
+	wires := &wiring{wires: map[net.Conn]*node{}}
+	defer wires.close()
+	c, err := startCluster(oracle.NewHistory(2, 0), wires, "--max-staleness", staleness.String())
 	defer c.close()
 	if err != nil {
 		return "", err
 	}
-	create := object{"url": c.url([]string{c.nodes[0].api}), "frozen": false, "follower": s.follows()}
+	if err := s.partition(c, wires, "unknown", c.nodes[0].api); err != nil {
+		return "", fmt.Errorf("with one address: %w", err)
+	}
+	if err := s.partition(c, wires, "revoked", c.nodes[0].api, c.nodes[1].api, c.nodes[2].api); err != nil {
+		return "", fmt.Errorf("with all addresses: %w", err)
+	}
+	return "no Active beyond the bound, a move to the majority, and all verdicts right after healing", nil
+}
+
+// partition parts the first node. final is the verdict about the revoked token that the library must come to meanwhile.
+func (s *suite) partition(c *cluster, wires *wiring, final string, addresses ...string) (err error) {
+	create := object{"url": c.url(addresses), "frozen": false, "follower": s.follows(), "timeout_ms": 20000}
+	if *ruleOff != "" {
+		create["off"] = *ruleOff
+	}
 	if _, err := s.library.do("create", create); err != nil {
-		return "", err
+		return err
 	}
 	defer func() {
 		_, closing := s.library.do("close", nil)
 		err = cmp.Or(err, closing)
 	}()
-	token := c.newToken("ann", "s").Text
-	check := func(verdicts string) error {
-		r, err := s.library.do("check", object{"token": token})
+	check := func(t *oracle.Token, verdicts string) error {
+		r, err := s.library.do("check", object{"token": t.Text})
 		return cmp.Or(err, expect(r, verdicts, ""))
 	}
-	if err := until(func() error { return check("active") }); err != nil {
-		return "", err
+	await := func(t *oracle.Token, verdict string) error { return until(func() error { return check(t, verdict) }) }
+	revoked, spared := c.newToken("ann", "s"), c.newToken("bob", "t")
+	if err := cmp.Or(c.ready(), await(revoked, "active"), await(spared, "active")); err != nil {
+		return err
 	}
-	c.kill(c.nodes[1])
-	c.kill(c.nodes[2])
-	for killed := time.Now(); time.Since(killed) < staleness+time.Second; time.Sleep(20 * time.Millisecond) {
-		alone, right := time.Since(killed), "active|unknown"
-		if alone > staleness {
-			right = "unknown"
+
+	wires.isolate(c.nodes[0])
+	parted := time.Now()
+	if _, err := c.write(c.nodes[1], oracle.Admin, &oracle.Request{Action: oracle.Revoke, Token: revoked}); err != nil {
+		return err
+	}
+	// The pause only limits the number of checks.
+	for alone := time.Duration(0); alone < staleness+time.Second; time.Sleep(20 * time.Millisecond) {
+		right := "unknown|" + final
+		if alone = time.Since(parted); alone <= staleness {
+			right += "|active"
 		}
-		if err := check(right); err != nil {
-			return "", fmt.Errorf("the node has been alone for %v: %w", alone, err)
+		if err := check(revoked, right); err != nil {
+			return fmt.Errorf("the node has been alone for %v: %w", alone, err)
 		}
 	}
-	if err := c.start(c.nodes[1]); err != nil {
-		return "", err
+	if verdict, err := c.check(c.nodes[0], revoked.Text, ""); verdict != "unknown" {
+		return cmp.Or(err, fmt.Errorf("the partition has failed: the node says %s", verdict))
 	}
-	return "Unknown in time, and Active again", until(func() error { return check("active") })
+	if err := await(revoked, final); err != nil {
+		return fmt.Errorf("during the partition: %w", err)
+	}
+	wires.isolate(nil)
+	return cmp.Or(await(spared, "active"), check(revoked, "revoked|unknown"), await(revoked, "revoked"))
 }

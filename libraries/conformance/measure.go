@@ -21,7 +21,7 @@ type crew struct {
 // measure takes so many samples, after a tenth as many that warm the processes up.
 func (s *suite) measure(rounds int, sample func(*crew, int) (time.Duration, error)) (result string, err error) {
 	rounds = cmp.Or(*chosenRounds, rounds)
-	cluster, err := startCluster(oracle.NewHistory(2, 0))
+	cluster, err := startCluster(oracle.NewHistory(2, 0), nil)
 	defer cluster.close()
 	if err != nil {
 		return "", err

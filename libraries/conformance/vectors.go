@@ -1,0 +1,207 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/clock/clocktest"
+	"github.com/revokd/revokd/internal/front/library"
+	"github.com/revokd/revokd/internal/server"
+	core "github.com/revokd/revokd/internal/service"
+	revokd "github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/ttlstore"
+)
+
+// vectors replays the test vectors of the package revocation through the library. They name their times to the
+// millisecond, so each case has a real node in this process, with a clock that the suite sets.
+func (s *suite) vectors() (string, error) {
+	text, err := os.ReadFile(*vectorsFile)
+	if err != nil {
+		return "", err
+	}
+	var count counts
+	cases := strings.Split(string(text), "\ncase ")[1:]
+	for _, c := range cases {
+		lines := strings.Split(c, "\n")
+		if err := s.replay(lines[1:], &count); err != nil {
+			return "", fmt.Errorf("vectors: case %s: %w", lines[0], err)
+		}
+	}
+	result := fmt.Sprintf("%d cases; %d active and %d revoked verdicts, %d from memory",
+		len(cases), count.active, count.revoked, count.hits)
+	if min(count.active, count.revoked, count.hits) < len(cases) || len(cases) == 0 {
+		return "", fmt.Errorf("too few verdicts could have been wrong: %s", result)
+	}
+	return result, nil
+}
+
+// spelled has the verdicts in which a node differs from the vectors. These describe single records, and a node writes
+// one for each spelling of an id: for the number 2, and for the text "2".
+var spelled = map[string]string{`{"iss":"i","sid":"2","iat":1799999000,"exp":1800003600}`: "revoked"}
+
+// replay is one case of the vectors.
+type replay struct {
+	library *service
+	clock   *clocktest.Fake
+	node    *revokd.Node
+	tokens  []string // all of the case
+	count   *counts
+}
+
+func (s *suite) replay(lines []string, count *counts) (err error) {
+	var start int64
+	if _, err := fmt.Sscanf(lines[0], "now %d", &start); err != nil {
+		return err
+	}
+	r := &replay{library: s.library, clock: clocktest.New(time.UnixMilli(start)), count: count}
+	url, stop, err := r.serve()
+	if err != nil {
+		return err
+	}
+	defer stop()
+	create := object{"url": url, "frozen": true, "follower": false, "timeout_ms": 20000}
+	if *ruleOff != "" {
+		create["off"] = *ruleOff
+	}
+	if _, err := s.library.do("create", create); err != nil {
+		return err
+	}
+	defer func() {
+		status, _ := s.library.do("status", nil) // close tells if the service has gone
+		count.hits += status.Hits
+		_, closing := s.library.do("close", nil)
+		err = cmp.Or(err, closing)
+	}()
+	for _, line := range lines {
+		if rest, ok := strings.CutPrefix(line, "token "); ok {
+			payload, _, _ := strings.Cut(rest, " = ")
+			r.tokens = append(r.tokens, tokenWith(payload))
+		}
+	}
+	for i, line := range lines {
+		switch word, rest, _ := strings.Cut(line, " "); word {
+		case "now":
+			err = r.advance(rest)
+		case "write":
+			err = r.write(rest, strings.HasPrefix(lines[i+1], "refused"))
+		case "token":
+			err = r.judge(rest)
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", line, err)
+		}
+	}
+	return nil
+}
+
+// serve starts the node, with the policy that the head of the file states.
+func (r *replay) serve() (url string, stop func(), err error) {
+	log := hclog.NewNullLogger()
+	r.node, err = revokd.New(revokd.Config{
+		Name: "vectors", Durability: revokd.DurabilityMemory, Key: revocation.Key{1}, Clock: r.clock, Logger: log,
+		Store: ttlstore.Config{Heap: true, MaxItems: 1000},
+		Policy: revocation.Policy{
+			Issuers: map[string]revocation.Settings{"ahead": {Skew: 2 * time.Second}, "family": {SessionClaim: "fam"}},
+		},
+	})
+	if err != nil {
+		return "", nil, err
+	}
+	api, err := server.New(server.Config{Guard: access.NewGuard(access.Config{Now: time.Now}), Logger: log})
+	if err == nil {
+		err = api.Mount(library.New(api, core.NewChecker(core.OnNode(r.node, r.clock), nil, log)))
+	}
+	if err != nil {
+		return "", nil, errors.Join(err, r.node.Close())
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	ended := make(chan error, 1)
+	go func() { ended <- r.node.Run(ctx) }()
+	web := httptest.NewServer(api)
+	return web.URL, func() {
+		web.Close()
+		cancel()
+		<-ended            // a node that has failed has given wrong verdicts
+		_ = r.node.Close() // it has no files
+	}, nil
+}
+
+// advance sets the clocks, and waits until the node is ready and has read them.
+func (r *replay) advance(text string) error {
+	var now int64
+	if _, err := fmt.Sscan(text, &now); err != nil {
+		return err
+	}
+	step := time.UnixMilli(now).Sub(r.clock.Now())
+	r.clock.Advance(step)
+	return cmp.Or(r.library.pass(int(step.Milliseconds())), until(func() error {
+		if wall, _ := r.node.Wall(); wall != now || len(r.node.Ready()) > 0 {
+			return fmt.Errorf("the node is at %d: %v", wall, r.node.Ready())
+		}
+		return nil
+	}))
+}
+
+// write lets the library remember all tokens of the case, so that the write has verdicts to void.
+func (r *replay) write(text string, refused bool) error {
+	for _, token := range r.tokens {
+		if _, err := r.library.do("check", object{"token": token}); err != nil {
+			return err
+		}
+	}
+	var w struct {
+		Action       string
+		Match        revocation.Match
+		Below        *revocation.Below
+		Keep         []revocation.Match
+		IssuedBefore int64 `json:"issued_before"`
+		ExpiresAt    int64 `json:"expires_at"`
+	}
+	if err := json.Unmarshal([]byte(text), &w); err != nil {
+		return err
+	}
+	actions := map[string]revocation.Action{"block": revocation.Block, "unblock": revocation.Unblock}
+	results, _, err := r.node.Write(context.Background(), []revocation.Request{{
+		Action: actions[w.Action], Match: w.Match, Below: w.Below, Keep: w.Keep,
+		IssuedBefore: w.IssuedBefore, ExpiresAt: w.ExpiresAt,
+	}}, revokd.WriteOptions{})
+	if err == nil && (results[0].Err != nil) != refused {
+		return fmt.Errorf("refused should be %v, and the node says: %v", refused, results[0].Err)
+	}
+	return err
+}
+
+// judge checks a token twice. Another token brings the news first, so that only its slots can void an older verdict.
+func (r *replay) judge(text string) error {
+	payload, want, _ := strings.Cut(text, " = ")
+	verdict, cause, _ := strings.Cut(cmp.Or(spelled[payload], want), " ")
+	_, err := r.library.do("check", object{"token": tokenWith("{}")}) // never remembered: it has no times
+	for range 2 {
+		got, failure := r.library.do("check", object{"token": tokenWith(payload)})
+		err = cmp.Or(err, failure, expect(got, verdict, cause))
+	}
+	switch verdict {
+	case "active":
+		r.count.active += 2
+	case "revoked":
+		r.count.revoked += 2
+	}
+	return err
+}
+
+func tokenWith(payload string) string {
+	encode := base64.RawURLEncoding.EncodeToString
+	return encode([]byte(`{"alg":"HS256"}`)) + "." + encode([]byte(payload)) + ".c2lnbmF0dXJl"
+}

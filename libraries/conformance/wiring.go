@@ -1,0 +1,108 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+)
+
+// wiring carries the streams between the nodes, so that the suite can part one node from the others. The library still
+// reaches each node directly. Gossip goes on too, and carries no records.
+type wiring struct {
+	mu        sync.Mutex
+	listeners []net.Listener
+	wires     map[net.Conn]*node // by the dialler's end: to which node it leads
+	alone     *node
+}
+
+// listen returns the address that a node advertises, and a function that takes the node's real address.
+func (w *wiring) listen(n *node) (address string, started func(api string), err error) {
+	listener, err := net.Listen("tcp", n.host+":0") // the certificate of the node has that host
+	if err != nil {
+		return "", nil, err
+	}
+	w.listeners = append(w.listeners, listener)
+	var api atomic.Pointer[string]
+	go func() {
+		for {
+			conn, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			go w.carry(conn, n, api.Load())
+		}
+	}()
+	return listener.Addr().String(), func(address string) { api.Store(&address) }, nil
+}
+
+func (w *wiring) carry(from net.Conn, to *node, api *string) {
+	defer from.Close()
+	w.mu.Lock()
+	parted := w.parts(from, to)
+	if !parted {
+		w.wires[from] = to
+	}
+	w.mu.Unlock()
+	if parted || api == nil {
+		return
+	}
+	conn, err := net.Dial("tcp", *api)
+	if err != nil {
+		return
+	}
+	go func() {
+		defer conn.Close()
+		_, _ = io.Copy(conn, from) // a broken wire is the nodes' business
+	}()
+	_, _ = io.Copy(from, conn)
+}
+
+// isolate parts a node from the others. nil heals the partition.
+func (w *wiring) isolate(n *node) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.alone = n
+	for from, to := range w.wires {
+		if w.parts(from, to) {
+			_ = from.Close() // it may have ended
+			delete(w.wires, from)
+		}
+	}
+}
+
+func (w *wiring) parts(from net.Conn, to *node) bool {
+	return w.alone != nil && (to == w.alone || hasDialled(w.alone.process.Pid(), from))
+}
+
+func (w *wiring) close() {
+	for _, listener := range w.listeners {
+		_ = listener.Close() // the wires end with the nodes
+	}
+}
+
+// hasDialled reports whether a process has the other end of a connection. All nodes dial from 127.0.0.1, and TLS hides
+// their names, so the tables of Linux must tell.
+func hasDialled(pid int, conn net.Conn) bool {
+	port := func(a net.Addr) string { return fmt.Sprintf(":%04X", a.(*net.TCPAddr).Port) }
+	table, _ := os.ReadFile(fmt.Sprintf("/proc/%d/net/tcp", pid)) // without it the partition fails, and the test with it
+	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
+	for line := range strings.Lines(string(table)) {
+		const local, remote, inode = 1, 2, 9
+		f := strings.Fields(line)
+		if len(f) <= inode || !strings.HasSuffix(f[local], port(conn.RemoteAddr())) ||
+			!strings.HasSuffix(f[remote], port(conn.LocalAddr())) {
+			continue
+		}
+		for _, file := range files {
+			if target, _ := os.Readlink(file); target == "socket:["+f[inode]+"]" {
+				return true
+			}
+		}
+	}
+	return false
+}

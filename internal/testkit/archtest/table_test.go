@@ -73,7 +73,8 @@ var imports = map[string]string{
 	"internal/testkit/oracle":         "", // it must not share the ideas of the code
 
 	// Tests of the libraries in other languages
-	"libraries/conformance": "internal/testkit/e2e internal/testkit/oracle",
+	"libraries/conformance": "internal/access internal/clock/clocktest internal/front/library internal/server " +
+		"internal/service internal/testkit/e2e internal/testkit/oracle node revocation ttlstore",
 }
 
 // wordless packages are mechanism: they could be used elsewhere, and the word token does not occur in them.

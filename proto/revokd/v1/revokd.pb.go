@@ -231,6 +231,7 @@ const (
 	Freshness_FRESHNESS_ANY         Freshness = 1
 	Freshness_FRESHNESS_QUORUM      Freshness = 2
 	Freshness_FRESHNESS_ALL         Freshness = 3
+	Freshness_FRESHNESS_NOW         Freshness = 4 // the node asks the voters first: it sees every write that a majority had confirmed before the call
 )
 
 // Enum value maps for Freshness.
@@ -240,12 +241,14 @@ var (
 		1: "FRESHNESS_ANY",
 		2: "FRESHNESS_QUORUM",
 		3: "FRESHNESS_ALL",
+		4: "FRESHNESS_NOW",
 	}
 	Freshness_value = map[string]int32{
 		"FRESHNESS_UNSPECIFIED": 0,
 		"FRESHNESS_ANY":         1,
 		"FRESHNESS_QUORUM":      2,
 		"FRESHNESS_ALL":         3,
+		"FRESHNESS_NOW":         4,
 	}
 )
 
@@ -383,6 +386,65 @@ func (Durability) EnumDescriptor() ([]byte, []int) {
 	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{5}
 }
 
+// Rotation says what became of a refresh token. Only ROTATED and REPEATED allow new tokens.
+type Rotation int32
+
+const (
+	Rotation_ROTATION_UNSPECIFIED Rotation = 0
+	Rotation_ROTATION_UNKNOWN     Rotation = 1 // the token cannot be judged, and is not spent: answer 503
+	Rotation_ROTATION_ROTATED     Rotation = 2 // the token is spent now
+	Rotation_ROTATION_REPEATED    Rotation = 3 // it was spent within the grace period; next is the same as then
+	Rotation_ROTATION_REUSED      Rotation = 4 // it was spent earlier: its session is revoked now
+	Rotation_ROTATION_REVOKED     Rotation = 5 // a revocation matches it
+)
+
+// Enum value maps for Rotation.
+var (
+	Rotation_name = map[int32]string{
+		0: "ROTATION_UNSPECIFIED",
+		1: "ROTATION_UNKNOWN",
+		2: "ROTATION_ROTATED",
+		3: "ROTATION_REPEATED",
+		4: "ROTATION_REUSED",
+		5: "ROTATION_REVOKED",
+	}
+	Rotation_value = map[string]int32{
+		"ROTATION_UNSPECIFIED": 0,
+		"ROTATION_UNKNOWN":     1,
+		"ROTATION_ROTATED":     2,
+		"ROTATION_REPEATED":    3,
+		"ROTATION_REUSED":      4,
+		"ROTATION_REVOKED":     5,
+	}
+)
+
+func (x Rotation) Enum() *Rotation {
+	p := new(Rotation)
+	*p = x
+	return p
+}
+
+func (x Rotation) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Rotation) Descriptor() protoreflect.EnumDescriptor {
+	return file_revokd_v1_revokd_proto_enumTypes[6].Descriptor()
+}
+
+func (Rotation) Type() protoreflect.EnumType {
+	return &file_revokd_v1_revokd_proto_enumTypes[6]
+}
+
+func (x Rotation) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Rotation.Descriptor instead.
+func (Rotation) EnumDescriptor() ([]byte, []int) {
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{6}
+}
+
 type Verdict int32
 
 const (
@@ -419,11 +481,11 @@ func (x Verdict) String() string {
 }
 
 func (Verdict) Descriptor() protoreflect.EnumDescriptor {
-	return file_revokd_v1_revokd_proto_enumTypes[6].Descriptor()
+	return file_revokd_v1_revokd_proto_enumTypes[7].Descriptor()
 }
 
 func (Verdict) Type() protoreflect.EnumType {
-	return &file_revokd_v1_revokd_proto_enumTypes[6]
+	return &file_revokd_v1_revokd_proto_enumTypes[7]
 }
 
 func (x Verdict) Number() protoreflect.EnumNumber {
@@ -432,7 +494,7 @@ func (x Verdict) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Verdict.Descriptor instead.
 func (Verdict) EnumDescriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{6}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{7}
 }
 
 type RuleKind int32
@@ -480,11 +542,11 @@ func (x RuleKind) String() string {
 }
 
 func (RuleKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_revokd_v1_revokd_proto_enumTypes[7].Descriptor()
+	return file_revokd_v1_revokd_proto_enumTypes[8].Descriptor()
 }
 
 func (RuleKind) Type() protoreflect.EnumType {
-	return &file_revokd_v1_revokd_proto_enumTypes[7]
+	return &file_revokd_v1_revokd_proto_enumTypes[8]
 }
 
 func (x RuleKind) Number() protoreflect.EnumNumber {
@@ -493,7 +555,7 @@ func (x RuleKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RuleKind.Descriptor instead.
 func (RuleKind) EnumDescriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{7}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{8}
 }
 
 // Match names zero to four claims with their values; a token matches when it has all of them.
@@ -2383,6 +2445,417 @@ func (x *IndexedError) GetError() *ItemError {
 	return nil
 }
 
+type RotateRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The caller makes sure that this is a refresh token.
+	//
+	// Types that are valid to be assigned to Subject:
+	//
+	//	*RotateRequest_Token
+	//	*RotateRequest_Claims
+	//	*RotateRequest_Payload
+	Subject isRotateRequest_Subject `protobuf_oneof:"subject"`
+	// How long a spent token gets the same answer again: 1 s to 5 min. Default: 30 s.
+	Grace         *durationpb.Duration `protobuf:"bytes,4,opt,name=grace,proto3" json:"grace,omitempty"`
+	KeyId         *string              `protobuf:"bytes,5,opt,name=key_id,json=keyId,proto3,oneof" json:"key_id,omitempty"` // as in CheckRequest
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RotateRequest) Reset() {
+	*x = RotateRequest{}
+	mi := &file_revokd_v1_revokd_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RotateRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RotateRequest) ProtoMessage() {}
+
+func (x *RotateRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_revokd_v1_revokd_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RotateRequest.ProtoReflect.Descriptor instead.
+func (*RotateRequest) Descriptor() ([]byte, []int) {
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *RotateRequest) GetSubject() isRotateRequest_Subject {
+	if x != nil {
+		return x.Subject
+	}
+	return nil
+}
+
+func (x *RotateRequest) GetToken() string {
+	if x != nil {
+		if x, ok := x.Subject.(*RotateRequest_Token); ok {
+			return x.Token
+		}
+	}
+	return ""
+}
+
+func (x *RotateRequest) GetClaims() *structpb.Struct {
+	if x != nil {
+		if x, ok := x.Subject.(*RotateRequest_Claims); ok {
+			return x.Claims
+		}
+	}
+	return nil
+}
+
+func (x *RotateRequest) GetPayload() []byte {
+	if x != nil {
+		if x, ok := x.Subject.(*RotateRequest_Payload); ok {
+			return x.Payload
+		}
+	}
+	return nil
+}
+
+func (x *RotateRequest) GetGrace() *durationpb.Duration {
+	if x != nil {
+		return x.Grace
+	}
+	return nil
+}
+
+func (x *RotateRequest) GetKeyId() string {
+	if x != nil && x.KeyId != nil {
+		return *x.KeyId
+	}
+	return ""
+}
+
+type isRotateRequest_Subject interface {
+	isRotateRequest_Subject()
+}
+
+type RotateRequest_Token struct {
+	Token string `protobuf:"bytes,1,opt,name=token,proto3,oneof"` // a signed token: it is verified first
+}
+
+type RotateRequest_Claims struct {
+	Claims *structpb.Struct `protobuf:"bytes,2,opt,name=claims,proto3,oneof"` // claims of a token that the caller has verified
+}
+
+type RotateRequest_Payload struct {
+	Payload []byte `protobuf:"bytes,3,opt,name=payload,proto3,oneof"` // the same as the exact JSON of the token's payload
+}
+
+func (*RotateRequest_Token) isRotateRequest_Subject() {}
+
+func (*RotateRequest_Claims) isRotateRequest_Subject() {}
+
+func (*RotateRequest_Payload) isRotateRequest_Subject() {}
+
+// Next has the claims that the application copies into the new tokens.
+type Next struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Sid           string                 `protobuf:"bytes,1,opt,name=sid,proto3" json:"sid,omitempty"`
+	Gen           int32                  `protobuf:"varint,2,opt,name=gen,proto3" json:"gen,omitempty"`
+	AuthTime      uint32                 `protobuf:"varint,3,opt,name=auth_time,proto3" json:"auth_time,omitempty"` // in Unix seconds
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Next) Reset() {
+	*x = Next{}
+	mi := &file_revokd_v1_revokd_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Next) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Next) ProtoMessage() {}
+
+func (x *Next) ProtoReflect() protoreflect.Message {
+	mi := &file_revokd_v1_revokd_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Next.ProtoReflect.Descriptor instead.
+func (*Next) Descriptor() ([]byte, []int) {
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *Next) GetSid() string {
+	if x != nil {
+		return x.Sid
+	}
+	return ""
+}
+
+func (x *Next) GetGen() int32 {
+	if x != nil {
+		return x.Gen
+	}
+	return 0
+}
+
+func (x *Next) GetAuthTime() uint32 {
+	if x != nil {
+		return x.AuthTime
+	}
+	return 0
+}
+
+type RotateResponse struct {
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Outcome      Rotation               `protobuf:"varint,1,opt,name=outcome,proto3,enum=revokd.v1.Rotation" json:"outcome,omitempty"`
+	Next         *Next                  `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`                                     // if rotated or repeated
+	Rule         *Rule                  `protobuf:"bytes,3,opt,name=rule,proto3" json:"rule,omitempty"`                                     // what matched, if revoked; what was written, if reused
+	UnknownCause string                 `protobuf:"bytes,4,opt,name=unknown_cause,json=unknownCause,proto3" json:"unknown_cause,omitempty"` // as in CheckResponse
+	Hint         string                 `protobuf:"bytes,5,opt,name=hint,proto3" json:"hint,omitempty"`                                     // as in CheckResponse
+	// If rotated, repeated or reused. Its ack is ACK_LEVEL_LOCAL if no majority has confirmed in time: the outcome stands.
+	Receipt       *Receipt `protobuf:"bytes,6,opt,name=receipt,proto3" json:"receipt,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RotateResponse) Reset() {
+	*x = RotateResponse{}
+	mi := &file_revokd_v1_revokd_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RotateResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RotateResponse) ProtoMessage() {}
+
+func (x *RotateResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_revokd_v1_revokd_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RotateResponse.ProtoReflect.Descriptor instead.
+func (*RotateResponse) Descriptor() ([]byte, []int) {
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *RotateResponse) GetOutcome() Rotation {
+	if x != nil {
+		return x.Outcome
+	}
+	return Rotation_ROTATION_UNSPECIFIED
+}
+
+func (x *RotateResponse) GetNext() *Next {
+	if x != nil {
+		return x.Next
+	}
+	return nil
+}
+
+func (x *RotateResponse) GetRule() *Rule {
+	if x != nil {
+		return x.Rule
+	}
+	return nil
+}
+
+func (x *RotateResponse) GetUnknownCause() string {
+	if x != nil {
+		return x.UnknownCause
+	}
+	return ""
+}
+
+func (x *RotateResponse) GetHint() string {
+	if x != nil {
+		return x.Hint
+	}
+	return ""
+}
+
+func (x *RotateResponse) GetReceipt() *Receipt {
+	if x != nil {
+		return x.Receipt
+	}
+	return nil
+}
+
+type RotateBatchRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Items         []*RotateRequest       `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RotateBatchRequest) Reset() {
+	*x = RotateBatchRequest{}
+	mi := &file_revokd_v1_revokd_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RotateBatchRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RotateBatchRequest) ProtoMessage() {}
+
+func (x *RotateBatchRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_revokd_v1_revokd_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RotateBatchRequest.ProtoReflect.Descriptor instead.
+func (*RotateBatchRequest) Descriptor() ([]byte, []int) {
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *RotateBatchRequest) GetItems() []*RotateRequest {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
+type RotateBatchResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Results       []*RotateResult        `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"` // in the order of the items
+	Receipt       *Receipt               `protobuf:"bytes,2,opt,name=receipt,proto3" json:"receipt,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RotateBatchResponse) Reset() {
+	*x = RotateBatchResponse{}
+	mi := &file_revokd_v1_revokd_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RotateBatchResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RotateBatchResponse) ProtoMessage() {}
+
+func (x *RotateBatchResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_revokd_v1_revokd_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RotateBatchResponse.ProtoReflect.Descriptor instead.
+func (*RotateBatchResponse) Descriptor() ([]byte, []int) {
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *RotateBatchResponse) GetResults() []*RotateResult {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+func (x *RotateBatchResponse) GetReceipt() *Receipt {
+	if x != nil {
+		return x.Receipt
+	}
+	return nil
+}
+
+type RotateResult struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Response      *RotateResponse        `protobuf:"bytes,1,opt,name=response,proto3" json:"response,omitempty"` // without receipt
+	Error         *ItemError             `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RotateResult) Reset() {
+	*x = RotateResult{}
+	mi := &file_revokd_v1_revokd_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RotateResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RotateResult) ProtoMessage() {}
+
+func (x *RotateResult) ProtoReflect() protoreflect.Message {
+	mi := &file_revokd_v1_revokd_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RotateResult.ProtoReflect.Descriptor instead.
+func (*RotateResult) Descriptor() ([]byte, []int) {
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *RotateResult) GetResponse() *RotateResponse {
+	if x != nil {
+		return x.Response
+	}
+	return nil
+}
+
+func (x *RotateResult) GetError() *ItemError {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
 type CheckRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Subject:
@@ -2402,7 +2875,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[24]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2414,7 +2887,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[24]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2427,7 +2900,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{24}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CheckRequest) GetSubject() isCheckRequest_Subject {
@@ -2516,7 +2989,7 @@ type CheckBatchRequest struct {
 
 func (x *CheckBatchRequest) Reset() {
 	*x = CheckBatchRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[25]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2528,7 +3001,7 @@ func (x *CheckBatchRequest) String() string {
 func (*CheckBatchRequest) ProtoMessage() {}
 
 func (x *CheckBatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[25]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2541,7 +3014,7 @@ func (x *CheckBatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckBatchRequest.ProtoReflect.Descriptor instead.
 func (*CheckBatchRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{25}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CheckBatchRequest) GetItems() []*CheckRequest {
@@ -2560,7 +3033,7 @@ type CheckBatchResponse struct {
 
 func (x *CheckBatchResponse) Reset() {
 	*x = CheckBatchResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[26]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2572,7 +3045,7 @@ func (x *CheckBatchResponse) String() string {
 func (*CheckBatchResponse) ProtoMessage() {}
 
 func (x *CheckBatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[26]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2585,7 +3058,7 @@ func (x *CheckBatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckBatchResponse.ProtoReflect.Descriptor instead.
 func (*CheckBatchResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{26}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CheckBatchResponse) GetResults() []*CheckResult {
@@ -2605,7 +3078,7 @@ type CheckResult struct {
 
 func (x *CheckResult) Reset() {
 	*x = CheckResult{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[27]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2617,7 +3090,7 @@ func (x *CheckResult) String() string {
 func (*CheckResult) ProtoMessage() {}
 
 func (x *CheckResult) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[27]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2630,7 +3103,7 @@ func (x *CheckResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResult.ProtoReflect.Descriptor instead.
 func (*CheckResult) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{27}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *CheckResult) GetResponse() *CheckResponse {
@@ -2661,7 +3134,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[28]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2673,7 +3146,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[28]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2686,7 +3159,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{28}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CheckResponse) GetVerdict() Verdict {
@@ -2741,7 +3214,7 @@ type Rule struct {
 
 func (x *Rule) Reset() {
 	*x = Rule{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[29]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2753,7 +3226,7 @@ func (x *Rule) String() string {
 func (*Rule) ProtoMessage() {}
 
 func (x *Rule) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[29]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2766,7 +3239,7 @@ func (x *Rule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rule.ProtoReflect.Descriptor instead.
 func (*Rule) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{29}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Rule) GetKind() RuleKind {
@@ -2835,7 +3308,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[30]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2847,7 +3320,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[30]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2860,7 +3333,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{30}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ExplainResponse) GetVerdict() *CheckResponse {
@@ -2885,7 +3358,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[31]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2897,7 +3370,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[31]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2910,7 +3383,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{31}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{37}
 }
 
 type StatusResponse struct {
@@ -2949,7 +3422,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[32]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2961,7 +3434,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[32]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2974,7 +3447,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{32}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *StatusResponse) GetNode() string {
@@ -3170,7 +3643,7 @@ type ReplicationStatus struct {
 
 func (x *ReplicationStatus) Reset() {
 	*x = ReplicationStatus{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[33]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3182,7 +3655,7 @@ func (x *ReplicationStatus) String() string {
 func (*ReplicationStatus) ProtoMessage() {}
 
 func (x *ReplicationStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[33]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3195,7 +3668,7 @@ func (x *ReplicationStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicationStatus.ProtoReflect.Descriptor instead.
 func (*ReplicationStatus) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{33}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ReplicationStatus) GetVoters() []string {
@@ -3281,7 +3754,7 @@ type JournalStatus struct {
 
 func (x *JournalStatus) Reset() {
 	*x = JournalStatus{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[34]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3293,7 +3766,7 @@ func (x *JournalStatus) String() string {
 func (*JournalStatus) ProtoMessage() {}
 
 func (x *JournalStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[34]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3306,7 +3779,7 @@ func (x *JournalStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JournalStatus.ProtoReflect.Descriptor instead.
 func (*JournalStatus) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{34}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *JournalStatus) GetDir() string {
@@ -3358,7 +3831,7 @@ type MintTokenRequest struct {
 
 func (x *MintTokenRequest) Reset() {
 	*x = MintTokenRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[35]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3370,7 +3843,7 @@ func (x *MintTokenRequest) String() string {
 func (*MintTokenRequest) ProtoMessage() {}
 
 func (x *MintTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[35]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3383,7 +3856,7 @@ func (x *MintTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MintTokenRequest.ProtoReflect.Descriptor instead.
 func (*MintTokenRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{35}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *MintTokenRequest) GetSub() string {
@@ -3437,7 +3910,7 @@ type MintTokenResponse struct {
 
 func (x *MintTokenResponse) Reset() {
 	*x = MintTokenResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[36]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3449,7 +3922,7 @@ func (x *MintTokenResponse) String() string {
 func (*MintTokenResponse) ProtoMessage() {}
 
 func (x *MintTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[36]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3462,7 +3935,7 @@ func (x *MintTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MintTokenResponse.ProtoReflect.Descriptor instead.
 func (*MintTokenResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{36}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *MintTokenResponse) GetToken() string {
@@ -3485,7 +3958,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[37]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3497,7 +3970,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[37]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3510,7 +3983,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{37}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ErrorDetail) GetKind() string {
@@ -3562,7 +4035,7 @@ type ExplainResponse_Step struct {
 
 func (x *ExplainResponse_Step) Reset() {
 	*x = ExplainResponse_Step{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[41]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3574,7 +4047,7 @@ func (x *ExplainResponse_Step) String() string {
 func (*ExplainResponse_Step) ProtoMessage() {}
 
 func (x *ExplainResponse_Step) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[41]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3587,7 +4060,7 @@ func (x *ExplainResponse_Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse_Step.ProtoReflect.Descriptor instead.
 func (*ExplainResponse_Step) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{30, 0}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{36, 0}
 }
 
 func (x *ExplainResponse_Step) GetClaims() []string {
@@ -3801,6 +4274,33 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x05items\x18\x02 \x01(\x03R\x05items\"P\n" +
 	"\fIndexedError\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x03R\x05index\x12*\n" +
+	"\x05error\x18\x02 \x01(\v2\x14.revokd.v1.ItemErrorR\x05error\"\xd9\x01\n" +
+	"\rRotateRequest\x12\x16\n" +
+	"\x05token\x18\x01 \x01(\tH\x00R\x05token\x121\n" +
+	"\x06claims\x18\x02 \x01(\v2\x17.google.protobuf.StructH\x00R\x06claims\x12\x1a\n" +
+	"\apayload\x18\x03 \x01(\fH\x00R\apayload\x12/\n" +
+	"\x05grace\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x05grace\x12\x1a\n" +
+	"\x06key_id\x18\x05 \x01(\tH\x01R\x05keyId\x88\x01\x01B\t\n" +
+	"\asubjectB\t\n" +
+	"\a_key_id\"H\n" +
+	"\x04Next\x12\x10\n" +
+	"\x03sid\x18\x01 \x01(\tR\x03sid\x12\x10\n" +
+	"\x03gen\x18\x02 \x01(\x05R\x03gen\x12\x1c\n" +
+	"\tauth_time\x18\x03 \x01(\rR\tauth_time\"\xf0\x01\n" +
+	"\x0eRotateResponse\x12-\n" +
+	"\aoutcome\x18\x01 \x01(\x0e2\x13.revokd.v1.RotationR\aoutcome\x12#\n" +
+	"\x04next\x18\x02 \x01(\v2\x0f.revokd.v1.NextR\x04next\x12#\n" +
+	"\x04rule\x18\x03 \x01(\v2\x0f.revokd.v1.RuleR\x04rule\x12#\n" +
+	"\runknown_cause\x18\x04 \x01(\tR\funknownCause\x12\x12\n" +
+	"\x04hint\x18\x05 \x01(\tR\x04hint\x12,\n" +
+	"\areceipt\x18\x06 \x01(\v2\x12.revokd.v1.ReceiptR\areceipt\"D\n" +
+	"\x12RotateBatchRequest\x12.\n" +
+	"\x05items\x18\x01 \x03(\v2\x18.revokd.v1.RotateRequestR\x05items\"v\n" +
+	"\x13RotateBatchResponse\x121\n" +
+	"\aresults\x18\x01 \x03(\v2\x17.revokd.v1.RotateResultR\aresults\x12,\n" +
+	"\areceipt\x18\x02 \x01(\v2\x12.revokd.v1.ReceiptR\areceipt\"q\n" +
+	"\fRotateResult\x125\n" +
+	"\bresponse\x18\x01 \x01(\v2\x19.revokd.v1.RotateResponseR\bresponse\x12*\n" +
 	"\x05error\x18\x02 \x01(\v2\x14.revokd.v1.ItemErrorR\x05error\"\x9b\x02\n" +
 	"\fCheckRequest\x12\x16\n" +
 	"\x05token\x18\x01 \x01(\tH\x00R\x05token\x121\n" +
@@ -3937,12 +4437,13 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x15ACK_LEVEL_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fACK_LEVEL_LOCAL\x10\x01\x12\x14\n" +
 	"\x10ACK_LEVEL_QUORUM\x10\x02\x12\x11\n" +
-	"\rACK_LEVEL_ALL\x10\x03*b\n" +
+	"\rACK_LEVEL_ALL\x10\x03*u\n" +
 	"\tFreshness\x12\x19\n" +
 	"\x15FRESHNESS_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rFRESHNESS_ANY\x10\x01\x12\x14\n" +
 	"\x10FRESHNESS_QUORUM\x10\x02\x12\x11\n" +
-	"\rFRESHNESS_ALL\x10\x03*\x97\x01\n" +
+	"\rFRESHNESS_ALL\x10\x03\x12\x11\n" +
+	"\rFRESHNESS_NOW\x10\x04*\x97\x01\n" +
 	"\aOutcome\x12\x17\n" +
 	"\x13OUTCOME_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fOUTCOME_REVOKED\x10\x01\x12\x13\n" +
@@ -3954,7 +4455,14 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"Durability\x12\x1a\n" +
 	"\x16DURABILITY_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11DURABILITY_MEMORY\x10\x01\x12\x13\n" +
-	"\x0fDURABILITY_DISK\x10\x02*`\n" +
+	"\x0fDURABILITY_DISK\x10\x02*\x92\x01\n" +
+	"\bRotation\x12\x18\n" +
+	"\x14ROTATION_UNSPECIFIED\x10\x00\x12\x14\n" +
+	"\x10ROTATION_UNKNOWN\x10\x01\x12\x14\n" +
+	"\x10ROTATION_ROTATED\x10\x02\x12\x15\n" +
+	"\x11ROTATION_REPEATED\x10\x03\x12\x13\n" +
+	"\x0fROTATION_REUSED\x10\x04\x12\x14\n" +
+	"\x10ROTATION_REVOKED\x10\x05*`\n" +
 	"\aVerdict\x12\x17\n" +
 	"\x13VERDICT_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fVERDICT_UNKNOWN\x10\x01\x12\x12\n" +
@@ -3967,7 +4475,7 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x0fRULE_KIND_BELOW\x10\x03\x12\x13\n" +
 	"\x0fRULE_KIND_BLOCK\x10\x04\x12\x15\n" +
 	"\x11RULE_KIND_UNBLOCK\x10\x05\x12\x12\n" +
-	"\x0eRULE_KIND_KEEP\x10\x062\x9a\x06\n" +
+	"\x0eRULE_KIND_KEEP\x10\x062\xa7\a\n" +
 	"\x11RevocationService\x12=\n" +
 	"\x06Revoke\x12\x18.revokd.v1.RevokeRequest\x1a\x19.revokd.v1.RevokeResponse\x12L\n" +
 	"\vRevokeBatch\x12\x1d.revokd.v1.RevokeBatchRequest\x1a\x1e.revokd.v1.RevokeBatchResponse\x12S\n" +
@@ -3975,7 +4483,9 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x05Block\x12\x17.revokd.v1.BlockRequest\x1a\x19.revokd.v1.RevokeResponse\x12?\n" +
 	"\aUnblock\x12\x19.revokd.v1.UnblockRequest\x1a\x19.revokd.v1.RevokeResponse\x12A\n" +
 	"\bWithdraw\x12\x1a.revokd.v1.WithdrawRequest\x1a\x19.revokd.v1.RevokeResponse\x12H\n" +
-	"\bRehearse\x12\x1a.revokd.v1.RehearseRequest\x1a\x1b.revokd.v1.RehearseResponse\"\x03\x90\x02\x01\x12?\n" +
+	"\bRehearse\x12\x1a.revokd.v1.RehearseRequest\x1a\x1b.revokd.v1.RehearseResponse\"\x03\x90\x02\x01\x12=\n" +
+	"\x06Rotate\x12\x18.revokd.v1.RotateRequest\x1a\x19.revokd.v1.RotateResponse\x12L\n" +
+	"\vRotateBatch\x12\x1d.revokd.v1.RotateBatchRequest\x1a\x1e.revokd.v1.RotateBatchResponse\x12?\n" +
 	"\x05Check\x12\x17.revokd.v1.CheckRequest\x1a\x18.revokd.v1.CheckResponse\"\x03\x90\x02\x01\x12N\n" +
 	"\n" +
 	"CheckBatch\x12\x1c.revokd.v1.CheckBatchRequest\x1a\x1d.revokd.v1.CheckBatchResponse\"\x03\x90\x02\x01\x12C\n" +
@@ -3997,8 +4507,8 @@ func file_revokd_v1_revokd_proto_rawDescGZIP() []byte {
 	return file_revokd_v1_revokd_proto_rawDescData
 }
 
-var file_revokd_v1_revokd_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_revokd_v1_revokd_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_revokd_v1_revokd_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
+var file_revokd_v1_revokd_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_revokd_v1_revokd_proto_goTypes = []any{
 	(Scope)(0),                    // 0: revokd.v1.Scope
 	(Reason)(0),                   // 1: revokd.v1.Reason
@@ -4006,175 +4516,197 @@ var file_revokd_v1_revokd_proto_goTypes = []any{
 	(Freshness)(0),                // 3: revokd.v1.Freshness
 	(Outcome)(0),                  // 4: revokd.v1.Outcome
 	(Durability)(0),               // 5: revokd.v1.Durability
-	(Verdict)(0),                  // 6: revokd.v1.Verdict
-	(RuleKind)(0),                 // 7: revokd.v1.RuleKind
-	(*Match)(nil),                 // 8: revokd.v1.Match
-	(*Who)(nil),                   // 9: revokd.v1.Who
-	(*Note)(nil),                  // 10: revokd.v1.Note
-	(*Below)(nil),                 // 11: revokd.v1.Below
-	(*Keep)(nil),                  // 12: revokd.v1.Keep
-	(*RevokeRequest)(nil),         // 13: revokd.v1.RevokeRequest
-	(*WriteOptions)(nil),          // 14: revokd.v1.WriteOptions
-	(*Confirmation)(nil),          // 15: revokd.v1.Confirmation
-	(*RevokeResponse)(nil),        // 16: revokd.v1.RevokeResponse
-	(*RehearseRequest)(nil),       // 17: revokd.v1.RehearseRequest
-	(*RehearseResponse)(nil),      // 18: revokd.v1.RehearseResponse
-	(*Receipt)(nil),               // 19: revokd.v1.Receipt
-	(*Position)(nil),              // 20: revokd.v1.Position
-	(*BlockRequest)(nil),          // 21: revokd.v1.BlockRequest
-	(*UnblockRequest)(nil),        // 22: revokd.v1.UnblockRequest
-	(*WithdrawRequest)(nil),       // 23: revokd.v1.WithdrawRequest
-	(*RevokeBatchRequest)(nil),    // 24: revokd.v1.RevokeBatchRequest
-	(*RevokeBatchResponse)(nil),   // 25: revokd.v1.RevokeBatchResponse
-	(*RevokeResult)(nil),          // 26: revokd.v1.RevokeResult
-	(*ItemError)(nil),             // 27: revokd.v1.ItemError
-	(*RevokeStreamRequest)(nil),   // 28: revokd.v1.RevokeStreamRequest
-	(*RevokeStreamResponse)(nil),  // 29: revokd.v1.RevokeStreamResponse
-	(*CountedNote)(nil),           // 30: revokd.v1.CountedNote
-	(*IndexedError)(nil),          // 31: revokd.v1.IndexedError
-	(*CheckRequest)(nil),          // 32: revokd.v1.CheckRequest
-	(*CheckBatchRequest)(nil),     // 33: revokd.v1.CheckBatchRequest
-	(*CheckBatchResponse)(nil),    // 34: revokd.v1.CheckBatchResponse
-	(*CheckResult)(nil),           // 35: revokd.v1.CheckResult
-	(*CheckResponse)(nil),         // 36: revokd.v1.CheckResponse
-	(*Rule)(nil),                  // 37: revokd.v1.Rule
-	(*ExplainResponse)(nil),       // 38: revokd.v1.ExplainResponse
-	(*StatusRequest)(nil),         // 39: revokd.v1.StatusRequest
-	(*StatusResponse)(nil),        // 40: revokd.v1.StatusResponse
-	(*ReplicationStatus)(nil),     // 41: revokd.v1.ReplicationStatus
-	(*JournalStatus)(nil),         // 42: revokd.v1.JournalStatus
-	(*MintTokenRequest)(nil),      // 43: revokd.v1.MintTokenRequest
-	(*MintTokenResponse)(nil),     // 44: revokd.v1.MintTokenResponse
-	(*ErrorDetail)(nil),           // 45: revokd.v1.ErrorDetail
-	nil,                           // 46: revokd.v1.Match.ClaimsEntry
-	nil,                           // 47: revokd.v1.Match.IntegersEntry
-	nil,                           // 48: revokd.v1.Match.BooleansEntry
-	(*ExplainResponse_Step)(nil),  // 49: revokd.v1.ExplainResponse.Step
-	(*timestamppb.Timestamp)(nil), // 50: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 51: google.protobuf.Duration
-	(*structpb.Struct)(nil),       // 52: google.protobuf.Struct
+	(Rotation)(0),                 // 6: revokd.v1.Rotation
+	(Verdict)(0),                  // 7: revokd.v1.Verdict
+	(RuleKind)(0),                 // 8: revokd.v1.RuleKind
+	(*Match)(nil),                 // 9: revokd.v1.Match
+	(*Who)(nil),                   // 10: revokd.v1.Who
+	(*Note)(nil),                  // 11: revokd.v1.Note
+	(*Below)(nil),                 // 12: revokd.v1.Below
+	(*Keep)(nil),                  // 13: revokd.v1.Keep
+	(*RevokeRequest)(nil),         // 14: revokd.v1.RevokeRequest
+	(*WriteOptions)(nil),          // 15: revokd.v1.WriteOptions
+	(*Confirmation)(nil),          // 16: revokd.v1.Confirmation
+	(*RevokeResponse)(nil),        // 17: revokd.v1.RevokeResponse
+	(*RehearseRequest)(nil),       // 18: revokd.v1.RehearseRequest
+	(*RehearseResponse)(nil),      // 19: revokd.v1.RehearseResponse
+	(*Receipt)(nil),               // 20: revokd.v1.Receipt
+	(*Position)(nil),              // 21: revokd.v1.Position
+	(*BlockRequest)(nil),          // 22: revokd.v1.BlockRequest
+	(*UnblockRequest)(nil),        // 23: revokd.v1.UnblockRequest
+	(*WithdrawRequest)(nil),       // 24: revokd.v1.WithdrawRequest
+	(*RevokeBatchRequest)(nil),    // 25: revokd.v1.RevokeBatchRequest
+	(*RevokeBatchResponse)(nil),   // 26: revokd.v1.RevokeBatchResponse
+	(*RevokeResult)(nil),          // 27: revokd.v1.RevokeResult
+	(*ItemError)(nil),             // 28: revokd.v1.ItemError
+	(*RevokeStreamRequest)(nil),   // 29: revokd.v1.RevokeStreamRequest
+	(*RevokeStreamResponse)(nil),  // 30: revokd.v1.RevokeStreamResponse
+	(*CountedNote)(nil),           // 31: revokd.v1.CountedNote
+	(*IndexedError)(nil),          // 32: revokd.v1.IndexedError
+	(*RotateRequest)(nil),         // 33: revokd.v1.RotateRequest
+	(*Next)(nil),                  // 34: revokd.v1.Next
+	(*RotateResponse)(nil),        // 35: revokd.v1.RotateResponse
+	(*RotateBatchRequest)(nil),    // 36: revokd.v1.RotateBatchRequest
+	(*RotateBatchResponse)(nil),   // 37: revokd.v1.RotateBatchResponse
+	(*RotateResult)(nil),          // 38: revokd.v1.RotateResult
+	(*CheckRequest)(nil),          // 39: revokd.v1.CheckRequest
+	(*CheckBatchRequest)(nil),     // 40: revokd.v1.CheckBatchRequest
+	(*CheckBatchResponse)(nil),    // 41: revokd.v1.CheckBatchResponse
+	(*CheckResult)(nil),           // 42: revokd.v1.CheckResult
+	(*CheckResponse)(nil),         // 43: revokd.v1.CheckResponse
+	(*Rule)(nil),                  // 44: revokd.v1.Rule
+	(*ExplainResponse)(nil),       // 45: revokd.v1.ExplainResponse
+	(*StatusRequest)(nil),         // 46: revokd.v1.StatusRequest
+	(*StatusResponse)(nil),        // 47: revokd.v1.StatusResponse
+	(*ReplicationStatus)(nil),     // 48: revokd.v1.ReplicationStatus
+	(*JournalStatus)(nil),         // 49: revokd.v1.JournalStatus
+	(*MintTokenRequest)(nil),      // 50: revokd.v1.MintTokenRequest
+	(*MintTokenResponse)(nil),     // 51: revokd.v1.MintTokenResponse
+	(*ErrorDetail)(nil),           // 52: revokd.v1.ErrorDetail
+	nil,                           // 53: revokd.v1.Match.ClaimsEntry
+	nil,                           // 54: revokd.v1.Match.IntegersEntry
+	nil,                           // 55: revokd.v1.Match.BooleansEntry
+	(*ExplainResponse_Step)(nil),  // 56: revokd.v1.ExplainResponse.Step
+	(*timestamppb.Timestamp)(nil), // 57: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 58: google.protobuf.Duration
+	(*structpb.Struct)(nil),       // 59: google.protobuf.Struct
 }
 var file_revokd_v1_revokd_proto_depIdxs = []int32{
-	46,  // 0: revokd.v1.Match.claims:type_name -> revokd.v1.Match.ClaimsEntry
-	47,  // 1: revokd.v1.Match.integers:type_name -> revokd.v1.Match.IntegersEntry
-	48,  // 2: revokd.v1.Match.booleans:type_name -> revokd.v1.Match.BooleansEntry
-	8,   // 3: revokd.v1.Who.match:type_name -> revokd.v1.Match
-	8,   // 4: revokd.v1.RevokeRequest.match:type_name -> revokd.v1.Match
-	9,   // 5: revokd.v1.RevokeRequest.who:type_name -> revokd.v1.Who
+	53,  // 0: revokd.v1.Match.claims:type_name -> revokd.v1.Match.ClaimsEntry
+	54,  // 1: revokd.v1.Match.integers:type_name -> revokd.v1.Match.IntegersEntry
+	55,  // 2: revokd.v1.Match.booleans:type_name -> revokd.v1.Match.BooleansEntry
+	9,   // 3: revokd.v1.Who.match:type_name -> revokd.v1.Match
+	9,   // 4: revokd.v1.RevokeRequest.match:type_name -> revokd.v1.Match
+	10,  // 5: revokd.v1.RevokeRequest.who:type_name -> revokd.v1.Who
 	0,   // 6: revokd.v1.RevokeRequest.scope:type_name -> revokd.v1.Scope
-	11,  // 7: revokd.v1.RevokeRequest.below:type_name -> revokd.v1.Below
-	50,  // 8: revokd.v1.RevokeRequest.issued_before:type_name -> google.protobuf.Timestamp
-	50,  // 9: revokd.v1.RevokeRequest.expires_at:type_name -> google.protobuf.Timestamp
-	12,  // 10: revokd.v1.RevokeRequest.keep:type_name -> revokd.v1.Keep
+	12,  // 7: revokd.v1.RevokeRequest.below:type_name -> revokd.v1.Below
+	57,  // 8: revokd.v1.RevokeRequest.issued_before:type_name -> google.protobuf.Timestamp
+	57,  // 9: revokd.v1.RevokeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	13,  // 10: revokd.v1.RevokeRequest.keep:type_name -> revokd.v1.Keep
 	1,   // 11: revokd.v1.RevokeRequest.reason:type_name -> revokd.v1.Reason
-	14,  // 12: revokd.v1.RevokeRequest.options:type_name -> revokd.v1.WriteOptions
-	12,  // 13: revokd.v1.RevokeRequest.keeps:type_name -> revokd.v1.Keep
+	15,  // 12: revokd.v1.RevokeRequest.options:type_name -> revokd.v1.WriteOptions
+	13,  // 13: revokd.v1.RevokeRequest.keeps:type_name -> revokd.v1.Keep
 	2,   // 14: revokd.v1.WriteOptions.ack:type_name -> revokd.v1.AckLevel
-	51,  // 15: revokd.v1.WriteOptions.ack_timeout:type_name -> google.protobuf.Duration
-	50,  // 16: revokd.v1.Confirmation.expires_at:type_name -> google.protobuf.Timestamp
+	58,  // 15: revokd.v1.WriteOptions.ack_timeout:type_name -> google.protobuf.Duration
+	57,  // 16: revokd.v1.Confirmation.expires_at:type_name -> google.protobuf.Timestamp
 	4,   // 17: revokd.v1.RevokeResponse.outcome:type_name -> revokd.v1.Outcome
-	37,  // 18: revokd.v1.RevokeResponse.rule:type_name -> revokd.v1.Rule
-	50,  // 19: revokd.v1.RevokeResponse.usable_after:type_name -> google.protobuf.Timestamp
-	19,  // 20: revokd.v1.RevokeResponse.receipt:type_name -> revokd.v1.Receipt
-	10,  // 21: revokd.v1.RevokeResponse.notes:type_name -> revokd.v1.Note
-	13,  // 22: revokd.v1.RehearseRequest.revoke:type_name -> revokd.v1.RevokeRequest
-	21,  // 23: revokd.v1.RehearseRequest.block:type_name -> revokd.v1.BlockRequest
-	22,  // 24: revokd.v1.RehearseRequest.unblock:type_name -> revokd.v1.UnblockRequest
-	23,  // 25: revokd.v1.RehearseRequest.withdraw:type_name -> revokd.v1.WithdrawRequest
-	16,  // 26: revokd.v1.RehearseResponse.result:type_name -> revokd.v1.RevokeResponse
-	50,  // 27: revokd.v1.RehearseResponse.checks_since:type_name -> google.protobuf.Timestamp
+	44,  // 18: revokd.v1.RevokeResponse.rule:type_name -> revokd.v1.Rule
+	57,  // 19: revokd.v1.RevokeResponse.usable_after:type_name -> google.protobuf.Timestamp
+	20,  // 20: revokd.v1.RevokeResponse.receipt:type_name -> revokd.v1.Receipt
+	11,  // 21: revokd.v1.RevokeResponse.notes:type_name -> revokd.v1.Note
+	14,  // 22: revokd.v1.RehearseRequest.revoke:type_name -> revokd.v1.RevokeRequest
+	22,  // 23: revokd.v1.RehearseRequest.block:type_name -> revokd.v1.BlockRequest
+	23,  // 24: revokd.v1.RehearseRequest.unblock:type_name -> revokd.v1.UnblockRequest
+	24,  // 25: revokd.v1.RehearseRequest.withdraw:type_name -> revokd.v1.WithdrawRequest
+	17,  // 26: revokd.v1.RehearseResponse.result:type_name -> revokd.v1.RevokeResponse
+	57,  // 27: revokd.v1.RehearseResponse.checks_since:type_name -> google.protobuf.Timestamp
 	5,   // 28: revokd.v1.Receipt.durability:type_name -> revokd.v1.Durability
 	2,   // 29: revokd.v1.Receipt.ack:type_name -> revokd.v1.AckLevel
-	20,  // 30: revokd.v1.Receipt.positions:type_name -> revokd.v1.Position
-	8,   // 31: revokd.v1.BlockRequest.match:type_name -> revokd.v1.Match
-	50,  // 32: revokd.v1.BlockRequest.expires_at:type_name -> google.protobuf.Timestamp
+	21,  // 30: revokd.v1.Receipt.positions:type_name -> revokd.v1.Position
+	9,   // 31: revokd.v1.BlockRequest.match:type_name -> revokd.v1.Match
+	57,  // 32: revokd.v1.BlockRequest.expires_at:type_name -> google.protobuf.Timestamp
 	1,   // 33: revokd.v1.BlockRequest.reason:type_name -> revokd.v1.Reason
-	14,  // 34: revokd.v1.BlockRequest.options:type_name -> revokd.v1.WriteOptions
-	9,   // 35: revokd.v1.BlockRequest.who:type_name -> revokd.v1.Who
-	8,   // 36: revokd.v1.UnblockRequest.match:type_name -> revokd.v1.Match
+	15,  // 34: revokd.v1.BlockRequest.options:type_name -> revokd.v1.WriteOptions
+	10,  // 35: revokd.v1.BlockRequest.who:type_name -> revokd.v1.Who
+	9,   // 36: revokd.v1.UnblockRequest.match:type_name -> revokd.v1.Match
 	1,   // 37: revokd.v1.UnblockRequest.reason:type_name -> revokd.v1.Reason
-	14,  // 38: revokd.v1.UnblockRequest.options:type_name -> revokd.v1.WriteOptions
-	9,   // 39: revokd.v1.UnblockRequest.who:type_name -> revokd.v1.Who
-	8,   // 40: revokd.v1.WithdrawRequest.match:type_name -> revokd.v1.Match
-	9,   // 41: revokd.v1.WithdrawRequest.who:type_name -> revokd.v1.Who
-	11,  // 42: revokd.v1.WithdrawRequest.below:type_name -> revokd.v1.Below
-	14,  // 43: revokd.v1.WithdrawRequest.options:type_name -> revokd.v1.WriteOptions
-	13,  // 44: revokd.v1.RevokeBatchRequest.items:type_name -> revokd.v1.RevokeRequest
-	14,  // 45: revokd.v1.RevokeBatchRequest.options:type_name -> revokd.v1.WriteOptions
-	26,  // 46: revokd.v1.RevokeBatchResponse.results:type_name -> revokd.v1.RevokeResult
-	19,  // 47: revokd.v1.RevokeBatchResponse.receipt:type_name -> revokd.v1.Receipt
-	16,  // 48: revokd.v1.RevokeResult.response:type_name -> revokd.v1.RevokeResponse
-	27,  // 49: revokd.v1.RevokeResult.error:type_name -> revokd.v1.ItemError
-	45,  // 50: revokd.v1.ItemError.detail:type_name -> revokd.v1.ErrorDetail
-	13,  // 51: revokd.v1.RevokeStreamRequest.items:type_name -> revokd.v1.RevokeRequest
-	14,  // 52: revokd.v1.RevokeStreamRequest.options:type_name -> revokd.v1.WriteOptions
-	31,  // 53: revokd.v1.RevokeStreamResponse.errors:type_name -> revokd.v1.IndexedError
-	19,  // 54: revokd.v1.RevokeStreamResponse.receipt:type_name -> revokd.v1.Receipt
-	30,  // 55: revokd.v1.RevokeStreamResponse.notes:type_name -> revokd.v1.CountedNote
-	10,  // 56: revokd.v1.CountedNote.note:type_name -> revokd.v1.Note
-	27,  // 57: revokd.v1.IndexedError.error:type_name -> revokd.v1.ItemError
-	52,  // 58: revokd.v1.CheckRequest.claims:type_name -> google.protobuf.Struct
-	3,   // 59: revokd.v1.CheckRequest.freshness:type_name -> revokd.v1.Freshness
-	51,  // 60: revokd.v1.CheckRequest.max_staleness:type_name -> google.protobuf.Duration
-	32,  // 61: revokd.v1.CheckBatchRequest.items:type_name -> revokd.v1.CheckRequest
-	35,  // 62: revokd.v1.CheckBatchResponse.results:type_name -> revokd.v1.CheckResult
-	36,  // 63: revokd.v1.CheckResult.response:type_name -> revokd.v1.CheckResponse
-	27,  // 64: revokd.v1.CheckResult.error:type_name -> revokd.v1.ItemError
-	6,   // 65: revokd.v1.CheckResponse.verdict:type_name -> revokd.v1.Verdict
-	37,  // 66: revokd.v1.CheckResponse.rule:type_name -> revokd.v1.Rule
-	51,  // 67: revokd.v1.CheckResponse.age:type_name -> google.protobuf.Duration
-	7,   // 68: revokd.v1.Rule.kind:type_name -> revokd.v1.RuleKind
-	50,  // 69: revokd.v1.Rule.issued_before:type_name -> google.protobuf.Timestamp
-	50,  // 70: revokd.v1.Rule.since:type_name -> google.protobuf.Timestamp
-	50,  // 71: revokd.v1.Rule.expires_at:type_name -> google.protobuf.Timestamp
-	1,   // 72: revokd.v1.Rule.reason:type_name -> revokd.v1.Reason
-	36,  // 73: revokd.v1.ExplainResponse.verdict:type_name -> revokd.v1.CheckResponse
-	49,  // 74: revokd.v1.ExplainResponse.steps:type_name -> revokd.v1.ExplainResponse.Step
-	5,   // 75: revokd.v1.StatusResponse.durability:type_name -> revokd.v1.Durability
-	50,  // 76: revokd.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
-	50,  // 77: revokd.v1.StatusResponse.guarded:type_name -> google.protobuf.Timestamp
-	51,  // 78: revokd.v1.StatusResponse.uptime:type_name -> google.protobuf.Duration
-	42,  // 79: revokd.v1.StatusResponse.journal:type_name -> revokd.v1.JournalStatus
-	41,  // 80: revokd.v1.StatusResponse.replication:type_name -> revokd.v1.ReplicationStatus
-	10,  // 81: revokd.v1.StatusResponse.notes:type_name -> revokd.v1.Note
-	50,  // 82: revokd.v1.StatusResponse.certificate_ends:type_name -> google.protobuf.Timestamp
-	51,  // 83: revokd.v1.ReplicationStatus.quorum_age:type_name -> google.protobuf.Duration
-	51,  // 84: revokd.v1.ReplicationStatus.all_age:type_name -> google.protobuf.Duration
-	51,  // 85: revokd.v1.MintTokenRequest.ttl:type_name -> google.protobuf.Duration
-	50,  // 86: revokd.v1.MintTokenRequest.iat:type_name -> google.protobuf.Timestamp
-	52,  // 87: revokd.v1.MintTokenRequest.claims:type_name -> google.protobuf.Struct
-	7,   // 88: revokd.v1.ExplainResponse.Step.kind:type_name -> revokd.v1.RuleKind
-	37,  // 89: revokd.v1.ExplainResponse.Step.found:type_name -> revokd.v1.Rule
-	19,  // 90: revokd.v1.ExplainResponse.Step.held:type_name -> revokd.v1.Receipt
-	13,  // 91: revokd.v1.RevocationService.Revoke:input_type -> revokd.v1.RevokeRequest
-	24,  // 92: revokd.v1.RevocationService.RevokeBatch:input_type -> revokd.v1.RevokeBatchRequest
-	28,  // 93: revokd.v1.RevocationService.RevokeStream:input_type -> revokd.v1.RevokeStreamRequest
-	21,  // 94: revokd.v1.RevocationService.Block:input_type -> revokd.v1.BlockRequest
-	22,  // 95: revokd.v1.RevocationService.Unblock:input_type -> revokd.v1.UnblockRequest
-	23,  // 96: revokd.v1.RevocationService.Withdraw:input_type -> revokd.v1.WithdrawRequest
-	17,  // 97: revokd.v1.RevocationService.Rehearse:input_type -> revokd.v1.RehearseRequest
-	32,  // 98: revokd.v1.RevocationService.Check:input_type -> revokd.v1.CheckRequest
-	33,  // 99: revokd.v1.RevocationService.CheckBatch:input_type -> revokd.v1.CheckBatchRequest
-	32,  // 100: revokd.v1.RevocationService.Explain:input_type -> revokd.v1.CheckRequest
-	39,  // 101: revokd.v1.RevocationService.Status:input_type -> revokd.v1.StatusRequest
-	43,  // 102: revokd.v1.DevService.MintToken:input_type -> revokd.v1.MintTokenRequest
-	16,  // 103: revokd.v1.RevocationService.Revoke:output_type -> revokd.v1.RevokeResponse
-	25,  // 104: revokd.v1.RevocationService.RevokeBatch:output_type -> revokd.v1.RevokeBatchResponse
-	29,  // 105: revokd.v1.RevocationService.RevokeStream:output_type -> revokd.v1.RevokeStreamResponse
-	16,  // 106: revokd.v1.RevocationService.Block:output_type -> revokd.v1.RevokeResponse
-	16,  // 107: revokd.v1.RevocationService.Unblock:output_type -> revokd.v1.RevokeResponse
-	16,  // 108: revokd.v1.RevocationService.Withdraw:output_type -> revokd.v1.RevokeResponse
-	18,  // 109: revokd.v1.RevocationService.Rehearse:output_type -> revokd.v1.RehearseResponse
-	36,  // 110: revokd.v1.RevocationService.Check:output_type -> revokd.v1.CheckResponse
-	34,  // 111: revokd.v1.RevocationService.CheckBatch:output_type -> revokd.v1.CheckBatchResponse
-	38,  // 112: revokd.v1.RevocationService.Explain:output_type -> revokd.v1.ExplainResponse
-	40,  // 113: revokd.v1.RevocationService.Status:output_type -> revokd.v1.StatusResponse
-	44,  // 114: revokd.v1.DevService.MintToken:output_type -> revokd.v1.MintTokenResponse
-	103, // [103:115] is the sub-list for method output_type
-	91,  // [91:103] is the sub-list for method input_type
-	91,  // [91:91] is the sub-list for extension type_name
-	91,  // [91:91] is the sub-list for extension extendee
-	0,   // [0:91] is the sub-list for field type_name
+	15,  // 38: revokd.v1.UnblockRequest.options:type_name -> revokd.v1.WriteOptions
+	10,  // 39: revokd.v1.UnblockRequest.who:type_name -> revokd.v1.Who
+	9,   // 40: revokd.v1.WithdrawRequest.match:type_name -> revokd.v1.Match
+	10,  // 41: revokd.v1.WithdrawRequest.who:type_name -> revokd.v1.Who
+	12,  // 42: revokd.v1.WithdrawRequest.below:type_name -> revokd.v1.Below
+	15,  // 43: revokd.v1.WithdrawRequest.options:type_name -> revokd.v1.WriteOptions
+	14,  // 44: revokd.v1.RevokeBatchRequest.items:type_name -> revokd.v1.RevokeRequest
+	15,  // 45: revokd.v1.RevokeBatchRequest.options:type_name -> revokd.v1.WriteOptions
+	27,  // 46: revokd.v1.RevokeBatchResponse.results:type_name -> revokd.v1.RevokeResult
+	20,  // 47: revokd.v1.RevokeBatchResponse.receipt:type_name -> revokd.v1.Receipt
+	17,  // 48: revokd.v1.RevokeResult.response:type_name -> revokd.v1.RevokeResponse
+	28,  // 49: revokd.v1.RevokeResult.error:type_name -> revokd.v1.ItemError
+	52,  // 50: revokd.v1.ItemError.detail:type_name -> revokd.v1.ErrorDetail
+	14,  // 51: revokd.v1.RevokeStreamRequest.items:type_name -> revokd.v1.RevokeRequest
+	15,  // 52: revokd.v1.RevokeStreamRequest.options:type_name -> revokd.v1.WriteOptions
+	32,  // 53: revokd.v1.RevokeStreamResponse.errors:type_name -> revokd.v1.IndexedError
+	20,  // 54: revokd.v1.RevokeStreamResponse.receipt:type_name -> revokd.v1.Receipt
+	31,  // 55: revokd.v1.RevokeStreamResponse.notes:type_name -> revokd.v1.CountedNote
+	11,  // 56: revokd.v1.CountedNote.note:type_name -> revokd.v1.Note
+	28,  // 57: revokd.v1.IndexedError.error:type_name -> revokd.v1.ItemError
+	59,  // 58: revokd.v1.RotateRequest.claims:type_name -> google.protobuf.Struct
+	58,  // 59: revokd.v1.RotateRequest.grace:type_name -> google.protobuf.Duration
+	6,   // 60: revokd.v1.RotateResponse.outcome:type_name -> revokd.v1.Rotation
+	34,  // 61: revokd.v1.RotateResponse.next:type_name -> revokd.v1.Next
+	44,  // 62: revokd.v1.RotateResponse.rule:type_name -> revokd.v1.Rule
+	20,  // 63: revokd.v1.RotateResponse.receipt:type_name -> revokd.v1.Receipt
+	33,  // 64: revokd.v1.RotateBatchRequest.items:type_name -> revokd.v1.RotateRequest
+	38,  // 65: revokd.v1.RotateBatchResponse.results:type_name -> revokd.v1.RotateResult
+	20,  // 66: revokd.v1.RotateBatchResponse.receipt:type_name -> revokd.v1.Receipt
+	35,  // 67: revokd.v1.RotateResult.response:type_name -> revokd.v1.RotateResponse
+	28,  // 68: revokd.v1.RotateResult.error:type_name -> revokd.v1.ItemError
+	59,  // 69: revokd.v1.CheckRequest.claims:type_name -> google.protobuf.Struct
+	3,   // 70: revokd.v1.CheckRequest.freshness:type_name -> revokd.v1.Freshness
+	58,  // 71: revokd.v1.CheckRequest.max_staleness:type_name -> google.protobuf.Duration
+	39,  // 72: revokd.v1.CheckBatchRequest.items:type_name -> revokd.v1.CheckRequest
+	42,  // 73: revokd.v1.CheckBatchResponse.results:type_name -> revokd.v1.CheckResult
+	43,  // 74: revokd.v1.CheckResult.response:type_name -> revokd.v1.CheckResponse
+	28,  // 75: revokd.v1.CheckResult.error:type_name -> revokd.v1.ItemError
+	7,   // 76: revokd.v1.CheckResponse.verdict:type_name -> revokd.v1.Verdict
+	44,  // 77: revokd.v1.CheckResponse.rule:type_name -> revokd.v1.Rule
+	58,  // 78: revokd.v1.CheckResponse.age:type_name -> google.protobuf.Duration
+	8,   // 79: revokd.v1.Rule.kind:type_name -> revokd.v1.RuleKind
+	57,  // 80: revokd.v1.Rule.issued_before:type_name -> google.protobuf.Timestamp
+	57,  // 81: revokd.v1.Rule.since:type_name -> google.protobuf.Timestamp
+	57,  // 82: revokd.v1.Rule.expires_at:type_name -> google.protobuf.Timestamp
+	1,   // 83: revokd.v1.Rule.reason:type_name -> revokd.v1.Reason
+	43,  // 84: revokd.v1.ExplainResponse.verdict:type_name -> revokd.v1.CheckResponse
+	56,  // 85: revokd.v1.ExplainResponse.steps:type_name -> revokd.v1.ExplainResponse.Step
+	5,   // 86: revokd.v1.StatusResponse.durability:type_name -> revokd.v1.Durability
+	57,  // 87: revokd.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
+	57,  // 88: revokd.v1.StatusResponse.guarded:type_name -> google.protobuf.Timestamp
+	58,  // 89: revokd.v1.StatusResponse.uptime:type_name -> google.protobuf.Duration
+	49,  // 90: revokd.v1.StatusResponse.journal:type_name -> revokd.v1.JournalStatus
+	48,  // 91: revokd.v1.StatusResponse.replication:type_name -> revokd.v1.ReplicationStatus
+	11,  // 92: revokd.v1.StatusResponse.notes:type_name -> revokd.v1.Note
+	57,  // 93: revokd.v1.StatusResponse.certificate_ends:type_name -> google.protobuf.Timestamp
+	58,  // 94: revokd.v1.ReplicationStatus.quorum_age:type_name -> google.protobuf.Duration
+	58,  // 95: revokd.v1.ReplicationStatus.all_age:type_name -> google.protobuf.Duration
+	58,  // 96: revokd.v1.MintTokenRequest.ttl:type_name -> google.protobuf.Duration
+	57,  // 97: revokd.v1.MintTokenRequest.iat:type_name -> google.protobuf.Timestamp
+	59,  // 98: revokd.v1.MintTokenRequest.claims:type_name -> google.protobuf.Struct
+	8,   // 99: revokd.v1.ExplainResponse.Step.kind:type_name -> revokd.v1.RuleKind
+	44,  // 100: revokd.v1.ExplainResponse.Step.found:type_name -> revokd.v1.Rule
+	20,  // 101: revokd.v1.ExplainResponse.Step.held:type_name -> revokd.v1.Receipt
+	14,  // 102: revokd.v1.RevocationService.Revoke:input_type -> revokd.v1.RevokeRequest
+	25,  // 103: revokd.v1.RevocationService.RevokeBatch:input_type -> revokd.v1.RevokeBatchRequest
+	29,  // 104: revokd.v1.RevocationService.RevokeStream:input_type -> revokd.v1.RevokeStreamRequest
+	22,  // 105: revokd.v1.RevocationService.Block:input_type -> revokd.v1.BlockRequest
+	23,  // 106: revokd.v1.RevocationService.Unblock:input_type -> revokd.v1.UnblockRequest
+	24,  // 107: revokd.v1.RevocationService.Withdraw:input_type -> revokd.v1.WithdrawRequest
+	18,  // 108: revokd.v1.RevocationService.Rehearse:input_type -> revokd.v1.RehearseRequest
+	33,  // 109: revokd.v1.RevocationService.Rotate:input_type -> revokd.v1.RotateRequest
+	36,  // 110: revokd.v1.RevocationService.RotateBatch:input_type -> revokd.v1.RotateBatchRequest
+	39,  // 111: revokd.v1.RevocationService.Check:input_type -> revokd.v1.CheckRequest
+	40,  // 112: revokd.v1.RevocationService.CheckBatch:input_type -> revokd.v1.CheckBatchRequest
+	39,  // 113: revokd.v1.RevocationService.Explain:input_type -> revokd.v1.CheckRequest
+	46,  // 114: revokd.v1.RevocationService.Status:input_type -> revokd.v1.StatusRequest
+	50,  // 115: revokd.v1.DevService.MintToken:input_type -> revokd.v1.MintTokenRequest
+	17,  // 116: revokd.v1.RevocationService.Revoke:output_type -> revokd.v1.RevokeResponse
+	26,  // 117: revokd.v1.RevocationService.RevokeBatch:output_type -> revokd.v1.RevokeBatchResponse
+	30,  // 118: revokd.v1.RevocationService.RevokeStream:output_type -> revokd.v1.RevokeStreamResponse
+	17,  // 119: revokd.v1.RevocationService.Block:output_type -> revokd.v1.RevokeResponse
+	17,  // 120: revokd.v1.RevocationService.Unblock:output_type -> revokd.v1.RevokeResponse
+	17,  // 121: revokd.v1.RevocationService.Withdraw:output_type -> revokd.v1.RevokeResponse
+	19,  // 122: revokd.v1.RevocationService.Rehearse:output_type -> revokd.v1.RehearseResponse
+	35,  // 123: revokd.v1.RevocationService.Rotate:output_type -> revokd.v1.RotateResponse
+	37,  // 124: revokd.v1.RevocationService.RotateBatch:output_type -> revokd.v1.RotateBatchResponse
+	43,  // 125: revokd.v1.RevocationService.Check:output_type -> revokd.v1.CheckResponse
+	41,  // 126: revokd.v1.RevocationService.CheckBatch:output_type -> revokd.v1.CheckBatchResponse
+	45,  // 127: revokd.v1.RevocationService.Explain:output_type -> revokd.v1.ExplainResponse
+	47,  // 128: revokd.v1.RevocationService.Status:output_type -> revokd.v1.StatusResponse
+	51,  // 129: revokd.v1.DevService.MintToken:output_type -> revokd.v1.MintTokenResponse
+	116, // [116:130] is the sub-list for method output_type
+	102, // [102:116] is the sub-list for method input_type
+	102, // [102:102] is the sub-list for extension type_name
+	102, // [102:102] is the sub-list for extension extendee
+	0,   // [0:102] is the sub-list for field type_name
 }
 
 func init() { file_revokd_v1_revokd_proto_init() }
@@ -4204,6 +4736,11 @@ func file_revokd_v1_revokd_proto_init() {
 		(*WithdrawRequest_NoThreshold)(nil),
 	}
 	file_revokd_v1_revokd_proto_msgTypes[24].OneofWrappers = []any{
+		(*RotateRequest_Token)(nil),
+		(*RotateRequest_Claims)(nil),
+		(*RotateRequest_Payload)(nil),
+	}
+	file_revokd_v1_revokd_proto_msgTypes[30].OneofWrappers = []any{
 		(*CheckRequest_Token)(nil),
 		(*CheckRequest_Claims)(nil),
 		(*CheckRequest_Payload)(nil),
@@ -4213,8 +4750,8 @@ func file_revokd_v1_revokd_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_revokd_v1_revokd_proto_rawDesc), len(file_revokd_v1_revokd_proto_rawDesc)),
-			NumEnums:      8,
-			NumMessages:   42,
+			NumEnums:      9,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -64,6 +64,12 @@ const (
 	// RevocationServiceRehearseProcedure is the fully-qualified name of the RevocationService's
 	// Rehearse RPC.
 	RevocationServiceRehearseProcedure = "/revokd.v1.RevocationService/Rehearse"
+	// RevocationServiceRotateProcedure is the fully-qualified name of the RevocationService's Rotate
+	// RPC.
+	RevocationServiceRotateProcedure = "/revokd.v1.RevocationService/Rotate"
+	// RevocationServiceRotateBatchProcedure is the fully-qualified name of the RevocationService's
+	// RotateBatch RPC.
+	RevocationServiceRotateBatchProcedure = "/revokd.v1.RevocationService/RotateBatch"
 	// RevocationServiceCheckProcedure is the fully-qualified name of the RevocationService's Check RPC.
 	RevocationServiceCheckProcedure = "/revokd.v1.RevocationService/Check"
 	// RevocationServiceCheckBatchProcedure is the fully-qualified name of the RevocationService's
@@ -100,6 +106,11 @@ type RevocationServiceClient interface {
 	// Rehearse tells what a Revoke, Block, Unblock or Withdraw would do now: it is checked, and refused, like the request itself, and nothing
 	// is written. A method of its own, because a node that did not know of it must not carry the request out.
 	Rehearse(context.Context, *connect.Request[v1.RehearseRequest]) (*connect.Response[v1.RehearseResponse], error)
+	// Rotate takes the place of Check when a refresh token is exchanged. It spends the token, and says what goes into
+	// the next one. A node without a majority of the voters answers unavailable and spends nothing.
+	Rotate(context.Context, *connect.Request[v1.RotateRequest]) (*connect.Response[v1.RotateResponse], error)
+	// RotateBatch rotates up to 1000 tokens with one read and one write. A refused item does not stop the others.
+	RotateBatch(context.Context, *connect.Request[v1.RotateBatchRequest]) (*connect.Response[v1.RotateBatchResponse], error)
 	// Check answers whether one token is revoked.
 	Check(context.Context, *connect.Request[v1.CheckRequest]) (*connect.Response[v1.CheckResponse], error)
 	// CheckBatch checks up to 1000 tokens; the answers are in the order of the questions.
@@ -164,6 +175,18 @@ func NewRevocationServiceClient(httpClient connect.HTTPClient, baseURL string, o
 			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 			connect.WithClientOptions(opts...),
 		),
+		rotate: connect.NewClient[v1.RotateRequest, v1.RotateResponse](
+			httpClient,
+			baseURL+RevocationServiceRotateProcedure,
+			connect.WithSchema(revocationServiceMethods.ByName("Rotate")),
+			connect.WithClientOptions(opts...),
+		),
+		rotateBatch: connect.NewClient[v1.RotateBatchRequest, v1.RotateBatchResponse](
+			httpClient,
+			baseURL+RevocationServiceRotateBatchProcedure,
+			connect.WithSchema(revocationServiceMethods.ByName("RotateBatch")),
+			connect.WithClientOptions(opts...),
+		),
 		check: connect.NewClient[v1.CheckRequest, v1.CheckResponse](
 			httpClient,
 			baseURL+RevocationServiceCheckProcedure,
@@ -204,6 +227,8 @@ type revocationServiceClient struct {
 	unblock      *connect.Client[v1.UnblockRequest, v1.RevokeResponse]
 	withdraw     *connect.Client[v1.WithdrawRequest, v1.RevokeResponse]
 	rehearse     *connect.Client[v1.RehearseRequest, v1.RehearseResponse]
+	rotate       *connect.Client[v1.RotateRequest, v1.RotateResponse]
+	rotateBatch  *connect.Client[v1.RotateBatchRequest, v1.RotateBatchResponse]
 	check        *connect.Client[v1.CheckRequest, v1.CheckResponse]
 	checkBatch   *connect.Client[v1.CheckBatchRequest, v1.CheckBatchResponse]
 	explain      *connect.Client[v1.CheckRequest, v1.ExplainResponse]
@@ -243,6 +268,16 @@ func (c *revocationServiceClient) Withdraw(ctx context.Context, req *connect.Req
 // Rehearse calls revokd.v1.RevocationService.Rehearse.
 func (c *revocationServiceClient) Rehearse(ctx context.Context, req *connect.Request[v1.RehearseRequest]) (*connect.Response[v1.RehearseResponse], error) {
 	return c.rehearse.CallUnary(ctx, req)
+}
+
+// Rotate calls revokd.v1.RevocationService.Rotate.
+func (c *revocationServiceClient) Rotate(ctx context.Context, req *connect.Request[v1.RotateRequest]) (*connect.Response[v1.RotateResponse], error) {
+	return c.rotate.CallUnary(ctx, req)
+}
+
+// RotateBatch calls revokd.v1.RevocationService.RotateBatch.
+func (c *revocationServiceClient) RotateBatch(ctx context.Context, req *connect.Request[v1.RotateBatchRequest]) (*connect.Response[v1.RotateBatchResponse], error) {
+	return c.rotateBatch.CallUnary(ctx, req)
 }
 
 // Check calls revokd.v1.RevocationService.Check.
@@ -286,6 +321,11 @@ type RevocationServiceHandler interface {
 	// Rehearse tells what a Revoke, Block, Unblock or Withdraw would do now: it is checked, and refused, like the request itself, and nothing
 	// is written. A method of its own, because a node that did not know of it must not carry the request out.
 	Rehearse(context.Context, *connect.Request[v1.RehearseRequest]) (*connect.Response[v1.RehearseResponse], error)
+	// Rotate takes the place of Check when a refresh token is exchanged. It spends the token, and says what goes into
+	// the next one. A node without a majority of the voters answers unavailable and spends nothing.
+	Rotate(context.Context, *connect.Request[v1.RotateRequest]) (*connect.Response[v1.RotateResponse], error)
+	// RotateBatch rotates up to 1000 tokens with one read and one write. A refused item does not stop the others.
+	RotateBatch(context.Context, *connect.Request[v1.RotateBatchRequest]) (*connect.Response[v1.RotateBatchResponse], error)
 	// Check answers whether one token is revoked.
 	Check(context.Context, *connect.Request[v1.CheckRequest]) (*connect.Response[v1.CheckResponse], error)
 	// CheckBatch checks up to 1000 tokens; the answers are in the order of the questions.
@@ -346,6 +386,18 @@ func NewRevocationServiceHandler(svc RevocationServiceHandler, opts ...connect.H
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
+	revocationServiceRotateHandler := connect.NewUnaryHandler(
+		RevocationServiceRotateProcedure,
+		svc.Rotate,
+		connect.WithSchema(revocationServiceMethods.ByName("Rotate")),
+		connect.WithHandlerOptions(opts...),
+	)
+	revocationServiceRotateBatchHandler := connect.NewUnaryHandler(
+		RevocationServiceRotateBatchProcedure,
+		svc.RotateBatch,
+		connect.WithSchema(revocationServiceMethods.ByName("RotateBatch")),
+		connect.WithHandlerOptions(opts...),
+	)
 	revocationServiceCheckHandler := connect.NewUnaryHandler(
 		RevocationServiceCheckProcedure,
 		svc.Check,
@@ -390,6 +442,10 @@ func NewRevocationServiceHandler(svc RevocationServiceHandler, opts ...connect.H
 			revocationServiceWithdrawHandler.ServeHTTP(w, r)
 		case RevocationServiceRehearseProcedure:
 			revocationServiceRehearseHandler.ServeHTTP(w, r)
+		case RevocationServiceRotateProcedure:
+			revocationServiceRotateHandler.ServeHTTP(w, r)
+		case RevocationServiceRotateBatchProcedure:
+			revocationServiceRotateBatchHandler.ServeHTTP(w, r)
 		case RevocationServiceCheckProcedure:
 			revocationServiceCheckHandler.ServeHTTP(w, r)
 		case RevocationServiceCheckBatchProcedure:
@@ -433,6 +489,14 @@ func (UnimplementedRevocationServiceHandler) Withdraw(context.Context, *connect.
 
 func (UnimplementedRevocationServiceHandler) Rehearse(context.Context, *connect.Request[v1.RehearseRequest]) (*connect.Response[v1.RehearseResponse], error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("revokd.v1.RevocationService.Rehearse is not implemented"))
+}
+
+func (UnimplementedRevocationServiceHandler) Rotate(context.Context, *connect.Request[v1.RotateRequest]) (*connect.Response[v1.RotateResponse], error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("revokd.v1.RevocationService.Rotate is not implemented"))
+}
+
+func (UnimplementedRevocationServiceHandler) RotateBatch(context.Context, *connect.Request[v1.RotateBatchRequest]) (*connect.Response[v1.RotateBatchResponse], error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("revokd.v1.RevocationService.RotateBatch is not implemented"))
 }
 
 func (UnimplementedRevocationServiceHandler) Check(context.Context, *connect.Request[v1.CheckRequest]) (*connect.Response[v1.CheckResponse], error) {

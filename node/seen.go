@@ -63,6 +63,9 @@ func (w *writing) unlessConfirmed(r *revocation.Request, err error) error {
 	if !ok {
 		return err
 	}
+	if r.Reported && w.node.Policy().OneSession(r.Match) { // at worst, the session stays refused
+		return nil
+	}
 	err = w.ticket.ConfirmLockout(r, w.code, lockout, lockout.Advice())
 	if asked, ok := errors.AsType[*admission.ConfirmError](err); ok {
 		lockout.Code = asked.Code

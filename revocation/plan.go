@@ -6,6 +6,7 @@ import "time"
 const (
 	MaxAhead         = 5 * time.Second  // how far ahead a writer may set a cutoff
 	MaxAheadAbsolute = 60 * time.Second // how far ahead any cutoff or stamp may be, with skew and after raising
+	MaxAheadReported = 55 * time.Second // how far ahead an issuer may set one; see [Request.Reported]
 	MaxCeiling       = 400 * 24 * time.Hour
 )
 
@@ -44,6 +45,10 @@ type Request struct {
 	Reason       Reason
 	Within       Match  // the grant of a limited writer, whose claims the match has: see [Table.Narrowed]
 	Notes        []Note // for the writer, from those who have made the request; [Table.Spell] passes them on
+
+	// Reported: the issuer of the tokens has asked for this itself. IssuedBefore is then a time of its clock, and the
+	// request needs no confirmation.
+	Reported bool `json:"-"`
 }
 
 // MaxKeeps is the largest length of Request.Keep.
@@ -210,7 +215,7 @@ func (p *Policy) planCutoff(r Request, now clocks) (Plan, error) {
 	case cutoff == 0:
 		skew := p.skew(r.Match)
 		cutoff, natural = now.wall+skew.Milliseconds(), now.from(skew+lifetime)
-	case cutoff > now.wall+MaxAhead.Milliseconds():
+	case cutoff > now.wall+MaxAhead.Milliseconds() && (!r.Reported || cutoff > now.wall+MaxAheadReported.Milliseconds()):
 		return Plan{}, &FieldError{Field: "issued_before", Kind: "out_of_range", ValueKind: "time", Limit: "at most 5 s ahead"}
 	case cutoff < earliest:
 		return Plan{}, &FieldError{Field: "issued_before", Kind: "out_of_range", ValueKind: "seconds", Limit: "not before 2000; this looks like seconds where milliseconds belong"}

@@ -120,6 +120,11 @@ func (p *Policy) User(c *Claims) (Match, error) { return p.role(c, 0) }
 // Session returns the match of a token's session. Errors are *FieldError.
 func (p *Policy) Session(c *Claims) (Match, error) { return p.role(c, 1) }
 
+// OneSession reports whether a match names a session.
+func (p *Policy) OneSession(m Match) bool {
+	return slices.ContainsFunc(m.claims, func(c claim) bool { return p.namesSession(m, c.name) })
+}
+
 func (p *Policy) role(c *Claims, role int) (Match, error) {
 	name := p.settings(c.Issuer()).roles()[role]
 	n := newClaimName(name)

@@ -11,6 +11,8 @@
 //     times, types and audiences.
 //   - A token has only one valid spelling: strict base64url, no duplicate names in header or payload, and nothing around it.
 //   - If a key set cannot be fetched, the last good one stays in use. If there is none, tokens of the issuer fail with [ErrKeysUnavailable].
+//   - A key counts as unknown only if the set was fetched after its token first came. Until then the error is
+//     [ErrKeysUnavailable].
 //   - Key sets are limited in size and number of keys, and requests for them in time and rate. The header members jku, x5u, x5c and jwk are never used.
 //   - Errors contain no token, no value of a claim and no key id.
 //

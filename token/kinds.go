@@ -22,6 +22,8 @@ type Report struct {
 
 // VerifyReport verifies the signature of a token that [Verifier.Verify] refuses with [ErrKind]. What it says of itself is for the caller to judge, times,
 // type and audience included: each standard has its own rules. Whoever takes it for more than a report lets in what anybody may have seen.
+//
+// Most reports are sent only once. So if the key is not known, VerifyReport waits until the set may be fetched again.
 func (v *Verifier) VerifyReport(ctx context.Context, raw string) (*Report, error) {
 	p, err := parse(raw)
 	if err != nil {
@@ -34,11 +36,15 @@ func (v *Verifier) VerifyReport(ctx context.Context, raw string) (*Report, error
 	if !slices.Contains(i.Algorithms, p.alg) {
 		return nil, ErrAlgorithm
 	}
-	if _, err := i.signer(ctx, p); err != nil {
+	if _, err := i.signer(ctx, p, true); err != nil {
 		return nil, err
 	}
-	t := Token{Claims: p.claims, Issuer: p.claims.Issuer(), User: i.user(p.claims), Payload: string(p.payload)}
-	return &Report{Token: t, Type: canonicalType(p.typ), Entry: &i.Issuer}, nil
+	return i.report(p, p.claims.Issuer()), nil
+}
+
+func (i *issuer) report(p *parsed, name string) *Report {
+	t := Token{Claims: p.claims, Issuer: name, User: i.user(p.claims), Payload: string(p.payload)}
+	return &Report{Token: t, Type: canonicalType(p.typ), Entry: &i.Issuer}
 }
 
 // isOther reports whether a genuine token is not an access token. If the settings of its issuer list the type, it is accepted.

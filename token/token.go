@@ -90,7 +90,7 @@ func (v *Verifier) VerifyWith(ctx context.Context, raw string, now int64, begin 
 		begin(p.claims)
 	}
 	keys := iss.keys.Load() // the verification may use newer keys; the token is then not remembered
-	k, err := iss.signer(ctx, p)
+	k, err := iss.signer(ctx, p, false)
 	if err != nil {
 		return nil, err
 	}
@@ -263,7 +263,7 @@ func (i *issuer) judge(p *parsed, now int64) error {
 	switch nbf, there, err := notBefore(p); {
 	case err != nil:
 		return err
-	case there && nbf > float64(now+leeway)/1000:
+	case there && nbf > float64(now+max(leeway, MaxEarly.Milliseconds()))/1000:
 		return ErrNotYetValid
 	}
 	if exp, ok := p.claims.ExpiresAt(); ok && exp+leeway <= now {

@@ -190,7 +190,7 @@ func TestRefuses(t *testing.T) {
 		"iss is an array":        {raw: ed.sign(ed.header(), `{"iss":["https://id.example"]}`), want: ErrUnknownIssuer},
 		"exp in milliseconds":    {raw: ed.sign(ed.header(), fmt.Sprintf(`{"iss":%q,"exp":%d}`, iss, now.UnixMilli())), want: ErrMalformed},
 		"exp is a string":        {raw: ed.sign(ed.header(), fmt.Sprintf(`{"iss":%q,"exp":"1"}`, iss)), want: ErrMalformed},
-		"not yet valid":          {raw: ed.sign(ed.header(), payload(fmt.Sprintf(`,"nbf":%d`, now.Unix()+1))), want: ErrNotYetValid},
+		"not yet valid":          {raw: ed.sign(ed.header(), payload(fmt.Sprintf(`,"nbf":%d`, now.Unix()+61))), want: ErrNotYetValid},
 		"nbf is a string":        {raw: ed.sign(ed.header(), payload(`,"nbf":"x"`)), want: ErrMalformed},
 		"type":                   {raw: good, change: func(i *Issuer) { i.Types = []string{"at+jwt"} }, want: ErrType},
 		"audience":               {raw: ed.sign(ed.header(), payload(`,"aud":"b"`)), change: func(i *Issuer) { i.Audiences = []string{"a"} }, want: ErrAudience},
@@ -232,7 +232,8 @@ func TestAccepts(t *testing.T) {
 		"last millisecond":    {raw: ed.sign(ed.header(), payload("")), now: now.Add(time.Hour - time.Millisecond)},
 		"exp within leeway":   {raw: ed.sign(ed.header(), payload("")), now: now.Add(time.Hour + 59*time.Second), change: func(i *Issuer) { i.Leeway = time.Minute }},
 		"nbf now":             {raw: ed.sign(ed.header(), payload(fmt.Sprintf(`,"nbf":%d`, now.Unix())))},
-		"nbf within leeway":   {raw: ed.sign(ed.header(), payload(fmt.Sprintf(`,"nbf":%d`, now.Unix()+60))), change: func(i *Issuer) { i.Leeway = time.Minute }},
+		"nbf a minute ahead":  {raw: ed.sign(ed.header(), payload(fmt.Sprintf(`,"nbf":%d`, now.Unix()+60)))},
+		"nbf within leeway":   {raw: ed.sign(ed.header(), payload(fmt.Sprintf(`,"nbf":%d`, now.Unix()+120))), change: func(i *Issuer) { i.Leeway = 2 * time.Minute }},
 		"iat with a fraction": {raw: ed.sign(ed.header(), fmt.Sprintf(`{"iss":%q,"iat":%d.25,"exp":%d.5}`, iss, now.Unix(), now.Unix()+1))},
 	} {
 		at := c.now
@@ -414,7 +415,7 @@ func TestRotation(t *testing.T) {
 	}
 	for n := range 50 {
 		raw := ed.sign(fmt.Sprintf(`{"alg":"EdDSA","kid":"made-up-%d"}`, n), payload(""))
-		if _, err := v.Verify(t.Context(), raw, now.UnixMilli()); !errors.Is(err, ErrUnknownKey) {
+		if _, err := v.Verify(t.Context(), raw, now.UnixMilli()); !errors.Is(err, ErrKeysUnavailable) {
 			t.Fatal(err)
 		}
 	}

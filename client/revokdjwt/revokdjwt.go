@@ -56,7 +56,8 @@ type Config struct {
 	NoIssuer bool
 	// Audience lists the accepted audiences. Empty: every audience.
 	Audience []string
-	// Leeway for exp and nbf. At most 5 min, which is less than revocations outlive their tokens.
+	// Leeway for exp and nbf. At most 5 min, which is less than revocations outlive their tokens. nbf has at
+	// least [token.MaxEarly].
 	Leeway time.Duration
 	// NewClaims makes the value that golang-jwt decodes into, so that the caller can have a type of its own. Nil: jwt.MapClaims.
 	NewClaims func() jwt.Claims
@@ -66,8 +67,9 @@ type Config struct {
 
 // Verifier verifies and checks tokens.
 type Verifier struct {
-	cfg    Config
-	parser *jwt.Parser
+	cfg       Config
+	parser    *jwt.Parser
+	validator *jwt.Validator
 }
 
 // New checks the configuration. Errors match [ErrConfig].
@@ -118,7 +120,30 @@ func New(cfg Config) (*Verifier, error) {
 	if cfg.Now != nil {
 		options = append(options, jwt.WithTimeFunc(cfg.Now))
 	}
-	return &Verifier{cfg: cfg, parser: jwt.NewParser(options...)}, nil
+	parser := jwt.NewParser(append(options, jwt.WithoutClaimsValidation())...)
+	return &Verifier{cfg: cfg, parser: parser, validator: jwt.NewValidator(options...)}, nil
+}
+
+// early are claims whose nbf counts as earlier, because golang-jwt has only one leeway for nbf and exp.
+type early struct {
+	jwt.Claims
+	by time.Duration
+}
+
+func (e early) GetNotBefore() (*jwt.NumericDate, error) {
+	nbf, err := e.Claims.GetNotBefore()
+	if nbf != nil {
+		nbf = &jwt.NumericDate{Time: nbf.Add(-e.by)}
+	}
+	return nbf, err
+}
+
+// Validate keeps the checks that the caller's type of claims has.
+func (e early) Validate() error {
+	if own, ok := e.Claims.(jwt.ClaimsValidator); ok {
+		return own.Validate()
+	}
+	return nil
 }
 
 // nameEd25519 makes golang-jwt accept EdDSA under the name that RFC 9864 gives it for Ed25519 keys. Only such keys verify with it.
@@ -168,6 +193,9 @@ func (v *Verifier) parse(ctx context.Context, raw string) (*Token, error) {
 	parsed, err := v.parser.ParseWithClaims(raw, v.cfg.NewClaims(), v.cfg.Keys)
 	if err != nil {
 		return nil, err
+	}
+	if err := v.validator.Validate(early{parsed.Claims, max(token.MaxEarly-v.cfg.Leeway, 0)}); err != nil {
+		return nil, fmt.Errorf("%w: %w", jwt.ErrTokenInvalidClaims, err)
 	}
 	// A revocation names the exact claim iss. A type of the caller's may decode "ISS" as well, so the issuer is read from these claims.
 	if !v.mayIssue(claims) {

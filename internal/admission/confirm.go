@@ -82,7 +82,8 @@ func (c *codes) confirms(code, caller string, r *revocation.Request, now int64) 
 
 // confirmed refuses a request that denies every token, or every token of an issuer, unless it has its code. A typing error must not log out everybody.
 func (g *Gate) confirmed(by *Caller, r *revocation.Request, code string) error {
-	if narrow(r) || r.Action == revocation.Unblock || g.confirms(code, by.ID, r) || g.confirms(code, lockoutID(by), r) {
+	if narrow(r) || r.Reported || r.Action == revocation.Unblock ||
+		g.confirms(code, by.ID, r) || g.confirms(code, lockoutID(by), r) {
 		return nil
 	}
 	return g.ask(by.ID, r, &ConfirmError{Effect: effectOf(r)})

@@ -75,7 +75,7 @@ func begin(e *audit.Event, event string, by *Call) {
 // describe fills in what an order asks for. Its texts may be the cause of a refusal, so they are shortened.
 func describe(e *audit.Event, o *Order) {
 	switch {
-	case o.Target != ByToken && o.Target != ByLogout:
+	case o.Target != ByToken && o.Target != ByLogout, o.Reported && o.Scope == ScopeDefault:
 		e.Target = "match"
 	case o.Scope == ScopeSession:
 		e.Target = "session"

@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/revokd/revokd/node"
@@ -49,8 +50,8 @@ const (
 	ScopeByType  // ScopeRefresh if the token calls itself a refresh token, and otherwise the token
 )
 
-// isRefresh recognises the refresh tokens of Keycloak, SimpleJWT and Flask-JWT-Extended.
-func isRefresh(c *revocation.Claims) bool {
+// IsRefresh recognises the refresh tokens of Keycloak, SimpleJWT and Flask-JWT-Extended.
+func IsRefresh(c *revocation.Claims) bool {
 	for _, name := range []string{"typ", "token_type", "type"} {
 		if text, _ := c.Lookup(name).AsString(); strings.EqualFold(text, "refresh") {
 			return true
@@ -83,29 +84,59 @@ type Logout struct {
 	Ahead  bool               // the provider's clock is so far ahead that the youngest tokens of the user may stay
 }
 
+// Add adds what another event of the same message asks for.
+func (l *Logout) Add(other Logout) {
+	l.Orders, l.Ahead = append(l.Orders, other.Orders...), l.Ahead || other.Ahead
+}
+
+// ErrAhead is for a logout with [Logout.Ahead]. The same message does all that it says when the time has come.
+var ErrAhead = fmt.Errorf("%w: that of the identity provider is too far ahead of it", node.ErrClock)
+
 // LogoutReader returns what a genuine message asks for at a time, in Unix milliseconds.
 type LogoutReader func(r *token.Report, p *revocation.Policy, now int64) (Logout, error)
 
-// ReadLogout verifies the signed message of a provider, and reads it by the wall clock. While that clock is not
-// believed, guarded time must agree.
+// ReadLogout verifies the signed message of a provider, and reads it as [Checker.ReadEvent] does.
 func (c *Checker) ReadLogout(ctx context.Context, raw string, read LogoutReader) (Logout, error) {
-	report, err := c.verifier.VerifyReport(ctx, raw)
+	return c.readSigned(ctx, raw, c.verifier.VerifyReport, read)
+}
+
+// ReadAction is [Checker.ReadLogout] for an action of Keycloak, which names no issuer.
+func (c *Checker) ReadAction(ctx context.Context, raw string, read LogoutReader) (Logout, error) {
+	return c.readSigned(ctx, raw, c.verifier.VerifyAction, read)
+}
+
+func (c *Checker) readSigned(
+	ctx context.Context, raw string, verify func(context.Context, string) (*token.Report, error), read LogoutReader,
+) (Logout, error) {
+	report, err := verify(ctx, raw)
 	if errors.Is(err, token.ErrMalformed) {
 		if clean, unclear := revocation.Clean("token", raw); unclear == nil && clean != raw {
-			report, err = c.verifier.VerifyReport(ctx, clean)
+			report, err = verify(ctx, clean)
 		}
 	}
 	if err != nil {
 		return Logout{}, err
 	}
+	l, err := c.ReadEvent(report.Entry, func(p *revocation.Policy, now int64) (Logout, error) {
+		return read(report, p, now)
+	})
+	l.Claims = report.Claims
+	return l, err
+}
+
+// ReadEvent reads a genuine message by the wall clock. While that clock is not believed, guarded time must agree.
+func (c *Checker) ReadEvent(from *token.Issuer, read func(*revocation.Policy, int64) (Logout, error)) (Logout, error) {
 	wall, believed := c.replica.Wall()
-	l, err := read(report, c.Policy(), wall)
+	l, err := read(c.Policy(), wall)
 	if !believed {
-		other, otherErr := read(report, c.Policy(), c.replica.Now())
+		other, otherErr := read(c.Policy(), c.replica.Now())
 		if (err == nil) != (otherErr == nil) || l.Ahead != other.Ahead {
 			err = node.ErrClock
 		}
 	}
-	l.Issuer, l.Claims = report.Entry, report.Claims
+	l.Issuer = from
 	return l, err
 }
+
+// IssuerSettings returns the settings of the issuers that are in force.
+func (c *Checker) IssuerSettings() []*token.Issuer { return c.verifier.Issuers() }

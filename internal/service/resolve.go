@@ -112,7 +112,7 @@ func (w *Writer) byToken(ctx context.Context, by *access.Caller, o *Order, r *re
 	claims, policy := t.Claims, w.node.Policy()
 	w.node.Saw(claims)
 	if o.Scope >= ScopeRefresh {
-		refresh := o.Scope == ScopeRefresh || isRefresh(claims)
+		refresh := o.Scope == ScopeRefresh || IsRefresh(claims)
 		o.Scope = ScopeToken
 		if _, err := policy.Session(claims); err == nil && refresh {
 			o.Scope = ScopeSession
@@ -172,6 +172,8 @@ func (w *Writer) byLogoutToken(ctx context.Context, by *access.Caller, o *Order,
 	case r.Below != nil || r.IssuedBefore != 0 || r.ExpiresAt != 0 || len(o.Keeps) > 0 || o.Scope != ScopeDefault:
 		const limit = "a logout token already says what it ends, so scope, times and keeps are not allowed"
 		return refusal.Bad("token", "conflict", "", limit)
+	case l.Ahead:
+		return ErrAhead
 	}
 	if *r, o.Scope = l.Orders[0].Request, l.Orders[0].Scope; o.Reason != 0 {
 		r.Reason = o.Reason

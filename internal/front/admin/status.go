@@ -80,6 +80,10 @@ func (f *Front) notes(st node.Status) []*pb.Note {
 			add("short_secret", "a secret%s is shorter than 32 bytes: "+
 				"anybody who has a token can try to guess it, and could then forge tokens", of)
 		}
+		if k.WithoutTLS {
+			add("keys_without_tls", "the keys%s are fetched without TLS: "+
+				"anybody who can change traffic in this network can forge tokens", of)
+		}
 		if k.SeveralHosts {
 			add("several_hosts", "tokens name issuers at several hosts. If the hosts have separate users, "+
 				"a revocation of user 1 affects user 1 of each. Use a file with --issuers to keep them apart")

@@ -96,7 +96,7 @@ func (f *Front) revoke(w http.ResponseWriter, r *http.Request) {
 		h.Set(server.HeaderAfter, receipt.After)
 	}
 	if err = cmp.Or(err, results[0].Err); req.Done(err) != nil {
-		refuseRevocation(w, refusal.Of(err))
+		refuseRevocation(w, refusal.Of(err), isRefresh(form))
 		return
 	}
 	server.MarkAuthenticated(r.Context())
@@ -111,13 +111,14 @@ func order(form url.Values, unreadable error) service.Order {
 	return o
 }
 
-func refuseRevocation(w http.ResponseWriter, r refusal.Refusal) {
+func refuseRevocation(w http.ResponseWriter, r refusal.Refusal, refresh bool) {
 	switch {
 	case r.Kind == "grant", r.Kind == "action":
 		refuse(w, r, "unauthorized_client")
 	case r.Kind == "not_yet_valid": // the token will let somebody in, and can be revoked then
 		unavailable(w)
-	case r.Kind == "unknown_issuer", r.Cause == token.ErrKind, r.Kind == "malformed" && r.Field == "token":
+	case slices.Contains(foreignKinds, r.Kind), r.Kind == "malformed" && r.Field == "token",
+		r.Kind == "signature" && refresh: // refresh tokens often have a secret of their own
 		refuse(w, r, "unsupported_token_type") // another program may accept the token
 	case slices.Contains(deadKinds, r.Kind): // RFC 7009 wants 200
 	default:
@@ -126,7 +127,17 @@ func refuseRevocation(w http.ResponseWriter, r refusal.Refusal) {
 }
 
 // deadKinds are the refusals of a token that lets nobody in, whether it is revoked or not.
-var deadKinds = strings.Fields("expired signature unknown_key algorithm unsigned duplicate_claim type audience")
+var deadKinds = strings.Fields("expired signature unsigned duplicate_claim")
+
+// foreignKinds are the refusals of a token that may be genuine. Keycloak does not publish the key of refresh tokens.
+var foreignKinds = strings.Fields("unknown_issuer unknown_key algorithm type audience")
+
+// isRefresh reports whether the client or the token itself says that it is a refresh token.
+func isRefresh(form url.Values) bool {
+	raw, _ := revocation.Clean("token", form.Get("token")) // after an error there are no claims
+	claims, err := token.ParseUnverified(raw)
+	return form.Get("token_type_hint") == "refresh_token" || err == nil && service.IsRefresh(claims)
+}
 
 // refuse answers with an error of OAuth if the refusal is final, and otherwise with 503.
 func refuse(w http.ResponseWriter, r refusal.Refusal, code string) {

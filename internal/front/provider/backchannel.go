@@ -56,9 +56,9 @@ func LogoutToken(t *token.Report, p *revocation.Policy, now int64) (l service.Lo
 		return l, err
 	case isID(t.Claims.Lookup("sub")) && (t.Entry.LogoutUser || !isID(session)):
 		match, err := p.User(t.Claims)
-		return endUser(issued, now, match), err
+		return endUntil(service.ScopeUser, issued, now, match), err
 	case isID(session):
-		return endSession(p, session, min(issued, now), t.Issuer)
+		return endSession(p, session, issued, now, t.Issuer)
 	}
 	return l, refusal.Bad("sid", "missing", "", "sid, sub or both")
 }

@@ -71,6 +71,7 @@ func TestRead(t *testing.T) {
 		"a mapped user":            {jwt, strings.Replace(good, "id.", "mapped.", 1) + `"sub":"u"}`, `{"iss":"https://mapped.example","sub":"u"}`},
 		"a clock 3 s ahead":        {jwt, strings.Replace(good, "NOW", at(3*time.Second), 1) + `"sub":"u"}`, `{"iss":"https://id.example","sub":"u"}`},
 		"a clock a minute ahead":   {jwt, strings.Replace(good, "NOW", at(time.Minute), 1) + `"sub":"u"}`, `{"iss":"https://id.example","sub":"u"} ahead`},
+		"a clock 50 s ahead":       {jwt, strings.Replace(good, "NOW", at(50*time.Second), 1) + `"sub":"u"}`, `{"iss":"https://id.example","sub":"u"}`},
 		"a clock an hour ahead":    {jwt, strings.Replace(good, "NOW", at(time.Hour), 1) + `"sub":"u"}`, "iat: out_of_range"},
 		"expired":                  {jwt, good + `"sub":"u","exp":NOW}`, token.ErrExpired.Error()},
 		"old and without exp":      {jwt, strings.Replace(good, "NOW", at(-5*time.Minute), 1) + `"sub":"u"}`, token.ErrExpired.Error()},
@@ -110,7 +111,7 @@ func TestRead(t *testing.T) {
 			if got = string(match); l.Ahead {
 				got += " ahead"
 			}
-			if _, session := l.Orders[0].Match.Get("sub"); session != (l.Orders[0].Scope == service.ScopeUser) || l.Orders[0].IssuedBefore > now+revocation.MaxAhead.Milliseconds() {
+			if _, session := l.Orders[0].Match.Get("sub"); session != (l.Orders[0].Scope == service.ScopeUser) || l.Orders[0].IssuedBefore > now+revocation.MaxAheadReported.Milliseconds() {
 				t.Errorf("%s: %+v", name, l)
 			}
 		} else {
@@ -162,7 +163,7 @@ func TestAnswer(t *testing.T) {
 }
 
 // verifier returns one for issuers, and their policy.
-func verifier(t *testing.T, issuers ...token.Issuer) (*token.Verifier, *revocation.Policy) {
+func verifier(t testing.TB, issuers ...token.Issuer) (*token.Verifier, *revocation.Policy) {
 	t.Helper()
 	v, err := token.NewVerifier(token.Config{Issuers: issuers})
 	if err != nil {

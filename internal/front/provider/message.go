@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"math"
-	"slices"
 	"strconv"
 	"time"
 
@@ -46,115 +45,68 @@ func inForce(claims object, now int64) (int64, error) {
 	return issued, err
 }
 
+// The years 2000 and 5138. Other numbers are not seconds.
+const firstSecond, lastSecond = 946_684_800, 100_000_000_000
+
 // instant reads a time in seconds, which some providers write as text, and returns it in milliseconds.
 func instant(b json.RawMessage) (ms int64, ok bool) {
 	seconds, err := strconv.ParseFloat(string(bytes.Trim(b, `"`)), 64)
-	const from, to = 946_684_800, 100_000_000_000 // the years 2000 and 5138; other numbers are not seconds
-	if err != nil || !(seconds >= from && seconds < to) {
+	if err != nil || !(seconds >= firstSecond && seconds < lastSecond) {
 		return 0, false
 	}
 	return int64(math.Floor(seconds * 1000)), true
 }
 
+// eventTime is instant for the time of an event, which Okta and Clerk write in milliseconds.
+func eventTime(b json.RawMessage) (ms int64, ok bool) {
+	if ms, ok := instant(b); ok {
+		return ms, true
+	}
+	ms, err := strconv.ParseInt(string(bytes.Trim(b, `"`)), 10, 64)
+	return ms, err == nil && ms >= firstSecond*1000 && ms < lastSecond*1000
+}
+
 func order(scope service.Scope, r revocation.Request) service.Order {
-	r.Reason = revocation.ReasonLogout
+	r.Reason, r.Reported = revocation.ReasonLogout, true
 	return service.Order{Request: r, Target: service.ByLogout, Scope: scope}
 }
 
-// endUser ends the tokens that a user got up to a time, and those of the same second, which may be older.
-func endUser(when, now int64, matches ...revocation.Match) service.Logout {
-	cutoff, latest := when+999, now+revocation.MaxAhead.Milliseconds()
-	l := service.Logout{Ahead: cutoff > latest}
-	for _, m := range matches {
-		r := revocation.Request{Match: m, IssuedBefore: min(cutoff, latest)}
-		l.Orders = append(l.Orders, order(service.ScopeUser, r))
+// cutoffAt returns the cutoff for the tokens up to a time, and those of the same second, which may be older. If the
+// provider's clock is so far ahead that no node would take that cutoff, it returns the latest possible one.
+func cutoffAt(when, now int64) (cutoff int64, ahead bool) {
+	cutoff, latest := when/1000*1000+999, now+revocation.MaxAheadReported.Milliseconds()
+	return min(cutoff, latest), cutoff > latest
+}
+
+// endUntil ends the matching tokens that were issued up to a time.
+func endUntil(scope service.Scope, when, now int64, matches ...revocation.Match) (l service.Logout) {
+	var r revocation.Request
+	r.IssuedBefore, l.Ahead = cutoffAt(when, now)
+	for _, r.Match = range matches {
+		l.Orders = append(l.Orders, order(scope, r))
 	}
 	return l
 }
 
-// endSession denies a session of each issuer for as long as the session can have tokens.
-func endSession(p *revocation.Policy, id revocation.Value, when int64, issuers ...string) (service.Logout, error) {
-	var l service.Logout
+// endSession ends the tokens that a session of each issuer got up to a time. Providers give later logins the same id.
+func endSession(p *revocation.Policy, id revocation.Value, when, now int64, issuers ...string) (service.Logout, error) {
+	l, err := denySession(p, id, issuers...)
+	if cutoff, ahead := cutoffAt(when, now); !ahead { // otherwise only a deny ends all these tokens
+		for i := range l.Orders {
+			l.Orders[i].IssuedBefore = cutoff
+		}
+	}
+	return l, err
+}
+
+// denySession ends all tokens of a session of each issuer, also later ones.
+func denySession(p *revocation.Policy, id revocation.Value, issuers ...string) (l service.Logout, err error) {
 	for _, issuer := range issuers {
 		place, err := p.Find(revocation.Who{Session: id, Issuer: issuerValue(p, issuer)})
 		if err != nil {
 			return l, err
 		}
-		ends := when + p.Settings(issuer).MaxSessionLifetime.Milliseconds()
-		r := revocation.Request{Match: place.Match, Also: place.Also, ExpiresAt: ends}
-		l.Orders = append(l.Orders, order(service.ScopeSession, r))
+		l.Orders = append(l.Orders, order(service.ScopeSession, revocation.Request{Match: place.Match, Also: place.Also}))
 	}
 	return l, nil
-}
-
-// issuerValue returns the iss for a match. It is missing if all tokens belong together.
-func issuerValue(p *revocation.Policy, issuer string) revocation.Value {
-	if p.Together {
-		return revocation.Value{}
-	}
-	return revocation.String(issuer)
-}
-
-// matchOf returns the match for one claim of an issuer's tokens.
-func matchOf(p *revocation.Policy, issuer, claim, value string) (revocation.Match, error) {
-	values := map[string]revocation.Value{claim: revocation.String(value)}
-	if !p.Together {
-		values["iss"] = revocation.String(issuer)
-	}
-	return revocation.NewMatch(values)
-}
-
-// speaksFor returns the issuers whose users the sender may log out.
-func speaksFor(t *token.Report, p *revocation.Policy) []string {
-	if len(t.Entry.LogoutFor) == 0 || p.Together {
-		return []string{t.Issuer}
-	}
-	return t.Entry.LogoutFor
-}
-
-// subject names a user (RFC 9493), or a session or a token (Shared Signals 1.0).
-type subject struct {
-	Format, Email, Iss, Sub, ID, JTI string
-	User, Session                    *subject
-}
-
-var errSubject = refusal.Bad("sub_id", "not_allowed", "", "the user is named in a way that no access token has")
-
-var errUnseen = refusal.Bad("sub_id", "not_allowed", "",
-	"the user is named in a way that no access token has which this node has seen; the logout is stored anyway")
-
-// findUser returns all matches that may mean a user, with each issuer that the sender may speak for.
-func findUser(t *token.Report, s subject, p *revocation.Policy) (matches []revocation.Match, err error) {
-	issuers, user := speaksFor(t, p), ""
-	switch s.Format {
-	case "email":
-		user = s.Email
-	case "opaque":
-		user = s.ID
-	case "iss_sub":
-		if user = s.Sub; slices.Contains(issuers, s.Iss) {
-			issuers = []string{s.Iss}
-		} else if s.Iss != t.Issuer {
-			return nil, errSubject
-		}
-	case "":
-		return nil, refusal.Bad("sub_id", "missing", "", "an object with format")
-	default:
-		return nil, errSubject
-	}
-	for _, issuer := range issuers {
-		place, err := p.Find(revocation.Who{User: revocation.String(user), Issuer: issuerValue(p, issuer)})
-		if err != nil {
-			return nil, err
-		}
-		matches = append(matches, place.Match)
-		if _, there := place.Match.Get("email"); s.Format == "email" && !there {
-			byEmail, err := matchOf(p, issuer, "email", user)
-			if err != nil {
-				return nil, err
-			}
-			matches = append(matches, byEmail)
-		}
-	}
-	return matches, nil
 }

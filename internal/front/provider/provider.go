@@ -1,5 +1,6 @@
 // Package provider is the front for identity providers that report logouts. Each kind of message has a file with a
-// [receiver]: OpenID Connect Back-Channel Logout 1.0, Universal Logout, and the events of Shared Signals.
+// [receiver]: OpenID Connect Back-Channel Logout 1.0, Universal Logout, the events of Shared Signals, the actions of
+// Keycloak, and webhooks. [Front.Run] reads what Keycloak does not send.
 //
 // # What it promises
 //
@@ -11,8 +12,12 @@
 //     token, so that token must be for this address.
 //   - A provider speaks for its own users, and for those of the issuers that the configuration names.
 //   - Success means that the logout is as durable as any write. A failure that may pass gets 503, because some
-//     providers try again.
+//     providers try again. A logout that may leave tokens alive is stored, but is not called a success.
 //   - Errors contain no value of a claim.
+//
+// # Goroutines
+//
+// [Front.Run] has one for each realm of Keycloak whose events it is reading.
 package provider
 
 import (
@@ -35,14 +40,18 @@ import (
 
 // receivers has one for each kind of message.
 var receivers = []receiver{
-	{BackchannelPath, (*Front).readBackchannel, answerBackchannel},
-	{UniversalPath, (*Front).readUniversal, answerUniversal},
-	{SignalsPath, (*Front).readSignals, answerSignals},
+	{BackchannelPath, server.MaxForm, (*Front).readBackchannel, answerBackchannel},
+	{UniversalPath, server.MaxForm, (*Front).readUniversal, answerPlain},
+	{SignalsPath, server.MaxForm, (*Front).readSignals, answerSignals},
+	{KeycloakPath + "/k_logout", server.MaxForm, (*Front).readAction, answerPlain},
+	{KeycloakPath + "/k_push_not_before", server.MaxForm, (*Front).readAction, answerPlain},
+	{WebhookPath, maxWebhook, (*Front).readWebhook, answerPlain},
 }
 
 // receiver takes one kind of message.
 type receiver struct {
-	path string
+	path    string
+	maxBody int
 	// read verifies a message and returns what it asks for.
 	read func(f *Front, ctx context.Context, h http.Header, body []byte) (service.Logout, error)
 	// answer tells the provider the result. err is nil if the logout was carried out.
@@ -66,7 +75,7 @@ func (f *Front) Routes() (routes []server.Route) {
 	for _, r := range receivers {
 		routes = append(routes, server.Route{
 			Path: r.path, Method: http.MethodPost, Open: server.Signed,
-			MaxBody: server.MaxForm, Detached: true, Audit: r.path, Handler: f.handler(r),
+			MaxBody: r.maxBody, Detached: true, Audit: r.path, Handler: f.handler(r),
 		})
 	}
 	return routes
@@ -88,7 +97,7 @@ func (f *Front) handler(kind receiver) http.HandlerFunc {
 			req.Refuse(ctx, err)
 		} else {
 			server.MarkAuthenticated(ctx)
-			err = f.applyLogout(ctx, req.Call, kind, l, w.Header())
+			err = f.applyLogout(ctx, req.Call, l, w.Header())
 		}
 		if req.Done(err) != nil {
 			f.refused(err)
@@ -98,9 +107,7 @@ func (f *Front) handler(kind receiver) http.HandlerFunc {
 }
 
 // applyLogout carries out a logout in the name of its provider. It adds Revokd-After to the header.
-func (f *Front) applyLogout(
-	ctx context.Context, by service.Call, kind receiver, l service.Logout, h http.Header,
-) error {
+func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Logout, h http.Header) error {
 	var all []service.Result
 	for orders := range slices.Chunk(l.Orders, service.MaxOrders) {
 		// A late logout is better than a lost one, so the write waits for the rate.
@@ -120,12 +127,29 @@ func (f *Front) applyLogout(
 		return nil
 	}
 	// The logout is stored anyway, because this node may have seen only some kinds of tokens.
-	if kind.path != BackchannelPath && !slices.ContainsFunc(all, func(r service.Result) bool { return !mayMiss(r) }) {
+	hits := slices.ContainsFunc(all, func(r service.Result) bool { return !mayMiss(r) })
+	sessions := !slices.ContainsFunc(l.Orders, func(o service.Order) bool { return o.Scope != service.ScopeSession })
+	if sessions {
+		f.namesSessions(l, hits)
+	}
+	switch {
+	case !hits && sessions:
+		return errUnnamed
+	case !hits:
 		return errUnseen
+	case l.Ahead:
+		return service.ErrAhead
 	}
 	f.done(l, all)
 	return nil
 }
+
+var (
+	errUnseen = refusal.Bad("sub_id", "not_allowed", "",
+		"the user is named in a way that no access token has which this node has seen; the logout is stored anyway")
+	errUnnamed = refusal.Bad("sid", "not_allowed", "",
+		"no token that this node has seen names a session in this way; the logout is stored anyway")
+)
 
 // mayMiss reports whether a revocation names its tokens in a way that none has which the node has seen.
 func mayMiss(r service.Result) bool {
@@ -138,12 +162,18 @@ func mayMiss(r service.Result) bool {
 func classify(err error) (status int, why string) {
 	r := refusal.Of(err)
 	switch why = r.Message; {
+	case errors.Is(err, service.ErrAhead):
+		return http.StatusServiceUnavailable, "the clock of the provider is too far ahead, so the youngest tokens stay"
+	case errors.Is(err, errSecretFile):
+		return http.StatusServiceUnavailable, "a file with a webhook secret cannot be read: revokd validate says why"
 	case !r.Final():
 		return http.StatusServiceUnavailable, why
 	case errors.Is(err, errAddress):
 		return http.StatusForbidden, why
-	case errors.Is(err, errSubject), errors.Is(err, errUnseen), r.Kind == "lockout":
+	case errors.Is(err, errSubject), errors.Is(err, errUnseen), errors.Is(err, errUnnamed), r.Kind == "lockout":
 		return http.StatusUnprocessableEntity, why
+	case errors.Is(err, errWebhookSecret), errors.Is(err, errWebhookTime):
+		return http.StatusUnauthorized, why
 	case r.Field == "token" && r.Cause != nil:
 		return http.StatusUnauthorized, r.Cause.Error()
 	}

@@ -27,6 +27,9 @@ var endingEvents = []string{
 	"risc/event-type/credential-compromise", "risc/event-type/account-credential-change-required",
 }
 
+// allSessions is the session in the event with which Keycloak logs a user out everywhere.
+const allSessions = "ALL"
+
 type event struct {
 	Subject    *subject        `json:"subject"` // of older transmitters; others use sub_id of the token
 	Timestamp  json.RawMessage `json:"event_timestamp"`
@@ -65,7 +68,7 @@ func signals(t *token.Report, p *revocation.Policy, now int64) (l service.Logout
 		}
 		when := issued
 		for _, stated := range []json.RawMessage{claims["toe"], e.Timestamp} {
-			if ms, ok := instant(stated); ok {
+			if ms, ok := eventTime(stated); ok {
 				when = min(ms, issued) // an event cannot happen after its report
 			}
 		}
@@ -73,7 +76,7 @@ func signals(t *token.Report, p *revocation.Policy, now int64) (l service.Logout
 		if err != nil {
 			return l, err
 		}
-		l.Orders, l.Ahead = append(l.Orders, one.Orders...), l.Ahead || one.Ahead
+		l.Add(one)
 	}
 	return l, nil
 }
@@ -83,7 +86,10 @@ func endSubject(
 	t *token.Report, s subject, session bool, p *revocation.Policy, when, now int64,
 ) (service.Logout, error) {
 	if session && s.Format == "opaque" {
-		s = subject{Session: &subject{ID: s.ID}}
+		s = subject{Format: "complex", Session: &subject{ID: s.ID}}
+	}
+	if s.Session != nil && (s.Session.ID == allSessions || s.Session.ID == "") {
+		s.Session = nil
 	}
 	switch {
 	case s.Format == "jwt_id" && !slices.Contains(speaksFor(t, p), s.Iss):
@@ -93,15 +99,15 @@ func endSubject(
 		r := revocation.Request{Match: m, ExpiresAt: when + p.Settings(s.Iss).MaxTokenLifetime.Milliseconds()}
 		return service.Logout{Orders: []service.Order{order(service.ScopeToken, r)}}, err
 	case s.Session != nil && session && (s.User == nil || !t.Entry.LogoutUser):
-		return endSession(p, revocation.String(s.Session.ID), when, speaksFor(t, p)...)
+		return endSession(p, revocation.String(s.Session.ID), when, now, speaksFor(t, p)...)
 	case s.User != nil:
 		s = *s.User
 	}
 	matches, err := findUser(t, s, p)
-	return endUser(when, now, matches...), err
+	return endUntil(service.ScopeUser, when, now, matches...), err
 }
 
-// answerSignals also accepts events about a user that no token names, because the transmitter could not mend that.
+// answerSignals answers with 202, 400 or 503 (RFC 8935, section 2).
 func answerSignals(w http.ResponseWriter, err error) {
 	status, why := classify(err)
 	code := "invalid_request"
@@ -112,7 +118,7 @@ func answerSignals(w http.ResponseWriter, err error) {
 		code = "invalid_key"
 	}
 	switch {
-	case err == nil || status == http.StatusUnprocessableEntity:
+	case err == nil:
 		w.WriteHeader(http.StatusAccepted)
 	case status == http.StatusServiceUnavailable:
 		refuse(w, status, why)

@@ -32,9 +32,12 @@ func TestSignals(t *testing.T) {
 		want           string // the match, and the time before which tokens are meant
 	}{
 		"a user":                       {set, of(revoked, "{"+user+"}", ""), fmt.Sprintf(`{"iss":"https://id.example","sub":"7"} %d999`, hour)},
-		"a session":                    {set, of(revoked, `{"format":"complex","user":{`+user+`},"session":{"format":"opaque","id":"s1"}}`, ""), `{"iss":"https://id.example","sid":"s1"} 0`},
-		"a session by its id":          {set, of(revoked, `{"format":"opaque","id":"s1"}`, ""), `{"iss":"https://id.example","sid":"s1"} 0`},
+		"a session":                    {set, of(revoked, `{"format":"complex","user":{`+user+`},"session":{"format":"opaque","id":"s1"}}`, ""), fmt.Sprintf(`{"iss":"https://id.example","sid":"s1"} %d999`, hour)},
+		"a session by its id":          {set, of(revoked, `{"format":"opaque","id":"s1"}`, ""), fmt.Sprintf(`{"iss":"https://id.example","sid":"s1"} %d999`, hour)},
 		"a session, where none has it": {set, strings.ReplaceAll(of(revoked, `{"format":"complex","user":{`+user+`},"session":{"format":"opaque","id":"s1"}}`, ""), "id.ex", "wide.ex"), fmt.Sprintf(`{"iss":"https://wide.example","sub":"7"} %d999`, hour)},
+		"all sessions":                 {set, of(revoked, `{"format":"complex","user":{`+user+`},"session":{"format":"opaque","id":"ALL"}}`, ""), fmt.Sprintf(`{"iss":"https://id.example","sub":"7"} %d999`, hour)},
+		"all sessions of nobody":       {set, of(revoked, `{"format":"opaque","id":"ALL"}`, ""), errSubject.Error()},
+		"a time in milliseconds":       {set, strings.Replace(of(revoked, "{"+user+"}", ""), fmt.Sprint(hour), fmt.Sprint(hour, "250"), 1), fmt.Sprintf(`{"iss":"https://id.example","sub":"7"} %d999`, hour)},
 		"a token":                      {set, of(revoked, `{"format":"jwt_id","iss":"https://id.example","jti":"j7"}`, ""), `{"iss":"https://id.example","jti":"j7"} 0`},
 		"a new password":               {set, of("caep/event-type/credential-change", "{"+user+"}", `,"change_type":"update"`), fmt.Sprintf(`{"iss":"https://id.example","sub":"7"} %d999`, hour)},
 		"as Okta says it":              {set, strings.Replace(of(revoked, "null", `,"subject":{"user":{`+user+`}}`), `"sub_id":null,`, "", 1), fmt.Sprintf(`{"iss":"https://id.example","sub":"7"} %d999`, hour)},
@@ -79,7 +82,7 @@ func TestAnswerSignals(t *testing.T) {
 		body   string
 	}{
 		{nil, 202, ""},
-		{errSubject, 202, ""},
+		{errSubject, 400, `"err":"invalid_request"`},
 		{token.ErrUnknownIssuer, 400, `"err":"invalid_issuer"`},
 		{token.ErrSignature, 400, `"err":"invalid_key"`},
 		{token.ErrType, 400, `"err":"invalid_request"`},

@@ -2,6 +2,7 @@ package provider
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"sync"
@@ -29,14 +30,16 @@ type logoutStats struct {
 	lastBad       string // when and why the last logout was not carried out
 	unnamedIssuer string // its last logout names a session, and no token that was seen does
 	unnamedAdvice string // empty: there is no such issuer
+
+	realms map[string]string // why the admin events of a realm are missed; empty: they are read
 }
 
 func newLogoutStats(clock func() time.Time, log hclog.Logger) *logoutStats {
-	s := &logoutStats{clock: clock, log: log, lines: rate.NewLimiter(10, 100)}
+	s := &logoutStats{clock: clock, log: log, lines: rate.NewLimiter(10, 100), realms: map[string]string{}}
 	s.CounterVec = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "revokd_provider_logouts_total", Help: "Logouts of identity providers, by what became of them.",
 	}, []string{"outcome"})
-	for _, outcome := range []string{"done", "refused", "failed"} {
+	for _, outcome := range []string{"done", "refused", "failed", "unread"} {
 		s.WithLabelValues(outcome)
 	}
 	return s
@@ -58,35 +61,57 @@ func (s *logoutStats) refused(err error) {
 	}
 }
 
-func (s *logoutStats) done(l service.Logout, results []service.Result) {
+// namesSessions notes whether the tokens of an issuer name sessions as its logouts do.
+func (s *logoutStats) namesSessions(l service.Logout, they bool) {
 	issuer, advice := l.Issuer.Name, ""
-	user := slices.ContainsFunc(l.Orders, func(o service.Order) bool { return o.Scope == service.ScopeUser })
-	unseen := func(n revocation.Note) bool { return n.Kind == revocation.NoteClaimNotSeen }
-	missed := func(r service.Result) bool { return slices.ContainsFunc(r.Notes(), unseen) }
-	if !user && slices.ContainsFunc(results, missed) {
+	if !they {
 		advice = "have the provider put the session into its access tokens"
 		if l.Claims != nil && l.Claims.Lookup("sub").Kind() != revocation.KindMissing {
 			advice += `, or set "logout": "user" in the issuers file: then a logout ends all tokens of the user`
 		}
 	}
-	s.WithLabelValues("done").Inc()
 	s.mu.Lock()
-	if s.good++; advice != "" || s.unnamedIssuer == issuer {
+	defer s.mu.Unlock()
+	if advice != "" || s.unnamedIssuer == issuer {
 		s.unnamedIssuer, s.unnamedAdvice = issuer, advice
 	}
+}
+
+func (s *logoutStats) done(l service.Logout, results []service.Result) {
+	s.WithLabelValues("done").Inc()
+	s.mu.Lock()
+	s.good++
+	s.mu.Unlock()
+	if slices.ContainsFunc(results, service.Changed) && s.lines.Allow() { // a repeat gets no line
+		user := slices.ContainsFunc(l.Orders, func(o service.Order) bool { return o.Scope == service.ScopeUser })
+		s.log.Info("an identity provider has logged somebody out", "issuer", l.Issuer.Name, "user", user)
+	}
+}
+
+// read notes the result of reading the admin events of a realm. The log gets each change.
+func (s *logoutStats) read(issuer string, err error) {
+	why := ""
+	if err != nil {
+		why = err.Error()
+		s.WithLabelValues("unread").Inc()
+	}
+	s.mu.Lock()
+	before, known := s.realms[issuer]
+	s.realms[issuer] = why
 	s.mu.Unlock()
 	switch {
-	case !slices.ContainsFunc(results, service.Changed): // a repeat
-	case !s.lines.Allow():
-	case advice != "":
-		s.log.Warn("a logout names a session, and no token that was seen of its issuer does",
-			"issuer", issuer, "hint", advice)
-	case l.Ahead:
-		s.log.Warn("the clock of an identity provider is ahead: tokens of the last seconds before a logout may stay",
-			"issuer", issuer)
-	default:
-		s.log.Info("an identity provider has logged somebody out", "issuer", issuer, "user", user)
+	case known && before == why:
+	case err == nil:
+		s.log.Info("the admin events of Keycloak are read", "issuer", issuer)
+	case s.lines.Allow():
+		s.log.Warn("admin events of Keycloak are missed", "issuer", issuer, "reason", why)
 	}
+}
+
+func (s *logoutStats) forget(issuer string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.realms, issuer)
 }
 
 // Notes adds notes to the status of the node.
@@ -96,6 +121,11 @@ func (s *logoutStats) Notes(add func(kind, format string, args ...any)) {
 	if s.good+s.bad > 0 {
 		add("logouts", "logouts of identity providers since the start: %d carried out, %d not%s",
 			s.good, s.bad, s.lastBad)
+	}
+	for _, issuer := range slices.Sorted(maps.Keys(s.realms)) {
+		if why := s.realms[issuer]; why != "" {
+			add("keycloak_events", "admin events of %s are missed, so a disabled user may keep tokens: %s", issuer, why)
+		}
 	}
 	if s.unnamedAdvice != "" {
 		add("unnamed_sessions", "the logouts of %s name a session, and no token that this node has seen of it does: %s",

@@ -45,14 +45,14 @@ func universal(t *token.Report, body []byte, p *revocation.Policy, now int64) (l
 		return l, err
 	}
 	var in struct {
-		SubID   subject `json:"sub_id"`
-		Subject subject `json:"subject"` // of older senders
+		SubID   *subject `json:"sub_id"`
+		Subject *subject `json:"subject"` // of older senders
 	}
 	if json.Unmarshal(body, &in) != nil {
 		return l, refusal.Bad("body", "malformed", "", "JSON with sub_id")
 	}
-	matches, err := findUser(t, cmp.Or(in.SubID, in.Subject), p)
-	return endUser(issued, now, matches...), err
+	matches, err := findUser(t, *cmp.Or(in.SubID, in.Subject, &subject{}), p)
+	return endUntil(service.ScopeUser, issued, now, matches...), err
 }
 
 // texts reads a text, or an array of texts.
@@ -64,13 +64,4 @@ func texts(b json.RawMessage) []string {
 	var many []string
 	_ = json.Unmarshal(b, &many) // after an error there are none
 	return many
-}
-
-func answerUniversal(w http.ResponseWriter, err error) {
-	if err == nil {
-		w.WriteHeader(http.StatusNoContent)
-		return
-	}
-	status, why := classify(err)
-	refuse(w, status, why)
 }

@@ -29,10 +29,12 @@ func TestUniversal(t *testing.T) {
 		header, claims, body string
 		want                 string
 	}{
-		"by e-mail, for another issuer": {jwt, claims, email, `[{"iss":"https://api.example","uid":"ann@shop.example"} {"email":"ann@shop.example","iss":"https://api.example"}]`},
-		"as older senders say it":       {jwt, claims, `{"subject":{"format":"opaque","id":"7"}}`, `[{"iss":"https://api.example","uid":"7"}]`},
-		"by its own id":                 {jwt, claims, `{"sub_id":{"format":"iss_sub","iss":"https://org.example","sub":"7"}}`, `[{"iss":"https://api.example","uid":"7"}]`},
-		"by the id of that issuer":      {jwt, claims, `{"sub_id":{"format":"iss_sub","iss":"https://api.example","sub":"7"}}`, `[{"iss":"https://api.example","uid":"7"}]`},
+		"by e-mail, for another issuer": {jwt, claims, email, `[{"iss":"https://api.example","uid":"ann@shop.example"} {"iss":"https://api.example","sub":"ann@shop.example"} {"email":"ann@shop.example","iss":"https://api.example"}]`},
+		"as older senders say it":       {jwt, claims, `{"subject":{"format":"opaque","id":"7"}}`, `[{"iss":"https://api.example","uid":"7"} {"iss":"https://api.example","sub":"7"}]`},
+		"by its own id":                 {jwt, claims, `{"sub_id":{"format":"iss_sub","iss":"https://org.example","sub":"7"}}`, `[{"iss":"https://api.example","uid":"7"} {"iss":"https://api.example","sub":"7"}]`},
+		"by the id of that issuer":      {jwt, claims, `{"sub_id":{"format":"iss_sub","iss":"https://api.example","sub":"7"}}`, `[{"iss":"https://api.example","uid":"7"} {"iss":"https://api.example","sub":"7"}]`},
+		"by aliases":                    {jwt, strings.Replace(claims, "org.", "self.", 1), `{"sub_id":{"format":"aliases","identifiers":[{"format":"phone_number"},{"format":"opaque","id":"7"},{"format":"opaque","id":"8"}]}}`, `[{"iss":"https://self.example","sub":"7"} {"iss":"https://self.example","sub":"8"}]`},
+		"by useless aliases":            {jwt, claims, `{"sub_id":{"format":"aliases","identifiers":[{"format":"phone_number"}]}}`, errSubject.Error()},
 		"for itself":                    {jwt, strings.Replace(claims, "org.", "self.", 1), email, `[{"iss":"https://self.example","sub":"ann@shop.example"} {"email":"ann@shop.example","iss":"https://self.example"}]`},
 		"for a stranger":                {jwt, claims, `{"sub_id":{"format":"iss_sub","iss":"https://self.example","sub":"7"}}`, errSubject.Error()},
 		"by telephone":                  {jwt, claims, `{"sub_id":{"format":"phone_number","phone_number":"+1"}}`, errSubject.Error()},
@@ -85,7 +87,7 @@ func TestAnswerUniversal(t *testing.T) {
 		{errors.New("unforeseen"), 503},
 	} {
 		w := httptest.NewRecorder()
-		answerUniversal(w, c.err)
+		answerPlain(w, c.err)
 		if w.Code != c.status || (w.Code == 503) != (w.Header().Get("Retry-After") != "") || (w.Code == 401) != (w.Header().Get("WWW-Authenticate") != "") {
 			t.Errorf("%v: %d %v", c.err, w.Code, w.Header())
 		}

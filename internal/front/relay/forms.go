@@ -22,6 +22,11 @@ type reply struct {
 	body   []byte
 }
 
+// providerHeaders prove who has sent a message.
+var providerHeaders = []string{
+	"Authorization", "Webhook-Id", "Webhook-Timestamp", "Webhook-Signature", "Svix-Id", "Svix-Timestamp", "Svix-Signature",
+}
+
 var errLater = connect.NewError(connect.CodeUnavailable, errors.New("the node has answered 503"))
 
 // Pass returns a route of OAuth or of providers with a handler that passes its requests on. With credential they are
@@ -88,7 +93,7 @@ func postTo(ctx context.Context, n inside.Node, r *http.Request, body []byte, cr
 	copyHeaders(on.Header, r.Header, []string{"Content-Type", "Traceparent"})
 	transport := n.HTTP.Transport
 	if !credential {
-		copyHeaders(on.Header, r.Header, []string{"Authorization"})
+		copyHeaders(on.Header, r.Header, providerHeaders)
 		transport = n.Bare
 	}
 	res, err := transport.RoundTrip(on)

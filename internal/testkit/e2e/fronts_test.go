@@ -267,6 +267,8 @@ func (f writeFront) records(row writeRow) (frontAuditLine, map[string]int) {
 	case row.want == "already_expired": // nothing is stored, so there is no rule
 	case row.target == "token":
 		line.Rule, line.Claims = "deny", []string{"iss", "jti"}
+	case row.target == "session" && f.provider:
+		line.Rule, line.Claims = "issued_before", []string{"iss", "sid"}
 	case row.target == "session":
 		line.Rule, line.Claims = "deny", []string{"iss", "sid"}
 	default:

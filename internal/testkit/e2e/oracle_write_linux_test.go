@@ -57,7 +57,7 @@ var oracleProviderWays = []oracleWay{
 	{"Shared Signals", func(*oracleWriting) bool { return true }, (*oracleWriting).bySignal},
 	{"back-channel", func(w *oracleWriting) bool { return len(w.Who) > 0 }, (*oracleWriting).byBackChannel},
 	{
-		"Universal Logout", func(w *oracleWriting) bool { return w.Cutoff() && w.model.Issuers != nil },
+		"Universal Logout", func(w *oracleWriting) bool { return w.Who[oracle.User] != "" && w.model.Issuers != nil },
 		(*oracleWriting).byUniversal,
 	},
 }
@@ -392,7 +392,7 @@ func (w *oracleWriting) subject() oracle.Claims {
 
 func (w *oracleWriting) bySignal() error {
 	kind := "caep/event-type/session-revoked"
-	if w.Cutoff() && w.grpc {
+	if w.Who[oracle.User] != "" && w.grpc {
 		kind = "risc/event-type/credential-compromise"
 	}
 	return w.post("/ssf/push", "application/secevent+jwt", w.signed("secevent+jwt", oracle.Claims{

@@ -207,7 +207,8 @@ func (s *story) withdraw(device, *Token, Writer) {
 	s.add(Admin, &r)
 }
 
-// event is what the issuer of a token reports, late: the end of the token, its session or all tokens of its user.
+// event is what the issuer of a token reports, late: the end of the token, or of those that its session or user
+// has got until then.
 func (s *story) event(d device, t *Token, _ Writer) {
 	r := &Request{Action: Revoke, Who: map[Role]string{}, Match: Claims{}}
 	if s.model.Issuers != nil {
@@ -220,9 +221,11 @@ func (s *story) event(d device, t *Token, _ Writer) {
 		r.Match["jti"] = t.Claims["jti"]
 	case way == 1 && session != "":
 		r.Who[Session] = session
-	default: // "until then" includes a token of the same second
-		at := s.date()
-		r.Who[User], r.Before = s.model.ID(t, User), Span{at.Add(time.Millisecond), at.Add(time.Second)}
+	default:
+		r.Who[User] = s.model.ID(t, User)
+	}
+	if at := s.date(); len(r.Who) > 0 { // "until then" includes a token of the same second
+		r.Before = Span{at.Add(time.Millisecond), at.Add(time.Second)}
 	}
 	s.Steps = append(s.Steps, &Step{Request: r, Provider: d.issuer})
 }

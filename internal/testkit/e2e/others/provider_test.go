@@ -36,6 +36,7 @@ type shop struct {
 	node      string // its address
 	provider  provider
 	oidc      rp.RelyingParty
+	transport http.RoundTripper // of browsers; nil: the default
 }
 
 func (s *shop) callback() string { return s.url + "/callback" }
@@ -152,12 +153,17 @@ func (s *shop) login(user string) person {
 	if err != nil {
 		s.Fatal(err)
 	}
-	browser := &http.Client{Jar: jar, CheckRedirect: func(r *http.Request, _ []*http.Request) error {
+	browser := &http.Client{Jar: jar, Transport: s.transport, CheckRedirect: func(r *http.Request, _ []*http.Request) error {
 		if strings.HasPrefix(r.URL.String(), s.callback()) {
 			return http.ErrUseLastResponse
 		}
 		return nil
 	}}
+	return s.loginWith(browser, user)
+}
+
+func (s *shop) loginWith(browser *http.Client, user string) person {
+	s.Helper()
 	res, err := browser.Get(rp.AuthURL("the state of the login", s.oidc, rp.AuthURLOpt(rp.WithURLParam("login_hint", user))))
 	if err == nil {
 		res, err = s.provider.enter(browser, res, user)

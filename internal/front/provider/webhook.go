@@ -1,0 +1,189 @@
+package provider
+
+import (
+	"cmp"
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+
+	"github.com/revokd/revokd/internal/bearer"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/textfile"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
+)
+
+// WebhookPath is where providers send webhooks. The secret says which issuer has sent one.
+const WebhookPath = "/logout/webhook"
+
+// Limits of webhooks. Each message of a stranger is tried with all secrets.
+const (
+	maxWebhook    = 256 << 10 // bytes
+	maxSecrets    = 32
+	minSecret     = 24 // characters
+	maxSecretFile = 4096
+)
+
+var (
+	errWebhookSecret = refusal.Bad("signature", "not_allowed", "",
+		"a signature of Standard Webhooks, or Authorization, with the webhook secret of an issuer")
+	errWebhookTime = refusal.Bad("webhook-timestamp", "out_of_range", "", "seconds, at most 5 min from now")
+	// errSecretFile asks for another try, because the file may be the one with the secret of the message.
+	errSecretFile = fmt.Errorf("a file with a webhook secret cannot be read: %w", token.ErrKeysUnavailable)
+)
+
+// readSecret reads a file at each use, so a new secret needs no restart.
+func readSecret(path string) (string, error) {
+	b, err := textfile.Read(path, maxSecretFile)
+	secret := strings.TrimSpace(string(b))
+	if err == nil && (secret == "" || strings.ContainsAny(secret, "\r\n")) {
+		err = fmt.Errorf("%s: malformed: want one line with the secret", path)
+	}
+	return secret, err
+}
+
+func readWebhookSecret(path string) (string, error) {
+	secret, err := readSecret(path)
+	if err == nil && len(secret) < minSecret {
+		err = fmt.Errorf("%s: too short: want at least %d characters, as from openssl rand -hex 32", path, minSecret)
+	}
+	return secret, err
+}
+
+func (f *Front) readWebhook(_ context.Context, h http.Header, body []byte) (service.Logout, error) {
+	s := signatureOf(h)
+	sender, err := s.sender(f.checker.IssuerSettings(), body)
+	if err != nil {
+		return service.Logout{}, err
+	}
+	return f.checker.ReadEvent(sender, func(p *revocation.Policy, now int64) (service.Logout, error) {
+		sent, err := s.sentAt(now)
+		if err != nil {
+			return service.Logout{}, err
+		}
+		return webhook(sender, body, p, sent, now)
+	})
+}
+
+// signature is what the headers of a webhook prove its origin with.
+type signature struct {
+	id, timestamp, list string // of Standard Webhooks
+	shared              string // the secret itself; only without a list
+}
+
+func signatureOf(h http.Header) signature {
+	for _, prefix := range []string{"Webhook-", "Svix-"} {
+		if list := strings.Join(h.Values(prefix+"Signature"), " "); list != "" {
+			return signature{id: h.Get(prefix + "Id"), timestamp: h.Get(prefix + "Timestamp"), list: list}
+		}
+	}
+	shared, _ := bearer.CutScheme(h.Get("Authorization"))
+	return signature{shared: strings.TrimSpace(shared)}
+}
+
+// sender returns the issuer with whose secret a message was made.
+func (s signature) sender(issuers []*token.Issuer, body []byte) (*token.Issuer, error) {
+	var unreadable error
+	for _, i := range issuers {
+		if i.Webhook == nil {
+			continue
+		}
+		for _, path := range i.Webhook.SecretFiles {
+			if secret, err := readWebhookSecret(path); err != nil {
+				unreadable = errSecretFile
+			} else if s.madeWith(secret, body) {
+				return i, nil
+			}
+		}
+	}
+	return nil, cmp.Or(unreadable, error(errWebhookSecret))
+}
+
+func (s signature) madeWith(secret string, body []byte) bool {
+	if s.list == "" {
+		given, want := sha256.Sum256([]byte(s.shared)), sha256.Sum256([]byte(secret)) // hides the length too
+		return hmac.Equal(given[:], want[:])
+	}
+	encoded := strings.TrimPrefix(strings.TrimPrefix(secret, "v1,"), "whsec_") // Supabase shows the first prefix
+	key, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(encoded, "="))
+	if err != nil {
+		return false
+	}
+	mac := hmac.New(sha256.New, key)
+	mac.Write([]byte(s.id + "." + s.timestamp + "."))
+	mac.Write(body)
+	want := []byte("v1," + base64.StdEncoding.EncodeToString(mac.Sum(nil)))
+	for given := range strings.FieldsSeq(s.list) {
+		if hmac.Equal([]byte(given), want) {
+			return true
+		}
+	}
+	return false
+}
+
+// sentAt returns the time of this try. It is not the time of the event: senders sign each try anew.
+func (s signature) sentAt(now int64) (int64, error) {
+	if s.list == "" {
+		return now, nil
+	}
+	seconds, err := strconv.ParseInt(s.timestamp, 10, 64)
+	if limit := int64(maxAge.Seconds()); err != nil || seconds < now/1000-limit || seconds > now/1000+limit {
+		return 0, errWebhookTime
+	}
+	return seconds * 1000, nil
+}
+
+// answerPlain answers with 204, or with the status of the error.
+func answerPlain(w http.ResponseWriter, err error) {
+	if err == nil {
+		w.WriteHeader(http.StatusNoContent)
+		return
+	}
+	status, why := classify(err)
+	refuse(w, status, why)
+}
+
+// Validate checks the settings for webhooks and for Keycloak, and reads their secrets. Only nodes need these files.
+func Validate(issuers []*token.Issuer) error {
+	var problems []error
+	owners := map[string]*token.Issuer{}
+	for _, i := range issuers {
+		bad := func(field string, err error) {
+			if err != nil {
+				problems = append(problems, fmt.Errorf("%q: %s: %w", i.Name, field, err))
+			}
+		}
+		if k := i.Keycloak; k != nil && k.SecretFile == "" {
+			bad("keycloak.secret_file", errors.New("missing: a file with the secret of the service account"))
+		} else if k != nil {
+			_, err := readSecret(k.SecretFile)
+			bad("keycloak.secret_file", err)
+		}
+		if i.Webhook == nil {
+			continue
+		}
+		bad("webhook", validMapping(i.Webhook))
+		if len(i.Webhook.SecretFiles) == 0 {
+			bad("webhook.secret_file", errors.New("missing: a file with the secret of the webhook"))
+		}
+		for _, path := range i.Webhook.SecretFiles {
+			secret, err := readWebhookSecret(path)
+			if other := owners[secret]; err == nil && other != nil && other != i {
+				err = fmt.Errorf("conflict: %q has the same secret, so a message would not say whose it is", other.Name)
+			}
+			bad("webhook.secret_file", err)
+			owners[secret] = i
+		}
+	}
+	if len(owners) > maxSecrets {
+		problems = append(problems, fmt.Errorf("webhook.secret_file: too many: at most %d in all", maxSecrets))
+	}
+	return errors.Join(problems...)
+}

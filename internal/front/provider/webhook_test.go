@@ -1,0 +1,196 @@
+package provider
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/token"
+)
+
+// describe returns the claims of each order without iss, and its cutoff as the time since noon.
+func describe(t testing.TB, l service.Logout, err error) string {
+	t.Helper()
+	if err != nil {
+		return err.Error()
+	}
+	var orders []string
+	for _, o := range l.Orders {
+		match, err := json.Marshal(o.Match)
+		if err != nil {
+			t.Fatal(err)
+		}
+		rule := "deny"
+		if o.IssuedBefore != 0 {
+			rule = time.UnixMilli(o.IssuedBefore - 999).Sub(noon).String()
+		}
+		claims := strings.NewReplacer(`"iss":"https://id.example"`, "", `"`, "").Replace(string(match))
+		orders = append(orders, strings.Trim(claims, "{,}")+" "+rule)
+	}
+	return strings.Join(orders, ", ")
+}
+
+func secretFile(t *testing.T, text string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "secret.txt")
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func TestWebhookSender(t *testing.T) {
+	// The example that the libraries of Standard Webhooks test themselves with.
+	const (
+		secret, body = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", `{"test": 2432232314}`
+		id, at, sig  = "msg_p5jXN8AQM9LWM0D4loKWxJek", "1614265330", "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE="
+	)
+	other := &token.Issuer{Webhook: &token.Webhook{SecretFiles: []string{secretFile(t, strings.Repeat("x", 32))}}}
+	for _, saved := range []string{secret, "\uFEFF " + secret + "\r\n", "v1," + secret, secret[len("whsec_"):]} {
+		ours := &token.Issuer{Webhook: &token.Webhook{SecretFiles: []string{secretFile(t, saved)}}}
+		plain := strings.Trim(saved, "\uFEFF \r\n")
+		signed := func(prefix, id, at, sig string) http.Header {
+			return http.Header{prefix + "-Id": {id}, prefix + "-Timestamp": {at}, prefix + "-Signature": {sig}}
+		}
+		for name, c := range map[string]struct {
+			header  http.Header
+			body    string
+			genuine bool
+		}{
+			"signed":           {signed("Webhook", id, at, sig), body, true},
+			"by Svix":          {signed("Svix", id, at, sig), body, true},
+			"among others":     {signed("Svix", id, at, "v1,AAAA v1a,AAAA "+sig), body, true},
+			"another body":     {signed("Svix", id, at, sig), body + " ", false},
+			"another id":       {signed("Svix", id+"x", at, sig), body, false},
+			"another time":     {signed("Svix", id, at+"0", sig), body, false},
+			"another version":  {signed("Svix", id, at, "v2"+sig[2:]), body, false},
+			"shared":           {http.Header{"Authorization": {"bearer " + plain}}, body, true},
+			"without a scheme": {http.Header{"Authorization": {plain}}, body, true},
+			"a part of it":     {http.Header{"Authorization": {plain[:len(plain)-1]}}, body, false},
+			"nothing":          {http.Header{}, body, false},
+		} {
+			got, err := signatureOf(c.header).sender([]*token.Issuer{{}, other, ours}, []byte(c.body))
+			if c.genuine && got != ours || !c.genuine && !errors.Is(err, errWebhookSecret) {
+				t.Errorf("%q, %s: %v, %v", saved, name, got, err)
+			}
+		}
+	}
+	for _, path := range []string{secretFile(t, ""), filepath.Join(t.TempDir(), "gone")} {
+		_, err := signatureOf(nil).sender([]*token.Issuer{{Webhook: &token.Webhook{SecretFiles: []string{path}}}}, nil)
+		if status, _ := classify(err); status != http.StatusServiceUnavailable {
+			t.Errorf("without a secret: %d %v", status, err)
+		}
+	}
+	for by, ok := range map[int64]bool{-301: false, -300: true, 300: true, 301: false} {
+		if _, err := (signature{list: sig, timestamp: fmt.Sprint(noon.Unix() + by)}).sentAt(noon.UnixMilli()); ok != (err == nil) {
+			t.Errorf("signed %d s from now: %v", by, err)
+		}
+	}
+}
+
+var webhookMappings = map[string]*token.Webhook{
+	"clerk": {Provider: "clerk"}, "supabase": {Provider: "supabase"}, "plain": {},
+	"rules": {Rules: []rule{
+		{If: map[string]any{"/kind": []any{"off", "out"}, "/ok": true, "/v": 2.0}, User: "/who/0/a~1b", Time: "/at"},
+		{If: map[string]any{"/kind": "gone"}, Session: "/s", Final: true},
+	}},
+}
+
+// In these events HOUR is an hour ago, in seconds.
+var webhookEvents = []struct{ mapping, body, want string }{
+	{"clerk", `{"type":"session.ended","data":{"id":"sess_1","user_id":"user_1"}}`, "sid:sess_1 deny"},
+	{"clerk", `{"type":"session.created","data":{"id":"sess_1"}}`, ""},
+	{"clerk", `{"type":"session.revoked","data":{}}`, "/data/id: missing"},
+	{"clerk", `{"type":"user.deleted","data":{"id":"user_1","deleted":true}}`, "sub:user_1 5s"},
+	{"clerk", `{"type":"user.updated","timestamp":HOUR250,"data":{"id":"user_1","banned":true}}`, "sub:user_1 -1h0m0s"},
+	{"clerk", `{"type":"user.updated","data":{"id":"user_1","locked":true,"updated_at":HOUR000}}`, "sub:user_1 -1h0m0s"},
+	{"clerk", `{"type":"user.updated","timestamp":HOUR000,"data":{"id":"user_1","banned":false}}`, ""},
+	{"supabase", `{"type":"DELETE","schema":"auth","table":"sessions","record":null,"old_record":{"id":"s"}}`, "sid:s deny"},
+	{"supabase", `{"type":"UPDATE","schema":"auth","table":"sessions","record":{"id":"s"},"old_record":{"id":"s"}}`, ""},
+	{"supabase", `{"type":"DELETE","schema":"public","table":"sessions","old_record":{"id":"s"}}`, ""},
+	{"supabase", `{"type":"DELETE","schema":"auth","table":"users","old_record":{"id":"u"}}`, "sub:u 5s"},
+	{"supabase", updatedUser + `"2026-11-02T11:30:00+00:00"}}`, "sub:u -1h0m0s"},
+	{"supabase", updatedUser + `"2026-11-01T11:30:00+00:00"}}`, ""},
+	{"supabase", updatedUser + `null}}`, ""},
+	{"plain", `{"user":9007199254740993,"time":HOUR}`, "sub:9007199254740993 -1h0m0s"},
+	{"plain", "\uFEFF" + `[{"session":"s","time":"HOUR"},{"user":"u","time":"2026-11-02T12:00:30Z"}]`, "sid:s -1h0m0s, sub:u 30s"},
+	{"plain", `{"user":"u"}`, "/time: out_of_range"},
+	{"plain", `{"user":"u","time":"2026-11-02T11:00:00"}`, "/time: out_of_range"},
+	{"plain", `{"user":"u","time":"2026-11-02T13:00:00Z"}`, "/time: out_of_range"},
+	{"plain", `{"User":"u","time":HOUR}`, "/user: missing"},
+	{"plain", `{"user":"u","time":HOUR} {}`, "body: malformed"},
+	{"clerk", `null`, "body: malformed"},
+	{"rules", `{"kind":"out","ok":true,"v":2,"who":[{"a/b":"u"}],"at":HOUR}`, "sub:u -1h0m0s"},
+	{"rules", `{"kind":"out","ok":false,"v":2,"who":[{"a/b":"u"}],"at":HOUR}`, ""},
+	{"rules", `{"kind":"gone","s":"s"}`, "sid:s deny"},
+}
+
+const updatedUser = `{"type":"UPDATE","schema":"auth","table":"users",
+	"record":{"id":"u","updated_at":"2026-11-02T11:00:00.123456+00:00","banned_until":`
+
+var hourAgo = strings.NewReplacer("HOUR", fmt.Sprint(noon.Add(-time.Hour).Unix()))
+
+func TestMappings(t *testing.T) {
+	_, policy := verifier(t, issuer("https://id.example"))
+	for _, c := range webhookEvents {
+		from := &token.Issuer{Name: "https://id.example", Webhook: webhookMappings[c.mapping]}
+		l, err := webhook(from, []byte(hourAgo.Replace(c.body)), policy, noon.UnixMilli(), noon.UnixMilli())
+		if got := describe(t, l, err); got != c.want && (err == nil || c.want == "" || !strings.HasPrefix(got, c.want)) {
+			t.Errorf("%s %s: %q, want %q", c.mapping, c.body, got, c.want)
+		}
+	}
+}
+
+// No event ends more than a user or a session of its sender.
+func FuzzWebhook(f *testing.F) {
+	for _, c := range webhookEvents {
+		f.Add([]byte(hourAgo.Replace(c.body)))
+	}
+	_, policy := verifier(f, issuer("https://id.example"))
+	f.Fuzz(func(t *testing.T, body []byte) {
+		for _, w := range webhookMappings {
+			l, _ := webhook(&token.Issuer{Name: "https://id.example", Webhook: w}, body, policy, noon.UnixMilli(), noon.UnixMilli())
+			for _, o := range l.Orders {
+				if names := fmt.Sprint(o.Match.Names()); names != "[iss sub]" && names != "[iss sid]" {
+					t.Errorf("an order for %s", names)
+				}
+			}
+		}
+	})
+}
+
+func TestValidate(t *testing.T) {
+	good := []string{secretFile(t, strings.Repeat("s", minSecret))}
+	with := func(r rule) *token.Webhook { return &token.Webhook{SecretFiles: good, Rules: []rule{r}} }
+	for want, webhooks := range map[string][]*token.Webhook{
+		"<nil>":                    {{SecretFiles: good, Rules: webhookMappings["rules"].Rules}},
+		"secret_file: missing":     {{}},
+		"too short":                {{SecretFiles: []string{secretFile(t, "secret")}}},
+		"one line":                 {{SecretFiles: []string{secretFile(t, "a\n"+strings.Repeat("s", minSecret))}}},
+		"has the same secret":      {{SecretFiles: good}, {SecretFiles: good}},
+		"provider: out of range":   {{SecretFiles: good, Provider: "Clerk"}},
+		"either provider or rules": {{SecretFiles: good, Provider: "clerk", Rules: []rule{{}}}},
+		"either user or session":   {with(rule{User: "/u", Session: "/s", Final: true})},
+		"either time":              {with(rule{User: "/u"})},
+		"such as /data/id":         {with(rule{User: "data.id", Final: true})},
+		"if: malformed":            {with(rule{User: "/u", Final: true, If: map[string]any{"/a": nil}})},
+	} {
+		var issuers []*token.Issuer
+		for _, w := range webhooks {
+			issuers = append(issuers, &token.Issuer{Webhook: w})
+		}
+		if got := fmt.Sprint(Validate(issuers)); !strings.Contains(got, want) {
+			t.Errorf("%s, want %s", got, want)
+		}
+	}
+	if Validate([]*token.Issuer{{Keycloak: &token.Keycloak{}}}) == nil {
+		t.Error("a service account needs no secret")
+	}
+}

@@ -1,0 +1,98 @@
+package token
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// Webhook says how an issuer reports logouts in webhooks. A [Verifier] only keeps these settings.
+type Webhook struct {
+	SecretFiles []string // a message may be signed with any of the secrets
+	Provider    string   // the name of a ready mapping
+	Rules       []WebhookRule
+}
+
+// WebhookRule says which events end tokens. Its texts are JSON pointers into the event, such as /data/id.
+type WebhookRule struct {
+	If      map[string]any `json:"if"` // the values that an event must have
+	User    string         `json:"user"`
+	Session string         `json:"session"`
+	Time    string         `json:"time"`
+	Final   bool           `json:"final"` // the user or session never gets tokens again, so the event needs no time
+}
+
+// Keycloak is the service account that reads the admin events of a realm. A [Verifier] only keeps these settings.
+type Keycloak struct {
+	SecretFile string `json:"secret_file"`
+	ClientID   string `json:"client_id"` // default: revokd
+	URL        string `json:"url"`       // of the server, without /realms; default: that in the name of the issuer
+}
+
+// RealmsPath stands between the server and the realm in the name of an issuer of Keycloak.
+const RealmsPath = "/realms/"
+
+func (i *Issuer) validateEvents() error {
+	k := i.Keycloak
+	switch {
+	case (k != nil || i.Webhook != nil) && strings.Contains(i.Name, "*"):
+		return invalid("issuer", "conflict", "webhook and keycloak need the exact name of one issuer, without *")
+	case k == nil:
+		return nil
+	case !strings.Contains(i.Name, RealmsPath):
+		return invalid("issuer", "conflict", "with keycloak, a realm such as https://id.example/realms/shop")
+	case k.URL != "":
+		return safeURL("keycloak.url", k.URL)
+	}
+	return safeURL("issuer", i.Name)
+}
+
+// Issuers returns the settings of all issuers, sorted by name. They must not be changed.
+func (v *Verifier) Issuers() (list []*Issuer) {
+	byName := v.issuers.Load().byName
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		list = append(list, &byName[name].Issuer)
+	}
+	return list
+}
+
+// VerifyAction is [Verifier.VerifyReport] for what Keycloak sends to the Admin URL of a client. Such a token has no
+// iss, so its issuer is the one realm whose key has signed it.
+func (v *Verifier) VerifyAction(ctx context.Context, raw string) (*Report, error) {
+	p, err := parse(raw)
+	if err != nil {
+		return nil, err
+	}
+	all := v.issuers.Load()
+	var realms, signers []*issuer
+	for name, i := range all.byName {
+		realm := all.together || strings.Contains(name, RealmsPath) && !strings.Contains(name, "*")
+		if !realm || !slices.Contains(i.Algorithms, p.alg) {
+			continue
+		}
+		if realms = append(realms, i); i.keys.Load() != nil {
+			if _, err := p.signer(*i.keys.Load()); err == nil {
+				signers = append(signers, i)
+			}
+		}
+	}
+	switch {
+	case len(signers) == 1:
+		return signers[0].report(p, signers[0].Name), nil
+	case len(signers) > 1:
+		return nil, invalid("token", "conflict", "a key of one realm: several realms have this one")
+	}
+	err = ErrUnknownIssuer
+	for _, i := range realms { // the key may be new
+		_, failed := i.signer(ctx, p, true)
+		if failed == nil {
+			return i.report(p, i.Name), nil
+		}
+		if !errors.Is(err, ErrKeysUnavailable) {
+			err = failed
+		}
+	}
+	return nil, err
+}

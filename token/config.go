@@ -2,9 +2,7 @@ package token
 
 import (
 	"fmt"
-	"net"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -33,8 +31,8 @@ type Issuer struct {
 	// Name is the iss of the issuer's tokens. An empty Name stands for tokens without iss, or for any iss: see [Config]. Each * stands for text without a
 	// slash, for issuers that share keys and settings, such as the tenants of a provider.
 	Name      string
-	JWKSURL   string // https, or http on loopback
-	Discovery bool   // read the URL of the key set from Name + "/.well-known/openid-configuration" (OpenID Connect Discovery 1.0); Name must be an https URL
+	JWKSURL   string // https, or http on loopback or in a private network
+	Discovery bool   // read the URL of the key set from Name + "/.well-known/openid-configuration" (OpenID Connect Discovery 1.0); Name is a URL like JWKSURL
 	KeysFile  string // a file with a JWK set; it is read again when it changes
 	// SecretFiles contain the secrets that tokens are signed with, as text, bytes, base64 or hex. They can also contain public keys or certificates in PEM, or
 	// JWKs. A token may be signed with any of them. The files are read again when they change.
@@ -49,7 +47,7 @@ type Issuer struct {
 	Algorithms []string
 	Types      []string      // accepted values of typ, without "application/"; default: any value, or none
 	Audiences  []string      // accepted values of aud; default: any value, or none
-	Leeway     time.Duration // for exp and nbf; 0 to 5 min
+	Leeway     time.Duration // for exp and nbf; 0 to 5 min. nbf has at least [MaxEarly]
 
 	// These fields have the meaning and the defaults of revocation.Settings.
 	MaxTokenLifetime, MaxSessionLifetime, Skew, LifetimeWithoutIAT time.Duration
@@ -61,12 +59,17 @@ type Issuer struct {
 	LogoutAddress string
 	// LogoutFor are the issuers whose users it may log out in that way, and by Shared Signals. Default: itself.
 	LogoutFor []string
+
+	Webhook  *Webhook  // nil: the issuer sends none
+	Keycloak *Keycloak // nil: no admin events are read
 }
 
 // Limits.
 const (
 	MaxIssuers = 1000
 	maxLeeway  = 5 * time.Minute
+	// MaxEarly is how long before its nbf a token passes. The clock of its issuer may be ahead.
+	MaxEarly = time.Minute
 )
 
 var asymmetric = []string{"RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA"}
@@ -123,6 +126,10 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 		i.any, i.anySlash = cfg.Together && c.Name == "", cfg.Together && c.Discovery
 		if err := i.readStatic(); err != nil {
 			return nil, in(err)
+		}
+		if exposed(i.url()) {
+			v.log.Warn("keys are fetched without TLS: anybody who can change traffic in this network can forge tokens",
+				"issuer", i.Name)
 		}
 		list = append(list, i)
 	}
@@ -196,19 +203,5 @@ func (i *Issuer) validate() error {
 	if i.Leeway < 0 || i.Leeway > maxLeeway {
 		return invalid("leeway", "out_of_range", "0 to 5 min")
 	}
-	return nil
-}
-
-// safeURL accepts https, and http on loopback. Anybody who can change a key set on its way can forge tokens.
-func safeURL(field, raw string) error {
-	u, err := url.Parse(raw)
-	if err != nil || u.Host == "" || strings.Contains(u.Host, ",") || u.User != nil || u.Fragment != "" {
-		return invalid(field, "malformed", "an absolute URL such as https://id.example, without user and fragment")
-	}
-	ip := net.ParseIP(u.Hostname())
-	loopback := u.Hostname() == "localhost" || ip != nil && ip.IsLoopback()
-	if u.Scheme != "https" && (u.Scheme != "http" || !loopback) {
-		return invalid(field, "not_allowed", "https, or http on loopback")
-	}
-	return nil
+	return i.validateEvents()
 }

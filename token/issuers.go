@@ -164,6 +164,7 @@ type KeyState struct {
 
 	ShortSecret  bool // a secret is shorter than 32 bytes, so anybody who has a token can try to guess it
 	SeveralHosts bool // any iss is accepted, and tokens have named several hosts
+	WithoutTLS   bool // the keys cross a private network without TLS
 }
 
 // Keys returns the state of all key sets, sorted by issuer.

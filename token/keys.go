@@ -61,6 +61,8 @@ type issuer struct {
 	short   atomic.Bool            // a secret is shorter than minSecret
 	host    atomic.Pointer[string] // host of the first iss that was a URL, if any iss is accepted
 	hosts   atomic.Bool            // another iss had a different host
+
+	suspects suspects
 }
 
 func newIssuer(c Issuer, client *http.Client, log hclog.Logger) *issuer {
@@ -73,34 +75,15 @@ func newIssuer(c Issuer, client *http.Client, log hclog.Logger) *issuer {
 	return i
 }
 
-// signer returns the key that has signed a token. It may read the key set again.
-func (i *issuer) signer(ctx context.Context, p *parsed) (key, error) {
-	k, err := i.findSigner(ctx, p)
+// signer returns the key that has signed a token. See [issuer.findSigner].
+func (i *issuer) signer(ctx context.Context, p *parsed, patient bool) (key, error) {
+	k, err := i.findSigner(ctx, p, patient)
 	// Only a token shows that the application reads its secret as jjwt does. Before that, a warning would be noise.
 	if k.cut && !i.short.Load() && !i.short.Swap(true) {
 		i.log.Warn("tokens are signed with fewer than 32 bytes, because jjwt reads the secret as base64: "+
 			"anybody who has a token can try to guess them, and could then forge tokens", "issuer", i.Name)
 	}
 	return k, err
-}
-
-func (i *issuer) findSigner(ctx context.Context, p *parsed) (key, error) {
-	keys := i.keys.Load()
-	if keys == nil {
-		i.want()
-		return key{}, ErrKeysUnavailable
-	}
-	k, err := p.signer(*keys)
-	if err == nil || errors.Is(err, errOtherKey) {
-		return k, err
-	}
-	// The key may be newer than the set.
-	if renewed, failed := i.renew(ctx, keys); failed != nil {
-		return key{}, failed
-	} else if renewed {
-		return p.signer(*i.keys.Load())
-	}
-	return key{}, err
 }
 
 // errOtherKey is the [ErrSignature] of a token that names an existing key which has not signed it.
@@ -128,32 +111,6 @@ func (p *parsed) signer(keys []key) (key, error) {
 		}
 	}
 	return key{}, err
-}
-
-// renew reads the key set again, unless another call has just done so, and reports whether it has changed. The error is [ErrKeysUnavailable] if the issuer
-// cannot be reached. It is then unknown whether the key belongs to the issuer.
-func (i *issuer) renew(ctx context.Context, before *[]key) (changed bool, err error) {
-	if i.KeysJSON != nil {
-		return false, nil
-	}
-	if i.url() != "" && i.failing() {
-		i.want()
-		return false, ErrKeysUnavailable
-	}
-	select {
-	case i.reading <- struct{}{}:
-		defer func() { <-i.reading }()
-	case <-ctx.Done():
-		return false, ErrKeysUnavailable
-	}
-	if i.keys.Load() != before {
-		return true, nil // another call has just read it
-	}
-	if i.renewal.Allow() && i.read(ctx) != nil && i.url() != "" {
-		i.want()
-		return false, ErrKeysUnavailable
-	}
-	return i.keys.Load() != before, nil
 }
 
 // failing reports whether the last attempt to read the set failed.
@@ -187,10 +144,13 @@ func (i *issuer) readStatic() error {
 
 // read reads the key set from its source, and keeps it if it is good.
 func (i *issuer) read(ctx context.Context) error {
+	i.suspects.begin()
 	err := i.readAny(ctx)
 	message := ""
 	if err != nil {
 		message = err.Error()
+	} else {
+		i.suspects.succeed()
 	}
 	i.err.Store(&message)
 	return err
@@ -359,6 +319,9 @@ func (i *issuer) discover(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("the document belongs to another issuer, %.200q: use that name if it is the iss of the tokens", doc.Issuer)
 	}
 	i.named.Store(&doc.Issuer)
+	if exposed(doc.JWKSURI) && !exposed(i.Name) { // the operator has not agreed to that
+		return "", invalid("jwks_uri", "not_allowed", "https, or http on loopback")
+	}
 	return doc.JWKSURI, safeURL("jwks_uri", doc.JWKSURI)
 }
 
@@ -480,7 +443,7 @@ func (i *issuer) seeHost(iss string) {
 }
 
 func (i *issuer) state() KeyState {
-	s := KeyState{Issuer: i.Name}
+	s := KeyState{Issuer: i.Name, WithoutTLS: exposed(i.url())}
 	if keys := i.keys.Load(); keys != nil {
 		s.Keys = len(*keys)
 	}

@@ -43,6 +43,15 @@ type issuerJSON struct {
 	Logout             string       `json:"logout"`
 	LogoutAddress      string       `json:"logout_address"`
 	LogoutFor          texts        `json:"logout_for"`
+
+	Webhook  *webhookJSON    `json:"webhook"`
+	Keycloak *token.Keycloak `json:"keycloak"`
+}
+
+type webhookJSON struct {
+	SecretFile texts               `json:"secret_file"`
+	Provider   string              `json:"provider"`
+	Rules      []token.WebhookRule `json:"rules"`
 }
 
 // issuerFields returns the names of the fields of an entry.
@@ -107,7 +116,14 @@ func FilesOfIssuers(path string) ([]string, error) {
 	}
 	var names []string
 	for _, i := range list {
-		for _, file := range append([]string{i.KeysFile}, i.SecretFiles...) {
+		files := append([]string{i.KeysFile}, i.SecretFiles...)
+		if i.Webhook != nil {
+			files = append(files, i.Webhook.SecretFiles...)
+		}
+		if i.Keycloak != nil {
+			files = append(files, i.Keycloak.SecretFile)
+		}
+		for _, file := range files {
 			name, err := filepath.Rel(filepath.Dir(path), file)
 			if file != "" && err == nil && filepath.IsLocal(name) && !slices.Contains(names, name) {
 				names = append(names, name)
@@ -148,6 +164,16 @@ func parseIssuers(b []byte, path string) ([]token.Issuer, error) {
 		for n, name := range e.SecretFile {
 			e.SecretFile[n] = relative(name)
 		}
+		var webhook *token.Webhook
+		if w := e.Webhook; w != nil {
+			webhook = &token.Webhook{Provider: w.Provider, Rules: w.Rules}
+			for _, name := range w.SecretFile {
+				webhook.SecretFiles = append(webhook.SecretFiles, relative(name))
+			}
+		}
+		if e.Keycloak != nil {
+			e.Keycloak.SecretFile = relative(e.Keycloak.SecretFile)
+		}
 		out = append(out, token.Issuer{
 			Name: *e.Issuer, JWKSURL: e.JWKSURL, KeysFile: relative(e.KeysFile), SecretFiles: e.SecretFile, Discovery: e.Discovery,
 			Algorithms: e.Algorithms, Types: e.Types, Audiences: e.Audiences,
@@ -156,6 +182,7 @@ func parseIssuers(b []byte, path string) ([]token.Issuer, error) {
 			LifetimeWithoutIAT: time.Duration(e.LifetimeWithoutIAT),
 			UserClaim:          e.UserClaim, SessionClaim: e.SessionClaim, ClientClaim: e.ClientClaim, TenantClaim: e.TenantClaim, ActorClaim: e.ActorClaim,
 			LogoutUser: e.Logout == "user", LogoutAddress: e.LogoutAddress, LogoutFor: e.LogoutFor,
+			Webhook: webhook, Keycloak: e.Keycloak,
 		})
 	}
 	return out, nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/revokd/revokd/internal/front/provider"
 	"github.com/revokd/revokd/token"
 )
 
@@ -65,7 +66,14 @@ func (a *agent) issuers() (*token.Verifier, error) {
 	if a.dev != nil {
 		dev = append(dev, a.dev.TokenIssuer())
 	}
-	return newVerifier(&a.cfg.Domain, a.cfg.IssuersFile, a.cfg.Logger, dev...)
+	v, err := newVerifier(&a.cfg.Domain, a.cfg.IssuersFile, a.cfg.Logger, dev...)
+	if err != nil {
+		return nil, err
+	}
+	if err := provider.Validate(v.Issuers()); err != nil {
+		return nil, fmt.Errorf("--issuers: %w", err)
+	}
+	return v, nil
 }
 
 func newVerifier(d *DomainConfig, issuersFile string, log hclog.Logger, more ...token.Issuer) (*token.Verifier, error) {

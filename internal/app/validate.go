@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/revokd/revokd/internal/front/provider"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
@@ -91,8 +92,12 @@ func Validate(issuersFile, keyFile string) (issuers []string, err error) {
 	}
 	if issuersFile != "" {
 		list, err := readIssuers(issuersFile)
+		var v *token.Verifier
 		if err == nil {
-			_, err = token.NewVerifier(token.Config{Issuers: list})
+			v, err = token.NewVerifier(token.Config{Issuers: list})
+		}
+		if err == nil {
+			err = provider.Validate(v.Issuers())
 		}
 		if err != nil {
 			problems = append(problems, fmt.Errorf("--issuers: %w", err))

@@ -99,6 +99,7 @@ type Edge struct {
 	writer  *service.Writer
 	admin   *admin.Front
 	peer    *peer.Front
+	logouts *provider.Front
 	recent  *prometheus.Registry // the metrics that are sampled for the load
 }
 
@@ -148,7 +149,7 @@ func (e *Edge) addFronts(cfg *Config) error {
 	proxies, providers := gateway.New(cfg.Gateway, c), provider.New(c, w, cfg.Now, s.Logger)
 	e.recent = prometheus.NewRegistry()
 	e.recent.MustRegister(append(s.Collectors(), c, proxies, metrics.Process())...)
-	e.peer = peer.New(s, n)
+	e.peer, e.logouts = peer.New(s, n), providers
 	e.admin = admin.New(admin.Config{
 		Agent: cfg.Agent, Server: s, Checker: c, Writer: w, Node: n, Verifier: cfg.Verifier, Audit: cfg.Audit,
 		Dev: cfg.Dev != nil, Notes: providers.Notes, Recent: e.recent,
@@ -204,6 +205,7 @@ func (e *Edge) Serve(ctx context.Context, ln net.Listener) error {
 	defer running.Wait()
 	defer stop()
 	running.Go(func() { e.admin.Run(background) })
+	running.Go(func() { e.logouts.Run(background, func() bool { return len(e.WaitingFor()) == 0 }) })
 	counting, sumUp := context.WithCancel(context.WithoutCancel(ctx)) // until the last request has been answered
 	defer sumUp()
 	running.Go(func() { e.writer.Run(counting) })

@@ -64,7 +64,7 @@ func TestBackchannelLogout(t *testing.T) {
 	}{
 		{"no token", "a.b.c", 400, "ACTIVE", "ACTIVE", ""},
 		{"an access token", old, 400, "ACTIVE", "ACTIVE", ""},
-		{"a session", one, 200, "REVOKED", "ACTIVE", "/logout/backchannel|revoked|session|deny|[iss sid]||logout||||"},
+		{"a session", one, 200, "REVOKED", "ACTIVE", "/logout/backchannel|revoked|session|issued_before|[iss sid]|iat|logout||||"},
 		{"the same again", one, 200, "REVOKED", "ACTIVE", ""},
 		{"a user", all, 200, "REVOKED", "REVOKED", "/logout/backchannel|revoked|subject|issued_before|[iss sub]|iat|logout||||"},
 		{"the same again, after the next login", all, 200, "REVOKED", "REVOKED", ""},
@@ -133,7 +133,7 @@ func TestLogoutOfUnnamedSession(t *testing.T) {
 		if r := f.post("Check", `{"token":"`+raw+`"}`); r.field("verdict") != "VERDICT_ACTIVE" {
 			t.Fatal(r)
 		}
-		if res, text := f.sendForm(provider.BackchannelPath, url.Values{"logout_token": {f.logoutToken(devissuer.Params{Sub: c.sub, Sid: "canary-1"})}}); res.StatusCode != 200 {
+		if res, text := f.sendForm(provider.BackchannelPath, url.Values{"logout_token": {f.logoutToken(devissuer.Params{Sub: c.sub, Sid: "canary-1"})}}); (res.StatusCode == 200) != (c.helps == "") {
 			t.Fatal(res.Status, text)
 		}
 		kinds, said := "", ""
@@ -245,7 +245,8 @@ func TestSignalsAboutUnseenTokens(t *testing.T) {
 		event := signed(t, fmt.Sprintf(`{"header":{"typ":"secevent+jwt"},"iat":%d,"exp":null,"sub_id":{"iss":%q,%s},`+
 			`"events":{"https://schemas.openid.net/secevent/caep/event-type/session-revoked":{}}}`,
 			noon.Unix(), appIssuer, subject))
-		if w := f.ask("POST", "203.0.113.9:443", "shop.example", provider.SignalsPath, event); w.Code != 202 {
+		if w := f.ask("POST", "203.0.113.9:443", "shop.example", provider.SignalsPath, event); w.Code != 400 ||
+			!strings.Contains(w.Body.String(), "stored anyway") {
 			t.Errorf("%s: %d %s", subject, w.Code, w.Body)
 		}
 		if got := f.post("Check", `{"token":"`+signed(t, claims)+`"}`).field("verdict"); got != "VERDICT_REVOKED" {

@@ -1,0 +1,112 @@
+package example;
+
+import example.Users.Form;
+import example.Users.Tokens;
+import io.github.revokd.Next;
+import io.github.revokd.Receipt;
+import io.github.revokd.Revokd;
+import java.util.Map;
+import java.util.UUID;
+import org.springframework.boot.SpringApplication;
+import org.springframework.boot.autoconfigure.SpringBootApplication;
+import org.springframework.context.annotation.Bean;
+import org.springframework.http.HttpStatus;
+import org.springframework.http.ResponseEntity;
+import org.springframework.security.config.Customizer;
+import org.springframework.security.config.annotation.web.builders.HttpSecurity;
+import org.springframework.security.core.annotation.AuthenticationPrincipal;
+import org.springframework.security.oauth2.jwt.BadJwtException;
+import org.springframework.security.oauth2.jwt.Jwt;
+import org.springframework.security.oauth2.jwt.JwtDecoder;
+import org.springframework.security.oauth2.jwt.NimbusJwtDecoder;
+import org.springframework.security.web.SecurityFilterChain;
+import org.springframework.web.bind.annotation.DeleteMapping;
+import org.springframework.web.bind.annotation.ExceptionHandler;
+import org.springframework.web.bind.annotation.GetMapping;
+import org.springframework.web.bind.annotation.PostMapping;
+import org.springframework.web.bind.annotation.RequestBody;
+import org.springframework.web.bind.annotation.ResponseStatus;
+import org.springframework.web.bind.annotation.RestController;
+
+/** Spring Security on servlets. The starter makes the bean JwtDecoder ask revokd. */
+@SpringBootApplication
+@RestController
+public class App {
+    private final Revokd revokd;
+    private final JwtDecoder refreshTokens = decoder("refresh"); // no bean, because rotate does the check
+
+    App(Revokd revokd) {
+        this.revokd = revokd;
+    }
+
+    public static void main(String[] args) {
+        SpringApplication.run(App.class, args);
+    }
+
+    @Bean
+    JwtDecoder accessTokens() {
+        return decoder("access");
+    }
+
+    @Bean
+    SecurityFilterChain security(HttpSecurity http) throws Exception {
+        return http.csrf(csrf -> csrf.disable())
+                .authorizeHttpRequests(all ->
+                        all.requestMatchers("/login", "/refresh").permitAll().anyRequest().authenticated())
+                .oauth2ResourceServer(server -> server.jwt(Customizer.withDefaults()))
+                .build();
+    }
+
+    @PostMapping("/login")
+    ResponseEntity<Tokens> login(@RequestBody Form form) {
+        if (!Users.knows(form)) {
+            return ResponseEntity.status(HttpStatus.UNAUTHORIZED).build();
+        }
+        return ResponseEntity.ok(Users.issue(form.username(), Map.of("sid", UUID.randomUUID().toString())));
+    }
+
+    @PostMapping("/refresh")
+    Tokens refresh(@RequestBody Form form) {
+        Jwt old = refreshTokens.decode(String.valueOf(form.refresh())); // accepts only refresh tokens
+        Next next = revokd.rotate(old.getTokenValue());
+        return Users.issue(old.getSubject(), next.claims()); // copies sid, gen and auth_time into both tokens
+    }
+
+    @ExceptionHandler(BadJwtException.class)
+    @ResponseStatus(HttpStatus.UNAUTHORIZED)
+    void invalidToken() { }
+
+    @GetMapping("/me")
+    Map<String, String> me(@AuthenticationPrincipal Jwt jwt) {
+        return Map.of("user", jwt.getSubject());
+    }
+
+    @PostMapping("/logout-here")
+    ResponseEntity<Void> logout(@AuthenticationPrincipal Jwt jwt) {
+        Receipt receipt = revokd.revokeSession(jwt.getTokenValue()); // log out
+        return ResponseEntity.ok().header(Revokd.AFTER, receipt.after()).build();
+    }
+
+    @PostMapping("/logout-everywhere")
+    void logoutEverywhere(@AuthenticationPrincipal Jwt jwt) {
+        revokd.revokeUser(jwt.getSubject()); // log out everywhere
+    }
+
+    @PostMapping("/password")
+    void changePassword(@AuthenticationPrincipal Jwt jwt, @RequestBody Form form) {
+        revokd.revokeUser(jwt.getSubject(), jwt.getTokenValue()); // log out the other devices
+        Users.PASSWORDS.put(jwt.getSubject(), form.password());
+        revokd.revokeUser(jwt.getSubject(), jwt.getTokenValue()); // for logins with the old password meanwhile
+    }
+
+    @DeleteMapping("/me")
+    void deleteUser(@AuthenticationPrincipal Jwt jwt) {
+        revokd.blockUser(jwt.getSubject()); // the user is deleted or suspended
+    }
+
+    private static JwtDecoder decoder(String kind) {
+        NimbusJwtDecoder decoder = NimbusJwtDecoder.withSecretKey(Users.KEY).build();
+        decoder.setJwtValidator(Users.only(kind));
+        return decoder;
+    }
+}

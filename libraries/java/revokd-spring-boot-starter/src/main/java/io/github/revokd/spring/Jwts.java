@@ -1,0 +1,71 @@
+package io.github.revokd.spring;
+
+import io.github.revokd.Revokd;
+import io.github.revokd.RevokdException;
+import io.github.revokd.Verdict;
+import java.util.HashMap;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import org.springframework.security.core.Authentication;
+import org.springframework.security.oauth2.jwt.BadJwtException;
+import org.springframework.security.oauth2.jwt.Jwt;
+
+/** The check of a Jwt that Spring Security has verified. The request is null outside of the library's filters. */
+final class Jwts {
+    private Jwts() { }
+
+    static void allow(Revokd revokd, Jwt jwt, Request request) {
+        String after = request == null ? null : request.after;
+        judge(jwt, request, encrypted(jwt)
+                ? revokd.checkClaims(claims(jwt), keyId(jwt), after) : revokd.check(jwt.getTokenValue(), after));
+    }
+
+    static CompletableFuture<Jwt> allowAsync(Revokd revokd, Jwt jwt, Request request) {
+        String after = request == null ? null : request.after;
+        CompletableFuture<Verdict> check = encrypted(jwt) ? revokd.checkClaimsAsync(claims(jwt), keyId(jwt), after)
+                : revokd.checkAsync(jwt.getTokenValue(), after);
+        return check.thenApply(verdict -> judge(jwt, request, verdict));
+    }
+
+    /** Returns the Jwt of an authentication if no decoder of the library has checked it, and otherwise null. */
+    static Jwt unchecked(Authentication authentication, Request request) {
+        if (authentication == null) {
+            return null;
+        }
+        Object found = authentication.getCredentials() instanceof Jwt jwt ? jwt : authentication.getPrincipal();
+        return found instanceof Jwt jwt && (request == null || request.allowed != jwt) ? jwt : null;
+    }
+
+    /** Unknown stays what it is. As a JwtException, an application's catch would make 401 of it. */
+    private static Jwt judge(Jwt jwt, Request request, Verdict verdict) {
+        try {
+            verdict.allow();
+        } catch (RevokdException.Revoked | RevokdException.Expired denied) {
+            throw new BadJwtException(denied.publicMessage(), denied);
+        }
+        if (request != null) {
+            request.allowed = jwt;
+        }
+        return jwt;
+    }
+
+    /** The text decides, because Spring gives the inner header of a token that is signed and then encrypted. */
+    private static boolean encrypted(Jwt jwt) {
+        String token = jwt.getTokenValue();
+        int second = token.indexOf('.', token.indexOf('.') + 1);
+        return token.indexOf('.', second + 1) > 0;
+    }
+
+    private static Map<String, Object> claims(Jwt jwt) {
+        Map<String, Object> claims = new HashMap<>(jwt.getClaims());
+        // Spring makes up this iat for a token that has none. It would let the token pass a cutoff.
+        if (jwt.getExpiresAt() != null && jwt.getExpiresAt().minusSeconds(1).equals(jwt.getIssuedAt())) {
+            claims.remove("iat");
+        }
+        return claims;
+    }
+
+    private static String keyId(Jwt jwt) {
+        return jwt.getHeaders().get("kid") instanceof String id ? id : null;
+    }
+}

@@ -1,0 +1,35 @@
+package io.github.revokd.spring;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import io.github.revokd.RevokdException;
+import java.util.Map;
+
+/** The answer to a request that has ended with an error of the library. */
+record Refusal(int status, Map<String, String> headers, byte[] body) {
+    private static final int MAX_CAUSES = 16;
+
+    /** Returns null if the error has another cause. */
+    static Refusal of(Throwable error) {
+        Throwable cause = error;
+        for (int depth = 0; cause != null && depth < MAX_CAUSES; depth++) {
+            if (cause instanceof RevokdException found) {
+                return of(found.status(), found.publicMessage(), found);
+            }
+            cause = cause.getCause();
+        }
+        return null;
+    }
+
+    private static Refusal of(int status, String message, RevokdException error) {
+        if (error instanceof RevokdException.Refused) { // The library has logged the other failures.
+            System.getLogger("revokd").log(System.Logger.Level.WARNING, error.getMessage());
+        }
+        Map<String, String> headers = switch (status) {
+            case 401 -> Map.of("WWW-Authenticate", "Bearer error=\"invalid_token\"");
+            case 503 -> Map.of("Retry-After", "1");
+            default -> Map.of();
+        };
+        return new Refusal(status, headers, ("{\"detail\":\"" + message + "\"}").getBytes(UTF_8));
+    }
+}

@@ -1,0 +1,17 @@
+package io.github.revokd.spring;
+
+import java.util.List;
+
+/** What the filters and the decoders share about one request. */
+final class Request {
+    static final ThreadLocal<Request> OF_THREAD = new ThreadLocal<>();
+
+    /** The header Revokd-After, or empty. */
+    final String after;
+    /** The Jwt that has passed last. The type is left out, because not every application has Spring Security. */
+    volatile Object allowed;
+
+    Request(List<String> after) {
+        this.after = after == null ? "" : String.join(",", after);
+    }
+}

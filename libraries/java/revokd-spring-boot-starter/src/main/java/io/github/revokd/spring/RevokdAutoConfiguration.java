@@ -1,0 +1,96 @@
+package io.github.revokd.spring;
+
+import io.github.revokd.Revokd;
+import java.time.Duration;
+import java.util.function.UnaryOperator;
+import org.springframework.beans.factory.BeanFactory;
+import org.springframework.beans.factory.config.BeanPostProcessor;
+import org.springframework.boot.autoconfigure.AutoConfiguration;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplication;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplication.Type;
+import org.springframework.boot.context.properties.EnableConfigurationProperties;
+import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Configuration;
+import org.springframework.security.oauth2.jwt.JwtDecoder;
+import org.springframework.security.oauth2.jwt.ReactiveJwtDecoder;
+import reactor.core.publisher.Mono;
+
+/** Adds the bean Revokd, and makes every decoder of Spring Security ask it. Without a URL the start fails. */
+@AutoConfiguration
+@EnableConfigurationProperties(RevokdProperties.class)
+public class RevokdAutoConfiguration {
+    @Bean
+    @ConditionalOnMissingBean
+    Revokd revokd(RevokdProperties properties) {
+        return properties.builder().build();
+    }
+
+    /** Replaces beans. It looks up its own late, so that they are not made before the other post-processors. */
+    private static BeanPostProcessor replacing(UnaryOperator<Object> replace) {
+        return new BeanPostProcessor() {
+            @Override
+            public Object postProcessAfterInitialization(Object bean, String name) {
+                return replace.apply(bean);
+            }
+        };
+    }
+
+    private static Duration remember(BeanFactory beans) {
+        return beans.getBean(RevokdProperties.class).remember();
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(JwtDecoder.class)
+    static class Decoders {
+        @Bean
+        static BeanPostProcessor revokdDecoders(BeanFactory beans) {
+            return replacing(bean -> bean instanceof JwtDecoder decoder && !(bean instanceof RevokdJwtDecoder)
+                    ? new RevokdJwtDecoder(beans.getBean(Revokd.class), decoder, remember(beans)) : bean);
+        }
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass({ReactiveJwtDecoder.class, Mono.class})
+    static class ReactiveDecoders {
+        @Bean
+        static BeanPostProcessor revokdReactiveDecoders(BeanFactory beans) {
+            return replacing(bean ->
+                    bean instanceof ReactiveJwtDecoder decoder && !(bean instanceof RevokdReactiveJwtDecoder)
+                    ? new RevokdReactiveJwtDecoder(beans.getBean(Revokd.class), decoder, remember(beans)) : bean);
+        }
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnWebApplication(type = Type.SERVLET)
+    static class Servlet {
+        @Bean
+        @ConditionalOnMissingBean
+        RevokdFilter revokdFilter() {
+            return new RevokdFilter();
+        }
+
+        @Bean
+        @ConditionalOnClass(JwtDecoder.class)
+        LastFilter revokdLastFilter(Revokd revokd) {
+            return new LastFilter(revokd);
+        }
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnWebApplication(type = Type.REACTIVE)
+    static class Reactive {
+        @Bean
+        @ConditionalOnMissingBean
+        RevokdWebFilter revokdWebFilter() {
+            return new RevokdWebFilter();
+        }
+
+        @Bean
+        @ConditionalOnClass(JwtDecoder.class)
+        LastWebFilter revokdLastWebFilter(Revokd revokd) {
+            return new LastWebFilter(revokd);
+        }
+    }
+}

@@ -1,0 +1,37 @@
+package io.github.revokd.spring;
+
+import io.github.revokd.Revokd;
+import org.springframework.core.Ordered;
+import org.springframework.http.MediaType;
+import org.springframework.http.server.reactive.ServerHttpResponse;
+import org.springframework.web.server.ServerWebExchange;
+import org.springframework.web.server.WebFilter;
+import org.springframework.web.server.WebFilterChain;
+import reactor.core.publisher.Mono;
+
+/** Is {@link RevokdFilter} for WebFlux and {@link RevokdReactiveJwtDecoder}. */
+public final class RevokdWebFilter implements WebFilter, Ordered {
+    @Override
+    public int getOrder() {
+        return RevokdFilter.ORDER; // a constant, so the servlet class is not loaded
+    }
+
+    @Override
+    public Mono<Void> filter(ServerWebExchange exchange, WebFilterChain chain) {
+        Request request = new Request(exchange.getRequest().getHeaders().get(Revokd.AFTER));
+        return chain.filter(exchange)
+                .onErrorResume(error -> answer(exchange.getResponse(), error))
+                .contextWrite(context -> context.put(Request.class, request));
+    }
+
+    private static Mono<Void> answer(ServerHttpResponse response, Throwable error) {
+        Refusal refusal = response.isCommitted() ? null : Refusal.of(error);
+        if (refusal == null) {
+            return Mono.error(error);
+        }
+        response.setRawStatusCode(refusal.status());
+        refusal.headers().forEach(response.getHeaders()::set);
+        response.getHeaders().setContentType(MediaType.APPLICATION_JSON);
+        return response.writeWith(Mono.just(response.bufferFactory().wrap(refusal.body())));
+    }
+}

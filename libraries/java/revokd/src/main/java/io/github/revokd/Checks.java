@@ -1,0 +1,162 @@
+package io.github.revokd;
+
+import static java.util.concurrent.CompletableFuture.completedFuture;
+
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
+import java.util.concurrent.TimeUnit;
+
+/** The checks that the memory cannot answer. Each one ends by its deadline, and none blocks but in its pilot. */
+final class Checks {
+    private static final int MAX_FLYING = 8; // Further checks gather, and share a call.
+    private static final int MAX_PASSENGER = 4 << 10; // A shared call stays below 1 MiB if JSON doubles each character.
+    private static final long BOARDING = 20; // milliseconds for which they gather at most
+    private static final long REST = 500; // milliseconds without calls after a failure, so that threads do not pile up
+    private static final Verdict BAD_AFTER =
+            Verdict.unknown("after", "Revokd-After has at most " + Answer.MAX_AFTER + " characters, all of them ASCII");
+
+    private final State state;
+    private final Clock clock;
+    private final Executor pool;
+    private final Map<Key, Flight> flights = new HashMap<>();
+    private final List<Flight> flying = new ArrayList<>();
+    private Flight boarding;
+
+    /** A call. Its answer is null if there was none. */
+    private static final class Flight {
+        final List<Key> keys = new ArrayList<>();
+        final CompletableFuture<Answer> answer = new CompletableFuture<>();
+    }
+
+    Checks(State state, Executor pool) {
+        this.state = state;
+        this.pool = pool;
+        clock = state.settings.clock();
+    }
+
+    /** Begins a check. If it needs a call of its own, the pilot makes it. */
+    CompletableFuture<Verdict> check(Key key, String after, Executor pilot) {
+        long deadline = Clock.steady() + state.settings.timeout();
+        Verdict unfit = key.unfit();
+        if (unfit != null) {
+            return completedFuture(logged(unfit));
+        }
+        if (after.isEmpty()) {
+            return ask(key, deadline, pilot).thenApply(this::logged);
+        }
+        return CompletableFuture.supplyAsync(() -> logged(askAfter(key, after, deadline)), pilot);
+    }
+
+    Verdict logged(Verdict verdict) {
+        // The failure of the nodes is logged already.
+        if (verdict.kind() == Verdict.Kind.UNKNOWN && !verdict.cause().equals("unanswered")) {
+            state.log.warn(verdict.cause(), verdict.whyUnknown());
+        }
+        return verdict;
+    }
+
+    private Verdict askAfter(Key key, String after, long deadline) {
+        if (after.length() > Answer.MAX_AFTER || after.chars().anyMatch(c -> c > '~')) {
+            return BAD_AFTER;
+        }
+        Answer answer = resting() ? null : call(new State.Question(List.of(key), after, 0), deadline);
+        return answer == null ? unanswered() : answer.verdict(0);
+    }
+
+    private CompletableFuture<Verdict> ask(Key key, long deadline, Executor pilot) {
+        Flight earlier;
+        synchronized (this) {
+            earlier = flights.get(key) == boarding ? null : flights.get(key);
+        }
+        if (earlier == null || state.settings.maxLag() == 0) {
+            return board(key, deadline, pilot);
+        }
+        // That call was sent before this check began. So its answer counts only by way of the memory.
+        return earlier.answer.thenCompose(ignored -> {
+            Verdict verdict = state.recall(key, clock.now());
+            return verdict == null ? board(key, deadline, pool) : completedFuture(verdict);
+        });
+    }
+
+    private CompletableFuture<Verdict> board(Key key, long deadline, Executor pilot) {
+        if (resting() || Clock.steady() >= deadline) {
+            return completedFuture(withoutNodes(key));
+        }
+        Flight flight;
+        Flight ahead = null;
+        int seat;
+        synchronized (this) {
+            if (boarding != null && boarding.keys.size() < Answer.MAX_TOKENS && key.length() <= MAX_PASSENGER) {
+                flight = boarding;
+            } else if (flying.size() < MAX_FLYING) {
+                flight = new Flight();
+                flying.add(flight);
+            } else {
+                flight = new Flight();
+                ahead = flying.get(flying.size() - 1);
+                boarding = flight;
+            }
+            seat = flight.keys.size();
+            flight.keys.add(key);
+            flights.put(key, flight);
+        }
+        if (seat == 0) {
+            Flight waitFor = ahead;
+            pilot.execute(() -> fly(flight, waitFor, deadline));
+        }
+        return flight.answer.thenCompose(answer -> {
+            if (answer != null) {
+                return completedFuture(answer.verdict(seat));
+            }
+            // The pilot may have been interrupted, which says nothing about the nodes.
+            return seat == 0 ? completedFuture(withoutNodes(key)) : board(key, deadline, pool);
+        });
+    }
+
+    private void fly(Flight flight, Flight ahead, long deadline) {
+        Answer answer = null;
+        try {
+            if (ahead != null) {
+                ahead.answer.copy().completeOnTimeout(null, BOARDING, TimeUnit.MILLISECONDS).join();
+                synchronized (this) {
+                    boarding = boarding == flight ? null : boarding;
+                    flying.add(flight);
+                }
+            }
+            answer = call(new State.Question(flight.keys, "", 0), deadline);
+        } finally {
+            synchronized (this) {
+                boarding = boarding == flight ? null : boarding;
+                flying.remove(flight);
+                flight.keys.forEach(key -> flights.remove(key, flight));
+            }
+            flight.answer.complete(answer);
+        }
+    }
+
+    /** Only a check starts the rest. The follower's call also fails if the process was frozen and the node is well. */
+    private Answer call(State.Question question, long deadline) {
+        Answer answer = state.sync(question, deadline);
+        if (answer == null && !Thread.currentThread().isInterrupted()) {
+            state.restUntil = clock.now() + REST;
+        }
+        return answer;
+    }
+
+    private boolean resting() {
+        return clock.now() < state.restUntil;
+    }
+
+    private Verdict withoutNodes(Key key) {
+        Verdict verdict = state.recallUnanswered(key);
+        return verdict == null ? unanswered() : verdict;
+    }
+
+    private Verdict unanswered() {
+        return Verdict.unknown("unanswered", state.lastError == null ? "timed out" : state.lastError);
+    }
+}

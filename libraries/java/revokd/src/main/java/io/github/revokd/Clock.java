@@ -1,0 +1,62 @@
+package io.github.revokd;
+
+import java.util.function.LongSupplier;
+
+/** Elapsed time that counts a sleeping machine, and survives a wall clock that is put back. */
+final class Clock {
+    /** A time so long ago that everything since has ended. Differences with it do not overflow. */
+    static final long NEVER = Long.MIN_VALUE / 4;
+
+    private static final long STEP = 50; // Clocks that differ by more have jumped. Windows has steps of 16 ms.
+
+    private final LongSupplier monotonic;
+    private final LongSupplier wall;
+    private volatile Offsets offsets;
+
+    private record Offsets(long monotonic, long wall) { }
+
+    Clock() {
+        this(Clock::steady, System::currentTimeMillis);
+    }
+
+    Clock(LongSupplier monotonic, LongSupplier wall) {
+        this.monotonic = monotonic;
+        this.wall = wall;
+        offsets = new Offsets(-monotonic.getAsLong(), -wall.getAsLong());
+    }
+
+    /** Returns the milliseconds in which deadlines of sockets count. */
+    static long steady() {
+        return System.nanoTime() / 1_000_000;
+    }
+
+    /** Sleeps. An interrupt ends the sleep, and stays set. */
+    static void sleep(long millis) {
+        try {
+            Thread.sleep(Math.max(millis, 0));
+        } catch (InterruptedException interrupted) {
+            Thread.currentThread().interrupt();
+        }
+    }
+
+    /** Returns milliseconds since some moment. They advance by the larger of what the two clocks say. */
+    long now() {
+        Offsets known = offsets;
+        long bySteady = monotonic.getAsLong() + known.monotonic;
+        long byWall = wall.getAsLong() + known.wall;
+        return Math.abs(byWall - bySteady) < STEP ? Math.max(bySteady, byWall) : align();
+    }
+
+    private synchronized long align() {
+        while (true) {
+            long before = monotonic.getAsLong();
+            long byWall = wall.getAsLong();
+            long bySteady = monotonic.getAsLong();
+            if (bySteady - before < STEP / 10) { // Otherwise a pause of this thread would look like a jump.
+                long elapsed = Math.max(bySteady + offsets.monotonic, byWall + offsets.wall);
+                offsets = new Offsets(elapsed - bySteady, elapsed - byWall);
+                return elapsed;
+            }
+        }
+    }
+}

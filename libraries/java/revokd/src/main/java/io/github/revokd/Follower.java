@@ -1,0 +1,159 @@
+package io.github.revokd;
+
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ThreadLocalRandom;
+
+/** The thread that hears of changes at once, and calls the watchers back. No verdict is wrong without it. */
+final class Follower {
+    private static final long IDLE = 60_000; // milliseconds without checks and watchers after which the thread ends
+    private static final long MIN_PAUSE = 50;
+    private static final long MAX_PAUSE = 2000;
+
+    private final State state;
+    private final Clock clock;
+    private final Map<Object, Watcher> watchers = new ConcurrentHashMap<>();
+    private volatile long used = Clock.NEVER;
+    private volatile boolean running;
+    private volatile boolean closed;
+
+    private record Watcher(Key key, Runnable callback) { }
+
+    Follower(State state) {
+        this.state = state;
+        clock = state.settings.clock();
+    }
+
+    /** Notes a check. */
+    void use(long now) {
+        if (now - used > 100) { // Threads that all wrote here would slow each other down.
+            used = now;
+        }
+        if (!running) {
+            start();
+        }
+    }
+
+    Revokd.Watch watch(Key key, Runnable callback) {
+        Object handle = new Object();
+        watchers.put(handle, new Watcher(key, callback));
+        start();
+        return () -> watchers.remove(handle);
+    }
+
+    boolean following() {
+        return running && !closed;
+    }
+
+    void close() {
+        closed = true;
+        watchers.clear();
+    }
+
+    private synchronized void start() {
+        if (!running && !closed) {
+            Threads.daemon(this::run, "revokd-follower").start();
+            running = true;
+        }
+    }
+
+    private synchronized boolean wanted() {
+        running = !closed && (!watchers.isEmpty() || clock.now() - used < IDLE);
+        return running;
+    }
+
+    private void run() {
+        long pause = MIN_PAUSE;
+        while (wanted()) {
+            boolean well = false;
+            try {
+                well = round();
+            } catch (RuntimeException | Error error) {
+                state.log.error("the follower has failed, and goes on", error);
+            }
+            Thread.interrupted(); // An interrupt that a callback has left would end each pause at once.
+            if (!well) {
+                Clock.sleep(ThreadLocalRandom.current().nextLong(Math.max(pause / 2, MIN_PAUSE), pause + 1));
+            }
+            pause = well ? MIN_PAUSE : Math.min(2 * pause, MAX_PAUSE);
+        }
+    }
+
+    /** Waits for a change. Reports whether the next call may follow at once. */
+    private boolean round() {
+        callBack();
+        // Two calls must fit into maxLag, because it counts from the sending of the call before.
+        long wait = Math.min(1000, Math.max(state.settings.maxLag() * 2 / 5, 100));
+        long began = Clock.steady();
+        String run = state.memory.run;
+        long position = state.memory.position;
+        boolean writes = state.unconfirmed > 0;
+        Answer answer = state.sync(new State.Question(List.of(), "", wait), began + state.settings.timeout());
+        if (answer == null) {
+            return false;
+        }
+        if (answer.pause() > 0) {
+            Clock.sleep(Math.min(answer.pause(), MAX_PAUSE));
+        }
+        if (!answer.run().equals(state.memory.run) || answer.fresh() == 0 || writes && !answer.holds()) {
+            return false;
+        }
+        // A node that neither waits nor has news must not make this thread spin.
+        return writes || !answer.run().equals(run) || answer.position() != position
+                || Clock.steady() - began > wait / 2;
+    }
+
+    private void callBack() {
+        long began = Clock.steady();
+        long now = clock.now();
+        Map<Object, Watcher> watching = new HashMap<>(watchers);
+        Map<Key, Verdict> verdicts = new HashMap<>();
+        watching.values().forEach(watcher -> verdicts.put(watcher.key, state.recall(watcher.key, now)));
+        long busy = Clock.steady() - began;
+        for (List<Key> keys : batches(verdicts)) {
+            Answer answer = state.sync(keys);
+            if (answer == null) {
+                break;
+            }
+            for (int i = 0; i < keys.size(); i++) {
+                verdicts.put(keys.get(i), answer.verdict(i));
+            }
+        }
+        watching.forEach((handle, watcher) -> {
+            Verdict verdict = verdicts.get(watcher.key);
+            // The watcher may have stopped meanwhile.
+            if ((verdict == Verdict.REVOKED || verdict == Verdict.EXPIRED) && watchers.remove(handle) != null) {
+                try {
+                    watcher.callback.run();
+                } catch (RuntimeException error) {
+                    state.log.error("a callback of onRevoked has failed", error);
+                }
+            }
+        });
+        if (busy > 1 && watching.size() > Answer.MAX_TOKENS) {
+            Clock.sleep(Math.min(4 * busy, 500)); // Many watchers and many changes must leave time for requests.
+        }
+    }
+
+    /** Returns the keys without a verdict, in calls that stay within the limits of a node. */
+    private static List<List<Key>> batches(Map<Key, Verdict> verdicts) {
+        List<List<Key>> batches = new ArrayList<>();
+        List<Key> batch = null;
+        int bytes = 0;
+        for (Map.Entry<Key, Verdict> entry : verdicts.entrySet()) {
+            if (entry.getValue() == null) {
+                if (batch == null || batch.size() == Answer.MAX_TOKENS || bytes > 400 << 10) {
+                    batch = new ArrayList<>();
+                    batches.add(batch);
+                    bytes = 0;
+                }
+                batch.add(entry.getKey());
+                bytes += entry.getKey().length();
+            }
+        }
+        return batches;
+    }
+}

@@ -1,0 +1,83 @@
+package io.github.revokd;
+
+import java.util.Map;
+import java.util.Objects;
+
+/**
+ * What a verdict is about: a whole token, or the JSON of claims with their key id. Keys are comparable, so that a map
+ * stays fast if many have one hash.
+ */
+record Key(String text, boolean claims, String keyId) implements Comparable<Key> {
+    private static final int MAX_BYTES = 64 << 10;
+    private static final int HASHED = 16;
+
+    static Key ofToken(String token) {
+        return new Key(Objects.requireNonNull(token, "token"), false, null);
+    }
+
+    static Key ofClaims(Map<String, ?> claims, String keyId) {
+        return new Key(Json.write(Objects.requireNonNull(claims, "claims")), true, keyId);
+    }
+
+    int length() {
+        return text.length() + (keyId == null ? 0 : 6 * keyId.length()); // JSON needs up to 6 bytes for a character.
+    }
+
+    /** Returns the verdict for a text that must not be sent, or null. An opaque token, for example, is a secret. */
+    Verdict unfit() {
+        if (length() > MAX_BYTES) {
+            return Verdict.unknown("malformed", "a token has at most " + MAX_BYTES + " bytes");
+        }
+        return claims || isSigned() ? null
+                : Verdict.unknown("malformed", "want a JWT with three parts; for an encrypted one, check its claims");
+    }
+
+    /** Writes an item of tokens for /v1/sync. The signature stays here. */
+    void write(StringBuilder out) {
+        out.append(claims ? "{\"payload\":" : "{\"signed\":");
+        Json.quote(out, claims ? text : text.substring(0, text.lastIndexOf('.')));
+        if (keyId != null) {
+            Json.quote(out.append(",\"key_id\":"), keyId);
+        }
+        out.append('}');
+    }
+
+    /** The end of a signature is random. A hash of the whole token would cost more than the rest of a check. */
+    @Override
+    public int hashCode() {
+        if (claims) {
+            return text.hashCode();
+        }
+        int hash = 0;
+        for (int i = Math.max(0, text.length() - HASHED); i < text.length(); i++) {
+            hash = 31 * hash + text.charAt(i);
+        }
+        return hash;
+    }
+
+    @Override
+    public boolean equals(Object other) {
+        return other instanceof Key key && claims == key.claims && text.equals(key.text)
+                && Objects.equals(keyId, key.keyId);
+    }
+
+    @Override
+    public int compareTo(Key other) {
+        return text.compareTo(other.text);
+    }
+
+    @Override
+    public String toString() {
+        return claims ? "claims" : "a token";
+    }
+
+    private boolean isSigned() {
+        for (int i = 0; i < text.length(); i++) {
+            if (text.charAt(i) < ' ' || text.charAt(i) > '~') {
+                return false;
+            }
+        }
+        int second = text.indexOf('.', text.indexOf('.') + 1);
+        return second > 0 && second == text.lastIndexOf('.');
+    }
+}

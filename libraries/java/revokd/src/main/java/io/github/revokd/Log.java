@@ -1,0 +1,29 @@
+package io.github.revokd;
+
+import java.lang.System.Logger.Level;
+import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
+
+/** Warnings for the developer. */
+final class Log {
+    private static final System.Logger LOGGER = System.getLogger("revokd");
+    private static final int MAX_TOPICS = 100;
+
+    private final Map<String, Long> warned = new ConcurrentHashMap<>();
+
+    /** Logs a message, but only once a minute for a topic. */
+    void warn(String topic, String message) {
+        long now = Clock.steady();
+        if (now - warned.getOrDefault(topic, Clock.NEVER) > 60_000) {
+            if (warned.size() > MAX_TOPICS) {
+                warned.clear();
+            }
+            warned.put(topic, now);
+            LOGGER.log(Level.WARNING, message);
+        }
+    }
+
+    void error(String message, Throwable cause) {
+        LOGGER.log(Level.ERROR, message, cause);
+    }
+}

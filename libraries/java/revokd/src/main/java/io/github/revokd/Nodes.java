@@ -1,0 +1,137 @@
+package io.github.revokd;
+
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
+
+import java.io.IOException;
+import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.Deque;
+import java.util.List;
+import java.util.concurrent.atomic.AtomicReference;
+
+/** The nodes, the one in use, and the credential. */
+final class Nodes {
+    private static final int MAX_IDLE = 32; // connections to one node
+    private static final long REREAD = 5000; // milliseconds until a new token in the URL's file counts
+
+    private final Settings settings;
+    private final Log log;
+    private final List<Node> all;
+    private final AtomicReference<Node> current;
+    private volatile String token;
+    private volatile long tokenRead = Clock.NEVER;
+    private volatile boolean closed;
+
+    Nodes(Settings settings, Log log) {
+        this.settings = settings;
+        this.log = log;
+        token = settings.url().token();
+        all = settings.url().addresses().stream().map(Node::new).toList();
+        current = new AtomicReference<>(all.get(0));
+    }
+
+    /** Returns all nodes, beginning with the one in use. */
+    List<Node> tour() {
+        int first = all.indexOf(current.get());
+        List<Node> tour = new ArrayList<>(all.subList(first, all.size()));
+        tour.addAll(all.subList(0, first));
+        return tour;
+    }
+
+    void close() {
+        closed = true;
+        all.forEach(Node::disconnect);
+    }
+
+    private String token() {
+        Url url = settings.url();
+        // The addresses are still those of the start.
+        if (url.file() != null && url.maySendToken() && settings.clock().now() - tokenRead > REREAD) {
+            tokenRead = settings.clock().now();
+            try {
+                token = Url.read(url.file()).token();
+            } catch (IOException | IllegalArgumentException error) {
+                log.warn("file", url.file() + " cannot be read, so the earlier token stays in use: " + error);
+            }
+        }
+        return token;
+    }
+
+    /** An address, and its idle connections. */
+    final class Node {
+        private final Url.Address address;
+        private final Deque<Connection> idle = new ArrayDeque<>();
+
+        private Node(Url.Address address) {
+            this.address = address;
+        }
+
+        void use() {
+            current.set(this);
+        }
+
+        /** Turns to the next node, unless another call has done so. */
+        void leave() {
+            current.compareAndSet(this, all.get((all.indexOf(this) + 1) % all.size()));
+        }
+
+        /** Sends JSON that has only ASCII. */
+        Response post(String path, String json, long deadline) throws IOException {
+            String bearer = token();
+            byte[] request = ("POST " + path + " HTTP/1.1\r\nHost: " + address.host() + ":" + address.port()
+                    + (bearer.isEmpty() ? "" : "\r\nAuthorization: Bearer ") + bearer
+                    + "\r\nContent-Type: application/json\r\nContent-Length: " + json.length() + "\r\n\r\n" + json)
+                    .getBytes(ISO_8859_1);
+            Connection old = take();
+            if (old != null) {
+                try {
+                    return old.call(request, deadline);
+                } catch (IOException error) { // The node may have closed the connection while it was idle.
+                    if (old.answerBegan() || Clock.steady() >= deadline) {
+                        throw error;
+                    }
+                } finally {
+                    release(old);
+                }
+            }
+            Connection connection = new Connection();
+            try {
+                connection.open(address, settings.tls(), deadline);
+                return connection.call(request, deadline);
+            } finally {
+                release(connection);
+            }
+        }
+
+        /** Closes the idle connections. */
+        void disconnect() {
+            for (Connection connection = take(); connection != null; connection = take()) {
+                connection.close();
+            }
+        }
+
+        /** Returns the words for a failure of this node. */
+        String failure(IOException error) {
+            return address + ": " + (error.getMessage() == null ? error : error.getMessage());
+        }
+
+        @Override
+        public String toString() {
+            return address.toString();
+        }
+
+        private synchronized Connection take() {
+            return idle.poll();
+        }
+
+        private void release(Connection connection) {
+            synchronized (this) {
+                if (connection.reusable() && !closed && idle.size() < MAX_IDLE) {
+                    idle.push(connection);
+                    return;
+                }
+            }
+            connection.close();
+        }
+    }
+}

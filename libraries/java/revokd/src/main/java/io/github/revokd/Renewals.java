@@ -1,0 +1,121 @@
+package io.github.revokd;
+
+import static java.nio.charset.StandardCharsets.US_ASCII;
+
+import java.io.IOException;
+import java.math.BigDecimal;
+import java.util.ArrayList;
+import java.util.Base64;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+
+/** The calls for a renewal: a check that asks the voters first, and Rotate. See docs/api/rotate.md. */
+final class Renewals {
+    private static final Map<String, Verdict> VERDICTS = Map.of(
+            "VERDICT_ACTIVE", Verdict.ACTIVE, "ROTATION_ROTATED", Verdict.ACTIVE, "ROTATION_REPEATED", Verdict.ACTIVE,
+            "VERDICT_REVOKED", Verdict.REVOKED, "ROTATION_REVOKED", Verdict.REVOKED,
+            "ROTATION_REUSED", Verdict.REVOKED);
+
+    private final State state;
+    private final Checks checks;
+    private final Writes writes;
+
+    /** The response is null if no node has judged the token. */
+    private record Result(Verdict verdict, Response response) { }
+
+    Renewals(State state, Checks checks, Writes writes) {
+        this.state = state;
+        this.checks = checks;
+        this.writes = writes;
+    }
+
+    Verdict check(Key key) {
+        return checks.logged(ask("Check", key, Map.of("freshness", "FRESHNESS_NOW"), Long.MAX_VALUE).verdict);
+    }
+
+    Next rotate(Key key, long grace) {
+        // A silent node may have spent the token. A call to the next one after the grace period would look like theft.
+        Result result = ask("Rotate", key, Map.of("grace", BigDecimal.valueOf(grace, 3) + "s"), grace / 2);
+        Map<?, ?> answer = result.response == null ? Map.of() : result.response.json();
+        if ("ROTATION_REUSED".equals(answer.get("outcome"))) {
+            state.wrote(result.response.receiptAfter());
+            writes.settle();
+            throw new RevokdException.Reused();
+        }
+        checks.logged(result.verdict).allow();
+        Map<?, ?> next = Json.map(answer.get("next"));
+        if (next.get("sid") instanceof String sid && next.get("gen") instanceof Long gen) {
+            return new Next(sid, gen, next.get("auth_time") instanceof Long time ? time : 0);
+        }
+        throw new RevokdException.Unknown(Verdict.unknown("verdict", "the answer lacks the next claims"));
+    }
+
+    /** Asks each node at most once, until one has a majority. */
+    private Result ask(String method, Key key, Map<String, String> options, long most) {
+        if (key.unfit() != null) {
+            return new Result(key.unfit(), null);
+        }
+        String body = request(key, options);
+        long deadline = Clock.steady() + Math.min(Writes.TIMEOUTS * state.settings.timeout(), most);
+        List<Nodes.Node> tour = state.nodes.tour();
+        List<String> errors = new ArrayList<>();
+        for (Nodes.Node node : tour) {
+            long now = Clock.steady();
+            try {
+                long until = node == tour.get(tour.size() - 1) ? deadline : now + (deadline - now) / 3;
+                Response response = node.post(Writes.SERVICE + method, body, until);
+                Verdict verdict = verdict(node, response, method.equals("Rotate") ? "outcome" : "verdict");
+                if (verdict != null) {
+                    return new Result(verdict, response);
+                }
+                errors.add(node + ": " + (response.status() == 200 ? "it reaches no majority" : response.refusal()));
+            } catch (IOException error) {
+                errors.add(node.failure(error));
+                if (Thread.currentThread().isInterrupted()) {
+                    break;
+                }
+                node.leave();
+            }
+        }
+        state.report(errors);
+        return new Result(Verdict.unknown("unanswered", String.join("; ", errors)), null);
+    }
+
+    /** The whole token travels, because claims alone miss a revocation by the hash of its text. */
+    private static String request(Key key, Map<String, String> options) {
+        Map<String, String> request = new HashMap<>(options);
+        if (key.claims()) {
+            request.put("payload", Base64.getEncoder().encodeToString(key.text().getBytes(US_ASCII)));
+        } else {
+            request.put("token", key.text());
+        }
+        if (key.keyId() != null) {
+            request.put("keyId", key.keyId());
+        }
+        return Json.write(request);
+    }
+
+    /** Returns null if another node may do better. */
+    private static Verdict verdict(Nodes.Node node, Response response, String member) {
+        if (response.status() != 200) {
+            RevokdException.Refused refused = response.refused(node);
+            if (!List.of(RevokdException.Refused.INVALID, "failed_precondition").contains(refused.code())) {
+                return null;
+            }
+            // The application has verified the token. If the node cannot, a setting is wrong, which logs nobody out.
+            return unknown(refused.kind(), refused.getMessage());
+        }
+        Map<?, ?> answer = response.json();
+        String cause = answer.get("unknownCause") instanceof String text ? text : "verdict";
+        Verdict verdict = VERDICTS.get(Json.text(answer.get(member)));
+        if (verdict != null || cause.equals("stale") || cause.equals("not_ready")) {
+            return verdict;
+        }
+        return unknown(cause, Json.text(answer.get("hint")));
+    }
+
+    private static Verdict unknown(String cause, String hint) {
+        return cause.equals("expired") ? Verdict.EXPIRED : Verdict.unknown(cause, hint);
+    }
+}

@@ -1,0 +1,32 @@
+package io.github.revokd;
+
+import java.util.List;
+import java.util.Map;
+
+/** An answer over HTTP. after is its header Revokd-After, or empty. */
+record Response(int status, String after, String body) {
+    Map<?, ?> json() {
+        return Json.object(body);
+    }
+
+    /** Says in words why the status is not 200. */
+    String refusal() {
+        if (status == 404) {
+            return "status 404: update the node, or name the address of its API";
+        }
+        String start = body.substring(0, Math.min(body.length(), 200)).replaceAll("\\p{Cntrl}+", " ").strip();
+        return "status " + status + ": " + (json().get("message") instanceof String message ? message : start);
+    }
+
+    RevokdException.Refused refused(Nodes.Node node) {
+        Map<?, ?> answer = json();
+        List<?> details = Json.list(answer.get("details"));
+        Object kind = details.isEmpty() ? "" : Json.map(Json.map(details.get(0)).get("debug")).get("kind");
+        return new RevokdException.Refused(node + ": " + refusal(), Json.text(answer.get("code")), Json.text(kind));
+    }
+
+    /** Returns the text of Revokd-After for a write. */
+    String receiptAfter() {
+        return Json.map(json().get("receipt")).get("after") instanceof String text ? text : after;
+    }
+}

@@ -1,0 +1,345 @@
+package io.github.revokd;
+
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
+import java.util.concurrent.atomic.LongAdder;
+import javax.net.ssl.KeyManager;
+
+/**
+ * A client for all threads of a process. It asks a node once about each token, and connects with its first call.
+ *
+ * <p><b>No check verifies a signature.</b> Check only tokens that your framework has verified.
+ *
+ * <p>The methods that end in Async never block. Their futures may complete in a thread of the library, so what follows
+ * them must not block either. A parameter named after takes the header Revokd-After of the request, or null: the
+ * verdict then includes the write that the header stands for.
+ */
+public final class Revokd implements AutoCloseable {
+    /** The name of the header that carries {@link Receipt#after}. */
+    public static final String AFTER = "Revokd-After";
+
+    private static final Duration GRACE = Duration.ofSeconds(30);
+
+    private final State state;
+    private final Clock clock;
+    private final boolean follows;
+    private final Executor checkPool = Threads.pool("revokd-check");
+    private final Executor writePool = Threads.pool("revokd-write"); // Slow writes must not hold up checks,
+    private final Executor renewalPool = Threads.pool("revokd-renewal"); // nor renewals a logout.
+    private final Checks checks;
+    private final Writes writes;
+    private final Renewals renewals;
+    private final Follower follower;
+    private final LongAdder hits = new LongAdder();
+
+    /** Stops watching when it is closed. */
+    public interface Watch extends AutoCloseable {
+        @Override
+        void close();
+    }
+
+    private Revokd(Settings settings) {
+        state = new State(settings);
+        clock = settings.clock();
+        follows = settings.follow() && settings.maxLag() > 0;
+        checks = new Checks(state, checkPool);
+        writes = new Writes(state);
+        renewals = new Renewals(state, checks, writes);
+        follower = new Follower(state);
+    }
+
+    public static Builder builder() {
+        return new Builder();
+    }
+
+    /** Returns if a verified token still counts. Throws Revoked, Expired or Unknown of {@link RevokdException}. */
+    public void allow(String token) {
+        check(token, null).allow();
+    }
+
+    public void allow(String token, String after) {
+        check(token, after).allow();
+    }
+
+    public CompletableFuture<Void> allowAsync(String token) {
+        return allowAsync(token, null);
+    }
+
+    public CompletableFuture<Void> allowAsync(String token, String after) {
+        return checkAsync(token, after).thenAccept(Verdict::allow);
+    }
+
+    /** Returns the verdict about a verified token. */
+    public Verdict check(String token) {
+        return check(token, null);
+    }
+
+    public Verdict check(String token, String after) {
+        Key key = Key.ofToken(token);
+        Verdict verdict = recall(key, after);
+        return verdict == null ? ask(key, after, true).join() : verdict;
+    }
+
+    public CompletableFuture<Verdict> checkAsync(String token, String after) {
+        return check(Key.ofToken(token), after, false);
+    }
+
+    /** Is allow for a token whose text cannot be had. keyId is the kid of its header, or null. */
+    public void allowClaims(Map<String, ?> claims, String keyId, String after) {
+        checkClaims(claims, keyId, after).allow();
+    }
+
+    /** Is check for a token whose text cannot be had. keyId is the kid of its header, or null. */
+    public Verdict checkClaims(Map<String, ?> claims, String keyId, String after) {
+        return checkClaims(claims, keyId, after, true).join();
+    }
+
+    public CompletableFuture<Verdict> checkClaimsAsync(Map<String, ?> claims, String keyId, String after) {
+        return checkClaims(claims, keyId, after, false);
+    }
+
+    /**
+     * Is allow for a renewal without rotation. The node asks the voters first, so the verdict includes every write that
+     * a majority had confirmed before the call. The node gets the whole token, and verifies it.
+     */
+    public void allowNow(String token) {
+        checkNow(token).allow();
+    }
+
+    public Verdict checkNow(String token) {
+        return renewals.check(Key.ofToken(token));
+    }
+
+    public CompletableFuture<Verdict> checkNowAsync(String token) {
+        return CompletableFuture.supplyAsync(() -> checkNow(token), renewalPool);
+    }
+
+    /**
+     * Spends a refresh token, and returns the claims for the new tokens. Callers within 30 seconds all get the same.
+     * Throws Reused, Revoked, Expired or Unknown of {@link RevokdException}. The caller tells refresh tokens apart.
+     */
+    public Next rotate(String token) {
+        return rotate(token, GRACE);
+    }
+
+    /** Is rotate with a grace period from 1 to 300 seconds. */
+    public Next rotate(String token, Duration grace) {
+        return renewals.rotate(Key.ofToken(token), Builder.millis("grace", grace, 1000, 300));
+    }
+
+    /** Is rotate for a verified token that the node cannot read. keyId is the kid of its header, or null. */
+    public Next rotateClaims(Map<String, ?> claims, String keyId, Duration grace) {
+        return renewals.rotate(Key.ofClaims(claims, keyId), Builder.millis("grace", grace, 1000, 300));
+    }
+
+    public CompletableFuture<Next> rotateAsync(String token) {
+        return rotateAsync(token, GRACE);
+    }
+
+    public CompletableFuture<Next> rotateAsync(String token, Duration grace) {
+        return CompletableFuture.supplyAsync(() -> rotate(token, grace), renewalPool);
+    }
+
+    /** Revokes tokens, also expired ones. */
+    public Receipt revoke(String token, String... more) {
+        return write(Write.tokens(token, more));
+    }
+
+    /** Revokes all tokens of the session that a token belongs to. */
+    public Receipt revokeSession(String token) {
+        return write(Write.sessionOf(token));
+    }
+
+    /** Revokes the tokens that a user has now, except those in keep and their sessions. */
+    public Receipt revokeUser(String user, String... keep) {
+        return write(Write.revoke(Who.user(user)).keep(keep));
+    }
+
+    /** Refuses all tokens of a user, also later ones, for 400 days. */
+    public Receipt blockUser(String user) {
+        return write(Write.block(Who.user(user)));
+    }
+
+    public Receipt unblockUser(String user) {
+        return write(Write.unblock(Who.user(user)));
+    }
+
+    /** Carries out a write. Every write throws Refused or Unavailable of {@link RevokdException} if it fails. */
+    public Receipt write(Write write) {
+        return writes.write(write);
+    }
+
+    public CompletableFuture<Receipt> writeAsync(Write write) {
+        return CompletableFuture.supplyAsync(() -> write(write), writePool);
+    }
+
+    /**
+     * Calls back once when a verified token is revoked. The callback runs in the library's thread, and must not block.
+     * It is not called while no node answers.
+     */
+    public Watch onRevoked(String token, Runnable callback) {
+        Key key = Key.ofToken(token);
+        if (key.unfit() != null) {
+            throw new RevokdException.Unknown(key.unfit());
+        }
+        return follower.watch(key, Objects.requireNonNull(callback, "callback"));
+    }
+
+    public Status status() {
+        Memory memory = state.memory;
+        Optional<Duration> age = Optional.of(memory.heard).filter(heard -> heard != Clock.NEVER)
+                .map(heard -> Duration.ofMillis(clock.now() - heard));
+        return new Status(hits.sum(), state.calls.sum(), memory.count(), memory.size, age,
+                Optional.ofNullable(state.lastError), follower.following());
+    }
+
+    /** Ends the follower, the watchers and the connections. A program can also exit without it. */
+    @Override
+    public void close() {
+        follower.close();
+        state.nodes.close();
+    }
+
+    Clock clock() {
+        return clock;
+    }
+
+    private CompletableFuture<Verdict> checkClaims(Map<String, ?> claims, String keyId, String after, boolean blocks) {
+        Key key;
+        try {
+            key = Key.ofClaims(claims, keyId);
+        } catch (IllegalArgumentException error) {
+            String hint = "check the token itself, because its claims cannot be sent: " + error.getMessage();
+            return CompletableFuture.completedFuture(checks.logged(Verdict.unknown("claim", hint)));
+        }
+        return check(key, after, blocks);
+    }
+
+    CompletableFuture<Verdict> check(Key key, String after, boolean blocks) {
+        Verdict verdict = recall(key, after);
+        return verdict == null ? ask(key, after, blocks) : CompletableFuture.completedFuture(verdict);
+    }
+
+    private Verdict recall(Key key, String after) {
+        long now = clock.now();
+        if (follows) {
+            follower.use(now);
+        }
+        Verdict verdict = after == null || after.isEmpty() ? state.recall(key, now) : null;
+        if (verdict != null) {
+            hits.increment();
+        }
+        return verdict;
+    }
+
+    private CompletableFuture<Verdict> ask(Key key, String after, boolean blocks) {
+        return checks.check(key, after == null ? "" : after, blocks ? Runnable::run : checkPool);
+    }
+
+    /** The settings. Without url and urlFile, the variable REVOKD_URL or REVOKD_URL_FILE counts. */
+    public static final class Builder {
+        private String url;
+        private String urlFile;
+        private Path caFile;
+        private KeyManager[] keys;
+        private long maxLag = 2500;
+        private long grace;
+        private long memory = 16 << 20;
+        private long timeout = 1000;
+        private long settle = 20;
+        private boolean follow = true;
+
+        private Builder() { }
+
+        /** Sets the nodes and the credentials. */
+        public Builder url(String text) {
+            url = Objects.requireNonNull(text, "url");
+            return this;
+        }
+
+        /** Sets a file with the URL. A new token in the file counts within 5 seconds. */
+        public Builder urlFile(Path file) {
+            urlFile = file.toString();
+            return this;
+        }
+
+        /** Sets authorities in PEM, which replace those of the URL. */
+        public Builder caFile(Path file) {
+            caFile = Objects.requireNonNull(file, "caFile");
+            return this;
+        }
+
+        /** Sets a client certificate, as a KeyManagerFactory gives it. */
+        public Builder keys(KeyManager... managers) {
+            keys = managers.clone();
+            return this;
+        }
+
+        /** Sets how long remembered verdicts count without news from a node that answers. 0 asks every time. */
+        public Builder maxLag(Duration time) {
+            maxLag = millis("maxLag", time, 0, 300);
+            return this;
+        }
+
+        /** Sets how much longer than otherwise remembered active verdicts count while no node answers. */
+        public Builder grace(Duration time) {
+            grace = millis("grace", time, 0, 86_400);
+            return this;
+        }
+
+        /** Sets the bytes for remembered verdicts. */
+        public Builder memory(long bytes) {
+            if (bytes < 0) {
+                throw new IllegalArgumentException("memory: out of range: want a number of bytes");
+            }
+            memory = bytes;
+            return this;
+        }
+
+        /** Sets how long a check waits for the nodes. A write waits ten times as long. */
+        public Builder timeout(Duration time) {
+            timeout = millis("timeout", time, 1, 300);
+            return this;
+        }
+
+        /** Sets how long a write waits before it returns, so that other processes hear of it. */
+        public Builder settle(Duration time) {
+            settle = millis("settle", time, 0, 60);
+            return this;
+        }
+
+        /** Sets whether a thread listens for changes. Without it, a revocation from elsewhere may need maxLag. */
+        public Builder follow(boolean listen) {
+            follow = listen;
+            return this;
+        }
+
+        /** Reads the files that the settings name. A wrong setting is an IllegalArgumentException. */
+        public Revokd build() {
+            return build(new Clock());
+        }
+
+        Revokd build(Clock clock) {
+            String name = "REVOKD_URL";
+            Url found = url == null && urlFile == null
+                    ? Url.find(System.getenv(name), System.getenv(name + "_FILE"), name, name + "_FILE")
+                    : Url.find(url, urlFile, "url", "urlFile");
+            return new Revokd(new Settings(
+                    found, Tls.sockets(found, caFile, keys), maxLag, grace, memory, timeout, settle, follow, clock));
+        }
+
+        static long millis(String name, Duration time, long leastMillis, long mostSeconds) {
+            if (time.compareTo(Duration.ofSeconds(mostSeconds)) > 0
+                    || time.compareTo(Duration.ofMillis(leastMillis)) < 0) {
+                throw new IllegalArgumentException(
+                        name + ": out of range: " + leastMillis + " ms to " + mostSeconds + " s");
+            }
+            return time.toMillis();
+        }
+    }
+}

@@ -1,0 +1,26 @@
+package io.github.revokd;
+
+import java.util.concurrent.Executor;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.ThreadPoolExecutor;
+import java.util.concurrent.TimeUnit;
+
+/** The library's threads. None keeps the JVM alive, and an idle one ends by itself. */
+final class Threads {
+    private static final int MAX_IN_POOL = 64;
+
+    private Threads() { }
+
+    static Thread daemon(Runnable task, String name) {
+        Thread thread = new Thread(null, task, name, 0, false); // It inherits nothing from the request that starts it.
+        thread.setDaemon(true);
+        return thread;
+    }
+
+    static Executor pool(String name) {
+        ThreadPoolExecutor pool = new ThreadPoolExecutor(MAX_IN_POOL, MAX_IN_POOL, 10, TimeUnit.SECONDS,
+                new LinkedBlockingQueue<>(), task -> daemon(task, name));
+        pool.allowCoreThreadTimeOut(true);
+        return pool;
+    }
+}

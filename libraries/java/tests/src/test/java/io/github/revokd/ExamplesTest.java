@@ -1,0 +1,149 @@
+package io.github.revokd;
+
+import static io.github.revokd.Program.until;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import io.github.revokd.Browser.Login;
+import java.io.IOException;
+import java.net.InetSocketAddress;
+import java.net.Socket;
+import java.net.http.HttpResponse;
+import java.nio.file.Path;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import org.junit.jupiter.api.io.CleanupMode;
+import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+
+/** Each example in a JVM of its own. With -Dvirtual=JDK, servlets run in virtual threads on a single carrier. */
+class ExamplesTest {
+    private Browser browser;
+
+    @ParameterizedTest
+    @ValueSource(strings = {"servlet", "webflux", "jjwt"})
+    void story(String name, @TempDir(cleanup = CleanupMode.ON_SUCCESS) Path directory) throws IOException {
+        try (Node node = Node.in(directory, false); Socket dead = new Socket()) {
+            dead.bind(new InetSocketAddress("127.0.0.1", 0)); // The first address refuses every connection.
+            String url = "http://127.0.0.1:" + dead.getLocalPort() + ",127.0.0.1:" + node.port;
+            try (Program app = example(name, directory, url)) {
+                app.start();
+                browser = new Browser(app.port);
+                withoutAnyNode(node);
+                renewal(!name.equals("jjwt"));
+                Login loggedOut = logout(node);
+                silentNode(node);
+                deadNode(node, loggedOut);
+                changedPassword();
+                deletedUser();
+            }
+        }
+    }
+
+    private void withoutAnyNode(Node node) {
+        Login ann = browser.login("ann", "tulip");
+        HttpResponse<String> refused = browser.call("GET /me", ann.access());
+        assertEquals(503, refused.statusCode());
+        assertFalse(refused.body().contains("127.0.0.1"), "the user must not see the nodes");
+        assertEquals(401, browser.me(null));
+        assertEquals(401, browser.me(ann.access() + "x"));
+        assertEquals(401, browser.me(ann.refresh()));
+        node.start();
+        until("the first verdict", () -> browser.me(ann.access()) == 200);
+    }
+
+    private void renewal(boolean rotates) {
+        Login first = browser.login("ann", "tulip");
+        assertEquals(401, browser.renew(new Login(null, first.access())).statusCode());
+        Login second = Login.of(browser.renew(first));
+        assertEquals(200, browser.me(second.access()));
+        Login third = Login.of(browser.renew(second));
+        assertEquals(200, browser.me(third.access()));
+        if (rotates) {
+            assertEquals(401, browser.renew(first).statusCode(), "a spent token comes back");
+            assertEquals(401, browser.me(third.access()));
+            assertEquals(401, browser.renew(third).statusCode());
+        }
+    }
+
+    private Login logout(Node node) {
+        Login here = browser.login("ann", "tulip");
+        Login there = browser.login("ann", "tulip");
+        assertEquals(List.of(200, 200), List.of(browser.me(here.access()), browser.me(there.access())));
+        String after = browser.call("POST /logout-here", here.access()).headers().firstValue(Revokd.AFTER).get();
+        HttpResponse<String> refused = browser.call("GET /me", here.access());
+        assertEquals(401, refused.statusCode());
+        assertTrue(refused.headers().firstValue("WWW-Authenticate").get().contains("invalid_token"));
+        assertEquals(401, browser.renew(here).statusCode());
+        assertEquals(200, browser.me(there.access(), after));
+        assertEquals(503, browser.me(there.access(), "x".repeat(3000)), "the header reaches the library");
+        try (Revokd other = node.client().build()) {
+            other.revoke(there.access());
+        }
+        until("the logout of another process", () -> browser.me(there.access()) == 401);
+        return here;
+    }
+
+    /** WebFlux has one event loop here. A check that blocked it would keep the logins waiting. */
+    private void silentNode(Node node) {
+        String token = browser.login("ann", "tulip").access();
+        node.signal("STOP");
+        CompletableFuture<HttpResponse<String>> waiting = browser.send("GET /me", token, null, null);
+        for (int i = 0; i < 10; i++) {
+            browser.login("bob", "daisy");
+        }
+        assertFalse(waiting.isDone());
+        node.signal("CONT");
+        until("the node", () -> waiting.isDone() && browser.me(token) == 200);
+    }
+
+    private void deadNode(Node node, Login loggedOut) {
+        Login known = browser.login("ann", "tulip");
+        Login unknown = browser.login("ann", "tulip");
+        assertEquals(200, browser.me(known.access()));
+        node.kill();
+        assertEquals(200, browser.me(known.access()));
+        assertEquals(503, browser.me(unknown.access()));
+        assertEquals(503, browser.renew(known).statusCode());
+        assertEquals(503, browser.call("POST /logout-here", known.access()).statusCode());
+        node.start();
+        until("the node", () -> browser.me(unknown.access()) == 200);
+        assertEquals(401, browser.me(loggedOut.access()));
+    }
+
+    private void changedPassword() {
+        Login here = browser.login("ann", "tulip");
+        Login there = browser.login("ann", "tulip");
+        assertEquals(200, browser.me(there.access()));
+        Map<String, ?> form = Map.of("password", "poppy");
+        assertEquals(200, browser.send("POST /password", here.access(), form, null).join().statusCode());
+        assertEquals(List.of(401, 401), List.of(browser.me(there.access()), browser.renew(there).statusCode()));
+        assertEquals(200, browser.me(here.access()));
+        Login renewed = Login.of(browser.renew(here));
+        until("a login with the new password", () -> browser.me(browser.login("ann", "poppy").access()) == 200);
+        assertEquals(200, browser.call("POST /logout-everywhere", renewed.access()).statusCode());
+        assertEquals(List.of(401, 401), List.of(browser.me(renewed.access()), browser.renew(renewed).statusCode()));
+    }
+
+    private void deletedUser() {
+        assertEquals(200, browser.call("DELETE /me", browser.login("bob", "daisy").access()).statusCode());
+        assertEquals(401, browser.me(browser.login("bob", "daisy").access()));
+    }
+
+    private static Program example(String name, Path directory, String url) {
+        int port = Program.freePort();
+        String virtual = System.getProperty("virtual");
+        List<String> command = List.of(
+                Path.of(virtual == null ? System.getProperty("java.home") : virtual, "bin", "java").toString(),
+                "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dreactor.netty.ioWorkerCount=1",
+                "-Djdk.virtualThreadScheduler.parallelism=1", "-Djdk.virtualThreadScheduler.maxPoolSize=1",
+                "-jar", Path.of(System.getProperty("examples"), name, "target", "app.jar").toString(),
+                "--server.address=127.0.0.1", "--server.port=" + port,
+                "--spring.threads.virtual.enabled=" + (virtual != null),
+                "--revokd.timeout=120", "--revokd.grace=600", "--revokd.remember=10"); // for a slow machine
+        return new Program(directory, port, command, Map.of("REVOKD_URL", url, "JWT_SECRET", Node.SECRET));
+    }
+}

@@ -15,6 +15,10 @@ import (
 // cause [revocation.CauseAfter]. A token that is denied by its id is Revoked at once. Values that no node of this
 // cluster has made are ignored.
 func (n *Node) CheckAfter(ctx context.Context, c *revocation.Claims, o CheckOptions, after []string) revocation.Verdict {
+	if o.Freshness == FreshnessNow {
+		err := n.ReadNow(ctx)
+		return view.AfterRead(n.CheckAfter(ctx, c, CheckOptions{Freshness: FreshnessAny}, after), err == nil)
+	}
 	if len(after) == 0 {
 		return n.CheckFresh(c, o)
 	}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/rand"
@@ -219,6 +220,8 @@ func New(cfg Config) (*Node, error) {
 		Records: forWriters, OwnRecords: n.cfg.NodeRecords, IssuerRecords: cfg.IssuerRecords,
 		Bytes: limits.BytesLimit / 10 * 9, // the rest is for tables that are being replaced, and for the next start
 		Own:   func() int { return int(n.replica.held.Load()) },
+		// Other nodes refuse records beyond NodeRate, also those of logouts.
+		Rotations: max(1, cmp.Or(cfg.NodeRate, replication.DefaultNodeRate)/2),
 	})
 	n.calls = newCalls()
 	n.ring = newRingState()
@@ -438,6 +441,9 @@ const (
 	FreshnessAny
 	FreshnessQuorum
 	FreshnessAll
+	// FreshnessNow: the check makes a fresh read first; see [Node.ReadNow]. If that fails, a token that would be Active
+	// is Unknown with the cause [revocation.CauseStale].
+	FreshnessNow
 )
 
 // CheckOptions narrow a check.
@@ -449,8 +455,11 @@ type CheckOptions struct {
 // Check reports whether a token is revoked, with the default freshness. c must hold verified claims. Check does not block and allocates nothing.
 func (n *Node) Check(c *revocation.Claims) revocation.Verdict { return n.CheckFresh(c, CheckOptions{}) }
 
-// CheckFresh is Check with options.
+// CheckFresh is Check with options. It waits only with [FreshnessNow].
 func (n *Node) CheckFresh(c *revocation.Claims, o CheckOptions) (v revocation.Verdict) {
+	if o.Freshness == FreshnessNow {
+		return n.CheckAfter(context.Background(), c, o, nil)
+	}
 	f := n.fresh.Load() // before the table, which then has at least what the view says
 	n.table.CheckInto(c, n.now.Load(), &v)
 	n.judge(&v, f, o)

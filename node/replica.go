@@ -23,16 +23,17 @@ type replica struct {
 	epoch       uint64                  // identifies this run; random, so that a copy of the directory gets another one
 
 	// mu may be held while the journal's locks are taken, but not the other way round. Nothing waits while it is held.
-	mu       sync.Mutex
-	core     *replication.Replica // nil until the journal has been read
-	sessions map[replication.PeerID]*session
-	byName   map[string]*session // of nodes
-	lastPeer replication.PeerID
-	waiters  []*waiter
-	readers  []*reader
-	voters   replication.Voters
-	votes    bool
-	caughtUp []replication.CaughtUp // nodes whose records are durable here
+	mu        sync.Mutex
+	core      *replication.Replica // nil until the journal has been read
+	sessions  map[replication.PeerID]*session
+	byName    map[string]*session // of nodes
+	lastPeer  replication.PeerID
+	waiters   []*waiter
+	readers   []*reader
+	readsDone chan struct{} // closed when more fresh reads are complete; nil while nobody waits
+	voters    replication.Voters
+	votes     bool
+	caughtUp  []replication.CaughtUp // nodes whose records are durable here
 
 	// Data from peers on its way to the disk, in the order of tokens: see peerwrites.go.
 	backlog  []*journal.Batch // batches for which the journal's queue had no room
@@ -154,7 +155,7 @@ func (r *replica) stepLocked(e replication.Event) {
 	control := slices.Clone(out.Control)
 	writes := slices.Clone(out.Journal)              // a copy, because the following code may step again
 	r.caughtUp = append(r.caughtUp, out.CaughtUp...) // one entry for each peer and configuration
-	views, acks, fence := out.Views, out.Acks, out.Fence
+	views, acks, fence, reads := out.Views, out.Acks, out.Fence, out.Reads
 	for i := range writes {
 		r.keep(&writes[i])
 	}
@@ -167,6 +168,10 @@ func (r *replica) stepLocked(e replication.Event) {
 	}
 	if len(writes) > 0 && len(r.readers) > 0 { // records of others go to the journal in the step that merges them
 		r.release()
+	}
+	if reads && r.readsDone != nil {
+		close(r.readsDone)
+		r.readsDone = nil
 	}
 	if acks || views {
 		r.settle()

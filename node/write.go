@@ -105,11 +105,9 @@ func (n *Node) write(ctx context.Context, requests []revocation.Request, done wr
 
 // prepare plans the requests. It stages records that the table does not cover and that admission allows. A rehearsal ends here.
 func (w *writing) prepare(requests []revocation.Request) error {
-	w.holdRing()
-	if w.node.table.Leaving() { // the disk refuses the new keys of the cluster, and no node would accept a record under the old one
-		return fmt.Errorf("%w: the fingerprint keys of the cluster are not in use here", ErrNotReady)
+	if err := w.begin(); err != nil {
+		return err
 	}
-	w.reading = w.node.tick()
 	w.staged = make([]stagedRecord, 0, len(requests)) // not a part of w, because results point to it and would keep the matches in memory
 	if len(requests) == 1 {
 		w.plans, w.records = w.one.plan[:0], w.one.record[:0]
@@ -133,6 +131,16 @@ func (w *writing) prepare(requests []revocation.Request) error {
 			}
 		}
 	}
+	return nil
+}
+
+// begin fixes the fingerprint key and the time of the write.
+func (w *writing) begin() error {
+	w.holdRing()
+	if w.node.table.Leaving() { // the disk refuses the new keys of the cluster, and no node would accept a record under the old one
+		return fmt.Errorf("%w: the fingerprint keys of the cluster are not in use here", ErrNotReady)
+	}
+	w.reading = w.node.tick()
 	return nil
 }
 

@@ -112,6 +112,9 @@ func (c *Changes) Next(run string, position uint64) <-chan struct{} {
 // merged adds the slot of a record that is visible. It does so even if the table had the record: the writer that has
 // stored it may not have got this far, and the caller is about to acknowledge the record.
 func (c *Changes) merged(r *Record, s *shape, changed bool) {
+	if r.IsMark() { // it changes no verdict
+		return
+	}
 	if !changed && faults.Mutant("sync-changed-only") || r.IsPart() && faults.Mutant("sync-no-parts") ||
 		r.Class == ClassUnblock && faults.Mutant("sync-no-unblock") {
 		return

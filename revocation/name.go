@@ -65,7 +65,7 @@ var (
 // plainName returns the canonical name of a payload claim at the top level.
 func plainName(key string) string {
 	switch key {
-	case HeaderKID, TokenSHA256, tokenTimes, tokenMaybe, tokenNoKID:
+	case HeaderKID, TokenSHA256, tokenTimes, tokenMaybe, tokenNoKID, tokenFamily:
 	default:
 		if key != "" && key[0] != '/' {
 			return key

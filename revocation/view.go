@@ -185,7 +185,8 @@ func (v *view) next(ring Ring, shapes []*shape) *view {
 		for slot := range uint8(2) {
 			for _, s := range rest[:n] {
 				for _, c := range s.classes {
-					if c.slot == slot && c.class != ClassKeep { // a keep is looked up only after its cutoff is found
+					// A keep is looked up only after its cutoff is found, and a mark only by a rotation.
+					if c.slot == slot && c.class != ClassKeep && s.id != markShapeID {
 						made := newStep(s, slot)
 						made.horizon, made.tweak, made.class = c.horizon, c.tweak, c.class
 						v.steps = append(v.steps, made)

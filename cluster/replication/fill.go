@@ -34,9 +34,11 @@ func (r *Replica) Fill(now Now, id PeerID, b []byte) []byte {
 	w.b = append(w.b, p.names...)
 	p.names = p.names[:0]
 	r.fillVoters(w, p)
-	if !p.said || p.due || len(p.answers) > 0 || p.version < r.version && now.Mono >= p.vectorAt+r.vectorEvery(p) {
+	if !p.said || p.due || len(p.answers) > 0 || r.owesRead(p) ||
+		p.version < r.version && now.Mono >= p.vectorAt+r.vectorEvery(p) {
 		if p.due = !r.fillVector(w, p); !p.due {
 			r.fillAnswers(w, p)
+			r.fillRead(w, p)
 		}
 	}
 	if len(p.out) > 0 {

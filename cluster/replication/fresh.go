@@ -13,6 +13,7 @@ const never = time.Duration(math.MinInt64)
 type probe struct {
 	id       uint64
 	sent     time.Duration
+	read     uint64 // the latest read that had begun: see read.go
 	answered bool
 	need     []uint64 // the peer's vector when it answered, by index
 	hash     uint64   // hash of the voters under which the peer answered
@@ -31,7 +32,10 @@ func (r *Replica) probe(p *peer, every time.Duration) {
 	}
 	p.probeAt = r.now.Mono
 	p.probeID++
-	p.probes = append(p.probes, probe{id: p.probeID, sent: r.now.Mono})
+	p.probes = append(p.probes, probe{id: p.probeID, sent: r.now.Mono, read: r.reads.begun})
+	if !r.cfg.Client {
+		p.reads.asked = r.reads.begun
+	}
 	r.tell(p, frameProbe, p.probeID)
 }
 
@@ -137,6 +141,9 @@ func (r *Replica) lookUp(p *peer) {
 	}
 	if q.votes && p.votes || r.without("non-voters") {
 		r.view(p.name, q.sent)
+		if slices.Contains(r.voters.Names, p.name) {
+			r.reads.answered[p.name] = max(r.reads.answered[p.name], q.read)
+		}
 	}
 	if !r.cfg.Client && !slices.Contains(r.voters.Names, p.name) && !r.without("hearsay-views") {
 		// A peer that does not vote could make any view look recent. Only a client trusts the node that it follows.
@@ -196,6 +203,7 @@ func (r *Replica) setVoters(v Voters, votes bool) {
 	if changed {
 		// A view counts only under the configuration in which it was taken.
 		clear(r.views)
+		clear(r.reads.answered)
 		for _, p := range r.order {
 			p.probes, p.probeAt = nil, -time.Hour
 		}

@@ -49,6 +49,7 @@ type peer struct {
 	toldKeys  uint64 // version of our keys that the peer was last sent
 	knowsKeys bool   // the peer understands frameKeys
 
+	reads  peerReads
 	probes []probe
 	viewed time.Duration // this replica holds everything that the peer held at this time
 	// level is what the peer held when it followed the voters with levelHash. It is kept until all of that is durable here. Then caught gets the hash. A hash

@@ -32,7 +32,8 @@ func (r *Replica) receive(p *peer, message []byte) error {
 func (r *Replica) frame(p *peer, t frameType, f *reader) error {
 	if p.client && t < frameUnknown {
 		switch t {
-		case frameHello, frameOrigin, frameVector, framePull, frameScan, frameProbe, frameWindow, frameWantRound, frameBranch:
+		case frameHello, frameOrigin, frameVector, framePull, frameScan, frameProbe, frameWindow, frameWantRound, frameBranch,
+			frameWantRead:
 		default:
 			return fmt.Errorf("%w: frame %d from a client", ErrProtocol, t)
 		}
@@ -103,6 +104,10 @@ func (r *Replica) frame(p *peer, t frameType, f *reader) error {
 		r.receiveRound(p, f)
 	case frameBranch:
 		r.receiveBranch(p, f)
+	case frameWantRead:
+		r.receiveWantRead(p, f)
+	case frameRead:
+		r.receiveRead(p, f)
 	case frameMend:
 		return r.receiveMend(p, f)
 	default: // frames of later versions are skipped

@@ -79,6 +79,7 @@ type Replica struct {
 	voters     Voters
 	votes      bool // whether this replica is a voter
 	views      map[string]time.Duration
+	reads      reads
 	leveled    bool
 	carried    carried
 	rounds     rounds
@@ -106,7 +107,7 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 	r := &Replica{
 		cfg: cfg, store: store, reg: newRegistry(), peers: make(map[PeerID]*peer), views: make(map[string]time.Duration),
 		failed: make(map[OriginID]uint32), equalAt: make(map[string]time.Duration), meters: make(map[string]*meter), log: hotLog{limit: cfg.LogBytes}, looking: !cfg.Client,
-		carried: carried{never, never},
+		carried: carried{never, never}, reads: reads{answered: make(map[string]uint64)},
 	}
 	for _, o := range origins {
 		if o.Index == 0 || o.Index >= 1<<24 || o.ID == 0 || r.reg.byID[o.ID] != nil || r.reg.get(o.Index) != nil {
@@ -176,6 +177,8 @@ func (r *Replica) Step(now Now, e Event) *Outputs {
 			p.out = w.b
 			r.wake(p)
 		}
+	case BeginRead:
+		r.reads.begun++
 	case Tick:
 	}
 	if r.cloned {
@@ -259,6 +262,7 @@ func (r *Replica) work() {
 		r.lookUp(p)
 		r.lookLevel(p)
 	}
+	r.runReads()
 	r.runComparison()
 }
 

@@ -163,6 +163,9 @@ func (v Voters) Majority() int {
 	return len(v.Names)/2 + 1
 }
 
+// DefaultNodeRate is the default of Config.NodeRate.
+const DefaultNodeRate = 250_000
+
 // Config configures a [Replica]. Zero fields get their defaults.
 type Config struct {
 	Name        string // name of this node; a client may use any name
@@ -219,7 +222,7 @@ func (c *Config) validate() error {
 	for _, v := range []struct {
 		v   *int
 		def int
-	}{{&c.LogBytes, 40 << 20}, {&c.Window, 16384}, {&c.Scans, 4}, {&c.ScanPiece, 4096}, {&c.NodeRecords, 1 << 24}, {&c.NodeRate, 250_000}} {
+	}{{&c.LogBytes, 40 << 20}, {&c.Window, 16384}, {&c.Scans, 4}, {&c.ScanPiece, 4096}, {&c.NodeRecords, 1 << 24}, {&c.NodeRate, DefaultNodeRate}} {
 		if *v.v == 0 {
 			*v.v = v.def
 		}
@@ -346,6 +349,7 @@ type Outputs struct {
 	Acks     bool     // a durable vector, here or at a peer, or the voters have changed
 	Fence    bool     // a peer holds records of this run that were never written, so the origins of this run must be replaced
 	Views    bool     // the age of a view has changed
+	Reads    bool     // more reads are complete: see [Replica.Reads]
 }
 
 func (o *Outputs) reset() {

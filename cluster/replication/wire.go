@@ -38,7 +38,9 @@ const (
 	frameRound      frameType = 24 // as frameCompare, to a client; frameSums with the top follows
 	frameBranch     frameType = 25 // round, node, 256 times sum 8; only from clients
 	frameMend       frameType = 26 // round, n, n times record and dot 8
-	frameUnknown    frameType = 27 // this type and all higher ones belong to later versions and are skipped
+	frameWantRead   frameType = 27 // read; only from clients
+	frameRead       frameType = 28 // read; to a client, after the vector that the node had when the read was complete
+	frameUnknown    frameType = 29 // this type and all higher ones belong to later versions and are skipped
 )
 
 // Limits of the format.

@@ -33,6 +33,7 @@ type Config struct {
 	Bytes               int64
 	Own                 func() int
 	IssuerRecords       int // largest number of live records on this node from writers for one issuer; 0: no limit
+	Rotations           int // largest number of rotations in a second; 0: no limit
 }
 
 // Gate checks the writes on a node. It may be used concurrently.

@@ -40,6 +40,8 @@ type pace struct {
 	writers Buckets[writerKey]
 	issuers Buckets[uint64] // by a hash of the issuer, so that no name is stored
 	seed    maphash.Seed
+
+	rotators, rotations Buckets[string] // for each credential with a rate, and for the node
 }
 
 type writerKey struct {

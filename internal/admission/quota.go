@@ -291,7 +291,7 @@ func (t *Ticket) charge(plan *revocation.Plan, records []revocation.Record, now 
 	if len(until) == 0 && part != 0 {
 		until = append(until, part)
 	}
-	charges := g.charges(t.by, plan.Main().Match, until)
+	charges := g.charges(t.by, plan.Main().Match, until, classIssuer, classGrant)
 	if err := g.quotas.take(charges, uint32(now/1000), t.rehearsal); err != nil || t.rehearsal {
 		return nil, err
 	}
@@ -317,15 +317,15 @@ func (g *Gate) bucketOf(r *revocation.Record, now int64) uint32 {
 	return bucket(g.cfg.Deadline(r.RetainUntil()), uint32(now/1000))
 }
 
-// charges returns the charges for records of a match that are kept up to these buckets.
-func (g *Gate) charges(by *Caller, m revocation.Match, until []uint32) (list []charge) {
+// charges returns the charges for records of a match that are kept up to these buckets. The classes choose the accounts.
+func (g *Gate) charges(by *Caller, m revocation.Match, until []uint32, ofIssuer, ofGrant revocation.Class) (list []charge) {
 	quota := func(what revocation.Match, class revocation.Class, limit int) {
 		// The account is a hash of names and values with the first key of the cluster, whichever key the records use. The class distinguishes an issuer from a
 		// grant for that issuer.
 		names := what.Names()
 		account := g.cfg.Key.Record(revocation.Revocation{Match: what, Shape: revocation.Shape{Names: names}, Class: class}).Fingerprint
 		for _, u := range until {
-			list = append(list, charge{account, u, QuotaError{names, class == classGrant, limit}})
+			list = append(list, charge{account, u, QuotaError{names, class == ofGrant, limit}})
 		}
 	}
 	iss, ok := m.Get("iss")
@@ -334,13 +334,13 @@ func (g *Gate) charges(by *Caller, m revocation.Match, until []uint32) (list []c
 	}
 	if ok && g.cfg.IssuerRecords > 0 {
 		if issuer, err := revocation.NewMatch(map[string]revocation.Value{"iss": iss}); err == nil {
-			quota(issuer, classIssuer, g.cfg.IssuerRecords)
+			quota(issuer, ofIssuer, g.cfg.IssuerRecords)
 		}
 	}
 	for i, grant := range by.Grants {
 		twice := slices.ContainsFunc(by.Grants[:i], func(o revocation.Match) bool { return o.Contains(grant) && grant.Contains(o) })
 		if by.Records > 0 && m.Contains(grant) && !twice {
-			quota(grant, classGrant, by.Records)
+			quota(grant, ofGrant, by.Records)
 		}
 	}
 	return list

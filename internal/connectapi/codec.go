@@ -87,7 +87,7 @@ func (protoCodec) Unmarshal(b []byte, m any) error {
 func strict(m proto.Message) bool {
 	switch m.(type) {
 	case *pb.RevokeRequest, *pb.RevokeBatchRequest, *pb.RevokeStreamRequest, *pb.BlockRequest, *pb.UnblockRequest,
-		*pb.RehearseRequest, *pb.CheckRequest, *pb.CheckBatchRequest:
+		*pb.RehearseRequest, *pb.RotateRequest, *pb.RotateBatchRequest, *pb.CheckRequest, *pb.CheckBatchRequest:
 		return true
 	}
 	return false
@@ -105,7 +105,7 @@ const (
 
 func maxParts(m proto.Message) int {
 	switch m.(type) {
-	case *pb.RevokeBatchRequest, *pb.CheckBatchRequest, *pb.RevokeStreamRequest:
+	case *pb.RevokeBatchRequest, *pb.CheckBatchRequest, *pb.RevokeStreamRequest, *pb.RotateBatchRequest:
 		return PartsOfMany
 	}
 	return PartsOfOne

@@ -52,9 +52,11 @@ func Freshness(m *pb.CheckRequest) (f service.Freshness, err error) {
 		f.Freshness = node.FreshnessQuorum
 	case pb.Freshness_FRESHNESS_ALL:
 		f.Freshness = node.FreshnessAll
+	case pb.Freshness_FRESHNESS_NOW:
+		f.Freshness = node.FreshnessNow
 	default:
 		return f, refusal.Bad("freshness", "out_of_range", "integer",
-			"FRESHNESS_ANY, FRESHNESS_QUORUM or FRESHNESS_ALL")
+			"FRESHNESS_ANY, FRESHNESS_QUORUM, FRESHNESS_ALL or FRESHNESS_NOW")
 	}
 	f.MaxStaleness, err = Duration("max_staleness", m.GetMaxStaleness(), maxMaxStaleness)
 	return f, err

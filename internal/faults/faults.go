@@ -107,6 +107,11 @@ var mutants = map[string]string{
 	"sync-position-last": "the position for a library is read after the verdicts",
 	"sync-always-holds":  "a library is told that the node has writes which it lacks",
 	"sync-ever-fresh":    "a library is told that an old view is fresh",
+
+	"no-fresh-read":        "a fresh read asks nobody",
+	"rotate-no-grace":      "a refresh token that is shown twice at once counts as reused",
+	"rotate-endless-grace": "the previous refresh token is accepted for ever",
+	"rotate-no-auth-time":  "a rotation compares cutoffs with iat only",
 }
 
 // Mutants returns the bugs that can be asked for, by name, with what they are.

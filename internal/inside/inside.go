@@ -14,6 +14,7 @@ import (
 // Table is the replica of a client that holds all records. The methods are those of a node.
 type Table interface {
 	CheckAfter(ctx context.Context, c *revocation.Claims, f Freshness, after []string) revocation.Verdict
+	ReadNow(ctx context.Context) error
 	Holds(ctx context.Context, after []string) bool
 	Explain(c *revocation.Claims) (revocation.Verdict, []revocation.Step)
 	Narrowed(c *revocation.Claims) bool

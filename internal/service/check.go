@@ -26,6 +26,7 @@ type Question struct {
 	Message any
 
 	Freshness Freshness
+	Read      *Read    // of the other questions of the call; may be nil
 	After     []string // the texts of Revokd-After
 	NoWait    bool     // the caller has waited for them before, with [Checker.Await]
 }
@@ -108,6 +109,7 @@ func (c *Checker) Check(ctx context.Context, q Question) (a Answer) {
 	if q.IDs != nil {
 		c.checkIDs(ctx, &q, &a)
 	} else if c.read(ctx, &q, &a); a.Err == nil {
+		now, complete := c.readNow(ctx, &q)
 		if q.NoWait {
 			ctx = ended
 		}
@@ -117,6 +119,9 @@ func (c *Checker) Check(ctx context.Context, q Question) (a Answer) {
 			if v := c.replica.CheckAfter(ctx, a.claims, q.Freshness, nil); v.Status == revocation.Revoked {
 				a.Verdict = v
 			}
+		}
+		if now {
+			a.Verdict = view.AfterRead(a.Verdict, complete)
 		}
 		c.sample(&q, &a)
 	}
@@ -267,8 +272,8 @@ type Step struct {
 	Held *Receipt // which nodes hold the record that was found; may be nil
 }
 
-// Explain answers like [Checker.Check] with the default freshness, and says why. It counts nothing. There is one
-// explanation for a token, and one for each token that IDs can mean. The Checker must be that of a node.
+// Explain answers like [Checker.Check] with the default freshness or a fresh read, and says why. It counts nothing.
+// There is one explanation for a token, and one for each token that IDs can mean. The Checker must be that of a node.
 func (c *Checker) Explain(ctx context.Context, q Question) ([]Explanation, error) {
 	var a Answer
 	var tokens []revocation.Claims
@@ -277,11 +282,15 @@ func (c *Checker) Explain(ctx context.Context, q Question) ([]Explanation, error
 	} else if c.read(ctx, &q, &a); a.Err == nil {
 		tokens = append(tokens, *a.claims)
 	}
+	now, complete := c.readNow(ctx, &q)
 	held := a.Err == nil && c.Await(ctx, q.After)
 	list := make([]Explanation, len(tokens))
 	for i := range list {
 		e := &list[i]
 		v, steps := c.node.Explain(&tokens[i])
+		if now {
+			v = view.AfterRead(v, complete)
+		}
 		if unlessHeld(&v, held, q.After); q.IDs != nil {
 			c.unlessNarrowed(&v, &tokens[i])
 		}

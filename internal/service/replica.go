@@ -20,8 +20,9 @@ type Replica interface {
 	Policy() *revocation.Policy
 }
 
-// Table is what questions about [IDs] need of a replica. The methods are those of [node.Node].
+// Table is what questions about [IDs] and fresh reads need of a replica. The methods are those of [node.Node].
 type Table interface {
+	ReadNow(ctx context.Context) error
 	Holds(ctx context.Context, after []string) bool
 	Explain(c *revocation.Claims) (revocation.Verdict, []revocation.Step)
 	Narrowed(c *revocation.Claims) bool

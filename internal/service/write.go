@@ -52,11 +52,12 @@ type Writer struct {
 	node      *node.Node
 	queue     writeQueue
 	strangers strangers
+	rotations rotations
 }
 
 // NewWriter returns a Writer for the node of a Checker.
 func NewWriter(c *Checker, cfg WriterConfig) *Writer {
-	w := &Writer{cfg: cfg, checker: c, node: c.node}
+	w := &Writer{cfg: cfg, checker: c, node: c.node, rotations: newRotations()}
 	w.queue.writer, w.strangers.lines = w, rate.NewLimiter(strangersPerSecond, strangersAtOnce)
 	return w
 }

@@ -19,9 +19,11 @@ import (
 func (f *Front) Routes() []server.Route {
 	read, write := inside.Nodes.Read, inside.Nodes.Write
 	batch := unary[pb.RevokeBatchRequest, pb.RevokeBatchResponse](f, rpc.RevocationServiceRevokeBatchProcedure, write)
-	batch.MaxBody = f.server.Limits.Batch
+	rotations := unary[pb.RotateBatchRequest, pb.RotateBatchResponse](f, rpc.RevocationServiceRotateBatchProcedure, write)
+	batch.MaxBody, rotations.MaxBody = f.server.Limits.Batch, f.server.Limits.Batch
 	return []server.Route{
-		batch,
+		batch, rotations,
+		unary[pb.RotateRequest, pb.RotateResponse](f, rpc.RevocationServiceRotateProcedure, write),
 		unary[pb.RevokeRequest, pb.RevokeResponse](f, rpc.RevocationServiceRevokeProcedure, write),
 		unary[pb.BlockRequest, pb.RevokeResponse](f, rpc.RevocationServiceBlockProcedure, write),
 		unary[pb.UnblockRequest, pb.RevokeResponse](f, rpc.RevocationServiceUnblockProcedure, writeIfAwake),
@@ -47,7 +49,7 @@ func unary[Q, A any](f *Front, procedure string, how way) server.Route {
 			return nil, f.settle(ctx, &o, nil)
 		}
 		theirs := o.Value.(*connect.Response[A])
-		if m, ok := theirs.Any().(interface{ GetReceipt() *pb.Receipt }); ok {
+		if m, ok := theirs.Any().(interface{ GetReceipt() *pb.Receipt }); ok && !f.awaitReuse(ctx, &o, m) {
 			if err := f.settle(ctx, &o, m.GetReceipt()); err != nil {
 				return nil, err
 			}

@@ -57,6 +57,8 @@ func (f *Front) Routes() []server.Route {
 		connectapi.Unary(s, rpc.RevocationServiceExplainProcedure, access.Readers, f.explain),
 		connectapi.Audited(s, rpc.RevocationServiceRevokeProcedure, access.Writers, f.revoke),
 		large(connectapi.Audited(s, rpc.RevocationServiceRevokeBatchProcedure, access.Writers, f.revokeBatch)),
+		connectapi.Audited(s, rpc.RevocationServiceRotateProcedure, access.Writers, f.rotate),
+		large(connectapi.Audited(s, rpc.RevocationServiceRotateBatchProcedure, access.Writers, f.rotateBatch)),
 		connectapi.Audited(s, rpc.RevocationServiceBlockProcedure, access.Writers, f.block),
 		connectapi.Audited(s, rpc.RevocationServiceUnblockProcedure, access.Writers, f.unblock),
 		connectapi.Audited(s, rpc.RevocationServiceWithdrawProcedure, access.Admins, f.withdraw),
@@ -65,17 +67,19 @@ func (f *Front) Routes() []server.Route {
 }
 
 func (f *Front) check(ctx context.Context, r *server.Request, m *pb.CheckRequest) (*pb.CheckResponse, error) {
-	return f.ask(ctx, r, m, false)
+	return f.ask(ctx, r, m, false, nil)
 }
 
 // ask answers an expired token with an error, as any verifier would. Its revocation may have been forgotten. late says
 // that the wait for Revokd-After is over.
-func (f *Front) ask(ctx context.Context, r *server.Request, m *pb.CheckRequest, late bool) (*pb.CheckResponse, error) {
+func (f *Front) ask(
+	ctx context.Context, r *server.Request, m *pb.CheckRequest, late bool, read *service.Read,
+) (*pb.CheckResponse, error) {
 	q, err := question(r, m)
 	if err != nil {
 		return nil, err
 	}
-	q.NoWait = late
+	q.NoWait, q.Read = late, read
 	a := f.checker.Check(ctx, q)
 	if a.Err != nil {
 		return nil, a.Err
@@ -91,8 +95,9 @@ func (f *Front) checkBatch(
 	}
 	results := make([]*pb.CheckResult, len(m.GetItems()))
 	held := f.checker.Await(ctx, r.Header[server.HeaderAfter]) // once for all items
+	var read service.Read
 	for i, item := range m.GetItems() {
-		answer, err := f.ask(ctx, r, item, !held)
+		answer, err := f.ask(ctx, r, item, !held, &read)
 		if err != nil && ctx.Err() != nil {
 			return nil, ctx.Err()
 		}

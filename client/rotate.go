@@ -1,0 +1,127 @@
+package client
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+)
+
+var (
+	// ErrReused: the refresh token was spent earlier, so its session is revoked now. Answer 401. It matches ErrRevoked.
+	ErrReused = fmt.Errorf("%w: it was spent earlier, and its session has ended", ErrRevoked)
+	// ErrInvalid: the token is not genuine, not valid yet, or has a claim that cannot be read. Answer 401.
+	ErrInvalid = errors.New("client: the token is invalid")
+)
+
+// Next has the claims that go into the new refresh token. The new access token needs at least sid.
+type Next struct {
+	SID      string `json:"sid"`
+	Gen      int    `json:"gen"`
+	AuthTime int64  `json:"auth_time"` // Unix seconds
+}
+
+// Rotation is the answer of [Client.Rotate].
+type Rotation struct {
+	Outcome string // rotated, repeated, reused, revoked or unknown; empty if no node has judged the token
+	Next    Next   // if the error is nil
+	// Receipt says which nodes know of the outcome. Its Ack is AckLocal if no majority has confirmed in time.
+	Receipt Receipt
+}
+
+// Grace sets how long a spent refresh token gets the same answer again: 1 s to 5 min. The default is 30 s.
+func Grace(d time.Duration) Option { return func(w *write) { w.grace = durationpb.New(d) } }
+
+// Rotate takes the place of a check when a refresh token is exchanged. The node verifies the token and spends it. The
+// caller makes sure that it is a refresh token. [Grace] is the only option that counts.
+//
+// If the error is nil, issue new tokens with the claims in Next. Calls that overlap all get the same. Answer 401 if
+// the error matches [ErrRevoked] or [ErrInvalid], and otherwise 503. [Config.OnUnknown] does not apply.
+func (c *Client) Rotate(ctx context.Context, token string, o ...Option) (Rotation, error) {
+	if !utf8.ValidString(token) {
+		return Rotation{}, errNoJWT
+	}
+	return c.rotate(ctx, &revokdv1.RotateRequest{Subject: &revokdv1.RotateRequest_Token{Token: token}}, o)
+}
+
+var errNoJWT = fmt.Errorf("%w: it is no signed JWT in compact form", ErrInvalid)
+
+// RotateVerified is [Client.Rotate] for a token that the caller has verified. It sends only the payload and the key
+// id, so the node needs no key of the issuer.
+func (c *Client) RotateVerified(ctx context.Context, token string, o ...Option) (Rotation, error) {
+	parts := strings.Split(token, ".")
+	if len(parts) != 3 {
+		return Rotation{}, errNoJWT
+	}
+	header, errHeader := base64.RawURLEncoding.DecodeString(strings.TrimRight(parts[0], "="))
+	payload, errPayload := base64.RawURLEncoding.DecodeString(strings.TrimRight(parts[1], "="))
+	var fields map[string]any // a struct would also take "KID"
+	if errors.Join(errHeader, errPayload, json.Unmarshal(header, &fields)) != nil {
+		return Rotation{}, errNoJWT
+	}
+	req := &revokdv1.RotateRequest{Subject: &revokdv1.RotateRequest_Payload{Payload: payload}}
+	if kid, _ := fields["kid"].(string); kid != "" {
+		req.KeyId = &kid
+	}
+	return c.rotate(ctx, req, o)
+}
+
+func (c *Client) rotate(ctx context.Context, req *revokdv1.RotateRequest, options []Option) (Rotation, error) {
+	var w write
+	for _, apply := range options {
+		apply(&w)
+	}
+	req.Grace = w.grace
+	type response = connect.Response[revokdv1.RotateResponse]
+	o := try(ctx, c, writing, func(ctx context.Context, addr string, _ func()) (*response, error) {
+		return c.service(addr).Rotate(ctx, connect.NewRequest(req))
+	})
+	if o.err != nil {
+		return Rotation{}, refusedToken(o.err)
+	}
+	m := o.value.Msg
+	r := Rotation{Receipt: receiptOf(m.GetReceipt())}
+	r.Outcome = strings.ToLower(strings.TrimPrefix(m.GetOutcome().String(), "ROTATION_"))
+	switch m.GetOutcome() {
+	case revokdv1.Rotation_ROTATION_ROTATED, revokdv1.Rotation_ROTATION_REPEATED:
+		r.Next = Next{m.GetNext().GetSid(), int(m.GetNext().GetGen()), int64(m.GetNext().GetAuthTime())}
+		return r, nil
+	case revokdv1.Rotation_ROTATION_REUSED:
+		return r, errors.Join(ErrReused, c.seen(ctx, r.Receipt, o.addr)) // so the next check refuses the access tokens
+	case revokdv1.Rotation_ROTATION_REVOKED:
+		return r, ErrRevoked
+	}
+	switch {
+	case m.GetUnknownCause() == revocation.CauseExpired.String():
+		return r, ErrExpired
+	case m.GetHint() != "":
+		return r, fmt.Errorf("%w: %s: %s", ErrUnknown, m.GetUnknownCause(), m.GetHint())
+	}
+	return r, fmt.Errorf("%w: %s", ErrUnknown, m.GetUnknownCause())
+}
+
+// refusedToken adds the error of this package to the refusal of a rotation. A fault of the caller or of the node must
+// not look like one of the token, because that would log users out.
+func refusedToken(err error) error {
+	detail, _ := detailIn[*revokdv1.ErrorDetail](err)
+	switch code := connect.CodeOf(err); {
+	case errors.Is(err, ErrUnavailable):
+	case detail.GetKind() == "expired":
+		return fmt.Errorf("%w: %w", ErrExpired, err)
+	case detail.GetField() == "grace":
+		return fmt.Errorf("%w: %w", ErrConfig, err)
+	case code == connect.CodeInvalidArgument, detail.GetKind() == "not_yet_valid":
+		return fmt.Errorf("%w: %w", ErrInvalid, err)
+	}
+	return err
+}

@@ -1,0 +1,45 @@
+package connectapi
+
+import (
+	"github.com/revokd/revokd/internal/service"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+)
+
+var turns = [...]pb.Rotation{
+	service.TurnUnknown: pb.Rotation_ROTATION_UNKNOWN, service.TurnRotated: pb.Rotation_ROTATION_ROTATED,
+	service.TurnRepeated: pb.Rotation_ROTATION_REPEATED, service.TurnReused: pb.Rotation_ROTATION_REUSED,
+	service.TurnRevoked: pb.Rotation_ROTATION_REVOKED,
+}
+
+// Rotation converts an answer without an error.
+func Rotation(r *service.Rotation) *pb.RotateResponse {
+	m := &pb.RotateResponse{Outcome: turns[r.Turn]}
+	switch r.Turn {
+	case service.TurnRotated, service.TurnRepeated:
+		m.Next = &pb.Next{Sid: r.Next.Session, Gen: r.Next.Generation, AuthTime: r.Next.AuthTime}
+	case service.TurnReused, service.TurnRevoked:
+		m.Rule = rule(r.Verdict.Rule)
+	default:
+		m.UnknownCause, m.Hint = r.Verdict.Cause.String(), r.Hint
+	}
+	return m
+}
+
+// RotationOf is the reverse of [Rotation]. Of the rule it keeps only the reason.
+func RotationOf(m *pb.RotateResponse) (r service.Rotation) {
+	for ours, theirs := range turns {
+		if theirs == m.GetOutcome() {
+			r.Turn = service.Turn(ours)
+		}
+	}
+	next := m.GetNext()
+	r.Next.Session, r.Next.Generation, r.Next.AuthTime = next.GetSid(), next.GetGen(), next.GetAuthTime()
+	r.Verdict.Rule.Reason, r.Hint = revocation.Reason(m.GetRule().GetReason()), m.GetHint()
+	for cause := revocation.CauseNotReady; cause.String() != ""; cause++ {
+		if cause.String() == m.GetUnknownCause() {
+			r.Verdict.Cause = cause
+		}
+	}
+	return r
+}

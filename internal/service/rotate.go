@@ -1,0 +1,199 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/revocation"
+)
+
+// How long a spent refresh token gets the same answer again.
+const (
+	MinGrace     = time.Second
+	DefaultGrace = 30 * time.Second
+	MaxGrace     = 5 * time.Minute
+)
+
+// ErrGrace refuses a grace period outside of the limits.
+var ErrGrace = refusal.Bad("grace", "out_of_range", "duration", "1 s to 5 min")
+
+// Renewal asks for the successor of a refresh token.
+type Renewal struct {
+	Token   string             // is verified first, unless there are Claims
+	Claims  *revocation.Claims // of a token that the caller has verified
+	Payload []byte             // the exact JSON of Claims; may be nil
+	Grace   time.Duration
+	Err     error // why the front cannot read the renewal
+}
+
+// Turn says what became of a refresh token.
+type Turn = node.Turn
+
+// The turns: see [node.Turn].
+const (
+	TurnUnknown  = node.TurnUnknown
+	TurnRotated  = node.TurnRotated
+	TurnRepeated = node.TurnRepeated
+	TurnReused   = node.TurnReused
+	TurnRevoked  = node.TurnRevoked
+)
+
+// Rotation is the answer to a [Renewal]. With TurnReused the rule in the verdict is the one that has ended the session.
+type Rotation struct {
+	node.Rotation
+	Hint string // with TurnUnknown: see [Checker.Hint]
+}
+
+// rotations counts renewals by their turn, and those with an error.
+type rotations struct {
+	*prometheus.CounterVec
+	turns               [TurnRevoked + 1]prometheus.Counter
+	refused, noMajority prometheus.Counter
+}
+
+func newRotations() (r rotations) {
+	r.CounterVec = prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "revokd_rotations_total", Help: "Refresh tokens that were shown to Rotate, by outcome.",
+	}, []string{"outcome"})
+	for turn := range r.turns {
+		r.turns[turn] = r.WithLabelValues(Turn(turn).String())
+	}
+	r.refused, r.noMajority = r.WithLabelValues("refused"), r.WithLabelValues("no_majority")
+	return r
+}
+
+func (r *rotations) count(list []Rotation, err error) {
+	for i := range list {
+		switch err := cmp.Or(list[i].Err, err); {
+		case err == nil:
+			r.turns[list[i].Turn].Inc()
+		case errors.Is(err, node.ErrNoMajority):
+			r.noMajority.Inc()
+		default:
+			r.refused.Inc()
+		}
+	}
+}
+
+// Rotations returns the collector of revokd_rotations_total.
+func (w *Writer) Rotations() prometheus.Collector { return w.rotations }
+
+// Rotate spends refresh tokens, and ends the sessions of those that were spent before. Each renewal has an answer,
+// which has the error if that renewal is refused. After an error of the call no answer counts. Only a reuse is in the
+// audit, because a line for each rotation would push all others out.
+func (w *Writer) Rotate(ctx context.Context, by Call, list []Renewal) (answers []Rotation, _ Receipt, err error) {
+	ctx, cancel := context.WithTimeout(ctx, w.cfg.Deadline)
+	defer cancel()
+	answers = make([]Rotation, len(list))
+	defer func() { w.rotations.count(answers, err) }()
+	if by.Err != nil {
+		return answers, Receipt{}, by.Err
+	}
+	renewals, index := make([]node.Renewal, 0, len(list)), make([]int, 0, len(list))
+	for i := range list {
+		r, err := w.refresh(ctx, by.Caller, &list[i])
+		if answers[i].Err = err; err == nil {
+			renewals, index = append(renewals, node.Renewal{Refresh: r, Grace: list[i].Grace}), append(index, i)
+		}
+	}
+	if len(renewals) == 0 {
+		return answers, Receipt{}, nil
+	}
+	turned, receipt, err := w.node.Rotate(ctx, renewals, author(by.Caller, false))
+	if err != nil {
+		return answers, Receipt{}, err
+	}
+	var ends []Order
+	var reused []*Rotation
+	for i, t := range turned {
+		a, r := &answers[index[i]], &renewals[i].Refresh
+		switch a.Rotation = t; t.Turn {
+		case TurnUnknown:
+			a.Hint = w.node.Policy().Hint(r.Claims, t.Verdict.Cause)
+			w.checker.logHint(&Answer{Cause: t.Verdict.Cause.String(), Verdict: t.Verdict, claims: r.Claims})
+		case TurnReused:
+			end, err := w.endOf(by.Caller, r)
+			ends = append(ends, Order{Request: end, Target: ByLogout, Scope: ScopeSession, Err: err})
+			reused = append(reused, a)
+		}
+	}
+	if len(ends) > 0 {
+		receipt = w.endSessions(ctx, by, ends, reused, receipt)
+	}
+	return answers, receipt, nil
+}
+
+// refresh reads a renewal, and refuses a caller that could not end the session of its token.
+func (w *Writer) refresh(ctx context.Context, by *access.Caller, r *Renewal) (none revocation.Refresh, err error) {
+	claims, payload := r.Claims, func() []byte { return r.Payload }
+	switch {
+	case r.Err != nil:
+		return none, r.Err
+	case r.Grace < MinGrace || r.Grace > MaxGrace:
+		return none, ErrGrace
+	case claims == nil:
+		t, err := w.checker.verify(ctx, "token", r.Token)
+		if err != nil {
+			return none, err
+		}
+		claims, payload = t.Claims, func() []byte { return payloadOf(r.Token) }
+	}
+	policy := w.node.Policy()
+	refresh, err := policy.Refresh(claims, payload)
+	if err != nil || by == nil || len(by.Grants) == 0 && by.Actions == 0 {
+		return refresh, err
+	}
+	end, err := w.endOf(by, &refresh)
+	if err != nil {
+		return none, err
+	}
+	return refresh, by.MayRotate(policy, &end, r.Claims == nil)
+}
+
+// payloadOf returns the payload of a token that has been verified.
+func payloadOf(text string) []byte {
+	if clean, err := revocation.Clean("token", text); err == nil {
+		text = clean
+	}
+	_, rest, _ := strings.Cut(text, ".")
+	middle, _, _ := strings.Cut(rest, ".")
+	payload, err := base64.RawURLEncoding.DecodeString(strings.TrimRight(middle, "="))
+	if err != nil {
+		return nil
+	}
+	return payload
+}
+
+// endOf returns the request with which a caller ends the session of a token.
+func (w *Writer) endOf(by *access.Caller, r *revocation.Refresh) (revocation.Request, error) {
+	end := w.node.Policy().EndSession(r)
+	err := narrow(by, r.Claims, &end)
+	return end, err
+}
+
+// endSessions writes the denies for reused tokens, as any other logout. It returns the receipt for them and the marks.
+func (w *Writer) endSessions(ctx context.Context, by Call, ends []Order, reused []*Rotation, marks Receipt) Receipt {
+	// A thief that hangs up must not keep the session.
+	ctx = context.WithoutCancel(ctx)
+	results, receipt, err := w.Write(ctx, by, ends, Options{WriteOptions: node.WriteOptions{Ack: node.AckQuorum}})
+	if errors.Is(err, node.ErrAck) {
+		err = nil
+	}
+	for i, a := range reused {
+		a.Verdict = revocation.Verdict{Status: revocation.Revoked, Rule: results[i].Rule}
+		a.Err = cmp.Or(results[i].Err, err)
+	}
+	if len(marks.Positions) > 0 { // both have been waited for
+		receipt, _ = w.node.Confirm(ended, append(marks.Positions, receipt.Positions...), node.AckQuorum, 0)
+	}
+	return receipt
+}

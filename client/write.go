@@ -44,6 +44,7 @@ type write struct {
 	key          string
 	confirm      func(Confirmation) bool
 	keeps        []*revokdv1.Keep
+	grace        *durationpb.Duration
 }
 
 // Reason gives the reason: one of [revocation.Reasons], such as "logout".

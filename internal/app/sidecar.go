@@ -123,6 +123,13 @@ func (r sidecarReplica) CheckAfter(
 	}, after)
 }
 
+func (r sidecarReplica) ReadNow(ctx context.Context) error {
+	if in := r.client(); in != nil {
+		return in.ReadNow(ctx)
+	}
+	return node.ErrNotReady
+}
+
 func (r sidecarReplica) Holds(ctx context.Context, after []string) bool {
 	in := r.client()
 	return in != nil && in.Holds(ctx, after)

@@ -104,6 +104,8 @@ var table = []row{
 	is(node.ErrClock, Unavailable, "clock", "",
 		"the node's wall clock cannot be believed, and the request, or the time of its token, needs it").retry(5).
 		limit("wait, or state issued_before and expires_at"),
+	is(node.ErrNoMajority, Unavailable, "no_majority", "",
+		"the node reaches no majority of the voters; the token is not spent").retry(1),
 	is(node.ErrBusy, ResourceExhausted, "busy", "", "too many writes are waiting").retry(1),
 	is(node.ErrNoJournal, FailedPrecondition, "not_allowed", "",
 		"the node has no journal: there is nothing to back up").limit("durability disk"),
@@ -181,6 +183,9 @@ var table = []row{
 	is(admission.ErrRate, ResourceExhausted, "rate", "",
 		"this writer, or all writers of the issuer together, write more than they may").retry(1).
 		limit("--writer-rate, --bulk-rate, --issuer-rate, or the rate of the credential"),
+	is(admission.ErrRotations, ResourceExhausted, "rate", "",
+		"this node, or this credential, rotates more tokens than it may; the token is not spent").retry(1).
+		limit("half of --max-node-rate, or the rate of the credential"),
 	is(ErrFailures, ResourceExhausted, "attempts", "authorization",
 		"too many attempts with tokens that are not in force").retry(6).
 		limit("10 tokens a minute that are not in force, from one address"),

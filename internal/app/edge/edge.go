@@ -181,7 +181,7 @@ func (e *Edge) addFronts(cfg *Config) error {
 		oauth.New(s.Guard, c, w),
 		library.New(s, c),
 		pages,
-	}, c, e.Redis, metrics.Node(n), metrics.Audit(cfg.Audit),
+	}, c, w.Rotations(), e.Redis, metrics.Node(n), metrics.Audit(cfg.Audit),
 		metrics.Access(s.Guard, cfg.Insecure, cfg.CertificateEnds))
 }
 

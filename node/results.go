@@ -134,7 +134,8 @@ type Result struct {
 	// matches an error of package revocation, ErrClock or ErrSuperseded.
 	Err error
 
-	notes *[]revocation.Note // a pointer, so that results can be compared
+	notes *[]revocation.Note        // a pointer, so that results can be compared
+	also  *[]revocation.Fingerprint // likewise
 }
 
 // decided reports whether the request has a result.

@@ -42,6 +42,9 @@ func (r *Revocation) leftOpen(set uint, placeholder Value) *Revocation {
 
 // appendMarkers appends the markers of a revocation. within is the grant of its writer.
 func (r *partReader) appendMarkers(list []Revocation, rev *Revocation, within Match, wall int64) []Revocation {
+	if rev.stored != nil { // markers need the values, and those of the record live as long as it does
+		return list
+	}
 	names := rev.Shape.Names
 	all := uint(1)<<len(names) - 1
 	if rev.marked = markable(names) && rev.Class != ClassUnblock; rev.marked {

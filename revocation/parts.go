@@ -98,7 +98,7 @@ func (r *Revocation) Incidental() bool { return r.IsPart() && !r.part.extra }
 func (r *Revocation) partAt(at path, time int64, extra bool) Revocation {
 	return Revocation{
 		Match: r.Match, Shape: partShape, Class: ClassKeep, Value: time, ExpiresAt: r.ExpiresAt,
-		part: part{r.Shape, r.Class.group(), at, extra},
+		part: part{r.Shape, r.Class.group(), at, extra}, stored: r.stored,
 	}
 }
 
@@ -143,6 +143,9 @@ func (v *view) parents(r *Revocation) parents {
 	of, class := r.Shape, r.Class.group()
 	if r.IsPart() {
 		of, class = r.part.of, r.part.class
+	}
+	if r.stored != nil {
+		return r.stored.parents(of, class)
 	}
 	if s := v.find(of); s != nil { // spares two hashes
 		for i := range s.classes {

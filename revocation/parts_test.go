@@ -43,7 +43,7 @@ func (r *replica) try(t testing_, q Request, now int64) (Plan, error) {
 	var records []Record
 	for _, rev := range plan.Revocations {
 		records = append(records, r.Record(rev))
-		if ring := r.Ring(); ring.Record(rev) != r.Record(rev) {
+		if ring := r.Ring(); q.Records == nil && ring.Record(rev) != r.Record(rev) {
 			t.Fatalf("the ring and the table make different records of %+v", rev)
 		}
 	}

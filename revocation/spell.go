@@ -17,6 +17,9 @@ func (t *Table) Spell(r Request, wall, guarded int64) (Plan, error) {
 
 // SpellFor is [Table.Spell] that also spells the names of claims as the tokens that were seen have them. seen may be nil.
 func (t *Table) SpellFor(seen *Seen, r Request, wall, guarded int64) (Plan, error) {
+	if len(r.Records) > 0 {
+		return t.planRecords(&r, wall, guarded)
+	}
 	p, now := t.Policy(), clocks{wall, guarded, int64(t.slack) * 1000}
 	var notes []Note
 	var err error

@@ -315,6 +315,9 @@ func (t *Table) newHorizon(until uint32) *atomic.Uint32 {
 
 // Record is [Ring.Record] for the ring in force. It is faster if the table knows the shape.
 func (t *Table) Record(r Revocation) Record {
+	if r.stored != nil {
+		return r.stored.record(&r)
+	}
 	v := t.view.Load()
 	if r.IsPart() {
 		return partRecord(&r, v.parents(&r)[v.ring.primary&1], v.ring.primary)
@@ -341,7 +344,7 @@ func (s *shape) record(r Revocation, e *shapeClass, number uint8) Record {
 func (t *Table) Twin(r Revocation, now int64) (twin Record, ok bool) {
 	v := t.view.Load()
 	other := 1 - v.ring.primary&1
-	if v.ring.keys[other].key == (Key{}) || r.IsPart() { // a part counts for the parent under the same key
+	if v.ring.keys[other].key == (Key{}) || r.IsPart() || r.stored != nil { // a part counts for the parent under the same key
 		return Record{}, false
 	}
 	s := v.find(r.Shape)

@@ -60,6 +60,9 @@ func (c *Caller) Provider() string {
 	return c.String()
 }
 
+// Unnamed reports whether the caller has shown no credential, although others need one. The caller may be nil.
+func (c *Caller) Unnamed() bool { return c != nil && c.without != "" }
+
 // ByToken reports whether the caller has used a token.
 func (c *Caller) ByToken() bool { return c.token != "" }
 

@@ -61,7 +61,7 @@ func (c *Caller) Narrow(m revocation.Match, lookup func(claim string) revocation
 		for _, name := range g.Names() {
 			v, _ := g.Get(name)
 			values[name] = v
-			within = within && v == lookup(name)
+			within = within && Alike(name, v, lookup(name))
 		}
 		if within {
 			return revocation.NewMatch(values)

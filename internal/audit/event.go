@@ -24,6 +24,8 @@ type Event struct {
 	Item     int // position in a batch or a stream, from 1; 0: the call has only one item
 	Target   string
 	Match    [16]byte // fingerprint of the match with its rule; zero: there is none
+	Also     []string // fingerprints, in hex, of the other spellings of a rule that refuses later logins
+	About    []string // fingerprints, in hex, of the tenant in the match and of the rest of it; a search finds them too
 	Claims   []string // names of the claims in the match
 	Values   []byte   // the match as JSON, if the operator wants values
 	Rule     string
@@ -69,6 +71,8 @@ func (e *Event) appendContent(b []byte) []byte {
 		b = hex.AppendEncode(b, e.Match[:])
 		b = append(b, '"')
 	}
+	b = list(b, "also", e.Also)
+	b = list(b, "about", e.About)
 	b = list(b, "claims", e.Claims)
 	if len(e.Values) > 0 {
 		b = append(b, `,"values":`...)

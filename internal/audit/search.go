@@ -205,10 +205,22 @@ func (s *search) maybe(content []byte) bool {
 		text, _, _ := bytes.Cut(rest, []byte{'"'})
 		return text
 	}
-	if s.Who != "" && !s.inName(first("who")) || len(s.matches) > 0 && !s.matches[string(first("match"))] {
+	if s.Who != "" && !s.inName(first("who")) || len(s.matches) > 0 && !s.matches[string(first("match"))] && !s.about(content) {
 		return false
 	}
 	return len(s.Outcomes) == 0 || slices.ContainsFunc(s.Outcomes, func(o string) bool { return bytes.Contains(content, []byte(`,"outcome":"`+o+`"`)) })
+}
+
+// about reports whether a line has one of the fingerprints in its member about.
+func (s *search) about(content []byte) bool {
+	_, rest, _ := bytes.Cut(content, []byte(`,"about":["`))
+	list, _, _ := bytes.Cut(rest, []byte(`"]`))
+	for id := range bytes.SplitSeq(list, []byte(`","`)) {
+		if s.matches[string(id)] {
+			return true
+		}
+	}
+	return false
 }
 
 // inName reports whether the name of a caller may have the part that is looked for.
@@ -218,11 +230,14 @@ func (s *search) inName(written []byte) bool {
 
 // fits decides whether a line matches.
 func (s *search) fits(content []byte) bool {
-	var l struct{ Who, Outcome, Match string }
+	var l struct {
+		Who, Outcome, Match string
+		About               []string
+	}
 	return json.Unmarshal(append(slices.Clone(content), '}'), &l) == nil &&
 		(s.Who == "" || strings.Contains(strings.ToLower(l.Who), s.Who)) &&
 		(len(s.Outcomes) == 0 || slices.Contains(s.Outcomes, l.Outcome)) &&
-		(len(s.matches) == 0 || s.matches[l.Match])
+		(len(s.matches) == 0 || s.matches[l.Match] || slices.ContainsFunc(l.About, func(id string) bool { return s.matches[id] }))
 }
 
 // timeText returns the time of a line as written, or "".

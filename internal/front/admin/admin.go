@@ -58,10 +58,13 @@ type Front struct {
 	node    *node.Node
 	Backups server.Slots
 	loads   loads
+	scans   chan struct{} // has an element while the table is read for the list of blocks
 }
 
 // New returns a Front. It starts no goroutine.
-func New(cfg Config) *Front { return &Front{cfg: cfg, node: cfg.Node, Backups: make(server.Slots, 1)} }
+func New(cfg Config) *Front {
+	return &Front{cfg: cfg, node: cfg.Node, Backups: make(server.Slots, 1), scans: make(chan struct{}, 1)}
+}
 
 // Routes implements [server.Front].
 func (f *Front) Routes() []server.Route {
@@ -73,6 +76,7 @@ func (f *Front) Routes() []server.Route {
 		connectapi.Unary(s, rpc.ClusterServiceLoadProcedure, access.Readers, f.load),
 		connectapi.Unary(s, rpc.ClusterServiceIdentityProcedure, access.Followers, f.identity),
 		connectapi.Unary(s, rpc.ClusterServiceAuditProcedure, access.AdminsAndNodes, f.searchAudit),
+		connectapi.Unary(s, rpc.ClusterServiceBlocksProcedure, access.Writers, f.listBlocks),
 		connectapi.Audited(s, rpc.ClusterServiceJoinProcedure, access.Admins, f.join),
 		connectapi.Audited(s, rpc.ClusterServiceLeaveProcedure, access.Admins, f.leave),
 		connectapi.Audited(s, rpc.ClusterServiceChangeVotersProcedure, access.Admins, f.changeVoters),

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/rand"
 	"errors"
+	"html/template"
 	"slices"
 	"strconv"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/revokd/revokd/internal/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
@@ -18,12 +20,14 @@ import (
 
 // The acts.
 const (
-	actToken   = "token"
-	actSession = "session"
-	actAll     = "all"
-	actOthers  = "others"
-	actBlock   = "block"
-	actUnblock = "unblock"
+	actToken    = "token"
+	actSession  = "session"
+	actAll      = "all"
+	actOthers   = "others"
+	actBlock    = "block"
+	actUnblock  = "unblock"
+	actKey      = "key"
+	actWithdraw = "withdraw"
 )
 
 // longestBlock is the largest number of days for which a node accepts a block.
@@ -33,6 +37,7 @@ const longestBlock = 399
 type act struct {
 	Name, Text, Effect string
 	Reason             revokdv1.Reason // the usual one
+	Advice             string          // names a part of the template "advice"
 }
 
 // Undo says what helps after a mistake.
@@ -40,7 +45,9 @@ func (a act) Undo() string {
 	switch a.Name {
 	case actBlock:
 		return "A block can be lifted at any time."
-	case actUnblock:
+	case actKey:
+		return "An administrator can take this back on the page Blocks."
+	case actUnblock, actWithdraw:
 		return ""
 	}
 	return "This cannot be taken back."
@@ -58,7 +65,18 @@ func signsIn(r *revokdv1.RevokeResponse) string {
 // describe describes an act on a subject.
 func describe(s *subject, name string) (a act, ok bool) {
 	a = act{Name: name, Reason: revokdv1.Reason_REASON_LOGOUT}
+	if name != actBlock && (s.Kind == aToken || s.Kind == aUser || s.Kind == aSession) {
+		a.Advice = "device"
+	}
 	switch {
+	case s.Undo != nil:
+		a = s.Undo.act()
+		return a, a.Name == name
+	case name == actKey && s.Kind == aKey:
+		a.Text, a.Effect = "Revoke the key", "All tokens that this key has signed are refused, also new ones."
+		a.Reason, a.Advice = revokdv1.Reason_REASON_KEY_COMPROMISED, "key"
+	case s.Kind == aKey, s.Kind == anEntry:
+		return a, false
 	case name == actToken && s.Kind == aToken:
 		a.Text, a.Effect = "Log out this token", "This one token is refused. Other tokens of the user stay valid."
 	case name == actSession && (s.Kind == aToken || s.Kind == aSession):
@@ -71,10 +89,9 @@ func describe(s *subject, name string) (a act, ok bool) {
 		a.Text, a.Effect = "Log out everybody of this "+s.Kind, "All tokens of this "+s.Kind+" that were issued until now are refused, of every user."
 	case name == actAll && s.Kind == everybody:
 		a.Text, a.Effect = "Log out everybody", "All tokens that were issued until now are refused, of every user."
+		a.Advice = everybody
 	case name == actBlock && s.Kind != aSession && s.Kind != everybody:
 		a.Text, a.Effect, a.Reason = "Block the "+blocked(s), "All tokens of this "+blocked(s)+" are refused, also those of a new login.", revokdv1.Reason_REASON_USER_SUSPENDED
-	case name == actUnblock && s.Kind != aSession && s.Kind != everybody:
-		a.Text, a.Effect, a.Reason = "Lift the block", "New logins of this "+blocked(s)+" are accepted again. What was revoked otherwise stays revoked.", revokdv1.Reason_REASON_REINSTATED
 	default:
 		return a, false
 	}
@@ -90,14 +107,15 @@ func blocked(s *subject) string {
 }
 
 // wide reports whether an act concerns many people.
-func (s *subject) wide() bool { return s.Kind == aClient || s.Kind == aTenant || s.Kind == everybody }
+func (s *subject) wide() bool {
+	return s.Kind == aClient || s.Kind == aTenant || s.Kind == aKey || s.Kind == everybody
+}
 
 // offer has the acts that suit a finding.
 type offer struct {
 	Acts             []act
-	Keeps            bool   // the session to keep has to be named
-	Keep             string // what was typed for it
-	Block, Lift      *act
+	Keeps            bool // the session to keep has to be shown by a token
+	Block            *act
 	First, Last, Day string // for the end of a block
 }
 
@@ -112,7 +130,7 @@ func (v *visit) offer(f *finding) *offer {
 	add(actToken, f.State != stateExpired)
 	add(actSession, f.Token == nil || f.Token.Session != "")
 	add(actAll, user)
-	o.Keep = v.typed("keep")
+	add(actKey, !f.Later)
 	if o.Keeps = f.Kind == aUser; !o.Keeps {
 		add(actOthers, user && f.State == stateActive)
 	}
@@ -120,10 +138,8 @@ func (v *visit) offer(f *finding) *offer {
 		o.Block = &a
 		o.First, o.Last, o.Day = v.day(0), v.day(longestBlock), cmp.Or(v.typed("until"), v.day(7))
 	}
-	for _, r := range f.Rules {
-		if a, ok := describe(s, actUnblock); ok && r.Kind == "block" {
-			o.Lift = &a
-		}
+	if len(o.Acts) == 0 {
+		return nil
 	}
 	return o
 }
@@ -141,8 +157,12 @@ type plan struct {
 	act
 	Subject string // sealed
 	Kind    string // of the id
-	Who     string // the id, or the user of the token
+	Whom    template.HTML
+	Stays   *facts // of the token that is kept
+	Listed  bool   // see subject.Listed
 	Until   string // of a block, as typed
+	Offset  string // of Until; see [visit.offset]
+	Remains string // of a threshold, as typed
 	Ends    time.Time
 	Wide    bool
 	Nothing string // why the act would change nothing; empty: it would
@@ -171,90 +191,132 @@ func (v *visit) act() error {
 	if text := v.form.Get("keep"); text != "" {
 		s.Keep = text
 	}
+	if v.form.Get("act") == actUnblock && s.Undo == nil {
+		if err := v.onlyBlock(&s); err != nil {
+			return v.back(s, err)
+		}
+	}
 	a, ok := describe(&s, v.form.Get("act"))
 	if !ok {
 		return say("There is no such act.")
 	}
-	request, p, err := v.request(&s, a)
-	if err != nil {
-		return v.find(s, err)
+	p := &plan{
+		act: a, Kind: s.Kind, Whom: s.Whom(), Wide: s.wide(), Listed: s.Listed, Until: v.form.Get("until"),
+		Offset: v.form.Get("until-offset"), Comment: v.form.Get("comment"), Once: v.form.Get("once"),
 	}
-	if v.form.Get("once") != "" {
+	if n, err := strconv.ParseInt(v.form.Get("reason"), 10, 32); err == nil {
+		p.Reason = revokdv1.Reason(n)
+	}
+	request, err := v.request(&s, p)
+	if err != nil {
+		return v.back(s, err)
+	}
+	if p.Once != "" {
 		return v.carryOut(&s, request, p)
 	}
 	return v.rehearse(&s, request, p)
 }
 
+// back shows the page on which an act was chosen, with the reason why it cannot be done.
+func (v *visit) back(s subject, problem error) error {
+	switch {
+	case s.Listed:
+		return v.blocksWith(problem)
+	case s.Kind != aToken && s.Issuer == nil && fieldIn(problem) == "match.iss":
+		return v.retype(s, wrong{"issuer", "Nothing was done. Name the issuer: each has its own users."})
+	case s.Kind == everybody || s.Kind == aKey && s.Undo == nil:
+		return v.retype(s, problem)
+	}
+	return v.find(s, problem)
+}
+
 // request makes the message for an act. It is a rehearsal, which holds every kind.
-func (v *visit) request(s *subject, a act) (*revokdv1.RehearseRequest, *plan, error) {
-	p := &plan{act: a, Kind: s.Kind, Who: s.Text, Wide: s.wide(), Until: v.form.Get("until"), Comment: v.form.Get("comment"), Once: v.form.Get("once")}
-	if n, err := strconv.ParseInt(v.form.Get("reason"), 10, 32); err == nil {
-		p.Reason = revokdv1.Reason(n)
+func (v *visit) request(s *subject, p *plan) (_ *revokdv1.RehearseRequest, err error) {
+	if s.Undo != nil {
+		return v.undoRequest(s.Undo, p)
 	}
-	who := s.who()
-	if s.Kind == aToken {
-		claims, err := token.ParseUnverified(s.Text) // the node verifies it, and a block names the user
-		if err != nil {
-			return nil, p, err
+	m, who := &revokdv1.RevokeRequest{Reason: p.Reason, Comment: p.Comment}, s.who()
+	var match *revokdv1.Match
+	switch {
+	case s.Kind == aToken:
+		if match, who, err = v.ownerOf(s.Text, p); err != nil {
+			return nil, err
 		}
-		f := v.factsOf(claims)
-		p.Kind, p.Who, who = aUser, f.User, &revokdv1.Who{User: f.User}
-		if !v.cfg.Checker.Policy().Together {
-			who.Issuer = &f.Issuer
-		}
-	}
-	switch a.Name {
-	case actBlock:
-		day, err := time.Parse(time.DateOnly, p.Until)
-		if err != nil {
-			return nil, p, v.wrongDay()
-		}
-		p.Ends = day.AddDate(0, 0, 1)
-		m := &revokdv1.BlockRequest{Who: who, ExpiresAt: timestamppb.New(p.Ends), Reason: p.Reason, Comment: p.Comment}
-		return &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Block{Block: m}}, p, nil
-	case actUnblock:
-		m := &revokdv1.UnblockRequest{Who: who, Reason: p.Reason, Comment: p.Comment}
-		return &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Unblock{Unblock: m}}, p, nil
-	}
-	m := &revokdv1.RevokeRequest{Reason: p.Reason, Comment: p.Comment}
-	switch s.Kind {
-	case aToken:
 		m.Target = &revokdv1.RevokeRequest_Token{Token: s.Text}
 		m.Scope = map[string]revokdv1.Scope{
 			actToken: revokdv1.Scope_SCOPE_TOKEN, actSession: revokdv1.Scope_SCOPE_SESSION, actAll: revokdv1.Scope_SCOPE_SUBJECT, actOthers: revokdv1.Scope_SCOPE_SUBJECT,
-		}[a.Name]
-	case everybody:
-		match := &revokdv1.Match{}
-		if s.Issuer != nil {
-			match.Claims = map[string]string{"iss": *s.Issuer}
+		}[p.Name]
+	case who != nil:
+		m.Target = &revokdv1.RevokeRequest_Who{Who: who}
+	default:
+		if match = wire.MatchMessage(s.More); s.Issuer != nil {
+			match.Claims["iss"] = *s.Issuer
+		}
+		if s.Kind == aKey {
+			match.Claims[revocation.HeaderKID] = s.Text
 		}
 		m.Target = &revokdv1.RevokeRequest_Match{Match: match}
-	default:
-		m.Target = &revokdv1.RevokeRequest_Who{Who: who}
 	}
-	if a.Name == actOthers {
-		keep, err := kept(s)
+	switch p.Name {
+	case actBlock:
+		day, err := time.Parse(time.DateOnly, p.Until)
 		if err != nil {
-			return nil, p, err
+			return nil, v.wrongDay()
 		}
-		m.Keep = keep
+		p.Ends = day.AddDate(0, 0, 1).Add(-v.offset("until"))
+		block := &revokdv1.BlockRequest{
+			Match: match, Who: who, ExpiresAt: timestamppb.New(p.Ends), Reason: p.Reason, Comment: p.Comment,
+		}
+		return &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Block{Block: block}}, nil
+	case actOthers:
+		if p.Stays, err = v.kept(s); err != nil {
+			return nil, err
+		}
+		m.Keep = &revokdv1.Keep{Kept: &revokdv1.Keep_Token{Token: s.Keep}}
 	}
-	return &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Revoke{Revoke: m}}, p, nil
+	return &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Revoke{Revoke: m}}, nil
 }
 
-// kept returns what "log out all others" leaves alone: the token that was looked up, or what was typed.
-func kept(s *subject) (*revokdv1.Keep, error) {
-	if s.Kind == aToken {
-		return &revokdv1.Keep{Kept: &revokdv1.Keep_Token{Token: s.Text}}, nil
-	}
-	if raw, ok := tokenIn(s.Keep); ok {
-		return &revokdv1.Keep{Kept: &revokdv1.Keep_Token{Token: raw}}, nil
-	}
-	session, err := cleanID("keep", aSession, s.Keep)
+// ownerOf returns the user of a token within the grants of the person, and names that user in the plan. The node
+// verifies the token when it is looked up.
+func (v *visit) ownerOf(raw string, p *plan) (*revokdv1.Match, *revokdv1.Who, error) {
+	claims, err := token.ParseUnverified(raw)
 	if err != nil {
-		return nil, wrong{"keep", "Name the session that stays, as your tokens have it, or paste a token of it."}
+		return nil, nil, say("This is no token.")
 	}
-	return &revokdv1.Keep{Kept: &revokdv1.Keep_Session{Session: session}}, nil
+	m, err := v.cfg.Checker.Policy().User(claims)
+	if err == nil && v.credential != nil {
+		m, err = v.credential.Narrow(m, claims.Find)
+	}
+	if p.Whom = "a token that names no user"; err != nil {
+		return nil, nil, nil // the API refuses what needs a user
+	}
+	p.Whom = v.subjectOf(m).Whom()
+	match, who := v.target(m)
+	return match, who, nil
+}
+
+// kept checks the token that "log out all others" leaves alone. A typed session could be wrong, and then nothing stays.
+func (v *visit) kept(s *subject) (*facts, error) {
+	if s.Kind == aToken {
+		s.Keep = s.Text
+	}
+	raw, ok := tokenIn(s.Keep)
+	if !ok {
+		return nil, wrong{"keep", "Paste a whole token from the device that stays. Without one, log out all devices."}
+	}
+	s.Keep = raw
+	f, err := v.look(subject{Kind: aToken, Text: raw})
+	switch {
+	case err != nil:
+		why, _ := words(err)
+		return nil, wrong{"keep", why}
+	case f.State == stateRevoked && v.form.Get("once") == "" || f.State == stateExpired:
+		return nil, wrong{"keep", "This token is " + f.State + ", so it cannot stay. Paste one that works."}
+	case s.Kind != aToken && !f.Token.of(s):
+		return nil, wrong{"keep", "This token is not one of this user. Paste a token from the device that stays."}
+	}
+	return f.Token, nil
 }
 
 // rehearse shows what an act would do.
@@ -270,10 +332,7 @@ func (v *visit) rehearse(s *subject, m *revokdv1.RehearseRequest, p *plan) error
 		}
 	}
 	if err != nil {
-		if s.Kind == everybody {
-			return v.searchAgain(err)
-		}
-		return v.find(*s, err)
+		return v.back(*s, err)
 	}
 	p.Subject, p.Checks, p.Notes = v.sealed("subject", *s), res.Msg, notesIn(res.Msg.GetResult())
 	p.Later = signsIn(res.Msg.GetResult())
@@ -309,13 +368,16 @@ func notesIn(r *revokdv1.RevokeResponse) (notes []string) {
 
 // done is what a page shows after an act.
 type done struct {
-	Text    string
-	Problem string // the write is in force here, but too few nodes have confirmed it
-	Later   string // see signsIn
-	Notes   []string
-	Changed *act     // nil: nothing was changed
-	Holders *holders // nil: nothing was written
-	Subject string   // sealed; empty for everybody
+	Text      string
+	Act       act
+	Whom      template.HTML
+	Ends      time.Time // of a block
+	Problem   string    // the write is in force here, but too few nodes have confirmed it
+	Notes     []string
+	Changed   bool
+	Holders   *holders // nil: nothing was written
+	Now       *finding // what a look-up says afterwards
+	Unchecked string   // why Now is nil
 }
 
 // carryOut sends the request and shows the receipt.
@@ -326,10 +388,7 @@ func (v *visit) carryOut(s *subject, m *revokdv1.RehearseRequest, p *plan) error
 		return v.showPlan(p)
 	}
 	res, err := v.write(m, &revokdv1.WriteOptions{IdempotencyKey: p.Once, Confirmation: v.form.Get("confirmation")})
-	d := &done{Notes: notesIn(res), Later: signsIn(res)}
-	if s.Kind != everybody {
-		d.Subject = v.sealed("subject", *s)
-	}
+	d := &done{Act: p.act, Whom: p.Whom, Ends: p.Ends, Notes: notesIn(res)}
 	if refused, ok := errors.AsType[*connect.Error](err); ok {
 		p.Confirm = detail[*revokdv1.Confirmation](refused)
 		receipt := detail[*revokdv1.Receipt](refused)
@@ -340,31 +399,55 @@ func (v *visit) carryOut(s *subject, m *revokdv1.RehearseRequest, p *plan) error
 			return v.showPlan(p)
 		}
 		held := holdersOf(receipt)
-		d.Text, d.Changed, d.Holders = "It is in force on this node", &p.act, &held
+		d.Text, d.Changed, d.Holders = "It is stored on this node", true, &held
 		d.Problem, _ = words(err)
+		v.lookAgain(s, d)
 		return v.show("done", d)
 	}
 	if err != nil {
 		return err
 	}
+	v.lookAgain(s, d)
 	switch res.GetOutcome() {
 	case revokdv1.Outcome_OUTCOME_COVERED:
 		d.Text = "It was in force already"
 	case revokdv1.Outcome_OUTCOME_ALREADY_EXPIRED:
 		d.Text = "The tokens had expired already"
-	case revokdv1.Outcome_OUTCOME_UNBLOCKED:
-		d.Text = "The block is lifted"
+	case revokdv1.Outcome_OUTCOME_UNBLOCKED, revokdv1.Outcome_OUTCOME_WITHDRAWN:
+		d.Text = v.undone(s.Undo, d.Now)
 	default:
-		d.Text, d.Changed = "Logged out", &p.act
-		if p.Name == actBlock {
-			d.Text = "Blocked"
-		}
+		d.Text, d.Changed = achieved(p.Name, d.Now), true
 	}
 	if len(res.GetReceipt().GetConfirmed()) > 0 {
 		held := holdersOf(res.GetReceipt())
 		d.Holders = &held
 	}
 	return v.show("done", d)
+}
+
+// lookAgain finds out what is true after an act. After "log out all others" that is asked of the token that stays.
+func (v *visit) lookAgain(s *subject, d *done) {
+	asked := *s
+	if d.Act.Name == actOthers {
+		asked = subject{Kind: aToken, Text: s.Keep}
+	}
+	now, err := v.look(asked)
+	if d.Now = now; err != nil {
+		d.Now = nil
+		d.Unchecked, _ = words(err)
+	}
+}
+
+// achieved returns the heading after an act that refuses tokens, by what is true now. now may be nil.
+func achieved(name string, now *finding) string {
+	switch {
+	case now == nil:
+	case name == actOthers && now.State == stateRevoked:
+		return "Logged out, also the device that was to stay"
+	case name != actOthers && now.State == stateActive && (now.Token != nil || name == actBlock || name == actKey):
+		return "Stored, but still not refused"
+	}
+	return cmp.Or(map[string]string{actBlock: "Blocked", actKey: "The key is revoked"}[name], "Logged out")
 }
 
 // write sends the request that a rehearsal holds.
@@ -382,6 +465,9 @@ func (v *visit) write(m *revokdv1.RehearseRequest, o *revokdv1.WriteOptions) (*r
 	case *revokdv1.RehearseRequest_Unblock:
 		r.Unblock.Options = o
 		res, err = api.Unblock(ctx, connect.NewRequest(r.Unblock))
+	case *revokdv1.RehearseRequest_Withdraw:
+		r.Withdraw.Options = o
+		res, err = api.Withdraw(ctx, connect.NewRequest(r.Withdraw))
 	}
 	if err != nil {
 		return nil, err

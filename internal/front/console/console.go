@@ -4,7 +4,7 @@
 // It is a client of the API that runs in the same process. Each call carries the credential of the person who is signed
 // in, so the API decides who may do what, asks for confirmations, and writes the audit. The package knows how to show
 // answers, and how to stay signed in. It keeps nothing but the last answers of the other nodes: a session is a sealed
-// cookie, which every node of the cluster can open. Any number of goroutines may use a [Console]; the zero value is not
+// cookie, which every node of the cluster can open. Signing out revokes it. Any number of goroutines may use a [Console]; the zero value is not
 // usable.
 //
 // # To add a page
@@ -52,6 +52,7 @@ type Caller struct {
 	Name, Role string
 	Writes     bool // may revoke
 	Audits     bool // may read the audit
+	Admin      bool // may withdraw, and lift what has no name
 }
 
 // Console answers requests for pages. See the package comment.
@@ -71,24 +72,27 @@ type Console struct {
 type page struct {
 	path string // below Path
 	menu string // text in the navigation; empty: not there
-	// audit: only those who may read the audit find it in the navigation.
-	audit bool
-	get   func(*visit) error
-	post  func(*visit) error
+	// audit, write: only those who may read the audit, or may write, find it in the navigation.
+	audit, write bool
+	// outage: the page says nothing about users. A node shows it also while it cannot tell who has signed out.
+	outage bool
+	get    func(*visit) error
+	post   func(*visit) error
 }
 
 // table returns all pages. Those of the navigation are in its order.
 func (c *Console) table() []*page {
 	return []*page{
 		{path: "/", menu: "Look up", get: (*visit).lookup, post: (*visit).found},
-		{path: "/cluster", menu: "Cluster", get: (*visit).nodes},
-		{path: "/followers", menu: "Followers", get: (*visit).followers},
-		{path: "/live", menu: "Live", get: (*visit).live},
+		{path: blocksPath, menu: "Blocks", write: true, get: (*visit).blocks},
+		{path: "/cluster", menu: "Cluster", outage: true, get: (*visit).nodes},
+		{path: "/followers", menu: "Followers", outage: true, get: (*visit).followers},
+		{path: "/live", menu: "Live", outage: true, get: (*visit).live},
 		{path: historyPath, menu: "History", audit: true, get: (*visit).history, post: (*visit).search},
 		{path: "/act", get: (*visit).home, post: (*visit).act},
-		{path: "/receipt", get: (*visit).receipt},
+		{path: "/receipt", outage: true, get: (*visit).receipt},
 		{path: signInPath, get: (*visit).home, post: (*visit).signIn},
-		{path: signOutPath, get: (*visit).home, post: (*visit).signOut},
+		{path: signOutPath, outage: true, get: (*visit).home, post: (*visit).signOut},
 	}
 }
 

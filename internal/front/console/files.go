@@ -62,7 +62,7 @@ func (c *Console) readFiles() error {
 // functions are those of the templates.
 func (c *Console) functions() template.FuncMap {
 	return template.FuncMap{
-		"when":     when,                                                         // a time, in UTC as in logs
+		"when":     when,                                                         // a time in UTC, which the script moves to the reader's zone
 		"ago":      func(t time.Time) string { return distance(t, c.cfg.Now()) }, // how far away a time is
 		"markdown": markdown,
 		"list":     list, // names in words
@@ -72,6 +72,9 @@ func (c *Console) functions() template.FuncMap {
 func when(t time.Time) template.HTML {
 	return template.HTML(`<time datetime="` + t.UTC().Format(time.RFC3339) + `">` + clockText(t) + `</time>`)
 }
+
+// plain returns a text as a part of a page.
+func plain(text string) template.HTML { return template.HTML(template.HTMLEscapeString(text)) }
 
 func clockText(t time.Time) string { return t.UTC().Format("2 Jan 2006, 15:04:05 UTC") }
 

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
 )
 
 // What the page says of an answer, for a token and for the id of a user.
@@ -22,7 +23,7 @@ func TestJudge(t *testing.T) {
 	cutoff := func(result string, claims ...string) *revokdv1.ExplainResponse_Step {
 		return step(revokdv1.RuleKind_RULE_KIND_ISSUED_BEFORE, result, claims...)
 	}
-	const was = " that were issued before 2 Nov 2026, 12:00:00 UTC are revoked."
+	const was = " that were issued before <time datetime=\"2026-11-02T12:00:00Z\">2 Nov 2026, 12:00:00 UTC</time> are revoked."
 	for _, c := range []struct {
 		name    string
 		token   bool
@@ -37,7 +38,7 @@ func TestJudge(t *testing.T) {
 		{"a token that cannot be judged", true, revokdv1.Verdict_VERDICT_UNKNOWN, "stale", nil, stateUnknown, nil},
 		{"a verdict of a later release", true, revokdv1.Verdict(9), "", nil, stateUnknown, nil},
 		{"nothing", false, revokdv1.Verdict_VERDICT_ACTIVE, "", nil, stateActive, nil},
-		{"logged out", false, revokdv1.Verdict_VERDICT_ACTIVE, "", []*revokdv1.ExplainResponse_Step{cutoff("not_below", "sub")}, stateRevoked, []string{"Tokens of this user" + was}},
+		{"logged out", false, revokdv1.Verdict_VERDICT_ACTIVE, "", []*revokdv1.ExplainResponse_Step{cutoff("not_below", "sub")}, stateActive, []string{"Tokens of this user" + was}},
 		{"a block says more than what is older", false, revokdv1.Verdict_VERDICT_REVOKED, "", []*revokdv1.ExplainResponse_Step{
 			cutoff("not_below"), cutoff("not_below"), step(revokdv1.RuleKind_RULE_KIND_BLOCK, "revokes", "sub"),
 		}, stateRevoked, []string{"Tokens of this user are blocked, also those of a new login.", "Tokens" + was}},
@@ -50,12 +51,15 @@ func TestJudge(t *testing.T) {
 			if c.token {
 				f.Token = new(facts)
 			}
-			f.judge(explained{&revokdv1.ExplainResponse{Verdict: &revokdv1.CheckResponse{Verdict: c.verdict, UnknownCause: c.cause}, Steps: c.steps}, roles, ""})
+			f.judge(explained{ExplainResponse: &revokdv1.ExplainResponse{Verdict: &revokdv1.CheckResponse{Verdict: c.verdict, UnknownCause: c.cause}, Steps: c.steps}, roles: roles})
+			if !c.token && f.State == stateActive {
+				f.conclude(true, revocation.Outlook{})
+			}
 			if f.State != c.state || len(f.Rules) != len(c.rules) {
 				t.Fatalf("%s, %+v, want %s, %q", f.State, f.Rules, c.state, c.rules)
 			}
 			for i, text := range c.rules {
-				if f.Rules[i].Text != text {
+				if string(f.Rules[i].Text) != text {
 					t.Errorf("%q, want %q", f.Rules[i].Text, text)
 				}
 			}

@@ -1,10 +1,9 @@
 package console
 
 import (
-	"encoding/json"
 	"net/http"
 	"net/url"
-	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -17,11 +16,12 @@ import (
 // filter is what somebody looks for in the history. It is sealed in the address of the page, because it may have the
 // name of a user.
 type filter struct {
-	From, Until string // as the browser writes local times; they mean UTC
-	Caller      string
-	Outcome     string // a key of outcomes
-	Kind, Name  string // user, session or client, and whose
-	Before      string // see [revokdv1.AuditRequest]
+	From, Until             string        // as the browser writes local times
+	FromOffset, UntilOffset time.Duration // from UTC
+	Caller                  string
+	Outcome                 string // a key of outcomes
+	Kind, Name              string // user, session, client or tenant, and whose
+	Before                  string // see [revokdv1.AuditRequest]
 }
 
 // outcomes groups those of the audit.
@@ -30,13 +30,15 @@ var outcomes = []struct {
 	Means     []string
 }{
 	{"", "any", nil},
-	{"done", "done", []string{"revoked", "covered", "already_expired", "unblocked", "confirmed", "done"}},
+	{"done", "done", []string{"revoked", "covered", "already_expired", "unblocked", "withdrawn", "confirmed", "done"}},
 	{"refused", "refused", []string{"refused"}},
 	{"failed", "failed or not confirmed", []string{"failed", "unconfirmed"}},
 }
 
 // whose has what a search can be about.
-var whose = []struct{ Key, Text string }{{"user", "a user"}, {"session", "a session"}, {"client", "a client"}}
+var whose = []struct{ Key, Text string }{
+	{aUser, "a user"}, {aSession, "a session"}, {aClient, "a client"}, {aTenant, "a tenant"},
+}
 
 // historyPage is the data of the page History.
 type historyPage struct {
@@ -79,7 +81,7 @@ func (v *visit) history() error {
 			return v.show("history", p)
 		}
 		for _, l := range res.Msg.GetLines() {
-			if d := newDeed(l); !d.Asked || p.Outcome != "done" { // a rehearsal has the outcome that the act would have
+			if d := v.deedOf(l); !d.Asked || p.Outcome != "done" { // a rehearsal has the outcome that the act would have
 				p.Deeds = append(p.Deeds, d)
 			}
 		}
@@ -115,6 +117,7 @@ func (v *visit) search() error {
 func (v *visit) filter() (f filter, err error) {
 	text := func(name string) string { return strings.TrimSpace(v.form.Get(name)) }
 	f = filter{From: text("from"), Until: text("until"), Outcome: text("outcome")}
+	f.FromOffset, f.UntilOffset = v.offset("from"), v.offset("until")
 	if _, err = f.request(); err != nil {
 		return f, err
 	}
@@ -147,16 +150,17 @@ func (f *filter) request() (*revokdv1.AuditRequest, error) {
 	m := &revokdv1.AuditRequest{Caller: f.Caller, Before: f.Before, Most: deedsOnPage}
 	for _, t := range []struct {
 		field, label, text string
+		offset             time.Duration
 		to                 **timestamppb.Timestamp
-	}{{"from", "From", f.From, &m.From}, {"until", "Until", f.Until, &m.Until}} {
+	}{{"from", "From", f.From, f.FromOffset, &m.From}, {"until", "Until", f.Until, f.UntilOffset, &m.Until}} {
 		if t.text == "" {
 			continue
 		}
 		at, err := parseLocal(t.text)
 		if err != nil {
-			return nil, wrong{t.field, t.label + ": a time looks like 2026-12-31 23:59, and is in UTC."}
+			return nil, wrong{t.field, t.label + ": a time looks like 2026-12-31 23:59."}
 		}
-		*t.to = timestamppb.New(at)
+		*t.to = timestamppb.New(at.Add(-t.offset))
 	}
 	if m.From != nil && m.Until != nil && !m.GetFrom().AsTime().Before(m.GetUntil().AsTime()) {
 		return nil, wrong{"until", "Until: this time must be later than the one under From."}
@@ -173,11 +177,19 @@ func (f *filter) request() (*revokdv1.AuditRequest, error) {
 			m.Who.Session = f.Name
 		case "client":
 			m.Who.Client = f.Name
+		case aTenant:
+			m.Who.Tenant = f.Name
 		default:
 			m.Who.User = f.Name
 		}
 	}
 	return m, nil
+}
+
+// offset returns how far ahead of UTC the time in a field is. The script says that; without it the fields are in UTC.
+func (v *visit) offset(field string) time.Duration {
+	minutes, _ := strconv.ParseInt(v.form.Get(field+"-offset"), 10, 16)
+	return time.Duration(minutes) * time.Minute
 }
 
 // parseLocal reads a time from a field of a form. Browsers without such fields send what was typed.
@@ -190,109 +202,3 @@ func parseLocal(text string) (t time.Time, err error) {
 	}
 	return t, err
 }
-
-// deed is a line of the audit in words.
-type deed struct {
-	At               time.Time
-	Node, Who, From  string
-	What, Comment    string
-	Reason, Error    string
-	Outcome, Class   string
-	Request, Expires string
-	Asked            bool // it was a rehearsal
-}
-
-// auditLine has the members of a line that people read: see docs/operations/audit.md.
-type auditLine struct {
-	Event, Method, Request, Who, From, Target, Rule, Change, Name, Reason, Comment, Outcome, Error string
-	Claims                                                                                         []string
-	Expires                                                                                        time.Time
-	Count                                                                                          int64
-}
-
-func newDeed(m *revokdv1.AuditLine) deed {
-	d := deed{At: m.GetTime().AsTime(), Node: m.GetNode()}
-	var l auditLine
-	if json.Unmarshal([]byte(m.GetLine()), &l) != nil {
-		d.What, d.Outcome, d.Class = "This line cannot be read: revokd audit verify says why", "unknown", "doubt"
-		return d
-	}
-	d.Who, d.From, d.Comment, d.Reason, d.Error, d.Request = l.Who, l.From, l.Comment, l.Reason, l.Error, l.Request
-	d.What = l.what()
-	if d.Asked = l.Event == "rehearsal"; d.Asked {
-		d.What = "Asked what this would do: " + d.What
-	}
-	if !l.Expires.IsZero() && l.Rule == "block" {
-		d.Expires = clockWords(l.Expires)
-	}
-	d.Outcome, d.Class = strings.ReplaceAll(l.Outcome, "_", " "), "good"
-	switch l.Outcome {
-	case "covered":
-		d.Outcome = "was so already"
-	case "already_expired", "expired":
-		d.Outcome = "nothing to do: the tokens had expired"
-	case "unconfirmed":
-		d.Outcome, d.Class = "done, but not confirmed by enough nodes", "doubt"
-	case "refused", "failed", "":
-		d.Class = "bad"
-		if l.Error == "confirm" {
-			d.Error = "a second confirmation was asked for"
-		}
-	default:
-		if d.Asked {
-			d.Outcome, d.Class = "nothing was changed", ""
-		}
-	}
-	return d
-}
-
-// what says what somebody wanted.
-func (l *auditLine) what() string {
-	whom := l.whom()
-	switch {
-	case l.Event == "lost":
-		return grouped(l.Count) + " lines could not be written"
-	case l.Event == "receipt":
-		return "Confirmed " + grouped(l.Count) + " revocations of a list"
-	case l.Event == "unchanged":
-		return grouped(l.Count) + " requests to " + l.Method + " that changed nothing"
-	case l.Event == "access" && l.Count > 0:
-		return grouped(l.Count) + " more attempts without a credential in force"
-	case l.Event == "access":
-		return "Tried to call " + l.Method
-	case l.Event == "cluster":
-		return strings.TrimSpace("Changed the cluster: " + l.Method + " " + strings.ReplaceAll(l.Change, "_", " ") + " " + l.Name)
-	case l.Rule == "block":
-		return "Blocked " + whom
-	case l.Rule == "unblock":
-		return "Lifted the block of " + whom
-	case l.Target == "session":
-		return "Ended the session of a token"
-	case l.Target == "subject":
-		return "Logged the user of a token out everywhere"
-	case l.Target == "token":
-		return "Revoked a token"
-	case l.Rule == "issued_before":
-		return "Logged out " + whom
-	}
-	return "Revoked " + whom
-}
-
-// whom says whose tokens a revocation names. The audit has only the names of claims.
-func (l *auditLine) whom() string {
-	names := slices.DeleteFunc(slices.Clone(l.Claims), func(name string) bool { return name == "iss" })
-	switch {
-	case len(names) > 0:
-		if known := map[string]string{"sub": "a user", "sid": "a session", "client_id": "a client", "tenant_id": "a tenant", "jti": "a token"}[names[0]]; known != "" && len(names) == 1 {
-			return known
-		}
-		return "tokens by " + list(names)
-	case len(l.Claims) > 0:
-		return "all tokens of an issuer"
-	case l.Rule == "": // it was refused before it was understood
-		return "tokens"
-	}
-	return "all tokens"
-}
-
-func clockWords(t time.Time) string { return t.UTC().Format("2 Jan 2006, 15:04 UTC") }

@@ -3,11 +3,13 @@ package console
 import (
 	"cmp"
 	"errors"
+	"net/url"
 	"slices"
 	"strings"
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/internal/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
@@ -19,15 +21,23 @@ const (
 	aSession  = "session"
 	aClient   = "client"
 	aTenant   = "tenant"
+	aKey      = "signing key"
+	anEntry   = "entry" // of the list of blocks, without a name
 	everybody = "everybody"
 )
 
 // subject is what somebody looks up or acts on. Between pages it is in a sealed field, so that a token is in no page.
 type subject struct {
 	Kind   string
-	Text   string  // the token or the id
-	Issuer *string // nil: not named
-	Keep   string  // the session or token that "log out all others" leaves alone
+	Text   string           // the token or the id
+	Issuer *string          // nil: not named
+	Tenant string           // the id means only the user, session or client of this tenant
+	More   revocation.Match // further claims that the tokens must have
+	// Known has answers to the questions of a look-up, by claim; "": the tokens have none. Acts do not depend on them.
+	Known  map[string]string
+	Keep   string // the token that "log out all others" leaves alone
+	Undo   *undo  // the rule to take back
+	Listed bool   // the person has come from the list of blocks
 }
 
 // noIssuer is what people choose for tokens without iss.
@@ -41,8 +51,10 @@ func (v *visit) subject() (s subject, err error) {
 		}
 		return s, nil
 	}
-	s.Kind = v.form.Get("kind")
-	if raw, ok := tokenIn(v.form.Get("text")); ok && s.Kind != everybody { // a token needs no kind and no issuer
+	if s.Kind = v.form.Get("kind"); s.Kind == "key" {
+		s.Kind = aKey
+	}
+	if raw, ok := tokenIn(v.form.Get("text")); ok && s.Kind != everybody && s.Kind != aKey { // a token needs no kind and no issuer
 		return subject{Kind: aToken, Text: raw}, nil
 	}
 	switch issuer := strings.TrimSpace(v.form.Get("issuer")); {
@@ -55,13 +67,20 @@ func (v *visit) subject() (s subject, err error) {
 	}
 	switch s.Kind {
 	case everybody:
-		return s, nil
-	case aUser, aSession, aClient, aTenant:
+		return v.narrow(s)
+	case aUser, aSession, aClient, aTenant, aKey:
 	default:
 		return s, wrong{"kind", "Say whether the id is that of a user, a session, a client or a tenant."}
 	}
-	s.Text, err = cleanID("text", s.Kind, v.form.Get("text"))
-	return s, err
+	if s.Text, err = cleanID("text", s.Kind, v.form.Get("text")); err != nil {
+		return s, err
+	}
+	if tenant := strings.TrimSpace(v.form.Get("tenant")); tenant != "" && s.Kind != aTenant {
+		if s.Tenant, err = cleanID("tenant", aTenant, tenant); err != nil {
+			return s, err
+		}
+	}
+	return v.narrow(s)
 }
 
 // cleanID returns the id in what somebody has typed into a field.
@@ -88,9 +107,12 @@ func tokenIn(text string) (raw string, ok bool) {
 	return raw, err == nil && strings.HasPrefix(raw, "eyJ")
 }
 
-// who returns the people that a subject stands for, or nil for everybody. The subject must not be a token.
+// who returns the people that a subject stands for, or nil if it has no such id.
 func (s *subject) who() *revokdv1.Who {
-	w := &revokdv1.Who{Issuer: s.Issuer}
+	w := &revokdv1.Who{Issuer: s.Issuer, Tenant: s.Tenant}
+	if len(s.More.Names()) > 0 {
+		w.Match = wire.MatchMessage(s.More)
+	}
 	switch s.Kind {
 	case aUser:
 		w.User = s.Text
@@ -112,7 +134,10 @@ type search struct {
 	Text    string // the id that was typed
 	Kind    string
 	Issuer  string
-	All     bool     // the problem is in the form for everybody
+	Tenant  string
+	Open    string // the problem is in the form for everybody ("all") or for a key ("key")
+	Grants  []subject
+	Wide    bool     // the person may act for everybody of an issuer
 	Several bool     // the issuer may have to be named
 	Issuers []string // those without a pattern
 	Empty   bool     // nothing is revoked
@@ -131,6 +156,9 @@ func (v *visit) searchAgain(problem error) error {
 		return err
 	}
 	data := search{refusal: v.refuse(problem), Kind: cmp.Or(v.form.Get("kind"), aUser), Text: v.typed("text"), Issuer: v.typed("issuer"), Empty: res.Msg.GetRecords() == 0, Dev: res.Msg.GetDev(), Writes: v.caller.Writes}
+	data.Tenant, data.Grants = v.typed("tenant"), v.grants()
+	data.Wide = data.Writes && (len(data.Grants) == 0 ||
+		slices.ContainsFunc(data.Grants, func(g subject) bool { return g.Kind == everybody }))
 	if v.r.Host != "127.0.0.1:7950" { // the default of --addr
 		data.Host = v.r.Host
 	}
@@ -141,11 +169,21 @@ func (v *visit) searchAgain(problem error) error {
 			data.Issuers = append(data.Issuers, cmp.Or(name, noIssuer))
 		}
 	}
-	if data.Kind == everybody { // its form has its own field for the issuer
-		data.All, data.Kind = true, aUser
-		if data.Field == "issuer" {
-			data.Field = "all-issuer"
+	if data.Open = map[string]string{everybody: "all", aKey: "key", "key": "key"}[data.Kind]; data.Open != "" {
+		if data.Kind = aUser; data.Field != "" { // these forms have their own fields
+			data.Field = data.Open + "-" + data.Field
 		}
 	}
 	return v.show("lookup", data)
+}
+
+// retype shows the form again, with what was typed for a subject on an earlier page.
+func (v *visit) retype(s subject, problem error) error {
+	if v.form.Get("subject") != "" && s.Kind != aToken && s.Kind != anEntry {
+		v.form = url.Values{"kind": {s.Kind}, "text": {s.Text}, "tenant": {s.Tenant}}
+		if s.Issuer != nil {
+			v.form.Set("issuer", cmp.Or(*s.Issuer, noIssuer))
+		}
+	}
+	return v.searchAgain(problem)
 }

@@ -307,12 +307,12 @@ func TestHistoryPage(t *testing.T) {
 	}}
 	get := a.pages(t)
 	_, page, _ := get("/console/history", nil)
-	has(t, page, "Logged out a user", "Blocked a user until 1 Dec 2026, 00:00 UTC", "Asked what this would do: Logged the user of a token out everywhere", "Logged out all tokens of an issuer", "a second confirmation was asked for",
-		"ChangeVoters accept loss n3", "1,200 lines could not be written", "cannot be read", "&lt;script&gt;alert(1)&lt;/script&gt;", "What n3 has recorded is missing here", "fingerprints", "Search on")
+	has(t, page, "Logged out a user", "Blocked a user until <time", "1 Dec 2026, 00:00:00 UTC", "Asked what it would do to log the user of a token out everywhere", "Tried to log out all tokens of an issuer", "a second confirmation was asked for",
+		"ChangeVoters accept loss n3", "1,200 lines could not be written", "cannot be read", "&lt;script&gt;alert(1)&lt;/script&gt;", "What n3 has recorded is missing here", "Type the whole id", "Search on")
 	if strings.Contains(page, "<script>alert") {
 		t.Error("a comment is a script")
 	}
-	if _, asked, _ := strings.Cut(page, "Asked what this would do"); !strings.Contains(strings.Split(asked, "</tr>")[0], "nothing was changed") {
+	if _, asked, _ := strings.Cut(page, "Asked what it would do"); !strings.Contains(strings.Split(asked, "</tr>")[0], "nothing was changed") {
 		t.Error("a rehearsal looks like a revocation")
 	}
 	// What somebody looks for is not readable in the address, and the next page goes on with it.
@@ -347,7 +347,7 @@ func TestHistoryPage(t *testing.T) {
 	// A rehearsal has done nothing.
 	_, _, to = get("/console/history", url.Values{"outcome": {"done"}})
 	to, _ = strings.CutSuffix(to, "#found")
-	if _, page, _ = get(to, nil); strings.Contains(page, "Asked what this would do") {
+	if _, page, _ = get(to, nil); strings.Contains(page, "Asked what it would do") {
 		t.Error("a search for what was done finds rehearsals")
 	}
 	has(t, page, "Blocked a user")

@@ -51,6 +51,13 @@ func (v *visit) refuse(err error) (r refusal) {
 	if r.Problem, v.status = words(err); v.status == http.StatusInternalServerError {
 		r.Problem += " The log has the reason under " + v.cfg.Server.Unexpected(err, v.r.URL.Path) + "."
 	}
+	if kindIn(err) == "grant" {
+		var yours []string
+		for _, g := range v.grants() {
+			yours = append(yours, g.words())
+		}
+		r.Problem = "Nothing was done. You can act only for " + strings.Join(yours, ", and for ") + "."
+	}
 	if field, ok := errors.AsType[wrong](err); ok {
 		r.Field = field.field
 	} else {
@@ -63,6 +70,14 @@ func (v *visit) refuse(err error) (r refusal) {
 func fieldIn(err error) string {
 	if refused, ok := errors.AsType[*connect.Error](err); ok {
 		return detail[*revokdv1.ErrorDetail](refused).GetField()
+	}
+	return ""
+}
+
+// kindIn returns the kind of a refusal of the API, or "".
+func kindIn(err error) string {
+	if refused, ok := errors.AsType[*connect.Error](err); ok {
+		return detail[*revokdv1.ErrorDetail](refused).GetKind()
 	}
 	return ""
 }

@@ -2,6 +2,7 @@ package console
 
 import (
 	"fmt"
+	"html/template"
 	"slices"
 	"strings"
 	"time"
@@ -12,9 +13,14 @@ import (
 
 // rule is a revocation in words.
 type rule struct {
-	Text         string
+	Text         template.HTML
 	InForce      bool
-	Kind         string // as the API and the command line write it
+	Ends         bool          // people wait for its end, because it refuses new logins too
+	Whom         template.HTML // whom it names, if it can be taken back
+	Button       *button
+	Instead      string // see [visit.button]
+	undo         *undo
+	rank         int // what refuses more comes first
 	Claims       []string
 	Reason       string
 	Since, Until time.Time
@@ -26,13 +32,10 @@ func (r rule) same(o rule) bool {
 	return r.Text == o.Text && r.Until.Equal(o.Until) && slices.Equal(r.Claims, o.Claims)
 }
 
-// rank puts what also refuses new logins first.
-func (r rule) rank() int { return slices.Index([]string{"deny", "issued_before", "below"}, r.Kind) }
-
 // roles returns words for the claims by which an issuer names people and programs.
 func (v *visit) roles(issuer string) map[string]string {
 	s := v.cfg.Checker.Policy().Settings(issuer)
-	names := map[string]string{"sub": aUser, "sid": aSession, "client_id": aClient, "tenant_id": aTenant, "header.kid": "key"}
+	names := map[string]string{"sub": aUser, "sid": aSession, "client_id": aClient, "tenant_id": aTenant, revocation.HeaderKID: aKey}
 	for _, claim := range []string{"jti", revocation.TokenSHA256, "token.times", "token.maybe"} {
 		names[claim] = aToken
 	}
@@ -68,7 +71,7 @@ func ruleOf(step *revokdv1.ExplainResponse_Step, in explained, token bool) rule 
 	found := step.GetFound()
 	r := rule{
 		InForce: step.GetResult() == "revokes" || step.GetResult() == "may_revoke" || !token && step.GetResult() == "not_below",
-		Kind:    lower(found.GetKind().String(), "RULE_KIND_"), Claims: found.GetClaims(), Until: found.GetExpiresAt().AsTime(),
+		Ends:    refusesLogins(found), Claims: found.GetClaims(), Until: found.GetExpiresAt().AsTime(),
 	}
 	if found.GetReason() != revokdv1.Reason_REASON_UNSPECIFIED {
 		r.Reason = reasonText(found.GetReason())
@@ -89,19 +92,22 @@ func ruleOf(step *revokdv1.ExplainResponse_Step, in explained, token bool) rule 
 	if n := step.GetActor(); n > 0 {
 		who = fmt.Sprintf("an agent that acts for the user (actor %d)", n)
 	}
-	of := "Tokens"
+	text := "Tokens"
 	if who != "" {
-		of = "Tokens of " + who
+		text = "Tokens of " + who
 	}
+	of := plain(text)
 	switch found.GetKind() {
 	case revokdv1.RuleKind_RULE_KIND_DENY:
-		if r.Text = of + " are revoked."; who == "this token" {
+		if r.Text = of + " are revoked."; r.Ends {
+			r.Text = of + " are refused, also those of a new login."
+		} else if who == "this token" {
 			r.Text = "This token was revoked."
 		}
 	case revokdv1.RuleKind_RULE_KIND_ISSUED_BEFORE:
-		r.Text = of + " that were issued before " + clockText(found.GetIssuedBefore().AsTime().Add(time.Second-1)) + " are revoked." // a token of the same second is refused
+		r.Text = of + " that were issued before " + when(found.GetIssuedBefore().AsTime().Add(time.Second-1)) + " are revoked." // a token of the same second is refused
 	case revokdv1.RuleKind_RULE_KIND_BELOW:
-		r.Text = fmt.Sprintf("%s whose claim %s is below %d are revoked.", of, found.GetCompared(), found.GetBelow())
+		r.Text = of + plain(fmt.Sprintf(" are refused unless their claim %s is at least %d.", found.GetCompared(), found.GetBelow()))
 	case revokdv1.RuleKind_RULE_KIND_BLOCK:
 		r.Text = of + " are blocked, also those of a new login."
 	case revokdv1.RuleKind_RULE_KIND_UNBLOCK:
@@ -115,13 +121,19 @@ func ruleOf(step *revokdv1.ExplainResponse_Step, in explained, token bool) rule 
 		r.InForce = token && r.InForce
 		r.Text = "A key of the issuer was revoked. Tokens that it has signed are refused."
 	}
+	if r.InForce && step.GetResult() == "revokes" {
+		r.undo = undoOf(step, in.claims)
+	}
 	switch step.GetResult() {
 	case "not_below":
-		if token {
+		if token || r.Ends {
+			r.InForce = false
 			r.Text += " This token is newer."
 		}
 	case "kept":
 		r.Text += " This token was kept."
+	case "withdrawn":
+		r.Text += " That was taken back."
 	case "ended":
 		r.Text += " That has ended."
 	}

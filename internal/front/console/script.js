@@ -1,8 +1,28 @@
-// Pages work without this. It fetches the parts of a page again that change, and says when the node does not answer.
+// Pages work without this. It shows times in the reader's zone, fetches the parts of a page again that change, and says
+// when the node does not answer.
 "use strict";
 
 const silence = document.getElementById("silence");
 let answered = new Date();
+
+const clock = new Intl.DateTimeFormat("en-GB", {
+  day: "numeric", month: "short", year: "numeric", hour: "2-digit", minute: "2-digit", second: "2-digit", timeZoneName: "short",
+});
+
+// localize moves the times of a page from UTC to the reader's zone.
+function localize(page) {
+  for (const time of page.querySelectorAll("time")) time.textContent = clock.format(new Date(time.dateTime));
+  for (const zone of page.querySelectorAll(".zone")) zone.textContent = "your time";
+}
+localize(document);
+
+// The node is told the offset of each typed time, because summer time changes it. A day counts until its end.
+addEventListener("submit", ({ target: form }) => {
+  for (const field of form.querySelectorAll("[type=date], [type=datetime-local]")) {
+    const time = new Date(field.type === "date" ? field.value + "T24:00" : field.value);
+    form.elements[field.name + "-offset"].value = -time.getTimezoneOffset() || "";
+  }
+});
 
 // renew makes an element like a new one. What is the same stays in its place, with the focus, the selection and the scroll position, and is not read out again.
 function renew(old, next) {
@@ -39,6 +59,7 @@ async function refresh(part) {
         answered = new Date();
         silence.hidden = true;
         if (!next) return;
+        localize(next);
         renew(part, next);
         if (!part.dataset.refresh) return;
       } else {

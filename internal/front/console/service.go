@@ -2,6 +2,7 @@ package console
 
 import (
 	"net/http"
+	"time"
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/connectapi"
@@ -32,20 +33,53 @@ func (v *visit) person() (Caller, error) {
 	}
 	server.MarkAuthenticated(ctx)
 	person := Caller{Writes: caller.Has(access.Writers), Audits: caller.Has(access.AdminsAndNodes)}
+	person.Admin, v.credential = caller.Has(access.Admins), caller
 	if caller != nil {
 		person.Name, person.Role = caller.Name, string(caller.Role)
 	}
 	return person, nil
 }
 
-// about explains the tokens that somebody would get now. There is an answer for each claim that may hold the id.
-func (v *visit) about(who *revokdv1.Who) (answers []*revokdv1.ExplainResponse, err error) {
-	found, err := v.cfg.Checker.Explain(v.r.Context(), service.Question{IDs: &service.IDs{Roles: wire.RolesOf(who)}})
+// signOutMethod is the name of signing out in the audit.
+const signOutMethod = "sign-out"
+
+// revokeSession ends the session on all nodes. If it has not, the text says so.
+func (v *visit) revokeSession() (problem string) {
+	ctx := v.r.Context()
+	by := service.Call{Caller: v.credential, From: server.RequestOf(ctx).From, Method: signOutMethod}
+	left := time.Unix(v.sealedIn.Began, 0).Add(sessionMost + time.Second).Sub(v.cfg.Now())
+	receipt, err := v.cfg.Writer.SignOut(ctx, by, v.sealedIn.ID, left)
+	switch {
+	case err == nil:
+		return ""
+	case connectapi.Unconfirmed(err):
+		return "You are signed out. That is not confirmed yet by " + list(receipt.Unconfirmed) + "."
+	}
+	why, _ := words(v.cfg.Server.Error(err, Path, ""))
+	return "This browser is signed out, but a copy of its cookie would still work for up to 10 hours. " + why
+}
+
+// about explains the tokens that a subject would get now from an issuer. There is an answer for each claim that may
+// hold the id.
+func (v *visit) about(s subject, issuer *string) (answers []explained, err error) {
+	ids := &service.IDs{JTI: "a-new-token"}
+	if who := s.who(); who != nil {
+		ids = &service.IDs{Roles: wire.RolesOf(who)}
+	}
+	ids.Issuer = issuer
+	with, err := s.claims()
+	if err != nil {
+		return nil, err
+	}
+	found, err := v.cfg.Checker.Explain(v.r.Context(), service.Question{IDs: ids, With: with})
 	if err != nil {
 		return nil, v.cfg.Server.Error(err, Path, "")
 	}
 	for i := range found {
-		answers = append(answers, connectapi.Explanation(v.cfg.Checker, &found[i]))
+		claims := found[i].Claims()
+		answers = append(answers, explained{
+			ExplainResponse: connectapi.Explanation(v.cfg.Checker, &found[i]), roles: v.roles(claims.Issuer()), claims: claims,
+		})
 	}
 	return answers, nil
 }

@@ -3,6 +3,7 @@ package console
 import (
 	"crypto/aes"
 	"crypto/cipher"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base32"
 	"encoding/hex"
@@ -27,8 +28,10 @@ const (
 // session is the content of a cookie. The token itself is in it, because the secret of the cluster alone must not be
 // enough to make a session. It is looked up for each request, so the session ends with the credential.
 type session struct {
+	ID          string // signing out revokes it
 	Token       string
-	Began, Used int64 // Unix seconds
+	Outage      string // the node that began the session while its view was old
+	Began, Used int64  // Unix seconds
 }
 
 // newSeal returns the cipher for cookies and hidden fields.
@@ -65,15 +68,21 @@ func cookieName(secret [32]byte) string {
 	return "revokd-" + hex.EncodeToString(sum[:4])
 }
 
-// identify finds out who is signed in.
-func (v *visit) identify() bool {
+// identify finds out who is signed in. If nobody is, there may be more to say than that.
+func (v *visit) identify() (why string, ok bool) {
 	now := v.cfg.Now().Unix()
 	var s session
 	if held, err := v.r.Cookie(v.cookie); err == nil && v.opened("session", held.Value, &s) {
-		if now-s.Used > int64(sessionIdle/time.Second) || now-s.Began > int64(sessionMost/time.Second) {
+		if now-s.Used > int64(sessionIdle/time.Second) || now-s.Began > int64(sessionMost/time.Second) ||
+			s.ID == "" || v.cfg.Checker.SignedOut(s.ID) {
 			v.forget()
-			return false
+			return "", false
 		}
+		if v.page != nil && !v.page.outage && s.Outage != v.cfg.Node && !v.cfg.Checker.Fresh() {
+			return "Nothing was done. This node is not ready or is cut off, so it cannot tell who has signed out. " +
+				"Sign in again, or use another node.", false
+		}
+		v.sealedIn = s
 		v.present(s.Token)
 	}
 	var err error
@@ -81,7 +90,7 @@ func (v *visit) identify() bool {
 		if v.session { // the credential was removed
 			v.forget()
 		}
-		return false
+		return "", false
 	}
 	v.known = true
 	// What a page fetches by itself does not keep the session alive.
@@ -89,7 +98,7 @@ func (v *visit) identify() bool {
 		s.Used = now
 		v.remember(s)
 	}
-	return true
+	return "", true
 }
 
 // present adds a token to the request, as if the browser had sent it. Calls of the API carry it on.
@@ -150,7 +159,11 @@ func (v *visit) signIn() error {
 		return nil
 	}
 	now := v.cfg.Now().Unix()
-	v.remember(session{Token: token, Began: now, Used: now})
+	s := session{ID: rand.Text(), Token: token, Began: now, Used: now}
+	if !v.cfg.Checker.Fresh() {
+		s.Outage = v.cfg.Node
+	}
+	v.remember(s)
 	to := "/"
 	if p := v.pages[v.form.Get("to")]; p != nil && p.menu != "" {
 		to = p.path
@@ -159,8 +172,17 @@ func (v *visit) signIn() error {
 	return nil
 }
 
+// signOut revokes the session, so that a copy of the cookie is worthless on every node.
 func (v *visit) signOut() error {
-	v.forget()
+	var problem string
+	if v.session {
+		problem = v.revokeSession()
+	}
+	if v.forget(); problem != "" {
+		v.caller, v.known = Caller{}, false
+		v.askToSignIn(refusal{Problem: problem})
+		return nil
+	}
 	http.Redirect(v.w, v.r, Path+"/", http.StatusSeeOther)
 	return nil
 }

@@ -2,9 +2,11 @@ package console
 
 import (
 	"bytes"
+	"cmp"
 	"net/http"
 	"net/url"
 
+	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
@@ -20,13 +22,15 @@ type visit struct {
 	w http.ResponseWriter
 	r *http.Request
 
-	page   *page // nil if there is none
-	caller Caller
-	known  bool // caller is valid
+	page       *page // nil if there is none
+	caller     Caller
+	credential *access.Caller // nil if callers need none
+	known      bool           // caller is valid
 	// session: r carries the token of a session. Otherwise the certificate counts, or no credential is needed.
-	session bool
-	form    url.Values // of a POST
-	status  int        // 0: 200
+	session  bool
+	sealedIn session    // if session is set
+	form     url.Values // of a POST
+	status   int        // 0: 200
 }
 
 // answer finds the person and the page.
@@ -34,12 +38,11 @@ func (v *visit) answer() {
 	limit := int64(maxForm)
 	if v.page != nil && v.page.path == signInPath && v.r.Method == http.MethodPost {
 		limit = maxSignIn
-	} else if !v.identify() {
-		var problem refusal
+	} else if why, ok := v.identify(); !ok {
 		if v.r.Method == http.MethodPost {
-			problem.Problem = "Nothing was done, because your session has ended."
+			why = cmp.Or(why, "Nothing was done, because your session has ended.")
 		}
-		v.askToSignIn(problem)
+		v.askToSignIn(refusal{Problem: why})
 		return
 	}
 	var err error
@@ -96,7 +99,7 @@ func (v *visit) show(name string, data any) error {
 	}
 	if v.known {
 		for i, p := range v.menu {
-			if p.audit && !v.caller.Audits {
+			if p.audit && !v.caller.Audits || p.write && !v.caller.Writes {
 				continue
 			}
 			here := p == v.page || i == 0 && v.page != nil && v.page.menu == "" // pages without a place of their own follow a look-up

@@ -99,13 +99,13 @@ func blockOrder(m *pb.BlockRequest) service.Order {
 }
 
 func unblockOrder(m *pb.UnblockRequest) service.Order {
-	o := connectapi.Named(m.GetMatch(), m.GetWho())
+	o := connectapi.Undone(m)
 	o.Action, o.Err = revocation.Unblock, cmp.Or(o.Err, setWords(&o, m.GetReason(), m.GetComment()))
 	return o
 }
 
 func withdrawOrder(m *pb.WithdrawRequest) service.Order {
-	o := connectapi.Named(m.GetMatch(), m.GetWho())
+	o := connectapi.Undone(m)
 	o.Action, o.Comment = revocation.Withdraw, m.GetComment()
 	switch r := m.GetRemains().(type) {
 	case *pb.WithdrawRequest_Below:

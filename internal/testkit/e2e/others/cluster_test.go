@@ -30,6 +30,7 @@ type cluster struct {
 	http    *http.Client // of an admin
 	nodes   []*member
 	entries []string // of the file of credentials
+	flags   []string // name the issuers of the nodes, and may add more
 }
 
 type member struct {
@@ -43,7 +44,7 @@ type member struct {
 // newCluster makes the files of a cluster. Its nodes begin with start.
 func newCluster(t *testing.T, n int) *cluster {
 	t.Helper()
-	c := &cluster{T: t, home: t.TempDir()}
+	c := &cluster{T: t, home: t.TempDir(), flags: []string{"--jwt-secret-file", "secret.txt"}}
 	if err := os.WriteFile(c.path("secret.txt"), []byte("a secret that is long enough for HS256"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -84,9 +85,9 @@ func (c *cluster) run(args ...string) string {
 }
 
 // credential makes a bearer token that the nodes accept.
-func (c *cluster) credential(name, role string) string {
+func (c *cluster) credential(name, role string, flags ...string) string {
 	c.Helper()
-	c.entries = append(c.entries, c.run("credentials", "new", "--name", name, "--role", role, "--out", name+".token"))
+	c.entries = append(c.entries, c.run(append([]string{"credentials", "new", "--name", name, "--role", role, "--out", name + ".token"}, flags...)...))
 	if err := os.WriteFile(c.path("credentials.yaml"), []byte("tokens:\n"+strings.Join(c.entries, "")), 0o600); err != nil {
 		c.Fatal(err)
 	}
@@ -108,10 +109,10 @@ func (c *cluster) start() {
 		m.args = []string{
 			program, "agent", "--node-name", m.name, "--data-dir", "data", "--api-addr", "127.0.0.1:0", "--gossip-addr", "127.0.0.1:0",
 			"--tls-cert", filepath.Join(dir, m.name+".crt"), "--tls-key", filepath.Join(dir, m.name+".key"), "--tls-ca", filepath.Join(dir, "ca.crt"),
-			"--gossip-key-file", filepath.Join(dir, "gossip.key"), "--key-file", filepath.Join(dir, "fingerprint.key"), "--jwt-secret-file", "secret.txt",
+			"--gossip-key-file", filepath.Join(dir, "gossip.key"), "--key-file", filepath.Join(dir, "fingerprint.key"),
 			"--bootstrap-expect", strconv.Itoa(len(c.nodes)), "--credentials", "credentials.yaml",
 		}
-		if seed != "" {
+		if m.args = append(m.args, c.flags...); seed != "" {
 			m.args = append(m.args, "--join", seed)
 		}
 		c.launch(ctx, m)

@@ -54,7 +54,6 @@ func TestConsole(t *testing.T) {
 		c.revoke(&revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Who{Who: &revokdv1.Who{User: "alice"}}, Reason: revokdv1.Reason_REASON_PASSWORD_CHANGED})
 		b.lookUp(n1, token)
 		b.says("Revoked", "A token of user alice", "that were issued before", "password changed", "n1, n2 and n3")
-		b.shot("found")
 		source := value[string](b, `document.documentElement.outerHTML + location.href`)
 		if strings.Contains(source, strings.Split(token, ".")[1]) {
 			t.Error("the page shows the token")
@@ -69,9 +68,9 @@ func TestConsole(t *testing.T) {
 			}
 		}
 		b.lookUp(n1, "alice")
-		b.says("Revoked", "Those of a new login are accepted", "password changed")
+		b.says("Active", "New logins work", "password changed")
 		b.lookUp(n1, "nobody-here")
-		b.says("Active", "Nothing is revoked for this user")
+		b.says("Active", "New logins work")
 	})
 
 	t.Run("log out all other devices", func(t *testing.T) {
@@ -86,7 +85,6 @@ func TestConsole(t *testing.T) {
 		b.says("Log out all other devices?", "3 of the ")
 		b.press("Log out all other devices")
 		b.says("Logged out", "n1 has it on disk", "n2 has it on disk", "n3 has it on disk", "All 3 nodes have it.")
-		b.shot("receipt")
 		for i := range c.nodes {
 			if got := c.verdict(i, laptop); got != revokdv1.Verdict_VERDICT_REVOKED {
 				t.Errorf("node %d: the laptop is %s", i+1, got)
@@ -95,7 +93,7 @@ func TestConsole(t *testing.T) {
 				t.Errorf("node %d: the phone is %s", i+1, got)
 			}
 		}
-		b.press("See how it is now")
+		b.press("Back to the look-up")
 		b.says("Active")
 	})
 
@@ -196,8 +194,8 @@ func TestConsole(t *testing.T) {
 		b.press("Log out all devices")
 		b.press("Log out all devices")
 		b.says("Logged out", "n1 has it on disk")
-		b.press("See how it is now")
-		b.says("Revoked")
+		b.press("Back to the look-up")
+		b.says("Older tokens are logged out")
 	})
 
 	t.Run("a node dies", func(t *testing.T) {
@@ -255,7 +253,7 @@ func TestConsole(t *testing.T) {
 		b.signIn(n2, reader)
 		b.says("intern", "reader")
 		b.lookUp(n1, "alice")
-		b.says("Revoked", "password changed", "Node n1")
+		b.says("Active", "password changed", "Node n1")
 		if page := b.text(); strings.Contains(page, "Log out") || strings.Contains(page, "Block") {
 			t.Errorf("a reader has buttons:\n%s", page)
 		}

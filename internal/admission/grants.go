@@ -1,0 +1,54 @@
+package admission
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/revokd/revokd/revocation"
+)
+
+// maxNamedGrants is the number of grants that a refusal names.
+const maxNamedGrants = 8
+
+// outside returns the error for a match that no grant allows. It names the grants, which are the caller's own.
+func (c *Caller) outside() error {
+	var names []string
+	for _, g := range c.Grants[:min(len(c.Grants), maxNamedGrants)] {
+		b, _ := g.MarshalJSON() // the values of a match can always be encoded
+		names = append(names, string(b))
+	}
+	if more := len(c.Grants) - len(names); more > 0 {
+		names = append(names, fmt.Sprintf("%d more", more))
+	}
+	limit := "the credential is limited to " + strings.Join(names, " or ")
+	return fmt.Errorf("%w: %w", ErrGrant, &revocation.FieldError{Field: "match", Kind: "not_allowed", Limit: limit})
+}
+
+// Alike reports whether two values of a claim name the same. A write for the number 7 is one for the text "7" too.
+func Alike(claim string, a, b revocation.Value) bool {
+	text := func(v revocation.Value) revocation.Value {
+		if n, ok := v.AsInt(); ok && claim != "iss" && claim != "jti" {
+			return revocation.String(strconv.FormatInt(n, 10))
+		}
+		return v
+	}
+	return text(a) == text(b)
+}
+
+// Respell returns a match with the values of the grant that it has in another spelling. Other matches do not change.
+func (c *Caller) Respell(m revocation.Match) revocation.Match {
+	if c.Granted(m) {
+		return m
+	}
+	spelled, _ := c.Narrow(m, func(claim string) revocation.Value { // it adds no claim, so it cannot fail
+		v, _ := m.Get(claim)
+		return v
+	})
+	return spelled
+}
+
+// Sees reports whether the caller may find a match in the list of blocks.
+func (c *Caller) Sees(m revocation.Match) bool {
+	return (c.Actions == 0 || c.Actions&(Block|Unblock) != 0) && c.Granted(c.Respell(m))
+}

@@ -1,0 +1,126 @@
+package console
+
+import (
+	"html/template"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/internal/wire"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+const blocksPath = "/blocks"
+
+// blockKinds are the parts of the list.
+var blockKinds = []struct {
+	Key, Text string
+	kind      revokdv1.RuleKind
+}{
+	{"", "All", revokdv1.RuleKind_RULE_KIND_UNSPECIFIED},
+	{"block", "Blocks", revokdv1.RuleKind_RULE_KIND_BLOCK},
+	{"key", "Signing keys", revokdv1.RuleKind_RULE_KIND_DENY},
+	{"below", "Minimum versions", revokdv1.RuleKind_RULE_KIND_BELOW},
+}
+
+// blocksPage is the data of the page Blocks.
+type blocksPage struct {
+	refusal
+	Kinds      any
+	Kind       string
+	Entries    []entry
+	Silent     []*revokdv1.NodeStatus
+	Stale      bool
+	Unsearched bool
+	Admin      bool
+	Unnamed    bool   // an entry has no name
+	Older      string // address of the next page
+}
+
+// entry is a row of the list.
+type entry struct {
+	What, Reason    string
+	Whom            template.HTML
+	Named           bool
+	Uncertain       bool
+	Author, Comment string
+	Since, Until    time.Time
+	Button          *button
+	Instead         string
+}
+
+// blocks lists what refuses new logins.
+func (v *visit) blocks() error { return v.blocksWith(nil) }
+
+// blocksWith shows the list with the problem of the last attempt to take an entry back.
+func (v *visit) blocksWith(problem error) error {
+	query := v.r.URL.Query()
+	p := blocksPage{refusal: v.refuse(problem), Kinds: blockKinds, Admin: v.caller.Admin}
+	m := &revokdv1.BlocksRequest{Before: query.Get("before")}
+	for _, k := range blockKinds {
+		if k.Key == query.Get("kind") {
+			p.Kind, m.Kind = k.Key, k.kind
+		}
+	}
+	for began := v.cfg.Now(); ; { // a part of the list may have nothing that this person may see
+		res, err := v.cluster().Blocks(v.r.Context(), connect.NewRequest(m))
+		if err != nil {
+			return err
+		}
+		for _, e := range res.Msg.GetEntries() {
+			p.Entries, p.Unnamed = append(p.Entries, v.entryOf(e)), p.Unnamed || e.GetMatch() == nil
+		}
+		p.Silent, p.Stale, m.Before = res.Msg.GetSilent(), res.Msg.GetStale(), res.Msg.GetNext()
+		p.Unsearched = p.Unsearched || res.Msg.GetUnsearched()
+		if len(p.Entries) > 0 || m.GetBefore() == "" || v.cfg.Now().Sub(began) >= searchFor {
+			break
+		}
+	}
+	if m.GetBefore() != "" {
+		p.Older = Path + blocksPath + "?" + url.Values{"kind": {p.Kind}, "before": {m.GetBefore()}}.Encode()
+	}
+	return v.show("blocks", p)
+}
+
+func (v *visit) entryOf(m *revokdv1.BlockEntry) entry {
+	r := m.GetRule()
+	u := &undo{
+		Kind: r.GetKind(), Records: m.GetRecords(), Of: somebody(r.GetClaims()), Compared: r.GetCompared(),
+		Below: r.GetBelow(),
+	}
+	e := entry{
+		What: "Blocked", Whom: plain(u.Of), Uncertain: m.GetUncertain(), Author: callerName(m.GetAuthor()),
+		Comment: m.GetComment(), Until: r.GetExpiresAt().AsTime(),
+	}
+	switch r.GetKind() {
+	case revokdv1.RuleKind_RULE_KIND_DENY:
+		e.What = "Revoked"
+	case revokdv1.RuleKind_RULE_KIND_BELOW:
+		e.What = "Minimum " + strconv.FormatInt(r.GetBelow(), 10) + " for the claim " + r.GetCompared()
+	}
+	if r.GetSince() != nil {
+		e.Since = r.GetSince().AsTime()
+	}
+	if r.GetReason() != revokdv1.Reason_REASON_UNSPECIFIED {
+		e.Reason = reasonText(r.GetReason())
+	}
+	s := subject{Kind: anEntry}
+	if match, err := wire.Match(m.GetMatch()); err == nil {
+		s = v.subjectOf(match)
+		u.Match, e.Whom, e.Named = &match, s.Whom(), true
+	}
+	s.Listed = true
+	e.Button, e.Instead = v.button(s, u)
+	return e
+}
+
+// callerName shortens the name that the audit has for a bearer token.
+func callerName(who string) string {
+	if name, ok := strings.CutPrefix(who, "token:"); ok {
+		who, _, _ = strings.Cut(name, "/")
+	}
+	return who
+}

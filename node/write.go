@@ -425,7 +425,7 @@ func (w *writing) accept(p *planned, inForce *revocation.Record, outcome Outcome
 	main := p.main()
 	result := &w.done.results[p.request]
 	*result = Result{
-		Outcome: outcome, UsableAfter: p.plan.UsableAfter, Fingerprint: main.Fingerprint,
+		Outcome: outcome, UsableAfter: p.plan.UsableAfter, Fingerprint: main.Fingerprint, also: p.also(),
 		Rule: revocation.Rule{Class: main.Class, Reason: main.Reason, ExpiresAt: inForce.ExpiresAt, Value: inForce.Value},
 	}
 	if outcome == OutcomeCovered {

@@ -49,6 +49,8 @@ type Request struct {
 	// Reported: the issuer of the tokens has asked for this itself. IssuedBefore is then a time of its clock, and the
 	// request needs no confirmation.
 	Reported bool `json:"-"`
+	// Records names the rule of an unblock or a withdrawal in place of Match: see [Standing]. Only [Table.Spell] plans it.
+	Records []Fingerprint `json:",omitempty"`
 }
 
 // MaxKeeps is the largest length of Request.Keep.
@@ -64,7 +66,8 @@ type Revocation struct {
 	Reason    Reason
 
 	part   part
-	marked bool // the plan has its markers
+	marked bool    // the plan has its markers
+	stored *stored // stands for Match, if that is not known
 }
 
 func (r *Revocation) flags() uint16 {

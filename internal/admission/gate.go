@@ -87,21 +87,21 @@ func (g *Gate) Rehearse(by *Caller, r *revocation.Request) error {
 
 // allowed checks what a request denies. Its keeps are always within that.
 func (c *Caller) allowed(p *revocation.Policy, r *revocation.Request) error {
-	if r.Action == revocation.Withdraw && !c.Admin {
+	if (r.Action == revocation.Withdraw || len(r.Records) > 0) && !c.Admin {
 		return ErrAction
 	}
 	if err := c.Actions.allow(p, r); err != nil {
 		return err
 	}
 	if !c.Granted(r.Match) {
-		return ErrGrant
+		return c.outside()
 	}
 	if _, one := r.Match.Get(revocation.TokenSHA256); one {
 		return nil // the other matches are for the same token
 	}
 	for _, m := range r.Also {
 		if !c.Granted(m) {
-			return ErrGrant
+			return c.outside()
 		}
 	}
 	return nil

@@ -191,8 +191,7 @@ var table = []row{
 		limit("10 tokens a minute that are not in force, from one address"),
 	is(admission.ErrAction, PermissionDenied, "action", "match", "the caller is limited to other actions"),
 	is(admission.ErrGrant, PermissionDenied, "grant", "match",
-		"the caller is limited to certain issuers or tenants, and the match must name one of them").
-		limit("the claims and values that the caller is granted"),
+		"the request is outside of the issuers and tenants that the caller is limited to"),
 	is(admission.ErrConfirm, FailedPrecondition, "confirm", "options.confirmation",
 		"nothing was done: this would deny every token there is, or of an issuer; the same request with the code"+
 			" does it").limit("the code of the Confirmation in the details, within 2 minutes"),
@@ -205,7 +204,7 @@ var table = []row{
 	is(ErrRole, PermissionDenied, "not_allowed", "certificate", "the caller's role may not do this"),
 	is(ErrAnyIssuer, PermissionDenied, "not_allowed", "match.iss",
 		"this node knows several issuers: say whose tokens are meant").limit("an issuer"),
-	is(revocation.ErrNoRule, FailedPrecondition, "no_rule", "match", "nothing was withdrawn: no such rule is in force").
+	is(revocation.ErrNoRule, FailedPrecondition, "no_rule", "match", "nothing was taken back: no such rule is in force").
 		limit("the match that the rule was made with, and the threshold that is to remain, not the wrong one"),
 	is(node.ErrEarlierNode, FailedPrecondition, "earlier_node", "",
 		"nothing was withdrawn: not every node is known to run a release with withdrawals"),

@@ -107,6 +107,7 @@ func (j *job) describeResult(e *audit.Event, i int) {
 	}
 	binary.BigEndian.PutUint64(e.Match[:8], r.Fingerprint.Hi)
 	binary.BigEndian.PutUint64(e.Match[8:], r.Fingerprint.Lo)
+	e.Also, e.About = hexes(r.Also()), hexes(j.about[i])
 	if shape := r.Rule.Shape; shape != nil {
 		e.Rule, e.Expires = r.Rule.Class.String(), int64(r.Rule.ExpiresAt)
 		e.Claims, e.Compared = shape.Names, shape.Compared
@@ -120,9 +121,18 @@ func (j *job) describeResult(e *audit.Event, i int) {
 	failed(e, cmp.Or(r.Err, j.err))
 }
 
+func hexes(list []revocation.Fingerprint) (texts []string) {
+	for _, f := range list {
+		texts = append(texts, f.Hex())
+	}
+	return texts
+}
+
 // claimNames returns the names in the match of an order that made no rule.
 func claimNames(o *Order) []string {
 	switch {
+	case o.Target == ByWho && o.Who != nil:
+		return whoNames(o.Who)
 	case o.Err == nil || o.Names == nil:
 		return o.Match.Names()
 	case len(o.Names) > revocation.MaxMatchClaims:
@@ -132,6 +142,20 @@ func claimNames(o *Order) []string {
 	for i, name := range names {
 		names[i] = cut(name, revocation.MaxNameBytes)
 	}
+	return names
+}
+
+// whoNames returns the usual claims of the ids that are given.
+func whoNames(w *revocation.Who) []string {
+	names := w.Match.Names()
+	for name, v := range map[string]revocation.Value{
+		"iss": w.Issuer, "sub": w.User, "sid": w.Session, "client_id": w.Client, "tenant_id": w.Tenant,
+	} {
+		if v.Kind() != revocation.KindMissing {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
 	return names
 }
 

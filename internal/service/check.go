@@ -20,6 +20,7 @@ import (
 type Question struct {
 	Claims *revocation.Claims // of a token that the caller has verified
 	IDs    *IDs
+	With   []revocation.Match // further claims of the tokens of IDs; only for [Checker.Explain]
 	Text   Text
 	Token  string // may have quotes, blanks or a scheme around it
 	// Message has Claims as the caller has sent them, for [Checker.Sampled]. It may be nil.
@@ -279,6 +280,7 @@ func (c *Checker) Explain(ctx context.Context, q Question) ([]Explanation, error
 	var tokens []revocation.Claims
 	if q.IDs != nil {
 		tokens, a.Err = c.tokensOf(q.IDs)
+		addClaims(tokens, q.With)
 	} else if c.read(ctx, &q, &a); a.Err == nil {
 		tokens = append(tokens, *a.claims)
 	}

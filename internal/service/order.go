@@ -31,10 +31,11 @@ type Target uint8
 
 // The targets. The zero Target is refused.
 const (
-	ByMatch  Target = iota + 1 // Request.Match; if it has no issuer, the only possible one is added
-	ByWho                      // Who, with the same rule for the issuer
-	ByToken                    // Token, which is verified first
-	ByLogout                   // Request as it is, from a verified [Logout]
+	ByMatch   Target = iota + 1 // Request.Match; if it has no issuer, the only possible one is added
+	ByWho                       // Who, with the same rule for the issuer
+	ByToken                     // Token, which is verified first
+	ByLogout                    // Request as it is, from a verified [Logout]
+	ByRecords                   // Request.Records
 )
 
 // Scope says which tokens end together with a token.

@@ -32,7 +32,7 @@ func (w *Writer) Resolve(ctx context.Context, by *access.Caller, o *Order) (r re
 		err = refusal.Bad("comment", "malformed", "string", "valid UTF-8")
 	case len(o.Keeps) > revocation.MaxKeeps:
 		err = refusal.Bad("keeps", "too_large", "array", "at most 8")
-	case o.Target == ByLogout:
+	case o.Target == ByLogout, o.Target == ByRecords:
 	case o.Target == ByToken:
 		err = w.byToken(ctx, by, o, &r)
 	case o.Target != ByMatch && o.Target != ByWho:
@@ -48,6 +48,10 @@ func (w *Writer) Resolve(ctx context.Context, by *access.Caller, o *Order) (r re
 		err = w.keep(ctx, o.Keeps[i], &r)
 	}
 	if by != nil && !by.Admin {
+		r.Match = by.Respell(r.Match)
+		for i := range r.Also {
+			r.Also[i] = by.Respell(r.Also[i])
+		}
 		if i := slices.IndexFunc(by.Grants, r.Match.Contains); i >= 0 {
 			r.Within = by.Grants[i]
 		}

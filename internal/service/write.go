@@ -85,7 +85,8 @@ type job struct {
 	options Options
 
 	results []Result
-	matches []revocation.Match // of the orders that were resolved, if the audit records values
+	matches []revocation.Match               // of the orders that were resolved, if the audit records values
+	about   map[int][]revocation.Fingerprint // see [node.Node.About]; by the index of the order
 	receipt Receipt
 	err     error
 }
@@ -141,6 +142,12 @@ func (w *Writer) resolve(ctx context.Context, j *job) (requests []revocation.Req
 		if j.results[i].Err = err; err == nil {
 			if requests, index = append(requests, r), append(index, i); j.matches != nil {
 				j.matches[i] = r.Match
+			}
+			if about := w.node.About(r.Match); about != nil {
+				if j.about == nil {
+					j.about = map[int][]revocation.Fingerprint{}
+				}
+				j.about[i] = about
 			}
 		} else if ctx.Err() != nil {
 			return nil, nil, ctx.Err()

@@ -35,7 +35,10 @@ func (p *person) ask(path string, fields ...string) (status int, page string) {
 	p.Helper()
 	form := url.Values{}
 	for i := 0; i < len(fields); i += 2 {
-		form.Set(fields[i], fields[i+1])
+		if fields[i] != "claim" { // the only field that a form has several times
+			form.Del(fields[i])
+		}
+		form.Add(fields[i], fields[i+1])
 	}
 	var res *http.Response
 	var err error
@@ -111,10 +114,10 @@ func TestConsole(t *testing.T) {
 	p.says(status, page)(200, "<h1>Revoked</h1>", "Tokens of this session are revoked.", "credential stolen", "<dd>n1</dd>")
 	p.says(p.ask("/", "kind", "session", "text", "phone"))(200, "<h1>Revoked</h1>")
 	status, page = p.ask("/", "kind", "user", "text", canary)
-	p.says(status, page)(200, "<h1>Active</h1>", "Nothing is revoked for this user as a whole")
+	p.says(status, page)(200, "<h1>Active</h1>", "A token from an earlier login still can be revoked")
 
 	p.says(p.act(page, "all"))(200, "Logged out")
-	p.says(p.ask("/", "kind", "user", "text", canary))(200, "<h1>Revoked</h1>", "that were issued before 2 Nov 2026, 12:00:01 UTC are revoked", "Those of a new login are accepted")
+	p.says(p.ask("/", "kind", "user", "text", canary))(200, "<h1>Active</h1>", "2 Nov 2026, 12:00:01 UTC</time> are revoked", "New logins work")
 	p.says(p.act(page, "block", "until", "2026-11-09"))(200, "Blocked")
 	status, page = p.ask("/", "kind", "user", "text", canary)
 	p.says(status, page)(200, "are blocked, also those of a new login", "Lift the block", "10 Nov 2026, 00:00:00 UTC")
@@ -186,7 +189,7 @@ func TestConsoleFormsKeepWhatWasTyped(t *testing.T) {
 		{"no day", "/act", []string{"subject", subject, "act", "block", "until", "next week"}, "until", "from 2026-11-02 to 2027-12-06", []string{canary, `value="next week"`}},
 		{"a day that is over", "/act", []string{"subject", subject, "act", "block", "until", "2026-10-01"}, "until", "from 2026-11-02 to 2027-12-06", []string{canary, `value="2026-10-01"`}},
 		{"a day that is too late", "/act", []string{"subject", subject, "act", "block", "until", "2029-10-01"}, "until", "from 2026-11-02 to 2027-12-06", []string{canary, `value="2029-10-01"`}},
-		{"no session", "/act", []string{"subject", subject, "act", "others", "keep", "null"}, "keep", "paste a token of it", []string{canary, `value="null"`}},
+		{"no session", "/act", []string{"subject", subject, "act", "others", "keep", "null"}, "keep", "Paste a whole token", []string{canary}},
 		{"no box", "/act", []string{"subject", everybody, "act", "all", "once", "1", "reason", "6", "comment", "ticket 7"}, "sure", "tick the box", []string{`value="ticket 7"`, `value="6" selected`}},
 		{"a long comment", "/act", []string{"subject", subject, "act", "all", "once", "1", "reason", "6", "comment", comment}, "comment", "Comment: at most 256 bytes.", []string{comment, `value="6" selected`}},
 	} {

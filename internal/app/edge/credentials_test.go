@@ -46,17 +46,17 @@ func (f *fixture) showing(token string) {
 
 // A writer is held to what he is granted by every method that writes, whether he shows a certificate or a token.
 func TestGrants(t *testing.T) {
-	const grants = "grants: [{iss: https://dev.revokd.test, tenant_id: canary-acme}]"
+	const grants = "grants: [{iss: https://dev.revokd.test, tenant_id: acme}]"
 	s := startTLS(t, func(c *setup) {
 		c.api.Dev, c.api.Now = nil, func() time.Time { return noon }
 		c.api.Credentials = parse(t, "tokens: [{name: till, sha256: $WRITER, role: writer, expires: 2026-12-01T00:00:00Z, "+grants+"}]\ncertificates: [{name: shop, "+grants+"}]")
 	})
 	shop := s.source(t, pki.RoleWriter, "shop").ClientConfig("n1")
-	inside := s.mint(devissuer.Params{Sub: "canary-a", Sid: "canary-s", Claims: map[string]any{"tenant_id": "canary-acme"}})
-	elsewhere := s.mint(devissuer.Params{Sub: "canary-c", Sid: "canary-u", Claims: map[string]any{"org_id": "canary-acme"}})
+	inside := s.mint(devissuer.Params{Sub: "canary-a", Sid: "canary-s", Claims: map[string]any{"tenant_id": "acme"}})
+	elsewhere := s.mint(devissuer.Params{Sub: "canary-c", Sid: "canary-u", Claims: map[string]any{"org_id": "acme"}})
 	outside := s.mint(devissuer.Params{Sub: "canary-b", Sid: "canary-t", Claims: map[string]any{"tenant_id": "canary-other"}})
 	m := func(claims string) string { return `{"match":{"claims":{` + claims + `}}}` }
-	const iss, tenant, sub = `"iss":"https://dev.revokd.test"`, `"tenant_id":"canary-acme"`, `"sub":"canary-x"`
+	const iss, tenant, sub = `"iss":"https://dev.revokd.test"`, `"tenant_id":"acme"`, `"sub":"canary-x"`
 	rows := []struct{ method, body, want string }{
 		{"Revoke", m(iss + "," + tenant + "," + sub), "ok"},
 		{"Revoke", m(iss + "," + tenant), "ok"},
@@ -98,7 +98,7 @@ func TestGrants(t *testing.T) {
 		}
 		// In a batch and in a stream the others go on.
 		items := []*revokdv1.RevokeRequest{
-			{Target: &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: map[string]string{"iss": "https://dev.revokd.test", "tenant_id": "canary-acme", "sub": "canary-q" + who[:5]}}}},
+			{Target: &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: map[string]string{"iss": "https://dev.revokd.test", "tenant_id": "acme", "sub": "canary-q" + who[:5]}}}},
 			{Target: &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: map[string]string{"iss": "https://dev.revokd.test", "sub": "canary-q"}}}},
 		}
 		batch, err := s.client().RevokeBatch(t.Context(), connect.NewRequest(&revokdv1.RevokeBatchRequest{Items: items}))

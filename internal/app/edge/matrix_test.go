@@ -48,6 +48,7 @@ var matrix = map[string]string{
 	"POST /revokd.v1.ClusterService/Members":         asks,
 	"POST /revokd.v1.ClusterService/Nodes":           asks,
 	"POST /revokd.v1.ClusterService/Load":            asks,
+	"POST /revokd.v1.ClusterService/Blocks":          writes,
 	"POST /revokd.v1.ClusterService/Audit":           "admin node",
 	"POST /revokd.v1.ClusterService/Identity":        follows,
 	"POST /revokd.v1.ClusterService/Join":            adminOnly,

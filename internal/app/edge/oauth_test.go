@@ -19,7 +19,7 @@ func basic(name, password string) string {
 
 // Whoever has a token may end it, from a page of any origin too. Clients with a credential are held to their grants.
 func TestOAuthRevoke(t *testing.T) {
-	const grants = "grants: [{iss: https://dev.revokd.test, tenant_id: canary-acme}]"
+	const grants = "grants: [{iss: https://dev.revokd.test, tenant_id: acme}]"
 	f := start(t, func(c *setup) {
 		c.api.Dev, c.api.Now = nil, func() time.Time { return noon }
 		c.api.Credentials = parse(t, "tokens: [{name: till, sha256: $WRITER, role: writer, expires: 2026-12-01T00:00:00Z, "+grants+"}]")
@@ -28,7 +28,7 @@ func TestOAuthRevoke(t *testing.T) {
 		return f.mint(devissuer.Params{Sub: "canary-ann", Sid: "canary-1", Claims: claims})
 	}
 	const refused = "refused|token|||network:203.0.113.9"
-	acme := map[string]any{"tenant_id": "canary-acme"}
+	acme := map[string]any{"tenant_id": "acme"}
 	access, other, refresh, hinted := mint(nil), mint(nil), mint(map[string]any{"typ": "Refresh"}), mint(nil)
 	expired := f.mint(devissuer.Params{Sub: "canary-ann", IssuedAt: noon.Add(-3 * time.Hour)})
 	for _, c := range []struct {

@@ -2298,6 +2298,244 @@ func (x *AuditLine) GetPlace() string {
 	return ""
 }
 
+type BlocksRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          RuleKind               `protobuf:"varint,1,opt,name=kind,proto3,enum=revokd.v1.RuleKind" json:"kind,omitempty"` // only RULE_KIND_BLOCK, RULE_KIND_DENY (signing keys) or RULE_KIND_BELOW
+	Most          int32                  `protobuf:"varint,2,opt,name=most,proto3" json:"most,omitempty"`                         // about this many records; default 100, at most 1000
+	Before        string                 `protobuf:"bytes,3,opt,name=before,proto3" json:"before,omitempty"`                      // goes on where another answer has ended: its next
+	Id            string                 `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`                              // only the entry that has this record
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BlocksRequest) Reset() {
+	*x = BlocksRequest{}
+	mi := &file_revokd_v1_cluster_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BlocksRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BlocksRequest) ProtoMessage() {}
+
+func (x *BlocksRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_revokd_v1_cluster_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BlocksRequest.ProtoReflect.Descriptor instead.
+func (*BlocksRequest) Descriptor() ([]byte, []int) {
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *BlocksRequest) GetKind() RuleKind {
+	if x != nil {
+		return x.Kind
+	}
+	return RuleKind_RULE_KIND_UNSPECIFIED
+}
+
+func (x *BlocksRequest) GetMost() int32 {
+	if x != nil {
+		return x.Most
+	}
+	return 0
+}
+
+func (x *BlocksRequest) GetBefore() string {
+	if x != nil {
+		return x.Before
+	}
+	return ""
+}
+
+func (x *BlocksRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+type BlocksResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Entries       []*BlockEntry          `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`        // there can be none, although older ones follow
+	Next          string                 `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`              // where the list goes on; empty: there is nothing older
+	Silent        []*NodeStatus          `protobuf:"bytes,3,rep,name=silent,proto3" json:"silent,omitempty"`          // nodes whose audit is missing
+	Stale         bool                   `protobuf:"varint,4,opt,name=stale,proto3" json:"stale,omitempty"`           // the node is not ready or is cut off, so it may lack changes
+	Unsearched    bool                   `protobuf:"varint,5,opt,name=unsearched,proto3" json:"unsearched,omitempty"` // the search of the audits has run out of time, so entries may lack their names
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BlocksResponse) Reset() {
+	*x = BlocksResponse{}
+	mi := &file_revokd_v1_cluster_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BlocksResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BlocksResponse) ProtoMessage() {}
+
+func (x *BlocksResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_revokd_v1_cluster_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BlocksResponse.ProtoReflect.Descriptor instead.
+func (*BlocksResponse) Descriptor() ([]byte, []int) {
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *BlocksResponse) GetEntries() []*BlockEntry {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+func (x *BlocksResponse) GetNext() string {
+	if x != nil {
+		return x.Next
+	}
+	return ""
+}
+
+func (x *BlocksResponse) GetSilent() []*NodeStatus {
+	if x != nil {
+		return x.Silent
+	}
+	return nil
+}
+
+func (x *BlocksResponse) GetStale() bool {
+	if x != nil {
+		return x.Stale
+	}
+	return false
+}
+
+func (x *BlocksResponse) GetUnsearched() bool {
+	if x != nil {
+		return x.Unsearched
+	}
+	return false
+}
+
+// BlockEntry is a rule in force, with what an audit still has about it.
+type BlockEntry struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Id      string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`           // the first of the records
+	Records []string               `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"` // fingerprints in hex, one for each spelling of the name: for Unblock and Withdraw
+	Rule    *Rule                  `protobuf:"bytes,3,opt,name=rule,proto3" json:"rule,omitempty"`       // since is the time of the latest write
+	Match   *Match                 `protobuf:"bytes,4,opt,name=match,proto3" json:"match,omitempty"`     // the name; absent unless an audit has the values
+	Author  string                 `protobuf:"bytes,5,opt,name=author,proto3" json:"author,omitempty"`   // as the audit names callers
+	Comment string                 `protobuf:"bytes,6,opt,name=comment,proto3" json:"comment,omitempty"`
+	// The cluster has two fingerprint keys and the entry has no name. It may have been lifted under the other key.
+	Uncertain     bool `protobuf:"varint,7,opt,name=uncertain,proto3" json:"uncertain,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BlockEntry) Reset() {
+	*x = BlockEntry{}
+	mi := &file_revokd_v1_cluster_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BlockEntry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BlockEntry) ProtoMessage() {}
+
+func (x *BlockEntry) ProtoReflect() protoreflect.Message {
+	mi := &file_revokd_v1_cluster_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BlockEntry.ProtoReflect.Descriptor instead.
+func (*BlockEntry) Descriptor() ([]byte, []int) {
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *BlockEntry) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *BlockEntry) GetRecords() []string {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *BlockEntry) GetRule() *Rule {
+	if x != nil {
+		return x.Rule
+	}
+	return nil
+}
+
+func (x *BlockEntry) GetMatch() *Match {
+	if x != nil {
+		return x.Match
+	}
+	return nil
+}
+
+func (x *BlockEntry) GetAuthor() string {
+	if x != nil {
+		return x.Author
+	}
+	return ""
+}
+
+func (x *BlockEntry) GetComment() string {
+	if x != nil {
+		return x.Comment
+	}
+	return ""
+}
+
+func (x *BlockEntry) GetUncertain() bool {
+	if x != nil {
+		return x.Uncertain
+	}
+	return false
+}
+
 type GossipKeysResponse_NodeKeys struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
@@ -2309,7 +2547,7 @@ type GossipKeysResponse_NodeKeys struct {
 
 func (x *GossipKeysResponse_NodeKeys) Reset() {
 	*x = GossipKeysResponse_NodeKeys{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[34]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2321,7 +2559,7 @@ func (x *GossipKeysResponse_NodeKeys) String() string {
 func (*GossipKeysResponse_NodeKeys) ProtoMessage() {}
 
 func (x *GossipKeysResponse_NodeKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[34]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2534,10 +2772,32 @@ const file_revokd_v1_cluster_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04line\x18\x02 \x01(\tR\x04line\x12.\n" +
 	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x14\n" +
-	"\x05place\x18\x04 \x01(\tR\x05place2\xa0\x01\n" +
+	"\x05place\x18\x04 \x01(\tR\x05place\"t\n" +
+	"\rBlocksRequest\x12'\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x13.revokd.v1.RuleKindR\x04kind\x12\x12\n" +
+	"\x04most\x18\x02 \x01(\x05R\x04most\x12\x16\n" +
+	"\x06before\x18\x03 \x01(\tR\x06before\x12\x0e\n" +
+	"\x02id\x18\x04 \x01(\tR\x02id\"\xba\x01\n" +
+	"\x0eBlocksResponse\x12/\n" +
+	"\aentries\x18\x01 \x03(\v2\x15.revokd.v1.BlockEntryR\aentries\x12\x12\n" +
+	"\x04next\x18\x02 \x01(\tR\x04next\x12-\n" +
+	"\x06silent\x18\x03 \x03(\v2\x15.revokd.v1.NodeStatusR\x06silent\x12\x14\n" +
+	"\x05stale\x18\x04 \x01(\bR\x05stale\x12\x1e\n" +
+	"\n" +
+	"unsearched\x18\x05 \x01(\bR\n" +
+	"unsearched\"\xd3\x01\n" +
+	"\n" +
+	"BlockEntry\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
+	"\arecords\x18\x02 \x03(\tR\arecords\x12#\n" +
+	"\x04rule\x18\x03 \x01(\v2\x0f.revokd.v1.RuleR\x04rule\x12&\n" +
+	"\x05match\x18\x04 \x01(\v2\x10.revokd.v1.MatchR\x05match\x12\x16\n" +
+	"\x06author\x18\x05 \x01(\tR\x06author\x12\x18\n" +
+	"\acomment\x18\x06 \x01(\tR\acomment\x12\x1c\n" +
+	"\tuncertain\x18\a \x01(\bR\tuncertain2\xa0\x01\n" +
 	"\x12ReplicationService\x12F\n" +
 	"\bExchange\x12\x1a.revokd.v1.ExchangeMessage\x1a\x1a.revokd.v1.ExchangeMessage(\x010\x01\x12B\n" +
-	"\x06Lookup\x12\x18.revokd.v1.LookupRequest\x1a\x19.revokd.v1.LookupResponse\"\x03\x90\x02\x012\x86\x06\n" +
+	"\x06Lookup\x12\x18.revokd.v1.LookupRequest\x1a\x19.revokd.v1.LookupResponse\"\x03\x90\x02\x012\xca\x06\n" +
 	"\x0eClusterService\x12E\n" +
 	"\aMembers\x12\x19.revokd.v1.MembersRequest\x1a\x1a.revokd.v1.MembersResponse\"\x03\x90\x02\x01\x127\n" +
 	"\x04Join\x12\x16.revokd.v1.JoinRequest\x1a\x17.revokd.v1.JoinResponse\x12:\n" +
@@ -2550,7 +2810,8 @@ const file_revokd_v1_cluster_proto_rawDesc = "" +
 	"\bIdentity\x12\x1a.revokd.v1.IdentityRequest\x1a\x1b.revokd.v1.IdentityResponse\x12?\n" +
 	"\x05Nodes\x12\x17.revokd.v1.NodesRequest\x1a\x18.revokd.v1.NodesResponse\"\x03\x90\x02\x01\x12<\n" +
 	"\x04Load\x12\x16.revokd.v1.LoadRequest\x1a\x17.revokd.v1.LoadResponse\"\x03\x90\x02\x01\x12?\n" +
-	"\x05Audit\x12\x17.revokd.v1.AuditRequest\x1a\x18.revokd.v1.AuditResponse\"\x03\x90\x02\x01B3Z1github.com/revokd/revokd/proto/revokd/v1;revokdv1b\x06proto3"
+	"\x05Audit\x12\x17.revokd.v1.AuditRequest\x1a\x18.revokd.v1.AuditResponse\"\x03\x90\x02\x01\x12B\n" +
+	"\x06Blocks\x12\x18.revokd.v1.BlocksRequest\x1a\x19.revokd.v1.BlocksResponse\"\x03\x90\x02\x01B3Z1github.com/revokd/revokd/proto/revokd/v1;revokdv1b\x06proto3"
 
 var (
 	file_revokd_v1_cluster_proto_rawDescOnce sync.Once
@@ -2564,7 +2825,7 @@ func file_revokd_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_revokd_v1_cluster_proto_rawDescData
 }
 
-var file_revokd_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_revokd_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_revokd_v1_cluster_proto_goTypes = []any{
 	(*ExchangeMessage)(nil),             // 0: revokd.v1.ExchangeMessage
 	(*LookupRequest)(nil),               // 1: revokd.v1.LookupRequest
@@ -2600,86 +2861,98 @@ var file_revokd_v1_cluster_proto_goTypes = []any{
 	(*AuditRequest)(nil),                // 31: revokd.v1.AuditRequest
 	(*AuditResponse)(nil),               // 32: revokd.v1.AuditResponse
 	(*AuditLine)(nil),                   // 33: revokd.v1.AuditLine
-	(*GossipKeysResponse_NodeKeys)(nil), // 34: revokd.v1.GossipKeysResponse.NodeKeys
-	(*durationpb.Duration)(nil),         // 35: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),       // 36: google.protobuf.Timestamp
-	(*StatusResponse)(nil),              // 37: revokd.v1.StatusResponse
-	(*Match)(nil),                       // 38: revokd.v1.Match
-	(*Who)(nil),                         // 39: revokd.v1.Who
+	(*BlocksRequest)(nil),               // 34: revokd.v1.BlocksRequest
+	(*BlocksResponse)(nil),              // 35: revokd.v1.BlocksResponse
+	(*BlockEntry)(nil),                  // 36: revokd.v1.BlockEntry
+	(*GossipKeysResponse_NodeKeys)(nil), // 37: revokd.v1.GossipKeysResponse.NodeKeys
+	(*durationpb.Duration)(nil),         // 38: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),       // 39: google.protobuf.Timestamp
+	(*StatusResponse)(nil),              // 40: revokd.v1.StatusResponse
+	(*Match)(nil),                       // 41: revokd.v1.Match
+	(*Who)(nil),                         // 42: revokd.v1.Who
+	(RuleKind)(0),                       // 43: revokd.v1.RuleKind
+	(*Rule)(nil),                        // 44: revokd.v1.Rule
 }
 var file_revokd_v1_cluster_proto_depIdxs = []int32{
-	35, // 0: revokd.v1.LookupResponse.quorum_age:type_name -> google.protobuf.Duration
-	35, // 1: revokd.v1.LookupResponse.all_age:type_name -> google.protobuf.Duration
+	38, // 0: revokd.v1.LookupResponse.quorum_age:type_name -> google.protobuf.Duration
+	38, // 1: revokd.v1.LookupResponse.all_age:type_name -> google.protobuf.Duration
 	6,  // 2: revokd.v1.MembersResponse.members:type_name -> revokd.v1.Member
 	5,  // 3: revokd.v1.MembersResponse.voters:type_name -> revokd.v1.Voters
-	36, // 4: revokd.v1.Member.since:type_name -> google.protobuf.Timestamp
-	35, // 5: revokd.v1.Member.rtt:type_name -> google.protobuf.Duration
-	35, // 6: revokd.v1.Member.clock_offset:type_name -> google.protobuf.Duration
-	35, // 7: revokd.v1.Member.view_age:type_name -> google.protobuf.Duration
-	35, // 8: revokd.v1.Member.audit_age:type_name -> google.protobuf.Duration
+	39, // 4: revokd.v1.Member.since:type_name -> google.protobuf.Timestamp
+	38, // 5: revokd.v1.Member.rtt:type_name -> google.protobuf.Duration
+	38, // 6: revokd.v1.Member.clock_offset:type_name -> google.protobuf.Duration
+	38, // 7: revokd.v1.Member.view_age:type_name -> google.protobuf.Duration
+	38, // 8: revokd.v1.Member.audit_age:type_name -> google.protobuf.Duration
 	7,  // 9: revokd.v1.Member.lag:type_name -> revokd.v1.Lag
-	35, // 10: revokd.v1.Lag.p50:type_name -> google.protobuf.Duration
-	35, // 11: revokd.v1.Lag.p99:type_name -> google.protobuf.Duration
-	35, // 12: revokd.v1.Lag.last:type_name -> google.protobuf.Duration
-	35, // 13: revokd.v1.ChangeVotersRequest.timeout:type_name -> google.protobuf.Duration
+	38, // 10: revokd.v1.Lag.p50:type_name -> google.protobuf.Duration
+	38, // 11: revokd.v1.Lag.p99:type_name -> google.protobuf.Duration
+	38, // 12: revokd.v1.Lag.last:type_name -> google.protobuf.Duration
+	38, // 13: revokd.v1.ChangeVotersRequest.timeout:type_name -> google.protobuf.Duration
 	5,  // 14: revokd.v1.ChangeVotersResponse.voters:type_name -> revokd.v1.Voters
-	34, // 15: revokd.v1.GossipKeysResponse.nodes:type_name -> revokd.v1.GossipKeysResponse.NodeKeys
-	35, // 16: revokd.v1.FingerprintKeysRequest.timeout:type_name -> google.protobuf.Duration
+	37, // 15: revokd.v1.GossipKeysResponse.nodes:type_name -> revokd.v1.GossipKeysResponse.NodeKeys
+	38, // 16: revokd.v1.FingerprintKeysRequest.timeout:type_name -> google.protobuf.Duration
 	20, // 17: revokd.v1.FingerprintKeysResponse.keys:type_name -> revokd.v1.FingerprintKey
-	36, // 18: revokd.v1.FingerprintKey.live_until:type_name -> google.protobuf.Timestamp
-	35, // 19: revokd.v1.IdentityResponse.slack:type_name -> google.protobuf.Duration
+	39, // 18: revokd.v1.FingerprintKey.live_until:type_name -> google.protobuf.Timestamp
+	38, // 19: revokd.v1.IdentityResponse.slack:type_name -> google.protobuf.Duration
 	25, // 20: revokd.v1.NodesResponse.nodes:type_name -> revokd.v1.NodeStatus
-	37, // 21: revokd.v1.NodeStatus.status:type_name -> revokd.v1.StatusResponse
+	40, // 21: revokd.v1.NodeStatus.status:type_name -> revokd.v1.StatusResponse
 	26, // 22: revokd.v1.NodeStatus.followers:type_name -> revokd.v1.Followers
 	27, // 23: revokd.v1.Followers.list:type_name -> revokd.v1.Follower
-	35, // 24: revokd.v1.Follower.connected:type_name -> google.protobuf.Duration
-	35, // 25: revokd.v1.Follower.view_age:type_name -> google.protobuf.Duration
+	38, // 24: revokd.v1.Follower.connected:type_name -> google.protobuf.Duration
+	38, // 25: revokd.v1.Follower.view_age:type_name -> google.protobuf.Duration
 	30, // 26: revokd.v1.LoadResponse.samples:type_name -> revokd.v1.LoadSample
-	36, // 27: revokd.v1.LoadSample.until:type_name -> google.protobuf.Timestamp
-	35, // 28: revokd.v1.LoadSample.period:type_name -> google.protobuf.Duration
-	35, // 29: revokd.v1.LoadSample.check_p50:type_name -> google.protobuf.Duration
-	35, // 30: revokd.v1.LoadSample.check_p99:type_name -> google.protobuf.Duration
-	35, // 31: revokd.v1.LoadSample.revocation_p50:type_name -> google.protobuf.Duration
-	35, // 32: revokd.v1.LoadSample.revocation_p99:type_name -> google.protobuf.Duration
-	36, // 33: revokd.v1.AuditRequest.from:type_name -> google.protobuf.Timestamp
-	36, // 34: revokd.v1.AuditRequest.until:type_name -> google.protobuf.Timestamp
-	38, // 35: revokd.v1.AuditRequest.match:type_name -> revokd.v1.Match
-	39, // 36: revokd.v1.AuditRequest.who:type_name -> revokd.v1.Who
+	39, // 27: revokd.v1.LoadSample.until:type_name -> google.protobuf.Timestamp
+	38, // 28: revokd.v1.LoadSample.period:type_name -> google.protobuf.Duration
+	38, // 29: revokd.v1.LoadSample.check_p50:type_name -> google.protobuf.Duration
+	38, // 30: revokd.v1.LoadSample.check_p99:type_name -> google.protobuf.Duration
+	38, // 31: revokd.v1.LoadSample.revocation_p50:type_name -> google.protobuf.Duration
+	38, // 32: revokd.v1.LoadSample.revocation_p99:type_name -> google.protobuf.Duration
+	39, // 33: revokd.v1.AuditRequest.from:type_name -> google.protobuf.Timestamp
+	39, // 34: revokd.v1.AuditRequest.until:type_name -> google.protobuf.Timestamp
+	41, // 35: revokd.v1.AuditRequest.match:type_name -> revokd.v1.Match
+	42, // 36: revokd.v1.AuditRequest.who:type_name -> revokd.v1.Who
 	33, // 37: revokd.v1.AuditResponse.lines:type_name -> revokd.v1.AuditLine
-	36, // 38: revokd.v1.AuditResponse.back:type_name -> google.protobuf.Timestamp
+	39, // 38: revokd.v1.AuditResponse.back:type_name -> google.protobuf.Timestamp
 	25, // 39: revokd.v1.AuditResponse.silent:type_name -> revokd.v1.NodeStatus
-	36, // 40: revokd.v1.AuditLine.time:type_name -> google.protobuf.Timestamp
-	0,  // 41: revokd.v1.ReplicationService.Exchange:input_type -> revokd.v1.ExchangeMessage
-	1,  // 42: revokd.v1.ReplicationService.Lookup:input_type -> revokd.v1.LookupRequest
-	3,  // 43: revokd.v1.ClusterService.Members:input_type -> revokd.v1.MembersRequest
-	8,  // 44: revokd.v1.ClusterService.Join:input_type -> revokd.v1.JoinRequest
-	10, // 45: revokd.v1.ClusterService.Leave:input_type -> revokd.v1.LeaveRequest
-	12, // 46: revokd.v1.ClusterService.Forget:input_type -> revokd.v1.ForgetRequest
-	14, // 47: revokd.v1.ClusterService.ChangeVoters:input_type -> revokd.v1.ChangeVotersRequest
-	16, // 48: revokd.v1.ClusterService.GossipKeys:input_type -> revokd.v1.GossipKeysRequest
-	18, // 49: revokd.v1.ClusterService.FingerprintKeys:input_type -> revokd.v1.FingerprintKeysRequest
-	21, // 50: revokd.v1.ClusterService.Identity:input_type -> revokd.v1.IdentityRequest
-	23, // 51: revokd.v1.ClusterService.Nodes:input_type -> revokd.v1.NodesRequest
-	28, // 52: revokd.v1.ClusterService.Load:input_type -> revokd.v1.LoadRequest
-	31, // 53: revokd.v1.ClusterService.Audit:input_type -> revokd.v1.AuditRequest
-	0,  // 54: revokd.v1.ReplicationService.Exchange:output_type -> revokd.v1.ExchangeMessage
-	2,  // 55: revokd.v1.ReplicationService.Lookup:output_type -> revokd.v1.LookupResponse
-	4,  // 56: revokd.v1.ClusterService.Members:output_type -> revokd.v1.MembersResponse
-	9,  // 57: revokd.v1.ClusterService.Join:output_type -> revokd.v1.JoinResponse
-	11, // 58: revokd.v1.ClusterService.Leave:output_type -> revokd.v1.LeaveResponse
-	13, // 59: revokd.v1.ClusterService.Forget:output_type -> revokd.v1.ForgetResponse
-	15, // 60: revokd.v1.ClusterService.ChangeVoters:output_type -> revokd.v1.ChangeVotersResponse
-	17, // 61: revokd.v1.ClusterService.GossipKeys:output_type -> revokd.v1.GossipKeysResponse
-	19, // 62: revokd.v1.ClusterService.FingerprintKeys:output_type -> revokd.v1.FingerprintKeysResponse
-	22, // 63: revokd.v1.ClusterService.Identity:output_type -> revokd.v1.IdentityResponse
-	24, // 64: revokd.v1.ClusterService.Nodes:output_type -> revokd.v1.NodesResponse
-	29, // 65: revokd.v1.ClusterService.Load:output_type -> revokd.v1.LoadResponse
-	32, // 66: revokd.v1.ClusterService.Audit:output_type -> revokd.v1.AuditResponse
-	54, // [54:67] is the sub-list for method output_type
-	41, // [41:54] is the sub-list for method input_type
-	41, // [41:41] is the sub-list for extension type_name
-	41, // [41:41] is the sub-list for extension extendee
-	0,  // [0:41] is the sub-list for field type_name
+	39, // 40: revokd.v1.AuditLine.time:type_name -> google.protobuf.Timestamp
+	43, // 41: revokd.v1.BlocksRequest.kind:type_name -> revokd.v1.RuleKind
+	36, // 42: revokd.v1.BlocksResponse.entries:type_name -> revokd.v1.BlockEntry
+	25, // 43: revokd.v1.BlocksResponse.silent:type_name -> revokd.v1.NodeStatus
+	44, // 44: revokd.v1.BlockEntry.rule:type_name -> revokd.v1.Rule
+	41, // 45: revokd.v1.BlockEntry.match:type_name -> revokd.v1.Match
+	0,  // 46: revokd.v1.ReplicationService.Exchange:input_type -> revokd.v1.ExchangeMessage
+	1,  // 47: revokd.v1.ReplicationService.Lookup:input_type -> revokd.v1.LookupRequest
+	3,  // 48: revokd.v1.ClusterService.Members:input_type -> revokd.v1.MembersRequest
+	8,  // 49: revokd.v1.ClusterService.Join:input_type -> revokd.v1.JoinRequest
+	10, // 50: revokd.v1.ClusterService.Leave:input_type -> revokd.v1.LeaveRequest
+	12, // 51: revokd.v1.ClusterService.Forget:input_type -> revokd.v1.ForgetRequest
+	14, // 52: revokd.v1.ClusterService.ChangeVoters:input_type -> revokd.v1.ChangeVotersRequest
+	16, // 53: revokd.v1.ClusterService.GossipKeys:input_type -> revokd.v1.GossipKeysRequest
+	18, // 54: revokd.v1.ClusterService.FingerprintKeys:input_type -> revokd.v1.FingerprintKeysRequest
+	21, // 55: revokd.v1.ClusterService.Identity:input_type -> revokd.v1.IdentityRequest
+	23, // 56: revokd.v1.ClusterService.Nodes:input_type -> revokd.v1.NodesRequest
+	28, // 57: revokd.v1.ClusterService.Load:input_type -> revokd.v1.LoadRequest
+	31, // 58: revokd.v1.ClusterService.Audit:input_type -> revokd.v1.AuditRequest
+	34, // 59: revokd.v1.ClusterService.Blocks:input_type -> revokd.v1.BlocksRequest
+	0,  // 60: revokd.v1.ReplicationService.Exchange:output_type -> revokd.v1.ExchangeMessage
+	2,  // 61: revokd.v1.ReplicationService.Lookup:output_type -> revokd.v1.LookupResponse
+	4,  // 62: revokd.v1.ClusterService.Members:output_type -> revokd.v1.MembersResponse
+	9,  // 63: revokd.v1.ClusterService.Join:output_type -> revokd.v1.JoinResponse
+	11, // 64: revokd.v1.ClusterService.Leave:output_type -> revokd.v1.LeaveResponse
+	13, // 65: revokd.v1.ClusterService.Forget:output_type -> revokd.v1.ForgetResponse
+	15, // 66: revokd.v1.ClusterService.ChangeVoters:output_type -> revokd.v1.ChangeVotersResponse
+	17, // 67: revokd.v1.ClusterService.GossipKeys:output_type -> revokd.v1.GossipKeysResponse
+	19, // 68: revokd.v1.ClusterService.FingerprintKeys:output_type -> revokd.v1.FingerprintKeysResponse
+	22, // 69: revokd.v1.ClusterService.Identity:output_type -> revokd.v1.IdentityResponse
+	24, // 70: revokd.v1.ClusterService.Nodes:output_type -> revokd.v1.NodesResponse
+	29, // 71: revokd.v1.ClusterService.Load:output_type -> revokd.v1.LoadResponse
+	32, // 72: revokd.v1.ClusterService.Audit:output_type -> revokd.v1.AuditResponse
+	35, // 73: revokd.v1.ClusterService.Blocks:output_type -> revokd.v1.BlocksResponse
+	60, // [60:74] is the sub-list for method output_type
+	46, // [46:60] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_revokd_v1_cluster_proto_init() }
@@ -2711,7 +2984,7 @@ func file_revokd_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_revokd_v1_cluster_proto_rawDesc), len(file_revokd_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   35,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

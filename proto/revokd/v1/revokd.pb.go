@@ -1786,7 +1786,8 @@ type UnblockRequest struct {
 	Reason        Reason                 `protobuf:"varint,2,opt,name=reason,proto3,enum=revokd.v1.Reason" json:"reason,omitempty"`
 	Comment       string                 `protobuf:"bytes,3,opt,name=comment,proto3" json:"comment,omitempty"`
 	Options       *WriteOptions          `protobuf:"bytes,4,opt,name=options,proto3" json:"options,omitempty"`
-	Who           *Who                   `protobuf:"bytes,5,opt,name=who,proto3" json:"who,omitempty"` // instead of a match
+	Who           *Who                   `protobuf:"bytes,5,opt,name=who,proto3" json:"who,omitempty"`         // instead of a match
+	Records       []string               `protobuf:"bytes,6,rep,name=records,proto3" json:"records,omitempty"` // instead of both, for administrators: those of a BlockEntry
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1856,6 +1857,13 @@ func (x *UnblockRequest) GetWho() *Who {
 	return nil
 }
 
+func (x *UnblockRequest) GetRecords() []string {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
 // WithdrawRequest names a rule by the match or who that it was made with.
 type WithdrawRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1870,6 +1878,7 @@ type WithdrawRequest struct {
 	Remains       isWithdrawRequest_Remains `protobuf_oneof:"remains"`
 	Comment       string                    `protobuf:"bytes,5,opt,name=comment,proto3" json:"comment,omitempty"`
 	Options       *WriteOptions             `protobuf:"bytes,6,opt,name=options,proto3" json:"options,omitempty"`
+	Records       []string                  `protobuf:"bytes,7,rep,name=records,proto3" json:"records,omitempty"` // instead of match and who: those of a BlockEntry
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1953,6 +1962,13 @@ func (x *WithdrawRequest) GetComment() string {
 func (x *WithdrawRequest) GetOptions() *WriteOptions {
 	if x != nil {
 		return x.Options
+	}
+	return nil
+}
+
+func (x *WithdrawRequest) GetRecords() []string {
+	if x != nil {
+		return x.Records
 	}
 	return nil
 }
@@ -4229,20 +4245,22 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x06reason\x18\x03 \x01(\x0e2\x11.revokd.v1.ReasonR\x06reason\x12\x18\n" +
 	"\acomment\x18\x04 \x01(\tR\acomment\x121\n" +
 	"\aoptions\x18\x05 \x01(\v2\x17.revokd.v1.WriteOptionsR\aoptions\x12 \n" +
-	"\x03who\x18\x06 \x01(\v2\x0e.revokd.v1.WhoR\x03who\"\xd2\x01\n" +
+	"\x03who\x18\x06 \x01(\v2\x0e.revokd.v1.WhoR\x03who\"\xec\x01\n" +
 	"\x0eUnblockRequest\x12&\n" +
 	"\x05match\x18\x01 \x01(\v2\x10.revokd.v1.MatchR\x05match\x12)\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x11.revokd.v1.ReasonR\x06reason\x12\x18\n" +
 	"\acomment\x18\x03 \x01(\tR\acomment\x121\n" +
 	"\aoptions\x18\x04 \x01(\v2\x17.revokd.v1.WriteOptionsR\aoptions\x12 \n" +
-	"\x03who\x18\x05 \x01(\v2\x0e.revokd.v1.WhoR\x03who\"\x82\x02\n" +
+	"\x03who\x18\x05 \x01(\v2\x0e.revokd.v1.WhoR\x03who\x12\x18\n" +
+	"\arecords\x18\x06 \x03(\tR\arecords\"\x9c\x02\n" +
 	"\x0fWithdrawRequest\x12&\n" +
 	"\x05match\x18\x01 \x01(\v2\x10.revokd.v1.MatchR\x05match\x12 \n" +
 	"\x03who\x18\x02 \x01(\v2\x0e.revokd.v1.WhoR\x03who\x12(\n" +
 	"\x05below\x18\x03 \x01(\v2\x10.revokd.v1.BelowH\x00R\x05below\x12#\n" +
 	"\fno_threshold\x18\x04 \x01(\tH\x00R\vnoThreshold\x12\x18\n" +
 	"\acomment\x18\x05 \x01(\tR\acomment\x121\n" +
-	"\aoptions\x18\x06 \x01(\v2\x17.revokd.v1.WriteOptionsR\aoptionsB\t\n" +
+	"\aoptions\x18\x06 \x01(\v2\x17.revokd.v1.WriteOptionsR\aoptions\x12\x18\n" +
+	"\arecords\x18\a \x03(\tR\arecordsB\t\n" +
 	"\aremains\"w\n" +
 	"\x12RevokeBatchRequest\x12.\n" +
 	"\x05items\x18\x01 \x03(\v2\x18.revokd.v1.RevokeRequestR\x05items\x121\n" +

@@ -67,6 +67,8 @@ const (
 	ClusterServiceLoadProcedure = "/revokd.v1.ClusterService/Load"
 	// ClusterServiceAuditProcedure is the fully-qualified name of the ClusterService's Audit RPC.
 	ClusterServiceAuditProcedure = "/revokd.v1.ClusterService/Audit"
+	// ClusterServiceBlocksProcedure is the fully-qualified name of the ClusterService's Blocks RPC.
+	ClusterServiceBlocksProcedure = "/revokd.v1.ClusterService/Blocks"
 )
 
 // ReplicationServiceClient is a client for the revokd.v1.ReplicationService service.
@@ -198,6 +200,9 @@ type ClusterServiceClient interface {
 	Load(context.Context, *connect.Request[v1.LoadRequest]) (*connect.Response[v1.LoadResponse], error)
 	// Audit searches the audits of all nodes, from the newest line to the oldest.
 	Audit(context.Context, *connect.Request[v1.AuditRequest]) (*connect.Response[v1.AuditResponse], error)
+	// Blocks lists what also refuses new logins, the newest first: blocks, revoked signing keys and thresholds. A writer
+	// gets the entries that have a match within its grants. An administrator gets all.
+	Blocks(context.Context, *connect.Request[v1.BlocksRequest]) (*connect.Response[v1.BlocksResponse], error)
 }
 
 // NewClusterServiceClient constructs a client for the revokd.v1.ClusterService service. By default,
@@ -281,6 +286,13 @@ func NewClusterServiceClient(httpClient connect.HTTPClient, baseURL string, opts
 			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 			connect.WithClientOptions(opts...),
 		),
+		blocks: connect.NewClient[v1.BlocksRequest, v1.BlocksResponse](
+			httpClient,
+			baseURL+ClusterServiceBlocksProcedure,
+			connect.WithSchema(clusterServiceMethods.ByName("Blocks")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
 	}
 }
 
@@ -297,6 +309,7 @@ type clusterServiceClient struct {
 	nodes           *connect.Client[v1.NodesRequest, v1.NodesResponse]
 	load            *connect.Client[v1.LoadRequest, v1.LoadResponse]
 	audit           *connect.Client[v1.AuditRequest, v1.AuditResponse]
+	blocks          *connect.Client[v1.BlocksRequest, v1.BlocksResponse]
 }
 
 // Members calls revokd.v1.ClusterService.Members.
@@ -354,6 +367,11 @@ func (c *clusterServiceClient) Audit(ctx context.Context, req *connect.Request[v
 	return c.audit.CallUnary(ctx, req)
 }
 
+// Blocks calls revokd.v1.ClusterService.Blocks.
+func (c *clusterServiceClient) Blocks(ctx context.Context, req *connect.Request[v1.BlocksRequest]) (*connect.Response[v1.BlocksResponse], error) {
+	return c.blocks.CallUnary(ctx, req)
+}
+
 // ClusterServiceHandler is an implementation of the revokd.v1.ClusterService service.
 type ClusterServiceHandler interface {
 	// Members lists the nodes of the cluster as this node sees them.
@@ -379,6 +397,9 @@ type ClusterServiceHandler interface {
 	Load(context.Context, *connect.Request[v1.LoadRequest]) (*connect.Response[v1.LoadResponse], error)
 	// Audit searches the audits of all nodes, from the newest line to the oldest.
 	Audit(context.Context, *connect.Request[v1.AuditRequest]) (*connect.Response[v1.AuditResponse], error)
+	// Blocks lists what also refuses new logins, the newest first: blocks, revoked signing keys and thresholds. A writer
+	// gets the entries that have a match within its grants. An administrator gets all.
+	Blocks(context.Context, *connect.Request[v1.BlocksRequest]) (*connect.Response[v1.BlocksResponse], error)
 }
 
 // NewClusterServiceHandler builds an HTTP handler from the service implementation. It returns the
@@ -458,6 +479,13 @@ func NewClusterServiceHandler(svc ClusterServiceHandler, opts ...connect.Handler
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
+	clusterServiceBlocksHandler := connect.NewUnaryHandler(
+		ClusterServiceBlocksProcedure,
+		svc.Blocks,
+		connect.WithSchema(clusterServiceMethods.ByName("Blocks")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
 	return "/revokd.v1.ClusterService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case ClusterServiceMembersProcedure:
@@ -482,6 +510,8 @@ func NewClusterServiceHandler(svc ClusterServiceHandler, opts ...connect.Handler
 			clusterServiceLoadHandler.ServeHTTP(w, r)
 		case ClusterServiceAuditProcedure:
 			clusterServiceAuditHandler.ServeHTTP(w, r)
+		case ClusterServiceBlocksProcedure:
+			clusterServiceBlocksHandler.ServeHTTP(w, r)
 		default:
 			http.NotFound(w, r)
 		}
@@ -533,4 +563,8 @@ func (UnimplementedClusterServiceHandler) Load(context.Context, *connect.Request
 
 func (UnimplementedClusterServiceHandler) Audit(context.Context, *connect.Request[v1.AuditRequest]) (*connect.Response[v1.AuditResponse], error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("revokd.v1.ClusterService.Audit is not implemented"))
+}
+
+func (UnimplementedClusterServiceHandler) Blocks(context.Context, *connect.Request[v1.BlocksRequest]) (*connect.Response[v1.BlocksResponse], error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("revokd.v1.ClusterService.Blocks is not implemented"))
 }

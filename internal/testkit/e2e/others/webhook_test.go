@@ -3,6 +3,7 @@
 package others
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/base64"
 	"fmt"
@@ -15,9 +16,12 @@ import (
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
 	"github.com/zitadel/oidc/v3/pkg/oidc"
 	"golang.org/x/oauth2"
+
+	"github.com/revokd/revokd/internal/testkit/e2e"
 )
 
 // TestWebhooks: events in the form of Clerk, signed by the library of Standard Webhooks, end tokens behind nginx.
+// They go through a sidecar, which has to pass their headers on to the node.
 func TestWebhooks(t *testing.T) {
 	s := &shop{T: t, url: "http://" + freeAddress(t), home: t.TempDir(), node: freeAddress(t)}
 	newSecret := func() string { return "whsec_" + base64.StdEncoding.EncodeToString([]byte(rand.Text())) }
@@ -26,7 +30,16 @@ func TestWebhooks(t *testing.T) {
 	s.write("clerk.txt", "\uFEFF"+secret+"\r\n")
 	s.write("issuers.json", `{"issuers":[{"issuer":"https://clerk.shop.example","secret_file":"key.txt",
 		"webhook":{"provider":"clerk","secret_file":"clerk.txt"}}]}`)
-	s.agent()
+	node := agent(t, s.home, "--issuers", "issuers.json")
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	sidecar, err := e2e.Start(ctx, e2e.Config{Dir: s.home, Env: []string{"HOME=" + s.home}, Args: []string{
+		program, "sidecar", "--api-addr", s.node, "--follow", strings.TrimPrefix(node.URL, "http://"), "--issuers", "issuers.json",
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(sidecar.Kill)
 	s.nginx()
 
 	happened := time.Now().Add(-time.Minute)

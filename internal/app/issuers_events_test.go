@@ -28,7 +28,8 @@ func TestIssuersOfProviders(t *testing.T) {
 			}
 			return filepath.Join(dir, name)
 		}
-		path, secrets := write("issuers.json", string(file[1])), regexp.MustCompile(`\w+\.txt`).FindAllString(string(file[1]), -1)
+		path := write("issuers.json", string(file[1]))
+		secrets := regexp.MustCompile(`\w+\.txt`).FindAllString(string(file[1]), -1)
 		for _, name := range secrets {
 			if _, err := Validate(path, ""); !strings.Contains(fmt.Sprint(err), name) {
 				t.Errorf("without %s: %v", name, err)

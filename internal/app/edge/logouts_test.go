@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -56,6 +57,10 @@ func (f *fixture) fromProvider(path, body string, header ...string) int {
 	return w.Code
 }
 
+func (f *fixture) backchannel(t *testing.T, claims string) int {
+	return f.fromProvider(provider.BackchannelPath, "logout_token="+signed(t, "{"+claims+","+logoutEvents+"}"))
+}
+
 // issuedAt returns the claims of a token that an issuer makes so long after noon by its own clock.
 func issuedAt(d time.Duration) string {
 	return fmt.Sprintf(`"iat":%d,"nbf":%[1]d`, noon.Add(d).Unix())
@@ -72,13 +77,14 @@ func TestLogoutUntilThen(t *testing.T) {
 	f := withIssuers(t, token.Issuer{Name: appIssuer})
 	for way, send := range map[string]func(id, at string) bool{
 		"session": func(id, at string) bool {
-			return f.fromProvider(provider.BackchannelPath, "logout_token="+signed(t, `{"sid":"`+id+`",`+at+","+logoutEvents+"}")) == 200
+			return f.backchannel(t, `"sid":"`+id+`",`+at) == 200
 		},
 		"user": func(id, at string) bool {
-			return f.fromProvider(provider.BackchannelPath, "logout_token="+signed(t, `{"sub":"`+id+`",`+at+","+logoutEvents+"}")) == 200
+			return f.backchannel(t, `"sub":"`+id+`",`+at) == 200
 		},
 		"signal": func(id, at string) bool {
-			return f.fromProvider(provider.SignalsPath, signed(t, `{"sub_id":{"format":"opaque","id":"`+id+`"},`+at+","+sessionRevoked+"}")) == 202
+			event := signed(t, `{"sub_id":{"format":"opaque","id":"`+id+`"},`+at+","+sessionRevoked+"}")
+			return f.fromProvider(provider.SignalsPath, event) == 202
 		},
 		"handed on": func(id, at string) bool {
 			return f.post("Revoke", `{"token":"`+signed(t, `{"sid":"`+id+`",`+at+","+logoutEvents+"}")+`"}`).code == "ok"
@@ -92,8 +98,11 @@ func TestLogoutUntilThen(t *testing.T) {
 			if !f.passes(login(ahead)) {
 				t.Errorf("%s: a new token is refused", id)
 			}
-			if !send(id, issuedAt(ahead)) || !send(id, issuedAt(ahead)) || f.passes(login(ahead)) || !f.passes(login(ahead+time.Second)) {
-				t.Errorf("%s: the last token passes: %t; the next: %t", id, f.passes(login(ahead)), f.passes(login(ahead+time.Second)))
+			for range 2 {
+				taken := send(id, issuedAt(ahead))
+				if last, next := f.passes(login(ahead)), f.passes(login(ahead+time.Second)); !taken || last || !next {
+					t.Errorf("%s: taken: %t; the last token passes: %t; the next: %t", id, taken, last, next)
+				}
 			}
 		}
 	}
@@ -102,9 +111,7 @@ func TestLogoutUntilThen(t *testing.T) {
 // No cutoff can be a minute ahead. A session ends anyway. The logout of a user is no success until it is whole.
 func TestProviderFarAhead(t *testing.T) {
 	f := withIssuers(t, token.Issuer{Name: appIssuer})
-	send := func(who string) int {
-		return f.fromProvider(provider.BackchannelPath, "logout_token="+signed(t, "{"+who+","+issuedAt(time.Minute)+","+logoutEvents+"}"))
-	}
+	send := func(who string) int { return f.backchannel(t, who+","+issuedAt(time.Minute)) }
 	login := func(who string, d time.Duration) string { return signed(t, "{"+who+","+issuedAt(d)+"}") }
 	const session, user = `"sid":"canary"`, `"sub":"canary"`
 	if got := send(session); got != 200 || f.passes(login(session, time.Minute)) {
@@ -125,7 +132,7 @@ func TestLogoutOfUndatedSession(t *testing.T) {
 	f := withIssuers(t, token.Issuer{Name: appIssuer})
 	raw := signed(t, `{"sub":"canary","sid":"canary","iat":null}`)
 	before := f.passes(raw)
-	if got := f.fromProvider(provider.BackchannelPath, "logout_token="+signed(t, `{"sid":"canary",`+logoutEvents+"}")); !before || got != 200 || f.passes(raw) {
+	if got := f.backchannel(t, `"sid":"canary"`); !before || got != 200 || f.passes(raw) {
 		t.Errorf("%t, %d", before, got)
 	}
 }
@@ -165,7 +172,8 @@ func TestRevokeWhatCannotBeVerified(t *testing.T) {
 		"with a secret of its own":  {"token": {forged(`{"type":"refresh"}`)}},
 		"the same, known by a hint": {"token": {forged(`{}`)}, "token_type_hint": {"refresh_token"}},
 	} {
-		if res, text := f.sendForm(oauth.RevokePath, form); res.StatusCode != 400 || !strings.Contains(text, "unsupported_token_type") {
+		res, text := f.sendForm(oauth.RevokePath, form)
+		if res.StatusCode != 400 || !strings.Contains(text, "unsupported_token_type") {
 			t.Errorf("%s: %s %s", name, res.Status, text)
 		}
 	}
@@ -173,13 +181,15 @@ func TestRevokeWhatCannotBeVerified(t *testing.T) {
 
 func TestWebhookWithSharedSecret(t *testing.T) {
 	f := withIssuers(t, token.Issuer{Name: appIssuer, Webhook: &token.Webhook{Provider: "supabase"}})
-	raw, phone := signed(t, `{"sub":"canary","session_id":"canary-1"}`), signed(t, `{"sub":"canary","session_id":"canary-2"}`)
+	raw := signed(t, `{"sub":"canary","session_id":"canary-1"}`)
+	phone := signed(t, `{"sub":"canary","session_id":"canary-2"}`)
 	const event = `{"type":"DELETE","schema":"auth","table":"sessions","record":null,"old_record":{"id":"canary-1"}}`
 	if got := f.fromProvider(provider.WebhookPath, event, "Authorization", "Bearer canary"); got != 401 || !f.passes(raw) {
 		t.Errorf("another secret: %d", got)
 	}
 	for range 2 {
-		if got := f.fromProvider(provider.WebhookPath, event, "Authorization", "Bearer "+otherSecret); got != 204 || f.passes(raw) || !f.passes(phone) {
+		got := f.fromProvider(provider.WebhookPath, event, "Authorization", "Bearer "+otherSecret)
+		if got != 204 || f.passes(raw) || !f.passes(phone) {
 			t.Errorf("%d, %t, %t", got, f.passes(raw), f.passes(phone))
 		}
 		f.advance(time.Second)
@@ -194,9 +204,12 @@ func withKeycloak(t *testing.T, recording bool, events string) (f *fixture, issu
 	answers := map[string]string{
 		"/realms/shop/protocol/openid-connect/token": `{"access_token":"t"}`,
 		"/admin/realms/shop/admin-events":            events,
-		"/admin/realms/shop/events/config":           fmt.Sprintf(`{"adminEventsEnabled":%t,"adminEventsDetailsEnabled":true}`, recording),
+		"/admin/realms/shop/events/config": fmt.Sprintf(
+			`{"adminEventsEnabled":%t,"adminEventsDetailsEnabled":true}`, recording),
 	}
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, answers[r.URL.Path]) }))
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, answers[r.URL.Path])
+	}))
 	t.Cleanup(s.Close)
 	issuer = s.URL + "/realms/shop"
 	return withIssuers(t, token.Issuer{Name: issuer, Keycloak: &token.Keycloak{}}, token.Issuer{Name: appIssuer}), issuer
@@ -216,13 +229,17 @@ func TestKeycloak(t *testing.T) {
 	if passes(realm, "ann", "web", -time.Minute) || passes(realm, "bob", "web", -time.Hour) {
 		t.Error("a token from before its event passes")
 	}
-	if !passes(realm, "ann", "web", 0) || !passes(realm, "bob", "web", -time.Minute) || !passes(appIssuer, "ann", "web", -time.Hour) {
+	if !passes(realm, "ann", "web", 0) || !passes(realm, "bob", "web", -time.Minute) ||
+		!passes(appIssuer, "ann", "web", -time.Hour) {
 		t.Error("a later token is refused, or one of another issuer")
 	}
-	if l := f.auditOf("write")[1]; l["who"] != "issuer:"+realm || l["method"] != "keycloak-events" || l["target"] != "match" {
+	l := f.auditOf("write")[1]
+	if l["who"] != "issuer:"+realm || l["method"] != "keycloak-events" || l["target"] != "match" {
 		t.Errorf("the audit has %v", l)
 	}
-	for path, c := range map[string][2]string{"/k_logout": {"LOGOUT", "web"}, "/k_push_not_before": {"PUSH_NOT_BEFORE", "app"}} {
+	for path, c := range map[string][2]string{
+		"/k_logout": {"LOGOUT", "web"}, "/k_push_not_before": {"PUSH_NOT_BEFORE", "app"},
+	} {
 		before := passes(realm, "bob", c[1], 0)
 		got := f.fromProvider(provider.KeycloakPath+path, signed(t, fmt.Sprintf(
 			`{"iss":null,"iat":null,"exp":null,"expiration":%d,"action":%q,"resource":%q,"notBefore":%d}`,
@@ -235,8 +252,11 @@ func TestKeycloak(t *testing.T) {
 
 func TestKeycloakEventsMissed(t *testing.T) {
 	f, _ := withKeycloak(t, false, "[]")
-	eventually(t, "the status says so", func() bool { return strings.Contains(f.post("Status", `{}`).field("notes"), "keycloak_events") })
-	if text := f.ask("GET", local, "localhost", "/metrics", "").Body.String(); strings.Contains(text, `outcome="unread"} 0`) {
+	eventually(t, "the status says so", func() bool {
+		return strings.Contains(f.post("Status", `{}`).field("notes"), "keycloak_events")
+	})
+	text := f.ask("GET", local, "localhost", "/metrics", "").Body.String()
+	if !regexp.MustCompile(`outcome="unread"} [1-9]`).MatchString(text) {
 		t.Error("the metric does not say so")
 	}
 }
@@ -244,7 +264,8 @@ func TestKeycloakEventsMissed(t *testing.T) {
 func TestKeysWithoutTLS(t *testing.T) {
 	const name = "http://keycloak:8080/realms/shop" // nothing is fetched: the verifier does not run
 	f := start(t, func(c *setup) { c.tokens.Issuers = []token.Issuer{{Name: name, Discovery: true}} })
-	if notes := f.post("Status", `{}`).field("notes"); !strings.Contains(notes, "keys_without_tls") || !strings.Contains(f.log.String(), "without TLS") {
+	notes := f.post("Status", `{}`).field("notes")
+	if !strings.Contains(notes, "keys_without_tls") || !strings.Contains(f.log.String(), "without TLS") {
 		t.Errorf("no warning: %s", notes)
 	}
 }

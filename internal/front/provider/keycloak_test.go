@@ -59,7 +59,8 @@ func TestActions(t *testing.T) {
 		`"action":"TEST_AVAILABILITY"}`:                                 "action: malformed",
 		`"action":"LOGOUT","notBefore":HOUR,"iss":"https://a.example"}`: "action: malformed",
 	} {
-		report, err := v.VerifyAction(t.Context(), sign(`{"alg":"HS256","typ" : "JWT","kid" : "k"}`, hourAgo.Replace(start+rest)))
+		raw := sign(`{"alg":"HS256","typ" : "JWT","kid" : "k"}`, hourAgo.Replace(start+rest))
+		report, err := v.VerifyAction(t.Context(), raw)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -119,7 +120,8 @@ func TestPoll(t *testing.T) {
 		k, r := newFakeRealm(t, "right", now-time.Hour.Milliseconds())
 		add := func(n int, age time.Duration) {
 			for range n {
-				k.events = append(k.events, adminEvent{ID: fmt.Sprint(len(k.events)), Time: now - random.Int64N(age.Milliseconds())})
+				at := now - random.Int64N(age.Milliseconds())
+				k.events = append(k.events, adminEvent{ID: fmt.Sprint(len(k.events)), Time: at})
 			}
 		}
 		add(250, time.Hour)
@@ -157,7 +159,8 @@ func TestPoll(t *testing.T) {
 func TestPollSaysWhatIsWrong(t *testing.T) {
 	all := func(adminEvent) bool { return true }
 	_, r := newFakeRealm(t, "canary", 0)
-	if err := r.poll(t.Context(), noon.UnixMilli(), all); fmt.Sprint(err) != "the login of the service account has failed: status 401" {
+	err := r.poll(t.Context(), noon.UnixMilli(), all)
+	if fmt.Sprint(err) != "the login of the service account has failed: status 401" {
 		t.Errorf("a wrong secret: %v", err)
 	}
 	k, r := newFakeRealm(t, "right", 0)

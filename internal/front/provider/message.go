@@ -106,7 +106,8 @@ func denySession(p *revocation.Policy, id revocation.Value, issuers ...string) (
 		if err != nil {
 			return l, err
 		}
-		l.Orders = append(l.Orders, order(service.ScopeSession, revocation.Request{Match: place.Match, Also: place.Also}))
+		r := revocation.Request{Match: place.Match, Also: place.Also}
+		l.Orders = append(l.Orders, order(service.ScopeSession, r))
 	}
 	return l, nil
 }

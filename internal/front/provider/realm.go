@@ -47,9 +47,11 @@ func newRealm(i *token.Issuer, since int64) *realm {
 	at := strings.LastIndex(i.Name, token.RealmsPath)
 	return &realm{
 		account: *i.Keycloak, since: since, done: map[adminEvent]any{},
-		server: strings.TrimSuffix(cmp.Or(i.Keycloak.URL, i.Name[:at]), "/"), name: strings.TrimSuffix(i.Name[at:], "/"),
+		server: strings.TrimSuffix(cmp.Or(i.Keycloak.URL, i.Name[:at]), "/"),
+		name:   strings.TrimSuffix(i.Name[at:], "/"),
 		client: &http.Client{
-			Timeout: callTimeout, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+			Timeout:       callTimeout,
+			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		},
 	}
 }
@@ -120,7 +122,8 @@ func (r *realm) get(ctx context.Context, path string, answer any) error {
 		Token string `json:"access_token"`
 	}
 	form := url.Values{
-		"grant_type": {"client_credentials"}, "client_id": {cmp.Or(r.account.ClientID, "revokd")}, "client_secret": {secret},
+		"grant_type": {"client_credentials"}, "client_id": {cmp.Or(r.account.ClientID, "revokd")},
+		"client_secret": {secret},
 	}
 	if err := r.call(ctx, r.name+"/protocol/openid-connect/token", form, &granted); err != nil {
 		return fmt.Errorf("the login of the service account has failed: %w", err)

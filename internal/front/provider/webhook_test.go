@@ -89,7 +89,8 @@ func TestWebhookSender(t *testing.T) {
 		}
 	}
 	for by, ok := range map[int64]bool{-301: false, -300: true, 300: true, 301: false} {
-		if _, err := (signature{list: sig, timestamp: fmt.Sprint(noon.Unix() + by)}).sentAt(noon.UnixMilli()); ok != (err == nil) {
+		s := signature{list: sig, timestamp: fmt.Sprint(noon.Unix() + by)}
+		if _, err := s.sentAt(noon.UnixMilli()); ok != (err == nil) {
 			t.Errorf("signed %d s from now: %v", by, err)
 		}
 	}
@@ -112,7 +113,7 @@ var webhookEvents = []struct{ mapping, body, want string }{
 	{"clerk", `{"type":"user.updated","timestamp":HOUR250,"data":{"id":"user_1","banned":true}}`, "sub:user_1 -1h0m0s"},
 	{"clerk", `{"type":"user.updated","data":{"id":"user_1","locked":true,"updated_at":HOUR000}}`, "sub:user_1 -1h0m0s"},
 	{"clerk", `{"type":"user.updated","timestamp":HOUR000,"data":{"id":"user_1","banned":false}}`, ""},
-	{"supabase", `{"type":"DELETE","schema":"auth","table":"sessions","record":null,"old_record":{"id":"s"}}`, "sid:s deny"},
+	{"supabase", `{"type":"DELETE","schema":"auth","table":"sessions","old_record":{"id":"s"}}`, "sid:s deny"},
 	{"supabase", `{"type":"UPDATE","schema":"auth","table":"sessions","record":{"id":"s"},"old_record":{"id":"s"}}`, ""},
 	{"supabase", `{"type":"DELETE","schema":"public","table":"sessions","old_record":{"id":"s"}}`, ""},
 	{"supabase", `{"type":"DELETE","schema":"auth","table":"users","old_record":{"id":"u"}}`, "sub:u 5s"},
@@ -120,7 +121,8 @@ var webhookEvents = []struct{ mapping, body, want string }{
 	{"supabase", updatedUser + `"2026-11-01T11:30:00+00:00"}}`, ""},
 	{"supabase", updatedUser + `null}}`, ""},
 	{"plain", `{"user":9007199254740993,"time":HOUR}`, "sub:9007199254740993 -1h0m0s"},
-	{"plain", "\uFEFF" + `[{"session":"s","time":"HOUR"},{"user":"u","time":"2026-11-02T12:00:30Z"}]`, "sid:s -1h0m0s, sub:u 30s"},
+	{"plain", `[{"session":"s","time":"HOUR"},{"user":"u","time":"2026-11-02T12:00:30Z"}]`, "sid:s -1h0m0s, sub:u 30s"},
+	{"plain", "\uFEFF" + `{"user":"u","time":HOUR}` + "\r\n", "sub:u -1h0m0s"},
 	{"plain", `{"user":"u"}`, "/time: out_of_range"},
 	{"plain", `{"user":"u","time":"2026-11-02T11:00:00"}`, "/time: out_of_range"},
 	{"plain", `{"user":"u","time":"2026-11-02T13:00:00Z"}`, "/time: out_of_range"},
@@ -156,7 +158,8 @@ func FuzzWebhook(f *testing.F) {
 	_, policy := verifier(f, issuer("https://id.example"))
 	f.Fuzz(func(t *testing.T, body []byte) {
 		for _, w := range webhookMappings {
-			l, _ := webhook(&token.Issuer{Name: "https://id.example", Webhook: w}, body, policy, noon.UnixMilli(), noon.UnixMilli())
+			from := &token.Issuer{Name: "https://id.example", Webhook: w}
+			l, _ := webhook(from, body, policy, noon.UnixMilli(), noon.UnixMilli())
 			for _, o := range l.Orders {
 				if names := fmt.Sprint(o.Match.Names()); names != "[iss sub]" && names != "[iss sid]" {
 					t.Errorf("an order for %s", names)

@@ -24,7 +24,8 @@ type reply struct {
 
 // providerHeaders prove who has sent a message.
 var providerHeaders = []string{
-	"Authorization", "Webhook-Id", "Webhook-Timestamp", "Webhook-Signature", "Svix-Id", "Svix-Timestamp", "Svix-Signature",
+	"Authorization", "Webhook-Id", "Webhook-Timestamp", "Webhook-Signature",
+	"Svix-Id", "Svix-Timestamp", "Svix-Signature",
 }
 
 var errLater = connect.NewError(connect.CodeUnavailable, errors.New("the node has answered 503"))

@@ -158,7 +158,8 @@ func startKeycloak(t *testing.T) *url.URL {
 			t.Fatal("Keycloak has not started")
 		}
 	}
-	proxy := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.Out.URL.Host = address }})
+	toKeycloak := func(r *httputil.ProxyRequest) { r.Out.URL.Host = address }
+	proxy := httptest.NewServer(&httputil.ReverseProxy{Rewrite: toKeycloak})
 	t.Cleanup(proxy.Close)
 	return &url.URL{Scheme: "http", Host: proxy.Listener.Addr().String()}
 }

@@ -34,7 +34,8 @@ func TestWebhooks(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	sidecar, err := e2e.Start(ctx, e2e.Config{Dir: s.home, Env: []string{"HOME=" + s.home}, Args: []string{
-		program, "sidecar", "--api-addr", s.node, "--follow", strings.TrimPrefix(node.URL, "http://"), "--issuers", "issuers.json",
+		program, "sidecar", "--api-addr", s.node, "--follow", strings.TrimPrefix(node.URL, "http://"),
+		"--issuers", "issuers.json",
 	}})
 	if err != nil {
 		t.Fatal(err)
@@ -98,12 +99,14 @@ func TestWebhooks(t *testing.T) {
 		old, later := login(id, happened.Add(-time.Second)), login(id, happened.Add(time.Second))
 		event := fmt.Sprintf(`{"object":"event","type":%q,"timestamp":%d,"data":{%s}}`,
 			c.kind, happened.UnixMilli(), strings.ReplaceAll(c.data, "ID", id))
-		other, stale := send(newSecret(), c.prefix, event, time.Now()), send(secret, c.prefix, event, happened.Add(-time.Hour))
+		other := send(newSecret(), c.prefix, event, time.Now())
+		stale := send(secret, c.prefix, event, happened.Add(-time.Hour))
 		if got := s.open(old); other != 401 || stale != 401 || got != http.StatusOK {
 			t.Errorf("%+v: another secret gets %d, an old signature %d, and then the token %d", c, other, stale, got)
 		}
 		for range 2 { // a repeat is signed anew
-			if status := send(secret, c.prefix, event, time.Now()); status != 204 || s.open(old) != c.old || s.open(later) != c.later {
+			status := send(secret, c.prefix, event, time.Now())
+			if status != 204 || s.open(old) != c.old || s.open(later) != c.later {
 				t.Errorf("%+v: %d, then %d and %d", c, status, s.open(old), s.open(later))
 			}
 		}

@@ -32,8 +32,7 @@ func (c *Checker) sample(q *Question, a *Answer) {
 func (s Sample) Token() (payload []byte, kid string) {
 	kid, _ = s.claims.Lookup(revocation.HeaderKID).AsString()
 	if payload = []byte(s.payload); s.text != "" { // the checker has parsed this token
-		raw, _, _ := find(s.text)
-		_, rest, _ := strings.Cut(raw, ".")
+		_, rest, _ := strings.Cut(s.text, ".")
 		encoded, _, _ := strings.Cut(rest, ".")
 		payload, _ = base64.RawURLEncoding.DecodeString(encoded)
 	}

@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/revokd/revokd/internal/refusal"
@@ -43,9 +44,12 @@ func timely(err error) bool {
 	return !errors.Is(err, token.ErrExpired) && !errors.Is(err, token.ErrNotYetValid)
 }
 
-// Text is a header or a cookie of a request to an application. A token may stand anywhere in it.
+// Text is a part of a request to an application, such as a header or a cookie.
 type Text struct {
-	Value        string
+	Value string
+	// Found says that Value is a token that a search has found. Otherwise only a plain token of a configured issuer is
+	// judged, and the answer [NoToken] asks the caller to search the text.
+	Found        bool
 	OtherIssuers bool // a token of an issuer that is not configured counts as no token
 	Verified     bool // the caller has verified the token
 	Stranger     bool // with Verified: the caller is not trusted, and could ask about anybody
@@ -53,32 +57,30 @@ type Text struct {
 
 var (
 	errNoToken  = errors.New("the text has no token")
-	errSeveral  = errors.New("the text has several tokens")
 	errStranger = errors.New("a stranger vouches for a token")
 )
 
 // longestScheme is the length of the longest scheme of HTTP, with some room. A token is longer.
 const longestScheme = 20
 
-// verifyText verifies the token in a text. It first tries the text behind a short word. Nearly all requests have that
-// form, and then a token that was seen before needs no search.
+// notPlain are the errors for a text that may be something else than a token. They come before the costly signature.
+var notPlain = []error{
+	token.ErrMalformed, token.ErrTooLarge, token.ErrUnsigned, token.ErrDuplicateClaim, token.ErrUnknownIssuer,
+	token.ErrAlgorithm,
+}
+
+// verifyText verifies the token in a text. It may stand behind a short word. Nearly all requests have that form, and
+// then a token that was seen before needs no search.
 func (c *Checker) verifyText(ctx context.Context, text *Text) (*token.Token, error) {
 	raw := text.Value
 	if word, rest, ok := strings.Cut(raw, " "); ok && len(word) <= longestScheme {
 		raw = rest
 	}
 	t, err := c.verifyByBothClocks(ctx, raw)
-	if err == nil {
-		return t, nil
-	}
-	found, notOne := onlyToken(text.Value)
-	if notOne != nil {
-		return nil, notOne
-	}
-	if found != raw {
-		t, err = c.verifyByBothClocks(ctx, found)
-	}
-	if text.OtherIssuers && errors.Is(err, token.ErrUnknownIssuer) {
+	switch {
+	case err == nil:
+	case !text.Found && slices.ContainsFunc(notPlain, func(e error) bool { return errors.Is(err, e) }),
+		text.OtherIssuers && errors.Is(err, token.ErrUnknownIssuer):
 		return nil, errNoToken
 	}
 	return t, err
@@ -86,30 +88,11 @@ func (c *Checker) verifyText(ctx context.Context, text *Text) (*token.Token, err
 
 // parse returns the claims of the token that the caller has verified.
 func (t *Text) parse() (*revocation.Claims, error) {
-	raw, err := onlyToken(t.Value)
 	switch {
-	case err != nil:
-		return nil, err
+	case !t.Found:
+		return nil, errNoToken
 	case t.Stranger:
 		return nil, errStranger
 	}
-	return token.ParseUnverified(raw)
-}
-
-// onlyToken returns the token in a text that has exactly one.
-func onlyToken(text string) (string, error) {
-	raw, rest, found := find(text)
-	switch {
-	case !found:
-		return "", errNoToken
-	case HasToken(rest):
-		return "", errSeveral
-	}
-	return raw, nil
-}
-
-// HasToken reports whether a text has a JWT.
-func HasToken(text string) bool {
-	_, _, found := find(text)
-	return found
+	return token.ParseUnverified(t.Value)
 }

@@ -1,13 +1,53 @@
-# APISIX asks revokd about each request. Written from APISIX's documentation, and not run.
+# APISIX asks revokd about each request. Its plugin jwt-auth also takes a token from a cookie: with that plugin, start
+# revokd with --gateway-cookie jwt. Take the query out of access_log_format.
+# Written from APISIX's documentation, and not run.
+global_rules:
+  - id: headers
+    plugins:
+      # forward-auth reads only the first 100 headers, and the application gets all.
+      serverless-pre-function:
+        phase: rewrite
+        functions:
+          - return function() if select(2, ngx.req.get_headers()) == "truncated" then ngx.exit(431) end end
+      # The application gets the path that was matched, and so never /orders/../login.
+      proxy-rewrite: {}
 routes:
   - uri: /*
-    upstream: {type: roundrobin, nodes: {"127.0.0.1:8000": 1}}
+    upstream: &shop {type: roundrobin, nodes: {"127.0.0.1:8000": 1}}
     plugins:
       forward-auth:
+        # During an outage, requests pass with /gateway/open and allow_degradation.
         uri: http://127.0.0.1:7950/gateway/check
-        request_headers: [Authorization, Revokd-After]
-        client_headers: [WWW-Authenticate, Retry-After]
+        request_headers: &asked [Authorization, Cookie, Origin, Revokd-After, Sec-WebSocket-Protocol]
+        client_headers: &told
+          - WWW-Authenticate
+          - Retry-After
+          - Set-Cookie
+          - Access-Control-Allow-Origin
+          - Access-Control-Allow-Credentials
+          - Access-Control-Expose-Headers
         timeout: 1000
         status_on_error: 503
-        allow_degradation: false # true: requests pass while revokd is away
+  # An expired token may ask for a new one. A revoked one may not.
+  - uri: /refresh
+    upstream: *shop
+    plugins:
+      forward-auth:
+        uri: http://127.0.0.1:7950/gateway/renew
+        request_headers: *asked
+        client_headers: *told
+        timeout: 1000
+        status_on_error: 503
+  # These need no token, so a dead one must not be in the way.
+  - uris: [/login, /logout]
+    upstream: *shop
+  # Identity providers report logouts here. Their messages are signed, and are no access tokens.
+  - uris:
+      - /logout/backchannel
+      - /logout/webhook
+      - /logout/keycloak/k_logout
+      - /logout/keycloak/k_push_not_before
+      - /global-token-revocation
+      - /ssf/push
+    upstream: {type: roundrobin, nodes: {"127.0.0.1:7950": 1}}
 #END

@@ -1,23 +1,35 @@
--- http-request lua.revokd URL closed|open: asks revokd whether the token of a request is revoked. While
--- nobody can say, closed answers 503 and open lets the request pass.
-core.register_action("revokd", { "http-req" }, function(txn, url, unknown)
-  local headers, received = {}, txn.http:req_get_headers()
-  for _, name in ipairs({ "authorization", "revokd-after" }) do
+-- http-request lua.revokd URL closed|open: asks revokd about a request, and sets txn.revokd_allows if it may pass.
+-- A rule must deny every request without that variable. With open, a request also passes if revokd does not answer.
+local asked = { "authorization", "cookie", "origin", "revokd-after", "sec-websocket-protocol" }
+local told = {
+  "www-authenticate", "retry-after", "set-cookie",
+  "access-control-allow-origin", "access-control-allow-credentials", "access-control-expose-headers",
+}
+
+core.register_action("revokd", { "http-req" }, function(txn, url, away)
+  local headers, received = { ["x-forwarded-uri"] = { txn.f:url() } }, txn.http:req_get_headers()
+  for _, name in ipairs(asked) do
     local sent = received[name]
     if sent then
-      headers[name] = {}
-      for i = 0, #sent do headers[name][i + 1] = sent[i] end
+      headers[name] = { table.concat(sent, name == "cookie" and "; " or ", ", 0, #sent) }
     end
   end
   local res = core.httpclient():get { url = url, headers = headers, timeout = 1000 }
-  local status = res and res.status or 503
-  if status == 200 or status ~= 401 and unknown == "open" then return end
+  local answer = res.headers or {}
+  -- HAProxy makes up these two statuses if no answer comes. An answer of revokd is never an outage.
+  local outage = (res.status == 503 or res.status == 504) and not answer["x-revokd-status"]
+  if res.status == 200 or outage and away == "open" then
+    if answer["x-user"] then txn.http:req_set_header("X-User", answer["x-user"][0]) end
+    txn:set_var("txn.revokd_allows", true)
+    return
+  end
+  if not answer["x-revokd-status"] then
+    answer = { ["retry-after"] = { [0] = "1" }, ["access-control-allow-origin"] = { [0] = "*" } }
+  end
   local reply = txn:reply()
-  reply:set_status(status == 401 and 401 or 503)
-  if status ~= 401 then
-    reply:add_header("Retry-After", "1")
-  elseif res.headers["www-authenticate"] then
-    reply:add_header("WWW-Authenticate", res.headers["www-authenticate"][0])
+  reply:set_status(res.status == 401 and 401 or 503)
+  for _, name in ipairs(told) do
+    if answer[name] then reply:add_header(name, answer[name][0]) end
   end
   txn:done(reply)
 end, 2)

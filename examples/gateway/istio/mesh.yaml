@@ -1,4 +1,5 @@
-# For istioctl install -f: the mesh knows revokd. Written from Istio's documentation, and not run.
+# For istioctl install -f: the mesh asks a revokd in the pod of each workload; see workload.yaml.
+# Written from Istio's documentation, and not run.
 apiVersion: install.istio.io/v1alpha1
 kind: IstioOperator
 spec:
@@ -6,8 +7,8 @@ spec:
     extensionProviders:
       - name: revokd
         envoyExtAuthzGrpc:
-          service: revokd.revokd.svc.cluster.local
+          service: revokd.local
           port: 7950
           timeout: 1s
           statusOnError: "503"
-          failOpen: false # true: requests pass while revokd is away
+          failOpen: false # Istio cannot name the mode open, so a client could cause what counts as an outage

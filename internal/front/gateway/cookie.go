@@ -1,31 +1,91 @@
 package gateway
 
 import (
-	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
 )
 
-// cookieValue returns what an application may take for the value of a cookie. pair is a part of the header between two
-// semicolons.
+// cookie is a value that an application may read under a configured name.
+type cookie struct {
+	suffix string // of the name of a chunk
+	number int    // of a chunk
+	value  string
+}
+
+// readCookies appends the cookies that have a name. The chunks of a split cookie are joined, and get the suffix of the
+// first one. If two chunks have one number, nobody knows which the application takes, and ok is false.
+func readCookies(list []cookie, header, name string) (_ []cookie, ok bool) {
+	var chunks []cookie
+	for header != "" {
+		pair, rest, _ := strings.Cut(header, ";")
+		c, found := readCookie(pair, name)
+		if found && (strings.Count(pair, `"`)-strings.Count(pair, `\"`))%2 == 1 {
+			c.value, rest = c.value+";"+rest, "" // Python reads on to the closing quote
+		}
+		if header = rest; found && c.suffix == "" {
+			list = append(list, c)
+		} else if found {
+			chunks = append(chunks, c)
+		}
+	}
+	if len(chunks) == 0 {
+		return list, true
+	}
+	slices.SortFunc(chunks, func(a, b cookie) int { return a.number - b.number })
+	if chunks[0].number == 1 && len(list) > 0 { // the first chunk has no number
+		chunks = slices.Insert(chunks, 0, list...)
+		list = list[:0]
+	}
+	var joined strings.Builder
+	for i, c := range chunks {
+		if i > 0 && c.number == chunks[i-1].number {
+			return chunks[i : i+1], false
+		}
+		joined.WriteString(strings.Trim(c.value, ` "`))
+	}
+	return append(list, cookie{suffix: chunks[0].suffix, value: joined.String()}), true
+}
+
+// readCookie reads a part of the header between two semicolons.
 //
 // Applications read this header in many ways. Some accept commas and blanks between cookies, blanks around a name, or a
-// name in capital letters. Many decode escaped characters. The result therefore has everything after the name, decoded.
-func cookieValue(pair, name string) (value string, ok bool) {
-	if strings.ContainsAny(pair, `%\`) {
-		pair = unescape(pair)
-	}
-	for at := 0; at+len(name) <= len(pair); at++ {
-		if !standsFor(pair[at:at+len(name)], name) || at > 0 && isName(pair[at-1:at]) {
+// name in capital letters. Many decode escaped characters. The value therefore has everything after the name, decoded.
+func readCookie(pair, name string) (c cookie, ok bool) {
+	pair = unescape(pair)
+	last := strings.LastIndexByte(pair, '=')
+	for at := 0; at+len(name) <= last; at++ {
+		if !standsFor(pair[at:at+len(name)], name) || at > 0 && inCookieName(rune(pair[at-1])) {
 			continue
 		}
-		between, value, ok := strings.Cut(pair[at+len(name):], "=")
-		if ok && !strings.ContainsFunc(between, inCookieName) {
-			return value, true
+		between, value, _ := strings.Cut(pair[at+len(name):], "=")
+		if number, ok := chunkNumber(strings.TrimSpace(between)); ok {
+			return cookie{strings.TrimSpace(between), number, value}, true
+		}
+		if !strings.ContainsFunc(between, inCookieName) {
+			return cookie{value: value}, true
 		}
 	}
-	return "", false
+	return cookie{}, false
+}
+
+// chunkNumber reads the suffix of a chunk: ".0" of Supabase and Auth.js, "_0", "-1", or "C1" of ASP.NET.
+func chunkNumber(suffix string) (int, bool) {
+	if len(suffix) < 2 || len(suffix) > 4 || !strings.Contains("._-Cc", suffix[:1]) {
+		return 0, false
+	}
+	n, err := strconv.ParseUint(suffix[1:], 10, 16)
+	return int(n), err == nil
+}
+
+// removal returns the value of Set-Cookie that removes a cookie.
+func removal(name string) string {
+	text := name + "=; Max-Age=0; Path=/"
+	if lower := strings.ToLower(name); strings.HasPrefix(lower, "__host-") || strings.HasPrefix(lower, "__secure-") {
+		text += "; Secure" // browsers ignore the header otherwise
+	}
+	return text
 }
 
 // standsFor reports whether an application may take a text for a name of the same length. PHP turns dots, blanks and
@@ -42,24 +102,3 @@ func standsFor(text, name string) bool {
 }
 
 func inCookieName(r rune) bool { return r < utf8.RuneSelf && isName(string(r)) }
-
-// escaped matches a character in the notation of URLs, of JSON, or of quoted cookies (RFC 2109).
-var escaped = regexp.MustCompile(`%[0-9a-fA-F]{2}|\\u[0-9a-fA-F]{4}|\\[0-7]{3}|\\.`)
-
-func unescape(text string) string {
-	return escaped.ReplaceAllStringFunc(text, func(e string) string {
-		var c uint64 // the expression has checked the digits
-		switch {
-		case e[0] == '%':
-			c, _ = strconv.ParseUint(e[1:], 16, 8)
-			return string([]byte{byte(c)})
-		case e[1] == 'u' && len(e) > 2:
-			c, _ = strconv.ParseUint(e[2:], 16, 16)
-		case '0' <= e[1] && e[1] <= '7' && len(e) > 2:
-			c, _ = strconv.ParseUint(e[1:], 8, 16)
-		default:
-			return e[1:]
-		}
-		return string(rune(c))
-	})
-}

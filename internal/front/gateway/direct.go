@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/revokd/revokd/internal/server"
@@ -20,11 +21,12 @@ func (g *Gateway) Direct(b, out []byte, now time.Time) (answer []byte, ok bool) 
 		g.settings.Verified {
 		return out, false
 	}
-	path, _, _ := bytes.Cut(target, []byte("?"))
-	a := question{require: server.Under(string(path), RequirePath)}
-	if !a.require && !server.Under(string(path), CheckPath) {
+	path, query, _ := bytes.Cut(target, []byte("?"))
+	m := slices.IndexFunc(paths[:], func(p string) bool { return server.Under(string(path), p) })
+	if m < 0 {
 		return out, false
 	}
+	q := question{mode: mode(m), urls: string(query)}
 	hosts := 0
 	for len(rest) > len(crlf) {
 		line, rest, _ = bytes.Cut(rest, crlf)
@@ -33,38 +35,22 @@ func (g *Gateway) Direct(b, out []byte, now time.Time) (answer []byte, ok bool) 
 			return out, false // also if a request ends before the last byte
 		}
 		value = bytes.Trim(value, " ")
-		switch len(name) { // most names differ in length
-		case len("te"), len("expect"), len("upgrade"), len("content-length"), len("transfer-encoding"):
-			if is(name, "cookie") && g.settings.Cookie != "" {
-				a.cookies = append(a.cookies, string(value))
+		switch p := partOf(name); {
+		case p >= 0:
+			if g.needs(p, value) {
+				q.add(p, string(value))
 			}
-			for _, unusual := range unusualHeaders {
-				if is(name, unusual) {
-					return out, false
-				}
-			}
-		case len("connection"):
-			if is(name, "connection") && !is(value, "keep-alive") {
-				return out, false
-			}
-		case len("revokd-after"):
-			if is(name, "revokd-after") {
-				a.after = append(a.after, string(value))
-			}
-		case len("authorization"):
-			if is(name, "authorization") {
-				a.authorization = append(a.authorization, string(value))
-			}
-		case len("host"):
-			if is(name, "host") {
-				hosts++
-			}
+		case is(name, "host"):
+			hosts++
+		case is(name, "connection") && !is(value, "keep-alive"),
+			slices.ContainsFunc(unusualHeaders[:], func(unusual string) bool { return is(name, unusual) }):
+			return out, false
 		}
 	}
 	if hosts != 1 {
 		return out, false
 	}
-	d := g.judge(context.Background(), a)
+	d := g.judge(context.Background(), &q)
 	out = append(out, forms[d.answer].line...)
 	g.headers(d, func(name string, value []string) {
 		out = append(append(append(append(out, name...), ": "...), value[0]...), crlf...)
@@ -72,6 +58,19 @@ func (g *Gateway) Direct(b, out []byte, now time.Time) (answer []byte, ok bool) 
 	out = now.UTC().AppendFormat(append(out, "Date: "...), http.TimeFormat)
 	g.time(now)
 	return append(out, "\r\nContent-Length: 0\r\n\r\n"...), true
+}
+
+// needs reports whether the value of a header can change the answer. Other values are not copied.
+func (g *Gateway) needs(p part, value []byte) bool {
+	switch p {
+	case partCookie:
+		return g.cookies != nil
+	case partOrigin:
+		return g.origins != nil
+	case partForwardedURI, partOriginalURI, partOriginalURL:
+		return bytes.IndexByte(value, '=') >= 0
+	}
+	return true
 }
 
 var crlf = []byte("\r\n")
@@ -98,13 +97,13 @@ func all(b []byte, set *[256]bool) bool {
 	return true
 }
 
-// is compares two names and ignores the case of letters. want has only small letters and hyphens.
-func is(have []byte, want string) bool {
+// is compares two names and ignores the case of letters. want has only letters and hyphens.
+func is[T string | []byte](have T, want string) bool {
 	if len(have) != len(want) {
 		return false
 	}
-	for i, c := range have {
-		if c|0x20 != want[i] { // a hyphen has the bit already
+	for i := range len(have) {
+		if have[i]|0x20 != want[i]|0x20 { // a hyphen has the bit already
 			return false
 		}
 	}

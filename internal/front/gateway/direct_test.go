@@ -34,15 +34,16 @@ func (f *fixture) direct(request string) (*http.Response, bool) {
 
 // What proxies send is answered directly, and as net/http answers it.
 func TestDirect(t *testing.T) {
-	for name, s := range map[string]Settings{"defaults": {}, "cookie and user": {Cookie: "session", UserHeader: "X-User"}} {
+	for name, s := range map[string]Settings{"defaults": {}, "cookie and user": {Cookie: "session", UserHeader: "X-User", Origins: "https://app.example"}} {
 		f := start(t, s)
 		var list []string
 		for _, sub := range []string{"ann", "revoked", "old", "stale"} {
-			list = append(list, "Authorization: Bearer "+f.mint(sub), "authorization:  bearer "+f.mint(sub), "Cookie: a=b; session="+f.mint(sub))
+			list = append(list, "Authorization: Bearer "+f.mint(sub), "authorization:  bearer "+f.mint(sub), "Cookie: a=b; session="+f.mint(sub),
+				"x-original-uri: /a?jwt="+f.mint(sub), "Origin: https://app.example\r\nSec-WebSocket-Protocol: a, "+f.mint(sub))
 		}
 		list = append(list, "Accept: */*", "Authorization: Basic YTpi", "Authorization: Bearer "+f.mint("ann")+"\r\nAuthorization: Bearer "+f.mint("ann"),
 			"Authorization: Bearer "+f.mint("ann")+"\r\nRevokd-After: a\r\nrevokd-after: b", "X-Forwarded-For: 10.0.0.1\r\nX-Forwarded-Proto: https\r\nConnection: keep-alive")
-		for _, path := range []string{CheckPath, RequirePath, CheckPath + "?a=b", CheckPath + "/orders/1"} {
+		for _, path := range []string{CheckPath, RequirePath, RenewPath, OpenPath, CheckPath + "?a=b", CheckPath + "?token=" + f.mint("old"), CheckPath + "/orders/1"} {
 			for _, headers := range list {
 				text := "GET " + path + " HTTP/1.1\r\nHost: shop.example\r\n" + headers + "\r\n\r\n"
 				got, ok := f.direct(text)
@@ -112,7 +113,7 @@ func FuzzDirect(f *testing.F) {
 		if r.Method != http.MethodGet || r.ContentLength != 0 || r.Close || len(r.TransferEncoding) > 0 || reader.Buffered() > 0 || r.Host == "" && !bytes.Contains(bytes.ToLower(b), []byte("host:")) {
 			t.Fatalf("net/http reads %+v, and %d bytes are left", r, reader.Buffered())
 		}
-		if !server.Under(r.URL.Path, CheckPath) && !server.Under(r.URL.Path, RequirePath) || slices.Contains(r.Header["Authorization"], "\r") {
+		if !slices.ContainsFunc(paths[:], func(p string) bool { return server.Under(r.URL.Path, p) }) || slices.Contains(r.Header["Authorization"], "\r") {
 			t.Fatalf("net/http reads %+v", r)
 		}
 	})
@@ -126,6 +127,22 @@ func BenchmarkDirect(b *testing.B) {
 	for b.Loop() {
 		if _, ok := f.Direct(request, out, now); !ok {
 			b.Fatal("it is left to net/http")
+		}
+	}
+}
+
+// The usual question allocates only the copies of its headers.
+func TestAllocations(t *testing.T) {
+	f := start(t, Settings{Cookie: "session"})
+	bearer, out := "Authorization: Bearer "+f.mint("ann"), make([]byte, 0, 512)
+	for headers, want := range map[string]float64{
+		bearer + "\r\nX-Original-URI: /orders\r\nOrigin: https://a.example": 1,
+		bearer + "\r\nX-Original-URI: /orders?page=2&sort=date":             2,
+		"Cookie: a=b; session=" + f.mint("ann"):                             1,
+	} {
+		request := []byte("GET /gateway/check HTTP/1.1\r\nHost: a\r\n" + headers + "\r\n\r\n")
+		if got := testing.AllocsPerRun(100, func() { f.Direct(request, out, now) }); got > want {
+			t.Errorf("%.20s: %v allocations, want %v", headers, got, want)
 		}
 	}
 }

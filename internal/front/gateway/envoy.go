@@ -1,8 +1,11 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"net/http"
+	"path"
+	"slices"
 	"strings"
 	"time"
 
@@ -30,45 +33,64 @@ func (g *Gateway) envoyHandler() http.HandlerFunc {
 	}
 }
 
+// causeMode is the cause of Unknown if Envoy names a mode that does not exist.
+const causeMode = "mode"
+
 func (g *Gateway) checkEnvoy(ctx context.Context, m *envoy.CheckRequest) (*envoy.CheckResponse, error) {
-	sent := m.GetAttributes().GetRequest().GetHttp()
-	values := func(name string) (list []string) {
-		if v, ok := sent.GetHeaders()[name]; ok {
-			list = append(list, v)
-		}
-		for _, h := range sent.GetHeaderMap().GetHeaders() {
-			if strings.EqualFold(h.GetKey(), name) {
-				list = append(list, h.GetValue()+string(h.GetRawValue())) // one of them is empty
-			}
-		}
-		return list
+	name := cmp.Or(m.GetAttributes().GetContextExtensions()["revokd"], "check")
+	at := slices.IndexFunc(paths[:], func(p string) bool { return path.Base(p) == name })
+	if at < 0 { // an error would let the request pass where Envoy has failure_mode_allow
+		d := decision{answer: service.Unknown, cause: causeMode}
+		g.count(d)
+		return g.envoyAnswer(d), nil
 	}
-	return g.envoyAnswer(g.judge(ctx, question{
-		authorization: values("authorization"), cookies: values("cookie"), after: values("revokd-after"),
-		stranger: ctx.Value(strangerKey{}) != false,
-	})), nil
+	var values [len(headerOf)][]string
+	add := func(name, value string) {
+		if name == ":path" {
+			name = headerOf[partForwardedURI]
+		}
+		if p := partOf(name); p >= 0 {
+			values[p] = append(values[p], value)
+		}
+	}
+	sent := m.GetAttributes().GetRequest().GetHttp()
+	for name, value := range sent.GetHeaders() {
+		add(name, value)
+	}
+	for _, h := range sent.GetHeaderMap().GetHeaders() {
+		add(h.GetKey(), h.GetValue()+string(h.GetRawValue())) // one of them is empty
+	}
+	q := question{mode: mode(at), stranger: ctx.Value(strangerKey{}) != false}
+	for p := range values {
+		q.add(part(p), values[p]...)
+	}
+	return g.envoyAnswer(g.judge(ctx, &q)), nil
 }
 
 // replace is the action of Envoy that overwrites a header of the client.
 const replace = 2
 
+func envoyHeader(name, value string) *envoy.HeaderOption {
+	return &envoy.HeaderOption{Header: &envoy.Header{Key: name, Value: value}, AppendAction: replace}
+}
+
 // envoyAnswer converts a decision. A refusal needs a status, because Envoy would otherwise answer 403, which is final.
 func (g *Gateway) envoyAnswer(d decision) *envoy.CheckResponse {
-	f, m := &forms[d.answer], &envoy.CheckResponse{Status: &envoy.Status{}}
-	header := func(name, value string) []*envoy.HeaderOption {
-		return []*envoy.HeaderOption{{Header: &envoy.Header{Key: name, Value: value}, AppendAction: replace}}
-	}
-	deny := func(code connect.Code, name, value string) {
-		denied := &envoy.DeniedResponse{Status: &envoy.HttpStatus{Code: int32(f.status)}, Headers: header(name, value)}
-		m.Status.Code, m.HttpResponse = int32(code), &envoy.CheckResponse_DeniedResponse{DeniedResponse: denied}
-	}
-	switch user := g.settings.UserHeader; {
-	case f.status == http.StatusUnauthorized:
-		deny(connect.CodeUnauthenticated, "www-authenticate", f.challenge[0])
-	case d.answer == service.Unknown:
-		deny(connect.CodeUnavailable, "retry-after", soon[0])
-	case user != "" && fitsHeader(d.user):
-		m.HttpResponse = &envoy.CheckResponse_OkResponse{OkResponse: &envoy.OkResponse{Headers: header(user, d.user)}}
+	m := &envoy.CheckResponse{Status: &envoy.Status{}}
+	switch status, user := forms[d.answer].status, g.settings.UserHeader; {
+	case status != http.StatusOK:
+		denied := &envoy.DeniedResponse{Status: &envoy.HttpStatus{Code: int32(status)}}
+		refusalHeaders(d, func(name string, value []string) {
+			denied.Headers = append(denied.Headers, envoyHeader(strings.ToLower(name), value[0]))
+		})
+		m.Status.Code = int32(connect.CodeUnavailable)
+		if status == http.StatusUnauthorized {
+			m.Status.Code = int32(connect.CodeUnauthenticated)
+		}
+		m.HttpResponse = &envoy.CheckResponse_DeniedResponse{DeniedResponse: denied}
+	case user != "" && d.user != "":
+		headers := []*envoy.HeaderOption{envoyHeader(user, encodeUser(d.user))}
+		m.HttpResponse = &envoy.CheckResponse_OkResponse{OkResponse: &envoy.OkResponse{Headers: headers}}
 	case user != "":
 		m.HttpResponse = &envoy.CheckResponse_OkResponse{OkResponse: &envoy.OkResponse{HeadersToRemove: []string{user}}}
 	}

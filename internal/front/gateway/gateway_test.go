@@ -134,8 +134,8 @@ func TestCookieNames(t *testing.T) {
 		"access-token=x": false, "my_access_token=x": false, "access_token2=x": false, "access_token": false, "access_toke": false, "=access": false, "": false,
 		"\x01ccess_token=x": false,
 	} {
-		if value, ok := cookieValue(pair, "access_token"); ok != want || ok && value != "x" {
-			t.Errorf("%q: %q, %v", pair, value, ok)
+		if c, ok := readCookie(pair, "access_token"); ok != want || ok && c.value != "x" {
+			t.Errorf("%q: %q, %v", pair, c.value, ok)
 		}
 	}
 }
@@ -235,7 +235,7 @@ func (f *fixture) text(res *http.Response) string {
 	return strings.TrimSpace(fmt.Sprint(res.StatusCode, " ", h.Get("X-Revokd-Status"), " ", h.Get("X-Revokd-Cause")))
 }
 
-// What the client sends stands behind the path with Envoy, and in the query with Caddy: it changes nothing.
+// What the client sends stands behind the path with Envoy, and in the query with Caddy: it does not change the mode.
 func TestPaths(t *testing.T) {
 	f := start(t, Settings{})
 	good := "Bearer " + f.mint("ann")
@@ -270,7 +270,9 @@ func TestPaths(t *testing.T) {
 
 func TestSettings(t *testing.T) {
 	f := start(t, Settings{UserHeader: "x-user"})
-	for sub, want := range map[string]string{"ann": "ann", "a b": "a b", "a\nb": "", "änn": "", " ann": ""} {
+	for sub, want := range map[string]string{
+		"ann": "ann", "a b": "a b", "a+b@c": "a+b@c", "a\nb": "a%0Ab", "änn": "%C3%A4nn", " ann ": "%20ann%20", "%20ann": "%2520ann",
+	} {
 		if got := f.ask(CheckPath, "Authorization", "Bearer "+f.mint(sub)).Header.Get("X-User"); got != want {
 			t.Errorf("user %q: the header is %q", sub, got)
 		}
@@ -303,7 +305,18 @@ func TestSettings(t *testing.T) {
 		}
 	}
 
-	for _, s := range []Settings{{Cookie: "a b"}, {UserHeader: "X-User:"}, {UserHeader: "X-User", Verified: true}} {
+	for _, s := range []Settings{
+		{Query: "1"},
+		{Origins: "*"},
+		{Origins: "null"},
+		{Origins: "https://a.example/"},
+		{Origins: "https://*.example"},
+		{Origins: "https://a.example,https://B.example"},
+		{Origins: "https://a.example:443"},
+		{Cookie: "a b"},
+		{UserHeader: "X-User:"},
+		{UserHeader: "X-User", Verified: true},
+	} {
 		if err := s.Validate(); err == nil {
 			t.Errorf("%+v was accepted", s)
 		}
@@ -355,7 +368,9 @@ func TestEnvoyAnswers(t *testing.T) {
 		m := f.envoyAnswer(decision{answer: a, user: map[service.Status]string{service.Active: "ann"}[a]})
 		got := ""
 		for _, h := range append(m.GetOkResponse().GetHeaders(), m.GetDeniedResponse().GetHeaders()...) {
-			got += h.GetHeader().GetKey()
+			if name := h.GetHeader().GetKey(); !strings.HasPrefix(name, "access-control-") && name != "x-revokd-cause" {
+				got += name
+			}
 		}
 		for _, name := range m.GetOkResponse().GetHeadersToRemove() {
 			got += "-" + name

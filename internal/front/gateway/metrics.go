@@ -25,7 +25,7 @@ func newCounters() *counters {
 		Buckets: append([]float64{1e-5, 2.5e-5, 5e-5, 1e-4, 2.5e-4, 5e-4},
 			.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 10),
 	})}
-	for a := service.Active; a <= required; a++ {
+	for a := service.Active; a <= unchecked; a++ {
 		c.plain[a] = c.answers.WithLabelValues(forms[a].word[0], "")
 	}
 	return c

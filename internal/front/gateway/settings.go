@@ -2,6 +2,8 @@ package gateway
 
 import (
 	"errors"
+	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -9,7 +11,9 @@ import (
 
 // Settings describe the proxy. The zero Settings are the defaults. [Settings.Flags] explains the fields.
 type Settings struct {
-	Cookie       string
+	Cookie       string // this and the next two are lists with commas
+	Query        string
+	Origins      string
 	UserHeader   string
 	OtherIssuers bool
 	Verified     bool
@@ -18,7 +22,11 @@ type Settings struct {
 // Flags declares the flags that fill the settings.
 func (s *Settings) Flags(f *pflag.FlagSet) {
 	f.StringVar(&s.Cookie, "gateway-cookie", "",
-		"cookie in which a gateway's requests may have the token, besides the header Authorization")
+		"cookie in which a gateway's requests may have the token; for several, use commas")
+	f.StringVar(&s.Query, "gateway-query", "",
+		"parameter of URLs that may have the token, besides usual ones such as access_token; for several, use commas")
+	f.StringVar(&s.Origins, "gateway-origins", "", "origin whose pages may read a gateway's refusal of a request "+
+		"with cookies, such as https://app.example; for several, use commas")
 	f.StringVar(&s.UserHeader, "gateway-user-header", "",
 		"response header that tells a gateway the verified user, such as X-User")
 	f.BoolVar(&s.OtherIssuers, "gateway-other-issuers", false,
@@ -30,14 +38,40 @@ func (s *Settings) Flags(f *pflag.FlagSet) {
 // Validate returns an error that names the flag.
 func (s Settings) Validate() error {
 	switch {
-	case !isName(s.Cookie):
+	case !each(s.Cookie, isName):
 		return errors.New("--gateway-cookie: malformed: the name of a cookie")
+	case !each(s.Query, func(name string) bool { return isName(name) && letters(nil, name) != nil }):
+		return errors.New("--gateway-query: malformed: the name of a parameter, with a letter in it")
+	case !each(s.Origins, isOrigin):
+		return errors.New("--gateway-origins: malformed: an origin as browsers send it, such as https://app.example: " +
+			"in small letters, and without a path, a wildcard or the default port")
 	case !isName(s.UserHeader):
 		return errors.New("--gateway-user-header: malformed: the name of a header")
 	case s.UserHeader != "" && s.Verified:
 		return errors.New("--gateway-user-header: conflict: with --gateway-verified the gateway knows the user itself")
 	}
 	return nil
+}
+
+// split returns the members of a list with commas, or nil.
+func split(list string) (members []string) {
+	for member := range strings.SplitSeq(list, ",") {
+		if member = strings.TrimSpace(member); member != "" {
+			members = append(members, member)
+		}
+	}
+	return members
+}
+
+func each(list string, valid func(string) bool) bool {
+	return !slices.ContainsFunc(split(list), func(member string) bool { return !valid(member) })
+}
+
+func isOrigin(text string) bool {
+	u, err := url.Parse(text)
+	return err == nil && u.Host != "" && text == strings.ToLower(u.Scheme+"://"+u.Host) &&
+		!strings.ContainsFunc(text, func(r rune) bool { return r == '*' || r > '~' }) &&
+		!(u.Scheme == "https" && u.Port() == "443" || u.Scheme == "http" && u.Port() == "80")
 }
 
 // isName reports whether a text has only characters for the name of a header or a cookie (RFC 9110, section 5.6.2).

@@ -7,8 +7,11 @@ import (
 	"github.com/revokd/revokd/internal/service"
 )
 
-// required is the answer to a request that has no JWT and needs one. The other answers are those of the service.
-const required = service.NoToken + 1
+// The answers besides those of the service.
+const (
+	required  = service.NoToken + 1 + iota // the request has no JWT and needs one
+	unchecked                              // a genuine token passes an open route during an outage
+)
 
 // form is how an answer looks in HTTP. A proxy may hand the headers on to the client. 401 with a challenge makes the
 // client log in again, and 503 with Retry-After makes it try again with the same token.
@@ -19,13 +22,14 @@ type form struct {
 	challenge []string // WWW-Authenticate, of 401
 }
 
-var forms = [required + 1]form{
+var forms = [unchecked + 1]form{
 	service.NoToken: newForm(http.StatusOK, "none", ""),
 	service.Active:  newForm(http.StatusOK, "active", ""),
 	service.Revoked: newForm(http.StatusUnauthorized, "revoked", "The access token has been revoked"),
 	service.Expired: newForm(http.StatusUnauthorized, "expired", "The access token has expired"),
 	service.Invalid: newForm(http.StatusUnauthorized, "invalid", "The access token is not valid"),
 	required:        newForm(http.StatusUnauthorized, "required", ""),
+	unchecked:       newForm(http.StatusOK, "unchecked", ""),
 	service.Unknown: newForm(http.StatusServiceUnavailable, "unknown", ""),
 }
 
@@ -44,6 +48,9 @@ var (
 	noStore = []string{"no-store"}
 	soon    = []string{"1"}
 	nobody  = []string{""}
+	anybody = []string{"*"}
+	yes     = []string{"true"}
+	exposed = []string{"WWW-Authenticate, Retry-After"}
 )
 
 // headers sets the headers of an answer. An answer has no body, because proxies go by the status.
@@ -52,25 +59,46 @@ func (g *Gateway) headers(d decision, set func(name string, value []string)) {
 	set("Cache-Control", noStore)
 	set("X-Revokd-Status", f.word)
 	switch header := g.settings.UserHeader; {
-	case f.status == http.StatusUnauthorized:
-		set("Www-Authenticate", f.challenge)
-	case d.answer == service.Unknown:
-		set("Retry-After", soon)
-		set("X-Revokd-Cause", []string{d.cause})
-	case header != "" && fitsHeader(d.user):
-		set(header, []string{d.user})
+	case f.status != http.StatusOK:
+		refusalHeaders(d, set)
+	case header != "" && d.user != "":
+		set(header, []string{encodeUser(d.user)})
 	case header != "": // Caddy 2.6 replaces a missing header by the name of a variable
 		set(header, nobody)
 	}
 }
 
-// fitsHeader reports whether a name arrives in a header unchanged. Another name is left out, because two users must not
-// look the same.
-func fitsHeader(name string) bool {
+// refusalHeaders sets the headers that a proxy hands on to the client. None repeats a text of the client, because a
+// proxy takes an answer that is too long for an outage.
+func refusalHeaders(d decision, set func(name string, value []string)) {
+	if d.answer == service.Unknown {
+		set("Retry-After", soon)
+		set("X-Revokd-Cause", []string{d.cause})
+	} else {
+		set("Www-Authenticate", forms[d.answer].challenge)
+	}
+	// A browser hides an answer from a page of another origin without these. It ignores * for a request with cookies.
+	set("Access-Control-Expose-Headers", exposed)
+	if d.origin == nil {
+		set("Access-Control-Allow-Origin", anybody)
+	} else {
+		set("Access-Control-Allow-Origin", d.origin)
+		set("Access-Control-Allow-Credentials", yes)
+	}
+	if d.deadCookie != "" {
+		set("Set-Cookie", []string{removal(d.deadCookie)})
+	}
+}
+
+// encodeUser percent-encodes the bytes that would not arrive in a header unchanged, and the percent sign. So two users
+// never look the same, and a usual name stays as it is.
+func encodeUser(name string) string {
+	var b []byte
+	done := 0
 	for i := range len(name) {
-		if name[i] < ' ' || name[i] > '~' {
-			return false
+		if c := name[i]; c < ' ' || c > '~' || c == '%' || c == ' ' && (i == 0 || i == len(name)-1) {
+			b, done = fmt.Appendf(append(b, name[done:i]...), "%%%02X", c), i+1
 		}
 	}
-	return name != "" && name[0] != ' ' && name[len(name)-1] != ' '
+	return string(b) + name[done:]
 }

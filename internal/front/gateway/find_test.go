@@ -1,0 +1,277 @@
+package gateway
+
+import (
+	"bytes"
+	"compress/zlib"
+	"context"
+	"encoding/base64"
+	"fmt"
+	"math/rand/v2"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/internal/devissuer"
+	envoyv1 "github.com/revokd/revokd/proto/revokd/envoy/v1"
+)
+
+func urlBase64(text string) string { return base64.RawURLEncoding.EncodeToString([]byte(text)) }
+func stdBase64(text string) string { return base64.StdEncoding.EncodeToString([]byte(text)) }
+
+func compressed(text string) string {
+	var b bytes.Buffer
+	w := zlib.NewWriter(&b)
+	_, _ = w.Write([]byte(text)) // to memory
+	_ = w.Close()
+	return urlBase64(b.String())
+}
+
+func foreignToken() string { return encode(`{"alg":"ES256"}`, `{"iss":"https://other.example"}`) }
+
+// In each place a good token passes, a revoked one is refused, and one of another issuer is left to the application.
+func TestPlaces(t *testing.T) {
+	f := start(t, Settings{Cookie: "jwt, session", Query: "my_key"})
+	in := func(header, format string) func(string) []string {
+		return func(raw string) []string { return []string{header, fmt.Sprintf(format, raw)} }
+	}
+	cookie := func(value func(string) string) func(string) []string {
+		return func(raw string) []string { return []string{"Cookie", "a=b; session" + value(raw)} }
+	}
+	object := func(raw string) string { return `{"user":{"id":1},"token":"` + raw + `"}` }
+	for name, place := range map[string]func(string) []string{
+		"access_token":     in("X-Forwarded-Uri", "/a?b=c&access_token=%s&d"),
+		"camel case":       in("X-Original-Uri", "/a?accessToken=Bearer+%s"),
+		"a list":           in("X-Original-Url", "https://a.example/a?token%%5B0%%5D=%s"),
+		"PHP":              in("X-Forwarded-Uri", "/a?access.token=%s"),
+		"an escaped name":  in("X-Forwarded-Uri", "/a?%%6Awt=%s"),
+		"a semicolon":      in("X-Forwarded-Uri", "/a?b=c;jwt=%s"),
+		"the second value": in("X-Forwarded-Uri", "/a?jwt=x&jwt=%s"),
+		"--gateway-query":  in("X-Forwarded-Uri", "/a?my_key=%s"),
+		"a subprotocol":    in("Sec-WebSocket-Protocol", "chat, Bearer.%s"),
+		"another cookie":   in("Cookie", "jwt=%s"),
+		"Express, signed":  in("Cookie", "session=s%%3A%s.c2ln%%2FmF0"),
+		"Django, signed":   in("Cookie", "session=%s:1tQ2:c2ln"),
+		"a quoted ;":       in("Cookie", `session="; %s"`),
+		"a password":       func(raw string) []string { return []string{"Authorization", "Basic " + stdBase64("a:"+raw)} },
+		"Kubernetes": func(raw string) []string {
+			return []string{"Sec-WebSocket-Protocol", "base64url.bearer.authorization.k8s.io." + urlBase64(raw) + ", v4"}
+		},
+		"Express, JSON": cookie(func(raw string) string { return "=" + url.QueryEscape("j:"+object(raw)) }),
+		"Koa":           cookie(func(raw string) string { return "=" + stdBase64(object(raw)) }),
+		"Tornado":       cookie(func(raw string) string { return `="2|1:0|7:session|9:` + stdBase64(raw) + `|abcdef"` }),
+		"Flask":         cookie(func(raw string) string { return "=." + compressed(object(raw)) + ".aU5cXA.c2ln" }),
+		"Rails": cookie(func(raw string) string {
+			return "=" + url.QueryEscape(stdBase64(`{"_rails":{"message":"`+stdBase64(`"`+raw+`"`)+`"}}`)) + "--0a1b"
+		}),
+		"Supabase": cookie(func(raw string) string {
+			value := "base64-" + urlBase64(object(raw))
+			return ".1=" + value[99:] + "; session.0=" + value[:99]
+		}),
+		"ASP.NET":         cookie(func(raw string) string { return "=chunks-2; sessionC1=" + raw[:9] + "; sessionC2=" + raw[9:] }),
+		"a chunk without": cookie(func(raw string) string { return "=" + raw[:50] + "; session-1=" + raw[50:] }),
+	} {
+		for raw, want := range map[string]string{f.mint("ann"): "200 active", f.mint("revoked"): "401 revoked", foreignToken(): "200 none"} {
+			if got := f.text(f.ask(CheckPath, place(raw)...)); got != want {
+				t.Errorf("%s: %s, want %s", name, got, want)
+			}
+		}
+	}
+	for query, want := range map[string]string{"?token=": "401 revoked", "?id_token_hint=": "200 none", "?token=a&b=": "200 none"} {
+		if got := f.text(f.ask(CheckPath + query + f.mint("revoked"))); got != want {
+			t.Errorf("%s: %s, want %s", query, got, want)
+		}
+	}
+}
+
+// Neither another token nor a limit hides a revoked token.
+func TestHiding(t *testing.T) {
+	f := start(t, Settings{Cookie: "session"})
+	good, revoked, foreign := f.mint("ann"), f.mint("revoked"), strings.Split(foreignToken(), ".")
+	wrapped := urlBase64(`{"a":"` + good + `","b":"` + revoked + `"}`)
+	split := (len(good) + 16) * 4 / 3
+	for name, value := range map[string]string{
+		"as a signature":         foreign[0] + "." + foreign[1] + "." + revoked,
+		"as a payload":           foreign[0] + "." + revoked,
+		"in an encrypted token":  urlBase64(`{"alg":"dir","enc":"A256GCM"}`) + ".." + revoked,
+		"behind half an escape":  "%6" + revoked,
+		"with escaped breaks":    `"` + revoked[:4] + `\n` + revoked[4:] + `"`,
+		"damaged, by a good one": good + " e " + revoked[1:],
+		"in broken base64":       wrapped[:split] + "!" + wrapped[split:],
+		"in a second chunk 0":    "; session.0=" + foreignToken() + "; session.0=x",
+		"among many":             strings.Repeat(good+",", maxTokens) + revoked,
+		"among many cookies":     strings.Repeat(good+"; session=", maxTokens) + revoked,
+		"in a bomb":              "." + compressed(strings.Repeat(" ", maxInflated+1)+revoked),
+	} {
+		if got := f.text(f.ask(CheckPath, "Cookie", "session="+value)); !strings.HasPrefix(got, "401") {
+			t.Errorf("%s: %s", name, got)
+		}
+	}
+}
+
+// A token is refused whatever is put between its characters.
+func TestDamaged(t *testing.T) {
+	f, r := start(t, Settings{OtherIssuers: true}), rand.New(rand.NewPCG(1, 0))
+	revoked := f.mint("revoked")
+	parts := strings.Split(revoked, ".")
+	inJSON := fmt.Sprintf(`{"signature":%q,"payload":%q,"protected":%q}`, parts[2], parts[1], parts[0])
+	for raw, fillers := range map[string][]string{
+		revoked: {" ", "\t", "\u2003", "Bearer ", "Bearer", "Acme ", "JWT", `"`, `\`, "%20", "="},
+		inJSON:  {" ", "\u00a0", "Bearer "},
+	} {
+		for range 400 {
+			text, filler := raw, fillers[r.IntN(len(fillers))]
+			from := strings.Index(raw, parts[0])
+			for at := from + r.IntN([]int{12, 30, len(raw) - from}[r.IntN(3)]); at >= from; at -= 1 + r.IntN(1+at/2) {
+				text = text[:at] + filler + text[at:]
+			}
+			if got := f.text(f.ask(CheckPath, "Authorization", "Bearer "+text)); !strings.HasPrefix(got, "401") {
+				t.Fatalf("%s for %q", got, text)
+			}
+		}
+	}
+}
+
+// Credentials that are no JWT pass, whatever their random parts are.
+func TestOpaque(t *testing.T) {
+	f, source := start(t, Settings{Cookie: "session"}), rand.NewChaCha8([32]byte{})
+	random := func(n int) string {
+		b := make([]byte, n)
+		_, _ = source.Read(b) // never fails
+		return urlBase64(string(b))
+	}
+	for range 40 {
+		for _, text := range []string{
+			random(32), random(3000), "ya29." + random(200), "v4.local." + random(400) + "." + random(40),
+			"SG." + random(16) + "." + random(32), "1." + random(40) + "." + random(900), random(900) + "." + random(4) + "." + random(20),
+			urlBase64(`{"alg":"RSA-OAEP","enc":"A256GCM"}`) + "." + random(256) + "." + random(12) + "." + random(900) + "." + random(16),
+			urlBase64(`{"alg":"dir","enc":"A256CBC-HS512"}`) + ".." + random(16) + "." + random(900) + "." + random(32),
+			"base64-" + urlBase64(`{"a":"`+random(600)+`","mail":"a.b@example.com","c":"`+random(600)+`","url":"https://a.example/`+random(60)+`"}`),
+		} {
+			if got := f.text(f.ask(CheckPath, "Authorization", "Bearer "+text, "Cookie", "session="+text)); got != "200 none" {
+				t.Fatalf("%s for %q", got, text)
+			}
+		}
+	}
+}
+
+// Each mode answers in the same way by HTTP and to Envoy.
+func TestModes(t *testing.T) {
+	f := start(t, Settings{})
+	expired := f.expired()
+	forged := encode(`{"alg":"ES256"}`, `{"iss":"https://away.example"}`)
+	for _, c := range []struct{ name, header, query, after, want string }{ // check, require, renew, open
+		{"nothing", "", "", "", "200 401 200 200"},
+		{"active", "", f.mint("ann"), "", "200 200 200 200"},
+		{"revoked", f.mint("revoked"), "", "", "401 401 401 401"},
+		{"expired", expired, "", "", "401 401 200 401"},
+		{"too old, which no verifier knows", f.mint("old"), "", "", "401 401 401 401"},
+		{"an outage", f.mint("stale"), "", "", "503 503 503 200"},
+		{"revoked beside an outage", f.mint("stale"), f.mint("revoked"), "", "401 401 401 401"},
+		{"revoked beside expired", expired, f.mint("revoked"), "", "401 401 401 401"},
+		{"no keys", forged, "", "", "503 503 503 503"},
+		{"no keys beside an outage", f.mint("stale"), forged, "", "503 503 503 503"},
+		{"revoked beside no keys", forged, f.mint("revoked"), "", "401 401 401 401"},
+		{"lives too long", f.mint("long"), "", "", "503 503 503 503"},
+		{"Revokd-After", f.mint("ann"), "", "b", "503 503 503 200"},
+	} {
+		var byHTTP, toEnvoy []string
+		for _, mode := range []string{"check", "require", "renew", "open"} {
+			res := f.ask("/gateway/"+mode+"?jwt="+c.query, "Authorization", c.header, "Revokd-After", "a", "Revokd-After", c.after)
+			byHTTP = append(byHTTP, fmt.Sprint(res.StatusCode))
+			toEnvoy = append(toEnvoy, f.askEnvoy(mode, ":path", "/?jwt="+c.query, "authorization", c.header, "revokd-after", "a", "revokd-after", c.after))
+		}
+		if strings.Join(byHTTP, " ") != c.want || strings.Join(toEnvoy, " ") != c.want {
+			t.Errorf("%s: %s, to Envoy %s, want %s", c.name, byHTTP, toEnvoy, c.want)
+		}
+	}
+	if got := f.askEnvoy("required"); got != "503" {
+		t.Errorf("a mistyped mode: %s", got)
+	}
+}
+
+func (f *fixture) expired() string {
+	raw, err := f.issuer.Mint(devissuer.Params{Sub: "ann", TTL: time.Hour}, now.Add(-2*time.Hour))
+	if err != nil {
+		f.Fatal(err)
+	}
+	return raw
+}
+
+// askEnvoy returns the status that the client of Envoy gets.
+func (f *fixture) askEnvoy(mode string, headers ...string) string {
+	sent := new(envoyv1.HeaderMap)
+	for i := 0; i < len(headers); i += 2 {
+		sent.Headers = append(sent.Headers, &envoyv1.Header{Key: headers[i], RawValue: []byte(headers[i+1])})
+	}
+	res, err := f.checkEnvoy(context.WithValue(f.Context(), strangerKey{}, false), &envoyv1.CheckRequest{Attributes: &envoyv1.Attributes{
+		ContextExtensions: map[string]string{"revokd": mode}, Request: &envoyv1.Request{Http: &envoyv1.HttpRequest{HeaderMap: sent}},
+	}})
+	if err != nil {
+		f.Fatal(err)
+	}
+	if res.GetStatus().GetCode() == 0 {
+		return "200"
+	}
+	return fmt.Sprint(res.GetDeniedResponse().GetStatus().GetCode())
+}
+
+// A refusal says which pages may read it, and removes a cookie that is of no more use.
+func TestRefusalHeaders(t *testing.T) {
+	f := start(t, Settings{Cookie: "session,__Host-id", Origins: "https://a.example, http://localhost:3000"})
+	good, revoked, expired := f.mint("ann"), f.mint("revoked"), f.expired()
+	for origin, want := range map[string]string{
+		"": "* ", "null": "* ", "https://a.example.org": "* ", "https://a.example": "https://a.example true",
+		"http://localhost:3000": "http://localhost:3000 true",
+	} {
+		for _, raw := range []string{revoked, f.mint("stale")} {
+			h := f.ask(CheckPath, "Origin", origin, "Authorization", raw).Header
+			if got := h.Get("Access-Control-Allow-Origin") + " " + h.Get("Access-Control-Allow-Credentials"); got != want {
+				t.Errorf("%q: %q, want %q", origin, got, want)
+			}
+		}
+	}
+	const gone = "=; Max-Age=0; Path=/"
+	for _, c := range []struct{ header, cookie, want string }{
+		{"", "session=" + revoked, "session" + gone},
+		{revoked, "session=" + revoked, "session" + gone},
+		{"", "session=" + expired, "session" + gone},
+		{"", "session=" + good[:100], "session" + gone},
+		{"", "session=" + good + "; __Host-id=" + revoked, "__Host-id" + gone + "; Secure"},
+		{"", "session.0=" + revoked[:300] + "; session.1=" + revoked[300:], "session.0" + gone},
+		{"", `session=["` + expired + `","refresh"]`, ""},
+		{"", "session=" + urlBase64(`["`+expired+`","refresh"]`), ""},
+		{"", "session=" + f.mint("stale"), ""},
+		{revoked, "session=" + good, ""},
+		{"e " + revoked[1:], "session=" + good, ""},
+	} {
+		if got := f.ask(CheckPath, "Authorization", c.header, "Cookie", c.cookie).Header.Get("Set-Cookie"); got != c.want {
+			t.Errorf("%.20s with %.20s: %q, want %q", c.header, c.cookie, got, c.want)
+		}
+	}
+	if got := f.text(f.ask(CheckPath, "Cookie", "session.1="+revoked[300:])); got != "200 none" {
+		t.Errorf("without its first chunk a cookie gets %s", got)
+	}
+}
+
+// FuzzFind: whatever stands around a token in a header, a cookie or a URL, the request is not taken for one without.
+func FuzzFind(f *testing.F) {
+	for _, s := range []string{"Bearer ", "AAAAAAA", "eyJ", `token="`, "eyJhbGciOiJF", "ew0", "%6", `\u006`, "; session.0="} {
+		f.Add(s, "")
+		f.Add(s, " x")
+	}
+	fx := start(f, Settings{Cookie: "session"})
+	raw := fx.mint("revoked")
+	f.Fuzz(func(t *testing.T, before, after string) {
+		text := before + raw + after
+		for _, q := range []question{
+			{authorization: text, cookies: text, urls: text},
+			{cookies: "session=" + strings.ReplaceAll(text, ";", "")},
+			{urls: "jwt=" + strings.ReplaceAll(text, "&", "")},
+		} {
+			if d := fx.judge(t.Context(), &q); forms[d.answer].status == 200 {
+				t.Errorf("%q and %q hide a token", before, after)
+			}
+		}
+	})
+}

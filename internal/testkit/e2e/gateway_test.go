@@ -115,6 +115,9 @@ func TestGatewayBeside(t *testing.T) {
 	if got := status("/gateway/check", bob); got != 401 {
 		t.Errorf("what was revoked is answered %d without a node", got)
 	}
+	if good, revoked := status("/gateway/open", ann), status("/gateway/open", bob); good != 200 || revoked != 401 {
+		t.Errorf("an open route answers %d and %d without a node", good, revoked)
+	}
 	until("not ready", "/readyz", "", 503)
 	agent()
 	until("active again", "/gateway/check", ann, 200)

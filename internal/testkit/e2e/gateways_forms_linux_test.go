@@ -153,6 +153,9 @@ func disguisedRequests(t *testing.T, all backends) (requests []string) {
 		if !strings.Contains(text, "uthorization") && r.IntN(3) == 0 {
 			text += "Authorization: Bearer " + gatewayToken("ann", 0) + "\n"
 		}
+		if r.IntN(8) == 0 { // a proxy may drop these from its question, and keep them for the application
+			text += "Connection: Authorization, Cookie, Sec-WebSocket-Protocol\n"
+		}
 		text += "Host: shop.example\nX-Ask-Backends: yes\n\n"
 		request, err := http.ReadRequest(bufio.NewReader(strings.NewReader(text)))
 		if err != nil {

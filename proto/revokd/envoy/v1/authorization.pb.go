@@ -69,10 +69,12 @@ func (x *CheckRequest) GetAttributes() *Attributes {
 }
 
 type Attributes struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Request       *Request               `protobuf:"bytes,4,opt,name=request,proto3" json:"request,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Request *Request               `protobuf:"bytes,4,opt,name=request,proto3" json:"request,omitempty"`
+	// What the configuration of the route says. The key revokd has the mode.
+	ContextExtensions map[string]string `protobuf:"bytes,10,rep,name=context_extensions,json=contextExtensions,proto3" json:"context_extensions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Attributes) Reset() {
@@ -108,6 +110,13 @@ func (*Attributes) Descriptor() ([]byte, []int) {
 func (x *Attributes) GetRequest() *Request {
 	if x != nil {
 		return x.Request
+	}
+	return nil
+}
+
+func (x *Attributes) GetContextExtensions() map[string]string {
+	if x != nil {
+		return x.ContextExtensions
 	}
 	return nil
 }
@@ -659,10 +668,15 @@ const file_revokd_envoy_v1_authorization_proto_rawDesc = "" +
 	"\fCheckRequest\x12;\n" +
 	"\n" +
 	"attributes\x18\x01 \x01(\v2\x1b.revokd.envoy.v1.AttributesR\n" +
-	"attributes\"@\n" +
+	"attributes\"\xe9\x01\n" +
 	"\n" +
 	"Attributes\x122\n" +
-	"\arequest\x18\x04 \x01(\v2\x18.revokd.envoy.v1.RequestR\arequest\";\n" +
+	"\arequest\x18\x04 \x01(\v2\x18.revokd.envoy.v1.RequestR\arequest\x12a\n" +
+	"\x12context_extensions\x18\n" +
+	" \x03(\v22.revokd.envoy.v1.Attributes.ContextExtensionsEntryR\x11contextExtensions\x1aD\n" +
+	"\x16ContextExtensionsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\";\n" +
 	"\aRequest\x120\n" +
 	"\x04http\x18\x02 \x01(\v2\x1c.revokd.envoy.v1.HttpRequestR\x04http\"\xc9\x01\n" +
 	"\vHttpRequest\x12C\n" +
@@ -712,7 +726,7 @@ func file_revokd_envoy_v1_authorization_proto_rawDescGZIP() []byte {
 	return file_revokd_envoy_v1_authorization_proto_rawDescData
 }
 
-var file_revokd_envoy_v1_authorization_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_revokd_envoy_v1_authorization_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_revokd_envoy_v1_authorization_proto_goTypes = []any{
 	(*CheckRequest)(nil),   // 0: revokd.envoy.v1.CheckRequest
 	(*Attributes)(nil),     // 1: revokd.envoy.v1.Attributes
@@ -726,27 +740,29 @@ var file_revokd_envoy_v1_authorization_proto_goTypes = []any{
 	(*HttpStatus)(nil),     // 9: revokd.envoy.v1.HttpStatus
 	(*OkResponse)(nil),     // 10: revokd.envoy.v1.OkResponse
 	(*HeaderOption)(nil),   // 11: revokd.envoy.v1.HeaderOption
-	nil,                    // 12: revokd.envoy.v1.HttpRequest.HeadersEntry
+	nil,                    // 12: revokd.envoy.v1.Attributes.ContextExtensionsEntry
+	nil,                    // 13: revokd.envoy.v1.HttpRequest.HeadersEntry
 }
 var file_revokd_envoy_v1_authorization_proto_depIdxs = []int32{
 	1,  // 0: revokd.envoy.v1.CheckRequest.attributes:type_name -> revokd.envoy.v1.Attributes
 	2,  // 1: revokd.envoy.v1.Attributes.request:type_name -> revokd.envoy.v1.Request
-	3,  // 2: revokd.envoy.v1.Request.http:type_name -> revokd.envoy.v1.HttpRequest
-	12, // 3: revokd.envoy.v1.HttpRequest.headers:type_name -> revokd.envoy.v1.HttpRequest.HeadersEntry
-	4,  // 4: revokd.envoy.v1.HttpRequest.header_map:type_name -> revokd.envoy.v1.HeaderMap
-	5,  // 5: revokd.envoy.v1.HeaderMap.headers:type_name -> revokd.envoy.v1.Header
-	7,  // 6: revokd.envoy.v1.CheckResponse.status:type_name -> revokd.envoy.v1.Status
-	8,  // 7: revokd.envoy.v1.CheckResponse.denied_response:type_name -> revokd.envoy.v1.DeniedResponse
-	10, // 8: revokd.envoy.v1.CheckResponse.ok_response:type_name -> revokd.envoy.v1.OkResponse
-	9,  // 9: revokd.envoy.v1.DeniedResponse.status:type_name -> revokd.envoy.v1.HttpStatus
-	11, // 10: revokd.envoy.v1.DeniedResponse.headers:type_name -> revokd.envoy.v1.HeaderOption
-	11, // 11: revokd.envoy.v1.OkResponse.headers:type_name -> revokd.envoy.v1.HeaderOption
-	5,  // 12: revokd.envoy.v1.HeaderOption.header:type_name -> revokd.envoy.v1.Header
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	12, // 2: revokd.envoy.v1.Attributes.context_extensions:type_name -> revokd.envoy.v1.Attributes.ContextExtensionsEntry
+	3,  // 3: revokd.envoy.v1.Request.http:type_name -> revokd.envoy.v1.HttpRequest
+	13, // 4: revokd.envoy.v1.HttpRequest.headers:type_name -> revokd.envoy.v1.HttpRequest.HeadersEntry
+	4,  // 5: revokd.envoy.v1.HttpRequest.header_map:type_name -> revokd.envoy.v1.HeaderMap
+	5,  // 6: revokd.envoy.v1.HeaderMap.headers:type_name -> revokd.envoy.v1.Header
+	7,  // 7: revokd.envoy.v1.CheckResponse.status:type_name -> revokd.envoy.v1.Status
+	8,  // 8: revokd.envoy.v1.CheckResponse.denied_response:type_name -> revokd.envoy.v1.DeniedResponse
+	10, // 9: revokd.envoy.v1.CheckResponse.ok_response:type_name -> revokd.envoy.v1.OkResponse
+	9,  // 10: revokd.envoy.v1.DeniedResponse.status:type_name -> revokd.envoy.v1.HttpStatus
+	11, // 11: revokd.envoy.v1.DeniedResponse.headers:type_name -> revokd.envoy.v1.HeaderOption
+	11, // 12: revokd.envoy.v1.OkResponse.headers:type_name -> revokd.envoy.v1.HeaderOption
+	5,  // 13: revokd.envoy.v1.HeaderOption.header:type_name -> revokd.envoy.v1.Header
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_revokd_envoy_v1_authorization_proto_init() }
@@ -764,7 +780,7 @@ func file_revokd_envoy_v1_authorization_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_revokd_envoy_v1_authorization_proto_rawDesc), len(file_revokd_envoy_v1_authorization_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -56,11 +56,12 @@ function revokd(string $method, array $question): array
 }
 
 /** Goes on if the token that jwt-auth has verified still counts. */
-function check(): void
+function check(string $freshness = 'FRESHNESS_QUORUM'): void
 {
     $claims = json_decode(base64_decode(strtr(explode('.', (string) JWTAuth::getToken())[1], '-_', '+/')), true);
     unset($claims['exp']); // an expired token can be renewed
-    ['verdict' => $verdict, 'unknownCause' => $cause] = revokd('Check', ['claims' => $claims, 'keyId' => '']) + ['unknownCause' => ''];
+    $question = ['claims' => $claims, 'keyId' => '', 'freshness' => $freshness];
+    ['verdict' => $verdict, 'unknownCause' => $cause] = revokd('Check', $question) + ['unknownCause' => ''];
     if ($verdict !== 'VERDICT_ACTIVE') {
         answer($verdict === 'VERDICT_REVOKED' || $cause === 'expired' ? 401 : 503, ['error' => $verdict]);
     }
@@ -110,7 +111,7 @@ try {
 
         case 'POST /refresh':
             $token = JWTAuth::parseToken()->refresh();
-            check();
+            check('FRESHNESS_NOW'); // the new token must not outlive a logout that this node has missed
             end_token();
             answer(200, ['access' => $token]);
 

@@ -1,0 +1,53 @@
+//go:build long
+
+package others
+
+import (
+	"bufio"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"testing"
+)
+
+// repository is the root of the tree.
+var repository = filepath.Join("..", "..", "..", "..")
+
+// buildExample builds a program of examples/ and returns its path.
+func buildExample(t *testing.T, name string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), name)
+	build := exec.Command("go", "build", "-o", path, "./"+name)
+	build.Dir = filepath.Join(repository, "examples")
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("go build: %v\n%s", err, out)
+	}
+	return path
+}
+
+var exampleURL = regexp.MustCompile(`http://127\.0\.0\.1:\d+`)
+
+// startExample starts such a program on a free port, and returns its URL. The end of the test kills it.
+func startExample(t *testing.T, path string, env ...string) string {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), path, "127.0.0.1:0")
+	cmd.Env = env
+	stderr, err := cmd.StderrPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = cmd.Wait() }) // it was killed
+	log := bufio.NewReader(stderr)
+	first, err := log.ReadString('\n') // the program gives up after a minute
+	url := exampleURL.FindString(first)
+	if url == "" {
+		t.Fatalf("%s: %q, %v", filepath.Base(path), first, err)
+	}
+	go func() { _, _ = io.Copy(os.Stderr, log) }()
+	return url
+}

@@ -371,6 +371,11 @@ func (b *behind) provoke() {
 		provoked(b.open, "/news/must-not-pass", "", true)
 		provoked(closedAddr, "/must-not-pass", "", true)
 	}
+	for _, path := range []string{"/gateway/check/../../ssf/push", "/gateway/check/%2e%2e/%2e%2e/ssf/push"} {
+		if res := b.send(closedAddr, "GET "+path+" HTTP/1.1\nHost: a\n\n"); res.Header.Get("X-Revokd-Status") != "" {
+			b.Errorf("%s reaches another route of revokd", path)
+		}
+	}
 	for _, path := range []string{"/must-not-pass/../login", "/must-not-pass/%2e%2e/login", "/login/../must-not-pass", "/login;must-not-pass"} {
 		provoked(closedAddr, path, "", false)
 	}

@@ -89,6 +89,18 @@ func (i *issuer) renew(ctx context.Context, came uint64) error {
 		i.want()
 		return ErrKeysUnavailable
 	}
+	switch {
+	case !fetched:
+		ctx = context.WithoutCancel(ctx) // a file is read at once
+	case ctx.Err() != nil: // the caller cannot wait, and a fetch for it would fail, so the background fetches
+		if i.suspects.readAfter(came) {
+			return nil
+		}
+		if i.renewal.Allow() {
+			i.want()
+		}
+		return ErrKeysUnavailable
+	}
 	select {
 	case i.reading <- struct{}{}:
 		defer func() { <-i.reading }()

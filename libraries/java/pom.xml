@@ -5,6 +5,12 @@
   <version>0.1.0</version>
   <packaging>pom</packaging>
 
+  <licenses>
+    <license>
+      <name>Apache-2.0</name>
+    </license>
+  </licenses>
+
   <modules>
     <module>revokd</module>
     <module>revokd-spring-boot-starter</module>

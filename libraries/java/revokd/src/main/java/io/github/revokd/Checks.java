@@ -152,6 +152,9 @@ final class Checks {
     }
 
     private Verdict withoutNodes(Key key) {
+        if (Thread.currentThread().isInterrupted() && !resting()) { // The nodes may be well, so maxLag still holds.
+            return Verdict.unknown("unanswered", "the thread was interrupted");
+        }
         Verdict verdict = state.recallUnanswered(key);
         return verdict == null ? unanswered() : verdict;
     }

@@ -92,6 +92,20 @@ class ClientTest {
         assertEquals(1, requests.size());
     }
 
+    /** An interrupt closes the socket of a virtual thread. Here the stub cuts the call instead. */
+    @Test
+    void anInterruptIsNoOutage() {
+        Revokd revokd = build(settings());
+        revokd.allow("a.b.c");
+        time.addAndGet(3000);
+        gate = CompletableFuture.failedFuture(new IllegalStateException("cut"));
+        Thread.currentThread().interrupt();
+        assertEquals(Verdict.Kind.UNKNOWN, revokd.check("a.b.c").kind());
+        assertTrue(Thread.interrupted());
+        gate = CompletableFuture.completedFuture(null);
+        revokd.allow("a.new.c");
+    }
+
     @Test
     void memoryIsBounded() {
         Revokd revokd = build(settings().memory(5000));

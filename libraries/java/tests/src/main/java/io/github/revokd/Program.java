@@ -5,6 +5,7 @@ import java.io.UncheckedIOException;
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
+import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
 import java.util.Map;
@@ -55,7 +56,7 @@ class Program implements AutoCloseable {
         }
         until("the start of " + builder.command(), () -> {
             if (!process.isAlive()) {
-                throw new AssertionError(builder.command() + " has ended; see " + builder.redirectOutput().file());
+                throw new AssertionError(builder.command() + " has ended:\n" + output());
             }
             return ready();
         });
@@ -66,6 +67,14 @@ class Program implements AutoCloseable {
             return probe.isConnected();
         } catch (IOException notYet) {
             return false;
+        }
+    }
+
+    String output() {
+        try {
+            return Files.readString(builder.redirectOutput().file().toPath());
+        } catch (IOException error) {
+            return error.toString();
         }
     }
 

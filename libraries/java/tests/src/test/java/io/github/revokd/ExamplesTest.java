@@ -14,7 +14,6 @@ import java.nio.file.Path;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
-import org.junit.jupiter.api.io.CleanupMode;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
@@ -25,20 +24,24 @@ class ExamplesTest {
 
     @ParameterizedTest
     @ValueSource(strings = {"servlet", "webflux", "jjwt"})
-    void story(String name, @TempDir(cleanup = CleanupMode.ON_SUCCESS) Path directory) throws IOException {
+    void story(String name, @TempDir Path directory) throws IOException {
         try (Node node = Node.in(directory, false); Socket dead = new Socket()) {
             dead.bind(new InetSocketAddress("127.0.0.1", 0)); // The first address refuses every connection.
             String url = "http://127.0.0.1:" + dead.getLocalPort() + ",127.0.0.1:" + node.port;
             try (Program app = example(name, directory, url)) {
                 app.start();
                 browser = new Browser(app.port);
-                withoutAnyNode(node);
-                renewal(!name.equals("jjwt"));
-                Login loggedOut = logout(node);
-                silentNode(node);
-                deadNode(node, loggedOut);
-                changedPassword();
-                deletedUser();
+                try {
+                    withoutAnyNode(node);
+                    renewal(!name.equals("jjwt"));
+                    Login loggedOut = logout(node);
+                    silentNode(node);
+                    deadNode(node, loggedOut);
+                    changedPassword();
+                    deletedUser();
+                } finally {
+                    System.out.println(app.output()); // The check shows it after a failure.
+                }
             }
         }
     }

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/revokd/revokd/internal/admission"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -119,8 +120,9 @@ var errInterrupted = errors.New("the call was interrupted")
 func (c *calls) carryOut(mine *call, fn func() (written, error)) (written, error) {
 	mine.err = errInterrupted
 	defer func() {
-		// The caller repeats a lockout with its code, and with the same key.
-		if r := mine.results.results; mine.err != nil || len(r) == 1 && errors.Is(r[0].Err, ErrLockout) {
+		// The caller repeats a lockout or a withdrawal with its code, and with the same key.
+		r := mine.results.results
+		if mine.err != nil || len(r) == 1 && (errors.Is(r[0].Err, ErrLockout) || errors.Is(r[0].Err, admission.ErrWithdrawal)) {
 			c.mu.Lock()
 			c.forget(mine)
 			c.mu.Unlock()

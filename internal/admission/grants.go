@@ -15,14 +15,28 @@ const maxNamedGrants = 8
 func (c *Caller) outside() error {
 	var names []string
 	for _, g := range c.Grants[:min(len(c.Grants), maxNamedGrants)] {
-		b, _ := g.MarshalJSON() // the values of a match can always be encoded
-		names = append(names, string(b))
+		var claims []string
+		for _, name := range g.Names() {
+			v, _ := g.Get(name)
+			claims = append(claims, name+"="+Text(v))
+		}
+		names = append(names, strings.Join(claims, ","))
 	}
 	if more := len(c.Grants) - len(names); more > 0 {
 		names = append(names, fmt.Sprintf("%d more", more))
 	}
 	limit := "the credential is limited to " + strings.Join(names, " or ")
 	return fmt.Errorf("%w: %w", ErrGrant, &revocation.FieldError{Field: "match", Kind: "not_allowed", Limit: limit})
+}
+
+// Text returns the value of a claim in a match as people type it.
+func Text(v revocation.Value) string {
+	if text, ok := v.AsString(); ok {
+		return text
+	} else if n, ok := v.AsInt(); ok {
+		return strconv.FormatInt(n, 10)
+	}
+	return strconv.FormatBool(v == revocation.Bool(true))
 }
 
 // Alike reports whether two values of a claim name the same. A write for the number 7 is one for the text "7" too.

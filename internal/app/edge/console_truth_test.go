@@ -259,7 +259,7 @@ func TestConsoleTenantAgent(t *testing.T) {
 	d.admin.reads(page, "History", "Nothing fits")
 	d.showing(tokenOf("writer"))
 	r := d.post("Block", blockOf(user42))
-	if limit := r.detail.GetLimit(); !strings.Contains(limit, `"tenant_id":"acme"`) || !strings.Contains(limit, "beta") {
+	if limit := r.detail.GetLimit(); !strings.Contains(limit, "tenant_id=acme") || !strings.Contains(limit, "beta") {
 		t.Errorf("the refusal does not name the grants: %+v", r)
 	}
 	_, page = d.admin.ask("/history", "outcome", "refused")
@@ -411,6 +411,18 @@ func TestConsoleSignsOut(t *testing.T) {
 	if entries := d.blocks(`{}`).GetEntries(); len(entries) > 0 {
 		t.Errorf("the list of blocks has %v", entries)
 	}
+}
+
+// A node that is not ready may lack a sign-out. It shows the cluster, and wants a new sign-in for the rest.
+func TestConsoleSessionsInAnOutage(t *testing.T) {
+	d := startDesk(t, acmeGrant)
+	other := start(t, clocked, func(c *setup) { c.noRun, c.api.Credentials = true, d.cfg.Credentials })
+	p := &person{other, d.admin.http}
+	p.says(p.ask("/cluster"))(200, "chief")
+	p.says(p.ask("/history"))(401, "cannot tell who has signed out")
+	p.says(p.ask("/sign-in", "token", tokenOf("admin"), "to", "/blocks"))(200, "may be out of date")
+	p.reads(p.user(), "Unknown")
+	p.says(p.ask("/sign-out", "x", ""))(401, "a copy of its cookie would still work")
 }
 
 // Typed times are in the zone of the browser.

@@ -11,6 +11,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/internal/admission"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
@@ -144,7 +145,7 @@ func (v *visit) factsOf(claims *revocation.Claims) *facts {
 	}
 	for claim, to := range map[string]*string{v.claimOf(aTenant, &f.Issuer): &f.Tenant, revocation.HeaderKID: &f.Key} {
 		if value := claims.Find(claim); value.Kind() == revocation.KindString || value.Kind() == revocation.KindInt {
-			*to = textOf(value)
+			*to = admission.Text(value)
 		}
 	}
 	if ms, ok := claims.IssuedAt(); ok {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"html/template"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/revokd/revokd/internal/admission"
@@ -12,16 +11,6 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
-
-// textOf returns a value as people type it.
-func textOf(v revocation.Value) string {
-	if text, ok := v.AsString(); ok {
-		return text
-	} else if n, ok := v.AsInt(); ok {
-		return strconv.FormatInt(n, 10)
-	}
-	return strconv.FormatBool(v == revocation.Bool(true))
-}
 
 // claimOf returns the claim by which writes name a role for an issuer, which may be nil.
 func (v *visit) claimOf(role string, issuer *string) string {
@@ -36,7 +25,7 @@ func (v *visit) claimOf(role string, issuer *string) string {
 func (v *visit) subjectOf(m revocation.Match) subject {
 	s, rest := subject{Kind: everybody}, valuesOf(m)
 	if iss, ok := rest["iss"]; ok {
-		s.Issuer = new(textOf(iss))
+		s.Issuer = new(admission.Text(iss))
 		delete(rest, "iss")
 	}
 	for _, role := range []string{aUser, aSession, aClient, aTenant, aKey} {
@@ -46,9 +35,9 @@ func (v *visit) subjectOf(m revocation.Match) subject {
 		case !ok || value.Kind() == revocation.KindBool:
 			continue
 		case s.Kind == everybody:
-			s.Kind, s.Text = role, textOf(value)
+			s.Kind, s.Text = role, admission.Text(value)
 		case role == aTenant:
-			s.Tenant = textOf(value)
+			s.Tenant = admission.Text(value)
 		default:
 			continue
 		}
@@ -102,7 +91,7 @@ func (s subject) name(id func(before, id string) string) string {
 	}
 	for _, name := range s.More.Names() {
 		value, _ := s.More.Get(name)
-		text += id(" with "+name, textOf(value))
+		text += id(" with "+name, admission.Text(value))
 	}
 	if s.Issuer != nil {
 		text += id(" from", cmp.Or(*s.Issuer, noIssuer))
@@ -125,11 +114,11 @@ func (v *visit) within(s subject, grant revocation.Match) (_ subject, ok bool) {
 	rest := valuesOf(grant)
 	if iss, named := rest["iss"]; named {
 		if s.Issuer != nil {
-			if known, _ := v.cfg.Checker.Policy().KnownIssuer(*s.Issuer); known != textOf(iss) {
+			if known, _ := v.cfg.Checker.Policy().KnownIssuer(*s.Issuer); known != admission.Text(iss) {
 				return s, false
 			}
 		}
-		s.Issuer = new(textOf(iss))
+		s.Issuer = new(admission.Text(iss))
 		delete(rest, "iss")
 	}
 	for claim, value := range rest {
@@ -139,7 +128,7 @@ func (v *visit) within(s subject, grant revocation.Match) (_ subject, ok bool) {
 				continue
 			}
 		}
-		if *id = cmp.Or(*id, textOf(value)); !admission.Alike(claim, value, revocation.String(*id)) {
+		if *id = cmp.Or(*id, admission.Text(value)); !admission.Alike(claim, value, revocation.String(*id)) {
 			return s, false
 		}
 		delete(rest, claim)

@@ -2,6 +2,7 @@
 // @ts-check
 'use strict';
 
+const { randomUUID } = require('node:crypto');
 const express = require('express');
 const jwt = require('jsonwebtoken');
 const { Revokd } = require('revokd');
@@ -28,56 +29,56 @@ const bearer = (req) => (req.headers.authorization ?? '').replace('Bearer ', '')
 
 const revokd = new Revokd(); // asks the nodes of REVOKD_URL
 
-/** Whose token it is, if it still counts. @param {string} token @param {string} secret @returns {Promise<number>} */
-async function userOf(token, secret) {
-  const { id } = /** @type {any} */ (jwt.verify(token, secret));
+/** Whose token it is, if it still counts. @param {string} token @returns {Promise<number>} */
+async function userOf(token) {
+  const { id } = /** @type {any} */ (jwt.verify(token, ACCESS));
   await revokd.allow(token); // its errors have the status 401 or 503
   return id;
 }
 
-/** The two tokens of this browser or phone: one in the header, the other in the body. @param {express.Request} req */
-const session = (req) => [bearer(req), req.body.refresh || refuse(400, 'there is no refresh token')];
+/** The tokens of a session. @param {number} id @param {{ sid: string }} next */
+const tokens = (id, next) => ({
+  access: jwt.sign({ id, sid: next.sid }, ACCESS, { expiresIn: '15m' }),
+  refresh: jwt.sign({ id, ...next }, REFRESH, { expiresIn: '30d' }),
+});
+
+app.post('/refresh', answer(async (req) => { // a refresh token that comes back later ends its session
+  const { id } = /** @type {any} */ (jwt.verify(req.body.refresh, REFRESH));
+  return tokens(id, await revokd.rotate(req.body.refresh));
+}));
 
 app.post('/logout', answer(async (req) => { // also with an access token that has expired
-  for (const token of session(req)) await revokd.revoke(token);
+  await revokd.revoke(bearer(req), { scope: 'session' });
 }));
 
 app.post('/logout-everywhere', answer(async (req) => {
-  await revokd.revokeUser(await userOf(bearer(req), ACCESS));
+  await revokd.revokeUser(await userOf(bearer(req)));
 }));
 
 app.post('/password', answer(async (req) => {
-  const id = await userOf(bearer(req), ACCESS);
+  const id = await userOf(bearer(req));
   const password = req.body.password || refuse(400, 'there is no password');
-  await revokd.revokeUser(id, { keep: session(req) }); // first: if this fails, nothing has changed
+  await revokd.revokeUser(id, { keep: [bearer(req)] }); // first: if this fails, nothing has changed
   users.set(id, { ...users.get(id), password });
-  await revokd.revokeUser(id, { keep: session(req) }); // again: for logins with the old password meanwhile
+  await revokd.revokeUser(id, { keep: [bearer(req)] }); // again: for logins with the old password meanwhile
 }));
 
 app.delete('/me', answer(async (req) => {
-  const id = await userOf(bearer(req), ACCESS);
+  const id = await userOf(bearer(req));
   await revokd.blockUser(id);
   users.delete(id);
 }));
 
-// The rest is as it was, but for userOf in place of jwt.verify.
+// The rest is as it was, but for the sid of a login, and userOf in place of jwt.verify.
 
 app.post('/login', answer(async (req) => {
   for (const [id, { name, password }] of users) {
-    if (name === req.body.name && password === req.body.password) {
-      const refresh = jwt.sign({ id }, REFRESH, { expiresIn: '30d' });
-      return { access: jwt.sign({ id }, ACCESS, { expiresIn: '15m' }), refresh };
-    }
+    if (name === req.body.name && password === req.body.password) return tokens(id, { sid: randomUUID() });
   }
   refuse(401, 'wrong name or password');
 }));
 
-app.post('/refresh', answer(async (req) => {
-  const id = await userOf(req.body.refresh, REFRESH);
-  return { access: jwt.sign({ id }, ACCESS, { expiresIn: '15m' }) };
-}));
-
-app.get('/me', answer(async (req) => ({ user: await userOf(bearer(req), ACCESS) })));
+app.get('/me', answer(async (req) => ({ user: await userOf(bearer(req)) })));
 
 app.use(/** @type {express.ErrorRequestHandler} */ ((error, req, res, next) => {
   res.status(error instanceof jwt.JsonWebTokenError ? 401 : error.status ?? 500).json({ error: error.message });

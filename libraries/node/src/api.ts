@@ -1,6 +1,8 @@
 // What both variants export beside their class Revokd.
 
 export type { CheckOptions, ClaimsOptions, Client, Status } from './client.js';
+export type { Next, NowOptions, RotateOptions } from './renewal.js';
 export { verifyOnce } from './verified.js';
-export { ExpiredError, RevokdError, RevokedError, UnknownError, type Verdict, WriteError } from './verdict.js';
+export { ExpiredError, ReusedError, RevokdError, RevokedError, UnknownError, WriteError } from './verdict.js';
+export type { Verdict } from './verdict.js';
 export type { Id, Keep, Note, Receipt, WhoOptions, WriteOptions } from './writes.js';

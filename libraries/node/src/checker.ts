@@ -1,8 +1,9 @@
 import { NEVER, now, since, type Time } from './clock.js';
-import type { Nodes, Reply } from './nodes.js';
+import { type Nodes, type Reply, Silence } from './nodes.js';
 import { MAX_AFTER, type Question, readRefusal, readSync, type Sync } from './protocol.js';
 import type { Settings } from './settings.js';
 import { type Entry, State } from './state.js';
+import type { Address } from './url.js';
 import { ACTIVE, messageOf, REVOKED, unknown, type Verdict } from './verdict.js';
 
 /** After a failure checks do not ask for so long, so that requests do not pile up. */
@@ -30,6 +31,8 @@ export class Checker {
   /** The texts of Revokd-After of own writes that the state may not have seen. */
   private readonly written = new Set<string>();
   private failed = NEVER;
+  /** The address at which the state's run has answered last. */
+  private home = '';
   private returns = 0;
   private strayed = false;
 
@@ -93,7 +96,7 @@ export class Checker {
     if (questions.length > 0) body += `,"tokens":[${questions.map(({ json }) => json).join(',')}]`;
 
     let stale: Outcome | undefined;
-    const read = (reply: Reply, sent: Time): Outcome => {
+    const read = (reply: Reply, sent: Time, address: Address): Outcome => {
       if (questions.length > 0 && (reply.status === 400 || reply.status === 413)) {
         // The fault is in this request. It must not make the checks of other requests rest.
         const { kind, message } = readRefusal(reply);
@@ -113,14 +116,16 @@ export class Checker {
         return verdict;
       });
       if (ours) {
+        this.home = address.text;
         state.apply(sync, sent, at);
         if (sync.holds && state === this.state) for (const text of own) this.written.delete(text);
       } else {
-        reply.hangUp();
+        // At the same address a new connection may lead back to the state's run. At another it only costs.
+        if (address.text === this.home) reply.hangUp();
         if (state === this.state && since(state.heardFresh, at) >= this.settings.maxLagMs) this.begin();
       }
       this.watchBalancer(ours);
-      this.failed = NEVER;
+      if (sync.freshMs > 0) this.failed = NEVER;
       this.onAnswer?.();
       if (sync.freshMs > 0) return { verdicts, sync: ours ? sync : undefined };
       if (verdicts.length > 0 && verdicts.every((verdict) => verdict === REVOKED)) return { verdicts };
@@ -140,8 +145,10 @@ export class Checker {
       });
     } catch (error) {
       this.lastError = messageOf(error);
-      if (stale) return stale;
-      throw error;
+      if (!stale) throw error;
+      // A stale node beside silent ones makes each check wait too.
+      if (error instanceof Silence && questions.length > 0) this.failed = now();
+      return stale;
     }
   }
 

@@ -2,8 +2,9 @@ import { Checker } from './checker.js';
 import { now, since, sleep } from './clock.js';
 import { Nodes, type Transport } from './nodes.js';
 import { aboutClaims, aboutToken, MAX_AFTER, type Question } from './protocol.js';
+import { checkNow, type Next, type NowOptions, rotate, type RotateOptions } from './renewal.js';
 import type { Settings } from './settings.js';
-import { demand, unknown, type Verdict } from './verdict.js';
+import { demand, messageOf, ReusedError, unknown, UnknownError, type Verdict } from './verdict.js';
 import { common, idOf, keepOf, tokenOf, write } from './writes.js';
 import type { Id, Keep, Receipt, WhoOptions, WriteOptions } from './writes.js';
 
@@ -65,6 +66,31 @@ export abstract class Client {
     return this.judge(aboutClaims(claims, options?.keyId), afterOf(options));
   }
 
+  /** Like `allow`, for a renewal without rotation. The verdict has seen every write that a majority has confirmed. */
+  async allowNow(tokenOrClaims: string | object, options: NowOptions = {}): Promise<void> {
+    demand(await this.checkNow(tokenOrClaims, options));
+  }
+
+  /** Like `check`, for a renewal without rotation. It always asks a node, and that node asks the voters. */
+  async checkNow(tokenOrClaims: string | object, options: NowOptions = {}): Promise<Verdict> {
+    return this.tell(await checkNow(this.nodes, tokenOrClaims, options, this.settings.timeoutMs));
+  }
+
+  /**
+   * Spends a verified refresh token, and returns the claims for the new tokens. It rejects as `allow` does, and with
+   * ReusedError for a token that was spent before the grace period.
+   */
+  async rotate(tokenOrClaims: string | object, options: RotateOptions = {}): Promise<Next> {
+    const { verdict, next, reused } = await rotate(this.nodes, tokenOrClaims, options, this.settings.timeoutMs);
+    if (reused !== undefined) {
+      await this.settle(reused);
+      throw new ReusedError();
+    }
+    demand(this.tell(verdict));
+    if (!next) throw new UnknownError('verdict', 'the answer lacks the next claims');
+    return next;
+  }
+
   /** Revokes a token, or with `scope` its whole session or user. The node verifies it. It may have expired. */
   async revoke(
     token: string,
@@ -104,11 +130,10 @@ export abstract class Client {
 
   /** Makes any write. `request` is the JSON of the API. */
   async write(method: 'Revoke' | 'Block' | 'Unblock', request: object): Promise<Receipt> {
-    const { timeoutMs, settleMs, warn } = this.settings;
+    const { timeoutMs, warn } = this.settings;
     const receipt = await write(this.nodes, method, request, timeoutMs);
-    if (receipt.after) await this.checker.wrote(receipt.after);
     for (const { kind, message } of receipt.notes) warn(kind, `${kind}: ${message}`);
-    if (settleMs > 0) await sleep(settleMs);
+    await this.settle(receipt.after);
     return receipt;
   }
 
@@ -124,6 +149,25 @@ export abstract class Client {
     this.checker.begin();
   }
 
+  /**
+   * Calls back once when the token is revoked, also if it is so already, or when the node calls it expired. The result
+   * ends the watch. While no node answers nothing is called.
+   */
+  onRevoked(token: string, callback: () => unknown): () => void {
+    const question = aboutToken(token);
+    if ('verdict' in question) throw new TypeError('revokd: onRevoked wants a signed JWT');
+    return this.watch(question, async () => {
+      try {
+        await callback();
+      } catch (error) {
+        this.settings.warn('callback', `the callback of onRevoked has failed: ${messageOf(error)}`);
+      }
+    });
+  }
+
+  /** Starts a watch. The callback never rejects. */
+  protected abstract watch(question: Question, callback: () => Promise<void>): () => void;
+
   /** Asks a node about a token that has no remembered verdict. */
   protected async ask(question: Question, after: string): Promise<Verdict> {
     const [verdict = unknown('unanswered', '')] = await this.checker.ask([question], after);
@@ -132,6 +176,12 @@ export abstract class Client {
 
   /** Called for each check. */
   protected abstract used(): void;
+
+  /** Makes an own write count in this process, and gives the other processes a moment to hear of it. */
+  private async settle(after: string): Promise<void> {
+    if (after) await this.checker.wrote(after);
+    if (this.settings.settleMs > 0) await sleep(this.settings.settleMs);
+  }
 
   private judgeToken(token: string, options: CheckOptions | undefined): Verdict | Promise<Verdict> {
     const { checker } = this;
@@ -144,7 +194,7 @@ export abstract class Client {
     return verdict;
   }
 
-  private async judge(question: Question | Verdict, after: string, token?: string): Promise<Verdict> {
+  protected async judge(question: Question | Verdict, after: string, token?: string): Promise<Verdict> {
     if ('verdict' in question) return this.tell(question);
     if (after.length > MAX_AFTER)
       return this.tell(unknown('after', `Revokd-After has at most ${MAX_AFTER} characters`));

@@ -2,11 +2,15 @@
 
 import { Client } from './client.js';
 import { MAX_ANSWER, type Post, type Reply, type Transport } from './nodes.js';
+import type { Question } from './protocol.js';
 import { type Options, settingsOf } from './settings.js';
 import { type Address, type NodeUrl, parseUrl } from './url.js';
 import { messageOf } from './verdict.js';
 
 export * from './api.js';
+
+/** A watched token is checked so often. Most of these checks are answered from memory. */
+const WATCH_MS = 250;
 
 type Fetch = (url: string, init: RequestInit) => Promise<Response>;
 
@@ -17,6 +21,8 @@ export interface RevokdOptions extends Options {
 
 /** Asks a node once about each token. It has no follower, so a revocation may take maxLagMs. */
 export class Revokd extends Client {
+  private closed = false;
+
   /** It does no I/O. */
   constructor(options: RevokdOptions = {}) {
     const settings = settingsOf(options, ['fetch']);
@@ -27,6 +33,28 @@ export class Revokd extends Client {
       throw new TypeError('REVOKD_URL: fetch cannot be given a ca: use a public certificate, or the option fetch');
     }
     super(new Fetcher(url, options.fetch ?? ((to, init) => fetch(to, init))), settings);
+  }
+
+  override close(): void {
+    this.closed = true;
+    super.close();
+  }
+
+  /** Each watch has its own timer, because a timer ends with the request or the connection that has started it. */
+  protected watch(question: Question, callback: () => Promise<void>): () => void {
+    let timer: ReturnType<typeof setTimeout> | undefined;
+    let stopped = false;
+    const look = async (): Promise<void> => {
+      const { verdict } = await this.judge(question, '');
+      if (stopped || this.closed) return;
+      if (verdict === 'revoked' || verdict === 'expired') await callback();
+      else timer = setTimeout(() => void look(), WATCH_MS);
+    };
+    void look();
+    return () => {
+      stopped = true;
+      clearTimeout(timer);
+    };
   }
 
   protected used(): void {

@@ -2,7 +2,7 @@ import type { Checker } from './checker.js';
 import { backoff, now, since } from './clock.js';
 import type { Question } from './protocol.js';
 import type { Settings } from './settings.js';
-import { messageOf, type Verdict } from './verdict.js';
+import type { Verdict } from './verdict.js';
 
 const IDLE_MS = 60_000;
 
@@ -11,7 +11,7 @@ const AGAIN_MS = 1000;
 
 interface Watcher {
   readonly question: Question;
-  readonly callback: () => unknown;
+  readonly callback: () => Promise<void>;
   busy: boolean;
 }
 
@@ -41,7 +41,7 @@ export class Follower {
     void this.follow();
   }
 
-  watch(question: Question, callback: () => unknown): () => void {
+  watch(question: Question, callback: () => Promise<void>): () => void {
     const watcher = { question, callback, busy: false };
     this.watchers.add(watcher);
     void this.judge(watcher);
@@ -97,11 +97,7 @@ export class Follower {
     watcher.busy = true;
     const { verdict } = await (this.recall(watcher) ?? this.ask(watcher.question));
     if (verdict === 'revoked' || verdict === 'expired') {
-      try {
-        if (this.watchers.delete(watcher)) await watcher.callback();
-      } catch (error) {
-        this.settings.warn('callback', `the callback of onRevoked has failed: ${messageOf(error)}`);
-      }
+      if (this.watchers.delete(watcher)) await watcher.callback();
       return;
     }
     // If a change has overtaken the answer, the entry is there but void. That is no reason to wait.

@@ -2,13 +2,14 @@ import type { SecureContextOptions } from 'node:tls';
 import { Client, type Status } from './client.js';
 import { findUrl } from './environment.js';
 import { Follower } from './follower.js';
-import { aboutToken, type Question } from './protocol.js';
+import type { Question } from './protocol.js';
 import { Queue } from './queue.js';
 import { type Options, settingsOf } from './settings.js';
 import { Sockets } from './sockets.js';
 import type { Verdict } from './verdict.js';
 
 export * from './api.js';
+export { type Loaded, type Names, Rows, type RowsOptions } from './rows.js';
 
 export interface RevokdOptions extends Options {
   /** A file with the URL. Default: REVOKD_URL_FILE. */
@@ -34,16 +35,6 @@ export class Revokd extends Client {
     this.follower = new Follower(this.checker, settings, (question) => this.queue.ask(question));
   }
 
-  /**
-   * Calls back once when the token is revoked, also if it is so already, or when the node calls it expired. The result
-   * ends the watch. While no node answers nothing is called.
-   */
-  onRevoked(token: string, callback: () => unknown): () => void {
-    const question = aboutToken(token);
-    if ('verdict' in question) throw new TypeError('revokd: onRevoked wants a signed JWT');
-    return this.follower.watch(question, callback);
-  }
-
   override status(): Status {
     return { ...super.status(), following: this.follower.running };
   }
@@ -55,6 +46,10 @@ export class Revokd extends Client {
 
   protected override ask(question: Question, after: string): Promise<Verdict> {
     return after ? super.ask(question, after) : this.queue.ask(question);
+  }
+
+  protected watch(question: Question, callback: () => Promise<void>): () => void {
+    return this.follower.watch(question, callback);
   }
 
   protected used(): void {

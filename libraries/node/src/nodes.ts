@@ -35,8 +35,11 @@ export interface Tour<T> extends Post {
   /** How long a node may be silent before the next one is called too. */
   readonly patienceMs: number;
   /** Turns a reply into the result, or throws to go on with the next node. */
-  read(reply: Reply, sent: Time): T;
+  read(reply: Reply, sent: Time, address: Address): T;
 }
+
+/** A call has failed, and has waited for its whole time. */
+export class Silence extends Error {}
 
 /** Nodes takes a call from node to node, beginning with the one that answered last. */
 export class Nodes {
@@ -69,7 +72,7 @@ export class Nodes {
         end();
         for (const { text } of running.keys()) failures.push(`${text}: no answer within ${tour.timeoutMs} ms`);
         this.current = (first + begun) % addresses.length;
-        reject(new Error(failures.join('; ')));
+        reject(new (running.size > 0 ? Silence : Error)(failures.join('; ')));
       };
       const next = (): void => {
         clearTimeout(patience);
@@ -85,7 +88,7 @@ export class Nodes {
           if (!running.delete(address)) return;
           try {
             if (reply instanceof Error) throw reply;
-            resolve(tour.read(reply, sent));
+            resolve(tour.read(reply, sent, address));
             this.current = index;
             end();
           } catch (error) {

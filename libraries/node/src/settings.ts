@@ -24,7 +24,7 @@ export interface Settings {
   readonly warn: (kind: string, message: string) => void;
 }
 
-const DAY = 86_400_000;
+export const DAY = 86_400_000;
 
 export function settingsOf(options: Options, more: readonly string[]): Settings {
   refuseOthers(options, ['url', 'maxLagMs', 'graceMs', 'timeoutMs', 'settleMs', 'memory', 'log', ...more]);

@@ -31,8 +31,17 @@ export class RevokdError extends Error {
 export class RevokedError extends RevokdError {
   override name = 'RevokedError';
 
+  constructor(message = 'the token is revoked') {
+    super(401, message);
+  }
+}
+
+/** A spent refresh token has come back after its grace period. It may be stolen, so its session is revoked now. */
+export class ReusedError extends RevokedError {
+  override name = 'ReusedError';
+
   constructor() {
-    super(401, 'the token is revoked');
+    super('the refresh token was used before, so its session has ended');
   }
 }
 

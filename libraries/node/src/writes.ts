@@ -44,7 +44,9 @@ export interface Receipt {
 const ROUNDS = 5;
 /** A node that is not ready gets about ten seconds. */
 const START_ROUNDS = 14;
-const TIMEOUT_MS = 10_000;
+
+/** How long a call may take that waits for disks or for other nodes. */
+export const WRITE_MS = 10_000;
 
 /** Returns the members that all writes have. `more` names the other options of this one. */
 export function common(options: WriteOptions, ...more: string[]): object {
@@ -79,7 +81,7 @@ export function keepOf(keep: unknown): object {
 /** Carries a write out. A repeated write goes unchanged and gets a later cutoff, which is the safe one. */
 export async function write(nodes: Nodes, method: string, request: object, patienceMs: number): Promise<Receipt> {
   const post = { path: `/revokd.v1.RevocationService/${method}`, body: JSON.stringify(request) };
-  const timeoutMs = Math.max(TIMEOUT_MS, patienceMs);
+  const timeoutMs = Math.max(WRITE_MS, patienceMs);
   let rounds = ROUNDS;
   let kind = 'unanswered';
 

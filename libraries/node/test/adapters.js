@@ -1,23 +1,42 @@
 // The options of the adapters, in the real frameworks and against a real node.
 import assert from 'node:assert/strict';
-import { createHmac } from 'node:crypto';
+import { createHmac, randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { Auth } from '@auth/core';
 import { encode } from '@auth/core/jwt';
 import fastifyJwt from '@fastify/jwt';
+import { AuthGuard, PassportStrategy } from '@nestjs/passport';
 import express from 'express';
 import { expressjwt } from 'express-jwt';
 import fastify from 'fastify';
 import { Hono } from 'hono';
 import { jwt } from 'hono/jwt';
+import { Passport } from 'passport';
+import { ExtractJwt, Strategy } from 'passport-jwt';
 import * as forAuth from 'revokd/authjs';
 import * as forExpress from 'revokd/express';
 import * as forFastify from 'revokd/fastify';
 import * as forHono from 'revokd/hono';
+import * as forPassport from 'revokd/passport';
 import { SECRET, sign, until } from './cluster.js';
 
 /** A handler that changes the claims must not change those of the next request. */
 const visit = (claims) => ({ user: claims.sub, visits: (claims.visits = (claims.visits ?? 0) + 1) });
+
+async function serve(t, app, claimsOf) {
+  const server = app.use((request, response) => response.json(visit(claimsOf(request)))).listen(0, '127.0.0.1');
+  server.keepAliveTimeout = 0;
+  await once(server, 'listening');
+  t.after(() => server.close().closeAllConnections());
+  return (headers) => fetch(`http://127.0.0.1:${server.address().port}`, { headers });
+}
+
+const passportOptions = (cookie, count) => ({
+  secretOrKeyProvider: (request, token, done) => (count(), done(null, SECRET)),
+  jwtFromRequest: cookie
+    ? ({ headers }) => headers.cookie?.slice('t='.length)
+    : ExtractJwt.fromAuthHeaderAsBearerToken(),
+});
 
 // Each returns a function from headers to a Response. `count` is called when a signature is verified.
 const frameworks = {
@@ -26,11 +45,27 @@ const frameworks = {
     const params = { secret: () => (count(), SECRET), algorithms: ['HS256'], verifyOnceMs, getToken };
     const app = express().set('env', 'test');
     app.use(forExpress.protect(revokd, expressjwt, params).unless({ path: ['/open'] }));
-    const server = app.use((request, response) => response.json(visit(request.auth))).listen(0, '127.0.0.1');
-    server.keepAliveTimeout = 0;
-    await once(server, 'listening');
-    t.after(() => server.close().closeAllConnections());
-    return (headers) => fetch(`http://127.0.0.1:${server.address().port}`, { headers });
+    return serve(t, app, (request) => request.auth);
+  },
+  async passport(t, revokd, { verifyOnceMs, cookie }, count) {
+    const Checked = forPassport.protect(revokd, Strategy, { verifyOnceMs });
+    const strategy = new Checked(passportOptions(cookie, count), (claims, done) => done(null, claims));
+    const app = express().use(new Passport().use(strategy).authenticate('jwt', { session: false }));
+    return serve(t, app, (request) => request.user);
+  },
+  async nest(t, revokd, { verifyOnceMs, cookie }, count) {
+    const name = randomUUID();
+    class JwtStrategy extends PassportStrategy(forPassport.protect(revokd, Strategy, { verifyOnceMs }), name) {
+      validate = (claims) => claims;
+    }
+    new JwtStrategy(passportOptions(cookie, count));
+    const guard = new (AuthGuard(name))();
+    const app = express().set('env', 'test');
+    app.use((request, response, next) => {
+      const context = { switchToHttp: () => ({ getRequest: () => request, getResponse: () => response }) };
+      guard.canActivate(context).then(() => next(), next);
+    });
+    return serve(t, app, (request) => request.user);
   },
   async fastify(t, revokd, { verifyOnceMs, cookie }, count) {
     const verify = cookie ? { extractToken: (request) => request.headers.cookie?.slice('t='.length) } : {};
@@ -84,7 +119,7 @@ export async function testAdapters(t, revokd) {
       return (await statuses(token)).every((status) => status === 200) && { token, exp };
     });
     await until('exp', () => Date.now() > (exp + 1) * 1000);
-    assert.deepEqual(await statuses(token), [401, 401, 401]);
+    assert.deepEqual(await statuses(token), [401, 401, 401, 401, 401]);
   });
 
   await t.test('Auth.js with older cookies, old logins and callbacks of its own', async () => {

@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import { Revokd } from 'revokd';
 import { testAdapters } from './adapters.js';
 import { SECRET, setUpCluster, sign, start, stop, until } from './cluster.js';
+import { testRenewals } from './renewals.js';
 import { BearerUser, CookieUser, McpUser, SocketUser } from './users.js';
 
 const kinds = {
@@ -133,6 +134,19 @@ test('the frameworks', async (t) => {
     await expect(400, () => user.post('logout', admin, { refresh: 'no.real.token' }));
   });
 
+  await t.test('tabs that rotate together go on, and an older token ends the session', async () => {
+    const user = userOf('passport');
+    const rotate = ({ refresh }) => user.post('rotate', undefined, { refresh });
+    const [first, second] = [await user.login('tabs'), await user.login('tabs')];
+    const tabs = await Promise.all([1, 2, 3, 4].map(() => expect(200, () => rotate(first))));
+    const latest = await expect(200, () => rotate(tabs[2]));
+    await expect(200, () => user.me(latest));
+    await expect(401, () => rotate(first));
+    for (const session of [first, latest]) await expect(401, () => user.me(session));
+    await expect(401, () => rotate(latest));
+    await expect(200, () => rotate(second));
+  });
+
   await t.test('socket.io disconnects, also after a recovery', async () => {
     const user = userOf('socket.io');
     const event = (socket, ...names) => new Promise((resolve) => names.forEach((name) => socket.once(name, resolve)));
@@ -172,6 +186,7 @@ test('the frameworks', async (t) => {
   });
 
   await testAdapters(t, other);
+  await testRenewals(t, cluster.urlFile, other);
 
   // Whichever node an application uses, it dies.
   for (const dead of [0, 1, 2]) {

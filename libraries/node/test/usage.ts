@@ -32,9 +32,9 @@ forExpress.protect(revokd, expressjwt, { secret });
 fastify().addHook('onRequest', forFastify.protect(revokd));
 
 const options = { secretOrKey: secret, jwtFromRequest: ExtractJwt.fromAuthHeaderAsBearerToken() };
-passport.use(forPassport.protect(revokd, Strategy, options, (claims, done) => done(null, claims.sub)));
-forPassport.protect(revokd, Strategy, { ...options, passReqToCallback: true }, (_: Request, c, done) => done(null, c));
-export const validate = (request: Request) => forPassport.allowRequest(revokd, request, options.jwtFromRequest);
+const Checked = forPassport.protect(revokd, Strategy, { verifyOnceMs: 1 });
+passport.use(new Checked(options, (claims, done) => done(null, claims.sub)));
+new Checked({ ...options, passReqToCallback: true }, (_: Request, claims, done) => done(null, claims));
 
 new Hono()
   .use(forHono.protect(new Edge(), jwt, { secret, alg: 'HS256' }))

@@ -20,6 +20,9 @@ SIMPLE_JWT["TOKEN_VERIFY_SERIALIZER"] = "revokd.simplejwt.TokenVerifySerializer"
 SIMPLE_JWT["TOKEN_BLACKLIST_SERIALIZER"] = "revokd.simplejwt.TokenBlacklistSerializer"
 MIDDLEWARE += ["revokd.simplejwt.Middleware"]
 
+SIMPLE_JWT["ROTATE_REFRESH_TOKENS"] = True
+SIMPLE_JWT["TOKEN_OBTAIN_SERIALIZER"] = "revokd.simplejwt.TokenObtainPairSerializer"  # gives each login a sid
+
 settings.configure(
     SIMPLE_JWT=SIMPLE_JWT,
     MIDDLEWARE=MIDDLEWARE,
@@ -57,7 +60,7 @@ def me(request):
 
 @api_view(["POST"])
 def logout(request):
-    receipt = client().revoke(request.auth.token, request.data.get("refresh"))  # log out
+    receipt = client().revoke_session(request.auth.token)  # log out
     return Response({}, headers={"Revokd-After": receipt.after})
 
 
@@ -69,12 +72,12 @@ def logout_everywhere(request):
 
 @api_view(["POST"])
 def change_password(request):
-    user, password, refresh = request.user, request.data["password"], request.data.get("refresh")
-    client().revoke_user(user.id, keep=[request.auth.token, refresh])  # log out the other devices
+    user, password = request.user, request.data["password"]
+    client().revoke_user(user.id, keep=[request.auth.token])  # log out the other devices
     user.set_password(password)
     user.save()
     # Again, for logins with the old password meanwhile. A renewed token counts only after the wait.
-    client().revoke_user(user.id, keep=[request.auth.token, refresh], wait=True)
+    client().revoke_user(user.id, keep=[request.auth.token], wait=True)
     return Response({})
 
 

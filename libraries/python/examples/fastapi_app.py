@@ -1,5 +1,6 @@
 """FastAPI and PyJWT with revokd: uvicorn fastapi_app:app."""
 
+import uuid
 from typing import Annotated
 
 import jwt
@@ -14,31 +15,34 @@ async def verify(token: str) -> dict:
     return jwt.decode(token, SECRET, ["HS256"], audience="access")
 
 
-async def verify_refresh(token: str) -> dict:
-    return jwt.decode(token, SECRET, ["HS256"], audience="refresh")
-
-
 revokd = Revokd()
 auth = Bearer(revokd, verify, invalid=jwt.InvalidTokenError, remember=10)
 app = FastAPI(exception_handlers={RevokdError: handle_error})
 private = APIRouter(dependencies=[Depends(auth)])
 
 Claims = Annotated[dict, Depends(auth)]
-Renewal = Annotated[dict, Depends(Bearer(revokd, verify_refresh, invalid=jwt.InvalidTokenError))]
 Token = Annotated[str, Depends(bearer_token)]
 Field = Annotated[str, Body(embed=True)]
+
+
+def tokens(user: str, session: dict) -> dict:
+    return {"access": sign(user, "access", 900, sid=session["sid"]), "refresh": sign(user, "refresh", 86400, **session)}
 
 
 @app.post("/login")
 async def login(username: Field, password: Field):
     if PASSWORDS.get(username) != password:
         raise HTTPException(401)
-    return {"access": sign(username, "access", 900), "refresh": sign(username, "refresh", 86400)}
+    return tokens(username, {"sid": uuid.uuid4().hex})
 
 
 @app.post("/refresh")
-async def renew(claims: Renewal):
-    return {"access": sign(claims["sub"], "access", 900)}
+async def renew(refresh: Field):
+    try:
+        claims = jwt.decode(refresh, SECRET, ["HS256"], audience="refresh")
+    except jwt.InvalidTokenError:
+        raise HTTPException(401) from None
+    return tokens(claims["sub"], await revokd.aio.rotate(refresh))
 
 
 @private.get("/me")
@@ -47,8 +51,8 @@ async def me(claims: Claims):
 
 
 @private.post("/logout")
-async def logout(token: Token, refresh: Field, response: Response):
-    receipt = await revokd.aio.revoke(token, refresh)  # log out
+async def logout(token: Token, response: Response):
+    receipt = await revokd.aio.revoke_session(token)  # log out
     response.headers["Revokd-After"] = receipt.after
     return {}
 
@@ -60,10 +64,10 @@ async def logout_everywhere(claims: Claims):
 
 
 @private.post("/password")
-async def change_password(claims: Claims, token: Token, refresh: Field, password: Field):
-    await revokd.aio.revoke_user(claims["sub"], keep=[token, refresh])  # log out the other devices
+async def change_password(claims: Claims, token: Token, password: Field):
+    await revokd.aio.revoke_user(claims["sub"], keep=[token])  # log out the other devices
     PASSWORDS[claims["sub"]] = password
-    await revokd.aio.revoke_user(claims["sub"], keep=[token, refresh])  # for logins with the old password meanwhile
+    await revokd.aio.revoke_user(claims["sub"], keep=[token])  # for logins with the old password meanwhile
     return {}
 
 

@@ -1,7 +1,7 @@
 """Flask-JWT-Extended with revokd: flask --app flask_app run."""
 
 from flask import Flask, abort, request
-from flask_jwt_extended import create_access_token, create_refresh_token, get_jwt_identity, jwt_required
+from flask_jwt_extended import get_jwt_identity, jwt_required
 from users import PASSWORDS, SECRET
 
 from revokd.flask import JWTManager  # in place of that of flask_jwt_extended
@@ -17,13 +17,15 @@ def login():
     user = request.json["username"]
     if user not in PASSWORDS or PASSWORDS[user] != request.json["password"]:
         abort(401)
-    return {"access": create_access_token(user), "refresh": create_refresh_token(user)}
+    access, refresh = jwt.create_tokens(user)  # in the login
+    return {"access": access, "refresh": refresh}
 
 
 @app.post("/refresh")
 @jwt_required(refresh=True)
-def refresh():
-    return {"access": create_access_token(get_jwt_identity())}
+def renew():
+    access, refresh = jwt.rotate()  # behind @jwt_required(refresh=True)
+    return {"access": access, "refresh": refresh}
 
 
 @app.get("/me")
@@ -35,7 +37,7 @@ def me():
 @app.post("/logout")
 @jwt_required()
 def logout():
-    receipt = revokd.revoke(jwt.token, request.json["refresh"])  # log out
+    receipt = revokd.revoke_session(jwt.token)  # log out
     return {}, {"Revokd-After": receipt.after}
 
 
@@ -50,9 +52,9 @@ def logout_everywhere():
 @jwt_required()
 def change_password():
     user, password = get_jwt_identity(), request.json["password"]
-    revokd.revoke_user(user, keep=[jwt.token, request.json["refresh"]])  # log out the other devices
+    revokd.revoke_user(user, keep=[jwt.token])  # log out the other devices
     PASSWORDS[user] = password
-    revokd.revoke_user(user, keep=[jwt.token, request.json["refresh"]])  # for logins with the old password meanwhile
+    revokd.revoke_user(user, keep=[jwt.token])  # for logins with the old password meanwhile
     return {}
 
 

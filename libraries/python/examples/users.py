@@ -10,6 +10,7 @@ SECRET = os.environ["JWT_SECRET"]  # as in the file that revokd reads
 PASSWORDS = {"ann": "tulip", "bob": "daisy"}
 
 
-def sign(user: str, kind: str, seconds: int) -> str:
+def sign(user: str, kind: str, seconds: int, **more: object) -> str:
     now = int(time.time())
-    return jwt.encode({"sub": user, "aud": kind, "jti": uuid.uuid4().hex, "iat": now, "exp": now + seconds}, SECRET)
+    claims = {"sub": user, "aud": kind, "jti": uuid.uuid4().hex, "iat": now, "exp": now + seconds}
+    return jwt.encode({**claims, **more}, SECRET)

@@ -1,45 +1,76 @@
+import { refuseOthers } from '../settings.js';
+import { type OnceOptions, Verified } from '../verified.js';
 import { checkRequest, type Checks, demandInPublic, type WithHeaders } from './request.js';
-
-// eslint-disable-next-line @typescript-eslint/no-explicit-any -- as in the types of passport-jwt
-type Claims = any;
 
 type Done = (error: unknown, user?: unknown, info?: unknown) => void;
 
 /** The options of passport-jwt that the adapter reads. */
 interface Options {
-  jwtFromRequest(request: never): string | null;
+  jwtFromRequest(request: WithHeaders): string | null;
   passReqToCallback?: boolean | undefined;
 }
 
-/** Returns `new Strategy(options, verify)` of passport-jwt. `verify` runs only for active tokens. */
-export function protect<O extends Options, S>(
-  revokd: Checks,
-  Strategy: new (options: never, verify: never) => S,
-  options: O,
-  verify: O extends { passReqToCallback: true }
-    ? (request: never, claims: Claims, done: Done) => unknown
-    : (claims: Claims, done: Done) => unknown,
-): S {
-  const next = verify as (...args: unknown[]) => unknown;
-  const checked = (request: WithHeaders, claims: unknown, done: Done): void => {
-    checkRequest(revokd, request, options.jwtFromRequest(request as never) ?? '')
-      .then((verdict) => {
-        if (verdict.verdict === 'unknown') demandInPublic(verdict);
-        if (verdict.verdict === 'active')
-          return options.passReqToCallback ? next(request, claims, done) : next(claims, done);
-        done(null, false, { message: `the token is ${verdict.verdict}` });
-        return undefined;
-      })
-      .catch(done);
-  };
-  return new Strategy({ ...options, passReqToCallback: true } as never, checked as never);
+/** A strategy as Passport calls it: for each request it makes an heir of the strategy that has these actions. */
+interface Running {
+  authenticate(request: WithHeaders, options?: unknown): void;
+  success(user: unknown, info: unknown): void;
+  fail(info: unknown): void;
+  error(error: unknown): void;
 }
 
-/** For `validate` of a strategy in NestJS. It rejects with an error that has the status 401 or 503. */
-export async function allowRequest<R extends WithHeaders>(
+type Verify = (...args: unknown[]) => unknown;
+
+/**
+ * Takes the class Strategy of passport-jwt, and returns one that also refuses revoked tokens. Its callback, or
+ * `validate` in NestJS, runs only for active tokens, and in each request.
+ */
+export function protect<S extends new (...args: never[]) => object>(
   revokd: Checks,
-  request: R,
-  jwtFromRequest: (request: R) => string | null,
-): Promise<void> {
-  demandInPublic(await checkRequest(revokd, request, jwtFromRequest(request) ?? ''));
+  Strategy: S,
+  once: OnceOptions = {},
+): S {
+  refuseOthers(once, ['verifyOnceMs']);
+  const Base = Strategy as unknown as new (options: Options, verify: Verify) => Running;
+
+  return class extends Base {
+    /** Answers for a token that was verified a moment ago. It reports whether the request has one. */
+    private readonly revokdRecall: (request: WithHeaders, done: Done) => boolean;
+
+    constructor(options: Options, verify: Verify) {
+      // Each strategy has a secret of its own, so strategies must not share verified tokens.
+      const verified = Verified.for<unknown>(once.verifyOnceMs);
+      const tokenOf = (request: WithHeaders): string => options.jwtFromRequest(request) ?? '';
+      const admit = (request: WithHeaders, token: string, claims: unknown, done: Done): void => {
+        checkRequest(revokd, request, token)
+          .then((verdict) => {
+            if (verdict.verdict === 'unknown') demandInPublic(verdict);
+            if (verdict.verdict !== 'active') done(null, false, { message: `the token is ${verdict.verdict}` });
+            else return options.passReqToCallback ? verify(request, claims, done) : verify(claims, done);
+            return undefined;
+          })
+          .catch(done);
+      };
+      const afterVerifier = (request: WithHeaders, claims: unknown, done: Done): void => {
+        const token = tokenOf(request);
+        verified?.put(token, claims);
+        admit(request, token, claims, done);
+      };
+      super({ ...options, passReqToCallback: true }, afterVerifier as Verify);
+      this.revokdRecall = (request, done) => {
+        const token = verified ? tokenOf(request) : '';
+        const claims = verified?.get(token);
+        if (claims !== undefined) admit(request, token, claims, done);
+        return claims !== undefined;
+      };
+    }
+
+    override authenticate(request: WithHeaders, options?: unknown): void {
+      const known = this.revokdRecall(request, (error, user, info) => {
+        if (error) this.error(error);
+        else if (user) this.success(user, info);
+        else this.fail(info);
+      });
+      if (!known) super.authenticate(request, options);
+    }
+  } as unknown as S;
 }

@@ -6,9 +6,7 @@ import { demand, UnknownError, type Verdict } from '../verdict.js';
 /** The part of a client that adapters need. */
 export type Checks = Pick<Client, 'check'>;
 
-export interface Watches extends Checks {
-  onRevoked(token: string, callback: () => unknown): () => void;
-}
+export type Watches = Pick<Client, 'check' | 'onRevoked'>;
 
 export interface WithHeaders {
   readonly headers: Readonly<Record<string, string | string[] | undefined>>;

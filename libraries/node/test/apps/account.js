@@ -11,17 +11,20 @@ const client = revokd;
 export { client as revokd };
 export const SECRET = process.env.SECRET;
 
-const issue = (sub, sid) => jwt.sign({ sub, sid }, SECRET, { expiresIn: '1h', jwtid: randomUUID() });
+const issue = (claims) => jwt.sign(claims, SECRET, { expiresIn: '1h', jwtid: randomUUID() });
 
 /** The routes that need no token. */
 export const open = {
   login({ user }) {
     const sid = randomUUID();
-    return { access: issue(user, sid), refresh: issue(user, sid) };
+    return { access: issue({ sub: user, sid }), refresh: issue({ sub: user, sid }) };
   },
   async refresh({ refresh }) {
     /* guide: renew */
-    return { access: issue(claims.sub, claims.sid), refresh };
+    return { access: issue({ sub: claims.sub, sid: claims.sid }), refresh };
+  },
+  async rotate({ refresh }) {
+    /* guide: rotate */
   },
 };
 

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { json } from 'node:stream/consumers';
 import { test } from 'node:test';
-import { ExpiredError, Revokd, RevokedError, UnknownError, verifyOnce } from 'revokd';
+import { ExpiredError, Revokd, RevokedError, Rows, UnknownError, verifyOnce } from 'revokd';
 import { Revokd as Edge } from 'revokd/edge';
 import { sign } from '../cluster.js';
 
@@ -33,7 +33,7 @@ async function setUp(t, refuse = () => undefined) {
   t.after(() => server.close().closeAllConnections());
   const url = `http://127.0.0.1:${server.address().port}`;
   const revokd = new Revokd({ url, follower: false, timeoutMs: 600_000, settleMs: 0, log: (line) => log.push(line) });
-  return { revokd, calls, log, server };
+  return { revokd, calls, log, server, url };
 }
 
 test('allow rejects with an error that has its status, also from memory', async (t) => {
@@ -108,6 +108,35 @@ test('a connection that the node has closed meanwhile costs no check', async (t)
   await revokd.allow('b.active.sig');
 });
 
+test('after a failover new tokens share a connection, but a balancer gets to choose again', async (t) => {
+  let run = 'r';
+  const sync = () => [200, { run, position: 1, changed: [], fresh_ms: 30_000, answers: [{ verdict: 'active' }] }];
+  const [first, second] = [await setUp(t, sync), await setUp(t, sync)];
+  const url = `${first.url},${second.url.slice('http://'.length)}`;
+  const revokd = new Revokd({ url, follower: false, timeoutMs: 600_000 });
+  await revokd.allow('a.b.sig');
+  run = 'other';
+  for (const [{ server }, wanted] of [
+    [first, 2],
+    [second, 1],
+  ]) {
+    let connections = 0;
+    server.on('connection', () => connections++);
+    for (let i = 0; i < 3; i++) await revokd.allow('a.b.sig');
+    assert.equal(connections, wanted);
+    server.close().closeAllConnections();
+  }
+});
+
+test('checks rest if one node is stale and the others are silent', async () => {
+  let calls = 0;
+  const stale = { run: 'r', position: 1, changed: [], fresh_ms: 0, answers: [{ verdict: 'unknown', cause: 'stale' }] };
+  const fetch = (to) => (to.includes(':1/') ? (calls++, Promise.resolve(Response.json(stale))) : new Promise(() => {}));
+  const edge = new Edge({ url: 'http://127.0.0.1:1,127.0.0.1:2', fetch, timeoutMs: 100, log() {} });
+  for (let i = 0; i < 3; i++) await assert.rejects(edge.allow(`a${i}.b.sig`), UnknownError);
+  assert.equal(calls, 1);
+});
+
 test('writes say what was meant', async (t) => {
   const { revokd, calls, log } = await setUp(t);
   const keep = ['a.b.c', { session: 7 }, { jti: 'j' }];
@@ -153,6 +182,53 @@ test('many writes in a row are all confirmed, in calls that a node reads', async
   for (const { after } of receipts) assert.ok(sent.some((text) => text.split(',').includes(after)));
   await revokd.allow('a.active.sig');
   assert.equal(revokd.status().hits, 1);
+});
+
+test('a renewal goes on to a node with a majority, and fails closed', async (t) => {
+  const next = { sid: 's', gen: 1, auth_time: 2 };
+  const cutOff = await setUp(t, ({ grace }) =>
+    grace ? [503, { code: 'unavailable' }] : [200, { verdict: 'VERDICT_UNKNOWN', unknownCause: 'stale' }],
+  );
+  const well = await setUp(t, () => [200, { verdict: 'VERDICT_ACTIVE', outcome: 'ROTATION_REPEATED', next }]);
+  const odd = await setUp(t, () => [200, { verdict: 'VERDICT_LATER', outcome: 'ROTATION_ROTATED' }]);
+  const both = () => new Revokd({ url: `${cutOff.url},${well.url.slice('http://'.length)}`, timeoutMs: 600_000 });
+  assert.deepEqual(await both().rotate('a.b.c', { graceMs: 300_000 }), next);
+  await both().allowNow('a.b.c');
+  assert.deepEqual(well.calls, [
+    { token: 'a.b.c', grace: '300.000s' },
+    { token: 'a.b.c', freshness: 'FRESHNESS_NOW' },
+  ]);
+  for (const { revokd } of [cutOff, odd]) {
+    for (const method of ['rotate', 'allowNow']) await assert.rejects(revokd[method]('a.b.c'), UnknownError);
+  }
+  await assert.rejects(well.revokd.rotate('a.b.c', { grace: 5 }), /no option grace,/);
+});
+
+test('the edge variant calls back when a watched token is revoked, unless the watch has ended', async (t) => {
+  const answers = [{ verdict: 'revoked' }];
+  const revoked = [200, { run: 'r', position: 1, changed: [], fresh_ms: 30_000, answers }];
+  const { url, calls } = await setUp(t, () => (calls.length > 2 ? revoked : undefined));
+  const edge = new Edge({ url, maxLagMs: 0, timeoutMs: 600_000 });
+  edge.onRevoked('a.revoked.sig', () => (answers.length = 0))();
+  await new Promise((resolve) => edge.onRevoked('a.active.sig', resolve));
+  assert.deepEqual([calls.length, answers.length], [3, 1]);
+});
+
+test('rows have limits, and need an active verdict', async (t) => {
+  let [clock, verdict, reads] = [frozen, 'active', ''];
+  t.mock.method(Date, 'now', () => clock);
+  const client = { checkClaims: async () => ({ verdict }) };
+  const load = (key) => ((reads += key), { row: key, claims: { api_key_id: key } });
+  const rows = new Rows(client, load, { maxRows: 2, maxAgeMs: 10_000 });
+  for (const key of 'abacba') assert.equal(await rows.get(key), key);
+  clock += 10_000;
+  await rows.get('a');
+  verdict = 'unknown';
+  await rows.get('a');
+  assert.equal(reads, 'abcaaa');
+  for (const claims of [undefined, {}, { iat: 1 }, { sub: null }, { sub: '' }, { sub: 2 ** 53 }]) {
+    await assert.rejects(new Rows(client, () => ({ row: 1, claims })).get('key'), TypeError);
+  }
 });
 
 test('a closed client lets nothing pass', async (t) => {

@@ -10,12 +10,14 @@ The adapters are revokd.flask, revokd.simplejwt, revokd.fastapi and revokd.mcp.
 """
 
 from ._client import AsyncRevokd, Revokd
+from ._renewal import Next
 from ._results import (
     Denied,
     Expired,
     Note,
     Receipt,
     Refused,
+    Reused,
     RevokdError,
     Revoked,
     Status,
@@ -23,17 +25,22 @@ from ._results import (
     Unknown,
     Verdict,
 )
+from ._rows import AsyncRows, Rows
 
 __all__ = [
     "AsyncRevokd",
+    "AsyncRows",
     "Denied",
     "Expired",
+    "Next",
     "Note",
     "Receipt",
     "Refused",
+    "Reused",
     "Revokd",
     "RevokdError",
     "Revoked",
+    "Rows",
     "Status",
     "Unavailable",
     "Unknown",

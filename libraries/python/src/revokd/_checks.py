@@ -3,16 +3,15 @@
 import time
 
 from . import _clock
+from ._driver import Driver, Flight
 from ._memory import length
 from ._process import Process
-from ._protocol import MAX_AFTER, MAX_TOKENS
+from ._protocol import MAX_AFTER, MAX_TOKENS, Key
 from ._results import Verdict
-from ._steps import AnyDriver, Flight, Key, Steps, Wait
 
 _MAX_TOKEN = 64 << 10
 _MAX_FLYING = 8  # Further checks gather, and share a call.
 _MAX_PASSENGER = 4 << 10  # A shared call must stay below 1 MiB, also if JSON doubles every character.
-_REST = 0.5  # seconds without calls after a failure, so that workers do not pile up
 _BOARDING = 0.02  # seconds for which they gather at most
 
 _NO_JWT = Verdict("unknown", "malformed", "want a signed JWT with three parts; for an encrypted one, check its claims")
@@ -27,36 +26,38 @@ def unfit(key: Key) -> Verdict | None:
     return _TOO_LARGE if length(key) > _MAX_TOKEN else None
 
 
-def check(process: Process, driver: AnyDriver, key: Key, after: str) -> Steps[Verdict]:
+async def check(process: Process, driver: Driver, key: Key, after: str) -> Verdict:
     verdict = unfit(key)
     if verdict is None:
         deadline = time.monotonic() + process.settings.timeout
         if after:
-            verdict = yield from _ask_after(process, driver, key, after, deadline)
+            verdict = await _ask_after(process, driver, key, after, deadline)
         else:
-            verdict = yield from _ask(process, driver, key, deadline)
+            verdict = await _ask(process, driver, key, deadline)
+    return tell(process, verdict)
+
+
+def tell(process: Process, verdict: Verdict) -> Verdict:
+    """Adapters hide the reason from the caller, so the developer gets it here."""
     if verdict.kind == "unknown" and verdict.cause != "unanswered":  # The failure of the nodes is logged already.
         process.warn(verdict.cause, str(verdict.error()))
     return verdict
 
 
-def _ask_after(process: Process, driver: AnyDriver, key: Key, after: str, deadline: float) -> Steps[Verdict]:
+async def _ask_after(process: Process, driver: Driver, key: Key, after: str, deadline: float) -> Verdict:
     if len(after) > MAX_AFTER or not after.isascii():
         return _BAD_AFTER
     if _clock.now() < process.rest_until:
         return _unanswered(process)
-    answer = yield from process.sync(driver, [key], deadline, after)
-    if answer:
-        return answer.verdicts[0]
-    _rest(process)
-    return _unanswered(process)
+    answer = await process.sync(driver, [key], deadline, after)
+    return answer.verdicts[0] if answer else _unanswered(process)
 
 
-def _ask(process: Process, driver: AnyDriver, key: Key, deadline: float) -> Steps[Verdict]:
+async def _ask(process: Process, driver: Driver, key: Key, deadline: float) -> Verdict:
     # A call that is under way was sent before this check began. So its answer counts only by way of the memory.
     flight = driver.flights.get(key)
     if flight and flight is not driver.boarding and process.settings.max_lag:
-        yield from _wait(process, driver, flight, deadline - time.monotonic())
+        await _wait(process, driver, flight, deadline - time.monotonic())
         if (verdict := process.recall(key)) is not None:
             return verdict
     while _clock.now() >= process.rest_until and time.monotonic() < deadline:
@@ -71,9 +72,9 @@ def _ask(process: Process, driver: AnyDriver, key: Key, deadline: float) -> Step
                     driver.boarding = flight
             driver.flights[key] = flight
         if seat:
-            yield from _wait(process, driver, flight, deadline - time.monotonic())
+            await _wait(process, driver, flight, deadline - time.monotonic())
         else:
-            yield from _fly(process, driver, flight, deadline)
+            await _fly(process, driver, flight, deadline)
         if flight.verdicts:
             return flight.verdicts[seat]
         if not seat:
@@ -82,19 +83,17 @@ def _ask(process: Process, driver: AnyDriver, key: Key, deadline: float) -> Step
     return _unanswered(process) if verdict is None else verdict
 
 
-def _fly(process: Process, driver: AnyDriver, flight: Flight, deadline: float) -> Steps[None]:
+async def _fly(process: Process, driver: Driver, flight: Flight, deadline: float) -> None:
     try:
         if driver.boarding is flight:
             for latest in driver.flying[-1:]:
-                yield from _wait(process, driver, latest, _BOARDING)
+                await _wait(process, driver, latest, _BOARDING)
         with process.lock:
             if driver.boarding is flight:
                 driver.boarding = None
             driver.flying.append(flight)
-        if answer := (yield from process.sync(driver, flight.keys, deadline)):
+        if answer := await process.sync(driver, flight.keys, deadline):
             flight.verdicts = answer.verdicts
-        else:
-            _rest(process)
     finally:
         with process.lock:
             if driver.boarding is flight:
@@ -109,17 +108,12 @@ def _fly(process: Process, driver: AnyDriver, flight: Flight, deadline: float) -
             flight.signal.set()
 
 
-def _wait(process: Process, driver: AnyDriver, flight: Flight, seconds: float) -> Steps[None]:
+async def _wait(process: Process, driver: Driver, flight: Flight, seconds: float) -> None:
     with process.lock:
         if flight.done:
             return
         flight.signal = flight.signal or driver.signal()
-    yield Wait(max(seconds, 0), flight)
-
-
-def _rest(process: Process) -> None:
-    """Only a check starts the rest. The follower's call also fails if the process was frozen and the node is well."""
-    process.rest_until = _clock.now() + _REST
+    await driver.wait(flight.signal, max(seconds, 0))
 
 
 def _unanswered(process: Process) -> Verdict:

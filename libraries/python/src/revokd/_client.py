@@ -8,14 +8,15 @@ from datetime import datetime
 from os import getpid
 from typing import TYPE_CHECKING, Any
 
-from . import _checks, _clock, _url, _writes
+from . import _checks, _clock, _renewal, _url, _writes
 from ._follower import Follower
 from ._memory import NEVER
 from ._nodes import File, Settings
 from ._process import Process
-from ._protocol import claims_key
+from ._protocol import Key, claims_key
+from ._renewal import Next, Subject
 from ._results import ACTIVE, Receipt, Status, Verdict
-from ._steps import Key
+from ._threads import run
 from ._writes import Body, Id, Who, token_text
 
 if TYPE_CHECKING:
@@ -98,6 +99,23 @@ class Revokd:
             return key
         verdict = self._recall(key, after)
         return self._ask(key, after) if verdict is None else verdict
+
+    def allow_now(self, token_or_claims: Subject, *, key_id: str | None = None) -> None:
+        """Is allow for a renewal without rotation. The verdict has seen every write that a majority has confirmed."""
+        _raise(self.check_now(token_or_claims, key_id=key_id))
+
+    def check_now(self, token_or_claims: Subject, *, key_id: str | None = None) -> Verdict:
+        """Is check for a renewal without rotation. It always asks a node, and that node asks the voters."""
+        process = self._follower().process
+        return run(_renewal.check(process, process.threads, token_or_claims, key_id))
+
+    def rotate(self, token_or_claims: Subject, *, key_id: str | None = None, grace: float = 30) -> Next:
+        """Spends a verified refresh token, and returns the claims for the new tokens. It raises as allow does.
+
+        For grace seconds a spent token gets the same answer, so that two tabs can renew at once. Then it is Reused.
+        """
+        process = self._follower().process
+        return run(_renewal.rotate(process, process.threads, token_or_claims, key_id, grace))
 
     def revoke(self, token: Token, *more: Token, reason: str | None = None) -> Receipt:
         """Revokes tokens, also expired ones. The node verifies them. Every write raises Refused or Unavailable."""
@@ -200,14 +218,14 @@ class Revokd:
     def _ask(self, key: Key, after: str | None) -> Verdict:
         follower = self._follower()
         process = follower.process
-        verdict = process.threads.run(_checks.check(process, process.threads, key, after or ""))
+        verdict = run(_checks.check(process, process.threads, key, after or ""))
         if not follower.running and self._follows:
             follower.start()
         return verdict
 
     def _write(self, method: str, bodies: list[Body], wait: bool = False) -> Receipt:
         process = self._follower().process
-        return process.threads.run(_writes.write(process, process.threads, method, bodies, wait))
+        return run(_writes.write(process, process.threads, method, bodies, wait))
 
 
 class AsyncRevokd:
@@ -241,6 +259,17 @@ class AsyncRevokd:
             return key
         verdict = self._revokd._recall(key, after)
         return await self._ask(key, after) if verdict is None else verdict
+
+    async def allow_now(self, token_or_claims: Subject, *, key_id: str | None = None) -> None:
+        _raise(await self.check_now(token_or_claims, key_id=key_id))
+
+    async def check_now(self, token_or_claims: Subject, *, key_id: str | None = None) -> Verdict:
+        process = self._revokd._follower().process
+        return await _renewal.check(process, process.tasks(), token_or_claims, key_id)
+
+    async def rotate(self, token_or_claims: Subject, *, key_id: str | None = None, grace: float = 30) -> Next:
+        process = self._revokd._follower().process
+        return await _renewal.rotate(process, process.tasks(), token_or_claims, key_id, grace)
 
     async def revoke(self, token: Token, *more: Token, reason: str | None = None) -> Receipt:
         return await self._write("Revoke", _writes.for_tokens((token, *more), reason))
@@ -299,16 +328,14 @@ class AsyncRevokd:
 
     async def _ask(self, key: Key, after: str | None) -> Verdict:
         follower = self._revokd._follower()
-        driver = follower.process.tasks()
-        verdict = await driver.run(_checks.check(follower.process, driver, key, after or ""))
+        verdict = await _checks.check(follower.process, follower.process.tasks(), key, after or "")
         if not follower.running and self._revokd._follows:
             follower.start()
         return verdict
 
     async def _write(self, method: str, bodies: list[Body], wait: bool = False) -> Receipt:
         process = self._revokd._follower().process
-        driver = process.tasks()
-        return await driver.run(_writes.write(process, driver, method, bodies, wait))
+        return await _writes.write(process, process.tasks(), method, bodies, wait)
 
 
 class _Local:

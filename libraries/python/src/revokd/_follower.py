@@ -8,9 +8,9 @@ from collections.abc import Callable
 from . import _clock
 from ._memory import MAX_KEY, NEVER, length
 from ._process import Process
-from ._protocol import MAX_TOKENS
+from ._protocol import MAX_TOKENS, Key
 from ._results import log
-from ._steps import Key
+from ._threads import run
 
 _IDLE = 60.0  # seconds without checks and watchers after which the thread ends
 _MIN_PAUSE, _MAX_PAUSE = 0.05, 2.0
@@ -23,6 +23,7 @@ class Follower:
         self.used = NEVER  # the time of the latest check
         self._closed = False
         self._retry_at = NEVER
+        self._new_watchers = False
         self._watchers: dict[object, tuple[Key, Callable[[], object]]] = {}
 
     def start(self) -> None:
@@ -50,6 +51,7 @@ class Follower:
             self._watchers.pop(handle, None)
 
         self._watchers[handle] = (key, callback)
+        self._new_watchers = True
         self.start()
         return stop
 
@@ -75,12 +77,15 @@ class Follower:
     def _round(self) -> bool:
         """Waits for a change. Reports whether the next call may follow at once."""
         process, settings = self.process, self.process.settings
-        self._ask_for_watchers()
+        if self._new_watchers:
+            self._ask_for_watchers()
         # Two calls must fit into max_lag, because it counts from the sending of the call before.
         wait = min(1.0, max(0.4 * settings.max_lag, 0.1))
         began, memory = time.monotonic(), process.memory
-        run, position, writes = memory.run, memory.position, bool(process.writes)
-        answer = process.threads.run(process.sync(process.threads, [], began + settings.timeout, wait=wait))
+        known, writes = (memory.run, memory.position), bool(process.writes)
+        answer = run(process.sync(process.threads, [], began + settings.timeout, wait=wait))
+        waited = time.monotonic() - began
+        self._ask_for_watchers()
         if answer is None:
             return False
         if answer.pause:
@@ -88,20 +93,21 @@ class Follower:
         if answer.run != process.memory.run or not answer.fresh or (writes and not answer.holds):
             return False
         # A node that neither waits nor has news must not make this thread spin.
-        return writes or (answer.run, answer.position) != (run, position) or time.monotonic() - began > wait / 2
+        return writes or (answer.run, answer.position) != known or waited > wait / 2
 
     def _ask_for_watchers(self) -> None:
         process = self.process
-        began = time.monotonic()
+        began = time.thread_time()  # A wait for a core is no work, and must cause no pause.
+        self._new_watchers = False
         watchers = self._watchers.copy()
         verdicts = {key: process.recall(key) for key, _ in watchers.values()}
-        busy = time.monotonic() - began
+        busy = time.thread_time() - began
         void = [key for key, verdict in verdicts.items() if verdict is None]
         small = [key for key in void if length(key) <= MAX_KEY]
         batches = [small[start : start + MAX_TOKENS] for start in range(0, len(small), MAX_TOKENS)]
         for keys in batches + [[key] for key in void if length(key) > MAX_KEY]:
             deadline = time.monotonic() + process.settings.timeout
-            answer = process.threads.run(process.sync(process.threads, keys, deadline))
+            answer = run(process.sync(process.threads, keys, deadline))
             if answer is None:
                 break
             verdicts.update(zip(keys, answer.verdicts, strict=True))

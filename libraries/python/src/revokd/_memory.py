@@ -3,9 +3,8 @@
 from array import array
 from collections import OrderedDict
 
-from ._protocol import SLOTS, Answer
+from ._protocol import SLOTS, Answer, Key
 from ._results import ACTIVE, Verdict
-from ._steps import Key
 
 MAX_KEY = 8 << 10
 NEVER = float("-inf")

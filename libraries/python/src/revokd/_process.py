@@ -7,12 +7,12 @@ import time
 from typing import TYPE_CHECKING
 
 from . import _clock, _protocol
+from ._driver import Driver
 from ._http import Response, refusal
 from ._memory import NEVER, Memory
 from ._nodes import Nodes, Settings
-from ._protocol import Answer
+from ._protocol import Answer, Key
 from ._results import ACTIVE, Verdict, log
-from ._steps import AnyDriver, Key, Post, Steps
 from ._threads import Threads
 
 if TYPE_CHECKING:
@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from ._tasks import Tasks
 
 _SHARE = 0.6  # of the remaining time, for a node that is not the last
+_REST = 0.5  # seconds without calls after a failure, so that workers do not pile up
 _AFTER_LIFE = 3600.0  # seconds for which nodes heed a text of Revokd-After
 _OTHER_RUNS = 20  # returns to the remembered run that betray a balancer
 
@@ -47,6 +48,7 @@ class Process:
         self._numbers = itertools.count()
         self._loops: dict[asyncio.AbstractEventLoop, Tasks] = {}
         self._warned: dict[str, float] = {}
+        self._home = 0  # the address at which the remembered run has answered last
         self._strayed = False
         self._returns = 0
 
@@ -99,12 +101,13 @@ class Process:
             self._warned[topic] = now
             log.warning("%s", message)
 
-    def sync(
-        self, driver: AnyDriver, keys: list[Key], deadline: float, after: str = "", wait: float = 0.0
-    ) -> Steps[Answer | None]:
+    async def sync(
+        self, driver: Driver, keys: list[Key], deadline: float, after: str = "", wait: float = 0.0
+    ) -> Answer | None:
         """Asks one node after the other. Returns None if none has answered by the deadline."""
         errors: list[str] = []
         stale: Answer | None = None
+        silent = False
         tour = self.nodes.tour()
         for node in tour:
             left = deadline - time.monotonic()
@@ -113,17 +116,18 @@ class Process:
             timeout = left if node == tour[-1] else left * _SHARE
             try:
                 if self.writes:
-                    answer = yield from self._exchange_after_writes(driver, node, keys, timeout, after)
+                    answer = await self._exchange_after_writes(driver, node, keys, timeout, after)
                 else:
-                    answer = yield from self._exchange(driver, node, keys, timeout, after, [], wait)
+                    answer = await self._exchange(driver, node, keys, timeout, after, [], wait)
             except OSError as error:
                 errors.append(f"{self.nodes.addresses[node]}: {str(error) or 'timed out'}")
+                silent |= isinstance(error, TimeoutError)
                 driver.drop(node)
             else:
                 if answer.fresh:
                     self.nodes.current, self.rest_until = node, NEVER
                     if errors:
-                        self._failed(errors)
+                        self.failed(errors)
                     return answer
                 stale = answer
                 errors.append(f"{self.nodes.addresses[node]}: the node is not up to date")
@@ -131,16 +135,20 @@ class Process:
             if stale and keys and all(verdict.kind != "unknown" for verdict in stale.verdicts):
                 break
             deadline, wait = deadline + min(wait, time.monotonic() + left - deadline), 0.0  # Waiting does not count.
-        self._failed(errors or ["timed out"])
+        self.failed(errors or ["timed out"])
+        # A stale node beside silent ones makes each check wait too. Only a call for tokens starts the rest, because the
+        # follower's call also fails if the process was frozen and the node is well.
+        if keys and (silent or not stale):
+            self.rest_until = _clock.now() + _REST
         return stale
 
-    def _failed(self, errors: list[str]) -> None:
+    def failed(self, errors: list[str]) -> None:
         self.last_error = "; ".join(errors)
         self.warn("nodes", self.last_error)
 
-    def _exchange_after_writes(
-        self, driver: AnyDriver, node: int, keys: list[Key], timeout: float, after: str
-    ) -> Steps[Answer]:
+    async def _exchange_after_writes(
+        self, driver: Driver, node: int, keys: list[Key], timeout: float, after: str
+    ) -> Answer:
         """Sends the texts of the writes along. Those that do not fit get calls of their own."""
         deadline = time.monotonic() + timeout
         with self.lock:
@@ -148,39 +156,42 @@ class Process:
         while writes and len(after) + sum(len(text) + 1 for _, text in writes) >= _protocol.MAX_AFTER:
             sizes = itertools.accumulate(len(text) + 1 for _, text in writes)
             count = max(1, sum(size <= _protocol.MAX_AFTER for size in sizes))
-            answer = yield from self._exchange(driver, node, [], timeout, "", writes[:count], 0.0)
+            answer = await self._exchange(driver, node, [], timeout, "", writes[:count], 0.0)
             if not answer.holds:
                 raise ConnectionError(_BEHIND.hint)
             writes, timeout = writes[count:], deadline - time.monotonic()
-        return (yield from self._exchange(driver, node, keys, timeout, after, writes, 0.0))
+        return await self._exchange(driver, node, keys, timeout, after, writes, 0.0)
 
-    def _exchange(
+    async def _exchange(
         self,
-        driver: AnyDriver,
+        driver: Driver,
         node: int,
         keys: list[Key],
         timeout: float,
         after: str,
         writes: list[_Write],
         wait: float,
-    ) -> Steps[Answer]:
+    ) -> Answer:
         texts = [text for _, text in writes if text] if writes else []
         if after:
             texts.append(after)
         memory = self.memory  # A late answer goes to the memory that has asked.
         run, position = memory.run, memory.position
         body = _protocol.question(run, position, wait, texts, keys)
-        post = Post(node, self.nodes.request(node, b"/v1/sync", body), timeout + wait)
+        request = self.nodes.request(node, b"/v1/sync", body)
         self.calls += 1
         sent = _clock.now()
-        response: Response = yield post
+        response, connection = await driver.post(node, request, timeout + wait)
         reuse = False
         try:
             answer = _read(response, len(keys), run, position)
             own = self._take(memory, answer, sent, keys, bool(texts), writes)
-            reuse = own and response.reusable  # A new connection may lead back to the remembered run.
+            if own:
+                self._home = node
+            # At the same address a new connection may lead back to the remembered run. At another it only costs.
+            reuse = response.reusable and (own or node != self._home)
         finally:
-            driver.release(post, reuse)
+            driver.release(node, connection, reuse)
         return answer
 
     def _take(

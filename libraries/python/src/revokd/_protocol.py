@@ -7,7 +7,9 @@ from json.encoder import encode_basestring_ascii as _quote
 from typing import Any
 
 from ._results import ACTIVE, EXPIRED, REVOKED, Verdict
-from ._steps import Key
+
+# A token without its signature, or a payload and its key id.
+Key = str | tuple[str, str | None]
 
 SLOTS = 1 << 18
 MAX_TOKENS = 100  # in a call
@@ -17,7 +19,7 @@ _encode = json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode
 _MAYBE_ROUNDED = re.compile(r"[0-9]e\+|[0-9]{16}\.")
 
 
-def claims_key(claims: Mapping[str, Any], key_id: str | None) -> Key | Verdict:
+def claims_key(claims: Mapping[str, Any], key_id: str | None) -> tuple[str, str | None] | Verdict:
     """Returns the key for claims, or the verdict if they cannot be sent as the token had them."""
     try:
         payload = _encode(claims if isinstance(claims, dict) else dict(claims))

@@ -30,6 +30,10 @@ class Revoked(Denied):
     public = "The token is revoked."
 
 
+class Reused(Revoked):
+    """A spent refresh token has come back after its grace period. It may be stolen, so its session is revoked now."""
+
+
 class Expired(Denied):
     """The token expired so long ago that its revocation may be forgotten."""
 

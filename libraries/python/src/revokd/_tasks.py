@@ -2,15 +2,16 @@
 
 import asyncio
 import contextlib
-from typing import Any, cast
+from typing import cast
 
+from ._driver import Driver, left
 from ._http import Response
 from ._nodes import Nodes
-from ._steps import Driver, Post, Steps, T
 
 
 class _Connection(asyncio.Protocol):
     def __init__(self) -> None:
+        self._loop = asyncio.get_running_loop()
         self._transport: asyncio.Transport
         self._response = Response()
         self._whole: asyncio.Future[None] | None = None
@@ -38,80 +39,43 @@ class _Connection(asyncio.Protocol):
         if self._whole and not self._whole.done():
             self._whole.set_exception(error)
 
-    def send(self, request: bytes, response: Response, whole: "asyncio.Future[None]") -> None:
+    async def exchange(self, request: bytes, response: Response, deadline: float) -> None:
         if self._transport.is_closing():
             raise ConnectionError("the node has closed the connection")
-        self._response, self._whole = response, whole
-        self._transport.write(request)
+        timer = self._loop.call_later(left(deadline), self.fail, TimeoutError)
+        try:
+            self._response, self._whole = response, self._loop.create_future()
+            self._transport.write(request)
+            await self._whole
+        finally:
+            timer.cancel()
 
     def close(self) -> None:
         self._transport.abort()
 
 
-class Tasks(Driver[_Connection]):
+class Tasks(Driver):
     def __init__(self, nodes: Nodes, loop: asyncio.AbstractEventLoop) -> None:
-        super().__init__(len(nodes.addresses))
-        self._nodes = nodes
+        super().__init__(nodes)
         self._loop = loop
 
     def signal(self) -> asyncio.Event:
         return asyncio.Event()
 
+    async def wait(self, signal: asyncio.Event, seconds: float) -> None:
+        with contextlib.suppress(asyncio.TimeoutError):
+            await asyncio.wait_for(signal.wait(), seconds)
+
+    async def connect(self, node: int, deadline: float) -> _Connection:
+        address, seconds = self.nodes.addresses[node], left(deadline)
+        opening = self._loop.create_connection(_Connection, address.host, address.port, ssl=self.nodes.tls())
+        try:
+            _, connection = await asyncio.wait_for(opening, seconds)
+        except asyncio.TimeoutError:  # no OSError before Python 3.11
+            raise TimeoutError from None
+        return connection
+
     def close_soon(self) -> None:
         """Closes the driver from any thread."""
         with contextlib.suppress(RuntimeError):  # The loop has ended.
             self._loop.call_soon_threadsafe(self.close)
-
-    async def run(self, steps: Steps[T]) -> T:
-        try:
-            step = next(steps)
-            while True:
-                result: Any = None
-                if isinstance(step, Post):
-                    try:
-                        result = await self._post(step)
-                    except OSError as error:
-                        step = steps.throw(error)
-                        continue
-                elif step.flight:
-                    with contextlib.suppress(asyncio.TimeoutError):
-                        await asyncio.wait_for(step.flight.signal.wait(), step.seconds)
-                else:
-                    await asyncio.sleep(step.seconds)
-                step = steps.send(result)
-        except StopIteration as end:
-            value: T = end.value
-            return value
-        finally:
-            steps.close()
-
-    async def _post(self, post: Post) -> Response:
-        loop = self._loop
-        deadline = loop.time() + post.timeout
-        idle = self.take(post.node)
-        while True:
-            connection = idle or await self._connect(post.node, deadline)
-            response, whole = Response(), loop.create_future()
-            timer = loop.call_at(deadline, connection.fail, TimeoutError)
-            try:
-                connection.send(post.request, response, whole)
-                await whole
-            except BaseException as error:
-                connection.close()
-                if not idle or response.received or not isinstance(error, OSError) or isinstance(error, TimeoutError):
-                    raise
-                idle = None  # The node has closed the connection while it was idle.
-            else:
-                post.connection = connection
-                return response
-            finally:
-                timer.cancel()
-
-    async def _connect(self, node: int, deadline: float) -> _Connection:
-        address = self._nodes.addresses[node]
-        opening = self._loop.create_connection(_Connection, address.host, address.port, ssl=self._nodes.tls())
-        try:
-            _, connection = await asyncio.wait_for(opening, deadline - self._loop.time())
-        except asyncio.TimeoutError:  # no OSError before Python 3.11
-            raise TimeoutError from None
-        return connection

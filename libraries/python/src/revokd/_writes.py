@@ -9,17 +9,18 @@ from dataclasses import replace
 from datetime import datetime, timezone
 from typing import Any, TypedDict
 
+from ._driver import Driver
 from ._http import Response, refusal
 from ._process import Process
 from ._results import Note, Receipt, Refused, Unavailable, log
-from ._steps import AnyDriver, Post, Steps, Wait
 
 Id = str | int | uuid.UUID
 Body = dict[str, Any]
 
+SERVICE = b"/revokd.v1.RevocationService/"
 _ATTEMPTS = 5  # unless there are more nodes
 _START_ATTEMPTS = 20  # once a node has said that it is not ready, because that passes
-_TIMEOUTS = 10  # A write waits for disks and for other nodes, so it has this many times the timeout of a check.
+TIMEOUTS = 10  # A write waits for disks and for other nodes, so it has this many times the timeout of a check.
 _MAX_UNCONFIRMED = 16
 _RETRY = {"unavailable", "resource_exhausted", "aborted", "internal", "unknown", "canceled", "deadline_exceeded"}
 
@@ -49,6 +50,17 @@ def _sent_token(token: str | bytes) -> str:
     return token_text(token)
 
 
+def id_text(name: str, value: object) -> str:
+    """An id that is left out would widen a write, and the text of another object would match nobody."""
+    if isinstance(value, bool) or not isinstance(value, str | int | uuid.UUID):
+        raise TypeError(f"{name}: want a text, an integer or a UUID, not {type(value).__name__}")
+    if value == "" and name != "issuer":
+        raise ValueError(f"{name}: missing: the id is empty")
+    if isinstance(value, str):
+        return str.__str__(value)  # str gives the name of a member of an Enum
+    return str(int(value) if isinstance(value, int) else value)
+
+
 def _who(who: Mapping[str, Any]) -> Body:
     named = {}
     for name, value in who.items():
@@ -56,18 +68,13 @@ def _who(who: Mapping[str, Any]) -> Body:
             raise TypeError(f"unexpected argument {name}: want user, session, client, tenant or issuer")
         if name == "issuer" and value is None:
             continue
-        # An id that is left out would widen the write, and the text of another object would match nobody.
-        if isinstance(value, bool) or not isinstance(value, str | int | uuid.UUID):
-            raise TypeError(f"{name}: want a text, an integer or a UUID, not {type(value).__name__}")
-        if value == "" and name != "issuer":
-            raise ValueError(f"{name}: missing: the id is empty")
-        named[name] = str(int(value) if isinstance(value, int) else value)
+        named[name] = id_text(name, value)
     if not named.keys() - {"issuer"}:
         raise TypeError("name a user, a session, a client or a tenant")
     return {"who": named}
 
 
-def _with(body: Body, reason: str | None, until: datetime | None = None) -> Body:
+def with_reason(body: Body, reason: str | None, until: datetime | None = None) -> Body:
     if reason:
         body["reason"] = "REASON_" + reason.upper().removeprefix("REASON_")
     if until:
@@ -78,7 +85,7 @@ def _with(body: Body, reason: str | None, until: datetime | None = None) -> Body
 
 
 def for_tokens(tokens: Iterable[str | bytes], reason: str | None) -> list[Body]:
-    return [_with({"token": _sent_token(token)}, reason) for token in tokens]
+    return [with_reason({"token": _sent_token(token)}, reason) for token in tokens]
 
 
 def for_session(token: str | bytes | None, session: Id | None, issuer: str | None, reason: str | None) -> list[Body]:
@@ -86,36 +93,36 @@ def for_session(token: str | bytes | None, session: Id | None, issuer: str | Non
         return for_who({"session": session, "issuer": issuer}, reason)
     if session is not None or issuer is not None:
         raise TypeError("name the session by a token, or by its id and its issuer")
-    return [_with({"token": _sent_token(token or ""), "scope": "SCOPE_SESSION"}, reason)]
+    return [with_reason({"token": _sent_token(token or ""), "scope": "SCOPE_SESSION"}, reason)]
 
 
 def for_user(user: Id, issuer: str | None, keep: Iterable[str | bytes], reason: str | None) -> list[Body]:
-    body = _with(_who({"user": user, "issuer": issuer}), reason)
+    body = with_reason(_who({"user": user, "issuer": issuer}), reason)
     if keeps := [{"token": _sent_token(token)} for token in ([keep] if isinstance(keep, str | bytes) else keep)]:
         body["keeps"] = keeps
     return [body]
 
 
 def for_who(who: Mapping[str, Any], reason: str | None, until: datetime | None = None) -> list[Body]:
-    return [_with(_who(who), reason, until)]
+    return [with_reason(_who(who), reason, until)]
 
 
-def write(process: Process, driver: AnyDriver, method: str, bodies: list[Body], wait: bool) -> Steps[Receipt]:
+async def write(process: Process, driver: Driver, method: str, bodies: list[Body], wait: bool) -> Receipt:
     """Carries out the writes. One that is refused does not stop the others, and is raised at the end."""
     if method not in ("Revoke", "Block", "Unblock"):
         raise ValueError("method: must be one of Revoke, Block and Unblock")
-    path = b"/revokd.v1.RevocationService/" + method.encode()
+    path = SERVICE + method.encode()
     receipts: list[Receipt] = []
     refused: Refused | None = None
     for body in bodies:
         try:
-            receipts.append((yield from _send(process, driver, path, json.dumps(body).encode())))
+            receipts.append(await _send(process, driver, path, json.dumps(body).encode()))
         except Refused as error:
             refused = refused or error
     if len(process.writes) > _MAX_UNCONFIRMED:  # In a process that only writes, no check takes them away.
-        yield from process.sync(driver, [], time.monotonic() + process.settings.timeout)
+        await process.sync(driver, [], time.monotonic() + process.settings.timeout)
     if receipts and process.settings.settle:
-        yield Wait(process.settings.settle)
+        await driver.sleep(process.settings.settle)
     if refused:
         raise refused
     receipt = replace(
@@ -126,50 +133,50 @@ def write(process: Process, driver: AnyDriver, method: str, bodies: list[Body], 
     for note in receipt.notes:
         process.warn(note.kind, f"{note.kind}: {note.message}")
     if wait and receipt.usable_after:
-        yield Wait(min(max(receipt.usable_after.timestamp() - time.time() + 0.001, 0), 10))
+        await driver.sleep(min(max(receipt.usable_after.timestamp() - time.time() + 0.001, 0), 10))
     return receipt
 
 
-def _send(process: Process, driver: AnyDriver, path: bytes, body: bytes) -> Steps[Receipt]:
+async def _send(process: Process, driver: Driver, path: bytes, body: bytes) -> Receipt:
     """Repeats a write unchanged, so that the later cutoff counts. Each node has its turn before any has a second."""
     nodes = process.nodes
     tour = nodes.tour()
-    deadline = time.monotonic() + _TIMEOUTS * process.settings.timeout
+    deadline = time.monotonic() + TIMEOUTS * process.settings.timeout
     errors: dict[int, str] = {}
     attempt, attempts = 0, max(len(tour), _ATTEMPTS)
     while attempt < attempts and (left := deadline - time.monotonic()) > 0:
         node = tour[attempt % len(tour)]
         attempt += 1
-        post = Post(node, nodes.request(node, path, body), left * 0.3 if attempt < len(tour) else left)
+        timeout = left * 0.3 if attempt < len(tour) else left
         try:
-            response: Response = yield post
+            response, connection = await driver.post(node, nodes.request(node, path, body), timeout)
         except OSError as error:
             errors[node] = str(error) or "timed out"
             nodes.leave(node)
         else:
-            driver.release(post, response.reusable)
+            driver.release(node, connection, response.reusable)
             answer = response.json()
             if response.status == 200 and isinstance(answer.get("outcome"), str):
                 receipt = _receipt(answer, response)
                 process.wrote(receipt.after)
                 return receipt
             errors[node] = refusal(response)
-            refused = _refused(f"{nodes.addresses[node]}: {errors[node]}", answer)
+            refused = refusal_of(response, f"{nodes.addresses[node]}: ")
             if refused.code not in _RETRY and 400 <= response.status < 500 and response.status not in (408, 429):
                 raise refused
             if refused.kind == "not_ready":
                 attempts = max(attempts, _START_ATTEMPTS)
             elif refused.kind == "ack":  # The write is in force on this node. Only another node can do better.
-                process.wrote(_after(response))
+                process.wrote(after_of(response))
                 attempts = len(tour)
         if len(tour) <= attempt < attempts:
-            yield Wait(random.uniform(0.5, 1) * 0.1 * 2 ** min(attempt - len(tour), 3))
+            await driver.sleep(random.uniform(0.5, 1) * 0.1 * 2 ** min(attempt - len(tour), 3))
     process.last_error = "; ".join(f"{nodes.addresses[node]}: {text}" for node, text in errors.items())
     log.warning("a write has failed: %s", process.last_error)
     raise Unavailable(f"no node has confirmed the write, which may have been carried out: {process.last_error}")
 
 
-def _after(response: Response) -> str:
+def after_of(response: Response) -> str:
     return response.header(b"revokd-after").decode("ascii", "ignore")
 
 
@@ -177,15 +184,16 @@ def _receipt(answer: Body, response: Response) -> Receipt:
     usable = answer.get("usableAfter")
     return Receipt(
         outcome=answer["outcome"].removeprefix("OUTCOME_").lower(),
-        after=answer.get("receipt", {}).get("after") or _after(response),
+        after=answer.get("receipt", {}).get("after") or after_of(response),
         usable_after=datetime.fromisoformat(usable.replace("Z", "+00:00")) if usable else None,
         notes=tuple(Note(note.get("kind", ""), note.get("message", "")) for note in answer.get("notes", ())),
         answer=answer,
     )
 
 
-def _refused(message: str, answer: Body) -> Refused:
+def refusal_of(response: Response, prefix: str = "") -> Refused:
+    answer = response.json()
     details = answer.get("details")
     found = tuple(item.get("debug") for item in details if isinstance(item, dict)) if isinstance(details, list) else ()
     kind = found[0].get("kind", "") if found and isinstance(found[0], dict) else ""
-    return Refused(message, str(answer.get("code", "")), kind, found)
+    return Refused(prefix + refusal(response), str(answer.get("code", "")), kind, found)

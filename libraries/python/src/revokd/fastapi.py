@@ -42,6 +42,7 @@ class Bearer(HTTPBearer):
             returns None or False, or raises an HTTPException or one of invalid.
         invalid: the exceptions of verify that mean 401.
         remember: seconds for which a verified token is not verified again. Each request gets a copy by pickle.
+        renewal: for refresh tokens that do not rotate. Each check is then Revokd.allow_now.
     """
 
     def __init__(
@@ -51,12 +52,14 @@ class Bearer(HTTPBearer):
         *,
         invalid: type[Exception] | tuple[type[Exception], ...] = (),
         remember: float = 0,
+        renewal: bool = False,
     ) -> None:
         super().__init__(bearerFormat="JWT")
         self._revokd = revokd.aio
         self._verify = verify
         self._is_async = inspect.iscoroutinefunction(verify)
         self._invalid = invalid
+        self._renewal = renewal
         self._verified = Verified(remember)
 
     async def __call__(self, request: HTTPConnection) -> Any:
@@ -65,8 +68,12 @@ class Bearer(HTTPBearer):
         if claims is None:
             claims = await self._claims(token)
             self._verified.put(token, claims)
+        after = _asgi.after(request.scope)
         try:
-            await self._revokd.allow(token, after=_asgi.after(request.scope))
+            if self._renewal:
+                await self._revokd.allow_now(token)
+            if after or not self._renewal:
+                await self._revokd.allow(token, after=after)
         except RevokdError as error:
             raise HTTPException(error.status, error.public, _asgi.headers(error)) from error
         return claims

@@ -1,5 +1,6 @@
 """The adapter for Flask-JWT-Extended."""
 
+import uuid
 from collections.abc import Callable
 from typing import Any
 
@@ -46,6 +47,27 @@ class JWTManager(flask_jwt_extended.JWTManager):
             raise RuntimeError("the request has no accepted token: use jwt_required")
         return text
 
+    def create_tokens(self, identity: Any, additional_claims: _Claims | None = None) -> tuple[str, str]:
+        """Returns an access token and a refresh token for a login. Both have the sid of a new session."""
+        claims = {"sid": uuid.uuid4().hex, **(additional_claims or {})}
+        return (
+            flask_jwt_extended.create_access_token(identity, additional_claims=claims),
+            flask_jwt_extended.create_refresh_token(identity, additional_claims=claims),
+        )
+
+    def rotate(
+        self, identity: Any = None, additional_claims: _Claims | None = None, *, grace: float = 30
+    ) -> tuple[str, str]:
+        """Spends the refresh token of this request, and returns the next access token and refresh token.
+
+        identity is what your loaders get. The default is that of the token. grace is that of Revokd.rotate.
+        """
+        if flask_jwt_extended.get_jwt().get("type") != "refresh":
+            raise RuntimeError("the request has no refresh token: use jwt_required(refresh=True)")
+        following = self.revokd.rotate(self.token, grace=grace)
+        identity = flask_jwt_extended.get_jwt_identity() if identity is None else identity
+        return self.create_tokens(identity, {**(additional_claims or {}), **following})
+
     def init_app(self, app: Flask, add_context_processor: bool = False) -> None:
         super().init_app(app, add_context_processor)
         app.register_error_handler(RevokdError, _answer)
@@ -72,14 +94,19 @@ class JWTManager(flask_jwt_extended.JWTManager):
     def _is_revoked(self, header: _Claims, claims: _Claims) -> bool:
         after = request.environ.get("HTTP_REVOKD_AFTER") if has_request_context() else None
         decoded, text = g.get("_revokd_decoded", (None, None))
+        text = text if decoded is claims else None
+        renewal = claims.get("type") == "refresh"
         try:
-            if decoded is claims:
-                self.revokd.allow(text, after=after)
-                g._revokd_token = text
-            else:
-                self.revokd.allow_claims(claims, key_id=header.get("kid"), after=after)
+            if renewal:  # A token from a node that has missed a logout would be younger than the cutoff, and live on.
+                self.revokd.allow_now(text or claims, key_id=header.get("kid"))
+            if after or not renewal:
+                if text:
+                    self.revokd.allow(text, after=after)
+                else:
+                    self.revokd.allow_claims(claims, key_id=header.get("kid"), after=after)
         except Denied:
             return True
+        g._revokd_token = text
         return bool(self._own_blocklist and self._own_blocklist(header, claims))
 
 

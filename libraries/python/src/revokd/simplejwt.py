@@ -1,11 +1,13 @@
 """The adapter for Django REST framework with SimpleJWT.
 
-The setting REVOKD may hold the arguments of Revokd, and "remember": seconds for which a verified token is not verified
-again.
+The setting REVOKD may hold the arguments of Revokd, and two more. "remember" is the seconds for which a verified token
+is not verified again. "rotation_grace" is the grace of Revokd.rotate.
 """
 
+import contextlib
 import functools
-from collections.abc import Awaitable, Callable
+import uuid
+from collections.abc import Awaitable, Callable, Iterator
 from contextvars import ContextVar
 from typing import Any, cast
 
@@ -25,7 +27,9 @@ __all__ = [
     "AccessToken",
     "Middleware",
     "RefreshToken",
+    "RenewedToken",
     "TokenBlacklistSerializer",
+    "TokenObtainPairSerializer",
     "TokenRefreshSerializer",
     "TokenVerifySerializer",
     "UntypedToken",
@@ -38,21 +42,29 @@ _after: ContextVar[str | None] = ContextVar("revokd_after", default=None)
 @functools.cache
 def client() -> Revokd:
     """Returns the client of the project. It is made late, so that commands such as migrate need no REVOKD_URL."""
-    return Revokd(**{name: value for name, value in getattr(settings, "REVOKD", {}).items() if name != "remember"})
+    return Revokd(**{name: value for name, value in _settings().items() if name not in ("remember", "rotation_grace")})
+
+
+def _settings() -> dict[str, Any]:
+    return getattr(settings, "REVOKD", {})
 
 
 @functools.cache
 def _verified() -> Verified:
-    return Verified(getattr(settings, "REVOKD", {}).get("remember", 0))
+    return Verified(_settings().get("remember", 0))
 
 
-def _api_error(error: RevokdError) -> Exception:
+@contextlib.contextmanager
+def _api_errors() -> Iterator[None]:
     """SimpleJWT answers a TokenError with 401, which would end the login of a user whose token is only unknown."""
-    if isinstance(error, Denied):
-        return TokenError(error.public)
-    refusal = APIException(error.public, "revokd")
-    refusal.status_code = error.status
-    return cast("Exception", refusal)
+    try:
+        yield
+    except Denied as error:
+        raise TokenError(error.public) from error
+    except RevokdError as error:
+        refusal = APIException(error.public, "revokd")
+        refusal.status_code = error.status
+        raise refusal from error
 
 
 class _Backend:
@@ -83,10 +95,11 @@ class _Checked(tokens.Token):
 
     def verify(self, *args: Any, **kwargs: Any) -> None:
         super().verify(*args, **kwargs)
-        try:
-            client().allow(self._text(), after=_after.get())
-        except RevokdError as error:
-            raise _api_error(error) from error
+        with _api_errors():
+            self._ask_revokd()
+
+    def _ask_revokd(self) -> None:
+        client().allow(self._text(), after=_after.get())
 
     def _text(self) -> str:
         # str signs anew, which suits only a token that was made in this request.
@@ -101,32 +114,63 @@ class UntypedToken(_Checked, tokens.UntypedToken):
     """A token of any type that is not revoked."""
 
 
-class RefreshToken(_Checked, tokens.RefreshToken):  # type: ignore[misc]  # SimpleJWT types for_user in two ways
-    """A refresh token that is not revoked."""
-
+class _Refresh(_Checked, tokens.RefreshToken):  # type: ignore[misc]  # SimpleJWT types for_user in two ways
     # Older versions copy iat. A refresh token that was kept would then give only revoked access tokens.
     no_copy_claims = (*tokens.RefreshToken.no_copy_claims, "iat")  # type: ignore[assignment]
 
     def blacklist(self) -> Any:
-        """Revokes the token. SimpleJWT calls this for BLACKLIST_AFTER_ROTATION, and in its TokenBlacklistView."""
-        try:
-            client().revoke(self._text())
-        except RevokdError as error:
-            raise _api_error(error) from error
+        """Logs out. A token with a sid ends its whole session, because rotation may have given it a twin."""
+        with _api_errors():
+            (client().revoke_session if "sid" in self.payload else client().revoke)(self._text())
         inherited = getattr(super(), "blacklist", None)  # only with the app token_blacklist
         return inherited() if inherited else None
+
+
+class RefreshToken(_Refresh):
+    """A refresh token that is not revoked. Its check has seen every write that a majority has confirmed."""
+
+    @classmethod
+    def for_user(cls, user: Any) -> Any:
+        """Begins a session, so that one write ends all tokens of the login."""
+        token = super().for_user(user)
+        token["sid"] = uuid.uuid4().hex
+        return token
+
+    def _ask_revokd(self) -> None:
+        if _after.get():
+            super()._ask_revokd()
+        client().allow_now(self._text())
+
+
+class RenewedToken(RefreshToken):
+    """A refresh token that is being exchanged. With ROTATE_REFRESH_TOKENS it is spent, and gets the next claims."""
+
+    def blacklist(self) -> Any:
+        """Does nothing for BLACKLIST_AFTER_ROTATION: the token is spent, and a second tab may still show it."""
+
+    def _ask_revokd(self) -> None:
+        if serializers.api_settings.ROTATE_REFRESH_TOKENS:  # type: ignore[attr-defined]  # what the serializer obeys
+            self.payload.update(client().rotate(self._text(), grace=_settings().get("rotation_grace", 30)))
+        else:
+            super()._ask_revokd()
+
+
+class TokenObtainPairSerializer(serializers.TokenObtainPairSerializer):
+    """For TOKEN_OBTAIN_SERIALIZER. Both tokens of a login get the same sid."""
+
+    token_class = RefreshToken
 
 
 class TokenRefreshSerializer(serializers.TokenRefreshSerializer):
     """For TOKEN_REFRESH_SERIALIZER. A renewal does not pass the authentication classes."""
 
-    token_class = RefreshToken
+    token_class = RenewedToken
 
 
 class TokenBlacklistSerializer(serializers.TokenBlacklistSerializer):
-    """For TOKEN_BLACKLIST_SERIALIZER."""
+    """For TOKEN_BLACKLIST_SERIALIZER. A logout is also written at a node that has no majority."""
 
-    token_class = RefreshToken
+    token_class = _Refresh
 
 
 class TokenVerifySerializer(serializers.TokenVerifySerializer):

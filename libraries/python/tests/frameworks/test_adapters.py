@@ -1,6 +1,8 @@
 """What the examples do not show."""
 
 import asyncio
+import enum
+import sqlite3
 import subprocess
 import sys
 import time
@@ -14,7 +16,7 @@ from fastapi import HTTPException
 from rig import EXAMPLES, SECRET, Node, sign
 from starlette.requests import HTTPConnection
 
-from revokd import Refused, Revokd, Revoked
+from revokd import AsyncRows, Expired, Refused, Reused, Revokd, RevokdError, Revoked, Rows, Unknown
 from revokd.fastapi import Bearer
 from revokd.flask import JWTManager
 
@@ -86,31 +88,118 @@ def test_fastapi_takes_every_kind_of_verifier(revokd):
     assert (status(lambda _: None, sign()), status(lambda _: False, sign())) == (401, 401)
 
 
-ROTATION = """
+def test_a_renewal_without_rotation_is_not_answered_from_memory(node):
+    with Revokd(node.url, timeout=60, follow=False, max_lag=300) as deaf, Revokd(node.url, timeout=60) as other:
+        client, _ = flask_app(deaf, 0)
+        client.application.post("/refresh")(flask_jwt_extended.jwt_required(refresh=True)(dict))
+        bearer = Bearer(deaf, lambda _: {}, renewal=True)
+        token = sign(type="refresh", jti="j")
+        request = HTTPConnection({"type": "http", "headers": [(b"authorization", b"bearer " + token.encode())]})
+        headers = {"Authorization": "Bearer " + token}
+        deaf.allow(token)
+        assert (client.post("/refresh", headers=headers).status_code, asyncio.run(bearer(request))) == (200, {})
+        other.revoke(token)
+        assert client.post("/refresh", headers=headers).status_code == 401
+        with pytest.raises(HTTPException, match="401"):
+            asyncio.run(bearer(request))
+        assert deaf.check_now(jwt.decode(token, SECRET, ["HS256"])).kind == "revoked"
+
+
+DJANGO = """
 import asyncio, django_app
 from django.test import AsyncClient
-from rest_framework_simplejwt import serializers
+from rest_framework_simplejwt import serializers, tokens
 from revokd import Revokd
+from revokd.simplejwt import client
 
-Revokd.__init__.__kwdefaults__["timeout"] = 60
+django_app.settings.REVOKD.update(timeout=60, follow=False, max_lag=300)
 django_app.settings.ALLOWED_HOSTS += ["testserver"]
-serializers.api_settings.ROTATE_REFRESH_TOKENS = serializers.api_settings.BLACKLIST_AFTER_ROTATION = True
+serializers.api_settings.BLACKLIST_AFTER_ROTATION = True
+user = django_app.User.objects.get(username="ann")
+old, plain = ({"refresh": str(tokens.RefreshToken.for_user(user))} for _ in range(2))  # from before revokd
 
 async def main():
-    client = AsyncClient()
-    old = (await client.post("/login", {"username": "ann", "password": "tulip"})).json()
-    new = (await client.post("/refresh", old)).json()
-    assert (await client.post("/refresh", old)).status_code == 401
-    assert (await client.post("/refresh", new, headers={"Revokd-After": "x" * 3000})).status_code == 503
-    assert (await client.post("/refresh", new)).status_code == 200
+    async def renew(body, status, **headers):
+        answer = await AsyncClient().post("/refresh", body, headers=headers)
+        assert answer.status_code == status, answer.content
+        return answer.json()
+
+    await renew(old, 200)
+    newest = await renew(await renew(old, 200), 200)
+    await renew(old, 401)
+    await renew(newest, 401)
+
+    serializers.api_settings.ROTATE_REFRESH_TOKENS = False
+    client().allow(plain["refresh"])
+    assert "refresh" not in await renew(plain, 200)
+    await renew(plain, 503, **{"Revokd-After": "x" * 3000})
+    Revokd(timeout=60).revoke(plain["refresh"])
+    await renew(plain, 401)
 
 asyncio.run(main())
 """
 
 
-def test_django_under_asgi_revokes_a_rotated_refresh_token(node, tmp_path):
+def test_django_under_asgi_renews_tokens_of_an_earlier_login(node, tmp_path):
     environment = {**node.environment, "REVOKD_URL": node.url, "JWT_SECRET": SECRET, "PYTHONPATH": str(EXAMPLES)}
-    subprocess.run([sys.executable, "-c", ROTATION], cwd=tmp_path, env=environment, check=True)
+    subprocess.run([sys.executable, "-c", DJANGO], cwd=tmp_path, env=environment, check=True)
+
+
+def test_rotate(revokd):
+    first = sign()
+    claims = jwt.decode(first, SECRET, ["HS256"])
+    following = revokd.rotate(first, grace=300)
+    assert following == {"sid": following["sid"], "gen": 1, "auth_time": claims["iat"]}
+    assert asyncio.run(revokd.aio.rotate(claims, grace=300)) == following
+    second = sign(**following)
+    revokd.allow(second)
+    assert revokd.rotate(second)["gen"] == 2
+    with pytest.raises(Reused):
+        revokd.rotate(first)
+    assert revokd.check(second).kind == "revoked"
+    for token, error in (second, Revoked), (sign(exp=1), Expired), (sign("another"), Unknown), ("opaque", Unknown):
+        for call in revokd.rotate, revokd.allow_now:
+            with pytest.raises(RevokdError) as raised:
+                call(token)
+            assert raised.type is error
+
+
+@pytest.mark.parametrize("style", ["threads", "asyncio"])
+def test_rows_are_read_again_after_a_revocation(revokd, node, style):
+    database = sqlite3.connect(":memory:")
+    database.execute("CREATE TABLE keys AS SELECT 7 AS id, 'key' AS secret, 'write' AS scope")
+    reads, meanwhile = [], []
+
+    def load(key):
+        reads.append(key)
+        row = database.execute("SELECT id, scope FROM keys WHERE secret = ?", [key]).fetchone()
+        while meanwhile:
+            meanwhile.pop()()
+        return row and (row[1], {"api_key_id": row[0], "sub": f"user-{row[0]}", "tenant_id": f"tenant-{row[0]}"})
+
+    async def load_async(key):
+        return load(key)
+
+    rows = Rows(revokd, load) if style == "threads" else AsyncRows(revokd, load_async)
+    done = (lambda result: result) if style == "threads" else asyncio.run
+    with Revokd(node.url, timeout=60) as other:
+        changes = [
+            lambda: Rows(other, load).revoke({"api_key_id": 7}),
+            lambda: other.revoke_user("user-8"),
+            lambda: other.write("Revoke", {"who": {"tenant": "tenant-9"}}),
+        ]
+        for change in changes:
+            before, _ = done(rows.get("key")), reads.clear()
+            assert ([done(rows.get("key")) for _ in range(3)], reads) == ([before] * 3, [])
+            database.execute("UPDATE keys SET scope = scope || '!', id = id + 1")
+            assert done(rows.get("key", after=change().after)) == before + "!"
+
+    # The change overtakes the read.
+    database.execute("INSERT INTO keys VALUES (20, 'new', 'read')")
+    meanwhile.append(lambda: (database.execute("DELETE FROM keys"), Rows(revokd, load).revoke({"api_key_id": 20})))
+    assert [done(rows.get(key)) for key in ("new", "new", "", None)] == ["read", None, None, None]
+    done(rows.revoke({"api_key_id": 10}))
+    assert done(rows.get("key")) is None
 
 
 def test_writes_of_every_kind(revokd):
@@ -137,6 +226,13 @@ def test_writes_of_every_kind(revokd):
     receipt = revokd.revoke_user("ann", wait=True)
     assert time.time() >= receipt.usable_after.timestamp()
     assert kinds(sign()) == ["active"]
+
+    # A bad token does not stop the others. The id of an Enum is its value.
+    good, member = sign(), sign(sub="carl")
+    with pytest.raises(Refused):
+        revokd.revoke("a.b.c", good)
+    revokd.block(user=enum.Enum("User", {"CARL": "carl"}, type=str).CARL)
+    assert kinds(good, member) == ["revoked"] * 2
 
     # More texts of Revokd-After than one call takes.
     tokens = [sign() for _ in range(40)]

@@ -2,6 +2,8 @@
 
 import json
 import time
+from concurrent.futures import ThreadPoolExecutor
+from copy import copy
 
 import pytest
 from rig import Node, patient, sign, until
@@ -35,7 +37,7 @@ class Login:
     def renew(self):
         answer = self.app.call("POST", "/refresh", self.refresh, {"refresh": self.refresh})
         if answer.status == 200:
-            self.access = answer.json()["access"]
+            self.access, self.refresh = answer.json()["access"], answer.json()["refresh"]
         return answer.status
 
 
@@ -75,10 +77,18 @@ def test_life_of_a_login(framework, tmp_path):
             assert laptop.me(**{"Revokd-After": "x" * 3000}) == 503
             assert laptop.me() == 200
 
-            # A logout with a bad refresh token still ends the access token.
-            careless = Login(app)
-            assert careless.post("/logout", refresh="a.b.c").status == 400
-            assert careless.me() == 401
+            # Tabs that renew together all go on. An older token ends its session, and no other.
+            owner = Login(app)
+            thief, tabs = copy(owner), [copy(owner) for _ in range(4)]
+            with ThreadPoolExecutor(4) as pool:
+                assert list(pool.map(Login.renew, tabs)) == [200] * 4
+            assert (tabs[2].renew(), tabs[2].me(), owner.me()) == (200, 200, 200)
+            assert (thief.renew(), owner.me(), tabs[2].me(), tabs[2].renew(), laptop.me()) == (401, 401, 401, 401, 200)
+
+            # A logout also ends the token that is still within its grace period.
+            leaver = Login(app)
+            spent = copy(leaver)
+            assert (leaver.renew(), leaver.post("/logout").status, spent.renew()) == (200, 200, 401)
 
             # Another program revokes.
             other = Login(app)
@@ -117,7 +127,8 @@ def test_life_of_a_login(framework, tmp_path):
                 next_second()
                 last = Login(app, password="rose")
                 assert app.call("POST", "/verify", body={"token": last.refresh}).status == 200
-                assert last.post("/blacklist").status == 200
+                spent = copy(last)
+                assert (last.renew(), last.post("/blacklist").status, spent.renew()) == (200, 200, 401)
                 assert app.call("POST", "/verify", body={"token": last.refresh}).status == 401
                 assert last.renew() == 401
 

@@ -16,8 +16,15 @@ class Fake(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), Handler)
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.requests = []
+        self.run = "r"
+        self.fresh_ms = 300000
+        self.connections = 0
         self.open = threading.Event()
         self.open.set()
+
+    def verify_request(self, *_):
+        self.connections += 1
+        return True
 
     def handle_error(self, *_):
         """Clients go away on purpose."""
@@ -36,8 +43,8 @@ class Handler(BaseHTTPRequestHandler):
             return
         verdicts = ["revoked" if token["signed"][0] == "r" else "active" for token in question["tokens"]]
         answers = [{"verdict": verdict, "keep_ms": 300000, "slots": [1]} for verdict in verdicts]
-        answer = {"run": "r", "position": 1, "changed": [], "fresh_ms": 300000, "holds": True, "answers": answers}
-        body = json.dumps(answer).encode()
+        answer = {"position": 1, "changed": [], "fresh_ms": self.server.fresh_ms, "holds": True}
+        body = json.dumps({"run": self.server.run, "answers": answers, **answer}).encode()
         self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body))
 
 

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 from rig import EXAMPLES, PATIENCE, sign, until
 
-from revokd import Revokd, _verified
+from revokd import Revokd, Rows, _driver, _verified
 from revokd._memory import Memory
-from revokd._results import ACTIVE
+from revokd._results import ACTIVE, Verdict
 
 
 @pytest.fixture
@@ -75,6 +75,55 @@ def test_a_blocking_check_in_a_loop_does_not_wait_for_a_task(client, fake):
 
     asyncio.run(main())
     assert len(fake.requests) == 2
+
+
+def test_a_connection_that_was_idle_for_long_is_not_used_again(client, fake, monkeypatch):
+    for number, (idle, connections) in enumerate([(3600, 1), (3600, 1), (-1, 2)]):
+        monkeypatch.setattr(_driver, "_IDLE", idle)
+        client.allow(f"a.{number}.s")
+        assert fake.connections == connections
+
+
+def test_after_a_failover_new_tokens_share_a_connection_but_a_balancer_gets_to_choose_again(fake, clock):
+    with Revokd(f"{fake.url},localhost:{fake.server_port}", follow=False, timeout=PATIENCE) as client:
+        client.allow("a.0.s")
+        fake.run = "other"
+        for address, connections in (0, 3), (1, 4):
+            client._follower().process.nodes.current = address
+            for number in range(1, 4):
+                client.allow(f"a.{number}.s")
+            assert fake.connections == connections
+
+
+def test_checks_rest_if_one_node_is_stale_and_the_others_are_silent(fake, clock, monkeypatch):
+    with Revokd(f"{fake.url},localhost:{fake.server_port}", follow=False, timeout=PATIENCE) as client:
+        driver = client._follower().process.threads
+        connect = driver.connect
+
+        async def only_the_first(node, deadline):
+            if node:
+                raise TimeoutError
+            return await connect(node, deadline)
+
+        monkeypatch.setattr(driver, "connect", only_the_first)
+        fake.fresh_ms = 0
+        assert [client.check(f"a.{number}.s").kind for number in range(3)] == ["unknown"] * 3
+        assert len(fake.requests) == 1
+
+
+def test_rows_have_limits_and_need_an_active_verdict(client, clock, monkeypatch):
+    reads, verdict = [], [ACTIVE]
+    monkeypatch.setattr(client, "check_claims", lambda *_, **__: verdict[0])
+    rows = Rows(client, lambda key: reads.append(key) or (key, {"api_key_id": key}), max_rows=2, max_age=10)
+    assert "".join(map(rows.get, "abacba")) == "abacba"
+    clock[0] += 10
+    rows.get("a")
+    verdict[0] = Verdict("unknown")
+    rows.get("a")
+    assert "".join(reads) == "abcaaa"
+    for claims in {}, {"iat": 1}, {"sub": None}, {"sub": ""}:
+        with pytest.raises((TypeError, ValueError)):
+            Rows(client, lambda _, claims=claims: ("row", claims)).get("key")
 
 
 def test_a_failed_follower_does_not_keep_checks_from_asking(fake, clock):

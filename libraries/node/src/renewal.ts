@@ -1,0 +1,102 @@
+// The calls for a renewal: a check that asks the voters first, and Rotate. See docs/api/rotate.md.
+
+import type { Nodes, Reply } from './nodes.js';
+import { aboutClaims, aboutToken, isObject, readObject, readRefusal, text } from './protocol.js';
+import { inRange, refuseOthers } from './settings.js';
+import { ACTIVE, EXPIRED, messageOf, REVOKED, unknown, type Verdict } from './verdict.js';
+import { WRITE_MS } from './writes.js';
+
+export interface NowOptions {
+  /** With claims: `kid` of the token's header. */
+  keyId?: string | undefined;
+}
+
+export interface RotateOptions extends NowOptions {
+  /** How long a spent token gets the same answer again, for a second tab. 1 s to 5 minutes. Default: 30 s. */
+  graceMs?: number | undefined;
+}
+
+/** The claims for the new tokens. */
+export interface Next {
+  readonly sid: string;
+  readonly gen: number;
+  readonly auth_time: number;
+}
+
+type Subject = { token: string } | { claims: object; keyId: string | undefined };
+
+interface Judged {
+  readonly verdict: Verdict;
+  readonly next?: Next;
+  /** After a reuse: the text of Revokd-After for the end of the session. */
+  readonly reused?: string;
+}
+
+export async function checkNow(nodes: Nodes, token: unknown, options: NowOptions, timeoutMs: number): Promise<Verdict> {
+  refuseOthers(options, ['keyId']);
+  const subject = subjectOf(token, options.keyId);
+  if ('verdict' in subject) return subject;
+  return (await ask(nodes, 'Check', { ...subject, freshness: 'FRESHNESS_NOW' }, timeoutMs, Infinity)).verdict;
+}
+
+export async function rotate(nodes: Nodes, token: unknown, options: RotateOptions, timeoutMs: number): Promise<Judged> {
+  refuseOthers(options, ['keyId', 'graceMs']);
+  const graceMs = inRange('graceMs', options.graceMs ?? 30_000, 1000, 300_000);
+  const subject = subjectOf(token, options.keyId);
+  if ('verdict' in subject) return { verdict: subject };
+  // A silent node may have spent the token. A call to the next one after the grace period would look like theft.
+  return ask(nodes, 'Rotate', { ...subject, grace: `${(graceMs / 1000).toFixed(3)}s` }, timeoutMs, graceMs / 2);
+}
+
+/** The whole token travels, because claims alone miss a revocation by the hash of its text. */
+function subjectOf(token: unknown, keyId: string | undefined): Subject | Verdict {
+  const question = isObject(token) ? aboutClaims(token, keyId) : aboutToken(token);
+  if ('verdict' in question) return question;
+  return isObject(token) ? { claims: token, keyId } : { token: text(token) };
+}
+
+/** Asks each node at most once, until one has a majority. It never rejects. */
+async function ask(nodes: Nodes, method: string, request: object, timeoutMs: number, mostMs: number): Promise<Judged> {
+  const allMs = Math.min(Math.max(WRITE_MS, timeoutMs), mostMs);
+  try {
+    return await nodes.call({
+      path: `/revokd.v1.RevocationService/${method}`,
+      body: JSON.stringify(request),
+      timeoutMs: allMs,
+      patienceMs: Math.min(timeoutMs, allMs / 3),
+      read: (reply) => read(reply, method === 'Rotate' ? 'outcome' : 'verdict'),
+    });
+  } catch (error) {
+    return { verdict: unknown('unanswered', messageOf(error)) };
+  }
+}
+
+function read(reply: Reply, member: 'outcome' | 'verdict'): Judged {
+  if (reply.status !== 200) {
+    const { code, kind, message } = readRefusal(reply);
+    if (code !== 'invalid_argument' && code !== 'failed_precondition') throw new Error(message);
+    // The application has verified the token. If the node cannot, a setting is wrong, and that must log nobody out.
+    return { verdict: kind === 'expired' ? EXPIRED : unknown(kind, message) };
+  }
+  const { [member]: word, next, receipt, unknownCause, hint } = readObject(reply.body);
+  switch (word) {
+    case 'VERDICT_ACTIVE':
+      return { verdict: ACTIVE };
+    case 'ROTATION_ROTATED':
+    case 'ROTATION_REPEATED':
+      return { verdict: ACTIVE, next: readNext(next) };
+    case 'VERDICT_REVOKED':
+    case 'ROTATION_REVOKED':
+      return { verdict: REVOKED };
+    case 'ROTATION_REUSED':
+      return { verdict: REVOKED, reused: reply.after || (isObject(receipt) ? text(receipt.after) : '') };
+  }
+  if (unknownCause === 'stale' || unknownCause === 'not_ready') throw new Error('the node reaches no majority');
+  return { verdict: unknownCause === 'expired' ? EXPIRED : unknown(text(unknownCause) || 'verdict', text(hint)) };
+}
+
+function readNext(next: unknown): Next {
+  const { sid, gen, auth_time } = isObject(next) ? next : {};
+  if (text(sid) && typeof gen === 'number' && typeof auth_time === 'number') return { sid: text(sid), gen, auth_time };
+  throw new Error('the answer lacks the next claims; is this a revokd node?');
+}

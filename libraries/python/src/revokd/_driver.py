@@ -1,0 +1,112 @@
+"""Checks and writes are coroutines, so they exist once. A driver does their I/O, with threads or with asyncio."""
+
+import time
+from abc import ABC, abstractmethod
+from typing import Any, Protocol
+
+from ._http import Response
+from ._nodes import Nodes
+from ._protocol import Key
+from ._results import Verdict
+
+_MAX_IDLE = 16  # connections to each node
+_IDLE = 30.0  # seconds after which a connection is not used again, because a firewall may have forgotten it
+
+
+class Signal(Protocol):
+    def set(self) -> None: ...
+
+
+class Connection(Protocol):
+    async def exchange(self, request: bytes, response: Response, deadline: float) -> None:
+        """Sends a request, and feeds the whole answer to response."""
+
+    def close(self) -> None: ...
+
+
+class Flight:
+    """A call for tokens, which other checks of the same driver can wait for."""
+
+    __slots__ = ("done", "keys", "signal", "verdicts")
+
+    def __init__(self, key: Key) -> None:
+        self.keys = [key]
+        self.verdicts: list[Verdict] = []  # stays empty if the caller was cancelled
+        self.done = False
+        self.signal: Signal | None = None  # made by the first that waits
+
+
+class Driver(ABC):
+    """What the threads of a process share, or the tasks of a loop. Deadlines are times of time.monotonic.
+
+    The two do not share flights: a blocking check in a loop's thread would wait for a task that cannot run.
+    """
+
+    def __init__(self, nodes: Nodes) -> None:
+        self.nodes = nodes
+        self.flights: dict[Key, Flight] = {}
+        self.flying: list[Flight] = []
+        self.boarding: Flight | None = None
+        self._idle: list[list[tuple[Connection, float]]] = [[] for _ in nodes.addresses]
+        self._closed = False
+
+    @abstractmethod
+    def signal(self) -> Signal: ...
+
+    @abstractmethod
+    async def wait(self, signal: Any, seconds: float) -> None:
+        """Waits until a signal of this driver is set, or for the time."""
+
+    @abstractmethod
+    async def connect(self, node: int, deadline: float) -> Connection: ...
+
+    async def sleep(self, seconds: float) -> None:
+        await self.wait(self.signal(), seconds)
+
+    async def post(self, node: int, request: bytes, timeout: float) -> tuple[Response, Connection]:
+        """Returns the answer, or raises OSError. The caller releases the connection."""
+        now = time.monotonic()
+        idle = self._take(node, now - _IDLE)
+        while True:
+            connection, response = idle or await self.connect(node, now + timeout), Response()
+            try:
+                await connection.exchange(request, response, now + timeout)
+            except BaseException as error:
+                connection.close()
+                if not idle or response.received or not isinstance(error, OSError) or isinstance(error, TimeoutError):
+                    raise
+                idle = None  # The node has closed the connection while it was idle.
+            else:
+                return response, connection
+
+    def release(self, node: int, connection: Connection, reuse: bool) -> None:
+        if reuse and not self._closed and len(self._idle[node]) < _MAX_IDLE:
+            self._idle[node].append((connection, time.monotonic()))
+        else:
+            connection.close()
+
+    def drop(self, node: int) -> None:
+        self._take(node, float("inf"))
+
+    def close(self) -> None:
+        self._closed = True
+        for node in range(len(self._idle)):
+            self.drop(node)
+
+    def _take(self, node: int, used_after: float) -> Connection | None:
+        """Returns an idle connection. Those that are too old are closed."""
+        while True:
+            try:
+                connection, used = self._idle[node].pop()
+            except IndexError:
+                return None
+            if used > used_after:
+                return connection
+            connection.close()
+
+
+def left(deadline: float) -> float:
+    seconds = deadline - time.monotonic()
+    if seconds <= 0:
+        raise TimeoutError("timed out")
+    return seconds

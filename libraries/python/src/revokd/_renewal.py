@@ -1,0 +1,112 @@
+"""The calls for a renewal: a check that asks the voters first, and Rotate. See docs/api/rotate.md."""
+
+import base64
+import json
+import math
+import time
+from collections.abc import Mapping
+from typing import Any, TypedDict
+
+from ._checks import tell, unfit
+from ._driver import Driver
+from ._http import Response
+from ._process import Process
+from ._protocol import claims_key
+from ._results import ACTIVE, EXPIRED, REVOKED, Reused, Unknown, Verdict
+from ._writes import SERVICE, TIMEOUTS, Body, after_of, refusal_of, token_text
+
+Subject = str | bytes | Mapping[str, Any]
+
+_VERDICTS = {
+    "VERDICT_ACTIVE": ACTIVE,
+    "VERDICT_REVOKED": REVOKED,
+    "ROTATION_ROTATED": ACTIVE,
+    "ROTATION_REPEATED": ACTIVE,
+    "ROTATION_REVOKED": REVOKED,
+    "ROTATION_REUSED": REVOKED,
+}
+
+
+class Next(TypedDict):
+    """The claims for the new tokens."""
+
+    sid: str
+    gen: int
+    auth_time: int
+
+
+async def check(process: Process, driver: Driver, subject: Subject, key_id: str | None) -> Verdict:
+    body = _request(subject, key_id)
+    if isinstance(body, Verdict):
+        return tell(process, body)
+    verdict, _ = await _ask(process, driver, b"Check", {**body, "freshness": "FRESHNESS_NOW"}, math.inf)
+    return tell(process, verdict)
+
+
+async def rotate(process: Process, driver: Driver, subject: Subject, key_id: str | None, grace: float) -> Next:
+    if not 1 <= grace <= 300:
+        raise ValueError("grace: out of range: 1 to 300 seconds")
+    body = _request(subject, key_id)
+    if isinstance(body, Verdict):
+        raise tell(process, body).error()
+    # A silent node may have spent the token. A call to the next one after the grace period would look like theft.
+    verdict, response = await _ask(process, driver, b"Rotate", {**body, "grace": f"{grace:.3f}s"}, grace / 2)
+    answer = response.json()
+    if answer.get("outcome") == "ROTATION_REUSED":
+        process.wrote(after_of(response))
+        await driver.sleep(process.settings.settle)
+        raise Reused("the refresh token was used before, so its session has ended")
+    if verdict is not ACTIVE:
+        raise tell(process, verdict).error()
+    match answer.get("next"):
+        case {"sid": str(sid), "gen": int(gen), "auth_time": int(auth_time)}:
+            return Next(sid=sid, gen=gen, auth_time=auth_time)
+    raise Unknown("the answer lacks the next claims; is this a revokd node?", "verdict")
+
+
+def _request(subject: Subject, key_id: str | None) -> Body | Verdict:
+    """The whole token travels, because claims alone miss a revocation by the hash of its text."""
+    if not isinstance(subject, Mapping):
+        token = token_text(subject)
+        verdict = unfit(token.rpartition(".")[0])
+        return {"token": token} if verdict is None else verdict
+    key = claims_key(subject, key_id)
+    if isinstance(key, Verdict):
+        return key
+    return {"payload": base64.b64encode(key[0].encode()).decode(), **({} if key_id is None else {"keyId": key_id})}
+
+
+async def _ask(process: Process, driver: Driver, method: bytes, body: Body, most: float) -> tuple[Verdict, Response]:
+    """Asks each node at most once, until one has a majority."""
+    nodes, errors = process.nodes, []
+    deadline = time.monotonic() + min(TIMEOUTS * process.settings.timeout, most)
+    tour = nodes.tour()
+    for node in tour:
+        left = deadline - time.monotonic()
+        request = nodes.request(node, SERVICE + method, json.dumps(body).encode())
+        try:
+            response, connection = await driver.post(node, request, left if node == tour[-1] else left / 3)
+            driver.release(node, connection, response.reusable)
+            return _verdict(response, "outcome" if method == b"Rotate" else "verdict"), response
+        except OSError as error:
+            errors.append(f"{nodes.addresses[node]}: {str(error) or 'timed out'}")
+            nodes.leave(node)
+    process.failed(errors)
+    return Verdict("unknown", "unanswered", "; ".join(errors)), Response()
+
+
+def _verdict(response: Response, member: str) -> Verdict:
+    """Raises ConnectionError if another node may do better."""
+    if response.status != 200:
+        refused = refusal_of(response)
+        if refused.code not in ("invalid_argument", "failed_precondition"):
+            raise ConnectionError(str(refused))
+        # The application has verified the token. If the node cannot, a setting is wrong, and that must log nobody out.
+        return EXPIRED if refused.kind == "expired" else Verdict("unknown", refused.kind, str(refused))
+    answer = response.json()
+    if (verdict := _VERDICTS.get(str(answer.get(member)))) is not None:
+        return verdict
+    cause = str(answer.get("unknownCause", "verdict"))
+    if cause in ("stale", "not_ready"):
+        raise ConnectionError("the node reaches no majority")
+    return EXPIRED if cause == "expired" else Verdict("unknown", cause, str(answer.get("hint", "")))

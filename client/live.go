@@ -135,7 +135,7 @@ func (c *Client) changed(records []replication.Record) {
 			w.wakes(rec.Key().Lo)
 			continue
 		}
-		if !id.class.Revokes() {
+		if !id.class.Revokes() || (revocation.Record{Shape: id.shape}).IsMark() {
 			continue
 		}
 		if id != w.last {

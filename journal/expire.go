@@ -48,6 +48,11 @@ type change struct {
 // Expire waits for Run to begin, and runs beside writes. Concurrent calls wait for each other. After an error everything is readable, and the next call tries
 // again.
 func (j *Journal) Expire(ctx context.Context, now int64) error {
+	return j.maintain(ctx, now, j.release, j.partition, j.compact, j.rollOld)
+}
+
+// maintain takes steps that change the files of exp/.
+func (j *Journal) maintain(ctx context.Context, now int64, steps ...func(context.Context, int64) error) error {
 	select {
 	case <-j.started:
 	case <-ctx.Done():
@@ -61,7 +66,7 @@ func (j *Journal) Expire(ctx context.Context, now int64) error {
 	if closed {
 		return fmt.Errorf("expire: %w", ErrClosed)
 	}
-	for _, step := range []func(context.Context, int64) error{j.release, j.partition, j.compact, j.rollOld} {
+	for _, step := range steps {
 		if err := step(ctx, now); err != nil {
 			return fmt.Errorf("expire: %w", err)
 		}
@@ -200,11 +205,7 @@ func (j *Journal) sort(ctx context.Context, group []segment, now int64) error {
 // On average this writes each record at most once more, because it leaves out at least as
 // many.
 func (j *Journal) compact(ctx context.Context, now int64) error {
-	buckets := map[bucket][]*expiryFile{}
-	for _, f := range j.files {
-		buckets[f.bucket] = append(buckets[f.bucket], f)
-	}
-	for b, files := range buckets {
+	for b, files := range j.buckets() {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
@@ -237,6 +238,15 @@ func (j *Journal) compact(ctx context.Context, now int64) error {
 		}
 	}
 	return nil
+}
+
+// buckets returns the files of each bucket.
+func (j *Journal) buckets() map[bucket][]*expiryFile {
+	buckets := map[bucket][]*expiryFile{}
+	for _, f := range j.files {
+		buckets[f.bucket] = append(buckets[f.bucket], f)
+	}
+	return buckets
 }
 
 // slotWidth returns the width of a slot in the histogram of a bucket. The last slot has the rest, which has no end in the last bucket.

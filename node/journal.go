@@ -59,6 +59,7 @@ func (n *Node) deadline(b []byte) int64 {
 
 // live reports whether the journal still needs a record. It does not if a later record of the same origin replaces it and is on disk. If the later record has
 // another origin, the old one stays until its deadline, because only its records tell the last number of an origin.
+// Marks are too many for that: see squeeze.go.
 func (n *Node) live(b []byte) bool {
 	r, d, err := parseEntry(b)
 	if err != nil {
@@ -66,6 +67,9 @@ func (n *Node) live(b []byte) bool {
 	}
 	held, by, ok := n.table.Held(r, n.Now())
 	dot, holds := replication.Dot(d), replication.Dot(by)
+	if ok && r.IsMark() {
+		return !n.replica.markReplaced(r, held, dot, holds)
+	}
 	if !ok || dot.Index() != holds.Index() || dot.Number() >= holds.Number() {
 		return true
 	}
@@ -201,6 +205,8 @@ func (n *Node) runJournal(ctx context.Context, g *errgroup.Group) error {
 			}
 		})
 	})
+	squeeze := squeezer{n: n}
+	g.Go(func() error { return n.every(ctx, squeezeEvery, func() { squeeze.run(ctx) }) })
 	return nil
 }
 

@@ -24,6 +24,12 @@ var (
 // IsMark reports whether the record is the mark of a family of refresh tokens.
 func (r Record) IsMark() bool { return r.Shape == markShapeID }
 
+// HasMarks reports whether the table may hold live marks. now is guarded time in milliseconds.
+func (t *Table) HasMarks(now int64) bool {
+	s := t.view.Load().byID[markShapeID]
+	return s != nil && s.horizon.Load() >= unixSeconds(now)
+}
+
 // MaxGeneration is the largest gen of a token that can be rotated.
 const MaxGeneration = math.MaxInt32 - 1
 

@@ -26,6 +26,7 @@ const (
 
 // meter counts what a node makes this replica hold and do.
 type meter struct {
+	counted int // live records at the last pass
 	// held is an upper limit for the number of live records with dots of the node. It counts every record that changed something, until the store is counted
 	// again.
 	held        int
@@ -114,6 +115,20 @@ func (r *Replica) recount() {
 	}
 }
 
+// recountEarly begins a pass when a meter has gone half of the way from its last count to the limit. Records that
+// replace each other raise a meter too, and would otherwise get a node's records refused until the next pass.
+func (r *Replica) recountEarly() {
+	if r.now.Mono < r.metersAt || !r.metered() {
+		return
+	}
+	r.metersAt = r.now.Mono + recountEvery
+	for _, m := range r.meters {
+		if m.held > m.counted && m.held > (m.counted+r.cfg.NodeRecords)/2 {
+			r.recount()
+		}
+	}
+}
+
 // count continues the pass.
 func (r *Replica) count() {
 	c := r.counting
@@ -138,6 +153,7 @@ func (r *Replica) count() {
 	}
 	for node, m := range r.meters {
 		m.held += exact[node] - c.since[node] // records that arrived during the pass count too
+		m.counted = exact[node]
 		if _, ok := exact[node]; !ok && m.held <= 0 && !slices.ContainsFunc(r.order, func(p *peer) bool { return p.name == node }) {
 			delete(r.meters, node)
 		}

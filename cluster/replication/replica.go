@@ -96,6 +96,7 @@ type Replica struct {
 	meters    map[string]*meter // by name of the node
 	counting  *counting
 	countedAt time.Duration
+	metersAt  time.Duration // when the meters are next looked at
 	stats     Stats
 }
 
@@ -246,6 +247,7 @@ func (r *Replica) work() {
 	r.chase()
 	r.runScan()
 	r.nameUnnamed()
+	r.recountEarly()
 	r.count()
 	if r.now.Mono >= r.originsAt {
 		r.originsAt = r.now.Mono + originsEvery

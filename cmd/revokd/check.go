@@ -18,11 +18,15 @@ type checkFlags struct {
 	maxStaleness  duration
 }
 
-func (f *checkFlags) add(cmd *cobra.Command) {
-	f.freshness.allowed = enumNames(revokdv1.Freshness_name, "FRESHNESS_")
+func (f *checkFlags) addSubject(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.token, "token", "", "a signed token, which the node verifies; @file reads it from a file, - from stdin")
 	cmd.Flags().StringVar(&f.claims, "claims", "", "the claims of a token that you have verified, as JSON; @file reads them from a file, - from stdin")
-	choiceFlag(cmd, &f.freshness, "freshness", "which voters' records the answer must include to count as fresh: any (no requirement), quorum (a majority) or all (default quorum)")
+}
+
+func (f *checkFlags) add(cmd *cobra.Command) {
+	f.addSubject(cmd)
+	f.freshness.allowed = enumNames(revokdv1.Freshness_name, "FRESHNESS_")
+	choiceFlag(cmd, &f.freshness, "freshness", "which voters' records the answer must include to count as fresh: any (no requirement), quorum (a majority), all, or now (the node asks a majority first) (default quorum)")
 	cmd.Flags().Var(&f.maxStaleness, "max-staleness", "largest age of the node's view; with an older view the answer is unknown instead of active (default: as configured on the node, else 30s)")
 }
 

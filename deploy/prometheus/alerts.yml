@@ -134,6 +134,10 @@ groups:
         expr: increase(revokd_api_panics_total[1h]) > 0
         labels: {severity: ticket}
         annotations: {summary: "a call to {{ $labels.instance }} ended in a bug; the log has it"}
+      - alert: RevokdTokenReused
+        expr: sum(increase(revokd_rotations_total{outcome="reused"}[15m])) > 0
+        labels: {severity: ticket}
+        annotations: {summary: "a spent refresh token came back, and its session was ended; the audit has it"}
       - alert: RevokdBlocksEnding
         expr: max(revokd_blocks_ending) > 0
         labels: {severity: info}

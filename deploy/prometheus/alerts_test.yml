@@ -47,6 +47,8 @@ tests:
       - {series: 'revokd_certificate_end_timestamp_seconds{instance="n1"}', values: "2593000x100"}
       - {series: 'revokd_insecure{instance="n1"}', values: "0x100"}
       - {series: 'revokd_api_panics_total{instance="n1"}', values: "0x100"}
+      - {series: 'revokd_rotations_total{instance="n1",outcome="rotated"}', values: "0+100x100"}
+      - {series: 'revokd_rotations_total{instance="n1",outcome="reused"}', values: "0x100"}
       - {series: 'revokd_blocks_ending{instance="n1"}', values: "0x100"}
     alert_rule_test:
       - {eval_time: 15m, alertname: RevokdDown}
@@ -77,6 +79,7 @@ tests:
       - {eval_time: 15m, alertname: RevokdClientCertificateEnding}
       - {eval_time: 15m, alertname: RevokdInsecure}
       - {eval_time: 15m, alertname: RevokdPanic}
+      - {eval_time: 15m, alertname: RevokdTokenReused}
       - {eval_time: 15m, alertname: RevokdBlocksEnding}
   - name: one that is not
     interval: 10s
@@ -155,6 +158,7 @@ tests:
       - {series: 'revokd_client_certificate_end_timestamp_seconds{instance="n2",client="login",role="writer"}', values: "88800x300"}
       - {series: 'revokd_insecure{instance="n1"}', values: "1x300"}
       - {series: 'revokd_api_panics_total{instance="n1"}', values: "0+1x300"}
+      - {series: 'revokd_rotations_total{instance="n1",outcome="reused"}', values: "0+1x300"}
       - {series: 'revokd_blocks_ending{instance="n1"}', values: "3x300"}
     alert_rule_test:
       - eval_time: 40m
@@ -287,6 +291,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1}
             exp_annotations: {summary: "a call to n1 ended in a bug; the log has it"}
+      - eval_time: 40m
+        alertname: RevokdTokenReused
+        exp_alerts:
+          - exp_labels: {severity: ticket}
+            exp_annotations: {summary: "a spent refresh token came back, and its session was ended; the audit has it"}
       - eval_time: 40m
         alertname: RevokdBlocksEnding
         exp_alerts:

@@ -84,6 +84,9 @@ func (r *rotations) count(list []Rotation, err error) {
 	}
 }
 
+// reuse tells the line of a reuse in the audit from a logout for which a caller has given the same reason.
+const reuse = "a spent refresh token came back"
+
 // Rotations returns the collector of revokd_rotations_total.
 func (w *Writer) Rotations() prometheus.Collector { return w.rotations }
 
@@ -122,7 +125,7 @@ func (w *Writer) Rotate(ctx context.Context, by Call, list []Renewal) (answers [
 			w.checker.logHint(&Answer{Cause: t.Verdict.Cause.String(), Verdict: t.Verdict, claims: r.Claims})
 		case TurnReused:
 			end, err := w.endOf(by.Caller, r)
-			ends = append(ends, Order{Request: end, Target: ByLogout, Scope: ScopeSession, Err: err})
+			ends = append(ends, Order{Request: end, Target: ByLogout, Scope: ScopeSession, Comment: reuse, Err: err})
 			reused = append(reused, a)
 		}
 	}

@@ -86,6 +86,11 @@ func init() {
 			syntax:  "TOKEN token [SCOPE TOKEN | SESSION | USER] | <[ID jti] [USER id] [SESSION id] [CLIENT id] [TENANT id]> [ISSUER issuer] [EX seconds | EXAT unix-time-seconds] [REASON reason]",
 			summary: "Revokes a token, or all tokens of a user, a session, a client or a tenant",
 		},
+		{
+			name: "REVOKD.ROTATE", arity: -2, run: (*conn).rotateCommand, writes: true, complexity: "O(1)",
+			syntax:  "token [GRACE seconds]",
+			summary: "Spends a refresh token, and tells the claims of the next one",
+		},
 	}
 	commands = make(map[string]*command, len(list))
 	for i := range list {

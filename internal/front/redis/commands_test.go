@@ -29,8 +29,12 @@ func (m moody) fails() error {
 	}).Draw(m.T, "error")
 }
 
-func (moody) Hint(*service.Answer) string                  { return "no\r\n+OK" }
-func (moody) Clocks() (wall, guarded int64)                { return 2 * year2000, 2 * year2000 }
+func (moody) Hint(*service.Answer) string   { return "no\r\n+OK" }
+func (moody) Clocks() (wall, guarded int64) { return 2 * year2000, 2 * year2000 }
+func (moody) Rotate(context.Context, service.Call, []service.Renewal) ([]service.Rotation, service.Receipt, error) {
+	return make([]service.Rotation, 1), service.Receipt{}, nil
+}
+
 func (moody) Refused(context.Context, service.Call, error) {}
 
 func (m moody) Check(context.Context, service.Question) service.Answer {

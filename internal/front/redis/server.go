@@ -27,6 +27,7 @@ type Checker interface {
 // Writer is the part of [service.Writer] that the front uses.
 type Writer interface {
 	Write(context.Context, service.Call, []service.Order, service.Options) ([]service.Result, service.Receipt, error)
+	Rotate(context.Context, service.Call, []service.Renewal) ([]service.Rotation, service.Receipt, error)
 	Refused(context.Context, service.Call, error)
 }
 

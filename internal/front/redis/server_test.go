@@ -21,8 +21,12 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // fake is a node on which nothing is revoked.
 type fake struct{ revoke func([]service.Order) }
 
-func (fake) Hint(*service.Answer) string                  { return "" }
-func (fake) Clocks() (wall, guarded int64)                { return year2000, year2000 }
+func (fake) Hint(*service.Answer) string   { return "" }
+func (fake) Clocks() (wall, guarded int64) { return year2000, year2000 }
+func (fake) Rotate(context.Context, service.Call, []service.Renewal) ([]service.Rotation, service.Receipt, error) {
+	return make([]service.Rotation, 1), service.Receipt{}, nil
+}
+
 func (fake) Refused(context.Context, service.Call, error) {}
 
 func (fake) Check(_ context.Context, q service.Question) service.Answer {

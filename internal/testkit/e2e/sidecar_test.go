@@ -30,6 +30,7 @@ func TestSidecar(t *testing.T) {
 	t.Run("API", func(t *testing.T) { sidecarAnswersAlike(t, n, s) })
 	narrow := n.startSidecar(t, "narrow") // its credential is for one issuer, so keys need not name that
 	t.Run("Redis", func(t *testing.T) { sidecarRedisAlike(t, n, s, narrow) })
+	t.Run("rotation", func(t *testing.T) { sidecarRotates(t, n, s) })
 	t.Run("pipeline", func(t *testing.T) { sidecarPipeline(t, narrow) })
 	t.Run("no administration", func(t *testing.T) {
 		for _, path := range []string{"/backup", "/filter", "/console/", "/revokd.v1.ClusterService/Identity"} {

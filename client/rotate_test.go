@@ -1,0 +1,99 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"testing"
+	"time"
+
+	"github.com/golang-jwt/jwt/v5"
+
+	"github.com/revokd/revokd/revocation"
+)
+
+func refreshToken(t *testing.T, secret string, more jwt.MapClaims) string {
+	t.Helper()
+	now := time.Now().Unix()
+	all := jwt.MapClaims{"iss": "i", "sub": "alice", "iat": now - 10, "exp": now + 3600}
+	maps.Copy(all, more)
+	token := jwt.NewWithClaims(jwt.SigningMethodHS256, all)
+	token.Header["kid"] = "k"
+	text, err := token.SignedString([]byte(secret))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return text
+}
+
+func TestRotate(t *testing.T) {
+	const secret = "0123456789abcdef0123456789abcdef"
+	s := newServer(t, "127.0.0.1:0")
+	c, ctx := open(t, Config{Addrs: []string{s.addr}}), t.Context()
+	r0 := refreshToken(t, secret, nil) // it has neither sid nor jti
+	first, err := c.Rotate(ctx, "Bearer "+r0, Grace(time.Minute))
+	if err != nil || first.Outcome != "rotated" || first.Next.Gen != 1 || first.Receipt.After == "" {
+		t.Fatalf("%+v, %v", first, err)
+	}
+	if again, err := c.RotateVerified(ctx, r0, Grace(time.Minute)); err != nil || again.Outcome != "repeated" || again.Next != first.Next {
+		t.Fatalf("%+v, %v", again, err)
+	}
+	r1 := refreshToken(t, secret, jwt.MapClaims{"sid": first.Next.SID, "gen": 1, "auth_time": first.Next.AuthTime})
+	if r, err := c.Rotate(ctx, r1); err != nil || r.Next != (Next{first.Next.SID, 2, first.Next.AuthTime}) {
+		t.Fatalf("%+v, %v", r, err)
+	}
+	if r, err := c.Rotate(ctx, r0); !errors.Is(err, ErrReused) || !errors.Is(err, ErrRevoked) || r.Next != (Next{}) {
+		t.Fatalf("%+v, %v", r, err)
+	}
+	access := claims(t, "access")
+	if err := access.Set("sid", revocation.String(first.Next.SID)); err != nil || c.Check(access).Status != revocation.Revoked {
+		t.Errorf("the access token is %s at once: %v", c.Check(access).Status, err)
+	}
+	for token, want := range map[string]error{
+		r1: ErrRevoked, "a.b.c": ErrInvalid, "\xff": ErrInvalid, "": ErrInvalid,
+		refreshToken(t, "another"+secret, nil):                                  ErrInvalid,
+		refreshToken(t, secret, jwt.MapClaims{"gen": "1"}):                      ErrInvalid,
+		refreshToken(t, secret, jwt.MapClaims{"exp": time.Now().Unix() - 3600}): ErrExpired,
+		refreshToken(t, secret, jwt.MapClaims{"exp": time.Now().Unix() + 1e6}):  ErrUnknown,
+	} {
+		if _, err := c.Rotate(ctx, token); !errors.Is(err, want) || errors.Is(err, ErrReused) {
+			t.Errorf("%v, want %v", err, want)
+		}
+	}
+	if _, err := c.Rotate(ctx, r1, Grace(0)); !errors.Is(err, ErrConfig) || errors.Is(err, ErrInvalid) {
+		t.Errorf("without grace: %v", err)
+	}
+}
+
+func TestCheckNow(t *testing.T) {
+	for name, mode := range map[string]Mode{"full": Full, "filter": Filter} {
+		t.Run(name, func(t *testing.T) {
+			s := newServer(t, "127.0.0.1:0")
+			s.revoke(t, logouts(t, 0, 1)...)
+			c := open(t, Config{Addrs: []string{s.addr}, Mode: mode, OnUnknown: Allow(), AskTimeout: 20 * time.Second})
+			for i := range 50 {
+				token := claims(t, fmt.Sprint("old", i+1))
+				if err := c.AllowNow(t.Context(), token); err != nil {
+					t.Fatal(err)
+				}
+				s.revoke(t, logouts(t, i+1, 1)...)
+				if v := c.CheckNow(t.Context(), token); v.Status != revocation.Revoked {
+					t.Fatalf("%d: %+v", i, v)
+				}
+			}
+			if v := c.CheckNow(t.Context(), claims(t, "old0")); v.Status != revocation.Revoked {
+				t.Errorf("a revocation from before the client: %+v", v)
+			}
+			s.stop()
+			ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+			defer cancel()
+			if err := c.AllowNow(ctx, claims(t, "good")); !errors.Is(err, ErrUnknown) {
+				t.Errorf("without a node: %v", err)
+			}
+			if err := c.AllowNow(ctx, claims(t, "old1")); !errors.Is(err, ErrRevoked) {
+				t.Errorf("a known revocation without a node: %v", err)
+			}
+		})
+	}
+}

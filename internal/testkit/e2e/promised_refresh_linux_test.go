@@ -1,0 +1,116 @@
+//go:build long
+
+package e2e_test
+
+import (
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// TestPromisedRotation is vector 18 of rotation: the vectors 1 to 9 at A and C, while B runs the promised program. A
+// node is cut off by ending the others. Time passes by a grace period of a second.
+func TestPromisedRotation(t *testing.T) {
+	f := newFleetOf(t, []string{"", promised(t, ""), ""})
+	a, b, c := f.nodes[0], f.nodes[1], f.nodes[2]
+	login := time.Now().Unix() - 60
+	payload := func(sid string, gen int) []byte {
+		return fmt.Appendf(nil, `{"iss":%q,"sub":%q,"sid":%q,"gen":%d,"iat":%d,"exp":%d}`,
+			issuer, "user"+sid[:1], sid, gen, login, login+3600)
+	}
+	const long, short = 5 * time.Minute, time.Second
+	call := func(m *member, sid string, gen int, grace time.Duration) (*connect.Response[pb.RotateResponse], error) {
+		return m.api.Rotate(t.Context(), connect.NewRequest(&pb.RotateRequest{
+			Subject: &pb.RotateRequest_Payload{Payload: payload(sid, gen)}, Grace: durationpb.New(grace),
+		}))
+	}
+	rotate := func(m *member, sid string, gen int, grace time.Duration, want ...pb.Rotation) {
+		t.Helper()
+		var res *connect.Response[pb.RotateResponse]
+		waitFor(t, "a majority", func() (err error) { // an error spends nothing
+			res, err = call(m, sid, gen, grace)
+			return err
+		})
+		if res == nil {
+			return
+		}
+		got, next := res.Msg.GetOutcome(), res.Msg.GetNext()
+		if got != want[0] && got != want[len(want)-1] ||
+			next != nil && (next.GetGen() != int32(gen+1) || next.GetAuthTime() != uint32(login)) {
+			t.Errorf("session %s, gen %d at %s: %v, want %v", sid, gen, m.name, res.Msg, want)
+		}
+	}
+	checkAtB := func(sid string, want pb.Verdict) {
+		t.Helper()
+		waitFor(t, "B knows of "+sid, func() error {
+			res, err := b.api.Check(t.Context(), connect.NewRequest(&pb.CheckRequest{
+				Subject: &pb.CheckRequest_Payload{Payload: payload(sid, 0)},
+			}))
+			if err != nil || res.Msg.GetVerdict() == want {
+				return err
+			}
+			if res.Msg.GetVerdict() == pb.Verdict_VERDICT_UNKNOWN {
+				t.Errorf("session %s at B: %v", sid, res.Msg)
+			}
+			return fmt.Errorf("%v", res.Msg)
+		})
+	}
+	const (
+		rotated, repeated = pb.Rotation_ROTATION_ROTATED, pb.Rotation_ROTATION_REPEATED
+		reused, revoked   = pb.Rotation_ROTATION_REUSED, pb.Rotation_ROTATION_REVOKED
+	)
+	for _, sid := range []string{"2", "4", "5"} { // 1
+		rotate(a, sid, 0, long, rotated)
+	}
+	rotate(c, "2", 0, long, repeated)
+	var calls sync.WaitGroup
+	for _, m := range []*member{a, c} { // 3
+		calls.Go(func() { rotate(m, "6", 0, long, rotated, repeated) })
+	}
+	calls.Wait()
+	rotate(a, "6", 1, long, rotated)
+	rotate(a, "5", 1, long, rotated)
+	rotate(c, "5", 0, long, reused)
+	checkAtB("5", pb.Verdict_VERDICT_REVOKED)
+	checkAtB("4", pb.Verdict_VERDICT_ACTIVE)
+
+	// C misses a mark and a logout, and later has only B to learn from.
+	f.kill(c)
+	rotate(a, "8", 0, long, rotated)
+	late := time.Now().Add(2 * short)
+	logout := &pb.RevokeRequest{Target: &pb.RevokeRequest_Match{
+		Match: &pb.Match{Claims: map[string]string{"iss": issuer, "sub": "user9"}},
+	}}
+	if _, err := a.api.Revoke(t.Context(), connect.NewRequest(logout)); err != nil {
+		t.Fatal(err)
+	}
+	f.kill(a)
+	f.start(c)
+	f.kill(b)
+	var refusals sync.WaitGroup
+	for _, sid := range []string{"7", "9"} {
+		refusals.Go(func() {
+			if res, err := call(c, sid, 0, long); connect.CodeOf(err) != connect.CodeUnavailable {
+				t.Errorf("session %s at C alone: %v, %v", sid, res, err)
+			}
+		})
+	}
+	refusals.Wait()
+	f.start(b)
+	time.Sleep(time.Until(late)) // the short grace period of all marks must be over
+	rotate(c, "7", 0, short, rotated)
+	rotate(c, "8", 0, short, reused)
+	rotate(c, "9", 0, short, revoked)
+	rotate(c, "2", 0, short, reused)
+	rotate(c, "4", 0, short, reused)
+	rotate(c, "4", 1, short, revoked)
+	rotate(c, "6", 1, short, reused)
+	checkAtB("6", pb.Verdict_VERDICT_REVOKED)
+	checkAtB("6, another session", pb.Verdict_VERDICT_ACTIVE)
+}

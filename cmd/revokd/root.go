@@ -150,7 +150,7 @@ Exit codes: 0 done, or the token is active; 1 error; 2 wrong usage; 3 the token 
 	root.AddCommand(
 		c.agentCommand(), c.gatewayCommand(), c.sidecarCommand(),
 		c.revokeCommand(), c.blockCommand(), c.unblockCommand(), c.withdrawCommand(), c.importCommand(),
-		c.checkCommand(), c.explainCommand(), c.blocksCommand(),
+		c.checkCommand(), c.explainCommand(), c.rotateCommand(), c.blocksCommand(),
 		c.statusCommand(), c.healthCommand(), c.benchCommand(), c.validateCommand(), c.configCommand(),
 		c.membersCommand(), c.followersCommand(), c.joinCommand(), c.leaveCommand(), c.votersCommand(), c.keysCommand(),
 		c.backupCommand(), c.restoreCommand(), c.journalCommand(), c.auditCommand(),

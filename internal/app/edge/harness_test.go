@@ -412,6 +412,8 @@ func (f *fixture) viaConnect(c revokdv1connect.RevocationServiceClient) func(met
 			return invoke(f, c.Block, req)
 		case "Unblock":
 			return invoke(f, c.Unblock, req)
+		case "Rotate":
+			return invoke(f, c.Rotate, req)
 		case "Check":
 			return invoke(f, c.Check, req)
 		case "CheckBatch":

@@ -42,6 +42,8 @@ var matrix = map[string]string{
 	"POST /revokd.v1.RevocationService/Block":        writes,
 	"POST /revokd.v1.RevocationService/Unblock":      writes,
 	"POST /revokd.v1.RevocationService/Withdraw":     adminOnly,
+	"POST /revokd.v1.RevocationService/Rotate":       writes,
+	"POST /revokd.v1.RevocationService/RotateBatch":  writes,
 	"POST /revokd.v1.RevocationService/Rehearse":     writes,
 	"POST /revokd.v1.ReplicationService/Exchange":    follows,
 	"POST /revokd.v1.ReplicationService/Lookup":      follows,

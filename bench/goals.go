@@ -87,7 +87,7 @@ func goals() []goal {
 	}
 	situ := "insitu/1000000"
 	five := "everywhere/5/10000"
-	return append(list,
+	return append(append(list, rotationGoals()...),
 		goal{what: "batch of 128 keys, 1 M, for each key", figure: [3]string{lookup(m), batchKeys, "p50"}, unit: "ns", limit: 65, hint: hintLookup},
 		goal{what: "the same, 10 M", figure: [3]string{lookup(10 * m), batchKeys, "p50"}, unit: "ns", limit: 75, hint: hintLookup},
 		goal{what: "six shapes, 1 M, straight after ES256: p50", figure: [3]string{situ, "check after the verification", "p50"}, unit: "ns", limit: 450, hint: hintSitu},
@@ -135,6 +135,26 @@ func goals() []goal {
 		goal{what: "the same, cold", figure: [3]string{"restart/start", "revokd, cold", "10 M"}, unit: "s", limit: 10, hint: hintStart},
 		goal{what: "1 000 simulated nodes, one link in ten dead: p99, simulated", figure: [3]string{"simulated", "1000 nodes", "p99"}, unit: "ms", limit: 20, hint: "cluster/replication/internal/simrun"},
 	)
+}
+
+func rotationGoals() (list []goal) {
+	for _, own := range []string{rotateFront, rotateBatch} {
+		for _, other := range []string{rotatePostgres, rotateRedis} {
+			list = append(list, goal{
+				what: "rotations/s of 64 callers: " + own + ", over " + other, unit: "x", limit: 1, atLeast: true,
+				figure: [3]string{rotateMany, own, "rotations"}, over: [3]string{rotateMany, other, "rotations"},
+				hint: "`revokd agent --pprof-addr`, while `-scenario rotate` runs",
+			})
+		}
+	}
+	for _, metric := range []string{"table", "resident, started", "journal", "start"} {
+		list = append(list, goal{
+			what: "100 k sessions after 100 renewals, over 100 k revocations: " + metric, unit: "x", limit: 3,
+			figure: [3]string{renewalsTable, renewed, metric}, over: [3]string{renewalsTable, plainRecords, metric},
+			hint: "`revokd journal stat` after `-scenario renewals`: marks that were replaced and are still on disk",
+		})
+	}
+	return list
 }
 
 // value of a goal, and whether it was measured.

@@ -39,6 +39,8 @@ func scenarios() []scenario {
 		{name: "everywhere", about: "from a revocation to all nodes", run: runEverywhere, limit: 50 * time.Minute},
 		{name: "lossy", about: "the same with packets lost between one node and the others", run: runLossy, limit: 24 * time.Minute, isolated: true},
 		{name: "writes", about: "acknowledged writes on disk", run: runWrites, limit: 24 * time.Minute},
+		{name: "rotate", about: "refresh tokens rotate, beside Redis and PostgreSQL", run: runRotate, limit: 10 * time.Minute},
+		{name: "renewals", about: "what sessions cost that renew again and again", run: runRenewals, limit: 40 * time.Minute},
 		{name: "restart", about: "start, catching up, joining empty", run: runRestart, limit: 40 * time.Minute},
 		{name: "mass", about: "a million tokens, and one cutoff", run: runMass, limit: 24 * time.Minute},
 		{name: "micro", about: "Go benchmarks of the packages, as benchstat reads them", run: runMicro, limit: 50 * time.Minute},

@@ -107,7 +107,7 @@ func (s *search) take(text string, wrapped bool) (rest string) {
 func (s *search) unwrap(run string, wraps int) {
 	for skip := 0; skip < 4 && len(run)-skip >= shortestToken && !s.refused; skip++ {
 		b := decode(run[skip:])
-		if b[0] == 0x78 && b[1] == 0x9c { // Flask and Django compress their cookies
+		if b[0] == 0x78 { // the first byte of zlib, with which Flask and Django compress their cookies
 			b = append(b, s.inflate(b)...)
 		}
 		// Only text is searched. Random bytes would look like a damaged token now and then.

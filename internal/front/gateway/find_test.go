@@ -95,6 +95,7 @@ func TestHiding(t *testing.T) {
 		"as a payload":           foreign[0] + "." + revoked,
 		"in an encrypted token":  urlBase64(`{"alg":"dir","enc":"A256GCM"}`) + ".." + revoked,
 		"behind half an escape":  "%6" + revoked,
+		"foreign, with a filler": foreign[0] + "." + foreign[1] + ".BearerAA" + foreign[2],
 		"with escaped breaks":    `"` + revoked[:4] + `\n` + revoked[4:] + `"`,
 		"damaged, by a good one": good + " e " + revoked[1:],
 		"in broken base64":       wrapped[:split] + "!" + wrapped[split:],

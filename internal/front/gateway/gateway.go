@@ -55,11 +55,11 @@ func New(s Settings, c *service.Checker) *Gateway {
 
 // Routes implements [server.Front].
 func (g *Gateway) Routes() []server.Route {
-	var routes []server.Route
+	var list []server.Route
 	for m, path := range paths {
-		routes = append(routes, server.Route{Path: path, Subtree: true, Open: server.Proxy, Handler: g.handler(mode(m))})
+		list = append(list, server.Route{Path: path, Subtree: true, Open: server.Proxy, Handler: g.handler(mode(m))})
 	}
-	return append(routes, server.Route{Path: EnvoyPath, Open: server.Proxy, Handler: g.envoyHandler()})
+	return append(list, server.Route{Path: EnvoyPath, Open: server.Proxy, Handler: g.envoyHandler()})
 }
 
 // Intercept implements [server.Shortcut]. It refuses a proxy that would take a page for the answer to its question.

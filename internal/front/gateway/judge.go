@@ -122,7 +122,8 @@ func (t *trial) examine(ctx context.Context, text string, header bool) service.S
 	}
 	for _, f := range tokens {
 		// An application that removes this word reads another payload, and so perhaps another issuer.
-		others := (!header || f.wrapped || t.settings.OtherIssuers) && !strings.Contains(strings.ToLower(f.raw), "bearer")
+		doubtful := strings.Contains(strings.ToLower(f.raw), "bearer")
+		others := (!header || f.wrapped || t.settings.OtherIssuers) && !doubtful
 		answer = heavier(answer, t.check(ctx, service.Text{Value: f.raw, Found: true, OtherIssuers: others}))
 	}
 	return answer

@@ -101,7 +101,8 @@ func TestRepeatsUseNoRate(t *testing.T) {
 		}
 	}
 	expired := f.mint(devissuer.Params{Sub: "canary-ann", IssuedAt: noon.Add(-3 * time.Hour)})
-	live, logout := f.mint(devissuer.Params{Sub: "canary-ann"}), f.logoutToken(devissuer.Params{Sid: "canary-1"})
+	live := f.mint(devissuer.Params{Sub: "canary-ann", Sid: "canary-0"})
+	logout := f.logoutToken(devissuer.Params{Sid: "canary-1"})
 	for range 350 { // together more than may come at once
 		send(oauth.RevokePath, "token", expired)
 		send(oauth.RevokePath, "token", live)

@@ -61,6 +61,12 @@ func (in insider) Narrowed(claims *revocation.Claims) bool {
 	return h.table.Narrowed(claims, in.c.now.Load())
 }
 
+func (in insider) Attached(l *revocation.Lookup) revocation.Attached {
+	h := in.c.held.Load()
+	defer runtime.KeepAlive(h)
+	return h.table.Attached(l, in.c.now.Load())
+}
+
 func (in insider) Policy() *revocation.Policy { return in.c.held.Load().table.Policy() }
 
 func (in insider) Write(ctx context.Context, call inside.Call) inside.Outcome {

@@ -214,6 +214,7 @@ func (p *Pending) look(i int, v *Verdict) bool {
 	}
 	if class := Class(it.Data[2] >> 24); class == ClassDeny && !s.shape.careful { // most records need no judgement
 		v.revoked(s.shape, class, Reason(it.Data[2]>>16), it.Deadline-p.table.slack, int64(it.Data[0]))
+		v.Rule.Tagged = it.Data[2]&flagTagged != 0
 		return true
 	}
 	r := p.table.unpack(&it, s.shape)
@@ -239,5 +240,6 @@ func (p *Pending) found(i int, r *Record, holding Holding, v *Verdict) bool {
 		return false
 	}
 	v.revoked(q.step.shape, r.Class, r.Reason, r.ExpiresAt, r.Value)
+	v.Rule.Tagged = r.tagged()
 	return true
 }

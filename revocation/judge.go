@@ -153,5 +153,7 @@ func (p *Pending) outranked(r *Record, q *asked) (outranked, sure bool) {
 }
 
 func (r *Record) rule(s *shape) Rule {
-	return Rule{Shape: &s.Shape, Class: r.Class, Reason: r.Reason, ExpiresAt: r.ExpiresAt, Value: r.Value}
+	return Rule{
+		Shape: &s.Shape, Class: r.Class, Reason: r.Reason, Tagged: r.tagged(), ExpiresAt: r.ExpiresAt, Value: r.Value,
+	}
 }

@@ -74,6 +74,7 @@ type Rule struct {
 	Shape     *Shape // shared; not to be changed
 	Class     Class
 	Reason    Reason
+	Tagged    bool   // Value, the time of a deny, also names its [Attachment], and is up to a second early
 	ExpiresAt uint32 // Unix seconds
 	Value     int64  // see [Record]
 }

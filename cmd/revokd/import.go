@@ -16,6 +16,7 @@ import (
 
 	"github.com/revokd/revokd/cmd/revokd/internal/bulk"
 	"github.com/revokd/revokd/cmd/revokd/internal/denylist"
+	"github.com/revokd/revokd/internal/connectapi"
 	"github.com/revokd/revokd/internal/front/redis"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
@@ -26,6 +27,8 @@ type importFlags struct {
 	write  writeFlags
 	keys   []string
 	issuer string
+	check  bool
+	watch  time.Duration
 }
 
 func (c *cli) importCommand() *cobra.Command {
@@ -39,8 +42,14 @@ read. Repeat the command as often as you like: what has been taken over is "cove
 The address is the one in the settings of the application. If it has no password, that of
 REDISCLI_AUTH is used. With @file it is read from a file, and with - from stdin.
 
+Keys keep their values, and the time of a user becomes a cutoff. With --check the command needs no
+node: it reads the keys, watches what the application sends, and says what will work with revokd.
+
 Keys that name no revoked token are skipped. The command counts them, and shows their first words.`,
-		Example: `  # see what would be taken over, then do it
+		Example: `  # see whether the application can switch
+  revokd import --check redis://127.0.0.1:6379/0
+
+  # see what would be taken over, then do it
   revokd import redis://127.0.0.1:6379/0 --dry-run
   revokd import redis://127.0.0.1:6379/0
 
@@ -55,11 +64,16 @@ Keys that name no revoked token are skipped. The command counts them, and shows 
 			if err := f.write.patience(c, cmd); err != nil {
 				return err
 			}
+			if cmd.Flags().Changed("watch") && !f.check || f.watch < 0 {
+				return usagef("--watch: conflict: it is a duration for --check")
+			}
 			return c.takeOver(cmd.Context(), f, args[0])
 		},
 	}
 	cmd.Flags().StringArrayVar(&f.keys, "redis-key", nil, "layout of keys that revokd does not recognise, such as app:{jti}; repeat the flag for others (default: those of the agent in the same environment)")
 	cmd.Flags().StringVar(&f.issuer, "issuer", "", "issuer of the tokens, if the node has several")
+	cmd.Flags().BoolVar(&f.check, "check", false, "write nothing, and say which keys and commands of the application will work")
+	cmd.Flags().DurationVar(&f.watch, "watch", 30*time.Second, "with --check: how long the commands are watched; 0 reads only the keys")
 	f.write.addShared(cmd)
 	cmd.Flags().BoolVar(&f.write.dryRun, "dry-run", false, "write nothing, and print what the command would take over")
 	c.clientFlags(cmd)
@@ -88,6 +102,10 @@ func (c *cli) takeOver(ctx context.Context, f *importFlags, text string) error {
 	if err != nil {
 		return usagef("--redis-key: %w", err)
 	}
+	source := denylist.Config{Address: address, Password: c.getenv("REDISCLI_AUTH"), Keys: layouts, Issuer: f.issuer}
+	if f.check {
+		return c.trial(ctx, source, f.watch)
+	}
 	svc, err := c.service()
 	if err != nil {
 		return err
@@ -101,12 +119,12 @@ func (c *cli) takeOver(ctx context.Context, f *importFlags, text string) error {
 		ahead = time.Until(at.AsTime())
 	}
 	var meter *meter
-	list, err := denylist.Open(ctx, denylist.Config{
-		Lasting: c.lasting(ctx, svc, f.issuer),
-		Address: address, Password: c.getenv("REDISCLI_AUTH"), Keys: layouts, Issuer: f.issuer,
-		Now:     func() time.Time { return time.Now().Add(ahead) },
-		Scanned: func(keys, total int64) { meter.update(bulk.Progress{Offset: keys, Line: keys}, time.Now()) },
-	})
+	source.Lasting, source.Now = c.lasting(ctx, svc, f.issuer), func() time.Time { return time.Now().Add(ahead) }
+	source.Scanned = func(keys, total int64) { meter.update(bulk.Progress{Offset: keys, Line: keys}, time.Now()) }
+	if source.NoValues = c.storesNoValues(ctx, svc); source.NoValues {
+		fmt.Fprintln(c.stderr, "note: this node is of an earlier release, and stores no values. Import again after its upgrade")
+	}
+	list, err := denylist.Open(ctx, source)
 	if errors.Is(err, denylist.ErrAddress) {
 		return &usageError{err}
 	}
@@ -162,6 +180,16 @@ func (c *cli) lasting(ctx context.Context, svc revokdv1connect.RevocationService
 	return time.Time{}
 }
 
+// storesNoValues reports whether the node is of a release that knows no attachments.
+func (c *cli) storesNoValues(ctx context.Context, svc revokdv1connect.RevocationServiceClient) bool {
+	probe := &revokdv1.RehearseRequest_Revoke{Revoke: &revokdv1.RevokeRequest{
+		Target:     &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: map[string]string{"jti": "import"}}},
+		Attachment: &revokdv1.Attachment{Name: []byte("import")},
+	}}
+	_, err := call(ctx, c, svc.Rehearse, &revokdv1.RehearseRequest{Request: probe})
+	return connectapi.TooNew(err)
+}
+
 // broken explains why the takeover has ended.
 func (c *cli) broken(ctx context.Context, err error) error {
 	switch {
@@ -211,7 +239,7 @@ func (t *takeover) run(ctx context.Context, cfg bulk.Config) error {
 		out.CloseWithError(err)
 		ended <- err
 	}()
-	cfg.Input = in
+	cfg.Input, cfg.Decode = in, denylist.Decode
 	cfg.Options.IdempotencyKey = "" // it belongs to a single call
 	cfg.Confirmed = func(r *revokdv1.Receipt) { t.receipt = r }
 	cfg.Noted = func(of []*revokdv1.CountedNote) { t.notes = append(t.notes, of...) }
@@ -239,7 +267,9 @@ var whys = []struct {
 	keys, advice string
 }{
 	{denylist.Unclear, "keys that seem to belong to a denylist, although it is not clear which part names a token", ". If one does, say so, as in --redis-key 'blacklist:{jti}:*' or 'blacklist:*:{jti}'"},
-	{denylist.Grouped, "sets, lists and hashes", ". For their members use revoke --from-file - --as jti"},
+	{denylist.Grouped, "lists, hashes and sets with other names", ". For a set state --redis-key 'name{set}'. For the members of others use revoke --from-file - --as jti"},
+	{denylist.NoTime, "keys that name a user, and whose value is no time", ". To ban a user, use revokd block"},
+	{denylist.Session, "keys that look like sessions, because their values are objects", ". If they are revocations, state their layout with --redis-key"},
 	{denylist.InUse, "keys with a value such as false, which says that the token is not revoked", ""},
 	{denylist.Other, "keys that name no revoked token", ""},
 }
@@ -273,8 +303,8 @@ func (t *takeover) explain(w io.Writer) {
 		}
 		fmt.Fprintf(w, "note: skipped %s: %s%s\n", y.keys, strings.Join(examples, ", "), y.advice)
 	}
-	if word, ok := t.list.Report().Value(); ok {
-		fmt.Fprintf(w, "note: the value of these revocations is %s. If the application compares it, start the node with --redis-value %[1]s\n", word)
+	if n := t.list.Report().TooLong; n > 0 {
+		fmt.Fprintf(w, "note: tokens were revoked without their values, which are longer than %d bytes (tokens: %d)\n", redis.MaxValue, n)
 	}
 	for _, why := range slices.Sorted(maps.Keys(t.refused)) {
 		fmt.Fprintf(w, "refused: %s (tokens: %d)\n", why, t.refused[why])

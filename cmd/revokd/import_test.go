@@ -94,6 +94,8 @@ func (r *oldRedis) serve(conn net.Conn) error {
 func (r *oldRedis) answer(args []string) string {
 	bulk := func(s string) string { return fmt.Sprintf("$%d\r\n%s\r\n", len(s), s) }
 	switch args[0] {
+	case "MONITOR":
+		return "-NOPERM this user has no permissions to run the 'monitor' command\r\n"
 	case "SELECT":
 		return "+OK\r\n"
 	case "DBSIZE":
@@ -128,7 +130,11 @@ func (r *oldRedis) answer(args []string) string {
 		return ":-2\r\n"
 	}
 	switch k := r.keys[i]; {
-	case args[0] == "GETRANGE" && k.value == "(set)":
+	case args[0] == "SSCAN" && strings.HasPrefix(k.value, "(set)"):
+		return "*2\r\n" + bulk("0") + "*1\r\n" + bulk(k.value[len("(set)"):])
+	case args[0] == "TYPE":
+		return "+" + strings.Trim(k.value, "()") + "\r\n"
+	case args[0] == "SSCAN", args[0] == "GETRANGE" && strings.HasPrefix(k.value, "("):
 		return "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n"
 	case args[0] == "GETRANGE":
 		return bulk(k.value)

@@ -2,6 +2,7 @@ package redis
 
 import (
 	"hash/maphash"
+	"slices"
 	"time"
 )
 
@@ -24,29 +25,42 @@ func newIDLocks() *idLocks {
 	return l
 }
 
-// lock returns nil if the lock stays taken for too long.
-func (l *idLocks) lock(id string) (unlock func()) {
-	taken := l.taken[maphash.String(l.seed, id)%uint64(len(l.taken))]
-	select {
-	case taken <- struct{}{}:
-		return func() { <-taken }
-	case <-time.After(lockWait):
-		return nil
+// lock returns nil if a lock stays taken for too long.
+func (l *idLocks) lock(ids ...string) (unlock func()) {
+	places := make([]uint64, len(ids))
+	for i, id := range ids {
+		places[i] = maphash.String(l.seed, id) % uint64(len(l.taken))
 	}
+	slices.Sort(places) // all clients take them in one order
+	places, held := slices.Compact(places), 0
+	unlock = func() {
+		for _, at := range places[:held] {
+			<-l.taken[at]
+		}
+	}
+	for late := time.After(lockWait); held < len(places); held++ {
+		select {
+		case l.taken[places[held]] <- struct{}{}:
+		case <-late:
+			unlock()
+			return nil
+		}
+	}
+	return unlock
 }
 
 // putIf is put for options that depend on whether the key exists.
-func (c *conn) putIf(key, value []byte, r request, o options, reply string) {
+func (c *conn) putIf(key []byte, r request, o options, reply string) {
 	out := c.reply() // may wait for the client, so it comes before the lock
-	unlock := c.server.locks.lock(r.JWT + r.JTI)
+	unlock := c.server.locks.lock(r.id())
 	if unlock == nil {
-		c.wrong(errLocked)
+		c.fail(errLocked)
 		return
 	}
 	defer unlock()
 	e, err := c.look(key)
 	if err != nil {
-		c.wrong(c.lineOf(err, false))
+		c.refuse(err)
 		return
 	}
 	switch {
@@ -57,20 +71,19 @@ func (c *conn) putIf(key, value []byte, r request, o options, reply string) {
 	case o.nx && e.revoked, o.xx && !e.revoked:
 		reply = c.valueText(&keyState{})
 	}
-	if o.xx && !e.revoked {
+	if o.xx && !e.revoked || o.nx && e.time != "" {
 		out.raw(reply)
 		return
 	}
-	learned := c.server.values.lesson(e.prefix, r.JWT+r.JTI, value)
 	if o.nx && e.revoked {
 		// The client takes the token for revoked, so the write is made all the same. It waits for other nodes, and it
 		// refuses a token that is not genuine.
-		learned = nil
+		r.Attachment = nil
 		o.keepTTL = r.Until == 0 || r.Until > e.until*1000
 	}
 	if o.keepTTL && e.revoked && r.JWT == "" {
 		r.Until = e.until * 1000
 	}
-	c.revoke(reply, learned, r)
+	c.revoke(reply, r)
 	c.settle()
 }

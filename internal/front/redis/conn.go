@@ -21,6 +21,9 @@ type conn struct {
 	identity
 	ids     service.IDs // of the question that is being asked
 	scratch service.Scratch
+	wanted  service.Wanted // the value that is being read
+	group   []byte         // memory for it
+	room    [128]byte
 
 	in      reader
 	out     replies
@@ -31,18 +34,19 @@ type conn struct {
 	// Revocations of commands that follow each other are written together, before the next answer.
 	revocations []request
 	promised    []promise
-	confirmed   int // other nodes that hold the last write
+	pending     map[string]string // their values by id, from the second command on
+	confirmed   int               // other nodes that hold the last write
 
 	transaction *transaction // nil outside of MULTI
 	watched     []watched
+	kept        int        // bytes of both; see Server.kept
 	found       []keyState // by the command that is being carried out
 }
 
 // promise is the answer to a command whose revocations are not written yet.
 type promise struct {
 	revocations int
-	reply       string  // if all of them were written; empty: what became of the only one
-	value       *lesson // may be nil
+	reply       string // if all of them were written; empty: what became of the only one
 }
 
 // flushAt is the size at which answers are sent before more commands are carried out.
@@ -134,15 +138,16 @@ func (c *conn) reply() *replies {
 // fail answers with an error. A write that the front refuses may be a lost logout, so it gets a line in the audit.
 func (c *conn) fail(text string) {
 	c.reply()
-	c.wrong(text)
+	c.wrong(text, c.command)
 	if c.command != nil && c.command.writes {
 		c.server.cfg.Writer.Refused(c.ctx, c.call(c.caller), errCommand)
 	}
 }
 
-// wrong appends an error at this place, and counts it.
-func (c *conn) wrong(text string) {
+// wrong appends an error at this place, and counts it. cmd may be nil.
+func (c *conn) wrong(text string, cmd *command) {
 	c.out.fail(text)
+	c.server.refusals.heard(text, cmd)
 	code, _, _ := strings.Cut(text, " ")
 	c.server.counters.errors.WithLabelValues(code).Inc()
 }
@@ -160,7 +165,11 @@ func (c *conn) execute(args [][]byte) {
 	case cmd == nil && isHTTP(args[0]):
 		c.closing = true // a web page wants to send commands through the browser of its reader
 	case cmd == nil:
-		c.reject(unknown(args))
+		var why errorLine
+		if c.command, why = unknown(args); c.command != nil && c.command.writes && c.allow(true) != nil {
+			c.command = nil // allow has recorded the refusal
+		}
+		c.reject(string(why))
 	case !cmd.takes(len(args)):
 		c.reject(wrongNumber(cmd.name))
 	case !cmd.free && !c.allowed(cmd.writes):
@@ -174,8 +183,9 @@ func (c *conn) execute(args [][]byte) {
 // reject answers a command that is not carried out, which ends a transaction.
 func (c *conn) reject(text string) {
 	c.fail(text)
-	if c.transaction != nil {
-		c.transaction.failed = true
+	if t := c.transaction; t != nil {
+		c.forget()
+		c.transaction, t.queue, t.failed = t, nil, true
 	}
 }
 

@@ -101,7 +101,8 @@ func (c *conn) quit([][]byte) {
 }
 
 func (c *conn) reset([][]byte) {
-	c.transaction, c.watched, c.name = nil, nil, ""
+	c.forget()
+	c.name = ""
 	c.logout()
 	r := c.reply()
 	r.v3 = false

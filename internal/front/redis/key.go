@@ -8,30 +8,29 @@ import (
 	"unicode"
 )
 
-// Keys finds the token that a key of a denylist names. Its zero value knows the keys that most applications write, and
+// Keys finds the token or the user that a key of a denylist names. Its zero value knows the keys that most applications write, and
 // accepts no others: sessions and caches are often kept in the same Redis. A Keys may be used concurrently.
 type Keys struct {
-	layouts []layout
-	bare    bool // a key without a colon is an id
+	layouts, sets []layout
+	bare          bool // a key without a colon is an id
 }
 
-// Name is the part of a key that names a token. It shares the memory of the key.
+// Name is the part of a key that names a token or a user. It shares the memory of the key.
 type Name struct {
-	Prefix []byte // what precedes the id, the same for all keys of a denylist
-	ID     []byte // the jti, or a whole JWT
-	JWT    bool
+	Prefix  []byte // what precedes the id, the same for all keys of a denylist
+	ID      []byte // the jti, a whole JWT, or the user
+	JWT     bool
+	User    bool // the value is the time before which the user's tokens are revoked
+	Neutral bool // neither a word nor a layout says that the token is denied
 }
 
-// placeholder stands for the id in a layout.
-const placeholder = "{jti}"
-
-// NewKeys returns a Keys that knows further layouts of keys, such as app:{jti} or revoked:*:{jti}. A star stands for
-// text that does not matter. Neither matches a colon.
+// NewKeys returns a Keys that knows further layouts of keys, such as app:{jti}, revoked:*:{jti}, out:{user} or
+// tokens{set}. A star stands for text that does not matter. Neither it nor an id matches a colon.
 func NewKeys(layouts ...string) (*Keys, error) {
 	k := &Keys{}
 	for _, text := range layouts {
 		text = strings.TrimSpace(text)
-		if text == placeholder {
+		if text == forToken {
 			k.bare = true
 			continue
 		}
@@ -39,43 +38,104 @@ func NewKeys(layouts ...string) (*Keys, error) {
 		if err != nil {
 			return nil, err
 		}
-		k.layouts = append(k.layouts, l)
+		if l.names == forSet {
+			k.sets = append(k.sets, l)
+		} else {
+			k.layouts = append(k.layouts, l)
+		}
 	}
 	return k, nil
 }
 
-// Find returns the token that a key names. ok is false if the key names none, or something else, such as a user. A JWT
-// is found anywhere in a key and is neither complete nor genuine until somebody has verified it. Find allocates nothing
-// unless the key has a JWT.
+// Find returns the token or the user that a key names. ok is false if the key names neither. A JWT is found anywhere in
+// a key and is neither complete nor genuine until somebody has verified it. Find allocates nothing unless the key has a
+// JWT.
 func (k *Keys) Find(key []byte) (name Name, ok bool) {
 	text := application(key)
 	from, to, isJWT := findJWT(text)
-	switch {
-	case isJWT:
+	if name.JWT = isJWT; isJWT {
 		w := read(text[:from])
-		ok = w.has(denies) || !w.has(other|keeps)
-	default:
-		from, to, ok = k.find(text)
+		_, _, l := k.stated(text)
+		named := l != nil && l.names == forToken || k.bare && from == 0
+		name.Neutral = !named && !w.has(denies)
+		ok = (!name.Neutral || !w.has(other|keeps)) && !hasOtherJWT(text, from, to)
+	} else {
+		from, to, ok = k.find(text, &name)
 	}
 	if !ok {
 		return Name{}, false
 	}
-	return Name{Prefix: key[:len(key)-len(text)+from], ID: text[from:to], JWT: isJWT}, true
+	name.Prefix, name.ID = key[:len(key)-len(text)+from], text[from:to]
+	return name, true
 }
 
-func (k *Keys) find(text []byte) (from, to int, ok bool) {
+// stated returns the first layout that a key has, or nil.
+func (k *Keys) stated(text []byte) (from, to int, l *layout) {
 	for i := range k.layouts {
-		if from, to, ok = k.layouts[i].match(text); ok {
-			return from, to, true
+		if from, to, ok := k.layouts[i].match(text); ok {
+			return from, to, &k.layouts[i]
 		}
 	}
-	if from, to, ok = findUUID(text); ok && (from == 0 && to == len(text) || read(text[:from]).names(true)) {
-		return from, to, isLabel(text[to:])
+	return 0, 0, nil
+}
+
+func (k *Keys) find(text []byte, name *Name) (from, to int, ok bool) {
+	from, to, l := k.stated(text)
+	if l != nil {
+		name.User = l.names == forUser
+		return from, to, true
+	}
+	from, to, ok = findUUID(text)
+	switch {
+	case ok && from == 0 && to == len(text):
+		name.Neutral = !k.bare
+		return from, to, true
+	case ok && read(text[:from]).names(true):
+		if isLabel(text[to:]) {
+			return from, to, true
+		}
+		from, to, name.User = findUser(text)
+		return from, to, name.User
 	}
 	if from = afterWord(text); from > 0 {
 		return from, len(text), true
 	}
+	if from, to, name.User = findUser(text); name.User {
+		return from, to, true
+	}
 	return 0, len(text), k.bare && len(text) > 0 && bytes.IndexByte(text, ':') < 0
+}
+
+// IsSet reports whether a key can be a set of revoked tokens, such as blacklisted_tokens.
+func (k *Keys) IsSet(key []byte) bool {
+	text := application(key)
+	for i := range k.sets {
+		if _, _, ok := k.sets[i].match(text); ok {
+			return true
+		}
+	}
+	w := read(text)
+	return w.has(denies) && !w.has(other) && !w.loose
+}
+
+// Member returns the token that a member of such a set names.
+func Member(member []byte) (name Name, ok bool) {
+	text := member
+	if bytes.HasPrefix(text, []byte(javaStream)) {
+		text = application(text)
+	}
+	if from, to, isJWT := findJWT(text); isJWT {
+		return Name{ID: text[from:to], JWT: true}, !hasOtherJWT(text, from, to)
+	}
+	return Name{ID: text}, len(text) > 0
+}
+
+// hasOtherJWT reports whether there is a JWT beside the one that was found. The answer about one of them would be taken
+// for both.
+func hasOtherJWT(text []byte, from, to int) bool {
+	_, _, before := findJWT(bytes.TrimRight(text[:from], "."))
+	_, _, behind := findJWT(text[to:])
+	return before || behind
 }
 
 // application returns a key as the application has written it, without what its library puts in front: Spring's default
@@ -222,7 +282,7 @@ func afterWord(text []byte) int {
 		}
 		if from > 0 && read(text[:from]).names(false) {
 			c := classOf(word)
-			if len(word) < shortest || bytes.ContainsFunc(word, unicode.IsUpper) {
+			if len(word) < shortest && next >= 0 || bytes.ContainsFunc(word, unicode.IsUpper) {
 				c = 0 // it is rather a part of an id
 			}
 			switch {

@@ -63,7 +63,7 @@ func TestFindNothing(t *testing.T) {
 		// JWTs in use
 		"session:" + jwt, "cache:token:" + jwt, "whitelist:" + jwt, "refresh_token:" + jwt, "user:42:" + jwt, "userSession_" + jwt,
 	} {
-		if got, ok := new(Keys).Find([]byte(key)); ok {
+		if got, ok := new(Keys).Find([]byte(key)); ok && !got.User {
 			t.Errorf("%q: found %q", key, got.ID)
 		}
 	}
@@ -179,7 +179,7 @@ func BenchmarkFind(b *testing.B) {
 
 func TestInUse(t *testing.T) {
 	for value, want := range map[string]bool{"false": true, "False": true, "0": true, "active": true, "true": false, "1": false, "": false, "revoked": false, "00": false, "falsetto": false, "activex": false, "1700000000": false} {
-		if got := InUse([]byte(value)); got != want {
+		if got := inUse(value); got != want {
 			t.Errorf("%q: %v", value, got)
 		}
 	}

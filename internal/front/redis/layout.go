@@ -2,12 +2,22 @@ package redis
 
 import (
 	"bytes"
-	"fmt"
+	"errors"
 	"strings"
 )
 
 // layout is how keys of one kind are written, part by part between the colons.
-type layout []field
+type layout struct {
+	fields []field
+	names  string // the placeholder
+}
+
+// The placeholders. That of a set stands for no text, and ends its layout.
+const (
+	forToken = "{jti}"
+	forUser  = "{user}"
+	forSet   = "{set}"
+)
 
 // field is text, or text around a star or the id.
 type field struct {
@@ -15,12 +25,16 @@ type field struct {
 	open, id      bool
 }
 
-func parseLayout(text string) (layout, error) {
-	var l layout
+func parseLayout(text string) (l layout, err error) {
 	ids := 0
+	if name, ok := strings.CutSuffix(text, forSet); ok && name != "" {
+		text, l.names, ids = name, forSet, 1
+	} else if l.names = forToken; strings.Contains(text, forUser) {
+		l.names = forUser
+	}
 	for part := range strings.SplitSeq(text, ":") {
 		f := field{before: part}
-		if before, after, ok := strings.Cut(part, placeholder); ok {
+		if before, after, ok := strings.Cut(part, l.names); ok {
 			f = field{before: before, after: after, open: true, id: true}
 			ids++
 		} else if before, after, ok := strings.Cut(part, "*"); ok {
@@ -30,23 +44,24 @@ func parseLayout(text string) (layout, error) {
 			ids = 0
 			break
 		}
-		l = append(l, f)
+		l.fields = append(l.fields, f)
 	}
 	if ids != 1 {
-		return nil, fmt.Errorf("malformed: the layout of a key has %s once, in the place of the id, and may have a star between two colons, such as revoked:*:%s", placeholder, placeholder)
+		return l, errors.New("malformed: the layout of a key has {jti} or {user} once, in the place of the id, or ends " +
+			"with {set}. It may have a star between two colons, such as revoked:*:{jti}")
 	}
 	return l, nil
 }
 
 // match returns the place of the id in a key of this layout.
-func (l layout) match(key []byte) (from, to int, ok bool) {
+func (l *layout) match(key []byte) (from, to int, ok bool) {
 	at := 0
-	for i, f := range l {
+	for i, f := range l.fields {
 		end := len(key)
 		if colon := bytes.IndexByte(key[at:], ':'); colon >= 0 {
 			end = at + colon
 		}
-		if last := i == len(l)-1; last != (end == len(key)) {
+		if last := i == len(l.fields)-1; last != (end == len(key)) {
 			return 0, 0, false
 		}
 		part := key[at:end]

@@ -29,10 +29,12 @@ func newCounters() *counters {
 func (s *Server) Describe(ch chan<- *prometheus.Desc) {
 	s.counters.commands.Describe(ch)
 	s.counters.errors.Describe(ch)
+	s.refusals.counter.Describe(ch)
 }
 
 // Collect is part of that.
 func (s *Server) Collect(ch chan<- prometheus.Metric) {
 	s.counters.commands.Collect(ch)
 	s.counters.errors.Collect(ch)
+	s.refusals.counter.Collect(ch)
 }

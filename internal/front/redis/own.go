@@ -57,7 +57,7 @@ func (c *conn) verdict(n int, verdict, reason string) {
 // revokeCommand answers REVOKD.REVOKE.
 func (c *conn) revokeCommand(args [][]byte) {
 	if asked, ok := c.ask(request{Told: true}, args[1:], "TOKEN", "SCOPE", "EX", "EXAT", "REASON"); ok {
-		c.revoke("", nil, asked)
+		c.revoke("", asked)
 	}
 }
 

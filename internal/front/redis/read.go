@@ -1,16 +1,23 @@
 package redis
 
 import (
-	"unsafe"
+	"crypto/rand"
 
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/wire"
+	"github.com/revokd/revokd/revocation"
 )
 
-// keyState is what a key shows: the revocation of the token that it names.
+// keyState is what a key shows: the revocation of the token that it names, or the time of a user.
 type keyState struct {
-	prefix  []byte // of the key, valid as long as the command
-	revoked bool
-	until   int64 // end in Unix seconds; 0: not revoked
+	key      []byte // valid as long as the command
+	from, to int32  // the place of the id in it
+	revoked  bool
+	tagged   bool               // see [revocation.Rule]
+	until    int64              // end in Unix seconds; 0: not revoked
+	made     int64              // the time of the rule that revokes the token, in Unix milliseconds
+	token    *revocation.Claims // of a genuine JWT in the key
+	time     string             // the value of a user's key
 }
 
 // look judges the token that a key names.
@@ -20,15 +27,56 @@ func (c *conn) look(key []byte) (e keyState, err error) {
 	}
 	name, ok := c.server.keys.Find(key)
 	if !ok {
-		return e, errNoToken
+		return e, c.server.keys.unknown(key)
 	}
-	q := c.about(service.IDs{JTI: unsafe.String(unsafe.SliceData(name.ID), len(name.ID)), OnTime: true})
-	if name.JWT {
-		q = service.Question{Token: string(name.ID)}
+	e.key, e.from, e.to = key, int32(len(name.Prefix)), int32(len(name.Prefix)+len(name.ID))
+	if name.User {
+		err = c.lookUser(&e)
+		return e, err
 	}
-	a, err := c.check(q)
+	a, err := c.judge(&name)
 	// An expired or invalid token counts as revoked. The application would refuse it too, but may not expect an error.
-	return keyState{name.Prefix, a.Status != service.Active, int64(a.Verdict.Rule.ExpiresAt)}, err
+	if e.revoked = a.Status != service.Active; e.revoked {
+		rule := &a.Verdict.Rule
+		e.until, e.made, e.tagged = int64(rule.ExpiresAt), rule.Value, rule.Tagged
+		if a.Token != nil {
+			e.token = a.Token.Claims
+		}
+	}
+	return e, err
+}
+
+func (c *conn) judge(name *Name) (service.Answer, error) {
+	if name.JWT {
+		return c.check(service.Question{Token: string(name.ID)})
+	}
+	return c.check(c.about(service.IDs{JTI: text(name.ID), OnTime: true}))
+}
+
+// errTimeLost: the records of a user's time have not all arrived.
+const errTimeLost errorLine = "LOADING revokd cannot judge: the time of the user is not complete"
+
+// lookUser reads the time of a user. The check tells whether the node can know it.
+func (c *conn) lookUser(e *keyState) error {
+	id := e.key[e.from:e.to]
+	answer, err := c.check(c.about(service.IDs{Roles: wire.Roles{User: string(id)}}))
+	if answer.Status == service.Revoked { // as for a blocked user. Only Active says that the view is fresh
+		_, err = c.check(c.about(service.IDs{JTI: rand.Text()}))
+	}
+	if err != nil {
+		return err
+	}
+	a := c.attached(revocation.Lookup{Name: text(e.key), Cutoff: true}, nil)
+	switch {
+	case !a.Found && !a.Lost:
+		return c.earlierTime(e)
+	case int64(a.ExpiresAt)*1000 <= min(c.server.cfg.Checker.Clocks()):
+	case a.Lost:
+		return errTimeLost
+	default:
+		e.revoked, e.until, e.time = true, int64(a.ExpiresAt), string(unpack(a.Value, id))
+	}
+	return nil
 }
 
 // value appends the value of a key.
@@ -38,7 +86,7 @@ func (c *conn) value(e *keyState) {
 		r.null()
 		return
 	}
-	r.text(c.server.values.get(e.prefix))
+	r.text(c.valueOf(e))
 }
 
 func (c *conn) get(args [][]byte) {
@@ -86,7 +134,7 @@ func (c *conn) exists(args [][]byte) {
 }
 
 func (c *conn) strlen(args [][]byte) {
-	c.number(args[1], 0, func(e *keyState) int64 { return int64(len(c.server.values.get(e.prefix))) })
+	c.number(args[1], 0, func(e *keyState) int64 { return int64(len(c.valueOf(e))) })
 }
 
 // number answers with a number for a key, or with another one if the key does not exist.

@@ -19,9 +19,10 @@ func (s *Settings) Flags(f *pflag.FlagSet) {
 	f.StringVar(&s.Addr, "redis-addr", "", "address for clients of Redis, such as 127.0.0.1:7952, for code that keeps "+
 		"its denylist there; the rules are those of --api-addr (default: none)")
 	f.StringArrayVar(&s.Keys, "redis-key", nil, "layout of the keys that name a revoked token, such as app:{jti}; "+
-		"may be repeated. Usual ones, such as blacklist:{jti}, are known")
-	f.StringVar(&s.Value, "redis-value", "", "value that clients of Redis get for a revoked token until one of them "+
-		"writes another; for applications that compare it, such as with true (default 1)")
+		"of the time of a user, such as out:{user}; or of a set, such as tokens{set}. May be repeated. "+
+		"Usual ones, such as blacklist:{jti}, are known")
+	f.StringVar(&s.Value, "redis-value", "", "value that clients of Redis get for a token that was revoked "+
+		"in another way than by its key, unless other keys have a word such as true (default 1)")
 }
 
 // Validate returns an error that names the flag.
@@ -30,7 +31,7 @@ func (s Settings) Validate() error {
 	case (len(s.Keys) > 0 || s.Value != "") && s.Addr == "":
 		return errors.New("--redis-key, --redis-value: conflict: they are for clients of --redis-addr, " +
 			"which is missing")
-	case InUse([]byte(s.Value)):
+	case inUse(contentOf([]byte(s.Value)).text):
 		return errors.New("--redis-value: malformed: this value says that a token is not revoked, " +
 			"so applications would accept revoked tokens")
 	case err != nil:

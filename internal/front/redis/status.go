@@ -100,38 +100,13 @@ const (
 // application could take for "not revoked" begins otherwise.
 const (
 	errMemory   = "TRYAGAIN too many long commands at once"
+	errKept     = "TRYAGAIN the open transactions of all clients together have reached 64 MiB"
 	errLocked   = "TRYAGAIN an earlier write has not ended"
-	errValue    = "REFUSED the value is too long: revokd remembers at most 1024 bytes"
-	errInUse    = "REFUSED the value says that the token is not revoked, and revokd keeps revoked tokens only: keep a list of tokens in use in Redis"
-	errNames    = "REFUSED revokd stores fingerprints and cannot list keys"
-	errUndo     = "REFUSED a revocation cannot be taken back"
-	errOther    = "REFUSED revokd keeps revoked tokens, and no other data: use Redis for this command"
 	errTracking = "ERR revokd does not support client-side caching: a client that has lost touch would go on accepting revoked tokens. Turn it off"
 )
 
-// errCommand stands in the audit for the errors above.
+// errCommand stands in the audit for the errors of the front.
 var errCommand = refusal.Bad("command", "malformed", "", "")
-
-// errNoToken: a key names no token.
-const errNoToken errorLine = "REFUSED revokd keeps revoked tokens, and this key does not name one. " +
-	"Other data belongs in Redis. If the key does name a token, start the node with its layout, such as --redis-key 'app:{jti}'"
-
-// refused has the commands of Redis that revokd does not carry out, with the reason.
-var refused = func() map[string]string {
-	m := map[string]string{}
-	for why, names := range map[string]string{
-		errNames: "KEYS SCAN RANDOMKEY",
-		errUndo:  "FLUSHDB FLUSHALL GETDEL RENAME RENAMENX MOVE",
-		errOther: "APPEND BITCOUNT BITOP BLPOP BRPOP DECR DECRBY EVAL EVALSHA EVALSHA_RO EVAL_RO FCALL HDEL HEXISTS HGET HGETALL HINCRBY HKEYS HLEN HMGET HMSET HSET HSETNX INCR INCRBY INCRBYFLOAT " +
-			"LLEN LPOP LPUSH LRANGE LREM LTRIM MSETNX PFADD PSUBSCRIBE PUBLISH RPOP RPUSH SADD SCARD SCRIPT SETBIT SETRANGE SISMEMBER SMEMBERS SREM SSCAN SUBSCRIBE XADD XREAD " +
-			"ZADD ZCARD ZCOUNT ZRANGE ZRANGEBYSCORE ZREM ZREMRANGEBYSCORE ZSCAN ZSCORE",
-	} {
-		for _, name := range strings.Fields(names) {
-			m[name] = why
-		}
-	}
-	return m
-}()
 
 // unknownCommand is the answer of Redis to a command that it does not know.
 func unknownCommand(args [][]byte) string {

@@ -2,6 +2,7 @@ package redis
 
 import (
 	"bytes"
+	"hash/maphash"
 	"unsafe"
 )
 
@@ -9,11 +10,33 @@ import (
 type transaction struct {
 	queue  []queued
 	size   int
+	writes bool // it has a command that writes
 	failed bool // a command was refused, so none is carried out
 }
 
-// maxTransaction is the memory for the commands of a transaction in bytes.
-const maxTransaction = 4 << 20
+const (
+	maxTransaction = 4 << 20  // bytes for the commands of a transaction
+	maxKept        = 64 << 20 // bytes for the transactions and the watched keys of all connections
+	// freelyKept is what a connection may keep beyond that. A few clients then cannot stop the logouts of all others.
+	freelyKept = 4 << 10
+)
+
+// keep reserves memory until the end of a transaction. It answers if there is none.
+func (c *conn) keep(size int) (ok bool) {
+	if c.server.kept.Add(int64(size)) > maxKept && c.kept+size > freelyKept {
+		c.server.kept.Add(-int64(size))
+		c.reject(errKept)
+		return false
+	}
+	c.kept += size
+	return true
+}
+
+// forget ends the transaction and the watching of keys.
+func (c *conn) forget() {
+	c.server.kept.Add(-int64(c.kept))
+	c.transaction, c.watched, c.kept = nil, nil, 0
+}
 
 type queued struct {
 	command *command
@@ -23,7 +46,21 @@ type queued struct {
 // watched is a key as it was at WATCH.
 type watched struct {
 	key []byte
-	keyState
+	keyVersion
+}
+
+// keyVersion is what can change about a key.
+type keyVersion struct {
+	revoked bool
+	until   int64
+	value   uint64 // a hash
+}
+
+func (c *conn) versionOf(e *keyState) keyVersion {
+	if !e.revoked {
+		return keyVersion{}
+	}
+	return keyVersion{true, e.until, maphash.String(c.server.locks.seed, c.valueOf(e))}
 }
 
 func (c *conn) multi([][]byte) {
@@ -38,16 +75,19 @@ func (c *conn) multi([][]byte) {
 // enqueue keeps a command for EXEC.
 func (c *conn) enqueue(cmd *command, args [][]byte) {
 	t := c.transaction
+	size := int(unsafe.Sizeof(queued{}))
 	for _, a := range args {
-		t.size += int(unsafe.Sizeof(a)) + len(a)
+		size += int(unsafe.Sizeof(a)) + len(a)
 	}
-	if t.size > maxTransaction || len(t.queue) == maxArgs {
-		t.queue = nil
+	t.size, t.writes = t.size+size, t.writes || cmd.writes
+	switch {
+	case t.size > maxTransaction || len(t.queue) == maxArgs:
 		c.reject("ERR the transaction is too long")
 		return
-	}
-	if t.failed {
+	case t.failed:
 		c.reply().simple("QUEUED")
+		return
+	case !c.keep(size):
 		return
 	}
 	kept := make([][]byte, len(args))
@@ -66,18 +106,24 @@ func (c *conn) exec([][]byte) {
 		c.fail("ERR EXEC without MULTI")
 		return
 	}
-	c.transaction, c.watched = nil, nil
+	c.transaction = nil
+	defer c.forget()
+	abort := func(why string) {
+		if c.fail(why); t.writes { // a logout may be lost
+			c.server.cfg.Writer.Refused(c.ctx, c.call(c.caller), errCommand)
+		}
+	}
 	if t.failed {
-		c.fail(errExecAbort)
+		abort(errExecAbort)
 		return
 	}
 	for _, w := range watched {
 		e, err := c.look(w.key)
 		if err != nil {
-			c.refuse(err)
+			abort(c.lineOf(err, false))
 			return
 		}
-		if e.revoked != w.revoked || e.until != w.until {
+		if c.versionOf(&e) != w.keyVersion {
 			c.reply().nullArray()
 			return
 		}
@@ -95,7 +141,7 @@ func (c *conn) discard([][]byte) {
 		c.fail("ERR DISCARD without MULTI")
 		return
 	}
-	c.transaction, c.watched = nil, nil
+	c.forget()
 	c.reply().ok()
 }
 
@@ -104,8 +150,10 @@ func (c *conn) watch(args [][]byte) {
 	for _, w := range c.watched {
 		size += len(w.key)
 	}
+	more := 0
 	for _, key := range args[1:] {
 		size += len(key)
+		more += len(key) + int(unsafe.Sizeof(watched{}))
 	}
 	switch {
 	case c.transaction != nil:
@@ -114,16 +162,16 @@ func (c *conn) watch(args [][]byte) {
 	case len(c.watched)+len(args) > maxArgs || size > maxCommand:
 		c.fail("ERR too many watched keys")
 		return
-	case !c.lookAll(args[1:]):
+	case !c.lookAll(args[1:]) || !c.keep(more):
 		return
 	}
 	for i, key := range args[1:] {
-		c.watched = append(c.watched, watched{bytes.Clone(key), keyState{revoked: c.found[i].revoked, until: c.found[i].until}})
+		c.watched = append(c.watched, watched{bytes.Clone(key), c.versionOf(&c.found[i])})
 	}
 	c.reply().ok()
 }
 
 func (c *conn) unwatch([][]byte) {
-	c.watched = nil
+	c.forget() // in a transaction it is carried out by EXEC
 	c.reply().ok()
 }

@@ -1,145 +1,132 @@
 package redis
 
 import (
-	"maps"
-	"sync"
-	"sync/atomic"
-	"time"
+	"bytes"
+	"encoding/binary"
+	"unsafe"
+
+	"github.com/revokd/revokd/revocation"
 )
 
-// values remembers what applications write as the value of their keys, because records have no room for it. All keys
-// with the same prefix have the value that was written last. A file keeps the values, as an application that compares
-// them would accept revoked tokens after a restart of the node.
-type values struct {
-	stated string // the value under prefixes that nobody has written; empty: the last one that was written anywhere
-	file   valuesFile
-	held   atomic.Pointer[written]
+// MaxValue is the largest value that a key may have, without the id if the value repeats it.
+const MaxValue = 4 << 10
 
-	mu    sync.Mutex // guards the fields below, and is held by learn
-	saves int
-	stale bool        // the file lacks something
-	pause *time.Timer // until the next save; nil: any value is saved at once
+// Entry is what it means to give a value to a key.
+type Entry struct {
+	Name
+	Cutoff     int64 // of a user: tokens that were issued earlier are revoked. In Unix milliseconds
+	Attachment revocation.Attachment
+
+	wrapped bool // a cache library has packed the value
 }
 
-type written struct {
-	by     map[string]string // by prefix
-	last   string            // the value that was written last, for prefixes without one
-	latest string            // its prefix
-}
-
-const (
-	maxPrefixes = 64
-	// betweenSaves is how long values that replace others wait, to share a write.
-	betweenSaves = time.Second
-	// maxSaves limits the writes to the file between start and end. If each key has a value of its own, no application
-	// compares them.
-	maxSaves = 256
-)
-
-// lesson is the value of a key that is being written.
-type lesson struct{ Prefix, Value []byte }
-
-func (v *values) get(prefix []byte) string {
-	w := v.held.Load()
-	if w != nil {
-		if value, ok := w.by[string(prefix)]; ok {
-			return value
+// Entry decides about a write, for clients and for the import. Errors are those that [Problem] explains.
+func (k *Keys) Entry(key, value []byte) (e Entry, err error) {
+	var ok bool
+	if e.Name, ok = k.Find(key); !ok {
+		return e, k.unknown(key)
+	}
+	stored := pack(value, e.ID)
+	e.Attachment.Name, e.Attachment.Value = string(key), stored
+	in := contentOf(value)
+	long := len(stored) > revocation.MaxAttachment || stored[0] == asWritten && len(value) > MaxValue
+	switch {
+	case e.User:
+		if e.Cutoff, ok = timeOf(in.text); !ok || in.object || long {
+			return e, errNoTime
 		}
+		return e, nil
+	case in.object && e.Neutral:
+		return e, errSession
+	case long:
+		return e, errValue
+	case !in.object && inUse(in.text):
+		return e, errInUse
+	case !in.object && isWord(in.text) && len(in.lasting) < 256:
+		e.Attachment.Usual = pack(in.lasting, nil)
+	}
+	e.Attachment.Group, e.wrapped = string(appendGroup(nil, e.Prefix)), in.wrapped
+	return e, nil
+}
+
+// The first byte of a stored value.
+const (
+	asWritten = iota
+	withoutID // two bytes with the place of the id follow. Values that only repeat their key are then all the same
+)
+
+func pack(value, id []byte) string {
+	const shortest = 8 // a shorter id may be in a constant by chance
+	if at := bytes.Index(value, id); len(id) >= shortest && at >= 0 && at <= MaxValue {
+		head := binary.BigEndian.AppendUint16([]byte{withoutID}, uint16(at))
+		return string(head) + string(value[:at]) + string(value[at+len(id):])
+	}
+	return string(rune(asWritten)) + string(value)
+}
+
+// unpack is the reverse of pack. The result may share the memory of stored.
+func unpack(stored, id []byte) []byte {
+	if len(stored) >= 3 && stored[0] == withoutID {
+		rest := stored[3:]
+		at := min(int(binary.BigEndian.Uint16(stored[1:])), len(rest))
+		return bytes.Join([][]byte{rest[:at], id, rest[at:]}, nil)
+	}
+	return stored[min(1, len(stored)):]
+}
+
+// appendGroup appends a prefix without its parts that have digits. These name users or days, whose keys all belong to
+// one denylist.
+func appendGroup(group, prefix []byte) []byte {
+	group = append(group, ':') // the empty group is none
+	begun, digits := len(group), false
+	for _, c := range application(prefix) {
+		group, digits = append(group, c), digits || isDigit(c)
+		if c == ':' {
+			if digits {
+				group = group[:begun]
+			}
+			begun, digits = len(group), false
+		}
+	}
+	return group
+}
+
+func text(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+
+// attached looks a value up. The result is valid until the next call.
+func (c *conn) attached(l revocation.Lookup, token *revocation.Claims) revocation.Attached {
+	l.Buffer = c.room[:0]
+	c.wanted.Lookup, c.wanted.Token, c.wanted.Caller = l, token, c.caller
+	return c.server.cfg.Checker.Attached(&c.wanted)
+}
+
+// valueOf returns the value of a key that exists. It is valid until the next call.
+func (c *conn) valueOf(e *keyState) string {
+	if e.time != "" {
+		return e.time
+	}
+	prefix, id := e.key[:e.from], e.key[e.from:e.to]
+	c.group = appendGroup(c.group[:0], prefix)
+	a := c.attached(revocation.Lookup{
+		Name: text(e.key), Group: text(c.group), Rule: revocation.Rule{Value: e.made, Tagged: e.tagged},
+	}, e.token)
+	if a.Found && !a.Usual {
+		return text(unpack(a.Value, id))
+	}
+	// The token was revoked in another way than by this key.
+	usual := string(unpack(a.Value, nil))
+	if value, since, ok := c.earlier(prefix); ok && e.made != 0 && e.made <= since {
+		return value
+	}
+	s := c.server
+	if a.Lost || !a.Found && s.cfg.Value == "" && e.made != 0 && s.wrapped.Load() {
+		s.refusals.add(noValue, c.command, "")
 	}
 	switch {
-	case v.stated != "":
-		return v.stated
-	case w != nil:
-		return w.last
+	case a.Found:
+		return usual
+	case s.cfg.Value != "":
+		return s.cfg.Value
 	}
 	return "1"
-}
-
-// lesson returns what is new about the value of a key with an id, or nil. A value that is the id or a token belongs to
-// this key only. Others must not get it, and the file must not have it.
-func (v *values) lesson(prefix []byte, id string, value []byte) *lesson {
-	if _, _, isJWT := findJWT(value); isJWT || string(value) == id {
-		return nil
-	}
-	if w := v.held.Load(); w != nil && w.last == string(value) {
-		if held, ok := w.by[string(prefix)]; ok && held == w.last {
-			return nil
-		}
-	}
-	return &lesson{append([]byte{}, prefix...), append([]byte{}, value...)}
-}
-
-// learn remembers a value that was written. An error says that the file does not have it. The first value under a
-// prefix does not wait, because for most applications it is the only one.
-func (v *values) learn(l *lesson) error {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	known := false
-	if w := v.held.Load(); w != nil {
-		_, known = w.by[string(l.Prefix)]
-	}
-	v.held.Store(v.with(l))
-	v.stale = true
-	if known && v.pause != nil || v.saves == maxSaves {
-		return nil
-	}
-	return v.save()
-}
-
-// save writes the file, and lets the next values wait. mu is held.
-func (v *values) save() error {
-	v.saves++
-	if v.pause != nil {
-		v.pause.Stop()
-	}
-	v.pause = time.AfterFunc(betweenSaves, func() {
-		v.mu.Lock()
-		defer v.mu.Unlock()
-		if v.pause == nil { // flushed
-			return
-		}
-		if v.pause = nil; v.stale && v.saves < maxSaves {
-			_ = v.save() // after an error the file is still stale, so that flush reports it
-		}
-	})
-	return v.write()
-}
-
-func (v *values) write() error {
-	if !v.stale {
-		return nil
-	}
-	err := v.file.write(v.held.Load())
-	v.stale = err != nil
-	return err
-}
-
-// flush writes what the file lacks.
-func (v *values) flush() error {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if v.pause != nil {
-		v.pause.Stop()
-		v.pause = nil
-	}
-	return v.write()
-}
-
-func (v *values) with(l *lesson) *written {
-	next := &written{by: map[string]string{}, last: string(l.Value), latest: string(l.Prefix)}
-	if w := v.held.Load(); w != nil && len(w.by) < maxPrefixes {
-		maps.Copy(next.by, w.by)
-	}
-	next.by[next.latest] = next.last
-	return next
-}
-
-// load reads the file, if there is one.
-func (v *values) load() error {
-	list, plain, err := v.file.read()
-	for i := range list {
-		v.held.Store(v.with(&list[i]))
-	}
-	v.stale = plain && len(list) > 0 // until it is encrypted
-	return err
 }

@@ -1,18 +1,18 @@
 package redis
 
-import (
-	"bytes"
-	"strings"
-)
+import "bytes"
 
 // class says what a word in front of an id means.
 type class uint8
 
 const (
-	denies class = 1 << iota // what follows is revoked
-	token                    // it is a token
-	other                    // it is something else, such as a user
-	keeps                    // it is allowed, or a copy of what is stored elsewhere
+	denies  class = 1 << iota // what follows is revoked
+	token                     // it is a token
+	other                     // it is something else, such as a user
+	keeps                     // it is allowed, or a copy of what is stored elsewhere
+	user                      // with other: it is a user
+	cutoff                    // with other: the value says up to when all tokens are revoked
+	foreign                   // with other: it is neither a user nor a time
 )
 
 // classOfWord knows the words of small letters. Unknown ones are 0.
@@ -25,11 +25,17 @@ func classOfWord(word []byte) class {
 		return token
 	case "refresh":
 		return token | keeps // alone it is mostly a list of tokens in use
-	case "user", "users", "uid", "sub", "username", "account", "accounts", "member", "members", "client", "clients", "tenant", "tenants", "device", "devices", "ip", "ips", "email", "emails",
-		"phone", "domain", "domains", "host", "url", "at", "by", "count", "counter", "total", "size", "time", "last", "reason", "updated", "attempts":
+	case "user", "users", "uid", "userid", "sub", "username", "account", "accounts", "member", "members":
+		return other | user
+	case "before", "after", "since", "cutoff", "all", "everywhere":
+		return other | cutoff
+	case "at", "time", "timestamp", "last", "updated":
 		return other
+	case "client", "clients", "tenant", "tenants", "device", "devices", "ip", "ips", "email", "emails",
+		"phone", "domain", "domains", "host", "url", "by", "count", "counter", "total", "size", "reason", "attempts", "version":
+		return other | foreign
 	case "session", "sessions", "sess", "sid":
-		return other | keeps
+		return other | foreign | keeps
 	case "cache", "cached", "whitelist", "whitelisted", "allowlist", "allowlisted", "allow", "allowed", "valid", "active", "login":
 		return keeps
 	}
@@ -72,13 +78,14 @@ func classOf(text []byte) class {
 type words struct {
 	all, last class // of all words, and of those behind the last colon
 	loose     bool  // an unknown text follows a word that denies
+	unknown   bool  // there is more than known words
 }
 
 func (w words) has(c class) bool { return w.all&c != 0 }
 
 // names reports whether a revoked token follows. An id that can be told from other texts may follow anything.
 func (w words) names(certain bool) bool {
-	return w.has(denies) && w.last&other == 0 && (certain || !w.loose)
+	return w.has(denies) && w.last&other == 0 && !w.has(cutoff) && (certain || !w.loose)
 }
 
 // maxPrefix is the length of the longest prefix that is read.
@@ -86,7 +93,7 @@ const maxPrefix = 256
 
 func read(text []byte) (w words) {
 	if len(text) > maxPrefix {
-		return words{}
+		return words{unknown: true}
 	}
 	unknown, colon := -1, false // where the last word begins if it is unknown
 	for at := 0; at < len(text); {
@@ -100,7 +107,9 @@ func read(text []byte) (w words) {
 			w.last, colon = 0, false
 		}
 		if !isLetter(c) {
-			w.loose = w.loose || w.has(denies) && c != '_' && c != '-' && c != '.'
+			if c != '_' && c != '-' && c != '.' {
+				w.loose, w.unknown = w.loose || w.has(denies), true
+			}
 			at++
 			continue
 		}
@@ -112,6 +121,8 @@ func read(text []byte) (w words) {
 		if unknown >= 0 {
 			if both := classOf(text[unknown:end]); both != 0 { // such as black_list
 				found = both
+			} else {
+				w.unknown = true
 			}
 		}
 		w.loose = w.loose || found == 0 && w.has(denies)
@@ -122,20 +133,8 @@ func read(text []byte) (w words) {
 		}
 		at = end
 	}
+	w.unknown = w.unknown || unknown >= 0
 	return w
-}
-
-// InUse reports whether a value says that its token is not revoked. Some applications store every token at login, with
-// false, and true when it is revoked.
-func InUse(value []byte) bool {
-	if len(value) > len(`"active"`) {
-		return false
-	}
-	switch strings.ToLower(strings.Trim(string(value), `"`)) {
-	case "false", "0", "no", "valid", "active":
-		return true
-	}
-	return false
 }
 
 // Purpose returns the words at the beginning of a key, such as session: for session:7. They say what the key is for,

@@ -1,8 +1,8 @@
 package redis
 
 import (
+	"cmp"
 	"math"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -17,6 +17,9 @@ type request struct {
 	Scope service.Scope // of the JWT
 	service.IDs
 
+	Cutoff     int64 // Unix milliseconds; 0: the ids decide
+	Attachment *revocation.Attachment
+
 	Until  int64 // Unix milliseconds; 0: as long as such a token can live
 	Reason revocation.Reason
 	Told   bool   // the answer has the result and the receipt
@@ -28,13 +31,42 @@ func (r *request) order() service.Order {
 	if r.JWT == "" {
 		o = r.IDs.Order()
 	}
-	o.ExpiresAt, o.Reason = r.Until, r.Reason
+	o.ExpiresAt, o.Reason, o.IssuedBefore, o.Attachment = r.Until, r.Reason, r.Cutoff, r.Attachment
+	if r.Cutoff != 0 { // the key ends when the client says so, and the cutoff when no earlier token is alive
+		o.ExpiresAt, o.Attachment.Until = 0, r.Until
+	}
 	return o
+}
+
+// size returns the bytes of the value.
+func (r *request) size() int {
+	if r.Attachment == nil {
+		return 0
+	}
+	return len(r.Attachment.Value)
+}
+
+// id returns what the request names.
+func (r *request) id() string { return cmp.Or(r.JWT, r.JTI, r.User) }
+
+// requestOf returns the revocation of what a key names.
+func requestOf(name *Name) (r request) {
+	switch {
+	case name.JWT:
+		r.JWT = string(name.ID)
+	case name.User:
+		r.User = string(name.ID)
+	default:
+		r.JTI = string(name.ID)
+	}
+	return r
 }
 
 // write carries out requests in as few writes as possible. A lone SET of an id shares a write with other clients.
 func (c *conn) write(list []request) (all []service.Result, receipt service.Receipt, err error) {
-	for some := range slices.Chunk(list, service.MaxOrders) {
+	for rest := list; len(rest) > 0; {
+		some := rest[:service.Fitting(rest, (*request).size)]
+		rest = rest[len(some):]
 		orders, o := make([]service.Order, len(some)), service.Options{FirstItem: 1, Patient: len(some) > 1}
 		o.NoAfter = true
 		for i := range some {
@@ -55,12 +87,36 @@ func (c *conn) write(list []request) (all []service.Result, receipt service.Rece
 
 // revoke carries out revocations before the next answer is given. reply is the answer if all of them succeed. If it is
 // empty, the answer describes the only one.
-func (c *conn) revoke(reply string, value *lesson, list ...request) {
-	if len(c.revocations)+len(list) > service.MaxOrders {
+func (c *conn) revoke(reply string, list ...request) {
+	if len(c.revocations)+len(list) > service.MaxOrders || c.replaces(list) {
 		c.settle()
 	}
+	for i := range list {
+		if r := &list[i]; r.Attachment != nil && len(c.promised) > 0 {
+			c.pending[r.id()] = r.Attachment.Value
+		}
+	}
 	c.revocations = append(c.revocations, list...)
-	c.promised = append(c.promised, promise{len(list), reply, value})
+	c.promised = append(c.promised, promise{len(list), reply})
+}
+
+// replaces reports whether requests give another value to an id whose write is still due. The orders of one write have
+// no sequence.
+func (c *conn) replaces(list []request) bool {
+	if len(c.promised) == 1 { // a single command needs no map
+		c.pending = map[string]string{}
+		for i := range c.revocations {
+			if r := &c.revocations[i]; r.Attachment != nil {
+				c.pending[r.id()] = r.Attachment.Value
+			}
+		}
+	}
+	for i := range list {
+		if value, ok := c.pending[list[i].id()]; ok && list[i].Attachment != nil && list[i].Attachment.Value != value {
+			return true
+		}
+	}
+	return false
 }
 
 // settle writes the revocations of earlier commands together, and answers those commands.
@@ -69,7 +125,7 @@ func (c *conn) settle() {
 		return
 	}
 	list, promised := c.revocations, c.promised
-	c.revocations, c.promised = reuse(list), reuse(promised)
+	c.revocations, c.promised, c.pending = reuse(list), reuse(promised), nil
 	results, receipt, err := c.write(list)
 	if err == nil {
 		c.confirmed = max(0, len(receipt.Confirmed)-1)
@@ -86,17 +142,11 @@ func (c *conn) settle() {
 		}
 		switch {
 		case failed != nil:
-			c.wrong(c.lineOf(failed, true))
+			c.wrong(c.lineOf(failed, true), nil)
 		case p.reply == "":
 			c.outcome(&results[0], receipt.After)
 		default:
 			c.out.raw(p.reply)
-			if p.value == nil {
-				break
-			}
-			if err := c.server.values.learn(p.value); err != nil {
-				c.server.cfg.Logger.Warn("the value of keys will be forgotten at the next start", "error", err)
-			}
 		}
 		if err == nil {
 			results = results[p.revocations:]
@@ -112,9 +162,6 @@ func reuse[T any](s []T) []T {
 	return s[:0]
 }
 
-// maxValue is the largest value that a key may have.
-const maxValue = 1024
-
 // options are those of SET, GETEX and similar commands.
 type options struct {
 	nx, xx, get, keepTTL bool
@@ -125,58 +172,59 @@ type options struct {
 	at   bool // it is a time, and no duration
 }
 
-// put revokes the token that a key names.
+// put revokes the token that a key names, or the earlier tokens of its user.
 func (c *conn) put(key, value []byte, o options, reply string) {
-	r, prefix, ok := c.revocation(key)
-	switch {
-	case !ok:
-		return
-	case !c.accepts(value):
+	r, ok := c.revocation(key, value)
+	if !ok {
 		return
 	}
-	if r.JWT == "" {
+	if r.JWT == "" { // which says itself how long it lives
 		r.Until = o.until
 	}
 	if o.nx || o.xx || o.get || o.keepTTL {
-		c.putIf(key, value, r, o, reply)
+		c.putIf(key, r, o, reply)
 		return
 	}
-	c.revoke(reply, c.server.values.lesson(prefix, r.JWT+r.JTI, value), r)
+	c.revoke(reply, r)
 }
 
-// accepts reports whether a key may have a value. It answers if not.
-func (c *conn) accepts(value []byte) bool {
-	switch {
-	case len(value) > maxValue:
-		c.fail(errValue)
-	case InUse(value):
-		c.fail(errInUse)
-	default:
-		return true
+// revocation returns what it means to give a value to a key. It answers if that is refused.
+func (c *conn) revocation(key, value []byte) (r request, ok bool) {
+	e, err := c.server.keys.Entry(key, value)
+	if err != nil {
+		c.refuse(err)
+		return r, false
 	}
-	return false
+	if e.wrapped && !c.server.wrapped.Load() {
+		c.server.wrapped.Store(true)
+	}
+	attachment := e.Attachment // a copy, so that the rest of e stays on the stack
+	r = requestOf(&e.Name)
+	r.Cutoff, r.Attachment = e.Cutoff, &attachment
+	return r, true
 }
 
-// revocation returns the revocation of the token that a key names. It answers if the key names none.
-func (c *conn) revocation(key []byte) (r request, prefix []byte, ok bool) {
-	name, ok := c.server.keys.Find(key)
-	if !ok {
-		c.refuse(errNoToken)
-		return r, nil, false
+// prolonged returns the request that makes a key and its value last until a time. ok is false if the key has a JWT,
+// which says itself how long it lives.
+func (c *conn) prolonged(e *keyState, until int64) (r request, ok bool) {
+	if e.time != "" {
+		entry, err := c.server.keys.Entry(e.key, []byte(e.time))
+		r, ok = requestOf(&entry.Name), err == nil
+		r.Cutoff, r.Attachment, r.Until = entry.Cutoff, &entry.Attachment, until
+		return r, ok
 	}
-	if name.JWT { // which says itself how long it lives
-		r.JWT = string(name.ID)
-	} else {
-		r.JTI = string(name.ID)
-	}
-	return r, name.Prefix, true
+	name, _ := c.server.keys.Find(e.key)
+	r = requestOf(&name)
+	r.Attachment = &revocation.Attachment{Name: string(e.key), Group: string(appendGroup(nil, name.Prefix)), Extend: true}
+	r.Until = until
+	return r, !name.JWT
 }
 
 // valueText returns the value of a key as an answer.
 func (c *conn) valueText(e *keyState) string {
 	r := replies{v3: c.out.v3}
 	if e.revoked {
-		r.text(c.server.values.get(e.prefix))
+		r.text(c.valueOf(e))
 	} else {
 		r.null()
 	}
@@ -206,20 +254,24 @@ func (c *conn) mset(args [][]byte) {
 		c.fail(wrongNumber("mset"))
 		return
 	}
-	list := make([]request, 0, len(args)/2)
-	var value *lesson // of the last key: the others mostly have the same
+	list, places, ids := make([]request, 0, len(args)/2), map[string]int{}, map[string]bool{}
 	for i := 1; i < len(args); i += 2 {
-		r, prefix, ok := c.revocation(args[i])
-		switch {
-		case !ok:
-			return
-		case !c.accepts(args[i+1]):
+		r, ok := c.revocation(args[i], args[i+1])
+		if !ok {
 			return
 		}
-		value = c.server.values.lesson(prefix, r.JWT+r.JTI, args[i+1])
-		list = append(list, r)
+		if ids[r.id()] {
+			r.Attachment.Group = "" // one revocation can name only one shared value
+		}
+		ids[r.id()] = true
+		switch at, twice := places[r.Attachment.Name]; {
+		case !twice:
+			places[r.Attachment.Name], list = len(list), append(list, r)
+		case r.Cutoff >= list[at].Cutoff:
+			list[at] = r
+		}
 	}
-	c.revoke(okReply, value, list...)
+	c.revoke(okReply, list...)
 }
 
 // options reads the options of SET and GETEX. It answers if one is wrong.
@@ -317,10 +369,11 @@ func (c *conn) getex(args [][]byte) {
 	if e.revoked && !c.end(&o, "getex") { // Redis looks at the key first
 		return
 	}
-	if r, _, _ := c.revocation(args[1]); e.revoked && r.JWT == "" && o.until > e.until*1000 {
-		r.Until = o.until
-		c.revoke(c.valueText(&e), nil, r)
-		return
+	if e.revoked && o.until > e.until*1000 {
+		if r, ok := c.prolonged(&e, o.until); ok {
+			c.revoke(c.valueText(&e), r)
+			return
+		}
 	}
 	c.value(&e)
 }
@@ -369,15 +422,19 @@ func (c *conn) extend(args [][]byte, command string, unit int64, at bool) {
 		}
 	}
 	e, err := c.look(args[1])
+	if err == errNoToken && c.server.keys.IsSet(args[1]) { // each member has its own end
+		err = nil
+	}
 	if err != nil {
 		c.refuse(err)
 		return
 	}
 	end := (until + 999) / 1000 // in whole seconds, as it is kept
-	if r, _, _ := c.revocation(args[1]); e.revoked && r.JWT == "" && !nx && !lt && (end > e.until || end == e.until && !gt) {
-		r.Until = until
-		c.revoke(oneReply, nil, r)
-		return
+	if e.revoked && !nx && !lt && (end > e.until || end == e.until && !gt) {
+		if r, ok := c.prolonged(&e, until); ok {
+			c.revoke(oneReply, r)
+			return
+		}
 	}
 	c.reply().integer(0)
 }
@@ -385,8 +442,17 @@ func (c *conn) extend(args [][]byte, command string, unit int64, at bool) {
 // keepAll answers commands that would end a revocation, or make it last forever. Nothing has changed.
 func (c *conn) keepAll(args [][]byte) {
 	for _, key := range args[1:] {
-		if _, _, ok := c.revocation(key); !ok {
+		name, ok := c.server.keys.Find(key)
+		if !ok {
+			c.refuse(c.server.keys.unknown(key))
 			return
+		}
+		if name.Neutral && c.command.name != "PERSIST" { // the client may take the key for a session that has ended
+			c.settle()
+			if a, err := c.judge(&name); err != nil || a.Status == service.Revoked {
+				c.refuse(cmp.Or[error](err, errEnds))
+				return
+			}
 		}
 	}
 	c.reply().integer(0)

@@ -75,7 +75,12 @@ func (f *Front) fitting(items []*pb.RevokeRequest) int {
 // rate and waits for it. Their results then have nothing but the errors.
 func (f *Front) batch(ctx context.Context, items []*pb.RevokeRequest, patient bool) (*pb.RevokeBatchResponse, error) {
 	o := f.ask(ctx, inside.Nodes.Write, func(ctx context.Context, n inside.Node, alive func()) (any, error) {
+		items := items // attempts may run at the same time
 		res, err := api(n).RevokeBatch(ctx, connect.NewRequest(&pb.RevokeBatchRequest{Items: items}))
+		if connectapi.TooNew(err) {
+			items = withoutWords(items)
+			res, err = api(n).RevokeBatch(ctx, connect.NewRequest(&pb.RevokeBatchRequest{Items: items}))
+		}
 		switch {
 		case patient && tooFast(res, err):
 			return streamTo(ctx, n, items, alive)
@@ -89,6 +94,19 @@ func (f *Front) batch(ctx context.Context, items []*pb.RevokeRequest, patient bo
 	answer, _ := o.Value.(*pb.RevokeBatchResponse)
 	delay(answer, o.Later)
 	return answer, f.settle(ctx, &o, answer.GetReceipt())
+}
+
+// withoutWords is for a node of an earlier release, which stores no values. Keys with a word such as true do without:
+// they get --redis-value. The node refuses the others.
+func withoutWords(items []*pb.RevokeRequest) []*pb.RevokeRequest {
+	items = slices.Clone(items)
+	for i, m := range items {
+		if a := m.GetAttachment(); a.GetExtend() || len(a.GetUsual()) > 0 {
+			items[i] = proto.CloneOf(m)
+			items[i].Attachment = nil
+		}
+	}
+	return items
 }
 
 var errCount = errors.New("the node has not answered for every item")
@@ -145,6 +163,10 @@ func itemOf(o *service.Order) (*pb.RevokeRequest, error) {
 	if o.ExpiresAt != 0 {
 		m.ExpiresAt = timestamppb.New(time.UnixMilli(o.ExpiresAt))
 	}
+	if o.IssuedBefore != 0 {
+		m.IssuedBefore = timestamppb.New(time.UnixMilli(o.IssuedBefore))
+	}
+	m.Attachment = connectapi.Attachment(o.Attachment)
 	switch {
 	case o.Err != nil:
 		return nil, o.Err

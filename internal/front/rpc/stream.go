@@ -127,10 +127,12 @@ func (s *stream) take(ctx context.Context, m received, more <-chan received) (do
 		}
 		m = <-more
 	}
-	for some := range slices.Chunk(items, service.MaxOrders) { // the items before the end or an error come first
-		if err := s.write(ctx, some); err != nil {
+	for len(items) > 0 { // the items before the end or an error come first
+		n := service.Fitting(items, func(m **pb.RevokeRequest) int { return len((*m).GetAttachment().GetValue()) })
+		if err := s.write(ctx, items[:n]); err != nil {
 			return false, err
 		}
+		items = items[n:]
 	}
 	if errors.Is(m.err, io.EOF) {
 		return true, s.finish(ctx)

@@ -298,6 +298,14 @@ func TestPromisedFiles(t *testing.T) {
 		}
 	}
 	p = start("data")
+	waitFor(t, "redis-values.json has moved into the records", func() error {
+		if _, err := os.Stat(filepath.Join(dir, "redis-values.json")); err == nil {
+			return errors.New("it is still there")
+		}
+		return nil
+	})
+	p.Kill()
+	p = start("data")
 	verdicts(p)
 	for key, want := range values {
 		if got, err := redigo.String(redisOf(t, p).Do("GET", key)); got != want {

@@ -90,6 +90,8 @@ type Config struct {
 	Options *revokdv1.WriteOptions
 	Default *revokdv1.RevokeRequest // has the reason and the comment for lines without their own
 
+	Decode func(line []byte) (*revokdv1.RevokeRequest, error) // reads the lines of another program in place of Form; may be nil
+
 	Refused   func(Refusal) error     // called in the order of the lines; may be nil
 	Settled   func(Progress) error    // called after each step; may be nil
 	Confirmed func(*revokdv1.Receipt) // called with the last receipt of a stream, which covers all lines before it; may be nil
@@ -149,6 +151,7 @@ type parsedLine struct {
 // read fills the window.
 func (r *run) read(ctx context.Context) {
 	lines := newLineReader(r.cfg.Input, r.cfg.Form, r.cfg.Start)
+	lines.decode = r.cfg.Decode
 	for {
 		e, err := lines.next(r.cfg.Default)
 		r.mu.Lock()
@@ -468,6 +471,8 @@ func linesFault(e *revokdv1.ItemError) bool {
 
 // lineReader splits the input into lines.
 type lineReader struct {
+	decode func(line []byte) (*revokdv1.RevokeRequest, error) // may be nil
+
 	in   *bufio.Reader
 	rows rows
 	at   Progress
@@ -491,11 +496,12 @@ func (l *lineReader) next(defaults *revokdv1.RevokeRequest) (parsedLine, error) 
 		if isBlank(l.line) || e.line <= l.rows.skip {
 			continue
 		}
-		o, err := l.rows.object(l.line)
-		if err == nil && o == nil {
+		var o *object
+		if l.decode != nil {
+			e.req, err = l.decode(l.line)
+		} else if o, err = l.rows.object(l.line); err == nil && o == nil {
 			continue // the line names no token
-		}
-		if err == nil {
+		} else if err == nil {
 			e.req, e.exp, err = o.request()
 		}
 		if e.err = err; err == nil {

@@ -1,7 +1,7 @@
 // Package denylist reads the revocations that applications keep in Redis.
 //
 // It knows how to find all keys of a Redis, or of a cluster, without getting in the way of its users. What a key says about a token is known to package redis of
-// revokd. The revocations come out as lines for package bulk.
+// revokd. The revocations come out as lines for package bulk, which [Decode] reads.
 //
 // Nothing is changed in Redis. A key that exists during the whole reading is read at least once. Keys that are no revocations are counted, and no error or
 // report has a part of them that could be a value.
@@ -12,14 +12,13 @@ package denylist
 import (
 	"bufio"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"io"
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/gomodule/redigo/redis"
 
@@ -35,6 +34,8 @@ type Config struct {
 	Password string     // for an address without one
 	Keys     *keys.Keys // finds the tokens
 	Issuer   string     // of tokens of which only the id is known; may be empty
+	Trial    bool       // all keys are read, for the findings of the report
+	NoValues bool       // the node is of a release that cannot store them
 
 	Now     func() time.Time        // the clock of the node
 	Lasting time.Time               // when a revocation without an end expires; zero: unknown
@@ -53,6 +54,8 @@ const (
 	Unclear            // it seems to belong to a denylist, but names no token
 	Grouped            // it is a set, a list or a hash
 	InUse              // its value says that the token is not revoked
+	Session            // its value is an object, and nothing says that the token is denied
+	NoTime             // it names a user, and its value is no time
 )
 
 // Kind is what is said of skipped keys: why, and the words at their beginning.
@@ -71,19 +74,12 @@ type Report struct {
 	Ended   int64 // revocations that ended while they were read
 	Skipped map[Kind]int64
 
-	value  string // of the first revocation
-	values bool   // there are others
+	TooLong int64 // revocations whose values are left out
+
+	// Of a trial:
+	Commands int64
+	Findings map[Finding]Count
 }
-
-// Value returns the value that all revocations have, if it is a plain word.
-func (r *Report) Value() (word string, ok bool) {
-	return r.value, r.Found > 1 && !r.values && len(r.value) < valueBytes && strings.Trim(r.value, letters) == "" && r.value != ""
-}
-
-const letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ_-"
-
-// valueBytes are enough to tell whether a token is in use, and what values have in common.
-const valueBytes = 32
 
 // List is the keys of a Redis, or of all masters of a cluster.
 type List struct {
@@ -91,6 +87,8 @@ type List struct {
 	nodes  []*address
 	total  int64
 	report Report
+	seed   maphash.Seed
+	recent map[uint64]bool // hashes of the ids that were taken
 }
 
 // Open asks a Redis how many keys it has, and which other masters its cluster has. It fails if the keys cannot be listed.
@@ -102,7 +100,8 @@ func Open(ctx context.Context, cfg Config) (*List, error) {
 	if first.password == "" {
 		first.password = cfg.Password
 	}
-	l := &List{cfg: cfg, nodes: []*address{first}, report: Report{Skipped: map[Kind]int64{}}}
+	l := &List{cfg: cfg, nodes: []*address{first}, report: Report{Skipped: map[Kind]int64{}, Findings: map[Finding]Count{}}}
+	l.seed, l.recent = maphash.MakeSeed(), map[uint64]bool{}
 	err = l.with(ctx, first, func(c redis.Conn) error {
 		if _, err := c.Do("SCAN", 0, "COUNT", 1); err != nil {
 			return err
@@ -248,73 +247,6 @@ func (l *List) Read(ctx context.Context, w io.Writer) error {
 		}
 	}
 	return nil
-}
-
-// take writes the lines for some keys.
-func (l *List) take(c redis.Conn, ends *endings, batch [][]byte, out io.Writer) error {
-	l.report.Keys += int64(len(batch))
-	var names []keys.Name // empty ones for keys that may be a whole denylist
-	asked := batch[:0]
-	for _, key := range batch {
-		name, ok := l.cfg.Keys.Find(key)
-		if _, revoked := keys.Purpose(key); !ok && !revoked || !utf8.Valid(name.ID) {
-			l.skip(key, Other)
-			continue
-		}
-		names, asked = append(names, name), append(asked, key)
-		// The command fails for what is not a string.
-		if err := errors.Join(c.Send("GETRANGE", key, 0, valueBytes-1), c.Send(ends.command, key)); err != nil {
-			return err
-		}
-	}
-	if err := c.Flush(); err != nil {
-		return err
-	}
-	for i, key := range asked {
-		value, wrong := redis.Bytes(c.Receive())
-		end, err := redis.Int64(c.Receive())
-		refusal, refused := errors.AsType[redis.Error](wrong)
-		switch {
-		case refused && strings.HasPrefix(string(refusal), "WRONGTYPE"):
-			l.skip(key, Grouped)
-		case wrong != nil || err != nil:
-			return errors.Join(wrong, err)
-		case names[i].ID == nil:
-			l.skip(key, Unclear)
-		case keys.InUse(value):
-			l.skip(key, InUse)
-		case end == -2:
-			l.report.Ended++
-		default:
-			if l.report.Found++; l.report.Found == 1 {
-				l.report.value = string(value)
-			}
-			l.report.values = l.report.values || l.report.value != string(value)
-			if err := l.write(out, names[i], l.until(ends, end)); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// write writes the line for a token that is revoked until a time. The zero time stands for as long as tokens live.
-func (l *List) write(out io.Writer, name keys.Name, until time.Time) error {
-	var entry struct {
-		Token string  `json:"token,omitempty"`
-		JTI   string  `json:"jti,omitempty"`
-		Iss   string  `json:"iss,omitempty"`
-		Exp   float64 `json:"exp,omitempty"`
-	}
-	if name.JWT { // which has its own end
-		entry.Token = string(name.ID)
-	} else {
-		entry.JTI, entry.Iss = string(name.ID), l.cfg.Issuer
-		if !until.IsZero() {
-			entry.Exp = float64(until.UnixMilli()) / 1000
-		}
-	}
-	return json.NewEncoder(out).Encode(entry)
 }
 
 func (l *List) skip(key []byte, why Why) {

@@ -125,7 +125,9 @@ func TestRedisImport(t *testing.T) {
 	t.Run("set", func(t *testing.T) { // as the guide has it
 		open := realRedis(t)
 		do(t, dialRedis(t, "127.0.0.1:"+open), "SADD", "blacklist", "set-1", "set-2")
-		members := fmt.Sprintf("redis-cli -p %s --raw SMEMBERS blacklist | %s revoke --from-file - --as jti", open, program)
+		take(t, "redis://127.0.0.1:"+open, "1 key: 2 revoked")
+		do(t, dialRedis(t, "127.0.0.1:"+open), "RPUSH", "denylist", "list-1", "list-2")
+		members := fmt.Sprintf("redis-cli -p %s --raw LRANGE denylist 0 -1 | %s revoke --from-file - --as jti", open, program)
 		if got := output(t, []string{"HOME=" + home, "REVOKD_ADDR=" + node.URL}, "/bin/sh", "-c", members); !strings.HasPrefix(got, "2 lines: 2 revoked") {
 			t.Error(got)
 		}

@@ -42,6 +42,7 @@ var sessions = []session{
 		"SET C 1 EXAT T", "SET B 1 PXAT T000", "SETNX A 1", "GETEX A EX 120", "~ TTL A", "GETEX A", "SET A 1 nx ex 60", "GETSET A 1", "GETSET A 1",
 	}},
 	{"new keys", []string{"SETNX A 1", "SETNX A 1", "GETSET B 1", "GET B", "SET C 1 NX GET EX 60", "EXISTS A B C"}},
+	{"sets", []string{"SISMEMBER revoked s1", "SADD revoked s1 s2 s1", "SADD revoked s2", "SMISMEMBER revoked s1 s3", "SREM revoked s3", "SADD revoked", "`SREM` > SREM revoked s1"}},
 	{"several keys", []string{"MSET A 1 B 1", "MGET A B C", "MSET B 1 C 1", "EXISTS A B C"}},
 	{"for ever", []string{"SET A 1 EX 315360000", "GET A", "SETEX B 315360000 1", "EXPIRE B 999999999", "EXISTS A B"}},
 	{"mistakes", []string{

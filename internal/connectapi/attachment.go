@@ -1,0 +1,39 @@
+package connectapi
+
+import (
+	"strings"
+
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+)
+
+// AttachmentOf reads the attachment of a request, which may have none.
+func AttachmentOf(m *pb.Attachment) (*revocation.Attachment, error) {
+	if m == nil {
+		return nil, nil
+	}
+	until, err := Millis("attachment.until", m.GetUntil())
+	return &revocation.Attachment{
+		Name: string(m.GetName()), Value: string(m.GetValue()), Group: string(m.GetGroup()), Usual: string(m.GetUsual()),
+		Extend: m.GetExtend(), Until: until,
+	}, err
+}
+
+// TooNew reports whether a node has refused a request for a field that its release does not know.
+func TooNew(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "is unknown to this node")
+}
+
+// Attachment is the reverse of [AttachmentOf].
+func Attachment(a *revocation.Attachment) *pb.Attachment {
+	if a == nil {
+		return nil
+	}
+	m := &pb.Attachment{
+		Name: []byte(a.Name), Value: []byte(a.Value), Group: []byte(a.Group), Usual: []byte(a.Usual), Extend: a.Extend,
+	}
+	if a.Until != 0 {
+		m.Until = at(a.Until)
+	}
+	return m
+}

@@ -86,6 +86,8 @@ type part struct {
 	class Class // of the parent
 	path  path  // 0: the revocation is no part
 	extra bool  // writers can give the parent any number of such parts
+
+	place Fingerprint // of a part of an attachment, under the primary key
 }
 
 // IsPart reports whether a revocation only says more about another one of its plan.
@@ -98,7 +100,7 @@ func (r *Revocation) Incidental() bool { return r.IsPart() && !r.part.extra }
 func (r *Revocation) partAt(at path, time int64, extra bool) Revocation {
 	return Revocation{
 		Match: r.Match, Shape: partShape, Class: ClassKeep, Value: time, ExpiresAt: r.ExpiresAt,
-		part: part{r.Shape, r.Class.group(), at, extra}, stored: r.stored,
+		part: part{of: r.Shape, class: r.Class.group(), path: at, extra: extra}, stored: r.stored,
 	}
 }
 
@@ -160,8 +162,12 @@ func (v *view) parents(r *Revocation) parents {
 
 // partRecord returns the record of a part.
 func partRecord(r *Revocation, of parent, key uint8) Record {
+	place := r.part.place
+	if r.Class != classData {
+		place = of.at(r.part.path)
+	}
 	return Record{
-		Fingerprint: of.at(r.part.path), Value: r.Value, Shape: partShapeID, ExpiresAt: r.ExpiresAt, Class: ClassKeep,
+		Fingerprint: place, Value: r.Value, Shape: partShapeID, ExpiresAt: r.ExpiresAt, Class: r.Class,
 		Flags: writtenFlags | uint16(key),
 	}
 }

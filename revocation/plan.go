@@ -51,6 +51,8 @@ type Request struct {
 	Reported bool `json:"-"`
 	// Records names the rule of an unblock or a withdrawal in place of Match: see [Standing]. Only [Table.Spell] plans it.
 	Records []Fingerprint `json:",omitempty"`
+
+	Attachment *Attachment `json:",omitempty"` // stored with the revocation; only [Table.Spell] plans it
 }
 
 // MaxKeeps is the largest length of Request.Keep.
@@ -68,13 +70,18 @@ type Revocation struct {
 	part   part
 	marked bool    // the plan has its markers
 	stored *stored // stands for Match, if that is not known
+	tagged bool    // see flagTagged
 }
 
 func (r *Revocation) flags() uint16 {
+	flags := uint16(writtenFlags)
 	if r.marked {
-		return writtenFlags | flagMarked
+		flags |= flagMarked
 	}
-	return writtenFlags
+	if r.tagged {
+		flags |= flagTagged
+	}
+	return flags
 }
 
 // Record returns the record of a revocation under this key.

@@ -39,6 +39,9 @@ func (t *Table) SpellFor(seen *Seen, r Request, wall, guarded int64) (Plan, erro
 		}
 		r.Action = Revoke
 	}
+	if r.Attachment != nil && r.IssuedBefore != 0 {
+		r.ExpiresAt = p.outlast(&r, now)
+	}
 	var all Plan
 	kept := make([]bool, len(r.Keep))
 	add := func(m Match, cutoff bool) error {
@@ -97,7 +100,9 @@ func (t *Table) SpellFor(seen *Seen, r Request, wall, guarded int64) (Plan, erro
 		if seen != nil {
 			seen.literal(p, &all)
 		}
-		err = t.addParts(&all, &r, wall, guarded)
+		if err = t.addParts(&all, &r, wall, guarded); err == nil && r.Attachment != nil {
+			err = t.attach(&all, &r, wall, guarded)
+		}
 	}
 	if err != nil {
 		return Plan{}, err

@@ -35,6 +35,8 @@ type Table struct {
 
 	changes atomic.Pointer[Changes] // nil until somebody asks for them
 
+	newcomers newcomers
+
 	// mu is held exclusively to replace view, and shared to raise a horizon. Sweep must not forget a shape whose horizon a writer has just
 	// raised.
 	mu        sync.RWMutex
@@ -319,6 +321,9 @@ func (t *Table) Record(r Revocation) Record {
 		return r.stored.record(&r)
 	}
 	v := t.view.Load()
+	if r.Class == classData {
+		return partRecord(&r, parent{}, v.ring.primary)
+	}
 	if r.IsPart() {
 		return partRecord(&r, v.parents(&r)[v.ring.primary&1], v.ring.primary)
 	}

@@ -185,8 +185,8 @@ func (v *view) next(ring Ring, shapes []*shape) *view {
 		for slot := range uint8(2) {
 			for _, s := range rest[:n] {
 				for _, c := range s.classes {
-					// A keep is looked up only after its cutoff is found, and a mark only by a rotation.
-					if c.slot == slot && c.class != ClassKeep && s.id != markShapeID {
+					// A keep or a part is looked up only after its parent, and a mark only by a rotation.
+					if c.slot == slot && c.class != ClassKeep && s.id != markShapeID && s.id != partShapeID {
 						made := newStep(s, slot)
 						made.horizon, made.tweak, made.class = c.horizon, c.tweak, c.class
 						v.steps = append(v.steps, made)

@@ -36,6 +36,10 @@ groups:
         expr: sum by (instance) (increase(revokd_provider_logouts_total{outcome!="done"}[1h])) > 0
         labels: {severity: info}
         annotations: {summary: "{{ $labels.instance }} has not carried out logouts of an identity provider: revokd status says why"}
+      - alert: RevokdRedisRefused
+        expr: sum by (instance, kind) (increase(revokd_redis_refusals_total[1h])) > 0
+        labels: {severity: ticket}
+        annotations: {summary: "{{ $labels.instance }} refuses clients of Redis ({{ $labels.kind }}), so revoked tokens may pass: revokd status says why"}
       - alert: RevokdAuditLogFailed
         expr: revokd_audit_log_failed == 1 or increase(revokd_audit_log_lost_total[5m]) > 0
         labels: {severity: page}

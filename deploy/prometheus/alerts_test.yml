@@ -25,6 +25,7 @@ tests:
       - {series: 'revokd_writes_total{instance="n1",outcome="failed"}', values: "3x100"}
       - {series: 'revokd_provider_logouts_total{instance="n1",outcome="done"}', values: "0+1x100"}
       - {series: 'revokd_provider_logouts_total{instance="n1",outcome="refused"}', values: "3x100"}
+      - {series: 'revokd_redis_refusals_total{instance="n1",kind="key"}', values: "3x100"}
       - {series: 'revokd_audit_log_failed{instance="n1"}', values: "0x100"}
       - {series: 'revokd_audit_log_lost_total{instance="n1"}', values: "7x100"}
       - {series: 'revokd_replication_records_refused_total{instance="n1"}', values: "7x100"}
@@ -58,6 +59,7 @@ tests:
       - {eval_time: 15m, alertname: RevokdJournalFailed}
       - {eval_time: 15m, alertname: RevokdWritesFailing}
       - {eval_time: 15m, alertname: RevokdLogoutsRefused}
+      - {eval_time: 15m, alertname: RevokdRedisRefused}
       - {eval_time: 15m, alertname: RevokdAuditLogFailed}
       - {eval_time: 15m, alertname: RevokdFull}
       - {eval_time: 15m, alertname: RevokdClockWrong}
@@ -125,6 +127,7 @@ tests:
       - {series: 'revokd_journal_latched{instance="n2"}', values: "1x300"}
       - {series: 'revokd_writes_total{instance="n1",outcome="failed"}', values: "0+1x300"}
       - {series: 'revokd_provider_logouts_total{instance="n1",outcome="refused"}', values: "0x200 1x100"}
+      - {series: 'revokd_redis_refusals_total{instance="n1",kind="key"}', values: "0x200 1x100"}
       - {series: 'revokd_audit_log_failed{instance="n1"}', values: "1x300"}
       - {series: 'revokd_audit_log_lost_total{instance="n2"}', values: "0+1x300"}
       - {series: 'revokd_memory_bytes{instance="n1"}', values: "96x300"}
@@ -183,6 +186,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, instance: n1}
             exp_annotations: {summary: "revocations fail on n1"}
+      - eval_time: 40m
+        alertname: RevokdRedisRefused
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: n1, kind: key}
+            exp_annotations: {summary: "n1 refuses clients of Redis (key), so revoked tokens may pass: revokd status says why"}
       - eval_time: 40m
         alertname: RevokdLogoutsRefused
         exp_alerts:

@@ -282,7 +282,7 @@ func (t *Ticket) charge(plan *revocation.Plan, records []revocation.Record, now 
 		}
 		switch in, rev := g.bucketOf(&r, now), &plan.Revocations[i]; {
 		case paid >= in, rev.Incidental():
-		case rev.IsPart():
+		case rev.IsPart() && !rev.HoldsValue():
 			part = max(part, in)
 		default:
 			until = append(until, in)

@@ -147,6 +147,13 @@ func (r sidecarReplica) Narrowed(c *revocation.Claims) bool {
 	return in == nil || in.Narrowed(c)
 }
 
+func (r sidecarReplica) Attached(l *revocation.Lookup) (a revocation.Attached) {
+	if in := r.client(); in != nil {
+		a = in.Attached(l)
+	}
+	return a
+}
+
 // Policy returns that of the nodes, by which they have written the records.
 func (r sidecarReplica) Policy() *revocation.Policy {
 	if in := r.client(); in != nil {

@@ -18,6 +18,7 @@ type Table interface {
 	Holds(ctx context.Context, after []string) bool
 	Explain(c *revocation.Claims) (revocation.Verdict, []revocation.Step)
 	Narrowed(c *revocation.Claims) bool
+	Attached(l *revocation.Lookup) revocation.Attached
 	Policy() *revocation.Policy
 }
 

@@ -55,6 +55,9 @@ func (w *Writer) Resolve(ctx context.Context, by *access.Caller, o *Order) (r re
 		if i := slices.IndexFunc(by.Grants, r.Match.Contains); i >= 0 {
 			r.Within = by.Grants[i]
 		}
+		if err == nil {
+			err = confine(o, &r)
+		}
 	}
 	return r, err
 }

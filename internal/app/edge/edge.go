@@ -152,7 +152,10 @@ func (e *Edge) addFronts(cfg *Config) error {
 	e.peer, e.logouts = peer.New(s, n), providers
 	e.admin = admin.New(admin.Config{
 		Agent: cfg.Agent, Server: s, Checker: c, Writer: w, Node: n, Verifier: cfg.Verifier, Audit: cfg.Audit,
-		Dev: cfg.Dev != nil, Notes: providers.Notes, Recent: e.recent,
+		Dev: cfg.Dev != nil, Recent: e.recent, Notes: func(add func(kind, format string, args ...any)) {
+			providers.Notes(add)
+			e.Redis.Notes(add)
+		},
 	})
 	pages, err := console.New(console.Config{
 		Node: n.Status().Name, Version: cfg.Version, Server: s, Checker: c, Writer: w,
@@ -161,7 +164,7 @@ func (e *Edge) addFronts(cfg *Config) error {
 	var noRedis error
 	e.Redis, noRedis = redis.New(redis.Config{
 		Settings: cfg.Redis, Server: s, Checker: c, Writer: w, Now: time.Now, Logger: cfg.Logger.Named("redis"),
-		ValuesFile: cfg.RedisValues, Secret: n.Secret("redis values"), Info: func() redis.Info {
+		ValuesFile: cfg.RedisValues, Secret: n.Secret("redis values"), DeniesEnd: n.DeniesEnd, Info: func() redis.Info {
 			st := n.Status()
 			return redis.Info{
 				Node: st.Name, Version: cfg.Version, Ready: len(s.WaitingFor()) == 0,

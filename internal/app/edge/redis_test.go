@@ -341,7 +341,7 @@ func TestRedisPipeline(t *testing.T) {
 			t.Errorf("%s, want %s", got, want)
 		}
 	}
-	if got := f.node.Status().Table.Items; got != n+1 {
+	if got := f.node.Status().Table.Items; got != n+1+4 { // the keys share four parts for their value
 		t.Errorf("%d records", got)
 	}
 }

@@ -1,7 +1,5 @@
 package redis
 
-import "strings"
-
 // command is a command that revokd carries out.
 type command struct {
 	name  string
@@ -11,6 +9,10 @@ type command struct {
 	writes   bool // only writers may send it
 	free     bool // it needs no credential
 	controls bool // it is carried out at once in a transaction
+
+	keys  int  // from one key to the next; -1: only the first argument is a key; 0: none is
+	value int  // from a key to its value; 0: there is none
+	ofSet bool // the key is a set
 
 	// The documentation of our own commands, as redis-cli shows it.
 	syntax, summary, complexity string
@@ -44,36 +46,41 @@ func init() {
 		{name: "DBSIZE", arity: 1, run: (*conn).dbsize},
 		{name: "WAIT", arity: 3, run: (*conn).wait},
 
-		{name: "GET", arity: 2, run: (*conn).get},
-		{name: "MGET", arity: -2, run: (*conn).mget},
-		{name: "EXISTS", arity: -2, run: (*conn).exists},
-		{name: "TOUCH", arity: -2, run: (*conn).exists},
-		{name: "STRLEN", arity: 2, run: (*conn).strlen},
-		{name: "TYPE", arity: 2, run: (*conn).typeOf},
-		{name: "TTL", arity: 2, run: (*conn).ttl},
-		{name: "PTTL", arity: 2, run: (*conn).pttl},
-		{name: "EXPIRETIME", arity: 2, run: (*conn).expireTime},
-		{name: "PEXPIRETIME", arity: 2, run: (*conn).pexpireTime},
+		{name: "GET", arity: 2, run: (*conn).get, keys: -1},
+		{name: "MGET", arity: -2, run: (*conn).mget, keys: 1},
+		{name: "EXISTS", arity: -2, run: (*conn).exists, keys: 1},
+		{name: "TOUCH", arity: -2, run: (*conn).exists, keys: 1},
+		{name: "STRLEN", arity: 2, run: (*conn).strlen, keys: -1},
+		{name: "TYPE", arity: 2, run: (*conn).typeOf, keys: -1},
+		{name: "TTL", arity: 2, run: (*conn).ttl, keys: -1},
+		{name: "PTTL", arity: 2, run: (*conn).pttl, keys: -1},
+		{name: "EXPIRETIME", arity: 2, run: (*conn).expireTime, keys: -1},
+		{name: "PEXPIRETIME", arity: 2, run: (*conn).pexpireTime, keys: -1},
 
-		{name: "SET", arity: -3, run: (*conn).set, writes: true},
-		{name: "SETEX", arity: 4, run: (*conn).setex, writes: true},
-		{name: "PSETEX", arity: 4, run: (*conn).psetex, writes: true},
-		{name: "SETNX", arity: 3, run: (*conn).setnx, writes: true},
-		{name: "GETSET", arity: 3, run: (*conn).getset, writes: true},
-		{name: "GETEX", arity: -2, run: (*conn).getex, writes: true},
-		{name: "MSET", arity: -3, run: (*conn).mset, writes: true},
-		{name: "EXPIRE", arity: -3, run: (*conn).expire, writes: true},
-		{name: "PEXPIRE", arity: -3, run: (*conn).pexpire, writes: true},
-		{name: "EXPIREAT", arity: -3, run: (*conn).expireAt, writes: true},
-		{name: "PEXPIREAT", arity: -3, run: (*conn).pexpireAt, writes: true},
-		{name: "PERSIST", arity: 2, run: (*conn).keepAll, writes: true},
-		{name: "DEL", arity: -2, run: (*conn).keepAll, writes: true},
-		{name: "UNLINK", arity: -2, run: (*conn).keepAll, writes: true},
+		{name: "SET", arity: -3, run: (*conn).set, writes: true, keys: -1, value: 1},
+		{name: "SETEX", arity: 4, run: (*conn).setex, writes: true, keys: -1, value: 2},
+		{name: "PSETEX", arity: 4, run: (*conn).psetex, writes: true, keys: -1, value: 2},
+		{name: "SETNX", arity: 3, run: (*conn).setnx, writes: true, keys: -1, value: 1},
+		{name: "GETSET", arity: 3, run: (*conn).getset, writes: true, keys: -1, value: 1},
+		{name: "GETEX", arity: -2, run: (*conn).getex, writes: true, keys: -1},
+		{name: "MSET", arity: -3, run: (*conn).mset, writes: true, keys: 2, value: 1},
+		{name: "EXPIRE", arity: -3, run: (*conn).expire, writes: true, keys: -1},
+		{name: "PEXPIRE", arity: -3, run: (*conn).pexpire, writes: true, keys: -1},
+		{name: "EXPIREAT", arity: -3, run: (*conn).expireAt, writes: true, keys: -1},
+		{name: "PEXPIREAT", arity: -3, run: (*conn).pexpireAt, writes: true, keys: -1},
+		{name: "PERSIST", arity: 2, run: (*conn).keepAll, writes: true, keys: -1},
+		{name: "DEL", arity: -2, run: (*conn).keepAll, writes: true, keys: 1},
+		{name: "UNLINK", arity: -2, run: (*conn).keepAll, writes: true, keys: 1},
+
+		{name: "SADD", arity: -3, run: (*conn).sadd, writes: true, keys: -1, ofSet: true},
+		{name: "SREM", arity: -3, run: (*conn).srem, writes: true, keys: -1, ofSet: true},
+		{name: "SISMEMBER", arity: 3, run: (*conn).sismember, keys: -1, ofSet: true},
+		{name: "SMISMEMBER", arity: -3, run: (*conn).smismember, keys: -1, ofSet: true},
 
 		{name: "MULTI", arity: 1, run: (*conn).multi, controls: true},
 		{name: "EXEC", arity: 1, run: (*conn).exec, controls: true},
 		{name: "DISCARD", arity: 1, run: (*conn).discard, controls: true},
-		{name: "WATCH", arity: -2, run: (*conn).watch, controls: true},
+		{name: "WATCH", arity: -2, run: (*conn).watch, controls: true, keys: 1},
 		{name: "UNWATCH", arity: 1, run: (*conn).unwatch},
 
 		{
@@ -115,12 +122,4 @@ func find(name []byte) *command {
 		upper[i] = c
 	}
 	return commands[string(upper[:len(name)])]
-}
-
-// unknown is the answer to a command that revokd does not carry out.
-func unknown(args [][]byte) string {
-	if why, ok := refused[strings.ToUpper(string(args[0]))]; ok {
-		return why
-	}
-	return unknownCommand(args)
 }

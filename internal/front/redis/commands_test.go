@@ -18,6 +18,7 @@ import (
 	"github.com/revokd/revokd/internal/admission"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/revocation"
 )
 
 // moody is a node that answers everything there is.
@@ -29,8 +30,10 @@ func (m moody) fails() error {
 	}).Draw(m.T, "error")
 }
 
-func (moody) Hint(*service.Answer) string   { return "no\r\n+OK" }
-func (moody) Clocks() (wall, guarded int64) { return 2 * year2000, 2 * year2000 }
+func (moody) Attached(*service.Wanted) revocation.Attached { return revocation.Attached{} }
+func (moody) Issuers() []string                            { return nil }
+func (moody) Hint(*service.Answer) string                  { return "no\r\n+OK" }
+func (moody) Clocks() (wall, guarded int64)                { return 2 * year2000, 2 * year2000 }
 func (moody) Rotate(context.Context, service.Call, []service.Renewal) ([]service.Rotation, service.Receipt, error) {
 	return make([]service.Rotation, 1), service.Receipt{}, nil
 }
@@ -103,7 +106,7 @@ func skip(b []byte) (rest []byte, ok bool) {
 // Whatever a client sends and the node says, each command has one answer.
 func TestOneAnswer(t *testing.T) {
 	names := append(slices.Sorted(maps.Keys(commands)), "FLUSHALL", "HGET", "x", "")
-	words := append(slices.Clone(names), strings.Fields(`blacklist:a bl_b revoked:c session:d blacklist:`+jwt+` 0 1 -1 3 2 10 99999999999999999999 EX PX EXAT PXAT NX XX GT LT GET KEEPTTL PERSIST AUTH SETNAME
+	words := append(slices.Clone(names), strings.Fields(`blacklist:a bl_b revoked:c session:d blacklist revoked_before:7 1893369600 blacklist:`+jwt+` 0 1 -1 3 2 10 99999999999999999999 EX PX EXAT PXAT NX XX GT LT GET KEEPTTL PERSIST AUTH SETNAME
 		GETNAME ID INFO LIST TRACKING ON OFF DOCS COUNT * save USER SESSION CLIENT TENANT ISSUER ISSUED TOKEN SCOPE REASON logout AFTER false`)...)
 	known, err := access.Parse(nil, time.Now())
 	if err != nil {

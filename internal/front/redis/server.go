@@ -15,13 +15,16 @@ import (
 
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/revocation"
 )
 
 // Checker is the part of [service.Checker] that the front uses.
 type Checker interface {
 	Check(context.Context, service.Question) service.Answer
 	Hint(*service.Answer) string
+	Attached(*service.Wanted) revocation.Attached
 	Clocks() (wall, guarded int64)
+	Issuers() []string
 }
 
 // Writer is the part of [service.Writer] that the front uses.
@@ -31,15 +34,16 @@ type Writer interface {
 	Refused(context.Context, service.Call, error)
 }
 
-// Config of a [Server]. Except for Settings, ValuesFile and AnyPassword, everything is required.
+// Config of a [Server]. Except for Settings, the file and AnyPassword, everything is required.
 type Config struct {
 	Settings
 	Server     *server.Server // its rules for connections, TLS and credentials apply
 	Checker    Checker
 	Writer     Writer
 	Info       func() Info
-	ValuesFile string           // keeps the values that are written. Empty: they are forgotten at the end
-	Secret     [32]byte         // encrypts ValuesFile
+	ValuesFile string           // of earlier releases, which is moved into the records; may be empty
+	Secret     [32]byte         // opens ValuesFile
+	DeniesEnd  func() int64     // with ValuesFile: when the last key can end, in Unix milliseconds
 	Now        func() time.Time // the clock of the system, for the deadlines of connections
 	Logger     hclog.Logger
 	// AnyPassword lets every login succeed if no credential is needed. A client can then keep the password that it
@@ -59,7 +63,10 @@ type Info struct {
 type Server struct {
 	cfg      Config
 	counters *counters
-	values   values
+	refusals *refusals
+	earlier  atomic.Pointer[earlierValues] // nil when they are in the records
+	wrapped  atomic.Bool                   // a cache library has written a value
+	kept     atomic.Int64                  // bytes for transactions and watched keys
 	keys     *Keys
 	warnings *rate.Limiter // about tokens, which anybody can make up
 	locks    *idLocks
@@ -80,10 +87,14 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{
 		cfg: cfg, keys: keys, counters: newCounters(), locks: newIDLocks(), warnings: rate.NewLimiter(10, 100),
-		conns: map[net.Conn]struct{}{}, values: values{stated: cfg.Value, file: valuesFile{cfg.ValuesFile, cfg.Secret}},
+		conns: map[net.Conn]struct{}{}, refusals: newRefusals(cfg.Logger, cfg.Now),
 	}
-	if err := s.values.load(); err != nil {
-		cfg.Logger.Warn("keys have the default value until another one is written", "error", err)
+	if cfg.ValuesFile != "" {
+		file, err := readEarlier(cfg.ValuesFile, cfg.Secret, max(cfg.Checker.Clocks()))
+		if s.earlier.Store(file); err != nil {
+			const warning = "the keys of an earlier release have lost their values: state --redis-value, and remove the file"
+			cfg.Logger.Warn(warning, "file", cfg.ValuesFile, "error", err)
+		}
 	}
 	return s, nil
 }
@@ -102,8 +113,8 @@ func (s *Server) Serve(until context.Context, ln net.Listener) error {
 	defer context.AfterFunc(until, func() { time.AfterFunc(s.cfg.Server.Linger, stopAccepting) })()
 	defer context.AfterFunc(ctx, func() { _ = ln.Close() })() // ends Accept
 	s.cfg.Logger.Info("listening", "address", ln.Addr().String())
-	s.keepValues()
 	var running sync.WaitGroup
+	running.Go(func() { s.migrate(ctx) })
 	var failed error
 	for ctx.Err() == nil && failed == nil {
 		c, err := ln.Accept()
@@ -124,6 +135,7 @@ func (s *Server) Serve(until context.Context, ln net.Listener) error {
 			}
 		}
 	}
+	stopAccepting()
 	s.ending.Store(true)
 	s.each(func(c net.Conn) { _ = c.SetReadDeadline(time.Unix(1, 0)) }) // an error means that the connection has ended
 	kill := time.AfterFunc(s.cfg.Server.Drain, func() {
@@ -132,15 +144,8 @@ func (s *Server) Serve(until context.Context, ln net.Listener) error {
 	})
 	running.Wait()
 	kill.Stop()
-	s.keepValues()
 	s.cfg.Logger.Info("stopped")
 	return failed
-}
-
-func (s *Server) keepValues() {
-	if err := s.values.flush(); err != nil {
-		s.cfg.Logger.Warn("new values of keys will be forgotten at the next start", "error", err)
-	}
 }
 
 // each calls fn without the lock, because Close may wait for a command that needs it.
@@ -177,6 +182,7 @@ func (s *Server) answer(ctx context.Context, raw net.Conn) {
 	c.in.shared, c.backlog.server = &s.buffers, s
 	defer func() { c.backlog.close(c.in.known) }()
 	defer c.in.release()
+	defer c.forget()
 	defer c.survive()
 	c.serve()
 }

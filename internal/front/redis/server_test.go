@@ -14,6 +14,7 @@ import (
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/revocation"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -21,8 +22,10 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // fake is a node on which nothing is revoked.
 type fake struct{ revoke func([]service.Order) }
 
-func (fake) Hint(*service.Answer) string   { return "" }
-func (fake) Clocks() (wall, guarded int64) { return year2000, year2000 }
+func (fake) Attached(*service.Wanted) revocation.Attached { return revocation.Attached{} }
+func (fake) Issuers() []string                            { return nil }
+func (fake) Hint(*service.Answer) string                  { return "" }
+func (fake) Clocks() (wall, guarded int64)                { return year2000, year2000 }
 func (fake) Rotate(context.Context, service.Call, []service.Renewal) ([]service.Rotation, service.Receipt, error) {
 	return make([]service.Rotation, 1), service.Receipt{}, nil
 }

@@ -47,7 +47,8 @@ func revokeOrder(m *pb.RevokeRequest) (o service.Order) {
 	case *pb.RevokeRequest_Match, *pb.RevokeRequest_Who:
 		o = connectapi.Named(m.GetMatch(), m.GetWho())
 	}
-	var errs [3]error
+	var errs [4]error
+	o.Attachment, errs[3] = connectapi.AttachmentOf(m.GetAttachment())
 	o.IssuedBefore, errs[0] = connectapi.Millis("issued_before", m.GetIssuedBefore())
 	o.ExpiresAt, errs[1] = connectapi.Millis("expires_at", m.GetExpiresAt())
 	o.Scope, errs[2] = scopeOf(m.GetScope())

@@ -9,8 +9,8 @@ var edge = []string{
 // imports has a row for each other package: what it may import of this module. Tests may import anything.
 var imports = map[string]string{
 	// Commands, and what the edge shares with them
-	"cmd/revokd":                   "internal/admission internal/nodeurl internal/audit internal/devissuer cluster cmd/revokd/internal/bulk cmd/revokd/internal/denylist internal/app internal/app/edge internal/atomicfile internal/bearer internal/clock internal/access internal/pki internal/front/redis internal/textfile internal/transport node proto/revokd/v1 proto/revokd/v1/revokdv1connect revocation",
-	"cmd/revokd/internal/denylist": "internal/front/redis revocation",
+	"cmd/revokd":                   "internal/admission internal/connectapi internal/nodeurl internal/audit internal/devissuer cluster cmd/revokd/internal/bulk cmd/revokd/internal/denylist internal/app internal/app/edge internal/atomicfile internal/bearer internal/clock internal/access internal/pki internal/front/redis internal/textfile internal/transport node proto/revokd/v1 proto/revokd/v1/revokdv1connect revocation",
+	"cmd/revokd/internal/denylist": "internal/connectapi internal/front/redis proto/revokd/v1 revocation",
 	"cmd/revokd/internal/bulk":     "internal/textfile proto/revokd/v1 proto/revokd/v1/revokdv1connect revocation",
 	"internal/wire":                "proto/revokd/v1 revocation",
 	"internal/devissuer":           "token revocation",
@@ -144,12 +144,12 @@ var libraries = []library{
 	{"go.yaml.in/yaml/v3", "MIT", "the configuration file and the credentials, with the line of each mistake", "cmd/revokd internal/access"},
 	{"golang.org/x/crypto/x509roots/fallback", "BSD-3-Clause", "certificate authorities where the system has none, as in an image from scratch", "cmd/revokd"},
 	{"golang.org/x/net", "BSD-3-Clause", "frames of HTTP/2 that no client sends, in tests", ""},
-	{"golang.org/x/sync", "BSD-3-Clause", "errgroup: Run returns when all it started has ended", "internal/audit node internal/app token cmd/revokd/internal/bulk cluster"},
+	{"golang.org/x/sync", "BSD-3-Clause", "errgroup: Run returns when all it started has ended", "internal/audit node internal/app token cmd/revokd/internal/bulk cmd/revokd/internal/denylist cluster"},
 	{"golang.org/x/sys", "BSD-3-Clause", "CLOCK_BOOTTIME, memory outside the heap, TCP_INQ and statx", "internal/clock journal ttlstore internal/front/redis"},
 	{"golang.org/x/text", "BSD-3-Clause", "accents in one piece and in two", "revocation"},
 	{"golang.org/x/time", "BSD-3-Clause", "how often an issuer is asked for its keys, what one writer may write, and how many strangers are recorded", "token internal/admission internal/service internal/front/"},
 	{"google.golang.org/genproto/googleapis/rpc", "Apache-2.0", "details of gRPC errors", "client/revokdgrpc"},
 	{"google.golang.org/grpc", "Apache-2.0", "interceptors for the servers that most programs use; in tests the client", "client/revokdgrpc"},
-	{"google.golang.org/protobuf", "BSD-3-Clause", "messages of the API", "client client/revokdgrpc internal/app cmd/revokd cmd/revokd/internal/bulk proto/revokd/v1 proto/revokd/envoy/v1 internal/connectapi internal/server internal/front/"},
+	{"google.golang.org/protobuf", "BSD-3-Clause", "messages of the API", "client client/revokdgrpc internal/app cmd/revokd cmd/revokd/internal/bulk cmd/revokd/internal/denylist proto/revokd/v1 proto/revokd/envoy/v1 internal/connectapi internal/server internal/front/"},
 	{"pgregory.net/rapid", "MPL-2.0", "property tests", ""},
 }

@@ -936,7 +936,8 @@ type RevokeRequest struct {
 	Reason        Reason                 `protobuf:"varint,8,opt,name=reason,proto3,enum=revokd.v1.Reason" json:"reason,omitempty"`
 	Comment       string                 `protobuf:"bytes,9,opt,name=comment,proto3" json:"comment,omitempty"` // at most 256 bytes; audit log only
 	Options       *WriteOptions          `protobuf:"bytes,10,opt,name=options,proto3" json:"options,omitempty"`
-	Keeps         []*Keep                `protobuf:"bytes,12,rep,name=keeps,proto3" json:"keeps,omitempty"` // more of them, such as the refresh token of the same session; at most 8
+	Keeps         []*Keep                `protobuf:"bytes,12,rep,name=keeps,proto3" json:"keeps,omitempty"`           // more of them, such as the refresh token of the same session; at most 8
+	Attachment    *Attachment            `protobuf:"bytes,13,opt,name=attachment,proto3" json:"attachment,omitempty"` // the value of a key of Redis; `revokd import` and sidecars send it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1068,6 +1069,13 @@ func (x *RevokeRequest) GetKeeps() []*Keep {
 	return nil
 }
 
+func (x *RevokeRequest) GetAttachment() *Attachment {
+	if x != nil {
+		return x.Attachment
+	}
+	return nil
+}
+
 type isRevokeRequest_Target interface {
 	isRevokeRequest_Target()
 }
@@ -1093,6 +1101,91 @@ func (*RevokeRequest_Match) isRevokeRequest_Target() {}
 
 func (*RevokeRequest_Who) isRevokeRequest_Target() {}
 
+// Attachment is a value that is stored with a deny or a cutoff. Only clients of Redis read it.
+type Attachment struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`    // at most 4 KiB
+	Group         []byte                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`    // with a deny: the same for names that often have the same value
+	Usual         []byte                 `protobuf:"bytes,4,opt,name=usual,proto3" json:"usual,omitempty"`    // with a deny: the value for denies of the group that have none
+	Extend        bool                   `protobuf:"varint,5,opt,name=extend,proto3" json:"extend,omitempty"` // with a deny: the value that is held stays
+	Until         *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=until,proto3" json:"until,omitempty"`    // with a cutoff: the end of the value
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Attachment) Reset() {
+	*x = Attachment{}
+	mi := &file_revokd_v1_revokd_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Attachment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Attachment) ProtoMessage() {}
+
+func (x *Attachment) ProtoReflect() protoreflect.Message {
+	mi := &file_revokd_v1_revokd_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Attachment.ProtoReflect.Descriptor instead.
+func (*Attachment) Descriptor() ([]byte, []int) {
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Attachment) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *Attachment) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *Attachment) GetGroup() []byte {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
+func (x *Attachment) GetUsual() []byte {
+	if x != nil {
+		return x.Usual
+	}
+	return nil
+}
+
+func (x *Attachment) GetExtend() bool {
+	if x != nil {
+		return x.Extend
+	}
+	return false
+}
+
+func (x *Attachment) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
 type WriteOptions struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Ack        AckLevel               `protobuf:"varint,1,opt,name=ack,proto3,enum=revokd.v1.AckLevel" json:"ack,omitempty"`
@@ -1108,7 +1201,7 @@ type WriteOptions struct {
 
 func (x *WriteOptions) Reset() {
 	*x = WriteOptions{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[6]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1120,7 +1213,7 @@ func (x *WriteOptions) String() string {
 func (*WriteOptions) ProtoMessage() {}
 
 func (x *WriteOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[6]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1133,7 +1226,7 @@ func (x *WriteOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteOptions.ProtoReflect.Descriptor instead.
 func (*WriteOptions) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{6}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *WriteOptions) GetAck() AckLevel {
@@ -1181,7 +1274,7 @@ type Confirmation struct {
 
 func (x *Confirmation) Reset() {
 	*x = Confirmation{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[7]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1193,7 +1286,7 @@ func (x *Confirmation) String() string {
 func (*Confirmation) ProtoMessage() {}
 
 func (x *Confirmation) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[7]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1206,7 +1299,7 @@ func (x *Confirmation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Confirmation.ProtoReflect.Descriptor instead.
 func (*Confirmation) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{7}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Confirmation) GetCode() string {
@@ -1266,7 +1359,7 @@ type RevokeResponse struct {
 
 func (x *RevokeResponse) Reset() {
 	*x = RevokeResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[8]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1278,7 +1371,7 @@ func (x *RevokeResponse) String() string {
 func (*RevokeResponse) ProtoMessage() {}
 
 func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[8]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1291,7 +1384,7 @@ func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeResponse.ProtoReflect.Descriptor instead.
 func (*RevokeResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{8}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RevokeResponse) GetOutcome() Outcome {
@@ -1346,7 +1439,7 @@ type RehearseRequest struct {
 
 func (x *RehearseRequest) Reset() {
 	*x = RehearseRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[9]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1358,7 +1451,7 @@ func (x *RehearseRequest) String() string {
 func (*RehearseRequest) ProtoMessage() {}
 
 func (x *RehearseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[9]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1371,7 +1464,7 @@ func (x *RehearseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RehearseRequest.ProtoReflect.Descriptor instead.
 func (*RehearseRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{9}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RehearseRequest) GetRequest() isRehearseRequest_Request {
@@ -1465,7 +1558,7 @@ type RehearseResponse struct {
 
 func (x *RehearseResponse) Reset() {
 	*x = RehearseResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[10]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1477,7 +1570,7 @@ func (x *RehearseResponse) String() string {
 func (*RehearseResponse) ProtoMessage() {}
 
 func (x *RehearseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[10]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1490,7 +1583,7 @@ func (x *RehearseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RehearseResponse.ProtoReflect.Descriptor instead.
 func (*RehearseResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{10}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RehearseResponse) GetResult() *RevokeResponse {
@@ -1573,7 +1666,7 @@ type Receipt struct {
 
 func (x *Receipt) Reset() {
 	*x = Receipt{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[11]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1585,7 +1678,7 @@ func (x *Receipt) String() string {
 func (*Receipt) ProtoMessage() {}
 
 func (x *Receipt) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[11]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1598,7 +1691,7 @@ func (x *Receipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Receipt.ProtoReflect.Descriptor instead.
 func (*Receipt) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{11}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Receipt) GetDurability() Durability {
@@ -1654,7 +1747,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[12]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1666,7 +1759,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[12]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1679,7 +1772,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{12}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Position) GetOrigin() uint64 {
@@ -1710,7 +1803,7 @@ type BlockRequest struct {
 
 func (x *BlockRequest) Reset() {
 	*x = BlockRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[13]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1722,7 +1815,7 @@ func (x *BlockRequest) String() string {
 func (*BlockRequest) ProtoMessage() {}
 
 func (x *BlockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[13]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1735,7 +1828,7 @@ func (x *BlockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockRequest.ProtoReflect.Descriptor instead.
 func (*BlockRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{13}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *BlockRequest) GetMatch() *Match {
@@ -1794,7 +1887,7 @@ type UnblockRequest struct {
 
 func (x *UnblockRequest) Reset() {
 	*x = UnblockRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[14]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1806,7 +1899,7 @@ func (x *UnblockRequest) String() string {
 func (*UnblockRequest) ProtoMessage() {}
 
 func (x *UnblockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[14]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1819,7 +1912,7 @@ func (x *UnblockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockRequest.ProtoReflect.Descriptor instead.
 func (*UnblockRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{14}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *UnblockRequest) GetMatch() *Match {
@@ -1885,7 +1978,7 @@ type WithdrawRequest struct {
 
 func (x *WithdrawRequest) Reset() {
 	*x = WithdrawRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[15]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1897,7 +1990,7 @@ func (x *WithdrawRequest) String() string {
 func (*WithdrawRequest) ProtoMessage() {}
 
 func (x *WithdrawRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[15]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1910,7 +2003,7 @@ func (x *WithdrawRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WithdrawRequest.ProtoReflect.Descriptor instead.
 func (*WithdrawRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{15}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WithdrawRequest) GetMatch() *Match {
@@ -1999,7 +2092,7 @@ type RevokeBatchRequest struct {
 
 func (x *RevokeBatchRequest) Reset() {
 	*x = RevokeBatchRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[16]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2011,7 +2104,7 @@ func (x *RevokeBatchRequest) String() string {
 func (*RevokeBatchRequest) ProtoMessage() {}
 
 func (x *RevokeBatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[16]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2024,7 +2117,7 @@ func (x *RevokeBatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeBatchRequest.ProtoReflect.Descriptor instead.
 func (*RevokeBatchRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{16}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RevokeBatchRequest) GetItems() []*RevokeRequest {
@@ -2051,7 +2144,7 @@ type RevokeBatchResponse struct {
 
 func (x *RevokeBatchResponse) Reset() {
 	*x = RevokeBatchResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[17]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2063,7 +2156,7 @@ func (x *RevokeBatchResponse) String() string {
 func (*RevokeBatchResponse) ProtoMessage() {}
 
 func (x *RevokeBatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[17]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2076,7 +2169,7 @@ func (x *RevokeBatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeBatchResponse.ProtoReflect.Descriptor instead.
 func (*RevokeBatchResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{17}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RevokeBatchResponse) GetResults() []*RevokeResult {
@@ -2103,7 +2196,7 @@ type RevokeResult struct {
 
 func (x *RevokeResult) Reset() {
 	*x = RevokeResult{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[18]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2115,7 +2208,7 @@ func (x *RevokeResult) String() string {
 func (*RevokeResult) ProtoMessage() {}
 
 func (x *RevokeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[18]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2128,7 +2221,7 @@ func (x *RevokeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeResult.ProtoReflect.Descriptor instead.
 func (*RevokeResult) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{18}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RevokeResult) GetResponse() *RevokeResponse {
@@ -2156,7 +2249,7 @@ type ItemError struct {
 
 func (x *ItemError) Reset() {
 	*x = ItemError{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[19]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2168,7 +2261,7 @@ func (x *ItemError) String() string {
 func (*ItemError) ProtoMessage() {}
 
 func (x *ItemError) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[19]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2181,7 +2274,7 @@ func (x *ItemError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemError.ProtoReflect.Descriptor instead.
 func (*ItemError) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{19}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ItemError) GetCode() string {
@@ -2215,7 +2308,7 @@ type RevokeStreamRequest struct {
 
 func (x *RevokeStreamRequest) Reset() {
 	*x = RevokeStreamRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[20]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2227,7 +2320,7 @@ func (x *RevokeStreamRequest) String() string {
 func (*RevokeStreamRequest) ProtoMessage() {}
 
 func (x *RevokeStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[20]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2240,7 +2333,7 @@ func (x *RevokeStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeStreamRequest.ProtoReflect.Descriptor instead.
 func (*RevokeStreamRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{20}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RevokeStreamRequest) GetItems() []*RevokeRequest {
@@ -2273,7 +2366,7 @@ type RevokeStreamResponse struct {
 
 func (x *RevokeStreamResponse) Reset() {
 	*x = RevokeStreamResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[21]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2285,7 +2378,7 @@ func (x *RevokeStreamResponse) String() string {
 func (*RevokeStreamResponse) ProtoMessage() {}
 
 func (x *RevokeStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[21]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2298,7 +2391,7 @@ func (x *RevokeStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeStreamResponse.ProtoReflect.Descriptor instead.
 func (*RevokeStreamResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{21}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RevokeStreamResponse) GetAcknowledged() int64 {
@@ -2367,7 +2460,7 @@ type CountedNote struct {
 
 func (x *CountedNote) Reset() {
 	*x = CountedNote{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[22]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2379,7 +2472,7 @@ func (x *CountedNote) String() string {
 func (*CountedNote) ProtoMessage() {}
 
 func (x *CountedNote) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[22]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2392,7 +2485,7 @@ func (x *CountedNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountedNote.ProtoReflect.Descriptor instead.
 func (*CountedNote) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{22}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CountedNote) GetNote() *Note {
@@ -2419,7 +2512,7 @@ type IndexedError struct {
 
 func (x *IndexedError) Reset() {
 	*x = IndexedError{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[23]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2431,7 +2524,7 @@ func (x *IndexedError) String() string {
 func (*IndexedError) ProtoMessage() {}
 
 func (x *IndexedError) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[23]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2444,7 +2537,7 @@ func (x *IndexedError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexedError.ProtoReflect.Descriptor instead.
 func (*IndexedError) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{23}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *IndexedError) GetIndex() int64 {
@@ -2480,7 +2573,7 @@ type RotateRequest struct {
 
 func (x *RotateRequest) Reset() {
 	*x = RotateRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[24]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2492,7 +2585,7 @@ func (x *RotateRequest) String() string {
 func (*RotateRequest) ProtoMessage() {}
 
 func (x *RotateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[24]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2505,7 +2598,7 @@ func (x *RotateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateRequest.ProtoReflect.Descriptor instead.
 func (*RotateRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{24}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RotateRequest) GetSubject() isRotateRequest_Subject {
@@ -2590,7 +2683,7 @@ type Next struct {
 
 func (x *Next) Reset() {
 	*x = Next{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[25]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2602,7 +2695,7 @@ func (x *Next) String() string {
 func (*Next) ProtoMessage() {}
 
 func (x *Next) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[25]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2615,7 +2708,7 @@ func (x *Next) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Next.ProtoReflect.Descriptor instead.
 func (*Next) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{25}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Next) GetSid() string {
@@ -2654,7 +2747,7 @@ type RotateResponse struct {
 
 func (x *RotateResponse) Reset() {
 	*x = RotateResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[26]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2666,7 +2759,7 @@ func (x *RotateResponse) String() string {
 func (*RotateResponse) ProtoMessage() {}
 
 func (x *RotateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[26]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2679,7 +2772,7 @@ func (x *RotateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateResponse.ProtoReflect.Descriptor instead.
 func (*RotateResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{26}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RotateResponse) GetOutcome() Rotation {
@@ -2733,7 +2826,7 @@ type RotateBatchRequest struct {
 
 func (x *RotateBatchRequest) Reset() {
 	*x = RotateBatchRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[27]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2745,7 +2838,7 @@ func (x *RotateBatchRequest) String() string {
 func (*RotateBatchRequest) ProtoMessage() {}
 
 func (x *RotateBatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[27]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2758,7 +2851,7 @@ func (x *RotateBatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateBatchRequest.ProtoReflect.Descriptor instead.
 func (*RotateBatchRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{27}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RotateBatchRequest) GetItems() []*RotateRequest {
@@ -2778,7 +2871,7 @@ type RotateBatchResponse struct {
 
 func (x *RotateBatchResponse) Reset() {
 	*x = RotateBatchResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[28]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2790,7 +2883,7 @@ func (x *RotateBatchResponse) String() string {
 func (*RotateBatchResponse) ProtoMessage() {}
 
 func (x *RotateBatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[28]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2803,7 +2896,7 @@ func (x *RotateBatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateBatchResponse.ProtoReflect.Descriptor instead.
 func (*RotateBatchResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{28}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RotateBatchResponse) GetResults() []*RotateResult {
@@ -2830,7 +2923,7 @@ type RotateResult struct {
 
 func (x *RotateResult) Reset() {
 	*x = RotateResult{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[29]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2842,7 +2935,7 @@ func (x *RotateResult) String() string {
 func (*RotateResult) ProtoMessage() {}
 
 func (x *RotateResult) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[29]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2855,7 +2948,7 @@ func (x *RotateResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateResult.ProtoReflect.Descriptor instead.
 func (*RotateResult) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{29}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RotateResult) GetResponse() *RotateResponse {
@@ -2891,7 +2984,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[30]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2903,7 +2996,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[30]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2916,7 +3009,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{30}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CheckRequest) GetSubject() isCheckRequest_Subject {
@@ -3005,7 +3098,7 @@ type CheckBatchRequest struct {
 
 func (x *CheckBatchRequest) Reset() {
 	*x = CheckBatchRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[31]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3017,7 +3110,7 @@ func (x *CheckBatchRequest) String() string {
 func (*CheckBatchRequest) ProtoMessage() {}
 
 func (x *CheckBatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[31]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3030,7 +3123,7 @@ func (x *CheckBatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckBatchRequest.ProtoReflect.Descriptor instead.
 func (*CheckBatchRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{31}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CheckBatchRequest) GetItems() []*CheckRequest {
@@ -3049,7 +3142,7 @@ type CheckBatchResponse struct {
 
 func (x *CheckBatchResponse) Reset() {
 	*x = CheckBatchResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[32]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3061,7 +3154,7 @@ func (x *CheckBatchResponse) String() string {
 func (*CheckBatchResponse) ProtoMessage() {}
 
 func (x *CheckBatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[32]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3074,7 +3167,7 @@ func (x *CheckBatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckBatchResponse.ProtoReflect.Descriptor instead.
 func (*CheckBatchResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{32}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *CheckBatchResponse) GetResults() []*CheckResult {
@@ -3094,7 +3187,7 @@ type CheckResult struct {
 
 func (x *CheckResult) Reset() {
 	*x = CheckResult{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[33]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3106,7 +3199,7 @@ func (x *CheckResult) String() string {
 func (*CheckResult) ProtoMessage() {}
 
 func (x *CheckResult) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[33]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3119,7 +3212,7 @@ func (x *CheckResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResult.ProtoReflect.Descriptor instead.
 func (*CheckResult) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{33}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CheckResult) GetResponse() *CheckResponse {
@@ -3150,7 +3243,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[34]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3162,7 +3255,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[34]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3175,7 +3268,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{34}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CheckResponse) GetVerdict() Verdict {
@@ -3230,7 +3323,7 @@ type Rule struct {
 
 func (x *Rule) Reset() {
 	*x = Rule{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[35]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3242,7 +3335,7 @@ func (x *Rule) String() string {
 func (*Rule) ProtoMessage() {}
 
 func (x *Rule) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[35]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3255,7 +3348,7 @@ func (x *Rule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rule.ProtoReflect.Descriptor instead.
 func (*Rule) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{35}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Rule) GetKind() RuleKind {
@@ -3324,7 +3417,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[36]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3336,7 +3429,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[36]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3349,7 +3442,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{36}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ExplainResponse) GetVerdict() *CheckResponse {
@@ -3374,7 +3467,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[37]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3386,7 +3479,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[37]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3399,7 +3492,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{37}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{38}
 }
 
 type StatusResponse struct {
@@ -3438,7 +3531,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[38]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3450,7 +3543,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[38]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3463,7 +3556,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{38}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *StatusResponse) GetNode() string {
@@ -3659,7 +3752,7 @@ type ReplicationStatus struct {
 
 func (x *ReplicationStatus) Reset() {
 	*x = ReplicationStatus{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[39]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3671,7 +3764,7 @@ func (x *ReplicationStatus) String() string {
 func (*ReplicationStatus) ProtoMessage() {}
 
 func (x *ReplicationStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[39]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3684,7 +3777,7 @@ func (x *ReplicationStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicationStatus.ProtoReflect.Descriptor instead.
 func (*ReplicationStatus) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{39}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReplicationStatus) GetVoters() []string {
@@ -3770,7 +3863,7 @@ type JournalStatus struct {
 
 func (x *JournalStatus) Reset() {
 	*x = JournalStatus{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[40]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3782,7 +3875,7 @@ func (x *JournalStatus) String() string {
 func (*JournalStatus) ProtoMessage() {}
 
 func (x *JournalStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[40]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3795,7 +3888,7 @@ func (x *JournalStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JournalStatus.ProtoReflect.Descriptor instead.
 func (*JournalStatus) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{40}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *JournalStatus) GetDir() string {
@@ -3847,7 +3940,7 @@ type MintTokenRequest struct {
 
 func (x *MintTokenRequest) Reset() {
 	*x = MintTokenRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[41]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3859,7 +3952,7 @@ func (x *MintTokenRequest) String() string {
 func (*MintTokenRequest) ProtoMessage() {}
 
 func (x *MintTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[41]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3872,7 +3965,7 @@ func (x *MintTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MintTokenRequest.ProtoReflect.Descriptor instead.
 func (*MintTokenRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{41}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *MintTokenRequest) GetSub() string {
@@ -3926,7 +4019,7 @@ type MintTokenResponse struct {
 
 func (x *MintTokenResponse) Reset() {
 	*x = MintTokenResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[42]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3938,7 +4031,7 @@ func (x *MintTokenResponse) String() string {
 func (*MintTokenResponse) ProtoMessage() {}
 
 func (x *MintTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[42]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3951,7 +4044,7 @@ func (x *MintTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MintTokenResponse.ProtoReflect.Descriptor instead.
 func (*MintTokenResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{42}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *MintTokenResponse) GetToken() string {
@@ -3974,7 +4067,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[43]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3986,7 +4079,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[43]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3999,7 +4092,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{43}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ErrorDetail) GetKind() string {
@@ -4051,7 +4144,7 @@ type ExplainResponse_Step struct {
 
 func (x *ExplainResponse_Step) Reset() {
 	*x = ExplainResponse_Step{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[47]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4063,7 +4156,7 @@ func (x *ExplainResponse_Step) String() string {
 func (*ExplainResponse_Step) ProtoMessage() {}
 
 func (x *ExplainResponse_Step) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[47]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4076,7 +4169,7 @@ func (x *ExplainResponse_Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse_Step.ProtoReflect.Descriptor instead.
 func (*ExplainResponse_Step) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{36, 0}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{37, 0}
 }
 
 func (x *ExplainResponse_Step) GetClaims() []string {
@@ -4171,7 +4264,7 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x05token\x18\x01 \x01(\tH\x00R\x05token\x12\x1a\n" +
 	"\asession\x18\x02 \x01(\tH\x00R\asession\x12\x12\n" +
 	"\x03jti\x18\x03 \x01(\tH\x00R\x03jtiB\x06\n" +
-	"\x04kept\"\x8f\x04\n" +
+	"\x04kept\"\xc6\x04\n" +
 	"\rRevokeRequest\x12\x16\n" +
 	"\x05token\x18\x01 \x01(\tH\x00R\x05token\x12(\n" +
 	"\x05match\x18\x02 \x01(\v2\x10.revokd.v1.MatchH\x00R\x05match\x12\"\n" +
@@ -4186,8 +4279,19 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\acomment\x18\t \x01(\tR\acomment\x121\n" +
 	"\aoptions\x18\n" +
 	" \x01(\v2\x17.revokd.v1.WriteOptionsR\aoptions\x12%\n" +
-	"\x05keeps\x18\f \x03(\v2\x0f.revokd.v1.KeepR\x05keepsB\b\n" +
-	"\x06target\"\xbe\x01\n" +
+	"\x05keeps\x18\f \x03(\v2\x0f.revokd.v1.KeepR\x05keeps\x125\n" +
+	"\n" +
+	"attachment\x18\r \x01(\v2\x15.revokd.v1.AttachmentR\n" +
+	"attachmentB\b\n" +
+	"\x06target\"\xac\x01\n" +
+	"\n" +
+	"Attachment\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\x12\x14\n" +
+	"\x05group\x18\x03 \x01(\fR\x05group\x12\x14\n" +
+	"\x05usual\x18\x04 \x01(\fR\x05usual\x12\x16\n" +
+	"\x06extend\x18\x05 \x01(\bR\x06extend\x120\n" +
+	"\x05until\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xbe\x01\n" +
 	"\fWriteOptions\x12%\n" +
 	"\x03ack\x18\x01 \x01(\x0e2\x13.revokd.v1.AckLevelR\x03ack\x12:\n" +
 	"\vack_timeout\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\n" +
@@ -4526,7 +4630,7 @@ func file_revokd_v1_revokd_proto_rawDescGZIP() []byte {
 }
 
 var file_revokd_v1_revokd_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_revokd_v1_revokd_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
+var file_revokd_v1_revokd_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
 var file_revokd_v1_revokd_proto_goTypes = []any{
 	(Scope)(0),                    // 0: revokd.v1.Scope
 	(Reason)(0),                   // 1: revokd.v1.Reason
@@ -4543,188 +4647,191 @@ var file_revokd_v1_revokd_proto_goTypes = []any{
 	(*Below)(nil),                 // 12: revokd.v1.Below
 	(*Keep)(nil),                  // 13: revokd.v1.Keep
 	(*RevokeRequest)(nil),         // 14: revokd.v1.RevokeRequest
-	(*WriteOptions)(nil),          // 15: revokd.v1.WriteOptions
-	(*Confirmation)(nil),          // 16: revokd.v1.Confirmation
-	(*RevokeResponse)(nil),        // 17: revokd.v1.RevokeResponse
-	(*RehearseRequest)(nil),       // 18: revokd.v1.RehearseRequest
-	(*RehearseResponse)(nil),      // 19: revokd.v1.RehearseResponse
-	(*Receipt)(nil),               // 20: revokd.v1.Receipt
-	(*Position)(nil),              // 21: revokd.v1.Position
-	(*BlockRequest)(nil),          // 22: revokd.v1.BlockRequest
-	(*UnblockRequest)(nil),        // 23: revokd.v1.UnblockRequest
-	(*WithdrawRequest)(nil),       // 24: revokd.v1.WithdrawRequest
-	(*RevokeBatchRequest)(nil),    // 25: revokd.v1.RevokeBatchRequest
-	(*RevokeBatchResponse)(nil),   // 26: revokd.v1.RevokeBatchResponse
-	(*RevokeResult)(nil),          // 27: revokd.v1.RevokeResult
-	(*ItemError)(nil),             // 28: revokd.v1.ItemError
-	(*RevokeStreamRequest)(nil),   // 29: revokd.v1.RevokeStreamRequest
-	(*RevokeStreamResponse)(nil),  // 30: revokd.v1.RevokeStreamResponse
-	(*CountedNote)(nil),           // 31: revokd.v1.CountedNote
-	(*IndexedError)(nil),          // 32: revokd.v1.IndexedError
-	(*RotateRequest)(nil),         // 33: revokd.v1.RotateRequest
-	(*Next)(nil),                  // 34: revokd.v1.Next
-	(*RotateResponse)(nil),        // 35: revokd.v1.RotateResponse
-	(*RotateBatchRequest)(nil),    // 36: revokd.v1.RotateBatchRequest
-	(*RotateBatchResponse)(nil),   // 37: revokd.v1.RotateBatchResponse
-	(*RotateResult)(nil),          // 38: revokd.v1.RotateResult
-	(*CheckRequest)(nil),          // 39: revokd.v1.CheckRequest
-	(*CheckBatchRequest)(nil),     // 40: revokd.v1.CheckBatchRequest
-	(*CheckBatchResponse)(nil),    // 41: revokd.v1.CheckBatchResponse
-	(*CheckResult)(nil),           // 42: revokd.v1.CheckResult
-	(*CheckResponse)(nil),         // 43: revokd.v1.CheckResponse
-	(*Rule)(nil),                  // 44: revokd.v1.Rule
-	(*ExplainResponse)(nil),       // 45: revokd.v1.ExplainResponse
-	(*StatusRequest)(nil),         // 46: revokd.v1.StatusRequest
-	(*StatusResponse)(nil),        // 47: revokd.v1.StatusResponse
-	(*ReplicationStatus)(nil),     // 48: revokd.v1.ReplicationStatus
-	(*JournalStatus)(nil),         // 49: revokd.v1.JournalStatus
-	(*MintTokenRequest)(nil),      // 50: revokd.v1.MintTokenRequest
-	(*MintTokenResponse)(nil),     // 51: revokd.v1.MintTokenResponse
-	(*ErrorDetail)(nil),           // 52: revokd.v1.ErrorDetail
-	nil,                           // 53: revokd.v1.Match.ClaimsEntry
-	nil,                           // 54: revokd.v1.Match.IntegersEntry
-	nil,                           // 55: revokd.v1.Match.BooleansEntry
-	(*ExplainResponse_Step)(nil),  // 56: revokd.v1.ExplainResponse.Step
-	(*timestamppb.Timestamp)(nil), // 57: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 58: google.protobuf.Duration
-	(*structpb.Struct)(nil),       // 59: google.protobuf.Struct
+	(*Attachment)(nil),            // 15: revokd.v1.Attachment
+	(*WriteOptions)(nil),          // 16: revokd.v1.WriteOptions
+	(*Confirmation)(nil),          // 17: revokd.v1.Confirmation
+	(*RevokeResponse)(nil),        // 18: revokd.v1.RevokeResponse
+	(*RehearseRequest)(nil),       // 19: revokd.v1.RehearseRequest
+	(*RehearseResponse)(nil),      // 20: revokd.v1.RehearseResponse
+	(*Receipt)(nil),               // 21: revokd.v1.Receipt
+	(*Position)(nil),              // 22: revokd.v1.Position
+	(*BlockRequest)(nil),          // 23: revokd.v1.BlockRequest
+	(*UnblockRequest)(nil),        // 24: revokd.v1.UnblockRequest
+	(*WithdrawRequest)(nil),       // 25: revokd.v1.WithdrawRequest
+	(*RevokeBatchRequest)(nil),    // 26: revokd.v1.RevokeBatchRequest
+	(*RevokeBatchResponse)(nil),   // 27: revokd.v1.RevokeBatchResponse
+	(*RevokeResult)(nil),          // 28: revokd.v1.RevokeResult
+	(*ItemError)(nil),             // 29: revokd.v1.ItemError
+	(*RevokeStreamRequest)(nil),   // 30: revokd.v1.RevokeStreamRequest
+	(*RevokeStreamResponse)(nil),  // 31: revokd.v1.RevokeStreamResponse
+	(*CountedNote)(nil),           // 32: revokd.v1.CountedNote
+	(*IndexedError)(nil),          // 33: revokd.v1.IndexedError
+	(*RotateRequest)(nil),         // 34: revokd.v1.RotateRequest
+	(*Next)(nil),                  // 35: revokd.v1.Next
+	(*RotateResponse)(nil),        // 36: revokd.v1.RotateResponse
+	(*RotateBatchRequest)(nil),    // 37: revokd.v1.RotateBatchRequest
+	(*RotateBatchResponse)(nil),   // 38: revokd.v1.RotateBatchResponse
+	(*RotateResult)(nil),          // 39: revokd.v1.RotateResult
+	(*CheckRequest)(nil),          // 40: revokd.v1.CheckRequest
+	(*CheckBatchRequest)(nil),     // 41: revokd.v1.CheckBatchRequest
+	(*CheckBatchResponse)(nil),    // 42: revokd.v1.CheckBatchResponse
+	(*CheckResult)(nil),           // 43: revokd.v1.CheckResult
+	(*CheckResponse)(nil),         // 44: revokd.v1.CheckResponse
+	(*Rule)(nil),                  // 45: revokd.v1.Rule
+	(*ExplainResponse)(nil),       // 46: revokd.v1.ExplainResponse
+	(*StatusRequest)(nil),         // 47: revokd.v1.StatusRequest
+	(*StatusResponse)(nil),        // 48: revokd.v1.StatusResponse
+	(*ReplicationStatus)(nil),     // 49: revokd.v1.ReplicationStatus
+	(*JournalStatus)(nil),         // 50: revokd.v1.JournalStatus
+	(*MintTokenRequest)(nil),      // 51: revokd.v1.MintTokenRequest
+	(*MintTokenResponse)(nil),     // 52: revokd.v1.MintTokenResponse
+	(*ErrorDetail)(nil),           // 53: revokd.v1.ErrorDetail
+	nil,                           // 54: revokd.v1.Match.ClaimsEntry
+	nil,                           // 55: revokd.v1.Match.IntegersEntry
+	nil,                           // 56: revokd.v1.Match.BooleansEntry
+	(*ExplainResponse_Step)(nil),  // 57: revokd.v1.ExplainResponse.Step
+	(*timestamppb.Timestamp)(nil), // 58: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 59: google.protobuf.Duration
+	(*structpb.Struct)(nil),       // 60: google.protobuf.Struct
 }
 var file_revokd_v1_revokd_proto_depIdxs = []int32{
-	53,  // 0: revokd.v1.Match.claims:type_name -> revokd.v1.Match.ClaimsEntry
-	54,  // 1: revokd.v1.Match.integers:type_name -> revokd.v1.Match.IntegersEntry
-	55,  // 2: revokd.v1.Match.booleans:type_name -> revokd.v1.Match.BooleansEntry
+	54,  // 0: revokd.v1.Match.claims:type_name -> revokd.v1.Match.ClaimsEntry
+	55,  // 1: revokd.v1.Match.integers:type_name -> revokd.v1.Match.IntegersEntry
+	56,  // 2: revokd.v1.Match.booleans:type_name -> revokd.v1.Match.BooleansEntry
 	9,   // 3: revokd.v1.Who.match:type_name -> revokd.v1.Match
 	9,   // 4: revokd.v1.RevokeRequest.match:type_name -> revokd.v1.Match
 	10,  // 5: revokd.v1.RevokeRequest.who:type_name -> revokd.v1.Who
 	0,   // 6: revokd.v1.RevokeRequest.scope:type_name -> revokd.v1.Scope
 	12,  // 7: revokd.v1.RevokeRequest.below:type_name -> revokd.v1.Below
-	57,  // 8: revokd.v1.RevokeRequest.issued_before:type_name -> google.protobuf.Timestamp
-	57,  // 9: revokd.v1.RevokeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	58,  // 8: revokd.v1.RevokeRequest.issued_before:type_name -> google.protobuf.Timestamp
+	58,  // 9: revokd.v1.RevokeRequest.expires_at:type_name -> google.protobuf.Timestamp
 	13,  // 10: revokd.v1.RevokeRequest.keep:type_name -> revokd.v1.Keep
 	1,   // 11: revokd.v1.RevokeRequest.reason:type_name -> revokd.v1.Reason
-	15,  // 12: revokd.v1.RevokeRequest.options:type_name -> revokd.v1.WriteOptions
+	16,  // 12: revokd.v1.RevokeRequest.options:type_name -> revokd.v1.WriteOptions
 	13,  // 13: revokd.v1.RevokeRequest.keeps:type_name -> revokd.v1.Keep
-	2,   // 14: revokd.v1.WriteOptions.ack:type_name -> revokd.v1.AckLevel
-	58,  // 15: revokd.v1.WriteOptions.ack_timeout:type_name -> google.protobuf.Duration
-	57,  // 16: revokd.v1.Confirmation.expires_at:type_name -> google.protobuf.Timestamp
-	4,   // 17: revokd.v1.RevokeResponse.outcome:type_name -> revokd.v1.Outcome
-	44,  // 18: revokd.v1.RevokeResponse.rule:type_name -> revokd.v1.Rule
-	57,  // 19: revokd.v1.RevokeResponse.usable_after:type_name -> google.protobuf.Timestamp
-	20,  // 20: revokd.v1.RevokeResponse.receipt:type_name -> revokd.v1.Receipt
-	11,  // 21: revokd.v1.RevokeResponse.notes:type_name -> revokd.v1.Note
-	14,  // 22: revokd.v1.RehearseRequest.revoke:type_name -> revokd.v1.RevokeRequest
-	22,  // 23: revokd.v1.RehearseRequest.block:type_name -> revokd.v1.BlockRequest
-	23,  // 24: revokd.v1.RehearseRequest.unblock:type_name -> revokd.v1.UnblockRequest
-	24,  // 25: revokd.v1.RehearseRequest.withdraw:type_name -> revokd.v1.WithdrawRequest
-	17,  // 26: revokd.v1.RehearseResponse.result:type_name -> revokd.v1.RevokeResponse
-	57,  // 27: revokd.v1.RehearseResponse.checks_since:type_name -> google.protobuf.Timestamp
-	5,   // 28: revokd.v1.Receipt.durability:type_name -> revokd.v1.Durability
-	2,   // 29: revokd.v1.Receipt.ack:type_name -> revokd.v1.AckLevel
-	21,  // 30: revokd.v1.Receipt.positions:type_name -> revokd.v1.Position
-	9,   // 31: revokd.v1.BlockRequest.match:type_name -> revokd.v1.Match
-	57,  // 32: revokd.v1.BlockRequest.expires_at:type_name -> google.protobuf.Timestamp
-	1,   // 33: revokd.v1.BlockRequest.reason:type_name -> revokd.v1.Reason
-	15,  // 34: revokd.v1.BlockRequest.options:type_name -> revokd.v1.WriteOptions
-	10,  // 35: revokd.v1.BlockRequest.who:type_name -> revokd.v1.Who
-	9,   // 36: revokd.v1.UnblockRequest.match:type_name -> revokd.v1.Match
-	1,   // 37: revokd.v1.UnblockRequest.reason:type_name -> revokd.v1.Reason
-	15,  // 38: revokd.v1.UnblockRequest.options:type_name -> revokd.v1.WriteOptions
-	10,  // 39: revokd.v1.UnblockRequest.who:type_name -> revokd.v1.Who
-	9,   // 40: revokd.v1.WithdrawRequest.match:type_name -> revokd.v1.Match
-	10,  // 41: revokd.v1.WithdrawRequest.who:type_name -> revokd.v1.Who
-	12,  // 42: revokd.v1.WithdrawRequest.below:type_name -> revokd.v1.Below
-	15,  // 43: revokd.v1.WithdrawRequest.options:type_name -> revokd.v1.WriteOptions
-	14,  // 44: revokd.v1.RevokeBatchRequest.items:type_name -> revokd.v1.RevokeRequest
-	15,  // 45: revokd.v1.RevokeBatchRequest.options:type_name -> revokd.v1.WriteOptions
-	27,  // 46: revokd.v1.RevokeBatchResponse.results:type_name -> revokd.v1.RevokeResult
-	20,  // 47: revokd.v1.RevokeBatchResponse.receipt:type_name -> revokd.v1.Receipt
-	17,  // 48: revokd.v1.RevokeResult.response:type_name -> revokd.v1.RevokeResponse
-	28,  // 49: revokd.v1.RevokeResult.error:type_name -> revokd.v1.ItemError
-	52,  // 50: revokd.v1.ItemError.detail:type_name -> revokd.v1.ErrorDetail
-	14,  // 51: revokd.v1.RevokeStreamRequest.items:type_name -> revokd.v1.RevokeRequest
-	15,  // 52: revokd.v1.RevokeStreamRequest.options:type_name -> revokd.v1.WriteOptions
-	32,  // 53: revokd.v1.RevokeStreamResponse.errors:type_name -> revokd.v1.IndexedError
-	20,  // 54: revokd.v1.RevokeStreamResponse.receipt:type_name -> revokd.v1.Receipt
-	31,  // 55: revokd.v1.RevokeStreamResponse.notes:type_name -> revokd.v1.CountedNote
-	11,  // 56: revokd.v1.CountedNote.note:type_name -> revokd.v1.Note
-	28,  // 57: revokd.v1.IndexedError.error:type_name -> revokd.v1.ItemError
-	59,  // 58: revokd.v1.RotateRequest.claims:type_name -> google.protobuf.Struct
-	58,  // 59: revokd.v1.RotateRequest.grace:type_name -> google.protobuf.Duration
-	6,   // 60: revokd.v1.RotateResponse.outcome:type_name -> revokd.v1.Rotation
-	34,  // 61: revokd.v1.RotateResponse.next:type_name -> revokd.v1.Next
-	44,  // 62: revokd.v1.RotateResponse.rule:type_name -> revokd.v1.Rule
-	20,  // 63: revokd.v1.RotateResponse.receipt:type_name -> revokd.v1.Receipt
-	33,  // 64: revokd.v1.RotateBatchRequest.items:type_name -> revokd.v1.RotateRequest
-	38,  // 65: revokd.v1.RotateBatchResponse.results:type_name -> revokd.v1.RotateResult
-	20,  // 66: revokd.v1.RotateBatchResponse.receipt:type_name -> revokd.v1.Receipt
-	35,  // 67: revokd.v1.RotateResult.response:type_name -> revokd.v1.RotateResponse
-	28,  // 68: revokd.v1.RotateResult.error:type_name -> revokd.v1.ItemError
-	59,  // 69: revokd.v1.CheckRequest.claims:type_name -> google.protobuf.Struct
-	3,   // 70: revokd.v1.CheckRequest.freshness:type_name -> revokd.v1.Freshness
-	58,  // 71: revokd.v1.CheckRequest.max_staleness:type_name -> google.protobuf.Duration
-	39,  // 72: revokd.v1.CheckBatchRequest.items:type_name -> revokd.v1.CheckRequest
-	42,  // 73: revokd.v1.CheckBatchResponse.results:type_name -> revokd.v1.CheckResult
-	43,  // 74: revokd.v1.CheckResult.response:type_name -> revokd.v1.CheckResponse
-	28,  // 75: revokd.v1.CheckResult.error:type_name -> revokd.v1.ItemError
-	7,   // 76: revokd.v1.CheckResponse.verdict:type_name -> revokd.v1.Verdict
-	44,  // 77: revokd.v1.CheckResponse.rule:type_name -> revokd.v1.Rule
-	58,  // 78: revokd.v1.CheckResponse.age:type_name -> google.protobuf.Duration
-	8,   // 79: revokd.v1.Rule.kind:type_name -> revokd.v1.RuleKind
-	57,  // 80: revokd.v1.Rule.issued_before:type_name -> google.protobuf.Timestamp
-	57,  // 81: revokd.v1.Rule.since:type_name -> google.protobuf.Timestamp
-	57,  // 82: revokd.v1.Rule.expires_at:type_name -> google.protobuf.Timestamp
-	1,   // 83: revokd.v1.Rule.reason:type_name -> revokd.v1.Reason
-	43,  // 84: revokd.v1.ExplainResponse.verdict:type_name -> revokd.v1.CheckResponse
-	56,  // 85: revokd.v1.ExplainResponse.steps:type_name -> revokd.v1.ExplainResponse.Step
-	5,   // 86: revokd.v1.StatusResponse.durability:type_name -> revokd.v1.Durability
-	57,  // 87: revokd.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
-	57,  // 88: revokd.v1.StatusResponse.guarded:type_name -> google.protobuf.Timestamp
-	58,  // 89: revokd.v1.StatusResponse.uptime:type_name -> google.protobuf.Duration
-	49,  // 90: revokd.v1.StatusResponse.journal:type_name -> revokd.v1.JournalStatus
-	48,  // 91: revokd.v1.StatusResponse.replication:type_name -> revokd.v1.ReplicationStatus
-	11,  // 92: revokd.v1.StatusResponse.notes:type_name -> revokd.v1.Note
-	57,  // 93: revokd.v1.StatusResponse.certificate_ends:type_name -> google.protobuf.Timestamp
-	58,  // 94: revokd.v1.ReplicationStatus.quorum_age:type_name -> google.protobuf.Duration
-	58,  // 95: revokd.v1.ReplicationStatus.all_age:type_name -> google.protobuf.Duration
-	58,  // 96: revokd.v1.MintTokenRequest.ttl:type_name -> google.protobuf.Duration
-	57,  // 97: revokd.v1.MintTokenRequest.iat:type_name -> google.protobuf.Timestamp
-	59,  // 98: revokd.v1.MintTokenRequest.claims:type_name -> google.protobuf.Struct
-	8,   // 99: revokd.v1.ExplainResponse.Step.kind:type_name -> revokd.v1.RuleKind
-	44,  // 100: revokd.v1.ExplainResponse.Step.found:type_name -> revokd.v1.Rule
-	20,  // 101: revokd.v1.ExplainResponse.Step.held:type_name -> revokd.v1.Receipt
-	14,  // 102: revokd.v1.RevocationService.Revoke:input_type -> revokd.v1.RevokeRequest
-	25,  // 103: revokd.v1.RevocationService.RevokeBatch:input_type -> revokd.v1.RevokeBatchRequest
-	29,  // 104: revokd.v1.RevocationService.RevokeStream:input_type -> revokd.v1.RevokeStreamRequest
-	22,  // 105: revokd.v1.RevocationService.Block:input_type -> revokd.v1.BlockRequest
-	23,  // 106: revokd.v1.RevocationService.Unblock:input_type -> revokd.v1.UnblockRequest
-	24,  // 107: revokd.v1.RevocationService.Withdraw:input_type -> revokd.v1.WithdrawRequest
-	18,  // 108: revokd.v1.RevocationService.Rehearse:input_type -> revokd.v1.RehearseRequest
-	33,  // 109: revokd.v1.RevocationService.Rotate:input_type -> revokd.v1.RotateRequest
-	36,  // 110: revokd.v1.RevocationService.RotateBatch:input_type -> revokd.v1.RotateBatchRequest
-	39,  // 111: revokd.v1.RevocationService.Check:input_type -> revokd.v1.CheckRequest
-	40,  // 112: revokd.v1.RevocationService.CheckBatch:input_type -> revokd.v1.CheckBatchRequest
-	39,  // 113: revokd.v1.RevocationService.Explain:input_type -> revokd.v1.CheckRequest
-	46,  // 114: revokd.v1.RevocationService.Status:input_type -> revokd.v1.StatusRequest
-	50,  // 115: revokd.v1.DevService.MintToken:input_type -> revokd.v1.MintTokenRequest
-	17,  // 116: revokd.v1.RevocationService.Revoke:output_type -> revokd.v1.RevokeResponse
-	26,  // 117: revokd.v1.RevocationService.RevokeBatch:output_type -> revokd.v1.RevokeBatchResponse
-	30,  // 118: revokd.v1.RevocationService.RevokeStream:output_type -> revokd.v1.RevokeStreamResponse
-	17,  // 119: revokd.v1.RevocationService.Block:output_type -> revokd.v1.RevokeResponse
-	17,  // 120: revokd.v1.RevocationService.Unblock:output_type -> revokd.v1.RevokeResponse
-	17,  // 121: revokd.v1.RevocationService.Withdraw:output_type -> revokd.v1.RevokeResponse
-	19,  // 122: revokd.v1.RevocationService.Rehearse:output_type -> revokd.v1.RehearseResponse
-	35,  // 123: revokd.v1.RevocationService.Rotate:output_type -> revokd.v1.RotateResponse
-	37,  // 124: revokd.v1.RevocationService.RotateBatch:output_type -> revokd.v1.RotateBatchResponse
-	43,  // 125: revokd.v1.RevocationService.Check:output_type -> revokd.v1.CheckResponse
-	41,  // 126: revokd.v1.RevocationService.CheckBatch:output_type -> revokd.v1.CheckBatchResponse
-	45,  // 127: revokd.v1.RevocationService.Explain:output_type -> revokd.v1.ExplainResponse
-	47,  // 128: revokd.v1.RevocationService.Status:output_type -> revokd.v1.StatusResponse
-	51,  // 129: revokd.v1.DevService.MintToken:output_type -> revokd.v1.MintTokenResponse
-	116, // [116:130] is the sub-list for method output_type
-	102, // [102:116] is the sub-list for method input_type
-	102, // [102:102] is the sub-list for extension type_name
-	102, // [102:102] is the sub-list for extension extendee
-	0,   // [0:102] is the sub-list for field type_name
+	15,  // 14: revokd.v1.RevokeRequest.attachment:type_name -> revokd.v1.Attachment
+	58,  // 15: revokd.v1.Attachment.until:type_name -> google.protobuf.Timestamp
+	2,   // 16: revokd.v1.WriteOptions.ack:type_name -> revokd.v1.AckLevel
+	59,  // 17: revokd.v1.WriteOptions.ack_timeout:type_name -> google.protobuf.Duration
+	58,  // 18: revokd.v1.Confirmation.expires_at:type_name -> google.protobuf.Timestamp
+	4,   // 19: revokd.v1.RevokeResponse.outcome:type_name -> revokd.v1.Outcome
+	45,  // 20: revokd.v1.RevokeResponse.rule:type_name -> revokd.v1.Rule
+	58,  // 21: revokd.v1.RevokeResponse.usable_after:type_name -> google.protobuf.Timestamp
+	21,  // 22: revokd.v1.RevokeResponse.receipt:type_name -> revokd.v1.Receipt
+	11,  // 23: revokd.v1.RevokeResponse.notes:type_name -> revokd.v1.Note
+	14,  // 24: revokd.v1.RehearseRequest.revoke:type_name -> revokd.v1.RevokeRequest
+	23,  // 25: revokd.v1.RehearseRequest.block:type_name -> revokd.v1.BlockRequest
+	24,  // 26: revokd.v1.RehearseRequest.unblock:type_name -> revokd.v1.UnblockRequest
+	25,  // 27: revokd.v1.RehearseRequest.withdraw:type_name -> revokd.v1.WithdrawRequest
+	18,  // 28: revokd.v1.RehearseResponse.result:type_name -> revokd.v1.RevokeResponse
+	58,  // 29: revokd.v1.RehearseResponse.checks_since:type_name -> google.protobuf.Timestamp
+	5,   // 30: revokd.v1.Receipt.durability:type_name -> revokd.v1.Durability
+	2,   // 31: revokd.v1.Receipt.ack:type_name -> revokd.v1.AckLevel
+	22,  // 32: revokd.v1.Receipt.positions:type_name -> revokd.v1.Position
+	9,   // 33: revokd.v1.BlockRequest.match:type_name -> revokd.v1.Match
+	58,  // 34: revokd.v1.BlockRequest.expires_at:type_name -> google.protobuf.Timestamp
+	1,   // 35: revokd.v1.BlockRequest.reason:type_name -> revokd.v1.Reason
+	16,  // 36: revokd.v1.BlockRequest.options:type_name -> revokd.v1.WriteOptions
+	10,  // 37: revokd.v1.BlockRequest.who:type_name -> revokd.v1.Who
+	9,   // 38: revokd.v1.UnblockRequest.match:type_name -> revokd.v1.Match
+	1,   // 39: revokd.v1.UnblockRequest.reason:type_name -> revokd.v1.Reason
+	16,  // 40: revokd.v1.UnblockRequest.options:type_name -> revokd.v1.WriteOptions
+	10,  // 41: revokd.v1.UnblockRequest.who:type_name -> revokd.v1.Who
+	9,   // 42: revokd.v1.WithdrawRequest.match:type_name -> revokd.v1.Match
+	10,  // 43: revokd.v1.WithdrawRequest.who:type_name -> revokd.v1.Who
+	12,  // 44: revokd.v1.WithdrawRequest.below:type_name -> revokd.v1.Below
+	16,  // 45: revokd.v1.WithdrawRequest.options:type_name -> revokd.v1.WriteOptions
+	14,  // 46: revokd.v1.RevokeBatchRequest.items:type_name -> revokd.v1.RevokeRequest
+	16,  // 47: revokd.v1.RevokeBatchRequest.options:type_name -> revokd.v1.WriteOptions
+	28,  // 48: revokd.v1.RevokeBatchResponse.results:type_name -> revokd.v1.RevokeResult
+	21,  // 49: revokd.v1.RevokeBatchResponse.receipt:type_name -> revokd.v1.Receipt
+	18,  // 50: revokd.v1.RevokeResult.response:type_name -> revokd.v1.RevokeResponse
+	29,  // 51: revokd.v1.RevokeResult.error:type_name -> revokd.v1.ItemError
+	53,  // 52: revokd.v1.ItemError.detail:type_name -> revokd.v1.ErrorDetail
+	14,  // 53: revokd.v1.RevokeStreamRequest.items:type_name -> revokd.v1.RevokeRequest
+	16,  // 54: revokd.v1.RevokeStreamRequest.options:type_name -> revokd.v1.WriteOptions
+	33,  // 55: revokd.v1.RevokeStreamResponse.errors:type_name -> revokd.v1.IndexedError
+	21,  // 56: revokd.v1.RevokeStreamResponse.receipt:type_name -> revokd.v1.Receipt
+	32,  // 57: revokd.v1.RevokeStreamResponse.notes:type_name -> revokd.v1.CountedNote
+	11,  // 58: revokd.v1.CountedNote.note:type_name -> revokd.v1.Note
+	29,  // 59: revokd.v1.IndexedError.error:type_name -> revokd.v1.ItemError
+	60,  // 60: revokd.v1.RotateRequest.claims:type_name -> google.protobuf.Struct
+	59,  // 61: revokd.v1.RotateRequest.grace:type_name -> google.protobuf.Duration
+	6,   // 62: revokd.v1.RotateResponse.outcome:type_name -> revokd.v1.Rotation
+	35,  // 63: revokd.v1.RotateResponse.next:type_name -> revokd.v1.Next
+	45,  // 64: revokd.v1.RotateResponse.rule:type_name -> revokd.v1.Rule
+	21,  // 65: revokd.v1.RotateResponse.receipt:type_name -> revokd.v1.Receipt
+	34,  // 66: revokd.v1.RotateBatchRequest.items:type_name -> revokd.v1.RotateRequest
+	39,  // 67: revokd.v1.RotateBatchResponse.results:type_name -> revokd.v1.RotateResult
+	21,  // 68: revokd.v1.RotateBatchResponse.receipt:type_name -> revokd.v1.Receipt
+	36,  // 69: revokd.v1.RotateResult.response:type_name -> revokd.v1.RotateResponse
+	29,  // 70: revokd.v1.RotateResult.error:type_name -> revokd.v1.ItemError
+	60,  // 71: revokd.v1.CheckRequest.claims:type_name -> google.protobuf.Struct
+	3,   // 72: revokd.v1.CheckRequest.freshness:type_name -> revokd.v1.Freshness
+	59,  // 73: revokd.v1.CheckRequest.max_staleness:type_name -> google.protobuf.Duration
+	40,  // 74: revokd.v1.CheckBatchRequest.items:type_name -> revokd.v1.CheckRequest
+	43,  // 75: revokd.v1.CheckBatchResponse.results:type_name -> revokd.v1.CheckResult
+	44,  // 76: revokd.v1.CheckResult.response:type_name -> revokd.v1.CheckResponse
+	29,  // 77: revokd.v1.CheckResult.error:type_name -> revokd.v1.ItemError
+	7,   // 78: revokd.v1.CheckResponse.verdict:type_name -> revokd.v1.Verdict
+	45,  // 79: revokd.v1.CheckResponse.rule:type_name -> revokd.v1.Rule
+	59,  // 80: revokd.v1.CheckResponse.age:type_name -> google.protobuf.Duration
+	8,   // 81: revokd.v1.Rule.kind:type_name -> revokd.v1.RuleKind
+	58,  // 82: revokd.v1.Rule.issued_before:type_name -> google.protobuf.Timestamp
+	58,  // 83: revokd.v1.Rule.since:type_name -> google.protobuf.Timestamp
+	58,  // 84: revokd.v1.Rule.expires_at:type_name -> google.protobuf.Timestamp
+	1,   // 85: revokd.v1.Rule.reason:type_name -> revokd.v1.Reason
+	44,  // 86: revokd.v1.ExplainResponse.verdict:type_name -> revokd.v1.CheckResponse
+	57,  // 87: revokd.v1.ExplainResponse.steps:type_name -> revokd.v1.ExplainResponse.Step
+	5,   // 88: revokd.v1.StatusResponse.durability:type_name -> revokd.v1.Durability
+	58,  // 89: revokd.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
+	58,  // 90: revokd.v1.StatusResponse.guarded:type_name -> google.protobuf.Timestamp
+	59,  // 91: revokd.v1.StatusResponse.uptime:type_name -> google.protobuf.Duration
+	50,  // 92: revokd.v1.StatusResponse.journal:type_name -> revokd.v1.JournalStatus
+	49,  // 93: revokd.v1.StatusResponse.replication:type_name -> revokd.v1.ReplicationStatus
+	11,  // 94: revokd.v1.StatusResponse.notes:type_name -> revokd.v1.Note
+	58,  // 95: revokd.v1.StatusResponse.certificate_ends:type_name -> google.protobuf.Timestamp
+	59,  // 96: revokd.v1.ReplicationStatus.quorum_age:type_name -> google.protobuf.Duration
+	59,  // 97: revokd.v1.ReplicationStatus.all_age:type_name -> google.protobuf.Duration
+	59,  // 98: revokd.v1.MintTokenRequest.ttl:type_name -> google.protobuf.Duration
+	58,  // 99: revokd.v1.MintTokenRequest.iat:type_name -> google.protobuf.Timestamp
+	60,  // 100: revokd.v1.MintTokenRequest.claims:type_name -> google.protobuf.Struct
+	8,   // 101: revokd.v1.ExplainResponse.Step.kind:type_name -> revokd.v1.RuleKind
+	45,  // 102: revokd.v1.ExplainResponse.Step.found:type_name -> revokd.v1.Rule
+	21,  // 103: revokd.v1.ExplainResponse.Step.held:type_name -> revokd.v1.Receipt
+	14,  // 104: revokd.v1.RevocationService.Revoke:input_type -> revokd.v1.RevokeRequest
+	26,  // 105: revokd.v1.RevocationService.RevokeBatch:input_type -> revokd.v1.RevokeBatchRequest
+	30,  // 106: revokd.v1.RevocationService.RevokeStream:input_type -> revokd.v1.RevokeStreamRequest
+	23,  // 107: revokd.v1.RevocationService.Block:input_type -> revokd.v1.BlockRequest
+	24,  // 108: revokd.v1.RevocationService.Unblock:input_type -> revokd.v1.UnblockRequest
+	25,  // 109: revokd.v1.RevocationService.Withdraw:input_type -> revokd.v1.WithdrawRequest
+	19,  // 110: revokd.v1.RevocationService.Rehearse:input_type -> revokd.v1.RehearseRequest
+	34,  // 111: revokd.v1.RevocationService.Rotate:input_type -> revokd.v1.RotateRequest
+	37,  // 112: revokd.v1.RevocationService.RotateBatch:input_type -> revokd.v1.RotateBatchRequest
+	40,  // 113: revokd.v1.RevocationService.Check:input_type -> revokd.v1.CheckRequest
+	41,  // 114: revokd.v1.RevocationService.CheckBatch:input_type -> revokd.v1.CheckBatchRequest
+	40,  // 115: revokd.v1.RevocationService.Explain:input_type -> revokd.v1.CheckRequest
+	47,  // 116: revokd.v1.RevocationService.Status:input_type -> revokd.v1.StatusRequest
+	51,  // 117: revokd.v1.DevService.MintToken:input_type -> revokd.v1.MintTokenRequest
+	18,  // 118: revokd.v1.RevocationService.Revoke:output_type -> revokd.v1.RevokeResponse
+	27,  // 119: revokd.v1.RevocationService.RevokeBatch:output_type -> revokd.v1.RevokeBatchResponse
+	31,  // 120: revokd.v1.RevocationService.RevokeStream:output_type -> revokd.v1.RevokeStreamResponse
+	18,  // 121: revokd.v1.RevocationService.Block:output_type -> revokd.v1.RevokeResponse
+	18,  // 122: revokd.v1.RevocationService.Unblock:output_type -> revokd.v1.RevokeResponse
+	18,  // 123: revokd.v1.RevocationService.Withdraw:output_type -> revokd.v1.RevokeResponse
+	20,  // 124: revokd.v1.RevocationService.Rehearse:output_type -> revokd.v1.RehearseResponse
+	36,  // 125: revokd.v1.RevocationService.Rotate:output_type -> revokd.v1.RotateResponse
+	38,  // 126: revokd.v1.RevocationService.RotateBatch:output_type -> revokd.v1.RotateBatchResponse
+	44,  // 127: revokd.v1.RevocationService.Check:output_type -> revokd.v1.CheckResponse
+	42,  // 128: revokd.v1.RevocationService.CheckBatch:output_type -> revokd.v1.CheckBatchResponse
+	46,  // 129: revokd.v1.RevocationService.Explain:output_type -> revokd.v1.ExplainResponse
+	48,  // 130: revokd.v1.RevocationService.Status:output_type -> revokd.v1.StatusResponse
+	52,  // 131: revokd.v1.DevService.MintToken:output_type -> revokd.v1.MintTokenResponse
+	118, // [118:132] is the sub-list for method output_type
+	104, // [104:118] is the sub-list for method input_type
+	104, // [104:104] is the sub-list for extension type_name
+	104, // [104:104] is the sub-list for extension extendee
+	0,   // [0:104] is the sub-list for field type_name
 }
 
 func init() { file_revokd_v1_revokd_proto_init() }
@@ -4743,22 +4850,22 @@ func file_revokd_v1_revokd_proto_init() {
 		(*RevokeRequest_Match)(nil),
 		(*RevokeRequest_Who)(nil),
 	}
-	file_revokd_v1_revokd_proto_msgTypes[9].OneofWrappers = []any{
+	file_revokd_v1_revokd_proto_msgTypes[10].OneofWrappers = []any{
 		(*RehearseRequest_Revoke)(nil),
 		(*RehearseRequest_Block)(nil),
 		(*RehearseRequest_Unblock)(nil),
 		(*RehearseRequest_Withdraw)(nil),
 	}
-	file_revokd_v1_revokd_proto_msgTypes[15].OneofWrappers = []any{
+	file_revokd_v1_revokd_proto_msgTypes[16].OneofWrappers = []any{
 		(*WithdrawRequest_Below)(nil),
 		(*WithdrawRequest_NoThreshold)(nil),
 	}
-	file_revokd_v1_revokd_proto_msgTypes[24].OneofWrappers = []any{
+	file_revokd_v1_revokd_proto_msgTypes[25].OneofWrappers = []any{
 		(*RotateRequest_Token)(nil),
 		(*RotateRequest_Claims)(nil),
 		(*RotateRequest_Payload)(nil),
 	}
-	file_revokd_v1_revokd_proto_msgTypes[30].OneofWrappers = []any{
+	file_revokd_v1_revokd_proto_msgTypes[31].OneofWrappers = []any{
 		(*CheckRequest_Token)(nil),
 		(*CheckRequest_Claims)(nil),
 		(*CheckRequest_Payload)(nil),
@@ -4769,7 +4876,7 @@ func file_revokd_v1_revokd_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_revokd_v1_revokd_proto_rawDesc), len(file_revokd_v1_revokd_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   48,
+			NumMessages:   49,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

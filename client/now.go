@@ -80,7 +80,8 @@ func (c *Client) readNow(ctx context.Context) bool {
 func (c *Client) checkAtAnyAge(claims *revocation.Claims) (v revocation.Verdict, asOf time.Duration) {
 	h := c.held.Load()
 	defer runtime.KeepAlive(h)
-	if h.part != nil && c.ready.Load() && h.table.CheckWith(claims, c.now.Load(), h.part).Cause == revocation.CauseUnanswered {
+	if h.part != nil && c.ready.Load() &&
+		h.table.CheckWith(claims, c.now.Load(), h.part).Cause == revocation.CauseUnanswered {
 		return c.ask(h, claims, false, 0, nil)
 	}
 	return c.CheckFresh(claims, CheckOptions{Freshness: Any}), math.MaxInt64

@@ -36,7 +36,8 @@ func TestRotate(t *testing.T) {
 	if err != nil || first.Outcome != "rotated" || first.Next.Gen != 1 || first.Receipt.After == "" {
 		t.Fatalf("%+v, %v", first, err)
 	}
-	if again, err := c.RotateVerified(ctx, r0, Grace(time.Minute)); err != nil || again.Outcome != "repeated" || again.Next != first.Next {
+	again, err := c.RotateVerified(ctx, r0, Grace(time.Minute))
+	if err != nil || again.Outcome != "repeated" || again.Next != first.Next {
 		t.Fatalf("%+v, %v", again, err)
 	}
 	r1 := refreshToken(t, secret, jwt.MapClaims{"sid": first.Next.SID, "gen": 1, "auth_time": first.Next.AuthTime})
@@ -47,7 +48,8 @@ func TestRotate(t *testing.T) {
 		t.Fatalf("%+v, %v", r, err)
 	}
 	access := claims(t, "access")
-	if err := access.Set("sid", revocation.String(first.Next.SID)); err != nil || c.Check(access).Status != revocation.Revoked {
+	err = access.Set("sid", revocation.String(first.Next.SID))
+	if err != nil || c.Check(access).Status != revocation.Revoked {
 		t.Errorf("the access token is %s at once: %v", c.Check(access).Status, err)
 	}
 	for token, want := range map[string]error{

@@ -25,8 +25,11 @@ func (j *Journal) rewriteAll(ctx context.Context, now int64) error {
 
 // sortAll closes the active segment, and sorts it and all before it into expiry files.
 func (j *Journal) sortAll(ctx context.Context, now int64) error {
-	if err := j.commitControl(&control{roll: true}); err != nil {
-		return err
+	// The segment is closed after the first commit has returned. The second one waits for that.
+	for _, c := range []*control{{roll: true}, {}} {
+		if err := j.commitControl(c); err != nil {
+			return err
+		}
 	}
 	j.mu.Lock()
 	left := slices.Clone(j.sealed)

@@ -104,14 +104,6 @@ func (n *Node) Rotate(ctx context.Context, list []Renewal, by *Writer) ([]Rotati
 // overlap may both write the same generation, and the join keeps the earlier time.
 func (w *writing) rotate(r *Renewal, asked int64) (a Rotation) {
 	table, now := w.node.table, w.now()
-	switch a.Verdict = table.CheckRefresh(&r.Refresh, now); a.Verdict.Status {
-	case revocation.Active:
-	case revocation.Revoked:
-		a.Turn = TurnRevoked
-		return a
-	default:
-		return a
-	}
 	held, dot := table.HeldMark(&r.Refresh, now)
 	mark, grace := revocation.MarkOf(held.Value), int64((r.Grace+time.Second-1)/time.Second)
 	switch {
@@ -120,16 +112,26 @@ func (w *writing) rotate(r *Renewal, asked int64) (a Rotation) {
 	case r.Generation < mark.Generation-1 || faults.Mutant("rotate-no-grace"),
 		asked-int64(mark.Second) > grace && !faults.Mutant("rotate-endless-grace"):
 		a.Turn = TurnReused
-		return a
 	default:
 		a.Turn = TurnRepeated
 	}
-	if a.Turn == TurnRepeated && dot != 0 { // a mark that comes from a join needs a dot, or nobody could confirm it
+	// The check comes second, so it has seen every cutoff that the successor is made to pass.
+	authTime := table.AuthTime(&r.Refresh, mark, now)
+	switch a.Verdict = table.CheckRefresh(&r.Refresh, now); {
+	case a.Verdict.Status == revocation.Revoked:
+		return Rotation{Turn: TurnRevoked, Verdict: a.Verdict}
+	case a.Verdict.Status != revocation.Active:
+		return Rotation{Turn: TurnUnknown, Verdict: a.Verdict}
+	case a.Turn == TurnReused:
+		return a
+	case a.Turn == TurnRepeated && dot != 0: // a mark that comes from a join needs a dot, or nobody could confirm it
 		w.done.needs = append(w.done.needs, replication.Dot(dot))
-	} else if err := w.stageMark(table.PlanMark(&r.Refresh, mark, held, r.Grace, now), r, held.Class == 0); err != nil {
-		return Rotation{Err: err}
+	default:
+		if err := w.stageMark(table.PlanMark(&r.Refresh, mark, held, r.Grace, now), r, held.Class == 0); err != nil {
+			return Rotation{Err: err}
+		}
 	}
-	a.Next = Next{r.Session, mark.Generation, table.AuthTime(&r.Refresh, mark, now)}
+	a.Next = Next{r.Session, mark.Generation, authTime}
 	return a
 }
 

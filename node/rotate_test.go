@@ -193,7 +193,8 @@ func (m *rotating) atOnce(payload string) []string {
 	for i, name := range m.names {
 		calls.Go(func() {
 			a, _, err := m.call(m.t.Context(), name, payload)
-			if next[i] = m.successor(a.Next); err != nil || a.Turn != TurnRotated && a.Turn != TurnRepeated || a.Next.Generation != 1 {
+			next[i] = m.successor(a.Next)
+			if err != nil || a.Turn != TurnRotated && a.Turn != TurnRepeated || a.Next.Generation != 1 {
 				m.t.Errorf("at %s: %+v, %v", name, a, err)
 			}
 		})
@@ -407,6 +408,36 @@ func TestRotationVectors(t *testing.T) {
 	}
 }
 
+// A renewal may overtake a logout, but then its successor is refused.
+func TestRenewalsThatOverlapALogout(t *testing.T) {
+	t.Parallel()
+	clock := clocktest.New(start)
+	n, m := testNode(t, Config{Clock: clock}), &rotating{clock: clock}
+	for range 20 {
+		clock.Advance(2 * time.Second)
+		list := make([]Renewal, 200)
+		for i := range list {
+			list[i] = renewalOf(t, n, m.issue(""))
+		}
+		clock.Advance(2 * time.Second)
+		var logout sync.WaitGroup
+		logout.Go(func() { write(t, n, revocation.Request{Match: match(t, "iss=i,sub=alice")}) })
+		answers, _, err := n.Rotate(t.Context(), list, nil)
+		if logout.Wait(); err != nil {
+			t.Fatal(err)
+		}
+		for _, a := range answers {
+			if a.Turn != TurnRotated {
+				continue
+			}
+			next := renewalOf(t, n, m.successor(a.Next))
+			if v := n.table.CheckRefresh(&next.Refresh, n.Now()); v.Status != revocation.Revoked {
+				t.Fatalf("%+v has outlived the logout", a.Next)
+			}
+		}
+	}
+}
+
 // Vector 18: a mark under the former fingerprint key counts.
 func TestRotationAcrossKeys(t *testing.T) {
 	t.Parallel()
@@ -493,10 +524,11 @@ func TestReplacedMarksLeaveTheJournal(t *testing.T) {
 		before := m.nodes[name].replica.durable()
 		m.stops[name]()
 		m.start(name, m.cfgs[name]) // without sessions, so all that it knows is from its disk
-		if records, _ := m.nodes[name].table.Size(); records != sessions || !slices.Equal(m.nodes[name].replica.durable(), before) {
-			t.Errorf("%s: %d records, vector %v, before %v", name, records, m.nodes[name].replica.durable(), before)
+		n := m.nodes[name]
+		if records, _ := n.table.Size(); records != sessions || !slices.Equal(n.replica.durable(), before) {
+			t.Errorf("%s: %d records, vector %v, before %v", name, records, n.replica.durable(), before)
 		}
-		if held, _ := m.nodes[name].table.HeldMark(&list[0].Refresh, now*1000); revocation.MarkOf(held.Value).Generation != rounds {
+		if held, _ := n.table.HeldMark(&list[0].Refresh, now*1000); revocation.MarkOf(held.Value).Generation != rounds {
 			t.Errorf("%s: %+v", name, revocation.MarkOf(held.Value))
 		}
 		m.restart(name)
@@ -516,13 +548,16 @@ func TestRotationsLeaveRoomForLogouts(t *testing.T) {
 		"the rate of the node":       {Config{NodeRate: 2000}, Writer{Remote: true}, admission.ErrRotations},
 		"the rate of the credential": {Config{}, Writer{Remote: true, Rate: 10}, admission.ErrRotations},
 		"the quota":                  {Config{IssuerRecords: 500}, Writer{Remote: true}, ErrQuota},
-		"the memory":                 {Config{Store: ttlstore.Config{MaxItems: 1000}}, Writer{Remote: true}, revocation.ErrFull},
+		"the memory": {
+			Config{Store: ttlstore.Config{MaxItems: 1000}}, Writer{Remote: true}, revocation.ErrFull,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := testNode(t, c.cfg)
 			n.SetRates(1, 1, 1)
 			rotate := func(session, generation int) error {
-				payload := fmt.Sprintf(`{"iss":"i","sid":"s%d","gen":%d,"iat":%d,"exp":%d}`, session, generation, start.Unix(), start.Unix()+600)
+				payload := fmt.Sprintf(`{"iss":"i","sid":"s%d","gen":%d,"iat":%d,"exp":%d}`,
+					session, generation, start.Unix(), start.Unix()+600)
 				answers, _, err := n.Rotate(t.Context(), []Renewal{renewalOf(t, n, payload)}, &c.by)
 				if err != nil {
 					return err

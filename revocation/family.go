@@ -174,7 +174,8 @@ func (t *Table) CheckRefresh(r *Refresh, now int64) Verdict {
 		login = r.login
 	}
 	v := t.checkSince(r.Claims, login, now)
-	if s := t.Policy().settings(r.Claims.Issuer()); v.Status != Revoked && (r.nameless || s.roles()[1] != DefaultSessionClaim) {
+	s := t.Policy().settings(r.Claims.Issuer())
+	if v.Status != Revoked && (r.nameless || s.roles()[1] != DefaultSessionClaim) {
 		if family := t.checkSince(r.inSession(s), login, now); family.Status == Revoked {
 			return family
 		}
@@ -182,9 +183,9 @@ func (t *Table) CheckRefresh(r *Refresh, now int64) Verdict {
 	return v
 }
 
-// AuthTime returns the auth_time for the successor of a token that is active. It is that of the token, unless a cutoff
-// would then end the successor. That happens if the cutoff has kept the token by its jti, or lies in the second of its
-// login. m is the mark of the successor.
+// AuthTime returns the auth_time for the successor of a token, whose mark is m. It is that of the token, unless a
+// cutoff would then end the successor. That happens if the cutoff has kept the token by its jti, or lies in the second
+// of its login. The result counts only if [Table.CheckRefresh] finds the token active afterwards.
 func (t *Table) AuthTime(r *Refresh, m Mark, now int64) uint32 {
 	s, login := t.Policy().settings(r.Claims.Issuer()), r.login
 	if login < 0 {

@@ -80,7 +80,8 @@ func TestRotateIsCountedAndAudited(t *testing.T) {
 		t.Errorf("%v", lines)
 	}
 	_, page := f.get("/metrics")
-	for outcome, n := range map[string]int{"rotated": 2, "repeated": 1, "reused": 1, "revoked": 1, "refused": 1, "no_majority": 0} {
+	counts := map[string]int{"rotated": 2, "repeated": 1, "reused": 1, "revoked": 1, "refused": 1, "no_majority": 0}
+	for outcome, n := range counts {
 		if line := fmt.Sprintf("revokd_rotations_total{outcome=%q} %d\n", outcome, n); !strings.Contains(page, line) {
 			t.Errorf("no %s", line)
 		}

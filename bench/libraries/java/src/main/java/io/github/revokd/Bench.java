@@ -4,9 +4,12 @@ import static java.nio.charset.StandardCharsets.US_ASCII;
 
 import java.io.IOException;
 import java.io.UncheckedIOException;
+import java.lang.management.ManagementFactory;
+import java.lang.management.ThreadMXBean;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.Collections;
 import java.util.LinkedHashMap;
 import java.util.List;
@@ -56,14 +59,14 @@ public final class Bench {
             // Three kinds of revocations are in force.
             revokd.revoke(Node.sign());
             revokd.revokeSession(Node.sign());
-            revokd.revokeUser("somebody");
+            revokd.revokeUser(UUID.randomUUID().toString());
             report("Processor time in the application", "us", () -> {
                 List<String> keys = Stream.generate(() -> UUID.randomUUID().toString()).limit(scaled(1000)).toList();
-                List<String> tokens = tokens(scaled(8000));
+                List<String> tokens = tokens(scaled(5000));
                 // Each request brings a new string, which the library has to compare.
                 List<String> seen = tokens.stream().limit(1000).map(token -> new String(token.toCharArray())).toList();
                 Map<String, Double> figures = new LinkedHashMap<>();
-                figures.put("Redis GET", cost(redis::get, keys, 15));
+                figures.put("Redis GET", cost(redis::get, keys, 10));
                 figures.put("a new token", cost(revokd::allow, tokens, 1));
                 figures.put("a token seen before", cost(revokd::allow, seen, 1000));
                 return figures;
@@ -81,7 +84,7 @@ public final class Bench {
             apps.put("no revocation", Application.start(Application.WITHOUT_REVOKD, "--denylist=0"));
             report("Spring Security on Tomcat, requests", "/s", () -> {
                 List<String> requests = new ArrayList<>();
-                Collections.nCopies(REQUESTS_PER_TOKEN, tokens(scaled(100))).forEach(requests::addAll);
+                Collections.nCopies(REQUESTS_PER_TOKEN, tokens(scaled(60))).forEach(requests::addAll);
                 Collections.shuffle(requests, new Random(1));
                 Map<String, Double> figures = new LinkedHashMap<>();
                 apps.forEach((name, app) -> figures.put(
@@ -93,7 +96,7 @@ public final class Bench {
         }
     }
 
-    /** Returns the microseconds of the whole process for a call, with its other threads and its garbage. */
+    /** Returns the microseconds of all threads for a call. The JIT and the collector are left out. */
     private static double cost(Consumer<String> call, List<String> arguments, int times) {
         long began = processorTime();
         for (int i = 0; i < times; i++) {
@@ -103,7 +106,8 @@ public final class Bench {
     }
 
     private static long processorTime() {
-        return ProcessHandle.current().info().totalCpuDuration().orElseThrow().toNanos();
+        ThreadMXBean threads = ManagementFactory.getThreadMXBean();
+        return Arrays.stream(threads.getAllThreadIds()).map(threads::getThreadCpuTime).sum();
     }
 
     private static double rate(int port, List<String> tokens) {

@@ -12,6 +12,6 @@ final class Request {
     volatile Object allowed;
 
     Request(List<String> after) {
-        this.after = after == null ? "" : String.join(",", after);
+        this.after = String.join(",", after);
     }
 }

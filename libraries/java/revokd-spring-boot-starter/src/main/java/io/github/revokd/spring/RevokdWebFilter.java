@@ -18,7 +18,8 @@ public final class RevokdWebFilter implements WebFilter, Ordered {
 
     @Override
     public Mono<Void> filter(ServerWebExchange exchange, WebFilterChain chain) {
-        Request request = new Request(exchange.getRequest().getHeaders().get(Revokd.AFTER));
+        // The method get has another signature in Spring 6 than in Spring 7.
+        Request request = new Request(exchange.getRequest().getHeaders().getValuesAsList(Revokd.AFTER));
         return chain.filter(exchange)
                 .onErrorResume(error -> answer(exchange.getResponse(), error))
                 .contextWrite(context -> context.put(Request.class, request));

@@ -122,7 +122,8 @@ func (c *calls) carryOut(mine *call, fn func() (written, error)) (written, error
 	defer func() {
 		// The caller repeats a lockout or a withdrawal with its code, and with the same key.
 		r := mine.results.results
-		if mine.err != nil || len(r) == 1 && (errors.Is(r[0].Err, ErrLockout) || errors.Is(r[0].Err, admission.ErrWithdrawal)) {
+		if mine.err != nil ||
+			len(r) == 1 && (errors.Is(r[0].Err, ErrLockout) || errors.Is(r[0].Err, admission.ErrWithdrawal)) {
 			c.mu.Lock()
 			c.forget(mine)
 			c.mu.Unlock()

@@ -179,8 +179,8 @@ Only an administrator withdraws, or lifts an entry without a name. A withdrawal 
 	return cmd
 }
 
-// noneLeft returns an error if a record of a lifted entry is still in force. A block by --user has records for the other
-// claims of a user too, which its name does not reach.
+// noneLeft returns an error if a record of a lifted entry is still in force. A block by --user has records for the
+// other claims of a user too, which its name does not reach.
 func (c *cli) noneLeft(ctx context.Context, e *revokdv1.BlockEntry) error {
 	for _, id := range e.GetRecords() {
 		left, err := c.listBlocks(ctx, &revokdv1.BlocksRequest{Id: id}, 1)

@@ -205,7 +205,8 @@ func (s *search) maybe(content []byte) bool {
 		text, _, _ := bytes.Cut(rest, []byte{'"'})
 		return text
 	}
-	if s.Who != "" && !s.inName(first("who")) || len(s.matches) > 0 && !s.matches[string(first("match"))] && !s.about(content) {
+	if s.Who != "" && !s.inName(first("who")) ||
+		len(s.matches) > 0 && !s.matches[string(first("match"))] && !s.about(content) {
 		return false
 	}
 	return len(s.Outcomes) == 0 || slices.ContainsFunc(s.Outcomes, func(o string) bool { return bytes.Contains(content, []byte(`,"outcome":"`+o+`"`)) })
@@ -237,7 +238,8 @@ func (s *search) fits(content []byte) bool {
 	return json.Unmarshal(append(slices.Clone(content), '}'), &l) == nil &&
 		(s.Who == "" || strings.Contains(strings.ToLower(l.Who), s.Who)) &&
 		(len(s.Outcomes) == 0 || slices.Contains(s.Outcomes, l.Outcome)) &&
-		(len(s.matches) == 0 || s.matches[l.Match] || slices.ContainsFunc(l.About, func(id string) bool { return s.matches[id] }))
+		(len(s.matches) == 0 || s.matches[l.Match] ||
+			slices.ContainsFunc(l.About, func(id string) bool { return s.matches[id] }))
 }
 
 // timeText returns the time of a line as written, or "".

@@ -435,6 +435,8 @@ func (v *visit) lookAgain(s *subject, d *done) {
 	if d.Now = now; err != nil {
 		d.Now = nil
 		d.Unchecked, _ = words(err)
+	} else if d.Act.Name == actOthers && now.State == stateActive {
+		now.Why = "It is the one from the device that stays, and it gets in."
 	}
 }
 

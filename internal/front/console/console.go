@@ -4,8 +4,8 @@
 // It is a client of the API that runs in the same process. Each call carries the credential of the person who is signed
 // in, so the API decides who may do what, asks for confirmations, and writes the audit. The package knows how to show
 // answers, and how to stay signed in. It keeps nothing but the last answers of the other nodes: a session is a sealed
-// cookie, which every node of the cluster can open. Signing out revokes it. Any number of goroutines may use a [Console]; the zero value is not
-// usable.
+// cookie, which every node of the cluster can open. Signing out revokes it. Any number of goroutines may use a
+// [Console]; the zero value is not usable.
 //
 // # To add a page
 //

@@ -157,7 +157,9 @@ func somebody(claims []string) string {
 			known, others = append(known, role[1]), append(others, role[0])
 		}
 	}
-	others = slices.DeleteFunc(slices.Clone(claims), func(c string) bool { return c == "iss" || slices.Contains(others, c) })
+	others = slices.DeleteFunc(slices.Clone(claims), func(c string) bool {
+		return c == "iss" || slices.Contains(others, c)
+	})
 	switch {
 	case len(others) > 0:
 		return cmp.Or(strings.Join(known, " of "), "tokens") + " by " + list(others)

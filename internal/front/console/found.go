@@ -34,6 +34,7 @@ type finding struct {
 	Whom      template.HTML // empty for a token
 	Later     bool          // a rule refuses new logins too
 	Questions []question
+	Told      string // the answers to earlier questions
 	Token     *facts // nil for an id
 	Why       string
 	Hint      string
@@ -100,7 +101,7 @@ func (v *visit) look(s subject) (f *finding, err error) {
 	case aToken:
 		err = v.findToken(f, s)
 	default:
-		f.Whom, err = s.Whom(), v.findWho(f, s)
+		f.Whom, f.Told, err = s.Whom(), v.told(s), v.findWho(f, s)
 	}
 	for i := range f.Rules {
 		if r := &f.Rules[i]; r.undo != nil {
@@ -206,7 +207,8 @@ func (v *visit) findWho(f *finding, s subject) error {
 		return nil
 	}
 	if !all {
-		return wrong{"issuer", "This node cannot look at all issuers, because it does not know them by name. Name the issuer that is meant."}
+		return wrong{"issuer", "This node cannot look at all issuers, because it does not know them by name. " +
+			"Name the issuer that is meant."}
 	}
 	v.askUnseen(f, answers)
 	var next revocation.Outlook

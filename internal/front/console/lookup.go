@@ -54,8 +54,8 @@ func (v *visit) subject() (s subject, err error) {
 	if s.Kind = v.form.Get("kind"); s.Kind == "key" {
 		s.Kind = aKey
 	}
-	if raw, ok := tokenIn(v.form.Get("text")); ok && s.Kind != everybody && s.Kind != aKey { // a token needs no kind and no issuer
-		return subject{Kind: aToken, Text: raw}, nil
+	if raw, ok := tokenIn(v.form.Get("text")); ok && s.Kind != everybody && s.Kind != aKey {
+		return subject{Kind: aToken, Text: raw}, nil // a token needs no kind and no issuer
 	}
 	switch issuer := strings.TrimSpace(v.form.Get("issuer")); {
 	case issuer == noIssuer:

@@ -107,7 +107,8 @@ func ruleOf(step *revokdv1.ExplainResponse_Step, in explained, token bool) rule 
 	case revokdv1.RuleKind_RULE_KIND_ISSUED_BEFORE:
 		r.Text = of + " that were issued before " + when(found.GetIssuedBefore().AsTime().Add(time.Second-1)) + " are revoked." // a token of the same second is refused
 	case revokdv1.RuleKind_RULE_KIND_BELOW:
-		r.Text = of + plain(fmt.Sprintf(" are refused unless their claim %s is at least %d.", found.GetCompared(), found.GetBelow()))
+		r.Text = of + plain(fmt.Sprintf(" are refused unless their claim %s is at least %d.",
+			found.GetCompared(), found.GetBelow()))
 	case revokdv1.RuleKind_RULE_KIND_BLOCK:
 		r.Text = of + " are blocked, also those of a new login."
 	case revokdv1.RuleKind_RULE_KIND_UNBLOCK:

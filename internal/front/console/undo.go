@@ -54,7 +54,8 @@ func refusesLogins(r *revokdv1.Rule) bool {
 		revokdv1.RuleKind_RULE_KIND_BLOCK: revocation.ClassBlock, revokdv1.RuleKind_RULE_KIND_DENY: revocation.ClassDeny,
 		revokdv1.RuleKind_RULE_KIND_BELOW: revocation.ClassBelow,
 	}[r.GetKind()]
-	return revocation.Rule{Class: class, Shape: &revocation.Shape{Names: r.GetClaims(), Compared: r.GetCompared()}}.Stands()
+	shape := &revocation.Shape{Names: r.GetClaims(), Compared: r.GetCompared()}
+	return revocation.Rule{Class: class, Shape: shape}.Stands()
 }
 
 // act returns the act that takes the rule back.
@@ -74,7 +75,7 @@ func (u *undo) act() act {
 	}
 }
 
-// button returns the form for a rule that concerns a subject. If the person may not take it back, the text says who may.
+// button returns the form for a rule that concerns a subject. Without one, the text says who may take it back.
 func (v *visit) button(s subject, u *undo) (b *button, instead string) {
 	a := u.act()
 	switch {
@@ -118,8 +119,10 @@ func (v *visit) undoRequest(u *undo, p *plan) (*revokdv1.RehearseRequest, error)
 		match, who = v.target(*u.Match)
 		records, p.Whom = nil, v.subjectOf(*u.Match).Whom()
 	}
-	if p.Wide = false; p.Name == actUnblock {
-		p.Wide = u.Match != nil && !v.cfg.Checker.Policy().Single(*u.Match) || u.Match == nil && !strings.Contains(u.Of, aUser)
+	if p.Wide = false; p.Name == actUnblock { // a withdrawal has a second step anyway
+		if p.Wide = !strings.HasPrefix(u.Of, "a user"); u.Match != nil {
+			p.Wide = !v.cfg.Checker.Policy().Single(*u.Match)
+		}
 		m := &revokdv1.UnblockRequest{Match: match, Who: who, Records: records, Reason: p.Reason, Comment: p.Comment}
 		return &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Unblock{Unblock: m}}, nil
 	}

@@ -18,10 +18,24 @@ type question struct {
 	Label string // "tenant", or the name of a claim without a role
 }
 
+func labelOf(claim string, roles map[string]string) string {
+	label := map[string]string{"iss": "issuer", revocation.HeaderKID: "id of the signing key"}[claim]
+	return cmp.Or(label, roles[claim], "claim "+claim)
+}
+
+// told repeats the answers that a look-up goes by, so that a slip in one is seen.
+func (v *visit) told(s subject) string {
+	var all []string
+	for _, claim := range slices.Sorted(maps.Keys(s.Known)) {
+		label := labelOf(claim, v.roles(*cmp.Or(s.Issuer, new(string))))
+		all = append(all, "the "+label+" is "+cmp.Or(s.Known[claim], "missing"))
+	}
+	return list(all)
+}
+
 // ask adds a question, unless it is there already.
 func (f *finding) ask(claim string, roles map[string]string) {
-	label := map[string]string{"iss": "issuer", revocation.HeaderKID: "id of the signing key"}[claim]
-	f.Questions = append(f.Questions, question{claim, cmp.Or(label, roles[claim], "claim "+claim)})
+	f.Questions = append(f.Questions, question{claim, labelOf(claim, roles)})
 	slices.SortFunc(f.Questions, func(a, b question) int { return strings.Compare(a.Claim, b.Claim) })
 	f.Questions = slices.Compact(f.Questions)
 }

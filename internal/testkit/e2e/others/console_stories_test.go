@@ -188,7 +188,7 @@ func TestConsoleStories(t *testing.T) {
 		b.look("unsure")
 		b.fill("answer-0", "acme")
 		b.press("Look up with this")
-		b.says("Revoked", "Tokens of this tenant", "administrative", "GMT+9")
+		b.says("Revoked", "the tenant is acme", "Tokens of this tenant", "administrative", "GMT+9")
 		b.look("found")
 		c.gateways(t, "the tenant is blocked", b.shown(), anew("eve"))
 		b.press("Lift the block")

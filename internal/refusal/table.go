@@ -191,7 +191,7 @@ var table = []row{
 		limit("10 tokens a minute that are not in force, from one address"),
 	is(admission.ErrAction, PermissionDenied, "action", "match", "the caller is limited to other actions"),
 	is(admission.ErrGrant, PermissionDenied, "grant", "match",
-		"the request is outside of the issuers and tenants that the caller is limited to"),
+		"the caller is limited to certain issuers or tenants, and the request is outside of them"),
 	is(admission.ErrConfirm, FailedPrecondition, "confirm", "options.confirmation",
 		"nothing was done: this would deny every token there is, or of an issuer; the same request with the code"+
 			" does it").limit("the code of the Confirmation in the details, within 2 minutes"),

@@ -43,21 +43,22 @@ type refreshToken struct {
 	gen     int
 }
 
-func (t refreshToken) payload() []byte {
+func (t refreshToken) payload(iss string) []byte {
 	return fmt.Appendf(nil, `{"iss":%q,"sub":%q,"sid":%[2]q,"gen":%d,"auth_time":%d,"iat":%[4]d,"exp":%d}`,
-		issuer, t.session, t.gen, started.Unix(), started.Add(lifetime).Unix())
+		iss, t.session, t.gen, started.Unix(), started.Add(lifetime).Unix())
 }
 
 func (t refreshToken) signed() string {
 	encode := base64.RawURLEncoding.EncodeToString
-	text := encode([]byte(`{"alg":"HS256"}`)) + "." + encode(t.payload())
+	payload := t.payload("https://app.example") // the issuer of --dev has keys of its own
+	text := encode([]byte(`{"alg":"HS256"}`)) + "." + encode(payload)
 	mac := hmac.New(sha256.New, []byte(rotateSecret))
 	mac.Write([]byte(text))
 	return text + "." + encode(mac.Sum(nil))
 }
 
 func (t refreshToken) request() *revokdv1.RotateRequest {
-	return &revokdv1.RotateRequest{Subject: &revokdv1.RotateRequest_Payload{Payload: t.payload()}}
+	return &revokdv1.RotateRequest{Subject: &revokdv1.RotateRequest_Payload{Payload: t.payload(issuer)}}
 }
 
 // spent returns an error unless the answer has spent the token, and names its successor.
@@ -80,11 +81,11 @@ func runRotate(ctx context.Context, r *Result, o options) error {
 	if o.quick {
 		rounds, slot = 1, 40*time.Millisecond
 	}
-	r.note("%s", "Each call looks for a revocation of the session and of its user, and then raises the generation. " +
-		"It is answered after fsync: Redis has appendfsync always, and PostgreSQL synchronous_commit. " +
-		"Neither is replicated. Three nodes ask a majority before the write, and wait for one after it. " +
-		"Only REVOKD.ROTATE also verifies a signature (HS256), and its callers make one. " +
-		"The nodes run with " + anyRate + ".")
+	r.note("%s", "Each call looks for a revocation of the session and of its user, and then raises the generation. "+
+		"It is answered after fsync: Redis has appendfsync always, and PostgreSQL synchronous_commit. "+
+		"Neither is replicated. Three nodes ask a majority before the write, and wait for one after it. "+
+		"Only REVOKD.ROTATE also verifies a signature (HS256), and its callers make one. "+
+		"The nodes run with "+anyRate+".")
 	dir, err := os.MkdirTemp("", "revokd-bench")
 	if err != nil {
 		return err

@@ -13,6 +13,8 @@
 //
 // The claims are those of a verified token. Packages revokdhttp, revokdgrpc and revokdjwt, below this one, connect a Client to net/http, gRPC and golang-jwt.
 //
+// [Rows] caches the rows of API keys, and reads a row again when it is revoked.
+//
 // # What it knows
 //
 // [Open] connects to any of the given nodes, takes the fingerprint key and the policy from it, copies the records and follows their changes. When that node goes

@@ -41,7 +41,7 @@ func newRefreshRun(t *testing.T) *refreshRun {
 	t.Helper()
 	seed := refreshSetting(t, "REVOKD_REFRESH_SEED", 1)
 	t.Logf("REVOKD_REFRESH_SEED=%d", seed)
-	w := newNetworkOf(t, 3, program(t, "faults"), true)
+	w := newNetworkOf(t, 3, program(t, "faults"), true, "--ack-timeout", "2s") // so that calls give up within a fault
 	r := &refreshRun{network: w, rng: rand.New(rand.NewPCG(seed, 0)), seed: seed}
 	r.runWith("")
 	r.form()

@@ -3,6 +3,7 @@
 package e2e_test
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -131,8 +132,9 @@ func judgeSession(calls []sessionCall, grace, skew time.Duration) porcupine.Chec
 }
 
 func describeCalls(calls []sessionCall) string {
+	slices.SortFunc(calls, func(a, b sessionCall) int { return cmp.Compare(a.began, b.began) })
 	var lines []string
-	for _, c := range slices.SortedFunc(slices.Values(calls), func(a, b sessionCall) int { return int(a.began - b.began) }) {
+	for _, c := range calls {
 		lines = append(lines, c.String())
 	}
 	return strings.Join(lines, "\n")

@@ -85,6 +85,11 @@ var suites = map[string]struct {
 	"sync-position-last": {pkg: "./internal/service", test: "TestSyncOrder"},
 	"sync-always-holds":  {pkg: "./internal/service", test: "TestSyncOrder"},
 	"sync-ever-fresh":    {pkg: "./node", test: "TestFreshFor"},
+
+	"no-fresh-read":        {pkg: "./internal/testkit/e2e", test: "TestNightlyRefreshFindsMutants", own: true},
+	"rotate-endless-grace": {pkg: "./internal/testkit/e2e", test: "TestNightlyRefreshFindsMutants", own: true},
+	"rotate-no-grace":      {pkg: "./internal/testkit/e2e", test: "TestRefreshFindsMutants", own: true},
+	"rotate-no-auth-time":  {pkg: "./internal/testkit/e2e", test: "TestRefreshFindsMutants", own: true},
 }
 
 // tables are the packages whose test TestMutants leaves out rules of their own, and logs a line for each: its name, what it does, what caught it.

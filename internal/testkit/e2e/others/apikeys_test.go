@@ -71,13 +71,9 @@ const awaitAnswers = `await() {
 
 // The commands of docs/guide/api-keys.md do what the guide says, with PostgreSQL and four processes of the example.
 func TestAPIKeysGuide(t *testing.T) {
-	guide, err := os.ReadFile(filepath.Join(repository, "docs", "guide", "api-keys.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	script := ""
-	for _, block := range guideCommands.FindAllSubmatch(guide, -1) {
-		script += string(block[1])
+	for _, block := range guideCommands.FindAllStringSubmatch(guideOf(t, "api-keys"), -1) {
+		script += block[1]
 	}
 	if n := len(guideAsk.FindAllString(script, -1)); n == 0 || n != strings.Count(script, "# ->") {
 		t.Fatalf("%d of the guide's answers would be compared:\n%s", n, script)

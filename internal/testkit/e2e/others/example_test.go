@@ -4,6 +4,8 @@ package others
 
 import (
 	"bufio"
+	"bytes"
+	"errors"
 	"io"
 	"os"
 	"os/exec"
@@ -25,6 +27,22 @@ func buildExample(t *testing.T, name string) string {
 		t.Fatalf("go build: %v\n%s", err, out)
 	}
 	return path
+}
+
+var goBlock = regexp.MustCompile("(?s)```go\n(func .*?)```")
+
+// guideOf returns a guide, whose Go function must be that of its example.
+func guideOf(t *testing.T, name string) string {
+	t.Helper()
+	guide, errGuide := os.ReadFile(filepath.Join(repository, "docs", "guide", name+".md"))
+	source, errSource := os.ReadFile(filepath.Join(repository, "examples", name, "main.go"))
+	if err := errors.Join(errGuide, errSource); err != nil {
+		t.Fatal(err)
+	}
+	if quoted := goBlock.FindSubmatch(guide); quoted == nil || !bytes.Contains(source, quoted[1]) {
+		t.Errorf("%s.md does not quote a function of its example", name)
+	}
+	return string(guide)
 }
 
 var exampleURL = regexp.MustCompile(`http://127\.0\.0\.1:\d+`)

@@ -43,6 +43,7 @@ type heldRenewal struct {
 // Two tabs of a real browser renew with the same token at examples/refresh, and both go on. A copy of a spent token
 // ends the session in both.
 func TestRefreshInTwoTabs(t *testing.T) {
+	guideOf(t, "refresh")
 	node := agent(t, t.TempDir(), "--no-issuer")
 	site, err := url.Parse(startExample(t, buildExample(t, "refresh"), "REVOKD_URL="+node.URL))
 	if err != nil {

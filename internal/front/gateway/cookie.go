@@ -15,19 +15,25 @@ type cookie struct {
 }
 
 // readCookies appends the cookies that have a name. The chunks of a split cookie are joined, and get the suffix of the
-// first one. If two chunks have one number, nobody knows which the application takes, and ok is false.
+// first one. ok is false if nobody knows how the application joins them, as when two have one number.
 func readCookies(list []cookie, header, name string) (_ []cookie, ok bool) {
 	var chunks []cookie
+	readOn := false
 	for header != "" {
 		pair, rest, _ := strings.Cut(header, ";")
 		c, found := readCookie(pair, name)
-		if found && (strings.Count(pair, `"`)-strings.Count(pair, `\"`))%2 == 1 {
-			c.value, rest = c.value+";"+rest, "" // Python reads on to the closing quote
-		}
-		if header = rest; found && c.suffix == "" {
-			list = append(list, c)
-		} else if found {
+		switch header = rest; {
+		case !found:
+		case hidesChunk(c, name):
+			return append(list[:0], c), false
+		case c.suffix != "":
 			chunks = append(chunks, c)
+		default:
+			// Python reads on to the closing quote. The first such value has all later ones in it.
+			if !readOn && (strings.Count(pair, `"`)-strings.Count(pair, `\"`))%2 == 1 {
+				c.value, readOn = c.value+";"+rest, true
+			}
+			list = append(list, c)
 		}
 	}
 	if len(chunks) == 0 {
@@ -46,6 +52,19 @@ func readCookies(list []cookie, header, name string) (_ []cookie, ok bool) {
 		joined.WriteString(strings.Trim(c.value, ` "`))
 	}
 	return append(list, cookie{suffix: chunks[0].suffix, value: joined.String()}), true
+}
+
+// hidesChunk reports whether a cookie and a chunk, or two chunks, have no semicolon between them. Some applications
+// also split at commas, and would join other values than the rest do.
+func hidesChunk(c cookie, name string) bool {
+	for range maxTokens {
+		next, found := readCookie(c.value, name)
+		if !found || c.suffix != "" || next.suffix != "" {
+			return found
+		}
+		c = next
+	}
+	return true
 }
 
 // readCookie reads a part of the header between two semicolons.

@@ -135,7 +135,8 @@ func startKeycloak(t *testing.T) *url.URL {
 	cmd := exec.Command(filepath.Join(home, "bin", "kc.sh"), "start-dev", "--db=dev-mem",
 		"--http-host="+host, "--http-port="+port)
 	cmd.Env = append(os.Environ(), "KC_BOOTSTRAP_ADMIN_USERNAME=admin", "KC_BOOTSTRAP_ADMIN_PASSWORD="+keycloakPassword,
-		"JAVA_OPTS_APPEND=-XX:TieredStopAtLevel=1")
+		"JAVA_OPTS_APPEND=-XX:TieredStopAtLevel=1",
+		"DBUS_SYSTEM_BUS_ADDRESS=unix:path="+filepath.Join(t.TempDir(), "none")) // Keycloak looks for SSSD there
 	var output bytes.Buffer
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &output, &output, time.Minute
 	if err := cmd.Start(); err != nil {

@@ -87,12 +87,12 @@ func TestQuotasAreTwo(t *testing.T) {
 	iss := match(t, "iss=i")
 	w := &Caller{Name: "w", Records: 2, Grants: []revocation.Match{iss}}
 	for range 2 {
-		if err := g.quotas.take(g.charges(w, iss, []uint32{1}), 0, false); err != nil {
+		if err := g.quotas.take(g.charges(w, iss, []uint32{1}, classIssuer, classGrant), 0, false); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for i, grant := range []bool{false, true} {
-		q, ok := errors.AsType[*QuotaError](g.quotas.take(g.charges(w, iss, []uint32{1})[i:], 0, true))
+		q, ok := errors.AsType[*QuotaError](g.quotas.take(g.charges(w, iss, []uint32{1}, classIssuer, classGrant)[i:], 0, true))
 		if !ok || q.Grant != grant {
 			t.Errorf("%+v", q)
 		}

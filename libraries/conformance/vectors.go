@@ -5,23 +5,15 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"net/http/httptest"
 	"os"
 	"strings"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
-	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/app/edge/edgetest"
 	"github.com/revokd/revokd/internal/clock/clocktest"
-	"github.com/revokd/revokd/internal/front/library"
-	"github.com/revokd/revokd/internal/server"
-	core "github.com/revokd/revokd/internal/service"
 	revokd "github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
-	"github.com/revokd/revokd/ttlstore"
 )
 
 // vectors replays the test vectors of the package revocation through the library. They name their times to the
@@ -55,7 +47,7 @@ var spelled = map[string]string{`{"iss":"i","sid":"2","iat":1799999000,"exp":180
 type replay struct {
 	library *service
 	clock   *clocktest.Fake
-	node    *revokd.Node
+	node    *edgetest.Node
 	tokens  []string // all of the case
 	count   *counts
 }
@@ -66,12 +58,14 @@ func (s *suite) replay(lines []string, count *counts) (err error) {
 		return err
 	}
 	r := &replay{library: s.library, clock: clocktest.New(time.UnixMilli(start)), count: count}
-	url, stop, err := r.serve()
+	r.node, err = edgetest.Start(r.clock, revocation.Policy{ // as the head of the file states
+		Issuers: map[string]revocation.Settings{"ahead": {Skew: 2 * time.Second}, "family": {SessionClaim: "fam"}},
+	})
 	if err != nil {
 		return err
 	}
-	defer stop()
-	create := object{"url": url, "frozen": true, "follower": false, "timeout_ms": 20000}
+	defer func() { err = cmp.Or(err, r.node.Close()) }()
+	create := object{"url": r.node.URL, "frozen": true, "follower": false, "timeout_ms": 20000}
 	if *ruleOff != "" {
 		create["off"] = *ruleOff
 	}
@@ -104,38 +98,6 @@ func (s *suite) replay(lines []string, count *counts) (err error) {
 		}
 	}
 	return nil
-}
-
-// serve starts the node, with the policy that the head of the file states.
-func (r *replay) serve() (url string, stop func(), err error) {
-	log := hclog.NewNullLogger()
-	r.node, err = revokd.New(revokd.Config{
-		Name: "vectors", Durability: revokd.DurabilityMemory, Key: revocation.Key{1}, Clock: r.clock, Logger: log,
-		Store: ttlstore.Config{Heap: true, MaxItems: 1000},
-		Policy: revocation.Policy{
-			Issuers: map[string]revocation.Settings{"ahead": {Skew: 2 * time.Second}, "family": {SessionClaim: "fam"}},
-		},
-	})
-	if err != nil {
-		return "", nil, err
-	}
-	api, err := server.New(server.Config{Guard: access.NewGuard(access.Config{Now: time.Now}), Logger: log})
-	if err == nil {
-		err = api.Mount(library.New(api, core.NewChecker(core.OnNode(r.node, r.clock), nil, log)))
-	}
-	if err != nil {
-		return "", nil, errors.Join(err, r.node.Close())
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- r.node.Run(ctx) }()
-	web := httptest.NewServer(api)
-	return web.URL, func() {
-		web.Close()
-		cancel()
-		<-ended            // a node that has failed has given wrong verdicts
-		_ = r.node.Close() // it has no files
-	}, nil
 }
 
 // advance sets the clocks, and waits until the node is ready and has read them.

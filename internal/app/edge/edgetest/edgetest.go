@@ -1,0 +1,64 @@
+// Package edgetest serves POST /v1/sync from a node in this process, for tests that must set the node's clock.
+//
+// # Goroutines
+//
+// Start runs the node and a server until Close.
+package edgetest
+
+import (
+	"context"
+	"errors"
+	"net/http/httptest"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/internal/front/library"
+	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/ttlstore"
+)
+
+// Node is a running node without files.
+type Node struct {
+	*node.Node
+	URL string
+
+	web    *httptest.Server
+	cancel context.CancelFunc
+	ended  chan error
+}
+
+// Start starts a node on a loopback address.
+func Start(c clock.Clock, policy revocation.Policy) (*Node, error) {
+	log := hclog.NewNullLogger()
+	n, err := node.New(node.Config{
+		Name: "n1", Durability: node.DurabilityMemory, Key: revocation.Key{1}, Clock: c, Logger: log, Policy: policy,
+		Store: ttlstore.Config{Heap: true, MaxItems: 1000},
+	})
+	if err != nil {
+		return nil, err
+	}
+	api, err := server.New(server.Config{Guard: access.NewGuard(access.Config{Now: c.Now}), Logger: log})
+	if err == nil {
+		err = api.Mount(library.New(api, service.NewChecker(service.OnNode(n, c), nil, log)))
+	}
+	if err != nil {
+		return nil, errors.Join(err, n.Close())
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	ended := make(chan error, 1)
+	go func() { ended <- n.Run(ctx) }()
+	web := httptest.NewServer(api)
+	return &Node{Node: n, URL: web.URL, web: web, cancel: cancel, ended: ended}, nil
+}
+
+// Close stops the server and the node.
+func (n *Node) Close() error {
+	n.web.Close()
+	n.cancel()
+	return errors.Join(<-n.ended, n.Node.Close())
+}

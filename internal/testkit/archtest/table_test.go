@@ -73,8 +73,10 @@ var imports = map[string]string{
 	"internal/testkit/oracle":         "", // it must not share the ideas of the code
 
 	// Tests of the libraries in other languages
-	"libraries/conformance": "internal/access internal/clock/clocktest internal/front/library internal/server " +
-		"internal/service internal/testkit/e2e internal/testkit/oracle node revocation ttlstore",
+	"libraries/conformance": "internal/app/edge/edgetest internal/clock/clocktest internal/testkit/e2e " +
+		"internal/testkit/oracle node revocation",
+	"internal/app/edge/edgetest": "internal/access internal/clock internal/front/library internal/server " +
+		"internal/service node revocation ttlstore",
 }
 
 // wordless packages are mechanism: they could be used elsewhere, and the word token does not occur in them.
@@ -127,7 +129,7 @@ var libraries = []library{
 	{"github.com/dchest/siphash", "CC0-1.0", "SipHash-128, against which tests hold our own", ""},
 	{"github.com/golang-jwt/jwt/v5", "MIT", "parses and verifies tokens", "client/revokdjwt token internal/devissuer"},
 	{"github.com/gomodule/redigo", "Apache-2.0", "reads a denylist in Redis, to take it over", "cmd/revokd/internal/denylist"},
-	{"github.com/hashicorp/go-hclog", "MIT", "logs", "client cmd/revokd internal/app internal/audit internal/pki token node journal cluster internal/app/edge internal/server internal/service internal/front/"},
+	{"github.com/hashicorp/go-hclog", "MIT", "logs", "client cmd/revokd internal/app internal/audit internal/pki token node journal cluster internal/app/edge internal/app/edge/edgetest internal/server internal/service internal/front/"},
 	{"github.com/hashicorp/go-msgpack/v2", "MIT", "decodes memberlist's messages as memberlist does, to see what may pass", "cluster"},
 	{"github.com/hashicorp/memberlist", "MPL-2.0", "membership and failure detection", "cluster"},
 	{"github.com/mattn/go-isatty", "MIT", "whether a person or a program reads the output", "cmd/revokd"},

@@ -187,6 +187,9 @@ func (a *attacher) withDeny(plan *Plan, now int64) {
 	until := max(a.main.ExpiresAt, deny.ExpiresAt)
 	tagged := deny.tagged()
 	own, value := a.held(a.Name, pathOwn), a.Value
+	if own.head == 0 && deny.Class == 0 && a.asBefore(plan, until) {
+		return
+	}
 	if a.Usual != "" && deny.Class == 0 {
 		a.addUsual(until)
 	}
@@ -203,6 +206,7 @@ func (a *attacher) withDeny(plan *Plan, now int64) {
 		if (deny.Class == 0 || tagged && deny.Value%tags == tag) && a.shares(value, tag) {
 			a.addShared(value, tag, until)
 			plan.tag(tag)
+			a.remember(tag, deny.Class == 0)
 			return
 		}
 	}
@@ -214,6 +218,49 @@ func (a *attacher) withDeny(plan *Plan, now int64) {
 	until = max(until, own.ExpiresAt)
 	a.addPieces(&d, pathOwn, head, value, until, true)
 	a.add(&d, pathOwn, head, until, true)
+}
+
+// lastShared is a write whose shared parts were all in the table. Most writes repeat it, with another name.
+type lastShared struct {
+	view                        *view
+	group, issuer, value, usual string
+	tag, at                     int64
+	head                        Revocation // the part that was written last; it stands for all of them
+}
+
+// lastSharedFor is how long, in milliseconds, writes rely on an earlier one.
+const lastSharedFor = 100
+
+// remember lets the next writes rely on this one, if the table has all its parts.
+func (a *attacher) remember(tag int64, withUsual bool) {
+	for i := range a.parts {
+		r := a.table.Record(a.parts[i])
+		if held, dot, _ := a.table.Held(r, int64(a.now)*1000); dot == 0 || held.Value != r.Value || !Covers(held, r) {
+			a.table.lastShared.Store(nil) // the usual value may be changing
+			return
+		}
+	}
+	if withUsual {
+		d := a.drawer(a.Group)
+		at := d.at(pathShared.to(uint64(tag)))
+		head := a.parts[slices.IndexFunc(a.parts, func(r Revocation) bool { return r.part.place == at })]
+		head.Match = Match{}
+		a.table.lastShared.Store(&lastShared{a.view, a.Group, a.issuer, a.Value, a.Usual, tag, a.wall, head})
+	}
+}
+
+// asBefore plans a new deny like the last one, if they have the same value. The write still waits for the head.
+func (a *attacher) asBefore(plan *Plan, until uint32) bool {
+	l := a.table.lastShared.Load()
+	if l == nil || l.view != a.view || a.wall < l.at || a.wall > l.at+lastSharedFor || l.head.ExpiresAt < until ||
+		l.group != a.Group || l.issuer != a.issuer || l.value != a.Value || l.usual != a.Usual ||
+		a.Extend || a.main.Class != ClassDeny {
+		return false
+	}
+	a.parts = append(make([]Revocation, 0, 1+len(plan.Revocations)), l.head)
+	a.parts[0].Match = a.main.Match
+	plan.tag(l.tag)
+	return true
 }
 
 // places returns the fingerprints of a revocation under the keys that may have it.

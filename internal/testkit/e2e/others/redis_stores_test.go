@@ -264,7 +264,7 @@ func TestRedisRandom(t *testing.T) {
 			return []string{k, pick("1", "true", "true", "revoked", "", "ann", "ann", k, fmt.Sprintf(`{"n":%d}`, step),
 				strings.Repeat("\x00\xff\r\n", rng.IntN(200)))}
 		}
-		end := func() string { step++; return fmt.Sprint(began + 200_000 + step) }
+		end := func() string { step++; return fmt.Sprint(began + 390*86_400 + step) } // beyond the life of tokens
 		member := func() string { return fmt.Sprint("member-", 5*round+rng.IntN(10)) }
 		commands := []func() []string{
 			func() []string { return slices.Concat([]string{"SET"}, pair(), []string{"EXAT", end()}) },

@@ -10,6 +10,8 @@ import org.springframework.data.redis.core.RedisTemplate;
 /** A denylist in Spring's cache, or in a RedisTemplate with its default serializer. redis_stores_test.go explains the lines. */
 public class Store {
   public static void main(String[] args) throws Exception {
+    var out = System.out;
+    System.setOut(System.err); // libraries print notices
     var in = new BufferedReader(new InputStreamReader(System.in));
     for (String line; (line = in.readLine()) != null; ) {
       String[] words = line.split(" ");
@@ -31,7 +33,7 @@ public class Store {
         else value = template.opsForValue().get(words[1] + ":" + words[2]);
       }
       factory.destroy();
-      System.out.println(writes ? "done" : value == null ? "none" : value);
+      out.println(writes ? "done" : value == null ? "none" : value);
     }
   }
 }

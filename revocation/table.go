@@ -35,7 +35,8 @@ type Table struct {
 
 	changes atomic.Pointer[Changes] // nil until somebody asks for them
 
-	newcomers newcomers
+	newcomers  newcomers
+	lastShared atomic.Pointer[lastShared]
 
 	// mu is held exclusively to replace view, and shared to raise a horizon. Sweep must not forget a shape whose horizon a writer has just
 	// raised.

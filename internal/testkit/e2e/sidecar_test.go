@@ -142,6 +142,8 @@ func sidecarRedisAlike(t *testing.T, n *frontNode, s, narrow sidecar) {
 		{"EXISTS blacklist:KEY", "0"},
 		{"SET blacklist:KEY yes EXAT " + end, "OK"},
 		{"GET blacklist:KEY", "yes"},
+		{"SET blacklist:KEY its-own EXAT " + end, "OK"},
+		{"GET blacklist:KEY", "its-own"},
 		{"EXPIRETIME blacklist:KEY", end},
 		{"SETNX blacklist:KEY yes", "0"},
 		{"SET blacklist:undefined yes", "REFUSED"},

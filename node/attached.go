@@ -3,7 +3,9 @@ package node
 import "github.com/revokd/revokd/revocation"
 
 // Attached is [revocation.Table.Attached].
-func (n *Node) Attached(l *revocation.Lookup) revocation.Attached { return n.table.Attached(l, n.now.Load()) }
+func (n *Node) Attached(l *revocation.Lookup) revocation.Attached {
+	return n.table.Attached(l, n.now.Load())
+}
 
 // DeniesEnd returns a time, in Unix milliseconds, by which all denies in the table have ended. It is 0 without denies.
 func (n *Node) DeniesEnd() (ms int64) {

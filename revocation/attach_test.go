@@ -78,3 +78,41 @@ func TestAttachmentsOfSeveralNodes(t *testing.T) {
 		t.Errorf("%d of %d values are lost", lost, len(values))
 	}
 }
+
+// A reader that remembers its last value gets the same answers as a new one, while the records of other nodes arrive.
+func TestLastRead(t *testing.T) {
+	table, last := newTable(t, Policy{}), new(LastRead)
+	ask := func(l Lookup) Attached {
+		t.Helper()
+		want := table.Attached(&l, attachedAt)
+		l.Last = last
+		got := table.Attached(&l, attachedAt)
+		if got.Found != want.Found || got.Lost != want.Lost || !bytes.Equal(got.Value, want.Value) {
+			t.Fatalf("%s: %+v, want %+v", l.Name, got, want)
+		}
+		return got
+	}
+	var shared []Lookup
+	rivals := 0
+	for node := range 150 {
+		other := newTable(t, Policy{})
+		id, value := fmt.Sprint("id", node), fmt.Sprint("value of ", node)
+		attaching(t, other, "first", value, attachedAt) // the second one is shared
+		plan, records := attaching(t, other, id, value, attachedAt)
+		l := Lookup{Name: id, Group: "g", Rule: Rule{Value: plan.Main().Value, Tagged: true}}
+		before := ask(l).Found // the value of another node has the tag, and is remembered now
+		mergeAttached(t, table, records)
+		if after := ask(l); before && after.Lost {
+			rivals++
+		}
+		ask(l)
+		ask(Lookup{Name: id, Group: "h", Rule: l.Rule})
+		shared = append(shared, l)
+	}
+	for _, l := range shared {
+		ask(l)
+	}
+	if rivals == 0 {
+		t.Error("no remembered value got a rival")
+	}
+}

@@ -2,6 +2,7 @@ package revocation
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/revokd/revokd/ttlstore"
 )
@@ -9,10 +10,21 @@ import (
 // Lookup asks for an [Attachment].
 type Lookup struct {
 	Name, Group string
-	Issuers     []string // whose limited writers count, beside writers without a limit
-	Cutoff      bool     // the value belongs to a cutoff
-	Rule        Rule     // the deny that a check has found, if the value belongs to one
-	Buffer      []byte   // memory for the value; may be nil
+	Issuers     []string  // whose limited writers count, beside writers without a limit
+	Cutoff      bool      // the value belongs to a cutoff
+	Rule        Rule      // the deny that a check has found, if the value belongs to one
+	Buffer      []byte    // memory for the value; may be nil
+	Last        *LastRead // makes a run of lookups faster; may be nil
+}
+
+// LastRead is the shared value that a reader has found last. Most lookups find it again, for another name. Its zero
+// value is ready for use. Only one lookup at a time may use it, and the next one may overwrite [Attached.Value].
+type LastRead struct {
+	view         *view
+	issuers      []string
+	group, value []byte
+	tag, head    int64
+	drawer       drawer
 }
 
 // Attached is the answer to a [Lookup].
@@ -41,7 +53,7 @@ func (t *Table) Attached(l *Lookup, now int64) Attached {
 	}
 	a := r.latest(l.Name, l.Issuers, pathOwn, l.Buffer)
 	if a.head == 0 && l.Rule.Tagged {
-		a = r.shared(l.Group, l.Issuers, l.Rule.Value%tags, l.Buffer)
+		a = r.tagged(l)
 	}
 	if a.Found {
 		return a
@@ -109,14 +121,45 @@ func (r *attachedReader) latest(name string, issuers []string, at path, buffer [
 	return a
 }
 
+// tagged returns the shared value that a deny names. The heads are always read, because the tag may have got a rival,
+// or another value.
+func (r *attachedReader) tagged(l *Lookup) Attached {
+	tag, last := l.Rule.Value%tags, l.Last
+	if last == nil {
+		return r.shared(l.Group, l.Issuers, tag, l.Buffer)
+	}
+	if last.view == r.view && last.tag == tag && string(last.group) == l.Group && slices.Equal(last.issuers, l.Issuers) {
+		head, _, _ := r.get(&last.drawer, pathShared.to(uint64(tag)))
+		if head == last.head && r.unrivalled(&last.drawer, tag, head) {
+			return Attached{Value: last.value, Found: true, head: head}
+		}
+	}
+	a := r.sharedIn(&last.drawer, l.Group, l.Issuers, tag, l.Buffer)
+	if last.view = nil; a.Found {
+		last.view, last.tag, last.head = r.view, tag, a.head
+		last.issuers = append(last.issuers[:0], l.Issuers...)
+		last.group, last.value = append(last.group[:0], l.Group...), append(last.value[:0], a.Value...)
+	}
+	return a
+}
+
+func (r *attachedReader) unrivalled(d *drawer, tag, head int64) bool {
+	rival, _, _ := r.get(d, pathRival.to(uint64(tag)))
+	return rival == -head
+}
+
 // shared returns the value that has a tag in a group.
 func (r *attachedReader) shared(group string, issuers []string, tag int64, buffer []byte) Attached {
-	var d drawer
+	return r.sharedIn(new(drawer), group, issuers, tag, buffer)
+}
+
+// sharedIn also sets d to the drawer that has the value.
+func (r *attachedReader) sharedIn(d *drawer, group string, issuers []string, tag int64, buffer []byte) Attached {
 	at := pathShared.to(uint64(tag))
-	a := Attached{head: r.highest(group, issuers, at, &d).head}
+	a := Attached{head: r.highest(group, issuers, at, d).head}
 	if a.head != 0 {
-		if rival, _, _ := r.get(&d, pathRival.to(uint64(tag))); rival == -a.head {
-			a.Value, a.Found = r.pieces(&d, at, a.head, buffer)
+		if r.unrivalled(d, tag, a.head) {
+			a.Value, a.Found = r.pieces(d, at, a.head, buffer)
 		}
 		a.Lost = !a.Found
 	}

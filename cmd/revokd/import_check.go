@@ -92,9 +92,12 @@ func printTrial(w io.Writer, by [len(outlooks)][]trialLine) {
 			fmt.Fprintf(w, format, trialList(same), oneLine(advice))
 		}
 	}
+	if len(by[denylist.NeedsFlag]) > 0 {
+		fmt.Fprintln(w, "in a layout, {jti} is the id of a token and {user} that of a user: correct a wrong guess")
+	}
 	if other := by[denylist.Foreign]; len(other) > 0 {
 		fmt.Fprintf(w, "stays in Redis: %s: give the denylist a client of its own. If one of these is the denylist, "+
-			"state its layout, as in --redis-key 'app:{jti}'\n", trialList(other))
+			"state its layout, as in --redis-key 'app:{jti}' or 'app:{user}'\n", trialList(other))
 	}
 	if !asked {
 		fmt.Fprintln(w, "not seen: a command for a denylist that works. Check again while the application is in use")

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/revocation"
 )
 
 // conn is a connection with the state that Redis keeps for a client.
@@ -24,6 +25,7 @@ type conn struct {
 	wanted  service.Wanted // the value that is being read
 	group   []byte         // memory for it
 	room    [128]byte
+	shared  revocation.LastRead
 
 	in      reader
 	out     replies

@@ -211,7 +211,11 @@ func fromMarshal(s string) (text string, n int, ok bool) {
 	case strings.HasPrefix(s, "l+"):
 		text, n, ok = counted(2, 2)
 		return littleEndian(text), n, ok
-	case strings.HasPrefix(s, "f"), strings.HasPrefix(s, `"`):
+	case strings.HasPrefix(s, "f"): // a number that ends with 0 has an exponent
+		text, n, ok = counted(1, 1)
+		number, err := strconv.ParseFloat(text, 64)
+		return strconv.FormatFloat(number, 'f', -1, 64), n, ok && err == nil
+	case strings.HasPrefix(s, `"`):
 		return counted(1, 1)
 	case strings.HasPrefix(s, `I"`):
 		const encoding = "\x06:\x06E" // T or F follows

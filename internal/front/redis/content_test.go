@@ -32,6 +32,23 @@ var contents = map[string]string{
 	rails71 + "\x01\x00\x00\x00\x40\xfc\x54\xd9\x41\xff\xff\xff\xff" + marshal + "T": "true",
 }
 
+// Rails 7.0 writes a zero byte, and what Marshal makes of the value, its end and its version. These are from Ruby.
+func TestRails70(t *testing.T) {
+	const revoked, end = "I\"\x0crevoked\x06:\x06ET", "f\x111700000060.5"
+	for _, test := range []struct{ count, value, rest, want string }{
+		{"\x07", "T", end, "true"},
+		{"\x06", revoked, "", "revoked"},
+		{"\x08", revoked, end + "I\"\x07v1\x06;\x00T", "revoked"},
+		{"\x07", "l+\x07\x00\xf1\x53\x65", end, "1700000000"},
+		{"\x07", "f\x111.70000001e9", end, "1700000010"},
+	} {
+		in := contentOf([]byte("\x00\x04\x08[" + test.count + test.value + test.rest))
+		if in.object || in.text != test.want || string(in.lasting) != "\x00\x04\x08[\x06"+test.value {
+			t.Errorf("%q: %+v", test.value, in)
+		}
+	}
+}
+
 func TestContent(t *testing.T) {
 	for value, want := range contents {
 		in := contentOf([]byte(value))

@@ -56,10 +56,13 @@ func Concerns(key, value []byte) bool {
 }
 
 // Guess proposes a layout for a key that [Keys.Find] does not know. It takes the longest part that is no word for the
-// id, and shows only known words and the first part. It returns "" if there is no such part.
+// id, and shows only known words and the first part. It returns "" if there is no such part. value is nil if it is not
+// known.
 func Guess(key, value []byte) string {
 	placeholder, text := forToken, application(key)
-	if _, isTime := timeOf(contentOf(value).text); isTime && read(text[:min(len(text), maxPrefix)]).has(user|cutoff) {
+	w := read(text[:min(len(text), maxPrefix)])
+	_, isTime := timeOf(contentOf(value).text)
+	if !w.has(foreign) && (isTime && w.has(user) || (isTime || value == nil) && w.has(cutoff|moment)) {
 		placeholder = forUser
 	}
 	parts := strings.Split(string(text), ":")

@@ -95,7 +95,7 @@ func text(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // attached looks a value up. The result is valid until the next call.
 func (c *conn) attached(l revocation.Lookup, token *revocation.Claims) revocation.Attached {
-	l.Buffer = c.room[:0]
+	l.Buffer, l.Last = c.room[:0], &c.shared
 	c.wanted.Lookup, c.wanted.Token, c.wanted.Caller = l, token, c.caller
 	return c.server.cfg.Checker.Attached(&c.wanted)
 }

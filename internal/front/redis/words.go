@@ -13,6 +13,7 @@ const (
 	user                      // with other: it is a user
 	cutoff                    // with other: the value says up to when all tokens are revoked
 	foreign                   // with other: it is neither a user nor a time
+	moment                    // with other: the value says when something happened
 )
 
 // classOfWord knows the words of small letters. Unknown ones are 0.
@@ -30,7 +31,7 @@ func classOfWord(word []byte) class {
 	case "before", "after", "since", "cutoff", "all", "everywhere":
 		return other | cutoff
 	case "at", "time", "timestamp", "last", "updated":
-		return other
+		return other | moment
 	case "client", "clients", "tenant", "tenants", "device", "devices", "ip", "ips", "email", "emails",
 		"phone", "domain", "domains", "host", "url", "by", "count", "counter", "total", "size", "reason", "attempts", "version":
 		return other | foreign

@@ -71,6 +71,18 @@ func (l *List) try(args [][]byte, isKey bool) {
 	l.report.Findings[f] = count
 }
 
+// preferUsers leaves one layout for keys whose writes have shown the time of a user. Their reads could not show that.
+func (l *List) preferUsers() {
+	for f, count := range l.report.Findings {
+		ofUser := f
+		ofUser.Advice = strings.Replace(f.Advice, "{jti}", "{user}", 1)
+		if n, ok := l.report.Findings[ofUser]; ok && ofUser != f {
+			l.report.Findings[ofUser] = Count{n.Keys + count.Keys, n.Commands + count.Commands}
+			delete(l.report.Findings, f)
+		}
+	}
+}
+
 // Watch adds the commands that other clients send for some time to the findings. It uses MONITOR, which slows a busy
 // Redis down. begun is called when all masters report.
 func (l *List) Watch(ctx context.Context, d time.Duration, begun func()) error {
@@ -109,6 +121,7 @@ func (l *List) Watch(ctx context.Context, d time.Duration, begun func()) error {
 	if err := g.Wait(); !errors.Is(err, context.Canceled) {
 		return err
 	}
+	l.preferUsers()
 	return context.Cause(ctx)
 }
 

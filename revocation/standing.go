@@ -40,8 +40,7 @@ func ParseFingerprint(text string) (Fingerprint, error) {
 func (r Rule) Stands() bool { return r.Shape != nil && stands(r.Shape, r.Class) }
 
 func stands(s *Shape, c Class) bool {
-	own := func(name string) bool { return strings.HasPrefix(name, "token.") && name != TokenSHA256 }
-	return (c == ClassBlock || withdrawable(s, c)) && !own(s.Compared) && !slices.ContainsFunc(s.Names, own)
+	return (c == ClassBlock || withdrawable(s, c)) && !slices.ContainsFunc(s.Names, NodeClaim)
 }
 
 // Stands reports whether a revocation makes a standing rule.

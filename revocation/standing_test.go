@@ -28,13 +28,19 @@ func TestStandingRules(t *testing.T) {
 		{Request{Match: match(t, "iss=a,sub=ann")}, 0},
 		{Request{Match: match(t, "iss=a,sid=s")}, 0},
 		{Request{Match: match(t, "iss=a,jti=j,header.kid=k")}, 0},
-		{Request{Match: match(t, "iss=a,token.other=f"), Below: &Below{"n", 7}}, 0},
-		{Request{Match: match(t, "iss=a,sid=s"), Below: &Below{"token.other", 7}}, 0},
+		{Request{Action: Block, Match: match(t, "iss=a,token.type=api")}, 1},
+		{Request{Match: match(t, "iss=a,token.other=f"), Below: &Below{"n", 7}}, 1},
+		{Request{Match: match(t, "iss=a,sid=s"), Below: &Below{"token.other", 7}}, 1},
 	} {
 		r := &replica{Table: newTable(t, Policy{})}
 		r.do(t, c.r, t0)
 		if all, _ := standingIn(r.Table, t0+5000); len(all) != c.want {
 			t.Errorf("%+v: %d rules, want %d", c.r, len(all), c.want)
+		}
+	}
+	for _, name := range []string{tokenTimes, tokenMaybe, tokenNoKID, tokenFamily} {
+		if stands(&Shape{Names: []string{"iss", name}, Compared: "n"}, ClassBelow) {
+			t.Errorf("a record under %s is listed", name)
 		}
 	}
 }

@@ -183,6 +183,7 @@ func TestConsoleAsksForWhatItCannotSee(t *testing.T) {
 		{"Block", blockOf(user42 + `,"tenant":"7",` + ofA), "tenant_id", 7, 8},
 		{"Block", blockOf(`"client":"shop"`), "client_id", "shop", "app"},
 		{"Block", `{"match":{"claims":{"department":"sales"}}}`, "department", "sales", "legal"},
+		{"Block", `{"match":{"claims":{"token.type":"api"}}}`, "token.type", "api", "web"},
 		{"Revoke", `{"who":{` + user42 + `},"below":{"claim":"ver","value":7}}`, "ver", 6, 7},
 	} {
 		t.Run(c.body, func(t *testing.T) {
@@ -209,6 +210,41 @@ func TestConsoleAsksForWhatItCannotSee(t *testing.T) {
 		"identity provider", "new password")
 	if d.admin.reads(d.admin.user(), "Active", "Older tokens are logged out"); !d.passes(d.login(nil)) {
 		t.Error("a new login is refused")
+	}
+}
+
+// A typed answer does not say whether the token has a text, a truth value or a list. Rules tell them apart.
+func TestConsoleGuessesNoType(t *testing.T) {
+	for _, c := range []struct {
+		blocked, typed string
+		held           any
+	}{
+		{`"booleans":{"vip":true}`, "true", true},
+		{`"booleans":{"vip":false}`, "False", false},
+		{`"claims":{"vip":"x"}`, "x, y", []string{"x", "y"}},
+		{`"claims":{"vip":"x"}`, `["x"]`, []string{"x"}},
+	} {
+		d := startDesk(t, acmeGrant)
+		d.must("Block", `{"match":{`+c.blocked+`}}`)
+		if d.passes(d.login(map[string]any{"vip": c.held})) {
+			t.Errorf("%v passes", c.held)
+		}
+		page := d.admin.press(d.admin.user(), "Look up with this", "value-vip", c.typed)
+		d.admin.reads(page, "Not sure yet", "Paste a token of the user")
+	}
+}
+
+// A second block replaces the first. The page warns if the user would then get in earlier.
+func TestConsoleWarnsOfAShorterBlock(t *testing.T) {
+	d := startDesk(t, acmeGrant)
+	d.admin.do(d.admin.user("issuer", issuerA), "Block the user", "until", "2026-11-19")
+	for _, text := range []string{"42", d.login(nil)} {
+		for day, warns := range map[string]bool{"2026-11-09": true, "2026-11-19": false, "2026-11-25": false} {
+			page := d.admin.press(d.admin.user("text", text, "issuer", issuerA), "Block the user", "until", day)
+			if strings.Contains(page, "is blocked already") != warns {
+				t.Errorf("until %s, want a warning: %t\n%s", day, warns, page)
+			}
+		}
 	}
 }
 
@@ -310,10 +346,16 @@ func TestConsoleBlocks(t *testing.T) {
 			kid := regexp.MustCompile(`Signing key</dt><dd class="id">([^<]+)`).FindStringSubmatch(page)[1]
 			_, page = p.ask("/")
 			page = p.do(page, "Revoke the key", "text", kid, "issuer", issuerA)
-			p.reads(page, "The key is revoked", "signing key "+kid, "Replace the key")
+			p.reads(page, "The key is revoked", "signing key "+kid, "Replace the key", "Tell the developers")
 			p.reads(p.user(), "Not sure yet", "the id of the signing key")
 			d.agent.reads(list(d.agent), "Blocks", "no entry that you may see")
 			undo("signing key", "Accept the key again")
+			if page := p.user(); strings.Contains(page, "was revoked") {
+				t.Errorf("the key still counts as revoked:\n%s", page)
+			}
+			if _, page := p.ask("/history"); strings.Contains(page, `<td class="bad">`) {
+				t.Errorf("the first step of a withdrawal looks like a failure:\n%s", page)
+			}
 			p.reads(list(p), "Blocks", "No such rule is in force")
 
 			d.must("Revoke", `{"who":{`+user42+`},"below":{"claim":"ver","value":7000}}`)

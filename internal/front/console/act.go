@@ -164,6 +164,7 @@ type plan struct {
 	Offset  string // of Until; see [visit.offset]
 	Remains string // of a threshold, as typed
 	Ends    time.Time
+	Longer  time.Time // see [visit.longerBlock]
 	Wide    bool
 	Nothing string // why the act would change nothing; empty: it would
 	Later   string // see signsIn
@@ -336,6 +337,9 @@ func (v *visit) rehearse(s *subject, m *revokdv1.RehearseRequest, p *plan) error
 	}
 	p.Subject, p.Checks, p.Notes = v.sealed("subject", *s), res.Msg, notesIn(res.Msg.GetResult())
 	p.Later = signsIn(res.Msg.GetResult())
+	if p.Name == actBlock {
+		p.Longer = v.longerBlock(s, p.Ends)
+	}
 	if res.Msg.GetChecks() > 0 {
 		p.Since = res.Msg.GetChecksSince().AsTime()
 	}
@@ -361,9 +365,29 @@ func (v *visit) showPlan(p *plan) error {
 
 func notesIn(r *revokdv1.RevokeResponse) (notes []string) {
 	for _, n := range r.GetNotes() {
-		notes = append(notes, sentence(n.GetMessage()))
+		text := sentence(n.GetMessage())
+		if n.GetKind() == revocation.NoteKeyIDNeeded && r.GetOutcome() != revokdv1.Outcome_OUTCOME_WITHDRAWN {
+			text = "Tell the developers: an application that does not send the whole token to revokd must now send " +
+				"its key_id. Otherwise it accepts new tokens of this key, and refuses older tokens of all keys."
+		}
+		notes = append(notes, text)
 	}
 	return notes
+}
+
+// longerBlock returns the end of a block of the same kind that outlasts a planned one, or the zero time.
+func (v *visit) longerBlock(s *subject, ends time.Time) (longest time.Time) {
+	f, err := v.look(*s)
+	if err != nil {
+		return longest
+	}
+	for _, r := range f.Rules {
+		if r.undo != nil && r.undo.act().Name == actUnblock && v.subjectOf(*r.undo.Match).Kind == blocked(s) &&
+			r.Until.After(ends) && r.Until.After(longest) {
+			longest = r.Until
+		}
+	}
+	return longest
 }
 
 // done is what a page shows after an act.

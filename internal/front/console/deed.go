@@ -75,7 +75,9 @@ func (v *visit) deedOf(m *revokdv1.AuditLine) deed {
 	case "unconfirmed":
 		d.Outcome, d.Class = "done, but not confirmed by enough nodes", "doubt"
 	case "refused", "failed", "":
-		d.Class = "bad"
+		if d.Class = "bad"; l.Error == "confirm" || l.Error == "withdrawal" { // the usual first of two steps
+			d.Outcome, d.Class = "nothing was changed", ""
+		}
 	}
 	if d.Asked && d.Class == "good" {
 		d.Outcome, d.Class = "nothing was changed", ""

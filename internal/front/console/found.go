@@ -226,7 +226,7 @@ func (v *visit) findWho(f *finding, s subject) error {
 func (e explained) loggedOut() bool {
 	return slices.ContainsFunc(e.GetSteps(), func(s *revokdv1.ExplainResponse_Step) bool {
 		return s.GetFound().GetKind() == revokdv1.RuleKind_RULE_KIND_ISSUED_BEFORE &&
-			!slices.ContainsFunc(s.GetFound().GetClaims(), ownClaim)
+			!slices.ContainsFunc(s.GetFound().GetClaims(), revocation.NodeClaim)
 	})
 }
 
@@ -265,7 +265,8 @@ func (f *finding) judge(answers ...explained) {
 // collect adds the rules of an answer. It reports whether one of them is sure to refuse the token, also a newer one.
 func (f *finding) collect(a explained) (refused bool) {
 	for _, step := range a.GetSteps() {
-		if step.GetFound() == nil {
+		// The record for checks without a key id outlives a withdrawal. For an id, askUnseen finds the revoked keys.
+		if step.GetFound() == nil || f.Token == nil && slices.Contains(step.GetFound().GetClaims(), noKeyID) {
 			continue
 		}
 		r, revokes := ruleOf(step, a, f.Token != nil), step.GetResult() == "revokes"

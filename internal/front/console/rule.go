@@ -11,6 +11,9 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+// noKeyID is the claim of the record that stands for revoked keys in checks that do not know their key.
+const noKeyID = "token.nokid"
+
 // rule is a revocation in words.
 type rule struct {
 	Text         template.HTML
@@ -118,8 +121,7 @@ func ruleOf(step *revokdv1.ExplainResponse_Step, in explained, token bool) rule 
 	default:
 		r.Text = "A newer release has made a rule that this node does not understand."
 	}
-	if slices.Contains(found.GetClaims(), "token.nokid") { // whether that concerns somebody depends on the token
-		r.InForce = token && r.InForce
+	if slices.Contains(found.GetClaims(), noKeyID) {
 		r.Text = "A key of the issuer was revoked. Tokens that it has signed are refused."
 	}
 	if r.InForce && step.GetResult() == "revokes" {

@@ -52,6 +52,9 @@ func (v *visit) answers(s *subject) (err error) {
 			continue
 		case text != "" && none:
 			return say("Either type the value, or say that the tokens have none.")
+		case mayNotBeText(text):
+			return say("This value may be a list or a truth value, and rules tell these from texts. " +
+				"Paste a token of the user instead.")
 		case len(s.Known) == maxAnswers:
 			return say("These are too many answers. Paste a token instead.")
 		case !none:
@@ -65,6 +68,11 @@ func (v *visit) answers(s *subject) (err error) {
 		s.Known[claim] = text
 	}
 	return nil
+}
+
+// mayNotBeText reports whether a look-up of an answer as a text could miss a rule. A write covers numbers both ways.
+func mayNotBeText(answer string) bool {
+	return strings.EqualFold(answer, "true") || strings.EqualFold(answer, "false") || strings.ContainsAny(answer, "[,")
 }
 
 // claims returns what is known of the tokens of a subject, besides its ids.
@@ -94,7 +102,7 @@ func (f *finding) lacking(step *revokdv1.ExplainResponse_Step, in explained) (cl
 		_, none := f.known[claim]
 		switch {
 		case claim == "iss", in.claims.Find(claim).Kind() != revocation.KindMissing:
-		case none, ownClaim(claim), role == aToken, role == aSession:
+		case none, revocation.NodeClaim(claim), role == aToken, role == aSession:
 			return nil
 		case f.Kind != aUser && f.Kind != aSession && (role != aKey || f.Kind == everybody):
 			return nil

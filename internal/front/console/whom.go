@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"html/template"
 	"slices"
-	"strings"
 
 	"github.com/revokd/revokd/internal/admission"
 	"github.com/revokd/revokd/internal/wire"
@@ -167,6 +166,3 @@ func (v *visit) narrow(s subject) (subject, error) {
 	}
 	return s, nil
 }
-
-// ownClaim reports whether a name is one of the reserved ones, which no token has.
-func ownClaim(name string) bool { return strings.HasPrefix(name, "token.") }

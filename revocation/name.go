@@ -62,14 +62,15 @@ var (
 	unescapePointer = strings.NewReplacer("~1", "/", "~0", "~")
 )
 
+// NodeClaim reports whether a name is one of the reserved ones under which nodes keep their own records.
+func NodeClaim(name string) bool {
+	return name == tokenTimes || name == tokenMaybe || name == tokenNoKID || name == tokenFamily
+}
+
 // plainName returns the canonical name of a payload claim at the top level.
 func plainName(key string) string {
-	switch key {
-	case HeaderKID, TokenSHA256, tokenTimes, tokenMaybe, tokenNoKID, tokenFamily:
-	default:
-		if key != "" && key[0] != '/' {
-			return key
-		}
+	if key != "" && key[0] != '/' && key != HeaderKID && key != TokenSHA256 && !NodeClaim(key) {
+		return key
 	}
 	return "/" + escapePointer.Replace(key)
 }

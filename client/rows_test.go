@@ -93,7 +93,9 @@ func (r *rowsRig) until(what string, ok func() bool) {
 
 // Vector 20: a row comes from memory until its key, user or tenant is revoked, and then from memory again.
 func TestRowsEndAtARevocation(t *testing.T) {
-	for _, m := range []Match{{"api_key_id": 7}, {"api_key_id": "7"}, {"sub": "ann"}, {"tenant_id": "acme"}} {
+	for _, m := range []Match{
+		{"api_key_id": 7}, {"api_key_id": "7"}, {"api_key_id": 7, "sub": "ann"}, {"sub": "ann"}, {"tenant_id": "acme"},
+	} {
 		t.Run(fmt.Sprint(m), func(t *testing.T) {
 			r := newRowsRig(t, oneDomain, Config{}, RowsConfig[int64]{Skew: time.Millisecond})
 			if !r.get("k", 1) || r.get("k", 1) {

@@ -61,7 +61,7 @@ func (s *service) delete(w http.ResponseWriter, r *http.Request, key apiKey) {
 	ctx := context.WithoutCancel(r.Context()) // a caller that goes away must not stop the revocation
 	_, err := s.db.Exec(ctx, "DELETE FROM api_keys WHERE id = $1", key.ID)
 	if err == nil {
-		_, err = s.revoked.Revoke(ctx, client.Match{"api_key_id": key.ID}) // after the commit
+		_, err = s.revoked.Revoke(ctx, client.Match{"api_key_id": key.ID, "sub": key.User}) // after the commit
 	}
 	if err != nil {
 		failed(w, err)

@@ -20,7 +20,8 @@ func (c *cli) rotateCommand() *cobra.Command {
 --grace the same token gets the same answer again. A token that comes back later ends its session.
 
 The exit code is 0 if new tokens may be issued, 3 if the token is revoked or was reused, and 4 if the
-node cannot judge it. It is 1 if there was no answer.`,
+node cannot judge it. It is 1 if the token has expired or does not verify, or if there was no
+answer.`,
 		Example: `  revokd rotate "$R"
   revokd rotate --token @refresh.jwt --grace 10s --output json`,
 		Args: oneToken,

@@ -195,5 +195,8 @@ def refusal_of(response: Response, prefix: str = "") -> Refused:
     answer = response.json()
     details = answer.get("details")
     found = tuple(item.get("debug") for item in details if isinstance(item, dict)) if isinstance(details, list) else ()
-    kind = found[0].get("kind", "") if found and isinstance(found[0], dict) else ""
-    return Refused(prefix + refusal(response), str(answer.get("code", "")), kind, found)
+    detail = found[0] if found and isinstance(found[0], dict) else {}
+    text, limit = prefix + refusal(response), str(detail.get("limit", ""))
+    if limit not in text:  # It says what would be accepted, such as the action that a credential lacks.
+        text += ": " + limit
+    return Refused(text, str(answer.get("code", "")), detail.get("kind", ""), found)

@@ -19,6 +19,7 @@ from rest_framework_simplejwt import serializers, tokens
 from rest_framework_simplejwt.exceptions import TokenError
 
 from ._client import Revokd
+from ._renewal import Next
 from ._results import Denied, RevokdError
 from ._verified import Verified
 from ._writes import token_text
@@ -47,6 +48,10 @@ def client() -> Revokd:
 
 def _settings() -> dict[str, Any]:
     return getattr(settings, "REVOKD", {})
+
+
+def _rotates() -> bool:
+    return bool(serializers.api_settings.ROTATE_REFRESH_TOKENS)  # type: ignore[attr-defined]  # as in the serializer
 
 
 @functools.cache
@@ -119,11 +124,30 @@ class _Refresh(_Checked, tokens.RefreshToken):  # type: ignore[misc]  # SimpleJW
     no_copy_claims = (*tokens.RefreshToken.no_copy_claims, "iat")  # type: ignore[assignment]
 
     def blacklist(self) -> Any:
-        """Logs out. A token with a sid ends its whole session, because rotation may have given it a twin."""
+        """Logs out. The whole session ends, because rotation may have given the token a twin or a successor."""
         with _api_errors():
-            (client().revoke_session if "sid" in self.payload else client().revoke)(self._text())
+            if "sid" in self.payload:
+                client().revoke_session(self._text())
+            else:
+                try:
+                    self._end_successors()
+                finally:
+                    client().revoke(self._text())
         inherited = getattr(super(), "blacklist", None)  # only with the app token_blacklist
         return inherited() if inherited else None
+
+    def _end_successors(self) -> None:
+        """Only a rotation tells the sid that the successors of a token without one have."""
+        if not _rotates():
+            return
+        try:
+            sid = self._rotate()["sid"]
+        except RevokdError:  # A reuse has ended the session. Without a majority the token is still revoked.
+            return
+        client().revoke_session(id=sid, issuer=self.payload.get("iss"))
+
+    def _rotate(self) -> Next:
+        return client().rotate(self._text(), grace=_settings().get("rotation_grace", 30))
 
 
 class RefreshToken(_Refresh):
@@ -149,8 +173,8 @@ class RenewedToken(RefreshToken):
         """Does nothing for BLACKLIST_AFTER_ROTATION: the token is spent, and a second tab may still show it."""
 
     def _ask_revokd(self) -> None:
-        if serializers.api_settings.ROTATE_REFRESH_TOKENS:  # type: ignore[attr-defined]  # what the serializer obeys
-            self.payload.update(client().rotate(self._text(), grace=_settings().get("rotation_grace", 30)))
+        if _rotates():
+            self.payload.update(self._rotate())
         else:
             super()._ask_revokd()
 

@@ -129,6 +129,15 @@ async def main():
     await renew(old, 401)
     await renew(newest, 401)
 
+    # A logout with a token that has no sid ends its successor, which another tab or a thief may have.
+    for renewals in 0, 1, 2:
+        first = successor = {"refresh": str(tokens.RefreshToken.for_user(user))}
+        for _ in range(renewals):
+            successor = await renew(successor, 200)
+        assert (await AsyncClient().post("/blacklist", first)).status_code == 200
+        await renew(successor, 401)
+        await renew(first, 401)
+
     serializers.api_settings.ROTATE_REFRESH_TOKENS = False
     client().allow(plain["refresh"])
     assert "refresh" not in await renew(plain, 200)
@@ -140,9 +149,43 @@ asyncio.run(main())
 """
 
 
-def test_django_under_asgi_renews_tokens_of_an_earlier_login(node, tmp_path):
+def run_django(program, node, directory):
     environment = {**node.environment, "REVOKD_URL": node.url, "JWT_SECRET": SECRET, "PYTHONPATH": str(EXAMPLES)}
-    subprocess.run([sys.executable, "-c", DJANGO], cwd=tmp_path, env=environment, check=True)
+    subprocess.run([sys.executable, "-c", program], cwd=directory, env=environment, check=True)
+
+
+def test_django_under_asgi_renews_tokens_of_an_earlier_login(node, tmp_path):
+    run_django(DJANGO, node, tmp_path)
+
+
+ROLES = """
+import time, django_app
+from rest_framework_simplejwt.exceptions import TokenError
+
+django_app.settings.REVOKD.update(timeout=60)
+{recipe}
+user = django_app.User.objects.create(id=4711, username="uma")
+user.groups.add(Group.objects.create(name="admin"))
+login = simplejwt.RefreshToken.for_user(user)
+login["roles"] = ["admin"]
+first = RefreshSerializer().validate(dict(refresh=str(login)))
+assert simplejwt.AccessToken(first["access"])["roles"] == ["admin"]
+
+user.groups.set([Group.objects.create(name="reader")])
+roles_changed(user)
+try:
+    simplejwt.AccessToken(first["access"])
+    raise AssertionError("the old roles pass")
+except TokenError:
+    time.sleep(1.01 - time.time() % 1)  # A token from the second of the cutoff is refused.
+assert simplejwt.AccessToken(RefreshSerializer().validate(first)["access"])["roles"] == ["reader"]
+"""
+
+
+def test_the_recipe_of_the_page_renews_the_roles_in_django(node, tmp_path):
+    page = (EXAMPLES.parents[2] / "docs/guide/python.md").read_text()
+    recipe = page.split("<!-- roles test -->\n```python\n")[1].partition("```")[0]
+    run_django(ROLES.format(recipe=recipe), node, tmp_path)
 
 
 def test_rotate(revokd):
@@ -200,6 +243,19 @@ def test_rows_are_read_again_after_a_revocation(revokd, node, style):
     assert [done(rows.get(key)) for key in ("new", "new", "", None)] == ["read", None, None, None]
     done(rows.revoke({"api_key_id": 10}))
     assert done(rows.get("key")) is None
+
+
+def test_the_credential_of_setup_revokes_a_key_with_its_user(tmp_path):
+    database, names = {"key": "write"}, {"api_key_id": 7, "sub": "ann"}
+    with Node(tmp_path, tls=True) as node, Revokd(node.url, timeout=60) as revokd:
+        rows = Rows(revokd, lambda key: (database[key], {**names, "tenant_id": "acme"}))
+        assert rows.get("key") == "write"
+        database["key"] = "read"
+        with pytest.raises(Refused, match="wide"):
+            rows.revoke({"api_key_id": 7})
+        assert rows.get("key") == "write"
+        rows.revoke(names)
+        assert rows.get("key") == "read"
 
 
 def test_writes_of_every_kind(revokd):

@@ -186,7 +186,8 @@ var apiName = regexp.MustCompile(`^(?:[a-z]+(?:[A-Z][a-z0-9]+)+|[A-Z]+(?:_[A-Z]+
 func TestFieldsInDocuments(t *testing.T) {
 	known := maps.Clone(newAPITables().names)
 	const claims = "userId userName sessionId sessionHandle clientId tenantId tId orgId organizationId" // of frameworks
-	for name := range strings.FieldsSeq(claims) {
+	const others = " notBefore nameC1"                                                                  // a field of Keycloak, and a chunk of a cookie of ASP.NET
+	for name := range strings.FieldsSeq(claims + others) {
 		known[name] = true
 	}
 	found := 0

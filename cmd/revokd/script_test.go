@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -73,6 +74,7 @@ func TestScript(t *testing.T) {
 			"agent": cmdAgent, "terminate": cmdTerminate, "hangup": cmdHangup, "confirm": cmdConfirm, "crash": cmdCrash, "ended": cmdEnded, "log": cmdLog, "exits": cmdExits, "token": cmdToken, "login": cmdLogin,
 			"claim": cmdClaim, "active": cmdVerdict(exitOK), "revoked": cmdVerdict(exitRevoked), "unknown": cmdVerdict(exitUnknown),
 			"http": cmdHTTP, "write": cmdWrite, "listen": cmdListen, "damage": cmdDamage, "redis": cmdRedis,
+			"entry": cmdEntry,
 		},
 	})
 }
@@ -348,4 +350,13 @@ func cmdConfirm(ts *testscript.TestScript, _ bool, args []string) {
 		ts.Fatalf("no code in %s", ts.ReadFile("stderr"))
 	}
 	ts.Check(ts.Exec("revokd", append(args, "--confirm", strings.TrimSpace(code))...))
+}
+
+// cmdEntry, as in "entry NAME stdout", sets a variable to the first id of a block in the last output.
+func cmdEntry(ts *testscript.TestScript, _ bool, args []string) {
+	id := regexp.MustCompile(`\b[0-9a-f]{32}\b`).FindString(ts.ReadFile(args[1]))
+	if id == "" {
+		ts.Fatalf("%s has no id", args[1])
+	}
+	ts.Setenv(args[0], id)
 }

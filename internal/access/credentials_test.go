@@ -100,7 +100,9 @@ certificates:
 		"iss=https://a.example,jti=x":                      "iss=https://a.example,jti=x",
 		"iss=https://b.example,tenant:=7,vip:=true,jti=x":  "iss=https://b.example,tenant:=7,vip:=true,jti=x",
 		"iss=https://b.example,tenant:=7,vip:=false,jti=x": "iss=https://b.example,jti=x",
-		"iss=https://b.example,tenant=7,vip:=true,jti=x":   "iss=https://b.example,jti=x",
+		"iss=https://b.example,tenant=8,vip:=true,jti=x":   "iss=https://b.example,jti=x",
+		// A write for the number 7 is one for the text too.
+		"iss=https://b.example,tenant=7,vip:=true,jti=x": "iss=https://b.example,tenant:=7,vip:=true,jti=x",
 	} {
 		iss, _ := match(t, claims).Get("iss")
 		m, err := revocation.NewMatch(map[string]revocation.Value{"iss": iss, "jti": revocation.String("x")})

@@ -49,7 +49,7 @@ var reachable = map[string]error{
 	"node.ErrNotReady": node.ErrNotReady, "node.ErrClock": node.ErrClock, "node.ErrTooMany": node.ErrTooMany, "node.ErrBusy": node.ErrBusy,
 	"node.ErrAck": node.ErrAck, "node.ErrVoters": node.ErrVoters, "node.ErrKeys": node.ErrKeys, "node.ErrNoCluster": node.ErrNoCluster, "node.ErrSession": node.ErrSession,
 	"node.ErrIdempotencyConflict": node.ErrIdempotencyConflict, "node.ErrSuperseded": node.ErrSuperseded, "node.ErrNoJournal": node.ErrNoJournal, "node.ErrQuota": node.ErrQuota, "node.ErrLockout": node.ErrLockout,
-	"revocation.ErrNoRule": revocation.ErrNoRule, "node.ErrEarlierNode": node.ErrEarlierNode,
+	"revocation.ErrNoRule": revocation.ErrNoRule, "node.ErrEarlierNode": node.ErrEarlierNode, "node.ErrNoMajority": node.ErrNoMajority,
 	"journal.ErrDisk": journal.ErrDisk, "journal.ErrFull": journal.ErrFull,
 }
 

@@ -9,7 +9,7 @@ var edge = []string{
 // imports has a row for each other package: what it may import of this module. Tests may import anything.
 var imports = map[string]string{
 	// Commands, and what the edge shares with them
-	"cmd/revokd":                   "internal/admission internal/connectapi internal/nodeurl internal/audit internal/devissuer cluster cmd/revokd/internal/bulk cmd/revokd/internal/denylist internal/app internal/app/edge internal/atomicfile internal/bearer internal/clock internal/access internal/pki internal/front/redis internal/textfile internal/transport node proto/revokd/v1 proto/revokd/v1/revokdv1connect revocation",
+	"cmd/revokd":                   "internal/admission internal/connectapi internal/nodeurl internal/audit internal/devissuer cluster cmd/revokd/internal/bulk cmd/revokd/internal/denylist internal/app internal/app/edge internal/atomicfile internal/bearer internal/clock internal/access internal/pki internal/front/redis internal/textfile internal/transport internal/wire node proto/revokd/v1 proto/revokd/v1/revokdv1connect revocation",
 	"cmd/revokd/internal/denylist": "internal/connectapi internal/front/redis proto/revokd/v1 revocation",
 	"cmd/revokd/internal/bulk":     "internal/textfile proto/revokd/v1 proto/revokd/v1/revokdv1connect revocation",
 	"internal/wire":                "proto/revokd/v1 revocation",

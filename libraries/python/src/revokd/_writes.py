@@ -118,6 +118,7 @@ async def write(process: Process, driver: Driver, method: str, bodies: list[Body
         try:
             receipts.append(await _send(process, driver, path, json.dumps(body).encode()))
         except Refused as error:
+            process.warn(f"refused {error.kind}", f"a write is refused: {error}")  # Adapters hide this text.
             refused = refused or error
     if len(process.writes) > _MAX_UNCONFIRMED:  # In a process that only writes, no check takes them away.
         await process.sync(driver, [], time.monotonic() + process.settings.timeout)

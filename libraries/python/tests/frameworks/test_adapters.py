@@ -302,6 +302,13 @@ def test_writes_of_every_kind(revokd):
     assert kinds(large) == ["revoked"]
 
 
+def test_a_refused_write_is_logged(revokd, caplog):
+    """The adapters answer with the public words alone, so only the log tells the developer why."""
+    with pytest.raises(Refused) as refusal:
+        revokd.revoke_session("a.b.c")
+    assert str(refusal.value) in caplog.text
+
+
 def test_tls_files(tmp_path):
     with Node(tmp_path, tls=True) as node:
         url, admin = f"https://127.0.0.1:{node.port}", tmp_path / "cluster/admin"

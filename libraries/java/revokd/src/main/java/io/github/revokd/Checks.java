@@ -15,7 +15,6 @@ final class Checks {
     private static final int MAX_FLYING = 8; // Further checks gather, and share a call.
     private static final int MAX_PASSENGER = 4 << 10; // A shared call stays below 1 MiB if JSON doubles each character.
     private static final long BOARDING = 20; // milliseconds for which they gather at most
-    private static final long REST = 500; // milliseconds without calls after a failure, so that threads do not pile up
     private static final Verdict BAD_AFTER =
             Verdict.unknown("after", "Revokd-After has at most " + Answer.MAX_AFTER + " characters, all of them ASCII");
 
@@ -63,7 +62,7 @@ final class Checks {
         if (after.length() > Answer.MAX_AFTER || after.chars().anyMatch(c -> c > '~')) {
             return BAD_AFTER;
         }
-        Answer answer = resting() ? null : call(new State.Question(List.of(key), after, 0), deadline);
+        Answer answer = resting() ? null : state.sync(new State.Question(List.of(key), after, 0), deadline);
         return answer == null ? unanswered() : answer.verdict(0);
     }
 
@@ -127,7 +126,7 @@ final class Checks {
                     flying.add(flight);
                 }
             }
-            answer = call(new State.Question(flight.keys, "", 0), deadline);
+            answer = state.sync(new State.Question(flight.keys, "", 0), deadline);
         } finally {
             synchronized (this) {
                 boarding = boarding == flight ? null : boarding;
@@ -136,15 +135,6 @@ final class Checks {
             }
             flight.answer.complete(answer);
         }
-    }
-
-    /** Only a check starts the rest. The follower's call also fails if the process was frozen and the node is well. */
-    private Answer call(State.Question question, long deadline) {
-        Answer answer = state.sync(question, deadline);
-        if (answer == null && !Thread.currentThread().isInterrupted()) {
-            state.restUntil = clock.now() + REST;
-        }
-        return answer;
     }
 
     private boolean resting() {

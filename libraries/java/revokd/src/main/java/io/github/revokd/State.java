@@ -11,6 +11,7 @@ import java.util.concurrent.atomic.LongAdder;
 final class State {
     private static final double SHARE = 0.6; // of the remaining time, for a node that is not the last
     private static final long AFTER_LIFE = 3_600_000; // milliseconds for which nodes heed a text of Revokd-After
+    private static final long REST = 500; // milliseconds without calls after a failure, so that threads do not pile up
     private static final int OTHER_RUNS = 20; // returns to the remembered run that betray a balancer
     private static final Verdict LATE = Verdict.unknown("stale", "the node is not up to date, or answered too late");
     private static final Verdict BEHIND = Verdict.unknown("after", "the node does not have an earlier write yet");
@@ -26,6 +27,7 @@ final class State {
 
     private final Clock clock;
     private final Deque<Written> writes = new ArrayDeque<>(); // those that no call has shown the node to hold
+    private volatile Nodes.Node home; // where the remembered run has answered last
     private long written;
     private boolean strayed;
     private int returns;
@@ -73,6 +75,7 @@ final class State {
         Question question = first;
         long deadline = until;
         Answer stale = null;
+        boolean failed = false;
         for (Nodes.Node node : tour) {
             long began = Clock.steady();
             if (began >= deadline) {
@@ -94,6 +97,7 @@ final class State {
                     return null;
                 }
                 errors.add(node.failure(error));
+                failed = true;
                 node.disconnect();
             }
             node.leave();
@@ -105,6 +109,11 @@ final class State {
             question = new Question(question.keys, question.after, 0);
         }
         report(errors.isEmpty() ? List.of("timed out") : errors);
+        // A stale node beside silent ones makes each check wait too. Only a call for tokens starts the rest, because
+        // the follower's call also fails if the process was frozen and the node is well.
+        if (failed && !first.keys.isEmpty()) {
+            restUntil = clock.now() + REST;
+        }
         return stale;
     }
 
@@ -157,8 +166,10 @@ final class State {
         Response response = node.post("/v1/sync", body, deadline + question.waitFor);
         Answer answer = Answer.read(response, question.keys.size(), run, position);
         boolean behind = !after.isEmpty() && !answer.holds();
-        if (!take(asked, answer, sent, question.keys, behind, sentWrites)) {
-            node.disconnect(); // A new connection may lead back to the remembered run.
+        if (take(asked, answer, sent, question.keys, behind, sentWrites)) {
+            home = node;
+        } else if (node == home) { // A new connection may lead back to the remembered run. Elsewhere it only costs.
+            node.disconnect();
         }
         return answer;
     }

@@ -34,6 +34,7 @@ import org.junit.jupiter.api.io.TempDir;
 @Timeout(value = 300, threadMode = Timeout.ThreadMode.SEPARATE_THREAD)
 class ClientTest {
     private final List<String> requests = new CopyOnWriteArrayList<>();
+    private final List<Integer> ports = new CopyOnWriteArrayList<>(); // one for each request
     private final AtomicLong time = new AtomicLong();
     private volatile CompletableFuture<Void> gate = CompletableFuture.completedFuture(null);
     private HttpServer stub;
@@ -104,6 +105,35 @@ class ClientTest {
         assertTrue(Thread.interrupted());
         gate = CompletableFuture.completedFuture(null);
         revokd.allow("a.new.c");
+    }
+
+    @Test
+    void aStaleNodeBesideASilentOneStartsTheRest() throws IOException {
+        HttpServer stale = otherRun(0);
+        try {
+            Revokd revokd = build(settings().url("http://127.0.0.1:" + stale.getAddress().getPort() + "," + address));
+            gate = CompletableFuture.failedFuture(new IllegalStateException("cut"));
+            assertEquals("stale", revokd.check("a.b.c").cause());
+            gate = CompletableFuture.completedFuture(null);
+            assertEquals("unanswered", revokd.check("a.b.c").cause());
+            time.addAndGet(501);
+            revokd.allow("a.b.c");
+        } finally {
+            stale.stop(0);
+        }
+    }
+
+    @Test
+    void aFailoverKeepsItsConnection() throws IOException {
+        HttpServer first = otherRun(30_000);
+        Revokd revokd = build(settings().url("http://127.0.0.1:" + first.getAddress().getPort() + "," + address));
+        try {
+            revokd.allow("a.b.c");
+        } finally {
+            first.stop(0);
+        }
+        IntStream.range(0, 3).forEach(i -> revokd.allow("a.new." + i));
+        assertEquals(List.of(ports.get(0), ports.get(0), ports.get(0)), ports);
     }
 
     @Test
@@ -204,9 +234,19 @@ class ClientTest {
         return settings.build(new Clock(time::get, time::get));
     }
 
+    /** Starts a second stub, which calls one token active. */
+    private static HttpServer otherRun(int fresh) throws IOException {
+        HttpServer server = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 1);
+        server.createContext("/", call -> send(call, 200, Json.write(Map.of("run", "other", "position", 0,
+                "changed", List.of(), "fresh_ms", fresh, "answers", List.of(Map.of("verdict", "active"))))));
+        server.start();
+        return server;
+    }
+
     private void answer(HttpExchange call) throws IOException {
         String body = new String(call.getRequestBody().readAllBytes(), UTF_8);
         requests.add(call.getRequestHeaders().getFirst("Authorization") + " " + body);
+        ports.add(call.getRemoteAddress().getPort());
         gate.join();
         List<?> answers = Json.list(Json.object(body).get("tokens")).stream().map(token -> Map.of(
                 "verdict", token.toString().contains("revoked") ? "revoked" : "active",

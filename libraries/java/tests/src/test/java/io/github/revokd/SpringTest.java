@@ -14,6 +14,7 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.AfterAll;
@@ -28,6 +29,8 @@ import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.core.NestedExceptionUtils;
+import org.springframework.security.authentication.AbstractAuthenticationToken;
+import org.springframework.security.authentication.UsernamePasswordAuthenticationToken;
 import org.springframework.security.config.annotation.web.builders.HttpSecurity;
 import org.springframework.security.config.web.server.ServerHttpSecurity;
 import org.springframework.security.oauth2.jwt.BadJwtException;
@@ -35,6 +38,7 @@ import org.springframework.security.oauth2.jwt.Jwt;
 import org.springframework.security.oauth2.jwt.JwtDecoder;
 import org.springframework.security.oauth2.jwt.NimbusJwtDecoder;
 import org.springframework.security.oauth2.jwt.NimbusReactiveJwtDecoder;
+import org.springframework.security.oauth2.server.resource.authentication.JwtAuthenticationToken;
 import org.springframework.security.web.SecurityFilterChain;
 import org.springframework.security.web.server.SecurityWebFilterChain;
 import org.springframework.web.bind.annotation.GetMapping;
@@ -63,7 +67,8 @@ class SpringTest {
         @Bean
         SecurityFilterChain security(HttpSecurity http) throws Exception {
             return http.authorizeHttpRequests(all -> all.anyRequest().authenticated())
-                    .oauth2ResourceServer(server -> server.jwt(jwt -> jwt.decoder(nimbus()))).build();
+                    .oauth2ResourceServer(server -> server.jwt(jwt -> jwt.decoder(nimbus())
+                            .jwtAuthenticationConverter(SpringTest::convert))).build();
         }
     }
 
@@ -73,7 +78,8 @@ class SpringTest {
         SecurityWebFilterChain security(ServerHttpSecurity http) {
             NimbusReactiveJwtDecoder decoder = NimbusReactiveJwtDecoder.withSecretKey(Node.KEY).build();
             return http.authorizeExchange(all -> all.anyExchange().authenticated())
-                    .oauth2ResourceServer(server -> server.jwt(jwt -> jwt.jwtDecoder(decoder))).build();
+                    .oauth2ResourceServer(server -> server.jwt(jwt -> jwt.jwtDecoder(decoder)
+                            .jwtAuthenticationConverter(verified -> Mono.just(convert(verified))))).build();
         }
     }
 
@@ -100,10 +106,11 @@ class SpringTest {
                 .run("--server.address=127.0.0.1", "--server.port=0", "--revokd.url-file=" + file,
                         "--revokd.timeout=60")) {
             Browser browser = new Browser(app.getEnvironment().getProperty("local.server.port", Integer.class));
-            String token = Node.sign();
-            assertEquals(200, browser.me(token));
-            assertEquals(503, browser.me(token, "x".repeat(3000)));
-            assertEquals(401, browser.me(token, revokd.revoke(token).after()));
+            for (String token : List.of(Node.sign(), Node.sign(Map.of("drop", true)))) {
+                assertEquals(200, browser.me(token));
+                assertEquals(401, browser.me(token, revokd.revoke(token).after()));
+                assertEquals(503, browser.me(token, "x".repeat(3000)));
+            }
         }
     }
 
@@ -165,6 +172,12 @@ class SpringTest {
         RevokdReactiveJwtDecoder monos =
                 new RevokdReactiveJwtDecoder(revokd, token -> Mono.just(token).map(counting::decode), remember);
         return reactive ? token -> monos.decode(token).block() : new RevokdJwtDecoder(revokd, counting, remember);
+    }
+
+    /** Many converters put a user of the application in the place of the Jwt. */
+    private static AbstractAuthenticationToken convert(Jwt jwt) {
+        return jwt.hasClaim("drop") ? new UsernamePasswordAuthenticationToken(jwt.getSubject(), null, List.of())
+                : new JwtAuthenticationToken(jwt, List.of());
     }
 
     private static JwtDecoder nimbus() {

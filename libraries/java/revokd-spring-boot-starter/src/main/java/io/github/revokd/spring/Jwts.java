@@ -6,12 +6,20 @@ import io.github.revokd.Verdict;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+import org.springframework.security.authentication.AnonymousAuthenticationToken;
 import org.springframework.security.core.Authentication;
 import org.springframework.security.oauth2.jwt.BadJwtException;
 import org.springframework.security.oauth2.jwt.Jwt;
 
 /** The check of a Jwt that Spring Security has verified. The request is null outside of the library's filters. */
 final class Jwts {
+    /** A JWT begins with a brace in base64. Opaque tokens with two dots are none of the library's business. */
+    private static final Pattern SIGNED_BEARER = Pattern.compile("(?i:Bearer) +(e[wy][^.]*\\.[^.]+\\.[^.]*)");
+    /** A Jwt must have headers and claims, but a signed token is checked by its text. */
+    private static final Map<String, Object> UNREAD = Map.of("unread", true);
+
     private Jwts() { }
 
     static void allow(Revokd revokd, Jwt jwt, Request request) {
@@ -27,13 +35,24 @@ final class Jwts {
         return check.thenApply(verdict -> judge(jwt, request, verdict));
     }
 
-    /** Returns the Jwt of an authentication if no decoder of the library has checked it, and otherwise null. */
-    static Jwt unchecked(Authentication authentication, Request request) {
-        if (authentication == null) {
+    /**
+     * Returns the Jwt of an authentication if no decoder of the library has checked it, and otherwise null. A converter
+     * may have dropped the Jwt. Then the header Authorization counts, whose check can only refuse the request.
+     */
+    static Jwt unchecked(Authentication authentication, String authorization, Request request) {
+        if (authentication == null || authentication instanceof AnonymousAuthenticationToken) {
             return null;
         }
+        Object allowed = request == null ? null : request.allowed;
         Object found = authentication.getCredentials() instanceof Jwt jwt ? jwt : authentication.getPrincipal();
-        return found instanceof Jwt jwt && (request == null || request.allowed != jwt) ? jwt : null;
+        if (found instanceof Jwt jwt) {
+            return allowed == jwt ? null : jwt;
+        }
+        if (allowed != null || authorization == null) { // Beside a checked token, the header may be that of a proxy.
+            return null;
+        }
+        Matcher bearer = SIGNED_BEARER.matcher(authorization);
+        return bearer.matches() ? new Jwt(bearer.group(1), null, null, UNREAD, UNREAD) : null;
     }
 
     /** Unknown stays what it is. As a JwtException, an application's catch would make 401 of it. */

@@ -28,7 +28,8 @@ final class LastFilter extends OncePerRequestFilter implements Ordered {
     protected void doFilterInternal(HttpServletRequest request, HttpServletResponse response, FilterChain chain)
             throws IOException, ServletException {
         Request shared = Request.OF_THREAD.get();
-        Jwt jwt = Jwts.unchecked(SecurityContextHolder.getContext().getAuthentication(), shared);
+        Jwt jwt = Jwts.unchecked(SecurityContextHolder.getContext().getAuthentication(),
+                request.getHeader("Authorization"), shared);
         if (jwt != null) {
             Jwts.allow(revokd, jwt, shared);
         }

@@ -23,9 +23,10 @@ final class LastWebFilter implements WebFilter, Ordered {
 
     @Override
     public Mono<Void> filter(ServerWebExchange exchange, WebFilterChain chain) {
+        String authorization = exchange.getRequest().getHeaders().getFirst("Authorization");
         return Mono.deferContextual(context -> ReactiveSecurityContextHolder.getContext()
-                .mapNotNull(security ->
-                        Jwts.unchecked(security.getAuthentication(), context.getOrDefault(Request.class, null)))
+                .mapNotNull(security -> Jwts.unchecked(
+                        security.getAuthentication(), authorization, context.getOrDefault(Request.class, null)))
                 .flatMap(jwt -> RevokdReactiveJwtDecoder.allow(revokd, jwt))
                 .then(Mono.defer(() -> chain.filter(exchange))));
     }

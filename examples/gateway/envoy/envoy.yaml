@@ -8,6 +8,7 @@ static_resources:
               typed_config:
                 "@type": &manager type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
                 stat_prefix: web
+                upgrade_configs: [{upgrade_type: websocket}]
                 http_protocol_options: &old-clients {accept_http_10: true, default_host_for_http_10: shop}
                 early_header_mutation_extensions: &nobody
                   - name: nobody

@@ -14,6 +14,9 @@ var dropped = regexp.MustCompile(`(?i:bearer|token|jwt)|\\[nrt]|[^A-Za-z0-9]+`)
 // endOfString matches the end of a string in JSON.
 var endOfString = regexp.MustCompile(`"[,:]`)
 
+// apart is put between texts whose marks do not add up.
+const apart = `",`
+
 // damaged reports whether a text could become a JWT if something were removed from it. The text has no whole token.
 //
 // Applications remove blanks, quotes, or every "Bearer ", and no list of such fillers is complete. But removing keeps

@@ -93,7 +93,11 @@ func (s *search) take(text string, wrapped bool) (rest string) {
 			end = taken
 		}
 		if end > taken {
-			rest, taken = rest+text[taken:max(at, taken)]+" ", end
+			rest, taken = rest+text[taken:max(at, taken)]+apart, end
+			if signed && len(parts) > 2 { // a long signature has most marks of a damaged token by chance
+				taken += len(".") + len(parts[2])
+				rest += text[end:taken] + apart
+			}
 		}
 		if signed { // the payload is searched too, because it may be the header of another token
 			at += len(parts[0])

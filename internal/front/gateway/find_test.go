@@ -279,3 +279,27 @@ func FuzzFind(f *testing.F) {
 		}
 	})
 }
+
+// The signature of a whole token is long and random. It does not make a damaged token of the text around it.
+func TestBesideSignatures(t *testing.T) {
+	f, source := start(t, Settings{Cookie: "session"}), rand.NewChaCha8([32]byte{})
+	rsa := func() string {
+		signature, parts := make([]byte, 256), strings.Split(foreignToken(), ".")
+		_, _ = source.Read(signature) // never fails
+		return parts[0] + "." + parts[1] + "." + urlBase64(string(signature))
+	}
+	const scopes = "https://www.example.com/auth/user.email+https://www.example.com/auth/user.profile"
+	for range 20 {
+		for name, format := range map[string]string{
+			"a list":          "%s|" + rsa() + "|" + rsa() + "|" + rsa(),
+			"a form":          "access_token=%s&id_token=" + rsa() + "&scope=" + scopes,
+			"a signed cookie": "s:" + rsa() + "|%s." + strings.Repeat("a", 43),
+		} {
+			for user, want := range map[string]string{"ann": "200 active", "revoked": "401 revoked"} {
+				if got := f.text(f.ask(CheckPath, "Cookie", "session="+fmt.Sprintf(format, f.mint(user)))); got != want {
+					t.Fatalf("%s: %s, want %s", name, got, want)
+				}
+			}
+		}
+	}
+}

@@ -127,6 +127,10 @@ func (b *behind) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("X-App", fmt.Sprintf("%s %d bytes", r.Method, len(body)))
 	w.Header().Set("X-Seen-User", strings.Join(r.Header["X-User"], ","))
+	w.Header().Set("X-Seen-Host", r.Host)
+	if r.ProtoAtLeast(1, 1) && strings.EqualFold(r.Header.Get("Connection"), "upgrade") {
+		w.Header().Set("X-Seen-Upgrade", r.Header.Get("Upgrade"))
+	}
 	if r.Header.Get("X-Ask-Backends") != "" {
 		w.Header().Set("X-Served-By", strings.Join(b.backends.serving(b.T, r), ", "))
 	}
@@ -291,6 +295,8 @@ func (b *behind) routes() {
 	const origin, credentials = "Access-Control-Allow-Origin", "Access-Control-Allow-Credentials"
 	ann, bob, expired := gatewayToken("ann", 0), gatewayToken("bob", 0), gatewayToken("ann", 2*time.Hour)
 	bearer := func(token string) string { return "Authorization: Bearer " + token + "\n" }
+	const socket = "Connection: Upgrade\nUpgrade: websocket\nSec-WebSocket-Version: 13\n" +
+		"Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\nSec-WebSocket-Protocol: bearer, "
 	type row struct {
 		target, headers string
 		status          int
@@ -299,7 +305,9 @@ func (b *behind) routes() {
 	rows := []row{
 		{"/orders", bearer(gatewayToken("Jürgen 100%", 0)) + "X-User: root\n", 200, []string{"X-Seen-User", "J%C3%BCrgen 100%25"}},
 		{"/orders", "X-User: root\n", 200, []string{"X-Seen-User", ""}},
-		{"/orders", bearer("12|opaque"), 200, nil},
+		{"/orders", bearer("12|opaque"), 200, []string{"X-Seen-Host", "shop.example"}},
+		{"/chat", socket + ann + "\n", 200, []string{"X-Seen-Upgrade", "websocket"}},
+		{"/chat", socket + bob + "\n", 401, nil},
 		{"/reset?token=" + forgedToken("https://mail.example"), "", 200, nil},
 		{"/orders?access_token=" + bob, "X-Forwarded-Uri: /\nX-Original-Uri: /\n", 401, nil},
 		{"/orders", bearer(expired) + "Origin: https://any.example\n", 401, []string{origin, "*", credentials, ""}},

@@ -82,6 +82,7 @@ type Logout struct {
 	Issuer *token.Issuer      // the sender; nil if the message is not genuine
 	Claims *revocation.Claims // of the message, if it is a token
 	Orders []Order            // may be empty: most events log nobody out
+	Ends   []int              // where the orders of each event end, if the events have nothing to do with each other
 	Ahead  bool               // the provider's clock is so far ahead that the youngest tokens of the user may stay
 }
 

@@ -199,6 +199,19 @@ func TestWebhookWithSharedSecret(t *testing.T) {
 	}
 }
 
+// One event that has ended tokens does not make a success of another one in the same list.
+func TestWebhookListWithMiss(t *testing.T) {
+	f := withIssuers(t, token.Issuer{Name: appIssuer, Webhook: &token.Webhook{}})
+	raw := signed(t, `{"sub":"canary",`+issuedAt(-time.Minute)+`}`)
+	if !f.passes(raw) {
+		t.Fatal("a new token is refused")
+	}
+	events := fmt.Sprintf(`[{"session":"canary-1","time":%d},{"user":"canary","time":%[1]d}]`, noon.Unix())
+	if got := f.fromProvider(provider.WebhookPath, events, "Authorization", otherSecret); got != 422 || f.passes(raw) {
+		t.Errorf("%d, and the token of the user passes: %t", got, f.passes(raw))
+	}
+}
+
 // withKeycloak starts a node beside a realm that has these admin events.
 func withKeycloak(t *testing.T, recording bool, events string) (f *fixture, issuer string) {
 	answers := map[string]string{

@@ -19,30 +19,35 @@ import (
 
 type rule = token.WebhookRule
 
-// mappings has the ready ones. Each returns the rule for an event, or nil if the event ends nothing.
-var mappings = map[string]func(e document) *rule{"clerk": clerk, "supabase": supabase}
+// mappings has the ready ones. Each returns the rule for an event, or nil if the event ends nothing. With wide, the
+// end of a session means its user.
+var mappings = map[string]func(e document, wide bool) *rule{"clerk": clerk, "supabase": supabase}
 
 // clerk never uses the id of a session or of a deleted user again. A ban can be lifted, so it has a time.
-func clerk(e document) *rule {
+func clerk(e document, wide bool) *rule {
+	when := "/timestamp"
+	if e.text(when) == "" {
+		when = "/data/updated_at"
+	}
 	switch e.text("/type") {
 	case "session.ended", "session.removed", "session.revoked":
+		if wide && e.text("/data/user_id") != "" {
+			return &rule{User: "/data/user_id", Time: when}
+		}
 		return &rule{Session: "/data/id", Final: true}
 	case "user.deleted":
 		return &rule{User: "/data/id", Final: true}
 	case "user.updated":
-		if e.text("/data/banned") != "true" && e.text("/data/locked") != "true" {
-			return nil
+		if e.text("/data/banned") == "true" || e.text("/data/locked") == "true" {
+			return &rule{User: "/data/id", Time: when}
 		}
-		if e.text("/timestamp") != "" {
-			return &rule{User: "/data/id", Time: "/timestamp"}
-		}
-		return &rule{User: "/data/id", Time: "/data/updated_at"}
 	}
 	return nil
 }
 
 // supabase reads database webhooks. A logout deletes a row of auth.sessions. banned_until stays after a ban has ended.
-func supabase(e document) *rule {
+// A deleted session does not say when it has ended, so it cannot mean its user.
+func supabase(e document, _ bool) *rule {
 	switch e.text("/type") + " " + e.text("/schema") + "." + e.text("/table") {
 	case "DELETE auth.sessions":
 		return &rule{Session: "/old_record/id", Final: true}
@@ -58,14 +63,15 @@ func supabase(e document) *rule {
 }
 
 // rulesFor returns the rules that apply to an event. Without a mapping, the event itself says what has ended.
-func rulesFor(w *token.Webhook, e document) (rules []rule) {
+func rulesFor(from *token.Issuer, e document) (rules []rule) {
+	w := from.Webhook
 	switch ready := mappings[w.Provider]; {
 	case ready != nil:
-		if r := ready(e); r != nil {
+		if r := ready(e, from.LogoutUser); r != nil {
 			return []rule{*r}
 		}
 		return nil
-	case len(w.Rules) == 0 && e.text("/session") != "":
+	case len(w.Rules) == 0 && e.text("/session") != "" && (!from.LogoutUser || e.text("/user") == ""):
 		return []rule{{Session: "/session", Time: "/time"}}
 	case len(w.Rules) == 0:
 		return []rule{{User: "/user", Time: "/time"}}
@@ -142,13 +148,14 @@ func webhook(from *token.Issuer, body []byte, p *revocation.Policy, sent, now in
 		if _, ok := e.(map[string]any); !ok {
 			return l, refusal.Bad("body", "malformed", "", "an object, or a list of objects")
 		}
-		for _, r := range rulesFor(from.Webhook, document{e}) {
+		for _, r := range rulesFor(from, document{e}) {
 			one, err := endByRule(r, document{e}, from.Name, p, sent, now)
 			if err != nil {
 				return l, err
 			}
 			l.Add(one)
 		}
+		l.Ends = append(l.Ends, len(l.Orders))
 	}
 	return l, nil
 }

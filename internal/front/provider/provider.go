@@ -127,16 +127,20 @@ func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Logo
 		return nil
 	}
 	// The logout is stored anyway, because this node may have seen only some kinds of tokens.
-	hits := slices.ContainsFunc(all, func(r service.Result) bool { return !mayMiss(r) })
-	sessions := !slices.ContainsFunc(l.Orders, func(o service.Order) bool { return o.Scope != service.ScopeSession })
-	if sessions {
-		f.namesSessions(l, hits)
+	var miss error
+	from := 0
+	for _, to := range append(l.Ends, len(all)) {
+		if to > from {
+			miss = cmp.Or(miss, missed(l.Orders[from:to], all[from:to]))
+		}
+		from = to
+	}
+	if unnamed := errors.Is(miss, errUnnamed); unnamed || onlySessions(l.Orders) {
+		f.namesSessions(l, !unnamed)
 	}
 	switch {
-	case !hits && sessions:
-		return errUnnamed
-	case !hits:
-		return errUnseen
+	case miss != nil:
+		return miss
 	case l.Ahead:
 		return service.ErrAhead
 	}
@@ -144,8 +148,23 @@ func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Logo
 	return nil
 }
 
+// missed returns an error if each order of an event may miss its tokens.
+func missed(orders []service.Order, results []service.Result) error {
+	switch {
+	case slices.ContainsFunc(results, func(r service.Result) bool { return !mayMiss(r) }):
+		return nil
+	case onlySessions(orders):
+		return errUnnamed
+	}
+	return errUnseen
+}
+
+func onlySessions(orders []service.Order) bool {
+	return !slices.ContainsFunc(orders, func(o service.Order) bool { return o.Scope != service.ScopeSession })
+}
+
 var (
-	errUnseen = refusal.Bad("sub_id", "not_allowed", "",
+	errUnseen = refusal.Bad("user", "not_allowed", "",
 		"the user is named in a way that no access token has which this node has seen; the logout is stored anyway")
 	errUnnamed = refusal.Bad("sid", "not_allowed", "",
 		"no token that this node has seen names a session in this way; the logout is stored anyway")

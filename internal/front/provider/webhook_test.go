@@ -150,6 +150,24 @@ func TestMappings(t *testing.T) {
 	}
 }
 
+// With "logout": "user", the end of a session ends the tokens of its user, if the event names one.
+func TestMappingsForUsers(t *testing.T) {
+	_, policy := verifier(t, issuer("https://id.example"))
+	for _, c := range []struct{ mapping, body, want string }{
+		{"clerk", `{"type":"session.ended","timestamp":HOUR000,"data":{"id":"s","user_id":"u"}}`, "sub:u -1h0m0s"},
+		{"clerk", `{"type":"session.removed","data":{"id":"s","user_id":"u","updated_at":HOUR000}}`, "sub:u -1h0m0s"},
+		{"clerk", `{"type":"session.revoked","data":{"id":"s"}}`, "sid:s deny"},
+		{"plain", `{"session":"s","user":"u","time":HOUR}`, "sub:u -1h0m0s"},
+		{"plain", `{"session":"s","time":HOUR}`, "sid:s -1h0m0s"},
+	} {
+		from := &token.Issuer{Name: "https://id.example", Webhook: webhookMappings[c.mapping], LogoutUser: true}
+		l, err := webhook(from, []byte(hourAgo.Replace(c.body)), policy, noon.UnixMilli(), noon.UnixMilli())
+		if got := describe(t, l, err); got != c.want {
+			t.Errorf("%s %s: %q, want %q", c.mapping, c.body, got, c.want)
+		}
+	}
+}
+
 // No event ends more than a user or a session of its sender.
 func FuzzWebhook(f *testing.F) {
 	for _, c := range webhookEvents {

@@ -22,6 +22,7 @@ type deed struct {
 	Outcome, Class  string
 	Expires         time.Time // of a block
 	Asked           bool      // it was a rehearsal
+	FirstStep       bool      // the node asked for a confirmation, which the audit has as a refusal
 }
 
 // auditLine has the members of a line that people read: see docs/operations/audit.md.
@@ -55,7 +56,8 @@ func (v *visit) deedOf(m *revokdv1.AuditLine) deed {
 		d.What, d.Outcome, d.Class = "This line cannot be read: revokd audit verify says why", "unknown", "doubt"
 		return d
 	}
-	d.Who, d.From, d.Comment, d.Reason, d.Asked = l.Who, l.From, l.Comment, l.Reason, l.Event == "rehearsal"
+	d.Who, d.From, d.Comment, d.Asked = callerName(l.Who), l.From, l.Comment, l.Event == "rehearsal"
+	d.Reason = strings.ReplaceAll(l.Reason, "-", " ")
 	d.What, d.Error = l.what(), cmp.Or(refusalWords[l.Error], strings.ReplaceAll(l.Error, "_", " "))
 	var match revocation.Match
 	if l.Values != nil && l.Method != signOutMethod && match.UnmarshalJSON(l.Values) == nil {
@@ -75,7 +77,8 @@ func (v *visit) deedOf(m *revokdv1.AuditLine) deed {
 	case "unconfirmed":
 		d.Outcome, d.Class = "done, but not confirmed by enough nodes", "doubt"
 	case "refused", "failed", "":
-		if d.Class = "bad"; l.Error == "confirm" || l.Error == "withdrawal" { // the usual first of two steps
+		d.FirstStep = l.Error == "confirm" || l.Error == "withdrawal" || l.Error == "lockout"
+		if d.Class = "bad"; d.FirstStep {
 			d.Outcome, d.Class = "nothing was changed", ""
 		}
 	}

@@ -298,11 +298,7 @@ func (f *finding) conclude(fresh bool, next revocation.Outlook) {
 	case !fresh:
 		f.State, f.Why, f.Questions = stateUnknown, causes["stale"], nil
 	case len(f.Questions) > 0:
-		var labels []string
-		for _, q := range f.Questions {
-			labels = append(labels, "the "+q.Label)
-		}
-		f.State, f.Why = stateUnsure, "The answer depends on "+list(labels)+", which this look-up could not see."
+		f.State, f.Why = stateUnsure, "The answer depends on "+f.open()+", which this look-up could not see."
 	case f.State == stateUnsure:
 		f.Why = "A rule for this id names more than this look-up could see. Paste a token."
 	case len(f.Rules) > 0 && f.Kind == aSession:

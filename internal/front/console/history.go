@@ -81,7 +81,10 @@ func (v *visit) history() error {
 			return v.show("history", p)
 		}
 		for _, l := range res.Msg.GetLines() {
-			if d := v.deedOf(l); !d.Asked || p.Outcome != "done" { // a rehearsal has the outcome that the act would have
+			switch d := v.deedOf(l); {
+			case p.Outcome == "done" && d.Asked: // a rehearsal has the outcome that the act would have
+			case p.Outcome == "refused" && d.FirstStep:
+			default:
 				p.Deeds = append(p.Deeds, d)
 			}
 		}

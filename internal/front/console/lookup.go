@@ -90,6 +90,13 @@ func cleanID(field, kind, text string) (id string, err error) {
 		if refused.Kind == "missing" {
 			return "", wrong{field, "Paste a token, or type an id."}
 		}
+		if refused.ValueKind == "token" {
+			text := "This is a whole token, and no id of a " + kind + "."
+			if kind == aKey {
+				text += ` Look the token up first: its page shows the id under "Signing key".`
+			}
+			return "", wrong{field, text}
+		}
 		return "", wrong{field, "This is no id of a " + kind + ": " + refused.Limit + "."}
 	}
 	if strings.HasPrefix(id, credential) {

@@ -154,6 +154,9 @@ func (v *visit) undone(u *undo, now *finding) string {
 	switch {
 	case u.Compared == "" && slices.ContainsFunc(u.Records, stands), now != nil && now.Later:
 		return "Still refused"
+	case u.Kind == revokdv1.RuleKind_RULE_KIND_BLOCK && now != nil && len(now.Questions) > 0:
+		// An id does not say whether the block of some tenant is that of the user's own.
+		return "This block is gone. To check the login, name " + now.open()
 	case now == nil || now.State == stateUnsure || now.State == stateUnknown:
 		return "One rule is taken back, others may remain"
 	}

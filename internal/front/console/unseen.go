@@ -40,6 +40,15 @@ func (f *finding) ask(claim string, roles map[string]string) {
 	f.Questions = slices.Compact(f.Questions)
 }
 
+// open names what the questions ask for.
+func (f *finding) open() string {
+	var labels []string
+	for _, q := range f.Questions {
+		labels = append(labels, "the "+q.Label)
+	}
+	return list(labels)
+}
+
 // maxAnswers limits the claims that a look-up is told besides its id.
 const maxAnswers = 32
 

@@ -184,7 +184,7 @@ func TestConsoleStories(t *testing.T) {
 		b.says("Revoked", "Tokens of this user from "+customers+" are blocked")
 		b.press("Lift the block")
 		b.press("Lift the block")
-		b.says("others may remain", "The answer depends on the tenant")
+		b.says("This block is gone. To check the login, name the tenant", "The answer depends on the tenant")
 		b.look("unsure")
 		b.fill("answer-0", "acme")
 		b.press("Look up with this")

@@ -186,7 +186,7 @@ func TestConsole(t *testing.T) {
 		b := b.in(t)
 		b.scripts(false)
 		defer b.scripts(true)
-		for page, says := range map[string]string{"/console/cluster": "All nodes are ready", "/console/live": "node n1", "/console/history": "password-changed"} {
+		for page, says := range map[string]string{"/console/cluster": "All nodes are ready", "/console/live": "node n1", "/console/history": "password changed"} {
 			b.open(n1 + page)
 			b.says(says)
 		}

@@ -184,3 +184,23 @@ func TestOpenTransactions(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// The errors about sessions name the layout that helps for a key without a prefix.
+func TestAdviceForABareKey(t *testing.T) {
+	stated, err := NewKeys("{jti}")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, command := range []string{"SET " + jwt + ` {"a":1}`, "SET " + uuid + ` {"a":1}`, "DEL " + jwt} {
+		var args [][]byte
+		for arg := range strings.FieldsSeq(command) {
+			args = append(args, []byte(arg))
+		}
+		if _, err := new(Keys).Try(args); err == nil || !strings.Contains(err.Error(), "--redis-key '{jti}'") {
+			t.Errorf("%s: %v", command, err)
+		}
+		if _, err := stated.Try(args); err != nil {
+			t.Errorf("%s, with the layout: %v", command, err)
+		}
+	}
+}

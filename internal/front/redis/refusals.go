@@ -15,6 +15,10 @@ import (
 
 const onlyTokens = "REFUSED revokd keeps revoked tokens, "
 
+// ifRevocation has both layouts, because only the first refusal of a kind is logged.
+const ifRevocation = "If it is a revocation, state --redis-key '{jti}' for a key that is only the token or its id, " +
+	"or else 'prefix:{jti}'"
+
 // The errors about what applications send. Each says what would help.
 const (
 	errNoToken errorLine = onlyTokens + "and this key does not name one. Other data belongs in Redis. If the key " +
@@ -26,9 +30,9 @@ const (
 	errInUse errorLine = "REFUSED the value says that the token is not revoked, and revokd keeps revoked tokens only: " +
 		"keep a list of tokens in use in Redis"
 	errSession errorLine = onlyTokens + "and this looks like a session: the value is an object, and the key does " +
-		"not say that it is denied. Sessions belong in Redis. If it is a revocation, state --redis-key 'prefix:{jti}'"
+		"not say that it is denied. Sessions belong in Redis. " + ifRevocation
 	errEnds errorLine = "REFUSED a revocation cannot be taken back. If deleting this key is a logout, the key is a " +
-		"session and belongs in Redis. If it is a revocation, state --redis-key 'prefix:{jti}'"
+		"session and belongs in Redis. " + ifRevocation
 	errNoTime errorLine = "REFUSED the key names a user, so its value must be the time of the logout: a Unix time, or " +
 		"RFC 3339. To ban a user, use revokd block. If the key names a token, state --redis-key 'prefix:{jti}'"
 	errNoSet errorLine = onlyTokens + "and the name of this set does not say that it has them. Other sets belong in " +

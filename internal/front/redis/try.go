@@ -2,6 +2,7 @@ package redis
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 )
 
@@ -51,9 +52,24 @@ func Concerns(key, value []byte) bool {
 	if w.has(denies) || isTagged(key) && w.has(token) || bytes.Contains(bytes.ToLower(text), []byte("token_version")) {
 		return true
 	}
+	if _, isTime := timeOf(in.text); isTime && !w.has(foreign) && hasUserTime(string(text)) {
+		return true
+	}
 	id := text[bytes.LastIndexAny(text, ":_")+1:]
 	return len(id) >= 16 && !w.has(keeps|foreign) && value != nil && !in.object && isWord(in.text)
 }
+
+// isUserTime recognises usual names for the time of a user that do not say "revoked". They are enough for a proposal,
+// and not for [Keys.Find].
+func isUserTime(part string) bool {
+	switch strings.ToLower(strings.ReplaceAll(strings.ReplaceAll(part, "_", ""), "-", "")) {
+	case "passwordchanged", "passwordchangedat", "pwdchanged", "pwdchangedat", "lastpasswordchange", "miniat":
+		return true
+	}
+	return false
+}
+
+func hasUserTime(key string) bool { return slices.ContainsFunc(strings.Split(key, ":"), isUserTime) }
 
 // Guess proposes a layout for a key that [Keys.Find] does not know. It takes the longest part that is no word for the
 // id, and shows only known words and the first part. It returns "" if there is no such part. value is nil if it is not
@@ -62,14 +78,15 @@ func Guess(key, value []byte) string {
 	placeholder, text := forToken, application(key)
 	w := read(text[:min(len(text), maxPrefix)])
 	_, isTime := timeOf(contentOf(value).text)
-	if !w.has(foreign) && (isTime && w.has(user) || (isTime || value == nil) && w.has(cutoff|moment)) {
+	namesTime := w.has(cutoff|moment) || hasUserTime(string(text))
+	if !w.has(foreign) && (isTime && w.has(user) || (isTime || value == nil) && namesTime) {
 		placeholder = forUser
 	}
 	parts := strings.Split(string(text), ":")
 	id, longest := -1, 0
 	for i, part := range parts {
 		name := i == 0 && len(parts) > 1 && len(part) <= 16 && part != "" && isLetter(part[0]) && !strings.ContainsAny(part, "@ *{}'")
-		if name || !read([]byte(part)).unknown {
+		if name || isUserTime(part) || !read([]byte(part)).unknown {
 			continue
 		}
 		if parts[i] = "*"; len(part) >= longest {

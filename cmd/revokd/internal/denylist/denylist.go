@@ -83,12 +83,13 @@ type Report struct {
 
 // List is the keys of a Redis, or of all masters of a cluster.
 type List struct {
-	cfg    Config
-	nodes  []*address
-	total  int64
-	report Report
-	seed   maphash.Seed
-	recent map[uint64]bool // hashes of the ids that were taken
+	cfg     Config
+	nodes   []*address
+	total   int64
+	report  Report
+	doubted map[Finding]int64 // commands without a value, by the layout that they would need
+	seed    maphash.Seed
+	recent  map[uint64]bool // hashes of the ids that were taken
 }
 
 // Open asks a Redis how many keys it has, and which other masters its cluster has. It fails if the keys cannot be listed.

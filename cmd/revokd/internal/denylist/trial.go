@@ -50,6 +50,9 @@ func (l *List) try(args [][]byte, isKey bool) {
 	case err == nil:
 	case !keys.Concerns(key, value) && kind != "session" && kind != "deletion" && kind != "tags":
 		f.Outlook = Foreign
+		if kind == "key" && value == nil && !isKey && !deletes(args[0]) {
+			l.doubt(Finding{Outlook: NeedsFlag, Words: f.Words, Advice: keys.Guess(key, nil)})
+		}
 	case kind == "key" && keys.Guess(key, value) != "":
 		f.Outlook, f.Advice = NeedsFlag, keys.Guess(key, value)
 	default:
@@ -71,8 +74,38 @@ func (l *List) try(args [][]byte, isKey bool) {
 	l.report.Findings[f] = count
 }
 
-// preferUsers leaves one layout for keys whose writes have shown the time of a user. Their reads could not show that.
-func (l *List) preferUsers() {
+func deletes(command []byte) bool {
+	return strings.EqualFold(string(command), "DEL") || strings.EqualFold(string(command), "UNLINK")
+}
+
+// doubt notes the layout of a command that counts as other data only because it has no value.
+func (l *List) doubt(f Finding) {
+	if l.doubted == nil {
+		l.doubted = map[Finding]int64{}
+	}
+	if l.doubted[f] > 0 || len(l.doubted) < maxKinds {
+		l.doubted[f]++
+	}
+}
+
+// settle gives reads the layout that the writes of such keys have shown. A read has no value, so it cannot show that
+// its key is a revocation, or the time of a user.
+func (l *List) settle() {
+	found := l.report.Findings
+	for f, n := range l.doubted {
+		other := Finding{Outlook: Foreign, Words: f.Words}
+		if found[f] == (Count{}) {
+			f.Advice = strings.Replace(f.Advice, "{jti}", "{user}", 1)
+		}
+		if found[f] == (Count{}) || found[other].Commands < n { // the latter: beyond maxKinds, findings have no words
+			continue
+		}
+		found[f] = Count{found[f].Keys, found[f].Commands + n}
+		if found[other] = (Count{found[other].Keys, found[other].Commands - n}); found[other] == (Count{}) {
+			delete(found, other)
+		}
+	}
+	l.doubted = nil
 	for f, count := range l.report.Findings {
 		ofUser := f
 		ofUser.Advice = strings.Replace(f.Advice, "{jti}", "{user}", 1)
@@ -121,7 +154,7 @@ func (l *List) Watch(ctx context.Context, d time.Duration, begun func()) error {
 	if err := g.Wait(); !errors.Is(err, context.Canceled) {
 		return err
 	}
-	l.preferUsers()
+	l.settle()
 	return context.Cause(ctx)
 }
 

@@ -12,7 +12,7 @@ export default ts.config(
     rules: { 'max-len': ['error', 120], eqeqeq: 'error' },
   },
   { files: ['test/*.ts'], extends: [ts.configs.strict] },
-  { files: ['**/*.cjs', 'backends/*.js'], languageOptions: { sourceType: 'commonjs' } },
+  { files: ['**/*.cjs', 'backends/*.js', 'stores/*.js'], languageOptions: { sourceType: 'commonjs' } },
   {
     files: ['src/**/*.ts'],
     extends: [ts.configs.strictTypeChecked],

@@ -214,6 +214,9 @@ func digits(v float64) string {
 	if math.Abs(v) >= 1e9 || math.Abs(v) < 1e-4 {
 		return strconv.FormatFloat(v, 'g', 3, 64)
 	}
+	if places < 0 { // the division leaves a fraction, as in 66999999.99999999
+		v = math.Round(v)
+	}
 	return group(strconv.FormatFloat(v, 'f', -1, 64))
 }
 

@@ -119,10 +119,10 @@ const parts = {
       await Promise.all(times(16, () => load(app.port, queue)));
       return { rate: (1000 * 50 * count) / (performance.now() - began), us: ((await used()) - before) / (50 * count) };
     };
-    await Promise.all(apps.map((app) => run(app, 100))); // for the compiler
-    for (let round = 0; round < 5; round++) {
+    await Promise.all(apps.map((app) => run(app, 300))); // for the compiler
+    for (let round = 0; round < 9; round++) {
       for (const app of apps) {
-        const { rate, us } = await run(app, 32);
+        const { rate, us } = await run(app, 64);
         app.rates.push(rate);
         app.costs.push(us);
       }

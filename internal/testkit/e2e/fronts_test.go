@@ -274,7 +274,11 @@ func (f writeFront) records(row writeRow) (frontAuditLine, map[string]int) {
 	default:
 		line.Rule, line.Claims = "issued_before", []string{"iss", "sub"}
 	}
-	return line, map[string]int{"node writes " + row.want: 1}
+	counters := map[string]int{"node writes " + row.want: 1}
+	if f.name == "console" && row.want == "already_expired" { // the page looks the token up afterwards
+		counters["node api_refused expired"] = 1
+	}
+	return line, counters
 }
 
 // frontCell is one request of a row to a front.

@@ -153,7 +153,7 @@ type frontRule struct {
 // frontModel is a list of what was revoked: what DESIGN says about it, by names and without fingerprints, records or joins.
 type frontModel struct {
 	denied  map[[2]string][]frontRule // by claim and value
-	cutoffs map[string][]frontRule    // by sub
+	cutoffs map[string][]frontRule    // by sub, or by sid for the logouts of providers
 	blocks  map[string]frontRule      // the latest, or what lifted it, by sub
 }
 
@@ -193,7 +193,7 @@ func (m *frontModel) revokes(k frontToken, now int64) bool {
 	if b := m.blocks[k.sub]; !b.lifted && b.until >= now/1000 {
 		return true
 	}
-	return slices.ContainsFunc(m.cutoffs[k.sub], func(r frontRule) bool {
+	return slices.ContainsFunc(slices.Concat(m.cutoffs[k.sub], m.cutoffs[k.sid]), func(r frontRule) bool {
 		return r.kept(now) && k.iat < r.at && r.keeps != k.sid
 	})
 }
@@ -420,6 +420,7 @@ func FuzzFronts(f *testing.F) {
 		"\x00\x00\x00\x03\x41\x00\x07\x00\x43\x01\x07\x00",                         // an application revokes its token, and a provider logs the other user out
 		"\x00\x00\x00\x02\x42\x00\x07\x00\x82\x02\x07\x00",                         // the provider ends a session, and an event another
 		"\x00\x04\x00\x01\x83\x00\x00\x04\x07\x00\xc3\x01\x06\x02\x00\x00\x07\x00", // Universal Logout, an event about a user, and a login afterwards
+		"\x00\x00\x42\x00\x06\x02\x00\x00\x07\x00\x06\x09\x07\x00",                 // a sid comes back after a provider has ended it
 	} {
 		f.Add([]byte(program))
 	}

@@ -34,10 +34,10 @@ func (p *frontProgram) tell(op, arg byte) (done bool) {
 		p.model.deny("jti", k.jti, k.exp, now)
 	case what == 2 && way == byLogoutToken:
 		p.logoutToken("sid", p.sid(arg))
-		p.model.deny("sid", p.sid(arg), second+frontSession.Milliseconds(), now)
+		p.model.cutOff(p.sid(arg), second+999, "")
 	case what == 2:
 		p.signal("caep/event-type/session-revoked", `{"format":"complex","session":{"format":"opaque","id":"`+p.sid(arg)+`"}}`)
-		p.model.deny("sid", p.sid(arg), second+frontSession.Milliseconds(), now)
+		p.model.cutOff(p.sid(arg), second+999, "")
 	case what == 3:
 		user := fmt.Sprintf(`{"format":"iss_sub","iss":%q,"sub":%q}`, frontIssuer, p.sub(arg))
 		switch way {

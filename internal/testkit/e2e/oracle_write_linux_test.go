@@ -344,6 +344,8 @@ func (w *oracleWriting) post(path, contentType, body, secret string) error {
 		return err
 	case w.Grant != nil && (res.StatusCode == 403 || strings.Contains(answer, "unauthorized_client")):
 		return errOracleGrant
+	case res.StatusCode == 400 && strings.Contains(answer, "the logout is stored anyway"):
+		// The node has seen no token with such a name. The model still demands that the logout counts.
 	case res.StatusCode/100 != 2 && res.StatusCode != 422: // with 422 a Universal Logout is stored anyway
 		return fmt.Errorf("%s: %.300s", res.Status, answer)
 	}

@@ -6,8 +6,8 @@ DEPLOY_TOOL := go tool -modfile=tools/deploy/go.mod
 # Every file is built with one of these sets, but for a few lines that need the tag race. That tag builds all
 # dependencies once more, so only the nightly adds it.
 ALL_TAGS := long faults,nextversion
-# darwin/arm64 and this machine together cover linux/arm64. The nightly vets for it too.
-SYSTEMS := darwin/arm64 windows/amd64
+# Each system builds all dependencies once more. Windows differs most, and the nightly adds the others.
+SYSTEMS := windows/amd64
 # The modules with Go code beside the main one.
 MODULES := examples bench internal/testkit/e2e/others
 # What `revokd version` says; without git the Go command's own notes.
@@ -61,7 +61,7 @@ check: ## format, vet and staticcheck, for all modules and build tags
 
 # Vet needs only the types of the dependencies, so the compiler does not optimize.
 .PHONY: cross-vet
-cross-vet: ## vet for the other systems that revokd is built for
+cross-vet: ## vet for Windows, or for SYSTEMS="darwin/arm64 linux/arm64"
 	for target in $(SYSTEMS); do \
 	  echo "go vet for $$target"; GOOS=$${target%/*} GOARCH=$${target#*/} CGO_ENABLED=0 \
 	    go vet -gcflags 'all=-N -l -dwarf=false' -tags long ./...; \

@@ -176,7 +176,12 @@ func revokdRotators(ctx context.Context, c *cluster, fronts []*redis.Client) []r
 }
 
 // rotateAll spends tokens in one call to a node of a cluster with so many voters.
-func rotateAll(ctx context.Context, api revokdv1connect.RevocationServiceClient, tokens []refreshToken, voters int) error {
+func rotateAll(
+	ctx context.Context,
+	api revokdv1connect.RevocationServiceClient,
+	tokens []refreshToken,
+	voters int,
+) error {
 	req := new(revokdv1.RotateBatchRequest)
 	for _, t := range tokens {
 		req.Items = append(req.Items, t.request())

@@ -20,7 +20,8 @@ var rotationRivals = []struct {
 	{"postgresql", startPostgres, postgresRotator},
 }
 
-// rotateLua has the keys of the session and of the user's cutoff, and the arguments gen, auth_time, now and the lifetime.
+// rotateLua has the keys of the session and of the user's cutoff, and the arguments gen, auth_time, now and the
+// lifetime.
 var rotateLua = redis.NewScript(`
 local gen, login, now = tonumber(ARGV[1]), tonumber(ARGV[2]), tonumber(ARGV[3])
 local mark = redis.call('HMGET', KEYS[1], 'gen', 'at', 'ended')

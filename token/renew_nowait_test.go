@@ -7,7 +7,8 @@ import (
 	"testing/synctest"
 )
 
-// A caller that cannot wait has a new key fetched in the background. The issuer does not fail, and fetches stay limited.
+// A caller that cannot wait has a new key fetched in the background.
+// The issuer does not fail, and fetches stay limited.
 func TestNewKeyWithoutWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := new(moody)

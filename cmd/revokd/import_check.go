@@ -56,7 +56,10 @@ func (c *cli) trial(ctx context.Context, cfg denylist.Config, watch time.Duratio
 	var by [len(outlooks)][]trialLine
 	for _, f := range found {
 		n := report.Findings[f]
-		by[f.Outlook] = append(by[f.Outlook], trialLine{outlooks[f.Outlook], f.Words, f.Command, f.Advice, n.Keys, n.Commands})
+		by[f.Outlook] = append(
+			by[f.Outlook],
+			trialLine{outlooks[f.Outlook], f.Words, f.Command, f.Advice, n.Keys, n.Commands},
+		)
 	}
 	ready := len(by[denylist.Works]) > 0 && len(by[denylist.NeedsFlag])+len(by[denylist.Fails]) == 0
 	out := struct {

@@ -282,8 +282,17 @@ func TestConsoleTenantAgent(t *testing.T) {
 	}
 	d := startDesk(t, acmeGrant+", {iss: "+issuerA+", tenant_id: beta}")
 	d.agent.reads(d.agent.user(), "Look up", "Name the tenant. Yours are acme and beta.")
-	d.agent.reads(d.agent.do(d.agent.user("tenant", "beta"), "Log out all devices"), "Logged out", "user 42 of tenant beta")
-	d.agent.reads(d.agent.press(d.agent.user("tenant", "gamma"), "Log out all devices"), "Active", "tenant acme", "tenant beta")
+	d.agent.reads(
+		d.agent.do(d.agent.user("tenant", "beta"), "Log out all devices"),
+		"Logged out",
+		"user 42 of tenant beta",
+	)
+	d.agent.reads(
+		d.agent.press(d.agent.user("tenant", "gamma"), "Log out all devices"),
+		"Active",
+		"tenant acme",
+		"tenant beta",
+	)
 	d.must("Block", blockOf(user42+","+ofA))
 	d.agent.reads(d.agent.user("tenant", "acme"), "Revoked", "An administrator can take this back")
 
@@ -396,7 +405,9 @@ func TestBlocksPages(t *testing.T) {
 	if slices.Sort(got); !slices.Equal(got, want) || len(records) != 2 {
 		t.Fatalf("%q, want %q; the last has the records %q", got, want, records)
 	}
-	if one := d.blocks(`{"id":"` + strings.ToUpper(records[1]) + `"}`).GetEntries(); len(one) != 1 || one[0].GetId() != records[0] {
+	if one := d.blocks(`{"id":"` + strings.ToUpper(records[1]) + `"}`).
+		GetEntries(); len(one) != 1 ||
+		one[0].GetId() != records[0] {
 		t.Errorf("by id: %v", one)
 	}
 	lift := `{"records":["` + strings.Join(records, `","`) + `"]}`
@@ -423,7 +434,10 @@ func TestBlocksPages(t *testing.T) {
 		}
 	}
 	const path = "/revokd.v1.ClusterService/Blocks"
-	if w := start(t, onNetwork).ask(http.MethodPost, container, "172.18.0.2:7950", path, "{}"); w.Code != http.StatusForbidden {
+	if w := start(
+		t,
+		onNetwork,
+	).ask(http.MethodPost, container, "172.18.0.2:7950", path, "{}"); w.Code != http.StatusForbidden {
 		t.Errorf("from a network of applications: status %d", w.Code)
 	}
 }

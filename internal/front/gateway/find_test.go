@@ -181,9 +181,30 @@ func TestModes(t *testing.T) {
 	} {
 		var byHTTP, toEnvoy []string
 		for _, mode := range []string{"check", "require", "renew", "open"} {
-			res := f.ask("/gateway/"+mode+"?jwt="+c.query, "Authorization", c.header, "Revokd-After", "a", "Revokd-After", c.after)
+			res := f.ask(
+				"/gateway/"+mode+"?jwt="+c.query,
+				"Authorization",
+				c.header,
+				"Revokd-After",
+				"a",
+				"Revokd-After",
+				c.after,
+			)
 			byHTTP = append(byHTTP, fmt.Sprint(res.StatusCode))
-			toEnvoy = append(toEnvoy, f.askEnvoy(mode, ":path", "/?jwt="+c.query, "authorization", c.header, "revokd-after", "a", "revokd-after", c.after))
+			toEnvoy = append(
+				toEnvoy,
+				f.askEnvoy(
+					mode,
+					":path",
+					"/?jwt="+c.query,
+					"authorization",
+					c.header,
+					"revokd-after",
+					"a",
+					"revokd-after",
+					c.after,
+				),
+			)
 		}
 		if strings.Join(byHTTP, " ") != c.want || strings.Join(toEnvoy, " ") != c.want {
 			t.Errorf("%s: %s, to Envoy %s, want %s", c.name, byHTTP, toEnvoy, c.want)
@@ -208,9 +229,15 @@ func (f *fixture) askEnvoy(mode string, headers ...string) string {
 	for i := 0; i < len(headers); i += 2 {
 		sent.Headers = append(sent.Headers, &envoyv1.Header{Key: headers[i], RawValue: []byte(headers[i+1])})
 	}
-	res, err := f.checkEnvoy(context.WithValue(f.Context(), strangerKey{}, false), &envoyv1.CheckRequest{Attributes: &envoyv1.Attributes{
-		ContextExtensions: map[string]string{"revokd": mode}, Request: &envoyv1.Request{Http: &envoyv1.HttpRequest{HeaderMap: sent}},
-	}})
+	res, err := f.checkEnvoy(
+		context.WithValue(f.Context(), strangerKey{}, false),
+		&envoyv1.CheckRequest{Attributes: &envoyv1.Attributes{
+			ContextExtensions: map[string]string{
+				"revokd": mode,
+			},
+			Request: &envoyv1.Request{Http: &envoyv1.HttpRequest{HeaderMap: sent}},
+		}},
+	)
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -15,13 +15,37 @@ const (
 )
 
 var contents = map[string]string{
-	"": "", "1": "1", "true": "true", `"true"`: "true", "ann@example.com": "ann@example.com", "a:b": "a:b",
-	`{"id":1}`: object, " [1]": object, "{": object, `"{\"id\":1}"`: object, "<user/>": object, "\x1f\x8b\x08": object,
-	`{"value":true,"expires":1}`: "true", `{"value":"x"}`: "x", `{"value":{"id":1}}`: object, `{"value":1,"id":2}`: object,
-	"b:1;": "true", "b:0;": "false", "i:17;": "17", `s:2:"ab";`: "ab", `O:1:"A":0:{}`: object, "a:0:{}": object,
-	"\x00\x00\x00\x02\x05": "true", "\x00\x00\x00\x02\x0a\x65\x53\xf1\x00": "1700000000", "\x00\x00\x00\x02\x14\x00": object,
-	"\x80\x05\x88.": "true", "\x80\x05\x95\x06\x00\x00\x00\x00\x00\x00\x00\x8c\x02ab\x94.": "ab", "\x80\x05}\x94.": object,
-	javaNumber: "1700000000", "\xac\xed\x00\x05t\x00\x011": "1", "\xac\xed\x00\x05t\x00\x02{}": object,
+	"":                                     "",
+	"1":                                    "1",
+	"true":                                 "true",
+	`"true"`:                               "true",
+	"ann@example.com":                      "ann@example.com",
+	"a:b":                                  "a:b",
+	`{"id":1}`:                             object,
+	" [1]":                                 object,
+	"{":                                    object,
+	`"{\"id\":1}"`:                         object,
+	"<user/>":                              object,
+	"\x1f\x8b\x08":                         object,
+	`{"value":true,"expires":1}`:           "true",
+	`{"value":"x"}`:                        "x",
+	`{"value":{"id":1}}`:                   object,
+	`{"value":1,"id":2}`:                   object,
+	"b:1;":                                 "true",
+	"b:0;":                                 "false",
+	"i:17;":                                "17",
+	`s:2:"ab";`:                            "ab",
+	`O:1:"A":0:{}`:                         object,
+	"a:0:{}":                               object,
+	"\x00\x00\x00\x02\x05":                 "true",
+	"\x00\x00\x00\x02\x0a\x65\x53\xf1\x00": "1700000000",
+	"\x00\x00\x00\x02\x14\x00":             object,
+	"\x80\x05\x88.":                        "true",
+	"\x80\x05\x95\x06\x00\x00\x00\x00\x00\x00\x00\x8c\x02ab\x94.": "ab",
+	"\x80\x05}\x94.":                 object,
+	javaNumber:                       "1700000000",
+	"\xac\xed\x00\x05t\x00\x011":     "1",
+	"\xac\xed\x00\x05t\x00\x02{}":    object,
 	"\xac\xed\x00\x05sr\x00\x04User": object,
 
 	railsTo61 + "\x09:\x0b@valueT" + railsEnd:                                        "true",
@@ -170,7 +194,12 @@ func TestOpenTransactions(t *testing.T) {
 			t.Fatalf("%d transactions are open", len(open))
 		}
 	}
-	if answers, _ := io.ReadAll(dial("MULTI\r\nGET bl:a\r\nEXEC\r\nQUIT\r\n")); !strings.Contains(string(answers), "*1\r\n$-1") {
+	if answers, _ := io.ReadAll(
+		dial("MULTI\r\nGET bl:a\r\nEXEC\r\nQUIT\r\n"),
+	); !strings.Contains(
+		string(answers),
+		"*1\r\n$-1",
+	) {
 		t.Errorf("a small transaction: %q", answers)
 	}
 	for i, end := range []string{"QUIT\r\n", "DISCARD\r\nQUIT\r\n", "RESET\r\nQUIT\r\n"} {

@@ -85,7 +85,8 @@ func Guess(key, value []byte) string {
 	parts := strings.Split(string(text), ":")
 	id, longest := -1, 0
 	for i, part := range parts {
-		name := i == 0 && len(parts) > 1 && len(part) <= 16 && part != "" && isLetter(part[0]) && !strings.ContainsAny(part, "@ *{}'")
+		name := i == 0 && len(parts) > 1 && len(part) <= 16 && part != "" && isLetter(part[0]) &&
+			!strings.ContainsAny(part, "@ *{}'")
 		if name || isUserTime(part) || !read([]byte(part)).unknown {
 			continue
 		}

@@ -140,7 +140,8 @@ func describeCalls(calls []sessionCall) string {
 	return strings.Join(lines, "\n")
 }
 
-// Each clause of the model refuses a history, and allows its neighbour. The grace is 30 s, and the clocks differ by 2 s.
+// Each clause of the model refuses a history, and allows its neighbour.
+// The grace is 30 s, and the clocks differ by 2 s.
 func TestRefreshModel(t *testing.T) {
 	// call takes one second.
 	call := func(kind callKind, gen, at int, answer callAnswer, confirmed bool) sessionCall {

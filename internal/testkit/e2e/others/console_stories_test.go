@@ -100,8 +100,11 @@ func (b *browser) look(name string) {
 // by comparing the page with what the gateways say of a real token.
 func TestConsoleStories(t *testing.T) {
 	c := newCluster(t, 3)
-	issuers := fmt.Sprintf(`{"issuers":[{"issuer":%q,"secret_file":"secret.txt"},{"issuer":%q,"secret_file":"secret.txt"}]}`,
-		staff, customers)
+	issuers := fmt.Sprintf(
+		`{"issuers":[{"issuer":%q,"secret_file":"secret.txt"},{"issuer":%q,"secret_file":"secret.txt"}]}`,
+		staff,
+		customers,
+	)
 	if err := os.WriteFile(c.path("issuers.json"), []byte(issuers), 0o600); err != nil {
 		t.Fatal(err)
 	}

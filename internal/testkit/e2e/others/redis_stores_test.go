@@ -239,7 +239,13 @@ func TestNightlyRedisSpring(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	java := []string{"java", "-XX:TieredStopAtLevel=1", "-cp", strings.Join(jars, ":"), testdata(t, "stores/spring/Store.java")}
+	java := []string{
+		"java",
+		"-XX:TieredStopAtLevel=1",
+		"-cp",
+		strings.Join(jars, ":"),
+		testdata(t, "stores/spring/Store.java"),
+	}
 	story(t,
 		startStore(t, "Spring's cache", nil, append(java, "cache")...),
 		startStore(t, "RedisTemplate", nil, append(java, "template")...))
@@ -351,7 +357,8 @@ func TestRedisCheck(t *testing.T) {
 			t.Errorf("%q is missing", want)
 		}
 	}
-	if got := out.String(); t.Failed() || check.ProcessState.ExitCode() != 1 || strings.Contains(got, "canary") || strings.Contains(got, "HSET") {
+	if got := out.String(); t.Failed() || check.ProcessState.ExitCode() != 1 || strings.Contains(got, "canary") ||
+		strings.Contains(got, "HSET") {
 		t.Errorf("exit code %d:\n%s", check.ProcessState.ExitCode(), got)
 	}
 }

@@ -1,5 +1,5 @@
-// This application is as lenient as go-jose and common habits allow. It prints its address, and answers with the user of
-// any token that it can find and verify. Its argument is the secret.
+// This application is as lenient as go-jose and common habits allow. It prints its address, and answers with the user
+// of any token that it can find and verify. Its argument is the secret.
 package main
 
 import (

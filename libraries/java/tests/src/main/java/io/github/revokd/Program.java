@@ -29,6 +29,7 @@ class Program implements AutoCloseable {
     }
 
     static void until(String what, BooleanSupplier condition) {
+        // The sleep is the pause between polls.
         for (long deadline = Clock.steady() + PATIENCE; !condition.getAsBoolean(); Clock.sleep(20)) {
             if (Clock.steady() > deadline) {
                 throw new AssertionError("waited in vain for " + what);

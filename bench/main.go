@@ -51,6 +51,7 @@ func scenarios() []scenario {
 // options of a run.
 type options struct {
 	quick   bool
+	front   bool   // measure only what the first page of the report needs
 	dir     string // of the results
 	profile string // directory of profiles; empty: none
 	root    string // of the repository
@@ -78,6 +79,7 @@ func main() {
 func run() error {
 	var o options
 	flag.BoolVar(&o.quick, "quick", false, "small sizes, under two minutes: shows that everything works, not how fast it is")
+	flag.BoolVar(&o.front, "front", false, "measure only what the first page of the report needs")
 	only := flag.String("scenario", "", "some of them, separated by commas: "+names())
 	out := flag.String("out", "", "directory of the results, which are merged into what it holds (default results/<date>-<machine>, with -quick a temporary one)")
 	flag.StringVar(&o.profile, "profile", "", "directory in which to write CPU and memory profiles of the scenarios")
@@ -184,6 +186,9 @@ func runProcess(ctx context.Context, s scenario, o options) error {
 	args := []string{"-child", s.name, "-out", o.dir, "-profile", o.profile, "-program", o.program}
 	if o.quick {
 		args = append(args, "-quick")
+	}
+	if o.front {
+		args = append(args, "-front")
 	}
 	file := filepath.Join(o.dir, s.name+".json")
 	if err := os.Remove(file); err != nil && !os.IsNotExist(err) {

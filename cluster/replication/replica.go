@@ -293,7 +293,7 @@ func (r *Replica) Deadline() time.Duration {
 		if p.hello && p.version < r.version && !p.woken {
 			next = min(next, p.vectorAt+r.vectorEvery(p))
 		}
-		if p.hello {
+		if p.hello && !p.client && len(p.probes) < maxProbes { // other peers get no probe: see probe
 			next = min(next, p.probeAt+r.cfg.ProbeEvery)
 		}
 	}

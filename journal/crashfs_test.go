@@ -6,6 +6,7 @@ import (
 	"io"
 	"io/fs"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"path"
 	"slices"
@@ -410,13 +411,15 @@ func (h *handle) Sync() error {
 
 // overwritten reports whether a later change that reached the disk decides about the same bytes.
 func (w write) overwritten(later []write) bool {
-	for _, l := range later {
-		end := l.off + int64(len(l.data))
-		if !l.lost && (l.truncate && l.off < w.off+int64(len(w.data)) || l.off < w.off+int64(len(w.data)) && w.off < end) {
-			return true
-		}
+	return slices.ContainsFunc(later, func(l write) bool { return !l.lost && l.off < w.end() && w.off < l.end() })
+}
+
+// end returns the offset after the last byte that a change decides about. A truncation decides about all that follow.
+func (w write) end() int64 {
+	if w.truncate {
+		return math.MaxInt64
 	}
-	return false
+	return w.off + int64(len(w.data))
 }
 
 // apply returns changed contents; it never writes into the bytes of the old ones, which snapshots share.
@@ -671,6 +674,16 @@ func TestCrashFS(t *testing.T) {
 	want("a later write", f.after(crash{everything, everything}, rng), "one\x00\x00\x00\x00!")
 	want("killed", f.killed(), "onefour!")
 	want("killed, then without power", f.killed().after(crash{everything, everything}, rng), "one\x00\x00\x00\x00!")
+	do(file.Truncate(7))
+	f.before = func(op, _ string) error { return syscall.EIO }
+	if err := file.Sync(); !errors.Is(err, syscall.EIO) {
+		t.Fatal(err)
+	}
+	f.before = nil
+	want("a truncation whose sync failed", f.after(crash{nothing, nothing}, rng), "onefour")
+	put("!", 7)
+	do(file.Sync())
+	want("a synced write after that truncation", f.after(crash{nothing, nothing}, rng), "onefour!")
 	do(f.Remove("/d/a"))
 	want("removal not durable", f.after(crash{everything, everything}, rng), "one\x00\x00\x00\x00!")
 	want("removal durable", f.after(crash{everything, nothing}, rng), "no file")

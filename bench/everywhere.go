@@ -15,8 +15,14 @@ import (
 
 func contains(s, part string) bool { return strings.Contains(s, part) }
 
-// ref of the tables of clusters.
-const revokdSpread = "revokd, fsynced on every node"
+// The rows of the tables of clusters.
+const (
+	revokdSpread = "revokd, local"
+	revokdQuorum = "revokd, quorum (default)"
+	redisSpread  = "Redis replication, keyspace events, appendfsync always"
+	natsSpread   = "NATS KV watch, in memory of the system"
+	idleNode     = "revokd, a node with a client"
+)
 
 // spreaders starts all systems with n nodes each.
 func spreaders(ctx context.Context, r *Result, program, dir string, n int, creds []*syscall.Credential) (list []*spreader, err error) {

@@ -237,7 +237,7 @@ func spreadRevokd(ctx context.Context, program, dir string, n int, creds []*sysc
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	var following sync.WaitGroup
-	s := &spreader{name: "revokd, fsynced on every node", nodes: n, seen: newSightings(), pids: c.pids}
+	s := &spreader{name: revokdSpread, nodes: n, seen: newSightings(), pids: c.pids}
 	s.stop = func() { cancel(); c.stop(); following.Wait() }
 	var numbers atomic.Pointer[map[replication.Key]int]
 	numbers.Store(&map[replication.Key]int{})
@@ -412,7 +412,7 @@ func ownDir(path string, as *syscall.Credential) error {
 func spreadNATS(ctx context.Context, dir string, n int, creds []*syscall.Credential) (*spreader, error) {
 	servers, err := startNATS(ctx, dir, n, creds)
 	var conns []*nats.Conn
-	s := &spreader{name: "NATS KV watch, in memory of the system", nodes: n, seen: newSightings()}
+	s := &spreader{name: natsSpread, nodes: n, seen: newSightings()}
 	s.stop = func() {
 		for _, c := range conns {
 			c.Close()

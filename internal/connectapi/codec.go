@@ -32,6 +32,11 @@ func (c jsonCodec) Name() string { return c.name }
 
 // Marshal writes compact JSON. protojson adds random blanks, which depend on the build.
 func (jsonCodec) Marshal(m any) ([]byte, error) {
+	if check, ok := m.(*pb.CheckResponse); ok {
+		if b, ok := quickActive(check); ok {
+			return b, nil
+		}
+	}
 	b, err := protojson.Marshal(m.(proto.Message))
 	if err != nil {
 		return nil, err
@@ -42,6 +47,9 @@ func (jsonCodec) Marshal(m any) ([]byte, error) {
 }
 
 func (jsonCodec) Unmarshal(b []byte, m any) error {
+	if check, ok := m.(*pb.CheckRequest); ok && quickCheck(b, check) {
+		return nil
+	}
 	msg := m.(proto.Message)
 	if partsJSON(b) > maxParts(msg) {
 		mark(msg, flaw{what: tooManyParts})

@@ -77,14 +77,22 @@ type interceptor struct{ server *server.Server }
 
 func (i interceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, m connect.AnyRequest) (answer connect.AnyResponse, err error) {
-		r := server.RequestOf(ctx)
-		r.Decoded()
-		defer func() { err = i.end(r, err, recover()) }()
-		if r.Err = Decoded(m.Any()); r.Err != nil && r.Method == "" {
-			return nil, r.Err
-		}
-		return next(ctx, m)
+		err = i.unary(server.RequestOf(ctx), m.Any(), func() (err error) {
+			answer, err = next(ctx, m)
+			return err
+		})
+		return answer, err
 	}
+}
+
+// unary calls the method for a message.
+func (i interceptor) unary(r *server.Request, message any, method func() error) (err error) {
+	r.Decoded()
+	defer func() { err = i.end(r, err, recover()) }()
+	if r.Err = Decoded(message); r.Err != nil && r.Method == "" {
+		return r.Err
+	}
+	return method()
 }
 
 func (i interceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -72,6 +73,22 @@ func (b *Body) Release(n int64) {
 	n = min(n, b.held)
 	b.held -= n
 	b.server.pending.Add(-n)
+}
+
+// All reads the whole body. size is the length that the request claims, or -1.
+func (b *Body) All(size int64) ([]byte, error) {
+	text := make([]byte, 0, min(max(size, 0), leanBytes)+1) // with room to find the end
+	for {
+		n, err := b.Read(text[len(text):cap(text)])
+		switch text = text[:len(text)+n]; {
+		case err == io.EOF:
+			return text, nil
+		case err != nil:
+			return nil, err
+		case len(text) == cap(text):
+			text = slices.Grow(text, 512)
+		}
+	}
 }
 
 // Form reads the body as a form.

@@ -42,6 +42,9 @@ func RequestOf(ctx context.Context) *Request { return ctx.Value(requestKey{}).(*
 // Path returns the path of the route.
 func (r *Request) Path() string { return r.route.Path }
 
+// All answers share these values of headers.
+var noSniff, noStore = []string{"nosniff"}, []string{"no-store"}
+
 // ServeHTTP applies the rules for all requests, and calls the handler of the route.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer s.recovered(w, r.URL.Path)
@@ -54,7 +57,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			route.Handler(w, r)
 			return
 		}
-		if route.Open == Anybody && s.shortcut != nil && s.shortcut.Intercept(w, r) {
+		if route.Open == Anybody && s.interceptor != nil && s.interceptor.Intercept(w, r) {
 			return
 		}
 	}
@@ -62,8 +65,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "the headers are too long", http.StatusRequestHeaderFieldsTooLarge)
 		return
 	}
-	w.Header().Set("X-Content-Type-Options", "nosniff")
-	w.Header().Set("Cache-Control", "no-store")
+	h := w.Header()
+	h["X-Content-Type-Options"], h["Cache-Control"] = noSniff, noStore
 	req := s.newRequest(w, r, route, sender)
 	if err := s.admit(r, req); err != nil {
 		req.Refuse(r.Context(), err)
@@ -178,6 +181,8 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, req *Request) {
 		ctx, done = s.Guard.StreamContext(ctx, req.Caller)
 	case route.Detached:
 		ctx, done = context.WithTimeout(context.WithoutCancel(ctx), s.Drain)
+	case route.Lean != "" && IsJSON(r.Header):
+		ctx, done = WithTimeout(ctx, s.Limits.Deadline)
 	case limit > 0:
 		ctx, done = context.WithTimeout(ctx, s.Limits.Deadline)
 		if strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {

@@ -4,10 +4,8 @@ import (
 	"container/list"
 	"context"
 	"crypto/tls"
-	"maps"
 	"net"
 	"net/netip"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,17 +22,15 @@ import (
 type listener struct {
 	net.Listener
 	server *Server
-	direct bool // the shortcut of the server sees requests before net/http does
 
 	mu       sync.Mutex
 	open     int
-	waiting  list.List      // strangers, oldest first
-	asking   map[*conn]bool // connections that the shortcut answers; net/http takes them for idle
+	waiting  list.List // strangers, oldest first
 	networks map[netip.Prefix]*list.List
 }
 
 func (s *Server) newListener(ln net.Listener) *listener {
-	return &listener{Listener: ln, server: s, networks: map[netip.Prefix]*list.List{}, asking: map[*conn]bool{}}
+	return &listener{Listener: ln, server: s, networks: map[netip.Prefix]*list.List{}}
 }
 
 // Limit applies the limits of connections to the port of another protocol. Pass its connections to [Server.Open].
@@ -80,7 +76,10 @@ type conn struct {
 	from     netip.Prefix
 
 	known atomic.Bool // atomic, so that requests of known callers need no lock
-	directState
+
+	// Only the goroutine that serves HTTP/1 uses these:
+	pause int                  // requests until the lean path tries again
+	tls   *tls.ConnectionState // of a connection that the lean path has had; net/http does not look for it again
 
 	// Guarded by listener.mu:
 	gone     bool
@@ -131,10 +130,10 @@ func (l *listener) victim(from netip.Prefix) *conn {
 // strangersStay is how long connections without a complete request may stay when the server ends.
 const strangersStay = 500 * time.Millisecond
 
-// dismiss closes the connections of strangers and those without a request, so that the server does not wait for them.
+// dismiss closes the connections of strangers, so that the server does not wait for them.
 func (l *listener) dismiss() {
 	l.mu.Lock()
-	all := slices.Collect(maps.Keys(l.asking))
+	var all []*conn
 	for e := l.waiting.Front(); e != nil; e = e.Next() {
 		all = append(all, e.Value.(*conn))
 	}
@@ -150,7 +149,6 @@ func (l *listener) leave(c *conn) {
 		return
 	}
 	c.gone = true
-	delete(l.asking, c)
 	l.open--
 	l.server.stats.open.Add(-1)
 	l.removeStranger(c)
@@ -191,14 +189,13 @@ type (
 
 // ConnContext returns the context for the requests of a connection.
 func (s *Server) ConnContext(ctx context.Context, c net.Conn) context.Context {
-	if t, ok := c.(*tls.Conn); ok {
-		c = t.NetConn()
+	switch outer := c.(type) {
+	case *tls.Conn:
+		c = outer.NetConn()
+	case *returned:
+		c = outer.own
 	}
-	zone := s.Guard.Zone(c)
-	if own, ok := c.(*conn); ok && zone == access.Outside {
-		own.over = true // all its requests are refused
-	}
-	return context.WithValue(context.WithValue(ctx, zoneKey{}, zone), connKey{}, c)
+	return context.WithValue(context.WithValue(ctx, zoneKey{}, s.Guard.Zone(c)), connKey{}, c)
 }
 
 func zoneOf(ctx context.Context) access.Zone {

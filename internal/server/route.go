@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/revokd/revokd/internal/pki"
 )
@@ -31,6 +30,9 @@ type Route struct {
 	Detached bool
 	// Audit is the name of the route in the audit, if the route changes anything. The server records its own refusals.
 	Audit string
+	// Lean is the method with which requests may take the lean path: GET without a body, or POST with JSON. The handler
+	// sets Content-Length in its usual answer. It does not stream, use Request.Control, or keep or change the request.
+	Lean string
 }
 
 // Openness says why a route needs no credential.
@@ -52,19 +54,16 @@ const (
 // Front speaks a protocol on the routes that it returns. A front that is a prometheus.Collector also has metrics.
 type Front interface{ Routes() []Route }
 
-// Shortcut is for a front that sees requests before the routes do. There can be one.
-type Shortcut interface {
-	// Direct appends the answer to all bytes that have arrived on a connection without TLS, if they are one simple
-	// request. Otherwise ok is false, and net/http reads them.
-	Direct(request, out []byte, now time.Time) (answer []byte, ok bool)
+// Interceptor is a front that sees requests for the routes of others. There can be one.
+type Interceptor interface {
 	// Intercept may answer a request for a route that is open to anybody, and reports whether it has.
 	Intercept(w http.ResponseWriter, r *http.Request) bool
 }
 
 // Mount adds the routes of a front. It must be called before Serve.
 func (s *Server) Mount(f Front) error {
-	if shortcut, ok := f.(Shortcut); ok {
-		s.shortcut = shortcut
+	if i, ok := f.(Interceptor); ok {
+		s.interceptor = i
 	}
 	return s.Add(f.Routes()...)
 }

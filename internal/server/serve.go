@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -30,7 +31,15 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	}
 	failed := make(chan error, 1)
 	accept := s.newListener(ln)
-	accept.direct = s.shortcut != nil && s.TLS == nil
+	// net/http sets HTTP/2 up in its first Serve, which must be that of the port. It asks for a context after that.
+	var second sync.WaitGroup
+	s.leans = newLeans(ln.Addr())
+	srv.BaseContext = func(from net.Listener) context.Context {
+		if from != s.leans {
+			second.Go(func() { _ = srv.Serve(s.leans) }) // it fails only when the server ends
+		}
+		return context.Background()
+	}
 	go func() {
 		if s.TLS != nil {
 			failed <- srv.ServeTLS(accept, "", "")
@@ -55,12 +64,16 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 		drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.Drain)
 		defer cancel()
 		defer time.AfterFunc(strangersStay, accept.dismiss).Stop()
-		if srv.Shutdown(drain) != nil {
+		if late := srv.Shutdown(drain) != nil; s.leans.drain(drain) || late {
 			s.Logger.Warn("some calls were interrupted at the end", "drain", s.Drain.String())
 		}
 		<-failed
 	}
 	err = errors.Join(err, srv.Close())
+	over, end := context.WithCancel(ctx)
+	end()
+	s.leans.drain(over)
+	second.Wait()
 	s.mu.Lock()
 	s.ended = true
 	s.mu.Unlock()
@@ -75,7 +88,11 @@ func (s *Server) counted(w http.ResponseWriter, r *http.Request) {
 		panic(http.ErrAbortHandler)
 	}
 	defer s.running.Done()
+	if own, ok := r.Context().Value(connKey{}).(*conn); ok && r.TLS == nil {
+		r.TLS = own.tls
+	}
 	s.ServeHTTP(w, r)
+	s.takeOver(w, r)
 }
 
 // begin counts a handler, unless the server has ended.

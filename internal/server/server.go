@@ -8,6 +8,10 @@
 //   - A web page cannot use a node on a developer's machine. Foreign Host names and cross-site requests are refused.
 //   - Neither a refusal nor the log contains a token, a key or the value of a claim.
 //
+// # The lean path
+//
+// The most frequent requests are read and answered without net/http, by the same handlers; see [Route.Lean].
+//
 // # Goroutines
 //
 // [New] starts nothing. [Server.Serve] runs an http.Server with a goroutine for each connection. It must be called
@@ -107,12 +111,13 @@ func (c *Config) validate() error {
 type Server struct {
 	Config // with the defaults filled in; not to be changed
 
-	routes   map[string]*Route
-	subtrees []*Route
-	shortcut Shortcut // may be nil
-	refuser  *connect.ErrorWriter
-	stats    stats
-	pending  atomic.Int64 // bytes of all requests in progress
+	routes      map[string]*Route
+	subtrees    []*Route
+	interceptor Interceptor // may be nil
+	leans       *leans      // set by Serve
+	refuser     *connect.ErrorWriter
+	stats       stats
+	pending     atomic.Int64 // bytes of all requests in progress
 
 	stopping chan struct{} // closed when the context of Serve has ended
 	mu       sync.RWMutex  // held for reading while running is increased

@@ -8,6 +8,7 @@ type stats struct {
 	seconds                  *prom.HistogramVec
 	open                     prom.Gauge
 	dropped, evicted, panics prom.Counter
+	lean                     prom.Counter
 }
 
 func (m *stats) init() {
@@ -23,6 +24,7 @@ func (m *stats) init() {
 	m.open = prom.NewGauge(prom.GaugeOpts{Name: "revokd_api_connections", Help: "Open connections."})
 	m.dropped = prom.NewCounter(counter("connections_refused_total", "Connections closed because there were too many."))
 	m.evicted = prom.NewCounter(counter("connections_evicted_total", "Connections of strangers closed to make room."))
+	m.lean = prom.NewCounter(counter("lean_requests_total", "Requests that took the lean path of HTTP/1.1."))
 	m.panics = prom.NewCounter(counter("panics_total", "Handlers that panicked."))
 }
 
@@ -31,7 +33,7 @@ func (s *Server) Collectors() []prom.Collector {
 	m := &s.stats
 	pending := prom.GaugeOpts{Name: "revokd_api_pending_bytes", Help: "Bytes of requests in progress."}
 	return []prom.Collector{
-		m.calls, m.refusals, m.seconds, m.open, m.dropped, m.evicted, m.panics,
+		m.calls, m.refusals, m.seconds, m.open, m.dropped, m.evicted, m.panics, m.lean,
 		prom.NewGaugeFunc(pending, func() float64 { return float64(s.pending.Load()) }),
 	}
 }

@@ -145,7 +145,7 @@ func (s *search) inflate(b []byte) []byte {
 }
 
 // notBase64 reports whether a character is in neither alphabet of base64.
-func notBase64(r rune) bool { return r >= utf8.RuneSelf || !inName[r] && r != '+' && r != '/' }
+func notBase64(r rune) bool { return r >= utf8.RuneSelf || !inName(r) && r != '+' && r != '/' }
 
 func onlyBase64(r rune) rune {
 	if notBase64(r) {

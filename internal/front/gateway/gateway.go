@@ -57,12 +57,14 @@ func New(s Settings, c *service.Checker) *Gateway {
 func (g *Gateway) Routes() []server.Route {
 	var list []server.Route
 	for m, path := range paths {
-		list = append(list, server.Route{Path: path, Subtree: true, Open: server.Proxy, Handler: g.handler(mode(m))})
+		list = append(list, server.Route{
+			Path: path, Subtree: true, Open: server.Proxy, Lean: http.MethodGet, Handler: g.handler(mode(m)),
+		})
 	}
 	return append(list, server.Route{Path: EnvoyPath, Open: server.Proxy, Handler: g.envoyHandler()})
 }
 
-// Intercept implements [server.Shortcut]. It refuses a proxy that would take a page for the answer to its question.
+// Intercept implements [server.Interceptor]. It refuses a proxy that would take a page for the answer to its question.
 func (g *Gateway) Intercept(w http.ResponseWriter, r *http.Request) bool {
 	if path := r.URL.Path; path != "/" && path != "/healthz" && path != "/readyz" {
 		return false
@@ -91,6 +93,7 @@ func (g *Gateway) handler(m mode) http.HandlerFunc {
 		}
 		d := g.judge(r.Context(), &q)
 		g.headers(d, func(name string, value []string) { h[name] = value })
+		h["Content-Length"] = noBody
 		if status := forms[d.answer].status; status != http.StatusOK {
 			w.WriteHeader(status)
 		}

@@ -42,9 +42,9 @@ var headerOf = [...]string{
 }
 
 // partOf returns the part that a header is, or -1.
-func partOf[T string | []byte](name T) part {
+func partOf(name string) part {
 	for p := range headerOf {
-		if is(name, headerOf[p]) {
+		if len(name) == len(headerOf[p]) && strings.EqualFold(name, headerOf[p]) {
 			return part(p)
 		}
 	}
@@ -77,4 +77,9 @@ func join(first string, more []string, separator string) string {
 		return strings.Join(more, separator)
 	}
 	return first + separator + strings.Join(more, separator)
+}
+
+// inName reports whether a character is a letter, a digit, a hyphen or an underscore.
+func inName(c rune) bool {
+	return 'a' <= c|0x20 && c|0x20 <= 'z' || '0' <= c && c <= '9' || c == '-' || c == '_'
 }

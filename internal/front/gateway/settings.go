@@ -77,6 +77,6 @@ func isOrigin(text string) bool {
 // isName reports whether a text has only characters for the name of a header or a cookie (RFC 9110, section 5.6.2).
 func isName(text string) bool {
 	return !strings.ContainsFunc(text, func(r rune) bool {
-		return (r > '~' || !inName[r]) && !strings.ContainsRune("!#$%&'*+./^`|~", r)
+		return (r > '~' || !inName(r)) && !strings.ContainsRune("!#$%&'*+./^`|~", r)
 	})
 }

@@ -17,7 +17,6 @@ const (
 // client log in again, and 503 with Retry-After makes it try again with the same token.
 type form struct {
 	status    int
-	line      string   // of HTTP/1.1
 	word      []string // X-Revokd-Status
 	challenge []string // WWW-Authenticate, of 401
 }
@@ -38,13 +37,13 @@ func newForm(status int, word, why string) form {
 	if why != "" {
 		challenge += ` error="invalid_token", error_description="` + why + `"`
 	}
-	line := fmt.Sprintf("HTTP/1.1 %d %s\r\n", status, http.StatusText(status))
-	return form{status, line, []string{word}, []string{challenge}}
+	return form{status, []string{word}, []string{challenge}}
 }
 
 // All answers share these values of headers, so that none allocates them. They must not be changed.
 var (
 	closing = []string{"close"}
+	noBody  = []string{"0"}
 	noStore = []string{"no-store"}
 	soon    = []string{"1"}
 	nobody  = []string{""}

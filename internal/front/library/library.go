@@ -48,8 +48,11 @@ func New(s *server.Server, c *service.Checker) *Front {
 func (f *Front) Routes() []server.Route {
 	return []server.Route{{
 		Path: Path, Method: http.MethodPost, Roles: access.Readers, MaxBody: f.server.Limits.Message, Handler: f.sync,
+		Lean: http.MethodPost,
 	}}
 }
+
+var typeJSON = []string{"application/json"}
 
 func (f *Front) sync(w http.ResponseWriter, r *http.Request) {
 	ctx := r.Context()
@@ -69,8 +72,8 @@ func (f *Front) sync(w http.ResponseWriter, r *http.Request) {
 	f.count(q, &s)
 	answer := f.encode(&s, pause)
 	req.Done(nil)
-	w.Header().Set("Content-Type", "application/json")
-	w.Header().Set("Content-Length", strconv.Itoa(len(answer)))
+	h := w.Header()
+	h["Content-Type"], h["Content-Length"] = typeJSON, []string{strconv.Itoa(len(answer))}
 	_, _ = w.Write(answer) // the caller has gone
 }
 

@@ -9,7 +9,9 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/revokd/revokd/internal/quickjson"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/revocation"
 )
@@ -34,34 +36,33 @@ var (
 	errToken  = refusal.Bad("tokens", "malformed", "object", "either signed, or payload with an optional key_id")
 )
 
+// message is a request as it was sent.
+type message struct {
+	Run      string    `json:"run"`
+	Position uint64    `json:"position"`
+	Wait     int64     `json:"wait_ms"`
+	After    []string  `json:"after"`
+	Tokens   []vouched `json:"tokens"`
+}
+
+type vouched struct {
+	Signed  string  `json:"signed"`
+	Payload string  `json:"payload"`
+	KeyID   *string `json:"key_id"`
+}
+
 // read reads a request. size is its length, or -1.
-func read(body io.Reader, size int64) (*question, error) {
-	text := bytes.NewBuffer(make([]byte, 0, min(max(size, 0), 16<<10)+bytes.MinRead))
-	if _, err := text.ReadFrom(body); err != nil {
+func read(body *server.Body, size int64) (*question, error) {
+	text, err := body.All(size)
+	if err != nil {
 		return nil, err
 	}
-	var m *struct {
-		Run      string   `json:"run"`
-		Position uint64   `json:"position"`
-		Wait     int64    `json:"wait_ms"`
-		After    []string `json:"after"`
-		Tokens   []struct {
-			Signed  string  `json:"signed"`
-			Payload string  `json:"payload"`
-			KeyID   *string `json:"key_id"`
-		} `json:"tokens"`
+	m, ok := decodeQuickly(text)
+	if !ok {
+		m, ok = decode(text)
 	}
-	// The decoder would replace bytes that are not UTF-8, and so change a claim.
-	if !utf8.Valid(text.Bytes()) {
-		return nil, errBody
-	}
-	d := json.NewDecoder(text)
-	d.DisallowUnknownFields()
-	if d.Decode(&m) != nil || m == nil {
-		return nil, errBody
-	}
-	switch _, more := d.Token(); {
-	case more != io.EOF:
+	switch {
+	case !ok:
 		return nil, errBody
 	case m.Wait < 0 || m.Wait > MaxWait.Milliseconds():
 		return nil, errWait
@@ -79,6 +80,57 @@ func read(body io.Reader, size int64) (*question, error) {
 		q.tokens[i] = service.Vouched(t)
 	}
 	return q, nil
+}
+
+func decode(text []byte) (_ message, ok bool) {
+	var m *message
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.DisallowUnknownFields()
+	// The decoder would replace bytes that are not UTF-8, and so change a claim.
+	if !utf8.Valid(text) || d.Decode(&m) != nil || m == nil {
+		return message{}, false
+	}
+	_, more := d.Token()
+	return *m, more == io.EOF
+}
+
+var (
+	members      = []string{"run", "position", "wait_ms", "after", "tokens"}
+	tokenMembers = []string{"signed", "payload", "key_id"}
+)
+
+// decodeQuickly is decode for the messages that libraries usually send. It returns false for all others.
+func decodeQuickly(text []byte) (m message, ok bool) {
+	r := quickjson.New(text)
+	r.Object(members, func(name string) {
+		switch name {
+		case "run":
+			m.Run = r.Text()
+		case "position":
+			m.Position = uint64(r.Natural())
+		case "wait_ms":
+			m.Wait = r.Natural()
+		case "after":
+			r.Array(func() { m.After = append(m.After, r.Text()) })
+		case "tokens":
+			r.Array(func() { m.Tokens = append(m.Tokens, readVouched(&r)) })
+		}
+	})
+	return m, r.Done()
+}
+
+func readVouched(r *quickjson.Reader) (v vouched) {
+	r.Object(tokenMembers, func(name string) {
+		switch name {
+		case "signed":
+			v.Signed = r.Text()
+		case "payload":
+			v.Payload = r.Text()
+		case "key_id":
+			v.KeyID = new(r.Text())
+		}
+	})
+	return v
 }
 
 // encode returns the answer. Times are rounded down, because a library may use all of them.

@@ -52,7 +52,7 @@ func (f *Front) Routes() []server.Route {
 	stream := connectapi.Stream(s, rpc.RevocationServiceRevokeStreamProcedure, access.Writers, f.revokeStream)
 	stream.Audit = "RevokeStream"
 	return append(f.pages(), stream,
-		connectapi.Unary(s, rpc.RevocationServiceCheckProcedure, access.Readers, f.check),
+		connectapi.Lean(s, rpc.RevocationServiceCheckProcedure, access.Readers, f.check),
 		large(connectapi.Unary(s, rpc.RevocationServiceCheckBatchProcedure, access.Readers, f.checkBatch)),
 		connectapi.Unary(s, rpc.RevocationServiceExplainProcedure, access.Readers, f.explain),
 		connectapi.Audited(s, rpc.RevocationServiceRevokeProcedure, access.Writers, f.revoke),

@@ -52,6 +52,7 @@ var imports = map[string]string{
 	"bloom":               "",
 	"internal/atomicfile": "",
 	"internal/textfile":   "",
+	"internal/quickjson":  "",
 
 	// The public API, generated
 	"proto":                           "",

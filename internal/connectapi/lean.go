@@ -1,0 +1,84 @@
+package connectapi
+
+import (
+	"context"
+	"net/http"
+	"strconv"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/server"
+)
+
+// Lean is [Unary] for a method that is called for each request of an application. A plain call with JSON does not go
+// through Connect, and may take the lean path of the server. The answer of the method must have no receipt.
+func Lean[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Method[Q, A]) server.Route {
+	route, refuser := Unary(s, procedure, roles, fn), connect.NewErrorWriter()
+	general := route.Handler
+	route.Lean, route.Handler = http.MethodPost, func(w http.ResponseWriter, r *http.Request) {
+		timeout, ok := plainCall(r)
+		if !ok {
+			general(w, r)
+			return
+		}
+		ctx, h := r.Context(), w.Header()
+		if timeout > 0 {
+			var done func()
+			ctx, done = server.WithTimeout(ctx, timeout)
+			defer done()
+		}
+		h["Content-Type"], h["Accept-Encoding"] = r.Header["Content-Type"], noCompression
+		answer, err := callJSON(ctx, s, r.ContentLength, fn)
+		if err != nil {
+			_ = refuser.Write(w, r, err) // the caller has gone
+			return
+		}
+		h["Content-Length"] = []string{strconv.Itoa(len(answer))}
+		_, _ = w.Write(answer) // the caller has gone
+	}
+	return route
+}
+
+// noCompression is how Connect says that it accepts no compression.
+var noCompression = []string{""}
+
+// plainCall reports whether a request has JSON, and no header that Connect would refuse or act on, besides a timeout.
+func plainCall(r *http.Request) (timeout time.Duration, ok bool) {
+	h := r.Header
+	version := h["Connect-Protocol-Version"]
+	if r.Method != http.MethodPost || r.ContentLength <= 0 || !server.IsJSON(h) || h["Content-Encoding"] != nil ||
+		version != nil && version[0] != "1" {
+		return 0, false
+	}
+	text := h["Connect-Timeout-Ms"]
+	if text == nil {
+		return 0, true
+	}
+	ms, err := strconv.ParseUint(text[0], 10, 32)
+	return time.Duration(ms) * time.Millisecond, err == nil && ms > 0 && len(text[0]) <= 10
+}
+
+func callJSON[Q, A any](ctx context.Context, s *server.Server, size int64, fn Method[Q, A]) ([]byte, error) {
+	r, question := server.RequestOf(ctx), new(Q)
+	text, err := r.Body.All(size)
+	if err != nil {
+		return nil, err
+	}
+	_ = jsonCodec{}.Unmarshal(text, question) // it marks the message instead
+	var answer *A
+	err = interceptor{s}.unary(r, question, func() (err error) {
+		if err = ctx.Err(); err == nil {
+			answer, err = fn(ctx, r, question)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if text, err = (jsonCodec{}).Marshal(answer); err != nil {
+		return nil, connect.NewError(connect.CodeInternal, err)
+	}
+	return text, nil
+}

@@ -1,0 +1,139 @@
+// Package quickjson reads the plainest JSON without reflection, for the few messages that a node gets most often.
+//
+// A [Reader] knows objects, arrays, strings of printable ASCII and small natural numbers. It fails on all else: null,
+// other escapes than \" and \\, a member that comes twice. The caller then gives the whole text to its general decoder,
+// so only that decoder refuses a message or reads a doubtful one.
+package quickjson
+
+import (
+	"bytes"
+	"slices"
+)
+
+// Reader reads one text. After a failure its methods return zero values.
+type Reader struct {
+	rest   []byte
+	failed bool
+}
+
+// New returns a Reader of a text.
+func New(text []byte) Reader { return Reader{rest: text} }
+
+// Done reports whether the whole text was read without a failure.
+func (r *Reader) Done() bool {
+	r.skipBlanks()
+	return !r.failed && len(r.rest) == 0
+}
+
+func (r *Reader) fail() { r.rest, r.failed = nil, true }
+
+func (r *Reader) skipBlanks() {
+	for len(r.rest) > 0 && (r.rest[0] == ' ' || r.rest[0] == '\n' || r.rest[0] == '\r' || r.rest[0] == '\t') {
+		r.rest = r.rest[1:]
+	}
+}
+
+// take consumes a character if it comes next.
+func (r *Reader) take(c byte) bool {
+	if r.skipBlanks(); len(r.rest) == 0 || r.rest[0] != c {
+		return false
+	}
+	r.rest = r.rest[1:]
+	return true
+}
+
+func (r *Reader) need(c byte) {
+	if !r.take(c) {
+		r.fail()
+	}
+}
+
+// list calls item for each item between two brackets.
+func (r *Reader) list(opening, closing byte, item func()) {
+	if r.need(opening); r.failed || r.take(closing) {
+		return
+	}
+	for item(); r.take(','); {
+		item()
+	}
+	r.need(closing)
+}
+
+// Array reads an array. item must read one value.
+func (r *Reader) Array(item func()) { r.list('[', ']', item) }
+
+// Object reads an object that has some of at most 64 names, each at most once. member must read the value.
+func (r *Reader) Object(names []string, member func(name string)) {
+	var seen uint64
+	r.list('{', '}', func() {
+		name := r.Bytes()
+		i := slices.IndexFunc(names, func(known string) bool { return known == string(name) })
+		if r.need(':'); r.failed || i < 0 || seen&(1<<i) != 0 {
+			r.fail()
+			return
+		}
+		seen |= 1 << i
+		member(names[i])
+	})
+}
+
+// Text reads a string.
+func (r *Reader) Text() string { return string(r.Bytes()) }
+
+// Bytes reads a string. The result may be a part of the text.
+func (r *Reader) Bytes() []byte {
+	r.need('"')
+	b, escaped := r.rest, false
+	for i := 0; i < len(b); i++ {
+		switch c := b[i]; {
+		case plain[c]:
+		case c == '"' && escaped:
+			r.rest = b[i+1:]
+			return unescape(b[:i])
+		case c == '"':
+			r.rest = b[i+1:]
+			return b[:i]
+		case c == '\\' && i+1 < len(b) && (b[i+1] == '"' || b[i+1] == '\\'):
+			i, escaped = i+1, true
+		default:
+			r.fail()
+			return nil
+		}
+	}
+	r.fail()
+	return nil
+}
+
+// plain has the characters that stand for themselves in a string.
+var plain = func() (set [256]bool) {
+	for c := ' '; c <= '~'; c++ {
+		set[c] = c != '"' && c != '\\'
+	}
+	return set
+}()
+
+func unescape(b []byte) []byte {
+	out := make([]byte, 0, len(b))
+	for {
+		before, after, found := bytes.Cut(b, []byte{'\\'})
+		if out = append(out, before...); !found {
+			return out
+		}
+		out, b = append(out, after[0]), after[1:]
+	}
+}
+
+// Natural reads a number of at most 18 digits, which fits an int64. A fraction or an exponent fails the next step.
+func (r *Reader) Natural() (n int64) {
+	r.skipBlanks()
+	digits := 0
+	for ; digits < len(r.rest) && '0' <= r.rest[digits] && r.rest[digits] <= '9'; digits++ {
+		n = 10*n + int64(r.rest[digits]-'0')
+	}
+	if digits == 0 || digits > 18 || digits > 1 && r.rest[0] == '0' {
+		r.fail()
+		return 0
+	}
+	r.rest = r.rest[digits:]
+	return n
+}

@@ -1,0 +1,76 @@
+package server
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// deadline is the context of a call with a time limit. Most checks never wait, so its timer starts only when somebody
+// asks for Done.
+type deadline struct {
+	context.Context // the parent
+	at              time.Time
+
+	mu     sync.Mutex
+	timed  context.Context // nil until Done is called
+	cancel context.CancelFunc
+	ended  bool
+}
+
+func (d *deadline) Deadline() (time.Time, bool) {
+	if at, ok := d.Context.Deadline(); ok && at.Before(d.at) {
+		return at, true
+	}
+	return d.at, true
+}
+
+func (d *deadline) Done() <-chan struct{} {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.start().Done()
+}
+
+// start returns the context with the timer; mu is held.
+func (d *deadline) start() context.Context {
+	if d.timed == nil {
+		if d.timed, d.cancel = context.WithDeadline(d.Context, d.at); d.ended {
+			d.cancel()
+		}
+	}
+	return d.timed
+}
+
+func (d *deadline) Err() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.timed == nil && !d.ended && d.Context.Err() == nil && time.Until(d.at) > 0 {
+		return nil
+	}
+	return d.start().Err()
+}
+
+// Value lets package context find the timed context, so that contexts below this one need no goroutine.
+func (d *deadline) Value(key any) any {
+	d.mu.Lock()
+	from := d.timed
+	d.mu.Unlock()
+	if from == nil {
+		from = d.Context
+	}
+	return from.Value(key)
+}
+
+func (d *deadline) end() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.ended = true; d.cancel != nil {
+		d.cancel()
+	}
+}
+
+// WithTimeout is [context.WithTimeout] for calls that seldom wait.
+func WithTimeout(ctx context.Context, limit time.Duration) (context.Context, func()) {
+	d := &deadline{Context: ctx, at: time.Now().Add(limit)}
+	return d, d.end
+}

@@ -11,74 +11,9 @@ import (
 	"time"
 )
 
-// The README shows the committed results and nothing else.
-func TestReadme(t *testing.T) {
-	have, err := os.ReadFile("../README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	want, err := withFigures(have, "results")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !bytes.Equal(have, want) {
-		t.Error("README.md differs from bench/results: make readme-figures")
-	}
-}
-
-func TestWithFigures(t *testing.T) {
-	dir := t.TempDir()
-	for i, run := range []struct {
-		day, cpu   string
-		own, redis float64
-	}{
-		{"2026-01-01-other", "another", 100, 1000},
-		{"2026-01-02-old", "this", 200, 30_000},
-		{"2026-01-03-new", "this", 100, 45_300},
-	} {
-		if err := os.Mkdir(filepath.Join(dir, run.day), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		r := &Result{Scenario: "lookup", Began: time.Unix(int64(i), 0), Machine: Environment{CPU: run.cpu}}
-		r.add("lookup/1000000/0", clientFull, "p50", "ns", run.own, nil)
-		r.add("lookup/1000000/0", redisTCP, "p50", "ns", run.redis, nil)
-		r.add("remote/1", checkByJSON, "p50", "us", 5*run.redis, nil)
-		r.add("remote/1", redisTCP, "p50", "us", run.redis, nil)
-		if err := r.write(filepath.Join(dir, run.day)); err != nil {
-			t.Fatal(err)
-		}
-		if err := keepRun(dir); err != nil {
-			t.Fatal(err)
-		}
-	}
-	got, err := withFigures([]byte("before\n"+readmeBegin+"\nold\n"+readmeEnd+"\nafter"), dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, part := range []string{
-		"before\n", "bench/results/2026-01-03-new/report.md", "Each range covers 2 runs",
-		"5 times as long as Redis**: 227 ms against 45.3 ms",
-		"| Redis `EXISTS` over TCP |  | 150x to 450x |  | 30 us to 45.3 us |", "|  | 1x |  | 100 ns to 200 ns |", "\nafter",
-	} {
-		if !strings.Contains(string(got), part) {
-			t.Errorf("%q is missing in\n%s", part, got)
-		}
-	}
-	if strings.Contains(string(got), "old\n") {
-		t.Error("the old block is still there")
-	}
-	again, err := withFigures(got, dir)
-	if err != nil || !bytes.Equal(got, again) {
-		t.Errorf("not the same when made again: %v", err)
-	}
-	if _, err := withFigures([]byte("no lines"), dir); err == nil {
-		t.Error("a README without the lines is accepted")
-	}
-}
-
 // The committed results have the form that the program writes: one series on each line.
 func TestResultsAsWritten(t *testing.T) {
-	paths, err := filepath.Glob("results/*/*.json")
+	paths, err := filepath.Glob("results/*.json")
 	if err != nil || len(paths) == 0 {
 		t.Fatalf("%d files: %v", len(paths), err)
 	}
@@ -189,7 +124,7 @@ func TestReport(t *testing.T) {
 		r.add("lookup/1000000/0", tableCheck, "p50", "ns", v, map[string]float64{"records": 1e6})
 		r.add("lookup/1000000/0", "sync.Map", "p50", "ns", 10*v, map[string]float64{"records": 1e6})
 		r.add("lookup/10000000/0", "sync.Map", "p50", "ns", 20*v, map[string]float64{"records": 1e7})
-		r.add("lookup/1000000/0", oneKey, "p50", "ns", v/2, nil)
+		r.add("lookup/1000000/0", batchKeys, "p50", "ns", v/1.5, nil)
 	}
 	h := histogram()
 	record(h, 120)
@@ -198,7 +133,7 @@ func TestReport(t *testing.T) {
 	if err := r.write(dir); err != nil {
 		t.Fatal(err)
 	}
-	if err := writeReport(dir); err != nil {
+	if _, err := writeReport(dir); err != nil {
 		t.Fatal(err)
 	}
 	text, err := os.ReadFile(filepath.Join(dir, "report.md"))
@@ -206,8 +141,8 @@ func TestReport(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, part := range []string{
-		"| sync.Map | 10x | 1.05 us [1 us, 1.1 us] |", "**Absent:** Redis: not there", "**FAILED:** otter: broke",
-		"| one key, hashed, nothing found, 1 M: p50 | ≤ 50 ns | 52.5 ns | **missed** (1) |", "cdf-lookup-1000000-0.svg", "lookup-p50-by-records.svg",
+		"| sync.Map | 10x | 1.05 us [1 us, 1.1 us] |", "**Absent** in lookup: Redis: not there", "**Failed** in lookup: otter: broke",
+		"| A key in a batch of 128, 1 M | ≤ 65 ns |  | 70 ns | 1 | **missed** |", "## Mass\n", "cdf-lookup-1000000-0.svg", "lookup-p50-by-records.svg",
 	} {
 		if !strings.Contains(string(text), part) {
 			t.Errorf("%q is missing in\n%s", part, text)

@@ -8,12 +8,12 @@ import (
 	"regexp"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strings"
 )
 
 // Environment is the machine and what was measured on it.
 type Environment struct {
-	Command  string            `json:"command"`
 	Commit   string            `json:"commit"`
 	CPU      string            `json:"cpu"`
 	Cores    int               `json:"cores"`
@@ -24,9 +24,8 @@ type Environment struct {
 	Modules  map[string]string `json:"modules"`
 }
 
-func environment(command string) Environment {
-	e := Environment{Command: command, Cores: runtime.NumCPU(), Go: runtime.Version(), Kernel: firstLine("uname", "-sr"), Servers: map[string]string{}, Modules: map[string]string{}}
-	e.Commit = firstLine("git", "describe", "--always", "--dirty", "--abbrev=12", "--exclude", "*")
+func environment(root string) Environment {
+	e := Environment{Commit: commitOf(root), Cores: runtime.NumCPU(), Go: runtime.Version(), Kernel: firstLine("uname", "-sr"), Servers: map[string]string{}, Modules: map[string]string{}}
 	e.CPU = field("/proc/cpuinfo", "model name")
 	var kb int
 	if _, err := fmt.Sscanf(field("/proc/meminfo", "MemTotal"), "%d", &kb); err == nil {
@@ -78,18 +77,22 @@ func field(file, name string) string {
 	return ""
 }
 
-// load is the load average of 1, 5 and 15 minutes: what runs beside.
-func load() string {
-	b, err := os.ReadFile("/proc/loadavg")
-	if err != nil {
-		return "unknown"
+// dirty ends the name of a commit whose files were changed.
+const dirty = "-dirty"
+
+// commitOf names the last commit of the code. Results and pages of the manual do not count: they follow a run.
+func commitOf(root string) string {
+	git := func(args ...string) string {
+		return firstLine("git", slices.Concat([]string{"-C", root}, args, []string{"--", ".", ":!" + published, ":!*.md"})...)
 	}
-	return strings.Join(strings.Fields(string(b))[:3], " ")
+	commit := git("log", "-1", "--abbrev=12", "--format=%h")
+	if git("status", "--porcelain", "--untracked-files=no") != "" {
+		commit += dirty
+	}
+	return commit
 }
 
-var unfit = regexp.MustCompile(`[^a-z0-9]+`)
-
-// slug names the machine in the name of a directory.
-func (e Environment) slug() string {
-	return strings.Trim(unfit.ReplaceAllString(strings.ToLower(fmt.Sprintf("%d-core-%s", e.Cores, e.CPU)), "-"), "-")
+// machine says what kind it is.
+func (e Environment) machine() string {
+	return fmt.Sprintf("%d cores of %s with %d GB", e.Cores, e.CPU, e.MemoryGB)
 }

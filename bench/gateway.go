@@ -15,6 +15,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -29,6 +30,8 @@ const (
 	gatewaySeen  = "revokd, a token seen before"
 	nginxAlone   = "nginx alone"
 	nginxChecks  = "nginx, asking revokd"
+	nginxLua     = "nginx, asking Redis by Lua"
+	ownService   = "an application that verifies ES256 and asks Redis"
 	redisPy      = "Redis GET, redis-py"
 )
 
@@ -212,9 +215,12 @@ func askRedisPy(ctx context.Context, redis string, d time.Duration) (p50, p99 fl
 }
 
 func runGateway(ctx context.Context, r *Result, o options) error {
-	rounds, slot, users := 11, 400*time.Millisecond, 50_000 // more than are remembered
+	rounds, slot, users := 7, 200*time.Millisecond, 50_000 // more than are remembered
 	if o.quick {
 		rounds, slot, users = 1, 100*time.Millisecond, 2000
+	}
+	if o.front {
+		users = 1
 	}
 	dir, err := os.MkdirTemp("", "revokd-bench")
 	if err != nil {
@@ -264,17 +270,24 @@ func runGateway(ctx context.Context, r *Result, o options) error {
 		{name: "revokd, new tokens, ES256", addr: revokd, requests: es, pids: node},
 		{name: nginxAlone, addr: proxied[0], requests: one},
 		{name: nginxChecks, addr: proxied[1], requests: one},
-		{name: "nginx, asking Redis by Lua", addr: proxied[2], requests: one},
-		{name: "an application that verifies ES256 and asks Redis", addr: handlers[1].addr, requests: one},
+		{name: nginxLua, addr: proxied[2], requests: one},
+		{name: ownService, addr: handlers[1].addr, requests: one},
 	}
-	return askGateways(ctx, r, list, redis.addr, rounds, slot)
+	connections := []int{1, 64, 1000}
+	if o.front {
+		connections = []int{64}
+		list = slices.DeleteFunc(list, func(a *asked) bool { return a.name != nginxChecks && a.name != nginxLua })
+	}
+	return askGateways(ctx, r, list, connections, redis.addr, rounds, slot)
 }
 
-func askGateways(ctx context.Context, r *Result, list []*asked, redis string, rounds int, slot time.Duration) error {
+func askGateways(
+	ctx context.Context, r *Result, list []*asked, connections []int, redis string, rounds int, slot time.Duration,
+) error {
 	r.note("All processes share all cores, the callers too. CPU is that of the server's process for each request. njs has no client for Redis in Debian's packages; nginx asks it by Lua, and does not verify the token.")
 	for round := range rounds + 1 {
 		progress("round %d of %d", round, rounds)
-		for _, workers := range []int{1, 64, 1000} {
+		for _, workers := range connections {
 			id := fmt.Sprintf("gateway/%d", workers)
 			r.table(Table{ID: id, Title: fmt.Sprintf("%d connections, as fast as they are answered", workers), Reference: emptyHandler, Ratio: "requests", Higher: true})
 			for i, a := range list {

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"strconv"
-	"strings"
 	"time"
 )
 
@@ -87,18 +86,16 @@ var growths = []struct {
 	title, table, subject, metric, param string // table: a pattern, * is the size
 	beyond                               float64
 }{
-	{"one key, hashed, p50", "lookup/*/0", "revokd ttlstore, one key, hashed", "p50", "records", 100e6},
-	{"Redis EXISTS, TCP, p50", "lookup/*/0", "Redis EXISTS, go-redis, TCP", "p50", "records", 100e6},
-	{"resident bytes for a record, agent", "memory/*", "revokd agent (the whole process)", "resident", "records", 100e6},
-	{"start, warm", "restart/start", "revokd, warm", "*", "records", 100e6},
-	{"start, cold", "restart/start", "revokd, cold", "*", "records", 100e6},
+	{"a check in a Go service, p50", "lookup/*/0", clientFull, "p50", "records", 100e6},
+	{"resident bytes for a record, agent", "memory/*", wholeNode, "resident", "records", 100e6},
+	{"start, warm", restartTable, warmStart, "*", "records", 100e6},
+	{"start, cold", restartTable, coldStart, "*", "records", 100e6},
 	{"a new node takes everything", "restart/missed/*", "a new node: everything", "time", "records", 100e6},
 	{"everywhere at 1000/s, p50", "everywhere/*/1000", revokdSpread, "p50", "nodes", 50},
 	{"everywhere at 1000/s, p99", "everywhere/*/1000", revokdSpread, "p99", "nodes", 50},
-	{"everywhere at 10 000/s, p99", "everywhere/*/10000", revokdSpread, "p99", "nodes", 50},
-	{"Redis, nothing on disk, at 1000/s, p99", "everywhere/*/1000", "Redis replication, keyspace events, nothing on disk", "p99", "nodes", 50},
+	{"Redis at 1000/s, p99", "everywhere/*/1000", redisSpread, "p99", "nodes", 50},
 	{"fsynced writes/s over gRPC", "writes/*", agentRevoke, "revocations", "writers", 10_000},
-	{"fsynced writes/s in process", "writes/*", "revokd node.Write, in process", "revocations", "writers", 10_000},
+	{"fsynced writes/s in process", "writes/*", nodeWrite, "revocations", "writers", 10_000},
 	{"Redis fsynced writes/s, rueidis", "writes/*", "Redis SET EX, rueidis", "revocations", "writers", 10_000},
 }
 
@@ -112,7 +109,7 @@ func runGrowth(ctx context.Context, r *Result, o options) error {
 	for _, g := range growths {
 		var x, y []float64
 		unit := ""
-		for _, f := range figures(others) {
+		for _, f := range figures(whole(others)) {
 			if ok, _ := filepath.Match(g.table, f.Table); !ok || f.Subject != g.subject || g.metric != "*" && f.Metric != g.metric || f.Params[g.param] == 0 {
 				continue
 			}
@@ -144,7 +141,7 @@ func simulate(ctx context.Context, r *Result, o options) error {
 		nodes = []int{9, 20}
 	}
 	id := "simulated"
-	r.table(Table{ID: id, Title: "Simulated: 500 records through a cluster, one link in ten dead (`simrun -spread`)", Note: "Virtual time: the network's, and no processor's. Each run is made twice and must leave the same trace."})
+	r.table(Table{ID: id, Title: "Simulated: 400 records through a cluster, one link in ten dead (`simrun -spread`)", Note: "Virtual time: the network's, and no processor's. Each run is made twice and must leave the same trace."})
 	for _, n := range nodes {
 		progress("simulating %d nodes", n)
 		cmd := exec.CommandContext(ctx, "go", "run", "./cluster/replication/internal/simrun", "-spread", strconv.Itoa(n))
@@ -170,25 +167,6 @@ func simulate(ctx context.Context, r *Result, o options) error {
 				return err
 			}
 			r.add(id, fmt.Sprintf("%d nodes", n), "took", "s", d.Seconds(), nil)
-		}
-	}
-	return nil
-}
-
-func figures(all []*Result) (list []*Figure) {
-	for _, r := range all {
-		for i := range r.Figures {
-			list = append(list, &r.Figures[i])
-		}
-	}
-	return list
-}
-
-// find returns a figure, or nil.
-func find(all []*Result, table, subject, metric string) *Figure {
-	for _, f := range figures(all) {
-		if f.Table == table && f.Subject == subject && (metric == f.Metric || strings.HasSuffix(metric, "*") && strings.HasPrefix(f.Metric, strings.TrimSuffix(metric, "*"))) {
-			return f
 		}
 	}
 	return nil

@@ -61,7 +61,7 @@ func (l *line) status(request []byte) (int, error) {
 // runLogout measures what a logout at an identity provider takes until no node lets the session in, and how many there may be.
 func runLogout(ctx context.Context, r *Result, o options) error {
 	const nodes = 3
-	rounds, logouts, slot := 5, 1000, 2*time.Second
+	rounds, logouts, slot := 3, 1000, time.Second
 	if o.quick {
 		rounds, logouts, slot = 1, 100, 200*time.Millisecond
 	}

@@ -13,6 +13,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,10 +29,23 @@ import (
 // The row that others are compared with.
 const tableCheck = "revokd Table.Check, one shape"
 
+// Rows that goals name.
 const (
-	tableSix = "revokd Table.Check, six shapes"
-	sixMaps  = "six maps + RWMutex, a lookup in each"
+	oneKey       = "revokd ttlstore, one key, hashed"
+	batchKeys    = "revokd ttlstore, batch of 128"
+	clientFull   = "revokd client.Check, Full"
+	mapLock      = "map + RWMutex"
+	otterCache   = "otter"
+	otterDefault = "otter, default clock"
+	redisTCP     = "Redis EXISTS, go-redis, TCP"
+	tableSix     = "revokd Table.Check, six shapes"
+	sixMaps      = "six maps + RWMutex, a lookup in each"
 )
+
+var lookupSizes = []int{10_000, 1_000_000, 10_000_000}
+
+// lookupTable is that of n records, when this share of the questions finds one.
+func lookupTable(n int, hits float64) string { return fmt.Sprintf("lookup/%d/%g", n, hits*100) }
 
 func runLookup(ctx context.Context, r *Result, o options) error {
 	debug.SetMemoryLimit(14 << 30)
@@ -40,45 +54,61 @@ func runLookup(ctx context.Context, r *Result, o options) error {
 		"revokd also compares the issuer and judges the token's times. revokd asks the system for huge pages; the others have those that the Go heap gets.")
 	r.note("node.Check and client.Check are those of a single node. In a cluster each check also reads the processor's counter for the age of its view.")
 	r.note("The questions repeat after %d tokens. Back to back, the rows of ttlstore and the floor read so little else that a large cache can hold their lines.", probeMask+1)
-	largest := 100_000_000
-	sizes, rounds, slot := []int{10_000, 100_000, 1_000_000, 10_000_000}, 9, 30*time.Millisecond
+	sizes, held, rounds, slot := lookupSizes, 1_000_000, 7, 20*time.Millisecond
 	if o.quick {
-		sizes, largest, rounds, slot = []int{20_000}, 50_000, 2, 5*time.Millisecond
+		sizes, held, rounds, slot = []int{20_000}, 20_000, 2, 5*time.Millisecond
 	}
-	yardstick(r, rounds, slot)
-	for _, n := range sizes {
-		if err := lookupSize(ctx, r, o, n, rounds, slot); err != nil {
-			return fmt.Errorf("%s records: %w", size(n), err)
-		}
-		debug.SetGCPercent(100)
-		debug.FreeOSMemory()
-	}
-	return lookupLargest(ctx, r, largest, rounds, slot)
-}
-
-// lookupLargest compares only the table and a map, because the memory holds no more stores of this size.
-func lookupLargest(ctx context.Context, r *Result, n, rounds int, slot time.Duration) error {
-	progress("%s records: filling the table and a map", size(n))
-	now := time.Now()
-	table, err := tableSubject(tableCheck, n, 1, now)
-	if err != nil {
-		return err
-	}
-	defer table.close()
-	runtime.GC()
-	debug.SetGCPercent(-1)
-	return lookupRounds(ctx, r, []*subject{table, mapSubject(n, now)}, n, rounds, slot, now)
-}
-
-func lookupSize(ctx context.Context, r *Result, o options, n, rounds int, slot time.Duration) error {
+	r.note("Redis holds %s keys beside every size, because its socket decides its time.", size(held))
 	dir, err := os.MkdirTemp("", "revokd-bench")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	if err := os.Chmod(dir, 0o755); err != nil { // PostgreSQL runs as somebody else
+	start := func(ctx context.Context, dir string) (*server, error) { return startRedis(ctx, dir, nil) }
+	redis, asked := serve(ctx, r, dir, "redis", start, func(s *server) ([]*subject, error) {
+		if err := fillRedis(s, 0, held, lifetime); err != nil {
+			return nil, err
+		}
+		return redisSubjects(ctx, s)
+	})
+	defer redis.stop()
+	defer closeAll(asked)
+	var overTCP []*subject
+	for _, s := range asked {
+		s.missesOnly = true
+		if s.name == redisTCP {
+			overTCP = append(overTCP, &subject{name: s.name, remote: true, missesOnly: true, ask: s.ask})
+		}
+	}
+	yardstick(r, rounds, slot)
+	for _, n := range sizes {
+		remote := overTCP
+		if n == held {
+			remote = asked
+		}
+		if err := lookupSize(ctx, r, o, remote, n, rounds, slot); err != nil {
+			return fmt.Errorf("%s records: %w", size(n), err)
+		}
+		debug.SetGCPercent(100)
+		debug.FreeOSMemory()
+	}
+	return nil
+}
+
+func closeAll(list []*subject) {
+	for _, s := range list {
+		if s.close != nil {
+			s.close()
+		}
+	}
+}
+
+func lookupSize(ctx context.Context, r *Result, o options, remote []*subject, n, rounds int, slot time.Duration) error {
+	dir, err := os.MkdirTemp("", "revokd-bench")
+	if err != nil {
 		return err
 	}
+	defer os.RemoveAll(dir)
 	now := time.Now()
 	var missed atomic.Int64
 	list, end, err := subjects(ctx, r, o, dir, n, now, &missed)
@@ -86,6 +116,7 @@ func lookupSize(ctx context.Context, r *Result, o options, n, rounds int, slot t
 	if err != nil {
 		return err
 	}
+	list = slices.Concat(list, remote)
 	if n == 1_000_000 || o.quick {
 		if err := inSitu(r, n, rounds, slot*4, now); err != nil {
 			return err
@@ -97,8 +128,10 @@ func lookupSize(ctx context.Context, r *Result, o options, n, rounds int, slot t
 	if err := lookupRounds(ctx, r, list, n, rounds, slot, now); err != nil {
 		return err
 	}
-	if err := underWrites(ctx, r, list, n, rounds, slot*4, now); err != nil {
-		return err
+	if n >= 1_000_000 || o.quick {
+		if err := underWrites(ctx, r, list, n, rounds, slot*4, now); err != nil {
+			return err
+		}
 	}
 	if m := missed.Load(); m > 0 {
 		r.note("With %s records KrakenD's filter said %d times that a revoked token was not: its hash functions are shared by concurrent callers.", size(n), m)
@@ -108,10 +141,10 @@ func lookupSize(ctx context.Context, r *Result, o options, n, rounds int, slot t
 
 // lookupRounds lets the subjects take turns, for each share of hits.
 func lookupRounds(ctx context.Context, r *Result, list []*subject, n, rounds int, slot time.Duration, now time.Time) error {
-	for _, hits := range []float64{0, 0.01, 1} {
+	for _, hits := range []float64{0, 1} {
 		p := newProbes(n, hits, now)
-		id := fmt.Sprintf("lookup/%d/%g", n, hits*100)
-		title := map[float64]string{0: "nothing is found", 0.01: "1 % are revoked", 1: "all are revoked"}[hits]
+		id := lookupTable(n, hits)
+		title := map[float64]string{0: "nothing is found", 1: "all are revoked"}[hits]
 		r.table(Table{ID: id, Title: fmt.Sprintf("%s records, %s", size(n), title), Reference: tableCheck, Ratio: "p50", Note: "p50 to p99.9 of calls one at a time; calls/s back to back. A batch is divided by its size, which hides its slowest checks."})
 		progress("%s records, %s: %d subjects, %d rounds", size(n), title, len(list), rounds)
 		params := map[string]float64{"records": float64(n), "hits": hits}
@@ -184,19 +217,14 @@ func lookupSlot(r *Result, id string, s *subject, p *probes, round int, slot tim
 	return nil
 }
 
-// subjects makes all that can be had; end ends them.
+// subjects makes the stores in memory; end ends them. Above a million records it makes only those that goals name.
 func subjects(ctx context.Context, r *Result, o options, dir string, n int, now time.Time, missed *atomic.Int64) (list []*subject, end func(), err error) {
-	var servers []*server
 	var agents *cluster
 	end = func() {
-		for _, s := range list {
-			if s.close != nil {
-				s.close()
-			}
-		}
+		closeAll(list)
 		agents.stop()
-		stopAll(servers)
 	}
+	all := n <= 1_000_000
 	began := time.Now()
 	table, err := tableSubject(tableCheck, n, 1, now)
 	if err != nil {
@@ -222,32 +250,30 @@ func subjects(ctx context.Context, r *Result, o options, dir string, n int, now 
 		return list, end, err
 	}
 	p := newProbes(n, 0, now)
-	nd, err := nodeSubject(ctx, dir, n)
+	full, err := clientSubject(ctx, agents.nodes[0], clientFull, client.Full, false)
 	if err != nil {
 		return list, end, err
 	}
-	list = append(list, nd)
-	if err := firstChecks(r, nd, p, n); err != nil {
-		return list, end, err
-	}
-	var batches *subject
-	for name, mode := range map[string]client.Mode{clientFull: client.Full, "revokd client.Check, Filter": client.Filter} {
-		s, err := clientSubject(ctx, agents.nodes[0], name, mode, false)
+	first := len(list)
+	list = append(list, full)
+	if all {
+		nd, err := nodeSubject(ctx, dir, n)
 		if err != nil {
 			return list, end, err
 		}
-		if list = append(list, s); mode == client.Full {
-			batches = s.inBatches
+		list = append(list, nd)
+		filter, err := clientSubject(ctx, agents.nodes[0], "revokd client.Check, Filter", client.Filter, false)
+		if err != nil {
+			return list, end, err
 		}
+		list = append(list, filter)
+	}
+	for _, s := range list[first:] {
 		if err := firstChecks(r, s, p, n); err != nil {
 			return list, end, err
 		}
 	}
 	progress("%s records: revokd is filled, %s", size(n), time.Since(began).Round(time.Second))
-	filter := krakendSubject(n, missed)
-	more, asked := serveAll(ctx, r, dir, n)
-	servers = more
-	progress("%s records: servers are filled, %s", size(n), time.Since(began).Round(time.Second))
 	// From here on the collector would run for seconds through the maps of the others and disturb everybody: the scenario memory says what it costs.
 	runtime.GC()
 	debug.SetGCPercent(-1)
@@ -260,8 +286,11 @@ func subjects(ctx context.Context, r *Result, o options, dir string, n int, now 
 	if err != nil {
 		return list, end, err
 	}
-	list = append(list, mapSubject(n, now), sixMapsSubject(n, now), syncMapSubject(n, now), ot, filter, batches) // not behind its client, which would fill the cache for it
-	list = append(list, asked...)
+	list = append(list, ot, mapSubject(n, now), sixMapsSubject(n, now))
+	if all {
+		list = append(list, syncMapSubject(n, now), krakendSubject(n, missed))
+	}
+	list = append(list, full.inBatches) // not behind its client, which would fill the cache for it
 	progress("%s records: stores in memory are filled, %s", size(n), time.Since(began).Round(time.Second))
 	return list, end, nil
 }

@@ -3,12 +3,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"runtime/pprof"
@@ -20,31 +20,34 @@ import (
 
 // scenario is one question. It runs in a process of its own, so that neither its memory nor its end concerns the next one.
 type scenario struct {
-	name  string
-	about string
-	run   func(ctx context.Context, r *Result, o options) error
-	limit time.Duration // after which it is ended
+	name string
+	run  func(ctx context.Context, r *Result, o options) error
+	// seconds is what it takes on two idle cores. It is ended after three times that and a minute.
+	seconds int
+	// frontSeconds is the same for its front form; 0: the first page does not need it.
+	frontSeconds int
 	// isolated: in a network namespace of its own, if root runs this.
 	isolated bool
+	about    string
 }
 
 func scenarios() []scenario {
 	return []scenario{
-		{name: "lookup", about: "latency and throughput of a check in memory, beside stores in memory and behind a socket", run: runLookup, limit: 60 * time.Minute},
-		{name: "remote", about: "a check over the network", run: runRemote, limit: 24 * time.Minute},
-		{name: "redis", about: "the commands of a denylist in Redis, to Redis and to a node", run: runRedis, limit: 10 * time.Minute},
-		{name: "gateway", about: "a proxy asks about each request", run: runGateway, limit: 10 * time.Minute},
-		{name: "logout", about: "from a logout at an identity provider to all nodes", run: runLogout, limit: 10 * time.Minute},
-		{name: "memory", about: "bytes for a revocation, and what the garbage collector makes of them", run: runMemory, limit: 40 * time.Minute},
-		{name: "everywhere", about: "from a revocation to all nodes", run: runEverywhere, limit: 50 * time.Minute},
-		{name: "lossy", about: "the same with packets lost between one node and the others", run: runLossy, limit: 24 * time.Minute, isolated: true},
-		{name: "writes", about: "acknowledged writes on disk", run: runWrites, limit: 24 * time.Minute},
-		{name: "rotate", about: "refresh tokens rotate, beside Redis and PostgreSQL", run: runRotate, limit: 10 * time.Minute},
-		{name: "renewals", about: "what sessions cost that renew again and again", run: runRenewals, limit: 40 * time.Minute},
-		{name: "restart", about: "start, catching up, joining empty", run: runRestart, limit: 40 * time.Minute},
-		{name: "mass", about: "a million tokens, and one cutoff", run: runMass, limit: 24 * time.Minute},
-		{name: "micro", about: "Go benchmarks of the packages, as benchstat reads them", run: runMicro, limit: 50 * time.Minute},
-		{name: "growth", about: "every figure as a function of size: the fitted curve, and the simulator", run: runGrowth, limit: 24 * time.Minute},
+		{"remote", runRemote, 90, 12, false, "a check over the network"},
+		{"gateway", runGateway, 35, 5, false, "a proxy asks about each request"},
+		{"redis", runRedis, 27, 0, false, "the commands of a denylist in Redis, to Redis and to a node"},
+		{"lookup", runLookup, 160, 0, false, "a check in memory, beside stores in memory and behind a socket"},
+		{"everywhere", runEverywhere, 240, 25, false, "from a revocation to all nodes"},
+		{"lossy", runLossy, 50, 0, true, "the same with packets lost between one node and the others"},
+		{"logout", runLogout, 22, 0, false, "from a logout at an identity provider to all nodes"},
+		{"mass", runMass, 55, 0, false, "a million tokens, and one cutoff"},
+		{"writes", runWrites, 40, 0, false, "acknowledged writes on disk"},
+		{"rotate", runRotate, 35, 9, false, "refresh tokens rotate, beside Redis and PostgreSQL"},
+		{"renewals", runRenewals, 60, 0, false, "what sessions cost that renew again and again"},
+		{"memory", runMemory, 65, 7, false, "bytes for a revocation, and what the garbage collector makes of them"},
+		{"restart", runRestart, 80, 9, false, "start, catching up, joining empty"},
+		{"micro", runMicro, 65, 0, false, "Go benchmarks of the packages, as benchstat reads them"},
+		{"growth", runGrowth, 55, 0, false, "curves through the figures of all sizes, and the simulator"}, // reads the others
 	}
 }
 
@@ -78,172 +81,132 @@ func main() {
 
 func run() error {
 	var o options
-	flag.BoolVar(&o.quick, "quick", false, "small sizes, under two minutes: shows that everything works, not how fast it is")
+	flag.BoolVar(&o.quick, "quick", false, "small sizes: shows that everything works, not how fast it is")
 	flag.BoolVar(&o.front, "front", false, "measure only what the first page of the report needs")
 	only := flag.String("scenario", "", "some of them, separated by commas: "+names())
-	out := flag.String("out", "", "directory of the results, which are merged into what it holds (default results/<date>-<machine>, with -quick a temporary one)")
+	again := flag.Bool("again", false, "measure only what the results lack, what has failed, and what was disturbed")
+	flag.StringVar(&o.dir, "out", "", "directory of the results, which are merged into what it holds "+
+		"(default: "+published+" for a whole run and for -again, else a temporary one)")
 	flag.StringVar(&o.profile, "profile", "", "directory in which to write CPU and memory profiles of the scenarios")
 	flag.StringVar(&o.program, "program", "", "for this program only: revokd, as it was built for this run")
 	child := flag.String("child", "", "for this program only: the scenario to run in this process")
+	pass := flag.Int("pass", 0, "for this program only: which run of the front form that is")
 	report := flag.String("report", "", "make report and plots of a directory of results anew, and measure nothing")
-	readme := flag.Bool("readme", false, "keep the latest run and write the figures into the README, and measure nothing")
+	readme := flag.Bool("readme", false, "do so with "+published+", and write its figures into the README")
 	flag.Parse()
 	if flag.NArg() > 0 {
 		return fmt.Errorf("unexpected argument %q", flag.Arg(0))
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	root := firstLine("git", "rev-parse", "--show-toplevel")
-	if root == "" {
-		root = ".."
-	}
-	o.root = root
+	o.root = cmp.Or(firstLine("git", "rev-parse", "--show-toplevel"), "..")
+	chosen, err := choose(cmp.Or(*child, *only, names()))
 	switch {
+	case err != nil:
+		return err
 	case *readme:
-		return writeReadme(root)
+		return writeReadme(o.root)
 	case *report != "":
-		return writeReport(*report)
+		_, err := writeReport(*report)
+		return err
 	case *child != "":
-		o.dir = *out
-		return runChild(ctx, *child, o)
+		o.front = o.front || *pass > 0
+		return runChild(ctx, job{chosen[0], *pass}, o)
 	}
-	chosen := scenarios()
-	if *only != "" {
-		chosen = nil
-		for name := range strings.SplitSeq(*only, ",") {
-			i := slices.IndexFunc(scenarios(), func(s scenario) bool { return s.name == strings.TrimSpace(name) })
-			if i < 0 {
-				return fmt.Errorf("no scenario %q: there are %s", name, names())
-			}
-			chosen = append(chosen, scenarios()[i])
-		}
-	}
-	env := environment("")
-	switch {
-	case *out != "":
-		o.dir = *out
-	case o.quick:
-		dir, err := os.MkdirTemp("", "revokd-bench")
-		if err != nil {
-			return err
-		}
-		o.dir = dir
-	default:
-		o.dir = filepath.Join(root, "bench", "results", time.Now().UTC().Format(time.DateOnly)+"-"+env.slug())
-	}
-	if err := os.MkdirAll(o.dir, 0o755); err != nil {
+	everything := *only == "" && !o.quick && !o.front
+	if o.dir, err = resultsDir(o, everything || *again && !o.quick); err != nil {
 		return err
 	}
+	list := jobs(chosen, o)
+	if *again {
+		list = slices.DeleteFunc(list, func(j job) bool { return j.done(o.dir) })
+	}
+	return runAll(ctx, list, o, everything)
+}
+
+// resultsDir makes the directory of a run. A part of a run stays out of the published results unless it is asked for.
+func resultsDir(o options, publish bool) (string, error) {
+	if o.dir == "" && !publish {
+		return os.MkdirTemp("", "revokd-bench")
+	}
+	dir := absolute(cmp.Or(o.dir, filepath.Join(o.root, published)))
+	return dir, os.MkdirAll(dir, 0o755)
+}
+
+// runAll measures and writes the report. After a run of everything, no row and no goal may lack its figures.
+func runAll(ctx context.Context, list []job, o options, everything bool) error {
 	began := time.Now()
-	tmp, err := os.MkdirTemp("", "revokd-bench")
+	tmp, err := openTemp()
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(tmp)
-	if err := os.Chmod(tmp, 0o755); err != nil { // nodes of other users run it too
+	if o.program, err = buildRevokd(ctx, o.root, tmp); err != nil {
 		return err
 	}
-	if o.program, err = buildRevokd(ctx, root, tmp); err != nil {
-		return err
-	}
-	failed := 0
-	for i, s := range chosen {
-		fmt.Printf("== %d of %d: %s: %s\n", i+1, len(chosen), s.name, s.about)
-		if err := runProcess(ctx, s, o); err != nil {
-			failed++
-			fmt.Printf("== %s FAILED: %v\n", s.name, err)
-		}
-		if ctx.Err() != nil {
-			return ctx.Err()
+	if everything { // or an interrupted run would be mixed with the one before
+		for _, j := range list {
+			if err := os.Remove(j.file(o.dir)); err != nil && !os.IsNotExist(err) {
+				return err
+			}
 		}
 	}
-	if err := writeReport(o.dir); err != nil {
+	failed := runJobs(ctx, list, o)
+	all, err := writeReport(o.dir)
+	if err != nil {
 		return err
 	}
-	fmt.Printf("== %d scenarios in %s; %s\n", len(chosen), time.Since(began).Round(time.Second), filepath.Join(o.dir, "report.md"))
+	fmt.Printf("== %s in all; %s\n", time.Since(began).Round(time.Second), filepath.Join(o.dir, "report.md"))
+	for _, w := range warnings(all) {
+		fmt.Println(w)
+	}
+	if everything {
+		err = complete(all)
+	}
 	if failed > 0 {
-		return fmt.Errorf("%d of %d scenarios failed; run them again with -scenario and -out %s", failed, len(chosen), o.dir)
+		err = errors.Join(err, fmt.Errorf("%d of %d failed; repeat them with -again -out %s", failed, len(list), o.dir))
 	}
-	return nil
+	return errors.Join(err, ctx.Err())
 }
 
 func names() string {
-	list := make([]string, len(scenarios()))
-	for i, s := range scenarios() {
-		list[i] = s.name
+	var list []string
+	for _, s := range scenarios() {
+		list = append(list, s.name)
 	}
 	return strings.Join(list, ",")
 }
 
-// runProcess runs a scenario in a process of its own, which writes its result, and writes one that says so if it did not.
-func runProcess(ctx context.Context, s scenario, o options) error {
-	self, err := os.Executable()
-	if err != nil {
-		return err
+// choose returns the scenarios of a list of names.
+func choose(list string) (chosen []scenario, err error) {
+	for name := range strings.SplitSeq(list, ",") {
+		i := slices.IndexFunc(scenarios(), func(s scenario) bool { return s.name == strings.TrimSpace(name) })
+		if i < 0 {
+			return nil, fmt.Errorf("no scenario %q: there are %s", name, names())
+		}
+		chosen = append(chosen, scenarios()[i])
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.limit)
-	defer cancel()
-	args := []string{"-child", s.name, "-out", o.dir, "-profile", o.profile, "-program", o.program}
-	if o.quick {
-		args = append(args, "-quick")
-	}
-	if o.front {
-		args = append(args, "-front")
-	}
-	file := filepath.Join(o.dir, s.name+".json")
-	if err := os.Remove(file); err != nil && !os.IsNotExist(err) {
-		return err
-	}
-	began := time.Now()
-	cmd := exec.CommandContext(ctx, self, args...)
-	if s.isolated && os.Geteuid() == 0 {
-		cmd.SysProcAttr = isolated()
-	}
-	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-	// What it leaves when it is killed goes too.
-	tmp, err := os.MkdirTemp("", "revokd-bench")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(tmp)
-	if err := os.Chmod(tmp, 0o755); err != nil { // servers run as other users
-		return err
-	}
-	cmd.Env = append(os.Environ(), "TMPDIR="+tmp)
-	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
-	cmd.WaitDelay = 20 * time.Second // in which it ends the servers that it has started
-	err = cmd.Run()
-	if _, missing := os.Stat(file); missing != nil {
-		r := &Result{Scenario: s.name, Quick: o.quick, Began: began, Ended: time.Now(), Machine: environment(command(o)), Failed: []string{fmt.Sprintf("the process: %v", err)}}
-		return errors.Join(err, r.write(o.dir))
-	}
-	return err
+	return chosen, nil
 }
 
-func command(o options) string {
-	if o.quick {
-		return "go run -C bench . -quick"
-	}
-	return "go run -C bench ."
+func newResult(j job, o options) *Result {
+	return &Result{Scenario: j.name, Pass: j.pass, Quick: o.quick, Began: time.Now(), Machine: environment(o.root)}
 }
 
-func runChild(ctx context.Context, name string, o options) error {
-	i := slices.IndexFunc(scenarios(), func(s scenario) bool { return s.name == name })
-	if i < 0 {
-		return fmt.Errorf("no scenario %q", name)
-	}
-	r := &Result{Scenario: name, Quick: o.quick, Began: time.Now(), LoadBegan: load(), Machine: environment(command(o))}
+func runChild(ctx context.Context, j job, o options) error {
+	r := newResult(j, o)
 	if o.profile != "" {
-		stop, err := profile(o.profile, name)
+		stop, err := profile(o.profile, j.String())
 		if err != nil {
 			return err
 		}
 		defer stop()
 	}
-	if err := scenarios()[i].run(ctx, r, o); err != nil {
-		r.fail(name, err)
+	others := watchOthers()
+	if err := j.run(ctx, r, o); err != nil {
+		r.fail(j.name, err)
 	}
-	r.Ended, r.LoadEnded = time.Now(), load()
+	r.Ended, r.Others = time.Now(), others()
 	if err := r.write(o.dir); err != nil {
 		return err
 	}

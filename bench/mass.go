@@ -16,6 +16,13 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
+// Rows that comparisons name.
+const (
+	massStream   = "revokd, one stream"
+	massUnsynced = "Redis SET EX in pipelines of 1000, replicas, nothing on disk"
+	massSynced   = "Redis SET EX in pipelines of 1000, replicas, appendfsync always"
+)
+
 func runMass(ctx context.Context, r *Result, o options) error {
 	n, nodes := 1_000_000, 5
 	if o.quick {
@@ -28,18 +35,18 @@ func runMass(ctx context.Context, r *Result, o options) error {
 	defer os.RemoveAll(dir)
 	id := "mass"
 	r.table(Table{
-		ID: id, Title: fmt.Sprintf("%s revocations on all of %d nodes", size(n), nodes), Reference: "revokd, one stream", Ratio: "everywhere",
+		ID: id, Title: fmt.Sprintf("%s revocations on all of %d nodes", size(n), nodes), Reference: massStream, Ratio: "everywhere",
 		Note: "beside: 50 single revocations/s meanwhile, from when they were due until the subscriber of the last node has them.",
 	})
-	if err := massRevokd(ctx, r, id, o.program, filepath.Join(dir, "revokd"), n, nodes, o.quick); err != nil {
+	if err := massRevokd(ctx, r, id, o.program, filepath.Join(dir, "revokd"), n, nodes); err != nil {
 		return err
 	}
 	for _, kind := range []struct {
 		name string
 		args []string
 	}{
-		{"Redis SET EX in pipelines of 1000, replicas, nothing on disk", nil},
-		{"Redis SET EX in pipelines of 1000, replicas, appendfsync always", []string{"--appendonly", "yes", "--appendfsync", "always"}},
+		{massUnsynced, nil},
+		{massSynced, []string{"--appendonly", "yes", "--appendfsync", "always"}},
 	} {
 		own := filepath.Join(dir, fmt.Sprint("redis", len(kind.args)))
 		if err := os.Mkdir(own, 0o755); err != nil {
@@ -90,7 +97,7 @@ func addBeside(r *Result, id, name string, m spreadResult) {
 	r.add(id, name, "beside after ack p99", "ms", in("ms", m.fromAck.ValueAtQuantile(99)), nil)
 }
 
-func massRevokd(ctx context.Context, r *Result, id, program, dir string, n, nodes int, quick bool) error {
+func massRevokd(ctx context.Context, r *Result, id, program, dir string, n, nodes int) error {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err
 	}
@@ -99,40 +106,28 @@ func massRevokd(ctx context.Context, r *Result, id, program, dir string, n, node
 		return err
 	}
 	defer s.stop()
-	rounds := 2
-	if quick {
-		rounds = 1
-	}
-	next := absentFrom
-	for range rounds {
-		before, err := c.nodes[0].records(ctx)
-		if err != nil {
+	used, began := cpuTime(c.pids()...), time.Now()
+	var acked, everywhere time.Duration
+	m, err := beside(ctx, s, func() error {
+		if err := c.nodes[0].stream(ctx, absentFrom, absentFrom+n); err != nil {
 			return err
 		}
-		used, began := cpuTime(c.pids()...), time.Now()
-		var acked, everywhere time.Duration
-		m, err := beside(ctx, s, func() error {
-			if err := c.nodes[0].stream(ctx, next, next+n); err != nil {
-				return err
-			}
-			acked = time.Since(began)
-			if err := c.hold(ctx, patience, before+int64(n), c.nodes...); err != nil {
-				return err
-			}
-			everywhere = time.Since(began)
-			return nil
-		})
-		if err != nil {
-			return err
+		acked = time.Since(began)
+		held, err := c.nodes[0].records(ctx) // with the single ones so far
+		if err == nil {
+			err = c.hold(ctx, patience, held, c.nodes...)
 		}
-		next += n
-		const name = "revokd, one stream"
-		r.add(id, name, "acknowledged", "s", acked.Seconds(), map[string]float64{"records": float64(n)})
-		r.add(id, name, "everywhere", "s", everywhere.Seconds(), map[string]float64{"records": float64(n)})
-		r.add(id, name, "CPU of the nodes", "s", (cpuTime(c.pids()...) - used).Seconds(), nil)
-		addBeside(r, id, name, m)
-		progress("revokd: %s in a stream on %d nodes after %s", size(n), nodes, everywhere.Round(time.Millisecond))
+		everywhere = time.Since(began)
+		return err
+	})
+	if err != nil {
+		return err
 	}
+	r.add(id, massStream, "acknowledged", "s", acked.Seconds(), nil)
+	r.add(id, massStream, "everywhere", "s", everywhere.Seconds(), nil)
+	r.add(id, massStream, "CPU of the nodes", "s", (cpuTime(c.pids()...) - used).Seconds(), nil)
+	addBeside(r, id, massStream, m)
+	progress("revokd: %s in a stream on %d nodes after %s", size(n), nodes, everywhere.Round(time.Millisecond))
 	for i := range 5 {
 		client := fmt.Sprint("client-", i)
 		began := time.Now()

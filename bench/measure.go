@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"os"
 	"runtime"
 	"strconv"
@@ -181,7 +182,9 @@ func closedLoop(d time.Duration, workers int, call func(worker, i int) error) op
 // quantiles adds those of a repetition.
 func (r *Result) quantiles(table, subject, unit string, h *hdrhistogram.Histogram, params map[string]float64) {
 	for _, q := range []float64{50, 90, 99, 99.9} {
-		r.add(table, subject, "p"+strconv.FormatFloat(q, 'f', -1, 64), unit, in(unit, h.ValueAtQuantile(q)), params)
+		metric := "p" + strconv.FormatFloat(q, 'f', -1, 64)
+		r.add(table, subject, metric, unit, in(unit, h.ValueAtQuantile(q)), params)
+		r.figure(address{table, subject, metric}).Beyond += math.Ceil(float64(h.TotalCount()) * (1000 - 10*q) / 1000)
 	}
 }
 

@@ -20,6 +20,12 @@ import (
 	"github.com/revokd/revokd/client"
 )
 
+// Rows of the first page.
+const (
+	wholeNode = "revokd agent (the whole process)"
+	redisKeys = "Redis, SET key 1 EX"
+)
+
 // holdArg makes this program fill one store and say what it takes: each is measured in a process of its own.
 const holdArg = "-hold"
 
@@ -34,10 +40,11 @@ type held struct {
 
 // holders fill stores in memory. arg is the address of an agent for clients.
 var holders = []struct {
-	name string
-	fill func(n int, arg string) (keep any, stated, lookup int64, err error)
+	name  string
+	large bool // it is measured at the larger size too
+	fill  func(n int, arg string) (keep any, stated, lookup int64, err error)
 }{
-	{"revokd table", func(n int, _ string) (any, int64, int64, error) {
+	{"revokd table", true, func(n int, _ string) (any, int64, int64, error) {
 		t, err := newTable(n, 1, time.Now())
 		if err != nil {
 			return nil, 0, 0, err
@@ -45,15 +52,15 @@ var holders = []struct {
 		s := t.Stats(time.Now().UnixMilli())
 		return t, s.Bytes, s.LookupBytes, nil
 	}},
-	{"revokd client, Full", func(_ int, arg string) (any, int64, int64, error) { return holdClient(arg, client.Full) }},
-	{"revokd client, Filter", func(_ int, arg string) (any, int64, int64, error) { return holdClient(arg, client.Filter) }},
-	{"map[string]int64 + RWMutex", func(n int, _ string) (any, int64, int64, error) { return mapSubject(n, time.Now()), 0, 0, nil }},
-	{"sync.Map", func(n int, _ string) (any, int64, int64, error) { return syncMapSubject(n, time.Now()), 0, 0, nil }},
-	{"otter", func(n int, _ string) (any, int64, int64, error) {
+	{"revokd client, Full", true, func(_ int, arg string) (any, int64, int64, error) { return holdClient(arg, client.Full) }},
+	{"revokd client, Filter", false, func(_ int, arg string) (any, int64, int64, error) { return holdClient(arg, client.Filter) }},
+	{"map[string]int64 + RWMutex", true, func(n int, _ string) (any, int64, int64, error) { return mapSubject(n, time.Now()), 0, 0, nil }},
+	{"sync.Map", false, func(n int, _ string) (any, int64, int64, error) { return syncMapSubject(n, time.Now()), 0, 0, nil }},
+	{"otter", false, func(n int, _ string) (any, int64, int64, error) {
 		s, err := otterSubject(otterCache, n, nil)
 		return s, 0, 0, err
 	}},
-	{"KrakenD bloomfilter, optimal, 1e-3", func(n int, _ string) (any, int64, int64, error) {
+	{"KrakenD bloomfilter, optimal, 1e-3", false, func(n int, _ string) (any, int64, int64, error) {
 		return krakendSubject(n, new(atomic.Int64)), 0, 0, nil
 	}},
 }
@@ -121,29 +128,27 @@ func runMemory(ctx context.Context, r *Result, o options) error {
 	if o.quick {
 		sizes = []int{20_000, 100_000}
 	}
+	r.note("KrakenD's filter is wrong once in a thousand. So is the client's filter, which then asks a node.")
+	r.note("The stores that take longest to fill are measured at the smaller size only.")
 	r.note("Bytes are counts, not times: each was taken once, in a process of its own, after a full collection. Resident bytes are those above the empty process.")
 	for _, n := range sizes {
 		r.table(Table{ID: fmt.Sprintf("memory/%d", n), Title: size(n) + " live revocations", Reference: "revokd table", Ratio: "resident", Note: "A collection is the fastest of up to three."})
 	}
 	id := "memory/slope"
-	r.table(Table{ID: id, Title: fmt.Sprintf("For each live revocation, between %s and %s", size(sizes[0]), size(sizes[1])), Reference: "revokd table", Ratio: "resident", Note: "KrakenD's filter forgets by rotation and is wrong once in a thousand; so is the client's filter, which then asks a node."})
-	dir, err := os.MkdirTemp("", "revokd-bench")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)
+	r.table(Table{ID: id, Title: fmt.Sprintf("For each live revocation, between %s and %s", size(sizes[0]), size(sizes[1])), Reference: "revokd table", Ratio: "resident"})
 	rss := map[string][]float64{} // by subject, for each size
 	note := func(subject string, n int, column string, bytes int64) {
 		r.add(fmt.Sprintf("memory/%d", n), subject, column, "B/record", float64(bytes)/float64(n), map[string]float64{"records": float64(n)})
 		rss[subject+"|"+column] = append(rss[subject+"|"+column], float64(bytes))
 	}
-	for _, n := range sizes {
-		if err := holdAll(ctx, r, o.program, n, note); err != nil {
-			return err
-		}
-		if err := holdServers(ctx, r, n, note); err != nil {
-			return err
-		}
+	if err := errors.Join(holdAll(ctx, r, o, sizes[0], false, note), holdServers(ctx, r, o, sizes[0], note)); err != nil {
+		return err
+	}
+	if o.front {
+		return nil
+	}
+	if err := holdAll(ctx, r, o, sizes[1], true, note); err != nil {
+		return err
 	}
 	for _, f := range r.Figures[:len(r.Figures):len(r.Figures)] {
 		both := rss[f.Subject+"|"+f.Metric]
@@ -154,8 +159,11 @@ func runMemory(ctx context.Context, r *Result, o options) error {
 	return nil
 }
 
+// noteBytes adds what a store of n records takes.
+type noteBytes func(subject string, n int, column string, bytes int64)
+
 // holdAll measures the stores in memory and the agent.
-func holdAll(ctx context.Context, r *Result, program string, n int, note func(subject string, n int, column string, bytes int64)) error {
+func holdAll(ctx context.Context, r *Result, o options, n int, large bool, note noteBytes) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
@@ -165,7 +173,7 @@ func holdAll(ctx context.Context, r *Result, program string, n int, note func(su
 		return err
 	}
 	defer os.RemoveAll(home)
-	empty, err := newCluster(ctx, program, home, 1, nil)
+	empty, err := newCluster(ctx, o.program, home, 1, nil)
 	if err != nil {
 		return err
 	}
@@ -177,8 +185,11 @@ func holdAll(ctx context.Context, r *Result, program string, n int, note func(su
 	if err := empty.hold(ctx, patience, int64(n), empty.nodes[0]); err != nil {
 		return err
 	}
-	note("revokd agent (the whole process)", n, "resident", residentSet(empty.nodes[0].proc.Pid())-base)
+	note(wholeNode, n, "resident", residentSet(empty.nodes[0].proc.Pid())-base)
 	for _, h := range holders {
+		if o.front || large && !h.large {
+			continue
+		}
 		progress("%s records: %s", size(n), h.name)
 		cmd := exec.CommandContext(ctx, self, holdArg, h.name, strconv.Itoa(n), "127.0.0.1:"+empty.nodes[0].port)
 		var stderr bytes.Buffer
@@ -205,7 +216,7 @@ func holdAll(ctx context.Context, r *Result, program string, n int, note func(su
 	return nil
 }
 
-func holdServers(ctx context.Context, r *Result, n int, note func(subject string, n int, column string, bytes int64)) error {
+func holdServers(ctx context.Context, r *Result, o options, n int, note noteBytes) error {
 	dir, err := os.MkdirTemp("", "revokd-bench")
 	if err != nil {
 		return err
@@ -225,8 +236,11 @@ func holdServers(ctx context.Context, r *Result, n int, note func(subject string
 		if err := fillRedis(s, 0, n, lifetime); err != nil {
 			return err
 		}
-		note("Redis, SET key 1 EX", n, "resident", residentSet(s.pid())-base)
-		note("Redis, SET key 1 EX", n, "by its own count", redisMemory(ctx, s)-used)
+		note(redisKeys, n, "resident", residentSet(s.pid())-base)
+		note(redisKeys, n, "by its own count", redisMemory(ctx, s)-used)
+	}
+	if o.front {
+		return nil
 	}
 	if s, err := startMemcached(ctx, filepath.Join(dir, "memcached")); err != nil {
 		r.absent("memcached", err)

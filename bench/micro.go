@@ -17,10 +17,13 @@ import (
 var microBenchmarks = []struct {
 	pkg, bench, time string
 }{
-	{"./journal", "^BenchmarkAppend$", "1s"},
+	{"./journal", "^BenchmarkAppend$", "300ms"},
 	{"./node", "^Benchmark(Propagation|Bulk)$", "1x"},
-	{"./node", "^Benchmark(Difference|Bootstrap)$", "1x"},
+	{"./node", "^BenchmarkDifference$", "1x"},
 }
+
+// microNode is the table of the benchmarks of the package node.
+const microNode = "micro/node"
 
 // microFile is what they print, for benchstat.
 const microFile = "micro.txt"

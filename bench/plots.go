@@ -35,7 +35,7 @@ var scalings = []struct {
 	{"remote", "remote-by-callers.svg", "Remote check: keys a second by callers", "remote/*", "keys", "callers"},
 	{"memory", "memory-by-records.svg", "Resident bytes for a record by records", "memory/*", "resident", "records"},
 	{"everywhere", "everywhere-p99-by-nodes.svg", "1000/s, from due to the last node: p99 by nodes", "everywhere/*/1000", "p99", "nodes"},
-	{"everywhere", "everywhere-p99-by-rate.svg", "5 nodes, from due to the last node: p99 by rate", "everywhere/5/*", "p99", "rate"},
+	{"everywhere", "everywhere-p50-by-rate.svg", "5 nodes, from due to the last node: p50 by rate", "everywhere/5/*", "p50", "rate"},
 	{"writes", "writes-by-writers.svg", "Fsynced revocations a second by writers", "writes/*", "revocations", "writers"},
 	{"growth", "simulated-by-nodes.svg", "Simulated: p50 and p99 until everywhere, by nodes", "simulated", "*", "nodes"},
 }
@@ -111,9 +111,7 @@ func writePlots(dir string, all []*Result) (map[string][]string, error) {
 
 // drawPlot writes an SVG with logarithmic axes; yLog: both, else x alone.
 func drawPlot(path, title, xName, yName string, yLog bool, lines []series) error {
-	plot.DefaultFont = font.Font{Typeface: "Liberation", Variant: "Sans"}
-	plotter.DefaultFont = plot.DefaultFont
-	p := plot.New()
+	p := newPlot()
 	p.Title.Text, p.X.Label.Text, p.Y.Label.Text = title, xName, yName
 	p.X.Scale, p.X.Tick.Marker = plot.LogScale{}, plot.LogTicks{Prec: -1}
 	if yLog {
@@ -143,17 +141,27 @@ func drawPlot(path, title, xName, yName string, yLog bool, lines []series) error
 	const width, height, legend = 620, 400, 330
 	p.Legend.Top, p.Legend.Left, p.Legend.XOffs, p.Legend.Padding = true, true, vg.Points(width-40), vg.Points(2) // beside the plot
 	canvas := vgsvg.New(vg.Points(width+legend), vg.Points(height))
-	p.Draw(plotArea(canvas, width, height))
+	p.Draw(plotArea(canvas, width))
+	return writeSVG(path, canvas)
+}
+
+func newPlot() *plot.Plot {
+	plot.DefaultFont = font.Font{Typeface: "Liberation", Variant: "Sans"}
+	plotter.DefaultFont = plot.DefaultFont
+	return plot.New()
+}
+
+func writeSVG(path string, canvas *vgsvg.Canvas) error {
 	var b bytes.Buffer
 	if _, err := canvas.WriteTo(&b); err != nil {
 		return err
 	}
 	// Whoever looks at it need not have the font.
-	return os.WriteFile(path, bytes.ReplaceAll(b.Bytes(), []byte("Liberation Sans"), []byte("sans-serif")), 0o644)
+	return os.WriteFile(path, bytes.ReplaceAll(b.Bytes(), []byte("Liberation Sans"), []byte("Liberation Sans,Arial,Helvetica,sans-serif")), 0o644)
 }
 
 // plotArea is the left part of a canvas on a white ground: the legend stands to its right.
-func plotArea(c *vgsvg.Canvas, width, height float64) draw.Canvas {
+func plotArea(c *vgsvg.Canvas, width float64) draw.Canvas {
 	whole := draw.New(c)
 	whole.SetColor(color.White)
 	whole.Fill(whole.Rectangle.Path())

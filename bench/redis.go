@@ -32,7 +32,7 @@ const keyPrefix = "blacklist:"
 
 // runRedis sends the commands of a denylist to Redis and to a node that speaks its protocol, by the same client.
 func runRedis(ctx context.Context, r *Result, o options) error {
-	n, rounds, slot := 1_000_000, 15, 200*time.Millisecond // short turns, so that neighbours disturb both alike
+	n, rounds, slot := 1_000_000, 9, 150*time.Millisecond // short turns, so that neighbours disturb both alike
 	if o.quick {
 		n, rounds, slot = 10_000, 1, 100*time.Millisecond
 	}

@@ -25,7 +25,7 @@ const (
 
 // runRenewals shows that a session costs as much as one revocation, however often it renews.
 func runRenewals(ctx context.Context, r *Result, o options) error {
-	n, times, rest := 100_000, 100, 15*time.Second
+	n, times, rest := 100_000, 20, 15*time.Second
 	if o.quick {
 		n, times, rest = 3000, 4, 0
 	}

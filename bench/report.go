@@ -11,64 +11,107 @@ import (
 	"time"
 )
 
-// writeReport makes report, CSV and plots of all results in a directory.
-func writeReport(dir string) error {
+// writeReport makes report, CSV and plots of all results in a directory, and returns the results.
+func writeReport(dir string) ([]*Result, error) {
 	all, err := readResults(dir)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if len(all) == 0 {
-		return fmt.Errorf("%s holds no results", dir)
+		return nil, fmt.Errorf("%s holds no results", dir)
 	}
 	if err := writeCSV(dir, all); err != nil {
-		return err
+		return nil, err
 	}
-	plots, err := writePlots(dir, all)
+	plots, err := writePlots(dir, whole(all))
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return os.WriteFile(filepath.Join(dir, "report.md"), []byte(report(all, plots)), 0o644)
+	if err := drawFrontPlot(filepath.Join(dir, frontPlot), firstPage(), fronts(all)); err != nil {
+		return nil, err
+	}
+	return all, os.WriteFile(filepath.Join(dir, "report.md"), []byte(report(all, plots)), 0o644)
+}
+
+// distinct returns each value once. A value is left out if it is empty.
+func distinct(all []*Result, value func(r *Result) string) (list []string) {
+	for _, r := range all {
+		if v := value(r); v != "" && !slices.Contains(list, v) {
+			list = append(list, v)
+		}
+	}
+	return list
+}
+
+// warnings are the reasons not to trust the results as a whole.
+func warnings(all []*Result) (list []string) {
+	warn := func(text string, names []string) {
+		if len(names) > 0 {
+			list = append(list, fmt.Sprintf("**%s:** %s.", text, strings.Join(names, ", ")))
+		}
+	}
+	those := func(is func(r *Result) bool) (names []string) {
+		for _, r := range all {
+			if is(r) {
+				names = append(names, r.name())
+			}
+		}
+		return names
+	}
+	warn("A quick run, which shows only that everything works", those(func(r *Result) bool { return r.Quick }))
+	if commits := distinct(all, func(r *Result) string { return r.Machine.Commit }); len(commits) > 1 {
+		warn("The figures are not of one commit", commits)
+	}
+	if machines := distinct(all, func(r *Result) string { return r.Machine.machine() }); len(machines) > 1 {
+		warn("The figures are not of one machine", machines)
+	}
+	warn("The code had changes that were not committed",
+		those(func(r *Result) bool { return strings.HasSuffix(r.Machine.Commit, dirty) }))
+	warn("The machine was not quiet", those((*Result).disturbed))
+	warn("Failed in whole or in part", those(func(r *Result) bool { return len(r.Failed) > 0 }))
+	if n := len(gaps(all)); n > 0 {
+		list = append(list, fmt.Sprintf("**Figures are missing** for %d rows and goals of the report.", n))
+	}
+	return list
+}
+
+// frontPage shows rows of the first page, for the report and for the README. dir leads from there to the results.
+func frontPage(all []*Result, rows []comparison, dir string) string {
+	var b strings.Builder
+	for _, w := range warnings(all) {
+		fmt.Fprintf(&b, "> %s\n\n", w)
+	}
+	first := all[0]
+	fmt.Fprintf(&b, "`make bench` measured commit %s on %s, on %s. Callers and servers share the cores.\n",
+		first.Machine.Commit, first.Began.UTC().Format(time.DateOnly), first.Machine.machine())
+	fmt.Fprintf(&b, "The ratio says how many times better revokd is: the median of %d runs, and their range. ", passes)
+	b.WriteString("Below 1x revokd loses.\n\n" + comparisonTable(rows, fronts(all), passes))
+	fmt.Fprintf(&b, "\n![The ratios of all rows of the first page, as bars](%s%s)\n", dir, frontPlot)
+	return b.String()
 }
 
 func report(all []*Result, plots map[string][]string) string {
 	var b strings.Builder
-	m := all[0].Machine
-	fmt.Fprintf(&b, "# revokd: figures of %s\n\n", all[0].Began.UTC().Format(time.DateOnly))
-	if all[0].Quick {
-		b.WriteString("**Quick run:** small sizes, few repetitions. It shows that everything works, not how fast it is.\n\n")
-	}
-	fmt.Fprintf(&b, "`%s` on %d cores of %s, %d GB, %s; %s.\n", m.Command, m.Cores, m.CPU, m.MemoryGB, m.Kernel, m.Go)
-	var versions []string
-	for name, v := range m.Servers {
-		versions = append(versions, name+" "+v)
-	}
-	for name, v := range m.Modules {
-		versions = append(versions, strings.TrimPrefix(name, "github.com/")+" "+v)
-	}
-	slices.Sort(versions)
-	fmt.Fprintf(&b, "Against %s.\n\n", strings.Join(versions, ", "))
-	b.WriteString("| scenario | commit | began (UTC) | took | load average before | after |\n|---|---|---|--:|--:|--:|\n")
-	for _, r := range all {
-		fmt.Fprintf(&b, "| [%s](#%s) | %s | %s | %s | %s | %s |\n", r.Scenario, r.Scenario, r.Machine.Commit, r.Began.UTC().Format("2006-01-02 15:04"), r.Ended.Sub(r.Began).Round(time.Second), r.LoadBegan, r.LoadEnded)
-	}
+	b.WriteString("# The figures of revokd\n\n## First page\n\n" + frontPage(all, firstPage(), ""))
+	b.WriteString("\n## More comparisons\n\nEach of these is of one run.\n\n")
+	b.WriteString(comparisonTable(secondPage(), whole(all), 1))
+	b.WriteString("\n## Goals\n\nA goal is judged by the median of the runs that measure it. ")
+	b.WriteString("`!` says that a figure behind it is marked.\n" + goalTables(goals(), all))
+	b.WriteString("\n## The run\n\n" + runTable(all))
 	fmt.Fprintf(&b, `
-Each scenario is a run of its own, of the commit above: compare figures of one scenario only.
-How it is measured: all competitors of a scenario in the same run, in rounds that take turns, the first of which warms up and is thrown away. A figure is the median of the
-rounds, with the least and the greatest in brackets; ! marks one whose quartiles are further apart than %.0f %% of it: do not build on it. "x" says how many times better the
-row marked * is; below 1 it is worse. Latencies at a rate are taken from when a call was due (no coordinated omission), in HdrHistograms of three digits.
-All servers run on this machine, on loopback, on the same cores as everybody else. Raw data: the JSON files and figures.csv.
-
-## Goals
-
-%s`, unstable*100, goalTable(all))
-	for _, r := range all {
-		fmt.Fprintf(&b, "\n<a id=%q></a>\n\n## %s\n\n", r.Scenario, strings.ToUpper(r.Scenario[:1])+r.Scenario[1:]+": "+about(r.Scenario))
-		for _, f := range r.Failed {
-			fmt.Fprintf(&b, "**FAILED:** %s\n\n", f)
+In the tables below a figure is the median of its rounds, with the least and the greatest in brackets.
+Do not build on a marked one: ! says that its quartiles are further apart than %.0f %% of it,
+and ? that fewer than %d calls lie above the quantile. The column x says how many times better the row with * is.
+The JSON files beside this page have the raw data.
+`, unstable*100, fewCalls)
+	for _, s := range scenarios() {
+		fmt.Fprintf(&b, "\n## %s\n\n%s.\n\n", capital(s.name), capital(s.about))
+		i := slices.IndexFunc(all, func(r *Result) bool { return r.name() == s.name })
+		if i < 0 {
+			b.WriteString("This scenario was not run.\n")
+			continue
 		}
-		for _, a := range r.Absent {
-			fmt.Fprintf(&b, "**Absent:** %s\n\n", a)
-		}
+		r := all[i]
 		for _, n := range r.Notes {
 			fmt.Fprintf(&b, "%s\n\n", n)
 		}
@@ -82,13 +125,42 @@ All servers run on this machine, on loopback, on the same cores as everybody els
 	return b.String()
 }
 
-func about(name string) string {
-	for _, s := range scenarios() {
-		if s.name == name {
-			return s.about
+func capital(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
+
+// runTable says what ran when and beside what, and what went wrong.
+func runTable(all []*Result) string {
+	m := all[0].Machine
+	var versions []string
+	for name, v := range m.Servers {
+		versions = append(versions, name+" "+v)
+	}
+	for name, v := range m.Modules {
+		versions = append(versions, strings.TrimPrefix(name, "github.com/")+" "+v)
+	}
+	slices.Sort(versions)
+	var b, faults strings.Builder
+	fmt.Fprintf(&b, "%s, %s, %s.\n\n", m.Kernel, m.Go, strings.Join(versions, ", "))
+	fmt.Fprintf(&b, "Others are other programs and the host of a virtual machine. "+
+		"The machine counts as quiet while they take at most %.0f %% of it.\n\n", quietBelow*100)
+	b.WriteString("| Scenario | Commit | Began (UTC) | Took | Others took |\n|---|---|---|--:|--:|\n")
+	var total time.Duration
+	for _, r := range all {
+		name, took := r.name(), r.Ended.Sub(r.Began)
+		if r.Pass == 0 {
+			name = fmt.Sprintf("[%s](#%[1]s)", name)
+		}
+		total += took
+		fmt.Fprintf(&b, "| %s | %s | %s | %.0f s | %.1f %% |\n",
+			name, r.Machine.Commit, r.Began.UTC().Format("2006-01-02 15:04"), took.Seconds(), r.Others*100)
+		for _, f := range r.Failed {
+			fmt.Fprintf(&faults, "\n**Failed** in %s: %s\n", r.name(), f)
+		}
+		for _, a := range r.Absent {
+			fmt.Fprintf(&faults, "\n**Absent** in %s: %s\n", r.name(), a)
 		}
 	}
-	return ""
+	fmt.Fprintf(&b, "| all | | | %.0f min | |\n", total.Minutes())
+	return b.String() + faults.String()
 }
 
 // markdown is one table.
@@ -155,10 +227,7 @@ func cell(f *Figure) string {
 	if len(f.Samples) > 1 && least != most {
 		text += fmt.Sprintf(" [%s, %s]", number(least, f.Unit), number(most, f.Unit))
 	}
-	if f.Unstable() {
-		text += " !"
-	}
-	return text
+	return text + f.marks()
 }
 
 // ratio says how many times better the reference is.

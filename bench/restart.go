@@ -14,63 +14,74 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+// The table and the rows that goals and comparisons name.
+const (
+	restartTable  = "restart/start"
+	warmStart     = "revokd, warm"
+	coldStart     = "revokd, cold"
+	redisSnapshot = "Redis, RDB snapshot, warm"
+	redisLog      = "Redis, AOF, warm"
+)
+
 func runRestart(ctx context.Context, r *Result, o options) error {
-	sizes, rounds := []int{1_000_000, 10_000_000}, 3
-	missed := []int{100, 10_000, 1_000_000}
+	small, large, rounds, missed := 1_000_000, 10_000_000, 2, []int{0, 100, 100_000}
 	if o.quick {
-		sizes, rounds, missed = []int{10_000, 50_000}, 1, []int{100, 1000}
+		small, large, rounds, missed = 10_000, 50_000, 1, []int{0, 100}
 	}
-	r.table(Table{ID: "restart/start", Title: "From the start of the process until it is ready and holds all", Note: "warm: files in the page cache; cold: dropped from it. Redis has its AOF as it was written, or a snapshot."})
-	dir, err := os.MkdirTemp("", "revokd-bench")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)
-	for i, n := range sizes {
-		if i > 0 && !o.quick {
-			rounds = 2
-		}
-		own := filepath.Join(dir, fmt.Sprint(n))
-		if err := os.Mkdir(own, 0o755); err != nil {
-			return err
-		}
-		c, err := filled(ctx, o.program, own, n)
+	r.table(Table{
+		ID: restartTable, Title: "From the start of the process until it is ready and holds all",
+		Note: "warm: files in the page cache; cold: dropped from it. Redis has its AOF as it was written, or a snapshot.",
+	})
+	// with measures the starts of a node with n records, and then does more with it.
+	with := func(n int, more func(c *cluster) error) error {
+		dir, err := os.MkdirTemp("", "revokd-bench")
 		if err != nil {
 			return err
 		}
-		err = startAgain(ctx, r, c, n, rounds)
+		defer os.RemoveAll(dir)
+		c, err := filled(ctx, o.program, dir, n)
+		defer c.stop()
 		if err == nil {
-			err = redisStarts(ctx, r, own, n, rounds)
+			err = startAgain(ctx, r, o, c, n, rounds)
 		}
 		if err == nil {
-			err = catchUp(ctx, r, c, n, missed, rounds, i > 0 && !o.quick)
+			err = more(c)
 		}
-		c.stop()
 		if err != nil {
 			return fmt.Errorf("%s records: %w", size(n), err)
 		}
-		if err := os.RemoveAll(own); err != nil {
+		return nil
+	}
+	err := with(small, func(c *cluster) error {
+		if err := redisStarts(ctx, r, o, c.home, small, rounds); err != nil || o.front {
 			return err
 		}
+		return catchUp(ctx, r, c, small, missed, rounds)
+	})
+	if err != nil || o.front {
+		return err
 	}
-	return nil
+	return with(large, func(c *cluster) error { return join(ctx, r, c, large) })
 }
 
 // startAgain ends and starts a lone node.
-func startAgain(ctx context.Context, r *Result, c *cluster, n, rounds int) error {
+func startAgain(ctx context.Context, r *Result, o options, c *cluster, n, rounds int) error {
 	a := c.nodes[0]
 	params := map[string]float64{"records": float64(n)}
 	for range rounds {
 		for _, cold := range []bool{false, true} {
+			if cold && o.front {
+				continue
+			}
 			if err := a.end(ctx); err != nil {
 				return err
 			}
-			name := "revokd, warm"
+			name := warmStart
 			if cold {
-				name = "revokd, cold"
+				name = coldStart
 				if err := forget(c.home); err != nil {
 					r.absent("a cold start", err)
-					cold = false
+					name = warmStart
 				}
 			}
 			began := time.Now()
@@ -81,7 +92,7 @@ func startAgain(ctx context.Context, r *Result, c *cluster, n, rounds int) error
 			if err := c.hold(ctx, patience, int64(n), a); err != nil {
 				return err
 			}
-			r.add("restart/start", name, size(n), "s", took.Seconds(), params)
+			r.add(restartTable, name, size(n), "s", took.Seconds(), params)
 		}
 	}
 	progress("%s records: starts done", size(n))
@@ -109,95 +120,107 @@ func forget(dir string) error {
 	})
 }
 
-// redisStarts is the same for Redis.
-func redisStarts(ctx context.Context, r *Result, dir string, n, rounds int) error {
-	params := map[string]float64{"records": float64(n)}
-	for _, kind := range []struct {
+// redisStarts is the same for Redis, which is filled once for both of its formats.
+func redisStarts(ctx context.Context, r *Result, o options, dir string, n, rounds int) error {
+	own := filepath.Join(dir, "redis")
+	if err := os.Mkdir(own, 0o755); err != nil {
+		return err
+	}
+	withLog := []string{"--appendonly", "yes", "--appendfsync", "everysec", "--auto-aof-rewrite-percentage", "0"}
+	s, err := startRedis(ctx, own, nil, withLog...)
+	if err != nil {
+		r.absent("Redis", err)
+		return nil
+	}
+	ask := func(s *server, f func(c *redis.Client) error) error {
+		defer s.stop()
+		c := redis.NewClient(&redis.Options{Addr: s.addr, ReadTimeout: time.Minute})
+		defer c.Close()
+		return f(c)
+	}
+	if err := ask(s, func(c *redis.Client) error {
+		return errors.Join(fillRedis(s, 0, n, lifetime), c.Save(ctx).Err())
+	}); err != nil {
+		return err
+	}
+	kinds := []struct {
 		name string
 		args []string
-	}{
-		{"Redis, AOF, warm", []string{"--appendonly", "yes", "--appendfsync", "everysec", "--auto-aof-rewrite-percentage", "0"}},
-		{"Redis, RDB snapshot, warm", nil},
-	} {
-		own := filepath.Join(dir, "redis")
-		if err := os.Mkdir(own, 0o755); err != nil {
-			return err
-		}
-		s, err := startRedis(ctx, own, nil, kind.args...)
-		if err != nil {
-			r.absent("Redis", err)
-			return os.RemoveAll(own)
-		}
-		if err := fillRedis(s, 0, n, lifetime); err != nil {
-			s.stop()
-			return err
-		}
-		if kind.args == nil {
-			c := redis.NewClient(&redis.Options{Addr: s.addr, ReadTimeout: time.Minute})
-			err := c.Save(ctx).Err()
-			_ = c.Close()
-			if err != nil {
-				s.stop()
-				return err
-			}
-		}
-		s.stop()
-		for range rounds {
+	}{{redisSnapshot, nil}, {redisLog, withLog}}
+	if o.front {
+		kinds = kinds[:1] // its faster way
+	}
+	for range rounds {
+		for _, kind := range kinds {
 			began := time.Now()
 			if s, err = startRedis(ctx, own, nil, kind.args...); err != nil {
 				return err
 			}
-			r.add("restart/start", kind.name, size(n), "s", time.Since(began).Seconds(), params)
-			s.stop()
-		}
-		if err := os.RemoveAll(own); err != nil {
-			return err
+			took := time.Since(began)
+			if err := ask(s, func(c *redis.Client) error {
+				held, err := c.DBSize(ctx).Result()
+				if err == nil && held != int64(n) {
+					err = fmt.Errorf("%s: %d keys of %d", kind.name, held, n)
+				}
+				return err
+			}); err != nil {
+				return err
+			}
+			r.add(restartTable, kind.name, size(n), "s", took.Seconds(), map[string]float64{"records": float64(n)})
 		}
 	}
 	progress("%s records: Redis done", size(n))
 	return nil
 }
 
-// catchUp makes the node one of three, takes the third away, revokes, and brings it back; then it comes back with nothing.
-func catchUp(ctx context.Context, r *Result, c *cluster, n int, missed []int, rounds int, large bool) error {
-	id := fmt.Sprintf("restart/missed/%d", n)
+const missedNothing = "missed nothing: only the start"
+
+func missedTable(n int) string { return fmt.Sprintf("restart/missed/%d", n) }
+
+// join adds an empty node to a cluster that holds n records.
+func join(ctx context.Context, r *Result, c *cluster, n int) error {
 	r.table(Table{
-		ID: id, Title: fmt.Sprintf("One of three nodes with %s records was away, or lost its disk: from the start of its process until it is ready and holds all", size(n)),
-		Reference: "missed nothing: only the start", Ratio: "time", Note: "Real processes, on loopback. What it missed is what the others acknowledged meanwhile. The node reads its own journal first.",
+		ID: missedTable(n), Reference: missedNothing, Ratio: "time",
+		Title: fmt.Sprintf("A node is new or was away, with %s records: from its start until it holds all", size(n)),
+		Note:  "Real processes, on loopback. A node that was away reads its own journal first.",
 	})
+	a := &agent{name: fmt.Sprintf("n%d", len(c.nodes)+1)}
+	c.nodes = append(c.nodes, a)
+	return timeStart(ctx, r, c, a, n, n, "a new node: everything")
+}
+
+// timeStart starts a node, and adds the time until it holds so many records to the table of n.
+func timeStart(ctx context.Context, r *Result, c *cluster, a *agent, n, held int, row string) error {
+	began := time.Now()
+	if err := c.start(ctx, a); err != nil {
+		return err
+	}
+	if err := c.hold(ctx, patience, int64(held), a); err != nil {
+		return err
+	}
+	r.add(missedTable(n), row, "time", "s", time.Since(began).Seconds(), map[string]float64{"records": float64(n)})
+	return nil
+}
+
+// catchUp makes the node one of three, takes the third away, revokes, and brings the third back.
+func catchUp(ctx context.Context, r *Result, c *cluster, n int, missed []int, rounds int) error {
 	for len(c.nodes) < 3 {
-		a := &agent{name: fmt.Sprintf("n%d", len(c.nodes)+1)}
-		c.nodes = append(c.nodes, a)
-		began := time.Now()
-		if err := c.start(ctx, a); err != nil {
+		if err := join(ctx, r, c, n); err != nil {
 			return err
 		}
-		if err := c.hold(ctx, patience, int64(n), a); err != nil {
-			return err
-		}
-		r.add(id, "a new node: everything", "time", "s", time.Since(began).Seconds(), map[string]float64{"records": float64(n)})
 	}
 	if err := c.voters(ctx, 3); err != nil {
 		return err
 	}
-	progress("%s records: three nodes", size(n))
 	third, held, next := c.nodes[2], n, absentFrom+n<<8
-	if large {
-		rounds = 1
-	}
-	for _, m := range append([]int{0}, missed...) {
-		if large && m == 10_000 {
-			continue
-		}
-		times := rounds
-		if m >= 1_000_000 {
-			times = 1
-		}
-		for range times {
+	for _, m := range missed {
+		for range rounds {
 			if err := third.end(ctx); err != nil {
 				return err
 			}
+			row := missedNothing
 			if m > 0 {
+				row = "missed " + size(m)
 				if err := c.nodes[0].stream(ctx, next, next+m); err != nil {
 					return err
 				}
@@ -206,18 +229,9 @@ func catchUp(ctx context.Context, r *Result, c *cluster, n int, missed []int, ro
 			if err := c.hold(ctx, patience, int64(held), c.nodes[0], c.nodes[1]); err != nil {
 				return err
 			}
-			began := time.Now()
-			if err := c.start(ctx, third); err != nil {
+			if err := timeStart(ctx, r, c, third, n, held, row); err != nil {
 				return err
 			}
-			if err := c.hold(ctx, patience, int64(held), third); err != nil {
-				return err
-			}
-			name := fmt.Sprintf("missed %s", size(m))
-			if m == 0 {
-				name = "missed nothing: only the start"
-			}
-			r.add(id, name, "time", "s", time.Since(began).Seconds(), map[string]float64{"missed": float64(m), "records": float64(n)})
 		}
 		progress("%s records: missed %s done", size(n), size(m))
 	}

@@ -21,6 +21,8 @@ type Figure struct {
 	Unit    string             `json:"unit"`    // ns, us, ms, s, B, /s; empty: a count
 	Samples []float64          `json:"samples"`
 	Params  map[string]float64 `json:"params,omitempty"` // records, nodes, rate, writers: what it is a function of
+	// Beyond counts the calls above a quantile, in all repetitions; 0: the figure is none.
+	Beyond float64 `json:"beyond,omitempty"`
 }
 
 // Table says how figures are shown together. The ratio compares a column of each row with that of the reference.
@@ -44,19 +46,19 @@ type Curve struct {
 
 // Result is all that a scenario has to say. It is the raw data: report and plots are made from it.
 type Result struct {
-	Scenario  string      `json:"scenario"`
-	Quick     bool        `json:"quick"`
-	Began     time.Time   `json:"began"`
-	Ended     time.Time   `json:"ended"`
-	LoadBegan string      `json:"load_began"` // of the machine: what ran beside
-	LoadEnded string      `json:"load_ended"`
-	Machine   Environment `json:"machine"`
-	Tables    []Table     `json:"tables"`
-	Figures   []Figure    `json:"figures"`
-	Curves    []Curve     `json:"curves,omitempty"`
-	Absent    []string    `json:"absent,omitempty"` // competitors that were not measured, and why
-	Notes     []string    `json:"notes,omitempty"`
-	Failed    []string    `json:"failed,omitempty"`
+	Scenario string      `json:"scenario"`
+	Pass     int         `json:"pass,omitempty"` // of the front form; 0: the whole scenario
+	Quick    bool        `json:"quick"`
+	Began    time.Time   `json:"began"`
+	Ended    time.Time   `json:"ended"`
+	Others   float64     `json:"others"` // the share of the machine that others took meanwhile
+	Machine  Environment `json:"machine"`
+	Tables   []Table     `json:"tables"`
+	Figures  []Figure    `json:"figures"`
+	Curves   []Curve     `json:"curves,omitempty"`
+	Absent   []string    `json:"absent,omitempty"` // competitors that were not measured, and why
+	Notes    []string    `json:"notes,omitempty"`
+	Failed   []string    `json:"failed,omitempty"`
 }
 
 // unstable is the spread above which a figure is marked: the distance of the quartiles over the median.
@@ -85,6 +87,20 @@ func (f *Figure) Median() float64 { m, _, _, _ := spread(f.Samples); return m }
 
 // Unstable reports whether the repetitions disagree.
 func (f *Figure) Unstable() bool { _, _, _, q := spread(f.Samples); return q > unstable }
+
+// fewCalls is the number of calls above a quantile below which it is marked. A p99 needs a thousand calls.
+const fewCalls = 10
+
+// marks are those of a figure that nobody should build on.
+func (f *Figure) marks() (marks string) {
+	if f.Unstable() {
+		marks += " !"
+	}
+	if f.Beyond > 0 && f.Beyond < fewCalls {
+		marks += " ?"
+	}
+	return marks
+}
 
 func (r *Result) table(t Table) {
 	if !slices.ContainsFunc(r.Tables, func(have Table) bool { return have.ID == t.ID }) {
@@ -124,7 +140,9 @@ func (r *Result) fail(what string, err error) {
 	r.Failed = append(r.Failed, fmt.Sprintf("%s: %v", what, err))
 }
 
-func (r *Result) write(dir string) error { return r.writeFile(filepath.Join(dir, r.Scenario+".json")) }
+func (r *Result) name() string { return resultName(r.Scenario, r.Pass) }
+
+func (r *Result) write(dir string) error { return r.writeFile(filepath.Join(dir, r.name()+".json")) }
 
 func (r *Result) writeFile(path string) error {
 	compact, err := json.Marshal(r)
@@ -181,11 +199,11 @@ func readResult(path string) (*Result, error) {
 	return r, nil
 }
 
-// readResults returns what a directory holds, in the order of the scenarios.
+// readResults returns what a directory holds, in the order of a run.
 func readResults(dir string) ([]*Result, error) {
 	var all []*Result
-	for _, s := range scenarios() {
-		r, err := readResult(filepath.Join(dir, s.name+".json"))
+	for _, j := range jobs(scenarios(), options{}) {
+		r, err := readResult(j.file(dir))
 		if os.IsNotExist(err) {
 			continue
 		}
@@ -195,6 +213,35 @@ func readResults(dir string) ([]*Result, error) {
 		all = append(all, r)
 	}
 	return all, nil
+}
+
+// whole returns the results of whole scenarios.
+func whole(all []*Result) []*Result {
+	return slices.DeleteFunc(slices.Clone(all), func(r *Result) bool { return r.Pass > 0 })
+}
+
+// fronts returns the results of front forms.
+func fronts(all []*Result) []*Result {
+	return slices.DeleteFunc(slices.Clone(all), func(r *Result) bool { return r.Pass == 0 })
+}
+
+func figures(all []*Result) (list []*Figure) {
+	for _, r := range all {
+		for i := range r.Figures {
+			list = append(list, &r.Figures[i])
+		}
+	}
+	return list
+}
+
+// find returns the first figure at an address, or nil.
+func find(all []*Result, table, subject, metric string) *Figure {
+	for _, r := range all {
+		if f := r.figure(address{table, subject, metric}); f != nil {
+			return f
+		}
+	}
+	return nil
 }
 
 // writeCSV writes every repetition of every figure, one on each line.
@@ -209,7 +256,7 @@ func writeCSV(dir string, all []*Result) error {
 	for _, r := range all {
 		for _, fig := range r.Figures {
 			for i, v := range fig.Samples {
-				_ = w.Write([]string{r.Scenario, fig.Table, fig.Subject, fig.Metric, fig.Unit, strconv.Itoa(i + 1), strconv.FormatFloat(v, 'g', 6, 64)})
+				_ = w.Write([]string{r.name(), fig.Table, fig.Subject, fig.Metric, fig.Unit, strconv.Itoa(i + 1), strconv.FormatFloat(v, 'g', 6, 64)})
 			}
 		}
 	}

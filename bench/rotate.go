@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"time"
 
@@ -77,7 +78,7 @@ type rotator struct {
 }
 
 func runRotate(ctx context.Context, r *Result, o options) error {
-	rounds, slot := 3, time.Second
+	rounds, slot := 3, 500*time.Millisecond
 	if o.quick {
 		rounds, slot = 1, 40*time.Millisecond
 	}
@@ -96,12 +97,18 @@ func runRotate(ctx context.Context, r *Result, o options) error {
 	}
 	var list []rotator
 	for _, nodes := range []int{1, 3} {
+		if o.front && nodes > 1 {
+			continue
+		}
 		c, fronts, err := rotatingCluster(ctx, o.program, filepath.Join(dir, strconv.Itoa(nodes)), nodes)
 		defer c.stop()
 		if err != nil {
 			return err
 		}
 		list = append(list, revokdRotators(ctx, c, fronts)...)
+	}
+	if o.front {
+		list = slices.DeleteFunc(list, func(w rotator) bool { return w.name != rotateFront })
 	}
 	for _, other := range rotationRivals {
 		s, _ := serve(ctx, r, dir, other.name, other.start, func(s *server) ([]*subject, error) {
@@ -113,7 +120,7 @@ func runRotate(ctx context.Context, r *Result, o options) error {
 		})
 		defer s.stop()
 	}
-	return measureRotations(ctx, r, list, rounds, slot)
+	return measureRotations(ctx, r, o, list, rounds, slot)
 }
 
 // rotatingCluster starts nodes that verify the tokens of this scenario, and returns a client of each Redis front.
@@ -225,7 +232,7 @@ func advance(tokens []refreshToken) {
 	}
 }
 
-func measureRotations(ctx context.Context, r *Result, list []rotator, rounds int, slot time.Duration) error {
+func measureRotations(ctx context.Context, r *Result, o options, list []rotator, rounds int, slot time.Duration) error {
 	const all = rotateCallers * sessionsEach
 	sessions := make([][]refreshToken, len(list))
 	for i := range list {
@@ -242,7 +249,7 @@ func measureRotations(ctx context.Context, r *Result, list []rotator, rounds int
 		progress("round %d of %d, %d ways to rotate", round, rounds, len(list))
 		for i, w := range list {
 			for id, callers := range map[string]int{alone.ID: 1, many.ID: rotateCallers} {
-				if callers == 1 && w.batch > 1 {
+				if callers == 1 && (w.batch > 1 || o.front) {
 					continue
 				}
 				m := closedLoop(slot, callers, func(worker, call int) error {

@@ -28,10 +28,17 @@ type writer struct {
 	call  func(worker int, ids []string) error
 }
 
-const agentRevoke = "revokd Revoke, gRPC"
+// Rows that goals and comparisons name.
+const (
+	agentRevoke   = "revokd Revoke, gRPC"
+	agentBatch    = "revokd RevokeBatch of 100, gRPC"
+	nodeWrite     = "revokd node.Write, in process"
+	redisSet      = "Redis SET EX, go-redis"
+	redisSetPiped = "Redis SET EX, go-redis, pipeline of 100"
+)
 
 func runWrites(ctx context.Context, r *Result, o options) error {
-	rounds, slot := 3, time.Second
+	rounds, slot := 3, 400*time.Millisecond
 	if o.quick {
 		rounds, slot = 1, 150*time.Millisecond
 	}
@@ -163,7 +170,7 @@ func revokdWriters(ctx context.Context, a *agent) []writer {
 			_, err := grpc[worker%connections].Revoke(ctx, connect.NewRequest(revokeRequest(ids[0])))
 			return err
 		}},
-		{"revokd RevokeBatch of 100, gRPC", 100, 64, func(worker int, ids []string) error {
+		{agentBatch, 100, 64, func(worker int, ids []string) error {
 			req := new(revokdv1.RevokeBatchRequest)
 			for _, id := range ids {
 				req.Items = append(req.Items, revokeRequest(id))
@@ -214,7 +221,7 @@ func nodeWriter(ctx context.Context, dir string) ([]writer, func(), error) {
 		_, _, err := nd.Write(ctx, list, node.WriteOptions{})
 		return err
 	}
-	return []writer{{"revokd node.Write, in process", 1, 0, write}, {"revokd node.Write of 100, in process", 100, 64, write}}, stop, nil
+	return []writer{{nodeWrite, 1, 0, write}, {"revokd node.Write of 100, in process", 100, 64, write}}, stop, nil
 }
 
 func redisWriters(ctx context.Context, s *server) ([]writer, func(), error) {
@@ -224,11 +231,11 @@ func redisWriters(ctx context.Context, s *server) ([]writer, func(), error) {
 		return nil, nil, err
 	}
 	return []writer{
-		{"Redis SET EX, go-redis", 1, 0, func(_ int, ids []string) error { return c.Set(ctx, ids[0], 1, lifetime).Err() }},
+		{redisSet, 1, 0, func(_ int, ids []string) error { return c.Set(ctx, ids[0], 1, lifetime).Err() }},
 		{"Redis SET EX, rueidis", 1, 0, func(_ int, ids []string) error {
 			return r.Do(ctx, r.B().Set().Key(ids[0]).Value("1").Ex(lifetime).Build()).Error()
 		}},
-		{"Redis SET EX, go-redis, pipeline of 100", 100, 64, func(_ int, ids []string) error {
+		{redisSetPiped, 100, 64, func(_ int, ids []string) error {
 			_, err := c.Pipelined(ctx, func(p redis.Pipeliner) error {
 				for _, id := range ids {
 					p.Set(ctx, id, 1, lifetime)

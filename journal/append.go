@@ -20,6 +20,7 @@ type Batch struct {
 
 	size    int
 	taken   bool
+	later   bool // see AppendLater
 	done    func(error)
 	control *control
 }
@@ -85,11 +86,35 @@ func (j *Journal) Append(ctx context.Context, b *Batch) error {
 
 // AppendAsync queues a batch and returns. If it returns nil, it later calls done once, with the result that Append would have returned. That happens in
 // commit order, after Committed. done must not block.
-func (j *Journal) AppendAsync(b *Batch, done func(error)) error {
+func (j *Journal) AppendAsync(b *Batch, done func(error)) error { return j.submit(b, done, false) }
+
+// AppendLater is like AppendAsync, but starts no commit. The batch keeps its place in the order. It is written with the
+// next batch of another call, after [Journal.Flush], or when Run ends.
+func (j *Journal) AppendLater(b *Batch, done func(error)) error { return j.submit(b, done, true) }
+
+// Flush starts the commit of all queued batches, and does not wait for it.
+func (j *Journal) Flush() {
+	j.mu.Lock()
+	j.pressing = len(j.queue) > 0
+	due := j.pressing
+	j.mu.Unlock()
+	if due {
+		j.wakeCommitter()
+	}
+}
+
+func (j *Journal) wakeCommitter() {
+	select {
+	case j.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (j *Journal) submit(b *Batch, done func(error), later bool) error {
 	if err := b.check(j.cfg.RecordSize); err != nil {
 		return err
 	}
-	b.size, b.done = b.bytes(), done
+	b.size, b.done, b.later = b.bytes(), done, later
 	return j.enqueue(b)
 }
 
@@ -113,16 +138,18 @@ func (j *Journal) enqueue(b *Batch) error {
 		j.stats.busy++
 		batches, bytes := j.waiting, j.queued
 		j.mu.Unlock()
+		j.Flush() // batches that were put off must make room
 		return fmt.Errorf("%w: %d batches with %d bytes are waiting", ErrBusy, batches, bytes)
 	}
 	b.taken = true
 	j.queue = append(j.queue, b)
 	j.queued += b.size
 	j.waiting++
+	due := !b.later
+	j.pressing = j.pressing || due
 	j.mu.Unlock()
-	select {
-	case j.wake <- struct{}{}:
-	default:
+	if due {
+		j.wakeCommitter()
 	}
 	return nil
 }
@@ -131,6 +158,9 @@ func (j *Journal) enqueue(b *Batch) error {
 func (j *Journal) take() []*Batch {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	if !j.pressing && !j.closed {
+		return nil
+	}
 	n, size := 0, 0
 	for n < len(j.queue) && (n == 0 || size+j.queue[n].size <= maxGroupBytes) {
 		size += j.queue[n].size
@@ -138,7 +168,7 @@ func (j *Journal) take() []*Batch {
 	}
 	group := j.queue[:n:n]
 	if n == len(j.queue) {
-		j.queue = nil
+		j.queue, j.pressing = nil, false
 	} else {
 		j.queue = j.queue[n:]
 	}

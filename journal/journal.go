@@ -127,8 +127,9 @@ type Journal struct {
 	closed   bool          // accepts no batches
 	released bool          // Close was called
 	queue    []*Batch
-	queued   int // bytes in the queue and in the current commit
-	waiting  int // batches in the queue and in the current commit
+	pressing bool // queue must be committed; false while it has only batches of AppendLater
+	queued   int  // bytes in the queue and in the current commit
+	waiting  int  // batches in the queue and in the current commit
 	meta     metadata
 	sealed   []segment // closed segments that are not sorted into expiry files yet, oldest first
 	active   segment   // the segment that is being written; seq 0: none

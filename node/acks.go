@@ -21,6 +21,26 @@ func (r *replica) level(asked Ack) Ack {
 	return AckLocal
 }
 
+// wait returns the level for a write in the words of the state machine. mu is held.
+func (r *replica) wait(asked Ack) replication.Wait {
+	switch r.level(asked) {
+	case AckAll:
+		return replication.WaitAll
+	case AckQuorum:
+		return replication.WaitMajority
+	}
+	return replication.WaitSelf
+}
+
+// written reports records of this node, and the level that their write will wait for.
+func (r *replica) written(e replication.Written, asked Ack) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	e.Wait = r.wait(asked)
+	r.stepLocked(e)
+	r.flush() // the queue may have been full of writes of this node
+}
+
 // waiter is a write that waits for other nodes. Its fields are under replica.mu until done is closed.
 type waiter struct {
 	needs []replication.Dot
@@ -51,6 +71,9 @@ func (r *replica) confirm(ctx context.Context, needs []replication.Dot, asked Ac
 	*w = first
 	w.done = make(chan struct{})
 	r.waiters = append(r.waiters, w)
+	for _, d := range w.needs {
+		r.stepLocked(replication.Await{Dot: d, For: r.wait(w.level)})
+	}
 	r.mu.Unlock()
 	t := time.NewTimer(limit)
 	defer t.Stop()

@@ -109,7 +109,7 @@ func (n *Node) merged(w *writing, err error) {
 			n.table.Rename(staged.record, staged.dot, now)
 		}
 	}
-	n.replica.step(e)
+	n.replica.written(e, w.ack)
 }
 
 // commits makes writes durable and merges them, one after another in the order of their numbers.

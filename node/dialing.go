@@ -31,6 +31,7 @@ func (m *membership) sessionsLoop(ctx context.Context) error {
 		if m.gossip.Named() { // otherwise another node may have the name
 			m.dialMissing(ctx, g)
 		}
+		m.n.replica.step(replication.SetMembers{Count: living(m.gossip.Members())})
 		select {
 		case <-ctx.Done():
 			return g.Wait()
@@ -38,6 +39,16 @@ func (m *membership) sessionsLoop(ctx context.Context) error {
 		case <-t.C:
 		}
 	}
+}
+
+// living counts the members that may write records.
+func living(members []cluster.Member) (n int) {
+	for _, p := range members {
+		if p.Meta.APIAddr != "" && p.Status != cluster.Left && p.Status != cluster.Dead {
+			n++
+		}
+	}
+	return n
 }
 
 // dialMissing dials the members without a session. Of two nodes the one with the lesser name dials. The other one dials only if that fails.

@@ -97,18 +97,29 @@ func newPeerBatch(w *replication.JournalWrite) *journal.Batch {
 	return b
 }
 
-// send queues a batch after the waiting ones; mu is held.
+// send queues a batch after the waiting ones. The journal writes it with its next commit. mu is held.
 func (r *replica) send(b *journal.Batch) {
 	r.bytes += len(b.Records) + 64
 	r.backlog = append(r.backlog, b)
-	r.flush()
+	if len(r.backlog) == 1 {
+		r.pass()
+	}
 }
 
-// flush passes waiting batches to the journal until its queue is full; mu is held.
+// flush commits the batches for which the journal's queue had no room. The state machine may have asked for their sync
+// already. mu is held.
 func (r *replica) flush() {
+	if len(r.backlog) > 0 {
+		r.pass()
+		r.n.journal.Flush()
+	}
+}
+
+// pass hands waiting batches to the journal until its queue is full; mu is held.
+func (r *replica) pass() {
 	for len(r.backlog) > 0 {
 		b := r.backlog[0]
-		err := r.n.journal.AppendAsync(b, func(error) {})
+		err := r.n.journal.AppendLater(b, func(error) {})
 		if errors.Is(err, journal.ErrBusy) {
 			return // peerCommitted tries again
 		}
@@ -213,6 +224,7 @@ func (r *replica) piece(m *mending) {
 	b := newPeerBatch(&w)
 	b.User.(*peerWrite).mend = m
 	r.send(b)
+	r.n.journal.Flush()
 }
 
 const mendPiece = 4096
@@ -231,6 +243,7 @@ func (r *replica) mended(m *mending) {
 	r.n.log.Info("the disk has all records from other nodes again")
 	if len(w.Vector) > 0 {
 		r.send(newPeerBatch(&w))
+		r.n.journal.Flush()
 	}
 	r.stepLocked(replication.Journaled{Token: m.token})
 }

@@ -50,7 +50,7 @@ type replica struct {
 	unnamedReady chan struct{}
 
 	armed time.Duration // time of the next tick
-	wake  chan struct{} // signals that the next tick is due earlier
+	timer *time.Timer   // fires at armed; nil until run begins
 
 	disk news
 }
@@ -60,7 +60,7 @@ const maxReissues = 1 << 14
 
 func newReplica(n *Node) *replica {
 	r := &replica{
-		n: n, epoch: random(), sessions: make(map[replication.PeerID]*session), byName: make(map[string]*session), wake: make(chan struct{}, 1), unnamedReady: make(chan struct{}, 1),
+		n: n, epoch: random(), sessions: make(map[replication.PeerID]*session), byName: make(map[string]*session), unnamedReady: make(chan struct{}, 1),
 		disk: news{latest: newOriginChanges(), failed: newOriginChanges()},
 	}
 	r.room = sync.NewCond(&r.mu)
@@ -115,9 +115,7 @@ func (r *replica) step(e replication.Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.stepLocked(e)
-	if len(r.backlog) > 0 {
-		r.flush() // the queue may have been full of writes of this node
-	}
+	r.flush() // the queue may have been full of writes of this node
 }
 
 func (r *replica) stepLocked(e replication.Event) {
@@ -156,8 +154,12 @@ func (r *replica) stepLocked(e replication.Event) {
 	writes := slices.Clone(out.Journal)              // a copy, because the following code may step again
 	r.caughtUp = append(r.caughtUp, out.CaughtUp...) // one entry for each peer and configuration
 	views, acks, fence, reads := out.Views, out.Acks, out.Fence, out.Reads
+	sync := out.Sync
 	for i := range writes {
 		r.keep(&writes[i])
+	}
+	if sync && r.n.journal != nil {
+		r.n.journal.Flush()
 	}
 	if fence {
 		r.n.fenced.Store(true)
@@ -182,11 +184,15 @@ func (r *replica) stepLocked(e replication.Event) {
 		}
 	}
 	if next := r.core.Deadline(); next < r.armed {
-		r.armed = next
-		select {
-		case r.wake <- struct{}{}:
-		default:
-		}
+		r.arm(next)
+	}
+}
+
+// arm sets the time of the next tick; mu is held.
+func (r *replica) arm(at time.Duration) {
+	if r.timer != nil {
+		r.armed = at
+		r.timer.Reset(max(at-r.n.elapsed.Mono(), time.Millisecond))
 	}
 }
 
@@ -203,20 +209,20 @@ func (r *replica) run(ctx context.Context) error {
 	}()
 	t := time.NewTimer(0)
 	defer t.Stop()
+	r.mu.Lock()
+	r.timer = t
+	r.mu.Unlock()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-r.wake:
 		case <-t.C:
 			r.step(replication.Tick{})
 			r.closeSilent()
 		}
 		r.mu.Lock()
-		r.armed = r.core.Deadline()
-		next := r.armed - r.n.elapsed.Mono()
+		r.arm(r.core.Deadline())
 		r.mu.Unlock()
-		t.Reset(max(next, time.Millisecond))
 	}
 }
 
@@ -326,7 +332,7 @@ func (r *replica) reissues(ctx context.Context) error {
 		r.unnamed = nil
 		r.mu.Unlock()
 		for records := range slices.Chunk(list, MaxBatch) {
-			w := &writing{node: r.n, lane: replication.Bulk, renames: true}
+			w := &writing{node: r.n, lane: replication.Bulk, ack: AckLocal, renames: true}
 			for _, rec := range records {
 				record, err := revocation.ParseRecord(rec[:])
 				shape, ok := r.n.table.Shape(record.Shape)

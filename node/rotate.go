@@ -78,6 +78,7 @@ func (n *Node) Rotate(ctx context.Context, list []Renewal, by *Writer) ([]Rotati
 	}
 	// Marks take the lane of imports, so that logouts overtake them on the way to other nodes.
 	w := &writing{node: n, lane: replication.Bulk, ticket: n.gate.Ticket((*admission.Caller)(by), false)}
+	w.ack = AckQuorum
 	defer w.abandon()
 	if err := w.begin(); err != nil {
 		return nil, Receipt{}, err

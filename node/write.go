@@ -85,6 +85,7 @@ func (n *Node) writeOnce(ctx context.Context, requests []revocation.Request, don
 // confirm, is in Write.
 func (n *Node) write(ctx context.Context, requests []revocation.Request, done written, o WriteOptions) (written, error) {
 	w := &writing{node: n, done: done, ticket: n.gate.Ticket((*admission.Caller)(o.Writer), false), code: o.Confirmation}
+	w.ack = o.Ack
 	if o.Bulk {
 		w.lane = replication.Bulk
 	}
@@ -250,6 +251,7 @@ type writing struct {
 	records []revocation.Record // records of all plans
 	staged  []stagedRecord      // records to write
 	lane    replication.Lane
+	ack     Ack            // the level that the caller will wait for
 	origins broughtOrigins // changes of origins in the same batch
 	renames bool           // records that the table already holds get the dots of the staged ones
 

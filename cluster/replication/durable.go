@@ -2,12 +2,14 @@ package replication
 
 import (
 	"slices"
+	"time"
 )
 
 // raise is a change of the durable vector that waits for the disk.
 type raise struct {
 	token  uint64
 	vector []VectorEntry
+	at     time.Duration // when the host got the write
 }
 
 // written handles records that this node has written.
@@ -29,17 +31,16 @@ func (r *Replica) written(e Written) {
 	o.applied += uint64(len(e.Records))
 	o.durable = o.applied
 	r.meter(o.Node).held += len(e.Records)
-	r.move(o)
+	r.advance(o)
 	r.out.Acks = true
 	for i := range e.Unnamed {
 		r.addUnnamed(&e.Unnamed[i])
 	}
 	for _, p := range r.order {
 		r.wake(p)
-		if p.sample.number == 0 && !p.client {
-			p.sample = sample{o.Index, o.applied, r.now.Mono}
-		}
+		r.takeSample(p, o)
 	}
+	r.await(o, o.applied, e.Wait)
 }
 
 // journaled raises the durable vector after a write to disk.
@@ -50,13 +51,17 @@ func (r *Replica) journaled(token uint64) {
 		n++
 	}
 	r.raises = append(r.raises[:0], r.raises[n:]...)
+	if len(r.raises) == 0 {
+		r.unsynced = 0
+	}
 }
 
 func (r *Replica) raiseDurable(vector []VectorEntry) {
 	for _, v := range vector {
 		if o := r.reg.get(v.Index); o != nil && v.Number > o.durable {
+			r.confirm(o)
 			o.durable = v.Number
-			r.move(o)
+			r.advance(o)
 			r.out.Acks = true
 		}
 	}
@@ -85,6 +90,7 @@ func (r *Replica) keep(records []Record, dots []Dot, vector ...VectorEntry) {
 		r.out.Journal = append(r.out.Journal, JournalWrite{Token: r.token})
 		n++
 	}
+	r.unsynced += len(records)
 	w := &r.out.Journal[n-1]
 	if w.Records == nil {
 		w.Records, w.Dots = records, dots
@@ -92,6 +98,9 @@ func (r *Replica) keep(records []Record, dots []Dot, vector ...VectorEntry) {
 		w.Records, w.Dots = append(w.Records, records...), append(w.Dots, dots...)
 	}
 	for _, v := range vector {
+		if o := r.reg.get(v.Index); o != nil && o.awaited.here > o.durable {
+			r.out.Sync = true
+		}
 		if i := slices.IndexFunc(w.Vector, func(e VectorEntry) bool { return e.Index == v.Index }); i >= 0 && len(vector) == 1 {
 			w.Vector[i].Number = max(w.Vector[i].Number, v.Number)
 		} else {
@@ -105,7 +114,7 @@ func (r *Replica) flush() {
 	for i := range r.out.Journal {
 		w := &r.out.Journal[i]
 		if len(r.raises) < maxRaises {
-			r.raises = append(r.raises, raise{w.Token, slices.Clone(w.Vector)})
+			r.raises = append(r.raises, raise{w.Token, slices.Clone(w.Vector), r.now.Mono})
 			continue
 		}
 		// The disk has accepted nothing for a long time. The latest writes share one entry.

@@ -34,8 +34,9 @@ func (r *Replica) Fill(now Now, id PeerID, b []byte) []byte {
 	w.b = append(w.b, p.names...)
 	p.names = p.names[:0]
 	r.fillVoters(w, p)
+	r.fillPace(w, p)
 	if !p.said || p.due || len(p.answers) > 0 || r.owesRead(p) ||
-		p.version < r.version && now.Mono >= p.vectorAt+r.vectorEvery(p) {
+		r.owesVector(p) && now.Mono >= p.vectorAt+r.vectorEvery(p) {
 		if p.due = !r.fillVector(w, p); !p.due {
 			r.fillAnswers(w, p)
 			r.fillRead(w, p)
@@ -138,7 +139,7 @@ func (r *Replica) fillVector(w *writer, p *peer) bool {
 	if len(moved) > 0 || !p.said { // a replica that holds nothing says so once
 		flush()
 	}
-	p.said = true
+	p.said, p.pace.taken = true, 0
 	p.version, p.vectorAt = r.version, r.now.Mono
 	return true
 }

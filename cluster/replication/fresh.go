@@ -307,7 +307,7 @@ func (r *Replica) Confirmed(index uint32, number uint64) (names []string) {
 		return nil // the numbers may be those of a clone
 	}
 	for _, p := range r.order {
-		votes, held := p.votes && p.hash == r.voters.Hash, at(p.durable, index)
+		votes, held := r.counts(p), at(p.durable, index)
 		switch {
 		case r.without("non-voters"):
 			votes = p.hash == r.voters.Hash
@@ -396,6 +396,14 @@ func (l *Lag) Quantile(q float64) time.Duration {
 		}
 	}
 	return 0
+}
+
+// takeSample measures the latest record of an origin. A sample costs a vector, so a peer gets one in each ProbeEvery.
+func (r *Replica) takeSample(p *peer, o *origin) {
+	if p.hello && !p.client && p.sample.number == 0 && r.now.Mono >= p.sampleAt {
+		p.sample, p.sampleAt = sample{o.Index, o.applied, r.now.Mono}, r.now.Mono+r.cfg.ProbeEvery
+		r.tellAwait(p, o, 0)
+	}
 }
 
 func (r *Replica) measure(p *peer, o *origin) {

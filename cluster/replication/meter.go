@@ -22,6 +22,7 @@ const (
 	fenceEvery                      = 10 * time.Second
 	fenceBurst                      = 3
 	maxDoubt                        = 250 * time.Millisecond
+	doubtAfter                      = 5 * time.Millisecond // until then claimed records are probably on their way
 )
 
 // meter counts what a node makes this replica hold and do.
@@ -219,11 +220,16 @@ func (r *Replica) claim(p *peer, o *origin) (number uint64, waits bool) {
 		if q := r.peers[d.peer]; q != nil && (at(q.applied, o.Index) > max(given, o.applied) || r.without("stale-doubts")) {
 			return given, true
 		}
-		*d = doubt{peer: p.id, number: number, at: r.now.Mono, probe: owner.probeID + 1}
-		r.probe(owner, 0)
+		*d = doubt{peer: p.id, number: number, at: r.now.Mono}
 		return given, true
 	}
 	switch {
+	case d.probe == 0 && given < d.number:
+		if r.now.Mono >= d.at+doubtAfter {
+			d.at, d.probe = r.now.Mono, owner.probeID+1
+			r.probe(owner, 0)
+		}
+		return given, true
 	case owner.answered < d.probe:
 		return given, true
 	case given < d.number:
@@ -254,5 +260,5 @@ type doubt struct {
 	peer   PeerID
 	number uint64
 	at     time.Duration
-	probe  uint64
+	probe  uint64 // 0: the node has not been asked yet
 }

@@ -51,6 +51,7 @@ type origin struct {
 	refused   bool
 	owner     PeerID // last session in which the node of the origin said that it still writes it
 	doubt     doubt
+	awaited   awaited
 }
 
 func (o *origin) told() told { return told{o.ID, o.Sealed, o.expires()} }
@@ -327,7 +328,7 @@ func (r *Replica) drop(o *origin) {
 		numbers = append(numbers, r.served.cut)
 	}
 	for _, p := range r.order {
-		numbers = append(numbers, p.applied, p.durable, p.cursor, p.told, p.below, p.level)
+		numbers = append(numbers, p.applied, p.durable, p.cursor, p.told, p.below, p.level, p.awaits, p.awaited)
 		for i := range p.probes {
 			numbers = append(numbers, p.probes[i].need)
 		}

@@ -141,8 +141,12 @@ func (x *cutOff) run(t *testing.T, mutant string) error {
 				second := c + d - first
 				m.write(i, testRecord(uint64(50+10*i+k), 1))
 				m.deliver(i, first)
+				m.now.Mono += slowVector
+				m.step(first, Tick{})
 				m.deliver(first, second)
-				if o := m.r[second].reg.byID[m.r[i].own[Urgent].ID]; o.doubt.peer != PeerID(first+1) {
+				m.now.Mono += doubtAfter
+				m.step(second, Tick{})
+				if o := m.r[second].reg.byID[m.r[i].own[Urgent].ID]; o.doubt.peer != PeerID(first+1) || o.doubt.probe == 0 {
 					t.Fatalf("%s does not doubt %s", m.r[second].cfg.Name, m.r[first].cfg.Name)
 				}
 				m.deliver(i, second)

@@ -41,6 +41,11 @@ type peer struct {
 	vectorAt time.Duration
 	version  uint64 // version of the vector that the peer was last sent
 
+	pace      peerPace
+	awaits    []uint64      // by index: the peer waits until this number is durable here
+	awaited   []uint64      // by index: the peer was told that this replica waits for this number
+	lateUntil time.Duration // the peer was slow to confirm, so other voters are asked first
+
 	// The voters under which the peer acknowledges and answers, and what it was told about ours.
 	hash, toldHash   uint64
 	votes, toldVotes bool
@@ -64,6 +69,7 @@ type peer struct {
 	compareAt time.Duration // when a comparison with the peer last began; in a client: when to ask for the next
 	member    member
 	sample    sample
+	sampleAt  time.Duration // earliest time of the next sample
 
 	scan      *serving // scan that this replica sends to the peer
 	part      *part    // part of a scan that the peer sends

@@ -134,6 +134,9 @@ func (r *Replica) chaseOne(o *origin) bool {
 		best.asked[o.Index] = true
 		o.refused = false
 		r.stats.Pulls++
+		if o.Sealed == 0 && r.owner(o) == nil {
+			r.needRelay()
+		}
 		r.define(best, o)
 		r.tell(best, framePull, uint64(o.Index), o.applied+1)
 	}

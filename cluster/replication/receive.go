@@ -108,6 +108,10 @@ func (r *Replica) frame(p *peer, t frameType, f *reader) error {
 		r.receiveWantRead(p, f)
 	case frameRead:
 		r.receiveRead(p, f)
+	case frameAwait:
+		r.receiveAwait(p, f)
+	case framePace:
+		r.receivePace(p, f)
 	case frameMend:
 		return r.receiveMend(p, f)
 	default: // frames of later versions are skipped
@@ -188,6 +192,10 @@ func (r *Replica) receiveRecords(p *peer, f *reader) error {
 		return nil // all records of the origin have expired
 	}
 	last := first + n - 1
+	r.took(p, int(n))
+	if !p.pace.stated {
+		r.out.Sync = true // an earlier release does not say whether it waits
+	}
 	p.applied = atLeast(p.applied, o.Index, last) // a peer holds what it sends
 	if last <= o.applied {
 		r.stats.Duplicates += n
@@ -287,7 +295,7 @@ func (r *Replica) receiveRecords(p *peer, f *reader) error {
 		case o.asked == p.id:
 			o.askedAt = r.now
 		}
-		r.move(o)
+		r.advance(o)
 		r.wakeClients()
 		r.keep(records, dots, VectorEntry{o.Index, o.applied})
 	}

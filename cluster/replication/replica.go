@@ -66,6 +66,11 @@ type Replica struct {
 	// renaming is true while records need new dots, because another node uses theirs. The vector does not cover these records, so this replica does not vote.
 	renaming bool
 
+	pacing   pacing
+	waits    []wait // in the order of time
+	synced   uint64 // last token that the host was told to sync
+	unsynced int    // records after that token
+
 	scan *scan
 	// copied is true after the first complete scan. Later scans have only one part. Several parts bring only what all their servers hold, and one of the
 	// servers may have hidden records.
@@ -178,6 +183,10 @@ func (r *Replica) Step(now Now, e Event) *Outputs {
 			p.out = w.b
 			r.wake(p)
 		}
+	case Await:
+		r.await(r.reg.get(e.Dot.Index()), e.Dot.Number(), e.For)
+	case SetMembers:
+		r.pacing.members = e.Count
 	case BeginRead:
 		r.reads.begun++
 	case Tick:
@@ -188,6 +197,7 @@ func (r *Replica) Step(now Now, e Event) *Outputs {
 	}
 	r.work()
 	r.flush()
+	r.runSync()
 	return &r.out
 }
 
@@ -213,8 +223,8 @@ func (r *Replica) without(name string) bool {
 	return faulty && r.cfg.Mutant != nil && r.cfg.Mutant(name)
 }
 
-// move notes that the vector has changed for an origin.
-func (r *Replica) move(o *origin) {
+// advance notes that the vector has changed for an origin. Only peers that wait hear of it soon: see pace.go.
+func (r *Replica) advance(o *origin) {
 	r.version++
 	r.changed = grow(r.changed, o.Index)
 	r.changed[o.Index] = r.version
@@ -258,23 +268,13 @@ func (r *Replica) work() {
 			continue
 		}
 		r.probe(p, r.cfg.ProbeEvery)
-		if p.version < r.version && r.now.Mono >= p.vectorAt+r.vectorEvery(p) {
-			r.wake(p)
-		}
 		r.lookUp(p)
 		r.lookLevel(p)
 	}
 	r.runReads()
 	r.runComparison()
-}
-
-// vectorEvery returns the shortest time between vectors to a peer. A client needs vectors less often, because records and answers to its probes also tell it
-// what this replica holds.
-func (r *Replica) vectorEvery(p *peer) time.Duration {
-	if p.client {
-		return r.cfg.ProbeEvery
-	}
-	return r.cfg.VectorEvery
+	r.runWaits()
+	r.runPace()
 }
 
 // Deadline returns the time of the next Tick if no other event comes first.
@@ -289,9 +289,21 @@ func (r *Replica) Deadline() time.Duration {
 	if r.counting != nil || r.comparison != nil || r.served.running() || !r.cfg.Client && r.rounds.sums.running() {
 		next = min(next, r.now.Mono+comparePause)
 	}
+	if r.pacing.at != 0 {
+		next = min(next, r.pacing.at)
+	}
+	if len(r.waits) > 0 {
+		next = min(next, r.waits[0].at+slowSync)
+	}
+	if due, ok := r.syncAt(); ok {
+		next = min(next, due)
+	}
 	for _, p := range r.order {
-		if p.hello && p.version < r.version && !p.woken {
+		if p.hello && r.owesVector(p) && !p.woken {
 			next = min(next, p.vectorAt+r.vectorEvery(p))
+		}
+		if at, ok := p.stallsAt(); ok && at > r.now.Mono {
+			next = min(next, at)
 		}
 		if p.hello && !p.client && len(p.probes) < maxProbes { // other peers get no probe: see probe
 			next = min(next, p.probeAt+r.cfg.ProbeEvery)

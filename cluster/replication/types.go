@@ -190,7 +190,7 @@ type Config struct {
 
 	LogBytes     int                    // size of the log of records for peers; default 40 MiB
 	Window       int                    // most bulk records on their way to a peer; default 16384
-	VectorEvery  time.Duration          // shortest time between vectors to a peer; default 2 ms
+	VectorEvery  time.Duration          // shortest time between prompt vectors to a peer; default 2 ms
 	ProbeEvery   time.Duration          // time between questions to a peer about what it holds; default 1 s
 	AuditEvery   time.Duration          // time between comparisons; default 60 s; negative: no comparisons
 	PullAfter    time.Duration          // time to wait for the origin's node before another peer is asked; default 20 ms
@@ -257,6 +257,7 @@ type (
 		First   uint64
 		Records []Record // not retained
 		Unnamed []Record
+		Wait    Wait // as in [Await], for the last record; the question then travels with the records
 	}
 	// Journaled: everything up to this token of [Outputs.Journal] is durable.
 	Journaled struct{ Token uint64 }
@@ -291,7 +292,8 @@ func (SendControl) event()  {}
 func (SetKeys) event()      {}
 func (Tick) event()         {}
 
-// JournalWrite must be made durable by the host, in the order of tokens. Then the host reports [Journaled].
+// JournalWrite must be made durable by the host, in the order of tokens. Then the host reports [Journaled]. The host
+// may put that off until [Outputs.Sync].
 type JournalWrite struct {
 	Token   uint64
 	Records []Record
@@ -346,6 +348,7 @@ type Outputs struct {
 	// CaughtUp has peers that this replica has caught up with, under the voters that both follow.
 	CaughtUp []CaughtUp
 	Changed  []Record // changed records; only if Config.Client
+	Sync     bool     // all journal writes so far must become durable now
 	Acks     bool     // a durable vector, here or at a peer, or the voters have changed
 	Fence    bool     // a peer holds records of this run that were never written, so the origins of this run must be replaced
 	Views    bool     // the age of a view has changed

@@ -23,6 +23,7 @@ type write struct {
 	origins []replication.OriginID // of needs
 	quorum  bool                   // acknowledged by a majority
 	at      time.Duration
+	wait    replication.Wait // what the replica is told; the write is acknowledged by a majority in any case
 }
 
 // write begins a call at a host.
@@ -39,12 +40,13 @@ func (h *host) write(r replication.Record, lane replication.Lane) *write {
 		}
 		r = encode(p)
 	}
-	wr := &write{by: h.name, host: h, record: r, began: w.now}
+	wr := &write{by: h.name, host: h, record: r, began: w.now, wait: replication.Wait(len(w.writes) % 4)}
 	w.writes = append(w.writes, wr)
 	w.result.Writes++
 	if ok && dot != 0 && join(&held, &r) == held {
 		wr.needs = []replication.Dot{dot}
 		h.written(wr)
+		h.step(replication.Await{Dot: dot, For: wr.wait})
 		h.settle()
 		return wr
 	}

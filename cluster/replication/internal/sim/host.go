@@ -60,6 +60,7 @@ type host struct {
 
 	queue   []*batch
 	syncing bool
+	due     bool   // queue has a batch that must not wait for a later one
 	behind  behind // what its disk has refused
 	waiters []*write
 	tickAt  time.Duration
@@ -141,7 +142,7 @@ func (h *host) start() {
 		h.adopt()
 		h.votersTick(h.run)
 	}
-	h.step(replication.Tick{})
+	h.step(replication.SetMembers{Count: len(w.nodes)})
 	if !h.client {
 		h.house(h.run)
 	}
@@ -257,6 +258,9 @@ func (h *host) step(e replication.Event) {
 			h.disk.raise(h, j.Vector)
 		}
 	}
+	if out.Sync {
+		h.flush()
+	}
 	if out.Fence && w.broken != "ignore-fence" {
 		h.fenced = true
 		h.enqueue(&batch{own: true}) // a start must know it
@@ -344,17 +348,24 @@ type batch struct {
 	dropped []uint32
 }
 
+// enqueue adds a batch. Records of peers wait for the next sync.
 func (h *host) enqueue(b *batch) {
-	h.queue = append(h.queue, b)
+	if h.queue = append(h.queue, b); b.own || b.mend != nil {
+		h.flush()
+	}
+}
+
+func (h *host) flush() {
+	h.due = len(h.queue) > 0 && !h.queue[len(h.queue)-1].taken
 	h.sync()
 }
 
 // sync takes what waits: numbers are given in the order in which batches reach the disk.
 func (h *host) sync() {
-	if h.syncing || len(h.queue) == 0 {
+	if h.syncing || !h.due || len(h.queue) == 0 {
 		return
 	}
-	h.syncing = true
+	h.syncing, h.due = true, false
 	n := len(h.queue)
 	for _, b := range h.queue {
 		h.assign(b)
@@ -502,6 +513,7 @@ func (h *host) committed(b *batch) {
 	if wr := b.write; wr != nil {
 		wr.needs = append(wr.needs, b.dots[len(b.dots)-1])
 		h.written(wr)
+		e.Wait = wr.wait
 	}
 	h.step(e)
 }

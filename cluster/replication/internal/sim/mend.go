@@ -80,6 +80,7 @@ func (h *host) mended(m *mending) {
 	h.behind.missed, h.behind.mending, h.behind.owed = false, nil, nil
 	if owed.token = token; len(owed.vector) > 0 {
 		h.enqueue(owed)
+		h.flush()
 	}
 	h.step(replication.Journaled{Token: m.token})
 }

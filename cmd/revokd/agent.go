@@ -77,6 +77,7 @@ config" checks and prints the result.`,
 		defer signal.Stop(reload)
 		cfg.Reload = reload
 		cfg.Reread = func() (edge.Rates, func(), error) { return a.reread(c) }
+		app.RelaxTimers()
 		return app.Agent(cmd.Context(), cfg)
 	}
 	return cmd

@@ -63,7 +63,7 @@ func h2c() *http.Client {
 func buildRevokd(ctx context.Context, root, dir string) (string, error) {
 	path := filepath.Join(dir, "revokd")
 	cmd := exec.CommandContext(ctx, "go", "build", "-o", path, "./cmd/revokd")
-	cmd.Dir = root
+	cmd.Dir, cmd.Env = root, append(os.Environ(), "CGO_ENABLED=0") // as releases are built
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("go build: %w: %s", err, lastLines(string(out)))
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
+	"golang.org/x/sys/unix"
 
 	"github.com/revokd/revokd/cluster/replication"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -91,10 +92,22 @@ type spreadResult struct {
 	ack     *hdrhistogram.Histogram // from when it was due until it was acknowledged
 	reached float64                 // acknowledged a second
 	unseen  int64                   // sightings that did not happen in time
-	cpu     time.Duration           // of all nodes
+	cpu     time.Duration           // of all nodes, for each revocation
 }
 
 var runs atomic.Int64
+
+// processorTime is what processes have used, in nanoseconds. The ticks of /proc are too coarse for low rates. The
+// clock's number is that of clock_getcpuclockid(3).
+func processorTime(pids []int) (used time.Duration) {
+	for _, pid := range pids {
+		var t unix.Timespec
+		if unix.ClockGettime(int32(^pid<<3|2), &t) == nil {
+			used += time.Duration(t.Nano())
+		}
+	}
+	return used
+}
 
 // spread revokes at a rate for a while and waits until all subscribers have all of it.
 func (s *spreader) spread(ctx context.Context, rate float64, d time.Duration, batch int) (res spreadResult, err error) {
@@ -108,7 +121,7 @@ func (s *spreader) spread(ctx context.Context, rate float64, d time.Duration, ba
 	}
 	seen := s.seen.begin(run, s.nodes, count)
 	due, acked := make([]int64, count), make([]int64, count)
-	used := cpuTime(s.pids()...)
+	used := processorTime(s.pids())
 	m := runOpen(rate/float64(batch), d, 64, func(_, call int, at time.Time) error {
 		if call >= calls {
 			return nil
@@ -129,7 +142,8 @@ func (s *spreader) spread(ctx context.Context, rate float64, d time.Duration, ba
 		time.Sleep(time.Millisecond) // between two looks
 	}
 	s.seen.run.Store(nil)
-	res = spreadResult{fromDue: histogram(), fromAck: histogram(), ack: m.latency, reached: m.reached * float64(batch), unseen: seen.missing.Load(), cpu: cpuTime(s.pids()...) - used}
+	res = spreadResult{fromDue: histogram(), fromAck: histogram(), ack: m.latency, reached: m.reached * float64(batch), unseen: seen.missing.Load()}
+	res.cpu = (processorTime(s.pids()) - used) / time.Duration(count)
 	for i := range count {
 		var last int64
 		for _, at := range seen.at {
@@ -193,6 +207,10 @@ func (w *watcher) follow(ctx context.Context, a *agent, keyID uint64, began func
 	if err != nil {
 		return err
 	}
+	var ticking sync.WaitGroup
+	defer ticking.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	ex := a.repl.Exchange(ctx)
 	ex.RequestHeader().Set("Revokd-Client", "bench") // the name that package internal/front/peer knows it by, which links too much
 	if err := ex.Send(nil); err != nil {
@@ -202,42 +220,64 @@ func (w *watcher) follow(ctx context.Context, a *agent, keyID uint64, began func
 		at := time.Now()
 		return replication.Now{Mono: time.Since(w.seen.began), Wall: at.UnixMilli(), Guarded: at.UnixMilli()}
 	}
-	core.Step(now(), replication.Connected{Peer: 1})
-	for {
+	var mu sync.Mutex // guards core
+	step := func(e replication.Event) error {
+		mu.Lock()
+		defer mu.Unlock()
+		for _, c := range core.Step(now(), e).Close {
+			return c.Err
+		}
 		for {
 			b := core.Fill(now(), 1, nil)
 			if len(b) == 0 {
-				break
+				return nil
 			}
 			if err := ex.Send(&revokdv1.ExchangeMessage{Frames: b}); err != nil {
 				return err
 			}
 		}
+	}
+	if err := step(replication.Connected{Peer: 1}); err != nil {
+		return err
+	}
+	ticking.Go(func() {
+		for ctx.Err() == nil && step(replication.Tick{}) == nil {
+			time.Sleep(100 * time.Millisecond) // the longest pause of a client
+		}
+	})
+	for {
 		message, err := ex.Receive()
 		if err != nil {
 			return err
 		}
-		for _, c := range core.Step(now(), replication.Received{Peer: 1, Message: message.GetFrames()}).Close {
-			return c.Err
+		if err := step(replication.Received{Peer: 1, Message: message.GetFrames()}); err != nil {
+			return err
 		}
 		began()
 	}
 }
 
-// spreadRevokd starts a cluster that fsyncs.
+// spreadRevokd starts a cluster that fsyncs. Its nodes take turns to write, at the level local.
 func spreadRevokd(ctx context.Context, program, dir string, n int, creds []*syscall.Credential) (*spreader, *cluster, error) {
 	c, err := newCluster(ctx, program, dir, n, creds)
 	if err != nil {
 		return nil, nil, err
 	}
+	s, err := watchRevokd(ctx, c)
+	return s, c, err
+}
+
+// watchRevokd gives each node of a cluster a subscriber. The cluster stops with the spreader, or after an error.
+func watchRevokd(ctx context.Context, c *cluster) (*spreader, error) {
 	k, err := c.nodes[0].key(ctx)
 	if err != nil {
 		c.stop()
-		return nil, nil, err
+		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	var following sync.WaitGroup
-	s := &spreader{name: revokdSpread, nodes: n, seen: newSightings(), pids: c.pids}
+	s := &spreader{name: revokdSpread, nodes: len(c.nodes), seen: newSightings(), pids: c.pids}
+	s.write = revoker(c.nodes, localAck())
 	s.stop = func() { cancel(); c.stop(); following.Wait() }
 	var numbers atomic.Pointer[map[replication.Key]int]
 	numbers.Store(&map[replication.Key]int{})
@@ -257,7 +297,7 @@ func spreadRevokd(ctx context.Context, program, dir string, n int, creds []*sysc
 	of, err := newRecords(k, "jti", time.Now().Add(lifetime))
 	if err != nil {
 		s.stop()
-		return nil, nil, err
+		return nil, err
 	}
 	s.prepare = func(run, count int) error {
 		m := make(map[replication.Key]int, count)
@@ -271,16 +311,25 @@ func spreadRevokd(ctx context.Context, program, dir string, n int, creds []*sysc
 		numbers.Store(&m)
 		return nil
 	}
+	return s, nil
+}
+
+func quorumAck() *revokdv1.WriteOptions {
+	return &revokdv1.WriteOptions{Ack: revokdv1.AckLevel_ACK_LEVEL_QUORUM}
+}
+
+// revoker returns a function for spreader.write that calls the nodes in turn.
+func revoker(nodes []*agent, options *revokdv1.WriteOptions) func(ctx context.Context, run, from, to int) error {
 	var next atomic.Int64
-	s.write = func(ctx context.Context, run, from, to int) error {
-		a := c.nodes[int(next.Add(1))%n]
+	return func(ctx context.Context, run, from, to int) error {
+		a := nodes[int(next.Add(1))%len(nodes)]
 		if to-from == 1 {
 			req := revokeRequest(spreadKey(run, from))
-			req.Options = localAck()
+			req.Options = options
 			_, err := a.api.Revoke(ctx, connect.NewRequest(req))
 			return err
 		}
-		req := &revokdv1.RevokeBatchRequest{Options: localAck()}
+		req := &revokdv1.RevokeBatchRequest{Options: options}
 		for i := from; i < to; i++ {
 			req.Items = append(req.Items, revokeRequest(spreadKey(run, i)))
 		}
@@ -295,7 +344,6 @@ func spreadRevokd(ctx context.Context, program, dir string, n int, creds []*sysc
 		}
 		return nil
 	}
-	return s, c, nil
 }
 
 // spreadRedis starts a primary and replicas; each has one subscriber to the events of its keys.

@@ -22,6 +22,7 @@ type Claims struct {
 	chain  *chain // nil unless the token names actors, or is one
 	hasIAT bool
 	hasExp bool
+	shared bool // others belongs to the claims that these are a copy of
 
 	known   [knownNames]Value
 	ranks   [placeTenant + 1]uint8 // rank of the claim that stands in for a missing one; 0: none does
@@ -34,6 +35,22 @@ type Claims struct {
 type claim struct {
 	name  string
 	value Value
+}
+
+// Copy returns claims that can be changed without changing c. They share memory with c, so c must not change any more.
+func (c *Claims) Copy() *Claims {
+	made := new(Claims)
+	*made = *c
+	made.shared, made.elems = true, slices.Clip(c.elems)
+	if c.chain != nil {
+		made.chain = &chain{partial: c.chain.partial, actors: make([]*Claims, len(c.chain.actors))}
+		for i, a := range c.chain.actors {
+			actor := *a
+			actor.chain = &chain{token: made, index: i}
+			made.chain.actors[i] = &actor
+		}
+	}
+	return made
 }
 
 // Set sets a claim. iat and exp are NumericDates in whole seconds; [Claims.SetIssuedAt] takes fractions. Errors are *FieldError.
@@ -207,6 +224,9 @@ func (c *Claims) set(name string, v Value) {
 	if i := knownIndex(name); i >= 0 {
 		c.place(i, v)
 		return
+	}
+	if c.shared {
+		c.others, c.shared = slices.Clone(c.others), false
 	}
 	i, found := c.search(name)
 	if found {

@@ -14,22 +14,30 @@ import (
 // are refused. null counts as a missing claim. JSON pointers reach the members of nested objects. Errors match [ErrInvalid] or ErrDuplicateClaim and never
 // quote the payload.
 func ParseClaims(payload []byte) (*Claims, error) {
-	if len(payload) > MaxPayloadBytes {
-		return nil, &FieldError{Field: "payload", Kind: "too_large", ValueKind: "object", Limit: fmt.Sprintf("at most %d bytes", MaxPayloadBytes)}
+	p := parser{claims: new(Claims)}
+	if err := p.parse(payload); err != nil {
+		return nil, err
 	}
-	p := parser{in: string(payload), claims: new(Claims)}
+	return p.claims, nil
+}
+
+func (p *parser) parse(payload []byte) error {
+	if len(payload) > MaxPayloadBytes {
+		return &FieldError{Field: "payload", Kind: "too_large", ValueKind: "object", Limit: fmt.Sprintf("at most %d bytes", MaxPayloadBytes)}
+	}
+	p.in = string(payload)
 	if !utf8.ValidString(p.in) {
-		return nil, p.errorf("valid UTF-8")
+		return p.errorf("valid UTF-8")
 	}
 	p.space()
 	if p.peek() != '{' {
-		return nil, p.errorf("a JSON object")
+		return p.errorf("a JSON object")
 	}
 	if err := p.members("", 1, true); err != nil {
-		return nil, err
+		return err
 	}
 	if p.space(); p.pos != len(p.in) {
-		return nil, p.errorf("nothing after the object")
+		return p.errorf("nothing after the object")
 	}
 	p.claims.sort()
 	if p.act > 0 {
@@ -39,7 +47,7 @@ func ParseClaims(payload []byte) (*Claims, error) {
 			p.claims.chain.partial = true
 		}
 	}
-	return p.claims, nil
+	return nil
 }
 
 // parser is a strict recursive-descent parser for RFC 8259. It stores scalar values under their canonical names.
@@ -53,6 +61,38 @@ type parser struct {
 	inner  string  // name of the innermost act so far
 	nested int     // number of these
 	token  *Claims // set in the second pass, which reads the actors of this token
+
+	// For [ParseObject]:
+	decode   bool
+	decoded  any      // the value that was read last
+	open     []Member // members and elements so far of all open objects and arrays
+	overflow bool     // a number is too large for a float64
+}
+
+// add notes the value that was read last as a member of the innermost object, or as an element of the innermost array.
+func (p *parser) add(name string) {
+	if p.decode {
+		p.open = append(p.open, Member{name, p.decoded})
+	}
+}
+
+// endObject makes an object of the members from first on.
+func (p *parser) endObject(first int) {
+	if p.decode {
+		p.decoded, p.open = append(Object{}, p.open[first:]...), p.open[:first]
+	}
+}
+
+// endArray makes an array of the elements from first on.
+func (p *parser) endArray(first int) {
+	if !p.decode {
+		return
+	}
+	list := make([]any, len(p.open)-first)
+	for i := range list {
+		list[i] = p.open[first+i].Value
+	}
+	p.decoded, p.open = list, p.open[:first]
 }
 
 func (p *parser) errorf(want string) error {
@@ -87,8 +127,10 @@ func (p *parser) members(parent string, depth int, store bool) error {
 		return tooDeep()
 	}
 	p.pos++ // {
+	first := len(p.open)
 	if p.space(); p.peek() == '}' {
 		p.pos++
+		p.endObject(first)
 		return nil
 	}
 	outer := len(p.names)
@@ -110,6 +152,7 @@ func (p *parser) members(parent string, depth int, store bool) error {
 		if err := p.member(parent, key, depth, store); err != nil {
 			return err
 		}
+		p.add(key)
 		p.space()
 		switch p.peek() {
 		case ',':
@@ -122,6 +165,7 @@ func (p *parser) members(parent string, depth int, store bool) error {
 			if n := len(names); len(slices.Compact(names)) != n {
 				return ErrDuplicateClaim
 			}
+			p.endObject(first)
 			return nil
 		default:
 			return p.errorf("a comma or the end of the object")
@@ -188,6 +232,9 @@ func (p *parser) value(depth int, keep bool) (Value, error) {
 	switch c := p.peek(); {
 	case c == '"':
 		s, err := p.str()
+		if p.decode {
+			p.decoded = s
+		}
 		return String(s), err
 	case c == '-' || c >= '0' && c <= '9':
 		return p.number()
@@ -196,13 +243,13 @@ func (p *parser) value(depth int, keep bool) (Value, error) {
 	case c == '[':
 		return p.arr(depth+1, keep)
 	case strings.HasPrefix(p.in[p.pos:], "true"):
-		p.pos += 4
+		p.pos, p.decoded = p.pos+4, true
 		return Bool(true), nil
 	case strings.HasPrefix(p.in[p.pos:], "false"):
-		p.pos += 5
+		p.pos, p.decoded = p.pos+5, false
 		return Bool(false), nil
 	case strings.HasPrefix(p.in[p.pos:], "null"):
-		p.pos += 4
+		p.pos, p.decoded = p.pos+4, nil
 		return Value{}, nil
 	}
 	return Value{}, p.errorf("a value")
@@ -214,9 +261,10 @@ func (p *parser) arr(depth int, keep bool) (Value, error) {
 		return Value{}, tooDeep()
 	}
 	p.pos++ // [
-	start := len(p.claims.elems)
+	start, first := len(p.claims.elems), len(p.open)
 	if p.space(); p.peek() == ']' {
 		p.pos++
+		p.endArray(first)
 		return p.claims.array(start), nil
 	}
 	for {
@@ -225,6 +273,7 @@ func (p *parser) arr(depth int, keep bool) (Value, error) {
 		if err != nil {
 			return v, err
 		}
+		p.add("")
 		if v.kind == KindArray {
 			v = unusable
 		}
@@ -237,6 +286,7 @@ func (p *parser) arr(depth int, keep bool) (Value, error) {
 			p.pos++
 		case ']':
 			p.pos++
+			p.endArray(first)
 			return p.claims.array(start), nil
 		default:
 			return Value{}, p.errorf("a comma or the end of the array")
@@ -276,7 +326,16 @@ func (p *parser) number() (Value, error) {
 			return Value{}, p.errorf("a digit")
 		}
 	}
-	return parseNumber(p.in[start:p.pos]), nil
+	v := parseNumber(p.in[start:p.pos])
+	switch {
+	case !p.decode:
+	case v.kind == KindInt:
+		p.decoded = float64(v.n)
+	default:
+		f, err := strconv.ParseFloat(p.in[start:p.pos], 64)
+		p.decoded, p.overflow = f, p.overflow || err != nil
+	}
+	return v, nil
 }
 
 // str reads a string. A string without escapes shares the memory of the payload.

@@ -4,34 +4,28 @@ import (
 	"crypto/aes"
 	"crypto/cipher"
 	"crypto/rand"
+	"encoding/binary"
 	"math"
 	"sync"
+
+	"github.com/revokd/revokd/internal/recent"
 )
 
 // memory remembers verified tokens, so that a token that comes with every request is verified once. It stores the claims of a token under a keyed hash of its
 // text, so nobody can find two tokens with the same hash. An entry is valid while the issuers and keys are those that the token was verified with.
-//
-// Each shard has a young and an old generation. A token that is used moves into the young one. When the young generation is full, it replaces the old one,
-// whose tokens are forgotten.
 type memory struct {
 	hash    cipher.AEAD
 	buffers sync.Pool
-	room    int // bytes for one generation of a shard
-	shards  [memoryShards]shard
-}
-
-const memoryShards = 32
-
-type shard struct {
-	mu         sync.Mutex
-	young, old map[digest]*remembered
-	bytes      int // size of young
+	tokens  *recent.Map[remembered]
 }
 
 type digest [16]byte
 
+func (d digest) short() uint64 { return binary.LittleEndian.Uint64(d[:]) }
+
 // remembered is a verified token, with the issuer and keys that verified it.
 type remembered struct {
+	digest     digest
 	token      *Token
 	issuers    *issuers
 	issuer     *issuer
@@ -52,7 +46,7 @@ func newMemory(bytes int64) *memory {
 	if err != nil {
 		return nil
 	}
-	return &memory{hash: hash, room: int(bytes / memoryShards / 2)}
+	return &memory{hash: hash, tokens: recent.New[remembered](bytes)}
 }
 
 // digest returns a keyed hash of a token: the tag that GCM computes for text that it only authenticates. With AES instructions it is ten times as fast as
@@ -78,71 +72,28 @@ type buffer struct {
 
 // find returns a token that need not be verified again, or nil.
 func (m *memory) find(d digest, is *issuers, now int64) *Token {
-	s := &m.shards[d[0]%memoryShards]
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	r, young := s.young[d]
-	if !young {
-		r = s.old[d]
-	}
+	r := m.tokens.Get(d.short())
 	switch {
-	case r == nil:
+	case r == nil || r.digest != d:
 		return nil
 	case r.issuers != is || r.issuer.keys.Load() != r.keys || now >= r.ends:
-		s.forget(d)
+		m.tokens.Delete(d.short())
 		return nil
 	case now < r.from: // the clock went back
 		return nil
-	}
-	if !young {
-		delete(s.old, d)
-		s.put(d, r, m.room)
 	}
 	return r.token
 }
 
 func (m *memory) add(d digest, r *remembered) {
-	if r.size > m.room {
-		return
-	}
-	s := &m.shards[d[0]%memoryShards]
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.forget(d)
-	s.put(d, r, m.room)
-}
-
-// forget removes a token; mu is held.
-func (s *shard) forget(d digest) {
-	if r := s.young[d]; r != nil {
-		s.bytes -= r.size
-	}
-	delete(s.young, d)
-	delete(s.old, d)
-}
-
-// put adds a token that is in neither generation; mu is held.
-func (s *shard) put(d digest, r *remembered, room int) {
-	if s.bytes+r.size > room {
-		s.old, s.young, s.bytes = s.young, nil, 0
-	}
-	if s.young == nil {
-		s.young = map[digest]*remembered{}
-	}
-	s.young[d] = r
-	s.bytes += r.size
+	r.digest = d
+	m.tokens.Put(d.short(), r, r.size)
 }
 
 // clear forgets all tokens.
 func (m *memory) clear() {
-	if m == nil {
-		return
-	}
-	for i := range m.shards {
-		s := &m.shards[i]
-		s.mu.Lock()
-		s.young, s.old, s.bytes = nil, nil, 0
-		s.mu.Unlock()
+	if m != nil {
+		m.tokens.Clear()
 	}
 }
 

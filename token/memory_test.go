@@ -130,15 +130,7 @@ func TestRememberedIsBounded(t *testing.T) {
 			t.Fatalf("a token that is asked for all the time was forgotten after %d others", i)
 		}
 	}
-	held := 0
-	for i := range v.memory.shards {
-		s := &v.memory.shards[i]
-		for _, generation := range []map[digest]*remembered{s.young, s.old} {
-			for _, r := range generation {
-				held += r.size
-			}
-		}
-	}
+	held := v.memory.tokens.Size()
 	if held > room || held < room/4 {
 		t.Errorf("%d bytes are held, want at most %d and not much less", held, room)
 	}
@@ -221,9 +213,7 @@ func TestRememberedActorsCount(t *testing.T) {
 		if _, err := v.Verify(t.Context(), ed.sign(ed.header(), payload(act)), now.UnixMilli()); err != nil {
 			t.Fatal(err)
 		}
-		for i := range v.memory.shards {
-			bytes += v.memory.shards[i].bytes
-		}
+		bytes = v.memory.tokens.Size()
 		v.memory.clear()
 		return bytes
 	}

@@ -134,56 +134,72 @@ func (i *issuer) user(c *revocation.Claims) string {
 
 // parsed is a decoded token that is not verified.
 type parsed struct {
+	*header
+	signed    string // header.payload
+	signature []byte
+	payload   []byte
+	claims    *revocation.Claims
+	objects   bool // the members of header and payload are wanted
+	members   revocation.Object
+}
+
+// header is a decoded header. Several tokens may share it.
+type header struct {
+	encoded       string
 	alg, kid, typ string
 	hasKID        bool
-	signed        string // header.payload
-	signature     []byte
-	payload       []byte
-	claims        *revocation.Claims
+	members       revocation.Object
 }
 
 // strict is base64url (RFC 7515, section 2) that accepts one spelling for each value.
 var strict = base64.RawURLEncoding.Strict()
 
 func parse(raw string) (*parsed, error) {
+	p := new(parsed)
+	if err := p.read(raw); err != nil {
+		return nil, err
+	}
+	return p, nil
+}
+
+func (p *parsed) read(raw string) error {
 	if len(raw) > MaxSize {
-		return nil, ErrTooLarge
+		return ErrTooLarge
 	}
 	head, rest, ok := strings.Cut(raw, ".")
 	body, sig, ok2 := strings.Cut(rest, ".")
 	if !ok || !ok2 || head == "" || body == "" || strings.Contains(sig, ".") {
-		return nil, ErrMalformed
+		return ErrMalformed
 	}
-	header, err := segment(head)
-	if err != nil {
-		return nil, fmt.Errorf("%w: header", err)
+	var err error
+	if p.header == nil || p.header.encoded != head {
+		if err = p.readHeader(head); err != nil {
+			return err
+		}
 	}
-	p := &parsed{signed: raw[:len(head)+1+len(body)]}
-	if err := p.header(header); err != nil {
-		return nil, err
-	}
+	p.signed = raw[:len(head)+1+len(body)]
 	if p.payload, err = segment(body); err != nil {
-		return nil, fmt.Errorf("%w: payload", err)
+		return fmt.Errorf("%w: payload", err)
 	}
-	if p.claims, err = parseJSON(p.payload, "payload"); err != nil {
-		return nil, err
+	if p.claims, p.members, err = p.object(p.payload, "payload"); err != nil {
+		return err
 	}
 	if sig == "" {
-		return nil, ErrUnsigned
+		return ErrUnsigned
 	}
 	if p.signature, err = segment(sig); err != nil {
-		return nil, fmt.Errorf("%w: signature", err)
+		return fmt.Errorf("%w: signature", err)
 	}
 	if p.hasKID {
 		p.claims.SetHeaderKID(p.kid)
 	}
 	p.claims.SetSigningInput(sha256.Sum256([]byte(p.signed)))
-	return p, nil
+	return nil
 }
 
 // segment decodes base64url. The decoder of the standard library would ignore line breaks.
 func segment(s string) ([]byte, error) {
-	if strings.ContainsAny(s, "\r\n") {
+	if strings.Contains(s, "\r") || strings.Contains(s, "\n") {
 		return nil, ErrMalformed
 	}
 	b, err := strict.DecodeString(s)
@@ -193,22 +209,32 @@ func segment(s string) ([]byte, error) {
 	return b, nil
 }
 
-func parseJSON(b []byte, part string) (*revocation.Claims, error) {
-	c, err := revocation.ParseClaims(b)
+// object reads the header or the payload.
+func (p *parsed) object(b []byte, part string) (c *revocation.Claims, o revocation.Object, err error) {
+	if p.objects {
+		c, o, err = revocation.ParseObject(b)
+	} else {
+		c, err = revocation.ParseClaims(b)
+	}
 	switch {
 	case errors.Is(err, revocation.ErrDuplicateClaim):
-		return nil, fmt.Errorf("%w: %s", ErrDuplicateClaim, part)
+		return nil, nil, fmt.Errorf("%w: %s", ErrDuplicateClaim, part)
 	case err != nil:
-		return nil, fmt.Errorf("%w: %s: %w", ErrMalformed, part, err)
+		return nil, nil, fmt.Errorf("%w: %s: %w", ErrMalformed, part, err)
 	}
-	return c, nil
+	return c, o, nil
 }
 
-func (p *parsed) header(b []byte) error {
-	h, err := parseJSON(b, "header")
+func (p *parsed) readHeader(encoded string) error {
+	b, err := segment(encoded)
+	if err != nil {
+		return fmt.Errorf("%w: header", err)
+	}
+	h, members, err := p.object(b, "header")
 	if err != nil {
 		return err
 	}
+	p.header = &header{encoded: strings.Clone(encoded), members: members}
 	if h.Lookup("crit").Kind() != revocation.KindMissing {
 		return fmt.Errorf("%w: crit names unsupported extensions", ErrMalformed)
 	}

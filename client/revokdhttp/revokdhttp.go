@@ -222,7 +222,8 @@ func Token(r *http.Request) (string, error) {
 	case !strings.EqualFold(scheme, "Bearer"):
 		return "", ErrNoToken
 	}
-	if token = strings.Trim(token, " "); !found || token == "" || strings.ContainsAny(token, " ,") {
+	token = strings.Trim(token, " ")
+	if !found || token == "" || strings.Contains(token, " ") || strings.Contains(token, ",") { // ContainsAny is slow
 		return "", fmt.Errorf("%w: want Bearer and one token", ErrRequest)
 	}
 	return token, nil

@@ -13,12 +13,25 @@
 //   - The revocation check comes after the signature and the times have been verified.
 //   - Errors match those of golang-jwt (jwt.ErrTokenExpired), of package token (token.ErrMalformed), or client.ErrRevoked and client.ErrUnknown.
 //
+// # What it remembers
+//
+// A Verifier remembers the tokens that it has accepted, in at most Config.Remember bytes. The tokens that were not used
+// for the longest time go first. A remembered token is not read again, and its signature is not verified again.
+//
+//   - The times and the revocation are judged for each request.
+//   - Keys is called for each request. The signature counts only while Keys returns a key with the same value as the
+//     one that verified it, alone or in a jwt.VerificationKeySet.
+//   - Each caller gets claims of its own, and may change them.
+//   - A type from Config.NewClaims is decoded and validated for each request.
+//   - Tokens of a signing method that is not part of golang-jwt are not remembered.
+//
 // # Concurrency
 //
 // A [Verifier] may be used concurrently if the functions of its Config may. The zero Verifier is not usable.
 package revokdjwt
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,7 +56,8 @@ type Config struct {
 	// AllowContext takes the place of Allow. Usually Client.AllowContext, which does not miss revocations that the context names (see client.WithAfter).
 	AllowContext func(context.Context, *revocation.Claims) error
 	// Keys returns the key of a token by its kid. If the token has no kid, Keys may put the id of the key into the header, so that the revocation check knows
-	// it. If the keys are not available at the moment, the error should match client.ErrUnknown, so that the answer is 503 and not 401. Required.
+	// it. If the keys are not available at the moment, the error should match client.ErrUnknown, so that the answer is 503 and not 401. Keys is called for each
+	// request, and must not use the token after it has returned. Required.
 	Keys jwt.Keyfunc
 	// Algorithms lists the accepted algorithms, such as ES256. Required.
 	Algorithms []string
@@ -63,13 +77,21 @@ type Config struct {
 	NewClaims func() jwt.Claims
 	// Now is the clock of golang-jwt. Nil: the system's clock.
 	Now func() time.Time
+	// Remember is the memory for verified tokens, in bytes. Default [DefaultRemember]. Negative: none.
+	Remember int64
 }
+
+// DefaultRemember is the default of Config.Remember.
+const DefaultRemember = 32 << 20
 
 // Verifier verifies and checks tokens.
 type Verifier struct {
 	cfg       Config
-	parser    *jwt.Parser
+	methods   []string
+	decoder   token.Decoder
+	parser    *jwt.Parser // only for its errors
 	validator *jwt.Validator
+	memory    *memory // nil if nothing is remembered
 }
 
 // New checks the configuration. Errors match [ErrConfig].
@@ -98,15 +120,15 @@ func New(cfg Config) (*Verifier, error) {
 		allow := cfg.Allow
 		cfg.AllowContext = func(_ context.Context, claims *revocation.Claims) error { return allow(claims) }
 	}
-	if cfg.NewClaims == nil {
-		cfg.NewClaims = func() jwt.Claims { return jwt.MapClaims{} }
+	if cfg.Now == nil {
+		cfg.Now = func() time.Time { return time.Now() }
 	}
 	var methods []string // as golang-jwt spells them
 	for _, a := range cfg.Algorithms {
 		methods = append(methods, jwt.GetSigningMethod(a).Alg())
 	}
 	options := []jwt.ParserOption{
-		jwt.WithValidMethods(methods), jwt.WithStrictDecoding(), jwt.WithLeeway(cfg.Leeway),
+		jwt.WithValidMethods(methods), jwt.WithStrictDecoding(), jwt.WithLeeway(cfg.Leeway), jwt.WithTimeFunc(cfg.Now),
 	}
 	if cfg.Issuer != "" {
 		options = append(options, jwt.WithExpirationRequired())
@@ -117,11 +139,10 @@ func New(cfg Config) (*Verifier, error) {
 	if len(cfg.Audience) > 0 {
 		options = append(options, jwt.WithAudience(cfg.Audience...))
 	}
-	if cfg.Now != nil {
-		options = append(options, jwt.WithTimeFunc(cfg.Now))
-	}
-	parser := jwt.NewParser(append(options, jwt.WithoutClaimsValidation())...)
-	return &Verifier{cfg: cfg, parser: parser, validator: jwt.NewValidator(options...)}, nil
+	return &Verifier{
+		cfg: cfg, methods: methods, parser: jwt.NewParser(options...), validator: jwt.NewValidator(options...),
+		memory: newMemory(cmp.Or(cfg.Remember, DefaultRemember)),
+	}, nil
 }
 
 // early are claims whose nbf counts as earlier, because golang-jwt has only one leeway for nbf and exp.
@@ -161,50 +182,161 @@ type Token struct {
 
 // Verify verifies a token and checks that it is not revoked. Only Keys and AllowContext may wait.
 func (v *Verifier) Verify(ctx context.Context, raw string) (*Token, error) {
-	t, err := v.parse(ctx, raw)
+	t, claims, err := v.verify(ctx, raw, true)
 	if err != nil {
 		return nil, err
 	}
-	if err := v.cfg.AllowContext(ctx, t.Revocation); err != nil {
+	if err := v.cfg.AllowContext(ctx, claims); err != nil {
 		return nil, err
 	}
-	return t, nil
+	t.Valid = true
+	return &Token{Token: t, Revocation: claims}, nil
 }
 
 // Claims verifies a token and leaves the revocation check to the caller. It is for Config.Claims of packages revokdhttp and revokdgrpc, which make the check
 // themselves.
 func (v *Verifier) Claims(ctx context.Context, raw string) (*revocation.Claims, error) {
-	t, err := v.parse(ctx, raw)
-	if err != nil {
-		return nil, err
-	}
-	return t.Revocation, nil
+	_, claims, err := v.verify(ctx, raw, false)
+	return claims, err
 }
 
-func (v *Verifier) parse(ctx context.Context, raw string) (*Token, error) {
+// verify takes the steps of jwt.ParseWithClaims, with the same errors. It leaves out a step only if an earlier request
+// has taken it with the same input. The caller may use the jwt.Token only if it has set keep.
+func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Token, *revocation.Claims, error) {
 	if err := ctx.Err(); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	// This comes first, so that both parsers read a text with only one meaning.
-	claims, err := token.ParseUnverified(raw)
+	var err error
+	hash, e := v.memory.find(raw)
+	seen := e != nil
+	if !seen {
+		if e, err = v.read(raw); err != nil {
+			return nil, nil, err
+		}
+	}
+	var t *jwt.Token
+	if !keep {
+		t = e.spare.Swap(nil)
+	}
+	lent := t != nil
+	if !lent {
+		if t, err = e.token(v.cfg.NewClaims); err != nil {
+			return nil, nil, err
+		}
+	}
+	keys, err := v.cfg.Keys(t)
+	if err != nil {
+		return nil, nil, fmt.Errorf("%w: error while executing keyfunc: %w", jwt.ErrTokenUnverifiable, err)
+	}
+	// Keys may have changed the token. Nothing is known about a changed token, and no other request gets it.
+	sameSignature := e.sameSignature(t)
+	sameClaims := v.cfg.NewClaims == nil && e.sameClaims(t, lent)
+	if !sameSignature || !e.key.Load().among(keys) {
+		signer, err := signerOf(t, e.Signed, keys)
+		if err != nil {
+			return nil, nil, err
+		}
+		if sameSignature {
+			e.key.Store(v.memory.copyKey(signer))
+		}
+	}
+	if !sameClaims || !e.valid.has(v.cfg.Now) {
+		if err := v.validate(t.Claims, e.Claims); err != nil {
+			return nil, nil, err
+		}
+	}
+	if !seen && e.key.Load() != nil {
+		if sameClaims {
+			e.valid = v.periodOf(t.Claims)
+		}
+		v.memory.add(hash, e)
+	}
+	claims := e.Claims.Copy()
+	sameHeader := e.Header.Equal(t.Header)
+	if !sameHeader {
+		if kid, _ := t.Header["kid"].(string); kid != "" {
+			claims.SetHeaderKID(kid)
+		}
+	}
+	if seen && !keep && sameSignature && sameClaims {
+		if !sameHeader {
+			t.Header = e.Header.Map()
+		}
+		e.spare.Store(t)
+	}
+	return t, claims, nil
+}
+
+// read reads a token that is not remembered.
+func (v *Verifier) read(raw string) (*entry, error) {
+	if v.memory != nil && len(raw) <= token.MaxSize {
+		raw = strings.Clone(raw) // some servers use the memory of a header again
+	}
+	decoded, err := v.decoder.Decode(raw)
 	if err != nil {
 		return nil, err
 	}
-	parsed, err := v.parser.ParseWithClaims(raw, v.cfg.NewClaims(), v.cfg.Keys)
-	if err != nil {
-		return nil, err
+	e := &entry{raw: raw, Unverified: decoded}
+	for _, m := range e.Header {
+		if alg, ok := m.Value.(string); ok && m.Name == "alg" {
+			e.method = jwt.GetSigningMethod(alg)
+		}
 	}
-	if err := v.validator.Validate(early{parsed.Claims, max(token.MaxEarly-v.cfg.Leeway, 0)}); err != nil {
-		return nil, fmt.Errorf("%w: %w", jwt.ErrTokenInvalidClaims, err)
+	if e.method != nil && slices.Contains(v.methods, e.method.Alg()) && (e.Members != nil || v.cfg.NewClaims != nil) {
+		if v.cfg.NewClaims == nil {
+			e.Payload = nil
+		}
+		return e, nil
+	}
+	// golang-jwt says what is wrong. It accepts no token without a key function.
+	var claims jwt.Claims = jwt.MapClaims{}
+	if v.cfg.NewClaims != nil {
+		claims = v.cfg.NewClaims()
+	}
+	_, err = v.parser.ParseWithClaims(raw, claims, nil)
+	return nil, err
+}
+
+// validate judges the claims of a genuine token. exact are those of the revocation check.
+func (v *Verifier) validate(claims jwt.Claims, exact *revocation.Claims) error {
+	if err := v.validator.Validate(v.early(claims)); err != nil {
+		return fmt.Errorf("%w: %w", jwt.ErrTokenInvalidClaims, err)
 	}
 	// A revocation names the exact claim iss. A type of the caller's may decode "ISS" as well, so the issuer is read from these claims.
-	if !v.mayIssue(claims) {
-		return nil, fmt.Errorf("%w: %w", jwt.ErrTokenInvalidClaims, jwt.ErrTokenInvalidIssuer)
+	if !v.mayIssue(exact) {
+		return fmt.Errorf("%w: %w", jwt.ErrTokenInvalidClaims, jwt.ErrTokenInvalidIssuer)
 	}
-	if kid, _ := parsed.Header["kid"].(string); kid != "" {
-		claims.SetHeaderKID(kid)
+	return nil
+}
+
+func (v *Verifier) early(claims jwt.Claims) early {
+	return early{claims, max(token.MaxEarly-v.cfg.Leeway, 0)}
+}
+
+// period is the time in which validate accepts claims that it has accepted once. The zero period is empty.
+type period struct {
+	known, begins, ends bool
+	from, until         time.Time
+}
+
+// periodOf returns the period of claims that validate has accepted.
+func (v *Verifier) periodOf(claims jwt.Claims) period {
+	p := period{known: true}
+	if nbf, _ := v.early(claims).GetNotBefore(); nbf != nil { // validate has seen that there is no error
+		p.begins, p.from = true, nbf.Add(-v.cfg.Leeway)
 	}
-	return &Token{Token: parsed, Revocation: claims}, nil
+	if exp, _ := claims.GetExpirationTime(); exp != nil {
+		p.ends, p.until = true, exp.Add(v.cfg.Leeway)
+	}
+	return p
+}
+
+func (p *period) has(clock func() time.Time) bool {
+	if !p.known {
+		return false
+	}
+	now := clock()
+	return (!p.begins || !now.Before(p.from)) && (!p.ends || now.Before(p.until))
 }
 
 // mayIssue reports whether the issuer of a token is acceptable.

@@ -1,0 +1,53 @@
+package revokdjwt
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/golang-jwt/jwt/v5"
+
+	"github.com/revokd/revokd/revocation"
+)
+
+// BenchmarkClaims is for profiles. The scenario request of bench has the revocation check, and the rivals.
+func BenchmarkClaims(b *testing.B) {
+	secret := []byte("0123456789abcdef0123456789abcdef")
+	keys := func(*jwt.Token) (any, error) { return secret, nil }
+	tokens := make([]string, 1<<15) // more than are remembered
+	for i := range tokens {
+		id := fmt.Sprintf("%036d", i)
+		t := jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{
+			"iss": issuer, "sub": "user-" + id, "jti": id, "sid": "session-" + id, "client_id": "web", "aud": "shop",
+			"scope": "openid orders", "iat": time.Now().Unix(), "exp": time.Now().Unix() + 3600,
+		})
+		t.Header["kid"] = "k1"
+		tokens[i] = must(t.SignedString(secret))
+	}
+	b.Run("golang-jwt", func(b *testing.B) {
+		p := jwt.NewParser(jwt.WithValidMethods([]string{"HS256"}), jwt.WithIssuer(issuer))
+		for i := 0; b.Loop(); i++ {
+			must(p.Parse(tokens[i%1000], keys))
+		}
+	})
+	for _, use := range []struct {
+		name   string
+		tokens int
+	}{{"new", len(tokens)}, {"seen", 1000}} {
+		b.Run(use.name, func(b *testing.B) {
+			allow := func(*revocation.Claims) error { return nil }
+			v := must(New(Config{Allow: allow, Keys: keys, Algorithms: []string{"HS256"}, Issuer: issuer}))
+			ctx := b.Context()
+			for i := 0; b.Loop(); i++ {
+				must(v.Claims(ctx, tokens[i%use.tokens]))
+			}
+		})
+	}
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}

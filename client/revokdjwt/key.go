@@ -1,0 +1,102 @@
+package revokdjwt
+
+//lint:file-ignore SA1019 X and Y of an ECDSA key are compared for each request, and PublicKey.Equal allocates.
+
+import (
+	"bytes"
+	"crypto/ecdsa"
+	"crypto/ed25519"
+	"crypto/elliptic"
+	"crypto/rsa"
+	"fmt"
+	"math/big"
+	"slices"
+
+	"github.com/golang-jwt/jwt/v5"
+)
+
+// signerOf verifies the signature of a token with what Keys has returned. It returns the key that fits.
+func signerOf(t *jwt.Token, signed string, keys any) (signer any, err error) {
+	set, ok := keys.(jwt.VerificationKeySet)
+	switch {
+	case !ok:
+		signer, err = keys, t.Method.Verify(signed, t.Signature, keys)
+	case len(set.Keys) == 0:
+		return nil, fmt.Errorf("%w: keyfunc returned empty verification key set", jwt.ErrTokenUnverifiable)
+	}
+	for _, signer = range set.Keys {
+		if err = t.Method.Verify(signed, t.Signature, signer); err == nil {
+			break
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", jwt.ErrTokenSignatureInvalid, err)
+	}
+	return signer, nil
+}
+
+// key is the value of a key. A pointer would not do: owners change keys in place, and key sets are parsed again.
+type key struct {
+	secret []byte
+	ed     ed25519.PublicKey
+	curve  elliptic.Curve
+	x, y   *big.Int
+	n      *big.Int
+	e      int
+}
+
+// newKey copies a key that has verified a signature. It returns nil for a type that it does not know.
+func newKey(signer any) *key {
+	switch k := signer.(type) {
+	case []byte:
+		return &key{secret: append([]byte{}, k...)}
+	case ed25519.PublicKey:
+		return &key{ed: slices.Clone(k)}
+	case *ecdsa.PublicKey:
+		if slices.Contains([]elliptic.Curve{elliptic.P256(), elliptic.P384(), elliptic.P521()}, k.Curve) {
+			return &key{curve: k.Curve, x: new(big.Int).Set(k.X), y: new(big.Int).Set(k.Y)}
+		}
+	case *rsa.PublicKey:
+		return &key{n: new(big.Int).Set(k.N), e: k.E}
+	}
+	return nil
+}
+
+// among reports whether k is what Keys has returned, or is in that set.
+func (k *key) among(keys any) bool {
+	if set, ok := keys.(jwt.VerificationKeySet); ok {
+		return slices.ContainsFunc(set.Keys, func(other jwt.VerificationKey) bool { return k.is(other) })
+	}
+	return k.is(keys)
+}
+
+// is reports whether other has the type and the value of k. A nil k is no key.
+func (k *key) is(other any) bool {
+	if k == nil {
+		return false
+	}
+	switch o := other.(type) {
+	case []byte:
+		return k.secret != nil && bytes.Equal(k.secret, o)
+	case ed25519.PublicKey:
+		return k.ed != nil && bytes.Equal(k.ed, o)
+	case *ecdsa.PublicKey:
+		return o != nil && sameNumber(k.x, o.X) && sameNumber(k.y, o.Y) && k.curve == o.Curve
+	case *rsa.PublicKey:
+		return o != nil && sameNumber(k.n, o.N) && k.e == o.E
+	}
+	return false
+}
+
+func sameNumber(a, b *big.Int) bool { return a != nil && b != nil && a.Cmp(b) == 0 }
+
+// size is the most memory that k takes.
+func (k *key) size() int {
+	size := 128 + len(k.secret) + len(k.ed)
+	for _, n := range []*big.Int{k.x, k.y, k.n} {
+		if n != nil {
+			size += 80 + n.BitLen()/8
+		}
+	}
+	return size
+}

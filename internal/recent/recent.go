@@ -1,0 +1,112 @@
+// Package recent keeps the values that were used last, in a bounded number of bytes. The verifiers of the node and of
+// Go services remember their tokens in it.
+//
+// A [Map] may be used concurrently.
+package recent
+
+import "sync"
+
+// Map holds values under hashes. Two things can have the same hash, so the caller compares what it finds.
+//
+// Each shard has a young and an old generation. A value that is used moves into the young one. When the young
+// generation is full, it replaces the old one, whose values are forgotten.
+type Map[V any] struct {
+	room   int // bytes for one generation of a shard
+	shards [shards]shard[V]
+}
+
+const shards = 32
+
+type shard[V any] struct {
+	mu         sync.Mutex
+	young, old map[uint64]sized[V]
+	bytes      int      // size of young
+	_          [32]byte // gives each shard a cache line of its own
+}
+
+type sized[V any] struct {
+	value *V
+	size  int
+}
+
+// New returns a map whose values together have at most this size.
+func New[V any](bytes int64) *Map[V] { return &Map[V]{room: int(min(bytes/shards/2, 1<<30))} }
+
+// Get returns the value under a hash, or nil.
+func (m *Map[V]) Get(hash uint64) *V {
+	s := &m.shards[hash%shards]
+	s.mu.Lock()
+	e, ok := s.young[hash]
+	if !ok {
+		if e, ok = s.old[hash]; ok {
+			delete(s.old, hash)
+			s.put(hash, e, m.room)
+		}
+	}
+	s.mu.Unlock()
+	return e.value
+}
+
+// Put adds or replaces a value. A value that is larger than a 64th of the map is not kept.
+func (m *Map[V]) Put(hash uint64, value *V, size int) {
+	s := &m.shards[hash%shards]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.forget(hash)
+	if size <= m.room {
+		s.put(hash, sized[V]{value, size}, m.room)
+	}
+}
+
+// Delete forgets a value.
+func (m *Map[V]) Delete(hash uint64) {
+	s := &m.shards[hash%shards]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.forget(hash)
+}
+
+// Clear forgets all values.
+func (m *Map[V]) Clear() {
+	for i := range m.shards {
+		s := &m.shards[i]
+		s.mu.Lock()
+		s.young, s.old, s.bytes = nil, nil, 0
+		s.mu.Unlock()
+	}
+}
+
+// Size adds up the sizes of all values.
+func (m *Map[V]) Size() (bytes int) {
+	for i := range m.shards {
+		s := &m.shards[i]
+		s.mu.Lock()
+		for _, generation := range []map[uint64]sized[V]{s.young, s.old} {
+			for _, e := range generation {
+				bytes += e.size
+			}
+		}
+		s.mu.Unlock()
+	}
+	return bytes
+}
+
+// forget removes a value; mu is held.
+func (s *shard[V]) forget(hash uint64) {
+	s.bytes -= s.young[hash].size
+	delete(s.young, hash)
+	delete(s.old, hash)
+}
+
+// put adds a value that is in neither generation; mu is held.
+func (s *shard[V]) put(hash uint64, e sized[V], room int) {
+	if s.bytes+e.size > room {
+		clear(s.old)
+		s.old, s.young, s.bytes = s.young, s.old, 0
+	}
+	if s.young == nil {
+		s.young = map[uint64]sized[V]{}
+	}
+	s.young[hash] = e
+	s.bytes += e.size
+}

@@ -1,0 +1,103 @@
+package revocation
+
+import (
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"strings"
+	"testing"
+)
+
+// ParseObject agrees with ParseClaims about the claims and with encoding/json about the object.
+func FuzzParseObject(f *testing.F) {
+	var wide strings.Builder // more than the scratch has room for
+	for i := range 100 {
+		fmt.Fprintf(&wide, `"n%d":[%[1]d,{}],`, i)
+	}
+	for _, seed := range []string{
+		`{}`, `[]`, `{"a":1,"\u0061":2}`, `{"a":1,"A":2,"":null,"t":true,"f":false}`, `{"a":[],"b":{},"c":[[],[{}],null]}`,
+		`{"a":"\ud83d\ude00\n\/"}`, `{"a":"` + strings.Repeat("x", 600) + `"}`, `{"a":[1e999]}`, `{"a":1e-999}`,
+		`{"a":9007199254740993,"b":-0,"c":9223372036854775807,"d":123456789012345678901234567890,"e":1.5E+3}`,
+		`{"iss":"i","exp":1735693200.5,"aud":["a",1],"o":{"p":{"q":-1},"r":[{"s":[2]}]},"z":0}`,
+		`{"sub":"u",` + nested("a", "b", "c") + `,"x":1}`, `{` + wide.String() + `"z":1}`,
+	} {
+		f.Add([]byte(seed))
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
+		c, o, err := ParseObject(b)
+		_, _, _ = ParseObject([]byte(`{"other":"token","with":["the same scratch"]}`))
+		want, wantErr := ParseClaims(b)
+		if !reflect.DeepEqual(c, want) || fmt.Sprint(err) != fmt.Sprint(wantErr) {
+			t.Fatalf("%+v, %v; want %+v, %v", c, err, want, wantErr)
+		}
+		if err != nil {
+			return
+		}
+		var m map[string]any
+		if err := json.Unmarshal(b, &m); (err != nil) != (o == nil) {
+			t.Fatalf("%v, but encoding/json says %v", o, err)
+		}
+		if o != nil && (!reflect.DeepEqual(o.Map(), m) || !o.Equal(m)) {
+			t.Fatalf("%#v, want %#v", o.Map(), m)
+		}
+	})
+}
+
+func TestObjectEqual(t *testing.T) {
+	const text = `{"s":"x","n":1,"b":true,"z":null,"o":{"l":["a",{}]},"e":[]}`
+	_, o, err := ParseObject([]byte(text))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, change := range [][2]string{
+		{`"x"`, `"y"`},
+		{`1`, `2`},
+		{`1`, `"1"`},
+		{`true`, `false`},
+		{`true`, `[]`},
+		{`null`, `{}`},
+		{`"z"`, `"y"`},
+		{`"z":null,`, ``},
+		{`"a"`, `"b"`},
+		{`"a",`, ``},
+		{`{}`, `null`},
+		{`{}`, `{"a":1}`},
+		{`[]`, `null`},
+	} {
+		var m map[string]any
+		if err := json.Unmarshal([]byte(strings.Replace(text, change[0], change[1], 1)), &m); err != nil || o.Equal(m) {
+			t.Errorf("%v: equal, or %v", change, err)
+		}
+	}
+}
+
+// A copy behaves like claims that were parsed again, and no change of it reaches the original or another copy.
+func TestCopy(t *testing.T) {
+	text := []byte(`{"sub":"u","aud":["a","b","c"],"b":1,"d":2,"f":3,"iat":5,"act":{"sub":"agent","roles":["r"]}}`)
+	parse := func() *Claims {
+		c, err := ParseClaims(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return c
+	}
+	for name, change := range map[string]func(*Claims, string){
+		"a known claim": func(c *Claims, v string) { _ = c.Set("sub", String(v)) },
+		"another claim": func(c *Claims, v string) { _ = c.Set("d", String(v)) },
+		"a new claim":   func(c *Claims, v string) { _ = c.Set("a", String(v)) },
+		"a list":        func(c *Claims, v string) { _ = c.SetStrings("aud", v) },
+		"the actors":    func(c *Claims, v string) { _ = c.SetStrings("act", v) },
+		"a time":        func(c *Claims, v string) { c.SetIssuedAt(int64(len(v)) * 1000) },
+		"the key":       func(c *Claims, v string) { c.SetHeaderKID(v) },
+	} {
+		original, want := parse(), parse()
+		got := original.Copy()
+		change(got, "mine")
+		change(want, "mine")
+		change(original.Copy(), "of somebody else")
+		got.shared = false
+		if !reflect.DeepEqual(got, want) || !reflect.DeepEqual(original, parse()) {
+			t.Errorf("%s: the copy is %+v, the original %+v", name, got, original)
+		}
+	}
+}

@@ -1,0 +1,38 @@
+package token
+
+import (
+	"sync/atomic"
+
+	"github.com/revokd/revokd/revocation"
+)
+
+// Decoder reads tokens like [ParseUnverified], for a caller that verifies the signature itself and so needs all parts.
+// The zero Decoder is ready, and may be used concurrently.
+type Decoder struct {
+	last atomic.Pointer[header] // the tokens of one key have the same header, which is read once
+}
+
+// Unverified is a token that a [Decoder] has read.
+type Unverified struct {
+	Claims          *revocation.Claims // as from [ParseUnverified]
+	Header, Members revocation.Object  // Members are those of the payload; see [revocation.ParseObject]
+	Signature       []byte
+	Signed          string // header.payload
+	Payload         []byte
+}
+
+// Decode reads a token. It does not verify the signature.
+func (d *Decoder) Decode(raw string) (Unverified, error) {
+	last := d.last.Load()
+	p := parsed{objects: true, header: last}
+	if err := p.read(raw); err != nil {
+		return Unverified{}, err
+	}
+	if p.header != last {
+		d.last.Store(p.header)
+	}
+	return Unverified{
+		Claims: p.claims, Header: p.header.members, Members: p.members,
+		Signature: p.signature, Signed: p.signed, Payload: p.payload,
+	}, nil
+}

@@ -21,6 +21,7 @@ var (
 	seeds        = flag.Uint64("seeds", 1, "the number of histories")
 	ruleOff      = flag.String("off", "", "a rule to switch off with real nodes, to see whether they find that")
 	chosenRounds = flag.Int("rounds", 0, "the samples of a measurement (default 300 for delay, 30 for failover)")
+	samplesFile  = flag.String("samples", "", "a file for the samples of a measurement: nanoseconds, as JSON")
 	only         = flag.String("script", "", "play only the scripts whose name has this text")
 )
 

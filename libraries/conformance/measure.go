@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -18,9 +19,11 @@ type crew struct {
 	follower bool
 }
 
-// measure takes so many samples, after a tenth as many that warm the processes up.
-func (s *suite) measure(rounds int, sample func(*crew, int) (time.Duration, error)) (result string, err error) {
-	rounds = cmp.Or(*chosenRounds, rounds)
+// measure takes so many samples, after others that warm the processes up.
+func (s *suite) measure(cold, rounds int, sample func(*crew, int) (time.Duration, error)) (result string, err error) {
+	if *chosenRounds > 0 {
+		cold, rounds = cold**chosenRounds/rounds, *chosenRounds
+	}
 	cluster, err := startCluster(oracle.NewHistory(2, 0), nil)
 	defer cluster.close()
 	if err != nil {
@@ -36,14 +39,20 @@ func (s *suite) measure(rounds int, sample func(*crew, int) (time.Duration, erro
 		c.workers = append(c.workers, w)
 	}
 	var samples []time.Duration
-	for round := range rounds + rounds/10 {
+	for round := range cold + rounds {
 		took, err := sample(c, round)
 		if err != nil {
 			return "", err
 		}
 		samples = append(samples, took)
 	}
-	samples = slices.Sorted(slices.Values(samples[rounds/10:]))
+	if *samplesFile != "" {
+		all := encode(object{"cold": samples[:cold], "warm": samples[cold:]})
+		if err := os.WriteFile(*samplesFile, all, 0o600); err != nil {
+			return "", err
+		}
+	}
+	samples = slices.Sorted(slices.Values(samples[cold:]))
 	ms := func(percent int) float64 { return samples[(rounds*percent+99)/100-1].Seconds() * 1000 }
 	return fmt.Sprintf("the slowest of 16 workers in %d rounds: median %.1f ms, p99 %.1f ms", rounds, ms(50), ms(99)), nil
 }
@@ -90,7 +99,8 @@ func (s *suite) delay() (string, error) {
 	if !s.follows() {
 		return "", errors.New("without a follower the delay is max_lag")
 	}
-	return s.measure(300, func(c *crew, round int) (time.Duration, error) {
+	// A JVM compiles a method after 200 calls. Until all 16 have done so, their compilers take the cores.
+	return s.measure(270, 300, func(c *crew, round int) (time.Duration, error) {
 		if round == 0 {
 			if err := c.create(func(worker int) int { return worker }); err != nil {
 				return 0, err
@@ -104,7 +114,7 @@ func (s *suite) delay() (string, error) {
 		for _, w := range c.workers {
 			watches = append(watches, w.send("watch", object{"token": t.Text}))
 		}
-		time.Sleep(50 * time.Millisecond) // the workers come to rest
+		time.Sleep(20 * time.Millisecond) // the workers come to rest
 		_, err := c.write(c.nodes[round%3], oracle.Application, &oracle.Request{Action: oracle.Revoke, Token: t})
 		if err != nil {
 			return 0, err
@@ -123,7 +133,7 @@ func (s *suite) delay() (string, error) {
 
 // failover measures from the kill of a node until each worker has the verdict for a new token.
 func (s *suite) failover() (string, error) {
-	return s.measure(30, func(c *crew, round int) (time.Duration, error) {
+	return s.measure(3, 30, func(c *crew, round int) (time.Duration, error) {
 		if err := c.create(func(int) int { return round }); err != nil {
 			return 0, err
 		}

@@ -1,4 +1,4 @@
-// One Express application with four kinds of revocation. For each line that it reads, it prints its processor time.
+// One Express application with four kinds of revocation. It prints its port.
 import { createSecretKey } from 'node:crypto';
 import express from 'express';
 import { expressjwt } from 'express-jwt';
@@ -22,7 +22,3 @@ const app = express().use(await guards[process.argv[2]]());
 app.get('/me', (request, response) => response.json({ user: request.auth.sub }));
 const server = app.listen(0, '127.0.0.1', () => console.log(server.address().port));
 server.keepAliveTimeout = 0;
-process.stdin.on('data', () => {
-  const { user, system } = process.cpuUsage();
-  console.log(user + system);
-});

@@ -1,7 +1,6 @@
 """One FastAPI application, with the denylist that DENYLIST names."""
 
 import os
-import time
 from typing import Annotated
 
 import jwt
@@ -34,7 +33,7 @@ auth = {
     "none": without,
     "redis": with_redis,
     "revokd": Bearer(Revokd(timeout=30), verify),
-    "revokd, remember=10": Bearer(Revokd(timeout=30), verify, remember=10),
+    "once": Bearer(Revokd(timeout=30), verify, remember=10),
 }[DENYLIST]
 app = FastAPI()
 
@@ -42,8 +41,3 @@ app = FastAPI()
 @app.get("/me")
 async def me(claims: Annotated[dict, Depends(auth)]):
     return {"user": claims["sub"]}
-
-
-@app.get("/time")
-async def processor_time():
-    return time.process_time()

@@ -1,17 +1,14 @@
-"""The Python library beside Redis. Run it with libraries/python/check bench.
-
-The candidates take turns, and each figure is the median of the rounds. Ratios are taken within a round.
-"""
+"""The Python library beside Redis. bench/libraries.go runs it, and explains arguments and output."""
 
 import asyncio
 import contextlib
-import random
 import socket
-import statistics
 import subprocess
+import sys
 import tempfile
 import time
 import uuid
+from collections import deque
 from pathlib import Path
 
 import redis
@@ -20,7 +17,6 @@ from rig import Node, Program, free_port, sign, uvicorn
 
 from revokd import Revokd
 
-ROUNDS = 7
 CONNECTIONS = 16
 REQUESTS_PER_TOKEN = 50
 
@@ -46,12 +42,15 @@ def copies(tokens, times):
     return [token.encode().decode() for token in tokens * times]
 
 
-def report(title, unit, rounds, base):
-    print(f"\n{title}")
-    for name in rounds[0]:
-        ratio = statistics.median(figures[name] / figures[base] for figures in rounds)
-        text = f"1/{1 / ratio:.0f}" if ratio < 0.2 else f"{ratio:.2f}"
-        print(f"  {name:22}{statistics.median(figures[name] for figures in rounds):10.1f} {unit}{text:>8}")
+async def measure(seconds, one_round):
+    """Repeats a round, which returns its figures. The first round warms up."""
+    end = time.monotonic() + seconds
+    await one_round()
+    while True:
+        for name, value in (await one_round()).items():
+            print(name, value)
+        if time.monotonic() > end:
+            return
 
 
 def cost(call, arguments):
@@ -68,31 +67,34 @@ async def async_cost(call, arguments):
     return (time.process_time() - began) / len(arguments) * 1e6
 
 
-async def checks(client, port):
-    blocking, store = redis.Redis(host="127.0.0.1", port=port), redis.asyncio.Redis(host="127.0.0.1", port=port)
-    threads, tasks = [], []
-    for _ in range(ROUNDS):
-        keys, tokens, more = [uuid.uuid4().hex for _ in range(1000)], new_tokens(1000), new_tokens(1000)
-        threads.append(
-            {
-                "Redis GET": cost(blocking.get, keys),
-                "a new token": cost(client.allow, tokens),
-                "a token seen before": cost(client.allow, copies(tokens, 30)),
-            }
-        )
-        tasks.append(
-            {
-                "Redis GET": await async_cost(store.get, keys),
-                "a new token": await async_cost(client.aio.allow, more),
-                "a token seen before": await async_cost(client.aio.allow, copies(more, 30)),
-            }
-        )
-    await store.aclose()
-    report("Processor time in the application, threads", "us", threads, "Redis GET")
-    report("Processor time in the application, asyncio", "us", tasks, "Redis GET")
+async def checks(seconds, client, port):
+    store = redis.Redis(host="127.0.0.1", port=port)
+
+    async def one_round():
+        keys, tokens = [uuid.uuid4().hex for _ in range(1000)], new_tokens(1000)
+        return {
+            "get": cost(store.get, keys),
+            "new": cost(client.allow, tokens),
+            "known": cost(client.allow, copies(tokens, 30)),
+        }
+
+    await measure(seconds, one_round)
 
 
-async def load(port, tokens):
+async def async_checks(seconds, client, port):
+    async def one_round():
+        keys, tokens = [uuid.uuid4().hex for _ in range(1000)], new_tokens(1000)
+        return {
+            "get": await async_cost(store.get, keys),
+            "new": await async_cost(client.aio.allow, tokens),
+            "known": await async_cost(client.aio.allow, copies(tokens, 30)),
+        }
+
+    async with redis.asyncio.Redis(host="127.0.0.1", port=port) as store:
+        await measure(seconds, one_round)
+
+
+async def rate(port, tokens):
     async def connection():
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         while tokens:
@@ -101,42 +103,47 @@ async def load(port, tokens):
             assert answer.startswith(b"HTTP/1.1 200"), answer
         writer.close()
 
+    count, began = len(tokens), time.monotonic()
     await asyncio.gather(*(connection() for _ in range(CONNECTIONS)))
+    return count / (time.monotonic() - began)
 
 
-def applications(directory, url, port):
+def requests(seconds, guards, directory, url, port):
+    in_use = deque(new_tokens(REQUESTS_PER_TOKEN), REQUESTS_PER_TOKEN)
+
+    async def one_round():
+        tokens = []
+        for token in new_tokens(16):  # With each login the oldest token goes, and all others make a request.
+            in_use.appendleft(token)
+            tokens += in_use
+        return {name: await rate(app.port, tokens[::-1]) for name, app in apps.items()}
+
     options = {"path": Path(__file__).parent, "REDIS_PORT": str(port)}
     with contextlib.ExitStack() as stack:
         apps = {
-            name: stack.enter_context(uvicorn(directory, url, "app:app", DENYLIST=name, **options))
-            for name in ("redis", "none", "revokd", "revokd, remember=10")
+            name: stack.enter_context(uvicorn(directory, url, "app:app", DENYLIST=name, **options)) for name in guards
         }
-        rates, costs = [{} for _ in range(ROUNDS)], [{} for _ in range(ROUNDS)]
-        for rate, used in zip(rates, costs, strict=True):
-            tokens = new_tokens(40) * REQUESTS_PER_TOKEN
-            random.shuffle(tokens)
-            for name, app in apps.items():
-                before, began = app.call("GET", "/time").json(), time.monotonic()
-                asyncio.run(load(app.port, tokens.copy()))
-                rate[name] = len(tokens) / (time.monotonic() - began)
-                used[name] = (app.call("GET", "/time").json() - before) / len(tokens) * 1e6
-    report("FastAPI in one uvicorn worker, requests", "/s", rates, "redis")
-    report("The same, processor time of the worker for a request", "us", costs, "redis")
+        asyncio.run(measure(seconds, one_round))
 
 
-def main():
+def main(part, seconds, *guards):
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
-        with Node(directory, subprocess.DEVNULL) as node, Redis(directory) as store:
-            with Revokd(node.url, timeout=30) as client:
-                # Three kinds of revocations are in force.
-                token, session = new_tokens(2)
-                client.revoke(token)
-                client.revoke_session(session)
-                client.revoke_user("somebody")
-                asyncio.run(checks(client, store.port))
-            applications(directory, node.url, store.port)
+        with (
+            Node(directory, subprocess.DEVNULL) as node,
+            Redis(directory) as store,
+            Revokd(node.url, timeout=30) as client,
+        ):
+            # Three kinds of revocations are in force.
+            token, session = new_tokens(2)
+            client.revoke(token)
+            client.revoke_session(session)
+            client.revoke_user("somebody")
+            if part == "requests":
+                requests(float(seconds), guards, directory, node.url, store.port)
+            else:
+                asyncio.run({"checks": checks, "asyncio": async_checks}[part](float(seconds), client, store.port))
 
 
 if __name__ == "__main__":
-    main()
+    main(*sys.argv[1:])

@@ -8,34 +8,28 @@ import java.lang.management.ManagementFactory;
 import java.lang.management.ThreadMXBean;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Arrays;
-import java.util.Collections;
+import java.util.Deque;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Queue;
-import java.util.Random;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
-import java.util.function.ToDoubleFunction;
 import java.util.stream.Stream;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.util.FileSystemUtils;
 import redis.clients.jedis.Jedis;
 
-/**
- * The Java library beside Redis. Run it with libraries/java/check bench. The candidates take turns, and each figure is
- * the median of the rounds after the warm-up. Ratios are taken within a round. BENCH_SCALE multiplies the sizes.
- */
+/** The Java library beside Redis. bench/libraries.go runs it, and explains arguments and output. */
 public final class Bench {
     static final int CONNECTIONS = 16;
 
-    private static final double SCALE = Double.parseDouble(System.getenv().getOrDefault("BENCH_SCALE", "1"));
-    private static final int ROUNDS = 5; // and as many to warm up
     private static final int REQUESTS_PER_TOKEN = 50;
 
     private Bench() { }
@@ -47,45 +41,54 @@ public final class Bench {
         try (Node node = Node.in(directory, false); Program redis = new Program(directory, port, command, Map.of())) {
             node.start();
             redis.start();
-            checks(node, port);
-            applications(node, port);
+            try (Revokd revokd = node.client().build()) { // Three kinds of revocations are in force.
+                revokd.revoke(Node.sign());
+                revokd.revokeSession(Node.sign());
+                revokd.revokeUser(UUID.randomUUID().toString());
+            }
+            double seconds = Double.parseDouble(args[1]);
+            switch (args[0]) {
+                case "checks" -> checks(seconds, node, port);
+                case "requests" -> requests(seconds, List.of(args).subList(2, args.length), node, port);
+                default -> throw new IllegalArgumentException("there is no part " + args[0]);
+            }
         } finally {
             FileSystemUtils.deleteRecursively(directory);
         }
     }
 
-    private static void checks(Node node, int port) {
+    private static void checks(double seconds, Node node, int port) {
         try (Revokd revokd = node.client().build(); Jedis redis = new Jedis("127.0.0.1", port)) {
-            // Three kinds of revocations are in force.
-            revokd.revoke(Node.sign());
-            revokd.revokeSession(Node.sign());
-            revokd.revokeUser(UUID.randomUUID().toString());
-            report("Processor time in the application", "us", () -> {
-                List<String> keys = Stream.generate(() -> UUID.randomUUID().toString()).limit(scaled(1000)).toList();
-                List<String> tokens = tokens(scaled(5000));
+            measure(seconds, () -> {
+                List<String> keys = Stream.generate(() -> UUID.randomUUID().toString()).limit(2000).toList();
+                List<String> tokens = tokens(2000);
                 // Each request brings a new string, which the library has to compare.
                 List<String> seen = tokens.stream().limit(1000).map(token -> new String(token.toCharArray())).toList();
-                Map<String, Double> figures = new LinkedHashMap<>();
-                figures.put("Redis GET", cost(redis::get, keys, 10));
-                figures.put("a new token", cost(revokd::allow, tokens, 1));
-                figures.put("a token seen before", cost(revokd::allow, seen, 1000));
-                return figures;
+                return Map.of("get", cost(redis::get, keys, 1), "new", cost(revokd::allow, tokens, 1),
+                        "known", cost(revokd::allow, seen, 100));
             });
         }
     }
 
     /** The applications share a JVM, so that all run on the same compiled code. */
-    private static void applications(Node node, int port) {
+    private static void requests(double seconds, List<String> guards, Node node, int port) {
         Map<String, ConfigurableApplicationContext> apps = new LinkedHashMap<>();
         try {
-            apps.put("Redis denylist", Application.start(Application.WITHOUT_REVOKD, "--denylist=" + port));
-            apps.put("revokd", Application.start("--revokd.url=" + node.url, "--revokd.remember=0"));
-            apps.put("revokd, remember=10", Application.start("--revokd.url=" + node.url, "--revokd.remember=10"));
-            apps.put("no revocation", Application.start(Application.WITHOUT_REVOKD, "--denylist=0"));
-            report("Spring Security on Tomcat, requests", "/s", () -> {
+            guards.forEach(guard -> apps.put(guard, switch (guard) {
+                case "redis" -> Application.start(Application.WITHOUT_REVOKD, "--denylist=" + port);
+                case "revokd" -> Application.start("--revokd.url=" + node.url, "--revokd.remember=0");
+                case "once" -> Application.start("--revokd.url=" + node.url, "--revokd.remember=10");
+                case "none" -> Application.start(Application.WITHOUT_REVOKD, "--denylist=0");
+                default -> throw new IllegalArgumentException("there is no guard " + guard);
+            }));
+            Deque<String> inUse = new ArrayDeque<>(tokens(REQUESTS_PER_TOKEN));
+            measure(seconds, () -> {
                 List<String> requests = new ArrayList<>();
-                Collections.nCopies(REQUESTS_PER_TOKEN, tokens(scaled(60))).forEach(requests::addAll);
-                Collections.shuffle(requests, new Random(1));
+                for (String token : tokens(16)) { // With each login the oldest goes, and all others make a request.
+                    inUse.removeLast();
+                    inUse.addFirst(token);
+                    requests.addAll(inUse);
+                }
                 Map<String, Double> figures = new LinkedHashMap<>();
                 apps.forEach((name, app) -> figures.put(
                         name, rate(app.getEnvironment().getProperty("local.server.port", Integer.class), requests)));
@@ -137,29 +140,19 @@ public final class Bench {
         }
     }
 
-    /** The first candidate of a round is the base. */
-    private static void report(String title, String unit, Supplier<Map<String, Double>> round) {
-        List<Map<String, Double>> rounds =
-                Stream.generate(round).limit(2 * ROUNDS).toList().subList(ROUNDS, 2 * ROUNDS);
-        String base = rounds.get(0).keySet().iterator().next();
-        System.out.printf("%n%s%n", title);
-        for (String name : rounds.get(0).keySet()) {
-            double ratio = median(rounds, figures -> figures.get(name) / figures.get(base));
-            System.out.printf("  %-22s%10.2f %s%8s%n", name, median(rounds, figures -> figures.get(name)), unit,
-                    ratio < 0.2 ? "1/%.0f".formatted(1 / ratio) : "%.2f".formatted(ratio));
+    /** Repeats a round, which returns its figures. Two thirds of the time are for the compiler. */
+    private static void measure(double seconds, Supplier<Map<String, Double>> round) {
+        for (long end = Clock.steady() + (long) (667 * seconds); Clock.steady() < end;) {
+            round.get();
         }
-    }
-
-    private static double median(List<Map<String, Double>> rounds, ToDoubleFunction<Map<String, Double>> figure) {
-        return rounds.stream().mapToDouble(figure).sorted().toArray()[ROUNDS / 2];
+        long end = Clock.steady() + (long) (333 * seconds);
+        do {
+            round.get().forEach((name, value) -> System.out.println(name + " " + value));
+        } while (Clock.steady() < end);
     }
 
     /** Returns tokens of about 500 bytes. */
     private static List<String> tokens(int count) {
         return Stream.generate(() -> Node.sign(Map.of("scope", "x".repeat(130)))).limit(count).toList();
-    }
-
-    private static int scaled(int size) {
-        return (int) Math.ceil(size * SCALE);
     }
 }

@@ -39,6 +39,7 @@ func scenarios() []scenario {
 		{"lookup", runLookup, 160, 0, false, "a check in memory, beside stores in memory and behind a socket"},
 		{"everywhere", runEverywhere, 240, 25, false, "from a revocation to all nodes"},
 		{"lossy", runLossy, 50, 0, true, "the same with packets lost between one node and the others"},
+		{"regions", runRegions, 40, 0, false, "from a logout to three regions far apart"},
 		{"logout", runLogout, 22, 0, false, "from a logout at an identity provider to all nodes"},
 		{"mass", runMass, 55, 0, false, "a million tokens, and one cutoff"},
 		{"writes", runWrites, 40, 0, false, "acknowledged writes on disk"},

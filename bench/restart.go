@@ -127,7 +127,14 @@ func redisStarts(ctx context.Context, r *Result, o options, dir string, n, round
 		return err
 	}
 	withLog := []string{"--appendonly", "yes", "--appendfsync", "everysec", "--auto-aof-rewrite-percentage", "0"}
-	s, err := startRedis(ctx, own, nil, withLog...)
+	kinds := []struct {
+		name string
+		args []string
+	}{{redisLog, withLog}, {redisSnapshot, nil}}
+	if o.front {
+		kinds = kinds[1:] // its faster way
+	}
+	s, err := startRedis(ctx, own, nil, kinds[0].args...)
 	if err != nil {
 		r.absent("Redis", err)
 		return nil
@@ -142,13 +149,6 @@ func redisStarts(ctx context.Context, r *Result, o options, dir string, n, round
 		return errors.Join(fillRedis(s, 0, n, lifetime), c.Save(ctx).Err())
 	}); err != nil {
 		return err
-	}
-	kinds := []struct {
-		name string
-		args []string
-	}{{redisSnapshot, nil}, {redisLog, withLog}}
-	if o.front {
-		kinds = kinds[:1] // its faster way
 	}
 	for range rounds {
 		for _, kind := range kinds {

@@ -110,6 +110,7 @@ func runRotate(ctx context.Context, r *Result, o options) error {
 	if o.front {
 		list = slices.DeleteFunc(list, func(w rotator) bool { return w.name != rotateFront })
 	}
+	ctx, disconnect := context.WithCancel(ctx)
 	for _, other := range rotationRivals {
 		s, _ := serve(ctx, r, dir, other.name, other.start, func(s *server) ([]*subject, error) {
 			rival, err := other.open(ctx, s)
@@ -120,6 +121,7 @@ func runRotate(ctx context.Context, r *Result, o options) error {
 		})
 		defer s.stop()
 	}
+	defer disconnect() // first, because PostgreSQL does not stop while it has clients
 	return measureRotations(ctx, r, o, list, rounds, slot)
 }
 

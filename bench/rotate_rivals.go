@@ -72,6 +72,7 @@ func postgresRotator(ctx context.Context, s *server) (rotator, error) {
 	if err != nil {
 		return rotator{}, err
 	}
+	context.AfterFunc(ctx, pool.Close)
 	_, err = pool.Exec(ctx, rotateSQL)
 	return rotator{rotatePostgres, 1, func(_ int, tokens []refreshToken) error {
 		t, outcome, next := tokens[0], "", 0

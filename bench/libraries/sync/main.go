@@ -1,4 +1,4 @@
-// Command sync measures what libraries cost a node: the first sight of a token beside REVOKD.CHECK, and many followers.
+// Command sync measures what many libraries that follow a node cost it, and how late they learn of a change.
 // It starts a node of its own, without TLS, and takes the node's processor time from its metrics.
 //
 //	go run -C bench ./libraries/sync -revokd PROGRAM
@@ -18,7 +18,6 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -29,7 +28,6 @@ import (
 
 var (
 	program   = flag.String("revokd", "revokd", "the program")
-	calls     = flag.Int("calls", 10_000, "calls in each of three rounds; 0: followers only")
 	followers = flag.Int("followers", 1000, "number of followers")
 	rate      = flag.Int("rate", 100, "revocations a second")
 	length    = flag.Duration("for", 10*time.Second, "how long the followers are measured")
@@ -44,8 +42,7 @@ func main() {
 
 func run() error {
 	api, err := freeAddr()
-	redis, err2 := freeAddr()
-	if err = cmp.Or(err, err2); err != nil {
+	if err != nil {
 		return err
 	}
 	dir, err := os.MkdirTemp("", "revokd-sync")
@@ -56,7 +53,7 @@ func run() error {
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
 	node := exec.CommandContext(ctx, *program, "agent", "--dev", "--durability", "memory", "--data-dir", dir,
-		"--api-addr", api, "--redis-addr", redis)
+		"--api-addr", api)
 	if err := node.Start(); err != nil {
 		return err
 	}
@@ -69,44 +66,10 @@ func run() error {
 		time.Sleep(100 * time.Millisecond)
 		c, err = dial(api)
 	}
-	var minted struct{ Token string }
-	answer := c.post("/revokd.v1.DevService/MintToken", `{"sub":"u","sid":"s"}`)
-	if err := json.Unmarshal([]byte(answer), &minted); err != nil {
-		return err
-	}
 	for _, claim := range []string{"jti", "sid", "sub"} {
 		c.revoke(claim, "other")
 	}
-	if *calls >= 20 {
-		if err := firstSight(c, redis, minted.Token); err != nil {
-			return err
-		}
-	}
 	return follow(c, api)
-}
-
-// firstSight uses one token. That favours REVOKD.CHECK, which remembers a verified token. /v1/sync reads it each time.
-func firstSight(c *conn, addr, token string) error {
-	r, err := dial(addr)
-	if err != nil {
-		return err
-	}
-	one := fmt.Sprintf(`{"signed":%q}`, strings.TrimSuffix(token, path.Ext(token)))
-	question, twenty := `{"tokens":[`+one+`]}`, `{"tokens":[`+strings.Repeat(one+",", 19)+one+`]}`
-	for range 3 {
-		sync := c.cost(*calls, func() { c.expect(c.post("/v1/sync", question), `"active"`) })
-		batch := c.cost(*calls/20, func() { c.expect(c.post("/v1/sync", twenty), `"active"`) }) / 20
-		check := c.cost(*calls, func() {
-			_, err := fmt.Fprintf(r, "*2\r\n$12\r\nREVOKD.CHECK\r\n$%d\r\n%s\r\n", len(token), token)
-			var b [512]byte // the answer comes in one piece
-			n, err2 := r.Read(b[:])
-			c.err = cmp.Or(c.err, err, err2)
-			c.expect(string(b[:n]), "active")
-		})
-		fmt.Printf("first sight %s, REVOKD.CHECK %s: %.1fx; with 20 tokens in a call %s: %.1fx\n",
-			sync, check, float64(sync)/float64(check), batch, float64(batch)/float64(check))
-	}
-	return c.err
 }
 
 // follow measures the time from the start of each write until each follower has its change.
@@ -221,13 +184,4 @@ func (c *conn) processorTime() time.Duration {
 	d, err := time.ParseDuration(text + "s")
 	c.err = cmp.Or(c.err, err)
 	return d
-}
-
-// cost returns the node's processor time for one call.
-func (c *conn) cost(calls int, call func()) time.Duration {
-	before := c.processorTime()
-	for i := 0; i < calls && c.err == nil; i++ {
-		call()
-	}
-	return (c.processorTime() - before) / time.Duration(calls)
 }

@@ -27,7 +27,7 @@ var imports = map[string]string{
 
 	"client/revokdgrpc": "client revocation",
 	"client/revokdhttp": "client revocation",
-	"client/revokdjwt":  "revocation token",
+	"client/revokdjwt":  "internal/recent revocation token",
 
 	// Process
 	"node": "cluster cluster/replication cluster/voters internal/admission internal/atomicfile internal/clock internal/faults internal/view journal revocation ttlstore",
@@ -36,7 +36,7 @@ var imports = map[string]string{
 
 	// Meaning: the only packages that know what a token is
 	"revocation": "internal/faults ttlstore",
-	"token":      "internal/textfile revocation",
+	"token":      "internal/recent internal/textfile revocation",
 
 	// Movement
 	"journal":                             "internal/faults",
@@ -53,6 +53,7 @@ var imports = map[string]string{
 	"internal/atomicfile": "",
 	"internal/textfile":   "",
 	"internal/quickjson":  "",
+	"internal/recent":     "",
 
 	// The public API, generated
 	"proto":                           "",
@@ -89,6 +90,7 @@ var clockReaders = map[string]string{
 	"internal/faults":                     "looks at its control file at most every 10 ms, in test builds",
 	"internal/server":                     "deadlines of connections and durations in metrics, which no verdict depends on",
 	"internal/service":                    "deadlines of calls and times of spans; verdicts get the time from the replica",
+	"client/revokdjwt":                    "the default of Config.Now, as in golang-jwt",
 	"internal/front/rpc":                  "deadlines of streams",
 	"internal/front/peer":                 "the same",
 	"internal/front/gateway":              "durations in metrics",

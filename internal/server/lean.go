@@ -20,9 +20,6 @@ import (
 
 const (
 	leanBytes = MaxHeaderBytes // the largest request, with its body
-	// restWait is how long the rest of a request may take, as many clients write the head and the body separately. A
-	// slower request goes to net/http, which has the limits for it.
-	restWait = 20 * time.Millisecond
 	// leanPause is how many requests stay with net/http after the lean path has taken a connection over in vain.
 	leanPause = 16
 )
@@ -94,7 +91,9 @@ func (s *Server) takeOver(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	early, _ := buffered.Peek(buffered.Reader.Buffered())
-	if c.stream = stream; c.keep(early, r) {
+	c.stream, own.socket = stream, quickSocket(own.Conn)
+	if c.keep(early, r) {
+		own.socket = own.Conn
 		back = s.leans.handBack(&returned{Conn: c.stream, left: c.in, own: own})
 	} else {
 		_ = c.stream.Close() // TLS says goodbye
@@ -145,6 +144,9 @@ func (c *lean) keep(early []byte, first *http.Request) (handBack bool) {
 	}
 }
 
+// slack is how much later than its limit a timeout may come on the lean path.
+func (l Limits) slack() time.Duration { return min(l.Headers, l.Read, l.Idle) / 16 }
+
 // answered prepares the connection for its next request.
 func (c *lean) answered(method string, now time.Time) {
 	if c.blanks = 0; method == http.MethodPost {
@@ -152,7 +154,7 @@ func (c *lean) answered(method string, now time.Time) {
 	}
 	// Setting deadlines for each request would cost too much, so they are a little later than the limits.
 	l := &c.server.Limits
-	if slack := min(l.Idle, l.Read) / 16; now.Sub(c.renewed) > slack {
+	if slack := l.slack(); now.Sub(c.renewed) > slack {
 		c.renewed = now
 		_ = c.stream.SetReadDeadline(now.Add(l.Idle + slack)) // the next read or write reports an error
 		_ = c.stream.SetWriteDeadline(now.Add(l.Read + l.Deadline + slack))
@@ -189,9 +191,9 @@ func (c *lean) next() bool {
 			return true
 		case len(c.in) >= leanBytes:
 			return false
-		case !waits:
+		case !waits: // many clients write the head and the body separately; net/http has the limits for slow ones
 			c.renewed = time.Time{}
-			_ = c.stream.SetReadDeadline(time.Now().Add(restWait)) // the read reports an error
+			_ = c.stream.SetReadDeadline(time.Now().Add(c.server.Limits.slack())) // the read reports an error
 		}
 		if len(c.in) >= len(c.room) {
 			c.room = make([]byte, leanBytes)

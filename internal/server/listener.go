@@ -4,6 +4,7 @@ import (
 	"container/list"
 	"context"
 	"crypto/tls"
+	"io"
 	"net"
 	"net/netip"
 	"sync"
@@ -77,9 +78,10 @@ type conn struct {
 
 	known atomic.Bool // atomic, so that requests of known callers need no lock
 
-	// Only the goroutine that serves HTTP/1 uses these:
-	pause int                  // requests until the lean path tries again
-	tls   *tls.ConnectionState // of a connection that the lean path has had; net/http does not look for it again
+	// Only the goroutine that serves HTTP/1 changes these:
+	socket io.ReadWriter        // Conn, or its quickSocket while the lean path has the connection
+	pause  int                  // requests until the lean path tries again
+	tls    *tls.ConnectionState // of a connection that the lean path has had; net/http does not look for it again
 
 	// Guarded by listener.mu:
 	gone     bool
@@ -88,7 +90,7 @@ type conn struct {
 
 // admit makes room for a connection if necessary. It returns nil if that is impossible.
 func (l *listener) admit(raw net.Conn) *conn {
-	c := &conn{Conn: raw, listener: l, from: network(raw.RemoteAddr())}
+	c := &conn{Conn: raw, socket: raw, listener: l, from: network(raw.RemoteAddr())}
 	l.mu.Lock()
 	var evicted *conn
 	if limits := &l.server.Limits; l.open >= limits.Connections || l.waiting.Len() >= limits.Strangers {
@@ -167,6 +169,9 @@ func (l *listener) removeStranger(c *conn) {
 	}
 	c.all, c.own = nil, nil
 }
+
+func (c *conn) Read(p []byte) (int, error)  { return c.socket.Read(p) }
+func (c *conn) Write(p []byte) (int, error) { return c.socket.Write(p) }
 
 func (c *conn) Close() error {
 	c.listener.mu.Lock()

@@ -5,6 +5,8 @@ package e2e_test
 import (
 	"encoding/json"
 	"fmt"
+	"io"
+	"net"
 	"path"
 	"slices"
 	"strings"
@@ -72,5 +74,22 @@ func TestSyncOnSidecar(t *testing.T) {
 	}
 	if s.Answers[0].Verdict != "revoked" {
 		t.Errorf("after the logout: %+v", s)
+	}
+
+	// The second and third request on a connection take the lean path.
+	conn, err := net.Dial("tcp", strings.TrimPrefix(c.url, "http://"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	const post = "POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s"
+	check := fmt.Sprintf(`{"token":%q}`, c.text)
+	fmt.Fprintf(conn, post+post+post+"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n", "/v1/sync", 2, "{}",
+		"/v1/sync", len(token)+2, "{"+token+"}", "/revokd.v1.RevocationService/Check", len(check), check)
+	all, err := io.ReadAll(conn)
+	for _, want := range []string{`"revoked"`, `"VERDICT_REVOKED"`, "\nrevokd_api_lean_requests_total 2\n"} {
+		if !strings.Contains(string(all), want) {
+			t.Errorf("no %s: %v, %.1000s", want, err, all)
+		}
 	}
 }

@@ -1,0 +1,161 @@
+package edge
+
+import (
+	"bufio"
+	"crypto/tls"
+	"encoding/base64"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/front/gateway"
+	"github.com/revokd/revokd/internal/front/library"
+	"github.com/revokd/revokd/internal/pki"
+)
+
+// posted returns a request with JSON. Each of the further headers ends with CRLF.
+func posted(path, headers, body string) string {
+	const form = "POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n%sContent-Length: %d\r\n\r\n%s"
+	return fmt.Sprintf(form, path, headers, len(body), body)
+}
+
+func asked(path, headers string) string {
+	return "GET " + path + " HTTP/1.1\r\nHost: localhost\r\n" + headers + "\r\n"
+}
+
+// counts returns the counters of the server, the checks and the gateway.
+func (f *fixture) counts(registry prometheus.Gatherer) map[string]float64 {
+	families, err := registry.Gather()
+	if err != nil {
+		f.Fatal(err)
+	}
+	all := map[string]float64{}
+	for _, family := range families {
+		name := family.GetName()
+		for _, m := range family.GetMetric() {
+			if strings.HasPrefix(name, "revokd_") && name != "revokd_gateway_answer_seconds" { // that one has samples
+				all[fmt.Sprint(name, m.GetLabel())] = m.GetCounter().GetValue() + float64(m.GetHistogram().GetSampleCount())
+			}
+		}
+	}
+	return all
+}
+
+// A request gets the same answer and is counted the same by the lean path, and by net/http with Connect.
+func TestLeanIsTheSame(t *testing.T) {
+	const reader = "tokens: [{name: shop, sha256: $READER, role: reader, expires: 2026-12-01T00:00:00Z}]"
+	limits := func(c *setup) {
+		c.api.Limits.Message, c.api.Now = 3000, func() time.Time { return noon }
+		c.front = &gateway.Settings{Cookie: "session", UserHeader: "X-User", Origins: "https://app.example"}
+	}
+	t.Run("plain", func(t *testing.T) {
+		f := start(t, limits)
+		f.compareLean(t, "", func(addr string) (net.Conn, error) { return net.Dial("tcp", addr) })
+	})
+	for name, shown := range map[string]string{"certificate": "", "token": tokenOf("reader")} {
+		t.Run(name, func(t *testing.T) {
+			s := startTLS(t, limits, func(c *setup) { c.api.Credentials = parse(t, reader) })
+			cfg := s.source(t, pki.RoleWriter, "till").ClientConfig("n1")
+			s.as(cfg.Clone())
+			if cfg.NextProtos = []string{"http/1.1"}; shown != "" {
+				cfg.Certificates, cfg.GetClientCertificate, shown = nil, nil, "Authorization: Bearer "+shown+"\r\n"
+			}
+			s.compareLean(t, shown, func(addr string) (net.Conn, error) { return tls.Dial("tcp", addr, cfg) })
+		})
+	}
+}
+
+func (f *fixture) compareLean(t *testing.T, credential string, dial func(addr string) (net.Conn, error)) {
+	const check, leanCount = revocationPath + "Check", "revokd_api_lean_requests_total[]"
+	good, dead := f.mint(devissuer.Params{Sub: "canary-a"}), f.mint(devissuer.Params{Sub: "canary-b"})
+	f.logOut(t, dead)
+	var requests []string
+	for _, token := range []string{good, dead, good[:len(good)-4], "a.YQ.b"} {
+		payload, _ := base64.RawURLEncoding.DecodeString(strings.Split(token, ".")[1])
+		for _, body := range []string{
+			`{"token":"` + token + `"}`, `{"payload":"` + base64.StdEncoding.EncodeToString(payload) + `","keyId":"k"}`,
+			`{"claims":` + string(payload) + `}`, `{"token":"` + token + `","freshness":"FRESHNESS_QUORUM"}`,
+		} {
+			requests = append(requests, posted(check, credential, body))
+		}
+		requests = append(requests, posted(library.Path, credential, `{"run":"a"`+vouch(token)+`}`),
+			asked(gateway.CheckPath+"/orders?a=b", "Authorization: Bearer "+token+"\r\n"),
+			asked(gateway.RequirePath, "Cookie: a=b\r\ncookie: session="+token+"\r\nOrigin: https://app.example\r\n"),
+			asked(gateway.OpenPath+"?token="+token, ""))
+	}
+	for path, body := range map[string]string{check: `{"token":"` + good + `"}`, library.Path: `{"run":""` + vouch(good) + `}`} {
+		for _, wrong := range []string{`{}`, `{`, `{"tokn":1}`, `{"wait_ms":99999}`, body + strings.Repeat(" ", 3000)} {
+			requests = append(requests, posted(path, credential, wrong))
+		}
+		for _, header := range []string{
+			"Connect-Timeout-Ms: 60000", "Connect-Timeout-Ms: 0", "Connect-Timeout-Ms: x", "Connect-Protocol-Version: 1",
+			"Connect-Protocol-Version: 2", "Accept-Encoding: gzip", "Content-Encoding: gzip", "Revokd-After: nonsense",
+			"Origin: https://other.example", "Authorization: Bearer wrong",
+		} {
+			requests = append(requests, posted(path, header+"\r\n"+credential, body))
+		}
+		requests = append(requests, posted(path, "", body),
+			strings.Replace(posted(path, credential, body), "localhost", "other.example", 1),
+			strings.Replace(posted(path, credential, body), "/json", "/json; charset=utf-8", 1))
+	}
+
+	_, addr, _ := strings.Cut(f.url, "://")
+	connect := func() func(request string) (string, map[string]float64) {
+		c, err := dial(addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = c.Close() })
+		in := bufio.NewReader(c)
+		return func(request string) (string, map[string]float64) {
+			before := f.counts(f.server.recent)
+			_, _ = io.WriteString(c, request) // the read fails too
+			res, err := http.ReadResponse(in, nil)
+			if err != nil {
+				t.Fatalf("%.200q: %v", request, err)
+			}
+			defer res.Body.Close()
+			body, err := io.ReadAll(res.Body)
+			res.Header.Del("Date")
+			risen := f.counts(f.server.recent)
+			for name := range risen {
+				if risen[name] -= before[name]; risen[name] == 0 {
+					delete(risen, name)
+				}
+			}
+			return fmt.Sprintln(res.Status, res.Header, string(body), err), risen
+		}
+	}
+	lean, general := connect(), connect()
+	warm := posted(check, credential, `{"token":"`+good+`"}`)
+	if answer, _ := lean(warm); !strings.Contains(answer, "VERDICT_ACTIVE") {
+		t.Fatal(answer)
+	}
+	for _, request := range requests {
+		got, counted := lean(request)
+		// These headers mean nothing here. The first one needs net/http, and the second one Connect.
+		other := strings.Replace(request, "\r\n", "\r\nTE: trailers\r\n", 1)
+		if !strings.Contains(other, "Content-Encoding") {
+			other = strings.Replace(other, "\r\n", "\r\nContent-Encoding: identity\r\n", 1)
+		}
+		want, wanted := general(other)
+		if wanted[leanCount]++; got != want || !maps.Equal(counted, wanted) {
+			t.Errorf("%.200q:\n%s%v\nnet/http and Connect:\n%s%v", request, got, counted, want, wanted)
+		}
+	}
+	// net/http knows the caller of a connection that it gets back, and the lean path takes it again.
+	explain := strings.Replace(warm, "/Check", "/Explain", 1)
+	for i, request := range []string{explain, warm, warm} {
+		if answer, counted := lean(request); !strings.Contains(answer, "VERDICT_ACTIVE") || counted[leanCount] != float64(i/2) {
+			t.Errorf("step %d: %s%v", i, answer, counted)
+		}
+	}
+}

@@ -1,0 +1,85 @@
+package connectapi
+
+import (
+	"bytes"
+	"encoding/json"
+	"testing"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// checkTexts says which texts quickCheck reads itself.
+var checkTexts = map[string]bool{
+	`{}`: true, `{"token":""}`: true, " {\r\n\t\"token\" : \"a.b\\\"\\\\\" }\n": true, `{"payload":""}`: true,
+	`{"payload":"e30=", "keyId":"k"}`: true, `{"key_id":"","payload":"+/+/"}`: true,
+
+	`{"token":"a","token":"b"}`: false, `{"token":"a","payload":"e30="}`: false, `{"keyId":"a","key_id":"b"}`: false,
+	`{"Token":"a"}`: false, `{"token":"\u0061"}`: false, `{"\u0074oken":"a"}`: false, `{"token":"ä"}`: false,
+	`{"token":null}`: false, `{"token":"a",}`: false, `{"token":"a"}{}`: false, `{"token":"a"`: false, ``: false,
+	`{"token":"a","freshness":"FRESHNESS_NOW"}`: false, `{"payload":"e30"}`: false, `{"payload":"-_-_"}`: false,
+	`{"payload":"e3\n0="}`: false, `{"token":"a\"}`: false, "\ufeff{}": false, `{"token":1}`: false, `[]`: false,
+}
+
+func TestQuickCheck(t *testing.T) {
+	for text, want := range checkTexts {
+		if quickCheck([]byte(text), new(pb.CheckRequest)) != want {
+			t.Errorf("%s: want %v", text, want)
+		}
+	}
+	if n := new(pb.CheckResponse).ProtoReflect().Descriptor().Fields().Len(); n != 5 {
+		t.Errorf("the answer has %d fields: quickActive must know each", n)
+	}
+}
+
+// FuzzCheckJSON: protojson reads the same from each text that quickCheck reads.
+func FuzzCheckJSON(f *testing.F) {
+	for text := range checkTexts {
+		f.Add([]byte(text))
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
+		got, want := new(pb.CheckRequest), new(pb.CheckRequest)
+		if quickCheck(b, got) {
+			if err := protojson.Unmarshal(b, want); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if !proto.Equal(got, want) {
+			t.Fatalf("%v, protojson: %v", got, want)
+		}
+	})
+}
+
+func TestQuickActive(t *testing.T) {
+	for _, seconds := range []int64{0, 1, 1000, 315_576_000_000} {
+		for _, nanos := range []int32{0, 1, 10, 1000, 1001, 120_000, 1_000_000, 100_000_000, 999_999_999} {
+			age := &durationpb.Duration{Seconds: seconds, Nanos: nanos}
+			m := &pb.CheckResponse{Verdict: pb.Verdict_VERDICT_ACTIVE, Age: age}
+			var want bytes.Buffer
+			if err := json.Compact(&want, []byte(protojson.Format(m))); err != nil {
+				t.Fatal(err)
+			}
+			if got, _ := quickActive(m); string(got) != want.String() {
+				t.Errorf("%s, protojson: %s", got, &want)
+			}
+		}
+	}
+	active, age := pb.Verdict_VERDICT_ACTIVE, durationpb.New(0)
+	for _, m := range []*pb.CheckResponse{
+		{Age: age},
+		{Verdict: pb.Verdict_VERDICT_REVOKED, Age: age},
+		{Verdict: pb.Verdict_VERDICT_UNKNOWN, Age: age},
+		{Verdict: active},
+		{Verdict: active, Age: durationpb.New(-1)},
+		{Verdict: active, Age: age, Hint: "a"},
+		{Verdict: active, Age: age, UnknownCause: "a"},
+		{Verdict: active, Age: age, Rule: new(pb.Rule)},
+	} {
+		if got, ok := quickActive(m); ok {
+			t.Errorf("%v: %s", m, got)
+		}
+	}
+}

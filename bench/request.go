@@ -62,13 +62,13 @@ func runRequest(ctx context.Context, r *Result, o options) error {
 		"The heap has the tokens and only the store that is measured. A large map makes collections rare and long, " +
 		"so its figures seldom include one.")
 	const million = 1_000_000
-	sizes, s := []int{10_000, million, 10 * million}, requests{r: r, rounds: 3, slot: 90 * time.Millisecond}
+	sizes, s := []int{10_000, million, 10 * million}, requests{r: r, rounds: 3, slot: 70 * time.Millisecond}
 	pool := poolTokens
 	switch {
 	case o.quick:
 		sizes, s.rounds, s.slot, pool = []int{20_000}, 2, 3*time.Millisecond, seenTokens
 	case o.front:
-		sizes, s.slot = []int{million}, 50*time.Millisecond
+		sizes, s.slot = []int{million}, 40*time.Millisecond
 	}
 	usual, err := newTokenPools("usual", pool)
 	if err != nil {

@@ -25,16 +25,6 @@ type part struct {
 	notBefore time.Duration
 }
 
-// serving is a scan that this replica sends to a peer.
-type serving struct {
-	id       uint64
-	from, to Key
-	early    func(*Record) bool // selects the records that go first; nil once they have been sent
-	begin    Key                // key at which the other records begin
-	has      []uint64           // the peer's vector when it asked, by index
-	bound    []uint64           // only for a rule that tests leave out
-}
-
 // release takes a part away from its server. The records that have arrived become a part of their own, and another peer sends the rest.
 func (r *Replica) release(s *part) {
 	s.peer.part, s.peer = nil, nil
@@ -86,8 +76,10 @@ func (r *Replica) lacksMost() bool {
 	return servers > 1 && 8*held < best
 }
 
-// runScan gives parts to peers that can serve them. It ends the scan when all parts have arrived.
+// runScan gives parts to peers that can serve them. It ends the scan when all parts have arrived. It also looks after
+// the scans that this replica serves.
 func (r *Replica) runScan() {
+	r.tendServed()
 	if r.scan == nil {
 		return
 	}
@@ -198,57 +190,6 @@ func (r *Replica) endScan() {
 	r.keep(nil, nil, raised...)
 }
 
-func (r *Replica) receiveScan(p *peer, f *reader) {
-	s := &serving{id: f.uint(), from: f.key(), to: f.key()}
-	if f.err != nil || r.cfg.Client {
-		return
-	}
-	if p.scan != nil { // the peer has given up the earlier scan
-		p.scan = nil
-		r.serving--
-	}
-	undefined := 0
-	for _, o := range r.reg.list {
-		if o != nil && o.applied > at(p.applied, o.Index) && at(p.defined, o.Index).id != o.ID {
-			undefined++
-		}
-	}
-	if undefined > maxUndefined { // the vector defines them, in as many messages as necessary
-		p.due = true
-	}
-	accepted := r.serving < r.cfg.Scans && undefined <= maxUndefined
-	var vector []VectorEntry
-	p.queue(func(w *writer) {
-		if accepted {
-			r.serving++
-			s.has = slices.Clone(p.applied)
-			s.early, s.begin = r.store.Early(r.now), s.from
-			p.scan = s
-			p.scanSent, p.scanTaken = 0, 0
-			for _, o := range r.reg.list {
-				if o != nil && o.applied > at(s.has, o.Index) {
-					r.define(p, o)
-					vector = append(vector, VectorEntry{o.Index, o.applied})
-				}
-				if o != nil && r.without("scan-upper-bound") {
-					s.bound = grow(s.bound, o.Index)
-					s.bound[o.Index] = o.applied
-				}
-			}
-		}
-		w.frame(frameScanBegin)
-		w.uint(s.id)
-		w.flag(accepted)
-		w.uint(uint64(len(vector)))
-		for _, v := range vector {
-			w.uint(uint64(v.Index))
-			w.uint(v.Number)
-		}
-		w.end()
-	})
-	r.wake(p)
-}
-
 func (r *Replica) receiveScanBegin(p *peer, f *reader) {
 	id, accepted := f.uint(), f.flag()
 	vector := []VectorEntry{}
@@ -335,7 +276,13 @@ func (r *Replica) receiveScanned(p *peer, f *reader, early bool) error {
 
 // mergeAll merges records with dots and returns the last one. It calls changed, if it is not nil, for each record that changed something.
 func (r *Replica) mergeAll(p *peer, b []byte, changed func(*Record, Dot)) (last *Record, err error) {
-	records, dots := make([]Record, 0, len(b)/entrySize), make([]Dot, 0, len(b)/entrySize)
+	var records []Record
+	var dots []Dot
+	if !r.cfg.Client {
+		records, dots = make([]Record, 0, len(b)/entrySize), make([]Dot, 0, len(b)/entrySize)
+	}
+	var meter *meter // of the node of the last record
+	var metered string
 	for i := 0; len(b) > 0; i, b = i+1, b[entrySize:] {
 		if i%MaxRun == 0 {
 			r.ahead(b, entrySize)
@@ -351,7 +298,9 @@ func (r *Replica) mergeAll(p *peer, b []byte, changed func(*Record, Dot)) (last 
 		if d != 0 {
 			node = r.reg.get(d.Index()).Node
 		}
-		meter := r.meter(node)
+		if meter == nil || node != metered {
+			meter, metered = r.meter(node), node
+		}
 		var m Merged
 		refused := r.room(meter, node, p.name == node)
 		if refused == nil {
@@ -365,7 +314,11 @@ func (r *Replica) mergeAll(p *peer, b []byte, changed func(*Record, Dot)) (last 
 			}
 			break
 		}
-		if r.journals(m) {
+		switch {
+		case !r.journals(m):
+		case r.cfg.Client: // only a journal needs slices of its own
+			r.out.Changed = append(r.out.Changed, *rec)
+		default:
 			records, dots = append(records, *rec), append(dots, d)
 		}
 		if m.Changed {
@@ -394,60 +347,5 @@ func (r *Replica) receiveScanEnd(p *peer, f *reader) {
 				s.vector = append(s.vector, VectorEntry{uint32(i), n})
 			}
 		}
-	}
-}
-
-// fillScan writes the next piece of the scan that a peer is served. An empty piece is sent too, and the next message continues.
-func (r *Replica) fillScan(w *writer, p *peer) {
-	s := p.scan
-	if s == nil || p.scanSent >= p.scanTaken+scanWindow {
-		return
-	}
-	found, n := r.scratch[:0], 0
-	next, more := r.store.Scan(s.from, scanBudget, r.now, func(d Dot) bool {
-		o := r.reg.get(d.Index())
-		if o != nil && r.without("scan-upper-bound") && d.Number() > at(s.bound, d.Index()) {
-			return false
-		}
-		return o == nil || d.Number() > at(s.has, d.Index())
-	}, func(rec *Record, d Dot) bool {
-		if s.to.less(rec.Key()) {
-			return false
-		}
-		if s.early != nil && !s.early(rec) {
-			return true
-		}
-		if o := r.reg.get(d.Index()); o != nil {
-			r.defineIn(w, p, o)
-		} else {
-			d = 0
-		}
-		r.fillDefinition(w, p, r.cfg.DefinitionID(rec))
-		found = putDot(append(found, rec[:]...), d)
-		n++
-		return n < r.cfg.ScanPiece
-	})
-	r.scratch = found
-	t := frameScanned
-	if s.early != nil {
-		t = frameEarly
-	}
-	for len(found) > scanFrame*entrySize {
-		w.scanned(t, s.id, found[:scanFrame*entrySize])
-		found = found[scanFrame*entrySize:]
-	}
-	w.scanned(t, s.id, found)
-	p.scanSent += uint64(n)
-	r.stats.ScanSent += uint64(n)
-	s.from = next
-	switch ended := !more || s.to.less(next); {
-	case ended && s.early != nil:
-		s.from, s.early = s.begin, nil
-	case ended:
-		w.frame(frameScanEnd)
-		w.uint(s.id)
-		w.end()
-		p.scan = nil
-		r.serving--
 	}
 }

@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"math"
 	"runtime"
+	"slices"
 	"time"
 
+	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/faults"
 	"github.com/revokd/revokd/internal/view"
 	"github.com/revokd/revokd/revocation"
@@ -139,11 +141,25 @@ func old(v revocation.Verdict) bool {
 	return v.Cause == revocation.CauseStale || v.Cause == revocation.CauseNotReady
 }
 
-// Ready waits until the replica has caught up with a node. If the view of that node is old, Ready also waits for a better
-// node, unless there is none. It returns an error if ctx ends first.
+// Ready waits until the replica has caught up with a node, also with what came during a long copy. If the view of that
+// node is old, Ready also waits for a better node, unless there is none. It returns an error if ctx ends first.
 func (c *Client) Ready(ctx context.Context) error {
 	return c.wait(ctx, func() bool {
-		return c.ready.Load() && (c.answers() || !c.worried() || c.scouting.hopeless || c.otherKey)
+		switch {
+		case !c.ready.Load():
+			return false
+		case !c.worried() || c.cfg.Freshness == Any || c.otherKey:
+			return true
+		}
+		return !c.lags() && (c.answers() || c.scouting.hopeless)
+	})
+}
+
+// lags reports whether the view of the node in use is old; mu is held. After a long copy that view is as old as the copy,
+// until the node has answered the next question.
+func (c *Client) lags() bool {
+	return slices.ContainsFunc(c.core.Peers(), func(p replication.PeerStats) bool {
+		return c.elapsed.Mono()-p.View > c.worry()
 	})
 }
 

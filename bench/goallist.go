@@ -25,7 +25,7 @@ func requestGoals() (list []goal) {
 	for _, token := range []string{"small", "usual", "large"} {
 		alone := func(alg, use string) goal {
 			what := fmt.Sprintf("A %s token, %s, %s, 1 M, over golang-jwt alone", token, alg, use)
-			return quotient(what, requestAt(1_000_000, token, alg, use), cost, "revokd", "golang-jwt alone")
+			return quotient(what, requestAt(1_000_000, token, alg, use), cost, requestRevokd, requestAlone)
 		}
 		list = append(list,
 			alone("HS256", "new").atMost(1.1, 0.7),
@@ -33,12 +33,12 @@ func requestGoals() (list []goal) {
 			alone("ES256", "seen").atMost(0.01, 0.004),
 		)
 	}
-	for _, rival := range []string{"golang-jwt + map", "golang-jwt + otter", "golang-jwt + Redis"} {
+	for _, rival := range []string{requestMap, requestOtter, requestRedis} {
 		for _, n := range lookupSizes {
 			for _, alg := range []string{"HS256", "ES256"} {
 				beside := func(use string) goal {
 					what := fmt.Sprintf("Over %s: %s, %s, %s", rival, size(n), alg, use)
-					return quotient(what, requestAt(n, "usual", alg, use), cost, "revokd", rival)
+					return quotient(what, requestAt(n, "usual", alg, use), cost, requestRevokd, rival)
 				}
 				list = append(list, beside("seen").atMost(1, 0), beside("new").aimsAtMost(1))
 			}
@@ -78,11 +78,11 @@ func networkGoals() []goal {
 		quotient("`Check` as JSON over Redis: calls/s of 64 callers", "remote/64", "keys", checkByJSON, redisTCP).
 			atLeast(0.6, 0.9),
 		quotient("The same: p50 of one caller", "remote/1", "p50", checkByJSON, redisTCP).atMost(2.5, 1.3),
-		quotient("The same from fasthttp: calls/s of 64 callers", "remote/64", "keys", "revokd Check, JSON over HTTP/1.1, fasthttp", redisTCP).
+		quotient("The same from fasthttp: calls/s of 64 callers", "remote/64", "keys", checkByFastJSON, redisTCP).
 			atLeast(0.6, 0.9),
-		quotient("The same: p50 of one caller", "remote/1", "p50", "revokd Check, JSON over HTTP/1.1, fasthttp", redisTCP).atMost(2.5, 1.3),
+		quotient("The same: p50 of one caller", "remote/1", "p50", checkByFastJSON, redisTCP).atMost(2.5, 1.3),
 		quotient("A library's question about a new token over `REVOKD.CHECK`: processor time of the node",
-			"remote/cost", "cpu", "/v1/sync, a new token", "REVOKD.CHECK, a token seen before").atMost(2, 1.2),
+			"remote/cost", "cpu", syncNewToken, checkCommand).atMost(2, 1.2),
 		client("`EXISTS`, p50 of one caller", redisAlone, "p50", "EXISTS").atMost(1.15, 0),
 		client("`GET`, p50 of one caller", redisAlone, "p50", "GET").atMost(1.15, 0),
 		client("`EXISTS`, calls/s of 64 callers", redisMany, "keys", "EXISTS").atLeast(0.9, 0),
@@ -133,8 +133,8 @@ func replicationGoals() (list []goal) {
 			"regions", "p50 over the delay", revokdQuorum, "x").aimsAtMost(1.2),
 		absolutely("The same: p99", "regions", "p99 over the delay", revokdQuorum, "x").aimsAtMost(1.2),
 		quotient("200 followers start at once: processor time of the node, over that for 200 lone ones",
-			"followers", "processor of the node", "all followers at once", "each follower alone, summed").atMost(1.0/3, 0.1),
-		absolutely("The same: answers Unknown after `Ready`", "followers", "Unknown after Ready", "all followers at once", "").
+			followersTable, nodeProcessor, followersTogether, followersAlone).atMost(1.0/3, 0.1),
+		absolutely("The same: answers Unknown after `Ready`", followersTable, "Unknown after Ready", followersTogether, "").
 			atMost(0, 0),
 		absolutely("A logout at an identity provider until 3 nodes refuse: p99",
 			logoutEverywhere, "p99", logoutTokens, "ms").atMost(25, 0),

@@ -225,74 +225,72 @@ func subjects(ctx context.Context, r *Result, o options, dir string, n int, now 
 		agents.stop()
 	}
 	all := n <= 1_000_000
-	began := time.Now()
-	table, err := tableSubject(tableCheck, n, 1, now)
+	var table, six, one, batch, full, nd, filter, floor, plain, coarse, maps, sixfold, syncMap, krakend *subject
+	made := func() []*subject {
+		list := []*subject{table, six, one, batch, floor, full, nd, filter, plain, coarse, maps, sixfold, syncMap, krakend}
+		return slices.DeleteFunc(list, func(s *subject) bool { return s == nil })
+	}
+	err = atOnce(
+		func() (err error) { table, err = tableSubject(tableCheck, n, 1, now); return err },
+		func() (err error) { six, err = tableSubject(tableSix, n, 6, now); return err },
+		func() (err error) { one, batch, err = storeSubject(n, now); return err },
+		func() (err error) {
+			if n >= 1_000_000 || o.quick { // the clock cannot tell a read of a smaller filter from nothing
+				floor, err = floorSubject(n)
+			}
+			return err
+		},
+		func() (err error) { agents, err = filled(ctx, o.program, dir, n); return err },
+	)
 	if err != nil {
-		return list, end, err
+		return made(), end, err
 	}
-	six, err := tableSubject(tableSix, n, 6, now)
-	if err != nil {
-		return list, end, err
-	}
-	one, batch, err := storeSubject(n, now)
-	if err != nil {
-		return list, end, err
-	}
-	list = append(list, table, six, one, batch)
-	if n >= 1_000_000 || o.quick { // the clock cannot tell a read of a smaller filter from nothing
-		floor, err := floorSubject(n)
-		if err != nil {
-			return list, end, err
-		}
-		list = append(list, floor)
-	}
-	if agents, err = filled(ctx, o.program, dir, n); err != nil {
-		return list, end, err
-	}
+	progress("%s records: the tables and the node are filled", size(n))
 	p := newProbes(n, 0, now)
-	full, err := clientSubject(ctx, agents.nodes[0], clientFull, client.Full, false)
+	start := func(s *subject, err error) (*subject, error) {
+		if err == nil {
+			err = firstChecks(r, s, p, n)
+		}
+		return s, err
+	}
+	full, err = start(clientSubject(ctx, agents.nodes[0], clientFull, client.Full, false))
+	if err == nil && all {
+		nd, err = start(nodeSubject(ctx, dir, n))
+	}
+	if err == nil && all {
+		filter, err = start(clientSubject(ctx, agents.nodes[0], "revokd client.Check, Filter", client.Filter, false))
+	}
 	if err != nil {
-		return list, end, err
+		return made(), end, err
 	}
-	first := len(list)
-	list = append(list, full)
-	if all {
-		nd, err := nodeSubject(ctx, dir, n)
-		if err != nil {
-			return list, end, err
-		}
-		list = append(list, nd)
-		filter, err := clientSubject(ctx, agents.nodes[0], "revokd client.Check, Filter", client.Filter, false)
-		if err != nil {
-			return list, end, err
-		}
-		list = append(list, filter)
-	}
-	for _, s := range list[first:] {
-		if err := firstChecks(r, s, p, n); err != nil {
-			return list, end, err
-		}
-	}
-	progress("%s records: revokd is filled, %s", size(n), time.Since(began).Round(time.Second))
+	progress("%s records: the clients are filled", size(n))
 	// From here on the collector would run for seconds through the maps of the others and disturb everybody: the scenario memory says what it costs.
 	runtime.GC()
 	debug.SetGCPercent(-1)
-	plain, err := otterSubject(otterDefault, n, nil)
-	if err != nil {
-		return list, end, err
-	}
-	list = append(list, plain)
-	ot, err := otterSubject(otterCache, n, otter.NewCoarseClock(time.Second))
-	if err != nil {
-		return list, end, err
-	}
-	list = append(list, ot, mapSubject(n, now), sixMapsSubject(n, now))
+	err = atOnce(
+		func() (err error) { plain, err = otterSubject(otterDefault, n, nil); return err },
+		func() (err error) {
+			coarse, err = otterSubject(otterCache, n, otter.NewCoarseClock(time.Second))
+			return err
+		},
+		func() error { maps, sixfold = mapSubject(n, now), sixMapsSubject(n, now); return nil },
+	)
 	if all {
-		list = append(list, syncMapSubject(n, now), krakendSubject(n, missed))
+		syncMap, krakend = syncMapSubject(n, now), krakendSubject(n, missed)
 	}
-	list = append(list, full.inBatches) // not behind its client, which would fill the cache for it
-	progress("%s records: stores in memory are filled, %s", size(n), time.Since(began).Round(time.Second))
-	return list, end, nil
+	progress("%s records: the rivals are filled", size(n))
+	return append(made(), full.inBatches), end, err // not behind its client, which would fill the cache for it
+}
+
+// atOnce calls functions side by side. Filling a store takes one core only.
+func atOnce(list ...func() error) error {
+	errs := make([]error, len(list))
+	var wg sync.WaitGroup
+	for i, f := range list {
+		wg.Go(func() { errs[i] = f() })
+	}
+	wg.Wait()
+	return errors.Join(errs...)
 }
 
 // underWrites measures single calls while the store is written to.

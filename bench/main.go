@@ -22,7 +22,7 @@ import (
 type scenario struct {
 	name string
 	run  func(ctx context.Context, r *Result, o options) error
-	// seconds is what it takes on two idle cores. It is ended after three times that and a minute.
+	// seconds is what it takes on two idle cores. It is ended after three times that and two minutes.
 	seconds int
 	// frontSeconds is the same for its front form; 0: the first page does not need it.
 	frontSeconds int
@@ -33,20 +33,23 @@ type scenario struct {
 
 func scenarios() []scenario {
 	return []scenario{
+		{"request", runRequest, 150, 15, false, "a request in a Go service, from the token's text to the decision"},
+		{"libraries", runLibraries, 240, 60, false, "the libraries for Node.js, Python and Java, beside Redis"},
 		{"remote", runRemote, 90, 12, false, "a check over the network"},
 		{"gateway", runGateway, 35, 5, false, "a proxy asks about each request"},
 		{"redis", runRedis, 27, 0, false, "the commands of a denylist in Redis, to Redis and to a node"},
-		{"lookup", runLookup, 160, 0, false, "a check in memory, beside stores in memory and behind a socket"},
+		{"lookup", runLookup, 190, 0, false, "a check in memory, beside stores in memory and behind a socket"},
 		{"everywhere", runEverywhere, 240, 25, false, "from a revocation to all nodes"},
 		{"lossy", runLossy, 50, 0, true, "the same with packets lost between one node and the others"},
 		{"regions", runRegions, 40, 0, false, "from a logout to three regions far apart"},
+		{"followers", runFollowers, 60, 0, false, "hundreds of Go clients start at once"},
 		{"logout", runLogout, 22, 0, false, "from a logout at an identity provider to all nodes"},
 		{"mass", runMass, 55, 0, false, "a million tokens, and one cutoff"},
 		{"writes", runWrites, 40, 0, false, "acknowledged writes on disk"},
 		{"rotate", runRotate, 35, 9, false, "refresh tokens rotate, beside Redis and PostgreSQL"},
-		{"renewals", runRenewals, 60, 0, false, "what sessions cost that renew again and again"},
-		{"memory", runMemory, 65, 7, false, "bytes for a revocation, and what the garbage collector makes of them"},
-		{"restart", runRestart, 80, 9, false, "start, catching up, joining empty"},
+		{"renewals", runRenewals, 55, 0, false, "what sessions cost that renew again and again"},
+		{"memory", runMemory, 60, 7, false, "bytes for a revocation, and what the garbage collector makes of them"},
+		{"restart", runRestart, 85, 11, false, "start, catching up, joining empty"},
 		{"micro", runMicro, 65, 0, false, "Go benchmarks of the packages, as benchstat reads them"},
 		{"growth", runGrowth, 55, 0, false, "curves through the figures of all sizes, and the simulator"}, // reads the others
 	}
@@ -63,18 +66,18 @@ type options struct {
 }
 
 func main() {
-	if len(os.Args) > 2 && os.Args[1] == holdArg {
-		if err := hold(os.Args[2:]); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
-		}
-		return
+	var err error
+	switch args := os.Args[1:]; { // the first three are processes that scenarios start
+	case len(args) > 1 && args[0] == holdArg:
+		err = hold(args[1:])
+	case len(args) == 5 && args[0] == serveArg:
+		err = serveHandler(args[1], args[2], args[3], args[4])
+	case len(args) == 2 && args[0] == followArg:
+		err = follow(args[1])
+	default:
+		err = run()
 	}
-	if len(os.Args) == 6 && os.Args[1] == serveArg {
-		fmt.Fprintln(os.Stderr, serveHandler(os.Args[2], os.Args[3], os.Args[4], os.Args[5]))
-		os.Exit(1)
-	}
-	if err := run(); err != nil {
+	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}

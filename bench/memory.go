@@ -52,7 +52,7 @@ var holders = []struct {
 		s := t.Stats(time.Now().UnixMilli())
 		return t, s.Bytes, s.LookupBytes, nil
 	}},
-	{"revokd client, Full", true, func(_ int, arg string) (any, int64, int64, error) { return holdClient(arg, client.Full) }},
+	{"revokd client, Full", false, func(_ int, arg string) (any, int64, int64, error) { return holdClient(arg, client.Full) }},
 	{"revokd client, Filter", false, func(_ int, arg string) (any, int64, int64, error) { return holdClient(arg, client.Filter) }},
 	{"map[string]int64 + RWMutex", true, func(n int, _ string) (any, int64, int64, error) { return mapSubject(n, time.Now()), 0, 0, nil }},
 	{"sync.Map", false, func(n int, _ string) (any, int64, int64, error) { return syncMapSubject(n, time.Now()), 0, 0, nil }},

@@ -9,7 +9,7 @@ const syncedRedis = "Redis with `appendfsync always`"
 func goRequest(alg, use, rival string) comparison {
 	token := map[string]string{"seen": "a token seen before", "new": "a new token"}[use]
 	return versus("A request in Go: "+token+", "+alg, rival, requestAt(1_000_000, "usual", alg, use), "one core",
-		"revokd", rival)
+		requestRevokd, rival)
 }
 
 // firstPage is what users pay for. The front forms of the scenarios measure these figures.
@@ -19,8 +19,8 @@ func firstPage() []comparison {
 	}
 	const logout = "A logout until 5 nodes have it, 1 000/s, `quorum`"
 	return []comparison{
-		goRequest("HS256", "seen", "golang-jwt alone"),
-		goRequest("HS256", "new", "golang-jwt alone"),
+		goRequest("HS256", "seen", requestAlone),
+		goRequest("HS256", "new", requestAlone),
 		app("Node.js, Express", "node"),
 		app("Python, FastAPI", "python"),
 		app("Java, Spring", "java"),
@@ -42,10 +42,10 @@ func firstPage() []comparison {
 // secondPage has comparisons of the whole scenarios. Each known loss stands here, also where no goal is left.
 func secondPage() []comparison {
 	list := []comparison{
-		goRequest("ES256", "seen", "golang-jwt alone"),
-		goRequest("ES256", "new", "golang-jwt alone"),
-		goRequest("HS256", "new", "golang-jwt + map"),
-		goRequest("HS256", "new", "golang-jwt + Redis"),
+		goRequest("ES256", "seen", requestAlone),
+		goRequest("ES256", "new", requestAlone),
+		goRequest("HS256", "new", requestMap),
+		goRequest("HS256", "new", requestRedis),
 	}
 	for _, l := range [][2]string{{"Node.js", "node"}, {"Python", "python"}, {"Java", "java"}} {
 		for _, token := range []string{"a token seen before", "a new token"} {
@@ -66,7 +66,9 @@ func secondPage() []comparison {
 			lookupTable(1_000_000, 0), "p50", clientFull, redisTCP),
 		versus("A gateway's question: a token seen before, ES256", "a Go service that verifies and asks Redis",
 			"gateway/64", "requests", gatewaySeen, ownService),
-		versus("A check by gRPC, 64 callers", "Redis `EXISTS`", "remote/64", "keys", "revokd Check, gRPC", redisTCP),
+		versus("A check as JSON from fasthttp, one caller", "Redis `EXISTS`", "remote/1", "p50", checkByFastJSON, redisTCP),
+		versus("A check as JSON from fasthttp, 64 callers", "Redis `EXISTS`", "remote/64", "keys", checkByFastJSON, redisTCP),
+		versus("A check by gRPC, 64 callers", "Redis `EXISTS`", "remote/64", "keys", checkByGRPC, redisTCP),
 		versus("A logout until 5 nodes have it, 1 000/s, `local`", syncedRedis,
 			"everywhere/5/1000", "p50", revokdSpread, redisSpread),
 		versus("`EXISTS` from a client of Redis, 64 callers", "Redis", redisMany, "keys", ofRevokd+"EXISTS", ofRedis+"EXISTS"),

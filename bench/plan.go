@@ -108,7 +108,7 @@ func runProcess(ctx context.Context, j job, o options) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, 3*j.expected()+time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, 3*j.expected()+2*time.Minute)
 	defer cancel()
 	if err := os.Remove(j.file(o.dir)); err != nil && !os.IsNotExist(err) {
 		return err

@@ -33,7 +33,7 @@ func runRestart(ctx context.Context, r *Result, o options) error {
 		Note: "warm: files in the page cache; cold: dropped from it. Redis has its AOF as it was written, or a snapshot.",
 	})
 	// with measures the starts of a node with n records, and then does more with it.
-	with := func(n int, more func(c *cluster) error) error {
+	with := func(n, rounds int, more func(c *cluster) error) error {
 		dir, err := os.MkdirTemp("", "revokd-bench")
 		if err != nil {
 			return err
@@ -52,7 +52,7 @@ func runRestart(ctx context.Context, r *Result, o options) error {
 		}
 		return nil
 	}
-	err := with(small, func(c *cluster) error {
+	err := with(small, rounds, func(c *cluster) error {
 		if err := redisStarts(ctx, r, o, c.home, small, rounds); err != nil || o.front {
 			return err
 		}
@@ -61,7 +61,7 @@ func runRestart(ctx context.Context, r *Result, o options) error {
 	if err != nil || o.front {
 		return err
 	}
-	return with(large, func(c *cluster) error { return join(ctx, r, c, large) })
+	return with(large, 1, func(c *cluster) error { return join(ctx, r, c, large) })
 }
 
 // startAgain ends and starts a lone node.

@@ -54,7 +54,8 @@ func runRequest(ctx context.Context, r *Result, o options) error {
 		"Client.AllowContext, which the HTTP middleware and the gRPC interceptors call, with the default memory. " +
 		"golang-jwt checks the same algorithm, issuer, audience and times, and decodes into MapClaims.")
 	r.note("The revocations have three shapes: tokens, %d users and %[1]d sessions. The map, otter and Redis are asked "+
-		"for all three values, Redis in one EXISTS over TCP. They remember no token.", requestOthers)
+		"for all three values, Redis in one EXISTS over TCP. They remember no token. "+
+		"Most keys of Redis are from DEBUG POPULATE, and have no expiry.", requestOthers)
 	r.note("new: no token comes again while it is remembered; with HS256 the memory is full. seen: %s tokens in random order. "+
 		"crowd: %s tokens in random order, which is several times as many as are remembered.",
 		size(seenTokens), size(poolTokens))
@@ -79,12 +80,11 @@ func runRequest(ctx context.Context, r *Result, o options) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	store, err := startRedis(ctx, dir, nil)
+	store, err := startRedis(ctx, dir, nil, "--enable-debug-command", "local")
 	if err != nil {
 		r.absent(requestRedis, err)
 	}
 	defer store.stop()
-	inRedis := 0
 	for _, s.records = range sizes {
 		progress("%s revocations", size(s.records))
 		var others []string
@@ -94,15 +94,18 @@ func runRequest(ctx context.Context, r *Result, o options) error {
 		var filling sync.WaitGroup // beside the node, which has the other core
 		var unfilled error
 		if store != nil {
-			filling.Go(func() { unfilled = fillRedis(store, inRedis, s.records, lifetime) })
+			filling.Go(func() { unfilled = populate(ctx, store, s.records) })
 		}
 		err := withFollower(ctx, o, s.records, func(c *client.Client) error {
 			if filling.Wait(); unfilled != nil {
 				return unfilled
 			}
+			progress("%s revocations: revokd and Redis are filled", size(s.records))
 			if err := s.beside(ctx, c, usual); err != nil {
 				return err
 			}
+			s := s
+			s.uses = []string{"new", "seen"}
 			for _, shape := range others {
 				pools, err := newTokenPools(shape, pool)
 				if err != nil {
@@ -115,7 +118,7 @@ func runRequest(ctx context.Context, r *Result, o options) error {
 			return nil
 		})
 		filling.Wait()
-		if inRedis = s.records; err == nil {
+		if err == nil {
 			err = s.rivals(ctx, store, usual)
 		}
 		if err != nil {
@@ -124,6 +127,13 @@ func runRequest(ctx context.Context, r *Result, o options) error {
 		debug.FreeOSMemory()
 	}
 	return nil
+}
+
+// populate makes Redis hold n keys that are about as long as an id. SET would take a minute for ten million.
+func populate(ctx context.Context, store *server, n int) error {
+	c := redis.NewClient(&redis.Options{Addr: store.addr, ReadTimeout: patience})
+	defer c.Close()
+	return c.Do(ctx, "DEBUG", "POPULATE", n, key(0)[:28]).Err()
 }
 
 // withFollower calls use with a client of a real node that holds the revocations.
@@ -182,6 +192,7 @@ func (s *requests) beside(ctx context.Context, c *client.Client, pools []*tokenP
 // rivals measures golang-jwt with one denylist after the other. store may be nil.
 func (s *requests) rivals(ctx context.Context, store *server, pools []*tokenPool) error {
 	with := func(name string, revoked func(jti, sub, sid string) bool) error {
+		progress("%s revocations: %s", size(s.records), name)
 		runtime.GC()
 		for _, p := range pools {
 			rival := contender{name, func() (decide, error) { return p.plain(revoked), nil }}
@@ -204,7 +215,7 @@ func (s *requests) rivals(ctx context.Context, store *server, pools []*tokenPool
 		c := redis.NewClient(&redis.Options{Addr: store.addr})
 		defer c.Close()
 		var err error
-		if fill(0, func(k string) { err = errors.Join(err, c.Set(ctx, k, 1, lifetime).Err()) }); err != nil {
+		if fill(requestOthers, func(k string) { err = errors.Join(err, c.Set(ctx, k, 1, lifetime).Err()) }); err != nil {
 			return err
 		}
 		if err := with(requestRedis, func(jti, sub, sid string) bool {

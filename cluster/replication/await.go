@@ -7,7 +7,7 @@ import (
 )
 
 // A node syncs the records of other nodes within slowSync, so that many share one sync. A write that waits for
-// confirmations asks as many voters as it needs to sync at once, and to say so. If they take longer than slowSync, it
+// confirmations asks as many voters as it needs to sync at once, and to say so. If one is silent for slowSync, it
 // asks all voters. The questions change only the time of a confirmation. What counts is still the durable vector.
 const (
 	slowSync = 10 * time.Millisecond
@@ -98,14 +98,16 @@ func (r *Replica) askNearest(o *origin, number uint64) {
 	if lacking <= 0 {
 		return
 	}
-	list = slices.DeleteFunc(list, func(p *peer) bool { return !r.counts(p) || p.rtt >= slowSync })
+	list = slices.DeleteFunc(list, func(p *peer) bool { return !r.counts(p) || p.distance >= slowSync })
 	if len(list) < lacking { // far voters cannot answer before all would be asked anyway
 		r.askAll(o, number)
 		return
 	}
 	late := func(p *peer) byte { return bit(r.now.Mono < p.lateUntil) }
-	slices.SortStableFunc(list, func(a, b *peer) int {
-		return cmp.Or(cmp.Compare(late(a), late(b)), cmp.Compare(a.rtt, b.rtt))
+	slices.SortFunc(list, func(a, b *peer) int {
+		// In one network all nodes choose the same voters, so that their writes share syncs there.
+		nearer := cmp.Compare(a.distance.Milliseconds(), b.distance.Milliseconds())
+		return cmp.Or(cmp.Compare(late(a), late(b)), nearer, cmp.Compare(a.name, b.name))
 	})
 	for _, p := range list[:lacking] {
 		r.ask(p, o, number)
@@ -140,19 +142,31 @@ func (r *Replica) runWaits() {
 	for _, w := range r.waits {
 		list, lacking := r.unconfirmed(room[:0], w.origin, w.number)
 		if lacking > 0 && r.reg.get(w.origin.Index) == w.origin {
-			if r.now.Mono < w.at+slowSync {
+			late, next := w.late(list, r.now.Mono)
+			if next > r.now.Mono {
+				r.waitsAt = next
 				break
 			}
-			for _, p := range list {
-				if slices.Contains(w.asked, p) {
-					p.lateUntil = r.now.Mono + lateFor
-				}
+			if late != nil {
+				late.lateUntil = r.now.Mono + lateFor
 			}
 			r.askAll(w.origin, w.number)
 		}
 		n++
 	}
 	r.waits = slices.Delete(r.waits, 0, n)
+}
+
+// late returns the asked voter that has been silent for longest, and when all voters must be asked. A voter that still
+// confirms earlier writes is only busy, and more questions would make all nodes busier.
+func (w *wait) late(unconfirmed []*peer, now time.Duration) (late *peer, at time.Duration) {
+	at = now // if no asked voter is left
+	for _, p := range w.asked {
+		if due := max(w.at, p.confirmedAt) + slowSync; slices.Contains(unconfirmed, p) && (late == nil || due < at) {
+			late, at = p, due
+		}
+	}
+	return late, at
 }
 
 func (r *Replica) receiveAwait(p *peer, f *reader) {

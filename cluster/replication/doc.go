@@ -28,6 +28,8 @@
 //     replicas exchange the records that differ, because vectors cannot show such differences. A client compares with its node at the start of each session, and
 //     in rounds that the node makes for all its clients at once.
 //
+// Records leave at once. Vectors and syncs hurry only for whoever waits: see [Await] and [SetMembers].
+//
 // The host chooses the peers with which it has sessions. In a small cluster these are all nodes. In a large cluster they are a few, and pulls relay the
 // records.
 //

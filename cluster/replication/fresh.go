@@ -105,7 +105,9 @@ func (r *Replica) receiveAnswer(p *peer, f *reader) {
 	if r.without("view-at-answer") {
 		q.sent = r.now.Mono
 	}
-	p.rtt = r.now.Mono - q.sent
+	if p.rtt = r.now.Mono - q.sent; !p.timed || p.rtt < p.distance {
+		p.distance = p.rtt
+	}
 	p.guarded, p.guardedAt = int64(guarded), r.now.Mono
 	p.records, p.counted = records, counted
 	if !p.timed || p.rtt < time.Second {

@@ -242,6 +242,22 @@ func TestSlowVoterCostsOneWait(t *testing.T) {
 	f.wantConfirmed(0, f.write(0, WaitMajority), 1, "the next write")
 }
 
+func TestBusyVoterIsNotReplaced(t *testing.T) {
+	f := newFlow(t, 3)
+	f.stuck[1] = true
+	var tokens []uint64
+	for i := range 12 { // the voter confirms every 8 ms, and falls further behind
+		f.write(0, WaitMajority)
+		tokens = append(tokens, f.pending[1])
+		f.step(1, Journaled{tokens[i/2]})
+		f.pass()
+		f.run(4 * time.Millisecond)
+	}
+	if n := f.vectors[[2]int{2, 0}]; n != 0 {
+		t.Errorf("the other voter has sent %d vectors", n)
+	}
+}
+
 func TestChoiceOfVoters(t *testing.T) {
 	const near, far = time.Millisecond, 80 * time.Millisecond
 	for _, tt := range []struct {
@@ -254,7 +270,7 @@ func TestChoiceOfVoters(t *testing.T) {
 	} {
 		f := newFlow(t, 3)
 		for i, p := range f.r[0].order {
-			p.rtt = tt.rtt[i]
+			p.distance = tt.rtt[i]
 		}
 		d := f.write(0, WaitMajority)
 		if got := f.r[0].Confirmed(d.Index(), d.Number()); !slices.Equal(got, tt.want) {

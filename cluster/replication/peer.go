@@ -41,10 +41,11 @@ type peer struct {
 	vectorAt time.Duration
 	version  uint64 // version of the vector that the peer was last sent
 
-	pace      peerPace
-	awaits    []uint64      // by index: the peer waits until this number is durable here
-	awaited   []uint64      // by index: the peer was told that this replica waits for this number
-	lateUntil time.Duration // the peer was slow to confirm, so other voters are asked first
+	pace        peerPace
+	awaits      []uint64      // by index: the peer waits until this number is durable here
+	awaited     []uint64      // by index: the peer was told that this replica waits for this number
+	confirmedAt time.Duration // when the peer last confirmed records that this replica waited for
+	lateUntil   time.Duration // the peer was slow to confirm, so other voters are asked first
 
 	// The voters under which the peer acknowledges and answers, and what it was told about ours.
 	hash, toldHash   uint64
@@ -80,8 +81,9 @@ type peer struct {
 	busyUntil time.Duration
 	scanAt    time.Duration // when the peer was last asked for a part
 
-	rtt    time.Duration
-	offset int64 // of the peer's wall clock, in milliseconds
+	distance time.Duration // the shortest rtt of the session, which load does not change
+	rtt      time.Duration
+	offset   int64 // of the peer's wall clock, in milliseconds
 	// The guarded time of the peer in Unix milliseconds, and when the peer reported it.
 	guarded   int64
 	guardedAt time.Duration

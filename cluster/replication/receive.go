@@ -163,6 +163,9 @@ func (r *Replica) receiveVector(p *peer, f *reader) error {
 			}
 		}
 		if durable > p.durable[o.Index] {
+			if p.durable[o.Index] < at(p.awaited, o.Index) {
+				p.confirmedAt = r.now.Mono
+			}
 			p.durable[o.Index] = durable
 			r.out.Acks = r.out.Acks || !p.client // records of any node may cover a write that waits
 		}

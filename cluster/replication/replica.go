@@ -67,9 +67,10 @@ type Replica struct {
 	renaming bool
 
 	pacing   pacing
-	waits    []wait // in the order of time
-	synced   uint64 // last token that the host was told to sync
-	unsynced int    // records after that token
+	waits    []wait        // in the order of time
+	waitsAt  time.Duration // when the first of them is looked at again
+	synced   uint64        // last token that the host was told to sync
+	unsynced int           // records after that token
 
 	scan *scan
 	// copied is true after the first complete scan. Later scans have only one part. Several parts bring only what all their servers hold, and one of the
@@ -293,7 +294,7 @@ func (r *Replica) Deadline() time.Duration {
 		next = min(next, r.pacing.at)
 	}
 	if len(r.waits) > 0 {
-		next = min(next, r.waits[0].at+slowSync)
+		next = min(next, r.waitsAt)
 	}
 	if due, ok := r.syncAt(); ok {
 		next = min(next, due)

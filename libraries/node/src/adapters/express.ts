@@ -34,9 +34,11 @@ export function protect<P extends object, M>(
   };
 
   const hook: Params['isRevoked'] = async (request, decoded) => {
-    if (await isRevoked?.(request, decoded)) return true;
-    const token = (getToken ? found.get(request) : bearer(request)) ?? '';
-    const verdict = await checkRequest(revokd, request, token);
+    if (isRevoked && (await isRevoked(request, decoded))) return true;
+    // Express gives each request a shape of its own, so each of its members is slow to read.
+    const plain = { headers: request.headers };
+    const token = (getToken ? found.get(request) : bearer(plain)) ?? '';
+    const verdict = await checkRequest(revokd, plain, token);
     if (verdict.verdict === 'unknown') demandInPublic(verdict);
     if (verdict.verdict !== 'active') return true;
     verified?.put(token, decoded.payload);

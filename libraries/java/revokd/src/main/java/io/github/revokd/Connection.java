@@ -2,6 +2,7 @@ package io.github.revokd;
 
 import java.io.IOException;
 import java.io.InputStream;
+import java.io.OutputStream;
 import java.net.InetSocketAddress;
 import java.net.Proxy;
 import java.net.Socket;
@@ -21,6 +22,7 @@ final class Connection {
     private final ResponseReader reader = new ResponseReader(this::read);
     private Socket socket = tcp;
     private InputStream in;
+    private OutputStream out;
     private long deadline;
 
     void open(Url.Address address, SSLSocketFactory tls, long until) throws IOException {
@@ -42,23 +44,16 @@ final class Connection {
             socket = secure;
         }
         in = socket.getInputStream();
+        out = socket.getOutputStream();
     }
 
     Response call(byte[] request, long until) throws IOException {
         deadline = until;
         reader.reset();
-        // A write has no timeout, and a large one waits for a node that does not read.
-        CompletableFuture<Void> written = new CompletableFuture<>();
         if (request.length > FITS_BUFFERS) {
-            written.orTimeout(left(), TimeUnit.MILLISECONDS).exceptionally(late -> {
-                close();
-                return null;
-            });
-        }
-        try {
-            socket.getOutputStream().write(request);
-        } finally {
-            written.complete(null);
+            writeLarge(request);
+        } else {
+            out.write(request);
         }
         return reader.read();
     }
@@ -77,6 +72,20 @@ final class Connection {
             tcp.close();
         } catch (IOException ignored) {
             // The connection is of no more use either way.
+        }
+    }
+
+    /** A write has no timeout, and a large one waits for a node that does not read. */
+    private void writeLarge(byte[] request) throws IOException {
+        CompletableFuture<Void> written = new CompletableFuture<>();
+        written.orTimeout(left(), TimeUnit.MILLISECONDS).exceptionally(late -> {
+            close();
+            return null;
+        });
+        try {
+            out.write(request);
+        } finally {
+            written.complete(null);
         }
     }
 

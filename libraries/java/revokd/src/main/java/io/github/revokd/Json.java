@@ -115,25 +115,25 @@ final class Json {
 
     private Object value(int depth) {
         require(depth < MAX_DEPTH, "too deep");
-        if (take("{")) {
+        if (take('{')) {
             Map<String, Object> members = new LinkedHashMap<>();
-            while (!take("}")) {
-                require((members.isEmpty() || take(",")) && take("\""), "want a name");
+            while (!take('}')) {
+                require((members.isEmpty() || take(',')) && take('"'), "want a name");
                 String name = string();
-                require(take(":"), "want a colon");
+                require(take(':'), "want a colon");
                 members.put(name, value(depth + 1));
             }
             return members;
         }
-        if (take("[")) {
+        if (take('[')) {
             List<Object> items = new ArrayList<>();
-            while (!take("]")) {
-                require(items.isEmpty() || take(","), "want a comma");
+            while (!take(']')) {
+                require(items.isEmpty() || take(','), "want a comma");
                 items.add(value(depth + 1));
             }
             return items;
         }
-        if (take("\"")) {
+        if (take('"')) {
             return string();
         }
         if (take("true")) {
@@ -148,8 +148,8 @@ final class Json {
     private Object number() {
         int start = at;
         boolean whole = true;
-        for (char c = text.charAt(at); "0123456789-+.eE".indexOf(c) >= 0; c = text.charAt(++at)) {
-            whole &= c == '-' || Character.isDigit(c);
+        for (char c = text.charAt(at); isDigit(c) || "-+.eE".indexOf(c) >= 0; c = text.charAt(++at)) {
+            whole &= c == '-' || isDigit(c);
         }
         if (whole && at - start < 19) {
             return Long.parseLong(text, start, at, 10);
@@ -157,7 +157,16 @@ final class Json {
         return Double.parseDouble(text.substring(start, at));
     }
 
+    private static boolean isDigit(char c) {
+        return c >= '0' && c <= '9';
+    }
+
     private String string() {
+        String plain = text.substring(at, text.indexOf('"', at));
+        if (plain.indexOf('\\') < 0) {
+            at += plain.length() + 1;
+            return plain;
+        }
         StringBuilder out = new StringBuilder();
         for (char c = text.charAt(at++); c != '"'; c = text.charAt(at++)) {
             if (c != '\\') {
@@ -172,8 +181,14 @@ final class Json {
         return out.toString();
     }
 
-    private boolean take(String word) {
+    private boolean take(char mark) {
         skipBlanks();
+        boolean found = text.charAt(at) == mark;
+        at += found ? 1 : 0;
+        return found;
+    }
+
+    private boolean take(String word) {
         boolean found = text.startsWith(word, at);
         at += found ? word.length() : 0;
         return found;

@@ -7,16 +7,22 @@ import java.util.Objects;
  * What a verdict is about: a whole token, or the JSON of claims with their key id. Keys are comparable, so that a map
  * stays fast if many have one hash.
  */
-record Key(String text, boolean claims, String keyId) implements Comparable<Key> {
+record Key(String text, boolean claims, String keyId, int hash) implements Comparable<Key> {
     private static final int MAX_BYTES = 64 << 10;
     private static final int HASHED = 16;
 
     static Key ofToken(String token) {
-        return new Key(Objects.requireNonNull(token, "token"), false, null);
+        // The end of a signature is random. A hash of the whole token would cost more than the rest of a check.
+        int hash = 0;
+        for (int i = Math.max(0, Objects.requireNonNull(token, "token").length() - HASHED); i < token.length(); i++) {
+            hash = 31 * hash + token.charAt(i);
+        }
+        return new Key(token, false, null, hash);
     }
 
     static Key ofClaims(Map<String, ?> claims, String keyId) {
-        return new Key(Json.write(Objects.requireNonNull(claims, "claims")), true, keyId);
+        String text = Json.write(Objects.requireNonNull(claims, "claims"));
+        return new Key(text, true, keyId, text.hashCode());
     }
 
     int length() {
@@ -42,16 +48,8 @@ record Key(String text, boolean claims, String keyId) implements Comparable<Key>
         out.append('}');
     }
 
-    /** The end of a signature is random. A hash of the whole token would cost more than the rest of a check. */
     @Override
     public int hashCode() {
-        if (claims) {
-            return text.hashCode();
-        }
-        int hash = 0;
-        for (int i = Math.max(0, text.length() - HASHED); i < text.length(); i++) {
-            hash = 31 * hash + text.charAt(i);
-        }
         return hash;
     }
 

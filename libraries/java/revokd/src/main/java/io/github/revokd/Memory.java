@@ -1,8 +1,6 @@
 package io.github.revokd;
 
-import java.util.LinkedHashSet;
 import java.util.Map;
-import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicLongArray;
 
@@ -20,12 +18,27 @@ final class Memory {
     volatile long size;
 
     private final long limit;
-    private final Map<Key, Entry> entries = new ConcurrentHashMap<>();
-    private final Set<Key> oldestFirst = new LinkedHashSet<>();
+    private final Map<Key, Link> entries = new ConcurrentHashMap<>();
+    private final Link ring = new Link(null, null, 0); // The oldest entry follows it, and the newest is before it.
     private final AtomicLongArray changed = new AtomicLongArray(Answer.SLOTS);
     private volatile long fresh = Clock.NEVER;
 
     record Entry(Verdict verdict, long position, long end, int[] slots) { }
+
+    /** An entry in the order of age. Only writers use the neighbours. */
+    private static final class Link {
+        final Key key;
+        final Entry entry;
+        final long size;
+        Link older = this;
+        Link newer = this;
+
+        Link(Key key, Entry entry, long size) {
+            this.key = key;
+            this.entry = entry;
+            this.size = size;
+        }
+    }
 
     Memory(long limit, String run) {
         this.limit = limit;
@@ -36,10 +49,11 @@ final class Memory {
     Verdict recall(Key key, long now, long maxLag, long grace) {
         long lag = now - heard;
         long freshUntil = fresh;
-        Entry entry = entries.get(key);
-        if (entry == null) {
+        Link link = entries.get(key);
+        if (link == null) {
             return null;
         }
+        Entry entry = link.entry;
         long time = entry.verdict == Verdict.ACTIVE ? now - grace : now;
         if (lag > maxLag || time >= freshUntil || time >= entry.end || changed.get(0) > entry.position) {
             return null;
@@ -66,24 +80,31 @@ final class Memory {
     }
 
     void remember(Key key, Entry entry) {
-        Entry older = entries.get(key);
-        if (older != null && older.position > entry.position || key.length() > MAX_KEY) {
+        Link known = entries.get(key);
+        if (known != null && known.entry.position > entry.position || key.length() > MAX_KEY) {
             return;
         }
-        forget(key);
-        entries.put(key, entry);
-        oldestFirst.add(key);
-        size += size(key, entry);
+        if (known != null) {
+            forget(key);
+        }
+        Link link = new Link(key, entry, size(key, entry));
+        link.older = ring.older;
+        link.newer = ring;
+        ring.older.newer = link;
+        ring.older = link;
+        entries.put(key, link);
+        size += link.size;
         while (size > limit) {
-            forget(oldestFirst.iterator().next());
+            forget(ring.newer.key);
         }
     }
 
     void forget(Key key) {
-        Entry entry = entries.remove(key);
-        if (entry != null) {
-            oldestFirst.remove(key);
-            size -= size(key, entry);
+        Link link = entries.remove(key);
+        if (link != null) {
+            link.older.newer = link.newer;
+            link.newer.older = link.older;
+            size -= link.size;
         }
     }
 

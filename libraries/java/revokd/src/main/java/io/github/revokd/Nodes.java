@@ -5,8 +5,11 @@ import static java.nio.charset.StandardCharsets.ISO_8859_1;
 import java.io.IOException;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.Deque;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.atomic.AtomicReference;
 
 /** The nodes, the one in use, and the credential. */
@@ -17,6 +20,7 @@ final class Nodes {
     private final Settings settings;
     private final Log log;
     private final List<Node> all;
+    private final Map<Node, List<Node>> tours = new HashMap<>();
     private final AtomicReference<Node> current;
     private volatile String token;
     private volatile long tokenRead = Clock.NEVER;
@@ -27,15 +31,17 @@ final class Nodes {
         this.log = log;
         token = settings.url().token();
         all = settings.url().addresses().stream().map(Node::new).toList();
+        for (int first = 0; first < all.size(); first++) {
+            List<Node> tour = new ArrayList<>(all);
+            Collections.rotate(tour, -first);
+            tours.put(all.get(first), List.copyOf(tour));
+        }
         current = new AtomicReference<>(all.get(0));
     }
 
     /** Returns all nodes, beginning with the one in use. */
     List<Node> tour() {
-        int first = all.indexOf(current.get());
-        List<Node> tour = new ArrayList<>(all.subList(first, all.size()));
-        tour.addAll(all.subList(0, first));
-        return tour;
+        return tours.get(current.get());
     }
 
     void close() {

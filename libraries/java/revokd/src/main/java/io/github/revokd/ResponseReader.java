@@ -68,6 +68,10 @@ final class ResponseReader {
         if (status < 200) {
             throw new IOException("the answer has the status " + status + "; is this a revokd node?");
         }
+        if (!chunked && length == end - start) { // The usual answer arrives at once.
+            reusable = open;
+            return new Response(status, after, new String(buffer, start, length, UTF_8));
+        }
         ByteArrayOutputStream body = new ByteArrayOutputStream(512);
         if (chunked) {
             copyChunks(body);

@@ -27,7 +27,7 @@ const (
 
 // runFollowers starts the Go clients of a deployment at one node: a few one after another, and then all at once.
 func runFollowers(ctx context.Context, r *Result, o options) error {
-	followers, records, lone := 200, 500_000, 5
+	followers, records, lone := 200, 500_000, 3
 	if o.quick {
 		followers, records = 20, 20_000
 	}
@@ -112,7 +112,7 @@ func startFollowers(ctx context.Context, a *agent, n, records int, begin func())
 	list := make([]follower, n)
 	for i := range list {
 		// The low priority stands in for machines of their own: the node does not wait for a core.
-		cmd := exec.CommandContext(ctx, "nice", "-n", "19", self, followArg, "127.0.0.1:"+a.port)
+		cmd := exec.CommandContext(ctx, "nice", "-n", "10", self, followArg, "127.0.0.1:"+a.port)
 		cmd.Stderr, cmd.SysProcAttr = os.Stderr, dieWithParent(nil)
 		in, inErr := cmd.StdinPipe()
 		out, outErr := cmd.StdoutPipe()
@@ -156,8 +156,8 @@ func startFollowers(ctx context.Context, a *agent, n, records int, begin func())
 // followArg makes this program a follower.
 const followArg = "-follow"
 
-// follow is the process of a follower. It opens its client after a line of input. When the client is ready, it prints the
-// time, the number of records, and whether a valid token is Active. It goes on until its input ends.
+// follow is the process of a follower. It opens its client after a line of input. When the client is ready, it prints
+// the time, the number of records, and whether a valid token is Active. It goes on until its input ends.
 func follow(addr string) error {
 	now := time.Now().Unix()
 	text := fmt.Appendf(nil, `{"iss":%q,"jti":"valid","iat":%d,"exp":%d}`, issuer, now, now+900)

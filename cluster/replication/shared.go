@@ -122,8 +122,8 @@ func (r *Replica) sharedPiece(s *serving) *keptPiece {
 	return sh.pieces[i]
 }
 
-// makeRoom reports whether a shared scan can keep another piece. A full one stays with most of its clients. It drops its
-// oldest pieces, unless most clients are still in the older half. So a client that is far behind the others or far
+// makeRoom reports whether a shared scan can keep another piece. A full one stays with most of its clients. It drops
+// its oldest pieces, unless most clients are still in the older half. So a client that is far behind the others or far
 // ahead of them goes on alone.
 func (r *Replica) makeRoom(sh *shared) bool {
 	for sh.bytes >= r.cfg.LogBytes {

@@ -30,9 +30,9 @@ type library struct {
 }
 
 var libraries = []library{
-	{"Node.js", "node", []string{"node", "npm"}, "Express", "node-redis", 6, 10},
-	{"Python", "python", []string{"python3"}, "FastAPI in one uvicorn worker", "redis-py with hiredis", 2.5, 3},
-	{"Java", "java", []string{"java", "javac", "mvn"}, "Spring Security on Tomcat", "Jedis", 6.5, 14},
+	{"Node.js", "node", []string{"node", "npm"}, "Express", "node-redis", 5.5, 10},
+	{"Python", "python", []string{"python3"}, "FastAPI in one uvicorn worker", "redis-py with hiredis", 2, 3},
+	{"Java", "java", []string{"java", "javac", "mvn"}, "Spring Security on Tomcat", "Jedis", 6, 14},
 }
 
 // candidates has the rows for the names that the programs print.

@@ -204,9 +204,9 @@ func (r *Replica) syncAt() (_ time.Duration, ok bool) {
 	return r.raises[i].at + slowSync, true
 }
 
-// runSync tells the host to sync if it is time.
+// runSync tells the host to sync if it is time. A node that copies its peers waits for the disk itself.
 func (r *Replica) runSync() {
-	if due, ok := r.syncAt(); ok && r.now.Mono >= due || r.unsynced >= maxJournaled {
+	if due, ok := r.syncAt(); ok && (r.now.Mono >= due || r.scan != nil) || r.unsynced >= maxJournaled {
 		r.out.Sync = true
 	}
 	if r.out.Sync {

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -164,6 +165,13 @@ func TestQuantilesOfFewCallsAreMarked(t *testing.T) {
 		if got := cell(r.figure(address{"t", "own", "p99"})); got != want {
 			t.Errorf("%q and not %q", got, want)
 		}
+	}
+}
+
+func TestInfinityCostsOneFigureOnly(t *testing.T) {
+	r := pairs("us", math.Inf(1), 2)[0]
+	if err := r.write(t.TempDir()); err != nil || len(r.Figures) != 1 || len(r.Failed) != 1 {
+		t.Errorf("%v: %+v", err, r)
 	}
 }
 

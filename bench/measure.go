@@ -72,7 +72,7 @@ func backToBack(d time.Duration, goroutines int, ask func(worker int) question, 
 			q := ask(w)
 			i := first + w*(probeMask*6/7)/goroutines // far apart, so that no core fills the cache for another
 			n := 0
-			for time.Since(began) < d {
+			for n == 0 || time.Since(began) < d { // on a busy machine the time can be over before the first call
 				for range 32 {
 					if !q(i) {
 						wrong.Store(true)
@@ -241,22 +241,7 @@ func residentSet(pid int) int64 {
 }
 
 // cpuTime that processes have used; on a busy machine it says more than the time on the wall.
-func cpuTime(pids ...int) (used time.Duration) {
-	for _, pid := range pids {
-		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-		if err != nil {
-			continue
-		}
-		fields := bytes.Fields(b[bytes.LastIndexByte(b, ')')+1:])
-		for _, text := range fields[11:13] { // ticks in user and in system mode, a hundredth of a second each
-			ticks, err := strconv.Atoi(string(text))
-			if err == nil {
-				used += time.Duration(ticks) * 10 * time.Millisecond
-			}
-		}
-	}
-	return used
-}
+func cpuTime(pids ...int) time.Duration { return processorTime(pids) }
 
 func size(n int) string {
 	switch {

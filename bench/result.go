@@ -5,6 +5,7 @@ import (
 	"encoding/csv"
 	"encoding/json"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -110,6 +111,10 @@ func (r *Result) table(t Table) {
 
 // add notes one repetition.
 func (r *Result) add(table, subject, metric, unit string, value float64, params map[string]float64) {
+	if math.IsNaN(value) || math.IsInf(value, 0) { // JSON has no such number, so all other figures would be lost too
+		r.fail(fmt.Sprintf("%s, %s, %s", table, subject, metric), fmt.Errorf("%g is no figure", value))
+		return
+	}
 	for i := range r.Figures {
 		f := &r.Figures[i]
 		if f.Table == table && f.Subject == subject && f.Metric == metric {

@@ -56,8 +56,9 @@ func costs(ctx context.Context, r *Result, c *cluster, redisAddr string, rounds 
 	}
 	const id = "remote/cost"
 	r.table(Table{
-		ID: id, Title: "Processor time of the node for one token, with one caller", Reference: checkCommand, Ratio: "cpu",
-		Note: "REVOKD.CHECK remembers the tokens that it has verified. /v1/sync remembers none, and verifies no signature.",
+		ID: id, Title: "Processor time of the node for one token, with one caller",
+		Reference: checkCommand, Ratio: "cpu",
+		Note: "REVOKD.CHECK remembers verified tokens. /v1/sync remembers none, and verifies no signature.",
 	})
 	for range rounds {
 		for _, way := range list {
@@ -67,7 +68,8 @@ func costs(ctx context.Context, r *Result, c *cluster, redisAddr string, rounds 
 			if m.failed > 0 {
 				return fmt.Errorf("%s: %w", way.name, m.err)
 			}
-			r.add(id, way.name, "cpu", "us", in("us", int64(used))/float64(m.latency.TotalCount())/float64(way.batch), nil)
+			judged := float64(m.latency.TotalCount()) * float64(way.batch)
+			r.add(id, way.name, "cpu", "us", in("us", int64(used))/judged, nil)
 		}
 	}
 	return ctx.Err()

@@ -115,11 +115,11 @@ func (c caller) next() string {
 		return ""
 	}
 	defer res.Body.Close()
-	body, err := io.ReadAll(res.Body)
+	body, _ := io.ReadAll(res.Body) // after a 400 net/http closes, which is a reset if it has not read everything
 	if res.Header["Date"] != nil {
 		res.Header.Set("Date", "some")
 	}
-	return fmt.Sprintf("%d close=%v %v %s %v\n", res.StatusCode, res.Close, res.Header, body, err)
+	return fmt.Sprintf("%d close=%v %v %s\n", res.StatusCode, res.Close, res.Header, body)
 }
 
 // converse sends pieces of text, and returns all answers.

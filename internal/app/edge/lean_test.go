@@ -23,7 +23,8 @@ import (
 
 // posted returns a request with JSON. Each of the further headers ends with CRLF.
 func posted(path, headers, body string) string {
-	const form = "POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n%sContent-Length: %d\r\n\r\n%s"
+	const form = "POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n" +
+		"%sContent-Length: %d\r\n\r\n%s"
 	return fmt.Sprintf(form, path, headers, len(body), body)
 }
 
@@ -42,7 +43,8 @@ func (f *fixture) counts(registry prometheus.Gatherer) map[string]float64 {
 		name := family.GetName()
 		for _, m := range family.GetMetric() {
 			if strings.HasPrefix(name, "revokd_") && name != "revokd_gateway_answer_seconds" { // that one has samples
-				all[fmt.Sprint(name, m.GetLabel())] = m.GetCounter().GetValue() + float64(m.GetHistogram().GetSampleCount())
+				timed := float64(m.GetHistogram().GetSampleCount())
+				all[fmt.Sprint(name, m.GetLabel())] = m.GetCounter().GetValue() + timed
 			}
 		}
 	}
@@ -91,12 +93,14 @@ func (f *fixture) compareLean(t *testing.T, credential string, dial func(addr st
 			asked(gateway.RequirePath, "Cookie: a=b\r\ncookie: session="+token+"\r\nOrigin: https://app.example\r\n"),
 			asked(gateway.OpenPath+"?token="+token, ""))
 	}
-	for path, body := range map[string]string{check: `{"token":"` + good + `"}`, library.Path: `{"run":""` + vouch(good) + `}`} {
+	usual := map[string]string{check: `{"token":"` + good + `"}`, library.Path: `{"run":""` + vouch(good) + `}`}
+	for path, body := range usual {
 		for _, wrong := range []string{`{}`, `{`, `{"tokn":1}`, `{"wait_ms":99999}`, body + strings.Repeat(" ", 3000)} {
 			requests = append(requests, posted(path, credential, wrong))
 		}
 		for _, header := range []string{
-			"Connect-Timeout-Ms: 60000", "Connect-Timeout-Ms: 0", "Connect-Timeout-Ms: x", "Connect-Protocol-Version: 1",
+			"Connect-Timeout-Ms: 60000", "Connect-Timeout-Ms: 0", "Connect-Timeout-Ms: x",
+			"Connect-Protocol-Version: 1",
 			"Connect-Protocol-Version: 2", "Accept-Encoding: gzip", "Content-Encoding: gzip", "Revokd-After: nonsense",
 			"Origin: https://other.example", "Authorization: Bearer wrong",
 		} {
@@ -154,7 +158,8 @@ func (f *fixture) compareLean(t *testing.T, credential string, dial func(addr st
 	// net/http knows the caller of a connection that it gets back, and the lean path takes it again.
 	explain := strings.Replace(warm, "/Check", "/Explain", 1)
 	for i, request := range []string{explain, warm, warm} {
-		if answer, counted := lean(request); !strings.Contains(answer, "VERDICT_ACTIVE") || counted[leanCount] != float64(i/2) {
+		answer, counted := lean(request)
+		if !strings.Contains(answer, "VERDICT_ACTIVE") || counted[leanCount] != float64(i/2) {
 			t.Errorf("step %d: %s%v", i, answer, counted)
 		}
 	}

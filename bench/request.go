@@ -7,6 +7,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -203,8 +204,13 @@ func (s *requests) rivals(ctx context.Context, store *server, pools []*tokenPool
 		return nil
 	}
 	fill := func(tokens int, put func(string)) {
+		defer debug.SetGCPercent(debug.SetGCPercent(-1)) // collections would take longer than the filling
+		var ids strings.Builder                          // and so would ten million small objects
+		ids.Grow(tokens * len(key(0)))
 		for i := range tokens {
-			put(key(i))
+			start := ids.Len()
+			ids.WriteString(key(i))
+			put(ids.String()[start:])
 		}
 		for i := range requestOthers {
 			put(revokedUser(i))

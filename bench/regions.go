@@ -23,8 +23,8 @@ var regionDelays = [3][3]time.Duration{
 // runRegions measures a cluster with one node in each region. The nodes reach each other through relays on loopback,
 // because not every kernel has netem.
 func runRegions(ctx context.Context, r *Result, o options) error {
-	const id, rate = "regions", 200
-	rounds, d := 3, 6*time.Second
+	const id, rate = "regions", 300
+	rounds, d := 3, 3500*time.Millisecond
 	if o.quick {
 		rounds, d = 1, 300*time.Millisecond
 	}

@@ -112,12 +112,12 @@ examples: ## the examples, a module of their own, with their tests
 	go vet -C examples ./... && go test -C examples -count=1 ./...
 
 .PHONY: bench
-bench: ## the full set beside Redis, memcached, NATS, PostgreSQL and others: about 40 minutes on an idle machine; see bench/README.md
+bench: ## the full set beside Redis, memcached, NATS, PostgreSQL and others: about 35 minutes on an idle machine; see bench/README.md
 	bench/deps
 	go run -C bench . $(ARGS)
 
 .PHONY: bench-quick
-bench-quick: ## the same with small sizes, in two minutes: shows that it works
+bench-quick: ## the same with small sizes: shows that it works
 	bench/deps
 	go run -C bench . -quick
 
@@ -126,7 +126,7 @@ bench-go: ## Go benchmarks of the packages, COUNT times (default 6), in the form
 	go test -run '^$$' -bench . -benchmem -count $${COUNT:-6} -timeout 120m ./revocation ./ttlstore ./bloom ./journal ./token ./node ./client
 
 .PHONY: readme-figures
-readme-figures: ## the figures in README.md, from the latest of bench/results
+readme-figures: ## the report and the figures in README.md, from bench/results
 	go run -C bench . -readme
 
 .PHONY: generate

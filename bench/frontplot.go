@@ -27,9 +27,10 @@ var verdictColors = map[string]color.Color{
 // drawFrontPlot draws a bar from 1x to the median of each row, and a line for its range.
 func drawFrontPlot(path string, rows []comparison, runs []*Result) error {
 	p := newPlot()
-	p.X.Label.Text = "left of 1x revokd is worse, right of it better; a line is the range of the runs"
+	p.X.Label.Text = "how many times better revokd is; a line is the range"
 	p.X.Scale, p.X.Min, p.X.Max = plot.LogScale{}, 0.5, 2
-	p.Y.Min, p.Y.Max, p.Y.Tick.Length, p.Y.Width = -float64(len(rows))+0.4, 0.6, 0, 0
+	p.Y.Min, p.Y.Max = -float64(len(rows))+0.4, 0.6
+	p.HideY()
 	for _, style := range []*text.Style{&p.X.Label.TextStyle, &p.X.Tick.Label, &p.Y.Tick.Label} {
 		style.Font.Size = 11
 	}
@@ -46,11 +47,10 @@ func drawFrontPlot(path string, rows []comparison, runs []*Result) error {
 		line.Color, line.Width = c, width
 		p.Add(line)
 	}
-	var names, marks plot.ConstantTicks
+	var marks plot.ConstantTicks
 	var values plotter.XYLabels
 	for i, c := range rows {
 		o, y := c.in(runs), -float64(i)
-		names = append(names, plot.Tick{Value: y, Label: strings.ReplaceAll(c.what+"\nbeside "+c.beside, "`", "")})
 		at, label := 1.0, "not measured"
 		if len(o.ratios) > 0 {
 			median, least, most, _ := spread(o.ratios)
@@ -78,9 +78,17 @@ func drawFrontPlot(path string, rows []comparison, runs []*Result) error {
 			}
 		}
 	}
-	p.X.Tick.Marker, p.Y.Tick.Marker = marks, names
-	const width, margin = 700, 10
+	p.X.Tick.Marker = marks
+	const width, names, margin = 700, 290, 10
 	canvas := vgsvg.New(width, vg.Length(32*len(rows)+60))
-	p.Draw(draw.Crop(plotArea(canvas, width), margin, -margin, margin, -margin))
+	area := draw.Crop(plotArea(canvas, width), names, -2*margin, margin, -margin)
+	p.Draw(area)
+	// The names begin at the left and have room to spare, because the reader's font may be wider.
+	data, style := p.DataCanvas(area), p.Y.Tick.Label
+	style.XAlign = text.XLeft
+	for i, c := range rows {
+		at := vg.Point{X: margin, Y: data.Y(p.Y.Norm(-float64(i)))}
+		area.FillText(style, at, strings.ReplaceAll(c.what+"\nbeside "+c.beside, "`", ""))
+	}
 	return writeSVG(path, canvas)
 }

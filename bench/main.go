@@ -49,7 +49,7 @@ func scenarios() []scenario {
 		{"rotate", runRotate, 35, 9, false, "refresh tokens rotate, beside Redis and PostgreSQL"},
 		{"renewals", runRenewals, 55, 0, false, "what sessions cost that renew again and again"},
 		{"memory", runMemory, 60, 7, false, "bytes for a revocation, and what the garbage collector makes of them"},
-		{"restart", runRestart, 85, 11, false, "start, catching up, joining empty"},
+		{"restart", runRestart, 90, 14, false, "start, catching up, joining empty"},
 		{"micro", runMicro, 65, 0, false, "Go benchmarks of the packages, as benchstat reads them"},
 		{"growth", runGrowth, 55, 0, false, "curves through the figures of all sizes, and the simulator"}, // reads the others
 	}

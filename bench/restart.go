@@ -28,6 +28,9 @@ func runRestart(ctx context.Context, r *Result, o options) error {
 	if o.quick {
 		small, large, rounds, missed = 10_000, 50_000, 1, []int{0, 100}
 	}
+	if o.front {
+		rounds = 1 // the passes repeat it
+	}
 	r.table(Table{
 		ID: restartTable, Title: "From the start of the process until it is ready and holds all",
 		Note: "warm: files in the page cache; cold: dropped from it. Redis has its AOF as it was written, or a snapshot.",

@@ -35,6 +35,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -75,6 +76,7 @@ type Config struct {
 	// least [token.MaxEarly].
 	Leeway time.Duration
 	// NewClaims makes the value that golang-jwt decodes into, so that the caller can have a type of its own. Nil: jwt.MapClaims.
+	// Each call must return a new pointer or a new jwt.MapClaims. Requests that share one see each other's claims.
 	NewClaims func() jwt.Claims
 	// Now is the clock of golang-jwt. Nil: the system's clock.
 	Now func() time.Time
@@ -116,6 +118,8 @@ func New(cfg Config) (*Verifier, error) {
 		return bad("Issuer", "only one of Issuer, AnyIssuer and NoIssuer")
 	case cfg.Leeway < 0 || cfg.Leeway > 5*time.Minute:
 		return bad("Leeway", "0 to 5 min")
+	case cfg.NewClaims != nil && !decodable(cfg.NewClaims()):
+		return bad("NewClaims", "must return a pointer, such as &MyClaims{}, or jwt.MapClaims")
 	}
 	if cfg.AllowContext == nil {
 		allow := cfg.Allow
@@ -144,6 +148,13 @@ func New(cfg Config) (*Verifier, error) {
 		cfg: cfg, methods: methods, parser: jwt.NewParser(options...), validator: jwt.NewValidator(options...),
 		memory: newMemory(cmp.Or(cfg.Remember, DefaultRemember)),
 	}, nil
+}
+
+// decodable reports whether a payload can be decoded into claims.
+func decodable(claims jwt.Claims) bool {
+	_, isMap := claims.(jwt.MapClaims)
+	v := reflect.ValueOf(claims)
+	return isMap || v.Kind() == reflect.Pointer && !v.IsNil()
 }
 
 // early are claims whose nbf counts as earlier, because golang-jwt has only one leeway for nbf and exp.

@@ -287,3 +287,30 @@ func TestConfig(t *testing.T) {
 		}
 	}
 }
+
+// A value that JSON cannot be decoded into would make every token look malformed.
+func TestNewClaimsMustBeDecodable(t *testing.T) {
+	type named struct{ jwt.MapClaims }
+	for _, c := range []struct {
+		claims jwt.Claims
+		want   error
+	}{
+		{nil, ErrConfig},
+		{jwt.RegisteredClaims{}, ErrConfig},
+		{named{jwt.MapClaims{}}, ErrConfig},
+		{(*jwt.RegisteredClaims)(nil), ErrConfig},
+		{&jwt.RegisteredClaims{}, nil},
+		{jwt.MapClaims{}, nil},
+		{&jwt.MapClaims{}, nil},
+	} {
+		i := newIssuing(t)
+		i.cfg.NewClaims = func() jwt.Claims { return c.claims }
+		v, err := New(i.cfg)
+		if err == nil {
+			_, err = v.Verify(t.Context(), i.mint(t, nil))
+		}
+		if !errors.Is(err, c.want) {
+			t.Errorf("%T: %v, want %v", c.claims, err, c.want)
+		}
+	}
+}

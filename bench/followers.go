@@ -1,20 +1,18 @@
 package main
 
 import (
-	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
-	"os/exec"
-	"slices"
 	"sync"
 	"time"
 
 	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -29,7 +27,7 @@ const (
 func runFollowers(ctx context.Context, r *Result, o options) error {
 	followers, records, lone := 200, 500_000, 3
 	if o.quick {
-		followers, records = 20, 20_000
+		followers, records = wholeEvery, 20_000
 	}
 	home, err := os.MkdirTemp("", "revokd-followers")
 	if err != nil {
@@ -46,15 +44,15 @@ func runFollowers(ctx context.Context, r *Result, o options) error {
 		ID: followersTable, Title: fmt.Sprintf("%d followers copy %s records from one node", followers, size(records)),
 		Reference: followersAlone, Ratio: nodeProcessor,
 		Note: fmt.Sprintf("The sum is made from %d followers that start one after another. While all start at once, the "+
-			"node also takes a write a second. Each follower is a process of low priority on the machine of the node, "+
-			"so the work of the followers decides when they are ready.", lone),
+			"node also takes a write a second. One follower of %d is a whole Go client. The others get the same "+
+			"messages on connections of their own, but only count the records.", lone, wholeEvery),
 	})
 	params := map[string]float64{"followers": float64(followers), "records": float64(records)}
 	add := func(subject, metric, unit string, v float64) { r.add(followersTable, subject, metric, unit, v, params) }
 
 	var used time.Duration
 	for range lone {
-		s, err := startFollowers(ctx, a, 1, records, func() {})
+		s, err := startFollowers(ctx, a, 1, records)
 		if err != nil {
 			return err
 		}
@@ -64,13 +62,12 @@ func runFollowers(ctx context.Context, r *Result, o options) error {
 
 	progress("%d followers at once", followers)
 	watching, stop := context.WithCancel(ctx)
-	var watcher sync.WaitGroup
+	var writing sync.WaitGroup
 	var w watched
-	s, err := startFollowers(ctx, a, followers, records, func() {
-		watcher.Go(func() { w = watchNode(watching, a, records) })
-	})
+	writing.Go(func() { w = watchNode(watching, a, records) })
+	s, err := startFollowers(ctx, a, followers, records)
 	stop()
-	watcher.Wait()
+	writing.Wait()
 	if err := errors.Join(err, w.err); err != nil {
 		return err
 	}
@@ -79,7 +76,6 @@ func runFollowers(ctx context.Context, r *Result, o options) error {
 	add(followersTogether, "middle ready", "s", s.ready[followers/2].Seconds())
 	add(followersTogether, "last ready", "s", s.ready[followers-1].Seconds())
 	add(followersTogether, "memory of the node, added", "B", float64(w.added))
-	add(followersTogether, "slowest write", "ms", in("ms", int64(w.slowest)))
 	add(followersTogether, "Unknown after Ready", "", float64(s.unknown))
 	return nil
 }
@@ -91,116 +87,96 @@ type followersStart struct {
 	unknown   int             // followers whose first check was Unknown
 }
 
-// follower is a process with one client. In a single process hundreds of busy clients would wait for each other so long
-// that their sessions end.
-type follower struct {
-	in  io.WriteCloser
-	out *bufio.Reader
-}
+// wholeEvery says how many of the followers are whole Go clients: one of so many. The others only count what they get.
+// Hundreds of tables would fill the cores, which in a deployment are those of other machines.
+const wholeEvery = 40
 
-// startFollowers lets n followers open their clients at once, and ends them when all are ready. Each must hold all
-// records. begin is called when their processes wait for the signal.
-func startFollowers(ctx context.Context, a *agent, n, records int, begin func()) (s followersStart, err error) {
-	self, err := os.Executable()
+// startFollowers lets n followers begin at once, and ends them when all are ready. Each must get all records.
+func startFollowers(ctx context.Context, a *agent, n, records int) (s followersStart, err error) {
+	k, err := a.key(ctx)
 	if err != nil {
 		return s, err
 	}
-	var ended sync.WaitGroup
-	defer ended.Wait()
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	list := make([]follower, n)
-	for i := range list {
-		// The low priority stands in for machines of their own: the node does not wait for a core.
-		cmd := exec.CommandContext(ctx, "nice", "-n", "10", self, followArg, "127.0.0.1:"+a.port)
-		cmd.Stderr, cmd.SysProcAttr = os.Stderr, dieWithParent(nil)
-		in, inErr := cmd.StdinPipe()
-		out, outErr := cmd.StdoutPipe()
-		if err := errors.Join(inErr, outErr, cmd.Start()); err != nil {
-			return s, err
-		}
-		ended.Go(func() { _ = cmd.Wait() }) // a follower that ends too early gives no answer
-		list[i] = follower{in, bufio.NewReader(out)}
+	var mu sync.Mutex
+	var running sync.WaitGroup
+	before, began := processorTime([]int{a.proc.Pid()}), time.Now()
+	for i := range n {
+		running.Go(func() {
+			active, failed := true, error(nil)
+			if i%wholeEvery == wholeEvery-1 {
+				active, failed = openClient(ctx, a, records)
+			} else {
+				failed = countRecords(ctx, a, uint64(k.ID()), records)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			if s.ready, err = append(s.ready, time.Since(began)), cmp.Or(err, failed); !active {
+				s.unknown++
+			}
+		})
 	}
-	for _, f := range list {
-		if _, err := f.out.ReadString('\n'); err != nil {
-			return s, fmt.Errorf("start a follower: %w", err)
-		}
-	}
-	begin()
-	before, began := cpuTime(a.proc.Pid()), time.Now()
-	for _, f := range list {
-		if _, err := fmt.Fprintln(f.in); err != nil {
-			return s, err
-		}
-	}
-	for _, f := range list {
-		var at int64
-		var held int
-		var active bool
-		if _, err := fmt.Fscanln(f.out, &at, &held, &active); err != nil {
-			return s, fmt.Errorf("wait for a follower: %w", err)
-		}
-		if held < records {
-			return s, fmt.Errorf("a follower is ready with %d of %d records", held, records)
-		}
-		if s.ready = append(s.ready, time.Unix(0, at).Sub(began)); !active {
-			s.unknown++
-		}
-	}
-	s.processor = cpuTime(a.proc.Pid()) - before
-	slices.Sort(s.ready)
-	return s, nil
+	running.Wait()
+	s.processor = processorTime([]int{a.proc.Pid()}) - before
+	return s, err
 }
 
-// followArg makes this program a follower.
-const followArg = "-follow"
+// countRecords follows a node on a connection of its own until so many records have come.
+func countRecords(ctx context.Context, a *agent, keyID uint64, records int) error {
+	ctx, done := context.WithCancel(ctx)
+	defer done()
+	own, connection := *a, h2c()
+	defer connection.CloseIdleConnections()
+	own.repl = revokdv1connect.NewReplicationServiceClient(connection, a.proc.URL, connect.WithGRPC())
+	w := &watcher{seen: newSightings()}
+	err := w.follow(ctx, &own, keyID, func() {
+		if w.merged >= records {
+			done()
+		}
+	})
+	if w.merged < records {
+		return fmt.Errorf("a follower has %d of %d records: %w", w.merged, records, err)
+	}
+	return nil
+}
 
-// follow is the process of a follower. It opens its client after a line of input. When the client is ready, it prints
-// the time, the number of records, and whether a valid token is Active. It goes on until its input ends.
-func follow(addr string) error {
+// openClient waits until a Go client is ready, and reports whether a valid token is then Active.
+func openClient(ctx context.Context, a *agent, records int) (active bool, err error) {
 	now := time.Now().Unix()
-	text := fmt.Appendf(nil, `{"iss":%q,"jti":"valid","iat":%d,"exp":%d}`, issuer, now, now+900)
-	valid, err := revocation.ParseClaims(text)
+	valid, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":%q,"jti":"a","iat":%d,"exp":%d}`, issuer, now, now+900))
 	if err != nil {
-		return err
+		return false, err
 	}
-	fmt.Println("waiting")
-	if _, err := bufio.NewReader(os.Stdin).ReadString('\n'); err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	c, err := client.Open(ctx, client.Config{Addrs: []string{addr}})
+	c, err := client.Open(ctx, client.Config{Addrs: []string{"127.0.0.1:" + a.port}})
 	if err != nil {
-		return err
+		return false, err
 	}
 	defer c.Close()
 	if err := c.Ready(ctx); err != nil {
-		return err
+		return false, err
 	}
-	active := c.Check(valid).Status == revocation.Active
-	fmt.Println(time.Now().UnixNano(), c.Status().Records, active)
-	_, err = io.Copy(io.Discard, os.Stdin)
-	return err
+	active = c.Check(valid).Status == revocation.Active
+	if held := c.Status().Records; held < records {
+		return false, fmt.Errorf("a client is ready with %d of %d records", held, records)
+	}
+	return active, nil
 }
 
 // watched is how a node did while followers started.
 type watched struct {
-	added   int64 // the most resident bytes above those at the beginning
-	slowest time.Duration
-	err     error
+	added int64 // the most resident bytes above those at the beginning
+	err   error
 }
 
-// watchNode revokes ids from a number on, one a second, and looks at the node's memory, until ctx ends.
+// watchNode revokes ids from a number on, one a second, and looks at the node's memory, until ctx ends. The
+// writes are not timed, because they wait behind the followers in this process.
 func watchNode(ctx context.Context, a *agent, from int) (w watched) {
 	before := residentSet(a.proc.Pid())
 	pace := time.NewTicker(time.Second)
 	defer pace.Stop()
 	for i := from; ctx.Err() == nil && w.err == nil; i++ {
-		began := time.Now()
 		_, w.err = a.api.Revoke(context.WithoutCancel(ctx), connect.NewRequest(revokeRequest(key(i))))
-		w.slowest = max(w.slowest, time.Since(began))
 		w.added = max(w.added, residentSet(a.proc.Pid())-before)
 		select {
 		case <-pace.C:

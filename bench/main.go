@@ -42,7 +42,7 @@ func scenarios() []scenario {
 		{"everywhere", runEverywhere, 240, 25, false, "from a revocation to all nodes"},
 		{"lossy", runLossy, 50, 0, true, "the same with packets lost between one node and the others"},
 		{"regions", runRegions, 40, 0, false, "from a logout to three regions far apart"},
-		{"followers", runFollowers, 60, 0, false, "hundreds of Go clients start at once"},
+		{"followers", runFollowers, 25, 0, false, "hundreds of Go clients start at once"},
 		{"logout", runLogout, 22, 0, false, "from a logout at an identity provider to all nodes"},
 		{"mass", runMass, 55, 0, false, "a million tokens, and one cutoff"},
 		{"writes", runWrites, 40, 0, false, "acknowledged writes on disk"},
@@ -67,13 +67,11 @@ type options struct {
 
 func main() {
 	var err error
-	switch args := os.Args[1:]; { // the first three are processes that scenarios start
+	switch args := os.Args[1:]; { // the first two are processes that scenarios start
 	case len(args) > 1 && args[0] == holdArg:
 		err = hold(args[1:])
 	case len(args) == 5 && args[0] == serveArg:
 		err = serveHandler(args[1], args[2], args[3], args[4])
-	case len(args) == 2 && args[0] == followArg:
-		err = follow(args[1])
 	default:
 		err = run()
 	}

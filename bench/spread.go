@@ -167,10 +167,14 @@ func (s *spreader) spread(ctx context.Context, rate float64, d time.Duration, ba
 type watcher struct {
 	node    int
 	seen    *sightings
-	numbers *atomic.Pointer[map[replication.Key]int]
+	numbers *atomic.Pointer[map[replication.Key]int] // nil: the watcher only counts
+	merged  int
 }
 
 func (w *watcher) Merge(r *replication.Record, _ replication.Dot, _ replication.Now, _ bool) (replication.Merged, error) {
+	if w.merged++; w.numbers == nil {
+		return replication.Merged{}, nil
+	}
 	if i, ok := (*w.numbers.Load())[r.Key()]; ok {
 		if run := w.seen.run.Load(); run != nil {
 			w.seen.saw(w.node, run.run, i)

@@ -35,7 +35,8 @@ func runMass(ctx context.Context, r *Result, o options) error {
 	defer os.RemoveAll(dir)
 	id := "mass"
 	r.table(Table{
-		ID: id, Title: fmt.Sprintf("%s revocations on all of %d nodes", size(n), nodes), Reference: massStream, Ratio: "everywhere",
+		ID: id, Title: fmt.Sprintf("%s revocations on all of %d nodes", size(n), nodes),
+		Reference: massStream, Ratio: "everywhere",
 		Note: "beside: 50 single revocations/s meanwhile, from when they were due until the subscriber of the last node has them.",
 	})
 	if err := massRevokd(ctx, r, id, o.program, filepath.Join(dir, "revokd"), n, nodes); err != nil {

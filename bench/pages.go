@@ -15,7 +15,8 @@ func goRequest(alg, use, rival string) comparison {
 // firstPage is what users pay for. The front forms of the scenarios measure these figures.
 func firstPage() []comparison {
 	app := func(what, language string) comparison {
-		return versus(what+": requests", "a denylist in Redis", "libraries/request/"+language, "requests", "revokd", "Redis denylist")
+		return versus(what+": requests", "a denylist in Redis", "libraries/request/"+language,
+			"requests", "revokd", "Redis denylist")
 	}
 	const logout = "A logout until 5 nodes have it, 1 000/s, `quorum`"
 	return []comparison{
@@ -71,13 +72,16 @@ func secondPage() []comparison {
 		versus("A check by gRPC, 64 callers", "Redis `EXISTS`", "remote/64", "keys", checkByGRPC, redisTCP),
 		versus("A logout until 5 nodes have it, 1 000/s, `local`", syncedRedis,
 			"everywhere/5/1000", "p50", revokdSpread, redisSpread),
-		versus("`EXISTS` from a client of Redis, 64 callers", "Redis", redisMany, "keys", ofRevokd+"EXISTS", ofRedis+"EXISTS"),
-		versus("`SET EX` from a client of Redis, 64 callers", syncedRedis, redisWrites, "keys", ofRevokd+"SET EX", ofRedis+"SET EX"),
+		versus("`EXISTS` from a client of Redis, 64 callers", "Redis",
+			redisMany, "keys", ofRevokd+"EXISTS", ofRedis+"EXISTS"),
+		versus("`SET EX` from a client of Redis, 64 callers", syncedRedis,
+			redisWrites, "keys", ofRevokd+"SET EX", ofRedis+"SET EX"),
 		versus("`Revoke` by gRPC, 64 callers", syncedRedis, "writes/64", "revocations", agentRevoke, redisSet),
 		versus("`RevokeBatch` of 100 by gRPC, 64 callers", syncedRedis+", pipelines",
 			"writes/64", "revocations", agentBatch, redisSetPiped),
 		versus("1 M revocations until 5 nodes have them", syncedRedis, "mass", "everywhere", massStream, massSynced),
-		versus("1 M revocations until 5 nodes have them", "Redis without a disk", "mass", "everywhere", massStream, massUnsynced),
+		versus("1 M revocations until 5 nodes have them", "Redis without a disk",
+			"mass", "everywhere", massStream, massUnsynced),
 		versus("Rotations by gRPC, three nodes", "one PostgreSQL",
 			rotateMany, "rotations", "revokd, 3 nodes, Rotate, gRPC", rotatePostgres),
 	)

@@ -130,7 +130,8 @@ func dialedBy(conn net.Conn, pid int) bool {
 	port := func(a net.Addr) string { return fmt.Sprintf(":%04X", a.(*net.TCPAddr).Port) }
 	for line := range strings.Lines(string(table)) {
 		f := strings.Fields(line)
-		if len(f) < 10 || !strings.HasSuffix(f[1], port(conn.RemoteAddr())) || !strings.HasSuffix(f[2], port(conn.LocalAddr())) {
+		if len(f) < 10 || !strings.HasSuffix(f[1], port(conn.RemoteAddr())) ||
+			!strings.HasSuffix(f[2], port(conn.LocalAddr())) {
 			continue
 		}
 		files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid)) // the pattern is valid

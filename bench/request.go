@@ -57,7 +57,8 @@ func runRequest(ctx context.Context, r *Result, o options) error {
 	r.note("The revocations have three shapes: tokens, %d users and %[1]d sessions. The map, otter and Redis are asked "+
 		"for all three values, Redis in one EXISTS over TCP. They remember no token. "+
 		"Most keys of Redis are from DEBUG POPULATE, and have no expiry.", requestOthers)
-	r.note("new: no token comes again while it is remembered; with HS256 the memory is full. seen: %s tokens in random order. "+
+	r.note("new: no token comes again while it is remembered; with HS256 the memory is full. "+
+		"seen: %s tokens in random order. "+
 		"crowd: %s tokens in random order, which is several times as many as are remembered.",
 		size(seenTokens), size(poolTokens))
 	r.note("The garbage collector runs. `one core` is the mean with GOMAXPROCS=1, so it includes the collector. " +

@@ -155,8 +155,8 @@ func (c *Client) Ready(ctx context.Context) error {
 	})
 }
 
-// lags reports whether the view of the node in use is old; mu is held. After a long copy that view is as old as the copy,
-// until the node has answered the next question.
+// lags reports whether the view of the node in use is old; mu is held. After a long copy that view is as old as the
+// copy, until the node has answered the next question.
 func (c *Client) lags() bool {
 	return slices.ContainsFunc(c.core.Peers(), func(p replication.PeerStats) bool {
 		return c.elapsed.Mono()-p.View > c.worry()

@@ -191,7 +191,8 @@ func TestSameAsGolangJWT(t *testing.T) {
 				return nil
 			},
 			Keys: func(t *jwt.Token) (any, error) {
-				saw = append(saw, fmt.Sprintf("%v %v %v %v %v %T%[6]v", t.Raw, t.Method.Alg(), t.Header, t.Signature, t.Valid, t.Claims))
+				saw = append(saw, fmt.Sprintf("%v %v %v %v %v %T%[6]v",
+					t.Raw, t.Method.Alg(), t.Header, t.Signature, t.Valid, t.Claims))
 				kid, _ := t.Header["kid"].(string)
 				switch m, isMap := t.Claims.(jwt.MapClaims); {
 				case writes == "header" && clock.After(now):

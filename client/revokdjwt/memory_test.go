@@ -28,7 +28,8 @@ func simple(p pair) Config {
 
 // mint returns a token that is valid for a minute. more are members, each with a comma before it.
 func (p pair) mint(more string) string {
-	return p.sign(`{"alg":"`+p.method.Alg()+`","kid":"k"}`, fmt.Sprintf(`{"iss":%q,"exp":%d%s}`, issuer, now.Unix()+60, more))
+	return p.sign(`{"alg":"`+p.method.Alg()+`","kid":"k"}`,
+		fmt.Sprintf(`{"iss":%q,"exp":%d%s}`, issuer, now.Unix()+60, more))
 }
 
 // thrice expects the same answer for a token that is new, remembered, and has a spare.

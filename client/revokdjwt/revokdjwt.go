@@ -57,9 +57,9 @@ type Config struct {
 	// AllowContext takes the place of Allow. Usually Client.AllowContext, which does not miss revocations that the context names (see client.WithAfter).
 	AllowContext func(context.Context, *revocation.Claims) error
 	// Keys returns the key of a token by its kid. If the token has no kid, Keys may put the id of the key into the header, so that the revocation check knows
-	// it. If the keys are not available at the moment, the error should match client.ErrUnknown, so that the answer is 503 and not 401. Keys is called for each
-	// request. It should only read the claims, and must not use the token after it has returned: a later call for the
-	// same text may get the same token. Required.
+	// it. If the keys are not available at the moment, the error should match client.ErrUnknown, so that the answer is 503 and not 401.
+	// Keys is called for each request. It should only read the claims, and must not use the token after it has
+	// returned: a later call for the same text may get the same token. Required.
 	Keys jwt.Keyfunc
 	// Algorithms lists the accepted algorithms, such as ES256. Required.
 	Algorithms []string

@@ -40,7 +40,7 @@ const (
 	frameMend       frameType = 26 // round, n, n times record and dot 8
 	frameWantRead   frameType = 27 // read; only from clients
 	frameRead       frameType = 28 // read; to a client, after the vector that the node had when the read was complete
-	frameAwait      frameType = 29 // ref, number; the sender wants the vector as soon as this number is durable; 0: at once
+	frameAwait      frameType = 29 // ref, number; the sender wants the vector when this number is durable; 0: at once
 	framePace       frameType = 30 // whether the sender is content with slow vectors 1; older versions never send it
 	frameUnknown    frameType = 31 // this type and all higher ones belong to later versions and are skipped
 )

@@ -31,7 +31,7 @@ const (
 	metaPolicy   = "policy"           // the policy in force, JSON: see revocation.Policy.Succeed
 	metaBlank    = "blank"            // there has never been a record
 	metaSeen     = "seen"             // what tokens look like: see revocation.Seen
-	metaNode     = "node"             // name of the node, if the journal has belonged to another one before
+	metaNode     = "node"             // name of the node, if the journal has records of peers or had another owner
 )
 
 func (n *Node) openJournal() error {

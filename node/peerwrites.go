@@ -25,6 +25,10 @@ type peerWrite struct {
 
 func (w *peerWrite) assign(n *Node, b *journal.Batch) {
 	n.noBlank(b)
+	// Without a name and a vector, the next start would take a peer for the owner, and all its records for present.
+	if owner, _ := n.journal.Get(metaNode); string(owner) != n.cfg.Name {
+		b.Put(metaNode, []byte(n.cfg.Name))
+	}
 	w.origins = n.bringOrigins(b)
 	n.bringKeyIDs(b)
 	for _, id := range w.shapes {

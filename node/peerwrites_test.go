@@ -15,6 +15,12 @@ import (
 
 // A write of the disk that fails in the midst of what a peer sends leaves no hole below the vector on disk, and is made up for while more comes.
 func TestDiskRefusesPeers(t *testing.T) {
+	t.Run("the first records", func(t *testing.T) { diskRefusesPeers(t, 0) })
+	t.Run("later records", func(t *testing.T) { diskRefusesPeers(t, 10) })
+}
+
+// diskRefusesPeers lets the disk take some records before it fails.
+func diskRefusesPeers(t *testing.T, before int) {
 	fs := &failingFS{gate: make(chan struct{})}
 	m := newMesh(t, Config{Key: revocation.Key{1}, FS: fs}, "b")
 	m.names = []string{"a", "b"}
@@ -41,11 +47,14 @@ func TestDiskRefusesPeers(t *testing.T) {
 		defer b.mu.Unlock()
 		return b.missed
 	}
-	for range 10 {
+	for range before {
 		put()
 	}
+	m.until("the disk has them", func() bool { return m.nodes["b"].journal.Stats().QueueBatches == 0 })
 	fs.fail.Store(1)
-	for range 20 { // most of them are behind the one that is refused
+	put()
+	m.until("the write that fails has begun", func() bool { return fs.fail.Load() == 0 })
+	for range 20 { // they are behind the one that is refused
 		put()
 	}
 	close(fs.gate)

@@ -2,6 +2,7 @@ package node
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -206,7 +207,9 @@ func (n *Node) runJournal(ctx context.Context, g *errgroup.Group) error {
 		})
 	})
 	squeeze := squeezer{n: n}
-	g.Go(func() error { return n.every(ctx, squeezeEvery, func() { squeeze.run(ctx) }) })
+	g.Go(func() error {
+		return n.every(ctx, cmp.Or(n.cfg.squeezeEvery, squeezeEvery), func() { squeeze.run(ctx) })
+	})
 	return nil
 }
 

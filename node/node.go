@@ -97,6 +97,8 @@ type Config struct {
 	// IssuerRecords is the largest number of live records on this node from writers for one issuer: see [Writer]. 0: no limit.
 	IssuerRecords int
 	AuditEvery    time.Duration // interval at which sums are compared with a peer; default 60 s, negative: never
+
+	squeezeEvery time.Duration // for tests; 0: the constant
 }
 
 const (

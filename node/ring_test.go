@@ -34,6 +34,7 @@ func newRinged(t *testing.T, names ...string) *ringed {
 		m.cfgs[name] = Config{
 			Name: name, Key: revocation.Key{1}, Dir: filepath.Join(t.TempDir(), "journal"), RingFile: filepath.Join(t.TempDir(), "fingerprint.ring"), Cluster: &ClusterConfig{},
 			Slack: time.Second, SweepEvery: 100 * time.Millisecond, ProbeEvery: 20 * time.Millisecond, MaxStaleness: time.Second,
+			squeezeEvery: time.Hour, // a rewrite in the midst of a test would leave too little waste for the test's own
 		}
 		m.start(name, m.cfgs[name])
 		for _, other := range names[:i] {

@@ -10,15 +10,22 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// level returns the level for a write. The default is a majority if there are enough voters, else this node. mu is held.
+// level returns the level for a write. The default is a majority, unless the voters are known to be too few for that
+// to survive a failure. mu is held.
 func (r *replica) level(asked Ack) Ack {
 	switch {
 	case asked != AckDefault:
 		return asked
-	case len(r.voters.Names) >= 3:
+	case len(r.voters.Names) >= 3, r.awaitsVoters():
 		return AckQuorum
 	}
 	return AckLocal
+}
+
+// awaitsVoters reports whether this member has not heard of the voters yet, for example on a new disk. Its cluster may
+// be of any size. mu is held.
+func (r *replica) awaitsVoters() bool {
+	return len(r.voters.Names) == 0 && r.n.cfg.Cluster != nil && !r.n.cfg.Cluster.StartAlone
 }
 
 // wait returns the level for a write in the words of the state machine. mu is held.

@@ -264,3 +264,29 @@ func TestAcceptLoss(t *testing.T) {
 		return m.nodes["b"].Check(claimsAt(t, time.Now(), "after")).Status == revocation.Revoked
 	})
 }
+
+// A node with a new disk can be level before it has heard of the voters. It must not take itself for a small cluster,
+// because the voters would call a token Active that only this node has revoked.
+func TestDefaultLevelWithoutAListOfVoters(t *testing.T) {
+	m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}}, "a", "b", "c")
+	m.ready()
+	m.nodes["a"].setVoters(replication.Voters{}, false)
+	receipt, err := m.revoke("a", "early", AckDefault, 50*time.Millisecond)
+	if !errors.Is(err, ErrAck) || receipt.Ack != AckLocal {
+		t.Errorf("without a list: %+v, %v", receipt, err)
+	}
+	if receipt, err := m.revoke("a", "local", AckLocal, 0); err != nil || receipt.Ack != AckLocal {
+		t.Errorf("at local: %+v, %v", receipt, err)
+	}
+
+	var write sync.WaitGroup
+	write.Go(func() { receipt, err = m.revoke("a", "waits", AckDefault, 10*time.Second) })
+	m.until("b holds the write", func() bool {
+		return m.nodes["b"].Check(claimsAt(t, time.Now(), "waits")).Status == revocation.Revoked
+	})
+	m.nodes["a"].setVoters(replication.Voters{Number: 1, Hash: 7, Names: m.names}, false)
+	write.Wait()
+	if err != nil || receipt.Ack != AckQuorum || !slices.Equal(receipt.Confirmed, m.names) {
+		t.Errorf("when the list has come: %+v, %v", receipt, err)
+	}
+}

@@ -127,10 +127,28 @@ func agrees(t *testing.T, api revokdv1connect.RevocationServiceClient, all []out
 	}
 }
 
+// newMixedFleet starts a node of each program, and waits until all answer under the last list of voters. A node of
+// 68432e6 answers Unknown for up to two seconds after each change of the voters.
+func newMixedFleet(t *testing.T, programs ...string) *fleet {
+	t.Helper()
+	f := newFleetOf(t, programs)
+	all := &revokdv1.WriteOptions{Ack: revokdv1.AckLevel_ACK_LEVEL_ALL}
+	for _, m := range f.nodes {
+		f.until(m.name+" answers under the last list", func() error {
+			receipt, err := f.revoke(t.Context(), m, "formed-"+m.name, all)
+			if err == nil && (len(receipt.GetConfirmed()) != len(programs) || !m.proc.Ready(t.Context())) {
+				err = fmt.Errorf("not ready, or too few have confirmed: %v", receipt)
+			}
+			return err
+		})
+	}
+	return f
+}
+
 // TestPromisedCluster: nodes of the promised program and of today's are one cluster, and so are commands and nodes.
 func TestPromisedCluster(t *testing.T) {
 	old := promised(t, "")
-	f := newFleetOf(t, []string{old, "", old})
+	f := newMixedFleet(t, old, "", old)
 	commands := map[string]*node{"the promised command": newNode(t, ""), "today's command": newNode(t, "")}
 	commands["the promised command"].program = old
 	var all []outcome

@@ -17,7 +17,7 @@ import (
 // TestPromisedRotation is vector 18 of rotation: the vectors 1 to 9 at A and C, while B runs the promised program. A
 // node is cut off by ending the others. Time passes by a grace period of a second.
 func TestPromisedRotation(t *testing.T) {
-	f := newFleetOf(t, []string{"", promised(t, ""), ""})
+	f := newMixedFleet(t, "", promised(t, ""), "")
 	a, b, c := f.nodes[0], f.nodes[1], f.nodes[2]
 	login := time.Now().Unix() - 60
 	payload := func(sid string, gen int) []byte {

@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"path"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/golang-jwt/jwt/v5"
 )
@@ -39,8 +41,14 @@ func TestSyncOnSidecar(t *testing.T) {
 			t.Fatal(body)
 		}
 	}
+	// Both logouts end together. Otherwise the second may prolong a marker that they share, which has a slot too.
+	end := time.Now().Add(48 * time.Hour).UTC().Format(time.RFC3339)
 	logOut := func(user string) (after string) {
-		res, _ := callAPI(t, n.url, "Revoke", fmt.Sprintf(`{"who":{"issuer":%q,"user":%q}}`, frontIssuer, user), writer)
+		request := fmt.Sprintf(`{"who":{"issuer":%q,"user":%q},"expiresAt":%q}`, frontIssuer, user, end)
+		res, body := callAPI(t, n.url, "Revoke", request, writer)
+		if res.StatusCode != http.StatusOK {
+			t.Fatal(body)
+		}
 		return res.Header.Get("Revokd-After")
 	}
 	token := fmt.Sprintf(`"tokens":[{"signed":%q}]`, strings.TrimSuffix(c.text, path.Ext(c.text)))

@@ -101,6 +101,9 @@ func (r *replica) confirm(ctx context.Context, needs []replication.Dot, asked Ac
 	default:
 		r.waiters = slices.DeleteFunc(r.waiters, func(x *waiter) bool { return x == w })
 	}
+	if len(r.voters.Names) == 0 {
+		err = fmt.Errorf("%w: %w", err, ErrNoVoters)
+	}
 	receipt, _ = r.receipt(w)
 	return receipt, err
 }

@@ -37,6 +37,8 @@ var (
 	// ErrAck: the write is durable on this node, but too few nodes have confirmed it in time. Nothing is undone. The receipt lists the nodes that have
 	// confirmed, and the others will receive the write.
 	ErrAck = errors.New("not enough nodes have confirmed the write in time")
+	// ErrNoVoters comes together with [ErrAck] if this node has no list of voters yet. [Node.Ready] says why.
+	ErrNoVoters = errors.New("this node has no list of voters yet")
 	// ErrSlack: the journal was written with another Config.Slack, which cannot change because records are in files by the time of their expiry.
 	ErrSlack = errors.New("the journal was written with another slack")
 	// ErrSuperseded: the block or unblock was written several times, but an opposite call always had a later stamp. It is not in force. Find out what is, and

@@ -272,7 +272,7 @@ func TestDefaultLevelWithoutAListOfVoters(t *testing.T) {
 	m.ready()
 	m.nodes["a"].setVoters(replication.Voters{}, false)
 	receipt, err := m.revoke("a", "early", AckDefault, 50*time.Millisecond)
-	if !errors.Is(err, ErrAck) || receipt.Ack != AckLocal {
+	if !errors.Is(err, ErrAck) || !errors.Is(err, ErrNoVoters) || receipt.Ack != AckLocal {
 		t.Errorf("without a list: %+v, %v", receipt, err)
 	}
 	if receipt, err := m.revoke("a", "local", AckLocal, 0); err != nil || receipt.Ack != AckLocal {

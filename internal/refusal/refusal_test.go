@@ -50,7 +50,8 @@ var reachable = map[string]error{
 	"node.ErrAck": node.ErrAck, "node.ErrVoters": node.ErrVoters, "node.ErrKeys": node.ErrKeys, "node.ErrNoCluster": node.ErrNoCluster, "node.ErrSession": node.ErrSession,
 	"node.ErrIdempotencyConflict": node.ErrIdempotencyConflict, "node.ErrSuperseded": node.ErrSuperseded, "node.ErrNoJournal": node.ErrNoJournal, "node.ErrQuota": node.ErrQuota, "node.ErrLockout": node.ErrLockout,
 	"revocation.ErrNoRule": revocation.ErrNoRule, "node.ErrEarlierNode": node.ErrEarlierNode, "node.ErrNoMajority": node.ErrNoMajority,
-	"journal.ErrDisk": journal.ErrDisk, "journal.ErrFull": journal.ErrFull,
+	"node.ErrNoVoters": node.ErrNoVoters,
+	"journal.ErrDisk":  journal.ErrDisk, "journal.ErrFull": journal.ErrFull,
 }
 
 // Every sentinel of the packages below has a code, or a reason why it needs none: whoever adds one is reminded here.

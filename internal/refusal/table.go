@@ -109,6 +109,9 @@ var table = []row{
 	is(node.ErrBusy, ResourceExhausted, "busy", "", "too many writes are waiting").retry(1),
 	is(node.ErrNoJournal, FailedPrecondition, "not_allowed", "",
 		"the node has no journal: there is nothing to back up").limit("durability disk"),
+	is(node.ErrNoVoters, DeadlineExceeded, "ack", "options.ack",
+		"the write is durable on this node and will reach the others; none can confirm it, because this node has no "+
+			"list of voters yet: revokd health says why"),
 	is(node.ErrAck, DeadlineExceeded, "ack", "options.ack",
 		"the write is durable on this node and will reach the others; fewer than asked for have confirmed it in "+
 			"time, see the receipt"),

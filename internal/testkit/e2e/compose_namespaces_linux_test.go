@@ -139,7 +139,7 @@ func (e *namespaceEngine) upService(service string) {
 				if failures >= check.Retries {
 					e.t.Fatalf("%s: %s", other, e.state(other))
 				}
-				time.Sleep(check.Interval)
+				time.Sleep(check.Interval) // as Docker waits between health checks
 			}
 		default:
 			e.t.Fatalf("%s: the test does not know the condition %q", service, need.Condition)

@@ -2,14 +2,15 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 TOOL := go tool -modfile=tools/go.mod
-DEPLOY_TOOL := go tool -modfile=tools/deploy/go.mod
+CI_TOOL := go tool -modfile=tools/ci/go.mod
+VERSION = $(shell .ci/version)
 # Every file is built with one of these sets, but for a few lines that need the tag race. That tag builds all
 # dependencies once more, so only the nightly adds it.
 ALL_TAGS := long faults,nextversion
-# Each system builds all dependencies once more. Windows differs most, and the nightly adds the others.
-SYSTEMS := windows/amd64
+# Each system builds all dependencies once more.
+SYSTEMS := windows/amd64 darwin/arm64 linux/arm64
 # The modules with Go code beside the main one.
-MODULES := examples bench internal/testkit/e2e/others
+MODULES := examples bench test/interop/others
 # What `revokd version` says; without git the Go command's own notes.
 STAMP = -X main.version=$(shell git describe --tags --always --dirty 2>/dev/null)
 
@@ -25,27 +26,44 @@ build: ## bin/revokd, static
 image: build ## the image revokd from bin/revokd, nothing pulled
 	docker build --target prebuilt -t revokd .
 
-# 1.2.3, or 1.2.3+5.gabcdef five commits later.
-packages: export VERSION = $(shell (git describe --tags 2>/dev/null || echo "v0.0.0-$$(git rev-list --count HEAD)-g$$(git rev-parse --short HEAD)") | sed -E 's/^v//; s/-([0-9]+)-g/+\1.g/')
-packages: export SOURCE_DATE_EPOCH = $(shell git log -1 --format=%ct)
+.PHONY: dist
+dist: ## bin/dist: archives, deb, rpm, wheel, npm tarball and jars of one version; PLATFORMS=linux/amd64 for fewer
+	.ci/dist
+
 ARCHS = $(shell go env GOARCH)
 .PHONY: packages
-packages: ## bin/packages: a Debian package and an RPM, for this machine or ARCHS="amd64 arm64"
-	rm -rf bin/packages
-	for arch in $(ARCHS); do \
-	  CGO_ENABLED=0 GOOS=linux GOARCH=$$arch go build -trimpath -ldflags "-s -w $(STAMP)" -o bin/packages/revokd ./cmd/revokd; \
-	  for format in deb rpm; do ARCH=$$arch $(DEPLOY_TOOL) nfpm package --config deploy/package/nfpm.yaml --packager $$format --target bin/packages; done; \
-	done
-	rm bin/packages/revokd
+packages: ## only the Linux archive, deb and rpm, for this machine or ARCHS="amd64 arm64"
+	PLATFORMS="$(addprefix linux/,$(ARCHS))" .ci/dist programs
 
-.PHONY: snapshot
-snapshot: ## a release on this machine, without publishing; goreleaser and syft
-	goreleaser check
-	goreleaser release --snapshot --clean --skip=publish,sign
+# A tag of an image cannot have a plus.
+IMAGE = revokd:$(subst +,-,$(VERSION))
+.PHONY: dist-image
+dist-image: ## after make dist: the container image for linux/amd64, saved in bin/dist
+	context=$$(mktemp -d); trap 'rm -rf "$$context"' EXIT; \
+	  tar -C "$$context" --strip-components 1 -xzf bin/dist/revokd_$(VERSION)_linux_amd64.tar.gz; \
+	  docker build --target prebuilt -t $(IMAGE) "$$context"
+	docker save $(IMAGE) | gzip >bin/dist/revokd_$(VERSION)_image_amd64.tar.gz
+	cd bin/dist && sha256sum revokd_$(VERSION)_image_amd64.tar.gz >>SHA256SUMS
+
+.PHONY: release
+release: ## after make dist, at a pushed tag: a draft release on GitHub with bin/dist; needs gh
+	gh release create v$(VERSION) --verify-tag --draft --title v$(VERSION) --notes-file CHANGELOG.md bin/dist/*
+
+.PHONY: workflows
+workflows: ## actionlint on .github/workflows
+	$(CI_TOOL) actionlint
+
+.PHONY: vulncheck
+vulncheck: ## known vulnerabilities in code that revokd calls; asks the Go vulnerability database
+	$(CI_TOOL) govulncheck ./...
 
 .PHONY: test
 test: ## all tests but the long ones: those have the build tag long, and stages of their own in .ci/run
 	go test ./...
+
+.PHONY: sweeps
+sweeps: ## the exhaustive tests in full, which go test ./... only samples
+	.ci/run sweeps
 
 .PHONY: race
 race: ## the same under the race detector
@@ -61,7 +79,7 @@ check: ## format, vet and staticcheck, for all modules and build tags
 
 # Vet needs only the types of the dependencies, so the compiler does not optimize.
 .PHONY: cross-vet
-cross-vet: ## vet for Windows, or for SYSTEMS="darwin/arm64 linux/arm64"
+cross-vet: ## vet for other systems; SYSTEMS=windows/amd64 for fewer
 	for target in $(SYSTEMS); do \
 	  echo "go vet for $$target"; GOOS=$${target%/*} GOARCH=$${target#*/} CGO_ENABLED=0 \
 	    go vet -gcflags 'all=-N -l -dwarf=false' -tags long ./...; \
@@ -69,7 +87,7 @@ cross-vet: ## vet for Windows, or for SYSTEMS="darwin/arm64 linux/arm64"
 
 .PHONY: pictures
 pictures: ## those of the console in docs/guide, made by its tests in Chromium
-	REVOKD_SHOTS=$(CURDIR)/docs/guide/console go test -C internal/testkit/e2e/others -tags long -count=1 -run '^TestConsole' .
+	REVOKD_SHOTS=$(CURDIR)/docs/guide/console go test -C test/interop/others -tags long -count=1 -run '^TestConsole' .
 
 .PHONY: fuzz
 fuzz: ## every fuzz target, FACTOR times as long as in CI (default 50)
@@ -77,7 +95,7 @@ fuzz: ## every fuzz target, FACTOR times as long as in CI (default 50)
 
 .PHONY: crash
 crash: ## kill -9 loop on the real process, REVOKD_CRASH_ROUNDS rounds (default 300)
-	REVOKD_CRASH_ROUNDS=$${REVOKD_CRASH_ROUNDS:-300} go test -tags long -count=1 -timeout 20m -run 'TestCrashLoop' -v ./internal/testkit/e2e
+	REVOKD_CRASH_ROUNDS=$${REVOKD_CRASH_ROUNDS:-300} go test -tags long -count=1 -timeout 20m -run 'TestCrashLoop' -v ./test/e2e
 
 .PHONY: crashes
 crashes: ## every crash of recorded histories of the journal, FACTOR times as many as in CI (default 10)
@@ -85,27 +103,27 @@ crashes: ## every crash of recorded histories of the journal, FACTOR times as ma
 
 .PHONY: partitions
 partitions: ## a cluster in network namespaces: cuts and loss, REVOKD_PARTITION_SECONDS each (default 60); root, iproute2, nftables
-	REVOKD_PARTITION_SECONDS=$${REVOKD_PARTITION_SECONDS:-60} go test -tags long -count=1 -timeout 20m -run 'TestPartition|TestStrangers' -v ./internal/testkit/e2e
+	REVOKD_PARTITION_SECONDS=$${REVOKD_PARTITION_SECONDS:-60} go test -tags long -count=1 -timeout 20m -run 'TestPartition|TestStrangers' -v ./test/faults
 
 .PHONY: figures
 figures: ## five fsyncing processes: 10 000 revocations a second for a minute until all have them, and a million in one stream with single ones beside it
-	REVOKD_FIGURES_RATE=10000 REVOKD_FIGURES_SECONDS=60 REVOKD_FIGURES_BULK=1000000 go test -tags long -count=1 -timeout 20m -run '^Test(Propagation|BulkBesideSingles)$$' -v ./internal/testkit/e2e
+	REVOKD_FIGURES_RATE=10000 REVOKD_FIGURES_SECONDS=60 REVOKD_FIGURES_BULK=1000000 go test -tags long -count=1 -timeout 20m -run '^Test(Propagation|BulkBesideSingles)$$' -v ./test/faults
 
 .PHONY: hostile
 hostile: ## every port attacked while others use it
-	go test -tags long -count=1 -timeout 5m -run '^TestHostile$$' -v ./internal/testkit/e2e
+	go test -tags long -count=1 -timeout 5m -run '^TestHostile$$' -v ./test/faults
 
 .PHONY: load
 load: ## a burst, a crowd of REVOKD_LOAD subscribers (default 100; each needs 3 MiB in the test), slow ones, a reconnect storm, logouts, while others are served
-	go test -tags long -count=1 -timeout 20m -run '^TestLoad$$' -v ./internal/testkit/e2e
+	go test -tags long -count=1 -timeout 20m -run '^TestNightlyLoad$$' -v ./test/faults
 
 .PHONY: compose
 compose: ## the cluster of docker-compose.yml, started and hurt: with Docker if an engine answers, and as root in namespaces
-	go test -tags long -count=1 -timeout 8m -run '^TestCompose(InNamespaces)?$$' -v ./internal/testkit/e2e
+	go test -tags long -count=1 -timeout 8m -run '^TestCompose(InNamespaces)?$$' -v ./test/deploy
 
 .PHONY: failover
 failover: ## kill -9 of the node that a client uses, REVOKD_FAILOVER_ROUNDS times (default 100), and a thousand clients that lose theirs
-	REVOKD_FAILOVER_ROUNDS=$${REVOKD_FAILOVER_ROUNDS:-100} REVOKD_CROWD=1000 go test -tags long -count=1 -timeout 60m -run 'TestClient(Failover|Crowd)' -v ./internal/testkit/e2e
+	REVOKD_FAILOVER_ROUNDS=$${REVOKD_FAILOVER_ROUNDS:-100} REVOKD_CROWD=1000 go test -tags long -count=1 -timeout 60m -run 'TestClient(Failover|Crowd)' -v ./test/faults
 
 .PHONY: examples
 examples: ## the examples, a module of their own, with their tests
@@ -141,11 +159,11 @@ sim: ## simulated clusters: SEEDS seeds (default 3000) of 3 to 9 nodes, from SEE
 
 .PHONY: nemesis
 nemesis: ## faults against a cluster of hosts, judged: REVOKD_NEMESIS_ROUNDS rounds (default 12); root, iproute2, nftables
-	REVOKD_NEMESIS_ROUNDS=$${REVOKD_NEMESIS_ROUNDS:-12} go test -tags long -count=1 -timeout 12h -run '^TestNemesis$$' -v ./internal/testkit/e2e
+	REVOKD_NEMESIS_ROUNDS=$${REVOKD_NEMESIS_ROUNDS:-12} go test -tags long -count=1 -timeout 12h -run '^TestNemesis$$' -v ./test/faults
 
 .PHONY: mutants
 mutants: ## the tests against known bugs, one after the other
-	go run ./internal/testkit/mutants
+	go run ./test/mutants
 
 .PHONY: nightly
 nightly: ## the fault programme of docs/reliability.md, 2 to 4 hours; FRACTION divides its counts

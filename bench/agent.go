@@ -19,7 +19,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/revokd/revokd/internal/testkit/e2e"
+	"github.com/revokd/revokd/internal/testkit/agentproc"
 	"github.com/revokd/revokd/journal"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
@@ -46,7 +46,7 @@ type cluster struct {
 type agent struct {
 	name string
 	port string
-	proc *e2e.Process // nil: it does not run
+	proc *agentproc.Process // nil: it does not run
 	api  revokdv1connect.RevocationServiceClient
 	adm  revokdv1connect.ClusterServiceClient
 	repl revokdv1connect.ReplicationServiceClient
@@ -100,7 +100,7 @@ func (c *cluster) start(ctx context.Context, a *agent) error {
 		}
 	}
 	as := at(c.creds, slices.Index(c.nodes, a))
-	p, err := e2e.Start(ctx, e2e.Config{
+	p, err := agentproc.Start(ctx, agentproc.Config{
 		Args: append(args, c.args...), Env: []string{"HOME=" + c.home, "PATH=" + os.Getenv("PATH")}, Dir: c.home, Sys: dieWithParent(as),
 	})
 	if err != nil {

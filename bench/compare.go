@@ -46,7 +46,8 @@ func (c comparison) in(runs []*Result) outcome {
 			continue
 		}
 		ratio := rival.Median() / own.Median()
-		if o.unit = own.Unit; o.unit == "/s" { // only rates are better when they are higher
+		o.unit = own.Unit
+		if o.unit == "/s" { // only rates are better when they are higher
 			ratio = 1 / ratio
 		}
 		o.owns, o.rivals = append(o.owns, own.Median()), append(o.rivals, rival.Median())

@@ -112,7 +112,8 @@ func startFollowers(ctx context.Context, a *agent, n, records int) (s followersS
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			if s.ready, err = append(s.ready, time.Since(began)), cmp.Or(err, failed); !active {
+			s.ready, err = append(s.ready, time.Since(began)), cmp.Or(err, failed)
+			if !active {
 				s.unknown++
 			}
 		})

@@ -39,7 +39,7 @@ func TestReadme(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !bytes.Equal(have, want) || !bytes.Contains(page, []byte(frontPage(all, firstPage(), ""))) {
+	if !bytes.Equal(have, want) || !bytes.Contains(page, []byte(frontPage(all))) {
 		t.Error("README.md or the report differs from the results: make readme-figures")
 	}
 }
@@ -71,9 +71,9 @@ func TestWithFigures(t *testing.T) {
 		t.Fatal(err)
 	}
 	text := string(got)
-	wantParts(t, text, "before\n", "commit abc", firstPage()[0].what, "(bench/results/first-page.svg)", "\nafter")
-	if strings.Contains(text, "stale") || strings.Count(text, "| level |") != readmeRows {
-		t.Errorf("the old block is left, or the rows are not %d:\n%s", readmeRows, text)
+	wantParts(t, text, "before\n", "commit abc", readmePage()[0].what, "\nafter")
+	if strings.Contains(text, "stale") || strings.Count(text, "| level |") != len(readmePage()) {
+		t.Errorf("the old block is left, or the rows are not %d:\n%s", len(readmePage()), text)
 	}
 	if again, err := withFigures(got, wholeRun()); err != nil || !bytes.Equal(got, again) {
 		t.Errorf("not the same when made again: %v", err)
@@ -98,7 +98,7 @@ func TestWarnings(t *testing.T) {
 	} {
 		all := wholeRun()
 		spoil(all[2])
-		wantParts(t, frontPage(all, firstPage(), ""), want)
+		wantParts(t, frontPage(all), want)
 	}
 }
 

@@ -215,7 +215,7 @@ func askRedisPy(ctx context.Context, redis string, d time.Duration) (p50, p99 fl
 }
 
 func runGateway(ctx context.Context, r *Result, o options) error {
-	rounds, slot, users := 7, 200*time.Millisecond, 50_000 // more than are remembered
+	rounds, slot, users := 7, 200*time.Millisecond, 50_000
 	if o.quick {
 		rounds, slot, users = 1, 100*time.Millisecond, 2000
 	}
@@ -266,8 +266,8 @@ func runGateway(ctx context.Context, r *Result, o options) error {
 	list := []*asked{
 		{name: emptyHandler, addr: empty.addr, requests: one, pids: []int{empty.pid()}},
 		{name: gatewaySeen, addr: revokd, requests: one, pids: node},
-		{name: "revokd, new tokens, HS256", addr: revokd, requests: hs, pids: node},
-		{name: "revokd, new tokens, ES256", addr: revokd, requests: es, pids: node},
+		{name: "revokd, many tokens, HS256", addr: revokd, requests: hs, pids: node},
+		{name: "revokd, many tokens, ES256", addr: revokd, requests: es, pids: node},
 		{name: nginxAlone, addr: proxied[0], requests: one},
 		{name: nginxChecks, addr: proxied[1], requests: one},
 		{name: nginxLua, addr: proxied[2], requests: one},

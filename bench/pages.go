@@ -1,13 +1,10 @@
 package main
 
-// readmeRows is how many rows of the first page the README repeats.
-const readmeRows = 8
-
 const syncedRedis = "Redis with `appendfsync always`"
 
 // goRequest is a whole request in a Go service with a million revocations, from the token's text to the decision.
 func goRequest(alg, use, rival string) comparison {
-	token := map[string]string{"seen": "a token seen before", "new": "a new token"}[use]
+	token := map[string]string{"seen": "1 000 tokens in use", "new": "a new token"}[use]
 	return versus("A request in Go: "+token+", "+alg, rival, requestAt(1_000_000, "usual", alg, use), "one core",
 		requestRevokd, rival)
 }
@@ -37,6 +34,23 @@ func firstPage() []comparison {
 			rotateMany, "rotations", rotateFront, rotatePostgres),
 		versus("Memory of a node with 1 M revocations", "Redis", "memory/1000000", "resident", wholeNode, redisKeys),
 		versus("A restart with 1 M revocations", "Redis with a snapshot", restartTable, "1 M", warmStart, redisSnapshot),
+	}
+}
+
+// readmePage has the rows of the README. They are of one run, so that a reader who divides the two figures of a row
+// gets its ratio.
+func readmePage() []comparison {
+	const lookup = "Lookup latency of the Go client, p50, 1 M revocations"
+	table := lookupTable(1_000_000, 0)
+	return []comparison{
+		versus(lookup, "Redis `EXISTS` on loopback", table, "p50", clientFull, redisTCP),
+		versus(lookup, "otter, an in-process cache", table, "p50", clientFull, otterCache),
+		versus("Throughput of a FastAPI application", "a denylist in Redis", "libraries/request/python",
+			"requests", "revokd", "Redis denylist"),
+		versus("A check over HTTP, p50", "Redis `EXISTS`", "remote/1", "p50", checkByJSON, redisTCP),
+		versus("Propagation to 5 nodes, p50, 1 000/s", syncedRedis, "everywhere/5/1000", "p50",
+			revokdQuorum, redisSpread),
+		versus("Memory of a node, 1 M revocations", "Redis", "memory/1000000", "resident", wholeNode, redisKeys),
 	}
 }
 

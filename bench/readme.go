@@ -19,7 +19,7 @@ const (
 // published is the directory of the results that the manual links, from the root of the repository.
 const published = "bench/results"
 
-// writeReadme makes the published report anew and repeats its top in the README. It fails if figures are missing.
+// writeReadme makes the published report anew and repeats some figures in the README. It fails if figures are missing.
 func writeReadme(root string) error {
 	all, err := writeReport(filepath.Join(root, published))
 	if err != nil {
@@ -48,13 +48,14 @@ func complete(all []*Result) error {
 	return nil
 }
 
-// withFigures returns the README with the top of the first page.
+// withFigures returns the README with the rows of readmePage.
 func withFigures(readme []byte, all []*Result) ([]byte, error) {
 	before, rest, ok1 := bytes.Cut(readme, []byte(readmeBegin))
 	_, after, ok2 := bytes.Cut(rest, []byte(readmeEnd))
 	if !ok1 || !ok2 {
 		return nil, errors.New("the README lacks the lines between which the figures stand")
 	}
-	block := readmeBegin + "\n\n" + frontPage(all, firstPage()[:readmeRows], published+"/") + "\n" + readmeEnd
+	block := readmeBegin + "\n\n" + provenance(all) + "\n" +
+		comparisonTable(readmePage(), whole(all), 1) + "\n" + readmeEnd
 	return slices.Concat(before, []byte(block), after), nil
 }

@@ -16,7 +16,7 @@ import (
 
 	"github.com/revokd/revokd/internal/clock"
 	"github.com/revokd/revokd/internal/pki"
-	"github.com/revokd/revokd/internal/testkit/e2e"
+	"github.com/revokd/revokd/internal/testkit/agentproc"
 )
 
 // caller is one way to ask over the network; it makes one call.
@@ -129,7 +129,7 @@ func serveRedis(ctx context.Context, r *Result, dir string, n int) ([]*server, [
 }
 
 // twinWithTLS starts a node with TLS on a copy of the data of a lone node. It also returns a reader's configuration.
-func twinWithTLS(ctx context.Context, of *cluster, dir string) (*e2e.Process, *tls.Config, error) {
+func twinWithTLS(ctx context.Context, of *cluster, dir string) (*agentproc.Process, *tls.Config, error) {
 	if out, err := exec.CommandContext(ctx, "cp", "-a", of.home, dir).CombinedOutput(); err != nil { // nothing writes
 		return nil, nil, fmt.Errorf("cp: %w: %s", err, out)
 	}
@@ -151,7 +151,7 @@ func twinWithTLS(ctx context.Context, of *cluster, dir string) (*e2e.Process, *t
 	client.NextProtos = nil // each client names its protocols
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	p, err := e2e.Start(ctx, e2e.Config{
+	p, err := agentproc.Start(ctx, agentproc.Config{
 		HTTP: &http.Client{Transport: &http.Transport{TLSClientConfig: client, DisableKeepAlives: true}},
 		Args: []string{
 			of.program, "agent", "--dev", "--node-name", name, "--data-dir", dir, "--api-addr", "127.0.0.1:0",

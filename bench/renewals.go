@@ -65,7 +65,8 @@ func renewAll(ctx context.Context, c *cluster, n, times int) error {
 		callers.Go(func() {
 			for turn := range times {
 				for batch := range slices.Chunk(sessions[i*n/voters:(i+1)*n/voters], 1000) {
-					if failed[i] = rotateAll(ctx, c.nodes[(i+turn)%voters].api, batch, voters); failed[i] != nil {
+					failed[i] = rotateAll(ctx, c.nodes[(i+turn)%voters].api, batch, voters)
+					if failed[i] != nil {
 						return
 					}
 					advance(batch)

@@ -75,8 +75,8 @@ func warnings(all []*Result) (list []string) {
 	return list
 }
 
-// frontPage shows rows of the first page, for the report and for the README. dir leads from there to the results.
-func frontPage(all []*Result, rows []comparison, dir string) string {
+// provenance says where the figures come from, and what is wrong with them.
+func provenance(all []*Result) string {
 	var b strings.Builder
 	for _, w := range warnings(all) {
 		fmt.Fprintf(&b, "> %s\n\n", w)
@@ -84,15 +84,22 @@ func frontPage(all []*Result, rows []comparison, dir string) string {
 	first := all[0]
 	fmt.Fprintf(&b, "`make bench` measured commit %s on %s, on %s. Callers and servers share the cores.\n",
 		first.Machine.Commit, first.Began.UTC().Format(time.DateOnly), first.Machine.machine())
+	return b.String()
+}
+
+// frontPage shows the first page of the report.
+func frontPage(all []*Result) string {
+	var b strings.Builder
+	b.WriteString(provenance(all))
 	fmt.Fprintf(&b, "The ratio says how many times better revokd is: the median of %d runs, and their range. ", passes)
-	b.WriteString("Below 1x revokd loses.\n\n" + comparisonTable(rows, fronts(all), passes))
-	fmt.Fprintf(&b, "\n![The ratios of all rows of the first page, as bars](%s%s)\n", dir, frontPlot)
+	b.WriteString("Below 1x revokd loses.\n\n" + comparisonTable(firstPage(), fronts(all), passes))
+	fmt.Fprintf(&b, "\n![The ratios of all rows of the first page, as bars](%s)\n", frontPlot)
 	return b.String()
 }
 
 func report(all []*Result, plots map[string][]string) string {
 	var b strings.Builder
-	b.WriteString("# The figures of revokd\n\n## First page\n\n" + frontPage(all, firstPage(), ""))
+	b.WriteString("# The figures of revokd\n\n## First page\n\n" + frontPage(all))
 	b.WriteString("\n## More comparisons\n\nEach of these is of one run.\n\n")
 	b.WriteString(comparisonTable(secondPage(), whole(all), 1))
 	b.WriteString("\n## Goals\n\nA goal is judged by the median of the runs that measure it. ")

@@ -90,7 +90,8 @@ func runRequest(ctx context.Context, r *Result, o options) error {
 	for _, s.records = range sizes {
 		progress("%s revocations", size(s.records))
 		var others []string
-		if s.uses = []string{"new", "seen"}; s.records == million && !o.front || o.quick {
+		s.uses = []string{"new", "seen"}
+		if s.records == million && !o.front || o.quick {
 			s.uses, others = append(s.uses, "crowd"), []string{"small", "large"}
 		}
 		var filling sync.WaitGroup // beside the node, which has the other core
@@ -99,7 +100,8 @@ func runRequest(ctx context.Context, r *Result, o options) error {
 			filling.Go(func() { unfilled = populate(ctx, store, s.records) })
 		}
 		err := withFollower(ctx, o, s.records, func(c *client.Client) error {
-			if filling.Wait(); unfilled != nil {
+			filling.Wait()
+			if unfilled != nil {
 				return unfilled
 			}
 			progress("%s revocations: revokd and Redis are filled", size(s.records))
@@ -161,7 +163,7 @@ func withFollower(ctx context.Context, o options, records int, use func(*client.
 		return err
 	}
 	for i := range requestOthers {
-		_, user := c.RevokeSubject(ctx, issuer, revokedUser(i))
+		_, user := c.Revoke(ctx, client.Match{"iss": issuer, "sub": revokedUser(i)})
 		_, session := c.Revoke(ctx, client.Match{"iss": issuer, "sid": revokedSession(i)})
 		if err := errors.Join(user, session); err != nil {
 			return err
@@ -180,6 +182,7 @@ func (s *requests) beside(ctx context.Context, c *client.Client, pools []*tokenP
 				Audience: []string{requestAudience},
 			})
 			return func(raw string) bool {
+				//lint:ignore SA1019 This scenario measures revokdjwt; revokdauth has its own benchmark.
 				claims, err := v.Claims(ctx, raw)
 				return err == nil && c.AllowContext(ctx, claims) == nil
 			}, err
@@ -222,7 +225,8 @@ func (s *requests) rivals(ctx context.Context, store *server, pools []*tokenPool
 		c := redis.NewClient(&redis.Options{Addr: store.addr})
 		defer c.Close()
 		var err error
-		if fill(requestOthers, func(k string) { err = errors.Join(err, c.Set(ctx, k, 1, lifetime).Err()) }); err != nil {
+		fill(requestOthers, func(k string) { err = errors.Join(err, c.Set(ctx, k, 1, lifetime).Err()) })
+		if err != nil {
 			return err
 		}
 		if err := with(requestRedis, func(jti, sub, sid string) bool {

@@ -109,7 +109,8 @@ func freePort() (int, error) {
 	for range 100 {
 		port := firstPort + int(atomic.AddUint32(&nextPort, 1)%ports)
 		var l net.Listener
-		if l, err = net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(port)); err == nil {
+		l, err = net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(port))
+		if err == nil {
 			return port, l.Close()
 		}
 	}

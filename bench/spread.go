@@ -172,7 +172,8 @@ type watcher struct {
 }
 
 func (w *watcher) Merge(r *replication.Record, _ replication.Dot, _ replication.Now, _ bool) (replication.Merged, error) {
-	if w.merged++; w.numbers == nil {
+	w.merged++
+	if w.numbers == nil {
 		return replication.Merged{}, nil
 	}
 	if i, ok := (*w.numbers.Load())[r.Key()]; ok {

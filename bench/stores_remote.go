@@ -168,7 +168,8 @@ func redisPutter(ctx context.Context, s *server) func(i int) {
 	c := redis.NewClient(&redis.Options{Addr: s.addr})
 	var keys []string
 	return func(i int) {
-		if keys = append(keys, key(i)); len(keys) < 100 {
+		keys = append(keys, key(i))
+		if len(keys) < 100 {
 			return
 		}
 		_, err := c.Pipelined(ctx, func(p redis.Pipeliner) error {

@@ -1,10 +1,12 @@
-// Package bloom has Bloom filters for 128-bit keys. It knows neither what a key stands for nor when it expires.
+// Package bloom implements Bloom filters for 128-bit keys. Keys are opaque to it and do not expire.
 //
-// A Bloom filter answers "certainly not" or "maybe". A key that was added always gives "maybe". Any other key gives it with a probability that depends on the
-// size of the filter. Keys must be well mixed. If their owners are not trusted, make the keys with a keyed hash.
+// A Bloom filter answers "certainly not" or "maybe". A key that was added always gives "maybe". Any other key gives it
+// with a probability that depends on the size of the filter. Keys must be well mixed. If their owners are not trusted,
+// make the keys with a keyed hash.
 //
-// The package has two kinds of filters. Segments are for the hot path of a table in the same process: a lookup reads one cache line. A [Filter] can be sent to
-// other programs. It has the layout of github.com/bits-and-blooms/bloom/v3, which is easy to read in other languages, inside an envelope.
+// The package has two kinds of filters. Segments are for the hot path of a table in the same process: a lookup reads
+// one cache line. A [Filter] can be sent to other programs. It has the layout of github.com/bits-and-blooms/bloom/v3,
+// which is easy to read in other languages, inside an envelope.
 //
 //	f, err := bloom.New(1_000_000, 0.001) // for a million keys, one false "maybe" in a thousand
 //	f.Add(hi, lo)
@@ -27,8 +29,8 @@
 //	    72    m/8  the bits, as m/64 words                   | of word i/64
 //	72+m/8      4  CRC-32C (Castagnoli) of everything before
 //
-// A key sets k bits. Let (h0, h1) be the MurmurHash3 x64-128 with seed 0 of the 16 bytes hi, lo, and (h2, h3) that of the same bytes followed by a byte 1. Then
-// bit number i, modulo 2^64 and then modulo m, is
+// A key sets k bits. Let (h0, h1) be the MurmurHash3 x64-128 with seed 0 of the 16 bytes hi, lo, and (h2, h3) that of
+// the same bytes followed by a byte 1. Then bit number i, modulo 2^64 and then modulo m, is
 //
 //	h[i mod 2] + i * h[2 + ((i + i mod 2) mod 4) / 2]
 //

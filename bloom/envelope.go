@@ -43,7 +43,7 @@ func (f *Filter) WriteTo(w io.Writer) (int64, error) {
 	if f.m == 0 {
 		return 0, fmt.Errorf("%w: the zero Filter cannot be written", ErrSize)
 	}
-	meta := f.Meta() // before the bits, which then include all counted keys
+	meta := f.Meta() // read before the bits, so that they include every counted key
 	b := make([]byte, 0, chunk)
 	b = append(b, magic...)
 	for _, v := range [...]uint64{version, meta.KeyID, meta.Count, uint64(meta.AsOf), sizesSize + f.m/8, f.m, f.k, f.m} {
@@ -77,9 +77,9 @@ func (f *Filter) WriteTo(w io.Writer) (int64, error) {
 	return written, nil
 }
 
-// ReadFrom reads a filter of at most limit bytes, including the envelope, and nothing after it. It checks all sizes before it reads the bits. The memory it
-// allocates depends on the data it has read, not on the size in the header. Errors match [ErrFormat], [ErrNewerVersion], [ErrTooLarge] or [ErrChecksum], or are
-// those of r.
+// ReadFrom reads a filter of at most limit bytes, including the envelope, and nothing after it. It checks all sizes
+// before it reads the bits, and allocates in proportion to the data read, not to the size in the header. Errors match
+// [ErrFormat], [ErrNewerVersion], [ErrTooLarge] or [ErrChecksum], or are those of r.
 func ReadFrom(r io.Reader, limit int64) (*Filter, error) {
 	in := reader{r: r}
 	f, size, err := in.header()

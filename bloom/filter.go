@@ -25,8 +25,8 @@ const (
 // ErrSize: a size or rate is out of range.
 var ErrSize = errors.New("bloom: size out of range")
 
-// Filter is a Bloom filter that can be sent to other programs. Create it with [New], [FromSize] or [ReadFrom]. The zero Filter excludes nothing: Has always
-// returns true, Add does nothing, and WriteTo fails.
+// Filter is a Bloom filter that can be sent to other programs. Create it with [New], [FromSize] or [ReadFrom]. The zero
+// Filter excludes nothing: Has always returns true, Add does nothing, and WriteTo fails.
 type Filter struct {
 	words []uint64 // accessed atomically; bits are never cleared
 	m     uint64   // number of bits in words
@@ -35,7 +35,7 @@ type Filter struct {
 	label atomic.Pointer[label]
 }
 
-// label is the immutable part of [Meta].
+// label holds the fields of [Meta] that SetLabel replaces together.
 type label struct {
 	keyID uint64
 	asOf  int64
@@ -43,13 +43,13 @@ type label struct {
 
 // Meta describes a filter.
 type Meta struct {
-	KeyID uint64 // the secret that the keys were made with
+	KeyID uint64 // id of the secret that the keys were hashed with
 	AsOf  int64  // Unix time in milliseconds up to which the filter is complete
 	Count uint64 // keys added; a key that was added twice counts twice
 }
 
-// New returns an empty filter. After n keys have been added, its false positive rate is about rate. n must be 1 to [MaxKeys] and rate [MinRate] to [MaxRate];
-// otherwise the error matches [ErrSize].
+// New returns an empty filter. After n keys have been added, its false positive rate is about rate. n must be 1 to
+// [MaxKeys] and rate [MinRate] to [MaxRate]; otherwise the error matches [ErrSize].
 func New(n uint64, rate float64) (*Filter, error) {
 	if n < 1 || n > MaxKeys {
 		return nil, fmt.Errorf("%w: %d keys, limit 1 to %d", ErrSize, n, uint64(MaxKeys))
@@ -61,8 +61,8 @@ func New(n uint64, rate float64) (*Filter, error) {
 	return FromSize((uint64(m)+63)&^63, uint64(k))
 }
 
-// FromSize returns an empty filter of m bits. Each key sets k of them. m must be a multiple of 64 up to [MaxBits] and k 1 to [MaxBitsPerKey]; otherwise the
-// error matches [ErrSize].
+// FromSize returns an empty filter of m bits. Each key sets k of them. m must be a multiple of 64 up to [MaxBits] and k
+// 1 to [MaxBitsPerKey]; otherwise the error matches [ErrSize].
 func FromSize(m, k uint64) (*Filter, error) {
 	if err := checkSize(m, k); err != nil {
 		return nil, err
@@ -85,7 +85,7 @@ func (f *Filter) Add(hi, lo uint64) {
 	h := hash(hi, lo)
 	for i := range f.k {
 		at := h.location(i) % f.m
-		if !f.bit(at) { // an unneeded write would evict the cache line from other processors
+		if !f.bit(at) { // an unneeded write would invalidate the cache line on other cores
 			atomic.OrUint64(&f.words[at/64], 1<<(at%64))
 		}
 	}
@@ -120,8 +120,8 @@ func (f *Filter) M() uint64 { return f.m }
 // K returns the number of bits that a key sets.
 func (f *Filter) K() uint64 { return f.k }
 
-// SetLabel sets the id of the secret that the keys were made with, and the time in Unix milliseconds up to which the filter is complete. If a scan fills the
-// filter, that is the time before the scan.
+// SetLabel sets the id of the secret that the keys were hashed with, and the time in Unix milliseconds up to which the
+// filter is complete. If the filter is filled by scanning a live table, asOf must be a time from before the scan.
 func (f *Filter) SetLabel(keyID uint64, asOf int64) { f.label.Store(&label{keyID, asOf}) }
 
 // Meta returns the description of the filter.
@@ -145,5 +145,6 @@ func (f *Filter) FillRatio() float64 {
 	return float64(set) / float64(f.m)
 }
 
-// FalsePositiveRate estimates the probability that Has returns true for a key that was not added. It counts the set bits, so it reads the whole filter.
+// FalsePositiveRate estimates the probability that Has returns true for a key that was not added. It counts the set
+// bits, so it reads the whole filter.
 func (f *Filter) FalsePositiveRate() float64 { return math.Pow(f.FillRatio(), float64(f.k)) }

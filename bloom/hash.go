@@ -2,10 +2,9 @@ package bloom
 
 import "math/bits"
 
-// hashes are the four numbers that determine the bits of a key.
+// hashes are the four base hashes from which double hashing derives the bit positions of a key.
 type hashes [4]uint64
 
-// hash returns the hashes of a key.
 func hash(hi, lo uint64) hashes {
 	b := mixBlock(hi, lo)
 	h0, h1 := b.first()

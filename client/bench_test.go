@@ -55,13 +55,13 @@ func offline(b *testing.B, mode Mode, n int) (c *Client, heap, mapped int64) {
 			}
 		}
 	}
-	h := &held{table: table}
+	h := &replicaData{table: table}
 	if mode == Filter {
 		f, err := view.Filter(b.Context(), table, uint64(benchKey.ID()), nil, nil, now)
 		if err != nil {
 			b.Fatal(err)
 		}
-		if h, err = c.newHeld(f); err != nil {
+		if h, err = c.newFilterData(f); err != nil {
 			b.Fatal(err)
 		}
 		if err := table.Close(); err != nil {
@@ -71,7 +71,7 @@ func offline(b *testing.B, mode Mode, n int) (c *Client, heap, mapped int64) {
 		_, mapped = table.Size()
 		b.Cleanup(func() { _ = table.Close() })
 	}
-	c.held.Store(h)
+	c.data.Store(h)
 	c.store = &store{Store: view.Store{Table: h.table}}
 	if c.core, err = c.newCore(replication.Config{}, revocation.DefaultSlack, nil, nil); err != nil {
 		b.Fatal(err)
@@ -190,7 +190,8 @@ func (s *source) write(b testing.TB, n int) {
 func (s *source) pump(b testing.TB) {
 	for more := true; more; {
 		more = false
-		if s.buf = s.core.Fill(s.c.clockNow(), 1, s.buf[:0]); len(s.buf) > 0 {
+		s.buf = s.core.Fill(s.c.clockNow(), 1, s.buf[:0])
+		if len(s.buf) > 0 {
 			more = true
 			if err := s.c.receive(s.c.stream, s.buf); err != nil {
 				b.Error(err)
@@ -295,7 +296,7 @@ func BenchmarkCheck(b *testing.B) {
 func BenchmarkDoubts(b *testing.B) {
 	sizes(b, func(b *testing.B, n int) {
 		c, _, _ := offline(b, Filter, n)
-		h := c.held.Load()
+		h := c.data.Load()
 		doubts, checks := 0, 0
 		random := revocation.Claims{}
 		_ = random.Set("iss", revocation.String("i"))
@@ -307,13 +308,13 @@ func BenchmarkDoubts(b *testing.B) {
 					_ = random.Set(name, revocation.Int(int64(i)))
 				}
 				checks++
-				if h.table.CheckWith(&random, c.now.Load(), h.part).Cause == revocation.CauseUnanswered {
+				if h.table.CheckWith(&random, c.now.Load(), h.filtered).Cause == revocation.CauseUnanswered {
 					doubts++
 				}
 			}
 		}
 		b.ReportMetric(float64(doubts)/float64(checks)*1000, "asks/1000-checks")
-		b.ReportMetric(h.part.filter.FalsePositiveRate()*1000, "false-positives/1000-probes")
+		b.ReportMetric(h.filtered.filter.FalsePositiveRate()*1000, "false-positives/1000-probes")
 	})
 }
 
@@ -324,7 +325,7 @@ func BenchmarkOnRevoked(b *testing.B) {
 	for b.Loop() {
 		c, _, _ := offline(b, Full, 1000)
 		ctx, cancel := context.WithCancel(b.Context())
-		c.ended.Go(func() { c.look(ctx) })
+		c.ended.Go(func() { c.runWatcher(ctx) })
 		s := newSource(b, c)
 		rate := func() float64 {
 			began := time.Now()
@@ -348,7 +349,7 @@ func BenchmarkOnRevoked(b *testing.B) {
 		heap := heapBytes() - before
 		with := rate()
 		began := time.Now()
-		table := c.held.Load().table
+		table := c.data.Load().table
 		cutoff := planned(b, table, "iss=i", c.now.Load())
 		if _, err := table.Merge(cutoff, 1, c.now.Load(), false); err != nil {
 			b.Fatal(err)

@@ -18,14 +18,15 @@ import (
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// Limits of [Client.RevokeAll]. A run ends at the first limit that it reaches, and the client then waits until the node has acknowledged it.
+// Limits of [Client.RevokeAll]. It sends the items in chunks. A chunk ends at the first of its limits, and the client
+// then waits until the node has acknowledged the chunk.
 const (
-	maxRun      = 16_384    // items
-	maxRunBytes = 8 << 20   // bytes
-	maxRunTime  = 1_000     // milliseconds, for a sequence that yields its items slowly
-	maxMessage  = 1000      // items in one message
-	maxMsgBytes = 512 << 10 // bytes in one message; a message has at least one item
-	// MaxRefused is the number of refusals that the result of RevokeAll lists. Its counter has all of them.
+	maxChunk      = 16_384    // items
+	maxChunkBytes = 8 << 20   // bytes
+	maxChunkTime  = 1_000     // milliseconds, for a sequence that yields its items slowly
+	maxMessage    = 1000      // items in one message
+	maxMsgBytes   = 512 << 10 // bytes in one message; a message has at least one item
+	// MaxRefused limits Bulk.Refusals in the result of RevokeAll. Bulk.Refused still counts all refusals.
 	MaxRefused = 1000
 )
 
@@ -34,7 +35,8 @@ type Item struct {
 	Token   string // a signed token; the node verifies it
 	Session bool   // with Token: revoke its whole session
 	Match   Match
-	// BelowClaim goes with Match. The item then revokes tokens whose integer claim of this name is missing or less than BelowValue.
+	// BelowClaim goes with Match. The item then revokes tokens whose integer claim of this name is missing or less than
+	// BelowValue.
 	BelowClaim string
 	BelowValue int64
 
@@ -43,7 +45,7 @@ type Item struct {
 	Reason       string // empty: the reason given in the options
 }
 
-// Refusal is an item that the node refused. Sending it again gives the same answer.
+// Refusal is an item that the node or the client rejected. Sending it again gives the same answer.
 type Refusal struct {
 	Index int64  // position in the sequence, from 0
 	Code  string // an error code, such as invalid_argument
@@ -60,33 +62,37 @@ func (r Refusal) Error() string {
 
 // Bulk is the progress of [Client.RevokeAll].
 type Bulk struct {
-	// Acknowledged is the number of settled items, counted from the first. A settled item is held at the requested level, or refused. A caller that was
-	// interrupted continues with the next item.
+	// Acknowledged is the number of settled items, counted from the first. An item is settled when it is stored at the
+	// requested [Ack] level, or refused. A caller that was interrupted resumes at this index.
 	Acknowledged                     int64
 	Revoked, Covered, AlreadyExpired int64
 	Refused                          int64
-	// Refusals are those since the last call of progress. In the result of RevokeAll they are the first [MaxRefused].
+	// Refusals lists the items refused since the last call of progress. In the result of RevokeAll it lists the first
+	// [MaxRefused] of the whole call.
 	Refusals []Refusal
 	// Notes are advice and warnings from the nodes about the settled items, the first of each kind.
 	Notes []CountedNote
-	// Receipt is that of the last items. Its After stands for all items so far.
+	// Receipt is the receipt of the last chunk of items. Its consistency token, After, covers all items so far.
 	Receipt Receipt
 }
 
 // CountedNote is a note about several items.
 type CountedNote struct {
 	Note
-	Items int64 // that have a note of this kind
+	Items int64 // the number of items with a note of this kind
 }
 
-// RevokeAll revokes any number of items, in order, and returns when all of them are settled. It calls progress, unless nil, after every few thousand items.
+// RevokeAll revokes any number of items, in order, and returns when all of them are settled. It calls progress, unless
+// nil, after every few thousand items.
 //
-// A refused item does not stop the others. When a node goes away, the client sends the unacknowledged items to another node. An item without IssuedBefore then
-// gets a later cutoff. The error says why RevokeAll stopped early; the items that Bulk.Acknowledged counts are done. The error
-// matches [ErrNotConfirmed] when too few voters confirmed in time (the items are durable on one node), and [ErrUnavailable] when no node answered. The options
-// [IssuedBefore], [ExpiresAt] and [IdempotencyKey] are refused, because they belong to single items.
+// A refused item does not stop the others. When a node fails, the client sends the unacknowledged items to another
+// node. An item without IssuedBefore then gets a later cutoff. The error says why RevokeAll stopped early; the items
+// that Bulk.Acknowledged counts are done. The error matches [ErrNotConfirmed] when too few voters confirmed in time
+// (the items are durable on one node), and [ErrUnavailable] when no node answered. The options [IssuedBefore],
+// [ExpiresAt] and [IdempotencyKey] are refused, because they belong to single items.
 //
-// RevokeAll calls items and progress from its own goroutine. While items blocks, nothing is sent and the end of ctx goes unnoticed.
+// RevokeAll calls items and progress on the caller's goroutine. While items blocks, nothing is sent and the end of ctx
+// goes unnoticed.
 func (c *Client) RevokeAll(ctx context.Context, items iter.Seq[Item], progress func(Bulk), o ...Option) (Bulk, error) {
 	w, opts, reason, err := options(o)
 	if err == nil && (w.key != "" || !w.issuedBefore.IsZero() || !w.expiresAt.IsZero()) {
@@ -99,15 +105,14 @@ func (c *Client) RevokeAll(ctx context.Context, items iter.Seq[Item], progress f
 	for item := range items {
 		b.add(item)
 		if b.full() {
-			if err := b.settle(ctx); err != nil {
+			if err := b.flush(ctx); err != nil {
 				return b.total, err
 			}
 		}
 	}
-	return b.total, b.settle(ctx)
+	return b.total, b.flush(ctx)
 }
 
-// bulk is one call of RevokeAll.
 type bulk struct {
 	client   *Client
 	options  *revokdv1.WriteOptions
@@ -116,22 +121,22 @@ type bulk struct {
 	progress func(Bulk)
 
 	total   Bulk
-	reached map[replication.OriginID]uint64 // the positions of all items so far
-	run     run
+	reached map[replication.OriginID]uint64 // version vector that covers all items written so far
+	chunk   chunk
 }
 
-// run is a series of items that are acknowledged together.
-type run struct {
-	began    time.Duration // when its first item came, on the monotonic clock
+// chunk is a series of items that are sent over one stream and acknowledged together.
+type chunk struct {
+	began    time.Duration // when the first item was added, on the monotonic clock
 	read     int64         // items taken from the sequence
 	requests []*revokdv1.RevokeRequest
 	index    []int64 // position of each request in the sequence
 	bytes    int
-	refused  []Refusal // by this client, before sending
+	refused  []Refusal // items that the client rejected without sending them
 }
 
 func (b *bulk) add(item Item) {
-	r := &b.run
+	r := &b.chunk
 	if r.read == 0 {
 		r.began = b.client.cfg.clock.Mono()
 	}
@@ -150,11 +155,11 @@ func (b *bulk) add(item Item) {
 }
 
 func (b *bulk) full() bool {
-	r := &b.run
-	return r.read >= maxRun || r.bytes >= maxRunBytes || (b.client.cfg.clock.Mono()-r.began).Milliseconds() >= maxRunTime
+	r := &b.chunk
+	return r.read >= maxChunk || r.bytes >= maxChunkBytes ||
+		(b.client.cfg.clock.Mono()-r.began).Milliseconds() >= maxChunkTime
 }
 
-// request converts an item to the request that is sent.
 func (i Item) request(reason revokdv1.Reason) (*revokdv1.RevokeRequest, *Refusal) {
 	bad := func(field, limit string) (*revokdv1.RevokeRequest, *Refusal) {
 		return nil, &Refusal{Code: connect.CodeInvalidArgument.String(), Field: field, Limit: limit}
@@ -192,25 +197,25 @@ func (i Item) request(reason revokdv1.Reason) (*revokdv1.RevokeRequest, *Refusal
 	return req, nil
 }
 
-// settle sends the run until it is acknowledged, and adds it to the totals.
-func (b *bulk) settle(ctx context.Context) error {
-	if b.run.read == 0 {
+// flush sends the current chunk until a node acknowledges it, and adds the result to the totals.
+func (b *bulk) flush(ctx context.Context) error {
+	if b.chunk.read == 0 {
 		return ctx.Err()
 	}
 	step, err := b.send(ctx)
 	if err != nil {
 		return err
 	}
-	step.Refusals = append(step.Refusals, b.run.refused...)
+	step.Refusals = append(step.Refusals, b.chunk.refused...)
 	slices.SortFunc(step.Refusals, func(x, y Refusal) int { return int(x.Index - y.Index) })
 	t := &b.total
-	t.Acknowledged += b.run.read
+	t.Acknowledged += b.chunk.read
 	t.Revoked += step.Revoked
 	t.Covered += step.Covered
 	t.AlreadyExpired += step.AlreadyExpired
 	t.Refused += int64(len(step.Refusals))
 	t.Refusals = append(t.Refusals, step.Refusals[:min(len(step.Refusals), MaxRefused-len(t.Refusals))]...)
-	t.Notes = slices.Clone(t.Notes) // progress may have kept them
+	t.Notes = slices.Clone(t.Notes) // the progress callback may have retained the old slice
 	for _, n := range step.Notes {
 		if i := slices.IndexFunc(t.Notes, func(o CountedNote) bool { return o.Kind == n.Kind }); i >= 0 {
 			t.Notes[i].Items += n.Items
@@ -218,7 +223,7 @@ func (b *bulk) settle(ctx context.Context) error {
 			t.Notes = append(t.Notes, n)
 		}
 	}
-	if len(b.run.requests) > 0 {
+	if len(b.chunk.requests) > 0 {
 		b.confirmed(step.Receipt)
 	}
 	if b.progress != nil {
@@ -226,11 +231,12 @@ func (b *bulk) settle(ctx context.Context) error {
 		now.Refusals = step.Refusals
 		b.progress(now)
 	}
-	b.run = run{requests: b.run.requests[:0], index: b.run.index[:0]}
+	b.chunk = chunk{requests: b.chunk.requests[:0], index: b.chunk.index[:0]}
 	return nil
 }
 
-// confirmed takes over the receipt of a run. The runs may have been written on different nodes.
+// confirmed stores the receipt of a chunk as the overall receipt. It builds a new consistency token for all chunks so
+// far, because they may have been written on different nodes.
 func (b *bulk) confirmed(r Receipt) {
 	for _, p := range r.positions {
 		id := replication.OriginID(p.GetOrigin())
@@ -244,21 +250,21 @@ func (b *bulk) confirmed(r Receipt) {
 	b.total.Receipt = r
 }
 
-// send tries nodes until one acknowledges the run.
+// send tries nodes until one acknowledges the current chunk.
 func (b *bulk) send(ctx context.Context) (Bulk, error) {
-	if len(b.run.requests) == 0 {
+	if len(b.chunk.requests) == 0 {
 		return Bulk{}, ctx.Err()
 	}
 	c := b.client
-	if !c.begun.Load() { // the text of the receipt needs the key
-		signal(c.moved)
-		brief, cancel := context.WithTimeout(ctx, seenTimeout)
+	if !c.initialized.Load() { // the receipt's consistency token is encrypted with the cluster's key
+		signal(c.switched)
+		brief, cancel := context.WithTimeout(ctx, awaitTimeout)
 		defer cancel()
-		if err := c.wait(brief, c.begun.Load); err != nil {
+		if err := c.wait(brief, c.initialized.Load); err != nil {
 			return Bulk{}, err
 		}
 	}
-	o := try(ctx, c, streaming, func(ctx context.Context, addr string, alive func()) (Bulk, error) {
+	o := callNodes(ctx, c, streaming, func(ctx context.Context, addr string, alive func()) (Bulk, error) {
 		return b.stream(ctx, c.service(addr), alive)
 	})
 	if o.err != nil {
@@ -268,10 +274,10 @@ func (b *bulk) send(ctx context.Context) (Bulk, error) {
 		}
 		return Bulk{}, o.err
 	}
-	return o.value, c.seen(ctx, o.value.Receipt, o.addr)
+	return o.value, c.awaitWrite(ctx, o.value.Receipt, o.addr)
 }
 
-// stream sends the run over one stream and returns the summary that the node sends at its end.
+// stream sends the chunk over one stream and returns the summary that the node sends at the end.
 func (b *bulk) stream(ctx context.Context, s revokdv1connect.RevocationServiceClient, alive func()) (Bulk, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	stream := s.RevokeStream(ctx)
@@ -279,7 +285,7 @@ func (b *bulk) stream(ctx context.Context, s revokdv1connect.RevocationServiceCl
 	go func() { sent <- b.write(stream) }()
 	step, err := b.read(stream, alive)
 	if err != nil {
-		cancel() // a sender that can still send would not notice the end
+		cancel() // stop the sender, which would otherwise go on sending
 	}
 	writeErr := <-sent
 	cancel()
@@ -293,7 +299,7 @@ func (b *bulk) stream(ctx context.Context, s revokdv1connect.RevocationServiceCl
 type revokeStream = connect.BidiStreamForClient[revokdv1.RevokeStreamRequest, revokdv1.RevokeStreamResponse]
 
 func (b *bulk) write(stream *revokeStream) error {
-	requests, options := b.run.requests, b.options
+	requests, options := b.chunk.requests, b.options
 	for len(requests) > 0 {
 		n, size := 0, 0
 		for n < len(requests) && n < maxMessage && (n == 0 || size < maxMsgBytes) {
@@ -317,7 +323,7 @@ func (b *bulk) read(stream *revokeStream, alive func()) (Bulk, error) {
 	for {
 		m, err := stream.Receive()
 		switch {
-		case errors.Is(err, io.EOF) && step.Acknowledged == int64(len(b.run.requests)):
+		case errors.Is(err, io.EOF) && step.Acknowledged == int64(len(b.chunk.requests)):
 			return step, nil
 		case errors.Is(err, io.EOF):
 			return step, connect.NewError(connect.CodeUnavailable, errors.New("the node ended the stream early"))
@@ -334,13 +340,14 @@ func (b *bulk) read(stream *revokeStream, alive func()) (Bulk, error) {
 			step.Notes = append(step.Notes, CountedNote{Note{n.GetNote().GetKind(), n.GetNote().GetMessage()}, n.GetItems()})
 		}
 		for _, e := range m.GetErrors() {
-			if e.GetIndex() < 0 || e.GetIndex() >= int64(len(b.run.index)) {
+			if e.GetIndex() < 0 || e.GetIndex() >= int64(len(b.chunk.index)) {
 				return step, errors.New("client: the node refuses an item that was not sent to it")
 			}
 			refusal := Refusal{
-				Index: b.run.index[e.GetIndex()], Code: e.GetError().GetCode(), Field: e.GetError().GetDetail().GetField(), Limit: e.GetError().GetDetail().GetLimit(),
+				Index: b.chunk.index[e.GetIndex()], Code: e.GetError().GetCode(),
+				Field: e.GetError().GetDetail().GetField(), Limit: e.GetError().GetDetail().GetLimit(),
 			}
-			if !itemsFault(refusal.Code) {
+			if !permanentRefusal(refusal.Code) {
 				return step, connect.NewError(connect.CodeUnavailable, refusal)
 			}
 			step.Refusals = append(step.Refusals, refusal)
@@ -348,9 +355,9 @@ func (b *bulk) read(stream *revokeStream, alive func()) (Bulk, error) {
 	}
 }
 
-// itemsFault reports whether the item itself is the reason for a refusal, so that sending it again is useless. Other errors, such as a full table, are worth
-// a retry.
-func itemsFault(code string) bool {
+// permanentRefusal reports whether an error code blames the item itself, so that sending it again is useless. Other
+// errors, such as a full table, are worth a retry.
+func permanentRefusal(code string) bool {
 	switch code {
 	case "invalid_argument", "not_found", "already_exists", "permission_denied", "unauthenticated", "failed_precondition", "out_of_range":
 		return true

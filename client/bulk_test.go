@@ -31,9 +31,10 @@ func ids(from, to int) iter.Seq[Item] {
 }
 
 func TestRevokeAll(t *testing.T) {
+	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	c := open(t, Config{Addrs: []string{s.addr}})
-	const n = 2*maxRun + 100
+	const n = 2*maxChunk + 100
 	var steps []int64
 	got, err := c.RevokeAll(t.Context(), ids(0, n), func(b Bulk) { steps = append(steps, b.Acknowledged) }, Reason("logout"))
 	if err != nil || got.Acknowledged != n || got.Revoked != n || got.Refused != 0 || got.Receipt.Ack != AckLocal {
@@ -42,7 +43,7 @@ func TestRevokeAll(t *testing.T) {
 	if !slices.IsSorted(steps) || len(steps) < 3 || steps[len(steps)-1] != n {
 		t.Errorf("progress %v", steps)
 	}
-	for _, i := range []int{0, maxRun - 1, maxRun, n - 1} {
+	for _, i := range []int{0, maxChunk - 1, maxChunk, n - 1} {
 		want(t, c, fmt.Sprint("t", i), revocation.Revoked)
 	}
 	want(t, c, fmt.Sprint("t", n), revocation.Active)
@@ -58,6 +59,7 @@ func TestRevokeAll(t *testing.T) {
 
 // Refused items stop nothing and are listed by their place, whether the node refuses them or they are not sent at all.
 func TestRevokeAllRefused(t *testing.T) {
+	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	c := open(t, Config{Addrs: []string{s.addr}})
 	good := Item{Match: Match{"iss": "i", "jti": "t1"}}
@@ -108,13 +110,14 @@ func TestRevokeAllRefused(t *testing.T) {
 
 // What the nodes say about items is counted over all of them, however they are sent.
 func TestRevokeAllNotes(t *testing.T) {
+	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	c := open(t, Config{Addrs: []string{s.addr}})
 	if err := s.node.SetPolicy(t.Context(), revocation.Policy{Issuers: map[string]revocation.Settings{"i": {}}}); err != nil {
 		t.Fatal(err)
 	}
-	items := slices.Collect(ids(0, maxRun+3))
-	items[1].Match["iss"], items[maxRun+1].Match["iss"], items[maxRun+2].Match["iss"] = "e", "e", "e"
+	items := slices.Collect(ids(0, maxChunk+3))
+	items[1].Match["iss"], items[maxChunk+1].Match["iss"], items[maxChunk+2].Match["iss"] = "e", "e", "e"
 	first := 0
 	got, err := c.RevokeAll(t.Context(), slices.Values(items), func(b Bulk) {
 		if first == 0 {
@@ -149,6 +152,7 @@ func (l *lossy) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // A retry revokes the tokens that were issued since the first attempt, unless the caller has fixed the cutoff.
 func TestAnswerLost(t *testing.T) {
+	t.Parallel()
 	subject := func(o ...Option) func(*Client) error {
 		return func(c *Client) error {
 			_, err := c.RevokeSubject(t.Context(), "i", "alice", o...)
@@ -189,6 +193,7 @@ func TestAnswerLost(t *testing.T) {
 
 // A run whose answer was lost is sent again as a whole.
 func TestRevokeAllAnswerLost(t *testing.T) {
+	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	c := open(t, Config{Addrs: []string{s.addr}})
 	l := &lossy{RoundTripper: c.http.Transport, path: "/RevokeStream"}

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/faults"
 	"github.com/revokd/revokd/internal/view"
 	"github.com/revokd/revokd/revocation"
 )
@@ -20,25 +19,28 @@ type Policy struct {
 	after time.Duration
 }
 
-// Deny refuses the token, with status 503. It is the default.
+// Deny fails closed: it refuses the token, with status 503. It is the default.
 func Deny() Policy { return Policy{} }
 
-// Allow accepts the token. A revoked token may then pass while no node can be reached. [Open] needs no node then.
+// Allow fails open: it accepts the token. A revoked token may then be accepted while no node can be reached. With this
+// policy [Open] succeeds without a node.
 func Allow() Policy { return Policy{allow: true} }
 
-// DenyAfter accepts the token as long as the view is at most d older than MaxStaleness, and refuses it after that.
-// [Open] needs no node then, but tokens are refused until there is a first view.
+// DenyAfter accepts the token until the replica's staleness exceeds MaxStaleness by d, and refuses it after that. With
+// this policy [Open] succeeds without a node, but tokens are refused until the first sync.
 func DenyAfter(d time.Duration) Policy { return Policy{after: d} }
 
-// CheckOptions narrow a check.
+// CheckOptions sets the staleness limits for a single check.
 type CheckOptions struct {
 	Freshness    Freshness
 	MaxStaleness time.Duration // 0: the value in Config
 
-	after *[]string // texts of writes that a node must hold if it is asked; nil: none
+	after     *[]string // consistency tokens that a node must satisfy to answer a lookup; nil: none
+	synthetic bool      // the claims are not from a real token, so they are not sampled for reports
 }
 
-// Check reports whether a token is revoked, from memory. The claims must be verified. Check allocates nothing, unless it has to ask a node: see [Filter].
+// Check reports whether a token is revoked, from memory. The claims must be verified. Check allocates nothing, unless
+// it has to ask a node: see [Filter].
 func (c *Client) Check(claims *revocation.Claims) (v revocation.Verdict) {
 	c.check(claims, CheckOptions{Freshness: c.cfg.Freshness}, &v)
 	return v
@@ -50,29 +52,32 @@ func (c *Client) CheckFresh(claims *revocation.Claims, o CheckOptions) (v revoca
 	return v
 }
 
-// check makes the verdict in its place: see [revocation.Table.CheckInto].
+// check writes the verdict into v, which saves a copy: see [revocation.Table.CheckInto].
 func (c *Client) check(claims *revocation.Claims, o CheckOptions, v *revocation.Verdict) {
-	f := c.fresh.Load() // before the records: they then have at least what the view says
-	h := c.held.Load()
+	if !o.synthetic {
+		c.reports.sampler.Offer(claims)
+	}
+	f := c.fresh.Load() // load before the records, so that they are at least as fresh as f says
+	h := c.data.Load()
 	limit := o.MaxStaleness
 	if limit == 0 {
 		limit = c.cfg.MaxStaleness
 	}
-	if h.part != nil {
-		*v = c.checkPart(f, h, claims, o, limit)
+	if h.filtered != nil {
+		*v = c.checkFiltered(f, h, claims, o, limit)
 		return
 	}
-	if h.blank {
+	if h.placeholder {
 		*v = revocation.Verdict{Cause: revocation.CauseNotReady}
 		return
 	}
 	h.table.CheckInto(claims, c.now.Load(), v)
-	runtime.KeepAlive(h) // keeps the memory of the table in use; see letGo
-	c.judge(v, f, o.Freshness, limit)
+	runtime.KeepAlive(h) // keeps the table's off-heap memory mapped; see releaseTable
+	c.applyFreshness(v, f, o.Freshness, limit)
 }
 
-// judge makes an Active verdict of the table Unknown if the replica is incomplete or too old.
-func (c *Client) judge(v *revocation.Verdict, f *view.Freshness, want Freshness, limit time.Duration) {
+// applyFreshness turns an Active verdict into Unknown if the replica is incomplete or too stale.
+func (c *Client) applyFreshness(v *revocation.Verdict, f *view.Freshness, want Freshness, limit time.Duration) {
 	if !c.ready.Load() {
 		*v = notReady(*v)
 		return
@@ -82,15 +87,18 @@ func (c *Client) judge(v *revocation.Verdict, f *view.Freshness, want Freshness,
 
 // notReady replaces Active by Unknown while the replica is incomplete.
 func notReady(v revocation.Verdict) revocation.Verdict {
-	if (v.Status == revocation.Active || v.Cause == revocation.CauseUnanswered) && !faults.Mutant("active-unready") {
+	if v.Status == revocation.Active || v.Cause == revocation.CauseUnanswered {
 		return revocation.Verdict{Cause: revocation.CauseNotReady}
 	}
 	return v
 }
 
-// checkPart checks in Filter mode. The verdict is as old as the older of two views: that of this replica and that of the node it asked.
-func (c *Client) checkPart(f *view.Freshness, h *held, claims *revocation.Claims, o CheckOptions, limit time.Duration) revocation.Verdict {
-	v := h.table.CheckWith(claims, c.now.Load(), h.part)
+// checkFiltered checks a token in Filter mode. If it has to ask a node, the staleness of the verdict is that of this
+// replica or that of the node, whichever is greater.
+func (c *Client) checkFiltered(
+	f *view.Freshness, h *replicaData, claims *revocation.Claims, o CheckOptions, limit time.Duration,
+) revocation.Verdict {
+	v := h.table.CheckWith(claims, c.now.Load(), h.filtered)
 	if !c.ready.Load() {
 		return notReady(v)
 	}
@@ -104,18 +112,19 @@ func (c *Client) checkPart(f *view.Freshness, h *held, claims *revocation.Claims
 	if asOf > math.MinInt64 {
 		age = max(0, c.elapsed.Mono()-asOf)
 	}
-	if v.Status == revocation.Active && age > limit && o.Freshness != Any && !faults.Mutant("answer-age") {
+	if v.Status == revocation.Active && age > limit && o.Freshness != Any {
 		return revocation.Verdict{Cause: revocation.CauseStale, Age: age}
 	}
 	v.Age = max(v.Age, age)
 	return v
 }
 
-// Allow checks a token and applies [Config.OnUnknown]. It returns nil, or an error that matches [ErrRevoked] or [ErrUnknown].
+// Allow checks a token and applies [Config.OnUnknown]. It returns nil, or an error that matches [ErrRevoked] or
+// [ErrUnknown].
 func (c *Client) Allow(claims *revocation.Claims) error { return c.Decide(c.Check(claims)) }
 
-// Decide applies [Config.OnUnknown] to a verdict. The policy can accept a token only when the view is too old. A token that cannot be judged for another
-// reason is refused.
+// Decide applies [Config.OnUnknown] to a verdict. The policy can accept an Unknown token only if the replica is stale
+// or incomplete, or if no node answered a lookup. A token that is Unknown for another reason is refused.
 func (c *Client) Decide(v revocation.Verdict) error {
 	switch v.Status {
 	case revocation.Active:
@@ -123,47 +132,58 @@ func (c *Client) Decide(v revocation.Verdict) error {
 	case revocation.Revoked:
 		return fmt.Errorf("%w: rule %s", ErrRevoked, v.Rule.Class)
 	}
-	if v.Cause == revocation.CauseExpired { // a token without exp passes its verifier
-		return ErrExpired
-	}
 	p := c.cfg.OnUnknown
 	if p.allow && v.Cause == revocation.CauseUnanswered {
 		return nil // no node can be reached
 	}
-	if old(v) && (p.allow || p.after > 0 && v.Age > 0 && v.Age <= c.cfg.MaxStaleness+p.after) {
+	if staleOrNotReady(v) && (p.allow || p.after > 0 && v.Age > 0 && v.Age <= c.cfg.MaxStaleness+p.after) {
 		return nil
 	}
-	return fmt.Errorf("%w: %s", ErrUnknown, v.Cause)
+	return unknownError(v.Cause.String(), "")
 }
 
-// old reports whether a verdict is Unknown only because the view is too old or incomplete.
-func old(v revocation.Verdict) bool {
+// unknownError returns the error for an Unknown verdict with the named cause, and a node's hint if there is one.
+// The cause "expired" gives ErrExpired: a token without exp can pass verification, yet exceed the maximum lifetime.
+func unknownError(cause, hint string) error {
+	switch {
+	case cause == revocation.CauseExpired.String():
+		return ErrExpired
+	case hint != "":
+		return fmt.Errorf("%w: %s: %s", ErrUnknown, cause, hint)
+	}
+	return fmt.Errorf("%w: %s", ErrUnknown, cause)
+}
+
+// staleOrNotReady reports whether a verdict is Unknown only because the replica is stale or incomplete.
+func staleOrNotReady(v revocation.Verdict) bool {
 	return v.Cause == revocation.CauseStale || v.Cause == revocation.CauseNotReady
 }
 
-// Ready waits until the replica has caught up with a node, also with what came during a long copy. If the view of that
-// node is old, Ready also waits for a better node, unless there is none. It returns an error if ctx ends first.
+// Ready waits until the replica has caught up with a node, including the writes made during a long initial sync. If
+// that node is itself stale, Ready also waits for a better node, unless there is none. It returns an error if ctx ends
+// first.
 func (c *Client) Ready(ctx context.Context) error {
 	return c.wait(ctx, func() bool {
 		switch {
 		case !c.ready.Load():
 			return false
-		case !c.worried() || c.cfg.Freshness == Any || c.otherKey:
+		case !c.needsFailover() || c.cfg.Freshness == Any || c.otherKey:
 			return true
 		}
-		return !c.lags() && (c.answers() || c.scouting.hopeless)
+		return !c.lags() && (c.canAnswer() || c.failover.noBetterNode)
 	})
 }
 
-// lags reports whether the view of the node in use is old; mu is held. After a long copy that view is as old as the
-// copy, until the node has answered the next question.
+// lags reports whether the replica trails the node it follows by more than failoverAge; mu is held. After a long
+// initial sync the lag counts from the start of that sync, until the node answers the next probe.
 func (c *Client) lags() bool {
 	return slices.ContainsFunc(c.core.Peers(), func(p replication.PeerStats) bool {
-		return c.elapsed.Mono()-p.View > c.worry()
+		return c.elapsed.Mono()-p.View > c.failoverAge()
 	})
 }
 
-// wait waits until ok returns true. Each step of the state machine checks it again.
+// wait blocks until ok returns true, ctx ends or the client closes. It calls ok with mu held, after each step of the
+// state machine.
 func (c *Client) wait(ctx context.Context, ok func() bool) error {
 	defer context.AfterFunc(ctx, func() {
 		c.mu.Lock()
@@ -184,76 +204,32 @@ func (c *Client) wait(ctx context.Context, ok func() bool) error {
 	return nil
 }
 
-// Status describes a replica.
-type Status struct {
-	Ready     bool
-	Node      string // address of the node in use; empty if there is none
-	Since     time.Time
-	Sessions  uint64 // begun so far
-	Records   int    // approximate in Filter mode
-	Bytes     int64  // memory used by records
-	BytesIn   uint64
-	Voters    []VoterStatus
-	QuorumAge time.Duration // age of the view that a majority shares; the largest Duration if there is no such view
-	AllAge    time.Duration
-	RTT       time.Duration
-	Behind    uint64        // records that the node has and this replica still lacks
-	LastError error         // why the last session ended or failed to begin
-	Filter    *FilterStatus // nil in Full mode
-}
+// prefetchBatch is the number of checks whose cache misses overlap. A CPU keeps about that many loads in flight.
+const prefetchBatch = 16
 
-// FilterStatus has the counters of Filter mode.
-type FilterStatus struct {
-	Filtered  uint64 // records in the filter
-	Recent    int    // records that came after the filter was made
-	AsOf      time.Time
-	Refreshed uint64 // filters that replaced an older one
-	Doubts    uint64 // checks that the filter could not answer
-	Asks      uint64 // calls to nodes that these checks caused
-}
-
-// VoterStatus is the view that a replica has of one voter.
-type VoterStatus struct {
-	Name string
-	Age  time.Duration // of the view; the largest Duration if there is none
-}
-
-// Status returns the current status.
-func (c *Client) Status() Status {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	mono := c.elapsed.Mono()
-	f := c.fresh.Load()
-	h := c.held.Load()
-	items, bytes := h.table.Size()
-	defer runtime.KeepAlive(h)
-	s := Status{
-		Ready: c.ready.Load(), Sessions: c.sessions, Records: items, Bytes: bytes, BytesIn: c.bytesIn,
-		QuorumAge: f.Age(mono, false), AllAge: f.Age(mono, true), LastError: c.lastError,
-	}
-	if c.scouting.otherKey || c.otherKey {
-		s.LastError = ErrKeyChanged
-	}
-	if h.part != nil {
-		meta := h.part.filter.Meta()
-		s.Filter = &FilterStatus{
-			Filtered: meta.Count, Recent: items, AsOf: time.UnixMilli(meta.AsOf), Refreshed: c.filters.Load(), Doubts: c.doubts.Load(), Asks: c.asks.Load(),
+// CheckBatch appends the verdict of [Client.Check] for each token to dst, and returns the result. With a large [Full]
+// replica it is faster than single checks, because it prefetches the records of several tokens at once. It allocates
+// only if Check does, or if dst is too small.
+func (c *Client) CheckBatch(dst []revocation.Verdict, tokens []*revocation.Claims) []revocation.Verdict {
+	var pending [prefetchBatch]revocation.Pending
+	for len(tokens) > 0 {
+		f := c.fresh.Load() // load before the records, for the reason given in check
+		h := c.data.Load()
+		if h.filtered != nil || h.placeholder {
+			dst, tokens = append(dst, c.Check(tokens[0])), tokens[1:]
+			continue
 		}
-		s.Records += int(meta.Count)
-		s.Bytes += int64(h.part.filter.M() / 8)
-	}
-	if c.stream != nil {
-		s.Node, s.Since = c.node, c.connected
-	}
-	for _, p := range c.core.Peers() {
-		s.RTT, s.Behind = p.RTT, p.Ahead
-	}
-	for _, name := range c.core.Voters().Names {
-		age := view.Oldest
-		if at := c.core.View(name); at > -1<<62 {
-			age = mono - at
+		n, now := min(len(tokens), len(pending)), c.now.Load()
+		for i := range n {
+			c.reports.sampler.Offer(tokens[i])
+			h.table.Begin(tokens[i], now, &pending[i])
 		}
-		s.Voters = append(s.Voters, VoterStatus{name, age})
+		for i := range n {
+			dst = append(dst, pending[i].End())
+			c.applyFreshness(&dst[len(dst)-1], f, c.cfg.Freshness, c.cfg.MaxStaleness)
+		}
+		runtime.KeepAlive(h)
+		tokens = tokens[n:]
 	}
-	return s
+	return dst
 }

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"net"
 	"runtime"
@@ -16,13 +17,21 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/internal/testkit/sweep"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	// These tests mostly wait for real timeouts, so more of them can run at once than there are cores.
+	// This only changes the default: -parallel is parsed later.
+	if err := flag.Set("test.parallel", "8"); err != nil {
+		panic(err)
+	}
+	goleak.VerifyTestMain(m)
+}
 
 // server is a lone node behind its API.
 type server struct {
@@ -131,6 +140,7 @@ func want(t testing.TB, c *Client, jti string, status revocation.Status) {
 
 // What is revoked before and after the replica was opened is known to it; its own writes at once.
 func TestClient(t *testing.T) {
+	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	a := open(t, Config{Addrs: []string{s.addr}})
 	want(t, a, "t1", revocation.Active)
@@ -149,12 +159,13 @@ func TestClient(t *testing.T) {
 
 // A replica that has not copied everything yet calls nothing active, whatever freshness is asked for. What it has is revoked.
 func TestNotReady(t *testing.T) {
+	t.Parallel()
 	for name, mode := range map[string]Mode{"full": Full, "filter": Filter} {
 		t.Run(name, func(t *testing.T) {
 			s := newServer(t, "127.0.0.1:0")
 			s.revoke(t, revocation.Request{Match: match(t, "iss=i,jti=dead"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()})
 			c := open(t, Config{Addrs: []string{s.addr}, Mode: mode, AskTimeout: 10 * time.Second})
-			level(t, c, s)
+			waitCaughtUp(t, c, s)
 			want(t, c, "alive", revocation.Active)
 			c.ready.Store(false) // as it was before the last record came
 			for _, f := range []Freshness{Quorum, All, Any} {
@@ -201,6 +212,7 @@ func (m *moved) Now() time.Time { return m.Clock.Now().Add(time.Duration(m.by.Lo
 
 // A replica on a machine that was stopped by its host, so that its monotonic clock stood still, does not take its view for fresh, and forgets nothing by it.
 func TestStoppedMachine(t *testing.T) {
+	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	clk := &moved{Clock: clock.System()}
 	c := open(t, Config{Addrs: []string{s.addr}, clock: clk})
@@ -256,7 +268,7 @@ func TestCloseLeavesNoConnection(t *testing.T) {
 	s := newServer(t, "127.0.0.1:0")
 	var d dialer
 	cfg := Config{Addrs: []string{s.addr}, ProbeEvery: 10 * time.Millisecond, Dial: d.dial}
-	for i := range 300 {
+	for i := 0; i < 300; i += sweep.Size(t, 3, 1) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Duration(i)*20*time.Microsecond)
 		c, err := Open(ctx, cfg)
 		if err == nil {
@@ -277,6 +289,7 @@ func TestCloseLeavesNoConnection(t *testing.T) {
 
 // A client that begins needs one connection, though it knows of several nodes, and one that has gone over to another node keeps none to the first.
 func TestOneConnection(t *testing.T) {
+	t.Parallel()
 	cfg := Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr, newServer(t, "127.0.0.1:0").addr}, MinBackoff: time.Millisecond, MaxBackoff: time.Millisecond}
 	var d dialer
 	cfg.Dial = d.dial
@@ -367,6 +380,7 @@ func TestPolicyWithoutAddress(t *testing.T) {
 
 // A token without exp ends when it is as old as tokens get. To answer 503 would keep its user from the login for good.
 func TestOldTokenEnds(t *testing.T) {
+	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	if err := open(t, Config{Addrs: []string{s.addr}}).Ready(t.Context()); err != nil {
 		t.Fatal(err)

@@ -1,35 +1,55 @@
-// Package client keeps a live copy of a cluster's revocations inside a service. It answers "is this token revoked?" from its own memory in well under a
-// microsecond, and it knows how old the answer can be.
+// Package client lets a Go service reject revoked JWTs and log users out. It keeps a live replica of all revocations in
+// the service's memory, so a check needs no network.
 //
-//	revoked, err := client.Open(ctx, client.Config{Addrs: []string{"127.0.0.1:7950"}})
-//	if err != nil {
-//		return err
-//	}
-//	defer revoked.Close()
-//	if err := revoked.Ready(ctx); err != nil {
-//		return err
-//	}
-//	err = revoked.Allow(claims) // nil, client.ErrRevoked or client.ErrUnknown
+// # Protect
 //
-// The claims are those of a verified token. Packages revokdhttp, revokdgrpc and revokdjwt, below this one, connect a Client to net/http, gRPC and golang-jwt.
+// Open one client for each process, and put the middleware of package revokdhttp or revokdgrpc in front of the
+// handlers. It verifies the token and checks it. It answers 401 for a bad or revoked token, and 503 if it cannot tell.
 //
-// [Rows] caches the rows of API keys, and reads a row again when it is revoked.
+//	revoked, err := client.Open(ctx, client.Config{}) // the nodes are in REVOKD_URL
+//	...
+//	protect, err := revokdhttp.Protect(revoked, revokdauth.Config{Secret: secret})
+//	...
+//	err = http.ListenAndServe(addr, protect(mux))
+//
+// A service that already has JWT middleware calls revokdhttp.Check behind it.
+//
+// # Log out
+//
+// A handler needs only the context of its request. Without a request, as in a password reset, name the user.
+//
+//	user := revokdauth.User(ctx)
+//	_, err = revokdauth.Logout(ctx) // or LogoutEverywhere, or LogoutOtherDevices
+//	_, err = revoked.LogoutUser(ctx, client.User(42))
+//
+// # Test
+//
+// Package revokdtest gives a test a real node and its client, in memory.
+//
+//	node := revokdtest.New(t)
+//	service := newService(node.Client, node.Secret)
+//	token := node.Token("alice")
+//
+// That is all most services need. [Client.Allow] checks claims without middleware, [Client.OnRevoked] closes long-lived
+// connections, [Client.Rotate] rotates refresh tokens, and [Rows] caches API keys. Package embedded runs the nodes
+// inside the service. The rest of this comment describes how the client works.
 //
 // # What it knows
 //
-// [Open] connects to any of the given nodes, takes the fingerprint key and the policy from it, copies the records and follows their changes. When that node goes
-// away or loses touch with the majority, the client follows another one. It keeps its records and receives only the difference. Among healthy nodes it prefers
-// a near one.
+// [Open] connects to any of the given nodes, fetches the fingerprint key and the policy, copies the records and follows
+// their changes. When that node goes down or is partitioned from the majority, the client fails over to another one. It
+// keeps its records and receives only the difference. Among healthy nodes it prefers a near one.
 //
 // # What it promises
 //
-//   - [Client.Check] reads memory: no network, no lock, no allocation. In [Filter] mode the replica does not have all records, and a check that the filter
-//     cannot answer asks a node.
-//   - Once a majority of the voters holds a revocation, the client stops answering Active for its tokens within MaxStaleness. A replica that cannot show
-//     that its view is fresh answers Unknown, and so does a new one. [Config.OnUnknown] says what Unknown means for a request. The default is to refuse it.
-//   - The age of the view depends on the client's own clock only: it counts from the moment when the client asked the node.
-//   - When a write through the client returns, checks of the same client see it. Checks in other services do if they get the text of the receipt: see
-//     [WithAfter] and [Client.AllowContext].
+//   - [Client.Check] reads memory: no network, no lock, no allocation. In [Filter] mode the replica does not have all
+//     records, and a check that the filter cannot answer asks a node.
+//   - Once a majority of the voters holds a revocation, the client stops answering Active for its tokens within
+//     MaxStaleness. A replica that cannot show that it is fresh answers Unknown, and so does a new one.
+//     [Config.OnUnknown] says what Unknown means for a request. The default is to refuse it.
+//   - Staleness depends on the client's own clock only: it counts from the moment when the client probed the node.
+//   - When a write through the client returns, checks of the same client see it. Checks in other services do if they
+//     get the receipt's consistency token: see [WithAfter] and [Client.AllowContext].
 //
 // # Memory
 //
@@ -38,16 +58,32 @@
 //	Full     54 bytes, outside the Go heap             54 MB    530 MB
 //	Filter   2.1 bytes, and 60 for each recent one    2.2 MB     22 MB
 //
-// Recent records are those that came after the filter was made. The client fetches a new filter when there are more than 65 536 recent records and more than a
-// sixteenth of those in the filter. They take at most 8 MB beside 1 million records and 42 MB beside 10 million, unless they come faster than nodes make
-// filters. During a replacement the client holds both filters.
+// Recent records are those received since the filter was built. The client fetches a new filter when the recent records
+// exceed 65 536 plus a sixteenth of those in the filter. They take at most 8 MB beside 1 million records and 42 MB
+// beside 10 million, unless they arrive faster than nodes build filters. During a replacement the client holds both
+// filters.
 //
-// The filter cannot answer 1 in 3 000 lookups of something that was never revoked. With three kinds of revocations that is about 1 in 1 000 checks, whatever
-// the number of records. The client then asks a node about the fingerprint. It also asks about each token whose revocation is older than the filter. It keeps
-// an answer for 5 seconds or half of MaxStaleness, whichever is shorter, and drops it when a record with that fingerprint arrives. The verdict is as old as the
-// older of two views: the client's and the node's. If no node answers within AskTimeout, the verdict is Unknown.
+// The filter has a false positive rate of 1 in 3 000 lookups. With three kinds of revocations that is about 1 in 1 000
+// checks, whatever the number of records. On a hit the client asks a node about the fingerprint, so it also asks about
+// each token whose revocation is older than the filter. It caches an answer for 5 seconds or half of MaxStaleness,
+// whichever is shorter, and invalidates it when a record with that fingerprint arrives. The verdict is as stale as the
+// client or the node, whichever is worse. If no node answers within AskTimeout, the verdict is Unknown.
 //
 // A registration with [Client.OnRevoked] takes about 500 bytes, without its claims.
+//
+// # Files
+//
+//   - Setup: client.go (Client, Open, Close, errors), config.go (Config, TLS, REVOKD_URL) and bootstrap.go (the first
+//     contact with a node).
+//   - Checks: check.go, consistency.go (consistency tokens and fresh reads) and filter.go (Filter mode).
+//   - Writes: write.go, bulk.go (RevokeAll), rehearse.go (dry runs) and rotate.go (refresh tokens). logout.go has the
+//     logouts, and ids.go the ids of any type. report.go tells the nodes which claims the tokens have, so that they can
+//     judge writes.
+//   - Replication: session.go (the stream from one node, with its keys, policy and time).
+//   - Choice of nodes: addresses.go (DNS and preference), failover.go (health surveys) and retry.go (hedged calls).
+//   - Built on checks: watch.go (OnRevoked) and rows.go (the cache for API keys).
+//   - Diagnostics: status.go (Status and the log).
+//   - For revokd's own packages only: sidecar.go and verify.go.
 //
 // # Concurrency
 //
@@ -55,19 +91,19 @@
 //
 // # Goroutines
 //
-// [Open] starts the goroutines that keep the replica. [Client.Close] ends them and returns when they have ended. None
-// of them may wait while it holds the lock of the client.
+// [Open] starts the goroutines that maintain the replica. [Client.Close] stops them and waits for them. None of them
+// may block while it holds Client.mu.
 //
-//   - The follower first makes the replica, if Open has reached no node. It keeps a session with a node and reads it.
-//     Each session has a writer, which ends with the session.
-//   - The ticker advances the time and the state machine, ends a silent session, and frees expired records.
-//   - The scout asks all nodes how old their views are, each in a goroutine, and moves the session to a better node.
-//   - The reader of the policy asks the node about once a minute. The client must not judge by a policy that it has not
-//     read.
-//   - In [Filter] mode, the refresher fetches the next filter.
-//   - The lookout checks the tokens that were registered with [Client.OnRevoked]. It must not take the lock of the
-//     client while it holds its own. It starts up to 16 goroutines for the callbacks, and Close waits for running
-//     callbacks.
+//   - follow keeps a session with a node and reads from it. Its goroutine first builds the replica, if Open reached no
+//     node. Each session has a writeLoop, which ends with the session.
+//   - tick advances the time and the state machine, ends an idle session, and evicts expired records.
+//   - runSurveys asks all nodes for their staleness, each in a goroutine, and moves the session to a better node.
+//   - renewPolicy fetches the policy about once a minute, so that checks do not use outdated token lifetimes. Each
+//     session also begins with that.
+//   - runReports describes a sample of the checked tokens to the node: the names of their claims, never the values.
+//   - In [Filter] mode, refreshFilter fetches the next filter.
+//   - runWatcher checks the tokens that were registered with [Client.OnRevoked]. It must not take Client.mu while it
+//     holds watch.mu. It starts up to 16 goroutines for the callbacks, and Close waits for running callbacks.
 //
 // A call to the nodes starts a goroutine for each attempt, and waits for their end before it returns.
 // [Client.RevokeAll] starts a sender for each stream, and waits for its end before it goes on.

@@ -4,64 +4,132 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
-	"time"
+	"log"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"slices"
 
 	"github.com/revokd/revokd/client"
-	"github.com/revokd/revokd/internal/app/edge"
-	"github.com/revokd/revokd/node"
-	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/client/revokdauth"
+	"github.com/revokd/revokd/client/revokdhttp"
+	"github.com/revokd/revokd/revokdtest"
 	"github.com/revokd/revokd/token"
 )
 
-// startNode starts a node, which otherwise is a process of its own: revokd agent --dev.
-func startNode() (addr string, stop func()) {
-	key := revocation.Key{1, 2, 3}
-	n, err := node.New(node.Config{Name: "n1", Durability: node.DurabilityMemory, Key: key})
-	must(err)
-	verifier, err := token.NewVerifier(token.Config{Issuers: []token.Issuer{{
-		Name: "https://login.example", Algorithms: []string{"HS256"}, KeysJSON: []byte(`{"keys":[{"kty":"oct","alg":"HS256","k":"MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY"}]}`),
-	}}})
-	must(err)
-	cfg := edge.Config{Node: n, Verifier: verifier}
-	cfg.Identity = func() *revokdv1.IdentityResponse { return &revokdv1.IdentityResponse{FingerprintKey: key[:]} }
-	s, err := edge.New(cfg)
-	must(err)
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	must(err)
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 2)
-	go func() { ended <- n.Run(ctx) }()
-	go func() { ended <- s.Serve(ctx, ln) }()
-	return ln.Addr().String(), func() {
-		cancel()
-		must(errors.Join(<-ended, <-ended, n.Close()))
+// exampleT stands for the *testing.T that an example does not have.
+type exampleT struct{ cleanups []func() }
+
+func (*exampleT) Helper()                           {}
+func (*exampleT) Fatalf(format string, args ...any) { log.Fatalf(format, args...) }
+func (t *exampleT) Cleanup(f func())                { t.cleanups = append(t.cleanups, f) }
+
+func (t *exampleT) end() {
+	for _, f := range slices.Backward(t.cleanups) {
+		f()
 	}
 }
 
-func must(err error) {
+// call sends a request with a token to a service, and returns the status.
+func call(service http.Handler, token string) int {
+	w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/", nil)
+	r.Header.Set("Authorization", "Bearer "+token)
+	service.ServeHTTP(w, r)
+	return w.Code
+}
+
+// One call makes the middleware, which verifies each token and checks that it is not revoked.
+func Example() {
+	t := new(exampleT)
+	defer t.end()
+	node := revokdtest.New(t) // a service calls client.Open
+
+	protect, err := revokdhttp.Protect(node.Client, revokdauth.Config{Secret: node.Secret})
 	if err != nil {
-		panic(err)
+		log.Fatal(err)
 	}
+	service := protect(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		fmt.Println("hello,", revokdauth.User(r.Context()))
+	}))
+
+	fmt.Println(call(service, node.Token("alice")))
+	fmt.Println(call(service, "forged"))
+	// Output:
+	// hello, alice
+	// 200
+	// 401
+}
+
+// A handler logs out with the context of its request.
+func Example_logout() {
+	t := new(exampleT)
+	defer t.end()
+	node := revokdtest.New(t)
+
+	protect, err := revokdhttp.Protect(node.Client, revokdauth.Config{Secret: node.Secret})
+	if err != nil {
+		log.Fatal(err)
+	}
+	logout := protect(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, err := revokdauth.Logout(r.Context()); err != nil { // or LogoutEverywhere, or LogoutOtherDevices
+			http.Error(w, "try again", http.StatusServiceUnavailable)
+		}
+	}))
+
+	token := node.Token("alice")
+	fmt.Println(call(logout, token), call(logout, token))
+	// Output: 200 401
+}
+
+// A test gets a node in memory, which signs tokens and can be taken down.
+func Example_test() {
+	t := new(exampleT)
+	defer t.end()
+	node := revokdtest.New(t)
+
+	protect, err := revokdhttp.Protect(node.Client, revokdauth.Config{Secret: node.Secret})
+	if err != nil {
+		t.Fatalf("%v", err)
+	}
+	service := protect(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+
+	token := node.Token(42, revokdtest.Claims{"role": "admin"})
+	node.Outage()
+	fmt.Println(call(service, token))
+	node.Restore()
+	fmt.Println(call(service, token))
+	// Output:
+	// 503
+	// 200
 }
 
 func ExampleOpen() {
-	addr, stop := startNode()
-	defer stop()
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-	defer cancel()
-	now := time.Now().Unix()
-	claims, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"https://login.example","sub":"alice","iat":%d,"exp":%d}`, now-10, now+3600))
-	must(err)
-
-	revoked, err := client.Open(ctx, client.Config{Addrs: []string{addr}}) // of any node: 127.0.0.1:7950
-	must(err)
+	ctx := context.Background()
+	revoked, err := client.Open(ctx, client.Config{Addrs: []string{"127.0.0.1:7950"}, Slog: slog.Default()})
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer revoked.Close()
-	must(revoked.Ready(ctx))           // copied; until then a check is Unknown
-	fmt.Println(revoked.Allow(claims)) // of a verified token, from memory: nil, client.ErrRevoked (401) or client.ErrUnknown (503)
-	_, err = revoked.RevokeSubject(ctx, "https://login.example", "alice", client.Reason("password-changed"))
-	must(err)
+	if err := revoked.Ready(ctx); err != nil { // until the replica is complete, requests get 503
+		log.Print(err)
+	}
+}
+
+// Without middleware, a service checks the claims of a token that it has verified.
+func ExampleClient_Allow() {
+	t := new(exampleT)
+	defer t.end()
+	node := revokdtest.New(t)
+	revoked := node.Client
+
+	claims, err := token.ParseUnverified(node.Token(42))
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(revoked.Allow(claims))
+	if _, err := revoked.BlockWho(context.Background(), client.User(42)); err != nil {
+		log.Fatal(err)
+	}
 	fmt.Println(errors.Is(revoked.Allow(claims), client.ErrRevoked))
 	// Output:
 	// <nil>

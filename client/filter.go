@@ -16,45 +16,48 @@ import (
 
 	"github.com/revokd/revokd/bloom"
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/faults"
 	"github.com/revokd/revokd/internal/view"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
 
 const (
-	// The client fetches a new filter when more than freshAbove records have come since the last one, and more than one for each freshShare records in
-	// it. It keeps a filter for at least freshEvery.
-	freshAbove = 1 << 16
-	freshShare = 16
-	freshEvery = 30 * time.Second
-	// A filter has no sums to compare. It is replaced after about this many intervals, in case it has copied a gap.
-	freshLatest = 100
+	// The client fetches a new filter when the records received since the last one exceed refreshAbove plus
+	// 1/refreshShare of the records in the filter. It keeps a filter for at least refreshEvery.
+	refreshAbove = 1 << 16
+	refreshShare = 16
+	refreshEvery = 30 * time.Second
+	// refreshLatest is the number of refreshEvery intervals after which a filter is replaced in any case. The node that
+	// built the filter may have lacked records, and anti-entropy cannot repair a filter.
+	refreshLatest = 100
 
-	recentShards  = 64      // each takes a kilobyte, and there are few recent records
+	recentShards  = 64      // shards of the table of recent records; each takes a kilobyte
 	maxFilter     = 4 << 30 // bytes
 	filterTimeout = 2 * time.Minute
 
-	answerAge   = 5 * time.Second // how long the answer of a node is used, unless half of MaxStaleness is shorter
-	maxAnswers  = 1 << 14
-	maxAsking   = 64 // concurrent calls
-	maxFlights  = 1 << 10
-	pauseAsking = 500 * time.Millisecond // after no node has answered
-	// askRounds limits the questions of one check. An answer can lead to another question: whether the cutoff spares this token.
+	answerTTL     = 5 * time.Second // how long a node's answer is cached, unless half of MaxStaleness is shorter
+	maxAnswers    = 1 << 14
+	maxAsking     = 64 // concurrent lookups
+	maxFlights    = 1 << 10
+	lookupBackoff = 500 * time.Millisecond // pause after a lookup that no node answered
+	// askRounds limits the lookups of one check. One answer can require another lookup: if it is a cutoff (which
+	// revokes tokens issued before a time), the check must also look for an exemption of this token.
 	askRounds = 3
-	// lookupSize is the number of fingerprints in one question. A check needs few, because the filter excludes most.
+	// lookupSize is the largest number of fingerprints in one lookup. A check needs few, because the filter excludes
+	// most.
 	lookupSize = 256
 )
 
-// held is what a check reads: a table, and in Filter mode the rest of the records.
-type held struct {
-	table *revocation.Table
-	part  *part // nil if the table has all records
-	blank bool  // no node has answered yet, so the table knows neither key nor policy
+// replicaData is the data that a check reads: a table, and in Filter mode the filter for the older records.
+type replicaData struct {
+	table       *revocation.Table
+	filtered    *filterState // nil in Full mode, where the table has all records
+	placeholder bool         // no node has answered yet, so the table has neither key nor policy
 }
 
-// part stands for the records that came before the table: a filter, and the answers of nodes.
-type part struct {
+// filterState represents the records that are older than the table: a Bloom filter of their fingerprints, and a cache
+// of the nodes' answers for fingerprints that hit the filter.
+type filterState struct {
 	filter *bloom.Filter
 	covers map[replication.OriginID]uint64
 
@@ -63,24 +66,25 @@ type part struct {
 	flights map[revocation.Fingerprint]*flight
 }
 
-// answer is the record that a node had under a fingerprint.
+// answer is a node's reply to the lookup of one fingerprint: the record, or that there is none.
 type answer struct {
 	record  revocation.Record
 	holding revocation.Holding
-	asked   time.Duration // on the monotonic clock
-	// At these times, on the same clock, the node held everything that a majority of the voters held, and everything that all voters held.
+	asked   time.Duration // when the lookup was sent, on Client.elapsed
+	// quorum and all are the times, on the same clock, as of which the node had caught up with a majority of the voters
+	// and with all voters.
 	quorum, all time.Duration
 }
 
-// flight is a fingerprint that a node is being asked about.
+// flight is a lookup of one fingerprint in progress. Concurrent checks share it, as with singleflight.
 type flight struct {
 	done chan struct{}
 	ok   bool // whether there is an answer; like answer, it is valid once done is closed
 	answer
 }
 
-func newPart(f *view.Filtered) *part {
-	p := &part{
+func newFilterState(f *view.Filtered) *filterState {
+	p := &filterState{
 		filter: f.Filter, covers: make(map[replication.OriginID]uint64, len(f.Origins)),
 		answers: make(map[revocation.Fingerprint]answer), flights: make(map[revocation.Fingerprint]*flight),
 	}
@@ -91,18 +95,18 @@ func newPart(f *view.Filtered) *part {
 }
 
 // Held implements [revocation.Rest] without asking a node.
-func (p *part) Held(f revocation.Fingerprint) (revocation.Record, revocation.Holding) {
+func (p *filterState) Held(f revocation.Fingerprint) (revocation.Record, revocation.Holding) {
 	if p.filter.Has(f.Hi, f.Lo) {
 		return revocation.Record{}, revocation.Doubtful
 	}
 	return revocation.Record{}, revocation.Absent
 }
 
-// touched forgets the answers for records that have just arrived.
-func (p *part) touched(records []replication.Record) {
+// invalidate drops the cached answers for records that have just arrived.
+func (p *filterState) invalidate(records []replication.Record) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.answers) == 0 || faults.Mutant("answer-stays") {
+	if len(p.answers) == 0 {
 		return
 	}
 	for i := range records {
@@ -111,26 +115,28 @@ func (p *part) touched(records []replication.Record) {
 	}
 }
 
-// question collects the fingerprints that a check needs answers for. It is a [revocation.Rest].
-type question struct {
-	part        *part
-	notBefore   time.Duration // older answers do not count
+// query collects the fingerprints that one check has to look up on a node, and their answers. It implements
+// [revocation.Rest].
+type query struct {
+	filtered    *filterState
+	notBefore   time.Duration // cached answers older than this are ignored
 	known       map[revocation.Fingerprint]answer
 	missing     []revocation.Fingerprint
-	quorum, all time.Duration // the oldest view among the answers
-	after       []string      // texts of writes that the answering node must hold
+	quorum, all time.Duration // the earliest answer.quorum and answer.all in known
+	after       []string      // consistency tokens that the answering node must satisfy
 }
 
-func (q *question) Held(f revocation.Fingerprint) (revocation.Record, revocation.Holding) {
-	if !q.part.filter.Has(f.Hi, f.Lo) {
+func (q *query) Held(f revocation.Fingerprint) (revocation.Record, revocation.Holding) {
+	if !q.filtered.filter.Has(f.Hi, f.Lo) {
 		return revocation.Record{}, revocation.Absent
 	}
 	a, ok := q.known[f]
 	if !ok {
-		q.part.mu.Lock()
-		a, ok = q.part.answers[f]
-		q.part.mu.Unlock()
-		if ok = ok && a.asked >= q.notBefore; !ok {
+		q.filtered.mu.Lock()
+		a, ok = q.filtered.answers[f]
+		q.filtered.mu.Unlock()
+		ok = ok && a.asked >= q.notBefore
+		if !ok {
 			q.missing = append(q.missing, f)
 			return revocation.Record{}, revocation.Doubtful
 		}
@@ -139,24 +145,29 @@ func (q *question) Held(f revocation.Fingerprint) (revocation.Record, revocation
 	return a.record, a.holding
 }
 
-func (q *question) know(f revocation.Fingerprint, a answer) {
+func (q *query) know(f revocation.Fingerprint, a answer) {
 	q.known[f] = a
 	q.quorum, q.all = min(q.quorum, a.quorum), min(q.all, a.all)
 }
 
-// ask answers a check that the filter cannot answer. asOf is the time up to which the answers of nodes are complete.
-func (c *Client) ask(h *held, claims *revocation.Claims, all bool, limit time.Duration, after *[]string) (v revocation.Verdict, asOf time.Duration) {
+// ask completes a check that hit the filter, from cached answers or by asking a node. asOf is the time, on
+// Client.elapsed, as of which the answering nodes had caught up.
+func (c *Client) ask(
+	h *replicaData, claims *revocation.Claims, all bool, limit time.Duration, after *[]string,
+) (v revocation.Verdict, asOf time.Duration) {
 	c.doubts.Add(1)
-	q := &question{
-		part: h.part, notBefore: c.elapsed.Mono() - min(answerAge, limit/2), known: make(map[revocation.Fingerprint]answer),
+	q := &query{
+		filtered: h.filtered, notBefore: c.elapsed.Mono() - min(answerTTL, limit/2),
+		known:  make(map[revocation.Fingerprint]answer),
 		quorum: math.MaxInt64, all: math.MaxInt64,
 	}
-	if after != nil { // answers to others may lack the writes that this caller knows of
+	if after != nil { // cached answers may predate the writes that the consistency tokens name
 		q.after, q.notBefore = *after, math.MaxInt64
 	}
 	for range askRounds {
 		q.missing = q.missing[:0]
-		if v = h.table.CheckWith(claims, c.now.Load(), q); v.Cause != revocation.CauseUnanswered || len(q.missing) == 0 {
+		v = h.table.CheckWith(claims, c.now.Load(), q)
+		if v.Cause != revocation.CauseUnanswered || len(q.missing) == 0 {
 			break
 		}
 		if !c.resolve(q) {
@@ -169,9 +180,9 @@ func (c *Client) ask(h *held, claims *revocation.Claims, all bool, limit time.Du
 	return v, q.quorum
 }
 
-// resolve asks a node about the missing fingerprints. If another check is asking about one of them already, resolve waits for that answer. It reports whether
-// all answers are there.
-func (c *Client) resolve(q *question) bool {
+// resolve looks up the missing fingerprints on a node. If another check is already looking one of them up, resolve
+// waits for that answer. It reports whether it got all answers.
+func (c *Client) resolve(q *query) bool {
 	if c.cfg.clock.Mono() < time.Duration(c.askAfter.Load()) {
 		return false
 	}
@@ -184,7 +195,7 @@ func (c *Client) resolve(q *question) bool {
 		}
 		return err == nil
 	}
-	p := q.part
+	p := q.filtered
 	flights := make(map[revocation.Fingerprint]*flight, len(q.missing))
 	var mine []revocation.Fingerprint
 	p.mu.Lock()
@@ -192,14 +203,15 @@ func (c *Client) resolve(q *question) bool {
 		if flights[f] != nil {
 			continue
 		}
-		if a, ok := p.answers[f]; ok && a.asked >= q.notBefore { // the answer has come meanwhile
+		if a, ok := p.answers[f]; ok && a.asked >= q.notBefore { // another check has cached the answer meanwhile
 			q.know(f, a)
 			continue
 		}
-		if flights[f] = p.flights[f]; flights[f] == nil {
+		flights[f] = p.flights[f]
+		if flights[f] == nil {
 			if len(p.flights) >= maxFlights || len(mine) == lookupSize {
 				p.mu.Unlock()
-				c.land(p, mine, nil)
+				c.finishFlights(p, mine, nil)
 				return false
 			}
 			flights[f] = &flight{done: make(chan struct{})}
@@ -212,9 +224,9 @@ func (c *Client) resolve(q *question) bool {
 		answers, err := c.lookup(ctx, mine, nil)
 		if err != nil {
 			c.log.Debug("no node answers questions that the filter leaves open", "error", err)
-			c.askAfter.Store(int64(c.cfg.clock.Mono() + pauseAsking))
+			c.askAfter.Store(int64(c.cfg.clock.Mono() + lookupBackoff))
 		}
-		c.land(p, mine, answers)
+		c.finishFlights(p, mine, answers)
 	}
 	for f, fl := range flights {
 		select {
@@ -230,8 +242,10 @@ func (c *Client) resolve(q *question) bool {
 	return true
 }
 
-// land ends the flights of a list and keeps their answers. With nil answers they end in failure.
-func (c *Client) land(p *part, list []revocation.Fingerprint, answers map[revocation.Fingerprint]answer) {
+// finishFlights ends the flights for the fingerprints in list and caches their answers. With nil answers they fail.
+func (c *Client) finishFlights(
+	p *filterState, list []revocation.Fingerprint, answers map[revocation.Fingerprint]answer,
+) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, f := range list {
@@ -240,7 +254,7 @@ func (c *Client) land(p *part, list []revocation.Fingerprint, answers map[revoca
 		if a, ok := answers[f]; ok {
 			fl.ok, fl.answer = true, a
 			if len(p.answers) >= maxAnswers {
-				for old := range p.answers { // any of them
+				for old := range p.answers { // evict an arbitrary entry
 					delete(p.answers, old)
 					break
 				}
@@ -251,7 +265,8 @@ func (c *Client) land(p *part, list []revocation.Fingerprint, answers map[revoca
 	}
 }
 
-// lookup asks the nodes, beginning with the one in use. Answers of nodes that lack the writes of after do not count.
+// lookup asks the nodes for the records with these fingerprints, starting with the current node. It skips nodes that
+// lack the writes named by the consistency tokens in after.
 func (c *Client) lookup(ctx context.Context, list []revocation.Fingerprint, after []string) (map[revocation.Fingerprint]answer, error) {
 	select {
 	case c.asking <- struct{}{}:
@@ -263,7 +278,9 @@ func (c *Client) lookup(ctx context.Context, list []revocation.Fingerprint, afte
 	for _, f := range list {
 		req.Fingerprints = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(req.Fingerprints, f.Hi), f.Lo)
 	}
-	o := try(ctx, c, reading, func(ctx context.Context, addr string, _ func()) (map[revocation.Fingerprint]answer, error) {
+	o := callNodes(ctx, c, reading, func(
+		ctx context.Context, addr string, _ func(),
+	) (map[revocation.Fingerprint]answer, error) {
 		sent := c.elapsed.Mono()
 		c.asks.Add(1)
 		res, err := c.replication(addr).Lookup(ctx, connect.NewRequest(req))
@@ -302,11 +319,12 @@ func answersOf(list []revocation.Fingerprint, m *revokdv1.LookupResponse, sent t
 	return out, nil
 }
 
-// errBehind: a node does not have a write yet that the caller of a check knows of.
+// errBehind means that a node does not yet have a write that the caller's consistency token names.
 var errBehind = errors.New("the node is behind")
 
-// fetch gets a filter from the first node that has one. The filter is at most maxAge old if the node can do that. 0 accepts any age.
-func (c *Client) fetch(ctx context.Context, maxAge time.Duration) (*view.Filtered, error) {
+// fetchFilter gets a filter from the first node that has one. It asks for a filter that is at most maxAge old, which
+// the node grants if it can. 0 accepts any age.
+func (c *Client) fetchFilter(ctx context.Context, maxAge time.Duration) (*view.Filtered, error) {
 	var errs error
 	for _, addr := range c.addresses(ctx) {
 		f, err := c.fetchFrom(ctx, addr, maxAge)
@@ -340,15 +358,15 @@ func (c *Client) fetchFrom(ctx context.Context, addr string, maxAge time.Duratio
 	return view.ReadFiltered(res.Body, maxFilter)
 }
 
-// newHeld makes the table for a new filter. The table is small, so it is on the Go heap, and the garbage collector frees it after the last check that reads
-// it.
-func (c *Client) newHeld(f *view.Filtered) (*held, error) {
+// newFilterData pairs a new filter with an empty table for recent records. The table is small, so it is on the Go heap,
+// and the garbage collector frees it after the last check that reads it.
+func (c *Client) newFilterData(f *view.Filtered) (*replicaData, error) {
 	c.mu.Lock()
 	cfg := c.tableConfig
 	c.mu.Unlock()
 	for _, k := range f.Keys {
 		if !cfg.Ring.Has(k.Number, k.ID) && !cfg.Ring.Had(k.Number) { // all records under a retired key have expired
-			return nil, errKeys
+			return nil, errUnknownKey
 		}
 	}
 	cfg.Store.Heap = true
@@ -367,12 +385,12 @@ func (c *Client) newHeld(f *view.Filtered) (*held, error) {
 			return nil, fmt.Errorf("%w: %w", ErrUnavailable, err)
 		}
 	}
-	return &held{table: table, part: newPart(f)}, nil
+	return &replicaData{table: table, filtered: newFilterState(f)}, nil
 }
 
-// refresh fetches a new filter whenever many records have come since the last one, or that is old, until ctx ends.
-func (c *Client) refresh(ctx context.Context) {
-	every, above := c.cfg.freshEvery, c.cfg.freshAbove
+// refreshFilter replaces the filter whenever it is old or many records have arrived since it was built, until ctx ends.
+func (c *Client) refreshFilter(ctx context.Context) {
+	every, above := c.cfg.refreshEvery, c.cfg.refreshAbove
 	maxAge := time.Duration(0)
 	for waited := 1; ; waited++ {
 		pause := every + time.Duration(random()%uint64(every/4+1))
@@ -381,18 +399,18 @@ func (c *Client) refresh(ctx context.Context) {
 			return
 		case <-time.After(pause):
 		}
-		h := c.held.Load()
+		h := c.data.Load()
 		records, _ := h.table.Size()
-		if uint64(records) <= uint64(above)+h.part.filter.Meta().Count/freshShare && waited < freshLatest {
+		if uint64(records) <= uint64(above)+h.filtered.filter.Meta().Count/refreshShare && waited < refreshLatest {
 			continue
 		}
 		waited = 0
-		f, err := c.fetch(ctx, maxAge)
+		f, err := c.fetchFilter(ctx, maxAge)
 		maxAge = 0
 		if err == nil {
-			err = c.replace(f)
+			err = c.replaceFilter(f)
 		}
-		if errors.Is(err, errOlder) {
+		if errors.Is(err, errOlderFilter) {
 			maxAge = time.Second
 		}
 		if err != nil && ctx.Err() == nil {
@@ -401,34 +419,34 @@ func (c *Client) refresh(ctx context.Context) {
 	}
 }
 
-// errOlder: the new filter lacks records that the current one has.
-var errOlder = errors.New("the new filter is older than the current one")
+// errOlderFilter means that a new filter lacks records that the current one has.
+var errOlderFilter = errors.New("the new filter is older than the current one")
 
-// replace puts a new filter into use, with a table of the records that it does not cover. The stream goes on meanwhile: while the present records are copied,
-// arriving ones are merged into both tables.
-func (c *Client) replace(f *view.Filtered) error {
-	next, err := c.newHeld(f)
+// replaceFilter switches to a new filter, with a table of the records that the filter does not cover. Replication
+// continues meanwhile: while the existing records are copied, arriving ones are merged into both tables.
+func (c *Client) replaceFilter(f *view.Filtered) error {
+	next, err := c.newFilterData(f)
 	if err != nil {
 		return err
 	}
 	c.mu.Lock()
 	if next.table.Ring() != c.tableConfig.Ring { // the ring has changed meanwhile
 		c.mu.Unlock()
-		return errKeys
+		return errUnknownKey
 	}
-	old := c.held.Load()
+	old := c.data.Load()
 	covered := make(map[uint32]uint64)
-	for _, o := range c.core.Origins() { // records of origins that this replica has forgotten have expired
-		covered[o.Index] = next.part.covers[o.ID]
-		if old.part.covers[o.ID] > next.part.covers[o.ID] {
+	for _, o := range c.core.Origins() { // an origin (a source of writes) missing here has only expired records
+		covered[o.Index] = next.filtered.covers[o.ID]
+		if old.filtered.covers[o.ID] > next.filtered.covers[o.ID] {
 			c.mu.Unlock()
-			return errOlder
+			return errOlderFilter
 		}
 	}
 	now := c.now.Load()
 	shapes := old.table.Shapes()
 	live := old.table.LiveClasses(now)
-	for _, s := range shapes { // a node sends the definition of a shape once in a session
+	for _, s := range shapes { // a node defines each shape (set of claim names) only once per session
 		if _, err := next.table.Define(s, uint32(now/1000), now, revocation.Unbound); err != nil {
 			c.mu.Unlock()
 			return err
@@ -461,16 +479,17 @@ func (c *Client) replace(f *view.Filtered) error {
 		return err
 	}
 	c.store.Store = view.Store{Table: next.table}
-	c.held.Store(next)
+	c.data.Store(next)
 	c.filters.Add(1)
 	return nil
 }
 
-// store gives the state machine access to the table. During a replacement it writes to the next table too.
+// store gives the state machine access to the table. While a filter is being replaced, store writes to the next table
+// too.
 type store struct {
 	view.Store
 	next   *view.Store
-	failed error // of next
+	failed error // the first error from a write to next
 }
 
 // Merge merges a record into both tables.
@@ -483,7 +502,7 @@ func (s *store) Merge(rec *replication.Record, d replication.Dot, now replicatio
 	return s.Store.Merge(rec, d, now, direct)
 }
 
-// Define defines a shape in both tables.
+// Define registers a shape (the set of claim names that a revocation matches) in both tables.
 func (s *store) Define(definition []byte, now replication.Now) error {
 	if s.next != nil {
 		if err := s.next.Define(definition, now); err != nil && s.failed == nil {

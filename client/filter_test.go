@@ -58,8 +58,8 @@ func logouts(t testing.TB, from, n int) []revocation.Request {
 	return list
 }
 
-// level waits until a replica holds what revoke has written.
-func level(t testing.TB, c *Client, s *server) {
+// waitCaughtUp waits until a replica holds what revoke has written.
+func waitCaughtUp(t testing.TB, c *Client, s *server) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
@@ -86,17 +86,20 @@ func TestFilter(t *testing.T) {
 		t.Fatalf("%+v", st)
 	}
 	want(t, c, "old1", revocation.Revoked)
-	if st = c.Status().Filter; st.Asks != 1 {
+	st = c.Status().Filter
+	if st.Asks != 1 {
 		t.Errorf("%d calls for a token that the filter has", st.Asks)
 	}
 	want(t, c, "old1", revocation.Revoked)
-	if st = c.Status().Filter; st.Asks != 1 || st.Doubts != 2 {
+	st = c.Status().Filter
+	if st.Asks != 1 || st.Doubts != 2 {
 		t.Errorf("the answer was not kept: %+v", st)
 	}
 	for i := range 2000 {
 		want(t, c, fmt.Sprintf("valid%d", i), revocation.Active)
 	}
-	if st = c.Status().Filter; st.Asks > 20 {
+	st = c.Status().Filter
+	if st.Asks > 20 {
 		t.Errorf("%d of 2000 valid tokens were asked about", st.Asks-1)
 	}
 	if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "new"}, ExpiresAt(time.Now().Add(time.Hour))); err != nil {
@@ -104,7 +107,8 @@ func TestFilter(t *testing.T) {
 	}
 	before := c.Status().Filter.Asks
 	want(t, c, "new", revocation.Revoked)
-	if st = c.Status().Filter; st.Asks != before || st.Recent != 1 {
+	st = c.Status().Filter
+	if st.Asks != before || st.Recent != 1 {
 		t.Errorf("a record that came by the stream was asked about: %+v", st)
 	}
 	if n := testing.AllocsPerRun(100, func() { c.Check(valid) }); n != 0 {
@@ -124,6 +128,7 @@ var valid = func() *revocation.Claims {
 
 // An answer that was kept is forgotten when a record of its key comes, and the verdict changes at once.
 func TestFilterAnswerDies(t *testing.T) {
+	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	user := match(t, "iss=i,sub=alice")
 	expires := time.Now().Add(time.Hour).UnixMilli()
@@ -144,6 +149,7 @@ func TestFilterAnswerDies(t *testing.T) {
 
 // If no node answers, what the filter cannot exclude is Unknown; the rest is answered from memory.
 func TestFilterNodeSilent(t *testing.T) {
+	t.Parallel()
 	var deaf atomic.Bool
 	s := newServer(t, "127.0.0.1:0")
 	s.revoke(t, logouts(t, 0, 100)...)
@@ -184,6 +190,7 @@ func (d deafTo) CloseIdleConnections() {
 
 // A replica with a filter answers like one with everything, while records come and filters take each other's place.
 func TestFilterLikeFull(t *testing.T) {
+	t.Parallel()
 	s := newServer(t, "127.0.0.1:0", func(*edge.Config) {})
 	random := rand.New(rand.NewPCG(1, 2))
 	draw := func() revocation.Request {
@@ -207,7 +214,7 @@ func TestFilterLikeFull(t *testing.T) {
 		s.revoke(t, draw())
 	}
 	full := open(t, Config{Addrs: []string{s.addr}})
-	part := open(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second, freshEvery: time.Hour})
+	part := open(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second, refreshEvery: time.Hour})
 	counts := map[revocation.Status]int{}
 	for round := range 40 {
 		for range 1 + random.IntN(4) {
@@ -221,12 +228,12 @@ func TestFilterLikeFull(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := part.replace(f); err != nil {
+			if err := part.replaceFilter(f); err != nil {
 				t.Fatal(err)
 			}
 		}
-		level(t, full, s)
-		level(t, part, s)
+		waitCaughtUp(t, full, s)
+		waitCaughtUp(t, part, s)
 		for range 40 {
 			now := time.Now().Unix()
 			token, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","sub":"%d","jti":"%d","ver":%d,"iat":%d,"exp":%d}`,
@@ -251,9 +258,10 @@ func TestFilterLikeFull(t *testing.T) {
 
 // Filters are fetched when enough has come, and no record is lost between them.
 func TestFilterRefresh(t *testing.T) {
+	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	s.revoke(t, logouts(t, 0, 500)...)
-	c := open(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second, freshEvery: 20 * time.Millisecond, freshAbove: 100})
+	c := open(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second, refreshEvery: 20 * time.Millisecond, refreshAbove: 100})
 	deadline := time.Now().Add(30 * time.Second)
 	n := 500
 	for c.Status().Filter.Refreshed < 2 {
@@ -264,7 +272,7 @@ func TestFilterRefresh(t *testing.T) {
 		n += 50
 		time.Sleep(50 * time.Millisecond) // not faster than filters can follow
 	}
-	level(t, c, s)
+	waitCaughtUp(t, c, s)
 	for i := range n {
 		want(t, c, fmt.Sprintf("old%d", i), revocation.Revoked)
 	}
@@ -272,6 +280,7 @@ func TestFilterRefresh(t *testing.T) {
 
 // Checks that need the same answer at once ask for it once.
 func TestFilterCoalesces(t *testing.T) {
+	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	s.revoke(t, logouts(t, 0, 10)...)
 	c := open(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second})
@@ -293,8 +302,8 @@ func TestFilterCoalesces(t *testing.T) {
 	gate.Store(false)
 	wg.Wait()
 	// One that found no answer, just before the one of somebody else came.
-	late := &question{part: c.held.Load().part, known: map[revocation.Fingerprint]answer{}}
-	for f := range late.part.answers {
+	late := &query{filtered: c.data.Load().filtered, known: map[revocation.Fingerprint]answer{}}
+	for f := range late.filtered.answers {
 		late.missing = append(late.missing, f)
 	}
 	if len(late.missing) != 1 || !c.resolve(late) || len(late.known) != 1 {
@@ -325,12 +334,13 @@ func (d slowTo) CloseIdleConnections() {
 // A verdict is as old as the view of the node that was asked, whatever this replica's own: an answer from a view that is too old, or that there is
 // none of, is no Active.
 func TestFilterAnswerAge(t *testing.T) {
+	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	s.revoke(t, logouts(t, 0, 10)...)
 	c := open(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second})
 	token := claims(t, "old1")
-	h := c.held.Load()
-	q := &question{part: h.part, notBefore: 1 << 62, known: map[revocation.Fingerprint]answer{}}
+	h := c.data.Load()
+	q := &query{filtered: h.filtered, notBefore: 1 << 62, known: map[revocation.Fingerprint]answer{}}
 	h.table.CheckWith(token, c.now.Load(), q)
 	if len(q.missing) != 1 {
 		t.Fatalf("%d fingerprints are in doubt", len(q.missing))
@@ -344,9 +354,9 @@ func TestFilterAnswerAge(t *testing.T) {
 		if tt.age < 0 {
 			a.quorum = math.MinInt64
 		}
-		h.part.mu.Lock()
-		h.part.answers[q.missing[0]] = a
-		h.part.mu.Unlock()
+		h.filtered.mu.Lock()
+		h.filtered.answers[q.missing[0]] = a
+		h.filtered.mu.Unlock()
 		v := c.Check(token)
 		if v.Status != tt.status || v.Age < tt.age || tt.status == revocation.Unknown && v.Cause != revocation.CauseStale {
 			t.Errorf("a view of %s: %s (%s), %s old", tt.age, v.Status, v.Cause, v.Age)
@@ -359,10 +369,11 @@ func TestFilterAnswerAge(t *testing.T) {
 
 // A policy that comes while a filter is made ready stays in force.
 func TestFilterKeepsPolicy(t *testing.T) {
+	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	c := open(t, Config{Addrs: []string{s.addr}, Mode: Filter})
-	level(t, c, s)
-	f, err := c.fetch(t.Context(), 0)
+	waitCaughtUp(t, c, s)
+	f, err := c.fetchFilter(t.Context(), 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -370,11 +381,11 @@ func TestFilterKeepsPolicy(t *testing.T) {
 	if err := come.Validate(); err != nil {
 		t.Fatal(err)
 	}
-	c.held.Load().table.SetPolicy(&come) // after the configuration of the next table was read
-	if err := c.replace(f); err != nil {
+	c.data.Load().table.SetPolicy(&come) // after the configuration of the next table was read
+	if err := c.replaceFilter(f); err != nil {
 		t.Fatal(err)
 	}
-	if got := c.held.Load().table.Policy().Default.MaxTokenLifetime; got != time.Minute {
+	if got := c.data.Load().table.Policy().Default.MaxTokenLifetime; got != time.Minute {
 		t.Errorf("tokens live for %s", got)
 	}
 }

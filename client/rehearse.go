@@ -9,25 +9,28 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// Rehearsal says what a write would do at this moment on the node that was asked.
+// Rehearsal is the result of a dry run: the effect that a write would have now on the node that was asked.
 type Rehearsal struct {
-	Outcome     string    // of the write
+	Outcome     string    // as in [Receipt]
 	ExpiresAt   time.Time // of the revocation; zero if the write would store nothing
 	UsableAfter time.Time // see [Receipt]
-	// ShapeLive says whether there are live revocations with the same claim names. ShapeRecords is the number of those that also have the same rule.
+	// ShapeLive says whether live revocations match on the same set of claim names as this write. ShapeRecords is the
+	// number of those that also have the same kind of rule.
 	ShapeLive             bool
 	ShapeRecords          int64
 	ShapeRecordsEstimated bool
-	// Checks is the number of checks that the rehearsal looked at: those that the node answered in the last five minutes, or a sample of them. Since is the
-	// time of the oldest. Checks that a replica answers, such as this client, are not among them.
+	// Checks is the number of past checks that the write was tested against: those that the node answered in the last
+	// five minutes, or a sample of them. Since is the time of the oldest. Checks that a replica answers, such as this
+	// client, are not among them.
 	Checks int64
 	Since  time.Time
-	// WouldRefuse is the number of these checks that the write would newly refuse. AlreadyRefused match too, but were refused anyway. Unclear cannot be
-	// judged.
+	// WouldRefuse is the number of these checks that the write would newly refuse. AlreadyRefused counts those that
+	// match but were refused anyway, and Unclear those for which the node cannot tell.
 	WouldRefuse, AlreadyRefused, Unclear int64
 }
 
-// RehearseRevoke says what [Client.Revoke] would do with the same arguments, and writes nothing. Limits, counters and the audit log treat it like the write.
+// RehearseRevoke is a dry run of [Client.Revoke]: it reports the effect and writes nothing. Limits, counters and the
+// audit log treat it like the write.
 func (c *Client) RehearseRevoke(ctx context.Context, m Match, o ...Option) (Rehearsal, error) {
 	match, err := m.proto()
 	if err != nil {
@@ -42,7 +45,7 @@ func (c *Client) RehearseRevoke(ctx context.Context, m Match, o ...Option) (Rehe
 	}}})
 }
 
-// RehearseBlock says what [Client.Block] would do with the same arguments, and writes nothing.
+// RehearseBlock is a dry run of [Client.Block]: it reports the effect and writes nothing.
 func (c *Client) RehearseBlock(ctx context.Context, m Match, o ...Option) (Rehearsal, error) {
 	match, err := m.proto()
 	if err != nil {
@@ -58,7 +61,7 @@ func (c *Client) RehearseBlock(ctx context.Context, m Match, o ...Option) (Rehea
 }
 
 func (c *Client) rehearse(ctx context.Context, req *revokdv1.RehearseRequest) (Rehearsal, error) {
-	o := try(ctx, c, writing, func(ctx context.Context, addr string, _ func()) (r Rehearsal, err error) {
+	o := callNodes(ctx, c, writing, func(ctx context.Context, addr string, _ func()) (r Rehearsal, err error) {
 		res, err := c.service(addr).Rehearse(ctx, connect.NewRequest(req))
 		if err != nil {
 			return r, err

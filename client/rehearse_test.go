@@ -12,6 +12,7 @@ import (
 
 // A rehearsal says what the write would do, with the options that count for it, and does nothing.
 func TestRehearse(t *testing.T) {
+	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	c := open(t, Config{Addrs: []string{s.addr}})
 	for _, jti := range []string{"a", "b"} { // the checks that the node has seen

@@ -15,56 +15,59 @@ import (
 )
 
 const (
-	// attempts is the number of times that a write is tried, unless there are more addresses.
+	// attempts is how often a write is tried. With more addresses than that, each address is tried once.
 	attempts = 5
-	// startAttempts applies once a node has said that it is not ready, because that passes. The default pauses add up
-	// to about ten seconds.
+	// startAttempts replaces attempts once a node has said that it is not ready, which is temporary. The default pauses
+	// add up to about ten seconds.
 	startAttempts = 20
-	// doublings limits the growth of the pause, because a caller waits.
+	// doublings caps the exponential backoff, because a caller is waiting.
 	doublings = 3
 )
 
-// manner says how a kind of call goes from node to node.
-type manner struct {
-	// patience is how long a node may be silent before the next one is called too. A deadline can shorten it.
-	patience time.Duration
-	// once: each node gets one call, whatever the others have answered.
+// retryPolicy says how a kind of call is retried and hedged across nodes.
+type retryPolicy struct {
+	// hedgeDelay is how long a node may be silent before the next one is called too. A deadline can shorten it.
+	hedgeDelay time.Duration
+	// once gives each node exactly one attempt, whatever errors the others have returned.
 	once bool
+	// judged sends [Client.report] before the call, so that the node can warn if a write would match no real token.
+	judged bool
 }
 
 var (
-	writing   = manner{patience: time.Second}
-	streaming = manner{patience: 3 * time.Second} // a second stream is costly
-	reading   = manner{patience: time.Second, once: true}
+	writing   = retryPolicy{hedgeDelay: time.Second, judged: true}
+	streaming = retryPolicy{hedgeDelay: 3 * time.Second, judged: true} // a second stream is costly
+	reading   = retryPolicy{hedgeDelay: time.Second, once: true}
 )
 
-// outcome is the end of a call to one node.
+// outcome is the result of a call to one node.
 type outcome[T any] struct {
 	value T
 	err   error
 	addr  string
 	took  time.Duration
-	// overtaken: another node was called after this one, and may have carried out the call too.
-	overtaken bool
+	// hedged reports that another node was called after this one, and may have carried out the call too.
+	hedged bool
 }
 
-// try calls nodes until one succeeds, beginning with the one in use. The next node is called when one has failed, or
-// has been silent for too long. A silent call goes on meanwhile, because its node may only be slow. So calls can run
-// at the same time, but none is left when try returns. A call that takes long reports its progress with alive.
+// callNodes calls nodes until one succeeds, starting with the current node. It calls the next node when one has failed,
+// or has been silent for the hedge delay. The silent call continues, because its node may only be slow. So calls can
+// overlap, but none is left when callNodes returns. A long call reports progress with alive, which restarts the hedge
+// delay.
 //
-// The error of the result is that of a node if another attempt cannot mend it, or if the node has the write but too few
-// confirmations. Otherwise it matches [ErrUnavailable].
-func try[T any](
-	ctx context.Context, c *Client, m manner, call func(ctx context.Context, addr string, alive func()) (T, error),
+// The result has a node's own error if a retry cannot help, or if the node has the write but too few confirmations. Any
+// other error matches [ErrUnavailable].
+func callNodes[T any](
+	ctx context.Context, c *Client, m retryPolicy, call func(ctx context.Context, addr string, alive func()) (T, error),
 ) outcome[T] {
 	callCtx, cancel := context.WithCancel(ctx)
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	defer cancel()
-	t := c.newTour(ctx, m)
+	t := c.newRetryState(ctx, m)
 	ended, progress := make(chan outcome[T]), make(chan struct{}, 1)
 	alive := func() { signal(progress) }
-	var unconfirmed outcome[T] // of a node that has the write
+	var unconfirmed outcome[T] // from a node that has the write, but too few confirmations
 	next := time.NewTimer(0)
 	defer next.Stop()
 	for ctx.Err() == nil && !t.over() {
@@ -72,7 +75,7 @@ func try[T any](
 		case <-ctx.Done():
 		case <-progress:
 			if t.inFirstRound() {
-				next.Reset(t.patience)
+				next.Reset(t.hedgeDelay)
 			}
 		case <-next.C:
 			if t.made >= t.limit && unconfirmed.err != nil {
@@ -82,6 +85,9 @@ func try[T any](
 			if ok {
 				calls.Go(func() {
 					began := c.cfg.clock.Mono()
+					if m.judged {
+						c.report(callCtx, addr, false)
+					}
 					value, err := call(callCtx, addr, alive)
 					select {
 					case ended <- outcome[T]{value: value, err: err, addr: addr, took: c.cfg.clock.Mono() - began}:
@@ -93,18 +99,20 @@ func try[T any](
 			case len(t.running) == 0: // there is no address
 				next.Reset(t.pause())
 			case len(t.untried) > 0:
-				next.Reset(t.patience)
+				next.Reset(t.hedgeDelay)
 			case unconfirmed.err != nil:
-				next.Reset(unconfirmed.took + t.patience) // a node that works says as much by then
+				next.Reset(unconfirmed.took + t.hedgeDelay) // a working node will have answered by then
 			}
 		case o := <-ended:
-			if o.overtaken = o.addr != t.latest; o.err == nil {
+			o.hedged = o.addr != t.latest
+			if o.err == nil {
 				return o
 			}
 			o.err = fmt.Errorf("%s: %w", o.addr, o.err)
 			r, written := receiptIn(o.err)
 			switch {
-			case written && len(r.Confirmed) > len(r.Unconfirmed): // the node is not cut off, so no other does better
+			// Most voters have confirmed, so the node is not partitioned and no other node would do better.
+			case written && len(r.Confirmed) > len(r.Unconfirmed):
 				return o
 			case written:
 				unconfirmed, t.limit = o, t.first
@@ -121,7 +129,7 @@ func try[T any](
 			case t.made < t.limit:
 				next.Reset(t.pause())
 			case written:
-				next.Reset(o.took + t.patience)
+				next.Reset(o.took + t.hedgeDelay)
 			}
 		}
 	}
@@ -131,51 +139,54 @@ func try[T any](
 	return outcome[T]{err: fmt.Errorf("%w: %w", ErrUnavailable, errors.Join(ctx.Err(), t.causes()))}
 }
 
-// tour is the way of one call from node to node. No node gets a second attempt before each has had one.
-type tour struct {
+// retryState tracks the attempts of one callNodes. No node gets a second attempt before each has had one.
+type retryState struct {
 	client      *Client
-	patience    time.Duration
+	hedgeDelay  time.Duration
 	first       int // attempts in the first round
 	made, limit int
 	untried     []string
 	running     []string
 	latest      string           // address of the last attempt
-	errs        map[string]error // the last one of each address
+	errs        map[string]error // the last error from each address
 }
 
-func (c *Client) newTour(ctx context.Context, m manner) *tour {
-	list := c.known(ctx)
-	t := &tour{client: c, untried: list, first: len(list), limit: max(len(list), attempts)}
+func (c *Client) newRetryState(ctx context.Context, m retryPolicy) *retryState {
+	list := c.cachedAddresses(ctx)
+	t := &retryState{client: c, untried: list, first: len(list), limit: max(len(list), attempts)}
 	if m.once {
 		t.limit = len(list)
 	}
-	t.patience = c.share(ctx, m.patience, 2*(len(list)-1)) // the last node still has half of the time
+	t.hedgeDelay = c.timeShare(ctx, m.hedgeDelay, 2*(len(list)-1)) // leaves half of the time for the last node
 	return t
 }
 
-// share returns one of n parts of the time that ctx has left, or limit if that is less.
-func (c *Client) share(ctx context.Context, limit time.Duration, n int) time.Duration {
+// timeShare returns 1/n of the time that ctx has left, or limit if that is less.
+func (c *Client) timeShare(ctx context.Context, limit time.Duration, n int) time.Duration {
 	if end, ok := ctx.Deadline(); ok && n > 0 {
 		return min(limit, end.Sub(c.cfg.clock.Now())/time.Duration(n))
 	}
 	return limit
 }
 
-func (t *tour) over() bool         { return t.made >= t.limit && len(t.running) == 0 }
-func (t *tour) inFirstRound() bool { return t.made < t.first }
+func (t *retryState) over() bool         { return t.made >= t.limit && len(t.running) == 0 }
+func (t *retryState) inFirstRound() bool { return t.made < t.first }
 
 // next begins an attempt and returns its address. ok is false if there is none to begin.
-func (t *tour) next(ctx context.Context) (addr string, ok bool) {
+func (t *retryState) next(ctx context.Context) (addr string, ok bool) {
 	switch {
 	case t.made >= t.limit:
 		return "", false
 	case len(t.untried) > 0:
-	case len(t.running) > 0: // a slow name server must not delay their answers
-		t.untried = slices.DeleteFunc(t.client.known(ctx), func(a string) bool { return slices.Contains(t.running, a) })
+	case len(t.running) > 0: // skip DNS: a slow name server must not delay the running calls' answers
+		t.untried = slices.DeleteFunc(t.client.cachedAddresses(ctx), func(a string) bool {
+			return slices.Contains(t.running, a)
+		})
 	default:
 		t.untried = t.client.addresses(ctx)
 	}
-	if t.made++; len(t.untried) == 0 {
+	t.made++
+	if len(t.untried) == 0 {
 		return "", false
 	}
 	t.latest, t.untried = t.untried[0], t.untried[1:]
@@ -183,7 +194,7 @@ func (t *tour) next(ctx context.Context) (addr string, ok bool) {
 	return t.latest, true
 }
 
-func (t *tour) failed(addr string, err error) {
+func (t *retryState) failed(addr string, err error) {
 	t.running = slices.DeleteFunc(t.running, func(a string) bool { return a == addr })
 	if t.errs == nil {
 		t.errs = make(map[string]error)
@@ -192,15 +203,15 @@ func (t *tour) failed(addr string, err error) {
 }
 
 // pause returns the time between a failure and the next attempt.
-func (t *tour) pause() time.Duration {
+func (t *retryState) pause() time.Duration {
 	if t.inFirstRound() {
 		return 0
 	}
 	return t.client.backoff(min(max(t.made-t.first, 0), doublings))
 }
 
-// causes says for each node why it has not served the call.
-func (t *tour) causes() error {
+// causes returns an error that lists why each node failed.
+func (t *retryState) causes() error {
 	if t.latest == "" {
 		return errNoAddress
 	}
@@ -221,7 +232,7 @@ var (
 	errSilent    = errors.New("no answer")
 )
 
-// signal wakes the goroutine that waits for a channel with room for one value.
+// signal does a non-blocking send on a wake-up channel with a buffer of one.
 func signal(wake chan<- struct{}) {
 	select {
 	case wake <- struct{}{}:
@@ -235,8 +246,8 @@ func kindOf(err error) string {
 	return detail.GetKind()
 }
 
-// retriable reports whether another node may accept what one has refused. Queues, disks, rates and quotas are counted on each node. A node that goes away
-// during a call can cause any of the other codes.
+// retriable reports whether another node may accept a call that failed with err. Queues, disks, rates and quotas are
+// per node. A node that goes down during a call can cause any of the other listed codes.
 func retriable(err error) bool {
 	switch connect.CodeOf(err) {
 	case connect.CodeUnavailable, connect.CodeResourceExhausted, connect.CodeAborted, connect.CodeInternal, connect.CodeUnknown, connect.CodeCanceled, connect.CodeDeadlineExceeded:

@@ -14,6 +14,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/internal/testkit/sweep"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -92,13 +93,13 @@ func TestSilentNodesShareTheTime(t *testing.T) {
 			c.cfg.Addrs = append(c.cfg.Addrs, fmt.Sprint("node:", i))
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		if wait := c.newTour(ctx, writing).patience * time.Duration(n-1); wait > time.Second/2 {
+		if wait := c.newRetryState(ctx, writing).hedgeDelay * time.Duration(n-1); wait > time.Second/2 {
 			t.Errorf("%d nodes: the last one is called after %s", n, wait)
 		}
 		cancel()
 		healthy := c.listed()[n-1]
 		var running atomic.Int64
-		o := try(t.Context(), c, manner{patience: time.Millisecond}, func(ctx context.Context, addr string, _ func()) (int, error) {
+		o := callNodes(t.Context(), c, retryPolicy{hedgeDelay: time.Millisecond}, func(ctx context.Context, addr string, _ func()) (int, error) {
 			running.Add(1)
 			defer running.Add(-1)
 			if addr != healthy {
@@ -106,7 +107,7 @@ func TestSilentNodesShareTheTime(t *testing.T) {
 			}
 			return 0, ctx.Err()
 		})
-		if o.err != nil || o.addr != healthy || o.overtaken || running.Load() != 0 {
+		if o.err != nil || o.addr != healthy || o.hedged || running.Load() != 0 {
 			t.Errorf("%d nodes: %+v; %d calls are left", n, o, running.Load())
 		}
 	}
@@ -117,7 +118,7 @@ func TestSlowNodeMayWin(t *testing.T) {
 	c := unopened(t, Config{})
 	c.cfg.Addrs, c.node = []string{"slow:1", "frozen:1"}, "slow:1"
 	called := make(chan struct{})
-	o := try(t.Context(), c, manner{patience: time.Millisecond}, func(ctx context.Context, addr string, _ func()) (int, error) {
+	o := callNodes(t.Context(), c, retryPolicy{hedgeDelay: time.Millisecond}, func(ctx context.Context, addr string, _ func()) (int, error) {
 		if addr == "frozen:1" {
 			close(called)
 			<-ctx.Done()
@@ -125,7 +126,7 @@ func TestSlowNodeMayWin(t *testing.T) {
 		<-called
 		return 0, ctx.Err()
 	})
-	if o.err != nil || o.addr != "slow:1" || !o.overtaken {
+	if o.err != nil || o.addr != "slow:1" || !o.hedged {
 		t.Errorf("%+v", o)
 	}
 }
@@ -161,7 +162,7 @@ func TestUnconfirmedWriteGoesOn(t *testing.T) {
 		c.cfg.Addrs = []string{"a:1", "b:1", "c:1"}
 		order := c.listed()
 		var calls atomic.Int64
-		o := try(t.Context(), c, manner{patience: test.patience}, func(ctx context.Context, addr string, _ func()) (int, error) {
+		o := callNodes(t.Context(), c, retryPolicy{hedgeDelay: test.patience}, func(ctx context.Context, addr string, _ func()) (int, error) {
 			calls.Add(1)
 			err := test.answers[slices.Index(order, addr)]
 			if errors.Is(err, errSilent) {
@@ -177,6 +178,7 @@ func TestUnconfirmedWriteGoesOn(t *testing.T) {
 }
 
 func TestWriteFindsANode(t *testing.T) {
+	t.Parallel()
 	const always = 1000
 	broken := func() *refusingNode { return &refusingNode{kind: "disk", refusals: always} }
 	for _, test := range []struct {
@@ -203,10 +205,10 @@ func TestWriteFindsANode(t *testing.T) {
 				c.cfg.Addrs = append(c.cfg.Addrs, server.Listener.Addr().String())
 			}
 			c.node = c.cfg.Addrs[0]
-			for range 30 { // the order of the other nodes is random
+			for range sweep.Size(t, 6, 30) { // the order of the other nodes is random
 				c.nodes.seed = maphash.MakeSeed()
-				patient := manner{patience: time.Hour}
-				err := try(t.Context(), c, patient, func(ctx context.Context, addr string, _ func()) (*writeResponse, error) {
+				patient := retryPolicy{hedgeDelay: time.Hour}
+				err := callNodes(t.Context(), c, patient, func(ctx context.Context, addr string, _ func()) (*writeResponse, error) {
 					return c.service(addr).Revoke(ctx, connect.NewRequest(&revokdv1.RevokeRequest{}))
 				}).err
 				var calls int64

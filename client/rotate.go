@@ -14,13 +14,12 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/revocation"
 )
 
 var (
 	// ErrReused: the refresh token was spent earlier, so its session is revoked now. Answer 401. It matches ErrRevoked.
 	ErrReused = fmt.Errorf("%w: it was spent earlier, and its session has ended", ErrRevoked)
-	// ErrInvalid: the token is not genuine, not valid yet, or has a claim that cannot be read. Answer 401.
+	// ErrInvalid: the token has no valid signature, is not valid yet, or has a claim that cannot be read. Answer 401.
 	ErrInvalid = errors.New("client: the token is invalid")
 )
 
@@ -33,20 +32,21 @@ type Next struct {
 
 // Rotation is the answer of [Client.Rotate].
 type Rotation struct {
-	Outcome string // rotated, repeated, reused, revoked or unknown; empty if no node has judged the token
-	Next    Next   // if the error is nil
+	Outcome string // rotated, repeated, reused, revoked or unknown; empty if no node checked the token
+	Next    Next   // set if the error is nil
 	// Receipt says which nodes know of the outcome. Its Ack is AckLocal if no majority has confirmed in time.
 	Receipt Receipt
 }
 
-// Grace sets how long a spent refresh token gets the same answer again: 1 s to 5 min. The default is 30 s.
+// Grace sets how long a spent refresh token may be presented again and get the same answer, without counting as reuse:
+// 1 s to 5 min. The default is 30 s.
 func Grace(d time.Duration) Option { return func(w *write) { w.grace = durationpb.New(d) } }
 
-// Rotate takes the place of a check when a refresh token is exchanged. The node verifies the token and spends it. The
-// caller makes sure that it is a refresh token. [Grace] is the only option that counts.
+// Rotate is called instead of a check when a refresh token is exchanged. The node verifies the token and marks it as
+// spent. The caller must make sure that it is a refresh token. All options but [Grace] are ignored.
 //
-// If the error is nil, issue new tokens with the claims in Next. Calls that overlap all get the same. Answer 401 if
-// the error matches [ErrRevoked] or [ErrInvalid], and otherwise 503. [Config.OnUnknown] does not apply.
+// If the error is nil, issue new tokens with the claims in Next. Concurrent calls for one token all get the same Next.
+// Answer 401 if the error matches [ErrRevoked] or [ErrInvalid], and otherwise 503. [Config.OnUnknown] does not apply.
 func (c *Client) Rotate(ctx context.Context, token string, o ...Option) (Rotation, error) {
 	if !utf8.ValidString(token) {
 		return Rotation{}, errNoJWT
@@ -65,7 +65,7 @@ func (c *Client) RotateVerified(ctx context.Context, token string, o ...Option) 
 	}
 	header, errHeader := base64.RawURLEncoding.DecodeString(strings.TrimRight(parts[0], "="))
 	payload, errPayload := base64.RawURLEncoding.DecodeString(strings.TrimRight(parts[1], "="))
-	var fields map[string]any // a struct would also take "KID"
+	var fields map[string]any // not a struct, whose field would match "KID" as well as "kid"
 	if errors.Join(errHeader, errPayload, json.Unmarshal(header, &fields)) != nil {
 		return Rotation{}, errNoJWT
 	}
@@ -83,7 +83,7 @@ func (c *Client) rotate(ctx context.Context, req *revokdv1.RotateRequest, option
 	}
 	req.Grace = w.grace
 	type response = connect.Response[revokdv1.RotateResponse]
-	o := try(ctx, c, writing, func(ctx context.Context, addr string, _ func()) (*response, error) {
+	o := callNodes(ctx, c, writing, func(ctx context.Context, addr string, _ func()) (*response, error) {
 		return c.service(addr).Rotate(ctx, connect.NewRequest(req))
 	})
 	if o.err != nil {
@@ -97,21 +97,16 @@ func (c *Client) rotate(ctx context.Context, req *revokdv1.RotateRequest, option
 		r.Next = Next{m.GetNext().GetSid(), int(m.GetNext().GetGen()), int64(m.GetNext().GetAuthTime())}
 		return r, nil
 	case revokdv1.Rotation_ROTATION_REUSED:
-		return r, errors.Join(ErrReused, c.seen(ctx, r.Receipt, o.addr)) // so the next check refuses the access tokens
+		// Wait, so that the next check refuses the session's access tokens.
+		return r, errors.Join(ErrReused, c.awaitWrite(ctx, r.Receipt, o.addr))
 	case revokdv1.Rotation_ROTATION_REVOKED:
 		return r, ErrRevoked
 	}
-	switch {
-	case m.GetUnknownCause() == revocation.CauseExpired.String():
-		return r, ErrExpired
-	case m.GetHint() != "":
-		return r, fmt.Errorf("%w: %s: %s", ErrUnknown, m.GetUnknownCause(), m.GetHint())
-	}
-	return r, fmt.Errorf("%w: %s", ErrUnknown, m.GetUnknownCause())
+	return r, unknownError(m.GetUnknownCause(), m.GetHint())
 }
 
-// refusedToken adds the error of this package to the refusal of a rotation. A fault of the caller or of the node must
-// not look like one of the token, because that would log users out.
+// refusedToken wraps a failed rotation's error in the matching error of this package. A fault of the caller or of the
+// node must not look like an invalid token, because that would log users out.
 func refusedToken(err error) error {
 	detail, _ := detailIn[*revokdv1.ErrorDetail](err)
 	switch code := connect.CodeOf(err); {

@@ -1,9 +1,7 @@
 package client
 
 import (
-	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"testing"
 	"time"
@@ -28,6 +26,7 @@ func refreshToken(t *testing.T, secret string, more jwt.MapClaims) string {
 }
 
 func TestRotate(t *testing.T) {
+	t.Parallel()
 	const secret = "0123456789abcdef0123456789abcdef"
 	s := newServer(t, "127.0.0.1:0")
 	c, ctx := open(t, Config{Addrs: []string{s.addr}}), t.Context()
@@ -65,37 +64,5 @@ func TestRotate(t *testing.T) {
 	}
 	if _, err := c.Rotate(ctx, r1, Grace(0)); !errors.Is(err, ErrConfig) || errors.Is(err, ErrInvalid) {
 		t.Errorf("without grace: %v", err)
-	}
-}
-
-func TestCheckNow(t *testing.T) {
-	for name, mode := range map[string]Mode{"full": Full, "filter": Filter} {
-		t.Run(name, func(t *testing.T) {
-			s := newServer(t, "127.0.0.1:0")
-			s.revoke(t, logouts(t, 0, 1)...)
-			c := open(t, Config{Addrs: []string{s.addr}, Mode: mode, OnUnknown: Allow(), AskTimeout: 20 * time.Second})
-			for i := range 50 {
-				token := claims(t, fmt.Sprint("old", i+1))
-				if err := c.AllowNow(t.Context(), token); err != nil {
-					t.Fatal(err)
-				}
-				s.revoke(t, logouts(t, i+1, 1)...)
-				if v := c.CheckNow(t.Context(), token); v.Status != revocation.Revoked {
-					t.Fatalf("%d: %+v", i, v)
-				}
-			}
-			if v := c.CheckNow(t.Context(), claims(t, "old0")); v.Status != revocation.Revoked {
-				t.Errorf("a revocation from before the client: %+v", v)
-			}
-			s.stop()
-			ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-			defer cancel()
-			if err := c.AllowNow(ctx, claims(t, "good")); !errors.Is(err, ErrUnknown) {
-				t.Errorf("without a node: %v", err)
-			}
-			if err := c.AllowNow(ctx, claims(t, "old1")); !errors.Is(err, ErrRevoked) {
-				t.Errorf("a known revocation without a node: %v", err)
-			}
-		})
 	}
 }

@@ -17,13 +17,12 @@ type RowsConfig[Row any] struct {
 	// Load reads the row of a key from the database. It also returns the claims by which revocations name the row, such
 	// as {"api_key_id": 7, "sub": "ann", "tenant_id": "acme"}. For a key without a row it returns an error. Required.
 	Load func(ctx context.Context, key string) (Row, Match, error)
-	// MaxRows limits the cache. The row that was read first leaves first. Default 10 000.
+	// MaxRows limits the cache. Rows are evicted in the order in which they were read. Default 10 000.
 	MaxRows int
-	// MaxAge is how long a row is used without any revocation. It limits the harm of a change that nobody reports.
-	// Default 5 min.
+	// MaxAge is the TTL of a cached row. It limits the harm of a database change that nobody revokes. Default 5 min.
 	MaxAge time.Duration
-	// Skew is how far the clocks of the nodes may differ, plus how far the database that Load reads may be behind. For
-	// this long after a revocation, each request reads its row. Default 5 s.
+	// Skew is the largest clock skew between the nodes, plus the replication lag of the database that Load reads. For
+	// this long after a revocation, each request reads its row from the database. Default 5 s.
 	Skew time.Duration
 }
 
@@ -45,8 +44,8 @@ type Rows[Row any] struct {
 type cachedRow[Row any] struct {
 	hash   [sha256.Size]byte
 	row    Row
-	claims *revocation.Claims // iat is a time before the read
-	until  time.Duration      // on Client.elapsed
+	claims *revocation.Claims // with an iat from before the database read
+	until  time.Duration      // end of the TTL, on Client.elapsed
 }
 
 // NewRows returns an empty cache. Errors match [ErrConfig].
@@ -75,7 +74,7 @@ func (r *Rows[Row]) Get(ctx context.Context, key string) (Row, error) {
 		r.client.CheckContext(ctx, held.claims).Status == revocation.Active {
 		return held.row, nil
 	}
-	// Callers do not share a read: one that is under way may be older than the change.
+	// Concurrent callers do not share a database read: one in progress may have started before the change.
 	read, err := r.read(ctx, key)
 	r.replace(hash, read)
 	if err != nil {
@@ -86,8 +85,8 @@ func (r *Rows[Row]) Get(ctx context.Context, key string) (Row, error) {
 }
 
 func (r *Rows[Row]) read(ctx context.Context, key string) (*cachedRow[Row], error) {
-	// The time is noted before the read, so a change that the read misses has a later cutoff. It is the time of the
-	// node, because the clock of this machine may be wrong.
+	// Take the time before the read, so that a change that the read misses has a later cutoff. Use the node's time,
+	// because the clock of this machine may be wrong.
 	issued, until := r.client.now.Load()-r.cfg.Skew.Milliseconds(), r.client.elapsed.Mono()+r.cfg.MaxAge
 	row, names, err := r.cfg.Load(ctx, key)
 	if err != nil {
@@ -97,38 +96,37 @@ func (r *Rows[Row]) read(ctx context.Context, key string) (*cachedRow[Row], erro
 	if err != nil {
 		return nil, err
 	}
-	policy := r.client.held.Load().table.Policy()
+	policy := r.client.data.Load().table.Policy()
 	settings := policy.Settings(claims.Issuer())
-	if err := findable(names, policy, &settings); err != nil {
+	if err := checkRevocable(names, policy, &settings); err != nil {
 		return nil, err
 	}
-	// With this exp the row is Unknown before a cutoff that concerns it can be forgotten.
+	// Limit exp so that the cached row stops being Active before a revocation that applies to it can be evicted.
 	life := min(r.cfg.Skew+r.cfg.MaxAge, settings.MaxTokenLifetime)
-	issued -= settings.Backdated.Milliseconds() // the check adds it again
+	issued -= settings.Backdated.Milliseconds() // cancels out: the check adds Backdated to iat
 	claims.SetIssuedAt(issued)
 	claims.SetExpiresAt(issued + life.Milliseconds())
 	return &cachedRow[Row]{row: row, claims: claims, until: until}, nil
 }
 
-// claims returns the claims of a row.
 func (m Match) claims() (*revocation.Claims, error) {
 	if len(m) == 0 {
 		return nil, fmt.Errorf("%w: Load: the row has no claims, so no revocation can name it", ErrConfig)
 	}
 	claims := new(revocation.Claims)
 	for name, value := range m {
+		plain, err := scalar(value)
+		if err != nil {
+			return nil, err
+		}
 		var v revocation.Value
-		switch value := value.(type) {
+		switch plain := plain.(type) {
 		case string:
-			v = revocation.String(value)
-		case int:
-			v = revocation.Int(int64(value))
+			v = revocation.String(plain)
 		case int64:
-			v = revocation.Int(value)
+			v = revocation.Int(plain)
 		case bool:
-			v = revocation.Bool(value)
-		default:
-			return nil, errValueType(value)
+			v = revocation.Bool(plain)
 		}
 		if name == "iat" || name == "exp" {
 			return nil, fmt.Errorf("%w: Load: the cache sets %s itself", ErrConfig, name)
@@ -140,8 +138,8 @@ func (m Match) claims() (*revocation.Claims, error) {
 	return claims, nil
 }
 
-// findable refuses the claims of a row if the revocation of its user, client or tenant would miss them in silence.
-func findable(names Match, policy *revocation.Policy, s *revocation.Settings) error {
+// checkRevocable returns an error if a revocation of the row's user, client or tenant would silently miss these claims.
+func checkRevocable(names Match, policy *revocation.Policy, s *revocation.Settings) error {
 	if _, named := names["iss"]; !named && len(policy.IssuerNames()) > 0 && !policy.Together {
 		return fmt.Errorf("%w: Load: the node tells issuers apart, so the claims of a row need iss", ErrConfig)
 	}
@@ -164,8 +162,8 @@ func (r *Rows[Row]) find(hash [sha256.Size]byte) *cachedRow[Row] {
 	return nil
 }
 
-// replace drops the row of a key, and adds the new one unless it is nil. A slow read may replace a later one. That does
-// no harm, because each row has the time of its own read.
+// replace drops the row of a key, and adds the new one unless it is nil. A slow read may overwrite a newer row. That
+// does no harm, because each row is checked against the time of its own read.
 func (r *Rows[Row]) replace(hash [sha256.Size]byte, read *cachedRow[Row]) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

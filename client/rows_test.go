@@ -93,6 +93,7 @@ func (r *rowsRig) until(what string, ok func() bool) {
 
 // Vector 20: a row comes from memory until its key, user or tenant is revoked, and then from memory again.
 func TestRowsEndAtARevocation(t *testing.T) {
+	t.Parallel()
 	for _, m := range []Match{
 		{"api_key_id": 7}, {"api_key_id": "7"}, {"api_key_id": 7, "sub": "ann"}, {"sub": "ann"}, {"tenant_id": "acme"},
 	} {
@@ -120,6 +121,7 @@ func TestRowsEndAtARevocation(t *testing.T) {
 
 // The change and its revocation both happen while a read of the former row is under way.
 func TestRowsOvertakenRead(t *testing.T) {
+	t.Parallel()
 	r := newRowsRig(t, oneDomain, Config{}, RowsConfig[int64]{Skew: time.Millisecond})
 	r.db.afterRead = func() {
 		r.change(0, Match{"api_key_id": 7})
@@ -131,6 +133,7 @@ func TestRowsOvertakenRead(t *testing.T) {
 }
 
 func TestRowsWithWrongClocks(t *testing.T) {
+	t.Parallel()
 	t.Run("the application is an hour ahead", func(t *testing.T) {
 		clk := &moved{Clock: clock.System()}
 		clk.by.Store(int64(time.Hour))
@@ -161,6 +164,7 @@ func TestRowsWithWrongClocks(t *testing.T) {
 
 // A row that nobody asks for stays in memory. It must not count again when its cutoff is forgotten.
 func TestRowsDoNotOutliveACutoff(t *testing.T) {
+	t.Parallel()
 	policy := oneDomain
 	policy.Default.MaxTokenLifetime = time.Minute
 	r := newRowsRig(t, policy, Config{}, RowsConfig[int64]{MaxAge: 1000 * time.Hour})
@@ -169,7 +173,7 @@ func TestRowsDoNotOutliveACutoff(t *testing.T) {
 	}
 	claims := r.rows.order.Front().Value.(*cachedRow[int64]).claims
 	r.change(0, Match{"sub": "ann"})
-	table := r.client.held.Load().table
+	table := r.client.data.Load().table
 	for later := time.Duration(0); later < time.Hour; later += time.Second {
 		if v := table.Check(claims, time.Now().Add(later).UnixMilli()); v.Status == revocation.Active {
 			t.Fatalf("the row is active again after %s", later)
@@ -178,6 +182,7 @@ func TestRowsDoNotOutliveACutoff(t *testing.T) {
 }
 
 func TestRowsMaxAge(t *testing.T) {
+	t.Parallel()
 	r := newRowsRig(t, oneDomain, Config{}, RowsConfig[int64]{MaxAge: 20 * time.Millisecond})
 	r.get("k", 1)
 	r.db.version.Store(0) // and nobody revokes
@@ -189,6 +194,7 @@ func TestRowsMaxAge(t *testing.T) {
 
 // Without revokd the database answers, also for a client that lets tokens pass then.
 func TestRowsWithoutANode(t *testing.T) {
+	t.Parallel()
 	r := newRowsRig(t, oneDomain, Config{MaxStaleness: 100 * time.Millisecond, OnUnknown: Allow()}, RowsConfig[int64]{})
 	r.get("k", 1)
 	r.server.stop()
@@ -198,6 +204,7 @@ func TestRowsWithoutANode(t *testing.T) {
 }
 
 func TestRowsAreBounded(t *testing.T) {
+	t.Parallel()
 	r := newRowsRig(t, oneDomain, Config{}, RowsConfig[int64]{MaxRows: 10})
 	var callers sync.WaitGroup
 	for range 4 {
@@ -223,6 +230,7 @@ func TestRowsAreBounded(t *testing.T) {
 
 // Claims that a revocation would miss are refused.
 func TestRowsRefuseClaims(t *testing.T) {
+	t.Parallel()
 	apart := revocation.Policy{Issuers: map[string]revocation.Settings{"i": {UserClaim: "oid"}}}
 	r := newRowsRig(t, apart, Config{}, RowsConfig[int64]{})
 	for _, claims := range []Match{

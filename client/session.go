@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/version"
 	"github.com/revokd/revokd/internal/view"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
@@ -20,48 +22,49 @@ import (
 // headerClient carries the name of the replica; see ReplicationService.Exchange.
 const headerClient = "Revokd-Client"
 
-// headerFinds says that this replica finds the user in whichever claim has it. Replicas of earlier releases do not, and nodes warn of them.
+// headerFinds tells the node that this replica also looks for the user id in fallback claims other than sub. Replicas
+// of earlier releases do not, and nodes warn about them.
 const headerFinds = "Revokd-Finds"
 
 const (
 	sweepEvery = 10 * time.Second
-	// silent is how long a node may send nothing before the client tries another one. The client asks a question at least every maxProbeEvery. Nodes wait as
-	// long.
-	silent = 5 * time.Second
-	// settled is the length of a session after which the next pause is short again.
-	settled = time.Second
+	// idleTimeout is how long a node may send nothing before the client tries another one. The client sends a probe at
+	// least every maxProbeEvery. Nodes use the same timeout.
+	idleTimeout = 5 * time.Second
+	// stableSession is how long a session must last to reset the reconnect backoff.
+	stableSession = time.Second
 )
 
-// stream is a session with a node.
+// stream is an open replication session with a node.
 type stream struct {
 	id     replication.PeerID
 	cancel context.CancelFunc
 	wake   chan struct{}
-	heard  time.Duration // on the monotonic clock; under Client.mu
+	heard  time.Duration // when the last message arrived, on the monotonic clock; guarded by Client.mu
 }
 
-// visit is an attempt to follow a node, from the dialing to the end of the session.
-type visit struct {
+// connAttempt is an attempt to follow a node, from dialing to the end of the session.
+type connAttempt struct {
 	addr   string
-	wished bool          // the client has chosen the node, and has not just lost another one
+	chosen bool          // the client picked this node with switchTo, rather than as the next in the list
 	began  time.Duration // on the monotonic clock
 	cancel context.CancelFunc
 }
 
-// follow holds sessions with one node after another until ctx ends.
+// follow replicates from one node at a time, and reconnects to the next when a session ends, until ctx ends.
 func (c *Client) follow(ctx context.Context) {
 	untried := c.listed()
 	for attempt := 0; ; attempt++ {
 		sessionCtx, cancel := context.WithCancel(ctx)
-		v := &visit{cancel: cancel}
-		untried = c.arrive(v, untried)
+		v := &connAttempt{cancel: cancel}
+		untried = c.beginAttempt(v, untried)
 		err := errNoAddress
 		if v.addr != "" {
 			err = c.session(sessionCtx, v.addr)
 		}
-		lasted := c.cfg.clock.Mono()-v.began > settled
+		lasted := c.cfg.clock.Mono()-v.began > stableSession
 		if sessionCtx.Err() == nil && v.addr != "" && !lasted {
-			err = c.failed(sessionCtx, v.addr, err)
+			err = c.explainFailure(sessionCtx, v.addr, err)
 		}
 		cancel()
 		if ctx.Err() != nil {
@@ -70,13 +73,13 @@ func (c *Client) follow(ctx context.Context) {
 		if lasted {
 			attempt = 0
 		}
-		if c.leave(v, lasted, err) {
+		if c.endAttempt(v, lasted, err) {
 			continue
 		}
 		c.log.Debug("no session", "node", v.addr, "error", err)
 		if lasted || len(untried) == 0 {
 			untried = c.addresses(ctx)
-			slices.SortStableFunc(untried, func(a, b string) int { return last(a == v.addr, b == v.addr) })
+			slices.SortStableFunc(untried, func(a, b string) int { return trueLast(a == v.addr, b == v.addr) })
 		}
 		if !c.pause(ctx, attempt) {
 			return
@@ -84,57 +87,63 @@ func (c *Client) follow(ctx context.Context) {
 	}
 }
 
-// arrive begins a visit to the node that is wished for, or else to the first untried one. It returns the others.
-func (c *Client) arrive(v *visit, untried []string) []string {
+// beginAttempt points v at c.target if that is set, or else at the first untried node. It returns the nodes that remain
+// untried.
+func (c *Client) beginAttempt(v *connAttempt, untried []string) []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	select {
-	case <-c.moved:
+	case <-c.switched:
 	default:
 	}
-	v.addr, v.wished, v.began = c.wish, c.wish != "", c.cfg.clock.Mono()
-	if !v.wished && len(untried) > 0 {
+	v.addr, v.chosen, v.began = c.target, c.target != "", c.cfg.clock.Mono()
+	if !v.chosen && len(untried) > 0 {
 		v.addr = untried[0]
 	}
-	c.visit, c.wish = v, ""
-	c.scouting.interval = c.cfg.balanceFirst
-	c.scouting.balanceAt = v.began + jitter(c.cfg.balanceFirst)
+	c.attempt, c.target = v, ""
+	c.failover.abandonSurvey()
+	c.failover.interval = c.cfg.balanceFirst
+	c.failover.balanceAt = v.began + jitter(c.cfg.balanceFirst)
 	return slices.DeleteFunc(untried, func(a string) bool { return a == v.addr })
 }
 
-// leave ends a visit. It reports whether the client has ended it for a better node.
-func (c *Client) leave(v *visit, lasted bool, err error) (moved bool) {
+// endAttempt records how an attempt ended. It reports whether the client ended it to switch to a better node.
+func (c *Client) endAttempt(v *connAttempt, lasted bool, err error) (moved bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.visit = nil; c.wish != "" {
+	c.attempt = nil
+	if c.target != "" {
 		return true
 	}
-	if c.lastError = err; v.addr != "" {
+	c.lastError = err
+	if v.addr != "" {
 		c.lastError = fmt.Errorf("%s: %w", v.addr, err)
 	}
 	if c.node == v.addr {
 		c.node = ""
 	}
-	if v.wished && !lasted {
-		c.nodes.shunned[v.addr] = c.cfg.clock.Mono()
+	if v.chosen && !lasted {
+		c.nodes.penalized[v.addr] = c.cfg.clock.Mono()
 	}
 	return false
 }
 
-// move ends the session, and begins one with another node at once; mu is held. The view stays as it is meanwhile.
-func (c *Client) move(addr string) {
-	c.wish = addr
-	if c.visit != nil {
-		c.visit.cancel()
+// switchTo ends the session and has follow connect to addr without backoff; mu is held. Checks go on meanwhile with the
+// records that the replica has.
+func (c *Client) switchTo(addr string) {
+	c.target = addr
+	if c.attempt != nil {
+		c.attempt.cancel()
 	}
-	signal(c.moved)
+	signal(c.switched)
 }
 
-// pause waits between two attempts to connect, unless a node is known to answer. It returns false if ctx ends first.
+// pause sleeps for the backoff between two connection attempts, or until c.switched is signaled. It returns false if
+// ctx ends first.
 func (c *Client) pause(ctx context.Context, attempt int) bool {
 	select {
 	case <-ctx.Done():
-	case <-c.moved:
+	case <-c.switched:
 	case <-time.After(c.backoff(attempt)):
 	}
 	return ctx.Err() == nil
@@ -148,20 +157,23 @@ func (c *Client) session(ctx context.Context, addr string) error {
 	ex := service.Exchange(ctx)
 	ex.RequestHeader().Set(headerClient, c.cfg.Name)
 	ex.RequestHeader().Set(headerFinds, "1")
-	ex.RequestHeader().Set(headerVersion, version())
-	hurry := time.AfterFunc(silent, cancel) // limits dialing and the first answer
+	ex.RequestHeader().Set(headerVersion, version.Module())
+	hurry := time.AfterFunc(idleTimeout, cancel) // limits dialing and the first answer
 	err := ex.Send(nil)
 	if err == nil {
 		_, err = ex.Receive() // an empty message: the node accepts the session
 	}
+	if err == nil { // refresh the policy before the session makes the replica fresh: it may have changed
+		err = c.readPolicy(ctx, addr)
+	}
 	if !hurry.Stop() || err != nil {
 		return fmt.Errorf("begin a session: %w", errors.Join(err, ctx.Err()))
 	}
-	s := c.open(addr, cancel)
-	defer c.shut(s)
-	c.http.CloseIdleConnections() // to the former node, which thousands of clients may be leaving
+	s := c.openStream(addr, cancel)
+	defer c.closeStream(s)
+	c.http.CloseIdleConnections() // free the connection to the former node, which thousands of clients may be leaving
 	var writer sync.WaitGroup
-	writer.Go(func() { c.write(ctx, s, ex) })
+	writer.Go(func() { c.writeLoop(ctx, s, ex) })
 	defer writer.Wait()
 	defer cancel()
 	for {
@@ -175,7 +187,7 @@ func (c *Client) session(ctx context.Context, addr string) error {
 	}
 }
 
-func (c *Client) open(addr string, cancel context.CancelFunc) *stream {
+func (c *Client) openStream(addr string, cancel context.CancelFunc) *stream {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lastPeer++
@@ -186,7 +198,7 @@ func (c *Client) open(addr string, cancel context.CancelFunc) *stream {
 	return s
 }
 
-func (c *Client) shut(s *stream) {
+func (c *Client) closeStream(s *stream) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.stream == s {
@@ -195,7 +207,9 @@ func (c *Client) shut(s *stream) {
 	_ = c.step(replication.Disconnected{Peer: s.id})
 }
 
-func (c *Client) write(ctx context.Context, s *stream, ex *connect.BidiStreamForClient[revokdv1.ExchangeMessage, revokdv1.ExchangeMessage]) {
+func (c *Client) writeLoop(
+	ctx context.Context, s *stream, ex *connect.BidiStreamForClient[revokdv1.ExchangeMessage, revokdv1.ExchangeMessage],
+) {
 	var b []byte
 	for {
 		select {
@@ -222,8 +236,8 @@ func (c *Client) receive(s *stream, message []byte) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s.heard = c.cfg.clock.Mono()
-	if len(c.news.refusals) > 0 && !c.worried() {
-		c.accepted(c.node)
+	if len(c.logged.refusals) > 0 && !c.needsFailover() {
+		c.clearRefusals(c.node)
 	}
 	c.bytesIn += uint64(len(message))
 	return c.step(replication.Received{Peer: s.id, Message: message})
@@ -233,7 +247,8 @@ func (c *Client) clockNow() replication.Now {
 	return replication.Now{Mono: c.elapsed.Mono(), Wall: c.cfg.clock.Now().UnixMilli(), Guarded: c.now.Load()}
 }
 
-// step reports an event to the state machine; mu is held. The error says why the session must end.
+// step feeds an event to the replication state machine and applies its output; mu is held. An error means that the
+// session must end.
 func (c *Client) step(e replication.Event) (err error) {
 	out := c.core.Step(c.clockNow(), e)
 	if len(out.Wake) > 0 && c.stream != nil {
@@ -253,8 +268,8 @@ func (c *Client) step(e replication.Event) (err error) {
 		c.publish()
 	}
 	if len(out.Changed) > 0 {
-		if p := c.held.Load().part; p != nil {
-			p.touched(out.Changed)
+		if p := c.data.Load().filtered; p != nil {
+			p.invalidate(out.Changed)
 		}
 		c.changed(out.Changed)
 	}
@@ -262,26 +277,27 @@ func (c *Client) step(e replication.Event) (err error) {
 	return err
 }
 
-// offer handles the fingerprint keys of a node; mu is held.
+// offer handles the ring of fingerprint keys that a node has sent; mu is held.
 func (c *Client) offer(ring revocation.Ring) {
 	if ring.Compare(c.offered) > 0 {
 		c.offered = ring
 		c.adopt()
 	}
-	// A cluster that was recovered from a backup can give the number of a key to another one. No check here would find
-	// the records under it, so no view counts any more.
+	// A cluster that was restored from a backup can reuse a key number for a different key. Checks here would miss the
+	// records under that key, so otherKey stops the replica from ever becoming fresh again.
 	used := ring.Keys()[0]
 	for _, k := range c.tableConfig.Ring.Keys() {
 		c.otherKey = c.otherKey || k.Number == used.Number && k.ID != used.ID
 	}
 }
 
-// adopt puts newer fingerprint keys of the node into force; mu is held. Until then records under a new key are refused, and the view grows old.
+// adopt switches the tables to the offered key ring if it is newer; mu is held. Until that succeeds, records under a
+// new key are refused and the replica grows stale.
 func (c *Client) adopt() {
 	if c.offered == (revocation.Ring{}) || c.offered.Compare(c.tableConfig.Ring) <= 0 {
 		return
 	}
-	tables := []*revocation.Table{c.held.Load().table}
+	tables := []*revocation.Table{c.data.Load().table}
 	if c.store.next != nil {
 		tables = append(tables, c.store.next.Table)
 	}
@@ -301,7 +317,8 @@ func (c *Client) adopt() {
 	c.tableConfig.Ring = c.offered
 }
 
-// publish tells checks the age of the view, and takes over the guarded time of the node. Records expire by that time, never by the clock of this machine.
+// publish makes the current staleness visible to checks, and marks the replica ready once it has caught up and knows
+// the node's time; mu is held. Records expire by the node's time, never by the clock of this machine.
 func (c *Client) publish() {
 	if !c.otherKey {
 		c.fresh.Store(view.NewFreshness(c.core.FreshSince()))
@@ -309,19 +326,22 @@ func (c *Client) publish() {
 	if c.ready.Load() || !c.core.Leveled() {
 		return
 	}
-	if c.keepTime(); c.now.Load() > 0 { // without a time, tokens of any age would pass
+	c.advanceTime()
+	if c.now.Load() > 0 { // without a time, tokens of any age would be accepted
 		c.ready.Store(true)
-		c.scouting.notBefore = 0 // if the view is old now, the node is to blame
-		c.log.Info("the replica has caught up with a node", "records", c.held.Load().table.Stats(c.now.Load()).Items)
+		c.failover.notBefore = 0 // staleness is now the node's fault, so a survey may start at once
+		c.log.Info("the replica has caught up with a node", "records", c.data.Load().table.Stats(c.now.Load()).Items)
 	}
 }
 
-// keepTime updates the guarded time and returns the monotonic clock; mu is held.
-func (c *Client) keepTime() time.Duration {
+// advanceTime sets c.now to the node's last reported time plus the time elapsed since, and returns the monotonic clock;
+// mu is held.
+func (c *Client) advanceTime() time.Duration {
 	mono := c.cfg.clock.Mono()
 	for _, p := range c.core.Peers() {
 		if p.Guarded > 0 && p.GuardedAt > c.guardedSeen {
-			// From here on time follows the monotonic clock, whatever the wall clock does. Records stay one tick longer.
+			// Extrapolate from here with the monotonic clock, whatever the wall clock does. The result lags by up to
+			// one tick, which only makes records expire that much later.
 			c.guarded, c.guardedSeen, c.guardedAt = p.Guarded, p.GuardedAt, mono
 		}
 	}
@@ -331,7 +351,8 @@ func (c *Client) keepTime() time.Duration {
 	return mono
 }
 
-// tick keeps time until ctx ends.
+// tick runs the periodic work until ctx ends: the state machine's timers, the idle timeout, survey scheduling, status
+// logging and the eviction of expired records.
 func (c *Client) tick(ctx context.Context) {
 	t := time.NewTimer(0)
 	defer t.Stop()
@@ -345,18 +366,91 @@ func (c *Client) tick(ctx context.Context) {
 		c.mu.Lock()
 		_ = c.step(replication.Tick{})
 		c.adopt()
-		mono := c.keepTime()
-		if s := c.stream; s != nil && mono-s.heard > silent {
+		mono := c.advanceTime()
+		if s := c.stream; s != nil && mono-s.heard > idleTimeout {
 			s.cancel()
 		}
 		c.planSurvey(mono)
 		next := c.core.Deadline() - c.elapsed.Mono()
 		c.mu.Unlock()
-		c.tell()
+		c.logStatus()
 		if mono >= sweep {
 			sweep = mono + sweepEvery
-			c.held.Load().table.Sweep(c.now.Load())
+			c.data.Load().table.Sweep(c.now.Load())
 		}
 		t.Reset(min(max(next, 5*time.Millisecond), 100*time.Millisecond))
 	}
+}
+
+// policyEvery is the interval between two fetches of the policy, which replication does not carry. With an outdated
+// policy the client might assume shorter token lifetimes, and call a token active after its revocation was evicted.
+const policyEvery = time.Minute
+
+// renewPolicy polls the current node for the policy until ctx ends.
+func (c *Client) renewPolicy(ctx context.Context) {
+	for {
+		wait := c.cfg.policyEvery
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(wait - time.Duration(random()%uint64(wait/4+1))): // jitter spreads the replicas out
+		}
+		addrs := c.addresses(ctx)
+		if len(addrs) == 0 { // no DNS name resolves
+			continue
+		}
+		callCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
+		err := c.readPolicy(callCtx, addrs[0]) // addrs[0] is the current node
+		cancel()
+		if err != nil {
+			c.log.Debug("the policy cannot be read from the node", "node", addrs[0], "error", err)
+		}
+	}
+}
+
+// readPolicy fetches the policy of a node and puts it in force.
+func (c *Client) readPolicy(ctx context.Context, addr string) error {
+	c.mu.Lock()
+	c.policyAsked++
+	number := c.policyAsked
+	c.mu.Unlock()
+	res, err := c.clusterService(addr).Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{}))
+	if err != nil {
+		return err
+	}
+	var first revocation.Key
+	copy(first[:], res.Msg.GetFingerprintKey())
+	policy, err := revocation.ParsePolicy(res.Msg.GetPolicy())
+	if err != nil { // keep the old policy and the session, so that revocations still arrive
+		c.log.Warn("the node sent a policy that cannot be read", "error", err)
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if number < c.policyTaken || first.ID() != c.ring { // a late answer, or a node of another cluster
+		return nil
+	}
+	c.policyTaken = number
+	if bytes.Equal(res.Msg.GetPolicy(), c.policy) {
+		return nil
+	}
+	c.policy, c.tableConfig.Policy = res.Msg.GetPolicy(), policy
+	c.data.Load().table.SetPolicy(&policy)
+	if c.store.next != nil {
+		c.store.next.Table.SetPolicy(&policy)
+	}
+	return nil
+}
+
+// headerVersion carries the version of this module, which nodes show in their list of replicas.
+const headerVersion = "Revokd-Version"
+
+// viewAge returns the staleness of the replica with respect to a quorum in milliseconds, or -1 if the replica has never
+// synced. The client reports it to the node in each ExchangeMessage.
+func (c *Client) viewAge() *int64 {
+	age := c.fresh.Load().Age(c.elapsed.Mono(), false)
+	if age == view.Oldest {
+		return new(int64(-1))
+	}
+	return new(age.Milliseconds())
 }

@@ -17,7 +17,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Match names zero to four claims with their values: string, int, int64 or bool. An empty match fits every token.
+// Match names zero to four claims with their values, which are of any string, integer or bool type. An empty Match
+// matches every token.
 type Match map[string]any
 
 // Ack says which voters must hold a write durably before the call returns.
@@ -43,17 +44,22 @@ type write struct {
 	expiresAt    time.Time
 	key          string
 	confirm      func(Confirmation) bool
+	refreshToken string
 	keeps        []*revokdv1.Keep
 	grace        *durationpb.Duration
 }
 
-// Reason gives the reason: one of [revocation.Reasons], such as "logout".
+// Because gives the reason by a constant, such as [revocation.ReasonPasswordChanged].
+func Because(reason revocation.Reason) Option { return Reason(reason.String()) }
+
+// Reason gives the reason by its name: one of [revocation.Reasons], such as "logout". With an unknown name,
+// [Client.Logout] and its variants succeed with a note, and other calls fail.
 func Reason(name string) Option { return func(w *write) { w.reason = name } }
 
 // Comment adds free text to the node's audit log, at most 256 bytes.
 func Comment(text string) Option { return func(w *write) { w.comment = text } }
 
-// Acknowledged asks for a level, and limits the wait for it. A limit of 0 is the node's default.
+// Acknowledged sets the [Ack] level of a write and the timeout for reaching it. A limit of 0 is the node's default.
 func Acknowledged(level Ack, limit time.Duration) Option {
 	return func(w *write) { w.ack, w.ackTimeout = level, limit }
 }
@@ -61,11 +67,12 @@ func Acknowledged(level Ack, limit time.Duration) Option {
 // IssuedBefore sets the cutoff: tokens issued before it are revoked.
 func IssuedBefore(t time.Time) Option { return func(w *write) { w.issuedBefore = t } }
 
-// ExpiresAt sets the time when the node may forget the revocation.
+// ExpiresAt sets the time when the node may evict the revocation.
 func ExpiresAt(t time.Time) Option { return func(w *write) { w.expiresAt = t } }
 
-// IdempotencyKey makes several calls count as one, if they have the same key and reach the same node within ten minutes.
-// They then share the cutoff of the first one, which spares the tokens issued in between. By default a call has no key.
+// IdempotencyKey makes several calls count as one, if they have the same key and reach the same node within ten
+// minutes. They then share the cutoff of the first one, so tokens issued in between stay valid. By default a call has
+// no key.
 func IdempotencyKey(key string) Option { return func(w *write) { w.key = key } }
 
 // Confirm lets a call revoke every token, every token of an issuer, or the tokens of later logins too. The node first
@@ -75,12 +82,13 @@ func Confirm(ask func(Confirmation) bool) Option { return func(w *write) { w.con
 
 // Confirmation describes the effect of a call that would revoke a large number of tokens.
 type Confirmation struct {
-	Effect  string   // in words
+	Effect  string   // a description for people
 	Issuers []string // the issuers concerned, as far as the node knows them
 	Held    int      // number of revocations that the node holds, of all kinds
 }
 
-// confirmed makes a call. If the node wants a confirmation and the caller agrees, it repeats the call with the node's code.
+// confirmed runs call. If the node demands a confirmation and the Confirm callback agrees, it runs call again with the
+// node's confirmation code in o.
 func (w *write) confirmed(o *revokdv1.WriteOptions, call func() (Receipt, error)) (Receipt, error) {
 	r, err := call()
 	if w.confirm == nil {
@@ -94,20 +102,21 @@ func (w *write) confirmed(o *revokdv1.WriteOptions, call func() (Receipt, error)
 	return call()
 }
 
-// Receipt says what a write has done and which nodes hold it.
+// Receipt describes the result of a write and lists the nodes that hold it.
 type Receipt struct {
 	Outcome string // revoked, covered, already_expired, unblocked
 	Durable bool   // whether it is fsynced on the node that took it
 	Ack     Ack    // the level that was reached
 	// Confirmed and Unconfirmed are names of nodes.
 	Confirmed, Unconfirmed []string
-	// UsableAfter is the time from which new tokens are accepted again if their iat has whole seconds. It is zero without a cutoff,
-	// and if the node expects that new tokens are refused too. Notes then say why.
+	// UsableAfter is the cutoff rounded up to a whole second: tokens issued from then on are accepted again. It is zero
+	// without a cutoff. It is also zero if the node expects to refuse new tokens too, and Notes then say why.
 	UsableAfter time.Time
 	// Notes are advice and warnings from the node, for example that no known token has the named claim.
 	Notes []Note
-	// After is a text for [WithAfter], and for the header [HeaderAfter] of calls to other services. Checks that get it do not miss this write. It is empty if
-	// nothing was written, or if a call was covered by revocations of more than 64 runs of nodes.
+	// After is the consistency token for [WithAfter], and for the header [HeaderAfter] of calls to other services.
+	// Checks that get it do not miss this write. It is empty if nothing was written, or if the call was already covered
+	// by revocations from more than 64 origins (runs of a node process).
 	After string
 
 	positions []*revokdv1.Position
@@ -126,12 +135,18 @@ func (c *Client) RevokeSession(ctx context.Context, token string, o ...Option) (
 	return c.revoke(ctx, &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Token{Token: token}, Scope: revokdv1.Scope_SCOPE_SESSION}, o)
 }
 
-// RevokeSubject logs a subject out on all devices: it revokes the tokens issued before now, or before [IssuedBefore].
+// RevokeSubject revokes the tokens of a subject that were issued before now, or before [IssuedBefore].
+//
+// Deprecated: Use [Client.LogoutUser], or [Client.RevokeWho] for a cutoff of your own. They also find users whose id is
+// not in sub.
 func (c *Client) RevokeSubject(ctx context.Context, issuer, subject string, o ...Option) (Receipt, error) {
 	return c.Revoke(ctx, Match{"iss": issuer, "sub": subject}, o...)
 }
 
-// LogoutOthers logs the subject of a signed token out on all other devices. It spares the token's session, or the token alone if it names no session.
+// LogoutOthers logs the subject of a signed token out on all other devices. It exempts the token's session, or the
+// token alone if it names no session.
+//
+// Deprecated: Use [Client.LogoutOtherDevices], which finds the user itself.
 func (c *Client) LogoutOthers(ctx context.Context, issuer, subject, keepToken string, o ...Option) (Receipt, error) {
 	m, err := Match{"iss": issuer, "sub": subject}.proto()
 	if err != nil {
@@ -142,8 +157,8 @@ func (c *Client) LogoutOthers(ctx context.Context, issuer, subject, keepToken st
 	}, o)
 }
 
-// Revoke revokes the tokens that fit a match. If the match names a token, a session or a key, it is denied for good. Otherwise the tokens issued before now
-// are revoked.
+// Revoke revokes the tokens that have the claims of m. If m names a token, a session or a signing key, that is denied
+// for good. Otherwise the tokens issued before now are revoked.
 func (c *Client) Revoke(ctx context.Context, m Match, o ...Option) (Receipt, error) {
 	match, err := m.proto()
 	if err != nil {
@@ -152,7 +167,8 @@ func (c *Client) Revoke(ctx context.Context, m Match, o ...Option) (Receipt, err
 	return c.revoke(ctx, &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Match{Match: match}}, o)
 }
 
-// RevokeBelow revokes the tokens that fit a match and whose integer claim, such as a token version, is missing or less than value.
+// RevokeBelow revokes the tokens that have the claims of m and whose integer claim, such as a token version, is missing
+// or less than value.
 func (c *Client) RevokeBelow(ctx context.Context, m Match, claim string, value int64, o ...Option) (Receipt, error) {
 	match, err := m.proto()
 	if err != nil {
@@ -163,7 +179,7 @@ func (c *Client) RevokeBelow(ctx context.Context, m Match, claim string, value i
 	}, o)
 }
 
-// Block denies every token that fits a match, whenever it was issued, until [Client.Unblock] or [ExpiresAt].
+// Block denies every token that has the claims of m, whenever it was issued, until [Client.Unblock] or [ExpiresAt].
 func (c *Client) Block(ctx context.Context, m Match, o ...Option) (Receipt, error) {
 	match, err := m.proto()
 	if err != nil {
@@ -202,15 +218,24 @@ func stamp(t time.Time) *timestamppb.Timestamp {
 	return timestamppb.New(t)
 }
 
-// options converts options to the message that is sent. It adds no idempotency key: a node would answer a retry with the
-// cutoff of the first attempt, and a token that was renewed in between would stay valid.
-func options(list []Option) (w write, o *revokdv1.WriteOptions, reason revokdv1.Reason, err error) {
+// applyOptions converts options to the message that is sent. It adds no idempotency key: a node would answer a retry
+// with the cutoff of the first attempt, and a token that was renewed in between would stay valid.
+func applyOptions(list []Option) (w write, o *revokdv1.WriteOptions) {
 	for _, apply := range list {
 		apply(&w)
 	}
 	o = &revokdv1.WriteOptions{Ack: revokdv1.AckLevel(w.ack), IdempotencyKey: w.key}
 	if w.ackTimeout > 0 {
 		o.AckTimeout = durationpb.New(w.ackTimeout)
+	}
+	return w, o
+}
+
+// options is applyOptions for calls other than logouts. It also validates the reason.
+func options(list []Option) (w write, o *revokdv1.WriteOptions, reason revokdv1.Reason, err error) {
+	w, o = applyOptions(list)
+	if w.refreshToken != "" {
+		return w, nil, 0, fmt.Errorf("%w: RefreshToken is only for Logout and its variants", ErrConfig)
 	}
 	if w.reason != "" {
 		if reason, err = reasonOf(w.reason); err != nil {
@@ -222,15 +247,20 @@ func options(list []Option) (w write, o *revokdv1.WriteOptions, reason revokdv1.
 
 type writeResponse = connect.Response[revokdv1.RevokeResponse]
 
-// do carries out a write on the node in use, or on another one if that fails. It waits until this replica holds the
+// do carries out a write on the current node, or on another one if that fails. It waits until this replica holds the
 // result.
 func (c *Client) do(ctx context.Context, call func(context.Context, string) (*writeResponse, error)) (Receipt, error) {
-	o := try(ctx, c, writing, func(ctx context.Context, addr string, _ func()) (*writeResponse, error) {
+	o := callNodes(ctx, c, writing, func(ctx context.Context, addr string, _ func()) (*writeResponse, error) {
 		return call(ctx, addr)
 	})
+	return c.finishWrite(ctx, o)
+}
+
+// finishWrite returns the receipt for the outcome of a write, once this replica holds the write.
+func (c *Client) finishWrite(ctx context.Context, o outcome[*writeResponse]) (Receipt, error) {
 	if o.err != nil {
 		if r, ok := receiptIn(o.err); ok {
-			return r, errors.Join(notConfirmed(r), c.seen(ctx, r, o.addr))
+			return r, errors.Join(notConfirmed(r), c.awaitWrite(ctx, r, o.addr))
 		}
 		return Receipt{}, o.err
 	}
@@ -239,14 +269,17 @@ func (c *Client) do(ctx context.Context, call func(context.Context, string) (*wr
 	r.Outcome = outcomeOf(res.Msg.GetOutcome())
 	if u := res.Msg.GetUsableAfter(); u != nil {
 		r.UsableAfter = u.AsTime()
-		if o.overtaken { // the other attempt has a later cutoff
+		if o.hedged { // the later attempt may have written a later cutoff
 			r.UsableAfter = r.UsableAfter.Add(o.took.Truncate(time.Second) + time.Second)
 		}
 	}
 	for _, n := range res.Msg.GetNotes() {
 		r.Notes = append(r.Notes, Note{n.GetKind(), n.GetMessage()})
+		if (revocation.Note{Kind: n.GetKind()}).Void() {
+			c.log.Warn("the write is stored, but matches no token", "note", n.GetKind(), "cause", n.GetMessage())
+		}
 	}
-	return r, c.seen(ctx, r, o.addr)
+	return r, c.awaitWrite(ctx, r, o.addr)
 }
 
 func notConfirmed(r Receipt) error {
@@ -254,25 +287,25 @@ func notConfirmed(r Receipt) error {
 }
 
 const (
-	// seenTimeout limits the wait for this replica if ctx has no deadline.
-	seenTimeout = 5 * time.Second
-	// seenPatience is how long the node in use has to deliver what another node has written.
-	seenPatience = 250 * time.Millisecond
+	// awaitTimeout limits the wait for a write to reach this replica.
+	awaitTimeout = 5 * time.Second
+	// switchDelay is how long the current node has to deliver a write that another node took.
+	switchDelay = 250 * time.Millisecond
 )
 
-// seen waits until this replica holds a write, so that the next check sees it. If the node in use does not deliver the
-// write, the client follows the node that has taken it, at addr.
-func (c *Client) seen(ctx context.Context, r Receipt, addr string) error {
-	ctx, cancel := context.WithTimeout(ctx, seenTimeout)
+// awaitWrite waits until this replica holds a write, so that the next check sees it. If the current node does not
+// deliver the write in time, the client switches to the node that took it, at addr.
+func (c *Client) awaitWrite(ctx context.Context, r Receipt, addr string) error {
+	ctx, cancel := context.WithTimeout(ctx, awaitTimeout)
 	defer cancel()
 	holds := func() bool {
 		return !slices.ContainsFunc(r.positions, func(p *revokdv1.Position) bool {
 			return !c.core.ReachedOrigin(replication.OriginID(p.GetOrigin()), p.GetNumber())
 		})
 	}
-	patience := c.share(ctx, seenPatience, 4)
+	delay := c.timeShare(ctx, switchDelay, 4)
 	for moved := false; ; {
-		step, cancel := context.WithTimeout(ctx, max(patience, time.Millisecond))
+		step, cancel := context.WithTimeout(ctx, max(delay, time.Millisecond))
 		err := c.wait(step, holds)
 		cancel()
 		if err == nil {
@@ -282,10 +315,12 @@ func (c *Client) seen(ctx context.Context, r Receipt, addr string) error {
 			return fmt.Errorf("the write is done, but this replica does not have it yet: %w", err)
 		}
 		c.mu.Lock()
-		// A new session gets its time too, or writes on different nodes would keep ending each other's.
-		if v := c.visit; !moved && (v == nil || v.addr != addr && c.cfg.clock.Mono()-v.began >= patience) {
-			moved = true
-			c.move(addr)
+		// Keep a replication session that has just begun, or writes on different nodes would keep forcing switches.
+		// A second switch only ends an attempt without a session, which may be waiting for a silent address.
+		v, mayMove := c.attempt, !moved || c.stream == nil
+		if mayMove && (v == nil || v.addr != addr && c.cfg.clock.Mono()-v.began >= delay) {
+			moved, delay = true, 2*delay // a distant node must get the time for its handshake
+			c.switchTo(addr)
 		}
 		c.mu.Unlock()
 	}
@@ -315,7 +350,8 @@ func detailIn[T proto.Message](err error) (found T, ok bool) {
 	if errors.As(err, &coded) {
 		for _, d := range coded.Details() {
 			if v, err := d.Value(); err == nil {
-				if found, ok = v.(T); ok {
+				found, ok = v.(T)
+				if ok {
 					return found, true
 				}
 			}
@@ -350,22 +386,97 @@ func reasonOf(name string) (revokdv1.Reason, error) {
 func (m Match) proto() (*revokdv1.Match, error) {
 	out := &revokdv1.Match{Claims: map[string]string{}, Integers: map[string]int64{}, Booleans: map[string]bool{}}
 	for name, value := range m {
-		switch v := value.(type) {
+		plain, err := scalar(value)
+		if err != nil {
+			return nil, err
+		}
+		switch v := plain.(type) {
 		case string:
 			out.Claims[name] = v
-		case int:
-			out.Integers[name] = int64(v)
 		case int64:
 			out.Integers[name] = v
 		case bool:
 			out.Booleans[name] = v
-		default:
-			return nil, errValueType(value)
 		}
 	}
 	return out, nil
 }
 
-func errValueType(value any) error {
-	return fmt.Errorf("%w: the value of a claim is a %T, must be string, int, int64 or bool", ErrConfig, value)
+// Who names the owner of tokens by role: user, session, client or tenant. The node knows which claim holds each role.
+// The user, for example, is in sub for most tokens, and in user_id, id or email for others. A token must match all
+// fields that are not empty. [User] and [ID] convert ids that are integers.
+type Who struct {
+	// Issuer of the tokens. [NoIssuer] stands for tokens without iss. Empty means the only issuer that the node knows,
+	// or all issuers if the node treats them as one.
+	Issuer                        string
+	User, Session, Client, Tenant string
+}
+
+// NoIssuer is the issuer of tokens without iss.
+const NoIssuer = "\x00"
+
+func (w Who) proto() *revokdv1.Who {
+	m := &revokdv1.Who{User: w.User, Session: w.Session, Client: w.Client, Tenant: w.Tenant}
+	if w.Issuer != "" {
+		issuer := w.Issuer
+		if issuer == NoIssuer {
+			issuer = ""
+		}
+		m.Issuer = &issuer
+	}
+	return m
+}
+
+// Keep exempts the sessions of signed tokens from a logout, or the tokens themselves if they name no session: "log out
+// all other devices". If the refresh token is a JWT, pass it too.
+func Keep(tokens ...string) Option {
+	return func(w *write) {
+		for _, token := range tokens {
+			w.keeps = append(w.keeps, &revokdv1.Keep{Kept: &revokdv1.Keep_Token{Token: token}})
+		}
+	}
+}
+
+// RevokeWho revokes all tokens of a user, client or tenant that were issued before now, or before [IssuedBefore]. If
+// Who names a session, the session is revoked for good. To log a user out, prefer [Client.LogoutUser].
+func (c *Client) RevokeWho(ctx context.Context, who Who, o ...Option) (Receipt, error) {
+	return c.revoke(ctx, &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Who{Who: who.proto()}}, o)
+}
+
+// BlockWho is [Client.Block] for a user, such as one that was suspended or deleted.
+func (c *Client) BlockWho(ctx context.Context, who Who, o ...Option) (Receipt, error) {
+	return c.block(ctx, &revokdv1.BlockRequest{Who: who.proto()}, o)
+}
+
+// UnblockWho lifts a block of [Client.BlockWho].
+func (c *Client) UnblockWho(ctx context.Context, who Who, o ...Option) (Receipt, error) {
+	return c.unblock(ctx, &revokdv1.UnblockRequest{Who: who.proto()}, o)
+}
+
+func (c *Client) block(ctx context.Context, req *revokdv1.BlockRequest, o []Option) (Receipt, error) {
+	w, opts, reason, err := options(o)
+	if err != nil {
+		return Receipt{}, err
+	}
+	req.Reason, req.Comment, req.Options, req.ExpiresAt = reason, w.comment, opts, stamp(w.expiresAt)
+	return w.confirmed(opts, func() (Receipt, error) {
+		return c.do(ctx, func(ctx context.Context, addr string) (*writeResponse, error) {
+			return c.service(addr).Block(ctx, connect.NewRequest(req))
+		})
+	})
+}
+
+func (c *Client) unblock(ctx context.Context, req *revokdv1.UnblockRequest, o []Option) (Receipt, error) {
+	w, opts, reason, err := options(o)
+	if err != nil {
+		return Receipt{}, err
+	}
+	req.Reason, req.Comment, req.Options = reason, w.comment, opts
+	return c.do(ctx, func(ctx context.Context, addr string) (*writeResponse, error) {
+		// Ping the node first. A frozen node would carry out the unblock when it resumes, and might lift a later block.
+		if _, err := c.clusterService(addr).Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{})); err != nil {
+			return nil, err
+		}
+		return c.service(addr).Unblock(ctx, connect.NewRequest(req))
+	})
 }

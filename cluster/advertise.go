@@ -7,13 +7,14 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// ErrAdvertise: a node that listens on all interfaces has no address that it can announce.
+// ErrAdvertise means that a node that listens on all interfaces found no address to advertise.
 var ErrAdvertise = errors.New("this machine has no address to announce to other nodes")
 
-// advertised returns the address that a node on all interfaces announces. It is the private address that memberlist finds, or the source address of packets
-// to other networks.
+// advertised returns the address that a node bound to all interfaces advertises: the private address that memberlist
+// finds, or else the source address of the default route.
 func advertised(below memberlist.Transport) (ip net.IP, port int, err error) {
-	if ip, port, err = below.FinalAdvertiseAddr("", 0); err == nil && !ip.IsUnspecified() {
+	ip, port, err = below.FinalAdvertiseAddr("", 0)
+	if err == nil && !ip.IsUnspecified() {
 		return ip, port, nil
 	}
 	if t, ok := below.(interface{ GetAutoBindPort() int }); ok {

@@ -12,6 +12,8 @@ import (
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/memberlist"
+
+	"github.com/revokd/revokd/internal/testkit/sweep"
 )
 
 // encode makes a message of memberlist's protocol.
@@ -53,16 +55,23 @@ func lies(t *testing.T, victim string, addr netip.AddrPort, incarnation uint32) 
 	return packets, streams
 }
 
-// Reference F5, memberlist issue 358.
+// No message with an incarnation number near the end of its 32 bits removes a member (memberlist issue 358).
+// The sample sends each of the eight forged messages with one of the numbers; the full sweep tries all pairs.
 func TestIncarnationOverflowRemovesNobody(t *testing.T) {
-	for _, incarnation := range []uint32{math.MaxUint32, math.MaxUint32 - 1, maxAlive, maxAccused, maxAccused - 1} {
+	t.Parallel()
+	incarnations := []uint32{math.MaxUint32, math.MaxUint32 - 1, maxAlive, maxAccused, maxAccused - 1}
+	for i, incarnation := range incarnations {
 		for lie := range 8 {
+			if !sweep.Full(t) && lie%len(incarnations) != i {
+				continue
+			}
 			t.Run(fmt.Sprintf("lie %d, %d", lie, incarnation), func(t *testing.T) {
 				inBubble(t, func(t *testing.T, s *sim) {
 					nodes := s.cluster(4)
 					victim := nodes[3]
 					packets, streams := lies(t, "n3", netip.MustParseAddrPort(victim.addr), incarnation)
-					liar := newWire(s.net.listen(simAddr(66)), &Config{Label: "test", maxStreams: 1}, victim.ring, victim.table, &refusals{})
+					cfg := &Config{Label: "test", maxStreams: 1}
+					liar := newTransport(s.net.listen(simAddr(66)), cfg, victim.ring, victim.table, &refusals{})
 					defer liar.Shutdown()
 					for _, n := range nodes {
 						if lie < 4 {
@@ -106,7 +115,7 @@ func TestIncarnationOverflowRemovesNobody(t *testing.T) {
 	}
 }
 
-// Why the screen is there. When this fails, memberlist has been mended.
+// This shows why the filter is needed. If the test fails, memberlist has fixed the overflow.
 func TestIncarnationOverflowInMemberlistAlone(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *sim) {
 		var nodes []*memberlist.Memberlist
@@ -136,7 +145,7 @@ func TestIncarnationOverflowInMemberlistAlone(t *testing.T) {
 	})
 }
 
-// Reference P6: sealed packets can be sent again by anybody who has seen them. Members may flap, and are all there again soon.
+// An eavesdropper can replay encrypted packets without the key. Members may flap, but all are soon alive again.
 func TestReplayedPackets(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *sim) {
 		type sent struct {
@@ -176,13 +185,14 @@ func TestReplayedPackets(t *testing.T) {
 
 func TestManyNodesThroughOneSeed(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *sim) {
-		for i := range 50 {
+		for i := range sweep.Size(t, 20, 50) {
 			s.start(fmt.Sprintf("n%d", i), simAddr(i), []string{simAddr(0)}, func(c *Config) {
 				c.Meta = func() Meta { return Meta{State: Ready, Epoch: uint64(time.Since(s.clock.began))} }
 			})
 		}
 		s.within(30*time.Second, "everybody knows everybody", func() string { return complete(s.nodes) })
-		// Reference P1: packets stay small, so that a ping never carries 255 messages; all of them are understood.
+		// Packets stay within the MTU, so a ping never reaches the limit of 255 piggybacked messages, and peers
+		// can decode all of them.
 		for range 20 {
 			for _, n := range s.nodes {
 				n.UpdateMeta()
@@ -211,7 +221,7 @@ func TestLossyNetwork(t *testing.T) {
 	})
 }
 
-// Reference P13: a caller that does not return from OnChange delays nothing but its own next call.
+// An OnChange callback that blocks delays only its own next call, never gossip.
 func TestOnChangeThatHangsDelaysNobody(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *sim) {
 		hang, calls := make(chan struct{}), make(chan int, 100)
@@ -287,6 +297,7 @@ func TestMetadataReachesEverybody(t *testing.T) {
 
 // A name that resolves to another address later, one that does not resolve at first, and an SRV record.
 func TestSeedsAreResolvedInEachRound(t *testing.T) {
+	t.Parallel()
 	for _, seed := range []string{"peers.example:7956", "dns+peers.example:7956", "dnssrv+_gossip._udp.example"} {
 		t.Run(seed, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, s *sim) {
@@ -307,6 +318,7 @@ func TestSeedsAreResolvedInEachRound(t *testing.T) {
 }
 
 func TestClustersDoNotMix(t *testing.T) {
+	t.Parallel()
 	for name, other := range map[string]func(*Config){
 		"another key":     func(c *Config) { c.Keys = [][]byte{bytes.Repeat([]byte{7}, 32)} },
 		"another label":   func(c *Config) { c.Label = "other" },

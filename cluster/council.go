@@ -13,13 +13,13 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// The refusals of a [Council]. A [*ReasonError] gives the reasons.
+// Errors of a [Council] that refuses a change. A [*ReasonError] wraps them with the reasons.
 var (
 	ErrNotForgotten  = errors.New("cluster: the member was not forgotten")
 	ErrKeysUnchanged = errors.New("cluster: the gossip keys were not changed on any node")
 )
 
-// ReasonError is an error with the reasons of the members.
+// ReasonError is an error of a [Council], with the reasons why members prevented the change.
 type ReasonError struct {
 	Err error
 	Why string
@@ -28,10 +28,9 @@ type ReasonError struct {
 func (e *ReasonError) Error() string { return e.Err.Error() + ": " + e.Why }
 func (e *ReasonError) Unwrap() error { return e.Err }
 
-// maxReasons is the largest number of reasons in an error.
 const maxReasons = 8
 
-// refuse returns err with the reasons, or nil if there are none.
+// refuse wraps err in a ReasonError. It returns nil if there are no reasons.
 func refuse(err error, reasons []string) error {
 	if len(reasons) == 0 {
 		return nil
@@ -42,29 +41,29 @@ func refuse(err error, reasons []string) error {
 	return &ReasonError{err, strings.Join(reasons, "; ")}
 }
 
-// Peer is another member of the cluster.
+// Peer is an RPC client for another member of the cluster.
 type Peer interface {
-	// Seen returns what the member knows about another one.
+	// Seen returns the peer's view of the named member.
 	Seen(ctx context.Context, name string) (Seen, error)
-	// Forget makes the member forget another one: see [Members.Forget].
+	// Forget makes the peer forget the named member: see [Members.Forget].
 	Forget(ctx context.Context, name string) error
-	// Keys changes the member's gossip keys, or only lists them. It returns the ids of its keys, beginning with the one in use.
+	// Keys applies c, which may be empty, to the peer's gossip keys. It returns their ids, primary key first.
 	Keys(ctx context.Context, c KeyChange) (ids []string, err error)
 }
 
-// Seen is what a node knows about a member.
+// Seen is one node's view of a member.
 type Seen struct {
 	Voter     bool
-	Status    string // the text of a [Status]; empty if the node does not list the member
-	Connected bool   // whether the node has a session with it
+	Status    string // a [Status] as a string; empty if the node does not list the member
+	Connected bool   // the node has a replication session with the member
 }
 
-// present returns the reason why a member is not gone. It is empty if the member is gone.
+// present returns the reason why the member still counts as part of the cluster, or "" if it is gone.
 func (s Seen) present(name string) string {
 	switch {
 	case s.Status != "" && s.Status != Dead.String() && s.Status != Left.String():
 		return s.Status
-	case s.Connected: // counts even if gossip takes the member for dead
+	case s.Connected: // an open session counts even if gossip has declared the member dead
 		return "connected"
 	case s.Voter:
 		return fmt.Sprintf("a voter (revokd voters remove %s)", name)
@@ -72,19 +71,19 @@ func (s Seen) present(name string) string {
 	return ""
 }
 
-// Council makes changes that concern all members. It asks all of them before it changes any.
+// Council coordinates cluster-wide changes: forgetting a member and rotating gossip keys. It checks with all members
+// before it changes any of them.
 type Council struct {
 	Members *Members
-	Peer    func(Member) Peer      // returns the way to ask another member; nil: the others cannot be asked
-	Seen    func(name string) Seen // what this node knows about a member
+	Peer    func(Member) Peer      // returns a client for another member; nil if members cannot be called
+	Seen    func(name string) Seen // returns this node's view of a member
 	Voters  func() []string
 	Logger  hclog.Logger
 }
 
-// askTimeout limits the answers of other members.
 const askTimeout = 10 * time.Second
 
-// ask calls several members at the same time. It returns their errors in the order of the members.
+// ask calls the members concurrently and returns their errors, in the order of members.
 func (c *Council) ask(ctx context.Context, members []Member, call func(ctx context.Context, i int, p Peer) error) []error {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
@@ -97,7 +96,7 @@ func (c *Council) ask(ctx context.Context, members []Member, call func(ctx conte
 	return errs
 }
 
-// others returns the other members for which ok returns true. It returns none if they cannot be asked.
+// others returns the other members for which ok is true, or nil if c.Peer is nil.
 func (c *Council) others(ok func(Member) bool) []Member {
 	if c.Peer == nil {
 		return nil
@@ -105,8 +104,8 @@ func (c *Council) others(ok func(Member) bool) []Member {
 	return slices.DeleteFunc(slices.Clone(c.Members.Members()), func(m Member) bool { return m.Name == c.Members.cfg.Name || !ok(m) })
 }
 
-// Forget makes all members forget a dead one, and returns the names of those that have. A member that another one still sees is not forgotten. Errors match
-// [ErrNotForgotten], or are those of [Members.Forget].
+// Forget makes all members forget a dead one, and returns the names of those that did. It refuses if any member still
+// sees that one as present. Errors match [ErrNotForgotten], or are those of [Members.Forget].
 func (c *Council) Forget(ctx context.Context, name string) (told []string, err error) {
 	others := c.others(func(m Member) bool { return m.Status == Alive || m.Status == Suspect })
 	seen := make([]Seen, len(others))
@@ -151,7 +150,8 @@ func (c *Council) Forget(ctx context.Context, name string) (told []string, err e
 	return told, refuse(ErrNotForgotten, reasons)
 }
 
-// ForgetHere makes this node forget a member. Another node has asked all members before.
+// ForgetHere makes only this node forget a member. It serves the [Council.Forget] of another node, which has already
+// checked with all members.
 func (c *Council) ForgetHere(name string) error {
 	if why := c.Seen(name).present(name); why != "" {
 		return refuse(ErrNotForgotten, []string{fmt.Sprintf("for %s it is %s", c.Members.cfg.Name, why)})
@@ -162,7 +162,7 @@ func (c *Council) ForgetHere(name string) error {
 // KeyChange is a change of the gossip keys. At most one field is set.
 type KeyChange struct {
 	Install     []byte
-	Use, Remove string // ids
+	Use, Remove string // key ids
 }
 
 // ChangeKeys changes the keys of this node only.
@@ -178,7 +178,7 @@ func (m *Members) ChangeKeys(c KeyChange) (err error) {
 	return err
 }
 
-// NodeKeys has the ids of a node's gossip keys, beginning with the one in use, or the reason why they are unknown.
+// NodeKeys lists the ids of a node's gossip keys, primary key first. Err is set if the node could not be asked.
 type NodeKeys struct {
 	Node string
 	IDs  []string
@@ -209,11 +209,15 @@ func (c *Council) keysOf(ctx context.Context, members []Member, change KeyChange
 	return list
 }
 
-// ChangeKeys changes the keys of all members and returns them. A key comes into use only if all members have it, and is removed only if none uses it. A
-// member without the key of another one cannot hear it, and soon takes it for dead. Errors match
-// [ErrKeysUnchanged], [ErrUnknownKey] or [ErrPrimaryKey], or concern the ring of this node.
+// ChangeKeys applies a key change on all members and returns their resulting keys. A key becomes primary only if all
+// members have it, and is removed only if none encrypts with it: a member that cannot decrypt another's gossip soon
+// declares that one dead. Errors match [ErrKeysUnchanged], [ErrUnknownKey] or [ErrPrimaryKey], or come from this node's
+// keyring.
 func (c *Council) ChangeKeys(ctx context.Context, change KeyChange) (done []NodeKeys, err error) {
-	// Dead members are asked too. Gossip may take them for dead only because the keys differ.
+	if err := c.Members.keysFixed(); err != nil && (change.Install != nil || change.Use+change.Remove != "") {
+		return nil, err
+	}
+	// Dead members are asked too: they may only look dead because their keys differ.
 	others := c.others(func(m Member) bool { return m.Status != Left })
 	id, here := cmp.Or(change.Use, change.Remove), true
 	if id != "" && c.Peer != nil {
@@ -238,7 +242,8 @@ func (c *Council) ChangeKeys(ctx context.Context, change KeyChange) (done []Node
 	return done, nil
 }
 
-// mayChange returns an error if the members with these rings must not use or remove a key.
+// mayChange returns an error unless it is safe, given the members' keyrings, to make key id primary or, if remove is
+// set, to remove it.
 func mayChange(rings []NodeKeys, voters []string, id string, remove bool) error {
 	var silent, without, sealing []string
 	heard := 0
@@ -254,7 +259,7 @@ func mayChange(rings []NodeKeys, voters []string, id string, remove bool) error 
 		}
 		heard++
 	}
-	for _, name := range voters { // this node may list no members, because it was started while it was cut off
+	for _, name := range voters { // a node that started during a partition may not list every voter as a member
 		if !slices.ContainsFunc(rings, func(r NodeKeys) bool { return r.Node == name }) {
 			silent = append(silent, name+" is a voter and missing")
 		}
@@ -270,22 +275,24 @@ func mayChange(rings []NodeKeys, voters []string, id string, remove bool) error 
 	return refuse(ErrKeysUnchanged, append(without, silent...))
 }
 
-// shareEvery is longer than a change of the keys takes to reach all nodes.
+// shareEvery is the interval of ShareKeys. It is longer than a key change takes to reach all nodes.
 const shareEvery = askTimeout + time.Second
 
-// stay is the time of a member in the cluster between two absences, as seen by a node with a certain ring.
-type stay struct {
+// presence identifies a period in which a member stays alive and this node's keyring stays the same.
+// [Council.ShareKeys] syncs a member's keys once per period.
+type presence struct {
 	since time.Time
 	epoch uint64
 	ring  string
 }
 
-// ShareKeys gives members the gossip keys that they have missed while they were away, until ctx ends. It asks each member once for each stay.
+// ShareKeys sends members the gossip keys that were installed while they were down or partitioned. It runs until ctx
+// ends. A member that has all keys is not asked again until it rejoins or this node's keys change.
 func (c *Council) ShareKeys(ctx context.Context) {
 	t := time.NewTicker(shareEvery)
 	defer t.Stop()
-	level := map[string]stay{}      // members that have all keys
-	lacked := map[string][]string{} // keys that a member lacked the last time; a change may have been under way
+	synced := map[string]presence{} // members that need no more keys
+	lacked := map[string][]string{} // by member, at the last check; only a key missing twice in a row is sent
 	for {
 		select {
 		case <-ctx.Done():
@@ -293,13 +300,13 @@ func (c *Council) ShareKeys(ctx context.Context) {
 		case <-t.C:
 		}
 		own := c.Keys().IDs
-		if len(own) == 0 { // gossip is not encrypted
+		if len(own) == 0 || c.Members.cfg.FixedKeys { // no key, or none to pass on
 			continue
 		}
 		ring := strings.Join(slices.Sorted(slices.Values(own)), " ")
 		for _, m := range c.others(func(m Member) bool { return m.Status == Alive }) {
-			now := stay{m.Since, m.Meta.Epoch, ring}
-			if level[m.Name] == now {
+			now := presence{m.Since, m.Meta.Epoch, ring}
+			if synced[m.Name] == now {
 				continue
 			}
 			theirs := c.keysOf(ctx, []Member{m}, KeyChange{})[0]
@@ -310,14 +317,14 @@ func (c *Council) ShareKeys(ctx context.Context) {
 			again := slices.DeleteFunc(slices.Clone(lacks), func(id string) bool { return !slices.Contains(lacked[m.Name], id) })
 			lacked[m.Name] = lacks
 			if len(lacks) == 0 || len(again) > 0 && c.give(ctx, m, again) {
-				level[m.Name] = now
+				synced[m.Name] = now
 			}
 		}
 	}
 }
 
-// give installs keys on a member that lacks them. It installs only keys that a majority of the voters has, because others may have been removed while this
-// node was away.
+// give installs keys on a member that lacks them, and reports whether no call failed. It installs only keys that a
+// majority of the voters has, because any other key may have been removed while this node was down.
 func (c *Council) give(ctx context.Context, to Member, ids []string) (done bool) {
 	voters := c.Voters()
 	rings := append(c.keysOf(ctx, c.others(func(m Member) bool { return m.Status == Alive && slices.Contains(voters, m.Name) }), KeyChange{}), c.Keys())

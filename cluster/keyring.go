@@ -20,10 +20,10 @@ import (
 	"github.com/revokd/revokd/internal/atomicfile"
 )
 
-// MaxKeys is the largest number of keys in a ring.
+// MaxKeys is the maximum number of gossip keys in a node's keyring.
 const MaxKeys = 8
 
-// Reasons to refuse a change of the ring.
+// Errors about gossip keys and the keyring.
 var (
 	ErrNoKey      = errors.New("cluster: no gossip key")
 	ErrKeySize    = errors.New("cluster: a gossip key must have 16, 24 or 32 bytes")
@@ -47,12 +47,12 @@ func KeyID(key []byte) string {
 	return hex.EncodeToString(h.Sum(nil)[:8])
 }
 
-// secret is a key. It has no String method, so that it is not printed by accident.
+// secret is a gossip key with its cipher. It has no String method, so that the key is not printed by accident.
 type secret struct {
 	id     string
 	key    []byte
 	aead   cipher.AEAD
-	sealed atomic.Uint64 // messages encrypted with it; random nonces allow 2^32
+	sealed atomic.Uint64 // messages encrypted with this key; random nonces are safe for up to 2^32
 }
 
 func newSecret(key []byte) (*secret, error) {
@@ -70,15 +70,16 @@ func newSecret(key []byte) (*secret, error) {
 	return &secret{id: KeyID(key), key: bytes.Clone(key), aead: aead}, nil
 }
 
-// ring has the keys. It replaces memberlist's Keyring, which modifies a slice that other goroutines are reading when it removes a key.
+// ring is the gossip keyring. It replaces memberlist's Keyring, whose key removal modifies a slice that other
+// goroutines are reading.
 type ring struct {
-	path string // path of the file; may be empty
+	path string // key file; empty if the keys are not persisted
 	mu   sync.Mutex
-	keys atomic.Pointer[[]*secret] // the primary key first; replaced under mu, and never modified
+	keys atomic.Pointer[[]*secret] // primary key first; copy-on-write under mu
 }
 
-// openRing reads the keys from the file, or uses the configured ones if there is no file. The file is created when a command changes the keys, and then wins.
-// Otherwise an old configuration could bring back a removed key.
+// openRing loads the keys from the file at path, or uses the configured keys if there is no file. The file is created
+// by the first key change and then takes precedence, so that an old configuration cannot bring back a removed key.
 func openRing(path string, configured [][]byte) (*ring, error) {
 	r := &ring{path: path}
 	keys := configured
@@ -91,21 +92,33 @@ func openRing(path string, configured [][]byte) (*ring, error) {
 			keys = stored
 		}
 	}
-	var secrets []*secret
+	secrets, err := secretsOf(keys, nil)
+	if err != nil {
+		return nil, err
+	}
+	r.keys.Store(&secrets)
+	return r, nil
+}
+
+// secretsOf prepares keys for use, without duplicates. It reuses those in known, so that their counters go on.
+func secretsOf(keys [][]byte, known []*secret) (secrets []*secret, err error) {
 	for _, key := range keys {
 		s, err := newSecret(key)
 		if err != nil {
 			return nil, err
 		}
-		if !slices.ContainsFunc(secrets, func(o *secret) bool { return o.id == s.id }) {
+		same := func(o *secret) bool { return o.id == s.id }
+		if i := slices.IndexFunc(known, same); i >= 0 {
+			s = known[i]
+		}
+		if !slices.ContainsFunc(secrets, same) {
 			secrets = append(secrets, s)
 		}
 	}
 	if len(secrets) > MaxKeys {
 		return nil, ErrKeyLimit
 	}
-	r.keys.Store(&secrets)
-	return r, nil
+	return secrets, nil
 }
 
 // readKeys reads a file with one key per line, in base64, the primary key first. It returns nil if there is no file.
@@ -145,7 +158,7 @@ func readKeys(path string) ([][]byte, error) {
 
 func (r *ring) all() []*secret { return *r.keys.Load() }
 
-// set writes the file before the keys come into use. So a node cannot forget a key in use after a restart.
+// set replaces the keys. It writes the file first, so that a restart cannot lose a key that is in use.
 func (r *ring) set(keys []*secret) error {
 	if r.path != "" {
 		var b bytes.Buffer
@@ -159,6 +172,19 @@ func (r *ring) set(keys []*secret) error {
 	}
 	r.keys.Store(&keys)
 	return nil
+}
+
+func (r *ring) replace(keys [][]byte) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(keys) == 0 || len(r.all()) == 0 { // encryption cannot be turned on or off while gossip runs
+		return ErrNoKey
+	}
+	secrets, err := secretsOf(keys, r.all())
+	if err != nil {
+		return err
+	}
+	return r.set(secrets)
 }
 
 func (r *ring) install(key []byte) (string, error) {
@@ -217,10 +243,10 @@ func (r *ring) list() []Key {
 	return list
 }
 
-// countStep is the largest excess of a stored counter over the real one. It makes writes rare.
+// countStep is the multiple to which a key's message counter is rounded up on disk, so that writes are rare.
 const countStep = 1 << 16
 
-// counts returns a line for each key that has encrypted messages: "sealed", its id, and an upper bound of their number.
+// counts returns the message counters for the peers file, as a line "sealed <key id> <upper bound>" per used key.
 func (r *ring) counts() string {
 	var b strings.Builder
 	for _, s := range r.all() {
@@ -231,7 +257,7 @@ func (r *ring) counts() string {
 	return b.String()
 }
 
-// recount reads a line of counts. It ignores other lines.
+// recount restores a key's message counter from a line written by counts. It ignores other lines.
 func (r *ring) recount(line string) {
 	var id string
 	var n uint64
@@ -243,13 +269,13 @@ func (r *ring) recount(line string) {
 	}
 }
 
-// sealedVersion is encryption version 1 of memberlist: version, nonce, AES-GCM. Version 0, with padding, is obsolete.
+// Encrypted messages use memberlist's format 1: a version byte, a 12-byte nonce, and AES-GCM with a 16-byte tag.
 const (
 	sealedVersion  = 1
 	sealedOverhead = 1 + 12 + 16
 )
 
-// seal encrypts plain and appends the result to dst.
+// seal encrypts plain with the primary key, authenticates the additional data, and appends the result to dst.
 func (r *ring) seal(dst, plain, data []byte) []byte {
 	primary := r.all()[0]
 	primary.sealed.Add(1)

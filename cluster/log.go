@@ -8,15 +8,16 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// Limits for the log of memberlist. It writes a line for each packet of a node that floods this one or cannot be reached.
+// Rate limit for memberlist's log, which would otherwise get a line per packet when a node floods or is unreachable.
 const (
 	logBurst = 20
 	logEvery = time.Second // interval at which one more line is allowed
 )
 
-// lineLog filters the log of memberlist: at most logBurst lines at once, and one more every logEvery. It adds the number of dropped lines. A line can contain
-// names from the network, so it is logged as a value and never as a message.
-type lineLog struct {
+// logLimiter forwards memberlist's log through a rate limiter: a burst of logBurst lines, then one per logEvery. The
+// next line that passes reports how many were dropped. A line can contain names from the network, so it is logged as a
+// value and never as the message.
+type logLimiter struct {
 	to   hclog.Logger
 	mono func() time.Duration
 
@@ -27,22 +28,22 @@ type lineLog struct {
 	total  uint64
 }
 
-func newLineLog(to hclog.Logger, mono func() time.Duration) *lineLog {
-	return &lineLog{to: to, mono: mono, budget: logBurst, last: mono()}
+func newLogLimiter(to hclog.Logger, mono func() time.Duration) *logLimiter {
+	return &logLimiter{to: to, mono: mono, budget: logBurst, last: mono()}
 }
 
-// Write receives one line, which begins with its level.
-func (l *lineLog) Write(p []byte) (int, error) {
+// Write handles one log line, which begins with its level in brackets.
+func (l *logLimiter) Write(p []byte) (int, error) {
 	level, text, _ := strings.Cut(strings.TrimSpace(string(p)), "]")
 	text = strings.TrimPrefix(strings.TrimSpace(text), "memberlist: ")
 	severity := hclog.LevelFromString(strings.TrimPrefix(level, "["))
 	switch {
 	case strings.HasPrefix(text, "Binding to public address without encryption"):
-		return len(p), nil // memberlist does not know that its transport encrypts
+		return len(p), nil // a false alarm: our transport encrypts, unknown to memberlist
 	case severity == hclog.Debug:
 		severity = hclog.Trace
 	case severity == hclog.Error:
-		severity = hclog.Warn // such as lost packets and silent peers, which the node handles
+		severity = hclog.Warn // lost packets and unresponsive peers, which the node handles
 	case severity == hclog.NoLevel:
 		severity = hclog.Info
 	}
@@ -60,7 +61,7 @@ func (l *lineLog) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func (l *lineLog) take() (missed uint64, ok bool) {
+func (l *logLimiter) take() (missed uint64, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.mono()
@@ -76,7 +77,7 @@ func (l *lineLog) take() (missed uint64, ok bool) {
 	return missed, true
 }
 
-func (l *lineLog) leftOut() uint64 {
+func (l *logLimiter) leftOut() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.total

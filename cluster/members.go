@@ -16,7 +16,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/revokd/revokd/internal/clock"
-	"github.com/revokd/revokd/internal/faults"
 )
 
 // Config configures [Members]. Zero fields mean the defaults.
@@ -29,15 +28,18 @@ type Config struct {
 	Bind string
 	// Advertise is the ip:port at which others reach Bind, if it differs.
 	Advertise string
-	// Seeds are asked to join until they are members: host:port, dns+name:port (all addresses of a name) or dnssrv+name (an SRV record). Names are resolved in
-	// each round.
+	// Seeds are the addresses through which this node joins: host:port, dns+name:port (all addresses of a name) or
+	// dnssrv+name (an SRV record). They are resolved and retried in each round until they are members.
 	Seeds []string
 	// Meta returns the metadata of this node. It is called at the start and after each [Members.UpdateMeta]. Required.
 	Meta func() Meta
 	// Keys encrypt gossip. The first one is used to send. Required beyond loopback.
 	Keys [][]byte
-	// KeyFile stores keys that were installed at run time, with mode 0600. If it exists, it wins over Keys.
+	// KeyFile stores keys that were installed at run time, with mode 0600. If the file exists, it overrides Keys.
 	KeyFile string
+	// FixedKeys means that only [Members.SetKeys] changes the keys, because the program gets them from elsewhere.
+	// KeyFile is not used, other changes fail with [ErrKeysUnchanged], and no key is passed to other members.
+	FixedKeys bool
 	// Label separates clusters on the same network. It has at most 255 bytes, and gives no protection without a key.
 	Label string
 	// PeersFile stores the names and addresses of members for the next start. Empty: they are not stored.
@@ -48,14 +50,14 @@ type Config struct {
 	Transport memberlist.Transport
 	// RejoinEvery is the average time between two rounds of joining. Default 2 s.
 	RejoinEvery time.Duration
-	// OnChange is called with all members after a change. Calls come from one goroutine, one at a time, and one call may cover several changes. Only further
-	// calls wait for it. Nil: not called.
+	// OnChange, if not nil, is called with all members after a change. Calls come from one goroutine, and one call may
+	// cover several changes. A slow call delays only later calls.
 	OnChange func([]Member)
 	Clock    clock.Clock
 	Logger   hclog.Logger
 
-	maxStreams int                    // for tests
-	mutant     func(name string) bool // enables bugs in tests
+	maxStreams int  // for tests
+	joinOnce   bool // for tests: never rejoin, like plain memberlist
 }
 
 // ErrConfig is matched by errors of [New] about the configuration.
@@ -101,25 +103,22 @@ func (c *Config) validate() (bind, advertise netip.AddrPort, err error) {
 	if c.maxStreams == 0 {
 		c.maxStreams = maxStreams
 	}
-	if c.mutant == nil {
-		c.mutant = faults.Mutant
-	}
 	return bind, advertise, nil
 }
 
-// Other errors of [Members].
+// Errors of [Members.Run], [Members.Leave] and [Members.Forget].
 var (
 	ErrRan        = errors.New("cluster: Run was called before")
 	ErrNotRunning = errors.New("cluster: not running")
 	ErrPresent    = errors.New("cluster: the member is alive")
 )
 
-// Members is the membership of this node. See the package comment.
+// Members is this node's view of the cluster membership, and runs its gossip. See the package comment.
 type Members struct {
 	cfg             Config
 	bind, advertise netip.AddrPort
 	log             hclog.Logger
-	lines           *lineLog
+	lines           *logLimiter
 	ring            *ring
 	table           *table
 	refused         refusals
@@ -130,22 +129,22 @@ type Members struct {
 	ended    chan struct{}
 	leave    chan struct{} // closed by Leave
 	leaving  sync.Once
-	poke     chan struct{}            // asks for a round of joining
-	publish  chan struct{}            // asks to announce changed metadata
-	looked   atomic.Bool              // all seeds have been asked at least once
+	poke     chan struct{}            // triggers a join round
+	publish  chan struct{}            // triggers an announcement of changed metadata
+	looked   atomic.Bool              // the first join round has ended
 	named    atomic.Bool              // see Named
 	troubles atomic.Pointer[[]string] // see Trouble
-	taken    chan error               // receives the reason why this node cannot have its name
-	going    atomic.Bool              // this node is about to leave, whatever Config.Meta says
+	taken    chan error               // receives the error if another node has this node's name
+	going    atomic.Bool              // announce the state Leaving, whatever Config.Meta returns
 
-	list *memberlist.Memberlist // set before started is closed
-	wire *wire                  // set before started is closed
+	list      *memberlist.Memberlist // set before started is closed
+	transport *transport             // set before started is closed
 
-	remembered  []peer        // the most recently alive peer first; belongs to the rejoin loop
-	counts      string        // the last written counters of the keys
-	warnedRival time.Duration // time of the last warning that another node has this name; belongs to the rejoin loop
+	remembered  []peer        // most recently alive first; owned by the rejoin loop
+	counts      string        // the keys' message counters, as last written to the peers file
+	warnedRival time.Duration // monotonic time of the last duplicate-name warning; owned by the rejoin loop
 
-	describing sync.Mutex // held while Meta is called and its result is stored, so that the latest result wins
+	metaMu sync.Mutex // held while Config.Meta is called and stored, so that the latest result wins
 
 	mu    sync.Mutex
 	seeds []string
@@ -156,6 +155,9 @@ func New(cfg Config) (*Members, error) {
 	bind, advertise, err := cfg.validate()
 	if err != nil {
 		return nil, err
+	}
+	if cfg.FixedKeys {
+		cfg.KeyFile = ""
 	}
 	keys, err := openRing(cfg.KeyFile, cfg.Keys)
 	if err != nil {
@@ -171,7 +173,7 @@ func New(cfg Config) (*Members, error) {
 		started: make(chan struct{}), ended: make(chan struct{}), leave: make(chan struct{}),
 		poke: make(chan struct{}, 1), publish: make(chan struct{}, 1), taken: make(chan error, 1),
 	}
-	m.lines = newLineLog(m.log, cfg.Clock.Mono)
+	m.lines = newLogLimiter(m.log, cfg.Clock.Mono)
 	if err := m.addSeeds(cfg.Seeds); err != nil {
 		return nil, err
 	}
@@ -181,17 +183,16 @@ func New(cfg Config) (*Members, error) {
 	return m, nil
 }
 
-// Time limits for the end of this node.
 const (
-	leavingTime   = 250 * time.Millisecond // one round of gossip, in which some nodes learn that it is about to leave
-	leaveTimeout  = 3 * time.Second        // for other nodes to pass on the departure
+	leavingTime   = 250 * time.Millisecond // one gossip round, to spread the state Leaving
+	leaveTimeout  = 3 * time.Second        // for the leave message to be broadcast
 	streamTimeout = 3 * time.Second        // for a dial, and for each direction of a stream
 	metaTimeout   = 2 * time.Second
 )
 
-// Run gossips until ctx ends or [Members.Leave] is called. Then it announces that this node is [Leaving], and leaves the cluster. It returns when everything
-// that it has started has ended, at most some seconds later. The error is nil unless the start has failed or
-// the name is taken ([ErrName]).
+// Run gossips until ctx ends or [Members.Leave] is called, then announces the state [Leaving] and leaves the cluster.
+// It returns within a few seconds of that, once everything it started has ended. The error is nil unless the start
+// failed or another node has this node's name ([ErrName]).
 func (m *Members) Run(ctx context.Context) error {
 	if !m.ran.CompareAndSwap(false, true) {
 		return ErrRan
@@ -217,15 +218,15 @@ func (m *Members) Run(ctx context.Context) error {
 	case taken = <-m.taken:
 	}
 	cancel()
-	if _, waits := m.Rival(); waits { // the others would take the departure for that of the other node
+	if _, waits := m.Rival(); waits { // the name is disputed: a leave message would remove the other node
 		return errors.Join(taken, m.list.Shutdown(), g.Wait())
 	}
-	<-published // memberlist can announce one thing at a time, and publisher may still be doing so
+	<-published // wait for the publisher, because memberlist handles one announcement at a time
 	m.going.Store(true)
-	if changed, err := m.describe(); err != nil {
+	if changed, err := m.refreshMeta(); err != nil {
 		m.log.Error("the metadata cannot be announced", "error", err)
 	} else if changed {
-		_ = m.list.UpdateNode(leavingTime) // the departure replaces announcements that have not been passed on by then
+		_ = m.list.UpdateNode(leavingTime) // the leave message supersedes this update if it is still queued
 	}
 	if err := m.list.Leave(leaveTimeout); err != nil {
 		m.log.Warn("no node has confirmed the departure; the others will notice it", "error", err)
@@ -237,13 +238,13 @@ func (m *Members) Run(ctx context.Context) error {
 // start opens the sockets and makes this node the first member.
 func (m *Members) start() error {
 	below := m.cfg.Transport
-	if _, err := m.describe(); err != nil {
+	if _, err := m.refreshMeta(); err != nil {
 		if below != nil {
 			err = errors.Join(err, below.Shutdown())
 		}
 		return err
 	}
-	// hclog reads memberlist's lines and writes them to lineLog in a fixed format.
+	// hclog parses the level of each memberlist line and passes the line to the rate limiter in a fixed format.
 	lines := hclog.New(&hclog.LoggerOptions{Output: m.lines, Level: hclog.Trace, DisableTime: true}).
 		StandardLogger(&hclog.StandardLoggerOptions{InferLevels: true})
 	for attempt := 1; below == nil; attempt++ {
@@ -257,39 +258,41 @@ func (m *Members) start() error {
 			return fmt.Errorf("cluster: %w", err)
 		}
 	}
-	m.wire = newWire(below, &m.cfg, m.ring, m.table, &m.refused)
+	m.transport = newTransport(below, &m.cfg, m.ring, m.table, &m.refused)
 
 	c := memberlist.DefaultLANConfig()
 	c.Name = m.cfg.Name
-	c.Transport = m.wire
+	c.Transport = m.transport
 	if m.cfg.Advertise != "" {
 		c.AdvertiseAddr, c.AdvertisePort = m.advertise.Addr().String(), int(m.advertise.Port())
 	} else if m.bind.Addr().IsUnspecified() && m.cfg.Transport == nil {
 		ip, port, err := advertised(below)
 		if err != nil {
-			return errors.Join(fmt.Errorf("cluster: %w", err), m.wire.Shutdown())
+			return errors.Join(fmt.Errorf("cluster: %w", err), m.transport.Shutdown())
 		}
 		c.AdvertiseAddr, c.AdvertisePort = ip.String(), port
 	}
 	c.Logger = lines
 	c.Delegate, c.Events, c.Alive, c.Conflict = m.table, m.table, m.table, m.table
 	c.EnableCompression = false
-	c.UDPBufferSize = 1400 - m.wire.overhead() // fits an MTU; a larger value would also let too many messages onto a ping (memberlist PR 239)
+	// Packets must fit an MTU even when encrypted. This also limits what rides on a ping (memberlist PR 239).
+	c.UDPBufferSize = 1400 - m.transport.overhead()
 	c.TCPTimeout = streamTimeout
 	c.PushPullInterval = 15 * time.Second
-	c.DeadNodeReclaimTime = time.Nanosecond // the name of a dead node may return at another address immediately; zero would mean never
+	// Let a node reuse a dead member's name from a new address at once. Zero would mean never.
+	c.DeadNodeReclaimTime = time.Nanosecond
 	list, err := memberlist.Create(c)
 	if err != nil {
-		return errors.Join(fmt.Errorf("cluster: %w", err), m.wire.Shutdown())
+		return errors.Join(fmt.Errorf("cluster: %w", err), m.transport.Shutdown())
 	}
 	m.list = list
 	return nil
 }
 
-// describe calls Config.Meta and stores the result.
-func (m *Members) describe() (changed bool, err error) {
-	m.describing.Lock()
-	defer m.describing.Unlock()
+// refreshMeta calls Config.Meta and stores the result for the next announcement.
+func (m *Members) refreshMeta() (changed bool, err error) {
+	m.metaMu.Lock()
+	defer m.metaMu.Unlock()
 	meta := m.cfg.Meta()
 	if m.going.Load() {
 		meta.State = Leaving
@@ -297,7 +300,8 @@ func (m *Members) describe() (changed bool, err error) {
 	return m.table.setOwn(meta)
 }
 
-// publisher announces changed metadata. It waits until each announcement has been passed on, so that a fluttering state does not fill the queue.
+// publisher announces changed metadata. It waits until each announcement has been broadcast, so that a flapping state
+// does not fill memberlist's queue.
 func (m *Members) publisher(ctx context.Context) {
 	for {
 		select {
@@ -305,7 +309,7 @@ func (m *Members) publisher(ctx context.Context) {
 			return
 		case <-m.publish:
 		}
-		changed, err := m.describe()
+		changed, err := m.refreshMeta()
 		if err != nil {
 			m.log.Error("the metadata cannot be announced", "error", err)
 		}
@@ -335,14 +339,14 @@ func (m *Members) notifier(ctx context.Context) {
 // Started returns a channel that is closed when this node can be reached.
 func (m *Members) Started() <-chan struct{} { return m.started }
 
-// Looked reports whether every seed, and every remembered peer that had its turn, has been asked to join since the start. All nodes that could be reached are
-// members by then.
+// Looked reports whether the first join round has ended, in which this node contacts its seeds and remembered peers (up
+// to 16 of each). Those that were reachable are members by then.
 func (m *Members) Looked() bool { return m.looked.Load() }
 
-// Members returns the members by name, including this node and those that are dead or have left and are still remembered.
+// Members returns the members sorted by name, including this node and members that have recently died or left.
 func (m *Members) Members() []Member { return m.table.list() }
 
-// Local returns this node. It has an address after the start.
+// Local returns this node's own entry. Its address is set once [Members.Started] is closed.
 func (m *Members) Local() Member { return m.table.local() }
 
 // UpdateMeta makes this node call Config.Meta and announce the result. It does not wait.
@@ -353,7 +357,7 @@ func (m *Members) UpdateMeta() {
 	}
 }
 
-// AnnounceLeaving makes this node announce that it is [Leaving]. It stays a member until Run ends, which announces the same. AnnounceLeaving does not wait.
+// AnnounceLeaving gossips the state [Leaving] ahead of time, without waiting. The node stays a member until Run ends.
 func (m *Members) AnnounceLeaving() {
 	m.going.Store(true)
 	m.UpdateMeta()
@@ -385,24 +389,52 @@ func (m *Members) Leave(ctx context.Context) error {
 	}
 }
 
-// Forget makes a dead member count as [Left], so that nobody asks it to join any more. If it returns, it becomes a member again. Forgetting an unknown member
-// is not an error. If the member is alive or suspected, the error is [ErrPresent]. Only this node forgets the member.
+// Forget marks a dead member as [Left] on this node only, which then stops trying to rejoin it. If the member comes
+// back, it is admitted again. Forgetting an unknown member is not an error. If the member is alive or suspected, the
+// error is [ErrPresent].
 func (m *Members) Forget(name string) error { return m.table.forget(name) }
 
 // InstallKey adds a key to the ring of this node, which can then decrypt with it. It returns the id of the key.
-func (m *Members) InstallKey(key []byte) (string, error) { return m.ring.install(key) }
+func (m *Members) InstallKey(key []byte) (string, error) {
+	if err := m.keysFixed(); err != nil {
+		return "", err
+	}
+	return m.ring.install(key)
+}
 
 // UseKey makes this node encrypt with a key of its ring. Every other node must already have the key.
-func (m *Members) UseKey(id string) error { return m.ring.use(id) }
+func (m *Members) UseKey(id string) error {
+	if err := m.keysFixed(); err != nil {
+		return err
+	}
+	return m.ring.use(id)
+}
 
 // RemoveKey removes a key from the ring of this node. No other node may still use it.
-func (m *Members) RemoveKey(id string) error { return m.ring.remove(id) }
+func (m *Members) RemoveKey(id string) error {
+	if err := m.keysFixed(); err != nil {
+		return err
+	}
+	return m.ring.remove(id)
+}
+
+// SetKeys replaces the ring of this node, which then encrypts with the first key. The list must not be empty.
+func (m *Members) SetKeys(keys [][]byte) error { return m.ring.replace(keys) }
+
+// keysFixed returns an error if [Config.FixedKeys] is set.
+func (m *Members) keysFixed() error {
+	if !m.cfg.FixedKeys {
+		return nil
+	}
+	why := m.cfg.Name + " derives them from the cluster secret: see revokd secret next"
+	return refuse(ErrKeysUnchanged, []string{why})
+}
 
 // ListKeys returns the ids of this node's keys, beginning with the one in use.
 func (m *Members) ListKeys() []Key { return m.ring.list() }
 
-// KeyToShare returns the key with an id, or nil if this node does not have it. The key is a secret of the cluster. It is for a member that was away when the
-// key was installed.
+// KeyToShare returns the secret key with this id, or nil if this node does not have it. It exists to pass the key to a
+// member that was down when the key was installed.
 func (m *Members) KeyToShare(id string) []byte {
 	for _, s := range m.ring.all() {
 		if s.id == id {
@@ -412,13 +444,13 @@ func (m *Members) KeyToShare(id string) []byte {
 	return nil
 }
 
-// Stats has counters since the start of this node.
+// Stats holds the member counts, and counters since the start of this node.
 type Stats struct {
 	Alive, Suspect, Dead, Left int // number of members, including this node
-	Health                     int // 0 is good; with a higher value this node is slow, and takes longer to suspect others
+	Health                     int // memberlist's health score: 0 is healthy; higher is slower to suspect others
 
-	Rounds      uint64 // rounds of joining
-	Joins       uint64 // exchanges of states that this node has begun in order to join
+	Rounds      uint64 // join rounds
+	Joins       uint64 // join attempts (push/pull state exchanges) that this node has started
 	JoinsFailed uint64
 	Unresolved  uint64 // failed resolutions of seeds, counted in each round
 
@@ -427,12 +459,12 @@ type Stats struct {
 
 	RefusedKey         uint64 // packets and streams without a key of the ring, or with another label
 	RefusedKind        uint64 // messages that are malformed or do not concern membership
-	RefusedIncarnation uint64 // messages that would have used up the incarnations of a member
+	RefusedIncarnation uint64 // messages with an incarnation number close to overflow
 	RefusedStreams     uint64 // streams beyond the limit of concurrent ones
 	RefusedMembers     uint64 // announcements of nodes that were not admitted
 	Conflicts          uint64 // announcements of a name at a second address
 
-	Sealed       uint64 // messages encrypted with the key in use, including earlier runs; all nodes together may send 2^32
+	Sealed       uint64 // messages encrypted with the primary key, across restarts; safe up to 2^32 per cluster
 	LinesLeftOut uint64 // dropped lines of memberlist's log
 }
 
@@ -462,14 +494,14 @@ func (m *Members) Stats() Stats {
 	select {
 	case <-m.started:
 		s.Health = m.list.GetHealthScore()
-		s.PacketsIn, s.PacketsOut = m.wire.packetsIn.Load(), m.wire.packetsOut.Load()
-		s.BytesIn, s.BytesOut = m.wire.bytesIn.Load(), m.wire.bytesOut.Load()
+		s.PacketsIn, s.PacketsOut = m.transport.packetsIn.Load(), m.transport.packetsOut.Load()
+		s.BytesIn, s.BytesOut = m.transport.bytesIn.Load(), m.transport.bytesOut.Load()
 	default:
 	}
 	return s
 }
 
-// known returns three groups of members: those that are alive, including this node, those that are suspected or dead, and those that have left.
+// known returns the members that are alive (including this node), suspected, and have left. It omits dead members.
 func (m *Members) known() (live, suspect, left []peer) {
 	for _, member := range m.table.list() {
 		p := peer{member.Name, member.Addr}

@@ -6,14 +6,14 @@ import (
 	"fmt"
 )
 
-// State is the state of a node. The numbers are sent to other nodes and must not change.
+// State is the life-cycle state that a node gossips. The numbers are part of the wire format and must not change.
 type State uint8
 
 // The states of a node. The zero State is invalid.
 const (
 	Starting  State = iota + 1 // has not read anything yet
 	Replaying                  // is reading its journal
-	Syncing                    // is comparing its records with a peer
+	Syncing                    // is catching up with a peer
 	Ready                      // answers requests
 	Leaving                    // is about to leave
 )
@@ -28,31 +28,33 @@ func (s State) String() string {
 	return fmt.Sprintf("state(%d)", uint8(s))
 }
 
-// Meta is what a node announces about itself. It is a hint, and nothing in it is proven: see the package comment.
+// Meta is the metadata that a node gossips about itself. It is only a hint, because any holder of a gossip key can
+// forge it: see the package comment.
 type Meta struct {
 	// State is required.
 	State State
-	// APIAddr is the address of its API, host:port, with at most [MaxAPIAddr] bytes.
+	// APIAddr is the host:port of the node's API, at most [MaxAPIAddr] bytes.
 	APIAddr string
-	// Version is the version of its program, with at most [MaxVersion] bytes.
+	// Version is the node's program version, at most [MaxVersion] bytes.
 	Version string
-	// Epoch is a number that changes with each start.
+	// Epoch changes each time the node starts.
 	Epoch uint64
-	// Incarnation identifies its data directory.
+	// Incarnation is the random id of the node's data directory.
 	Incarnation [16]byte
-	// Cluster is the id of the cluster. Nodes with different ids do not admit each other. Zero means that the node does not know the id yet.
+	// Cluster is the cluster's id, or zero if not known yet. Nodes with different ids do not admit each other.
 	Cluster [16]byte
-	// Voters is the number of the voter configuration that it uses.
+	// Voters is the version number of the node's list of voters, the nodes that count towards a quorum.
 	Voters uint64
-	// Certificate is the SHA-256 of the certificate of its API.
+	// Certificate is the SHA-256 hash of the node's API certificate.
 	Certificate [32]byte
-	// Joins: the node joins an existing cluster and does not help to form the first list of voters. Earlier releases do not send this.
+	// Joins is true if the node joins an existing cluster and takes no part in bootstrapping the first voter list.
+	// Earlier releases do not send it.
 	Joins bool
-	// Withdraws: the node applies withdrawals of rules. Earlier releases do not.
+	// Withdraws is true if the node's release supports withdrawing (undoing) a revocation rule.
 	Withdraws bool
 }
 
-// Limits for texts in a [Meta].
+// Maximum lengths of the strings in a [Meta], in bytes.
 const (
 	MaxAPIAddr = 255
 	MaxVersion = 64
@@ -61,10 +63,10 @@ const (
 // ErrMeta is matched by errors about metadata that cannot be encoded or decoded.
 var ErrMeta = errors.New("cluster: invalid metadata")
 
-// metaFormat must change if a node with the old format must not admit nodes with the new one. New fields are appended without a change of the format.
+// metaFormat is the first byte of an encoded [Meta]. Nodes reject other formats, so appending a field keeps it as is.
 const metaFormat = 1
 
-// metaFixed: format 1, state 1, epoch 8, incarnation 16, cluster 16, voters 8, certificate 32.
+// metaFixed is the size in bytes of the fixed fields: format, state, epoch, incarnation, cluster, voters, certificate.
 const metaFixed = 1 + 1 + 8 + 16 + 16 + 8 + 32
 
 func (m *Meta) encode() ([]byte, error) {

@@ -6,10 +6,14 @@ import (
 	"crypto/rand"
 	"encoding/base64"
 	"encoding/hex"
+	"flag"
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"path/filepath"
+	"runtime/debug"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -21,6 +25,18 @@ import (
 	"go.uber.org/goleak"
 	"golang.org/x/sync/errgroup"
 )
+
+func TestMain(m *testing.M) {
+	// The tests on real sockets mostly wait for memberlist's timers, so more may run at once than there are cores.
+	// This only changes the default. Fuzzing keeps its own, because -parallel is its number of workers.
+	if !slices.ContainsFunc(os.Args, func(arg string) bool { return strings.HasPrefix(arg, "-test.fuzz") }) {
+		if err := flag.Set("test.parallel", "8"); err != nil {
+			panic(err)
+		}
+	}
+	debug.SetGCPercent(400) // the simulations make much garbage on a small heap
+	m.Run()
+}
 
 func newKey(t *testing.T) []byte {
 	t.Helper()
@@ -83,6 +99,7 @@ func allAlive(nodes ...*Members) bool {
 }
 
 func TestLoopbackCluster(t *testing.T) {
+	t.Parallel()
 	for name, keys := range map[string][][]byte{"in the clear": nil, "sealed": {newKey(t)}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -149,12 +166,33 @@ func TestStockMemberlistUnderstandsUs(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "both are members", func() bool { return status(a, "b") == Alive && b.NumMembers() == 2 })
-	if _, err := b.Ping("a", net.UDPAddrFromAddrPort(a.Local().Addr)); err != nil {
-		t.Error(err)
-	}
+	// memberlist gives a ping 200 ms. In real time that would measure the load of the machine.
+	t.Run("ping", func(t *testing.T) { inBubble(t, stockPingsUs) })
 	// The other way round.
 	c := run(t, "c", []string{b.LocalNode().Address()}, func(c *Config) { c.Keys, c.Label = [][]byte{key}, "one" })
 	eventually(t, "three are members", func() bool { return allAlive(a, c) && status(c, "b") == Alive && b.NumMembers() == 3 })
+	if st := a.Stats(); st.RefusedKey+st.RefusedKind != 0 {
+		t.Errorf("%+v", st)
+	}
+}
+
+// stockPingsUs checks that a node answers the encrypted ping of a stock node.
+func stockPingsUs(t *testing.T, s *sim) {
+	a := s.start("a", simAddr(0), nil)
+	c := memberlist.DefaultLocalConfig()
+	c.Name, c.Transport, c.LogOutput, c.EnableCompression = "b", s.net.listen(simAddr(1)), io.Discard, false
+	c.SecretKey, c.Label, c.Delegate = s.key, "test", stockMeta{meta: metaBytes(t, Meta{State: Ready})}
+	b, err := memberlist.Create(c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer b.Shutdown()
+	if _, err := b.Join([]string{a.addr}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := b.Ping("a", net.UDPAddrFromAddrPort(a.Local().Addr)); err != nil {
+		t.Error(err)
+	}
 	if st := a.Stats(); st.RefusedKey+st.RefusedKind != 0 {
 		t.Errorf("%+v", st)
 	}
@@ -190,8 +228,9 @@ func TestStrangersDoNotJoin(t *testing.T) {
 	}
 }
 
-// Reference P5: who is not admitted is no member, whatever its own view is.
+// A node that is not admitted does not become a member, even if it believes that it has joined.
 func TestNotAdmitted(t *testing.T) {
+	t.Parallel()
 	key := newKey(t)
 	for name, change := range map[string]func(*memberlist.Config){
 		"no metadata":    func(c *memberlist.Config) { c.Delegate = nil },
@@ -351,7 +390,8 @@ func TestRunEndsWhatItStarted(t *testing.T) {
 	})
 	var err error
 	for range 200 { // a probe may be under way, for seconds
-		if err = goleak.Find(before); err == nil {
+		err = goleak.Find(before)
+		if err == nil {
 			return
 		}
 		time.Sleep(50 * time.Millisecond) // between polls

@@ -22,16 +22,16 @@ import (
 	"github.com/revokd/revokd/internal/atomicfile"
 )
 
-// Limits of a round of joining.
+// Limits and intervals of the rejoin loop.
 const (
 	MaxSeeds       = 64 // configured and added seeds together
 	maxRemembered  = MaxMembers
 	maxAddresses   = 256 // addresses of one seed
-	joinsAtOnce    = 16  // seeds per round, and as many remembered peers; the others follow in later rounds
+	joinsAtOnce    = 16  // most seeds, and most remembered peers, tried in one round
 	resolveTimeout = 2 * time.Second
-	aloneAfter     = 3 * time.Second        // without other members there is a warning after this time
+	aloneAfter     = 3 * time.Second        // time without other members before the first warning
 	aloneEvery     = time.Minute            // interval between further warnings
-	firstWait      = 100 * time.Millisecond // pause between the first rounds while there is no other member, doubled each time, because nodes are often started together
+	firstWait      = 100 * time.Millisecond // first pause while alone, then doubled: nodes often start together
 	settleFor      = 20 * time.Second
 )
 
@@ -47,8 +47,8 @@ var ErrSeed = errors.New("cluster: invalid seed")
 type joinCounts struct {
 	rounds, tried, failed, unresolved atomic.Uint64
 
-	warned time.Duration // time of the last warning on the monotonic clock; belongs to the rejoin loop
-	alone  time.Duration // since when no node has let this one join; belongs to the rejoin loop
+	warned time.Duration // monotonic time of the last warning; owned by the rejoin loop
+	alone  time.Duration // monotonic time since which all joins have failed; owned by the rejoin loop
 }
 
 // seedName splits a seed into a name and a port. For dnssrv the port comes from an SRV record.
@@ -92,20 +92,21 @@ func (m *Members) addSeeds(seeds []string) error {
 	return nil
 }
 
-// rejoin joins in rounds until ctx ends. memberlist has no such loop.
+// rejoin runs join rounds until ctx ends or another node turns out to have this node's name. memberlist itself never
+// retries a join.
 func (m *Members) rejoin(ctx context.Context) {
 	for soon := firstWait; ; soon *= 2 {
 		began := max(m.cfg.Clock.Mono(), 1)
 		met := m.round(ctx)
 		m.remember()
-		if err := m.claim(ctx, began, met); err != nil {
+		if err := m.claimName(ctx, began, met); err != nil {
 			m.taken <- err
 			return
 		}
-		// The pause is half to one and a half of RejoinEvery, so that nodes that were started together do not ask at the same time.
+		// Jitter of ±50% keeps nodes that started together from joining at the same moment.
 		pause := m.cfg.RejoinEvery/2 + rand.N(m.cfg.RejoinEvery)
 		if live, _, _ := m.known(); len(live) > 1 || soon > m.cfg.RejoinEvery {
-			soon = m.cfg.RejoinEvery // from now on
+			soon = m.cfg.RejoinEvery // the quick retries after startup are over
 		} else {
 			pause = min(pause, soon)
 		}
@@ -119,7 +120,8 @@ func (m *Members) rejoin(ctx context.Context) {
 				waits = false
 			case <-m.poke:
 				waits = false
-			case <-m.table.arrived: // writes down new addresses soon, because a node that is killed before the next round must find its peers again
+			case <-m.table.arrived:
+				// Save new addresses now, so that a node killed before the next round still finds its peers.
 				m.remember()
 			case <-ctx.Done():
 				wait.Stop()
@@ -130,11 +132,11 @@ func (m *Members) rejoin(ctx context.Context) {
 	}
 }
 
-// round asks all expected members to join that are not alive. It asks many at once, so that silent ones do not delay the others. It reports whether any node
-// has exchanged its state with this one.
+// round tries to join the seeds and remembered peers that are not alive. The joins run concurrently, so that
+// unreachable nodes do not delay the others. It reports whether this node exchanged its state with another member.
 func (m *Members) round(ctx context.Context) (met bool) {
 	m.joins.rounds.Add(1)
-	if m.cfg.mutant("no-rejoin") && m.joins.tried.Load() > m.joins.failed.Load() {
+	if m.cfg.joinOnce && m.joins.tried.Load() > m.joins.failed.Load() {
 		return true
 	}
 	seeds := m.resolve(ctx)
@@ -145,18 +147,20 @@ func (m *Members) round(ctx context.Context) (met bool) {
 			return slices.Contains(targets, a) || slices.ContainsFunc(live, func(p peer) bool { return p.addr == a })
 		})
 	}
-	// some returns the addresses for this round: the first few, and a random choice of the others.
+	// some picks at most joinsAtOnce addresses: the first few, then a random choice of the rest.
 	some := func(addrs []netip.AddrPort, first int) []netip.AddrPort {
 		others := addrs[min(first, len(addrs)):]
 		rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
 		return addrs[:min(len(addrs), joinsAtOnce)]
 	}
 	targets = append(targets, some(absent(seeds), 0)...)
-	// Half of the peers are those that were alive most recently. So nodes behind a partition get their turn, even if many others are gone for good.
-	targets = append(targets, some(absent(addresses(recall(nil, m.remembered, left))), joinsAtOnce/2)...)
-	// A suspected member that can be reached learns of the suspicion immediately, and not with the next probe.
+	// Half of the picks are the most recently alive peers, so that partitioned nodes get their turn even if many others
+	// are gone for good.
+	targets = append(targets, some(absent(addresses(mergePeers(nil, m.remembered, left))), joinsAtOnce/2)...)
+	// Joining a suspected member tells it of the suspicion now, so it can refute it before the next probe.
 	targets = append(targets, some(absent(addresses(suspect)), 0)...)
-	// While members come and go, one of them is asked for its whole state. Announcements can get lost, and memberlist's own exchanges are rare.
+	// While membership is changing, exchange the full state with one live member: broadcasts can get lost, and
+	// memberlist's own push/pull is infrequent.
 	if others := slices.DeleteFunc(live, func(p peer) bool { return p.name == m.cfg.Name }); len(others) > 0 && (m.table.unsettled(settleFor) || !m.named.Load()) {
 		targets = append(targets, others[rand.N(len(others))].addr)
 	}
@@ -173,18 +177,19 @@ func (m *Members) round(ctx context.Context) (met bool) {
 			if _, err := m.list.Join([]string{target.String()}); err != nil {
 				m.joins.failed.Add(1)
 				if only := errors.Unwrap(err); only != nil {
-					err = only // the error is a list with one line per address
+					err = only // unwrap memberlist's multi-error, which has one entry per address
 				}
 				failed <- err
 				if target != m.table.local().Addr {
-					reasons[i] = m.trouble(target, err)
+					reasons[i] = m.explainJoinError(target, err)
 				}
 			}
 		})
 	}
 	wg.Wait()
 	m.looked.Store(true)
-	// A peer that is away is visible in the list of members. If this node is alone, the reason may be a wrong key.
+	// Failed joins are reported only while this node is alone, when the cause may be a wrong key. Otherwise the member
+	// list already shows which peers are down.
 	if live, _, _ := m.known(); len(live) > 1 {
 		m.troubles.Store(nil)
 		m.joins.alone = 0
@@ -271,9 +276,8 @@ func (m *Members) addresses(ctx context.Context, host string, port uint16) ([]ne
 	return all, nil
 }
 
-// peer is a member with its present or last address.
 type peer struct {
-	name string // empty for a line of the file without a name
+	name string // empty if its line in the peers file has no name
 	addr netip.AddrPort
 }
 
@@ -285,9 +289,9 @@ func addresses(peers []peer) []netip.AddrPort {
 	return addrs
 }
 
-// recall returns the peers that are here, followed by remembered ones that are not. It keeps the latest address of each peer and the latest peer at each
-// address. Peers that have left are forgotten, and dead ones are not.
-func recall(here, remembered, left []peer) []peer {
+// mergePeers returns the peers in here, followed by the remembered ones that are not among them. It keeps the latest
+// address of each peer and the latest peer at each address. Peers that have left are dropped; dead ones are kept.
+func mergePeers(here, remembered, left []peer) []peer {
 	names, addrs := map[string]bool{}, map[netip.AddrPort]bool{}
 	next := slices.Clone(here)
 	for _, p := range here {
@@ -312,8 +316,9 @@ func (m *Members) remember() {
 	live, suspect, left := m.known()
 	self := m.table.local()
 	here := slices.DeleteFunc(append(live, suspect...), func(p peer) bool { return p.name == self.Name })
-	slices.SortFunc(here, func(a, b peer) int { return cmp.Compare(a.name, b.name) }) // a fixed order, so that the file is not written in each round
-	next, counts := recall(here, m.remembered, append(left, peer{name: self.Name})), m.ring.counts()
+	// sorted, to avoid needless writes
+	slices.SortFunc(here, func(a, b peer) int { return cmp.Compare(a.name, b.name) })
+	next, counts := mergePeers(here, m.remembered, append(left, peer{name: self.Name})), m.ring.counts()
 	if slices.Equal(next, m.remembered) && counts == m.counts {
 		return
 	}
@@ -331,11 +336,12 @@ func (m *Members) remember() {
 	}
 }
 
-// maxPeerLine is enough for an address with a zone and a name.
+// maxPeerLine is the longest line of the peers file, in bytes: an address with an IPv6 zone, and a name.
 const maxPeerLine = 128 + maxName
 
-// readPeers returns the peers in a file, or none if it does not exist. A line has an address and, if known, a name. Other lines are ignored, because the list
-// is only a hint. The ring reads from the same file how many messages its keys have encrypted.
+// readPeers returns the peers in the peers file, or none if it does not exist. Each line has an address and, if known,
+// a name. Malformed lines are ignored, because the list is only a hint. readPeers also restores the message counters of
+// keys, which share the file.
 func readPeers(path string, keys *ring) ([]peer, error) {
 	if path == "" {
 		return nil, nil
@@ -361,5 +367,5 @@ func readPeers(path string, keys *ring) ([]peer, error) {
 		}
 		keys.recount(string(line))
 	}
-	return recall(nil, peers, nil), nil
+	return mergePeers(nil, peers, nil), nil
 }

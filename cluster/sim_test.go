@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/internal/testkit/sweep"
 )
 
 // sim is a cluster in virtual time.
@@ -33,9 +35,10 @@ type simNode struct {
 	done chan error
 }
 
-// inBubble runs test in virtual time, ends all its nodes and lets memberlist's timers run out.
+// inBubble runs test in virtual time and in parallel, then stops its nodes and lets memberlist's timers run out.
 func inBubble(t *testing.T, test func(*testing.T, *sim)) {
 	skipRace(t)
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := &sim{t: t, net: newMemNet(time.Millisecond), clock: bubbleClock{time.Now()}, key: make([]byte, 32)}
 		defer func() {
@@ -139,10 +142,11 @@ func status(m *Members, name string) Status {
 	return 0
 }
 
-// Reference P3: memberlist alone never heals this.
+// memberlist alone never heals a partition that lasts longer than it remembers dead members. The rejoin loop does.
 func TestPartitionOfHalvesHealsWithinTenSeconds(t *testing.T) {
+	t.Parallel()
 	for _, cut := range []time.Duration{5 * time.Second, 20 * time.Second, 60 * time.Second, 5 * time.Minute} {
-		for _, size := range []int{4, 9} {
+		for _, size := range sweep.Size(t, []int{4}, []int{4, 9}) {
 			t.Run(fmt.Sprintf("%d nodes, %v", size, cut), func(t *testing.T) {
 				inBubble(t, func(t *testing.T, s *sim) {
 					nodes := s.cluster(size)
@@ -172,7 +176,7 @@ func TestPartitionStaysWithoutRejoin(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *sim) {
 		for i := range 6 {
 			s.start(fmt.Sprintf("n%d", i), simAddr(i), []string{simAddr(0), simAddr(1)}, func(c *Config) {
-				c.mutant = func(name string) bool { return name == "no-rejoin" }
+				c.joinOnce = true
 			})
 		}
 		time.Sleep(time.Minute) // virtual: for all to know each other
@@ -195,10 +199,13 @@ func TestIdleTraffic(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *sim) {
 		nodes := s.cluster(5)
 		time.Sleep(time.Minute) // virtual: what a start leaves to say
+		var start []Stats
 		for _, n := range nodes {
-			before := n.Stats()
-			time.Sleep(10 * time.Minute) // virtual: the 600 s that the rate is of
-			after := n.Stats()
+			start = append(start, n.Stats())
+		}
+		time.Sleep(10 * time.Minute) // virtual: the 600 s over which the rate is measured
+		for i, n := range nodes {
+			before, after := start[i], n.Stats()
 			rate := float64(after.BytesOut-before.BytesOut+after.BytesIn-before.BytesIn) / 600 / 4
 			if rate > 1000 || rate == 0 {
 				t.Errorf("%s: %.0f bytes a second for each peer", n.cfg.Name, rate)
@@ -210,6 +217,7 @@ func TestIdleTraffic(t *testing.T) {
 
 // One node cut off from all, and a way that is cut in one direction.
 func TestIsolatedAndOneWay(t *testing.T) {
+	t.Parallel()
 	for name, cut := range map[string]func(from, to string) bool{
 		"isolated":     func(from, to string) bool { return from == simAddr(4) || to == simAddr(4) },
 		"hears nobody": func(_, to string) bool { return to == simAddr(4) },
@@ -269,7 +277,7 @@ func TestRejoinAmongStalePeers(t *testing.T) {
 		}
 		s.start("a", simAddr(0), nil, func(c *Config) { c.PeersFile = file })
 		// It joins once and never again by itself.
-		s.start("b", simAddr(1), []string{simAddr(0)}, func(c *Config) { c.mutant = func(name string) bool { return name == "no-rejoin" } })
+		s.start("b", simAddr(1), []string{simAddr(0)}, func(c *Config) { c.joinOnce = true })
 		for range 4 {
 			s.within(10*time.Second, "both are members", func() string { return complete(s.nodes) })
 			time.Sleep(5 * time.Second) // together
@@ -312,8 +320,9 @@ func TestRememberedWhereAMemberWasLast(t *testing.T) {
 	})
 }
 
-// Reference P9: the address of a name may change, after a crash and after a good-bye.
+// A node may return under its name at a new address, both after a crash and after a graceful leave.
 func TestSameNameOnANewAddress(t *testing.T) {
+	t.Parallel()
 	for name, leave := range map[string]bool{"crashed": false, "left": true} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, s *sim) {
@@ -408,11 +417,11 @@ func TestNameMoves(t *testing.T) {
 	})
 }
 
-// Reference P8: nodes that are refused because too many join at once come in later.
+// Nodes that a seed refuses because too many join at once get in on a later round.
 func TestJoinStormAtOneSeed(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *sim) {
 		seed := s.start("seed", simAddr(0), nil, func(c *Config) { c.maxStreams = 1 })
-		for i := 1; i < 40; i++ {
+		for i := 1; i < sweep.Size(t, 15, 40); i++ {
 			s.start(fmt.Sprintf("n%d", i), simAddr(i), []string{simAddr(0)})
 		}
 		s.within(time.Minute, "all are in", func() string { return complete(s.nodes) })
@@ -500,7 +509,7 @@ func TestTenMinutesAway(t *testing.T) {
 	inBubble(t, func(t *testing.T, s *sim) {
 		nodes := s.cluster(6)
 		away := func(from, to string) bool { return from == simAddr(1) || to == simAddr(1) }
-		for range 3 {
+		for range sweep.Size(t, 1, 3) {
 			s.net.setCut(away)
 			time.Sleep(10 * time.Minute) // virtual: away, far longer than it takes to be declared dead
 			s.net.setCut(func(string, string) bool { return false })

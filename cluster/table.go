@@ -21,11 +21,12 @@ const MaxMembers = 1024
 
 const (
 	maxGone = 256 // dead and departed members that are still listed
-	// maxSuspicion is longer than any suspicion of memberlist. A member that is not dead by then was cleared without a visible message.
+	// maxSuspicion is longer than any suspicion timeout of memberlist. A suspect that is not dead by then was cleared
+	// by a message that the filter did not see.
 	maxSuspicion = 2 * time.Minute
 )
 
-// Status is the opinion of this node about a member. It does not close any connection.
+// Status is this node's opinion of a member's liveness. No status closes a connection.
 type Status uint8
 
 // The statuses of a member. The zero Status is invalid.
@@ -33,7 +34,7 @@ const (
 	Alive Status = iota + 1
 	Suspect
 	Dead
-	Left // has left on purpose
+	Left // left gracefully
 )
 
 // String returns the status in one word.
@@ -55,41 +56,42 @@ func (s Status) String() string {
 type Member struct {
 	Name   string
 	Addr   netip.AddrPort // its gossip address
-	Meta   Meta           // the latest that was received
+	Meta   Meta           // the latest metadata received
 	Status Status
 	Since  time.Time // time of the last change of Status, on the wall clock of this node
 }
 
-// memberState is a member with information from accepted messages. Its Status is Alive, Dead or Left. Suspicion is stored separately.
+// memberState is a Member plus the incarnation numbers seen in gossip about it. Its Status is Alive, Dead or Left;
+// suspicion is tracked separately.
 type memberState struct {
 	Member
-	alive     uint32 // the highest incarnation of its announcements
-	left      uint32 // the incarnation of its departure
+	alive     uint32 // highest incarnation in its alive messages
+	left      uint32 // incarnation in its leave message
 	saidLeft  bool
-	suspect   uint32 // the suspected incarnation
+	suspect   uint32 // incarnation in the last suspect message
 	suspected bool
 	suspectAt time.Duration
 	suspectOn time.Time
 }
 
-// table has the members. memberlist calls its delegate methods while it holds its own lock. They take only mu and never wait. Nobody may call memberlist
-// while holding mu.
+// table is the member list, and memberlist's delegate. memberlist calls the delegate methods while it holds its own
+// lock, so they take only mu and never block, and memberlist must not be called while mu is held.
 type table struct {
 	self     string
 	loopback bool // gossip is not encrypted, so only loopback addresses are admitted
 	clock    clock.Clock
 	own      atomic.Pointer[Meta]
 	ownBytes atomic.Pointer[[]byte]
-	changed  chan struct{} // holds one signal
-	arrived  chan struct{} // the same, for the rejoin loop, which remembers the addresses of members
+	changed  chan struct{} // signals a change to the notifier; capacity 1
+	arrived  chan struct{} // signals a change to the rejoin loop, which saves the members' addresses
 
 	conflicts, refused atomic.Uint64
 
 	mu      sync.Mutex
 	members map[string]*memberState
-	moved   time.Duration // time when a member last came or went, on the monotonic clock
+	moved   time.Duration // monotonic time at which a member last joined, died or left
 	rival   rival
-	refusal refusal // the latest one
+	refusal refusal // the last node that was not admitted
 }
 
 var (
@@ -97,7 +99,7 @@ var (
 	_ memberlist.EventDelegate    = (*table)(nil)
 	_ memberlist.AliveDelegate    = (*table)(nil)
 	_ memberlist.ConflictDelegate = (*table)(nil)
-	_ sightings                   = (*table)(nil)
+	_ observer                    = (*table)(nil)
 )
 
 func newTable(self string, loopback bool, c clock.Clock) *table {
@@ -130,7 +132,7 @@ func (t *table) notice() {
 // NodeMeta returns the metadata for memberlist to announce.
 func (t *table) NodeMeta(int) []byte { return *t.ownBytes.Load() }
 
-// The messages and states of memberlist carry no data of ours.
+// NotifyMsg and the next three methods do nothing: gossip carries no user messages or user state.
 
 func (t *table) NotifyMsg([]byte)                {}
 func (t *table) GetBroadcasts(int, int) [][]byte { return nil }
@@ -146,8 +148,8 @@ var (
 	errFull    = fmt.Errorf("there are %d members already", MaxMembers)
 )
 
-// NotifyAlive decides whether to admit a node, whoever has announced it. memberlist's merge delegate would not do: it sees only joins, and only after this
-// node has sent its state.
+// NotifyAlive decides whether to admit a node, whichever member announced it. memberlist's merge delegate is not
+// enough: it sees only joins, and only after this node has sent its state.
 func (t *table) NotifyAlive(n *memberlist.Node) error {
 	err := t.admit(n)
 	if err != nil {
@@ -192,14 +194,14 @@ func validName(name string) bool {
 // NotifyJoin is called for new and returning members.
 func (t *table) NotifyJoin(n *memberlist.Node) { t.update(n) }
 
-// NotifyUpdate is called for new metadata.
+// NotifyUpdate is called when a member announces new metadata.
 func (t *table) NotifyUpdate(n *memberlist.Node) { t.update(n) }
 
 func (t *table) update(n *memberlist.Node) {
 	addr, ok := addrPort(n.Addr, n.Port)
 	meta, err := decodeMeta(n.Meta)
 	if !ok || err != nil {
-		return // the node was not admitted
+		return // cannot happen for a node that NotifyAlive admitted
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -249,14 +251,14 @@ func (t *table) forget(name string) error {
 	return nil
 }
 
-// unsettled reports whether a member has come or gone within the last d.
+// unsettled reports whether a member has joined, died or left within the last d.
 func (t *table) unsettled(d time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.clock.Mono()-t.moved < d
 }
 
-// trim removes the members that have been gone longest; mu is held.
+// trim evicts the oldest dead or departed member if there are more than maxGone. The caller holds mu.
 func (t *table) trim() {
 	var gone []*memberState
 	for _, e := range t.members {
@@ -278,7 +280,7 @@ func (t *table) sawAlive(name string, incarnation uint32) {
 	if e == nil {
 		return
 	}
-	if e.Status != Alive { // a new life may begin with a lower incarnation
+	if e.Status != Alive { // a restarted member may begin with a lower incarnation
 		e.alive = incarnation
 	}
 	e.alive = max(e.alive, incarnation)
@@ -314,7 +316,6 @@ func (t *table) sawLeft(name string, incarnation uint32) {
 	}
 }
 
-// list returns the members, sorted by name.
 func (t *table) list() []Member {
 	t.mu.Lock()
 	defer t.mu.Unlock()

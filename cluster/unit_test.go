@@ -253,7 +253,7 @@ func TestRecall(t *testing.T) {
 		"who left where he was, and another one there": {"", "b@1", "a@1", "b@1"},
 		"without a name": {"a@1", "@1 @2 @2 @3", "", "a@1 @2 @3"},
 	} {
-		if got := recall(list(test.here), list(test.remembered), list(test.left)); !reflect.DeepEqual(got, list(test.want)) {
+		if got := mergePeers(list(test.here), list(test.remembered), list(test.left)); !reflect.DeepEqual(got, list(test.want)) {
 			t.Errorf("%s: %v, want %v", name, got, test.want)
 		}
 	}
@@ -351,7 +351,7 @@ func TestFilterPackets(t *testing.T) {
 		"checksum":             {append([]byte{msgChecked, 0, 0, 0, 0}, ping...), nil},
 	} {
 		var refused refusals
-		f := screen{self: "a", seen: nobody{}, refused: &refused}
+		f := filter{self: "a", seen: nobody{}, refused: &refused}
 		if got := f.packet(test.in); !bytes.Equal(got, test.want) {
 			t.Errorf("%s: %x, want %x", name, got, test.want)
 		}
@@ -367,13 +367,13 @@ func FuzzPacket(f *testing.F) {
 	f.Add(compound(slices.Repeat([][]byte{{msgSuspect, 0x80}}, 255)))
 	f.Add(compound(slices.Repeat([][]byte{{msgAlive, 0xc1}}, 255)))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		screen := screen{self: "a", seen: nobody{}, refused: &refusals{}}
+		filter := filter{self: "a", seen: nobody{}, refused: &refusals{}}
 		var pass []byte
-		alloctest.AtMost(t, 4*len(b)+64<<10, func() { pass = screen.packet(b) })
+		alloctest.AtMost(t, 4*len(b)+64<<10, func() { pass = filter.packet(b) })
 		if pass == nil {
 			return
 		}
-		if again := screen.packet(pass); !bytes.Equal(again, pass) {
+		if again := filter.packet(pass); !bytes.Equal(again, pass) {
 			t.Fatalf("%x passes, and of it %x", pass, again)
 		}
 	})
@@ -418,7 +418,8 @@ func TestValue(t *testing.T) {
 	for head, size := range map[byte]int{0xc7: 3, 0xc8: 4, 0xc9: 6, 0xd4: 3, 0xd5: 4, 0xd6: 6, 0xd7: 10, 0xd8: 18} { // extensions, of one byte where they say how many
 		b := make([]byte, 1, size+2)
 		b[0] = head
-		if b = b[:size]; head < 0xd0 {
+		b = b[:size]
+		if head < 0xd0 {
 			b[size-2] = 1
 			b = b[:size+1]
 		}
@@ -438,14 +439,14 @@ func FuzzStream(f *testing.F) {
 	f.Add(encode(msgPushPull, stateHeader{Nodes: 1}, state{"b", []byte{1, 2, 3, 4}, 5, nil, 6, stateAlive, vsn}))
 	f.Add(encode(msgPushPull, stateHeader{Nodes: maxStates + 1}))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		screen := screen{self: "a", seen: nobody{}, refused: &refusals{}}
+		filter := filter{self: "a", seen: nobody{}, refused: &refusals{}}
 		var pass []byte
 		var err error
-		alloctest.AtMost(t, 40*len(b)+64<<10, func() { pass, err = screen.stream(bytes.NewReader(b)) }) // an entry of ten bytes is a state of two hundred
+		alloctest.AtMost(t, 40*len(b)+64<<10, func() { pass, err = filter.stream(bytes.NewReader(b)) }) // an entry of ten bytes is a state of two hundred
 		if err != nil {
 			return
 		}
-		if again, err := screen.stream(bytes.NewReader(pass)); err != nil || !bytes.Equal(again, pass) {
+		if again, err := filter.stream(bytes.NewReader(pass)); err != nil || !bytes.Equal(again, pass) {
 			t.Fatalf("%x passes, and of it %x, %v", pass, again, err)
 		}
 	})
@@ -454,7 +455,7 @@ func FuzzStream(f *testing.F) {
 func TestLinesAreLimited(t *testing.T) {
 	var out bytes.Buffer
 	fake := clocktest.New(time.Date(2026, 6, 1, 0, 0, 0, 0, time.UTC))
-	l := newLineLog(hclog.New(&hclog.LoggerOptions{Output: &out, Level: hclog.Info}), fake.Mono)
+	l := newLogLimiter(hclog.New(&hclog.LoggerOptions{Output: &out, Level: hclog.Info}), fake.Mono)
 	write := func(line string) {
 		t.Helper()
 		if _, err := l.Write([]byte(line)); err != nil {

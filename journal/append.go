@@ -5,22 +5,22 @@ import (
 	"fmt"
 )
 
-// Meta is a metadata entry. The latest value of a key counts. A nil Value deletes the key.
+// Meta is a metadata entry. The last write of a key wins. A nil Value deletes the key.
 type Meta struct {
 	Key   string // 1 to [MaxMetaKey] bytes; the first byte must not be zero
 	Value []byte // at most [MaxMetaValue] bytes
 }
 
-// Batch is a set of changes that becomes durable as a whole or not at all. It belongs to the journal from the call of Append until Committed, or until the
-// callback of AppendAsync.
+// Batch is a set of changes that becomes durable atomically. Once it is queued, the caller must not touch it until the
+// journal passes it to Config.Committed or calls the callback given to AppendAsync.
 type Batch struct {
 	Records []byte // a whole number of records
 	Meta    []Meta
-	User    any // for Assign and Committed
+	User    any // the caller's own data, for use in Config.Assign and Config.Committed
 
 	size    int
 	taken   bool
-	later   bool // see AppendLater
+	later   bool // queued by AppendLater, so it starts no commit
 	done    func(error)
 	control *control
 }
@@ -28,14 +28,14 @@ type Batch struct {
 // Put adds a change of the metadata. A nil value deletes the key.
 func (b *Batch) Put(key string, value []byte) { b.Meta = append(b.Meta, Meta{key, value}) }
 
-// Taken reports whether a call of Append has accepted the batch. Only then is Committed called for it, possibly after Append has returned the error of its
-// context.
+// Taken reports whether Append has queued the batch. Only then is Config.Committed called for it, possibly after Append
+// has returned because its context ended.
 func (b *Batch) Taken() bool { return b.taken }
 
-// control is a batch that the journal itself writes.
+// control is the content of a batch that the journal submits itself, to change its files.
 type control struct {
-	files []byte // the new value of keyFiles; nil: no change
-	apply func() // called with mu held when the change is durable
+	files []byte // the new manifest (the list of valid expiry files); nil: no change
+	apply func() // called with Journal.mu held when the new manifest is durable
 	roll  bool   // begin a new segment
 }
 
@@ -65,9 +65,10 @@ func (b *Batch) check(recordSize int) error {
 	return nil
 }
 
-// Append writes a batch and returns when it is durable. It does not wait for room in the queue: [ErrBusy] tells the caller to slow down. After [ErrBusy],
-// [ErrInvalid] and [ErrClosed] nothing was written. After [ErrFull] and [ErrDisk] the batch is not acknowledged, and a later Replay may or may not find it. If
-// ctx ends first, Append returns its error and the batch is still written. Append may be called concurrently, also before Run.
+// Append writes a batch and returns when it is durable. It does not wait for room in the queue: [ErrBusy] tells the
+// caller to slow down. After [ErrBusy], [ErrInvalid] and [ErrClosed] nothing was written. After [ErrFull] and [ErrDisk]
+// the batch is not acknowledged, and a later Replay may or may not find it. If ctx ends first, Append returns its error
+// and the batch is still written. Append may be called concurrently, also before Run.
 func (j *Journal) Append(ctx context.Context, b *Batch) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -84,19 +85,19 @@ func (j *Journal) Append(ctx context.Context, b *Batch) error {
 	}
 }
 
-// AppendAsync queues a batch and returns. If it returns nil, it later calls done once, with the result that Append would have returned. That happens in
-// commit order, after Committed. done must not block.
+// AppendAsync queues a batch and returns. If it returns nil, it later calls done once, with the result that Append
+// would have returned. That happens in commit order, after Committed. done must not block.
 func (j *Journal) AppendAsync(b *Batch, done func(error)) error { return j.submit(b, done, false) }
 
-// AppendLater is like AppendAsync, but starts no commit. The batch keeps its place in the order. It is written with the
-// next batch of another call, after [Journal.Flush], or when Run ends.
+// AppendLater is like AppendAsync, but starts no commit. The batch keeps its place in the queue, and is written with
+// the next batch from Append or AppendAsync, on [Journal.Flush], or when Run ends.
 func (j *Journal) AppendLater(b *Batch, done func(error)) error { return j.submit(b, done, true) }
 
 // Flush starts the commit of all queued batches, and does not wait for it.
 func (j *Journal) Flush() {
 	j.mu.Lock()
-	j.pressing = len(j.queue) > 0
-	due := j.pressing
+	j.commitDue = len(j.queue) > 0
+	due := j.commitDue
 	j.mu.Unlock()
 	if due {
 		j.wakeCommitter()
@@ -118,8 +119,9 @@ func (j *Journal) submit(b *Batch, done func(error), later bool) error {
 	return j.enqueue(b)
 }
 
-// commitControl commits a batch of the journal itself, for which the limits of the queue do not apply. It takes no context, because the caller must learn what
-// happened to the files it has prepared. Run must be running, and ends only after the answer.
+// commitControl commits c in a batch that is exempt from the queue's limits. It takes no context, because the caller
+// must learn whether the files that it has prepared were committed. Run must have started; Run gives every queued batch
+// a result before it returns, so the wait always ends.
 func (j *Journal) commitControl(c *control) error {
 	done := make(chan error, 1)
 	if err := j.enqueue(&Batch{control: c, size: len(c.files), done: func(err error) { done <- err }}); err != nil {
@@ -138,7 +140,7 @@ func (j *Journal) enqueue(b *Batch) error {
 		j.stats.busy++
 		batches, bytes := j.waiting, j.queued
 		j.mu.Unlock()
-		j.Flush() // batches that were put off must make room
+		j.Flush() // commit deferred batches (AppendLater) to make room
 		return fmt.Errorf("%w: %d batches with %d bytes are waiting", ErrBusy, batches, bytes)
 	}
 	b.taken = true
@@ -146,7 +148,7 @@ func (j *Journal) enqueue(b *Batch) error {
 	j.queued += b.size
 	j.waiting++
 	due := !b.later
-	j.pressing = j.pressing || due
+	j.commitDue = j.commitDue || due
 	j.mu.Unlock()
 	if due {
 		j.wakeCommitter()
@@ -154,11 +156,11 @@ func (j *Journal) enqueue(b *Batch) error {
 	return nil
 }
 
-// take removes the batches for the next frame from the queue.
+// take dequeues the batches for the next group commit. It returns nil if no commit is due.
 func (j *Journal) take() []*Batch {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if !j.pressing && !j.closed {
+	if !j.commitDue && !j.closed {
 		return nil
 	}
 	n, size := 0, 0
@@ -168,14 +170,13 @@ func (j *Journal) take() []*Batch {
 	}
 	group := j.queue[:n:n]
 	if n == len(j.queue) {
-		j.queue, j.pressing = nil, false
+		j.queue, j.commitDue = nil, false
 	} else {
 		j.queue = j.queue[n:]
 	}
 	return group
 }
 
-// finish reports the result of a batch to its callbacks.
 func (j *Journal) finish(b *Batch, err error) {
 	j.mu.Lock()
 	j.queued -= b.size

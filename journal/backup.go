@@ -13,22 +13,23 @@ import (
 	"strings"
 )
 
-// A backup is a file of frames. The first has the format and all metadata, the last the number of records, and the others the records. Each frame contains the
-// same random number in the place of a segment number, so parts of two backups do not fit together. The checksum of a frame covers its position. The
-// incarnation is not part of a backup, because a restored directory gets a new one.
+// A backup is a file of frames: a first frame with the format and all metadata, data frames with the records, and a
+// trailer with the totals. Every frame has the same random id in place of a segment number, and its checksum covers its
+// offset, so frames cannot be reordered or mixed between backups. The directory's [Incarnation] is left out, because a
+// restored directory gets a new one.
 
 // BackupInfo describes a backup.
 type BackupInfo struct {
 	RecordSize int
 	KeyID      uint64
-	Keys       []string // of the metadata, sorted
+	Keys       []string // the metadata keys, sorted
 	Records    int64
 	Bytes      int64
 }
 
-// Backup writes everything to w that is durable at the time of the call: the metadata and the records. Some records may be expired or occur twice. Appends go
-// on meanwhile, and Expire waits only for a moment. Backup needs a Replay before
-// it, and also works when the disk refuses writes. Its memory does not depend on the size of the journal. After an error the output has no trailer, so
+// Backup writes to w all metadata and records that are durable at the time of the call. Some records may be expired or
+// occur twice. Appends go on meanwhile, and Expire is blocked only briefly. Backup must come after Replay, and also
+// works while the disk refuses writes. It streams, in constant memory. After an error the output has no trailer, so
 // [ReadBackup] refuses it.
 func (j *Journal) Backup(ctx context.Context, w io.Writer) (BackupInfo, error) {
 	info, err := j.backup(ctx, w)
@@ -51,13 +52,13 @@ func (j *Journal) backup(ctx context.Context, w io.Writer) (BackupInfo, error) {
 	if _, err := r.Records(ctx, out.add); err != nil {
 		return BackupInfo{}, err
 	}
-	if damage := j.stillThere(r); len(damage) > 0 {
+	if damage := j.realDamage(r); len(damage) > 0 {
 		return BackupInfo{}, &DamageError{damage}
 	}
 	return out.finish()
 }
 
-// snapshot opens the files that belong to the journal at this moment.
+// snapshot opens the journal's current files. The open descriptors keep them readable if Expire removes them.
 func (j *Journal) snapshot() (*Reading, error) {
 	j.maintenance.Lock()
 	defer j.maintenance.Unlock()
@@ -91,8 +92,9 @@ func (j *Journal) snapshot() (*Reading, error) {
 	}
 	j.mu.Unlock()
 	if !writing {
-		// The disk refuses writes. The records that the next head would repeat are after the end of the newest segment, or in a segment that
-		// has only a head.
+		// There is no active segment, because the disk refuses writes. Some acknowledged records are waiting to be
+		// copied into the next segment's head frame. Until then they exist only past the valid length of the newest
+		// sealed segment, or in a later, abandoned one, so read those files to their end.
 		l, err := j.dir.list()
 		if err != nil {
 			return nil, diskError("list the directory", err)
@@ -112,8 +114,9 @@ func (j *Journal) snapshot() (*Reading, error) {
 	return r, nil
 }
 
-// stillThere returns the damage of a snapshot, without that of files whose records have expired meanwhile.
-func (j *Journal) stillThere(r *Reading) []Damage {
+// realDamage returns the damage that r has found, without false alarms from files that Expire has dropped and truncated
+// while r was reading them.
+func (j *Journal) realDamage(r *Reading) []Damage {
 	if len(r.damage) == 0 {
 		return nil
 	}
@@ -133,7 +136,6 @@ func (j *Journal) stillThere(r *Reading) []Damage {
 	})
 }
 
-// backupWriter writes a backup.
 type backupWriter struct {
 	w       io.Writer
 	format  format
@@ -217,9 +219,10 @@ type BackupReader struct {
 	Records func(records []byte) error
 }
 
-// ReadBackup reads a backup to its end and verifies it. The error matches [ErrBackup] if the data is damaged, incomplete, followed by other data or not a
-// backup. It matches [ErrNewerFormat] if a later release has written it. After an
-// error the caller must discard what the functions have received. The memory has a limit, whatever the data says.
+// ReadBackup reads a backup to its end and verifies it. The error matches [ErrBackup] if the data is damaged,
+// incomplete, followed by other data or not a backup. It matches [ErrNewerFormat] if a later release has written it.
+// After an error the caller must discard what the callbacks have received. Memory use is bounded, even for malicious
+// input.
 func ReadBackup(r io.Reader, to BackupReader) (BackupInfo, error) {
 	b := backupParser{r: bufio.NewReaderSize(r, 64<<10)}
 	f, err := b.next()
@@ -273,7 +276,6 @@ func ReadBackup(r io.Reader, to BackupReader) (BackupInfo, error) {
 	}
 }
 
-// cause returns err, the error of the reader, or otherwise if err is nil.
 func cause(err, otherwise error) error {
 	if err != nil {
 		return err
@@ -281,7 +283,6 @@ func cause(err, otherwise error) error {
 	return otherwise
 }
 
-// backupParser reads one frame after another.
 type backupParser struct {
 	r    *bufio.Reader
 	buf  bytes.Buffer
@@ -294,7 +295,8 @@ func (b *backupParser) damaged(err error) error {
 	return fmt.Errorf("%w: at offset %d: %w", ErrBackup, b.at, err)
 }
 
-// next returns a frame that is valid until the next call. It allocates memory only for data that has arrived, whatever length the frame claims.
+// next returns a frame that is valid until the next call. It allocates memory only for data that has arrived, whatever
+// length the frame claims.
 func (b *backupParser) next() (frame, error) {
 	b.at = b.info.Bytes
 	b.buf.Reset()
@@ -336,19 +338,20 @@ type RestoreConfig struct {
 	_ struct{}
 
 	Dir        string
-	FS         FS // nil: that of the operating system
+	FS         FS // nil: the operating system's
 	RecordSize int
-	KeyID      uint64 // the expected key; a backup with another one is refused
-	// Check sees the metadata before anything is written. An error from it refuses the backup. Nil: every backup is accepted.
+	KeyID      uint64 // must equal the Config.KeyID of the journal that was backed up
+	// Check is called with the backup's metadata before anything is written. An error from it refuses the backup. If
+	// Check is nil, every backup is accepted.
 	Check func(meta []Meta) error
 
 	segmentBytes int64 // 0: the default; for tests
 }
 
-// RestoreBackup makes a journal from a backup. The directory must be empty or not exist. The journal gets a new incarnation. The directory cannot be opened
-// as a journal until the whole backup has been read and verified. After an error it
-// is empty again. After a crash it must be emptied by hand. Errors match those of [ReadBackup], [ErrNotEmpty], [ErrKeyMismatch], [ErrRecordSize],
-// [ErrLocked], [ErrFull] or [ErrDisk].
+// RestoreBackup makes a journal from a backup, with a new [Incarnation]. The directory must be empty or not exist. It
+// cannot be opened as a journal until the whole backup has been read and verified. After an error the directory is
+// empty again; after a crash it must be emptied by hand. Errors match those of [ReadBackup], [ErrNotEmpty],
+// [ErrKeyMismatch], [ErrRecordSize], [ErrLocked], [ErrFull] or [ErrDisk].
 func RestoreBackup(ctx context.Context, cfg RestoreConfig, r io.Reader) (BackupInfo, error) {
 	info, err := restore(ctx, cfg, r)
 	if err != nil {
@@ -367,7 +370,7 @@ func restore(ctx context.Context, cfg RestoreConfig, from io.Reader) (info Backu
 	defer func() {
 		if err != nil && w != nil {
 			for _, name := range []string{formatName, formatName + tempSuffix} {
-				_ = d.fs.Remove(d.path(name)) // it may not exist
+				_ = d.fs.Remove(d.path(name)) // best effort: the file may not exist
 			}
 			w.abort()
 		}
@@ -430,7 +433,8 @@ func restore(ctx context.Context, cfg RestoreConfig, from io.Reader) (info Backu
 	return info, nil
 }
 
-// empty returns an error unless the directory does not exist, or contains only files that an earlier attempt has left.
+// empty returns nil if the directory is missing or empty. It tolerates the lock file and empty subdirectories, which a
+// failed restore leaves behind.
 func (d directory) empty() error {
 	for _, sub := range []string{"", walDir, expDir} {
 		names, err := d.fs.ReadDir(d.path(sub))

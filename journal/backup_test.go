@@ -9,11 +9,11 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/revokd/revokd/internal/testkit/alloctest"
 	"github.com/revokd/revokd/journal"
@@ -22,7 +22,7 @@ import (
 // filled makes a journal with records in segments and in files by expiry, and returns what is in it.
 func filled(t testing.TB, dir string, n uint64) (journal.Config, []uint64) {
 	t.Helper()
-	cfg := config(dir, nil)
+	cfg := config(dir, unsyncedFS{journal.OS()})
 	cfg.SegmentBytes, cfg.SealAge = 2000, 60e9
 	j, _ := start(t, cfg)
 	var want []uint64
@@ -43,8 +43,23 @@ func filled(t testing.TB, dir string, n uint64) (journal.Config, []uint64) {
 		t.Fatalf("the journal is too simple: %+v", s)
 	}
 	j.end(t)
+	cfg.FS = nil
 	return cfg, want
 }
+
+// unsyncedFS builds fixtures quickly, by leaving out fsync for directories and for the files that it creates.
+type unsyncedFS struct{ journal.FS }
+
+func (unsyncedFS) SyncDir(string) error { return nil }
+
+func (f unsyncedFS) Create(name string) (journal.File, error) {
+	file, err := f.FS.Create(name)
+	return unsyncedFile{file}, err
+}
+
+type unsyncedFile struct{ journal.File }
+
+func (unsyncedFile) Sync() error { return nil }
 
 func backup(t testing.TB, j *journal.Journal) []byte {
 	t.Helper()
@@ -140,11 +155,11 @@ func TestBackupBesideWrites(t *testing.T) {
 			}
 		}
 	})
-	for round := range uint64(20) {
+	for round := range uint64(sized(t, 8, 20)) {
 		var before uint64
 		for before < 30*round && !t.Failed() {
 			before = acked.Load()
-			runtime.Gosched()
+			time.Sleep(100 * time.Microsecond) // between polls
 		}
 		image := backup(t, j.Journal)
 		found := map[uint64]bool{}

@@ -3,16 +3,17 @@ package journal
 import "errors"
 
 const (
-	bulkFrame   = 256 << 10 // bytes of records in a frame; one damaged byte can cost that much
+	bulkFrame   = 256 << 10 // bytes of records in a frame; one damaged byte loses the whole frame
 	bulkSegment = 64 << 20  // bytes after which a segment is closed
 )
 
-// bulkWriter writes segments for the tools, while the journal does not run. The segments take effect only when the caller names or lists them.
+// bulkWriter writes segments offline, for Repair and RestoreBackup. The segments become part of a journal only when the
+// caller renames them into place (Repair) or writes the file FORMAT (RestoreBackup).
 type bulkWriter struct {
 	dir    directory
 	format format
 	meta   metadata
-	suffix string // of the file names, until the segments take effect
+	suffix string // appended to the file names until the segments take effect
 	next   uint64 // number of the next segment
 	limit  int64  // bulkSegment, or less in tests
 
@@ -43,7 +44,7 @@ func (w *bulkWriter) name(seq uint64) string { return segment{seq: seq}.name() +
 
 func (w *bulkWriter) begin() error {
 	seq := w.next
-	w.made = append(w.made, seq) // before it can fail, so that abort removes the file
+	w.made = append(w.made, seq) // noted first, so that abort removes the file after a failure
 	file, err := createSegment(w.dir, w.name(seq), seq, head{format: w.format, prev: w.origin, meta: w.meta}, &w.builder)
 	if err != nil {
 		return err
@@ -53,7 +54,6 @@ func (w *bulkWriter) begin() error {
 	return nil
 }
 
-// add writes whole records.
 func (w *bulkWriter) add(records []byte) error {
 	limit := max(int(min(bulkFrame, w.limit))/w.format.recordSize, 1) * w.format.recordSize
 	for len(records) > 0 {
@@ -134,7 +134,6 @@ func (w *bulkWriter) finish() error {
 	return nil
 }
 
-// abort removes the segments.
 func (w *bulkWriter) abort() {
 	if w.file != nil {
 		w.file.Close()

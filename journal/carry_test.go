@@ -135,7 +135,8 @@ func TestTransientFailures(t *testing.T) {
 		fs.before = nil
 		fs.mu.Unlock()
 		for err = errno; errors.Is(err, errno); { // it is not tried for each batch
-			if err = j.Append(t.Context(), batch(record(100, 1000))); j.Stats().Latched {
+			err = j.Append(t.Context(), batch(record(100, 1000)))
+			if j.Stats().Latched {
 				t.Fatalf("%v: the journal refuses writes for good: %v", errno, err)
 			}
 		}

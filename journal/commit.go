@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// Intervals at which the journal checks whether there is space again: with waiting batches, and without.
+// While the disk is full, the journal keeps trying to begin a new segment: when a batch arrives, but at most once per
+// retryFull, and also once per probeFull on a timer.
 const (
 	retryFull = 100 * time.Millisecond
 	probeFull = time.Second
@@ -20,7 +21,7 @@ type head struct {
 	format  format
 	prev    prev
 	meta    metadata
-	records []byte // records of a frame after prev that may not be durable there
+	records []byte // records repeated from the previous segment, where they may not be durable
 }
 
 func (h head) encode(b *frameBuilder, seq uint64) ([]byte, error) {
@@ -34,7 +35,7 @@ func (h head) encode(b *frameBuilder, seq uint64) ([]byte, error) {
 	return b.finish(0)
 }
 
-// createSegment makes a file with a head. Neither is durable yet.
+// createSegment creates a segment file and writes its head frame. It fsyncs neither the file nor the directory.
 func createSegment(d directory, name string, seq uint64, h head, b *frameBuilder) (File, error) {
 	frame, err := h.encode(b, seq)
 	if err != nil {
@@ -51,29 +52,31 @@ func createSegment(d directory, name string, seq uint64, h head, b *frameBuilder
 	return file, nil
 }
 
-// committer writes the segments. Only one goroutine uses it. The state that others read is in Journal, under mu.
+// committer appends group commits to the segments. Only one goroutine uses it. The state that other goroutines read is
+// in Journal, guarded by Journal.mu.
 type committer struct {
 	j        *Journal
 	builder  frameBuilder
 	file     File  // the file of Journal.active; nil: the next commit begins a segment
-	start    int64 // offset of the end of its head
-	reserved int64 // offset of the end of its reserve
-	empty    bool  // whether it has no commit after its head
-	// The content of the head of the active segment. If there is none, the content of the next head.
+	start    int64 // offset at which the head frame of file ends
+	reserved int64 // offset at which the preallocated space of file ends
+	empty    bool  // file has no commit after its head
+	// base (the link to the previous segment) and carry are what the active segment's head frame holds. While there is
+	// no active segment, they are what the next segment's head frame will hold.
 	base  prev
-	carry []byte // records after base that must be repeated
+	carry []byte // records past base's valid length, which the head frame repeats
 	block lastBlock
 
-	spare string    // a segment that the next head makes redundant
-	tried time.Time // time of the last attempt to begin a segment
+	spare string    // name of an abandoned segment to remove once the next head is durable
+	tried time.Time // time of the last failed attempt to begin a segment
 	roll  bool
 }
 
-// lastBlock remembers the frames in the last disk block of the active segment. A failed write can damage its whole first block, including frames that were
-// acknowledged. They are then repeated in another file.
+// lastBlock remembers the frames that reach into the last, partial disk block of the active segment. A failed write can
+// damage that whole block, including acknowledged frames, so their records are then copied to the next segment.
 type lastBlock struct {
 	frames  []blockFrame
-	records []byte // of all frames
+	records []byte // the records of these frames, concatenated
 }
 
 type blockFrame struct {
@@ -81,7 +84,7 @@ type blockFrame struct {
 	records     int // bytes of records
 }
 
-// add notes a durable frame.
+// add notes a durable frame, and forgets the frames that end before the new last block.
 func (l *lastBlock) add(offset int64, size int, records []byte) {
 	end := offset + int64(size)
 	n, bytes := 0, 0
@@ -105,6 +108,7 @@ func (c *committer) init(j *Journal) {
 	c.builder.recordSize = j.cfg.RecordSize
 }
 
+// continueFrom positions the committer at the end of the log that Open has found.
 func (c *committer) continueFrom(m *image) {
 	c.base, c.carry, c.j.nextID = m.next, m.tail, m.listing.maxID
 	for _, f := range m.files {
@@ -112,8 +116,8 @@ func (c *committer) continueFrom(m *image) {
 	}
 }
 
-// Run commits queued batches until ctx ends. Then it commits the rest of the queue and returns nil. It may run once, after Replay. It continues after a
-// failure of the disk: see [Journal.Err].
+// Run commits queued batches until ctx ends. Then it commits the rest of the queue and returns nil. It may run once,
+// after Replay. It continues after a failure of the disk: see [Journal.Err].
 func (j *Journal) Run(ctx context.Context) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -142,7 +146,7 @@ func (j *Journal) Run(ctx context.Context) error {
 			j.mu.Unlock()
 			ended = true
 		case <-j.wake:
-			runtime.Gosched() // callers that are about to append share the commit
+			runtime.Gosched() // yield, so that callers that are about to append join this commit
 		case <-probe.C:
 			j.committer.heal()
 		}
@@ -156,7 +160,7 @@ func (j *Journal) Run(ctx context.Context) error {
 	return nil
 }
 
-// commit writes batches in one frame. It returns how many of them were committed or failed.
+// commit writes a prefix of group as one frame, and returns the number of batches that now have a result.
 func (c *committer) commit(group []*Batch) int {
 	j := c.j
 	if err := c.ready(slices.ContainsFunc(group, func(b *Batch) bool { return b.control != nil })); err != nil {
@@ -167,28 +171,18 @@ func (c *committer) commit(group []*Batch) int {
 	}
 	n, refused := c.assign(group)
 	if n > 0 {
-		early := j.cfg.mutant("ack-before-write")
-		if early {
-			finishAll(j, group[:n], nil)
-			time.Sleep(mutantPause)
-		}
 		err := c.write(group[:n])
-		if !early {
-			finishAll(j, group[:n], err)
-		}
+		finishAll(j, group[:n], err)
 	}
 	if refused != nil {
 		j.finish(group[n], refused)
 		n++
 	}
 	if c.roll {
-		_ = c.ready(false) // a failure shows in Err
+		_ = c.ready(false) // Journal.Err reports a failure
 	}
 	return n
 }
-
-// mutantPause is the delay of the write in a mutant that acknowledges first, so that a kill can happen in between.
-const mutantPause = 5 * time.Millisecond
 
 func finishAll(j *Journal, group []*Batch, err error) {
 	for _, b := range group {
@@ -196,8 +190,9 @@ func finishAll(j *Journal, group []*Batch, err error) {
 	}
 }
 
-// assign lets the owner number the batches. It stops at a batch that becomes invalid by that. This batch fails after the results of the earlier ones are
-// known, and before the later ones are numbered.
+// assign calls Config.Assign for the batches in order, and returns how many can be written. If Assign leaves a batch
+// invalid, or the batch exceeds a limit, assign stops there and returns its error. To keep the callbacks in order, the
+// caller must finish the earlier batches, then fail that one, and only then assign the later ones.
 func (c *committer) assign(group []*Batch) (n int, err error) {
 	c.j.mu.Lock()
 	total := c.j.meta.size
@@ -213,7 +208,7 @@ func (c *committer) assign(group []*Batch) (n int, err error) {
 			return n, err
 		}
 		size += b.bytes()
-		// Replaced values count twice, so the limit applies a little early.
+		// total still includes the old value of an overwritten key, so it may reach the limit a little early.
 		for _, m := range b.Meta {
 			if m.Value != nil {
 				total += entryHeader + len(m.Key) + len(m.Value)
@@ -230,7 +225,7 @@ func (c *committer) assign(group []*Batch) (n int, err error) {
 	return n, nil
 }
 
-// write writes one frame, makes it durable and notes it.
+// write encodes the batches as one frame, makes it durable, and then applies their metadata.
 func (c *committer) write(group []*Batch) error {
 	j := c.j
 	b := &c.builder
@@ -296,9 +291,11 @@ func (c *committer) put(frame []byte) error {
 	return c.linked()
 }
 
-// errUnlinked: somebody has removed the directory or the file. A new file would hide that the older ones are missing.
+// errUnlinked means that the active segment or its directory was deleted while the journal was open. The failure is
+// permanent, because carrying on in a new segment would hide the loss.
 var errUnlinked = errors.New("the segment's file was removed")
 
+// linked returns an error if the active segment or the lock file has been deleted.
 func (c *committer) linked() error {
 	ok, err := c.file.Linked()
 	if err == nil && !ok {
@@ -310,7 +307,7 @@ func (c *committer) linked() error {
 	return c.locked()
 }
 
-// errUnlocked: somebody has removed the lock file, so another process may use the directory.
+// errUnlocked means that the lock file was deleted, so another process may be using the directory.
 var errUnlocked = errors.New("the lock file was removed or replaced")
 
 func (c *committer) locked() error {
@@ -321,8 +318,9 @@ func (c *committer) locked() error {
 	return err
 }
 
-// failed handles a failed write or sync. It gives up the active segment and begins another one. If the disk accepts the new file, the journal continues. The
-// old file is never written again. The next head says how much of it is valid, so no part of the failed commit is ever read.
+// failed handles a failed write or fsync. It abandons the active segment, which is never written again, and tries to
+// begin another. The new segment's head frame records how much of the old segment is valid, so no part of the failed
+// commit is replayed.
 func (c *committer) failed(err error) error {
 	err = diskError("write the journal", err)
 	c.abandon(true)
@@ -330,12 +328,13 @@ func (c *committer) failed(err error) error {
 	if errors.Is(err, errUnlinked) || errors.Is(err, errUnlocked) {
 		c.fail(err, true)
 	} else {
-		_ = c.begin() // a failure shows in Err
+		_ = c.begin() // Journal.Err reports a failure
 	}
 	return err
 }
 
-// abandon ends the active segment. After a failure the next head repeats the frames that share a disk block with it, even if that is the whole segment.
+// abandon closes the active segment. If failed is set, the frames that share a disk block with the failed write may be
+// damaged, so their records are copied into the next segment's head frame. This may make the whole segment obsolete.
 func (c *committer) abandon(failed bool) {
 	c.closeFile()
 	j := c.j
@@ -349,7 +348,7 @@ func (c *committer) abandon(failed bool) {
 	defer j.mu.Unlock()
 	switch {
 	case whole && c.empty:
-		c.spare = j.active.name() // it has only a head, which the next one repeats
+		c.spare = j.active.name() // the segment has only a head, which the next head repeats
 	case whole:
 		c.spare = j.active.name()
 		c.carry = slices.Clone(c.block.records) // includes the records of the head
@@ -365,7 +364,8 @@ func (c *committer) abandon(failed bool) {
 	j.active = segment{}
 }
 
-// ready makes sure that there is a segment to write to. On a full disk it does not try for every batch, unless force is set.
+// ready makes sure that there is a segment to write to, and rolls over to a new one if that is due. On a full disk it
+// tries only once per retryFull, unless force is set.
 func (c *committer) ready(force bool) error {
 	j := c.j
 	if j.latched {
@@ -387,16 +387,17 @@ func (c *committer) ready(force bool) error {
 	return c.begin()
 }
 
-// heal begins a segment if there is none.
+// heal tries to begin a segment after a transient failure, such as a full disk.
 func (c *committer) heal() {
 	if c.file == nil && !c.j.latched {
-		_ = c.begin() // a failure shows in Err
+		_ = c.begin() // Journal.Err reports a failure
 	}
 }
 
-// begin makes a new segment: it writes the head to a file, syncs it, names it, and syncs the directory. A named segment therefore always has a complete head,
-// and a segment without one is damaged. Nothing else is written until begin has succeeded. If it failed for lack of something that may return, such as space,
-// begin can be tried again, because its leftovers have no effect. Any other failure is final.
+// begin starts a new segment: it writes the head frame to a temporary file, fsyncs it, renames it, and fsyncs the
+// directory. So a segment under its final name has a complete head unless it is damaged. No commit is written until
+// begin has succeeded. After a transient error, such as a full disk, begin can be retried, because recovery is not
+// affected by the files that it leaves behind. Any other failure is permanent.
 func (c *committer) begin() error {
 	j := c.j
 	seq := j.newID()
@@ -406,7 +407,7 @@ func (c *committer) begin() error {
 		format: format{recordSize: j.cfg.RecordSize, keyID: j.cfg.KeyID, incarnation: j.incarnation},
 		prev:   c.base, meta: metadata{entries: j.meta.entries}, records: c.carry,
 	}
-	j.mu.Unlock() // only this goroutine changes the metadata
+	j.mu.Unlock() // h may share the map: only this goroutine changes the metadata
 	began := time.Now()
 	temp := s.name() + tempSuffix
 	var file File
@@ -415,7 +416,8 @@ func (c *committer) begin() error {
 		file, err = createSegment(j.dir, temp, seq, h, &c.builder)
 	}
 	if err == nil {
-		if err = c.sync(file); err == nil {
+		err = c.sync(file)
+		if err == nil {
 			err = j.dir.fs.Rename(j.dir.path(temp), j.dir.path(s.name()))
 		}
 		if err == nil {
@@ -426,7 +428,8 @@ func (c *committer) begin() error {
 		}
 	}
 	if err != nil {
-		// The next start may find this head and continue after it. That is safe, because nothing was acknowledged meanwhile.
+		// If the removal fails, the next Open may find this segment and continue the log after it. That is safe,
+		// because no batch has been acknowledged since its head frame was built.
 		_ = j.dir.fs.Remove(j.dir.path(temp))
 		_ = j.dir.fs.Remove(j.dir.path(s.name()))
 		err = diskError("begin a segment", err)
@@ -455,7 +458,7 @@ func (c *committer) begin() error {
 	return nil
 }
 
-// fail refuses writes from now on. With latch that is final, else it lasts until a segment can be begun.
+// fail makes the journal refuse writes: permanently if latch is set, otherwise until a segment can be begun.
 func (c *committer) fail(err error, latch bool) {
 	j := c.j
 	j.mu.Lock()
@@ -468,7 +471,6 @@ func (c *committer) fail(err error, latch bool) {
 	}
 }
 
-// note stores a failure for Stats.
 func (c *committer) note(err error) {
 	c.j.mu.Lock()
 	defer c.j.mu.Unlock()
@@ -476,10 +478,11 @@ func (c *committer) note(err error) {
 	c.j.stats.lastError = err
 }
 
-// end closes the active segment with a frame that proves that everything before it was synced.
+// end closes the active segment with an end frame. That frame proves that everything before it was fsynced, so that
+// damage there is not mistaken for a torn tail.
 func (c *committer) end() {
 	if c.file == nil || c.empty {
-		return // a segment with only a head needs no proof
+		return // no commit follows the head frame, so an end frame would prove nothing
 	}
 	c.builder.begin(frameEnd, c.j.active.seq)
 	frame, err := c.builder.finish(c.j.active.end)
@@ -497,33 +500,16 @@ func (c *committer) end() {
 
 func (c *committer) closeFile() {
 	if c.file != nil {
-		c.file.Close() // the important data was synced
+		c.file.Close() // the error does not matter: all acknowledged data was fsynced
 		c.file = nil
 	}
 }
 
-func (c *committer) sync(f File) error {
-	if c.j.cfg.mutant("no-fsync") {
-		return nil
-	}
-	err := f.Sync()
-	if err != nil && c.j.cfg.mutant("retry-fsync") {
-		err = f.Sync()
-	}
-	if err != nil && c.j.cfg.mutant("ignore-fsync") {
-		return nil
-	}
-	return err
-}
+func (c *committer) sync(f File) error { return f.Sync() }
 
-func (c *committer) syncDir(name string) error {
-	if c.j.cfg.mutant("no-dir-fsync") {
-		return nil
-	}
-	return c.j.dir.fs.SyncDir(name)
-}
+func (c *committer) syncDir(name string) error { return c.j.dir.fs.SyncDir(name) }
 
-// syncFile makes the data durable that an earlier process has written to a file.
+// syncFile fsyncs a file that an earlier process has written.
 func (c *committer) syncFile(name string) error {
 	f, err := c.j.dir.fs.Open(c.j.dir.path(name), true)
 	if err != nil {

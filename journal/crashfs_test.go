@@ -90,7 +90,8 @@ func (f *crashFS) find(name string) (any, error) {
 		if elem == "" || elem == "." {
 			continue
 		}
-		if n = d.entries[elem]; n == nil {
+		n = d.entries[elem]
+		if n == nil {
 			return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrNotExist}
 		}
 	}
@@ -295,7 +296,8 @@ func (f *crashFS) Lock(name string, create bool) (journal.Lock, error) {
 	f.mu.Unlock()
 	if errors.Is(err, fs.ErrNotExist) && create {
 		var file journal.File
-		if file, err = f.Create(name); err == nil {
+		file, err = f.Create(name)
+		if err == nil {
 			err = file.Close()
 		}
 	}

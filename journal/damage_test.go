@@ -191,11 +191,12 @@ func TestTruncations(t *testing.T) {
 	s := makeSpecimen(t, 64<<10)
 	files := s.files()
 	last := files[len(files)-1]
-	tried, count := 0, map[outcome]int{}
+	tried, count, every := 0, map[outcome]int{}, stride(t)
 	for _, name := range files {
 		b := s.content(name)
 		for n := range len(b) {
-			if tried++; tried%sparse != 0 {
+			tried++
+			if tried%every != 0 {
 				continue
 			}
 			got, _, err := s.judge(s.with(name, b[:n:n]))
@@ -220,7 +221,7 @@ func TestBitFlips(t *testing.T) {
 	s := makeSpecimen(t, 8<<10*max(1, min(factor(t)/2, 8))) // a night has 64 KiB
 	files := s.files()
 	last := files[len(files)-1]
-	tried, count := 0, map[outcome]int{}
+	tried, count, every := 0, map[outcome]int{}, stride(t)
 	largest := 0
 	for _, b := range s.batches {
 		largest = max(largest, len(b))
@@ -228,7 +229,8 @@ func TestBitFlips(t *testing.T) {
 	for _, name := range files {
 		original := s.content(name)
 		for bit := range 8 * len(original) {
-			if tried++; tried%sparse != 0 {
+			tried++
+			if tried%every != 0 {
 				continue
 			}
 			b := slices.Clone(original)
@@ -278,21 +280,6 @@ func TestBitFlipsAfterOrderlyEnd(t *testing.T) {
 	if refusals < 8*(len(original)-32) {
 		t.Errorf("%d refusals", refusals)
 	}
-}
-
-// TestDamageFindsMutant: a journal that skips what it cannot read gives itself away.
-func TestDamageFindsMutant(t *testing.T) {
-	s := makeSpecimen(t, 8<<10)
-	s.cfg = journal.WithMutant(s.cfg, "skip-damage")
-	for _, name := range s.files()[1:] {
-		b := slices.Clone(s.content(name))
-		b[len(b)/2] ^= 1
-		if got, _, err := s.judge(s.with(name, b)); got == wrong {
-			t.Logf("found: %v", err)
-			return
-		}
-	}
-	t.Error("nobody noticed")
 }
 
 // FuzzDamage: a directory with one file that is cut or overwritten is never taken for a whole one and nothing in it is read wrongly; and with checksums

@@ -1,8 +1,10 @@
-// Package journal is a log on disk for fixed-size records with deadlines. It also stores a few keyed values, called metadata.
+// Package journal is a write-ahead log for fixed-size records with deadlines. It also stores a few keyed values, called
+// metadata.
 //
-// The journal does not know what its records mean, and it is not a database. Records are read only at the start: all of them, in any order, and some of them
-// twice. The reader must combine them in an idempotent way. A record cannot be changed, and it disappears only after its deadline. In return a write costs one
-// write call and one sync, which all waiting callers share, and every fault has a simple answer.
+// The journal does not interpret its records, and it is not a database. Records are read only at startup: all of them,
+// in any order, and some of them twice. The reader must therefore merge them idempotently. A record cannot be changed,
+// and it disappears only after its deadline. In return a write costs one write call and one fsync, shared by all
+// waiting callers (group commit), and every fault has a simple answer.
 //
 //	j, err := journal.Open(journal.Config{Dir: "data", RecordSize: 40})
 //	_, err = j.Replay(ctx, func(records []byte) error { return nil }, nil) // a whole number of records in each call
@@ -11,24 +13,28 @@
 //
 // # What it promises
 //
-//   - When [Journal.Append] has acknowledged a batch, the whole batch is on disk. It survives a kill at any moment and a power loss, until the deadlines of its records. A batch is found as a whole or not at all, and never without the
-//     batches before it.
-//   - After a failed write or sync the file is never written again, and the batch is never acknowledged. The journal then tries a new file. If the disk accepts it, the journal continues. Otherwise it refuses writes: on a full disk until
-//     space returns, else for good. [Journal.Err] and [Stats] report that. Reading continues.
-//   - Metadata is never newer than the records written before it, and never older than acknowledged.
-//   - [Journal.Expire] removes no record before its deadline, unless the owner says that another record replaces it. It keeps the used space in proportion to the live records, and runs beside writes.
-//   - Damage is reported with file and offset as a [*DamageError]. It is never skipped. [Repair] keeps the undamaged rest.
+//   - When [Journal.Append] has acknowledged a batch, the whole batch is on disk. It survives a kill at any moment and
+//     a power loss, until the deadlines of its records. A batch is atomic, and is never replayed without the batches
+//     before it.
+//   - After a failed write or fsync the file is never written again, and the batch is never acknowledged. The journal
+//     then tries a new file, and continues if the disk accepts it. Otherwise it refuses writes: on a full disk until
+//     space returns, else until it is reopened. [Journal.Err] and [Stats] report that. Reads still work.
+//   - Recovered metadata includes every acknowledged change, and no change without the records written before it.
+//   - [Journal.Expire] removes no record before its deadline, unless Config.Live says that another record replaces it.
+//     It keeps disk usage proportional to the live records, and runs concurrently with writes.
+//   - Damage is reported with file and offset as a [*DamageError]. It is never skipped. [Repair] keeps the undamaged
+//     rest.
 //   - Only one process can use a directory ([ErrLocked]). Data of a later release is not touched ([ErrNewerFormat]).
 //
 // # What it assumes of the disk
 //
-// Data that a successful fdatasync covered stays. Other data may be there, missing or torn, in any order of sectors. Names that were created, changed or
-// removed are durable after a sync of their directory, and a rename happens completely or not
-// at all. After a failed sync nothing is known about the data, even if a later sync succeeds. A read may fail or return wrong bytes, so every frame has a
-// checksum.
+// Data that a successful fdatasync covered is durable. Other data may be present, missing or torn, in any order of
+// sectors. Created, renamed and removed files are durable after an fsync of their directory, and a rename is atomic.
+// After a failed fsync nothing is known about the data, even if a later one succeeds. A read may fail or return wrong
+// bytes, so every frame has a checksum.
 //
-// Two errors of a disk look like a crash and are treated as one: damage in the last commit of the log, and a last segment that was cut short. Only a
-// comparison with a copy can detect them.
+// Two kinds of damage look like a crash and are treated as one: damage in the last commit of the log, and a truncated
+// last segment. Only a comparison with a replica can detect them.
 //
 // # Layout
 //
@@ -48,37 +54,48 @@
 //	 8  4  length after the header
 //	12  4  records
 //
-// An entry has the length of its key (4 bytes), the length of its value (4 bytes; 0xffffffff deletes the key), the key and the value. The checksum includes
-// the number and the offset, so a frame is valid only in its place. Old data in a reused
-// disk block is not mistaken for a frame.
+// An entry has the length of its key (4 bytes), the length of its value (4 bytes; 0xffffffff deletes the key), the key
+// and the value. The checksum includes the number and the offset, so a frame is valid only in its place. Old data in a
+// reused disk block is not mistaken for a frame.
 //
-// The types of frames are numbered, and numbers are never reused. A head (1) begins a segment. It has all metadata, the content of FORMAT, and the number and
-// valid length of the segment before. Data (2) is a commit. An end (3) closes a
-// segment in an orderly way. Expiry (4) is part of a file in exp/. Types 5 and 6 begin and end a backup. A metadata entry lists the valid files of exp/ with
-// their lengths. One commit changes the whole list, so at every moment each live record is in
-// exactly the valid files.
+// Frame types are numbered, and numbers are never reused. A head frame (1) begins a segment. It has all metadata, the
+// content of FORMAT, and the number and valid length of the previous segment. A data frame (2) is one commit. An end
+// frame (3) closes a segment at a clean shutdown. Expiry frames (4) make up the files in exp/. Types 5 and 6 begin and
+// end a backup. The manifest, a metadata entry, lists the valid files of exp/ with their lengths. One commit replaces
+// the whole manifest, so at every moment the valid files hold every live record.
 //
-// A segment gets its name when its head is durable. The log ends in the segment with the largest number. Bytes after its last valid frame are a torn tail and
-// are cut. Any other unreadable data is damage. A new run never writes to older files,
-// except after the valid length of those in exp/. It begins a segment, whose head repeats the last commit if that may not be durable.
+// A segment is renamed into place once its head is durable. The log ends in the segment with the highest number. Bytes
+// after its last valid frame are a torn tail and are discarded. Any other unreadable data is damage. After a restart
+// the journal never writes to existing files, except to append to those in exp/. It begins a new segment, whose head
+// repeats the last commit if that may not be durable.
 //
-// A segment without an end frame may end in a reserve of up to 64 KiB of the byte 0x2e, which later commits overwrite. The reserve is cut like a torn tail, but
-// is not reported.
+// A segment without an end frame may end in a reserve: up to 64 KiB of preallocated space, filled with the byte 0x2e,
+// which later commits overwrite. The reserve is discarded like a torn tail, but is not reported.
+// # Files
+//
+//	journal.go, append.go                   opening, closing, and the queue of batches
+//	commit.go, reserve.go                   group commit, failure handling, preallocation
+//	inspect.go, replay.go, scan.go          recovery at startup
+//	expire.go, squeeze.go                   expiry and compaction
+//	frame.go, layout.go                     the formats of frames, file names and the manifest
+//	backup.go, reading.go, repair.go        the offline tools; bulk.go writes their segments
+//	fs*.go, sync_*.go                       the file system interface and its implementation
 //
 // # Use
 //
 // Call [Open], then [Journal.Replay], and [Journal.Run] in a goroutine. To end, cancel the context of Run and call
 // [Journal.Close]. [Config] needs Dir and RecordSize. Its other fields have defaults. The zero [Journal] is not usable.
 //
-// Append, AppendAsync, AppendLater, Flush, Expire, Backup, Stats, Err, Get and Keys may be called concurrently, also while Run works. The goroutine of Run calls Assign,
-// Committed and the callbacks of AppendAsync, one at a time and in commit order. They must not wait
-// for the journal. A batch belongs to the journal until it has a result. Slices that Get returns belong to the caller. The queue has a limit: [ErrBusy].
+// Append, AppendAsync, AppendLater, Flush, Expire, Backup, Stats, Err, Get and Keys may be called concurrently, also
+// during Run. The goroutine of Run calls Assign, Committed and the callbacks of AppendAsync, one at a time and in
+// commit order. They must not wait for the journal. A batch belongs to the journal until it has a result. Slices that
+// Get returns belong to the caller. The queue has a limit: [ErrBusy].
 //
 // # Goroutines
 //
 // The package starts no goroutine. The goroutine that calls [Journal.Run] is the committer, which appends to the open
 // segment. Run returns when its context has ended and every queued batch has its result. The committer must not
-// acknowledge a batch before the sync that the configuration asks for.
+// acknowledge a batch before its fsync has succeeded.
 //
-// [Journal.Expire] works on sealed files, in the goroutine of its caller. It must not delay an append.
+// [Journal.Expire] works on closed segments and expiry files, in its caller's goroutine. It must not delay an append.
 package journal

@@ -5,13 +5,13 @@ import (
 	"fmt"
 )
 
-// Errors of Open and of the tools.
+// Errors of [Open] and of the offline tools: [OpenReading], [Repair], [ReadBackup] and [RestoreBackup].
 var (
 	// ErrLocked: another process uses the directory.
 	ErrLocked = errors.New("the journal is in use by another process")
 	// ErrNewerFormat: a later release has written the directory. It is not changed.
 	ErrNewerFormat = errors.New("the journal has a newer format")
-	// ErrKeyMismatch: the records belong to another key.
+	// ErrKeyMismatch: the directory or backup was written with another KeyID.
 	ErrKeyMismatch = errors.New("the journal belongs to another key")
 	// ErrRecordSize: the directory holds records of another size.
 	ErrRecordSize = errors.New("the journal has records of another size")

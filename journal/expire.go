@@ -11,26 +11,28 @@ import (
 )
 
 const (
-	expiryFrame    = 64 << 10 // bytes of records in a frame of exp/; one damaged byte can cost that much
+	expiryFrame    = 64 << 10 // bytes of records in a frame of exp/; one damaged byte loses the whole frame
 	partitionBytes = 64 << 20 // bytes of segments that are sorted in memory together
 	compactFloor   = 64 << 10 // smaller buckets are not worth rewriting
 	maxBucketFiles = 4
 	histogramSlots = 64
 )
 
-// expiryFile is a file of exp/. It belongs to Expire. Journal.mu guards the fields that Stats and Backup read.
+// expiryFile is the in-memory state of an expiry file: a file in exp/ with the records of one range of deadlines. Only
+// Expire changes it. Journal.mu guards the fields that Stats and Backup read.
 type expiryFile struct {
 	expFile
-	closed bool                    // a write has failed or may have failed, so the file is never written again
-	harmed bool                    // the failure may have damaged its last disk block, so its records must be written elsewhere
-	counts *[histogramSlots]uint32 // number of records by deadline; nil: not counted yet
-	gone   atomic.Bool             // its records have expired and its space is free
+	closed  bool                    // a write may have failed, so the file is never written again
+	suspect bool                    // its last disk block may be damaged, so it must be rewritten
+	counts  *[histogramSlots]uint32 // number of records by deadline; nil: not counted yet
+	gone    atomic.Bool             // the file has been replaced by an empty tombstone: see bury
 }
 
 func (f *expiryFile) path() string { return path.Join(expDir, f.name()) }
 
-// change is a step of Expire. It prepares new files. Then one commit replaces the old files by the new ones, and the old files are removed. At every moment the
-// log describes a state in which each live record is in exactly the valid files.
+// change is one atomic change of the set of files. Expire first prepares the new files, then commits a manifest (the
+// list of valid files) that names them, and then removes the old ones. So at every moment, each live record is in a
+// segment or in a file that the manifest lists.
 type change struct {
 	files  []*expiryFile // the valid files after the change
 	grown  map[*expiryFile]expFile
@@ -39,19 +41,21 @@ type change struct {
 	remove []string // files to remove after the commit
 }
 
-// Expire removes records whose deadlines are before now, in guarded Unix seconds. It works in three steps:
+// Expire removes records whose deadlines are before now, which is in Unix seconds and should come from a clock that
+// does not jump. It works in three steps:
 //
 //   - It removes files of exp/ in which all records have expired.
-//   - It sorts closed segments into such files, if the segments are old enough or too many. Expired and unneeded records are left out.
+//   - It moves the records of closed segments into the files of exp/, grouped by deadline, once the segments are old
+//     enough or too many. Expired records, and those that Config.Live rejects, are left out.
 //   - It rewrites files in which most records have expired.
 //
-// Expire waits for Run to begin, and runs beside writes. Concurrent calls wait for each other. After an error everything is readable, and the next call tries
-// again.
+// Expire waits for Run to begin, and runs concurrently with writes. Concurrent calls are serialized. After an error no
+// data is lost, and the next call tries again.
 func (j *Journal) Expire(ctx context.Context, now int64) error {
 	return j.maintain(ctx, now, j.release, j.partition, j.compact, j.rollOld)
 }
 
-// maintain takes steps that change the files of exp/.
+// maintain runs steps that change the files of exp/, in order and under the maintenance lock.
 func (j *Journal) maintain(ctx context.Context, now int64, steps ...func(context.Context, int64) error) error {
 	select {
 	case <-j.started:
@@ -96,7 +100,7 @@ func (j *Journal) release(ctx context.Context, now int64) error {
 	return nil
 }
 
-// partition sorts closed segments into expiry files.
+// partition moves the live records of the closed segments that are due into expiry files, grouped by deadline.
 func (j *Journal) partition(ctx context.Context, now int64) error {
 	for {
 		if err := ctx.Err(); err != nil {
@@ -112,9 +116,9 @@ func (j *Journal) partition(ctx context.Context, now int64) error {
 	}
 }
 
-// due returns the oldest closed segments that should be sorted now, as many as fit in memory. A segment waits until most of its records have expired. If the
-// segments have become larger than the live records, it does not wait, so that the space
-// stays in proportion.
+// due returns the oldest closed segments whose records should move to expiry files now, up to partitionBytes. A segment
+// waits for SealAge, so that short-lived records expire instead of being copied. To keep disk usage proportional to the
+// live records, it does not wait if the closed segments are larger than both all expiry files and 4*SegmentBytes.
 func (j *Journal) due(now int64) []segment {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -170,7 +174,7 @@ func (j *Journal) sort(ctx context.Context, group []segment, now int64) error {
 	}
 	if len(buckets) > 0 {
 		if err := j.Err(); err != nil {
-			return err // the prepared files could not be committed now
+			return err // the journal refuses writes, so new files could not be committed
 		}
 	}
 	keys := make([]bucket, 0, len(buckets))
@@ -184,7 +188,7 @@ func (j *Journal) sort(ctx context.Context, group []segment, now int64) error {
 			j.discard(&c)
 			return err
 		}
-		w, err := j.growing(&c, b)
+		w, err := j.openForAppend(&c, b)
 		if err == nil {
 			err = w.close(w.add(buckets[b]))
 		}
@@ -201,9 +205,9 @@ func (j *Journal) sort(ctx context.Context, group []segment, now int64) error {
 	return nil
 }
 
-// compact rewrites three kinds of buckets: those in which most records have expired, those with many files, and those that a failed write may have damaged.
-// On average this writes each record at most once more, because it leaves out at least as
-// many.
+// compact rewrites the files of a bucket (a range of deadlines) if most of its records have expired, if it has many
+// files, or if a failed write may have damaged one. A rewrite of the first kind drops more records than it copies, so
+// its amortized cost is at most one extra write per record.
 func (j *Journal) compact(ctx context.Context, now int64) error {
 	for b, files := range j.buckets() {
 		if err := ctx.Err(); err != nil {
@@ -213,8 +217,8 @@ func (j *Journal) compact(ctx context.Context, now int64) error {
 		for _, f := range files {
 			size += f.length
 		}
-		harmed := slices.ContainsFunc(files, func(f *expiryFile) bool { return f.harmed })
-		if len(files) <= maxBucketFiles && !harmed && (b.start() >= now || size < compactFloor) {
+		suspect := slices.ContainsFunc(files, func(f *expiryFile) bool { return f.suspect })
+		if len(files) <= maxBucketFiles && !suspect && (b.start() >= now || size < compactFloor) {
 			continue
 		}
 		var total, live int64
@@ -231,7 +235,7 @@ func (j *Journal) compact(ctx context.Context, now int64) error {
 				}
 			}
 		}
-		if len(files) > maxBucketFiles || harmed || live*2 < total {
+		if len(files) > maxBucketFiles || suspect || live*2 < total {
 			if err := j.rewrite(ctx, b, files, now); err != nil {
 				return err
 			}
@@ -240,7 +244,6 @@ func (j *Journal) compact(ctx context.Context, now int64) error {
 	return nil
 }
 
-// buckets returns the files of each bucket.
 func (j *Journal) buckets() map[bucket][]*expiryFile {
 	buckets := map[bucket][]*expiryFile{}
 	for _, f := range j.files {
@@ -249,14 +252,15 @@ func (j *Journal) buckets() map[bucket][]*expiryFile {
 	return buckets
 }
 
-// slotWidth returns the width of a slot in the histogram of a bucket. The last slot has the rest, which has no end in the last bucket.
+// slotWidth returns the seconds covered by one slot (bin) of the histogram of deadlines in b. The last slot is an
+// exception: it extends to b.end(), however far away that is.
 func slotWidth(b bucket) int64 { return (width(b.unit) + histogramSlots - 1) / histogramSlots }
 
 func slotOf(b bucket, deadline int64) int {
 	return int(min(max(deadline-b.start(), 0)/slotWidth(b), histogramSlots-1))
 }
 
-// slotEnd returns the first second at which all deadlines of a slot have passed.
+// slotEnd returns the first second at which all deadlines in one bin of b's histogram have passed.
 func slotEnd(b bucket, slot int) int64 {
 	if slot == histogramSlots-1 {
 		return b.end()
@@ -264,6 +268,7 @@ func slotEnd(b bucket, slot int) int64 {
 	return b.start() + int64(slot+1)*slotWidth(b)
 }
 
+// tally reads a file and builds its histogram of deadlines.
 func (j *Journal) tally(f *expiryFile) error {
 	var counts [histogramSlots]uint32
 	var buf []byte
@@ -277,7 +282,7 @@ func (j *Journal) tally(f *expiryFile) error {
 	return err
 }
 
-// rewrite replaces the files of a bucket by one with the live records.
+// rewrite replaces files, which are all those of bucket b, by one file with only their live records.
 func (j *Journal) rewrite(ctx context.Context, b bucket, files []*expiryFile, now int64) error {
 	if err := j.Err(); err != nil {
 		return err
@@ -332,7 +337,8 @@ func (j *Journal) rewrite(ctx context.Context, b bucket, files []*expiryFile, no
 	return nil
 }
 
-// rollOld closes the active segment if it has not filled for a long time, so that Expire can also remove its expired records.
+// rollOld closes the active segment once it is four times as old as SealAge, so that the expired records of a quiet
+// journal are removed too.
 func (j *Journal) rollOld(_ context.Context, now int64) error {
 	j.mu.Lock()
 	s := &j.active
@@ -374,8 +380,9 @@ type expiryWriter struct {
 	builder frameBuilder
 }
 
-// growing opens a file of the bucket to write after its valid length. If there is none, it makes one.
-func (j *Journal) growing(c *change, b bucket) (*expiryWriter, error) {
+// openForAppend returns a writer that appends to a file of the bucket after its valid length, or to a new file if no
+// existing one may be written.
+func (j *Journal) openForAppend(c *change, b bucket) (*expiryWriter, error) {
 	for _, f := range c.files {
 		if f.bucket != b || f.closed {
 			continue
@@ -433,7 +440,8 @@ func (w *expiryWriter) add(records []byte) error {
 	return nil
 }
 
-// close makes the file durable and adds its new description to the change. After an error the file is not written again.
+// close makes the file durable and adds its new description to the change. After an error the file is not written
+// again.
 func (w *expiryWriter) close(err error) error {
 	if err == nil {
 		err = w.j.committer.sync(w.file)
@@ -441,9 +449,9 @@ func (w *expiryWriter) close(err error) error {
 	if err != nil {
 		w.target.closed = true
 		if isFull(err) {
-			_ = w.file.Truncate(w.target.length) // frees the space
+			_ = w.file.Truncate(w.target.length) // give back the space of the partial write
 		} else {
-			w.target.harmed = true
+			w.target.suspect = true
 		}
 		w.file.Close()
 		return err
@@ -458,7 +466,8 @@ func (w *expiryWriter) close(err error) error {
 	return nil
 }
 
-// discard undoes a change that a later start cannot find. It removes new files and truncates those that have grown.
+// discard rolls back a change that was certainly not committed. It removes new files and truncates those that have
+// grown.
 func (j *Journal) discard(c *change) {
 	for _, f := range c.made {
 		j.remove([]string{f.path()})
@@ -468,7 +477,7 @@ func (j *Journal) discard(c *change) {
 			continue
 		}
 		if file, err := j.dir.fs.Open(j.dir.path(f.path()), true); err == nil {
-			_ = file.Truncate(f.length) // otherwise the next writer truncates the file
+			_ = file.Truncate(f.length) // if this fails, the next writer truncates the file
 			file.Close()
 		}
 	}
@@ -503,12 +512,10 @@ func (j *Journal) apply(c *change) error {
 		}
 		j.drop(c.upTo)
 	}}
-	if j.cfg.mutant("unlink-first") {
-		j.remove(c.remove)
-	}
 	err := j.commitControl(control)
 	if errors.Is(err, ErrFull) && len(c.made)+len(c.grown) == 0 {
-		if err = j.bury(c); err == nil {
+		err = j.bury(c)
+		if err == nil {
 			err = j.commitControl(control)
 		}
 	}
@@ -517,9 +524,9 @@ func (j *Journal) apply(c *change) error {
 		j.remove(append(c.remove, j.buried...))
 		j.buried = nil
 	case j.Err() == nil:
-		j.discard(c) // a new head has voided the failed commit
+		j.discard(c) // the journal has moved on to a new segment, so the failed commit is never replayed
 	default:
-		// The next start may or may not find the commit, so the files that it names must not change.
+		// The failed commit may still be on disk for the next Open, so the files that it lists must not change.
 		for f := range c.grown {
 			f.closed = true
 		}
@@ -527,14 +534,15 @@ func (j *Journal) apply(c *change) error {
 	return err
 }
 
-// drop forgets the segments up to a number; mu is held.
+// drop forgets the segments numbered upTo and below. j.mu must be held.
 func (j *Journal) drop(upTo uint64) {
 	j.sealed = slices.DeleteFunc(j.sealed, func(s segment) bool { return s.seq <= upTo })
 	j.dropped = max(j.dropped, upTo+1)
 }
 
-// bury frees the space of files whose records have all expired, if the disk has no space for a commit that drops them. It renames each file, which needs no
-// space, and then removes its content. The name stays until a commit drops the file.
+// bury frees the space of obsolete files when the disk is too full to commit a manifest without them. It renames each
+// file, which needs no space, and truncates it. The empty file is a tombstone: it tells the next Open that the file was
+// dropped on purpose and is not lost. It is removed once a manifest without the file is committed.
 func (j *Journal) bury(c *change) error {
 	j.mu.Lock()
 	upTo := c.upTo

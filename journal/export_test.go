@@ -1,10 +1,6 @@
 package journal
 
-import (
-	"encoding/binary"
-
-	"github.com/revokd/revokd/internal/faults"
-)
+import "encoding/binary"
 
 // Seal puts right the checksums of the frames in a file, as far as one leads to the next.
 func Seal(file []byte, recordSize int) {
@@ -17,15 +13,6 @@ func Seal(file []byte, recordSize int) {
 		binary.LittleEndian.PutUint32(frame[28:], checksum(frame, int64(off)))
 		off += len(frame)
 	}
-}
-
-// WithMutant returns a configuration with a bug that the tests must notice. An unknown name is a panic: it would prove nothing.
-func WithMutant(cfg Config, name string) Config {
-	if !faults.Known(name) {
-		panic("journal: no mutant is called " + name)
-	}
-	cfg.mutant = func(asked string) bool { return asked == name }
-	return cfg
 }
 
 // WithSegments makes small segments.

@@ -28,7 +28,7 @@ func TestEveryFailure(t *testing.T) {
 		t.Fatal(err)
 	}
 	runs, fails := 0, 0
-	for step := 1; step <= clean.points; step += sparse {
+	for step := 1; step <= clean.points; step += sized(t, 17, sparse) {
 		for _, errno := range []error{syscall.EIO, syscall.ENOSPC} {
 			for _, once := range []bool{true, false} {
 				e := short(7)

@@ -7,13 +7,13 @@ import (
 	"hash/crc32"
 )
 
-// The format of frames. The package comment describes it. All numbers are little-endian.
+// The frame format, which the package comment describes. All numbers are little-endian.
 const (
-	frameMagic   = 0x0a46ab7f // the first byte is 0x7f and the last a newline, so text is never a frame
+	frameMagic   = 0x0a46ab7f // starts with 0x7f and ends in a newline, so a text file is never a frame
 	frameVersion = 1
 	headerSize   = 32
 	frameAlign   = 8
-	maxFrame     = 48 << 20 // bytes of a payload; a head has all metadata and the records of one commit
+	maxFrame     = 48 << 20 // payload bytes; a head frame must hold all metadata and one commit's records
 	entryHeader  = 8
 	deletedEntry = ^uint32(0)
 )
@@ -24,17 +24,17 @@ type frameType uint8
 const (
 	frameHead    frameType = 1 // first in a segment: its predecessor and all metadata
 	frameData    frameType = 2 // one commit
-	frameEnd     frameType = 3 // last in a segment that was closed in an orderly way
+	frameEnd     frameType = 3 // last in a segment after a clean shutdown
 	frameExpiry  frameType = 4 // in a file of exp/
 	frameBackup  frameType = 5 // first in a backup
 	frameTrailer frameType = 6 // last in a backup
 )
 
-// Keys of the journal itself begin with a zero byte.
+// Metadata keys that are reserved for the journal begin with a zero byte.
 const (
 	keyFormat = "\x00format" // in heads: the content of FORMAT
 	keyPrev   = "\x00prev"   // in heads: number and valid length of the previous segment
-	keyFiles  = "\x00files"  // the valid files of exp/, with their lengths
+	keyFiles  = "\x00files"  // the manifest: the valid files of exp/, with their lengths
 	keyTotal  = "\x00total"  // in trailers: number of records and frames in the backup
 )
 
@@ -52,7 +52,7 @@ type frame struct {
 	size    int    // including the header
 }
 
-// header is the first 32 bytes of a frame. It is plausible, but its checksum is not verified.
+// header is the decoded first 32 bytes of a frame. Its fields are in range, but the checksum is not verified.
 type header struct {
 	typ              frameType
 	length           int
@@ -75,7 +75,8 @@ func parseHeader(b []byte, recordSize int) (header, error) {
 	return h, nil
 }
 
-// parseFrame decodes the frame at the start of b, for its offset in a segment. It accepts exactly what [frameBuilder] makes, and allocates nothing.
+// parseFrame decodes and verifies the frame at the start of b. segment and offset say where b was read from, and must
+// match where the frame was written. It accepts exactly what [frameBuilder] produces, and allocates nothing.
 func parseFrame(b []byte, recordSize int, segment uint64, offset int64) (frame, error) {
 	h, err := parseHeader(b, recordSize)
 	if err != nil || h.segment != segment || h.length > len(b)-headerSize {
@@ -105,7 +106,8 @@ func parseFrame(b []byte, recordSize int, segment uint64, offset int64) (frame, 
 	return f, nil
 }
 
-// checksum returns the CRC of a frame without its checksum field. The offset is included, so that a frame is valid only where it was written.
+// checksum returns the CRC of a frame without its checksum field. The offset is included, so that a frame is valid only
+// where it was written.
 func checksum(b []byte, offset int64) uint32 {
 	var at [8]byte
 	binary.LittleEndian.PutUint64(at[:], uint64(offset))
@@ -155,7 +157,8 @@ func (f frame) find(key string) []byte {
 	return nil
 }
 
-// frameBuilder encodes frames into a buffer that it reuses. Call begin, add all records, then all entries, and call finish.
+// frameBuilder encodes frames into a buffer that it reuses. Call begin, add all records, then all entries, and call
+// finish.
 type frameBuilder struct {
 	recordSize int
 	buf        []byte
@@ -188,7 +191,7 @@ func (b *frameBuilder) addEntry(key string, value []byte) {
 	b.entries++
 }
 
-// finish returns the frame for an offset. It is valid until the next call of begin.
+// finish completes the frame, which must then be written at offset. The result is valid until the next call of begin.
 func (b *frameBuilder) finish(offset int64) ([]byte, error) {
 	for len(b.buf)%frameAlign != 0 {
 		b.buf = append(b.buf, 0)
@@ -205,7 +208,7 @@ func (b *frameBuilder) finish(offset int64) ([]byte, error) {
 	return b.buf, nil
 }
 
-// shrink frees a buffer that a single large frame has needed.
+// shrink drops the buffer if one large frame has grown it beyond 4 MiB.
 func (b *frameBuilder) shrink() {
 	if cap(b.buf) > 4<<20 {
 		b.buf = nil

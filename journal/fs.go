@@ -8,8 +8,9 @@ import (
 	"syscall"
 )
 
-// FS has the operations that the journal needs from a file system. Names are paths with slashes, as in [Config.Dir]. Implementations must be safe for
-// concurrent use. Their errors must match [fs.ErrNotExist] and the [syscall.Errno] values where those apply.
+// FS has the operations that the journal needs from a file system. Names are paths with slashes, as in [Config.Dir].
+// Implementations must be safe for concurrent use. Their errors must match [fs.ErrNotExist] and the [syscall.Errno]
+// values where those apply.
 type FS interface {
 	// Create makes a file and opens it for reading and writing. The file must not exist.
 	Create(name string) (File, error)
@@ -22,15 +23,16 @@ type FS interface {
 	Remove(name string) error
 	// SyncDir makes changes in a directory durable: created, renamed and removed files.
 	SyncDir(name string) error
-	// Lock takes the exclusive lock of a file without waiting. If create is set, it creates the file. The error matches [ErrLocked] if the lock is held, by
-	// another process or by another call in this one.
+	// Lock takes the exclusive lock of a file without waiting. If create is set, it creates the file. The error matches
+	// [ErrLocked] if the lock is held, by another process or by another call in this one.
 	Lock(name string, create bool) (Lock, error)
 }
 
 // Lock is a held lock. Close releases it.
 type Lock interface {
 	io.Closer
-	// Linked reports whether the name of the locked file still leads to it. If not, another process may have locked a new file.
+	// Linked reports whether the lock's path still refers to the locked file. If not, another process may have locked a
+	// new file there.
 	Linked() (bool, error)
 }
 
@@ -39,8 +41,8 @@ type File interface {
 	io.ReaderAt
 	io.WriterAt
 	io.Closer
-	// Sync makes the content durable (fdatasync). After a failure, nothing is known about the data written since the last success, even if a later Sync
-	// succeeds.
+	// Sync makes the content durable (fdatasync). After a failure, nothing is known about the data written since the
+	// last success, even if a later Sync succeeds.
 	Sync() error
 	Truncate(size int64) error
 	Size() (int64, error)
@@ -48,10 +50,10 @@ type File interface {
 	Linked() (bool, error)
 }
 
-// isFull reports whether an error means that there is no space. Space may return.
+// isFull reports whether err means that the disk or the user's disk quota is full.
 func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
-// isTransient reports whether an error means that something is missing that may return.
+// isTransient reports whether err is a temporary condition, such as a lack of space, memory or file descriptors.
 func isTransient(err error) bool {
 	return isFull(err) || slices.ContainsFunc([]error{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.EAGAIN, syscall.EINTR}, func(lack error) bool {
 		return errors.Is(err, lack)

@@ -11,7 +11,6 @@ import (
 	"github.com/revokd/revokd/internal/faults"
 )
 
-// osFS is the file system of the operating system.
 type osFS struct{}
 
 // OS returns the file system of the operating system.
@@ -54,10 +53,11 @@ func (osFS) SyncDir(name string) error {
 	if err != nil {
 		return err
 	}
-	if err = syncFault(name); err == nil {
+	err = syncFault(name)
+	if err == nil {
 		err = d.Sync()
 	}
-	if errors.Is(err, syscall.EINVAL) { // file systems such as squashfs and autofs do not support the call, and have no names to lose
+	if errors.Is(err, syscall.EINVAL) { // unsupported on squashfs, autofs and the like, which have nothing to sync
 		err = nil
 	}
 	d.Close()
@@ -80,7 +80,6 @@ func (osFS) Lock(name string, create bool) (Lock, error) {
 	return osLock{f}, nil
 }
 
-// osLock is a locked file.
 type osLock struct{ *os.File }
 
 func (l osLock) Linked() (bool, error) {
@@ -95,7 +94,6 @@ func (l osLock) Linked() (bool, error) {
 	return err == nil && os.SameFile(mine, named), err
 }
 
-// osFile is an open file. ReadAt, Truncate and Close are those of [os.File].
 type osFile struct{ *os.File }
 
 func (f osFile) WriteAt(b []byte, off int64) (int, error) {
@@ -142,11 +140,11 @@ func (f osFile) Linked() (bool, error) {
 	return linked(info), nil
 }
 
-// LockFile takes the exclusive lock of a file without waiting, and creates the file if necessary. The error matches [ErrLocked] if another process has the
-// lock. Close releases it.
+// LockFile takes the exclusive lock of a file without waiting, and creates the file if necessary. The error matches
+// [ErrLocked] if another process has the lock. Close releases it.
 func LockFile(name string) (io.Closer, error) { return osFS{}.Lock(name, true) }
 
-// InUse reports whether a directory has a journal, and whether a process has opened it.
+// InUse reports whether a directory holds a journal, and whether a process has it open.
 func InUse(dir string) (exists, used bool, err error) {
 	if _, err := os.Stat(filepath.Join(dir, formatName)); err != nil {
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {

@@ -9,7 +9,7 @@ import (
 	"os"
 )
 
-// Without a lock two processes could write to one directory. Therefore other systems do not support the journal.
+// flock fails, so the journal is unsupported on this system: without a lock two processes could write to one directory.
 func flock(*os.File) error { return fmt.Errorf("lock the journal: %w", errors.ErrUnsupported) }
 
 func linked(fs.FileInfo) bool { return true }

@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// image describes a directory: the valid files with their lengths, and the metadata. To make it, inspect reads the last segment and the heads of the others.
-// It changes nothing.
+// image is the state of a directory as inspect has found it: the valid files with their lengths, and the metadata.
+// Building it reads the last segment and the heads of the others, and changes nothing.
 type image struct {
 	format   format
 	listing  listing
@@ -16,22 +16,23 @@ type image struct {
 	files    []expFile
 	meta     metadata
 
-	next prev   // content of the next head: how far the log is known to be durable
-	tail []byte // records of the frame after that, which may never have been synced
-	cut  gap    // torn tail of the last segment
-	void bool   // the last segment has only data that the next head repeats
+	next     prev   // how far the log is known to be durable; the next segment's head frame links here
+	tail     []byte // records of the last frame, which may never have been fsynced
+	cut      gap    // torn tail of the last segment
+	headOnly bool   // the last segment has only a head frame, so the next segment replaces it
 }
 
 // segment is a file of wal/.
 type segment struct {
 	seq  uint64
 	end  int64 // length of the valid part
-	seen int64 // guarded time at which Expire saw it first; 0: not yet
+	seen int64 // the Unix second at which Expire first saw the segment; 0: not yet
 }
 
 func (s segment) name() string { return path.Join(walDir, walName(s.seq)) }
 
-// inspect reads the image of a directory whose FORMAT is known. The error is a *DamageError if parts are missing or unreadable.
+// inspect finds the valid files and the metadata of a directory whose FORMAT file holds f. The error is a *DamageError
+// if data is missing or unreadable.
 func (d directory) inspect(f format) (*image, error) {
 	l, err := d.list()
 	if err != nil {
@@ -54,7 +55,8 @@ func (d directory) inspect(f format) (*image, error) {
 	return m, nil
 }
 
-// findLast reads the segment in which the log ends. It has the largest number.
+// findLast reads the segment with the highest number, in which the log ends. It sets the metadata and finds the torn
+// tail.
 func (m *image) findLast(d directory) error {
 	if len(m.listing.wal) == 0 {
 		return &DamageError{[]Damage{{File: walDir, Reason: "there are no segments"}}}
@@ -119,9 +121,9 @@ func (m *image) findLast(d directory) error {
 	}
 	m.meta, m.cut = meta, sc.withoutReserve(cut)
 	switch last.typ {
-	case frameHead: // nothing follows it, and the next head repeats it
-		m.next, m.tail, m.void = origin, last.records, true
-	case frameEnd: // written after everything before it was synced
+	case frameHead: // an empty segment: the next head replaces it
+		m.next, m.tail, m.headOnly = origin, last.records, true
+	case frameEnd: // a clean shutdown: everything before the end frame was fsynced
 		m.next = prev{s.seq, last.offset}
 	default:
 		m.next, m.tail = prev{s.seq, last.offset}, last.records
@@ -130,7 +132,8 @@ func (m *image) findLast(d directory) error {
 	return nil
 }
 
-// walk follows the heads from the last segment back to the first valid one.
+// walk adds the older segments to m.segments, by following each head frame's link to the previous segment. Segments
+// numbered below from are obsolete and end the walk.
 func (m *image) walk(d directory, from uint64) []Damage {
 	for {
 		first := m.segments[0]
@@ -152,6 +155,7 @@ func (m *image) walk(d directory, from uint64) []Damage {
 	}
 }
 
+// origin reads the head frame of s and returns its link to the previous segment.
 func (m *image) origin(d directory, s segment) (prev, error) {
 	file, err := d.fs.Open(d.path(s.name()), false)
 	if err != nil {
@@ -174,7 +178,7 @@ func (m *image) origin(d directory, s segment) (prev, error) {
 	return p, nil
 }
 
-// checkFiles compares the list of expiry files with the directory.
+// checkFiles adds the manifest's expiry files to m.files, and reports those that are missing as damage.
 func (m *image) checkFiles(d directory, files []expFile) (damage []Damage) {
 	for _, f := range files {
 		name := path.Join(expDir, f.name())
@@ -190,7 +194,7 @@ func (m *image) checkFiles(d directory, files []expFile) (damage []Damage) {
 	return damage
 }
 
-// unused returns the files without valid data, except the last segment.
+// unused returns the paths of the files that the log no longer refers to, which can be removed.
 func (m *image) unused() []string {
 	used := map[string]bool{}
 	for _, s := range m.segments {
@@ -225,7 +229,7 @@ func damageOf(file string, g gap, recordSize int) *Damage {
 	return &Damage{File: file, Offset: g.offset, Bytes: g.bytes, Records: g.bytes / int64(recordSize), Reason: reason}
 }
 
-// metadata is a set of keyed entries, with their size in a head. The zero value is empty.
+// metadata is a set of keyed entries, with their encoded size in bytes. The zero value is empty.
 type metadata struct {
 	entries map[string][]byte
 	size    int

@@ -10,11 +10,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-
-	"github.com/revokd/revokd/internal/faults"
 )
 
-// Limits. They are part of the format or bound the memory.
+// Size limits. Some are part of the file format, and the others bound memory use.
 const (
 	MaxMetaKey   = 128      // bytes of a key
 	MaxMetaValue = 64 << 10 // bytes of a value
@@ -30,31 +28,32 @@ type Config struct {
 	_ struct{}
 
 	Dir    string
-	FS     FS // nil: that of the operating system
+	FS     FS // nil: the operating system's
 	Logger hclog.Logger
 
 	RecordSize int    // size of a record; required, at most 64 KiB
-	KeyID      uint64 // identifies the key that gives the records their meaning; a directory with another one is refused
+	KeyID      uint64 // identifies the caller's key; Open refuses a directory that was created with another id
 
-	// Deadline returns the last Unix second for which a record must be kept. It may be called concurrently, and must always return the same for the same
-	// bytes. Nil: records stay for ever.
+	// Deadline returns the last Unix second for which a record must be kept. It may be called concurrently, and must be
+	// deterministic. Nil: records stay for ever.
 	Deadline func(record []byte) int64
-	// Live reports whether a record is still needed. Expire calls it before it rewrites a record, possibly concurrently. A record may be unneeded only if
-	// another durable one replaces it. Nil: all records are needed until their deadlines.
+	// Live reports whether a record is still needed. Expire calls it, possibly concurrently, before it copies a record
+	// to another file. Live may return false only if another durable record replaces this one. Nil: all records are
+	// needed until their deadlines.
 	Live func(record []byte) bool
-	// Assign is called for each batch in commit order, before the batch is encoded. It may change the records of the batch and add metadata. Nil: not called.
+	// Assign is called for each batch in commit order, before the batch is encoded. It may change the records of the
+	// batch and add metadata. Nil: not called.
 	Assign func(*Batch)
-	// Committed is called for each accepted batch in commit order, when the batch is durable or has failed. Append returns afterwards. A later Replay may or
-	// may not find a failed batch. Nil: not called.
+	// Committed is called for each accepted batch in commit order, when the batch is durable or has failed. Append
+	// returns afterwards. A later Replay may or may not find a failed batch. Nil: not called.
 	Committed func(*Batch, error)
 
 	SegmentBytes int64         // size at which a segment is closed; default 64 MiB
-	SealAge      time.Duration // how long Expire leaves a closed segment alone, by the clock that it gets; default 15 minutes
+	SealAge      time.Duration // how long Expire leaves a closed segment alone; default 15 minutes
 	QueueBatches int           // largest number of waiting batches; default 16384
 	QueueBytes   int           // largest size of waiting batches; default 64 MiB
 
-	mutant  func(name string) bool // enables bugs in tests
-	reserve int64                  // replaces reserveBytes, for tests with small segments
+	reserve int64 // overrides reserveBytes, for tests with small segments
 }
 
 func (c *Config) validate() error {
@@ -95,9 +94,6 @@ func (c *Config) validate() error {
 	if c.QueueBytes == 0 {
 		c.QueueBytes = 64 << 20
 	}
-	if c.mutant == nil {
-		c.mutant = faults.Mutant
-	}
 	return nil
 }
 
@@ -110,40 +106,40 @@ type Journal struct {
 
 	incarnation Incarnation
 
-	committer committer // belongs to the goroutine of Replay, and later to that of Run
+	committer committer // owned by the goroutine of Replay, and later by that of Run
 	wake      chan struct{}
 
 	// maintenance is held by Expire, by Backup while it opens the files, and by Close. It is locked before mu.
 	maintenance sync.Mutex
-	dropped     uint64   // segments with smaller numbers are not needed; guarded by maintenance
-	buried      []string // names of expired files that stay until the next commit of files; guarded by maintenance
+	dropped     uint64   // segments below this number are obsolete; guarded by maintenance
+	buried      []string // empty files left by bury, to remove at the next manifest commit; guarded by maintenance
 
-	mu       sync.Mutex
-	image    *image // set until Replay
-	replayed bool
-	started  chan struct{} // closed by Run, or by Close if Run was not called
-	running  chan struct{} // closed when Run has returned; nil before Run
-	stop     func()        // ends Run
-	closed   bool          // accepts no batches
-	released bool          // Close was called
-	queue    []*Batch
-	pressing bool // queue must be committed; false while it has only batches of AppendLater
-	queued   int  // bytes in the queue and in the current commit
-	waiting  int  // batches in the queue and in the current commit
-	meta     metadata
-	sealed   []segment // closed segments that are not sorted into expiry files yet, oldest first
-	active   segment   // the segment that is being written; seq 0: none
-	files    []*expiryFile
-	failure  error // why writes are refused at the moment
-	cut      int64 // see Stats
-	latched  bool  // writes are refused for good
-	nextID   uint64
-	stats    counters
+	mu        sync.Mutex
+	image     *image // the state that Open has found on disk; nil once Replay has begun
+	replayed  bool
+	started   chan struct{} // closed by Run, or by Close if Run was not called
+	running   chan struct{} // closed when Run has returned; nil before Run
+	stop      func()        // ends Run
+	closed    bool          // accepts no batches
+	released  bool          // Close was called
+	queue     []*Batch
+	commitDue bool // the queue must be committed; false while it has only batches of AppendLater
+	queued    int  // bytes in the queue and in the current commit
+	waiting   int  // batches in the queue and in the current commit
+	meta      metadata
+	sealed    []segment // closed segments that are not sorted into expiry files yet, oldest first
+	active    segment   // the segment that is being written; seq 0: none
+	files     []*expiryFile
+	failure   error // why writes are refused at the moment
+	cut       int64 // bytes of the torn tail that Replay has discarded: see Stats.Cut
+	latched   bool  // failure is permanent, until the journal is reopened
+	nextID    uint64
+	stats     counters
 }
 
-// Open takes the lock of a directory, creates a journal if the directory is empty, and reads the metadata. It starts no goroutine. Errors match [ErrLocked],
-// [ErrNewerFormat], [ErrKeyMismatch], [ErrRecordSize], [ErrFull] or [ErrDisk], or are a
-// [*DamageError].
+// Open takes the lock of a directory, creates a journal if the directory is empty, and reads the metadata. It starts no
+// goroutine. Errors match [ErrLocked], [ErrNewerFormat], [ErrKeyMismatch], [ErrRecordSize], [ErrFull] or [ErrDisk], or
+// are a [*DamageError].
 func Open(cfg Config) (*Journal, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
@@ -173,12 +169,13 @@ func (j *Journal) open() (err error) {
 		}
 		return diskError("take the lock", err)
 	}
-	// Read again, now under the lock.
+	// Read FORMAT again, because another process may have written it before the lock was taken.
 	have, err := j.dir.readFormat()
 	switch {
 	case notExist(err):
 		want.incarnation = newIncarnation()
-		if have, err = want, j.create(want); err != nil {
+		have, err = want, j.create(want)
+		if err != nil {
 			return err
 		}
 	case errors.Is(err, ErrNewerFormat):
@@ -207,8 +204,8 @@ func (j *Journal) open() (err error) {
 	return nil
 }
 
-// create makes the first segment and then FORMAT, which marks the directory as a journal. Leftovers of an interrupted attempt are at most the head of a first
-// segment, and can be removed. If there is more, FORMAT was lost.
+// create writes the first segment and then FORMAT, which marks the directory as a journal. An interrupted create leaves
+// at most one segment without commits, which is removed. Any other data means that a journal has lost its FORMAT file.
 func (j *Journal) create(f format) error {
 	l, err := j.dir.list()
 	if err != nil {
@@ -255,8 +252,8 @@ func (j *Journal) create(f format) error {
 	return nil
 }
 
-// probe fails if the directory cannot be written, so that the error appears before the records are read. A full disk is not an error, because space may
-// return and reading works without it.
+// probe fails if the directory cannot be written, so that Open reports this before a long replay. A full disk is not an
+// error, because space may return and reading works without it.
 func (j *Journal) probe() error {
 	name := j.dir.path(walDir, "probe"+tempSuffix)
 	if err := j.dir.fs.Remove(name); err != nil && !notExist(err) {
@@ -272,10 +269,11 @@ func (j *Journal) probe() error {
 	return nil
 }
 
-// Incarnation returns the incarnation of the directory. A new one means that the directory may have less data than was acknowledged.
+// Incarnation returns the random id that the directory got when it was created, repaired or restored. A changed id
+// warns that the directory may hold less data than was acknowledged.
 func (j *Journal) Incarnation() Incarnation { return j.incarnation }
 
-// Get returns a durable metadata value. It belongs to the caller.
+// Get returns a copy of a durable metadata value.
 func (j *Journal) Get(key string) ([]byte, bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -300,19 +298,20 @@ func (j *Journal) Keys(prefix string) []string {
 	return keys
 }
 
+// isOwn reports whether a metadata key is reserved for the journal itself.
 func isOwn(key string) bool { return strings.HasPrefix(key, "\x00") }
 
-// Err returns the reason why writes are refused at the moment, or nil. If the error matches [ErrFull], it disappears when space returns. If it matches
-// [ErrDisk], it stays until the journal is opened again, unless the cause is a lack of memory or of open
-// files.
+// Err returns the reason why writes are refused at the moment, or nil. If the error matches [ErrFull], it disappears
+// when space returns. If it matches [ErrDisk], it stays until the journal is opened again, unless the cause is a lack
+// of memory or of open files.
 func (j *Journal) Err() error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.failure
 }
 
-// Close ends Run, waits for it and for Expire, and releases the lock. If Run was never called, queued batches fail with [ErrClosed]. Close may be called
-// twice.
+// Close ends Run, waits for it and for Expire, and releases the lock. If Run was never called, queued batches fail with
+// [ErrClosed]. Close may be called twice.
 func (j *Journal) Close() error {
 	j.mu.Lock()
 	j.closed = true
@@ -343,9 +342,10 @@ func (j *Journal) Close() error {
 	return j.lock.Close()
 }
 
-// Replay passes every record to fn, in any order and some of them twice. Then it makes sure that all of them are durable. It must be called once, before Run.
-// All metadata is available from [Journal.Get] before the first record. fn must not keep the
-// slice, and an error from it ends the replay. progress may be nil. Its first call comes before the first record.
+// Replay passes every record to fn, in any order and some of them twice. Then it makes all of them durable, since a
+// crashed run may have written records without an fsync. It must be called once, before Run. All metadata is available
+// from [Journal.Get] before the first record. fn must not keep the slice, and an error from it ends the replay.
+// progress may be nil. Its first call comes before the first record.
 //
 // If there is damage, Replay passes everything else to fn and then returns a [*DamageError].
 func (j *Journal) Replay(ctx context.Context, fn func(records []byte) error, progress func(Progress)) (ReplayStats, error) {
@@ -360,7 +360,7 @@ func (j *Journal) Replay(ctx context.Context, fn func(records []byte) error, pro
 	case m == nil:
 		return ReplayStats{}, ErrNotReplayed
 	}
-	r := &replay{ctx: ctx, dir: j.dir, image: m, fn: fn, report: progress, skipLast: j.cfg.mutant("replay-skip-last"), skipDamage: j.cfg.mutant("skip-damage")}
+	r := &replay{ctx: ctx, dir: j.dir, image: m, fn: fn, report: progress}
 	stats, err := r.run()
 	if err != nil {
 		return stats, fmt.Errorf("replay the journal: %w", err)
@@ -372,12 +372,12 @@ func (j *Journal) Replay(ctx context.Context, fn func(records []byte) error, pro
 	return stats, j.adopt(m)
 }
 
-// adopt takes over the replayed files, begins a new segment, and removes unneeded files. Existing files are never written again, except that files of exp/
-// grow after their valid length.
+// adopt takes over the replayed files, begins a new segment, and removes obsolete files. Existing files are never
+// written again, except that files of exp/ grow after their valid length.
 func (j *Journal) adopt(m *image) error {
 	sealed := slices.Clone(m.segments)
 	last := &sealed[len(sealed)-1]
-	if m.void {
+	if m.headOnly {
 		sealed = sealed[:len(sealed)-1]
 	} else {
 		last.end = m.next.length
@@ -386,21 +386,21 @@ func (j *Journal) adopt(m *image) error {
 	for i, f := range m.files {
 		files[i] = &expiryFile{expFile: f}
 	}
-	// It lacks segments and files that were buried.
+	// The new manifest leaves out the files that bury has replaced by empty tombstones.
 	manifest := manifest{from: m.segments[0].seq, files: m.files}
 	j.mu.Lock()
 	j.sealed, j.files, j.dropped = sealed, files, manifest.from
 	j.cut = m.cut.bytes
 	j.meta.set(Meta{keyFiles, manifest.marshal()})
 	j.mu.Unlock()
-	// If the previous process ended before it synced the directories, the names are not durable yet.
+	// The previous process may have died before it fsynced the directories.
 	for _, d := range []string{j.dir.path(walDir), j.dir.path(expDir), j.dir.root} {
 		if err := j.committer.syncDir(d); err != nil {
 			return diskError("sync a directory", err)
 		}
 	}
-	// On a full disk the next head must wait. It would repeat the last frame, so this sync makes that frame durable too. It cannot do so
-	// if the system has forgotten the data after a failed sync.
+	// The previous process may not have fsynced its last commit. The new segment's head frame repeats that commit, but
+	// cannot be written on a full disk, so fsync the old segment too. (That is futile if an earlier fsync has failed.)
 	if err := j.committer.syncFile(m.segments[len(m.segments)-1].name()); err != nil {
 		return diskError("sync the last segment", err)
 	}
@@ -408,7 +408,7 @@ func (j *Journal) adopt(m *image) error {
 		return err
 	} else if err == nil {
 		j.remove(m.unused())
-		if m.void {
+		if m.headOnly {
 			j.remove([]string{m.segments[len(m.segments)-1].name()})
 		}
 	}
@@ -436,7 +436,7 @@ func (d directory) size(name string) (int64, error) {
 	return f.Size()
 }
 
-// newID returns a number that no file has had before.
+// newID returns a file number that has never been used.
 func (j *Journal) newID() uint64 {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -25,14 +25,14 @@ const (
 	formatName    = "FORMAT"
 	walSuffix     = ".wal"
 	expSuffix     = ".seg"
-	buriedSuffix  = ".expired" // all records of the file have expired; the name stays until the log drops the file
+	buriedSuffix  = ".expired" // tombstone of an expired file that the manifest still lists: see bury
 	tempSuffix    = ".tmp"
 )
 
 const formatVersion = 1
 
-// Incarnation is a random number that belongs to a directory. Repair and RestoreBackup make a new one, because the directory may then have less data than was
-// acknowledged.
+// Incarnation is a random id that a directory gets when it is created. Repair and RestoreBackup assign a new one,
+// because the directory may then hold less data than was acknowledged.
 type Incarnation [16]byte
 
 func (i Incarnation) String() string { return hex.EncodeToString(i[:]) }
@@ -75,7 +75,7 @@ func parseFormat(b []byte) (format, error) {
 	return f, nil
 }
 
-// marshal returns the format for heads and backups, from which FORMAT can be restored.
+// marshal encodes f for the first frame of a segment or a backup. Repair recovers a lost FORMAT file from that copy.
 func (f format) marshal() []byte {
 	b := binary.LittleEndian.AppendUint32(nil, uint32(f.recordSize))
 	b = binary.LittleEndian.AppendUint64(b, f.keyID)
@@ -100,12 +100,12 @@ func parseWalName(name string) (uint64, bool) {
 
 // bucket is an interval of deadlines. Records in the same bucket share files.
 type bucket struct {
-	unit  byte // a letter in names
+	unit  byte // 'h', 'd' or 'f': see units
 	index int64
 }
 
-// units are the widths of buckets. Short deadlines have buckets of an hour, so that a file disappears soon after its records. Later ones have buckets of a
-// day, so that there are few files.
+// units are the widths of buckets. Near deadlines have buckets of an hour, so that a file is removed soon after its
+// records expire. Later ones have buckets of a day or of 512 days, so that there are few files.
 var units = []struct {
 	letter byte
 	width  int64 // seconds
@@ -116,7 +116,7 @@ var units = []struct {
 	{'f', 512 * 86400, 1<<63 - 1},
 }
 
-// maxFar is the number of the last far bucket. It begins in the year 2380 and never ends.
+// maxFar is the index of the last bucket of unit 'f'. That bucket begins in the 24th century and never ends.
 const maxFar = 255
 
 func width(unit byte) int64 {
@@ -156,10 +156,10 @@ func compareBuckets(a, b bucket) int {
 	return cmp.Or(cmp.Compare(a.unit, b.unit), cmp.Compare(a.index, b.index))
 }
 
-// expFile is a file of exp/ as the log describes it.
+// expFile is the manifest's entry for a file of exp/.
 type expFile struct {
 	bucket
-	id      uint64 // part of the name and of the frames; unique
+	id      uint64 // unique; appears in the file's name and in its frames
 	length  int64  // length of the valid part; anything after it comes from an interrupted write
 	records int64
 }
@@ -215,7 +215,7 @@ func parseManifest(b []byte) (m manifest, ok bool) {
 	return m, true
 }
 
-// prev describes the previous segment: its number and its valid length. The number 0 means that there is none.
+// prev is a head frame's link to the previous segment: its number (0 if there is none) and its valid length.
 type prev struct {
 	segment uint64
 	length  int64
@@ -233,7 +233,6 @@ func parsePrev(b []byte) (prev, bool) {
 	return p, p.length >= 0
 }
 
-// directory is a journal's directory on a file system.
 type directory struct {
 	fs   FS
 	root string
@@ -291,8 +290,8 @@ func (d directory) writeFormat(v format) error {
 	return d.fs.SyncDir(d.root)
 }
 
-// make creates the directory and its subdirectories durably. An earlier attempt may have created them and ended before they were synced. Therefore every name
-// on the way is synced, as far as permissions allow.
+// make creates the directory and its subdirectories durably. An earlier attempt may have created them and died before
+// the fsync, so every directory on the path is fsynced, as far as permissions allow.
 func (d directory) make() error {
 	for _, sub := range []string{walDir, expDir} {
 		if err := d.makeDir(d.path(sub)); err != nil {
@@ -302,8 +301,8 @@ func (d directory) make() error {
 	return nil
 }
 
-// makeMissing creates the subdirectories that a journal lacks. Many ways to copy files leave out empty directories.
-// That hides no loss: the log lists the files that must exist, and inspect looks for each.
+// makeMissing creates missing subdirectories, because many copy tools skip empty ones. That hides no data loss: the log
+// lists the files that must exist, and inspect looks for each.
 func (d directory) makeMissing() error {
 	for _, sub := range []string{walDir, expDir} {
 		if _, err := d.fs.ReadDir(d.path(sub)); !notExist(err) {
@@ -336,12 +335,12 @@ func (d directory) makeDir(name string) error {
 	return nil
 }
 
-// listing is the content of the directory, by name.
+// listing is the parsed list of file names in wal/ and exp/.
 type listing struct {
 	wal    []uint64           // ascending
-	exp    map[string]expFile // by name; of each length, only the number of the file is known
-	buried map[string]bool    // names without their suffix
-	other  []string           // leftovers of an interrupted step, with their directory
+	exp    map[string]expFile // by name; length and records are not filled in
+	buried map[string]bool    // paths of tombstones, without buriedSuffix
+	other  []string           // paths of temporary files that an interrupted step has left
 	maxID  uint64
 }
 

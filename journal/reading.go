@@ -18,13 +18,13 @@ type ReadConfig struct {
 	_ struct{}
 
 	Dir        string
-	FS         FS // nil: that of the operating system
+	FS         FS // nil: the operating system's
 	RecordSize int
 }
 
-// Reading is a journal that is open only for reading. It takes no lock and changes nothing, so the directory may be read-only. Another process may write to
-// it meanwhile. The Reading then has the state of one moment, and perhaps a little more. It can also
-// read a damaged journal. Its methods must be called from one goroutine.
+// Reading is a journal opened read-only. It takes no lock and changes nothing, so the directory may be read-only, or in
+// use by another process. It sees a snapshot of one moment, and perhaps some later records. It can also read a damaged
+// journal. It is not safe for concurrent use.
 type Reading struct {
 	dir     directory
 	format  format
@@ -40,11 +40,11 @@ type Reading struct {
 type openSource struct {
 	source
 	file  File
-	whole bool // read to its end; length is then the part that must be readable, or -1
+	whole bool // read past length (which may be -1) to the end of the file, but ignore damage there
 }
 
-// OpenReading opens all valid files of a journal, until Close. Errors match [ErrNotJournal], [ErrNewerFormat] and [ErrRecordSize]. Damage is not an error:
-// see [Reading.Damage].
+// OpenReading opens all valid files of a journal and keeps them open until Close. Errors match [ErrNotJournal],
+// [ErrNewerFormat] or [ErrRecordSize]. Damage is not an error: see [Reading.Damage].
 func OpenReading(cfg ReadConfig) (*Reading, error) {
 	if cfg.RecordSize <= 0 || cfg.RecordSize > maxRecordSize {
 		return nil, fmt.Errorf("journal: RecordSize is %d, must be 1 to %d", cfg.RecordSize, maxRecordSize)
@@ -59,7 +59,7 @@ func OpenReading(cfg ReadConfig) (*Reading, error) {
 		if err == nil && len(r.damage) == 0 {
 			return r, nil
 		}
-		// Missing files may have been replaced by another process.
+		// A running journal may have replaced files meanwhile, so try again if the listing has changed.
 		after, listErr := d.list()
 		if attempt < readAttempts && listErr == nil && !before.equal(after) {
 			if r != nil {
@@ -100,7 +100,7 @@ func (d directory) openReading(recordSize int, l listing) (*Reading, error) {
 	default:
 		r.format = have
 	}
-	m, err := d.inspectBeside(r.format)
+	m, err := d.inspectLive(r.format)
 	var damage *DamageError
 	switch {
 	case err == nil:
@@ -123,9 +123,10 @@ func (d directory) openReading(recordSize int, l listing) (*Reading, error) {
 	return r, nil
 }
 
-// inspectBeside is inspect for a directory that another process may write to. A reader that sees the reserve, and behind it a later commit, takes that for
-// damage. Real damage stays in its place.
-func (d directory) inspectBeside(f format) (m *image, err error) {
+// inspectLive is inspect for a directory that another process may be appending to. A read that races with commits can
+// see unused preallocated space followed by a valid frame, which looks like damage. Real damage does not move, so
+// inspectLive retries until two attempts report the same damage.
+func (d directory) inspectLive(f format) (m *image, err error) {
 	var before []Damage
 	for range readAttempts {
 		m, err = d.inspect(f)
@@ -147,7 +148,7 @@ func (r *Reading) open(s source, whole bool) error {
 	return nil
 }
 
-// recoverFormat restores the content of FORMAT from a head.
+// recoverFormat recovers the content of a lost or damaged FORMAT from the newest readable head.
 func (r *Reading) recoverFormat() {
 	for _, seq := range slices.Backward(r.listing.wal) {
 		file, err := r.dir.fs.Open(r.dir.path(segment{seq: seq}.name()), false)
@@ -166,8 +167,8 @@ func (r *Reading) recoverFormat() {
 	}
 }
 
-// openAll opens every readable file. It is for a journal whose list of valid files is incomplete or unreadable. Records in other files do no harm: they were
-// never acknowledged, are also elsewhere, or have expired.
+// openAll opens every segment and expiry file, to salvage a journal whose list of valid files is unusable. Reading an
+// obsolete or uncommitted file does no harm: its records are unacknowledged, duplicates or expired.
 func (r *Reading) openAll() error {
 	r.salvage = true
 	var buf []byte
@@ -218,7 +219,7 @@ func (r *Reading) openAll() error {
 		if err := r.open(src, true); err != nil {
 			return err
 		}
-		if _, ok := lengths[src.id]; !ok { // without the next head, only the filler tells where the commits end
+		if _, ok := lengths[src.id]; !ok { // length unknown: count all but the preallocated space at the end
 			f := &r.files[len(r.files)-1]
 			f.length = (&scanner{file: f.file, limit: f.length}).withoutReserve(gap{bytes: f.length}).bytes
 		}
@@ -271,8 +272,8 @@ func (r *Reading) Keys(prefix string) []string {
 // Damage returns the damage found so far. After [Reading.Records] it is complete.
 func (r *Reading) Damage() []Damage { return slices.Clone(r.damage) }
 
-// Records passes every readable record to fn, in any order and some of them twice. fn must not keep the slice, and an error from it ends the reading. Records
-// may be called again.
+// Records passes every readable record to fn, in any order and some of them twice. fn must not keep the slice, and an
+// error from it ends the reading. Records may be called again.
 func (r *Reading) Records(ctx context.Context, fn func(records []byte) error) (ReplayStats, error) {
 	stats := ReplayStats{Cut: r.cut}
 	var buf []byte
@@ -313,11 +314,11 @@ func (r *Reading) Records(ctx context.Context, fn func(records []byte) error) (R
 	return stats, nil
 }
 
-// found adds damage to the list, once.
+// found adds d to the list of damage, or merges it with an entry for the same place.
 func (r *Reading) found(d Damage) {
 	for i, known := range r.damage {
 		if known.File == d.File && (known.Bytes == 0 || known.Offset <= d.Offset && d.Offset < known.Offset+known.Bytes) {
-			// The new description is more precise.
+			// Keep the more precise of the two descriptions.
 			if known.Bytes == 0 || known.Records == 0 || d.Bytes < known.Bytes {
 				r.damage[i] = d
 			}
@@ -330,7 +331,7 @@ func (r *Reading) found(d Damage) {
 // Close closes the files.
 func (r *Reading) Close() {
 	for _, f := range r.files {
-		f.file.Close() // it was only read
+		f.file.Close() // the file was only read, so the error does not matter
 	}
 	r.files = nil
 }

@@ -14,14 +14,14 @@ type RepairConfig struct {
 	_ struct{}
 
 	Dir        string
-	FS         FS // nil: that of the operating system
+	FS         FS // nil: the operating system's
 	RecordSize int
 
-	// Keep reports whether a record is usable with the readable metadata. An unusable record would stop the next start, so it is dropped. get returns a
-	// metadata value. Nil: all records are kept.
+	// Keep reports whether a record is usable with the metadata that has survived, which get returns. Other records are
+	// dropped, because they would stop the next start. If Keep is nil, all records are kept.
 	Keep func(record []byte, get func(key string) ([]byte, bool)) bool
-	// Mark is a metadata key that gets the new incarnation as its value. It tells the next user of the journal that acknowledged data may be missing. Empty:
-	// none.
+	// Mark, if not empty, is a metadata key under which Repair stores the directory's new [Incarnation]. Whoever opens
+	// the journal next can tell from that key that acknowledged data may be missing.
 	Mark string
 	// Anyway rewrites the journal even without damage, to drop the records that Keep rejects.
 	Anyway bool
@@ -38,10 +38,10 @@ type RepairReport struct {
 	Quarantined []string    // new places of the damaged files, relative to the directory
 }
 
-// Repair makes a damaged journal readable again. It rewrites everything that can be read, gives the directory a new incarnation, and moves the damaged files
-// to quarantine/ for inspection. The unreadable parts are lost, and the report lists them. Without
-// damage Repair changes nothing, unless Anyway is set. It needs as much space as the readable records. If it fails or is interrupted, the journal is damaged
-// as before.
+// Repair makes a damaged journal readable again. It rewrites everything that can be read, gives the directory a new
+// incarnation, and moves the damaged files to quarantine/ for inspection. The unreadable parts are lost, and the report
+// lists them. Without damage Repair changes nothing, unless Anyway is set. It needs as much space as the readable
+// records. If it fails or is interrupted, the journal is damaged as before.
 //
 // Errors match [ErrLocked], [ErrNotJournal], [ErrNewerFormat], [ErrRecordSize], [ErrFull] or [ErrDisk].
 func Repair(ctx context.Context, cfg RepairConfig) (RepairReport, error) {
@@ -98,7 +98,8 @@ func repair(ctx context.Context, cfg RepairConfig) (RepairReport, error) {
 		return report, err
 	}
 	r.Close()
-	// The new incarnation comes first. If the repair is interrupted, the journal is still damaged, and its incarnation does not matter.
+	// FORMAT gets the new incarnation before the segments are published, so that repaired data never has the old one.
+	// If the repair stops in between, the journal is still damaged.
 	if err := d.writeFormat(next); err != nil {
 		w.abort()
 		return report, diskError("write "+formatName, err)
@@ -110,11 +111,10 @@ func repair(ctx context.Context, cfg RepairConfig) (RepairReport, error) {
 	if err := d.makeDir(d.path(quarantineDir)); err != nil {
 		return report, diskError("make "+quarantineDir, err)
 	}
-	d.putAway(r.listing, &report)
+	d.quarantine(r.listing, &report)
 	return report, nil
 }
 
-// salvage copies the readable records.
 func (w *bulkWriter) salvage(ctx context.Context, r *Reading, keep func([]byte, func(string) ([]byte, bool)) bool, report *RepairReport) error {
 	for _, name := range r.listing.other { // leftovers of an interrupted repair
 		if err := w.dir.fs.Remove(w.dir.path(name)); err != nil && !notExist(err) {
@@ -140,8 +140,8 @@ func (w *bulkWriter) salvage(ctx context.Context, r *Reading, keep func([]byte, 
 	return w.finish()
 }
 
-// publish names the segments, beginning with the newest. Until it has named all, segments are missing and the journal is damaged. It never looks like an
-// intact journal with less data.
+// publish renames the segments into place, newest first. Each links to its predecessor, so until the oldest is renamed
+// the journal counts as damaged. An interrupted repair thus never looks like an intact journal with less data.
 func (w *bulkWriter) publish() error {
 	for _, seq := range slices.Backward(w.made) {
 		err := w.dir.fs.Rename(w.dir.path(w.name(seq)), w.dir.path(segment{seq: seq}.name()))
@@ -155,8 +155,9 @@ func (w *bulkWriter) publish() error {
 	return nil
 }
 
-// putAway moves the damaged files to quarantine and removes the others, which are no longer valid. If that fails, the next start removes them.
-func (d directory) putAway(l listing, report *RepairReport) {
+// quarantine moves the damaged files to quarantine/ and removes the other old files. Errors are ignored, because the
+// next start removes what is left.
+func (d directory) quarantine(l listing, report *RepairReport) {
 	var old []string
 	for _, seq := range l.wal {
 		old = append(old, segment{seq: seq}.name())

@@ -6,11 +6,11 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/revokd/revokd/journal"
 )
@@ -126,11 +126,11 @@ func TestReadingBesideWrites(t *testing.T) {
 			}
 		}
 	}()
-	for round := range uint64(20) {
+	for round := range uint64(sized(t, 8, 20)) {
 		var last uint64
 		for last < 30*round && !t.Failed() {
 			last = acked.Load()
-			runtime.Gosched()
+			time.Sleep(100 * time.Microsecond) // between polls
 		}
 		set, _, damage := reading(t, cfg.Dir)
 		if len(damage) > 0 {
@@ -201,6 +201,7 @@ func TestRepair(t *testing.T) {
 		}, "FORMAT", 0, false},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			dir := t.TempDir()
 			cfg, want := filled(t, dir, 300)
 			j, err := journal.Open(cfg)
@@ -316,7 +317,8 @@ func TestRepairInterrupted(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	calls := 0
 	rc.Keep = func([]byte, func(string) ([]byte, bool)) bool {
-		if calls++; calls == 100 {
+		calls++
+		if calls == 100 {
 			cancel()
 		}
 		return true

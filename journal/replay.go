@@ -5,7 +5,7 @@ import (
 	"path"
 )
 
-// replay reads the files of an image.
+// replay is the state of one call of Journal.Replay.
 type replay struct {
 	ctx    context.Context
 	dir    directory
@@ -13,15 +13,13 @@ type replay struct {
 	fn     func(records []byte) error
 	report func(Progress)
 
-	skipLast, skipDamage bool // for mutants
-
 	buf      []byte
 	stats    ReplayStats
 	progress Progress
 	damage   []Damage
 }
 
-// source is the valid part of a file. All of it must be frames.
+// source is the valid part of a file: its first length bytes, all of which must be valid frames.
 type source struct {
 	name   string
 	id     uint64
@@ -47,16 +45,12 @@ func (r *replay) run() (ReplayStats, error) {
 		r.progress.BytesTotal += s.length
 	}
 	r.stats.Cut = r.image.cut.bytes
-	r.tell() // reports the total first
-	for i, s := range list {
+	r.reportProgress() // reports the total first
+	for _, s := range list {
 		if err := r.ctx.Err(); err != nil {
 			return r.stats, err
 		}
-		fn := r.pass
-		if r.skipLast && i == len(list)-1 {
-			fn = r.passAllButLast()
-		}
-		damage, err := r.dir.read(s, r.image.format.recordSize, &r.buf, fn)
+		damage, err := r.dir.read(s, r.image.format.recordSize, &r.buf, r.pass)
 		if err != nil {
 			return r.stats, err
 		}
@@ -65,9 +59,9 @@ func (r *replay) run() (ReplayStats, error) {
 		r.stats.Bytes += s.length
 		r.progress.Files++
 		r.progress.Bytes = r.stats.Bytes
-		r.tell()
+		r.reportProgress()
 	}
-	if len(r.damage) > 0 && !r.skipDamage {
+	if len(r.damage) > 0 {
 		return r.stats, &DamageError{r.damage}
 	}
 	return r.stats, nil
@@ -85,28 +79,13 @@ func (r *replay) pass(off int64, f frame) error {
 	r.progress.Records = r.stats.Records
 	if before>>18 != r.stats.Records>>18 {
 		r.progress.Bytes = r.stats.Bytes + off
-		r.tell()
+		r.reportProgress()
 		return r.ctx.Err()
 	}
 	return nil
 }
 
-// passAllButLast is a mutant that forgets the last frame with records.
-func (r *replay) passAllButLast() func(int64, frame) error {
-	var held []byte
-	return func(off int64, f frame) error {
-		if len(f.records) == 0 {
-			return nil
-		}
-		previous := f
-		previous.records = held
-		err := r.pass(off, previous)
-		held = append([]byte{}, f.records...)
-		return err
-	}
-}
-
-func (r *replay) tell() {
+func (r *replay) reportProgress() {
 	if r.report != nil {
 		r.report(r.progress)
 	}
@@ -125,7 +104,7 @@ func (d directory) read(s source, recordSize int, buf *[]byte, fn func(off int64
 	return readFile(file, s, recordSize, buf, fn)
 }
 
-// readFile is read for an open file.
+// readFile is like directory.read, for a file that is already open.
 func readFile(file File, s source, recordSize int, buf *[]byte, fn func(off int64, f frame) error) ([]Damage, error) {
 	size, err := file.Size()
 	if err != nil {
@@ -134,7 +113,7 @@ func readFile(file File, s source, recordSize int, buf *[]byte, fn func(off int6
 	sc := &scanner{file: file, limit: min(s.length, size), segment: s.id, recordSize: recordSize, buf: (*buf)[:0]}
 	gaps, err := sc.scan(fn)
 	*buf = sc.buf
-	if size < s.length { // searching the missing part could take years if the length is wrong
+	if size < s.length { // report the missing part without scanning it: a corrupt length can be huge
 		rest := gap{offset: size, bytes: s.length - size, tail: true}
 		if n := len(gaps); n > 0 && gaps[n-1].tail {
 			rest.offset, rest.bytes, rest.err = gaps[n-1].offset, s.length-gaps[n-1].offset, gaps[n-1].err

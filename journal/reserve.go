@@ -5,23 +5,25 @@ import (
 	"cmp"
 )
 
-// A sync of a file that has grown must also write the file's length and the list of its blocks. The active segment therefore grows in large steps: a commit
-// that passes the end of the file brings a reserve of filler, and the next commits overwrite it.
+// An fsync of a file that has grown must also write the file's length and block list. The active segment is therefore
+// preallocated in large steps: a commit that passes the end of the file also writes a reserve of filler bytes, which
+// the next commits overwrite.
 const (
 	reserveBytes = 64 << 10
-	// filler is not zero, because a disk that loses a commit often leaves zeros. Those must count as a torn tail.
+	// filler is not a zero byte, so that preallocated space can be told from a lost write, which often leaves zeros.
 	filler = "."
 )
 
 var reserve = bytes.Repeat([]byte(filler), reserveBytes)
 
-// extend writes a new reserve behind the place of the next commit, if one is due. It comes first, so that a commit that a full disk refuses is not in the file.
-// A large commit gets no reserve, because few such commits would fit. The reserve ends where the segment is full.
+// extend preallocates space behind the frame that is about to be written, if that frame outgrows the current reserve.
+// commit is the frame's size in bytes. The reserve is written first, so that on a full disk the commit fails before any
+// of it is in the file. Large frames get no reserve, because few would fit in it. It never extends past SegmentBytes.
 func (c *committer) extend(commit int) error {
 	size := cmp.Or(c.j.cfg.reserve, reserveBytes)
 	end := c.j.active.end + int64(commit)
 	room := min(size, c.j.cfg.SegmentBytes-(end-c.start))
-	// A new segment on a nearly full disk takes no more than it needs.
+	// A segment with little data gets no reserve, so that it takes no more of a nearly full disk than it needs.
 	if young := end-c.start < size/4; young || end <= c.reserved || room <= 0 || commit > reserveBytes/8 {
 		return nil
 	}
@@ -30,7 +32,7 @@ func (c *committer) extend(commit int) error {
 	return err
 }
 
-// dropReserve removes the reserve durably. Any byte after an end frame is damage.
+// dropReserve durably truncates the preallocated space, because any byte after an end frame counts as damage.
 func (c *committer) dropReserve() error {
 	if c.reserved <= c.j.active.end {
 		return nil
@@ -41,7 +43,7 @@ func (c *committer) dropReserve() error {
 	return c.sync(c.file)
 }
 
-// withoutReserve returns the torn part of the tail of a segment.
+// withoutReserve trims the preallocated filler from tail, the bytes after the last frame. The rest is a torn write.
 func (s *scanner) withoutReserve(tail gap) gap {
 	if n := min(tail.bytes, reserveBytes); n > 0 {
 		tail.bytes -= n - int64(len(bytes.TrimRight(s.window(s.limit-n, int(n)), filler)))

@@ -29,7 +29,8 @@ func reserved(t *testing.T) (s *specimen, j running, name string, used int) {
 func TestReserve(t *testing.T) {
 	s, j, name, used := reserved(t)
 	sizes := map[int]bool{}
-	for n := range uint64(2000) {
+	commits := sized(t, 1200, 2000) // more than one reserve holds, and fewer than two
+	for n := range uint64(commits) {
 		j.append(t, batch(record(400+n, 1000)))
 		sizes[len(s.content(name))] = true
 	}
@@ -37,7 +38,7 @@ func TestReserve(t *testing.T) {
 		t.Errorf("the file had %d sizes", len(sizes))
 	}
 	j.end(t)
-	if got, want := len(s.content(name)), used+2000*oneCommit+32; got != want {
+	if got, want := len(s.content(name)), used+commits*oneCommit+32; got != want {
 		t.Errorf("%d bytes after the end, want %d", got, want)
 	}
 }

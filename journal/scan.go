@@ -18,7 +18,8 @@ type gap struct {
 	err           error // the read error, if the part could not be read
 }
 
-// scanner reads the frames of a file. It checks each length against the rest of the file.
+// scanner reads the frames of a file through a buffer. It checks each frame's length against the rest of the file
+// before it allocates.
 type scanner struct {
 	file       io.ReaderAt
 	limit      int64 // end of the part to read
@@ -26,12 +27,12 @@ type scanner struct {
 	recordSize int
 
 	buf    []byte // window of the file
-	at     int64  // its offset
+	at     int64  // file offset of buf
 	failed error  // a read error since the last gap
 }
 
-// scan passes each valid frame within the first limit bytes to fn, in order, and returns the gaps between them. The error is that of fn. fn must not keep the
-// frame.
+// scan passes each valid frame within the first limit bytes to fn, in order, and returns the gaps between them. The
+// error is that of fn. fn must not keep the frame.
 func (s *scanner) scan(fn func(offset int64, f frame) error) ([]gap, error) {
 	var gaps []gap
 	for off := int64(0); off < s.limit; {
@@ -51,7 +52,7 @@ func (s *scanner) scan(fn func(offset int64, f frame) error) ([]gap, error) {
 	return gaps, nil
 }
 
-// first returns the first frame. It is for the metadata in it.
+// first returns the frame at offset 0, which in a segment is the head.
 func (s *scanner) first() (frame, bool) { return s.frame(0) }
 
 func (s *scanner) frame(off int64) (frame, bool) {
@@ -92,7 +93,8 @@ func (s *scanner) window(off int64, n int) []byte {
 	return s.buf[off-s.at:][:n]
 }
 
-// fill reads the window. Unreadable bytes become zero, which is never a frame.
+// fill reads the window. After a read error it retries block by block, and zeroes the unreadable bytes, which then
+// parse as a gap.
 func (s *scanner) fill() {
 	n, err := s.file.ReadAt(s.buf, s.at)
 	if n == len(s.buf) {

@@ -2,5 +2,5 @@
 
 package journal_test
 
-// Enumerations see one state in so many, and every one with the tag long.
+// sparse is the stride of a full sweep. With the tag long it is 1.
 const sparse = 8

@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// Squeeze writes all records again, and leaves out those that have expired or that Config.Live does not need. Expire
-// asks about most records only once, so it keeps those that are replaced later. Squeeze is for a caller that knows
-// that many have been. It runs and fails as [Journal.Expire] does.
+// Squeeze is a full compaction: it rewrites all records and drops those that have expired or that Config.Live rejects.
+// Expire asks Live about most records only once, so a record that is replaced after that stays until its deadline. Call
+// Squeeze when many records have been replaced. Its concurrency and errors are those of [Journal.Expire].
 func (j *Journal) Squeeze(ctx context.Context, now int64) error {
 	return j.maintain(ctx, now, j.release, j.rewriteAll, j.sortAll)
 }
@@ -25,7 +25,8 @@ func (j *Journal) rewriteAll(ctx context.Context, now int64) error {
 
 // sortAll closes the active segment, and sorts it and all before it into expiry files.
 func (j *Journal) sortAll(ctx context.Context, now int64) error {
-	// The segment is closed after the first commit has returned. The second one waits for that.
+	// The first commit returns before the new segment is begun. The second, empty one queues behind it, and so returns
+	// only when the old segment is closed.
 	for _, c := range []*control{{roll: true}, {}} {
 		if err := j.commitControl(c); err != nil {
 			return err

@@ -12,7 +12,7 @@ type Stats struct {
 	Segments    int   // in wal/
 	ExpiryFiles int   // in exp/
 	MetaBytes   int   // size of all metadata
-	Cut         int64 // bytes after the last valid frame that the start has cut: a torn or damaged last commit
+	Cut         int64 // bytes of a torn or damaged last commit that Replay has discarded
 
 	Commits uint64 // frames written
 	Batches uint64 // acknowledged
@@ -28,22 +28,23 @@ type Stats struct {
 	QueueBatches int
 	QueueBytes   int
 
-	Commit Histogram // from the write to the end of the sync
+	Commit Histogram // commit latency, from the write to the end of the fsync
 
 	Partitioned uint64 // segments that were sorted into expiry files
-	Kept        uint64 // records that this has written again
+	Kept        uint64 // records copied from those segments into expiry files
 	Compacted   uint64 // expiry files that were rewritten because most of their records had expired
 	Released    uint64 // expiry files that were removed because all their records had expired
 }
 
-// Histogram counts durations. Bucket i has the durations up to [Histogram.Bound](i), and the last bucket has all longer ones.
+// Histogram counts durations. Bucket i has the durations up to [Histogram.Bound](i), and the last bucket has all longer
+// ones.
 type Histogram struct {
 	Count   uint64
 	Sum     time.Duration
 	Buckets [22]uint64
 }
 
-// Bound returns the upper bound of a bucket: 16 us for the first, and double the previous one for each other.
+// Bound returns the upper bound of bucket i: 16 µs for the first, doubling with each bucket.
 func (Histogram) Bound(i int) time.Duration { return 16 * time.Microsecond << i }
 
 func (h *Histogram) add(d time.Duration) {
@@ -56,7 +57,8 @@ func (h *Histogram) add(d time.Duration) {
 	h.Buckets[i]++
 }
 
-// Quantile returns an upper bound for the q-quantile, 0 < q <= 1. The result is at most twice too large. It is 0 if there are no durations.
+// Quantile returns an upper bound for the q-quantile, 0 < q <= 1. The result is at most twice too large. It is 0 if
+// there are no durations.
 func (h Histogram) Quantile(q float64) time.Duration {
 	need := uint64(q*float64(h.Count) + 0.999999)
 	for i, n := range h.Buckets {
@@ -114,7 +116,7 @@ func (j *Journal) Stats() Stats {
 	return s
 }
 
-// Progress says how far a replay has come.
+// Progress reports the progress of a replay.
 type Progress struct {
 	Files, FilesTotal int
 	Bytes, BytesTotal int64
@@ -122,11 +124,10 @@ type Progress struct {
 }
 
 func (p Progress) String() string {
-	percent := int64(100)
-	if p.BytesTotal > 0 {
-		percent = p.Bytes * 100 / p.BytesTotal
+	if p.BytesTotal == 0 {
+		return fmt.Sprintf("%d records", p.Records)
 	}
-	return fmt.Sprintf("%d %% of %d bytes, %d records", percent, p.BytesTotal, p.Records)
+	return fmt.Sprintf("%d %% of %d bytes, %d records", p.Bytes*100/p.BytesTotal, p.BytesTotal, p.Records)
 }
 
 // ReplayStats is the result of a replay.

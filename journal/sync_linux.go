@@ -17,8 +17,8 @@ func fdatasync(f *os.File) error {
 	}
 }
 
-// links returns the number of names of a file, if the system can tell that alone. A full stat reads the file's times. Linux 6.13 and later then give the next
-// write an exact time, and its sync may have to write the inode.
+// links returns the link count of a file, if statx can fetch it alone. A full stat also reads the timestamps; Linux
+// 6.13 and later then give the next write a fine-grained timestamp, and its fdatasync may have to write the inode.
 func links(f *os.File) (n uint32, ok bool) {
 	var st unix.Statx_t
 	err := unix.Statx(int(f.Fd()), "", unix.AT_EMPTY_PATH, unix.STATX_NLINK, &st)

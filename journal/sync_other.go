@@ -4,7 +4,8 @@ package journal
 
 import "os"
 
-// On darwin Sync of [os.File] uses F_FULLFSYNC, because fsync alone does not reach the medium.
+// fdatasync uses [os.File.Sync], which on darwin issues F_FULLFSYNC, because a plain fsync does not reach the medium
+// there.
 func fdatasync(f *os.File) error { return f.Sync() }
 
 func links(*os.File) (n uint32, ok bool) { return 0, false }

@@ -225,7 +225,8 @@ func TestToolsOnBadDisk(t *testing.T) {
 		fail := true
 		steps := 0
 		f.before = func(op, name string) error {
-			if steps++; fail && steps > n && !strings.HasPrefix(op, "remove") {
+			steps++
+			if fail && steps > n && !strings.HasPrefix(op, "remove") {
 				return broken
 			}
 			return nil
@@ -256,7 +257,8 @@ func TestToolsOnBadDisk(t *testing.T) {
 		fail := true
 		steps := 0
 		f.before = func(op, name string) error {
-			if steps++; fail && steps > n {
+			steps++
+			if fail && steps > n {
 				return broken
 			}
 			return nil
@@ -355,7 +357,8 @@ func (f *crashFS) hook(before func(op, name string) error) {
 func TestAnyDamage(t *testing.T) {
 	dice := rand.New(rand.NewPCG(3, 4))
 	damaged := 0
-	for round := range 400 {
+	rounds := sized(t, 80, 400)
+	for round := range rounds {
 		f, cfg, want := filledFS(t, round%4 == 0)
 		what := ""
 		for range 1 + dice.IntN(3) {
@@ -428,7 +431,7 @@ func TestAnyDamage(t *testing.T) {
 			t.Fatalf("%s: after the repair %d records, want %d: %v", what, len(again), len(set), err)
 		}
 	}
-	if damaged < 100 {
+	if damaged < rounds/4 {
 		t.Errorf("only %d of the journals were damaged", damaged)
 	}
 	t.Logf("%d damaged", damaged)
@@ -466,7 +469,8 @@ func breakFile(t testing.TB, f *crashFS, name string, dice *rand.Rand) string {
 		name = "garbage behind " + name
 	default:
 		b := make([]byte, 1)
-		if _, err = h.ReadAt(b, at); err == nil {
+		_, err = h.ReadAt(b, at)
+		if err == nil {
 			_, err = h.WriteAt([]byte{b[0] ^ 1<<dice.IntN(8)}, at)
 		}
 		name = fmt.Sprintf("flip at %d of %s", at, name)

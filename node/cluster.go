@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,8 +21,8 @@ var ErrNoCluster = errors.New("the node does not belong to a cluster")
 
 // ClusterConfig makes the node a member of a cluster.
 type ClusterConfig struct {
-	// Gossip configures the membership. The node fills in Name, Meta, OnChange, Clock and Logger. Without Bind there is no gossip, and the program that uses
-	// the node must start its sessions.
+	// Gossip configures membership. The node fills in Name, Meta, OnChange, Clock and Logger. If Bind is empty there is
+	// no gossip, and the embedding program must connect the nodes itself with [Node.Session].
 	Gossip cluster.Config
 	// APIAddr is the address at which other nodes reach the API of this one.
 	APIAddr string
@@ -29,14 +30,27 @@ type ClusterConfig struct {
 	Certificate [32]byte
 	// Dial opens a stream to another node.
 	Dial func(ctx context.Context, name, apiAddr string) (Stream, error)
-	// Policy asks another node for its policy. Nil: policies are not compared.
+	// Policy fetches another node's policy. If it is nil, policies are not compared.
 	Policy func(ctx context.Context, name, apiAddr string) (revocation.Policy, error)
-	// BootstrapExpect is the number of nodes that form the first list of voters, as soon as all of them are there. 0: this node joins an existing cluster.
+	// Digests fetches another node's [Node.Digests]. If it is nil, only policies are compared.
+	Digests func(ctx context.Context, name, apiAddr string) (map[string]string, error)
+	// Share sends ours, a report on which claims tokens have, to another node and returns that node's report. If Share
+	// is nil, a node's warnings about writes rest only on the tokens that it or its clients have seen.
+	Share func(ctx context.Context, name, apiAddr string, ours Report) (theirs Report, err error)
+	// BootstrapExpect is the number of nodes that form the first list of voters, as soon as that many are connected. 0
+	// means that this node joins an existing cluster.
 	BootstrapExpect int
-	// StartAlone: after a start the node does not wait until it has caught up with another one. It may then lack revocations that others have acknowledged, so
-	// a check with [FreshnessAny] can call a revoked token active. Other checks are Unknown until a majority is there.
+	// FirstVoters names these nodes, and BootstrapExpect must be their number. All of them are needed, and any other
+	// node only joins. Without names any nodes count: if most voters lose their disks while the others are down, they
+	// can form a new cluster with empty nodes, which accepts revoked tokens.
+	FirstVoters []string
+	// SeedsVote is like FirstVoters, but names the nodes by their addresses in Gossip.Seeds, each as host:port.
+	SeedsVote bool
+	// StartAlone makes the node ready after a start without catching up with a peer. It may then lack acknowledged
+	// revocations, so a check with [FreshnessAny] can report a revoked token as active. Other checks are Unknown until
+	// a quorum is reachable.
 	StartAlone bool
-	// AutoVoters: nodes become voters by themselves when they have caught up. For development.
+	// AutoVoters promotes nodes to voters automatically once they have caught up. It is for development.
 	AutoVoters bool
 }
 
@@ -45,51 +59,65 @@ const (
 	dialTimeout    = 5 * time.Second
 	dialBackoff    = 250 * time.Millisecond // after the first failure; it doubles up to maxBackoff
 	maxBackoff     = 2 * time.Second
-	missedAfter    = 3 * time.Second // time without a session with a member before the first warning
+	missedAfter    = 3 * time.Second // how long a member may be unreachable before the first warning
 	missedEvery    = time.Minute
-	crossDialWait  = 2 * time.Second // before the node with the greater name dials
+	crossDialWait  = 2 * time.Second // head start of the node with the lesser name when both could dial
 	votersEvery    = 100 * time.Millisecond
 	offsetsEvery   = time.Second
 	refusedEvery   = 10 * time.Second
 	maxVoterQueue  = 1024
 	autoVoterEvery = 5 * time.Second
 
-	// warnOffset is the difference from the median of the clocks at which the log warns. At stopOffset the node refuses writes.
+	// warnOffset is the clock skew, measured against the cluster's median, beyond which the node logs a warning. Beyond
+	// stopOffset it refuses writes.
 	warnOffset = 2 * time.Second
 	stopOffset = 30 * time.Second
 )
 
-// membership connects the node to its cluster. It is nil on a single node.
+// membership is the node's part in a cluster: gossip, dialing, the list of voters and the comparison of clocks. A
+// single node has none.
 type membership struct {
-	n        *Node
-	cfg      *ClusterConfig
-	gossip   *cluster.Members // nil without gossip
-	machine  *voters.Machine  // belongs to the goroutine of votersLoop, after begin
-	changed  chan struct{}    // signals changes of the members
-	events   chan voters.Event
-	results  map[uint64]chan error // results of proposals; belongs to votersLoop
-	asked    chan proposal
-	nextID   uint64
-	proposed time.Duration // time when AutoVoters last proposed a voter
-	status   atomic.Pointer[voters.Status]
-	offset   atomic.Int64 // how far the median of the peers' wall clocks is ahead of this one's
-	refuses  atomic.Bool  // writes are refused because of the offset
-	refused  uint64       // number of refused records that the log has already reported; belongs to reportRefused
-	alike    atomic.Bool  // the wall clock has agreed with that of another node since the start
-	jumped   atomic.Bool  // the wall clock has jumped and has not agreed with another one since
-	told     atomic.Bool  // all other nodes have sent their policies, or the wait for them has ended
+	n             *Node
+	cfg           *ClusterConfig
+	gossip        *cluster.Members // nil without gossip
+	machine       *voters.Machine  // consensus on the list of voters; owned by votersLoop after begin
+	changed       chan struct{}    // signalled when gossip changes the member list
+	events        chan voters.Event
+	results       map[uint64]chan error // by proposal id; owned by votersLoop
+	asked         chan proposal
+	nextID        uint64
+	proposed      time.Duration // time when AutoVoters last proposed a voter
+	status        atomic.Pointer[voters.Status]
+	seeds         atomic.Pointer[[]seed] // nil unless SeedsVote is set and the seeds were resolved
+	offset        atomic.Int64           // time.Duration; see Node.ClockOffset
+	clockSkewed   atomic.Bool            // offset exceeds stopOffset, so writes are refused
+	refused       uint64                 // count of refused peer records at the last log; owned by reportRefused
+	clockAgreed   atomic.Bool            // the wall clock has agreed with a peer's since the start
+	clockJumped   atomic.Bool            // the wall clock has jumped and has not agreed with a peer's since
+	policiesKnown atomic.Bool            // all connected peers have sent their policies, or policyWait has passed
+
+	differences atomic.Pointer[differences] // written by policiesLoop
+	newcomer    atomic.Bool                 // the data directory is new, and no voter has had its claim names yet
 
 	mu    sync.Mutex
 	dials map[string]*dialing
 }
 
 func newMembership(n *Node) (*membership, error) {
+	cfg := *n.cfg.Cluster
+	if err := cfg.validate(); err != nil {
+		return nil, err
+	}
+	if len(cfg.FirstVoters) > 0 && !slices.Contains(cfg.FirstVoters, n.cfg.Name) {
+		cfg.BootstrapExpect = 0 // this node only joins
+	}
 	m := &membership{
-		n: n, cfg: n.cfg.Cluster, changed: make(chan struct{}, 1), events: make(chan voters.Event, maxVoterQueue),
+		n: n, cfg: &cfg, changed: make(chan struct{}, 1), events: make(chan voters.Event, maxVoterQueue),
 		results: make(map[uint64]chan error), dials: make(map[string]*dialing), asked: make(chan proposal, 16),
 	}
 	m.status.Store(&voters.Status{})
-	m.told.Store(m.cfg.Policy == nil)
+	m.differences.Store(new(differences))
+	m.policiesKnown.Store(m.cfg.Policy == nil)
 	if m.cfg.Gossip.Bind == "" {
 		return m, nil
 	}
@@ -109,12 +137,12 @@ func (m *membership) signal() {
 	}
 }
 
-// meta returns what the node announces in gossip.
+// meta returns the metadata that this node announces through gossip.
 func (n *Node) meta() cluster.Meta {
 	m := cluster.Meta{
 		State: cluster.Starting, APIAddr: n.cfg.Cluster.APIAddr, Version: n.cfg.Version, Epoch: n.replica.epoch, Incarnation: n.replica.incarnation,
 		Certificate: n.cfg.Cluster.Certificate, Voters: n.members.status.Load().Config.Number,
-		Joins: n.cfg.Cluster.BootstrapExpect == 0, Withdraws: true,
+		Joins: n.members.cfg.BootstrapExpect == 0, Withdraws: true,
 	}
 	id := sha256.Sum256(append([]byte("revokd cluster\x00"), n.cfg.Key[:]...))
 	copy(m.Cluster[:], id[:])
@@ -129,7 +157,7 @@ func (n *Node) meta() cluster.Meta {
 	return m
 }
 
-// run keeps the node in the cluster until ctx ends.
+// run starts the goroutines of a cluster member in g. They end with ctx.
 func (m *membership) run(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { return m.votersLoop(ctx) })
 	g.Go(func() error { return m.n.every(ctx, offsetsEvery, m.compareClocks) })
@@ -137,13 +165,19 @@ func (m *membership) run(ctx context.Context, g *errgroup.Group) {
 	if m.cfg.Policy != nil {
 		g.Go(func() error { return m.policiesLoop(ctx) })
 	}
+	if m.cfg.Share != nil {
+		g.Go(func() error { return m.shareLoop(ctx) })
+	}
+	if m.cfg.SeedsVote {
+		g.Go(func() error { return m.resolveSeeds(ctx) })
+	}
 	if m.gossip != nil {
 		g.Go(func() error { return m.gossip.Run(ctx) })
 		g.Go(func() error { return m.sessionsLoop(ctx) })
 	}
 }
 
-// Gossip returns the membership of the node, or nil if there is no gossip.
+// Gossip returns the node's gossip membership, or nil if it has none. For revokd's own packages only.
 func (n *Node) Gossip() *cluster.Members {
 	if n.members == nil {
 		return nil
@@ -151,7 +185,7 @@ func (n *Node) Gossip() *cluster.Members {
 	return n.members.gossip
 }
 
-// reportRefused logs why records of other nodes are refused. As long as that happens, the view of this node grows old.
+// reportRefused logs why records from peers were refused. While that goes on, this node grows more and more stale.
 func (m *membership) reportRefused() {
 	s := m.n.Status().Replication
 	if s.Refused != m.refused {

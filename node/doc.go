@@ -1,25 +1,58 @@
-// Package node combines the table of revocations, the clock and the journal into a running node. It starts their goroutines, and defines the order in which a
-// write becomes an acknowledgement.
+// Package node combines the table of revocations, the clock and the journal into a running node. It starts their
+// goroutines, and defines the steps that a write takes before it is acknowledged.
 //
 //	n, err := node.New(node.Config{Name: "n1", Dir: "data", Key: key})
 //	go n.Run(ctx) // reads the journal; until then a check never answers Active
 //	results, receipt, err := n.Write(ctx, []revocation.Request{{Match: match}}, node.WriteOptions{})
 //	verdict := n.Check(claims)
 //
+// An application that embeds a node needs [New], [Node.Run], [Node.Ready], [Node.Check], [Node.Write] and
+// [Node.Close]. Many other names are exported only for the revokd server, and their comments say so.
+//
+// # Files
+//
+// The node's life cycle is in node.go, and its settings in config.go. The other files are grouped by job:
+//
+//	checks       check.go, check_after.go (consistency tokens), query.go (other reads of the table)
+//	writes       write.go (the steps), write_commit.go (sequence numbers, journal, merge), write_ack.go (quorum),
+//	             write_result.go, write_idempotency.go, write_dryrun.go, write_safeguards.go (lockouts, withdrawals),
+//	             write_evidence.go (what tokens look like)
+//	rotation     refresh.go (refresh tokens)
+//	disk         journal.go (metadata), journal_replay.go (startup), journal_peers.go (records of peers),
+//	             journal_origins.go, journal_maintenance.go, journal_tools.go (backup, restore, repair)
+//	replication  replica.go (drives the state machine), replica_session.go, replica_filter.go (for client replicas)
+//	membership   cluster.go, cluster_dial.go, cluster_voters.go, cluster_first.go (the first voters)
+//	keys         keyring.go, keyring_change.go (fingerprint keys)
+//	time         clock.go (guarded time, clock skew), policy.go (token lifetimes)
+//	settings     settings.go (differences from the data and from peers)
+//	monitoring   readiness.go, status.go
+//
+// # Terms
+//
+//   - An origin is one run of one node in one lane, urgent or bulk. It gives its records sequence numbers.
+//   - A dot is an origin with a sequence number. It identifies a record for replication.
+//   - The version vector says, for each origin, up to which number a node holds all records.
+//   - A shape is the set of claim names in a match, such as {iss, sub}. A check makes one lookup per live shape.
+//   - Guarded time follows the wall clock but ignores its jumps. Records expire by it.
+//
 // # What it promises
 //
-//   - If a write returns no error, every later check on this node applies it, and it has the durability in its receipt. With a journal a revocation is fsynced before it is applied, and applied before it is acknowledged.
-//   - If a write returns an error of the disk, of a context or of a full queue, it may or may not have happened. Repeating the call writes it again. With the same idempotency key the repetition does not move a cutoff.
-//   - A check never waits for a writer, a disk or a sweep. While the journal is read after a start, a check answers Revoked or Unknown, but never Active.
+//   - If a write returns no error, every later check on this node applies it, and it has the durability in its receipt.
+//     With a journal a revocation is fsynced before it is applied, and applied before it is acknowledged.
+//   - If a write returns an error of the disk, of a context or of a full queue, it may or may not have happened.
+//     Repeating the call writes it again. A retry with the same idempotency key does not move a cutoff.
+//   - A check never waits for a writer, a disk or a sweep. While the journal is read after a start, a check answers
+//     Revoked or Unknown, but never Active.
 //   - When memory or disk is full, writes fail and checks continue. Live revocations are never dropped to make room.
-//   - Records expire by guarded time (package internal/clock), so a jump of the wall clock does not make the node forget them.
+//   - Records expire by guarded time (package internal/clock), so a jump of the wall clock does not make the node
+//     forget them.
 //
 // # The order of a write
 //
-//	validate, plan -> record -> covered? -> journal: number, write, fsync -> merge -> receipt
+//	validate, plan -> record -> already covered? -> journal: number, write, fsync -> merge -> receipt
 //
-// The merge must follow the write to disk. Otherwise a retry after a failed write would find the record in memory. The node would answer "covered" and
-// acknowledge a revocation that is on no disk.
+// The merge must follow the write to disk. Otherwise a retry after a failed write would find the record in memory. The
+// node would answer "covered" and acknowledge a revocation that is on no disk.
 //
 // # Concurrency
 //
@@ -34,28 +67,31 @@
 //   - The ticker advances guarded time ten times a second. It must not wait for the disk or the network.
 //   - The reader of the journal feeds one merger for each processor. The mergers end when everything is read. No check
 //     may answer Active before that. The goroutines below start afterwards.
-//   - The sweeper frees expired records, counts the others, and drops old answers that were kept for idempotency. It
+//   - The sweeper frees expired records, counts the others, and evicts old results from the idempotency cache. It
 //     must not hold a shard of the table for long.
-//   - One goroutine ticks the state machine of replication and ends silent sessions. It must not wait while it holds
-//     the lock of the replica.
-//   - One goroutine writes joined and repaired records again, as bulk writes of this node, so that they get a dot.
+//   - One goroutine ticks the state machine of replication and closes sessions that have timed out. It must not wait
+//     while it holds the lock of the replica.
+//   - One goroutine reissues merged and repaired records as bulk writes of this node, so that they get a dot.
 //   - One goroutine adopts the fingerprint keys that peers offer: first in the file, then in the table. It must not
 //     hold the lock of the replica meanwhile.
-//   - One goroutine logs when checks become Unknown, and when they get real answers again.
+//   - One goroutine logs when checks become Unknown, and when they recover.
 //
 // With a journal, Run also starts these:
 //
 //   - The committer is [journal.Journal.Run]. It numbers the records, and merges them when they are durable.
 //   - The housekeeper stores the time and the policy, and removes the definitions of shapes without records.
-//   - The mender writes again what the disk has refused.
+//   - One goroutine retries the metadata and backfills the peers' records that the disk has refused.
 //   - One goroutine removes expired records from the disk. It must not delay an append.
+//   - The compactor removes replaced records of refresh tokens from the disk.
 //
 // In a cluster, Run also starts these:
 //
-//   - One goroutine drives the machine of the voters. It must not answer before the state of the machine is on disk.
+//   - One goroutine drives the voters' state machine. It must not answer before that state is on disk.
 //   - One goroutine compares the wall clock with those of the peers. Another one logs why their records are refused.
 //   - One goroutine asks the connected nodes for their policies once a minute. The node must not become ready before
-//     they were asked.
+//     they were asked. It also compares their settings with this node's.
+//   - One goroutine tells the connected nodes what tokens look like, each in a goroutine that it waits for.
+//   - If the seeds name the first voters, one goroutine resolves them until there are voters. It waits for its lookups.
 //   - Gossip is [cluster.Members.Run].
 //   - The dialer starts a goroutine for each session that this node begins. It must never give up on a member.
 //

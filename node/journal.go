@@ -21,18 +21,21 @@ import (
 
 // Keys of the journal's metadata.
 const (
-	metaShape  = "shape/"  // + id: the definition
-	metaOrigin = "origin/" // + index: see appendOrigin
-	// metaRepaired exists from a repair until the node has caught up with another one. Until then the vector may include lost records.
+	metaShape  = "shape/"  // + id: the definition of a shape, the claim names of a match
+	metaOrigin = "origin/" // + index: an origin, a writer of sequence numbers; see appendOrigin
+	// metaRepaired exists from a repair until the node has caught up with a peer. Until then the version vector on disk
+	// may cover records that were lost.
 	metaRepaired = "repaired"
-	metaVector   = "vector/"          // + index of an origin: the number up to which all its records are on disk, 8 bytes; not for origins of this run
-	metaTime     = "time"             // guarded time, Unix milliseconds, 8 bytes: see clock.GuardConfig.HighWater
-	metaSlack    = "slack"            // Config.Slack in seconds, 4 bytes; missing in old directories, which use the default
+	metaVector   = "vector/"          // + origin index: its version vector entry, 8 bytes; not for this run
+	metaTime     = "time"             // the last Node.Now, 8 bytes: see clock.GuardConfig.HighWater
+	metaSlack    = "slack"            // Config.Slack in seconds, 4 bytes; absent in old directories: the default
 	metaQuota    = admission.QuotaKey // + account and bucket: the number of records in it
 	metaPolicy   = "policy"           // the policy in force, JSON: see revocation.Policy.Succeed
-	metaBlank    = "blank"            // there has never been a record
-	metaSeen     = "seen"             // what tokens look like: see revocation.Seen
-	metaNode     = "node"             // name of the node, if the journal has records of peers or had another owner
+	metaDigests  = "digests"          // Node.Digests, JSON; absent in the journals of earlier releases
+	metaNewcomer = "newcomer"         // present while a new node has other claim names than the voters
+	metaBlank    = "blank"            // present as long as the node has never held a record
+	metaSeen     = "seen"             // the claim names seen in tokens: see revocation.Seen
+	metaNode     = "node"             // the node's name, once the journal has records of peers or a former owner
 )
 
 func (n *Node) openJournal() error {
@@ -49,7 +52,8 @@ func (n *Node) openJournal() error {
 	return nil
 }
 
-// deadline returns the last second for which the journal must keep a record. It keeps records that it cannot read for ever.
+// deadline returns the last Unix second for which the journal must keep a record. A record that cannot be parsed is
+// kept for ever.
 func (n *Node) deadline(b []byte) int64 {
 	r, _, err := parseEntry(b)
 	if err != nil {
@@ -58,9 +62,10 @@ func (n *Node) deadline(b []byte) int64 {
 	return int64(n.deadlineOf(r.RetainUntil()))
 }
 
-// live reports whether the journal still needs a record. It does not if a later record of the same origin replaces it and is on disk. If the later record has
-// another origin, the old one stays until its deadline, because only its records tell the last number of an origin.
-// Marks are too many for that: see squeeze.go.
+// live reports whether the journal still needs the record b. It does not if a later, durable record from the same
+// origin (writer of sequence numbers) replaces it. If the replacement has another origin, b stays until its deadline,
+// because a restart recovers each origin's last sequence number from its records. The records of refresh token
+// rotations are too numerous to keep that long: see markReplaced.
 func (n *Node) live(b []byte) bool {
 	r, d, err := parseEntry(b)
 	if err != nil {
@@ -77,7 +82,7 @@ func (n *Node) live(b []byte) bool {
 	return !n.replica.superseded(r, held, holds)
 }
 
-// deadlineOf adds the slack to the retention time of a record.
+// deadlineOf adds Config.Slack to a record's retention time, in Unix seconds, and saturates on overflow.
 func (n *Node) deadlineOf(until uint32) uint32 {
 	if d := until + uint32(n.cfg.Slack/time.Second); d > until {
 		return d
@@ -85,28 +90,30 @@ func (n *Node) deadlineOf(until uint32) uint32 {
 	return ^uint32(0)
 }
 
-// onDisk mirrors the journal's metadata, including changes that are being written. It belongs to the goroutine that commits.
+// onDisk mirrors the journal's metadata, including changes that are being written. The committer owns it.
 type onDisk struct {
 	shapes map[revocation.ShapeID]*definition
-	keyIDs map[string]bool // see metaKey
+	keyIDs map[string]bool // the entries under metaKey that are on disk
 	policy []byte
-	time   int64 // guarded, Unix milliseconds
-	slack  bool  // of the configuration
-	// distrusted: this run does not trust the vector, because the journal was repaired.
+	time   int64 // the value of Node.Now last stored, Unix milliseconds
+	slack  bool  // metaSlack is stored
+	// distrusted is set if this run ignores the version vector on disk, because the journal was repaired.
 	distrusted bool
-	// inherited is the part of the vector for records of the journal's former owner, which had another name. Nil: there is none, or it is on disk.
+	// inherited has the version vector entries for the records of the journal's former owner, a node with another name.
+	// It is nil if there are none, or once they are on disk.
 	inherited []replication.VectorEntry
 }
 
-// definition is the state of a shape's definition on disk. It stays until no file can have a record that needs it. Files keep records for a while after their
-// expiry, and a start with a wrong clock may read them.
+// definition tracks the stored definition of a shape (the claim names of a match). It stays on disk until no journal
+// file can hold a record that needs it. Files keep records for a while after their expiry, and a start with a wrong
+// clock may load them.
 type definition struct {
 	unused bool  // no file has a record with this shape
-	idle   int64 // since when the table has no record with this shape, in guarded Unix milliseconds; 0: it has one, or this was not checked yet
+	idle   int64 // since when the table has had no such record, in Unix ms; 0: it has one, or unchecked
 }
 
-// keepDefinition is how long a definition stays after its last live record. It is longer than a file outlives its records, even if the clock goes back by a
-// month.
+// keepDefinition is how long the definition of a shape (a set of claim names) stays on disk after its last live record.
+// That is longer than any journal file outlives its records, even if the clock goes back by a month.
 const keepDefinition = 33 * 24 * time.Hour
 
 // gone reports whether a definition can be removed. It is called while the table has no record with this shape.
@@ -117,7 +124,7 @@ func (d *definition) gone(now int64) bool {
 	return d.unused || now-d.idle >= keepDefinition.Milliseconds()
 }
 
-// holds notes that the journal has a record with a shape.
+// holds notes that the journal has a record with this shape (set of claim names), so its definition must stay.
 func (d *onDisk) holds(id revocation.ShapeID) {
 	if held := d.shapes[id]; held != nil {
 		*held = definition{}
@@ -126,7 +133,7 @@ func (d *onDisk) holds(id revocation.ShapeID) {
 	}
 }
 
-// change is the effect of a batch of the journal on the node.
+// change is the node's side of a journal batch. It is stored in Batch.User, and the committer calls its methods.
 type change interface {
 	// assign is called in commit order before the batch is encoded. It adds the metadata that belongs to the batch.
 	assign(n *Node, b *journal.Batch)
@@ -156,8 +163,8 @@ func (n *Node) committed(b *journal.Batch, err error) {
 	}
 }
 
-// bring adds the definition of a shape to a batch, unless it is already durable.
-func (n *Node) bring(b *journal.Batch, id revocation.ShapeID, s revocation.Shape) {
+// putShape adds the definition of a shape (a set of claim names) to b, unless b or the disk has it already.
+func (n *Node) putShape(b *journal.Batch, id revocation.ShapeID, s revocation.Shape) {
 	if n.onDisk.shapes[id] != nil || slices.ContainsFunc(b.Meta, func(m journal.Meta) bool { return m.Key == shapeKey(id) }) {
 		return
 	}
@@ -170,8 +177,9 @@ func (n *Node) bring(b *journal.Batch, id revocation.ShapeID, s revocation.Shape
 
 func shapeKey(id revocation.ShapeID) string { return metaShape + strconv.FormatUint(uint64(id), 16) }
 
-// runJournal starts the goroutines of the journal, which end with ctx. It returns when the policy in force is on disk, or when the disk has refused it. The
-// policy determines how long records are kept, so the next start must know it. The node is not ready before.
+// runJournal starts the goroutines of the journal, which end with ctx. It returns when the policy in force is on disk,
+// or when the disk has refused it. The node is not ready until the policy is stored, because the next start must know
+// how long records were kept.
 func (n *Node) runJournal(ctx context.Context, g *errgroup.Group) error {
 	if n.journal == nil {
 		return nil
@@ -182,21 +190,21 @@ func (n *Node) runJournal(ctx context.Context, g *errgroup.Group) error {
 	}
 	n.policyKept.Store(bytes.Equal(policy, n.onDisk.policy))
 	g.Go(func() error { return n.journal.Run(ctx) })
-	if !n.policyKept.Load() {
-		if err := n.keepHouse(ctx); err != nil && ctx.Err() == nil {
+	if !n.policyKept.Load() || n.unstoredDigests() != nil {
+		if err := n.runHousekeeping(ctx); err != nil && ctx.Err() == nil {
 			n.log.Warn("the policy is not on disk yet", "error", err)
 		}
 	}
 	g.Go(func() error {
-		// A failure shows in the state of the journal.
-		return n.every(ctx, markEvery, func() { _ = n.keepHouse(ctx) })
+		// The error is dropped, because journal.Err reports it.
+		return n.every(ctx, markEvery, func() { _ = n.runHousekeeping(ctx) })
 	})
 	g.Go(func() error {
-		return n.every(ctx, mendEvery, func() {
-			if !n.policyKept.Load() || n.replica.disk.waits() {
-				_ = n.keepHouse(ctx) // a failure shows in Ready, or the next attempt succeeds
+		return n.every(ctx, diskRetryEvery, func() {
+			if !n.policyKept.Load() || n.replica.origins.waits() {
+				_ = n.runHousekeeping(ctx) // Ready reports a failure, and the next tick retries
 			}
-			n.replica.mend()
+			n.replica.startBackfill()
 		})
 	})
 	g.Go(func() error {
@@ -206,9 +214,9 @@ func (n *Node) runJournal(ctx context.Context, g *errgroup.Group) error {
 			}
 		})
 	})
-	squeeze := squeezer{n: n}
+	compaction := compactor{n: n}
 	g.Go(func() error {
-		return n.every(ctx, cmp.Or(n.cfg.squeezeEvery, squeezeEvery), func() { squeeze.run(ctx) })
+		return n.every(ctx, cmp.Or(n.cfg.compactEvery, compactEvery), func() { compaction.run(ctx) })
 	})
 	return nil
 }

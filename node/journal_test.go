@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/clock/clocktest"
+	"github.com/revokd/revokd/internal/testkit/sweep"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/ttlstore"
@@ -17,6 +18,7 @@ import (
 
 // Every rule is in force after a restart as it was before.
 func TestRestart(t *testing.T) {
+	t.Parallel()
 	dir, clk := t.TempDir(), clocktest.New(start)
 	clk.Advance(time.Millisecond)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
@@ -110,11 +112,12 @@ func TestOpenRefuses(t *testing.T) {
 
 // No clock at the restart makes the node forget, and none makes it keep what has expired for ever.
 func TestClockAtRestart(t *testing.T) {
+	t.Parallel()
 	for _, wrong := range []time.Duration{time.Hour, -time.Hour, 30 * 24 * time.Hour, -30 * 24 * time.Hour, -50 * 365 * 24 * time.Hour} {
 		dir, clk := t.TempDir(), clocktest.New(start)
 		n, stop := runNode(t, Config{Dir: dir, Clock: clk})
 		write(t, n, deny(t, "j1"))
-		if err := n.keepHouse(t.Context()); err != nil {
+		if err := n.runHousekeeping(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		stop()
@@ -162,7 +165,7 @@ func expire(t *testing.T, n *Node) {
 	t.Helper()
 	n.tick()
 	n.table.Sweep(n.Now())
-	if err := n.keepHouse(t.Context()); err != nil {
+	if err := n.runHousekeeping(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.journal.Expire(t.Context(), n.Now()/1000); err != nil {
@@ -173,6 +176,7 @@ func expire(t *testing.T, n *Node) {
 // The wall clock steps under a running node, once or to and fro, and nobody sets it right: what is revoked stays so up to
 // the last minute of its hour and slack, in memory and on disk, and goes as soon as the clock allows.
 func TestClockSteps(t *testing.T) {
+	t.Parallel()
 	const day = 24 * time.Hour
 	for _, steps := range [][]time.Duration{
 		{time.Hour},
@@ -214,6 +218,7 @@ func TestClockSteps(t *testing.T) {
 
 // A machine that starts again and again with a wrong clock, each time for less than the grace period, forgets nothing early.
 func TestRestartsWithWrongClock(t *testing.T) {
+	t.Parallel()
 	const day = 24 * time.Hour
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
@@ -251,7 +256,7 @@ func TestRestartsWithWrongClock(t *testing.T) {
 func TestClockBehindDisk(t *testing.T) {
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
-	if err := n.keepHouse(t.Context()); err != nil {
+	if err := n.runHousekeeping(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	stop()
@@ -268,6 +273,7 @@ func TestClockBehindDisk(t *testing.T) {
 
 // The time on disk is not taken back by a clock that is wrong: the starts after it know better too.
 func TestTimeOnDisk(t *testing.T) {
+	t.Parallel()
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
 	expire(t, n)
@@ -300,6 +306,7 @@ func TestTimeOnDisk(t *testing.T) {
 
 // The definition of a shape goes when no file can hold a record of it any more, and comes back with the next one.
 func TestShapesOnDisk(t *testing.T) {
+	t.Parallel()
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
 	write(t, n, deny(t, "j1"))
@@ -348,6 +355,7 @@ func TestShapesOnDisk(t *testing.T) {
 
 // Origins of runs whose records have gone are forgotten.
 func TestOriginsOnDisk(t *testing.T) {
+	t.Parallel()
 	dir, clk := t.TempDir(), clocktest.New(start)
 	for i := range 5 {
 		n, stop := runNode(t, Config{Dir: dir, Clock: clk})
@@ -373,7 +381,7 @@ func TestOriginsOnDisk(t *testing.T) {
 	stop()
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk})
 	defer stop()
-	if err := n.keepHouse(t.Context()); err != nil {
+	if err := n.runHousekeeping(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if got := len(n.journal.Keys(metaOrigin)); got != 0 {
@@ -383,9 +391,10 @@ func TestOriginsOnDisk(t *testing.T) {
 
 // What has been superseded does not stay on disk to its deadline: the space follows what lives.
 func TestSupersededOnDisk(t *testing.T) {
+	t.Parallel()
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
-	for range 500 {
+	for range sweep.Size(t, 100, 500) {
 		clk.Advance(time.Millisecond)
 		n.tick()
 		write(t, n, revocation.Request{Action: revocation.Block, Match: match(t, "iss=i,sub=alice")})
@@ -413,6 +422,7 @@ func TestSupersededOnDisk(t *testing.T) {
 
 // A block that has ended stays on disk as what older ones are compared with: one of those that comes back after restarts brings nothing back.
 func TestEndedBlockOnDisk(t *testing.T) {
+	t.Parallel()
 	dir, clk := t.TempDir(), clocktest.New(start)
 	n, stop := runNode(t, Config{Dir: dir, Clock: clk})
 	user := match(t, "iss=i,sub=alice")
@@ -444,6 +454,7 @@ func must[T any](v T, _ error) T { return v }
 
 // The slack is fixed with the directory: another one at a start would make memory and the files by expiry disagree on what has expired.
 func TestSlackIsFixed(t *testing.T) {
+	t.Parallel()
 	dir, clk := t.TempDir(), clocktest.New(start)
 	run := func(slack time.Duration) error {
 		n, err := New(Config{Name: "n1", Key: testKey, Dir: dir, Clock: clk, Slack: slack, Store: ttlstore.Config{Heap: true}})

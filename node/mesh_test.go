@@ -8,12 +8,34 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
 )
+
+// inVirtualTime runs a test in a synctest bubble, where timers fire without a real wait. The bubble's clock begins at
+// start. Its nodes need a runtimeClock or a fake one. A goroutine that waits for a mutex stops virtual time, and so
+// does one that never blocks.
+func inVirtualTime(t *testing.T, test func(*testing.T)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(start)) // virtual time
+		test(t)
+	})
+}
+
+// runtimeClock follows package time, in a synctest bubble and outside. clock.System cannot be used in a bubble: it
+// would take virtual time for a suspension of the machine, and correct for that in the whole process.
+type runtimeClock struct{ booted time.Time }
+
+func newRuntimeClock() runtimeClock { return runtimeClock{time.Now().Add(-time.Hour)} }
+
+func (runtimeClock) Now() time.Time { return time.Now() }
+
+func (c runtimeClock) Mono() time.Duration { return time.Since(c.booted) }
 
 // pipe is one end of a stream in memory.
 type pipe struct {
@@ -88,8 +110,8 @@ func newWrapped(t testing.TB, cfg Config, wrap func(node, peer string, s Stream)
 		}
 	}
 	t.Cleanup(func() {
-		for _, name := range names {
-			m.stops[name]()
+		for _, stop := range m.stops {
+			stop()
 		}
 		m.wg.Wait()
 	})
@@ -97,6 +119,9 @@ func newWrapped(t testing.TB, cfg Config, wrap func(node, peer string, s Stream)
 }
 
 func (m *mesh) start(name string, c Config) {
+	if _, test := m.t.(*testing.T); test && c.Clock == nil { // benchmarks measure the system's clock too
+		c.Clock = newRuntimeClock()
+	}
 	n, err := New(c)
 	if err != nil {
 		m.t.Fatal(err)

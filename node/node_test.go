@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"sync"
@@ -18,7 +19,10 @@ import (
 	"github.com/revokd/revokd/ttlstore"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(400) // the tests create hundreds of nodes, and few are alive at a time
+	goleak.VerifyTestMain(m)
+}
 
 var (
 	testKey = revocation.Key{1, 2, 3}
@@ -375,19 +379,19 @@ func TestIdempotency(t *testing.T) {
 }
 
 func TestCalls(t *testing.T) {
-	c := newCalls()
+	c := newIdempotencyCache()
 	c.limit = 3
 	one := make([]revocation.Request, 1)
-	ok := func() (written, error) { return written{results: []Result{{Outcome: OutcomeRevoked}}}, nil }
+	ok := func() (writeProgress, error) { return writeProgress{results: []Result{{Outcome: OutcomeRevoked}}}, nil }
 	failed := errors.New("failed")
 
 	// A call that failed is forgotten, also when it panicked.
-	if _, err := c.do(t.Context(), 0, "a", one, func() (written, error) { return written{}, failed }); !errors.Is(err, failed) {
+	if _, err := c.do(t.Context(), 0, "a", one, func() (writeProgress, error) { return writeProgress{}, failed }); !errors.Is(err, failed) {
 		t.Fatal(err)
 	}
 	func() {
 		defer func() { _ = recover() }()
-		_, _ = c.do(t.Context(), 0, "a", one, func() (written, error) { panic("x") })
+		_, _ = c.do(t.Context(), 0, "a", one, func() (writeProgress, error) { panic("x") })
 	}()
 	if len(c.byKey) != 0 || c.order.Len() != 0 || c.held != 0 {
 		t.Fatalf("left behind: %d keys, %d in order, %d results", len(c.byKey), c.order.Len(), c.held)
@@ -397,12 +401,12 @@ func TestCalls(t *testing.T) {
 	entered, release := make(chan struct{}), make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		_, _ = c.do(t.Context(), 0, "b", one, func() (written, error) { close(entered); <-release; return written{}, failed })
+		_, _ = c.do(t.Context(), 0, "b", one, func() (writeProgress, error) { close(entered); <-release; return writeProgress{}, failed })
 	})
 	<-entered
 	var calls int
 	wg.Go(func() {
-		if _, err := c.do(t.Context(), 0, "b", one, func() (written, error) { calls++; return ok() }); err != nil {
+		if _, err := c.do(t.Context(), 0, "b", one, func() (writeProgress, error) { calls++; return ok() }); err != nil {
 			t.Error(err)
 		}
 	})
@@ -423,13 +427,13 @@ func TestCalls(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := c.do(t.Context(), callTTL, "e", one, ok); !errors.Is(err, ErrBusy) {
+	if _, err := c.do(t.Context(), idempotencyTTL, "e", one, ok); !errors.Is(err, ErrBusy) {
 		t.Fatalf("beyond the limit: %v", err)
 	}
-	if _, err := c.do(t.Context(), callTTL+1, "e", one, ok); err != nil {
+	if _, err := c.do(t.Context(), idempotencyTTL+1, "e", one, ok); err != nil {
 		t.Fatalf("after ten minutes: %v", err)
 	}
-	c.sweep(3 * callTTL)
+	c.sweep(3 * idempotencyTTL)
 	if c.held != 0 || c.order.Len() != 0 {
 		t.Fatalf("%d results held after the sweep", c.held)
 	}
@@ -485,7 +489,7 @@ type contender struct {
 	times int
 }
 
-func (c *contender) commit(ctx context.Context, w *writing) error {
+func (c *contender) commit(ctx context.Context, w *pendingWrite) error {
 	err := c.commits.commit(ctx, w)
 	for _, b := range w.done.blocks {
 		if b.plan.Main().Class == revocation.ClassBlock && c.times > 0 {
@@ -529,7 +533,8 @@ func TestSuperseded(t *testing.T) {
 				t.Errorf("%d: %+v", times, results)
 			}
 			wantStatus(t, n, c, revocation.Active)
-			if results, _, err = n.Write(t.Context(), requests, o); err != nil || results[1].Err != nil { // a retry stamps anew
+			results, _, err = n.Write(t.Context(), requests, o)
+			if err != nil || results[1].Err != nil { // a retry stamps anew
 				t.Errorf("%d: again: %+v %v", times, results, err)
 			}
 		}

@@ -15,59 +15,63 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// replica connects the node to the state machine of replication, and carries out its results.
+// replica drives the replication state machine: it feeds it events and carries out its outputs on the sessions, the
+// journal and the waiting calls.
 type replica struct {
-	earlier     atomic.Int32 // sessions with clients of an earlier release
+	earlier     atomic.Int32 // number of sessions with clients of an earlier release
 	n           *Node
 	incarnation replication.Incarnation // of the data directory
-	epoch       uint64                  // identifies this run; random, so that a copy of the directory gets another one
+	epoch       uint64                  // identifies this run; random, so a copied directory gets another
 
-	// mu may be held while the journal's locks are taken, but not the other way round. Nothing waits while it is held.
-	mu        sync.Mutex
-	core      *replication.Replica // nil until the journal has been read
-	sessions  map[replication.PeerID]*session
-	byName    map[string]*session // of nodes
-	lastPeer  replication.PeerID
-	waiters   []*waiter
-	readers   []*reader
-	readsDone chan struct{} // closed when more fresh reads are complete; nil while nobody waits
-	voters    replication.Voters
-	votes     bool
-	caughtUp  []replication.CaughtUp // nodes whose records are durable here
+	// mu guards the fields below. It is taken before the journal's locks, never after. No code blocks while holding it.
+	mu           sync.Mutex
+	core         *replication.Replica // nil until the journal has been read
+	sessions     map[replication.PeerID]*session
+	byName       map[string]*session // sessions with nodes, not with clients
+	lastPeer     replication.PeerID
+	ackWaiters   []*ackWaiter
+	afterWaiters []*afterWaiter
+	readsDone    chan struct{} // closed when more quorum reads complete; nil while none is awaited
+	voters       replication.Voters
+	votes        bool
+	caughtUp     []replication.CaughtUp // peers that this node has durably caught up with; see takeCaughtUp
 
-	// Data from peers on its way to the disk, in the order of tokens: see peerwrites.go.
-	backlog  []*journal.Batch // batches for which the journal's queue had no room
-	bytes    int              // size of the backlog and of unfinished batches in the journal
-	room     *sync.Cond       // signals that bytes has fallen or the replica has ended
-	ended    bool
-	held     atomic.Int64      // upper bound of the live records that this node has written; read without mu
-	missed   bool              // the disk has refused a batch, so it lacks records that are in memory
-	mending  *mending          // set while the missing records are written
-	owed     map[uint32]uint64 // changes of the vector since mending began
-	lastSent uint64            // the last token
+	// Records from peers on their way to the disk, in the order of their write tokens: see journal_peers.go.
+	backlog        []*journal.Batch // batches for which the journal's queue had no room
+	bytes          int              // size of the backlog and of unfinished batches in the journal
+	room           *sync.Cond       // signalled when bytes falls or the replica ends
+	ended          bool
+	held           atomic.Int64      // upper bound on this node's own live records; read without mu
+	missed         bool              // the disk has refused a batch, so it lacks records that are in memory
+	backfill       *backfill         // set while the missing records are written
+	deferredVector map[uint32]uint64 // version vector entries to store when the backfill is complete
+	lastSent       uint64            // replication.JournalWrite.Token of the latest write
 
-	unnamed      []replication.Record // records that need dots of this node
-	unnamedReady chan struct{}
+	toReissue    []replication.Record // records that need a new sequence number: see reissues
+	reissueReady chan struct{}
 
 	armed time.Duration // time of the next tick
 	timer *time.Timer   // fires at armed; nil until run begins
 
-	disk news
+	origins originQueue
 }
 
-// maxReissues is the number of records that can wait for a dot of this node. The state machine asks again for others, except repaired ones.
+// maxReissues limits the queue of records that wait for a new sequence number. If merged records do not fit, the state
+// machine asks for them again; it does not for records that anti-entropy has repaired.
 const maxReissues = 1 << 14
 
 func newReplica(n *Node) *replica {
 	r := &replica{
-		n: n, epoch: random(), sessions: make(map[replication.PeerID]*session), byName: make(map[string]*session), unnamedReady: make(chan struct{}, 1),
-		disk: news{latest: newOriginChanges(), failed: newOriginChanges()},
+		n: n, epoch: random(), sessions: make(map[replication.PeerID]*session), byName: make(map[string]*session),
+		reissueReady: make(chan struct{}, 1),
+		origins:      originQueue{latest: newOriginChanges(), failed: newOriginChanges()},
 	}
 	r.room = sync.NewCond(&r.mu)
 	return r
 }
 
-// begin makes the state machine from the state on disk.
+// begin creates the state machine from the origins and the version vector on disk. latest has the deadline of each
+// origin's longest-lived record.
 func (r *replica) begin(origins []replication.Origin, vector []replication.VectorEntry, latest map[uint32]uint32) error {
 	digest := r.n.cfg.Key.Digest()
 	core, err := replication.New(replication.Config{
@@ -80,7 +84,7 @@ func (r *replica) begin(origins []replication.Origin, vector []replication.Vecto
 		AuditEvery:   r.n.cfg.AuditEvery,
 		NodeRecords:  r.n.cfg.NodeRecords,
 		NodeRate:     r.n.cfg.NodeRate,
-	}, &view.Store{Table: r.n.table, Trusted: r.n.judges}, origins, vector)
+	}, &view.Store{Table: r.n.table, Trusted: r.n.trustsClock}, origins, vector)
 	if err != nil {
 		return err
 	}
@@ -91,13 +95,8 @@ func (r *replica) begin(origins []replication.Origin, vector []replication.Vecto
 	r.core = core
 	r.mu.Unlock()
 	r.step(replication.SetVoters{Voters: r.voters, Self: r.votes})
-	r.n.tellRing()
+	r.n.announceRing()
 	return nil
-}
-
-// judges reports whether the wall clock of this node is good enough to refuse records of others.
-func (n *Node) judges() bool {
-	return n.clockOK.Load() && (n.members == nil || !n.members.refuses.Load())
 }
 
 func random() uint64 {
@@ -115,11 +114,11 @@ func (r *replica) step(e replication.Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.stepLocked(e)
-	r.flush() // the queue may have been full of writes of this node
+	r.flush() // local writes may have filled the journal's queue and left a backlog
 }
 
 func (r *replica) stepLocked(e replication.Event) {
-	if r.core == nil || r.ended { // the table may be closed after the end
+	if r.core == nil || r.ended { // once the replica has ended, the table may be closed
 		return
 	}
 	out := r.core.Step(r.now(), e)
@@ -130,9 +129,9 @@ func (r *replica) stepLocked(e replication.Event) {
 		}
 	}
 	if len(out.Origins) > 0 || len(out.Dropped) > 0 {
-		r.disk.add(out.Origins, out.Dropped)
+		r.origins.add(out.Origins, out.Dropped)
 		for _, index := range out.Dropped {
-			delete(r.owed, index)
+			delete(r.deferredVector, index)
 		}
 	}
 	for _, c := range out.Close {
@@ -140,10 +139,10 @@ func (r *replica) stepLocked(e replication.Event) {
 			s.fail(c.Err)
 		}
 	}
-	if len(out.Reissue) > 0 && len(r.unnamed) < maxReissues {
-		r.unnamed = append(r.unnamed, out.Reissue...)
+	if len(out.Reissue) > 0 && len(r.toReissue) < maxReissues {
+		r.toReissue = append(r.toReissue, out.Reissue...)
 		select {
-		case r.unnamedReady <- struct{}{}:
+		case r.reissueReady <- struct{}{}:
 		default:
 		}
 	}
@@ -151,24 +150,24 @@ func (r *replica) stepLocked(e replication.Event) {
 		r.receivedRing(m)
 	}
 	control := slices.Clone(out.Control)
-	writes := slices.Clone(out.Journal)              // a copy, because the following code may step again
+	writes := slices.Clone(out.Journal)              // copied, because the code below may step again
 	r.caughtUp = append(r.caughtUp, out.CaughtUp...) // one entry for each peer and configuration
 	views, acks, fence, reads := out.Views, out.Acks, out.Fence, out.Reads
 	sync := out.Sync
 	for i := range writes {
-		r.keep(&writes[i])
+		r.persist(&writes[i])
 	}
 	if sync && r.n.journal != nil {
 		r.n.journal.Flush()
 	}
 	if fence {
 		r.n.fenced.Store(true)
-		r.disk.urge()
+		r.origins.markUrgent()
 	}
 	if views {
 		r.publish()
 	}
-	if len(writes) > 0 && len(r.readers) > 0 { // records of others go to the journal in the step that merges them
+	if len(writes) > 0 && len(r.afterWaiters) > 0 { // a step that merges peers' records also emits a journal write
 		r.release()
 	}
 	if reads && r.readsDone != nil {
@@ -188,7 +187,7 @@ func (r *replica) stepLocked(e replication.Event) {
 	}
 }
 
-// arm sets the time of the next tick; mu is held.
+// arm sets the time of the next tick. mu must be held.
 func (r *replica) arm(at time.Duration) {
 	if r.timer != nil {
 		r.armed = at
@@ -226,8 +225,8 @@ func (r *replica) run(ctx context.Context) error {
 	}
 }
 
-// setVoters puts a list of voters in force. From then on their acknowledgements and views count. votes reports whether this node is one of them, with its
-// present data directory.
+// setVoters puts a list of voters in force. From then on only they count for acknowledgements and staleness. votes
+// reports whether this node, with its present data directory, is one of them.
 func (n *Node) setVoters(v replication.Voters, votes bool) {
 	n.replica.mu.Lock()
 	defer n.replica.mu.Unlock()
@@ -235,7 +234,7 @@ func (n *Node) setVoters(v replication.Voters, votes bool) {
 	n.replica.stepLocked(replication.SetVoters{Voters: v, Self: votes})
 }
 
-// sendControl queues a message about the voters for another node. It may be lost.
+// sendControl queues a message of the voters' consensus for a peer. Delivery is not guaranteed.
 func (n *Node) sendControl(to string, message []byte) {
 	n.replica.mu.Lock()
 	defer n.replica.mu.Unlock()
@@ -244,7 +243,7 @@ func (n *Node) sendControl(to string, message []byte) {
 	}
 }
 
-// takeCaughtUp returns the nodes whose records have become durable on this node since the last call.
+// takeCaughtUp returns the peers that this node has durably caught up with since the last call.
 func (r *replica) takeCaughtUp() []replication.CaughtUp {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -253,22 +252,25 @@ func (r *replica) takeCaughtUp() []replication.CaughtUp {
 	return list
 }
 
-// connected reports whether there is a session with a node.
 func (r *replica) connected(name string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.byName[name] != nil
 }
 
-// publish updates the age of the view for checks, and marks the node as ready when it can answer. mu is held.
+// publish makes the current staleness visible to checks, and marks the table as complete once the node has caught up.
+// r.mu must be held.
 func (r *replica) publish() {
-	if m := r.n.members; m != nil && (!m.alike.Load() || m.jumped.Load()) { // compares the clocks immediately, because writes wait for that and the peer may soon be gone
+	// Compare clocks at once: writes wait for that, and the peer may soon be gone.
+	if m := r.n.members; m != nil && (!m.clockAgreed.Load() || m.clockJumped.Load()) {
 		for _, p := range r.core.Peers() {
 			m.compare(p)
 		}
 	}
-	// First the fingerprint keys of the peers must be in force. Otherwise this node would make records with a key that they have removed.
-	if !r.n.complete.Load() && r.n.cfg.Cluster != nil && r.n.replayed.Load() && r.n.ring.looked() && (r.core.Leveled() && r.n.members.told.Load() || r.alone() || r.n.cfg.Cluster.StartAlone) {
+	// The peers' fingerprint keys must be adopted first, or this node could write records under a key that they have
+	// removed.
+	if !r.n.complete.Load() && r.n.cfg.Cluster != nil && r.n.replayed.Load() && r.n.ring.triedOffered() &&
+		(r.core.Leveled() && r.n.members.policiesKnown.Load() || r.alone() || r.n.cfg.Cluster.StartAlone) {
 		r.n.completed()
 	}
 	if r.n.cfg.Cluster == nil {
@@ -277,8 +279,8 @@ func (r *replica) publish() {
 	r.n.fresh.Store(view.NewFreshness(r.core.FreshSince()))
 }
 
-// look calls publish. It is needed if the conditions were met while the journal was still being read.
-func (r *replica) look() {
+// refreshView calls publish outside a step of the state machine, for when another condition of readiness has changed.
+func (r *replica) refreshView() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.core != nil && !r.ended {
@@ -286,21 +288,21 @@ func (r *replica) look() {
 	}
 }
 
-// recovered reports whether a repaired journal has everything again that other nodes hold.
+// recovered reports whether a repaired journal can be trusted again: the node has caught up with a peer, or has none.
 func (r *replica) recovered() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.n.members == nil || r.core != nil && r.core.Leveled() || r.alone()
 }
 
-// durable returns, by index, the number up to which each origin is completely on disk.
+// durable returns the durable version vector: for each origin index, the number up to which all records are on disk.
 func (r *replica) durable() []uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.core.DurableVector()
 }
 
-// alone reports whether this node is the only voter. mu is held.
+// alone reports whether this node is the only voter. mu must be held.
 func (r *replica) alone() bool {
 	return r.votes && len(r.voters.Names) == 1
 }
@@ -312,27 +314,28 @@ func (r *replica) single() bool {
 	return r.alone()
 }
 
-// newOrigin registers an origin of this run.
+// newOrigin registers a new source of sequence numbers for this node's writes, and returns its local index.
 func (r *replica) newOrigin(id replication.OriginID) (uint32, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.core.NewOrigin(id)
 }
 
-// reissues writes records that have no valid dot again, under dots of this node, until ctx ends. The state machine asks again for joined records whose write fails.
+// reissues rewrites records that have no valid dot (origin and sequence number) as writes of this node, so that they
+// can be replicated. It runs until ctx ends. If the write of a merged record fails, the state machine asks again.
 func (r *replica) reissues(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-r.unnamedReady:
+		case <-r.reissueReady:
 		}
 		r.mu.Lock()
-		list := r.unnamed
-		r.unnamed = nil
+		list := r.toReissue
+		r.toReissue = nil
 		r.mu.Unlock()
 		for records := range slices.Chunk(list, MaxBatch) {
-			w := &writing{node: r.n, lane: replication.Bulk, ack: AckLocal, renames: true}
+			w := &pendingWrite{node: r.n, lane: replication.Bulk, ack: AckLocal, renames: true}
 			for _, rec := range records {
 				record, err := revocation.ParseRecord(rec[:])
 				shape, ok := r.n.table.Shape(record.Shape)
@@ -341,7 +344,7 @@ func (r *replica) reissues(ctx context.Context) error {
 				}
 			}
 			if len(w.staged) > 0 {
-				_ = r.n.commits.commit(ctx, w) // a failure shows in the state of the journal
+				_ = r.n.commits.commit(ctx, w) // journal.Err reports a failure
 			}
 		}
 	}

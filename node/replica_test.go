@@ -13,6 +13,7 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/cluster/voters"
 	"github.com/revokd/revokd/internal/clock/clocktest"
+	"github.com/revokd/revokd/internal/testkit/sweep"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
 )
@@ -24,7 +25,7 @@ func TestReplication(t *testing.T) {
 			m := newMesh(t, Config{Durability: durability, Key: revocation.Key{1}}, "a", "b", "c")
 			m.ready()
 			now := time.Now()
-			for i := range 200 {
+			for i := range sweep.Size(t, 60, 200) {
 				name := m.names[i%3]
 				r := revocation.Request{Match: match(t, fmt.Sprint("iss=i,jti=", i)), ExpiresAt: now.Add(time.Hour).UnixMilli()}
 				_, receipt, err := m.nodes[name].Write(t.Context(), []revocation.Request{r}, WriteOptions{Ack: AckAll})
@@ -49,24 +50,27 @@ func TestReplication(t *testing.T) {
 
 // A minority cannot acknowledge at quorum, says so, and its view grows old; what it wrote arrives when the link is back.
 func TestMinority(t *testing.T) {
-	m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}, ProbeEvery: 20 * time.Millisecond}, "a", "b", "c")
-	m.ready()
-	now := time.Now()
-	m.links["ab"]()
-	m.links["ac"]()
-	r := revocation.Request{Match: match(t, "iss=i,jti=lonely"), ExpiresAt: now.Add(time.Hour).UnixMilli()}
-	results, receipt, err := m.nodes["a"].Write(t.Context(), []revocation.Request{r}, WriteOptions{AckTimeout: 50 * time.Millisecond})
-	if !errors.Is(err, ErrAck) || results[0].Outcome != OutcomeRevoked || receipt.Ack != AckLocal || len(receipt.Unconfirmed) != 2 {
-		t.Fatalf("%+v %+v %v", results, receipt, err)
-	}
-	fresh := CheckOptions{MaxStaleness: 100 * time.Millisecond}
-	c := claimsAt(t, now, "other")
-	m.until("a's view grows old", func() bool { return m.nodes["a"].CheckFresh(c, fresh).Cause == revocation.CauseStale })
-	m.until("the majority's view is fresh", func() bool { return m.nodes["b"].CheckFresh(c, fresh).Status == revocation.Active })
-	m.link("a", "b")
-	c = claimsAt(t, now, "lonely")
-	m.until("c learns it through b", func() bool { return m.nodes["c"].Check(c).Status == revocation.Revoked })
-	m.until("a's view is fresh", func() bool { return m.nodes["a"].CheckFresh(claimsAt(t, now, "j1"), fresh).Status == revocation.Active })
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		m := newMesh(t, Config{Durability: DurabilityMemory, Key: revocation.Key{1}, ProbeEvery: 20 * time.Millisecond}, "a", "b", "c")
+		m.ready()
+		now := time.Now()
+		m.links["ab"]()
+		m.links["ac"]()
+		r := revocation.Request{Match: match(t, "iss=i,jti=lonely"), ExpiresAt: now.Add(time.Hour).UnixMilli()}
+		results, receipt, err := m.nodes["a"].Write(t.Context(), []revocation.Request{r}, WriteOptions{AckTimeout: 50 * time.Millisecond})
+		if !errors.Is(err, ErrAck) || results[0].Outcome != OutcomeRevoked || receipt.Ack != AckLocal || len(receipt.Unconfirmed) != 2 {
+			t.Fatalf("%+v %+v %v", results, receipt, err)
+		}
+		fresh := CheckOptions{MaxStaleness: 100 * time.Millisecond}
+		c := claimsAt(t, now, "other")
+		m.until("a's view grows old", func() bool { return m.nodes["a"].CheckFresh(c, fresh).Cause == revocation.CauseStale })
+		m.until("the majority's view is fresh", func() bool { return m.nodes["b"].CheckFresh(c, fresh).Status == revocation.Active })
+		m.link("a", "b")
+		c = claimsAt(t, now, "lonely")
+		m.until("c learns it through b", func() bool { return m.nodes["c"].Check(c).Status == revocation.Revoked })
+		m.until("a's view is fresh", func() bool { return m.nodes["a"].CheckFresh(claimsAt(t, now, "j1"), fresh).Status == revocation.Active })
+	})
 }
 
 // Cutoffs that were moved on several nodes at once join to content that nobody wrote; it gets a name and is the same everywhere.
@@ -138,6 +142,7 @@ func TestComparisonSumsCutoffs(t *testing.T) {
 
 // A journal that was repaired lacks records that its vector covers: they are fetched anew.
 func TestRepairedNode(t *testing.T) {
+	t.Parallel()
 	m := newMesh(t, Config{Key: revocation.Key{1}}, "a", "b")
 	m.ready()
 	now := time.Now()
@@ -175,7 +180,7 @@ func TestRepairedNode(t *testing.T) {
 		}
 	}
 	n := m.nodes["b"]
-	if err := n.keepHouse(t.Context()); err != nil {
+	if err := n.runHousekeeping(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if _, ok := n.journal.Get(metaRepaired); ok {
@@ -190,14 +195,14 @@ func TestRepairedNode(t *testing.T) {
 func TestOriginIndexAgain(t *testing.T) {
 	n, stop := runNode(t, Config{Dir: t.TempDir()})
 	defer stop()
-	d := &n.replica.disk
+	d := &n.replica.origins
 	d.add(nil, []uint32{5})
 	d.add([]replication.Origin{{Index: 5, ID: 9, Node: "new"}}, nil)
 	failed := d.take()
 	d.add([]replication.Origin{{Index: 5, ID: 9, Node: "new", Sealed: 3}}, nil)
-	d.again(failed)
+	d.requeue(failed)
 	b := new(journal.Batch)
-	n.bringOrigins(b)
+	n.putOrigins(b)
 	if len(b.Meta) != 3 || b.Meta[0].Value != nil || b.Meta[1].Key != vectorKey(5) || b.Meta[1].Value != nil {
 		t.Fatalf("%q", b.Meta)
 	}
@@ -209,14 +214,14 @@ func TestOriginIndexAgain(t *testing.T) {
 // What covers an item of a stream has to be held by as many as what it writes.
 // A commit fails of which the first batch brought an origin that the second one dropped, with another one under its index.
 func TestOriginIndexAgainInOneCommit(t *testing.T) {
-	d := &newReplica(&Node{}).disk
+	d := &newReplica(&Node{}).origins
 	d.add([]replication.Origin{{Index: 5, ID: 50}}, nil)
 	first := d.take()
 	d.add(nil, []uint32{5})
 	d.add([]replication.Origin{{Index: 5, ID: 52}}, nil)
 	second := d.take()
-	d.again(first)
-	d.again(second)
+	d.requeue(first)
+	d.requeue(second)
 	b := d.take()
 	if len(b.dropped) != 1 || b.dropped[0] != 5 {
 		t.Errorf("dropped %v, want 5", b.dropped)
@@ -242,14 +247,17 @@ func TestConfirmCovered(t *testing.T) {
 	if err != nil || results[0].Outcome != OutcomeCovered {
 		t.Fatal(results, err)
 	}
-	if receipt, err = b.Confirm(t.Context(), receipt.Positions, AckQuorum, 0); err != nil || receipt.Ack != AckQuorum { // a has it
+	receipt, err = b.Confirm(t.Context(), receipt.Positions, AckQuorum, 0)
+	if err != nil || receipt.Ack != AckQuorum { // a has it
 		t.Fatalf("%+v %v", receipt, err)
 	}
-	if receipt, err = b.Confirm(t.Context(), receipt.Positions, AckAll, 20*time.Millisecond); !errors.Is(err, ErrAck) || len(receipt.Unconfirmed) != 1 {
+	receipt, err = b.Confirm(t.Context(), receipt.Positions, AckAll, 20*time.Millisecond)
+	if !errors.Is(err, ErrAck) || len(receipt.Unconfirmed) != 1 {
 		t.Fatalf("%+v %v", receipt, err)
 	}
 	m.link("b", "c")
-	if receipt, err = b.Confirm(t.Context(), receipt.Positions, AckAll, 0); err != nil || receipt.Ack != AckAll {
+	receipt, err = b.Confirm(t.Context(), receipt.Positions, AckAll, 0)
+	if err != nil || receipt.Ack != AckAll {
 		t.Fatalf("%+v %v", receipt, err)
 	}
 }
@@ -270,7 +278,7 @@ func TestSilentStreamDoesNotEnd(t *testing.T) {
 	for !n.replica.connected("x") {
 		time.Sleep(time.Millisecond) // between polls
 	}
-	clk.Advance(2 * silent)
+	clk.Advance(2 * sessionTimeout)
 	n.replica.closeSilent()
 	if n.replica.connected("x") || len(n.Peers()) > 0 {
 		t.Errorf("connected to %v", n.Peers())
@@ -293,6 +301,7 @@ func (endless) Close() {}
 
 // In a large cluster everybody has few sessions, all of them mutual, and one with each voter; everybody is reached in a few steps.
 func TestNeighbours(t *testing.T) {
+	t.Parallel()
 	var members []cluster.Member
 	for i := range 200 {
 		members = append(members, cluster.Member{Name: fmt.Sprintf("n%03d", i), Status: cluster.Alive, Meta: cluster.Meta{APIAddr: "a", State: cluster.Ready}})
@@ -300,9 +309,13 @@ func TestNeighbours(t *testing.T) {
 	members[7].Status = cluster.Dead
 	members[100].Status = cluster.Dead
 	config := voters.Config{Number: 1, Voters: []voters.Voter{{Name: "n003"}, {Name: "n100"}}}
+	wanted := map[string]map[string]string{}
+	for _, m := range members {
+		wanted[m.Name] = neighbours(members, config, m.Name)
+	}
 	steps := map[string]int{"n000": 0}
 	for queue := []string{"n000"}; len(queue) > 0; queue = queue[1:] {
-		list := neighbours(members, config, queue[0])
+		list := wanted[queue[0]]
 		if len(list) > 20 && queue[0] != "n003" && queue[0] != "n100" {
 			t.Fatalf("%s has %d sessions", queue[0], len(list))
 		}
@@ -310,7 +323,7 @@ func TestNeighbours(t *testing.T) {
 			t.Fatalf("%s has no session with a voter", queue[0])
 		}
 		for name := range list {
-			if neighbours(members, config, name)[queue[0]] == "" {
+			if wanted[name][queue[0]] == "" {
 				t.Fatalf("%s wants %s and not the other way round", queue[0], name)
 			}
 			if _, seen := steps[name]; !seen {
@@ -335,27 +348,29 @@ func TestNeighbours(t *testing.T) {
 // What a peer sent and the disk does not have yet covers a write, and does not acknowledge it.
 func TestCoveredByMemory(t *testing.T) {
 	t.Parallel()
-	fs := &failingFS{gate: make(chan struct{})}
-	m := newMesh(t, Config{Key: revocation.Key{1}, FS: fs}, "b")
-	m.names = []string{"a", "b"}
-	m.start("a", Config{Name: "a", Durability: DurabilityMemory, Key: revocation.Key{1}, Cluster: &ClusterConfig{}})
-	m.link("a", "b")
-	m.ready()
-	fs.fail.Store(1)
-	r := []revocation.Request{{Match: match(t, "iss=i,jti=x"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}}
-	if _, _, err := m.nodes["a"].Write(t.Context(), r, WriteOptions{Ack: AckLocal}); err != nil {
-		t.Fatal(err)
-	}
-	c := claimsAt(t, time.Now(), "x")
-	m.until("b has it in memory", func() bool { return m.nodes["b"].Check(c).Status == revocation.Revoked })
-	results, _, err := m.nodes["b"].Write(t.Context(), r, WriteOptions{Ack: AckLocal, AckTimeout: 20 * time.Millisecond})
-	close(fs.gate)
-	if !errors.Is(err, ErrAck) || results[0].Outcome != OutcomeCovered {
-		t.Fatalf("%+v %v", results, err)
-	}
-	if _, _, err := m.nodes["b"].Write(t.Context(), r, WriteOptions{Ack: AckLocal}); err != nil { // the disk has been brought up to memory
-		t.Fatal(err)
-	}
+	inVirtualTime(t, func(t *testing.T) {
+		fs := &failingFS{gate: make(chan struct{})}
+		m := newMesh(t, Config{Key: revocation.Key{1}, FS: fs}, "b")
+		m.names = []string{"a", "b"}
+		m.start("a", Config{Name: "a", Durability: DurabilityMemory, Key: revocation.Key{1}, Cluster: &ClusterConfig{}})
+		m.link("a", "b")
+		m.ready()
+		fs.fail.Store(1)
+		r := []revocation.Request{{Match: match(t, "iss=i,jti=x"), ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}}
+		if _, _, err := m.nodes["a"].Write(t.Context(), r, WriteOptions{Ack: AckLocal}); err != nil {
+			t.Fatal(err)
+		}
+		c := claimsAt(t, time.Now(), "x")
+		m.until("b has it in memory", func() bool { return m.nodes["b"].Check(c).Status == revocation.Revoked })
+		results, _, err := m.nodes["b"].Write(t.Context(), r, WriteOptions{Ack: AckLocal, AckTimeout: 20 * time.Millisecond})
+		close(fs.gate)
+		if !errors.Is(err, ErrAck) || results[0].Outcome != OutcomeCovered {
+			t.Fatalf("%+v %v", results, err)
+		}
+		if _, _, err := m.nodes["b"].Write(t.Context(), r, WriteOptions{Ack: AckLocal}); err != nil { // the disk has been brought up to memory
+			t.Fatal(err)
+		}
+	})
 }
 
 // damage repairs a stopped node's journal of whose last file one frame was damaged, the one behind a part of its length.
@@ -382,76 +397,79 @@ func damage(t *testing.T, dir string, part float64) RepairReport {
 
 // What a repaired node wrote itself and nobody else has is not claimed as a whole, in that run and later ones, and what is left of it reaches the others.
 func TestRepairedNodeWroteMore(t *testing.T) {
-	m := newMesh(t, Config{Key: revocation.Key{1}}, "a", "b")
-	m.ready()
-	now := time.Now()
-	write := func(jti string, level Ack) {
-		t.Helper()
-		r := revocation.Request{Match: match(t, "iss=i,jti="+jti), ExpiresAt: now.Add(time.Hour).UnixMilli()}
-		if _, _, err := m.nodes["b"].Write(t.Context(), []revocation.Request{r}, WriteOptions{Ack: level}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for i := range 20 {
-		write(fmt.Sprint("y", i), AckAll)
-	}
-	m.links["ab"]()
-	for i := range 60 {
-		write(fmt.Sprint("z", i), AckLocal)
-	}
-	b := m.nodes["b"]
-	id := b.replica.core.OriginOf(replication.Dot(b.replica.core.Own()[0]))
-	m.stops["b"]()
-	if report := damage(t, b.cfg.Dir, 0.7); report.Kept >= 80 || report.Kept < 60 {
-		t.Fatalf("%+v", report)
-	}
-	left := map[string]int{}
-	for run := range 3 {
-		m.start("b", b.cfg)
-		n := m.nodes["b"]
-		m.link("a", "b")
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		m := newMesh(t, Config{Key: revocation.Key{1}}, "a", "b")
 		m.ready()
-		if err := n.keepHouse(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		if _, ok := n.journal.Get(metaRepaired); ok {
-			t.Fatal("the journal is never believed again")
-		}
-		for i := range 60 {
-			if n.Check(claimsAt(t, now, fmt.Sprint("z", i))).Status == revocation.Revoked {
-				left["b"]++
+		now := time.Now()
+		write := func(jti string, level Ack) {
+			t.Helper()
+			r := revocation.Request{Match: match(t, "iss=i,jti="+jti), ExpiresAt: now.Add(time.Hour).UnixMilli()}
+			if _, _, err := m.nodes["b"].Write(t.Context(), []revocation.Request{r}, WriteOptions{Ack: level}); err != nil {
+				t.Fatal(err)
 			}
 		}
-		if run == 0 && (left["b"] == 60 || left["b"] < 40) {
-			t.Fatalf("the repair has left %d", left["b"])
+		for i := range 20 {
+			write(fmt.Sprint("y", i), AckAll)
 		}
-		m.until("a has what was left", func() bool {
-			left["a"] = 0
+		m.links["ab"]()
+		for i := range 60 {
+			write(fmt.Sprint("z", i), AckLocal)
+		}
+		b := m.nodes["b"]
+		id := b.replica.core.OriginOf(replication.Dot(b.replica.core.Own()[0]))
+		m.stops["b"]()
+		if report := damage(t, b.cfg.Dir, 0.7); report.Kept >= 80 || report.Kept < 60 {
+			t.Fatalf("%+v", report)
+		}
+		left := map[string]int{}
+		for run := range 3 {
+			m.start("b", b.cfg)
+			n := m.nodes["b"]
+			m.link("a", "b")
+			m.ready()
+			if err := n.runHousekeeping(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			if _, ok := n.journal.Get(metaRepaired); ok {
+				t.Fatal("the journal is never believed again")
+			}
 			for i := range 60 {
-				if m.nodes["a"].Check(claimsAt(t, now, fmt.Sprint("z", i))).Status == revocation.Revoked {
-					left["a"]++
+				if n.Check(claimsAt(t, now, fmt.Sprint("z", i))).Status == revocation.Revoked {
+					left["b"]++
 				}
 			}
-			return left["a"] == left["b"]/(run+1)
-		})
-		n.replica.mu.Lock()
-		d, ok := n.replica.core.DotOf(id, 21)
-		if !ok || n.replica.core.Durable(d) {
-			t.Errorf("run %d claims what was lost", run)
-		}
-		reissued := n.replica.core.Stats().Reissued
-		n.replica.mu.Unlock()
-		n.table.Range(revocation.Fingerprint{}, n.Now(), func(_ revocation.Record, dot uint64) bool {
-			if replication.Dot(dot).Index() == d.Index() && replication.Dot(dot) >= d {
-				t.Errorf("run %d: number %d is still a name", run, replication.Dot(dot).Number())
+			if run == 0 && (left["b"] == 60 || left["b"] < 40) {
+				t.Fatalf("the repair has left %d", left["b"])
 			}
-			return true
-		})
-		if run > 0 && reissued > 0 {
-			t.Errorf("run %d writes %d records again that have a name", run, reissued)
+			m.until("a has what was left", func() bool {
+				left["a"] = 0
+				for i := range 60 {
+					if m.nodes["a"].Check(claimsAt(t, now, fmt.Sprint("z", i))).Status == revocation.Revoked {
+						left["a"]++
+					}
+				}
+				return left["a"] == left["b"]/(run+1)
+			})
+			n.replica.mu.Lock()
+			d, ok := n.replica.core.DotOf(id, 21)
+			if !ok || n.replica.core.Durable(d) {
+				t.Errorf("run %d claims what was lost", run)
+			}
+			reissued := n.replica.core.Stats().Reissued
+			n.replica.mu.Unlock()
+			n.table.Range(revocation.Fingerprint{}, n.Now(), func(_ revocation.Record, dot uint64) bool {
+				if replication.Dot(dot).Index() == d.Index() && replication.Dot(dot) >= d {
+					t.Errorf("run %d: number %d is still a name", run, replication.Dot(dot).Number())
+				}
+				return true
+			})
+			if run > 0 && reissued > 0 {
+				t.Errorf("run %d writes %d records again that have a name", run, reissued)
+			}
+			m.stops["b"]()
 		}
-		m.stops["b"]()
-	}
+	})
 }
 
 // The names that somebody else has used say nothing after a restart either, and what this node wrote under them has others.
@@ -464,8 +482,8 @@ func TestFencedAcrossRestart(t *testing.T) {
 	own, origin := n.replica.core.Own()[0], n.replica.core.Origins()[0]
 	n.replica.mu.Unlock()
 	origin.Fenced = true
-	n.replica.disk.add([]replication.Origin{origin}, nil)
-	if err := n.keepHouse(t.Context()); err != nil {
+	n.replica.origins.add([]replication.Origin{origin}, nil)
+	if err := n.runHousekeeping(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	stop()

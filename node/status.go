@@ -3,6 +3,8 @@ package node
 import (
 	"cmp"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
@@ -11,7 +13,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// MaxNodeStats is the largest length of Status.Nodes. It has a limit because a faulty node can name any number of others.
+// MaxNodeStats caps the length of Status.Nodes, because a faulty peer can report any number of nodes.
 const MaxNodeStats = 64
 
 // describe fills in the fields of a status that concern replication. They are empty until the journal has been read.
@@ -40,8 +42,8 @@ func (r *replica) describe(s *Status) {
 // Peer describes a session with another replica.
 type Peer struct {
 	replication.PeerStats
-	ViewAge  time.Duration // the age of the view of what the peer holds; the largest Duration if there is no view
-	AuditAge time.Duration // the time since the sums of both were last equal; the largest Duration if they never were
+	ViewAge  time.Duration // staleness relative to this peer; the largest Duration if never synced
+	AuditAge time.Duration // time since anti-entropy last found no difference; the largest Duration if never
 }
 
 // Peers describes the sessions with other replicas.
@@ -88,10 +90,10 @@ type Status struct {
 	Replication    replication.Stats
 	Nodes          []replication.NodeStats // the nodes that have written most records, at most MaxNodeStats
 	Voters         []string                // names of the voters in force
-	VotersNumber   uint64                  // of the configuration
+	VotersNumber   uint64                  // version of the list of voters
 	Votes          bool                    // this node is a voter
-	QuorumAge      time.Duration           // the age of the view of a majority; the largest Duration if there is no view
-	AllAge         time.Duration
+	QuorumAge      time.Duration           // staleness relative to a quorum; the largest Duration if unknown
+	AllAge         time.Duration           // likewise, relative to all voters
 }
 
 // Status returns the state of the node and its counters.
@@ -102,7 +104,7 @@ func (n *Node) Status() Status {
 	n.mu.Unlock()
 	s := Status{
 		Name: n.cfg.Name, Version: n.cfg.Version, Epoch: n.replica.epoch, Ready: len(waiting) == 0, WaitingFor: waiting, Durability: n.cfg.Durability,
-		Wall: n.cfg.Clock.Now(), Guarded: r.Guarded, Clock: n.clockWords(r),
+		Wall: n.cfg.Clock.Now(), Guarded: r.Guarded, Clock: n.clockProblem(r),
 		Table: n.table.Stats(n.Now()), Uptime: n.cfg.Clock.Mono() - n.started, KeyID: n.cfg.Key.ID(), Keys: n.Keys(), Writes: n.counts.stats(),
 		EarlierClients: int(n.replica.earlier.Load()),
 	}
@@ -115,4 +117,64 @@ func (n *Node) Status() Status {
 	}
 	n.replica.describe(&s)
 	return s
+}
+
+// FilterWrong samples the false positive rate of the Bloom filter. That takes up to a millisecond, so [Node.Status]
+// has only the rate of the last census. For revokd's own packages only.
+func (n *Node) FilterWrong() float64 { return n.table.FilterWrong() }
+
+// Records are counted every censusEvery, and earlier if their number has doubled. Blocks that expire within endingSoon
+// are logged once per endingWarn.
+const (
+	censusEvery  = 10 * time.Minute
+	recountEvery = time.Second // the shortest interval between two counts
+	endingSoon   = 7 * 24 * time.Hour
+	endingWarn   = 24 * time.Hour
+)
+
+// census caches the statistics from the last scan of the whole table.
+type census struct {
+	last atomic.Pointer[revocation.Census] // nil before the first count
+
+	mu              sync.Mutex    // guards the fields below; held during a count
+	counted, warned time.Duration // on the monotonic clock; 0: never
+	records         int           // number of records at the last count
+}
+
+// count scans the table if the census is out of date, and warns of blocks that expire soon. The sweeper calls it.
+func (n *Node) count() {
+	e := &n.census
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	every := censusEvery
+	if records, _ := n.table.Size(); records > 2*e.records {
+		every = 0
+	}
+	c := n.countLocked(every)
+	if mono := n.cfg.Clock.Mono(); c.BlocksEnding > 0 && (e.warned == 0 || mono-e.warned >= endingWarn) {
+		e.warned = max(mono, 1)
+		n.log.Warn("blocks end soon, and their tokens will be accepted again; to extend a block, make it again", "blocks", c.BlocksEnding, "within", endingSoon.String())
+	}
+}
+
+// Recount refreshes the record counts that [Node.Keys] and [Node.Status] return. It scans the table, at about ten
+// million records per second, and does so at most once a second. For revokd's own packages only.
+func (n *Node) Recount() {
+	n.census.mu.Lock()
+	defer n.census.mu.Unlock()
+	n.countLocked(recountEvery)
+}
+
+// countLocked scans the table unless the last census is younger than every. n.census.mu must be held.
+func (n *Node) countLocked(every time.Duration) *revocation.Census {
+	e, mono := &n.census, n.cfg.Clock.Mono()
+	if last := e.last.Load(); last != nil && mono-e.counted < every {
+		return last
+	}
+	now := n.Now()
+	c := n.table.Census(now, now+endingSoon.Milliseconds())
+	e.counted = mono
+	e.records, _ = n.table.Size()
+	e.last.Store(&c)
+	return &c
 }

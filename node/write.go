@@ -15,11 +15,13 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Write carries out 1 to [MaxBatch] requests in one durable write. It returns when all of them have the durability of the receipt.
+// Write carries out 1 to [MaxBatch] requests in one durable write. It returns when all of them have the durability of
+// the receipt.
 //
-// A refused request has its error in its result. If the error of the call matches [ErrAck], results and receipt are valid: the write is durable here, but too
-// few nodes have confirmed it in time. After any other error nothing is acknowledged, and the write may or may not have happened. Such errors
-// come from the disk ([journal.ErrDisk], [journal.ErrFull]) or the context, or match [ErrNotReady], [ErrTooMany], [ErrBusy] or [ErrIdempotencyConflict].
+// A refused request has its error in its result. If the error of the call matches [ErrAck], results and receipt are
+// valid: the write is durable here, but too few nodes have confirmed it in time. After any other error nothing is
+// acknowledged, and the write may or may not have happened. Such errors come from the disk ([journal.ErrDisk],
+// [journal.ErrFull]) or the context, or match [ErrNotReady], [ErrTooMany], [ErrBusy] or [ErrIdempotencyConflict].
 func (n *Node) Write(ctx context.Context, requests []revocation.Request, o WriteOptions) ([]Result, Receipt, error) {
 	if len(requests) == 0 || len(requests) > MaxBatch {
 		return nil, Receipt{}, ErrTooMany
@@ -32,11 +34,11 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 	if err != nil {
 		return nil, Receipt{}, err
 	}
-	done := newWritten(len(requests), refused)
+	done := newWriteProgress(len(requests), refused)
 	if o.IdempotencyKey != "" {
 		done.answer = new(answer)
 	}
-	if len(refused) == len(requests) { // an idempotency key would have nothing to remember
+	if len(refused) == len(requests) { // all refused, so there is nothing to cache for an idempotency key
 		n.counts.count(done.results)
 		return done.results, Receipt{}, nil
 	}
@@ -48,7 +50,7 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 		}
 		receipt, err := n.replica.confirm(ctx, done.needs, o.Ack, o.AckTimeout)
 		if !o.NoAfter {
-			receipt.After = n.textOf(receipt.Positions)
+			receipt.After = n.consistencyToken(receipt.Positions)
 			done.answer.repeat(&receipt)
 		}
 		if err != nil {
@@ -60,8 +62,9 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 			done.answer.give()
 			return done.results, receipt, nil
 		}
-		// The clock of another node is ahead, so an opposite block or unblock has a later stamp. The later call must win, so it is written again.
-		n.calls.forgetKey(o.IdempotencyKey)
+		// An opposite block or unblock has a later timestamp, because another node's clock is ahead. The later call
+		// must win, so the request is written again with a higher timestamp.
+		n.idempotency.forgetKey(o.IdempotencyKey)
 		done = done.without(lost)
 		if try == maxRestamps {
 			for _, b := range lost {
@@ -73,29 +76,35 @@ func (n *Node) Write(ctx context.Context, requests []revocation.Request, o Write
 }
 
 // writeOnce calls write, or returns the result of an earlier call with the same idempotency key.
-func (n *Node) writeOnce(ctx context.Context, requests []revocation.Request, done written, o WriteOptions) (written, error) {
+func (n *Node) writeOnce(
+	ctx context.Context, requests []revocation.Request, done writeProgress, o WriteOptions,
+) (writeProgress, error) {
 	if o.IdempotencyKey == "" {
 		return n.write(ctx, requests, done, o)
 	}
-	first, options := done, o // copies, so that calls without a key allocate nothing for the function
-	return n.calls.do(ctx, n.cfg.Clock.Mono(), o.IdempotencyKey, requests, func() (written, error) { return n.write(ctx, requests, first, options) })
+	first, options := done, o // copied, so that only calls with a key pay for the closure's allocations
+	return n.idempotency.do(ctx, n.cfg.Clock.Mono(), o.IdempotencyKey, requests, func() (writeProgress, error) {
+		return n.write(ctx, requests, first, options)
+	})
 }
 
-// write carries out the requests that have no result yet. Its steps are plan, cover and admit (in prepare), and then commit and merge. The last step,
-// confirm, is in Write.
-func (n *Node) write(ctx context.Context, requests []revocation.Request, done written, o WriteOptions) (written, error) {
-	w := &writing{node: n, done: done, ticket: n.gate.Ticket((*admission.Caller)(o.Writer), false), code: o.Confirmation}
-	w.ack = o.Ack
+// write carries out the requests that have no result in done yet: it prepares their records, makes them durable and
+// merges them into the table. Waiting for other nodes is left to Write.
+func (n *Node) write(
+	ctx context.Context, requests []revocation.Request, done writeProgress, o WriteOptions,
+) (writeProgress, error) {
+	w := &pendingWrite{node: n, done: done, ticket: n.gate.Ticket((*admission.Caller)(o.Writer), false)}
+	w.by, w.code, w.ack = o.Writer, o.Confirmation, o.Ack
 	if o.Bulk {
 		w.lane = replication.Bulk
 	}
 	defer w.abandon()
 	if err := w.prepare(requests); err != nil {
-		return written{}, err
+		return writeProgress{}, err
 	}
 	o.Timing.validated()
 	if err := w.commit(ctx); err != nil {
-		return written{}, err
+		return writeProgress{}, err
 	}
 	o.Timing.durable()
 	if !done.again {
@@ -104,16 +113,18 @@ func (n *Node) write(ctx context.Context, requests []revocation.Request, done wr
 	return w.done, nil
 }
 
-// prepare plans the requests. It stages records that the table does not cover and that admission allows. A rehearsal ends here.
-func (w *writing) prepare(requests []revocation.Request) error {
+// prepare plans the requests, and stages the records that the table does not already cover and that pass admission. A
+// dry run ends here.
+func (w *pendingWrite) prepare(requests []revocation.Request) error {
 	if err := w.begin(); err != nil {
 		return err
 	}
-	w.staged = make([]stagedRecord, 0, len(requests)) // not a part of w, because results point to it and would keep the matches in memory
+	// Allocated apart from w: results point into it, and must not keep w's claim values alive.
+	w.staged = make([]stagedRecord, 0, len(requests))
 	if len(requests) == 1 {
 		w.plans, w.records = w.one.plan[:0], w.one.record[:0]
 	} else {
-		room := runRooms.Get().(*runRoom)
+		room := planBuffers.Get().(*planBuffer)
 		defer room.free()
 		w.plans, w.records = room.plans[:0], room.records[:0]
 	}
@@ -135,10 +146,10 @@ func (w *writing) prepare(requests []revocation.Request) error {
 	return nil
 }
 
-// begin fixes the fingerprint key and the time of the write.
-func (w *writing) begin() error {
+// begin pins the key ring and the clock reading for the write.
+func (w *pendingWrite) begin() error {
 	w.holdRing()
-	if w.node.table.Leaving() { // the disk refuses the new keys of the cluster, and no node would accept a record under the old one
+	if w.node.table.Leaving() { // the new keys could not be stored, and peers refuse records under the old key
 		return fmt.Errorf("%w: the fingerprint keys of the cluster are not in use here", ErrNotReady)
 	}
 	w.reading = w.node.tick()
@@ -146,7 +157,7 @@ func (w *writing) begin() error {
 }
 
 // commit makes the staged records durable and then merges them: see [Node.merged].
-func (w *writing) commit(ctx context.Context) error {
+func (w *pendingWrite) commit(ctx context.Context) error {
 	if len(w.staged) == 0 {
 		return nil
 	}
@@ -156,35 +167,36 @@ func (w *writing) commit(ctx context.Context) error {
 	}
 	for i := range w.staged {
 		if err := w.staged[i].err; err != nil {
-			return err // durable, but refused by memory, so it is not acknowledged
+			return err // on disk but not in the table, so not acknowledged
 		}
 	}
-	w.done.needs = append(w.done.needs, replication.Dot(w.staged[len(w.staged)-1].dot)) // the last one of its origin
+	w.done.needs = append(w.done.needs, replication.Dot(w.staged[len(w.staged)-1].dot)) // acks are cumulative
 	return nil
 }
 
 // maxStaged is the largest number of records in a write. They must fit into one batch of the journal.
 const maxStaged = 1 << 16
 
-// maxRestamps is how often a block is written again because another node has a later stamp.
+// maxRestamps is how often a block or unblock is rewritten after losing to an opposite one with a later timestamp.
 const maxRestamps = 3
 
-// written is the result of a call so far.
-type written struct {
+// writeProgress is the outcome of a call of [Node.Write] so far. It carries over when blocks are rewritten.
+type writeProgress struct {
 	results []Result // one for each request; zero: there is none yet
 	needs   []replication.Dot
 	blocks  []planned // the last block or unblock for each match
-	again   bool      // a part is being written again
-	answer  *answer   // nil without an idempotency key, because there are no retries
+	again   bool      // superseded blocks are being rewritten, and are not counted twice
+	answer  *answer   // nil without an idempotency key
 }
 
-// answer is what callers have been told. A retry with the same idempotency key shares it.
+// answer is the state that a call of Write shares with its retries under the same idempotency key.
 type answer struct {
-	known atomic.Bool            // the blocks are in force. If something lifts them later, a retry must not undo that
+	known atomic.Bool            // the blocks took effect, so a retry must not rewrite them after a later unblock
 	after atomic.Pointer[string] // see [Receipt.After]
 }
 
-// repeat gives a retry the text that the first call had, because each text is encrypted differently.
+// repeat gives a retry the consistency token of the first call. A new one would differ, because the encryption is
+// randomized.
 func (a *answer) repeat(r *Receipt) {
 	if a == nil {
 		return
@@ -202,17 +214,18 @@ func (a *answer) give() {
 
 func (a *answer) given() bool { return a != nil && a.known.Load() }
 
-func newWritten(requests int, refused map[int]error) written {
-	w := written{results: make([]Result, requests)}
+func newWriteProgress(requests int, refused map[int]error) writeProgress {
+	w := writeProgress{results: make([]Result, requests)}
 	for i, err := range refused {
 		w.results[i].Err = err
 	}
 	return w
 }
 
-// without returns a copy in which some requests have no result. It is a copy because other callers may have the results already.
-func (w written) without(lost []planned) written {
-	next := written{results: slices.Clone(w.results), needs: slices.Clip(w.needs), again: true}
+// without returns a copy of w in which the lost requests have no result, so that they are written again. It copies
+// because retries may share w.
+func (w writeProgress) without(lost []planned) writeProgress {
+	next := writeProgress{results: slices.Clone(w.results), needs: slices.Clip(w.needs), again: true}
 	if w.answer != nil {
 		next.answer = new(answer)
 	}
@@ -227,8 +240,8 @@ func (w written) without(lost []planned) written {
 	return next
 }
 
-// superseded returns the blocks and unblocks that have lost against an opposite one with a later stamp.
-func (n *Node) superseded(done written) (lost []planned) {
+// superseded returns the blocks and unblocks that have lost against an opposite one with a later timestamp.
+func (n *Node) superseded(done writeProgress) (lost []planned) {
 	if done.answer.given() {
 		return nil
 	}
@@ -240,25 +253,26 @@ func (n *Node) superseded(done written) (lost []planned) {
 	return lost
 }
 
-// writing is the state of a call of [Node.Write] until its records are in the table.
-type writing struct {
+// pendingWrite is the state of a call of [Node.Write] until its records are in the table.
+type pendingWrite struct {
 	node    *Node
 	reading clock.Reading
 	ticket  admission.Ticket
-	code    string // see [WriteOptions.Confirmation]
-	done    written
+	by      *Writer // may be nil
+	code    string  // see [WriteOptions.Confirmation]
+	done    writeProgress
 	plans   []planned
 	records []revocation.Record // records of all plans
 	staged  []stagedRecord      // records to write
 	lane    replication.Lane
-	ack     Ack            // the level that the caller will wait for
-	origins broughtOrigins // changes of origins in the same batch
-	renames bool           // records that the table already holds get the dots of the staged ones
+	ack     Ack          // the acknowledgement level that the caller will wait for
+	origins batchOrigins // changes of origins in the same batch
+	renames bool         // the records are in the table already, and only get new sequence numbers
 
-	holdsRing bool // the ring cannot change until these records are in the table
-	sent      bool // it belongs to the goroutine that commits
+	holdsRing bool // holds the read lock ringState.writes
+	sent      bool // handed to the committing goroutine, which will call release
 
-	// Room for a call with one request and one record, as most are. One allocation is faster than several.
+	// one is inline storage for the common call with one request and one record, which saves allocations.
 	one struct {
 		plan   [1]planned
 		record [1]revocation.Record
@@ -267,46 +281,48 @@ type writing struct {
 	batch journal.Batch
 }
 
-// runRoom holds the plans of several requests while they are prepared. Calls take turns with it, because fresh memory is in no cache of the processor.
-type runRoom struct {
+// planBuffer holds the plans of a run of requests while they are prepared. Buffers are pooled, because reused memory is
+// likely to be in the CPU cache.
+type planBuffer struct {
 	plans   [revocation.MaxRun]planned
 	records [revocation.MaxRun]revocation.Record
 }
 
-var runRooms = sync.Pool{New: func() any { return new(runRoom) }}
+var planBuffers = sync.Pool{New: func() any { return new(planBuffer) }}
 
-func (r *runRoom) free() {
-	clear(r.plans[:]) // they hold the values of claims
-	runRooms.Put(r)
+func (r *planBuffer) free() {
+	clear(r.plans[:]) // the pool must not keep claim values alive
+	planBuffers.Put(r)
 }
 
-// planned is a request with its plan and records. The last record is the requested one, and the others go with it.
+// planned is a request with its plan and records. The last record is the requested one. The others are auxiliary, such
+// as exemptions and other spellings.
 type planned struct {
 	request int // index in the call
 	plan    revocation.Plan
 	records []revocation.Record
-	stamp   int64 // of a block or unblock
+	stamp   int64 // last-writer-wins timestamp of a block or unblock
 }
 
 func (p *planned) main() *revocation.Record { return &p.records[len(p.records)-1] }
 
-// stagedRecord is a record that waits for its commit, with the definition of its shape.
+// stagedRecord is a record that waits for its commit, with its shape (the claim names that it matches).
 type stagedRecord struct {
 	record revocation.Record
 	shape  revocation.Shape
 	dot    uint64
-	err    error // of the merge
+	err    error // set if the merge into the table has failed
 }
 
-func (w *writing) now() int64 { return w.reading.Guarded.UnixMilli() }
+func (w *pendingWrite) now() int64 { return w.reading.Guarded.UnixMilli() }
 
-func (w *writing) holdRing() {
+func (w *pendingWrite) holdRing() {
 	w.node.ring.writes.RLock()
 	w.holdsRing = true
 }
 
-// release ends the reservations of a write whose records are in the table or have failed.
-func (w *writing) release(failed bool) {
+// release ends a write's reservations and unlocks the key ring, once its records are in the table or have failed.
+func (w *pendingWrite) release(failed bool) {
 	w.ticket.Close(failed)
 	if failed {
 		for i := range w.staged {
@@ -320,14 +336,15 @@ func (w *writing) release(failed bool) {
 }
 
 // abandon releases a write that will not be committed.
-func (w *writing) abandon() {
+func (w *pendingWrite) abandon() {
 	if !w.sent {
 		w.release(true)
 	}
 }
 
-// plan plans the next few requests. It first requests the memory that the table needs for all of them.
-func (w *writing) plan(requests []revocation.Request, first int) {
+// plan plans up to revocation.MaxRun requests, starting at first. It ends by prefetching the table's cache lines for
+// all of them.
+func (w *pendingWrite) plan(requests []revocation.Request, first int) {
 	table := w.node.table
 	w.plans, w.records = w.plans[:0], w.records[:0]
 	var ahead [revocation.MaxRun]revocation.Fingerprint
@@ -339,7 +356,8 @@ func (w *writing) plan(requests []revocation.Request, first int) {
 		w.plans = append(w.plans, planned{request: i})
 		last := len(w.plans) - 1
 		p := &w.plans[last]
-		if p.plan, result.Err = w.node.plan(requests[i], w.reading); p.plan.AlreadyExpired {
+		p.plan, result.Err = w.node.plan(requests[i], w.by, w.reading)
+		if p.plan.AlreadyExpired {
 			result.Outcome = OutcomeAlreadyExpired
 		}
 		if result.Err != nil {
@@ -361,21 +379,23 @@ func (w *writing) plan(requests []revocation.Request, first int) {
 	table.Ahead(ahead[:len(w.plans)])
 }
 
-// cover gives a block or unblock its stamp. It reports whether the table already has everything in the plan, and returns the record that the table holds for
-// the request.
-func (w *writing) cover(p *planned) (held revocation.Record, covered bool, err error) {
+// cover reports whether the table already covers the plan, so that writing it would change nothing, and returns the
+// table's record for the request. It first gives a block or unblock its timestamp.
+func (w *pendingWrite) cover(p *planned) (held revocation.Record, covered bool, err error) {
 	table := w.node.table
 	if p.stamp, err = table.StampPlan(p.plan, p.records, w.latestStamp(p.records), w.now(), w.reading.Wall.UnixMilli()); err != nil {
 		return held, false, err
 	}
-	// A part that the table has is left out, because many revocations can share it. The answer waits for its dot.
+	// A part (an auxiliary record, which many revocations can share) is not written again if the table has it. The
+	// write must still wait until other nodes acknowledge that existing record.
 	var dots []replication.Dot
 	left, all := 0, true
 	for i, r := range p.records {
 		rev := &p.plan.Revocations[i]
 		var dot uint64
 		held, dot, covered = table.Covering(*rev, r, w.now())
-		if all = all && covered; covered && rev.IsPart() {
+		all = all && covered
+		if covered && rev.IsPart() {
 			w.done.needs = append(w.done.needs, replication.Dot(dot))
 			continue
 		} else if all {
@@ -393,8 +413,9 @@ func (w *writing) cover(p *planned) (held revocation.Record, covered bool, err e
 	return held, all, nil
 }
 
-// latestStamp returns the highest stamp that earlier requests of the call have given to these records, because the table does not have them yet.
-func (w *writing) latestStamp(records []revocation.Record) (latest int64) {
+// latestStamp returns the highest timestamp that earlier requests of the call have given to these records, because the
+// table does not have them yet.
+func (w *pendingWrite) latestStamp(records []revocation.Record) (latest int64) {
 	if !records[len(records)-1].Stamped() {
 		return 0
 	}
@@ -407,8 +428,8 @@ func (w *writing) latestStamp(records []revocation.Record) (latest int64) {
 	return latest
 }
 
-// admit reserves room for the records of a plan, or names the limit that prevents it.
-func (w *writing) admit(p *planned) error {
+// admit reserves capacity for the records of a plan, or returns the limit that they would exceed.
+func (w *pendingWrite) admit(p *planned) error {
 	if len(w.staged)+len(p.records) > maxStaged {
 		return &revocation.FieldError{
 			Field: "items", Kind: "too_large", ValueKind: "array",
@@ -422,8 +443,9 @@ func (w *writing) admit(p *planned) error {
 	return err
 }
 
-// accept stores the result of a plan, and stages its records unless it is covered. inForce is the record that the table holds or will hold.
-func (w *writing) accept(p *planned, inForce *revocation.Record, outcome Outcome) {
+// accept stores the result of a plan, and stages its records unless it is covered. inForce is the record that the table
+// holds or will hold.
+func (w *pendingWrite) accept(p *planned, inForce *revocation.Record, outcome Outcome) {
 	main := p.main()
 	result := &w.done.results[p.request]
 	*result = Result{
@@ -456,8 +478,9 @@ func (w *writing) accept(p *planned, inForce *revocation.Record, outcome Outcome
 	}
 }
 
-// noteBlock notes a block or unblock. It replaces an earlier one of the same call for the same match, in any spelling.
-func (w *writing) noteBlock(p *planned) {
+// noteBlock remembers a block or unblock, so that Write can check that it has won. It replaces an earlier one of the
+// same call for the same match, in any spelling.
+func (w *pendingWrite) noteBlock(p *planned) {
 	match := p.plan.Main().Match
 	w.done.blocks = slices.DeleteFunc(w.done.blocks, func(o planned) bool {
 		return slices.ContainsFunc(o.plan.Revocations, func(r revocation.Revocation) bool { return r.Match.Contains(match) && match.Contains(r.Match) })
@@ -473,40 +496,45 @@ func (n *Node) writable() error {
 	if n.members == nil {
 		return nil
 	}
-	if n.members.refuses.Load() {
+	if why := n.members.heldBack(); why != "" {
+		return fmt.Errorf("%w: %s", ErrNotReady, why)
+	}
+	if n.members.clockSkewed.Load() {
 		return fmt.Errorf("%w: it differs by %s from the median of the other nodes", ErrClock, n.ClockOffset())
 	}
-	if !n.members.agreed() { // the time is uncertain, and other nodes refuse records from their future
+	if !n.members.agreed() { // the clock is unverified, and peers refuse records dated in their future
 		return fmt.Errorf("%w: since the start it has not agreed with the clock of another node", ErrClock)
 	}
 	return nil
 }
 
 // plan turns a request into revocations. It returns an error if the request needs the clock and that cannot be trusted.
-func (n *Node) plan(r revocation.Request, reading clock.Reading) (revocation.Plan, error) {
+func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (revocation.Plan, error) {
 	wall := reading.Wall
 	switch {
-	case believable(reading) && (n.members == nil || !n.members.apart()):
+	case wallTrusted(reading) && (n.members == nil || !n.members.jumpUnconfirmed()):
 	case needsClock(r):
-		return revocation.Plan{}, fmt.Errorf("%w: %s", ErrClock, n.clockWords(reading))
+		return revocation.Plan{}, fmt.Errorf("%w: %s", ErrClock, n.clockProblem(reading))
 	default:
-		// The request has its own times. This time only says when it was made.
+		// The request gives its own times, so the clock only dates the record. Use the jump-filtered time for that.
 		wall = reading.Guarded
 	}
-	plan, err := n.table.SpellFor(n.seen, r, wall.UnixMilli(), reading.Guarded.UnixMilli())
+	plan, err := n.table.SpellFor(n.seen.trusted, r, wall.UnixMilli(), reading.Guarded.UnixMilli())
 	if err != nil || plan.AlreadyExpired {
 		return plan, err
 	}
 	if r.Action == revocation.Withdraw {
 		return plan, n.canWithdraw()
 	}
-	if note, ok := n.seen.Unmatched(n.Policy(), plan.Main().Match); ok {
+	if note, ok := n.seen.all.Unmatched(n.Policy(), plan.Main().Match); ok {
 		plan.Notes = append(plan.Notes, note)
 	}
+	r.Match = plan.Main().Match // planning may have corrected the issuer's trailing slash
+	plan.Notes = append(plan.Notes, n.void(&r, by)...)
 	if n.replica.earlier.Load() > 0 {
 		plan.Notes = append(plan.Notes, revocation.Note{Kind: revocation.NoteEarlierClient, Message: "a Go service with a client of an earlier release is connected, which may not apply this revocation"})
 	}
-	return plan, n.advise(&plan)
+	return plan, n.advise(&plan, by)
 }
 
 // needsClock reports whether the meaning of a request depends on the current time.
@@ -515,10 +543,4 @@ func needsClock(r revocation.Request) bool {
 		return true
 	}
 	return r.IssuedBefore == 0 && r.ExpiresAt == 0 || r.IssuedBefore == 0 && r.Cutoff
-}
-
-// believable reports whether the wall clock is good enough for a cutoff. If it has just jumped, or is behind the last time on disk, the cutoff could miss the
-// latest tokens.
-func believable(r clock.Reading) bool {
-	return r.Trusted && (!r.Unconfirmed || r.Offset >= 0)
 }

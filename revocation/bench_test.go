@@ -368,7 +368,8 @@ func benchQuantile(h []int, q float64) float64 {
 		total += n
 	}
 	for i, n := range h {
-		if sum += n; float64(sum) >= q*float64(total) {
+		sum += n
+		if float64(sum) >= q*float64(total) {
 			return float64(i)
 		}
 	}

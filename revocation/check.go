@@ -5,11 +5,12 @@ import "github.com/revokd/revokd/ttlstore"
 // maxPending is the number of probes that a check keeps in flight. Further probes wait for the next round.
 const maxPending = 8
 
-// maxCombinations limits the probes of a shape that names several lists. One list in a token is always shorter.
+// maxCombinations limits the lookups for a rule that names several array claims, one for each combination of their
+// elements. A single array never reaches the limit, because a token is too small.
 const maxCombinations = 1 << 16
 
-// Pending is a check that has begun: it has made its fingerprints and requested the memory that they need. It belongs to one goroutine. The zero value is ready
-// for [Table.Begin], and a Pending may be used again.
+// Pending is a check in progress: it has hashed the claims and prefetched the Bloom filter's cache lines. It belongs to
+// one goroutine. The zero value is ready for [Table.Begin], and a Pending may be reused.
 type Pending struct {
 	// Mark is for the caller. Begin does not change it.
 	Mark any
@@ -17,37 +18,43 @@ type Pending struct {
 	table  *Table
 	view   *view
 	filter *ttlstore.Filter
-	route  *route // of the token's issuer
+	route  *route // the lookup steps for the token's issuer
 	claims *Claims
 	issued int64  // when the token was issued, in Unix milliseconds; unknownTime if that cannot be told
-	now    uint32 // seconds
+	now    uint32 // time of the check in Unix seconds
 	cause  Cause  // why the token cannot be Active
-	doubt  bool   // the answer depends on a record that may or may not exist in rest
-	plain  bool   // the claims are those of a token, not of an actor, and nothing is explained
+	doubt  bool   // the verdict depends on a record that rest may or may not have
+	plain  bool   // fast path: claims is the token itself, not a party in act, and explained is nil
 	done   bool   // all steps have been walked; only the probes in flight are left
 	n      uint8  // probes in flight
-	tailOf uint8  // number of the probe in flight that tail belongs to, from 1; 0: none
+	tailOf uint8  // index + 1 of the probe that tail belongs to; 0: none
 
-	// The walk continues with this step, and with this combination of the elements of its lists.
+	aged     Cause // the cause that follows from the token's times alone
+	repeated bool  // this is the second pass of [Pending.reread]
+
+	// fill resumes at step next, and at combination elem of that step's array elements.
 	next int32
 	elem int32
 
-	asked [maxPending]asked
-	tail  sip // state that yields the low half of a fingerprint
+	probes [maxPending]probe
+	tail   sip // SipHash state that yields the low half of the fingerprint of probe tailOf-1
 
 	rest      Rest         // records that are not in the table; nil if there are none
-	explained *explanation // records all steps for [Table.Explain]; the walk then goes on after a record that revokes
+	explained *explanation // set by [Table.Explain], which logs every step and does not stop at a hit
 }
 
-// asked is a probe. It has only the high half of the fingerprint: the filter needs no more, and most probes end there.
-type asked struct {
+// probe is one lookup in flight. It has only the high half of the fingerprint: the Bloom filter needs no more, and most
+// probes end there.
+type probe struct {
 	hi   uint64
 	step *step
 	elem int32
 }
 
-// Check reports whether a token is revoked. c must hold verified claims, and now is guarded time in Unix milliseconds. Check never blocks. It allocates only
-// for the first token of an issuer.
+// Check reports whether a token is revoked. c must hold verified claims, and now is guarded time (the wall clock
+// without forward jumps) in Unix milliseconds. For locking, see Concurrency in the package comment. It allocates only
+// for the first token of an issuer, and if a live record names a claim that is an object, a float or an over-long
+// string in the token.
 func (t *Table) Check(c *Claims, now int64) (v Verdict) {
 	var p Pending
 	t.Begin(c, now, &p)
@@ -55,7 +62,8 @@ func (t *Table) Check(c *Claims, now int64) (v Verdict) {
 	return v
 }
 
-// CheckInto is [Table.Check] for a caller that goes on to change the verdict. A copy of a verdict that was just written takes a fifth as long as the check.
+// CheckInto is like [Table.Check], but writes the verdict to *v. That saves a copy, which would take a fifth as long as
+// the check. For revokd's own packages only.
 func (t *Table) CheckInto(c *Claims, now int64, v *Verdict) {
 	var p Pending
 	t.Begin(c, now, &p)
@@ -63,18 +71,19 @@ func (t *Table) CheckInto(c *Claims, now int64, v *Verdict) {
 	p.end(v)
 }
 
-// Begin starts a check. It hashes the claims and requests memory, so that [Pending.End] finds it in the cache. Call Begin before you verify the signature and
-// End afterwards. c must not change in between.
+// Begin starts a check. It hashes the claims and prefetches the memory that [Pending.End] will read. Call Begin before
+// you verify the signature and End afterwards, to hide the cache misses. c must not change in between.
 func (t *Table) Begin(c *Claims, now int64, p *Pending) {
 	v := t.view.Load()
 	r := v.route(c)
 	p.table, p.view, p.filter, p.route, p.claims, p.now = t, v, t.store.Filter(), r, c, unixSeconds(now)
-	p.issued, p.cause = r.judge(v, c, now, int64(t.slack)*1000)
-	p.doubt, p.plain, p.next, p.elem = false, p.explained == nil, 0, 0
+	p.issued, p.cause = r.checkLifetime(v, c, now, int64(t.slack)*1000)
+	p.aged, p.doubt, p.plain, p.next, p.elem = p.cause, false, p.explained == nil, 0, 0
 	p.fill()
 }
 
-// fill makes the next fingerprints and requests the filter's memory for them, until there is no room for more or all steps are done.
+// fill hashes the claims for the next steps and prefetches their Bloom filter lines, until maxPending probes are in
+// flight or no step is left.
 func (p *Pending) fill() {
 	p.n, p.tailOf, p.done = 0, 0, false
 	steps := p.route.steps
@@ -88,16 +97,16 @@ func (p *Pending) fill() {
 			case v.kind != KindString:
 			case s.shared != nil:
 				if h := s.shared.slot(v.s).Load(); h != nil && h.value == v.s {
-					p.filter.Request(p.ask(s, h.hi))
+					p.filter.Request(p.addProbe(s, h.hi))
 					continue
 				}
 			case len(v.s) >= 8:
-				p.filter.Request(p.ask(s, s.prefix.highOf(v.s, &p.tail)))
+				p.filter.Request(p.addProbe(s, s.prefix.highOf(v.s, &p.tail)))
 				p.tailOf = p.n
 				continue
 			}
 		}
-		if !p.spread(s) {
+		if !p.addProbes(s) {
 			p.next = int32(i)
 			return
 		}
@@ -105,22 +114,22 @@ func (p *Pending) fill() {
 	p.done = true
 }
 
-// ask adds a probe to those in flight, and returns its key for the filter.
-func (p *Pending) ask(s *step, hi uint64) uint64 {
+// addProbe adds a probe for the hash hi to those in flight, and returns its key for the Bloom filter.
+func (p *Pending) addProbe(s *step, hi uint64) uint64 {
 	hi ^= s.tweak.Hi
-	p.asked[p.n%maxPending] = asked{hi, s, p.elem}
+	p.probes[p.n%maxPending] = probe{hi, s, p.elem}
 	p.n++
 	return hi
 }
 
-// spread adds the probes of any step: one, or one for each element of an array. If a claim is missing or unusable, spread notes that instead. It returns false
-// if there was no room for all elements.
-func (p *Pending) spread(s *step) bool {
-	if p.claims.token() != nil && !p.claims.concerned(s.shape.names) {
+// addProbes is the general path of fill. It adds one probe for a step, or one for each array element. It skips a step
+// whose claim is missing, and notes one that has no hash, such as an object. It returns false if p.probes is full.
+func (p *Pending) addProbes(s *step) bool {
+	if p.claims.token() != nil && !p.claims.canMatchActor(s.shape.names) {
 		return true
 	}
 	for p.n < maxPending {
-		behind, elems, outcome := s.hash(p.claims, p.elem)
+		state, elems, outcome := s.hash(p.claims, p.elem)
 		switch {
 		case outcome == KindMissing || elems == 0 || elems > maxCombinations:
 			if elems > maxCombinations {
@@ -131,7 +140,8 @@ func (p *Pending) spread(s *step) bool {
 			}
 			return true
 		case outcome == KindUnusable:
-			if p.unclear(s); p.explained != nil {
+			p.noteUncomparable(s)
+			if p.explained != nil {
 				p.explained.skips(s, outcome)
 			}
 		default:
@@ -139,14 +149,15 @@ func (p *Pending) spread(s *step) bool {
 				p.explained.asks(int(p.n), s)
 			}
 			var hi uint64
-			hi, p.tail = behind.high()
-			p.filter.Request(p.ask(s, hi))
+			hi, p.tail = state.high()
+			p.filter.Request(p.addProbe(s, hi))
 			p.tailOf = p.n
 			if s.shared != nil && p.plain {
 				s.shared.learn(&p.claims.known[s.only], hi)
 			}
 		}
-		if p.elem++; p.elem >= elems {
+		p.elem++
+		if p.elem >= elems {
 			p.elem = 0
 			return true
 		}
@@ -162,19 +173,19 @@ func (p *Pending) End() (v Verdict) {
 	return v
 }
 
-// end looks at all probes. It writes the answer into *v, which must be zero.
+// end resolves all probes, also for the parties in the act claim, and writes the verdict to *v, which must be zero.
 func (p *Pending) end(v *Verdict) {
 	for {
 		for i := 0; i < int(p.n); i++ {
-			if !p.filter.MayHave(p.asked[i].hi) && p.rest == nil {
+			if !p.filter.MayHave(p.probes[i].hi) && p.rest == nil {
 				continue
 			}
-			if p.look(i, v) {
+			if p.lookup(i, v) {
 				return
 			}
 		}
 		if p.done {
-			if p.claims.chain != nil && p.follow() {
+			if p.claims.chain != nil && p.nextActor() {
 				continue
 			}
 			break
@@ -182,26 +193,28 @@ func (p *Pending) end(v *Verdict) {
 		p.fill()
 	}
 	switch {
+	case p.cause == CauseNone && !p.doubt:
+		v.Status = Active
+	case p.cause == CauseClaim && !p.repeated:
+		*v = p.reread()
 	case p.doubt:
 		v.Cause = CauseUnanswered
-	case p.cause != CauseNone:
-		v.Cause = p.cause
 	default:
-		v.Status = Active
+		v.Cause = p.cause
 	}
 }
 
-// look searches the record for a probe, and reports whether it revokes the token.
-func (p *Pending) look(i int, v *Verdict) bool {
-	q := &p.asked[i]
+// lookup reads the record for probe i, and reports whether it revokes the token. If so, it sets *v.
+func (p *Pending) lookup(i int, v *Verdict) bool {
+	q := &p.probes[i]
 	p.table.store.Approach(q.hi)
 	s := q.step
 	f := Fingerprint{Hi: q.hi}
 	if i+1 == int(p.tailOf) {
 		f.Lo = p.tail.low()
 	} else {
-		behind, _, _ := s.hash(p.claims, q.elem)
-		f.Lo = behind.fingerprint().Lo
+		state, _, _ := s.hash(p.claims, q.elem)
+		f.Lo = state.fingerprint().Lo
 	}
 	f.Lo ^= s.tweak.Lo
 	if p.rest != nil || p.explained != nil {
@@ -212,7 +225,8 @@ func (p *Pending) look(i int, v *Verdict) bool {
 	if !p.table.store.Read(f.key(), p.now, &it) {
 		return false
 	}
-	if class := Class(it.Data[2] >> 24); class == ClassDeny && !s.shape.careful { // most records need no judgement
+	// fast path: a plain deny always revokes
+	if class := Class(it.Data[2] >> 24); class == ClassDeny && !s.shape.slowDeny {
 		v.revoked(s.shape, class, Reason(it.Data[2]>>16), it.Deadline-p.table.slack, int64(it.Data[0]))
 		v.Rule.Tagged = it.Data[2]&flagTagged != 0
 		return true
@@ -221,17 +235,17 @@ func (p *Pending) look(i int, v *Verdict) bool {
 	return p.found(i, &r, Absent, v)
 }
 
-// revoked makes v the answer for a record that revokes the token. It sets each field by itself. A copy of a whole [Rule] would wait until the processor has
-// written the fields to its cache, which takes a tenth of a check.
+// revoked sets v to Revoked by the given rule. It assigns field by field, because copying a freshly built [Rule] causes
+// a store-forwarding stall that takes a tenth of a check.
 func (v *Verdict) revoked(s *shape, class Class, reason Reason, expires uint32, value int64) {
 	v.Status = Revoked
 	v.Rule.Shape, v.Rule.Class, v.Rule.Reason, v.Rule.ExpiresAt, v.Rule.Value = &s.Shape, class, reason, expires, value
 }
 
-// found judges the record for a probe. It reports whether the record revokes the token and the check can end.
+// found evaluates the record r that probe i has found. It reports whether r revokes the token and the check can end.
 func (p *Pending) found(i int, r *Record, holding Holding, v *Verdict) bool {
-	q := &p.asked[i]
-	result := p.judge(r, holding, q)
+	q := &p.probes[i]
+	result := p.evaluate(r, holding, q)
 	if p.explained != nil {
 		p.explained.found(p, i, r, result)
 		return false

@@ -7,28 +7,31 @@ import (
 	"strings"
 )
 
-// Claims holds the claims of a token that a check needs. The caller has verified its signature. Build it with [ParseClaims], or with Set if there is no
-// payload. The zero value has no claims. Any number of goroutines may read Claims while none changes them.
+// Claims holds the claims of a token whose signature the caller has verified. Build it with [ParseClaims], or with Set
+// if there is no payload. The zero value has no claims. Any number of goroutines may read Claims while none changes
+// them.
 //
-// A match finds the user, the session, the client and the tenant in whichever claim the token has them. For example, a match that names sub also finds tokens
-// without sub whose user_id, id or email has the value. The same holds for sid, client_id and tenant_id. A match of the issuer "" finds tokens without iss.
+// A match finds the user, the session, the client and the tenant in whichever claim the token has them. For example, a
+// match that names sub also finds tokens without sub whose user_id, id or email has the value. The same holds for sid,
+// client_id and tenant_id. A match of the issuer "" finds tokens without iss.
 //
-// A match also finds the tokens in which an actor has the values: see act in RFC 8693. Only ParseClaims reads actors that are objects. SetStrings sets act by
-// their names.
+// A match also finds the tokens in which an actor has the values: see act in RFC 8693. Only ParseClaims reads actors
+// that are objects; with SetStrings, act is a list of actor names.
 type Claims struct {
-	// Every check reads these and the first known claims, so they share cache lines.
+	// Every check reads these fields and the start of known, so they are adjacent in memory.
 	iat    int64 // milliseconds, floor
 	exp    int64
-	chain  *chain // nil unless the token names actors, or is one
+	chain  *chain // the act claim (RFC 8693); set in a token that has it, and in the Claims of each actor
 	hasIAT bool
 	hasExp bool
-	shared bool // others belongs to the claims that these are a copy of
+	origin bool // iat is missing, and orig_iat stands in for it
+	shared bool // others is shared with the original of this copy; clone it before a write
 
 	known   [knownNames]Value
-	ranks   [placeTenant + 1]uint8 // rank of the claim that stands in for a missing one; 0: none does
-	times   Value                  // see tokenTimes
+	ranks   [placeTenant + 1]uint8 // preference rank of the fallback claim (user_id for sub, say) in known; 0: none
+	times   Value                  // iat and exp in one number: see tokenTimes
 	others  []claim                // sorted by name once parsed or set
-	elems   []Value                // of arrays
+	elems   []Value                // the elements of all array claims
 	expKind string                 // why exp could not be read, for errors
 }
 
@@ -53,7 +56,8 @@ func (c *Claims) Copy() *Claims {
 	return made
 }
 
-// Set sets a claim. iat and exp are NumericDates in whole seconds; [Claims.SetIssuedAt] takes fractions. Errors are *FieldError.
+// Set sets a claim. iat and exp are NumericDates in whole seconds; [Claims.SetIssuedAt] takes fractions. Errors are
+// *FieldError.
 func (c *Claims) Set(name string, v Value) error {
 	name, err := CanonicalName(name)
 	if err != nil {
@@ -67,6 +71,9 @@ func (c *Claims) Set(name string, v Value) error {
 		c.setTime(name, strconv.FormatInt(n, 10))
 	} else if name == "iat" || name == "exp" {
 		c.setTime(name, "")
+	}
+	if name == "iat" || name == origIAT {
+		c.inferTimes()
 	}
 	if name == "act" {
 		c.chain = nil
@@ -97,9 +104,10 @@ func (c *Claims) SetStrings(name string, values ...string) error {
 	return nil
 }
 
-// SetIssuedAt sets iat in Unix milliseconds. A token whose iat has whole seconds counts as issued at the start of that second.
+// SetIssuedAt sets iat in Unix milliseconds. A token whose iat has whole seconds counts as issued at the start of that
+// second.
 func (c *Claims) SetIssuedAt(ms int64) {
-	c.iat, c.hasIAT = ms, inTimeRange(ms)
+	c.iat, c.hasIAT, c.origin = ms, inTimeRange(ms), false
 	c.set("iat", Int(ms/1000))
 	c.setTimes()
 }
@@ -116,21 +124,23 @@ func (c *Claims) SetHeaderKID(kid string) { c.known[placeKey] = String(kid) }
 
 // SetSigningInput sets the SHA-256 of the token's signing input (header.payload).
 func (c *Claims) SetSigningInput(sum [32]byte) {
-	c.known[placeText] = String(hex.EncodeToString(sum[:]))
+	var text [2 * len(sum)]byte
+	hex.Encode(text[:], sum[:])
+	c.known[placeSHA256] = Value{kind: KindString, s: string(text[:])}
 }
 
 // Issuer returns iss, or "".
 func (c *Claims) Issuer() string { s, _ := c.at(placeIssuer).AsString(); return s }
 
-// IssuedAt returns iat in Unix milliseconds, rounded down. ok is false if iat is missing or is not a time: not a number, negative, or beyond the year 5138. A
-// time in milliseconds looks like such a year.
+// IssuedAt returns iat in Unix milliseconds, rounded down. If iat is missing, orig_iat counts. ok is false if there is
+// no time: no number, a negative one, or one beyond the year 5138. A time in milliseconds looks like such a year.
 func (c *Claims) IssuedAt() (ms int64, ok bool) { return c.iat, c.hasIAT }
 
 // ExpiresAt returns exp like [Claims.IssuedAt].
 func (c *Claims) ExpiresAt() (ms int64, ok bool) { return c.exp, c.hasExp }
 
-// CheckExpiresAt returns an error if exp is present but is not a time, for example because it is in milliseconds. It returns nil if exp is missing. Errors
-// are *FieldError.
+// CheckExpiresAt returns an error if exp is present but is not a time, for example because it is in milliseconds. It
+// returns nil if exp is missing. Errors are *FieldError.
 func (c *Claims) CheckExpiresAt() error {
 	switch c.expKind {
 	case "":
@@ -141,8 +151,8 @@ func (c *Claims) CheckExpiresAt() error {
 	return &FieldError{Field: "exp", Kind: "malformed", ValueKind: c.expKind, Limit: "seconds since 1970 (RFC 7519 NumericDate)"}
 }
 
-// Lookup returns the claim with a canonical name. It returns the zero Value if the token has no such claim, and an unusable one if a pointer leads into an
-// array.
+// Lookup returns the claim with a canonical name. It returns the zero Value if the token has no such claim, and an
+// unusable one if a pointer leads into an array that may have the claim.
 func (c *Claims) Lookup(name string) Value {
 	n := newClaimName(name)
 	if n.known < 0 {
@@ -154,23 +164,42 @@ func (c *Claims) Lookup(name string) Value {
 	return c.known[n.known]
 }
 
-// Find returns the value that a match compares: the claim with a canonical name, or the one that stands in for it.
+// Find returns the value that a match on name compares. Unlike [Claims.Lookup] it uses fallback claims, such as user_id
+// for a missing sub.
 func (c *Claims) Find(name string) Value {
 	n := newClaimName(name)
 	return *c.value(&n)
+}
+
+// HasAudience reports whether aud is one of the accepted strings, or an array of strings with one of them. For revokd's
+// own packages only.
+func (c *Claims) HasAudience(accepted []string) (found bool) {
+	list := c.known[placeAudience : placeAudience+1]
+	if list[0].kind == KindArray {
+		list = c.elements(&list[0])
+	}
+	for i := range list {
+		if list[i].kind != KindString {
+			return false
+		}
+		found = found || slices.Contains(accepted, list[i].s)
+	}
+	return found
 }
 
 // claimName is a canonical name, prepared so that a check can find the claim without allocating.
 type claimName struct {
 	name  string
 	known int8        // index in Claims.known, or -1
-	above []claimName // the parents of a pointer, innermost first
+	index bool        // a segment of the JSON pointer begins with a digit, so it may select an element
+	above []claimName // for a JSON pointer: its ancestors, innermost first
 }
 
 func newClaimName(name string) claimName {
 	n := claimName{name: name, known: int8(knownIndex(name))}
 	if name != "" && name[0] == '/' {
 		for i := strings.LastIndexByte(name, '/'); i > 0; i = strings.LastIndexByte(name[:i], '/') {
+			n.index = n.index || i+1 < len(name) && digits(name[i+1:i+2])
 			if parent, err := CanonicalName(name[:i]); err == nil {
 				n.above = append(n.above, claimName{name: parent, known: int8(knownIndex(parent))})
 			}
@@ -200,8 +229,12 @@ func (c *Claims) value(n *claimName) *Value {
 		return &c.others[i].value
 	}
 	for i := range n.above {
-		// A pointer cannot reach into an array. The claim might be there, so it must not count as missing.
-		if v := c.value(&n.above[i]); v.kind == KindArray {
+		// A pointer cannot reach into an array. If the claim might be there, it must not count as missing.
+		v := c.value(&n.above[i])
+		if v.kind != KindArray || c.token() != nil && v.s != actorsArray { // the token's own arrays are handled below
+			continue
+		}
+		if n.index || slices.ContainsFunc(c.elements(v), Value.nested) {
 			return &unusable
 		}
 	}
@@ -220,11 +253,19 @@ func (c *Claims) search(name string) (int, bool) {
 }
 
 func (c *Claims) set(name string, v Value) {
-	c.standIn(name, v)
+	c.useFallback(name, v)
 	if i := knownIndex(name); i >= 0 {
 		c.place(i, v)
 		return
 	}
+	c.setOther(name, v)
+	if name == ginUser || name == origIAT {
+		c.useGinUser()
+	}
+}
+
+// setOther sets a claim that has no index in Claims.known.
+func (c *Claims) setOther(name string, v Value) {
 	if c.shared {
 		c.others, c.shared = slices.Clone(c.others), false
 	}
@@ -245,7 +286,8 @@ func (c *Claims) array(start int) Value {
 	return v
 }
 
-const actorsArray = "actor" // an actor has the elements, and not its token
+// actorsArray in Value.s marks an array whose elements are in an actor's elems, not in its token's.
+const actorsArray = "actor"
 
 func (c *Claims) elements(v *Value) []Value {
 	if of := c.token(); of != nil && v.s != actorsArray {
@@ -255,22 +297,58 @@ func (c *Claims) elements(v *Value) []Value {
 	return c.elems[start : start+n]
 }
 
-// setTime reads the literal of a NumericDate. "" stands for a value that is not a number.
+// setTime sets iat or exp from the JSON literal of a NumericDate. lit is "" for a value that is not a number.
 func (c *Claims) setTime(name, lit string) {
 	ms, kind := parseNumericDate(lit)
+	c.setParsedTime(name, ms, kind)
+}
+
+// setParsedTime is setTime for the results of [parseNumericDate].
+func (c *Claims) setParsedTime(name string, ms int64, kind string) {
 	if name == "iat" {
-		c.iat, c.hasIAT = ms, kind == ""
+		c.iat, c.hasIAT, c.origin = ms, kind == "", false
 	} else {
 		c.exp, c.hasExp, c.expKind = ms, kind == "", kind
 	}
 	c.setTimes()
 }
 
+// origIAT is the claim in which gin-jwt writes the time of issue.
+const origIAT = "orig_iat"
+
+// inferTimes lets orig_iat stand in for a missing iat.
+func (c *Claims) inferTimes() {
+	if c.hasIAT && !c.origin {
+		return
+	}
+	if i, found := c.search("iat"); !found || c.others[i].value.kind == KindMissing {
+		c.iat, c.hasIAT = c.date(origIAT)
+		c.origin = c.hasIAT
+	}
+}
+
+// date returns the NumericDate in a claim that has no index in Claims.known, in Unix milliseconds.
+func (c *Claims) date(name string) (ms int64, ok bool) {
+	i, found := c.search(name)
+	if !found {
+		return 0, false
+	}
+	switch v := &c.others[i].value; {
+	case v.kind == KindInt && v.n >= 0 && v.n < maxNumericDate:
+		return v.n * 1000, true
+	case v.kind == KindUnusable && v.n == rawNumber:
+		ms, kind := parseNumericDate(v.s)
+		return ms, kind == ""
+	}
+	return 0, false
+}
+
 const maxNumericDate = 100_000_000_000 // the year 5138, in seconds; larger numbers are milliseconds
 
 func inTimeRange(ms int64) bool { return ms >= 0 && ms < maxNumericDate*1000 }
 
-// parseNumericDate returns a time in milliseconds, rounded down. kind is not empty if the literal is not a time, and says what it is.
+// parseNumericDate returns a time in milliseconds, rounded down. kind is not empty if the literal is not a time, and
+// says what it is.
 func parseNumericDate(lit string) (ms int64, kind string) {
 	if lit == "" {
 		return 0, "no number"
@@ -285,7 +363,7 @@ func parseNumericDate(lit string) (ms int64, kind string) {
 		}
 		lit = strconv.FormatFloat(f, 'f', -1, 64)
 	}
-	// The decimals are read as text. A float would turn 1735689600.999 into another millisecond.
+	// Parse the decimals as digits: a float64 would turn 1735689600.999 into another millisecond.
 	whole, fraction, _ := strings.Cut(lit, ".")
 	n, err := strconv.ParseInt(whole, 10, 64)
 	switch {

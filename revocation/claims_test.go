@@ -63,8 +63,12 @@ func TestClaimValues(t *testing.T) {
 		"f":1.0,"e":1e2,"big":9223372036854775807,"bigger":9223372036854775808,"a/b":{"c~d":"p"},"":"empty name","/x":"slash","header.kid":"payload","org":[{"id":1}],
 		"`+strings.Repeat("n", MaxNameBytes)+`":1,"`+strings.Repeat("m", MaxNameBytes+1)+`":1}`)
 	for name, want := range map[string]Value{
-		"s": String("xA/\n😀😀"), "n": Int(-7), "b": Bool(false), "null": {}, "nothing": {}, "o": unusable, "/o/in": unusable, "/o/in/deep": Int(1), "/o/in/nothing": {},
-		"empty": {kind: KindArray}, "aud": String("x"), "sub": Int(7), "jti": {}, "f": {wholeFloat, 1, KindUnusable}, "e": {wholeFloat, 100, KindUnusable}, "big": Int(1<<63 - 1), "bigger": unusable,
+		"s": String("xA/\n😀😀"), "n": Int(-7), "b": Bool(false), "null": {}, "nothing": {},
+		"o": {`{"in":{"deep":1}}`, rawJSON, KindUnusable}, "/o/in": {`{"deep":1}`, rawJSON, KindUnusable},
+		"/o/in/deep": Int(1), "/o/in/nothing": {},
+		"empty": {kind: KindArray}, "aud": String("x"), "sub": Int(7), "jti": {},
+		"f": {"1.0", rawNumber, KindUnusable}, "e": {"1e2", rawNumber, KindUnusable},
+		"big": Int(1<<63 - 1), "bigger": {"9223372036854775808", rawNumber, KindUnusable},
 		"/a~1b/c~0d": String("p"), "/a/b": {}, "/": String("empty name"), "/~1x": String("slash"), "/header.kid": String("payload"), HeaderKID: {}, TokenSHA256: {},
 		"/org/id": unusable, "/org/0/id": unusable, "/list/0": unusable, "/s/x": {},
 		strings.Repeat("n", MaxNameBytes): Int(1), strings.Repeat("m", MaxNameBytes+1): {},
@@ -273,17 +277,25 @@ func compareWithOracle(payload []byte) error {
 					elements = append(elements, unusable)
 				}
 			}
-			if got.kind == KindArray && slices.Equal(c.elements(&got), elements) {
+			if got.kind == KindArray && slices.EqualFunc(c.elements(&got), elements, sameValue) {
 				continue
 			}
 		default:
 			expect = unusable
 		}
-		if got != expect {
+		if !sameValue(got, expect) {
 			return fmt.Errorf("claim of kind %s is %s", expect.kind, got.kind)
 		}
 	}
 	return nil
+}
+
+// sameValue reports whether got is want, where unusable stands for the JSON text of any object or array.
+func sameValue(got, want Value) bool {
+	if want == unusable {
+		return got.kind == KindUnusable && got.n == rawJSON && json.Valid([]byte(got.s))
+	}
+	return got == want
 }
 
 // ParseClaims and encoding/json agree about every payload that both accept.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// The errors of this package. Each stands for one decision of the caller. Match them with errors.Is.
+// The errors of this package. Each calls for a different reaction from the caller. Match them with errors.Is.
 var (
 	// ErrInvalid: the request can never be accepted as it is. The [*FieldError] gives the reason.
 	ErrInvalid = errors.New("invalid")
@@ -13,9 +13,9 @@ var (
 	ErrDuplicateClaim = errors.New("claim named twice")
 	// ErrFull: the table has reached the limit for writers. No record was dropped. Retry when some have expired.
 	ErrFull = errors.New("table is full")
-	// ErrShapes: the number of live shapes has reached the limit for writers.
+	// ErrShapes: the number of live shapes (distinct sets of claim names in matches) has reached the limit for writers.
 	ErrShapes = errors.New("too many live shapes")
-	// ErrWriterShapes: one writer has used up its share of live shapes. It matches [ErrShapes].
+	// ErrWriterShapes: one writer has used up its quota of live shapes. It matches [ErrShapes].
 	ErrWriterShapes = fmt.Errorf("%w of one writer", ErrShapes)
 	// ErrUnknownShape: a record names a shape that is not defined here.
 	ErrUnknownShape = errors.New("shape is not defined")
@@ -23,12 +23,13 @@ var (
 	ErrShapeConflict = errors.New("shape id names another shape")
 	// ErrRecord: the bytes are not a valid record.
 	ErrRecord = errors.New("malformed record")
-	// ErrKey: the ring in force does not have the key of a record. Also: a ring is malformed, or does not follow from the one in force.
+	// ErrKey: the current key ring lacks the key of a record, or a ring is malformed or is no successor of the current
+	// one.
 	ErrKey = errors.New("fingerprint key is not in the ring")
 )
 
-// FieldError says which field of a request was refused, what kind of value it had and which limit applies. It never contains the value itself. It matches
-// [ErrInvalid].
+// FieldError says which field of a request was refused, what kind of value it had and which limit applies. It never
+// contains the value itself. It matches [ErrInvalid].
 type FieldError struct {
 	Field     string // "expires_at", "match", a claim's name
 	Kind      string // "out_of_range", "malformed", "too_large", "missing", "conflict", "not_allowed"
@@ -38,7 +39,7 @@ type FieldError struct {
 
 func (e *FieldError) Error() string {
 	s := fmt.Sprintf("%s: %s", e.Field, e.Kind)
-	if e.ValueKind != "" {
+	if e.ValueKind != "" && e.ValueKind != e.Kind { // both are "missing" for an absent claim
 		s += " (" + e.ValueKind + ")"
 	}
 	if e.Limit != "" {

@@ -6,12 +6,11 @@ import (
 	"encoding/hex"
 	"math/bits"
 
-	"github.com/revokd/revokd/internal/faults"
 	"github.com/revokd/revokd/ttlstore"
 )
 
-// Key is the secret of a cluster that fingerprints are made with. All nodes and clients of the cluster share it. Anybody who has the key can guess the value of
-// a claim and test the guess against a record.
+// Key is the secret that a cluster's fingerprints are hashed with. All nodes and clients of the cluster share it.
+// Anybody who has the key can guess the value of a claim and test the guess against a record.
 type Key [16]byte
 
 // KeyID identifies a key without revealing it.
@@ -29,36 +28,38 @@ func (id KeyID) String() string {
 	return hex.EncodeToString(b[:])
 }
 
-// Fingerprint identifies a match together with the class and the shape of a rule.
+// Fingerprint is the key of a record: a keyed hash of a match, together with the class and the shape of its rule.
 //
 // It is SipHash-2-4-128 under the cluster's [Key]. The input is
 //
 //	SHA-256("revokd names" | names)[:16] | for each name in order: type 1 | length 2 | value
 //
-// Because SipHash is a pseudorandom function (PRF), somebody who chooses claim values cannot produce another user's fingerprint. A constant for the shape and
-// the class is added by XOR, so one hash serves every rule over the same claims.
+// Because SipHash is a pseudorandom function (PRF), somebody who chooses claim values cannot produce another user's
+// fingerprint. That hash is the base fingerprint. A constant for the shape and the class, the tweak, is XORed into it,
+// so one hash serves every rule over the same claims.
 type Fingerprint struct{ Hi, Lo uint64 }
 
 func (f Fingerprint) xor(t Fingerprint) Fingerprint { return Fingerprint{f.Hi ^ t.Hi, f.Lo ^ t.Lo} }
 
 func (f Fingerprint) key() ttlstore.Key { return ttlstore.Key{Hi: f.Hi, Lo: f.Lo} }
 
-// prefixSize is the length of the first part of the input: a hash of the names that nobody can make collide.
+// prefixSize is the length in bytes of the start of the hash input, a collision-resistant hash of the claim names.
 const prefixSize = 16
 
-// start returns the state of the PRF after the names.
+// start returns the SipHash state after absorbing the claim names.
 func (k Key) start(names []string) sip {
 	sum := sha256.Sum256(appendNames([]byte("revokd names\x00"), names))
 	return newSip(k).after([prefixSize]byte(sum[:]))
 }
 
-// tweak returns the constant for a shape and a group of classes.
+// tweak returns the constant that is XORed into the hash of a match, so that different rules for the same claim values,
+// such as a cutoff and a block, get different records.
 func tweak(s Shape, group Class) Fingerprint {
 	sum := s.sum("revokd tweak" + string(rune(group)) + "\x00")
 	return Fingerprint{binary.BigEndian.Uint64(sum[:8]), binary.BigEndian.Uint64(sum[8:16])}
 }
 
-// prefix is the state of the PRF after the names of a match and some of its values.
+// prefix is a SipHash state that has absorbed the claim names of a match and some of its values.
 type prefix struct {
 	sip
 	rest uint64 // the bytes of the next, incomplete word
@@ -66,12 +67,12 @@ type prefix struct {
 	size uint32 // bytes of the message so far
 }
 
-// behind returns the prefix for a state that has taken in the names only.
-func (s sip) behind() prefix { return prefix{sip: s, size: prefixSize} }
+// asPrefix converts a state from [Key.start], which has absorbed only the names, to a prefix.
+func (s sip) asPrefix() prefix { return prefix{sip: s, size: prefixSize} }
 
-// hash returns the fingerprint of scalar values, for a state after their names. It lacks the tweak.
+// hash returns the hash of scalar claim values, before [tweak] is applied. s has absorbed the claim names.
 func (s sip) hash(values []*Value) Fingerprint {
-	p := s.behind()
+	p := s.asPrefix()
 	for _, v := range values {
 		p = p.with(v)
 	}
@@ -105,7 +106,8 @@ func (p *prefix) last(v *Value) sip {
 	return sip{v0 ^ rest, v1, v2, v3}
 }
 
-// highOf is [prefix.last] and [sip.high] in one function, for a string of at least eight bytes, as most ids are. The state stays in registers throughout.
+// highOf fuses [prefix.last] and [sip.high] for a string of at least eight bytes, as most ids are, so that the state
+// stays in registers. It stores the state for [sip.low] in *tail.
 func (p *prefix) highOf(text string, tail *sip) uint64 {
 	v0, v1, v2, v3 := p.v0, p.v1, p.v2, p.v3
 	head := uint64(KindString) | uint64(bits.ReverseBytes16(uint16(len(text))))<<8
@@ -143,8 +145,8 @@ func (p *prefix) highOf(text string, tail *sip) uint64 {
 	return v0 ^ v1 ^ v2 ^ v3
 }
 
-// take adds a value to the message: its type, its length and its text. It hashes each word as soon as the word is complete. The loop contains the rounds
-// because a function call would take longer than they do.
+// take absorbs a value (type, length, bytes) and returns the fields of the resulting prefix. The SipHash rounds are
+// written out, because a function call would take longer than they do.
 func (p *prefix) take(v *Value) (v0, v1, v2, v3, rest uint64, used, size uint32) {
 	v0, v1, v2, v3, rest, used = p.v0, p.v1, p.v2, p.v3, p.rest, p.used
 	text := v.s
@@ -156,7 +158,8 @@ func (p *prefix) take(v *Value) (v0, v1, v2, v3, rest uint64, used, size uint32)
 	// Three bytes: the type, and the length in big-endian order.
 	w := uint64(v.kind) | uint64(length>>8)<<8 | uint64(length&0xff)<<16
 	rest |= w << (used & 63)
-	if used += 24; used >= 64 {
+	used += 24
+	if used >= 64 {
 		v3 ^= rest
 		v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
 		v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
@@ -176,7 +179,8 @@ func (p *prefix) take(v *Value) (v0, v1, v2, v3, rest uint64, used, size uint32)
 		}
 	}
 	rest |= w << (used & 63)
-	if used += 8 * uint32(min(length, 8)); used < 64 {
+	used += 8 * uint32(min(length, 8))
+	if used < 64 {
 		return v0, v1, v2, v3, rest, used, size
 	}
 	v3 ^= rest
@@ -187,7 +191,7 @@ func (p *prefix) take(v *Value) (v0, v1, v2, v3, rest uint64, used, size uint32)
 	if length <= 8 {
 		return v0, v1, v2, v3, w >> 1 >> ((8*uint32(length) - used - 1) & 63), used, size
 	}
-	// From here on the words of the text are the words of the message.
+	// From here on, message words can be read directly from the string.
 	at := 8 - int(used/8)
 	for ; at <= length-8; at += 8 {
 		w = word(text, at)
@@ -212,19 +216,16 @@ func (k Key) fingerprint(m Match, s Shape, class Class) Fingerprint {
 	return k.start(s.Names).hash(m.values()).xor(tweak(s, class.group()))
 }
 
-var anyIssuer = String("") // for a mutant
-
 func (m Match) values() []*Value {
 	values := make([]*Value, len(m.claims))
 	for i := range m.claims {
-		if values[i] = &m.claims[i].value; m.claims[i].name == "iss" && faults.Mutant("no-issuer") {
-			values[i] = &anyIssuer
-		}
+		values[i] = &m.claims[i].value
 	}
 	return values
 }
 
-// Digest returns a PRF for encoded records. Replicas compare sums of its values. Its key is derived from k.
+// Digest returns a keyed hash function for encoded records, whose key is derived from k. Anti-entropy compares sums of
+// these hashes between replicas. For revokd's own packages only.
 func (k Key) Digest() func(*[RecordSize]byte) uint64 {
 	sum := sha256.Sum256(append([]byte("revokd digest\x00"), k[:]...))
 	s := newSip(Key(sum[:16]))
@@ -232,9 +233,6 @@ func (k Key) Digest() func(*[RecordSize]byte) uint64 {
 		var words [RecordSize / 8]uint64
 		for i := range words {
 			words[i] = binary.LittleEndian.Uint64(b[8*i:])
-		}
-		if faults.Mutant("sum-no-cutoff") {
-			words[2] = 0
 		}
 		return s.sum(words[:], RecordSize<<56).Lo
 	}

@@ -242,20 +242,22 @@ func TestMissingComparedClaim(t *testing.T) {
 	}
 }
 
-// A value that cannot be compared, in a claim that a live shape names, is Unknown and never Active; if no live shape names it, it says nothing.
+// A value that cannot be compared, in a claim that a live shape names, is never Active if a record may mean it;
+// if no live shape names it, it says nothing.
 func TestUnusableClaims(t *testing.T) {
 	long, longer := strings.Repeat("x", MaxValueBytes), strings.Repeat("x", MaxValueBytes+1)
 	array := func(n int) string { return `["hit"` + strings.Repeat(`,"x"`, n-1) + `]` }
 	cases := map[string]Status{ // of claim g, where hit and long are revoked
 		`"hit"`: Revoked, `"miss"`: Active, `1`: Revoked, `"1"`: Active, `true`: Revoked, `"true"`: Active, `false`: Active, `0`: Active, `""`: Active, `null`: Active,
-		`"` + long + `"`: Revoked, `"` + longer + `"`: Unknown,
-		`1.0`: Unknown, `1e0`: Unknown, `-0`: Unknown, `9223372036854775808`: Unknown,
-		`{}`: Unknown, `{"a":"hit"}`: Unknown,
+		`"` + long + `"`: Revoked, `"` + longer + `"`: Active,
+		`1.0`: Revoked, `1e0`: Revoked, `-0`: Active, `9223372036854775808`: Active, `1e30`: Unknown,
+		`{}`: Active, `{"a":"hit"}`: Unknown, `{"hit":0}`: Unknown,
+		`{"a":[{"b":"h\u0069t"}]}`: Unknown, `{"a":"miss"}`: Active,
 		`[]`: Active, `["miss"]`: Active, `["miss","hit"]`: Revoked, `["miss",1]`: Revoked, `["1",true]`: Revoked,
 		array(16): Revoked, array(17): Revoked, array(10_000): Revoked, `["x"` + strings.Repeat(`,"x"`, 15) + `]`: Active,
 		`[null,"hit"]`: Revoked, `[{},"hit"]`: Revoked, `[1.5,"hit"]`: Revoked, `["` + longer + `","hit"]`: Revoked,
-		`["miss",null]`: Active, `["miss",{}]`: Unknown, `["miss",["hit"]]`: Unknown, `["miss",1.5]`: Unknown,
-		`["miss","` + longer + `"]`: Unknown,
+		`["miss",null]`: Active, `["miss",{}]`: Active, `["miss",["hit"]]`: Unknown, `["miss",1.5]`: Active,
+		`["miss","` + longer + `"]`: Active, `["miss",{"a":1.0}]`: Unknown, `["miss",1e30]`: Unknown,
 	}
 	values := map[string]Value{"hit": String("hit"), "long": String(long), "one": Int(1), "true": Bool(true)}
 	live, quiet := newTable(t, Policy{}), newTable(t, Policy{})
@@ -281,7 +283,7 @@ func TestUnusableClaims(t *testing.T) {
 		write(t, live, Request{Match: match(t, text)}, t0)
 	}
 	for _, other := range []string{"a", "z"} {
-		c := claims(t, fmt.Sprintf(`{"g":{},%q:"1","iat":%d,"exp":%d}`, other, t0/1000-60, t0/1000+60))
+		c := claims(t, fmt.Sprintf(`{"g":1e30,%q:"1","iat":%d,"exp":%d}`, other, t0/1000-60, t0/1000+60))
 		wantStatus(t, "g cannot be judged, "+other+" is revoked", live.Check(c, t0), Revoked)
 	}
 }
@@ -314,19 +316,21 @@ func TestPointers(t *testing.T) {
 	write(t, table, Request{Match: match(t, "/header.kid=payload")}, t0)
 	write(t, table, Request{Match: match(t, "/a~1b/c~0d=x")}, t0)
 	for payload, want := range map[string]Status{
-		`"org":{"id":"acme"}`:       Revoked,
-		`"org":{"id":"other"}`:      Active,
-		`"org":{}`:                  Active,
-		`"org":"acme"`:              Active,
-		`"org":null`:                Active,
-		`"/org/id":"acme"`:          Active, // a claim of that very name is another
-		`"org":{"id":{"id":"x"}}`:   Unknown,
-		`"org":{"id":["x","acme"]}`: Revoked,
-		`"org":[{"id":"acme"}]`:     Unknown,
-		`"org":[]`:                  Unknown,
-		`"header.kid":"payload"`:    Revoked,
-		`"a/b":{"c~d":"x"}`:         Revoked,
-		`"a":{"b":{"c~d":"x"}}`:     Active,
+		`"org":{"id":"acme"}`:        Revoked,
+		`"org":{"id":"other"}`:       Active,
+		`"org":{}`:                   Active,
+		`"org":"acme"`:               Active,
+		`"org":null`:                 Active,
+		`"/org/id":"acme"`:           Active, // a claim of that very name is another
+		`"org":{"id":{"id":"acme"}}`: Unknown,
+		`"org":{"id":{"id":"x"}}`:    Active,
+		`"org":{"id":["x","acme"]}`:  Revoked,
+		`"org":[{"id":"acme"}]`:      Unknown,
+		`"org":[{"id":"x"}]`:         Active,
+		`"org":[]`:                   Active,
+		`"header.kid":"payload"`:     Revoked,
+		`"a/b":{"c~d":"x"}`:          Revoked,
+		`"a":{"b":{"c~d":"x"}}`:      Active,
 	} {
 		c := claims(t, fmt.Sprintf(`{%s,"iat":%d,"exp":%d}`, payload, t0/1000-60, t0/1000+60))
 		wantStatus(t, payload, table.Check(c, t0), want)

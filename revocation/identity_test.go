@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -72,7 +73,8 @@ func TestRoles(t *testing.T) {
 			`"sub":"1"`: Revoked, `"sub":1`: Revoked, `"iss":"https://any.example","sub":"1"`: Revoked, `"user_id":1`: Revoked, `"userId":1`: Revoked, `"id":"1"`: Revoked,
 			`"iss":null,"uid":1`: Revoked, `"user":{"id":1}`: Revoked, `"user":{"_id":"1"}`: Revoked, `"nameid":"1"`: Revoked, `"username":"1"`: Revoked, `"email":"1"`: Revoked,
 			`"http://schemas.xmlsoap.org/ws/2005/05/identity/claims/nameidentifier":"1"`: Revoked, `"sub":"","id":1`: Revoked, `"id":1,"sub":""`: Revoked,
-			`"sub":"ann","id":1`: Active, `"id":1,"sub":"ann"`: Active, `"user_id":2,"id":1`: Active, `"id":1,"user_id":2`: Active, `"sub":"01"`: Active, `"sub":true`: Active, `"sub":1.0`: Unknown,
+			`"sub":"ann","id":1`: Active, `"id":1,"sub":"ann"`: Active, `"user_id":2,"id":1`: Active,
+			`"id":1,"user_id":2`: Active, `"sub":"01"`: Active, `"sub":true`: Active, `"sub":1.0`: Revoked,
 		}},
 		{oneFlag, Who{User: text("0042")}, map[string]Status{`"sub":42`: Active, `"sub":"0042"`: Revoked}},
 		{oneFlag, Who{User: text("true")}, map[string]Status{`"sub":true`: Active}},
@@ -229,6 +231,20 @@ func TestChecksWithoutKeyID(t *testing.T) {
 	carryOut(t, table, Request{Match: match(t, "header.kid=k1")}, t0)
 	if got := check(table, a, "-"); got != Active {
 		t.Errorf("a key of any issuer: %s", got)
+	}
+}
+
+// The note of a key's revocation says what checks without a key id answer afterwards.
+func TestNoteOfRevokedKey(t *testing.T) {
+	for key, want := range map[string]string{
+		"iss=https://id.example,header.kid=k1": "older tokens of all keys are unknown",
+		"header.kid=k1":                        "all tokens of this key pass",
+	} {
+		plan, err := newTable(t, listed).Spell(Request{Match: match(t, key)}, t0, t0)
+		says := func(n Note) bool { return n.Kind == NoteKeyIDNeeded && strings.Contains(n.Message, want) }
+		if err != nil || !slices.ContainsFunc(plan.Notes, says) {
+			t.Errorf("%s: %v, %v, want a note with %q", key, plan.Notes, err, want)
+		}
 	}
 }
 

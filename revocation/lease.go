@@ -3,43 +3,41 @@ package revocation
 import (
 	"slices"
 	"time"
-
-	"github.com/revokd/revokd/internal/faults"
 )
 
 // Limits of a [Lease].
 const (
 	LongestLease = 5 * time.Minute
-	MaxSlots     = 64 // hashes of one token
+	MaxSlots     = 64 // most hashes computed for one token; beyond that its verdict is not cached
 )
 
-// Lease says how long a verdict may be remembered, unless [Everything] or one of the slots changes. The zero Lease
-// forbids it.
+// Lease says how long a verdict may be cached, unless [Everything] or one of the slots changes. The zero Lease forbids
+// caching. For revokd's own packages only.
 type Lease struct {
 	For   time.Duration
 	Slots []Slot
 }
 
-// Lease returns the lease of a verdict. The caller must have taken the position of [Table.Changes] before it got the
-// verdict. wall and now are the wall clock and guarded time, in milliseconds.
+// Lease returns how long a verdict may be cached. The caller must have read the position of [Table.Changes] before the
+// check. wall is the wall clock, and now the same without forward jumps, in milliseconds. For revokd's own packages
+// only.
 func (t *Table) Lease(c *Claims, verdict Status, wall, now int64) Lease {
 	left := LongestLease.Milliseconds()
-	if c.hasExp && !faults.Mutant("sync-past-exp") {
+	if c.hasExp {
 		left = min(left, c.exp-max(wall, now))
 	}
 	if left <= 0 || verdict == Unknown {
 		return Lease{}
 	}
-	// A token that ages out never becomes Active again, so its verdicts at both ends tell all. The ends of records can
-	// change a verdict back and forth, so the lease stops at the first of them.
+	// Time alone changes a verdict in two ways. A token that grows too old stays so, and comparing the verdicts at both
+	// ends of the lease detects that. Expiring records can flip a verdict back and forth, so the lease ends when the
+	// first of them expires.
 	ends := firstEnd{table: t, now: now, at: now + left}
 	if t.CheckWith(c, now, &ends).Status != verdict {
 		return Lease{}
 	}
-	if !faults.Mutant("sync-record-ends") {
-		left = ends.at - now
-	}
-	for left > 0 && t.Check(c, now+left-1).Status != verdict && !faults.Mutant("sync-ages-out") {
+	left = ends.at - now
+	for left > 0 && t.Check(c, now+left-1).Status != verdict {
 		left /= 2
 	}
 	slots, ok := t.slots(c, unixSeconds(now))
@@ -49,7 +47,8 @@ func (t *Table) Lease(c *Claims, verdict Status, wall, now int64) Lease {
 	return Lease{time.Duration(left) * time.Millisecond, slots}
 }
 
-// firstEnd is a [Rest] without records. It notes when the first of the records that a check reads loses its effect.
+// firstEnd is a [Rest] that has no records and only observes a check. It lowers at to the first time at which a record
+// that the check reads expires.
 type firstEnd struct {
 	table   *Table
 	now, at int64
@@ -69,17 +68,17 @@ func (e *firstEnd) Held(f Fingerprint) (Record, Holding) {
 	return Record{}, Absent
 }
 
-// slots returns the slots of all records that a check of the token could read, now or later. ok is false if there are
-// too many, or if a record under another slot could change the verdict.
+// slots returns the invalidation buckets ([Slot]) of all records that a check of the token could ever read. ok is false
+// if there are too many, or if a record under another slot could change the verdict.
 func (t *Table) slots(c *Claims, now uint32) (slots []Slot, ok bool) {
 	l := slotList{view: t.view.Load(), changes: t.Changes(), now: now, slots: make([]Slot, 0, 8)}
 	ok = l.addAll(c)
 	for _, a := range c.actors() {
-		named := a // as in [Pending.follow]
+		named := a // an actor without iss has its token's issuer
 		if a.known[placeIssuer].kind == KindMissing {
 			named = c
 		}
-		ok = ok && (faults.Mutant("sync-no-actors") || l.addAll(a.under(l.view.policy.settings(named.Issuer()))))
+		ok = ok && l.addAll(a.under(l.view.policy.settings(named.Issuer())))
 	}
 	slices.Sort(l.slots)
 	return slices.Compact(l.slots), ok
@@ -93,13 +92,13 @@ type slotList struct {
 	slots   []Slot
 }
 
-// addAll adds the slots of a token or an actor. A shape counts from its first record on, which voids everything. It
-// also counts while it has no live records, because the next one voids only its own slot.
+// addAll adds the slots of a token or an actor for every shape that has ever had a record. It can skip other shapes,
+// because the first record of a shape invalidates all verdicts. It cannot skip a shape whose records have expired,
+// because the next record invalidates only its own slot.
 func (l *slotList) addAll(c *Claims) bool {
-	var last []string // shapes with the same names follow each other, and have the same bases
+	var last []string // shapes with the same names are adjacent, and have the same slots
 	for _, s := range l.view.shapes {
-		if s.Keep || len(s.classes) == 0 || c.token() != nil && !c.concerned(s.names) ||
-			faults.Mutant("sync-live-only") && s.horizon.Load() < l.now {
+		if s.Keep || len(s.classes) == 0 || c.token() != nil && !c.canMatchActor(s.names) {
 			continue
 		}
 		if !slices.Equal(last, s.Names) && !l.add(s, c) {
@@ -107,7 +106,7 @@ func (l *slotList) addAll(c *Claims) bool {
 		}
 		last = s.Names
 		for _, k := range s.keeps {
-			if !faults.Mutant("sync-no-keeps") && !l.add(k, c) {
+			if !l.add(k, c) {
 				return false
 			}
 		}
@@ -115,28 +114,31 @@ func (l *slotList) addAll(c *Claims) bool {
 	return true
 }
 
-// add adds the slots for one shape. It uses every key, because a part under one key can lift a record under the other.
+// add adds the slots for one shape under both fingerprint keys, because a withdrawal under one key can lift a record
+// under the other. It returns false if the verdict must not be cached.
 func (l *slotList) add(s *shape, c *Claims) bool {
 	for key := range uint8(2) {
-		if l.view.ring.keys[key].key == (Key{}) || key != l.view.ring.primary&1 && faults.Mutant("sync-one-key") {
+		if l.view.ring.keys[key].key == (Key{}) {
 			continue
 		}
 		step := newStep(s, key)
 		for i, n := int32(0), int32(1); i < n; i++ {
-			behind, elems, outcome := step.hash(c, i)
+			state, elems, outcome := step.hash(c, i)
 			if outcome == KindMissing || elems == 0 {
 				return true
 			}
-			// Any record of the shape can make a token Unknown that has a claim which cannot be compared. A keep
-			// just does not apply.
-			if outcome == KindUnusable && !s.Keep && !faults.Mutant("sync-unusable") {
+			// If a claim has no hash (an object, say), a record of this shape in any slot can make the token Unknown,
+			// so do not cache. Keeps (exemptions) cannot: they just do not apply.
+			if outcome == KindUnusable && !s.Keep {
 				return false
 			}
-			if l.hashes++; l.hashes > MaxSlots {
-				return faults.Mutant("sync-cut-slots")
+			l.hashes++
+			if l.hashes > MaxSlots {
+				return false
 			}
-			if n = elems; outcome == KindString {
-				l.slots = append(l.slots, l.changes.slot(behind.fingerprint().Lo))
+			n = elems
+			if outcome == KindString {
+				l.slots = append(l.slots, l.changes.slot(state.fingerprint().Lo))
 			}
 		}
 	}

@@ -84,7 +84,7 @@ func (w *leaseWorld) newToken() *Claims {
 	case 2, 3:
 		payload["act"] = map[string]any{"sub": w.id("u"), "act": map[string]any{"client_id": w.id("u")}}
 	case 4:
-		payload["org"] = 1.5
+		payload["org"] = 1e30
 	case 5:
 		var groups []string
 		for i := range MaxSlots {
@@ -162,7 +162,8 @@ func (w *leaseWorld) rotate() {
 	ring := w.table.Ring()
 	next, err := ring.Add(Key{7, ring.last})
 	if other := ring.keys[1-ring.primary&1]; err != nil {
-		if next, err = ring.Use(other.key.ID()); len(w.late) == 0 && w.table.LiveUntil(other.number) < unixSeconds(w.now) {
+		next, err = ring.Use(other.key.ID())
+		if len(w.late) == 0 && w.table.LiveUntil(other.number) < unixSeconds(w.now) {
 			next, err = ring.Drop(other.key.ID())
 		}
 	}
@@ -244,7 +245,8 @@ func TestLeaseEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, r := range plan.Revocations {
-		if r.ExpiresAt = uint32((t0 + 2*minute - ms(DefaultSlack)) / 1000); r.Class == ClassKeep {
+		r.ExpiresAt = uint32((t0 + 2*minute - ms(DefaultSlack)) / 1000)
+		if r.Class == ClassKeep {
 			r.ExpiresAt -= 60
 		}
 		put(t, table, r, t0)

@@ -6,13 +6,40 @@ import (
 	"slices"
 )
 
-// A join keeps one value for each key, so a record forgets which requests have made it. Parts remember that. A part is
-// a record that belongs to another one, its parent. A check reads parts only after it has found the parent.
+// Merging keeps one value for each fingerprint, so a record forgets which writes produced it. Parts remember that. A
+// part is an auxiliary record that belongs to another record, its parent, and a check normally reads it only after a
+// hit on the parent (parts_markers.go has the exception). Its fingerprint is the hash of the parent's match, XORed with
+// a path. Its value is a time, and the later one wins; only attachments store other data in parts. All parts have one
+// shape, that of a keep which matches no token, so earlier releases store and forward them but decide by the parents
+// alone. docs/adr/0015 has the reasons.
 //
-// All parts have one shape, that of a keep which fits no token. Earlier releases therefore store and forward parts, and
-// judge by the parents alone. The value of a part is a time, and the later one wins. docs/adr/0015 has the reasons.
+// The table offers only point lookups, so a map from numbers to times is stored as a trie with one part for each node.
+// The first level is the count of the number's hexadecimal digits, and each digit is one more level; the number 0 has
+// no digits. Merging gives every node the latest time in its subtree.
+//
+// For example, alice's tokens are revoked below version 3 at time 100, below 18 (0x12) at 200, and by mistake below 31
+// (0x1f) at 300. The parent keeps only the maximum, 31. Its parts, with their times in brackets, are:
+//
+//	pathStamps
+//	 +-- 1 digit [100]
+//	 |    +-- 3 [100]           threshold 3
+//	 +-- 2 digits [300]
+//	      +-- 1 [300]
+//	           +-- 2 [200]      threshold 18
+//	           +-- f [300]      threshold 31, at pathStamps.to(2).to(1).to(0xf)
+//
+// A withdrawal back to 18 deletes nothing. It inserts 18 again at time 301, and adds two tombstones:
+//
+//	pathLifted
+//	 +-- 31 [301]               writes of 31 before time 301 no longer count
+//	 +-- 0 [301]                there is a withdrawal, so checks must read the trie
+//
+// A check of a token with version 20 hits the parent, which says "below 31", and then finds the tombstone for 0. It
+// walks the trie from the largest number down, trying every possible child of a node. 31 was written at 300, before its
+// tombstone, and is skipped. 18 counts, so the token is Active. If a partitioned node has written 31 again at time 305,
+// that write is later than the tombstone, and the token is Revoked once the nodes have synced.
 
-// partShape is the shape of all parts. It takes no place among the live shapes.
+// partShape is the shape of all parts (auxiliary records). It does not count towards MaxLiveShapes.
 var (
 	partShape   = Shape{Names: []string{"token.part"}, Compared: IAT, Keep: true}
 	partShapeID = partShape.ID()
@@ -22,33 +49,36 @@ func (s *Shape) ofParts() bool {
 	return s.Keep && len(s.KeepOf) == 0 && slices.Equal(s.Names, partShape.Names)
 }
 
-// IsPart reports whether a record says more about another record. The low half of its fingerprint is that of the base
-// fingerprint of the tokens concerned: see [Names].
+// IsPart reports whether r is a part: an auxiliary record with history or data for another record. Its Fingerprint.Lo
+// is that of the base fingerprint of the tokens concerned: see [Names]. For revokd's own packages only.
 func (r Record) IsPart() bool { return r.Shape == partShapeID }
 
-// path tells the parts of one parent apart. It is added by XOR to the high half of the fingerprint.
+// path identifies a part among those of one parent record. It is XORed into the high half of the parent's fingerprint.
 type path uint64
 
-// The roots of paths. They and [path.to] are part of the format on disk.
+// The root paths of a record's parts. They and [path.to] are part of the on-disk format.
 const (
-	// pathCutoffs is a set, for a cutoff. The numbers stand for lists of keeps, and the times are cutoffs.
+	// pathCutoffs is a cutoff record's trie from the id of each list of keeps (exemptions) to its latest cutoff.
 	pathCutoffs path = 1 + iota
-	// pathMember leads from a keep to the number of a list that has the keep. The time is the cutoff.
+	// pathMember, under a keep and followed by a list id, says that the keep is in that list. Its time is the cutoff.
 	pathMember
-	// pathStamps is a set, for a rule that can be withdrawn. The times say when each number was last written.
+	// pathStamps is the trie of a rule that can be withdrawn, or of a marker. It maps each number, such as a threshold,
+	// to the time of its last write.
 	pathStamps
-	// pathLifted leads to a number in pathStamps. The number counts only if its time is not before this one.
+	// pathLifted, followed by a number in pathStamps, holds its withdrawal: writes before that time no longer count.
 	pathLifted
-	// pathMarker says that the shape has a record with the same other claims: see markers.go.
+	// pathMarker says that some record of the shape matches the claims that are not wildcards: see parts_markers.go.
 	pathMarker
-	// pathBlock leads to the number of a block in a marker, and then to its stamp. The part ends with the block.
+	// pathBlock, followed by the id of a block in a marker and by its timestamp, is a part that expires with the block.
 	pathBlock
+	// pathWithdrawn has the record's expiry at the time of a withdrawal, if that exceeds all expiries in pathStamps.
+	// See [partReader.unstamped].
+	pathWithdrawn
 )
 
-// to returns the path that is one step longer.
 func (p path) to(step uint64) path { return path(mix(mix(uint64(p)) + step)) }
 
-// mix is a bijection in which each bit changes all others.
+// mix is a 64-bit hash finaliser in the style of SplitMix64: a bijection with good avalanche.
 func mix(x uint64) uint64 {
 	for _, odd := range [...]uint64{0xbf58476d1ce4e5b9, 0x94d049bb133111eb} {
 		x = (x ^ x>>31) * odd
@@ -56,16 +86,15 @@ func mix(x uint64) uint64 {
 	return x ^ x>>31
 }
 
-// A set holds numbers, each with a time. It is a tree of parts, because a check can only ask for keys that it knows.
-// The first step is the count of the number's hexadecimal digits, and each digit is one more step. A part has the
-// latest time of the numbers below it. The number 0 is a single part.
+// A trie of parts has one level for each hexadecimal digit of a number; see the example at the top of this file.
 const (
 	digitBits = 4
 	maxDigits = 64 / digitBits
 	idDigits  = 5
 )
 
-// idOf returns the number of a list of matches. Two lists have the same number with a chance of one in a million.
+// idOf hashes a set of matches to an id of idDigits hexadecimal digits. Two sets collide with a chance of one in a
+// million.
 func idOf(list ...Match) uint64 {
 	hashes := make([]uint64, len(list))
 	for i, m := range list {
@@ -80,32 +109,34 @@ func idOf(list ...Match) uint64 {
 	return least + h%(least<<digitBits-least)
 }
 
-// part says where a [Revocation] that is a part belongs.
-type part struct {
-	of    Shape // of the parent
-	class Class // of the parent
-	path  path  // 0: the revocation is no part
-	extra bool  // writers can give the parent any number of such parts
+// partRef locates a [Revocation] that is a part (auxiliary record) relative to its parent record.
+type partRef struct {
+	of    Shape // shape of the parent
+	class Class // class group of the parent
+	path  path  // 0: the revocation is not a part
+	extra bool  // the parent can have any number of such parts: see Incidental
 
-	place Fingerprint // of a part of an attachment, under the primary key
+	place Fingerprint // for a part of an attachment: its fingerprint under the primary key
 }
 
-// IsPart reports whether a revocation only says more about another one of its plan.
+// IsPart reports whether r is a part: an auxiliary record of another revocation in its plan. For revokd's own packages
+// only.
 func (r *Revocation) IsPart() bool { return r.part.path != 0 }
 
-// Incidental reports whether a revocation is one of the few parts that its parent has however often it is written.
+// Incidental reports whether r is a part (auxiliary record) whose number per parent is bounded, however often the
+// parent is written. For revokd's own packages only.
 func (r *Revocation) Incidental() bool { return r.IsPart() && !r.part.extra }
 
-// partAt returns a part of r that lasts as long as r does.
+// partAt returns the part of r at a path, with the value time. It expires with r.
 func (r *Revocation) partAt(at path, time int64, extra bool) Revocation {
 	return Revocation{
 		Match: r.Match, Shape: partShape, Class: ClassKeep, Value: time, ExpiresAt: r.ExpiresAt,
-		part: part{of: r.Shape, class: r.Class.group(), path: at, extra: extra}, stored: r.stored,
+		part: partRef{of: r.Shape, class: r.Class.group(), path: at, extra: extra}, stored: r.stored,
 	}
 }
 
-// appendNumber appends the parts that put a number into a set of r. The root comes last, so that a check sees the
-// whole path or nothing.
+// appendNumber appends the parts that insert number, with its time, into the trie set of r. The leaf comes first and
+// the root last, so that a concurrent check sees the whole branch or nothing.
 func (r *Revocation) appendNumber(list []Revocation, set path, number uint64, time int64) []Revocation {
 	digits := (bits.Len64(number) + digitBits - 1) / digitBits
 	at, first := set.to(uint64(digits)), len(list)
@@ -117,20 +148,20 @@ func (r *Revocation) appendNumber(list []Revocation, set path, number uint64, ti
 	return list
 }
 
-// parent is the place of a record's parts under one key.
+// parent derives the fingerprints of one record's parts under one fingerprint key.
 type parent struct {
 	base  Fingerprint // the hash of the match
-	tweak uint64      // the high half of the constant for shape and class
+	tweak uint64      // high half of the record's tweak, the constant for its shape and class
 }
 
 func (p parent) at(to path) Fingerprint {
 	return Fingerprint{p.base.Hi ^ p.tweak ^ uint64(to), p.base.Lo}
 }
 
-// parents is the place of a record's parts under each key of the ring. It is zero for a slot without a key.
+// parents has a record's [parent] for each of the ring's two key slots. It is zero for an empty slot.
 type parents [2]parent
 
-// parentsOf returns the places of the parts of a record with these values.
+// parentsOf returns the [parents] of the record with these claim values.
 func (v *view) parentsOf(starts *[2]sip, values []*Value, tweak Fingerprint) (list parents) {
 	for slot := range list {
 		if v.ring.keys[slot].key != (Key{}) {
@@ -140,7 +171,7 @@ func (v *view) parentsOf(starts *[2]sip, values []*Value, tweak Fingerprint) (li
 	return list
 }
 
-// parents returns the places of the parts of a revocation, or of its parent if it is a part.
+// parents returns the [parents] of r's record or, if r is a part, of the record that r belongs to.
 func (v *view) parents(r *Revocation) parents {
 	of, class := r.Shape, r.Class.group()
 	if r.IsPart() {
@@ -149,7 +180,7 @@ func (v *view) parents(r *Revocation) parents {
 	if r.stored != nil {
 		return r.stored.parents(of, class)
 	}
-	if s := v.find(of); s != nil { // spares two hashes
+	if s := v.find(of); s != nil { // a known shape saves two SHA-256 computations
 		for i := range s.classes {
 			if s.classes[i].class == class {
 				return v.parentsOf(&s.starts, r.Match.values(), s.classes[i].tweak)
@@ -160,7 +191,7 @@ func (v *view) parents(r *Revocation) parents {
 	return v.parentsOf(&starts, r.Match.values(), tweak(of, class))
 }
 
-// partRecord returns the record of a part.
+// partRecord encodes the part r as a record under the fingerprint key with the number key.
 func partRecord(r *Revocation, of parent, key uint8) Record {
 	place := r.part.place
 	if r.Class != classData {
@@ -172,51 +203,61 @@ func partRecord(r *Revocation, of parent, key uint8) Record {
 	}
 }
 
-// maxPartLookups limits the lookups for the parts of one record. It is enough for about 250 numbers.
+// maxPartLookups limits the lookups for the parts of one record. It is enough to walk a trie of about 250 numbers.
 const maxPartLookups = 1 << 14
 
 // noPart is the time of a part that does not exist.
 const noPart = -1
 
-// partReader reads the parts of a record for a check.
+// partReader reads the parts (auxiliary records) of one record, and counts the lookups.
 type partReader struct {
-	check   *Pending
-	lookups int
-	vague   bool // a part may or may not exist in the check's rest
+	check     *Pending
+	lookups   int
+	uncertain bool // check.rest could not tell whether a part exists
 }
 
-// reader returns a partReader for a writer.
+// reader returns a partReader for use outside a check.
 func (t *Table) reader(now int64) *partReader {
 	return &partReader{check: &Pending{table: t, view: t.view.Load(), filter: t.store.Filter(), now: unixSeconds(now)}}
 }
 
-// tired reports whether the reader has given up, so that it may have missed parts.
-func (r *partReader) tired() bool { return r.lookups > maxPartLookups }
+// exhausted reports whether the reader has exceeded maxPartLookups, so that it may have missed parts.
+func (r *partReader) exhausted() bool { return r.lookups > maxPartLookups }
 
-// time returns the time of a part. A part that may exist has the latest possible time.
+// time returns the time in the part at a path, or noPart. For a Doubtful part it returns math.MaxInt64 and sets
+// r.uncertain.
 func (r *partReader) time(of parent, at path) int64 {
+	time, _ := r.part(of, at)
+	return time
+}
+
+// part is like time, and also returns the part's ExpiresAt, or 0.
+func (r *partReader) part(of parent, at path) (time int64, expires uint32) {
 	p, f := r.check, of.at(at)
-	if r.lookups++; p.view.parts == nil || of == (parent{}) || r.tired() || p.rest == nil && !p.filter.MayHave(f.Hi) {
-		return noPart
+	r.lookups++
+	if p.view.parts == nil || of == (parent{}) || r.exhausted() || p.rest == nil && !p.filter.MayHave(f.Hi) {
+		return noPart, 0
 	}
 	switch held, holding := p.held(f, p.view.parts, ClassKeep); {
 	case holding == Doubtful:
-		r.vague = true
-		return math.MaxInt64
+		r.uncertain = true
+		return math.MaxInt64, math.MaxUint32
 	case held.Class == 0:
-		return noPart
+		return noPart, 0
 	default:
-		return held.Value
+		return held.Value, held.ExpiresAt
 	}
 }
 
-// lifted returns the time before which a number in pathStamps does not count, under any key.
+// lifted returns when number, such as a threshold, was last withdrawn under either fingerprint key, or noPart. Writes
+// of number before that time do not count.
 func (r *partReader) lifted(of *parents, number uint64) int64 {
 	at := pathLifted.to(number)
 	return max(r.time(of[0], at), r.time(of[1], at))
 }
 
-// latest returns the latest time in a set.
+// latest returns the latest time in the trie set, or noPart. Only the top level is read, since each node has the
+// maximum of its subtree.
 func (r *partReader) latest(of parent, set path) (time int64) {
 	time = noPart
 	for digits := range uint64(maxDigits + 1) {
@@ -225,29 +266,32 @@ func (r *partReader) latest(of parent, set path) (time int64) {
 	return time
 }
 
-// numbers walks over the numbers of a set whose times are not before a given one, from the largest down.
-type numbers struct {
+// trieIterator walks a trie of parts depth first, from the largest number down. It skips subtrees whose time is before
+// since.
+type trieIterator struct {
 	of    parent
 	since int64
 	depth int
 	paths [maxDigits + 1]path // from the root to the current part
-	steps [maxDigits + 1]int8 // the step that was last taken from each of them
+	steps [maxDigits + 1]int8 // the child last visited at each depth
 }
 
-func numbersOf(of parent, set path, since int64) (n numbers) {
+func iterateTrie(of parent, set path, since int64) (n trieIterator) {
 	n.of, n.since, n.paths[0], n.steps[0] = of, max(since, 0), set, maxDigits+1
 	return n
 }
 
 // next returns the next number and its time. ok is false at the end.
-func (n *numbers) next(r *partReader) (number uint64, time int64, ok bool) {
-	for n.depth >= 0 && !r.tired() {
-		if n.steps[n.depth]--; n.steps[n.depth] < 0 {
+func (n *trieIterator) next(r *partReader) (number uint64, time int64, ok bool) {
+	for n.depth >= 0 && !r.exhausted() {
+		n.steps[n.depth]--
+		if n.steps[n.depth] < 0 {
 			n.depth--
 			continue
 		}
 		at := n.paths[n.depth].to(uint64(n.steps[n.depth]))
-		if time = r.time(n.of, at); time < n.since {
+		time = r.time(n.of, at)
+		if time < n.since {
 			continue
 		}
 		if n.depth < int(n.steps[0]) {
@@ -263,20 +307,22 @@ func (n *numbers) next(r *partReader) (number uint64, time int64, ok bool) {
 	return 0, 0, false
 }
 
-// allLifted reports whether the stamps of a record have numbers, and none of them counts.
+// allLifted reports whether the record's pathStamps trie is not empty and all its numbers have been withdrawn.
 func (r *partReader) allLifted(of *parents, slot uint8) (all bool) {
-	for n := numbersOf(of[slot], pathStamps, 0); ; all = true {
+	for n := iterateTrie(of[slot], pathStamps, 0); ; all = true {
 		number, time, ok := n.next(r)
 		if !ok {
-			return all && !r.tired()
+			return all && !r.exhausted()
 		}
-		if time >= r.lifted(of, number) && !r.vague { // a vague reader goes on, to ask all its questions at once
+		// If the answer is uncertain anyway, keep walking, so that the [Rest] learns all needed records in one pass.
+		if time >= r.lifted(of, number) && !r.uncertain {
 			return false
 		}
 	}
 }
 
-// addParts puts the parts of a plan's revocations before them. wall and now are the two clocks of [Table.Plan].
+// addParts prepends the parts (auxiliary records) that the plan's revocations need. wall and now are the two clocks of
+// [Table.Plan].
 func (t *Table) addParts(plan *Plan, r *Request, wall, now int64) error {
 	together := t.Policy().Together
 	if !slices.ContainsFunc(plan.Revocations, func(rev Revocation) bool { return rev.needsParts(r, together) }) {
@@ -289,7 +335,7 @@ func (t *Table) addParts(plan *Plan, r *Request, wall, now int64) error {
 	}
 	reader.warn(plan)
 	var list []Revocation
-	keeps := 0 // they come directly before their cutoff
+	keeps := 0 // length of the current run of keeps (exemptions); their cutoff follows them
 	for i := range plan.Revocations {
 		rev := &plan.Revocations[i]
 		switch {
@@ -309,7 +355,8 @@ func (t *Table) addParts(plan *Plan, r *Request, wall, now int64) error {
 	return nil
 }
 
-// needsParts is false for the revocations that are most frequent: those of one token or session.
+// needsParts reports whether r may need parts (auxiliary records). The most frequent revocations, those of one token or
+// session, usually need none.
 func (r *Revocation) needsParts(of *Request, together bool) bool {
 	return r.Class == ClassIssuedBefore || r.withdrawable() || markable(r.Shape.Names) ||
 		len(of.Within.claims) > 0 || together && slices.Contains(r.Shape.Names, "iss")

@@ -147,7 +147,8 @@ func TestKeepExemptsFromItsOwnCutoff(t *testing.T) {
 			}
 			n := rapid.IntRange(0, 1).Draw(t, "node")
 			nodes[n].do(t, r, t0)
-			if all = append(all, c); rapid.Bool().Draw(t, "connected") {
+			all = append(all, c)
+			if rapid.Bool().Draw(t, "connected") {
 				nodes[1-n].learn(t, nodes[n], 0)
 			}
 		}
@@ -366,7 +367,6 @@ func TestWithdrawalOutlivesItsRule(t *testing.T) {
 
 // A claim that cannot be compared matters only if the other claims of a record fit.
 func TestOtherClaimsExclude(t *testing.T) {
-	object := map[string]any{"a": 1}
 	for _, r := range []Request{{Action: Block}, {}, {Below: &Below{"ver", 2}}} {
 		n := &replica{Table: newTable(t, Policy{})}
 		r.Match = match(t, "iss=a,tenant_id=acme,groups=contractors")
@@ -376,16 +376,17 @@ func TestOtherClaimsExclude(t *testing.T) {
 			iss, sub, tenant, groups any
 			want                     Status
 		}{
-			{"a", "u", "acme", object, Unknown},
-			{"a", "u", "acme", []any{"staff", object}, Unknown},
-			{"a", "u", "acme", []any{object, "contractors"}, Revoked},
-			{"a", "u", object, "contractors", Unknown},
-			{"a", "u", object, object, Unknown},
-			{"a", object, "zeta", "staff", Unknown},
-			{"a", "u", "zeta", object, Active},
-			{"a", "u", object, "staff", Active},
-			{"b", "u", "acme", object, Active},
-			{"b", object, object, []any{1.5}, Active},
+			{"a", "u", "acme", rounded, Unknown},
+			{"a", "u", "acme", []any{"staff", rounded}, Unknown},
+			{"a", "u", "acme", []any{rounded, "contractors"}, Revoked},
+			{"a", "u", rounded, "contractors", Unknown},
+			{"a", "u", rounded, rounded, Unknown},
+			{"a", map[string]any{"no": "ann"}, "zeta", "staff", Unknown},
+			{"a", rounded, "zeta", "staff", Active},
+			{"a", "u", "zeta", rounded, Active},
+			{"a", "u", rounded, "staff", Active},
+			{"b", "u", "acme", rounded, Active},
+			{"b", rounded, rounded, []any{1.5}, Active},
 		} {
 			payload := map[string]any{"iss": c.iss, "sub": c.sub, "tenant_id": c.tenant, "groups": c.groups}
 			if got := n.status(t, token(t, t0-minute, payload)); got != c.want {
@@ -393,8 +394,8 @@ func TestOtherClaimsExclude(t *testing.T) {
 			}
 		}
 		// A record of an earlier release has no markers, so it may concern anybody.
-		write(t, n.Table, Request{Match: match(t, "iss=a,sub=bea")}, t0)
-		if got := n.status(t, token(t, t0-minute, map[string]any{"iss": "b", "sub": object})); got != Unknown {
+		write(t, n.Table, Request{Match: match(t, "iss=a,sid=bea")}, t0)
+		if got := n.status(t, token(t, t0-minute, map[string]any{"iss": "b", "sid": rounded})); got != Unknown {
 			t.Errorf("beside a record without markers: %s", got)
 		}
 	}
@@ -486,8 +487,74 @@ func TestEndedBlockWithoutMarkers(t *testing.T) {
 		}
 	}
 	for at, want := range map[int64]Status{t0 + 11*minute: Unknown, t0 + 11*minute + second: Active} {
-		c := token(t, at, map[string]any{"iss": "b", "g": 1.5})
+		c := token(t, at, map[string]any{"iss": "b", "g": 1e30})
 		wantStatus(t, "the table", table.Check(c, at), want)
 		wantStatus(t, "a filter", client.CheckWith(c, at, older{table, at, false}), want)
 	}
+}
+
+// A release without parts writes only the record. What it revokes after a withdrawal counts.
+func TestEarlierReleaseAfterAWithdrawal(t *testing.T) {
+	user, key := match(t, "iss=i,sub=u"), match(t, "iss=i,header.kid=k")
+	below := func(a Action, n int64) Request { return Request{Action: a, Match: user, Below: &Below{"ver", n}} }
+	for name, c := range map[string]struct{ mistake, withdrawal, earlier, later Request }{
+		"a threshold":  {below(Revoke, 7000), below(Withdraw, 7), below(Revoke, 9), below(Revoke, 8)},
+		"none remains": {below(Revoke, 7000), below(Withdraw, NoThreshold), below(Revoke, 9), below(Revoke, 1)},
+		"a key": {
+			Request{Match: key}, Request{Action: Withdraw, Match: key}, Request{Match: key}, Request{Match: key},
+		},
+	} {
+		for _, stamped := range []bool{true, false} {
+			n := &replica{Table: newTable(t, Policy{})}
+			tok := token(t, t0-minute, map[string]any{"iss": "i", "sub": "u", "ver": 8})
+			tok.SetHeaderKID("k")
+			want := func(after string, status Status) {
+				t.Helper()
+				listed := false
+				n.EachStanding(t0, func(s Standing) bool { listed = listed || s.Value > 8; return true })
+				if got := n.status(t, tok); got != status || listed != (status == Revoked) {
+					t.Errorf("%s, stamped %v, after %s: %s, listed %v", name, stamped, after, got, listed)
+				}
+			}
+			if stamped {
+				n.do(t, c.mistake, t0-9*second)
+			} else {
+				write(t, n.Table, c.mistake, t0-9*second)
+			}
+			n.do(t, c.withdrawal, t0-8*second)
+			want("the withdrawal", Active)
+			write(t, n.Table, c.earlier, t0-7*second)
+			want("the earlier release", Revoked)
+			n.do(t, c.withdrawal, t0-6*second)
+			want("a second withdrawal", Active)
+			write(t, n.Table, c.earlier, t0-5*second)
+			n.do(t, c.later, t0-4*second)
+			want("a later write", Revoked)
+			n.do(t, c.withdrawal, t0-3*second)
+			want("a third withdrawal", Active)
+		}
+	}
+}
+
+func TestEarlierReleaseRevokesAWithdrawnKey(t *testing.T) {
+	n, key := &replica{Table: newTable(t, Policy{})}, match(t, "iss=i,header.kid=k")
+	n.do(t, Request{Match: key}, t0-3*second)
+	n.do(t, Request{Action: Withdraw, Match: key}, t0-2*second)
+	shadow, _ := n.Policy().withoutKey(Request{Match: key})
+	write(t, n.Table, Request{Match: shadow, Cutoff: true}, t0-second)
+	if got := n.status(t, token(t, t0-minute, map[string]any{"iss": "i"})); got != Unknown {
+		t.Errorf("without a key id: %s", got)
+	}
+}
+
+// Commit cbd89d5 withdraws a record without stamps by one tombstone with the time 0.
+func TestWithdrawalOfThePromisedRelease(t *testing.T) {
+	n, key := &replica{Table: newTable(t, Policy{})}, Request{Match: match(t, "iss=i,header.kid=k")}
+	tok := token(t, t0-minute, map[string]any{"iss": "i"})
+	tok.SetHeaderKID("k")
+	rule := write(t, n.Table, key, t0-3*second).Main()
+	put(t, n.Table, rule.lift(0, 0, t0-2*second), t0)
+	wantStatus(t, "withdrawn", n.Check(tok, t0), Active)
+	write(t, n.Table, key, t0-second)
+	wantStatus(t, "revoked again", n.Check(tok, t0), Revoked)
 }

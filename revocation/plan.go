@@ -4,16 +4,16 @@ import "time"
 
 // Limits for writers. A request beyond them is refused, never adjusted.
 const (
-	MaxAhead         = 5 * time.Second  // how far ahead a writer may set a cutoff
-	MaxAheadAbsolute = 60 * time.Second // how far ahead any cutoff or stamp may be, with skew and after raising
-	MaxAheadReported = 55 * time.Second // how far ahead an issuer may set one; see [Request.Reported]
+	MaxAhead         = 5 * time.Second  // how far in the future a writer may set an issued-before cutoff
+	MaxAheadAbsolute = 60 * time.Second // hard limit for any cutoff or block timestamp, after skew is added
+	MaxAheadReported = 55 * time.Second // MaxAhead for a token issuer's own requests; see [Request.Reported]
 	MaxCeiling       = 400 * 24 * time.Hour
 )
 
-// earliest is 2000-01-01 in milliseconds. An earlier time must be in seconds.
+// earliest is 2000-01-01 in Unix milliseconds. A smaller time was most likely given in seconds by mistake.
 const earliest = 946_684_800_000
 
-// Action is what a [Request] asks for.
+// Action is the operation of a [Request].
 type Action uint8
 
 // The actions.
@@ -32,25 +32,31 @@ type Below struct {
 	Value int64
 }
 
-// Request is what a writer asks for. Times are Unix milliseconds, and 0 means that the field is not set.
+// Request is a write as its caller states it, before planning. Times are Unix milliseconds, and 0 means that the field
+// is not set.
 type Request struct {
 	Action       Action
 	Match        Match
 	Also         []Match // other matches for the same tokens, from [Policy.Find]; only [Table.Spell] uses them
 	Below        *Below  // revoke tokens whose claim is below the threshold, missing or malformed
-	IssuedBefore int64   // the cutoff; without it the match decides between a plain deny and a cutoff at now
+	IssuedBefore int64   // the cutoff; if 0, the match decides between a plain deny and a cutoff at now
 	Cutoff       bool    // use a cutoff even if the match allows a plain deny
 	ExpiresAt    int64   // default: as long as a matching token can live
-	Keep         []Match // with a cutoff: tokens to spare, each named by {jti}, {token.sha256} or the session claim, with or without iss
+	Keep         []Match // exemptions from a cutoff, each by jti, token.sha256 or session claim; may have iss
 	Reason       Reason
-	Within       Match  // the grant of a limited writer, whose claims the match has: see [Table.Narrowed]
-	Notes        []Note // for the writer, from those who have made the request; [Table.Spell] passes them on
+	Within       Match  // the scope of the caller's credential, which Match includes: see [Table.Narrowed]
+	Notes        []Note // warnings so far, which [Table.Spell] copies to the plan
 
-	// Reported: the issuer of the tokens has asked for this itself. IssuedBefore is then a time of its clock, and the
-	// request needs no confirmation.
+	// Reported is set if the tokens' issuer itself sent the request. IssuedBefore then comes from the issuer's clock,
+	// and the request needs no confirmation.
 	Reported bool `json:"-"`
-	// Records names the rule of an unblock or a withdrawal in place of Match: see [Standing]. Only [Table.Spell] plans it.
+	// Records selects the rule to unblock or withdraw by fingerprint, instead of by Match: see [Standing]. Only
+	// [Table.Spell] plans it.
 	Records []Fingerprint `json:",omitempty"`
+
+	// Token is the verified token that the request was made from, if any. [Table.Spell] keeps the revocation for as
+	// long as that token could be accepted, or adds a note of the kind [NoteOutlived].
+	Token *Claims `json:"-"`
 
 	Attachment *Attachment `json:",omitempty"` // stored with the revocation; only [Table.Spell] plans it
 }
@@ -67,9 +73,9 @@ type Revocation struct {
 	ExpiresAt uint32
 	Reason    Reason
 
-	part   part
-	marked bool    // the plan has its markers
-	stored *stored // stands for Match, if that is not known
+	part   partRef
+	marked bool    // the plan includes this revocation's wildcard entries: see flagMarked
+	stored *stored // replaces Match when only the record's fingerprint is known
 	tagged bool    // see flagTagged
 }
 
@@ -97,23 +103,24 @@ func (k Key) Record(r Revocation) Record {
 
 // Plan is the result of [Table.Plan].
 type Plan struct {
-	// Revocations in writing order: parts come first, and keeps before their cutoff.
+	// Revocations are in writing order: parts (auxiliary records) come first, and keeps before their cutoff.
 	Revocations []Revocation
-	// AlreadyExpired: no verifier accepts a token that the request names, whatever its leeway. There is nothing to store.
+	// AlreadyExpired is set if the tokens have expired beyond any verifier's leeway, so there is nothing to store.
 	AlreadyExpired bool
-	// UsableAfter belongs to the cutoff and is 0 without one. See [UsableAfter].
+	// UsableAfter is the first iat, in Unix milliseconds, that the cutoff accepts, or 0 without a cutoff.
 	UsableAfter int64
-	Notes       []Note // for the writer
-	Effect      string // of a withdrawal: which tokens pass again, in words
+	Notes       []Note // warnings for the caller
+	Effect      string // for a withdrawal: a sentence that says which tokens are accepted again
 }
 
-// Main returns the revocation that was asked for. The others are its parts, keeps and spellings. A plan that is AlreadyExpired has no main revocation.
+// Main returns the revocation that was requested. The others are its auxiliary records, exemptions and alternative
+// spellings. Main must not be called on a plan that is AlreadyExpired.
 func (p Plan) Main() Revocation { return p.Revocations[len(p.Revocations)-1] }
 
-// UsableAfter returns the first whole second, in Unix milliseconds, that passes a cutoff as the iat of a token.
+// UsableAfter rounds a cutoff up to a whole second: the first iat that it does not revoke. Both are Unix milliseconds.
 func UsableAfter(cutoff int64) int64 { return (cutoff + 999) / 1000 * 1000 }
 
-// clocks holds the two times of a writer, and the slack for which expired records are kept. See [Table.Plan].
+// clocks holds the wall clock, the same without forward jumps, and the table's grace period, all in milliseconds.
 type clocks struct{ wall, guarded, slack int64 }
 
 // expired reports whether a record that ends at ms is gone by both clocks.
@@ -124,12 +131,16 @@ func (c clocks) from(d time.Duration) int64 { return max(c.wall, c.guarded) + d.
 
 // Plan turns a request into revocations under the policy in force. Errors are *FieldError. Plan changes nothing.
 //
-// It takes two clocks, in Unix milliseconds. They differ after a jump of the wall clock, and neither is right for every purpose:
+// It takes two clocks, in Unix milliseconds. They differ after a jump of the wall clock, and neither is right for every
+// purpose:
 //
-//   - Cutoffs, stamps and times of denies come from wall, because issuers take iat from a wall clock. A time that the caller states may be ahead of wall by a limit. Guarded time can lag behind a
-//     corrected wall clock for the life of the process. A cutoff at guarded time would then miss the latest tokens, and a stated cutoff would seem too far ahead.
-//   - A request counts as already expired only if both clocks agree and the table's slack has passed too. Verifiers accept tokens for minutes after their exp, and a clock can run ahead
-//     unnoticed. Otherwise a wall clock that has jumped ahead would make the node forget tokens that are alive.
+//   - Cutoffs and the timestamps of blocks and denies come from wall, because issuers take iat from a wall clock. A
+//     time that the caller states may be ahead of wall by a limit. Guarded time can lag behind a corrected wall clock
+//     for the life of the process. A cutoff at guarded time would then miss the latest tokens, and a stated cutoff
+//     would seem too far ahead.
+//   - A request counts as already expired only if both clocks agree and the table's slack has passed too. Verifiers
+//     accept tokens for minutes after their exp, and a clock can run ahead unnoticed. Otherwise a wall clock that has
+//     jumped ahead would make the node forget tokens that are alive.
 //   - A record that is kept for a duration counts from the later of both clocks, so that neither ends it early.
 //
 // The caller decides whether wall can be trusted, before it plans a request without times of its own.
@@ -181,8 +192,8 @@ func (p *Policy) planAll(r Request, now clocks) (Plan, error) {
 	case r.IssuedBefore != 0 || r.Cutoff || len(r.Keep) > 0:
 		return p.planCutoff(r, now)
 	}
-	// A plain deny is for things that do not return with a later login: a token, a session, a signing key. A plain deny of anything wider would lock
-	// its owner out.
+	// A plain deny is for things that a later login does not reuse: a token, a session, a signing key. A plain deny of
+	// anything wider, such as a user, would also reject future logins, so that becomes a cutoff.
 	token, session, key := false, false, false
 	for _, c := range r.Match.claims {
 		token = token || namesToken(c.name)
@@ -199,14 +210,14 @@ func (p *Policy) planAll(r Request, now clocks) (Plan, error) {
 		return p.planCutoff(r, now)
 	}
 	if _, err := thresholdExpiry(r.ExpiresAt, natural); err != nil {
-		return Plan{}, err // the key has signed tokens up to now
+		return Plan{}, err // the deny must outlive the newest token that the key has signed
 	}
 	return planDeny(r, now, natural)
 }
 
 func seconds(ms int64) uint32 { return uint32((ms + 999) / 1000) }
 
-// planDeny makes a plain deny. It ends at the stated time, or else at natural.
+// planDeny plans a plain deny. It expires at r.ExpiresAt, or by default at natural (Unix milliseconds).
 func planDeny(r Request, now clocks, natural int64) (Plan, error) {
 	expires := r.ExpiresAt
 	if expires == 0 {
@@ -257,7 +268,8 @@ func (p *Policy) planCutoff(r Request, now clocks) (Plan, error) {
 	return plan, nil
 }
 
-// keep returns the match of an exemption: the claims of the revocation, and the claim that names the token or session to spare.
+// keep returns the match of an exemption. It combines deny, the match of the cutoff, with kept, which names the exempt
+// token or session.
 func (p *Policy) keep(deny, kept Match) (Match, error) {
 	bad := func(limit string) (Match, error) {
 		return Match{}, &FieldError{Field: "keep", Kind: "not_allowed", Limit: limit}
@@ -316,7 +328,8 @@ func (p *Policy) planBelow(r Request, now clocks) (Plan, error) {
 	}}}, nil
 }
 
-// planBlock makes a block or unblock with a stamp from the wall clock. [Table.Stamp] raises it above the stamp of the record that is held.
+// planBlock plans a block or unblock with a timestamp from the wall clock. [Table.Stamp] later raises it above that of
+// the stored record.
 func (p *Policy) planBlock(r Request, now clocks) (Plan, error) {
 	if r.Below != nil || r.IssuedBefore != 0 || r.Cutoff || len(r.Keep) > 0 {
 		return Plan{}, &FieldError{Field: "match", Kind: "conflict", Limit: "a block takes a match and expires_at only"}
@@ -339,8 +352,8 @@ func (p *Policy) planBlock(r Request, now clocks) (Plan, error) {
 	return Plan{Revocations: []Revocation{rev}}, nil
 }
 
-// longestBlock is the longest time between the stamp of a block and its end, in milliseconds, under any ceiling.
+// longestBlock is the longest time between the timestamp of a block and its expiry, in milliseconds, under any ceiling.
 const longestBlock = int64((MaxCeiling + MaxAheadAbsolute) / time.Millisecond)
 
-// unblockExpiry returns an expiry later than the end of every block with an older stamp.
+// unblockExpiry returns a Unix second by which every block that is older than stamp has expired.
 func unblockExpiry(stamp int64) uint32 { return seconds(stamp + longestBlock) }

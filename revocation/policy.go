@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/revokd/revokd/internal/faults"
 )
 
 // Defaults of [Settings].
@@ -21,31 +19,35 @@ const (
 
 // Settings are the settings of an issuer. Zero fields mean the defaults.
 type Settings struct {
-	// MaxTokenLifetime is the longest lifetime of the issuer's tokens, exp - iat. A cutoff is kept that long. A token with a longer or unknown lifetime is
-	// Unknown. Default 24 h.
+	// MaxTokenLifetime is the longest lifetime of the issuer's tokens, exp - iat. A cutoff is kept that long. A token
+	// with a longer or unknown lifetime is Unknown. Default 24 h.
 	MaxTokenLifetime time.Duration
-	// MaxSessionLifetime is how long a session stays denied if the writer does not say. Default 30 days.
+	// MaxSessionLifetime is how long a session stays revoked if the request has no ExpiresAt. Default 30 days.
 	MaxSessionLifetime time.Duration
-	// Skew is how far the clock of the issuer may be ahead. It is added to cutoffs that the node chooses. At most 60 s less [MaxAhead].
+	// Skew is how far the clock of the issuer may be ahead. It is added to cutoffs that the node chooses. At most 60 s
+	// less [MaxAhead].
 	Skew time.Duration
 	// SessionClaim is the claim that names a session, or a family of refresh tokens. Default "sid".
 	SessionClaim string
-	// UserClaim, ClientClaim and TenantClaim are the claims that name users, clients and tenants. Default: sub, client_id and tenant_id, or the claims that
-	// stand in for them; see [Claims].
+	// UserClaim, ClientClaim and TenantClaim are the claims that name users, clients and tenants. Default: sub,
+	// client_id and tenant_id, or their fallbacks; see [Claims].
 	UserClaim, ClientClaim, TenantClaim string
-	// ActorClaim is an array of texts in which the issuer's tokens name their actors, besides act. Default: none.
+	// ActorClaim names a claim, besides act, that lists a token's actors as an array of strings. Default: none.
 	ActorClaim string
-	// LifetimeWithoutIAT is the lifetime of tokens without iat. They count as issued that long before their exp. 0: unknown. At most MaxTokenLifetime.
+	// LifetimeWithoutIAT is the lifetime of tokens without iat. They count as issued that long before their exp. 0:
+	// unknown. At most MaxTokenLifetime.
 	LifetimeWithoutIAT time.Duration
 	// Backdated is how far the issuer sets iat into the past. At most one hour.
 	Backdated time.Duration
-	// OneDate accepts tokens that have only one of iat and exp. A token without exp counts as expired at the age of MaxTokenLifetime.
+	// OneDate accepts tokens that have only one of iat and exp. A token without exp counts as expired at the age of
+	// MaxTokenLifetime.
 	OneDate bool
 	// AgesOut is like OneDate, and also makes tokens with a longer lifetime expire at that age.
 	AgesOut bool
-	// Earlier has the limits from before MaxTokenLifetime or MaxSessionLifetime was raised. Only [Policy.Succeed] sets it.
+	// Earlier has the limits from before MaxTokenLifetime or MaxSessionLifetime was raised. Only [Policy.Succeed] sets
+	// it.
 	Earlier []Limit
-	// Former: the issuer is no longer listed, and only Earlier matters. Only [Policy.Succeed] sets it.
+	// Former is set if the issuer is no longer configured, so that only Earlier matters. Only [Policy.Succeed] sets it.
 	Former bool
 }
 
@@ -56,7 +58,7 @@ type Limit struct {
 	MaxSessionLifetime time.Duration // 0, from earlier releases: no limit
 }
 
-// binds reports whether a limit is stricter than the settings. A session limit matters only if tokens may outlive it.
+// binds reports whether l is stricter than the settings s. A session limit matters only if tokens may outlive it.
 func (l Limit) binds(s Settings) bool {
 	return l.MaxTokenLifetime < s.MaxTokenLifetime || l.MaxSessionLifetime < min(s.MaxSessionLifetime, s.MaxTokenLifetime)
 }
@@ -68,7 +70,8 @@ func (l Limit) includes(o Limit) bool {
 
 const maxBackdated = time.Hour
 
-// maxEarlier is the largest length of Settings.Earlier. Beyond it the oldest two limits are merged into one that is as strict as both.
+// maxEarlier is the largest length of Settings.Earlier. Beyond it the oldest two limits are merged into one that is as
+// strict as both.
 const maxEarlier = 8
 
 func (s Settings) withDefaults() Settings {
@@ -84,22 +87,24 @@ func (s Settings) withDefaults() Settings {
 	return s
 }
 
-// Policy has the rules that turn requests into revocations: the ceiling, and the settings of issuers.
+// Policy configures how requests become revocations and how long tokens may live: the TTL ceiling, and the settings of
+// each issuer.
 type Policy struct {
 	Ceiling time.Duration // how far ahead ExpiresAt may be; default and maximum 400 days
 	Default Settings      // for issuers that are not listed
-	// Issuers maps exact names of issuers, and patterns, to settings; see [MatchIssuer]. "" stands for tokens without iss.
+	// Issuers maps exact names of issuers, and patterns, to settings; see [MatchIssuer]. "" stands for tokens without
+	// iss.
 	Issuers map[string]Settings
-	// Together: all tokens belong to one trust domain, whatever their iss is. Matches then have no iss.
+	// Together is set if all tokens belong to one trust domain, whatever their iss is. Matches then have no iss.
 	Together bool
-	// Unused: no revocation was ever made under this policy, so none can have been forgotten.
+	// Unused is set if no revocation was ever made under this policy, so none can have been evicted.
 	Unused bool
 
 	byName   map[string]*Settings // Issuers by pointer, because checks must not copy them
 	patterns []string             // the patterns among Issuers, longest first
 }
 
-// ParsePolicy reads a policy that encoding/json has written, validates it and fills in defaults. Errors match [ErrInvalid].
+// ParsePolicy decodes a policy from JSON, validates it and fills in defaults. Errors match [ErrInvalid].
 func ParsePolicy(b []byte) (Policy, error) {
 	var p Policy
 	if err := json.Unmarshal(b, &p); err != nil {
@@ -134,7 +139,6 @@ func (p *Policy) Validate() error {
 	return nil
 }
 
-// index prepares the lookups of [Policy.settings].
 func (p *Policy) index() {
 	p.byName, p.patterns = make(map[string]*Settings, len(p.Issuers)), nil
 	for iss, s := range p.Issuers {
@@ -146,7 +150,8 @@ func (p *Policy) index() {
 	slices.SortFunc(p.patterns, func(a, b string) int { return cmp.Or(len(b)-len(a), strings.Compare(a, b)) })
 }
 
-// MatchIssuer reports whether an issuer equals a name or fits a pattern. Each * in a pattern stands for text without a slash.
+// MatchIssuer reports whether an issuer equals a name or fits a pattern. Each * in a pattern matches any characters
+// except a slash.
 func MatchIssuer(pattern, issuer string) bool {
 	for {
 		p, patternRest, more := strings.Cut(pattern, "/")
@@ -161,15 +166,16 @@ func MatchIssuer(pattern, issuer string) bool {
 	}
 }
 
-// matchPart matches the text between two slashes. It allocates nothing, because checks call it.
+// matchPart is MatchIssuer for one segment between slashes. It allocates nothing, because checks call it.
 func matchPart(pattern, text string) bool {
 	piece, pattern, more := strings.Cut(pattern, "*")
 	text, fits := strings.CutPrefix(text, piece)
 	for fits && more {
-		if piece, pattern, more = strings.Cut(pattern, "*"); !more {
+		piece, pattern, more = strings.Cut(pattern, "*")
+		if !more {
 			return strings.HasSuffix(text, piece)
 		}
-		_, text, fits = strings.Cut(text, piece) // the first place leaves the most text for the other pieces
+		_, text, fits = strings.Cut(text, piece) // the leftmost match leaves the most for the remaining pieces
 	}
 	return fits && text == ""
 }
@@ -211,7 +217,8 @@ func (p *Policy) Settings(issuer string) Settings {
 	return *p.settings(issuer)
 }
 
-// settings returns the settings that apply to an issuer. They must not be changed. byName exists only in a validated policy.
+// settings returns the settings that apply to an issuer. They must not be changed. byName exists only in a validated
+// policy.
 func (p *Policy) settings(issuer string) *Settings {
 	if s := p.byName[issuer]; s != nil {
 		return s
@@ -246,12 +253,14 @@ func (p *Policy) IssuerNames() []string {
 	return slices.DeleteFunc(names, func(name string) bool { return p.Issuers[name].Former })
 }
 
-// Succeed makes p follow the policy old at a time in Unix milliseconds, the later of wall and guarded time. Both policies must be validated.
+// Succeed prepares p to replace the policy old. at is the time of the change in Unix milliseconds, the later of wall
+// and guarded time. Both policies must be validated.
 //
-// Succeed matters when MaxTokenLifetime was raised. Cutoffs from before the change are forgotten after the old lifetime, and some are gone already. Tokens
-// issued before the change therefore stay under the old limit: a token that lives longer is Unknown, as it was before. The same holds for tokens issued up to
-// [MaxAheadAbsolute] after the change, because cutoffs can be that far ahead. Old cutoffs cannot concern later tokens, which may live as long as the new limit
-// allows. Succeed changes no records, and other replicas need only p itself.
+// Succeed matters when MaxTokenLifetime was raised. Cutoffs from before the change are evicted after the old lifetime,
+// and some are gone already. Tokens issued before the change therefore stay under the old limit: a token that lives
+// longer is Unknown, as it was before. The same holds for tokens issued up to [MaxAheadAbsolute] after the change,
+// because cutoffs can be that far ahead. Old cutoffs cannot concern later tokens, which may live as long as the new
+// limit allows. Succeed changes no records, and other replicas need only p itself.
 //
 // A caller that stores the policy must pass the stored one as old at its next start.
 func (p *Policy) Succeed(old *Policy, at int64) {
@@ -259,7 +268,8 @@ func (p *Policy) Succeed(old *Policy, at int64) {
 		return
 	}
 	issuers := make(map[string]Settings, len(p.Issuers))
-	for iss := range old.Issuers { // an issuer that is no longer listed gets the default settings, with its former limits
+	// an issuer that is no longer listed gets the default settings, with its former limits
+	for iss := range old.Issuers {
 		if s, raised := succeed(old.Settings(iss), p.Settings(iss), at); raised {
 			s.Former = true
 			issuers[iss] = s
@@ -273,7 +283,8 @@ func (p *Policy) Succeed(old *Policy, at int64) {
 	p.index()
 }
 
-// succeed adds the limits that still apply to tokens issued under the settings was. It reports whether there are any.
+// succeed returns the new settings, is, with Earlier set to the limits that still apply to tokens issued under the old
+// settings, was. It reports whether there are any.
 func succeed(was, is Settings, at int64) (Settings, bool) {
 	var all []Limit
 	for _, l := range slices.Concat(is.Earlier, was.Earlier, []Limit{{at + MaxAheadAbsolute.Milliseconds(), was.MaxTokenLifetime, was.MaxSessionLifetime}}) {
@@ -305,7 +316,7 @@ func succeed(was, is Settings, at int64) (Settings, bool) {
 func (p *Policy) maxTokenLifetime(m Match) time.Duration {
 	if iss, ok := m.Get("iss"); ok {
 		d := p.Settings(iss.s).MaxTokenLifetime
-		if _, listed := p.Issuers[iss.s]; !listed { // earlier clients know no patterns and use the default
+		if _, listed := p.Issuers[iss.s]; !listed { // clients of earlier releases ignore patterns and use the default
 			d = max(d, p.Default.MaxTokenLifetime)
 		}
 		return d
@@ -315,6 +326,15 @@ func (p *Policy) maxTokenLifetime(m Match) time.Duration {
 		d = max(d, s.MaxTokenLifetime)
 	}
 	return d
+}
+
+// shortestLifetime returns the smallest MaxTokenLifetime of any issuer, now or before it was raised.
+func (p *Policy) shortestLifetime() time.Duration {
+	ms := p.Default.lifetime(unknownTime)
+	for _, s := range p.byName {
+		ms = min(ms, s.lifetime(unknownTime))
+	}
+	return time.Duration(ms) * time.Millisecond
 }
 
 // maxSessionLifetime and skew return the value of the issuer that m names, or the largest of all issuers.
@@ -330,9 +350,6 @@ func (p *Policy) maxSessionLifetime(m Match) time.Duration {
 }
 
 func (p *Policy) skew(m Match) time.Duration {
-	if faults.Mutant("no-skew") {
-		return 0
-	}
 	if iss, ok := m.Get("iss"); ok {
 		return p.Settings(iss.s).Skew
 	}
@@ -348,7 +365,8 @@ func namesToken(name string) bool {
 	return name == "jti" || name == TokenSHA256 || name == tokenTimes || name == tokenMaybe
 }
 
-// namesSession reports whether a claim names a session, or a family of refresh tokens, for the issuer in m or for any issuer.
+// namesSession reports whether a claim names a session, or a family of refresh tokens, for the issuer in m or for any
+// issuer.
 func (p *Policy) namesSession(m Match, name string) bool {
 	if name == DefaultSessionClaim {
 		return true

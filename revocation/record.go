@@ -4,23 +4,21 @@ import (
 	"encoding/binary"
 	"fmt"
 	"time"
-
-	"github.com/revokd/revokd/internal/faults"
 )
 
 // RecordSize is the length of an encoded [Record] in bytes.
 const RecordSize = 40
 
-// maxSlack is the largest slack of a table. maxExpiresAt leaves room for it within 32 bits.
+// maxSlack is the largest TableConfig.Slack. maxExpiresAt leaves room to add it within 32 bits.
 const (
 	maxSlack     = 24 * time.Hour
 	maxExpiresAt = ^uint32(0) - uint32(maxSlack/time.Second)
-	// maxStamp is the largest stamp of a block or unblock. Everything that it lifts ends by maxExpiresAt.
+	// maxStamp is the largest timestamp of a block or unblock, such that the blocks it lifts expire by maxExpiresAt.
 	maxStamp = int64(maxExpiresAt)*1000 - longestBlock
 )
 
-// Class is the rule of a record. Numbers may be added but never changed. A node stores and forwards classes that it does not know, and answers Unknown for
-// tokens that match them.
+// Class is the rule of a record. Numbers may be added but never changed. A node stores and forwards classes that it
+// does not know, and answers Unknown for tokens that match them.
 type Class uint8
 
 // The classes. The zero Class is invalid.
@@ -29,7 +27,7 @@ const (
 	ClassIssuedBefore Class = 2 // matching tokens whose iat is below the threshold
 	ClassBelow        Class = 3 // matching tokens whose compared integer claim is below the threshold
 	ClassBlock        Class = 4 // every matching token, until lifted
-	ClassUnblock      Class = 5 // lifts blocks with an older stamp
+	ClassUnblock      Class = 5 // lifts blocks with an older timestamp
 	ClassKeep         Class = 6 // exempts from the issued-before cutoff it was made with
 )
 
@@ -53,11 +51,9 @@ func (c Class) String() string {
 
 func (c Class) known() bool { return c >= ClassDeny && c <= ClassKeep }
 
-// group returns the class whose key c uses. Block and unblock share a key, and every other class has its own.
+// group returns the class under whose fingerprint c is stored. Block and unblock share one, so that they overwrite each
+// other; every other class has its own.
 func (c Class) group() Class {
-	if faults.Mutant("shared-classes") {
-		return ClassDeny
-	}
 	if c == ClassUnblock {
 		return ClassBlock
 	}
@@ -121,14 +117,14 @@ func Reasons() []string { return append([]string(nil), reasonNames[:]...) }
 // All numbers are big-endian.
 type Record struct {
 	Fingerprint Fingerprint
-	// Value depends on the class: the time when a deny was made, a threshold, the stamp of a block or unblock, or the cutoff that a keep belongs to. Times are
-	// Unix milliseconds.
+	// Value depends on the class: the time when a deny was made, a threshold, the timestamp of a block or unblock, or
+	// the cutoff that a keep belongs to. Times are Unix milliseconds.
 	Value     int64
 	Shape     ShapeID
-	ExpiresAt uint32 // in Unix seconds: the last second in which a matching token can be alive or a block is in force
+	ExpiresAt uint32 // the last Unix second in which a matching token can be valid or a block is in force
 	Class     Class
 	Reason    Reason
-	Flags     uint16 // the low byte is the number of the key in the [Ring]; see flagMarked; the other bits are preserved
+	Flags     uint16 // low byte: number of the key in the [Ring]; high byte: flags, unknown ones preserved
 }
 
 // AppendBinary appends the [RecordSize] bytes of r. The error is always nil.
@@ -142,8 +138,8 @@ func (r Record) AppendBinary(b []byte) ([]byte, error) {
 	return binary.BigEndian.AppendUint16(b, r.Flags), nil
 }
 
-// ParseRecord reads the first [RecordSize] bytes of b. It checks the structure only. Limits that depend on the time do not apply, because peers or the journal
-// have accepted the record already. Errors match [ErrRecord].
+// ParseRecord reads the first [RecordSize] bytes of b. It checks the structure only. Limits that depend on the time do
+// not apply, because peers or the journal have accepted the record already. Errors match [ErrRecord].
 func ParseRecord(b []byte) (Record, error) {
 	if len(b) < RecordSize {
 		return Record{}, fmt.Errorf("%w: %d bytes of %d", ErrRecord, len(b), RecordSize)
@@ -163,8 +159,8 @@ func ParseRecord(b []byte) (Record, error) {
 	return r, nil
 }
 
-// Plausible checks the times of a new record against a clock that can be trusted. Every writer is bound by these limits. wall is in Unix milliseconds. Errors
-// are *FieldError.
+// Plausible checks that the times of a new record are not too far ahead of wall, a trusted clock in Unix milliseconds.
+// The limits apply to every writer. Errors are *FieldError.
 func (r Record) Plausible(wall int64) error {
 	ahead := wall + MaxAheadAbsolute.Milliseconds()
 	switch {
@@ -176,8 +172,9 @@ func (r Record) Plausible(wall int64) error {
 	return nil
 }
 
-// RetainUntil returns the last Unix second for which a record is kept, without the slack. For most records it is ExpiresAt. Blocks and unblocks are kept longer
-// than they are in force, because older ones may still arrive and must be compared with them.
+// RetainUntil returns the last Unix second for which a record is kept, before the grace period. For most records it is
+// ExpiresAt. Blocks and unblocks are kept longer than they are in force, because older ones may still arrive and must
+// be compared with them.
 func (r Record) RetainUntil() uint32 {
 	if r.Class.group() == ClassBlock {
 		return unblockExpiry(r.Value)
@@ -185,7 +182,8 @@ func (r Record) RetainUntil() uint32 {
 	return r.ExpiresAt
 }
 
-// Stamped reports whether the record is a block or an unblock. Of these the one with the later stamp wins.
+// Stamped reports whether the record is a block or an unblock. These merge by last-write-wins on the timestamp in
+// Value, the stamp.
 func (r Record) Stamped() bool { return r.Class.group() == ClassBlock }
 
 // KeyNumber returns the number, in the [Ring], of the record's key.
@@ -204,3 +202,50 @@ func (r Record) valid() error {
 	}
 	return nil
 }
+
+// Join merges two records with the same fingerprint and class group. It is the join of a semilattice, as in a CRDT:
+// commutative, associative and idempotent. The result denies at least as much as each of the two, and for at least as
+// long. The exception is an unblock, which wins over blocks with an older stamp (timestamp).
+//
+//	deny            earlier time made, later ExpiresAt
+//	thresholds      larger threshold, later ExpiresAt
+//	block, unblock  the larger stamp with its ExpiresAt; at a tie block, then the later ExpiresAt
+//	keep, unknown   larger value, later ExpiresAt
+//
+// The larger reason wins and flags are combined. For blocks both come from the record with the winning stamp.
+func Join(a, b Record) Record {
+	if a.Class.group() == ClassBlock && b.Class.group() == ClassBlock {
+		return joinBlock(a, b)
+	}
+	r := a
+	if a.Class == ClassDeny {
+		r.Value = min(a.Value, b.Value)
+	} else {
+		r.Value = max(a.Value, b.Value)
+	}
+	r.ExpiresAt = max(a.ExpiresAt, b.ExpiresAt)
+	r.Reason = max(a.Reason, b.Reason)
+	r.Flags = a.Flags | b.Flags
+	return r
+}
+
+func joinBlock(a, b Record) Record {
+	switch {
+	case a.Value > b.Value:
+		return a
+	case b.Value > a.Value:
+		return b
+	case a.Class != b.Class:
+		if a.Class == ClassBlock {
+			return a
+		}
+		return b
+	}
+	a.ExpiresAt = max(a.ExpiresAt, b.ExpiresAt)
+	a.Reason = max(a.Reason, b.Reason)
+	a.Flags |= b.Flags
+	return a
+}
+
+// Covers reports whether merging r into held would change nothing. For revokd's own packages only.
+func Covers(held, r Record) bool { return Join(held, r) == held }

@@ -9,12 +9,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/revokd/revokd/internal/faults"
 	"github.com/revokd/revokd/ttlstore"
 )
 
-// DefaultSlack is how long a record is kept after ExpiresAt. Verifiers accept leeways of up to five minutes, and clocks differ. The slack is the same in the
-// whole cluster and not part of a record.
+// DefaultSlack is the grace period for which a record is kept after ExpiresAt. Verifiers accept leeways of up to five
+// minutes, and clocks differ. The slack is the same in the whole cluster and not part of a record.
 const DefaultSlack = 10 * time.Minute
 
 // TableConfig configures a [Table]. Zero fields mean the defaults.
@@ -32,16 +31,16 @@ type Table struct {
 	store *ttlstore.Store
 	view  atomic.Pointer[view]
 
-	changes atomic.Pointer[Changes] // nil until somebody asks for them
+	changes atomic.Pointer[Changes] // nil until the first call of Changes
 
-	newcomers  newcomers
-	lastShared atomic.Pointer[lastShared]
+	sharedCandidates sharedCandidates
+	lastShared       atomic.Pointer[lastShared]
 
-	// mu is held exclusively to replace view, and shared to raise a horizon. Sweep must not forget a shape whose horizon a writer has just
-	// raised.
+	// mu is held exclusively to replace view, and shared to raise a horizon (a shape's latest deadline). That keeps
+	// Sweep from dropping a shape whose horizon a writer has just raised.
 	mu        sync.RWMutex
 	nextIndex uint32          // for the next shape; never reused, so that items cannot refer to another shape
-	horizons  []atomic.Uint32 // unused horizons; they are allocated together because a check reads those of all live shapes
+	horizons  []atomic.Uint32 // unused horizons, packed into a cache line because a check reads them all
 }
 
 // NewTable returns an empty table. Errors are those of the policy and of ttlstore.New.
@@ -70,21 +69,23 @@ func NewTable(cfg TableConfig) (*Table, error) {
 // Close frees the table's memory. The table must not be used afterwards.
 func (t *Table) Close() error { return t.store.Close() }
 
-// Ring returns the keys in force.
+// Ring returns the current ring of fingerprint keys.
 func (t *Table) Ring() Ring { return t.view.Load().ring }
 
-// Leaving reports whether the primary key is retired, so that its records are refused; see [Table.Retire]. Records made before [Table.SetRing] would be lost.
+// Leaving reports whether the primary key is retired (see [Table.Retire]). Until [Table.SetRing] is called, new records
+// would be made under that key and refused. For revokd's own packages only.
 func (t *Table) Leaving() bool {
 	v := t.view.Load()
 	return !v.accepts(v.ring.primary)
 }
 
-// Retire prepares the removal of the keys that next lacks. From its return on, records under these keys are refused with [ErrKey], until [Table.SetRing] puts
-// next in force. If there may be live records under such a key, or next does not follow the ring in force, the error matches [ErrKey] and nothing changes. now
-// is guarded time in milliseconds.
+// Retire prepares the removal of the keys that next lacks. Once it returns, records under these keys are refused with
+// [ErrKey], until [Table.SetRing] installs next. If there may be live records under such a key, or next is no successor
+// of the current ring, the error matches [ErrKey] and nothing changes. now is guarded time in milliseconds.
 //
-// A caller that stores the ring writes it between Retire and SetRing. If it wrote it earlier, records under a removed key could still be stored. If it wrote it
-// later, records under a new key could be stored without it.
+// A caller that stores the ring writes it between Retire and SetRing. If it wrote it earlier, records under a removed
+// key could still be stored. If it wrote it later, records under a new key could be stored without it. For revokd's own
+// packages only.
 func (t *Table) Retire(next Ring, now int64) error {
 	sec := unixSeconds(now)
 	t.mu.Lock()
@@ -111,8 +112,8 @@ func (t *Table) Retire(next Ring, now int64) error {
 	return nil
 }
 
-// SetRing puts a ring in force. It retires the keys that the ring lacks and accepts records under the others. Errors are those of [Table.Retire]. Checks that
-// have begun continue with the former ring.
+// SetRing installs a ring. It retires the keys that the ring lacks and accepts records under the others. Errors are
+// those of [Table.Retire]. Checks in progress continue with the former ring.
 func (t *Table) SetRing(next Ring, now int64) error {
 	if err := t.Retire(next, now); err != nil {
 		return err
@@ -130,13 +131,12 @@ func (t *Table) SetRing(next Ring, now int64) error {
 	v := old.next(next, shapes)
 	v.retired = [2]bool{}
 	t.view.Store(v)
-	if !faults.Mutant("sync-old-keys") {
-		t.voidAll()
-	}
+	t.invalidateAll()
 	return nil
 }
 
-// LiveUntil returns the last Unix second in which there may be records under a key. It returns 0 if there have been none.
+// LiveUntil returns the last Unix second in which there may be records under a key. It returns 0 if there have been
+// none.
 func (t *Table) LiveUntil(number uint8) uint32 {
 	v := t.view.Load()
 	if !v.ring.has(number) {
@@ -153,15 +153,10 @@ func (t *Table) SetPolicy(p *Policy) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.view.Store(t.view.Load().under(p))
-	if !faults.Mutant("sync-old-policy") {
-		t.voidAll()
-	}
+	t.invalidateAll()
 }
 
 func (t *Table) deadline(until uint32) uint32 {
-	if faults.Mutant("no-slack") {
-		return until
-	}
 	return addSat(until, t.slack)
 }
 
@@ -202,11 +197,13 @@ func (s *shape) record(r Revocation, e *shapeClass, number uint8) Record {
 	}
 }
 
-// Twin returns the record that the other key would yield. ok is false if the table can hold no competing record under that key.
+// Twin returns the record of r under the non-primary fingerprint key. ok is false if the table can hold no such record.
+// For revokd's own packages only.
 func (t *Table) Twin(r Revocation, now int64) (twin Record, ok bool) {
 	v := t.view.Load()
 	other := 1 - v.ring.primary&1
-	if v.ring.keys[other].key == (Key{}) || r.IsPart() || r.stored != nil { // a part counts for the parent under the same key
+	// A part (auxiliary record) exists only under the key of the record that it belongs to.
+	if v.ring.keys[other].key == (Key{}) || r.IsPart() || r.stored != nil {
 		return Record{}, false
 	}
 	s := v.find(r.Shape)
@@ -220,16 +217,17 @@ func (t *Table) Twin(r Revocation, now int64) (twin Record, ok bool) {
 	return s.record(r, e, v.ring.keys[other].number), true
 }
 
-// activate makes checks look up records with the shape and class of r until a deadline. It returns before the record is stored, so that no check can miss it.
+// activate makes checks look up the shape and class of r until deadline. Merge calls it before it stores r, so that no
+// check can miss the record.
 func (t *Table) activate(r Record, deadline uint32) (*shape, error) {
-	number, bare := r.KeyNumber(), uint32(0)
+	number, unmarked := r.KeyNumber(), uint32(0)
 	if r.Flags&flagMarked == 0 && r.Class != ClassUnblock {
-		bare = min(deadline, t.deadline(r.ExpiresAt))
+		unmarked = min(deadline, t.deadline(r.ExpiresAt))
 	}
 	t.mu.RLock()
 	v := t.view.Load()
 	s := v.byID[r.Shape]
-	active := s != nil && v.accepts(number) && s.raise(r.Class, number&1, deadline, bare)
+	active := s != nil && v.accepts(number) && s.raise(r.Class, number&1, deadline, unmarked)
 	t.mu.RUnlock()
 	if active {
 		return s, nil
@@ -237,47 +235,47 @@ func (t *Table) activate(r Record, deadline uint32) (*shape, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	old := t.view.Load()
-	switch s = old.byID[r.Shape]; {
-	case !old.accepts(number) && !faults.Mutant("unknown-key"):
+	s = old.byID[r.Shape]
+	switch {
+	case !old.accepts(number):
 		return nil, fmt.Errorf("%w: key number %d", ErrKey, number)
 	case s == nil:
 		return nil, ErrUnknownShape
 	case !s.fits(r.Class):
 		return nil, fmt.Errorf("%w: class %s in shape %s", ErrRecord, r.Class, s.text)
-	case s.raise(r.Class, number&1, deadline, bare): // another writer was faster
+	case s.raise(r.Class, number&1, deadline, unmarked): // another writer was faster
 		return s, nil
 	}
 	raise(s.horizon, deadline)
 	group := r.Class.group()
 	made := *s
 	added := shapeClass{group, number & 1, tweak(s.Shape, group), t.newHorizon(deadline), new(atomic.Uint32)}
-	added.bare.Store(bare)
+	added.unmarked.Store(unmarked)
 	made.classes = append(slices.Clone(s.classes), added)
 	next := old.with(&made)
 	t.view.Store(next)
-	if !faults.Mutant("sync-old-shapes") {
-		t.voidAll()
-	}
+	t.invalidateAll()
 	return next.byID[r.Shape], nil
 }
 
-// Delta is the effect of a merge.
+// Delta is the effect of a merge. For revokd's own packages only.
 type Delta struct {
 	Changed bool
-	// Record is what the table holds after the merge. Joined is set if it equals neither the former nor the merged record. Such a record has no dot until it
-	// is merged again with one.
+	// Record is the stored record after the merge. Joined is set if it differs from both the old record and the new
+	// one. It then has no dot (replication id) until it is merged again with one.
 	Record Record
 	Joined bool
-	Dot    uint64 // of the record that the table holds
-	// Loose: nothing changed, but the record that covers this one has no dot, because it comes from a join that nobody has written.
+	Dot    uint64 // replication id of the stored record; 0: none
+	// Loose is set if the stored record already covered the new one but had no dot, because it is the result of a join
+	// that no node has written yet.
 	Loose bool
 }
 
 // MaxRun is the largest number of fingerprints for [Table.Ahead].
 const MaxRun = ttlstore.MaxRun
 
-// Ahead requests the memory that merging records with these fingerprints needs, and does not wait for it. That makes a series of merges faster. It ignores
-// fingerprints beyond [MaxRun].
+// Ahead prefetches the memory for merging records with these fingerprints, which speeds up a batch of merges. It
+// ignores fingerprints beyond [MaxRun]. For revokd's own packages only.
 func (t *Table) Ahead(list []Fingerprint) {
 	var keys [MaxRun]ttlstore.Key
 	n := min(len(list), len(keys))
@@ -287,20 +285,16 @@ func (t *Table) Ahead(list []Fingerprint) {
 	t.store.Ahead(keys[:n])
 }
 
-// Merge joins a record into the table. dot is the number of the record, which the table keeps with it; 0 is none. Every check that begins after Merge has
-// returned finds the record. A record past its retention changes nothing. If limited is set, the store refuses the record when only its reserve is left. Errors
-// match [ErrFull], [ErrUnknownShape], [ErrRecord] and [ErrKey]. now is guarded time in milliseconds.
+// Merge joins a record into the table. dot is the record's replication id (writing node and sequence number), which is
+// stored with it; 0 is none. Every check that begins after Merge has returned finds the record. A record past its
+// retention changes nothing. If limited is set, the store refuses the record when only its reserved capacity is left.
+// Errors match [ErrFull], [ErrUnknownShape], [ErrRecord] and [ErrKey]. now is guarded time in milliseconds.
 func (t *Table) Merge(r Record, dot uint64, now int64, limited bool) (Delta, error) {
 	if err := r.valid(); err != nil {
 		return Delta{}, err
 	}
-	if faults.Mutant("bound-replay") {
-		if err := r.Plausible(now); err != nil {
-			return Delta{}, err
-		}
-	}
 	deadline, sec := t.deadline(r.RetainUntil()), unixSeconds(now)
-	if deadline < sec && !faults.Mutant("accept-expired") {
+	if deadline < sec {
 		return Delta{Record: r, Dot: dot}, nil
 	}
 	s, err := t.activate(r, deadline)
@@ -326,7 +320,7 @@ func (t *Table) Merge(r Record, dot uint64, now int64, limited bool) (Delta, err
 				if d.Dot != 0 || r != held {
 					return old, false
 				}
-				d.Dot = dot // the record gets its dot
+				d.Dot = dot // the record is stored already, but had no replication id
 			case r:
 			default:
 				d.Record, d.Joined, d.Dot = joined, true, 0
@@ -344,12 +338,13 @@ func (t *Table) Merge(r Record, dot uint64, now int64, limited bool) (Delta, err
 		return Delta{}, err
 	}
 	if c := t.changes.Load(); c != nil {
-		c.merged(&r, s, d.Changed)
+		c.merged(&r, s)
 	}
 	return d, nil
 }
 
-// Rename gives a record another dot, if the table holds exactly this record. Its former dot may stand for another record elsewhere.
+// Rename replaces the dot (replication id) of r, if the table holds exactly this record. It is for a record whose old
+// dot may identify a different record on other nodes. For revokd's own packages only.
 func (t *Table) Rename(r Record, dot uint64, now int64) {
 	s, ok := t.view.Load().byID[r.Shape]
 	if !ok {
@@ -376,8 +371,10 @@ func unixSeconds(ms int64) uint32 {
 	return math.MaxUint32
 }
 
-// pack makes an item from a record. The deadline of the item contains ExpiresAt. A block or unblock stays longer, until a time that follows from its stamp. The
-// deadline therefore contains the stamp to the second, and ExpiresAt takes the upper half of the stamp's field.
+// pack encodes a record as a store item: Data[0] is the value, Data[1] the dot, and Data[2] has the shape index, class,
+// reason and flags. Deadline normally encodes ExpiresAt. A block or unblock is retained until a time that follows from
+// its timestamp, so there Deadline encodes the timestamp to the second, and Data[0] has ExpiresAt in its upper half and
+// the timestamp's low 32 bits.
 func (t *Table) pack(key ttlstore.Key, r Record, dot uint64, s *shape) ttlstore.Item {
 	value := uint64(r.Value)
 	if r.Class.group() == ClassBlock {
@@ -395,14 +392,14 @@ func (t *Table) unpack(it *ttlstore.Item, s *shape) Record {
 		ExpiresAt: it.Deadline - t.slack, Class: Class(meta >> 24), Reason: Reason(meta >> 16), Flags: uint16(meta),
 	}
 	if r.Class.group() == ClassBlock {
-		latest := int64(r.ExpiresAt)*1000 - longestBlock // the stamp is at most a second earlier
+		latest := int64(r.ExpiresAt)*1000 - longestBlock // the block's timestamp, rounded up to a second
 		r.Value = latest - int64(uint32(latest)-uint32(it.Data[0]))
 		r.ExpiresAt = uint32(it.Data[0] >> 32)
 	}
 	return r
 }
 
-// Held returns the record that the table holds under the key of r, and its dot.
+// Held returns the stored record with the fingerprint of r, and its dot (replication id).
 func (t *Table) Held(r Record, now int64) (held Record, dot uint64, ok bool) {
 	it, ok := t.store.Lookup(ttlstore.Key{Hi: r.Fingerprint.Hi, Lo: r.Fingerprint.Lo}, unixSeconds(now))
 	if !ok {
@@ -418,7 +415,8 @@ func (t *Table) Held(r Record, now int64) (held Record, dot uint64, ok bool) {
 // Expect makes room for about this many records: see [ttlstore.Store.Expect].
 func (t *Table) Expect(records int) { t.store.Expect(records) }
 
-// Sweep frees the records that have expired before now (guarded time in milliseconds), and forgets shapes without records. Other methods may run meanwhile.
+// Sweep frees the records that have expired before now (guarded time in milliseconds), and forgets shapes without
+// records. Other methods may run meanwhile.
 func (t *Table) Sweep(now int64) ttlstore.SweepStats {
 	sec := unixSeconds(now)
 	stats := t.store.Sweep(sec)
@@ -432,17 +430,21 @@ func (t *Table) Sweep(now int64) ttlstore.SweepStats {
 	return stats
 }
 
-// TableStats counts what a table holds.
+// TableStats has the size and the counters of a table.
 type TableStats struct {
 	ttlstore.Stats
-	Shapes     int // known
+	Shapes     int // defined shapes (sets of claim names), live or not
 	LiveShapes int // shapes that may have live records
 }
 
-// Size returns the number of records, including expired ones that were not swept yet, and their memory in bytes. It is fast.
+// Size returns the number of records, including expired ones that were not swept yet, and their memory in bytes. It is
+// fast.
 func (t *Table) Size() (records int, bytes int64) { return t.store.Size() }
 
-// Stats returns counters; now is guarded time in milliseconds.
+// Stats returns the table's counters as of now, in Unix milliseconds.
 func (t *Table) Stats(now int64) TableStats {
 	return TableStats{Stats: t.store.Stats(), Shapes: len(t.view.Load().shapes), LiveShapes: t.liveShapes(unixSeconds(now))}
 }
+
+// FilterWrong samples the false positive rate of the Bloom filter. For revokd's own packages only.
+func (t *Table) FilterWrong() float64 { return t.store.FilterWrong() }

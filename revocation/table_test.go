@@ -183,7 +183,7 @@ func TestShapesWithoutLiveRecords(t *testing.T) {
 	if _, err := table.Define(Shape{Names: []string{"announced"}}, seconds(t0+day), t0, Admin); err != nil {
 		t.Fatal(err)
 	}
-	odd := map[string]any{"sid": 1.5, "announced": 1.5}
+	odd := map[string]any{"sid": 1e30, "announced": 1e30}
 	wantUnknown(t, "live", table.Check(token(t, t0, odd), t0), CauseClaim)
 	now := t0 + second + ms(DefaultSlack) + second
 	wantStatus(t, "expired", table.Check(token(t, now, odd), now), Active)

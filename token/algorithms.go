@@ -1,7 +1,7 @@
 package token
 
-// otherNames has other names of the algorithms of RFC 7518. The signatures are the same.
-var otherNames = map[string]string{
+// algorithmAliases maps alternative names of signature algorithms to those of RFC 7518.
+var algorithmAliases = map[string]string{
 	"Ed25519": "EdDSA", // RFC 9864; both mean the same for the keys of this package
 
 	// Microsoft.IdentityModel also takes the names of XML signatures (RFC 6931), and .NET writes them into alg.
@@ -19,10 +19,10 @@ var otherNames = map[string]string{
 	"http://www.w3.org/2001/04/xmldsig-more#ecdsa-sha512":    "ES512",
 }
 
-// canonicalAlgorithm returns the name of an algorithm in RFC 7518. Tokens, keys and settings all get that name first,
-// so another name allows nothing that the usual one does not.
+// canonicalAlgorithm returns the RFC 7518 name of an algorithm. Tokens, keys and settings are all normalised with it,
+// so an alias allows nothing that the standard name does not.
 func canonicalAlgorithm(alg string) string {
-	if usual, ok := otherNames[alg]; ok {
+	if usual, ok := algorithmAliases[alg]; ok {
 		return usual
 	}
 	return alg

@@ -15,6 +15,7 @@ import (
 
 // The names are the constants *Signature of SecurityAlgorithms in Microsoft.IdentityModel.Tokens.
 func TestAlgorithmsOfDotNet(t *testing.T) {
+	t.Parallel()
 	const old, pss = "http://www.w3.org/2001/04/xmldsig-more#", "http://www.w3.org/2007/05/xmldsig-more#"
 	secret, private := []byte("a secret that has thirty-two bytes"), must(rsa.GenerateKey(rand.Reader, minRSA))
 	curves := map[string]elliptic.Curve{"256": elliptic.P256(), "384": elliptic.P384(), "512": elliptic.P521()}

@@ -2,6 +2,7 @@ package token
 
 import (
 	"fmt"
+	"hash/maphash"
 	"net/http"
 	"slices"
 	"strings"
@@ -16,34 +17,59 @@ import (
 // Config configures a [Verifier]. Zero fields mean the defaults.
 type Config struct {
 	Issuers []Issuer
-	// Together: all tokens belong to one trust domain, whatever their iss is, and the settings of the first issuer apply to all. An issuer without a name then
-	// accepts tokens with any iss. For an issuer with discovery, a slash at the end of the name does not matter.
-	Together   bool
-	HTTPClient *http.Client  // for key sets; only its transport is used, and redirects are not followed; default http.DefaultTransport
-	Logger     hclog.Logger  // nil: no log
-	Refresh    time.Duration // interval at which key sets and files are read again, with jitter; default 10 min, at least 1 s
-	// Remember is the memory for verified tokens, in bytes. A remembered token is not verified again while its issuer and keys are the same. 0: none.
+	// Together is set if all tokens belong to one trust domain, whatever their iss is. The settings of the first issuer
+	// then apply to all, and an issuer without a name accepts tokens with any iss. For an issuer with discovery, a
+	// trailing slash in the name does not matter.
+	Together bool
+	// HTTPClient fetches key sets. Only its transport is used, and redirects are not followed; default
+	// http.DefaultTransport
+	HTTPClient *http.Client
+	Logger     hclog.Logger // nil: no log
+	// Refresh is the interval at which key sets and files are read again, with jitter; default 10 min, at least 1 s
+	Refresh time.Duration
+	// Remember limits the cache of verified tokens, in bytes. Allow 85 bytes for each token in use; the cache grows on
+	// demand. The signature of a cached token is not verified again while the issuers and keys are the same. 0: no
+	// cache.
 	Remember int64
+	// KeyDir is a directory for the public keys of fetched sets. If an issuer's first fetch fails, the keys that were
+	// fetched within the last 24 hours are used until one succeeds. Empty: keys are kept only in memory.
+	KeyDir string
 }
 
-// Issuer is an issuer of tokens. Its keys come from exactly one of JWKSURL, Discovery, KeysFile, SecretFiles and KeysJSON.
+// Issuer is an issuer of tokens. Its keys come from exactly one of JWKSURL, Discovery, KeysFile, SecretFiles,
+// KeysJSON, Secret and PublicKey.
 type Issuer struct {
-	// Name is the iss of the issuer's tokens. An empty Name stands for tokens without iss, or for any iss: see [Config]. Each * stands for text without a
-	// slash, for issuers that share keys and settings, such as the tenants of a provider.
-	Name      string
-	JWKSURL   string // https, or http on loopback or in a private network
-	Discovery bool   // read the URL of the key set from Name + "/.well-known/openid-configuration" (OpenID Connect Discovery 1.0); Name is a URL like JWKSURL
+	// Name is the iss of the issuer's tokens. An empty Name is for tokens without iss, or for any iss: see [Config].
+	// Each * matches any characters except a slash, for issuers that share keys and settings, such as the tenants of a
+	// provider.
+	Name    string
+	JWKSURL string // https, or http on loopback or in a private network
+	// Discovery reads the URL of the key set from Name + "/.well-known/openid-configuration" (OpenID Connect Discovery
+	// 1.0); Name is a URL like JWKSURL
+	Discovery bool
 	KeysFile  string // a file with a JWK set; it is read again when it changes
-	// SecretFiles contain the secrets that tokens are signed with, as text, bytes, base64 or hex. They can also contain public keys or certificates in PEM, or
-	// JWKs. A token may be signed with any of them. The files are read again when they change.
+	// SecretFiles contain the secrets that tokens are signed with, as text, bytes, base64 or hex. They can also contain
+	// public keys or certificates in PEM, or JWKs. A token may be signed with any of them. The files are read again
+	// when they change.
 	SecretFiles []string
 	KeysJSON    []byte // a JWK set (RFC 7517)
-	// NoKeys takes the place of keys if issuers are together. The verifier then refuses every token, and only the
-	// settings for the node count.
+	Secret      []byte // the HMAC key, byte for byte
+	// PublicKey is an *rsa.PublicKey, an *ecdsa.PublicKey or an ed25519.PublicKey, or a string or []byte with public keys
+	// or certificates in PEM.
+	PublicKey any
+	// KeyID is the id of Secret or of the one key in PublicKey. Tokens that name another key are refused, and those
+	// without a kid get this id. Default: the key has no id, and a token may have any kid.
+	KeyID string
+	// UnknownKeyID says that the nodes may know the key by an id. The claims of a token without a kid then have no
+	// header.kid, so they are Unknown if they are older than the revocation of any key.
+	UnknownKeyID bool
+	// NoKeys declares an issuer without keys, which needs Config.Together. The verifier then rejects every token, and
+	// the entry only supplies [Verifier.Policy].
 	NoKeys bool
 
-	// Algorithms that tokens may be signed with (RFC 7518). By default the asymmetric ones are allowed: RS, PS, ES and EdDSA. With SecretFiles all are allowed.
-	// Otherwise HS256, HS384 and HS512 must be listed. They work only with secrets.
+	// Algorithms that tokens may be signed with (RFC 7518). By default the asymmetric ones are allowed: RS, PS, ES and
+	// EdDSA. With SecretFiles or Secret all are allowed. Otherwise HS256, HS384 and HS512 must be listed. They work only
+	// with secrets.
 	Algorithms []string
 	Types      []string      // accepted values of typ, without "application/"; default: any value, or none
 	Audiences  []string      // accepted values of aud; default: any value, or none
@@ -53,22 +79,25 @@ type Issuer struct {
 	MaxTokenLifetime, MaxSessionLifetime, Skew, LifetimeWithoutIAT time.Duration
 	SessionClaim, UserClaim, ClientClaim, TenantClaim, ActorClaim  string
 
-	// LogoutUser: a logout token that names a session and its user means all tokens of the user. It is for issuers whose access tokens name no session.
+	// LogoutUser makes a logout token that names a session and its user revoke all tokens of the user. It is for
+	// issuers whose access tokens name no session.
 	LogoutUser bool
-	// LogoutAddress is where this issuer sends requests of Global Token Revocation. Only those for this address count. Empty: none do.
+	// LogoutAddress is the URL to which this issuer sends Global Token Revocation requests. Only requests for this URL
+	// are accepted. If it is empty, all are rejected.
 	LogoutAddress string
-	// LogoutFor are the issuers whose users it may log out in that way, and by Shared Signals. Default: itself.
+	// LogoutFor lists the issuers whose users this issuer may log out by Global Token Revocation and Shared Signals.
+	// Default: itself.
 	LogoutFor []string
 
 	Webhook  *Webhook  // nil: the issuer sends none
-	Keycloak *Keycloak // nil: no admin events are read
+	Keycloak *Keycloak // nil: no events are read
 }
 
-// Limits.
+// Limits of the configuration.
 const (
 	MaxIssuers = 1000
 	maxLeeway  = 5 * time.Minute
-	// MaxEarly is how long before its nbf a token passes. The clock of its issuer may be ahead.
+	// MaxEarly is how long before its nbf a token is accepted, because the clock of its issuer may be ahead.
 	MaxEarly = time.Minute
 )
 
@@ -79,15 +108,18 @@ var symmetric = []string{"HS256", "HS384", "HS512"}
 // Verifier verifies tokens. See the package comment.
 type Verifier struct {
 	issuers  atomic.Pointer[issuers]
-	replaced chan struct{} // holds one element when Run must take over new issuers
+	replaced chan struct{} // signals Run to restart with the new issuers; capacity 1
 	client   *http.Client
 	log      hclog.Logger
 	refresh  time.Duration
-	memory   *memory // nil if nothing is remembered
+	remember int64
+	cache    atomic.Pointer[cache] // verified tokens; nil if caching is off
+	headers  headers
+	ready    atomic.Bool // see [Verifier.Ready]
 }
 
-// NewVerifier checks the configuration and reads the keys in it and in files. It starts no goroutine. Errors are *revocation.FieldError, or say what is wrong
-// with a key set.
+// NewVerifier checks the configuration and reads the keys in it and in files. It starts no goroutine. Errors are
+// *revocation.FieldError, or say what is wrong with a key set.
 func NewVerifier(cfg Config) (*Verifier, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = hclog.NewNullLogger()
@@ -107,7 +139,10 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 	if len(cfg.Issuers) > MaxIssuers {
 		return nil, invalid("issuers", "too_large", fmt.Sprintf("at most %d", MaxIssuers))
 	}
-	v := &Verifier{replaced: make(chan struct{}, 1), client: keyClient(cfg.HTTPClient), log: cfg.Logger.Named("token"), refresh: cfg.Refresh, memory: newMemory(cfg.Remember)}
+	v := &Verifier{
+		replaced: make(chan struct{}, 1), client: keyClient(cfg.HTTPClient), log: cfg.Logger.Named("token"),
+		refresh: cfg.Refresh, remember: cfg.Remember, headers: headers{seed: maphash.MakeSeed()},
+	}
 	list := make([]*issuer, 0, len(cfg.Issuers))
 	for _, c := range cfg.Issuers {
 		in := func(err error) error { // adds the name of the issuer if there are several
@@ -122,12 +157,13 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 		if c.NoKeys && (!cfg.Together || len(cfg.Issuers) > 1) {
 			return nil, in(invalid("keys", "conflict", "an issuer without keys is the only one, and needs Together"))
 		}
-		i := newIssuer(c, v.client, v.log)
+		i := v.newIssuer(c)
+		i.stored.dir = cfg.KeyDir
 		i.any, i.anySlash = cfg.Together && c.Name == "", cfg.Together && c.Discovery
 		if err := i.readStatic(); err != nil {
 			return nil, in(err)
 		}
-		if exposed(i.url()) {
+		if plaintext(i.url()) {
 			v.log.Warn("keys are fetched without TLS: anybody who can change traffic in this network can forge tokens",
 				"issuer", i.Name)
 		}
@@ -145,6 +181,7 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 		}
 	}
 	v.issuers.Store(issuers)
+	v.forget()
 	p := v.Policy()
 	if err := p.Validate(); err != nil {
 		return nil, err
@@ -161,13 +198,19 @@ func (i *Issuer) validate() error {
 		return invalid("issuer", "out_of_range", "at most 512 bytes of UTF-8")
 	}
 	sources := 0
-	for _, given := range []bool{i.JWKSURL != "", i.Discovery, i.KeysFile != "", len(i.SecretFiles) > 0, i.KeysJSON != nil, i.NoKeys} {
+	for _, given := range []bool{
+		i.JWKSURL != "", i.Discovery, i.KeysFile != "", len(i.SecretFiles) > 0, i.KeysJSON != nil, i.NoKeys,
+		i.Secret != nil, i.PublicKey != nil,
+	} {
 		if given {
 			sources++
 		}
 	}
 	if sources != 1 {
 		return invalid("keys", "conflict", "exactly one of a JWKS URL, discovery, a file of keys, files of secrets and inline keys")
+	}
+	if i.KeyID != "" && (!i.bare() || i.UnknownKeyID || revocation.String(i.KeyID).Kind() != revocation.KindString) {
+		return invalid("key_id", "conflict", "at most 512 bytes of UTF-8, and only for a secret or a public key")
 	}
 	if i.JWKSURL != "" {
 		if err := safeURL("jwks_url", i.JWKSURL); err != nil {
@@ -184,7 +227,7 @@ func (i *Issuer) validate() error {
 	}
 	if len(i.Algorithms) == 0 {
 		i.Algorithms = asymmetric
-		if len(i.SecretFiles) > 0 {
+		if len(i.SecretFiles) > 0 || i.Secret != nil {
 			i.Algorithms = slices.Concat(asymmetric, symmetric)
 		}
 	}

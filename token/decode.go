@@ -9,12 +9,12 @@ import (
 // Decoder reads tokens like [ParseUnverified], for a caller that verifies the signature itself and so needs all parts.
 // The zero Decoder is ready, and may be used concurrently.
 type Decoder struct {
-	last atomic.Pointer[header] // the tokens of one key have the same header, which is read once
+	last atomic.Pointer[header] // the last header parsed, since the tokens of one key share it
 }
 
 // Unverified is a token that a [Decoder] has read.
 type Unverified struct {
-	Claims          *revocation.Claims // as from [ParseUnverified]
+	Claims          *revocation.Claims // as [ParseUnverified] returns them
 	Header, Members revocation.Object  // Members are those of the payload; see [revocation.ParseObject]
 	Signature       []byte
 	Signed          string // header.payload

@@ -11,11 +11,11 @@ import (
 // Webhook says how an issuer reports logouts in webhooks. A [Verifier] only keeps these settings.
 type Webhook struct {
 	SecretFiles []string // a message may be signed with any of the secrets
-	Provider    string   // the name of a ready mapping
+	Provider    string   // the name of a built-in mapping of events
 	Rules       []WebhookRule
 }
 
-// WebhookRule says which events end tokens. Its texts are JSON pointers into the event, such as /data/id.
+// WebhookRule says which events revoke tokens. Its strings are JSON pointers into the event, such as /data/id.
 type WebhookRule struct {
 	If      map[string]any `json:"if"` // the values that an event must have
 	User    string         `json:"user"`
@@ -31,7 +31,7 @@ type Keycloak struct {
 	URL        string `json:"url"`       // of the server, without /realms; default: that in the name of the issuer
 }
 
-// RealmsPath stands between the server and the realm in the name of an issuer of Keycloak.
+// RealmsPath separates the server URL from the realm in a Keycloak issuer name.
 const RealmsPath = "/realms/"
 
 func (i *Issuer) validateEvents() error {
@@ -58,8 +58,8 @@ func (v *Verifier) Issuers() (list []*Issuer) {
 	return list
 }
 
-// VerifyAction is [Verifier.VerifyReport] for what Keycloak sends to the Admin URL of a client. Such a token has no
-// iss, so its issuer is the one realm whose key has signed it.
+// VerifyAction is [Verifier.VerifyReport] for the tokens that Keycloak sends to a client's Admin URL. Such a token has
+// no iss, so its issuer is the one realm whose key has signed it.
 func (v *Verifier) VerifyAction(ctx context.Context, raw string) (*Report, error) {
 	p, err := parse(raw)
 	if err != nil {
@@ -72,7 +72,8 @@ func (v *Verifier) VerifyAction(ctx context.Context, raw string) (*Report, error
 		if !realm || !slices.Contains(i.Algorithms, p.alg) {
 			continue
 		}
-		if realms = append(realms, i); i.keys.Load() != nil {
+		realms = append(realms, i)
+		if i.keys.Load() != nil {
 			if _, err := p.signer(*i.keys.Load()); err == nil {
 				signers = append(signers, i)
 			}
@@ -85,7 +86,7 @@ func (v *Verifier) VerifyAction(ctx context.Context, raw string) (*Report, error
 		return nil, invalid("token", "conflict", "a key of one realm: several realms have this one")
 	}
 	err = ErrUnknownIssuer
-	for _, i := range realms { // the key may be new
+	for _, i := range realms { // the key may be new, so refetch the key sets
 		_, failed := i.signer(ctx, p, true)
 		if failed == nil {
 			return i.report(p, i.Name), nil

@@ -40,9 +40,10 @@ func FuzzKeySet(f *testing.F) {
 		f.Add(b, true)
 	}
 	f.Fuzz(func(t *testing.T, b []byte, fetched bool) {
-		i := newIssuer(Issuer{Name: iss, KeysJSON: slices.Concat([]byte{' '}, b)}, nil, hclog.NewNullLogger())
+		v := &Verifier{client: keyClient(&http.Client{Transport: pages{"/keys": b}}), log: hclog.NewNullLogger()}
+		i := v.newIssuer(Issuer{Name: iss, KeysJSON: slices.Concat([]byte{' '}, b)})
 		if fetched {
-			i = newIssuer(Issuer{Name: iss, JWKSURL: iss + "/keys"}, keyClient(&http.Client{Transport: pages{"/keys": b}}), hclog.NewNullLogger())
+			i = v.newIssuer(Issuer{Name: iss, JWKSURL: iss + "/keys"})
 		}
 		var err error
 		alloctest.AtMost(t, 40*len(b)+256<<10, func() { // 200 keys of 400 bytes, twice
@@ -86,7 +87,7 @@ func FuzzDiscovery(f *testing.F) {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		i := &issuer{Issuer: Issuer{Name: iss, Discovery: true}, client: keyClient(&http.Client{Transport: pages{"/.well-known/openid-configuration": b}})}
+		i := &issuer{forget: func() {}, Issuer: Issuer{Name: iss, Discovery: true}, client: keyClient(&http.Client{Transport: pages{"/.well-known/openid-configuration": b}})}
 		var url string
 		var err error
 		alloctest.AtMost(t, 40*len(b)+64<<10, func() { url, err = i.discover(t.Context()) })

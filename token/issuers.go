@@ -17,7 +17,7 @@ type issuers struct {
 	byName   map[string]*issuer
 	patterns []*issuer // issuers with a * in their names, longest first
 	together bool
-	first    *issuer // its settings apply to all if they are together
+	first    *issuer // its settings apply to all tokens if together is set
 }
 
 func newIssuers(list []*issuer, together bool) (*issuers, error) {
@@ -35,7 +35,8 @@ func newIssuers(list []*issuer, together bool) (*issuers, error) {
 		}
 	}
 	slices.SortFunc(s.patterns, func(a, b *issuer) int {
-		return cmp.Or(len(b.Name)-len(a.Name), strings.Compare(a.Name, b.Name)) // the same order as in revocation.Policy
+		// the same order as in revocation.Policy
+		return cmp.Or(len(b.Name)-len(a.Name), strings.Compare(a.Name, b.Name))
 	})
 	if len(list) > 0 {
 		s.first = list[0]
@@ -63,7 +64,7 @@ func (s *issuers) of(c *revocation.Claims) (*issuer, error) {
 	return nil, unknown(without)
 }
 
-// amongAll continues of for issuers that are together.
+// amongAll is the fallback of [issuers.of] under Config.Together. without says that the token has no iss.
 func (s *issuers) amongAll(name string, without bool) (*issuer, error) {
 	for _, i := range s.byName {
 		if !i.anySlash || strings.TrimSuffix(i.Name, "/") != strings.TrimSuffix(name, "/") {
@@ -91,11 +92,13 @@ func unknown(without bool) error {
 	return ErrUnknownIssuer
 }
 
-// Replace makes v use the issuers of next, which must not be used afterwards. The change applies from one token to the next. If an issuer reads its keys from
-// the same place as before, the old keys stay in use until Run has read them again, which it does at once.
+// Replace makes v use the issuers of next, which must not be used afterwards. The switch is atomic. If an issuer's key
+// source is unchanged, the old keys stay in use until Run has read them again, which it does at once.
 func (v *Verifier) Replace(next *Verifier) {
+	v.Ready() // records that the former issuers had keys
 	was, is := v.issuers.Load(), next.issuers.Load()
 	for name, i := range is.byName {
+		i.forget = v.forget
 		old := was.byName[name]
 		if old == nil || old.JWKSURL != i.JWKSURL || old.Discovery != i.Discovery || old.KeysFile != i.KeysFile ||
 			!slices.Equal(old.SecretFiles, i.SecretFiles) || !bytes.Equal(old.KeysJSON, i.KeysJSON) {
@@ -107,7 +110,7 @@ func (v *Verifier) Replace(next *Verifier) {
 		}
 	}
 	v.issuers.Store(is)
-	v.memory.clear() // tokens that are verified meanwhile with the former issuers are not found either
+	v.forget()
 	select {
 	case v.replaced <- struct{}{}:
 	default:
@@ -125,7 +128,8 @@ func (v *Verifier) Policy() revocation.Policy {
 	p := revocation.Policy{Issuers: make(map[string]revocation.Settings, len(s.byName))}
 	for name, i := range s.byName {
 		p.Issuers[name] = i.settings()
-		// Tokens of unlisted issuers count as living longest. If such an issuer is listed later, all its older tokens can then be judged.
+		// Unlisted issuers get the longest lifetime of all. If one is configured later, its revocations have then been
+		// kept long enough, and checks of its older tokens need not answer Unknown.
 		p.Default.MaxTokenLifetime = max(p.Default.MaxTokenLifetime, revocation.DefaultMaxTokenLifetime, p.Issuers[name].MaxTokenLifetime)
 	}
 	return p
@@ -135,7 +139,7 @@ func (v *Verifier) Policy() revocation.Policy {
 var entra = []string{"login.microsoftonline.com", "sts.windows.net"}
 
 const (
-	entraUser      = "oid" // sub is different in each application
+	entraUser      = "oid" // Entra gives one user a different sub in each application
 	entraBackdated = 5 * time.Minute
 )
 

@@ -1,16 +1,20 @@
 package token
 
 import (
+	"bytes"
 	"strings"
 	"unicode/utf8"
 )
 
-// decodeAsJJWT returns the key that jjwt up to 0.9 makes of a secret that it gets as text, and how many characters
-// other than = went into it. jjwt hands the text to the base64 decoder of JAXB, which refuses nothing in ASCII. The
-// decoder skips characters outside its alphabet, and drops the last ones unless they make four.
+// alphanumeric is the part that both alphabets of base64 have in common.
+const alphanumeric = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
+
+// decodeAsJJWT returns the key that jjwt up to 0.9 derives from a secret given as a string, and how many characters
+// other than = went into it. jjwt passes the string to JAXB's base64 decoder, which accepts any ASCII: it skips
+// characters outside its alphabet, and drops an incomplete last group of four.
 func decodeAsJJWT(text []byte) (secret []byte, letters int) {
 	const (
-		alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
+		alphabet = alphanumeric + "+/"
 		padding  = 0x7f // the decoder takes = anywhere, and computes with this value
 	)
 	values := make([]byte, 0, len(text))
@@ -42,15 +46,58 @@ func decodeAsJJWT(text []byte) (secret []byte, letters int) {
 	return secret, letters
 }
 
-// addJJWT adds the key that jjwt makes of some letters of a secret with size characters. The node accepts that key
-// also if the application does not use jjwt. So it must keep at least half of the secret, or be long enough by itself.
-// Otherwise a good secret of mostly punctuation would open the node to a key of a few bytes.
+// decodeAsJJWT10 is decodeAsJJWT for jjwt from 0.10 on, with one of its two alphabets. That decoder trims other
+// characters from both ends and fails on them elsewhere. It reads = as zero, shortens the key by a byte for each of up
+// to two = at the end, and accepts any length. It returns nil for a key that is too short for jjwt to sign with.
+func decodeAsJJWT10(text []byte, alphabet string) (secret []byte, letters int) {
+	text = bytes.TrimFunc(text, func(r rune) bool {
+		return r <= 0xff && r != '=' && !strings.ContainsRune(alphabet, r)
+	})
+	var bits, n uint
+	for _, c := range text {
+		v := strings.IndexByte(alphabet, c)
+		if v >= 0 {
+			letters++
+		} else if c != '=' {
+			break
+		}
+		bits, n = bits<<6|uint(max(v, 0)), n+6
+		if n >= 8 {
+			n -= 8
+			secret = append(secret, byte(bits>>n))
+		}
+	}
+	size := len(text)*6/8 - min(2, len(text)-len(bytes.TrimRight(text, "=")))
+	if size < minSecret || len(secret) < size {
+		return nil, 0
+	}
+	return secret[:size], letters
+}
+
+// jjwtKey is a key that jjwt derives from a secret, and the number of characters other than = that went into it.
+type jjwtKey struct {
+	secret  []byte
+	letters int
+}
+
+// jjwtKeys returns the keys that the versions of jjwt derive from a secret given as a string.
+func jjwtKeys(text []byte) (keys [3]jjwtKey) {
+	keys[0].secret, keys[0].letters = decodeAsJJWT(text)
+	keys[1].secret, keys[1].letters = decodeAsJJWT10(text, alphanumeric+"+/")
+	keys[2].secret, keys[2].letters = decodeAsJJWT10(text, alphanumeric+"-_")
+	return keys
+}
+
+// addJJWT adds secret, a key that jjwt derives from a text. size counts the text's characters, and letters those that
+// jjwt used. The node accepts that key even if the application does not use jjwt, so it must keep at least half of the
+// secret or be long enough by itself. Otherwise a strong secret of mostly punctuation would yield a guessable key of a
+// few bytes.
 func (s *keyring) addJJWT(secret []byte, letters, size int) {
 	switch {
 	case len(secret) == 0 || s.holds(secret):
 	case 2*letters < size && letters*3/4 < minSecret:
-		s.skip("the secret as jjwt up to 0.9 reads it, which is less than half of it. " +
-			"If the application uses that jjwt, put only the letters, digits, +, / and = of the secret into the file")
+		s.skip("the secret as jjwt reads it, which is less than half of it. " +
+			"If the application uses jjwt, put only the letters, digits, +, / and = of the secret into the file")
 	default:
 		s.keys = append(s.keys, key{key: secret, cut: len(secret) < minSecret})
 	}

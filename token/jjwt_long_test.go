@@ -41,7 +41,7 @@ func TestRealJJWT(t *testing.T) {
 	current := []string{"io/jsonwebtoken/jjwt-*/0.13.0", "com/fasterxml/jackson/core/*/2.12.*"}
 
 	// The tokens that the ordinary tests use are those of jjwt.
-	for program, jars := range map[string][]string{"Old": old, "Current": current} {
+	for program, jars := range map[string][]string{"Old": old, "Current": current, "Base64Text": current} {
 		secrets, saved := savedByJJWT(t, program)
 		for i, token := range sign(program, secrets, jars...) {
 			if token != saved[i] {
@@ -61,6 +61,21 @@ func TestRealJJWT(t *testing.T) {
 		secrets[i] = strings.TrimRight(secrets[i], "=") // jjwt throws an exception for = after an incomplete group
 	}
 	for i, token := range sign("Old", secrets, old...) {
+		if _, err := must(together(t, secrets[i]+"\n")).Verify(t.Context(), token, now.UnixMilli()); err != nil {
+			t.Errorf("%q: %v", secrets[i], err)
+		}
+	}
+
+	for i := range secrets {
+		chars := alphanumeric + []string{"+/=", "-_="}[i%2]
+		secret := fmt.Sprintf("some%04d", i)
+		for range 40 + random.IntN(60) {
+			secret += string(chars[random.IntN(len(chars))])
+		}
+		secrets[i] = strings.Repeat("!", random.IntN(2)) + secret + strings.Repeat("=", random.IntN(4)) +
+			strings.Repeat("$", random.IntN(2))
+	}
+	for i, token := range sign("Base64Text", secrets, current...) {
 		if _, err := must(together(t, secrets[i]+"\n")).Verify(t.Context(), token, now.UnixMilli()); err != nil {
 			t.Errorf("%q: %v", secrets[i], err)
 		}

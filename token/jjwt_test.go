@@ -27,7 +27,7 @@ func savedByJJWT(t *testing.T, program string) (secrets, tokens []string) {
 }
 
 func TestTokensOfJJWT(t *testing.T) {
-	for _, program := range []string{"Old", "Current"} {
+	for _, program := range []string{"Old", "Current", "Base64Text"} {
 		secrets, tokens := savedByJJWT(t, program)
 		for i, secret := range secrets {
 			v := must(together(t, secret+"\n"))

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/MicahParks/jwkset"
+	"github.com/golang-jwt/jwt/v5"
 )
 
 // Limits of keys.
@@ -23,11 +24,19 @@ const (
 	maxCandidates = 64
 )
 
-// key is a verification key.
 type key struct {
 	kid, alg string // alg is empty if the set does not name one
 	key      any    // *rsa.PublicKey, *ecdsa.PublicKey, ed25519.PublicKey, []byte
-	cut      bool   // jjwt has made a key of fewer than minSecret bytes from a longer secret
+	cut      bool   // the secret as the Java library jjwt decodes it, and shorter than minSecret
+	macs     *macs  // for a secret in a set that is in use
+}
+
+// signed reports whether k, which fits the token's algorithm, has made its signature.
+func (k key) signed(p *parsed) bool {
+	if secret, ok := k.key.([]byte); ok && k.macs != nil {
+		return k.macs.verify(p, secret)
+	}
+	return jwt.GetSigningMethod(p.alg).Verify(p.signed, p.signature, k.key) == nil
 }
 
 // same reports whether two keys accept the same tokens.
@@ -45,7 +54,8 @@ func (k key) same(o key) bool {
 
 var curveBits = map[string]int{"ES256": 256, "ES384": 384, "ES512": 521}
 
-// fits reports whether a key is for an algorithm. The type of the key decides, so a public key is never used as a secret.
+// fits reports whether a key is for an algorithm. The type of the key decides, so a public key is never used as a
+// secret.
 func (k key) fits(alg string) bool {
 	if k.alg != "" && k.alg != alg {
 		return false
@@ -71,7 +81,7 @@ type keyring struct {
 	shared  bool     // the provider uses a key of the set for many issuers
 }
 
-// add adds a key, or notes why it is skipped.
+// add adds a key, or records in s.skipped why it is unusable.
 func (s *keyring) add(k key) {
 	switch pub := publicKey(k.key).(type) {
 	case *rsa.PublicKey:
@@ -147,8 +157,8 @@ func (j *jwk) read(raw json.RawMessage) error {
 	return nil
 }
 
-// parseKeySet reads a JWK set and skips keys that cannot be used (RFC 7517, section 5). It counts the keys before it decodes them, because an empty key of
-// three bytes takes four hundred in memory.
+// parseKeySet reads a JWK set and skips keys that cannot be used (RFC 7517, section 5). It limits the number of keys
+// before it decodes them, because the three bytes "{}," decode to about 400 bytes of memory.
 func parseKeySet(b []byte) (s keyring, err error) {
 	var set struct {
 		Keys    []json.RawMessage `json:"keys"`
@@ -180,7 +190,7 @@ func (s *keyring) addJWK(raw json.RawMessage) {
 	}
 	switch {
 	case j.Use == "enc":
-		return // providers publish such keys beside the others
+		return // encryption keys are normal in a set, so skip them without a warning
 	case j.Use != "" && j.Use != "sig":
 		s.skip("a key with another use than sig")
 		return

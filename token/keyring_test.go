@@ -30,7 +30,8 @@ func odd(s signer, change map[string]any) string {
 		panic(err)
 	}
 	for name, v := range change {
-		if members[name] = v; v == nil {
+		members[name] = v
+		if v == nil {
 			delete(members, name)
 		}
 	}
@@ -106,7 +107,11 @@ func TestSharedKeys(t *testing.T) {
 func TestSkippedKeysAreLoggedOnce(t *testing.T) {
 	var log lockedBuffer
 	body := []byte(`{"keys":[` + odd(ed, map[string]any{"use": "tls"}) + `,` + odd(rs, nil) + `]}`)
-	i := newIssuer(Issuer{Name: iss, JWKSURL: iss + "/keys"}, keyClient(&http.Client{Transport: pages{"/keys": body}}), hclog.New(&hclog.LoggerOptions{Output: &log}))
+	v := &Verifier{
+		client: keyClient(&http.Client{Transport: pages{"/keys": body}}),
+		log:    hclog.New(&hclog.LoggerOptions{Output: &log}),
+	}
+	i := v.newIssuer(Issuer{Name: iss, JWKSURL: iss + "/keys"})
 	for range 3 {
 		if err := i.read(t.Context()); err != nil {
 			t.Fatal(err)
@@ -187,6 +192,7 @@ func (m *moody) RoundTrip(r *http.Request) (*http.Response, error) {
 // While an issuer is out of order, it is open whether a new key is one of its own: its tokens can
 // be verified later, and are as soon as it is back.
 func TestIssuerOutOfOrder(t *testing.T) {
+	t.Parallel()
 	for _, status := range []int{0, http.StatusTooManyRequests, http.StatusInternalServerError, http.StatusServiceUnavailable} {
 		synctest.Test(t, func(t *testing.T) {
 			m := new(moody)

@@ -19,7 +19,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/golang-jwt/jwt/v5"
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
@@ -31,7 +30,8 @@ import (
 const (
 	maxKeySet    = 1 << 20 // bytes
 	fetchTimeout = 10 * time.Second
-	// unknownEvery is the interval at which tokens with an unknown key may cause a fetch. It has a limit because attackers choose key ids.
+	// unknownEvery is the minimum interval between fetches that tokens with an unknown key trigger, because attackers
+	// can choose key ids.
 	unknownEvery = 5 * time.Second
 	// fileEvery is the interval at which files are checked for changes.
 	fileEvery     = 5 * time.Second
@@ -44,29 +44,35 @@ type issuer struct {
 	Issuer
 	client *http.Client
 	log    hclog.Logger
+	forget func() // empties the verifier's cache; called after the keys or the exact name have changed
 
 	userClaim string // from the settings; empty: sub
 
 	any      bool                   // tokens with any iss are accepted
 	keys     atomic.Pointer[[]key]  // the last good set; nil before the first one
-	anySlash bool                   // a slash at the end of the name does not matter; the discovery document has the exact name
-	named    atomic.Pointer[string] // the exact name
+	anySlash bool                   // ignore a trailing slash; discovery supplies the exact name
+	named    atomic.Pointer[string] // the exact name, from the discovery document
 
-	reading chan struct{} // holds one element while a set is being read; other callers share the result
+	reading chan struct{} // semaphore held during a read of the key set; waiters share the result
 	renewal *rate.Limiter // limits reads that are caused by tokens with an unknown key
-	wanted  chan struct{} // holds one element when such a token came while the set could not be read
+	wanted  chan struct{} // asks keepFresh for an early read; capacity 1
 	seen    []os.FileInfo // state of the files at the last read; guarded by reading
 	noted   string        // the last warning about the set; guarded by reading
 	err     atomic.Pointer[string]
 	short   atomic.Bool            // a secret is shorter than minSecret
 	host    atomic.Pointer[string] // host of the first iss that was a URL, if any iss is accepted
 	hosts   atomic.Bool            // another iss had a different host
+	lastIss atomic.Pointer[string] // the last iss that seeHost has parsed
 
-	suspects suspects
+	unknownKeyTokens unknownKeyTokens
+	stored           keyFile
 }
 
-func newIssuer(c Issuer, client *http.Client, log hclog.Logger) *issuer {
-	i := &issuer{Issuer: c, client: client, log: log, userClaim: c.settings().UserClaim, reading: make(chan struct{}, 1), wanted: make(chan struct{}, 1)}
+func (v *Verifier) newIssuer(c Issuer) *issuer {
+	i := &issuer{
+		Issuer: c, client: v.client, log: v.log, forget: v.forget, userClaim: c.settings().UserClaim,
+		reading: make(chan struct{}, 1), wanted: make(chan struct{}, 1),
+	}
 	every := unknownEvery
 	if i.url() == "" {
 		every = time.Second // reading a file costs nothing
@@ -75,10 +81,10 @@ func newIssuer(c Issuer, client *http.Client, log hclog.Logger) *issuer {
 	return i
 }
 
-// signer returns the key that has signed a token. See [issuer.findSigner].
+// signer is [issuer.findSigner], and also warns once if tokens are signed with a weak key that jjwt has derived.
 func (i *issuer) signer(ctx context.Context, p *parsed, patient bool) (key, error) {
 	k, err := i.findSigner(ctx, p, patient)
-	// Only a token shows that the application reads its secret as jjwt does. Before that, a warning would be noise.
+	// Warn here and not when the key is loaded: only a token signed with it shows that the application uses jjwt.
 	if k.cut && !i.short.Load() && !i.short.Swap(true) {
 		i.log.Warn("tokens are signed with fewer than 32 bytes, because jjwt reads the secret as base64: "+
 			"anybody who has a token can try to guess them, and could then forge tokens", "issuer", i.Name)
@@ -91,17 +97,17 @@ var errOtherKey = fmt.Errorf("%w: not made with the key that the token names", E
 
 // signer tries the keys that may have signed a token: those with its key id and those without one.
 func (p *parsed) signer(keys []key) (key, error) {
-	method := jwt.GetSigningMethod(p.alg)
 	err := ErrUnknownKey
 	tried := 0
 	for _, k := range keys {
 		if !k.fits(p.alg) || p.kid != "" && k.kid != "" && k.kid != p.kid {
 			continue
 		}
-		if tried++; tried > maxCandidates {
+		tried++
+		if tried > maxCandidates {
 			break
 		}
-		if method.Verify(p.signed, p.signature, k.key) == nil {
+		if k.signed(p) {
 			return k, nil
 		}
 		if p.kid != "" && k.kid == p.kid {
@@ -119,7 +125,7 @@ func (i *issuer) failing() bool {
 	return err != nil && *err != ""
 }
 
-// want asks Run to try again soon.
+// want asks the issuer's background goroutine to read the key set soon. It does not block.
 func (i *issuer) want() {
 	select {
 	case i.wanted <- struct{}{}:
@@ -134,6 +140,12 @@ func (i *issuer) url() string {
 	return i.JWKSURL
 }
 
+// bare reports whether the issuer's key was given as a value.
+func (i *Issuer) bare() bool { return i.Secret != nil || i.PublicKey != nil }
+
+// fixed reports whether the issuer's keys can never change.
+func (i *Issuer) fixed() bool { return i.bare() || i.KeysJSON != nil }
+
 // readStatic reads keys that do not need the network.
 func (i *issuer) readStatic() error {
 	if i.url() != "" || i.NoKeys {
@@ -144,15 +156,16 @@ func (i *issuer) readStatic() error {
 
 // read reads the key set from its source, and keeps it if it is good.
 func (i *issuer) read(ctx context.Context) error {
-	i.suspects.begin()
+	i.unknownKeyTokens.begin()
 	err := i.readAny(ctx)
 	message := ""
 	if err != nil {
 		message = err.Error()
 	} else {
-		i.suspects.succeed()
+		i.unknownKeyTokens.succeed()
 	}
 	i.err.Store(&message)
+	i.syncStored(err == nil)
 	return err
 }
 
@@ -163,15 +176,19 @@ func (i *issuer) readAny(ctx context.Context) error {
 	}
 	i.note(&set)
 	if err := set.usable(); err != nil {
-		i.seen = nil // the next attempt then reports the same error
+		i.seen = nil // force a reread, so that the next attempt reports the same error
 		return err
 	}
 	if set.shared && i.any {
 		return invalid("keys", "not_allowed", "keys of one issuer: the provider uses these for all its customers, so configure the issuer")
 	}
 	i.short.Store(set.short)
-	if old := i.keys.Load(); old == nil || !slices.EqualFunc(*old, set.keys, key.same) { // with equal keys, remembered tokens stay valid
+	if old := i.keys.Load(); old == nil || !slices.EqualFunc(*old, set.keys, key.same) {
+		for n := range set.keys {
+			set.keys[n].macs = new(macs)
+		}
 		i.keys.Store(&set.keys)
+		i.forget()
 	}
 	return nil
 }
@@ -181,6 +198,15 @@ func (i *issuer) load(ctx context.Context) (set keyring, changed bool, err error
 	switch {
 	case i.KeysFile != "" || len(i.SecretFiles) > 0:
 		return i.loadFiles()
+	case i.bare():
+		set, err = bareKeys(i.Secret, i.PublicKey)
+		if i.KeyID != "" && len(set.keys) > 1 {
+			return set, false, invalid("key_id", "conflict", "the id of one key: for several keys with ids, use a key set")
+		}
+		if len(set.keys) == 1 {
+			set.keys[0].kid = i.KeyID
+		}
+		return set, true, err
 	case i.KeysJSON != nil:
 		set, err = parseKeySet(i.KeysJSON)
 		return set, true, err
@@ -234,7 +260,7 @@ func (i *issuer) loadFiles() (set keyring, changed bool, err error) {
 	return set, true, nil
 }
 
-// note logs each oddity of a set once.
+// note logs the warnings about a key set, each only once.
 func (i *issuer) note(set *keyring) {
 	noted := strings.Join(set.skipped, "; ")
 	if noted != "" && noted != i.noted {
@@ -276,7 +302,7 @@ func (i *issuer) fetch(ctx context.Context) ([]byte, error) {
 	return b, nil
 }
 
-// get gets a document. [keyClient] cuts it off at its limit.
+// get fetches a document over HTTP. [keyClient] truncates the body at maxKeySet.
 func (i *issuer) get(ctx context.Context, url string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
@@ -294,10 +320,10 @@ func (i *issuer) get(ctx context.Context, url string) ([]byte, error) {
 	return io.ReadAll(resp.Body)
 }
 
-// statusError is an answer without a document.
+// statusError is an HTTP response with a status other than 200.
 type statusError struct {
 	code  int
-	after time.Duration // the server asks for this pause
+	after time.Duration // from Retry-After
 }
 
 func (e *statusError) Error() string { return fmt.Sprintf("status %d", e.code) }
@@ -318,14 +344,16 @@ func (i *issuer) discover(ctx context.Context) (string, error) {
 	if doc.Issuer != i.Name && (!i.anySlash || strings.TrimSuffix(doc.Issuer, "/") != strings.TrimSuffix(i.Name, "/")) {
 		return "", fmt.Errorf("the document belongs to another issuer, %.200q: use that name if it is the iss of the tokens", doc.Issuer)
 	}
-	i.named.Store(&doc.Issuer)
-	if exposed(doc.JWKSURI) && !exposed(i.Name) { // the operator has not agreed to that
+	if old := i.named.Swap(&doc.Issuer); old == nil || *old != doc.Issuer {
+		i.forget()
+	}
+	if plaintext(doc.JWKSURI) && !plaintext(i.Name) { // no downgrade to plain HTTP unless the issuer itself uses it
 		return "", invalid("jwks_uri", "not_allowed", "https, or http on loopback")
 	}
 	return doc.JWKSURI, safeURL("jwks_uri", doc.JWKSURI)
 }
 
-// keyClient returns a client that follows no redirects and limits the size of answers.
+// keyClient returns a client that follows no redirects and limits the size of responses.
 func keyClient(given *http.Client) *http.Client {
 	transport := http.DefaultTransport
 	if given != nil && given.Transport != nil {
@@ -353,15 +381,29 @@ type body struct {
 	io.Closer
 }
 
-// errReplaced ends the goroutines that keep the key sets of former issuers.
+// Fetch fetches each key set that comes from a URL once, and returns the errors. A program that calls it before
+// [Verifier.Run] learns of a wrong URL at its start, and has the keys for its first request.
+func (v *Verifier) Fetch(ctx context.Context) (err error) {
+	for _, i := range v.issuers.Load().byName {
+		if i.url() != "" {
+			i.reading <- struct{}{} // waits at most as long as a fetch takes
+			err = errors.Join(err, i.read(ctx))
+			<-i.reading
+		}
+	}
+	return err
+}
+
+// errReplaced cancels the goroutines that refresh the key sets of former issuers.
 var errReplaced = errors.New("the issuers were replaced")
 
-// Run fetches key sets and refreshes them until ctx ends. It repeats a failed fetch after a second, and then after longer and longer pauses.
+// Run fetches key sets and refreshes them until ctx ends. It retries a failed fetch after a second, and then with
+// exponential backoff.
 func (v *Verifier) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		g, inner := errgroup.WithContext(ctx)
 		for _, i := range v.issuers.Load().byName {
-			if i.KeysJSON == nil {
+			if !i.fixed() {
 				g.Go(func() error { v.keepFresh(inner, i); return nil })
 			}
 		}
@@ -382,7 +424,7 @@ func (v *Verifier) keepFresh(ctx context.Context, i *issuer) {
 	if i.url() == "" {
 		every = min(every, fileEvery)
 	}
-	var pause, wait time.Duration // pause always passes in full; a token with an unknown key can end wait early
+	var pause, wait time.Duration // slept in turn; a token with an unknown key can cut only wait short
 	retry := firstRetry
 	failing := false
 	for sleep(ctx, pause, nil) && sleep(ctx, wait, i.wanted) {
@@ -396,7 +438,7 @@ func (v *Verifier) keepFresh(ctx context.Context, i *issuer) {
 			}
 			pause, wait, retry, failing = 0, every, firstRetry, false
 			select {
-			case <-i.wanted: // the caller has read the set
+			case <-i.wanted: // this read has served the pending request
 			default:
 			}
 		case ctx.Err() != nil:
@@ -411,11 +453,11 @@ func (v *Verifier) keepFresh(ctx context.Context, i *issuer) {
 			}
 			retry = min(2*retry, every)
 		}
-		wait -= rand.N(wait/5 + 1) // spreads the requests to several issuers
+		wait -= rand.N(wait/5 + 1) // jitter
 	}
 }
 
-// sleep waits for d, or until wanted has an element. It returns false if ctx has ended.
+// sleep waits for d, or for a signal on wanted. It returns false if ctx has ended.
 func sleep(ctx context.Context, d time.Duration, wanted <-chan struct{}) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -428,11 +470,17 @@ func sleep(ctx context.Context, d time.Duration, wanted <-chan struct{}) bool {
 	return true
 }
 
-// seeHost warns if tokens of issuers at several hosts are signed with one key. Each host may have its own user 1, and a revocation could not tell them apart.
+// seeHost warns if tokens of issuers at several hosts are signed with one key. Each host may have its own user 1, and a
+// revocation could not tell them apart.
 func (i *issuer) seeHost(iss string) {
 	if !i.any || iss == "" || i.hosts.Load() {
 		return
 	}
+	if last := i.lastIss.Load(); last != nil && *last == iss { // parsing a URL is slow
+		return
+	}
+	iss = strings.Clone(iss) // the token's memory may be reused
+	i.lastIss.Store(new(iss))
 	u, err := url.Parse(iss)
 	if err != nil || u.Host == "" {
 		return
@@ -443,7 +491,7 @@ func (i *issuer) seeHost(iss string) {
 }
 
 func (i *issuer) state() KeyState {
-	s := KeyState{Issuer: i.Name, WithoutTLS: exposed(i.url())}
+	s := KeyState{Issuer: i.Name, WithoutTLS: plaintext(i.url())}
 	if keys := i.keys.Load(); keys != nil {
 		s.Keys = len(*keys)
 	}

@@ -9,15 +9,16 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/revokd/revokd/internal/textfile"
 )
 
-// parseSecret reads a file with a secret. The file may contain text, bytes, base64 or hex, and does not say how the application reads it. So each possible
-// reading becomes a key. If the file contains a public key, a certificate or JWKs, those are the keys. A public key must not count as a secret, because then
-// anybody could sign tokens.
+// parseSecret parses a secret file. The file may contain text, bytes, base64 or hex, and does not say how the
+// application decodes it, so each possible decoding becomes a key. If the file contains a public key, a certificate or
+// JWKs, those are the keys. A public key must not count as a secret, because then anybody could sign tokens.
 func parseSecret(b []byte) (s keyring, err error) {
 	b = bytes.TrimPrefix(b, []byte("\ufeff"))
 	// Windows also writes text as UTF-16. Random bytes do not become ASCII when they are decoded.
@@ -31,7 +32,8 @@ func parseSecret(b []byte) (s keyring, err error) {
 	case bytes.Contains(text, []byte("-----BEGIN ")):
 		return parsePEM(text)
 	case text[0] == '{' && bytes.Contains(text, []byte(`"keys"`)):
-		if s, err = parseKeySet(text); err == nil {
+		s, err = parseKeySet(text)
+		if err == nil {
 			err = s.usable()
 		}
 		return s, err
@@ -46,14 +48,16 @@ func parseSecret(b []byte) (s keyring, err error) {
 			return s, s.usable()
 		}
 	}
-	loose, letters := decodeAsJJWT(text)
-	if publicText.Match(text) || publicBytes(b) || publicBytes(decoded) || publicBytes(loose) {
+	loose := jjwtKeys(text)
+	if publicText.Match(text) || publicBytes(b) || publicBytes(decoded) ||
+		slices.ContainsFunc(loose[:], func(k jjwtKey) bool { return publicBytes(k.secret) }) {
 		return s, invalid("secret_file", "malformed", "a secret, or a public key in PEM: the file has a public key in another format, or a part of one")
 	}
 	if isSettings(text) {
 		return s, invalid("secret_file", "malformed", "a secret and nothing else: this file has settings like NAME=value, so put the value into its own file")
 	}
-	// The application may include the line end of its file, or remove all white space.
+	// The application may use the secret with the file's trailing newline, without it, or with all surrounding white
+	// space trimmed.
 	line := bytes.TrimRight(b, "\r\n")
 	for _, secret := range [][]byte{line, text, b, decoded, decodeHex(text)} {
 		if len(secret) > 0 && !s.holds(secret) {
@@ -61,8 +65,49 @@ func parseSecret(b []byte) (s keyring, err error) {
 		}
 	}
 	s.short = len(line) < minSecret
-	s.addJJWT(loose, letters, len(text))
+	for _, k := range loose {
+		s.addJJWT(k.secret, k.letters, len(text))
+	}
 	return s, nil
+}
+
+// bareKeys returns the keys of [Issuer.Secret] or, if that is nil, of [Issuer.PublicKey].
+func bareKeys(secret []byte, public any) (s keyring, err error) {
+	if secret != nil {
+		if isPublic(secret) {
+			return s, invalid("secret", "malformed", "a secret: this is a public key, with which anybody could sign")
+		}
+		s.add(key{key: bytes.Clone(secret)})
+		return s, nil
+	}
+	switch k := public.(type) {
+	case string:
+		return parsePEM([]byte(k))
+	case []byte:
+		return parsePEM(k)
+	case *rsa.PublicKey:
+		if k != nil && k.N != nil {
+			s.add(key{key: k})
+		}
+	case *ecdsa.PublicKey:
+		if k != nil && k.Curve != nil {
+			s.add(key{key: k})
+		}
+	case ed25519.PublicKey:
+		if len(k) == ed25519.PublicKeySize {
+			s.add(key{key: k})
+		}
+	default:
+		s.skip("a value that is neither a public key of RSA, ECDSA or Ed25519 nor PEM")
+	}
+	return s, nil
+}
+
+// isPublic recognises a public key in PEM, DER, base64, a JWK or the format of OpenSSH.
+func isPublic(b []byte) bool {
+	text := bytes.TrimSpace(b)
+	return publicText.Match(text) || bytes.Contains(text, []byte(`"kty"`)) || publicBytes(b) ||
+		publicBytes(decodeBase64(text))
 }
 
 func (s *keyring) holds(secret []byte) bool {
@@ -77,7 +122,8 @@ func (s *keyring) holds(secret []byte) bool {
 // isSettings recognises a file of environment variables.
 func isSettings(text []byte) bool {
 	for line := range bytes.Lines(text) {
-		if line = bytes.TrimSpace(line); len(line) > 0 && line[0] != '#' && !setting.Match(line) {
+		line = bytes.TrimSpace(line)
+		if len(line) > 0 && line[0] != '#' && !setting.Match(line) {
 			return false
 		}
 	}
@@ -110,8 +156,9 @@ func decodeBase64(text []byte) []byte {
 	}, string(text))
 	b, err := base64.RawStdEncoding.DecodeString(one)
 	if err != nil {
-		// This may be a part of a key that ends anywhere. publicBytes recognises it.
-		if b, err = base64.RawStdEncoding.DecodeString(one[:len(one)-len(one)%4]); err != nil || !publicBytes(b) {
+		// A truncated public key has no valid length. Decode it anyway, so that the caller can reject it.
+		b, err = base64.RawStdEncoding.DecodeString(one[:len(one)-len(one)%4])
+		if err != nil || !publicBytes(b) {
 			return nil
 		}
 	}
@@ -121,7 +168,7 @@ func decodeBase64(text []byte) []byte {
 // publicText recognises public keys in the formats of OpenSSH and others.
 var publicText = regexp.MustCompile(`^(ssh-|ecdsa-sha2-|sk-)[a-z0-9@.-]+ AAAA|PUBLIC KEY|CERTIFICATE---`)
 
-// publicBytes recognises a part of a key in DER by its algorithm: RSA, elliptic curves or Ed25519.
+// publicBytes recognises a DER key, even a truncated one, by the OID of its algorithm: RSA, elliptic curves or Ed25519.
 func publicBytes(b []byte) bool {
 	if len(b) < 2 || b[0] != 0x30 {
 		return false
@@ -135,7 +182,8 @@ func publicBytes(b []byte) bool {
 	return false
 }
 
-// block matches a block of PEM. Its line breaks may be missing or written as \n, which happens in environment variables.
+// block matches a block of PEM. Its line breaks may be missing or written as \n, which happens in environment
+// variables.
 var block = regexp.MustCompile(`(?s)-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END ([A-Z0-9 ]+)-----`)
 
 func parsePEM(text []byte) (s keyring, err error) {

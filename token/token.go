@@ -7,21 +7,26 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
+	"unsafe"
 
 	"github.com/revokd/revokd/revocation"
 )
 
 // The errors of this package. Each is a reason to refuse a token.
 var (
-	ErrMalformed       = errors.New("not a JWT in compact serialisation")
-	ErrTooLarge        = errors.New("token is larger than 64 KiB")
-	ErrUnsigned        = errors.New("token is not signed")
-	ErrAlgorithm       = errors.New("the issuer does not use this algorithm")
-	ErrUnknownIssuer   = errors.New("the issuer is not configured")
-	ErrNoIssuer        = fmt.Errorf("the token has no iss: %w for such tokens", ErrUnknownIssuer) // also matches ErrUnknownIssuer
+	ErrMalformed     = errors.New("not a JWT in compact serialisation")
+	ErrTooLarge      = errors.New("token is larger than 64 KiB")
+	ErrUnsigned      = errors.New("token is not signed")
+	ErrAlgorithm     = errors.New("the issuer does not use this algorithm")
+	ErrUnknownIssuer = errors.New("the issuer is not configured")
+	// ErrNoIssuer also matches ErrUnknownIssuer.
+	ErrNoIssuer        = fmt.Errorf("the token has no iss: %w for such tokens", ErrUnknownIssuer)
 	ErrUnknownKey      = errors.New("the issuer has no such key")
 	ErrSignature       = errors.New("the signature is wrong")
 	ErrNotYetValid     = errors.New("token is not valid yet")
@@ -36,7 +41,7 @@ var (
 // MaxSize is the largest size of a token in bytes.
 const MaxSize = 64 << 10
 
-// Token is a token whose signature has been verified. Callers must not change it, because several may share it.
+// Token is a token whose signature has been verified.
 type Token struct {
 	Claims  *revocation.Claims // including header.kid and token.sha256
 	Issuer  string
@@ -44,14 +49,16 @@ type Token struct {
 	Payload string // the signed JSON object
 }
 
-// Verify verifies a token. now is the current time in Unix milliseconds. If the error is [ErrExpired], Verify also returns the token, because its signature is
-// genuine. ctx limits the wait for a key set, which is read again if the token has an unknown key id.
+// Verify verifies a token. now is the current time in Unix milliseconds. If the error is [ErrExpired], Verify also
+// returns the token, because its signature is valid. ctx limits the wait for a key set, which is read again if the
+// token has an unknown key id.
 func (v *Verifier) Verify(ctx context.Context, raw string, now int64) (*Token, error) {
 	return v.VerifyWith(ctx, raw, now, nil)
 }
 
-// ParseUnverified reads the claims of a token like Verify, including header.kid and token.sha256, and refuses malformed tokens. It does not verify the
-// signature. Use it only if another library has verified the signature of exactly this text.
+// ParseUnverified reads the claims of a token like Verify, including header.kid and token.sha256, and refuses malformed
+// tokens. It does not verify the signature. Use it only if another library has verified the signature of exactly this
+// raw token.
 func ParseUnverified(raw string) (*revocation.Claims, error) {
 	p, err := parse(raw)
 	if err != nil {
@@ -60,53 +67,81 @@ func ParseUnverified(raw string) (*revocation.Claims, error) {
 	return p.claims, nil
 }
 
-// VerifyWith is Verify with a callback. If begin is not nil, it gets the claims before the signature is verified, so that a check can request memory meanwhile
-// (revocation.Table.Begin). Discard its results if VerifyWith returns an error.
-func (v *Verifier) VerifyWith(ctx context.Context, raw string, now int64, begin func(*revocation.Claims)) (*Token, error) {
-	all := v.issuers.Load()
-	var d digest
-	if v.memory != nil && len(raw) <= MaxSize {
-		d = v.memory.digest(raw)
-		if t := v.memory.find(d, all, now); t != nil {
-			if begin != nil {
-				begin(t.Claims)
-			}
-			return t, nil
-		}
-	}
+// ReadUnverified is [ParseUnverified] for a caller that also needs the payload. It leaves User empty. For revokd's own
+// packages only.
+func ReadUnverified(raw string) (*Token, error) {
 	p, err := parse(raw)
 	if err != nil {
 		return nil, err
 	}
-	iss, err := all.of(p.claims)
+	return p.token(""), nil
+}
+
+// VerifyWith is Verify with a callback. If begin is not nil, it gets the claims before the signature is verified, so
+// that revocation.Table.Begin can prefetch meanwhile. Discard its results if VerifyWith returns an error.
+func (v *Verifier) VerifyWith(ctx context.Context, raw string, now int64, begin func(*revocation.Claims)) (*Token, error) {
+	var e Entry
+	v.Find(raw, now, &e)
+	t, err := v.verify(ctx, &e, begin)
+	if err == nil && !e.verified {
+		e.Keep(t)
+	}
+	return t, err
+}
+
+// VerifyEntry is [Verifier.Verify] for the token and the time that [Verifier.Find] was given. It leaves caching the
+// result to [Entry.Keep]. For revokd's own packages only.
+func (v *Verifier) VerifyEntry(ctx context.Context, e *Entry) (*Token, error) {
+	return v.verify(ctx, e, nil)
+}
+
+func (v *Verifier) verify(ctx context.Context, e *Entry, begin func(*revocation.Claims)) (*Token, error) {
+	known := v.headers.slot(e.raw)
+	e.memory = memories.Get().(*memory)
+	p := &parsed{header: known.Load(), memory: e.memory}
+	if err := p.read(e.raw); err != nil {
+		return nil, err
+	}
+	iss, err := v.issuers.Load().of(p.claims)
 	if err != nil {
 		return nil, err
 	}
 	if !slices.Contains(iss.Algorithms, p.alg) {
 		return nil, ErrAlgorithm
 	}
-	// A token without a key id gets the id of the key that has signed it. A revocation may name that key, so begin must wait.
+	// A token without a key id gets the id of the key that has signed it. A revocation may name that key, so for such a
+	// token begin runs after the verification.
 	if begin != nil && p.kid != "" {
 		begin(p.claims)
 	}
-	keys := iss.keys.Load() // the verification may use newer keys; the token is then not remembered
-	k, err := iss.signer(ctx, p, false)
-	if err != nil {
-		return nil, err
-	}
-	if p.kid == "" {
-		p.claims.SetHeaderKID(k.kid) // sets an empty id too, so that no revocation of a key applies to this token
-		if begin != nil {
-			begin(p.claims)
+	signer := e.kid()
+	if !e.verified {
+		k, err := iss.signer(ctx, p, false)
+		if err != nil {
+			return nil, err
+		}
+		// An empty id counts too: without any, a revoked key makes the tokens from before its revocation Unknown.
+		if p.kid == "" && !iss.UnknownKeyID {
+			signer = new(k.kid)
+		}
+		iss.seeHost(p.claims.Issuer())
+		if known.Load() != p.header {
+			known.Store(p.header)
 		}
 	}
-	iss.seeHost(p.claims.Issuer())
-	t := &Token{Claims: p.claims, Issuer: p.claims.Issuer(), User: iss.user(p.claims), Payload: string(p.payload)}
-	switch err := iss.judge(p, now); {
+	if signer != nil {
+		p.claims.SetHeaderKID(*signer)
+	}
+	if begin != nil && p.kid == "" {
+		begin(p.claims)
+	}
+	t := p.token(UserOf(p.claims, iss.userClaim))
+	if e.verified {
+		return t, nil
+	}
+	switch err := iss.checkClaims(p, e.now); {
 	case err == nil:
-		if v.memory != nil {
-			v.memory.add(d, p.verified(t, all, iss, keys, now))
-		}
+		e.accept(p, iss, signer)
 		return t, nil
 	case errors.Is(err, ErrExpired):
 		return t, err
@@ -115,9 +150,10 @@ func (v *Verifier) VerifyWith(ctx context.Context, raw string, now int64, begin 
 	}
 }
 
-// user returns the user of a token as text.
-func (i *issuer) user(c *revocation.Claims) string {
-	for _, name := range []string{i.userClaim, "sub"} {
+// UserOf returns [Token.User]: the id in the named claim, or else in sub or its fallbacks, or "". For revokd's own
+// packages only.
+func UserOf(c *revocation.Claims, claim string) string {
+	for _, name := range []string{claim, "sub"} {
 		if name == "" {
 			continue
 		}
@@ -137,25 +173,56 @@ type parsed struct {
 	*header
 	signed    string // header.payload
 	signature []byte
-	payload   []byte
+	payload   []byte // read-only, because the claims share its memory
 	claims    *revocation.Claims
-	objects   bool // the members of header and payload are wanted
+	nbf       float64 // in seconds, or 0; set by checkClaims
+	objects   bool    // also decode header and payload into revocation.Objects
 	members   revocation.Object
+	memory    *memory // nil with objects
 }
+
+// memory is the storage of a parsed token.
+type memory struct {
+	token  Token
+	claims revocation.Claims
+	bytes  []byte // payload and signature
+}
+
+var memories = sync.Pool{New: func() any { return new(memory) }}
 
 // header is a decoded header. Several tokens may share it.
 type header struct {
 	encoded       string
-	alg, kid, typ string
+	alg, kid, typ string // alg and typ are canonical
 	hasKID        bool
 	members       revocation.Object
 }
 
-// strict is base64url (RFC 7515, section 2) that accepts one spelling for each value.
+// headers is a direct-mapped cache of decoded headers. An issuer uses the same one for all tokens of a key.
+type headers struct {
+	seed  maphash.Seed
+	slots [64]atomic.Pointer[header]
+}
+
+// slot returns the place for the header of a token. It may hold another header.
+func (h *headers) slot(raw string) *atomic.Pointer[header] {
+	encoded, _, _ := strings.Cut(raw, ".")
+	return &h.slots[maphash.String(h.seed, encoded)%uint64(len(h.slots))]
+}
+
+func (p *parsed) token(user string) *Token {
+	p.memory.token = Token{Claims: p.claims, Issuer: p.claims.Issuer(), User: user, Payload: immutable(p.payload)}
+	return &p.memory.token
+}
+
+// immutable returns a string that shares the memory of b, which must not change while the string is in use.
+func immutable(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+
+// strict is base64url (RFC 7515, section 2) that accepts only the canonical encoding of each value.
 var strict = base64.RawURLEncoding.Strict()
 
 func parse(raw string) (*parsed, error) {
-	p := new(parsed)
+	p := &parsed{memory: new(memory)}
 	if err := p.read(raw); err != nil {
 		return nil, err
 	}
@@ -178,43 +245,53 @@ func (p *parsed) read(raw string) error {
 		}
 	}
 	p.signed = raw[:len(head)+1+len(body)]
-	if p.payload, err = segment(body); err != nil {
+	var room []byte
+	var claims *revocation.Claims
+	if m := p.memory; m != nil {
+		m.bytes = slices.Grow(m.bytes[:0], strict.DecodedLen(len(rest)))
+		room, claims = m.bytes, &m.claims
+	}
+	if p.payload, err = segment(room, body); err != nil {
 		return fmt.Errorf("%w: payload", err)
 	}
-	if p.claims, p.members, err = p.object(p.payload, "payload"); err != nil {
+	if room != nil {
+		room = p.payload[len(p.payload):]
+	}
+	if p.claims, p.members, err = p.object(p.payload, claims, "payload"); err != nil {
 		return err
 	}
 	if sig == "" {
 		return ErrUnsigned
 	}
-	if p.signature, err = segment(sig); err != nil {
+	if p.signature, err = segment(room, sig); err != nil {
 		return fmt.Errorf("%w: signature", err)
 	}
 	if p.hasKID {
 		p.claims.SetHeaderKID(p.kid)
 	}
-	p.claims.SetSigningInput(sha256.Sum256([]byte(p.signed)))
+	p.claims.SetSigningInput(sha256.Sum256(readOnly(p.signed)))
 	return nil
 }
 
-// segment decodes base64url. The decoder of the standard library would ignore line breaks.
-func segment(s string) ([]byte, error) {
+// segment decodes base64url, into the capacity of room if that is enough. The decoder of the standard library would
+// ignore line breaks.
+func segment(room []byte, s string) ([]byte, error) {
 	if strings.Contains(s, "\r") || strings.Contains(s, "\n") {
 		return nil, ErrMalformed
 	}
-	b, err := strict.DecodeString(s)
+	b, err := strict.AppendDecode(room, readOnly(s))
 	if err != nil {
 		return nil, ErrMalformed
 	}
 	return b, nil
 }
 
-// object reads the header or the payload.
-func (p *parsed) object(b []byte, part string) (c *revocation.Claims, o revocation.Object, err error) {
+// object reads the header or the payload, into the given claims unless p.objects is set.
+func (p *parsed) object(b []byte, into *revocation.Claims, part string) (c *revocation.Claims, o revocation.Object, err error) {
 	if p.objects {
 		c, o, err = revocation.ParseObject(b)
 	} else {
-		c, err = revocation.ParseClaims(b)
+		c, err = into, into.Parse(immutable(b))
 	}
 	switch {
 	case errors.Is(err, revocation.ErrDuplicateClaim):
@@ -226,11 +303,11 @@ func (p *parsed) object(b []byte, part string) (c *revocation.Claims, o revocati
 }
 
 func (p *parsed) readHeader(encoded string) error {
-	b, err := segment(encoded)
+	b, err := segment(nil, encoded)
 	if err != nil {
 		return fmt.Errorf("%w: header", err)
 	}
-	h, members, err := p.object(b, "header")
+	h, members, err := p.object(b, new(revocation.Claims), "header")
 	if err != nil {
 		return err
 	}
@@ -249,6 +326,7 @@ func (p *parsed) readHeader(encoded string) error {
 	if p.typ, err = text(h, "typ"); err != nil {
 		return err
 	}
+	p.typ = canonicalType(p.typ)
 	if strings.EqualFold(p.alg, "none") {
 		return ErrUnsigned
 	}
@@ -265,15 +343,16 @@ func text(h *revocation.Claims, name string) (string, error) {
 	return s, nil
 }
 
-// judge checks the type, the times and the audience of a genuine token.
-func (i *issuer) judge(p *parsed, now int64) error {
+// checkClaims validates the type, the times and the audience of a token whose signature is valid.
+func (i *issuer) checkClaims(p *parsed, now int64) error {
 	if i.isOther(p) {
 		return ErrKind
 	}
-	if len(i.Types) > 0 && !slices.Contains(i.Types, canonicalType(p.typ)) {
+	if len(i.Types) > 0 && !slices.Contains(i.Types, p.typ) {
 		return ErrType
 	}
-	if len(i.Audiences) > 0 {
+	// Decoding aud again is slow. It is needed to name the error, and for values that a claim cannot hold.
+	if len(i.Audiences) > 0 && !p.claims.HasAudience(i.Audiences) {
 		aud, err := audiences(p.payload)
 		if err != nil {
 			return err
@@ -291,6 +370,8 @@ func (i *issuer) judge(p *parsed, now int64) error {
 		return err
 	case there && nbf > float64(now+max(leeway, MaxEarly.Milliseconds()))/1000:
 		return ErrNotYetValid
+	default:
+		p.nbf = nbf
 	}
 	if exp, ok := p.claims.ExpiresAt(); ok && exp+leeway <= now {
 		return ErrExpired

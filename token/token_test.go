@@ -495,6 +495,7 @@ func TestFileIsReadAnew(t *testing.T) {
 
 // The log has no token, claim or key id.
 func TestLogHoldsNoSecrets(t *testing.T) {
+	t.Parallel()
 	var log lockedBuffer
 	s := newServer(t, []byte("x"))
 	v, err := NewVerifier(Config{

@@ -7,11 +7,11 @@ import (
 	"strings"
 )
 
-// privateSuffixes end names that the public DNS does not have. Kubernetes uses .svc and .local.
+// privateSuffixes are domain suffixes that the public DNS does not resolve. Kubernetes uses .svc and .local.
 var privateSuffixes = []string{".internal", ".local", ".localhost", ".home.arpa", ".svc"}
 
 func loopback(host string) bool {
-	ip, _ := netip.ParseAddr(host) // a name is no address on loopback
+	ip, _ := netip.ParseAddr(host) // a host name yields the zero Addr, which is not loopback
 	return host == "localhost" || ip.IsLoopback()
 }
 
@@ -22,19 +22,19 @@ func private(host string) bool {
 	}
 	host = strings.ToLower(host)
 	if host != "" && !strings.Contains(host, ".") {
-		return host[0] >= 'a' && host[0] <= 'z' // some resolvers take a number for an address
+		return host[0] >= 'a' && host[0] <= 'z' // some resolvers read a bare number as an IP address
 	}
 	return slices.ContainsFunc(privateSuffixes, func(s string) bool { return strings.HasSuffix(host, s) })
 }
 
-// exposed reports whether the requests for a URL cross a network without TLS.
-func exposed(raw string) bool {
+// plaintext reports whether requests to a URL leave the host without TLS.
+func plaintext(raw string) bool {
 	u, err := url.Parse(raw)
 	return err == nil && u.Scheme == "http" && !loopback(u.Hostname())
 }
 
-// safeURL accepts https, and http on loopback or in a private network. Anybody who can change a key set on its way
-// can forge tokens.
+// safeURL accepts https, and http on loopback or in a private network. Anybody who can change a key set in transit can
+// forge tokens.
 func safeURL(field, raw string) error {
 	u, err := url.Parse(raw)
 	if err != nil || u.Host == "" || strings.Contains(u.Host, ",") || u.User != nil || u.Fragment != "" {

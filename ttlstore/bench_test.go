@@ -252,7 +252,7 @@ func rebuildAll(s *Store, now, rebuilt *atomic.Int64, done chan struct{}) {
 			_ = s.rebuild(n, sh, s.tables[n].Load().buckets())
 			sh.mu.Unlock()
 			rebuilt.Add(1)
-			if s.memory.wantsGC() {
+			if s.memory.wantsGC(gcBytes) {
 				runtime.GC()
 			}
 		}
@@ -265,7 +265,8 @@ func quantile(h []int, q float64) float64 {
 		total += n
 	}
 	for i, n := range h {
-		if sum += n; float64(sum) >= q*float64(total) {
+		sum += n
+		if float64(sum) >= q*float64(total) {
 			return float64(i)
 		}
 	}

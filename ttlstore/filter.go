@@ -9,23 +9,23 @@ import (
 	"github.com/revokd/revokd/bloom"
 )
 
-// Filter is a blocked Bloom filter over the keys of all shards. It uses the high half of a key only. Its lines follow the order of the keys, so the keys of a
-// shard share lines.
+// Filter is a blocked Bloom filter over the keys of all shards. It uses only Key.Hi. Its cache lines are in key order,
+// so the keys of one shard occupy a contiguous range of lines.
 //
 // Bits are never removed. Expired keys disappear when a new filter replaces this one: see [Store.growFilter].
 type Filter struct {
-	base  unsafe.Pointer // address of the lines, which belong to block
+	base  unsafe.Pointer // address of the first cache line; block owns the memory
 	lines uint64
-	room  int64 // the number of keys that it is made for
+	room  int64 // number of keys that the filter is sized for
 	block *block
 
-	within uint64 // the bits of a high half that do not choose the shard
+	inShard uint64 // the bits of Key.Hi that do not choose the shard
 
-	// These fields are for a filter that is being filled.
-	news   atomic.Int64 // keys added by writers since it was begun
-	taken  atomic.Int64 // shards whose copy has begun
-	copied atomic.Int64 // shards whose copy is complete
-	stale  int64        // the value of Store.stale at the beginning
+	// These fields track the progress of a filter that is still being built.
+	newKeys atomic.Int64 // keys that writers have inserted since the build began
+	taken   atomic.Int64 // shards whose copy has begun
+	copied  atomic.Int64 // shards whose copy is complete
+	stale   int64        // Store.stale when the build began
 }
 
 func (f *Filter) line(hi uint64) *[bloom.SegmentLine]uint64 {
@@ -35,13 +35,13 @@ func (f *Filter) line(hi uint64) *[bloom.SegmentLine]uint64 {
 // add adds a key while lookups may be reading f.
 func (f *Filter) add(hi uint64) {
 	bloom.SegmentAdd(f.line(hi), hi)
-	runtime.KeepAlive(f) // another filter may have replaced f, and its memory must not be used again before the key is in it
+	runtime.KeepAlive(f) // f may have been replaced; its memory must not be reused during the write
 }
 
-// fill adds a key to a filter that no lookup reads yet, under the lock of the key's shard. The lock does not cover the
-// first and the last line of the shard, because its neighbours may share them. Only these need atomic instructions.
+// fill adds a key to a filter that no lookup reads yet. The caller holds the lock of the key's shard, so plain stores
+// suffice, except in the shard's first and last line, which neighbouring shards may share.
 func (f *Filter) fill(hi uint64) {
-	if line := f.line(hi); line != f.line(hi&^f.within) && line != f.line(hi|f.within) {
+	if line := f.line(hi); line != f.line(hi&^f.inShard) && line != f.line(hi|f.inShard) {
 		bloom.SegmentFill(line, hi)
 	} else {
 		bloom.SegmentAdd(line, hi)
@@ -49,70 +49,77 @@ func (f *Filter) fill(hi uint64) {
 	runtime.KeepAlive(f)
 }
 
-// minFilter is the number of lines in the smallest filter.
+// minFilter is the number of cache lines in the smallest filter.
 const minFilter = 16
 
-// newFilter returns an empty filter for this number of keys.
-func (s *Store) newFilter(keys int64, apart bool) (*Filter, error) {
-	lines := class(max(minFilter, (uint64(max(keys, 0))*bloom.SegmentBits+lineBytes*8-1)/(lineBytes*8)))
-	b, err := s.memory.block(lines, apart)
+// newFilter returns an empty filter sized for the given number of keys. isolate is passed to [memory.allocate].
+func (s *Store) newFilter(keys int64, isolate bool) (*Filter, error) {
+	lines := sizeClass(max(minFilter, (uint64(max(keys, 0))*bloom.SegmentBits+lineBytes*8-1)/(lineBytes*8)))
+	b, err := s.memory.block(lines, isolate)
 	if err != nil {
 		return nil, err
 	}
 	room := int64(lines * lineBytes * 8 / bloom.SegmentBits)
-	return &Filter{base: unsafe.Pointer(unsafe.SliceData(b.words)), lines: lines, room: room, block: b, within: 1<<s.shift - 1}, nil
+	return &Filter{
+		base: unsafe.Pointer(unsafe.SliceData(b.words)), lines: lines, room: room, block: b,
+		inShard: 1<<s.shift - 1,
+	}, nil
 }
 
 // Filter returns the current filter. It has all keys that were added before the call, and may have later ones.
 func (s *Store) Filter() *Filter { return s.filter.Load() }
 
-// MayHave returns false if no item has a key with this high half. True means maybe.
+// MayHave returns false if no item has a key whose Hi is hi. True may be a false positive.
 func (f *Filter) MayHave(hi uint64) bool {
 	may := bloom.SegmentHas(f.line(hi), hi)
 	runtime.KeepAlive(f)
 	return may
 }
 
-// nearLines is the size of a filter that a processor keeps in its own caches. Requests for it would cost more than they save.
-const nearLines = 128 << 10 / lineBytes
+// cacheResidentLines is the size up to which a filter stays in the CPU cache, where prefetching costs more than it
+// saves.
+const cacheResidentLines = 128 << 10 / lineBytes
 
-// Request requests the memory that MayHave will read, and does not wait for it.
+// Request prefetches the cache line that MayHave(hi) will read.
 func (f *Filter) Request(hi uint64) {
-	if f.lines > nearLines {
-		f.request(hi)
+	if f.lines > cacheResidentLines {
+		f.prefetchLine(hi)
 	}
 }
 
-func (f *Filter) request(hi uint64) {
+func (f *Filter) prefetchLine(hi uint64) {
 	at := uintptr(unsafe.Pointer(f.line(hi)))
 	prefetch(at, at)
 }
 
-// note adds a key to the filter. The lock of the key's shard is held.
+// addToFilter adds a key to the current filter, and to the next one if that is being built. The caller holds the lock
+// of the key's shard.
 //
-// The order of the two loads matters. If there is no filter that is being filled, the last such filter is in use already, and the second load returns it.
-func (s *Store) note(hi uint64) {
+// The order of the two loads matters: copyShard publishes a finished filter before it clears filling. So if filling is
+// nil, the second load returns the newest filter.
+func (s *Store) addToFilter(hi uint64) {
 	if f := s.filling.Load(); f != nil {
 		f.add(hi)
 	}
 	s.filter.Load().add(hi)
 }
 
-// growFilter is called after each new key, without a lock. When the filter is full, it begins a larger one. Each new key then copies a part of the old ones,
-// so that no writer has to wait for all of them.
+// growFilter is called after each insertion, without a lock. When the filter is full, it starts building a larger one.
+// Each later insertion copies some of the old keys, so that no writer has to wait for all of them.
 func (s *Store) growFilter() {
 	if f := s.filling.Load(); f != nil {
-		// The copy is complete when a sixteenth of the room is used by new keys.
-		for due := f.news.Add(1) * 16 * int64(len(s.shards)) / f.room; f.taken.Load() <= due && s.copyShard(f); {
+		// Pace the copy: all shards must be copied by the time new keys have used a sixteenth of f's capacity.
+		for due := f.newKeys.Add(1) * 16 * int64(len(s.shards)) / f.room; f.taken.Load() <= due && s.copyShard(f); {
 		}
 		return
 	}
-	if s.items.Load()+s.stale.Load() > s.enough.Load() {
+	if s.items.Load()+s.stale.Load() > s.renewAt.Load() {
 		s.beginFilter(s.roomToGrow())
 	}
 }
 
-// roomToGrow returns the number of keys for the next filter. A small filter doubles, and a large one grows by a quarter.
+// roomToGrow returns how many keys the next filter is sized for: twice the current number of items in a small store,
+// and 1.25 times that number in a large one.
 func (s *Store) roomToGrow() int64 {
 	items := s.items.Load()
 	if items < smallFilter {
@@ -123,7 +130,8 @@ func (s *Store) roomToGrow() int64 {
 
 const smallFilter = 500_000
 
-// beginFilter begins a filter for this number of keys. It returns false if there is one already, or not enough memory.
+// beginFilter starts building a filter for the given number of keys. It returns false if one is being built already, or
+// if memory is short.
 func (s *Store) beginFilter(room int64) bool {
 	if !s.renewing.TryLock() {
 		return false
@@ -135,7 +143,7 @@ func (s *Store) beginFilter(room int64) bool {
 	old := s.filter.Load()
 	f, err := s.newFilter(room, room < old.room/2)
 	if err != nil {
-		s.enough.Add(old.room / 16) // the old filter stays correct, but excludes less
+		s.renewAt.Add(old.room / 16) // retry later; the old filter stays correct, with more false positives
 		return false
 	}
 	f.stale = s.stale.Load()
@@ -143,8 +151,8 @@ func (s *Store) beginFilter(room int64) bool {
 	return true
 }
 
-// copyShard copies the keys of the next shard into the filter that is being filled. The last shard puts the filter into use. copyShard returns false if no
-// shard is left.
+// copyShard copies the keys of the next shard into f, the filter being built. The call that finishes the last shard
+// publishes f. copyShard returns false if no shard is left.
 func (s *Store) copyShard(f *Filter) bool {
 	n := f.taken.Add(1) - 1
 	if n >= int64(len(s.shards)) {
@@ -165,8 +173,8 @@ func (s *Store) copyShard(f *Filter) bool {
 	sh.mu.Unlock()
 	if f.copied.Add(1) == int64(len(s.shards)) {
 		old := s.filter.Swap(f)
-		s.filling.Store(nil) // in this order: see note
-		s.enough.Store(f.room)
+		s.filling.Store(nil) // only after the swap: see addToFilter
+		s.renewAt.Store(f.room)
 		s.stale.Add(-f.stale)
 		s.renewals.Add(1)
 		s.memory.retire(len(old.block.words))
@@ -174,7 +182,8 @@ func (s *Store) copyShard(f *Filter) bool {
 	return true
 }
 
-// sweepFilter replaces the filter if many of its keys are gone. It also completes a filter that is being filled, because the next new key may be far away.
+// sweepFilter rebuilds the filter if many of its keys have been freed. It also finishes a build in progress, because
+// insertions, which normally drive the build, may have stopped.
 func (s *Store) sweepFilter() (renewed bool) {
 	stale, room := s.stale.Load(), s.filter.Load().room
 	if stale > room/5 || stale > 0 && room > 4*max(s.items.Load(), smallFilter) {
@@ -190,14 +199,16 @@ func (s *Store) fillFilter() (done bool) {
 	return done
 }
 
-// filterSample is the number of keys that FilterWrong looks up. It measures a share of 1 % to within a tenth.
+// filterSample is the number of keys that FilterWrong looks up. That is enough to measure a false positive rate of 1%
+// to within about 0.1 percentage points.
 const filterSample = 1 << 14
 
-// FilterWrong returns the share of absent keys that the filter cannot exclude. It looks up random keys, which takes about a millisecond.
+// FilterWrong estimates the false positive rate of the Bloom filter. It looks up random keys, which takes about a
+// millisecond.
 func (s *Store) FilterWrong() float64 {
 	f, wrong := s.Filter(), 0
 	for range filterSample {
-		if f.MayHave(rand.Uint64()) { // a random key is practically never held
+		if f.MayHave(rand.Uint64()) { // a random key is almost certainly absent
 			wrong++
 		}
 	}

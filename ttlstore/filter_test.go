@@ -51,6 +51,10 @@ func TestWritersRenewFilter(t *testing.T) {
 						t.Errorf("%d shards: writer %d misses key %d or %d: %v", shards, w, i, i/2, err)
 						return
 					}
+					if hi := key(w*each + i/2).Hi; !s.HasHi(hi) || s.HasHi(hi+1) {
+						t.Errorf("%d shards: writer %d: HasHi is wrong about key %d or its neighbour", shards, w, i/2)
+						return
+					}
 				}
 			})
 		}

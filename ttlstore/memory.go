@@ -17,14 +17,16 @@ const (
 	lineBytes = 64
 	lineWords = lineBytes / 8
 
-	minRegion = hugeBytes // the first mapping; each later one is a 32nd of the total
+	minRegion = hugeBytes // smallest mapping; larger ones are 1/32 of the memory mapped so far
 	maxRegion = 64 << 20
 
-	// gcBytes is the amount of replaced memory for which the garbage collector is started.
-	gcBytes = 8 << 20
+	// A write forces a garbage collection when more than gcBytes of replaced memory await one. A sweep forces it for
+	// much less: sweeps are rare, and otherwise a store whose items have expired would keep its memory.
+	gcBytes      = 8 << 20
+	sweepGCBytes = minRegion / 4
 )
 
-// memory allocates whole cache lines, outside the Go heap unless heap is set.
+// memory is an allocator of whole cache lines. It uses mmap, or the Go heap if heap is set.
 type memory struct {
 	heap    bool
 	limit   int64
@@ -36,15 +38,15 @@ type memory struct {
 	closed  bool
 	regions []region
 	rest    []uint64              // unused part of the last region
-	free    map[uint64][][]uint64 // free pieces by their number of lines
+	free    map[uint64][][]uint64 // free list: pieces by their size in cache lines
 	idle    int64                 // total bytes in free
 	kept    int64                 // bytes in free after the last trim
 }
 
-// region is a mapping with its usable part.
+// region is one mapping (whole) and the part of it that is aligned to huge pages (use).
 type region struct{ whole, use []byte }
 
-// block is memory that is freed when nothing refers to the block any more.
+// block is an allocation that a runtime cleanup frees when the block becomes unreachable.
 type block struct{ words []uint64 }
 
 func (m *memory) init(limit int64, heap bool) {
@@ -53,8 +55,9 @@ func (m *memory) init(limit int64, heap bool) {
 
 func (m *memory) bytes() int64 { return m.size.Load() }
 
-// class rounds a number of lines up, to eight sizes per doubling, so that replaced blocks fit new requests.
-func class(lines uint64) uint64 {
+// sizeClass rounds a number of cache lines up to one of eight sizes per doubling, so that freed blocks fit later
+// allocations.
+func sizeClass(lines uint64) uint64 {
 	if lines <= 16 {
 		return lines
 	}
@@ -62,29 +65,31 @@ func class(lines uint64) uint64 {
 	return (lines + step - 1) / step * step
 }
 
-// block returns zeroed memory that several holders can share; see allocate.
-func (m *memory) block(lines uint64, apart bool) (*block, error) {
-	p, err := m.allocate(lines, apart)
+// block is like allocate, but the memory is freed when the returned block becomes unreachable.
+func (m *memory) block(lines uint64, isolate bool) (*block, error) {
+	p, err := m.allocate(lines, isolate)
 	if err != nil {
 		return nil, err
 	}
 	b := &block{words: unsafe.Slice((*uint64)(p), lines*lineWords)}
-	runtime.AddCleanup(b, m.give, b.words)
+	runtime.AddCleanup(b, m.release, b.words)
 	return b, nil
 }
 
-// retire counts words that have been replaced.
+// retire records that this many 8-byte words have been replaced, and can be freed by the next garbage collection.
 func (m *memory) retire(words int) { m.retired.Add(int64(words * 8)) }
 
-// wantsGC reports whether much replaced memory is waiting. It returns true once for that memory.
-func (m *memory) wantsGC() bool {
+// wantsGC reports whether more than least bytes, and more than 1/16 of the store, await a garbage collection. If so, it
+// resets the count.
+func (m *memory) wantsGC(least int64) bool {
 	r := m.retired.Load()
-	return r > gcBytes && r > m.size.Load()/16 && !m.running.Load() && m.retired.CompareAndSwap(r, 0)
+	return r > least && r > m.size.Load()/16 && !m.running.Load() && m.retired.CompareAndSwap(r, 0)
 }
 
-// reclaim starts a garbage collection if much replaced memory is waiting. It does not wait for the end, because the caller may hold locks.
-func (m *memory) reclaim() {
-	if !m.wantsGC() || !m.running.CompareAndSwap(false, true) {
+// reclaim starts a garbage collection if wantsGC says so. It does not wait for the collection, because the caller may
+// hold locks.
+func (m *memory) reclaim(least int64) {
+	if !m.wantsGC(least) || !m.running.CompareAndSwap(false, true) {
 		return
 	}
 	go func() { // ends by itself
@@ -93,8 +98,8 @@ func (m *memory) reclaim() {
 	}()
 }
 
-// give takes back a block that nothing refers to.
-func (m *memory) give(words []uint64) {
+// release frees memory that has become unreachable. Runtime cleanups call it.
+func (m *memory) release(words []uint64) {
 	if m.heap {
 		m.size.Add(-int64(len(words) * 8))
 		return
@@ -107,9 +112,9 @@ func (m *memory) give(words []uint64) {
 	}
 }
 
-// allocate returns zeroed memory. With apart it avoids the gaps between pieces in use, if there is other room. Such memory stays when most of a large store is
-// freed, and in a gap it would keep its region from being returned.
-func (m *memory) allocate(lines uint64, apart bool) (unsafe.Pointer, error) {
+// allocate returns zeroed cache lines. If isolate is set, it prefers fresh memory to the free list. A store that is
+// shrinking sets it, because a small live allocation in an old, mostly free mapping would prevent unmapping it.
+func (m *memory) allocate(lines uint64, isolate bool) (unsafe.Pointer, error) {
 	n := int64(lines * lineBytes)
 	if m.heap {
 		if m.size.Add(n) > m.limit {
@@ -120,10 +125,11 @@ func (m *memory) allocate(lines uint64, apart bool) (unsafe.Pointer, error) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if apart = apart && m.size.Load() > gcBytes; apart && uint64(len(m.rest)) < lines*lineWords {
-		apart = m.mapRegion(n) == nil
+	isolate = isolate && m.size.Load() > minRegion
+	if isolate && uint64(len(m.rest)) < lines*lineWords {
+		isolate = m.mapRegion(n) == nil
 	}
-	if !apart {
+	if !isolate {
 		if words := m.reuse(lines); words != nil {
 			clear(words)
 			return unsafe.Pointer(unsafe.SliceData(words)), nil
@@ -139,8 +145,8 @@ func (m *memory) allocate(lines uint64, apart bool) (unsafe.Pointer, error) {
 	return p, nil
 }
 
-// reuse takes the smallest free piece that is large enough, and keeps the rest of it free. Growing tables leave pieces that are too small for the next table
-// but large enough for chunks.
+// reuse allocates from the free list by best fit, and returns the remainder of the piece to the list. It splits pieces
+// because the memory of an outgrown table is too small for the next table, but can hold several chunks of items.
 func (m *memory) reuse(lines uint64) []uint64 {
 	best := uint64(math.MaxUint64)
 	for size := range m.free {
@@ -153,7 +159,8 @@ func (m *memory) reuse(lines uint64) []uint64 {
 		return nil
 	}
 	words := list[len(list)-1]
-	if m.free[best] = list[:len(list)-1]; len(list) == 1 {
+	m.free[best] = list[:len(list)-1]
+	if len(list) == 1 {
 		delete(m.free, best)
 	}
 	m.idle -= int64(len(words) * 8)
@@ -161,7 +168,7 @@ func (m *memory) reuse(lines uint64) []uint64 {
 	return words[:lines*lineWords]
 }
 
-// put makes a piece free; mu is held.
+// put adds a piece to the free list. The caller holds m.mu.
 func (m *memory) put(words []uint64) {
 	if lines := uint64(len(words) / lineWords); lines > 0 {
 		m.free[lines] = append(m.free[lines], words)
@@ -169,11 +176,12 @@ func (m *memory) put(words []uint64) {
 	}
 }
 
-// trim returns regions without used memory to the system, if much memory is free. For that it joins adjacent free pieces.
+// trim coalesces adjacent free pieces and unmaps the regions that are entirely free. It does nothing unless at least
+// half of the memory is free.
 func (m *memory) trim() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.idle < gcBytes || m.idle < m.size.Load()/2 || m.idle <= m.kept {
+	if m.idle < minRegion || m.idle < m.size.Load()/2 || m.idle <= m.kept {
 		return
 	}
 	address := func(words []uint64) uintptr { return uintptr(unsafe.Pointer(unsafe.SliceData(words))) }

@@ -31,3 +31,22 @@ func TestHeapStoreIsCollected(t *testing.T) {
 	}
 	t.Fatal("the store is still in memory")
 }
+
+// Items usually expire over several sweeps, and an idle process collects no garbage of its own accord. The sweeps
+// alone must return the memory.
+func TestMemoryFallsAfterGradualExpiry(t *testing.T) {
+	const items, sweeps = 200_000, 4
+	s := newStore(t, Config{})
+	for i := range items {
+		mustPut(t, s, key(i), uint32(100+i*sweeps/items), 1, 0)
+	}
+	full := s.Stats().Bytes
+	for now := range uint32(1000) {
+		s.Sweep(101 + now)
+		if s.Stats().Bytes < full/3 {
+			return
+		}
+		time.Sleep(5 * time.Millisecond) // for the collection that the sweep has started, and its cleanups
+	}
+	t.Errorf("%+v, and %d bytes when it was full", s.Stats(), full)
+}

@@ -2,5 +2,5 @@
 
 package ttlstore
 
-// prefetch requests two cache lines by address. It does not wait for them, and ignores addresses that are not mapped.
+// prefetch asks the CPU to load the cache lines at two addresses. It does not block, and ignores unmapped addresses.
 func prefetch(a, b uintptr)

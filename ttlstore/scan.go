@@ -1,7 +1,7 @@
 package ttlstore
 
-// Range calls fn for the items in key order, beginning with from, until fn returns false. It sees each item once that exists during the whole call, in the
-// state when Range reached its shard. fn may call the store.
+// Range calls fn for the items in key order, starting at from, until fn returns false. An item that exists during the
+// whole call is visited once, in the state that it had when Range reached its shard. fn may call the store.
 func (s *Store) Range(from Key, fn func(Item) bool) {
 	var list []Item
 	for n := s.shardOf(from); n < len(s.shards); n++ {
@@ -14,9 +14,10 @@ func (s *Store) Range(from Key, fn func(Item) bool) {
 	}
 }
 
-// Select is [Store.Range] for the items that keep accepts. It returns when fn returns false or, at the end of a shard, after budget items. next is the key to
-// continue with, and more is false at the end. keep runs under a lock, so it must be fast and must not call the store. It sees only a part of the key's low
-// half.
+// Select is like [Store.Range], but calls fn only for the items for which keep returns true. It stops when fn returns
+// false, or at the end of a shard once it has examined budget items. next is the key to continue with, and more is
+// false at the end. keep runs under a lock, so it must be fast and must not call the store. In the items passed to
+// keep, only the low 25 bits of Key.Lo are set.
 func (s *Store) Select(from Key, budget int, keep func(*Item) bool, fn func(Item) bool) (next Key, more bool) {
 	var list []Item
 	for n := s.shardOf(from); n < len(s.shards); n++ {
@@ -35,8 +36,9 @@ func (s *Store) Select(from Key, budget int, keep func(*Item) bool, fn func(Item
 	return Key{}, false
 }
 
-// Each calls fn for the items in any order, one shard after another, until it has seen budget of them. from is zero or the result of the last call. more is
-// false at the end. fn runs under a lock, so it must be fast and must not call the store.
+// Each calls fn for the items in no particular order. It stops at the end of a shard once it has visited budget items.
+// To begin, pass the zero Key as from; to continue, pass the returned next. more is false at the end. fn runs under a
+// lock, so it must be fast and must not call the store.
 func (s *Store) Each(from Key, budget int, fn func(*Item)) (next Key, more bool) {
 	for n := s.shardOf(from); n < len(s.shards); n++ {
 		s.each(n, func(it *Item) {

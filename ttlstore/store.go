@@ -27,7 +27,7 @@ func (k Key) Compare(o Key) int {
 	return 1
 }
 
-// Item is what the store holds for a key. It is live while now <= Deadline (Unix seconds).
+// Item is a key with its deadline and data. It is live while now <= Deadline (Unix seconds).
 type Item struct {
 	Key
 	Deadline uint32
@@ -38,7 +38,7 @@ type Item struct {
 type Config struct {
 	MaxItems int   // largest number of items, including expired ones that were not swept yet; default 100 million
 	MaxBytes int64 // largest amount of memory; default 8 GiB, at least 16 MiB
-	Reserve  int   // items below MaxItems that limited callers cannot use; default 0
+	Reserve  int   // part of MaxItems that an Update with limited=true cannot use; default 0
 	Shards   int   // a power of two up to 65536; default: one for each 100 000 of MaxItems, 16 to 1024
 	Heap     bool  // keep all memory on the Go heap
 }
@@ -76,37 +76,37 @@ func (c *Config) validate() error {
 // Store holds items. Create it with [New].
 type Store struct {
 	cfg    Config
-	shift  uint                    // shift from a key's high half to the number of its shard
-	memory *memory                 // apart from the Store: cleanups refer to it, and must not keep the Store
+	shift  uint                    // Key.Hi >> shift is the index of the key's shard
+	memory *memory                 // a separate allocation, so that its cleanups do not keep the Store alive
 	tables []atomic.Pointer[table] // the tables that readers use, by shard
-	hints  []tableHint             // where the slots and items of these tables are
+	hints  []tableHint             // addresses within these tables, for prefetching
 	shards []shard
 
 	items  atomic.Int64
 	sweeps atomic.Uint64
 
 	filter   atomic.Pointer[Filter] // the first step of every lookup
-	filling  atomic.Pointer[Filter] // the next filter while it lacks old keys; else nil
-	renewing sync.Mutex             // held while a filter is begun
-	stale    atomic.Int64           // keys in filter whose items are gone
-	enough   atomic.Int64           // number of keys above which the filter is renewed
+	filling  atomic.Pointer[Filter] // the next filter while it is being built; else nil
+	renewing sync.Mutex             // serialises beginFilter
+	stale    atomic.Int64           // keys in filter whose items have been freed
+	renewAt  atomic.Int64           // the filter is rebuilt when it has more keys than this
 	renewals atomic.Uint64
 }
 
 // shard is the state that the writers of a shard share.
 type shard struct {
-	room atomic.Uintptr // probable address of the next new item; only a hint for prefetching
-	mu   sync.Mutex     // guards the fields below and all writes to slots, chunks and the table pointer
+	nextItem atomic.Uintptr // probable address of the next new item; only a hint for prefetching
+	mu       sync.Mutex     // guards the fields below and all writes to slots, chunks and the table pointer
 
-	used    int    // number of items
-	next    uint32 // the lowest number that was never used
-	free    uint32 // number + 1 of the first free item in a list of freed ones
-	freed   int    // items freed since the table was made
-	soonest uint32 // a lower bound for the deadlines of all items
+	used        int    // number of items
+	next        uint32 // the lowest item number that was never used
+	free        uint32 // head of the free list, as item number + 1; 0: empty
+	freed       int    // items freed since the table was made
+	minDeadline uint32 // a lower bound for the deadlines of all items
 
 	expired, rebuilds, grows uint64
 
-	_ [64]byte // keeps shards in separate cache lines
+	_ [64]byte // padding against false sharing
 }
 
 // New returns an empty store. It takes about a kilobyte for each shard.
@@ -124,16 +124,16 @@ func New(cfg Config) (*Store, error) {
 		if err != nil {
 			return nil, errors.Join(err, s.memory.close())
 		}
-		t.held = s.memory.newHeld()
-		s.use(i, t)
-		s.shards[i].soonest = ^uint32(0)
+		t.owner = s.memory.newChunkOwner()
+		s.publish(i, t)
+		s.shards[i].minDeadline = ^uint32(0)
 	}
 	f, err := s.newFilter(0, false)
 	if err != nil {
 		return nil, errors.Join(err, s.memory.close())
 	}
 	s.filter.Store(f)
-	s.enough.Store(f.room)
+	s.renewAt.Store(f.room)
 	return s, nil
 }
 
@@ -157,14 +157,14 @@ func (s *Store) Lookup(k Key, now uint32) (Item, bool) {
 	return it, true
 }
 
-// Approach requests the first memory that Read needs for a key with this high half. It does not wait for it. The header and the slots are requested together,
-// because each takes as long as half a lookup in a small store.
+// Approach prefetches the shard's table header and the hash bucket that Read will need for a key whose Hi is hi. It
+// overlaps the two cache misses, because in a small store each of them takes half as long as a whole lookup.
 func (s *Store) Approach(hi uint64) {
 	n := s.shardOf(Key{Hi: hi})
 	hint := s.hints[n].slots.Load()
 	b, _ := bits.Mul64(spread(hi), hint&maxBuckets)
 	prefetch(uintptr(unsafe.Pointer(s.tables[n].Load())), uintptr(hint>>bucketBits*lineBytes+b*lineBytes))
-	if hint&maxBuckets <= fewBuckets { // the item is probably among the first ten
+	if hint&maxBuckets <= fewBuckets { // a tiny table: the item is probably among the first ten, so prefetch them
 		at := s.hints[n].items.Load()
 		prefetch(at, at+lineBytes)
 		prefetch(at+2*lineBytes, at+3*lineBytes)
@@ -172,17 +172,18 @@ func (s *Store) Approach(hi uint64) {
 	}
 }
 
-// maxTries is the number of times that a lookup reads an item while it is being changed. Then it waits for the lock of the shard.
+// maxTries is how often a lookup retries its seqlock read before it falls back to the shard's lock.
 const maxTries = 100
 
-// Read is [Store.Lookup] for a key that [Filter.MayHave] has accepted. If there is no live item, it returns false and *it is undefined.
+// Read is [Store.Lookup] for a key that [Filter.MayHave] has accepted. If there is no live item, it returns false and
+// *it is undefined.
 func (s *Store) Read(k Key, now uint32, it *Item) bool {
 	n := s.shardOf(k)
 	for range maxTries {
 		t := s.tables[n].Load()
 		seq := t.seq.Load()
 		if len(t.chunks) > 1 {
-			t.requestChunks()
+			t.prefetchChunks()
 		}
 		slot := t.get(k, it)
 		runtime.KeepAlive(t)
@@ -199,10 +200,23 @@ func (s *Store) Read(k Key, now uint32, it *Item) bool {
 	return s.tables[n].Load().get(k, it) >= 0 && now <= it.Deadline
 }
 
-// Probe is a lookup whose memory has been requested: see [Store.Prepare].
+// HasHi reports whether the store has an item, live or expired, whose Key.Hi is hi. It rules out a false positive of
+// [Filter.MayHave] for a caller that lacks Key.Lo. For revokd's own packages only.
+func (s *Store) HasHi(hi uint64) bool {
+	t := s.tables[s.shardOf(Key{Hi: hi})].Load()
+	found := t.hasHi(hi)
+	runtime.KeepAlive(t)
+	return found
+}
+
+// Prefetch asks the CPU to load the cache lines at two addresses, for other tables that wait for memory. It does not
+// block. For revokd's own packages only.
+func Prefetch(a, b unsafe.Pointer) { prefetch(uintptr(a), uintptr(b)) }
+
+// Probe is a lookup whose memory [Store.Prepare] has prefetched.
 type Probe struct{ Key Key }
 
-// Announce requests the first memory that a lookup of a key needs. It does not wait for it.
+// Announce prefetches the Bloom filter's cache line for k, the first memory that a lookup reads.
 func (s *Store) Announce(k Key) { s.Filter().Request(k.Hi) }
 
 // Prepare calls Announce for the keys of all probes.
@@ -215,7 +229,7 @@ func (s *Store) Prepare(probes []Probe) {
 // LookupProbe is Lookup for a prepared probe.
 func (s *Store) LookupProbe(p *Probe, now uint32) (Item, bool) { return s.Lookup(p.Key, now) }
 
-// batch is the number of lookups that HasBatch runs at the same time.
+// batch is the number of lookups whose cache misses HasBatch overlaps.
 const batch = 16
 
 // HasBatch sets out[i] to Has(keys[i], now); out must be at least as long as keys.
@@ -232,12 +246,14 @@ func (s *Store) HasBatch(keys []Key, now uint32, out []bool) {
 	}
 }
 
-// MaxRun is the best number of keys for one call of [Store.Ahead]. Memory for more keys would leave the nearest cache before its use.
+// MaxRun is the best number of keys for one call of [Store.Ahead]. With more, prefetched lines would be evicted from
+// the L1 cache before their use.
 const MaxRun = 32
 
-// Ahead requests all memory that an Update of each key will need. It does not wait for it and changes nothing. A series of updates is faster after it.
+// Ahead prefetches the memory that an Update of each key will need, which speeds up a batch of updates. It changes
+// nothing.
 func (s *Store) Ahead(keys []Key) {
-	// Each loop reads the memory that the previous one has requested.
+	// Each loop dereferences the pointers that the previous one has prefetched.
 	for _, k := range keys {
 		n := s.shardOf(k)
 		prefetch(uintptr(unsafe.Pointer(&s.tables[n])), uintptr(unsafe.Pointer(&s.shards[n])))
@@ -246,7 +262,7 @@ func (s *Store) Ahead(keys []Key) {
 		n := s.shardOf(k)
 		t := uintptr(unsafe.Pointer(s.tables[n].Load()))
 		prefetch(t, uintptr(unsafe.Pointer(s.filter.Load().line(k.Hi))))
-		room := s.shards[n].room.Load()
+		room := s.shards[n].nextItem.Load()
 		prefetch(room, room+itemWords*8-1)
 	}
 	for _, k := range keys {
@@ -256,18 +272,19 @@ func (s *Store) Ahead(keys []Key) {
 	}
 }
 
-// Update calls f with the live item for k, and stores the item that f returns if its second result is true. f runs under a lock, so it must be fast and must
-// not call the store. If a limit is reached, a new key is refused with [ErrFull]. For limited callers that happens Reserve items earlier. An update of a live
-// item is never refused.
+// Update calls f with the live item for k, if any, and stores the item that f returns if its second result is true. f
+// runs under a lock, so it must be fast and must not call the store. At MaxItems or MaxBytes, a new key is refused with
+// [ErrFull]; if limited is set, the item limit is MaxItems-Reserve. An update of a live item is never refused.
 func (s *Store) Update(k Key, now uint32, limited bool, f func(old Item, ok bool) (Item, bool)) error {
 	n := s.shardOf(k)
 	sh := &s.shards[n]
-	prefetch(uintptr(unsafe.Pointer(s.Filter().line(k.Hi))), sh.room.Load()) // a new key needs both after its slots
+	// an insertion writes the filter line and the next free item
+	prefetch(uintptr(unsafe.Pointer(s.Filter().line(k.Hi))), sh.nextItem.Load())
 	added, err := s.update(n, sh, k, now, limited, f)
 	if added {
 		s.growFilter()
 	}
-	s.memory.reclaim()
+	s.memory.reclaim(gcBytes)
 	return err
 }
 
@@ -293,11 +310,10 @@ func (s *Store) update(n int, sh *shard, k Key, now uint32, limited bool, f func
 	} else if err := s.insert(n, sh, it, now, limited); err != nil {
 		return false, err
 	}
-	sh.soonest = min(sh.soonest, it.Deadline) // at the end, because making room may have swept the shard
+	sh.minDeadline = min(sh.minDeadline, it.Deadline) // only now, because insert may sweep, which resets minDeadline
 	return slot < 0, nil
 }
 
-// insert stores an item for a new key.
 func (s *Store) insert(n int, sh *shard, it Item, now uint32, limited bool) error {
 	limit := int64(s.cfg.MaxItems)
 	if limited {
@@ -305,7 +321,7 @@ func (s *Store) insert(n int, sh *shard, it Item, now uint32, limited bool) erro
 	}
 	if s.items.Add(1) > limit {
 		s.items.Add(-1)
-		if sh.soonest < now {
+		if sh.minDeadline < now {
 			s.sweep(n, sh, now) // frees expired items
 		}
 		if s.items.Add(1) > limit {
@@ -320,21 +336,21 @@ func (s *Store) insert(n int, sh *shard, it Item, now uint32, limited bool) erro
 	}
 	t := s.tables[n].Load()
 	r := t.item(number)
-	t.seq.Add(1) // a reader may still look at the item that had this number before
+	t.seq.Add(1) // seqlock: a reader may still be reading the freed item at this position
 	r.set(it)
 	t.seq.Add(1)
-	sh.room.Store(uintptr(unsafe.Pointer(r)) + unsafe.Sizeof(*r))
-	s.note(it.Hi)
+	sh.nextItem.Store(uintptr(unsafe.Pointer(r)) + unsafe.Sizeof(*r))
+	s.addToFilter(it.Hi)
 	t.link(it.Key, number)
 	sh.used++
 	return nil
 }
 
-// freeNumber makes room in the table if necessary, and returns the number of a free item.
+// freeNumber returns the number of an unused item in shard n. If the table is full, it first sweeps or grows it.
 func (s *Store) freeNumber(n int, sh *shard, now uint32) (uint32, error) {
 	t := s.tables[n].Load()
 	// A sweep is worthwhile only if it frees many items.
-	if sh.used >= t.capacity() && (sh.soonest >= now || s.sweep(n, sh, now).Expired < t.capacity()/16+1) {
+	if sh.used >= t.capacity() && (sh.minDeadline >= now || s.sweep(n, sh, now).Expired < t.capacity()/16+1) {
 		if err := s.grow(n, sh, t.buckets()+t.step(n)); err != nil {
 			return 0, err
 		}
@@ -350,18 +366,19 @@ func (s *Store) freeNumber(n int, sh *shard, now uint32) (uint32, error) {
 		return 0, fmt.Errorf("%w: %d items in one shard", ErrFull, maxNumber)
 	}
 	if int(sh.next/chunkItems) == len(t.chunks) {
-		grown := &table{slots: t.slots, chunks: t.chunks, block: t.block, held: t.held}
+		grown := &table{slots: t.slots, chunks: t.chunks, block: t.block, owner: t.owner}
 		if err := s.addChunk(grown, false); err != nil {
 			return 0, err
 		}
-		s.use(n, grown)
+		s.publish(n, grown)
 	}
 	sh.next++
 	return sh.next - 1, nil
 }
 
-// grow replaces the table of a shard by one with at least this number of buckets. Keys are spread evenly. If the previous shard is much larger, items arrive in
-// the order of their keys, and this shard will become as large.
+// grow replaces the table of shard n by one with at least the given number of buckets. Keys are spread evenly, so if
+// shard n-1 is much larger, items are being loaded in key order and shard n will end up as large. The table then grows
+// to the size of shard n-1 in one step.
 func (s *Store) grow(n int, sh *shard, buckets uint64) error {
 	if n > 0 {
 		if before := s.tables[n-1].Load().buckets(); before > 2*buckets && s.rebuild(n, sh, before) == nil {
@@ -371,8 +388,8 @@ func (s *Store) grow(n int, sh *shard, buckets uint64) error {
 	return s.rebuild(n, sh, buckets)
 }
 
-// Expect makes the tables large enough for about this number of items, which saves steps of growth. It is a hint. Expect does less if memory is short, and a
-// table that stays too large shrinks after its first items have expired.
+// Expect presizes the tables and the filter for about the given number of items, to avoid repeated growth. It is a
+// hint: Expect does less if memory is short, and an oversized table shrinks after its first items have expired.
 func (s *Store) Expect(items int) {
 	each := uint64(max(min(items, s.cfg.MaxItems), 0) / len(s.shards))
 	buckets := each * 100 / (85 * perBucket)
@@ -388,43 +405,44 @@ func (s *Store) Expect(items int) {
 			return
 		}
 	}
-	if keys := int64(min(items, s.cfg.MaxItems)); keys > s.enough.Load() && s.beginFilter(keys) {
+	if keys := int64(min(items, s.cfg.MaxItems)); keys > s.renewAt.Load() && s.beginFilter(keys) {
 		s.fillFilter()
 	}
 }
 
-// rebuildAhead is how many slots ahead of the current one a rebuild requests items.
+// rebuildAhead is the prefetch distance of a rebuild, in slots.
 const rebuildAhead = 16
 
-// rebuild replaces the table of a shard by one with about this number of buckets, and fills its slots from the items.
+// rebuild rehashes shard n into a new table with at least the given number of buckets. The items stay in place.
 func (s *Store) rebuild(n int, sh *shard, buckets uint64) error {
 	old := s.tables[n].Load()
 	t, err := s.newTable(buckets, false)
 	if err != nil {
 		return err
 	}
-	t.chunks, t.first, t.held = old.chunks, old.first, old.held
+	t.chunks, t.first, t.owner = old.chunks, old.first, old.owner
 	for i := range old.slots {
-		old.request(i + rebuildAhead)
+		old.prefetchItem(i + rebuildAhead)
 		if w := atomic.LoadUint64(&old.slots[i]); w&numberMask != 0 {
 			number := uint32(w&numberMask) - 1
 			t.link(old.key(w), number)
 		}
 	}
 	sh.freed = 0
-	s.use(n, t)
+	s.publish(n, t)
 	s.memory.retire(len(old.block.words))
 	return nil
 }
 
-// pack is rebuild for a shard that has lost most of its items. It moves the others together, so that the old memory can be returned.
-func (s *Store) pack(n int, sh *shard, buckets uint64) error {
+// compact is like rebuild, but also copies the items into new chunks, so that the old ones can be freed. It is for a
+// shard that has lost most of its items.
+func (s *Store) compact(n int, sh *shard, buckets uint64) error {
 	old := s.tables[n].Load()
 	t, err := s.newTable(buckets, true)
 	if err != nil {
 		return err
 	}
-	t.held = s.memory.newHeld()
+	t.owner = s.memory.newChunkOwner()
 	number := uint32(0)
 	for _, w := range old.slots {
 		if w&numberMask == 0 {
@@ -442,16 +460,16 @@ func (s *Store) pack(n int, sh *shard, buckets uint64) error {
 		number++
 	}
 	sh.next, sh.free, sh.freed = number, 0, 0
-	s.use(n, t)
+	s.publish(n, t)
 	s.memory.retire(len(old.block.words) + len(old.chunks)*chunkLines*lineWords)
 	return nil
 }
 
-// Stats describes the content and the history of a store.
+// Stats has the current size of a store and its counters.
 type Stats struct {
 	Items       int   // items held, including expired ones that were not swept yet
 	Limit       int   // MaxItems
-	Bytes       int64 // memory for everything
+	Bytes       int64 // total memory
 	BytesLimit  int64 // MaxBytes
 	LookupBytes int64 // part of Bytes: slots and filter
 	Shards      int
@@ -461,8 +479,12 @@ type Stats struct {
 	Rebuilds uint64 // times that a shard's table or the filter was rebuilt without growth
 	Grows    uint64 // times that a shard's table has grown
 
+	// MinDeadline is the earliest deadline of an item, or 0 without items. It is a lower bound: if the earliest item's
+	// deadline is extended, MinDeadline keeps the old value until that item's shard is next swept.
+	MinDeadline uint32
+
 	FilterBits int64   // size of the filter
-	Saturation float64 // keys in the filter, including removed ones, divided by the number that it is made for
+	Saturation float64 // keys in the filter, including freed ones, divided by its capacity
 }
 
 // Stats returns the current values. It reads every shard.
@@ -481,6 +503,9 @@ func (s *Store) Stats() Stats {
 		sh.mu.Lock()
 		t := s.tables[n].Load()
 		st.LookupBytes += 8 * int64(len(t.slots))
+		if sh.used > 0 && (st.MinDeadline == 0 || sh.minDeadline < st.MinDeadline) {
+			st.MinDeadline = sh.minDeadline
+		}
 		st.Expired += sh.expired
 		st.Rebuilds += sh.rebuilds
 		st.Grows += sh.grows

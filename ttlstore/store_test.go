@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/revokd/revokd/bloom"
+	"github.com/revokd/revokd/internal/testkit/sweep"
 )
 
 // key is a stand-in for a keyed hash (SplitMix64).
@@ -86,13 +87,15 @@ func (s *Store) check(t interface {
 				t.Fatalf("shard %d: a key of another shard, or one that the filter denies", n)
 			}
 			var it Item
-			if slot := table.get(k, &it); slot != i || it.Deadline < sh.soonest {
-				t.Fatalf("shard %d: slot %d is found at %d, deadline %d before %d", n, i, slot, it.Deadline, sh.soonest)
+			if slot := table.get(k, &it); slot != i || it.Deadline < sh.minDeadline {
+				t.Fatalf("shard %d: slot %d is found at %d, deadline %d before %d",
+					n, i, slot, it.Deadline, sh.minDeadline)
 			}
 		}
 		free := 0
 		for at := sh.free; at != 0; at = uint32(table.item(at - 1)[0]) {
-			if free++; seen[at-1] || free > int(sh.next) {
+			free++
+			if seen[at-1] || free > int(sh.next) {
 				t.Fatalf("shard %d: the list of free numbers is wrong", n)
 			}
 		}
@@ -581,8 +584,9 @@ func TestStalledReader(t *testing.T) {
 // At constant size, through simulated weeks, nothing degrades: neither memory nor the share of filters nor the length of walks.
 func TestChurn(t *testing.T) {
 	s := newStore(t, Config{Shards: 2})
-	const size, rounds = 5_000, 60
-	// The memory of a table that was replaced counts until the collector has shown that nobody reads it, and a goroutine of the runtime has said so.
+	const size = 5_000
+	rounds := sweep.Size(t, 15, 60)
+	// A replaced table counts until a garbage collection has found it unreachable and its cleanup has run.
 	settled := func() int64 {
 		least := s.Stats().Bytes
 		for range 20 {
@@ -602,7 +606,8 @@ func TestChurn(t *testing.T) {
 			t.Fatalf("round %d: %+v", round, got)
 		}
 		// Every round settles. Otherwise up to gcBytes wait for the collector, and a small store keeps the regions that it maps meanwhile.
-		if got = settled(); round == rounds/3 {
+		got = settled()
+		if round == rounds/3 {
 			bytes = got
 		}
 	}

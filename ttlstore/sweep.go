@@ -1,6 +1,6 @@
 package ttlstore
 
-// SweepStats counts what a sweep has done.
+// SweepStats counts the work of one sweep.
 type SweepStats struct {
 	Scanned int // items looked at
 	Expired int // items freed
@@ -20,22 +20,23 @@ func (s *Store) Sweep(now uint32) SweepStats {
 		total.Rebuilt++
 	}
 	s.sweeps.Add(1)
-	s.memory.reclaim()
+	s.memory.reclaim(sweepGCBytes)
 	s.memory.trim()
 	return total
 }
 
-// SweepShard sweeps one shard. Their number is Stats().Shards.
+// SweepShard sweeps shard n, from 0 to Stats().Shards-1.
 func (s *Store) SweepShard(n int, now uint32) SweepStats {
 	sh := &s.shards[n]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	if sh.soonest >= now {
+	if sh.minDeadline >= now {
 		return SweepStats{}
 	}
 	st := s.sweep(n, sh, now)
 	t := s.tables[n].Load()
-	// A rebuild has two reasons. Lookups walk too far in buckets that have overflowed once, and a table that is three quarters empty is too large.
+	// Compact a table that is three quarters empty. Rehash one that has freed many items: a bucket stays marked as
+	// overflowed when its items are freed, which makes lookups probe further than needed.
 	buckets := t.buckets()
 	if t.capacity() > 4*sh.used {
 		buckets = uint64(sh.used)/6 + 1
@@ -43,7 +44,7 @@ func (s *Store) SweepShard(n int, now uint32) SweepStats {
 	renew := s.rebuild
 	switch {
 	case buckets < t.buckets()/2:
-		renew = s.pack
+		renew = s.compact
 	case sh.freed <= t.capacity():
 		return st
 	}
@@ -54,10 +55,10 @@ func (s *Store) SweepShard(n int, now uint32) SweepStats {
 	return st
 }
 
-// sweep frees the expired items of a shard; its lock is held.
+// sweep frees the expired items of shard n. The caller holds sh.mu.
 func (s *Store) sweep(n int, sh *shard, now uint32) (st SweepStats) {
 	t := s.tables[n].Load()
-	soonest := ^uint32(0)
+	minDeadline := ^uint32(0)
 	for number := range sh.next {
 		r := t.item(number)
 		if !r.used() {
@@ -66,7 +67,7 @@ func (s *Store) sweep(n int, sh *shard, now uint32) (st SweepStats) {
 		st.Scanned++
 		it := r.get()
 		if it.Deadline >= now {
-			soonest = min(soonest, it.Deadline)
+			minDeadline = min(minDeadline, it.Deadline)
 			continue
 		}
 		t.unlink(it.Key, number)
@@ -79,7 +80,7 @@ func (s *Store) sweep(n int, sh *shard, now uint32) (st SweepStats) {
 		st.Expired++
 	}
 	s.stale.Add(int64(st.Expired))
-	sh.soonest = soonest
+	sh.minDeadline = minDeadline
 	sh.expired += uint64(st.Expired)
 	s.items.Add(-int64(st.Expired))
 	return st

@@ -8,7 +8,7 @@ import (
 	"unsafe"
 )
 
-// Fields of a slot; see the package comment.
+// Bit fields of a slot; see Layout in the package comment.
 const (
 	tagMask    = 1<<64 - 1<<25
 	overflow   = 1 << 24
@@ -17,7 +17,7 @@ const (
 	perBucket  = 8
 )
 
-// Fields of an item's second word.
+// Bit fields of an item's second word; see Layout in the package comment.
 const (
 	restShift     = 39
 	restMask      = 1<<25 - 1
@@ -31,32 +31,35 @@ const (
 	chunkLines = chunkItems * itemWords * 8 / lineBytes
 )
 
+// record is an [Item] in its packed form. The top 39 bits of Key.Lo are stored only in the item's hash table slot.
 type record [itemWords]uint64
 
 type chunk [chunkItems]record
 
-// table is a header of which only seq changes. Its memory is written under the lock of the shard, in whole words. What a lookup needs is in its first cache
-// line.
+// table is the header of a shard's hash table. Once it is published, only seq changes. Slots and items are written
+// under the shard's lock, with atomic stores. The fields that a lookup reads are in the first cache line.
 type table struct {
-	seq    atomic.Uint64 // odd while an item changes, and for ever when another table has replaced this one
+	seq    atomic.Uint64 // seqlock: odd during a write to an item, and forever once the table is replaced
 	first  *chunk        // chunks[0], which in a small store is the only one
 	slots  []uint64
 	chunks []*chunk
 
-	block *block // owns slots
-	held  *held  // owns the chunks, and can outlive the table
+	block *block      // owns slots
+	owner *chunkOwner // owns the chunks, and can outlive the table
 
 	_ [48]byte // aligns tables to cache lines
 }
 
-// tableHint repeats addresses of a table, so that a lookup can request their memory before it has the header. They are only hints.
+// tableHint duplicates addresses from a table header, so that a lookup can prefetch them without first loading the
+// header. They may be stale.
 type tableHint struct {
 	slots atomic.Uint64  // see [table.slotsHint]
 	items atomic.Uintptr // the first chunk
 }
 
-// use makes t the table of a shard, whose lock is held. A lookup that finds an item by the old one begins again.
-func (s *Store) use(n int, t *table) {
+// publish makes t the table of shard n. The caller holds the shard's lock. A lookup that finds an item through the old
+// table retries.
+func (s *Store) publish(n int, t *table) {
 	s.hints[n].slots.Store(t.slotsHint())
 	s.hints[n].items.Store(uintptr(unsafe.Pointer(t.first)))
 	if old := s.tables[n].Swap(t); old != nil {
@@ -65,45 +68,46 @@ func (s *Store) use(n int, t *table) {
 }
 
 const (
-	bucketBits = 23 // more buckets than a shard can have
+	bucketBits = 23 // bits for the number of buckets in slotsHint; enough for any shard
 	maxBuckets = 1<<bucketBits - 1
 	fewBuckets = 4 // a table of this size has one chunk
 )
 
-// slotsHint returns the address and the number of t's buckets in one word, so that a lookup can request its slots together with t itself.
+// slotsHint packs the address and the number of t's buckets into one word, so that a lookup can prefetch its bucket
+// together with t itself.
 func (t *table) slotsHint() uint64 {
 	return uint64(uintptr(unsafe.Pointer(unsafe.SliceData(t.slots))))/lineBytes<<bucketBits | t.buckets()
 }
 
-// held owns the memory for the items of a shard. Successive tables share it until the items are packed.
-type held struct{ chunks *[]*chunk }
+// chunkOwner keeps the chunks of a shard allocated. Successive tables share it until the shard is compacted.
+type chunkOwner struct{ chunks *[]*chunk }
 
-// newHeld returns an empty held. Its chunks are freed when nothing refers to it any more.
-func (m *memory) newHeld() *held {
-	h := &held{new([]*chunk)}
+// newChunkOwner returns an owner without chunks. Its chunks are freed when it becomes unreachable.
+func (m *memory) newChunkOwner() *chunkOwner {
+	h := &chunkOwner{new([]*chunk)}
 	runtime.AddCleanup(h, func(chunks *[]*chunk) {
 		for _, c := range *chunks {
-			m.give(unsafe.Slice((*uint64)(unsafe.Pointer(c)), chunkLines*lineWords))
+			m.release(unsafe.Slice((*uint64)(unsafe.Pointer(c)), chunkLines*lineWords))
 		}
 	}, h.chunks)
 	return h
 }
 
-// addChunk adds room for 32 items.
-func (s *Store) addChunk(t *table, apart bool) error {
-	c, err := s.memory.allocate(chunkLines, apart)
+// addChunk adds a chunk, which is room for 32 items, to t.
+func (s *Store) addChunk(t *table, isolate bool) error {
+	c, err := s.memory.allocate(chunkLines, isolate)
 	if err != nil {
 		return err
 	}
-	t.chunks = append(t.chunks, (*chunk)(c)) // beyond the end of the lists that other headers share with this one
-	*t.held.chunks = t.chunks
+	t.chunks = append(t.chunks, (*chunk)(c)) // older headers may share the array, but never read past their own length
+	*t.owner.chunks = t.chunks
 	t.first = t.chunks[0]
 	return nil
 }
 
-// newTable returns an empty table with at least this number of buckets. It uses its whole block.
-func (s *Store) newTable(buckets uint64, apart bool) (*table, error) {
-	b, err := s.memory.block(class(buckets), apart)
+// newTable returns an empty table. The number of buckets is rounded up to a size class.
+func (s *Store) newTable(buckets uint64, isolate bool) (*table, error) {
+	b, err := s.memory.block(sizeClass(buckets), isolate)
 	if err != nil {
 		return nil, err
 	}
@@ -112,13 +116,15 @@ func (s *Store) newTable(buckets uint64, apart bool) (*table, error) {
 
 func (t *table) buckets() uint64 { return uint64(len(t.slots) / perBucket) }
 
-// capacity returns the number of items for a table. It leaves 15 % of the slots empty, so that a bucket rarely overflows.
+// capacity returns how many items a table with this many buckets takes. The load factor is 85 %, so that buckets rarely
+// overflow.
 func capacity(buckets uint64) uint64 { return max(buckets*perBucket*85/100, 1) }
 
 func (t *table) capacity() int { return int(capacity(t.buckets())) }
 
-// step returns the number of buckets by which a table grows. A small table quadruples and a medium one doubles, so that a growing store is rebuilt only a few
-// times. A large table grows by about a quarter. The amount differs between shards, so that shards that fill together do not grow together.
+// step returns the number of buckets by which t, the table of shard n, grows. A small table quadruples and a medium one
+// doubles, so that a growing store is rebuilt only a few times. A large table grows by about a quarter. The exact
+// amount depends on n, so that the shards, which fill at the same rate, do not all rehash at the same time.
 func (t *table) step(n int) uint64 {
 	switch {
 	case t.buckets() < 32:
@@ -134,22 +140,23 @@ func (t *table) bucket(hi uint64) uint64 {
 	return b
 }
 
-// spread moves the lower bits of a high half to the top, because the top bits have chosen the shard.
+// spread moves the lower bits of Key.Hi to the top. The top bits are the same for all keys of a shard, so they cannot
+// choose a bucket.
 func spread(hi uint64) uint64 { return hi * 0xff51afd7ed558ccd }
 
-// item returns the item with a number. A header that is older than a slot may lack the chunk of its number.
+// item returns the item with the given number. The number must be within t.chunks, which an outdated t may not cover.
 func (t *table) item(number uint32) *record {
 	c := t.first
 	if number >= chunkItems {
 		c = t.chunks[number/chunkItems]
 	}
-	// An index would test c for nil by reading its first byte, which is one more wait for memory.
+	// Indexing c would add a nil check that reads its first byte, and so one more cache miss.
 	return (*record)(unsafe.Add(unsafe.Pointer(c), uintptr(number%chunkItems)*unsafe.Sizeof(record{})))
 }
 
-// requestChunks requests the list of chunks while a lookup waits for its slot. Only the slot tells which entry is needed, and a read after it would wait for
-// memory once more. Of a long list it requests a few lines, which at least finds their pages.
-func (t *table) requestChunks() {
+// prefetchChunks prefetches the slice t.chunks. A lookup learns which element it needs only from the hash table slot,
+// so this overlaps two cache misses. Of a long slice it prefetches evenly spaced lines, which at least warms the TLB.
+func (t *table) prefetchChunks() {
 	const most = 40 // lines
 	at, size := uintptr(unsafe.Pointer(unsafe.SliceData(t.chunks))), uintptr(len(t.chunks))*unsafe.Sizeof(t.first)
 	step := max(lineBytes, size/most)
@@ -162,8 +169,8 @@ func (t *table) number(slot int) uint32 {
 	return uint32(atomic.LoadUint64(&t.slots[slot])&numberMask) - 1
 }
 
-// get searches for a key and reads its item into it. It returns the slot, or -1 if the key is not there. Without the lock of the shard, the item may be half
-// old and half new.
+// get copies the item with key k into *it and returns its slot, or -1 if there is none. Without the shard's lock the
+// copy may be torn, so the caller must validate it with t.seq.
 func (t *table) get(k Key, it *Item) int {
 	b := t.bucket(k.Hi)
 	for range t.buckets() {
@@ -176,7 +183,7 @@ func (t *table) get(k Key, it *Item) int {
 			}
 			number := uint32(w&numberMask) - 1
 			if int(number/chunkItems) >= len(t.chunks) {
-				continue // stored after this header was replaced, so its write had not ended before the lookup
+				continue // inserted after this header was replaced, so after the lookup began
 			}
 			r := t.item(number)
 			if w := atomic.LoadUint64(&r[1]); atomic.LoadUint64(&r[0]) == k.Hi && w>>restShift == k.Lo&restMask {
@@ -188,15 +195,37 @@ func (t *table) get(k Key, it *Item) int {
 		if atomic.LoadUint64(&slots[0])&overflow == 0 {
 			break
 		}
-		if b++; b == t.buckets() {
+		b++
+		if b == t.buckets() {
 			b = 0
 		}
 	}
 	return -1
 }
 
-// link puts a number into a free slot of its key's bucket or of a later one. It begins with the slot that the key's last bits name. Most lookups then need one
-// slot, and the processor guesses right.
+// hasHi reports whether an item's Key.Hi is hi. Like get, it needs no lock to find an item that is in the table. The
+// slots have no bits of Key.Hi, so it reads every item of the bucket.
+func (t *table) hasHi(hi uint64) bool {
+	b := t.bucket(hi)
+	for range t.buckets() {
+		slots := (*[perBucket]uint64)(t.slots[b*perBucket:])
+		for i := range slots {
+			w := atomic.LoadUint64(&slots[i]) & numberMask
+			if w != 0 && int((w-1)/chunkItems) < len(t.chunks) && atomic.LoadUint64(&t.item(uint32(w - 1))[0]) == hi {
+				return true
+			}
+		}
+		if atomic.LoadUint64(&slots[0])&overflow == 0 {
+			break
+		}
+		b = (b + 1) % t.buckets()
+	}
+	return false
+}
+
+// link stores an item's number in a free slot of its key's bucket, or of a later one (linear probing). It starts at the
+// slot that the key's low bits select, as get does, so most lookups hit on the first slot and the branch is
+// predictable.
 func (t *table) link(k Key, number uint32) {
 	for b := t.bucket(k.Hi); ; {
 		slots := (*[perBucket]uint64)(t.slots[b*perBucket:])
@@ -208,13 +237,14 @@ func (t *table) link(k Key, number uint32) {
 			}
 		}
 		atomic.OrUint64(&slots[0], overflow)
-		if b++; b == t.buckets() {
+		b++
+		if b == t.buckets() {
 			b = 0
 		}
 	}
 }
 
-// unlink empties the slot of a number.
+// unlink clears the slot that points to the item with the given number.
 func (t *table) unlink(k Key, number uint32) {
 	for b := t.bucket(k.Hi); ; {
 		slots := (*[perBucket]uint64)(t.slots[b*perBucket:])
@@ -224,13 +254,14 @@ func (t *table) unlink(k Key, number uint32) {
 				return
 			}
 		}
-		if b++; b == t.buckets() {
+		b++
+		if b == t.buckets() {
 			b = 0
 		}
 	}
 }
 
-// tag returns the part of the key's low half that is in the slot of a number.
+// tag returns the top 39 bits of an item's Key.Lo, which only its slot stores.
 func (t *table) tag(k Key, number uint32) uint64 {
 	for b := t.bucket(k.Hi); ; {
 		slots := (*[perBucket]uint64)(t.slots[b*perBucket:])
@@ -239,20 +270,21 @@ func (t *table) tag(k Key, number uint32) uint64 {
 				return w & tagMask
 			}
 		}
-		if b++; b == t.buckets() {
+		b++
+		if b == t.buckets() {
 			b = 0
 		}
 	}
 }
 
-// key returns the key for a slot that is not empty.
+// key returns the full key of the item that the non-empty slot word w points to.
 func (t *table) key(w uint64) Key {
 	k := t.item(uint32(w&numberMask) - 1).get().Key
 	k.Lo |= w & tagMask
 	return k
 }
 
-// get reads an item. Its key lacks the part of the low half that is in the slot.
+// get unpacks the item. Its Key.Lo lacks the top 39 bits, which are in the slot.
 func (r *record) get() Item {
 	w := atomic.LoadUint64(&r[1])
 	return Item{
@@ -272,14 +304,14 @@ func (r *record) set(it Item) {
 
 func (r *record) used() bool { return atomic.LoadUint64(&r[1])&flagUsed != 0 }
 
-// release frees an item. next is the number + 1 of the next free item.
+// release marks the item as free and links it into the free list. next is the number + 1 of the next free item.
 func (r *record) release(next uint32) {
 	atomic.StoreUint64(&r[0], uint64(next))
 	atomic.StoreUint64(&r[1], 0)
 }
 
-// request requests the memory of the item in a slot, if there is one.
-func (t *table) request(slot int) {
+// prefetchItem prefetches the item that a slot points to, if any.
+func (t *table) prefetchItem(slot int) {
 	if slot >= len(t.slots) {
 		return
 	}
@@ -295,7 +327,7 @@ func (s *Store) each(n int, fn func(*Item)) {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	t := s.tables[n].Load()
-	var it Item // one for all items, because it escapes to the heap
+	var it Item // declared outside the loop, because it escapes to the heap
 	for i := range t.slots {
 		w := atomic.LoadUint64(&t.slots[i])
 		if w&numberMask == 0 {
@@ -307,14 +339,15 @@ func (s *Store) each(n int, fn func(*Item)) {
 	}
 }
 
-// choose is collect in the order of memory. That is faster if keep rejects most items.
-func (s *Store) choose(n int, from Key, list []Item, keep func(*Item) bool) ([]Item, int) {
+// collectFiltered appends the items of shard n with keys >= from for which keep returns true, unsorted, and counts all
+// that it visits. It reads the items in memory order, not through the hash table, which is faster if keep rejects most.
+func (s *Store) collectFiltered(n int, from Key, list []Item, keep func(*Item) bool) ([]Item, int) {
 	sh := &s.shards[n]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	t := s.tables[n].Load()
 	looked := 0
-	var it Item // one for all items, because it escapes to the heap
+	var it Item // declared outside the loop, because it escapes to the heap
 	for number := range sh.next {
 		r := t.item(number)
 		if !r.used() {
@@ -333,8 +366,8 @@ func (s *Store) choose(n int, from Key, list []Item, keep func(*Item) bool) ([]I
 	return list, looked
 }
 
-// collect appends the items of a shard from a key on, in key order. If keep is not nil, only items that it accepts are appended. keep sees only a part of the
-// key's low half. collect returns the number of items that it has looked at.
+// collect appends the items of shard n with keys >= from to list, in key order, and also returns how many it has
+// visited. If keep is not nil, it filters the items; it sees only the low 25 bits of Key.Lo.
 func (s *Store) collect(n int, from Key, list []Item, keep func(*Item) bool) ([]Item, int) {
 	looked := 0
 	if keep == nil {
@@ -345,7 +378,7 @@ func (s *Store) collect(n int, from Key, list []Item, keep func(*Item) bool) ([]
 			}
 		})
 	} else {
-		list, looked = s.choose(n, from, list, keep)
+		list, looked = s.collectFiltered(n, from, list, keep)
 	}
 	slices.SortFunc(list, func(a, b Item) int { return a.Compare(b.Key) })
 	return list, looked

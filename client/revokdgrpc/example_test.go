@@ -3,24 +3,39 @@ package revokdgrpc_test
 import (
 	"context"
 	"fmt"
+	"log"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/client/revokdauth"
 	"github.com/revokd/revokd/client/revokdgrpc"
 	"github.com/revokd/revokd/revocation"
 )
 
-// In a service, Allow is a method of a client.Client, and verify is Verifier.Claims of package revokdjwt.
-func ExampleNew() {
-	verify := func(_ context.Context, token string) (*revocation.Claims, error) {
-		c := new(revocation.Claims)
-		return c, c.Set("jti", revocation.String(token))
+func ExampleProtect() {
+	revoked, err := client.Open(context.Background(), client.Config{}) // connects to REVOKD_URL
+	if err != nil {
+		log.Fatal(err)
 	}
+	defer revoked.Close()
+	guard, err := revokdgrpc.Protect(revoked, revokdauth.Config{
+		JWKSURL: "https://login.example/keys", Issuer: "https://login.example", Audience: []string{"shop"},
+	}, "/grpc.health.v1.Health/Check")
+	if err != nil {
+		log.Fatal(err)
+	}
+	server := grpc.NewServer(grpc.ChainUnaryInterceptor(guard.Unary), grpc.ChainStreamInterceptor(guard.Stream))
+	defer server.Stop()
+	// The server's methods call revokdauth.User(ctx) and revokdauth.Logout(ctx).
+}
+
+// In a service, Allow is a method of a client.Client, and Claims looks the call's credential up.
+func ExampleNew() {
 	i, err := revokdgrpc.New(revokdgrpc.Config{
-		Claims: revokdgrpc.Bearer(verify),
+		Claims: func(context.Context) (*revocation.Claims, error) { return new(revocation.Claims), nil },
 		Allow:  func(*revocation.Claims) error { return client.ErrRevoked },
 	})
 	if err != nil {

@@ -12,8 +12,9 @@ import (
 // metadataAfter is client.HeaderAfter as gRPC spells it.
 const metadataAfter = "revokd-after"
 
-// PassOnUnary is a grpc.UnaryClientInterceptor for calls to other services. It tells them which revocations they must not miss: it adds the texts in the
-// context of a call (see client.WithAfter) to its metadata. The interceptors of the server put there what its own caller has sent.
+// PassOnUnary is a grpc.UnaryClientInterceptor for calls to other services. It copies the consistency tokens in the
+// context of a call (see client.WithAfter) to the outgoing metadata, so that the callee does not miss the revocations
+// that they name. The server interceptors put the tokens of an incoming call into its context.
 func PassOnUnary(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, o ...grpc.CallOption) error {
 	return invoke(passOn(ctx), method, req, reply, cc, o...)
 }
@@ -30,7 +31,7 @@ func passOn(ctx context.Context) context.Context {
 	return ctx
 }
 
-// received returns ctx with the texts in the metadata of the call.
+// received returns ctx with the consistency tokens from the incoming metadata.
 func received(ctx context.Context) context.Context {
 	return client.WithAfter(ctx, metadata.ValueFromIncomingContext(ctx, metadataAfter)...)
 }

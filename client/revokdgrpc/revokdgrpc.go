@@ -1,19 +1,23 @@
-// Package revokdgrpc refuses revoked tokens in front of the methods of a gRPC server.
+// Package revokdgrpc provides gRPC server interceptors that refuse revoked tokens.
 //
-// # What it knows
+//	guard, err := revokdgrpc.Protect(revoked, revokdauth.Config{Secret: secret})
+//	...
+//	server := grpc.NewServer(grpc.ChainUnaryInterceptor(guard.Unary), grpc.ChainStreamInterceptor(guard.Stream))
 //
-// The Config has two functions. Claims returns the verified claims of a call. Allow, usually that of a client.Client, says whether they may pass.
-// [Interceptors.Unary] belongs into grpc.ChainUnaryInterceptor and [Interceptors.Stream] into grpc.ChainStreamInterceptor.
+// [Protect] verifies JWTs and checks them. Methods get the user, the claims and the logouts from package revokdauth.
+// [New] is for credentials that the service verifies itself.
 //
 // # What it promises
 //
-//   - A call ends with Unauthenticated if it has no valid token, or a revoked one. If nobody can tell whether the token is revoked, the call ends with Unavailable and a
-//     RetryInfo, because the token may be good.
-//   - An unknown error refuses the call. The caller does not see its text, but an outer interceptor finds the cause with errors.Is.
-//   - The metadata revokd-after names revocations that the check must not miss, if the Config has AllowContext. [PassOnUnary] and [PassOnStream] pass it on to
-//     other services.
-//   - A stream is checked when it begins and before each message in either direction, so no message passes after a revocation. Config.OnRevoked also ends a stream that waits
-//     between messages: it cancels the context of the handler.
+//   - A call ends with Unauthenticated if it has no valid token, or a revoked one. If nobody can tell whether the token
+//     is revoked, the call ends with Unavailable and a RetryInfo, because the token may be good.
+//   - An unknown error refuses the call. The caller does not see its text, but an outer interceptor finds the cause
+//     with errors.Is.
+//   - The metadata revokd-after names revocations that the check must not miss. With [New] that needs
+//     Config.AllowContext. [PassOnUnary] and [PassOnStream] pass it on to other services.
+//   - A stream is checked when it begins and before each message in either direction, so no message passes after a
+//     revocation. A stream that waits between messages ends too: the context of its handler is canceled. With [New]
+//     that needs Config.OnRevoked.
 //
 // # Concurrency
 //
@@ -24,6 +28,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -35,10 +40,12 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/client/revokdauth"
 	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
 )
 
-// The errors of this package. Package client names the others.
+// The errors of this package. Errors may also match those of package client.
 var (
 	// ErrConfig: the configuration cannot be used.
 	ErrConfig = errors.New("revokdgrpc: invalid configuration")
@@ -46,33 +53,53 @@ var (
 	ErrNoToken = errors.New("revokdgrpc: the call does not have one bearer token")
 	// ErrInvalidToken: Claims refused the token: answer Unauthenticated.
 	ErrInvalidToken = errors.New("revokdgrpc: the token is not valid")
-	// ErrNotDecided: Allow failed with an error that says neither revoked nor unknown: answer Unavailable.
+	// ErrNotDecided: Allow returned an error other than client.ErrRevoked and client.ErrUnknown: answer Unavailable.
 	ErrNotDecided = errors.New("revokdgrpc: whether the token is revoked could not be decided")
 )
 
 // Config of [New]. Zero fields mean the defaults.
 type Config struct {
-	// Allow returns nil if the token may pass, or an error that matches client.ErrRevoked or client.ErrUnknown. Usually Client.Allow. Required,
-	// unless AllowContext is set.
+	// Allow returns nil if the token is accepted, or an error that matches client.ErrRevoked or client.ErrUnknown.
+	// Usually Client.Allow. Required, unless AllowContext is set.
 	Allow func(*revocation.Claims) error
-	// AllowContext takes the place of Allow. Usually Client.AllowContext, which does not miss revocations that the caller names in the metadata revokd-after.
+	// AllowContext is used instead of Allow if set. Usually Client.AllowContext, whose check is sure to see the
+	// revocations that the call's revokd-after metadata refers to.
 	AllowContext func(context.Context, *revocation.Claims) error
-	// Claims returns the verified claims of a call; see [Bearer]. It returns [ErrNoToken] for a call without a token, and client.ErrUnknown if the token could
-	// not be verified for a reason outside it, such as missing keys. Any other error means that the token is not valid. Required.
+	// Claims returns the verified claims of a call. It returns [ErrNoToken] for a call without a token,
+	// and client.ErrUnknown if verification failed through no fault of the token, as when keys are unavailable. Any
+	// other error means that the token is not valid. Required.
 	Claims func(context.Context) (*revocation.Claims, error)
 	// Skip reports whether a method needs no token, such as /grpc.health.v1.Health/Check. Nil: every method needs one.
 	Skip func(fullMethod string) bool
 	// RetryAfter is the delay in the RetryInfo of Unavailable. Default 1 s.
 	RetryAfter time.Duration
-	// OnRevoked registers fn for an open stream. It calls fn, at most once, when a revocation of these claims arrives, until stop is called. Usually
-	// Client.OnRevoked. Nil: streams are checked at their messages only.
+	// OnRevoked is called when a stream opens. It must call fn, at most once, if a revocation of the claims arrives
+	// before stop is called. Usually Client.OnRevoked. Nil: an open stream is checked only when a message passes.
 	OnRevoked func(claims *revocation.Claims, fn func(revocation.Verdict)) (stop func())
 }
 
 // Interceptors are the two interceptors of a server.
-type Interceptors struct{ cfg Config }
+type Interceptors struct {
+	cfg      Config
+	verifier *revokdauth.Verifier // takes the place of cfg.Claims; nil with New
+}
 
-// New checks the configuration. Errors match [ErrConfig].
+// Protect returns interceptors that let a call pass only if the token in its metadata "authorization: Bearer ..." is
+// valid by cfg and not revoked. open lists the methods that need no token, such as /grpc.health.v1.Health/Check.
+// Errors are those of [revokdauth.New].
+func Protect(c *client.Client, cfg revokdauth.Config, open ...string) (*Interceptors, error) {
+	v, err := revokdauth.New(c, cfg)
+	if err != nil {
+		return nil, err
+	}
+	open = slices.Clone(open)
+	return &Interceptors{verifier: v, cfg: Config{
+		AllowContext: c.AllowContext, OnRevoked: c.OnRevoked, RetryAfter: time.Second,
+		Skip: func(method string) bool { return slices.Contains(open, method) },
+	}}, nil
+}
+
+// New returns interceptors for credentials that the caller verifies. For JWTs, use [Protect]. Errors match [ErrConfig].
 func New(cfg Config) (*Interceptors, error) {
 	if cfg.Allow == nil && cfg.AllowContext == nil || cfg.Claims == nil {
 		return nil, fmt.Errorf("%w: Claims, and AllowContext or Allow: required", ErrConfig)
@@ -87,7 +114,7 @@ func New(cfg Config) (*Interceptors, error) {
 		allow := cfg.Allow
 		cfg.AllowContext = func(_ context.Context, claims *revocation.Claims) error { return allow(claims) }
 	}
-	return &Interceptors{cfg}, nil
+	return &Interceptors{cfg: cfg}, nil
 }
 
 // Unary is a grpc.UnaryServerInterceptor.
@@ -96,11 +123,11 @@ func (i *Interceptors) Unary(ctx context.Context, req any, info *grpc.UnaryServe
 	if i.skip(info.FullMethod) {
 		return handler(ctx, req)
 	}
-	claims, err := i.check(ctx)
+	ctx, err := i.accept(ctx)
 	if err != nil {
 		return nil, i.refusal(err)
 	}
-	return handler(NewContext(ctx, claims), req)
+	return handler(ctx, req)
 }
 
 // Stream is a grpc.StreamServerInterceptor.
@@ -109,18 +136,19 @@ func (i *Interceptors) Stream(srv any, s grpc.ServerStream, info *grpc.StreamSer
 	if i.skip(info.FullMethod) {
 		return handler(srv, unchecked{s, ctx})
 	}
-	claims, err := i.check(ctx)
+	ctx, err := i.accept(ctx)
 	if err != nil {
 		return i.refusal(err)
 	}
-	ctx, cancel := context.WithCancelCause(NewContext(ctx, claims))
+	claims := FromContext(ctx)
+	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	if i.cfg.OnRevoked != nil {
 		defer i.cfg.OnRevoked(claims, func(revocation.Verdict) { cancel(client.ErrRevoked) })()
 	}
 	err = handler(srv, &stream{ServerStream: s, ctx: ctx, by: i, claims: claims})
 	if errors.Is(context.Cause(ctx), client.ErrRevoked) {
-		return i.refusal(client.ErrRevoked) // whatever error the handler returned when its context ended
+		return i.refusal(client.ErrRevoked) // overrides the error that the handler returned on cancellation
 	}
 	return err
 }
@@ -154,7 +182,7 @@ func (s *stream) RecvMsg(m any) error {
 	if err := s.ServerStream.RecvMsg(m); err != nil {
 		return err
 	}
-	return s.check() // after the wait for the message, during which the token may have been revoked
+	return s.check() // check after receiving: the token may have been revoked during the wait
 }
 
 func (s *stream) check() error {
@@ -165,6 +193,19 @@ func (s *stream) check() error {
 }
 
 func (i *Interceptors) skip(method string) bool { return i.cfg.Skip != nil && i.cfg.Skip(method) }
+
+// accept checks the token of a call, and returns the context for its method.
+func (i *Interceptors) accept(ctx context.Context) (context.Context, error) {
+	if i.verifier == nil {
+		claims, err := i.check(ctx)
+		return NewContext(ctx, claims), err
+	}
+	raw, err := bearer(ctx)
+	if err != nil {
+		return ctx, err
+	}
+	return i.verifier.Verify(ctx, raw)
+}
 
 func (i *Interceptors) check(ctx context.Context) (*revocation.Claims, error) {
 	claims, err := i.cfg.Claims(ctx)
@@ -197,17 +238,17 @@ func (r *refused) Error() string              { return r.status.Err().Error() }
 func (r *refused) GRPCStatus() *status.Status { return r.status }
 func (r *refused) Unwrap() error              { return r.cause }
 
-// refusal turns an error into a status. No other function does.
+// refusal turns an error into a gRPC status. It is the only place that chooses status codes.
 func (i *Interceptors) refusal(err error) error {
 	unauthenticated := func(text string) error { return &refused{status.New(codes.Unauthenticated, text), err} }
 	switch {
-	case errors.Is(err, client.ErrExpired):
+	case errors.Is(err, client.ErrExpired), errors.Is(err, revokdauth.ErrInvalidToken) && errors.Is(err, token.ErrExpired):
 		return unauthenticated("the access token has expired")
 	case errors.Is(err, client.ErrRevoked):
 		return unauthenticated("the access token has been revoked")
 	case errors.Is(err, ErrNoToken):
 		return unauthenticated("an access token is required")
-	case errors.Is(err, ErrInvalidToken):
+	case errors.Is(err, ErrInvalidToken), errors.Is(err, revokdauth.ErrInvalidToken):
 		return unauthenticated("the access token is not valid")
 	}
 	s := status.New(codes.Unavailable, "it is not known at the moment whether the access token is valid")
@@ -217,23 +258,35 @@ func (i *Interceptors) refusal(err error) error {
 	return &refused{s, err}
 }
 
-// Bearer makes a Config.Claims from a function that verifies a token, such as Verifier.Claims of package revokdjwt. It takes the token from the metadata
-// "authorization: Bearer ...".
+// Bearer makes a Config.Claims from a function that verifies the token in the metadata "authorization: Bearer ...".
+//
+// Deprecated: Use [Protect].
 func Bearer(verify func(ctx context.Context, token string) (*revocation.Claims, error)) func(context.Context) (*revocation.Claims, error) {
 	return func(ctx context.Context) (*revocation.Claims, error) {
-		values := metadata.ValueFromIncomingContext(ctx, "authorization")
-		if len(values) != 1 {
-			return nil, ErrNoToken
+		raw, err := bearer(ctx)
+		if err != nil {
+			return nil, err
 		}
-		scheme, token, _ := strings.Cut(values[0], " ")
-		if !strings.EqualFold(scheme, "Bearer") || token == "" {
-			return nil, ErrNoToken
-		}
-		return verify(ctx, token)
+		return verify(ctx, raw)
 	}
 }
 
+func bearer(ctx context.Context) (string, error) {
+	values := metadata.ValueFromIncomingContext(ctx, "authorization")
+	if len(values) != 1 {
+		return "", ErrNoToken
+	}
+	scheme, raw, _ := strings.Cut(values[0], " ")
+	if !strings.EqualFold(scheme, "Bearer") || raw == "" {
+		return "", ErrNoToken
+	}
+	return raw, nil
+}
+
 type contextKey struct{}
+
+// RevokdClaimsKey lets package revokdauth hide these claims once it has accepted a JWT for the same request.
+func (contextKey) RevokdClaimsKey() {}
 
 // NewContext returns a context with claims. The interceptors use it for the methods behind them.
 func NewContext(ctx context.Context, c *revocation.Claims) context.Context {
@@ -242,6 +295,8 @@ func NewContext(ctx context.Context, c *revocation.Claims) context.Context {
 
 // FromContext returns the claims that the interceptors have accepted for this call, or nil. They must not be changed.
 func FromContext(ctx context.Context) *revocation.Claims {
-	c, _ := ctx.Value(contextKey{}).(*revocation.Claims)
-	return c
+	if c, ok := ctx.Value(contextKey{}).(*revocation.Claims); ok {
+		return c
+	}
+	return revokdauth.Claims(ctx)
 }

@@ -1,22 +1,31 @@
-// Package revokdhttp refuses revoked tokens in front of a net/http handler.
+// Package revokdhttp provides net/http middleware that refuses revoked tokens.
 //
-// # What it knows
+//	protect, err := revokdhttp.Protect(revoked, revokdauth.Config{Secret: secret})
+//	...
+//	mux.Handle("GET /orders", protect(orders))
 //
-// The Config has two functions. Claims returns the verified claims of a request. Allow, usually that of a client.Client, says whether they may pass. [New]
-// returns a func(http.Handler) http.Handler for net/http, chi, gorilla/mux and alice. It also fits echo, through echo.WrapMiddleware, and gin, through a few
-// lines in the directory examples.
+// [Protect] verifies JWTs and checks them. Its result fits net/http, chi, gorilla/mux and alice, and echo through
+// echo.WrapMiddleware. Handlers get the user, the claims and the logouts from package revokdauth.
+//
+// A service that already has JWT middleware calls [Check] behind it. [New] is for credentials that are not JWTs, such
+// as API keys.
 //
 // # What it promises
 //
-//   - The answers follow RFC 6750: 401 with a bare challenge if the request has no token, and 401 with error="invalid_token" if the token is not valid or revoked.
-//   - If nobody can tell whether the token is revoked, the answer is 503 with Retry-After. The token may be good, and a client throws a token away after 401.
+//   - The answers follow RFC 6750: 401 with a bare challenge if the request has no token, and 401 with
+//     error="invalid_token" if the token is not valid or revoked.
+//   - If nobody can tell whether the token is revoked, the answer is 503 with Retry-After. The token may be good, and a
+//     client throws a token away after 401.
 //   - An unknown error refuses the request. The caller does not see its text.
-//   - The header Revokd-After names revocations that the check must not miss, if the Config has AllowContext. [Transport] passes it on to other services.
-//   - A request is checked once, when it arrives. For connections that live on, such as WebSockets, use Client.OnRevoked.
+//   - The header Revokd-After names revocations that the check must not miss. With [New] that needs
+//     Config.AllowContext. [Transport] passes the header on to other services.
+//   - A request is checked once, when it arrives. For connections that live on, such as WebSockets, use
+//     Client.OnRevoked.
 //
 // # Concurrency
 //
-// The middleware may be used concurrently if the functions of its Config may. The zero [Config] is not usable, because it needs both functions.
+// The middleware may be used concurrently if the functions of its Config may. The zero [Config] is not usable, because
+// it needs both functions.
 package revokdhttp
 
 import (
@@ -30,10 +39,12 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/client/revokdauth"
 	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
 )
 
-// The errors of this package. Package client names the others.
+// The errors of this package. Errors may also match those of package client.
 var (
 	// ErrConfig: the configuration cannot be used.
 	ErrConfig = errors.New("revokdhttp: invalid configuration")
@@ -43,27 +54,28 @@ var (
 	ErrRequest = errors.New("revokdhttp: the request's credentials are not well-formed")
 	// ErrInvalidToken: Claims refused the token: answer 401.
 	ErrInvalidToken = errors.New("revokdhttp: the token is not valid")
-	// ErrNotDecided: Allow failed with an error that says neither revoked nor unknown: answer 503.
+	// ErrNotDecided: Allow returned an error other than client.ErrRevoked and client.ErrUnknown: answer 503.
 	ErrNotDecided = errors.New("revokdhttp: whether the token is revoked could not be decided")
 )
 
 // Config of [New]. Zero fields mean the defaults.
 type Config struct {
-	// Allow returns nil if the token may pass, or an error that matches client.ErrRevoked or client.ErrUnknown. Usually Client.Allow. Required,
-	// unless AllowContext is set.
+	// Allow returns nil if the token is accepted, or an error that matches client.ErrRevoked or client.ErrUnknown.
+	// Usually Client.Allow. Required, unless AllowContext is set.
 	Allow func(*revocation.Claims) error
-	// AllowContext takes the place of Allow. Usually Client.AllowContext, which does not miss revocations that the caller names in the header Revokd-After.
+	// AllowContext is used instead of Allow if set. Usually Client.AllowContext, whose check is sure to see the
+	// revocations that the request's Revokd-After header refers to.
 	AllowContext func(context.Context, *revocation.Claims) error
-	// Claims returns the verified claims of a request; see [Bearer]. It returns [ErrNoToken] or [ErrRequest] if the request has no usable token, and
-	// client.ErrUnknown if the token could not be verified for a reason outside it, such as missing keys. Any other error means that the token is not valid.
-	// Required.
+	// Claims returns the verified claims of a request. It returns [ErrNoToken] or [ErrRequest] if the
+	// request has no usable token, and client.ErrUnknown if verification failed through no fault of the token, as when
+	// keys are unavailable. Any other error means that the token is not valid. Required.
 	Claims func(*http.Request) (*revocation.Claims, error)
 	// Realm of the challenge, in printable ASCII without quotes and backslashes. Default: no realm.
 	Realm string
 	// RetryAfter is the delay in answers with status 503, rounded up to whole seconds. Default 1 s.
 	RetryAfter time.Duration
-	// OnError answers a refused request in place of [Refusal.Write]. err is the reason. It matches one of the errors of this package, client.ErrRevoked or
-	// client.ErrUnknown, and also the error that Claims or Allow returned.
+	// OnError answers a refused request in place of [Refusal.Write]. err is the reason. It matches one of the errors of
+	// this package, client.ErrRevoked or client.ErrUnknown, and also the error that Claims or Allow returned.
 	OnError func(http.ResponseWriter, *http.Request, Refusal, error)
 }
 
@@ -87,7 +99,8 @@ func (c *Config) validate() error {
 	return nil
 }
 
-// New returns the middleware. Errors match [ErrConfig].
+// New returns middleware for credentials that the caller verifies. For JWTs, use [Protect]. Errors
+// match [ErrConfig].
 func New(cfg Config) (func(http.Handler) http.Handler, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
@@ -130,29 +143,29 @@ func (c *Config) check(r *http.Request) (*revocation.Claims, error) {
 	return nil, fmt.Errorf("%w: %w", ErrNotDecided, err)
 }
 
-// Refusal is the answer to a request that may not pass.
+// Refusal is the HTTP response to a refused request.
 type Refusal struct {
 	Status      int
-	Code        string // of RFC 6750, or temporarily_unavailable; may be empty
+	Code        string // an error code of RFC 6750, or temporarily_unavailable; may be empty
 	Description string
 	Challenge   string        // the header WWW-Authenticate; may be empty
 	RetryAfter  time.Duration // 0: no such header
 }
 
-// Refusal turns an error into an answer. It knows the errors of this package, of package client and of verifiers that wrap one of these, so other middleware
-// can use it too. No other function makes answers. The Config may be zero.
+// Refusal maps an error to its HTTP response, and is the only place that does. It knows the errors of this package and
+// of packages client and revokdauth, also when wrapped, so other middleware can use it too. The Config may be zero.
 func (c *Config) Refusal(err error) Refusal {
 	r := Refusal{Status: http.StatusUnauthorized, Code: "invalid_token"}
 	switch {
-	case errors.Is(err, client.ErrExpired):
+	case errors.Is(err, client.ErrExpired), errors.Is(err, revokdauth.ErrInvalidToken) && errors.Is(err, token.ErrExpired):
 		r.Description = "The access token has expired"
 	case errors.Is(err, client.ErrRevoked):
 		r.Description = "The access token has been revoked"
-	case errors.Is(err, ErrNoToken):
+	case errors.Is(err, ErrNoToken), errors.Is(err, revokdauth.ErrNoToken):
 		r.Code = ""
 	case errors.Is(err, ErrRequest):
 		r.Status, r.Code, r.Description = http.StatusBadRequest, "invalid_request", "The credentials of the request are not well-formed"
-	case errors.Is(err, ErrInvalidToken):
+	case errors.Is(err, ErrInvalidToken), errors.Is(err, revokdauth.ErrInvalidToken):
 		r.Description = "The access token is not valid"
 	default:
 		return Refusal{
@@ -177,7 +190,8 @@ func challenge(realm, code, description string) string {
 	return "Bearer " + strings.Join(params, ", ")
 }
 
-// Write answers a request with the headers, the status and, if there is a code, a JSON body with error and error_description.
+// Write answers a request with the headers, the status and, if there is a code, a JSON body with error and
+// error_description.
 func (r Refusal) Write(w http.ResponseWriter) {
 	h := w.Header()
 	h.Set("Cache-Control", "no-store")
@@ -194,11 +208,13 @@ func (r Refusal) Write(w http.ResponseWriter) {
 	body, _ := json.Marshal(map[string]string{"error": r.Code, "error_description": r.Description}) // strings can always be encoded
 	h.Set("Content-Type", "application/json")
 	w.WriteHeader(r.Status)
-	_, _ = w.Write(body) // the caller may have gone
+	_, _ = w.Write(body) // an error only means that the caller has disconnected
 }
 
-// Bearer makes a Config.Claims from a function that verifies a token, such as Verifier.Claims of package revokdjwt. It takes the token from the Authorization
-// header. If the token is in a cookie or a subprotocol, write your own function.
+// Bearer makes a Config.Claims from a function that verifies the token in the Authorization header.
+//
+// Deprecated: Use [Protect], or [Check] behind other JWT middleware. For other credentials, call [Token] in
+// Config.Claims.
 func Bearer(verify func(ctx context.Context, token string) (*revocation.Claims, error)) func(*http.Request) (*revocation.Claims, error) {
 	return func(r *http.Request) (*revocation.Claims, error) {
 		token, err := Token(r)
@@ -209,7 +225,8 @@ func Bearer(verify func(ctx context.Context, token string) (*revocation.Claims, 
 	}
 }
 
-// Token returns the bearer token in the Authorization header. Errors match [ErrNoToken], also if the header has another scheme, or [ErrRequest].
+// Token returns the bearer token in the Authorization header. Errors match [ErrNoToken], also if the header has another
+// scheme, or [ErrRequest].
 func Token(r *http.Request) (string, error) {
 	values := r.Header.Values("Authorization")
 	if len(values) == 0 {
@@ -231,6 +248,9 @@ func Token(r *http.Request) (string, error) {
 
 type contextKey struct{}
 
+// RevokdClaimsKey lets package revokdauth hide these claims once it has accepted a JWT for the same request.
+func (contextKey) RevokdClaimsKey() {}
+
 // NewContext returns a context with claims. The middleware uses it for the handlers behind it.
 func NewContext(ctx context.Context, c *revocation.Claims) context.Context {
 	return context.WithValue(ctx, contextKey{}, c)
@@ -238,6 +258,8 @@ func NewContext(ctx context.Context, c *revocation.Claims) context.Context {
 
 // FromContext returns the claims that the middleware has accepted for this request, or nil. They must not be changed.
 func FromContext(ctx context.Context) *revocation.Claims {
-	c, _ := ctx.Value(contextKey{}).(*revocation.Claims)
-	return c
+	if c, ok := ctx.Value(contextKey{}).(*revocation.Claims); ok {
+		return c
+	}
+	return revokdauth.Claims(ctx)
 }

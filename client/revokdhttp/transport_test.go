@@ -61,7 +61,8 @@ func TestAfterTravels(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if res.Body.Close(); res.StatusCode != want {
+		res.Body.Close()
+		if res.StatusCode != want {
 			t.Errorf("%s: %s, want %d", name, res.Status, want)
 		}
 	}
@@ -83,7 +84,8 @@ func TestTransportRepeatsNothing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if res.Body.Close(); !slices.Equal(got, []string{a + ", " + b + ", " + c}) {
+	res.Body.Close()
+	if !slices.Equal(got, []string{a + ", " + b + ", " + c}) {
 		t.Errorf("%q", got)
 	}
 }

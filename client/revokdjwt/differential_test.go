@@ -21,6 +21,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/testkit/sweep"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
@@ -169,7 +170,8 @@ func randomToken(r *rand.Rand, id int) string {
 // for the errors, the claims, and the token that Keys sees. Every caller spoils what it gets.
 func TestSameAsGolangJWT(t *testing.T) {
 	var passed, refused int
-	for seed := range uint64(100) {
+	seeds := sweep.Size(t, 25, 100)
+	for seed := range uint64(seeds) {
 		r := rand.New(rand.NewPCG(seed, 38))
 		clock, closed, revoked := now, false, map[string]bool{}
 		keys := map[string]any{}
@@ -248,8 +250,11 @@ func TestSameAsGolangJWT(t *testing.T) {
 			var err error
 			if r.IntN(4) > 0 {
 				got.Revocation, err = v.Claims(t.Context(), raw)
-			} else if got, err = v.Verify(t.Context(), raw); wantErr == nil {
-				wantErr = cfg.Allow(want.Revocation)
+			} else {
+				got, err = v.Verify(t.Context(), raw)
+				if wantErr == nil {
+					wantErr = cfg.Allow(want.Revocation)
+				}
 			}
 			where := fmt.Sprintf("seed %d, step %d", seed, step)
 			if !sameError(err, wantErr) || !slices.Equal(saw, wantSaw) {
@@ -267,7 +272,7 @@ func TestSameAsGolangJWT(t *testing.T) {
 			spoil(got)
 		}
 	}
-	if passed < 2000 || refused < 2000 {
+	if passed < 20*seeds || refused < 20*seeds {
 		t.Errorf("%d passed and %d were refused, which shows too little", passed, refused)
 	}
 }

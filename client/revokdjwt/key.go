@@ -15,7 +15,8 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 )
 
-// signerOf verifies the signature of a token with what Keys has returned. It returns the key that fits.
+// signerOf verifies the signature of a token with keys, the key or key set that Config.Keys returned. It returns the
+// key that verified it.
 func signerOf(t *jwt.Token, signed string, keys any) (signer any, err error) {
 	set, ok := keys.(jwt.VerificationKeySet)
 	switch {
@@ -25,7 +26,8 @@ func signerOf(t *jwt.Token, signed string, keys any) (signer any, err error) {
 		return nil, fmt.Errorf("%w: keyfunc returned empty verification key set", jwt.ErrTokenUnverifiable)
 	}
 	for _, signer = range set.Keys {
-		if err = t.Method.Verify(signed, t.Signature, signer); err == nil {
+		err = t.Method.Verify(signed, t.Signature, signer)
+		if err == nil {
 			break
 		}
 	}
@@ -35,7 +37,8 @@ func signerOf(t *jwt.Token, signed string, keys any) (signer any, err error) {
 	return signer, nil
 }
 
-// key is the value of a key. A pointer would not do: owners change keys in place, and key sets are parsed again.
+// key is a copy of a verification key, compared by value. Comparing pointers would not do: applications change keys in
+// place, and parse key sets again.
 type key struct {
 	secret []byte
 	ed     ed25519.PublicKey
@@ -62,7 +65,7 @@ func newKey(signer any) *key {
 	return nil
 }
 
-// among reports whether k is what Keys has returned, or is in that set.
+// among reports whether k matches keys, a result of Config.Keys: either a single key or a jwt.VerificationKeySet.
 func (k *key) among(keys any) bool {
 	if set, ok := keys.(jwt.VerificationKeySet); ok {
 		return slices.ContainsFunc(set.Keys, func(other jwt.VerificationKey) bool { return k.is(other) })
@@ -70,7 +73,7 @@ func (k *key) among(keys any) bool {
 	return k.is(keys)
 }
 
-// is reports whether other has the type and the value of k. A nil k is no key.
+// is reports whether other has the type and the value of k. A nil k equals nothing.
 func (k *key) is(other any) bool {
 	if k == nil {
 		return false
@@ -90,7 +93,7 @@ func (k *key) is(other any) bool {
 
 func sameNumber(a, b *big.Int) bool { return a != nil && b != nil && a.Cmp(b) == 0 }
 
-// size is the most memory that k takes.
+// size returns an upper bound on the memory of k, in bytes.
 func (k *key) size() int {
 	size := 128 + len(k.secret) + len(k.ed)
 	for _, n := range []*big.Int{k.x, k.y, k.n} {

@@ -1,29 +1,36 @@
 // Package revokdjwt verifies a JWT with golang-jwt and checks in the same call that it has not been revoked.
 //
+// It is for code that needs its own jwt.Keyfunc or claims type. To protect a service, use revokdhttp.Protect or
+// revokdgrpc.Protect. Their cache holds fifty times as many tokens in the same memory.
+//
 // # What it knows
 //
-// [Verifier.Verify] replaces jwt.ParseWithClaims. The keys come from a jwt.Keyfunc, as before. The [Config] fixes the algorithms, the issuer and the audience. Its function
-// Allow, usually that of a client.Client, says whether the claims may pass.
+// [Verifier.Verify] replaces jwt.ParseWithClaims. The keys come from a jwt.Keyfunc, as before. The [Config] fixes the
+// algorithms, the issuer and the audience. Its function Allow, usually that of a client.Client, says whether the claims
+// may pass.
 //
 // # What it promises
 //
-//   - The revocation check reads the same text whose signature was verified, by the rules of package token. Some tokens are refused before golang-jwt sees them: those with a
-//     name that occurs twice, with lenient base64, with crit, or longer than 64 KiB. The claims also have the token's key id and hash, as header.kid and token.sha256.
-//   - Only the listed algorithms are accepted, and "none" never is. If the Config names an issuer, a token must have exp.
+//   - The revocation check reads the same bytes whose signature was verified, by the rules of package token. Some
+//     tokens are refused before golang-jwt sees them: those with a name that occurs twice, with lenient base64, with
+//     crit, or longer than 64 KiB. The claims also have the token's key id and hash, as header.kid and token.sha256.
+//   - Only the listed algorithms are accepted, and "none" never is. If the Config names an issuer, a token must have
+//     exp.
 //   - The revocation check comes after the signature and the times have been verified.
-//   - Errors match those of golang-jwt (jwt.ErrTokenExpired), of package token (token.ErrMalformed), or client.ErrRevoked and client.ErrUnknown.
+//   - Errors match those of golang-jwt (jwt.ErrTokenExpired), of package token (token.ErrMalformed), or
+//     client.ErrRevoked and client.ErrUnknown.
 //
-// # What it remembers
+// # The cache
 //
-// A Verifier remembers the tokens that it has accepted, in at most Config.Remember bytes. The tokens that were not used
-// for the longest time go first. A remembered token is not read again, and its signature is not verified again.
+// A Verifier caches the tokens that it has verified, in at most Config.Remember bytes, and evicts the least recently
+// used first. A cached token is not parsed again, and its signature is not verified again.
 //
-//   - The times and the revocation are judged for each request.
-//   - Keys is called for each request. The signature counts only while Keys returns a key with the same value as the
-//     one that verified it, alone or in a jwt.VerificationKeySet.
+//   - The times and the revocation are checked for each request.
+//   - Keys is called for each request. A cached signature check counts only while Keys returns a key with the same
+//     value as the one that verified it, alone or in a jwt.VerificationKeySet.
 //   - Each caller gets claims of its own, and may change them.
 //   - A type from Config.NewClaims is decoded and validated for each request.
-//   - Tokens of a signing method that is not part of golang-jwt are not remembered.
+//   - Tokens of a signing method that is not part of golang-jwt are not cached.
 //
 // # Concurrency
 //
@@ -51,36 +58,40 @@ var ErrConfig = errors.New("revokdjwt: invalid configuration")
 
 // Config of [New]. Zero fields mean the defaults.
 type Config struct {
-	// Allow returns nil if the token may pass, or an error that matches client.ErrRevoked or client.ErrUnknown. Usually Client.Allow. Required,
-	// unless AllowContext is set.
+	// Allow returns nil if the token is accepted, or an error that matches client.ErrRevoked or client.ErrUnknown.
+	// Usually Client.Allow. Required, unless AllowContext is set.
 	Allow func(*revocation.Claims) error
-	// AllowContext takes the place of Allow. Usually Client.AllowContext, which does not miss revocations that the context names (see client.WithAfter).
+	// AllowContext is used instead of Allow if set. Usually Client.AllowContext, whose check is sure to see the
+	// revocations that client.WithAfter has recorded in the context.
 	AllowContext func(context.Context, *revocation.Claims) error
-	// Keys returns the key of a token by its kid. If the token has no kid, Keys may put the id of the key into the header, so that the revocation check knows
-	// it. If the keys are not available at the moment, the error should match client.ErrUnknown, so that the answer is 503 and not 401.
-	// Keys is called for each request. It should only read the claims, and must not use the token after it has
-	// returned: a later call for the same text may get the same token. Required.
+	// Keys returns the verification key for a token, usually by its kid. If the token has no kid, Keys may put the
+	// key's id into the header, so that the revocation check knows it. If the keys are unavailable, the error should
+	// match client.ErrUnknown, so that the answer is 503 and not 401. Keys is called for each request. It should not
+	// change the claims, and must not keep the *jwt.Token, which may be reused for a later request with the same JWT.
+	// Required.
 	Keys jwt.Keyfunc
 	// Algorithms lists the accepted algorithms, such as ES256. Required.
 	Algorithms []string
-	// Issuer that a token must name. Without it a revocation by iss would be useless, because the same keys could sign tokens of another issuer. Each * stands
-	// for text without a slash. Required, unless AnyIssuer or NoIssuer is set.
+	// Issuer is the iss that a token must have; each * matches text without a slash. Unchecked, the same keys could
+	// sign tokens with another iss and evade revocations by issuer. Required, unless AnyIssuer or NoIssuer is set.
 	Issuer string
-	// AnyIssuer accepts every iss, and tokens without iss. It is for nodes that were started with --jwt-secret-file or --jwks-url.
+	// AnyIssuer accepts every iss, and tokens without iss. It is for nodes that were started with --jwt-secret-file or
+	// --jwks-url.
 	AnyIssuer bool
 	// NoIssuer accepts only tokens without iss. It is for nodes whose issuers file has an entry for such tokens.
 	NoIssuer bool
 	// Audience lists the accepted audiences. Empty: every audience.
 	Audience []string
-	// Leeway for exp and nbf. At most 5 min, which is less than revocations outlive their tokens. nbf has at
-	// least [token.MaxEarly].
+	// Leeway is the tolerated clock skew for exp and nbf. It is at most 5 min, so that a token is never accepted after
+	// its revocation has expired. The leeway for nbf is at least [token.MaxEarly].
 	Leeway time.Duration
-	// NewClaims makes the value that golang-jwt decodes into, so that the caller can have a type of its own. Nil: jwt.MapClaims.
-	// Each call must return a new pointer or a new jwt.MapClaims. Requests that share one see each other's claims.
+	// NewClaims makes the value that golang-jwt decodes into, so that the caller can use its own claims type. Nil:
+	// jwt.MapClaims. Each call must return a new pointer or a new jwt.MapClaims, or requests would see each other's
+	// claims.
 	NewClaims func() jwt.Claims
 	// Now is the clock of golang-jwt. Nil: the system's clock.
 	Now func() time.Time
-	// Remember is the memory for verified tokens, in bytes. Default [DefaultRemember]. Negative: none.
+	// Remember is the size of the cache of verified tokens, in bytes. Default [DefaultRemember]. Negative: no cache.
 	Remember int64
 }
 
@@ -92,9 +103,9 @@ type Verifier struct {
 	cfg       Config
 	methods   []string
 	decoder   token.Decoder
-	parser    *jwt.Parser // only for its errors
+	parser    *jwt.Parser // used only to produce golang-jwt's own errors
 	validator *jwt.Validator
-	memory    *memory // nil if nothing is remembered
+	memory    *memory // nil if the cache is off
 }
 
 // New checks the configuration. Errors match [ErrConfig].
@@ -157,7 +168,8 @@ func decodable(claims jwt.Claims) bool {
 	return isMap || v.Kind() == reflect.Pointer && !v.IsNil()
 }
 
-// early are claims whose nbf counts as earlier, because golang-jwt has only one leeway for nbf and exp.
+// early wraps claims and moves their nbf earlier. That gives nbf a larger leeway than exp, although golang-jwt has one
+// setting for both.
 type early struct {
 	jwt.Claims
 	by time.Duration
@@ -171,7 +183,7 @@ func (e early) GetNotBefore() (*jwt.NumericDate, error) {
 	return nbf, err
 }
 
-// Validate keeps the checks that the caller's type of claims has.
+// Validate forwards to the wrapped claims, so that a custom claims type keeps its own validation.
 func (e early) Validate() error {
 	if own, ok := e.Claims.(jwt.ClaimsValidator); ok {
 		return own.Validate()
@@ -179,7 +191,8 @@ func (e early) Validate() error {
 	return nil
 }
 
-// nameEd25519 makes golang-jwt accept EdDSA under the name that RFC 9864 gives it for Ed25519 keys. Only such keys verify with it.
+// nameEd25519 registers "Ed25519", the algorithm name from RFC 9864, as an alias of EdDSA in golang-jwt. Only Ed25519
+// keys verify with that method.
 func nameEd25519() {
 	if jwt.GetSigningMethod("Ed25519") == nil {
 		jwt.RegisterSigningMethod("Ed25519", func() jwt.SigningMethod { return jwt.SigningMethodEdDSA })
@@ -192,7 +205,7 @@ type Token struct {
 	Revocation *revocation.Claims // the claims that were checked; for Client.OnRevoked
 }
 
-// Verify verifies a token and checks that it is not revoked. Only Keys and AllowContext may wait.
+// Verify verifies a token and checks that it is not revoked. It blocks only if Config.Keys or Config.AllowContext does.
 func (v *Verifier) Verify(ctx context.Context, raw string) (*Token, error) {
 	t, claims, err := v.verify(ctx, raw, true)
 	if err != nil {
@@ -205,15 +218,18 @@ func (v *Verifier) Verify(ctx context.Context, raw string) (*Token, error) {
 	return &Token{Token: t, Revocation: claims}, nil
 }
 
-// Claims verifies a token and leaves the revocation check to the caller. It is for Config.Claims of packages revokdhttp and revokdgrpc, which make the check
-// themselves.
+// Claims verifies a token and leaves the revocation check to the caller. It is for Config.Claims of packages revokdhttp
+// and revokdgrpc, which make the check themselves.
+//
+// Deprecated: Use revokdhttp.Protect or revokdgrpc.Protect, which are faster and give handlers the logouts.
 func (v *Verifier) Claims(ctx context.Context, raw string) (*revocation.Claims, error) {
 	_, claims, err := v.verify(ctx, raw, false)
 	return claims, err
 }
 
-// verify takes the steps of jwt.ParseWithClaims, with the same errors. It leaves out a step only if an earlier request
-// has taken it with the same input. The caller may use the jwt.Token only if it has set keep.
+// verify performs the steps of jwt.ParseWithClaims, with the same errors. It skips a step only if an earlier request
+// performed it on the same input. The caller may use the jwt.Token only if keep is set; otherwise other requests may
+// reuse it.
 func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Token, *revocation.Claims, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, nil, err
@@ -240,7 +256,7 @@ func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Toke
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: error while executing keyfunc: %w", jwt.ErrTokenUnverifiable, err)
 	}
-	// Keys may have changed the token. Nothing is known about a changed token, and no other request gets it.
+	// Keys may have changed the token. Cached results do not apply to a changed token, and it is not reused.
 	sameSignature := e.sameSignature(t)
 	sameClaims := v.cfg.NewClaims == nil && e.sameClaims(t, lent)
 	if !sameSignature || !e.key.Load().among(keys) {
@@ -279,10 +295,10 @@ func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Toke
 	return t, claims, nil
 }
 
-// read reads a token that is not remembered.
+// read parses a token that is not in the cache.
 func (v *Verifier) read(raw string) (*entry, error) {
 	if v.memory != nil && len(raw) <= token.MaxSize {
-		raw = strings.Clone(raw) // some servers use the memory of a header again
+		raw = strings.Clone(raw) // some servers reuse the memory of a header
 	}
 	decoded, err := v.decoder.Decode(raw)
 	if err != nil {
@@ -300,7 +316,7 @@ func (v *Verifier) read(raw string) (*entry, error) {
 		}
 		return e, nil
 	}
-	// golang-jwt says what is wrong. It accepts no token without a key function.
+	// Let golang-jwt produce the error. Without a key function it accepts no token.
 	var claims jwt.Claims = jwt.MapClaims{}
 	if v.cfg.NewClaims != nil {
 		claims = v.cfg.NewClaims()
@@ -309,12 +325,14 @@ func (v *Verifier) read(raw string) (*entry, error) {
 	return nil, err
 }
 
-// validate judges the claims of a genuine token. exact are those of the revocation check.
+// validate checks the times, audience and issuer of a token with a valid signature. claims is what golang-jwt has
+// decoded, and exact is the same payload as parsed for the revocation check.
 func (v *Verifier) validate(claims jwt.Claims, exact *revocation.Claims) error {
 	if err := v.validator.Validate(v.early(claims)); err != nil {
 		return fmt.Errorf("%w: %w", jwt.ErrTokenInvalidClaims, err)
 	}
-	// A revocation names the exact claim iss. A type of the caller's may decode "ISS" as well, so the issuer is read from these claims.
+	// Revocations match the claim iss case-sensitively, but a custom claims type may decode "ISS" as well. So the
+	// issuer is also checked in exact.
 	if !v.mayIssue(exact) {
 		return fmt.Errorf("%w: %w", jwt.ErrTokenInvalidClaims, jwt.ErrTokenInvalidIssuer)
 	}
@@ -325,7 +343,8 @@ func (v *Verifier) early(claims jwt.Claims) early {
 	return early{claims, max(token.MaxEarly-v.cfg.Leeway, 0)}
 }
 
-// period is the time in which validate accepts claims that it has accepted once. The zero period is empty.
+// period is the interval in which validate accepts a token's claims. It is cached to skip validate on later requests.
+// The zero period is empty.
 type period struct {
 	known, begins, ends bool
 	from, until         time.Time
@@ -334,7 +353,7 @@ type period struct {
 // periodOf returns the period of claims that validate has accepted.
 func (v *Verifier) periodOf(claims jwt.Claims) period {
 	p := period{known: true}
-	if nbf, _ := v.early(claims).GetNotBefore(); nbf != nil { // validate has seen that there is no error
+	if nbf, _ := v.early(claims).GetNotBefore(); nbf != nil { // validate has already ruled out an error
 		p.begins, p.from = true, nbf.Add(-v.cfg.Leeway)
 	}
 	if exp, _ := claims.GetExpirationTime(); exp != nil {

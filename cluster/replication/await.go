@@ -6,16 +6,17 @@ import (
 	"time"
 )
 
-// A node syncs the records of other nodes within slowSync, so that many share one sync. A write that waits for
-// confirmations asks as many voters as it needs to sync at once, and to say so. If one is silent for slowSync, it
-// asks all voters. The questions change only the time of a confirmation. What counts is still the durable vector.
+// A node fsyncs records from other nodes within slowSync, so that many share one fsync (group commit). A write that
+// waits for acknowledgements asks as many voters as it needs to fsync and answer at once. If one of them stays silent
+// for slowSync, it asks all voters. These requests affect only latency: the acknowledgement itself is always the peer's
+// durable version vector.
 const (
 	slowSync = 10 * time.Millisecond
-	// lateFor is how long a voter is the last choice after it has been slow.
+	// lateFor is how long a voter stays last in line for fsync requests after it was slow to acknowledge.
 	lateFor = time.Second
 )
 
-// Wait says whose confirmations a write waits for.
+// Wait says whose acknowledgements a write waits for.
 type Wait uint8
 
 // Each level includes those before it.
@@ -26,7 +27,8 @@ const (
 	WaitAll
 )
 
-// Await tells that a write waits until a dot is durable. The dot may be of any origin.
+// Await is the event that a write is waiting for the record Dot to become durable on the nodes that For names. Any node
+// may have written the record.
 type Await struct {
 	Dot Dot
 	For Wait
@@ -34,13 +36,13 @@ type Await struct {
 
 func (Await) event() {}
 
-// awaited is what the writes of this node and of its peers wait for in an origin.
+// awaited holds the highest sequence numbers of one origin that writes are waiting for.
 type awaited struct {
-	here          uint64 // somebody waits until this number is durable here
-	majority, all uint64 // the voters have been asked up to these numbers
+	here          uint64 // a local or remote write waits for this number to be durable on this node
+	majority, all uint64 // a majority, or all, of the voters have been asked to fsync up to these numbers
 }
 
-// wait is a write for which only some voters have been asked.
+// wait is a pending quorum write for which only the nearest voters have been asked to fsync.
 type wait struct {
 	origin *origin
 	number uint64
@@ -64,7 +66,8 @@ func (r *Replica) await(o *origin, number uint64, level Wait) {
 	}
 }
 
-// syncFor notes that somebody waits until a number is durable here. The record may still be on its way.
+// syncFor notes that a write waits for record number of o to be durable on this node. It requests an fsync if awaited
+// records have arrived and are not durable yet. The record itself may still be on its way.
 func (r *Replica) syncFor(o *origin, number uint64) {
 	o.awaited.here = max(o.awaited.here, number)
 	if o.durable < min(o.applied, o.awaited.here) {
@@ -72,8 +75,8 @@ func (r *Replica) syncFor(o *origin, number uint64) {
 	}
 }
 
-// unconfirmed appends the connected voters that have not confirmed a number. It also returns how many confirmations a
-// majority lacks.
+// unconfirmed appends to list the connected voters that have not acknowledged record number of o. lacking is how many
+// more acknowledgements a majority needs.
 func (r *Replica) unconfirmed(list []*peer, o *origin, number uint64) (_ []*peer, lacking int) {
 	lacking = r.voters.Majority() - int(bit(r.votes))
 	for _, p := range r.order {
@@ -88,10 +91,10 @@ func (r *Replica) unconfirmed(list []*peer, o *origin, number uint64) (_ []*peer
 	return list, lacking
 }
 
-// counts reports whether the confirmations of a peer count at the moment.
+// counts reports whether the peer's acknowledgements count: it votes, and under the same configuration as this replica.
 func (r *Replica) counts(p *peer) bool { return p.votes && p.hash == r.voters.Hash }
 
-// askNearest asks the voters that will probably complete the majority first.
+// askNearest requests an fsync from just enough voters for a majority, preferring those with the lowest latency.
 func (r *Replica) askNearest(o *origin, number uint64) {
 	var room [8]*peer
 	list, lacking := r.unconfirmed(room[:0], o, number)
@@ -99,13 +102,14 @@ func (r *Replica) askNearest(o *origin, number uint64) {
 		return
 	}
 	list = slices.DeleteFunc(list, func(p *peer) bool { return !r.counts(p) || p.distance >= slowSync })
-	if len(list) < lacking { // far voters cannot answer before all would be asked anyway
+	if len(list) < lacking { // too few voters are near enough to answer within slowSync
 		r.askAll(o, number)
 		return
 	}
 	late := func(p *peer) byte { return bit(r.now.Mono < p.lateUntil) }
 	slices.SortFunc(list, func(a, b *peer) int {
-		// In one network all nodes choose the same voters, so that their writes share syncs there.
+		// Latency is compared in whole milliseconds, so that nodes in one network pick the same voters and share
+		// fsyncs.
 		nearer := cmp.Compare(a.distance.Milliseconds(), b.distance.Milliseconds())
 		return cmp.Or(cmp.Compare(late(a), late(b)), nearer, cmp.Compare(a.name, b.name))
 	})
@@ -125,17 +129,17 @@ func (r *Replica) askAll(o *origin, number uint64) {
 func (r *Replica) ask(p *peer, o *origin, number uint64) {
 	if at(p.awaited, o.Index) < number {
 		p.awaited = atLeast(p.awaited, o.Index, number)
-		p.due = p.due || !o.own // the peer may have to pull the record from here
+		p.due = p.due || !o.own // for another node's record, send our vector so that the peer can pull it
 		r.tellAwait(p, o, number)
 	}
 }
 
 func (r *Replica) tellAwait(p *peer, o *origin, number uint64) {
 	r.define(p, o)
-	r.tell(p, frameAwait, uint64(o.Index), number)
+	r.queueNumbers(p, frameAwait, uint64(o.Index), number)
 }
 
-// runWaits forgets the writes that have their majority, and asks all voters for those that have waited too long.
+// runWaits drops the quorum writes that a majority has acknowledged. For overdue ones it asks all voters to fsync.
 func (r *Replica) runWaits() {
 	var room [8]*peer
 	n := 0
@@ -157,10 +161,10 @@ func (r *Replica) runWaits() {
 	r.waits = slices.Delete(r.waits, 0, n)
 }
 
-// late returns the asked voter that has been silent for longest, and when all voters must be asked. A voter that still
-// confirms earlier writes is only busy, and more questions would make all nodes busier.
+// late returns the asked voter that has been silent longest, and the time at which all voters must be asked. A voter
+// that is still acknowledging earlier writes is merely busy, and more requests would add load to all nodes.
 func (w *wait) late(unconfirmed []*peer, now time.Duration) (late *peer, at time.Duration) {
-	at = now // if no asked voter is left
+	at = now // the result if every asked voter has acknowledged or disconnected
 	for _, p := range w.asked {
 		if due := max(w.at, p.confirmedAt) + slowSync; slices.Contains(unconfirmed, p) && (late == nil || due < at) {
 			late, at = p, due
@@ -177,23 +181,24 @@ func (r *Replica) receiveAwait(p *peer, f *reader) {
 	p.awaits = atLeast(p.awaits, o.Index, number)
 	r.syncFor(o, number)
 	if o.durable >= number {
-		r.hurry(p)
+		r.sendVectorNow(p)
 	}
 }
 
-// confirm sends the vector to the peers that wait for an origin. It is called just before the durable vector rises.
+// confirm schedules the version vector, as an acknowledgement, for the peers that wait for records of o. It is called
+// just before o.durable rises.
 func (r *Replica) confirm(o *origin) {
 	if o.awaited.here <= o.durable {
 		return
 	}
 	for _, p := range r.order {
 		if at(p.awaits, o.Index) > o.durable {
-			r.hurry(p)
+			r.sendVectorNow(p)
 		}
 	}
 }
 
-// syncAt returns when the host must sync the journal writes that nobody waits for. ok is false if there are none.
+// syncAt returns when the oldest journal write without an fsync request is due for one. ok is false if there is none.
 func (r *Replica) syncAt() (_ time.Duration, ok bool) {
 	i, _ := slices.BinarySearchFunc(r.raises, r.synced+1, func(x raise, token uint64) int {
 		return cmp.Compare(x.token, token)
@@ -204,7 +209,8 @@ func (r *Replica) syncAt() (_ time.Duration, ok bool) {
 	return r.raises[i].at + slowSync, true
 }
 
-// runSync tells the host to sync if it is time. A node that copies its peers waits for the disk itself.
+// runSync asks the host for an fsync when one is due. During a scan it does not delay, because the replica itself is
+// waiting for the disk.
 func (r *Replica) runSync() {
 	if due, ok := r.syncAt(); ok && (r.now.Mono >= due || r.scan != nil) || r.unsynced >= maxJournaled {
 		r.out.Sync = true

@@ -33,7 +33,8 @@ func BenchmarkReplicas(b *testing.B) {
 				p.next[0] += uint64(size)
 				for side := range 2 {
 					for {
-						if message = p.r[side].Fill(p.now, 1, message[:0]); len(message) == 0 {
+						message = p.r[side].Fill(p.now, 1, message[:0])
+						if len(message) == 0 {
 							break
 						}
 						out := p.r[1-side].Step(p.now, Received{1, message})
@@ -77,7 +78,8 @@ func BenchmarkClients(b *testing.B) {
 	fill := func() {
 		for id := range PeerID(clients) {
 			for {
-				if message = r.Fill(now, id, message[:0]); len(message) == 0 {
+				message = r.Fill(now, id, message[:0])
+				if len(message) == 0 {
 					break
 				}
 			}

@@ -1,40 +1,60 @@
-// Package replication brings every replica of a set of records to the same content. It is a state machine without goroutines, clock, network or randomness of
-// its own. [Replica.Step] takes an event with the time, and returns what the host must do. [Replica.Fill] writes the next message for a peer. Therefore a test
-// can run a thousand replicas from one seed, and gets the same trace each time.
+// Package replication makes all replicas of a set of records converge. It is a deterministic state machine without
+// goroutines, clock, network or randomness of its own. The program around it, called the host, passes each event and
+// the time to [Replica.Step] and carries out the result. [Replica.Fill] writes the next message for a peer. So a test
+// can run a thousand replicas from one seed and get the same trace each time.
 //
-// # What it knows
+// # Terms
 //
-// The package knows records of [RecordSize] bytes. A record has a key, a deadline and the id of a definition. The [Store] decides how two records join.
+//   - A record has [RecordSize] bytes, with a key, an expiry deadline and the id of a definition (a schema that a
+//     replica needs before the record). The [Store] decides how two records with one key are joined.
+//   - An origin is one run of one node in one lane, urgent or bulk. It numbers its records 1, 2, 3 and so on.
+//   - A dot is a record's origin and sequence number. It identifies one exact content.
+//   - A version vector, or vector, says for each origin up to which number a replica holds every record.
+//   - A view of a peer is a time at which the peer held nothing that this replica lacks now. Its age is the staleness.
 //
-// An origin is one run of one node in one lane. It numbers its records 1, 2, 3 and so on, without gaps. The origin and the number of a record form its dot,
-// which stands for one exact content. A vector tells, for each origin, up to which number a replica holds everything.
+// # Guarantees
 //
-// # What it promises
-//
-//   - A vector never claims records that the replica does not hold. It rises over numbers that arrived without a gap. It also rises at the end of a complete
-//     scan, to what the server of the scan held before the scan began.
-//   - The durable vector covers only what the host has reported as durable. It rises in the order in which the host received the records.
-//   - A record arrives if any connected peer holds it, whatever was lost on the way. Vectors show what is missing, and logs and scans bring it.
-//   - A view of a peer is as old as the question that the peer answered with its vector. Only the clock of this replica counts.
-//   - Memory is bounded. All peers share one log of LogBytes. Each peer has cursors and vectors, but no queue of records.
+//   - A version vector never claims records that the replica does not hold. It rises over numbers that arrived without
+//     a gap, and at the end of a complete scan to the vector that the scan's server had before the scan began.
+//   - The durable vector covers only records that the host has reported as durable. It rises in the order in which the
+//     host received them.
+//   - A record arrives if any connected peer holds it, whatever messages were lost. Vectors show which records are
+//     missing, and logs and scans deliver them.
+//   - A view of a peer dates from when this replica sent the probe that the peer answered. Only the local clock counts.
+//   - Memory is bounded. All peers share one log of LogBytes. Each peer has cursors and vectors, but no queue of
+//     records.
 //
 // # How records travel
 //
-//   - Push: a node sends the records of its own origins to every peer as they are written. They come from the log, in which each peer has a cursor.
-//   - Pull: a replica may see in a peer's vector that it lacks records. If the node of their origin does not send them, the replica asks that peer.
-//   - Scan: records that no log has any more come from the store, in the order of keys. The server leaves out what the vector of the asking replica covers.
-//     Several peers can serve parts of the key space. The vector rises when all parts have arrived.
-//   - Comparison: two replicas compare sums over the records that both vectors cover. If the vectors have been equal for long, the sums cover all records. The
-//     replicas exchange the records that differ, because vectors cannot show such differences. A client compares with its node at the start of each session, and
-//     in rounds that the node makes for all its clients at once.
+//   - Push (send.go, receive.go, log.go): a node sends the records of its own origins to every peer as they are
+//     written. They come from the in-memory log, in which each peer has a cursor.
+//   - Pull (pull.go): if a peer's vector shows records that this replica lacks, and their writer does not send them,
+//     the replica requests them from that peer.
+//   - Scan (scan.go, scan_serve.go, scan_shared.go): records that no log has any more are copied from a peer's store in
+//     key order, without those that the requester's vector covers. Several peers can serve parts of the key space. The
+//     vector rises when all parts have arrived.
+//   - Anti-entropy (antientropy.go, antientropy_clients.go): two replicas compare Merkle trees of the records that both
+//     vectors cover, or of all records if the vectors have long been equal, and exchange the records that differ. This
+//     repairs damage that vectors cannot show. A client compares with its node at the start of each session, and in
+//     rounds that the node runs for all its clients at once.
 //
-// Records leave at once. Vectors and syncs hurry only for whoever waits: see [Await] and [SetMembers].
+// Records are sent at once. Vectors and fsyncs are batched unless a peer or a write waits for them: see [Await]
+// (await.go) and [SetMembers] (pace.go).
 //
-// The host chooses the peers with which it has sessions. In a small cluster these are all nodes. In a large cluster they are a few, and pulls relay the
-// records.
+// The host chooses the peers with which it has sessions (topology.go). A small cluster is a full mesh. In a large one
+// each node has a few peers, and pulls relay the records.
+//
+// # Other files
+//
+//   - replica.go, types.go, peer.go, origin.go, stats.go: the state machine, its API and its state.
+//   - durable.go: journal writes and the durable vector.
+//   - freshness.go, read.go: staleness and quorum reads.
+//   - reissue.go: new dots for joined records, and fencing of cloned nodes.
+//   - quota.go: limits on each node's writes and claims.
+//   - wire.go: the wire format.
 //
 // # Concurrency
 //
-// Only one goroutine at a time may use a Replica. The host holds a lock around its methods, and never waits while it holds that lock. The zero Replica is not
-// usable: see [New].
+// A Replica is not safe for concurrent use. The host holds a lock around its methods, and never blocks while it holds
+// that lock. The zero Replica is not usable: see [New].
 package replication

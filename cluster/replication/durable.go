@@ -5,18 +5,17 @@ import (
 	"time"
 )
 
-// raise is a change of the durable vector that waits for the disk.
+// raise is an advance of the durable version vector that waits for a journal write to be fsynced.
 type raise struct {
 	token  uint64
 	vector []VectorEntry
-	at     time.Duration // when the host got the write
+	at     time.Duration // when the write was handed to the host
 }
 
-// written handles records that this node has written.
 func (r *Replica) written(e Written) {
 	o := r.reg.get(e.Index)
 	if o != nil && o.Fenced {
-		for i := range e.Records { // they were being written when another node was found to use the same numbers
+		for i := range e.Records { // a clone of this node used these sequence numbers too, so renumber the records
 			r.addUnnamed(&e.Records[i])
 		}
 		return
@@ -43,10 +42,10 @@ func (r *Replica) written(e Written) {
 	r.await(o, o.applied, e.Wait)
 }
 
-// journaled raises the durable vector after a write to disk.
+// journaled advances the durable version vector once the journal writes up to token are on disk.
 func (r *Replica) journaled(token uint64) {
 	n := 0
-	for n < len(r.raises) && r.raises[n].token <= token { // raises is in the order of tokens
+	for n < len(r.raises) && r.raises[n].token <= token { // raises is sorted by token
 		r.raiseDurable(r.raises[n].vector)
 		n++
 	}
@@ -67,10 +66,10 @@ func (r *Replica) raiseDurable(vector []VectorEntry) {
 	}
 }
 
-// keep adds records to the journal writes of this step. When these records and all earlier ones are durable, the durable vector rises to vector. The vector
-// goes to disk too, because peers rely on what this replica has reported as durable. If it did not claim the same records after a crash, views that count on it
-// would lack records.
-func (r *Replica) keep(records []Record, dots []Dot, vector ...VectorEntry) {
+// journal adds records to this step's journal writes. Once they and all earlier writes are on disk, the durable version
+// vector rises to vector. vector is journaled too, so that this replica still advertises the same records after a
+// crash. Otherwise a peer that catches up with it would look fresh while lacking acknowledged records.
+func (r *Replica) journal(records []Record, dots []Dot, vector ...VectorEntry) {
 	switch {
 	case r.cfg.Client:
 		r.out.Changed = append(r.out.Changed, records...)
@@ -109,7 +108,7 @@ func (r *Replica) keep(records []Record, dots []Dot, vector ...VectorEntry) {
 	}
 }
 
-// flush remembers the vectors of this step's journal writes until the writes are durable.
+// flush queues the version vectors of this step's journal writes in r.raises, until the writes are durable.
 func (r *Replica) flush() {
 	for i := range r.out.Journal {
 		w := &r.out.Journal[i]
@@ -117,7 +116,7 @@ func (r *Replica) flush() {
 			r.raises = append(r.raises, raise{w.Token, slices.Clone(w.Vector), r.now.Mono})
 			continue
 		}
-		// The disk has accepted nothing for a long time. The latest writes share one entry.
+		// The queue is full because the disk has stalled. To bound memory, merge the write into the last entry.
 		last := &r.raises[len(r.raises)-1]
 		last.token = w.Token
 		for _, v := range w.Vector {

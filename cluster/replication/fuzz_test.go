@@ -56,7 +56,7 @@ func messages() [][]byte {
 		one(frameWantRound, func(*writer) {}),
 		one(frameRound, func(w *writer) { w.uint(1); w.uint(2); w.uint(1); w.fixed(id); w.uint(1) }),
 		one(frameBranch, func(w *writer) { w.uint(1); w.uint(0); w.records(make([]byte, 256*8)) }),
-		one(frameMend, func(w *writer) { w.uint(1); w.uint(1); w.records(r[:]); w.fixed(1) }),
+		one(frameRepair, func(w *writer) { w.uint(1); w.uint(1); w.records(r[:]); w.fixed(1) }),
 		one(frameWindow, func(w *writer) { w.uint(1) }),
 		one(frameVoters, func(w *writer) { w.fixed(1); w.flag(true); w.uint(1); w.uint(1); w.string("a") }),
 		frames(func(w *writer) { w.hello(hello{1, 0, "b", Incarnation{}, 1, false, true}) }),
@@ -121,7 +121,8 @@ func FuzzFrames(f *testing.F) {
 				if !ok {
 					break
 				}
-				if total += 2 + len(content.b); total > len(message) {
+				total += 2 + len(content.b)
+				if total > len(message) {
 					t.Fatalf("frames of %d bytes in %d", total, len(message))
 				}
 				again.frame(typ)

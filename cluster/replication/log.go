@@ -2,10 +2,9 @@ package replication
 
 import "sort"
 
-// chunkRecords is the largest number of records in a chunk.
 const chunkRecords = 512
 
-// chunk has consecutive records of one origin.
+// chunk holds consecutive records of one origin.
 type chunk struct {
 	origin *origin
 	first  uint64
@@ -14,8 +13,8 @@ type chunk struct {
 
 func (c *chunk) last() uint64 { return c.first + uint64(len(c.data)/RecordSize) - 1 }
 
-// hotLog has the latest records of all origins as they were written, including superseded ones. When it is full, it drops the oldest records. The store has
-// what superseded them.
+// hotLog is the in-memory replication log: the latest records of all origins as they were written, including superseded
+// ones. When it is full, it evicts the oldest chunk. A peer that needs evicted records scans the store.
 type hotLog struct {
 	limit int // bytes
 	bytes int
@@ -23,7 +22,7 @@ type hotLog struct {
 	head  int
 }
 
-// append adds encoded records that follow the last one of the origin. The last record must be complete.
+// append adds whole encoded records of o, numbered from first, and evicts old chunks beyond the limit.
 func (l *hotLog) append(o *origin, first uint64, records []byte) {
 	for len(records) > 0 {
 		var c *chunk
@@ -53,7 +52,8 @@ func (l *hotLog) append(o *origin, first uint64, records []byte) {
 func (l *hotLog) evict() {
 	c := l.order[l.head]
 	l.order[l.head] = nil
-	if l.head++; l.head > len(l.order)/2 {
+	l.head++
+	if l.head > len(l.order)/2 {
 		l.order = append(l.order[:0], l.order[l.head:]...)
 		l.head = 0
 	}
@@ -65,17 +65,17 @@ func (l *hotLog) evict() {
 	}
 }
 
-// forget drops the records of an origin. After a scan has raised the vector of the origin, the log would have a gap.
+// forget drops all log records of o. A scan needs this: it bypasses the log, which would be left with a gap.
 func (l *hotLog) forget(o *origin) {
 	for _, c := range o.chunks {
 		l.bytes -= len(c.data)
-		c.data = nil // the chunk stays in order until its turn comes
+		c.data = nil // the empty chunk stays in l.order until it is evicted
 	}
 	o.chunks = nil
 	o.floor = o.applied
 }
 
-// read returns consecutive records of an origin that begin at a number. It returns at most limit records, and none if the log does not have the first one.
+// read returns up to limit logged records of o, starting at sequence number from, or none if from is not in the log.
 func (o *origin) read(from uint64, limit int) []byte {
 	i := sort.Search(len(o.chunks), func(i int) bool { return o.chunks[i].last() >= from })
 	if i == len(o.chunks) || o.chunks[i].first > from {

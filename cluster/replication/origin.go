@@ -6,58 +6,62 @@ import (
 	"slices"
 )
 
-// Origin describes an origin as the host stores it on disk.
+// Origin is the persistent description of a writer that numbers its records consecutively. A node starts a new origin
+// in each run (process lifetime), one per [Lane].
 type Origin struct {
 	Index uint32
 	ID    OriginID
 	Node  string
-	// Sealed is the last number of the origin. 0: more records may follow.
+	// Sealed is the origin's final sequence number, or 0 if more records may follow.
 	Sealed uint64
-	// Expires is the latest deadline of its records in Unix seconds. It is known once the origin is sealed and all its records are held. 0: not known.
+	// Expires is when its last record expires, in Unix seconds. It is 0 until it is sealed and all records are held.
 	Expires uint32
-	// Partial: records of the origin were lost with this disk or an earlier one. Then only the vector tells what is held, even for an earlier run of this node.
-	// A record above the vector that no other node has needs another dot.
+	// Partial is true if this node may lack records of the origin because a disk was lost. Even if this node wrote
+	// them, holding record n then does not imply holding those below n; only the version vector says so. A record above
+	// the vector that no other node has must be rewritten under a new origin, or no peer would ever pull it.
 	Partial bool
-	// Fenced: the origin belongs to this node, but another node has used numbers of it. Its dots do not count here.
+	// Fenced is true if the origin is this node's, but a clone (a copy of this node) has used its sequence numbers too.
+	// A number may then stand for two different records, so this replica does not trust them.
 	Fenced bool
 }
 
 // doubtful reports whether records that this node has written may be missing here.
 func (o *Origin) doubtful() bool { return o.Partial || o.Fenced }
 
-// told is what a peer has been told about an origin.
+// told is the state of an origin as last sent to a peer.
 type told struct {
 	id      OriginID
 	sealed  uint64
 	expires uint32
 }
 
+// origin is an Origin with its replication state. applied and durable are its entries in the version vectors.
 type origin struct {
 	Origin
 	own      bool // the origin belongs to this run of this node
 	applied  uint64
 	durable  uint64
-	floor    uint64 // the log has all records above it, up to applied
+	floor    uint64 // the log holds the records numbered floor+1 to applied
 	chunks   []*chunk
 	latest   uint32 // latest known deadline of its records
-	compared uint64 // applied + 1 when the last comparison began
+	compared uint64 // applied+1 as of the last anti-entropy comparison; 0: none yet
 
 	behind    bool // the origin is in Replica.behind
-	since     Now  // when a peer was first known to have more, or when applied last rose
+	since     Now  // when this replica fell behind, or when applied last rose
 	asked     PeerID
 	askedAt   Now
 	askedTo   uint64
 	refusedAt Now
 	refused   bool
-	owner     PeerID // last session in which the node of the origin said that it still writes it
+	owner     PeerID // session in which the origin's node last said that it is still writing it
 	doubt     doubt
 	awaited   awaited
 }
 
 func (o *origin) told() told { return told{o.ID, o.Sealed, o.expires()} }
 
-// expires returns the deadline that peers are told, or 0 while records are missing. It is not earlier than the deadline of any record here, because a peer
-// accepts no records of an origin that it takes for expired.
+// expires returns the origin's expiry as sent to peers, in Unix seconds, or 0 while records are missing. It is never
+// earlier than the deadline of a record held here, because peers ignore the records of an expired origin.
 func (o *origin) expires() uint32 {
 	if o.Sealed == 0 || o.applied < o.Sealed || o.Expires == 0 {
 		return 0
@@ -84,7 +88,7 @@ func (r *registry) get(index uint32) *origin {
 	return r.list[index]
 }
 
-// add registers an origin under its index, or under a free one if the index is 0. It returns nil if there are too many origins.
+// add registers o under o.Index, or under a free index if that is 0. It returns nil if the registry is full.
 func (r *registry) add(o Origin) *origin {
 	if len(r.byID) >= MaxOrigins {
 		return nil
@@ -108,13 +112,13 @@ func (r *registry) add(o Origin) *origin {
 func (r *registry) drop(o *origin) {
 	r.list[o.Index] = nil
 	delete(r.byID, o.ID)
-	if r.of[o.Node]--; r.of[o.Node] == 0 {
+	r.of[o.Node]--
+	if r.of[o.Node] == 0 {
 		delete(r.of, o.Node)
 	}
 	r.free = append(r.free, o.Index)
 }
 
-// grow returns s, extended if necessary to include index.
 func grow[T any](s []T, index uint32) []T {
 	if int(index) < len(s) {
 		return s
@@ -130,14 +134,13 @@ func growTo[T any](s []T, n int) []T {
 	return append(s, make([]T, n-len(s))...)
 }
 
-// atLeast raises the value at an index to at least n.
+// atLeast raises s[index] to at least n, growing s if necessary.
 func atLeast(s []uint64, index uint32, n uint64) []uint64 {
 	s = grow(s, index)
 	s[index] = max(s[index], n)
 	return s
 }
 
-// at returns s[index], or zero beyond the end.
 func at[T any](s []T, index uint32) (v T) {
 	if int(index) < len(s) {
 		v = s[index]
@@ -145,9 +148,10 @@ func at[T any](s []T, index uint32) (v T) {
 	return v
 }
 
-// NewOrigin registers an origin of this run for a lane. The host must make it durable no later than its first record. The earlier origin of the lane is sealed,
-// or dropped if none of its records was written. The index of a dropped origin is not used again. A write that failed may be on disk nevertheless, and the next
-// start would take its records for those of another origin.
+// NewOrigin starts a new origin of this node in the lane of id, and returns its index. The host must make it durable no
+// later than its first record. The lane's previous origin is sealed, or dropped if none of its records was written. A
+// dropped origin's index is not reused: a failed write may have reached the disk anyway, and the next start would
+// attribute its records to the wrong origin.
 func (r *Replica) NewOrigin(id OriginID) (index uint32, err error) {
 	if _, failed := r.failed[id]; failed || r.reg.byID[id] != nil || id < lanes {
 		return 0, errors.New("replication: the origin exists")
@@ -175,8 +179,8 @@ func (r *Replica) NewOrigin(id OriginID) (index uint32, err error) {
 	return o.Index, nil
 }
 
-// Seen reports the latest deadline of the records of an origin that are on disk. Some time after that deadline the origin is forgotten. Seen must be called
-// before the first step.
+// Seen tells the replica the latest deadline, in Unix seconds, of an origin's records on disk. The origin is forgotten
+// [ForgetAfter] later. Seen must be called before the first step.
 func (r *Replica) Seen(index uint32, second uint32) {
 	if o := r.reg.get(index); o != nil {
 		o.latest = max(o.latest, second)
@@ -191,14 +195,15 @@ func (r *Replica) receiveOrigin(p *peer, f *reader) error {
 	if f.err != nil || ref == 0 || in.ID < lanes || len(node) == 0 {
 		return fmt.Errorf("%w: origin", ErrProtocol)
 	}
-	// These are indices of the peer, so they cannot be much larger than the number of its origins.
+	// ref is the peer's index for the origin. It sizes p.refs, so it is bounded: no honest peer needs a larger one.
 	if ref > 4*MaxOrigins {
 		return fmt.Errorf("%w: origin out of range", ErrProtocol)
 	}
 	p.refs = grow(p.refs, uint32(ref))
 	o := r.reg.byID[in.ID]
-	if p.client { // a client learns of origins only from nodes, so it names no new ones
-		switch p.refs[ref] = 0; {
+	if p.client { // a client cannot introduce an origin, only refer to one that a node has told it of
+		p.refs[ref] = 0
+		switch {
 		case o != nil:
 			p.refs[ref] = o.Index
 		case len(p.unknown) < maxUnknown:
@@ -215,17 +220,18 @@ func (r *Replica) receiveOrigin(p *peer, f *reader) error {
 			return nil
 		}
 		in.Node = string(node)
-		// This node has written the origin, but does not have it on disk, so an earlier disk was lost. The records come back in any order, so the last number
-		// says nothing about the others.
+		// If this node wrote the origin but has no trace of it, an earlier disk was lost. The records come back from
+		// peers in any order, so holding one does not imply holding those with lower numbers.
 		in.Partial = in.Node == r.cfg.Name && !r.cfg.Client && !r.without("lost-origin-whole")
 		if index, failed := r.failed[in.ID]; failed {
 			if in.Node != r.cfg.Name {
 				return fmt.Errorf("%w: an origin of two nodes", ErrProtocol)
 			}
-			// Another node has written under this origin. The disk already has the origin, with other records under the same numbers.
+			// This node's write to the origin failed, yet a peer knows the origin, so a clone has used it. The local
+			// disk may have different records under the same numbers.
 			in.Index, in.Fenced = index, true
 		}
-		if in.Node == r.cfg.Name && r.leveled {
+		if in.Node == r.cfg.Name && r.caughtUp {
 			r.stats.Impostors++ // this node would know the origin if it had written it
 		}
 		if r.reg.of[in.Node] >= nodeOrigins && r.metered() {
@@ -233,7 +239,8 @@ func (r *Replica) receiveOrigin(p *peer, f *reader) error {
 			r.meter(in.Node).refused++
 			return nil
 		}
-		if o = r.reg.add(in); o == nil {
+		o = r.reg.add(in)
+		if o == nil {
 			return fmt.Errorf("%w: more than %d origins", ErrRefused, MaxOrigins)
 		}
 		delete(r.failed, in.ID)
@@ -244,7 +251,7 @@ func (r *Replica) receiveOrigin(p *peer, f *reader) error {
 	p.refs[ref] = o.Index
 	if live {
 		o.owner, o.doubt = p.id, doubt{}
-		if o.Sealed > 0 && !o.Fenced { // only another node has said that the origin is sealed
+		if o.Sealed > 0 && !o.Fenced { // another node said that the origin had ended, but its writer says not
 			o.Sealed, o.Expires = 0, 0
 			r.out.Origins = append(r.out.Origins, o.Origin)
 		}
@@ -260,7 +267,7 @@ func (r *Replica) receiveOrigin(p *peer, f *reader) error {
 	return nil
 }
 
-// expired reports whether an origin can be forgotten if its records expire at this second.
+// expired reports whether an origin whose last record expires at the Unix time second can be forgotten by now.
 func (r *Replica) expired(second uint32) bool { return r.now.Guarded/1000 > int64(second)+dropAfter }
 
 func (p *peer) origin(r *Replica, ref uint64) *origin {
@@ -276,24 +283,26 @@ func (p *peer) origin(r *Replica, ref uint64) *origin {
 	return r.reg.get(p.refs[ref])
 }
 
-// dropOrigins forgets origins whose records have all expired. A peer that still names such an origin also sends its deadline, so the origin is not taken for a
-// new one.
+// dropOrigins forgets origins whose records have all expired. A peer that still mentions such an origin also sends its
+// expiry, so the origin is not mistaken for a new one.
 func (r *Replica) dropOrigins() {
 	for _, o := range r.reg.list {
-		if o != nil && o.Node == r.cfg.Name && !o.own && o.Sealed == 0 && r.leveled && !o.behind && o.applied > 0 && !r.cfg.Client {
-			o.Sealed = o.applied // the disk of that run was lost, and only this node can say that no records follow
-			r.move(o)            // peers learn it with the vector
+		if o != nil && o.Node == r.cfg.Name && !o.own && o.Sealed == 0 && r.caughtUp && !o.behind &&
+			o.applied > 0 && !r.cfg.Client {
+			o.Sealed = o.applied // an earlier run whose disk was lost: only this node can declare its end
+			r.move(o)            // peers learn of the seal with the version vector
 			r.out.Origins = append(r.out.Origins, o.Origin)
 		}
 		if o == nil || o.own || r.owner(o) != nil {
 			continue
 		}
 		whole := o.Sealed > 0 && o.applied >= o.Sealed
-		if !whole && (o.Node != r.cfg.Name || !o.doubtful() || !r.leveled || o.behind) { // no other node will bring what this node has lost
+		// An origin with missing records is kept, unless they were lost with this node's disk and will never come.
+		if !whole && (o.Node != r.cfg.Name || !o.doubtful() || !r.caughtUp || o.behind) {
 			continue
 		}
 		if o.Expires == 0 && o.latest == 0 {
-			// A scan does not bring the deadlines of all records. The latest possible one is safe.
+			// No deadline is known, because scans skip expired and superseded records. The current time is safe.
 			o.latest = uint32(max(1, r.now.Guarded/1000))
 		}
 		if o.Expires == 0 && whole {
@@ -328,7 +337,7 @@ func (r *Replica) drop(o *origin) {
 		numbers = append(numbers, r.served.cut)
 	}
 	for _, p := range r.order {
-		numbers = append(numbers, p.applied, p.durable, p.cursor, p.told, p.below, p.level, p.awaits, p.awaited)
+		numbers = append(numbers, p.applied, p.durable, p.cursor, p.told, p.below, p.catchUpTo, p.awaits, p.awaited)
 		for i := range p.probes {
 			numbers = append(numbers, p.probes[i].need)
 		}

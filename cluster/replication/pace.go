@@ -5,52 +5,53 @@ import (
 	"time"
 )
 
-// Records leave at once. Vectors hurry only for a peer that waits for them:
+// Records are sent at once, but version vectors are batched. A peer gets the vector promptly only in these cases:
 //
-//   - The peer waits for a confirmation: see await.go.
-//   - The peer waits for its window to open.
-//   - The peer cannot get all records from their origins, and learns only from vectors what to pull.
-//   - The peer is of an earlier release, which does not say when it waits.
+//   - It waits for an acknowledgement: see await.go.
+//   - It waits for its flow-control window to open.
+//   - It cannot get all records from their writers, and needs vectors to know which to pull.
+//   - It runs an earlier release, which does not say when it waits.
 //
 // All other peers get the vector within slowVector.
 const (
 	slowVector = 100 * time.Millisecond
-	// stall is how much later than usual an answer must be to show that a session loses packets or is cut. A busy node
-	// must not reach it, because prompt vectors would add to its load.
+	// stall is how overdue a probe's answer must be for the session to count as lossy or partitioned. It must exceed
+	// the delay of a node that is merely busy, because a stall triggers unbatched version vectors, which add load.
 	stall = 150 * time.Millisecond
-	// relayFor is how long a node wants prompt vectors after a session has failed to bring records.
+	// relayFor is how long a node asks for prompt version vectors after a session has failed to deliver records.
 	relayFor = 5 * time.Second
 )
 
-// SetMembers tells how many nodes of the cluster are alive, including this one.
+// SetMembers is the event that reports how many nodes are alive, including this one. A replica that has sessions with
+// fewer asks its peers for prompt version vectors, to pull the missing records from them.
 type SetMembers struct{ Count int }
 
 func (SetMembers) event() {}
 
-// pacing is the state of a replica's vectors.
+// pacing decides when a replica sends its version vector, and whether it asks for prompt vectors in return.
 type pacing struct {
 	members    int
 	relayUntil time.Duration
-	patient    bool          // this replica has a working session with every member
-	version    uint64        // all peers get the vector up to this version without further delay
-	at         time.Duration // when version rises next; 0: it is the current one
+	patient    bool          // batched vectors suffice: there is a working session with every member
+	version    uint64        // vector changes up to this Replica.version are no longer held back
+	at         time.Duration // when the next changes are released; 0: none are pending
 }
 
-// peerPace is the state of the vectors in one session.
+// peerPace is the pacing of version vectors in one session.
 type peerPace struct {
-	stated            bool // the peer says when it waits
-	patient           bool // the peer is content with slow vectors
+	stated            bool // the peer has sent a framePace, which older releases never do
+	patient           bool // the peer accepts batched vectors
 	told, toldPatient bool
 	taken             int // records that the peer has sent since it last got a vector
 }
 
-// move notes a change of the vector that all peers must hear of soon.
+// move is like advance, but lets all peers be sent the changed version vector now instead of with the next batch.
 func (r *Replica) move(o *origin) {
 	r.advance(o)
 	r.pacing.version, r.pacing.at = r.version, 0
 }
 
-// runPace decides which peers get the vector now.
+// runPace releases batched version vector changes when they are due, and wakes the peers that are owed a vector.
 func (r *Replica) runPace() {
 	c := &r.pacing
 	switch {
@@ -88,7 +89,7 @@ func (p *peer) stallsAt() (_ time.Duration, ok bool) {
 
 func (r *Replica) needRelay() { r.pacing.relayUntil = r.now.Mono + relayFor }
 
-// owesVector reports whether a peer gets the vector as soon as vectorEvery allows.
+// owesVector reports whether the peer is due a version vector, to be sent as soon as vectorEvery allows.
 func (r *Replica) owesVector(p *peer) bool {
 	if r.cfg.Client || p.pace.patient {
 		return p.version < r.pacing.version
@@ -96,8 +97,8 @@ func (r *Replica) owesVector(p *peer) bool {
 	return p.version < r.version
 }
 
-// vectorEvery returns the shortest time between vectors to a peer. A client needs vectors less often, because records
-// and answers to its probes also tell it what this replica holds.
+// vectorEvery returns the minimum interval between version vectors to a peer. A client needs them less often, because
+// pushed records and probe answers also show it how far this replica is.
 func (r *Replica) vectorEvery(p *peer) time.Duration {
 	if p.client {
 		return r.cfg.ProbeEvery
@@ -105,16 +106,18 @@ func (r *Replica) vectorEvery(p *peer) time.Duration {
 	return r.cfg.VectorEvery
 }
 
-// hurry sends the vector to a peer at once.
-func (r *Replica) hurry(p *peer) {
+// sendVectorNow makes the next message to the peer carry the version vector, and wakes the session.
+func (r *Replica) sendVectorNow(p *peer) {
 	p.due = true
 	r.wake(p)
 }
 
-// took notes that a peer has sent records. The peer gets the vector long before its window is full.
+// took counts records received from a peer, and acknowledges them with a version vector well before the peer's
+// flow-control window is full.
 func (r *Replica) took(p *peer, records int) {
-	if p.pace.taken += records; p.pace.taken >= r.cfg.Window/8 {
-		r.hurry(p)
+	p.pace.taken += records
+	if p.pace.taken >= r.cfg.Window/8 {
+		r.sendVectorNow(p)
 	}
 }
 

@@ -9,7 +9,8 @@ import (
 // ticks counts the ticks that a replica asks for in a time in which nothing arrives.
 func ticks(r *Replica, now Now, d time.Duration) (n int) {
 	for end := now.Mono + d; ; n++ {
-		if now.Mono = r.Deadline(); now.Mono > end {
+		now.Mono = r.Deadline()
+		if now.Mono > end {
 			return n
 		}
 		r.Step(now, Tick{})
@@ -323,7 +324,8 @@ func TestRecordsGoAroundADeadLink(t *testing.T) {
 			tt.after(f)
 			for _, limit := range []time.Duration{tt.first, prompt, prompt} {
 				d := f.write(0, WaitSelf)
-				if f.run(limit); !f.holds(2, 0, d) {
+				f.run(limit)
+				if !f.holds(2, 0, d) {
 					t.Fatalf("record %d has not arrived after %s", d.Number(), limit)
 				}
 				f.run(2 * stall)
@@ -340,9 +342,10 @@ func TestRecordOnItsWayIsNotDoubted(t *testing.T) {
 	f.woken[[2]int{0, 1}], f.woken[[2]int{0, 2}] = true, true
 	f.pass()
 	asked := f.r[2].peers[1].probeID
-	f.r[1].hurry(f.r[1].peers[3])
+	f.r[1].sendVectorNow(f.r[1].peers[3])
 	f.step(2, Received{2, f.r[1].Fill(f.now, 3, nil)})
-	if f.run(doubtAfter - time.Millisecond); f.r[2].Stats().Behind != 1 {
+	f.run(doubtAfter - time.Millisecond)
+	if f.r[2].Stats().Behind != 1 {
 		t.Fatal("the vector has not overtaken the record")
 	}
 	f.step(2, Received{1, late})

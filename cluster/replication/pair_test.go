@@ -54,7 +54,8 @@ func (t *table) Scan(from Key, budget int, _ Now, keep func(Dot) bool, fn func(*
 	})
 	for i, k := range keys {
 		r := t.records[k]
-		if budget--; budget < 0 {
+		budget--
+		if budget < 0 {
 			return k, true
 		}
 		if keep(t.dots[k]) && !fn(&r, t.dots[k]) {

@@ -6,90 +6,90 @@ import (
 	"time"
 )
 
-// peer is the other side of a session.
+// peer is the state of a session with another node or a client. Slices "by index" are indexed by local origin index.
 type peer struct {
 	id          PeerID
 	name        string
-	proved      bool // the name comes from the session, not from the peer
+	proved      bool // the transport has authenticated name
 	client      bool
-	hello       bool        // the hello of the peer has arrived
+	hello       bool        // the peer's hello frame has arrived
 	incarnation Incarnation // of the peer's data directory
-	helped      bool        // our hello has been sent
-	said        bool        // our vector has been sent
-	heard       bool        // the peer's vector has arrived
+	helloSent   bool        // our hello frame has been sent
+	vectorSent  bool        // our first version vector has been sent
+	heard       bool        // the peer's first version vector has arrived
 
-	refs    []uint32            // from the peer's index of an origin to the index here; 0: the origin is not known here
-	unknown map[uint64]OriginID // origins that a client has named and that are not known here, by the client's index
-	applied []uint64            // the peer's vector, by index
+	refs    []uint32            // maps the peer's origin indices to ours; 0: unknown here
+	unknown map[uint64]OriginID // origins that a client named but are unknown here, by the client's index
+	applied []uint64            // the peer's version vector, by index
 	durable []uint64
-	cursor  []uint64 // last number that has been sent, by index
-	asked   []bool   // by index: the peer was asked for records of this origin, which another node has written
-	told    []uint64 // by index: floor + 1 of the last frameBelow that was sent
-	below   []uint64 // by index: floor + 1 of the last frameBelow that came; the peer's log begins above the floor
-	defined []told   // what the peer has been told about origins, by index
+	cursor  []uint64 // by index: last sequence number sent
+	asked   []bool   // by index: we have pulled this origin from the peer
+	told    []uint64 // by index: oldest number in our log, as last told to the peer
+	below   []uint64 // by index: oldest number in the peer's log, as it last told us
+	defined []told   // by index: the origin's state as last sent
 	defs    map[uint64]bool
-	pushed  uint64   // for a client: version up to which todo has the changed origins
+	pushed  uint64   // for a client: todo reflects all changes up to this Replica.version
 	todo    []uint32 // for a client: origins that may have more records to send
 
-	names    []byte // definitions of origins, which go first in the next message
+	names    []byte // encoded origin definitions, which go first in the next message
 	out      []byte // small frames that wait for the next message
 	pulls    []pull
 	woken    bool
-	answers  []uint64 // probes to answer after the next vector
+	answers  []uint64 // ids of probes to answer after the next version vector
 	controls int      // number of control messages in out
-	due      bool     // a vector, or the rest of one, must be sent at once
+	due      bool     // the version vector, or the rest of it, must be sent at once
 	vectorAt time.Duration
-	version  uint64 // version of the vector that the peer was last sent
+	version  uint64 // Replica.version when the peer was last sent the version vector
 
 	pace        peerPace
 	awaits      []uint64      // by index: the peer waits until this number is durable here
-	awaited     []uint64      // by index: the peer was told that this replica waits for this number
-	confirmedAt time.Duration // when the peer last confirmed records that this replica waited for
-	lateUntil   time.Duration // the peer was slow to confirm, so other voters are asked first
+	awaited     []uint64      // by index: we have asked the peer to fsync up to this number
+	confirmedAt time.Duration // when the peer last acknowledged records that we waited for
+	lateUntil   time.Duration // until then other voters are asked first, because the peer was slow
 
-	// The voters under which the peer acknowledges and answers, and what it was told about ours.
+	// hash and votes are the peer's voter configuration and whether it votes; toldHash and toldVotes are ours, as sent.
 	hash, toldHash   uint64
 	votes, toldVotes bool
-	voters           Voters // the whole list of the peer; only a client keeps it
+	voters           Voters // the peer's full voter list; only a client stores it
 
-	toldKeys  uint64 // version of our keys that the peer was last sent
+	toldKeys  uint64 // Replica.keysVersion as last sent
 	knowsKeys bool   // the peer understands frameKeys
 
 	reads  peerReads
 	probes []probe
 	viewed time.Duration // this replica holds everything that the peer held at this time
-	// level is what the peer held when it followed the voters with levelHash. It is kept until all of that is durable here. Then caught gets the hash. A hash
-	// of 0 means none.
-	level     []uint64
-	levelHash uint64
-	caught    uint64
-	probeID   uint64
-	answered  uint64 // last probe that the peer has answered
-	probeAt   time.Duration
-	overflows bool          // the peer has named more origins of one node than are accepted
-	compareAt time.Duration // when a comparison with the peer last began; in a client: when to ask for the next
-	member    member
-	sample    sample
-	sampleAt  time.Duration // earliest time of the next sample
+	// catchUpTo is a version vector that the peer reported under the voter configuration with hash catchUpHash. Once
+	// all its records are durable here, CaughtUp is emitted and caught is set to that hash. A hash of 0 means none.
+	catchUpTo   []uint64
+	catchUpHash uint64
+	caught      uint64
+	probeID     uint64
+	answered    uint64 // id of the last probe that the peer has answered
+	probeAt     time.Duration
+	overflows   bool          // the peer has named more origins of one node than the quota allows
+	compareAt   time.Duration // when anti-entropy with the peer last began; in a client, when to request it next
+	member      roundState
+	sample      sample
+	sampleAt    time.Duration // earliest time of the next lag sample
 
 	scan      *serving // scan that this replica sends to the peer
-	part      *part    // part of a scan that the peer sends
+	part      *part    // key range that the peer is sending for our scan
 	scanSent  uint64
 	scanTaken uint64
 	gotScan   uint64
 	saidScan  uint64
 	busyUntil time.Duration
-	scanAt    time.Duration // when the peer was last asked for a part
+	scanAt    time.Duration // when the peer was last asked to serve a key range
 
-	distance time.Duration // the shortest rtt of the session, which load does not change
+	distance time.Duration // minimum rtt of the session, which is independent of load
 	rtt      time.Duration
-	offset   int64 // of the peer's wall clock, in milliseconds
-	// The guarded time of the peer in Unix milliseconds, and when the peer reported it.
+	offset   int64 // the peer's wall clock minus ours, in milliseconds
+	// The peer's expiry clock ([Now.Guarded]) in Unix milliseconds, and when the peer reported it.
 	guarded   int64
 	guardedAt time.Duration
 	timed     bool
 	records   uint64 // number of records that the peer holds
-	counted   bool   // the peer has reported records
+	counted   bool   // the peer has reported its record count
 	lag       Lag
 }
 
@@ -146,10 +146,10 @@ func (r *Replica) wakeClients() {
 	}
 }
 
-// waiting returns the number of queued bytes.
 func (p *peer) waiting() int { return len(p.names) + len(p.out) }
 
-// queue adds small frames to the queue. Frames that do not fit are dropped, because a peer that needs them asks again.
+// queue appends the frames that fn writes to the send queue. If the queue is full they are dropped, and a peer that
+// needs them asks again.
 func (p *peer) queue(fn func(*writer)) {
 	if p.waiting() < maxOut {
 		w := writer{b: p.out}
@@ -158,8 +158,8 @@ func (p *peer) queue(fn func(*writer)) {
 	}
 }
 
-// say queues a frame and wakes the session.
-func (r *Replica) say(p *peer, t frameType, fn func(*writer)) {
+// queueFrame queues a frame whose content fn writes, unless the send queue is full, and wakes the session.
+func (r *Replica) queueFrame(p *peer, t frameType, fn func(*writer)) {
 	if p.waiting() < maxOut {
 		w := writer{b: p.out}
 		w.frame(t)
@@ -170,9 +170,9 @@ func (r *Replica) say(p *peer, t frameType, fn func(*writer)) {
 	r.wake(p)
 }
 
-// tell queues a frame that consists of numbers.
-func (r *Replica) tell(p *peer, t frameType, numbers ...uint64) {
-	r.say(p, t, func(w *writer) {
+// queueNumbers is queueFrame for a frame that consists of uvarints.
+func (r *Replica) queueNumbers(p *peer, t frameType, numbers ...uint64) {
+	r.queueFrame(p, t, func(w *writer) {
 		for _, n := range numbers {
 			w.uint(n)
 		}

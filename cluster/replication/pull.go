@@ -9,7 +9,7 @@ type pull struct {
 	next, to uint64
 }
 
-// heard notes that a peer holds an origin up to a number.
+// heard notes that some peer holds the records of o up to number. If this replica has fewer, it queues o for a pull.
 func (r *Replica) heard(o *origin, number uint64) {
 	if number <= o.applied || o.behind {
 		return
@@ -52,7 +52,7 @@ func (r *Replica) receiveBelow(p *peer, f *reader) {
 	r.heard(o, floor)
 }
 
-// below writes that the log of an origin begins above its floor.
+// below writes a frameBelow, which tells the peer that records of o up to o.floor are gone from this replica's log.
 func (w *writer) below(o *origin) {
 	w.frame(frameBelow)
 	w.fixed(uint64(o.ID))
@@ -60,14 +60,15 @@ func (w *writer) below(o *origin) {
 	w.end()
 }
 
-// chase asks peers for records that this replica lacks.
-func (r *Replica) chase() {
+// pullMissing requests records from peers for every origin in which this replica is behind.
+func (r *Replica) pullMissing() {
 	if len(r.behind) == 0 || r.without("no-pull") {
 		return
 	}
 	kept := r.behind[:0]
 	for _, o := range r.behind {
-		if o.behind = r.chaseOne(o); o.behind {
+		o.behind = r.pullOrigin(o)
+		if o.behind {
 			kept = append(kept, o)
 		}
 	}
@@ -75,8 +76,9 @@ func (r *Replica) chase() {
 	r.behind = kept
 }
 
-// chaseOne asks for missing records of an origin, if it is time to. It reports whether a peer may still have more.
-func (r *Replica) chaseOne(o *origin) bool {
+// pullOrigin requests the missing records of o, by pull or by scan, if that is due. It reports whether a peer may still
+// have more.
+func (r *Replica) pullOrigin(o *origin) bool {
 	if r.reg.get(o.Index) != o {
 		return false
 	}
@@ -95,13 +97,13 @@ func (r *Replica) chaseOne(o *origin) bool {
 		more = true
 		behind = max(behind, claim-o.applied)
 		if at(p.below, o.Index) > o.applied+1 {
-			scannable = true // only a scan can bring the records from this peer
+			scannable = true // this peer's log has evicted the records, so only a scan can fetch them
 			continue
 		}
 		if p.name == o.Node && !r.cfg.Client {
 			direct = true
 		}
-		// The choice among the suitable peers is random. If possible it avoids the peer that was asked and did not answer.
+		// Pick a random suitable peer (reservoir sampling), avoiding the one that did not answer the last pull.
 		n++
 		if best == nil || best.id == o.asked || p.id != o.asked && r.cfg.Random()%n == 0 {
 			best = p
@@ -115,7 +117,7 @@ func (r *Replica) chaseOne(o *origin) bool {
 		wait = 0
 	}
 	pending := o.asked != 0 && r.now.Mono < o.askedAt.Mono+pullTimeout
-	// A peer that claims to have the records in its log and sends none must not keep this replica from the others.
+	// A peer that claims to have the records in its log but sends none must not block a scan from other peers.
 	ignored := o.asked != 0 && !pending && !o.refused && r.now.Mono >= o.since.Mono+pullPatience
 	switch {
 	case !more || o.own:
@@ -124,8 +126,9 @@ func (r *Replica) chaseOne(o *origin) bool {
 	case scannable && r.scan == nil && (best == nil || ignored):
 		r.startScan()
 	case best == nil, pending:
-	case r.now.Mono < o.since.Mono+wait: // the node of the origin will probably send the records soon
-	case r.cfg.Client && !o.refused && r.now.Mono < o.since.Mono+pullTimeout: // the node that this client follows will probably send the records soon
+	case r.now.Mono < o.since.Mono+wait: // the origin's writer will probably push the records soon
+	case r.cfg.Client && !o.refused && r.now.Mono < o.since.Mono+pullTimeout:
+		// This client's node will probably push them soon.
 	case best.waiting() >= maxOut:
 	default:
 		claim, _ := r.claim(best, o)
@@ -138,7 +141,7 @@ func (r *Replica) chaseOne(o *origin) bool {
 			r.needRelay()
 		}
 		r.define(best, o)
-		r.tell(best, framePull, uint64(o.Index), o.applied+1)
+		r.queueNumbers(best, framePull, uint64(o.Index), o.applied+1)
 	}
 	return true
 }

@@ -2,32 +2,33 @@ package replication
 
 import "slices"
 
-// A read brings a replica everything that a majority of the voters had confirmed when the read began. Reads have
-// numbers, so they need no clock. A question carries the number of the latest read, and serves all reads up to that.
-// Each voter has one question at a time, so reads that begin meanwhile share the next one.
+// A quorum read (a "fresh read") brings a replica everything that a majority of the voters had acknowledged when the
+// read began. Reads are numbered, so they need no clock. A request records the number of the latest read, and its
+// answer serves all reads up to that one. Each voter has one request outstanding, so reads that begin meanwhile share
+// the next.
 //
-// A node asks the voters with ordinary probes, which every release answers. A client asks its node to make a read, and
-// then waits until it holds what that node holds.
+// A node asks the voters with ordinary probes, which every release answers. A client asks its node to do a quorum read,
+// and then waits until it has caught up with that node.
 
-// BeginRead begins a read. [Replica.Reads] then returns its number.
+// BeginRead is the event that starts a quorum read. [Replica.Reads] then returns its number.
 type BeginRead struct{}
 
 func (BeginRead) event() {}
 
-// reads is the state of the reads of a replica.
+// reads tracks a replica's quorum reads by their numbers.
 type reads struct {
 	begun, done uint64
-	answered    map[string]uint64 // by voter: the latest read for which this replica holds the voter's answer
+	answered    map[string]uint64 // by voter name: the latest read that the voter's answers satisfy
 }
 
-// peerReads is the state of the reads in one session.
+// peerReads tracks the quorum reads of one session.
 type peerReads struct {
-	asked uint64 // the latest read of this replica for which the peer was asked
+	asked uint64 // number of the latest local read for which this peer was queried
 
-	// In a node, for a client: its number of the read that it waits for, and the read here that serves it.
+	// On a node: the client's number for the read that it waits for, and the local read that serves it.
 	theirs, ours uint64
 
-	// In a client: the read that the node has made, and what the node held then.
+	// On a client: the read that the node has completed, and the node's version vector at that time.
 	told uint64
 	need []uint64
 }
@@ -35,7 +36,7 @@ type peerReads struct {
 // Reads returns the number of the latest read that has begun, and the number up to which all reads are complete.
 func (r *Replica) Reads() (begun, done uint64) { return r.reads.begun, r.reads.done }
 
-// runReads asks the questions for open reads, and ends those that have their answers.
+// runReads probes the voters for pending quorum reads, and completes the reads that a majority has answered.
 func (r *Replica) runReads() {
 	if r.reads.done == r.reads.begun {
 		return
@@ -79,7 +80,7 @@ func (r *Replica) endReads(upTo uint64) {
 	}
 }
 
-// readFrom is runReads in a client.
+// readFrom drives quorum reads on a client: it asks the node p for one, and completes it once caught up with p.
 func (r *Replica) readFrom(p *peer) {
 	s := &p.reads
 	if s.told > r.reads.done && !p.overflows && r.holds(s.need) {
@@ -87,7 +88,7 @@ func (r *Replica) readFrom(p *peer) {
 	}
 	if p.hello && p.hash == r.voters.Hash && s.asked <= r.reads.done && r.reads.done < r.reads.begun {
 		s.asked = r.reads.begun
-		r.tell(p, frameWantRead, s.asked)
+		r.queueNumbers(p, frameWantRead, s.asked)
 	}
 }
 
@@ -101,7 +102,7 @@ func (r *Replica) receiveWantRead(p *peer, f *reader) {
 // owesRead reports whether the read that a client waits for is complete here.
 func (r *Replica) owesRead(p *peer) bool { return p.reads.ours != 0 && p.reads.ours <= r.reads.done }
 
-// fillRead tells a client that its read is complete here. The vector was written just before.
+// fillRead tells a client that its quorum read is complete on this node. The version vector must precede it.
 func (r *Replica) fillRead(w *writer, p *peer) {
 	if r.owesRead(p) {
 		w.frame(frameRead)
@@ -114,7 +115,7 @@ func (r *Replica) fillRead(w *writer, p *peer) {
 func (r *Replica) receiveRead(p *peer, f *reader) {
 	switch s, told := &p.reads, f.uint(); {
 	case f.err != nil || !r.cfg.Client || told != s.asked:
-	case p.hash != r.voters.Hash: // the node has counted other voters, so it is asked again
+	case p.hash != r.voters.Hash: // the node used another voter configuration, so ask again
 		s.asked = 0
 	default:
 		s.told, s.need = told, slices.Clone(p.applied)

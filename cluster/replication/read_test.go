@@ -63,7 +63,8 @@ func TestReadsNeedVoters(t *testing.T) {
 		t.Fatal("complete with one voter of three")
 	}
 	m.deliver(n-1, 2)
-	if m.deliver(2, n-1); !m.complete(n - 1) {
+	m.deliver(2, n-1)
+	if !m.complete(n - 1) {
 		t.Fatal("not complete with two voters of three")
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 )
 
-// receive handles the frames of a message.
 func (r *Replica) receive(p *peer, message []byte) error {
 	if len(message) > maxMessage {
 		return fmt.Errorf("%w: %d bytes, limit %d", ErrProtocol, len(message), maxMessage)
@@ -112,8 +111,8 @@ func (r *Replica) frame(p *peer, t frameType, f *reader) error {
 		r.receiveAwait(p, f)
 	case framePace:
 		r.receivePace(p, f)
-	case frameMend:
-		return r.receiveMend(p, f)
+	case frameRepair:
+		return r.receiveRepair(p, f)
 	default: // frames of later versions are skipped
 		f.take(len(f.b))
 	}
@@ -159,7 +158,7 @@ func (r *Replica) receiveVector(p *peer, f *reader) error {
 			if !p.client {
 				r.heard(o, applied)
 			} else if applied < o.applied && !slices.Contains(p.todo, o.Index) {
-				p.todo = append(p.todo, o.Index) // the log may not have had the records that the client lacked
+				p.todo = append(p.todo, o.Index) // the client advanced, perhaps by a scan: resume pushing
 			}
 		}
 		if durable > p.durable[o.Index] {
@@ -167,7 +166,7 @@ func (r *Replica) receiveVector(p *peer, f *reader) error {
 				p.confirmedAt = r.now.Mono
 			}
 			p.durable[o.Index] = durable
-			r.out.Acks = r.out.Acks || !p.client // records of any node may cover a write that waits
+			r.out.Acks = r.out.Acks || !p.client // a pending write may wait for a record of any node
 		}
 		if o.own && !p.client {
 			p.cursor = atLeast(p.cursor, o.Index, applied)
@@ -178,7 +177,7 @@ func (r *Replica) receiveVector(p *peer, f *reader) error {
 		}
 	}
 	p.heard = true
-	r.wake(p) // the window may have opened
+	r.wake(p) // the flow-control window may have opened
 	return nil
 }
 
@@ -197,13 +196,13 @@ func (r *Replica) receiveRecords(p *peer, f *reader) error {
 	last := first + n - 1
 	r.took(p, int(n))
 	if !p.pace.stated {
-		r.out.Sync = true // an earlier release does not say whether it waits
+		r.out.Sync = true // the peer's older release never requests an fsync, so assume that it waits
 	}
 	p.applied = atLeast(p.applied, o.Index, last) // a peer holds what it sends
 	if last <= o.applied {
 		r.stats.Duplicates += n
 		if r.cfg.Client {
-			r.move(o) // causes a new vector, because the node does not know that the records are here
+			r.move(o) // acknowledge again: the node does not know that the records are here
 		}
 		return nil
 	}
@@ -218,20 +217,21 @@ func (r *Replica) receiveRecords(p *peer, f *reader) error {
 	if p.name != o.Node && !r.cfg.Client && !r.without("unasked") {
 		if !at(p.asked, o.Index) {
 			r.stats.Unasked += n
-			return nil // only the node of an origin may send records without being asked
+			return nil // only an origin's writer may push its records unasked
 		}
-		if claim, _ := r.claim(p, o); last > claim { // a peer cannot hold more than the node has written
+		if claim, _ := r.claim(p, o); last > claim { // a relay cannot hold more than the writer has written
 			if claim <= o.applied {
 				return nil
 			}
 			b = b[:max(0, int(claim+1)-int(first))*RecordSize]
-			if last = claim; len(b) == 0 {
+			last = claim
+			if len(b) == 0 {
 				return nil
 			}
 		}
 	}
 	m := r.meter(o.Node)
-	if err := r.pace(m, o.Node, len(b)/RecordSize); err != nil {
+	if err := r.checkRate(m, o.Node, len(b)/RecordSize); err != nil {
 		r.refuse(o, err)
 		return nil
 	}
@@ -249,10 +249,10 @@ func (r *Replica) receiveRecords(p *peer, f *reader) error {
 			continue
 		}
 		if (number-first)%MaxRun == 0 {
-			r.ahead(b, RecordSize)
+			r.prefetch(b, RecordSize)
 		}
 		var did Merged
-		err := r.room(m, o.Node, direct)
+		err := r.checkQuota(m, o.Node, direct)
 		if err == nil {
 			did, err = r.store.Merge(rec, MakeDot(o.Index, number), r.now, direct)
 		}
@@ -283,7 +283,7 @@ func (r *Replica) receiveRecords(p *peer, f *reader) error {
 	r.stats.Received += taken + 1 - first
 	if gap && !r.without("raise-early") {
 		r.heard(o, last)
-		r.keep(records, dots)
+		r.journal(records, dots)
 		return broken
 	}
 	if taken >= first {
@@ -300,18 +300,19 @@ func (r *Replica) receiveRecords(p *peer, f *reader) error {
 		}
 		r.advance(o)
 		r.wakeClients()
-		r.keep(records, dots, VectorEntry{o.Index, o.applied})
+		r.journal(records, dots, VectorEntry{o.Index, o.applied})
 	}
 	return broken
 }
 
-// journals reports whether a merged record must go to disk before the durable vector may claim it.
+// journals reports whether the record whose merge gave m must be written to the journal before it is acknowledged.
 func (r *Replica) journals(m Merged) bool {
 	return m.Changed || m.Loose && !r.cfg.Client && !r.without("loose-not-kept")
 }
 
-// ahead tells the store which records come next. size is the distance between two records in bytes.
-func (r *Replica) ahead(b []byte, size int) {
+// prefetch passes the keys of the next records in b to Store.Ahead, so that their cache misses overlap. size is the
+// stride of the records in bytes.
+func (r *Replica) prefetch(b []byte, size int) {
 	n := min(len(b)/size, MaxRun)
 	if n < 4 {
 		return // not worth it for so few
@@ -322,7 +323,8 @@ func (r *Replica) ahead(b []byte, size int) {
 	r.store.Ahead(r.run[:n])
 }
 
-// refuse notes that the store accepts no more records of an origin for now. The vector does not rise, and views that need these records grow old.
+// refuse notes that a record of o was rejected, by the store or by a quota, and schedules a retry. Until that succeeds
+// the version vector does not rise, and the replica grows stale.
 func (r *Replica) refuse(o *origin, err error) {
 	o.refused, o.refusedAt = true, r.now
 	r.stats.Refused++

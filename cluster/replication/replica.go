@@ -9,35 +9,35 @@ import (
 
 // Limits and intervals that need no configuration.
 const (
-	pullTimeout   = 250 * time.Millisecond // time before another peer is asked
-	pullPatience  = 2 * time.Second        // time without progress before a scan begins beside the pulls
-	pullFew       = 4096                   // if more records are missing, they are probably on their way, and are asked for later
+	pullTimeout   = 250 * time.Millisecond // wait for a pull's answer before asking another peer
+	pullPatience  = 2 * time.Second        // time without progress before a scan starts beside the pulls
+	pullFew       = 4096                   // records; a larger gap is probably being pushed, so its pull waits
 	refusedRetry  = time.Second            // pause after the store has refused a record
-	originsEvery  = time.Minute            // interval between searches for origins that are no longer in use
-	dropAfter     = 2 * 60 * 60            // seconds from the latest deadline of an origin's records until the origin is forgotten
+	originsEvery  = time.Minute            // between searches for expired origins
+	dropAfter     = 2 * 60 * 60            // seconds from an origin's last record deadline until it is forgotten
 	probeTimeout  = 10 * time.Second
 	maxProbes     = 8
 	maxUnnamed    = 1 << 14
 	reissueRetry  = 2 * time.Second
-	maxOut        = 384 << 10       // bytes of small frames that wait for a peer
-	maxDefined    = 256 << 10       // bytes of origin definitions before a vector, in one message
-	maxUndefined  = 256             // origins that the answer to a scan defines
+	maxOut        = 384 << 10       // most bytes of small frames queued for one peer
+	maxDefined    = 256 << 10       // most bytes of origin definitions in one message
+	maxUndefined  = 256             // most new origins that the reply to a scan request may define
 	recordsInRun  = 1024            // records in one frame
-	lookBudget    = 20_000          // records examined in one step, to find those without a name
+	searchBudget  = 20_000          // records examined per step when searching for any to reissue
 	scanBudget    = 100_000         // records examined for one message of a scan
 	scanTimeout   = 5 * time.Second // time in which a scan must begin
 	maxJournaled  = 4096            // records in one journal write
 	maxVoters     = 256
-	maxRaises     = 4096 // changes of the durable vector that wait for the disk
+	maxRaises     = 4096 // advances of the durable vector that may wait for an fsync
 	maxUnknown    = 1024
 	maxControls   = 256      // control messages in one message
-	scanWindow    = 32_768   // scanned records on their way to a peer
+	scanWindow    = 32_768   // flow-control window of a scan, in records
 	scanFrame     = 512      // scanned records in one frame
 	fillTarget    = 64 << 10 // approximate size of a message
 	bootstrapPart = 8
 )
 
-// Replica is one replica. See the package comment.
+// Replica is the replication state machine of one node or client. See the package comment.
 type Replica struct {
 	cfg   Config
 	store Store
@@ -46,35 +46,36 @@ type Replica struct {
 
 	reg     registry
 	own     [lanes]*origin      // origins of this run, by lane; nil before the first record
-	failed  map[OriginID]uint32 // indices of origins of this run whose first write failed; that write may be on disk nevertheless
+	failed  map[OriginID]uint32 // indices of own origins whose first write failed, but may be on disk anyway
 	log     hotLog
-	version uint64 // number of changes of the vector
+	version uint64 // counts the changes of the version vector
 	changed []uint64
 	moved   []uint32
-	moves   [1024]uint32 // origins of the latest changes, by version
+	moves   [1024]uint32 // ring buffer of the origin indices of the latest changes, by version
 
 	peers map[PeerID]*peer
-	order []*peer // sorted by PeerID, so that a run can be repeated
+	order []*peer // the peers sorted by id, for deterministic iteration
 
-	behind  []*origin
-	token   uint64
-	raises  []raise // changes of the durable vector that wait for the disk
-	unnamed []unnamed
-	lost    bool // unnamed was full, so the store must be searched for the rest
-	lookAt  Key  // key at which the search of the store continues
-	looking bool
-	// renaming is true while records need new dots, because another node uses theirs. The vector does not cover these records, so this replica does not vote.
+	behind    []*origin
+	token     uint64
+	raises    []raise // advances of the durable version vector that wait for an fsync
+	unnamed   []unnamed
+	lost      bool // the list unnamed overflowed, so the store must be searched for its records
+	searchAt  Key  // key at which that search of the store continues
+	searching bool
+	// renaming is true while records are being rewritten because a clone of this node used their sequence numbers. The
+	// version vector does not cover them meanwhile, so this replica does not vote.
 	renaming bool
 
 	pacing   pacing
-	waits    []wait        // in the order of time
-	waitsAt  time.Duration // when the first of them is looked at again
-	synced   uint64        // last token that the host was told to sync
-	unsynced int           // records after that token
+	waits    []wait        // pending quorum writes, oldest first
+	waitsAt  time.Duration // when the first of waits times out
+	synced   uint64        // token of the last journal write that the host was told to fsync
+	unsynced int           // records journaled since then
 
 	scan *scan
-	// copied is true after the first complete scan. Later scans have only one part. Several parts bring only what all their servers hold, and one of the
-	// servers may have hidden records.
+	// copied is true after the first complete scan. Later scans use one peer only: a scan split among several raises
+	// the version vector only to the minimum of theirs, so one peer that withholds records could hold it back.
 	copied  bool
 	serving int
 
@@ -86,34 +87,36 @@ type Replica struct {
 	votes      bool // whether this replica is a voter
 	views      map[string]time.Duration
 	reads      reads
-	leveled    bool
+	caughtUp   bool
 	carried    carried
 	rounds     rounds
 	comparison *comparison
-	equalAt    map[string]time.Duration // time of the last comparison without a difference, by name of the peer
+	equalAt    map[string]time.Duration // by peer name: time of the last anti-entropy run that found no difference
 	served     *sums
-	spare      *sums  // sums of an earlier comparison, for reuse
+	spare      *sums  // Merkle tree of an earlier comparison, for reuse
 	scratch    []byte // buffer for records with their dots, used within one step
 	run        [MaxRun]Key
 	compareAt  time.Duration
 
 	cloned    bool // this step has found that another node writes under this node's name
 	originsAt time.Duration
-	meters    map[string]*meter // by name of the node
+	meters    map[string]*meter // quota usage by node name
 	counting  *counting
 	countedAt time.Duration
-	metersAt  time.Duration // when the meters are next looked at
+	metersAt  time.Duration // when recountEarly next checks the meters
 	stats     Stats
 }
 
-// New returns a replica with the origins and the vector that an earlier run left on disk. It returns an error if the configuration or the origins are invalid.
+// New returns a replica that resumes from the origins and the version vector that an earlier run left on disk. It fails
+// if cfg or the origins are invalid.
 func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Replica, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
 	r := &Replica{
 		cfg: cfg, store: store, reg: newRegistry(), peers: make(map[PeerID]*peer), views: make(map[string]time.Duration),
-		failed: make(map[OriginID]uint32), equalAt: make(map[string]time.Duration), meters: make(map[string]*meter), log: hotLog{limit: cfg.LogBytes}, looking: !cfg.Client,
+		failed: make(map[OriginID]uint32), equalAt: make(map[string]time.Duration), meters: make(map[string]*meter),
+		log: hotLog{limit: cfg.LogBytes}, searching: !cfg.Client,
 		carried: carried{never, never}, reads: reads{answered: make(map[string]uint64)},
 	}
 	for _, o := range origins {
@@ -131,7 +134,7 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 	}
 	for _, o := range r.reg.list {
 		if o != nil && o.Node == cfg.Name && o.Sealed == 0 && !o.doubtful() && !cfg.Client {
-			o.Sealed = 1 // it belongs to an earlier run, so no records follow
+			o.Sealed = 1 // an earlier run's origin has ended; its real last number is set below
 		}
 	}
 	if !cfg.Client {
@@ -150,7 +153,7 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 	return r, nil
 }
 
-// Step handles an event and returns requests to the host, which are valid until the next step. now.Mono must not go back.
+// Step handles an event and returns requests to the host, valid until the next step. now.Mono must not decrease.
 func (r *Replica) Step(now Now, e Event) *Outputs {
 	r.out.reset()
 	r.now = now
@@ -216,15 +219,17 @@ func (r *Replica) setKeys(e SetKeys) {
 	}
 }
 
-// errOneKey ends sessions with versions that would never find records under a second key.
+// errOneKey rejects a peer whose release knows only one fingerprint (hash) key and would miss records under another.
 var errOneKey = fmt.Errorf("%w: its version knows of one fingerprint key, and there are several", ErrIncompatible)
 
-// without reports whether a test leaves out a rule.
+// without reports whether a mutation test has disabled the named safety rule. It is always false without the build tag
+// faults.
 func (r *Replica) without(name string) bool {
 	return faulty && r.cfg.Mutant != nil && r.cfg.Mutant(name)
 }
 
-// advance notes that the vector has changed for an origin. Only peers that wait hear of it soon: see pace.go.
+// advance notes that the version vector entry of o has changed. Only waiting peers are sent the change promptly: see
+// pace.go.
 func (r *Replica) advance(o *origin) {
 	r.version++
 	r.changed = grow(r.changed, o.Index)
@@ -232,7 +237,8 @@ func (r *Replica) advance(o *origin) {
 	r.moves[r.version%uint64(len(r.moves))] = o.Index
 }
 
-// movedSince returns the indices of the origins for which the vector has changed since a version, in ascending order. The next call uses the same slice.
+// movedSince returns the sorted indices of the origins whose version vector entry has changed since version. The next
+// call reuses the slice.
 func (r *Replica) movedSince(version uint64) []uint32 {
 	list := r.moved[:0]
 	if r.version-version < uint64(len(r.moves)) {
@@ -253,11 +259,11 @@ func (r *Replica) movedSince(version uint64) []uint32 {
 	return list
 }
 
-// work does everything that is due.
+// work runs the background tasks that are due, at the end of each step.
 func (r *Replica) work() {
-	r.chase()
+	r.pullMissing()
 	r.runScan()
-	r.nameUnnamed()
+	r.reissueUnnamed()
 	r.recountEarly()
 	r.count()
 	if r.now.Mono >= r.originsAt {
@@ -269,8 +275,8 @@ func (r *Replica) work() {
 			continue
 		}
 		r.probe(p, r.cfg.ProbeEvery)
-		r.lookUp(p)
-		r.lookLevel(p)
+		r.updateView(p)
+		r.reportCaughtUp(p)
 	}
 	r.runReads()
 	r.runComparison()
@@ -281,7 +287,7 @@ func (r *Replica) work() {
 // Deadline returns the time of the next Tick if no other event comes first.
 func (r *Replica) Deadline() time.Duration {
 	next := r.now.Mono + r.cfg.ProbeEvery
-	if len(r.behind) > 0 || r.scan != nil || r.looking {
+	if len(r.behind) > 0 || r.scan != nil || r.searching {
 		next = min(next, r.now.Mono+5*time.Millisecond)
 	}
 	if len(r.unnamed) > 0 {
@@ -306,7 +312,7 @@ func (r *Replica) Deadline() time.Duration {
 		if at, ok := p.stallsAt(); ok && at > r.now.Mono {
 			next = min(next, at)
 		}
-		if p.hello && !p.client && len(p.probes) < maxProbes { // other peers get no probe: see probe
+		if p.hello && !p.client && len(p.probes) < maxProbes { // only then would r.probe send a probe
 			next = min(next, p.probeAt+r.cfg.ProbeEvery)
 		}
 	}

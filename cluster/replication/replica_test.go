@@ -208,7 +208,8 @@ func TestVersionsWithOneKey(t *testing.T) {
 		if closed := len(out.Close) == 1 && errors.Is(out.Close[0].Err, ErrIncompatible); closed == knows {
 			t.Errorf("%v: %+v", knows, out.Close)
 		}
-		if out = greet(2, "c"); (len(out.Close) == 0) != knows {
+		out = greet(2, "c")
+		if (len(out.Close) == 0) != knows {
 			t.Errorf("%v: %+v", knows, out.Close)
 		}
 		if !knows {
@@ -370,16 +371,18 @@ func TestRaisesAreBounded(t *testing.T) {
 	for i := range uint64(n) {
 		r.out.reset()
 		o.applied = i + 1
-		r.keep([]Record{testRecord(i, i)}, []Dot{MakeDot(o.Index, i+1)}, VectorEntry{o.Index, i + 1})
+		r.journal([]Record{testRecord(i, i)}, []Dot{MakeDot(o.Index, i+1)}, VectorEntry{o.Index, i + 1})
 		r.flush()
 	}
 	if len(r.raises) > maxRaises {
 		t.Errorf("%d wait", len(r.raises))
 	}
-	if r.journaled(n - 1); o.durable >= n-1 {
+	r.journaled(n - 1)
+	if o.durable >= n-1 {
 		t.Errorf("durable up to %d", o.durable)
 	}
-	if r.journaled(n); o.durable != n {
+	r.journaled(n)
+	if o.durable != n {
 		t.Errorf("durable up to %d of %d", o.durable, n)
 	}
 }
@@ -445,22 +448,22 @@ func TestFencedContentIsAskedForAgain(t *testing.T) {
 // An origin of an earlier run of which something was lost for good does not stay for ever.
 func TestDoubtfulOriginsAreForgotten(t *testing.T) {
 	second := uint32(1_800_000_000)
-	for _, leveled := range []bool{false, true} {
+	for _, caughtUp := range []bool{false, true} {
 		r, err := New(testConfig("a"), newTable(), []Origin{{Index: 1, ID: 101, Node: "a", Sealed: 9, Partial: true}, {Index: 2, ID: 103, Node: "b", Sealed: 9, Partial: true}}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		r.Seen(1, second)
 		r.Seen(2, second)
-		r.leveled = leveled
+		r.caughtUp = caughtUp
 		now := Now{Mono: time.Second, Guarded: int64(second+dropAfter)*1000 + 999}
 		if out := r.Step(now, Tick{}); len(out.Dropped) != 0 {
 			t.Errorf("dropped before its time: %v", out.Dropped)
 		}
 		now.Mono += 2 * originsEvery
 		now.Guarded += 1000
-		if out := r.Step(now, Tick{}); leveled != (len(out.Dropped) == 1 && out.Dropped[0] == 1) {
-			t.Errorf("leveled %v: dropped %v", leveled, out.Dropped)
+		if out := r.Step(now, Tick{}); caughtUp != (len(out.Dropped) == 1 && out.Dropped[0] == 1) {
+			t.Errorf("leveled %v: dropped %v", caughtUp, out.Dropped)
 		}
 	}
 }

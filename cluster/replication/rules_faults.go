@@ -2,5 +2,5 @@
 
 package replication
 
-// faulty tells whether tests can leave out rules. See [Config.Mutant].
+// faulty reports whether tests can disable safety rules. See [Config.Mutant].
 const faulty = true

@@ -7,25 +7,26 @@ import (
 	"time"
 )
 
-// scan copies records that no log has any more. Its parts cover the key space. When all parts have arrived, this replica holds everything that all their
-// servers held before the parts began.
+// scan copies records from peers' stores when their replication logs no longer have them. Its parts are key ranges that
+// cover the key space. Once all have arrived, this replica has every record that all those peers held at the start.
 type scan struct {
 	parts []*part
 }
 
-// part is an interval of keys that includes both ends.
+// part is an inclusive key range of a scan, served by one peer at a time.
 type part struct {
 	from, to  Key
 	peer      *peer // the peer that serves the part, if there is one
 	id        uint64
 	begun     bool
-	vector    []VectorEntry // what the server held before the scan
+	vector    []VectorEntry // the server's version vector before it began the part
 	done      bool
 	askedAt   time.Duration
 	notBefore time.Duration
 }
 
-// release takes a part away from its server. The records that have arrived become a part of their own, and another peer sends the rest.
+// release takes the key range s away from the peer serving it, so that another can send the rest. What has arrived is
+// kept as a finished part with the first peer's version vector, which endScan must include in its minimum.
 func (r *Replica) release(s *part) {
 	s.peer.part, s.peer = nil, nil
 	if s.begun && r.scan != nil {
@@ -50,8 +51,9 @@ func (r *Replica) startScan() {
 	r.stats.Scans++
 }
 
-// lacksMost reports whether there are several peers to copy from, and this replica holds less than an eighth of what the best of them holds. The limit is above
-// zero because the logs have already brought the newest records when a scan begins.
+// lacksMost reports whether a parallel scan pays off: there are several peers to copy from, and this replica holds less
+// than an eighth of the records of the fullest one. The threshold is above zero because the logs have already delivered
+// the newest records when a scan begins.
 func (r *Replica) lacksMost() bool {
 	var held, best uint64
 	for _, o := range r.reg.list {
@@ -76,10 +78,10 @@ func (r *Replica) lacksMost() bool {
 	return servers > 1 && 8*held < best
 }
 
-// runScan gives parts to peers that can serve them. It ends the scan when all parts have arrived. It also looks after
-// the scans that this replica serves.
+// runScan assigns the scan's key ranges to peers, and ends the scan when all have arrived. It also schedules the scans
+// that this replica serves.
 func (r *Replica) runScan() {
-	r.tendServed()
+	r.scheduleServed()
 	if r.scan == nil {
 		return
 	}
@@ -97,11 +99,11 @@ func (r *Replica) runScan() {
 			continue
 		}
 		if p := r.scanServer(); p != nil {
-			p.probeID++ // any number that this session has not used
+			p.probeID++ // the probe counter also supplies unique scan ids
 			s.peer, s.id, s.begun, s.askedAt = p, p.probeID, false, r.now.Mono
 			p.part, p.scanAt = s, r.now.Mono
-			p.due = true // the server filters by our vector, and sends twice what it does not know to be here
-			r.say(p, frameScan, func(w *writer) {
+			p.due = true // send our version vector first, so that the server skips the records that we have
+			r.queueFrame(p, frameScan, func(w *writer) {
 				w.uint(s.id)
 				w.key(s.from)
 				w.key(s.to)
@@ -111,7 +113,7 @@ func (r *Replica) runScan() {
 	if done {
 		r.endScan()
 	} else if !slices.ContainsFunc(r.order, r.knowsMore) {
-		for _, s := range r.scan.parts { // the peers that had more are gone, or the logs had the records after all
+		for _, s := range r.scan.parts { // abandon the scan: no peer has anything that this replica lacks
 			if s.peer != nil {
 				s.peer.part = nil
 			}
@@ -120,8 +122,8 @@ func (r *Replica) runScan() {
 	}
 }
 
-// scanServer returns a peer that can serve a part, or nil if there is none. It prefers the peer that was asked the longest time ago. A peer may claim records
-// that it does not have, and another peer may have them.
+// scanServer returns a peer that can serve a key range, or nil. It prefers the least recently asked peer, so that one
+// that claims records it does not have cannot starve the others.
 func (r *Replica) scanServer() (server *peer) {
 	for _, p := range r.order {
 		if !p.hello || p.client || p.part != nil || r.now.Mono < p.busyUntil || p.waiting() >= maxOut || !r.knowsMore(p) {
@@ -147,7 +149,7 @@ func (r *Replica) knowsMore(p *peer) bool {
 	return false
 }
 
-// endScan raises the vector to what the servers of all parts held.
+// endScan raises the version vector to the element-wise minimum of the vectors of the scan's servers.
 func (r *Replica) endScan() {
 	held := make(map[uint32]uint64)
 	for _, v := range r.scan.parts[0].vector {
@@ -172,7 +174,8 @@ func (r *Replica) endScan() {
 		if o == nil || o.own {
 			continue
 		}
-		if owner := r.owner(o); owner != nil && !r.silent(o, owner) { // no peer can hold what the node has not written
+		// Do not believe a number beyond what the origin's writer itself has reported.
+		if owner := r.owner(o); owner != nil && !r.silent(o, owner) {
 			held[index] = min(held[index], at(owner.applied, index))
 		}
 		if held[index] <= o.applied {
@@ -187,13 +190,13 @@ func (r *Replica) endScan() {
 		raised = append(raised, VectorEntry{index, o.applied})
 	}
 	r.wakeClients()
-	r.keep(nil, nil, raised...)
+	r.journal(nil, nil, raised...)
 }
 
 func (r *Replica) receiveScanBegin(p *peer, f *reader) {
 	id, accepted := f.uint(), f.flag()
 	vector := []VectorEntry{}
-	// The vector leaves out what both replicas hold already.
+	// The server's version vector omits the origins in which it is not ahead of this replica.
 	listed := make(map[uint32]bool)
 	for range f.count(2) {
 		o := p.origin(r, f.uint())
@@ -230,13 +233,14 @@ func (r *Replica) receiveScanBegin(p *peer, f *reader) {
 			if o := r.reg.get(v.Index); v.Number > o.applied {
 				o.applied = v.Number
 				r.move(o)
-				r.keep(nil, nil, v)
+				r.journal(nil, nil, v)
 			}
 		}
 	}
 }
 
-// receiveScanned merges records of a scan. The vector does not rise yet. Early records are out of order, so the start of the part does not move past them.
+// receiveScanned merges records of a scan, without raising the version vector yet. If early is set, they were sent
+// ahead of key order (see [Store.Early]), so they do not advance the key at which an interrupted scan would resume.
 func (r *Replica) receiveScanned(p *peer, f *reader, early bool) error {
 	id := f.uint()
 	b := f.scanned(r.scratch[:0])
@@ -245,9 +249,9 @@ func (r *Replica) receiveScanned(p *peer, f *reader, early bool) error {
 		return fmt.Errorf("%w: scanned records", ErrProtocol)
 	}
 	p.gotScan += uint64(len(b) / entrySize)
-	if p.gotScan >= p.saidScan+scanWindow/4 { // also after the scan was given up, so that it ends sooner
+	if p.gotScan >= p.saidScan+scanWindow/4 { // acknowledge even an abandoned scan, so that its sender finishes
 		p.saidScan = p.gotScan
-		r.tell(p, frameWindow, p.gotScan)
+		r.queueNumbers(p, frameWindow, p.gotScan)
 	}
 	s := p.part
 	if s == nil || s.id != id || !s.begun {
@@ -274,27 +278,28 @@ func (r *Replica) receiveScanned(p *peer, f *reader, early bool) error {
 	return nil
 }
 
-// mergeAll merges records with dots and returns the last one. It calls changed, if it is not nil, for each record that changed something.
+// mergeAll merges the records in b, each followed by its dot, and returns the last one merged. It calls changed, if not
+// nil, for each record that changed the store.
 func (r *Replica) mergeAll(p *peer, b []byte, changed func(*Record, Dot)) (last *Record, err error) {
 	var records []Record
 	var dots []Dot
 	if !r.cfg.Client {
 		records, dots = make([]Record, 0, len(b)/entrySize), make([]Dot, 0, len(b)/entrySize)
 	}
-	var meter *meter // of the node of the last record
+	var meter *meter // quota of the node that wrote the previous record
 	var metered string
 	for i := 0; len(b) > 0; i, b = i+1, b[entrySize:] {
 		if i%MaxRun == 0 {
-			r.ahead(b, entrySize)
+			r.prefetch(b, entrySize)
 		}
 		rec := (*Record)(b)
 		theirs := dotOf(b[RecordSize:])
-		var d Dot // stays 0 if the origin has been forgotten, but the content still counts
+		var d Dot // stays 0 if the origin has been forgotten; the record is merged anyway
 		if o := p.origin(r, uint64(theirs.Index())); o != nil && theirs.Index() != 0 {
 			d = MakeDot(o.Index, theirs.Number())
 			o.latest = max(o.latest, r.cfg.Deadline(rec))
 		}
-		node := p.name // the peer answers for content without a dot
+		node := p.name // a record without a dot is charged to the sender's quota
 		if d != 0 {
 			node = r.reg.get(d.Index()).Node
 		}
@@ -302,21 +307,22 @@ func (r *Replica) mergeAll(p *peer, b []byte, changed func(*Record, Dot)) (last 
 			meter, metered = r.meter(node), node
 		}
 		var m Merged
-		refused := r.room(meter, node, p.name == node)
+		refused := r.checkQuota(meter, node, p.name == node)
 		if refused == nil {
 			m, refused = r.store.Merge(rec, d, r.now, false)
 		}
 		if refused != nil {
 			r.stats.Refused++
 			r.stats.LastRefused = refused
-			if err = refused; errors.Is(err, ErrQuota) {
-				continue // the other records do not have to wait
+			err = refused
+			if errors.Is(err, ErrQuota) {
+				continue // records of other nodes may still fit their quotas
 			}
 			break
 		}
 		switch {
 		case !r.journals(m):
-		case r.cfg.Client: // only a journal needs slices of its own
+		case r.cfg.Client: // a client has no journal
 			r.out.Changed = append(r.out.Changed, *rec)
 		default:
 			records, dots = append(records, *rec), append(dots, d)
@@ -328,13 +334,13 @@ func (r *Replica) mergeAll(p *peer, b []byte, changed func(*Record, Dot)) (last 
 				changed(rec, d)
 			}
 		}
-		if m.Unnamed || m.Changed && r.nameless(d) {
+		if m.Unnamed || m.Changed && r.needsDot(d) {
 			r.addUnnamed(rec)
 		}
 		last = rec
 		r.stats.Scanned++
 	}
-	r.keep(records, dots)
+	r.journal(records, dots)
 	return last, err
 }
 

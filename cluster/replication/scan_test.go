@@ -27,7 +27,8 @@ func TestEarlyRecordsOfAScan(t *testing.T) {
 		p.store[0].early = isEarly
 		merges := 0
 		p.store[1].refuse = func(r *Record) error {
-			if merges++; merges == broken {
+			merges++
+			if merges == broken {
 				return errors.New("no room")
 			}
 			if n := len(p.store[1].records); !isEarly(r) && n < early {
@@ -140,7 +141,8 @@ func TestFullVector(t *testing.T) {
 		for side := range 2 {
 			p.step(side, Tick{})
 			b := p.r[side].Fill(p.now, 2, nil)
-			if largest = max(largest, len(b)); len(b) > MaxMessage {
+			largest = max(largest, len(b))
+			if len(b) > MaxMessage {
 				t.Fatalf("a message of %d bytes", len(b))
 			}
 			if len(b) > 0 {

@@ -7,26 +7,26 @@ import (
 
 // Stats describes a replica and counts what it has done.
 type Stats struct {
-	Sent, Received uint64 // records from logs
+	Sent, Received uint64 // records pushed or pulled, as opposed to scanned
 	Duplicates     uint64 // received records that were here already
 	ScanSent       uint64
-	Scanned        uint64 // records that scans and comparisons brought
+	Scanned        uint64 // records received by scans and anti-entropy
 	ScannedNew     uint64 // scanned records that changed something
 	Refused        uint64
 	LastRefused    error
 	Pulls          uint64
 	Scans          uint64
 	Reissued       uint64
-	Impostors      uint64 // claims of records or origins that their node has not written
+	Impostors      uint64 // peers' claims of records or origins that the named writer never wrote
 	Unasked        uint64 // records of other nodes that arrived without being asked for
 
 	AuditsEqual      uint64
 	AuditDifferences uint64
-	Repaired         uint64 // records that a comparison brought, although the vector already claimed them
+	Repaired         uint64 // records that anti-entropy found missing although the version vector covered them
 
 	Origins  int
 	LogBytes int
-	Behind   int // origins of which a peer holds more
+	Behind   int // origins in which a peer is ahead of this replica
 }
 
 // PeerStats describes a session.
@@ -35,22 +35,21 @@ type PeerStats struct {
 	Name   string
 	Client bool
 	RTT    time.Duration
-	Offset time.Duration // of the peer's wall clock from this one
+	Offset time.Duration // the peer's wall clock minus this replica's
 	Timed  bool
 	Behind uint64 // number of records that the peer lacks and this replica holds
 	Ahead  uint64 // number of records that the peer holds and this replica lacks
-	// Records is the number of records that the peer holds, by its last answer. It includes expired records that are not freed yet. Counted is true if the peer
-	// has reported the number.
+	// Records is the peer's last reported record count, including expired ones not yet freed. It is valid if Counted.
 	Records uint64
 	Counted bool
 	View    time.Duration
 	Votes   bool
-	// Guarded is the guarded time of the peer in Unix milliseconds, as it answered at GuardedAt. 0: it has not answered.
+	// Guarded is the peer's expiry clock ([Now.Guarded]) in Unix milliseconds, as reported at GuardedAt; 0 if unknown.
 	Guarded   int64
 	GuardedAt time.Duration
-	Audit     time.Duration // time of the last comparison without a difference; the smallest Duration if there was none
+	Audit     time.Duration // time of the last anti-entropy run without a difference; the smallest Duration if none
 	Lag       Lag
-	// Incarnation is that of the peer's data directory. Zero: the peer has not reported it yet.
+	// Incarnation identifies the peer's data directory. It is zero until the peer has reported it.
 	Incarnation Incarnation
 }
 
@@ -85,7 +84,7 @@ func (r *Replica) Peers() []PeerStats {
 	return list
 }
 
-// Vector returns the number up to which this replica holds everything, for each origin.
+// Vector returns the version vector: for each origin, the number up to which this replica holds every record.
 func (r *Replica) Vector() []VectorEntry {
 	var list []VectorEntry
 	for i, o := range r.reg.list {
@@ -96,7 +95,7 @@ func (r *Replica) Vector() []VectorEntry {
 	return list
 }
 
-// DurableVector returns the number up to which this replica holds everything durably, by index of the origin.
+// DurableVector returns the version vector of the records that are on disk, indexed by origin index.
 func (r *Replica) DurableVector() []uint64 {
 	list := make([]uint64, len(r.reg.list))
 	for i, o := range r.reg.list {
@@ -107,7 +106,7 @@ func (r *Replica) DurableVector() []uint64 {
 	return list
 }
 
-// VotersOf returns the configuration that a peer follows. Only a client knows it.
+// VotersOf returns the voter configuration that a peer follows. Only a client replica tracks it.
 func (r *Replica) VotersOf(id PeerID) Voters {
 	for _, p := range r.order {
 		if p.id == id {

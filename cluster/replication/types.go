@@ -10,7 +10,7 @@ import (
 // RecordSize is the length of a record in bytes.
 const RecordSize = 40
 
-// Record is a record as it is sent. Its first 16 bytes are the key.
+// Record is a record in its wire encoding. Its first 16 bytes are the key.
 type Record [RecordSize]byte
 
 // Key returns the record's key.
@@ -34,10 +34,10 @@ func (k Key) next() (n Key, ok bool) {
 
 var lastKey = Key{^uint64(0), ^uint64(0)}
 
-// OriginID identifies one run of one node in one lane. It has 63 random bits and the lane.
+// OriginID identifies an [Origin], a writer of numbered records. Its lowest bit is the [Lane]; the rest is random.
 type OriginID uint64
 
-// Lane is the lane of an origin.
+// Lane is a priority class of records. Each origin belongs to one.
 type Lane uint8
 
 // Urgent records go before bulk records in every message.
@@ -47,7 +47,7 @@ const (
 	lanes       = 2
 )
 
-// MakeOrigin returns an id with random bits and a lane.
+// MakeOrigin returns the id of an origin in lane, taking the upper 63 bits from random.
 func MakeOrigin(random uint64, lane Lane) OriginID {
 	id := OriginID(random&^1 | uint64(lane))
 	if id < lanes {
@@ -59,8 +59,9 @@ func MakeOrigin(random uint64, lane Lane) OriginID {
 // Lane returns the lane of the origin.
 func (id OriginID) Lane() Lane { return Lane(id & 1) }
 
-// A Dot names one exact content. It has the index of the origin, 24 bits, and the number of the record, 40 bits. Index 0 means no origin: the content is the
-// result of a join and has no name yet. Indices are local, and on the wire each side defines its own.
+// A Dot identifies one version of a record by the index of the [Origin] that wrote it (24 bits) and its sequence number
+// there (40 bits). Index 0 marks a record that was merged from two others and has no dot yet. Indices are local to a
+// replica, and each side of a session tells the other its own.
 type Dot uint64
 
 const (
@@ -90,15 +91,16 @@ type Incarnation [16]byte
 type Now struct {
 	Mono    time.Duration // the monotonic clock, which measures all intervals
 	Wall    int64         // Unix milliseconds; only for comparisons with the clocks of peers
-	Guarded int64         // Unix milliseconds; decides when records expire
+	Guarded int64         // Unix milliseconds with forward clock jumps filtered out; decides expiry
 }
 
 // Merged is the result of a merge.
 type Merged struct {
 	Changed bool // the content has changed, so the record must go to the journal
-	Unnamed bool // the new content is the result of a join and has no dot
-	// Loose: nothing has changed, but the record must go to the journal too. The content that covers it is the result of a join and had no dot. Disks have only
-	// the parts of that content, and some parts may expire before the record does.
+	Unnamed bool // the stored record now combines two versions, so no Dot identifies it
+	// Loose is true if nothing has changed, but the record must be journaled anyway. The stored record that subsumes it
+	// was merged from others and exists only in memory. The disk has just the inputs of that merge, and some of those
+	// may expire before this record does.
 	Loose bool
 }
 
@@ -107,28 +109,27 @@ const MaxRun = 32
 
 // Store holds the records of a replica. Step and Fill call its methods, which must not call back.
 type Store interface {
-	// Merge joins a record with the content under its key. direct is true if the record came from the node of its origin. An error means that the record was
-	// refused: nothing has changed, and the vector must not claim the record.
+	// Merge combines r with the record stored under its key. direct is true if r came straight from the node that wrote
+	// it. An error means that r was refused: nothing has changed, and the version vector must not cover it.
 	Merge(r *Record, d Dot, now Now, direct bool) (Merged, error)
-	// Ahead announces the keys of up to [MaxRun] records that will be merged next. The store can begin the slow part of the work for all of them, or do
-	// nothing.
+	// Ahead is a prefetch hint with the keys of up to [MaxRun] records that will be merged next. It may do nothing.
 	Ahead(keys []Key)
-	// Held returns the content under the key of r.
+	// Held returns the record stored under the key of r, with its dot.
 	Held(r *Record, now Now) (Record, Dot, bool)
-	// Scan calls fn for live records in the order of keys, beginning at from. It skips records if keep returns false for their dots. Scan ends when fn returns
-	// false, or after it has looked at about budget records. It returns the key at which the next call continues. At the end of the store more is false. fn
-	// must not retain the pointer.
+	// Scan calls fn, in key order starting at from, for each live record whose dot keep accepts. It stops when fn
+	// returns false or after examining about budget records, and returns the key at which to continue. more is false at
+	// the end of the store. fn must not retain the pointer.
 	Scan(from Key, budget int, now Now, keep func(Dot) bool, fn func(*Record, Dot) bool) (next Key, more bool)
-	// Each is like Scan, but in any order and for all live records. It serves sums and counts.
+	// Each is like Scan, but visits all live records, in any order. It serves anti-entropy and recounts.
 	Each(from Key, budget int, now Now, fn func(*Record, Dot)) (next Key, more bool)
 	// Size returns the number of records, including expired ones that are not freed yet. It must be cheap.
 	Size() int
-	// Early returns a function that selects the records which a scan must send first. Without them, the other records would mean something else. Nil: the store
-	// holds no such record.
+	// Early returns a predicate for the records that a scan must send first, because other records would be misread
+	// without them. It returns nil if the store holds no such record.
 	Early(now Now) func(*Record) bool
-	// Definition returns the definition with this id, which a replica must know before it merges a record that needs it. Nil: there is none.
+	// Definition returns the definition (a schema that records refer to) with this id, or nil if there is none.
 	Definition(id uint64) []byte
-	// Define adds a definition.
+	// Define adds a definition received from a peer.
 	Define(definition []byte, now Now) error
 }
 
@@ -138,17 +139,17 @@ var (
 	ErrProtocol = errors.New("replication: malformed message")
 	// ErrIncompatible: a session with the peer is impossible, for example because its key, cluster or format differs.
 	ErrIncompatible = errors.New("replication: incompatible peer")
-	// ErrDefinition: the definition that a record needs is unknown. [Store.Merge] returns this error. The session ends, and the next one brings the definition.
+	// ErrDefinition: [Store.Merge] lacks the definition (schema) of a record. The next session will resend it.
 	ErrDefinition = errors.New("replication: the definition of a record is missing")
-	// ErrClone: a peer holds records of this run that this node has not written. All sessions end and begin again.
+	// ErrClone: a peer holds records that a copy of this node wrote under its name. All sessions restart.
 	ErrClone = errors.New("replication: another node writes under this one's name")
-	// ErrImpostor: a peer claims records that their node has not written.
+	// ErrImpostor: a peer claims to hold records that their supposed writer never wrote.
 	ErrImpostor = errors.New("replication: a peer claims records that their node has not written")
 	// ErrRefused: the store refused a definition of the peer, or the peer named more origins than a replica can know.
 	ErrRefused = errors.New("replication: a record was refused")
 )
 
-// Voters is a configuration of voters. Acknowledgements and views count under one configuration.
+// Voters is a voter configuration. Acknowledgements and freshness count towards a quorum only within one configuration.
 type Voters struct {
 	Number uint64
 	Hash   uint64
@@ -174,7 +175,8 @@ type Config struct {
 	KeyID       uint64
 	Client      bool // a client only reads: it accepts everything from its peers, and serves no records
 
-	// Digest is a keyed PRF over a record, for comparisons. Required unless Client is set. A client without it makes no comparisons.
+	// Digest is a keyed hash (a PRF) of a record, for anti-entropy. It is required unless Client is set. A client
+	// without it runs no anti-entropy.
 	Digest func(*Record) uint64
 	// Deadline returns the Unix second until which a record is kept.
 	Deadline func(*Record) uint32
@@ -183,21 +185,21 @@ type Config struct {
 	// Random returns random bits, for jitter.
 	Random func() uint64
 
-	// NodeRecords is the largest number of live records from one node that are held here. NodeRate is the largest number of records per second that one node
-	// may write, as an average over ten seconds. Both should be the same on all nodes. Defaults: 2^24 and 250 000.
+	// NodeRecords limits the live records held here from any one node, and NodeRate the records per second that one
+	// node may write, averaged over ten seconds. Use the same values on all nodes. Defaults: 2^24 and 250 000.
 	NodeRecords int
 	NodeRate    int
 
 	LogBytes     int                    // size of the log of records for peers; default 40 MiB
-	Window       int                    // most bulk records on their way to a peer; default 16384
-	VectorEvery  time.Duration          // shortest time between prompt vectors to a peer; default 2 ms
-	ProbeEvery   time.Duration          // time between questions to a peer about what it holds; default 1 s
-	AuditEvery   time.Duration          // time between comparisons; default 60 s; negative: no comparisons
-	PullAfter    time.Duration          // time to wait for the origin's node before another peer is asked; default 20 ms
-	ReissueAfter time.Duration          // shortest delay before content without a dot is written again; default 10 ms
+	Window       int                    // most bulk records in flight to a peer; default 16384
+	VectorEvery  time.Duration          // minimum interval of version vectors to a peer; default 2 ms
+	ProbeEvery   time.Duration          // interval of freshness probes to a peer; default 1 s
+	AuditEvery   time.Duration          // interval of anti-entropy; default 60 s; negative disables it
+	PullAfter    time.Duration          // wait for a record's writer before pulling from a relay; default 20 ms
+	ReissueAfter time.Duration          // minimum delay before a record without a dot is rewritten; default 10 ms
 	Scans        int                    // most scans served at the same time; default 4
 	ScanPiece    int                    // most records in one message of a scan; default 4096
-	Mutant       func(name string) bool // tells which rules a test leaves out; an error unless built with the tag faults
+	Mutant       func(name string) bool // selects safety rules to disable in tests; needs the build tag faults
 }
 
 func (c *Config) validate() error {
@@ -237,8 +239,8 @@ type PeerID uint64
 type Event interface{ event() }
 
 type (
-	// Connected: a session with a node or a client has begun. Name is the name that the peer has proved. If it is empty, the replica believes the name that the
-	// peer states.
+	// Connected: a session with a node or a client has begun. Name is the peer's authenticated name. If it is empty,
+	// the replica believes the name that the peer states.
 	Connected struct {
 		Peer   PeerID
 		Name   string
@@ -251,17 +253,18 @@ type (
 		Peer    PeerID
 		Message []byte // not retained
 	}
-	// Written: records of this node are durable and merged. Their numbers begin at First. Unnamed has the records whose merge left content without a dot.
+	// Written: records that this node wrote are durable and in the store. They belong to the origin at Index, and are
+	// numbered from First. Unnamed lists those for which [Merged.Unnamed] was true.
 	Written struct {
 		Index   uint32
 		First   uint64
 		Records []Record // not retained
 		Unnamed []Record
-		Wait    Wait // as in [Await], for the last record; the question then travels with the records
+		Wait    Wait // as in [Await], for the last record; the fsync request is sent with the records
 	}
 	// Journaled: everything up to this token of [Outputs.Journal] is durable.
 	Journaled struct{ Token uint64 }
-	// SetVoters: another configuration is in force. Self is true if this replica votes under it.
+	// SetVoters: a new voter configuration is in force. Self is true if this replica votes under it.
 	SetVoters struct {
 		Voters Voters
 		Self   bool
@@ -271,9 +274,9 @@ type (
 		Peer    PeerID
 		Message []byte
 	}
-	// SetKeys: the fingerprint keys of the host have changed. The replica does not interpret their description. It sends the description to all peers, before
-	// any record that is written after this event. Several is true if records may be under another key than the first. Sessions with peers that know only one
-	// key are then impossible.
+	// SetKeys: the host's fingerprint keys, which it hashes record keys with, have changed. The replica sends Keys,
+	// uninterpreted, to all peers before any later record. Several is true if more than the first key may be in use;
+	// peers whose release supports only one key are then disconnected.
 	SetKeys struct {
 		Keys    []byte // description of the keys, at most 1 KiB; retained
 		Several bool
@@ -292,16 +295,16 @@ func (SendControl) event()  {}
 func (SetKeys) event()      {}
 func (Tick) event()         {}
 
-// JournalWrite must be made durable by the host, in the order of tokens. Then the host reports [Journaled]. The host
-// may put that off until [Outputs.Sync].
+// JournalWrite is a batch that the host must make durable, in token order, and then report with [Journaled]. The host
+// may defer the fsync until [Outputs.Sync].
 type JournalWrite struct {
 	Token   uint64
 	Records []Record
 	Dots    []Dot
-	Vector  []VectorEntry // valid once these records and all earlier ones are durable
+	Vector  []VectorEntry // version vector entries, valid once this and all earlier writes are durable
 }
 
-// VectorEntry means that a replica holds everything of an origin up to a number.
+// VectorEntry is an entry of a version vector: a replica holds every record of the origin at Index up to Number.
 type VectorEntry struct {
 	Index  uint32
 	Number uint64
@@ -321,7 +324,8 @@ type Keys struct {
 	Keys []byte
 }
 
-// CaughtUp names a peer. Everything that the peer held at some moment is durable here. At that moment the peer followed the voters with this hash.
+// CaughtUp reports that everything a peer held at some moment is durable here. Hash identifies the voter configuration
+// that the peer followed at that moment.
 type CaughtUp struct {
 	Name        string
 	Incarnation Incarnation
@@ -340,18 +344,19 @@ type Outputs struct {
 	Journal []JournalWrite
 	Origins []Origin // new or changed origins; must be durable no later than the next journal write
 	Dropped []uint32 // indices of origins that are no longer in use
-	// Reissue has content that needs a name. This node must write it under a new dot, which replaces the one that the content has.
+	// Reissue lists records without a valid [Dot], which peers would never pull. The host must write each again as a
+	// new record of this node, whose dot replaces any old one.
 	Reissue []Record
 	Control []Control
 	Keys    []Keys
 	Close   []Closing
-	// CaughtUp has peers that this replica has caught up with, under the voters that both follow.
+	// CaughtUp lists the peers that this replica has just caught up with, under the same voter configuration.
 	CaughtUp []CaughtUp
 	Changed  []Record // changed records; only if Config.Client
-	Sync     bool     // all journal writes so far must become durable now
-	Acks     bool     // a durable vector, here or at a peer, or the voters have changed
-	Fence    bool     // a peer holds records of this run that were never written, so the origins of this run must be replaced
-	Views    bool     // the age of a view has changed
+	Sync     bool     // the host must fsync all journal writes now
+	Acks     bool     // a durable version vector, here or at a peer, or the voters have changed
+	Fence    bool     // a copy of this node has used its origins, so the host must call NewOrigin
+	Views    bool     // the result of [Replica.FreshSince] or [Replica.View] may have changed
 	Reads    bool     // more reads are complete: see [Replica.Reads]
 }
 

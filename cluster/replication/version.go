@@ -2,9 +2,8 @@
 
 package replication
 
-// protocolVersion is the protocol version of this program. A peer with another version is not refused for that reason: see wire.go, and docs/operations/upgrade.md on
-// upgrades.
+// protocolVersion is sent in the hello frame. Peers may differ in it: see wire.go and docs/operations/upgrade.md.
 const protocolVersion = 1
 
-// outgoing returns b with the message from start on as it is sent. This version sends it unchanged.
+// outgoing returns b unchanged. With the build tag nextversion, it rewrites the message as a later release would.
 func outgoing(b []byte, _ int) []byte { return b }

@@ -5,43 +5,44 @@ import (
 	"fmt"
 )
 
-// A message is a sequence of frames. A frame has a type of 1 byte, the length of its content as a uvarint, and the content.
+// frameType is the first byte of a frame. A message is a sequence of frames, each with its type, the length of its
+// content as a uvarint, and the content.
 //
-// The comments below list the content of each type. A number after a field is its size in bytes. Numbers without a size are uvarints. ref is the sender's index
-// of an origin, which the sender has defined earlier in the session.
+// The comments below list the fields of each type. A size in parentheses is in bytes; numbers without one are uvarints.
+// ref is the sender's index of an origin, which the sender has defined earlier in the session.
 type frameType byte
 
 const (
 	frameHello      frameType = 1  // see hello
-	frameOrigin     frameType = 2  // ref, id 8, sealed, expires, node, whether the sender still writes the origin 1: older versions omit it
-	frameVector     frameType = 3  // n, n times ref, applied, durable
-	frameRecords    frameType = 4  // ref, first, records
+	frameOrigin     frameType = 2  // ref, id (8), sealed, expires, node, sender still writes it (1, optional)
+	frameVector     frameType = 3  // n, then n × (ref, applied, durable)
+	frameRecords    frameType = 4  // ref, first sequence number, records
 	frameDefine     frameType = 5  // a definition
-	framePull       frameType = 6  // ref, from
-	frameBelow      frameType = 7  // id 8 of the origin, floor; the log begins above floor
-	frameScan       frameType = 8  // scan, from 16, to 16
-	frameScanBegin  frameType = 9  // scan, accepted 1, vector: n, n times ref, applied
-	frameScanned    frameType = 10 // scan, n times a record: see scanned
-	frameScanEnd    frameType = 11 // scan
-	frameProbe      frameType = 12 // probe
-	frameAnswer     frameType = 13 // probe, wall, guarded, n, n times age of a voter's view in ms + 1 or 0 for none, number of records: older versions omit it
+	framePull       frameType = 6  // ref, first sequence number wanted
+	frameBelow      frameType = 7  // origin id (8), floor; the sender's log has only records above floor
+	frameScan       frameType = 8  // scan id, first key (16), last key (16)
+	frameScanBegin  frameType = 9  // scan id, accepted (1), n, then n × (ref, applied)
+	frameScanned    frameType = 10 // scan id, records: see writer.scanned
+	frameScanEnd    frameType = 11 // scan id
+	frameProbe      frameType = 12 // probe id
+	frameAnswer     frameType = 13 // probe id, wall ms, guarded ms, n, n × Replica.age, record count (optional)
 	frameControl    frameType = 14 // a message of the host
-	frameCompare    frameType = 15 // comparison, horizon, cut: n, n times id 8, number
-	frameSums       frameType = 16 // comparison, node + 1 or 0 for the top, 256 times sum 8
-	frameLeaf       frameType = 17 // comparison, leaf, answer 1, then record and dot 8 for each record
-	frameCompareEnd frameType = 18 // comparison
+	frameCompare    frameType = 15 // comparison id, horizon, n, then n × (origin id (8), last number)
+	frameSums       frameType = 16 // comparison id, tree node + 1 or 0 for the top level, 256 × hash (8)
+	frameLeaf       frameType = 17 // comparison id, leaf, reply wanted (1), then each record with its dot (8)
+	frameCompareEnd frameType = 18 // comparison id
 	frameWindow     frameType = 19 // number of scanned records that the sender has handled
-	frameEarly      frameType = 21 // scan, n times a record as in frameScanned, before its place in the order
-	frameVoters     frameType = 20 // hash 8 of the configuration, whether the sender votes 1, number, n, n names; valid from here on
-	frameKeys       frameType = 22 // length, description of the fingerprint keys; only from nodes, before records under these keys
+	frameEarly      frameType = 21 // like frameScanned, for records sent ahead of key order: see Store.Early
+	frameVoters     frameType = 20 // configuration hash (8), sender votes (1), number, n, then n names
+	frameKeys       frameType = 22 // length, fingerprint keys; only from nodes, before records under these keys
 	frameWantRound  frameType = 23 // nothing; only from clients
-	frameRound      frameType = 24 // as frameCompare, to a client; frameSums with the top follows
-	frameBranch     frameType = 25 // round, node, 256 times sum 8; only from clients
-	frameMend       frameType = 26 // round, n, n times record and dot 8
-	frameWantRead   frameType = 27 // read; only from clients
-	frameRead       frameType = 28 // read; to a client, after the vector that the node had when the read was complete
-	frameAwait      frameType = 29 // ref, number; the sender wants the vector when this number is durable; 0: at once
-	framePace       frameType = 30 // whether the sender is content with slow vectors 1; older versions never send it
+	frameRound      frameType = 24 // like frameCompare, to a client; the top-level frameSums follows
+	frameBranch     frameType = 25 // round id, tree node, 256 × leaf hash (8); only from clients
+	frameRepair     frameType = 26 // round id, n, then n × (record, dot (8))
+	frameWantRead   frameType = 27 // quorum read number; only from clients
+	frameRead       frameType = 28 // quorum read number; to a client, after the node's version vector
+	frameAwait      frameType = 29 // ref, number; requests the version vector once number is durable; 0: at once
+	framePace       frameType = 30 // sender accepts batched version vectors (1); older versions never send it
 	frameUnknown    frameType = 31 // this type and all higher ones belong to later versions and are skipped
 )
 
@@ -56,7 +57,7 @@ const (
 	MaxMessage = maxMessage
 )
 
-// hello opens a session.
+// hello is the content of the first frame of a session.
 type hello struct {
 	version     uint64
 	keyID       uint64
@@ -67,7 +68,6 @@ type hello struct {
 	keys        bool // the sender understands frameKeys; versions that know only one key omit it
 }
 
-// writer builds messages.
 type writer struct {
 	b     []byte
 	start int // where the content of the open frame begins
@@ -150,7 +150,6 @@ func (r *reader) uint() uint64 {
 	return v
 }
 
-// limited reads a number. A number above limit is an error.
 func (r *reader) limited(limit uint64) uint64 {
 	v := r.uint()
 	if v > limit {
@@ -179,8 +178,8 @@ func (r *reader) key() Key   { return Key{r.fixed(), r.fixed()} }
 
 func (r *reader) string(limit int) string { return string(r.take(int(r.limited(uint64(limit))))) }
 
-// count reads the number of items that follow, of at least size bytes each. The message must be long enough for them, so a false number cannot cause a large
-// allocation.
+// count reads the number of items that follow, each of at least size bytes. It fails if the rest of the message is too
+// short for them, so that a forged count cannot cause a large allocation.
 func (r *reader) count(size int) int { return int(r.limited(uint64(len(r.b) / size))) }
 
 // next returns the next frame of a message. ok is false at the end or after an error.
@@ -219,12 +218,12 @@ func (r *reader) hello() (h hello) {
 
 func dotOf(b []byte) Dot { return Dot(binary.BigEndian.Uint64(b)) }
 
-// entrySize is the size of a record and its dot, which are next to each other in memory.
+// entrySize is the size in bytes of a record followed by its dot.
 const entrySize = RecordSize + 8
 
-// scanned writes records of a scan with their dots. Each record begins with a byte that has one bit for each 8 bytes of the record. The bit is set if these 8
-// bytes are equal to those of the record before. Then they are left out. The other bytes follow, and then the ref and the number of the dot. This takes less
-// space than in the log.
+// scanned writes a frame of scan records with their dots, delta-compressed. Each record begins with a mask byte that
+// has one bit per 8-byte word, set if the word equals that of the previous record and is omitted. The other words
+// follow, and then the dot's ref and number.
 func (w *writer) scanned(t frameType, id uint64, entries []byte) {
 	w.frame(t)
 	w.uint(id)

@@ -29,7 +29,8 @@ func (m *Machine) note(k key, mask uint64) {
 	m.settle()
 }
 
-// caught returns the number of voters whose records this incarnation holds. It includes the incarnation itself if that votes.
+// caught returns the number of voters whose records the given node has caught up with, including the node itself if it
+// is a voter. Silent voters, which may lack records themselves (see [Voter]), do not count.
 func (m *Machine) caught(name string, inc Incarnation) int {
 	mask := m.evidence[key{name, inc}]
 	if i := m.cur.index(name, inc); i >= 0 {
@@ -38,8 +39,9 @@ func (m *Machine) caught(name string, inc Incarnation) int {
 	return bits.OnesCount64(mask & m.voting)
 }
 
-// settle marks the list as settled when a majority of its voters have each caught up with a majority. From then on W voters hold every record that was
-// acknowledged before this configuration, as they do for records acknowledged under it. The next change may then take one of them away.
+// settle marks the configuration as settled, which allows the next change, once a majority of its voters have each
+// caught up with a majority. A majority then holds every record acknowledged under earlier configurations, so the next
+// change can remove a voter without losing a record.
 func (m *Machine) settle() {
 	if m.settled || m.cur.IsZero() {
 		return
@@ -61,8 +63,9 @@ func (m *Machine) settle() {
 	}
 }
 
-// askAround asks nodes for evidence of catching up that is needed here.
-func (m *Machine) askAround() {
+// requestEvidence asks other nodes which voters they have caught up with. It asks the nodes that are to be added and,
+// while the configuration is not settled (see settle), the voters that are not known to have caught up with a majority.
+func (m *Machine) requestEvidence() {
 	var ask []string
 	if !m.settled {
 		for i, v := range m.cur.Voters {
@@ -92,10 +95,10 @@ func (m *Machine) propose(p Propose) {
 		m.result(p.ID, checkName(p.Name))
 	case m.cur.IsZero() && m.known().IsZero():
 		m.result(p.ID, ErrNoConfig)
-	case len(m.wishes) >= maxProposals:
+	case len(m.proposals) >= maxProposals:
 		m.result(p.ID, fmt.Errorf("%w: %d", ErrBusy, maxProposals))
 	default:
-		m.wishes = append(m.wishes, p)
+		m.proposals = append(m.proposals, p)
 		m.want = retry{}
 		if i := slices.Index(m.former, p.Name); i >= 0 && p.Op == Remove {
 			m.former, m.dirty = slices.Delete(m.former, i, i+1), true
@@ -103,19 +106,19 @@ func (m *Machine) propose(p Propose) {
 	}
 }
 
-// wanted returns what was proposed here, and the earlier voters that are to be added again.
+// wanted returns the pending proposals, plus an Add for each former voter that is to be added back after a restore.
 func (m *Machine) wanted() []Propose {
-	list := m.wishes
+	list := m.proposals
 	for _, name := range m.former {
-		if !slices.ContainsFunc(m.wishes, func(w Propose) bool { return w.Name == name }) {
+		if !slices.ContainsFunc(m.proposals, func(w Propose) bool { return w.Name == name }) {
 			list = append(list[:len(list):len(list)], Propose{Op: Add, Name: name})
 		}
 	}
 	return list
 }
 
-func (m *Machine) expireWishes() {
-	m.wishes = slices.DeleteFunc(m.wishes, func(w Propose) bool {
+func (m *Machine) expireProposals() {
+	m.proposals = slices.DeleteFunc(m.proposals, func(w Propose) bool {
 		if m.now < w.Until {
 			return false
 		}
@@ -128,12 +131,12 @@ func (m *Machine) expireWishes() {
 	})
 }
 
-// answerWishes answers the wishes that have come true, and those that cannot.
-func (m *Machine) answerWishes() {
+// answerProposals sends the Result of each pending proposal that has taken effect or has become impossible.
+func (m *Machine) answerProposals() {
 	if m.cur.IsZero() {
 		return
 	}
-	m.wishes = slices.DeleteFunc(m.wishes, func(w Propose) bool {
+	m.proposals = slices.DeleteFunc(m.proposals, func(w Propose) bool {
 		i, present := m.cur.find(w.Name)
 		if done := w.Op == Remove && !present || w.Op == Add && present && (w.Incarnation == Incarnation{} || m.cur.Voters[i].Incarnation == w.Incarnation); done {
 			m.result(w.ID, nil)
@@ -147,7 +150,8 @@ func (m *Machine) answerWishes() {
 	})
 }
 
-// plan returns the configuration that a wish leads to, or what the wish waits for, or an error if it is impossible.
+// plan returns the configuration that a proposal leads to. If the proposal must wait, waits says for what. If it is
+// impossible, plan returns an error.
 func (m *Machine) plan(w Propose) (next Config, waits string, err error) {
 	_, present := m.cur.find(w.Name)
 	switch {
@@ -173,7 +177,8 @@ func (m *Machine) plan(w Propose) (next Config, waits string, err error) {
 	inc := w.Incarnation
 	if inc == (Incarnation{}) {
 		var seen bool
-		if inc, seen = m.peers[w.Name]; !seen && w.Name != m.self.Name {
+		inc, seen = m.peers[w.Name]
+		if !seen && w.Name != m.self.Name {
 			return Config{}, "the node to be seen", nil
 		}
 		if w.Name == m.self.Name {
@@ -186,11 +191,11 @@ func (m *Machine) plan(w Propose) (next Config, waits string, err error) {
 	return m.cur.with(Voter{Name: w.Name, Incarnation: inc}), "", nil
 }
 
-// next returns the configuration that this node would propose at this moment, and what the changes that it wants wait for. A node takes care of its own
-// incarnation. The operator decides on the names.
+// next returns the configuration that this node would propose now (zero if none), and the reasons why other changes
+// must wait. A node proposes its own new [Incarnation] by itself; other changes come from pending proposals.
 func (m *Machine) next() (Config, []string) {
 	var waits []string
-	if m.cur.IsZero() && !m.known().IsZero() && (m.boot.Expect == 0 || !m.begins()) {
+	if m.cur.IsZero() && !m.known().IsZero() && (m.boot.Expect == 0 || !m.mayBootstrap()) {
 		return Config{}, []string{m.unproven()}
 	}
 	if m.cur.IsZero() && m.boot.Expect > 0 {
@@ -243,11 +248,11 @@ func (m *Machine) acceptLoss(names []string) error {
 		list = slices.DeleteFunc(list, func(v Voter) bool { return v.Name == name })
 	}
 	if i := slices.IndexFunc(list, func(v Voter) bool { return v.Name == m.self.Name }); i >= 0 && m.cur.IsZero() {
-		list[i] = m.self // the incarnation of its former life is lost like the others
+		list[i] = m.self // this node's previous incarnation is lost too
 	}
 	switch {
 	case len(list) == 0, len(list) == 1 && list[0].is(m.self.Name, m.self.Incarnation):
-		list = []Voter{m.self} // records that this node lacks count as lost
+		list = []Voter{m.self} // not silent: no other voter is left to catch up with
 	case !slices.ContainsFunc(list, func(v Voter) bool { return v.is(m.self.Name, m.self.Incarnation) }):
 		return ErrNotVoter
 	}

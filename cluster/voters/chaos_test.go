@@ -4,18 +4,21 @@ import (
 	"flag"
 	"slices"
 	"testing"
+
+	"github.com/revokd/revokd/internal/testkit/sweep"
 )
 
-var seeds = flag.Int("voters.seeds", 0, "simulated histories (0: 100, or 300 with the tag long)")
+var seeds = flag.Int("voters.seeds", 0, "simulated histories (0: 10; 100 in a full sweep; 300 with the tag long)")
 
 var from = flag.Uint64("voters.from", 0, "the first seed")
 
 // TestChaos plays random histories: faults, wipes within what a list can miss (and now and then beyond), proposals from all sides; then calm, in which
 // all must agree, heal and decide whatever is asked. Named histories that it found are in histories_test.go.
 func TestChaos(t *testing.T) {
+	t.Parallel()
 	n := *seeds
 	if n == 0 {
-		n = enough
+		n = sweep.Size(t, sampleSeeds, fullSeeds)
 	}
 	var steps, stuck, changes, acked int
 	for i := range uint64(n) {
@@ -41,7 +44,8 @@ func TestChaos(t *testing.T) {
 			stuck++
 			s.acceptLoss(c)
 			s.settleDown(20_000)
-			if c, err = s.agree(s.names...); err != nil || len(s.errs) > 0 {
+			c, err = s.agree(s.names...)
+			if err != nil || len(s.errs) > 0 {
 				t.Fatalf("seed %d, after the accepted loss: %v, %v", seed, err, s.errs)
 			}
 			if c.Losses != 1 {

@@ -6,7 +6,8 @@ import (
 	"fmt"
 )
 
-// MaxMessage is the size of the largest message and of the largest state. It has room for two lists of 64 voters with the longest names, and a few ballots.
+// MaxMessage is the size of the largest message and of the largest state. It has room for two lists of 64 voters with
+// the longest names, and a few ballots.
 const MaxMessage = 12 << 10
 
 // version is the first byte of messages and of the state.
@@ -20,17 +21,18 @@ var (
 type kind byte
 
 const (
-	kindHello    kind = iota + 1 // shows the adopted list, as every message does
+	kindHello    kind = iota + 1 // only announces the adopted configuration, which every message carries
 	kindWant                     // asks with which voters the receiver has caught up
 	kindHave                     // answers kindWant
-	kindPrepare                  // begins a ballot
-	kindPromise                  // promises to follow no lower ballot, and names the list that was accepted
-	kindAccept                   // asks the receiver to accept a list
-	kindAccepted                 // confirms kindAccept
+	kindPrepare                  // Paxos phase 1a: starts a ballot
+	kindPromise                  // phase 1b: promises to reject lower ballots, and reports any accepted value
+	kindAccept                   // phase 2a: asks the receiver to accept a value
+	kindAccepted                 // phase 2b: confirms kindAccept
 	kindNack                     // refuses a ballot, because a higher one was promised
 )
 
-// ballot orders attempts. It contains the incarnation, because a wiped proposer has forgotten its rounds and must not use one twice.
+// ballot is a Paxos ballot number. It includes the proposer's [Incarnation], because a proposer that lost its disk has
+// forgotten which rounds it has used, and must not reuse a ballot.
 type ballot struct {
 	round uint64
 	name  string
@@ -47,17 +49,17 @@ func (b ballot) less(c ballot) bool {
 	return string(b.inc[:]) < string(c.inc[:])
 }
 
-// message is the only format on the wire. Each message shows the configuration that its sender has adopted, so that a node that is behind learns it. A ballot
-// is about the successor of exactly that configuration.
+// message is the single wire format of the package. Every message carries the sender's adopted configuration, so that a
+// lagging node learns it. A ballot always decides the successor of exactly that configuration.
 type message struct {
 	kind    kind
-	inc     Incarnation // of the sender
+	inc     Incarnation // the sender's incarnation
 	settled bool
-	cur     Config // adopted by the sender
+	cur     Config // the sender's adopted configuration
 	ballot  ballot
-	other   ballot // the ballot of value; in kindNack the promised ballot
+	other   ballot // the ballot in which value was accepted; in kindNack, the promised ballot
 	value   Config
-	mask    uint64 // for kindHave: bits by index in cur
+	mask    uint64 // in kindHave: the voters that the sender has caught up with, as bits by index in cur
 }
 
 func (m message) encode() []byte {
@@ -93,7 +95,7 @@ func decodeMessage(b []byte) (message, error) {
 	return m, nil
 }
 
-// durable is the state that must survive a crash before any other node hears of it.
+// durable is the state that must be on disk before any message that depends on it is sent.
 type durable struct {
 	cur     Config
 	settled bool
@@ -101,7 +103,7 @@ type durable struct {
 
 	round uint64 // highest round that this node has used
 
-	// The state of the acceptor, which decides on the successor of cur.
+	// Paxos acceptor state for the successor of cur.
 	promised ballot
 	accepted ballot // zero: nothing was accepted
 	value    Config
@@ -173,7 +175,7 @@ func appendConfig(b []byte, c Config) []byte {
 	return b
 }
 
-// reader takes fields from the front of b. After the first invalid field, bad stays set and all values are zero.
+// reader consumes fields from b. After the first invalid field, bad stays set and all values are zero.
 type reader struct {
 	b   []byte
 	bad bool
@@ -233,7 +235,7 @@ func (r *reader) config() Config {
 	}
 	c.Number = r.uint64()
 	n := int(r.byte())
-	// A voter has at least 19 bytes. No memory is allocated for a list before its bytes are there.
+	// An encoded voter takes at least 19 bytes. Checking n against the input keeps a corrupt count from allocating.
 	if r.bad || n > MaxVoters || len(r.b) < n*19 {
 		r.bad = true
 		return Config{}

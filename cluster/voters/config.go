@@ -25,7 +25,7 @@ var (
 	ErrChange = errors.New("voters: not one change")
 )
 
-// Incarnation is the random id of a data directory. A directory that was lost or salvaged gets a new one.
+// Incarnation is the random id of a data directory. A directory that was wiped, restored or repaired gets a new one.
 type Incarnation [16]byte
 
 // Voter is one entry of a [Config].
@@ -33,15 +33,15 @@ type Voter struct {
 	Name        string
 	Incarnation Incarnation
 
-	// Silent means that this incarnation is recorded and decides on configurations, but its acknowledgements and views do not count. It may lack records that
-	// the incarnation before it acknowledged.
+	// Silent marks a voter that has a new data directory and has not caught up yet. It is a Paxos acceptor, but does
+	// not count towards a quorum for writes or reads, because it may lack records that it acknowledged before.
 	Silent bool
 }
 
 func (v Voter) is(name string, inc Incarnation) bool { return v.Name == name && v.Incarnation == inc }
 
-// Config is a numbered list of voters. It must not be changed. The zero value means that there is no configuration yet, and no node votes in it. Configurations
-// are ordered by Losses, then by Number.
+// Config is an immutable, numbered list of voters. The zero value means that there is no configuration yet, and no node
+// votes. Configurations are ordered by Losses, then by Number.
 type Config struct {
 	// Losses counts how often an operator has continued without a quorum ([AcceptLoss]).
 	Losses uint32
@@ -52,36 +52,39 @@ type Config struct {
 // IsZero reports whether there is no configuration yet.
 func (c Config) IsZero() bool { return c.Number == 0 }
 
-// Compare orders configurations by age. Two configurations may be equal here and have different hashes. Then they come from two clusters, or from two operators
-// who each accepted the loss of the other's nodes.
+// Compare orders configurations from older to newer. Two that compare equal but differ in their hashes come from two
+// clusters, or from a split cluster on each side of which an operator used [AcceptLoss].
 func (c Config) Compare(d Config) int {
 	return cmp.Or(cmp.Compare(c.Losses, d.Losses), cmp.Compare(c.Number, d.Number))
 }
 
-// Hash identifies a configuration by its numbers and its list. Acknowledgements and ages of views must never be added up if they belong to different hashes.
+// Hash identifies a configuration by its numbers and its voters. Acknowledgements and freshness reports given under
+// different hashes must never be counted towards one quorum.
 func (c Config) Hash() uint64 {
 	sum := sha256.Sum256(appendConfig([]byte("revokd voters 1\x00"), c))
 	return binary.BigEndian.Uint64(sum[:])
 }
 
-// Majority returns the number of voters, W, that makes a quorum. Silent voters belong to the list of which W is the majority.
+// Majority returns the quorum size: more than half of all voters, including those with Silent set.
 func (c Config) Majority() int { return len(c.Voters)/2 + 1 }
 
-// Contains reports whether this incarnation is in the list, silent or not.
+// Contains reports whether c has a voter with this name and incarnation, even one with Silent set.
 func (c Config) Contains(name string, inc Incarnation) bool { return c.index(name, inc) >= 0 }
 
-// Votes reports whether acknowledgements and views of this incarnation count.
+// Votes reports whether c has a voter with this name and incarnation that counts towards a quorum (Silent is not set).
 func (c Config) Votes(name string, inc Incarnation) bool {
 	i := c.index(name, inc)
 	return i >= 0 && !c.Voters[i].Silent
 }
 
-// Quorum reports whether a majority of the voters has confirmed. It does not call confirmed for silent voters, and does not allocate.
+// Quorum reports whether confirmed returns true for a majority of the voters. A voter with Silent set counts as
+// unconfirmed, without a call. Quorum does not allocate.
 func (c Config) Quorum(confirmed func(Voter) bool) bool {
 	return !c.IsZero() && c.count(confirmed) >= c.Majority()
 }
 
-// All reports whether every voter has confirmed. It returns false while a voter is silent, because nobody knows what that voter holds.
+// All reports whether confirmed returns true for every voter. It returns false while any voter has Silent set, because
+// that voter may lack records.
 func (c Config) All(confirmed func(Voter) bool) bool {
 	return !c.IsZero() && c.count(confirmed) == len(c.Voters)
 }
@@ -131,7 +134,7 @@ func (c Config) find(name string) (int, bool) {
 	return slices.BinarySearchFunc(c.Voters, name, func(v Voter, name string) int { return strings.Compare(v.Name, name) })
 }
 
-// successor returns the configuration after c with this list.
+// successor returns the configuration that follows c and has the voters in list, which it sorts in place.
 func (c Config) successor(list []Voter) Config {
 	slices.SortFunc(list, func(a, b Voter) int { return strings.Compare(a.Name, b.Name) })
 	return Config{Losses: c.Losses, Number: c.Number + 1, Voters: list}
@@ -151,7 +154,6 @@ func (c Config) without(name string) Config {
 	return c.successor(slices.DeleteFunc(slices.Clone(c.Voters), func(v Voter) bool { return v.Name == name }))
 }
 
-// check returns an error if the form of c is invalid.
 func (c Config) check() error {
 	if c.IsZero() {
 		if len(c.Voters) != 0 || c.Losses != 0 {
@@ -190,7 +192,7 @@ const (
 	changeAdd
 	changeRemove
 	changeReplace // a voter gets a new incarnation, which is silent
-	changeVoice   // a silent incarnation votes again
+	changePromote // a silent voter has caught up and votes again
 )
 
 // changeTo returns the single change that leads from c to next.
@@ -207,7 +209,7 @@ func (c Config) changeTo(next Config) (change, error) {
 		}
 		return changeBoot, nil
 	}
-	var added, removed, replaced, voiced, other int
+	var added, removed, replaced, promoted, other int
 	for _, v := range next.Voters {
 		i, ok := c.find(v.Name)
 		switch {
@@ -219,7 +221,7 @@ func (c Config) changeTo(next Config) (change, error) {
 		case c.Voters[i].Incarnation != v.Incarnation && v.Silent:
 			replaced++
 		case c.Voters[i].Incarnation == v.Incarnation && c.Voters[i].Silent:
-			voiced++
+			promoted++
 		default:
 			other++
 		}
@@ -229,7 +231,7 @@ func (c Config) changeTo(next Config) (change, error) {
 			removed++
 		}
 	}
-	switch [5]int{added, removed, replaced, voiced, other} {
+	switch [5]int{added, removed, replaced, promoted, other} {
 	case [5]int{1, 0, 0, 0, 0}:
 		return changeAdd, nil
 	case [5]int{0, 1, 0, 0, 0}:
@@ -237,7 +239,8 @@ func (c Config) changeTo(next Config) (change, error) {
 	case [5]int{0, 0, 1, 0, 0}:
 		return changeReplace, nil
 	case [5]int{0, 0, 0, 1, 0}:
-		return changeVoice, nil
+		return changePromote, nil
 	}
-	return 0, fmt.Errorf("%w: %d added, %d removed, %d incarnations, %d others", ErrChange, added, removed, replaced, voiced+other)
+	return 0, fmt.Errorf("%w: %d added, %d removed, %d incarnations, %d others",
+		ErrChange, added, removed, replaced, promoted+other)
 }

@@ -153,7 +153,7 @@ func countIsNoConfiguration(broken rule) error {
 		all = append(all, Voter{Name: name, Incarnation: s.nodes[name].inc})
 	}
 	for _, name := range []string{"D", "E"} {
-		s.step(s.nodes[name], Bootstrap{5, all})
+		s.step(s.nodes[name], Bootstrap{Expect: 5, Seen: all})
 	}
 	if err := s.active(r, "D", "C", "D", "E"); err != nil {
 		return err
@@ -176,7 +176,7 @@ func twoNamesAtOnce(broken rule) error {
 		kind: kindAccept, inc: c.inc, cur: c.m.Config(), settled: true,
 		ballot: ballot{9, "C", c.inc}, value: next,
 	}
-	c.m.lead = &lead{ballot: msg.ballot, voters: c.m.Config().Voters, need: 2, value: next}
+	c.m.proposer = &proposer{ballot: msg.ballot, voters: c.m.Config().Voters, need: 2, value: next}
 	for _, name := range []string{"A", "B"} {
 		s.step(s.nodes[name], Received{"C", msg.encode()})
 	}

@@ -2,4 +2,4 @@
 
 package voters
 
-const enough = 300
+const sampleSeeds, fullSeeds = 300, 300

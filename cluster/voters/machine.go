@@ -5,12 +5,12 @@ import (
 	"slices"
 )
 
-// Times in milliseconds of the caller's monotonic clock, and limits of what the machine remembers.
+// Intervals, in milliseconds of the caller's monotonic clock, and limits on the machine's memory.
 const (
-	helloEvery  = 1000 // time between messages that show the adopted list, to one node after another
-	retryFirst  = 100  // doubled at each try
+	helloEvery  = 1000 // between announcements of the adopted list, round-robin
+	retryFirst  = 100  // first retry delay, doubled at each try
 	retryMost   = 2000
-	retryTries  = 6    // then the ballot is given up for a higher one
+	retryTries  = 6    // tries before a ballot is abandoned for a higher one
 	finishAfter = 1000 // delay before this node finishes a list that another proposer left undecided
 
 	maxPeers     = 1024
@@ -29,8 +29,8 @@ var (
 	ErrTimeout  = errors.New("voters: not decided in time")
 )
 
-// WaitError is an [ErrTimeout] with what the change was still waiting for. It names no nodes, except voters of a list that is not believed yet. The change may
-// still come into force.
+// WaitError is an [ErrTimeout] that says which condition the change was still waiting for. It names no nodes, except
+// the voters of a list that is known but not adopted. The change may still take effect.
 type WaitError struct{ For string }
 
 func (e *WaitError) Error() string { return ErrTimeout.Error() + ": it waits for " + e.For }
@@ -41,7 +41,7 @@ func (e *WaitError) Unwrap() error { return ErrTimeout }
 // Event is an input of [Machine.Step]: one of the types below.
 type Event interface{ event() }
 
-// Tick passes the time in milliseconds, from a clock that never goes back. Without ticks nothing is retried.
+// Tick tells the machine the time in milliseconds, from a clock that never goes back. Without ticks nothing is retried.
 type Tick struct{ Now int64 }
 
 // Received is a message from a peer. The transport has authenticated the name of the peer.
@@ -56,21 +56,25 @@ type PeerSeen struct {
 	Incarnation Incarnation
 }
 
-// Bootstrap forms the first list. It needs exactly Expect nodes that were told to form the list and are seen, including this one. The node with the lowest name
-// proposes the list. If Expect is 1, this node forms the list alone, whatever other nodes are seen. Bootstrap is ignored while any known node has voters. It
-// must be given again when Seen changes.
+// Bootstrap forms the first voter list, once exactly Expect bootstrapping nodes are seen, including this one. The node
+// with the lowest name proposes the list. If Expect is 1, this node forms the list alone, whatever other nodes are
+// seen. Bootstrap is ignored while any known node has voters. The caller must send it again when Seen changes.
 //
-// A node whose directory was restored or repaired forms a list of itself instead, and then adds the earlier voters.
+// A node whose directory was restored or repaired forms a list with only itself, and then adds the former voters.
 type Bootstrap struct {
 	Expect int
 	Seen   []Voter
+	// Named says that the operator has chosen the nodes of the first list, and that Seen has no others. This node then
+	// rejects a first list with any other node, whoever proposes it.
+	Named bool
 }
 
-// CaughtUp reports that a node durably holds everything that each node in With held durably at some moment. At that moment the node in With had already adopted
-// the configuration with this hash, and it had the incarnation that With states. Reports add up until the configuration changes. Reports for another hash are
-// ignored.
+// CaughtUp reports that the node Name durably holds all records that each node in With held durably at some earlier
+// moment. At that moment, the node in With must have had the listed incarnation, and have adopted the configuration
+// that Hash identifies. Reports accumulate until the configuration changes. Reports for another hash are ignored.
 //
-// Each node reports about itself, preferably whenever its view of a voter becomes fresh. The machine asks the other nodes for their reports.
+// Each node reports about itself, preferably whenever it has caught up with a voter. The machine fetches the reports of
+// the other nodes.
 type CaughtUp struct {
 	Name        string
 	Incarnation Incarnation
@@ -86,18 +90,19 @@ const (
 	Remove               // removes a name, whatever its incarnation
 )
 
-// Propose asks for a change of one name. One [Result] with the same ID answers it. Its error is nil once this node has adopted a configuration that shows the
-// change. At Until the error is [ErrTimeout], but the change may still be decided later.
+// Propose asks to add or remove one voter. One [Result] with the same ID answers it, with a nil error once this node
+// has adopted a configuration with the change. At Until the error is [ErrTimeout], but the change may still happen.
 type Propose struct {
 	ID          uint64
 	Op          Op
 	Name        string
-	Incarnation Incarnation // zero: the one that was seen
-	Until       int64       // on the clock of Tick
+	Incarnation Incarnation // zero means the incarnation from PeerSeen
+	Until       int64       // deadline, in milliseconds on the clock of Tick
 }
 
-// AcceptLoss continues without a quorum. With it the operator states that these voters are gone, and that records may be lost if only they have acknowledged
-// them. All other nodes that hold the list must be asked first. AcceptLoss must be given on one node only. The caller must write it to the audit.
+// AcceptLoss forces a new configuration without a quorum. The operator thereby declares the named voters gone, and
+// accepts the loss of records that only they acknowledged. The caller must first consult all other nodes that hold the
+// list, send the event on one node only, and write it to the audit log.
 type AcceptLoss struct {
 	ID    uint64
 	Names []string
@@ -114,11 +119,11 @@ func (AcceptLoss) event() {}
 // Output is a result of [Machine.Step]: one of the types below. The caller must carry out the outputs in order.
 type Output interface{ output() }
 
-// Persist must be durable before the outputs after it are carried out, and before the next Step. If that fails the node must stop, because the machine then
-// believes more than is on disk. History is stored beside the state, for [Open].
+// Persist is state that must be durable before later outputs are carried out, and before the next Step. If the write
+// fails, the node must stop, because the machine is then ahead of its disk. History is stored beside State, for [Open].
 type Persist struct{ State, History []byte }
 
-// Adopted is the configuration that is in force here from this point on. Nothing may be acknowledged under an older one.
+// Adopted announces the configuration that this node now uses. Nothing may be acknowledged under an older one any more.
 type Adopted struct{ Config Config }
 
 // Send is a message to a peer. It may be lost, repeated or reordered.
@@ -142,39 +147,39 @@ func (Result) output()  {}
 type Status struct {
 	Config  Config
 	Hash    uint64
-	Votes   bool     // whether acknowledgements and views of this node count
+	Votes   bool     // this node counts towards a quorum
 	Settled bool     // whether the next change may be made
 	Fenced  bool     // this node does not vote, because another list with the same number names it too
-	Changed []string // voters that were seen with another incarnation than the recorded one
-	TooFew  bool     // without those no quorum votes: only AcceptLoss can continue, unless they come back
-	Before  Config   // latest list that is known but not believed, because no majority follows it
-	Waits   []string // what the changes that are wanted here wait for
+	Changed []string // voters that now have another data directory (incarnation) than Config records
+	TooFew  bool     // without the Changed voters there is no quorum; they must return, or AcceptLoss is needed
+	Before  Config   // latest list that this node knows but has not adopted, because no majority has
+	Waits   []string // the conditions that pending changes wait for
 	Refused uint64   // number of malformed messages
 }
 
-// rule names a rule that a test can leave out.
+// rule is a bit set of safety rules. Tests disable a rule to check that they notice its absence.
 type rule uint
 
-// taken reports whether a test has left out a rule.
+// taken reports whether a test has disabled rule r. It is always false without the build tag faults.
 func (m *Machine) taken(r rule) bool { return faulty && m.broken&r != 0 }
 
 const (
-	ruleHash        rule = 1 << iota // acknowledgements count under their own hash only
+	ruleHash        rule = 1 << iota // an acknowledgement counts only in the configuration it was given under
 	ruleBootstrap                    // every node of the first list must accept it
 	ruleOneChange                    // acceptors check that a list differs by one change
 	ruleCatchUp                      // a new voter must catch up before it counts
-	ruleSettle                       // a list must settle before the next change
+	ruleSettle                       // the voters must catch up (see settle) before the next change
 	rulePersist                      // adopted lists and promises must be durable
 	ruleIncarnation                  // reports by other incarnations do not count
 	ruleSilent                       // a new incarnation does not vote at once
-	ruleOthers                       // a new incarnation must catch up with n - W + 1 others
-	ruleRecorded                     // those others must have recorded it before
-	ruleLeft                         // a removal must leave enough voters that vote
+	ruleOthers                       // a new incarnation must catch up with n - majority + 1 other voters
+	ruleRecorded                     // those voters must first have recorded the new incarnation
+	ruleLeft                         // a removal must leave a majority of non-silent voters
 	ruleFence                        // a node that is in two lists with the same number stops voting
-	ruleStands                       // a list of other directories is believed only while a majority follows it
+	ruleStands                       // a list with no known voter is adopted only if its majority has it
 )
 
-// Machine is the part of one node in the agreement. Use [New] or [Open].
+// Machine is one node's state machine for agreeing on the voters. Create it with [New] or [Open].
 type Machine struct {
 	self Voter
 	durable
@@ -192,22 +197,22 @@ type Machine struct {
 	startAt    int64 // this node begins no ballot before this time
 	failures   int
 
-	peers    map[string]Incarnation
-	boot     Bootstrap
-	bootList []Voter // a list that other nodes may have decided already
-	evidence map[key]uint64
-	wishes   []Propose
-	lead     *lead
-	refused  uint64
+	peers     map[string]Incarnation
+	boot      Bootstrap
+	bootList  []Voter // a first list that other nodes may have decided already
+	evidence  map[key]uint64
+	proposals []Propose
+	proposer  *proposer
+	refused   uint64
 
-	before  Config   // list of this directory's former life; only while there is no other
-	rumour  Config   // latest list that this node has heard of but does not believe
-	former  []string // earlier voters that this node adds again
-	says    map[string]said
-	doubtAt int64 // when the nodes may be asked again which list they follow
-	doubted int64 // since when they have been asked without a pause
+	before  Config   // the list from before a restore or repair; cleared by adopt
+	rumour  Config   // latest list that this node has heard of but not adopted
+	former  []string // former voters that this node will add back
+	reports map[string]peerReport
+	doubtAt int64 // earliest time of the next poll by doubt
+	doubted int64 // start of the current series of polls
 
-	broken rule // rules that a test has left out
+	broken rule // rules that a test has disabled
 	hash   uint64
 	voting uint64 // voters of cur that are not silent, as bits by index
 }
@@ -217,7 +222,7 @@ type key struct {
 	inc  Incarnation
 }
 
-// retry is the time of the next try. The time between tries grows.
+// retry schedules retries with exponential backoff.
 type retry struct {
 	at    int64
 	tries int
@@ -234,15 +239,17 @@ func (r *retry) due(now int64) bool {
 
 func backoff(tries int) int64 { return min(int64(retryFirst)<<min(tries, 8), retryMost) }
 
-// New continues from the state that was persisted last. An empty state means that the directory has none. If the state cannot be read, New returns an error.
-// Then the directory needs a new incarnation, because its promises are forgotten. The seed only spreads retries.
+// New returns a machine that resumes from the last persisted state, which is empty for a new directory. If the state
+// cannot be decoded, New returns an error, and the directory needs a new incarnation, because its Paxos promises are
+// lost. seed is only for retry jitter.
 func New(self Voter, state []byte, seed uint64) (*Machine, error) {
 	if err := checkName(self.Name); err != nil {
 		return nil, err
 	}
 	m := &Machine{
 		self: Voter{Name: self.Name, Incarnation: self.Incarnation}, rand: seed,
-		peers: map[string]Incarnation{}, evidence: map[key]uint64{}, says: map[string]said{}, doubtAt: -2 * standsFor,
+		peers: map[string]Incarnation{}, evidence: map[key]uint64{}, reports: map[string]peerReport{},
+		doubtAt: -2 * standsFor,
 	}
 	if len(state) > 0 {
 		d, err := decodeState(self.Name, state)
@@ -282,11 +289,12 @@ func (m *Machine) Step(e Event) []Output {
 		m.local = m.local[1:]
 		m.handle(m.self.Name, msg)
 	}
-	m.answerWishes()
+	m.answerProposals()
 
 	var outs []Output
 	if m.dirty && !m.taken(rulePersist) {
-		outs = append(outs, Persist{m.durable.encode(m.self.Name), earlier{m.self.Incarnation, m.before, m.former}.encode()})
+		past := lineage{m.self.Incarnation, m.before, m.former}
+		outs = append(outs, Persist{m.durable.encode(m.self.Name), past.encode()})
 	}
 	for _, a := range m.news {
 		outs = append(outs, a)
@@ -299,16 +307,17 @@ func (m *Machine) Step(e Event) []Output {
 // Config returns the adopted configuration.
 func (m *Machine) Config() Config { return m.cur }
 
-// Hash returns the hash of the adopted configuration. Every acknowledgement and every answer about freshness must carry it.
+// Hash returns the hash of the adopted configuration. Every reply that counts towards a quorum must carry it.
 func (m *Machine) Hash() uint64 { return m.hash }
 
-// Votes reports whether this node's own acknowledgements and views count.
+// Votes reports whether this node counts towards a quorum.
 func (m *Machine) Votes() bool {
 	return m.Counts(m.self.Name, m.self.Incarnation, m.hash)
 }
 
-// Counts reports whether an acknowledgement or a view counts at this moment. inc is the incarnation that gave it, under the configuration with this hash. If
-// the configuration has changed since, it does not count and has to be confirmed again. Counts does not allocate.
+// Counts reports whether a reply from node name, to a write or a freshness probe, counts towards a quorum now. inc and
+// hash are the node's incarnation and configuration hash when it replied. If the configuration has changed since, the
+// reply does not count and must be requested again. Counts does not allocate.
 func (m *Machine) Counts(name string, inc Incarnation, hash uint64) bool {
 	if m.fenced || (hash != m.hash && !m.taken(ruleHash)) {
 		return false
@@ -357,15 +366,16 @@ func (m *Machine) derive() {
 
 func (m *Machine) tick(now int64) {
 	m.now = max(m.now, now)
-	m.expireWishes()
+	m.expireProposals()
 	m.hello()
 	if !m.fenced {
-		m.askAround()
+		m.requestEvidence()
 		m.drive()
 	}
 }
 
-// hello shows the adopted configuration to one node after another. A node that is behind learns it, and a node that is ahead answers.
+// hello announces the adopted configuration to the next node, round-robin. A node with an older configuration adopts
+// this one, and a node with a newer one replies with its own.
 func (m *Machine) hello() {
 	if m.now < m.helloAt {
 		return
@@ -400,7 +410,8 @@ func (m *Machine) peerSeen(e PeerSeen) {
 	m.send(e.Name, message{kind: kindHello})
 }
 
-// send adds the adopted configuration to a message and queues it. A message to this node itself is handled at the end of the step.
+// send adds the adopted configuration to a message and queues it. A message to this node itself is handled at the end
+// of the step.
 func (m *Machine) send(to string, msg message) {
 	msg.inc, msg.cur, msg.settled = m.self.Incarnation, m.cur, m.settled
 	if to == m.self.Name {
@@ -440,13 +451,13 @@ func (m *Machine) received(from string, data []byte) {
 	m.handle(from, msg)
 }
 
-// conflict handles a second list with the same number. It comes from another cluster, or from another operator who accepted a loss. A node that is in both
-// lists must not help to form a majority of either, so it stops voting. The other nodes continue, so that a stray node with a list of its own stops no other
-// node.
+// conflict handles a different list with the same number as this node's. It comes from another cluster, or from a
+// second, concurrent [AcceptLoss]. A node that is in both lists must not help to form a majority of either, so it stops
+// voting. A node that is not in the other list continues, so that a stray node's list cannot stop it.
 func (m *Machine) conflict(other Config) {
 	if other.Contains(m.self.Name, m.self.Incarnation) && !m.fenced && !m.taken(ruleFence) {
 		m.fenced, m.dirty = true, true
-		m.lead = nil
+		m.proposer = nil
 	}
 }
 
@@ -461,25 +472,26 @@ func (m *Machine) handle(from string, msg message) {
 	case kindHave:
 		m.note(key{from, msg.inc}, msg.mask)
 	case kindPrepare:
-		m.prepared(from, msg)
+		m.onPrepare(from, msg)
 	case kindAccept:
-		m.asked(from, msg)
+		m.onAccept(from, msg)
 	case kindPromise:
-		m.promise(from, msg)
+		m.onPromise(from, msg)
 	case kindAccepted:
-		m.voted(from, msg)
+		m.onAccepted(from, msg)
 	case kindNack:
-		m.nack(msg)
+		m.onNack(msg)
 	}
 }
 
-// adopt makes c the configuration of this node. The acceptor begins anew, because its ballots were about the successor of the old configuration.
+// adopt makes c the configuration of this node. It resets the Paxos acceptor, whose ballots were for the successor of
+// the old configuration.
 func (m *Machine) adopt(c Config, settled bool) {
 	old := m.names()
 	m.cur, m.settled, m.fenced, m.dirty = c, settled, false, true
 	m.promised, m.accepted, m.value = ballot{}, ballot{}, Config{}
 	m.derive()
-	m.lead, m.bootList, m.failures, m.startAt, m.want = nil, nil, 0, 0, retry{}
+	m.proposer, m.bootList, m.failures, m.startAt, m.want = nil, nil, 0, 0, retry{}
 	m.before, m.rumour = Config{}, Config{}
 	m.former = slices.DeleteFunc(m.former, func(name string) bool {
 		_, there := c.find(name)

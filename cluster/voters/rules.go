@@ -2,5 +2,6 @@
 
 package voters
 
-// faulty tells whether tests can leave out rules. Here it is the constant false, so that no known bug is compiled into the program.
+// faulty reports whether tests can disable safety rules. It is constant false here, so the compiler removes the code
+// for that from the program.
 const faulty = false

@@ -2,5 +2,5 @@
 
 package voters
 
-// faulty tells whether tests can leave out rules.
+// faulty reports whether tests can disable safety rules.
 const faulty = true

@@ -3,4 +3,4 @@
 package voters
 
 // With the tag long there are more histories.
-const enough = 100
+const sampleSeeds, fullSeeds = 10, 100

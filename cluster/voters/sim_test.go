@@ -206,7 +206,7 @@ func (s *simulation) bootstrap(n *node) {
 			}
 		}
 	}
-	s.step(n, Bootstrap{n.expect, s.seen(func(p *node) bool { return p.expect > 0 })})
+	s.step(n, Bootstrap{Expect: n.expect, Seen: s.seen(func(p *node) bool { return p.expect > 0 })})
 }
 
 func (s *simulation) stop(name string) { s.nodes[name].up = false }
@@ -377,7 +377,8 @@ func (s *simulation) catchUp(name, from string) {
 	})
 }
 
-// check is P6: under no configuration that nodes hold can a majority be formed of voters none of which holds an acknowledged record.
+// check verifies quorum intersection: under every configuration that a node holds, each majority includes a voter
+// that holds each acknowledged record.
 func (s *simulation) check() {
 	if !s.changed {
 		return

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/revokd/revokd/internal/testkit/alloctest"
+
+	"github.com/revokd/revokd/internal/testkit/sweep"
 )
 
 func inc(b byte) (i Incarnation) {
@@ -98,7 +100,7 @@ func TestOneChange(t *testing.T) {
 		"remove":               {base.without("A"), changeRemove, nil},
 		"replace":              {base.with(Voter{Name: "A", Incarnation: inc(9), Silent: true}), changeReplace, nil},
 		"replace silent":       {base.with(Voter{Name: "C", Incarnation: inc(9), Silent: true}), changeReplace, nil},
-		"voice":                {base.with(Voter{Name: "C", Incarnation: inc('C')}), changeVoice, nil},
+		"voice":                {base.with(Voter{Name: "C", Incarnation: inc('C')}), changePromote, nil},
 		"nothing":              {next(func(l []Voter) []Voter { return l }), 0, ErrChange},
 		"add silent":           {base.with(Voter{Name: "D", Silent: true}), 0, ErrChange},
 		"replace with a voice": {base.with(Voter{Name: "A", Incarnation: inc(9)}), 0, ErrChange},
@@ -134,6 +136,23 @@ func lone(t *testing.T) *Machine {
 		t.Fatalf("%v, %+v", c, m.Status())
 	}
 	return m
+}
+
+// A node whose first voters are named promises nothing for a first list with another node.
+func TestNamedFirstList(t *testing.T) {
+	a, b := Voter{Name: "A", Incarnation: inc('A')}, Voter{Name: "B", Incarnation: inc('B')}
+	c := Voter{Name: "C", Incarnation: inc('C')}
+	for _, named := range []bool{false, true} {
+		m, err := New(b, nil, 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		m.Step(Bootstrap{Expect: 2, Seen: []Voter{c}, Named: named})
+		own, other := Config{}.successor([]Voter{b, c}), Config{}.successor([]Voter{a, b})
+		if !m.acceptor(own) || m.acceptor(other) == named {
+			t.Errorf("named %v: accepts its own list: %v, another: %v", named, m.acceptor(own), m.acceptor(other))
+		}
+	}
 }
 
 func results(outs []Output) (errs []error) {
@@ -347,7 +366,8 @@ func TestStranger(t *testing.T) {
 
 // Nodes that see different first lists end with one of them, whoever has accepted what.
 func TestFirstListsCompete(t *testing.T) {
-	for seed := range uint64(200) {
+	t.Parallel()
+	for seed := range sweep.Size[uint64](t, 15, 200) {
 		s := newSimulation(seed, 0, letters(4)...)
 		s.loss = 0.2
 		for _, name := range s.names {
@@ -360,7 +380,7 @@ func TestFirstListsCompete(t *testing.T) {
 			return l
 		}
 		for name, seen := range map[string][]Voter{"A": v("A", "B", "C"), "B": v("B", "C", "D"), "C": v("A", "B", "C"), "D": v("B", "C", "D")} {
-			s.after(int64(name[0]), func() { s.step(s.nodes[name], Bootstrap{3, seen}) })
+			s.after(int64(name[0]), func() { s.step(s.nodes[name], Bootstrap{Expect: 3, Seen: seen}) })
 		}
 		s.run(60_000)
 		c, err := s.agree(s.names...)
@@ -422,7 +442,7 @@ func FuzzMessage(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		m.Step(Bootstrap{2, []Voter{{Name: "B", Incarnation: inc('B')}}})
+		m.Step(Bootstrap{Expect: 2, Seen: []Voter{{Name: "B", Incarnation: inc('B')}}})
 		outs := m.Step(Received{"B", data})
 		if len(outs) > 2+MaxVoters+3 {
 			t.Errorf("one message makes %d outputs", len(outs))

@@ -2,5 +2,5 @@
 
 package main
 
-// This is the version of the imitated later release, for tests of upgrades. Package revocation describes how it differs.
+// The tag nextversion builds a simulated future release for upgrade tests. Package revocation describes how it differs.
 func init() { version = "next" }

@@ -1,15 +1,15 @@
-# Three nodes with TLS and encrypted gossip, and a daily backup. docs/guide/kubernetes.md has the
-# commands, and how to grow.
+# Three nodes with the certificates of revokd setup, and a daily backup. secret/ has the simpler way
+# with one cluster secret. docs/guide/kubernetes.md has the commands, and the steps from here to there.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: revokd
 resources:
-  - serviceaccount.yaml
-  - services.yaml
-  - statefulset.yaml
-  - backup.yaml
-  - poddisruptionbudget.yaml
-  - networkpolicy.yaml
+  - base
+patches:
+  # - {path: secret/node.yaml, target: {kind: StatefulSet}} # step 1
+  - {path: certificates/node.yaml, target: {kind: StatefulSet}} # step 2
+  - {path: certificates/cluster.yaml, target: {kind: StatefulSet}} # step 3
+  - {path: certificates/backup.yaml, target: {kind: CronJob}}
 images:
   - {name: revokd, newName: revokd, newTag: latest}
 replicas:
@@ -23,6 +23,7 @@ generatorOptions:
 secretGenerator:
   - name: revokd
     files:
+      # - secret/cluster.secret # step 1
       - ca.crt=cluster/nodes/revokd-0/ca.crt
       - gossip.key=cluster/nodes/revokd-0/gossip.key
       - fingerprint.key=cluster/nodes/revokd-0/fingerprint.key

@@ -7,4 +7,4 @@
 #jwks-url: https://id.example/.well-known/jwks   # a key set, by its URL
 
 # Applications on this machine reach the node at http://127.0.0.1:7950. For those on other machines
-# it needs TLS: revokd setup --help
+# it needs TLS: revokd secret --help

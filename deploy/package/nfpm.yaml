@@ -1,4 +1,4 @@
-# The Debian package and the RPM: `make packages`. They leave a user, its directories and a unit
+# The Debian package and the RPM: `make dist`. They leave a user, its directories and a unit
 # that needs one line in config.yaml.
 name: revokd
 version: ${VERSION}
@@ -9,7 +9,7 @@ homepage: https://github.com/revokd/revokd
 license: Apache-2.0
 section: net
 contents:
-  - {src: bin/packages/revokd, dst: /usr/bin/revokd, file_info: {mode: 0755}}
+  - {src: "${PROGRAM}", expand: true, dst: /usr/bin/revokd, file_info: {mode: 0755}}
   - {src: deploy/systemd/revokd.service, dst: /usr/lib/systemd/system/revokd.service, file_info: {mode: 0644}}
   - {src: deploy/package/config.yaml, dst: /etc/revokd/config.yaml, type: config|noreplace, file_info: {mode: 0644}}
   - {src: LICENSE, dst: /usr/share/doc/revokd/copyright, file_info: {mode: 0644}}

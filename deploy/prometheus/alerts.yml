@@ -33,9 +33,14 @@ groups:
         labels: {severity: page}
         annotations: {summary: "revocations fail on {{ $labels.instance }}"}
       - alert: RevokdLogoutsRefused
-        expr: sum by (instance) (increase(revokd_provider_logouts_total{outcome!="done"}[1h])) > 0
+        expr: sum by (instance) (increase(revokd_provider_logouts_total{outcome=~"refused|failed"}[1h])) > 0
         labels: {severity: info}
         annotations: {summary: "{{ $labels.instance }} has not carried out logouts of an identity provider: revokd status says why"}
+      - alert: RevokdProviderEventsMissed
+        expr: sum by (instance) (increase(revokd_provider_logouts_total{outcome="unread"}[3m])) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations: {summary: "{{ $labels.instance }} misses events of Keycloak, so revoked tokens may pass: revokd status says why"}
       - alert: RevokdRedisRefused
         expr: sum by (instance, kind) (increase(revokd_redis_refusals_total[1h])) > 0
         labels: {severity: ticket}

@@ -25,6 +25,7 @@ tests:
       - {series: 'revokd_writes_total{instance="n1",outcome="failed"}', values: "3x100"}
       - {series: 'revokd_provider_logouts_total{instance="n1",outcome="done"}', values: "0+1x100"}
       - {series: 'revokd_provider_logouts_total{instance="n1",outcome="refused"}', values: "3x100"}
+      - {series: 'revokd_provider_logouts_total{instance="n1",outcome="unread"}', values: "3x100"}
       - {series: 'revokd_redis_refusals_total{instance="n1",kind="key"}', values: "3x100"}
       - {series: 'revokd_audit_log_failed{instance="n1"}', values: "0x100"}
       - {series: 'revokd_audit_log_lost_total{instance="n1"}', values: "7x100"}
@@ -59,6 +60,7 @@ tests:
       - {eval_time: 15m, alertname: RevokdJournalFailed}
       - {eval_time: 15m, alertname: RevokdWritesFailing}
       - {eval_time: 15m, alertname: RevokdLogoutsRefused}
+      - {eval_time: 15m, alertname: RevokdProviderEventsMissed}
       - {eval_time: 15m, alertname: RevokdRedisRefused}
       - {eval_time: 15m, alertname: RevokdAuditLogFailed}
       - {eval_time: 15m, alertname: RevokdFull}
@@ -127,6 +129,7 @@ tests:
       - {series: 'revokd_journal_latched{instance="n2"}', values: "1x300"}
       - {series: 'revokd_writes_total{instance="n1",outcome="failed"}', values: "0+1x300"}
       - {series: 'revokd_provider_logouts_total{instance="n1",outcome="refused"}', values: "0x200 1x100"}
+      - {series: 'revokd_provider_logouts_total{instance="n1",outcome="unread"}', values: "0+1x300"}
       - {series: 'revokd_redis_refusals_total{instance="n1",kind="key"}', values: "0x200 1x100"}
       - {series: 'revokd_audit_log_failed{instance="n1"}', values: "1x300"}
       - {series: 'revokd_audit_log_lost_total{instance="n2"}', values: "0+1x300"}
@@ -191,6 +194,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1, kind: key}
             exp_annotations: {summary: "n1 refuses clients of Redis (key), so revoked tokens may pass: revokd status says why"}
+      - eval_time: 40m
+        alertname: RevokdProviderEventsMissed
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: n1}
+            exp_annotations: {summary: "n1 misses events of Keycloak, so revoked tokens may pass: revokd status says why"}
       - eval_time: 40m
         alertname: RevokdLogoutsRefused
         exp_alerts:

@@ -32,7 +32,7 @@ from rest_framework.views import APIView
 from rest_framework_simplejwt.authentication import JWTAuthentication
 from rest_framework_simplejwt.tokens import RefreshToken
 from rest_framework_simplejwt.views import TokenObtainPairView, TokenRefreshView
-from revokd.simplejwt import client
+from revokd.simplejwt import block_user, client, logout_everywhere
 
 
 class PrivateView(APIView):
@@ -48,13 +48,13 @@ class Logout(APIView):
 
     def post(self, request: Request) -> Response:
         access = request.headers.get("Authorization", "").removeprefix("Bearer ")
-        client().revoke(access, request.data.get("refresh"))
+        client().logout(access, request.data.get("refresh"))
         return Response({})
 
 
 class LogoutEverywhere(PrivateView):
     def post(self, request: Request) -> Response:
-        client().revoke_user(request.user.id)
+        logout_everywhere(request)
         return Response({})
 
 
@@ -63,17 +63,17 @@ class Password(PrivateView):
         if not request.data.get("password"):
             raise ValidationError("There is no password")
         request.user.set_password(request.data["password"])
-        client().revoke_user(request.user.id)  # first: if this fails, nothing has changed
+        logout_everywhere(request)  # first: if this fails, the password has not changed
         request.user.save()
-        # Access tokens have the iat of their refresh token, so this session needs new ones. They count after the wait.
-        client().revoke_user(request.user.id, wait=True)  # again: for logins with the old password meanwhile
+        logout_everywhere(request)  # again: for logins with the old password meanwhile
+        # Access tokens have the iat of their refresh token and no session, so this device needs new tokens.
         refresh = RefreshToken.for_user(request.user)
         return Response({"access": str(refresh.access_token), "refresh": str(refresh)})
 
 
 class Me(PrivateView):
     def delete(self, request: Request) -> Response:
-        client().block(user=request.user.id)
+        block_user(request.user)
         request.user.delete()
         return Response({})
 

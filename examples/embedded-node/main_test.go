@@ -4,79 +4,49 @@ import (
 	"context"
 	"net/http"
 	"net/http/httptest"
-	"strings"
+	"os"
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/examples/internal/devnode"
-	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/embedded"
+	"github.com/revokd/revokd/internal/clustersecret"
+	"github.com/revokd/revokd/revokdtest"
 )
 
-// start runs the node in a directory; stop ends it.
-func start(t *testing.T, dir string) (n *node.Node, stop func()) {
-	t.Helper()
-	n, err := openNode(dir)
-	if err != nil {
+// A token of three days is accepted, and its logout outlasts a restart.
+func TestEmbedded(t *testing.T) {
+	t.Chdir(t.TempDir())
+	issuer := revokdtest.New(t, revokdtest.WithTokenLifetime(72*time.Hour)) // only signs
+	t.Setenv("JWT_SECRET", string(issuer.Secret))
+	cfg := config()
+	cfg.Join, cfg.Alone, cfg.APIAddr = nil, true, "127.0.0.1:0"
+	if err := os.WriteFile(cfg.ClusterSecretFile, []byte(clustersecret.New([16]byte{})), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan error, 1)
-	go func() { done <- n.Run(ctx) }()
-	for deadline := time.Now().Add(30 * time.Second); len(n.Ready()) > 0; time.Sleep(time.Millisecond) { // between polls
-		if time.Now().After(deadline) {
-			t.Fatal(n.Ready())
-		}
-	}
-	return n, func() {
-		cancel()
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
-		if err := n.Close(); err != nil {
-			t.Error(err)
-		}
-	}
-}
-
-// What was revoked stays revoked when the service has been started again; before it is ready the answer is 503.
-func TestEmbedded(t *testing.T) {
-	dir := t.TempDir()
-	key := []byte("0123456789abcdef0123456789abcdef")
-	token := devnode.Mint(t, key, issuer, "t1")
-	call := func(n *node.Node, method, path string) *httptest.ResponseRecorder {
-		handler, err := newServer(n, key)
+	token := issuer.Token("alice")
+	for _, step := range []struct {
+		method, path string
+		want         int
+	}{{"POST", "/logout", http.StatusOK}, {"GET", "/me", http.StatusUnauthorized}} {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		node, err := embedded.Start(ctx, cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := httptest.NewRequest(method, path, nil)
+		defer node.Close()
+		if err := node.Ready(ctx); err != nil {
+			t.Fatal(err)
+		}
+		service, err := newService(node, cfg.JWTSecret)
+		if err != nil {
+			t.Fatal(err)
+		}
+		w, r := httptest.NewRecorder(), httptest.NewRequest(step.method, step.path, nil)
 		r.Header.Set("Authorization", "Bearer "+token)
-		w := httptest.NewRecorder()
-		handler.ServeHTTP(w, r)
-		return w
-	}
-	n, stop := start(t, dir)
-	if w := call(n, http.MethodGet, "/orders"); w.Code != http.StatusOK || w.Body.String() != "orders of alice" {
-		t.Fatalf("%d %s", w.Code, w.Body)
-	}
-	if w := call(n, http.MethodPost, "/logout-all"); w.Code != http.StatusNoContent {
-		t.Fatalf("%d %s", w.Code, w.Body)
-	}
-	stop()
-
-	n, err := openNode(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if w := call(n, http.MethodGet, "/orders"); w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") == "" {
-		t.Errorf("not ready: %d %v", w.Code, w.Header())
-	}
-	if err := n.Close(); err != nil {
-		t.Fatal(err)
-	}
-
-	n, stop = start(t, dir)
-	defer stop()
-	if w := call(n, http.MethodGet, "/orders"); w.Code != http.StatusUnauthorized || !strings.Contains(w.Header().Get("WWW-Authenticate"), "revoked") {
-		t.Errorf("after a restart: %d %v", w.Code, w.Header())
+		service.ServeHTTP(w, r)
+		if err := node.Close(); err != nil || w.Code != step.want {
+			t.Fatalf("%s: status %d, want %d; Close: %v", step.path, w.Code, step.want, err)
+		}
 	}
 }

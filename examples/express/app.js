@@ -48,19 +48,20 @@ app.post('/refresh', answer(async (req) => { // a refresh token that comes back 
 }));
 
 app.post('/logout', answer(async (req) => { // also with an access token that has expired
-  await revokd.revoke(bearer(req), { scope: 'session' });
+  await revokd.logout(bearer(req));
 }));
 
 app.post('/logout-everywhere', answer(async (req) => {
-  await revokd.revokeUser(await userOf(bearer(req)));
+  await userOf(bearer(req));
+  await revokd.logoutEverywhere(bearer(req));
 }));
 
 app.post('/password', answer(async (req) => {
   const id = await userOf(bearer(req));
   const password = req.body.password || refuse(400, 'there is no password');
-  await revokd.revokeUser(id, { keep: [bearer(req)] }); // first: if this fails, nothing has changed
+  await revokd.logoutOtherDevices(bearer(req)); // first: if this fails, the password has not changed
   users.set(id, { ...users.get(id), password });
-  await revokd.revokeUser(id, { keep: [bearer(req)] }); // again: for logins with the old password meanwhile
+  await revokd.logoutOtherDevices(bearer(req)); // again: for logins with the old password meanwhile
 }));
 
 app.delete('/me', answer(async (req) => {

@@ -13,39 +13,33 @@ users = {"1": {"name": "ann", "password": "tulip"}, "2": {"name": "bob", "passwo
 # What revokd adds begins here.
 
 
-def session() -> list[str]:
-    """The two tokens of this browser or phone: one in the header, the other in the body."""
-    access = request.headers.get("Authorization", "").removeprefix("Bearer ")
-    return [access, request.json.get("refresh") or abort(400)]
-
-
 @app.post("/logout")  # also with an access token that has expired
 def logout() -> dict:
-    jwt.revokd.revoke(*session())
+    jwt.revokd.logout(request.headers.get("Authorization") or abort(400), request.json.get("refresh"))
     return {}
 
 
 @app.post("/logout-everywhere")
 @jwt_required()
 def logout_everywhere() -> dict:
-    jwt.revokd.revoke_user(get_jwt_identity())
+    jwt.logout_everywhere()
     return {}
 
 
 @app.post("/password")
 @jwt_required()
 def change_password() -> dict:
-    id, password = get_jwt_identity(), request.json.get("password") or abort(400)
-    jwt.revokd.revoke_user(id, keep=session())  # first: if this fails, nothing has changed
-    users[id]["password"] = password
-    jwt.revokd.revoke_user(id, keep=session())  # again: for logins with the old password meanwhile
+    password, refresh = request.json.get("password") or abort(400), request.json.get("refresh") or abort(400)
+    jwt.logout_other_devices(refresh_token=refresh)  # first: if this fails, the password has not changed
+    users[get_jwt_identity()]["password"] = password
+    jwt.logout_other_devices(refresh_token=refresh)  # again: for logins with the old password meanwhile
     return {}
 
 
 @app.delete("/me")
 @jwt_required()
 def delete_user() -> dict:
-    jwt.revokd.block(user=get_jwt_identity())
+    jwt.block_user(get_jwt_identity())
     del users[get_jwt_identity()]
     return {}
 

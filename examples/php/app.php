@@ -49,8 +49,11 @@ function revokd(string $method, array $question): array
         'ignore_errors' => true,
     ]]));
     $status = explode(' ', $http_response_header[0] ?? '')[1] ?? '';
+    if ($status === '400') { // a final refusal; for a check, the token is invalid or has expired
+        answer($method === 'Check' ? 401 : 400, ['error' => $answer]);
+    }
     if ($status !== '200') {
-        answer($status === '400' ? 400 : 503, ['error' => $answer ?: 'revokd does not answer']); // 400: that is no token
+        answer(503, ['error' => $answer ?: 'revokd does not answer']);
     }
     return json_decode($answer, true);
 }
@@ -75,11 +78,17 @@ function user(): int
     return $id;
 }
 
-/** Ends the token of the request, renewals included. It may have expired. */
+/** Revokes the token of the request. Logout would do so only until its exp, but jwt-auth renews expired tokens. */
 function end_token(): void
 {
     $token = (string) JWTAuth::parseToken()->getToken();
     revokd('Revoke', ['token' => $token, 'expiresAt' => date(DATE_RFC3339, time() + RENEWABLE)]);
+}
+
+/** Revokes all tokens of the user who asks, and returns when a new login works. */
+function logout_everywhere(): void
+{
+    revokd('Logout', ['token' => (string) JWTAuth::getToken(), 'scope' => 'LOGOUT_SCOPE_EVERYWHERE']);
 }
 
 try {
@@ -89,17 +98,17 @@ try {
             answer(200, []);
 
         case 'POST /logout-everywhere':
-            revokd('Revoke', ['who' => ['user' => user()]]);
+            user();
+            logout_everywhere();
             answer(200, []);
 
         case 'POST /password':
             $id = user();
             $users[$id]['password'] = $input['password'] ?: answer(400, ['error' => 'there is no password']);
-            revokd('Revoke', ['who' => ['user' => $id]]); // first: if this fails, nothing has changed
+            logout_everywhere(); // first: if this fails, the password has not changed
             file_put_contents('users.json', json_encode($users)) ?: answer(500, ['error' => 'the password is not saved']);
-            $done = revokd('Revoke', ['who' => ['user' => $id]]); // again: for logins with the old password meanwhile
-            // Renewed tokens keep their iat, so this session needs a new one. It counts in a second.
-            @time_sleep_until(strtotime($done['usableAfter']));
+            logout_everywhere(); // again: for logins with the old password meanwhile
+            // Renewed tokens keep their iat, so this session needs a new one.
             answer(200, ['access' => JWTAuth::fromUser(new User($id))]);
 
         case 'DELETE /me':

@@ -15,5 +15,6 @@ end
 before { halt 401 unless revokd('REVOKD.CHECK', token)['verdict'] == 'active' }
 
 get('/me') { 'Hello' }
-post('/logout') { revokd('REVOKD.REVOKE', 'TOKEN', token)['outcome'] }
-post('/logout-everywhere') { revokd('REVOKD.REVOKE', 'TOKEN', token, 'SCOPE', 'USER')['outcome'] }
+post('/logout') { revokd('REVOKD.REVOKE', 'TOKEN', token, 'LOGOUT', 'SESSION')['outcome'] }
+post('/logout-everywhere') { revokd('REVOKD.REVOKE', 'TOKEN', token, 'LOGOUT', 'EVERYWHERE')['outcome'] }
+post('/logout-other-devices') { revokd('REVOKD.REVOKE', 'TOKEN', token, 'LOGOUT', 'OTHER-DEVICES')['outcome'] }

@@ -9,8 +9,9 @@ try {
         exit;
     }
     match ("$_SERVER[REQUEST_METHOD] $_SERVER[REQUEST_URI]") {
-        'POST /logout' => revokd('REVOKD.REVOKE', 'TOKEN', $token),
-        'POST /logout-everywhere' => revokd('REVOKD.REVOKE', 'TOKEN', $token, 'SCOPE', 'USER'),
+        'POST /logout' => revokd('REVOKD.REVOKE', 'TOKEN', $token, 'LOGOUT', 'SESSION'),
+        'POST /logout-everywhere' => revokd('REVOKD.REVOKE', 'TOKEN', $token, 'LOGOUT', 'EVERYWHERE'),
+        'POST /logout-other-devices' => revokd('REVOKD.REVOKE', 'TOKEN', $token, 'LOGOUT', 'OTHER-DEVICES'),
         default => print 'Hello',
     };
 } catch (RedisException $error) {

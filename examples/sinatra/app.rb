@@ -28,7 +28,8 @@ def revokd(method, question)
   end
   return JSON.parse(answer.body) if answer.is_a?(Net::HTTPOK)
 
-  halt answer.code == '400' ? 400 : 503, answer.body # 400: that is no token
+  halt 503, answer.body unless answer.code == '400'
+  halt method == 'Check' ? 401 : 400, answer.body # a final refusal; for a check, the token is invalid or has expired
 rescue SystemCallError, IOError, Timeout::Error
   halt 503, { error: 'revokd does not answer' }.to_json
 end
@@ -45,20 +46,20 @@ end
 
 post '/logout' do # also with an access token that has expired
   REFRESH.delete(input['refresh'])
-  revokd('Revoke', token: bearer)
+  revokd('Logout', token: bearer)
   '{}'
 end
 
 post '/logout-everywhere' do
   id = user
   REFRESH.delete_if { |_, owner| owner == id }
-  revokd('Revoke', who: { user: id })
+  revokd('Logout', token: bearer, scope: 'LOGOUT_SCOPE_EVERYWHERE')
   '{}'
 end
 
 def end_other_sessions(id)
   REFRESH.delete_if { |token, owner| owner == id && token != input['refresh'] }
-  revokd('Revoke', who: { user: id }, keeps: [{ token: bearer }])
+  revokd('Logout', token: bearer, scope: 'LOGOUT_SCOPE_OTHER_DEVICES')
 end
 
 post '/password' do

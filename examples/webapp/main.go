@@ -5,6 +5,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"crypto/subtle"
@@ -22,8 +23,8 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/client/revokdauth"
 	"github.com/revokd/revokd/client/revokdhttp"
-	"github.com/revokd/revokd/client/revokdjwt"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -48,22 +49,7 @@ type app struct {
 
 func newApp(c *client.Client, key []byte, passwords map[string]string) (http.Handler, error) {
 	a := &app{revoked: c, key: key, passwords: passwords}
-	verifier, err := revokdjwt.New(revokdjwt.Config{
-		Allow: c.Allow, Keys: func(*jwt.Token) (any, error) { return key, nil }, Algorithms: []string{"HS256"}, Issuer: issuer,
-	})
-	if err != nil {
-		return nil, err
-	}
-	protect, err := revokdhttp.New(revokdhttp.Config{
-		Allow: c.Allow,
-		Claims: func(r *http.Request) (*revocation.Claims, error) {
-			held, err := r.Cookie(cookie)
-			if err != nil {
-				return nil, revokdhttp.ErrNoToken
-			}
-			return verifier.Claims(r.Context(), held.Value)
-		},
-	})
+	protect, err := revokdhttp.Protect(c, revokdauth.Config{Secret: key, Issuer: issuer}, revokdhttp.Cookie(cookie))
 	if err != nil {
 		return nil, err
 	}
@@ -81,16 +67,11 @@ func newApp(c *client.Client, key []byte, passwords map[string]string) (http.Han
 	return mux, nil
 }
 
-func claim(r *http.Request, name string) string {
-	s, _ := revokdhttp.FromContext(r.Context()).Lookup(name).AsString()
-	return s
-}
-
-// issue signs a session. Its iat has milliseconds: one that is issued right after "log out all devices" is good at once.
+// issue signs a session.
 func (a *app) issue(w http.ResponseWriter, user string) error {
 	now := time.Now()
 	token, err := jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{
-		"iss": issuer, "sub": user, "sid": rand.Text(), "iat": float64(now.UnixMilli()) / 1000, "exp": now.Add(maxAge).Unix(),
+		"iss": issuer, "sub": user, "sid": rand.Text(), "iat": now.Unix(), "exp": now.Add(maxAge).Unix(),
 	}).SignedString(a.key)
 	if err != nil {
 		return err
@@ -117,42 +98,40 @@ func (a *app) login(w http.ResponseWriter, r *http.Request) {
 
 func (a *app) me(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(map[string]string{"user": claim(r, "sub"), "session": claim(r, "sid")})
+	session, _ := revokdauth.Claims(r.Context()).Lookup("sid").AsString()
+	_ = json.NewEncoder(w).Encode(map[string]string{"user": revokdauth.User(r.Context()), "session": session})
 }
 
 // logout ends this session.
 func (a *app) logout(w http.ResponseWriter, r *http.Request) {
-	_, err := a.revoked.Revoke(r.Context(), client.Match{"iss": issuer, "sid": claim(r, "sid")}, client.Reason("logout"))
+	_, err := revokdauth.Logout(r.Context())
 	a.answer(w, err)
 }
 
 // logoutAll ends all sessions of the user.
 func (a *app) logoutAll(w http.ResponseWriter, r *http.Request) {
-	_, err := a.revoked.RevokeSubject(r.Context(), issuer, claim(r, "sub"), client.Reason("logout"))
+	_, err := revokdauth.LogoutEverywhere(r.Context())
 	a.answer(w, err)
 }
 
-// password changes it, ends all sessions of the user, and begins a new one here.
+// password changes it, and ends the other sessions of the user.
 func (a *app) password(w http.ResponseWriter, r *http.Request) {
 	var in struct{ Password string }
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 4096)).Decode(&in); err != nil || in.Password == "" {
 		http.Error(w, "want a password", http.StatusBadRequest)
 		return
 	}
-	user := claim(r, "sub")
+	user := revokdauth.User(r.Context())
 	revoke := func() error {
-		_, err := a.revoked.RevokeSubject(r.Context(), issuer, user, client.Reason("password-changed"))
+		_, err := revokdauth.LogoutOtherDevices(r.Context(), client.Because(revocation.ReasonPasswordChanged))
 		return err
 	}
-	err := revoke() // first: if this fails, nothing has changed
+	err := revoke() // first: if this fails, the password has not changed
 	if err == nil {
 		a.mu.Lock()
 		a.passwords[user] = in.Password
 		a.mu.Unlock()
 		err = revoke() // again: for logins with the old password meanwhile
-	}
-	if err == nil {
-		err = a.issue(w, user)
 	}
 	a.answer(w, err)
 }
@@ -179,7 +158,7 @@ func (a *app) live(w http.ResponseWriter, r *http.Request) {
 	}
 	defer conn.CloseNow()
 	ended := make(chan struct{}, 1)
-	stop := a.revoked.OnRevoked(revokdhttp.FromContext(r.Context()), func(revocation.Verdict) { ended <- struct{}{} })
+	stop := a.revoked.OnRevoked(revokdauth.Claims(r.Context()), func(revocation.Verdict) { ended <- struct{}{} })
 	defer stop()
 	gone := conn.CloseRead(r.Context())
 	select {
@@ -201,9 +180,11 @@ func run() error {
 		return err
 	}
 	defer c.Close()
-	key := make([]byte, 32)
-	rand.Read(key)
-	handler, err := newApp(c, key, map[string]string{"alice": "wonderland", "bob": "builder"})
+	key, err := os.ReadFile("secret.txt") // the node reads it too, to verify the tokens of logouts
+	if err != nil {
+		return err
+	}
+	handler, err := newApp(c, bytes.TrimSpace(key), map[string]string{"alice": "wonderland", "bob": "builder"})
 	if err != nil {
 		return err
 	}

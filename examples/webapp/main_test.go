@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"net/http/cookiejar"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -76,8 +78,11 @@ func (b *browser) live() <-chan websocket.StatusCode {
 
 // Two instances of the site: what is done at one ends sessions and open pages at the other.
 func TestWebapp(t *testing.T) {
-	addr := devnode.Start(t)
-	key := []byte("0123456789abcdef0123456789abcdef")
+	key, file := []byte("0123456789abcdef0123456789abcdef"), filepath.Join(t.TempDir(), "secret.txt")
+	if err := os.WriteFile(file, key, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	addr := devnode.Start(t, "--jwt-secret-file", file)
 	passwords := map[string]string{"alice": "wonderland", "bob": "builder"}
 	var sites []string
 	var clients []*client.Client
@@ -135,7 +140,6 @@ func TestWebapp(t *testing.T) {
 
 	// All devices, from the other site; a new login is good at once.
 	phone.login("alice", "wonderland")
-	time.Sleep(2 * time.Millisecond) // a cutoff has whole milliseconds, and spares what is issued in its own
 	if code := phone.post("/logout-all", nil); code != http.StatusNoContent {
 		t.Fatalf("logout-all: %d", code)
 	}
@@ -152,7 +156,6 @@ func TestWebapp(t *testing.T) {
 
 	// A changed password: the device that changed it stays.
 	page = laptop.live()
-	time.Sleep(2 * time.Millisecond) // the same: the laptop's login has to be before the cutoff
 	if code := phone.post("/password", map[string]string{"password": "glass"}); code != http.StatusNoContent {
 		t.Fatalf("password: %d", code)
 	}

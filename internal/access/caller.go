@@ -9,39 +9,43 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Call says who sends a request, and by which way.
+// Call describes who sent a request, and over which protocol.
 type Call struct {
 	Caller   *Caller // nil if callers need no credential
-	Stranger bool    // anybody could have sent the request, so it has a line in the audit only if it changes something
+	Stranger bool    // the caller is unauthenticated, so the request is audited only if it changes something
 	From     string  // address of the connection
 	Service  string  // full name of the service of an RPC; empty for other protocols
-	Method   string  // as the audit names it
-	ID       string  // of the request; empty: the audit makes one
+	Method   string  // the method's name in the audit log
+	ID       string  // the request id; if empty, one is generated for the audit log
 	Trace    string  // the header traceparent (W3C); may be empty
-	Err      error   // why the front has refused the request as a whole; then the service only records it
+	Err      error   // why the protocol refused the whole request; the service then only audits it
 }
 
-// Caller is the sender of a request. Role says which methods the caller may use, and the [admission.Caller] what the
-// caller may write.
+// Caller is the sender of a request. Role says which methods it may use, and the embedded [admission.Caller] what it
+// may write.
 type Caller struct {
 	admission.Caller
 	Role pki.Role
-	// Expires is the end of a token. It is zero for a certificate, whose end the handshake checks.
+	// Expires is the expiry of a bearer token. It is zero for a token of the cluster secret, which has none, and for a
+	// certificate, whose expiry the TLS handshake checks.
 	Expires time.Time
 
 	cluster string // from the certificate
 	without string // for a caller without a credential: "network" if Name is an address, or "issuer"
 	token   string // the first hex digits of the token's hash
+	derived string // for a credential of the cluster secret: the token's whole hash, or the id of the certificate's CA
 }
 
-// remote fills in the fields for package admission.
+func (c *Caller) expired(now time.Time) bool { return !c.Expires.IsZero() && !now.Before(c.Expires) }
+
+// remote returns c with the fields set that package admission needs for a caller from the network.
 func (c Caller) remote() Caller {
 	c.Remote, c.Admin, c.ID = true, c.Role == pki.RoleAdmin || c.Role == pki.RoleNode, c.String()
 	return c
 }
 
-// Application returns the caller for an address on an application network. Callers there need no credential, and may
-// check and revoke.
+// Application returns the caller for an address on a network that is trusted for applications (see [Config.Apps]). Such
+// a caller needs no credential, and may check and revoke tokens.
 func Application(address string) *Caller { return withoutCredential("network", address) }
 
 // Issuer returns the caller for an identity provider, which identifies itself by the signature of its messages.
@@ -52,7 +56,7 @@ func withoutCredential(kind, name string) *Caller {
 	return &c
 }
 
-// Provider returns the name for logs of a caller that is an identity provider, and otherwise "". The caller may be nil.
+// Provider returns c.String() if c is an identity provider (see [Issuer]), and otherwise "". c may be nil.
 func (c *Caller) Provider() string {
 	if c == nil || c.without != "issuer" {
 		return ""
@@ -60,10 +64,11 @@ func (c *Caller) Provider() string {
 	return c.String()
 }
 
-// Unnamed reports whether the caller has shown no credential, although others need one. The caller may be nil.
+// Unnamed reports whether the caller is known only by its address or as an identity provider, and not by a credential.
+// The caller may be nil.
 func (c *Caller) Unnamed() bool { return c != nil && c.without != "" }
 
-// ByToken reports whether the caller has used a token.
+// ByToken reports whether c has authenticated with a bearer token.
 func (c *Caller) ByToken() bool { return c.token != "" }
 
 // String returns the name of the caller for logs: the URI from the certificate, network:ADDRESS, issuer:NAME, or
@@ -85,7 +90,8 @@ func (c *Caller) Equal(o *Caller) bool {
 		c.Actions == o.Actions && c.Expires.Equal(o.Expires) && slices.EqualFunc(c.Grants, o.Grants, same)
 }
 
-// GrantedIssuer returns the issuer that all grants name. The caller may be nil.
+// GrantedIssuer returns the issuer to which the caller is limited, if all its grants name the same one. The caller may
+// be nil.
 func (c *Caller) GrantedIssuer() (iss revocation.Value, ok bool) {
 	if c == nil {
 		return iss, false
@@ -100,7 +106,7 @@ func (c *Caller) GrantedIssuer() (iss revocation.Value, ok bool) {
 	return iss, ok
 }
 
-// Has reports whether the caller has one of these roles. A nil caller needs no credential, and has every role.
+// Has reports whether c has one of these roles. A nil c means that authentication is off, and has every role.
 func (c *Caller) Has(roles []pki.Role) bool {
 	return c == nil || slices.ContainsFunc(roles, c.Role.Has)
 }

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -24,14 +23,14 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Limits of a file.
+// Limits of a credentials file.
 const (
 	MaxFile     = 1 << 20
 	MaxEntries  = 1000
 	MaxGrants   = 16
 	MaxLifetime = 400 * 24 * time.Hour // from the time when the file is read
 	maxLive     = 2                    // valid tokens with the same name: the old one and the new one
-	minRate     = 50                   // per second; a full message of a stream must fit into the time limit of a call
+	minRate     = 50                   // records per second; any slower, a full stream message would time out
 	maxRate     = 1_000_000
 	maxRecords  = 1_000_000_000
 )
@@ -44,6 +43,7 @@ var ErrFile = errors.New("malformed")
 type Credentials struct {
 	tokens       []token
 	certificates map[string]limits // by name
+	authorities  []string          // the ids of the cluster secret's CAs; see [Credentials.WithSecret]
 }
 
 type token struct {
@@ -55,7 +55,7 @@ type token struct {
 type limits struct {
 	Name    string    `yaml:"name"`
 	Grants  []Claims  `yaml:"grants,omitempty,flow"`
-	Actions yaml.Node `yaml:"actions,omitempty"` // a node, because a key without a value must not mean all actions
+	Actions yaml.Node `yaml:"actions,omitempty"` // a yaml.Node, so that an empty value is not read as "all actions"
 	Rate    int       `yaml:"rate,omitempty"`
 	Records int       `yaml:"records,omitempty"`
 
@@ -63,10 +63,10 @@ type limits struct {
 	actions admission.Actions
 }
 
-// Claims maps names of claims to the required values: texts, integers, true or false.
+// Claims maps claim names to the required values: strings, integers or booleans.
 type Claims map[string]any
 
-// UnmarshalYAML preserves the text of an id. YAML would read 0042 as the number 34.
+// UnmarshalYAML keeps a numeric id as it was written. YAML would read 0042 as the octal number 34.
 func (c *Claims) UnmarshalYAML(n *yaml.Node) error {
 	var nodes map[string]yaml.Node
 	if err := n.Decode(&nodes); err != nil {
@@ -110,21 +110,7 @@ type TokenEntry struct {
 	Expires string `yaml:"expires"` // RFC 3339
 }
 
-// Load reads a file. Errors match [ErrFile] or are those of [textfile.Read]; the caller adds the path.
-func Load(path string, now time.Time) (*Credentials, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	b, err := textfile.ReadAll(f, MaxFile)
-	if err != nil {
-		return nil, err
-	}
-	return Parse(b, now)
-}
-
-// Parse reads the content of a file in YAML or JSON. Expired tokens are accepted but useless. Errors match [ErrFile].
+// Parse parses a credentials file in YAML or JSON. Expired tokens are not an error. Errors match [ErrFile].
 func Parse(b []byte, now time.Time) (*Credentials, error) {
 	var in file
 	if err := decode(b, &in); err != nil {
@@ -141,7 +127,8 @@ func Parse(b []byte, now time.Time) (*Credentials, error) {
 			err = errors.New("sha256: conflict: the token occurs twice")
 		}
 		if err == nil && now.Before(t.caller.Expires) {
-			if live[t.caller.Name]++; live[t.caller.Name] > maxLive {
+			live[t.caller.Name]++
+			if live[t.caller.Name] > maxLive {
 				err = fmt.Errorf("name: conflict: more than %d valid tokens have this name", maxLive)
 			}
 		}
@@ -169,15 +156,15 @@ func (s *Credentials) Tokens(now time.Time) (n int) {
 		return 0
 	}
 	for i := range s.tokens {
-		if now.Before(s.tokens[i].caller.Expires) {
+		if !s.tokens[i].caller.expired(now) {
 			n++
 		}
 	}
 	return n
 }
 
-// Token returns the caller for a token that has not expired. It compares all entries, so its time does not depend on
-// the token.
+// Token returns the caller for a bearer token that has not expired. It compares all entries in constant time, so that
+// timing reveals nothing about the tokens.
 func (s *Credentials) Token(text string, now time.Time) (c Caller, ok bool) {
 	if s == nil || !bearer.Valid(text) {
 		return c, false
@@ -187,38 +174,58 @@ func (s *Credentials) Token(text string, now time.Time) (c Caller, ok bool) {
 	for i := range s.tokens {
 		at = subtle.ConstantTimeSelect(subtle.ConstantTimeCompare(hash[:], s.tokens[i].hash[:]), i, at)
 	}
-	if at < 0 || !now.Before(s.tokens[at].caller.Expires) {
+	if at < 0 || s.tokens[at].caller.expired(now) {
 		return c, false
 	}
 	return s.tokens[at].caller, true
 }
 
-// Certificate returns the caller for a verified certificate. Its role and the limits for its name apply. A node has no
-// limits.
+// Certificate returns the caller for a verified certificate, with the certificate's role and the limits that s lists
+// for its name. A node has no limits, and a certificate of the cluster secret has fixed ones.
 func (s *Credentials) Certificate(id pki.Identity) Caller {
 	c := Caller{Caller: admission.Caller{Name: id.Name}, Role: id.Role, cluster: id.Cluster}
-	if s != nil && id.Role != pki.RoleNode {
+	if s.isDerived(id) {
+		c.Actions = derivedActions(id.Role)
+	} else if s != nil && id.Role != pki.RoleNode {
 		e := s.certificates[id.Name]
 		c.Grants, c.Actions, c.Rate, c.Records = e.grants, e.actions, e.Rate, e.Records
 	}
 	return c.remote()
 }
 
-// Still reports whether the caller would have the same rights under this set.
+// DropsLimits reports whether a token or certificate that has grants or actions in before has none in s.
+func (s *Credentials) DropsLimits(before *Credentials) bool {
+	for name, old := range before.certificates {
+		if e := s.certificates[name]; old.grants != nil && e.grants == nil || old.actions != 0 && e.actions == 0 {
+			return true
+		}
+	}
+	return slices.ContainsFunc(before.tokens, func(old token) bool {
+		return slices.ContainsFunc(s.tokens, func(t token) bool {
+			was, is := &old.caller, &t.caller
+			return t.hash == old.hash && (was.Grants != nil && is.Grants == nil || was.Actions != 0 && is.Actions == 0)
+		})
+	})
+}
+
+// Still reports whether a caller that was authenticated earlier has the same rights under these credentials.
 func (s *Credentials) Still(c *Caller, now time.Time) bool {
 	if c.without == "network" {
 		return s == nil
+	}
+	if s.removed(c) {
+		return false
 	}
 	if !c.ByToken() {
 		again := s.Certificate(pki.Identity{Cluster: c.cluster, Role: c.Role, Name: c.Name})
 		return again.Equal(c)
 	}
-	return s != nil && now.Before(c.Expires) &&
+	return s != nil && !c.expired(now) &&
 		slices.ContainsFunc(s.tokens, func(t token) bool { return t.caller.Equal(c) })
 }
 
-// decode reads one document. It replaces errors of the library that quote a value, because that may be a token in the
-// wrong place.
+// decode reads one YAML document. It replaces the YAML library's errors, because they quote values, and a value may be
+// a misplaced secret token.
 func decode(b []byte, to *file) error {
 	if len(b) > MaxFile {
 		return fmt.Errorf("too large: at most %d bytes", MaxFile)
@@ -317,7 +324,7 @@ func (e *limits) check() error {
 	return e.readActions()
 }
 
-// readActions reads a list of names, or one text with commas.
+// readActions parses e.Actions, which is a list of names or one comma-separated string.
 func (e *limits) readActions() (err error) {
 	if e.Actions.IsZero() {
 		return nil
@@ -333,7 +340,6 @@ func (e *limits) readActions() (err error) {
 	return nil
 }
 
-// grant converts claims to a match.
 func grant(claims Claims) (revocation.Match, error) {
 	if len(claims) == 0 {
 		return revocation.Match{}, errors.New("malformed: want claims such as iss: https://id.example")
@@ -355,8 +361,8 @@ func grant(claims Claims) (revocation.Match, error) {
 	return revocation.NewMatch(values)
 }
 
-// NewEntry returns the entry for a token. The grants are in the form of [revocation.ParseMatch]. Errors match
-// [ErrFile].
+// NewEntry returns the credentials file entry for the bearer token text. The entry holds only the token's hash. Errors
+// match [ErrFile].
 func NewEntry(
 	text, name string, role pki.Role, grants []revocation.Match, rate, records int, expires, now time.Time,
 ) (*TokenEntry, error) {
@@ -378,7 +384,7 @@ func NewEntry(
 	return e, nil
 }
 
-// Limit limits the token of a new entry to a set of actions that is not empty. Errors match [ErrFile].
+// Limit restricts an entry from [NewEntry] to the actions in to, which must not be empty. Errors match [ErrFile].
 func (e *TokenEntry) Limit(to admission.Actions, now time.Time) error {
 	if err := e.Actions.Encode(to.Names()); err != nil {
 		return err

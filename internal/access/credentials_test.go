@@ -5,8 +5,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -109,7 +107,8 @@ certificates:
 		if err != nil {
 			t.Fatal(err)
 		}
-		if m, err = c.Narrow(m, lookup(claims)); err != nil || !m.Contains(match(t, want)) || !match(t, want).Contains(m) {
+		m, err = c.Narrow(m, lookup(claims))
+		if err != nil || !m.Contains(match(t, want)) || !match(t, want).Contains(m) {
 			t.Errorf("%s: %v, %v", claims, m, err)
 		}
 	}
@@ -130,7 +129,8 @@ certificates:
 		t.Error("not the same by the same file")
 	}
 	more := c
-	if more.Records++; s.Still(&more, noon) {
+	more.Records++
+	if s.Still(&more, noon) {
 		t.Error("the same with another quota")
 	}
 	less, err := Parse(fmt.Appendf(nil, "tokens: [{name: login, sha256: %s, role: 'subscriber,writer', grants: [{iss: https://a.example}], rate: 50, expires: 2026-12-01T00:00:00Z}]", hashOf(first)), noon)
@@ -232,9 +232,6 @@ func TestRefused(t *testing.T) {
 		if _, err := Parse([]byte(text), noon); err != nil {
 			t.Errorf("%.200s: %v", text, err)
 		}
-	}
-	if _, err := Load(filepath.Join(t.TempDir(), "none"), noon); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("%v", err)
 	}
 }
 

@@ -1,4 +1,4 @@
-// Package access knows who is calling, and which role that caller has.
+// Package access authenticates callers and checks their roles.
 //
 // A [Guard] identifies a caller by its address, its certificate and its bearer token, whatever the protocol is. The
 // time to find a token does not depend on the token. Neither an error nor a [Caller] contains a token. A credentials
@@ -23,25 +23,26 @@ import (
 	"github.com/revokd/revokd/internal/refusal"
 )
 
-// The groups of roles that routes name. Package admission limits what writers may write.
+// The sets of roles that API routes can require. Package admission further limits what writers may write.
 var (
 	Readers        = append(pki.ClientRoles(), pki.RoleNode)
 	Writers        = []pki.Role{pki.RoleWriter, pki.RoleAdmin, pki.RoleNode}
 	Followers      = []pki.Role{pki.RoleSubscriber, pki.RoleAdmin, pki.RoleNode}
 	Admins         = []pki.Role{pki.RoleAdmin}
-	AdminsAndNodes = []pki.Role{pki.RoleAdmin, pki.RoleNode} // a node passes the request of an admin on to the others
+	AdminsAndNodes = []pki.Role{pki.RoleAdmin, pki.RoleNode} // a node forwards an admin's request to the other nodes
 )
 
 // Config of a [Guard]. Without TLS and credentials every caller may do everything.
 type Config struct {
 	TLS         bool         // all connections have TLS
 	Credentials *Credentials // nil: no tokens are accepted
-	// Apps reports whether a connection comes from an application that may check and revoke without TLS. Loopback
-	// addresses keep their rights, and all others are refused. Nil: addresses do not matter. Not with TLS.
+	// Apps reports whether a connection is from a network whose applications may check and revoke without TLS. If Apps
+	// is set, all other connections except from loopback are refused. Nil: any address is allowed. It must be nil with
+	// TLS.
 	Apps func(local, remote netip.Addr) bool
 	// AppActions limits the applications that show no credential. 0: no limit.
 	AppActions admission.Actions
-	Now        func() time.Time // the wall clock, for the end of credentials; required
+	Now        func() time.Time // the wall clock, for the expiry of credentials; required
 }
 
 // Guard identifies callers.
@@ -87,19 +88,19 @@ func (g *Guard) Zone(c net.Conn) Zone {
 	return Outside
 }
 
-// AddrOf returns the IP address in ip:port. It is not valid for any other text.
+// AddrOf returns the IP address in ip:port. For any other string it returns the zero Addr.
 func AddrOf(addr string) netip.Addr {
 	at, _ := netip.ParseAddrPort(addr)
 	return at.Addr().Unmap().WithZone("")
 }
 
-// Sender has what a request shows of its sender.
+// Sender holds the address and the credentials that came with a request.
 type Sender struct {
 	Addr      string // ip:port
 	Zone      Zone
 	TLS       *tls.ConnectionState // nil without TLS
 	Secret    string               // a bearer token
-	HasSecret bool                 // also if the secret is empty or malformed
+	HasSecret bool                 // a token was sent, even if it is empty or malformed
 }
 
 // Certified reports whether the sender has shown a certificate of the cluster.
@@ -119,8 +120,9 @@ func (g *Guard) Credentials() *Credentials { return g.credentials.Load() }
 // Open reports whether callers need no credential.
 func (g *Guard) Open() bool { return !g.cfg.TLS && g.Credentials() == nil }
 
-// Authorize returns the caller if it has one of the roles. The caller is nil if it needs no credential. A known caller
-// is returned with the error too. Applications have at most the rights of a writer.
+// Authorize returns the caller if it has one of the roles. The caller is nil if it needs no credential. An
+// authenticated caller with the wrong role is returned together with the error. Senders in the zone [Apps] have at most
+// the rights of a writer.
 func (g *Guard) Authorize(s Sender, roles []pki.Role) (*Caller, error) {
 	switch {
 	case s.Zone == Outside:
@@ -156,7 +158,7 @@ func rolesText(roles []pki.Role) string {
 	return "one of the roles " + strings.Join(names, ", ")
 }
 
-// Identify returns the owner of a credential. If the sender shows a token, only the token counts.
+// Identify authenticates a sender. A bearer token takes precedence over a certificate.
 func (g *Guard) Identify(s Sender) (*Caller, error) {
 	known := g.Credentials()
 	switch {
@@ -169,12 +171,19 @@ func (g *Guard) Identify(s Sender) (*Caller, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", refusal.ErrNoCredential, err)
 	}
+	if known.isDerived(id) {
+		c := known.DerivedCertificate(s.TLS)
+		if known.removed(c) { // the handshake is older than the removal
+			return nil, refusal.ErrNoCredential
+		}
+		return c, nil
+	}
 	g.endings.saw(id, s.TLS.PeerCertificates[0].NotAfter, g.cfg.Now())
 	c := known.Certificate(id)
 	return &c, nil
 }
 
-// IdentifyAny is Identify for a request that needs no credential. A sender without one is known by its address.
+// IdentifyAny is like Identify, but a sender without a credential is named by its address, and stranger is true.
 func (g *Guard) IdentifyAny(s Sender) (c *Caller, stranger bool, err error) {
 	if !s.Certified() && (!s.HasSecret || g.Credentials() == nil) {
 		return Application(s.host()), true, nil
@@ -186,8 +195,9 @@ func (g *Guard) IdentifyAny(s Sender) (c *Caller, stranger bool, err error) {
 // FailuresPerMinute is the number of wrong tokens that one address may send in a minute.
 const FailuresPerMinute = 10
 
-// byToken gives the same answer for wrong, expired and missing tokens. After too many failures an address is told so.
-// A valid token from that address still passes, because others may share the address. Nobody can guess 128 bits.
+// byToken authenticates a bearer token. It gives the same error for wrong, expired and missing tokens, and a rate limit
+// error after too many failures from one address. A valid token from that address is still accepted: innocent clients
+// may share the address, and a token of 128 bits cannot be guessed even without a limit.
 func (g *Guard) byToken(s Sender, known *Credentials) (*Caller, error) {
 	if s.TLS == nil && s.Zone != Apps && !bearer.Loopback(s.host()) {
 		return nil, refusal.ErrPlaintext
@@ -203,12 +213,12 @@ func (g *Guard) byToken(s Sender, known *Credentials) (*Caller, error) {
 	return nil, refusal.ErrNoCredential
 }
 
-// WrongTokens returns the number of bearer tokens that were shown and are not in force.
+// WrongTokens returns the number of bearer tokens that were rejected as unknown or expired.
 func (g *Guard) WrongTokens() uint64 { return g.wrongTokens.Load() }
 
-// Ended reports whether the time of the caller's token is over. The caller may be nil.
+// Ended reports whether the caller's token has expired. The caller may be nil.
 func (g *Guard) Ended(c *Caller) bool {
-	return c != nil && !c.Expires.IsZero() && !g.cfg.Now().Before(c.Expires)
+	return c != nil && !c.Expires.IsZero() && c.expired(g.cfg.Now()) // reads the clock only if necessary
 }
 
 // stream is an open call of a caller with a credential.
@@ -222,6 +232,7 @@ func (g *Guard) SetCredentials(known *Credentials) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.credentials.Store(known)
+	g.endings.reset() // a token may have been renewed
 	for s := range g.streams {
 		if !known.Still(s.caller, g.cfg.Now()) {
 			s.end(refusal.ErrNoCredential)
@@ -229,7 +240,8 @@ func (g *Guard) SetCredentials(known *Credentials) {
 	}
 }
 
-// StreamContext returns a context that ends with the caller's credential. The stream must call done at its end.
+// StreamContext returns a context that is canceled when the caller's token expires or its credential changes. The
+// stream must call done at its end.
 func (g *Guard) StreamContext(ctx context.Context, caller *Caller) (_ context.Context, done func()) {
 	stopTimer := func() {}
 	if caller == nil {

@@ -12,7 +12,7 @@ import (
 // ErrAction: the caller is limited to other actions. The error also has a [*revocation.FieldError] that names them.
 var ErrAction = errors.New("the caller is limited to other actions")
 
-// Actions is a set of things that a writer may do. The empty set means no limit.
+// Actions is a set of the kinds of writes that a caller may make. The empty set allows all of them.
 type Actions uint8
 
 // The actions. Without Wide, the others apply only to a single user, session or token.
@@ -23,12 +23,12 @@ const (
 	Wide
 )
 
-// OfApplications is what an application needs.
+// OfApplications is the set of actions that a typical application needs.
 const OfApplications = Logout | Block | Unblock
 
 var actionNames = []string{"logout", "block", "unblock", "wide"}
 
-// ParseActions reads names. Each text may have several, with commas between them. Errors do not quote the texts.
+// ParseActions parses action names. Each string may hold several, separated by commas. Errors do not quote the input.
 func ParseActions(texts []string) (set Actions, err error) {
 	for name := range strings.SplitSeq(strings.Join(texts, ","), ",") {
 		i := slices.Index(actionNames, strings.ToLower(strings.TrimSpace(name)))
@@ -43,7 +43,7 @@ func ParseActions(texts []string) (set Actions, err error) {
 	return set, nil
 }
 
-// Set adds the actions in a text. With String and Type it makes a flag.
+// Set adds the comma-separated actions in text. With String and Type it makes Actions a flag value.
 func (a *Actions) Set(text string) error {
 	more, err := ParseActions(append(a.Names(), text))
 	if err == nil {
@@ -67,6 +67,9 @@ func (a Actions) Names() (names []string) {
 	return names
 }
 
+// Has reports whether the set allows all of needs.
+func (a Actions) Has(needs Actions) bool { return a == 0 || needs&^a == 0 }
+
 // allow refuses a request that needs an action outside of the set.
 func (a Actions) allow(p *revocation.Policy, r *revocation.Request) error {
 	if a == 0 {
@@ -83,10 +86,10 @@ func (a Actions) allow(p *revocation.Policy, r *revocation.Request) error {
 	default:
 		return ErrAction
 	}
-	if !p.Single(r.Match) { // the other matches of a request name the same users by other claims
+	if !p.Single(r.Match) { // r.Also names the same users by other claims, so r.Match decides
 		needs |= Wide
 	}
-	if needs&^a == 0 {
+	if a.Has(needs) {
 		return nil
 	}
 	limit := "the credential has the actions " + strings.Join(a.Names(), ", ") + ", and lacks " +

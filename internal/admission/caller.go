@@ -8,35 +8,40 @@ import (
 
 // Caller is the author of a write, with its rights and limits.
 type Caller struct {
-	// Name identifies the caller. Callers with the same name share a rate and a share of the shapes.
+	// Name identifies the caller. Callers with the same name share a rate limit, and a limit on how many distinct sets
+	// of claim names ("shapes") they may revoke by.
 	Name string
-	// Records is the largest number of live records on this node under each of Grants, from all callers that have the grant. 0: no limit.
+	// Records is a quota for each of Grants: the largest number of live records written on this node within that grant.
+	// The records of all callers with the same grant count together. 0: no limit.
 	Records int
-	// Grants limits what a remote caller may write: a match must contain all claims of one of them. Without grants every match is allowed.
+	// Grants limits a remote caller to scopes such as one tenant: the claims that it revokes by must include all claims
+	// of at least one grant. Without grants everything is allowed.
 	Grants []revocation.Match
 
 	// The other fields are for callers from the network. A program that uses the node directly leaves them empty.
 
-	// Remote: grants and rates apply, and a write that denies every token needs a confirmation.
+	// Remote marks a network caller: Grants and rates apply, and a write that denies every token needs a confirmation.
 	Remote bool
-	// Admin: no grants, rates, quotas or shares of the shapes apply. An admin must be able to write when another writer is out of control.
+	// Admin exempts the caller from grants, rate limits, quotas and the limit on sets of claim names. An admin must be
+	// able to write when another writer is out of control.
 	Admin bool
-	// ID names the credential in logs. A confirmation is valid for one ID.
+	// ID names the credential in logs. A confirmation code (see [ConfirmError]) is valid only for the ID that got it.
 	ID string
 	// Rate is the number of records per second that the caller may write. 0: see [Rates].
 	Rate int
-	// Stream: the caller uses a stream. It has the rate of streams, and waits for it instead of being refused.
+	// Stream says that the caller uses a stream. It gets the rate limit of streams, and backpressure instead of a
+	// refusal.
 	Stream bool
 	// Actions limits what the caller may do within its grants. 0: no limit.
 	Actions Actions
-	// Idle: the call is known to change nothing, so it uses up no rate.
+	// Idle says that the call is known to change nothing, so it is not charged to a rate limit.
 	Idle bool
 }
 
 // bound reports whether limits apply to the caller. The nil Caller has none.
 func (c *Caller) bound() bool { return c != nil && !c.Admin }
 
-// definer returns the definer for the table, which limits each writer's share of the shapes.
+// definer returns the identity by which the table limits how many shapes (sets of claim names) each writer adds.
 func (c *Caller) definer() revocation.Definer {
 	if !c.bound() {
 		return revocation.Admin
@@ -44,13 +49,14 @@ func (c *Caller) definer() revocation.Definer {
 	return revocation.DefinerOf(c.Name)
 }
 
-// Granted reports whether the caller may write a match.
+// Granted reports whether m is within one of the caller's Grants, or the caller has none.
 func (c *Caller) Granted(m revocation.Match) bool {
 	return len(c.Grants) == 0 || slices.ContainsFunc(c.Grants, func(g revocation.Match) bool { return m.Contains(g) })
 }
 
-// Narrow adds the claims of a grant to a match that was made from a token. That lets a caller with grants revoke by token. lookup returns the claims of the
-// token. If the token is in no grant, the match does not change. The error says that there are too many claims.
+// Narrow returns m, a match built from a token, plus the claims of the first grant that the token is within. That lets
+// a caller who is limited to one tenant, say, revoke by token. lookup returns the token's claims. If the token is
+// within no grant, Narrow returns m unchanged. An error means that the result would have too many claims.
 func (c *Caller) Narrow(m revocation.Match, lookup func(claim string) revocation.Value) (revocation.Match, error) {
 	for _, g := range c.Grants {
 		values := map[string]revocation.Value{}

@@ -15,33 +15,35 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// ErrConfirm: the request denies every token, or every token of an issuer, and needs a code. The [*ConfirmError] contains it.
+// ErrConfirm: the request denies every token, or every token of an issuer, so it must be repeated with the confirmation
+// code in the [*ConfirmError].
 var ErrConfirm = errors.New("to be confirmed")
 
-// ConfirmTime is how long a code is valid.
+// ConfirmTime is how long a confirmation code is valid.
 const ConfirmTime = 2 * time.Minute
 
-// ConfirmError asks for a confirmation. Its text does not contain the code, because the text may be logged.
+// ConfirmError asks for a confirmation. Its message does not contain the code, because the message may be logged.
 type ConfirmError struct {
 	Code    string
 	Ends    time.Time
 	Effect  string   // a description of what the request would deny
 	Issuers []string // the known issuers that are concerned
-	// Refusal is what the code overrides, if that is a lockout or [ErrWithdrawal]. The error then matches it, and not
-	// [ErrConfirm].
+	// Refusal, if not nil, is the error that the code overrides: [ErrWithdrawal], or the refusal of a request that
+	// would also deny later logins. The ConfirmError then matches Refusal instead of [ErrConfirm].
 	Refusal error
 }
 
 func (e *ConfirmError) Error() string { return e.Unwrap().Error() }
 func (e *ConfirmError) Unwrap() error { return cmp.Or(e.Refusal, ErrConfirm) }
 
-// codes makes and checks codes. A code consists of its end and a keyed hash of that end, the caller and the request. So nothing needs to be stored, and every
-// node of the cluster accepts the codes of the others. Until its end a code confirms any number of equal requests. The key is derived
-// from the first fingerprint key of the cluster, which nodes keep for ever, so a rotation of fingerprint keys does not matter.
+// codes makes and checks confirmation codes. A code consists of its expiry and an HMAC of that expiry, the caller and
+// the request. So nothing needs to be stored, and every node of the cluster accepts the codes of the others. Until it
+// expires, a code confirms any number of equal requests. The HMAC key is derived from Config.Key, which never changes,
+// so codes survive a rotation of the cluster's keys.
 type codes struct{ key [sha256.Size]byte }
 
 const (
-	codeEnds = 8  // bytes for the end in Unix milliseconds
+	codeEnds = 8  // bytes for the expiry in Unix milliseconds
 	codeHash = 12 // bytes of the hash
 )
 
@@ -54,7 +56,7 @@ func newCodes(first revocation.Key) (c codes) {
 	return c
 }
 
-// code returns the code for a caller and a request, valid until ends.
+// code returns the confirmation code for a caller and a request. It expires at ends, in Unix milliseconds.
 func (c *codes) code(caller string, r *revocation.Request, ends int64) (string, error) {
 	content, err := json.Marshal(r)
 	if err != nil {
@@ -80,7 +82,8 @@ func (c *codes) confirms(code, caller string, r *revocation.Request, now int64) 
 	return err == nil && hmac.Equal([]byte(want), []byte(code)) && now < ends
 }
 
-// confirmed refuses a request that denies every token, or every token of an issuer, unless it has its code. A typing error must not log out everybody.
+// confirmed refuses a request that denies every token, or every token of an issuer, unless code is a valid confirmation
+// code for it. A typing error must not log out everybody.
 func (g *Gate) confirmed(by *Caller, r *revocation.Request, code string) error {
 	if narrow(r) || r.Reported || r.Action == revocation.Unblock ||
 		g.confirms(code, by.ID, r) || g.confirms(code, lockoutID(by), r) {
@@ -89,8 +92,8 @@ func (g *Gate) confirmed(by *Caller, r *revocation.Request, code string) error {
 	return g.ask(by.ID, r, &ConfirmError{Effect: effectOf(r)})
 }
 
-// ConfirmLockout returns nil if a code confirms a request that would also deny later logins. Otherwise it returns a
-// [*ConfirmError] for the refusal. why is the cause in words. A rehearsal gets the refusal alone.
+// ConfirmLockout returns nil if code confirms r, a request that would also deny later logins. Otherwise it returns a
+// [*ConfirmError] that wraps refusal and has the text why in its Effect. In a dry run it returns refusal unwrapped.
 func (t *Ticket) ConfirmLockout(r *revocation.Request, code string, refusal error, why string) error {
 	id := lockoutID(t.by)
 	switch {
@@ -103,8 +106,8 @@ func (t *Ticket) ConfirmLockout(r *revocation.Request, code string, refusal erro
 	return t.gate.ask(id, r, &ConfirmError{Effect: effect, Refusal: refusal})
 }
 
-// lockoutID gives lockouts codes of their own. A caller who has agreed to log out everybody has not agreed to lock
-// everybody out.
+// lockoutID returns a separate caller id for codes that confirm a lockout, which also denies later logins. A code that
+// confirms logging everybody out must not also confirm locking them out.
 func lockoutID(by *Caller) string {
 	if by == nil {
 		return "lockout\x00"
@@ -116,7 +119,7 @@ func (g *Gate) confirms(code, id string, r *revocation.Request) bool {
 	return g.codes.confirms(code, id, r, g.cfg.Now().UnixMilli())
 }
 
-// ask completes a question with its code and its issuers, and returns it.
+// ask fills in the code, the expiry and the issuers of a ConfirmError, and returns it.
 func (g *Gate) ask(id string, r *revocation.Request, asked *ConfirmError) (err error) {
 	asked.Ends = g.cfg.Now().Add(ConfirmTime).Truncate(time.Millisecond)
 	if asked.Code, err = g.codes.code(id, r, asked.Ends.UnixMilli()); err != nil {
@@ -131,7 +134,7 @@ func (g *Gate) ask(id string, r *revocation.Request, asked *ConfirmError) (err e
 	return asked
 }
 
-// narrow reports whether a request names more than an issuer.
+// narrow reports whether r matches on any claim other than iss.
 func narrow(r *revocation.Request) bool {
 	return slices.ContainsFunc(r.Match.Names(), func(name string) bool { return name != "iss" })
 }
@@ -153,4 +156,20 @@ func effectOf(r *revocation.Request) string {
 		return tokens + " issued before " + time.UnixMilli(r.IssuedBefore).UTC().Format(time.RFC3339Nano)
 	}
 	return tokens + " issued before now"
+}
+
+// ErrWithdrawal: withdrawing a rule needs a confirmation code. The [*ConfirmError] contains it.
+var ErrWithdrawal = errors.New("the withdrawal is to be confirmed")
+
+// ConfirmWithdrawal returns a [*ConfirmError] unless code confirms the withdrawal of a rule. effect describes the rule
+// to the caller. The code covers that text too, so it stops working if the rule changes after the caller has read it.
+func (t *Ticket) ConfirmWithdrawal(r *revocation.Request, effect, code string) error {
+	if t.rehearsal || t.by == nil || !t.by.Remote {
+		return nil
+	}
+	id := "withdraw\x00" + t.by.ID + "\x00" + effect
+	if t.gate.confirms(code, id, r) {
+		return nil
+	}
+	return t.gate.ask(id, r, &ConfirmError{Effect: effect, Refusal: ErrWithdrawal})
 }

@@ -1,8 +1,9 @@
-// Package admission decides whether a write is allowed. All limits of writers are here: actions, grants, confirmations, rates, quotas, memory, and the shares of the
-// shapes.
+// Package admission decides whether a write is allowed. All limits of writers are here: actions, grants, confirmations,
+// rate limits, quotas, memory, and each writer's allowance of shapes (distinct sets of claim names).
 //
-// A write passes in two steps. [Gate.Enter] checks the caller and the request. [Ticket.Admit] reserves what the records need, or names the limit that
-// prevents it. [Ticket.Close] returns what a failed write has reserved.
+// A write is admitted in two steps. [Gate.Enter] checks the caller and the request. [Ticket.Admit] reserves memory and
+// quota for the records, or names the limit that prevents it. [Ticket.Close] releases the reservations of a failed
+// write.
 package admission
 
 import (
@@ -22,13 +23,13 @@ var ErrGrant = errors.New("the caller is limited to other matches")
 // Config of a [Gate].
 type Config struct {
 	Table *revocation.Table
-	Key   revocation.Key   // the first fingerprint key, which is the same on all nodes and never changes
+	Key   revocation.Key   // the cluster's original key for hashing claims; it never changes
 	Now   func() time.Time // the wall clock
-	// Deadline adds the table's slack to the retention time of a record.
+	// Deadline returns when the table evicts a record that must be retained until the given time, in Unix seconds.
 	Deadline func(until uint32) uint32
 
-	// Records and Bytes limit the records of writers in the table. OwnRecords limits the live records that this node has written, and Own returns their
-	// number.
+	// Writes are refused once the table holds Records records or Bytes bytes. OwnRecords limits the live records that
+	// this node itself has written, and Own returns their current number.
 	Records, OwnRecords int
 	Bytes               int64
 	Own                 func() int
@@ -38,23 +39,24 @@ type Config struct {
 
 // Gate checks the writes on a node. It may be used concurrently.
 type Gate struct {
-	cfg     Config
-	pending atomic.Int64 // records of open tickets, which may not be in the table yet
-	codes   codes
-	pace    pace
-	quotas  *quotas
+	cfg      Config
+	pending  atomic.Int64 // records that are admitted but may not be in the table yet
+	codes    codes
+	limiters limiters
+	quotas   *quotas
 }
 
 // New returns the gate of a node. It has no rates until [Gate.SetRates] is called.
 func New(cfg Config) *Gate {
 	g := &Gate{cfg: cfg, codes: newCodes(cfg.Key), quotas: newQuotas()}
-	g.pace.seed = maphash.MakeSeed()
+	g.limiters.seed = maphash.MakeSeed()
 	g.SetRates(Rates{})
 	return g
 }
 
-// Enter checks the requests of a call. refused has the errors of single requests by index, and is nil if all are allowed. err refuses the whole call because
-// of its rate, or is the error of ctx. code is the confirmation of the caller, if there is one.
+// Enter checks the requests of a call against the caller's rights and rate limits. refused has the errors of single
+// requests by index, and is nil if all are allowed. err refuses the whole call because of a rate limit, or is the error
+// of ctx. code is the caller's confirmation code, if there is one.
 func (g *Gate) Enter(ctx context.Context, by *Caller, requests []revocation.Request, code string) (refused map[int]error, err error) {
 	if by == nil || !by.Remote {
 		return nil, nil
@@ -77,7 +79,7 @@ func (g *Gate) Enter(ctx context.Context, by *Caller, requests []revocation.Requ
 	return refused, g.charge(ctx, by, requests, refused)
 }
 
-// Rehearse is [Gate.Enter] for a call that changes nothing. It uses up no rate and needs no confirmation.
+// Rehearse is [Gate.Enter] for a dry run. It is not charged to a rate limit and needs no confirmation.
 func (g *Gate) Rehearse(by *Caller, r *revocation.Request) error {
 	if by == nil || !by.Remote {
 		return nil
@@ -85,7 +87,8 @@ func (g *Gate) Rehearse(by *Caller, r *revocation.Request) error {
 	return by.allowed(g.cfg.Table.Policy(), r)
 }
 
-// allowed checks what a request denies. Its keeps are always within that.
+// allowed checks a request against the caller's Actions and Grants. The sessions that r.Keep exempts need no check,
+// because they only make the request revoke less.
 func (c *Caller) allowed(p *revocation.Policy, r *revocation.Request) error {
 	if (r.Action == revocation.Withdraw || len(r.Records) > 0) && !c.Admin {
 		return ErrAction
@@ -97,7 +100,7 @@ func (c *Caller) allowed(p *revocation.Policy, r *revocation.Request) error {
 		return c.outside()
 	}
 	if _, one := r.Match.Get(revocation.TokenSHA256); one {
-		return nil // the other matches are for the same token
+		return nil // r.Also only names the same token in other ways
 	}
 	for _, m := range r.Also {
 		if !c.Granted(m) {
@@ -107,23 +110,26 @@ func (c *Caller) allowed(p *revocation.Policy, r *revocation.Request) error {
 	return nil
 }
 
-// Ticket has the reservations of one call. The zero Ticket is for writes without limits. A Ticket belongs to one goroutine at a time.
+// Ticket holds the memory and quota reserved for one call. The zero Ticket is for writes without limits. A Ticket
+// belongs to one goroutine at a time.
 type Ticket struct {
 	gate      *Gate
 	by        *Caller
 	rehearsal bool
 	records   int
 	charges   []charge
-	paid      map[revocation.Fingerprint]uint32 // the bucket up to which each record of this call has been charged
+	// paid maps each record of this call to the (rounded) expiry time up to which its quota is already charged.
+	paid map[revocation.Fingerprint]uint32
 }
 
-// Ticket returns an empty ticket. For a rehearsal it checks the limits without reserving anything.
+// Ticket returns an empty ticket. The ticket of a rehearsal (a dry run) checks the limits without reserving anything.
 func (g *Gate) Ticket(by *Caller, rehearsal bool) Ticket {
 	return Ticket{gate: g, by: by, rehearsal: rehearsal}
 }
 
-// Admit reserves what the records of a plan need: memory, the caller's quotas, and places among the live shapes. After an error nothing is reserved. The
-// error matches [revocation.ErrFull] or [ErrQuota], or is that of [revocation.Table.Define]. now is guarded time in milliseconds.
+// Admit reserves memory and quota for the records of a plan, and registers their shapes (sets of claim names) in the
+// table. After an error nothing is reserved. The error matches [revocation.ErrFull] or [ErrQuota], or is that of
+// [revocation.Table.Define]. now is the time by which records expire, in Unix milliseconds.
 func (t *Ticket) Admit(plan *revocation.Plan, records []revocation.Record, now int64) error {
 	g := t.gate
 	if err := g.room(len(records)); err != nil {
@@ -159,7 +165,8 @@ func (t *Ticket) Admit(plan *revocation.Plan, records []revocation.Record, now i
 	return nil
 }
 
-// Close ends the ticket when the records are in the table or the write has failed. After a failure it returns the quotas.
+// Close ends the ticket when the records are in the table or the write has failed. After a failure it refunds the
+// quotas.
 func (t *Ticket) Close(failed bool) {
 	if t.gate == nil {
 		return
@@ -174,8 +181,8 @@ func (t *Ticket) Close(failed bool) {
 // Pending returns the number of admitted records that are not in the table yet.
 func (g *Gate) Pending() int { return int(g.pending.Load()) }
 
-// room refuses records for which the table has no room, before they are written to disk. It may refuse a little early, because it counts all pending records
-// as new.
+// room returns an error if the table cannot take more additional records, so that they are refused before they reach
+// the disk. It may refuse a little early, because some pending records will only replace existing ones.
 func (g *Gate) room(more int) error {
 	records, bytes := g.cfg.Table.Size()
 	more += g.Pending()

@@ -11,7 +11,8 @@ import (
 // maxNamedGrants is the number of grants that a refusal names.
 const maxNamedGrants = 8
 
-// outside returns the error for a match that no grant allows. It names the grants, which are the caller's own.
+// outside returns the error for a match that none of the caller's Grants allows. The error lists those grants, which
+// reveals nothing about other callers.
 func (c *Caller) outside() error {
 	var names []string
 	for _, g := range c.Grants[:min(len(c.Grants), maxNamedGrants)] {
@@ -39,7 +40,8 @@ func Text(v revocation.Value) string {
 	return strconv.FormatBool(v == revocation.Bool(true))
 }
 
-// Alike reports whether two values of a claim name the same. A write for the number 7 is one for the text "7" too.
+// Alike reports whether two values of a claim are equivalent. Except in iss and jti, the number 7 equals the string
+// "7".
 func Alike(claim string, a, b revocation.Value) bool {
 	text := func(v revocation.Value) revocation.Value {
 		if n, ok := v.AsInt(); ok && claim != "iss" && claim != "jti" {
@@ -50,7 +52,8 @@ func Alike(claim string, a, b revocation.Value) bool {
 	return text(a) == text(b)
 }
 
-// Respell returns a match with the values of the grant that it has in another spelling. Other matches do not change.
+// Respell converts the values of a match to the type that a grant uses, such as "7" to 7, if that puts the match within
+// the grant. Other matches do not change.
 func (c *Caller) Respell(m revocation.Match) revocation.Match {
 	if c.Granted(m) {
 		return m
@@ -62,7 +65,7 @@ func (c *Caller) Respell(m revocation.Match) revocation.Match {
 	return spelled
 }
 
-// Sees reports whether the caller may find a match in the list of blocks.
+// Sees reports whether a block of m may be shown to the caller when it lists blocks.
 func (c *Caller) Sees(m revocation.Match) bool {
 	return (c.Actions == 0 || c.Actions&(Block|Unblock) != 0) && c.Granted(c.Respell(m))
 }

@@ -13,7 +13,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// ErrQuota: the number of live records has reached a quota. The [*QuotaError] says which. Nothing was written. Retry when some records have expired.
+// ErrQuota: the number of live records has reached a quota. The [*QuotaError] says which. Nothing was written. Retry
+// when some records have expired.
 var ErrQuota = errors.New("quota of live records")
 
 // QuotaError describes the quota that has refused a request. It matches [ErrQuota] and contains no values.
@@ -32,20 +33,20 @@ func (e *QuotaError) Unwrap() error { return ErrQuota }
 // MaxAccounts is the number of quotas that are counted separately. Further ones share a counter until there is room.
 const MaxAccounts = 1024
 
-// leastBucket is the width in seconds of the buckets for near deadlines.
+// leastBucket is the smallest width of an expiry bucket, in seconds.
 const leastBucket = 64
 
-// quotas counts the records that writers have written on this node and that may still be live. Each quota has an account. A record is in one bucket of each
-// account that applies to it, according to its deadline, which is rounded up. So no record stops counting too early, and an account has few
-// buckets.
+// quotas counts the records that writers have written on this node and that may still be live. Each quota has an
+// account, which counts records in buckets by expiry time. Expiry times are rounded up, so no record stops counting too
+// early, and an account has few buckets.
 type quotas struct {
 	mu       sync.Mutex
 	accounts map[revocation.Fingerprint]*account
-	gone     []charge // expired buckets that are still on disk
+	gone     []charge // expired buckets that Forget has yet to delete from disk
 }
 
-// account has the counters for one issuer or grant, which is known only by a keyed hash. The account of the zero fingerprint is shared by quotas without
-// their own.
+// account has the counters for one issuer or grant, which is known only by a keyed hash. Quotas beyond MaxAccounts
+// share the account with the zero fingerprint.
 type account struct {
 	total   int
 	buckets map[uint32]counted // by the second at which they expire
@@ -53,10 +54,10 @@ type account struct {
 
 type counted struct {
 	n      int
-	onDisk bool // whether it may be on disk
+	onDisk bool // whether the bucket may have been saved to disk
 }
 
-// charge is one record in one account.
+// charge is the cost of one record to one quota's account, counted until the Unix second until.
 type charge struct {
 	account revocation.Fingerprint
 	until   uint32
@@ -65,7 +66,8 @@ type charge struct {
 
 func newQuotas() *quotas { return &quotas{accounts: make(map[revocation.Fingerprint]*account)} }
 
-// bucket rounds a deadline up to a minute, or by at most an eighth of the remaining time. A later deadline never gets an earlier bucket.
+// bucket rounds an expiry time up to a multiple of 64 s, or of a larger power of two that is at most an eighth of the
+// remaining time. A later expiry never gets an earlier bucket.
 func bucket(deadline, now uint32) uint32 {
 	width := uint32(leastBucket)
 	for left := max(deadline, now) - now; width*2 <= left/8; {
@@ -77,7 +79,8 @@ func bucket(deadline, now uint32) uint32 {
 	return ^uint32(0)
 }
 
-// take makes all wanted charges or none. If a quota does not allow them, the error is a *QuotaError. A rehearsal only checks.
+// take applies all wanted charges or none. If a quota does not allow them, the error is a *QuotaError. If rehearsal (a
+// dry run) is set, it only checks.
 func (q *quotas) take(wanted []charge, now uint32, rehearsal bool) error {
 	if len(wanted) == 0 {
 		return nil
@@ -142,11 +145,13 @@ func (q *quotas) undo(charges []charge) {
 			continue // the bucket has expired
 		}
 		a.total--
-		if b.n--; b.n > 0 {
+		b.n--
+		if b.n > 0 {
 			a.buckets[c.until] = b
 			continue
 		}
-		if q.drop(c.account, a, c.until); len(a.buckets) == 0 {
+		q.drop(c.account, a, c.until)
+		if len(a.buckets) == 0 {
 			delete(q.accounts, c.account) // a failed write must not occupy an account
 		}
 	}
@@ -159,14 +164,15 @@ func (q *quotas) drop(f revocation.Fingerprint, a *account, until uint32) {
 	delete(a.buckets, until)
 }
 
-// Sweep removes expired buckets. now is guarded time in seconds.
+// Sweep stops counting expired records towards quotas. now is the time by which records expire, in Unix seconds.
 func (g *Gate) Sweep(now uint32) { g.quotas.sweep(now) }
 
 func (q *quotas) sweep(now uint32) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for f, a := range q.accounts {
-		if q.expire(f, a, now); len(a.buckets) == 0 {
+		q.expire(f, a, now)
+		if len(a.buckets) == 0 {
 			delete(q.accounts, f)
 		}
 	}
@@ -181,11 +187,12 @@ func (q *quotas) expire(f revocation.Fingerprint, a *account, now uint32) {
 	}
 }
 
-// QuotaKey is the prefix of the keys of buckets on disk: quota/ACCOUNT/UNTIL, both in hex.
+// QuotaKey begins the journal keys of quota counters: quota/ACCOUNT/UNTIL, with the account's hash and expiry in hex.
 const QuotaKey = "quota/"
 
-// Save calls put with the new value of each bucket that the ticket has changed. They must be written together with the records. Then a bucket is never too
-// low after a crash, but it may include records that were not written.
+// Save calls put with the key and new value of each quota counter that the ticket has changed. The caller must write
+// them atomically with the records. After a crash a counter is then never too low, though it may include records that
+// were not written.
 func (t *Ticket) Save(put func(key string, value []byte)) {
 	if len(t.charges) > 0 {
 		t.gate.quotas.save(t.charges, put)
@@ -210,10 +217,11 @@ func (q *quotas) save(charges []charge, put func(key string, value []byte)) {
 	}
 }
 
-// maxForgotten is the number of buckets that are removed from disk at once. They must fit into a batch.
+// maxForgotten limits the quota counters that one call of Forget deletes, so that the deletions fit in a journal batch.
 const maxForgotten = 10_000
 
-// Forget calls put without a value for expired buckets that are still on disk. If the removal of a bucket fails, the bucket stays until the next start.
+// Forget deletes expired quota counters from disk by calling put with a nil value. If a deletion fails, the counter
+// stays on disk until the next start.
 func (g *Gate) Forget(put func(key string, value []byte)) { g.quotas.forget(put) }
 
 func (q *quotas) forget(put func(key string, value []byte)) {
@@ -236,7 +244,7 @@ func (c *charge) key() string {
 	return fmt.Sprintf("%s%016x%016x/%x", QuotaKey, c.account.Hi, c.account.Lo, c.until)
 }
 
-// Restore loads a bucket from disk.
+// Restore loads a quota counter that [Ticket.Save] has written.
 func (g *Gate) Restore(key string, value []byte) error { return g.quotas.restore(key, value) }
 
 func (q *quotas) restore(key string, value []byte) error {
@@ -250,7 +258,7 @@ func (q *quotas) restore(key string, value []byte) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	of := revocation.Fingerprint{Hi: binary.BigEndian.Uint64(f), Lo: binary.BigEndian.Uint64(f[8:])}
-	a := q.accounts[of] // without the limit on accounts, because they were counted separately before
+	a := q.accounts[of] // MaxAccounts does not apply: the account had its own counter before
 	if a == nil {
 		a = &account{buckets: make(map[uint32]counted)}
 		q.accounts[of] = a
@@ -260,21 +268,21 @@ func (q *quotas) restore(key string, value []byte) error {
 	return nil
 }
 
-// Classes for the hashes of accounts. They are part of the format on disk.
+// These values are hashed into the ids of quota accounts, only to tell an issuer's from a grant's. They are on disk.
 const (
 	classIssuer = revocation.ClassDeny
 	classGrant  = revocation.ClassBlock
 )
 
-// charge reserves places for the records of a plan in the quotas of the caller, and returns them. A rehearsal reserves nothing. A record that the table already holds up
-// to the same bucket costs nothing.
+// charge charges the records of a plan to the caller's quotas, and returns the charges. A dry run charges nothing. A
+// record that the table already holds up to the same expiry bucket costs nothing.
 func (t *Ticket) charge(plan *revocation.Plan, records []revocation.Record, now int64) ([]charge, error) {
 	g := t.gate
 	if !t.by.bound() || g.cfg.IssuerRecords == 0 && t.by.Records == 0 {
 		return nil, nil
 	}
 	var until []uint32
-	var part uint32 // parts come free with a record, and count once without one
+	var part uint32 // latest expiry of an auxiliary record; these cost one charge, only if nothing else is charged
 	for i, r := range records {
 		paid := t.paid[r.Fingerprint]
 		if held, _, _ := g.cfg.Table.Covering(plan.Revocations[i], r, now); held.Class != 0 {
@@ -298,7 +306,8 @@ func (t *Ticket) charge(plan *revocation.Plan, records []revocation.Record, now 
 	return charges, nil
 }
 
-// keep remembers the charges for records. The same records later in this call cost nothing, although the table may not have them yet.
+// keep adds charges to the ticket and notes the records as paid for. A repeat of one of them later in the same call
+// then costs nothing, although the table may not have it yet.
 func (t *Ticket) keep(charges []charge, records []revocation.Record, now int64) {
 	if len(charges) == 0 {
 		return
@@ -317,11 +326,12 @@ func (g *Gate) bucketOf(r *revocation.Record, now int64) uint32 {
 	return bucket(g.cfg.Deadline(r.RetainUntil()), uint32(now/1000))
 }
 
-// charges returns the charges for records of a match that are kept up to these buckets. The classes choose the accounts.
+// charges returns one charge for each expiry time in until and each quota that applies to m. ofIssuer and ofGrant are
+// hashed into the account ids, so that revocations and refresh token rotations are counted separately.
 func (g *Gate) charges(by *Caller, m revocation.Match, until []uint32, ofIssuer, ofGrant revocation.Class) (list []charge) {
 	quota := func(what revocation.Match, class revocation.Class, limit int) {
-		// The account is a hash of names and values with the first key of the cluster, whichever key the records use. The class distinguishes an issuer from a
-		// grant for that issuer.
+		// The account id hashes the claims with the cluster's original key, so it survives key rotation. The class
+		// tells an issuer's quota from that of a grant with the same claims.
 		names := what.Names()
 		account := g.cfg.Key.Record(revocation.Revocation{Match: what, Shape: revocation.Shape{Names: names}, Class: class}).Fingerprint
 		for _, u := range until {

@@ -151,7 +151,8 @@ func TestQuotaOnDisk(t *testing.T) {
 		t.Errorf("it counts again: %+v", *b)
 	}
 	q.giveBack(one)
-	if q.forget(b.put); len(*b) != 2 || (*b)[1].value != nil || len(q.gone) != 0 {
+	q.forget(b.put)
+	if len(*b) != 2 || (*b)[1].value != nil || len(q.gone) != 0 {
 		t.Errorf("%+v", *b)
 	}
 	if err := q.take(one, 0, true); err != nil || len(q.gone) != 0 || len(q.accounts) != 0 { // else rehearsals would take the places of those who write
@@ -162,7 +163,8 @@ func TestQuotaOnDisk(t *testing.T) {
 		q.gone = append(q.gone, charge{account: good.account, until: uint32(i)})
 	}
 	b = new(meta)
-	if q.forget(b.put); len(*b) != maxForgotten || len(q.gone) != 1 {
+	q.forget(b.put)
+	if len(*b) != maxForgotten || len(q.gone) != 1 {
 		t.Errorf("%d at once, %d are left", len(*b), len(q.gone))
 	}
 }

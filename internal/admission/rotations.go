@@ -9,13 +9,13 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Rotations of refresh tokens have rates and quotas of their own, and leave a part of the memory free. So they never
-// use up what a logout needs.
+// Rotations of refresh tokens have rate limits and quotas of their own, and leave a part of the memory free. So they
+// can never crowd out a logout.
 
 // ErrRotations: a node, or one credential, rotates more tokens in a second than it may.
 var ErrRotations = errors.New("more rotations than are allowed in a second")
 
-// EnterRotations charges n rotations to the rate of the node, and to that of the caller if it has one.
+// EnterRotations charges n refresh token rotations to the node's rate limit, and to the caller's if it has one.
 func (g *Gate) EnterRotations(by *Caller, n int) error {
 	if by == nil || !by.Remote {
 		return nil
@@ -25,26 +25,26 @@ func (g *Gate) EnterRotations(by *Caller, n int) error {
 		return ok
 	}
 	own := by.bound() && by.Rate > 0
-	if own && !take(&g.pace.rotators, by.Name, by.Rate) {
+	if own && !take(&g.limiters.rotators, by.Name, by.Rate) {
 		return ErrRotations
 	}
-	if g.cfg.Rotations > 0 && !take(&g.pace.rotations, "", g.cfg.Rotations) {
+	if g.cfg.Rotations > 0 && !take(&g.limiters.rotations, "", g.cfg.Rotations) {
 		if own {
-			g.pace.rotators.GiveBack(by.Name, n, g.cfg.Now())
+			g.limiters.rotators.GiveBack(by.Name, n, g.cfg.Now())
 		}
 		return ErrRotations
 	}
 	return nil
 }
 
-// MayRotate returns an error unless the caller may write end, the request that ends the session of a token. verified
-// says that the node has verified the token.
+// MayRotate returns an error unless the caller may rotate a refresh token. That takes the right to write end, the
+// request that would revoke the token's session. verified says that the node has verified the token's signature.
 func (c *Caller) MayRotate(p *revocation.Policy, end *revocation.Request, verified bool) error {
 	if err := c.allowed(p, end); err != nil || verified || len(c.Grants) == 0 {
 		return err
 	}
-	// All writers of an issuer share the mark of a session. With claims that it has made up, a writer for one tenant
-	// could raise the mark of another tenant's session.
+	// The record of a session's current refresh token is keyed without the tenant. With unverified claims, a caller
+	// limited to one tenant could advance it for another tenant's session. So require a grant for the whole issuer.
 	for _, g := range c.Grants {
 		if _, ok := g.Get("iss"); ok && len(g.Names()) == 1 && end.Match.Contains(g) {
 			return nil
@@ -55,13 +55,15 @@ func (c *Caller) MayRotate(p *revocation.Policy, end *revocation.Request, verifi
 	})
 }
 
-// Classes for the hashes of the accounts of marks. They are part of the format on disk.
+// These values are hashed into the ids of the quota accounts for refresh token rotations. They are part of the disk
+// format.
 const (
 	classIssuerMarks = revocation.ClassIssuedBefore
 	classGrantMarks  = revocation.ClassBelow
 )
 
-// AdmitMark is [Ticket.Admit] for the mark of the token with these claims. Only the first mark of a family needs room.
+// AdmitMark is [Ticket.Admit] for a mark, the record of a session's current refresh token generation. c has the token's
+// claims. Only a session's first mark needs room, because later ones replace it.
 func (t *Ticket) AdmitMark(
 	rev *revocation.Revocation, r revocation.Record, c *revocation.Claims, first bool, now int64,
 ) error {
@@ -86,14 +88,15 @@ func (t *Ticket) AdmitMark(
 		g.quotas.giveBack(charges)
 		return err
 	}
-	if t.charges = append(t.charges, charges...); first {
+	t.charges = append(t.charges, charges...)
+	if first {
 		t.records++
 		g.pending.Add(1)
 	}
 	return nil
 }
 
-// roomForMark leaves the last tenth of the room to revocations.
+// roomForMark refuses a new rotation record once the table is 90% full. The last tenth is reserved for revocations.
 func (g *Gate) roomForMark() error {
 	records, bytes := g.cfg.Table.Size()
 	c, pending := &g.cfg, g.Pending()

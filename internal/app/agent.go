@@ -1,25 +1,38 @@
-// Package app assembles a node from its parts and runs it: identity, issuers, node, API and listener.
+// Package app assembles and runs the servers: a node ([Agent]), a gateway ([Gateway]) and a sidecar ([Sidecar]).
 //
-// It knows the order in which the parts start and end, and the reasons to refuse a start. [Agent] returns only when
-// everything that it has started has ended. Only the command calls the package, once for each process. The zero
-// AgentConfig is refused, because it names neither Dev nor a signer of the tokens. Package edge lists the fronts.
+// It owns the order of startup and shutdown, and the checks that refuse a start. [Agent] returns only after everything
+// that it started has ended. Package edge mounts the protocols. The files:
+//
+//   - agent.go, validate.go, reload.go: a node's lifecycle, its dry run, and SIGHUP
+//   - name.go, identity.go, data.go, audit.go: the data directory, its keys, and offline access to it
+//   - domain.go, issuers.go: token issuers, from flags or from a file
+//   - listen.go, apps.go, tls.go, peers.go: listeners, who may reach them, and connections to other nodes
+//   - voters.go: which nodes form a new cluster
+//   - secret.go, address.go: the keys from a cluster secret, and the addresses that a node with one finds by itself
+//   - callers.go, expiry.go: rereading the cluster secret and the credentials, and warnings of what expires
+//   - dev.go: advice for a dev node whose former cluster is gone
+//   - gateway.go, sidecar.go: the servers that hold only a replica
+//   - supervisor.go, pprof.go: systemd, and the port for profiles
 //
 // # Goroutines
 //
-// Besides those that run the parts, these last until the agent ends:
+// Besides the Run goroutines of the components, these last until the agent ends:
 //
-//   - The reloader reads the settings, issuers, credentials and TLS files at SIGHUP. It applies all of them or none.
-//   - The supervisor's messenger never reports a node as alive whose clock stands still or whose locks are stuck.
-//   - The sender of spans never makes a write wait, and ends at most 5 s after the agent.
-//   - The server of profiles runs with --pprof-addr.
+//   - The reloader rereads settings, issuers, credentials and TLS files on SIGHUP, and applies all or none.
+//   - The watcher rereads the cluster secret and the credentials every 10 s, and warns of what expires soon.
+//   - The systemd notifier stops its watchdog pings if the node's clock stalls or its locks are stuck.
+//   - The pprof server runs if --pprof-addr is set.
+//   - A dev node watches its own start, until it is ready or has logged how to reset it.
 //
-// [Gateway] has a goroutine that keeps its replica, and opens another one if no node takes the first. It ends after the
-// front, and never makes an answer wait.
+// A gateway or sidecar has a goroutine that owns its replica, and replaces it if the cluster's fingerprint key has
+// changed. It outlives the listeners and never blocks a check. Another one logs where a sidecar's settings differ
+// from those of the nodes.
 package app
 
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -30,13 +43,14 @@ import (
 	"path/filepath"
 	"regexp"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"go.opentelemetry.io/otel/trace"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/audit"
 	"github.com/revokd/revokd/internal/devissuer"
@@ -45,64 +59,78 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
-	"github.com/revokd/revokd/ttlstore"
 )
 
 // DefaultAPIAddr is the default address of the API.
 const DefaultAPIAddr = "127.0.0.1:7950"
 
 // AgentConfig configures [Agent]. Zero fields mean the defaults.
+//
+// Node, Cluster, Audit and Edge contain the config structs of other packages. Flags bind directly to their fields, and
+// the agent passes each struct on after filling in its own part, such as paths, keys and loggers. A new setting of
+// those packages therefore needs no code here.
 type AgentConfig struct {
 	Version string
 	Command string // name of this program in printed commands; default revokd
 
-	Dev      bool   // a development node, which needs no configuration and makes tokens
-	APIAddr  string // default DefaultAPIAddr
+	Dev      bool   // a development node, which needs no configuration and mints tokens
+	APIAddr  string // default DefaultAPIAddr, or its port on all interfaces with ClusterSecretFile
 	NodeName string // default: dev with Dev, else the node that has data in DataDir, else the host name
 	DataDir  string // required; the node uses a subdirectory with its name
 
-	Durability  string // disk (the default) or memory
 	IssuersFile string // without Dev, either this or Domain is required
 	Domain      DomainConfig
-	KeyFile     string // required in a cluster, and refused with Dev; a single node makes its own key
-	MaxRecords  int    // 0: see ttlstore.Config
-	MaxMemory   int64  // bytes; 0: see ttlstore.Config
-	Rates       edge.Rates
-	// IssuerRecords is the largest number of live records that writers may have on this node for one issuer. 0: only the limits of the node apply.
-	IssuerRecords int
+	KeyFile     string // fingerprint key; required in a cluster without a secret, rejected with Dev, else generated
+
+	// ClusterSecretFile supplies TLS, the gossip key, the fingerprint key and bearer tokens; see package clustersecret.
+	// While a cluster moves to it, TLS and Cluster.GossipKeyFile may be set too.
+	ClusterSecretFile string
+	TLSHosts          []string // further host names for the certificate that the node issues itself from the secret
+	// ClientTLS, unless nil, is called before Listening with the TLS configuration for a client in this process. It has
+	// a certificate that follows the secret, and that all nodes limit like an application. It needs ClusterSecretFile.
+	ClientTLS func(*tls.Config)
+	// SecretRemoved, unless nil, is called after a secret was removed from the file. That client should then reconnect.
+	SecretRemoved func()
 
 	TLS TLSConfig
-	// CredentialsFile lists the accepted tokens and the limits of writers; see package credentials. Empty: none.
+	// CredentialsFile lists the accepted bearer tokens and the limits of writers; see package access. Empty: none.
 	CredentialsFile string
-	// Insecure allows addresses beyond loopback without TLS. The log repeats a warning every hour.
-	Insecure bool
-	// Apps are networks whose applications may call the API without TLS. The API then listens on all interfaces, unless APIAddr is set.
-	Apps    AppNetworks
+	// Apps are the networks whose applications may call the API without TLS. If there are any, the API listens on all
+	// interfaces unless APIAddr is set.
+	Apps AppNetworks
+
+	Node    node.Config
 	Cluster ClusterConfig
 	Audit   AuditConfig
-	Fronts  edge.Settings
+	Edge    edge.Config
 
-	Trace     TraceConfig
-	PprofAddr string // loopback address for profiles; empty: none
+	// These concern the whole process, so commands set them, from package process. Each may be nil.
+	Trace     Tracing
+	FitMemory func(maxBytes int64, log hclog.Logger) int64 // adjusts Node.Store.MaxBytes
+	Profiles  http.Handler
+	PprofAddr string // loopback address for Profiles; empty: none
 
-	ShutdownDelay time.Duration    // how long the API still answers, without being ready, when the agent ends
-	Reload        <-chan os.Signal // each signal makes the agent reload its files; nil: never
-	// Reread reads the settings again at a reload. Its rates, and the settings that apply changes, take effect together with everything else. Nil: the
-	// settings do not change.
+	Reload <-chan os.Signal // each signal makes the agent reload its files; nil: never
+	// Reread reads the settings again during a reload. The agent adopts the returned rate limits, and calls apply to
+	// change the log levels, only if the whole reload succeeds. Nil: the settings do not change.
 	Reread     func() (rates edge.Rates, apply func(), err error)
 	Supervisor Supervisor
 
 	Logger hclog.Logger // nil: no log
-	Stdout io.Writer    // for the addresses and first commands; nil: not printed
+	Stdout io.Writer    // for the startup banner; nil: not printed
+	// Listening, unless nil, is told the address of the API once that accepts connections.
+	Listening func(addr string)
+	// Assembled, unless nil, is given the protocols before Listening is called, for their readiness and metrics.
+	Assembled func(*edge.Edge)
 }
 
-// The values of Durability.
-const (
-	durabilityDisk   = "disk"
-	durabilityMemory = "memory"
-)
+// Tracing exports the spans of writes. The methods are documented on process.TraceConfig.
+type Tracing interface {
+	Validate() error
+	Start(ctx context.Context, node, version string, log hclog.Logger) (_ trace.Tracer, end func(), _ error)
+}
 
-// maxShutdownDelay is less than the time after which supervisors kill a process.
+// maxShutdownDelay caps --shutdown-delay, so that the service manager does not kill the process during the delay.
 const maxShutdownDelay = time.Minute
 
 // validName matches the names of nodes, which are also names of directories.
@@ -111,6 +139,7 @@ var validName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 var errBadName = errors.New("--node-name: malformed: 1 to 64 letters, digits, dots, dashes and underscores, the first a letter or digit")
 
 func (c *AgentConfig) validate() error {
+	c.secretDefaults()
 	if c.APIAddr == "" {
 		c.APIAddr = DefaultAPIAddr
 	}
@@ -123,50 +152,57 @@ func (c *AgentConfig) validate() error {
 	if c.Stdout == nil {
 		c.Stdout = io.Discard
 	}
+	if err := c.nameVoters(); err != nil {
+		return err
+	}
 	switch {
 	case c.DataDir == "":
 		return errors.New("--data-dir: missing")
-	case c.Durability != "" && c.Durability != durabilityDisk && c.Durability != durabilityMemory:
-		return errors.New("--durability: malformed: disk or memory")
-	case c.TLS.validate() != nil:
-		return c.TLS.validate()
-	case c.Cluster.validate(c.Dev) != nil:
-		return c.Cluster.validate(c.Dev)
-	case c.CredentialsFile != "" && !c.TLS.enabled() && c.Cluster.enabled() && (!c.Dev || len(c.Cluster.Join) > 0):
-		return errors.New("--credentials: conflict: nodes of a cluster identify each other with certificates, so --tls-cert, --tls-key and --tls-ca are needed too")
-	case c.Insecure && (c.Dev || c.TLS.enabled()):
+	case c.validateSecret() != nil:
+		return c.validateSecret()
+	case c.validateTLS() != nil:
+		return c.validateTLS()
+	case c.validateCluster() != nil:
+		return c.validateCluster()
+	case c.CredentialsFile != "" && !c.hasTLS() && c.Cluster.enabled() && (!c.Dev || len(c.Cluster.Gossip.Seeds) > 0):
+		return errors.New("--credentials: conflict: nodes of a cluster identify each other with certificates, " +
+			"so --tls-cert, --tls-key and --tls-ca are needed too, or --cluster-secret-file")
+	case c.Edge.Insecure && (c.Dev || c.hasTLS()):
 		return errors.New("--insecure: conflict: it is only for a node without TLS and without --dev")
 	case c.validateApps() != nil:
 		return c.validateApps()
-	case c.Trace.validate() != nil:
-		return c.Trace.validate()
-	case c.Rates.Validate() != nil:
-		return c.Rates.Validate()
-	case c.Fronts.Validate() != nil:
-		return c.Fronts.Validate()
-	case c.IssuerRecords < 0:
+	case c.Trace != nil && c.Trace.Validate() != nil:
+		return c.Trace.Validate()
+	case c.Edge.Rates.Validate() != nil:
+		return c.Edge.Rates.Validate()
+	case c.Edge.Settings.Validate() != nil:
+		return c.Edge.Settings.Validate()
+	case c.Node.IssuerRecords < 0:
 		return errors.New("--issuer-records: out of range: not negative")
-	case c.ShutdownDelay < 0 || c.ShutdownDelay > maxShutdownDelay:
+	case c.Edge.Linger < 0 || c.Edge.Linger > maxShutdownDelay:
 		return fmt.Errorf("--shutdown-delay: out of range: 0 to %s", maxShutdownDelay)
-	case c.MaxRecords < 0:
+	case c.Node.Store.MaxItems < 0:
 		return errors.New("--max-records: out of range: not negative")
-	case c.MaxMemory < 0:
+	case c.Node.Store.MaxBytes < 0:
 		return errors.New("--max-memory: out of range: not negative")
 	case c.Dev && c.KeyFile != "":
 		return errors.New("--key-file: conflict: with --dev the node makes its own fingerprint key")
 	case c.Domain.validate(c.IssuersFile, c.Dev) != nil:
 		return c.Domain.validate(c.IssuersFile, c.Dev)
-	case !c.Dev && c.KeyFile == "" && c.Cluster.enabled():
+	case !c.Dev && c.KeyFile == "" && !c.hasSecret() && c.Cluster.enabled():
 		return errors.New("--key-file: missing: the nodes of a cluster share a fingerprint key, 16 random bytes in hex " +
-			"(openssl rand -hex 16 >key; keep it: without it the journal is useless). A node that has run alone has its own key: " + ownKeyFile + " in its directory")
+			"(openssl rand -hex 16 >key; keep it: without it the journal is useless). " +
+			"A node that has run alone has its own key: " +
+			ownKeyFile + " in its directory. " +
+			"--cluster-secret-file replaces this key and TLS with one file (revokd secret new)")
 	}
 	return c.name()
 }
 
-// agent is a node with all its parts.
+// agent is a node with its listeners, token verifier, audit log and other components.
 type agent struct {
 	cfg      AgentConfig
-	dir      string // of this node
+	dir      string // the node's data directory
 	dev      *devissuer.Issuer
 	node     *node.Node
 	audit    *audit.Log
@@ -176,28 +212,31 @@ type agent struct {
 	apiAddr  string       // address of the API
 	redis    net.Listener // may be nil
 	profiles *profiles    // may be nil
-	tracing  *tracing     // may be nil
 
-	seeds          []string                   // gossip addresses that a dev node has received from the node it joins
-	identityAnswer *revokdv1.IdentityResponse // what this dev node sends to nodes that join it
+	seeds          []string                   // for a joining dev node: gossip address of the node it joins
+	identityAnswer *revokdv1.IdentityResponse // template for the responses of tellIdentity
 	left           chan struct{}              // closed when the node was told to leave its cluster
 
-	known *access.Credentials // the credentials at the start; may be nil
+	callersMu        sync.Mutex
+	callers          callers                // guarded by callersMu once the node runs
+	unusable         atomic.Pointer[string] // why a changed file of callers was refused
+	formerGossipKeys [][]byte               // of a cluster that moves to a cluster secret
 
-	tls     *pki.Source // nil without TLS
-	peersMu sync.Mutex
-	peers   map[string]*http.Client // by name of the node; see peerTransport
+	tls       *pki.Source // nil without TLS
+	clientTLS *pki.Source // for AgentConfig.ClientTLS; may be nil
+	peersMu   sync.Mutex
+	peers     map[string]*http.Client // by node name; guarded by peersMu
 }
 
-// Agent runs a node until ctx ends. Then it stops accepting requests, finishes the accepted ones, and returns nil. Errors concern the configuration, the data
-// directory or an address, and name the flag.
+// Agent runs a node until ctx ends. It then stops accepting requests, drains the accepted ones, and returns nil. An
+// error about the configuration, the data directory or an address names the flag.
 func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 	defer func() {
-		if errors.Is(err, fs.ErrPermission) { // happens with files that are mounted into a container
+		if errors.Is(err, fs.ErrPermission) { // common with files that are mounted into a container
 			err = fmt.Errorf("%w (the agent runs as user %d, group %d)", err, os.Getuid(), os.Getgid())
 		}
 	}()
-	anyName := cfg.NodeName == "" && cfg.Dev && len(cfg.Cluster.Join) > 0
+	anyName := cfg.NodeName == "" && cfg.Dev && len(cfg.Cluster.Gossip.Seeds) > 0
 	if err := cfg.validate(); err != nil {
 		return err
 	}
@@ -209,14 +248,17 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 		defer lock.Close()
 	}
 	a := &agent{cfg: cfg, dir: filepath.Join(cfg.DataDir, cfg.NodeName), left: make(chan struct{})}
-	// This comes before any write, so that a refusal leaves nothing behind.
+	// Check everything that can be checked before the first write, so that a failed start leaves no files behind.
+	if err := a.readSecret(&a.callers); err != nil {
+		return err
+	}
 	if err := a.loadTLS(); err != nil {
 		return err
 	}
 	if _, err := cfg.Audit.config(a.dir); err != nil {
 		return err
 	}
-	if a.known, err = a.readCredentials(); err != nil {
+	if err := a.readCredentials(&a.callers); err != nil {
 		return err
 	}
 	if a.listener, err = listen(ctx, apiFlag, cfg.APIAddr, cfg.Dev, a.beyond(), net.DefaultResolver.LookupNetIP); err != nil {
@@ -224,6 +266,10 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 	}
 	defer a.listener.Close()
 	a.apiAddr = a.listener.Addr().String()
+	if err := a.locate(ctx, net.DefaultResolver.LookupNetIP); err != nil {
+		return err
+	}
+	defer a.closePeers()
 	if err := a.listenRedis(ctx); err != nil {
 		return err
 	}
@@ -231,49 +277,66 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 		defer a.redis.Close()
 	}
 	if cfg.PprofAddr != "" {
-		if a.profiles, err = listenProfiles(ctx, cfg.PprofAddr, net.DefaultResolver.LookupNetIP, cfg.Logger); err != nil {
+		a.profiles, err = listenProfiles(ctx, cfg.PprofAddr, cfg.Profiles, net.DefaultResolver.LookupNetIP, cfg.Logger)
+		if err != nil {
 			return err
 		}
 		defer a.profiles.listener.Close()
 	}
-	if a.tracing, err = startTracing(ctx, cfg.Trace, cfg.NodeName, cfg.Version, cfg.Logger.Named("trace")); err != nil {
-		return err
+	if cfg.Trace != nil {
+		tracer, end, err := cfg.Trace.Start(ctx, cfg.NodeName, cfg.Version, cfg.Logger.Named("trace"))
+		if err != nil {
+			return err
+		}
+		defer end()
+		a.cfg.Edge.Tracer = tracer
 	}
-	defer a.tracing.end(ctx)
 	if err := a.assemble(ctx); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, a.node.Close()) }()
-	if cfg.Durability == durabilityMemory {
+	if cfg.Node.Durability == node.DurabilityMemory {
 		cfg.Logger.Warn("revocations are lost when this process ends, because of --durability=memory")
 	}
 	a.logApps()
 	a.banner(cfg.Stdout)
-	return a.waysOut(a.run(ctx))
+	if cfg.ClientTLS != nil {
+		cfg.ClientTLS(a.clientTLS.ClientConfig(""))
+	}
+	if cfg.Assembled != nil {
+		cfg.Assembled(a.edge)
+	}
+	if cfg.Listening != nil {
+		cfg.Listening(a.apiAddr)
+	}
+	return a.withAdvice(a.run(ctx))
 }
 
 func (a *agent) nodeConfig(key revocation.Key, members *node.ClusterConfig) node.Config {
-	durability := node.DurabilityDisk
-	if a.cfg.Durability == durabilityMemory {
-		durability = node.DurabilityMemory
+	c := a.cfg.Node
+	c.Name, c.Version, c.Logger = a.cfg.NodeName, a.cfg.Version, a.cfg.Logger
+	c.Dir, c.RingFile = filepath.Join(a.dir, journalDir), filepath.Join(a.dir, ringFile)
+	c.Key, c.Policy, c.Cluster = key, a.verifier.Policy(), members
+	if !a.cfg.Dev || a.cfg.IssuersFile != "" || len(a.cfg.Domain.given()) > 0 { // plain --dev takes no claim names
+		c.Digests = a.verifier.Digests
 	}
-	return node.Config{
-		Name: a.cfg.NodeName, Version: a.cfg.Version,
-		Durability: durability, Dir: filepath.Join(a.dir, journalDir),
-		Key: key, RingFile: filepath.Join(a.dir, ringFile), Policy: a.verifier.Policy(),
-		Store:  ttlstore.Config{MaxItems: a.cfg.MaxRecords, MaxBytes: a.fitMemory(memoryLimit(os.DirFS("/")))},
-		Logger: a.cfg.Logger, Cluster: members, MaxStaleness: a.cfg.Cluster.MaxStaleness, AckTimeout: a.cfg.Cluster.AckTimeout,
-		NodeRecords: a.cfg.Cluster.NodeRecords, NodeRate: a.cfg.Cluster.NodeRate, IssuerRecords: a.cfg.IssuerRecords,
+	if members != nil {
+		members.Digests = a.digestsOf
 	}
+	if a.cfg.FitMemory != nil {
+		c.Store.MaxBytes = a.cfg.FitMemory(c.Store.MaxBytes, a.cfg.Logger)
+	}
+	return c
 }
 
-// beyond reports whether the API may listen on addresses beyond loopback.
-func (a *agent) beyond() bool { return a.tls != nil || a.cfg.Insecure || len(a.cfg.Apps) > 0 }
+// beyond reports whether the API may listen on non-loopback addresses.
+func (a *agent) beyond() bool { return a.tls != nil || a.cfg.Edge.Insecure || len(a.cfg.Apps) > 0 }
 
 func (a *agent) assemble(ctx context.Context) (err error) {
-	if a.verifier, err = a.issuers(); err != nil { // before any write
+	if a.verifier, err = a.issuers(); err != nil { // fail on bad issuers before anything is written
 		return err
 	}
+	lost := a.lostJournal()
 	if err := os.MkdirAll(a.dir, 0o700); err != nil {
 		return fmt.Errorf("--data-dir: %w", err)
 	}
@@ -281,7 +344,7 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if a.dev != nil { // the dev issuer also signs tokens
+	if a.dev != nil { // rebuild the verifier, now with the dev issuer
 		if a.verifier, err = a.issuers(); err != nil {
 			return err
 		}
@@ -291,18 +354,21 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 		return err
 	}
 	if a.node, err = node.New(a.nodeConfig(key, members)); err != nil {
-		return fmt.Errorf("node %s: %w", a.cfg.NodeName, a.waysOut(err))
+		return fmt.Errorf("node %s: %w", a.cfg.NodeName, a.withAdvice(err))
 	}
 	if err := a.openAudit(); err != nil {
 		return errors.Join(err, a.node.Close())
 	}
-	c := edge.Config{
-		Settings: a.cfg.Fronts, Node: a.node, Verifier: a.verifier, Dev: a.dev, Version: a.cfg.Version,
-		RedisValues: filepath.Join(a.dir, redisValuesFile), Linger: a.cfg.ShutdownDelay, Rates: a.cfg.Rates,
-		Insecure: a.cfg.Insecure, Apps: a.cfg.Apps.contain(), Credentials: a.known,
-		Audit: a.audit, AuditValues: a.cfg.Audit.Values, AuditGoOn: a.cfg.Audit.OnFailure == auditContinue,
-		Logger: a.cfg.Logger, Tracer: a.tracing.tracer(),
+	c := a.cfg.Edge
+	c.Node, c.Verifier, c.Dev, c.Audit = a.node, a.verifier, a.dev, a.audit
+	c.Version, c.Logger = a.cfg.Version, a.cfg.Logger
+	c.RedisValues, c.Apps, c.Credentials = filepath.Join(a.dir, redisValuesFile), a.cfg.Apps.contain(), a.callers.all()
+	c.Notes = a.accessNotes
+	if lost {
+		a.cfg.Logger.Error(journalLost, "dir", a.dir)
+		c.Warning = journalLost
 	}
+	c.IssuerDir = filepath.Join(a.dir, issuerDir)
 	c.KeyFile, c.Identity, c.Peer, c.Leave = a.keyFile(), a.tellIdentity, a.peer, sync.OnceFunc(func() { close(a.left) })
 	if a.tls != nil {
 		c.TLS, c.CertificateEnds = a.tls.ServerConfig(), a.tls.NotAfter
@@ -314,12 +380,15 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 	return nil
 }
 
-// identity returns the fingerprint key. It also sets the issuer of a dev node.
+// identity loads or creates the fingerprint key, with which claims are hashed. For a dev node it also sets up the
+// built-in token issuer. A dev node with --join gets both from the node that it joins.
 func (a *agent) identity(ctx context.Context) (key revocation.Key, err error) {
 	if !a.cfg.Dev {
-		if a.cfg.KeyFile == "" {
+		if a.cfg.hasSecret() {
+			key, err = a.secretKey()
+		} else if a.cfg.KeyFile == "" {
 			key, err = ownKey(a.dir)
-		} else if key, err = readKey(a.cfg.KeyFile); err != nil {
+		} else if key, err = ReadKey(a.cfg.KeyFile); err != nil {
 			err = fmt.Errorf("--key-file: %w", err)
 		}
 		if err != nil {
@@ -329,7 +398,7 @@ func (a *agent) identity(ctx context.Context) (key revocation.Key, err error) {
 		return key, nil
 	}
 	var join func() (*identity, error)
-	if addrs := a.cfg.Cluster.Join; len(addrs) > 0 {
+	if addrs := a.cfg.Cluster.Gossip.Seeds; len(addrs) > 0 {
 		told, err := a.devJoin(ctx, addrs)
 		if err != nil {
 			return key, err
@@ -355,12 +424,13 @@ func (a *agent) identity(ctx context.Context) (key revocation.Key, err error) {
 	return id.key, nil
 }
 
-// keyFile returns the path of the fingerprint key.
 func (a *agent) keyFile() string {
 	path := filepath.Join(a.dir, ownKeyFile)
 	switch {
 	case a.dev != nil:
 		path = filepath.Join(a.dir, identityFile)
+	case a.cfg.hasSecret():
+		path = a.cfg.ClusterSecretFile
 	case a.cfg.KeyFile != "":
 		path = a.cfg.KeyFile
 	}
@@ -370,7 +440,7 @@ func (a *agent) keyFile() string {
 	return path
 }
 
-// tellIdentity returns the identity for a dev node that joins this one.
+// tellIdentity returns the response of the Identity RPC, with the current gossip address.
 func (a *agent) tellIdentity() *revokdv1.IdentityResponse {
 	answer := proto.Clone(a.identityAnswer).(*revokdv1.IdentityResponse)
 	if g := a.node.Gossip(); g != nil {
@@ -398,7 +468,8 @@ func (a *agent) warnInsecure(ctx context.Context, every time.Duration) {
 	}
 }
 
-// run runs the parts of the agent. The API ends first, because its accepted requests still need the node.
+// run runs the components until ctx ends or one fails. The listeners stop first, because the requests that they are
+// draining still need the node.
 func (a *agent) run(ctx context.Context) error {
 	below, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
@@ -409,6 +480,9 @@ func (a *agent) run(ctx context.Context) error {
 	if a.tls != nil {
 		g.Go(func() error { return a.tls.Run(below) })
 	}
+	if a.tls != nil || a.cfg.CredentialsFile != "" {
+		g.Go(func() error { a.watchCallers(below); return nil })
+	}
 	if a.profiles != nil {
 		g.Go(func() error { return a.profiles.serve(below) })
 	}
@@ -416,35 +490,38 @@ func (a *agent) run(ctx context.Context) error {
 		reloads(below, a.cfg.Reload, a.cfg.Logger, a.reload, func() []any { return []any{"issuers", len(a.verifier.Keys()), "tls", a.tls != nil} })
 		return nil
 	})
-	if a.cfg.Insecure {
+	if a.cfg.Dev && len(a.seeds) == 0 {
+		g.Go(func() error { a.adviseReset(below, a.node); return nil })
+	}
+	if a.cfg.Edge.Insecure {
 		g.Go(func() error { a.warnInsecure(below, insecureEvery); return nil })
 	}
 	g.Go(func() error {
-		supervise(below, a.cfg.Supervisor.watchdog, a.node, a.tell)
+		supervise(below, a.cfg.Supervisor.watchdog, a.node, a.notify)
 		return nil
 	})
 	g.Go(func() error {
 		select {
 		case <-ctx.Done():
-			a.tell("STOPPING=1")
+			a.notify("STOPPING=1")
 			if g := a.node.Gossip(); g != nil {
-				g.AnnounceLeaving() // the API still answers
+				g.AnnounceLeaving() // the API keeps serving for --shutdown-delay
 			}
 		case <-below.Done():
 		}
 		return nil
 	})
-	front, stopFront := context.WithCancel(ctx)
-	defer stopFront()
-	defer context.AfterFunc(below, stopFront)() // if the node fails, the API ends too
+	serving, stopServing := context.WithCancel(ctx)
+	defer stopServing()
+	defer context.AfterFunc(below, stopServing)() // if the node fails, the API ends too
 	g.Go(func() error {
 		defer stop()
-		return a.serve(front)
+		return a.serve(serving)
 	})
 	g.Go(func() error {
 		select {
 		case <-a.left: // the node has left the cluster
-			stopFront()
+			stopServing()
 		case <-below.Done():
 		}
 		return nil
@@ -456,7 +533,8 @@ func (a *agent) run(ctx context.Context) error {
 	return err
 }
 
-// banner prints the addresses of the node and commands to try. It writes once, so that no line of the log comes in between.
+// banner prints the node's addresses and commands to try. It uses a single write, so that log lines cannot interleave
+// with it.
 func (a *agent) banner(out io.Writer) {
 	w := new(bytes.Buffer)
 	defer func() { _, _ = w.WriteTo(out) }()
@@ -465,7 +543,7 @@ func (a *agent) banner(out io.Writer) {
 		url = "https://" + a.listener.Addr().String()
 	}
 	durability := "kept in " + a.dir
-	if a.cfg.Durability == durabilityMemory {
+	if a.cfg.Node.Durability == node.DurabilityMemory {
 		durability = "in memory only, and lost when this process ends"
 	}
 	fmt.Fprintf(w, "revokd %[1]s, node %[2]s\n  API          %[3]s\n  console      %[3]s/console\n", a.cfg.Version, a.cfg.NodeName, url)

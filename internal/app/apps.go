@@ -10,17 +10,19 @@ import (
 	"strings"
 )
 
-// attachedNetworks stands for all networks in which the machine or container has an address.
+// attachedNetworks is the value of --app-network that means all networks in which this machine or container has an
+// address.
 const attachedNetworks = "attached"
 
-// AppNetworks are the networks from which applications may call without TLS. The applications may check and revoke, but get neither keys nor administration.
-// The zero AppNetworks is empty.
+// AppNetworks are the networks from which applications may call without TLS. The applications may check and revoke, but
+// get neither keys nor administration. The zero AppNetworks is empty.
 type AppNetworks []string
 
 // parse returns the prefixes, and whether the attached networks are included.
 func (n AppNetworks) parse() (prefixes []netip.Prefix, attached bool, err error) {
 	for _, text := range n {
-		if text = strings.TrimSpace(text); text == attachedNetworks {
+		text = strings.TrimSpace(text)
+		if text == attachedNetworks {
 			attached = true
 			continue
 		}
@@ -47,19 +49,23 @@ func (c *AgentConfig) validateApps() error {
 	switch {
 	case c.Dev:
 		return errors.New("--app-network: conflict: a node with --dev is for this machine only. To start one for your application, use --jwt-secret-file")
-	case c.TLS.enabled() || c.Insecure:
+	case c.hasSecret():
+		return errors.New("--app-network: conflict: with --cluster-secret-file all callers use TLS. " +
+			"Give applications a REVOKD_URL (revokd url), or move the flag to a revokd sidecar")
+	case c.TLS.enabled() || c.Edge.Insecure:
 		return errors.New("--app-network: conflict: it is only for a node without TLS, and replaces --insecure")
 	case c.Cluster.enabled():
 		return errors.New("--app-network: conflict: the nodes of a cluster need TLS: use --tls-cert, --tls-key and --tls-ca, and give applications a bearer token (--credentials)")
 	}
-	if c.APIAddr == DefaultAPIAddr { // which no network reaches
+	if c.APIAddr == DefaultAPIAddr { // loopback is unreachable from those networks: listen on all interfaces
 		c.APIAddr = strings.TrimPrefix(DefaultAPIAddr, "127.0.0.1")
 	}
 	_, _, err := c.Apps.parse()
 	return err
 }
 
-// contain returns the test of a connection's addresses for [access.Config.Apps], or nil if there are no networks.
+// contain returns the predicate for [access.Config.Apps], which reports whether a connection comes from one of the
+// networks in n. It returns nil if n is empty.
 func (n AppNetworks) contain() func(local, remote netip.Addr) bool {
 	prefixes, attached, err := n.parse()
 	if err != nil || len(n) == 0 {
@@ -67,7 +73,7 @@ func (n AppNetworks) contain() func(local, remote netip.Addr) bool {
 	}
 	return func(local, remote netip.Addr) bool {
 		in := func(p netip.Prefix) bool { return p.Contains(remote) }
-		// The networks of a container can change while it runs.
+		// Look up the attached networks every time, because a running container can join and leave networks.
 		return slices.ContainsFunc(prefixes, in) || attached && slices.ContainsFunc(attachedTo(), func(p netip.Prefix) bool { return p.Contains(local) && p.Contains(remote) })
 	}
 }
@@ -84,7 +90,7 @@ func inContainer() bool {
 
 // attachedTo returns the networks in which this machine has an address.
 func attachedTo() (networks []netip.Prefix) {
-	addrs, _ := net.InterfaceAddrs() // after an error no address is accepted
+	addrs, _ := net.InterfaceAddrs() // on error the list is empty, which denies access
 	for _, a := range addrs {
 		p, err := netip.ParsePrefix(a.String())
 		if err == nil && !p.Addr().IsLoopback() {
@@ -94,11 +100,13 @@ func attachedTo() (networks []netip.Prefix) {
 	return networks
 }
 
-// logApps logs the networks whose applications may call. The log shows a network that is wider than intended, and a container that no other container can
-// reach.
+// logApps logs the networks that may call the API, so that an operator notices one that is too wide. In a container
+// that listens only on loopback, it suggests --app-network.
 func (a *agent) logApps() {
 	if len(a.cfg.Apps) == 0 {
-		if at, _ := a.listener.Addr().(*net.TCPAddr); at != nil && at.IP.IsLoopback() && !a.cfg.Dev && !a.cfg.Cluster.enabled() && inContainer() {
+		at, _ := a.listener.Addr().(*net.TCPAddr)
+		allowed := !a.cfg.Dev && !a.cfg.Cluster.enabled() && !a.cfg.hasSecret() // each conflicts with the flag
+		if allowed && at != nil && at.IP.IsLoopback() && inContainer() {
 			a.cfg.Logger.Info("only this container can reach the API; with --app-network attached, applications in other containers can check and revoke")
 		}
 		return
@@ -107,5 +115,6 @@ func (a *agent) logApps() {
 	if attached {
 		prefixes = append(prefixes, attachedTo()...)
 	}
-	a.cfg.Logger.Info("applications on these networks may check and revoke without TLS", "networks", fmt.Sprint(prefixes), "credentials", a.known != nil)
+	a.cfg.Logger.Info("applications on these networks may check and revoke without TLS",
+		"networks", fmt.Sprint(prefixes), "credentials", a.cfg.CredentialsFile != "")
 }

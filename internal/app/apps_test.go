@@ -37,8 +37,8 @@ func TestAppNetworksRefused(t *testing.T) {
 	for want, change := range map[string]func(*AgentConfig){
 		"--dev is for this machine":   func(c *AgentConfig) { c.Dev = true },
 		"without TLS":                 func(c *AgentConfig) { c.TLS = TLSConfig{"a", "b", "c"} },
-		"replaces --insecure":         func(c *AgentConfig) { c.Insecure = true },
-		"nodes of a cluster":          func(c *AgentConfig) { c.Cluster.Join = []string{"n1:7956"} },
+		"replaces --insecure":         func(c *AgentConfig) { c.Edge.Insecure = true },
+		"nodes of a cluster":          func(c *AgentConfig) { c.Cluster.Gossip.Seeds = []string{"n1:7956"} },
 		"0.0.0.0/0: not allowed":      func(c *AgentConfig) { c.Apps = AppNetworks{"0.0.0.0/0"} },
 		"::/0: not allowed":           func(c *AgentConfig) { c.Apps = AppNetworks{"::/0"} },
 		"shop: malformed":             func(c *AgentConfig) { c.Apps = AppNetworks{"shop"} },

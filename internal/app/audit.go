@@ -1,43 +1,27 @@
 package app
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"github.com/revokd/revokd/internal/audit"
 	"github.com/revokd/revokd/internal/textfile"
 )
 
-// AuditConfig configures the audit log. Zero fields mean the defaults.
+// AuditConfig configures the audit log. Zero fields mean the defaults. Dir defaults to audit in the node's directory.
 type AuditConfig struct {
-	Dir       string        // default: in the node's data
-	Values    bool          // log the values of claims, and not only their names
-	OnFailure string        // refuse (the default): no changes while the log cannot be written; continue: lines are lost and counted
-	KeyFile   string        // file with the key of the chain, in hex; empty: no key
-	FileBytes int64         // see audit.Config
-	FileAge   time.Duration // see audit.Config
-	Files     int           // see audit.Config
+	audit.Config
+	KeyFile string // file with the key of the hash chain, in hex; empty: no key
 }
 
-// What happens while the audit cannot be written.
-const (
-	auditRefuse   = "refuse"
-	auditContinue = "continue"
-)
-
-// auditDir is the name of a subdirectory in the data of a node.
+// auditDir is the default directory of the audit log, within the node's directory.
 const auditDir = "audit"
 
 // config returns the configuration of the audit log, for a node with its data in dir.
 func (c *AuditConfig) config(dir string) (audit.Config, error) {
-	if c.OnFailure != "" && c.OnFailure != auditRefuse && c.OnFailure != auditContinue {
-		return audit.Config{}, errors.New("--audit-on-failure: malformed: refuse or continue")
-	}
-	cfg := audit.Config{Dir: c.Dir, FileBytes: c.FileBytes, FileAge: c.FileAge, Files: c.Files}
+	cfg := c.Config
 	if cfg.Dir == "" {
 		cfg.Dir = filepath.Join(dir, auditDir)
 	}
@@ -70,7 +54,6 @@ func AuditKeys(paths []string) (keys []audit.Key, err error) {
 	return keys, nil
 }
 
-// openAudit opens the audit log of the node.
 func (a *agent) openAudit() error {
 	cfg, err := a.cfg.Audit.config(a.dir)
 	if err != nil {

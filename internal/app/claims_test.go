@@ -17,7 +17,7 @@ func TestClaimFlags(t *testing.T) {
 		t.Fatal(err)
 	}
 	domain := DomainConfig{SecretFiles: []string{file}, UserClaim: "userId", SessionClaim: "family"}
-	v, err := newVerifier(&domain, "", hclog.NewNullLogger())
+	v, err := newVerifier(&domain, "", "", hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,20 +13,23 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster"
+	"github.com/revokd/revokd/internal/clustersecret"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
 
-// Data names the data of one node, for commands that work without the node. Either Path or DataDir is required.
+// Data locates a node's data directory, for commands that work on its files directly. Either Path or DataDir is
+// required.
 type Data struct {
 	Path     string // directory of the node, or of the journal in it
 	DataDir  string
 	NodeName string // empty: the only node that has data in DataDir
-	KeyFile  string // for Restore; empty: the key that the node has made
+	KeyFile  string // fingerprint key for Restore; empty: the key in the node's directory
+	// SecretFile is a cluster secret, whose fingerprint key Restore uses if there is no KeyFile.
+	SecretFile string
 }
 
-// dir returns the directory of the node.
 func (d Data) dir() (string, error) {
 	switch {
 	case d.Path != "":
@@ -53,6 +56,15 @@ func (d Data) dir() (string, error) {
 		return filepath.Join(d.DataDir, names[0]), nil
 	}
 	return "", fmt.Errorf("--node-name: missing: %d nodes have data in %s: %s", len(names), d.DataDir, strings.Join(names, ", "))
+}
+
+// Exists reports whether the node has a directory.
+func (d Data) Exists() bool {
+	dir, err := d.dir()
+	if err == nil {
+		_, err = os.Stat(dir)
+	}
+	return err == nil
 }
 
 // nodes returns the names of the nodes that have data in DataDir.
@@ -136,19 +148,28 @@ func (d Data) Restore(ctx context.Context, backup io.Reader) (dir string, info n
 
 func (d Data) key(dir string) (revocation.Key, error) {
 	if d.KeyFile != "" {
-		key, err := readKey(d.KeyFile)
+		key, err := ReadKey(d.KeyFile)
 		if err != nil {
 			return key, fmt.Errorf("--key-file: %w", err)
 		}
 		return key, nil
 	}
-	if key, err := readKey(filepath.Join(dir, ownKeyFile)); !errors.Is(err, os.ErrNotExist) {
+	if d.SecretFile != "" {
+		secret, err := clustersecret.Read(d.SecretFile)
+		if err != nil {
+			return revocation.Key{}, fmt.Errorf("--cluster-secret-file: %w", err)
+		}
+		return secret.Key(), nil
+	}
+	if key, err := ReadKey(filepath.Join(dir, ownKeyFile)); !errors.Is(err, os.ErrNotExist) {
 		return key, err
 	}
 	id, err := loadIdentity(filepath.Join(dir, identityFile))
 	switch {
 	case errors.Is(err, os.ErrNotExist):
-		return revocation.Key{}, fmt.Errorf("--key-file: missing: a backup is of no use without the fingerprint key that the node had. If the node made it, it is in its %s, or of a dev node in its %s, which must be in %s first",
+		return revocation.Key{}, fmt.Errorf("--key-file: missing: a backup is of no use without the fingerprint "+
+			"key that the node had. A cluster secret has it (--cluster-secret-file). If the node made it, "+
+			"it is in its %s, or of a dev node in its %s, which must be in %s first",
 			ownKeyFile, identityFile, dir)
 	case err != nil:
 		return revocation.Key{}, err
@@ -156,13 +177,37 @@ func (d Data) key(dir string) (revocation.Key, error) {
 	return id.key, nil
 }
 
-// waysOut adds advice to errors that stop a start, such as a damaged journal.
-func (a *agent) waysOut(err error) error {
+// journalLost is the warning of a single node that has started empty beside the other files of an earlier run.
+const journalLost = "the journal was missing at the start, although the node has run here before. " +
+	"Tokens that it had revoked are accepted again. If you have restored a backup, it is in another directory: " +
+	"stop the node, move the new journal away, and run revokd restore with this node's --data-dir"
+
+// lostJournal reports whether a single node is about to start empty in a directory that it has used before. A node of a
+// cluster gets the revocations from its peers, unless it forms the cluster by itself.
+func (a *agent) lostJournal() bool {
+	hasPeers := a.cfg.Cluster.enabled() && a.cfg.Cluster.BootstrapExpect != 1
+	if a.cfg.Dev || hasPeers || a.cfg.Node.Durability == node.DurabilityMemory || hasJournal(a.dir) {
+		return false
+	}
+	return slices.ContainsFunc([]string{ownKeyFile, auditDir}, func(name string) bool {
+		_, err := os.Stat(filepath.Join(a.dir, name))
+		return err == nil
+	})
+}
+
+// withAdvice adds the remedy to startup errors that have one, such as a damaged journal.
+func (a *agent) withAdvice(err error) error {
 	if errors.Is(err, cluster.ErrNoKey) {
 		return fmt.Errorf("--gossip-addr: %w. --gossip-key-file names the file of the key (`%s keys generate` makes one)", err, a.cfg.Command)
 	}
 	if errors.Is(err, cluster.ErrAdvertise) {
 		return fmt.Errorf("--gossip-advertise: missing: --gossip-addr is all interfaces, and %w: set the ip:port at which other nodes reach this one", cluster.ErrAdvertise)
+	}
+	if errors.Is(err, journal.ErrKeyMismatch) && a.cfg.hasSecret() {
+		return fmt.Errorf("--cluster-secret-file: %w. Use the secret of this node's cluster, or make one that keeps "+
+			"the node's fingerprint key: %s secret new --key-file FILE. If the node has never been ready, "+
+			"remove %s instead",
+			err, a.cfg.Command, shellWord(a.dir))
 	}
 	var damage *journal.DamageError
 	if !errors.As(err, &damage) && !errors.Is(err, revocation.ErrUnknownShape) && !errors.Is(err, revocation.ErrRecord) {

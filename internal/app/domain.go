@@ -13,16 +13,21 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// DomainConfig says who signs the tokens, with flags in place of a file of issuers. All tokens then belong together, whatever their iss is.
+// DomainConfig configures a single token issuer by flags, instead of an --issuers file. All tokens then share one
+// namespace of users and sessions, whatever their iss is.
 type DomainConfig struct {
-	SecretFiles []string // each has a secret or a public key; a token may be signed with any of them
-	JWKSURL     string
-	Issuer      string // accept only tokens of this issuer, whose keys are found by discovery
-	// NoIssuer: the node verifies no tokens, and answers about claims only.
+	SecretFiles []string // files with a secret or a public key; a token may be signed with any of them
+	// Secret and PublicKey take the place of SecretFiles in a node inside another program; see [token.Issuer].
+	Secret    []byte
+	PublicKey any
+	JWKSURL   string
+	Issuer    string // accept only tokens of this issuer, whose keys are found by discovery
+	// NoIssuer means that the node verifies no tokens and only checks claims that callers have verified.
 	NoIssuer bool
-	// TokenLifetime is the lifetime of the tokens. The default of 90 days does not apply to tokens without iat, whose lifetime is then unknown.
+	// TokenLifetime is the longest lifetime of a token. If it is zero, tokens with an iat claim are assumed to live at
+	// most 90 days, and nothing is assumed about the others.
 	TokenLifetime time.Duration
-	// UserClaim and SessionClaim name the user and the session in the tokens. Empty: the usual claims.
+	// UserClaim and SessionClaim are the claims that identify user and session. Empty: sub, sid or common equivalents.
 	UserClaim, SessionClaim string
 }
 
@@ -30,7 +35,7 @@ const defaultTokenLifetime = 90 * 24 * time.Hour
 
 func (d *DomainConfig) given() []string {
 	var flags []string
-	if len(d.SecretFiles) > 0 {
+	if len(d.SecretFiles) > 0 || d.Secret != nil || d.PublicKey != nil {
 		flags = append(flags, "--jwt-secret-file")
 	}
 	if d.JWKSURL != "" {
@@ -45,7 +50,8 @@ func (d *DomainConfig) given() []string {
 	return flags
 }
 
-// sharedKeys are hosts of key sets that a provider uses for all its customers.
+// sharedKeys are JWKS hosts whose keys sign the tokens of all the provider's customers, so that a valid signature alone
+// proves nothing.
 var sharedKeys = []string{
 	"login.microsoftonline.com", "sts.windows.net", "login.windows.net", "login.microsoftonline.us", "login.partner.microsoftonline.cn",
 	"www.googleapis.com",
@@ -90,7 +96,8 @@ func (d *DomainConfig) validate(issuersFile string, dev bool) error {
 	return nil
 }
 
-// validClaim checks the flag that names the claim of a role.
+// validClaim validates name as the value of --user-claim or --session-claim; role is "user" or "session". domain
+// reports whether an issuer is configured by flags.
 func validClaim(role, name string, domain bool, issuersFile string) error {
 	flag := "--" + role + "-claim"
 	_, err := revocation.CanonicalName(name)
@@ -114,15 +121,25 @@ func validClaim(role, name string, domain bool, issuersFile string) error {
 // manyTenants matches paths of Microsoft Entra that stand for several tenants.
 var manyTenants = regexp.MustCompile(`^/(common|organizations|consumers)(/|$)`)
 
-// issuer returns the issuer for the verifier. ok is false if none of the flags is set.
+// Verifier returns the token verifier of a node that has only these settings.
+func (d *DomainConfig) Verifier() (*token.Verifier, error) {
+	if err := d.validate("", false); err != nil {
+		return nil, err
+	}
+	issuer, _ := d.issuer() // validate has made sure that there is one
+	return token.NewVerifier(token.Config{Issuers: []token.Issuer{issuer}, Together: true})
+}
+
+// issuer converts d for the token verifier. ok is false if no flag configures an issuer.
 func (d *DomainConfig) issuer() (i token.Issuer, ok bool) {
 	lifetime := d.TokenLifetime
 	if lifetime == 0 {
 		lifetime = defaultTokenLifetime
 	}
-	name := strings.TrimSuffix(d.Issuer, "/.well-known/openid-configuration") // providers show the URL with this suffix
+	name := strings.TrimSuffix(d.Issuer, "/.well-known/openid-configuration") // users often paste the discovery URL
 	return token.Issuer{
 		Name: name, Discovery: d.Issuer != "", JWKSURL: d.JWKSURL, SecretFiles: d.SecretFiles, NoKeys: d.NoIssuer,
+		Secret: d.Secret, PublicKey: d.PublicKey,
 		MaxTokenLifetime: lifetime, LifetimeWithoutIAT: d.TokenLifetime,
 		UserClaim: d.UserClaim, SessionClaim: d.SessionClaim,
 	}, len(d.given()) > 0

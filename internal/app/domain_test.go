@@ -144,6 +144,7 @@ func TestOwnKey(t *testing.T) {
 
 // A node with --dev says at once why it cannot join one without.
 func TestDevJoinsDev(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "secret.txt")
 	if err := os.WriteFile(file, []byte("super-secret\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -151,7 +152,7 @@ func TestDevJoinsDev(t *testing.T) {
 	r := run(t, AgentConfig{NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), Domain: DomainConfig{SecretFiles: []string{file}}})
 	err := Agent(t.Context(), AgentConfig{
 		Dev: true, NodeName: "n2", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(),
-		Cluster: ClusterConfig{GossipAddr: "127.0.0.1:0", Join: []string{r.url}},
+		Cluster: gossip(r.url),
 	})
 	if !errors.Is(err, errNotDev) {
 		t.Errorf("it joins a node without --dev: %v", err)

@@ -21,6 +21,7 @@ import (
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/clock"
 	"github.com/revokd/revokd/internal/front/gateway"
+	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/metrics"
 	"github.com/revokd/revokd/internal/nodeurl"
 	"github.com/revokd/revokd/internal/server"
@@ -33,11 +34,8 @@ import (
 type GatewayConfig struct {
 	Version string
 
-	Follow    []string  // API addresses of nodes: see client.Config.Addrs. Empty: REVOKD_URL
-	TLS       TLSConfig // for calls to nodes; the certificate must be that of a client, and can be missing if there is a TokenFile
-	TokenFile string    // file with a bearer token, in place of a certificate
-	// MaxStaleness is the largest age of the view that a majority of the nodes shares. Default 30 s.
-	MaxStaleness time.Duration
+	Client client.Config // configures the local replica; without Addrs, the nodes come from REVOKD_URL
+	TLS    TLSConfig     // for calls to nodes; a client certificate is optional if Client.TokenFile is set
 
 	APIAddr  string // address to listen on; default DefaultAPIAddr
 	Insecure bool   // allow addresses beyond loopback; tokens then cross the network unencrypted
@@ -46,11 +44,12 @@ type GatewayConfig struct {
 	Domain      DomainConfig
 	Gateway     gateway.Settings
 
-	ShutdownDelay time.Duration    // see [AgentConfig]
-	Reload        <-chan os.Signal // each signal makes it reload its issuers; nil: never
+	ShutdownDelay time.Duration    // how long to keep serving, while not ready, after ctx ends
+	Reload        <-chan os.Signal // each signal reloads the issuers; nil: never
 	Supervisor    Supervisor
-	Logger        hclog.Logger // nil: no log
-	Stdout        io.Writer    // for the address; nil: not printed
+	Process       meter.Collector // the metrics of the process; nil: none
+	Logger        hclog.Logger    // nil: no log
+	Stdout        io.Writer       // gets the listen address at startup; nil: not printed
 }
 
 func (c *GatewayConfig) validate() error {
@@ -64,7 +63,7 @@ func (c *GatewayConfig) validate() error {
 		c.Stdout = io.Discard
 	}
 	switch {
-	case len(c.Follow) == 0 && !nodeurl.IsSet():
+	case len(c.Client.Addrs) == 0 && !nodeurl.IsSet():
 		return errors.New("--follow: missing: the address of a node, host:port, whose revocations are copied; or REVOKD_URL")
 	case c.TLS.enabled() && c.TLS.CA == "":
 		return errors.New("--tls-ca: missing: the file with the authority of the nodes, to verify their certificates")
@@ -76,32 +75,32 @@ func (c *GatewayConfig) validate() error {
 	return c.Domain.validate(c.IssuersFile, false)
 }
 
-// follower is the replica of a gateway or a sidecar.
+// follower holds the replica and the token verifier of a gateway or sidecar.
 type follower struct {
 	cfg      GatewayConfig
-	replicas client.Config
 	replica  atomic.Pointer[client.Client] // nil until a node has answered
 	verifier *token.Verifier
+	policy   atomic.Pointer[revocation.Policy] // of verifier
 }
 
-// newFollower returns a follower without a replica.
+// newFollower loads the issuers and TLS files. The replica is opened later, by follow.
 func newFollower(cfg GatewayConfig) (f *follower, err error) {
-	f = &follower{cfg: cfg, replicas: client.Config{
-		Addrs: cfg.Follow, TokenFile: cfg.TokenFile, MaxStaleness: cfg.MaxStaleness, Logger: cfg.Logger,
-	}}
-	if f.verifier, err = newVerifier(&cfg.Domain, cfg.IssuersFile, cfg.Logger); err != nil {
+	f = &follower{cfg: cfg}
+	f.cfg.Client.Logger = cfg.Logger
+	if f.verifier, err = newVerifier(&cfg.Domain, cfg.IssuersFile, "", cfg.Logger); err != nil {
 		return nil, err
 	}
+	f.setPolicy(f.verifier)
 	if cfg.TLS.enabled() {
-		if f.replicas.TLS, err = client.LoadTLS(cfg.TLS.Cert, cfg.TLS.Key, cfg.TLS.CA); err != nil {
+		if f.cfg.Client.TLS, err = client.LoadTLS(cfg.TLS.Cert, cfg.TLS.Key, cfg.TLS.CA); err != nil {
 			return nil, fmt.Errorf("--tls-cert, --tls-key, --tls-ca: %w", err)
 		}
 	}
 	return f, nil
 }
 
-// Gateway answers a proxy on this machine until ctx ends. It has a replica that follows the nodes, so an answer does not need the network. It starts and ends
-// like [Agent], even if no node can be reached.
+// Gateway serves the auth subrequests of a reverse proxy until ctx ends. It checks tokens against a local replica, so a
+// check needs no network round trip. It starts even if no node is reachable, and shuts down like [Agent].
 func Gateway(ctx context.Context, cfg GatewayConfig) error {
 	if err := cfg.validate(); err != nil {
 		return err
@@ -119,8 +118,10 @@ func Gateway(ctx context.Context, cfg GatewayConfig) error {
 	}
 	checker := service.NewChecker(f, f.verifier, cfg.Logger.Named("gateway"))
 	fronts := []server.Front{gateway.New(cfg.Gateway, checker)}
-	root := server.Route{Path: "/", Open: server.Anybody, Handler: http.NotFound} // a proxy that asks here gets 421
-	if err := cmp.Or(s.Add(root), edge.Mount(s, cfg.Version, fronts, checker, metrics.Follower(f.status))); err != nil {
+	// Register "/" so that a proxy that sends its auth subrequests there by mistake gets 421.
+	root := server.Route{Path: "/", Open: server.Anybody, Handler: http.NotFound}
+	_, err = edge.Mount(s, cfg.Version, fronts, checker, metrics.Follower(f.status), cfg.Process)
+	if err := cmp.Or(err, s.Add(root)); err != nil {
 		return err
 	}
 	listener, err := listen(ctx, apiFlag, cfg.APIAddr, false, cfg.Insecure, net.DefaultResolver.LookupNetIP)
@@ -131,15 +132,15 @@ func Gateway(ctx context.Context, cfg GatewayConfig) error {
 	return f.run(ctx, s, func(ctx context.Context) error { return s.Serve(ctx, listener) })
 }
 
-// run calls serve, and keeps the replica and the keys up to date until serve returns.
+// run calls serve, and keeps the replica and the issuers' signing keys up to date until serve returns.
 func (f *follower) run(ctx context.Context, s *server.Server, serve func(context.Context) error) error {
 	cfg := &f.cfg
 	below, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	g, below := errgroup.WithContext(below)
-	serving, stopFront := context.WithCancel(ctx)
-	defer stopFront()
-	defer context.AfterFunc(below, stopFront)()
+	serving, stopServing := context.WithCancel(ctx)
+	defer stopServing()
+	defer context.AfterFunc(below, stopServing)()
 	g.Go(func() error { return f.follow(below) })
 	g.Go(func() error { return f.verifier.Run(below) })
 	g.Go(func() error {
@@ -147,7 +148,7 @@ func (f *follower) run(ctx context.Context, s *server.Server, serve func(context
 		return nil
 	})
 	g.Go(func() error {
-		supervise(below, cfg.Supervisor.watchdog, followerPulse{s, f}, func(lines ...string) bool { return cfg.Supervisor.told(cfg.Logger, lines...) })
+		supervise(below, cfg.Supervisor.watchdog, followerPulse{s, f}, func(lines ...string) bool { return cfg.Supervisor.tryNotify(cfg.Logger, lines...) })
 		return nil
 	})
 	g.Go(func() error {
@@ -157,7 +158,7 @@ func (f *follower) run(ctx context.Context, s *server.Server, serve func(context
 	return g.Wait()
 }
 
-// followerPulse is the [pulse] of a process without a journal.
+// followerPulse reports the state of a gateway or sidecar to systemd. Neither has a journal to replay.
 type followerPulse struct {
 	server *server.Server
 	*follower
@@ -166,9 +167,9 @@ type followerPulse struct {
 func (followerPulse) Replayed() bool    { return true }
 func (p followerPulse) Ready() []string { return p.server.WaitingFor() }
 
-// Ready returns the reasons why checks do not get real answers.
+// Ready returns the reasons why checks currently yield Unknown, or nil if the replica is usable.
 func (f *follower) Ready() []string {
-	c := new(revocation.Claims) // a token that was issued just now
+	c := new(revocation.Claims) // probe with a token that was issued just now
 	c.SetIssuedAt(f.Now())
 	c.SetExpiresAt(f.Now() + 1000)
 	switch v := f.CheckAfter(context.Background(), c, service.Freshness{}, nil); v.Cause {
@@ -177,10 +178,11 @@ func (f *follower) Ready() []string {
 	case revocation.CauseStale:
 		return []string{fmt.Sprintf("the view of a majority of the nodes is %s old", v.Age.Round(time.Second))}
 	}
-	return nil
+	return edge.WaitingForKeys(f.verifier)
 }
 
-// CheckAfter implements [service.Replica]. The freshness is that of the client.
+// CheckAfter implements [service.Replica]. It ignores the requested freshness and applies the replica's own
+// MaxStaleness.
 func (f *follower) CheckAfter(
 	ctx context.Context, c *revocation.Claims, _ service.Freshness, after []string,
 ) revocation.Verdict {
@@ -191,9 +193,31 @@ func (f *follower) CheckAfter(
 	return replica.CheckContext(client.WithAfter(ctx, after...), c)
 }
 
+// Summarize implements [service.Summarizer].
+func (f *follower) Summarize(c *revocation.Claims, s revocation.Summary) revocation.Summary {
+	if replica := f.replica.Load(); replica != nil {
+		return client.InsideHost(replica).Summarize(c, s)
+	}
+	return s
+}
+
+// Clears implements [service.Summarizer], for a sidecar too. A gateway always asks for the default freshness.
+func (f *follower) Clears(s revocation.Summary, want service.Freshness) (v revocation.Verdict) {
+	if replica := f.replica.Load(); replica != nil {
+		return client.InsideHost(replica).Clears(s, insideFreshness(want))
+	}
+	return v
+}
+
 func (f *follower) Wall() (ms int64, believed bool) { return f.Now(), true }
 func (*follower) Now() int64                        { return clock.System().Now().UnixMilli() }
-func (f *follower) Policy() *revocation.Policy      { return new(f.verifier.Policy()) }
+func (f *follower) Policy() *revocation.Policy      { return f.policy.Load() }
+
+func (f *follower) setPolicy(v *token.Verifier) {
+	p := v.Policy()
+	_ = p.Validate() // fills in the defaults; token.NewVerifier has rejected an invalid policy
+	f.policy.Store(&p)
+}
 
 func (f *follower) status() metrics.Replica {
 	replica := f.replica.Load()
@@ -205,23 +229,25 @@ func (f *follower) status() metrics.Replica {
 }
 
 func (f *follower) reload(context.Context) error {
-	next, err := newVerifier(&f.cfg.Domain, f.cfg.IssuersFile, f.cfg.Logger)
+	next, err := newVerifier(&f.cfg.Domain, f.cfg.IssuersFile, "", f.cfg.Logger)
 	if err == nil {
+		f.setPolicy(next) // before Replace empties the cache of tokens, which holds their users
 		f.verifier.Replace(next)
 	}
 	return err
 }
 
-// Intervals and limits for a replica whose cluster has a new key.
+// Timing for replacing a replica after the cluster's fingerprint key has changed.
 const (
 	lookEvery  = 10 * time.Second
-	renewAfter = 3 // failed looks in a row
+	renewAfter = 3 // consecutive polls that must report the changed key
 	renewTime  = time.Minute
 )
 
-// follow keeps a replica until ctx ends. If no node accepts the replica any more, because the cluster has a new key, follow replaces it.
+// follow opens the replica and owns it until ctx ends. If the nodes keep rejecting it because the cluster has a new
+// fingerprint key, follow replaces it with a fresh one.
 func (f *follower) follow(ctx context.Context) error {
-	replica, err := client.Open(ctx, f.replicas)
+	replica, err := client.Open(ctx, f.cfg.Client)
 	if err != nil {
 		if ctx.Err() != nil {
 			return nil
@@ -229,7 +255,7 @@ func (f *follower) follow(ctx context.Context) error {
 		return fmt.Errorf("--follow or REVOKD_URL: %w", err)
 	}
 	f.replica.Store(replica)
-	defer func() { _ = f.replica.Load().Close() }() // an error would concern only memory that the process returns anyway
+	defer func() { _ = f.replica.Load().Close() }() // Close only frees memory, and the process is exiting
 	look := time.NewTicker(lookEvery)
 	defer look.Stop()
 	for alone := 0; ; {
@@ -238,8 +264,10 @@ func (f *follower) follow(ctx context.Context) error {
 			return nil
 		case <-look.C:
 		}
-		// A new replica lacks what the nodes have lost, so nothing but another key is a reason for one.
-		if alone++; !errors.Is(replica.Status().LastError, client.ErrKeyChanged) {
+		// Replace the replica only if the fingerprint key has changed, not for other errors: it may hold revocations
+		// that the nodes have lost, which a fresh replica would not get.
+		alone++
+		if !errors.Is(replica.Status().LastError, client.ErrKeyChanged) {
 			alone = 0
 		}
 		if alone < renewAfter {
@@ -248,17 +276,17 @@ func (f *follower) follow(ctx context.Context) error {
 		alone = 0
 		if next := f.renew(ctx); next != nil {
 			f.replica.Store(next)
-			_ = replica.Close() // as above
+			_ = replica.Close() // Close only frees memory
 			replica = next
 		}
 	}
 }
 
-// renew returns a replica that has caught up with a node, or nil if there is none.
+// renew opens a new replica and waits until it has caught up. It returns nil if that fails or exceeds renewTime.
 func (f *follower) renew(ctx context.Context) *client.Client {
 	ctx, cancel := context.WithTimeout(ctx, renewTime)
 	defer cancel()
-	next, err := client.Open(ctx, f.replicas)
+	next, err := client.Open(ctx, f.cfg.Client)
 	if err != nil {
 		return nil
 	}

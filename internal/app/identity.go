@@ -23,8 +23,8 @@ import (
 const (
 	identityFile = "identity.json"
 	journalDir   = "journal"
-	ringFile     = "fingerprint.ring" // the fingerprint keys, if there has been more than one
-	ownKeyFile   = "fingerprint.key"  // the key of a node that was started alone and without --key-file
+	ringFile     = "fingerprint.ring" // the key ring, written once the fingerprint key has been rotated
+	ownKeyFile   = "fingerprint.key"  // the key that a single node generates if it has no --key-file
 )
 
 const (
@@ -32,22 +32,21 @@ const (
 	maxIdentity     = 1 << 20
 )
 
-// identity is the key and the issuer that a dev node makes for itself. Without them its journal and its tokens are useless.
+// identity is what a dev node generates at its first start: the fingerprint key, without which its journal is useless,
+// and the token issuer, without which its tokens cannot be verified.
 type identity struct {
 	key    revocation.Key
 	issuer *devissuer.Issuer
 }
 
-// storedIdentity is the content of identityFile.
 type storedIdentity struct {
 	Version        int             `json:"version"`
 	FingerprintKey string          `json:"fingerprint_key"` // hex
 	Issuer         json.RawMessage `json:"issuer"`
 }
 
-// devIdentity loads the identity of a dev node, or makes one in a directory that has none.
-//
-// A node that joins others gets their identity from join. If it has an identity already, the two must be the same. join is nil if the node joins nobody.
+// devIdentity loads a dev node's identity from dir. If there is none, it stores the result of join, which fetches the
+// identity of another node, or a new identity if join is nil.
 func devIdentity(dir string, join func() (*identity, error)) (*identity, error) {
 	path := filepath.Join(dir, identityFile)
 	id, err := loadIdentity(path)
@@ -70,16 +69,18 @@ func devIdentity(dir string, join func() (*identity, error)) (*identity, error) 
 	return loadIdentity(path)
 }
 
-// hasJournal reports whether a directory has a journal. A new key would make that unreadable, and the node would look healthy without knowing anything.
+// hasJournal reports whether dir has, or may have, a journal. A new key must not be generated then: no stored
+// revocation would match, and the node would still look healthy.
 func hasJournal(dir string) bool {
 	entries, err := os.ReadDir(filepath.Join(dir, journalDir))
 	return err == nil && len(entries) > 0 || err != nil && !errors.Is(err, os.ErrNotExist)
 }
 
-// ownKey loads the fingerprint key of a node that was started alone, or makes one in a directory without a journal.
+// ownKey loads the fingerprint key of a single node without --key-file. It generates the key if dir has neither a key
+// nor a journal.
 func ownKey(dir string) (revocation.Key, error) {
 	path := filepath.Join(dir, ownKeyFile)
-	key, err := readKey(path)
+	key, err := ReadKey(path)
 	if !errors.Is(err, os.ErrNotExist) {
 		return key, err
 	}
@@ -92,7 +93,7 @@ func ownKey(dir string) (revocation.Key, error) {
 	if err != nil && !errors.Is(err, os.ErrExist) { // another process may have made it first
 		return key, fmt.Errorf("--data-dir: %w", err)
 	}
-	return readKey(path)
+	return ReadKey(path)
 }
 
 func loadIdentity(path string) (*identity, error) {
@@ -125,7 +126,7 @@ func makeIdentity() (*identity, error) {
 	return id, err
 }
 
-// joinedIdentity returns the identity that the joined node has sent.
+// joinedIdentity decodes the identity sent by the dev node that this one is joining.
 func joinedIdentity(told *revokdv1.IdentityResponse) (*identity, error) {
 	id := &identity{}
 	if copy(id.key[:], told.GetFingerprintKey()) != len(id.key) || id.key == (revocation.Key{}) {
@@ -146,8 +147,8 @@ func (id *identity) store(path string) error {
 	return atomicfile.Create(path, append(b, '\n'))
 }
 
-// readKey reads a file with a fingerprint key: 32 hex digits.
-func readKey(path string) (revocation.Key, error) {
+// ReadKey reads a file with a fingerprint key: 32 hex digits.
+func ReadKey(path string) (revocation.Key, error) {
 	b, err := textfile.Read(path, 4096)
 	if err != nil {
 		return revocation.Key{}, err

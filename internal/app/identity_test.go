@@ -56,7 +56,10 @@ func TestDevIdentityOnce(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range keys {
 		wg.Go(func() {
-			id, err := devIdentity(dir, nil)
+			id, err := devIdentity(dir, func() (*identity, error) {
+				shared, err := sharedIdentity()
+				return &identity{key: revocation.Key{byte(i + 1)}, issuer: shared.issuer}, err
+			})
 			if err != nil {
 				t.Error(err)
 				return
@@ -76,7 +79,7 @@ func TestDevIdentityRefuses(t *testing.T) {
 	good := func(t *testing.T) (dir string, stored map[string]any) {
 		t.Helper()
 		dir = t.TempDir()
-		if _, err := devIdentity(dir, nil); err != nil {
+		if _, err := devIdentity(dir, sharedIdentity); err != nil {
 			t.Fatal(err)
 		}
 		b, err := os.ReadFile(filepath.Join(dir, identityFile))
@@ -147,7 +150,7 @@ func TestReadKey(t *testing.T) {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		key, err := readKey(path)
+		key, err := ReadKey(path)
 		switch {
 		case want == "" && (err != nil || key[1] != 1):
 			t.Errorf("%q: %v, %v", text, key, err)

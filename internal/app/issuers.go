@@ -1,6 +1,7 @@
 package app
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,13 +11,17 @@ import (
 	"strings"
 	"time"
 
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/internal/textfile"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/token"
 )
 
 const maxIssuersFile = 1 << 20
 
-// issuersFile is the content of the file that --issuers names. docs/issuers.md describes each field.
+// issuersFile is the JSON schema of the --issuers file.
 type issuersFile struct {
 	Issuers []issuerJSON `json:"issuers"`
 }
@@ -25,11 +30,11 @@ type issuerJSON struct {
 	Issuer             *string      `json:"issuer"` // nil is an error; "" means tokens without iss
 	Discovery          bool         `json:"discovery"`
 	JWKSURL            string       `json:"jwks_url"`
-	SecretFile         texts        `json:"secret_file"`
+	SecretFile         stringList   `json:"secret_file"`
 	KeysFile           string       `json:"keys_file"`
-	Algorithms         texts        `json:"algorithms"`
-	Types              texts        `json:"types"`
-	Audiences          texts        `json:"audiences"`
+	Algorithms         stringList   `json:"algorithms"`
+	Types              stringList   `json:"types"`
+	Audiences          stringList   `json:"audiences"`
 	Leeway             jsonDuration `json:"leeway"`
 	Skew               jsonDuration `json:"skew"`
 	MaxTokenLifetime   jsonDuration `json:"max_token_lifetime"`
@@ -42,19 +47,19 @@ type issuerJSON struct {
 	ActorClaim         string       `json:"actor_claim"`
 	Logout             string       `json:"logout"`
 	LogoutAddress      string       `json:"logout_address"`
-	LogoutFor          texts        `json:"logout_for"`
+	LogoutFor          stringList   `json:"logout_for"`
 
 	Webhook  *webhookJSON    `json:"webhook"`
 	Keycloak *token.Keycloak `json:"keycloak"`
 }
 
 type webhookJSON struct {
-	SecretFile texts               `json:"secret_file"`
+	SecretFile stringList          `json:"secret_file"`
 	Provider   string              `json:"provider"`
 	Rules      []token.WebhookRule `json:"rules"`
 }
 
-// issuerFields returns the names of the fields of an entry.
+// issuerFields returns the JSON keys that an entry of the --issuers file may have.
 func issuerFields() []string {
 	var names []string
 	for f := range reflect.TypeFor[issuerJSON]().Fields() {
@@ -63,13 +68,13 @@ func issuerFields() []string {
 	return names
 }
 
-// texts is one text or a list of texts.
-type texts []string
+// stringList is a JSON value that may be one string or an array of strings.
+type stringList []string
 
-func (t *texts) UnmarshalJSON(b []byte) error {
+func (t *stringList) UnmarshalJSON(b []byte) error {
 	var one string
 	if json.Unmarshal(b, &one) == nil {
-		*t = texts{one}
+		*t = stringList{one}
 		return nil
 	}
 	var many []string
@@ -95,7 +100,6 @@ func (d *jsonDuration) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// readIssuers reads the file that --issuers names.
 func readIssuers(path string) ([]token.Issuer, error) {
 	b, err := textfile.Read(path, maxIssuersFile)
 	if err != nil {
@@ -104,8 +108,18 @@ func readIssuers(path string) ([]token.Issuer, error) {
 	return parseIssuers(b, path)
 }
 
-// FilesOfIssuers returns the files that a file of issuers names, if they are in the same directory or below it. The paths are relative to it. A copy of the
-// file needs them too.
+// digestsOf fetches the keyed digests of another node's issuers and keys. An earlier release has none.
+func (a *agent) digestsOf(ctx context.Context, name, addr string) (map[string]string, error) {
+	peer := a.peer(cluster.Member{Name: name, Meta: cluster.Meta{APIAddr: addr}})
+	res, err := peer.Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{}))
+	if err != nil {
+		return nil, err
+	}
+	return res.Msg.GetDigests(), nil
+}
+
+// FilesOfIssuers returns the key and secret files that the --issuers file at path refers to, relative to its directory,
+// so that setup can copy them along. Files outside that directory are omitted.
 func FilesOfIssuers(path string) ([]string, error) {
 	if _, err := Validate(path, ""); err != nil {
 		return nil, err
@@ -133,7 +147,7 @@ func FilesOfIssuers(path string) ([]string, error) {
 	return names, nil
 }
 
-// parseIssuers reads the content of the file at path.
+// parseIssuers parses b, the content of the --issuers file at path. File names in it are relative to that file.
 func parseIssuers(b []byte, path string) ([]token.Issuer, error) {
 	var file issuersFile
 	b = textfile.JSON(b)

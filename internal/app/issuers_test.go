@@ -15,7 +15,7 @@ func TestIssuersPage(t *testing.T) {
 	}
 	var rows []string
 	for line := range strings.Lines(string(page)) {
-		if name, ok := strings.CutPrefix(line, "| `"); ok {
+		if name, ok := strings.CutPrefix(line, "| `"); ok && name[0] != '"' { // with a quote it is a token's claim
 			name, _, _ = strings.Cut(name, "`")
 			rows = append(rows, name)
 		}

@@ -9,9 +9,11 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"golang.org/x/sync/errgroup"
 )
 
-// Flags with the address of a server.
+// Names of the flags for listen addresses, for error messages.
 const (
 	apiFlag   = "--api-addr"
 	redisFlag = "--redis-addr"
@@ -20,17 +22,17 @@ const (
 // lookup resolves a name, as [net.Resolver.LookupNetIP] does.
 type lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
 
-// listen opens the address in a flag. Without TLS it refuses addresses beyond loopback, because anybody who reached the port could revoke every token, and
-// tokens would cross the network unencrypted. beyond is set if there is TLS, or if the user allows it
-// anyway. A dev node always stays on loopback. If its port is taken, it uses a free one.
+// listen listens on addr, the value of flag. It rejects a non-loopback address unless beyond is set (TLS, --insecure or
+// --app-network), because anybody who reached the port could revoke every token. A dev node is always limited to
+// loopback, and falls back to a free port if its port is taken.
 func listen(ctx context.Context, flag, addr string, dev, beyond bool, resolve lookup) (net.Listener, error) {
 	at, err := serverAddress(ctx, flag, addr, dev, beyond, resolve)
 	if err != nil {
 		return nil, err
 	}
-	// The address is used and not the name, so that nothing can change between the check and the use.
+	// Listen on the IP address that was checked, not on the name, which could resolve differently a second time.
 	where := at.String()
-	if at.Addr() == netip.IPv6Unspecified() { // also works on machines without IPv6
+	if at.Addr() == netip.IPv6Unspecified() { // an empty host also works on machines without IPv6
 		where = net.JoinHostPort("", strconv.Itoa(int(at.Port())))
 	}
 	var lc net.ListenConfig
@@ -44,7 +46,7 @@ func listen(ctx context.Context, flag, addr string, dev, beyond bool, resolve lo
 	return ln, nil
 }
 
-// serverAddress returns the address on which a server listens, if that is allowed.
+// serverAddress resolves addr, the value of flag. It must be a loopback address unless beyond is set and dev is not.
 func serverAddress(ctx context.Context, flag, addr string, dev, beyond bool, resolve lookup) (netip.AddrPort, error) {
 	check := loopback
 	if beyond && !dev {
@@ -57,7 +59,7 @@ func serverAddress(ctx context.Context, flag, addr string, dev, beyond bool, res
 	return at, nil
 }
 
-// addresses returns the IP addresses of an address, at least one. An empty host means all interfaces.
+// addresses resolves host:port to at least one IP address and the port. An empty host means all interfaces.
 func addresses(ctx context.Context, addr string, resolve lookup) (ips []netip.Addr, port uint16, err error) {
 	host, text, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -82,7 +84,7 @@ func addresses(ctx context.Context, addr string, resolve lookup) (ips []netip.Ad
 	return ips, uint16(n), nil
 }
 
-// anywhere resolves an address. If a name has several, it returns the first.
+// anywhere resolves host:port without restrictions. If the host has several addresses, it returns the first.
 func anywhere(ctx context.Context, addr string, resolve lookup) (netip.AddrPort, error) {
 	ips, port, err := addresses(ctx, addr, resolve)
 	if err != nil {
@@ -91,14 +93,15 @@ func anywhere(ctx context.Context, addr string, resolve lookup) (netip.AddrPort,
 	return netip.AddrPortFrom(ips[0].Unmap(), port), nil
 }
 
-// loopback resolves an address. All addresses of a name must be loopback addresses.
+// loopback resolves host:port, and fails with errBeyond unless all of the host's addresses are loopback addresses.
 func loopback(ctx context.Context, addr string, resolve lookup) (netip.AddrPort, error) {
 	ips, port, err := addresses(ctx, addr, resolve)
 	if err != nil {
 		return netip.AddrPort{}, err
 	}
 	for _, ip := range ips {
-		switch ip = ip.Unmap(); {
+		ip = ip.Unmap()
+		switch {
 		case ip.IsUnspecified():
 			return netip.AddrPort{}, refused("all interfaces")
 		case !ip.IsLoopback():
@@ -108,10 +111,34 @@ func loopback(ctx context.Context, addr string, resolve lookup) (netip.AddrPort,
 	return netip.AddrPortFrom(ips[0].Unmap(), port), nil
 }
 
-// errBeyond: other machines may reach the address.
+// errBeyond means that a listen address is reachable from other machines although only loopback is allowed.
 var errBeyond = errors.New("not allowed")
 
 func refused(what string) error {
 	return fmt.Errorf("%w: this means %s. Without TLS, or with --dev, anybody who reached it could revoke every token. "+
-		"Use --tls-cert, --tls-key and --tls-ca (revokd ca makes the files), or a loopback address (127.0.0.1, ::1, localhost). --insecure allows it without TLS, and --app-network allows applications on a private network to check and revoke", errBeyond, what)
+		"Use --cluster-secret-file (revokd secret new makes the file) or a loopback address "+
+		"(127.0.0.1, ::1, localhost). Use --tls-cert, --tls-key and --tls-ca for certificates of your own. "+
+		"--insecure allows it without TLS, and "+
+		"--app-network allows applications on a private network to check and revoke", errBeyond, what)
+}
+
+// redisValuesFile is where earlier releases kept the values of Redis keys. It is read only to migrate them.
+const redisValuesFile = "redis-values.json"
+
+// listenRedis listens on --redis-addr, if it is set. The same addresses are allowed as for the API.
+func (a *agent) listenRedis(ctx context.Context) (err error) {
+	if addr := a.cfg.Edge.Redis.Addr; addr != "" {
+		a.redis, err = listen(ctx, redisFlag, addr, a.cfg.Dev, a.beyond(), net.DefaultResolver.LookupNetIP)
+	}
+	return err
+}
+
+// serve answers callers of the API and clients of Redis until ctx ends.
+func (a *agent) serve(ctx context.Context) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return a.edge.Serve(ctx, a.listener) })
+	if a.redis != nil {
+		g.Go(func() error { return a.edge.Redis.Serve(ctx, a.redis) })
+	}
+	return g.Wait()
 }

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/internal/app/edge"
 )
 
 // resolver answers for a few names; no test asks a real one.
@@ -155,8 +157,8 @@ func TestInsecureIsSaid(t *testing.T) {
 		<-ended
 	})
 	for name, cfg := range map[string]AgentConfig{
-		"dev": {Dev: true, DataDir: "d", Insecure: true},
-		"TLS": {DataDir: "d", NodeName: "n", KeyFile: "k", IssuersFile: "i", Insecure: true, TLS: TLSConfig{"a", "b", "c"}},
+		"dev": {Dev: true, DataDir: "d", Edge: edge.Config{Insecure: true}},
+		"TLS": {DataDir: "d", NodeName: "n", KeyFile: "k", IssuersFile: "i", Edge: edge.Config{Insecure: true}, TLS: TLSConfig{"a", "b", "c"}},
 	} {
 		if err := cfg.validate(); err == nil || !strings.Contains(err.Error(), "--insecure: conflict") {
 			t.Errorf("%s: %v", name, err)

@@ -11,12 +11,16 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/journal"
+	"github.com/revokd/revokd/node"
 )
 
-// name chooses the name of the node, which is also the name of its data directory. A new container has another host name. If the node started with empty data
-// because of that, revoked tokens would be active. Therefore the data decides: a node without
-// --node-name takes the name of the existing data, and a node without data does not start beside unused data of others. A node that joins a cluster gets its
-// revocations from there and needs neither.
+// name chooses the node's name, which is also the name of its data directory.
+//
+// The default is the host name, which changes when a container is recreated. A node that started empty for that reason
+// would accept revoked tokens. So a node without --node-name adopts the name of the existing data, and a node without
+// data refuses to start next to another node's abandoned data. Neither applies to a node that joins an existing
+// cluster, because it gets the revocations from its peers. But with a cluster secret a single node becomes a member by
+// --join alone, and no peer has its revocations.
 func (c *AgentConfig) name() error {
 	named := c.NodeName != ""
 	switch {
@@ -31,15 +35,16 @@ func (c *AgentConfig) name() error {
 		}
 		c.NodeName = host
 	}
-	joins := len(c.Cluster.Join) > 0
-	if c.Dev || joins && c.Cluster.BootstrapExpect == 0 || c.Durability == durabilityMemory {
+	joins := len(c.Cluster.Gossip.Seeds) > 0
+	if c.Dev || joins && c.Cluster.BootstrapExpect == 0 && !c.hasSecret() ||
+		c.Node.Durability == node.DurabilityMemory {
 		return c.checkHost(named)
 	}
 	if own, _, err := journal.InUse(filepath.Join(c.DataDir, c.NodeName, journalDir)); own || err != nil {
-		return c.checkHost(named) // opening the journal reports what is wrong with it
+		return c.checkHost(named) // an error here is reported later, when the journal is opened
 	}
 	left, err := abandoned(c.DataDir)
-	if joins { // a new cluster takes over the data of a node that has run alone, and no other data
+	if joins { // in a new cluster, consider only the data of a single node that is becoming a member
 		left = slices.DeleteFunc(left, func(d nodeData) bool { return !c.ranAlone(d.name) })
 	}
 	switch {
@@ -60,17 +65,22 @@ func (c *AgentConfig) name() error {
 		"Use --node-name %s to continue with that data, or another --data-dir to start without it", c.NodeName, c.DataDir, strings.Join(names, ", "), left[0].name)
 }
 
-// ranAlone reports whether the node with this name has made the fingerprint key with which this node is started.
+// ranAlone reports whether --key-file holds the key that the named node generated while it ran as a single node. With a
+// cluster secret, any data of a single node counts: if the secret lacks its key, the start then fails and says so.
 func (c *AgentConfig) ranAlone(name string) bool {
-	theirs, err := readKey(filepath.Join(c.DataDir, name, ownKeyFile))
+	theirs, err := ReadKey(filepath.Join(c.DataDir, name, ownKeyFile))
+	if c.hasSecret() {
+		_, noPeers := os.Stat(filepath.Join(c.DataDir, name, peersFile))
+		return err == nil || noPeers != nil
+	}
 	if err != nil || c.KeyFile == "" {
 		return false
 	}
-	key, err := readKey(c.KeyFile)
+	key, err := ReadKey(c.KeyFile)
 	return err == nil && key == theirs
 }
 
-// checkHost returns an error if the host name cannot be the name of a node.
+// checkHost returns an error if the node's name defaulted to the host name (named is false) and is not valid.
 func (c *AgentConfig) checkHost(named bool) error {
 	if !named && !validName.MatchString(c.NodeName) {
 		return fmt.Errorf("--node-name: missing, and the host name %q cannot be the name of a node", c.NodeName)
@@ -78,14 +88,13 @@ func (c *AgentConfig) checkHost(named bool) error {
 	return nil
 }
 
-// nodeData describes the data of a node in a data directory.
 type nodeData struct {
 	name    string
 	written time.Time
 }
 
-// abandoned returns the nodes that have data in a directory but do not run, the most recently written first. It skips dev nodes, whose data is useless to
-// others.
+// abandoned returns the nodes that have data in a directory but do not run, the most recently written first. It skips
+// dev nodes, whose data is useless to others.
 func abandoned(dataDir string) ([]nodeData, error) {
 	entries, err := os.ReadDir(dataDir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -107,7 +116,7 @@ func abandoned(dataDir string) ([]nodeData, error) {
 		if err != nil {
 			return nil, err
 		}
-		if !exists || used { // another node on this machine uses it
+		if !exists || used { // no journal, or a running node has locked it
 			continue
 		}
 		found = append(found, nodeData{e.Name(), lastWritten(dir)})

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/journal"
+	"github.com/revokd/revokd/node"
 )
 
 // The data decides the name of a node, and a node does not start empty beside data that nobody uses.
@@ -17,12 +18,13 @@ func TestNameOfTheData(t *testing.T) {
 	if err != nil || !validName.MatchString(host) {
 		t.Fatalf("the host %q is of no use for this test: %v", host, err)
 	}
-	alone, joins, memory := AgentConfig{}, AgentConfig{Cluster: ClusterConfig{Join: []string{"n1:7956"}}}, AgentConfig{Durability: durabilityMemory}
+	alone, joins, memory := AgentConfig{}, AgentConfig{Cluster: gossip("n1:7956")}, AgentConfig{Node: node.Config{Durability: node.DurabilityMemory}}
 	key := filepath.Join(t.TempDir(), "cluster.key")
 	if err := os.WriteFile(key, []byte("00112233445566778899aabbccddeeff"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	founds := AgentConfig{KeyFile: key, Cluster: ClusterConfig{Join: []string{"n1:7956"}, BootstrapExpect: 3}}
+	founds := AgentConfig{KeyFile: key, Cluster: gossip("n1:7956")}
+	founds.Cluster.BootstrapExpect = 3
 	for _, c := range []struct {
 		of       string
 		cfg      AgentConfig

@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -35,96 +36,81 @@ const (
 	peersFile      = "peers"
 )
 
-// ClusterConfig says to which cluster an agent belongs. The zero ClusterConfig means a single node. With --dev others may join it.
+// ClusterConfig configures an agent's cluster membership. The zero value means a single node, which other dev nodes may
+// still join if it runs with --dev. With --dev, Gossip.Seeds holds API addresses instead of gossip addresses.
 type ClusterConfig struct {
-	GossipAddr      string   // ip:port
-	GossipAdvertise string   // ip:port at which others reach GossipAddr, if it differs
-	APIAdvertise    string   // host:port at which other nodes reach the API; default: the address it listens on
-	Join            []string // gossip addresses; with --dev API addresses
-	BootstrapExpect int
-	StartAlone      bool
-	GossipKeyFile   string
-	MaxStaleness    time.Duration
-	AckTimeout      time.Duration
-	NodeRecords     int
-	NodeRate        int
+	node.ClusterConfig
+	GossipKeyFile string // initial gossip keys, in base64
 }
 
 func (c *ClusterConfig) enabled() bool {
-	return c.GossipAddr != "" || len(c.Join) > 0 || c.BootstrapExpect > 0
+	return c.Gossip.Bind != "" || len(c.Gossip.Seeds) > 0 || c.BootstrapExpect > 0
 }
 
-func (c *ClusterConfig) validate(dev bool) error {
+func (c *AgentConfig) validateCluster() error {
 	switch {
-	case c.BootstrapExpect < 0 || c.BootstrapExpect > 64:
+	case c.Cluster.BootstrapExpect < 0 || c.Cluster.BootstrapExpect > 64:
 		return errors.New("--bootstrap-expect: out of range: 1 to 64")
-	case c.NodeRecords < 0 || c.NodeRate < 0:
+	case c.Node.NodeRecords < 0 || c.Node.NodeRate < 0:
 		return errors.New("--max-node-records, --max-node-rate: out of range: not negative")
-	case c.MaxStaleness < 0 || c.AckTimeout < 0:
+	case c.Node.MaxStaleness < 0 || c.Node.AckTimeout < 0:
 		return errors.New("--max-staleness, --ack-timeout: out of range: not negative")
-	case dev && c.BootstrapExpect > 1:
+	case c.Dev && c.Cluster.BootstrapExpect > 1:
 		return errors.New("--bootstrap-expect: conflict: nodes with --dev become voters by themselves")
 	}
 	return nil
 }
 
-// clusterConfig converts the flags to the configuration of the node.
+// clusterConfig completes the cluster settings for the node. It returns nil for a single node.
 func (a *agent) clusterConfig() (*node.ClusterConfig, error) {
-	c := &a.cfg.Cluster
-	if !c.enabled() && !a.cfg.Dev {
+	if !a.cfg.Cluster.enabled() && !a.cfg.Dev {
 		return nil, nil
 	}
-	bind := c.GossipAddr
-	if bind == "" {
-		bind = DefaultGossipAddr
-		if a.cfg.Dev { // a node that joins asks the API for the gossip address
-			bind = "127.0.0.1:0"
+	c := a.cfg.Cluster.ClusterConfig
+	c.Dial, c.Policy, c.Share, c.AutoVoters = a.dial, a.policyOf, a.share, a.cfg.Dev
+	g := &c.Gossip
+	g.KeyFile, g.PeersFile = filepath.Join(a.dir, gossipKeysFile), filepath.Join(a.dir, peersFile)
+	if a.cfg.Dev {
+		g.Bind = cmp.Or(g.Bind, "127.0.0.1:0") // any port: a joining node asks the API for the gossip address
+		g.Seeds = a.seeds
+		if len(a.seeds) == 0 {
+			c.BootstrapExpect = 1
 		}
 	}
-	if at, err := netip.ParseAddrPort(strings.NewReplacer("[", "", "]", "").Replace(bind)); err == nil && at.Addr().Is4() {
-		bind = at.String() // a manifest with [$(POD_IP)]:7956 is meant for IPv6, but must also work with IPv4
-	}
-	g := cluster.Config{
-		Bind: bind, Advertise: c.GossipAdvertise, Seeds: c.Join,
-		KeyFile: filepath.Join(a.dir, gossipKeysFile), PeersFile: filepath.Join(a.dir, peersFile),
-	}
-	if a.cfg.Dev {
-		g.Seeds = a.seeds
-	}
-	if c.GossipKeyFile != "" {
+	g.Bind = withoutIPv4Brackets(cmp.Or(g.Bind, DefaultGossipAddr))
+	if path := a.cfg.Cluster.GossipKeyFile; path != "" {
 		var err error
-		if g.Keys, err = readGossipKeys(c.GossipKeyFile); err != nil {
+		if g.Keys, err = readGossipKeys(path); err != nil {
 			return nil, fmt.Errorf("--gossip-key-file: %w", err)
 		}
 	}
-	advertise := c.APIAdvertise
-	if advertise == "" {
-		advertise = a.apiAddr
-		if at, err := netip.ParseAddrPort(advertise); err == nil && at.Addr().IsUnspecified() {
+	if a.cfg.hasSecret() {
+		if err := a.useSecretForGossip(g); err != nil {
+			return nil, err
+		}
+	}
+	if c.APIAddr == "" {
+		c.APIAddr = a.apiAddr
+		if at, err := netip.ParseAddrPort(c.APIAddr); err == nil && at.Addr().IsUnspecified() {
 			return nil, errors.New("--api-advertise: missing: the API listens on all interfaces, and other nodes need one address")
 		}
 	}
-	n := &node.ClusterConfig{
-		Gossip: g, APIAddr: advertise, Dial: a.dial, Policy: a.policyOf, BootstrapExpect: c.BootstrapExpect, StartAlone: c.StartAlone, AutoVoters: a.cfg.Dev,
-	}
-	if a.cfg.Dev && len(a.seeds) == 0 {
-		n.BootstrapExpect = 1
-	}
-	return n, nil
+	return &c, nil
 }
 
-// devLockFile is locked while a process uses the name of its directory.
+// devLockFile is locked by the dev node that owns the directory, to reserve its node name.
 const devLockFile = "dev.lock"
 
-// claimDevName returns the first name for a dev node that no running process uses, and keeps it until lock is closed. A second node that is started with
-// --join and no other flags becomes dev-2, and gets the same name after a restart.
+// claimDevName returns the first name for a dev node that no running process uses, and keeps it until lock is closed. A
+// second node that is started with --join and no other flags becomes dev-2, and gets the same name after a restart.
 func claimDevName(dataDir string) (name string, lock io.Closer, err error) {
 	for i := 2; i < 1000; i++ {
 		name = fmt.Sprintf("dev-%d", i)
 		if err = os.MkdirAll(filepath.Join(dataDir, name), 0o700); err != nil {
 			break
 		}
-		if lock, err = journal.LockFile(filepath.Join(dataDir, name, devLockFile)); !errors.Is(err, journal.ErrLocked) {
+		lock, err = journal.LockFile(filepath.Join(dataDir, name, devLockFile))
+		if !errors.Is(err, journal.ErrLocked) {
 			break
 		}
 	}
@@ -158,18 +144,18 @@ func readGossipKeys(path string) ([][]byte, error) {
 	return keys, nil
 }
 
-// dial opens a session with another node.
+// dial opens a replication stream to another node.
 func (a *agent) dial(ctx context.Context, name, addr string) (node.Stream, error) {
 	client, scheme := a.peerTransport(name)
 	service := revokdv1connect.NewReplicationServiceClient(client, scheme+"://"+addr, connect.WithGRPC(), connect.WithReadMaxBytes(replication.MaxMessage+1024))
-	// ctx limits dialing only, and the session outlives it.
+	// ctx bounds only the dial. The stream must outlive it.
 	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, cancel)
 	stream := service.Exchange(life)
 	stream.RequestHeader().Set(peer.HeaderNode, a.cfg.NodeName)
 	err := stream.Send(nil) // sends the headers
 	if err == nil {
-		_, err = stream.Receive() // the first message is empty: the other node accepts the session
+		_, err = stream.Receive() // the peer accepts the session with an empty first message
 	}
 	if err != nil || !stop() {
 		cancel()
@@ -178,7 +164,7 @@ func (a *agent) dial(ctx context.Context, name, addr string) (node.Stream, error
 	return &dialed{stream: stream, cancel: cancel}, nil
 }
 
-// dialed is a session, on the side of the node that has dialed.
+// dialed is the client side of a replication stream. It implements [node.Stream].
 type dialed struct {
 	stream *connect.BidiStreamForClient[revokdv1.ExchangeMessage, revokdv1.ExchangeMessage]
 	cancel context.CancelFunc
@@ -199,13 +185,13 @@ func (d *dialed) Receive() ([]byte, error) {
 // Close ends both directions without waiting.
 func (d *dialed) Close() { d.cancel() }
 
-// peer returns the API of another member.
+// peer returns a client for the cluster API of another member.
 func (a *agent) peer(m cluster.Member) revokdv1connect.ClusterServiceClient {
 	client, scheme := a.peerTransport(m.Name)
 	return revokdv1connect.NewClusterServiceClient(client, scheme+"://"+m.Meta.APIAddr)
 }
 
-// policyOf asks another node for its policy.
+// policyOf fetches another node's policy: its token lifetimes and other issuer settings.
 func (a *agent) policyOf(ctx context.Context, name, addr string) (revocation.Policy, error) {
 	res, err := a.peer(cluster.Member{Name: name, Meta: cluster.Meta{APIAddr: addr}}).Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{}))
 	if err != nil {
@@ -214,12 +200,24 @@ func (a *agent) policyOf(ctx context.Context, name, addr string) (revocation.Pol
 	return revocation.ParsePolicy(res.Msg.GetPolicy())
 }
 
+// share sends another node our summary of the claim names and formats seen in tokens, and returns that node's summary.
+func (a *agent) share(ctx context.Context, name, addr string, ours node.Report) (node.Report, error) {
+	client, scheme := a.peerTransport(name)
+	m := &revokdv1.ReportRequest{Seen: ours.Seen, Hearsay: ours.Hearsay, Mutual: true}
+	res, err := revokdv1connect.NewReplicationServiceClient(client, scheme+"://"+addr).
+		Report(ctx, connect.NewRequest(m))
+	if err != nil {
+		return node.Report{}, err
+	}
+	return node.Report{Seen: res.Msg.GetSeen(), Hearsay: res.Msg.GetHearsay()}, nil
+}
+
 var (
 	errNoGossip = errors.New("it does not gossip yet")
 	errNotDev   = errors.New("the node there was started without --dev: stop it, or name the address that the first node with --dev has printed")
 )
 
-// awaitIdentity asks until the other node knows its gossip address. That takes a moment after its start.
+// awaitIdentity polls a dev node's identity until it includes the gossip address, which is unknown just after a start.
 func awaitIdentity(ctx context.Context, service revokdv1connect.ClusterServiceClient) (*revokdv1.IdentityResponse, error) {
 	t := time.NewTicker(50 * time.Millisecond)
 	defer t.Stop()

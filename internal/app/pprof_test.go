@@ -8,10 +8,13 @@ import (
 	"net/http/httptest"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strings"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/internal/process"
 )
 
 // Profiles have an address of their own, on this machine only, with TLS too; without --pprof-addr there are none.
@@ -19,6 +22,7 @@ func TestProfiles(t *testing.T) {
 	logged := new(lockedBuffer)
 	r := run(t, AgentConfig{
 		Dev: true, DataDir: t.TempDir(), APIAddr: "127.0.0.1:0", PprofAddr: "127.0.0.1:0", Logger: hclog.New(&hclog.LoggerOptions{Output: logged}),
+		Profiles: process.Profiles(),
 	})
 	m := regexp.MustCompile(`address=(http://127\.0\.0\.1:\d+)/debug/pprof/`).FindStringSubmatch(logged.String())
 	if m == nil {
@@ -53,7 +57,7 @@ func TestProfiles(t *testing.T) {
 }
 
 func TestProfilesForThisMachineOnly(t *testing.T) {
-	for _, addr := range []string{"0.0.0.0:0", ":6060", "192.0.2.1:6060", "[2001:db8::1]:0", "example.test:6060"} {
+	for _, addr := range []string{"0.0.0.0:0", ":6060", "192.0.2.1:6060", "[2001:db8::1]:0"} {
 		err := Agent(t.Context(), AgentConfig{
 			NodeName: "n1", DataDir: t.TempDir(), APIAddr: "127.0.0.1:0", PprofAddr: addr, TLS: certificates(t, "prod", "n1")["n1"],
 			KeyFile: filepath.Join("testdata", "absent"), IssuersFile: filepath.Join("testdata", "absent"),
@@ -62,11 +66,17 @@ func TestProfilesForThisMachineOnly(t *testing.T) {
 			t.Errorf("%s: %v", addr, err)
 		}
 	}
+	for _, addr := range []string{"lan.example:6060", "nowhere.example:6060"} { // names go to the fake resolver
+		_, err := profilesAddress(t.Context(), addr, resolver)
+		if err == nil || !strings.HasPrefix(err.Error(), "--pprof-addr "+addr+": ") || strings.Contains(err.Error(), "--tls-cert") {
+			t.Errorf("%s: %v", addr, err)
+		}
+	}
 }
 
 // What a web page can make a browser ask is refused, and only so many profiles are made at once.
 func TestProfilesHandler(t *testing.T) {
-	h := profilesHandler()
+	h := process.Profiles()
 	for _, c := range []struct {
 		method, host, site string
 		want               int
@@ -93,6 +103,7 @@ func TestProfilesHandler(t *testing.T) {
 		}
 	}
 
+	const maxProfiles = 2
 	srv := httptest.NewServer(h)
 	defer srv.Close()
 	for range maxProfiles { // as long as they are being made: until the connection ends
@@ -105,6 +116,11 @@ func TestProfilesHandler(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	// Wait for both first: a probe that overtook one of them would take its slot.
+	stacks := make([]byte, 1<<20)
+	eventually(t, "the profiles have begun", func() bool {
+		return bytes.Count(stacks[:runtime.Stack(stacks, true)], []byte("serveDeltaProfile(")) == maxProfiles
+	})
 	eventually(t, "too many", func() bool {
 		res, err := http.Get(srv.URL + "/debug/pprof/cmdline")
 		if err != nil {

@@ -2,8 +2,10 @@ package app
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -12,18 +14,19 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// reloadTimeout limits the time for writing the issuers' settings to disk.
+// reloadTimeout limits a reload, which waits for the disk when it journals changed issuer settings.
 const reloadTimeout = 30 * time.Second
 
-// verifiedTokens is the memory in bytes for tokens that need not be verified again. It is enough for about 25 000 users.
+// verifiedTokens is the size in bytes of the cache of tokens with a verified signature, enough for about 800 000
+// tokens in use. It grows on demand.
 const verifiedTokens = 64 << 20
 
-// reload reads the settings, the issuers, the credentials and the TLS files again. It applies all of them or none. Of the settings only the rates and the log
-// levels can change.
+// reload reads the settings, the issuers, the cluster secret, the credentials and the TLS files again. It applies all
+// of them or none. Of the settings only the rates and the log levels can change.
 func (a *agent) reload(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, reloadTimeout)
 	defer cancel()
-	rates, apply := a.cfg.Rates, func() {}
+	rates, apply := a.cfg.Edge.Rates, func() {}
 	if a.cfg.Reread != nil {
 		var err error
 		if rates, apply, err = a.cfg.Reread(); err != nil {
@@ -42,31 +45,37 @@ func (a *agent) reload(ctx context.Context) error {
 			return fmt.Errorf("--tls-cert, --tls-key, --tls-ca: %w", err)
 		}
 	}
-	known, err := a.readCredentials()
-	if err != nil {
+	a.callersMu.Lock()
+	defer a.callersMu.Unlock()
+	known := a.callers
+	if err := errors.Join(a.readSecret(&known), a.readCredentials(&known)); err != nil {
 		return err
 	}
 	if err := a.node.SetPolicy(ctx, next.Policy()); err != nil {
 		return fmt.Errorf("the settings of the issuers: %w", err)
 	}
 	a.verifier.Replace(next)
-	a.edge.Guard.SetCredentials(known)
 	rates.Apply(a.node)
 	apply()
+	if err := a.setCallers(known); err != nil {
+		return err
+	}
+	a.unusable.Store(nil)
 	if a.tls != nil {
-		// The files were good a moment ago. If they no longer are, Source.Run logs that and tries again.
+		// The files passed Check above. If they have changed since, Source.Run logs the error and retries.
 		return a.tls.Reload()
 	}
 	return nil
 }
 
-// issuers returns the verifier for the issuers: the one from a flag or those from a file, and that of a dev node.
+// issuers builds a verifier for the issuer from the flags or those in the --issuers file, plus the dev issuer if there
+// is one.
 func (a *agent) issuers() (*token.Verifier, error) {
 	var dev []token.Issuer
 	if a.dev != nil {
 		dev = append(dev, a.dev.TokenIssuer())
 	}
-	v, err := newVerifier(&a.cfg.Domain, a.cfg.IssuersFile, a.cfg.Logger, dev...)
+	v, err := newVerifier(&a.cfg.Domain, a.cfg.IssuersFile, filepath.Join(a.dir, issuerDir), a.cfg.Logger, dev...)
 	if err != nil {
 		return nil, err
 	}
@@ -76,8 +85,13 @@ func (a *agent) issuers() (*token.Verifier, error) {
 	return v, nil
 }
 
-func newVerifier(d *DomainConfig, issuersFile string, log hclog.Logger, more ...token.Issuer) (*token.Verifier, error) {
-	cfg := token.Config{Logger: log, Remember: verifiedTokens}
+// issuerDir, in the node's directory, has the last public keys of the issuers and the position in their events.
+const issuerDir = "issuers"
+
+func newVerifier(
+	d *DomainConfig, issuersFile, keyDir string, log hclog.Logger, more ...token.Issuer,
+) (*token.Verifier, error) {
+	cfg := token.Config{Logger: log, Remember: verifiedTokens, KeyDir: keyDir}
 	flag := "--issuers"
 	if domain, ok := d.issuer(); ok {
 		cfg.Issuers, cfg.Together, flag = []token.Issuer{domain}, true, d.given()[0]
@@ -95,7 +109,8 @@ func newVerifier(d *DomainConfig, issuersFile string, log hclog.Logger, more ...
 	return v, nil
 }
 
-// reloads calls reload for each signal until ctx ends.
+// reloads calls reload for each signal until ctx ends. loaded returns the key-value pairs for the log line of a
+// success.
 func reloads(ctx context.Context, signals <-chan os.Signal, log hclog.Logger, reload func(context.Context) error, loaded func() []any) {
 	for {
 		select {

@@ -14,7 +14,6 @@ import (
 	"connectrpc.com/connect"
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/revokd/revokd/internal/devissuer"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -38,6 +37,7 @@ func (l *lockedBuffer) String() string {
 
 // SIGHUP takes the issuers and the files of TLS, and none of them if one cannot be used.
 func TestReload(t *testing.T) {
+	t.Parallel()
 	files := certificates(t, "prod", "n1")["n1"]
 	dir := t.TempDir()
 	put := func(path, text string) {
@@ -46,11 +46,11 @@ func TestReload(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	keys, err := devissuer.New()
+	id, err := sharedIdentity()
 	if err != nil {
 		t.Fatal(err)
 	}
-	put(filepath.Join(dir, "jwks.json"), string(keys.JWKS()))
+	put(filepath.Join(dir, "jwks.json"), string(id.issuer.JWKS()))
 	put(filepath.Join(dir, "key"), "000102030405060708090a0b0c0d0e0f\n")
 	issuers := func(names ...string) {
 		t.Helper()

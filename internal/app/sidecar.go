@@ -1,11 +1,14 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -14,6 +17,7 @@ import (
 	"github.com/revokd/revokd/internal/front/redis"
 	"github.com/revokd/revokd/internal/inside"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/settings"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
@@ -34,13 +38,14 @@ func (c *SidecarConfig) validate() error {
 	if err := errors.Join(c.GatewayConfig.validate(), c.Redis.Validate(), err); err != nil {
 		return err
 	}
-	if len(c.Apps) > 0 && c.APIAddr == DefaultAPIAddr { // which no network reaches
+	// Applications on --app-network cannot reach the default loopback address, so listen on all interfaces.
+	if len(c.Apps) > 0 && c.APIAddr == DefaultAPIAddr {
 		c.APIAddr = strings.TrimPrefix(DefaultAPIAddr, "127.0.0.1")
 	}
 	return nil
 }
 
-// listen opens the address in a flag.
+// listen listens on addr, the value of flag. An address beyond loopback requires --app-network.
 func (c *SidecarConfig) listen(ctx context.Context, flag, addr string) (net.Listener, error) {
 	ln, err := listen(ctx, flag, addr, false, len(c.Apps) > 0, net.DefaultResolver.LookupNetIP)
 	if errors.Is(err, errBeyond) {
@@ -50,8 +55,8 @@ func (c *SidecarConfig) listen(ctx context.Context, flag, addr string) (net.List
 	return ln, err
 }
 
-// Sidecar is [Gateway] with all that an application calls at a lone node. It answers checks from its replica, and
-// passes writes on under its own credential.
+// Sidecar is like [Gateway], but serves the application API of a single node. It answers checks from its replica, and
+// forwards writes to the cluster with its own credential.
 func Sidecar(ctx context.Context, cfg SidecarConfig) error {
 	if err := cfg.validate(); err != nil {
 		return err
@@ -64,7 +69,8 @@ func Sidecar(ctx context.Context, cfg SidecarConfig) error {
 	e, err := edge.NewSidecar(edge.SidecarConfig{
 		Replica: r, Nodes: r.nodes, Ready: f.Ready, Status: f.status, Verifier: f.verifier,
 		Gateway: cfg.Gateway, Redis: cfg.Redis, Apps: cfg.Apps.contain(),
-		Linger: cfg.ShutdownDelay, Version: cfg.Version, Logger: cfg.Logger,
+		Linger: cfg.ShutdownDelay, Version: cfg.Version, Logger: cfg.Logger, Process: cfg.Process,
+		Warnings: r.warnings, UserClaim: r.userClaim,
 	})
 	if err != nil {
 		return err
@@ -89,6 +95,7 @@ func Sidecar(ctx context.Context, cfg SidecarConfig) error {
 	return f.run(ctx, e.Server, func(ctx context.Context) error {
 		g, ctx := errgroup.WithContext(ctx)
 		g.Go(func() error { return e.Serve(ctx, api) })
+		g.Go(func() error { r.logDifferences(ctx); return nil })
 		if clients != nil {
 			g.Go(func() error { return e.Redis.Serve(ctx, clients) })
 		}
@@ -96,10 +103,11 @@ func Sidecar(ctx context.Context, cfg SidecarConfig) error {
 	})
 }
 
-// sidecarReplica is a [service.Follower]. It judges as a node does, also by the freshness that a caller asks for.
+// sidecarReplica implements [service.Follower]. Unlike a gateway, it honors the freshness that each caller asks for, as
+// a node does.
 type sidecarReplica struct{ *follower }
 
-// client returns nil until a node has answered.
+// client returns the replica's internal API, or nil until a node has been reached.
 func (r sidecarReplica) client() inside.Client {
 	if replica := r.replica.Load(); replica != nil {
 		return client.Inside(replica)
@@ -118,9 +126,14 @@ func (r sidecarReplica) CheckAfter(
 	if in == nil {
 		return notReady
 	}
-	return in.CheckAfter(ctx, c, inside.Freshness{
+	return in.CheckAfter(ctx, c, insideFreshness(f), after)
+}
+
+func insideFreshness(f service.Freshness) inside.Freshness {
+	return inside.Freshness{
 		All: f.Freshness == node.FreshnessAll, Any: f.Freshness == node.FreshnessAny, MaxStaleness: f.MaxStaleness,
-	}, after)
+		Synthetic: f.Synthetic,
+	}
 }
 
 func (r sidecarReplica) ReadNow(ctx context.Context) error {
@@ -154,10 +167,65 @@ func (r sidecarReplica) Attached(l *revocation.Lookup) (a revocation.Attached) {
 	return a
 }
 
-// Policy returns that of the nodes, by which they have written the records.
+// Policy returns the issuer settings of the nodes, because the records were written under those. Until a node has been
+// reached, it returns the sidecar's own.
 func (r sidecarReplica) Policy() *revocation.Policy {
 	if in := r.client(); in != nil {
 		return in.Policy()
 	}
 	return r.follower.Policy()
+}
+
+// userClaim returns the claim that the user header of a gateway is filled from: the sidecar's own, or else the nodes'.
+func (r sidecarReplica) userClaim(issuer string) string {
+	return cmp.Or(r.follower.Policy().Settings(issuer).UserClaim, r.Policy().Settings(issuer).UserClaim)
+}
+
+// differences returns the claim names and lifetimes that the sidecar was given and the nodes do not have. Logouts and
+// verdicts follow the nodes, so the operator must learn of them.
+func (r sidecarReplica) differences() []settings.Difference {
+	own, theirs := r.verifier.Policy(), *r.Policy()
+	if list := r.verifier.Issuers(); own.Together && len(list) == 1 {
+		if name, known := theirs.KnownIssuer(list[0].Name); known { // the nodes' other issuers do not matter here
+			theirs = revocation.Policy{Together: true, Default: theirs.Settings(name)}
+		}
+	}
+	list := settings.Compare(settings.Set{Policy: own}, settings.Set{Policy: theirs})
+	return slices.DeleteFunc(list, func(d settings.Difference) bool { return d.Unset || d.Ours == "" })
+}
+
+func (r sidecarReplica) warnings() []string {
+	if list := r.differences(); len(list) > 0 {
+		return []string{"settings differ from those of the nodes, which decide: " + settings.Names(list)}
+	}
+	return nil
+}
+
+// logDifferences logs each difference from the nodes when it arises, until ctx ends.
+func (r sidecarReplica) logDifferences(ctx context.Context) {
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	var compared [2]*revocation.Policy
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		if now := [2]*revocation.Policy{r.follower.Policy(), r.Policy()}; now != compared {
+			compared = now
+			for _, d := range r.differences() {
+				r.cfg.Logger.Warn("a setting differs from that of the nodes, which decides logouts and verdicts",
+					"difference", d.Text("on the nodes"))
+			}
+		}
+	}
+}
+
+// Feed implements [service.Feeder].
+func (r sidecarReplica) Feed() service.Feed {
+	if replica := r.replica.Load(); replica != nil {
+		return client.InsideFeed(replica)
+	}
+	return nil
 }

@@ -12,10 +12,11 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// Supervisor is the service manager that has started the process and wants to know its state: systemd with Type=notify. The zero Supervisor is none.
+// Supervisor is the connection to systemd for a service with Type=notify; see sd_notify(3). The zero value means that
+// there is no service manager.
 type Supervisor struct {
 	socket   string        // a unixgram socket
-	watchdog time.Duration // how often it must hear that the node is alive; 0: never
+	watchdog time.Duration // systemd's watchdog timeout; 0: no watchdog
 }
 
 // SupervisorFromEnv returns the supervisor that NOTIFY_SOCKET, WATCHDOG_USEC and WATCHDOG_PID name; see sd_notify(3).
@@ -39,8 +40,8 @@ func SupervisorFromEnv(getenv func(string) string, pid int) (Supervisor, error) 
 	return s, nil
 }
 
-// tell sends assignments such as READY=1. There is no answer.
-func (s Supervisor) tell(lines ...string) error {
+// notify sends sd_notify assignments such as READY=1 in one datagram.
+func (s Supervisor) notify(lines ...string) error {
 	if s.socket == "" {
 		return nil
 	}
@@ -52,31 +53,34 @@ func (s Supervisor) tell(lines ...string) error {
 	return errors.Join(err, c.Close())
 }
 
-// told sends assignments, and reports whether that has worked.
-func (s Supervisor) told(log hclog.Logger, lines ...string) bool {
-	err := s.tell(lines...)
+// tryNotify is like notify, but logs an error and reports whether it succeeded.
+func (s Supervisor) tryNotify(log hclog.Logger, lines ...string) bool {
+	err := s.notify(lines...)
 	if err != nil {
 		log.Warn("the service manager cannot be reached", "error", err)
 	}
 	return err == nil
 }
 
-func (a *agent) tell(lines ...string) bool { return a.cfg.Supervisor.told(a.cfg.Logger, lines...) }
+func (a *agent) notify(lines ...string) bool {
+	return a.cfg.Supervisor.tryNotify(a.cfg.Logger, lines...)
+}
 
-// pulse is the part of a node that a supervisor is told about.
+// pulse is the state of a server that supervise reports to systemd.
 type pulse interface {
-	Ready() []string // what the node waits for
+	Ready() []string // reasons why the server is not ready; empty if it is
 	Replayed() bool
 	Now() int64 // advances while the node is alive
 }
 
-// aliveEvery is how long the clock of a living node may seem to stand still. The node reads it ten times a second.
+// aliveEvery is how long pulse.Now may stand still before the watchdog pings stop. A healthy node advances it ten times
+// a second.
 const aliveEvery = 2 * time.Second
 
-// supervise reports that the node has started when it has read its journal. It does not wait until the node is ready, because that depends on other nodes.
-// From then on it reports what the node waits for. It also reports that the node is alive, as long as its
-// clock advances and its locks become free. It returns when ctx has ended.
-func supervise(ctx context.Context, watchdog time.Duration, node pulse, tell func(...string) bool) {
+// supervise reports to systemd until ctx ends. It sends READY=1 once the journal is replayed, without waiting for
+// readiness, which depends on other nodes. It keeps STATUS up to date, and pings the watchdog as long as the node's
+// clock advances and calls into the node return.
+func supervise(ctx context.Context, watchdog time.Duration, node pulse, notify func(...string) bool) {
 	interval := time.Second
 	if watchdog > 0 {
 		interval = min(interval, watchdog/3)
@@ -113,7 +117,7 @@ func supervise(ctx context.Context, watchdog time.Duration, node pulse, tell fun
 		if len(lines) == 0 {
 			continue
 		}
-		if tell(lines...) {
+		if notify(lines...) {
 			said, started = status, started || replayed
 		}
 	}

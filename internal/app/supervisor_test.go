@@ -14,6 +14,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/internal/app/edge"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -116,6 +117,7 @@ func TestSupervisorFromEnv(t *testing.T) {
 
 // A real agent tells a real socket that it has started, that it lives, and that it ends.
 func TestAgentTellsItsSupervisor(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "notify")
 	socket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
 	if err != nil {
@@ -123,7 +125,7 @@ func TestAgentTellsItsSupervisor(t *testing.T) {
 	}
 	defer socket.Close()
 	r := run(t, AgentConfig{
-		Dev: true, NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), Cluster: ClusterConfig{GossipAddr: "127.0.0.1:0"},
+		Dev: true, NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), Cluster: gossip(),
 		Supervisor: Supervisor{socket: path, watchdog: 300 * time.Millisecond},
 	})
 	hear := func(want string) {
@@ -150,14 +152,15 @@ func TestAgentTellsItsSupervisor(t *testing.T) {
 
 // A node that is told to end says that it is leaving, for as long as its front goes on, and then good-bye: the others do not have to find out.
 func TestGoodBye(t *testing.T) {
-	start := func(name string, join ...string) *running {
+	t.Parallel()
+	start := func(name string, delay time.Duration, join ...string) *running {
 		return run(t, AgentConfig{
 			Dev: true, NodeName: name, APIAddr: "127.0.0.1:0", DataDir: t.TempDir(),
-			Cluster: ClusterConfig{GossipAddr: "127.0.0.1:0", Join: join}, ShutdownDelay: 2 * time.Second,
+			Cluster: gossip(join...), Edge: edge.Config{Linger: delay},
 		})
 	}
-	n1 := start("n1")
-	n2 := start("n2", n1.url)
+	n1 := start("n1", 0)
+	n2 := start("n2", 2*time.Second, n1.url)
 	members := revokdv1connect.NewClusterServiceClient(http.DefaultClient, n1.url)
 	n2Is := func(status, state string) func() bool {
 		return func() bool {

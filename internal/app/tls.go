@@ -7,33 +7,48 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"time"
 
-	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/internal/faults"
 	"github.com/revokd/revokd/internal/pki"
 	"github.com/revokd/revokd/internal/transport"
 )
 
-// TLSConfig names the TLS files. A node that is reached only on loopback needs none of them, and every other node needs all. The certificate must be that of
-// a node with the same name.
+// TLSConfig holds the paths of a certificate, its key and the CA certificate. A node needs all three or none, and its
+// certificate must be issued for its node name. Beside a cluster secret it may also have only the CA certificate.
 type TLSConfig struct{ Cert, Key, CA string }
 
 func (c TLSConfig) enabled() bool { return c != TLSConfig{} }
 
-func (c TLSConfig) validate() error {
-	if c.enabled() && (c.Cert == "" || c.Key == "" || c.CA == "") {
+func (c *AgentConfig) validateTLS() error {
+	t := c.TLS
+	onlyAccepts := c.hasSecret() && t == TLSConfig{CA: t.CA}
+	if t.enabled() && !onlyAccepts && (t.Cert == "" || t.Key == "" || t.CA == "") {
 		return errors.New("--tls-cert, --tls-key, --tls-ca: missing: all of them or none (revokd ca issue makes the files)")
 	}
 	return nil
 }
 
-// loadTLS reads the files. Other nodes check the name in the certificate, so it must be that of this node.
+// loadTLS loads the TLS files and the CAs of the cluster secret. The certificate must be issued for this node's name,
+// because other nodes check that.
 func (a *agent) loadTLS() error {
 	c := a.cfg.TLS
-	if !c.enabled() {
+	if !a.cfg.hasTLS() {
 		return nil
 	}
-	source, err := pki.Load(pki.Config{CA: c.CA, Cert: c.Cert, Key: c.Key, Clock: clock.System(), Logger: a.cfg.Logger.Named("tls")})
+	cfg := pki.Config{CA: c.CA, Cert: c.Cert, Key: c.Key, Clock: clock.System(), Logger: a.cfg.Logger.Named("tls")}
+	if a.callers.secret != nil {
+		cfg.Derived, cfg.Self = a.callers.secret.Authorities(), a.selfRequest(pki.RoleNode)
+	}
+	source, err := pki.Load(cfg)
+	if err == nil && a.cfg.ClientTLS != nil {
+		cfg.Cert, cfg.Key, cfg.Self = "", "", a.selfRequest(pki.RoleSubscriberWriter)
+		a.clientTLS, err = pki.Load(cfg)
+	}
+	if err != nil && !c.enabled() {
+		return fmt.Errorf("--cluster-secret-file: %w", err)
+	}
 	if err != nil {
 		return fmt.Errorf("--tls-cert, --tls-key, --tls-ca: %w", err)
 	}
@@ -47,20 +62,38 @@ func (a *agent) loadTLS() error {
 	return nil
 }
 
-// readCredentials reads the file of credentials, if there is one.
-func (a *agent) readCredentials() (*access.Credentials, error) {
-	path := a.cfg.CredentialsFile
-	if path == "" {
-		return nil, nil
+// nodeCertificateLifetime is the lifetime of a self-issued certificate. It is renewed after a third, long before the
+// expiry alert. A shorter one would gain nothing, because the CA's key is on the same machine.
+const nodeCertificateLifetime = 90 * 24 * time.Hour
+
+// selfRequest returns the function for [pki.Config.Self].
+func (a *agent) selfRequest(role pki.Role) func() pki.Request {
+	cfg, lifetime := a.cfg, nodeCertificateLifetime
+	if short, err := time.ParseDuration(faults.Value("certificate")); err == nil {
+		lifetime = short
 	}
-	set, err := access.Load(path, clock.System().Now())
-	if err != nil {
-		return nil, fmt.Errorf("--credentials: %s: %w", path, err)
+	return func() pki.Request {
+		r := pki.Request{Role: role, Name: cfg.NodeName, Lifetime: lifetime}
+		if role == pki.RoleNode {
+			r.Hosts = cfg.certificateHosts()
+		}
+		return r
 	}
-	return set, nil
 }
 
-// peerTransport returns a client for the API of another node. With TLS it accepts only that node, or any node if name is empty.
+// closePeers closes all connections to other nodes. Later calls open new ones.
+func (a *agent) closePeers() {
+	a.peersMu.Lock()
+	clients := a.peers
+	a.peers = nil
+	a.peersMu.Unlock()
+	for _, c := range clients {
+		_ = c.Transport.(*transport.Transport).Close() // it never fails
+	}
+}
+
+// peerTransport returns a client for the API of another node. With TLS it accepts only that node, or any node if name
+// is empty.
 func (a *agent) peerTransport(name string) (client *http.Client, scheme string) {
 	scheme = "http"
 	if a.tls != nil {
@@ -84,7 +117,7 @@ func (a *agent) peerTransport(name string) (client *http.Client, scheme string) 
 	return a.peers[name], scheme
 }
 
-// flags returns the flags with which printed commands reach this node.
+// flags returns the --addr and TLS flags that the commands in the banner need to reach this node.
 func (a *agent) flags() string {
 	addr, scheme := a.listener.Addr().String(), "http"
 	if host, port, err := net.SplitHostPort(addr); err == nil && net.ParseIP(host).IsUnspecified() {
@@ -98,6 +131,9 @@ func (a *agent) flags() string {
 	}
 	scheme = "https"
 	c := a.cfg.TLS
+	if c.Cert == "" {
+		return fmt.Sprintf(" --addr %s://%s --cluster-secret-file %s", scheme, addr, shellWord(a.cfg.ClusterSecretFile))
+	}
 	return fmt.Sprintf(" --addr %s://%s --tls-ca %s --tls-cert %s --tls-key %s", scheme, addr, shellWord(c.CA), shellWord(c.Cert), shellWord(c.Key))
 }
 

@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ import (
 
 	"github.com/revokd/revokd/internal/clock"
 	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -70,11 +72,30 @@ func (o *output) String() string {
 
 var printedURL = regexp.MustCompile(`(?m)^  API +(https?://\S+)$`)
 
+// gossip returns the settings of a node that gossips on a free port and joins the seeds.
+func gossip(seeds ...string) (c ClusterConfig) {
+	c.Gossip.Bind, c.Gossip.Seeds = "127.0.0.1:0", seeds
+	return c
+}
+
+// sharedIdentity is generated once for all tests, because its RSA key takes a tenth of a second or more.
+var sharedIdentity = sync.OnceValues(makeIdentity)
+
+// run starts an agent that keeps its revocations in memory. A dev node that joins no other gets sharedIdentity.
 func run(t *testing.T, cfg AgentConfig) *running {
 	t.Helper()
+	if cfg.Dev && len(cfg.Cluster.Gossip.Seeds) == 0 {
+		dir := filepath.Join(cfg.DataDir, cmp.Or(cfg.NodeName, "dev"))
+		if err := os.MkdirAll(dir, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := devIdentity(dir, sharedIdentity); err != nil {
+			t.Fatal(err)
+		}
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	out := new(output)
-	cfg.Stdout, cfg.Durability = out, durabilityMemory
+	cfg.Stdout, cfg.Node.Durability = out, node.DurabilityMemory
 	r := &running{T: t, end: cancel, done: make(chan error, 1)}
 	go func() { r.done <- Agent(ctx, cfg) }()
 	t.Cleanup(func() {
@@ -123,6 +144,7 @@ func (r *running) client(c TLSConfig) *http.Client {
 // Two nodes find each other and replicate over TLS, and one goes by the limits of the other, too; one whose certificate is of another authority
 // stays outside.
 func TestNodesReplicateOverTLS(t *testing.T) {
+	t.Parallel()
 	files := certificates(t, "prod", "n1", "n2")
 	lifetimes := map[string]string{"n1": "24h", "n2": "8d"}
 	start := func(name string, c TLSConfig, join ...string) *running {
@@ -133,7 +155,7 @@ func TestNodesReplicateOverTLS(t *testing.T) {
 		}
 		return run(t, AgentConfig{
 			IssuersFile: issuers, Dev: true, NodeName: name, APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), TLS: c,
-			Cluster: ClusterConfig{GossipAddr: "127.0.0.1:0", Join: join},
+			Cluster: gossip(join...),
 		})
 	}
 	n1 := start("n1", files["n1"])
@@ -171,7 +193,7 @@ func TestNodesReplicateOverTLS(t *testing.T) {
 	stranger := certificates(t, "prod", "n3")["n3"]
 	err := Agent(t.Context(), AgentConfig{
 		Dev: true, NodeName: "n3", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), TLS: stranger,
-		Cluster: ClusterConfig{GossipAddr: "127.0.0.1:0", Join: []string{n1.url}},
+		Cluster: gossip(n1.url),
 	})
 	if err == nil || !strings.Contains(err.Error(), "--join") {
 		t.Errorf("a stranger joins: %v", err)

@@ -15,19 +15,26 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// ValidateConfig checks the settings of an agent and every file that they name. It returns the names of the issuers and all errors.
+// ValidateConfig checks the settings of an agent and every file that they name. It returns the names of the issuers and
+// all errors.
 func ValidateConfig(cfg AgentConfig) (issuers []string, err error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
 	a := &agent{cfg: cfg}
 	issuers, err = Validate(cfg.IssuersFile, cfg.KeyFile)
-	problems := []error{err, a.loadTLS()}
-	if cfg.IssuersFile == "" {
-		_, err := a.issuers()
+	a.dir = filepath.Join(cfg.DataDir, cfg.NodeName)
+	noSecret := a.readSecret(&a.callers)
+	problems := []error{err, noSecret, a.readCredentials(&a.callers)}
+	if noSecret == nil {
+		problems = append(problems, a.loadTLS())
+	}
+	if a.callers.secret != nil {
+		_, err := a.secretKey()
 		problems = append(problems, err)
 	}
-	if _, err := a.readCredentials(); err != nil {
+	if cfg.IssuersFile == "" {
+		_, err := a.issuers()
 		problems = append(problems, err)
 	}
 	if path := cfg.Cluster.GossipKeyFile; path != "" {
@@ -35,16 +42,16 @@ func ValidateConfig(cfg AgentConfig) (issuers []string, err error) {
 			problems = append(problems, fmt.Errorf("--gossip-key-file: %w", err))
 		}
 	}
-	a.dir = filepath.Join(cfg.DataDir, cfg.NodeName)
 	_, err = cfg.Audit.config(a.dir)
-	if err = errors.Join(append(problems, err)...); err == nil {
+	err = errors.Join(append(problems, err)...)
+	if err == nil {
 		err = a.rehearse(context.Background())
 	}
 	return issuers, err
 }
 
-// rehearse makes a node from the settings like the agent, and discards it. So it finds everything that the agent would refuse. The node is in memory and
-// never runs, and host names are not resolved.
+// rehearse builds a node from the settings and discards it, to find the errors that a real start would report. The node
+// is in memory and never runs, and host names are not resolved.
 func (a *agent) rehearse(ctx context.Context) error {
 	a.cfg.Logger = hclog.NewNullLogger()
 	unasked := func(context.Context, string, string) ([]netip.Addr, error) {
@@ -54,12 +61,16 @@ func (a *agent) rehearse(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if addr := a.cfg.Fronts.Redis.Addr; addr != "" {
+	if addr := a.cfg.Edge.Redis.Addr; addr != "" {
 		if _, err := serverAddress(ctx, redisFlag, addr, a.cfg.Dev, a.beyond(), unasked); err != nil {
 			return err
 		}
 	}
-	a.apiAddr = netip.AddrPortFrom(at.Addr(), max(at.Port(), 1)).String() // port 0 takes a free port
+	// A real start would replace port 0 with a free port.
+	a.apiAddr = netip.AddrPortFrom(at.Addr(), max(at.Port(), 1)).String()
+	if err := a.locate(ctx, unasked); err != nil {
+		return err
+	}
 	if addr := a.cfg.PprofAddr; addr != "" {
 		if _, err := profilesAddress(ctx, addr, unasked); err != nil {
 			return err
@@ -76,17 +87,17 @@ func (a *agent) rehearse(ctx context.Context) error {
 	cfg.Durability, cfg.Dir, cfg.RingFile = node.DurabilityMemory, "", ""
 	n, err := node.New(cfg)
 	if err != nil {
-		return fmt.Errorf("node %s: %w", a.cfg.NodeName, a.waysOut(err))
+		return fmt.Errorf("node %s: %w", a.cfg.NodeName, a.withAdvice(err))
 	}
 	return n.Close()
 }
 
-// Validate checks the files that an agent would read. It returns the names of the issuers and all errors, which name the flag and the file. It does not fetch
-// keys and writes nothing.
+// Validate checks the files that an agent would read. It returns the names of the issuers and all errors, which name
+// the flag and the file. It does not fetch keys and writes nothing.
 func Validate(issuersFile, keyFile string) (issuers []string, err error) {
 	var problems []error
 	if keyFile != "" {
-		if _, err := readKey(keyFile); err != nil {
+		if _, err := ReadKey(keyFile); err != nil {
 			problems = append(problems, fmt.Errorf("--key-file: %w", err))
 		}
 	}

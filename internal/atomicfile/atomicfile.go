@@ -24,7 +24,8 @@ func Create(path string, content []byte) error {
 	return place(path, whole(content), os.Link)
 }
 
-// CreateFrom is Create for content that is too large for memory. The error of write is returned as it is; then there is no file.
+// CreateFrom is Create for content that is too large for memory. The error of write is returned as it is; then there is
+// no file.
 func CreateFrom(path string, write func(io.Writer) error) error {
 	return place(path, write, os.Link)
 }
@@ -61,8 +62,8 @@ func place(path string, write func(io.Writer) error, put func(from, to string) e
 	return SyncDir(dir)
 }
 
-// SyncDir makes the names in a directory survive a power loss. Some file systems, as squashfs and
-// autofs, have no such call for directories, and no names that it could lose.
+// SyncDir fsyncs a directory, so that its entries survive a power loss. It ignores EINVAL from file systems such as
+// squashfs and autofs, which cannot fsync a directory and have no entries to lose.
 func SyncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {

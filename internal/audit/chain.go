@@ -11,10 +11,11 @@ import (
 	"strings"
 )
 
-// Key is a secret for the chain. With a key the hashes are HMAC-SHA-256 in place of SHA-256, and only its owners can make them. The zero Key is none.
+// Key is the secret of a hash chain. With a key the hashes are HMAC-SHA-256 instead of SHA-256, so only holders of the
+// key can compute them. The zero Key means no key.
 type Key struct{ secret string }
 
-// KeyBytes is the smallest size of a key.
+// KeyBytes is the minimum size of a key.
 const KeyBytes = 32
 
 // ParseKey reads a key: at least [KeyBytes] random bytes in hex. Errors match [ErrInvalid].
@@ -38,16 +39,16 @@ func (k Key) ID() string {
 // String hides the key from logs.
 func (k Key) String() string { return "key " + k.ID() }
 
-// GoString is String.
+// GoString hides the key from the %#v verb.
 func (k Key) GoString() string { return k.String() }
 
-// The names of the two seals.
+// The names of the two hash algorithms, as written in a file's "begin" line.
 const (
 	plainSeal = "sha256"
 	keyedSeal = "hmac-sha256"
 )
 
-// seal computes the hashes of a chain. It belongs to one goroutine.
+// seal computes the hashes of a chain. It is not safe for concurrent use.
 type seal struct {
 	name, id string
 	h        hash.Hash
@@ -60,7 +61,7 @@ func newSeal(k Key) *seal {
 	return &seal{name: keyedSeal, id: k.ID(), h: hmac.New(sha256.New, []byte(k.secret))}
 }
 
-// hash computes the hash of the next line from its content and the hash of the line before, which it replaces.
+// hash advances the chain by one line: it replaces *sum, the previous line's hash, by the hash of *sum and content.
 func (s *seal) hash(sum *[32]byte, content []byte) {
 	s.h.Reset()
 	s.h.Write(sum[:])
@@ -75,7 +76,8 @@ type chain struct {
 	seal *seal
 }
 
-// Head identifies a state of a chain by one of its lines. Somebody who keeps a Head elsewhere can later check that the chain still contains it.
+// Head identifies a line by its number and its hash. An operator who stores a Head elsewhere can later verify that the
+// chain still contains that line.
 type Head struct {
 	N    uint64
 	Hash [32]byte
@@ -86,11 +88,12 @@ func (h Head) String() string {
 	return strconv.FormatUint(h.N, 10) + ":" + hex.EncodeToString(h.Hash[:])
 }
 
-// ParseHead reads a head. Errors match [ErrInvalid].
+// ParseHead parses the form that [Head.String] returns. Errors match [ErrInvalid].
 func ParseHead(text string) (h Head, err error) {
 	number, digest, _ := strings.Cut(text, ":")
 	b, hexErr := hex.DecodeString(digest)
-	if h.N, err = strconv.ParseUint(number, 10, 64); err != nil || hexErr != nil || len(b) != len(h.Hash) || h.N == 0 {
+	h.N, err = strconv.ParseUint(number, 10, 64)
+	if err != nil || hexErr != nil || len(b) != len(h.Hash) || h.N == 0 {
 		return Head{}, fmt.Errorf("%w: a head must be the number of a line, a colon and its hash in hex", ErrInvalid)
 	}
 	copy(h.Hash[:], b)
@@ -110,10 +113,10 @@ type line struct {
 	n       uint64
 	content []byte // the part that is hashed
 	hash    [32]byte
-	event   []byte // the second member as written
+	event   []byte // the value of the "event" member
 }
 
-// parse reads a line, without its end.
+// parse splits a line, given without its newline. ok is false if the line is malformed.
 func parse(b []byte) (l line, ok bool) {
 	if len(b) > maxLine || len(b) < len(lineStart)+tailBytes || !bytes.HasPrefix(b, []byte(lineStart)) || !bytes.HasSuffix(b, []byte(lineEnd)) {
 		return l, false

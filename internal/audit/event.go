@@ -18,14 +18,14 @@ type Event struct {
 	Request string // id of the call
 	Who     string // name of the caller's credential
 	Role    string
-	From    string // address of the connection
+	From    string // remote address of the connection
 
 	// The subject of the call.
 	Item     int // position in a batch or a stream, from 1; 0: the call has only one item
 	Target   string
-	Match    [16]byte // fingerprint of the match with its rule; zero: there is none
-	Also     []string // fingerprints, in hex, of the other spellings of a rule that refuses later logins
-	About    []string // fingerprints, in hex, of the tenant in the match and of the rest of it; a search finds them too
+	Match    [16]byte // keyed hash of the revoked claims and the rule; zero if there is none
+	Also     []string // like Match, in hex, for equivalent values (1 and "1"), if later logins are denied too
+	About    []string // keyed hashes in hex of the tenant alone and of the other claims, for searches
 	Claims   []string // names of the claims in the match
 	Values   []byte   // the match as JSON, if the operator wants values
 	Rule     string
@@ -46,13 +46,14 @@ type Event struct {
 	Count      uint64   // number of operations that the line stands for
 }
 
-// maxField is the largest size of a string in a line, in bytes. maxList is the largest number of strings in a list. Callers pass less.
+// maxField is the maximum size of a string in bytes, and maxList the maximum length of a list. Longer strings and lists
+// are truncated, but callers stay below the limits.
 const (
 	maxField = 1024
 	maxList  = 64
 )
 
-// appendContent appends the line without its first member and its hash.
+// appendContent appends the event's JSON members: the whole line except its number and its hash.
 func (e *Event) appendContent(b []byte) []byte {
 	b = append(b, `,"event":`...)
 	b = appendString(b, e.Kind)
@@ -100,11 +101,12 @@ func (e *Event) appendContent(b []byte) []byte {
 
 const timeFormat = "2006-01-02T15:04:05.000000Z"
 
-// appendTime appends a time in timeFormat. Package time is several times faster for RFC 3339 than for other layouts.
+// appendTime appends t in timeFormat. It formats t as RFC 3339 and inserts the microseconds, because package time is
+// several times faster for RFC 3339 than for a custom layout.
 func appendTime(b []byte, t time.Time) []byte {
 	b = t.UTC().AppendFormat(b, time.RFC3339)
 	zone := len(b) - 1
-	b = strconv.AppendInt(b[:zone], int64(1e6+t.Nanosecond()/1e3), 10) // the leading 1 keeps the zeros
+	b = strconv.AppendInt(b[:zone], int64(1e6+t.Nanosecond()/1e3), 10) // 1e6 pads to 6 digits; '.' replaces its 1
 	b[zone] = '.'
 	return append(b, 'Z')
 }
@@ -139,7 +141,7 @@ func list(b []byte, name string, values []string) []byte {
 	return append(b, ']')
 }
 
-// appendString appends s as a JSON string on one line. Invalid UTF-8 becomes U+FFFD. The line and paragraph separators of Unicode are escaped too, because
+// appendString appends s as a JSON string. Invalid UTF-8 becomes U+FFFD. U+2028 and U+2029 are escaped too, because
 // some readers treat them as line ends.
 func appendString(b []byte, s string) []byte {
 	if len(s) > maxField {
@@ -155,7 +157,8 @@ func appendString(b []byte, s string) []byte {
 		}
 		r, size := rune(c), 1
 		if c >= utf8.RuneSelf {
-			if r, size = utf8.DecodeRuneInString(s[i:]); r != utf8.RuneError && r != '\u2028' && r != '\u2029' && r > 0x9f {
+			r, size = utf8.DecodeRuneInString(s[i:])
+			if r != utf8.RuneError && r != '\u2028' && r != '\u2029' && r > 0x9f {
 				i += size
 				continue
 			}
@@ -175,7 +178,7 @@ func appendString(b []byte, s string) []byte {
 
 const digits = "0123456789abcdef"
 
-// sealed appends a whole line: the number, the content and the hash.
+// sealed appends a complete line (number, content and hash) to b, and advances the chain.
 func (c *chain) sealed(b, content []byte) []byte {
 	start := len(b)
 	b = append(b, `{"n":`...)
@@ -188,7 +191,7 @@ func (c *chain) sealed(b, content []byte) []byte {
 	return append(b, '"', '}', '\n')
 }
 
-// begin returns the content of the first line of a file. If there are torn bytes before it, the line describes them.
+// begin returns the content of a file's first line. t describes the remains of an interrupted write before it, if any.
 func (c *chain) begin(now time.Time, node string, t torn) []byte {
 	b := append([]byte(nil), `,"event":"begin","time":"`...)
 	b = appendTime(b, now)
@@ -214,7 +217,7 @@ func (t torn) append(b []byte) []byte {
 	return member(b, "torn_sha256", hex.EncodeToString(t.sum[:]))
 }
 
-// torn describes bytes that are not a line, including the line end after them.
+// torn describes the remains of an interrupted write, including the newline that terminates them.
 type torn struct {
 	bytes int64
 	sum   [32]byte

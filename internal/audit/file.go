@@ -29,14 +29,13 @@ const (
 
 func fileName(n uint64) string { return fmt.Sprintf("%s%016d%s", filePrefix, n, fileSuffix) }
 
-// isFile reports whether a name is that of an audit file.
 func isFile(name string) bool {
 	number, ok := strings.CutPrefix(name, filePrefix)
 	number, ok2 := strings.CutSuffix(number, fileSuffix)
 	return ok && ok2 && len(number) >= 16 && strings.Trim(number, "0123456789") == ""
 }
 
-// byNumber orders the names of files by their numbers.
+// byNumber orders audit file names by the number in them.
 func byNumber(a, b string) int {
 	if len(a) != len(b) {
 		return len(a) - len(b)
@@ -57,12 +56,12 @@ func (l *Log) names() ([]string, error) {
 	return all, nil
 }
 
-// resume finds the end of the chain and prepares the last file for appending. It is called at the start and after a failure.
+// resume finds the end of the chain and opens the last file for appending. It is called by Open, and after a failure.
 func (l *Log) resume() error {
 	l.syncing.Lock()
 	defer l.syncing.Unlock()
 	if l.file != nil {
-		_ = l.file.Close() // it has failed, or will be opened again
+		_ = l.file.Close() // the error does not matter: the last file is opened again below
 		l.file = nil
 	}
 	names, err := l.names()
@@ -88,7 +87,8 @@ func (l *Log) resume() error {
 	return nil
 }
 
-// resumeIn continues in f, the last file. If f must not be written any more, it closes f and begins a new file.
+// resumeIn continues the chain in f, the last file. After a failed fsync or a change of key, it closes f and starts a
+// new file instead.
 func (l *Log) resumeIn(f journal.File, names []string, end fileEnd) error {
 	head := end.last
 	if head.n == 0 && len(names) > 1 {
@@ -101,7 +101,8 @@ func (l *Log) resumeIn(f journal.File, names []string, end fileEnd) error {
 		if err = errors.Join(err, before.Close()); err != nil {
 			return err
 		}
-		if head = other.last; head.n == 0 {
+		head = other.last
+		if head.n == 0 {
 			return fmt.Errorf("%s: neither this file nor the next has a line: move both away to begin a new chain", names[len(names)-2])
 		}
 	}
@@ -128,7 +129,7 @@ func (l *Log) resumeIn(f journal.File, names []string, end fileEnd) error {
 	return l.take(f, end, first.Time, content)
 }
 
-// take continues in a file. If content is not nil, it first writes a line with it.
+// take makes f the current file. If content is not nil, take first appends it to f as a line and fsyncs f.
 func (l *Log) take(f journal.File, end fileEnd, began time.Time, content []byte) error {
 	next := l.chain
 	if content != nil {
@@ -155,7 +156,8 @@ func (l *Log) take(f journal.File, end fileEnd, began time.Time, content []byte)
 	return nil
 }
 
-// create begins a file after names and removes the oldest. Its first line describes torn bytes at the end of the file before.
+// create starts a new file after the existing ones in names, and removes the oldest beyond Config.Files. The new file's
+// first line describes t, the torn bytes at the end of the previous file.
 func (l *Log) create(names []string, t torn) error {
 	name := fileName(l.chain.n + 1)
 	f, err := l.cfg.FS.Create(l.path(name))
@@ -180,12 +182,11 @@ func (l *Log) create(names []string, t torn) error {
 
 func (l *Log) path(name string) string { return l.cfg.Dir + "/" + name }
 
-// due reports whether the log must begin a new file before it writes this number of bytes.
+// due reports whether the log must rotate, by size or by age, before a write whose size in bytes is more.
 func (l *Log) due(more int64) bool {
 	return l.file.size+more > l.cfg.FileBytes || l.cfg.Clock.Now().Sub(l.file.began) >= l.cfg.FileAge
 }
 
-// rotate closes the file and begins the next.
 func (l *Log) rotate() error {
 	l.syncing.Lock()
 	defer l.syncing.Unlock()
@@ -210,17 +211,17 @@ func (l *Log) rotate() error {
 	return nil
 }
 
-// fileEnd describes the end of a file.
 type fileEnd struct {
 	size int64
 	last line // the last complete line; n is 0 if there is none
-	torn torn // the bytes after it
-	open bool // the last byte is not a line end
+	torn torn // the bytes after last
+	open bool // the last byte is not a newline
 }
 
-// readEnd searches the last complete line in larger and larger parts of the end.
+// readEnd finds the last complete line of f, by reading ever larger suffixes of the file.
 func readEnd(f journal.File) (end fileEnd, err error) {
-	if end.size, err = f.Size(); err != nil || end.size == 0 {
+	end.size, err = f.Size()
+	if err != nil || end.size == 0 {
 		return end, err
 	}
 	for n := int64(64 << 10); ; n *= 4 {
@@ -238,7 +239,7 @@ func readEnd(f journal.File) (end fileEnd, err error) {
 			}
 			start := bytes.LastIndexByte(rest[:cut], '\n') + 1
 			if start == 0 && n < end.size {
-				break // the part does not contain its beginning
+				break // the line starts before this suffix
 			}
 			if l, ok := parse(rest[start:cut]); ok {
 				l.content, l.event = nil, nil
@@ -257,7 +258,8 @@ func readEnd(f journal.File) (end fileEnd, err error) {
 	}
 }
 
-// tear describes bytes that are not a line. If open is set, it includes the line end that will follow them.
+// tear returns the size and hash of b, the remains of an interrupted write. If open is set, b does not end in a
+// newline, and both include the newline that the writer will add.
 func tear(b []byte, open bool) torn {
 	if len(b) == 0 {
 		return torn{}
@@ -273,7 +275,7 @@ func tear(b []byte, open bool) torn {
 	return t
 }
 
-// special has the members of lines that the chain itself writes.
+// special holds the JSON members of the lines that the log writes about itself: "begin", "torn" and "lost".
 type special struct {
 	Time   time.Time `json:"time"`
 	Format int       `json:"format"`

@@ -20,11 +20,11 @@ import (
 
 // The errors of this package.
 var (
-	// ErrInvalid: an argument is malformed or out of range.
+	// ErrInvalid means that an argument is malformed or out of range.
 	ErrInvalid = errors.New("invalid")
-	// ErrFailed: the files cannot be written. The line is missing, or it is not certain to be there. The log tries again every second.
+	// ErrFailed means that the files cannot be written, so the line may be missing. The log retries every second.
 	ErrFailed = errors.New("the audit log cannot be written")
-	// ErrClosed: Run has ended.
+	// ErrClosed means that Run has returned.
 	ErrClosed = errors.New("the audit log is closed")
 )
 
@@ -39,16 +39,16 @@ const (
 	minFileAge       = time.Minute
 	maxFileAge       = 366 * 24 * time.Hour
 
-	queueBytes = 8 << 20     // size of lines that wait for the disk; further callers wait for their turn
+	queueBytes = 8 << 20     // queue size above which Append blocks (backpressure)
 	usualLine  = 320         // bytes
 	keepBytes  = 1 << 20     // largest buffer that is reused
-	syncEvery  = time.Second // interval between syncs, and between attempts to use a failed file again
-	headEvery  = 3600        // the log prints the head after this number of syncs
+	syncEvery  = time.Second // interval between fsyncs, and between retries after a failure
+	headEvery  = 3600        // the last line's number and hash are logged once in this many intervals
 )
 
 // Config configures a [Log]. Zero fields mean the defaults.
 type Config struct {
-	Dir  string // required; it is created if its parent exists, and belongs to one process at a time
+	Dir  string // required; created if its parent exists, and locked against other processes
 	Node string // named in the first line of each file
 
 	FileBytes int64         // size at which a new file begins
@@ -56,8 +56,8 @@ type Config struct {
 	Files     int           // number of files to keep; older ones are removed when a new one begins
 
 	Key    Key
-	FS     journal.FS  // nil: that of the operating system
-	Clock  clock.Clock // nil: that of the operating system
+	FS     journal.FS  // nil means the system's
+	Clock  clock.Clock // nil means the system's
 	Logger hclog.Logger
 }
 
@@ -102,7 +102,7 @@ type Log struct {
 
 	mu     sync.Mutex
 	queue  *group
-	spare  *group // its buffers are reused
+	spare  *group // the last group written, whose buffers are reused
 	closed bool
 	kick   chan struct{} // signals that the queue has lines
 
@@ -112,31 +112,32 @@ type Log struct {
 	head   atomic.Pointer[Head]
 	files  atomic.Int64
 
-	// These fields belong to the goroutine that writes. Others may read file while they hold syncing, which guards its replacement.
+	// The writer goroutine owns the fields from chain to out. Other goroutines may read file while they hold syncing,
+	// which guards its replacement.
 	chain    chain
 	file     *file
-	told     uint64 // lost lines that the chain has already mentioned
-	renew    bool   // the file must not be written any more
-	retry    bool   // a second has passed since the last attempt
+	told     uint64 // number of lost lines that a "lost" line has already reported
+	renew    bool   // an fsync has failed, so the log must start a new file
+	retry    bool   // after a failure: a second has passed, so writing may be tried again
 	torn     bool   // a warning about a torn line has been logged since the last complete one
 	out      []byte
 	syncing  sync.Mutex
 	unsynced atomic.Bool
-	unsure   chan error // errors of the goroutine that syncs
+	unsure   chan error // fsync errors, from the syncer to the writer
 }
 
-// group is a set of lines that are written together.
+// group is a batch of lines that share one write (group commit).
 type group struct {
-	contents []byte // one after another
+	contents []byte // the lines' contents, concatenated; ends has their end offsets
 	ends     []int
 	event    Event         // the event that is being encoded
 	done     chan struct{} // closed when err is set
 	err      error
 }
 
-// Open takes the lock of the directory, finds the end of the chain and marks a torn line there. It begins a new file if there is none or if the key has
-// changed. It starts no goroutine. Errors match [ErrInvalid], or [journal.ErrLocked] if another process uses the
-// directory, or are those of the file system.
+// Open locks the directory, finds the end of the chain and records any torn line there. It starts a new file if there
+// is none or if the key has changed. It starts no goroutine. Errors match [ErrInvalid], or [journal.ErrLocked] if
+// another process uses the directory, or come from the file system.
 func Open(cfg Config) (*Log, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -160,9 +161,9 @@ func Open(cfg Config) (*Log, error) {
 
 func newGroup() *group { return &group{done: make(chan struct{})} }
 
-// Append writes lines in order and returns when they are in the file. Lines of other callers may stand between them. It sets missing times. It waits for the
-// disk, and for its turn if many callers wait. If ctx ends meanwhile, the lines may still be written. Errors match
-// [ErrFailed] or [ErrClosed], or are those of ctx.
+// Append writes one line per event, in order, and returns when the lines are in the file. It sets zero times to now,
+// and blocks while the queue is full. If ctx is done first, the lines may still be written. Errors match [ErrFailed] or
+// [ErrClosed], or come from ctx.
 func (l *Log) Append(ctx context.Context, events ...Event) error {
 	return l.AppendEach(ctx, len(events), func(i int, e *Event) { *e = events[i] })
 }
@@ -193,7 +194,7 @@ func (l *Log) AppendEach(ctx context.Context, n int, line func(i int, e *Event))
 	return err
 }
 
-// buffers has groups in which callers encode their lines.
+// buffers pools the groups into which callers encode their lines, outside the lock.
 var buffers = sync.Pool{New: func() any { return new(group) }}
 
 // enqueue adds lines to the queue and waits until they are written.
@@ -230,7 +231,7 @@ func (l *Log) enqueue(ctx context.Context, b *group) error {
 	case <-g.done:
 		return g.err
 	case <-ctx.Done():
-		// The write may have finished already.
+		// If the write has finished too, prefer its result to ctx's error.
 		select {
 		case <-g.done:
 			return g.err
@@ -240,7 +241,7 @@ func (l *Log) enqueue(ctx context.Context, b *group) error {
 	}
 }
 
-// Failed returns the reason why the files cannot be written, or nil. It matches [ErrFailed].
+// Failed returns the error that currently prevents writing, or nil. The error matches [ErrFailed].
 func (l *Log) Failed() error {
 	if err := l.failed.Load(); err != nil {
 		return *err
@@ -248,7 +249,7 @@ func (l *Log) Failed() error {
 	return nil
 }
 
-// Stats has the counters of a [Log].
+// Stats holds the counters of a [Log].
 type Stats struct {
 	Lines      uint64 // lines that this process has written
 	Lost       uint64 // lines that could not be written
@@ -294,7 +295,7 @@ func (l *Log) write(ctx context.Context) {
 	for seconds := 1; ; {
 		select {
 		case <-l.kick:
-			runtime.Gosched() // callers that are about to add lines share the write
+			runtime.Gosched() // yield, so that callers about to append share this write
 			l.flush()
 		case err := <-l.unsure:
 			l.renew = true
@@ -307,7 +308,8 @@ func (l *Log) write(ctx context.Context) {
 					l.fail(err)
 				}
 			}
-			if seconds++; seconds%headEvery == 0 {
+			seconds++
+			if seconds%headEvery == 0 {
 				l.tellHead("head of the audit log")
 			}
 		case <-ctx.Done():
@@ -320,7 +322,7 @@ func (l *Log) write(ctx context.Context) {
 	}
 }
 
-// flush writes the queue, and a line about lost lines if there are any.
+// flush writes the queued lines. If earlier lines could not be written, a "lost" line with their count comes first.
 func (l *Log) flush() {
 	l.mu.Lock()
 	g := l.queue
@@ -391,7 +393,7 @@ func (l *Log) append(g *group) error {
 	return nil
 }
 
-// fail notes that the files cannot be written.
+// fail marks the log as unwritable, logs the first failure in a row, and returns err wrapped in [ErrFailed].
 func (l *Log) fail(err error) error {
 	err = fmt.Errorf("%w: %w", ErrFailed, err)
 	if l.failed.Swap(&err) == nil {
@@ -413,7 +415,8 @@ func (l *Log) tellHead(what string) {
 	}
 }
 
-// sync makes written lines durable once a second. Callers that wait for a line do not wait for the sync.
+// sync is the syncer goroutine. It fsyncs the current file once a second if lines were written, so that Append does not
+// have to wait for an fsync.
 func (l *Log) sync(stop <-chan struct{}) {
 	t := time.NewTicker(syncEvery)
 	defer t.Stop()

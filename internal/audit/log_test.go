@@ -20,6 +20,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/revokd/revokd/internal/clock/clocktest"
+	"github.com/revokd/revokd/internal/testkit/sweep"
 	"github.com/revokd/revokd/journal"
 )
 
@@ -282,6 +283,7 @@ func TestKey(t *testing.T) {
 
 // What was appended before a crash at any operation, whatever of it arrived, is there after the next start, and the chain is whole.
 func TestCrash(t *testing.T) {
+	t.Parallel()
 	history := func(m *memFS) (acked int) {
 		defer func() { m.mu.Lock(); m.off = true; m.mu.Unlock() }()
 		l, err := Open(Config{Dir: "d", FS: m, FileBytes: MinFileBytes, Files: 3, Clock: clocktest.New(start)})
@@ -316,7 +318,10 @@ func TestCrash(t *testing.T) {
 	torns := 0
 	for at := 1; at <= ops; at++ {
 		for part := range 3 {
-			for _, power := range []bool{false, true} {
+			for i, power := range []bool{false, true} {
+				if !sweep.Full(t) && at%6 != 2*part+i { // the sample has one of the six kinds of crash at each operation
+					continue
+				}
 				m := newMemFS()
 				m.left, m.part = at, part
 				acked := history(m)
@@ -406,6 +411,7 @@ func (m *memFS) set(fn func()) {
 
 // The queue is bounded: who comes when it is full waits for his turn, or for the end of his context.
 func TestQueueIsBounded(t *testing.T) {
+	t.Parallel()
 	m := newMemFS()
 	l, err := Open(Config{Dir: "d", FS: m, Clock: clocktest.New(start)})
 	if err != nil {

@@ -17,28 +17,29 @@ import (
 
 // Limits of [Log.Search].
 const (
-	MaxFound    = 1000      // lines in one answer
+	MaxFound    = 1000      // lines in one result
 	searchBytes = 64 << 20  // bytes that one call reads
 	searchPart  = 256 << 10 // bytes that are read at once
-	// disorder is how far apart the times of two lines may be that stand in the wrong order, because their callers waited for different times.
+	// disorder bounds how far timestamps can be out of order in a file. A line gets its timestamp before it is queued,
+	// so a line that waits for room in the queue can be written after newer ones.
 	disorder = time.Minute
 )
 
 // Query selects lines for [Log.Search]. Empty fields select every line.
 type Query struct {
 	From, Until time.Time // From <= time < Until
-	Who         string    // a part of the caller's name, in small or capital letters
-	Outcomes    []string  // one of these
+	Who         string    // a case-insensitive substring of the caller's name
+	Outcomes    []string  // the outcome must be one of these
 	Matches     [][16]byte
-	Before      Mark // only lines before this place: see Found.Next
+	Before      Mark // only lines before this position; see Found.Next
 	Most        int  // number of lines; default and limit MaxFound
 }
 
-// Found is the answer to a [Query].
+// Found is the result of a [Query].
 type Found struct {
 	Entries []Entry // the newest first
-	// Next is where the search goes on. It is zero if there are no older lines that could match. The answer may have fewer lines than asked for, and even none,
-	// because one call reads a limited part of the files.
+	// Next is the position at which to continue the search. It is zero if no older line could match. Entries may be
+	// short or even empty while Next is set, because one call reads a limited number of bytes.
 	Next Mark
 	Back time.Time // time of the oldest line that was looked at; zero if there was none
 }
@@ -46,11 +47,12 @@ type Found struct {
 // Entry is a line that was found.
 type Entry struct {
 	Time time.Time
-	At   Mark   // the place before the line: a search can go on there
+	At   Mark   // the position just before the line; usable as Query.Before
 	Line string // JSON, as it is in the file, without the line end
 }
 
-// Mark is a place between two lines. It stays valid while lines are added and files are removed. The zero Mark is the end of the log.
+// Mark is a position between two lines. It stays valid while lines are added and files are removed. The zero Mark is
+// the end of the log.
 type Mark struct {
 	File   uint64 // number of the file's first line
 	Offset int64
@@ -62,7 +64,7 @@ func (m Mark) IsZero() bool { return m == Mark{} }
 // String returns the form that [ParseMark] reads.
 func (m Mark) String() string { return fmt.Sprintf("%d-%d", m.File, m.Offset) }
 
-// ParseMark reads a mark. The empty text is the zero Mark. Errors match [ErrInvalid].
+// ParseMark parses a Mark. The empty string is the zero Mark. Errors match [ErrInvalid].
 func ParseMark(text string) (m Mark, err error) {
 	if text == "" {
 		return m, nil
@@ -77,8 +79,9 @@ func ParseMark(text string) (m Mark, err error) {
 	return m, nil
 }
 
-// Search returns the newest lines that match a query. It reads the files from their end, also while they are written and removed, and leaves out lines about the
-// files themselves. It does not verify the chain: see [Verify]. Errors are those of ctx and of the file system.
+// Search returns the newest lines that match a query. It reads the files backwards, is safe during writes and rotation,
+// and skips "begin" and "torn" lines. It does not verify the chain; see [Verify]. Errors come from ctx and from the
+// file system.
 func (l *Log) Search(ctx context.Context, q Query) (Found, error) {
 	names, err := l.names()
 	if err != nil {
@@ -104,7 +107,7 @@ func (l *Log) Search(ctx context.Context, q Query) (Found, error) {
 // search is the state of a call of [Log.Search].
 type search struct {
 	Query
-	from, until string // in the form of the lines, which can be compared as text
+	from, until string // in timeFormat, which sorts as a string
 	early       string // lines before this time end the search
 	matches     map[string]bool
 	found       Found
@@ -152,12 +155,14 @@ func (s *search) file(ctx context.Context, l *Log, name string, number uint64) e
 		if _, err := f.ReadAt(head, 0); err != nil && !errors.Is(err, io.EOF) {
 			return err
 		}
-		if s.left -= int64(len(head)); timeText(head) >= s.until {
+		s.left -= int64(len(head))
+		if timeText(head) >= s.until {
 			return nil // the whole file is newer
 		}
 	}
 	return backwards(f, end, func(line []byte, at int64) (more bool, err error) {
-		if s.left -= int64(len(line)) + 1; s.left < 0 {
+		s.left -= int64(len(line)) + 1
+		if s.left < 0 {
 			s.done, s.found.Next = true, Mark{number, at + int64(len(line)) + 1}
 			return false, nil
 		}
@@ -166,7 +171,6 @@ func (s *search) file(ctx context.Context, l *Log, name string, number uint64) e
 	})
 }
 
-// line adds a line to the answer if it matches.
 func (s *search) line(b []byte, at Mark) {
 	l, ok := parse(b)
 	if !ok {
@@ -179,7 +183,7 @@ func (s *search) line(b []byte, at Mark) {
 	}
 	t, err := time.Parse(timeFormat, when)
 	if err != nil {
-		return // somebody has changed the file: Verify says so
+		return // the file was tampered with, which Verify reports
 	}
 	if s.found.Back.IsZero() || t.Before(s.found.Back) {
 		s.found.Back = t
@@ -197,8 +201,9 @@ func (s *search) line(b []byte, at Mark) {
 	s.found.Entries = append(s.found.Entries, Entry{Time: t, At: at, Line: string(b)})
 }
 
-// maybe quickly excludes most lines that do not match, because decoding takes long. Callers cannot write a quote into a text, so the first member of a name is the
-// right one, unless the line lacks it and has values.
+// maybe is a prefilter that rejects most non-matching lines without decoding JSON, which is slow. Quotes inside strings
+// are escaped, so searching for a quoted key cannot match inside a value. It can match a key of the nested "values"
+// object if the line has no such top-level key; fits, the exact check, then rejects the line.
 func (s *search) maybe(content []byte) bool {
 	first := func(member string) []byte {
 		_, rest, _ := bytes.Cut(content, []byte(`,"`+member+`":"`))
@@ -212,7 +217,7 @@ func (s *search) maybe(content []byte) bool {
 	return len(s.Outcomes) == 0 || slices.ContainsFunc(s.Outcomes, func(o string) bool { return bytes.Contains(content, []byte(`,"outcome":"`+o+`"`)) })
 }
 
-// about reports whether a line has one of the fingerprints in its member about.
+// about reports whether the line's "about" array contains one of the hashes in Query.Matches.
 func (s *search) about(content []byte) bool {
 	_, rest, _ := bytes.Cut(content, []byte(`,"about":["`))
 	list, _, _ := bytes.Cut(rest, []byte(`"]`))
@@ -224,12 +229,12 @@ func (s *search) about(content []byte) bool {
 	return false
 }
 
-// inName reports whether the name of a caller may have the part that is looked for.
+// inName reports whether a caller's name, still JSON-escaped, may contain Query.Who.
 func (s *search) inName(written []byte) bool {
 	return bytes.IndexByte(written, '\\') >= 0 || bytes.Contains(bytes.ToLower(written), []byte(s.Who))
 }
 
-// fits decides whether a line matches.
+// fits decodes a line and reports whether it matches the query's caller, outcomes and fingerprints.
 func (s *search) fits(content []byte) bool {
 	var l struct {
 		Who, Outcome, Match string
@@ -251,10 +256,10 @@ func timeText(content []byte) string {
 	return string(rest[:len(timeFormat)])
 }
 
-// backwards calls fn for the lines that end before an offset, the last one first, until fn returns false. at is the offset of the line. An incomplete line at the end is
-// being written, or a crash has left it: it is left out.
+// backwards calls fn for each line that ends before the offset end, last line first, until fn returns false. at is the
+// line's offset. An incomplete last line is skipped: it is still being written, or was torn by a crash.
 func backwards(f io.ReaderAt, end int64, fn func(line []byte, at int64) (more bool, err error)) error {
-	var b []byte // what was read and not handed on, from the offset at
+	var b []byte // bytes from offset at that were read but not yet passed to fn
 	at, first := end, true
 	for at > 0 {
 		n := min(at, searchPart)
@@ -278,7 +283,7 @@ func backwards(f io.ReaderAt, end int64, fn func(line []byte, at int64) (more bo
 			b = b[:start]
 		}
 		if len(b) > maxLine {
-			b = b[len(b)-1:] // this is no line; its end is kept, so that the lines before it are found
+			b = b[len(b)-1:] // too long for a line; keep the newline, to find the lines before it
 		}
 	}
 	return nil

@@ -27,7 +27,8 @@ func searched(t testing.TB, l *Log, q Query) (list []int) {
 		if found.Next.IsZero() {
 			return list
 		}
-		if q.Before, err = ParseMark(found.Next.String()); err != nil || pages > 1000 {
+		q.Before, err = ParseMark(found.Next.String())
+		if err != nil || pages > 1000 {
 			t.Fatal(pages, err)
 		}
 	}

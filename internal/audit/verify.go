@@ -27,13 +27,13 @@ type Report struct {
 	From    time.Time
 	Until   time.Time
 	Lost    uint64  // lines that could not be written, according to the chain
-	Torn    []Place // torn bytes that the chain describes
+	Torn    []Place // remains of interrupted writes that a later line describes, so the chain is intact
 	Open    int64   // bytes of an incomplete line at the end: a write is under way, or a crash has interrupted it
-	Missing *Head   // the expected head, if no line has it
-	Break   *Place  // the first line that does not fit; nil if all fit
+	Missing *Head   // the anchor given to Verify, if the chain does not contain it
+	Break   *Place  // the first line that breaks the chain; nil if none does
 }
 
-// Whole reports whether all lines fit and the expected head is among them.
+// Whole reports whether the chain is intact and contains the anchor line that was passed to [Verify], if any.
 func (r *Report) Whole() bool { return r.Break == nil && r.Missing == nil }
 
 // Place is a line in a file. Lines are counted from 1.
@@ -45,10 +45,10 @@ type Place struct {
 
 func (p Place) String() string { return fmt.Sprintf("%s:%d: %s", p.File, p.Line, p.Reason) }
 
-// maxTold is the largest length of Report.Torn and Report.Nodes.
+// maxTold is the maximum length of Report.Torn and Report.Nodes.
 const maxTold = 1000
 
-// Files returns the files of a chain, oldest first. Each path names a file or a directory. Errors match [ErrInvalid] if there are no files.
+// Files returns the audit files in paths (files or directories), oldest first. If none, the error matches [ErrInvalid].
 func Files(paths []string) ([]string, error) {
 	var files []string
 	for _, p := range paths {
@@ -77,9 +77,10 @@ func Files(paths []string) ([]string, error) {
 	return slices.Compact(files), nil
 }
 
-// Verify reads the files of one chain in order and checks that each line follows from the one before. It cannot check what came before the first line. keys
-// are the possible keys of the chain. If anchor is not nil, the chain must contain it. The files may be in use. Verify
-// stops at the first line that does not fit. The report names that line, and the error is nil.
+// Verify reads the files of one chain in order and checks each line's hash against the previous line. It cannot check
+// anything before the first line. keys are the keys that the chain may use. If anchor is not nil, the chain must
+// contain it. The files may be in use. Verify stops at the first line that breaks the chain; the report then names that
+// line, and the error is nil.
 func Verify(ctx context.Context, files []string, keys []Key, anchor *Head) (Report, error) {
 	v := newVerifier(keys, anchor)
 	for i, name := range files {
@@ -97,25 +98,24 @@ func Verify(ctx context.Context, files []string, keys []Key, anchor *Head) (Repo
 	return v.report, nil
 }
 
-// verifier checks one file after another.
 type verifier struct {
 	report Report
-	seals  map[string]*seal // by key id; "" is the seal without a key
+	seals  map[string]*seal // hashers by key id; "" is plain SHA-256
 	anchor *Head
 	met    bool // whether the anchor was found
 
 	lines *lines // reader of the current file, with a buffer for the longest line
 	chain chain
-	junk  *junk // bytes after the last line that are not a line
+	junk  *junk // malformed bytes since the last valid line; nil if none
 }
 
-// junk is a series of lines that are not valid.
+// junk is a run of malformed lines. It breaks the chain unless the next valid line states its size and SHA-256.
 type junk struct {
-	at    Place  // of the first one
-	in    string // file of the last one
+	at    Place  // the first malformed line
+	in    string // the file of the last malformed line
 	bytes int64
 	h     hash.Hash
-	open  bool // there is no line end after it
+	open  bool // the run does not end with a newline
 	lines int
 }
 
@@ -133,7 +133,6 @@ func (v *verifier) breaks(file string, number int, format string, args ...any) {
 	v.report.Break = &Place{file, number, fmt.Sprintf(format, args...)}
 }
 
-// read checks a file.
 func (v *verifier) read(ctx context.Context, name string, r io.Reader, last bool) error {
 	v.report.Files++
 	lines := v.lines
@@ -193,7 +192,6 @@ func (j *junk) close() {
 	j.open = false
 }
 
-// line checks a well-formed line.
 func (v *verifier) line(name string, number int, l *line, first bool) {
 	var s special
 	event := string(l.event)
@@ -283,7 +281,7 @@ func (v *verifier) begin(name string, number int, l *line, s *special, first boo
 		v.breaks(name, number, "the line does not say what the last line before it was")
 		return false
 	}
-	if v.chain.seal == nil { // the lines before are not available
+	if v.chain.seal == nil { // this is the oldest file, so its "prev" has to be trusted
 		v.chain.n, v.chain.sum = l.n-1, prev
 	} else if l.n == v.chain.n+1 && prev != v.chain.sum {
 		v.breaks(name, number, "the file before has another end than when this file was begun")
@@ -295,7 +293,8 @@ func (v *verifier) begin(name string, number int, l *line, s *special, first boo
 
 func cutText(s string) string { return s[:min(len(s), 64)] }
 
-// explained compares invalid bytes with the line after them, which must describe them.
+// explained reports whether the line s accounts for exactly the malformed bytes before it, by size and SHA-256. If not,
+// it records a break.
 func (v *verifier) explained(name string, number int, s *special) bool {
 	j := v.junk
 	v.junk = nil
@@ -344,12 +343,12 @@ func lineTime(content []byte) (time.Time, bool) {
 	return t, err == nil
 }
 
-// lines reads lines up to a maximum length. It returns longer ones in incomplete pieces.
+// lines reads lines of up to maxLine bytes. It returns longer lines in pieces that are marked as incomplete.
 type lines struct{ r *bufio.Reader }
 
 func newLines(r io.Reader) *lines { return &lines{bufio.NewReaderSize(r, maxLine+1)} }
 
-// next returns a line without its end. whole is false if the line has no end. b is valid until the next call.
+// next returns a line without its newline. whole is false if there was none. b is valid until the next call.
 func (l *lines) next() (b []byte, whole bool, err error) {
 	b, err = l.r.ReadSlice('\n')
 	switch {

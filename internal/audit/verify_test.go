@@ -147,7 +147,8 @@ func TestTampering(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if v.end(); v.report.Missing == nil {
+	v.end()
+	if v.report.Missing == nil {
 		t.Errorf("%+v", v.report)
 	}
 }

@@ -1,8 +1,8 @@
 // Package bearer defines the bearer tokens of the API and sends them.
 //
-// A token is never sent where others could read it, and no error contains one. A replaced token file is used within five seconds, by the same client. Any
-// number of goroutines may use a [Transport]. Its zero value sends no token. Package access knows what the owner of a
-// token may do.
+// A token is sent only over TLS or to a loopback address, and no error contains one. A [Transport] picks up a replaced
+// token file within five seconds, and may be used concurrently. Its zero value sends no token. Package access decides
+// what the owner of a token may do.
 package bearer
 
 import (
@@ -41,7 +41,7 @@ func New() string {
 	return Prefix + base64.RawURLEncoding.EncodeToString(b[:])
 }
 
-// Valid reports whether a text can be a token.
+// Valid reports whether text has the length and the characters of a token.
 func Valid(text string) bool {
 	const letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~+/="
 	return len(text) >= MinBytes && len(text) <= MaxBytes && strings.Trim(text, letters) == ""
@@ -64,7 +64,8 @@ func CutScheme(value string) (rest string, found bool) {
 	return value, false
 }
 
-// ReadFile reads a file that contains only a token, with optional blanks around it. Errors match [ErrMalformed] or are those of [textfile.Read].
+// ReadFile reads a file that contains only a token, with optional blanks around it. Errors match [ErrMalformed] or are
+// those of [textfile.Read].
 func ReadFile(path string) (string, error) {
 	b, err := textfile.Read(path, 4096)
 	if err != nil {
@@ -83,8 +84,8 @@ const rereadEvery = 5 * time.Second
 // Transport adds a token to each request. It must not be copied.
 type Transport struct {
 	Base  http.RoundTripper    // required
-	Token string               // either this
-	File  string               // or a file, which is read again from time to time
+	Token string               // a fixed token; ignored if File is set
+	File  string               // a file with the token, which is read again every five seconds
 	Mono  func() time.Duration // required with File: a monotonic clock
 	// Read returns the token in File. Nil: [ReadFile].
 	Read func(path string) (string, error)
@@ -94,7 +95,8 @@ type Transport struct {
 	read time.Duration
 }
 
-// RoundTrip implements [http.RoundTripper]. Errors match [ErrPlaintext] or [ErrMalformed], or are those of the file or of Base.
+// RoundTrip implements [http.RoundTripper]. Errors match [ErrPlaintext] or [ErrMalformed], or are those of the file or
+// of Base.
 func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	token, err := t.token()
 	if err == nil && token != "" {
@@ -121,7 +123,8 @@ func (t *Transport) CloseIdleConnections() {
 	}
 }
 
-// token returns the token to send. If the file is unusable, the former token stays in use, because the file may be in the middle of its replacement.
+// token returns the token to send. If the file is unusable, the former token stays in use, because another program may
+// be rewriting the file.
 func (t *Transport) token() (string, error) {
 	if t.File == "" {
 		return t.Token, nil

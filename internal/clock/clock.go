@@ -1,7 +1,9 @@
-// Package clock tells revokd the time, and decides by which time records expire.
+// Package clock provides revokd's clocks, and the time by which records expire.
 //
-// [Clock] has a wall clock, which may be wrong and may jump, and a monotonic clock. Where the system supports it, the monotonic clock also counts the time while the machine is suspended. [Guard] derives guarded time from both. Lookups, inserts, sweeps and the removal of files
-// use guarded time, so a jump of the wall clock cannot make a node forget revocations.
+// [Clock] has a wall clock, which may be wrong and may jump, and a monotonic clock. Where the system supports it, the
+// monotonic clock keeps counting while the machine is suspended. [Guard] derives guarded time from both: wall time that
+// does not follow forward jumps. Lookups, inserts, sweeps and file removal use guarded time, so a jump of the wall
+// clock cannot make a node evict revocations early.
 package clock
 
 import "time"

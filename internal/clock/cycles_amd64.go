@@ -1,8 +1,8 @@
 package clock
 
-// cycles reads a counter of the processor, which runs at a steady rate while this program runs. While the program is stopped, or moves to another processor,
-// the counter may stand still or jump.
+// cycles reads the CPU's time-stamp counter, which runs at a steady rate. It may stall or jump while the process is
+// stopped or when it moves to another CPU.
 func cycles() uint64
 
-// fewCycles pass within a millisecond. These processors count 1 to 6 cycles per nanosecond.
+// fewCycles is a cycle count that takes at most about a millisecond, at 1 to 6 cycles per nanosecond.
 const fewCycles = 1 << 20

@@ -1,8 +1,8 @@
 package clock
 
-// cycles reads a counter of the processor, which runs at a steady rate while this program runs. While the program is stopped, or moves to another processor,
-// the counter may stand still or jump.
+// cycles reads the CPU's timer counter, which runs at a steady rate. It may stall or jump while the process is stopped
+// or when it moves to another CPU.
 func cycles() uint64
 
-// fewCycles pass within a millisecond. These processors count 24 million to a billion cycles per second.
+// fewCycles is a tick count that takes less than a millisecond, at counter frequencies of 24 MHz to 1 GHz.
 const fewCycles = 1 << 14

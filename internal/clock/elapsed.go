@@ -4,51 +4,51 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/revokd/revokd/internal/faults"
 )
 
-// Elapsed measures time that has passed. It takes the larger of the two times that the wall clock and the monotonic clock show. It is for things that must
-// not look younger than they are. If a host has stopped a virtual machine, for example, the monotonic clock stood still, and
-// the wall clock was corrected later. Never use Elapsed for expiry, because a wall clock that is set forward makes everything look old.
+// Elapsed measures elapsed time as the larger of the advances of the wall clock and the monotonic clock. It is for ages
+// that must never be underestimated, such as staleness: while a virtual machine is paused, for example, its monotonic
+// clock stops, and only the wall clock is corrected later. Never use Elapsed for expiry, because setting the wall clock
+// forward makes everything look old.
 //
-// After the wall clock was set back, Elapsed may miss up to a second that only the wall clock has seen. The zero Elapsed is not usable; see [NewElapsed]. It
-// may be used concurrently.
+// If the wall clock steps back by up to a second, Elapsed may miss that much of a later pause. The zero Elapsed is not
+// usable; see [NewElapsed]. It is safe for concurrent use.
 type Elapsed struct {
 	clock Clock
-	extra atomic.Int64 // time that the monotonic clock has missed; it never falls
-	until atomic.Int64 // the wall clock is read again at this time of the monotonic clock
+	extra atomic.Int64 // nanoseconds that the monotonic clock has missed; never decreases
+	until atomic.Int64 // monotonic time at which the wall clock is read again
 
-	// The last result for Recent, and the counter of the processor at that moment.
+	// The cached result of Recent, and the CPU's cycle counter when it was computed.
 	shown  atomic.Int64
 	read   atomic.Uint64
-	counts bool // the clock is that of the system, so the counter can be used with it
+	counts bool // clock is the system clock, so Recent can use the cycle counter
 
 	mu   sync.Mutex
-	high time.Duration // offset of the wall clock from the monotonic clock that does not count as missed time
+	high time.Duration // wall-minus-monotonic offset that is already accounted for; guarded by mu
 }
 
 const (
-	lookEvery  = time.Millisecond // a caller that was stopped after reading a clock has the same error
-	putBack    = time.Second      // a smaller offset may be the time between reading the two clocks
+	lookEvery  = time.Millisecond // interval between wall clock reads; preemption can cause as much error
+	setBack    = time.Second      // smaller steps back are ignored: they may be a delay between two reads
 	mostExtra  = 100 * 365 * 24 * time.Hour
-	oldestWall = -mostExtra // for a clock that shows nonsense
+	oldestWall = -mostExtra // lower clamp for a wall clock that shows nonsense
 )
 
-// NewElapsed returns an Elapsed over a clock.
+// NewElapsed returns an Elapsed that reads c.
 func NewElapsed(c Clock) *Elapsed {
 	e := &Elapsed{clock: c}
 	if _, ok := c.(interface{ system() }); ok {
 		e.counts = fewCycles > 0
 	}
-	e.high, _ = e.look()
+	e.high, _ = e.readClocks()
 	e.shown.Store(int64(e.Mono()))
 	e.read.Store(cycles())
 	return e
 }
 
-// look returns how far the wall clock is ahead of the monotonic one. It reads the wall clock first, so that a pause between the two makes the result smaller.
-func (e *Elapsed) look() (ahead, mono time.Duration) {
+// readClocks returns how far the wall clock is ahead of the monotonic one, and the monotonic time. It reads the wall
+// clock first, so that a pause between the two reads can only make ahead smaller.
+func (e *Elapsed) readClocks() (ahead, mono time.Duration) {
 	wall := e.clock.Now().Sub(Earliest.Round(0))
 	mono = e.clock.Mono()
 	return min(max(wall, oldestWall), mostExtra) - mono, mono
@@ -62,21 +62,21 @@ func (e *Elapsed) Mono() time.Duration {
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	ahead, now := e.look()
+	ahead, now := e.readClocks()
 	e.until.Store(int64(now + lookEvery))
 	switch more := ahead - e.high; {
-	case more > 0 && !faults.Mutant("suspended"):
+	case more > 0:
 		extra := e.extra.Load()
 		e.extra.Store(extra + min(int64(more), int64(mostExtra)-extra))
 		e.high = ahead
-	case more < -putBack:
+	case more < -setBack:
 		e.high = ahead
 	}
 	return now + time.Duration(e.extra.Load())
 }
 
-// Recent returns [Elapsed.Mono], at most a millisecond of running time old. Reading a clock takes as long as the rest of a check, and reading the counter of
-// the processor takes a fraction of that.
+// Recent is like [Elapsed.Mono], but may return a value cached up to a millisecond ago, by the CPU's cycle counter.
+// Reading a clock costs as much as the rest of a token check; reading the counter costs a fraction of that.
 func (e *Elapsed) Recent() time.Duration {
 	if !e.counts {
 		return e.Mono()
@@ -86,7 +86,7 @@ func (e *Elapsed) Recent() time.Duration {
 		return time.Duration(e.shown.Load())
 	}
 	mono := e.Mono()
-	// A caller that was stopped since it read the clock must not show others its old time.
+	// Only ever raise the cached value, so that a caller preempted since its read does not publish an old time.
 	for shown := e.shown.Load(); shown < int64(mono) && !e.shown.CompareAndSwap(shown, int64(mono)); shown = e.shown.Load() {
 	}
 	e.read.Store(now)

@@ -9,22 +9,24 @@ import (
 
 type system struct{}
 
-// system marks the clocks of the operating system and those that embed them.
+// system is a marker method by which NewElapsed recognizes the system clock and types that embed it.
 func (system) system() {}
 
 func (system) Now() time.Time { return time.Now() }
 
-// suspendEvery is the running time during which a suspension may go unnoticed. A caller that was stopped between reading the clock and using the result has
-// the same error.
+// suspendEvery is how often Mono checks whether the machine was suspended. Checking more often would gain nothing,
+// because preemption can delay a caller by as much between reading the clock and using the result.
 const suspendEvery = time.Millisecond
 
-// suspended has the offset of CLOCK_BOOTTIME from the runtime's clock, which stands still while the machine is suspended. The offset never falls.
+// suspended caches the offset of CLOCK_BOOTTIME from the Go runtime's monotonic clock, which stops while the machine is
+// suspended. The offset never decreases.
 var suspended struct {
 	offset atomic.Int64
 	until  atomic.Int64 // the offset is read again at this time of the runtime's clock
 }
 
-// Mono returns CLOCK_BOOTTIME, so that the time of a suspension counts. Reading it needs a system call, which is ten times as slow as the runtime's clock.
+// Mono returns CLOCK_BOOTTIME, which includes time spent suspended. It adds a cached offset to the runtime's clock,
+// because the system call is ten times as slow.
 func (system) Mono() time.Duration {
 	now := int64(time.Since(started))
 	if now >= suspended.until.Load() {
@@ -40,7 +42,7 @@ func lookSuspended() (now int64) {
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
 		return int64(time.Since(started))
 	}
-	// The runtime's clock is read last. So the offset is never too large, and the result does not go back.
+	// Read the runtime's clock last: a delay between the reads then makes the offset too small, never too large.
 	now = int64(time.Since(started))
 	for {
 		old := suspended.offset.Load()

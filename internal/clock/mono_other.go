@@ -6,7 +6,7 @@ import "time"
 
 type system struct{}
 
-// system marks the clocks of the operating system and those that embed them.
+// system is a marker method by which NewElapsed recognizes the system clock and types that embed it.
 func (system) system() {}
 
 func (system) Now() time.Time { return time.Now() }

@@ -8,8 +8,8 @@ import (
 	"github.com/revokd/revokd/internal/faults"
 )
 
-// System returns the clocks of the operating system. The fault "clock" shifts the wall clock and may change while the process runs. The monotonic clock is
-// never shifted.
+// System returns the clocks of the operating system. The fault "clock" shifts the wall clock and may change while the
+// process runs. The monotonic clock is never shifted.
 func System() Clock { return shifted{} }
 
 type shifted struct{ system }

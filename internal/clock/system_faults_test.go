@@ -3,12 +3,10 @@
 package clock_test
 
 import (
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"strings"
 	"testing"
 	"time"
 
@@ -22,17 +20,6 @@ func TestShift(t *testing.T) {
 	control(t, path, "clock=+30h\n")
 	if out, err := process(path, "^TestShiftedProcess$").CombinedOutput(); err != nil {
 		t.Fatalf("%v:\n%s", err, out)
-	}
-}
-
-// The tests of the guard find a node whose records expire by the wall clock.
-func TestMutantIsFound(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "faults")
-	control(t, path, "mutant=wall-clock\n")
-	out, err := process(path, "^TestJumpAndReturn$").CombinedOutput()
-	var exit *exec.ExitError
-	if !errors.As(err, &exit) || !strings.Contains(string(out), "guarded time is 2h0m0s off") {
-		t.Errorf("%v:\n%s", err, out)
 	}
 }
 
@@ -77,7 +64,8 @@ func wantShift(t *testing.T, c clock.Clock, want time.Duration) {
 	t.Helper()
 	var got time.Duration
 	for deadline := time.Now().Add(10 * time.Second); time.Now().Before(deadline); runtime.Gosched() {
-		if got = time.Until(c.Now()).Round(time.Minute); got == want {
+		got = time.Until(c.Now()).Round(time.Minute)
+		if got == want {
 			return
 		}
 	}

@@ -17,7 +17,8 @@ import (
 
 func at(ms int64) *timestamppb.Timestamp { return timestamppb.New(time.UnixMilli(ms)) }
 
-// Verdict converts an answer without an error. A token that has ended by its age is unknown, with the cause expired.
+// Verdict converts a successful check to its response. An expired token becomes VERDICT_UNKNOWN with the cause
+// "expired".
 func Verdict(c *service.Checker, a *service.Answer) *pb.CheckResponse {
 	m := &pb.CheckResponse{Age: durationpb.New(a.Verdict.Age)}
 	switch a.Status {
@@ -53,7 +54,7 @@ func rule(r revocation.Rule) *pb.Rule {
 	return m
 }
 
-// Explanation converts an explanation.
+// Explanation converts an explanation to its protobuf response.
 func Explanation(c *service.Checker, e *service.Explanation) *pb.ExplainResponse {
 	m := &pb.ExplainResponse{Verdict: Verdict(c, &e.Answer)}
 	m.Verdict.Hint = cmp.Or(e.WayOut(), m.Verdict.Hint)
@@ -84,10 +85,10 @@ var outcomes = map[node.Outcome]pb.Outcome{
 	node.OutcomeWithdrawn: pb.Outcome_OUTCOME_WITHDRAWN,
 }
 
-// Outcome converts the outcome of a result.
+// Outcome returns the protobuf enum for the outcome of a write.
 func Outcome(r *service.Result) pb.Outcome { return outcomes[r.Outcome] }
 
-// Result converts a result without an error.
+// Result converts the result of a successful write to its protobuf response.
 func Result(r *service.Result) *pb.RevokeResponse {
 	m := &pb.RevokeResponse{Outcome: Outcome(r)}
 	if r.Rule.Class != 0 {
@@ -102,7 +103,7 @@ func Result(r *service.Result) *pb.RevokeResponse {
 	return m
 }
 
-// Rehearsal converts a rehearsal.
+// Rehearsal converts the result of a dry run to its protobuf response.
 func Rehearsal(r node.Rehearsal) *pb.RehearseResponse {
 	m := &pb.RehearseResponse{
 		Result: Result(&r.Result), ShapeLive: r.ShapeLive, ShapeRecords: r.ShapeRecords,
@@ -116,7 +117,7 @@ func Rehearsal(r node.Rehearsal) *pb.RehearseResponse {
 	return m
 }
 
-// Durability converts a durability.
+// Durability returns the protobuf enum for d.
 func Durability(d node.Durability) pb.Durability {
 	if d == node.DurabilityMemory {
 		return pb.Durability_DURABILITY_MEMORY
@@ -124,10 +125,10 @@ func Durability(d node.Durability) pb.Durability {
 	return pb.Durability_DURABILITY_DISK
 }
 
-// Written reports whether a receipt is that of a write.
+// Written reports whether r is a real receipt. A call that reached no write returns the zero Receipt.
 func Written(r *service.Receipt) bool { return r.Ack != node.AckDefault }
 
-// Receipt converts a receipt.
+// Receipt converts a receipt to its protobuf message.
 func Receipt(r *service.Receipt) *pb.Receipt {
 	m := &pb.Receipt{Durability: Durability(r.Durability), Confirmed: r.Confirmed, Unconfirmed: r.Unconfirmed}
 	m.After = r.After
@@ -142,10 +143,11 @@ func Receipt(r *service.Receipt) *pb.Receipt {
 	return m
 }
 
-// Unconfirmed reports whether a write is durable, but confirmed by too few nodes.
+// Unconfirmed reports whether err means that a write is durable here, but acknowledged by too few nodes.
 func Unconfirmed(err error) bool { return errors.Is(err, node.ErrAck) }
 
-// WriteError adds the receipt to the error of an unconfirmed write, and the code to an error that asks for one.
+// WriteError attaches details to the error of a write: the confirmation code if the caller must confirm the write, or
+// the receipt if too few nodes have acknowledged it.
 func WriteError(err error, r *service.Receipt) error {
 	if asked, ok := errors.AsType[*service.ConfirmError](err); ok {
 		return server.WithDetail(err, &pb.Confirmation{

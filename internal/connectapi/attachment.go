@@ -7,7 +7,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// AttachmentOf reads the attachment of a request, which may have none.
+// AttachmentOf converts a request's attachment, the value of a Redis key. It returns nil if there is none.
 func AttachmentOf(m *pb.Attachment) (*revocation.Attachment, error) {
 	if m == nil {
 		return nil, nil
@@ -19,7 +19,7 @@ func AttachmentOf(m *pb.Attachment) (*revocation.Attachment, error) {
 	}, err
 }
 
-// TooNew reports whether a node has refused a request for a field that its release does not know.
+// TooNew reports whether a node of an older release has rejected a request because of an unknown field.
 func TooNew(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "is unknown to this node")
 }

@@ -8,12 +8,12 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// protojson takes longer than a check. This file reads the usual question and writes the usual answer. For any other
-// message the functions return false, and protojson takes over.
+// Decoding with protojson costs more than the check itself. This file has fast paths for the common JSON request and
+// response of Check. For any other message they return false, and the caller falls back to protojson.
 
 var checkMembers = []string{"token", "payload", "keyId", "key_id"}
 
-// quickCheck reads a question about a token or a payload.
+// quickCheck decodes a CheckRequest that has only a token or a payload, and perhaps a key id.
 func quickCheck(b []byte, m *pb.CheckRequest) bool {
 	var read pb.CheckRequest
 	r, ok := quickjson.New(b), true
@@ -39,7 +39,7 @@ func quickCheck(b []byte, m *pb.CheckRequest) bool {
 	return true
 }
 
-// quickActive writes the answer for an active token.
+// quickActive encodes the response for an active token.
 func quickActive(m *pb.CheckResponse) ([]byte, bool) {
 	age := m.GetAge()
 	if m.GetVerdict() != pb.Verdict_VERDICT_ACTIVE || m.GetRule() != nil || m.GetUnknownCause() != "" ||
@@ -50,7 +50,7 @@ func quickActive(m *pb.CheckResponse) ([]byte, bool) {
 	b = strconv.AppendInt(b, age.GetSeconds(), 10)
 	if nanos := int64(age.GetNanos()); nanos > 0 {
 		point := len(b)
-		b = strconv.AppendInt(b, 1e9+nanos, 10) // the 1 keeps the zeros, and becomes the point
+		b = strconv.AppendInt(b, 1e9+nanos, 10) // adding 1e9 pads with zeros; the leading 1 then becomes the '.'
 		for b[point] = '.'; string(b[len(b)-3:]) == "000"; {
 			b = b[:len(b)-3]
 		}

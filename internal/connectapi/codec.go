@@ -6,11 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -18,19 +17,23 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/server"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// These codecs replace those of connect for two reasons. The errors of connect quote the message, including tokens. And
-// its JSON codec ignores unknown members, so a misspelled field could revoke less than intended.
+// jsonCodec and protoCodec replace Connect's codecs for two reasons. Connect's errors quote the message, including
+// tokens. And its JSON codec ignores unknown members, so a misspelled field could revoke less than intended.
 //
-// A codec never returns an error, because connect would then answer before any interceptor runs, without an
-// ErrorDetail. Instead an unreadable message becomes an empty one with a mark, which [Decoded] finds.
+// Unmarshal never returns an error, because Connect would then respond before any interceptor runs, without an
+// ErrorDetail. Instead it empties the message and stores the error in an unknown field, where [Decoded] finds it.
+//
+// A codec does not know its request, and so cannot reserve memory. It therefore leaves a message with many values
+// undecoded, in the same unknown field, for [finish].
 type jsonCodec struct{ name string }
 
 func (c jsonCodec) Name() string { return c.name }
 
-// Marshal writes compact JSON. protojson adds random blanks, which depend on the build.
+// Marshal writes compact JSON. protojson deliberately adds whitespace that varies between builds.
 func (jsonCodec) Marshal(m any) ([]byte, error) {
 	if check, ok := m.(*pb.CheckResponse); ok {
 		if b, ok := quickActive(check); ok {
@@ -51,15 +54,25 @@ func (jsonCodec) Unmarshal(b []byte, m any) error {
 		return nil
 	}
 	msg := m.(proto.Message)
-	if partsJSON(b) > maxParts(msg) {
-		mark(msg, flaw{what: tooManyParts})
-	} else if err := protojson.Unmarshal(b, msg); err != nil {
-		if quoted := numbersAsText(b); quoted != nil && protojson.Unmarshal(quoted, msg) == nil {
-			return nil
-		}
-		mark(msg, flawOf(err, b, msg.ProtoReflect().Descriptor()))
+	if !postpone(msg, b, server.CountJSON(b), laterJSON) {
+		decodeJSON(b, msg)
 	}
 	return nil
+}
+
+func decodeJSON(b []byte, msg proto.Message) {
+	if _, ok := msg.(*pb.LogoutRequest); ok {
+		b = reasonAsNumber(b)
+	}
+	err := protojson.Unmarshal(b, msg)
+	if err != nil || hasEmptyUser(msg, b) {
+		if rewritten := rewriteWho(b); rewritten != nil && protojson.Unmarshal(rewritten, msg) == nil {
+			return
+		}
+	}
+	if err != nil {
+		mark(msg, flawOf(err, b, msg.ProtoReflect().Descriptor()))
+	}
 }
 
 type protoCodec struct{}
@@ -77,96 +90,135 @@ func (protoCodec) Unmarshal(b []byte, m any) error {
 	if quickMessage(b, msg) {
 		return nil
 	}
-	p := protoParts{left: maxParts(msg)}
-	p.count(b, msg.ProtoReflect().Descriptor(), MaxNesting)
+	values, unknown := countProto(b, msg)
+	refused := unknown.of != nil && strict(msg) && values <= maxValues(msg)
 	switch {
-	case p.left < 0:
-		mark(msg, flaw{what: tooManyParts})
-	case proto.Unmarshal(b, msg) != nil:
+	case unknown.forged, refused && values <= server.FewValues && proto.Unmarshal(b, msg) != nil:
 		mark(msg, flaw{what: notProto})
-	case p.unknown != "" && strict(msg):
-		mark(msg, flaw{what: unknownField, where: p.unknown})
+	case refused:
+		mark(msg, flaw{what: unknownField, where: fmt.Sprintf("field %d of %s", unknown.number, unknown.of.Name())})
+	case !postpone(msg, b, values, laterProto):
+		decodeProto(b, msg)
 	}
 	return nil
 }
 
-// strict reports whether unknown fields are an error. That is so for writes and checks, because an unknown field could
-// narrow them. Nodes and replicas ignore unknown fields of each other, so that two releases work in one cluster.
+func decodeProto(b []byte, msg proto.Message) {
+	if proto.Unmarshal(b, msg) != nil {
+		mark(msg, flaw{what: notProto})
+	}
+}
+
+// postpone reports whether a message has too many values to be decoded now. It then marks msg: as refused, or with b
+// for [finish].
+func postpone(msg proto.Message, b []byte, values int, format uint64) bool {
+	switch {
+	case values > maxValues(msg):
+		mark(msg, flaw{what: tooManyValues})
+	case values > server.FewValues:
+		proto.Reset(msg)
+		head := binary.AppendUvarint(binary.AppendUvarint(nil, format), uint64(values))
+		tag := protowire.AppendTag(nil, markNumber, protowire.BytesType)
+		field := protowire.AppendVarint(tag, uint64(len(head)+len(b)))
+		msg.ProtoReflect().SetUnknown(slices.Concat(field, head, b))
+	default:
+		return false
+	}
+	return true
+}
+
+// finish decodes a message that a codec has postponed, within the memory that all requests share. It returns an
+// error for a message that exceeds a limit. The interceptor calls it for every message.
+func finish(r *server.Request, m any) error {
+	msg, _ := m.(proto.Message)
+	b := marked(msg)
+	format, n := binary.Uvarint(b)
+	switch format {
+	case laterJSON, laterProto:
+	case tooManyValues:
+		return server.ErrValues
+	default:
+		return nil
+	}
+	values, size := binary.Uvarint(b[n:])
+	if err := r.Body.Reserve(int(values)); err != nil {
+		return err
+	}
+	proto.Reset(msg)
+	if format == laterJSON {
+		decodeJSON(b[n+size:], msg)
+	} else {
+		decodeProto(b[n+size:], msg)
+	}
+	return nil
+}
+
+// strict reports whether unknown fields in m are an error. They are in writes and checks, because an ignored field
+// could change the meaning. Nodes and replicas ignore each other's unknown fields, so that two releases can run in one
+// cluster.
 func strict(m proto.Message) bool {
 	switch m.(type) {
 	case *pb.RevokeRequest, *pb.RevokeBatchRequest, *pb.RevokeStreamRequest, *pb.BlockRequest, *pb.UnblockRequest,
-		*pb.RehearseRequest, *pb.RotateRequest, *pb.RotateBatchRequest, *pb.CheckRequest, *pb.CheckBatchRequest:
+		*pb.RehearseRequest, *pb.RotateRequest, *pb.RotateBatchRequest, *pb.CheckRequest, *pb.CheckBatchRequest,
+		*pb.LogoutRequest:
 		return true
 	}
 	return false
 }
 
-// Limits for the parts of a message. Two bytes can become a value of a hundred bytes, so the length of a message does
-// not limit its memory. Therefore the parts are counted before decoding. In JSON they are objects, arrays and values
-// after a comma. In the binary format they are messages within messages.
-const (
-	PartsOfOne   = 4096    // for a message about one token
-	PartsOfMany  = 100_000 // for a batch, with a hundred for each item
-	MaxNesting   = 128
-	tooManyLimit = "at most 4096 values, 100000 in a batch, nested at most 128 deep"
-)
-
-func maxParts(m proto.Message) int {
+// maxValues returns the limit on the values of a message.
+func maxValues(m proto.Message) int {
 	switch m.(type) {
 	case *pb.RevokeBatchRequest, *pb.CheckBatchRequest, *pb.RevokeStreamRequest, *pb.RotateBatchRequest:
-		return PartsOfMany
+		return server.ValuesOfMany
 	}
-	return PartsOfOne
+	return server.ValuesOfOne
 }
 
-func partsJSON(b []byte) (n int) {
-	depth, quoted := 0, false
-	for i := 0; i < len(b); i++ {
-		switch c := b[i]; {
-		case quoted && c == '\\':
-			i++
-		case c == '"':
-			quoted = !quoted
-		case quoted:
-		case c == ',':
-			n++
-		case c == '{' || c == '[':
-			n++
-			if depth++; depth > MaxNesting {
-				return math.MaxInt
-			}
-		case c == '}' || c == ']':
-			depth--
-		}
-	}
-	return n
+// countProto returns the number of nested messages and elements of lists in b, the binary form of m. It stops counting
+// beyond the limit for m.
+func countProto(b []byte, m proto.Message) (values int, unknown strayField) {
+	p := protoScan{left: maxValues(m)}
+	p.count(b, m.ProtoReflect().Descriptor(), server.MaxNesting)
+	return maxValues(m) - p.left, p.unknown
 }
 
-// protoParts is the result of scanning a message in the binary format.
-type protoParts struct {
-	left    int    // number of further parts that are allowed; negative if there are too many
-	unknown string // a field that is not in the schema
+// protoScan is the result of scanning a message in the binary format.
+type protoScan struct {
+	left    int // values that are still allowed; negative if there are too many
+	unknown strayField
 }
 
-// count counts the parts of a message. In a malformed message it counts the readable ones.
-func (p *protoParts) count(b []byte, d protoreflect.MessageDescriptor, nesting int) {
+// strayField is a field that is not in the schema.
+type strayField struct {
+	number protowire.Number
+	of     protoreflect.MessageDescriptor // nil: there is no such field
+	forged bool                           // the sender has used markNumber, which only a codec may
+}
+
+// count subtracts the number of values in b from p.left. It stops at the first malformed field.
+func (p *protoScan) count(b []byte, d protoreflect.MessageDescriptor, nesting int) {
 	for len(b) > 0 && p.left >= 0 {
 		number, kind, n := protowire.ConsumeTag(b)
 		if n < 0 {
 			return
 		}
 		b = b[n:]
-		if n = protowire.ConsumeFieldValue(number, kind, b); n < 0 {
+		n = protowire.ConsumeFieldValue(number, kind, b)
+		if n < 0 {
 			return
 		}
 		value := b[:n]
 		b = b[n:]
 		f := d.Fields().ByNumber(number)
 		if f == nil || kind != wireType(f) && !(f.IsList() && kind == protowire.BytesType) {
-			p.unknown = fmt.Sprintf("field %d of %s", number, d.Name())
+			p.unknown = strayField{number, d, p.unknown.forged || number == markNumber}
 			continue
 		}
 		if f.Message() == nil {
+			if f.IsList() {
+				p.left--
+			}
 			continue
 		}
 		if nesting == 0 {
@@ -179,7 +231,6 @@ func (p *protoParts) count(b []byte, d protoreflect.MessageDescriptor, nesting i
 	}
 }
 
-// wireType returns the encoding of a field's values.
 func wireType(f protoreflect.FieldDescriptor) protowire.Type {
 	switch f.Kind() {
 	case protoreflect.StringKind, protoreflect.BytesKind, protoreflect.MessageKind:
@@ -194,18 +245,20 @@ func wireType(f protoreflect.FieldDescriptor) protowire.Type {
 	return protowire.VarintType
 }
 
-// flaw describes the error in a message and its position, without quoting it.
+// flaw describes a decoding error and its position, without quoting the message.
 type flaw struct {
 	what, line, column uint64
-	where              string // names from the schema
+	where              string // the field or the expected value, in words from the schema only
 }
 
 const (
 	notProto uint64 = iota
 	notJSON
 	unknownMember
-	tooManyParts
+	tooManyValues
 	unknownField
+	laterJSON // no flaw: see postpone
+	laterProto
 )
 
 var position = regexp.MustCompile(`\(line (\d+):(\d+)\)`)
@@ -226,7 +279,7 @@ func flawOf(err error, b []byte, d protoreflect.MessageDescriptor) flaw {
 		}
 		return f
 	}
-	// protojson does not report where a text ends too early, or where it is not valid UTF-8.
+	// protojson reports no position for truncated input or invalid UTF-8, so ask encoding/json.
 	var syntax *json.SyntaxError
 	if errors.As(json.Unmarshal(b, new(json.RawMessage)), &syntax) {
 		before := b[:min(max(0, syntax.Offset-1), int64(len(b)))]
@@ -263,12 +316,11 @@ func (f flaw) String() string {
 	return s
 }
 
-// maxWhere is the largest length of the names in a flaw.
-const maxWhere = 1000
-
-// markNumber is the largest possible field number. None of our messages uses it.
+// markNumber is the number of the unknown field that carries a decoding error. It is the largest valid field number,
+// which none of our messages uses.
 const markNumber = protowire.Number(1<<29 - 1)
 
+// mark empties m and stores f in it, as the unknown field markNumber.
 func mark(m proto.Message, f flaw) {
 	proto.Reset(m)
 	b := protowire.AppendTag(nil, markNumber, protowire.BytesType)
@@ -276,17 +328,28 @@ func mark(m proto.Message, f flaw) {
 	m.ProtoReflect().SetUnknown(protowire.AppendBytes(b, append(numbers, f.where...)))
 }
 
-// Decoded returns the error that a codec has left in a message. It also refuses a mark that the caller has sent.
-func Decoded(m any) error {
-	msg, ok := m.(proto.Message)
-	if !ok {
+// marked returns the content of the field markNumber, or nil. msg may be nil.
+func marked(msg proto.Message) []byte {
+	if msg == nil {
 		return nil
 	}
-	number, kind, n := protowire.ConsumeTag(msg.ProtoReflect().GetUnknown())
+	unknown := msg.ProtoReflect().GetUnknown()
+	number, kind, n := protowire.ConsumeTag(unknown)
 	if n < 0 || number != markNumber || kind != protowire.BytesType {
 		return nil
 	}
-	b, _ := protowire.ConsumeBytes(msg.ProtoReflect().GetUnknown()[n:])
+	b, _ := protowire.ConsumeBytes(unknown[n:])
+	return b
+}
+
+// Decoded returns the decoding error that a codec has stored in m, or nil. A client that sends the field markNumber
+// itself gets an error too.
+func Decoded(m any) error {
+	msg, _ := m.(proto.Message)
+	b := marked(msg)
+	if b == nil {
+		return nil
+	}
 	var parts [3]uint64
 	for i := range parts {
 		v, n := binary.Uvarint(b)
@@ -295,12 +358,5 @@ func Decoded(m any) error {
 		}
 		parts[i], b = v, b[n:]
 	}
-	if parts[0] == tooManyParts {
-		return refusal.Bad("body", "too_large", "", tooManyLimit)
-	}
-	where := string(b)
-	if !utf8.Valid(b) || len(b) > maxWhere { // the mark is from the caller
-		where = ""
-	}
-	return refusal.Bad("body", "malformed", "", flaw{parts[0], parts[1], parts[2], where}.String())
+	return refusal.Bad("body", "malformed", "", flaw{parts[0], parts[1], parts[2], string(b)}.String())
 }

@@ -12,8 +12,9 @@ import (
 	"github.com/revokd/revokd/internal/server"
 )
 
-// Lean is [Unary] for a method that is called for each request of an application. A plain call with JSON does not go
-// through Connect, and may take the lean path of the server. The answer of the method must have no receipt.
+// Lean is [Unary] for a hot method, which applications call once per request. A plain JSON call bypasses Connect, and
+// may take the server's HTTP/1.1 fast path. The method's response must have no receipt, because this path does not set
+// the Revokd-After header.
 func Lean[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Method[Q, A]) server.Route {
 	route, refuser := Unary(s, procedure, roles, fn), connect.NewErrorWriter()
 	general := route.Handler
@@ -32,19 +33,20 @@ func Lean[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Met
 		h["Content-Type"], h["Accept-Encoding"] = r.Header["Content-Type"], noCompression
 		answer, err := callJSON(ctx, s, r.ContentLength, fn)
 		if err != nil {
-			_ = refuser.Write(w, r, err) // the caller has gone
+			_ = refuser.Write(w, r, err) // fails only if the caller has gone
 			return
 		}
 		h["Content-Length"] = []string{strconv.Itoa(len(answer))}
-		_, _ = w.Write(answer) // the caller has gone
+		_, _ = w.Write(answer) // fails only if the caller has gone
 	}
 	return route
 }
 
-// noCompression is how Connect says that it accepts no compression.
+// noCompression is the Accept-Encoding value with which Connect says that it supports no compression.
 var noCompression = []string{""}
 
-// plainCall reports whether a request has JSON, and no header that Connect would refuse or act on, besides a timeout.
+// plainCall reports whether r is a JSON POST without any header that Connect would reject or act on, apart from a
+// timeout, which it returns.
 func plainCall(r *http.Request) (timeout time.Duration, ok bool) {
 	h := r.Header
 	version := h["Connect-Protocol-Version"]
@@ -66,10 +68,11 @@ func callJSON[Q, A any](ctx context.Context, s *server.Server, size int64, fn Me
 	if err != nil {
 		return nil, err
 	}
-	_ = jsonCodec{}.Unmarshal(text, question) // it marks the message instead
+	_ = jsonCodec{}.Unmarshal(text, question) // errors are stored in the message; see Decoded
 	var answer *A
 	err = interceptor{s}.unary(r, question, func() (err error) {
-		if err = ctx.Err(); err == nil {
+		err = ctx.Err()
+		if err == nil {
 			answer, err = fn(ctx, r, question)
 		}
 		return err

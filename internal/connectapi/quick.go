@@ -14,12 +14,12 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// A million revocations arrive as a million small messages. The general decoder uses reflection and needs sixteen
-// allocations for each. This file decodes the usual form: a match of strings with times, a reason and a comment, where
-// each field occurs once. For any other or malformed message the functions return false, and the general decoder takes
-// over.
+// This file is the fast path for decoding bulk revocations in the binary format. proto.Unmarshal uses reflection and
+// makes sixteen allocations per item. The fast path handles the common item: a match of strings with times, a reason
+// and a comment, each field at most once. For any other or malformed message it returns false, and the caller falls
+// back to proto.Unmarshal.
 
-// quickMessage decodes the messages that hold many items.
+// quickMessage decodes b into m if m is a batch or a stream message of revocations, and reports whether it did.
 func quickMessage(b []byte, m proto.Message) bool {
 	q := quick{text: string(b)}
 	switch m := m.(type) {
@@ -39,10 +39,10 @@ func quickMessage(b []byte, m proto.Message) bool {
 	return true
 }
 
-// quick has the parts of all items in a message. Parts of the same type are allocated together.
+// quick is the state of the fast decoder. Each type of submessage is allocated as one slab for all items.
 type quick struct {
 	text    string   // the whole message, of which the values are substrings
-	names   []string // names of claims; copies, because shapes keep them
+	names   []string // claim names; copied, because the table retains them, and a substring would pin the message
 	list    []*pb.RevokeRequest
 	options *pb.WriteOptions
 
@@ -52,14 +52,14 @@ type quick struct {
 	times   []timestamppb.Timestamp
 }
 
-// next returns the next element of a slab.
+// next takes the next element from a slab.
 func next[T any](slab *[]T) *T {
 	v := &(*slab)[0]
 	*slab = (*slab)[1:]
 	return v
 }
 
-// field is a field of a message: a varint, or the position of its bytes in the text.
+// field is a protobuf field: a varint, or the offsets of a length-delimited value in the message.
 type field struct {
 	number   protowire.Number
 	varint   uint64
@@ -67,8 +67,8 @@ type field struct {
 	bytes    bool
 }
 
-// each calls fn for the fields in a part of the message until fn returns false. It returns false for fields that are
-// neither varints nor bytes.
+// each calls fn for each field in b[from:to]. It returns false if fn does, or if a field is malformed or neither a
+// varint nor length-delimited.
 func each(b []byte, from, to int, fn func(field) bool) bool {
 	for from < to {
 		number, kind, n := protowire.ConsumeTag(b[from:to])
@@ -155,7 +155,8 @@ func (q *quick) match(b []byte, in field, m *pb.Match) bool {
 	const most = 8
 	n := 0
 	return each(b, in.from, in.to, func(f field) bool {
-		if n++; f.number != 1 || !f.bytes || n > most {
+		n++
+		if f.number != 1 || !f.bytes || n > most {
 			return false
 		}
 		var name, value string
@@ -183,7 +184,7 @@ func (q *quick) match(b []byte, in field, m *pb.Match) bool {
 	})
 }
 
-// name returns a copy of a name. Equal names share a copy, as long as there are few.
+// name returns a copy of a claim name. The first eight distinct names are interned.
 func (q *quick) name(text string) string {
 	if i := slices.Index(q.names, text); i >= 0 {
 		return q.names[i]

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/testkit/alloctest"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -137,8 +138,9 @@ func sameAsGeneral(t testing.TB, name string, raw []byte) {
 		return
 	}
 	want := new(revokdv1.RevokeStreamRequest)
-	p := protoParts{left: PartsOfMany}
-	if p.count(raw, want.ProtoReflect().Descriptor(), MaxNesting); p.left < 0 {
+	p := protoScan{left: server.ValuesOfMany}
+	p.count(raw, want.ProtoReflect().Descriptor(), server.MaxNesting)
+	if p.left < 0 {
 		t.Errorf("%s: more parts than allowed", name)
 	}
 	if err := proto.Unmarshal(raw, want); err != nil {

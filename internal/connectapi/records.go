@@ -7,29 +7,31 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Undoing is a request that takes a rule back.
+// Undoing is a request that lifts a rule: an UnblockRequest or a WithdrawRequest.
 type Undoing interface {
 	GetMatch() *pb.Match
 	GetWho() *pb.Who
 	GetRecords() []string
 }
 
-// Undone returns an order for the rule that a request names, by its tokens or by its records.
+// Undone returns a write order for the rule that m names, either by claims or by the fingerprints of its records.
 func Undone(m Undoing) (o service.Order) {
 	if len(m.GetRecords()) == 0 {
 		return Named(m.GetMatch(), m.GetWho())
 	}
-	if o.Target = service.ByRecords; m.GetMatch() != nil || m.GetWho() != nil {
+	o.Target = service.ByRecords
+	if m.GetMatch() != nil || m.GetWho() != nil {
 		o.Err = refusal.Bad("records", "conflict", "", "one of match, who and records")
 	}
 	for _, text := range m.GetRecords() {
 		f, err := revocation.ParseFingerprint(text)
-		if o.Records = append(o.Records, f); err != nil {
+		o.Records = append(o.Records, f)
+		if err != nil {
 			o.Err = refusal.Bad("records", "malformed", "string", "32 hex digits each")
 		}
 	}
 	return o
 }
 
-// Rule converts a rule.
+// Rule converts a rule to its protobuf message.
 func Rule(r revocation.Rule) *pb.Rule { return rule(r) }

@@ -23,7 +23,8 @@ const (
 	maxMaxStaleness = time.Hour
 )
 
-// Named returns an order for the tokens that a match or a Who names.
+// Named returns a write order that targets the tokens selected by either m or w. An invalid request sets the order's
+// Err.
 func Named(m *pb.Match, w *pb.Who) (o service.Order) {
 	switch {
 	case m != nil && w != nil:
@@ -42,7 +43,7 @@ func Named(m *pb.Match, w *pb.Who) (o service.Order) {
 	return o
 }
 
-// Freshness converts the options of a check.
+// Freshness returns the staleness limits that a check asks for.
 func Freshness(m *pb.CheckRequest) (f service.Freshness, err error) {
 	switch m.GetFreshness() {
 	case pb.Freshness_FRESHNESS_UNSPECIFIED:
@@ -83,7 +84,7 @@ func WriteOptions(m *pb.WriteOptions) (o service.Options, err error) {
 	return o, err
 }
 
-// Count refuses a message with too few or too many items.
+// Count returns an error if a message has fewer than least items, or more than [service.MaxOrders].
 func Count(items, least int) error {
 	if items < least || items > service.MaxOrders {
 		return node.ErrTooMany
@@ -91,7 +92,7 @@ func Count(items, least int) error {
 	return nil
 }
 
-// Positions converts the positions of a receipt.
+// Positions converts the replication log positions of a receipt from protobuf.
 func Positions(list []*pb.Position) (at []service.Position) {
 	for _, p := range list {
 		at = append(at, service.Position{Origin: replication.OriginID(p.GetOrigin()), Number: p.GetNumber()})
@@ -99,8 +100,8 @@ func Positions(list []*pb.Position) (at []service.Position) {
 	return at
 }
 
-// Millis converts a time to Unix milliseconds, or 0 if there is none. It rounds up, so that a cutoff denies more and a
-// deadline keeps records longer.
+// Millis converts t to Unix milliseconds, or returns 0 for nil. It rounds up, which is the safe direction: a cutoff
+// revokes more, and a record expires later. field names t in errors.
 func Millis(field string, t *timestamppb.Timestamp) (int64, error) {
 	ms := t.GetSeconds()*1000 + (int64(t.GetNanos())+999_999)/1_000_000
 	switch {
@@ -113,7 +114,7 @@ func Millis(field string, t *timestamppb.Timestamp) (int64, error) {
 	return ms, nil
 }
 
-// Duration converts a positive duration, or returns 0 if there is none.
+// Duration converts d, which must be positive and no longer than most. It returns 0 for nil.
 func Duration(field string, d *durationpb.Duration, most time.Duration) (time.Duration, error) {
 	if d != nil && (d.CheckValid() != nil || d.AsDuration() <= 0 || d.AsDuration() > most) {
 		return 0, refusal.Bad(field, "out_of_range", "duration", "above 0 and at most "+most.String())

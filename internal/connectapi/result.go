@@ -6,7 +6,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// ResultOf is the reverse of [Result]. Of the rule it keeps only the end.
+// ResultOf is the inverse of [Result]. Of the rule it keeps only the expiry.
 func ResultOf(m *pb.RevokeResponse) (r service.Result) {
 	for ours, theirs := range outcomes {
 		if theirs == m.GetOutcome() {

@@ -12,7 +12,7 @@ var turns = [...]pb.Rotation{
 	service.TurnRevoked: pb.Rotation_ROTATION_REVOKED,
 }
 
-// Rotation converts an answer without an error.
+// Rotation converts the result of a refresh token rotation to its protobuf response. r.Err must be nil.
 func Rotation(r *service.Rotation) *pb.RotateResponse {
 	m := &pb.RotateResponse{Outcome: turns[r.Turn]}
 	switch r.Turn {

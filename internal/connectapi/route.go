@@ -1,9 +1,9 @@
-// Package connectapi has what the fronts of the API share. It makes routes of methods, which answer as gRPC, gRPC-Web
-// and JSON. It decodes messages strictly, converts errors to codes, and converts between messages and the types of the
-// service.
+// Package connectapi holds the code that the Connect-based protocols (rpc, admin, peer and relay) share. It turns
+// methods into routes that serve gRPC, gRPC-Web and JSON. It decodes messages strictly, maps errors to status codes,
+// and converts between protobuf messages and the types of package service.
 //
-// An unknown field in a write or a check is refused, because a misspelled field could revoke less than intended. No
-// method accepts GET, because tokens must not be in URLs.
+// An unknown field in a write or a check is rejected, because a misspelled field could revoke less than intended. No
+// method accepts GET, because tokens must not appear in URLs.
 package connectapi
 
 import (
@@ -19,7 +19,7 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// Method answers a message. Its error is a plain one, for package refusal.
+// Method handles a unary call. It returns ordinary Go errors, which package refusal maps to status codes.
 type Method[Q, A any] func(context.Context, *server.Request, *Q) (*A, error)
 
 // Unary returns the route of a method that changes nothing.
@@ -39,15 +39,15 @@ func Unary[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Me
 	return server.Route{Path: procedure, Roles: roles, MaxBody: s.Limits.Message, Handler: handler.ServeHTTP}
 }
 
-// Audited returns the route of a method that may change something. The method is also called for a message that cannot
-// be decoded. The Call then has the error, and the service records it.
+// Audited returns the route of a method that may change state. The method is called even for a message that cannot be
+// decoded: Request.Err is then set, so that the service records the attempt in the audit log.
 func Audited[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Method[Q, A]) server.Route {
 	r := Unary(s, procedure, roles, fn)
 	r.Audit = path.Base(procedure)
 	return r
 }
 
-// Stream returns the route of a method with a stream in both directions.
+// Stream returns the route of a bidirectional streaming method.
 func Stream[Q, A any](
 	s *server.Server, procedure string, roles []pki.Role, fn func(context.Context, *connect.BidiStream[Q, A]) error,
 ) server.Route {
@@ -55,12 +55,12 @@ func Stream[Q, A any](
 	return server.Route{Path: procedure, Roles: roles, Stream: true, Handler: handler.ServeHTTP}
 }
 
-// Options returns the options for every handler of Connect.
+// Options returns the options that every Connect handler uses.
 func Options(s *server.Server) []connect.HandlerOption {
 	return []connect.HandlerOption{
 		connect.WithCodec(protoCodec{}), connect.WithCodec(jsonCodec{"json"}),
 		connect.WithCodec(jsonCodec{"json; charset=utf-8"}),
-		// Loopback connections need no compression, and strangers could send compression bombs.
+		// Disable gzip: loopback connections do not need it, and anybody could send a compression bomb.
 		connect.WithCompression("gzip", nil, nil),
 		connect.WithConditionalHandlerOptions(func(spec connect.Spec) []connect.HandlerOption {
 			if spec.StreamType == connect.StreamTypeUnary {
@@ -72,7 +72,7 @@ func Options(s *server.Server) []connect.HandlerOption {
 	}
 }
 
-// interceptor refuses messages that could not be decoded, converts errors and panics to codes, and counts calls.
+// interceptor rejects messages that could not be decoded, maps errors and panics to status codes, and counts calls.
 type interceptor struct{ server *server.Server }
 
 func (i interceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
@@ -85,11 +85,15 @@ func (i interceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	}
 }
 
-// unary calls the method for a message.
+// unary calls method, unless the message is malformed and the route is not audited.
 func (i interceptor) unary(r *server.Request, message any, method func() error) (err error) {
 	r.Decoded()
 	defer func() { err = i.end(r, err, recover()) }()
-	if r.Err = Decoded(message); r.Err != nil && r.Method == "" {
+	r.Err = finish(r, message)
+	if r.Err == nil {
+		r.Err = Decoded(message)
+	}
+	if r.Err != nil && r.Method == "" {
 		return r.Err
 	}
 	return method()
@@ -103,15 +107,28 @@ func (i interceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) con
 			}
 			err = i.end(server.RequestOf(ctx), err, recover())
 		}()
-		return next(ctx, conn)
+		return next(ctx, finishing{conn, server.RequestOf(ctx)})
 	}
+}
+
+// finishing is a stream that decodes the messages which a codec has postponed.
+type finishing struct {
+	connect.StreamingHandlerConn
+	request *server.Request
+}
+
+func (f finishing) Receive(m any) error {
+	if err := f.StreamingHandlerConn.Receive(m); err != nil {
+		return err
+	}
+	return finish(f.request, m)
 }
 
 func (interceptor) WrapStreamingClient(next connect.StreamingClientFunc) connect.StreamingClientFunc {
 	return next
 }
 
-// end finishes a call. p is the result of recover.
+// end records the end of a call and returns the error for the client. p is the result of recover.
 func (i interceptor) end(r *server.Request, err error, p any) error {
 	if p != nil {
 		i.server.Panicked(r.Path(), p)

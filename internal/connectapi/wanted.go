@@ -19,7 +19,8 @@ func wanted(b []byte, d protoreflect.MessageDescriptor, line, column int) string
 	var names []string
 	var f protoreflect.FieldDescriptor
 	for _, key := range keys {
-		if f = d.Fields().ByJSONName(key); f == nil {
+		f = d.Fields().ByJSONName(key)
+		if f == nil {
 			f = d.Fields().ByTextName(key)
 		}
 		if f == nil {
@@ -27,7 +28,7 @@ func wanted(b []byte, d protoreflect.MessageDescriptor, line, column int) string
 		}
 		names = append(names, f.JSONName())
 		if f.IsMap() || f.Message() == nil || strings.HasPrefix(string(f.Message().FullName()), "google.") {
-			break // the following names were chosen by the caller
+			break // any deeper keys come from the caller and must not be echoed
 		}
 		d = f.Message()
 	}
@@ -40,7 +41,7 @@ func wanted(b []byte, d protoreflect.MessageDescriptor, line, column int) string
 	return strings.Join(names, ".") + " must be " + want
 }
 
-// members returns the valid names for the position of an unknown JSON member.
+// members lists the valid field names of the object in which an unknown JSON member stands at this position.
 func members(b []byte, d protoreflect.MessageDescriptor, line, column int) string {
 	at := offsetOf(b, line, column)
 	colon := bytes.IndexByte(b[at:], ':')

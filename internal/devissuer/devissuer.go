@@ -1,5 +1,5 @@
-// Package devissuer makes the tokens of a node that was started with --dev: an issuer with a key for each family of
-// algorithms, whose tokens the node verifies like those of any other. It is for a desk; a server has an issuer of its own.
+// Package devissuer mints tokens for a node that was started with --dev. The issuer has a key for each family of
+// algorithms, and the node verifies its tokens like any others. It is for local development only.
 //
 // An [Issuer] may be used concurrently. The zero Issuer is not usable: see [New] and [Unmarshal].
 package devissuer
@@ -27,7 +27,7 @@ import (
 // Name is the iss of the tokens. The top-level domain .test is reserved (RFC 6761).
 const Name = "https://dev.revokd.test"
 
-// Algorithms lists what tokens can be signed with; the first is the default.
+// Algorithms lists the supported signing algorithms; the first is the default.
 func Algorithms() []string { return []string{"EdDSA", "ES256", "RS256", "HS256"} }
 
 // DefaultTTL is how long a token lives unless the caller says otherwise.
@@ -36,8 +36,8 @@ const DefaultTTL = time.Hour
 // Issuer signs tokens.
 type Issuer struct {
 	keys map[string]jwkset.JWK // by algorithm
-	raw  []byte                // the private set
-	jwks []byte                // the public set
+	raw  []byte                // the JWK set with the private keys, as JSON
+	jwks []byte                // the JWK set with only the public keys, as JSON
 }
 
 // New makes an issuer with new keys.
@@ -74,7 +74,7 @@ func New() (*Issuer, error) {
 	return Unmarshal(b)
 }
 
-// Marshal returns the private keys as a JWK set. Who has them can make tokens.
+// Marshal returns the private keys as a JWK set. Anyone who has them can mint tokens.
 func (i *Issuer) Marshal() []byte { return i.raw }
 
 // Unmarshal reads what Marshal returned.
@@ -117,13 +117,13 @@ func (i *Issuer) TokenIssuer() token.Issuer {
 	return token.Issuer{Name: Name, KeysJSON: i.raw, Algorithms: Algorithms()}
 }
 
-// Params say what a token holds. Zero fields mean the defaults.
+// Params describes the token to mint. Zero fields mean the defaults.
 type Params struct {
 	Sub, Sid string         // left out if empty
 	TTL      time.Duration  // exp - iat; default [DefaultTTL], 1 s to 400 days
-	IssuedAt time.Time      // default: the whole second of now; a fraction is kept
+	IssuedAt time.Time      // default: now, truncated to seconds; a given time keeps its milliseconds
 	Alg      string         // default EdDSA
-	Claims   map[string]any // put over everything but iss, iat and exp
+	Claims   map[string]any // further claims, which override jti, sub and sid; not iss, iat or exp
 }
 
 // Mint signs a token. Errors are *revocation.FieldError.
@@ -161,7 +161,7 @@ func MintWith(secret []byte, p Params, now time.Time) (string, error) {
 	return sign(jwt.NewWithClaims(jwt.SigningMethodHS256, claims), secret)
 }
 
-// claims are those of a token but for its iss.
+// claims returns all claims of the token except iss.
 func (p Params) claims(now time.Time) (jwt.MapClaims, error) {
 	switch {
 	case p.TTL == 0:

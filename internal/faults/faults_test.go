@@ -9,24 +9,21 @@ import (
 )
 
 func TestParse(t *testing.T) {
-	s, err := Parse([]byte("\nclock=-1h30m\nmutant=ack-before-write,no-fsync\n\ndisk=ENOSPC"))
+	s, err := Parse([]byte("\nclock=-1h30m\n\ndisk=ENOSPC"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if s.values["clock"] != "-1h30m" || s.values["disk"] != "ENOSPC" {
 		t.Errorf("values: %v", s.values)
 	}
-	if !s.mutants["ack-before-write"] || !s.mutants["no-fsync"] || s.mutants["wall-clock"] {
-		t.Errorf("mutants: %v", s.mutants)
-	}
-	if got, want := s.String(), "clock=-1h30m\ndisk=ENOSPC\nmutant=ack-before-write,no-fsync\n"; got != want {
+	if got, want := s.String(), "clock=-1h30m\ndisk=ENOSPC\n"; got != want {
 		t.Errorf("String: %q, want %q", got, want)
 	}
 }
 
 func TestParseNothing(t *testing.T) {
 	s, err := Parse(nil)
-	if err != nil || len(s.values) != 0 || len(s.mutants) != 0 || s.String() != "" {
+	if err != nil || len(s.values) != 0 || s.String() != "" {
 		t.Errorf("an empty file: %v, %v", s, err)
 	}
 }
@@ -43,9 +40,6 @@ func TestParseRejects(t *testing.T) {
 		"clock=1h\nclock=1h":               "line 2: clock stands twice",
 		"disk=":                            `line 1: disk: unknown failure ""`,
 		"disk=EIO":                         `line 1: disk: unknown failure "EIO"`,
-		"mutant=":                          `unknown mutant ""`,
-		"mutant=no-fsync,":                 `unknown mutant ""`,
-		"mutant=no-fsink":                  `unknown mutant "no-fsink"`,
 		strings.Repeat("\n", MaxFile+1):    "longer than 4096 bytes",
 		"disk=" + strings.Repeat("x", 5e3): "longer than 4096 bytes",
 	} {
@@ -53,7 +47,7 @@ func TestParseRejects(t *testing.T) {
 		if !errors.Is(err, ErrSettings) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.40q: error %v, want %q", file, err, want)
 		}
-		if s.values != nil || s.mutants != nil {
+		if s.values != nil {
 			t.Errorf("%.40q: settings beside an error: %v", file, s)
 		}
 	}
@@ -61,8 +55,7 @@ func TestParseRejects(t *testing.T) {
 
 func FuzzParse(f *testing.F) {
 	f.Add([]byte(""))
-	f.Add([]byte("clock=+30h\ndisk=EIO-fsync\nmutant=wall-clock\n"))
-	f.Add([]byte("mutant=no-fsync,no-fsync"))
+	f.Add([]byte("clock=+30h\ndisk=EIO-fsync\n"))
 	f.Add([]byte("clock=1h\nclock=2h"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var s Settings
@@ -72,7 +65,7 @@ func FuzzParse(f *testing.F) {
 			if !errors.Is(err, ErrSettings) {
 				t.Fatalf("error without its sentinel: %v", err)
 			}
-			if s.values != nil || s.mutants != nil {
+			if s.values != nil {
 				t.Fatalf("settings beside an error: %v", s)
 			}
 			return
@@ -86,7 +79,7 @@ func FuzzParse(f *testing.F) {
 			}
 		}
 		again, err := Parse([]byte(s.String()))
-		if err != nil || again.String() != s.String() || len(again.mutants) != len(s.mutants) {
+		if err != nil || again.String() != s.String() {
 			t.Fatalf("%q does not read back: %v, %v", s, again, err)
 		}
 	})

@@ -18,14 +18,6 @@ const every = 10 * time.Millisecond
 // active is the control file of this process.
 var active = open(os.Getenv(Env))
 
-// Mutant reports whether the process is to run with the bug of that name.
-func Mutant(name string) bool {
-	if _, known := mutants[name]; !known {
-		panic(fmt.Sprintf("faults: no mutant is called %q", name))
-	}
-	return active.get().mutants[name]
-}
-
 // Value returns what the control file sets name to, empty if it does not.
 func Value(name string) string {
 	if _, known := names[name]; !known {

@@ -55,21 +55,21 @@ func TestFollowsTheFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "faults")
 	write(t, path, "clock=1h\n")
 	use(t, path)
-	if Value("clock") != "1h" || Value("disk") != "" || Mutant("no-fsync") {
+	if Value("clock") != "1h" || Value("disk") != "" {
 		t.Errorf("at the start: %q", active.get())
 	}
-	write(t, path, "clock=2h\nmutant=no-fsync\n") // the same length but for the mutant
+	write(t, path, "clock=2h\ndisk=ENOSPC\n")
 	eventually(t, "the new file is not seen", func() bool { return Value("clock") == "2h" })
-	if !Mutant("no-fsync") || Mutant("wall-clock") {
+	if Value("disk") != "ENOSPC" {
 		t.Errorf("after the change: %q", active.get())
 	}
 	write(t, path, "")
-	eventually(t, "the faults do not end", func() bool { return !Mutant("no-fsync") })
+	eventually(t, "the faults do not end", func() bool { return Value("disk") == "" })
 }
 
 func TestWithoutFile(t *testing.T) {
 	use(t, "")
-	if Value("clock") != "" || Mutant("no-fsync") {
+	if Value("clock") != "" || Value("disk") != "" {
 		t.Error("faults without a control file")
 	}
 }
@@ -82,7 +82,6 @@ func TestLoud(t *testing.T) {
 	panics(t, "unknown name", func() { open(path) })
 	write(t, path, "clock=1h\n")
 	use(t, path)
-	panics(t, "a call with an unknown mutant", func() { Mutant("no-fsink") })
 	panics(t, "a call with an unknown value", func() { Value("clok") })
 	write(t, path, "clock=soon\n")
 	panics(t, "a bad value in a running process", func() {
@@ -92,12 +91,12 @@ func TestLoud(t *testing.T) {
 
 func TestConcurrently(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "faults")
-	write(t, path, "clock=1h\nmutant=no-fsync\n")
+	write(t, path, "clock=1h\ndisk=ENOSPC\n")
 	use(t, path)
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {
-			eventually(t, "the new file is not seen", func() bool { return Value("clock") == "2h" && !Mutant("no-fsync") })
+			eventually(t, "the new file is not seen", func() bool { return Value("clock") == "2h" && Value("disk") == "" })
 		})
 	}
 	write(t, path, "clock=2h\n")

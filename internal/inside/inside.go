@@ -1,9 +1,11 @@
-// Package inside describes what revokd sidecar needs of the Go client beyond its API: the table, and the way from node
-// to node. The types are here so that other modules cannot depend on them.
+// Package inside declares the interfaces through which the command "revokd sidecar" uses the Go client beyond its
+// public API: the replica's table, and calls to nodes with failover. The types are internal so that other modules
+// cannot depend on them.
 package inside
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"time"
 
@@ -11,7 +13,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Table is the replica of a client that holds all records. The methods are those of a node.
+// Table is a client's local replica of all records. Its methods are documented on node.Node, which has the same ones.
 type Table interface {
 	CheckAfter(ctx context.Context, c *revocation.Claims, f Freshness, after []string) revocation.Verdict
 	ReadNow(ctx context.Context) error
@@ -22,45 +24,63 @@ type Table interface {
 	Policy() *revocation.Policy
 }
 
-// Freshness says how old a view may be. The zero Freshness is that of the client's configuration.
+// Freshness limits the staleness that a check accepts. The zero Freshness means a quorum, within the client's
+// configured MaxStaleness.
 type Freshness struct {
 	All, Any     bool
 	MaxStaleness time.Duration
+	Synthetic    bool // the claims are made up, so they are not reported to the nodes
 }
 
-// Nodes calls the nodes as the client does.
+// Nodes calls the nodes with the client's retries and failover.
 type Nodes interface {
-	// Write calls nodes until one succeeds, or gives an error of Connect that no other node would mend.
+	// Write calls nodes until one succeeds, or returns a Connect error that a retry on another node cannot fix.
 	Write(ctx context.Context, call Call) Outcome
+	// Logout is Write for the method Logout, whose answer comes late on purpose. If a node lacks the method and no
+	// other succeeds, the error matches [ErrNoLogout].
+	Logout(ctx context.Context, call Call) Outcome
 	// Read is Write with one attempt for each node.
 	Read(ctx context.Context, call Call) Outcome
 	// All returns every node that the client knows.
 	All(ctx context.Context) []Node
-	// Await waits until the replica holds a write that a node has taken. after counts if there are no positions.
+	// Await waits until the client's replica holds a write that was accepted by from. The write is identified by the
+	// log positions in at or, if at is empty, by the consistency tokens in after.
 	Await(ctx context.Context, from Node, at []*pb.Position, after []string) error
 }
 
-// Client is both.
+// ErrNoLogout is the error of a node that does not know the method Logout.
+var ErrNoLogout = errors.New("the node runs a release without the method Logout: upgrade it")
+
+// Client combines Table and Nodes.
 type Client interface {
 	Table
 	Nodes
 }
 
-// Node is the way to one node.
+// Node holds the address of one node and the HTTP clients to call it.
 type Node struct {
 	Addr, URL string
-	HTTP      *http.Client      // shows the client's credential
+	HTTP      *http.Client      // sends the client's credential
 	Bare      http.RoundTripper // adds no bearer token
 }
 
-// Call is one attempt. Several may run at the same time. A call that takes long reports its progress with alive.
+// Call makes one attempt on node n. Several may run at the same time. A slow Call calls alive to report progress.
 type Call func(ctx context.Context, n Node, alive func()) (any, error)
 
-// Outcome is the end of all attempts.
+// Outcome is the final result of a call after all attempts.
 type Outcome struct {
 	Value any
 	Err   error
-	Node  Node // that has given Value or Err; zero if none has decided
-	// Later is how much later another attempt may have chosen its cutoff. It is 0 if there was no later attempt.
+	Node  Node // the node that returned Value or Err; zero if no node gave a final answer
+	// Later is nonzero if the write was also sent to another node (hedging). That node may have revoked the tokens
+	// issued before a later time than Value says, and Later bounds the difference.
 	Later time.Duration
+}
+
+// Feed is the change feed of one table, for callers that cache verdicts. The methods are those of node.Node.
+type Feed interface {
+	Changes() *revocation.Changes
+	Holds(ctx context.Context, after []string) bool
+	FreshFor() time.Duration
+	Lease(c *revocation.Claims, verdict revocation.Status) revocation.Lease
 }

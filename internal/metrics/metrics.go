@@ -1,52 +1,74 @@
-// Package metrics shows the counters of a process to Prometheus. Each metric of the packages below stands in one line,
-// with its name, its help and its value. The server, the service and the fronts have collectors of their own.
+// Package metrics serves /metrics, and exports the counters of the node, the journal and the audit log, so that those
+// packages need not know Prometheus. Each metric is one statement with its name, its help and its value. The server,
+// the service and the protocols have their own collectors.
 package metrics
 
 import (
+	"bytes"
 	"math"
 	"net/http"
 	"runtime"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"github.com/prometheus/common/expfmt"
 
 	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/server"
 )
 
-// Serve adds /metrics to a server, with the metrics of the process, of the server, and of the collectors.
-func Serve(s *server.Server, version string, more ...prometheus.Collector) error {
-	registry := prometheus.NewRegistry()
-	own := collector(func(m out) {
+// Limits of /metrics. A scrape takes the node's locks, so it can hang.
+const (
+	maxScrapes    = 4
+	scrapeTimeout = 10 * time.Second
+)
+
+// Serve adds /metrics to a server, with the metrics of the server and those in more. It returns all of them.
+func Serve(s *server.Server, version string, more meter.Collector) (meter.Collector, error) {
+	all := meter.Group{s.Metrics(), more, collector(func(m out) {
 		gauge(m, "build_info", "1, with the versions.", 1, "version", version, "goversion", runtime.Version())
 		gauge(m, "ready", "1 if the node is ready.", truth(len(s.WaitingFor()) == 0))
-	})
-	for _, c := range append(append(s.Collectors(), own, Process(), collectors.NewGoCollector()), more...) {
-		if err := registry.Register(c); err != nil {
-			return err
+	})}
+	page := http.TimeoutHandler(handler(all), scrapeTimeout, "the metrics were not gathered in time\n")
+	route := server.Route{Path: "/metrics", Method: http.MethodGet, Roles: access.Readers, Handler: page.ServeHTTP}
+	return all, s.Add(route)
+}
+
+// handler serves the metrics of c in the format that the scraper asks for.
+func handler(c meter.Collector) http.HandlerFunc {
+	scrapes := make(chan struct{}, maxScrapes)
+	return func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case scrapes <- struct{}{}:
+			defer func() { <-scrapes }()
+		default:
+			http.Error(w, "too many scrapes at once", http.StatusServiceUnavailable)
+			return
 		}
+		var page bytes.Buffer
+		format := expfmt.NegotiateAccept(r.Header, expfmt.DefaultAcceptedFormats()...)
+		encoder := expfmt.NewEncoder(&page, format)
+		for _, family := range meter.Gather(c) {
+			if err := encoder.Encode(family); err != nil {
+				http.Error(w, err.Error(), http.StatusInternalServerError)
+				return
+			}
+		}
+		w.Header().Set("Content-Type", string(format))
+		_, _ = page.WriteTo(w) // the scraper has gone
 	}
-	options := promhttp.HandlerOpts{MaxRequestsInFlight: 4, Timeout: 10 * time.Second, DisableCompression: true}
-	page := promhttp.HandlerFor(registry, options)
-	return s.Add(server.Route{Path: "/metrics", Method: http.MethodGet, Roles: access.Readers, Handler: page.ServeHTTP})
 }
 
-// Process returns a collector for the memory, the time and the files of the process.
-func Process() prometheus.Collector {
-	return collectors.NewProcessCollector(collectors.ProcessCollectorOpts{})
-}
-
-// Replica is the state of a node or a follower. An age is the largest Duration if there is no view.
+// Replica is the state that nodes and client replicas both report. QuorumAge and AllAge say how long ago the replica
+// was known to be in sync with a majority of the voting nodes and with all of them; math.MaxInt64 means never.
 type Replica struct {
 	Records           int
 	Bytes             int64
 	QuorumAge, AllAge time.Duration
 }
 
-// Follower returns the collector for a replica that follows the nodes. The names are the same as on a node.
-func Follower(status func() Replica) prometheus.Collector {
+// Follower returns the collector for a client's local copy of the revocations. It uses the same metric names as a node.
+func Follower(status func() Replica) meter.Collector {
 	return collector(func(m out) { m.replica(status()) })
 }
 
@@ -58,33 +80,25 @@ func (m out) replica(r Replica) {
 	gauge(m, "view_age_seconds", help, ageSeconds(r.AllAge), "freshness", "all")
 }
 
-// collector reads its values at each scrape.
+// collector is a [meter.Collector] whose metrics get the prefix revokd_.
 type collector func(out)
 
-func (collector) Describe(chan<- *prometheus.Desc)      {}
-func (c collector) Collect(ch chan<- prometheus.Metric) { c(ch) }
+func (c collector) Collect(p *meter.Page) { c(out{p}) }
 
-// out takes the metrics of a scrape.
-type out chan<- prometheus.Metric
+// out receives the metrics of a scrape. In its methods, labels alternates names and values.
+type out struct{ page *meter.Page }
 
-// describe returns the description of one series. labels has names and values in turns.
-func describe(name, help string, labels []string) *prometheus.Desc {
-	values := prometheus.Labels{}
-	for i := 0; i < len(labels); i += 2 {
-		values[labels[i]] = labels[i+1]
-	}
-	return prometheus.NewDesc("revokd_"+name, help, nil, values)
-}
+const prefix = "revokd_"
 
 func gauge[T int | int64 | uint64 | float64](m out, name, help string, v T, labels ...string) {
-	m <- prometheus.MustNewConstMetric(describe(name, help, labels), prometheus.GaugeValue, float64(v))
+	m.page.Gauge(prefix+name, help, float64(v), labels...)
 }
 
 func (m out) counter(name, help string, v uint64, labels ...string) {
-	m <- prometheus.MustNewConstMetric(describe(name, help, labels), prometheus.CounterValue, float64(v))
+	m.page.Counter(prefix+name, help, float64(v), labels...)
 }
 
-// counts has numbers by the value of a label.
+// counts maps label values to counter values.
 type counts map[string]uint64
 
 func (m out) counters(name, help, label string, by counts) {
@@ -93,7 +107,7 @@ func (m out) counters(name, help, label string, by counts) {
 	}
 }
 
-// ageSeconds returns infinity if there is no view, so that an alert on a limit fires.
+// ageSeconds converts a staleness to seconds. "Never synchronized" becomes +Inf, so that threshold alerts fire.
 func ageSeconds(d time.Duration) float64 {
 	if d == math.MaxInt64 {
 		return math.Inf(1)

@@ -5,19 +5,18 @@ import (
 	"strings"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/audit"
+	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
 
-// Access returns the collector for the ways into a node. certificateEnds is nil without TLS.
-func Access(g *access.Guard, insecure bool, certificateEnds func() time.Time) prometheus.Collector {
+// Access returns the collector for TLS and authentication. certificateEnds is nil without TLS.
+func Access(g *access.Guard, insecure bool, certificateEnds func() time.Time) meter.Collector {
 	return collector(func(m out) {
 		gauge(m, "insecure", "1 if the API may be reached from elsewhere without TLS: --insecure.", truth(insecure))
 		m.counter("api_unknown_tokens_total", "Bearer tokens that are not in force.", g.WrongTokens())
@@ -33,7 +32,7 @@ func Access(g *access.Guard, insecure bool, certificateEnds func() time.Time) pr
 }
 
 // Audit returns the collector for the audit log, which may be nil.
-func Audit(log *audit.Log) prometheus.Collector {
+func Audit(log *audit.Log) meter.Collector {
 	return collector(func(m out) {
 		if log == nil {
 			return
@@ -48,7 +47,7 @@ func Audit(log *audit.Log) prometheus.Collector {
 }
 
 // Node returns the collector for a node.
-func Node(n *node.Node) prometheus.Collector {
+func Node(n *node.Node) meter.Collector {
 	return collector(func(m out) {
 		st := n.Status()
 		gauge(m, "durability_info", "1, with what a write survives.", 1, "durability", st.Durability.String())
@@ -69,7 +68,7 @@ func Node(n *node.Node) prometheus.Collector {
 	})
 }
 
-// maxKinds limits the series of records_by_rule, because other nodes can add any number of shapes.
+// maxKinds caps the number of series of records_by_rule: peers can add records with any number of sets of claim names.
 const maxKinds = 100
 
 func (m out) table(st *node.Status) {
@@ -137,7 +136,8 @@ func (m out) replication(st *node.Status) {
 	}
 }
 
-// peers shows each session with a node. Sessions with clients are only counted, because there may be thousands.
+// peers emits the metrics of each replication session with a node. Sessions with clients are only counted, because
+// there may be thousands.
 func (m out) peers(peers []node.Peer) {
 	sessions := counts{"node": 0, "client": 0}
 	for _, p := range peers {
@@ -160,8 +160,8 @@ func (m out) peers(peers []node.Peer) {
 			sum += p.Lag.Buckets[i]
 			buckets[bound.Seconds()] = sum
 		}
-		lag := describe("peer_lag_seconds", "Time until a peer has confirmed a record of this node.", peer)
-		m <- prometheus.MustNewConstHistogram(lag, p.Lag.Count, p.Lag.Sum.Seconds(), buckets)
+		m.page.Histogram(prefix+"peer_lag_seconds", "Time until a peer has confirmed a record of this node.",
+			p.Lag.Count, p.Lag.Sum.Seconds(), buckets, peer...)
 	}
 	for kind, n := range sessions {
 		gauge(m, "replication_sessions", "Sessions with other replicas.", n, "kind", kind)
@@ -214,6 +214,6 @@ func (m out) journal(j *journal.Stats) {
 		sum += n
 		buckets[j.Commit.Bound(i).Seconds()] = sum
 	}
-	commits := describe("journal_commit_seconds", "Time of a commit, from the write to the end of the sync.", nil)
-	m <- prometheus.MustNewConstHistogram(commits, j.Commit.Count, j.Commit.Sum.Seconds(), buckets)
+	m.page.Histogram(prefix+"journal_commit_seconds", "Time of a commit, from the write to the end of the sync.",
+		j.Commit.Count, j.Commit.Sum.Seconds(), buckets)
 }

@@ -8,9 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
-
 	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/node"
 )
@@ -18,9 +15,8 @@ import (
 // collected returns the page that a collector makes.
 func collected(t *testing.T, c collector) string {
 	t.Helper()
-	registry, w := prometheus.NewRegistry(), httptest.NewRecorder()
-	registry.MustRegister(c)
-	promhttp.HandlerFor(registry, promhttp.HandlerOpts{}).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
+	w := httptest.NewRecorder()
+	handler(c).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
 	return w.Body.String()
 }
 

@@ -1,7 +1,7 @@
 // Package nodeurl reads and writes the one setting that connects a program to a node or a cluster: the value of
 // REVOKD_URL. docs/operations/url.md has the format.
 //
-// The text is a secret. No error quotes a part of it, and a printed [URL] shows only the addresses.
+// The URL is a secret. No error quotes a part of it, and a printed [URL] shows only the addresses.
 package nodeurl
 
 import (
@@ -37,13 +37,13 @@ const (
 
 const defaultPort = "7950"
 
-// URL says where the nodes are, how they are recognised, and who is calling.
+// URL holds the addresses of the nodes, their CA certificates, and the caller's credential.
 type URL struct {
 	TLS         bool
 	Addrs       []string // host:port
-	Name        string   // of the credential; it is only for people
+	Name        string   // the credential's name; informational only
 	Token       string   // may be empty
-	Authorities []byte   // certificates in PEM; nil: the URL has none
+	Authorities []byte   // CA certificates in PEM; nil: the URL has none
 	File        string   // the file that the URL was read from, if any
 }
 
@@ -56,10 +56,11 @@ func FromEnv(getenv func(string) string) (u *URL, err error) {
 		return nil, fmt.Errorf("%s, %s: conflict: set only one of them", Variable, FileVariable)
 	case text != "":
 		u, err = Parse(text)
-	case strings.Contains(path, "://"): // the error of the file would quote it
+	case strings.Contains(path, "://"): // a URL given as the file name: an open error would leak its token
 		source, err = FileVariable, errors.New("malformed: want the name of a file; the URL itself belongs in "+Variable)
 	case path != "":
-		if path, err = textfile.Path("", path); err == nil {
+		path, err = textfile.Path("", path)
+		if err == nil {
 			u, err = ReadFile(path)
 		}
 		source = FileVariable
@@ -89,7 +90,7 @@ func ReadFile(path string) (*URL, error) {
 	return u, nil
 }
 
-// Parse reads a URL. It may stand in quotes and between blanks.
+// Parse parses a URL. It ignores surrounding quotes and white space.
 func Parse(text string) (*URL, error) {
 	if len(text) > MaxBytes {
 		return nil, fmt.Errorf("too large: at most %d bytes", MaxBytes)
@@ -126,7 +127,8 @@ func (u *URL) readUser(text string) (err error) {
 	if !named {
 		name, token = "", name
 	}
-	if u.Token, err = url.PathUnescape(token); err != nil || !bearer.Valid(u.Token) {
+	u.Token, err = url.PathUnescape(token)
+	if err != nil || !bearer.Valid(u.Token) {
 		return fmt.Errorf("the token before the @: %w", bearer.ErrMalformed)
 	}
 	u.Name = name
@@ -148,19 +150,21 @@ func (u *URL) SetAddrs(list []string) error {
 		}
 		ip, notIP := netip.ParseAddr(host)
 		n, noPort := strconv.ParseUint(port, 10, 16)
-		// A URL that was cut off before its @ must not send the token to a resolver.
+		// In a URL that was truncated before its @, the token looks like a host name. It must not be sent to DNS.
 		named := hostName.MatchString(host) && !strings.HasPrefix(host, bearer.Prefix)
 		if err != nil || noPort != nil || n == 0 || (notIP != nil || ip.Zone() != "") && !named {
 			return fmt.Errorf("address %d: malformed: want host:port or [IPv6]:port, without a scheme or a path", i+1)
 		}
-		if addr = net.JoinHostPort(host, strconv.FormatUint(n, 10)); !slices.Contains(u.Addrs, addr) {
+		addr = net.JoinHostPort(host, strconv.FormatUint(n, 10))
+		if !slices.Contains(u.Addrs, addr) {
 			u.Addrs = append(u.Addrs, addr)
 		}
 	}
 	return nil
 }
 
-// readQuery refuses unknown parameters, because a later one may be a demand that must not be ignored.
+// readQuery parses the ca parameter. It refuses unknown parameters, because a later release may add one that is unsafe
+// to ignore.
 func (u *URL) readQuery(query string) error {
 	list, ok := strings.CutPrefix(query, "ca=")
 	switch {
@@ -192,13 +196,14 @@ func (u URL) Scheme() string {
 	return "http"
 }
 
-// String returns the URL without its credential and its authorities.
+// String returns the URL without its credential and its CA certificates.
 func (u URL) String() string { return u.Scheme() + "://" + strings.Join(u.Addrs, ",") }
 
 // GoString keeps the token out of %#v.
 func (u URL) GoString() string { return u.String() }
 
-// Secret returns the whole text. It has only the certificates of Authorities, and no other blocks.
+// Secret returns the complete URL, including the token. PEM blocks in Authorities that are not certificates are left
+// out.
 func (u URL) Secret() string {
 	text := u.Scheme() + "://"
 	if u.Token != "" {

@@ -32,10 +32,10 @@ const (
 	CertificateLifetime = 365 * 24 * time.Hour
 )
 
-// backdated is how far the beginning of a certificate is in the past, for machines with slow clocks.
+// backdated is how far NotBefore is set in the past, for machines with slow clocks.
 const backdated = time.Hour
 
-// Names of the files of an authority.
+// Names of the CA's files.
 const (
 	AuthorityCert = "ca.crt"
 	AuthorityKey  = "ca.key"
@@ -46,10 +46,10 @@ const (
 	pemKey  = "PRIVATE KEY"
 )
 
-// maxFile is the largest size of a file. A bundle of authorities has a few kilobytes.
+// maxFile is the largest size of a PEM file. A CA bundle has a few kilobytes.
 const maxFile = 1 << 20
 
-// Authority issues the certificates of one cluster.
+// Authority is the CA of one cluster.
 type Authority struct {
 	cluster string
 	cert    *x509.Certificate
@@ -60,12 +60,13 @@ type Authority struct {
 // Cluster returns the name of the cluster.
 func (a *Authority) Cluster() string { return a.cluster }
 
-// NotAfter returns the end of the authority. Its certificates end by then too.
+// NotAfter returns the expiry of the CA certificate. No certificate that the CA issues outlives it.
 func (a *Authority) NotAfter() time.Time { return a.cert.NotAfter.UTC() }
 
-// Create makes the authority of a cluster in a directory, which it creates if necessary. A lifetime of 0 means [AuthorityLifetime]. If there is an authority
-// already, the error matches [os.ErrExist], unless force is set. Replacing an authority makes all its certificates
-// useless. An interrupted call may have left a key without a certificate, which is then used.
+// Create makes the CA of a cluster in a directory, which it creates if necessary. A lifetime of 0 means
+// [AuthorityLifetime]. If there is a CA already, the error matches [os.ErrExist], unless force is set. Replacing a CA
+// makes all its certificates useless. If an interrupted call has left a key without a certificate, Create uses that
+// key.
 func Create(dir, cluster string, lifetime time.Duration, force bool, now time.Time) (*Authority, error) {
 	if err := (Identity{cluster, RoleNode, "n"}).validate(); err != nil {
 		return nil, err
@@ -98,7 +99,7 @@ func Create(dir, cluster string, lifetime time.Duration, force bool, now time.Ti
 	return a, nil
 }
 
-// Open reads the authority in a directory.
+// Open reads the CA in a directory.
 func Open(dir string) (*Authority, error) {
 	certFile := filepath.Join(dir, AuthorityCert)
 	b, err := readFile(certFile)
@@ -131,7 +132,7 @@ func Open(dir string) (*Authority, error) {
 type Request struct {
 	Role     Role
 	Name     string
-	Hosts    []string      // for nodes: names and addresses at which clients other than revokd reach the node; loopback is always included
+	Hosts    []string      // nodes only: DNS names and IPs for ordinary TLS clients; loopback is always added
 	Lifetime time.Duration // 0: CertificateLifetime
 }
 
@@ -142,10 +143,13 @@ type Issued struct {
 	Cert, Key, Root string // paths
 }
 
-// Issue makes NAME.crt and NAME.key in a directory, which it creates if necessary, and copies the authority's certificate there. If the files exist, the
-// error matches [os.ErrExist], unless force is set. Then the key is replaced before the certificate. A key without a
-// certificate is used.
+// Issue makes NAME.crt and NAME.key in dir, which it creates if necessary, and copies the CA certificate there. If the
+// files exist, the error matches [os.ErrExist], unless force is set; force replaces the key first and then the
+// certificate. Without force, an existing key that has no certificate is reused.
 func (a *Authority) Issue(dir string, r Request, force bool, now time.Time) (Issued, error) {
+	if strings.EqualFold(r.Name, "ca") {
+		return Issued{}, fmt.Errorf("name: %w: ca.crt and ca.key are the files of the authority", ErrInvalid)
+	}
 	t, err := a.template(r, now)
 	if err != nil {
 		return Issued{}, err
@@ -157,7 +161,7 @@ func (a *Authority) Issue(dir string, r Request, force bool, now time.Time) (Iss
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return Issued{}, err
 	}
-	// This comes first, so that a refusal leaves no certificate behind.
+	// Write the CA certificate first, so that no new certificate is left behind if dir has another CA's.
 	if err := a.putRoot(out.Root, force); err != nil {
 		return Issued{}, err
 	}
@@ -178,12 +182,14 @@ type Renewed struct {
 	Cert     string // path
 }
 
-// renewable are the places of certificates in a directory: side by side, or as revokd setup arranges them.
+// renewable lists the globs where Renew looks for certificates: in the directory itself, and in the subdirectories that
+// the command "revokd setup" creates.
 var renewable = []string{"*.crt", "*/*.crt", "*/*/*.crt"}
 
-// Renew renews the certificates of all nodes and clients of the cluster in a directory. Each keeps its name, role, hosts and key, so only the certificate has
-// to be copied. Certificates of another authority are renewed if the file of authorities beside them contains this one. A
-// lifetime of 0 means the former lifetime. No certificate outlives the authority. If one cannot be renewed, none changes.
+// Renew renews the certificates of all nodes and clients of the cluster in a directory. Each keeps its name, role,
+// hosts and key, so only the certificate has to be copied to its owner. Certificates from another CA are renewed if the
+// ca.crt in their directory contains this CA. A lifetime of 0 keeps each certificate's former lifetime. No certificate
+// outlives the CA. If one cannot be renewed, none changes.
 func (a *Authority) Renew(dir string, lifetime time.Duration, now time.Time) ([]Renewed, error) {
 	if !now.Before(a.cert.NotAfter) {
 		return nil, fmt.Errorf("authority: %w: it ended %s", ErrInvalid, a.cert.NotAfter.UTC().Format(time.RFC3339))
@@ -214,7 +220,7 @@ func (a *Authority) Renew(dir string, lifetime time.Duration, now time.Time) ([]
 	return list, nil
 }
 
-// renew returns a new certificate for the one in a file. It returns nil if the file has none to renew.
+// renew returns, in PEM, a renewal of the certificate in the file r.Cert, or nil if it has none for this CA to renew.
 func (a *Authority) renew(r *Renewed, lifetime time.Duration, now time.Time) ([]byte, error) {
 	b, err := readFile(r.Cert)
 	if err != nil {
@@ -225,11 +231,12 @@ func (a *Authority) renew(r *Renewed, lifetime time.Duration, now time.Time) ([]
 		return nil, nil
 	}
 	old := certs[0]
-	if r.Identity, err = identityOf(old); err != nil || r.Identity.Cluster != a.cluster {
+	r.Identity, err = identityOf(old)
+	if err != nil || r.Identity.Cluster != a.cluster {
 		return nil, nil
 	}
 	if old.CheckSignatureFrom(a.cert) != nil {
-		// Another authority has signed the certificate. Its owner must already trust this authority.
+		// Another CA signed the certificate. Renew it only if its owner already trusts this CA.
 		believed, err := readFile(filepath.Join(filepath.Dir(r.Cert), AuthorityCert))
 		if err != nil || !bytes.Contains(believed, bytes.TrimSpace(a.pem)) {
 			return nil, nil
@@ -248,7 +255,7 @@ func (a *Authority) renew(r *Renewed, lifetime time.Duration, now time.Time) ([]
 	return b, err
 }
 
-// putRoot copies the authority's certificate. If the file already contains it, the file does not change.
+// putRoot writes the CA certificate to path, unless the file already contains it.
 func (a *Authority) putRoot(path string, force bool) error {
 	b, err := readFile(path)
 	switch {
@@ -266,13 +273,18 @@ func (a *Authority) putRoot(path string, force bool) error {
 
 var validHost = regexp.MustCompile(`^(\*\.)?([A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?\.)*[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?$`)
 
+// ValidHost reports whether a name or an address can be one of [Request.Hosts].
+func ValidHost(host string) bool {
+	if ip, err := netip.ParseAddr(host); err == nil {
+		return ip.Zone() == "" && !ip.IsUnspecified()
+	}
+	return len(host) <= 253 && validHost.MatchString(host)
+}
+
 func (a *Authority) template(r Request, now time.Time) (*x509.Certificate, error) {
 	id := Identity{a.cluster, r.Role, r.Name}
 	if err := id.validate(); err != nil {
 		return nil, err
-	}
-	if strings.EqualFold(r.Name, "ca") {
-		return nil, fmt.Errorf("name: %w: ca.crt and ca.key are the files of the authority", ErrInvalid)
 	}
 	if r.Lifetime == 0 {
 		r.Lifetime = CertificateLifetime
@@ -309,13 +321,13 @@ func (a *Authority) template(r Request, now time.Time) (*x509.Certificate, error
 	t.IPAddresses = []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback}
 	for _, h := range r.Hosts {
 		if ip, err := netip.ParseAddr(h); err == nil {
-			if ip.Zone() != "" || ip.IsUnspecified() {
+			if !ValidHost(h) {
 				return nil, fmt.Errorf("hosts: %w: must be an address without a zone, and not that of all interfaces", ErrInvalid)
 			}
 			t.IPAddresses = append(t.IPAddresses, net.IP(ip.Unmap().AsSlice()))
 			continue
 		}
-		if len(h) > 253 || !validHost.MatchString(h) {
+		if !ValidHost(h) {
 			return nil, fmt.Errorf("hosts: %w: must be names or addresses without ports", ErrInvalid)
 		}
 		t.DNSNames = append(t.DNSNames, strings.ToLower(h))
@@ -323,8 +335,8 @@ func (a *Authority) template(r Request, now time.Time) (*x509.Certificate, error
 	return t, nil
 }
 
-// makePair writes a key and its certificate. While it replaces a pair, the two files do not match for a moment. A Source then keeps the former pair, and an
-// interrupted call can be repeated.
+// makePair writes a key and its certificate. While it replaces a pair, the two files do not match for a moment. That is
+// harmless: a [Source] that reloads them meanwhile keeps the former pair, and an interrupted call can be repeated.
 func makePair(certFile, keyFile string, force bool, certify func(*ecdsa.PrivateKey) ([]byte, error)) error {
 	if err := os.MkdirAll(filepath.Dir(certFile), 0o700); err != nil {
 		return err
@@ -379,7 +391,6 @@ func serialNumber() (*big.Int, error) {
 	return n.Add(n, big.NewInt(1)), nil // RFC 5280 requires a positive number
 }
 
-// readFile reads a file up to maxFile bytes.
 func readFile(path string) ([]byte, error) {
 	b, err := textfile.Read(path, maxFile)
 	if errors.Is(err, textfile.ErrNotText) || errors.Is(err, textfile.ErrTooLarge) {
@@ -408,7 +419,8 @@ func parseCerts(b []byte) ([]*x509.Certificate, error) {
 	var certs []*x509.Certificate
 	for {
 		var block *pem.Block
-		if block, b = pem.Decode(b); block == nil {
+		block, b = pem.Decode(b)
+		if block == nil {
 			break
 		}
 		if block.Type != pemCert {

@@ -9,7 +9,7 @@ import (
 
 // Description has the readable content of a certificate.
 type Description struct {
-	Identity            *Identity // nil if there is none, as for an authority
+	Identity            *Identity // nil if there is none, as for a CA
 	Authority           bool
 	Subject, Issuer     string
 	Serial              string // hex

@@ -17,12 +17,12 @@ type Role string
 // The roles.
 const (
 	RoleNode       Role = "node"       // a member of the cluster
-	RoleReader     Role = "reader"     // may ask
-	RoleSubscriber Role = "subscriber" // may ask and follow changes
-	RoleWriter     Role = "writer"     // may ask and revoke
+	RoleReader     Role = "reader"     // may check tokens
+	RoleSubscriber Role = "subscriber" // may check tokens and replicate
+	RoleWriter     Role = "writer"     // may check and revoke tokens
 	RoleAdmin      Role = "admin"      // may do everything except being a node
 
-	RoleSubscriberWriter Role = "subscriber+writer" // both, for a service that checks in its own memory and revokes
+	RoleSubscriberWriter Role = "subscriber+writer" // for a service that keeps a local replica and also revokes
 )
 
 // ClientRoles returns the roles of clients, which are all except RoleNode.
@@ -35,8 +35,8 @@ func (r Role) Has(other Role) bool {
 	return r == other || r == RoleSubscriberWriter && (other == RoleSubscriber || other == RoleWriter)
 }
 
-// ParseRole returns the role of a client. Its text is a single role, or subscriber and writer in any order with a comma or plus between them. Errors match
-// [ErrInvalid].
+// ParseRole returns the role of a client. Its text is a single role, or subscriber and writer in any order with a comma
+// or plus between them. Errors match [ErrInvalid].
 func ParseRole(text string) (Role, error) {
 	r := Role(strings.ReplaceAll(text, ",", "+"))
 	if r == RoleWriter+"+"+RoleSubscriber {
@@ -54,7 +54,7 @@ func (r Role) valid() bool { return r == RoleNode || slices.Contains(ClientRoles
 var (
 	ErrInvalid    = errors.New("invalid")                  // an argument is malformed or out of range
 	ErrFile       = errors.New("file is unusable")         // it has the wrong content, or does not match the other files
-	ErrUntrusted  = errors.New("certificate is untrusted") // wrong authority, wrong use, expired or not yet valid
+	ErrUntrusted  = errors.New("certificate is untrusted") // wrong CA, wrong key usage, expired or not yet valid
 	ErrNoIdentity = errors.New("certificate has no identity of revokd")
 	ErrWrongPeer  = errors.New("certificate belongs to somebody else") // another cluster, role or name than expected
 )
@@ -73,7 +73,8 @@ type Identity struct {
 
 const scheme = "revokd"
 
-// The cluster takes the place of a host in a URI, so its name must be a label in lower case. Other names are also names of files and directories.
+// The cluster name is the host of the identity URI, so it must be a lower-case DNS label. Other names must be safe as
+// names of files and directories.
 var (
 	validCluster = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 	validName    = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
@@ -96,7 +97,8 @@ func (id Identity) validate() error {
 	return nil
 }
 
-// identityOf returns the identity in a certificate. It refuses two identities, because different readers could use different ones.
+// identityOf returns the identity in a certificate. It refuses a certificate with two, because different programs could
+// pick different ones.
 func identityOf(c *x509.Certificate) (Identity, error) {
 	var found []*url.URL
 	for _, u := range c.URIs {
@@ -116,8 +118,9 @@ func identityOf(c *x509.Certificate) (Identity, error) {
 	return id, nil
 }
 
-// PeerIdentity returns the identity of the other side of a connection. A configuration from a [Source] must have made the connection, because that verifies
-// the certificate. Errors match [ErrNoIdentity]. Usually they mean that a client has sent no certificate.
+// PeerIdentity returns the identity of the other side of a connection. A configuration from a [Source] must have made
+// the connection, because that verifies the certificate. Errors match [ErrNoIdentity]. Usually they mean that a client
+// has sent no certificate.
 func PeerIdentity(cs tls.ConnectionState) (Identity, error) {
 	if len(cs.PeerCertificates) == 0 {
 		return Identity{}, fmt.Errorf("%w: there is no certificate", ErrNoIdentity)

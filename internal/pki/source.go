@@ -18,35 +18,43 @@ import (
 
 // Config configures a [Source]. Zero fields mean the defaults.
 type Config struct {
-	// CA has the trusted authorities in PEM. There can be several while one replaces another. Required.
+	// CA is the file with the trusted CA certificates in PEM. There can be several while one CA replaces another.
+	// Required without Derived.
 	CA string
-	// CAText has the authorities in place of a file. CA is then only their name in errors.
+	// CAText, if set, holds the CA certificates in PEM. No CA file is read then, and CA is only a name for errors.
 	CAText []byte
-	// Cert has our certificate, and after it any intermediate ones. Key has its key. Set both or none. Without them the Source is only for clients, which then
-	// send no certificate.
+	// Cert is the file with our certificate, followed by any intermediates, and Key the file with its key. Set both or
+	// none. Without them the Source is only for clients, which then send no certificate.
 	Cert, Key string
+
+	// Derived are further trusted CAs, from [Derive]. If there is no Cert, the first one issues our certificate, and
+	// the Source renews it by itself.
+	Derived []*Authority
+	// Self describes that certificate. It is required with Derived, and is called for each renewal.
+	Self func() Request
 
 	Clock    clock.Clock   // required: decides whether certificates are valid
 	Interval time.Duration // interval at which Run checks the files; default 10 s
 	Logger   hclog.Logger  // nil: no log
 }
 
-// Source makes TLS configurations from files and follows changes of the files.
+// Source makes TLS configurations from files, and reloads the files when they change.
 type Source struct {
 	cfg     Config
 	mu      sync.Mutex // held while the files are read
 	current atomic.Pointer[material]
 }
 
-// material is the content of the files at one time.
+// material is one consistent, parsed version of the files.
 type material struct {
-	files  [3][]byte // CA, Cert and Key as read
-	roots  *x509.CertPool
-	cert   *tls.Certificate // may be nil
-	id     Identity
-	server *tls.Config
-	begin  time.Time // beginning of our certificate
-	end    time.Time // the earliest end of our certificate and those up to the authority
+	files   [3][]byte // CA, Cert and Key as read
+	derived []*Authority
+	roots   *x509.CertPool
+	cert    *tls.Certificate // may be nil
+	id      Identity
+	server  *tls.Config
+	issued  time.Time // when we issued our own certificate; zero if it is from a file
+	end     time.Time // the earliest NotAfter in our certificate's chain
 }
 
 // Load reads the files and checks them like [Source.Reload]. It starts no goroutine.
@@ -54,7 +62,7 @@ func Load(cfg Config) (*Source, error) {
 	switch {
 	case cfg.Clock == nil:
 		return nil, fmt.Errorf("clock: %w: required", ErrInvalid)
-	case cfg.CA == "":
+	case cfg.CA == "" && (len(cfg.Derived) == 0 || cfg.Cert != ""):
 		return nil, fmt.Errorf("CA file: %w: required", ErrInvalid)
 	case (cfg.Cert == "") != (cfg.Key == ""):
 		return nil, fmt.Errorf("certificate and key: %w: both or none", ErrInvalid)
@@ -77,11 +85,12 @@ func Load(cfg Config) (*Source, error) {
 // Identity returns the identity in our certificate. It is zero without a certificate.
 func (s *Source) Identity() Identity { return s.current.Load().id }
 
-// NotAfter returns the earliest end of our certificate and the authorities that it needs. It is zero without a certificate.
-func (s *Source) NotAfter() time.Time { return s.current.Load().end }
+// NotAfter returns the earliest expiry in our certificate's chain. It is zero without a certificate.
+func (s *Source) NotAfter() time.Time { return s.renewed().end }
 
-// Reload reads the files again and uses all of them or none. The error says why they were refused. Our certificate must match the key, come from an authority
-// in CA, be valid now, and have the same identity as before. Existing connections do not change.
+// Reload reads the files again and uses all of them or none. The error says why they were refused. Our certificate must
+// match the key, be issued by a trusted CA, be valid now, and have the same identity as before. Existing connections do
+// not change.
 func (s *Source) Reload() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -114,10 +123,14 @@ func (s *Source) read() (*material, error) {
 		files[i] = b
 	}
 	old := s.current.Load()
-	if old != nil && slices.EqualFunc(old.files[:], files[:], bytes.Equal) {
+	if old != nil && old.sameFiles(files) {
 		return nil, nil
 	}
-	m, err := s.parse(files)
+	derived := s.cfg.Derived
+	if old != nil {
+		derived = old.derived
+	}
+	m, err := s.parse(files, derived)
 	if err != nil {
 		return nil, err
 	}
@@ -127,43 +140,67 @@ func (s *Source) read() (*material, error) {
 	return m, nil
 }
 
-func (s *Source) parse(files [3][]byte) (*material, error) {
-	m := &material{files: files, roots: x509.NewCertPool()}
-	authorities, err := parseCerts(files[0])
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", s.cfg.CA, err)
+func (m *material) sameFiles(files [3][]byte) bool {
+	return slices.EqualFunc(m.files[:], files[:], bytes.Equal)
+}
+
+func (s *Source) parse(files [3][]byte, derived []*Authority) (*material, error) {
+	m := &material{files: files, derived: derived, roots: x509.NewCertPool()}
+	for _, a := range derived {
+		m.roots.AddCert(a.cert)
+	}
+	var authorities, chain []*x509.Certificate
+	var pair tls.Certificate
+	var err error
+	if s.cfg.CA != "" {
+		if authorities, err = parseCerts(files[0]); err != nil {
+			return nil, fmt.Errorf("%s: %w", s.cfg.CA, err)
+		}
 	}
 	for _, c := range authorities {
-		// A root certificate is trusted without a check of its signature, so it must be that of an authority.
+		// A root certificate is trusted without a check of its signature, so it must be a CA certificate.
 		if !c.BasicConstraintsValid || !c.IsCA {
 			return nil, fmt.Errorf("%s: %w: the file has a certificate that does not belong to an authority", s.cfg.CA, ErrFile)
 		}
 		m.roots.AddCert(c)
 	}
-	if s.cfg.Cert == "" {
+	name := s.cfg.Cert
+	switch {
+	case s.cfg.Cert != "":
+		if chain, err = parseCerts(files[1]); err != nil {
+			return nil, fmt.Errorf("%s: %w", name, err)
+		}
+		if pair, err = tls.X509KeyPair(files[1], files[2]); err != nil {
+			return nil, fmt.Errorf("%s and %s: %w: %w", name, s.cfg.Key, ErrFile, err)
+		}
+	case len(derived) > 0:
+		name, m.issued = "own certificate", s.cfg.Clock.Now().Round(0) // certificates expire by the wall clock
+		if pair, err = derived[0].issueSelf(s.cfg.Self(), m.issued); err != nil {
+			return nil, fmt.Errorf("%s: %w", name, err)
+		}
+		chain = []*x509.Certificate{pair.Leaf}
+	default:
 		return m, nil
-	}
-	chain, err := parseCerts(files[1])
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", s.cfg.Cert, err)
-	}
-	pair, err := tls.X509KeyPair(files[1], files[2])
-	if err != nil {
-		return nil, fmt.Errorf("%s and %s: %w: %w", s.cfg.Cert, s.cfg.Key, ErrFile, err)
 	}
 	m.cert = &pair
 	if m.id, err = identityOf(chain[0]); err != nil {
-		return nil, fmt.Errorf("%s: %w", s.cfg.Cert, err)
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	for _, c := range authorities {
+		if cluster := m.clusterOf(c); len(derived) > 0 && m.id.Role == RoleNode && !m.isDerived(c) &&
+			(cluster == "" || cluster == DerivedCluster) {
+			return nil, fmt.Errorf("%s: %w: beside a cluster secret, a CA needs the name of its own cluster "+
+				"as its only organization (O)", s.cfg.CA, ErrFile)
+		}
 	}
 	uses := []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	if m.id.Role == RoleNode {
 		uses = append(uses, x509.ExtKeyUsageServerAuth)
 	}
-	m.begin = chain[0].NotBefore
-	for _, use := range uses { // Verify would accept any use in a list
+	for _, use := range uses { // one at a time: given a list, Verify accepts a certificate that has any of them
 		verified, err := m.verify(chain, use, s.cfg.Clock.Now())
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", s.cfg.Cert, err)
+			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 		m.end = firstEnd(verified[0])
 	}
@@ -186,7 +223,7 @@ func firstEnd(chain []*x509.Certificate) time.Time {
 	return end
 }
 
-// verify checks that the first certificate in a list comes from a trusted authority.
+// verify checks that the first certificate in a list chains to a trusted CA.
 func (m *material) verify(list []*x509.Certificate, use x509.ExtKeyUsage, now time.Time) ([][]*x509.Certificate, error) {
 	between := x509.NewCertPool()
 	for _, c := range list[1:] {
@@ -201,13 +238,12 @@ func (m *material) verify(list []*x509.Certificate, use x509.ExtKeyUsage, now ti
 	return chains, nil
 }
 
-// Run follows the files until ctx ends. It logs which files it has loaded or refused, and when a certificate is about to expire.
+// Run polls the files for changes until ctx ends. It logs which files it has loaded or refused.
 func (s *Source) Run(ctx context.Context) error {
 	tick := time.NewTicker(s.cfg.Interval)
 	defer tick.Stop()
-	refused, warned := "", -1
+	refused := ""
 	for {
-		warned = s.warnOfEnd(warned)
 		select {
 		case <-ctx.Done():
 			return nil
@@ -221,29 +257,11 @@ func (s *Source) Run(ctx context.Context) error {
 			s.cfg.Logger.Error("the TLS files cannot be used; the former ones stay in use", "error", err)
 		case err == nil:
 			refused = ""
-			if s.current.Load() != before {
+			if !before.sameFiles(s.current.Load().files) {
 				s.cfg.Logger.Info("new TLS files are in use", "not_after", s.NotAfter().UTC().Format(time.RFC3339))
 			}
 		}
 	}
-}
-
-// warnOfEnd warns once a day in the last tenth of our certificate's life, but for at most thirty days. It takes and returns the number of days that were left at the last warning.
-func (s *Source) warnOfEnd(warned int) int {
-	const day = 24 * time.Hour
-	m := s.current.Load()
-	if m.cert == nil {
-		return -1
-	}
-	left := m.end.Sub(s.cfg.Clock.Now())
-	if left > min(m.end.Sub(m.begin)/10, 30*day) {
-		return -1
-	}
-	days := max(0, int(left/day))
-	if days != warned {
-		s.cfg.Logger.Warn("the TLS certificate is about to expire or has expired. After that nobody can connect", "not_after", m.end.UTC().Format(time.RFC3339))
-	}
-	return days
 }
 
 // httpProtocols are the protocols that a server offers. The transport of a client adds its own.
@@ -254,13 +272,13 @@ func (s *Source) config() *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS13, Time: s.cfg.Clock.Now, SessionTicketsDisabled: true}
 }
 
-// ServerConfig returns the configuration of an HTTP server. A client may send a certificate. The handshake fails if that is not from our cluster. The configuration follows the
-// files. It needs Cert.
+// ServerConfig returns the TLS configuration of an HTTP server, and requires a certificate. Client certificates are
+// optional, but one from outside our cluster fails the handshake. New connections use the latest reloaded files.
 func (s *Source) ServerConfig() *tls.Config {
 	c := s.config()
 	c.NextProtos = httpProtocols
 	c.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		m := s.current.Load()
+		m := s.renewed()
 		if m.server == nil {
 			return nil, fmt.Errorf("certificate: %w: a server needs one", ErrInvalid)
 		}
@@ -278,23 +296,48 @@ func (m *material) acceptClient(cs tls.ConnectionState) error {
 	if err != nil {
 		return err
 	}
-	if id.Cluster != m.id.Cluster {
-		return fmt.Errorf("%w: of cluster %s, want %s", ErrWrongPeer, id.Cluster, m.id.Cluster)
+	return m.acceptCluster(id, rootOf(cs.VerifiedChains))
+}
+
+// acceptCluster checks that an identity which root vouches for is of our cluster.
+func (m *material) acceptCluster(id Identity, root *x509.Certificate) error {
+	if want := m.clusterOf(root); want != "" && id.Cluster != want {
+		return fmt.Errorf("%w: of cluster %s, want %s", ErrWrongPeer, id.Cluster, want)
 	}
 	return nil
 }
 
-// ClientConfig returns the configuration for calls to the node with this name, or to any node if the name is empty. It follows the files, and sends our
-// certificate if there is one. The node is recognised by its identity, so the address does not matter.
+// clusterOf returns the name that our cluster has in the certificates of a trusted CA. A CA from a file may also serve
+// other clusters. The result is empty if we cannot know the name, which parse allows only for clients.
+func (m *material) clusterOf(root *x509.Certificate) string {
+	switch names := root.Subject.Organization; {
+	case m.isDerived(root):
+		return DerivedCluster
+	case m.issued.IsZero():
+		return m.id.Cluster
+	case m.id.Role == RoleNode && len(names) == 1 && validCluster.MatchString(names[0]):
+		return names[0] // the CA of a cluster that is moving to a cluster secret
+	}
+	return ""
+}
+
+func (m *material) isDerived(root *x509.Certificate) bool {
+	return slices.ContainsFunc(m.derived, func(a *Authority) bool { return a.cert.Equal(root) })
+}
+
+// ClientConfig returns the configuration for calls to the node with this name, or to any node if the name is empty. It
+// uses the latest reloaded files, and sends our certificate if there is one. The node is recognised by the identity in
+// its certificate, so its address does not matter.
 func (s *Source) ClientConfig(node string) *tls.Config {
 	c := s.config()
 	c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		if m := s.current.Load(); m.cert != nil {
+		if m := s.renewed(); m.cert != nil {
 			return m.cert, nil
 		}
 		return new(tls.Certificate), nil
 	}
-	// The library would verify the chain and a host name. acceptNode verifies the chain and the identity instead, for every connection.
+	// crypto/tls would verify the chain and a host name. acceptNode verifies the chain and the identity instead, for
+	// every connection.
 	c.InsecureSkipVerify = true
 	c.VerifyConnection = func(cs tls.ConnectionState) error {
 		return s.current.Load().acceptNode(cs, node, s.cfg.Clock.Now())
@@ -306,7 +349,8 @@ func (m *material) acceptNode(cs tls.ConnectionState, node string, now time.Time
 	if len(cs.PeerCertificates) == 0 {
 		return fmt.Errorf("%w: there is no certificate", ErrNoIdentity)
 	}
-	if _, err := m.verify(cs.PeerCertificates, x509.ExtKeyUsageServerAuth, now); err != nil {
+	chains, err := m.verify(cs.PeerCertificates, x509.ExtKeyUsageServerAuth, now)
+	if err != nil {
 		return err
 	}
 	id, err := PeerIdentity(cs)
@@ -315,8 +359,8 @@ func (m *material) acceptNode(cs tls.ConnectionState, node string, now time.Time
 		return err
 	case id.Role != RoleNode:
 		return fmt.Errorf("%w: its role is %s, want node", ErrWrongPeer, id.Role)
-	case m.cert != nil && id.Cluster != m.id.Cluster:
-		return fmt.Errorf("%w: of cluster %s, want %s", ErrWrongPeer, id.Cluster, m.id.Cluster)
+	case m.acceptCluster(id, rootOf(chains)) != nil:
+		return m.acceptCluster(id, rootOf(chains))
 	case node != "" && id.Name != node:
 		return fmt.Errorf("%w: of node %s, want %s", ErrWrongPeer, id.Name, node)
 	}

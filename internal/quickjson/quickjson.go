@@ -1,8 +1,9 @@
-// Package quickjson reads the plainest JSON without reflection, for the few messages that a node gets most often.
+// Package quickjson parses a simple subset of JSON without reflection, as a fast path for a node's most frequent
+// messages.
 //
-// A [Reader] knows objects, arrays, strings of printable ASCII and small natural numbers. It fails on all else: null,
-// other escapes than \" and \\, a member that comes twice. The caller then gives the whole text to its general decoder,
-// so only that decoder refuses a message or reads a doubtful one.
+// A [Reader] supports objects, arrays, strings of printable ASCII and small natural numbers. It fails on anything else:
+// null, escapes other than \" and \\, a duplicate member. The caller then falls back to its general decoder, so only
+// that decoder ever refuses a message or interprets an ambiguous one.
 package quickjson
 
 import (
@@ -10,16 +11,16 @@ import (
 	"slices"
 )
 
-// Reader reads one text. After a failure its methods return zero values.
+// Reader reads one JSON document. After a failure its methods return zero values.
 type Reader struct {
 	rest   []byte
 	failed bool
 }
 
-// New returns a Reader of a text.
+// New returns a Reader for a JSON document.
 func New(text []byte) Reader { return Reader{rest: text} }
 
-// Done reports whether the whole text was read without a failure.
+// Done reports whether the whole input was read without a failure.
 func (r *Reader) Done() bool {
 	r.skipBlanks()
 	return !r.failed && len(r.rest) == 0
@@ -33,9 +34,10 @@ func (r *Reader) skipBlanks() {
 	}
 }
 
-// take consumes a character if it comes next.
+// take skips white space, consumes c if it comes next, and reports whether it did.
 func (r *Reader) take(c byte) bool {
-	if r.skipBlanks(); len(r.rest) == 0 || r.rest[0] != c {
+	r.skipBlanks()
+	if len(r.rest) == 0 || r.rest[0] != c {
 		return false
 	}
 	r.rest = r.rest[1:]
@@ -48,9 +50,9 @@ func (r *Reader) need(c byte) {
 	}
 }
 
-// list calls item for each item between two brackets.
 func (r *Reader) list(opening, closing byte, item func()) {
-	if r.need(opening); r.failed || r.take(closing) {
+	r.need(opening)
+	if r.failed || r.take(closing) {
 		return
 	}
 	for item(); r.take(','); {
@@ -62,13 +64,15 @@ func (r *Reader) list(opening, closing byte, item func()) {
 // Array reads an array. item must read one value.
 func (r *Reader) Array(item func()) { r.list('[', ']', item) }
 
-// Object reads an object that has some of at most 64 names, each at most once. member must read the value.
+// Object reads an object whose keys are among names, of which there may be at most 64. Each key may occur once. member
+// is called for each key, and must read its value.
 func (r *Reader) Object(names []string, member func(name string)) {
 	var seen uint64
 	r.list('{', '}', func() {
 		name := r.Bytes()
 		i := slices.IndexFunc(names, func(known string) bool { return known == string(name) })
-		if r.need(':'); r.failed || i < 0 || seen&(1<<i) != 0 {
+		r.need(':')
+		if r.failed || i < 0 || seen&(1<<i) != 0 {
 			r.fail()
 			return
 		}
@@ -80,7 +84,7 @@ func (r *Reader) Object(names []string, member func(name string)) {
 // Text reads a string.
 func (r *Reader) Text() string { return string(r.Bytes()) }
 
-// Bytes reads a string. The result may be a part of the text.
+// Bytes reads a string. The result may alias the input.
 func (r *Reader) Bytes() []byte {
 	r.need('"')
 	b, escaped := r.rest, false
@@ -104,7 +108,7 @@ func (r *Reader) Bytes() []byte {
 	return nil
 }
 
-// plain has the characters that stand for themselves in a string.
+// plain is the set of bytes that need no escape in a string.
 var plain = func() (set [256]bool) {
 	for c := ' '; c <= '~'; c++ {
 		set[c] = c != '"' && c != '\\'
@@ -116,14 +120,16 @@ func unescape(b []byte) []byte {
 	out := make([]byte, 0, len(b))
 	for {
 		before, after, found := bytes.Cut(b, []byte{'\\'})
-		if out = append(out, before...); !found {
+		out = append(out, before...)
+		if !found {
 			return out
 		}
 		out, b = append(out, after[0]), after[1:]
 	}
 }
 
-// Natural reads a number of at most 18 digits, which fits an int64. A fraction or an exponent fails the next step.
+// Natural reads a non-negative integer of at most 18 digits, which fits an int64. It leaves a fraction or an exponent
+// unread, so the next read fails on it.
 func (r *Reader) Natural() (n int64) {
 	r.skipBlanks()
 	digits := 0

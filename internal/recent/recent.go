@@ -1,15 +1,15 @@
-// Package recent keeps the values that were used last, in a bounded number of bytes. The verifiers of the node and of
-// Go services remember their tokens in it.
+// Package recent is an approximate LRU cache with a size limit in bytes. Package revokdjwt keeps the JWTs that it has
+// verified in it.
 //
 // A [Map] may be used concurrently.
 package recent
 
 import "sync"
 
-// Map holds values under hashes. Two things can have the same hash, so the caller compares what it finds.
+// Map is a cache keyed by hashes. Hashes can collide, so the caller must verify the value that it gets.
 //
 // Each shard has a young and an old generation. A value that is used moves into the young one. When the young
-// generation is full, it replaces the old one, whose values are forgotten.
+// generation is full, it replaces the old one, whose values are evicted.
 type Map[V any] struct {
 	room   int // bytes for one generation of a shard
 	shards [shards]shard[V]
@@ -29,7 +29,7 @@ type sized[V any] struct {
 	size  int
 }
 
-// New returns a map whose values together have at most this size.
+// New returns a Map whose values, by the sizes passed to Put, total at most bytes.
 func New[V any](bytes int64) *Map[V] { return &Map[V]{room: int(min(bytes/shards/2, 1<<30))} }
 
 // Get returns the value under a hash, or nil.
@@ -38,7 +38,8 @@ func (m *Map[V]) Get(hash uint64) *V {
 	s.mu.Lock()
 	e, ok := s.young[hash]
 	if !ok {
-		if e, ok = s.old[hash]; ok {
+		e, ok = s.old[hash]
+		if ok {
 			delete(s.old, hash)
 			s.put(hash, e, m.room)
 		}
@@ -47,7 +48,7 @@ func (m *Map[V]) Get(hash uint64) *V {
 	return e.value
 }
 
-// Put adds or replaces a value. A value that is larger than a 64th of the map is not kept.
+// Put adds or replaces a value of size bytes. A value larger than 1/64 of the Map's limit is not kept.
 func (m *Map[V]) Put(hash uint64, value *V, size int) {
 	s := &m.shards[hash%shards]
 	s.mu.Lock()
@@ -55,24 +56,6 @@ func (m *Map[V]) Put(hash uint64, value *V, size int) {
 	s.forget(hash)
 	if size <= m.room {
 		s.put(hash, sized[V]{value, size}, m.room)
-	}
-}
-
-// Delete forgets a value.
-func (m *Map[V]) Delete(hash uint64) {
-	s := &m.shards[hash%shards]
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.forget(hash)
-}
-
-// Clear forgets all values.
-func (m *Map[V]) Clear() {
-	for i := range m.shards {
-		s := &m.shards[i]
-		s.mu.Lock()
-		s.young, s.old, s.bytes = nil, nil, 0
-		s.mu.Unlock()
 	}
 }
 

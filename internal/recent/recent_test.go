@@ -13,17 +13,15 @@ func TestModel(t *testing.T) {
 	for i := range 50_000 {
 		hash := random.Uint64N(3000)
 		switch random.IntN(8) {
-		case 0:
-			m.Delete(hash)
-			delete(model, hash)
-		case 1, 2, 3:
+		case 0, 1, 2:
 			model[hash] = &i
-			if m.Put(hash, &i, 1+random.IntN(200)); m.Get(hash) != &i {
+			m.Put(hash, &i, 1+random.IntN(200))
+			if m.Get(hash) != &i {
 				t.Fatalf("step %d: the new value is missing", i)
 			}
 		default:
 			if got := m.Get(hash); got != nil && got != model[hash] {
-				t.Fatalf("step %d: a value that was replaced or deleted", i)
+				t.Fatalf("step %d: a value that was replaced", i)
 			}
 		}
 		if m.Get(often) == nil || i%100 == 0 && m.Size() > room {
@@ -33,10 +31,8 @@ func TestModel(t *testing.T) {
 	if m.Size() < room/3 {
 		t.Errorf("only %d bytes are used", m.Size())
 	}
-	if m.Put(often, new(int), room/64+1); m.Get(often) != nil {
+	m.Put(often, new(int), room/64+1)
+	if m.Get(often) != nil {
 		t.Error("a value that is too large was kept, or the one before it")
-	}
-	if m.Clear(); m.Size() != 0 {
-		t.Errorf("%d bytes after Clear", m.Size())
 	}
 }

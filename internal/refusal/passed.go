@@ -12,17 +12,22 @@ var (
 		Code: Unavailable, Kind: "no_node", RetryAfter: 1,
 		Message: "the nodes do not accept the credential of this sidecar",
 	})
+	ErrNoLogout = Passed(Refusal{
+		Code: Unimplemented, Kind: "earlier_node",
+		Message: "the nodes that this sidecar reaches run a release without the method Logout: upgrade them",
+	})
 	ErrNotHere = Passed(Refusal{
 		Code: Unavailable, Kind: "no_node", RetryAfter: 1,
 		Message: "the write was carried out, but the checks of this sidecar do not see it yet",
 	})
 )
 
-// Passed returns an error for a refusal that another process has made.
+// Passed wraps a refusal from another process, such as the node behind a sidecar, in an error for which [Of] returns
+// that refusal.
 func Passed(r Refusal) error {
 	for i := range table {
 		if row := &table[i]; row.Code == r.Code && row.Kind == r.Kind && row.Message == r.Message {
-			r.Cause, r.RetryAfter = row.err, max(r.RetryAfter, row.RetryAfter) // the item of a batch has no advice
+			r.Cause, r.RetryAfter = row.err, max(r.RetryAfter, row.RetryAfter) // batch items carry no retry delay
 			break
 		}
 	}

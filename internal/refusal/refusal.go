@@ -1,5 +1,5 @@
-// Package refusal says what an error means to a caller: its kind, the field, the limit, and whether the same request
-// may succeed later. A front maps a [Refusal] to the codes of its protocol.
+// Package refusal translates errors for callers of the API: their kind, the field, the limit, and whether a retry may
+// succeed. Each protocol maps a [Refusal] to its own codes.
 //
 // No refusal contains a token, a key or the value of a claim. The package has no state.
 package refusal
@@ -35,18 +35,19 @@ const (
 	ResourceExhausted  Code = "resource_exhausted"
 	Unauthenticated    Code = "unauthenticated"
 	Unavailable        Code = "unavailable"
+	Unimplemented      Code = "unimplemented"
 )
 
 // Refusal is the part of an error that a caller may see.
 type Refusal struct {
 	Code       Code
-	Kind       string // one of those in the manual
+	Kind       string // one of the kinds in docs/api/refusals.md
 	Field      string
 	ValueKind  string
 	Limit      string
 	Message    string // never the text of an unknown error, which may contain secrets
 	RetryAfter int    // seconds; 0: no advice
-	Cause      error  // the error of the row in the table; nil if there is no row
+	Cause      error  // the sentinel error in the table that matched; nil if none did
 }
 
 // Final reports whether the same request would be refused again. Otherwise it may succeed later.
@@ -76,7 +77,7 @@ func Of(err error) (r Refusal) {
 		if r.Cause == nil {
 			r = Refusal{Code: InvalidArgument, Kind: e.Kind, Field: e.Field, Message: e.Error()}
 		}
-		if e.Field == "exp" && errors.Is(err, token.ErrMalformed) { // the token is otherwise genuine
+		if e.Field == "exp" && errors.Is(err, token.ErrMalformed) { // only exp is malformed, so name it
 			r.Message = "the token's " + e.Error()
 		}
 		if r.Limit == "" {
@@ -90,7 +91,6 @@ func Of(err error) (r Refusal) {
 	return r
 }
 
-// refine adds the details that some errors carry.
 func (r *Refusal) refine(err error) {
 	if e, ok := errors.AsType[*voters.WaitError](err); ok {
 		r.Limit = "it waits for " + e.For
@@ -111,7 +111,8 @@ func (r *Refusal) refine(err error) {
 		r.Limit = e.Why
 	}
 	if e, ok := errors.AsType[*admission.RateError](err); ok {
-		if r.RetryAfter, r.Field = int(e.Wait/time.Second)+1, "writer"; e.Issuer {
+		r.RetryAfter, r.Field = int(e.Wait/time.Second)+1, "writer"
+		if e.Issuer {
 			r.Field = "match.iss"
 		}
 	}
@@ -126,6 +127,9 @@ func (r *Refusal) refine(err error) {
 	if e, ok := errors.AsType[*inField](err); ok {
 		r.Field = e.field
 	}
+	if _, ok := errors.AsType[*verbose](err); ok && !strings.Contains(r.Message, r.Limit) {
+		r.Message += ": " + r.Limit
+	}
 }
 
 // Bad returns the error for a field that can never be accepted as it is.
@@ -133,7 +137,7 @@ func Bad(field, kind, valueKind, limit string) error {
 	return &revocation.FieldError{Field: field, Kind: kind, ValueKind: valueKind, Limit: limit}
 }
 
-// InField adds the field of the request to an error. It returns nil for nil.
+// InField wraps an error with the name of the request field that caused it. It returns nil for nil.
 func InField(field string, err error) error {
 	if err == nil {
 		return nil
@@ -149,7 +153,7 @@ type inField struct {
 func (e *inField) Error() string { return e.field + ": " + e.err.Error() }
 func (e *inField) Unwrap() error { return e.err }
 
-// Because adds a text to an error, which the caller sees as its limit.
+// Because wraps an error with an explanation, which becomes [Refusal.Limit].
 func Because(err error, why string) error { return &because{err, why} }
 
 type because struct {
@@ -159,6 +163,19 @@ type because struct {
 
 func (e *because) Error() string { return e.err.Error() + ": " + e.why }
 func (e *because) Unwrap() error { return e.err }
+
+// Verbose wraps an error so that [Refusal.Limit], which often names the remedy, is appended to [Refusal.Message]. Many
+// applications log only the message. It returns nil for nil.
+func Verbose(err error) error {
+	if err == nil {
+		return nil
+	}
+	return &verbose{err}
+}
+
+type verbose struct{ error }
+
+func (e *verbose) Unwrap() error { return e.error }
 
 // All returns the refusal of each row in the table.
 func All() (list []Refusal) {

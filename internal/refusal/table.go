@@ -14,7 +14,7 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// The errors of the edge. The other errors in the table come from the packages below.
+// The errors of the API server and its protocols. The other errors in the table come from imported packages.
 var (
 	ErrHost          = errors.New("host is not one of ours")
 	ErrCrossSite     = errors.New("cross-site request")
@@ -40,6 +40,9 @@ var (
 	ErrAudit         = errors.New("the audit cannot be written")
 	ErrUnaudited     = errors.New("the call could not be recorded")
 	ErrNoIdentity    = errors.New("no secrets are handed out")
+	ErrVoid          = errors.New("the logout matches no token")
+	ErrIncomplete    = errors.New("the logout may miss tokens")
+	ErrNextLogin     = errors.New("a new login does not work yet")
 	ErrSilent        = errors.New("another node does not answer")
 )
 
@@ -100,6 +103,10 @@ var table = []row{
 		"the quota of live revocations of this issuer, or of this grant, is used up; nothing was dropped").retry(30),
 	is(node.ErrLockout, FailedPrecondition, "lockout", "match",
 		"nothing was revoked, because the next login would be refused too"),
+	is(ErrVoid, FailedPrecondition, "void", "who", "the logout was stored, but matches no token"),
+	is(ErrIncomplete, FailedPrecondition, "incomplete", "token", "the logout was stored, but may miss tokens"),
+	is(ErrNextLogin, FailedPrecondition, "next_login", "",
+		"the logout was stored, but a new login may be rejected too"),
 	is(node.ErrNotReady, Unavailable, "not_ready", "", "the node is not ready").retry(1),
 	is(node.ErrClock, Unavailable, "clock", "",
 		"the node's wall clock cannot be believed, and the request, or the time of its token, needs it").retry(5).

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -16,18 +17,20 @@ import (
 	"github.com/revokd/revokd/internal/refusal"
 )
 
-// MaxForm is the largest size of a form or of the message of a provider, which is hardly more than its token.
+// MaxForm is the size limit in bytes for a form or a message from an identity provider, which holds little more than
+// one token.
 const MaxForm = 64 << 10
 
-// Body limits the size of a request, and of all requests together. One goroutine reads it at a time. Its errors are
-// counted, and Connect passes them on to the caller.
+// Body is a request body that enforces the size limit of its route and [Limits.Total]. One goroutine reads it at a
+// time. Its errors are counted in the metrics, and are Connect errors, which Connect passes on to the caller.
 type Body struct {
 	io.ReadCloser
 	server      *Server
 	limit, read int64
+	exempt      int64 // a body below this size is read even if the budget is used up
 	failed      error
 
-	fresh atomic.Int64 // bytes read since Take
+	fresh atomic.Int64 // bytes read since the last call of Take
 	mu    sync.Mutex
 	held  int64 // bytes counted in server.pending
 }
@@ -38,15 +41,12 @@ func (b *Body) Read(p []byte) (int, error) {
 	}
 	n, err := b.ReadCloser.Read(p[:min(int64(len(p)), b.limit-b.read+1)])
 	b.read += int64(n)
-	b.fresh.Add(int64(n))
-	b.mu.Lock()
-	b.held += int64(n)
-	b.mu.Unlock()
+	b.hold(int64(n))
 	switch total := b.server.pending.Add(int64(n)); {
 	case b.read > b.limit:
 		n, err = 0, b.tooLarge()
-	case total > b.server.Limits.Total:
-		n, err = 0, refusal.ErrOverload
+	case total > b.server.Limits.Total && b.read >= b.exempt:
+		n, err = 0, b.overload()
 	case err == nil || errors.Is(err, io.EOF):
 		return n, err
 	case errors.Is(err, os.ErrDeadlineExceeded):
@@ -58,15 +58,28 @@ func (b *Body) Read(p []byte) (int, error) {
 	return n, b.failed
 }
 
+// hold notes that n bytes of the budget belong to this body.
+func (b *Body) hold(n int64) {
+	b.fresh.Add(n)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.held += n
+}
+
+func (b *Body) overload() error {
+	limit := fmt.Sprintf("%d bytes for all requests together", b.server.Limits.Total)
+	return refusal.Verbose(refusal.Because(refusal.ErrOverload, limit))
+}
+
 func (b *Body) tooLarge() error {
 	limit := fmt.Sprintf("at most %d bytes", b.limit)
-	return fmt.Errorf("%w: %w", refusal.ErrTooLarge, refusal.Bad("body", "too_large", "", limit))
+	return refusal.Verbose(fmt.Errorf("%w: %w", refusal.ErrTooLarge, refusal.Bad("body", "too_large", "", limit)))
 }
 
 // Take returns the number of bytes that were read since the last call.
 func (b *Body) Take() int64 { return b.fresh.Swap(0) }
 
-// Release returns up to n bytes of the body to the common limit.
+// Release returns at most n of the bytes read so far to [Limits.Total], the memory budget that all requests share.
 func (b *Body) Release(n int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -75,25 +88,26 @@ func (b *Body) Release(n int64) {
 	b.server.pending.Add(-n)
 }
 
-// All reads the whole body. size is the length that the request claims, or -1.
+// All reads the whole body. size is the request's Content-Length, or -1.
 func (b *Body) All(size int64) ([]byte, error) {
-	text := make([]byte, 0, min(max(size, 0), leanBytes)+1) // with room to find the end
+	text := make([]byte, 0, min(max(size, 0), maxFastRequest)+1) // one more byte, so that reading EOF needs no growth
 	for {
 		n, err := b.Read(text[len(text):cap(text)])
-		switch text = text[:len(text)+n]; {
+		text = text[:len(text)+n]
+		switch {
 		case err == io.EOF:
 			return text, nil
 		case err != nil:
 			return nil, err
 		case len(text) == cap(text):
-			text = slices.Grow(text, 512)
+			text = slices.Grow(text, max(512, len(text)))
 		}
 	}
 }
 
 // Form reads the body as a form.
 func (b *Body) Form() (url.Values, error) {
-	text, err := io.ReadAll(b)
+	text, err := b.Text(-1)
 	if err != nil {
 		return nil, err
 	}
@@ -102,6 +116,9 @@ func (b *Body) Form() (url.Values, error) {
 
 // ParseForm parses a body as a form, whatever its Content-Type says.
 func ParseForm(text []byte) (url.Values, error) {
+	if bytes.Count(text, []byte("&")) >= ValuesOfOne {
+		return nil, ErrValues
+	}
 	form, err := url.ParseQuery(string(text))
 	if err != nil {
 		return nil, refusal.Bad("body", "malformed", "", "a form: application/x-www-form-urlencoded")
@@ -117,23 +134,23 @@ func OnlyValue(form url.Values, field string) (string, error) {
 	return "", refusal.Bad(field, "missing", "", "one")
 }
 
-// SendFile answers with the bytes that write writes. An error after the first byte interrupts the answer, so the file
-// needs a checksum at its end.
+// SendFile streams the output of write as the response. An error after the first byte can only cut the response short,
+// so the file should end in a checksum by which the client detects that.
 func SendFile(w http.ResponseWriter, r *http.Request, write func(io.Writer) error) {
 	req := RequestOf(r.Context())
 	s, file := req.server, &download{Request: req, w: w}
-	_ = req.Control.SetReadDeadline(time.Time{}) // the deadline of the request would end the answer
+	_ = req.Control.SetReadDeadline(time.Time{}) // an expired read deadline would abort a long download
 	// Making the file may take seconds before the first byte. Each write sets its own deadline.
 	_ = req.Control.SetWriteDeadline(time.Now().Add(s.Limits.Read + s.Limits.Deadline))
 	switch coded := req.Done(write(file)); {
 	case coded != nil && file.begun:
 		panic(http.ErrAbortHandler)
 	case coded != nil:
-		_ = s.refuser.Write(w, r, coded) // the caller has gone
+		_ = s.refuser.Write(w, r, coded) // fails only if the client has gone
 	}
 }
 
-// download writes to a caller that must keep reading.
+// download is the writer of [SendFile]. Each write has a deadline, so a client that stops reading is disconnected.
 type download struct {
 	*Request
 	w     http.ResponseWriter
@@ -155,16 +172,16 @@ func (d *download) Write(p []byte) (int, error) {
 	if err == nil {
 		n, err = d.w.Write(p)
 	}
-	if err != nil { // the caller has gone, which is no fault of the node
+	if err != nil { // the client has disconnected, which must not count as an internal error
 		err = fmt.Errorf("%w: %w", context.Canceled, err)
 	}
 	return n, err
 }
 
-// Slots limits how many calls of a kind run at the same time.
+// Slots is a semaphore that limits how many calls of one kind run at the same time.
 type Slots chan struct{}
 
-// Take reports whether a slot was free. The caller must then call Free.
+// Take acquires a slot without waiting. If it returns true, the caller must call Free.
 func (s Slots) Take() bool {
 	select {
 	case s <- struct{}{}:
@@ -174,5 +191,5 @@ func (s Slots) Take() bool {
 	}
 }
 
-// Free returns a slot.
+// Free releases a slot that Take has acquired.
 func (s Slots) Free() { <-s }

@@ -6,8 +6,7 @@ import (
 	"time"
 )
 
-// deadline is the context of a call with a time limit. Most checks never wait, so its timer starts only when somebody
-// asks for Done.
+// deadline is a context with a lazy timeout. Most checks never block, so the timer is only created when Done is called.
 type deadline struct {
 	context.Context // the parent
 	at              time.Time
@@ -34,7 +33,8 @@ func (d *deadline) Done() <-chan struct{} {
 // start returns the context with the timer; mu is held.
 func (d *deadline) start() context.Context {
 	if d.timed == nil {
-		if d.timed, d.cancel = context.WithDeadline(d.Context, d.at); d.ended {
+		d.timed, d.cancel = context.WithDeadline(d.Context, d.at)
+		if d.ended {
 			d.cancel()
 		}
 	}
@@ -50,7 +50,8 @@ func (d *deadline) Err() error {
 	return d.start().Err()
 }
 
-// Value lets package context find the timed context, so that contexts below this one need no goroutine.
+// Value delegates to the timed context once it exists. Package context then finds its cancelCtx, and needs no goroutine
+// for each child context.
 func (d *deadline) Value(key any) any {
 	d.mu.Lock()
 	from := d.timed
@@ -64,12 +65,13 @@ func (d *deadline) Value(key any) any {
 func (d *deadline) end() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.ended = true; d.cancel != nil {
+	d.ended = true
+	if d.cancel != nil {
 		d.cancel()
 	}
 }
 
-// WithTimeout is [context.WithTimeout] for calls that seldom wait.
+// WithTimeout is like [context.WithTimeout], but cheaper for calls that seldom block: it creates its timer lazily.
 func WithTimeout(ctx context.Context, limit time.Duration) (context.Context, func()) {
 	d := &deadline{Context: ctx, at: time.Now().Add(limit)}
 	return d, d.end

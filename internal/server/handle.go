@@ -15,13 +15,13 @@ import (
 	"github.com/revokd/revokd/internal/refusal"
 )
 
-// Headers that several fronts use.
+// Headers that several protocols use.
 const (
-	HeaderAfter     = "Revokd-After" // in the answer to a write, and in checks that must not miss that write
-	HeaderRequestID = "X-Request-Id" // names a line in the audit or in the log
+	HeaderAfter     = "Revokd-After" // consistency token: a write returns it, and a check that sends it sees that write
+	HeaderRequestID = "X-Request-Id" // identifies the request in the audit log or the server's log
 )
 
-// Request has what the server knows about a request. A handler finds it with [RequestOf].
+// Request is the server's state for one request. A handler gets it with [RequestOf].
 type Request struct {
 	access.Call
 	Sender  access.Sender
@@ -42,7 +42,7 @@ func RequestOf(ctx context.Context) *Request { return ctx.Value(requestKey{}).(*
 // Path returns the path of the route.
 func (r *Request) Path() string { return r.route.Path }
 
-// All answers share these values of headers.
+// Header values that all responses share, to save allocations.
 var noSniff, noStore = []string{"nosniff"}, []string{"no-store"}
 
 // ServeHTTP applies the rules for all requests, and calls the handler of the route.
@@ -51,10 +51,11 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	route, sender := s.route(r.URL.Path), access.Sender{Addr: r.RemoteAddr, Zone: zoneOf(r.Context()), TLS: r.TLS}
 	if sender.Zone != access.Outside {
 		if route.Open == Proxy || route.Open == Signed {
-			defer markTrusted(r.Context(), sender) // only when the request has arrived whole
+			// Marking protects the connection from eviction. Defer it, so that a client must first finish a request.
+			defer markTrusted(r.Context(), sender)
 		}
 		if route.Open == Proxy {
-			route.Handler(w, r)
+			s.callForProxy(w, r, route)
 			return
 		}
 		if route.Open == Anybody && s.interceptor != nil && s.interceptor.Intercept(w, r) {
@@ -84,6 +85,20 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+// callForProxy runs the handler of a [Proxy] route. An ordinary question is never refused for the load of other
+// requests, because some proxies let a request pass after an error.
+func (s *Server) callForProxy(w http.ResponseWriter, r *http.Request, route *Route) {
+	if route.MaxBody > 0 {
+		body := &Body{
+			ReadCloser: r.Body, server: s, limit: int64(route.MaxBody + envelopeBytes), exempt: 2 * MaxProxyHeaders,
+		}
+		defer body.Release(math.MaxInt64)
+		r = r.WithContext(r.Context()) // a copy, because a handler must not change its request
+		r.Body = body
+	}
+	route.Handler(w, r)
+}
+
 func (s *Server) newRequest(w http.ResponseWriter, r *http.Request, route *Route, sender access.Sender) *Request {
 	header := r.Header["Authorization"]
 	if route.Authorization != nil {
@@ -103,15 +118,17 @@ func (s *Server) newRequest(w http.ResponseWriter, r *http.Request, route *Route
 	return req
 }
 
-// WithSecret returns the sender with the bearer token in its Authorization headers. Several headers are a wrong token.
+// WithSecret returns s with the bearer token from its Authorization headers. More than one header counts as an invalid
+// token.
 func WithSecret(s access.Sender, authorization []string) access.Sender {
-	if s.Secret, s.HasSecret = "", authorization != nil; len(authorization) == 1 {
+	s.Secret, s.HasSecret = "", authorization != nil
+	if len(authorization) == 1 {
 		s.Secret = bearer.FromHeader(authorization[0])
 	}
 	return s
 }
 
-// admit decides whether a request reaches its handler, and finds the caller.
+// admit returns an error if a request may not reach its handler. For a route with roles it also sets req.Caller.
 func (s *Server) admit(r *http.Request, req *Request) (err error) {
 	open, zone := req.route.Open, req.Sender.Zone
 	if open == Signed && zone != access.Outside {
@@ -129,14 +146,15 @@ func (s *Server) admit(r *http.Request, req *Request) (err error) {
 		if req.Caller, err = s.Guard.Authorize(req.Sender, req.route.Roles); err != nil {
 			return err
 		}
-		MarkAuthenticated(r.Context())
+		MarkCaller(r.Context(), req.Caller)
 	case zone != access.Outside:
 		markTrusted(r.Context(), req.Sender)
 	}
 	return nil
 }
 
-// markTrusted marks a connection that has no TLS, or a certificate. Strangers cannot reach a port without TLS.
+// markTrusted counts a connection as authenticated if it has a client certificate, or no TLS: a port without TLS is
+// only reachable from trusted networks.
 func markTrusted(ctx context.Context, s access.Sender) {
 	if s.TLS == nil || s.Certified() {
 		MarkAuthenticated(ctx)
@@ -145,8 +163,8 @@ func markTrusted(ctx context.Context, s access.Sender) {
 
 var crossOrigin http.CrossOriginProtection
 
-// screen refuses requests from web pages. A page can make a browser send requests to this machine, and can let its own
-// name point to it. With TLS every name is accepted, because the certificate would have to contain it.
+// screen refuses requests from web pages: cross-site requests and DNS rebinding. With TLS every Host is accepted,
+// because the browser checks it against the certificate.
 func (s *Server) screen(r *http.Request, zone access.Zone) error {
 	if zone == access.Usual {
 		if s.TLS == nil && !s.ownsHost(r.Host) {
@@ -157,8 +175,8 @@ func (s *Server) screen(r *http.Request, zone access.Zone) error {
 		}
 		return nil
 	}
-	// The node can have any name on a network of applications, so Host does not give a web page away. But browsers send
-	// an Origin with every POST, and the name of a page that reads an answer has a dot.
+	// From an application network (access.Apps) the node may be reached by any name, so there is no list of hosts. But
+	// browsers send Origin with every POST, and a GET that uses DNS rebinding has a host name with a dot.
 	name := hostName(r.Host)
 	_, notAddr := netip.ParseAddr(name)
 	probe := r.URL.Path == "/healthz" || r.URL.Path == "/readyz"
@@ -177,7 +195,7 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, req *Request) {
 	limit := int64(route.MaxBody)
 	switch {
 	case route.Stream:
-		limit = math.MaxInt64 - 1 // there is a limit for each message
+		limit = math.MaxInt64 - 1 // no limit for the stream as a whole; each message has its own
 		ctx, done = s.Guard.StreamContext(ctx, req.Caller)
 	case route.Detached:
 		ctx, done = context.WithTimeout(context.WithoutCancel(ctx), s.Drain)
@@ -190,7 +208,8 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, req *Request) {
 		}
 	}
 	defer done()
-	if r = r.WithContext(ctx); limit > 0 {
+	r = r.WithContext(ctx)
+	if limit > 0 {
 		req.Body.ReadCloser, req.Body.server, req.Body.limit, r.Body = r.Body, s, limit, &req.Body
 		defer req.Body.Release(math.MaxInt64)
 	}
@@ -201,19 +220,22 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, req *Request) {
 	if r.ContentLength > limit {
 		req.Refuse(ctx, req.Body.tooLarge())
 		s.refuse(w, r, req.Body.tooLarge())
-	} else if route.Handler(w, r); req.Body.failed != nil { // Connect has answered without calling the method
+		return
+	}
+	route.Handler(w, r)
+	if req.Body.failed != nil { // Connect has answered without calling the method
 		req.Refuse(ctx, req.Body.failed)
 	}
 }
 
-// Refuse records a request that has not reached the service, if its route is audited.
+// Refuse writes the audit entry for a request that was refused before it reached the service, if its route is audited.
 func (r *Request) Refuse(ctx context.Context, err error) {
 	if r.route.Audit != "" && r.server.Refused != nil {
 		r.server.Refused(ctx, r.Call, err)
 	}
 }
 
-// RefuseMethod answers a request that does not have the wanted method.
+// RefuseMethod answers 405 to a request whose HTTP method is not want, and audits the refusal.
 func (r *Request) RefuseMethod(ctx context.Context, w http.ResponseWriter, want string) {
 	r.Refuse(ctx, refusal.Bad("method", "not_allowed", "", ""))
 	w.Header().Set("Allow", want)
@@ -235,7 +257,8 @@ func isCall(path string) bool {
 	return strings.HasPrefix(path, "/revokd.v1.") || strings.HasPrefix(path, "/grpc.")
 }
 
-// untyped reports whether a request has the default content type of curl or of forms in web pages.
+// untyped reports whether a POST has a body with no content type, or with one that curl or an HTML form sends by
+// default.
 func untyped(r *http.Request) bool {
 	kind, _, _ := strings.Cut(r.Header.Get("Content-Type"), ";")
 	switch kind {

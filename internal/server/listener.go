@@ -14,19 +14,21 @@ import (
 	"github.com/revokd/revokd/internal/access"
 )
 
-// listener limits the connections of a port. A connection belongs to a stranger until its sender is authenticated. The
-// number of strangers is limited, so a flood of them takes neither memory nor connections from known callers.
+// listener limits the connections of a port. Unauthenticated connections have a lower limit of their own, so that a
+// flood of them takes neither memory nor connections from authenticated callers.
 //
-// A new stranger is accepted, and an old one is closed instead. That is the oldest from the same network if the network
-// has more than its share, and otherwise the oldest of all. So every stranger has some time to authenticate, and an
-// attacker mostly closes its own connections. Beyond Limits.Connections a new connection must replace a stranger.
+// At either limit a new connection is accepted, and an unauthenticated one is evicted: the oldest from the same network
+// if that network exceeds [Limits.Share], and otherwise the oldest of all. So every client has some time to
+// authenticate, and an attacker mostly evicts its own connections. If there is none to evict, the new connection is
+// closed.
 type listener struct {
 	net.Listener
 	server *Server
 
-	mu       sync.Mutex
-	open     int
-	waiting  list.List // strangers, oldest first
+	mu      sync.Mutex
+	open    int
+	waiting list.List // unauthenticated connections, oldest first
+	// networks has the same connections as waiting, by client network.
 	networks map[netip.Prefix]*list.List
 }
 
@@ -34,11 +36,11 @@ func (s *Server) newListener(ln net.Listener) *listener {
 	return &listener{Listener: ln, server: s, networks: map[netip.Prefix]*list.List{}}
 }
 
-// Limit applies the limits of connections to the port of another protocol. Pass its connections to [Server.Open].
+// Limit applies the connection limits to the listener of another protocol. Pass its connections to [Server.Open].
 func (s *Server) Limit(ln net.Listener) net.Listener { return s.newListener(ln) }
 
 // Open finishes the TLS handshake of a connection from [Server.Limit]. It returns the connection to use, its sender,
-// and a context for [MarkAuthenticated].
+// and a context for [MarkCaller].
 func (s *Server) Open(ctx context.Context, c net.Conn) (context.Context, net.Conn, access.Sender, error) {
 	ctx = s.ConnContext(ctx, c)
 	sender := access.Sender{Addr: c.RemoteAddr().String(), Zone: zoneOf(ctx)}
@@ -56,7 +58,7 @@ func (s *Server) Open(ctx context.Context, c net.Conn) (context.Context, net.Con
 	return ctx, secure, sender, err
 }
 
-// Accept returns the next connection that may stay.
+// Accept returns the next connection that the limits admit.
 func (l *listener) Accept() (net.Conn, error) {
 	for {
 		c, err := l.Listener.Accept()
@@ -70,31 +72,35 @@ func (l *listener) Accept() (net.Conn, error) {
 	}
 }
 
-// conn is an accepted connection.
+// conn is an accepted connection that counts against the limits of its listener.
 type conn struct {
 	net.Conn
 	listener *listener
 	from     netip.Prefix
 
-	known atomic.Bool // atomic, so that requests of known callers need no lock
+	authenticated atomic.Bool                   // atomic, so that the client's requests need no lock
+	caller        atomic.Pointer[access.Caller] // the last one that [MarkCaller] has recorded
+	certified     sync.Once                     // runs [Server.markCertificate]
+	closed        bool                          // guarded by Server.identified.mu
 
 	// Only the goroutine that serves HTTP/1 changes these:
-	socket io.ReadWriter        // Conn, or its quickSocket while the lean path has the connection
-	pause  int                  // requests until the lean path tries again
-	tls    *tls.ConnectionState // of a connection that the lean path has had; net/http does not look for it again
+	socket io.ReadWriter        // Conn, or a rawsock.Conn over it while the fast path has the connection
+	pause  int                  // requests to leave to net/http before the fast path tries again
+	tls    *tls.ConnectionState // saved by the fast path, because net/http cannot see it after a hand-back
 
 	// Guarded by listener.mu:
 	gone     bool
-	all, own *list.Element // elements of listener.waiting and of the list of its network; nil if the caller is known
+	all, own *list.Element // elements of listener.waiting and listener.networks; nil once authenticated
 }
 
-// admit makes room for a connection if necessary. It returns nil if that is impossible.
+// admit registers a new connection, and evicts another one if necessary. It returns nil if there is no room.
 func (l *listener) admit(raw net.Conn) *conn {
 	c := &conn{Conn: raw, socket: raw, listener: l, from: network(raw.RemoteAddr())}
 	l.mu.Lock()
 	var evicted *conn
 	if limits := &l.server.Limits; l.open >= limits.Connections || l.waiting.Len() >= limits.Strangers {
-		if evicted = l.victim(c.from); evicted == nil {
+		evicted = l.victim(c.from)
+		if evicted == nil {
 			l.mu.Unlock()
 			l.server.stats.dropped.Add(1)
 			return nil
@@ -117,7 +123,7 @@ func (l *listener) admit(raw net.Conn) *conn {
 	return c
 }
 
-// victim returns the connection to close for a new one from a network; mu is held.
+// victim returns the connection to evict to make room for a new one from the given network, or nil; mu is held.
 func (l *listener) victim(from netip.Prefix) *conn {
 	crowd := l.networks[from]
 	if crowd == nil || crowd.Len() <= l.server.Limits.Share() {
@@ -129,10 +135,10 @@ func (l *listener) victim(from netip.Prefix) *conn {
 	return nil
 }
 
-// strangersStay is how long connections without a complete request may stay when the server ends.
-const strangersStay = 500 * time.Millisecond
+// unauthenticatedGrace is how long unauthenticated connections may stay open during shutdown.
+const unauthenticatedGrace = 500 * time.Millisecond
 
-// dismiss closes the connections of strangers, so that the server does not wait for them.
+// dismiss closes all unauthenticated connections, so that shutdown does not wait for them.
 func (l *listener) dismiss() {
 	l.mu.Lock()
 	var all []*conn
@@ -145,7 +151,7 @@ func (l *listener) dismiss() {
 	}
 }
 
-// leave removes a conn from all counters, once; mu is held.
+// leave removes a conn from all counters and lists. It is idempotent; mu is held.
 func (l *listener) leave(c *conn) {
 	if c.gone {
 		return
@@ -153,11 +159,11 @@ func (l *listener) leave(c *conn) {
 	c.gone = true
 	l.open--
 	l.server.stats.open.Add(-1)
-	l.removeStranger(c)
+	l.unlist(c)
 }
 
-// removeStranger removes a conn from the strangers; mu is held.
-func (l *listener) removeStranger(c *conn) {
+// unlist removes a conn from the lists of unauthenticated connections; mu is held.
+func (l *listener) unlist(c *conn) {
 	if c.all == nil {
 		return
 	}
@@ -177,13 +183,14 @@ func (c *conn) Close() error {
 	c.listener.mu.Lock()
 	c.listener.leave(c)
 	c.listener.mu.Unlock()
+	c.listener.server.identified.forget(c)
 	return c.Conn.Close()
 }
 
 // network returns the range of addresses that one sender can use: a single address in IPv4, and a /64 in IPv6.
 func network(a net.Addr) netip.Prefix {
 	ip := access.AddrOf(a.String())
-	p, _ := ip.Prefix(min(64, ip.BitLen())) // zero if the address is not one of TCP
+	p, _ := ip.Prefix(min(64, ip.BitLen())) // the zero Prefix if a is not an IP address
 	return p
 }
 
@@ -197,7 +204,7 @@ func (s *Server) ConnContext(ctx context.Context, c net.Conn) context.Context {
 	switch outer := c.(type) {
 	case *tls.Conn:
 		c = outer.NetConn()
-	case *returned:
+	case *handedBack:
 		c = outer.own
 	}
 	return context.WithValue(context.WithValue(ctx, zoneKey{}, s.Guard.Zone(c)), connKey{}, c)
@@ -208,7 +215,7 @@ func zoneOf(ctx context.Context) access.Zone {
 	return zone
 }
 
-// MarkAuthenticated says that the connection of a request does not belong to a stranger.
+// MarkAuthenticated marks the connection of a request as authenticated, which protects it from eviction.
 func MarkAuthenticated(ctx context.Context) {
 	if c, ok := ctx.Value(connKey{}).(*conn); ok {
 		c.markAuthenticated()
@@ -216,10 +223,10 @@ func MarkAuthenticated(ctx context.Context) {
 }
 
 func (c *conn) markAuthenticated() {
-	if c.known.Load() || c.known.Swap(true) {
+	if c.authenticated.Load() || c.authenticated.Swap(true) {
 		return
 	}
 	c.listener.mu.Lock()
 	defer c.listener.mu.Unlock()
-	c.listener.removeStranger(c)
+	c.listener.unlist(c)
 }

@@ -6,8 +6,9 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"pgregory.net/rapid"
+
+	"github.com/revokd/revokd/internal/meter"
 )
 
 // visitor is a connection of which only the address matters.
@@ -163,10 +164,7 @@ func TestListenerHolds(t *testing.T) {
 }
 
 // valueOf returns the value of a counter or a gauge.
-func valueOf(c prometheus.Collector) int {
-	registry := prometheus.NewRegistry()
-	registry.MustRegister(c)
-	families, _ := registry.Gather()
-	m := families[0].GetMetric()[0]
+func valueOf(c meter.Collector) int {
+	m := meter.Gather(c)[0].GetMetric()[0]
 	return int(m.GetCounter().GetValue() + m.GetGauge().GetValue())
 }

@@ -17,8 +17,8 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// Refusal counts an error that a caller gets, and returns what the caller may see. An unexpected error is logged with
-// the id of the request, which may be empty.
+// Refusal counts an error in the metrics, and returns the description that may be shown to the caller. An unexpected
+// error is logged with the request id, which may be empty.
 func (s *Server) Refusal(err error, method, id string) refusal.Refusal {
 	r := refusal.Of(err)
 	s.stats.refusals.WithLabelValues(r.Kind, method).Inc()
@@ -28,7 +28,7 @@ func (s *Server) Refusal(err error, method, id string) refusal.Refusal {
 	return r
 }
 
-// Unexpected logs an error about which the caller can do nothing, and returns the id of the line.
+// Unexpected logs an internal error, and returns the id by which an operator finds the log line.
 func (s *Server) Unexpected(err error, method string) (id string) {
 	id = audit.NewRequestID()
 	s.logError(err, method, id)
@@ -39,7 +39,7 @@ func (s *Server) logError(err error, method, id string) {
 	s.Logger.Error("request failed", "method", method, "request", id, "type", fmt.Sprintf("%T", err), "error", err)
 }
 
-// Error is Refusal for the protocols of Connect. It returns an error of Connect unchanged, and does not count it again.
+// Error is [Server.Refusal] for Connect and gRPC. It returns a *connect.Error unchanged, and does not count it again.
 func (s *Server) Error(err error, method, id string) *connect.Error {
 	if coded, ok := errors.AsType[*connect.Error](err); ok {
 		return coded
@@ -47,8 +47,8 @@ func (s *Server) Error(err error, method, id string) *connect.Error {
 	logged := cmp.Or(id, audit.NewRequestID())
 	r := s.Refusal(err, method, logged)
 	code := connect.CodeInternal
-	_ = code.UnmarshalText([]byte(r.Code)) // the names are the same
-	coded := connect.NewError(code, &shown{r.Message, err})
+	_ = code.UnmarshalText([]byte(r.Code)) // refusal codes have the names of Connect's codes
+	coded := connect.NewError(code, &publicError{r.Message, err})
 	details := []proto.Message{Detail(r)}
 	if more, ok := errors.AsType[*withDetail](err); ok {
 		details = append(details, more.detail)
@@ -70,21 +70,21 @@ func (s *Server) Error(err error, method, id string) *connect.Error {
 	return coded
 }
 
-// Detail returns the detail that every error of the API has.
+// Detail converts r to the ErrorDetail message that is attached to every API error.
 func Detail(r refusal.Refusal) *pb.ErrorDetail {
 	return &pb.ErrorDetail{Kind: r.Kind, Field: r.Field, Limit: r.Limit, ValueKind: r.ValueKind}
 }
 
-// shown is an error with a text for the caller.
-type shown struct {
+// publicError wraps an error in a message that is safe to show to the caller.
+type publicError struct {
 	message string
 	cause   error
 }
 
-func (e *shown) Error() string { return e.message }
-func (e *shown) Unwrap() error { return e.cause }
+func (e *publicError) Error() string { return e.message }
+func (e *publicError) Unwrap() error { return e.cause }
 
-// WithDetail adds a second detail to an error: a receipt, or a confirmation.
+// WithDetail wraps err so that [Server.Error] also sends detail, such as a write's receipt, to the caller.
 func WithDetail(err error, detail proto.Message) error { return &withDetail{err, detail} }
 
 type withDetail struct {
@@ -94,7 +94,7 @@ type withDetail struct {
 
 func (e *withDetail) Unwrap() error { return e.error }
 
-// Done counts a call that has ended, with its time. It returns the error for the caller, or nil.
+// Done records the result and the latency of a call in the metrics. It returns the error for the caller, or nil.
 func (r *Request) Done(err error) (coded *connect.Error) {
 	s, path, code, took := r.server, r.route.Path, string(refusal.OK), time.Since(r.began)
 	if err != nil {
@@ -109,7 +109,7 @@ func (r *Request) Done(err error) (coded *connect.Error) {
 	return coded
 }
 
-// Decoded starts the time of a call anew, so that a slow sender does not count.
+// Decoded restarts the call's timer, so that a slow upload does not count as latency.
 func (r *Request) Decoded() { r.began = time.Now() }
 
 // refuse answers a request before it reaches a handler, in the protocol of the caller.
@@ -122,7 +122,7 @@ func (s *Server) refuse(w http.ResponseWriter, r *http.Request, err error) {
 		w.Header().Set("Retry-After", retry)
 	}
 	if isCall(r.URL.Path) && s.refuser.IsSupported(r) {
-		_ = s.refuser.Write(w, r, coded) // the caller has gone
+		_ = s.refuser.Write(w, r, coded) // fails only if the client has gone
 		return
 	}
 	status := map[connect.Code]int{
@@ -141,8 +141,8 @@ func (s *Server) recovered(w http.ResponseWriter, path string) {
 	}
 }
 
-// Panicked counts a panic and logs its place, but not its value, which may quote the request. It passes
-// http.ErrAbortHandler on.
+// Panicked counts a panic and logs its stack, but not its value p, which may quote the request. If p is
+// http.ErrAbortHandler, Panicked only panics again, so that net/http aborts the response.
 func (s *Server) Panicked(method string, p any) {
 	if p == http.ErrAbortHandler {
 		panic(p)

@@ -11,56 +11,63 @@ import (
 	"github.com/revokd/revokd/internal/pki"
 )
 
-// Route is a path with everything that the server must know about it.
+// Route describes an HTTP endpoint: its path, its handler, who may call it, and its limits.
 type Route struct {
 	Path    string
-	Subtree bool   // the route also has all paths below Path, as the client has written them
+	Subtree bool   // the route also matches all paths below Path, which are not cleaned
 	Method  string // GET includes HEAD; empty: the handler decides
 	Handler http.HandlerFunc
 
-	// A route has either Roles or Open.
+	// Exactly one must be set: the Roles that may call the route, or in Open the reason why it needs no credential.
 	Roles []pki.Role
 	Open  Openness
-	// Authorization returns the credential of a request as headers with the scheme Bearer. Nil: the header as it is.
+	// Authorization extracts the credential of a request as "Bearer ..." header values. If it is nil, the Authorization
+	// header is used as it is.
 	Authorization func(*http.Request) []string
+	// ProofHeaders are the request headers, in canonical form, with which the sender of a [Signed] request proves its
+	// identity. A sidecar forwards them to the node.
+	ProofHeaders []string
 
-	MaxBody int  // bytes; a call with a body also gets a deadline. 0: the handler limits what it reads
-	Stream  bool // there is neither a limit nor a deadline, and the call ends with the caller's credential
-	// Detached lets a call go on when its sender hangs up. Many send a logout once, and wait only a few seconds.
+	MaxBody int  // body limit in bytes; if set, the call also gets a deadline. 0: the handler limits its reads
+	Stream  bool // no body limit and no deadline; the call ends when the caller's credential becomes invalid
+	// Detached lets a call continue when the client disconnects. Many identity providers send a logout only once, and
+	// wait only a few seconds.
 	Detached bool
-	// Audit is the name of the route in the audit, if the route changes anything. The server records its own refusals.
+	// Audit is the route's name in the audit log. It is set if the route changes anything, and the server then also
+	// audits the requests that it refuses itself.
 	Audit string
-	// Lean is the method with which requests may take the lean path: GET without a body, or POST with JSON. The handler
-	// sets Content-Length in its usual answer. It does not stream, use Request.Control, or keep or change the request.
+	// Lean is the method with which requests may take the HTTP/1.1 fast path: GET without a body, or POST with JSON.
+	// The handler must set Content-Length in its usual response. It must not stream, use Request.Control, or keep or
+	// change the request.
 	Lean string
 }
 
 // Openness says why a route needs no credential.
 type Openness string
 
-// The kinds of routes without roles.
+// The reasons why a route may need no credential.
 const (
 	// Anybody is for a page without secrets.
 	Anybody Openness = "anybody"
-	// SignIn is for pages that identify people themselves. Networks of applications are refused, because the
-	// credentials of people would cross them unencrypted.
+	// SignIn is for pages with their own login. Requests from application networks are refused, because people's
+	// credentials would cross those networks unencrypted.
 	SignIn Openness = "sign-in"
-	// Signed is for senders that prove their right by the token that they send. Host and Origin are not checked.
+	// Signed is for requests that carry their own proof, such as a signed token. Host and Origin are not checked.
 	Signed Openness = "signed"
-	// Proxy is Signed for the questions of a proxy. They may have long headers, and they get no [Request].
+	// Proxy is like Signed, for a reverse proxy's auth subrequests. Long headers are allowed, and no [Request] is made.
 	Proxy Openness = "proxy"
 )
 
-// Front speaks a protocol on the routes that it returns. A front that is a prometheus.Collector also has metrics.
+// Front is a protocol front end: a set of routes. It may also implement meter.Collector to export metrics.
 type Front interface{ Routes() []Route }
 
-// Interceptor is a front that sees requests for the routes of others. There can be one.
+// Interceptor is a [Front] that also sees requests for routes that are not its own. A server has at most one.
 type Interceptor interface {
 	// Intercept may answer a request for a route that is open to anybody, and reports whether it has.
 	Intercept(w http.ResponseWriter, r *http.Request) bool
 }
 
-// Mount adds the routes of a front. It must be called before Serve.
+// Mount adds the routes of a protocol. It must be called before Serve.
 func (s *Server) Mount(f Front) error {
 	if i, ok := f.(Interceptor); ok {
 		s.interceptor = i
@@ -77,7 +84,8 @@ func (s *Server) Add(routes ...Route) error {
 		case s.routes[r.Path] != nil:
 			return fmt.Errorf("server: route %s: the path has a route already", r.Path)
 		}
-		if s.routes[r.Path] = &r; r.Subtree {
+		s.routes[r.Path] = &r
+		if r.Subtree {
 			s.subtrees = append(s.subtrees, &r)
 		}
 	}
@@ -92,7 +100,7 @@ func (s *Server) Routes() (list []Route) {
 	return list
 }
 
-// noRoute has no roles, so only callers that need no credential learn that a path does not exist.
+// noRoute handles unknown paths. It admits no role, so where credentials are required, callers get a refusal, not 404.
 var noRoute = Route{Handler: http.NotFound}
 
 func (s *Server) route(path string) *Route {
@@ -128,17 +136,19 @@ func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) {
 		answer.Warnings = s.Warnings()
 	}
 	status := http.StatusOK
-	if answer.Ready = len(answer.WaitingFor) == 0; !answer.Ready {
+	answer.Ready = len(answer.WaitingFor) == 0
+	if !answer.Ready {
 		status = http.StatusServiceUnavailable
 	}
 	JSON(w, status, answer)
 }
 
-// JSON answers with a value. With the status 503 it asks the caller to try again in a second.
+// JSON writes value as a JSON response. With status 503 it also sets Retry-After to one second.
 func JSON(w http.ResponseWriter, status int, value any) {
-	if w.Header().Set("Content-Type", "application/json"); status == http.StatusServiceUnavailable {
+	w.Header().Set("Content-Type", "application/json")
+	if status == http.StatusServiceUnavailable {
 		w.Header().Set("Retry-After", "1")
 	}
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(value) // the caller has gone
+	_ = json.NewEncoder(w).Encode(value) // fails only if the client has gone
 }

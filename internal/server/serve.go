@@ -11,8 +11,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// Serve answers on a listener until ctx ends. Then the server is not ready, and asks streams to end. It accepts
-// requests for the time of Linger, gives calls the time of Drain, and returns nil when all have ended. It closes ln.
+// Serve serves ln until ctx ends, and then shuts down gracefully. The server reports "not ready" and asks streams to
+// end, keeps accepting requests for [Config.Linger], and then gives running calls [Config.Drain] to finish. Serve
+// returns nil when all have ended. It closes ln.
 func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	l := s.Limits
 	protocols := new(http.Protocols)
@@ -31,12 +32,13 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	}
 	failed := make(chan error, 1)
 	accept := s.newListener(ln)
-	// net/http sets HTTP/2 up in its first Serve, which must be that of the port. It asks for a context after that.
+	// A second Serve accepts the connections that the fast path hands back. net/http configures HTTP/2 in its first
+	// Serve, which must be the one for the port, so the second one starts from BaseContext, which is called after that.
 	var second sync.WaitGroup
-	s.leans = newLeans(ln.Addr())
+	s.fastConns = newFastConns(ln.Addr())
 	srv.BaseContext = func(from net.Listener) context.Context {
-		if from != s.leans {
-			second.Go(func() { _ = srv.Serve(s.leans) }) // it fails only when the server ends
+		if from != s.fastConns {
+			second.Go(func() { _ = srv.Serve(s.fastConns) }) // it fails only when the server ends
 		}
 		return context.Background()
 	}
@@ -63,8 +65,8 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 		}
 		drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.Drain)
 		defer cancel()
-		defer time.AfterFunc(strangersStay, accept.dismiss).Stop()
-		if late := srv.Shutdown(drain) != nil; s.leans.drain(drain) || late {
+		defer time.AfterFunc(unauthenticatedGrace, accept.dismiss).Stop()
+		if late := srv.Shutdown(drain) != nil; s.fastConns.drain(drain) || late {
 			s.Logger.Warn("some calls were interrupted at the end", "drain", s.Drain.String())
 		}
 		<-failed
@@ -72,7 +74,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	err = errors.Join(err, srv.Close())
 	over, end := context.WithCancel(ctx)
 	end()
-	s.leans.drain(over)
+	s.fastConns.drain(over)
 	second.Wait()
 	s.mu.Lock()
 	s.ended = true
@@ -82,7 +84,8 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	return err
 }
 
-// counted makes Serve wait for handlers. That includes HTTP/2 handlers whose connections Shutdown has closed.
+// counted is the root handler. It counts running handlers so that Serve can wait for them, including HTTP/2 handlers
+// whose connections Shutdown has closed.
 func (s *Server) counted(w http.ResponseWriter, r *http.Request) {
 	if !s.begin() {
 		panic(http.ErrAbortHandler)
@@ -91,11 +94,12 @@ func (s *Server) counted(w http.ResponseWriter, r *http.Request) {
 	if own, ok := r.Context().Value(connKey{}).(*conn); ok && r.TLS == nil {
 		r.TLS = own.tls
 	}
+	s.markCertificate(r)
 	s.ServeHTTP(w, r)
 	s.takeOver(w, r)
 }
 
-// begin counts a handler, unless the server has ended.
+// begin adds a handler to s.running. It returns false, and adds none, if the server has ended.
 func (s *Server) begin() bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

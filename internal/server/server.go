@@ -1,16 +1,23 @@
-// Package server serves the routes of the fronts on a port. It knows connections, limits and who may call a route, and
-// nothing about tokens. The agent and revokd gateway both use it.
+// Package server serves the HTTP routes of all protocols on one port. It handles connections, limits and access to
+// routes, and knows nothing about JWTs. The agent and revokd gateway both use it.
 //
 // # What it promises
 //
 //   - Every route says who may call it. With TLS or credentials, a path without a route is refused.
 //   - Everything has a limit: connections, headers, bodies, the total size of all requests, and time.
 //   - A web page cannot use a node on a developer's machine. Foreign Host names and cross-site requests are refused.
-//   - Neither a refusal nor the log contains a token, a key or the value of a claim.
+//   - Neither an error response nor the log contains a token, a key or the value of a claim.
 //
-// # The lean path
+// # Files
 //
-// The most frequent requests are read and answered without net/http, by the same handlers; see [Route.Lean].
+//   - server.go, serve.go: configuration, start and graceful shutdown.
+//   - listener.go: limits on connections, and eviction of unauthenticated ones.
+//   - removed.go: closing connections whose credentials were removed from the cluster secret.
+//   - route.go, handle.go: the routing table, and the checks that every request passes.
+//   - body.go, deadline.go: limits on request bodies and on time.
+//   - refuse.go, stats.go: error responses and metrics.
+//   - fast*.go: the HTTP/1.1 fast path, which serves the most frequent requests with the same handlers but without
+//     net/http; see [Route.Lean].
 //
 // # Goroutines
 //
@@ -41,22 +48,22 @@ import (
 // Config of a [Server]. Zero fields mean the defaults.
 type Config struct {
 	Guard *access.Guard   // required
-	Ready func() []string // returns what the process waits for; required
-	// Warnings returns what /readyz tells an operator, whether the process is ready or not. It may be nil.
+	Ready func() []string // returns the reasons why the process is not ready; required
+	// Warnings returns the warnings that /readyz shows, whether the process is ready or not. It may be nil.
 	Warnings func() []string
-	// Refused records a request for an audited route that is refused before its handler can read it.
+	// Refused writes the audit entry for a request that is refused before its handler can read it. It may be nil.
 	Refused func(context.Context, access.Call, error)
 
 	TLS *tls.Config // nil: no TLS
-	// Hosts are the names of the server besides localhost, without ports. "*" means any name. Other names are refused,
-	// because a web page could let its own name point to this server.
+	// Hosts are the accepted Host names besides localhost, without ports. "*" means any name. Other names are refused,
+	// to prevent DNS rebinding.
 	Hosts  []string
 	Limits Limits
 	// Linger is how long Serve accepts requests after its context has ended, while the server is not ready. A load
 	// balancer needs that time to notice.
 	Linger time.Duration
-	// Drain is how long calls may go on after that. The default of 6 s is longer than a write waits for other nodes,
-	// and leaves time to stop the node within the 10 s of Docker.
+	// Drain is how long running calls may continue after Linger. The default of 6 s is longer than a write waits for
+	// other nodes, and still lets the node stop within Docker's 10 s grace period.
 	Drain  time.Duration
 	Logger hclog.Logger // required
 }
@@ -64,29 +71,31 @@ type Config struct {
 // Limits of a [Server]. Zero fields mean the defaults.
 type Limits struct {
 	Connections int           // open connections on a port; further ones are closed. Default 10 000
-	Strangers   int           // unauthenticated connections; a new one closes an old one. Default 1000
+	Strangers   int           // unauthenticated connections; beyond that an old one is evicted. Default 1000
 	Streams     int           // open calls of RevokeStream. Default 64
 	Message     int           // bytes of a request. Default 1 MiB
 	Batch       int           // bytes of a batch, and of one message in a stream. Default 8 MiB
 	Total       int64         // bytes of all requests in progress. Default 64 MiB
 	Headers     time.Duration // for the headers of a request, and for a TLS handshake. Default 10 s
-	Read        time.Duration // for a request to arrive, and for the caller to read a part of an answer. Default 15 s
-	Deadline    time.Duration // of a call, whatever the caller asks for. Default 30 s
+	Read        time.Duration // to receive a request, or to send one chunk of a response. Default 15 s
+	Deadline    time.Duration // the longest that a call may run, whatever the caller asks for. Default 30 s
 	Idle        time.Duration // for a connection without calls, and for a stream without messages. Default 2 min
 }
 
-// Share returns how many strangers one network may have while there are too many.
+// Share returns how many unauthenticated connections one client network may hold before its new connections evict its
+// own old ones, rather than those of other networks.
 func (l Limits) Share() int { return max(1, l.Strangers/10) }
 
 // Fixed limits.
 const (
 	MaxHeaderBytes  = 16 << 10
 	MaxProxyHeaders = 64 << 10 // proxies forward all cookies
-	HTTP2Streams    = 250      // on one connection
+	HTTP2Streams    = 250      // concurrent streams on one connection
 	http2Window     = 512 << 10
-	// http2Stream is the window of one stream. A waiting stream must not stop others, and a message of a peer must fit.
+	// http2Stream is the flow-control window of one stream. It is smaller than the connection's, so that a stalled
+	// stream does not block the others, and large enough for a message from another node.
 	http2Stream   = 256 << 10
-	envelopeBytes = 5 // of gRPC, before a message
+	envelopeBytes = 5 // the length prefix of a gRPC message
 )
 
 func (c *Config) validate() error {
@@ -101,7 +110,8 @@ func (c *Config) validate() error {
 	} {
 		*v, negative = cmp.Or(*v, seconds*time.Second), negative || *v < 0
 	}
-	if l.Total = cmp.Or(l.Total, 64<<20); negative || l.Total < 0 {
+	l.Total = cmp.Or(l.Total, 64<<20)
+	if negative || l.Total < 0 {
 		return fmt.Errorf("server: limits: %w: not negative", revocation.ErrInvalid)
 	}
 	return nil
@@ -114,13 +124,14 @@ type Server struct {
 	routes      map[string]*Route
 	subtrees    []*Route
 	interceptor Interceptor // may be nil
-	leans       *leans      // set by Serve
+	fastConns   *fastConns  // set by Serve
 	refuser     *connect.ErrorWriter
 	stats       stats
+	identified  identified
 	pending     atomic.Int64 // bytes of all requests in progress
 
 	stopping chan struct{} // closed when the context of Serve has ended
-	mu       sync.RWMutex  // held for reading while running is increased
+	mu       sync.RWMutex  // guards ended; held for reading during running.Add
 	ended    bool          // no further handler may begin
 	running  sync.WaitGroup
 }
@@ -133,13 +144,14 @@ func New(cfg Config) (*Server, error) {
 	s := &Server{Config: cfg, routes: map[string]*Route{}, refuser: connect.NewErrorWriter()}
 	s.stopping = make(chan struct{})
 	s.stats.init()
+	s.identified.conns = map[*conn][]*access.Caller{}
 	return s, s.Add(
 		Route{Path: "/healthz", Method: http.MethodGet, Open: Anybody, Handler: healthz},
 		Route{Path: "/readyz", Method: http.MethodGet, Open: Anybody, Handler: s.readyz},
 	)
 }
 
-// Stopping returns a channel that is closed when the server begins to end. Streams must end then.
+// Stopping returns a channel that is closed when shutdown begins. Streams must end then.
 func (s *Server) Stopping() <-chan struct{} { return s.stopping }
 
 // WaitingFor returns the reasons why the process is not ready.

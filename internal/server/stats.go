@@ -1,39 +1,35 @@
 package server
 
-import prom "github.com/prometheus/client_golang/prometheus"
+import "github.com/revokd/revokd/internal/meter"
 
-// stats has the metrics of connections and calls.
 type stats struct {
-	calls, refusals          *prom.CounterVec
-	seconds                  *prom.HistogramVec
-	open                     prom.Gauge
-	dropped, evicted, panics prom.Counter
-	lean                     prom.Counter
+	calls, refusals          *meter.CounterVec
+	seconds                  *meter.HistogramVec
+	open                     *meter.Gauge
+	dropped, evicted, panics *meter.Counter
+	fastRequests             *meter.Counter
 }
 
 func (m *stats) init() {
-	counter := func(name, help string) prom.CounterOpts {
-		return prom.CounterOpts{Name: "revokd_api_" + name, Help: help}
-	}
-	m.calls = prom.NewCounterVec(counter("requests_total", "Calls that were answered."), []string{"method", "code"})
-	m.refusals = prom.NewCounterVec(counter("refused_total", "Refused requests and items."), []string{"kind", "method"})
-	m.seconds = prom.NewHistogramVec(prom.HistogramOpts{
-		Name: "revokd_api_request_seconds", Help: "Time from the decoded request to the answer.",
-		Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 10, 30},
-	}, []string{"method", "code"})
-	m.open = prom.NewGauge(prom.GaugeOpts{Name: "revokd_api_connections", Help: "Open connections."})
-	m.dropped = prom.NewCounter(counter("connections_refused_total", "Connections closed because there were too many."))
-	m.evicted = prom.NewCounter(counter("connections_evicted_total", "Connections of strangers closed to make room."))
-	m.lean = prom.NewCounter(counter("lean_requests_total", "Requests that took the lean path of HTTP/1.1."))
-	m.panics = prom.NewCounter(counter("panics_total", "Handlers that panicked."))
+	const api = "revokd_api_"
+	m.calls = meter.NewCounterVec(api+"requests_total", "Calls that were answered.", "method", "code")
+	m.refusals = meter.NewCounterVec(api+"refused_total", "Refused requests and items.", "kind", "method")
+	m.seconds = meter.NewHistogramVec(api+"request_seconds", "Time from the decoded request to the answer.",
+		[]float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 10, 30},
+		"method", "code")
+	m.open = meter.NewGauge(api+"connections", "Open connections.")
+	m.dropped = meter.NewCounter(api+"connections_refused_total", "Connections closed because there were too many.")
+	m.evicted = meter.NewCounter(api+"connections_evicted_total", "Connections of strangers closed to make room.")
+	m.fastRequests = meter.NewCounter(api+"lean_requests_total", "Requests that took the lean path of HTTP/1.1.")
+	m.panics = meter.NewCounter(api+"panics_total", "Handlers that panicked.")
 }
 
-// Collectors returns the metrics of the server.
-func (s *Server) Collectors() []prom.Collector {
+// Metrics returns the metrics of the server.
+func (s *Server) Metrics() meter.Collector {
 	m := &s.stats
-	pending := prom.GaugeOpts{Name: "revokd_api_pending_bytes", Help: "Bytes of requests in progress."}
-	return []prom.Collector{
-		m.calls, m.refusals, m.seconds, m.open, m.dropped, m.evicted, m.panics, m.lean,
-		prom.NewGaugeFunc(pending, func() float64 { return float64(s.pending.Load()) }),
+	return meter.Group{
+		m.calls, m.refusals, m.seconds, m.open, m.dropped, m.evicted, m.panics, m.fastRequests,
+		meter.NewGaugeFunc("revokd_api_pending_bytes", "Bytes of requests in progress.",
+			func() float64 { return float64(s.pending.Load()) }),
 	}
 }

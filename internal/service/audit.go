@@ -15,7 +15,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Ready returns an error if changes are refused because they could not be recorded.
+// Ready returns an error if writes are being refused because the audit log cannot be written.
 func (w *Writer) Ready() error {
 	if w.cfg.Audit == nil || w.cfg.AuditGoOn || w.cfg.Audit.Failed() == nil {
 		return nil
@@ -23,10 +23,11 @@ func (w *Writer) Ready() error {
 	return refusal.ErrAudit
 }
 
-// auditPatience limits the wait for the disk of the audit.
+// auditPatience limits the wait for a write to the audit log.
 const auditPatience = 10 * time.Second
 
-// append writes n lines, also if the caller has gone. After an error the caller must not hear that anything was done.
+// append writes n lines to the audit log, even if ctx is canceled. After an error the caller must not acknowledge the
+// operation.
 func (w *Writer) append(ctx context.Context, n int, line func(i int, e *audit.Event)) error {
 	if w.cfg.Audit == nil {
 		return nil
@@ -39,17 +40,20 @@ func (w *Writer) append(ctx context.Context, n int, line func(i int, e *audit.Ev
 	return nil
 }
 
-// record writes a line for each order of a job, or one line if the job has no order.
+// record writes an audit line for each order of a job, or one line if the job has no order.
 func (w *Writer) record(ctx context.Context, j *job, event string) error {
 	if errors.Is(j.err, errApart) {
-		return nil // each order gets its line from its own write
+		return nil // the orders are retried one by one, and audited then
 	}
 	line := func(i int, e *audit.Event) {
 		if j.calls != nil {
 			begin(e, event, j.calls[i])
 			e.Item = j.options.FirstItem
-		} else if begin(e, event, j.by); j.options.FirstItem > 0 && len(j.orders) > 0 {
-			e.Item = j.options.FirstItem + i
+		} else {
+			begin(e, event, j.by)
+			if j.options.FirstItem > 0 && len(j.orders) > 0 {
+				e.Item = j.options.FirstItem + i
+			}
 		}
 		if len(j.orders) == 0 {
 			failed(e, j.err)
@@ -64,7 +68,6 @@ func (w *Writer) record(ctx context.Context, j *job, event string) error {
 	return w.append(ctx, max(1, len(j.orders)), line)
 }
 
-// begin fills in the caller and the call.
 func begin(e *audit.Event, event string, by *Call) {
 	e.Kind, e.Method, e.Request, e.From = event, by.Method, by.ID, by.From
 	if by.Caller != nil {
@@ -72,7 +75,8 @@ func begin(e *audit.Event, event string, by *Call) {
 	}
 }
 
-// describe fills in what an order asks for. Its texts may be the cause of a refusal, so they are shortened.
+// describe fills in the fields of an audit event that describe an order. It truncates the comment, because the order
+// may have been refused for its length.
 func describe(e *audit.Event, o *Order) {
 	switch {
 	case o.Target != ByToken && o.Target != ByLogout, o.Reported && o.Scope == ScopeDefault:
@@ -92,12 +96,13 @@ func describe(e *audit.Event, o *Order) {
 	case revocation.Withdraw:
 		e.Rule = "withdraw"
 	}
-	if e.Comment = cut(o.Comment, MaxComment); o.Reason != 0 {
+	e.Comment = cut(o.Comment, MaxComment)
+	if o.Reason != 0 {
 		e.Reason = o.Reason.String()
 	}
 }
 
-// describeResult fills in what became of the i-th order.
+// describeResult fills in the fields of an audit event that describe the result of the i-th order.
 func (j *job) describeResult(e *audit.Event, i int) {
 	r := &j.results[i]
 	if j.matches != nil {
@@ -128,7 +133,7 @@ func hexes(list []revocation.Fingerprint) (texts []string) {
 	return texts
 }
 
-// claimNames returns the names in the match of an order that made no rule.
+// claimNames returns the claim names of an order that produced no rule, for the audit log.
 func claimNames(o *Order) []string {
 	switch {
 	case o.Target == ByWho && o.Who != nil:
@@ -145,7 +150,7 @@ func claimNames(o *Order) []string {
 	return names
 }
 
-// whoNames returns the usual claims of the ids that are given.
+// whoNames returns the standard claim names for the ids that are set in w.
 func whoNames(w *revocation.Who) []string {
 	names := w.Match.Names()
 	for name, v := range map[string]revocation.Value{
@@ -163,8 +168,8 @@ func held(e *audit.Event, r *Receipt) {
 	e.Durability, e.Ack, e.Confirmed = r.Durability.String(), r.Ack.String(), r.Confirmed
 }
 
-// failed fills in why nothing was acknowledged, unless err is nil. "refused" means that nothing has changed, and
-// "unconfirmed" that the write is in force on this node. After "failed" the write may or may not have happened.
+// failed records err, unless it is nil, and sets the outcome. "refused" means that nothing has changed, "unconfirmed"
+// that the write is in force here but too few nodes confirmed it, and "failed" that it may or may not have happened.
 func failed(e *audit.Event, err error) {
 	if err == nil {
 		return

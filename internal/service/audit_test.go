@@ -13,7 +13,8 @@ import (
 func TestAuditOfUnconfirmed(t *testing.T) {
 	err := fmt.Errorf("%w: %w", node.ErrAck, context.DeadlineExceeded)
 	var e audit.Event
-	if failed(&e, err); e.Outcome != "unconfirmed" || e.Error != "ack" {
+	failed(&e, err)
+	if e.Outcome != "unconfirmed" || e.Error != "ack" {
 		t.Errorf("%+v", e)
 	}
 }

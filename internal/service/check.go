@@ -8,41 +8,42 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/view"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
 
-// Question asks about a token in one of four forms: Claims, IDs, Text, or else Token.
+// Question is the input of a check. It gives the token in one of four forms: Claims, IDs, Text, or else Token.
 type Question struct {
 	Claims *revocation.Claims // of a token that the caller has verified
 	IDs    *IDs
-	With   []revocation.Match // further claims of the tokens of IDs; only for [Checker.Explain]
+	With   []revocation.Match // further claims for the synthetic tokens of IDs; only for [Checker.Explain]
 	Text   Text
-	Token  string // may have quotes, blanks or a scheme around it
-	// Message has Claims as the caller has sent them, for [Checker.Sampled]. It may be nil.
+	Token  string // the raw token; may have quotes, spaces or an auth scheme around it
+	// Message is the request message that Claims came from, for [Checker.Sampled]. It may be nil.
 	Message any
 
 	Freshness Freshness
-	Read      *Read    // of the other questions of the call; may be nil
-	After     []string // the texts of Revokd-After
-	NoWait    bool     // the caller has waited for them before, with [Checker.Await]
+	Read      *Read    // lets the questions of one call share a quorum read; may be nil
+	After     []string // from the Revokd-After header: names the writes that the check must see
+	NoWait    bool     // do not wait for After: the caller has done so with [Checker.Await]
+	Parse     bool     // the caller needs [Answer.Token] also if the answer is Active
 }
 
-// Status is the meaning of an answer. Only Active lets a token pass.
+// Status is the outcome of a check. Only Active means that the token is accepted.
 type Status uint8
 
 // The statuses. Revoked, Expired and Invalid are final: the user has to log in again.
 const (
-	Unknown Status = iota // nobody can judge the token now
+	Unknown Status = iota // the token cannot be checked at the moment
 	Active
 	Revoked
 	Expired
-	Invalid // the token is not genuine or not valid yet, or the question is malformed
-	NoToken // a [Text] has no token to judge; this is not counted as a check
+	Invalid // the token has no valid signature or is not valid yet, or the question is malformed
+	NoToken // a [Text] contains no token; this is not counted as a check
 )
 
 func (s Status) String() string {
@@ -52,50 +53,72 @@ func (s Status) String() string {
 // The causes of Unknown besides those of [revocation.Cause].
 const (
 	CauseKeys     = "keys"     // the keys of the issuer cannot be loaded
-	CauseClock    = "clock"    // the two clocks disagree about the token
-	CauseStranger = "stranger" // see [Text.Stranger]
+	CauseClock    = "clock"    // the wall clock may have jumped, and the token's validity depends on it
+	CauseStranger = "stranger" // an untrusted caller sent an unverified token; see [Text.Stranger]
 )
 
 // Answer is the answer to a [Question].
 type Answer struct {
 	Status  Status
-	Cause   string             // of Unknown
-	Err     error              // why the replica was not asked
-	Verdict revocation.Verdict // of the replica, if Err is nil
-	Token   *token.Token       // if the token was verified here and is in force
+	Cause   string             // why Status is Unknown
+	Err     error              // why the check ended before the lookup, such as a bad signature
+	Verdict revocation.Verdict // the replica's verdict, if Err is nil
+	// Token is set if the token was verified here and has not expired. An Active answer may lack it, unless
+	// [Question.Parse] is set.
+	Token *token.Token
 
 	claims *revocation.Claims
+	cached token.Cached // in place of Token and claims, if the token was found Active without parsing it
 }
+
+// Verified reports whether the token was verified here and has not expired.
+func (a *Answer) Verified() bool { return a.Token != nil || a.cleared() }
+
+// User returns [token.Token.User] of a verified token.
+func (a *Answer) User() string {
+	if a.cleared() {
+		return a.cached.User()
+	}
+	return a.Token.User
+}
+
+func (a *Answer) cleared() bool { return a.cached.Raw != "" }
 
 // Checker answers questions. It is also the collector of revokd_checks_total.
 type Checker struct {
-	*prometheus.CounterVec
-	counters [NoToken]prometheus.Counter // for the statuses without a cause
+	*meter.CounterVec
+	counters [NoToken]*meter.Counter // for the statuses without a cause
 
-	// Sampled is told of each check that a node would learn from. It may be nil, and must be set before any check.
+	// Sampled is called for each check of a real token, so that a sidecar can pass samples on to a node, which learns
+	// from them which claims tokens have. It may be nil, and must be set before any check.
 	Sampled func(Sample)
+	// UserClaim returns the claim that names the users of an issuer, in place of the verifier's setting. Its result may
+	// change only with the replica's policy, because cached tokens keep their user until then. It may be nil, and must
+	// be set before any check.
+	UserClaim func(issuer string) string
 
-	replica  Replica
-	node     *node.Node // nil on a follower, which cannot explain
-	table    Table      // nil on a replica that cannot judge IDs
-	verifier *token.Verifier
-	log      hclog.Logger
-	loggedAt atomic.Int64 // when the log last said why tokens cannot be judged
+	replica   Replica
+	node      *node.Node // nil in a sidecar, where [Checker.Explain] is not available
+	table     Table      // nil if the replica does not support lookups by IDs
+	summaries Summarizer // nil if every check needs the claims
+	verifier  *token.Verifier
+	log       hclog.Logger
+	loggedAt  atomic.Int64 // when logHint last logged, Unix milliseconds
 }
 
-// NewChecker returns a Checker. The log gets the hints that a gateway cannot show.
+// NewChecker returns a Checker. Hints on how to avoid Unknown verdicts go to log, because a gateway cannot show them.
 func NewChecker(r Replica, v *token.Verifier, log hclog.Logger) *Checker {
-	c := &Checker{replica: r, verifier: v, log: log, CounterVec: prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "revokd_checks_total", Help: "Checks of all fronts, by verdict and the cause of unknown.",
-	}, []string{"verdict", "cause"})}
+	c := &Checker{replica: r, verifier: v, log: log, CounterVec: meter.NewCounterVec("revokd_checks_total",
+		"Checks of all fronts, by verdict and the cause of unknown.", "verdict", "cause")}
 	c.table, _ = r.(Table)
+	c.summaries, _ = r.(Summarizer)
 	if on, ok := r.(*nodeReplica); ok {
 		c.node = on.Node
 	}
 	for s := range NoToken {
 		c.counters[s] = c.WithLabelValues(s.String(), "")
 	}
-	// A series must exist before it rises, or a rate misses its first rise.
+	// Create every series at zero, or Prometheus's rate() would miss its first increment.
 	for cause := revocation.CauseNotReady; cause.String() != ""; cause++ {
 		c.WithLabelValues(Unknown.String(), cause.String())
 	}
@@ -109,13 +132,19 @@ func NewChecker(r Replica, v *token.Verifier, log hclog.Logger) *Checker {
 func (c *Checker) Check(ctx context.Context, q Question) (a Answer) {
 	if q.IDs != nil {
 		c.checkIDs(ctx, &q, &a)
-	} else if c.read(ctx, &q, &a); a.Err == nil {
+	} else {
+		c.read(ctx, &q, &a)
+	}
+	if a.cleared() {
+		c.sample(&q, &a)
+	} else if q.IDs == nil && a.Err == nil {
 		now, complete := c.readNow(ctx, &q)
 		if q.NoWait {
 			ctx = ended
 		}
 		a.Verdict = c.replica.CheckAfter(ctx, a.claims, q.Freshness, q.After)
-		// At a gateway the header comes from the holder of the token, and some proxies let Unknown pass.
+		// At a gateway the token's holder controls Revokd-After, and some proxies let Unknown pass. So that header must
+		// not turn Revoked into Unknown.
 		if q.Text.Value != "" && a.Verdict.Cause == revocation.CauseAfter {
 			if v := c.replica.CheckAfter(ctx, a.claims, q.Freshness, nil); v.Status == revocation.Revoked {
 				a.Verdict = v
@@ -126,7 +155,8 @@ func (c *Checker) Check(ctx context.Context, q Question) (a Answer) {
 		}
 		c.sample(&q, &a)
 	}
-	switch a.settle(); a.Status {
+	a.settle()
+	switch a.Status {
 	case NoToken:
 	case Unknown:
 		c.WithLabelValues(Unknown.String(), a.Cause).Inc()
@@ -137,30 +167,40 @@ func (c *Checker) Check(ctx context.Context, q Question) (a Answer) {
 	return a
 }
 
-// ended is a context in which nothing waits.
+// ended is a canceled context, for calls that must not wait.
 var ended = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx
 }()
 
-// read finds the claims of a question that is not about IDs.
+// read parses or verifies the token of a question that is not about IDs, and sets a.claims or a.Err. If the cache is
+// enough to find the token Active, it sets a.cached and a.Verdict instead.
 func (c *Checker) read(ctx context.Context, q *Question, a *Answer) {
 	var t *token.Token
+	var s *shortcut
+	// Only a check of the claims waits for writes.
+	if c.summaries != nil && !q.Parse && len(q.After) == 0 && q.Freshness.Freshness != node.FreshnessNow {
+		s = &shortcut{q.Freshness, a}
+	}
 	switch {
 	case q.Claims != nil:
 		a.claims = q.Claims
 	case q.Text.Value == "":
-		t, a.Err = c.verify(ctx, "token", q.Token)
+		t, a.Err = c.verifyField(ctx, "token", q.Token, s)
 	case q.Text.Verified:
 		a.claims, a.Err = q.Text.parse()
 	default:
-		t, a.Err = c.verifyText(ctx, &q.Text)
+		t, a.Err = c.verifyText(ctx, &q.Text, s)
 	}
 	if t != nil && a.Err == nil {
 		a.Token, a.claims = t, t.Claims
 	}
 }
+
+// agedOut reports whether an Unknown verdict means that the token has expired. A token without exp passes every
+// verifier, but ends when it is older than its issuer's maximum lifetime.
+func agedOut(v *revocation.Verdict) bool { return v.Cause == revocation.CauseExpired }
 
 // settle derives the status from the error or the verdict.
 func (a *Answer) settle() {
@@ -169,7 +209,7 @@ func (a *Answer) settle() {
 		a.Status = Active
 	case err == nil && a.Verdict.Status == revocation.Revoked:
 		a.Status = Revoked
-	case a.Verdict.Cause == revocation.CauseExpired: // a token without exp passes every verifier, but ends by its age
+	case agedOut(&a.Verdict):
 		a.Status = Expired
 	case err == nil:
 		a.Cause = a.Verdict.Cause.String()
@@ -189,19 +229,7 @@ func (a *Answer) settle() {
 	}
 }
 
-// Await waits a moment for the writes in after, and reports whether the node has them.
-func (c *Checker) Await(ctx context.Context, after []string) bool {
-	return len(after) == 0 || c.table != nil && c.table.Holds(ctx, after)
-}
-
-// unlessHeld corrects a verdict if the node lacks a write in after; see [view.Lacking].
-func unlessHeld(v *revocation.Verdict, held bool, after []string) {
-	if !held {
-		view.Lacking(v, view.Readable(after))
-	}
-}
-
-// Hint says how the token of an Unknown answer could be judged. It is empty if there is no way.
+// Hint says which setting or claim would let the token of an Unknown answer be checked. It is empty if none would.
 func (c *Checker) Hint(a *Answer) string {
 	if a.Status != Unknown || a.claims == nil {
 		return ""
@@ -209,10 +237,10 @@ func (c *Checker) Hint(a *Answer) string {
 	return c.replica.Policy().Hint(a.claims, a.Verdict.Cause)
 }
 
-// hintEvery is how often the log says why tokens cannot be judged.
+// hintEvery is the shortest interval between two log lines of logHint.
 const hintEvery = time.Minute
 
-// logHint logs the setting that makes a token unknown. A proxy shows no hint, so its users would be locked out and
+// logHint logs the setting that makes a token Unknown. A proxy shows no hint, so its users would be locked out and
 // nobody would know why.
 func (c *Checker) logHint(a *Answer) {
 	switch a.Verdict.Cause {
@@ -226,28 +254,28 @@ func (c *Checker) logHint(a *Answer) {
 	}
 	issuer, known := c.replica.Policy().KnownIssuer(a.claims.Issuer())
 	if !known {
-		issuer = "" // it is the value of a claim
+		issuer = "" // an unknown issuer is a claim value, which must not be logged
 	}
 	c.log.Warn("tokens cannot be judged", "cause", a.Cause, "issuer", issuer, "hint", c.Hint(a))
 }
 
-// Clocks returns the wall clock and guarded time in Unix milliseconds.
+// Clocks returns the wall clock and guarded time (the clock that is protected against jumps) in Unix milliseconds.
 func (c *Checker) Clocks() (wall, guarded int64) {
 	wall, _ = c.replica.Wall()
 	return wall, c.replica.Now()
 }
 
-// Policy returns what is known of the issuers.
+// Policy returns the settings of the issuers, such as token lifetimes and claim names.
 func (c *Checker) Policy() *revocation.Policy { return c.replica.Policy() }
 
-// Explanation is an answer with every shape that was tried.
+// Explanation is an answer with a step for every shape (set of claim names) that the check looked up.
 type Explanation struct {
 	Answer
 	Steps []Step
 }
 
-// WayOut names the command that takes back a rule which refuses the token and later ones too. It is empty if there is
-// no such rule.
+// WayOut returns advice on how to withdraw a rule that rejects both this token and the tokens of future logins, such as
+// the revocation of a signing key. It is empty if there is no such rule.
 func (e *Explanation) WayOut() string {
 	for _, s := range e.Steps {
 		if s.Result == "may_revoke" && slices.Contains(s.Shape.Names, "token.nokid") {
@@ -267,25 +295,32 @@ func (e *Explanation) WayOut() string {
 	return ""
 }
 
-// Step is the result for one shape.
+// Step is the result of the lookup for one shape (set of claim names).
 type Step struct {
 	revocation.Step
 	Held *Receipt // which nodes hold the record that was found; may be nil
 }
 
-// Explain answers like [Checker.Check] with the default freshness or a fresh read, and says why. It counts nothing.
-// There is one explanation for a token, and one for each token that IDs can mean. The Checker must be that of a node.
+// Explain is like [Checker.Check], but lists the lookups, updates no metrics, and ignores q.Freshness unless that asks
+// for a quorum read. It explains q's token, or each synthetic token built from q.IDs. The Checker must be a node's.
 func (c *Checker) Explain(ctx context.Context, q Question) ([]Explanation, error) {
 	var a Answer
 	var tokens []revocation.Claims
 	if q.IDs != nil {
 		tokens, a.Err = c.tokensOf(q.IDs)
 		addClaims(tokens, q.With)
-	} else if c.read(ctx, &q, &a); a.Err == nil {
-		tokens = append(tokens, *a.claims)
+	} else {
+		q.Parse = true
+		c.read(ctx, &q, &a)
+		if a.Err == nil {
+			tokens = append(tokens, *a.claims)
+		}
 	}
 	now, complete := c.readNow(ctx, &q)
-	held := a.Err == nil && c.Await(ctx, q.After)
+	if a.Err != nil {
+		return []Explanation{}, a.Err
+	}
+	after := c.awaitBarrier(ctx, q.After)
 	list := make([]Explanation, len(tokens))
 	for i := range list {
 		e := &list[i]
@@ -293,7 +328,8 @@ func (c *Checker) Explain(ctx context.Context, q Question) ([]Explanation, error
 		if now {
 			v = view.AfterRead(v, complete)
 		}
-		if unlessHeld(&v, held, q.After); q.IDs != nil {
+		after.apply(&v)
+		if q.IDs != nil {
 			c.unlessNarrowed(&v, &tokens[i])
 		}
 		e.Answer = Answer{Verdict: v, Token: a.Token, claims: &tokens[i]}
@@ -306,5 +342,5 @@ func (c *Checker) Explain(ctx context.Context, q Question) ([]Explanation, error
 			e.Steps = append(e.Steps, step)
 		}
 	}
-	return list, a.Err
+	return list, nil
 }

@@ -1,19 +1,31 @@
-// Package service decides what every front answers. A front reads its protocol, calls [Checker.Check] or
-// [Writer.Write], and writes the answer.
+// Package service holds the logic that all protocols share. A protocol package under internal/front parses a request,
+// calls [Checker.Check] or [Writer.Write], and encodes the answer.
 //
-// A [Checker] cleans a token, verifies it by both clocks, waits for the writes in Revokd-After, asks its [Replica] and
-// counts. A [Writer] tests the audit, turns each [Order] into a request, writes, traces and records.
+// A [Checker] trims a token, verifies it, waits for the writes named in Revokd-After, asks its [Replica] and updates
+// the metrics. A [Writer] makes sure that the audit log works, turns each [Order] into a request, writes it, traces it
+// and logs it.
+//
+// # Files
+//
+//   - Checks: check.go, verify.go (signatures), ids.go (lookups by jti or user id), consistency.go (Revokd-After and
+//     fresh reads), replica.go, sync.go (for libraries that cache verdicts) and sample.go.
+//   - Writes: write.go, order.go, resolve.go (from an order to a request), queue.go (group commit), logout*.go
+//     (logouts of applications), rotate.go (refresh tokens) and unauthenticated.go.
+//   - Records of writes: audit.go and tracing.go.
+//   - For single protocols: attachments.go (Redis values) and console.go.
 //
 // # What it promises
 //
-//   - Active is said only of a genuine token, or of claims that the caller vouches for, that the replica finds active.
-//   - Every order has its line in the audit before Write returns, also if the order is refused. Strangers are the
-//     exception: their refusals have lines up to a limit, and [Writer.Run] sums up their orders that change nothing.
-//   - Errors are for package refusal. Neither errors, spans nor the log contain a token or the value of a claim.
+//   - A check answers Active only if the replica finds the claims active, and the token has a valid signature or the
+//     caller vouches for it.
+//   - Every order has its line in the audit log before Write returns, even if the order is refused. Unauthenticated
+//     callers are the exception: their refusals are logged up to a rate limit, and [Writer.Run] summarizes their orders
+//     that change nothing.
+//   - Errors are meant for package refusal. Neither errors, spans nor the log contain a token or the value of a claim.
 //
 // # Goroutines
 //
 // All types may be used concurrently, except for a [Scratch]. Constructors start nothing. Shared writes have goroutines
-// while orders wait in the queue. They never wait for a client, and they pass the queue on before they wait for other
-// nodes or for a slow audit.
+// while orders wait in the queue. They never wait for a client, and they hand the queue to another goroutine before
+// they wait for other nodes or for a slow audit log.
 package service

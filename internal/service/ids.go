@@ -14,24 +14,24 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// IDs names a token by its jti, or by the people and programs that it belongs to. The Checker makes up a token with
-// these ids for each issuer that can be meant. It keeps none of the texts.
+// IDs identifies tokens by jti, or by their user, session, client or tenant. To check them, the Checker builds a
+// synthetic token with these ids for each issuer that they can belong to. It retains none of the strings.
 type IDs struct {
 	JTI string
 	wire.Roles
 	Issued int64          // Unix milliseconds; 0: now
 	Caller *access.Caller // its grants may name the issuer
-	// OnTime ignores a revocation of the jti whose time is over. The table keeps such a revocation a little longer.
+	// OnTime makes the check ignore a revocation of the jti that has expired but has not been evicted yet.
 	OnTime  bool
 	Scratch *Scratch // required for Check
 }
 
-// Scratch is the memory for the questions of one connection. With it, a question about a jti allocates nothing.
+// Scratch is reusable memory for the checks of one connection. With it, a lookup by jti allocates nothing.
 type Scratch struct {
-	policy *revocation.Policy // tokens was made for this policy and this caller
+	policy *revocation.Policy // the field tokens is valid only for this policy and caller
 	caller *access.Caller
 	tokens []revocation.Claims // one for each issuer
-	at     int64               // the time in tokens
+	at     int64               // the iat of tokens, Unix milliseconds
 	check  revocation.Pending
 }
 
@@ -41,7 +41,7 @@ func (c *Checker) checkIDs(ctx context.Context, q *Question, a *Answer) {
 		return
 	}
 	ids := q.IDs
-	held := c.Await(ctx, q.After) // before the table, which then has these writes
+	after := c.awaitBarrier(ctx, q.After)
 	var tokens []revocation.Claims
 	quick := ids.Roles == (wire.Roles{}) && ids.Issued == 0 && isPlain(ids.JTI)
 	if quick {
@@ -52,49 +52,52 @@ func (c *Checker) checkIDs(ctx context.Context, q *Question, a *Answer) {
 	if a.Err != nil {
 		return
 	}
-	a.Verdict = c.judge(tokens, &ids.Scratch.check)
-	// The quick tokens are issued at guarded time, which is behind after a start. A cutoff could take them for old.
+	a.Verdict = c.checkAll(tokens, &ids.Scratch.check)
+	// The fast path takes iat from guarded time (the wall clock with jumps filtered out), which lags after a start. Its
+	// tokens may then look older than a user's cutoff, so check again with tokens from tokensOf.
 	if v := &a.Verdict; quick && (v.Cause == revocation.CauseText || v.Rule.Class == revocation.ClassIssuedBefore) {
-		if tokens, a.Err = c.tokensOf(ids); a.Err != nil {
+		tokens, a.Err = c.tokensOf(ids)
+		if a.Err != nil {
 			return
 		}
-		a.Verdict = c.judge(tokens, &ids.Scratch.check)
+		a.Verdict = c.checkAll(tokens, &ids.Scratch.check)
 	}
 	if ids.OnTime && a.Verdict.Status == revocation.Revoked {
 		if now := min(c.Clocks()); int64(a.Verdict.Rule.ExpiresAt)*1000 <= now {
-			a.Verdict = c.judgeOnTime(tokens, now, &ids.Scratch.check)
+			a.Verdict = c.checkOnTime(tokens, now, &ids.Scratch.check)
 		}
 	}
-	unlessHeld(&a.Verdict, held, q.After)
+	after.apply(&a.Verdict)
 }
 
-// judge joins the verdicts of made-up tokens.
-func (c *Checker) judge(tokens []revocation.Claims, p *revocation.Pending) (v revocation.Verdict) {
+// checkAll checks the synthetic tokens of a lookup by ids, and combines their verdicts into one.
+func (c *Checker) checkAll(tokens []revocation.Claims, p *revocation.Pending) (v revocation.Verdict) {
 	for i := range tokens {
-		next := c.checkMadeUp(&tokens[i], p)
+		next := c.checkSynthetic(&tokens[i], p)
 		c.unlessNarrowed(&next, &tokens[i])
 		switch {
 		case next.Status == revocation.Revoked && !slices.Equal(next.Rule.Shape.Names, []string{"iss"}):
 			return next
 		case i == 0 || next.Status == revocation.Unknown:
 			v = next
-		case next.Status != v.Status && v.Status != revocation.Unknown: // all tokens of one of the issuers are revoked
+		// The verdicts differ: one issuer is revoked as a whole, but the ids may belong to another issuer.
+		case next.Status != v.Status && v.Status != revocation.Unknown:
 			v = revocation.Verdict{Cause: revocation.CauseClaim}
 		}
 	}
 	return v
 }
 
-// unlessNarrowed makes the active verdict of a made-up token unknown if a writer with grants may have revoked the real
-// one. Such a revocation also names a claim that the question lacks, such as the tenant.
-func (c *Checker) unlessNarrowed(v *revocation.Verdict, madeUp *revocation.Claims) {
-	if v.Status == revocation.Active && c.table.Narrowed(madeUp) {
+// unlessNarrowed changes a synthetic token's verdict from Active to Unknown if a credential limited to, say, one tenant
+// may have revoked the real token. That revocation also names the tenant, so a lookup without the tenant misses it.
+func (c *Checker) unlessNarrowed(v *revocation.Verdict, synthetic *revocation.Claims) {
+	if v.Status == revocation.Active && c.table.Narrowed(synthetic) {
 		v.Status, v.Cause = revocation.Unknown, revocation.CauseText
 	}
 }
 
-// judgeOnTime is judge without the revocations of the jti that have ended by now.
-func (c *Checker) judgeOnTime(tokens []revocation.Claims, now int64, p *revocation.Pending) revocation.Verdict {
+// checkOnTime is like checkAll, but ignores revocations of the jti whose TTL has ended by now.
+func (c *Checker) checkOnTime(tokens []revocation.Claims, now int64, p *revocation.Pending) revocation.Verdict {
 	for i := range tokens {
 		_, steps := c.table.Explain(&tokens[i])
 		for _, s := range steps {
@@ -102,12 +105,12 @@ func (c *Checker) judgeOnTime(tokens []revocation.Claims, now int64, p *revocati
 				return revocation.Verdict{Status: revocation.Revoked, Rule: *s.Found}
 			}
 		}
-		_ = tokens[i].Set("jti", revocation.Value{}) // the claim was set before
+		_ = tokens[i].Set("jti", revocation.Value{}) // remove the jti; this cannot fail for a claim that was set before
 	}
-	return c.judge(tokens, p) // the revocations of whole issuers and the age of the view still count
+	return c.checkAll(tokens, p) // revocations of whole issuers and staleness still apply
 }
 
-// isPlain recognises most ids that revocation.Clean does not change.
+// isPlain is a fast test for ids that revocation.Clean would not change. It may miss some.
 func isPlain(id string) bool {
 	for _, c := range []byte(id) {
 		if (c|0x20 < 'a' || 'z' < c|0x20) && (c < '0' || '9' < c) && c != '-' && c != '_' {
@@ -117,7 +120,7 @@ func isPlain(id string) bool {
 	return id != "" && len(id) <= revocation.MaxValueBytes
 }
 
-// tokensOfJTI is tokensOf for a plain jti. It reuses the tokens of the last question.
+// tokensOfJTI is the fast path of tokensOf for a plain jti. It reuses the tokens in ids.Scratch.
 func (c *Checker) tokensOfJTI(ids *IDs) (_ []revocation.Claims, err error) {
 	s, now := ids.Scratch, c.replica.Now()
 	if policy := c.replica.Policy(); s.policy != policy || s.caller != ids.Caller {
@@ -140,14 +143,15 @@ func (c *Checker) tokensOfJTI(ids *IDs) (_ []revocation.Claims, err error) {
 	return s.tokens, nil
 }
 
-// restOfLife is the time that a made-up token has left, in milliseconds. A token without times would be Unknown.
+// restOfLife is the remaining lifetime of a synthetic token, in milliseconds. A token without exp would be Unknown.
 const restOfLife = 1000
 
-// ErrTooOld says why a token is expired although it has no exp.
+// ErrTooOld reports a token that counts as expired because it is older than its issuer's maximum token lifetime.
 var ErrTooOld = refusal.Because(token.ErrExpired,
 	"those of its issuer live no longer, by max_token_lifetime or --token-lifetime")
 
-// tokensOf makes up the tokens that ids can mean. It cleans the ids as a write does.
+// tokensOf builds a synthetic token for each issuer and claim layout that ids can refer to. It normalizes the ids as a
+// write does.
 func (c *Checker) tokensOf(ids *IDs) (tokens []revocation.Claims, err error) {
 	who, err := ids.Who()
 	jti := ids.JTI
@@ -162,7 +166,7 @@ func (c *Checker) tokensOf(ids *IDs) (tokens []revocation.Claims, err error) {
 		return nil, err
 	}
 	policy, now := c.replica.Policy(), c.replica.Now()
-	issued := cmp.Or(ids.Issued, max(c.Clocks())) // a new token has the time of the wall clock, which may be ahead
+	issued := cmp.Or(ids.Issued, max(c.Clocks())) // real tokens are dated by the wall clock, which may be ahead
 	for _, who.Issuer = range issuers {
 		forms := [][]revocation.Match{{{}}}
 		if ids.JTI == "" || ids.hasRole() {
@@ -191,8 +195,8 @@ func (c *Checker) tokensOf(ids *IDs) (tokens []revocation.Claims, err error) {
 	return tokens, nil
 }
 
-// formsOf returns the claims of each kind of token that has these ids. A question can have more ids than a match can,
-// so the tenant has a match of its own.
+// formsOf returns each combination of claims in which a token can carry the ids of who, such as sub or user_id for the
+// user. A match holds only a few claims, so if who has both a tenant and a client, the tenant gets a second match.
 func formsOf(policy *revocation.Policy, who revocation.Who) (forms [][]revocation.Match, err error) {
 	var tenant revocation.Place
 	if none := (revocation.Value{}); who.Tenant != none && who.Client != none {
@@ -213,7 +217,6 @@ func formsOf(policy *revocation.Policy, who revocation.Who) (forms [][]revocatio
 
 func (ids *IDs) hasRole() bool { return ids.Roles != wire.Roles{Issuer: ids.Issuer} }
 
-// setClaims makes up a token with the claims of a match.
 func setClaims(t *revocation.Claims, m revocation.Match, issued, now int64) error {
 	t.SetIssuedAt(issued)
 	t.SetExpiresAt(now + restOfLife)
@@ -226,11 +229,11 @@ func setClaims(t *revocation.Claims, m revocation.Match, issued, now int64) erro
 	return nil
 }
 
-// maxIssuers is how many issuers an id may belong to.
+// maxIssuers is the largest number of issuers that a lookup without an issuer tries.
 const maxIssuers = 16
 
-// issuersFor returns the issuers that a question can mean. A missing value stands for all tokens, if they belong
-// together and their issuers are not known.
+// issuersFor returns the issuers that a lookup by ids can refer to. A single zero Value stands for any issuer, when
+// none is configured or the policy treats all issuers as one.
 func (c *Checker) issuersFor(stated revocation.Value, caller *access.Caller) ([]revocation.Value, error) {
 	policy := c.replica.Policy()
 	if name, ok := stated.AsString(); ok {
@@ -290,7 +293,8 @@ func (ids *IDs) Order() (o Order) {
 	if ids.JTI != "" {
 		claim("jti", ids.JTI)
 	}
-	if o.Target = ByMatch; o.Err == nil && ids.hasRole() {
+	o.Target = ByMatch
+	if o.Err == nil && ids.hasRole() {
 		who, err := ids.Who()
 		who.Match = o.Match
 		return Order{Target: ByWho, Who: &who, Err: err}

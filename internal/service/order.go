@@ -22,7 +22,7 @@ type Order struct {
 	Keeps   []Keep
 	Comment string
 
-	Err   error    // why the front cannot read the order; Write then refuses and records it
+	Err   error    // why the protocol could not parse the order; Write then refuses and audits it
 	Names []string // with Err: the names of the claims in the match, for the audit
 }
 
@@ -32,18 +32,18 @@ type Target uint8
 // The targets. The zero Target is refused.
 const (
 	ByMatch   Target = iota + 1 // Request.Match; if it has no issuer, the only possible one is added
-	ByWho                       // Who, with the same rule for the issuer
+	ByWho                       // Who; a missing issuer is added as for ByMatch
 	ByToken                     // Token, which is verified first
-	ByLogout                    // Request as it is, from a verified [Logout]
+	ByLogout                    // Request, used unchanged; it was built from a verified token or [Logout]
 	ByRecords                   // Request.Records
 )
 
-// Scope says which tokens end together with a token.
+// Scope says how much an order by token revokes: the token, its session or its user.
 type Scope uint8
 
 // The scopes.
 const (
-	ScopeDefault Scope = iota // the token, or what a logout token names
+	ScopeDefault Scope = iota // the token; for a provider's logout token, the session or user that it names
 	ScopeToken
 	ScopeSession
 	ScopeUser
@@ -61,7 +61,7 @@ func IsRefresh(c *revocation.Claims) bool {
 	return false
 }
 
-// Keep names a token or a session that a cutoff spares.
+// Keep is an exemption: a token or a session that a cutoff does not revoke.
 type Keep struct {
 	Kind  KeepKind
 	Value string
@@ -70,31 +70,32 @@ type Keep struct {
 // KeepKind says what the value of a [Keep] is.
 type KeepKind uint8
 
-// The kinds of keeps. The zero KeepKind is refused.
+// The kinds of exemptions. The zero KeepKind is refused.
 const (
 	KeepToken KeepKind = iota + 1
 	KeepSession
 	KeepJTI
 )
 
-// Logout is what a message of an identity provider asks for.
+// Logout holds the revocations that a message from an identity provider asks for.
 type Logout struct {
-	Issuer *token.Issuer      // the sender; nil if the message is not genuine
+	Issuer *token.Issuer      // the sender; nil if the message failed verification
 	Claims *revocation.Claims // of the message, if it is a token
 	Orders []Order            // may be empty: most events log nobody out
-	Ends   []int              // where the orders of each event end, if the events have nothing to do with each other
-	Ahead  bool               // the provider's clock is so far ahead that the youngest tokens of the user may stay
+	Ends   []int              // the end index in Orders of each event, if the events are independent
+	Ahead  bool               // the provider's clock is so far ahead that the user's newest tokens may stay valid
 }
 
-// Add adds what another event of the same message asks for.
+// Add appends the orders of another event of the same message.
 func (l *Logout) Add(other Logout) {
 	l.Orders, l.Ahead = append(l.Orders, other.Orders...), l.Ahead || other.Ahead
 }
 
-// ErrAhead is for a logout with [Logout.Ahead]. The same message does all that it says when the time has come.
+// ErrAhead is the error for a logout with [Logout.Ahead]. The same message takes full effect if it is sent again after
+// the node's clock has caught up.
 var ErrAhead = fmt.Errorf("%w: that of the identity provider is too far ahead of it", node.ErrClock)
 
-// LogoutReader returns what a genuine message asks for at a time, in Unix milliseconds.
+// LogoutReader converts a verified message into a Logout. now is in Unix milliseconds.
 type LogoutReader func(r *token.Report, p *revocation.Policy, now int64) (Logout, error)
 
 // ReadLogout verifies the signed message of a provider, and reads it as [Checker.ReadEvent] does.
@@ -102,7 +103,7 @@ func (c *Checker) ReadLogout(ctx context.Context, raw string, read LogoutReader)
 	return c.readSigned(ctx, raw, c.verifier.VerifyReport, read)
 }
 
-// ReadAction is [Checker.ReadLogout] for an action of Keycloak, which names no issuer.
+// ReadAction is [Checker.ReadLogout] for a Keycloak admin action, a signed message that names no issuer.
 func (c *Checker) ReadAction(ctx context.Context, raw string, read LogoutReader) (Logout, error) {
 	return c.readSigned(ctx, raw, c.verifier.VerifyAction, read)
 }
@@ -126,7 +127,8 @@ func (c *Checker) readSigned(
 	return l, err
 }
 
-// ReadEvent reads a genuine message by the wall clock. While that clock is not believed, guarded time must agree.
+// ReadEvent calls read with the wall clock to convert a verified message. If that clock is suspect, it also calls read
+// with guarded time (the wall clock with jumps filtered out), and returns [node.ErrClock] if the outcomes differ.
 func (c *Checker) ReadEvent(from *token.Issuer, read func(*revocation.Policy, int64) (Logout, error)) (Logout, error) {
 	wall, believed := c.replica.Wall()
 	l, err := read(c.Policy(), wall)

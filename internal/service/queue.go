@@ -13,14 +13,14 @@ import (
 	"github.com/revokd/revokd/node"
 )
 
-// writeQueue joins single orders, so that their callers share the cost of a write. An order that comes alone is written
-// at once. Orders that come meanwhile share the next write.
+// writeQueue implements group commit for single orders. An order that arrives while the queue is idle is written at
+// once. Orders that arrive meanwhile share the next write.
 type writeQueue struct {
 	writer *Writer
 
 	mu      sync.Mutex
 	waiting []*queued
-	writing int // goroutines that will look for waiting orders
+	writing int // number of goroutines that are draining the queue
 }
 
 // queued is a job with one order, whose caller waits.
@@ -42,7 +42,7 @@ func (q *writeQueue) write(ctx context.Context, j *job) {
 	q.mu.Unlock()
 	switch {
 	case first:
-		runtime.Gosched() // callers that are about to come share the write
+		runtime.Gosched() // let callers that are about to enqueue join this write
 		if q.writeNext(ctx) {
 			q.passOn(ctx)
 		}
@@ -52,7 +52,8 @@ func (q *writeQueue) write(ctx context.Context, j *job) {
 	mine.done.Wait()
 }
 
-// take returns orders that can be one write, because they have the same author. Another write begins for the rest.
+// take dequeues up to maxUrgent orders with the same credential, which can share one write. It starts another goroutine
+// for the remaining orders.
 func (q *writeQueue) take(ctx context.Context) []*queued {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -64,14 +65,15 @@ func (q *writeQueue) take(ctx context.Context) []*queued {
 			n++
 		}
 	}
-	if q.waiting = list[n:]; len(q.waiting) > 0 {
+	q.waiting = list[n:]
+	if len(q.waiting) > 0 {
 		q.writing++
 		go q.run(ctx)
 	}
 	return list[:n:n]
 }
 
-// more reports whether orders are waiting. If not, the next order begins a write.
+// more reports whether orders are waiting. If none is, the calling goroutine stops counting as a writer.
 func (q *writeQueue) more() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -81,20 +83,19 @@ func (q *writeQueue) more() bool {
 	return len(q.waiting) > 0
 }
 
-// passOn leaves the next writes to another goroutine.
+// passOn hands the waiting orders, if any, to a new goroutine.
 func (q *writeQueue) passOn(ctx context.Context) {
 	if q.more() {
 		go q.run(ctx)
 	}
 }
 
-// run writes until nothing is waiting.
 func (q *writeQueue) run(ctx context.Context) {
 	for q.writeNext(ctx) && q.more() {
 	}
 }
 
-// writeNext writes the waiting orders. It returns false if it has passed the next writes on.
+// writeNext performs one shared write. It returns false if it has handed the queue to another goroutine.
 func (q *writeQueue) writeNext(ctx context.Context) (goOn bool) {
 	var over atomic.Bool
 	if list := q.take(ctx); len(list) > 0 {
@@ -107,19 +108,20 @@ func (q *writeQueue) writeNext(ctx context.Context) (goOn bool) {
 	return !over.Swap(true)
 }
 
-// slowAudit is how long the audit may hold back the next write.
+// slowAudit is how long the audit log may delay the next shared write.
 const slowAudit = 20 * time.Millisecond
 
 // errApart ends a shared write that may have failed because of one order. Each order is then written alone.
 var errApart = errors.New("the orders are written apart")
 
-// writeShared carries out orders of one author in one write, and gives each its result, even after a panic. It calls
-// passOn before it waits for other nodes, and when the audit is slow.
+// writeShared carries out orders with the same credential in one write, and gives each its result, even after a panic.
+// It calls passOn before it waits for other nodes, and when the audit log is slow.
 func (w *Writer) writeShared(ctx context.Context, list []*queued, passOn func()) {
 	all := &job{by: list[0].by, calls: make([]*Call, len(list)), orders: make([]Order, len(list))}
 	all.options = Options{FirstItem: 1, WriteOptions: node.WriteOptions{Ack: node.AckLocal, NoAfter: true}}
 	for i, q := range list {
-		if all.calls[i], all.orders[i] = q.by, q.orders[0]; q.by.ID == "" {
+		all.calls[i], all.orders[i] = q.by, q.orders[0]
+		if q.by.ID == "" {
 			q.by.ID = audit.NewRequestID()
 		}
 	}
@@ -137,7 +139,8 @@ func (w *Writer) writeShared(ctx context.Context, list []*queued, passOn func())
 				go w.writeShared(ctx, list[i:i+1], func() {})
 				continue
 			}
-			if q.results, q.receipt = all.results[i:i+1], all.receipt; q.results[0].Err == nil {
+			q.results, q.receipt = all.results[i:i+1], all.receipt
+			if q.results[0].Err == nil {
 				q.err = all.err // a refused order keeps its own error, whatever became of the others
 			}
 			q.done.Done()

@@ -11,16 +11,17 @@ import (
 
 // Replica holds the revocations that a [Checker] asks: a node, or a client that follows the nodes.
 type Replica interface {
-	// CheckAfter judges verified claims; see [node.Node.CheckAfter].
+	// CheckAfter checks verified claims; see [node.Node.CheckAfter].
 	CheckAfter(ctx context.Context, c *revocation.Claims, f Freshness, after []string) revocation.Verdict
-	// Wall returns the wall clock in Unix milliseconds. If believed is false, the time of Now may be right instead.
+	// Wall returns the wall clock in Unix milliseconds. If believed is false, that clock may have jumped, and the time
+	// from Now may be the correct one.
 	Wall() (ms int64, believed bool)
-	// Now returns guarded time in Unix milliseconds.
+	// Now returns guarded time, the clock that is protected against jumps, in Unix milliseconds.
 	Now() int64
 	Policy() *revocation.Policy
 }
 
-// Table is what questions about [IDs] and fresh reads need of a replica. The methods are those of [node.Node].
+// Table has the methods that lookups by [IDs] and quorum reads need from a replica. [node.Node] documents them.
 type Table interface {
 	ReadNow(ctx context.Context) error
 	Holds(ctx context.Context, after []string) bool
@@ -31,22 +32,31 @@ type Table interface {
 
 var _ Table = (*node.Node)(nil)
 
-// Follower is a Replica that is no node, and can judge [IDs] all the same.
+// Summarizer is a Replica that can check a cached token without its claims. [node.Node] documents the methods.
+type Summarizer interface {
+	Summarize(c *revocation.Claims, s revocation.Summary) revocation.Summary
+	Clears(s revocation.Summary, f Freshness) revocation.Verdict
+}
+
+var _ Summarizer = (*node.Node)(nil)
+
+// Follower is a Replica that is not a node but supports lookups by [IDs], such as that of a sidecar.
 type Follower interface {
 	Replica
 	Table
 }
 
-// checkMadeUp judges a token that nobody has. It avoids the Check of a node, which learns what real tokens look like.
-func (c *Checker) checkMadeUp(t *revocation.Claims, p *revocation.Pending) revocation.Verdict {
+// checkSynthetic checks a synthetic token. It bypasses the node's Check, which samples its input to learn what real
+// tokens look like.
+func (c *Checker) checkSynthetic(t *revocation.Claims, p *revocation.Pending) revocation.Verdict {
 	if c.node == nil {
-		return c.replica.CheckAfter(ended, t, Freshness{}, nil)
+		return c.replica.CheckAfter(ended, t, Freshness{Synthetic: true}, nil)
 	}
 	c.node.Begin(t, p)
 	return c.node.End(p)
 }
 
-// Freshness says how old the view of a replica may be.
+// Freshness limits the staleness that a check accepts.
 type Freshness = node.CheckOptions
 
 // OnNode returns the Replica for a node. c is the clock of the node.
@@ -55,11 +65,11 @@ func OnNode(n *node.Node, c clock.Clock) Replica { return &nodeReplica{Node: n, 
 type nodeReplica struct {
 	*node.Node
 	clock clock.Clock
-	asked atomic.Int64 // when the node was last asked about its clock, times two, plus one if it believed the clock
+	asked atomic.Int64 // caches Node.Wall: its time in milliseconds << 1, with believed in the low bit
 }
 
-// askEvery is how long, in milliseconds, the wall clock is read without asking the node, which takes four times as
-// long. After a jump the node is asked at once.
+// askEvery is how long, in milliseconds, Wall caches whether the node trusts the wall clock: asking the node takes four
+// times as long as reading the clock. A clock jump invalidates the cache.
 const askEvery = 100
 
 func (r *nodeReplica) Wall() (ms int64, believed bool) {

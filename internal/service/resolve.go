@@ -20,7 +20,8 @@ import (
 // MaxComment is the largest size of a comment in bytes.
 const MaxComment = 256
 
-// Resolve returns the request that an order means for a caller. It replaces a scope that depends on the token.
+// Resolve validates an order and converts it into a request for the node, within the caller's grants. It replaces
+// ScopeRefresh and ScopeByType in o with the scope that the token implies.
 func (w *Writer) Resolve(ctx context.Context, by *access.Caller, o *Order) (r revocation.Request, err error) {
 	r = o.Request
 	switch {
@@ -59,6 +60,10 @@ func (w *Writer) Resolve(ctx context.Context, by *access.Caller, o *Order) (r re
 			err = confine(o, &r)
 		}
 	}
+	if note, ok := w.checker.unknownKey(r.Match); ok &&
+		(r.Action == revocation.Revoke || r.Action == revocation.Block) {
+		r.Notes = append(r.Notes, note)
+	}
 	return r, err
 }
 
@@ -84,9 +89,9 @@ func (w *Writer) byWho(by *access.Caller, who revocation.Who, r *revocation.Requ
 	return err
 }
 
-// onlyIssuer returns the issuer for an order that names none. It is the only one that the caller is granted. Without
-// one there is none if all tokens belong together, or if the caller may write for every issuer. Otherwise it is the
-// only one that is configured.
+// onlyIssuer returns the issuer for an order that names none. That is the issuer to which the caller's grants are
+// limited, if there is one. Otherwise it is the zero Value if the policy treats all issuers as one or the caller may
+// write for every issuer. Otherwise it is the only configured issuer; several are an error.
 func (w *Writer) onlyIssuer(by *access.Caller) (revocation.Value, error) {
 	policy := w.node.Policy()
 	admin := by != nil && by.Role == pki.RoleAdmin
@@ -106,8 +111,8 @@ func (w *Writer) onlyIssuer(by *access.Caller) (revocation.Value, error) {
 	return revocation.Value{}, refusal.Because(refusal.ErrAnyIssuer, "one of "+strings.Join(names, ", "))
 }
 
-// byToken fills in the request for a token. An expired token still names its session and its user. If it names only
-// itself, the node answers already_expired.
+// byToken fills in the request for a token. An expired token can still revoke its session or its user. If only the
+// token itself is to be revoked, the node answers already_expired.
 func (w *Writer) byToken(ctx context.Context, by *access.Caller, o *Order, r *revocation.Request) error {
 	t, err := w.checker.verify(ctx, "token", o.Token)
 	if errors.Is(err, token.ErrKind) && o.Scope < ScopeRefresh {
@@ -116,8 +121,14 @@ func (w *Writer) byToken(ctx context.Context, by *access.Caller, o *Order, r *re
 	if t == nil {
 		return err
 	}
-	claims, policy := t.Claims, w.node.Policy()
-	w.node.Saw(claims)
+	w.node.Saw(t.Claims)
+	return w.byClaims(by, t.Claims, o, r)
+}
+
+// byClaims fills in the request for a token that has been verified.
+func (w *Writer) byClaims(by *access.Caller, claims *revocation.Claims, o *Order, r *revocation.Request) (err error) {
+	policy := w.node.Policy()
+	r.Token = claims
 	if o.Scope >= ScopeRefresh {
 		refresh := o.Scope == ScopeRefresh || IsRefresh(claims)
 		o.Scope = ScopeToken
@@ -143,13 +154,14 @@ func (w *Writer) byToken(ctx context.Context, by *access.Caller, o *Order, r *re
 	return narrow(by, claims, r)
 }
 
-// oneToken fills in the request that ends only this token. The revocation lasts until the token's exp. Without an exp,
-// or with a very distant one, it lasts until the token has the greatest age of valid tokens, which is the default.
+// oneToken fills in the request that revokes only this token. The revocation lasts until the token's exp. Without an
+// exp, or with a very distant one, it gets the default TTL, which is based on the maximum token lifetime.
 func (w *Writer) oneToken(c *revocation.Claims, o *Order, r *revocation.Request) error {
 	const wider = "only with a scope wider than the token"
 	policy, now := w.node.Policy(), w.node.Now()
 	exp, ends := c.ExpiresAt()
-	if ends = ends && exp < now+(policy.Ceiling-time.Minute).Milliseconds(); ends && r.ExpiresAt == 0 {
+	ends = ends && exp < now+(policy.Ceiling-time.Minute).Milliseconds()
+	if ends && r.ExpiresAt == 0 {
 		r.ExpiresAt = exp
 	}
 	switch {
@@ -182,7 +194,8 @@ func (w *Writer) byLogoutToken(ctx context.Context, by *access.Caller, o *Order,
 	case l.Ahead:
 		return ErrAhead
 	}
-	if *r, o.Scope = l.Orders[0].Request, l.Orders[0].Scope; o.Reason != 0 {
+	*r, o.Scope = l.Orders[0].Request, l.Orders[0].Scope
+	if o.Reason != 0 {
 		r.Reason = o.Reason
 	}
 	return narrow(by, l.Claims, r)
@@ -195,15 +208,15 @@ func narrow(by *access.Caller, claims *revocation.Claims, r *revocation.Request)
 	}
 	for i := range r.Also {
 		if m, err := by.Narrow(r.Also[i], claims.Find); err == nil {
-			r.Also[i] = m // otherwise there are too many claims, but the match names only this token anyway
+			r.Also[i] = m // on error (too many claims) the old match stays, which names only this token anyway
 		}
 	}
 	r.Match, err = by.Narrow(r.Match, claims.Find)
 	return err
 }
 
-// keep adds a token or a session to spare. A keep that spares nothing gets a note. A refusal would leave all other
-// devices logged in.
+// keep exempts a token or a session from the request's cutoff. An exemption that matches no valid token is ignored with
+// a note, because refusing the logout would leave all other devices logged in.
 func (w *Writer) keep(ctx context.Context, k Keep, r *revocation.Request) error {
 	switch {
 	case k.Kind == 0 || k.Kind > KeepJTI:
@@ -213,7 +226,7 @@ func (w *Writer) keep(ctx context.Context, k Keep, r *revocation.Request) error 
 	}
 	r.Cutoff = true
 	kept, claims, err := w.kept(ctx, k, r.Match)
-	why := "what it names is revoked already"
+	why := alreadyRevoked
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
@@ -223,20 +236,27 @@ func (w *Writer) keep(ctx context.Context, k Keep, r *revocation.Request) error 
 		r.Keep = append(r.Keep, kept...)
 		return nil
 	}
-	r.Notes = append(r.Notes, revocation.Note{
-		Kind: revocation.NoteKeepIgnored, Message: "the logout was carried out without one of its keeps: " + why,
-	})
+	r.Notes = append(r.Notes, keepIgnored(why))
 	return nil
 }
 
-// revoked avoids Check, from which the node would learn that tokens look like these claims. Those of an id are made
-// up, and lack what a threshold compares.
+const alreadyRevoked = "what it names is revoked already"
+
+func keepIgnored(why string) revocation.Note {
+	return revocation.Note{
+		Kind: revocation.NoteKeepIgnored, Message: "the logout was carried out without one of its keeps: " + why,
+	}
+}
+
+// revoked reports whether the target of an exemption is revoked already. It avoids Check, which would sample the claims
+// as a real token's. For a session or a jti the claims are synthetic, and would fail any threshold rule (such as a
+// minimum token version), so only an outright deny counts.
 func (w *Writer) revoked(k Keep, claims *revocation.Claims) bool {
 	v, _ := w.node.Explain(claims)
 	return v.Status == revocation.Revoked && (k.Kind == KeepToken || v.Rule.Class == revocation.ClassDeny)
 }
 
-// kept returns the matches that spare what a keep names, and the claims of such a token.
+// kept returns the matches for the exemption k, and the claims of a token that k exempts, synthetic for an id.
 func (w *Writer) kept(
 	ctx context.Context, k Keep, cutoff revocation.Match,
 ) ([]revocation.Match, *revocation.Claims, error) {
@@ -251,7 +271,7 @@ func (w *Writer) kept(
 	m, err := w.keptByID(k, cutoff)
 	claims := new(revocation.Claims)
 	if err == nil {
-		err = setClaims(claims, m, w.node.Now(), w.node.Now()) // so no cutoff applies
+		err = setClaims(claims, m, w.node.Now(), w.node.Now()) // issued now, so that no cutoff applies
 	}
 	return []revocation.Match{m}, claims, err
 }
@@ -263,7 +283,7 @@ func (w *Writer) keptByID(k Keep, cutoff revocation.Match) (revocation.Match, er
 	issuer, _ := iss.AsString()
 	if hasIssuer {
 		if !policy.Together {
-			issuer, _ = policy.KnownIssuer(issuer) // as the write will spell it
+			issuer, _ = policy.KnownIssuer(issuer) // the write normalizes the issuer in the same way
 		}
 		values["iss"] = revocation.String(issuer)
 	}

@@ -8,15 +8,14 @@ import (
 	"strings"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
 
-// How long a spent refresh token gets the same answer again.
+// Limits and default of the grace period, in which a spent refresh token gets the same answer again.
 const (
 	MinGrace     = time.Second
 	DefaultGrace = 30 * time.Second
@@ -28,17 +27,17 @@ var ErrGrace = refusal.Bad("grace", "out_of_range", "duration", "1 s to 5 min")
 
 // Renewal asks for the successor of a refresh token.
 type Renewal struct {
-	Token   string             // is verified first, unless there are Claims
+	Token   string             // the raw token, which is verified first; ignored if Claims is set
 	Claims  *revocation.Claims // of a token that the caller has verified
 	Payload []byte             // the exact JSON of Claims; may be nil
 	Grace   time.Duration
-	Err     error // why the front cannot read the renewal
+	Err     error // why the protocol could not parse the renewal
 }
 
-// Turn says what became of a refresh token.
+// Turn is the outcome of a refresh token's rotation.
 type Turn = node.Turn
 
-// The turns: see [node.Turn].
+// The outcomes of a rotation; see [node.Turn].
 const (
 	TurnUnknown  = node.TurnUnknown
 	TurnRotated  = node.TurnRotated
@@ -53,17 +52,19 @@ type Rotation struct {
 	Hint string // with TurnUnknown: see [Checker.Hint]
 }
 
-// rotations counts renewals by their turn, and those with an error.
+// Expired reports whether the token was not rotated because it has expired by its age; see [ErrTooOld].
+func (r *Rotation) Expired() bool { return r.Turn == TurnUnknown && agedOut(&r.Verdict) }
+
+// rotations holds the counters of revokd_rotations_total, by outcome.
 type rotations struct {
-	*prometheus.CounterVec
-	turns               [TurnRevoked + 1]prometheus.Counter
-	refused, noMajority prometheus.Counter
+	*meter.CounterVec
+	turns               [TurnRevoked + 1]*meter.Counter
+	refused, noMajority *meter.Counter
 }
 
 func newRotations() (r rotations) {
-	r.CounterVec = prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "revokd_rotations_total", Help: "Refresh tokens that were shown to Rotate, by outcome.",
-	}, []string{"outcome"})
+	r.CounterVec = meter.NewCounterVec("revokd_rotations_total",
+		"Refresh tokens that were shown to Rotate, by outcome.", "outcome")
 	for turn := range r.turns {
 		r.turns[turn] = r.WithLabelValues(Turn(turn).String())
 	}
@@ -84,15 +85,16 @@ func (r *rotations) count(list []Rotation, err error) {
 	}
 }
 
-// reuse tells the line of a reuse in the audit from a logout for which a caller has given the same reason.
+// reuse is the audit comment for a session that was revoked because a refresh token was reused. It tells this case from
+// an ordinary logout with the same reason code.
 const reuse = "a spent refresh token came back"
 
 // Rotations returns the collector of revokd_rotations_total.
-func (w *Writer) Rotations() prometheus.Collector { return w.rotations }
+func (w *Writer) Rotations() meter.Collector { return w.rotations }
 
-// Rotate spends refresh tokens, and ends the sessions of those that were spent before. Each renewal has an answer,
-// which has the error if that renewal is refused. After an error of the call no answer counts. Only a reuse is in the
-// audit, because a line for each rotation would push all others out.
+// Rotate spends refresh tokens, and revokes the sessions of those that were spent before. It returns one answer for
+// each renewal, with Err set if that renewal is refused. If err is not nil, no answer is valid. Only reuse is audited,
+// because rotations are so frequent that they would flood the audit log.
 func (w *Writer) Rotate(ctx context.Context, by Call, list []Renewal) (answers []Rotation, _ Receipt, err error) {
 	ctx, cancel := context.WithTimeout(ctx, w.cfg.Deadline)
 	defer cancel()
@@ -104,7 +106,8 @@ func (w *Writer) Rotate(ctx context.Context, by Call, list []Renewal) (answers [
 	renewals, index := make([]node.Renewal, 0, len(list)), make([]int, 0, len(list))
 	for i := range list {
 		r, err := w.refresh(ctx, by.Caller, &list[i])
-		if answers[i].Err = err; err == nil {
+		answers[i].Err = err
+		if err == nil {
 			renewals, index = append(renewals, node.Renewal{Refresh: r, Grace: list[i].Grace}), append(index, i)
 		}
 	}
@@ -119,7 +122,8 @@ func (w *Writer) Rotate(ctx context.Context, by Call, list []Renewal) (answers [
 	var reused []*Rotation
 	for i, t := range turned {
 		a, r := &answers[index[i]], &renewals[i].Refresh
-		switch a.Rotation = t; t.Turn {
+		a.Rotation = t
+		switch t.Turn {
 		case TurnUnknown:
 			a.Hint = w.node.Policy().Hint(r.Claims, t.Verdict.Cause)
 			w.checker.logHint(&Answer{Cause: t.Verdict.Cause.String(), Verdict: t.Verdict, claims: r.Claims})
@@ -135,7 +139,7 @@ func (w *Writer) Rotate(ctx context.Context, by Call, list []Renewal) (answers [
 	return answers, receipt, nil
 }
 
-// refresh reads a renewal, and refuses a caller that could not end the session of its token.
+// refresh verifies and parses a renewal. It refuses a caller that would not be allowed to revoke the token's session.
 func (w *Writer) refresh(ctx context.Context, by *access.Caller, r *Renewal) (none revocation.Refresh, err error) {
 	claims, payload := r.Claims, func() []byte { return r.Payload }
 	switch {
@@ -183,9 +187,10 @@ func (w *Writer) endOf(by *access.Caller, r *revocation.Refresh) (revocation.Req
 	return end, err
 }
 
-// endSessions writes the denies for reused tokens, as any other logout. It returns the receipt for them and the marks.
+// endSessions revokes the sessions of reused tokens, like any other logout. marks is the receipt of the write that
+// spent the call's tokens. The returned receipt covers both writes.
 func (w *Writer) endSessions(ctx context.Context, by Call, ends []Order, reused []*Rotation, marks Receipt) Receipt {
-	// A thief that hangs up must not keep the session.
+	// A thief must not be able to save the session by disconnecting.
 	ctx = context.WithoutCancel(ctx)
 	results, receipt, err := w.Write(ctx, by, ends, Options{WriteOptions: node.WriteOptions{Ack: node.AckQuorum}})
 	if errors.Is(err, node.ErrAck) {
@@ -195,7 +200,7 @@ func (w *Writer) endSessions(ctx context.Context, by Call, ends []Order, reused 
 		a.Verdict = revocation.Verdict{Status: revocation.Revoked, Rule: results[i].Rule}
 		a.Err = cmp.Or(results[i].Err, err)
 	}
-	if len(marks.Positions) > 0 { // both have been waited for
+	if len(marks.Positions) > 0 { // with a canceled context, Confirm only merges the two receipts
 		receipt, _ = w.node.Confirm(ended, append(marks.Positions, receipt.Positions...), node.AckQuorum, 0)
 	}
 	return receipt

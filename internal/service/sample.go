@@ -5,20 +5,24 @@ import (
 	"strings"
 
 	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
 )
 
-// Sample is a check of a genuine token, or of claims that the caller vouches for. It is valid during the call of
-// [Checker.Sampled].
+// Sample describes a checked token that has a valid signature, or claims that the caller vouches for. It is valid only
+// during the call of [Checker.Sampled].
 type Sample struct {
 	Message any // see [Question]; nil if the caller has sent a token
 
 	claims        *revocation.Claims
 	payload, text string
+	cached        token.Cached // in place of the above; parsed only if the sample is taken
 }
 
 func (c *Checker) sample(q *Question, a *Answer) {
 	switch {
 	case c.Sampled == nil:
+	case a.cleared():
+		c.Sampled(Sample{cached: a.cached})
 	case a.Token != nil:
 		c.Sampled(Sample{claims: a.claims, payload: a.Token.Payload})
 	case q.Claims == nil:
@@ -30,8 +34,16 @@ func (c *Checker) sample(q *Question, a *Answer) {
 
 // Token returns the payload and the key id of a Sample without a Message.
 func (s Sample) Token() (payload []byte, kid string) {
+	if s.cached.Raw != "" {
+		t, err := s.cached.Parse()
+		if err != nil { // cannot happen during the check
+			return nil, ""
+		}
+		s.claims, s.payload = t.Claims, t.Payload
+	}
 	kid, _ = s.claims.Lookup(revocation.HeaderKID).AsString()
-	if payload = []byte(s.payload); s.text != "" { // the checker has parsed this token
+	payload = []byte(s.payload)
+	if s.text != "" { // the checker has parsed this token, so decoding cannot fail
 		_, rest, _ := strings.Cut(s.text, ".")
 		encoded, _, _ := strings.Cut(rest, ".")
 		payload, _ = base64.RawURLEncoding.DecodeString(encoded)

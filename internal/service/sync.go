@@ -5,18 +5,17 @@ import (
 	"strings"
 	"time"
 
-	"github.com/revokd/revokd/internal/faults"
 	"github.com/revokd/revokd/internal/inside"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
 
-// Feed is what callers that remember verdicts need of one table.
+// Feed is the change feed of one table, for callers that cache verdicts.
 type Feed = inside.Feed
 
 // Feeder is a [Replica] with a Feed.
 type Feeder interface {
-	// Feed returns nil while there is no table. The Feed stays with its table if the replica gets another one.
+	// Feed returns nil while there is no table. A Feed stays bound to its table if the replica replaces the table.
 	Feed() Feed
 }
 
@@ -43,13 +42,13 @@ func (c *Checker) feed() Feed {
 	return noFeed{}
 }
 
-// Cursor is a place in the changes of a replica; see [revocation.Changes].
+// Cursor is a position in the change feed of a replica; see [revocation.Changes].
 type Cursor struct {
 	Run      string
 	Position uint64
 }
 
-// Vouched is a token that the caller has verified: Signed, or else Payload.
+// Vouched is a token that the caller has verified. It is given by Signed or, if that is empty, by Payload.
 type Vouched struct {
 	Signed  string // the token without its signature and the dot before it
 	Payload string
@@ -67,7 +66,8 @@ func (v *Vouched) claims() (*revocation.Claims, error) {
 	return c, err
 }
 
-// whole returns Signed with a signature of one zero byte, or "". No claim depends on the signature.
+// whole returns Signed with a dummy signature, so that it parses as a token, or "" if Signed is empty. No claim depends
+// on the signature.
 func (v *Vouched) whole() string {
 	if v.Signed == "" {
 		return ""
@@ -80,35 +80,33 @@ type Synced struct {
 	Cursor
 	Changed  []revocation.Slot
 	FreshFor time.Duration
-	Holds    bool     // the replica has the writes that the caller knows of
+	Holds    bool     // the replica has the writes that the caller's consistency tokens name
 	Answers  []Leased // one for each token
 }
 
-// Leased is an answer that the caller may remember.
+// Leased is an answer with a lease, which says how long the caller may cache it and which changes invalidate it.
 type Leased struct {
 	Answer
 	Lease revocation.Lease
 }
 
-// NextChange returns a channel that is closed at the first change behind a cursor. It returns nil if there is one.
+// NextChange returns a channel that is closed at the first change after a cursor. It returns nil if there already is
+// such a change.
 func (c *Checker) NextChange(at Cursor) <-chan struct{} {
 	return c.feed().Changes().Next(at.Run, at.Position)
 }
 
-// Sync says which remembered verdicts have become void since a cursor, and judges tokens. ctx limits the wait for the
-// writes in after.
+// Sync reports which cached verdicts have been invalidated since a cursor, and checks tokens. ctx limits the wait for
+// the writes that the consistency tokens in after name.
 //
-// Each step sees at least what the one before it has promised. The position covers the writes in after and all that
-// the freshness stands for, and the verdicts have seen all changes up to the position.
+// The order of the steps matters. The feed position is read after Holds and FreshFor, so it includes every write that
+// those two results vouch for. The tokens are checked last, so their verdicts reflect all changes up to that position.
 func (c *Checker) Sync(ctx context.Context, from Cursor, after []string, tokens []Vouched) (s Synced) {
 	feed := c.feed()
 	changes := feed.Changes()
-	s.Holds = len(after) == 0 || feed.Holds(ctx, after) || faults.Mutant("sync-always-holds")
+	s.Holds = len(after) == 0 || feed.Holds(ctx, after)
 	s.FreshFor, s.Run = feed.FreshFor(), changes.Run()
 	s.Position, s.Changed = changes.Since(from.Run, from.Position)
-	if faults.Mutant("sync-fresh-last") {
-		s.FreshFor = feed.FreshFor()
-	}
 	if s.Holds {
 		after = nil
 	}
@@ -126,9 +124,6 @@ func (c *Checker) Sync(ctx context.Context, from Cursor, after []string, tokens 
 		if c.Sampled != nil {
 			c.Sampled(Sample{claims: claims, payload: tokens[i].Payload, text: tokens[i].whole()})
 		}
-	}
-	if faults.Mutant("sync-position-last") {
-		s.Position, s.Changed = changes.Since(from.Run, from.Position)
 	}
 	return s
 }

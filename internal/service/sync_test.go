@@ -41,7 +41,8 @@ func (r *racing) revoke(jti string) {
 }
 
 func (r *racing) moment() {
-	if r.moments--; r.moments == -1 {
+	r.moments--
+	if r.moments == -1 {
 		r.revoke("j")
 		r.arrived = true
 	}
@@ -102,7 +103,8 @@ func TestSyncOrder(t *testing.T) {
 			t.Errorf("moment %d: the earlier verdict still counts after %+v", moment, s)
 		}
 		a, next := s.Answers[0], c.Sync(t.Context(), s.Cursor, nil, nil)
-		if during = r.arrived; during && a.Status == Active && a.Lease.For > 0 && !voids(next) {
+		during = r.arrived
+		if during && a.Status == Active && a.Lease.For > 0 && !voids(next) {
 			t.Errorf("moment %d: Active is remembered at position %d, and then comes %+v", moment, s.Position, next)
 		}
 		verdicts[a.Status]++

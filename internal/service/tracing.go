@@ -16,15 +16,15 @@ import (
 // beganKey is the context key for the time at which the span of a write began.
 type beganKey struct{}
 
-// startSpan begins the span of a write. Many people may read traces, so a span has no claim, no name and no text of the
-// caller. Of the caller's trace data only traceparent counts.
+// startSpan begins the span of a write. Many people may read traces, so a span holds no claim, no caller name and no
+// string from the request. Of the caller's trace headers only traceparent is used.
 func (w *Writer) startSpan(ctx context.Context, by *Call) (_ context.Context, end func(error)) {
 	if w.cfg.Tracer == nil {
 		return ctx, func(error) {}
 	}
 	ctx = propagation.TraceContext{}.Extract(ctx, propagation.MapCarrier{"traceparent": by.Trace})
 	name, began := by.Method, time.Now()
-	attributes := []attribute.KeyValue{attribute.String("revokd.request", by.ID)} // as in the audit
+	attributes := []attribute.KeyValue{attribute.String("revokd.request", by.ID)} // the same id as in the audit log
 	if by.Service != "" {
 		name = by.Service + "/" + by.Method
 		attributes = append(attributes, attribute.String("rpc.system", "connect_rpc"),
@@ -34,14 +34,15 @@ func (w *Writer) startSpan(ctx context.Context, by *Call) (_ context.Context, en
 		trace.WithSpanKind(trace.SpanKindServer), trace.WithTimestamp(began), trace.WithAttributes(attributes...))
 	return context.WithValue(ctx, beganKey{}, began), func(err error) {
 		code := string(refusal.Of(err).Code)
-		if span.SetAttributes(attribute.String("revokd.code", code)); err != nil {
+		span.SetAttributes(attribute.String("revokd.code", code))
+		if err != nil {
 			span.SetStatus(codes.Error, code)
 		}
 		span.End()
 	}
 }
 
-// traceParts lets the node time the parts of a write that is sampled. end adds a span for each part.
+// traceParts makes the node measure the phases of a write, if the trace is sampled. end adds a span for each phase.
 func (w *Writer) traceParts(ctx context.Context, o *node.WriteOptions) (end func(requests int, r *Receipt, err error)) {
 	span := trace.SpanFromContext(ctx)
 	if !span.IsRecording() {
@@ -55,10 +56,10 @@ func (w *Writer) traceParts(ctx context.Context, o *node.WriteOptions) (end func
 		from, _ := ctx.Value(beganKey{}).(time.Time)
 		for _, part := range []struct {
 			name  string
-			ended time.Duration // since began; 0: the part has not ended
+			ended time.Duration // since began; 0: the phase has not ended
 		}{{"validate", timing.Validated}, {"journal commit", timing.Durable}, {"quorum ack", timing.Confirmed}} {
 			if part.ended == 0 && err == nil {
-				continue // an earlier call with the same idempotency key has done this part
+				continue // an earlier call with the same idempotency key has done this phase
 			}
 			_, child := w.cfg.Tracer.Start(ctx, part.name, trace.WithTimestamp(from))
 			if part.ended == 0 {

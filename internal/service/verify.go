@@ -12,47 +12,89 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// verify verifies a token that a caller has sent in a field. It also returns the token with [token.ErrExpired].
+// verify verifies a raw token; errors name the request's field. With [token.ErrExpired] it returns the token too.
 func (c *Checker) verify(ctx context.Context, field, raw string) (*token.Token, error) {
-	t, err := c.verifyByBothClocks(ctx, raw)
-	if errors.Is(err, token.ErrMalformed) && raw != "" { // only now, because most callers send nothing but the token
+	return c.verifyField(ctx, field, raw, nil)
+}
+
+// shortcut lets a check end as soon as the cache shows that its token is Active. The functions that take one then fill
+// in the answer, and return neither a token nor an error.
+type shortcut struct {
+	freshness Freshness
+	answer    *Answer
+}
+
+// verifyField is verify with a shortcut, which may be nil.
+func (c *Checker) verifyField(ctx context.Context, field, raw string, s *shortcut) (*token.Token, error) {
+	t, err := c.verifyByBothClocks(ctx, raw, s)
+	// Trim only after a failure, because most callers send the bare token.
+	if errors.Is(err, token.ErrMalformed) && raw != "" {
 		clean, unclear := revocation.Clean("token", raw)
 		if unclear != nil {
 			return nil, refusal.InField(field, unclear)
 		}
 		if clean != raw {
-			t, err = c.verifyByBothClocks(ctx, clean)
+			t, err = c.verifyByBothClocks(ctx, clean, s)
 		}
 	}
 	return t, refusal.InField(field, err)
 }
 
-// verifyByBothClocks verifies a token by the wall clock. While that clock is not believed, guarded time must agree.
-func (c *Checker) verifyByBothClocks(ctx context.Context, raw string) (*token.Token, error) {
+// verifyByBothClocks verifies a token by the wall clock. If that clock is suspect, it also verifies by guarded time
+// (the wall clock with jumps filtered out), and returns [node.ErrClock] if only one of them finds the token current.
+func (c *Checker) verifyByBothClocks(ctx context.Context, raw string, s *shortcut) (*token.Token, error) {
 	wall, believed := c.replica.Wall()
+	if believed && s != nil {
+		return c.verifyOrClear(ctx, raw, wall, s)
+	}
 	t, err := c.verifier.Verify(ctx, raw, wall)
 	if !believed {
 		if _, guarded := c.verifier.Verify(ctx, raw, c.replica.Now()); timely(err) != timely(guarded) {
 			return nil, node.ErrClock
 		}
 	}
+	c.setUser(t)
 	return t, err
 }
 
-// timely reports whether an error of the verifier has another cause than the time.
+func (c *Checker) setUser(t *token.Token) {
+	if t != nil && c.UserClaim != nil {
+		t.User = token.UserOf(t.Claims, c.UserClaim(t.Issuer))
+	}
+}
+
+// verifyOrClear takes the shortcut if it can. Otherwise it verifies the token, and caches a summary for the next check.
+func (c *Checker) verifyOrClear(ctx context.Context, raw string, now int64, s *shortcut) (*token.Token, error) {
+	var e token.Entry
+	if c.verifier.Find(raw, now, &e) {
+		if v := c.summaries.Clears(e.Summary, s.freshness); v.Status == revocation.Active {
+			s.answer.cached, s.answer.Verdict = e.Cached(), v
+			return nil, nil
+		}
+	}
+	t, err := c.verifier.VerifyEntry(ctx, &e)
+	if err == nil {
+		e.Summary = c.summaries.Summarize(t.Claims, e.Summary)
+		c.setUser(t) // after the summary, so that a change of the policy in between makes that void
+		e.Keep(t)
+	}
+	return t, err
+}
+
+// timely reports whether err is anything but a failed exp or nbf check.
 func timely(err error) bool {
 	return !errors.Is(err, token.ErrExpired) && !errors.Is(err, token.ErrNotYetValid)
 }
 
-// Text is a part of a request to an application, such as a header or a cookie.
+// Text is a string from a request to an application that may contain a token, such as a header or a cookie.
 type Text struct {
 	Value string
-	// Found says that Value is a token that a search has found. Otherwise only a plain token of a configured issuer is
-	// judged, and the answer [NoToken] asks the caller to search the text.
+	// Found says that the caller has already extracted the token, and Value is that token. Otherwise only a bare token
+	// of a configured issuer is checked, and the answer [NoToken] asks the caller to search Value for one.
 	Found        bool
 	OtherIssuers bool // a token of an issuer that is not configured counts as no token
 	Verified     bool // the caller has verified the token
-	Stranger     bool // with Verified: the caller is not trusted, and could ask about anybody
+	Stranger     bool // with Verified: the caller is not trusted, and could forge claims about any user
 }
 
 var (
@@ -60,23 +102,24 @@ var (
 	errStranger = errors.New("a stranger vouches for a token")
 )
 
-// longestScheme is the length of the longest scheme of HTTP, with some room. A token is longer.
+// longestScheme is the length of the longest HTTP auth scheme, with some margin. Any token is longer.
 const longestScheme = 20
 
-// notPlain are the errors for a text that may be something else than a token. They come before the costly signature.
+// notPlain lists the errors which suggest that a Text is not a bare token. The verifier returns them before the costly
+// signature check.
 var notPlain = []error{
 	token.ErrMalformed, token.ErrTooLarge, token.ErrUnsigned, token.ErrDuplicateClaim, token.ErrUnknownIssuer,
 	token.ErrAlgorithm,
 }
 
-// verifyText verifies the token in a text. It may stand behind a short word. Nearly all requests have that form, and
-// then a token that was seen before needs no search.
-func (c *Checker) verifyText(ctx context.Context, text *Text) (*token.Token, error) {
+// verifyText verifies the token in a Text, after skipping an auth scheme such as "Bearer". Nearly all requests have
+// that form, so a cached token is found without a search.
+func (c *Checker) verifyText(ctx context.Context, text *Text, s *shortcut) (*token.Token, error) {
 	raw := text.Value
 	if word, rest, ok := strings.Cut(raw, " "); ok && len(word) <= longestScheme {
 		raw = rest
 	}
-	t, err := c.verifyByBothClocks(ctx, raw)
+	t, err := c.verifyByBothClocks(ctx, raw, s)
 	switch {
 	case err == nil:
 	case !text.Found && slices.ContainsFunc(notPlain, func(e error) bool { return errors.Is(err, e) }),
@@ -86,7 +129,6 @@ func (c *Checker) verifyText(ctx context.Context, text *Text) (*token.Token, err
 	return t, err
 }
 
-// parse returns the claims of the token that the caller has verified.
 func (t *Text) parse() (*revocation.Claims, error) {
 	switch {
 	case !t.Found:

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"go.opentelemetry.io/otel/trace"
 	"golang.org/x/time/rate"
 
@@ -17,7 +19,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// The types that fronts share with the packages below.
+// Aliases for the protocol packages, which need not import the packages below this one.
 type (
 	Call     = access.Call
 	Result   = node.Result
@@ -28,21 +30,22 @@ type (
 // MaxOrders is the largest number of orders in one write.
 const MaxOrders = node.MaxBatch
 
-// maxUrgent is the largest write that may overtake the items of streams on the way to other nodes.
+// maxUrgent is the most orders that a write can have and still be replicated ahead of bulk writes.
 const maxUrgent = 64
 
 // WriterConfig configures a [Writer].
 type WriterConfig struct {
-	LogoutToken LogoutReader  // reads a logout token that a caller hands on; required
+	LogoutToken LogoutReader  // reads a logout token that a caller forwards; required
 	Deadline    time.Duration // the longest duration of a write; required
 	AnyIssuer   bool          // matches without iss are allowed; admins may always use them
-	// Panicked is told of a panic in a shared write, which has no caller to pass the panic to. Required.
+	// Panicked is called with a panic in a shared write, which has no single caller to pass the panic to. Required.
 	Panicked func(method string, value any)
 
 	Audit       *audit.Log   // nil: nothing is recorded
 	AuditValues bool         // record the values of claims, and not only their names
-	AuditGoOn   bool         // write also while the audit cannot be written
+	AuditGoOn   bool         // accept writes even while the audit log cannot be written
 	Tracer      trace.Tracer // nil: no spans
+	Logger      hclog.Logger // nil: no warnings
 }
 
 // Writer carries out orders on a node.
@@ -53,31 +56,33 @@ type Writer struct {
 	queue     writeQueue
 	strangers strangers
 	rotations rotations
+	voidLines *rate.Limiter // limits the warnings of logVoid, so that a bulk load cannot flood the log
 }
 
 // NewWriter returns a Writer for the node of a Checker.
 func NewWriter(c *Checker, cfg WriterConfig) *Writer {
 	w := &Writer{cfg: cfg, checker: c, node: c.node, rotations: newRotations()}
+	w.cfg.Logger, w.voidLines = cmp.Or(cfg.Logger, hclog.NewNullLogger()), rate.NewLimiter(rate.Every(time.Second), 10)
 	w.queue.writer, w.strangers.lines = w, rate.NewLimiter(strangersPerSecond, strangersAtOnce)
 	return w
 }
 
 // Options of [Writer.Write].
 type Options struct {
-	node.WriteOptions // without Writer and Timing
+	node.WriteOptions // Write sets the fields Writer and Timing itself
 
-	// FirstItem makes the orders part of a list, and is the position of the first one, from 1. An order in a list
-	// cannot be confirmed.
+	// FirstItem, if not 0, marks the orders as items of a list, and is the 1-based position of the first one. An order
+	// in a list cannot use a confirmation code.
 	FirstItem int
-	// Patient lets the write wait for the caller's rate, which is that of streams, instead of being refused.
+	// Patient selects the rate limit for streams, and makes a write over that limit wait instead of failing.
 	Patient bool
 	// Streamed acknowledges the orders when this node holds them. [Writer.Confirm] waits for the other nodes.
 	Streamed bool
-	// Shared lets a single order share a write with those of other connections. It gets the default options.
+	// Shared lets a single order join a group commit with other connections. The other options are then ignored.
 	Shared bool
 }
 
-// job is a write on its way.
+// job is the state of one write in progress.
 type job struct {
 	by      *Call
 	calls   []*Call // of a shared write: one for each order
@@ -85,15 +90,16 @@ type job struct {
 	options Options
 
 	results []Result
-	matches []revocation.Match               // of the orders that were resolved, if the audit records values
-	about   map[int][]revocation.Fingerprint // see [node.Node.About]; by the index of the order
+	matches []revocation.Match               // by the index of the order; nil unless AuditValues is set
+	about   map[int][]revocation.Fingerprint // search keys for the audit log, by the index of the order
 	receipt Receipt
 	err     error
 }
 
-// Write carries out orders in one durable write, and records them before it returns. Each order has a result, which
-// has the error if that order is refused. After an error nothing is acknowledged. If the error matches [node.ErrAck],
-// the receipt says which nodes have confirmed the write. The receipt is zero if no order reached the node.
+// Write carries out orders in one durable write, and records them in the audit log before it returns. It returns one
+// result for each order, with Err set if that order is refused. After an error nothing is acknowledged. If the error
+// matches [node.ErrAck], the receipt says which nodes have confirmed the write. The receipt is zero if no order reached
+// the node.
 func (w *Writer) Write(ctx context.Context, by Call, orders []Order, o Options) ([]Result, Receipt, error) {
 	j := &job{by: &by, orders: orders, options: o}
 	if o.Shared && len(orders) == 1 && by.Err == nil {
@@ -104,7 +110,7 @@ func (w *Writer) Write(ctx context.Context, by Call, orders []Order, o Options) 
 	return j.results, j.receipt, j.err
 }
 
-// run takes a job through all steps. The step in the middle is that of a write, or of a rehearsal.
+// run wraps step, which is a write or a dry run, in the deadline, the trace span and the audit log.
 func (w *Writer) run(ctx context.Context, j *job, event string, step func(context.Context, *job) error) {
 	if end, limited := ctx.Deadline(); !limited || time.Until(end) > w.cfg.Deadline {
 		var cancel context.CancelFunc
@@ -115,7 +121,7 @@ func (w *Writer) run(ctx context.Context, j *job, event string, step func(contex
 		j.by.ID = audit.NewRequestID()
 	}
 	ctx, endSpan := w.startSpan(ctx, j.by)
-	j.results, j.err = make([]Result, len(j.orders)), refusal.ErrPanic // unless step returns
+	j.results, j.err = make([]Result, len(j.orders)), refusal.ErrPanic // this error remains if step panics
 	defer func() {
 		j.err = cmp.Or(j.err, w.record(ctx, j, event))
 		if j.err == nil && len(j.results) == 1 && j.options.FirstItem == 0 {
@@ -131,7 +137,7 @@ func (w *Writer) run(ctx context.Context, j *job, event string, step func(contex
 	j.err = step(ctx, j)
 }
 
-// resolve returns the requests of the orders that are not refused, and the index of each order.
+// resolve returns the requests for the orders that are not refused. requests[i] comes from j.orders[index[i]].
 func (w *Writer) resolve(ctx context.Context, j *job) (requests []revocation.Request, index []int, err error) {
 	requests, index = make([]revocation.Request, 0, len(j.orders)), make([]int, 0, len(j.orders))
 	if w.cfg.AuditValues {
@@ -139,8 +145,10 @@ func (w *Writer) resolve(ctx context.Context, j *job) (requests []revocation.Req
 	}
 	for i := range j.orders {
 		r, err := w.Resolve(ctx, j.by.Caller, &j.orders[i])
-		if j.results[i].Err = err; err == nil {
-			if requests, index = append(requests, r), append(index, i); j.matches != nil {
+		j.results[i].Err = err
+		if err == nil {
+			requests, index = append(requests, r), append(index, i)
+			if j.matches != nil {
 				j.matches[i] = r.Match
 			}
 			if about := w.node.About(r.Match); about != nil {
@@ -156,7 +164,7 @@ func (w *Writer) resolve(ctx context.Context, j *job) (requests []revocation.Req
 	return requests, index, nil
 }
 
-// commit is the only caller of [node.Node.Write].
+// commit resolves the job's orders and writes them. It is the only caller of [node.Node.Write].
 func (w *Writer) commit(ctx context.Context, j *job) error {
 	requests, index, err := w.resolve(ctx, j)
 	if len(requests) == 0 {
@@ -178,12 +186,22 @@ func (w *Writer) commit(ctx context.Context, j *job) error {
 			r.Err = w.toConfirm(r.Err, list)
 		}
 		j.results[index[i]] = r
+		w.logVoid(j.by, r.Notes())
 	}
 	j.receipt = receipt
 	return err
 }
 
-// author returns the caller for the limits of writes. If callers need no credential, each of them is an admin.
+// logVoid warns of a write that matches no token, because few callers read the notes of a successful call.
+func (w *Writer) logVoid(by *Call, notes []revocation.Note) {
+	if i := slices.IndexFunc(notes, revocation.Note.Void); i >= 0 && w.voidLines.Allow() {
+		w.cfg.Logger.Warn("a write was stored, but matches no token",
+			"method", by.Method, "request", by.ID, "kind", notes[i].Kind, "hint", notes[i].Message)
+	}
+}
+
+// author returns the identity by which the node applies write limits. by is nil if the node requires no credentials,
+// and such a caller counts as an admin.
 func author(by *access.Caller, patient bool) *node.Writer {
 	a := node.Writer{Remote: true, Admin: true}
 	if by != nil {
@@ -193,13 +211,14 @@ func author(by *access.Caller, patient bool) *node.Writer {
 	return &a
 }
 
-// ConfirmError asks the caller to repeat an order with a code, and says how much the node holds.
+// ConfirmError asks the caller to repeat an order with a confirmation code. It adds the size of the node's table.
 type ConfirmError struct {
 	*admission.ConfirmError
 	LiveRecords, LiveShapes int
 }
 
-// toConfirm adds what a caller needs for a confirmation. It returns other errors unchanged.
+// toConfirm converts a demand for confirmation into a [ConfirmError], or into a plain refusal for an item of a list. It
+// returns other errors unchanged.
 func (w *Writer) toConfirm(err error, list bool) error {
 	asked, ok := errors.AsType[*admission.ConfirmError](err)
 	switch {
@@ -212,7 +231,7 @@ func (w *Writer) toConfirm(err error, list bool) error {
 	return &ConfirmError{asked, table.Items, table.LiveShapes}
 }
 
-// Rehearse takes the steps of Write for one order, and changes nothing.
+// Rehearse is a dry run of Write for one order: it takes the same steps and changes nothing.
 func (w *Writer) Rehearse(ctx context.Context, by Call, o Order) (would node.Rehearsal, err error) {
 	j := &job{by: &by, orders: []Order{o}}
 	w.run(ctx, j, "rehearsal", func(ctx context.Context, j *job) error {
@@ -226,7 +245,8 @@ func (w *Writer) Rehearse(ctx context.Context, by Call, o Order) (would node.Reh
 	return would, j.err
 }
 
-// Confirm waits until enough nodes hold the streamed writes of a call, and records that. items is their number.
+// Confirm waits until enough nodes hold the streamed writes of a call, and audits the result. items is the number of
+// those writes.
 func (w *Writer) Confirm(ctx context.Context, by Call, at []Position, items int64, o Options) (Receipt, error) {
 	receipt, err := w.node.Confirm(ctx, at, o.Ack, o.AckTimeout)
 	unaudited := w.append(ctx, 1, func(_ int, e *audit.Event) {
@@ -253,10 +273,11 @@ func (w *Writer) Holders(ctx context.Context, at []Position) (*Receipt, error) {
 // Change describes a change of the cluster for the audit.
 type Change struct{ What, Name string }
 
-// Change runs a change of the cluster with the steps of a write: it tests the audit, traces and records.
+// Change runs do, an administrative change of the cluster, with the same tracing and auditing as a write. It refuses
+// the change if the audit log cannot be written.
 func (w *Writer) Change(ctx context.Context, by Call, c Change, do func(context.Context) error) (err error) {
 	ctx, endSpan := w.startSpan(ctx, &by)
-	err = refusal.ErrPanic // unless do returns
+	err = refusal.ErrPanic // this error remains if do panics
 	defer func() {
 		unaudited := w.append(ctx, 1, func(_ int, e *audit.Event) {
 			begin(e, "cluster", &by)

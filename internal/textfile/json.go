@@ -10,9 +10,8 @@ import (
 	"unicode/utf8"
 )
 
-// JSON returns a text with blanks in the place of what people write into JSON and the standard does
-// not have: comments, and a comma behind the last element. What is left keeps its place, so that a
-// position in an error is right.
+// JSON replaces comments and trailing commas, which people write but standard JSON forbids, with spaces. All other
+// bytes keep their offsets, so that positions in errors stay right.
 func JSON(b []byte) []byte {
 	s := stripper{out: make([]byte, 0, len(b))}
 	for _, c := range b {
@@ -22,13 +21,13 @@ func JSON(b []byte) []byte {
 	return s.out
 }
 
-// JSONReader is [JSON] for a text of any length.
+// JSONReader is the streaming form of [JSON].
 func JSONReader(r io.Reader) io.Reader { return &jsonReader{in: bufio.NewReaderSize(r, 64<<10)} }
 
 type jsonReader struct {
 	in    *bufio.Reader
 	strip stripper
-	read  int // bytes of strip.out
+	read  int // bytes of strip.out that have been returned
 	err   error
 }
 
@@ -37,7 +36,8 @@ func (r *jsonReader) Read(p []byte) (int, error) {
 		r.strip.out, r.read = r.strip.out[:0], 0
 		for len(r.strip.out) < len(p) && r.err == nil {
 			var c byte
-			if c, r.err = r.in.ReadByte(); r.err == nil {
+			c, r.err = r.in.ReadByte()
+			if r.err == nil {
 				r.strip.add(c)
 			}
 		}
@@ -53,12 +53,12 @@ func (r *jsonReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// stripper takes a text byte by byte.
+// stripper is the state machine behind [JSON]. It takes its input byte by byte.
 type stripper struct {
 	out     []byte
-	held    []byte // a comma and the blanks behind it, or a slash that may begin a comment
-	within  byte   // '"', '/' for a comment to the end of the line, '*' for another one, 0
-	last    byte   // in a comment or text
+	held    []byte // pending output: a comma and the spaces after it, or a slash that may begin a comment
+	within  byte   // '"' in a string, '/' in a line comment, '*' in a block comment, otherwise 0
+	last    byte   // the previous byte, within a comment or string
 	slashed bool   // held ends with a slash
 }
 
@@ -70,7 +70,7 @@ func (s *stripper) add(c byte) {
 			s.within = 0
 		}
 		if s.last == '\\' {
-			c = 0 // it is escaped, and escapes nothing
+			c = 0 // an escaped backslash does not escape the next byte
 		}
 		s.last = c
 		return
@@ -126,8 +126,8 @@ func (s *stripper) flush() {
 	s.held = s.held[:0]
 }
 
-// JSONError returns an error of encoding/json about a text with the line that it is about, and with
-// a cause that it does not see.
+// JSONError adds the line number in b to an error from encoding/json. It also gives clearer messages for empty input
+// and for typographic quotes.
 func JSONError(b []byte, err error) error {
 	var syntax *json.SyntaxError
 	var typed *json.UnmarshalTypeError

@@ -8,8 +8,7 @@ import (
 	"strings"
 )
 
-// Value returns a setting without what files of variables and manifests leave around it: blanks, a
-// carriage return, quotes.
+// Value trims the white space and the quotes that env files and manifests leave around a setting.
 func Value(s string) string {
 	s = strings.TrimSpace(s)
 	if n := len(s); n >= 2 && (s[0] == '"' || s[0] == '\'') && s[n-1] == s[0] {
@@ -18,9 +17,9 @@ func Value(s string) string {
 	return s
 }
 
-// Path returns the file that a setting names. A relative one lies in dir, and ~ is the home
-// directory, as in a shell, which does not see what stands in a file, a variable or behind a sign
-// of equality. A file that is there under the name as it stands is taken, whatever it begins with.
+// Path resolves the file name in a setting. A relative name is relative to dir. A leading ~ is expanded to the home
+// directory, because a shell does not do that in files, in variables or after "=". If a file exists under the literal
+// name, that file is used.
 func Path(dir, name string) (string, error) {
 	place := func(name string) string {
 		if dir != "" && !filepath.IsAbs(name) {
@@ -42,7 +41,8 @@ func Path(dir, name string) (string, error) {
 	home, err := os.UserHomeDir()
 	if whose != "~" {
 		var u *user.User
-		if u, err = user.Lookup(whose[1:]); err == nil {
+		u, err = user.Lookup(whose[1:])
+		if err == nil {
 			home = u.HomeDir
 		}
 	}

@@ -1,9 +1,8 @@
-// Package textfile reads text as people save it.
+// Package textfile reads text files and settings in the forms in which people write them.
 //
-// Editors, spreadsheets and shells write the same text as UTF-8 with or without a byte-order mark,
-// or as UTF-16. All of them are read as the same UTF-8. What is no such text is refused by name,
-// with what to do about it: a legacy code page, an Excel workbook, an archive. No error quotes the
-// text.
+// Editors, spreadsheets and shells save text as UTF-8 with or without a byte-order mark, or as UTF-16. All of these are
+// decoded to UTF-8. Other formats, such as a legacy code page, an Excel workbook or an archive, are refused with an
+// error that names the format and the remedy. No error quotes the content.
 //
 // Nothing here keeps state between calls, and every function may be called by any number of goroutines.
 package textfile
@@ -21,14 +20,14 @@ import (
 	"unicode/utf8"
 )
 
-// Errors a caller can decide by.
+// The errors of this package.
 var (
 	ErrNotText  = errors.New("malformed: not a text file in UTF-8")
 	ErrTooLarge = errors.New("too large")
 )
 
-// Read returns the text of a file of at most limit bytes. Errors match [ErrNotText] or
-// [ErrTooLarge], or are those of the file; all of them name it.
+// Read returns the content of a file of at most limit bytes as UTF-8. Errors match [ErrNotText] or [ErrTooLarge], or
+// come from the file system; all of them name the file.
 func Read(path string, limit int64) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -58,7 +57,7 @@ func ReadAll(r io.Reader, limit int64) ([]byte, error) {
 	return b, Check(b)
 }
 
-// Check refuses text that is not UTF-8, and what no text has in it.
+// Check returns an error if b is not valid UTF-8 or contains a zero byte.
 func Check(b []byte) error {
 	if i := bytes.IndexByte(b, 0); i >= 0 {
 		return fmt.Errorf("%w: line %d has a zero byte in it", ErrNotText, lineOf(b, i))
@@ -77,12 +76,12 @@ func Check(b []byte) error {
 	return fmt.Errorf("%w: line %d %s", ErrNotText, lineOf(b, i), CodePage)
 }
 
-// CodePage says of text that is not UTF-8 what it seems to be.
+// CodePage is the end of the error message for text that is not valid UTF-8.
 const CodePage = "seems to be in Windows-1252 or another legacy code page: save it again with the encoding UTF-8"
 
 func lineOf(b []byte, at int) int { return 1 + bytes.Count(b[:at], []byte("\n")) }
 
-// signatures are how files begin that people take for text.
+// signatures lists the magic bytes of file formats that people mistake for text.
 var signatures = []struct{ begin, is string }{
 	{"PK\x03\x04", "it is an Excel workbook or another ZIP archive: save what is in it as CSV UTF-8 or text"},
 	{"\xd0\xcf\x11\xe0", "it is an Excel or Word document: save it as CSV UTF-8 or text"},
@@ -96,9 +95,8 @@ var signatures = []struct{ begin, is string }{
 
 const mark = "\uFEFF" // the byte-order mark, in UTF-8 EF BB BF
 
-// NewReader returns a reader of the same text in UTF-8, without a byte-order mark. Text that begins
-// like UTF-8 is passed on as it is, without a look at the rest: see [Check]. Errors match
-// [ErrNotText] or are those of r.
+// NewReader returns a reader that decodes r to UTF-8, without a byte-order mark. Input that starts like UTF-8 is passed
+// through without validation: see [Check]. Errors match [ErrNotText] or are those of r.
 func NewReader(r io.Reader) io.Reader {
 	return &reader{in: bufio.NewReaderSize(r, 64<<10)}
 }
@@ -107,7 +105,7 @@ type reader struct {
 	in    *bufio.Reader
 	began bool
 	order binary.ByteOrder // of UTF-16; nil: the text is UTF-8
-	high  rune             // the first half of a pair, whose second half comes
+	high  rune             // a pending high surrogate, or 0
 	buf   []byte
 	out   []byte // the part of buf that has not been read
 }
@@ -132,7 +130,7 @@ func (r *reader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// begin finds out what the text is in.
+// begin detects the encoding from the first bytes, and skips a byte-order mark.
 func (r *reader) begin() error {
 	head, err := r.in.Peek(8)
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -151,7 +149,7 @@ func (r *reader) begin() error {
 		skip, r.order = 2, binary.LittleEndian
 	case bytes.HasPrefix(head, []byte("\xfe\xff")):
 		skip, r.order = 2, binary.BigEndian
-	case len(head) < 2: // and no text has a zero byte
+	case len(head) < 2: // too short for the cases below, which detect UTF-16 by a zero byte
 	case head[0] != 0 && head[1] == 0:
 		r.order = binary.LittleEndian
 	case head[0] == 0 && head[1] != 0:
@@ -161,7 +159,7 @@ func (r *reader) begin() error {
 	return err
 }
 
-// decode turns what has been read of UTF-16 into UTF-8.
+// decode converts the buffered UTF-16 input to UTF-8 in r.out.
 func (r *reader) decode() error {
 	if b, err := r.in.Peek(2); err != nil {
 		if errors.Is(err, io.EOF) && (len(b) == 1 || r.high != 0) {
@@ -178,7 +176,8 @@ func (r *reader) decode() error {
 		c := rune(r.order.Uint16(b[i:]))
 		switch {
 		case r.high != 0:
-			if c = utf16.DecodeRune(r.high, c); c == utf8.RuneError {
+			c = utf16.DecodeRune(r.high, c)
+			if c == utf8.RuneError {
 				return fmt.Errorf("%w: it is UTF-16 with half a character in it", ErrNotText)
 			}
 			r.high = 0
@@ -193,5 +192,5 @@ func (r *reader) decode() error {
 	return err
 }
 
-// TrimMark returns a line without the byte-order mark that files leave in the middle when they are put together.
+// TrimMark removes a leading byte-order mark from a line. Concatenating files leaves such marks in the middle.
 func TrimMark(line string) string { return strings.TrimPrefix(line, mark) }

@@ -28,11 +28,11 @@ var units = map[string]time.Duration{
 
 var (
 	part = regexp.MustCompile(`^(\d{1,9}(?:\.\d{1,9})?)\s*([A-Za-z]+)\s*`)
-	// iso is without months and years, which differ in length.
+	// iso matches ISO 8601 durations without months and years, whose lengths vary.
 	iso = regexp.MustCompile(`^P((?:\d+W)?(?:\d+D)?)(?:T((?:\d+H)?(?:\d+M)?(?:\d+(?:\.\d+)?S)?))?$`)
 )
 
-// Duration reads a duration as Go writes it, with days and weeks, or as people do: 7 days, 1h 30min, P7D.
+// Duration parses a duration in Go's syntax extended by days and weeks, or in forms such as 7 days, 1h 30min and P7D.
 func Duration(s string) (time.Duration, error) {
 	s = bare(s)
 	if d, err := time.ParseDuration(s); err == nil {
@@ -49,7 +49,7 @@ func Duration(s string) (time.Duration, error) {
 	}
 	for rest != "" {
 		m := part.FindStringSubmatch(rest)
-		if m == nil || m[2] == "M" { // minutes to some, months to others
+		if m == nil || m[2] == "M" { // "M" is ambiguous: minutes or months
 			return 0, errDuration
 		}
 		n, err := strconv.ParseFloat(m[1], 64)
@@ -66,9 +66,8 @@ func Duration(s string) (time.Duration, error) {
 	return sum, nil
 }
 
-// Time reads a time as RFC 3339 has it, or as programs and databases write it: with a blank in the
-// place of the T, without seconds, or as in an HTTP header. One without a time zone is refused,
-// because nobody knows which is meant.
+// Time parses a time in RFC 3339, or as programs and databases write it: with a space in place of the T, without
+// seconds, or as in an HTTP header. A time without a time zone is refused as ambiguous.
 func Time(s string) (time.Time, error) {
 	s = bare(s)
 	if t, err := time.Parse(time.RFC3339Nano, s); err == nil {
@@ -76,7 +75,8 @@ func Time(s string) (time.Time, error) {
 	}
 	for _, layout := range []string{time.RFC1123, time.RFC1123Z, time.UnixDate} {
 		t, err := time.Parse(layout, s)
-		if name, _ := t.Zone(); err == nil && (layout == time.RFC1123Z || name == "UTC" || name == "GMT") { // Go takes any other name for UTC
+		// time.Parse silently gives an unknown zone name the offset 0, so accept only UTC, GMT and numeric offsets.
+		if name, _ := t.Zone(); err == nil && (layout == time.RFC1123Z || name == "UTC" || name == "GMT") {
 			return t, nil
 		}
 	}
@@ -103,7 +103,7 @@ func Time(s string) (time.Time, error) {
 	return time.Time{}, errTime
 }
 
-// bare is [Value], with a minus in the place of a dash.
+// bare is [Value], and also replaces a leading Unicode minus or en dash with "-".
 func bare(s string) string {
 	s = Value(s)
 	for _, dash := range []string{"\u2212", "\u2013"} {

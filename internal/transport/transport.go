@@ -1,7 +1,9 @@
-// Package transport connects clients, nodes and commands to the API of a node. It uses HTTP/2, which streams in both directions need.
+// Package transport connects clients, nodes and commands to the API of a node. It uses HTTP/2, which bidirectional
+// streams need.
 //
-// It sends each message of a Connect stream in one piece. Connect itself writes the five bytes before a message separately. That would cost a frame, a TLS
-// record, a packet and a wake-up of the receiver. A Transport may be used concurrently. Its zero value is not usable.
+// It sends each message of a Connect stream in one write. Connect itself writes a message's five-byte prefix
+// separately, which would cost a frame, a TLS record, a packet and a wake-up of the receiver. A Transport may be used
+// concurrently. Its zero value is not usable.
 package transport
 
 import (
@@ -20,19 +22,21 @@ import (
 
 const (
 	dialTimeout = 3 * time.Second
-	// idleTimeout is how long an unused connection is kept. It is shorter than on nodes, so that no call uses a connection that the node is closing.
+	// idleTimeout is how long an unused connection is kept. It is shorter than the server's idle timeout, so that no
+	// call uses a connection that the server is closing.
 	idleTimeout = 90 * time.Second
-	// frameBytes is the largest accepted frame. It has room for most messages of replication, which the default of 16 KiB would split.
+	// frameBytes is the largest accepted frame. It has room for most messages of replication, which the default of 16
+	// KiB would split.
 	frameBytes = 256 << 10
 )
 
-// Transport sends streams message by message. Close ends all its connections. [http.Transport] can close only idle ones, which excludes connections that are
-// being dialed or have just lost their last stream.
+// Transport is an [http.Transport] that sends each stream message in one write, and whose Close ends all connections.
+// CloseIdleConnections alone would miss those that are being dialed or have just lost their last stream.
 type Transport struct {
 	*http.Transport
-	secure bool // net/http also makes a TLS configuration where there is no TLS
+	secure bool // whether TLS is used; net/http sets TLSClientConfig even without TLS
 
-	endDials context.CancelFunc // net/http lets a dial outlive its request
+	endDials context.CancelFunc // cancels all dials, which net/http lets outlive their requests
 
 	mu      sync.Mutex
 	open    map[*conn]struct{}
@@ -40,8 +44,8 @@ type Transport struct {
 	closed  bool
 }
 
-// New returns a transport that identifies itself with cfg, or uses no TLS if cfg is nil. It notices a dead connection within seconds. dial opens connections.
-// If it is nil, a dialer with a timeout of 3 s is used.
+// New returns a transport that identifies itself with cfg, or uses no TLS if cfg is nil. It notices a dead connection
+// within seconds. dial opens connections. If it is nil, a dialer with a timeout of 3 s is used.
 func New(cfg *tls.Config, dial func(ctx context.Context, network, addr string) (net.Conn, error)) *Transport {
 	if dial == nil {
 		dial = (&net.Dialer{Timeout: dialTimeout}).DialContext
@@ -49,7 +53,7 @@ func New(cfg *tls.Config, dial func(ctx context.Context, network, addr string) (
 	dials, endDials := context.WithCancel(context.Background())
 	t := &Transport{secure: cfg != nil, open: map[*conn]struct{}{}, endDials: endDials}
 	t.dialing = map[chan struct{}]struct{}{}
-	// The configuration is copied, because the transport adds its protocols and callers may share it.
+	// cfg is cloned, because http.Transport adds to its NextProtos and callers may share it.
 	t.Transport = &http.Transport{
 		Protocols: new(http.Protocols), TLSClientConfig: cfg.Clone(), TLSHandshakeTimeout: 5 * time.Second, IdleConnTimeout: idleTimeout,
 		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -74,7 +78,7 @@ func New(cfg *tls.Config, dial func(ctx context.Context, network, addr string) (
 	}
 	t.Protocols.SetUnencryptedHTTP2(cfg == nil)
 	t.Protocols.SetHTTP2(cfg != nil)
-	t.Protocols.SetHTTP1(cfg != nil) // for gateways without HTTP/2: single calls work, streams in both directions do not
+	t.Protocols.SetHTTP1(cfg != nil) // for gateways without HTTP/2: unary calls work, bidirectional streams do not
 	return t
 }
 
@@ -90,16 +94,17 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return t.Transport.RoundTrip(r)
 }
 
-// Refused finds out whether a call to the server at addr (host:port) has failed because the server refuses our certificate. It returns the TLS alert
-// ([net.OpError] "remote error"), or nil.
+// Refused finds out whether a call to the server at addr (host:port) has failed because the server refuses our
+// certificate. It returns the TLS alert ([net.OpError] "remote error"), or nil.
 //
-// A TLS 1.3 server checks the certificate after the client's handshake, when the client may have sent a request already. net/http does not always report why
-// the connection has ended. If the failure leaves the reason open, Refused connects once more, for at most 3 s, and sends no
-// request.
+// A TLS 1.3 server checks the certificate after the client's handshake, when the client may have sent a request
+// already. net/http does not always report why the connection has ended. If failure, the call's error, does not tell,
+// Refused connects once more, for at most 3 s, and sends no request.
 func (t *Transport) Refused(ctx context.Context, addr string, failure error) error {
 	op, _ := errors.AsType[*net.OpError](failure)
 	switch {
-	case !t.secure || errors.Is(failure, context.DeadlineExceeded) || op != nil && op.Op == "dial": // the handshake was not reached
+	// The failure cannot be a rejected certificate.
+	case !t.secure || errors.Is(failure, context.DeadlineExceeded) || op != nil && op.Op == "dial":
 		return nil
 	case op != nil && op.Op == "remote error":
 		return op
@@ -118,8 +123,9 @@ func (t *Transport) Refused(ctx context.Context, addr string, failure error) err
 	}
 	cfg.NextProtos = []string{"h2"}
 	c := tls.Client(raw, cfg)
-	if err = c.HandshakeContext(ctx); err == nil {
-		_, err = c.Read(make([]byte, 1)) // a server that accepts us sends its settings
+	err = c.HandshakeContext(ctx)
+	if err == nil {
+		_, err = c.Read(make([]byte, 1)) // a server that accepts the certificate sends its HTTP/2 SETTINGS
 	}
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" {
 		return op
@@ -138,7 +144,8 @@ func (t *Transport) Close() error {
 	for _, c := range open {
 		_ = c.Close() // the connection is not used any more, so errors do not matter
 	}
-	// A dial may succeed just as it is ended. The wait has a limit, because a caller's dialer may ignore its context.
+	// Wait for the dials, because one may succeed despite being canceled. Limit the wait: a dialer may ignore its
+	// context.
 	limit := time.After(dialTimeout)
 	for _, ended := range dialing {
 		select {
@@ -150,7 +157,7 @@ func (t *Transport) Close() error {
 	return nil
 }
 
-// beginDial makes a dial known to Close. It returns false if the transport is closed.
+// beginDial registers a dial, so that Close can wait for it. It returns false if the transport is closed.
 func (t *Transport) beginDial() (end func(), ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -179,7 +186,7 @@ func (t *Transport) add(c net.Conn) (net.Conn, error) {
 	return held, nil
 }
 
-// conn is a connection that its transport knows until it is closed.
+// conn is a connection that its Transport tracks until it is closed.
 type conn struct {
 	net.Conn
 	of *Transport
@@ -193,11 +200,11 @@ func (c *conn) Close() error {
 	return err
 }
 
-// headBytes is the number of bytes before each message: flags 1, length 4.
+// headBytes is the size of the prefix of each message: 1 byte of flags and 4 of length.
 const headBytes = 5
 
-// envelopes reads a stream of messages. No read ends between the bytes before a message and the message itself, which the writer sends immediately
-// afterwards.
+// envelopes wraps the body of a Connect stream, so that one Read returns a message's prefix together with the start of
+// the message. The writer sends the message right after the prefix, so this does not block for long.
 type envelopes struct {
 	io.ReadCloser
 	left   uint32 // bytes of the current message that were not read yet
@@ -217,7 +224,8 @@ func (e *envelopes) Read(p []byte) (n int, err error) {
 		if n, err = io.ReadFull(e.ReadCloser, p[:headBytes]); err != nil {
 			return n, err
 		}
-		if e.left = binary.BigEndian.Uint32(p[1:]); e.left == 0 {
+		e.left = binary.BigEndian.Uint32(p[1:])
+		if e.left == 0 {
 			return n, nil
 		}
 	}

@@ -27,7 +27,8 @@ func (w *written) Read(p []byte) (int, error) {
 		return 0, io.EOF
 	}
 	n := copy(p, w.parts[0])
-	if w.parts[0] = w.parts[0][n:]; len(w.parts[0]) == 0 {
+	w.parts[0] = w.parts[0][n:]
+	if len(w.parts[0]) == 0 {
 		w.parts = w.parts[1:]
 	}
 	return n, nil

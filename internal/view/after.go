@@ -16,7 +16,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Position names a record by its origin and its number. A replica that has reached the position holds the record and all earlier ones of the origin.
+// Position identifies a record by its origin (one run of the node that wrote it) and its sequence number. A replica
+// that has reached the position holds that record and all earlier ones of the origin.
 type Position struct {
 	Origin replication.OriginID
 	Number uint64
@@ -24,31 +25,33 @@ type Position struct {
 
 // Limits of the header Revokd-After.
 const (
-	// AfterLife is how long a text counts: an hour. Replicas forget an origin later than that. So an origin that a replica does not know is always one that it has
-	// not met yet.
+	// AfterLife is how long a consistency token is valid: an hour. Replicas remember an origin (one run of a node) for
+	// longer, so if a valid token names an unknown origin, the replica has yet to hear of it and has not forgotten it.
 	AfterLife = replication.ForgetAfter / 2
-	// MaxAfter is the length of all texts of a check together, in bytes.
+	// MaxAfter limits the total length of the consistency tokens of one check, in bytes.
 	MaxAfter = 2048
-	// AfterWait is how long a check waits for the writes that its caller knows of. It never takes more than half of the time that the caller has left.
+	// AfterWait is how long a check waits for the writes that its consistency tokens name. The wait never takes more
+	// than half of the caller's remaining time.
 	AfterWait = 500 * time.Millisecond
 	// MaxWaiting is how many checks may wait at the same time. Further ones are answered at once.
 	MaxWaiting = 1024
 
-	maxPositions = 64 // in one text
-	minText      = 32 // bytes; the texts of version 1 are longer
+	maxPositions = 64 // per consistency token
+	minToken     = 32 // bytes; every token of version 1 is longer
 )
 
-// After makes the texts of the header Revokd-After, and reads them. A text stands for the positions of a write.
+// After encodes and decodes the consistency tokens of the header Revokd-After. A token names the positions of a write,
+// so that a later check on any replica can wait for that write (read-your-writes).
 //
-// The texts are encrypted and authenticated with a key that is derived from the first fingerprint key of the cluster. That key never changes, and every node
-// and every client replica has it, so a change of the fingerprint keys does not concern the texts. Nobody else can make a text, or learn from one how much is
-// revoked.
+// Tokens are encrypted and authenticated with a key derived from the cluster's first fingerprint key. Every node and
+// client replica keeps that key forever, so key rotation does not affect tokens. Outsiders can neither forge a token
+// nor learn from one how much is revoked.
 //
-// A text is the version "1" and, in base32, the AES-GCM encryption of the time, 4 bytes, and of the positions: origin, 8 bytes, and number, a varint. Texts of
-// other versions are ignored. So a release that introduces a version must send version 1 too, separated by a comma, until all nodes and clients know the new
-// one.
+// A token is the version "1" followed by the base32 of an AES-GCM ciphertext. The plaintext is the Unix time (4 bytes),
+// then for each position the origin (8 bytes) and the number (uvarint). Tokens of other versions are ignored, so a
+// release that adds a version must also send version 1, after a comma, until all nodes and clients know the new one.
 //
-// Each replica has an After of its own, which also counts the checks that wait.
+// Each replica has its own After, which also counts the waiting checks.
 type After struct {
 	aead    cipher.AEAD
 	waiting atomic.Int32
@@ -56,10 +59,10 @@ type After struct {
 
 const afterVersion = "1"
 
-// afterEncoding has one case. Random base64 can look like the beginning of a JWT, for which people search logs.
+// afterEncoding is base32, because random base64 can look like the start of a JWT and trip secret scanners in logs.
 var afterEncoding = base32.StdEncoding.WithPadding(base32.NoPadding)
 
-// NewAfter returns the After of a cluster.
+// NewAfter returns an After whose key is derived from first, the cluster's original key for hashing claims.
 func NewAfter(first revocation.Key) *After {
 	key := sha256.Sum256(append([]byte("revokd after\x00"), first[:]...))
 	block, _ := aes.NewCipher(key[:16]) // errors are impossible: the key has the right length, and the cipher is AES
@@ -67,7 +70,8 @@ func NewAfter(first revocation.Key) *After {
 	return &After{aead: aead}
 }
 
-// Text returns the text for a list of positions. now is guarded time. The text is empty if there are no positions, or too many.
+// Text returns the consistency token for a list of positions, or "" if there are none or too many. now is in Unix
+// milliseconds, from the clock that ignores forward jumps ([clock.Guard]).
 func (a *After) Text(list []Position, now int64) string {
 	if len(list) == 0 || len(list) > maxPositions {
 		return ""
@@ -80,8 +84,9 @@ func (a *After) Text(list []Position, now int64) string {
 	return afterVersion + afterEncoding.EncodeToString(a.aead.Seal(nil, nil, b, nil))
 }
 
-// Read returns the positions in the values of a header. Each value may have several texts, separated by commas. Texts that no node of this cluster has made,
-// and those older than [AfterLife], are ignored. ok is false if the values are too long to be read.
+// Read returns the positions named by the values of a Revokd-After header. Each value may have several consistency
+// tokens, separated by commas. Tokens that this cluster did not issue, or that are older than [AfterLife], are ignored.
+// ok is false if the tokens exceed [MaxAfter].
 func (a *After) Read(values []string, now int64) (list []Position, ok bool) {
 	if !Readable(values) {
 		return nil, false
@@ -92,23 +97,25 @@ func (a *After) Read(values []string, now int64) (list []Position, ok bool) {
 	return list, true
 }
 
-// Readable reports whether the values of a header are short enough to be read.
+// Readable reports whether the consistency tokens in the header values stay within [MaxAfter].
 func Readable(values []string) bool {
 	size := 0
 	for text := range SplitAfter(values) {
-		if size += len(text); size > MaxAfter {
+		size += len(text)
+		if size > MaxAfter {
 			return false
 		}
 	}
 	return true
 }
 
-// SplitAfter returns the texts in the values of a header, without what is too short for a text of any version.
+// SplitAfter yields the consistency tokens in the header values. It skips items too short to be a token of any version.
 func SplitAfter(values []string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for _, v := range values {
 			for text := range strings.SplitSeq(v, ",") {
-				if text = strings.Trim(text, " \t\""); len(text) >= minText && !yield(text) {
+				text = strings.Trim(text, " \t\"")
+				if len(text) >= minToken && !yield(text) {
 					return
 				}
 			}
@@ -116,7 +123,7 @@ func SplitAfter(values []string) iter.Seq[string] {
 	}
 }
 
-// read adds the positions in a text to a list.
+// read merges the positions of one consistency token into list, keeping the highest Number for each Origin.
 func (a *After) read(list []Position, text string, now int64) []Position {
 	text, ok := strings.CutPrefix(text, afterVersion)
 	if !ok {

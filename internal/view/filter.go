@@ -14,37 +14,38 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// ErrFilter: the data is not a usable [Filtered].
+// ErrFilter means that data is not a valid encoding of a [Filtered].
 var ErrFilter = errors.New("no usable filter of records")
 
-// The filter has 16 bits for each record, and a record sets 11 of them. An absent record passes with a probability of 1 in 2000.
+// The Bloom filter has 16 bits per record and 11 hash functions, for a false-positive rate of 1 in 2000.
 const (
 	filterBits   = 16
 	filterHashes = 11
-	filterRoom   = 1 << 16 // the smallest number of bits
+	filterRoom   = 1 << 16 // minimum size in bits
 
 	maxDescription = 8 << 20
 	scanPiece      = 20_000
 )
 
-// Filtered is a filter of all live records of a replica, with the information that a client needs to continue from there. Every record that Origins covers is
-// in Filter or has expired.
+// Filtered is a Bloom filter of all live records of a replica, plus the state that a client needs to resume replication
+// from there. Every record up to the sequence numbers in Origins is in Filter or has expired.
 type Filtered struct {
-	KeyID   uint64               // name of the ring
-	Keys    []revocation.RingKey // keys that the records may have been made with
-	Guarded int64                // Unix milliseconds, from before the records were read
+	KeyID   uint64               // identifies the cluster's set of keys for hashing claims
+	Keys    []revocation.RingKey // the keys that the records may have been hashed with
+	Guarded int64                // the time before the records were read, in Unix milliseconds ([clock.Guard])
 	Origins []FilteredOrigin
 	Live    []revocation.LiveClass
 	Filter  *bloom.Filter
 }
 
-// FilteredOrigin is an origin, with the number up to which the filter has all its records.
+// FilteredOrigin is an origin (one run of a node), with the sequence number up to which the filter has all its records.
 type FilteredOrigin struct {
 	replication.Origin
 	Number uint64
 }
 
-// Filter makes a filter of a table. origins and vector must come from before the call.
+// Filter builds a Bloom filter of the live records in table. The caller must read origins and vector (the version
+// vector) before the call, so that the filter has every record that they claim. guarded is now, in Unix milliseconds.
 func Filter(ctx context.Context, table *revocation.Table, keyID uint64, origins []replication.Origin, vector []replication.VectorEntry, guarded int64) (*Filtered, error) {
 	records, _ := table.Size()
 	bits := max(uint64(records+records/16)*filterBits, filterRoom)
@@ -71,11 +72,11 @@ func Filter(ctx context.Context, table *revocation.Table, keyID uint64, origins 
 		})
 	}
 	f.Keys = table.Ring().Keys()
-	f.Live = table.LiveClasses(guarded) // after the scan, so that it covers everything that the scan has seen
+	f.Live = table.LiveClasses(guarded) // read after the scan, so that it includes every scanned record's class
 	return f, nil
 }
 
-// described is the JSON document before the filter. Numbers that can exceed 53 bits are strings.
+// described is the JSON header that precedes the Bloom filter. Numbers that can exceed 53 bits are strings.
 type described struct {
 	Version int               `json:"version"`
 	KeyID   uint64            `json:"key_id,string"`
@@ -99,9 +100,9 @@ type describedKey struct {
 }
 
 type describedLive struct {
-	Shape      []byte `json:"shape"` // its definition
+	Shape      []byte `json:"shape"` // the encoded shape (claim names)
 	Class      uint8  `json:"class"`
-	Key        uint8  `json:"key,omitempty"` // its number
+	Key        uint8  `json:"key,omitempty"` // number of the fingerprint key
 	Until      uint32 `json:"until"`
 	MarkedFrom uint32 `json:"marked_from,omitempty"`
 }
@@ -136,7 +137,8 @@ func (f *Filtered) WriteTo(w io.Writer) (int64, error) {
 	return int64(n) + m, err
 }
 
-// ReadFiltered reads the output of WriteTo. The filter may have at most limit bytes. Errors match [ErrFilter], or are those of [bloom.ReadFrom] and of r.
+// ReadFiltered reads the output of WriteTo. The filter may have at most limit bytes. Errors match [ErrFilter], or are
+// those of [bloom.ReadFrom] and of r.
 func ReadFiltered(r io.Reader, limit int64) (*Filtered, error) {
 	in := bufio.NewReaderSize(r, 64<<10)
 	var size [4]byte

@@ -7,14 +7,16 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Keys is the information about fingerprint keys that a node sends to its peers.
+// Keys is what a node tells its peers about its fingerprint keys, the secrets with which it hashes revoked claims.
 type Keys struct {
 	Ring revocation.Ring
-	// LiveUntil is the last Unix second, including the slack, at which the node may have records under the key that is not primary. 0: there have been none.
+	// LiveUntil is the last Unix second at which the node may still hold records hashed with Ring's non-primary key,
+	// including the time that the table keeps records past their expiry. It is 0 if there have been no such records.
 	LiveUntil uint32
 }
 
-// Encoding: version 1, LiveUntil 4, length of the ring 1, the ring. Later versions may add data at the end.
+// keysVersion is the first byte of encoded Keys. LiveUntil (4 bytes), the length of the ring (1 byte) and the ring
+// follow. Later versions may append data.
 const keysVersion = 1
 
 // Append appends the encoding of k to b. The encoding contains the secret keys.
@@ -37,7 +39,7 @@ func ParseKeys(b []byte) (Keys, error) {
 	return Keys{ring, binary.BigEndian.Uint32(b[1:])}, nil
 }
 
-// KeysOf returns the information about the keys of a table.
+// KeysOf returns the [Keys] that describe table.
 func KeysOf(table *revocation.Table) Keys {
 	k := Keys{Ring: table.Ring()}
 	for _, key := range k.Ring.Keys() {

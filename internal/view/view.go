@@ -1,9 +1,10 @@
-// Package view has the code that a node and a client replica share. [Store] gives the state machine of cluster/replication access to a table of revocations.
-// [Freshness] says how old a view is. [After] reads the header Revokd-After, and waits for the writes that it names.
+// Package view holds the code that nodes and client replicas share. [Store] adapts a table of revocations to the state
+// machine of cluster/replication. [Freshness] tracks a replica's staleness. [After] handles the consistency tokens of
+// the header Revokd-After, and waits for the writes that they name.
 //
-// An Active verdict never comes from a view that is older than the caller allows. The package starts no goroutine. A Store may be used only while the lock of
-// the state machine is held. A Freshness is immutable. The zero Store is not usable. The zero Freshness means that there is
-// no view.
+// A replica that is staler than the caller allows never gives an Active verdict. The package starts no goroutine. A
+// Store may be used only under the lock of the state machine, and its zero value is not usable. A Freshness is
+// immutable, and its zero value means that the replica has never caught up.
 package view
 
 import (
@@ -15,14 +16,13 @@ import (
 
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/clock"
-	"github.com/revokd/revokd/internal/faults"
 	"github.com/revokd/revokd/revocation"
 )
 
-// Store gives the state machine access to a table of revocations.
+// Store implements [replication.Store] on a table of revocations.
 type Store struct {
 	Table *revocation.Table
-	// Trusted reports whether the wall clock may be used to judge records. Nil: never.
+	// Trusted reports whether the wall clock is reliable enough to validate the times in records. Nil means never.
 	Trusted func() bool
 }
 
@@ -41,21 +41,19 @@ func RetainUntil(rec *replication.Record) uint32 {
 	}.RetainUntil()
 }
 
-// relayed is the additional tolerance for the times of a record that comes from another node than its own. That node has accepted the record by its own
-// clock, perhaps a little earlier than this node would have.
+// relayed is how much further in the future a record's times may be if it comes from a node other than its writer. The
+// relaying node accepted the record by its own clock, which may be a little ahead of this node's.
 const relayed = 10 * time.Minute
 
-// Merge checks the structure of a record and merges it. It also checks the limits that bind every writer, unless this clock is not trusted. A record becomes
-// more plausible as time passes. So a node with the right time does not refuse a record that another one has rightly accepted.
+// Merge validates a record and merges it into the table. If the clock is trusted, it also rejects times too far in the
+// future. That check only loosens as time passes, so a node with a correct clock never rejects a record that another
+// node rightly accepted.
 func (s *Store) Merge(rec *replication.Record, d replication.Dot, now replication.Now, direct bool) (replication.Merged, error) {
 	r, err := revocation.ParseRecord(rec[:])
 	if err != nil {
 		return replication.Merged{}, err
 	}
-	if faults.Mutant("local-ttl") {
-		r.ExpiresAt++
-	}
-	if s.Trusted != nil && s.Trusted() && !faults.Mutant("accept-future") {
+	if s.Trusted != nil && s.Trusted() {
 		wall := now.Wall
 		if !direct {
 			wall += relayed.Milliseconds()
@@ -71,7 +69,7 @@ func (s *Store) Merge(rec *replication.Record, d replication.Dot, now replicatio
 	return replication.Merged{Changed: delta.Changed, Unnamed: delta.Changed && delta.Dot == 0, Loose: delta.Loose}, err
 }
 
-// Ahead requests the memory that merging records with these keys needs.
+// Ahead prefetches the cache lines that merging records with these keys will touch.
 func (s *Store) Ahead(keys []replication.Key) {
 	var list [replication.MaxRun]revocation.Fingerprint
 	n := min(len(keys), len(list))
@@ -81,7 +79,7 @@ func (s *Store) Ahead(keys []replication.Key) {
 	s.Table.Ahead(list[:n])
 }
 
-// Held returns the record that the table holds under the key of a record.
+// Held returns the record that the table holds under the same key as rec, and that record's version.
 func (s *Store) Held(rec *replication.Record, now replication.Now) (replication.Record, replication.Dot, bool) {
 	r, err := revocation.ParseRecord(rec[:])
 	if err != nil {
@@ -93,7 +91,7 @@ func (s *Store) Held(rec *replication.Record, now replication.Now) (replication.
 
 // Scan returns live records in key order.
 func (s *Store) Scan(from replication.Key, budget int, now replication.Now, keep func(replication.Dot) bool, fn func(*replication.Record, replication.Dot) bool) (replication.Key, bool) {
-	var rec replication.Record // one for all records, because fn does not keep it
+	var rec replication.Record // reused for all records, because fn does not retain it
 	next, more := s.Table.Select(revocation.Fingerprint(from), budget, now.Guarded,
 		func(dot uint64) bool { return keep(replication.Dot(dot)) },
 		func(r revocation.Record, dot uint64) bool {
@@ -119,7 +117,8 @@ func (s *Store) Size() int {
 	return records
 }
 
-// Early selects keeps, which must arrive before their cutoffs. Otherwise a spared session would be revoked during a scan.
+// Early returns a predicate for the records that a scan must send first, or nil if there are none. These exempt a
+// session from a logout of all sessions; if the logout arrived first, the session would be revoked in between.
 func (s *Store) Early(now replication.Now) func(*replication.Record) bool {
 	if !s.Table.Keeps(now.Guarded) {
 		return nil
@@ -127,7 +126,7 @@ func (s *Store) Early(now replication.Now) func(*replication.Record) bool {
 	return func(rec *replication.Record) bool { return revocation.Class(rec[36]) == revocation.ClassKeep }
 }
 
-// Definition returns the encoded definition of a shape.
+// Definition returns the encoding of the shape (the claim names of a record) with this id, or nil if it is unknown.
 func (s *Store) Definition(id uint64) []byte {
 	shape, ok := s.Table.Shape(revocation.ShapeID(id))
 	if !ok {
@@ -137,7 +136,7 @@ func (s *Store) Definition(id uint64) []byte {
 	return b
 }
 
-// Define stores a shape for the time until its first record can arrive.
+// Define registers an encoded shape (a set of claim names), and retains it until its first record has time to arrive.
 func (s *Store) Define(definition []byte, now replication.Now) error {
 	shape, err := revocation.ParseShape(definition)
 	if err != nil {
@@ -147,10 +146,11 @@ func (s *Store) Define(definition []byte, now replication.Now) error {
 	return err
 }
 
-// Oldest is the age that is reported if there is no view.
+// Oldest is the staleness reported for a replica that has never caught up.
 const Oldest = time.Duration(math.MaxInt64)
 
-// Freshness says up to which time, on the monotonic clock, a view has everything that the voters had.
+// Freshness says how up to date a replica is. At the monotonic time quorum, a majority of the voters had no record that
+// the replica lacks now. all is the same for all voters.
 type Freshness struct {
 	quorum, all time.Duration
 	known       bool
@@ -162,7 +162,7 @@ func NewFreshness(quorum, all time.Duration) *Freshness {
 	return &Freshness{quorum: quorum, all: all, known: true, alone: quorum == math.MaxInt64}
 }
 
-// Age returns the age of the view that a majority of the voters shares, or all of them.
+// Age returns the replica's staleness at the monotonic time now, relative to a majority of the voters or to all.
 func (f *Freshness) Age(now time.Duration, all bool) time.Duration {
 	since := f.quorum
 	if all {
@@ -171,19 +171,38 @@ func (f *Freshness) Age(now time.Duration, all bool) time.Duration {
 	switch {
 	case !f.known || since == math.MinInt64:
 		return Oldest
-	case since > now: // this replica itself
+	case since > now: // this replica is the only voter
 		return 0
 	}
 	return now - since
 }
 
-// Judge replaces Active by Unknown if the view is older than limit. Revoked does not depend on the age. If any is set, the age does not matter.
+// Judge sets v.Age to the replica's staleness, and turns Active into Unknown if that exceeds limit. Revoked stays. If
+// all is set, staleness is measured against all voters instead of a majority. If any is set, limit is ignored.
 func (f *Freshness) Judge(v *revocation.Verdict, elapsed *clock.Elapsed, all, any bool, limit time.Duration) {
-	if f.alone && !all { // no other node needs to be asked, and no clock
+	if f.alone && !all { // a single voter is never stale, so the clock need not be read
 		return
 	}
 	v.Age = f.Age(elapsed.Recent(), all)
-	if v.Status == revocation.Active && v.Age > limit && !any && !faults.Mutant("active-stale") {
+	if v.Status == revocation.Active && v.Age > limit && !any {
 		v.Status, v.Cause = revocation.Unknown, revocation.CauseStale
 	}
+}
+
+// Left returns the time until the staleness relative to a majority of the voters exceeds limit.
+func (f *Freshness) Left(now, limit time.Duration) time.Duration {
+	return max(0, limit-f.Age(now, false))
+}
+
+// AfterRead adjusts a verdict that was computed, with no staleness limit, after the replica tried to catch up with a
+// majority (a quorum read). If it succeeded (complete), the verdict's Age is 0. Otherwise Active becomes Unknown, while
+// Revoked stays, as on any stale replica.
+func AfterRead(v revocation.Verdict, complete bool) revocation.Verdict {
+	switch {
+	case complete:
+		v.Age = 0
+	case v.Status == revocation.Active:
+		v.Status, v.Cause = revocation.Unknown, revocation.CauseStale
+	}
+	return v
 }

@@ -5,11 +5,10 @@ import (
 	"slices"
 
 	"github.com/revokd/revokd/internal/clock"
-	"github.com/revokd/revokd/internal/faults"
 	"github.com/revokd/revokd/revocation"
 )
 
-// Replica is a node or a client, as a check that must not miss earlier writes sees it.
+// Replica is the part of a node or client that a check with a consistency token needs.
 type Replica interface {
 	// Holds reports whether the replica has everything up to these positions.
 	Holds(needs []Position) bool
@@ -17,19 +16,19 @@ type Replica interface {
 	Reach(ctx context.Context, needs []Position) bool
 }
 
-// Check returns the verdict of check for a caller that knows of earlier writes, and whether r holds these writes.
-// needs and readable are the results of [After.Read].
+// Check runs check for a caller that sent consistency tokens, and also reports whether r holds the writes that they
+// name. needs and readable are the results of [After.Read].
 //
 // If the writes are missing and could change the verdict, Check waits for them and calls check again. If they are still
-// missing, the verdict is that of [Lacking].
+// missing, [Lacking] adjusts the verdict.
 func (a *After) Check(
 	ctx context.Context, r Replica, needs []Position, readable bool, check func() revocation.Verdict,
 ) (v revocation.Verdict, held bool) {
-	// The replica is asked before the table, which then has at least these writes.
-	held = readable && r.Holds(needs) || faults.Mutant("after-ignored")
+	// Test the positions before the lookup, so that the table has at least these writes when check reads it.
+	held = readable && r.Holds(needs)
 	v = check()
-	// A replica with an old view is cut off, so the writes are not on their way.
-	if !held && readable && open(&v) && v.Cause != revocation.CauseStale && a.Wait(ctx, r, needs) {
+	// A stale replica has lost contact with the voters, so it would wait for the writes in vain.
+	if !held && readable && mayChange(&v) && v.Cause != revocation.CauseStale && a.Wait(ctx, r, needs) {
 		held, v = true, check()
 	}
 	if !held {
@@ -38,20 +37,21 @@ func (a *After) Check(
 	return v, held
 }
 
-// Lacking corrects the verdict of a replica that lacks writes which the caller knows of. A verdict that a write could
-// change becomes Unknown with the cause [revocation.CauseAfter]. That cause also replaces [revocation.CauseStale],
-// because some callers accept an old view.
+// Lacking adjusts the verdict of a replica that lacks writes named by the caller's consistency tokens. A verdict that a
+// write could change becomes Unknown with the cause [revocation.CauseAfter]. That cause also replaces
+// [revocation.CauseStale], which some callers tolerate.
 //
-// Revoked stays if the header was not readable. Anybody can send such a header, and some proxies accept Unknown.
+// If readable is false (the Revokd-After header was too long), Revoked stays: anybody can send such a header, and some
+// proxies let a request pass on Unknown.
 func Lacking(v *revocation.Verdict, readable bool) {
-	if open(v) && (readable || v.Status != revocation.Revoked) {
+	if mayChange(v) && (readable || v.Status != revocation.Revoked) {
 		*v = revocation.Verdict{Cause: revocation.CauseAfter, Age: v.Age}
 	}
 }
 
-// open reports whether a write could change a verdict. A text does not tell the kind of its write, and some writes let
-// tokens pass again. Only the denial of one token is never taken back.
-func open(v *revocation.Verdict) bool {
+// mayChange reports whether a missing write could change the verdict. That includes Revoked, because a consistency
+// token does not say what was written, and some writes lift a revocation. Only the denial of a single JWT is final.
+func mayChange(v *revocation.Verdict) bool {
 	switch v.Status {
 	case revocation.Active:
 		return true

@@ -1,9 +1,11 @@
-// Package wire converts the names in a request to matches. The node and the Go client both use it, so they agree on
-// what a request means.
+// Package wire converts the claims and ids in protobuf requests to the types of package revocation. The protocols and
+// the CLI share it, so they agree on what a request means.
 package wire
 
 import (
 	"errors"
+	"math"
+	"strings"
 
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
@@ -40,7 +42,7 @@ func Match(m *pb.Match) (none revocation.Match, err error) {
 	return match, err
 }
 
-// Claim cleans the text of a claim in a match. Errors are *revocation.FieldError.
+// Claim normalizes the string value of a claim in a match. Errors are *revocation.FieldError.
 func Claim(name, text string) (revocation.Value, error) {
 	text, err := revocation.CleanClaim(name, text)
 	if e, ok := errors.AsType[*revocation.FieldError](err); ok {
@@ -49,7 +51,7 @@ func Claim(name, text string) (revocation.Value, error) {
 	return revocation.String(text), err
 }
 
-// Who converts the ids of a message. Errors are *revocation.FieldError.
+// Who converts the user, session, client, tenant and issuer ids in w. Errors are *revocation.FieldError.
 func Who(w *pb.Who) (revocation.Who, error) {
 	who, err := RolesOf(w).Who()
 	if err == nil && w.GetMatch() != nil {
@@ -58,7 +60,7 @@ func Who(w *pb.Who) (revocation.Who, error) {
 	return who, err
 }
 
-// Roles has ids as a caller has written them. Empty ids are not compared.
+// Roles holds ids as a caller has written them, before normalization. An empty id matches any token.
 type Roles struct {
 	User, Session, Client, Tenant string
 
@@ -70,7 +72,7 @@ func RolesOf(w *pb.Who) Roles {
 	return Roles{w.GetUser(), w.GetSession(), w.GetClient(), w.GetTenant(), w.Issuer}
 }
 
-// Who cleans the ids. Errors are *revocation.FieldError.
+// Who normalizes the ids. Errors are *revocation.FieldError.
 func (r Roles) Who() (who revocation.Who, err error) {
 	id := func(field, text string) (v revocation.Value) {
 		if text != "" && err == nil {
@@ -89,6 +91,35 @@ func (r Roles) Who() (who revocation.Who, err error) {
 	return who, err
 }
 
+// UnknownReason stands for a reason that is not in the list. A logout with it succeeds, and has a note.
+const UnknownReason revocation.Reason = math.MaxUint8
+
+// LogoutReason returns the reason with a name such as "password-changed" or REASON_PASSWORD_CHANGED, or UnknownReason.
+func LogoutReason(name string) revocation.Reason {
+	name = strings.ReplaceAll(strings.ToLower(name), "_", "-")
+	reason, err := revocation.ParseReason(strings.TrimPrefix(name, "reason-"))
+	if err != nil {
+		return UnknownReason
+	}
+	return reason
+}
+
 func refuse(field, kind, valueKind, limit string) error {
 	return &revocation.FieldError{Field: field, Kind: kind, ValueKind: valueKind, Limit: limit}
+}
+
+// MatchMessage is the reverse of [Match].
+func MatchMessage(m revocation.Match) *pb.Match {
+	out := &pb.Match{Claims: map[string]string{}, Integers: map[string]int64{}, Booleans: map[string]bool{}}
+	for _, name := range m.Names() {
+		v, _ := m.Get(name)
+		if text, ok := v.AsString(); ok {
+			out.Claims[name] = text
+		} else if n, ok := v.AsInt(); ok {
+			out.Integers[name] = n
+		} else {
+			out.Booleans[name] = v == revocation.Bool(true)
+		}
+	}
+	return out
 }

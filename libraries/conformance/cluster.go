@@ -19,7 +19,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/revokd/revokd/internal/testkit/e2e"
+	"github.com/revokd/revokd/internal/testkit/agentproc"
 	"github.com/revokd/revokd/internal/testkit/oracle"
 )
 
@@ -27,30 +27,30 @@ import (
 type cluster struct {
 	home  string
 	model *oracle.Model
-	flags []string // of all nodes
+	flags []string // passed to every node
 	nodes []*node
-	ca    []byte // DER
+	ca    []byte // the CA certificate, in DER
 	web   *http.Client
 }
 
-// node keeps its addresses when it is started again.
+// node is one real node. It keeps its addresses across restarts.
 type node struct {
 	name, host  string
 	api, gossip string
-	advertise   string       // for other nodes, if it is not api
-	process     *e2e.Process // nil: it is down
+	advertise   string             // address that other nodes dial, if it differs from api
+	process     *agentproc.Process // nil while the node is down
 }
 
-// started has the processes of all nodes so far.
+// started lists every node process that was started, for endOnSignal.
 var started struct {
 	sync.Mutex
-	nodes []*e2e.Process
+	nodes []*agentproc.Process
 }
 
 func secretOf(w oracle.Writer) string { return fmt.Sprintf("rvk_%x", sha256.Sum256([]byte(w.Name))) }
 
-// startCluster starts the nodes for a history. With wires their streams can be cut. The caller closes the cluster,
-// also after an error.
+// startCluster starts the nodes for a history. If wires is not nil, the replication streams pass through it and can be
+// cut. The caller must close the cluster, even after an error.
 func startCluster(h *oracle.History, wires *wiring, flags ...string) (c *cluster, err error) {
 	c = &cluster{model: h.Model, flags: flags}
 	if *program == "" {
@@ -88,7 +88,7 @@ func (c *cluster) close() {
 	for _, n := range c.running() {
 		c.kill(n)
 	}
-	_ = os.RemoveAll(c.home) // it is in the directory for temporary files
+	_ = os.RemoveAll(c.home) // only temporary files
 }
 
 func (c *cluster) configure(writers []oracle.Writer) error {
@@ -160,7 +160,7 @@ func (c *cluster) run(args ...string) (string, error) {
 	return string(out), nil
 }
 
-// start starts a node and learns its addresses. To be ready, the node may need others.
+// start starts a node and records its addresses. It does not wait for readiness, which may need other nodes.
 func (c *cluster) start(n *node) (err error) {
 	files := n.name + "/" + n.name
 	args := append([]string{
@@ -176,9 +176,10 @@ func (c *cluster) start(n *node) (err error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	config := e2e.Config{Args: args, Dir: c.home, Env: []string{"HOME=" + c.home}, HTTP: c.web, Unready: true}
+	config := agentproc.Config{Args: args, Dir: c.home, Env: []string{"HOME=" + c.home}, HTTP: c.web, Unready: true}
 	started.Lock()
-	if n.process, err = e2e.Start(ctx, config); err == nil {
+	n.process, err = agentproc.Start(ctx, config)
+	if err == nil {
 		started.nodes = append(started.nodes, n.process)
 	}
 	started.Unlock()
@@ -228,7 +229,7 @@ func (c *cluster) ready() error {
 	})
 }
 
-// kill ends a node as kill -9 does.
+// kill kills a node with SIGKILL.
 func (c *cluster) kill(n *node) {
 	n.process.Kill()
 	n.process = nil
@@ -257,7 +258,7 @@ func (c *cluster) url(addresses []string) string {
 		base64.RawURLEncoding.EncodeToString(c.ca))
 }
 
-// refusal is an error of the API.
+// refusal is an error response of the API.
 type refusal struct {
 	Message string
 	Details []struct{ Debug struct{ Kind, Code string } }
@@ -265,7 +266,7 @@ type refusal struct {
 
 func (r *refusal) Error() string { return r.Message }
 
-// call calls a method of the API, and returns the Revokd-After of its answer.
+// call calls a method of the API, and returns the consistency token (Revokd-After) of the response.
 func (c *cluster) call(n *node, as oracle.Writer, method, after string, question object, answer any) (string, error) {
 	r, err := http.NewRequest(http.MethodPost, "https://"+n.api+"/revokd.v1."+method, bytes.NewReader(encode(question)))
 	if err != nil {
@@ -283,20 +284,21 @@ func (c *cluster) call(n *node, as oracle.Writer, method, after string, question
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusOK {
 		refused := &refusal{Message: res.Status}
-		_ = json.NewDecoder(res.Body).Decode(refused) // else the status tells
+		_ = json.NewDecoder(res.Body).Decode(refused) // on failure the message stays the HTTP status
 		return "", refused
 	}
 	return res.Header.Get("Revokd-After"), json.NewDecoder(res.Body).Decode(answer)
 }
 
-// check returns the verdict of Check in the words of the service.
+// check returns a node's verdict on a token, spelled as the test service spells verdicts.
 func (c *cluster) check(n *node, token, after string) (string, error) {
 	var answer struct{ Verdict string }
 	_, err := c.call(n, oracle.Admin, "RevocationService/Check", after, object{"token": token}, &answer)
 	return strings.ToLower(strings.TrimPrefix(answer.Verdict, "VERDICT_")), err
 }
 
-// spread waits until all running nodes have a write: they call a token active that no request names.
+// spread waits until all running nodes have the write with the consistency token after. It checks an unrelated token,
+// which is Active only once the node has that write.
 func (c *cluster) spread(after string) error {
 	return until(func() error {
 		for _, n := range c.running() {
@@ -310,7 +312,8 @@ func (c *cluster) spread(after string) error {
 
 var tokensMade int
 
-// newToken returns a token of the first issuer. It is a little old, so that a cutoff surely ends it.
+// newToken returns a token of the first issuer. Its iat is two seconds in the past, so that a cutoff at the current
+// time revokes it.
 func (c *cluster) newToken(user, session string) *oracle.Token {
 	tokensMade++
 	issued := time.Now().Truncate(time.Second).Add(-2 * time.Second)

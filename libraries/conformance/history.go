@@ -15,19 +15,20 @@ import (
 
 const (
 	stories = 8
-	maxLag  = 2600  // ms, a little more than the library's
+	maxLag  = 2600  // ms, a little more than the library's max_lag
 	stale   = 31000 // ms, a little more than the nodes' --max-staleness
 	retry   = 600   // ms, a little more than the library's pause after a failure
 )
 
-// history is one seeded history of the model on real nodes. The library's clocks stand still, so a verdict is judged
-// exactly: after a step of max_lag it must be the model's, whether it comes from memory or from a node.
+// history plays one seeded history of the model on real nodes. The library's clocks are frozen, so verdicts can be
+// judged exactly: once the clocks have advanced by max_lag, a verdict must equal the model's, whether it is cached or
+// not.
 type history struct {
 	*cluster
 	*suite
 	random  *rand.Rand
 	proxies []*proxy
-	after   string // of the latest write
+	after   string // consistency token of the latest write
 	count   *counts
 }
 
@@ -50,7 +51,7 @@ func (s *suite) histories() (string, error) {
 }
 
 func (s *suite) history(seed uint64, count *counts) error {
-	// The last story of the model may revoke everybody, which would leave nothing to see. It is not told.
+	// The last story of the model may revoke everybody, which would leave nothing to see. It is not played.
 	model := oracle.NewHistory(seed, stories+1)
 	c, err := startCluster(model, nil)
 	defer c.close()
@@ -76,7 +77,7 @@ func (s *suite) history(seed uint64, count *counts) error {
 			return err
 		}
 		err := h.half(model, half)
-		status, _ := s.library.do("status", nil) // close tells if the service has gone
+		status, _ := s.library.do("status", nil) // close reports a service that has exited
 		count.hits += status.Hits
 		if _, closing := s.library.do("close", nil); err != nil || closing != nil {
 			return fmt.Errorf("follower %v: %w", follower, cmp.Or(err, closing))
@@ -85,17 +86,18 @@ func (s *suite) history(seed uint64, count *counts) error {
 	return nil
 }
 
-// half tells half of the stories to one client. Each has its trouble, which begins when its tokens are remembered.
+// half plays half of the stories on one client. Each story has one fault, which begins once the story's tokens are
+// cached.
 func (h *history) half(model *oracle.History, half int) error {
 	var all []*oracle.Token
-	troubles := []func() error{func() error { return nil }, h.cutConnections, h.killNode, h.newKey}
+	faults := []func() error{func() error { return nil }, h.cutConnections, h.killNode, h.newKey}
 	if half == 1 {
-		troubles[2], troubles[3] = h.cutNode, h.cutConnections
+		faults[2], faults[3] = h.cutNode, h.cutConnections
 	}
-	for i, trouble := range troubles {
-		tokens, err := h.tell(model.Story(half*stories/2+i, time.Now()), trouble)
+	for i, fault := range faults {
+		tokens, err := h.play(model.Story(half*stories/2+i, time.Now()), fault)
 		all = append(all, tokens...)
-		if err = cmp.Or(err, h.mend()); err != nil {
+		if err = cmp.Or(err, h.heal()); err != nil {
 			return fmt.Errorf("story %d: %w", half*stories/2+i, err)
 		}
 	}
@@ -114,12 +116,12 @@ func (h *history) half(model *oracle.History, half int) error {
 	return nil
 }
 
-func (h *history) tell(s oracle.Story, trouble func() error) ([]*oracle.Token, error) {
+func (h *history) play(s oracle.Story, fault func() error) ([]*oracle.Token, error) {
 	tokens := s.Tokens
 	if err := h.judgeLater(tokens); err != nil {
 		return nil, err
 	}
-	if err := trouble(); err != nil {
+	if err := fault(); err != nil {
 		return nil, err
 	}
 	for _, step := range s.Steps {
@@ -135,7 +137,7 @@ func (h *history) tell(s oracle.Story, trouble func() error) ([]*oracle.Token, e
 	return tokens, nil
 }
 
-// carryOut writes at one of the nodes. The admin reports the events of providers.
+// carryOut sends a step's write to a random node. Events of identity providers are sent as writes of the admin.
 func (h *history) carryOut(step *oracle.Step) error {
 	if !h.model.Granted(step.Request) {
 		return nil
@@ -155,7 +157,7 @@ func (h *history) carryOut(step *oracle.Step) error {
 	return err
 }
 
-// record gives the model a request that send has carried out.
+// record calls send, and on success adds the request to the model with the time span of the call.
 func (h *history) record(r *oracle.Request, send func() (string, error)) error {
 	r.Made.From = time.Now().Add(-time.Millisecond) // nodes count in milliseconds
 	after, err := send()
@@ -168,7 +170,8 @@ func (h *history) record(r *oracle.Request, send func() (string, error)) error {
 	return nil
 }
 
-// judgeLater judges tokens when all nodes have the latest write, and max_lag has passed.
+// judgeLater waits until all nodes have the latest write, advances the library's clocks by max_lag, and judges the
+// tokens.
 func (h *history) judgeLater(tokens []*oracle.Token) error {
 	if err := cmp.Or(h.spread(h.after), h.library.pass(maxLag)); err != nil {
 		return err
@@ -176,7 +179,7 @@ func (h *history) judgeLater(tokens []*oracle.Token) error {
 	return h.judge(tokens)
 }
 
-// judge holds the library's verdicts against the model. A wrong one fails at once, and an Unknown has to end.
+// judge compares the library's verdicts with the model's. A wrong verdict fails at once; Unknown is retried.
 func (h *history) judge(tokens []*oracle.Token) error {
 	for _, i := range h.random.Perm(len(tokens)) {
 		question := oracle.Question{Token: tokens[i]}
@@ -201,10 +204,11 @@ func (h *history) judge(tokens []*oracle.Token) error {
 	return nil
 }
 
-// verdict checks a token until the library knows.
+// verdict repeats a check until the verdict is not Unknown.
 func (h *history) verdict(t *oracle.Token) (r reply, err error) {
 	never := until(func() error {
-		if r, err = h.library.do("check", object{"token": t.Text}); err != nil || r.Verdict != "unknown" {
+		r, err = h.library.do("check", object{"token": t.Text})
+		if err != nil || r.Verdict != "unknown" {
 			return nil
 		}
 		return cmp.Or(h.library.pass(retry), fmt.Errorf("the verdict stays unknown: %s\ntoken %v", r.Message, t))
@@ -219,7 +223,7 @@ func (h *history) cutConnections() error {
 	return nil
 }
 
-// inUse returns the number of the node with which the library has spoken last.
+// inUse returns the index of the node that the library used last.
 func (h *history) inUse() (latest int) {
 	for i, p := range h.proxies {
 		if p.busy.Load() > h.proxies[latest].busy.Load() {
@@ -239,8 +243,8 @@ func (h *history) cutNode() error {
 	return nil
 }
 
-// mend ends the trouble of a story.
-func (h *history) mend() error {
+// heal ends a story's fault.
+func (h *history) heal() error {
 	for i, n := range h.nodes {
 		h.proxies[i].open()
 		if n.process == nil {
@@ -252,7 +256,7 @@ func (h *history) mend() error {
 
 var keyID = regexp.MustCompile(`(?m)^([0-9a-f]{16}) +- `) // a key that is not in use
 
-// newKey makes the nodes write with a new fingerprint key, under which the remembered tokens have other slots.
+// newKey rotates the fingerprint key. That changes the slots (invalidation buckets) of the cached tokens.
 func (h *history) newKey() error {
 	keys := func(args ...string) (string, error) {
 		return h.run(append(append([]string{"keys", "fingerprint"}, args...),
@@ -269,7 +273,7 @@ func (h *history) newKey() error {
 	})
 }
 
-// writeItself writes through the library, which must see its own write without a step of the clocks.
+// writeItself writes through the library, which must see its own writes while its clocks stand still.
 func (h *history) writeItself(user string) error {
 	tokens, writes := h.ownWrites(user)
 	if err := h.judgeLater(tokens); err != nil {
@@ -287,7 +291,7 @@ func (h *history) writeItself(user string) error {
 	return nil
 }
 
-// outage revokes a remembered token while the library reaches no node.
+// outage revokes a cached token while the library can reach no node.
 func (h *history) outage() error {
 	t := h.newToken("cut-off", "s")
 	if err := h.judgeLater([]*oracle.Token{t}); err != nil {
@@ -304,10 +308,11 @@ func (h *history) outage() error {
 	if err = cmp.Or(err, expect(r, "unknown", "")); err != nil {
 		return fmt.Errorf("without a node for longer than --max-staleness: %w", err)
 	}
-	return cmp.Or(h.mend(), h.judgeLater([]*oracle.Token{t}))
+	return cmp.Or(h.heal(), h.judgeLater([]*oracle.Token{t}))
 }
 
-// newPolicy allows tokens a shorter life than a remembered one has. The model has no policies, so Check is the judge.
+// newPolicy lowers the maximum token lifetime below that of a cached token. The model has no policies, so the library
+// is compared with the nodes' Check.
 func (h *history) newPolicy() error {
 	t := h.newToken("long-lived", "s")
 	// The second time the library has surely settled on a node.
@@ -323,7 +328,7 @@ func (h *history) newPolicy() error {
 	if err = cmp.Or(err, h.library.pass(maxLag)); err != nil {
 		return err
 	}
-	// Another token brings the news, so that only the changed slots can void the verdict.
+	// Checking another token fetches the changed slots, and only those may invalidate the cached verdict.
 	_, err = h.library.do("check", object{"token": h.newToken("other", "s").Text})
 	r, failure := h.library.do("check", object{"token": t.Text})
 	if err = cmp.Or(err, failure, expect(r, "unknown", "")); err != nil {

@@ -1,4 +1,5 @@
-// Command conformance tests a library for revokd through its test service. README.md describes both.
+// Command conformance tests a revokd client library. It drives the library through a test service: a small program in
+// the library's language that takes commands on standard input. README.md describes the protocol.
 package main
 
 import (
@@ -43,23 +44,23 @@ func main() {
 	}
 }
 
-// endOnSignal takes the real nodes along when the suite is interrupted. The services end with their input.
+// endOnSignal kills the real nodes when the suite is interrupted. The test services exit when their input closes.
 func endOnSignal() {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
 	<-signals
-	started.Lock() // for good: no further node starts
+	started.Lock() // never unlocked, so that no further node starts
 	for _, p := range started.nodes {
 		p.Kill()
 	}
 	os.Exit(1)
 }
 
-// suite tests one service.
+// suite tests one library through its test service.
 type suite struct {
 	command []string
 	library *service
-	can     []string
+	can     []string // optional features that the library has
 }
 
 func run(command []string) (err error) {
@@ -99,7 +100,7 @@ func (s *suite) abilities() ([]string, error) {
 	return r.Can, err
 }
 
-// leaveOpen leaves a client with a follower behind, which must not keep the service from ending.
+// leaveOpen leaves a client open, to check that its background follower does not keep the process from exiting.
 func (s *suite) leaveOpen() error {
 	nodes := newStage(1) // it ends with the suite
 	_, err := s.library.do("create", object{"url": nodes.url(), "frozen": false, "follower": s.follows()})
@@ -111,7 +112,7 @@ func (s *suite) leaveOpen() error {
 
 func (s *suite) follows() bool { return slices.Contains(s.can, "follower") }
 
-// playable returns the scripts for which the service has what they need.
+// playable returns the scripts that match -script and need only features that the library has.
 func (s *suite) playable() []*script {
 	return slices.DeleteFunc(parseScripts(scriptsText), func(sc *script) bool {
 		return !strings.Contains(sc.name, *only) ||
@@ -132,7 +133,8 @@ func (s *suite) scripts() (result string, err error) {
 	return fmt.Sprintf("%d of %d apply", len(all), len(parseScripts(scriptsText))), err
 }
 
-// bugs switches each rule off. The script of that rule must then see a difference: a crash does not count.
+// bugs turns off each of the library's safety rules in turn, and checks that the rule's script then sees a wrong
+// answer. A crash does not count.
 func (s *suite) bugs() (result string, err error) {
 	found := 0
 	for _, sc := range s.playable() {

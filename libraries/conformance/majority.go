@@ -11,9 +11,9 @@ import (
 
 const staleness = 5 * time.Second
 
-// majority tests "Fresh or unknown" with real clocks, because the node's clock cannot be moved. The node of the library
-// is parted from the others, which revoke a remembered token. The node keeps answering and has no change to report, so
-// only fresh_ms can end the verdict.
+// majority tests the guarantee "Fresh or unknown". It uses real clocks, because a node's clock cannot be moved. The
+// library's node is partitioned from the others, which then revoke a cached token. The node keeps answering and has no
+// change to report, so only fresh_ms can expire the cached verdict.
 func (s *suite) majority() (string, error) {
 	wires := &wiring{wires: map[net.Conn]*node{}}
 	defer wires.close()
@@ -31,7 +31,8 @@ func (s *suite) majority() (string, error) {
 	return "no Active beyond the bound, a move to the majority, and all verdicts right after healing", nil
 }
 
-// partition parts the first node. final is the verdict about the revoked token that the library must come to meanwhile.
+// partition partitions the first node. final is the verdict on the revoked token that the library must reach during the
+// partition.
 func (s *suite) partition(c *cluster, wires *wiring, final string, addresses ...string) (err error) {
 	create := object{"url": c.url(addresses), "frozen": false, "follower": s.follows(), "timeout_ms": 20000}
 	if *ruleOff != "" {
@@ -62,7 +63,8 @@ func (s *suite) partition(c *cluster, wires *wiring, final string, addresses ...
 	// The pause only limits the number of checks.
 	for alone := time.Duration(0); alone < staleness+time.Second; time.Sleep(20 * time.Millisecond) {
 		right := "unknown|" + final
-		if alone = time.Since(parted); alone <= staleness {
+		alone = time.Since(parted)
+		if alone <= staleness {
 			right += "|active"
 		}
 		if err := check(revoked, right); err != nil {

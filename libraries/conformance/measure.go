@@ -12,14 +12,15 @@ import (
 	"github.com/revokd/revokd/internal/testkit/oracle"
 )
 
-// crew is 16 processes of the service with real clocks and the library's own settings, and three nodes with TLS.
+// crew is the setup of a measurement: three nodes with TLS, and 16 test services with real clocks and default settings.
 type crew struct {
 	*cluster
 	workers  []*service
 	follower bool
 }
 
-// measure takes so many samples, after others that warm the processes up.
+// measure takes cold warm-up samples and then rounds real ones, and summarizes the real ones. -rounds scales both
+// numbers.
 func (s *suite) measure(cold, rounds int, sample func(*crew, int) (time.Duration, error)) (result string, err error) {
 	if *chosenRounds > 0 {
 		cold, rounds = cold**chosenRounds/rounds, *chosenRounds
@@ -35,7 +36,7 @@ func (s *suite) measure(cold, rounds int, sample func(*crew, int) (time.Duration
 		if err != nil {
 			return "", err
 		}
-		defer func() { _ = w.stop() }() // run tests the end of a service
+		defer func() { _ = w.stop() }() // the function run checks that a service exits cleanly
 		c.workers = append(c.workers, w)
 	}
 	var samples []time.Duration
@@ -68,7 +69,7 @@ func (c *crew) each(fn func(int, *service) error) error {
 	return cmp.Or(errs...)
 }
 
-// create gives each worker a client whose URL begins with the node that first names for it.
+// create gives each worker a client that lists all nodes, beginning with the node whose index first returns.
 func (c *crew) create(first func(worker int) int) error {
 	return c.each(func(i int, w *service) error {
 		var addresses []string
@@ -93,8 +94,8 @@ func (c *crew) answered(token string) (time.Time, error) {
 	return slices.MaxFunc(times, time.Time.Compare), err
 }
 
-// delay measures from the acknowledgement of a revocation until each worker has called back. A worker does that when it
-// has the verdict Revoked, which is a call later than it stops to let the token pass.
+// delay measures the time from a revocation's acknowledgement until every worker's watch callback has run. The callback
+// needs the verdict Revoked, which takes one more call than it takes to stop accepting the token.
 func (s *suite) delay() (string, error) {
 	if !s.follows() {
 		return "", errors.New("without a follower the delay is max_lag")
@@ -114,7 +115,7 @@ func (s *suite) delay() (string, error) {
 		for _, w := range c.workers {
 			watches = append(watches, w.send("watch", object{"token": t.Text}))
 		}
-		time.Sleep(20 * time.Millisecond) // the workers come to rest
+		time.Sleep(20 * time.Millisecond) // let the workers become idle
 		_, err := c.write(c.nodes[round%3], oracle.Application, &oracle.Request{Action: oracle.Revoke, Token: t})
 		if err != nil {
 			return 0, err
@@ -140,7 +141,7 @@ func (s *suite) failover() (string, error) {
 		if _, err := c.answered(c.newToken("ann", "s").Text); err != nil {
 			return 0, err
 		}
-		time.Sleep(100 * time.Millisecond) // the followers connect
+		time.Sleep(100 * time.Millisecond) // let the followers connect
 		victim, killed := c.nodes[round%3], time.Now()
 		c.kill(victim)
 		last, err := c.answered(c.newToken("ann", "s").Text)

@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// proxy stands between the library and a real node. It delays and splits what passes, and cuts connections.
+// proxy is a TCP proxy between the library and a real node. It delays and splits the data, and can cut connections.
 type proxy struct {
 	listener net.Listener
 	target   string
-	busy     atomic.Int64 // when something last passed, in Unix nanoseconds
+	busy     atomic.Int64 // time of the latest traffic, in Unix nanoseconds
 
 	mu    sync.Mutex
 	shut  bool
@@ -55,7 +55,7 @@ func (p *proxy) serve(library net.Conn) {
 	p.relay(library, node)
 }
 
-// relay holds back the end of some pieces, so that answers come in parts and overtake each other.
+// relay copies data, and delays the second half of some reads, so that responses arrive in fragments and out of order.
 func (p *proxy) relay(to, from net.Conn) {
 	defer to.Close()
 	for buffer := make([]byte, 16<<10); ; {
@@ -65,7 +65,7 @@ func (p *proxy) relay(to, from net.Conn) {
 			p.busy.Store(time.Now().UnixNano())
 		}
 		if n > 1 && rand.IntN(8) == 0 {
-			_, _ = to.Write(piece[:n/2]) // the next write tells
+			_, _ = to.Write(piece[:n/2]) // the next write reports a failure
 			piece = piece[n/2:]
 			time.Sleep(rand.N(3 * time.Millisecond))
 		}
@@ -75,12 +75,12 @@ func (p *proxy) relay(to, from net.Conn) {
 	}
 }
 
-// cut ends all connections. While the proxy is shut, it ends new ones too.
+// cut closes all connections. If shut is true, new ones are closed too, until open is called.
 func (p *proxy) cut(shut bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, conn := range p.conns {
-		_ = conn.Close() // it may have ended
+		_ = conn.Close() // it may be closed already
 	}
 	p.shut, p.conns = shut, nil
 }

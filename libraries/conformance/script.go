@@ -14,7 +14,7 @@ import (
 //go:embed scripts.txt
 var scriptsText string
 
-// script is one of scripts.txt, which explains the steps.
+// script is one scenario of scripts.txt. That file explains the steps.
 type script struct {
 	name         string
 	needs, finds []string
@@ -29,7 +29,7 @@ type step struct {
 	options map[string]string
 }
 
-// word returns word number i, or an empty text.
+// word returns word i of the step, or "".
 func (s step) word(i int) string {
 	if i < len(s.words) {
 		return s.words[i]
@@ -37,7 +37,7 @@ func (s step) word(i int) string {
 	return ""
 }
 
-// number reads a number of scripts.txt.
+// number parses a number in scripts.txt, and panics if it is malformed.
 func number(text string) int {
 	n, err := strconv.Atoi(text)
 	if err != nil {
@@ -76,7 +76,8 @@ func parseScripts(text string) (all []*script) {
 	return all
 }
 
-// difference is an answer of the library that a script forbids. Other errors say that the script could not be played.
+// difference is the error for an answer that a script forbids. Any other error means that the script could not be
+// played.
 type difference struct{ error }
 
 func differs(format string, args ...any) error { return difference{fmt.Errorf(format, args...)} }
@@ -90,7 +91,7 @@ type player struct {
 	holds   map[string]*held
 }
 
-// play plays a script, with one rule switched off or none.
+// play plays the script. If off is not empty, that safety rule of the library is turned off.
 func (s *script) play(library *service, off string) (err error) {
 	p := &player{
 		stage: newStage(number(cmp.Or(s.create["nodes"], "1"))), service: library,
@@ -178,7 +179,7 @@ func (p *player) step(s step) error {
 	return nil
 }
 
-// moment gives the library time to do something wrong. A machine on which it is too short only lets a bug pass.
+// moment gives the library time to misbehave. On a slow machine it may miss a bug, but cannot fail a correct library.
 func (p *player) moment() error {
 	_, err := p.service.do("status", nil)
 	time.Sleep(30 * time.Millisecond)
@@ -291,7 +292,8 @@ func (p *player) status(s step) error {
 	return err
 }
 
-// calm counts the follower's calls for a while. A slow machine makes them fewer, never more.
+// calm checks that the library's follower pauses for at least apart between its calls. A slow machine only makes the
+// calls fewer.
 func (p *player) calm(apart time.Duration) error {
 	begin := time.Now()
 	before, _ := p.seen()
@@ -303,7 +305,7 @@ func (p *player) calm(apart time.Duration) error {
 	return nil
 }
 
-// direct carries out a step for the chosen nodes.
+// direct carries out a step that selects or changes scripted nodes.
 func (p *player) direct(s step) (err error) {
 	p.change(func() {
 		if s.word(0) == "node" {

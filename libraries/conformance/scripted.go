@@ -21,29 +21,30 @@ const (
 	lastSlot       = 1<<18 - 1
 )
 
-// stage has the scripted nodes of one script, and what they have seen.
+// stage holds the fake nodes of one script, and records the calls that they receive.
 type stage struct {
 	mu         sync.Mutex
 	nodes      []*scriptedNode
-	asked      *scriptedNode // by the latest call with tokens
-	calls      int           // of /v1/sync
+	asked      *scriptedNode // the node that got the latest call with tokens
+	calls      int           // number of calls of /v1/sync
 	sent       string        // the body of the latest call with tokens, or of the latest write
-	complaints []string      // about calls that break the protocol
-	hold       *held         // takes the next call with tokens
+	complaints []string      // the library's protocol violations
+	hold       *held         // if set, holds back the response to the next call with tokens
 	moved      chan struct{} // closed and replaced by every change
 	over       chan struct{}
 }
 
-// held is an answer that is made at once and sent later.
+// held is a response that is computed at once but sent only when the script releases it.
 type held struct{ made, release chan struct{} }
 
-// scriptedNode has a ring as a real node has. A script sets its verdicts and its faults.
+// scriptedNode is a fake node that serves /v1/sync. Like a real node it keeps a log of changed slots, the buckets by
+// which a library invalidates cached verdicts. A script sets its verdicts and faults.
 type scriptedNode struct {
 	*stage
 	server   *httptest.Server
 	run      string
-	first    int // the position before the ring
-	ring     []int
+	first    int               // log position of ring[0]
+	ring     []int             // the changed slots, oldest first
 	verdicts map[string]string // by the name of the token; the default is active
 	settings map[string]int
 	fault    string
@@ -78,7 +79,7 @@ func (s *stage) close() {
 	}
 }
 
-// change runs fn under the lock, and wakes the calls that wait.
+// change runs fn under the lock, and wakes the long polls.
 func (s *stage) change(fn func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -93,8 +94,8 @@ func (s *stage) seen() (calls int, sent string) {
 	return s.calls, s.sent
 }
 
-// claimsOf returns the claims of a token of the scripts. Only a claim in the middle tells two tokens apart, so a library
-// that goes by the jti, the user or the end of the text mixes them up. A name such as A+9000 adds so many bytes.
+// claimsOf returns the claims of a script's token. Tokens differ only in a claim in the middle, so a library whose
+// cache key is the jti, the user or the end of the JWT mixes them up. A name such as A+9000 adds 9000 bytes of padding.
 func claimsOf(name string) object {
 	name, size, _ := strings.Cut(name, "+")
 	padding, _ := strconv.Atoi(size)
@@ -106,7 +107,8 @@ func tokenOf(name string) string {
 	return part([]byte(`{"alg":"HS256"}`)) + "." + part(encode(claimsOf(name))) + "." + part(make([]byte, 32))
 }
 
-// slotsOf returns three slots that no token with another first letter has. Those of A include the last one.
+// slotsOf returns a token's three slots, which depend only on the first letter of its name. Those of A include
+// lastSlot.
 func slotsOf(name string) []int {
 	n := int(name[0] - 'A')
 	return []int{1 + n, 70000 + n, lastSlot - n}
@@ -163,7 +165,7 @@ func (n *scriptedNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	respond(w, fault, answer)
 }
 
-// sync is called with the lock, and gives it up while the call waits.
+// sync answers a call of /v1/sync. The caller holds n.mu, which sync releases during a long poll.
 func (n *scriptedNode) sync(r *http.Request, body []byte) (answer object, hold *held) {
 	var call syncCall
 	decoder := json.NewDecoder(bytes.NewReader(body))
@@ -208,7 +210,7 @@ func (n *scriptedNode) sync(r *http.Request, body []byte) (answer object, hold *
 
 func (n *scriptedNode) nameIn(signed, payload string) string {
 	if parts := strings.Split(signed, "."); len(parts) == 2 {
-		decoded, _ := base64.RawURLEncoding.DecodeString(parts[1]) // the name is missing then
+		decoded, _ := base64.RawURLEncoding.DecodeString(parts[1]) // bad base64 causes the complaint below
 		payload = string(decoded)
 	}
 	var claims struct{ Name string }
@@ -240,12 +242,13 @@ func (n *scriptedNode) judge(name string, holds bool) object {
 	return object{"verdict": verdict, "keep_ms": n.settings["keep_ms"], "slots": slots, "later": []int{1}}
 }
 
-// codes has the errors that come as JSON. The others come as a line of text.
+// codes maps the HTTP statuses that are sent with a JSON body to their error codes. Other statuses get a plain text
+// body.
 var codes = map[int]string{
 	400: "invalid_argument", 401: "unauthenticated", 429: "resource_exhausted", 503: "unavailable",
 }
 
-// respond sends an answer as the fault wants it.
+// respond sends a response, damaged or replaced as the named fault requires.
 func respond(w http.ResponseWriter, fault string, answer object) {
 	w.Header().Set("Content-Type", "application/json")
 	if missing, ok := strings.CutPrefix(fault, "without-"); ok {
@@ -262,7 +265,7 @@ func respond(w http.ResponseWriter, fault string, answer object) {
 		return
 	case fault == "cut", fault == "silent":
 		panic(http.ErrAbortHandler)
-	case fault == "short": // the JSON is whole, but the answer is not
+	case fault == "short": // complete JSON, but shorter than Content-Length
 		w.Header().Set("Content-Length", strconv.Itoa(len(body)+1))
 		_, _ = w.Write(body)
 		_ = http.NewResponseController(w).Flush()

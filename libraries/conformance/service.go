@@ -12,12 +12,12 @@ import (
 	"time"
 )
 
-// patience is how long the suite waits for what must happen.
+// patience is the timeout for anything that must happen.
 const patience = 60 * time.Second
 
 type object = map[string]any
 
-// reply is an answer of the service.
+// reply is the test service's response to a command.
 type reply struct {
 	ID                             int
 	Error, Verdict, Message, After string
@@ -86,11 +86,11 @@ func (s *service) send(do string, members object) <-chan reply {
 	for name, value := range members {
 		command[name] = value
 	}
-	_, _ = s.in.Write(append(encode(command), '\n')) // await tells that the service has ended
+	_, _ = s.in.Write(append(encode(command), '\n')) // await reports a service that has exited
 	return answer
 }
 
-// await returns an answer, also one that has an error of the library.
+// await waits for a reply. An error of the library is returned in reply.Error, not as an error.
 func (s *service) await(answer <-chan reply) (reply, error) {
 	select {
 	case r := <-answer:
@@ -102,7 +102,7 @@ func (s *service) await(answer <-chan reply) (reply, error) {
 	}
 }
 
-// do carries out a command that must succeed.
+// do sends a command and waits for the reply. An error of the library is returned as an error.
 func (s *service) do(do string, members object) (reply, error) {
 	r, err := s.await(s.send(do, members))
 	if err == nil && r.Error != "" {
@@ -111,20 +111,21 @@ func (s *service) do(do string, members object) (reply, error) {
 	return r, err
 }
 
-// pass moves both clocks.
+// pass advances the library's monotonic clock and wall clock.
 func (s *service) pass(ms int) error {
 	_, err := s.do("clock", object{"monotonic_ms": ms, "wall_ms": ms})
 	return err
 }
 
-// stop ends the input. A library must not keep its process alive, even if nobody has closed it.
+// stop closes the service's input and waits for it to exit. A library must not keep its process alive, even with a
+// client open.
 func (s *service) stop() error {
 	_ = s.in.Close() // the service may have ended
 	select {
 	case <-s.ended:
 		return s.cmd.Wait()
 	case <-time.After(patience):
-		_ = s.cmd.Process.Kill() // Wait tells
+		_ = s.cmd.Process.Kill() // Wait reports the result
 		return errors.Join(errors.New("the service does not end with its input"), s.cmd.Wait())
 	}
 }
@@ -132,12 +133,13 @@ func (s *service) stop() error {
 func encode(value any) []byte {
 	b, err := json.Marshal(value)
 	if err != nil {
-		panic(err) // only texts, numbers, and lists and maps of them
+		panic(err) // cannot happen for strings, numbers, lists and maps
 	}
 	return b
 }
 
-// logs has the end of what the services have logged. Libraries warn about many things that the suite does on purpose.
+// logs holds the last 4 KiB of the services' standard error. It is shown only after a failure, because the suite
+// provokes many warnings.
 var logs tail
 
 type tail struct {

@@ -16,8 +16,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// vectors replays the test vectors of the package revocation through the library. They name their times to the
-// millisecond, so each case has a real node in this process, with a clock that the suite sets.
+// vectors replays the test vectors of package revocation through the library. The vectors have exact times, so each
+// case runs a real node in this process, with a fake clock.
 func (s *suite) vectors() (string, error) {
 	text, err := os.ReadFile(*vectorsFile)
 	if err != nil {
@@ -39,8 +39,8 @@ func (s *suite) vectors() (string, error) {
 	return result, nil
 }
 
-// spelled has the verdicts in which a node differs from the vectors. These describe single records, and a node writes
-// one for each spelling of an id: for the number 2, and for the text "2".
+// spelled overrides the verdicts in which a node differs from the vectors. The vectors describe single records, but a
+// node writes one record for each spelling of an id: the number 2, and the string "2".
 var spelled = map[string]string{`{"iss":"i","sid":"2","iat":1799999000,"exp":1800003600}`: "revoked"}
 
 // replay is one case of the vectors.
@@ -48,7 +48,7 @@ type replay struct {
 	library *service
 	clock   *clocktest.Fake
 	node    *edgetest.Node
-	tokens  []string // all of the case
+	tokens  []string // all tokens of the case
 	count   *counts
 }
 
@@ -73,7 +73,7 @@ func (s *suite) replay(lines []string, count *counts) (err error) {
 		return err
 	}
 	defer func() {
-		status, _ := s.library.do("status", nil) // close tells if the service has gone
+		status, _ := s.library.do("status", nil) // close reports a service that has exited
 		count.hits += status.Hits
 		_, closing := s.library.do("close", nil)
 		err = cmp.Or(err, closing)
@@ -116,7 +116,8 @@ func (r *replay) advance(text string) error {
 	}))
 }
 
-// write lets the library remember all tokens of the case, so that the write has verdicts to void.
+// write performs a write of the vectors. First it has the library cache all tokens of the case, so that the write has
+// verdicts to invalidate.
 func (r *replay) write(text string, refused bool) error {
 	for _, token := range r.tokens {
 		if _, err := r.library.do("check", object{"token": token}); err != nil {
@@ -145,11 +146,12 @@ func (r *replay) write(text string, refused bool) error {
 	return err
 }
 
-// judge checks a token twice. Another token brings the news first, so that only its slots can void an older verdict.
+// judge checks a token twice, the second time from the cache. It first checks another token to fetch the changed slots,
+// so that only those can invalidate an older verdict.
 func (r *replay) judge(text string) error {
 	payload, want, _ := strings.Cut(text, " = ")
 	verdict, cause, _ := strings.Cut(cmp.Or(spelled[payload], want), " ")
-	_, err := r.library.do("check", object{"token": tokenWith("{}")}) // never remembered: it has no times
+	_, err := r.library.do("check", object{"token": tokenWith("{}")}) // never cached: it has no times
 	for range 2 {
 		got, failure := r.library.do("check", object{"token": tokenWith(payload)})
 		err = cmp.Or(err, failure, expect(got, verdict, cause))

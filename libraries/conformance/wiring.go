@@ -11,16 +11,17 @@ import (
 	"sync/atomic"
 )
 
-// wiring carries the streams between the nodes, so that the suite can part one node from the others. The library still
-// reaches each node directly. Gossip goes on too, and carries no records.
+// wiring proxies the replication streams between the nodes, so that the suite can partition one node from the others.
+// The library still reaches each node directly. Gossip continues too, but carries no records.
 type wiring struct {
 	mu        sync.Mutex
 	listeners []net.Listener
-	wires     map[net.Conn]*node // by the dialler's end: to which node it leads
+	wires     map[net.Conn]*node // accepted connections, and the node that each leads to
 	alone     *node
 }
 
-// listen returns the address that a node advertises, and a function that takes the node's real address.
+// listen starts a proxy for a node. It returns the address for the node to advertise, and a function to call with the
+// node's real address.
 func (w *wiring) listen(n *node) (address string, started func(api string), err error) {
 	listener, err := net.Listen("tcp", n.host+":0") // the certificate of the node has that host
 	if err != nil {
@@ -57,19 +58,19 @@ func (w *wiring) carry(from net.Conn, to *node, api *string) {
 	}
 	go func() {
 		defer conn.Close()
-		_, _ = io.Copy(conn, from) // a broken wire is the nodes' business
+		_, _ = io.Copy(conn, from) // the nodes handle a broken connection
 	}()
 	_, _ = io.Copy(from, conn)
 }
 
-// isolate parts a node from the others. nil heals the partition.
+// isolate partitions a node from the others. A nil node heals the partition.
 func (w *wiring) isolate(n *node) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.alone = n
 	for from, to := range w.wires {
 		if w.parts(from, to) {
-			_ = from.Close() // it may have ended
+			_ = from.Close() // it may be closed already
 			delete(w.wires, from)
 		}
 	}
@@ -81,12 +82,12 @@ func (w *wiring) parts(from net.Conn, to *node) bool {
 
 func (w *wiring) close() {
 	for _, listener := range w.listeners {
-		_ = listener.Close() // the wires end with the nodes
+		_ = listener.Close() // open connections close when the nodes exit
 	}
 }
 
-// hasDialled reports whether a process has the other end of a connection. All nodes dial from 127.0.0.1, and TLS hides
-// their names, so the tables of Linux must tell.
+// hasDialled reports whether a process owns the other end of a connection. All nodes dial from 127.0.0.1 and TLS hides
+// their names, so it looks the socket up in /proc.
 func hasDialled(pid int, conn net.Conn) bool {
 	port := func(a net.Addr) string { return fmt.Sprintf(":%04X", a.(*net.TCPAddr).Port) }
 	table, _ := os.ReadFile(fmt.Sprintf("/proc/%d/net/tcp", pid)) // without it the partition fails, and the test with it

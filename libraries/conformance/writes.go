@@ -7,7 +7,7 @@ import (
 	"github.com/revokd/revokd/internal/testkit/oracle"
 )
 
-// write sends a request of the model to a node, with its second step if it needs one.
+// write sends a request of the model to a node, and repeats it with the confirmation code if the node asks for one.
 func (c *cluster) write(n *node, as oracle.Writer, r *oracle.Request) (after string, err error) {
 	methods := map[oracle.Action]string{
 		oracle.Revoke: "Revoke", oracle.Block: "Block", oracle.Unblock: "Unblock", oracle.Withdraw: "Withdraw",
@@ -78,7 +78,7 @@ func bodyOf(r *oracle.Request) object {
 	return body
 }
 
-// ownWrite is a write of the service, and what it means to the model.
+// ownWrite is a write command for the test service, with the equivalent request of the model.
 type ownWrite struct {
 	command object
 	request *oracle.Request

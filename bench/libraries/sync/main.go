@@ -156,7 +156,8 @@ func (c *conn) call(method, path, body string) string {
 	const request = "%s %s HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s"
 	_, err := fmt.Fprintf(c, request, method, path, len(body), body)
 	res, err2 := http.ReadResponse(c.in, nil)
-	if c.err = cmp.Or(err, err2); c.err != nil {
+	c.err = cmp.Or(err, err2)
+	if c.err != nil {
 		return ""
 	}
 	defer res.Body.Close()

@@ -6,11 +6,11 @@ static_resources:
         - filters:
             - name: envoy.filters.network.http_connection_manager
               typed_config:
-                "@type": &manager type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
+                "@type": type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
                 stat_prefix: web
                 upgrade_configs: [{upgrade_type: websocket}]
-                http_protocol_options: &old-clients {accept_http_10: true, default_host_for_http_10: shop}
-                early_header_mutation_extensions: &nobody
+                http_protocol_options: {accept_http_10: true, default_host_for_http_10: shop}
+                early_header_mutation_extensions:
                   - name: nobody
                     typed_config:
                       "@type": type.googleapis.com/envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation
@@ -56,7 +56,7 @@ static_resources:
                   # The check comes first, because jwt_authn removes the token unless it has forward.
                   - name: revokd
                     typed_config:
-                      "@type": &ext-authz type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
+                      "@type": type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
                       transport_api_version: V3
                       grpc_service: {envoy_grpc: {cluster_name: revokd}, timeout: 1s}
                       encode_raw_headers: true
@@ -71,36 +71,8 @@ static_resources:
                           remote_jwks:
                             http_uri: {uri: "http://127.0.0.1:8000/.well-known/jwks.json", cluster: shop, timeout: 5s}
                       rules: [{match: {prefix: /account/}, requires: {provider_name: id}}]
-                  - &router
-                    name: envoy.filters.http.router
+                  - name: envoy.filters.http.router
                     typed_config: {"@type": type.googleapis.com/envoy.extensions.filters.http.router.v3.Router}
-
-    # Here requests pass during an outage.
-    - address: {socket_address: {address: 0.0.0.0, port_value: 8081}}
-      filter_chains:
-        - filters:
-            - name: envoy.filters.network.http_connection_manager
-              typed_config:
-                "@type": *manager
-                stat_prefix: news
-                http_protocol_options: *old-clients
-                early_header_mutation_extensions: *nobody
-                route_config:
-                  virtual_hosts:
-                    - name: news
-                      domains: ["*"]
-                      routes: [{match: {prefix: /}, route: {cluster: shop}}]
-                      typed_per_filter_config:
-                        revokd: {"@type": *per-route, check_settings: {context_extensions: {revokd: open}}}
-                http_filters:
-                  - name: revokd
-                    typed_config:
-                      "@type": *ext-authz
-                      transport_api_version: V3
-                      grpc_service: {envoy_grpc: {cluster_name: revokd}, timeout: 1s}
-                      encode_raw_headers: true # a header that is not UTF-8 must not make the call fail
-                      failure_mode_allow: true
-                  - *router
   clusters:
     - name: revokd
       type: STATIC

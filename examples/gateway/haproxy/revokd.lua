@@ -14,7 +14,11 @@ core.register_action("revokd", { "http-req" }, function(txn, url, away)
       headers[name] = { table.concat(sent, name == "cookie" and "; " or ", ", 0, #sent) }
     end
   end
-  local res = core.httpclient():get { url = url, headers = headers, timeout = 1000 }
+  local res
+  for _ = 1, 3 do -- status 0 means that a kept connection has broken, which says nothing about the next one
+    res = core.httpclient():get { url = url, headers = headers, timeout = 1000 }
+    if res.status ~= 0 then break end
+  end
   local answer = res.headers or {}
   -- HAProxy makes up these two statuses if no answer comes. An answer of revokd is never an outage.
   local outage = (res.status == 503 or res.status == 504) and not answer["x-revokd-status"]

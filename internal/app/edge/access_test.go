@@ -1,4 +1,4 @@
-package edge
+package edge_test
 
 import (
 	"bytes"
@@ -19,79 +19,27 @@ import (
 	"google.golang.org/grpc"
 	grpccreds "google.golang.org/grpc/credentials"
 
-	"github.com/revokd/revokd/internal/clock/clocktest"
 	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/testkit/apitest"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// secured is a fixture with TLS, and an authority for callers.
-type secured struct {
-	*fixture
-	ca  *pki.Authority
-	dir string
-	now *clocktest.Fake
-
-	bearer string // a token that status shows
-}
-
-func startTLS(t testing.TB, change ...func(*setup)) *secured {
-	t.Helper()
-	s := &secured{dir: t.TempDir(), now: clocktest.New(noon)}
-	var err error
-	if s.ca, err = pki.Create(s.dir, "prod", 0, false, noon); err != nil {
-		t.Fatal(err)
-	}
-	own := s.source(t, pki.RoleNode, "n1")
-	s.fixture = start(t, append(change, func(c *setup) { c.api.TLS = own.ServerConfig() })...)
-	s.url = strings.Replace(s.url, "http://", "https://", 1)
-	return s
-}
-
-func (s *secured) source(t testing.TB, role pki.Role, name string) *pki.Source {
-	t.Helper()
-	files, err := s.ca.Issue(s.dir, pki.Request{Role: role, Name: name, Hosts: hostsOf(role)}, false, noon)
-	if err != nil {
-		t.Fatal(err)
-	}
-	src, err := pki.Load(pki.Config{CA: files.Root, Cert: files.Cert, Key: files.Key, Clock: s.now})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return src
-}
-
-func hostsOf(role pki.Role) []string {
-	if role == pki.RoleNode {
-		return []string{"192.0.2.1"}
-	}
-	return nil
-}
-
-// as makes the fixture's client somebody.
-func (s *secured) as(c *tls.Config) {
-	protocols := new(http.Protocols)
-	protocols.SetHTTP2(true)
-	tr := &http.Transport{TLSClientConfig: c, Protocols: protocols}
-	s.http = &http.Client{Transport: tr, Timeout: 20 * time.Second}
-	s.Cleanup(tr.CloseIdleConnections)
-}
-
-// status asks for a path and returns the code of the answer and its text.
-func (s *secured) status(method, path string) (int, string) {
+// statusOf asks for a path and returns the code of the answer and its text.
+func statusOf(s *apitest.TLSFixture, method, path string) (int, string) {
 	s.Helper()
 	var body io.Reader = http.NoBody
 	if method == http.MethodPost {
 		body = strings.NewReader("{}")
 	}
-	req, err := http.NewRequest(method, s.url+path, body)
+	req, err := http.NewRequest(method, s.URL+path, body)
 	if err != nil {
 		s.Fatal(err)
 	}
 	req.Header.Set("Content-Type", "application/json")
-	if s.bearer != "" {
-		req.Header.Set("Authorization", "Bearer "+s.bearer)
+	if s.Bearer != "" {
+		req.Header.Set("Authorization", "Bearer "+s.Bearer)
 	}
-	res, err := s.http.Do(req)
+	res, err := s.HTTP.Do(req)
 	if err != nil {
 		s.Fatal(err)
 	}
@@ -105,12 +53,15 @@ func (s *secured) status(method, path string) (int, string) {
 
 // The metrics name the clients whose certificates end within 30 days, for as long as they call.
 func TestClientCertificatesEnding(t *testing.T) {
+	t.Parallel()
 	var later atomic.Int64 // than noon
-	s := startTLS(t, func(c *setup) { c.api.Now = func() time.Time { return noon.Add(time.Duration(later.Load())) } })
+	s := apitest.StartTLS(t, func(c *apitest.Setup) {
+		c.API.Now = func() time.Time { return apitest.Noon.Add(time.Duration(later.Load())) }
+	})
 	shown := func(as string) string {
 		t.Helper()
-		s.as(s.source(t, pki.RoleReader, as).ClientConfig("n1"))
-		code, text := s.status(http.MethodGet, "/metrics")
+		s.As(s.Source(t, pki.RoleReader, as).ClientConfig("n1"))
+		code, text := statusOf(s, http.MethodGet, "/metrics")
 		if code != http.StatusOK {
 			t.Fatalf("%d: %s", code, text)
 		}
@@ -138,11 +89,12 @@ func TestClientCertificatesEnding(t *testing.T) {
 
 // Every protocol carries the caller's certificate, and a refusal in its own form.
 func TestTLSProtocols(t *testing.T) {
-	s := startTLS(t)
+	t.Parallel()
+	s := apitest.StartTLS(t)
 	for _, role := range []pki.Role{pki.RoleWriter, pki.RoleReader} {
-		src := s.source(t, role, "app-"+string(role))
-		s.as(src.ClientConfig("n1"))
-		conn, err := grpc.NewClient(strings.TrimPrefix(s.url, "https://"), grpc.WithTransportCredentials(grpccreds.NewTLS(src.ClientConfig("n1"))))
+		src := s.Source(t, role, "app-"+string(role))
+		s.As(src.ClientConfig("n1"))
+		conn, err := grpc.NewClient(strings.TrimPrefix(s.URL, "https://"), grpc.WithTransportCredentials(grpccreds.NewTLS(src.ClientConfig("n1"))))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -152,17 +104,17 @@ func TestTLSProtocols(t *testing.T) {
 			want = "permission_denied"
 		}
 		for _, p := range []protocol{
-			{"json", s.post}, {"connect", s.viaConnect(s.client())}, {"grpc", s.viaGRPC(conn)}, {"grpc-web", s.viaConnect(s.client(connect.WithGRPCWeb()))},
+			{"json", s.Post}, {"connect", s.ViaConnect(s.Client())}, {"grpc", viaGRPC(s.Fixture, conn)}, {"grpc-web", s.ViaConnect(s.Client(connect.WithGRPCWeb()))},
 		} {
-			if r := p.call("Check", `{"claims":{"iss":"https://dev.revokd.test","sub":"canary-a"}}`); r.code != "ok" {
+			if r := p.call("Check", `{"claims":{"iss":"https://dev.revokd.test","sub":"canary-a"}}`); r.Code != "ok" {
 				t.Errorf("%s over %s: check: %+v", role, p.name, r)
 			}
 			r := p.call("Revoke", `{"match":{"claims":{"iss":"https://dev.revokd.test","sub":"canary-a"}}}`)
-			if r.code != want || want != "ok" && (r.detail.GetKind() != "not_allowed" || r.detail.GetLimit() != "one of the roles writer, admin, node") {
+			if r.Code != want || want != "ok" && (r.Detail.GetKind() != "not_allowed" || r.Detail.GetLimit() != "one of the roles writer, admin, node") {
 				t.Errorf("%s over %s: revoke: %+v", role, p.name, r)
 			}
 		}
-		stream := s.client().RevokeStream(t.Context())
+		stream := s.Client().RevokeStream(t.Context())
 		err = stream.Send(&revokdv1.RevokeStreamRequest{Items: []*revokdv1.RevokeRequest{{
 			Target: &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: map[string]string{"iss": "https://dev.revokd.test", "sid": "canary"}}},
 		}}})
@@ -184,8 +136,9 @@ func TestTLSProtocols(t *testing.T) {
 
 // Clients that are not revokd verify the name, and may speak HTTP/1.1. Any Host will do. Without TLS nothing is answered.
 func TestTLSFromOutside(t *testing.T) {
-	s := startTLS(t)
-	pem, err := os.ReadFile(filepath.Join(s.dir, pki.AuthorityCert))
+	t.Parallel()
+	s := apitest.StartTLS(t)
+	pem, err := os.ReadFile(filepath.Join(s.Dir, pki.AuthorityCert))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -193,15 +146,15 @@ func TestTLSFromOutside(t *testing.T) {
 	if !roots.AppendCertsFromPEM(pem) {
 		t.Fatal("no authority")
 	}
-	tr := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, Time: s.now.Now}}
+	tr := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, Time: s.CertClock.Now}}
 	defer tr.CloseIdleConnections()
-	s.http = &http.Client{Transport: tr, Timeout: 20 * time.Second}
-	req, err := http.NewRequest(http.MethodGet, s.url+"/", http.NoBody)
+	s.HTTP = &http.Client{Transport: tr, Timeout: 20 * time.Second}
+	req, err := http.NewRequest(http.MethodGet, s.URL+"/", http.NoBody)
 	if err != nil {
 		t.Fatal(err)
 	}
 	req.Host = "revokd.internal:7950"
-	res, err := s.http.Do(req)
+	res, err := s.HTTP.Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -210,7 +163,7 @@ func TestTLSFromOutside(t *testing.T) {
 	if err != nil || res.StatusCode != http.StatusOK || res.ProtoMajor != 1 || !bytes.Contains(b, []byte("https://revokd.internal:7950/revokd.v1")) {
 		t.Errorf("%d, HTTP/%d, %v: %s", res.StatusCode, res.ProtoMajor, err, b)
 	}
-	plain, err := http.Get(strings.Replace(s.url, "https://", "http://", 1) + "/healthz")
+	plain, err := http.Get(strings.Replace(s.URL, "https://", "http://", 1) + "/healthz")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -223,17 +176,18 @@ func TestTLSFromOutside(t *testing.T) {
 
 // A match that concerns every issuer is for admins, and the audit log says who wrote.
 func TestWhatTheCallerMay(t *testing.T) {
-	s := startTLS(t, func(c *setup) { c.api.Dev, c.others = nil, []string{"https://other.example"} })
+	t.Parallel()
+	s := apitest.StartTLS(t, func(c *apitest.Setup) { c.API.Dev, c.Others = nil, []string{"https://other.example"} })
 	for role, want := range map[pki.Role]string{pki.RoleAdmin: "ok", pki.RoleWriter: "permission_denied", pki.RoleNode: "permission_denied"} {
-		s.as(s.source(t, role, "b-"+string(role)).ClientConfig("n1"))
+		s.As(s.Source(t, role, "b-"+string(role)).ClientConfig("n1"))
 		for method, body := range map[string]string{
 			"Revoke": `{"match":{"claims":{"sub":"canary"}}}`, "Block": `{"match":{"claims":{"sub":"canary"}}}`,
 		} {
-			if r := s.post(method, body); r.code != want {
+			if r := s.Post(method, body); r.Code != want {
 				t.Errorf("%s as %s: %+v", method, role, r)
 			}
 		}
-		if caller := `"who":"revokd://prod/` + string(role) + `/b-` + string(role) + `","role":"` + string(role) + `","from":"127.0.0.1:`; strings.Count(s.auditText(), caller) != 2 {
+		if caller := `"who":"revokd://prod/` + string(role) + `/b-` + string(role) + `","role":"` + string(role) + `","from":"127.0.0.1:`; strings.Count(s.AuditText(), caller) != 2 {
 			t.Errorf("not twice in the audit: %s", caller)
 		}
 	}

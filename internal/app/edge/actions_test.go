@@ -1,4 +1,4 @@
-package edge
+package edge_test
 
 import (
 	"strings"
@@ -10,17 +10,11 @@ import (
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/front/oauth"
 	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/testkit/apitest"
 )
 
-func limitedTo(t *testing.T, actions string) *fixture {
-	return start(t, func(c *setup) {
-		c.api.Dev, c.api.Now = nil, func() time.Time { return noon }
-		c.api.Credentials = parse(t, "tokens: [{name: app, sha256: $WRITER, role: writer, "+
-			"expires: 2026-12-01T00:00:00Z"+actions+"}]")
-	})
-}
-
 func TestActions(t *testing.T) {
+	t.Parallel()
 	match := func(claims string) string { return `{"match":{"claims":{` + claims + `}}}` }
 	const ann = `{"who":{"user":"canary-ann"}}`
 	calls := []struct{ method, body, needs string }{
@@ -44,18 +38,18 @@ func TestActions(t *testing.T) {
 		if has != "" {
 			entry = ", actions: [" + has + "]"
 		}
-		f := limitedTo(t, entry)
-		f.showing(tokenOf("writer"))
+		f := apitest.LimitedTo(t, entry)
+		f.UseToken(apitest.TokenOf("writer"))
 		for _, c := range calls {
 			allowed := true
 			for need := range strings.FieldsSeq(c.needs) {
 				allowed = allowed && (has == "" || strings.Contains(" "+has, " "+need))
 			}
-			r := f.post(c.method, c.body)
-			if allowed && r.code != "ok" && r.confirm == "" ||
-				!allowed && (r.code != "permission_denied" || r.detail.GetKind() != "action" ||
-					!strings.Contains(r.detail.GetLimit(), "lacks")) {
-				t.Errorf("with [%s], %s %s: %s %v", has, c.method, c.body, r.code, r.detail)
+			r := f.Post(c.method, c.body)
+			if allowed && r.Code != "ok" && r.Confirm == "" ||
+				!allowed && (r.Code != "permission_denied" || r.Detail.GetKind() != "action" ||
+					!strings.Contains(r.Detail.GetLimit(), "lacks")) {
+				t.Errorf("with [%s], %s %s: %s %v", has, c.method, c.body, r.Code, r.Detail)
 			}
 		}
 	}
@@ -63,38 +57,39 @@ func TestActions(t *testing.T) {
 
 // The limit holds for lists and rehearsals, for clients of Redis and of OAuth, and in the console.
 func TestActionsOnEveryFront(t *testing.T) {
-	f := limitedTo(t, ", actions: [unblock]")
-	raw := f.mint(devissuer.Params{Sub: "canary-ann"})
-	w := f.ask("POST", local, "localhost", oauth.RevokePath, "token="+raw,
-		"Content-Type", formType, "Authorization", basic("app", tokenOf("writer")))
+	t.Parallel()
+	f := apitest.LimitedTo(t, ", actions: [unblock]")
+	raw := f.Mint(devissuer.Params{Sub: "canary-ann"})
+	w := f.ServeFrom("POST", apitest.LocalAddr, "localhost", oauth.RevokePath, "token="+raw,
+		"Content-Type", apitest.FormType, "Authorization", apitest.BasicAuth("app", apitest.TokenOf("writer")))
 	if w.Code != 400 || !strings.Contains(w.Body.String(), "unauthorized_client") {
 		t.Errorf("OAuth: %d %s", w.Code, w.Body)
 	}
-	redis := dialRedis(t, f.serveRedis())
-	redis.do("AUTH", tokenOf("writer"))
+	redis := apitest.DialRedis(t, f.ServeRedis())
+	redis.Do("AUTH", apitest.TokenOf("writer"))
 	for _, command := range []string{"SETEX blacklist:canary-1 60 1", "REVOKD.REVOKE USER canary-ann"} {
-		if got := redis.do(strings.Fields(command)...); !strings.Contains(got, "NOPERM") {
+		if got := redis.Do(strings.Fields(command)...); !strings.Contains(got, "NOPERM") {
 			t.Errorf("%s: %s", command, got)
 		}
 	}
-	p := f.person()
-	p.ask("/sign-in", "token", tokenOf("writer"))
-	_, page := p.ask("/", "kind", "user", "text", "canary-ann")
-	p.says(p.ask("/act", "subject", p.field(page, "subject"), "act", "all"))(403, "lacks logout")
-	f.showing(tokenOf("writer"))
+	p := f.Person()
+	p.Visit("/sign-in", "token", apitest.TokenOf("writer"))
+	p.Says(p.Visit("/act", "kind", "user", "text", "canary-ann", "act", "all"))(403, "lacks logout")
+	f.UseToken(apitest.TokenOf("writer"))
 	const item = `{"who":{"user":"canary-ann"}}`
-	if r := f.post("Rehearse", `{"revoke":`+item+`}`); r.detail.GetKind() != "action" {
+	if r := f.Post("Rehearse", `{"revoke":`+item+`}`); r.Detail.GetKind() != "action" {
 		t.Errorf("a rehearsal: %+v", r)
 	}
-	if r := f.post("RevokeBatch", `{"items":[`+item+`]}`); !strings.Contains(r.field("results.0"), "action") {
+	if r := f.Post("RevokeBatch", `{"items":[`+item+`]}`); !strings.Contains(r.Field("results.0"), "action") {
 		t.Errorf("a list: %+v", r)
 	}
-	if got := f.post("Check", `{"token":"`+raw+`"}`).field("verdict"); got != "VERDICT_ACTIVE" {
+	if got := f.Post("Check", `{"token":"`+raw+`"}`).Field("verdict"); got != "VERDICT_ACTIVE" {
 		t.Errorf("the token is %s", got)
 	}
 }
 
 func TestActionsOfANetwork(t *testing.T) {
+	t.Parallel()
 	guard := access.NewGuard(access.Config{AppActions: admission.OfApplications, Now: time.Now})
 	c, err := guard.Authorize(access.Sender{Addr: "10.0.0.2:1", Zone: access.Apps}, access.Writers)
 	if err != nil || c.Actions != admission.OfApplications {
@@ -103,12 +98,15 @@ func TestActionsOfANetwork(t *testing.T) {
 }
 
 func TestActionsOfACertificate(t *testing.T) {
-	s := startTLS(t, func(c *setup) { c.api.Credentials = parse(t, "certificates: [{name: shop, actions: logout}]") })
-	s.as(s.source(t, pki.RoleWriter, "shop").ClientConfig("n1"))
-	if r := s.post("Revoke", `{"who":{"user":"canary-ann"}}`); r.code != "ok" {
+	t.Parallel()
+	s := apitest.StartTLS(t, func(c *apitest.Setup) {
+		c.API.Credentials = apitest.ParseCredentials(t, "certificates: [{name: shop, actions: logout}]")
+	})
+	s.As(s.Source(t, pki.RoleWriter, "shop").ClientConfig("n1"))
+	if r := s.Post("Revoke", `{"who":{"user":"canary-ann"}}`); r.Code != "ok" {
 		t.Errorf("a logout: %+v", r)
 	}
-	if r := s.post("Block", `{"who":{"user":"canary-ann"}}`); r.detail.GetKind() != "action" {
+	if r := s.Post("Block", `{"who":{"user":"canary-ann"}}`); r.Detail.GetKind() != "action" {
 		t.Errorf("a block: %+v", r)
 	}
 }

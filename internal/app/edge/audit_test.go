@@ -1,15 +1,10 @@
-package edge
+package edge_test
 
 import (
-	"cmp"
 	"encoding/base64"
-	"encoding/json"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
-	"sync/atomic"
-	"syscall"
 	"testing"
 
 	"connectrpc.com/connect"
@@ -18,65 +13,18 @@ import (
 	"github.com/revokd/revokd/internal/audit"
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/journal"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/revocation"
 )
 
-// auditText returns the audit's lines as they are.
-func (f *fixture) auditText() string {
-	f.Helper()
-	files, err := audit.Files([]string{f.audits})
-	if err != nil {
-		f.Fatal(err)
-	}
-	text := ""
-	for _, name := range files {
-		b, err := os.ReadFile(name)
-		if err != nil {
-			f.Fatal(err)
-		}
-		text += string(b)
-	}
-	return text
-}
-
-// auditOf returns the lines of some kinds.
-func (f *fixture) auditOf(kinds ...string) (lines []map[string]any) {
-	f.Helper()
-	for text := range strings.Lines(f.auditText()) {
-		var l map[string]any
-		if err := json.Unmarshal([]byte(text), &l); err != nil {
-			f.Fatal(err)
-		}
-		if slices.Contains(kinds, fmt.Sprint(l["event"])) {
-			lines = append(lines, l)
-		}
-	}
-	return lines
-}
-
-// auditLines returns the lines of writes as "method outcome target rule claims compared reason error field comment".
-func (f *fixture) auditLines() (lines, ids []string) {
-	f.Helper()
-	for _, l := range f.auditOf("write") {
-		s := ""
-		for _, key := range []string{"method", "outcome", "target", "rule", "claims", "compared", "reason", "error", "field", "comment"} {
-			if v := l[key]; v != nil {
-				s += fmt.Sprint(v)
-			}
-			s += "|"
-		}
-		lines, ids = append(lines, s), append(ids, fmt.Sprint(l["request"]))
-	}
-	return lines, ids
-}
-
 // Every write has its line, whatever became of it, and no line has a value: close looks for the canary and for tokens.
 func TestAudit(t *testing.T) {
-	f := start(t)
-	token := f.mint(devissuer.Params{Sub: canary, Sid: canary})
+	t.Parallel()
+	f := apitest.Start(t)
+	token := f.Mint(devissuer.Params{Sub: apitest.Canary, Sid: apitest.Canary})
 	for _, tc := range []struct{ method, body, want string }{
 		{"Revoke", `{"token":"` + token + `","reason":"REASON_LOGOUT","comment":"ticket 7"}`, "Revoke|revoked|token|deny|[iss jti]||logout|||ticket 7|"},
 		{"Revoke", `{"token":"` + token + `"}`, "Revoke|covered|token|deny|[iss jti]||||||"},
@@ -94,27 +42,28 @@ func TestAudit(t *testing.T) {
 		{"RevokeBatch", `{"items":[]}`, "RevokeBatch|refused||||||out_of_range|items||"},
 		{"Check", `{"token":"` + token + `"}`, ""},
 	} {
-		before, _ := f.auditLines()
-		r := f.post(tc.method, tc.body)
-		after, ids := f.auditLines()
+		before, _ := f.AuditLines()
+		r := f.Post(tc.method, tc.body)
+		after, ids := f.AuditLines()
 		after, ids = after[len(before):], ids[len(before):]
 		switch {
 		case tc.want == "" && len(after) == 0:
 		case len(after) == 0 || after[0] != tc.want:
 			t.Errorf("%s %.80s: %q, want %q", tc.method, tc.body, after, tc.want)
-		case r.request != ids[0] || len(ids[0]) != 16:
-			t.Errorf("%s: answered with the id %q, logged with %q", tc.method, r.request, ids[0])
+		case r.Request != ids[0] || len(ids[0]) != 16:
+			t.Errorf("%s: answered with the id %q, logged with %q", tc.method, r.Request, ids[0])
 		}
 	}
-	if lines, _ := f.auditLines(); !strings.HasPrefix(lines[len(lines)-2], "RevokeBatch|refused|token|||||malformed|token||") {
+	if lines, _ := f.AuditLines(); !strings.HasPrefix(lines[len(lines)-2], "RevokeBatch|refused|token|||||malformed|token||") {
 		t.Errorf("the refused item of a batch: %q", lines[len(lines)-2])
 	}
 }
 
 // Changes of the cluster have their lines too, with names of nodes and ids of keys; questions have none.
 func TestAuditOfCluster(t *testing.T) {
-	f := start(t, func(c *setup) { c.paired = true })
-	service := revokdv1connect.NewClusterServiceClient(f.http, f.url)
+	t.Parallel()
+	f := apitest.Start(t, func(c *apitest.Setup) { c.Paired = true })
+	service := revokdv1connect.NewClusterServiceClient(f.HTTP, f.URL)
 	voters := func(r *revokdv1.ChangeVotersRequest) {
 		_, _ = service.ChangeVoters(t.Context(), connect.NewRequest(r)) // the log says what became of it
 	}
@@ -142,7 +91,7 @@ func TestAuditOfCluster(t *testing.T) {
 		t.Error(err)
 	}
 	var got []string
-	for _, l := range f.auditOf("cluster") {
+	for _, l := range f.AuditOf("cluster") {
 		kind := ""
 		if l["error"] != nil {
 			kind = fmt.Sprint(l["error"])
@@ -158,20 +107,21 @@ func TestAuditOfCluster(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
-	if strings.Contains(f.log.String()+f.auditText(), secret) {
+	if strings.Contains(f.Logs.String()+f.AuditText(), secret) {
 		t.Error("a log has a key")
 	}
 }
 
 // The items of a stream are in the log under one id.
 func TestAuditOfStream(t *testing.T) {
-	f := start(t)
-	s := f.stream()
+	t.Parallel()
+	f := apitest.Start(t)
+	s := f.Stream()
 	var items []*revokdv1.RevokeRequest
 	for i := range 3 {
-		items = append(items, &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: map[string]string{"iss": "i", "jti": fmt.Sprint(canary, i)}}}})
+		items = append(items, &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: map[string]string{"iss": "i", "jti": fmt.Sprint(apitest.Canary, i)}}}})
 	}
-	items = append(items, &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Token{Token: canary}})
+	items = append(items, &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Token{Token: apitest.Canary}})
 	if err := s.Send(&revokdv1.RevokeStreamRequest{Items: items}); err != nil {
 		t.Fatal(err)
 	}
@@ -184,11 +134,11 @@ func TestAuditOfStream(t *testing.T) {
 		}
 	}
 	_ = s.CloseResponse()
-	lines, ids := f.auditLines()
+	lines, ids := f.AuditLines()
 	if len(lines) != 4 || lines[2] != "RevokeStream|revoked|match|deny|[iss jti]||||||" || lines[3] != "RevokeStream|refused|token|||||malformed|token||" || ids[0] != ids[3] || ids[0] != s.ResponseHeader().Get(server.HeaderRequestID) {
 		t.Errorf("%q, %v", lines, ids)
 	}
-	receipt := f.auditOf("receipt")
+	receipt := f.AuditOf("receipt")
 	if len(receipt) != 1 || receipt[0]["count"] != 4.0 || receipt[0]["ack"] != "all" && receipt[0]["ack"] != "quorum" && receipt[0]["ack"] != "local" {
 		t.Errorf("%v", receipt)
 	}
@@ -196,12 +146,13 @@ func TestAuditOfStream(t *testing.T) {
 
 // A line says who, from where, and what: the fingerprint, how long, how safe; the values only where the operator wants them.
 func TestAuditSaysWhat(t *testing.T) {
+	t.Parallel()
 	for _, values := range []bool{false, true} {
-		f := start(t, func(c *setup) { c.api.AuditValues = values })
+		f := apitest.Start(t, func(c *apitest.Setup) { c.API.AuditValues = values })
 		body := `{"match":{"claims":{"iss":"i","sub":"canary"}},"expiresAt":"2027-01-01T00:00:00Z"}`
-		f.post("Block", body)
-		f.post("RevokeBatch", `{"items":[{"token":"x"},`+body+`]}`)
-		lines := f.auditOf("write")
+		f.Post("Block", body)
+		f.Post("RevokeBatch", `{"items":[{"token":"x"},`+body+`]}`)
+		lines := f.AuditOf("write")
 		if len(lines) != 3 {
 			t.Fatalf("%v", lines)
 		}
@@ -221,59 +172,31 @@ func TestAuditSaysWhat(t *testing.T) {
 	}
 }
 
-// full is a file system that refuses to write when it is told to.
-type full struct {
-	journal.FS
-	on  atomic.Bool
-	err error // nil: the disk is full
-}
-
-func (f *full) Create(name string) (journal.File, error) {
-	file, err := f.FS.Create(name)
-	return fullFile{file, f}, err
-}
-
-func (f *full) Open(name string, write bool) (journal.File, error) {
-	file, err := f.FS.Open(name, write)
-	return fullFile{file, f}, err
-}
-
-type fullFile struct {
-	journal.File
-	fs *full
-}
-
-func (f fullFile) WriteAt(b []byte, off int64) (int, error) {
-	if f.fs.on.Load() {
-		return 0, cmp.Or(f.fs.err, error(syscall.ENOSPC))
-	}
-	return f.File.WriteAt(b, off)
-}
-
 // Without the audit nothing is changed, unless the operator wants it to go on; then the audit says itself how many lines are missing.
 func TestAuditThatFails(t *testing.T) {
+	t.Parallel()
 	for _, goOn := range []bool{false, true} {
-		disk := &full{FS: journal.OS()}
+		disk := &apitest.FaultyFS{FS: journal.OS()}
 		dir := t.TempDir()
-		f := start(t, func(c *setup) {
+		f := apitest.Start(t, func(c *apitest.Setup) {
 			var err error
-			if c.audit, err = audit.Open(audit.Config{Dir: dir, FS: disk}); err != nil {
+			if c.Audit, err = audit.Open(audit.Config{Dir: dir, FS: disk}); err != nil {
 				t.Fatal(err)
 			}
-			c.api.AuditGoOn = goOn
+			c.API.AuditGoOn = goOn
 		})
-		f.audits = dir
+		f.AuditDir = dir
 		body := `{"match":{"claims":{"iss":"i","jti":"canary-%d"}}}`
-		if r := f.post("Revoke", fmt.Sprintf(body, 0)); r.code != "ok" {
+		if r := f.Post("Revoke", fmt.Sprintf(body, 0)); r.Code != "ok" {
 			t.Fatalf("%+v", r)
 		}
-		disk.on.Store(true)
+		disk.On.Store(true)
 		for i := 1; i <= 2; i++ {
-			r := f.post("Revoke", fmt.Sprintf(body, i))
-			if _, page := f.get("/readyz"); strings.Contains(page, "the audit cannot be written") == goOn {
+			r := f.Post("Revoke", fmt.Sprintf(body, i))
+			if _, page := f.Get("/readyz"); strings.Contains(page, "the audit cannot be written") == goOn {
 				t.Errorf("%t: %d: /readyz: %s", goOn, i, page)
 			}
-			if goOn != (r.code == "ok") || !goOn && r.detail.GetKind() != "audit" {
+			if goOn != (r.Code == "ok") || !goOn && r.Detail.GetKind() != "audit" {
 				t.Errorf("%t: %d: %+v", goOn, i, r)
 			}
 			claims := new(revocation.Claims)
@@ -283,22 +206,22 @@ func TestAuditThatFails(t *testing.T) {
 				}
 			}
 			// The first was carried out before the disk said no; the second was not even begun.
-			if revoked := f.node.Check(claims).Status == revocation.Revoked; revoked != (goOn || i == 1) {
+			if revoked := f.Node.Check(claims).Status == revocation.Revoked; revoked != (goOn || i == 1) {
 				t.Errorf("%t: %d is revoked: %t", goOn, i, revoked)
 			}
 		}
-		if r := f.post("Check", `{"claims":{"iss":"i","jti":"canary-0"}}`); r.code != "ok" {
+		if r := f.Post("Check", `{"claims":{"iss":"i","jti":"canary-0"}}`); r.Code != "ok" {
 			t.Errorf("a check: %+v", r)
 		}
-		disk.on.Store(false)
-		eventually(t, "the audit goes on", func() bool { return f.cfg.Audit.Failed() == nil })
-		if res, page := f.get("/readyz"); res.StatusCode != 200 {
+		disk.On.Store(false)
+		apitest.Eventually(t, "the audit goes on", func() bool { return f.Config.Audit.Failed() == nil })
+		if res, page := f.Get("/readyz"); res.StatusCode != 200 {
 			t.Errorf("%t: at the end: %s", goOn, page)
 		}
-		if r := f.post("Revoke", fmt.Sprintf(body, 3)); r.code != "ok" {
+		if r := f.Post("Revoke", fmt.Sprintf(body, 3)); r.Code != "ok" {
 			t.Errorf("%+v", r)
 		}
-		if lost := f.auditOf("lost"); len(lost) != 1 || lost[0]["count"].(float64) < 1 {
+		if lost := f.AuditOf("lost"); len(lost) != 1 || lost[0]["count"].(float64) < 1 {
 			t.Errorf("%v", lost)
 		}
 	}
@@ -306,9 +229,10 @@ func TestAuditThatFails(t *testing.T) {
 
 // A rehearsal is refused like the write, recorded, and changes nothing.
 func TestRehearse(t *testing.T) {
-	f := start(t)
-	token := f.mint(devissuer.Params{Sub: canary, Sid: canary})
-	client := revokdv1connect.NewRevocationServiceClient(f.http, f.url)
+	t.Parallel()
+	f := apitest.Start(t)
+	token := f.Mint(devissuer.Params{Sub: apitest.Canary, Sid: apitest.Canary})
+	client := revokdv1connect.NewRevocationServiceClient(f.HTTP, f.URL)
 	check := func() revokdv1.Verdict {
 		res, err := client.Check(t.Context(), connect.NewRequest(&revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: token}}))
 		if err != nil {
@@ -340,7 +264,7 @@ func TestRehearse(t *testing.T) {
 		}
 	}
 	var got []string
-	for _, l := range f.auditOf("rehearsal", "write") {
+	for _, l := range f.AuditOf("rehearsal", "write") {
 		got = append(got, fmt.Sprint(l["event"], " ", l["outcome"], " ", l["rule"], " ", l["error"], " ", l["durability"]))
 	}
 	want := []string{
@@ -357,11 +281,12 @@ func TestRehearse(t *testing.T) {
 
 // A write that a front refuses before the service sees it has one line too. A refused read has none.
 func TestAuditOfUnreadWrites(t *testing.T) {
-	f := start(t)
-	c := dialRedis(t, f.serveRedis())
-	redis := func(command string) func() { return func() { c.do(strings.Fields(command)...) } }
+	t.Parallel()
+	f := apitest.Start(t)
+	c := apitest.DialRedis(t, f.ServeRedis())
+	redis := func(command string) func() { return func() { c.Do(strings.Fields(command)...) } }
 	http := func(method, path, kind string) func() {
-		return func() { f.ask(method, local, "localhost", path, "{}", "Content-Type", kind) }
+		return func() { f.ServeFrom(method, apitest.LocalAddr, "localhost", path, "{}", "Content-Type", kind) }
 	}
 	for _, x := range []struct {
 		send func()
@@ -376,13 +301,13 @@ func TestAuditOfUnreadWrites(t *testing.T) {
 		{redis("GET session:canary"), ""},
 		{redis("SETEX blacklist:undefined 10 1"), ""}, // the service refuses it, with the event write
 		{http("POST", revokdv1connect.RevocationServiceRevokeProcedure, "text/plain"), "Revoke content-type"},
-		{http("POST", check, "text/plain"), ""},
-		{http("GET", "/oauth2/revoke", formType), "/oauth2/revoke method"},
-		{http("GET", "/ssf/push", formType), "/ssf/push method"},
+		{http("POST", apitest.CheckPath, "text/plain"), ""},
+		{http("GET", "/oauth2/revoke", apitest.FormType), "/oauth2/revoke method"},
+		{http("GET", "/ssf/push", apitest.FormType), "/ssf/push method"},
 	} {
-		before, got := len(f.auditOf("access")), ""
+		before, got := len(f.AuditOf("access")), ""
 		x.send()
-		for _, l := range f.auditOf("access")[before:] {
+		for _, l := range f.AuditOf("access")[before:] {
 			got += fmt.Sprint(l["method"], " ", l["field"])
 		}
 		if got != x.want {

@@ -1,4 +1,4 @@
-package edge
+package edge_test
 
 import (
 	"errors"
@@ -11,50 +11,25 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/internal/access"
-	"github.com/revokd/revokd/internal/bearer"
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/testkit/apitest"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// parse reads credentials; $ROLE stands for the hash of the token of that role.
-func parse(t testing.TB, text string) *access.Credentials {
-	t.Helper()
-	for _, role := range pki.ClientRoles() {
-		e, err := access.NewEntry(tokenOf(string(role)), "x", role, nil, 0, 0, noon, noon)
-		if err != nil {
-			t.Fatal(err)
-		}
-		text = strings.ReplaceAll(text, "$"+strings.ToUpper(string(role))+",", e.SHA256+",")
-	}
-	set, err := access.Parse([]byte(text), noon)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return set
-}
-
-// showing makes the fixture's client show a token.
-func (f *fixture) showing(token string) {
-	base := f.http.Transport
-	if shows, ok := base.(*bearer.Transport); ok {
-		base = shows.Base
-	}
-	f.http = &http.Client{Transport: &bearer.Transport{Base: base, Token: token}, Timeout: f.http.Timeout}
-}
-
 // A writer is held to what he is granted by every method that writes, whether he shows a certificate or a token.
 func TestGrants(t *testing.T) {
+	t.Parallel()
 	const grants = "grants: [{iss: https://dev.revokd.test, tenant_id: acme}]"
-	s := startTLS(t, func(c *setup) {
-		c.api.Dev, c.api.Now = nil, func() time.Time { return noon }
-		c.api.Credentials = parse(t, "tokens: [{name: till, sha256: $WRITER, role: writer, expires: 2026-12-01T00:00:00Z, "+grants+"}]\ncertificates: [{name: shop, "+grants+"}]")
+	s := apitest.StartTLS(t, func(c *apitest.Setup) {
+		c.API.Dev, c.API.Now = nil, func() time.Time { return apitest.Noon }
+		c.API.Credentials = apitest.ParseCredentials(t, "tokens: [{name: till, sha256: $WRITER, role: writer, expires: 2026-12-01T00:00:00Z, "+grants+"}]\ncertificates: [{name: shop, "+grants+"}]")
 	})
-	shop := s.source(t, pki.RoleWriter, "shop").ClientConfig("n1")
-	inside := s.mint(devissuer.Params{Sub: "canary-a", Sid: "canary-s", Claims: map[string]any{"tenant_id": "acme"}})
-	elsewhere := s.mint(devissuer.Params{Sub: "canary-c", Sid: "canary-u", Claims: map[string]any{"org_id": "acme"}})
-	outside := s.mint(devissuer.Params{Sub: "canary-b", Sid: "canary-t", Claims: map[string]any{"tenant_id": "canary-other"}})
+	shop := s.Source(t, pki.RoleWriter, "shop").ClientConfig("n1")
+	inside := s.Mint(devissuer.Params{Sub: "canary-a", Sid: "canary-s", Claims: map[string]any{"tenant_id": "acme"}})
+	elsewhere := s.Mint(devissuer.Params{Sub: "canary-c", Sid: "canary-u", Claims: map[string]any{"org_id": "acme"}})
+	outside := s.Mint(devissuer.Params{Sub: "canary-b", Sid: "canary-t", Claims: map[string]any{"tenant_id": "canary-other"}})
 	m := func(claims string) string { return `{"match":{"claims":{` + claims + `}}}` }
 	const iss, tenant, sub = `"iss":"https://dev.revokd.test"`, `"tenant_id":"acme"`, `"sub":"canary-x"`
 	rows := []struct{ method, body, want string }{
@@ -82,17 +57,20 @@ func TestGrants(t *testing.T) {
 		{"Revoke", `{"match":{"claims":{` + iss + "," + tenant + `,"sub":"canary-y"}},"keep":{"token":"` + outside + `"}}`, "ok"},
 	}
 	for who, as := range map[string]func(){
-		"revokd://prod/writer/shop": func() { s.as(shop) },
-		"token:till/":               func() { s.as(s.source(t, pki.RoleReader, "bare").ClientConfig("n1")); s.showing(tokenOf("writer")) },
+		"revokd://prod/writer/shop": func() { s.As(shop) },
+		"token:till/": func() {
+			s.As(s.Source(t, pki.RoleReader, "bare").ClientConfig("n1"))
+			s.UseToken(apitest.TokenOf("writer"))
+		},
 	} {
 		as()
 		for _, row := range rows {
-			before := strings.Count(s.auditText(), `"who":"`+who)
-			r := s.post(row.method, row.body)
-			if got := r.detail.GetKind(); row.want == "ok" && r.code != "ok" || row.want != "ok" && (r.code != "permission_denied" || got != row.want) {
+			before := strings.Count(s.AuditText(), `"who":"`+who)
+			r := s.Post(row.method, row.body)
+			if got := r.Detail.GetKind(); row.want == "ok" && r.Code != "ok" || row.want != "ok" && (r.Code != "permission_denied" || got != row.want) {
 				t.Errorf("%s: %s %s: %+v, want %s", who, row.method, row.body, r, row.want)
 			}
-			if strings.Count(s.auditText(), `"who":"`+who) != before+1 {
+			if strings.Count(s.AuditText(), `"who":"`+who) != before+1 {
 				t.Errorf("%s: %s is not in the audit once", who, row.method)
 			}
 		}
@@ -101,11 +79,11 @@ func TestGrants(t *testing.T) {
 			{Target: &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: map[string]string{"iss": "https://dev.revokd.test", "tenant_id": "acme", "sub": "canary-q" + who[:5]}}}},
 			{Target: &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: map[string]string{"iss": "https://dev.revokd.test", "sub": "canary-q"}}}},
 		}
-		batch, err := s.client().RevokeBatch(t.Context(), connect.NewRequest(&revokdv1.RevokeBatchRequest{Items: items}))
+		batch, err := s.Client().RevokeBatch(t.Context(), connect.NewRequest(&revokdv1.RevokeBatchRequest{Items: items}))
 		if err != nil || batch.Msg.GetResults()[0].GetError() != nil || batch.Msg.GetResults()[1].GetError().GetDetail().GetKind() != "grant" {
 			t.Errorf("%s: a batch: %v, %v", who, batch, err)
 		}
-		stream := s.client().RevokeStream(t.Context())
+		stream := s.Client().RevokeStream(t.Context())
 		if err := errors.Join(stream.Send(&revokdv1.RevokeStreamRequest{Items: items}), stream.CloseRequest()); err != nil {
 			t.Error(err)
 		}
@@ -118,29 +96,30 @@ func TestGrants(t *testing.T) {
 		}
 	}
 	// A match that is granted is one that revokes.
-	s.as(shop)
-	if r := s.post("Check", `{"token":"`+inside+`"}`); r.code != "ok" || r.message.(*revokdv1.CheckResponse).GetVerdict() != revokdv1.Verdict_VERDICT_REVOKED {
+	s.As(shop)
+	if r := s.Post("Check", `{"token":"`+inside+`"}`); r.Code != "ok" || r.Message.(*revokdv1.CheckResponse).GetVerdict() != revokdv1.Verdict_VERDICT_REVOKED {
 		t.Errorf("%+v", r)
 	}
 }
 
 // Two tokens of a name are good at once; one that is taken out, or ends, is not, and neither are the streams that it opened.
 func TestRotation(t *testing.T) {
-	now := noon
+	t.Parallel()
+	now := apitest.Noon
 	entry := func(role, expires string) string {
 		return "{name: login, sha256: $" + strings.ToUpper(role) + ", role: 'subscriber,writer', expires: '" + expires + "'}"
 	}
 	const late = "2026-12-01T00:00:00Z"
-	both := parse(t, "tokens: ["+entry("writer", late)+","+entry("reader", late)+"]")
-	s := startTLS(t, func(c *setup) { c.api.Credentials, c.api.Now = both, func() time.Time { return now } })
-	s.as(s.source(t, pki.RoleReader, "bare").ClientConfig("n1"))
+	both := apitest.ParseCredentials(t, "tokens: ["+entry("writer", late)+","+entry("reader", late)+"]")
+	s := apitest.StartTLS(t, func(c *apitest.Setup) { c.API.Credentials, c.API.Now = both, func() time.Time { return now } })
+	s.As(s.Source(t, pki.RoleReader, "bare").ClientConfig("n1"))
 	code := func(token string) string {
-		s.showing(tokenOf(token))
-		return s.post("Status", "{}").code
+		s.UseToken(apitest.TokenOf(token))
+		return s.Post("Status", "{}").Code
 	}
 	open := func(token string) *connect.BidiStreamForClient[revokdv1.RevokeStreamRequest, revokdv1.RevokeStreamResponse] {
-		s.showing(tokenOf(token))
-		stream := s.client().RevokeStream(t.Context())
+		s.UseToken(apitest.TokenOf(token))
+		stream := s.Client().RevokeStream(t.Context())
 		err := stream.Send(&revokdv1.RevokeStreamRequest{Items: []*revokdv1.RevokeRequest{{
 			Target: &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: map[string]string{"iss": "https://dev.revokd.test", "sid": "canary"}}},
 		}}})
@@ -153,7 +132,7 @@ func TestRotation(t *testing.T) {
 		t.Error("two tokens, and not both are good")
 	}
 	old, fresh := open("writer"), open("reader")
-	s.server.Guard.SetCredentials(parse(t, "tokens: ["+entry("reader", late)+"]"))
+	s.Server.Guard.SetCredentials(apitest.ParseCredentials(t, "tokens: ["+entry("reader", late)+"]"))
 	if _, err := old.Receive(); connect.CodeOf(err) != connect.CodeUnauthenticated {
 		t.Errorf("the stream of a token that was taken out: %v", err)
 	}
@@ -170,21 +149,22 @@ func TestRotation(t *testing.T) {
 	_ = fresh.CloseResponse()
 	_ = old.CloseResponse()
 	// A token ends at the instant that the file says, and so do the streams that are open.
-	s.server.Guard.SetCredentials(parse(t, "tokens: ["+entry("reader", "2026-11-02T12:00:01Z")+"]"))
+	s.Server.Guard.SetCredentials(apitest.ParseCredentials(t, "tokens: ["+entry("reader", "2026-11-02T12:00:01Z")+"]"))
 	ending := open("reader") // half a second is left
 	if _, err := ending.Receive(); connect.CodeOf(err) != connect.CodeUnauthenticated {
 		t.Errorf("the stream of a token that has ended: %v", err)
 	}
 	_ = ending.CloseResponse()
-	if now = noon.Add(time.Second / 2); code("reader") != "unauthenticated" {
+	now = apitest.Noon.Add(time.Second / 2)
+	if code("reader") != "unauthenticated" {
 		t.Error("a token that has ended")
 	}
-	s.server.Guard.SetCredentials(nil)
+	s.Server.Guard.SetCredentials(nil)
 	if code("reader") != "ok" {
 		t.Error("without a file the certificate counts")
 	}
 	for _, role := range pki.ClientRoles() {
-		if strings.Contains(s.log.String(), tokenOf(string(role))) {
+		if strings.Contains(s.Logs.String(), apitest.TokenOf(string(role))) {
 			t.Errorf("the log holds the token of a %s", role)
 		}
 	}
@@ -193,8 +173,11 @@ func TestRotation(t *testing.T) {
 // Ten tokens a minute that are not in force are answered alike, the eleventh is told that it is too many; one that is good is good all the same, and
 // so are other addresses.
 func TestFailuresOfAnAddress(t *testing.T) {
-	now := noon
-	f := start(t, func(c *setup) { c.api.Credentials, c.api.Now = tokens(t), func() time.Time { return now } })
+	t.Parallel()
+	now := apitest.Noon
+	f := apitest.Start(t, func(c *apitest.Setup) {
+		c.API.Credentials, c.API.Now = apitest.Tokens(t), func() time.Time { return now }
+	})
 	ask := func(addr, header string) (int, http.Header, string) {
 		r := httptest.NewRequest(http.MethodPost, "http://localhost"+revokdv1connect.RevocationServiceStatusProcedure, strings.NewReader("{}"))
 		r.RemoteAddr = addr
@@ -203,12 +186,12 @@ func TestFailuresOfAnAddress(t *testing.T) {
 			r.Header.Set("Authorization", header)
 		}
 		w := httptest.NewRecorder()
-		f.server.ServeHTTP(w, r)
+		f.Server.ServeHTTP(w, r)
 		return w.Code, w.Header(), w.Body.String()
 	}
 	const a, b = "127.0.0.1:1", "127.0.0.2:1"
 	_, _, uniform := ask(b, "") // not even tried
-	wrong := []string{"Bearer " + tokenOf("nobody"), "Bearer x", "Basic dXNlcjpwYXNz", "Bearer", "bearer " + strings.Repeat("a", 4000)}
+	wrong := []string{"Bearer " + apitest.TokenOf("nobody"), "Bearer x", "Basic dXNlcjpwYXNz", "Bearer", "bearer " + strings.Repeat("a", 4000)}
 	for i := range access.FailuresPerMinute {
 		code, header, text := ask(a, wrong[i%len(wrong)])
 		if code != http.StatusUnauthorized || text != uniform || header.Get("WWW-Authenticate") != `Bearer realm="revokd"` {
@@ -218,7 +201,7 @@ func TestFailuresOfAnAddress(t *testing.T) {
 	if code, header, text := ask(a, wrong[0]); code != http.StatusTooManyRequests || header.Get("Retry-After") == "" || !strings.Contains(text, `"kind":"attempts"`) {
 		t.Errorf("the eleventh: %d %v %s", code, header, text)
 	}
-	if code, _, text := ask(a, "Bearer "+tokenOf("reader")); code != http.StatusOK {
+	if code, _, text := ask(a, "Bearer "+apitest.TokenOf("reader")); code != http.StatusOK {
 		t.Errorf("a good one after that: %d %s", code, text)
 	}
 	if code, _, _ := ask(b, wrong[0]); code != http.StatusUnauthorized {
@@ -237,7 +220,7 @@ func TestFailuresOfAnAddress(t *testing.T) {
 	}
 	// Where others could read it not even a good token is taken.
 	for addr, want := range map[string]int{"10.0.0.1:1": http.StatusForbidden, "[::1]:1": http.StatusOK, "[::ffff:10.0.0.1]:1": http.StatusForbidden, "nonsense": http.StatusForbidden} {
-		if code, _, text := ask(addr, "Bearer "+tokenOf("reader")); code != want || want != http.StatusOK && !strings.Contains(text, `"kind":"plaintext"`) {
+		if code, _, text := ask(addr, "Bearer "+apitest.TokenOf("reader")); code != want || want != http.StatusOK && !strings.Contains(text, `"kind":"plaintext"`) {
 			t.Errorf("from %s: %d %s", addr, code, text)
 		}
 	}
@@ -245,9 +228,10 @@ func TestFailuresOfAnAddress(t *testing.T) {
 
 // A writer who says who he is may write so much in a second, in calls; all writers of an issuer together so much; a stream waits. An admin is not held.
 func TestBudgets(t *testing.T) {
-	s := startTLS(t, func(c *setup) {
-		c.api.Rates.Writer, c.api.Rates.Bulk, c.api.Rates.Issuer = 1000, 100_000, 2500
-		c.api.Credentials = parse(t, "certificates: [{name: slow, rate: 50}]")
+	t.Parallel()
+	s := apitest.StartTLS(t, func(c *apitest.Setup) {
+		c.API.Rates.Writer, c.API.Rates.Bulk, c.API.Rates.Issuer = 1000, 100_000, 2500
+		c.API.Credentials = apitest.ParseCredentials(t, "certificates: [{name: slow, rate: 50}]")
 	})
 	items := func(n int, iss string) *connect.Request[revokdv1.RevokeBatchRequest] {
 		m := &revokdv1.RevokeBatchRequest{}
@@ -259,19 +243,19 @@ func TestBudgets(t *testing.T) {
 		return connect.NewRequest(m)
 	}
 	const a, b = "https://dev.revokd.test", "https://other.example"
-	as := func(role pki.Role, name string) { s.as(s.source(t, role, name).ClientConfig("n1")) }
+	as := func(role pki.Role, name string) { s.As(s.Source(t, role, name).ClientConfig("n1")) }
 	// write returns the field of the refusal, and when to come again.
 	write := func(n int, iss string) (field, retry string) {
 		t.Helper()
-		_, err := s.client().RevokeBatch(t.Context(), items(n, iss))
+		_, err := s.Client().RevokeBatch(t.Context(), items(n, iss))
 		if err == nil {
 			return "ok", ""
 		}
-		r := s.connectError(err)
-		if r.code != "resource_exhausted" || r.detail.GetKind() != "rate" {
+		r := s.ConnectError(err)
+		if r.Code != "resource_exhausted" || r.Detail.GetKind() != "rate" {
 			t.Fatalf("%+v", r)
 		}
-		return r.detail.GetField(), r.retry
+		return r.Detail.GetField(), r.Retry
 	}
 	want := func(what string, n int, iss, field, retry string) {
 		t.Helper()
@@ -282,7 +266,7 @@ func TestBudgets(t *testing.T) {
 	as(pki.RoleWriter, "w1")
 	want("as many as may come in a second", 1000, a, "ok", "")
 	want("one more", 1, a, "writer", "1")
-	s.clock.Advance(time.Second / 2)
+	s.Clock.Advance(time.Second / 2)
 	want("half a second later, too many", 501, a, "writer", "1")
 	want("half a second later", 500, a, "ok", "")
 	as(pki.RoleWriter, "w2")
@@ -300,4 +284,33 @@ func TestBudgets(t *testing.T) {
 	for range 4 {
 		want("an admin", 1000, a, "ok", "")
 	}
+}
+
+// What a writer with grants has revoked is never active for a question by ids.
+func TestGrantsAndQuestionsByIDs(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t, func(c *apitest.Setup) {
+		c.API.Dev, c.API.Now = nil, func() time.Time { return apitest.Noon }
+		c.API.Credentials = apitest.ParseCredentials(t, "tokens: [{name: app, sha256: $WRITER, role: writer, expires: 2026-12-01T00:00:00Z, "+
+			"grants: [{iss: '"+devissuer.Name+"', tenant_id: canary-acme}]}]")
+	})
+	f.UseToken(apitest.TokenOf("writer"))
+	raw := f.MintJSON(`{"sub":"canary-ann","claims":{"jti":"canary-1","tenant_id":"canary-acme"}}`)
+	f.Post("Revoke", `{"token":"`+raw+`"}`)
+	f.Post("Block", `{"who":{"user":"canary-bob","tenant":"canary-acme"}}`)
+	redis := apitest.DialRedis(t, f.ServeRedis())
+	redis.Do("AUTH", apitest.TokenOf("writer"))
+	says := func(command, want string) {
+		t.Helper()
+		if got := redis.Do(strings.Fields(command)...); !strings.Contains(got, want) {
+			t.Errorf("%s: %q, want %q", command, got, want)
+		}
+	}
+	says("EXISTS blacklist:canary-1", "cannot judge: text")
+	says("EXISTS blacklist:canary-2", "0")
+	says("REVOKD.CHECK USER canary-bob", "text")
+	says("REVOKD.CHECK USER canary-bob TENANT canary-zeta", "active")
+	says("REVOKD.CHECK ID x USER canary-bob SESSION s CLIENT c TENANT canary-acme ISSUER "+devissuer.Name, "revoked")
+	f.Post("Unblock", `{"who":{"user":"canary-bob","tenant":"canary-acme"}}`)
+	says("REVOKD.CHECK USER canary-bob", "active")
 }

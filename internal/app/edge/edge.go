@@ -1,7 +1,8 @@
-// Package edge puts the server, the service and all fronts around a node. It is apart from package app because the
-// tests of the Go client need it, and app imports that client.
+// Package edge assembles the HTTP server, the service and all protocols (the packages under internal/front) around a
+// node or a sidecar's replica. It is separate from package app because the tests of the Go client need it, and app
+// imports that client.
 //
-// Its tests call the fronts as users do.
+// Its tests span several protocols. The tests of a single protocol are in that protocol's package.
 package edge
 
 import (
@@ -16,7 +17,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/pflag"
 	"go.opentelemetry.io/otel/trace"
 
@@ -34,6 +34,7 @@ import (
 	"github.com/revokd/revokd/internal/front/provider"
 	"github.com/revokd/revokd/internal/front/redis"
 	"github.com/revokd/revokd/internal/front/rpc"
+	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/metrics"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
@@ -42,7 +43,7 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// Settings has the settings of all fronts. Each front declares its own flags.
+// Settings holds the settings of all protocols. Each protocol declares its own flags.
 type Settings struct {
 	Gateway gateway.Settings
 	Redis   redis.Settings
@@ -50,7 +51,7 @@ type Settings struct {
 	AppActions admission.Actions // see [access.Config]
 }
 
-// Flags declares the flags of all fronts.
+// Flags declares the flags of all protocols.
 func (s *Settings) Flags(f *pflag.FlagSet) {
 	s.Gateway.Flags(f)
 	s.Redis.Flags(f)
@@ -58,49 +59,56 @@ func (s *Settings) Flags(f *pflag.FlagSet) {
 		"what callers without a credential on an --app-network may write, such as logout,block,unblock (default: all)")
 }
 
-// Validate returns an error that names the flag.
+// Validate checks the settings. The error names the offending flag.
 func (s *Settings) Validate() error { return cmp.Or(s.Gateway.Validate(), s.Redis.Validate()) }
 
-// Config of an [Edge]. Zero fields mean the defaults. See also [server.Config], [access.Config] and
+// Config configures an [Edge]. Zero fields mean the defaults. See also [server.Config], [access.Config] and
 // [service.WriterConfig].
 type Config struct {
 	Settings
 	admin.Agent
 	Node        *node.Node        // required
 	Verifier    *token.Verifier   // required
-	Clock       clock.Clock       // that of the node
-	Dev         *devissuer.Issuer // nil: there is no DevService
-	Version     string            // of the program
+	Clock       clock.Clock       // the node's clock
+	Dev         *devissuer.Issuer // nil disables DevService
+	Version     string            // the program's version
 	RedisValues string            // see [redis.Config.ValuesFile]
+	IssuerDir   string            // see [provider.Front.StateDir]
+	Warning     string            // unless empty, the readiness and the status show it for the whole run
+	// Notes, unless nil, adds the agent's warnings to the status.
+	Notes func(add func(kind, format string, args ...any))
 
 	TLS           *tls.Config
 	Credentials   *access.Credentials
 	Apps          func(local, remote netip.Addr) bool
-	Insecure      bool // the address is beyond loopback and has no TLS, so the names that clients use are unknown
+	Insecure      bool // serving beyond loopback without TLS; any Host header is accepted
 	Hosts         []string
 	Limits        server.Limits
 	Linger, Drain time.Duration
-	Now           func() time.Time // for the end of credentials
+	Now           func() time.Time // the clock by which credentials expire
 
 	Rates                  Rates
 	AnyIssuer              bool
 	Audit                  *audit.Log // must run until Serve has returned
 	AuditValues, AuditGoOn bool
 	Tracer                 trace.Tracer
+	Process                meter.Collector // the metrics of the process; nil: none
 	Logger                 hclog.Logger
 }
 
-// Edge answers for a node.
+// Edge serves all protocols of a node.
 type Edge struct {
 	*server.Server
 	Redis *redis.Server
 
+	Admin   *admin.Front
+	Peer    *peer.Front
+	Recent  meter.Collector // the metrics from which Admin samples its history of recent load
+	Scraped meter.Collector // all that /metrics shows
+
 	checker *service.Checker
 	writer  *service.Writer
-	admin   *admin.Front
-	peer    *peer.Front
 	logouts *provider.Front
-	recent  *prometheus.Registry // the metrics that are sampled for the load
 }
 
 // New returns an Edge. It starts no goroutine.
@@ -109,7 +117,8 @@ func New(cfg Config) (_ *Edge, err error) {
 		return nil, fmt.Errorf("edge: %w: a node and a verifier are required", revocation.ErrInvalid)
 	}
 	cfg.Clock, cfg.Logger = cmp.Or(cfg.Clock, clock.System()), cmp.Or(cfg.Logger, hclog.NewNullLogger())
-	if cfg.Version = cmp.Or(cfg.Version, cfg.Node.Status().Version); cfg.Now == nil {
+	cfg.Version = cmp.Or(cfg.Version, cfg.Node.Status().Version)
+	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
 	if cfg.Insecure {
@@ -122,13 +131,19 @@ func New(cfg Config) (_ *Edge, err error) {
 	e.Server, err = server.New(server.Config{
 		Guard: access.NewGuard(rules), TLS: cfg.TLS, Hosts: cfg.Hosts, Limits: cfg.Limits,
 		Linger: cfg.Linger, Drain: cfg.Drain, Logger: cfg.Logger.Named("api"),
-		Refused:  func(ctx context.Context, by access.Call, err error) { e.writer.Refused(ctx, by, err) },
-		Warnings: cfg.Node.Warnings,
-		Ready: func() []string {
-			if e.writer.Ready() != nil {
-				return append(cfg.Node.Ready(), "the audit cannot be written, so changes are refused: the log says why")
+		Refused: func(ctx context.Context, by access.Call, err error) { e.writer.Refused(ctx, by, err) },
+		Warnings: func() []string {
+			if cfg.Warning != "" {
+				return append(cfg.Node.Warnings(), cfg.Warning)
 			}
-			return cfg.Node.Ready()
+			return cfg.Node.Warnings()
+		},
+		Ready: func() []string {
+			waiting := append(cfg.Node.Ready(), WaitingForKeys(cfg.Verifier)...)
+			if e.writer.Ready() != nil {
+				return append(waiting, "the audit cannot be written, so changes are refused: the log says why")
+			}
+			return waiting
 		},
 	})
 	if err != nil {
@@ -138,23 +153,37 @@ func New(cfg Config) (_ *Edge, err error) {
 	e.writer = service.NewWriter(e.checker, service.WriterConfig{
 		LogoutToken: provider.LogoutToken, Deadline: e.Limits.Deadline, AnyIssuer: cfg.AnyIssuer || cfg.Dev != nil,
 		Panicked: e.Panicked, Audit: cfg.Audit, AuditValues: cfg.AuditValues, AuditGoOn: cfg.AuditGoOn,
-		Tracer: cfg.Tracer,
+		Tracer: cfg.Tracer, Logger: cfg.Logger.Named("api"),
 	})
 	return e, e.addFronts(&cfg)
 }
 
-// addFronts has the list of all fronts.
+// WaitingForKeys returns the reason why a process that has just started cannot verify any token yet, or nil.
+func WaitingForKeys(v *token.Verifier) []string {
+	if v.Ready() {
+		return nil
+	}
+	return []string{"no issuer has keys yet, so no token can be verified: the log says why"}
+}
+
+// addFronts creates every protocol and mounts it on the server. A new protocol is added here.
 func (e *Edge) addFronts(cfg *Config) error {
 	s, c, w, n := e.Server, e.checker, e.writer, cfg.Node
 	proxies, providers := gateway.New(cfg.Gateway, c), provider.New(c, w, cfg.Now, s.Logger)
-	e.recent = prometheus.NewRegistry()
-	e.recent.MustRegister(append(s.Collectors(), c, proxies, metrics.Process())...)
-	e.peer, e.logouts = peer.New(s, n), providers
-	e.admin = admin.New(admin.Config{
+	e.Recent = meter.Group{s.Metrics(), c, proxies, cfg.Process}
+	providers.StateDir = cfg.IssuerDir
+	e.Peer, e.logouts = peer.New(s, n), providers
+	e.Admin = admin.New(admin.Config{
 		Agent: cfg.Agent, Server: s, Checker: c, Writer: w, Node: n, Verifier: cfg.Verifier, Audit: cfg.Audit,
-		Dev: cfg.Dev != nil, Recent: e.recent, Notes: func(add func(kind, format string, args ...any)) {
+		Dev: cfg.Dev != nil, Recent: e.Recent, Notes: func(add func(kind, format string, args ...any)) {
+			if cfg.Warning != "" {
+				add("start", "%s", cfg.Warning)
+			}
 			providers.Notes(add)
 			e.Redis.Notes(add)
+			if cfg.Notes != nil {
+				cfg.Notes(add)
+			}
 		},
 	})
 	pages, err := console.New(console.Config{
@@ -175,41 +204,46 @@ func (e *Edge) addFronts(cfg *Config) error {
 	if err = errors.Join(err, noRedis); err != nil {
 		return err
 	}
-	return Mount(s, cfg.Version, []server.Front{
+	e.Scraped, err = Mount(s, cfg.Version, []server.Front{
 		rpc.New(s, c, w, cfg.Dev),
-		e.admin,
-		e.peer,
+		e.Admin,
+		e.Peer,
 		proxies,
 		providers,
 		oauth.New(s.Guard, c, w),
 		library.New(s, c),
 		pages,
 	}, c, w.Rotations(), e.Redis, metrics.Node(n), metrics.Audit(cfg.Audit),
-		metrics.Access(s.Guard, cfg.Insecure, cfg.CertificateEnds))
+		metrics.Access(s.Guard, cfg.Insecure, cfg.CertificateEnds), cfg.Process)
+	return err
 }
 
-// Mount adds fronts to a server, and the page with their metrics and those of the other collectors.
-func Mount(s *server.Server, version string, fronts []server.Front, others ...prometheus.Collector) error {
+// Mount adds the routes of fronts (protocol handlers) to s. It also serves /metrics, from the collectors in others and
+// from each front that is itself a [meter.Collector], and returns all that /metrics shows.
+func Mount(
+	s *server.Server, version string, fronts []server.Front, others ...meter.Collector,
+) (meter.Collector, error) {
 	for _, f := range fronts {
 		if err := s.Mount(f); err != nil {
-			return err
+			return nil, err
 		}
-		if c, ok := f.(prometheus.Collector); ok {
+		if c, ok := f.(meter.Collector); ok {
 			others = append(others, c)
 		}
 	}
-	return metrics.Serve(s, version, others...)
+	return metrics.Serve(s, version, meter.Group(others))
 }
 
-// Serve is [server.Server.Serve] with the work that the fronts do in the background.
+// Serve runs [server.Server.Serve] together with the protocols' background work.
 func (e *Edge) Serve(ctx context.Context, ln net.Listener) error {
 	background, stop := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer stop()
-	running.Go(func() { e.admin.Run(background) })
+	running.Go(func() { e.Admin.Run(background) })
+	running.Go(func() { e.Redis.Migrate(background) })
 	running.Go(func() { e.logouts.Run(background, func() bool { return len(e.WaitingFor()) == 0 }) })
-	counting, sumUp := context.WithCancel(context.WithoutCancel(ctx)) // until the last request has been answered
+	counting, sumUp := context.WithCancel(context.WithoutCancel(ctx)) // outlives ctx, to count requests during shutdown
 	defer sumUp()
 	running.Go(func() { e.writer.Run(counting) })
 	return e.Server.Serve(ctx, ln)

@@ -1,4 +1,4 @@
-package edge
+package edge_test
 
 import (
 	"context"
@@ -17,9 +17,11 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/clock/clocktest"
 	"github.com/revokd/revokd/internal/connectapi"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
@@ -65,7 +67,7 @@ func (d direct) RoundTrip(r *http.Request) (*http.Response, error) {
 // fronts is a node in memory with the ways to call it.
 type fronts struct {
 	node   *node.Node
-	server *Edge
+	server *edge.Edge
 	clock  *clocktest.Fake
 	list   []front
 	stop   func() error
@@ -74,7 +76,7 @@ type fronts struct {
 func newFronts(t testing.TB) *fronts {
 	t.Helper()
 	secret := filepath.Join(t.TempDir(), "secret.txt")
-	if err := os.WriteFile(secret, []byte(appSecret), 0o600); err != nil {
+	if err := os.WriteFile(secret, []byte(apitest.AppSecret), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	issuer := token.Issuer{Name: frontIssuer, SecretFiles: []string{secret}, MaxTokenLifetime: frontLifetime, MaxSessionLifetime: frontSession, LogoutAddress: frontAddress}
@@ -82,21 +84,21 @@ func newFronts(t testing.TB) *fronts {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &fronts{clock: clocktest.New(noon)}
+	f := &fronts{clock: clocktest.New(apitest.Noon)}
 	f.node, err = node.New(node.Config{
 		Name: "n1", Durability: node.DurabilityMemory, Key: revocation.Key{1}, Clock: f.clock, Policy: verifier.Policy(), Store: ttlstore.Config{Heap: true, MaxItems: 100_000},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.server, err = New(Config{Node: f.node, Verifier: verifier, Now: f.clock.Now, Clock: f.clock, Rates: Rates{Writer: 1e9, Issuer: 1e9}})
+	f.server, err = edge.New(edge.Config{Node: f.node, Verifier: verifier, Now: f.clock.Now, Clock: f.clock, Rates: edge.Rates{Writer: 1e9, Issuer: 1e9}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	ran := make(chan error, 1)
 	go func() { ran <- f.node.Run(ctx) }()
-	eventually(t, "the node is ready", func() bool { return len(f.node.Ready()) == 0 })
+	apitest.Eventually(t, "the node is ready", func() bool { return len(f.node.Ready()) == 0 })
 	caller := &http.Client{Transport: direct{f.server.ServeHTTP}}
 	for _, by := range []struct {
 		name    string
@@ -254,7 +256,8 @@ func (p *frontProgram) call(op, arg byte) {
 		if arg>>2&1 == 1 {
 			k.iat = now // some issuers have milliseconds
 		}
-		if k.exp = k.iat + frontLifetime.Milliseconds(); arg>>3&1 == 1 {
+		k.exp = k.iat + frontLifetime.Milliseconds()
+		if arg>>3&1 == 1 {
 			k.exp = k.iat + time.Minute.Milliseconds()
 		}
 		p.tokens = append(p.tokens, k)
@@ -279,7 +282,7 @@ func (p *frontProgram) call(op, arg byte) {
 		m, until := &revokdv1.BlockRequest{Match: matchOfFront("sub", p.sub(arg))}, now+revocation.MaxCeiling.Milliseconds()
 		if arg>>2&1 == 1 {
 			until = now + time.Minute.Milliseconds()
-			m.ExpiresAt = at(until)
+			m.ExpiresAt = apitest.Timestamp(until)
 		}
 		_, err := by.client.Block(p.Context(), connect.NewRequest(m))
 		p.done(by, "block", err, false)
@@ -307,7 +310,7 @@ func (p *frontProgram) direct(k frontToken) *revokdv1.CheckResponse {
 	}
 	v := p.node.Check(c)
 	status := map[revocation.Status]service.Status{revocation.Active: service.Active, revocation.Revoked: service.Revoked}
-	return connectapi.Verdict(p.server.checker, &service.Answer{Status: status[v.Status], Verdict: v})
+	return connectapi.Verdict(p.server.Checker(), &service.Answer{Status: status[v.Status], Verdict: v})
 }
 
 func (p *frontProgram) done(by front, what string, err error, refused bool) {
@@ -342,7 +345,7 @@ func (p *frontProgram) deny(by front, batch bool, claim, value string, stated, n
 	m := &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Match{Match: matchOfFront(claim, value)}}
 	until := natural
 	if stated != 0 {
-		until, m.ExpiresAt = stated, at(stated)
+		until, m.ExpiresAt = stated, apitest.Timestamp(stated)
 	}
 	outcome, err := p.revoke(by, batch, m)
 	p.done(by, claim, err, false)
@@ -436,7 +439,8 @@ func FuzzFronts(f *testing.F) {
 		}
 	})
 	f.Fuzz(func(t *testing.T, program []byte) {
-		if programs++; programs%renewFronts == 0 {
+		programs++
+		if programs%renewFronts == 0 {
 			if err := w.stop(); err != nil {
 				t.Error(err)
 			}

@@ -1,4 +1,4 @@
-package edge
+package edge_test
 
 import (
 	"bytes"
@@ -15,6 +15,7 @@ import (
 
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/testkit/alloctest"
+	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
@@ -26,8 +27,8 @@ var (
 // FuzzCalls sends any body to any method: the answer is a good one or a refusal, never a 500, and what it
 // costs is bounded by what was sent.
 func FuzzCalls(f *testing.F) {
-	fx := start(f)
-	token := fx.mint(devissuer.Params{Sub: "alice", Sid: "s1"})
+	fx := apitest.Start(f)
+	token := fx.Mint(devissuer.Params{Sub: "alice", Sid: "s1"})
 	scripts, err := os.ReadFile("testdata/requests.txt")
 	if err != nil {
 		f.Fatal(err)
@@ -39,7 +40,7 @@ func FuzzCalls(f *testing.F) {
 			}
 		}
 	}
-	binary, err := proto.Marshal(request(f, "Check", `{"claims":{"iss":"i","a":[1,"x",null,{"b":true}]}}`))
+	binary, err := proto.Marshal(apitest.Request(f, "Check", `{"claims":{"iss":"i","a":[1,"x",null,{"b":true}]}}`))
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -60,7 +61,8 @@ func FuzzCalls(f *testing.F) {
 		r := httptest.NewRequest(http.MethodPost, "http://localhost/"+revokdv1connect.RevocationServiceName+"/"+name, bytes.NewReader(body))
 		r.Header.Set("Content-Type", content)
 		w := httptest.NewRecorder()
-		spent := alloctest.Bytes(func() { fx.server.ServeHTTP(w, r) })
+		w.Body.Grow(1 << 20) // so that the recorder's allocations do not count
+		spent := alloctest.Bytes(func() { fx.Server.ServeHTTP(w, r) })
 		// A Struct is the worst: two bytes of it become a value of a hundred. And a thousand items have a thousand errors, and a line of the audit each. A call is made
 		// once, so there is room for what the node does beside it.
 		if spent > 5<<20+64<<10+uint64(len(body))*100 {

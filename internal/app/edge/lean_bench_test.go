@@ -1,4 +1,4 @@
-package edge
+package edge_test
 
 import (
 	"bytes"
@@ -12,21 +12,22 @@ import (
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/front/gateway"
 	"github.com/revokd/revokd/internal/front/library"
+	"github.com/revokd/revokd/internal/testkit/apitest"
 )
 
 // BenchmarkLean has a caller that costs next to nothing, so that a profile shows the node.
 func BenchmarkLean(b *testing.B) {
-	f := start(b, func(c *setup) { c.api.Logger, c.tokens.Remember = hclog.NewNullLogger(), 1<<20 })
-	token := f.mint(devissuer.Params{Sub: "ann"})
+	f := apitest.Start(b, func(c *apitest.Setup) { c.API.Logger, c.Tokens.Remember = hclog.NewNullLogger(), 1<<20 })
+	token := f.Mint(devissuer.Params{Sub: "ann"})
 	payload, _ := base64.RawURLEncoding.DecodeString(strings.Split(token, ".")[1])
 	for name, request := range map[string]string{
-		"token":   posted(revocationPath+"Check", "", `{"token":"`+token+`"}`),
-		"payload": posted(revocationPath+"Check", "", `{"payload":"`+base64.StdEncoding.EncodeToString(payload)+`"}`),
-		"sync":    posted(library.Path, "", `{"run":"a","position":0`+vouch(token)+`}`),
+		"token":   posted(apitest.RevocationPath+"Check", "", `{"token":"`+token+`"}`),
+		"payload": posted(apitest.RevocationPath+"Check", "", `{"payload":"`+base64.StdEncoding.EncodeToString(payload)+`"}`),
+		"sync":    posted(library.Path, "", `{"run":"a","position":0`+apitest.SyncTokens(token)+`}`),
 		"gateway": "GET " + gateway.CheckPath + " HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer " + token + "\r\n\r\n",
 	} {
 		b.Run(name, func(b *testing.B) {
-			c, err := net.Dial("tcp", strings.TrimPrefix(f.url, "http://"))
+			c, err := net.Dial("tcp", strings.TrimPrefix(f.URL, "http://"))
 			if err != nil {
 				b.Fatal(err)
 			}

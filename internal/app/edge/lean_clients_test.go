@@ -1,6 +1,6 @@
 //go:build long
 
-package edge
+package edge_test
 
 import (
 	"os"
@@ -11,18 +11,20 @@ import (
 
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/front/library"
+	"github.com/revokd/revokd/internal/testkit/apitest"
 )
 
 // The usual clients get right answers, and reach the lean path unless they send chunks or wait for 100 Continue.
 func TestLeanClients(t *testing.T) {
-	f := start(t)
-	good, dead := f.mint(devissuer.Params{Sub: "canary-a"}), f.mint(devissuer.Params{Sub: "canary-b"})
-	f.logOut(t, dead)
+	t.Parallel()
+	f := apitest.Start(t)
+	good, dead := f.Mint(devissuer.Params{Sub: "canary-a"}), f.Mint(devissuer.Params{Sub: "canary-b"})
+	f.LogOut(t, dead)
 	const calls = 8
 	var checks, syncs, want []string
 	for range calls / 2 {
 		checks = append(checks, `{"token":"`+good+`"}`, `{"token":"`+dead+`"}`)
-		syncs = append(syncs, `{"run":""`+vouch(good)+`}`, `{"run":""`+vouch(dead)+`}`)
+		syncs = append(syncs, `{"run":""`+apitest.SyncTokens(good)+`}`, `{"run":""`+apitest.SyncTokens(dead)+`}`)
 		want = append(want, "a", "r")
 	}
 	type command func(url string, bodies []string) []string
@@ -52,8 +54,8 @@ func TestLeanClients(t *testing.T) {
 		"Node, chunks":     {script("node", dir+"post.mjs", "chunked"), false},
 		"Java":             {script("java", dir+"Post.java"), true},
 	} {
-		for path, bodies := range map[string][]string{revocationPath + "Check": checks, library.Path: syncs} {
-			before, words := f.gauge("lean_requests_total"), c.command(f.url+path, bodies)
+		for path, bodies := range map[string][]string{apitest.RevocationPath + "Check": checks, library.Path: syncs} {
+			before, words := f.Gauge("lean_requests_total"), c.command(f.URL+path, bodies)
 			cmd := exec.CommandContext(t.Context(), words[0], words[1:]...)
 			cmd.Env = append(os.Environ(), "no_proxy=*", "NO_PROXY=*")
 			out, err := cmd.CombinedOutput()
@@ -61,7 +63,7 @@ func TestLeanClients(t *testing.T) {
 			for _, m := range verdict.FindAllSubmatch(out, -1) {
 				got = append(got, string(m[1][0]|0x20))
 			}
-			lean := f.gauge("lean_requests_total") - before
+			lean := f.Gauge("lean_requests_total") - before
 			t.Logf("%s, %s: %v of %d calls were lean", name, path, lean, calls)
 			if err != nil || !slices.Equal(got, want) || c.lean != (lean > 0) {
 				t.Errorf("%s, %s: %v, %v lean calls: %s", name, path, err, lean, out)

@@ -1,4 +1,4 @@
-package edge
+package edge_test
 
 import (
 	"bufio"
@@ -13,12 +13,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/front/gateway"
 	"github.com/revokd/revokd/internal/front/library"
+	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/testkit/apitest"
 )
 
 // posted returns a request with JSON. Each of the further headers ends with CRLF.
@@ -32,14 +32,10 @@ func asked(path, headers string) string {
 	return "GET " + path + " HTTP/1.1\r\nHost: localhost\r\n" + headers + "\r\n"
 }
 
-// counts returns the counters of the server, the checks and the gateway.
-func (f *fixture) counts(registry prometheus.Gatherer) map[string]float64 {
-	families, err := registry.Gather()
-	if err != nil {
-		f.Fatal(err)
-	}
+// counters returns the counters of the server, the checks and the gateway.
+func counters(c meter.Collector) map[string]float64 {
 	all := map[string]float64{}
-	for _, family := range families {
+	for _, family := range meter.Gather(c) {
 		name := family.GetName()
 		for _, m := range family.GetMetric() {
 			if strings.HasPrefix(name, "revokd_") && name != "revokd_gateway_answer_seconds" { // that one has samples
@@ -53,32 +49,34 @@ func (f *fixture) counts(registry prometheus.Gatherer) map[string]float64 {
 
 // A request gets the same answer and is counted the same by the lean path, and by net/http with Connect.
 func TestLeanIsTheSame(t *testing.T) {
+	t.Parallel()
 	const reader = "tokens: [{name: shop, sha256: $READER, role: reader, expires: 2026-12-01T00:00:00Z}]"
-	limits := func(c *setup) {
-		c.api.Limits.Message, c.api.Now = 3000, func() time.Time { return noon }
-		c.front = &gateway.Settings{Cookie: "session", UserHeader: "X-User", Origins: "https://app.example"}
+	limits := func(c *apitest.Setup) {
+		c.API.Limits.Message, c.API.Now = 3000, func() time.Time { return apitest.Noon }
+		c.Gateway = &gateway.Settings{Cookie: "session", UserHeader: "X-User", Origins: "https://app.example"}
 	}
 	t.Run("plain", func(t *testing.T) {
-		f := start(t, limits)
-		f.compareLean(t, "", func(addr string) (net.Conn, error) { return net.Dial("tcp", addr) })
+		f := apitest.Start(t, limits)
+		compareLean(f, t, "", func(addr string) (net.Conn, error) { return net.Dial("tcp", addr) })
 	})
-	for name, shown := range map[string]string{"certificate": "", "token": tokenOf("reader")} {
+	for name, shown := range map[string]string{"certificate": "", "token": apitest.TokenOf("reader")} {
 		t.Run(name, func(t *testing.T) {
-			s := startTLS(t, limits, func(c *setup) { c.api.Credentials = parse(t, reader) })
-			cfg := s.source(t, pki.RoleWriter, "till").ClientConfig("n1")
-			s.as(cfg.Clone())
-			if cfg.NextProtos = []string{"http/1.1"}; shown != "" {
+			s := apitest.StartTLS(t, limits, func(c *apitest.Setup) { c.API.Credentials = apitest.ParseCredentials(t, reader) })
+			cfg := s.Source(t, pki.RoleWriter, "till").ClientConfig("n1")
+			s.As(cfg.Clone())
+			cfg.NextProtos = []string{"http/1.1"}
+			if shown != "" {
 				cfg.Certificates, cfg.GetClientCertificate, shown = nil, nil, "Authorization: Bearer "+shown+"\r\n"
 			}
-			s.compareLean(t, shown, func(addr string) (net.Conn, error) { return tls.Dial("tcp", addr, cfg) })
+			compareLean(s.Fixture, t, shown, func(addr string) (net.Conn, error) { return tls.Dial("tcp", addr, cfg) })
 		})
 	}
 }
 
-func (f *fixture) compareLean(t *testing.T, credential string, dial func(addr string) (net.Conn, error)) {
-	const check, leanCount = revocationPath + "Check", "revokd_api_lean_requests_total[]"
-	good, dead := f.mint(devissuer.Params{Sub: "canary-a"}), f.mint(devissuer.Params{Sub: "canary-b"})
-	f.logOut(t, dead)
+func compareLean(f *apitest.Fixture, t *testing.T, credential string, dial func(addr string) (net.Conn, error)) {
+	const check, leanCount = apitest.RevocationPath + "Check", "revokd_api_lean_requests_total[]"
+	good, dead := f.Mint(devissuer.Params{Sub: "canary-a"}), f.Mint(devissuer.Params{Sub: "canary-b"})
+	f.LogOut(t, dead)
 	var requests []string
 	for _, token := range []string{good, dead, good[:len(good)-4], "a.YQ.b"} {
 		payload, _ := base64.RawURLEncoding.DecodeString(strings.Split(token, ".")[1])
@@ -88,12 +86,12 @@ func (f *fixture) compareLean(t *testing.T, credential string, dial func(addr st
 		} {
 			requests = append(requests, posted(check, credential, body))
 		}
-		requests = append(requests, posted(library.Path, credential, `{"run":"a"`+vouch(token)+`}`),
+		requests = append(requests, posted(library.Path, credential, `{"run":"a"`+apitest.SyncTokens(token)+`}`),
 			asked(gateway.CheckPath+"/orders?a=b", "Authorization: Bearer "+token+"\r\n"),
 			asked(gateway.RequirePath, "Cookie: a=b\r\ncookie: session="+token+"\r\nOrigin: https://app.example\r\n"),
 			asked(gateway.OpenPath+"?token="+token, ""))
 	}
-	usual := map[string]string{check: `{"token":"` + good + `"}`, library.Path: `{"run":""` + vouch(good) + `}`}
+	usual := map[string]string{check: `{"token":"` + good + `"}`, library.Path: `{"run":""` + apitest.SyncTokens(good) + `}`}
 	for path, body := range usual {
 		for _, wrong := range []string{`{}`, `{`, `{"tokn":1}`, `{"wait_ms":99999}`, body + strings.Repeat(" ", 3000)} {
 			requests = append(requests, posted(path, credential, wrong))
@@ -111,7 +109,7 @@ func (f *fixture) compareLean(t *testing.T, credential string, dial func(addr st
 			strings.Replace(posted(path, credential, body), "/json", "/json; charset=utf-8", 1))
 	}
 
-	_, addr, _ := strings.Cut(f.url, "://")
+	_, addr, _ := strings.Cut(f.URL, "://")
 	connect := func() func(request string) (string, map[string]float64) {
 		c, err := dial(addr)
 		if err != nil {
@@ -120,7 +118,7 @@ func (f *fixture) compareLean(t *testing.T, credential string, dial func(addr st
 		t.Cleanup(func() { _ = c.Close() })
 		in := bufio.NewReader(c)
 		return func(request string) (string, map[string]float64) {
-			before := f.counts(f.server.recent)
+			before := counters(f.Server.Recent)
 			_, _ = io.WriteString(c, request) // the read fails too
 			res, err := http.ReadResponse(in, nil)
 			if err != nil {
@@ -129,9 +127,10 @@ func (f *fixture) compareLean(t *testing.T, credential string, dial func(addr st
 			defer res.Body.Close()
 			body, err := io.ReadAll(res.Body)
 			res.Header.Del("Date")
-			risen := f.counts(f.server.recent)
+			risen := counters(f.Server.Recent)
 			for name := range risen {
-				if risen[name] -= before[name]; risen[name] == 0 {
+				risen[name] -= before[name]
+				if risen[name] == 0 {
 					delete(risen, name)
 				}
 			}
@@ -151,7 +150,8 @@ func (f *fixture) compareLean(t *testing.T, credential string, dial func(addr st
 			other = strings.Replace(other, "\r\n", "\r\nContent-Encoding: identity\r\n", 1)
 		}
 		want, wanted := general(other)
-		if wanted[leanCount]++; got != want || !maps.Equal(counted, wanted) {
+		wanted[leanCount]++
+		if got != want || !maps.Equal(counted, wanted) {
 			t.Errorf("%.200q:\n%s%v\nnet/http and Connect:\n%s%v", request, got, counted, want, wanted)
 		}
 	}

@@ -1,4 +1,4 @@
-package edge
+package edge_test
 
 import (
 	"bytes"
@@ -19,10 +19,12 @@ import (
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/admission"
+	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/bearer"
 	"github.com/revokd/revokd/internal/connectapi"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
@@ -43,16 +45,16 @@ func published(l server.Limits) []struct {
 		{"unauthenticated connections: a new one closes the oldest", l.Strangers, 1000, "internal/server TestListener"},
 		{"of these from one address (IPv6: one /64), while there are too many", l.Share(), 100, "internal/server TestListener"},
 		{"calls at once on a connection", server.HTTP2Streams, 250, "internal/app/edge TestStreamsOfAConnection"},
-		{"streams of revocations", l.Streams, 64, "internal/app/edge TestStreamLimit"},
+		{"streams of revocations", l.Streams, 64, "internal/front/rpc TestStreamLimit"},
 		{"headers", server.MaxHeaderBytes, 16 << 10, "internal/app/edge TestHeaderLimit"},
-		{"headers of a gateway's question", server.MaxProxyHeaders, 64 << 10, "internal/app/edge TestGateway"},
+		{"headers of a gateway's question", server.MaxProxyHeaders, 64 << 10, "internal/front/gateway TestGateway"},
 		{"request", l.Message, 1 << 20, "internal/app/edge TestSizes"},
 		{"batch, message of a stream", l.Batch, 8 << 20, "internal/app/edge TestSizes"},
 		{"all requests together", l.Total, int64(64 << 20), "internal/app/edge TestTotal"},
-		{"items in one message", service.MaxOrders, 1000, "internal/app/edge TestBatchLimit"},
-		{"values in a request", connectapi.PartsOfOne, 4096, "internal/app/edge TestParts"},
-		{"values in a batch", connectapi.PartsOfMany, 100_000, "internal/app/edge TestParts"},
-		{"nesting of a message", connectapi.MaxNesting, 128, "internal/app/edge TestParts"},
+		{"items in one message", service.MaxOrders, 1000, "internal/front/rpc TestBatchLimit"},
+		{"values in a request", server.ValuesOfOne, 4096, "internal/front/rpc TestParts"},
+		{"values in a batch", server.ValuesOfMany, 100_000, "internal/front/rpc TestParts"},
+		{"nesting of a message", server.MaxNesting, 128, "internal/front/rpc TestParts"},
 		{"claims of a check", revocation.MaxPayloadBytes, 64 << 10, "revocation TestParseClaimsRefuses"},
 		{"depth of claims, without the actors in `act`", revocation.MaxDepth, 8, "revocation TestParseClaimsRefuses"},
 		{"actors in `act`: with more the verdict is Unknown", revocation.MaxActors, 16, "revocation TestActors"},
@@ -65,11 +67,11 @@ func published(l server.Limits) []struct {
 		{"headers to arrive, handshake of TLS", l.Headers, 10 * time.Second, "internal/app/edge TestSilence"},
 		{"request to arrive, answer of a stream to be read", l.Read, 15 * time.Second, "internal/app/edge TestSlowBody"},
 		{"call", l.Deadline, 30 * time.Second, "internal/app/edge TestDeadline"},
-		{"connection without a call, stream without a message", l.Idle, 2 * time.Minute, "internal/app/edge TestStreamIdle"},
+		{"connection without a call, stream without a message", l.Idle, 2 * time.Minute, "internal/front/rpc TestStreamIdle"},
 		{"tokens not in force, from one address", access.FailuresPerMinute, 10, "internal/app/edge TestFailuresOfAnAddress"},
-		{"records of a writer, in calls", DefaultWriterRate, 1000, "internal/app/edge TestBudgets"},
-		{"records of a writer, in streams", DefaultBulkRate, 50_000, "internal/app/edge TestBudgets"},
-		{"records of an issuer", DefaultIssuerRate, 50_000, "internal/app/edge TestBudgets"},
+		{"records of a writer, in calls", edge.DefaultWriterRate, 1000, "internal/app/edge TestBudgets"},
+		{"records of a writer, in streams", edge.DefaultBulkRate, 50_000, "internal/app/edge TestBudgets"},
+		{"records of an issuer", edge.DefaultIssuerRate, 50_000, "internal/app/edge TestBudgets"},
 		{"live records that writers have written for an issuer", new(node.Config).IssuerRecords, 0, "internal/app/edge TestQuotas"},
 		{"live records that were written under a grant", new(access.Caller).Records, 0, "internal/app/edge TestQuotas"},
 		{"issuers and grants whose live records are counted apart", admission.MaxAccounts, 1024, "internal/admission TestManyQuotas"},
@@ -83,6 +85,7 @@ func published(l server.Limits) []struct {
 
 // Every limit that is published is the one in the code, and a test holds it at its edge.
 func TestPublishedLimits(t *testing.T) {
+	t.Parallel()
 	text, err := os.ReadFile("../../../docs/operations/limits.md")
 	if err != nil {
 		t.Fatal(err)
@@ -98,7 +101,7 @@ func TestPublishedLimits(t *testing.T) {
 			rows[m[1]] = true
 		}
 	}
-	for _, p := range published(start(t).server.Limits) {
+	for _, p := range published(apitest.Start(t).Server.Limits) {
 		if fmt.Sprint(p.has) != fmt.Sprint(p.say) {
 			t.Errorf("%s: the code has %v, not %v", p.what, p.has, p.say)
 		}
@@ -116,8 +119,9 @@ func TestPublishedLimits(t *testing.T) {
 
 // One connection carries 250 calls at once and no more; the others go on.
 func TestStreamsOfAConnection(t *testing.T) {
-	f := start(t)
-	c := f.dial()
+	t.Parallel()
+	f := apitest.Start(t)
+	c := dialAPI(f)
 	if _, err := io.WriteString(c, http2.ClientPreface); err != nil {
 		t.Fatal(err)
 	}
@@ -129,7 +133,7 @@ func TestStreamsOfAConnection(t *testing.T) {
 		var b bytes.Buffer
 		e := hpack.NewEncoder(&b)
 		e.SetMaxDynamicTableSize(0)
-		for _, h := range [][2]string{{":method", "POST"}, {":scheme", "http"}, {":authority", "localhost"}, {":path", check}, {"content-type", "application/json"}} {
+		for _, h := range [][2]string{{":method", "POST"}, {":scheme", "http"}, {":authority", "localhost"}, {":path", apitest.CheckPath}, {"content-type", "application/json"}} {
 			if err := e.WriteField(hpack.HeaderField{Name: h[0], Value: h[1]}); err != nil {
 				t.Fatal(err)
 			}
@@ -163,28 +167,29 @@ func TestStreamsOfAConnection(t *testing.T) {
 		}
 		break
 	}
-	if res, _ := f.get("/healthz"); res.StatusCode != http.StatusOK {
+	if res, _ := f.Get("/healthz"); res.StatusCode != http.StatusOK {
 		t.Errorf("another connection: %d", res.StatusCode)
 	}
 }
 
 // Who connects and says nothing, or half of it, is cut off: before the handshake, in it, and in the headers.
 func TestSilence(t *testing.T) {
-	soon := func(c *setup) { c.api.Limits.Headers = time.Second }
-	plain, secure := start(t, soon), startTLS(t, soon)
+	t.Parallel()
+	soon := func(c *apitest.Setup) { c.API.Limits.Headers = time.Second }
+	plain, secure := apitest.Start(t, soon), apitest.StartTLS(t, soon)
 	conns := map[string]net.Conn{} // all at once: each has to wait for the limit
 	for name, c := range map[string]struct {
-		at   *fixture
+		at   *apitest.Fixture
 		says string
 		tls  bool
 	}{
-		"no handshake":       {secure.fixture, "", false},
-		"half a handshake":   {secure.fixture, "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", false},
+		"no handshake":       {secure.Fixture, "", false},
+		"half a handshake":   {secure.Fixture, "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", false},
 		"no headers":         {plain, "", false},
 		"half of a header":   {plain, "GET /healthz HTTP/1.1\r\nHost: local", false},
-		"no headers, secure": {secure.fixture, "", true},
+		"no headers, secure": {secure.Fixture, "", true},
 	} {
-		conn, err := net.Dial("tcp", strings.NewReplacer("http://", "", "https://", "").Replace(c.at.url))
+		conn, err := net.Dial("tcp", strings.NewReplacer("http://", "", "https://", "").Replace(c.at.URL))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -217,6 +222,7 @@ func TestSilence(t *testing.T) {
 
 // A call ends by its deadline, whatever the caller asks for.
 func TestDeadline(t *testing.T) {
+	t.Parallel()
 	wait := func(w http.ResponseWriter, r *http.Request) {
 		select {
 		case <-r.Context().Done():
@@ -224,18 +230,18 @@ func TestDeadline(t *testing.T) {
 		case <-time.After(10 * time.Second): // far more than it has
 		}
 	}
-	f := start(t, func(c *setup) {
-		c.api.Limits.Deadline = 100 * time.Millisecond
-		c.routes = func(*server.Server) []server.Route {
+	f := apitest.Start(t, func(c *apitest.Setup) {
+		c.API.Limits.Deadline = 100 * time.Millisecond
+		c.Routes = func(*server.Server) []server.Route {
 			return []server.Route{{Path: "/revokd.v1.Test/Wait", Roles: access.Readers, MaxBody: 1, Handler: wait}}
 		}
 	})
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, f.url+"/revokd.v1.Test/Wait", http.NoBody)
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, f.URL+"/revokd.v1.Test/Wait", http.NoBody)
 	if err != nil {
 		t.Fatal(err)
 	}
 	req.Header.Set("Connect-Timeout-Ms", "60000")
-	if res, _ := f.do(req); res.StatusCode != http.StatusGatewayTimeout {
+	if res, _ := f.Do(req); res.StatusCode != http.StatusGatewayTimeout {
 		t.Errorf("%d", res.StatusCode)
 	}
 }

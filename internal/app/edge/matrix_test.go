@@ -1,4 +1,4 @@
-package edge
+package edge_test
 
 import (
 	"cmp"
@@ -15,9 +15,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
-	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/pki"
 	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/testkit/apitest"
 )
 
 // Groups of roles in the matrix. This is the second place, beside the routes, that says who may do what, so that neither changes unseen.
@@ -42,11 +42,13 @@ var matrix = map[string]string{
 	"POST /revokd.v1.RevocationService/Block":        writes,
 	"POST /revokd.v1.RevocationService/Unblock":      writes,
 	"POST /revokd.v1.RevocationService/Withdraw":     adminOnly,
+	"POST /revokd.v1.RevocationService/Logout":       writes,
 	"POST /revokd.v1.RevocationService/Rotate":       writes,
 	"POST /revokd.v1.RevocationService/RotateBatch":  writes,
 	"POST /revokd.v1.RevocationService/Rehearse":     writes,
 	"POST /revokd.v1.ReplicationService/Exchange":    follows,
 	"POST /revokd.v1.ReplicationService/Lookup":      follows,
+	"POST /revokd.v1.ReplicationService/Report":      follows,
 	"POST /revokd.v1.ClusterService/Members":         asks,
 	"POST /revokd.v1.ClusterService/Nodes":           asks,
 	"POST /revokd.v1.ClusterService/Load":            asks,
@@ -95,7 +97,8 @@ var matrix = map[string]string{
 
 // Whoever adds a method or a page is reminded to say who may call it.
 func TestEveryMethodHasARow(t *testing.T) {
-	routes := start(t).server.Routes()
+	t.Parallel()
+	routes := apitest.Start(t).Server.Routes()
 	check := func(method, path string) {
 		if _, ok := matrix[method+" "+path]; !ok {
 			t.Errorf("%s %s has no row in the matrix", method, path)
@@ -125,8 +128,9 @@ func TestEveryMethodHasARow(t *testing.T) {
 
 // Every route stands in a file with its roles and limits, so that none changes unseen.
 func TestRoutes(t *testing.T) {
+	t.Parallel()
 	var got strings.Builder
-	for _, r := range start(t).server.Routes() {
+	for _, r := range apitest.Start(t).Server.Routes() {
 		fmt.Fprintf(&got, "%s %s subtree=%t roles=%v open=%s body=%d stream=%t audit=%s\n",
 			cmp.Or(r.Method, "*"), r.Path, r.Subtree, r.Roles, r.Open, r.MaxBody, r.Stream, r.Audit)
 		if _, ok := matrix[cmp.Or(r.Method, http.MethodPost)+" "+r.Path]; !ok && (r.Open == "" || r.Open == server.Anybody) {
@@ -138,55 +142,29 @@ func TestRoutes(t *testing.T) {
 	}
 }
 
-func tokenOf(role string) string {
-	return strings.ReplaceAll(fmt.Sprintf("token-of-a-%-20s", role), " ", "_")
-}
-
-// tokens has one for each role of a client.
-func tokens(t testing.TB) *access.Credentials {
-	t.Helper()
-	var b strings.Builder
-	b.WriteString("tokens:\n")
-	for _, role := range pki.ClientRoles() {
-		e, err := access.NewEntry(tokenOf(string(role)), "t-"+strings.ReplaceAll(string(role), "+", "-"), role, nil, 0, 0, noon.Add(time.Hour), noon)
-		if err != nil {
-			t.Fatal(err)
-		}
-		y, err := e.YAML()
-		if err != nil {
-			t.Fatal(err)
-		}
-		b.Write(y)
-	}
-	set, err := access.Parse([]byte(b.String()), noon)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return set
-}
-
 // TestMatrix: every method and page, by every role, with a certificate, with a token and with neither, with and without TLS.
 func TestMatrix(t *testing.T) {
-	set := tokens(t)
-	withTokens := func(c *setup) { c.api.Credentials = set }
-	clockNoon := func(c *setup) { c.api.Now = func() time.Time { return noon } }
+	t.Parallel()
+	set := apitest.Tokens(t)
+	withTokens := func(c *apitest.Setup) { c.API.Credentials = set }
+	clockNoon := func(c *apitest.Setup) { c.API.Now = func() time.Time { return apitest.Noon } }
 	var callers []string
 	for _, role := range pki.ClientRoles() {
 		callers = append(callers, string(role))
 	}
-	bare := func(s *secured) *tls.Config {
-		src, err := pki.Load(pki.Config{CA: filepath.Join(s.dir, pki.AuthorityCert), Clock: s.now})
+	bare := func(s *apitest.TLSFixture) *tls.Config {
+		src, err := pki.Load(pki.Config{CA: filepath.Join(s.Dir, pki.AuthorityCert), Clock: s.CertClock})
 		if err != nil {
 			t.Fatal(err)
 		}
 		return src.ClientConfig("")
 	}
-	try := func(t *testing.T, s *secured, who, token string, allowed func(roles []string) bool) {
+	try := func(t *testing.T, s *apitest.TLSFixture, who, token string, allowed func(roles []string) bool) {
 		t.Helper()
-		s.bearer = token
+		s.Bearer = token
 		for row, roles := range matrix {
 			method, path, _ := strings.Cut(row, " ")
-			code, text := s.status(method, path)
+			code, text := statusOf(s, method, path)
 			unknown := code == http.StatusUnauthorized || code == http.StatusTooManyRequests && strings.Contains(text, "not in force")
 			refused := unknown || code == http.StatusForbidden && strings.Contains(text, "role may not do this")
 			want := allowed(strings.Fields(roles))
@@ -203,40 +181,40 @@ func TestMatrix(t *testing.T) {
 	}
 
 	t.Run("certificates", func(t *testing.T) {
-		s := startTLS(t, clockNoon)
+		s := apitest.StartTLS(t, clockNoon)
 		for _, who := range append(callers, "node") {
-			s.as(s.source(t, pki.Role(who), "a-"+strings.ReplaceAll(who, "+", "-")).ClientConfig("n1"))
+			s.As(s.Source(t, pki.Role(who), "a-"+strings.ReplaceAll(who, "+", "-")).ClientConfig("n1"))
 			try(t, s, who, "", has(who))
 		}
-		s.as(bare(s))
+		s.As(bare(s))
 		try(t, s, "nobody", "", has("nobody"))
 		// Without a file of credentials no token is one.
-		try(t, s, "stranger", tokenOf("admin"), has("stranger"))
+		try(t, s, "stranger", apitest.TokenOf("admin"), has("stranger"))
 	})
 	t.Run("tokens over TLS", func(t *testing.T) {
-		s := startTLS(t, withTokens, clockNoon)
-		s.as(bare(s))
+		s := apitest.StartTLS(t, withTokens, clockNoon)
+		s.As(bare(s))
 		for _, who := range callers {
-			try(t, s, who, tokenOf(who), has(who))
+			try(t, s, who, apitest.TokenOf(who), has(who))
 		}
 		try(t, s, "nobody", "", has("nobody"))
-		try(t, s, "stranger", tokenOf("nobody"), has("stranger"))
+		try(t, s, "stranger", apitest.TokenOf("nobody"), has("stranger"))
 		// A wrong token is not made good by a certificate, and a good one may less than the certificate beside it.
-		s.as(s.source(t, pki.RoleAdmin, "root").ClientConfig("n1"))
-		try(t, s, "stranger", tokenOf("nobody"), has("stranger"))
-		try(t, s, "reader", tokenOf("reader"), has("reader"))
+		s.As(s.Source(t, pki.RoleAdmin, "root").ClientConfig("n1"))
+		try(t, s, "stranger", apitest.TokenOf("nobody"), has("stranger"))
+		try(t, s, "reader", apitest.TokenOf("reader"), has("reader"))
 		try(t, s, "admin", "", has("admin"))
 	})
 	t.Run("tokens on loopback", func(t *testing.T) {
-		s := &secured{fixture: start(t, withTokens, clockNoon)}
+		s := &apitest.TLSFixture{Fixture: apitest.Start(t, withTokens, clockNoon)}
 		for _, who := range callers {
-			try(t, s, who, tokenOf(who), has(who))
+			try(t, s, who, apitest.TokenOf(who), has(who))
 		}
 		try(t, s, "nobody", "", has("nobody"))
-		try(t, s, "stranger", tokenOf("nobody"), has("stranger"))
+		try(t, s, "stranger", apitest.TokenOf("nobody"), has("stranger"))
 	})
 	t.Run("open", func(t *testing.T) { // on loopback, without anything
-		s := &secured{fixture: start(t, clockNoon)}
+		s := &apitest.TLSFixture{Fixture: apitest.Start(t, clockNoon)}
 		try(t, s, "anybody", "", func([]string) bool { return true })
 	})
 }

@@ -1,11 +1,8 @@
-package edge
+package edge_test
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -18,9 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/golang-jwt/jwt/v5"
-
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -57,6 +53,7 @@ func refusals(t *testing.T) (rows []row) {
 
 // TestRefusals produces each row of the table in docs/api/refusals.md, as testdata/refusals says.
 func TestRefusals(t *testing.T) {
+	t.Parallel()
 	rows := refusals(t)
 	text, err := os.ReadFile("testdata/refusals")
 	if err != nil {
@@ -75,9 +72,10 @@ func TestRefusals(t *testing.T) {
 		produced[rows[i]] = true
 		t.Run(head, func(t *testing.T) {
 			t.Parallel()
-			p := &producer{T: t, row: rows[i], nodes: map[string]*fixture{}, tokens: map[string]string{"LONG": strings.Repeat("a", 64<<10+1)}}
+			p := &producer{T: t, row: rows[i], nodes: map[string]*apitest.Fixture{}, tokens: map[string]string{"LONG": strings.Repeat("a", 64<<10+1)}}
 			for line := range strings.Lines(lines) {
-				if line = strings.TrimSpace(line); line != "" {
+				line = strings.TrimSpace(line)
+				if line != "" {
 					p.play(line)
 				}
 			}
@@ -95,6 +93,7 @@ func TestRefusals(t *testing.T) {
 
 // Every kind of refusal, note and cause in the program has a row.
 func TestEveryRefusalHasARow(t *testing.T) {
+	t.Parallel()
 	rows := refusals(t)
 	want := func(kind, answer string) {
 		t.Helper()
@@ -112,8 +111,8 @@ func TestEveryRefusalHasARow(t *testing.T) {
 		{"../../../revocation/*.go", `FieldError\{.*? Kind: "(\w+)"`, "`invalid_argument`"},
 		{"../../*/*.go", `\bBad\([^,]+, "(\w+)"`, "`invalid_argument`"},
 		{"../../front/*/*.go", `\bBad\([^,]+, "(\w+)"`, "`invalid_argument`"},
-		{"../../../revocation/who.go", `\tNote\w+ += "(\w+)"`, "note"},
-		{"../../front/*/sta*.go", `\badd\("(\w+)"`, "`Status`"},
+		{"../../../revocation/warn.go", `\tNote\w+ += "(\w+)"`, "note"},
+		{"../../front/*/*.go", `\badd\("(\w+)"`, "`Status`"},
 	} {
 		files, err := filepath.Glob(source.files)
 		if err != nil {
@@ -140,7 +139,7 @@ func TestEveryRefusalHasARow(t *testing.T) {
 type producer struct {
 	*testing.T
 	row    row
-	nodes  map[string]*fixture
+	nodes  map[string]*apitest.Fixture
 	tokens map[string]string
 	done   bool
 }
@@ -163,13 +162,13 @@ func (p *producer) play(line string) {
 		if err != nil {
 			p.Fatal(err)
 		}
-		return strconv.FormatInt(noon.Add(d).Unix(), 10)
+		return strconv.FormatInt(apitest.Noon.Add(d).Unix(), 10)
 	})
 	if m := tokenLine.FindStringSubmatch(line); m != nil {
 		if m[2] == "sign" {
-			p.tokens[m[1]] = signed(p.T, m[3])
+			p.tokens[m[1]] = apitest.Sign(p.T, m[3])
 		} else {
-			p.tokens[m[1]] = p.node("").mintJSON(m[3])
+			p.tokens[m[1]] = p.node("").MintJSON(m[3])
 		}
 		return
 	}
@@ -183,18 +182,19 @@ func (p *producer) play(line string) {
 	if missing := regexp.MustCompile(`\$[A-Z]`).FindString(m[4]); missing != "" {
 		p.Fatalf("%s: there is no %s", line, missing)
 	}
-	r := p.node(strings.TrimSpace(m[2])).post(m[3], m[4])
+	r := p.node(strings.TrimSpace(m[2])).Post(m[3], m[4])
 	if m[1] != "" {
-		if r.code != "ok" {
-			p.Errorf("%s: %s %s", line, r.code, r.text)
+		if r.Code != "ok" {
+			p.Errorf("%s: %s %s", line, r.Code, r.Text)
 		}
 		return
 	}
 	p.done = true
-	answer, kinds := r.code, []string{r.detail.GetKind()}
-	switch m := r.message.(type) {
+	answer, kinds := r.Code, []string{r.Detail.GetKind()}
+	switch m := r.Message.(type) {
 	case interface{ GetNotes() []*revokdv1.Note }:
-		if answer = "note"; p.row.answer == "`Status`" {
+		answer = "note"
+		if p.row.answer == "`Status`" {
 			answer = p.row.answer
 		}
 		for _, n := range m.GetNotes() {
@@ -206,13 +206,13 @@ func (p *producer) play(line string) {
 		refused := m.GetResults()[0].GetError()
 		answer, kinds = fmt.Sprintf("`%s` (400)", refused.GetCode()), []string{refused.GetDetail().GetKind()}
 	case nil:
-		answer = fmt.Sprintf("`%s` (%d)", r.code, r.status)
+		answer = fmt.Sprintf("`%s` (%d)", r.Code, r.Status)
 	}
 	if answer != p.row.answer || !slices.Contains(kinds, p.row.kind) {
-		p.Errorf("%s: %s %q %s", line, answer, kinds, r.text)
+		p.Errorf("%s: %s %q %s", line, answer, kinds, r.Text)
 	}
 	for _, token := range p.tokens {
-		if strings.Contains(r.text, token) {
+		if strings.Contains(r.Text, token) {
 			p.Errorf("%s: the token is in the answer", line)
 		}
 	}
@@ -239,73 +239,42 @@ func sourceOf(t *testing.T, dir, name string) string {
 	return ""
 }
 
-// An application that issues tokens of its own.
-const (
-	appIssuer = "https://app.example"
-	appSecret = "super-secret"
-)
-
-// signed returns a token of the application. The given claims are put over the usual ones, and null takes one away.
-func signed(t *testing.T, body string) string {
-	t.Helper()
-	claims := jwt.MapClaims{"iss": appIssuer, "aud": "shop", "jti": "canary", "iat": noon.Add(-time.Minute).Unix(), "exp": noon.Add(time.Hour).Unix()}
-	var given struct {
-		Header map[string]any
-	}
-	if err := errors.Join(json.Unmarshal([]byte(body), &given), json.Unmarshal([]byte(body), &claims)); err != nil {
-		t.Fatal(err)
-	}
-	delete(claims, "header")
-	maps.DeleteFunc(claims, func(_ string, v any) bool { return v == nil })
-	token := jwt.NewWithClaims(jwt.SigningMethodHS256, claims)
-	maps.Copy(token.Header, given.Header)
-	var key any = []byte(appSecret)
-	if token.Method = jwt.GetSigningMethod(token.Header["alg"].(string)); token.Method == jwt.SigningMethodNone {
-		key = jwt.UnsafeAllowNoneSignatureType
-	}
-	text, err := token.SignedString(key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return text
-}
-
 // node returns one of the nodes that testdata/refusals names. The usual one is for development, and
 // knows the application besides.
-func (p *producer) node(name string) *fixture {
+func (p *producer) node(name string) *apitest.Fixture {
 	p.Helper()
 	if f := p.nodes[name]; f != nil {
 		return f
 	}
 	secret := filepath.Join(p.TempDir(), "secret.txt")
-	if err := os.WriteFile(secret, []byte(appSecret), 0o600); err != nil {
+	if err := os.WriteFile(secret, []byte(apitest.AppSecret), 0o600); err != nil {
 		p.Fatal(err)
 	}
-	app := token.Issuer{Name: appIssuer, SecretFiles: []string{secret}, Algorithms: []string{"HS256"}, Types: []string{"JWT"}, Audiences: []string{"shop"}}
-	disk := &full{FS: journal.OS()}
-	f := start(p, func(c *setup) {
+	app := token.Issuer{Name: apitest.AppIssuer, SecretFiles: []string{secret}, Algorithms: []string{"HS256"}, Types: []string{"JWT"}, Audiences: []string{"shop"}}
+	disk := &apitest.FaultyFS{FS: journal.OS()}
+	f := apitest.Start(p, func(c *apitest.Setup) {
 		switch name {
 		case "":
-			c.tokens.Issuers = []token.Issuer{app}
+			c.Tokens.Issuers = []token.Issuer{app}
 		case "together": // all tokens are one application's
-			oneFlag(c)
-			c.issuer = func(i *token.Issuer) { *i = token.Issuer{SecretFiles: app.SecretFiles} }
+			apitest.SingleKey(c)
+			c.Issuer = func(i *token.Issuer) { *i = token.Issuer{SecretFiles: app.SecretFiles} }
 		case "several":
-			c.api.Dev, c.others = nil, []string{"https://b.example"}
+			c.API.Dev, c.Others = nil, []string{"https://b.example"}
 		case "silent": // the server with the keys is out of order
 			keys := httptest.NewServer(http.NotFoundHandler())
 			p.Cleanup(keys.Close)
-			c.issuer = func(i *token.Issuer) { i.KeysJSON, i.Algorithms, i.JWKSURL = nil, nil, keys.URL }
+			c.Issuer = func(i *token.Issuer) { i.KeysJSON, i.Algorithms, i.JWKSURL = nil, nil, keys.URL }
 		case "starting":
-			c.noRun = true
+			c.NoRun = true
 		case "cluster":
-			c.paired = true
+			c.Paired = true
 		case "locked":
-			c.api.Credentials = tokens(p)
+			c.API.Credentials = apitest.Tokens(p)
 		case "full", "broken":
-			c.node.Durability, c.node.Dir, c.node.FS = node.DurabilityDisk, p.TempDir(), disk
+			c.Node.Durability, c.Node.Dir, c.Node.FS = node.DurabilityDisk, p.TempDir(), disk
 			if name == "broken" {
-				disk.err = syscall.EIO
+				disk.Err = syscall.EIO
 			}
 		case "watched":
 		default:
@@ -316,20 +285,20 @@ func (p *producer) node(name string) *fixture {
 	if name == "silent" {
 		ctx, stop := context.WithCancel(context.Background())
 		ended := make(chan error, 1)
-		go func() { ended <- f.cfg.Verifier.Run(ctx) }()
+		go func() { ended <- f.Config.Verifier.Run(ctx) }()
 		p.Cleanup(func() { stop(); <-ended })
-		eventually(p, "the keys were asked for", func() bool { return f.cfg.Verifier.Keys()[0].Err != "" })
+		apitest.Eventually(p, "the keys were asked for", func() bool { return f.Config.Verifier.Keys()[0].Err != "" })
 	}
-	disk.on.Store(true)
-	p.Cleanup(func() { disk.on.Store(false) })
+	disk.On.Store(true)
+	p.Cleanup(func() { disk.On.Store(false) })
 	if name == "watched" { // by a client of an earlier release
-		stream, other := newPipe()
+		stream, other := apitest.NewPipe()
 		ended := make(chan error, 1)
 		go func() {
-			ended <- f.node.Session(p.Context(), stream, node.SessionPeer{Name: "c", Client: true, Earlier: true})
+			ended <- f.Node.Session(p.Context(), stream, node.SessionPeer{Name: "c", Client: true, Earlier: true})
 		}()
 		p.Cleanup(func() { other.Close(); <-ended })
-		eventually(p, "the client is connected", func() bool { return f.node.Status().EarlierClients == 1 })
+		apitest.Eventually(p, "the client is connected", func() bool { return f.Node.Status().EarlierClients == 1 })
 	}
 	return f
 }

@@ -1,19 +1,22 @@
-package edge
+package edge_test
 
 import (
 	"bufio"
-	"encoding/json"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/internal/testkit/sweep"
 )
 
-// TestScripts runs testdata/*.txt, each story of it on a node of its own, through every protocol.
+// TestScripts runs testdata/*.txt, each story on a node of its own. By default the stories take turns at the
+// protocols; a full sweep runs every story through every protocol.
 //
 //	== name                    a story begins
 //	T = mint {"sub":"..."}     a token, later $T; the members of MintTokenRequest
@@ -24,20 +27,23 @@ import (
 // $LONG is a text that is too long for a token. In a body @+2s stands for the time then, and a line
 // that ends in \ goes on.
 func TestScripts(t *testing.T) {
+	t.Parallel()
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no scripts: %v", err)
 	}
+	protocols := []string{"json", "connect", "grpc", "grpc-web"}
 	for _, file := range files {
-		for name, lines := range stories(t, file) {
+		all := stories(t, file)
+		for i, name := range slices.Sorted(maps.Keys(all)) {
 			t.Run(strings.TrimSuffix(filepath.Base(file), ".txt")+"/"+name, func(t *testing.T) {
 				t.Parallel()
-				for _, proto := range []string{"json", "connect", "grpc", "grpc-web"} {
+				for _, proto := range sweep.Size(t, []string{protocols[i%len(protocols)]}, protocols) {
 					t.Run(proto, func(t *testing.T) {
-						f := start(t)
-						for _, p := range f.protocols() {
+						f := apitest.Start(t)
+						for _, p := range protocolsOf(f) {
 							if p.name == proto {
-								f.play(p, lines)
+								playScript(f, p, all[name])
 							}
 						}
 					})
@@ -91,7 +97,7 @@ var (
 	variable = regexp.MustCompile(`\$([A-Z][A-Z0-9]*)`)
 )
 
-func (f *fixture) play(p protocol, lines []line) {
+func playScript(f *apitest.Fixture, p protocol, lines []line) {
 	f.Helper()
 	tokens := map[string]string{"LONG": strings.Repeat("a", 64<<10+1)}
 	for _, l := range lines {
@@ -100,7 +106,7 @@ func (f *fixture) play(p protocol, lines []line) {
 			if err != nil {
 				f.Fatalf("line %d: %v", l.number, err)
 			}
-			return f.clock.Now().Add(d).Format(time.RFC3339Nano)
+			return f.Clock.Now().Add(d).Format(time.RFC3339Nano)
 		})
 		text = variable.ReplaceAllStringFunc(text, func(s string) string {
 			v, ok := tokens[s[1:]]
@@ -110,7 +116,7 @@ func (f *fixture) play(p protocol, lines []line) {
 			return v
 		})
 		if name, rest, ok := strings.Cut(text, " = mint "); ok {
-			tokens[name] = f.mintJSON(rest)
+			tokens[name] = f.MintJSON(rest)
 			continue
 		}
 		if d, ok := strings.CutPrefix(text, "advance "); ok {
@@ -118,21 +124,21 @@ func (f *fixture) play(p protocol, lines []line) {
 			if err != nil {
 				f.Fatalf("line %d: %v", l.number, err)
 			}
-			f.advance(by)
+			f.Advance(by)
 			continue
 		}
 		method, rest, _ := strings.Cut(text, " ")
 		if body, want, ok := strings.Cut(rest, " => "); ok {
 			r := p.call(method, body)
-			if r.confirm != "" { // a story that denies everything means it
-				r = p.call(method, strings.TrimSuffix(body, "}")+`,"options":{"confirmation":"`+r.confirm+`"}}`)
+			if r.Confirm != "" { // a story that denies everything means it
+				r = p.call(method, strings.TrimSuffix(body, "}")+`,"options":{"confirmation":"`+r.Confirm+`"}}`)
 			}
-			if r.code != "ok" {
-				f.Fatalf("line %d: %s: %s %s %v", l.number, method, r.code, r.text, r.detail)
+			if r.Code != "ok" {
+				f.Fatalf("line %d: %s: %s %s %v", l.number, method, r.Code, r.Text, r.Detail)
 			}
 			for field := range strings.FieldsSeq(want) {
 				path, value, _ := strings.Cut(field, "=")
-				if got := r.field(path); got != value {
+				if got := r.Field(path); got != value {
 					f.Errorf("line %d: %s: %s is %q, want %q", l.number, method, path, got, value)
 				}
 			}
@@ -144,28 +150,8 @@ func (f *fixture) play(p protocol, lines []line) {
 		}
 		r := p.call(method, body)
 		wants := append(strings.Fields(want), "", "")
-		if r.code != wants[0] || wants[1] != "" && r.detail.GetKind() != wants[1] || wants[2] != "" && r.detail.GetField() != wants[2] {
-			f.Errorf("line %d: %s: %s %s %s (%s), want %s", l.number, method, r.code, r.detail.GetKind(), r.detail.GetField(), r.text, want)
+		if r.Code != wants[0] || wants[1] != "" && r.Detail.GetKind() != wants[1] || wants[2] != "" && r.Detail.GetField() != wants[2] {
+			f.Errorf("line %d: %s: %s %s %s (%s), want %s", l.number, method, r.Code, r.Detail.GetKind(), r.Detail.GetField(), r.Text, want)
 		}
 	}
-}
-
-func (f *fixture) mintJSON(body string) string {
-	f.Helper()
-	var m struct {
-		Sub, Sid, TTL, Alg string
-		IAT                time.Time
-		Claims             map[string]any
-	}
-	if err := json.Unmarshal([]byte(body), &m); err != nil {
-		f.Fatal(err)
-	}
-	p := devissuer.Params{Sub: m.Sub, Sid: m.Sid, Alg: m.Alg, IssuedAt: m.IAT, Claims: m.Claims}
-	if m.TTL != "" {
-		var err error
-		if p.TTL, err = time.ParseDuration(m.TTL); err != nil {
-			f.Fatal(err)
-		}
-	}
-	return f.mint(p)
 }

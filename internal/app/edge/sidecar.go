@@ -20,6 +20,7 @@ import (
 	"github.com/revokd/revokd/internal/front/relay"
 	"github.com/revokd/revokd/internal/front/rpc"
 	"github.com/revokd/revokd/internal/inside"
+	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/metrics"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
@@ -39,10 +40,15 @@ type SidecarConfig struct {
 	Apps    func(local, remote netip.Addr) bool // see [access.Config]
 	Linger  time.Duration
 	Version string
+	Process meter.Collector // the metrics of the process; nil: none
 	Logger  hclog.Logger
+
+	Warnings  func() []string            // see [server.Config]
+	UserClaim func(issuer string) string // see [service.Checker]
 }
 
-// Sidecar answers in place of a lone node. Checks come from its replica, and the nodes do all else.
+// Sidecar offers applications the API of a node. It answers checks from its own replica, and forwards writes and other
+// calls to the nodes.
 type Sidecar struct {
 	*server.Server
 	Redis *redis.Server
@@ -56,14 +62,14 @@ func NewSidecar(cfg SidecarConfig) (*Sidecar, error) {
 	began := now()
 	s, err := server.New(server.Config{
 		Guard: access.NewGuard(access.Config{Apps: cfg.Apps, Now: now}),
-		Ready: cfg.Ready, Linger: cfg.Linger, Logger: log.Named("api"),
+		Ready: cfg.Ready, Warnings: cfg.Warnings, Linger: cfg.Linger, Logger: log.Named("api"),
 	})
 	if err != nil {
 		return nil, err
 	}
 	e := &Sidecar{Server: s, relay: relay.New(s, cfg.Nodes, now)}
 	c := service.NewChecker(cfg.Replica, cfg.Verifier, log.Named("gateway"))
-	c.Sampled = e.relay.Sample
+	c.Sampled, c.UserClaim = e.relay.Sample, cfg.UserClaim
 	e.Redis, err = redis.New(redis.Config{
 		Settings: cfg.Redis, Server: s, Checker: c, Writer: e.relay, AnyPassword: true, Now: now,
 		Logger: log.Named("redis"), Info: func() redis.Info {
@@ -76,22 +82,23 @@ func NewSidecar(cfg SidecarConfig) (*Sidecar, error) {
 	if err != nil {
 		return nil, err
 	}
-	// This is the list of all fronts. They get no writer, so each route that writes must become one of the relay.
-	return e, Mount(s, cfg.Version, []server.Front{
+	// This is every protocol of a sidecar. None gets a service.Writer, so e.relay must forward all writes to a node.
+	_, err = Mount(s, cfg.Version, []server.Front{
 		e.relay,
 		e.checks(rpc.New(s, c, nil, nil)),
 		gateway.New(cfg.Gateway, c),
 		library.New(s, c),
 		e.passWrites(oauth.New(s.Guard, c, nil), true),
 		e.passWrites(provider.New(c, nil, now, s.Logger), false),
-	}, c, e.Redis, metrics.Follower(cfg.Status))
+	}, c, e.Redis, metrics.Follower(cfg.Status), cfg.Process)
+	return e, err
 }
 
 type routes []server.Route
 
 func (r routes) Routes() []server.Route { return r }
 
-// checks returns the routes of the API that the relay does not have, and that write nothing.
+// checks returns the routes of f that the sidecar answers itself: read-only ones that e.relay does not serve.
 func (e *Sidecar) checks(f server.Front) routes {
 	passed := e.relay.Routes()
 	return slices.DeleteFunc(f.Routes(), func(r server.Route) bool {
@@ -99,7 +106,7 @@ func (e *Sidecar) checks(f server.Front) routes {
 	})
 }
 
-// passWrites returns the routes of a front, of which those that write are passed on; see [relay.Front.Pass].
+// passWrites returns the routes of f, with those that write forwarded to the nodes; see [relay.Front.Pass].
 func (e *Sidecar) passWrites(f server.Front, credential bool) routes {
 	list := f.Routes()
 	for i, r := range list {
@@ -110,7 +117,7 @@ func (e *Sidecar) passWrites(f server.Front, credential bool) routes {
 	return list
 }
 
-// Serve is [server.Server.Serve] with the work that the relay does in the background.
+// Serve runs [server.Server.Serve] together with the relay's background work.
 func (e *Sidecar) Serve(ctx context.Context, ln net.Listener) error {
 	background, stop := context.WithCancel(ctx)
 	var running sync.WaitGroup

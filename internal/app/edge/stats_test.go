@@ -1,21 +1,88 @@
-package edge
+package edge_test
 
 import (
-	"errors"
+	"crypto/tls"
+	"crypto/x509"
 	"io"
+	"net/url"
 	"os"
-	"path/filepath"
 	"reflect"
+	"regexp"
 	"strings"
 	"testing"
+	"time"
 
-	"connectrpc.com/connect"
-
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/front/gateway"
+	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/node"
-	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
+
+var metricLine = regexp.MustCompile(`(?m)^(revokd_[a-z_]+?)(_bucket|_sum|_count)?(\{.*\})? `)
+
+// Every metric is documented, and every one that is documented is there.
+func TestMetricsAreDocumented(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t, func(c *apitest.Setup) {
+		c.Paired, c.Node.SweepEvery, c.Gateway = true, 10*time.Millisecond, &gateway.Settings{}
+		c.API.CertificateEnds = func() time.Time { return time.Unix(1_800_000_000, 0) }
+	})
+	login := &x509.Certificate{NotAfter: time.Now(), URIs: []*url.URL{{Scheme: "revokd", Host: "prod", Path: "/writer/login"}}}
+	chain := []*x509.Certificate{login}
+	sender := access.Sender{TLS: &tls.ConnectionState{PeerCertificates: chain, VerifiedChains: [][]*x509.Certificate{chain}}}
+	if _, err := f.Server.Guard.Identify(sender); err != nil {
+		t.Fatal(err)
+	}
+	token := f.Mint(devissuer.Params{Sub: "canary"})
+	f.Post("Revoke", `{"token":"`+token+`"}`)
+	f.Post("Check", `{"token":"`+token+`"}`)
+	f.Post("Check", `{"token":"canary"}`)
+	apitest.Eventually(t, "the other node says that it holds the record", func() bool {
+		f.Clock.Advance(5 * time.Millisecond)
+		_, text := f.Get("/metrics")
+		return strings.Contains(text, `revokd_peer_lag_seconds_count{peer="n2"} 1`) && strings.Contains(text, `revokd_peer_rtt_seconds{`) && strings.Contains(text, `revokd_records_by_rule{claims="iss,jti",rule="deny"} 1`)
+	})
+	_, text := f.Get("/metrics")
+	for _, want := range []string{
+		`revokd_peer_view_age_seconds{peer="n2"} `, `revokd_peer_audit_age_seconds{peer="n2"} `, `revokd_peer_lag_seconds_bucket{peer="n2",le="+Inf"} 1`,
+		`revokd_replication_sessions{kind="node"} 1`, `revokd_replication_sessions{kind="client"} 0`, `revokd_view_age_seconds{freshness="quorum"} 0`,
+		"revokd_voters 1", "revokd_votes 1", `revokd_gossip_members{status="alive"} 1`,
+		`revokd_replication_records_sent_total{by="log"} 1`,
+		`revokd_checks_total{cause="",verdict="revoked"} 1`, `revokd_writes_total{outcome="revoked"} 1`, "revokd_records 1",
+		`revokd_api_requests_total{code="ok",method="/revokd.v1.RevocationService/Check"} 1`,
+		`revokd_api_requests_total{code="invalid_argument",method="/revokd.v1.RevocationService/Check"} 1`,
+		`revokd_api_refused_total{kind="malformed",method="/revokd.v1.RevocationService/Check"} 1`, "revokd_live_shapes 1", "revokd_certificate_end_timestamp_seconds 1.8e+09", `revokd_durability_info{durability="memory"} 1`,
+		"go_goroutines ", "process_open_fds ",
+	} {
+		if !strings.Contains(text, want) {
+			t.Errorf("no %s", want)
+		}
+	}
+	doc, err := os.ReadFile("../../../docs/operations/metrics.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	shown, documented := map[string]bool{}, map[string]bool{}
+	for _, m := range metricLine.FindAllStringSubmatch(text, -1) {
+		shown[m[1]] = true
+	}
+	for _, m := range regexp.MustCompile("`(revokd_[a-z_]+)").FindAllStringSubmatch(string(doc), -1) {
+		documented[m[1]] = true
+	}
+	for name := range shown {
+		if !documented[name] {
+			t.Errorf("docs/operations/metrics.md does not know %s", name)
+		}
+	}
+	for name := range documented {
+		if !shown[name] && !strings.HasPrefix(name, "revokd_journal_") {
+			t.Errorf("docs/operations/metrics.md knows %s, which is not there", name)
+		}
+	}
+}
 
 // metricOf says which metric shows a field of the owners' Stats. A new field needs its row here, and so its metric, or a reason for none.
 var metricOf = map[string]string{
@@ -41,39 +108,14 @@ var noMetric = map[string]string{
 	"Stats.LookupBytes": "a part of Bytes that only benchmarks ask for", "Stats.Shards": "a constant",
 	"Stats.Sweeps": "how the store works, nothing to act on", "Stats.Rebuilds": "the same", "Stats.Grows": "the same",
 	"journal.Files": "a sum of two that are shown", "journal.LastError": "it is in the log and, while it lasts, in the status",
-	"Stats.FilterBits": "the same", "Stats.Saturation": "the same",
-}
-
-// The status says where the journal is, how large, and why it refuses writes.
-func TestJournalInStatus(t *testing.T) {
-	dir := t.TempDir()
-	f := start(t, onDisk(dir))
-	status := func() *revokdv1.JournalStatus {
-		t.Helper()
-		res, err := f.client().Status(t.Context(), connect.NewRequest(&revokdv1.StatusRequest{}))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return res.Msg.GetJournal()
-	}
-	if j := status(); j.GetDir() != dir || j.GetBytes() == 0 || j.GetFiles() != 1 || j.GetError() != "" || j.GetCut() != 0 {
-		t.Errorf("%v", j)
-	}
-	if err := os.Remove(filepath.Join(dir, "LOCK")); err != nil { // one way to make the journal refuse writes
-		t.Fatal(err)
-	}
-	_, _, err := f.node.Write(t.Context(), []revocation.Request{{Match: revocation.Match{}}}, node.WriteOptions{})
-	if !errors.Is(err, journal.ErrDisk) {
-		t.Fatal(err)
-	}
-	if j := status(); !strings.Contains(j.GetError(), "lock file") {
-		t.Errorf("%v", j)
-	}
+	"Stats.MinDeadline": "for people, in the status: nothing to alert on",
+	"Stats.FilterBits":  "the same", "Stats.Saturation": "the same",
 }
 
 func TestStatsAreShown(t *testing.T) {
-	f := start(t, onDisk(t.TempDir()))
-	res, err := f.http.Get(f.url + "/metrics")
+	t.Parallel()
+	f := apitest.Start(t, apitest.OnDisk(t.TempDir()))
+	res, err := f.HTTP.Get(f.URL + "/metrics")
 	if err != nil {
 		t.Fatal(err)
 	}

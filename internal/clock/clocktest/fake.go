@@ -10,14 +10,14 @@ import (
 
 var _ clock.Clock = (*Fake)(nil)
 
-// Fake is a clock whose two hands are moved by hand. Create it with [New]. Its methods may be called concurrently.
+// Fake is a manually driven wall clock and monotonic clock. Create it with [New]. It is safe for concurrent use.
 type Fake struct {
 	mu   sync.Mutex
 	wall time.Time
 	mono time.Duration
 }
 
-// New returns a clock that shows wall. Its monotonic hand has run for an hour.
+// New returns a Fake whose wall clock shows wall and whose monotonic clock shows one hour.
 func New(wall time.Time) *Fake { return &Fake{wall: wall, mono: time.Hour} }
 
 // Now is the wall clock.
@@ -34,7 +34,7 @@ func (f *Fake) Mono() time.Duration {
 	return f.mono
 }
 
-// Advance lets time pass: both hands move. d is not negative.
+// Advance moves both clocks forward by d, which must not be negative.
 func (f *Fake) Advance(d time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -49,7 +49,7 @@ func (f *Fake) Jump(d time.Duration) {
 	f.wall = f.wall.Add(d)
 }
 
-// Set makes the wall clock show wall; the monotonic clock stands.
+// Set sets the wall clock and leaves the monotonic clock unchanged.
 func (f *Fake) Set(wall time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -1,11 +1,11 @@
-// Package admin is the front for operators: the status of a node, ClusterService, and Backups. Every change goes
-// through [service.Writer.Change], which records it.
+// Package admin serves the API for operators: a node's status, ClusterService, and backups. Every change goes through
+// [service.Writer.Change], which records it in the audit log.
 //
 // # Goroutines
 //
-// [Front.Run] has two until its context ends. One samples the metrics every 10 s, so that no call takes longer. The
-// other installs the gossip keys that a returning member lacks, and never a key that was removed. A question to all
-// nodes has a goroutine for each member. They end with the call, after 2 s at most.
+// [Front.Run] has two until its context is done. One samples the metrics every 10 s, off the request path. The other
+// installs the gossip keys that a returning member lacks, but never a key that was removed. A call that fans out to all
+// nodes has one goroutine per member. These end with the call, after 2 s at most.
 package admin
 
 import (
@@ -14,12 +14,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/audit"
 	"github.com/revokd/revokd/internal/connectapi"
+	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/node"
@@ -28,17 +27,17 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// Agent has what only the program around the node knows. All fields may be zero.
+// Agent holds the settings and callbacks that the program around the node supplies. All fields may be zero.
 type Agent struct {
 	KeyFile         string                      // path of the fingerprint key; a backup names it as a reminder
 	CertificateEnds func() time.Time            // nil without TLS
 	Identity        func() *pb.IdentityResponse // the secrets for a follower or a joining node; nil: none
-	Leave           func()                      // is called when the node has left its cluster on request
-	// Peer returns the API of another member. Nil: changes and questions concern this node only.
+	Leave           func()                      // called after the node has left its cluster on request
+	// Peer returns an API client for another member. If it is nil, changes and queries apply to this node only.
 	Peer func(cluster.Member) rpc.ClusterServiceClient
 }
 
-// Config of a [Front].
+// Config configures a [Front].
 type Config struct {
 	Agent
 	Server   *server.Server
@@ -48,17 +47,17 @@ type Config struct {
 	Verifier *token.Verifier
 	Audit    *audit.Log // may be nil
 	Dev      bool
-	Notes    func(add func(kind, format string, args ...any)) // adds the notes of other fronts to the status
-	Recent   prometheus.Gatherer                              // the metrics that are sampled for Load
+	Notes    func(add func(kind, format string, args ...any)) // adds other protocols' notes to the status
+	Recent   meter.Collector                                  // the metrics that are sampled for Load
 }
 
-// Front answers operators.
+// Front serves the API for operators.
 type Front struct {
 	cfg     Config
 	node    *node.Node
 	Backups server.Slots
 	loads   loads
-	scans   chan struct{} // has an element while the table is read for the list of blocks
+	scans   chan struct{} // semaphore: one table scan for Blocks at a time
 }
 
 // New returns a Front. It starts no goroutine.
@@ -87,7 +86,7 @@ func (f *Front) Routes() []server.Route {
 	}
 }
 
-// Run does the work in the background until ctx ends.
+// Run samples the load and shares gossip keys until ctx is done.
 func (f *Front) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -106,7 +105,7 @@ func (f *Front) Run(ctx context.Context) {
 	}
 }
 
-// change runs do as a change of the cluster. A request that names no change only reads, and is not recorded.
+// change runs do and records it in the audit log. If c.What is empty and r is valid, do is a read and is not recorded.
 func (f *Front) change(ctx context.Context, r *server.Request, c service.Change, do func(context.Context) error) error {
 	if c.What == "" && r.Err == nil {
 		return do(ctx)

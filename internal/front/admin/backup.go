@@ -12,17 +12,18 @@ import (
 	"github.com/revokd/revokd/internal/service"
 )
 
-// headerKeyFile has the escaped path of the fingerprint key on the node. A backup is useless without that key.
+// headerKeyFile is the response header with the escaped path of the node's fingerprint key. A backup is useless without
+// that key.
 const headerKeyFile = "Revokd-Key-File"
 
-// backup streams a backup, one at a time. It is no RPC method, because a backup is a file for curl and pipes.
+// backup streams a backup, one at a time. It is plain HTTP instead of an RPC, so that curl and pipes can handle it.
 func (f *Front) backup(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set(headerKeyFile, url.PathEscape(f.cfg.KeyFile))
 	server.SendFile(w, r, func(out io.Writer) error {
 		err := f.change(r.Context(), server.RequestOf(r.Context()), service.Change{What: "backup"},
 			func(ctx context.Context) error { return f.writeBackup(ctx, out) })
 		if errors.Is(err, refusal.ErrUnaudited) {
-			return nil // the data has been sent, and the audit counts the lost line
+			return nil // the backup was sent; the audit log counts the line that it failed to write
 		}
 		return err
 	})

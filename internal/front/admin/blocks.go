@@ -26,12 +26,14 @@ import (
 const (
 	usualRecords = 100
 	mostRecords  = 1000
-	namesFor     = 3 * time.Second // no further search of the audits begins after this time
-	// lineSkew is how much earlier than its record a line can be dated: a stamp may be ahead of the clock.
+	namesFor     = 3 * time.Second // time budget for finding the rules' claim values in the audit logs
+	// lineSkew is how much earlier an audit line can be dated than the record it describes, because a record's
+	// timestamp may be ahead of the clock.
 	lineSkew = revocation.MaxAheadAbsolute + 5*time.Second
 )
 
-// listBlocks lists the standing rules of the table, and adds what the audits of all nodes know of them.
+// listBlocks lists the standing rules, which also reject later logins: blocks, revoked signing keys and thresholds. The
+// table holds only fingerprints, so names, authors and comments come from the audit logs of all nodes.
 func (f *Front) listBlocks(ctx context.Context, r *server.Request, m *pb.BlocksRequest) (*pb.BlocksResponse, error) {
 	if r.Caller.Unnamed() {
 		return nil, refusal.ErrNotForApps
@@ -61,14 +63,14 @@ func (f *Front) listBlocks(ctx context.Context, r *server.Request, m *pb.BlocksR
 	return list, nil
 }
 
-// newerFirst is the order of the list. The spellings of a name have one time, and so are neighbours.
+// newerFirst is the order of the list. The records for equivalent values (1 and "1") share a write time, so they are
+// adjacent.
 func newerFirst(a, b revocation.Standing) int {
 	return cmp.Or(cmp.Compare(b.Written, a.Written),
 		cmp.Compare(a.Fingerprint.Hi, b.Fingerprint.Hi), cmp.Compare(a.Fingerprint.Lo, b.Fingerprint.Lo))
 }
 
-// selection returns what tells the rules of a page from the others, or nil if there are none. It also brings the id
-// into its usual form.
+// selection returns a filter for the rules that m asks for, or nil if there can be none. It also normalizes m.Id.
 func (f *Front) selection(m *pb.BlocksRequest) (func(revocation.Standing) bool, error) {
 	class, known := map[pb.RuleKind]revocation.Class{
 		pb.RuleKind_RULE_KIND_UNSPECIFIED: 0, pb.RuleKind_RULE_KIND_BLOCK: revocation.ClassBlock,
@@ -87,7 +89,8 @@ func (f *Front) selection(m *pb.BlocksRequest) (func(revocation.Standing) bool, 
 			return nil, err
 		}
 		one, ok := f.node.Standing(id)
-		if m.Id, m.Most = id.Hex(), mostRecords; !ok {
+		m.Id, m.Most = id.Hex(), mostRecords
+		if !ok {
 			return nil, nil
 		}
 		within = func(s revocation.Standing) bool {
@@ -98,7 +101,8 @@ func (f *Front) selection(m *pb.BlocksRequest) (func(revocation.Standing) bool, 
 		var last revocation.Standing
 		var errs [2]error
 		last.Written, errs[0] = strconv.ParseInt(written, 10, 64)
-		if last.Fingerprint, errs[1] = revocation.ParseFingerprint(id); cmp.Or(errs[:]...) != nil {
+		last.Fingerprint, errs[1] = revocation.ParseFingerprint(id)
+		if cmp.Or(errs[:]...) != nil {
 			return nil, errCursor
 		}
 		within = func(s revocation.Standing) bool { return newerFirst(last, s) < 0 }
@@ -106,7 +110,7 @@ func (f *Front) selection(m *pb.BlocksRequest) (func(revocation.Standing) bool, 
 	return func(s revocation.Standing) bool { return (class == 0 || s.Class == class) && within(s) }, nil
 }
 
-// standing returns the rules of a page, and where the next one begins.
+// standing returns one page of standing rules (those that also reject later logins), and the cursor of the next page.
 func (f *Front) standing(ctx context.Context, m *pb.BlocksRequest) (page []revocation.Standing, next string, _ error) {
 	if m.GetMost() < 0 || m.GetMost() > mostRecords {
 		return nil, "", refusal.Bad("most", "out_of_range", "integer", "1 to 1000")
@@ -115,7 +119,7 @@ func (f *Front) standing(ctx context.Context, m *pb.BlocksRequest) (page []revoc
 	if selected == nil {
 		return nil, "", err
 	}
-	select { // a scan takes a core
+	select { // a scan occupies a core, so only one runs at a time
 	case f.scans <- struct{}{}:
 		defer func() { <-f.scans }()
 	case <-ctx.Done():
@@ -129,14 +133,15 @@ func (f *Front) standing(ctx context.Context, m *pb.BlocksRequest) (page []revoc
 	}
 	f.node.EachStanding(func(s revocation.Standing) bool {
 		if selected(s) {
-			if page = append(page, s); len(page) == 4*room {
+			page = append(page, s)
+			if len(page) == 4*room {
 				shorten()
 			}
 		}
 		return ctx.Err() == nil
 	})
 	shorten()
-	for most < min(len(page), room-1) && page[most].Written == page[most-1].Written { // spellings stay together
+	for most < min(len(page), room-1) && page[most].Written == page[most-1].Written { // keep one write on one page
 		most++
 	}
 	if most < len(page) {
@@ -146,7 +151,7 @@ func (f *Front) standing(ctx context.Context, m *pb.BlocksRequest) (page []revoc
 	return page, next, ctx.Err()
 }
 
-// line has the members of a line of the audit that the list needs.
+// line holds the JSON fields of an audit log line that listBlocks needs.
 type line struct {
 	Event, Who, Comment, Match, Rule string
 	Also                             []string
@@ -154,7 +159,8 @@ type line struct {
 	Time                             time.Time
 }
 
-// linesOf returns the lines that have written rules, the newest first. It notes in the list what is missing.
+// linesOf returns the audit lines of the writes that created the rules, newest first. It records in list which nodes
+// did not answer, and whether the search was cut short.
 func (f *Front) linesOf(
 	ctx context.Context, r *server.Request, rules []revocation.Standing, list *pb.BlocksResponse,
 ) (lines []line, _ error) {
@@ -183,22 +189,23 @@ func (f *Front) linesOf(
 			}
 		}
 		list.Silent, q.Before = found.GetSilent(), found.GetNext()
-		if list.Unsearched = q.GetBefore() != ""; !list.GetUnsearched() || patience.Err() != nil {
+		list.Unsearched = q.GetBefore() != ""
+		if !list.GetUnsearched() || patience.Err() != nil {
 			return lines, nil
 		}
 	}
 }
 
-// entry is a rule with its other spellings, and what the audit says.
+// entry is one item of the list: a rule, all records that were written for it, and its details from the audit log.
 type entry struct {
 	revocation.Standing
 	records []string
-	latest  *line             // nil: the line of the latest write is gone
-	match   *revocation.Match // nil: no line has it
+	latest  *line             // the audit line of the latest write; nil if it is gone
+	match   *revocation.Match // the claim values; nil if no audit line has them
 }
 
-// entriesOf joins the rules that one line has written. Without a line each record is an entry of its own: two users
-// can be blocked in the same millisecond.
+// entriesOf groups the rules that one audit line has written. A record without an audit line is an entry of its own,
+// because two users can be blocked in the same millisecond.
 func entriesOf(rules []revocation.Standing, lines []line) (entries []entry) {
 	byID, of := map[string]revocation.Standing{}, map[string]*entry{}
 	for _, s := range rules {
@@ -207,7 +214,7 @@ func entriesOf(rules []revocation.Standing, lines []line) (entries []entry) {
 	for i := range lines {
 		l := &lines[i]
 		s, ok := byID[l.Match]
-		if !ok { // the line is about a part of the match
+		if !ok { // the line is for another rule, and was found only through its "about" field
 			continue
 		}
 		e := of[l.Match]
@@ -229,7 +236,7 @@ func entriesOf(rules []revocation.Standing, lines []line) (entries []entry) {
 	}
 	for _, s := range rules {
 		e := cmp.Or(of[s.Fingerprint.Hex()], &entry{Standing: s, records: []string{s.Fingerprint.Hex()}})
-		if len(s.Shape.Names) == 0 { // a rule for all tokens needs no name
+		if len(s.Shape.Names) == 0 { // a rule for all tokens has no claim values to find in the audit log
 			e.match = new(revocation.Match)
 		}
 		if e.Fingerprint == s.Fingerprint {

@@ -81,7 +81,7 @@ func (f *Front) members(g *cluster.Members) *pb.MembersResponse {
 	return m
 }
 
-// epochAnswer returns the epoch as text. It is empty for nodes of releases that do not send it.
+// epochAnswer formats a node's epoch in hex. It returns "" for 0, which stands for a release that sends no epoch.
 func epochAnswer(epoch uint64) string {
 	if epoch == 0 {
 		return ""
@@ -89,7 +89,7 @@ func epochAnswer(epoch uint64) string {
 	return fmt.Sprintf("%016x", epoch)
 }
 
-// ageAnswer returns nil if there is no view.
+// ageAnswer converts a staleness. It returns nil for math.MaxInt64, which means never synchronized.
 func ageAnswer(d time.Duration) *durationpb.Duration {
 	if d == math.MaxInt64 {
 		return nil
@@ -167,12 +167,12 @@ func changeIn(m proto.Message) string {
 	return ""
 }
 
-// timeout converts the time that a change may take. 0 means the default.
+// timeout converts the time limit of a change. It returns 0, meaning the default, for nil.
 func timeout(d *durationpb.Duration) (time.Duration, error) {
 	return connectapi.Duration("timeout", d, time.Minute)
 }
 
-// council returns the council for changes that concern all members. It asks the others through their API.
+// council returns a [cluster.Council], which coordinates changes that involve all members through their APIs.
 func (f *Front) council() (*cluster.Council, error) {
 	g, err := f.gossip()
 	if err != nil {
@@ -188,7 +188,7 @@ func (f *Front) council() (*cluster.Council, error) {
 	return c, nil
 }
 
-// peer is the API of another member.
+// peer implements [cluster.Peer] over another member's API.
 type peer struct {
 	api rpc.ClusterServiceClient
 }
@@ -223,7 +223,7 @@ func (p peer) Keys(ctx context.Context, c cluster.KeyChange) ([]string, error) {
 	return res.Msg.GetNodes()[0].GetIds(), nil
 }
 
-// seenIn returns what an answer says about a member.
+// seenIn extracts the state of the named member from a member list.
 func seenIn(m *pb.MembersResponse, name string) cluster.Seen {
 	seen := cluster.Seen{Voter: slices.Contains(m.GetVoters().GetNames(), name)}
 	for _, p := range m.GetMembers() {
@@ -242,7 +242,7 @@ func (f *Front) forget(ctx context.Context, r *server.Request, m *pb.ForgetReque
 		case err != nil:
 		case m.GetName() == "":
 			err = refusal.Bad("name", "missing", "string", "the name of a member")
-		case m.GetLocal(): // another node has asked all members before
+		case m.GetLocal(): // the coordinating node has already asked all members
 			err = council.ForgetHere(m.GetName())
 		default:
 			answer.Nodes, err = council.Forget(ctx, m.GetName())
@@ -251,9 +251,10 @@ func (f *Front) forget(ctx context.Context, r *server.Request, m *pb.ForgetReque
 	})
 }
 
-// identity returns the fingerprint key and the policy. On a loopback address without TLS everybody may have them,
-// because anybody there can ask about every token anyway. A development node adds the key of its issuer.
-func (f *Front) identity(context.Context, *server.Request, *pb.IdentityRequest) (*pb.IdentityResponse, error) {
+// identity returns the fingerprint key and the issuer policy, which a replica needs to check tokens. On loopback
+// without TLS anybody may have them, because anybody there can check every token anyway. A development node adds the
+// key of its issuer.
+func (f *Front) identity(_ context.Context, r *server.Request, _ *pb.IdentityRequest) (*pb.IdentityResponse, error) {
 	if f.cfg.Identity == nil {
 		return nil, refusal.ErrNoIdentity
 	}
@@ -265,6 +266,9 @@ func (f *Front) identity(context.Context, *server.Request, *pb.IdentityRequest) 
 		return nil, err
 	}
 	m.Policy, m.Slack = policy, durationpb.New(f.node.Slack())
+	if r.Caller == nil || r.Caller.Admin { // a replica has the key of the digests, and could test guesses of a secret
+		m.Digests = f.node.Digests()
+	}
 	if ring := f.node.Ring(); !ring.Single() {
 		if m.Ring, err = ring.MarshalBinary(); err != nil {
 			return nil, err

@@ -29,7 +29,7 @@ const (
 	maxCursor       = 16 << 10 // bytes of AuditRequest.before
 )
 
-// searchAudit searches the audits of all nodes and joins the lines. Each node has recorded its own callers.
+// searchAudit searches the audit logs of all nodes and merges the lines. Each node has recorded only its own callers.
 func (f *Front) searchAudit(ctx context.Context, r *server.Request, m *pb.AuditRequest) (*pb.AuditResponse, error) {
 	switch {
 	case m.GetMost() == 0:
@@ -72,7 +72,7 @@ func (f *Front) searchAudit(ctx context.Context, r *server.Request, m *pb.AuditR
 	return found, nil
 }
 
-// toFingerprints replaces the names in a request by fingerprints.
+// toFingerprints replaces m.Match or m.Who by fingerprints, the keyed hashes under which the audit log records claims.
 func (f *Front) toFingerprints(ctx context.Context, by *access.Caller, m *pb.AuditRequest) error {
 	given := m.GetFingerprints()
 	if len(given)%fingerprintSize != 0 || len(given) > maxFingerprints*fingerprintSize {
@@ -100,7 +100,7 @@ func (f *Front) toFingerprints(ctx context.Context, by *access.Caller, m *pb.Aud
 	return nil
 }
 
-// auditHere searches the audit of this node.
+// auditHere searches this node's audit log.
 func (f *Front) auditHere(ctx context.Context, m *pb.AuditRequest) (*pb.AuditResponse, error) {
 	answer := &pb.AuditResponse{}
 	if f.cfg.Audit == nil || m.GetBefore() == atEnd {
@@ -117,7 +117,8 @@ func (f *Front) auditHere(ctx context.Context, m *pb.AuditRequest) (*pb.AuditRes
 		to    *time.Time
 	}{{"from", m.GetFrom(), &q.From}, {"until", m.GetUntil(), &q.Until}} {
 		if t.given != nil {
-			if *t.to = t.given.AsTime(); t.given.CheckValid() != nil {
+			*t.to = t.given.AsTime()
+			if t.given.CheckValid() != nil {
 				return nil, refusal.Bad(t.field, "out_of_range", "time", "a time between the years 1 and 9999")
 			}
 		}
@@ -143,15 +144,15 @@ func (f *Front) auditHere(ctx context.Context, m *pb.AuditRequest) (*pb.AuditRes
 	return answer, nil
 }
 
-// atEnd is the mark of a node that has no older lines.
+// atEnd is the cursor position of a node that has no older lines.
 const atEnd = "end"
 
 var errCursor = refusal.Bad("before", "malformed", "string", "the next of another answer")
 
-// cursor says where a search of all nodes goes on.
+// cursor is the pagination state of a search across all nodes.
 type cursor struct {
-	Until time.Time         // of the last line that was shown: nodes without a mark go on there
-	Nodes map[string]string // marks in the audits of nodes
+	Until time.Time         // time of the last line returned; nodes without a position resume there
+	Nodes map[string]string // by node name: the audit.Mark at which to resume, or atEnd
 }
 
 func parseCursor(text string) (p cursor, err error) {
@@ -166,11 +167,11 @@ func parseCursor(text string) (p cursor, err error) {
 }
 
 func (p cursor) String() string {
-	b, _ := json.Marshal(p) // a time of the audit and texts can always be encoded
+	b, _ := json.Marshal(p) // times from the audit log and strings always encode
 	return base64.RawURLEncoding.EncodeToString(b)
 }
 
-// request returns the request for one node.
+// request returns a copy of m that searches only the named node's log, resuming at the cursor.
 func (p cursor) request(m *pb.AuditRequest, node string) *pb.AuditRequest {
 	one := proto.CloneOf(m)
 	one.Local, one.Before = true, p.Nodes[node]
@@ -181,15 +182,15 @@ func (p cursor) request(m *pb.AuditRequest, node string) *pb.AuditRequest {
 	return one
 }
 
-// part is what one node has found.
+// part holds one node's search results during the merge.
 type part struct {
 	node string
 	*pb.AuditResponse
-	used int // lines that are in the answer
+	used int // number of lines that were merged into the response
 }
 
-// head returns the time of the next line. If the node has not searched further, wall is true. Then no older line of
-// another node may follow.
+// head returns the time of the node's next unmerged line. If the node's results are used up but its search is
+// incomplete, wall is true and t is how far back it has searched. The merge must stop there.
 func (p *part) head() (t time.Time, wall bool) {
 	if p.used < len(p.GetLines()) {
 		return p.GetLines()[p.used].GetTime().AsTime(), false
@@ -200,7 +201,8 @@ func (p *part) head() (t time.Time, wall bool) {
 	return p.GetBack().AsTime(), true
 }
 
-// join puts the newest lines of all parts into the answer. The lines of one node stay in its order.
+// join merges up to most of the newest lines of all parts into found, and sets the next cursor. The lines of one node
+// keep their order.
 func join(found *pb.AuditResponse, parts []*part, from cursor, most int) {
 	next := cursor{Until: from.Until, Nodes: map[string]string{}}
 	for len(found.GetLines()) < most {
@@ -215,7 +217,8 @@ func join(found *pb.AuditResponse, parts []*part, from cursor, most int) {
 		if newest == nil {
 			break
 		}
-		if found.Back = timestamppb.New(when); stop {
+		found.Back = timestamppb.New(when)
+		if stop {
 			break
 		}
 		found.Lines = append(found.Lines, newest.GetLines()[newest.used])

@@ -67,7 +67,8 @@ func TestJoin(t *testing.T) {
 				}
 				seen++
 			}
-			if before = found.GetNext(); before == "" {
+			before = found.GetNext()
+			if before == "" {
 				break
 			}
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// gossipKeys lists or changes the gossip keys. The audit gets the id of a key, and never the key.
+// gossipKeys lists or changes the gossip keys. The audit log gets the id of a key, never the key.
 func (f *Front) gossipKeys(
 	ctx context.Context, r *server.Request, m *pb.GossipKeysRequest,
 ) (*pb.GossipKeysResponse, error) {
@@ -52,8 +52,8 @@ func (f *Front) gossipKeys(
 	return answer, err
 }
 
-// fingerprintKeys lists or changes the fingerprint keys. A call never contains a key. The node makes it, and the others
-// receive it in their sessions.
+// fingerprintKeys lists or changes the fingerprint keys. A call never contains a key: this node generates it, and the
+// others receive it through replication.
 func (f *Front) fingerprintKeys(
 	ctx context.Context, r *server.Request, asked *pb.FingerprintKeysRequest,
 ) (*pb.FingerprintKeysResponse, error) {

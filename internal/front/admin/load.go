@@ -8,31 +8,31 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
-	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/server"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// An hour of samples.
+// The load history covers one hour.
 const (
 	sampleEvery = 10 * time.Second
 	sampleCount = 360
 )
 
-// loads remembers what the node has done in the last hour, for people who have no Prometheus. It reads the counters of
-// the metrics, so calls take no longer.
+// loads is the node's load history of the last hour, for operators without Prometheus. It samples the existing metrics,
+// so it adds no work to requests.
 type loads struct {
 	mu      sync.Mutex
 	last    totals // at the end of the last sample
 	samples []*pb.LoadSample
 }
 
-// totals are counters since the start.
+// totals is a snapshot of the node's metrics. The counters are cumulative since the process started.
 type totals struct {
 	at                                    time.Time
 	checks, refused, unknown, revocations uint64
@@ -40,17 +40,18 @@ type totals struct {
 	memory                                int64
 }
 
-// times is a histogram: the number of calls by the upper bound of their time in seconds.
+// times is a latency histogram: the number of calls per bucket, keyed by the bucket's upper bound in seconds.
 type times map[float64]uint64
 
-// Sample ends a period of the load. The first call only begins one.
+// Sample adds the period since its previous call to the load history. The first call only starts a period.
 func (f *Front) Sample(now time.Time) {
 	l, next, records := &f.loads, totalsOf(f.cfg.Recent), f.node.Status()
 	next.at, next.revocations = now, records.Writes.Revoked+records.Writes.Covered+records.Writes.Unblocked
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	last := l.last
-	if l.last = next; last.at.IsZero() {
+	l.last = next
+	if last.at.IsZero() {
 		return
 	}
 	sample := &pb.LoadSample{
@@ -74,11 +75,10 @@ func (f *Front) Samples() []*pb.LoadSample {
 	return slices.Clone(l.samples)
 }
 
-// totalsOf adds up the metrics of all fronts.
-func totalsOf(recent prometheus.Gatherer) totals {
+// totalsOf sums the metrics of all protocols.
+func totalsOf(recent meter.Collector) totals {
 	t := totals{checkTimes: times{}, writeTimes: times{}}
-	families, _ := recent.Gather() // what could not be read is missing in both totals of a sample
-	for _, f := range families {
+	for _, f := range meter.Gather(recent) {
 		for _, metric := range f.GetMetric() {
 			labels := map[string]string{}
 			for _, l := range metric.GetLabel() {
@@ -115,7 +115,6 @@ func totalsOf(recent prometheus.Gatherer) totals {
 	return t
 }
 
-// answered counts answers about tokens.
 func (t *totals) answered(verdict string, n uint64) {
 	switch verdict {
 	case "revoked":
@@ -126,7 +125,7 @@ func (t *totals) answered(verdict string, n uint64) {
 	t.checks += n
 }
 
-// since returns the median and the 99th percentile of the calls after an earlier state, or nil if there were none.
+// since returns the p50 and p99 latency of the calls counted in t but not in the older histogram before; nil if none.
 func (t times) since(before times) (p50, p99 *durationpb.Duration) {
 	calls := uint64(0)
 	for bound, n := range t {
@@ -149,7 +148,7 @@ func (t times) since(before times) (p50, p99 *durationpb.Duration) {
 	return p50, p50
 }
 
-// load returns the samples of this node, or asks another one for its own.
+// load returns this node's load history, or fetches that of the node that m names.
 func (f *Front) load(ctx context.Context, _ *server.Request, m *pb.LoadRequest) (*pb.LoadResponse, error) {
 	self := f.node.Status().Name
 	if name := m.GetNode(); name != "" && name != self {
@@ -157,7 +156,7 @@ func (f *Front) load(ctx context.Context, _ *server.Request, m *pb.LoadRequest) 
 		if err != nil {
 			return nil, err
 		}
-		ctx, cancel := context.WithTimeout(ctx, nodePatience)
+		ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 		defer cancel()
 		res, err := api.Load(ctx, connect.NewRequest(&pb.LoadRequest{}))
 		if err != nil {

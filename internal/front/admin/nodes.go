@@ -19,26 +19,25 @@ import (
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// nodePatience is how long a question waits for a node that does not answer.
-const nodePatience = 2 * time.Second
+const nodeTimeout = 2 * time.Second
 
-// reply is the answer of another node.
+// reply is the result of a call to another node.
 type reply[T any] struct {
 	node   string
 	answer T
 	err    error
 }
 
-// question asks the member with a name.
-type question[T any] func(ctx context.Context, name string, api rpc.ClusterServiceClient) (T, error)
+// memberCall makes one call to the named member.
+type memberCall[T any] func(ctx context.Context, name string, api rpc.ClusterServiceClient) (T, error)
 
-// askAll asks all other members at the same time, except those that have left. It does not wait for dead ones.
-func askAll[T any](ctx context.Context, f *Front, call question[T]) []reply[T] {
+// askAll calls all other members concurrently, except those that have left. Dead members get an error without a call.
+func askAll[T any](ctx context.Context, f *Front, call memberCall[T]) []reply[T] {
 	g := f.node.Gossip()
 	if g == nil || f.cfg.Peer == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, nodePatience)
+	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	var list []reply[T]
 	members, self := g.Members(), f.node.Status().Name
@@ -51,7 +50,8 @@ func askAll[T any](ctx context.Context, f *Front, call question[T]) []reply[T] {
 	for i := range list {
 		one := &list[i]
 		api, err := f.api(one.node)
-		if one.err = err; err == nil {
+		one.err = err
+		if err == nil {
 			asking.Go(func() { one.answer, one.err = call(ctx, one.node, api) })
 		}
 	}
@@ -59,7 +59,7 @@ func askAll[T any](ctx context.Context, f *Front, call question[T]) []reply[T] {
 	return list
 }
 
-// api returns the API of another member that is not dead.
+// api returns an API client for another member, or an error if that member is dead or has left.
 func (f *Front) api(name string) (rpc.ClusterServiceClient, error) {
 	g, err := f.gossip()
 	if err != nil {
@@ -77,7 +77,7 @@ func (f *Front) api(name string) (rpc.ClusterServiceClient, error) {
 	return nil, refusal.Bad("node", "missing", "string", "the name of a member")
 }
 
-// silence says why a node has not answered.
+// silence explains to an operator why a call to another node has failed.
 func silence(err error) string {
 	if r := refusal.Of(err); r.Cause == refusal.ErrSilent && r.Limit != "" {
 		return r.Limit
@@ -86,7 +86,7 @@ func silence(err error) string {
 	case connect.CodeUnimplemented:
 		return "it runs an earlier release"
 	case connect.CodeDeadlineExceeded:
-		return fmt.Sprintf("no answer within %s", nodePatience)
+		return fmt.Sprintf("no answer within %s", nodeTimeout)
 	case connect.CodePermissionDenied, connect.CodeUnauthenticated:
 		return "it does not accept the certificate of this node"
 	}
@@ -113,7 +113,7 @@ func (f *Front) nodes(ctx context.Context, _ *server.Request, asked *pb.NodesReq
 	return m, nil
 }
 
-// followers lists the followers of this node.
+// followers lists the client replicas that are connected to this node.
 func (f *Front) followers() *pb.Followers {
 	all := new(pb.Followers)
 	for _, one := range f.node.Followers() {
@@ -125,7 +125,8 @@ func (f *Front) followers() *pb.Followers {
 	return all
 }
 
-// printable cleans a text that a follower has chosen. One byte that is not UTF-8 would make the whole answer invalid.
+// printable replaces unprintable characters in a string that a client has supplied. A single byte of invalid UTF-8
+// would make the whole protobuf response invalid.
 func printable(text string) string {
 	return strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {
@@ -135,8 +136,8 @@ func printable(text string) string {
 	}, text)
 }
 
-// statusOf returns the question for the status of a member, with its followers or without.
-func statusOf(followers bool) question[*pb.NodeStatus] {
+// statusOf returns the call that fetches a member's status, optionally with its client replicas.
+func statusOf(followers bool) memberCall[*pb.NodeStatus] {
 	return func(ctx context.Context, _ string, api rpc.ClusterServiceClient) (*pb.NodeStatus, error) {
 		res, err := api.Nodes(ctx, connect.NewRequest(&pb.NodesRequest{Local: true, Followers: followers}))
 		if connect.CodeOf(err) == connect.CodeUnimplemented {
@@ -149,7 +150,8 @@ func statusOf(followers bool) question[*pb.NodeStatus] {
 	}
 }
 
-// byMembers returns what a node of an earlier release says about itself among the members.
+// byMembers is the fallback for a node of an earlier release that lacks the method Nodes. It builds the status from
+// that node's own entry in its member list.
 func byMembers(ctx context.Context, api rpc.ClusterServiceClient) (*pb.NodeStatus, error) {
 	res, err := api.Members(ctx, connect.NewRequest(&pb.MembersRequest{}))
 	if err != nil {

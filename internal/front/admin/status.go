@@ -37,6 +37,12 @@ func (f *Front) ownStatus() *pb.StatusResponse {
 			Behind: int64(st.Replication.Behind), Repaired: st.Replication.Repaired, Refused: st.Replication.Refused,
 		},
 	}
+	m.Store = &pb.StoreStatus{
+		FilterBytes: st.Table.FilterBits / 8, FilterFalsePositiveRate: f.node.FilterWrong(), Evicted: st.Table.Expired,
+	}
+	if last := st.Table.MinDeadline; last != 0 { // a record is live through the second of its deadline
+		m.Store.NextEviction = timestamppb.New(time.Unix(int64(last)+1, 0))
+	}
 	for _, p := range f.node.Peers() {
 		if p.Client {
 			m.Replication.Clients++
@@ -59,7 +65,7 @@ func (f *Front) ownStatus() *pb.StatusResponse {
 	return m
 }
 
-// notes returns notes for the operator.
+// notes returns the warnings that the status shows to an operator.
 func (f *Front) notes(st node.Status) []*pb.Note {
 	var notes []*pb.Note
 	add := func(kind, format string, args ...any) {
@@ -89,6 +95,9 @@ func (f *Front) notes(st node.Status) []*pb.Note {
 				"a revocation of user 1 affects user 1 of each. Use a file with --issuers to keep them apart")
 		}
 	}
+	for _, text := range f.node.Differences() {
+		add("settings", "%s", text)
+	}
 	f.cfg.Notes(add)
 	if list := f.forAllIssuers(st); len(list) > 0 {
 		add("all_issuers", "revocations without an issuer apply to all issuers. There are some for these claims: %s",
@@ -101,8 +110,8 @@ func (f *Front) notes(st node.Status) []*pb.Note {
 	return notes
 }
 
-// forAllIssuers describes the revocations without an issuer, if there are several issuers. A revocation from the time
-// of a single issuer then applies to user 1 of each.
+// forAllIssuers describes the live revocations that name no issuer, if the node has several issuers. Such a revocation,
+// perhaps written when there was only one, now affects the user with that id at every issuer.
 func (f *Front) forAllIssuers(st node.Status) (list []string) {
 	if policy := f.node.Policy(); policy.Together || len(policy.IssuerNames()) < 2 {
 		return nil

@@ -18,7 +18,7 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// The acts.
+// The names of the actions, as forms send them.
 const (
 	actToken    = "token"
 	actSession  = "session"
@@ -33,14 +33,14 @@ const (
 // longestBlock is the largest number of days for which a node accepts a block.
 const longestBlock = 399
 
-// act is something that a person can do.
+// act describes an action that the console offers, such as logging a user out or blocking one.
 type act struct {
 	Name, Text, Effect string
-	Reason             revokdv1.Reason // the usual one
-	Advice             string          // names a part of the template "advice"
+	Reason             revokdv1.Reason // the default reason
+	Advice             string          // selects a section of the template "advice"
 }
 
-// Undo says what helps after a mistake.
+// Undo returns a sentence on whether and how the action can be undone.
 func (a act) Undo() string {
 	switch a.Name {
 	case actBlock:
@@ -53,7 +53,8 @@ func (a act) Undo() string {
 	return "This cannot be taken back."
 }
 
-// signsIn says that people can sign in again after a logout, if the answer to it allows that promise.
+// signsIn returns a sentence that says that a new login works after the logout, or "" if the response does not
+// guarantee that.
 func signsIn(r *revokdv1.RevokeResponse) string {
 	doubt := func(n *revokdv1.Note) bool { return n.GetKind() == revocation.NoteNeedsIAT }
 	if r.GetUsableAfter() == nil || slices.ContainsFunc(r.GetNotes(), doubt) {
@@ -62,7 +63,7 @@ func signsIn(r *revokdv1.RevokeResponse) string {
 	return "A new login is accepted, so whoever is logged out by mistake can sign in again."
 }
 
-// describe describes an act on a subject.
+// describe returns the action with this name for a subject. ok is false if it does not apply to that kind of subject.
 func describe(s *subject, name string) (a act, ok bool) {
 	a = act{Name: name, Reason: revokdv1.Reason_REASON_LOGOUT}
 	if name != actBlock && (s.Kind == aToken || s.Kind == aUser || s.Kind == aSession) {
@@ -98,7 +99,7 @@ func describe(s *subject, name string) (a act, ok bool) {
 	return a, true
 }
 
-// blocked returns the kind of what a block of a subject concerns.
+// blocked returns the kind of subject that a block applies to: for a token, that is its user.
 func blocked(s *subject) string {
 	if s.Kind == aToken {
 		return aUser
@@ -106,23 +107,23 @@ func blocked(s *subject) string {
 	return s.Kind
 }
 
-// wide reports whether an act concerns many people.
+// wide reports whether an action on the subject affects many users.
 func (s *subject) wide() bool {
 	return s.Kind == aClient || s.Kind == aTenant || s.Kind == aKey || s.Kind == everybody
 }
 
-// offer has the acts that suit a finding.
+// offer lists the actions that are available for the result of a lookup.
 type offer struct {
 	Acts             []act
-	Keeps            bool // the session to keep has to be shown by a token
+	Keeps            bool // offer "log out all other devices", with a field for a token of the exempt session
 	Block            *act
-	First, Last, Day string // for the end of a block
+	First, Last, Day string // the earliest, latest and preset last day of a block
 }
 
 func (v *visit) offer(f *finding) *offer {
 	s, o := &subject{Kind: f.Kind}, new(offer)
 	add := func(name string, fits bool) {
-		if a, ok := describe(s, name); ok && fits {
+		if a, ok := describe(s, name); ok && fits && v.mayDo(name, s) {
 			o.Acts = append(o.Acts, a)
 		}
 	}
@@ -131,49 +132,52 @@ func (v *visit) offer(f *finding) *offer {
 	add(actSession, f.Token == nil || f.Token.Session != "")
 	add(actAll, user)
 	add(actKey, !f.Later)
-	if o.Keeps = f.Kind == aUser; !o.Keeps {
+	o.Keeps = f.Kind == aUser && v.mayDo(actOthers, s)
+	if f.Kind != aUser {
 		add(actOthers, user && f.State == stateActive)
 	}
-	if a, ok := describe(s, actBlock); ok && user {
+	if a, ok := describe(s, actBlock); ok && user && v.mayDo(actBlock, s) {
 		o.Block = &a
 		o.First, o.Last, o.Day = v.day(0), v.day(longestBlock), cmp.Or(v.typed("until"), v.day(7))
 	}
-	if len(o.Acts) == 0 {
+	if len(o.Acts) == 0 && o.Block == nil {
 		return nil
 	}
 	return o
 }
 
-// day returns the day in n days, as forms have it.
+// day returns the date n days from now, in the format of a date input.
 func (v *visit) day(n int) string { return v.cfg.Now().UTC().AddDate(0, 0, n).Format(time.DateOnly) }
 
 func (v *visit) wrongDay() error {
-	return wrong{"until", "Choose the last day of the block, from " + v.day(0) + " to " + v.day(longestBlock) + "."}
+	days := v.day(0) + " to " + v.day(longestBlock)
+	return fieldError{"until", "Choose the last day of the block, from " + days + "."}
 }
 
-// plan is what a page shows before something is done.
+// plan is the data of the preview page, which shows the effect of an action before the person confirms it.
 type plan struct {
 	refusal
 	act
-	Subject string // sealed
-	Kind    string // of the id
+	Subject string // the subject, encrypted for a hidden form field
+	Kind    string // the kind of subject, such as aUser
 	Whom    template.HTML
-	Stays   *facts // of the token that is kept
-	Listed  bool   // see subject.Listed
-	Until   string // of a block, as typed
-	Offset  string // of Until; see [visit.offset]
-	Remains string // of a threshold, as typed
+	Stays   *facts // the token that is exempt from the logout
+	Listed  bool   // the person came from the page Blocks
+	Until   string // the last day of a block, as typed
+	Offset  string // the time zone of Until; see [visit.offset]
+	Remains string // the minimum version that remains after a withdrawal, as typed
 	Ends    time.Time
-	Longer  time.Time // see [visit.longerBlock]
+	Longer  time.Time // the expiry of an existing block that outlasts Ends; zero if none
 	Wide    bool
-	Nothing string // why the act would change nothing; empty: it would
-	Later   string // see signsIn
+	Nothing string // why the action would change nothing; empty if it has an effect
+	Later   string // a sentence saying that a new login will work; may be empty
 	Notes   []string
+	Void    []string // why the action would match no token
 	Checks  *revokdv1.RehearseResponse
 	Since   time.Time
 	Reasons []reason
 	Comment string
-	Once    string                 // makes a repeated request harmless
+	Once    string                 // the idempotency key of the write
 	Confirm *revokdv1.Confirmation // the API asks for a second confirmation
 }
 
@@ -183,7 +187,7 @@ type reason struct {
 	Chosen bool
 }
 
-// act shows what an act would do, or does it if the form comes from that page.
+// act previews an action, or executes it if the form comes from the preview page.
 func (v *visit) act() error {
 	s, err := v.subject()
 	if err != nil {
@@ -199,7 +203,7 @@ func (v *visit) act() error {
 	}
 	a, ok := describe(&s, v.form.Get("act"))
 	if !ok {
-		return say("There is no such act.")
+		return userError("There is no such act.")
 	}
 	p := &plan{
 		act: a, Kind: s.Kind, Whom: s.Whom(), Wide: s.wide(), Listed: s.Listed, Until: v.form.Get("until"),
@@ -218,20 +222,21 @@ func (v *visit) act() error {
 	return v.rehearse(&s, request, p)
 }
 
-// back shows the page on which an act was chosen, with the reason why it cannot be done.
+// back returns to the page on which an action was chosen, and shows why the action is not possible.
 func (v *visit) back(s subject, problem error) error {
 	switch {
 	case s.Listed:
 		return v.blocksWith(problem)
 	case s.Kind != aToken && s.Issuer == nil && fieldIn(problem) == "match.iss":
-		return v.retype(s, wrong{"issuer", "Nothing was done. Name the issuer: each has its own users."})
+		return v.retype(s, fieldError{"issuer", "Nothing was done. Name the issuer: each has its own users."})
 	case s.Kind == everybody || s.Kind == aKey && s.Undo == nil:
 		return v.retype(s, problem)
 	}
 	return v.find(s, problem)
 }
 
-// request makes the message for an act. It is a rehearsal, which holds every kind.
+// request builds the API request for an action. It is wrapped in a RehearseRequest (a dry run), which can hold every
+// kind of write.
 func (v *visit) request(s *subject, p *plan) (_ *revokdv1.RehearseRequest, err error) {
 	if s.Undo != nil {
 		return v.undoRequest(s.Undo, p)
@@ -250,7 +255,8 @@ func (v *visit) request(s *subject, p *plan) (_ *revokdv1.RehearseRequest, err e
 	case who != nil:
 		m.Target = &revokdv1.RevokeRequest_Who{Who: who}
 	default:
-		if match = wire.MatchMessage(s.More); s.Issuer != nil {
+		match = wire.MatchMessage(s.More)
+		if s.Issuer != nil {
 			match.Claims["iss"] = *s.Issuer
 		}
 		if s.Kind == aKey {
@@ -278,56 +284,60 @@ func (v *visit) request(s *subject, p *plan) (_ *revokdv1.RehearseRequest, err e
 	return &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Revoke{Revoke: m}}, nil
 }
 
-// ownerOf returns the user of a token within the grants of the person, and names that user in the plan. The node
-// verifies the token when it is looked up.
+// ownerOf returns the match or the ids for the user of a token, narrowed to the scope of the person's credential, and
+// sets p.Whom. It does not verify the token: the node does that in the lookup.
 func (v *visit) ownerOf(raw string, p *plan) (*revokdv1.Match, *revokdv1.Who, error) {
 	claims, err := token.ParseUnverified(raw)
 	if err != nil {
-		return nil, nil, say("This is no token.")
+		return nil, nil, userError("This is no token.")
 	}
 	m, err := v.cfg.Checker.Policy().User(claims)
 	if err == nil && v.credential != nil {
 		m, err = v.credential.Narrow(m, claims.Find)
 	}
-	if p.Whom = "a token that names no user"; err != nil {
-		return nil, nil, nil // the API refuses what needs a user
+	p.Whom = "a token that names no user"
+	if err != nil {
+		return nil, nil, nil // the API refuses the actions that need a user
 	}
 	p.Whom = v.subjectOf(m).Whom()
 	match, who := v.target(m)
 	return match, who, nil
 }
 
-// kept checks the token that "log out all others" leaves alone. A typed session could be wrong, and then nothing stays.
+// kept validates the token that "log out all other devices" exempts. The form asks for a token and not a session id,
+// because a mistyped id would exempt nothing.
 func (v *visit) kept(s *subject) (*facts, error) {
 	if s.Kind == aToken {
 		s.Keep = s.Text
 	}
 	raw, ok := tokenIn(s.Keep)
 	if !ok {
-		return nil, wrong{"keep", "Paste a whole token from the device that stays. Without one, log out all devices."}
+		const advice = "Paste a whole token from the device that stays. Without one, log out all devices."
+		return nil, fieldError{"keep", advice}
 	}
 	s.Keep = raw
 	f, err := v.look(subject{Kind: aToken, Text: raw})
 	switch {
 	case err != nil:
 		why, _ := words(err)
-		return nil, wrong{"keep", why}
+		return nil, fieldError{"keep", why}
 	case f.State == stateRevoked && v.form.Get("once") == "" || f.State == stateExpired:
-		return nil, wrong{"keep", "This token is " + f.State + ", so it cannot stay. Paste one that works."}
+		return nil, fieldError{"keep", "This token is " + f.State + ", so it cannot stay. Paste one that works."}
 	case s.Kind != aToken && !f.Token.of(s):
-		return nil, wrong{"keep", "This token is not one of this user. Paste a token from the device that stays."}
+		return nil, fieldError{"keep", "This token is not one of this user. Paste a token from the device that stays."}
 	}
 	return f.Token, nil
 }
 
-// rehearse shows what an act would do.
+// rehearse runs an action as a dry run, and shows the preview.
 func (v *visit) rehearse(s *subject, m *revokdv1.RehearseRequest, p *plan) error {
 	res, err := v.revocations().Rehearse(v.r.Context(), connect.NewRequest(m))
 	if p.Name == actBlock && (fieldIn(err) == "expires_at" || err == nil && res.Msg.GetResult().GetOutcome() == revokdv1.Outcome_OUTCOME_ALREADY_EXPIRED) {
 		err = v.wrongDay()
 	}
 	if refused, ok := errors.AsType[*connect.Error](err); ok && s.Kind != aToken {
-		if d := detail[*revokdv1.ErrorDetail](refused); d.GetKind() == "lockout" { // the write offers a confirmation
+		// Show the preview anyway: the real write asks for a confirmation.
+		if d := detail[*revokdv1.ErrorDetail](refused); d.GetKind() == "lockout" {
 			p.Subject, p.Notes = v.sealed("subject", *s), []string{sentence("the next login would be refused too: " + d.GetLimit())}
 			return v.showPlan(p)
 		}
@@ -336,7 +346,7 @@ func (v *visit) rehearse(s *subject, m *revokdv1.RehearseRequest, p *plan) error
 		return v.back(*s, err)
 	}
 	p.Subject, p.Checks, p.Notes = v.sealed("subject", *s), res.Msg, notesIn(res.Msg.GetResult())
-	p.Later = signsIn(res.Msg.GetResult())
+	p.Later, p.Void = signsIn(res.Msg.GetResult()), voidIn(res.Msg.GetResult())
 	if p.Name == actBlock {
 		p.Longer = v.longerBlock(s, p.Ends)
 	}
@@ -354,6 +364,7 @@ func (v *visit) rehearse(s *subject, m *revokdv1.RehearseRequest, p *plan) error
 
 func (v *visit) showPlan(p *plan) error {
 	p.Comment = v.typed("comment")
+	v.advise(p.Notes, p.Void)
 	if p.Once == "" {
 		p.Once = rand.Text()
 	}
@@ -363,8 +374,25 @@ func (v *visit) showPlan(p *plan) error {
 	return v.show("plan", p)
 }
 
-func notesIn(r *revokdv1.RevokeResponse) (notes []string) {
+func isVoid(n *revokdv1.Note) bool { return revocation.Note{Kind: n.GetKind()}.Void() }
+
+// voidIn returns the notes which say that a write matches no token.
+func voidIn(r *revokdv1.RevokeResponse) (notes []string) {
 	for _, n := range r.GetNotes() {
+		if isVoid(n) {
+			notes = append(notes, sentence(n.GetMessage()))
+		}
+	}
+	return notes
+}
+
+// notesIn returns the notes of r as sentences, except those that voidIn returns.
+func notesIn(r *revokdv1.RevokeResponse) (notes []string) {
+	void := slices.ContainsFunc(r.GetNotes(), isVoid)
+	for _, n := range r.GetNotes() {
+		if isVoid(n) || void && n.GetKind() == revocation.NoteClaimNotSeen { // a "matches no token" note says more
+			continue
+		}
 		text := sentence(n.GetMessage())
 		if n.GetKind() == revocation.NoteKeyIDNeeded && r.GetOutcome() != revokdv1.Outcome_OUTCOME_WITHDRAWN {
 			text = "Tell the developers: an application that does not send the whole token to revokd must now send " +
@@ -375,7 +403,7 @@ func notesIn(r *revokdv1.RevokeResponse) (notes []string) {
 	return notes
 }
 
-// longerBlock returns the end of a block of the same kind that outlasts a planned one, or the zero time.
+// longerBlock returns the expiry of an existing block of the subject that lasts beyond ends, or the zero time.
 func (v *visit) longerBlock(s *subject, ends time.Time) (longest time.Time) {
 	f, err := v.look(*s)
 	if err != nil {
@@ -390,17 +418,18 @@ func (v *visit) longerBlock(s *subject, ends time.Time) (longest time.Time) {
 	return longest
 }
 
-// done is what a page shows after an act.
+// done is the data of the page that is shown after an action.
 type done struct {
 	Text      string
 	Act       act
 	Whom      template.HTML
-	Ends      time.Time // of a block
+	Ends      time.Time // when the block expires, if the action is a block
 	Problem   string    // the write is in force here, but too few nodes have confirmed it
 	Notes     []string
+	Void      []string // why the write matches no token
 	Changed   bool
 	Holders   *holders // nil: nothing was written
-	Now       *finding // what a look-up says afterwards
+	Now       *finding // the result of a lookup after the action
 	Unchecked string   // why Now is nil
 }
 
@@ -408,11 +437,13 @@ type done struct {
 func (v *visit) carryOut(s *subject, m *revokdv1.RehearseRequest, p *plan) error {
 	p.Subject = v.sealed("subject", *s)
 	if p.Wide && v.form.Get("sure") == "" {
-		p.refusal = v.refuse(wrong{"sure", "Nothing was done. This concerns many people: tick the box if you mean it."})
+		const advice = "Nothing was done. This concerns many people: tick the box if you mean it."
+		p.refusal = v.refuse(fieldError{"sure", advice})
 		return v.showPlan(p)
 	}
 	res, err := v.write(m, &revokdv1.WriteOptions{IdempotencyKey: p.Once, Confirmation: v.form.Get("confirmation")})
-	d := &done{Act: p.act, Whom: p.Whom, Ends: p.Ends, Notes: notesIn(res)}
+	d := &done{Act: p.act, Whom: p.Whom, Ends: p.Ends, Notes: notesIn(res), Void: voidIn(res)}
+	v.advise(d.Notes, d.Void)
 	if refused, ok := errors.AsType[*connect.Error](err); ok {
 		p.Confirm = detail[*revokdv1.Confirmation](refused)
 		receipt := detail[*revokdv1.Receipt](refused)
@@ -442,6 +473,9 @@ func (v *visit) carryOut(s *subject, m *revokdv1.RehearseRequest, p *plan) error
 	default:
 		d.Text, d.Changed = achieved(p.Name, d.Now), true
 	}
+	if len(d.Void) > 0 {
+		d.Text = "Stored, but it matches no token"
+	}
 	if len(res.GetReceipt().GetConfirmed()) > 0 {
 		held := holdersOf(res.GetReceipt())
 		d.Holders = &held
@@ -449,14 +483,15 @@ func (v *visit) carryOut(s *subject, m *revokdv1.RehearseRequest, p *plan) error
 	return v.show("done", d)
 }
 
-// lookAgain finds out what is true after an act. After "log out all others" that is asked of the token that stays.
+// lookAgain looks the subject up after an action. After "log out all other devices" it looks up the exempt token.
 func (v *visit) lookAgain(s *subject, d *done) {
 	asked := *s
 	if d.Act.Name == actOthers {
 		asked = subject{Kind: aToken, Text: s.Keep}
 	}
 	now, err := v.look(asked)
-	if d.Now = now; err != nil {
+	d.Now = now
+	if err != nil {
 		d.Now = nil
 		d.Unchecked, _ = words(err)
 	} else if d.Act.Name == actOthers && now.State == stateActive {
@@ -464,7 +499,8 @@ func (v *visit) lookAgain(s *subject, d *done) {
 	}
 }
 
-// achieved returns the heading after an act that refuses tokens, by what is true now. now may be nil.
+// achieved returns the page heading after the logout or block with this name. now is the result of looking the subject
+// up after the write, or nil if that lookup failed.
 func achieved(name string, now *finding) string {
 	switch {
 	case now == nil:
@@ -476,7 +512,7 @@ func achieved(name string, now *finding) string {
 	return cmp.Or(map[string]string{actBlock: "Blocked", actKey: "The key is revoked"}[name], "Logged out")
 }
 
-// write sends the request that a rehearsal holds.
+// write executes the request that m wraps.
 func (v *visit) write(m *revokdv1.RehearseRequest, o *revokdv1.WriteOptions) (*revokdv1.RevokeResponse, error) {
 	ctx, api := v.r.Context(), v.revocations()
 	var res *connect.Response[revokdv1.RevokeResponse]

@@ -15,7 +15,7 @@ import (
 
 const blocksPath = "/blocks"
 
-// blockKinds are the parts of the list.
+// blockKinds are the filters of the page Blocks.
 var blockKinds = []struct {
 	Key, Text string
 	kind      revokdv1.RuleKind
@@ -36,11 +36,11 @@ type blocksPage struct {
 	Stale      bool
 	Unsearched bool
 	Admin      bool
-	Unnamed    bool   // an entry has no name
+	Unnamed    bool   // the claim values of some entry are not recorded
 	Older      string // address of the next page
 }
 
-// entry is a row of the list.
+// entry is a row of the page Blocks.
 type entry struct {
 	What, Reason    string
 	Whom            template.HTML
@@ -52,10 +52,10 @@ type entry struct {
 	Instead         string
 }
 
-// blocks lists what refuses new logins.
+// blocks lists the rules that also reject new logins: blocks, revoked signing keys and minimum versions.
 func (v *visit) blocks() error { return v.blocksWith(nil) }
 
-// blocksWith shows the list with the problem of the last attempt to take an entry back.
+// blocksWith is blocks with the error of a failed attempt to remove an entry. problem may be nil.
 func (v *visit) blocksWith(problem error) error {
 	query := v.r.URL.Query()
 	p := blocksPage{refusal: v.refuse(problem), Kinds: blockKinds, Admin: v.caller.Admin}
@@ -65,7 +65,7 @@ func (v *visit) blocksWith(problem error) error {
 			p.Kind, m.Kind = k.Key, k.kind
 		}
 	}
-	for began := v.cfg.Now(); ; { // a part of the list may have nothing that this person may see
+	for began := v.cfg.Now(); ; { // skip result pages with nothing that this person may see
 		res, err := v.cluster().Blocks(v.r.Context(), connect.NewRequest(m))
 		if err != nil {
 			return err
@@ -117,7 +117,7 @@ func (v *visit) entryOf(m *revokdv1.BlockEntry) entry {
 	return e
 }
 
-// callerName shortens the name that the audit has for a bearer token.
+// callerName reduces the audit log's identity of a bearer token, "token:name/...", to the name.
 func callerName(who string) string {
 	if name, ok := strings.CutPrefix(who, "token:"); ok {
 		who, _, _ = strings.Cut(name, "/")

@@ -22,12 +22,14 @@ type clusterPage struct {
 	Problems []problem
 	Notes    []clusterNote
 	Rows     []clusterRow
+	Stores   []storeRow
 	Alone    bool
-	Majority string // how many nodes may fail
-	Every    int    // seconds until the page looks again
+	Agent    bool   // the person does not operate nodes, and gets no commands or flags
+	Majority string // a sentence on how many voters must be up
+	Every    int    // refresh interval in seconds
 }
 
-// clusterNote is advice of one or several nodes.
+// clusterNote is a status note that one or several nodes report.
 type clusterNote struct {
 	Nodes   []string
 	Message string
@@ -40,35 +42,40 @@ type clusterRow struct {
 	View, Lacks, Lag, Records, Version, Expiry string
 }
 
-// nodes shows all nodes, and first what is wrong.
+// nodes shows the page Cluster: the problems first, then all nodes.
 func (v *visit) nodes() error {
 	c, err := v.states()
 	if err != nil {
 		return err
 	}
-	return v.show("cluster", c.page())
+	p := c.page()
+	if v.caller.Writes && !v.caller.Admin { // a support agent; a reader may be an operator who is on call
+		p.Agent, p.Notes = true, nil
+	}
+	return v.show("cluster", p)
 }
 
-// askEvery is how long an answer of the other nodes counts.
+// askEvery is how long the status of the other nodes is cached.
 const askEvery = 3 * time.Second
 
-// others is the last answer of the other nodes. Everybody who looks at the cluster shares it, so many open pages cost
-// the other nodes no more than one.
-type others struct {
+// peerCache caches the status of the other nodes. All visitors share it, so the load on those nodes does not grow with
+// the number of open pages.
+type peerCache struct {
 	mu    sync.Mutex
 	asked time.Time
 	nodes []*revokdv1.NodeStatus // read only
 }
 
-// get returns what the other nodes say. Callers at the same time wait for one answer, which the API limits to seconds.
-func (o *others) get(v *visit, followers bool) ([]*revokdv1.NodeStatus, error) {
+// get returns the status of the other nodes. Concurrent callers wait for a single request, which the API limits to a
+// few seconds.
+func (o *peerCache) get(v *visit, followers bool) ([]*revokdv1.NodeStatus, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	now := v.cfg.Now()
 	if age := now.Sub(o.asked); age >= 0 && age < askEvery {
 		return o.nodes, nil
 	}
-	// The answer is for everybody, so it does not end with the page that has asked.
+	// The result is shared, so this visitor's disconnect must not cancel the request.
 	req := connect.NewRequest(&revokdv1.NodesRequest{Followers: followers})
 	res, err := v.cluster().Nodes(context.WithoutCancel(v.r.Context()), req)
 	if err != nil {
@@ -78,7 +85,8 @@ func (o *others) get(v *visit, followers bool) ([]*revokdv1.NodeStatus, error) {
 	return o.nodes, nil
 }
 
-// allNodes asks all nodes how they are. The question to this node also finds out whether the person may ask.
+// allNodes returns the status of all nodes. The call to this node is never cached, so it also checks the person's
+// permission.
 func (v *visit) allNodes(followers bool) (*revokdv1.NodesResponse, error) {
 	req := connect.NewRequest(&revokdv1.NodesRequest{Local: true, Followers: followers})
 	res, err := v.cluster().Nodes(v.r.Context(), req)
@@ -94,7 +102,7 @@ func (v *visit) allNodes(followers bool) (*revokdv1.NodesResponse, error) {
 	return res.Msg, err
 }
 
-// states returns what is known of all nodes.
+// states returns the status and the membership of all nodes.
 func (v *visit) states() (*states, error) {
 	nodes, err := v.allNodes(false)
 	if err != nil {
@@ -111,28 +119,30 @@ func (v *visit) states() (*states, error) {
 	return newStates(nodes, members.Msg, v.cfg.Node, v.cfg.Now()), nil
 }
 
-// newStates joins what the nodes say about themselves with what one node says about all.
+// newStates joins each node's own status with this node's member list.
 func newStates(nodes *revokdv1.NodesResponse, members *revokdv1.MembersResponse, self string, now time.Time) *states {
 	c := &states{now: now, newest: members.GetVoters().GetNumber()}
 	for _, n := range nodes.GetNodes() {
-		c.machines = append(c.machines, &machine{Name: n.GetName(), Self: n.GetName() == self, Status: n.GetStatus(), Error: n.GetError()})
+		c.machines = append(c.machines, &nodeState{
+			Name: n.GetName(), Self: n.GetName() == self, Status: n.GetStatus(), Error: n.GetError(),
+		})
 		c.newest = max(c.newest, n.GetStatus().GetReplication().GetVotersNumber())
 	}
 	for _, p := range members.GetMembers() {
-		i := slices.IndexFunc(c.machines, func(m *machine) bool { return m.Name == p.GetName() })
+		i := slices.IndexFunc(c.machines, func(m *nodeState) bool { return m.Name == p.GetName() })
 		if i < 0 {
 			if p.GetStatus() == "left" && !p.GetVoter() {
 				continue
 			}
 			i = len(c.machines)
-			c.machines = append(c.machines, &machine{Name: p.GetName()})
+			c.machines = append(c.machines, &nodeState{Name: p.GetName()})
 		}
 		c.machines[i].Member = p
 		if p.GetStatus() == "left" {
 			c.machines[i].Error = "it has left the cluster, and still votes"
 		}
 	}
-	slices.SortFunc(c.machines, func(a, b *machine) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(c.machines, func(a, b *nodeState) int { return strings.Compare(a.Name, b.Name) })
 	return c
 }
 
@@ -144,6 +154,9 @@ func (c *states) page() clusterPage {
 			voters++
 		}
 		p.Rows = append(p.Rows, c.row(m))
+		if m.Status.GetStore() != nil { // nil if the node is down or of an earlier release
+			p.Stores = append(p.Stores, storeRowOf(m.Status))
+		}
 		for _, n := range m.Status.GetNotes() {
 			i := slices.IndexFunc(p.Notes, func(o clusterNote) bool { return o.Message == sentence(n.GetMessage()) })
 			if i < 0 {
@@ -159,7 +172,7 @@ func (c *states) page() clusterPage {
 	return p
 }
 
-func (c *states) row(m *machine) clusterRow {
+func (c *states) row(m *nodeState) clusterRow {
 	r := clusterRow{Name: m.Name, Self: m.Self, State: "ready", Class: "good", Version: m.Status.GetVersion(), View: "-", Lacks: "-", Lag: "-", Records: "-", Expiry: "-"}
 	if r.Version == "" {
 		r.Version = m.Member.GetVersion()
@@ -187,7 +200,7 @@ func (c *states) row(m *machine) clusterRow {
 	return r
 }
 
-// span describes a duration with the digits that matter.
+// span formats a duration in a suitable unit, with one decimal for values below 10.
 func span(d time.Duration) string {
 	number := func(x float64, unit string) string {
 		digits := 0
@@ -209,7 +222,7 @@ func span(d time.Duration) string {
 	return number(d.Hours(), "h")
 }
 
-// grouped writes a number with commas.
+// grouped formats a number with thousands separators.
 func grouped(n int64) string {
 	s := strconv.FormatInt(n, 10)
 	for i := len(s) - 3; i > 0 && s[i-1] != '-'; i -= 3 {
@@ -220,7 +233,8 @@ func grouped(n int64) string {
 
 var markdownLink = regexp.MustCompile(`\[([^\]]+)\]\([^)]+\)`)
 
-// markdown shows a text of the handbook: code, and links without their addresses, because the handbook is not here.
+// markdown converts a sentence from the manual to HTML. It renders code spans, and reduces links to their text because
+// the node does not serve the manual.
 func markdown(text string) template.HTML {
 	var b strings.Builder
 	for i, part := range strings.Split(markdownLink.ReplaceAllString(text, "$1"), "`") {

@@ -1,26 +1,33 @@
-// Package console serves the pages under [Path], on which people see why somebody is logged out, log somebody out, and
-// see how the cluster is.
+// Package console serves the web console under [Path], where people see why a user is logged out, log users out, and
+// check the health of the cluster.
 //
-// It is a client of the API that runs in the same process. Each call carries the credential of the person who is signed
-// in, so the API decides who may do what, asks for confirmations, and writes the audit. The package knows how to show
-// answers, and how to stay signed in. It keeps nothing but the last answers of the other nodes: a session is a sealed
-// cookie, which every node of the cluster can open. Signing out revokes it. Any number of goroutines may use a
-// [Console]; the zero value is not usable.
+// It is an in-process client of the API. Each call carries the credential of the person who is signed in, so the API
+// authorizes it, asks for confirmations and writes the audit log. This package only renders responses and manages
+// sessions. Its only state is a cache of the other nodes' status: a session is an encrypted cookie, which every node of
+// the cluster can read. Signing out revokes it. A [Console] is safe for concurrent use; the zero value is not usable.
+//
+// # Files
+//
+//   - console.go, visit.go, session.go, errors.go, templates.go: routing, sign-in, error messages and rendering.
+//   - lookup.go, found.go, questions.go, rule.go, subjects.go: looking up a token or an id.
+//   - act.go, undo.go, receipt.go: previewing, executing and undoing writes.
+//   - rights.go: which buttons and which advice a person gets.
+//   - blocks.go, followers.go, cluster.go, symptoms.go, live.go, plot.go, history.go, audit.go: the other pages.
+//   - service.go: calls to the service, for data that the API does not have.
 //
 // # To add a page
 //
-//  1. A file in pages/, such as pages/live.html, that defines the templates "title" and "main". Both get the data of the page. The functions of [Console.functions]
-//     are there.
-//  2. A method of [visit] that collects the data and ends with v.show("live", data). An error that it returns is shown in words. v.revocations and v.cluster
-//     call the API, and v.form has the fields of a POST.
-//     A page with a form has a [refusal] in its data, beside everything that was typed. It shows the template "problem", and each field has its Mark.
-//  3. A row in [Console.table]. A row with a menu text is in the navigation.
+//  1. Add a file in pages/, such as pages/live.html, that defines the templates "title" and "main". Both get the data
+//     of the page, and can call [Console.functions].
+//  2. Add a method of [visit] that collects the data and ends with v.show("live", data). An error that it returns is
+//     shown to the person. v.revocations and v.cluster call the API, and v.form has the fields of a POST. A page with a
+//     form embeds a [refusal] in its data, beside the submitted values. It includes the template "problem", and calls
+//     Mark for each field.
+//  3. Add a row to [Console.table]. A row with a menu text appears in the navigation.
 //
-// Data that the API does not have comes from the service; see service.go.
-//
-// The content policy allows no inline scripts and no style attributes: looks belong into style.css, and the size of a
-// bar into the attributes of an SVG. An element with an id and data-refresh="5" is fetched again every 5 seconds, from
-// the address of the page or from that in data-from. A page must read without that.
+// The Content-Security-Policy forbids inline scripts and style attributes: styles belong in style.css, and the size of
+// a bar in the attributes of an SVG. An element with an id and data-refresh="5" is reloaded every 5 seconds, from the
+// page's URL or from the one in data-from. A page must also work without JavaScript.
 package console
 
 import (
@@ -40,51 +47,52 @@ const Path = "/console"
 // Config of a [Console]. All fields are required.
 type Config struct {
 	Node, Version string
-	Server        *server.Server // answers the calls of the API as it answers those from the network
+	Server        *server.Server // serves the console's in-process API calls like those from the network
 	Checker       *service.Checker
 	Writer        *service.Writer
-	Secret        [32]byte // seals sessions; the same on all nodes of the cluster
+	Secret        [32]byte // encrypts session cookies; the same on all nodes of the cluster
 	Now           func() time.Time
 }
 
-// Caller is a person who is signed in. Name and Role are empty if callers need no credential.
+// Caller is the person who is signed in. Name and Role are empty if the node requires no credentials.
 type Caller struct {
 	Name, Role string
 	Writes     bool // may revoke
 	Audits     bool // may read the audit
-	Admin      bool // may withdraw, and lift what has no name
+	Admin      bool // may withdraw rules, and lift blocks whose claim values are not recorded
 }
 
 // Console answers requests for pages. See the package comment.
 type Console struct {
 	cfg       Config
 	seal      cipher.AEAD
-	cookie    string // name of the cookie
+	cookie    string // name of the session cookie
 	pages     map[string]*page
 	menu      []*page
 	templates map[string]*template.Template
 	assets    map[string]asset
-	others    others
-	followed  others // the same with the lists of followers, which can be long
+	others    peerCache
+	followed  peerCache // a second cache that includes each node's list of replicas, which can be long
 }
 
-// page is a row of the table of pages.
+// page describes a URL of the console and its handlers: see [Console.table].
 type page struct {
 	path string // below Path
-	menu string // text in the navigation; empty: not there
-	// audit, write: only those who may read the audit, or may write, find it in the navigation.
-	audit, write bool
-	// outage: the page says nothing about users. A node shows it also while it cannot tell who has signed out.
+	menu string // text in the navigation; empty for a page that is not listed
+	// audit and blocks show the page in the navigation only to people who may read the audit log, or may see blocks.
+	audit, blocks bool
+	// outage marks a page that has no data about users. It is therefore shown even while the node is too stale to know
+	// whether the visitor's session was revoked by a sign-out.
 	outage bool
 	get    func(*visit) error
 	post   func(*visit) error
 }
 
-// table returns all pages. Those of the navigation are in its order.
+// table returns all pages, in the order of the navigation.
 func (c *Console) table() []*page {
 	return []*page{
 		{path: "/", menu: "Look up", get: (*visit).lookup, post: (*visit).found},
-		{path: blocksPath, menu: "Blocks", write: true, get: (*visit).blocks},
+		{path: blocksPath, menu: "Blocks", blocks: true, get: (*visit).blocks},
 		{path: "/cluster", menu: "Cluster", outage: true, get: (*visit).nodes},
 		{path: "/followers", menu: "Followers", outage: true, get: (*visit).followers},
 		{path: "/live", menu: "Live", outage: true, get: (*visit).live},
@@ -114,13 +122,14 @@ func New(cfg Config) (*Console, error) {
 
 // Routes implements [server.Front].
 func (c *Console) Routes() []server.Route {
-	return []server.Route{{Path: Path, Subtree: true, Open: server.SignIn, Handler: c.serve}}
+	return []server.Route{{Path: Path, Subtree: true, Open: server.SignIn, MaxBody: maxForm, Handler: c.serve}}
 }
 
-// policy is the content policy. All files come from the node, and nothing in a page is a script or a style.
+// policy is the Content-Security-Policy: all resources come from the node, and inline scripts and styles are forbidden.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 
-// serve answers a request for a page. The server has refused cross-site requests and foreign hosts.
+// serve answers a request for a page or a static file. The server has already refused cross-site requests and foreign
+// Host names.
 func (c *Console) serve(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Content-Security-Policy", policy)

@@ -13,26 +13,26 @@ import (
 // maxFollowerRows limits the page, which is fetched again every few seconds.
 const maxFollowerRows = 500
 
-// followersPage is the data of the page Followers.
+// followersPage is the data of the page Followers, which lists the replicas that follow each node.
 type followersPage struct {
 	Rows    []followerRow
-	More    int      // followers beyond the rows
+	More    int      // number of followers omitted because of maxFollowerRows
 	Missing []string // a sentence for each node whose followers are not known
-	Every   int      // seconds until the page looks again
+	Every   int      // refresh interval in seconds
 }
 
 // followerRow describes a follower in words.
 type followerRow struct {
 	Name, Version, View, Node, Connected, Address, Credential string
 
-	// lateness orders the rows. It is the same for all young views, so that their rows stay in place.
+	// lateness is the sort key: the replica's staleness, but at least healthyStaleness, so that the rows of healthy
+	// replicas keep their order from one refresh to the next.
 	lateness time.Duration
 }
 
-// youngView is the largest age of the view of a follower that is well.
-const youngView = 5 * time.Second
+// healthyStaleness is the highest staleness that is normal for a replica.
+const healthyStaleness = 5 * time.Second
 
-// followers shows the followers of all nodes.
 func (v *visit) followers() error {
 	nodes, err := v.allNodes(true)
 	if err != nil {
@@ -55,10 +55,10 @@ func newFollowersPage(nodes *revokdv1.NodesResponse) followersPage {
 			r := followerRow{
 				Name: f.GetName(), Version: cmp.Or(f.GetVersion(), "earlier"), View: "-", Node: n.GetName(),
 				Connected: span(f.GetConnected().AsDuration()), Address: f.GetAddress(),
-				Credential: cmp.Or(f.GetCredential(), "-"), lateness: youngView,
+				Credential: cmp.Or(f.GetCredential(), "-"), lateness: healthyStaleness,
 			}
 			if age := f.GetViewAge(); age != nil {
-				r.View, r.lateness = span(age.AsDuration()), max(age.AsDuration(), youngView)
+				r.View, r.lateness = span(age.AsDuration()), max(age.AsDuration(), healthyStaleness)
 			} else if f.GetVersion() != "" {
 				r.View, r.lateness = "none yet", math.MaxInt64
 			}

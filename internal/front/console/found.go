@@ -12,36 +12,40 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/internal/admission"
+	"github.com/revokd/revokd/internal/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
 
-// The states of a subject.
+// The states that a lookup can report for a token or an id.
 const (
 	stateRevoked = "revoked"
 	stateActive  = "active"
 	stateUnknown = "unknown"
 	stateExpired = "expired"
-	stateUnsure  = "unsure" // the id does not say enough
+	stateUnsure  = "unsure" // the verdict depends on claims that the lookup does not have
 )
 
-// finding is what is known about a subject.
+// finding is the result of a lookup, and the data of the page that shows it.
 type finding struct {
-	refusal   // of the last attempt to act
+	refusal   // why the last action failed, if it did
 	State     string
 	Kind      string
 	Whom      template.HTML // empty for a token
 	Later     bool          // a rule refuses new logins too
 	Questions []question
-	Told      string // the answers to earlier questions
+	Told      string // the claim values that the person has supplied so far, in words
 	Token     *facts // nil for an id
 	Why       string
 	Hint      string
+	Doubts    []string          // why the id matches no token, or may match none
+	Void      bool              // the id matches no token
 	Rules     []rule            // in force
 	Idle      []rule            // found, but without effect on this token
-	Subject   string            // sealed
+	Subject   string            // the subject, encrypted for a hidden form field
 	Offer     *offer            // nil if the person may not act
+	Outside   string            // why a writer may not act
 	known     map[string]string // see subject.Known
 }
 
@@ -53,23 +57,23 @@ func (f *finding) Title() string {
 	}[f.State]
 }
 
-// facts are the claims of a token that say whose it is.
+// facts are the claims of a token that the console shows.
 type facts struct {
 	Issuer, User, Session, Tenant, Key string
 	Issued, Expires                    time.Time
 }
 
-// of reports whether the token is one of a user.
+// of reports whether the token belongs to the user s.
 func (f *facts) of(s *subject) bool {
 	same := func(a, b string) bool { return a == b || len(a) == uuidLength && strings.EqualFold(a, b) }
 	return same(f.User, s.Text) && (s.Tenant == "" || same(f.Tenant, s.Tenant)) &&
 		(s.Issuer == nil || strings.TrimSuffix(*s.Issuer, "/") == strings.TrimSuffix(f.Issuer, "/"))
 }
 
-// uuidLength is that of the ids for which a write covers small and capital letters.
+// uuidLength is the length of a UUID. Writes treat UUIDs as case-insensitive.
 const uuidLength = 36
 
-// found shows what is known about a subject.
+// found looks up the subject of a form and shows the result.
 func (v *visit) found() error {
 	s, err := v.subject()
 	if err != nil {
@@ -79,39 +83,75 @@ func (v *visit) found() error {
 	return v.find(s, err)
 }
 
-// find shows a subject, with the problem of the last attempt to act on it.
+// find looks up a subject and shows the result, with the error of a failed action. problem may be nil.
 func (v *visit) find(s subject, problem error) error {
 	f, err := v.look(s)
 	if err != nil {
 		return v.retype(s, err)
 	}
-	if f.refusal = v.refuse(problem); v.caller.Writes {
+	f.refusal = v.refuse(problem)
+	if v.caller.Writes && !v.reaches(s) {
+		f.Outside = v.onlyFor()
+	} else {
 		f.Offer = v.offer(f)
 	}
 	return v.show("found", f)
 }
 
-// look finds out how a subject is.
+// look looks up a subject: its verdict, and the rules that concern it.
 func (v *visit) look(s subject) (f *finding, err error) {
 	s.Undo, s.Keep, s.Listed = nil, "", false
 	f = &finding{Kind: s.Kind, Subject: v.sealed("subject", s), known: s.Known}
 	switch s.Kind {
 	case anEntry:
-		return nil, say("The entry has no name, so this page cannot check its user. Look the user up to be sure.")
+		return nil, userError("The entry has no name, so this page cannot check its user. Look the user up to be sure.")
 	case aToken:
 		err = v.findToken(f, s)
 	default:
 		f.Whom, f.Told, err = s.Whom(), v.told(s), v.findWho(f, s)
+		f.Doubts, f.Void = v.doubts(s)
+		if f.Void && f.State == stateActive {
+			f.Why = "No token is known to have this id, so a logout or a block of it refuses nobody."
+		}
 	}
 	for i := range f.Rules {
 		if r := &f.Rules[i]; r.undo != nil {
 			r.Whom = v.subjectOf(*r.undo.Match).Whom()
 			r.Button, r.Instead = v.button(s, r.undo)
-		} else if r.Ends && f.Later && v.caller.Writes {
+		} else if r.Ends && f.Later && v.may(admission.Unblock) {
 			r.Instead = "The page Blocks can take this back."
 		}
 	}
+	f.Hint = v.advice(f.Hint)
+	v.advise(f.Doubts)
 	return f, err
+}
+
+// doubts returns the node's warnings about the id of a subject. Without them, a mistyped id would look like that of a
+// user whom nothing refuses.
+func (v *visit) doubts(s subject) (texts []string, void bool) {
+	var place revocation.Place
+	var err error
+	if m := s.who(); m != nil {
+		var who revocation.Who
+		who, err = wire.Who(m)
+		if err == nil {
+			place, err = v.cfg.Checker.Policy().Find(who)
+		}
+	} else if s.Kind == aKey {
+		values := map[string]revocation.Value{revocation.HeaderKID: revocation.String(s.Text)}
+		if s.Issuer != nil {
+			values["iss"] = revocation.String(*s.Issuer)
+		}
+		place.Match, err = revocation.NewMatch(values)
+	}
+	if err != nil || len(place.Match.Names()) == 0 { // the lookup reports what is malformed
+		return nil, false
+	}
+	for _, note := range v.cfg.Checker.Doubts(place) {
+		texts, void = append(texts, sentence(note.Message)), void || note.Void()
+	}
+	return texts, void
 }
 
 // findToken explains the verdict on a token.
@@ -127,7 +167,8 @@ func (v *visit) findToken(f *finding, s subject) error {
 		return err
 	}
 	f.Token = v.factsOf(claims)
-	if late || res.Msg.GetVerdict().GetUnknownCause() == "expired" { // the latter has ended by its age
+	// The cause "expired" means that the token is older than the maximum lifetime, whatever its exp.
+	if late || res.Msg.GetVerdict().GetUnknownCause() == "expired" {
 		f.State, f.Why = stateExpired, "No application accepts this token any more, whether it was revoked or not."
 		return nil
 	}
@@ -158,7 +199,7 @@ func (v *visit) factsOf(claims *revocation.Claims) *facts {
 	return f
 }
 
-// idIn returns the value beside the issuer in the match of a user or session.
+// idIn returns the user or session id in a match, which is its claim other than iss.
 func idIn(m revocation.Match) string {
 	for _, name := range m.Names() {
 		value, _ := m.Get(name)
@@ -172,15 +213,15 @@ func idIn(m revocation.Match) string {
 	return ""
 }
 
-// explained is what a node says of a token.
+// explained is the node's explanation of a verdict, with the claims that it is about.
 type explained struct {
 	*revokdv1.ExplainResponse
 	claims *revocation.Claims
 	roles  map[string]string
-	issuer string // whose token it is; empty if only one is possible
+	issuer string // the token's issuer; empty if only one is possible
 }
 
-// findWho explains what is in force for somebody. Without an issuer in the question that is so for each one.
+// findWho looks up a subject that is given by an id. If the subject names no issuer, it asks for each known issuer.
 func (v *visit) findWho(f *finding, s subject) error {
 	issuers, all := []*string{s.Issuer}, true
 	if policy := v.cfg.Checker.Policy(); s.Issuer == nil && !policy.Together {
@@ -203,11 +244,12 @@ func (v *visit) findWho(f *finding, s subject) error {
 		}
 		answers = append(answers, found...)
 	}
-	if f.judge(answers...); f.State == stateRevoked || f.State == stateUnknown {
+	f.judge(answers...)
+	if f.State == stateRevoked || f.State == stateUnknown {
 		return nil
 	}
 	if !all {
-		return wrong{"issuer", "This node cannot look at all issuers, because it does not know them by name. " +
+		return fieldError{"issuer", "This node cannot look at all issuers, because it does not know them by name. " +
 			"Name the issuer that is meant."}
 	}
 	v.askUnseen(f, answers)
@@ -222,7 +264,7 @@ func (v *visit) findWho(f *finding, s subject) error {
 	return nil
 }
 
-// loggedOut reports whether a cutoff is in force.
+// loggedOut reports whether the explanation has a cutoff, a rule that revokes the tokens issued before some time.
 func (e explained) loggedOut() bool {
 	return slices.ContainsFunc(e.GetSteps(), func(s *revokdv1.ExplainResponse_Step) bool {
 		return s.GetFound().GetKind() == revokdv1.RuleKind_RULE_KIND_ISSUED_BEFORE &&
@@ -230,8 +272,8 @@ func (e explained) loggedOut() bool {
 	})
 }
 
-// judge fills in verdict and reasons from the answers for a subject. Several answers come from several issuers, or from
-// several spellings of an id. For an id the question is whether a new login gets in.
+// judge sets the state and the rules of a finding from the node's explanations. There are several if there are several
+// issuers, or several spellings of an id. For an id, the state says whether a new login would be accepted.
 func (f *finding) judge(answers ...explained) {
 	f.State = stateActive
 	for _, a := range answers {
@@ -254,7 +296,8 @@ func (f *finding) judge(answers ...explained) {
 	slices.SortStableFunc(f.Rules, func(a, b rule) int { return a.rank - b.rank })
 	switch {
 	case f.State == stateRevoked || f.State == stateUnknown:
-		if f.Questions = nil; f.State == stateRevoked && f.Token != nil && !f.Later && !f.Token.Issued.IsZero() {
+		f.Questions = nil
+		if f.State == stateRevoked && f.Token != nil && !f.Later && !f.Token.Issued.IsZero() {
 			f.Why = "A new login works."
 		}
 	case f.Token != nil:
@@ -262,21 +305,25 @@ func (f *finding) judge(answers ...explained) {
 	}
 }
 
-// collect adds the rules of an answer. It reports whether one of them is sure to refuse the token, also a newer one.
+// collect adds the rules of an explanation to the finding. It reports whether one of them certainly rejects the token.
+// Cutoffs (rules that revoke tokens issued before some time) do not count.
 func (f *finding) collect(a explained) (refused bool) {
 	for _, step := range a.GetSteps() {
-		// The record for checks without a key id outlives a withdrawal. For an id, askUnseen finds the revoked keys.
+		// In a lookup by id, skip the noKeyID record: it remains after a key revocation is withdrawn, so it proves
+		// nothing. askUnseen finds the keys that are still revoked.
 		if step.GetFound() == nil || f.Token == nil && slices.Contains(step.GetFound().GetClaims(), noKeyID) {
 			continue
 		}
 		r, revokes := ruleOf(step, a, f.Token != nil), step.GetResult() == "revokes"
 		_, answered := f.known[step.GetCompared()]
 		switch {
-		case step.GetKind() == revokdv1.RuleKind_RULE_KIND_ISSUED_BEFORE: // it lies up to some seconds ahead
+		// A cutoff lies at most seconds in the future, so it does not count as rejecting new logins.
+		case step.GetKind() == revokdv1.RuleKind_RULE_KIND_ISSUED_BEFORE:
 		case revokes && f.Token == nil && step.GetComparedClaim() == "missing" && !answered:
-			f.ask(step.GetCompared(), a.roles) // a real token has a version
+			f.ask(step.GetCompared(), a.roles) // the simulated token lacks the compared claim; ask for its value
 		case revokes:
-			if refused, r.rank = true, -1; r.Ends {
+			refused, r.rank = true, -1
+			if r.Ends {
 				f.Later, r.rank = true, -2
 			}
 		}
@@ -291,8 +338,8 @@ func (f *finding) collect(a explained) (refused bool) {
 	return refused
 }
 
-// conclude says whether an id that no rule is sure to refuse gets in. fresh is that of the node's view, which a verdict
-// "revoked" does not show. next says whether a login passes the cutoffs.
+// conclude sets the final state for an id that no rule certainly rejects. fresh says whether the node's replica is up
+// to date, which a "revoked" verdict does not prove. next says whether a new login passes the cutoffs.
 func (f *finding) conclude(fresh bool, next revocation.Outlook) {
 	switch {
 	case !fresh:
@@ -307,7 +354,8 @@ func (f *finding) conclude(fresh bool, next revocation.Outlook) {
 		f.State, f.Hint = stateUnsure, sentence(next.Note.Message)
 		f.Why = "Older tokens are logged out. New logins may be refused too: the tokens do not say when they were issued."
 	case len(f.Rules) > 0:
-		if f.Why = "New logins work. Older tokens are logged out."; next.Note.Kind != "" {
+		f.Why = "New logins work. Older tokens are logged out."
+		if next.Note.Kind != "" {
 			f.Hint = "That holds for tokens that say when they were issued, as most do."
 		}
 	case f.Kind == aSession:
@@ -319,7 +367,7 @@ func (f *finding) conclude(fresh bool, next revocation.Outlook) {
 	}
 }
 
-// causes says why a node cannot judge a token.
+// causes has a sentence for each cause of an unknown verdict.
 var causes = map[string]string{
 	"not_ready": "The node is starting, and does not have all revocations yet.",
 	"stale":     "The node has not heard from a majority of the cluster for a while, so it could miss a revocation.",

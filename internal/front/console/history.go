@@ -13,18 +13,17 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// filter is what somebody looks for in the history. It is sealed in the address of the page, because it may have the
-// name of a user.
+// filter is a search in the audit log. It is encrypted in the page's URL, because it may contain a user id.
 type filter struct {
-	From, Until             string        // as the browser writes local times
-	FromOffset, UntilOffset time.Duration // from UTC
+	From, Until             string        // local times, as a datetime-local input sends them
+	FromOffset, UntilOffset time.Duration // the UTC offsets of From and Until
 	Caller                  string
 	Outcome                 string // a key of outcomes
-	Kind, Name              string // user, session, client or tenant, and whose
+	Kind, Name              string // the kind of id (user, session, client or tenant), and the id
 	Before                  string // see [revokdv1.AuditRequest]
 }
 
-// outcomes groups those of the audit.
+// outcomes are the choices of the search form, each with the outcomes in the audit log that it selects.
 var outcomes = []struct {
 	Key, Text string
 	Means     []string
@@ -35,7 +34,7 @@ var outcomes = []struct {
 	{"failed", "failed or not confirmed", []string{"failed", "unconfirmed"}},
 }
 
-// whose has what a search can be about.
+// whose lists the kinds of ids that can be searched for.
 var whose = []struct{ Key, Text string }{
 	{aUser, "a user"}, {aSession, "a session"}, {aClient, "a client"}, {aTenant, "a tenant"},
 }
@@ -47,22 +46,23 @@ type historyPage struct {
 	Outcomes any
 	Whose    any
 	Searched bool // the filter is not empty
-	Deeds    []deed
+	Deeds    []historyRow
 	Silent   []*revokdv1.NodeStatus
 	Older    string    // address of the next page
-	Back     time.Time // if the search has not come to its end, how far it came; zero: it found a whole page
+	Back     time.Time // how far back an unfinished search has read; zero if it has filled the page
 }
 
 const historyPath = "/history"
 
-// searchFor is how long somebody waits for the first line. One call of the API reads a limited part of the audit.
+// searchFor is how long a page keeps searching for its first result. One API call scans only a limited part of the
+// audit log.
 const searchFor = 4 * time.Second
 
 // history shows the newest changes, or those that a filter selects.
 func (v *visit) history() error {
 	p := historyPage{Outcomes: outcomes, Whose: whose}
 	if sealed := v.r.URL.Query().Get("q"); sealed != "" && !v.opened("history", sealed, &p.filter) {
-		return say("This address is incomplete, or of another cluster. Search again.")
+		return userError("This address is incomplete, or of another cluster. Search again.")
 	}
 	first := p.filter
 	first.Before = ""
@@ -81,8 +81,8 @@ func (v *visit) history() error {
 			return v.show("history", p)
 		}
 		for _, l := range res.Msg.GetLines() {
-			switch d := v.deedOf(l); {
-			case p.Outcome == "done" && d.Asked: // a rehearsal has the outcome that the act would have
+			switch d := v.historyRowOf(l); {
+			case p.Outcome == "done" && d.Asked: // a dry run is logged with the outcome that the action would have had
 			case p.Outcome == "refused" && d.FirstStep:
 			default:
 				p.Deeds = append(p.Deeds, d)
@@ -104,7 +104,7 @@ func (v *visit) history() error {
 	return v.show("history", p)
 }
 
-// search sends the browser to the page with the filter of a form.
+// search redirects to the page History with the form's filter in the URL.
 func (v *visit) search() error {
 	f, err := v.filter()
 	if err != nil {
@@ -112,11 +112,12 @@ func (v *visit) search() error {
 		p.filter = filter{From: v.typed("from"), Until: v.typed("until"), Caller: v.typed("caller"), Outcome: v.typed("outcome"), Kind: v.typed("kind"), Name: v.typed("name")}
 		return v.show("history", p)
 	}
-	http.Redirect(v.w, v.r, v.addressOf(f)+"#found", http.StatusSeeOther) // on a phone the form fills the screen
+	// #found skips the form, which fills a phone's screen.
+	http.Redirect(v.w, v.r, v.addressOf(f)+"#found", http.StatusSeeOther)
 	return nil
 }
 
-// filter returns what a form asks for.
+// filter parses and validates the submitted search form.
 func (v *visit) filter() (f filter, err error) {
 	text := func(name string) string { return strings.TrimSpace(v.form.Get(name)) }
 	f = filter{From: text("from"), Until: text("until"), Outcome: text("outcome")}
@@ -124,7 +125,7 @@ func (v *visit) filter() (f filter, err error) {
 	if _, err = f.request(); err != nil {
 		return f, err
 	}
-	if text("caller") != "" { // a token must not come into an address
+	if text("caller") != "" { // cleanID keeps a pasted token out of the URL
 		if f.Caller, err = cleanID("caller", "caller", text("caller")); err != nil {
 			return f, err
 		}
@@ -145,12 +146,11 @@ func (v *visit) addressOf(f filter) string {
 	return Path + historyPath + "?q=" + url.QueryEscape(v.sealed("history", f))
 }
 
-// deedsOnPage is the number of lines on a page.
-const deedsOnPage = 50
+const rowsOnPage = 50
 
-// request returns the question to the API.
+// request returns the API request for the filter.
 func (f *filter) request() (*revokdv1.AuditRequest, error) {
-	m := &revokdv1.AuditRequest{Caller: f.Caller, Before: f.Before, Most: deedsOnPage}
+	m := &revokdv1.AuditRequest{Caller: f.Caller, Before: f.Before, Most: rowsOnPage}
 	for _, t := range []struct {
 		field, label, text string
 		offset             time.Duration
@@ -161,12 +161,12 @@ func (f *filter) request() (*revokdv1.AuditRequest, error) {
 		}
 		at, err := parseLocal(t.text)
 		if err != nil {
-			return nil, wrong{t.field, t.label + ": a time looks like 2026-12-31 23:59."}
+			return nil, fieldError{t.field, t.label + ": a time looks like 2026-12-31 23:59."}
 		}
 		*t.to = timestamppb.New(at.Add(-t.offset))
 	}
 	if m.From != nil && m.Until != nil && !m.GetFrom().AsTime().Before(m.GetUntil().AsTime()) {
-		return nil, wrong{"until", "Until: this time must be later than the one under From."}
+		return nil, fieldError{"until", "Until: this time must be later than the one under From."}
 	}
 	for _, o := range outcomes {
 		if o.Key == f.Outcome {
@@ -189,17 +189,18 @@ func (f *filter) request() (*revokdv1.AuditRequest, error) {
 	return m, nil
 }
 
-// offset returns how far ahead of UTC the time in a field is. The script says that; without it the fields are in UTC.
+// offset returns the UTC offset of the time in a form field. script.js sends it; without JavaScript, times are in UTC.
 func (v *visit) offset(field string) time.Duration {
 	minutes, _ := strconv.ParseInt(v.form.Get(field+"-offset"), 10, 16)
 	return time.Duration(minutes) * time.Minute
 }
 
-// parseLocal reads a time from a field of a form. Browsers without such fields send what was typed.
+// parseLocal parses the value of a datetime-local input. Browsers that lack this input type send free text.
 func parseLocal(text string) (t time.Time, err error) {
 	text = strings.Replace(strings.TrimSuffix(strings.TrimSuffix(text, "Z"), " UTC"), "T", " ", 1)
 	for _, form := range []string{"2006-01-02 15:04", "2006-01-02 15:04:05", time.DateOnly} {
-		if t, err = time.Parse(form, text); err == nil {
+		t, err = time.Parse(form, text)
+		if err == nil {
 			return t, nil
 		}
 	}

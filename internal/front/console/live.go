@@ -15,10 +15,10 @@ import (
 // livePage is the data of the page Live.
 type livePage struct {
 	Node  string
-	Nodes []string  // those that answer, if there are several
+	Nodes []string  // the reachable nodes, if the cluster has several
 	Plots []plot    // none in the first seconds after a start
-	Away  string    // why the node has no numbers; empty: it has answered
-	Since time.Time // when that began; zero: it is not known
+	Away  string    // why the node's data is missing; empty if it has answered
+	Since time.Time // when the node went down; zero if that is not known
 }
 
 // live shows the last hour of a node.
@@ -48,7 +48,8 @@ func (v *visit) live() error {
 		return err
 	case asked == nil:
 		p.Away = "There is no node " + p.Node + " in this cluster"
-	case asked.GetStatus() == "alive" || asked.GetSince() == nil: // the members have not noticed it yet, or have never met it
+	// Gossip has not noticed the failure yet, or has never seen the node.
+	case asked.GetStatus() == "alive" || asked.GetSince() == nil:
 		p.Away = "Node " + p.Node + " does not answer"
 	default:
 		p.Away, p.Since = "Node "+p.Node+" has been away", asked.GetSince().AsTime()
@@ -59,7 +60,8 @@ func (v *visit) live() error {
 	return v.show("live", p)
 }
 
-// plots draws the samples. The time of the last one is the right edge, because the clock of the node counts.
+// plots draws the samples. The right edge is the time of the last sample, so that only the sampled node's clock
+// matters.
 func plots(samples []*revokdv1.LoadSample) []plot {
 	if len(samples) == 0 {
 		return nil
@@ -79,7 +81,7 @@ func plots(samples []*revokdv1.LoadSample) []plot {
 	}
 	share := func(count func(*revokdv1.LoadSample) uint64) func(*revokdv1.LoadSample) float64 {
 		return func(s *revokdv1.LoadSample) float64 {
-			return 100 * float64(count(s)) / float64(s.GetChecks()) // not a number without checks
+			return 100 * float64(count(s)) / float64(s.GetChecks()) // NaN if there were no checks
 		}
 	}
 	took := func(d func(*revokdv1.LoadSample) *durationpb.Duration) func(*revokdv1.LoadSample) float64 {

@@ -9,6 +9,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/internal/admission"
 	"github.com/revokd/revokd/internal/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
@@ -22,20 +23,22 @@ const (
 	aClient   = "client"
 	aTenant   = "tenant"
 	aKey      = "signing key"
-	anEntry   = "entry" // of the list of blocks, without a name
+	anEntry   = "entry" // an entry on the page Blocks whose claim values are not recorded
 	everybody = "everybody"
 )
 
-// subject is what somebody looks up or acts on. Between pages it is in a sealed field, so that a token is in no page.
+// subject is the token, user or other id that a person looks up or acts on. It travels between pages in an encrypted
+// hidden field, so that no page contains a token.
 type subject struct {
 	Kind   string
 	Text   string           // the token or the id
 	Issuer *string          // nil: not named
-	Tenant string           // the id means only the user, session or client of this tenant
+	Tenant string           // if set, limits the user, session or client id to this tenant
 	More   revocation.Match // further claims that the tokens must have
-	// Known has answers to the questions of a look-up, by claim; "": the tokens have none. Acts do not depend on them.
+	// Known has the claim values that the person gave in answer to a lookup's questions; "" means that the tokens lack
+	// the claim. Actions do not use them.
 	Known  map[string]string
-	Keep   string // the token that "log out all others" leaves alone
+	Keep   string // the token that "log out all other devices" exempts
 	Undo   *undo  // the rule to take back
 	Listed bool   // the person has come from the list of blocks
 }
@@ -43,15 +46,16 @@ type subject struct {
 // noIssuer is what people choose for tokens without iss.
 const noIssuer = "(none)"
 
-// subject returns the subject of a form, from its sealed field or from what was typed.
+// subject returns the subject of a form: from its encrypted hidden field if there is one, or else from what was typed.
 func (v *visit) subject() (s subject, err error) {
 	if text := v.form.Get("subject"); text != "" {
 		if !v.opened("subject", text, &s) {
-			return s, say("This page is too old. Look it up again.")
+			return s, userError("This page is too old. Look it up again.")
 		}
 		return s, nil
 	}
-	if s.Kind = v.form.Get("kind"); s.Kind == "key" {
+	s.Kind = v.form.Get("kind")
+	if s.Kind == "key" {
 		s.Kind = aKey
 	}
 	if raw, ok := tokenIn(v.form.Get("text")); ok && s.Kind != everybody && s.Kind != aKey {
@@ -60,8 +64,8 @@ func (v *visit) subject() (s subject, err error) {
 	switch issuer := strings.TrimSpace(v.form.Get("issuer")); {
 	case issuer == noIssuer:
 		s.Issuer = new(string)
-	case isPattern(issuer): // no token has it
-		return s, wrong{"issuer", "Name a single issuer, without a star, such as https://login.example.com."}
+	case isPattern(issuer): // no token has a pattern as its iss
+		return s, fieldError{"issuer", "Name a single issuer, without a star, such as https://login.example.com."}
 	case issuer != "":
 		s.Issuer = &issuer
 	}
@@ -70,7 +74,7 @@ func (v *visit) subject() (s subject, err error) {
 		return v.narrow(s)
 	case aUser, aSession, aClient, aTenant, aKey:
 	default:
-		return s, wrong{"kind", "Say whether the id is that of a user, a session, a client or a tenant."}
+		return s, fieldError{"kind", "Say whether the id is that of a user, a session, a client or a tenant."}
 	}
 	if s.Text, err = cleanID("text", s.Kind, v.form.Get("text")); err != nil {
 		return s, err
@@ -83,38 +87,38 @@ func (v *visit) subject() (s subject, err error) {
 	return v.narrow(s)
 }
 
-// cleanID returns the id in what somebody has typed into a field.
+// cleanID validates and trims an id that was typed into a form field. Its errors are worded for the person.
 func cleanID(field, kind, text string) (id string, err error) {
 	id, err = revocation.Clean(kind, text)
 	if refused, ok := errors.AsType[*revocation.FieldError](err); ok {
 		if refused.Kind == "missing" {
-			return "", wrong{field, "Paste a token, or type an id."}
+			return "", fieldError{field, "Paste a token, or type an id."}
 		}
 		if refused.ValueKind == "token" {
 			text := "This is a whole token, and no id of a " + kind + "."
 			if kind == aKey {
 				text += ` Look the token up first: its page shows the id under "Signing key".`
 			}
-			return "", wrong{field, text}
+			return "", fieldError{field, text}
 		}
-		return "", wrong{field, "This is no id of a " + kind + ": " + refused.Limit + "."}
+		return "", fieldError{field, "This is no id of a " + kind + ": " + refused.Limit + "."}
 	}
 	if strings.HasPrefix(id, credential) {
-		return "", wrong{field, "This is no id of a " + kind + ", but a credential of revokd. Keep it secret."}
+		return "", fieldError{field, "This is no id of a " + kind + ", but a credential of revokd. Keep it secret."}
 	}
 	return id, err
 }
 
-// isPattern reports whether the name of an issuer stands for several.
+// isPattern reports whether an issuer name has a wildcard.
 func isPattern(issuer string) bool { return strings.Contains(issuer, "*") }
 
-// tokenIn finds a token in a text. All tokens begin with the same letters, which are those of a JSON object in base64.
+// tokenIn returns the JWT in pasted input. It recognises one by "eyJ", the base64 of a JSON object's beginning.
 func tokenIn(text string) (raw string, ok bool) {
 	raw, err := revocation.Clean(aToken, text)
 	return raw, err == nil && strings.HasPrefix(raw, "eyJ")
 }
 
-// who returns the people that a subject stands for, or nil if it has no such id.
+// who returns the subject as a Who message, or nil if it is not a user, session, client or tenant.
 func (s *subject) who() *revokdv1.Who {
 	w := &revokdv1.Who{Issuer: s.Issuer, Tenant: s.Tenant}
 	if len(s.More.Names()) > 0 {
@@ -142,18 +146,21 @@ type search struct {
 	Kind    string
 	Issuer  string
 	Tenant  string
-	Open    string // the problem is in the form for everybody ("all") or for a key ("key")
+	Open    string // which extra form to expand: "all" (log out everybody), "key" (revoke a key) or none
 	Grants  []subject
-	Wide    bool     // the person may act for everybody of an issuer
-	Several bool     // the issuer may have to be named
-	Issuers []string // those without a pattern
-	Empty   bool     // nothing is revoked
-	Dev     bool
-	Host    string // of this node, if the command line needs it
-	Writes  bool
+	Wide    bool // the person may log out all users of an issuer
+	Several bool // the issuer may have to be named
+	// What must be named beside an id: to look it up, or to act on it.
+	NeedsTenant, NeedsIssuer, ActsNeedIssuer bool
+
+	AllIssuers bool     // an act without an issuer applies to every issuer
+	Issuers    []string // the configured issuers whose names have no wildcard
+	Empty      bool     // nothing is revoked
+	Dev        bool
+	Host       string // this node's address for sample commands; empty if it is the default
+	Writes     bool
 }
 
-// lookup shows the form.
 func (v *visit) lookup() error { return v.searchAgain(nil) }
 
 // searchAgain shows the form with the problem of the last attempt.
@@ -162,29 +169,41 @@ func (v *visit) searchAgain(problem error) error {
 	if err != nil {
 		return err
 	}
-	data := search{refusal: v.refuse(problem), Kind: cmp.Or(v.form.Get("kind"), aUser), Text: v.typed("text"), Issuer: v.typed("issuer"), Empty: res.Msg.GetRecords() == 0, Dev: res.Msg.GetDev(), Writes: v.caller.Writes}
+	data := search{
+		refusal: v.refuse(problem), Kind: cmp.Or(v.form.Get("kind"), aUser),
+		Text: v.typed("text"), Issuer: v.typed("issuer"),
+		Empty: res.Msg.GetRecords() == 0, Dev: res.Msg.GetDev(), Writes: v.may(admission.Logout),
+	}
 	data.Tenant, data.Grants = v.typed("tenant"), v.grants()
-	data.Wide = data.Writes && (len(data.Grants) == 0 ||
+	data.Wide = v.may(admission.Logout|admission.Wide) && (len(data.Grants) == 0 ||
 		slices.ContainsFunc(data.Grants, func(g subject) bool { return g.Kind == everybody }))
+	data.NeedsTenant = v.needs("tenant", subject{Kind: aUser, Text: "any"})
 	if v.r.Host != "127.0.0.1:7950" { // the default of --addr
 		data.Host = v.r.Host
 	}
 	if policy := v.cfg.Checker.Policy(); !policy.Together {
 		names := policy.IssuerNames()
 		data.Several = len(names) != 1 || slices.ContainsFunc(names, isPattern)
+		_, granted := v.credential.GrantedIssuer()
+		data.NeedsIssuer = !granted && (len(names) == 0 || slices.ContainsFunc(names, isPattern)) ||
+			v.needs("issuer", subject{Kind: aUser, Text: "any"})
+		data.ActsNeedIssuer = v.caller.Writes && v.cfg.Writer.NeedsIssuer(v.credential)
+		data.AllIssuers = !granted && !data.ActsNeedIssuer
 		for _, name := range slices.DeleteFunc(names, isPattern) {
 			data.Issuers = append(data.Issuers, cmp.Or(name, noIssuer))
 		}
 	}
-	if data.Open = map[string]string{everybody: "all", aKey: "key", "key": "key"}[data.Kind]; data.Open != "" {
-		if data.Kind = aUser; data.Field != "" { // these forms have their own fields
+	data.Open = map[string]string{everybody: "all", aKey: "key", "key": "key"}[data.Kind]
+	if data.Open != "" {
+		data.Kind = aUser
+		if data.Field != "" { // the field ids of the extra forms have the form's name as a prefix
 			data.Field = data.Open + "-" + data.Field
 		}
 	}
 	return v.show("lookup", data)
 }
 
-// retype shows the form again, with what was typed for a subject on an earlier page.
+// retype shows the lookup form again with an error, filled in with the subject from an earlier page.
 func (v *visit) retype(s subject, problem error) error {
 	if v.form.Get("subject") != "" && s.Kind != aToken && s.Kind != anEntry {
 		v.form = url.Values{"kind": {s.Kind}, "text": {s.Text}, "tenant": {s.Tenant}}

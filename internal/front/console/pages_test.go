@@ -70,7 +70,8 @@ func (a *api) Load(_ context.Context, r *connect.Request[revokdv1.LoadRequest]) 
 }
 
 func (a *api) Audit(_ context.Context, r *connect.Request[revokdv1.AuditRequest]) (*connect.Response[revokdv1.AuditResponse], error) {
-	if a.asked = r.Msg; a.barren > 0 {
+	a.asked = r.Msg
+	if a.barren > 0 {
 		a.barren--
 		return connect.NewResponse(&revokdv1.AuditResponse{Next: fmt.Sprint("part ", a.barren), Back: timestamppb.New(noon)}), nil
 	}
@@ -167,6 +168,22 @@ func has(t *testing.T, page string, texts ...string) {
 	}
 }
 
+func TestClusterPageShowsEviction(t *testing.T) {
+	a := &api{}
+	a.nodes, a.members = threeNodes(noon)
+	s := a.nodes.Nodes[0].Status // the others report nothing, like nodes of an earlier release
+	s.Guarded, s.MemoryBytes = timestamppb.New(noon), 11<<20
+	s.Store = &revokdv1.StoreStatus{
+		FilterBytes: 300 << 10, Evicted: 4321, NextEviction: timestamppb.New(noon.Add(7 * time.Minute)),
+	}
+	_, page, _ := a.pages(t)("/console/cluster", nil)
+	_, section, _ := strings.Cut(page, "Memory and eviction")
+	has(t, section, "1,200", "11.0 MiB", "300.0 KiB", "4,321", "in 7 minutes")
+	if rows := strings.Count(section, `scope="row"`); rows != 1 {
+		t.Errorf("%d rows for one node that reports its evictions", rows)
+	}
+}
+
 func TestClusterPage(t *testing.T) {
 	a := &api{}
 	a.nodes, a.members = threeNodes(noon)
@@ -184,7 +201,7 @@ func TestClusterPage(t *testing.T) {
 	a.nodes.Nodes, a.members = a.nodes.GetNodes()[:1], nil
 	a.now = a.now.Add(askEvery)
 	_, page, _ = get("/console/cluster", nil)
-	has(t, page, "This node is ready", "revokd setup")
+	has(t, page, "This node is ready", "revokd secret new --key-file")
 }
 
 // Many open pages ask the other nodes no more often than one does, and nobody sees an answer whom the node refuses.
@@ -230,7 +247,8 @@ func TestLivePageOfAnAbsentNode(t *testing.T) {
 	} {
 		absent.Status, absent.Since = c.status, c.since
 		status, page, _ := get("/console/live?node=n3", nil)
-		if has(t, page, c.says, "Choose another node", `href="/console/live?node=n2"`); status != http.StatusOK || strings.Contains(page, `?node=n3"`) {
+		has(t, page, c.says, "Choose another node", `href="/console/live?node=n2"`)
+		if status != http.StatusOK || strings.Contains(page, `?node=n3"`) {
 			t.Errorf("%s: %d %s", c.status, status, page)
 		}
 	}
@@ -329,7 +347,8 @@ func TestHistoryPage(t *testing.T) {
 	has(t, page, `value="alice"`, `value="2026-11-01T08:30"`, "Show everything")
 	_, older, _ := strings.Cut(page, `<a class="button" href="/console/history?q=`)
 	older, _, _ = strings.Cut(older, "#found")
-	if get("/console/history?q="+older, nil); a.asked.GetBefore() != "later" || a.asked.GetWho().GetUser() != "alice" {
+	get("/console/history?q="+older, nil)
+	if a.asked.GetBefore() != "later" || a.asked.GetWho().GetUser() != "alice" {
 		t.Errorf("%v", a.asked)
 	}
 	for name, c := range map[string]struct {
@@ -347,7 +366,8 @@ func TestHistoryPage(t *testing.T) {
 	// A rehearsal has done nothing.
 	_, _, to = get("/console/history", url.Values{"outcome": {"done"}})
 	to, _ = strings.CutSuffix(to, "#found")
-	if _, page, _ = get(to, nil); strings.Contains(page, "Asked what it would do") {
+	_, page, _ = get(to, nil)
+	if strings.Contains(page, "Asked what it would do") {
 		t.Error("a search for what was done finds rehearsals")
 	}
 	has(t, page, "Blocked a user")
@@ -382,7 +402,8 @@ func TestHistoryPage(t *testing.T) {
 	a.audit = &revokdv1.AuditResponse{}
 	_, page, _ = get("/console/history", nil)
 	has(t, page, "Nobody has changed anything yet")
-	if _, _, to = get("/console/history", url.Values{"name": {""}, "kind": {"user"}}); to != "/console/history#found" {
+	_, _, to = get("/console/history", url.Values{"name": {""}, "kind": {"user"}})
+	if to != "/console/history#found" {
 		t.Error(to)
 	}
 	a.audit = nil // the role of a reader

@@ -7,20 +7,21 @@ import (
 	"time"
 )
 
-// The area of a plot in the units of its picture. The labels stand outside of it.
+// The size of a plot's area, and the length of the stroke for an isolated value, in SVG units. Labels are outside of
+// the area.
 const (
 	plotWidth  = 600
 	plotHeight = 120
 	plotStroke = 4
 )
 
-// The time that a plot shows: since the first value, within these limits.
+// A plot covers the time since its first value, within these limits.
 const (
 	shortestPlot = 5 * time.Minute
 	longestPlot  = time.Hour
 )
 
-// plot is a picture of the last hour, with the same in words.
+// plot is a line chart of up to the last hour, with a summary as text.
 type plot struct {
 	ID, Title string
 	Lines     []plotLine
@@ -34,14 +35,14 @@ type plotLine struct {
 	Last, Most        string // the latest and the highest value; empty if there is none
 }
 
-// series is what a plot draws. A value that is not a number leaves a gap.
+// series is the data of one line. NaN leaves a gap.
 type series struct {
 	name   string
 	times  []time.Time
 	values []float64
 }
 
-// newPlot draws series up to now. text writes a value with its unit.
+// newPlot draws the series with now at the right edge. text formats a value with its unit.
 func newPlot(id, title string, now time.Time, text func(float64) string, all ...series) plot {
 	p := plot{ID: id, Title: title}
 	top := 0.0
@@ -72,7 +73,7 @@ func newPlot(id, title string, now time.Time, text func(float64) string, all ...
 				continue
 			}
 			y := plotHeight * (1 - v/edge)
-			if pen == 'M' { // a value between two gaps is a short stroke
+			if pen == 'M' { // start a little to the left, so that an isolated value is visible
 				fmt.Fprintf(&path, "M%.1f %.1f", max(x-plotStroke, 0), y)
 			}
 			pen = 'L'
@@ -88,7 +89,7 @@ func newPlot(id, title string, now time.Time, text func(float64) string, all ...
 	return p
 }
 
-// roundUp returns the next number that has one digit, 1, 2 or 5, and zeros. It is never 0.
+// roundUp rounds v up to 1, 2 or 5 times a power of ten. It never returns 0.
 func roundUp(v float64) float64 {
 	if v <= 0 {
 		return 1

@@ -10,15 +10,15 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// maxPositions is the largest number of records in the address of a receipt. A write from a page has a few, one for
-// each spelling of an id.
+// maxPositions limits the positions (replication sequence numbers) in the URL of a receipt. A write from the console
+// has only a few, even if it stores an id in several forms, such as 1 and "1".
 const maxPositions = 64
 
-// holders says which nodes hold something.
+// holders says which nodes have confirmed a write.
 type holders struct {
 	Confirmed, Missing []string
-	Memory             bool   // it is lost when the node ends
-	From               string // address where this can be asked again; empty: it is final
+	Memory             bool   // the write is only in memory, and lost when the node stops
+	From               string // URL to poll for updates; empty if there will be none
 }
 
 func holdersOf(r *revokdv1.Receipt) holders {
@@ -36,7 +36,7 @@ func holdersOf(r *revokdv1.Receipt) holders {
 // All returns the number of nodes.
 func (h holders) All() int { return len(h.Confirmed) + len(h.Missing) }
 
-// positionsIn reads what holdersOf has written.
+// positionsIn parses the positions that holdersOf has put into a URL.
 func positionsIn(text string) (all []*revokdv1.Position, ok bool) {
 	parts := strings.Split(text, "-")
 	if len(parts) > maxPositions {
@@ -45,8 +45,8 @@ func positionsIn(text string) (all []*revokdv1.Position, ok bool) {
 	for _, part := range parts {
 		origin, number, _ := strings.Cut(part, ".")
 		id, err := strconv.ParseUint(origin, 16, 64)
-		n, wrong := strconv.ParseUint(number, 16, 64)
-		if err != nil || wrong != nil {
+		n, numberErr := strconv.ParseUint(number, 16, 64)
+		if err != nil || numberErr != nil {
 			return nil, false
 		}
 		all = append(all, &revokdv1.Position{Origin: id, Number: n})
@@ -54,7 +54,7 @@ func positionsIn(text string) (all []*revokdv1.Position, ok bool) {
 	return all, true
 }
 
-// receipt shows which nodes hold a write. Its address has only numbers of records.
+// receipt shows which nodes hold a write. Its URL has only record positions, and no claim values.
 func (v *visit) receipt() error {
 	positions, ok := positionsIn(v.r.URL.Query().Get("at"))
 	if !ok {
@@ -65,7 +65,7 @@ func (v *visit) receipt() error {
 	if err != nil {
 		return err
 	}
-	if held == nil { // another node has carried it out
+	if held == nil { // the write was made on another node and has not arrived here
 		held = &revokdv1.Receipt{Unconfirmed: []string{v.cfg.Node}}
 	}
 	held.Positions = positions

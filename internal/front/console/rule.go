@@ -11,31 +11,31 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// noKeyID is the claim of the record that stands for revoked keys in checks that do not know their key.
+// noKeyID is the pseudo-claim of the record that applies key revocations to checks that come without a key id.
 const noKeyID = "token.nokid"
 
 // rule is a revocation in words.
 type rule struct {
 	Text         template.HTML
 	InForce      bool
-	Ends         bool          // people wait for its end, because it refuses new logins too
-	Whom         template.HTML // whom it names, if it can be taken back
+	Ends         bool          // the rule also rejects new logins, so its expiry matters to people
+	Whom         template.HTML // whose tokens it matches; set if it can be undone
 	Button       *button
-	Instead      string // see [visit.button]
+	Instead      string // shown in place of Button: who can undo the rule, or where
 	undo         *undo
-	rank         int // what refuses more comes first
+	rank         int // sort key: rules that reject more come first
 	Claims       []string
 	Reason       string
 	Since, Until time.Time
-	Held         *holders // nil if it cannot be told
+	Held         *holders // the nodes that hold it; nil if that is not known
 }
 
-// same reports whether two rules differ in the spelling of an id only.
+// same reports whether two rules read alike, as do those for two forms of one id, such as 1 and "1".
 func (r rule) same(o rule) bool {
 	return r.Text == o.Text && r.Until.Equal(o.Until) && slices.Equal(r.Claims, o.Claims)
 }
 
-// roles returns words for the claims by which an issuer names people and programs.
+// roles maps the claim names of an issuer to the kinds of subject that they identify, such as sub to "user".
 func (v *visit) roles(issuer string) map[string]string {
 	s := v.cfg.Checker.Policy().Settings(issuer)
 	names := map[string]string{"sub": aUser, "sid": aSession, "client_id": aClient, "tenant_id": aTenant, revocation.HeaderKID: aKey}
@@ -58,7 +58,7 @@ func bearers(claims []string, roles map[string]string) string {
 		switch {
 		case claim == "iss":
 			continue
-		case role == aToken: // the other claims only say which one
+		case role == aToken: // the other claims only narrow down which token it is
 			return "this token"
 		case role == "":
 			parts = append(parts, "the same "+claim)
@@ -69,7 +69,8 @@ func bearers(claims []string, roles map[string]string) string {
 	return list(parts)
 }
 
-// ruleOf describes what a step has found. For an id, a cutoff is in force although tokens from now on pass it.
+// ruleOf describes the rule that one step of an explanation has found. token is false for a lookup by id. A cutoff
+// (which revokes tokens issued before a time) then counts as in force, although new tokens pass it.
 func ruleOf(step *revokdv1.ExplainResponse_Step, in explained, token bool) rule {
 	found := step.GetFound()
 	r := rule{
@@ -102,13 +103,16 @@ func ruleOf(step *revokdv1.ExplainResponse_Step, in explained, token bool) rule 
 	of := plain(text)
 	switch found.GetKind() {
 	case revokdv1.RuleKind_RULE_KIND_DENY:
-		if r.Text = of + " are revoked."; r.Ends {
+		r.Text = of + " are revoked."
+		if r.Ends {
 			r.Text = of + " are refused, also those of a new login."
 		} else if who == "this token" {
 			r.Text = "This token was revoked."
 		}
 	case revokdv1.RuleKind_RULE_KIND_ISSUED_BEFORE:
-		r.Text = of + " that were issued before " + when(found.GetIssuedBefore().AsTime().Add(time.Second-1)) + " are revoked." // a token of the same second is refused
+		// Round up to a whole second: a token issued within the cutoff's second is rejected too.
+		cutoff := found.GetIssuedBefore().AsTime().Add(time.Second - 1)
+		r.Text = of + " that were issued before " + when(cutoff) + " are revoked."
 	case revokdv1.RuleKind_RULE_KIND_BELOW:
 		r.Text = of + plain(fmt.Sprintf(" are refused unless their claim %s is at least %d.",
 			found.GetCompared(), found.GetBelow()))
@@ -143,7 +147,7 @@ func ruleOf(step *revokdv1.ExplainResponse_Step, in explained, token bool) rule 
 	return r
 }
 
-// lower turns the name of an enum value into that of the command line.
+// lower converts the name of a protobuf enum value into the CLI's spelling.
 func lower(name, prefix string) string { return strings.ToLower(strings.TrimPrefix(name, prefix)) }
 
 func reasonText(r revokdv1.Reason) string {

@@ -12,17 +12,18 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// audited has the names in the audit of the forms that sign in or change something.
+// audited maps the paths of the forms that sign in or write to their method names in the audit log.
 var audited = map[string]string{Path + signInPath: "sign-in", Path + "/act": Path + "/act"}
 
-// person returns the sender of the request. The text of an error is shown.
+// person authenticates the request. The message of its error may be shown.
 func (v *visit) person() (Caller, error) {
 	ctx, s := v.r.Context(), v.cfg.Server
 	var caller *access.Caller
 	if req := server.RequestOf(ctx); !s.Guard.Open() {
 		sender := server.WithSecret(req.Sender, v.r.Header["Authorization"])
 		var err error
-		if caller, err = s.Guard.Identify(sender); err != nil && !sender.HasSecret {
+		caller, err = s.Guard.Identify(sender)
+		if err != nil && !sender.HasSecret {
 			return Caller{}, err // the person has not signed in yet
 		} else if err != nil {
 			if method := audited[v.r.URL.Path]; method != "" && v.r.Method == http.MethodPost {
@@ -31,7 +32,7 @@ func (v *visit) person() (Caller, error) {
 			return Caller{}, s.Error(err, Path, "")
 		}
 	}
-	server.MarkAuthenticated(ctx)
+	server.MarkCaller(ctx, caller)
 	person := Caller{Writes: caller.Has(access.Writers), Audits: caller.Has(access.AdminsAndNodes)}
 	person.Admin, v.credential = caller.Has(access.Admins), caller
 	if caller != nil {
@@ -40,10 +41,11 @@ func (v *visit) person() (Caller, error) {
 	return person, nil
 }
 
-// signOutMethod is the name of signing out in the audit.
+// signOutMethod is the method name of a sign-out in the audit log.
 const signOutMethod = "sign-out"
 
-// revokeSession ends the session on all nodes. If it has not, the text says so.
+// revokeSession revokes the console session on all nodes. If that fails or is not confirmed, it returns a message for
+// the person.
 func (v *visit) revokeSession() (problem string) {
 	ctx := v.r.Context()
 	by := service.Call{Caller: v.credential, From: server.RequestOf(ctx).From, Method: signOutMethod}
@@ -59,8 +61,8 @@ func (v *visit) revokeSession() (problem string) {
 	return "This browser is signed out, but a copy of its cookie would still work for up to 10 hours. " + why
 }
 
-// about explains the tokens that a subject would get now from an issuer. There is an answer for each claim that may
-// hold the id.
+// about simulates a token that issuer would give the subject now, and returns the node's explanations of its verdict:
+// one for each claim that may hold the subject's id.
 func (v *visit) about(s subject, issuer *string) (answers []explained, err error) {
 	ids := &service.IDs{JTI: "a-new-token"}
 	if who := s.who(); who != nil {

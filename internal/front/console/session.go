@@ -13,7 +13,8 @@ import (
 	"time"
 )
 
-// A session ends after a time without a page, and after a working day.
+// A session ends after sessionIdle without a page view, and after sessionMost at the latest. Its cookie is renewed at
+// most every renewEach.
 const (
 	sessionIdle = 30 * time.Minute
 	sessionMost = 10 * time.Hour
@@ -25,12 +26,12 @@ const (
 	signOutPath = "/sign-out"
 )
 
-// session is the content of a cookie. The token itself is in it, because the secret of the cluster alone must not be
-// enough to make a session. It is looked up for each request, so the session ends with the credential.
+// session is the content of the cookie. It includes the bearer token, because the cluster's secret alone must not be
+// enough to forge a session. The token is checked on each request, so the session ends with the credential.
 type session struct {
-	ID          string // signing out revokes it
+	ID          string // random; signing out revokes this id on all nodes
 	Token       string
-	Outage      string // the node that began the session while its view was old
+	Outage      string // the node, if it was stale at sign-in; it accepts the session even while stale
 	Began, Used int64  // Unix seconds
 }
 
@@ -43,12 +44,14 @@ func newSeal(secret [32]byte) (cipher.AEAD, error) {
 	return cipher.NewGCMWithRandomNonce(block)
 }
 
-// encoding has one case. Random base64 can look like the beginning of a JWT, for which people search pages and logs.
+// encoding is base32, because random base64 can contain "eyJ", which people search for to find leaked JWTs in pages and
+// logs.
 var encoding = base32.StdEncoding.WithPadding(base32.NoPadding)
 
-// sealed returns a value as a text that only nodes of the cluster can read. It can be opened for the same purpose only.
+// sealed encrypts and authenticates a value, so that only nodes of the cluster can read it. [Console.opened] accepts
+// the result only for the same purpose.
 func (c *Console) sealed(purpose string, value any) string {
-	b, _ := json.Marshal(value) // our own structs of texts and numbers
+	b, _ := json.Marshal(value) // cannot fail for this package's structs
 	return encoding.EncodeToString(c.seal.Seal(nil, nil, b, []byte(purpose)))
 }
 
@@ -61,14 +64,14 @@ func (c *Console) opened(purpose, text string, value any) bool {
 	return err == nil && json.Unmarshal(b, value) == nil
 }
 
-// cookieName is the same on all nodes of a cluster. Clusters on one host have different ones, because browsers do not
-// tell ports apart.
+// cookieName derives the cookie's name from the cluster's secret. Clusters on one host need different names, because
+// browsers do not separate cookies by port.
 func cookieName(secret [32]byte) string {
 	sum := sha256.Sum256(append([]byte("name of the cookie"), secret[:]...))
 	return "revokd-" + hex.EncodeToString(sum[:4])
 }
 
-// identify finds out who is signed in. If nobody is, there may be more to say than that.
+// identify authenticates the visitor. If ok is false, why may have an explanation for the sign-in page.
 func (v *visit) identify() (why string, ok bool) {
 	now := v.cfg.Now().Unix()
 	var s session
@@ -93,7 +96,7 @@ func (v *visit) identify() (why string, ok bool) {
 		return "", false
 	}
 	v.known = true
-	// What a page fetches by itself does not keep the session alive.
+	// A page's automatic refreshes do not keep the session alive.
 	if mode := v.r.Header.Get("Sec-Fetch-Mode"); v.session && now-s.Used >= int64(renewEach/time.Second) && (mode == "" || mode == "navigate") {
 		s.Used = now
 		v.remember(s)
@@ -101,7 +104,7 @@ func (v *visit) identify() (why string, ok bool) {
 	return "", true
 }
 
-// present adds a token to the request, as if the browser had sent it. Calls of the API carry it on.
+// present adds a bearer token to the request, as if the browser had sent it. API calls then carry that token.
 func (v *visit) present(token string) {
 	v.r = v.r.Clone(v.r.Context())
 	v.r.Header.Set("Authorization", "Bearer "+token)
@@ -121,9 +124,10 @@ func (v *visit) setCookie(value string, age int) {
 	})
 }
 
-// askToSignIn answers a request of somebody unknown.
+// askToSignIn shows the sign-in page.
 func (v *visit) askToSignIn(problem refusal) {
-	// Browsers leave the cookie out if a link of another site leads here. A request of our own brings it.
+	// Browsers omit a SameSite=Strict cookie when they follow a link from another site. A reload from this page sends
+	// it.
 	if v.r.Method == http.MethodGet && v.r.Header.Get("Sec-Fetch-Site") == "cross-site" {
 		v.w.Header().Set("Refresh", "0")
 	}
@@ -144,7 +148,7 @@ func (v *visit) askToSignIn(problem refusal) {
 	}
 }
 
-// signIn takes a bearer token. The API counts wrong ones.
+// signIn starts a session for a bearer token. Wrong tokens count towards the API's limit on failed attempts.
 func (v *visit) signIn() error {
 	token := strings.TrimSpace(v.form.Get("token"))
 	if token == "" {
@@ -178,7 +182,8 @@ func (v *visit) signOut() error {
 	if v.session {
 		problem = v.revokeSession()
 	}
-	if v.forget(); problem != "" {
+	v.forget()
+	if problem != "" {
 		v.caller, v.known = Caller{}, false
 		v.askToSignIn(refusal{Problem: problem})
 		return nil

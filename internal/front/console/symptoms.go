@@ -11,12 +11,12 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// saying is something that a node says while it is not ready. The texts are those of
-// docs/operations/troubleshooting.md, and a test compares them.
+// saying is a reason that a node gives for not being ready, with its cause and remedy. The wording is that of
+// docs/operations/troubleshooting.md, and a test compares the two.
 type saying struct {
 	says, cause, helps string
-	// find finds it in what a node says. What its group has, or else the voters that are missing, takes the place of
-	// the example in helps.
+	// find matches the reason in a node's status. example is the placeholder in helps that is replaced by the names
+	// that find captures or, if it captures none, by the names of the missing voters.
 	find    *regexp.Regexp
 	example string
 }
@@ -56,7 +56,28 @@ var sayings = []saying{
 	},
 	{
 		says: "this node was not told to form the first list", find: regexp.MustCompile(`this node was not told to form the first list`),
-		cause: "A new cluster was started without `--bootstrap-expect`", helps: "`systemctl restart revokd`, with `--bootstrap-expect` on all of its nodes",
+		cause: "A new cluster was started without `--first-voters`",
+		helps: "`systemctl restart revokd`, with `--first-voters` on all of its nodes",
+	},
+	{
+		says: "all first voters are needed, and these are missing: n3",
+		find: regexp.MustCompile(`all first voters are needed`),
+		cause: "A first voter is down or has another name. If the cluster has run before, that node may have the " +
+			"only copy of the revocations",
+		helps: "`systemctl restart revokd` there, or correct `--first-voters`",
+	},
+	{
+		says: "the nodes have different claim names",
+		find: regexp.MustCompile(`the nodes have different claim names`),
+		cause: "The nodes of a new cluster differ in `--user-claim` or another claim name, so logouts " +
+			"would revoke nobody on some",
+		helps: "`systemctl restart revokd`, with the same claim names on all nodes",
+	},
+	{
+		says:  "this new node has other claim names than the voters",
+		find:  regexp.MustCompile(`this new node has other claim names than the voters`),
+		cause: "The node was started without the `--user-claim` of the others, or with another claim name",
+		helps: "`systemctl restart revokd`, with the claim names that `revokd status` shows for the voters",
 	},
 	noMajority,
 	{
@@ -71,12 +92,12 @@ var sayings = []saying{
 	},
 }
 
-// sign is something that the states of the nodes show. Its name is that of an alert, and the texts are those of
-// docs/operations/alerts.md. sees returns what is wrong with a node, or nothing.
+// sign is a symptom that can be detected in the status of the nodes. It is named after the corresponding alert, and its
+// wording is that of docs/operations/alerts.md. sees describes the problem of a node, or returns "".
 type sign struct {
 	alert, means, helps string
 	urgent              bool
-	sees                func(c *states, m *machine) string
+	sees                func(c *states, m *nodeState) string
 }
 
 // signs are in the order in which people should look at them.
@@ -84,21 +105,21 @@ var signs = []sign{
 	{
 		"RevokdNotReady", "`/readyz` is 503: the node reads its journal, waits for another node, or a disk refuses writes, also that of the audit",
 		"`revokd status` says what it waits for. Journal: wait. Other nodes: check network, `--join`, certificates and gossip keys", true,
-		nil, // see waits
+		nil, // states.waits describes this symptom instead
 	},
 	{
 		"RevokdVoterMissing", "A voter does not answer. As long as a majority is there, nothing else is wrong",
 		"Bring it back. If it is gone for good: `revokd voters remove n3`, then `revokd members forget n3`", true,
-		func(_ *states, m *machine) string { return m.silent(true) },
+		func(_ *states, m *nodeState) string { return m.silent(true) },
 	},
 	{
 		"RevokdDown", "The node does not answer", "Is the process there? Is the certificate valid? The log says why it ended", true,
-		func(_ *states, m *machine) string { return m.silent(false) },
+		func(_ *states, m *nodeState) string { return m.silent(false) },
 	},
 	{
 		"RevokdViewStale", "The node has not heard from a majority. Checks become Unknown, and writes at quorum fail",
 		"Check the network and `revokd members`. If two of three are gone for good: `revokd voters accept-loss`", true,
-		func(_ *states, m *machine) string {
+		func(_ *states, m *nodeState) string {
 			if age := m.Status.GetReplication().GetQuorumAge().AsDuration(); m.Status.GetReady() && age > 15*time.Second {
 				return fmt.Sprintf("%s has not heard from a majority for %s", m.Name, span(age))
 			}
@@ -108,14 +129,14 @@ var signs = []sign{
 	{
 		"RevokdJournalFailed", "The disk refuses writes. Checks go on",
 		"Full: make room, and it goes on by itself. Latched: replace the disk or restart. The log has the error", true,
-		func(_ *states, m *machine) string {
+		func(_ *states, m *nodeState) string {
 			return m.when(m.Status.GetJournal().GetError() != "", "The disk of %s refuses writes")
 		},
 	},
 	{
 		"RevokdClockWrong", "The wall clock is wrong, or not believed yet after a jump. Some or all writes are refused (`clock`; `revokd status` says which)",
 		"Check NTP. Nothing is forgotten meanwhile", true,
-		func(_ *states, m *machine) string {
+		func(_ *states, m *nodeState) string {
 			if clock := m.Status.GetClock(); clock != "" && clock != "ok" {
 				return fmt.Sprintf("The clock of %s %s", m.Name, clock)
 			}
@@ -125,18 +146,18 @@ var signs = []sign{
 	{
 		"RevokdFull", "95 % of the records or memory are used. Writes will be refused soon",
 		"Raise `--max-memory` and restart one node after the other. The audit shows who writes so much", true,
-		func(_ *states, m *machine) string { return m.when(m.full() > 0.95, "%s is nearly full") },
+		func(_ *states, m *nodeState) string { return m.when(m.full() > 0.95, "%s is nearly full") },
 	},
 	{
 		"RevokdFillingUp", "80 % of a limit are used", "Raise `--max-memory` in time, or find out from the audit who writes so much", false,
-		func(_ *states, m *machine) string {
+		func(_ *states, m *nodeState) string {
 			return m.when(m.full() > 0.8 && m.full() <= 0.95, "%s is filling up")
 		},
 	},
 	{
 		"RevokdCertificateEnding", "The certificate of a node ends within 30 days. After that nobody connects to it",
 		"`revokd ca renew`, and copy the files: [Certificates](keys.md#certificates)", false,
-		func(c *states, m *machine) string {
+		func(c *states, m *nodeState) string {
 			if end := m.Status.GetCertificateEnds(); end != nil && end.AsTime().Sub(c.now) < 30*24*time.Hour {
 				return fmt.Sprintf("The certificate of %s ends %s", m.Name, distance(end.AsTime(), c.now))
 			}
@@ -147,61 +168,63 @@ var signs = []sign{
 		"RevokdOneVoter", "A cluster of several nodes has only one voter. Revocations are acknowledged from one disk, " +
 			"and all checks become Unknown when that node fails",
 		"`revokd voters add NAME` for the other nodes, until three vote", false,
-		func(c *states, m *machine) string {
-			another := slices.ContainsFunc(c.machines, func(o *machine) bool { return o != m && o.Member.GetVoter() })
+		func(c *states, m *nodeState) string {
+			another := slices.ContainsFunc(c.machines, func(o *nodeState) bool { return o != m && o.Member.GetVoter() })
 			return m.when(m.Member.GetVoter() && !another && len(c.machines) > 1, "%s is the only voter")
 		},
 	},
 	{
 		"RevokdVotersDiffer", "A node has an old list of voters", "It is cut off, or has just come back", false,
-		func(c *states, m *machine) string {
+		func(c *states, m *nodeState) string {
 			number := m.Status.GetReplication().GetVotersNumber()
 			return m.when(m.Status != nil && number < c.newest, "%s has an old list of voters")
 		},
 	},
 	{
 		"RevokdPeerSlow", "Another node gets revocations a second late or more", "Check the network, and the processor and disk of the other node", false,
-		func(_ *states, m *machine) string {
+		func(_ *states, m *nodeState) string {
 			return m.when(m.Member.GetLag().GetLast().AsDuration() >= time.Second, "%s gets revocations late")
 		},
 	},
 	{
 		"RevokdAuditOld", "Two nodes could not be compared for an hour", "They are not connected, or one is always behind", false,
-		func(_ *states, m *machine) string {
+		func(_ *states, m *nodeState) string {
 			return m.when(m.Member.GetAuditAge().AsDuration() >= time.Hour, "%s could not be compared with this node for an hour")
 		},
 	},
 	{
 		"RevokdShapes", "80 % of the 64 combinations of claim names are used",
 		"Find out who writes unusual combinations. Each goes when its revocations have expired", false,
-		func(_ *states, m *machine) string {
+		func(_ *states, m *nodeState) string {
 			return m.when(5*m.Status.GetLiveShapes() > 4*m.Status.GetLiveShapesLimit(), "%s has many combinations of claim names")
 		},
 	},
 	{
 		"RevokdRecordsRepaired", "A comparison found what a node lacked although it claimed to hold it",
 		"`revokd journal verify` on both nodes. It is a lost sync, a flipped bit or a bug: report it", false,
-		func(_ *states, m *machine) string {
+		func(_ *states, m *nodeState) string {
 			return m.when(m.Status.GetReplication().GetRepaired() > 0, "%s lacked records that it claimed to hold")
 		},
 	},
 	{
 		"RevokdBlocksEnding", "Blocks of suspended users end within a week", "Block again who shall stay blocked", false,
-		func(_ *states, m *machine) string {
-			return m.when(m.Self && m.Status.GetBlocksEndingSoon() > 0, "Blocks of suspended users end soon") // all nodes have the same
+		func(_ *states, m *nodeState) string {
+			// All nodes have the same blocks, so report them for this node only.
+			return m.when(m.Self && m.Status.GetBlocksEndingSoon() > 0, "Blocks of suspended users end soon")
 		},
 	},
 }
 
-// states is what is known of all nodes.
+// states is a snapshot of the status of all nodes.
 type states struct {
 	now      time.Time
-	machines []*machine
-	newest   uint64 // number of the list of voters
+	machines []*nodeState
+	newest   uint64 // the highest version of the voter list that any node has
 }
 
-// machine is what is known of one node. Status is nil if it has not answered, and Member if it belongs to no cluster.
-type machine struct {
+// nodeState is the status of one node. Status is nil if the node has not answered, and Member is nil if it belongs to
+// no cluster.
+type nodeState struct {
 	Name   string
 	Self   bool
 	Status *revokdv1.StatusResponse
@@ -209,15 +232,16 @@ type machine struct {
 	Error  string // why it has not answered
 }
 
-func (m *machine) when(is bool, format string) string {
+func (m *nodeState) when(is bool, format string) string {
 	if !is {
 		return ""
 	}
 	return fmt.Sprintf(format, m.Name)
 }
 
-// silent says that a node does not answer. A node that has left on purpose is none of those, unless it still votes.
-func (m *machine) silent(voter bool) string {
+// silent describes a voter (or, if voter is false, a non-voter) that does not answer, and otherwise returns "". A node
+// that has left on purpose counts only while it is still a voter.
+func (m *nodeState) silent(voter bool) string {
 	if m.Status != nil || m.Member.GetVoter() != voter || !voter && m.Member.GetStatus() == "left" {
 		return ""
 	}
@@ -225,8 +249,8 @@ func (m *machine) silent(voter bool) string {
 	return fmt.Sprintf("%s does not answer: %s", m.Name, why)
 }
 
-// full returns the used part of a limit, of records or of memory.
-func (m *machine) full() float64 {
+// full returns the used fraction of the record limit or of the memory limit, whichever is higher.
+func (m *nodeState) full() float64 {
 	part := func(used, limit int64) float64 { return float64(used) / float64(max(limit, 1)) }
 	s := m.Status
 	if s.GetMemoryLimitBytes() == 0 { // a node of an earlier release
@@ -235,7 +259,7 @@ func (m *machine) full() float64 {
 	return max(part(s.GetRecords(), s.GetRecordsLimit()), part(s.GetMemoryBytes(), s.GetMemoryLimitBytes()))
 }
 
-// problem is something that is wrong, with what helps. Means and Helps are Markdown.
+// problem is a fault of the cluster, with its meaning and remedy. Means and Helps are Markdown.
 type problem struct {
 	What, Means, Helps string
 	Urgent             bool
@@ -250,7 +274,7 @@ func (c *states) problems() (found []problem) {
 	for i := range signs {
 		s := &signs[i]
 		for _, m := range c.machines {
-			if slices.Contains(lost, m.Name) { // a majority could remove it from the voters
+			if slices.Contains(lost, m.Name) { // already reported above, and the usual advice needs a quorum
 				continue
 			}
 			if s.sees == nil {
@@ -270,16 +294,16 @@ func (c *states) problems() (found []problem) {
 }
 
 // waits explains why a node is not ready.
-func (c *states) waits(m *machine, unready *sign, lost bool) (list []problem) {
+func (c *states) waits(m *nodeState, unready *sign, lost bool) (list []problem) {
 	for _, why := range m.Status.GetWaitingFor() {
 		if lost && noMajority.find.MatchString(why) {
-			continue // that has been said
+			continue // already reported as the lost quorum
 		}
 		p := problem{What: fmt.Sprintf("%s is not ready: %s", m.Name, why), Means: unready.means, Helps: unready.helps, Urgent: true}
 		for i := range sayings {
 			s := &sayings[i]
 			found := s.find.FindAllStringSubmatch(why, -1)
-			if found == nil { // the later ones say more
+			if found == nil { // after a match the loop goes on: later sayings are more specific
 				continue
 			}
 			var actual []string
@@ -298,7 +322,7 @@ func (c *states) waits(m *machine, unready *sign, lost bool) (list []problem) {
 	return list
 }
 
-// advice returns what helps, with actual names in the place of the example.
+// advice returns the remedy, with the actual names in place of the example.
 func (s *saying) advice(names []string) string {
 	if s.example == "" || len(names) == 0 {
 		return s.helps
@@ -320,7 +344,7 @@ func (c *states) lost() []string {
 	return absent
 }
 
-// absent returns the voters that do not answer, without one node.
+// absent returns the voters that do not answer, leaving out the voter whose name is the argument.
 func (c *states) absent(but string) (names []string) {
 	for _, m := range c.machines {
 		if m.Name != but && m.Status == nil && m.Member.GetVoter() {

@@ -19,7 +19,7 @@ var unseen = map[string]string{
 	"RevokdGossipKeys": "an increase", "RevokdGossipKeyWornOut": "a count since the key is in use", "RevokdClientCertificateEnding": "only metrics name clients",
 	"RevokdInsecure": "the setting is no state of the node, and the log repeats it", "RevokdPanic": "an increase",
 	"RevokdTokensInvalid": "a share over time", "RevokdTokenReused": "an increase",
-	"RevokdRedisRefused": "a note of the node says so",
+	"RevokdRedisRefused": "a note of the node says so", "RevokdProviderEventsMissed": "a note of the node says so",
 }
 
 // handbook returns the rows of a table in docs/operations, with the first column as it is between its backquotes.

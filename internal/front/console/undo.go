@@ -6,15 +6,16 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/revokd/revokd/internal/admission"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
 
-// undo names a rule that refuses new logins, so that exactly this rule can be taken back.
+// undo identifies a rule that rejects new logins, so that exactly this rule can be lifted or withdrawn.
 type undo struct {
 	Kind     revokdv1.RuleKind
-	Match    *revocation.Match // nil: the rule has no name
-	Records  []string          // from the list of blocks
+	Match    *revocation.Match // nil if the rule's claim values are not recorded
+	Records  []string          // the fingerprints of its records, from the page Blocks
 	Of       string            // whose rule it is, without ids: "a user"
 	Compared string
 	Below    int64
@@ -22,14 +23,14 @@ type undo struct {
 
 // button is the form that takes a rule back.
 type button struct {
-	Subject string // sealed, with the rule
+	Subject string // the encrypted subject, whose Undo field names the rule
 	Act     string
 	Text    string
-	Claim   string // of a threshold, which needs the one that remains
+	Claim   string // for a minimum version: its claim; the form then asks for the new minimum
 }
 
-// undoOf returns the rule that refuses a token. It returns nil if the rule cannot be taken back, or if the token does
-// not show its name, as when the claim is a list.
+// undoOf returns the undo for the rule that rejects a token. It returns nil if the rule cannot be undone, or if its
+// claim values cannot be derived from the token, as when a claim is an array.
 func undoOf(step *revokdv1.ExplainResponse_Step, claims *revocation.Claims) *undo {
 	found := step.GetFound()
 	if !refusesLogins(found) || step.GetActor() > 0 || claims == nil {
@@ -37,7 +38,8 @@ func undoOf(step *revokdv1.ExplainResponse_Step, claims *revocation.Claims) *und
 	}
 	values := map[string]revocation.Value{}
 	for _, name := range found.GetClaims() {
-		if values[name] = claims.Find(name); name == "iss" {
+		values[name] = claims.Find(name)
+		if name == "iss" {
 			values[name] = revocation.String(claims.Issuer())
 		}
 	}
@@ -48,14 +50,17 @@ func undoOf(step *revokdv1.ExplainResponse_Step, claims *revocation.Claims) *und
 	return &undo{Kind: found.GetKind(), Match: &m, Compared: found.GetCompared(), Below: found.GetBelow()}
 }
 
-// refusesLogins reports whether a rule is one of those in the list of blocks.
+// classes maps the kinds of rules that refuse tokens to their classes.
+var classes = map[revokdv1.RuleKind]revocation.Class{
+	revokdv1.RuleKind_RULE_KIND_BLOCK: revocation.ClassBlock, revokdv1.RuleKind_RULE_KIND_DENY: revocation.ClassDeny,
+	revokdv1.RuleKind_RULE_KIND_BELOW:         revocation.ClassBelow,
+	revokdv1.RuleKind_RULE_KIND_ISSUED_BEFORE: revocation.ClassIssuedBefore,
+}
+
+// refusesLogins reports whether a rule also rejects new logins. The page Blocks lists such rules.
 func refusesLogins(r *revokdv1.Rule) bool {
-	class := map[revokdv1.RuleKind]revocation.Class{
-		revokdv1.RuleKind_RULE_KIND_BLOCK: revocation.ClassBlock, revokdv1.RuleKind_RULE_KIND_DENY: revocation.ClassDeny,
-		revokdv1.RuleKind_RULE_KIND_BELOW: revocation.ClassBelow,
-	}[r.GetKind()]
 	shape := &revocation.Shape{Names: r.GetClaims(), Compared: r.GetCompared()}
-	return revocation.Rule{Class: class, Shape: shape}.Stands()
+	return revocation.Rule{Class: classes[r.GetKind()], Shape: shape}.Stands()
 }
 
 // act returns the act that takes the rule back.
@@ -75,27 +80,30 @@ func (u *undo) act() act {
 	}
 }
 
-// button returns the form for a rule that concerns a subject. Without one, the text says who may take it back.
+// button returns the form that undoes a rule. If the person may write but may not undo this rule, b is nil and instead
+// says who may.
 func (v *visit) button(s subject, u *undo) (b *button, instead string) {
 	a := u.act()
 	switch {
 	case !v.caller.Writes:
 		return nil, ""
 	case v.caller.Admin:
-	case a.Name == actWithdraw, u.Match == nil, !v.credential.Sees(*u.Match), v.forAllIssuers(*u.Match):
+	case a.Name == actWithdraw, u.Match == nil, !v.credential.Sees(*u.Match), v.forAllIssuers(*u.Match),
+		!v.may(admission.Unblock), !v.may(admission.Wide) && !v.cfg.Checker.Policy().Single(*u.Match):
 		return nil, "An administrator can take this back."
 	}
 	s.Undo = u
 	return &button{v.sealed("subject", s), a.Name, a.Text, u.Compared}, ""
 }
 
-// forAllIssuers reports whether a match lacks the issuer that the node would add for a writer.
+// forAllIssuers reports whether a match applies to all issuers. Only an administrator can undo such a rule, because the
+// node adds an issuer to the requests of other writers.
 func (v *visit) forAllIssuers(m revocation.Match) bool {
 	_, named := m.Get("iss")
 	return !named && !v.cfg.Checker.Policy().Together
 }
 
-// onlyBlock gives a subject the block that refuses it, for a form that names none.
+// onlyBlock sets s.Undo to the subject's only block, for a form that does not say which block to lift.
 func (v *visit) onlyBlock(s *subject) error {
 	f, err := v.look(*s)
 	if err != nil {
@@ -103,24 +111,27 @@ func (v *visit) onlyBlock(s *subject) error {
 	}
 	blocks := slices.DeleteFunc(f.Rules, func(r rule) bool { return r.undo == nil || r.undo.act().Name != actUnblock })
 	if len(blocks) != 1 {
-		return say("Nothing was done. Choose one of the blocks that this page shows, if there is any.")
+		return userError("Nothing was done. Choose one of the blocks that this page shows, if there is any.")
 	}
 	s.Undo = blocks[0].undo
 	return nil
 }
 
-// undoRequest makes the message that takes a rule back. A name is better than records: with it, the node also lifts
-// what it has noted for checks that know only a part of the name.
+// undoRequest builds the request that undoes a rule. It prefers claim values to record fingerprints: with the values,
+// the node also removes the auxiliary records for checks that have only some of the claims.
 func (v *visit) undoRequest(u *undo, p *plan) (*revokdv1.RehearseRequest, error) {
 	var match *revokdv1.Match
 	var who *revokdv1.Who
 	records := u.Records
-	if p.Whom = plain(u.Of + " whose name is not recorded"); u.Match != nil {
+	p.Whom = plain(u.Of + " whose name is not recorded")
+	if u.Match != nil {
 		match, who = v.target(*u.Match)
 		records, p.Whom = nil, v.subjectOf(*u.Match).Whom()
 	}
-	if p.Wide = false; p.Name == actUnblock { // a withdrawal has a second step anyway
-		if p.Wide = !strings.HasPrefix(u.Of, "a user"); u.Match != nil {
+	p.Wide = false
+	if p.Name == actUnblock { // a withdrawal needs no checkbox, because the API asks for a confirmation
+		p.Wide = !strings.HasPrefix(u.Of, "a user")
+		if u.Match != nil {
 			p.Wide = !v.cfg.Checker.Policy().Single(*u.Match)
 		}
 		m := &revokdv1.UnblockRequest{Match: match, Who: who, Records: records, Reason: p.Reason, Comment: p.Comment}
@@ -135,13 +146,14 @@ func (v *visit) undoRequest(u *undo, p *plan) (*revokdv1.RehearseRequest, error)
 	case err == nil && n < u.Below:
 		m.Remains = &revokdv1.WithdrawRequest_Below{Below: &revokdv1.Below{Claim: u.Compared, Value: n}}
 	default:
-		return nil, say(`Type the minimum that was right, as a whole number below ` + strconv.FormatInt(u.Below, 10) +
-			`, or "none".`)
+		return nil, userError(`Type the minimum that was right, as a whole number below ` +
+			strconv.FormatInt(u.Below, 10) + `, or "none".`)
 	}
 	return &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Withdraw{Withdraw: m}}, nil
 }
 
-// undone returns the heading after a rule was taken back, by what is true now. now is nil if that cannot be looked up.
+// undone returns the page heading after a rule was undone. now is the result of looking the subject up after the write,
+// or nil if that lookup failed.
 func (v *visit) undone(u *undo, now *finding) string {
 	stands := func(id string) bool {
 		f, err := revocation.ParseFingerprint(id)
@@ -155,7 +167,7 @@ func (v *visit) undone(u *undo, now *finding) string {
 	case u.Compared == "" && slices.ContainsFunc(u.Records, stands), now != nil && now.Later:
 		return "Still refused"
 	case u.Kind == revokdv1.RuleKind_RULE_KIND_BLOCK && now != nil && len(now.Questions) > 0:
-		// An id does not say whether the block of some tenant is that of the user's own.
+		// A user id alone does not show whether the block of some tenant applies to this user.
 		return "This block is gone. To check the login, name " + now.open()
 	case now == nil || now.State == stateUnsure || now.State == stateUnknown:
 		return "One rule is taken back, others may remain"

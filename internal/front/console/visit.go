@@ -3,37 +3,45 @@ package console
 import (
 	"bytes"
 	"cmp"
+	"errors"
+	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 
 	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/admission"
+	apirefusal "github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// The largest sizes of forms. The longest field is a sealed token. Strangers can only sign in.
+// Size limits of forms, in bytes. The longest field is an encrypted token. An unauthenticated visitor can only send the
+// sign-in form.
 const (
 	maxForm   = 160 << 10
 	maxSignIn = 4 << 10
 )
 
-// visit is a request of a person for a page.
+// visit is the state of one request for a page.
 type visit struct {
 	*Console
 	w http.ResponseWriter
 	r *http.Request
 
-	page       *page // nil if there is none
+	page       *page // nil if the URL names no page
 	caller     Caller
 	credential *access.Caller // nil if callers need none
 	known      bool           // caller is valid
-	// session: r carries the token of a session. Otherwise the certificate counts, or no credential is needed.
+	// session is true if r carries the token from a session cookie. Otherwise the person has a client certificate, or
+	// needs no credential.
 	session  bool
-	sealedIn session    // if session is set
-	form     url.Values // of a POST
-	status   int        // 0: 200
+	sealedIn session    // the content of the cookie, if session is true
+	form     url.Values // the fields of a POST
+	status   int        // HTTP status of the response; 0 means 200
 }
 
-// answer finds the person and the page.
+// answer authenticates the visitor and runs the page's handler.
 func (v *visit) answer() {
 	limit := int64(maxForm)
 	if v.page != nil && v.page.path == signInPath && v.r.Method == http.MethodPost {
@@ -53,12 +61,9 @@ func (v *visit) answer() {
 	case v.r.Method == http.MethodGet || v.r.Method == http.MethodHead:
 		err = v.page.get(v)
 	case v.r.Method == http.MethodPost && v.page.post != nil:
-		v.r.Body = http.MaxBytesReader(v.w, v.r.Body, limit)
-		if err = v.r.ParseForm(); err != nil {
-			err = say("The form could not be read: it is too long, or did not arrive whole.")
+		if v.form, err = v.readForm(limit); err != nil {
 			break
 		}
-		v.form = v.r.PostForm // the address has no fields, because it would be in logs and in the history of the browser
 		err = v.page.post(v)
 	default:
 		v.w.Header().Set("Allow", "GET, HEAD, POST")
@@ -70,13 +75,28 @@ func (v *visit) answer() {
 	}
 }
 
+// readForm returns the fields of a POST. They never come from the URL, which ends up in logs and the browser's history.
+func (v *visit) readForm(limit int64) (url.Values, error) {
+	req := server.RequestOf(v.r.Context())
+	req.Body.ReadCloser = http.MaxBytesReader(v.w, req.Body.ReadCloser, limit)
+	form, err := req.Body.Form()
+	switch {
+	case errors.Is(err, apirefusal.ErrOverload):
+		return nil, v.cfg.Server.Error(err, Path, "")
+	case err != nil:
+		return nil, userError(fmt.Sprintf("The form could not be read: it is too long, or did not arrive whole. "+
+			"It may have at most %d KiB.", limit>>10))
+	}
+	return form, nil
+}
+
 // home sends the browser to the first page.
 func (v *visit) home() error {
 	http.Redirect(v.w, v.r, Path+"/", http.StatusSeeOther)
 	return nil
 }
 
-// frame is what the layout shows around a page.
+// frame is the data of layout.html, which surrounds every page.
 type frame struct {
 	Menu          []item
 	Caller        Caller
@@ -99,10 +119,11 @@ func (v *visit) show(name string, data any) error {
 	}
 	if v.known {
 		for i, p := range v.menu {
-			if p.audit && !v.caller.Audits || p.write && !v.caller.Writes {
+			if p.audit && !v.caller.Audits || p.blocks && !v.may(admission.Block) && !v.may(admission.Unblock) {
 				continue
 			}
-			here := p == v.page || i == 0 && v.page != nil && v.page.menu == "" // pages without a place of their own follow a look-up
+			// Pages that are not in the menu highlight "Look up".
+			here := p == v.page || i == 0 && v.page != nil && v.page.menu == ""
 			f.Menu = append(f.Menu, item{Path: Path + p.path, Text: p.menu, Here: here})
 		}
 	}
@@ -114,31 +135,49 @@ func (v *visit) show(name string, data any) error {
 	if v.status != 0 {
 		v.w.WriteHeader(v.status)
 	}
-	_, _ = v.w.Write(b.Bytes()) // the browser may have gone away
+	_, _ = v.w.Write(b.Bytes()) // fails only if the browser has disconnected
 	return nil
 }
 
-// revocations calls the API in the name of the person.
+// revocations returns a client of the revocation API that acts as the person.
 func (v *visit) revocations() revokdv1connect.RevocationServiceClient {
-	return revokdv1connect.NewRevocationServiceClient(inside{v}, "http://node")
+	return revokdv1connect.NewRevocationServiceClient(localClient{v}, "http://node")
 }
 
-// cluster does the same for the methods about the cluster.
+// cluster returns a client of the cluster API that acts as the person.
 func (v *visit) cluster() revokdv1connect.ClusterServiceClient {
-	return revokdv1connect.NewClusterServiceClient(inside{v}, "http://node")
+	return revokdv1connect.NewClusterServiceClient(localClient{v}, "http://node")
 }
 
-// inside carries calls to the API in this process. They look as if the browser had sent them, with the token of the
-// session.
-type inside struct{ visit *visit }
+// localClient is an HTTP client that calls the API in this process. Its requests look as if the browser had sent them,
+// with the session's token.
+type localClient struct{ visit *visit }
 
-func (i inside) Do(r *http.Request) (*http.Response, error) {
+func (i localClient) Do(r *http.Request) (*http.Response, error) {
 	from := i.visit.r
 	r.TLS, r.RemoteAddr, r.Host, r.RequestURI = from.TLS, from.RemoteAddr, from.Host, r.URL.RequestURI()
 	if credential, ok := from.Header["Authorization"]; ok {
 		r.Header["Authorization"] = credential
 	}
-	a := answer{header: http.Header{}, status: http.StatusOK}
+	a := recorder{header: http.Header{}, status: http.StatusOK}
 	i.visit.cfg.Server.ServeHTTP(&a, r)
 	return a.response(r), nil
+}
+
+// recorder is an [http.ResponseWriter] that buffers the response to an in-process API call.
+type recorder struct {
+	header http.Header
+	status int
+	body   bytes.Buffer
+}
+
+func (a *recorder) Header() http.Header         { return a.header }
+func (a *recorder) WriteHeader(status int)      { a.status = status }
+func (a *recorder) Write(b []byte) (int, error) { return a.body.Write(b) }
+
+func (a *recorder) response(r *http.Request) *http.Response {
+	return &http.Response{
+		Status: http.StatusText(a.status), StatusCode: a.status, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
+		Header: a.header, Body: io.NopCloser(&a.body), ContentLength: int64(a.body.Len()), Request: r,
+	}
 }

@@ -7,29 +7,31 @@ import (
 	"unicode/utf8"
 )
 
-// cookie is a value that an application may read under a configured name.
+// cookie is a value that an application may read from the Cookie header under a name given in --gateway-cookie.
 type cookie struct {
-	suffix string // of the name of a chunk
-	number int    // of a chunk
+	suffix string // for a chunk of a split cookie: the suffix of its name, such as ".0"
+	number int    // the number in suffix
 	value  string
 }
 
-// readCookies appends the cookies that have a name. The chunks of a split cookie are joined, and get the suffix of the
-// first one. ok is false if nobody knows how the application joins them, as when two have one number.
+// readCookies appends to list the cookies in header that have this name. The chunks of a split cookie are joined, and
+// get the suffix of the first chunk. ok is false if the chunks are ambiguous, as when two have the same number.
 func readCookies(list []cookie, header, name string) (_ []cookie, ok bool) {
 	var chunks []cookie
 	readOn := false
 	for header != "" {
 		pair, rest, _ := strings.Cut(header, ";")
 		c, found := readCookie(pair, name)
-		switch header = rest; {
+		header = rest
+		switch {
 		case !found:
 		case hidesChunk(c, name):
 			return append(list[:0], c), false
 		case c.suffix != "":
 			chunks = append(chunks, c)
 		default:
-			// Python reads on to the closing quote. The first such value has all later ones in it.
+			// After an unbalanced quote, Python reads past the semicolon, so append the rest of the header. Once is
+			// enough: that value includes all later ones.
 			if !readOn && (strings.Count(pair, `"`)-strings.Count(pair, `\"`))%2 == 1 {
 				c.value, readOn = c.value+";"+rest, true
 			}
@@ -40,7 +42,7 @@ func readCookies(list []cookie, header, name string) (_ []cookie, ok bool) {
 		return list, true
 	}
 	slices.SortFunc(chunks, func(a, b cookie) int { return a.number - b.number })
-	if chunks[0].number == 1 && len(list) > 0 { // the first chunk has no number
+	if chunks[0].number == 1 && len(list) > 0 { // numbering starts at 1, so the unnumbered cookie is chunk 0
 		chunks = slices.Insert(chunks, 0, list...)
 		list = list[:0]
 	}
@@ -54,8 +56,8 @@ func readCookies(list []cookie, header, name string) (_ []cookie, ok bool) {
 	return append(list, cookie{suffix: chunks[0].suffix, value: joined.String()}), true
 }
 
-// hidesChunk reports whether a cookie and a chunk, or two chunks, have no semicolon between them. Some applications
-// also split at commas, and would join other values than the rest do.
+// hidesChunk reports whether c's value contains another cookie of this name, and either is a chunk of a split cookie.
+// That is ambiguous: applications that also split the header at commas would join different chunks than the others.
 func hidesChunk(c cookie, name string) bool {
 	for range maxTokens {
 		next, found := readCookie(c.value, name)
@@ -67,10 +69,10 @@ func hidesChunk(c cookie, name string) bool {
 	return true
 }
 
-// readCookie reads a part of the header between two semicolons.
+// readCookie looks for the named cookie in pair, one semicolon-separated part of the Cookie header.
 //
-// Applications read this header in many ways. Some accept commas and blanks between cookies, blanks around a name, or a
-// name in capital letters. Many decode escaped characters. The value therefore has everything after the name, decoded.
+// Applications parse this header in many ways. Some accept commas and spaces between cookies, spaces around a name, or
+// a name in upper case. Many decode escapes. The value is therefore everything after the name, unescaped.
 func readCookie(pair, name string) (c cookie, ok bool) {
 	pair = unescape(pair)
 	last := strings.LastIndexByte(pair, '=')
@@ -98,7 +100,7 @@ func chunkNumber(suffix string) (int, bool) {
 	return int(n), err == nil
 }
 
-// removal returns the value of Set-Cookie that removes a cookie.
+// removal returns the Set-Cookie value that deletes a cookie.
 func removal(name string) string {
 	text := name + "=; Max-Age=0; Path=/"
 	if lower := strings.ToLower(name); strings.HasPrefix(lower, "__host-") || strings.HasPrefix(lower, "__secure-") {
@@ -107,8 +109,8 @@ func removal(name string) string {
 	return text
 }
 
-// standsFor reports whether an application may take a text for a name of the same length. PHP turns dots, blanks and
-// brackets of a name into underscores.
+// standsFor reports whether an application may read text as name, which has the same length. Case is ignored, and PHP
+// turns dots, spaces and brackets in a name into underscores.
 func standsFor(text, name string) bool {
 	for i := range len(name) {
 		have, want := text[i], name[i]

@@ -5,23 +5,24 @@ import (
 	"strings"
 )
 
-// algs are the forms of "alg" with its quotes in base64. The header of every token has one of them.
+// algs are the base64 encodings of `"alg"` at its three possible alignments. Every JWT header contains one of them.
 var algs = [...]string{"JhbGci", "ImFsZy", "iYWxnI"}
 
-// dropped matches what applications and libraries are known to remove from a credential.
+// dropped matches the substrings that applications and libraries are known to strip from a credential.
 var dropped = regexp.MustCompile(`(?i:bearer|token|jwt)|\\[nrt]|[^A-Za-z0-9]+`)
 
-// endOfString matches the end of a string in JSON.
 var endOfString = regexp.MustCompile(`"[,:]`)
 
-// apart is put between texts whose marks do not add up.
+// apart is inserted between pieces of text so that [damaged] does not combine characters from both into one token. It
+// looks like the end of a JSON string (endOfString), where damaged splits its input.
 const apart = `",`
 
-// damaged reports whether a text could become a JWT if something were removed from it. The text has no whole token.
+// damaged reports whether text, which contains no intact token, could become a JWT if characters were removed from it.
+// An attacker could otherwise pad a revoked token so that only the application recognizes it.
 //
-// Applications remove blanks, quotes, or every "Bearer ", and no list of such fillers is complete. But removing keeps
-// the order of the rest. So a text is damaged if it has the marks of a token in their order, whatever is between them.
-// An opaque token has too few dots for that, or its parts are too short.
+// Applications strip spaces, quotes, or every "Bearer ", and no list of such fillers is complete. But stripping keeps
+// the order of the remaining characters. So text is damaged if the characters that every JWT has occur in it as a
+// subsequence. An opaque token has too few dots for that, or its segments are too short.
 func damaged(text string) bool {
 	for _, alg := range algs {
 		if _, ok := behind(text, alg); !ok {
@@ -30,7 +31,7 @@ func damaged(text string) bool {
 		if strings.Contains(dropped.ReplaceAllString(text, ""), alg) { // a token in JSON (RFC 7515, 7.2) has no dots
 			return true
 		}
-		for _, part := range endOfString.Split(text, -1) { // the strings of a long document have every mark somewhere
+		for _, part := range endOfString.Split(text, -1) { // per JSON string, or long JSON would match by chance
 			if rest, ok := behind(part, alg+".e"); ok && hasPayloadAndSignature(rest) {
 				return true
 			}
@@ -39,7 +40,8 @@ func damaged(text string) bool {
 	return false
 }
 
-// hasPayloadAndSignature looks for the marks that follow the first character of a payload.
+// hasPayloadAndSignature reports whether text, which follows the "e" that starts a JWT payload, contains in this order,
+// with any gaps: two base64 characters that complete the start of a JSON object, a dot, and a signature's length.
 func hasPayloadAndSignature(text string) bool {
 	const shortestSignature = 43
 	for _, second := range []byte("yw") {
@@ -52,7 +54,7 @@ func hasPayloadAndSignature(text string) bool {
 	return false
 }
 
-// behind returns the text that follows these characters, if the text has them in this order.
+// behind matches characters as a subsequence of text, and returns the rest of text after the last one.
 func behind(text, characters string) (rest string, ok bool) {
 	for i := range len(characters) {
 		at := strings.IndexByte(text, characters[i])

@@ -11,6 +11,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/internal/connectapi"
 	"github.com/revokd/revokd/internal/service"
 	envoy "github.com/revokd/revokd/proto/revokd/envoy/v1"
 )
@@ -18,28 +19,30 @@ import (
 // EnvoyPath is the method Check of Envoy's service ext_authz. Istio and the Gateway API use it too.
 const EnvoyPath = "/envoy.service.auth.v3.Authorization/Check"
 
-// maxEnvoyRequest has room for headers, and for a body if Envoy is told to send it.
+// maxEnvoyRequest is the size limit of a request. It has room for the headers, and for a body if Envoy is configured to
+// send it.
 const maxEnvoyRequest = 1 << 20
 
-// strangerKey is the context key for the result of [Gateway.stranger].
-type strangerKey struct{}
+// untrustedKey is the context key for the result of [Gateway.untrusted].
+type untrustedKey struct{}
 
 func (g *Gateway) envoyHandler() http.HandlerFunc {
 	h := connect.NewUnaryHandlerSimple(EnvoyPath, g.checkEnvoy,
-		connect.WithReadMaxBytes(maxEnvoyRequest), connect.WithCompression("gzip", nil, nil))
+		connect.WithReadMaxBytes(maxEnvoyRequest), connect.WithCompression("gzip", nil, nil),
+		connectapi.ForeignCodecs())
 	return func(w http.ResponseWriter, r *http.Request) {
 		defer g.time(time.Now())
-		h.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), strangerKey{}, g.stranger(r))))
+		h.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), untrustedKey{}, g.untrusted(r))))
 	}
 }
 
-// causeMode is the cause of Unknown if Envoy names a mode that does not exist.
+// causeMode is the cause reported with an Unknown verdict if Envoy's configuration names a [mode] that does not exist.
 const causeMode = "mode"
 
 func (g *Gateway) checkEnvoy(ctx context.Context, m *envoy.CheckRequest) (*envoy.CheckResponse, error) {
 	name := cmp.Or(m.GetAttributes().GetContextExtensions()["revokd"], "check")
 	at := slices.IndexFunc(paths[:], func(p string) bool { return path.Base(p) == name })
-	if at < 0 { // an error would let the request pass where Envoy has failure_mode_allow
+	if at < 0 { // deny explicitly: with failure_mode_allow, Envoy would let the request pass on a gRPC error
 		d := decision{answer: service.Unknown, cause: causeMode}
 		g.count(d)
 		return g.envoyAnswer(d), nil
@@ -60,21 +63,22 @@ func (g *Gateway) checkEnvoy(ctx context.Context, m *envoy.CheckRequest) (*envoy
 	for _, h := range sent.GetHeaderMap().GetHeaders() {
 		add(h.GetKey(), h.GetValue()+string(h.GetRawValue())) // one of them is empty
 	}
-	q := question{mode: mode(at), stranger: ctx.Value(strangerKey{}) != false}
+	q := question{mode: mode(at), untrusted: ctx.Value(untrustedKey{}) != false}
 	for p := range values {
 		q.add(part(p), values[p]...)
 	}
 	return g.envoyAnswer(g.judge(ctx, &q)), nil
 }
 
-// replace is the action of Envoy that overwrites a header of the client.
+// replace is Envoy's header action OVERWRITE_IF_EXISTS_OR_ADD, which overwrites a header that the client has sent.
 const replace = 2
 
 func envoyHeader(name, value string) *envoy.HeaderOption {
 	return &envoy.HeaderOption{Header: &envoy.Header{Key: name, Value: value}, AppendAction: replace}
 }
 
-// envoyAnswer converts a decision. A refusal needs a status, because Envoy would otherwise answer 403, which is final.
+// envoyAnswer converts a decision to Envoy's response. A denial needs an explicit HTTP status, because Envoy's default
+// is 403, after which clients neither log in again nor retry.
 func (g *Gateway) envoyAnswer(d decision) *envoy.CheckResponse {
 	m := &envoy.CheckResponse{Status: &envoy.Status{}}
 	switch status, user := forms[d.answer].status, g.settings.UserHeader; {

@@ -13,25 +13,25 @@ import (
 	"unicode/utf8"
 )
 
-// Limits of a search. A text beyond one of them is refused.
+// Limits of a search. A request that exceeds one is rejected.
 const (
 	maxTokens     = 8        // in one request
-	maxLookalikes = 32       // false beginnings of a header in one text
-	maxInflated   = 64 << 10 // bytes of the compressed values of one request
+	maxLookalikes = 32       // substrings of one value that only look like the start of a JWT
+	maxInflated   = 64 << 10 // decompressed bytes in one request
 )
 
 const (
-	shortestToken = 60 // with a signature; it alone has 43 characters
-	maxWraps      = 2  // Rails and gorilla/securecookie use base64 twice
-	maxEscapes    = 3  // JSON in a quoted cookie, which is escaped as a URL
+	shortestToken = 60 // characters of a signed JWT; the signature alone has 43
+	maxWraps      = 2  // layers of base64; Rails and gorilla/securecookie use two
+	maxEscapes    = 3  // layers of escapes: JSON in a quoted cookie that is URL-encoded
 )
 
-// search finds the JWTs in the texts of one request. Applications differ in where they look: some take the text behind
-// a blank, and others all from the eighth character on. So the search looks everywhere for the part that only the
-// issuer can change: a header in base64 that is a JSON object with alg.
+// search finds the JWTs in the header values of one request. Applications differ in where they look: some take
+// everything after a space, others everything from the eighth character on. So the search looks everywhere for the part
+// that only the issuer can change: a JOSE header, which is a base64 JSON object with "alg".
 type search struct {
 	tokens   []found
-	refused  bool // a text has a damaged token, or is beyond a limit
+	refused  bool // a value has an obfuscated token (see [damaged]), or exceeds a limit
 	inflated int
 }
 
@@ -40,7 +40,7 @@ type found struct {
 	wrapped bool // the token was inside base64
 }
 
-// in searches a text that stood in so many layers of base64.
+// in searches text for tokens. wraps is the number of base64 layers that were decoded to get text.
 func (s *search) in(text string, wraps int) {
 	for range maxEscapes {
 		text = unescape(text)
@@ -49,13 +49,15 @@ func (s *search) in(text string, wraps int) {
 	if s.refused || len(rest) < shortestToken {
 		return
 	}
-	if s.refused = damaged(rest); wraps == maxWraps {
+	s.refused = damaged(rest)
+	if wraps == maxWraps {
 		return
 	}
 	for run := range strings.FieldsFuncSeq(rest, notBase64) {
 		s.unwrap(run, wraps+1)
 	}
-	// Lenient decoders skip foreign characters. No framework writes these, so a token that needs that is damaged.
+	// Lenient base64 decoders skip invalid characters. No framework writes such characters, so a token that only
+	// appears after skipping them counts as damaged.
 	if joined := strings.Map(onlyBase64, rest); len(joined) < len(rest) {
 		lenient := search{inflated: s.inflated}
 		lenient.unwrap(joined, wraps+1)
@@ -67,8 +69,8 @@ func (s *search) in(text string, wraps int) {
 	}
 }
 
-// take notes the tokens that stand in a text as they are, and returns the text without their headers and payloads. An
-// encrypted token cannot be judged, and is only left out.
+// take records the tokens that appear literally in text, and returns text without their headers and payloads. An
+// encrypted token (JWE) cannot be checked, and is only removed.
 func (s *search) take(text string, wrapped bool) (rest string) {
 	lookalikes, taken := 0, 0
 	for at := 0; at+3 <= len(text) && !s.refused; at++ {
@@ -83,7 +85,7 @@ func (s *search) take(text string, wrapped bool) (rest string) {
 		signed, encrypted := readHeader(parts[0])
 		end := at + len(run)
 		switch {
-		case signed: // a fourth part is the signature of a cookie
+		case signed: // take three segments; a fourth would be the signature of a signed cookie
 			s.tokens = append(s.tokens, found{strings.Join(parts[:min(3, len(parts))], "."), wrapped})
 			end = at + len(strings.Join(parts[:min(2, len(parts))], "."))
 		case encrypted && len(parts) == 5:
@@ -94,12 +96,12 @@ func (s *search) take(text string, wrapped bool) (rest string) {
 		}
 		if end > taken {
 			rest, taken = rest+text[taken:max(at, taken)]+apart, end
-			if signed && len(parts) > 2 { // a long signature has most marks of a damaged token by chance
+			if signed && len(parts) > 2 { // set the signature apart, or its random text could help to match [damaged]
 				taken += len(".") + len(parts[2])
 				rest += text[end:taken] + apart
 			}
 		}
-		if signed { // the payload is searched too, because it may be the header of another token
+		if signed { // skip only the header: the payload may itself be the header of another token
 			at += len(parts[0])
 		}
 		s.refused = len(s.tokens) > maxTokens || lookalikes > maxLookalikes
@@ -107,14 +109,15 @@ func (s *search) take(text string, wrapped bool) (rest string) {
 	return rest + text[taken:]
 }
 
-// unwrap searches what a run of base64 stands for. A prefix such as "base64-" hides where its groups of four begin.
+// unwrap decodes a run of base64 characters and searches the result. It tries all four alignments, because a prefix
+// such as "base64-" hides where the encoding starts.
 func (s *search) unwrap(run string, wraps int) {
 	for skip := 0; skip < 4 && len(run)-skip >= shortestToken && !s.refused; skip++ {
 		b := decode(run[skip:])
 		if b[0] == 0x78 { // the first byte of zlib, with which Flask and Django compress their cookies
 			b = append(b, s.inflate(b)...)
 		}
-		// Only text is searched. Random bytes would look like a damaged token now and then.
+		// Search only runs of valid UTF-8. Random bytes would occasionally look like an obfuscated token.
 		for len(b) >= shortestToken && !s.refused {
 			end := 0
 			for end < len(b) {
@@ -137,8 +140,9 @@ func (s *search) inflate(b []byte) []byte {
 	if err != nil {
 		return nil
 	}
-	text, _ := io.ReadAll(io.LimitReader(r, int64(maxInflated-s.inflated+1))) // what precedes an error is searched
-	if s.inflated += len(text); s.inflated > maxInflated {
+	text, _ := io.ReadAll(io.LimitReader(r, int64(maxInflated-s.inflated+1))) // partial output is searched too
+	s.inflated += len(text)
+	if s.inflated > maxInflated {
 		s.refused = true
 	}
 	return text
@@ -165,13 +169,14 @@ func decode(run string) []byte {
 	return b
 }
 
-// opensObject reports whether "e" and two more characters of base64 stand for a brace and a quote, or white space.
+// opensObject reports whether the base64 characters 'e', second and third encode the start of a JSON object: a brace,
+// followed by a quote or white space.
 func opensObject(second, third byte) bool {
 	return second == 'y' && ('I' <= third && third <= 'L' || 'A' <= third && third <= 'D') ||
 		second == 'w' && ('k' <= third && third <= 'r' || '0' <= third && third <= '3')
 }
 
-// readHeader says which kind of token has this header, if any.
+// readHeader reports whether run is the base64 header of a signed token (JWS) or of an encrypted one (JWE).
 func readHeader(run string) (signed, encrypted bool) {
 	b := decode(run)
 	var header struct{ Alg, Enc json.RawMessage }
@@ -181,8 +186,8 @@ func readHeader(run string) (signed, encrypted bool) {
 	return header.Enc == nil, header.Enc != nil
 }
 
-// escaped matches a character in the notation of URLs, of JSON, or of quoted cookies (RFC 2109). Readers disagree about
-// a backslash before a letter, so it stays, and damages a token.
+// escaped matches an escape sequence of URLs, of JSON, or of quoted cookies (RFC 2109). Parsers disagree about a
+// backslash before a letter, so that is not decoded, and a token that contains one is rejected as [damaged].
 var escaped = regexp.MustCompile(`%[0-9a-fA-F]{2}|\\u[0-9a-fA-F]{4}|\\[0-7]{3}|\\[^a-zA-Z]`)
 
 func unescape(text string) string {
@@ -190,7 +195,7 @@ func unescape(text string) string {
 		return text
 	}
 	return escaped.ReplaceAllStringFunc(text, func(e string) string {
-		var c uint64 // the expression has checked the digits
+		var c uint64 // ParseUint cannot fail: the regexp has checked the digits
 		switch {
 		case e[0] == '%':
 			c, _ = strconv.ParseUint(e[1:], 16, 8)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/testkit/sweep"
 	envoyv1 "github.com/revokd/revokd/proto/revokd/envoy/v1"
 )
 
@@ -144,7 +145,7 @@ func TestOpaque(t *testing.T) {
 		_, _ = source.Read(b) // never fails
 		return urlBase64(string(b))
 	}
-	for range 40 {
+	for range sweep.Size(t, 8, 40) {
 		for _, text := range []string{
 			random(32), random(3000), "ya29." + random(200), "v4.local." + random(400) + "." + random(40),
 			"SG." + random(16) + "." + random(32), "1." + random(40) + "." + random(900), random(900) + "." + random(4) + "." + random(20),
@@ -230,7 +231,7 @@ func (f *fixture) askEnvoy(mode string, headers ...string) string {
 		sent.Headers = append(sent.Headers, &envoyv1.Header{Key: headers[i], RawValue: []byte(headers[i+1])})
 	}
 	res, err := f.checkEnvoy(
-		context.WithValue(f.Context(), strangerKey{}, false),
+		context.WithValue(f.Context(), untrustedKey{}, false),
 		&envoyv1.CheckRequest{Attributes: &envoyv1.Attributes{
 			ContextExtensions: map[string]string{
 				"revokd": mode,

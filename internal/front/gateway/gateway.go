@@ -11,7 +11,7 @@ import (
 	"github.com/revokd/revokd/internal/service"
 )
 
-// The paths. Envoy appends the path of the client, and Caddy its query.
+// The URL paths, one for each mode. Envoy appends the client's path to them, and Caddy the client's query.
 const (
 	CheckPath   = "/gateway/check"
 	RequirePath = "/gateway/require"
@@ -26,10 +26,10 @@ const (
 	modeCheck   mode = iota // those without a JWT
 	modeRequire             // no others
 	modeRenew               // those without a JWT, or with an expired one
-	modeOpen                // those without a JWT, or with a genuine one while the view is missing or too old
+	modeOpen                // as modeCheck, plus validly signed JWTs while revocation data is stale or not ready
 )
 
-// paths has the path of each mode.
+// paths holds the URL path of each [mode], indexed by mode.
 var paths = [...]string{CheckPath, RequirePath, RenewPath, OpenPath}
 
 // Gateway answers proxies. It is also the collector of its metrics.
@@ -37,7 +37,7 @@ type Gateway struct {
 	settings Settings
 	checker  *service.Checker
 
-	cookies, parameters, origins []string // the lists of the settings
+	cookies, parameters, origins []string // parsed from settings
 
 	*counters
 }
@@ -61,10 +61,13 @@ func (g *Gateway) Routes() []server.Route {
 			Path: path, Subtree: true, Open: server.Proxy, Lean: http.MethodGet, Handler: g.handler(mode(m)),
 		})
 	}
-	return append(list, server.Route{Path: EnvoyPath, Open: server.Proxy, Handler: g.envoyHandler()})
+	return append(list, server.Route{
+		Path: EnvoyPath, Open: server.Proxy, MaxBody: maxEnvoyRequest, Handler: g.envoyHandler(),
+	})
 }
 
-// Intercept implements [server.Interceptor]. It refuses a proxy that would take a page for the answer to its question.
+// Intercept implements [server.Interceptor]. It answers 421 to a misconfigured proxy that asks / or a health endpoint,
+// because the proxy would take their 200 as permission for every request.
 func (g *Gateway) Intercept(w http.ResponseWriter, r *http.Request) bool {
 	if path := r.URL.Path; path != "/" && path != "/healthz" && path != "/readyz" {
 		return false
@@ -83,11 +86,12 @@ func (g *Gateway) handler(m mode) http.HandlerFunc {
 		defer g.time(time.Now())
 		h := w.Header()
 		if r.ContentLength != 0 && r.ProtoMajor == 1 {
-			// Proxies send the length of a body that they keep. Go would wait for it before it answers.
+			// Some proxies send the client's Content-Length but not the body. net/http would wait for the body before
+			// it responds.
 			_ = http.NewResponseController(w).EnableFullDuplex() // HTTP/1 supports it
 			h["Connection"] = closing
 		}
-		q := question{mode: m, stranger: g.stranger(r), urls: r.URL.RawQuery}
+		q := question{mode: m, untrusted: g.untrusted(r), urls: r.URL.RawQuery}
 		for p, name := range headerOf {
 			q.add(part(p), r.Header[name]...)
 		}
@@ -100,7 +104,8 @@ func (g *Gateway) handler(m mode) http.HandlerFunc {
 	}
 }
 
-// stranger reports whether the sender may not vouch for a token: it is neither on this machine nor has a certificate.
-func (g *Gateway) stranger(r *http.Request) bool {
+// untrusted reports whether --gateway-verified is set, so that the proxy is relied on to verify tokens, but the sender
+// of r cannot be trusted with that: it is not on loopback and has no client certificate.
+func (g *Gateway) untrusted(r *http.Request) bool {
 	return g.settings.Verified && !access.Sender{TLS: r.TLS}.Certified() && !access.AddrOf(r.RemoteAddr).IsLoopback()
 }

@@ -391,7 +391,7 @@ func TestAfter(t *testing.T) {
 	asked := &envoyv1.CheckRequest{Attributes: &envoyv1.Attributes{Request: &envoyv1.Request{Http: &envoyv1.HttpRequest{
 		HeaderMap: &envoyv1.HeaderMap{Headers: []*envoyv1.Header{{Key: "authorization", Value: bearer}, {Key: "revokd-after", Value: "a"}, {Key: "revokd-after", RawValue: []byte("b")}}},
 	}}}}
-	res, err := f.checkEnvoy(context.WithValue(t.Context(), strangerKey{}, false), asked)
+	res, err := f.checkEnvoy(context.WithValue(t.Context(), untrustedKey{}, false), asked)
 	if err != nil || res.GetDeniedResponse().GetStatus().GetCode() != http.StatusServiceUnavailable {
 		t.Errorf("Envoy: %v %v", res, err)
 	}

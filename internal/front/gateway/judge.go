@@ -12,67 +12,68 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// decision is the answer to a question.
+// decision is the result of checking a request.
 type decision struct {
-	answer     service.Status // or required, or unchecked
-	cause      string         // of Unknown
+	answer     service.Status // may also be one of the gateway's own values, required and unchecked
+	cause      string         // why the answer is Unknown
 	user       string
 	deadCookie string   // the name of a cookie that the browser should remove
-	origin     []string // the origin of the request, if its pages may read a refusal with cookies
+	origin     []string // the request's Origin if --gateway-origins lists it; for the CORS headers
 }
 
-// weight orders the answers. A request with several tokens gets the heaviest one, because the application may take any.
-// So a token that nobody can judge does not hide a revoked one.
+// weight ranks the answers by severity. A request with several tokens gets the most severe one, because the application
+// may use any of them. So a token with an unknown verdict does not hide a revoked one.
 var weight = [len(forms)]uint8{
 	service.NoToken: 0, service.Active: 1, unchecked: 2, service.Unknown: 3, service.Expired: 4, service.Invalid: 5,
 	service.Revoked: 6,
 }
 
-// trial is the work on one question.
-type trial struct {
+type evaluation struct {
 	decision
 	question question
 	checker  *service.Checker
 	settings *Settings
 	search   search
-	count    int // of the tokens that were judged
+	count    int // number of tokens checked so far
 }
 
-// ended is a context in which nothing waits.
+// ended is a canceled context, for checks that must not wait.
 var ended = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx
 }()
 
-// judge decides about a request.
+// judge checks every token in a request, and returns the combined decision.
 func (g *Gateway) judge(ctx context.Context, q *question) decision {
-	t := trial{decision: decision{answer: service.NoToken}, question: *q, checker: g.checker, settings: &g.settings}
+	e := evaluation{
+		decision: decision{answer: service.NoToken}, question: *q, checker: g.checker, settings: &g.settings,
+	}
 	if q.authorizations > 1 {
-		t.note(service.Invalid)
+		e.note(service.Invalid)
 	} else {
-		t.examine(ctx, q.authorization, true)
+		e.examine(ctx, q.authorization, true)
 	}
 	for _, name := range g.cookies {
-		t.examineCookies(ctx, name)
+		e.examineCookies(ctx, name)
 	}
 	for pair := range strings.SplitSeq(q.urls, "&") {
-		t.examine(ctx, g.parameterValue(pair), false)
+		e.examine(ctx, g.parameterValue(pair), false)
 	}
-	t.examine(ctx, q.protocols, false)
-	if t.answer == service.NoToken && q.mode == modeRequire {
-		t.answer = required
+	e.examine(ctx, q.protocols, false)
+	if e.answer == service.NoToken && q.mode == modeRequire {
+		e.answer = required
 	}
 	if i := slices.Index(g.origins, q.origin); i >= 0 {
-		t.origin = g.origins[i : i+1]
+		e.origin = g.origins[i : i+1]
 	}
-	g.count(t.decision)
-	return t.decision
+	g.count(e.decision)
+	return e.decision
 }
 
-// note lets an answer count for the request, and returns it.
-func (t *trial) note(answer service.Status) service.Status {
-	t.answer = heavier(t.answer, answer)
+// note merges answer into the request's decision, and returns answer.
+func (e *evaluation) note(answer service.Status) service.Status {
+	e.answer = heavier(e.answer, answer)
 	return answer
 }
 
@@ -83,81 +84,84 @@ func heavier(a, b service.Status) service.Status {
 	return a
 }
 
-// examineCookies judges the cookies that have a name. A browser would send a dead one for ever, so it is removed.
-func (t *trial) examineCookies(ctx context.Context, name string) {
+// examineCookies checks the cookies with this name. It marks a cookie with a rejected token for deletion, because the
+// browser would otherwise keep sending it.
+func (e *evaluation) examineCookies(ctx context.Context, name string) {
 	var room [2]cookie
-	list, ok := readCookies(room[:0], t.question.cookies, name)
+	list, ok := readCookies(room[:0], e.question.cookies, name)
 	for _, c := range list {
-		if t.search.refused { // by another text, so nothing can be said about this one
+		if e.search.refused { // an earlier value ended the search, so this cookie is unchecked
 			return
 		}
 		answer := service.Invalid
 		if ok {
-			answer = t.examine(ctx, c.value, false)
+			answer = e.examine(ctx, c.value, false)
 		}
-		// An expired token may share its cookie with the refresh token that renews it.
+		// Do not delete a cookie that may hold more than the expired token: it could have the refresh token too.
 		shared := answer == service.Expired && (strings.Contains(c.value, ",") ||
-			slices.ContainsFunc(t.search.tokens, func(f found) bool { return f.wrapped }))
-		if weight[t.note(answer)] >= weight[service.Expired] && !shared && t.deadCookie == "" {
-			t.deadCookie = name + c.suffix
+			slices.ContainsFunc(e.search.tokens, func(f found) bool { return f.wrapped }))
+		if weight[e.note(answer)] >= weight[service.Expired] && !shared && e.deadCookie == "" {
+			e.deadCookie = name + c.suffix
 		}
 	}
 }
 
-// examine judges every token in a text, and returns the heaviest answer. header says that the text is Authorization,
-// which has at most one token, and one of a configured issuer.
-func (t *trial) examine(ctx context.Context, text string, header bool) service.Status {
-	if text == "" || t.search.refused {
+// examine checks every token in text, and returns the most severe answer. If header is true, text is the Authorization
+// header. That may hold only one token, whose issuer must be configured unless --gateway-other-issuers is set.
+func (e *evaluation) examine(ctx context.Context, text string, header bool) service.Status {
+	if text == "" || e.search.refused {
 		return service.NoToken
 	}
-	answer := t.check(ctx, service.Text{Value: text})
+	answer := e.check(ctx, service.Text{Value: text})
 	if answer != service.NoToken {
 		return answer
 	}
-	before := len(t.search.tokens)
-	t.search.in(text, 0)
-	tokens := t.search.tokens[before:]
-	if t.search.refused || header && len(tokens) > 1 {
-		return t.note(service.Invalid)
+	before := len(e.search.tokens)
+	e.search.in(text, 0)
+	tokens := e.search.tokens[before:]
+	if e.search.refused || header && len(tokens) > 1 {
+		return e.note(service.Invalid)
 	}
 	for _, f := range tokens {
-		// An application that removes this word reads another payload, and so perhaps another issuer.
+		// A token of an unconfigured issuer may be ignored, but not if it contains "bearer": an application that strips
+		// that word reads a different payload, and so perhaps a configured issuer.
 		doubtful := strings.Contains(strings.ToLower(f.raw), "bearer")
-		others := (!header || f.wrapped || t.settings.OtherIssuers) && !doubtful
-		answer = heavier(answer, t.check(ctx, service.Text{Value: f.raw, Found: true, OtherIssuers: others}))
+		others := (!header || f.wrapped || e.settings.OtherIssuers) && !doubtful
+		answer = heavier(answer, e.check(ctx, service.Text{Value: f.raw, Found: true, OtherIssuers: others}))
 	}
 	return answer
 }
 
-// check asks the service about a text.
-func (t *trial) check(ctx context.Context, text service.Text) service.Status {
-	text.Verified, text.Stranger = t.settings.Verified, t.question.stranger
-	q, waits := service.Question{Text: text, After: t.question.after, NoWait: t.count > 0}, ctx
-	if t.question.mode == modeOpen { // a client that can make the proxy wait can make it see an outage
+// check runs one check on the service, applies the mode, and merges the answer into the decision.
+func (e *evaluation) check(ctx context.Context, text service.Text) service.Status {
+	text.Verified, text.Stranger = e.settings.Verified, e.question.untrusted
+	q, waits := service.Question{Text: text, After: e.question.after, NoWait: e.count > 0}, ctx
+	if e.question.mode == modeOpen { // never wait: a client could provoke a timeout and so fail open
 		q.After, waits = nil, ended
 	}
-	a := t.checker.Check(waits, q)
+	a := e.checker.Check(waits, q)
 	if a.Status == service.NoToken {
 		return a.Status
 	}
-	if t.count++; t.count > maxTokens {
-		t.search.refused = true
-		return t.note(service.Invalid)
+	e.count++
+	if e.count > maxTokens {
+		e.search.refused = true
+		return e.note(service.Invalid)
 	}
-	if a.Token != nil {
+	if a.Verified() {
 		server.MarkAuthenticated(ctx)
-		if t.answer == service.NoToken {
-			t.user = a.Token.User
+		if e.answer == service.NoToken && e.settings.UserHeader != "" {
+			e.user = a.User()
 		}
 	}
 	switch cause := a.Verdict.Cause; {
-	case t.question.mode == modeRenew && errors.Is(a.Err, token.ErrExpired):
+	case e.question.mode == modeRenew && errors.Is(a.Err, token.ErrExpired):
 		return service.NoToken
-	case t.question.mode == modeOpen && a.Status == service.Unknown &&
+	case e.question.mode == modeOpen && a.Status == service.Unknown &&
 		(cause == revocation.CauseNotReady || cause == revocation.CauseStale):
-		return t.note(unchecked) // only these causes do not depend on what the client has sent
+		return e.note(unchecked) // fail open only for these causes, which a client cannot provoke
 	case a.Status == service.Unknown:
-		t.cause = a.Cause
+		e.cause = a.Cause
 	}
-	return t.note(a.Status)
+	return e.note(a.Status)
 }

@@ -4,27 +4,28 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
+	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/service"
 )
 
-// counters count and time the answers. A request may have several tokens or none, so answers are not checks.
+// counters holds the gateway's metrics. They count requests, not checks: a request may have several tokens or none.
 type counters struct {
-	answers *prometheus.CounterVec
-	plain   [len(forms)]prometheus.Counter // for the answers without a cause
-	seconds prometheus.Histogram
+	answers *meter.CounterVec
+	plain   [len(forms)]*meter.Counter // the series of answers with an empty cause label, looked up in advance
+	seconds *meter.Histogram
 	timedAt atomic.Int64 // when an answer was last timed, in Unix nanoseconds
 }
 
 func newCounters() *counters {
-	c := &counters{answers: prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "revokd_gateway_answers_total", Help: "Answers to gateways, and the cause of unknown.",
-	}, []string{"answer", "cause"}), seconds: prometheus.NewHistogram(prometheus.HistogramOpts{
-		Name: "revokd_gateway_answer_seconds", Help: "Time from a gateway's question to its answer, of 100 a second.",
-		Buckets: append([]float64{1e-5, 2.5e-5, 5e-5, 1e-4, 2.5e-4, 5e-4},
-			.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 10),
-	})}
+	c := &counters{
+		answers: meter.NewCounterVec("revokd_gateway_answers_total",
+			"Answers to gateways, and the cause of unknown.", "answer", "cause"),
+		seconds: meter.NewHistogram("revokd_gateway_answer_seconds",
+			"Time from a gateway's question to its answer, of 100 a second.",
+			[]float64{
+				1e-5, 2.5e-5, 5e-5, 1e-4, 2.5e-4, 5e-4, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 10,
+			}),
+	}
 	for a := service.Active; a <= unchecked; a++ {
 		c.plain[a] = c.answers.WithLabelValues(forms[a].word[0], "")
 	}
@@ -39,7 +40,7 @@ func (c *counters) count(d decision) {
 	}
 }
 
-// timeEvery is the shortest time between two answers that are timed. Timing takes longer than some answers do.
+// timeEvery is the minimum interval between latency samples. Recording one costs more than some answers do.
 const timeEvery = 10 * time.Millisecond
 
 func (c *counters) time(began time.Time) {
@@ -49,11 +50,8 @@ func (c *counters) time(began time.Time) {
 	}
 }
 
-// Describe implements [prometheus.Collector].
-func (c *counters) Describe(ch chan<- *prometheus.Desc) { prometheus.DescribeByCollect(c, ch) }
-
-// Collect implements [prometheus.Collector].
-func (c *counters) Collect(ch chan<- prometheus.Metric) {
-	c.answers.Collect(ch)
-	c.seconds.Collect(ch)
+// Collect implements [meter.Collector].
+func (c *counters) Collect(p *meter.Page) {
+	c.answers.Collect(p)
+	c.seconds.Collect(p)
 }

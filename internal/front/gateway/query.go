@@ -6,26 +6,27 @@ import (
 	"unicode"
 )
 
-// usualParameters are the names under which gateways and frameworks take a token from a URL, as [letters] gives them.
-// Other parameters are left alone: id_token_hint, for one, has an expired token by design.
+// usualParameters are the URL parameters from which gateways and frameworks take a token, normalized by [letters].
+// Other parameters are ignored: id_token_hint, for example, holds an expired token by design.
 var usualParameters = []string{
 	"accesstoken", "apitoken", "auth", "authorization", "authtoken", "bearer", "bearertoken", "idtoken", "jwt",
 	"jwttoken", "token",
 }
 
-// letters appends the letters of a name, in lower case. Applications ignore case, and read access_token[] or
-// access.token as access_token.
+// letters normalizes a parameter name: it appends only the letters, in lower case. Applications ignore case, and read
+// access_token[] or access.token as access_token.
 func letters(to []byte, name string) []byte {
 	for _, r := range unescape(name) {
-		if r = unicode.ToLower(unicode.ToUpper(r)); 'a' <= r && r <= 'z' {
+		r = unicode.ToLower(unicode.ToUpper(r))
+		if 'a' <= r && r <= 'z' {
 			to = append(to, byte(r))
 		}
 	}
 	return to
 }
 
-// parameterValue returns what an application may take for a token. pair is a part of a URL between two ampersands.
-// Some applications begin a new parameter at a semicolon, and others do not end the value there.
+// parameterValue returns the value of a token parameter in pair, one ampersand-separated part of a URL, or "". Some
+// applications start a new parameter at a semicolon and others do not, so the value runs to the end of pair.
 func (g *Gateway) parameterValue(pair string) string {
 	var room [32]byte
 	for {

@@ -6,21 +6,21 @@ import (
 	"github.com/revokd/revokd/internal/server"
 )
 
-// question has the parts of a request that matter, whatever its protocol is.
+// question holds the parts of a proxied request that can affect the decision, for both HTTP and Envoy's gRPC.
 type question struct {
-	mode     mode
-	stranger bool
+	mode      mode
+	untrusted bool
 
 	authorization  string
-	authorizations int    // how many of that header there are
-	cookies        string // with semicolons between them
-	urls           string // or their queries, with ampersands between them
-	protocols      string // of a WebSocket
+	authorizations int    // number of Authorization headers
+	cookies        string // all Cookie headers, joined by semicolons
+	urls           string // the request's URLs or queries, joined by ampersands
+	protocols      string // WebSocket subprotocols
 	origin         string
 	after          []string
 }
 
-// part is a header that matters.
+// part identifies a request header that the gateway reads.
 type part int
 
 const (
@@ -34,14 +34,14 @@ const (
 	partAfter
 )
 
-// headerOf has the names of the parts, as net/http spells them. Proxies differ in the header for the URL. All three are
-// read, so a client gains nothing by sending one itself.
+// headerOf holds the canonical name of each header that the gateway reads. Proxies differ in which of three headers
+// carries the URL. All three are searched, so a client cannot hide a token by sending one of them itself.
 var headerOf = [...]string{
 	"Authorization", "Cookie", "X-Forwarded-Uri", "X-Original-Uri", "X-Original-Url", "Sec-Websocket-Protocol",
 	"Origin", server.HeaderAfter,
 }
 
-// partOf returns the part that a header is, or -1.
+// partOf returns the index of a header name in headerOf, ignoring case, or -1.
 func partOf(name string) part {
 	for p := range headerOf {
 		if len(name) == len(headerOf[p]) && strings.EqualFold(name, headerOf[p]) {
@@ -51,7 +51,6 @@ func partOf(name string) part {
 	return -1
 }
 
-// add adds the values of a header.
 func (q *question) add(p part, values ...string) {
 	if len(values) == 0 {
 		return

@@ -11,7 +11,7 @@ import (
 
 // Settings describe the proxy. The zero Settings are the defaults. [Settings.Flags] explains the fields.
 type Settings struct {
-	Cookie       string // this and the next two are lists with commas
+	Cookie       string // Cookie, Query and Origins are comma-separated lists
 	Query        string
 	Origins      string
 	UserHeader   string
@@ -35,7 +35,7 @@ func (s *Settings) Flags(f *pflag.FlagSet) {
 		"them; the gateway must be on this machine or show a certificate")
 }
 
-// Validate returns an error that names the flag.
+// Validate checks the settings. The error names the offending flag.
 func (s Settings) Validate() error {
 	switch {
 	case !each(s.Cookie, isName):
@@ -53,10 +53,11 @@ func (s Settings) Validate() error {
 	return nil
 }
 
-// split returns the members of a list with commas, or nil.
+// split returns the non-empty members of a comma-separated list.
 func split(list string) (members []string) {
 	for member := range strings.SplitSeq(list, ",") {
-		if member = strings.TrimSpace(member); member != "" {
+		member = strings.TrimSpace(member)
+		if member != "" {
 			members = append(members, member)
 		}
 	}
@@ -74,7 +75,7 @@ func isOrigin(text string) bool {
 		!(u.Scheme == "https" && u.Port() == "443" || u.Scheme == "http" && u.Port() == "80")
 }
 
-// isName reports whether a text has only characters for the name of a header or a cookie (RFC 9110, section 5.6.2).
+// isName reports whether text has only characters that may occur in a header or cookie name (RFC 9110, section 5.6.2).
 func isName(text string) bool {
 	return !strings.ContainsFunc(text, func(r rune) bool {
 		return (r > '~' || !inName(r)) && !strings.ContainsRune("!#$%&'*+./^`|~", r)

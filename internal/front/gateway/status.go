@@ -7,18 +7,18 @@ import (
 	"github.com/revokd/revokd/internal/service"
 )
 
-// The answers besides those of the service.
+// The gateway's own answers, which extend [service.Status].
 const (
 	required  = service.NoToken + 1 + iota // the request has no JWT and needs one
-	unchecked                              // a genuine token passes an open route during an outage
+	unchecked                              // modeOpen let a validly signed token pass without a revocation check
 )
 
-// form is how an answer looks in HTTP. A proxy may hand the headers on to the client. 401 with a challenge makes the
-// client log in again, and 503 with Retry-After makes it try again with the same token.
+// form is the HTTP representation of an answer. A proxy may forward the headers to the client. 401 with a challenge
+// makes the client log in again, and 503 with Retry-After makes it retry with the same token.
 type form struct {
 	status    int
 	word      []string // X-Revokd-Status
-	challenge []string // WWW-Authenticate, of 401
+	challenge []string // WWW-Authenticate, sent only with status 401
 }
 
 var forms = [unchecked + 1]form{
@@ -40,7 +40,7 @@ func newForm(status int, word, why string) form {
 	return form{status, []string{word}, []string{challenge}}
 }
 
-// All answers share these values of headers, so that none allocates them. They must not be changed.
+// All responses share these header values, to avoid allocations. They must not be modified.
 var (
 	closing = []string{"close"}
 	noBody  = []string{"0"}
@@ -62,13 +62,13 @@ func (g *Gateway) headers(d decision, set func(name string, value []string)) {
 		refusalHeaders(d, set)
 	case header != "" && d.user != "":
 		set(header, []string{encodeUser(d.user)})
-	case header != "": // Caddy 2.6 replaces a missing header by the name of a variable
+	case header != "": // send it empty: Caddy 2.6 would forward its placeholder's name for a missing header
 		set(header, nobody)
 	}
 }
 
-// refusalHeaders sets the headers that a proxy hands on to the client. None repeats a text of the client, because a
-// proxy takes an answer that is too long for an outage.
+// refusalHeaders sets the headers of a rejection, which a proxy forwards to the client. None echoes arbitrary client
+// input, because a proxy treats an oversized response as an outage.
 func refusalHeaders(d decision, set func(name string, value []string)) {
 	if d.answer == service.Unknown {
 		set("Retry-After", soon)
@@ -76,7 +76,8 @@ func refusalHeaders(d decision, set func(name string, value []string)) {
 	} else {
 		set("Www-Authenticate", forms[d.answer].challenge)
 	}
-	// A browser hides an answer from a page of another origin without these. It ignores * for a request with cookies.
+	// CORS: without these headers a browser hides the response from pages of other origins. For a request with cookies
+	// it does not accept "*", so a configured origin is named explicitly.
 	set("Access-Control-Expose-Headers", exposed)
 	if d.origin == nil {
 		set("Access-Control-Allow-Origin", anybody)
@@ -89,8 +90,8 @@ func refusalHeaders(d decision, set func(name string, value []string)) {
 	}
 }
 
-// encodeUser percent-encodes the bytes that would not arrive in a header unchanged, and the percent sign. So two users
-// never look the same, and a usual name stays as it is.
+// encodeUser percent-encodes the percent sign and the bytes that a header would not carry unchanged. Distinct users
+// therefore stay distinct, and ordinary names are unchanged.
 func encodeUser(name string) string {
 	var b []byte
 	done := 0

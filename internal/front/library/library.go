@@ -1,8 +1,8 @@
-// Package library answers POST /v1/sync, the call of the libraries for other languages. A library asks once about each
-// token and remembers the verdict. Every answer says which verdicts have become void. docs/api/sync.md has the
-// protocol.
+// Package library serves POST /v1/sync, the long-polling endpoint of the libraries for other languages. A library
+// checks each token once and caches the verdict. Every response says which cached verdicts to invalidate.
+// docs/api/sync.md specifies the protocol.
 //
-// The front holds nothing for a caller between two calls.
+// The server keeps no per-client state between calls.
 package library
 
 import (
@@ -18,17 +18,17 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Path is that of the call.
+// Path is the URL path of the endpoint.
 const Path = "/v1/sync"
 
 // Limits of the call.
 const (
 	MaxTokens  = 100
 	MaxWait    = 10 * time.Second
-	MaxWaiting = 4096 // calls at the same time; further ones are answered at once, with a pause
+	MaxWaiting = 4096 // concurrent long polls; further ones return at once and are told to pause
 )
 
-// Front answers the libraries. It is also the collector of its metrics.
+// Front serves /v1/sync. It is also the collector of its metrics.
 type Front struct {
 	metrics
 	server  *server.Server
@@ -67,17 +67,17 @@ func (f *Front) sync(w http.ResponseWriter, r *http.Request) {
 	if q.wait > 0 && len(q.tokens) == 0 && len(q.after) == 0 {
 		pause = f.wait(ctx, q)
 	}
-	req.Decoded() // the wait is not the node's time
+	req.Decoded() // start the latency metric here, to exclude the long poll
 	s := f.checker.Sync(ctx, q.from, q.after, q.tokens)
 	f.count(q, &s)
 	answer := f.encode(&s, pause)
 	req.Done(nil)
 	h := w.Header()
 	h["Content-Type"], h["Content-Length"] = typeJSON, []string{strconv.Itoa(len(answer))}
-	_, _ = w.Write(answer) // the caller has gone
+	_, _ = w.Write(answer) // fails only if the caller has disconnected
 }
 
-// wait waits for a change, and returns the pause that the caller is to make before it waits again.
+// wait blocks until the revocations change or q.wait passes. It returns how long the client must pause afterwards.
 func (f *Front) wait(ctx context.Context, q *question) time.Duration {
 	next := f.checker.NextChange(q.from)
 	if next == nil {
@@ -93,7 +93,7 @@ func (f *Front) wait(ctx context.Context, q *question) time.Duration {
 	select {
 	case <-next:
 		return f.pace.pause(time.Now())
-	case <-f.server.Stopping(): // the server goes on for a while, and every call would return at once
+	case <-f.server.Stopping(): // the server still accepts requests for a while, so clients must pause or would spin
 		return stoppingPause
 	case <-over.C:
 	case <-ctx.Done():
@@ -118,7 +118,7 @@ func (f *Front) count(q *question, s *service.Synced) {
 	}
 }
 
-// refuse answers with the status and the members that the API has for an error in JSON.
+// refuse writes an error with the HTTP status and the JSON members that the Connect API would use.
 func refuse(w http.ResponseWriter, req *server.Request, err error) {
 	coded, status := req.Done(err), http.StatusBadRequest
 	switch refusal.Code(coded.Code().String()) {

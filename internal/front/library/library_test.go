@@ -12,21 +12,15 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
 )
 
-func value(t *testing.T, c prometheus.Collector) float64 {
-	registry := prometheus.NewRegistry()
-	registry.MustRegister(c)
-	families, err := registry.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return families[0].GetMetric()[0].GetCounter().GetValue()
+func value(c meter.Collector) float64 {
+	return meter.Gather(c)[0].GetMetric()[0].GetCounter().GetValue()
 }
 
 // Calls beyond the limit and calls of another run do not wait. A caller that hangs up frees its place, and a node that
@@ -70,7 +64,7 @@ func TestWaiting(t *testing.T) {
 	want("beyond the limit", "[]", longestPause)
 	call(t.Context(), "other")
 	want("another run", "[0]", 0)
-	if crowded, other := value(t, f.crowded), value(t, f.otherRun); crowded != 1 || other != 1 {
+	if crowded, other := value(f.crowded), value(f.otherRun); crowded != 1 || other != 1 {
 		t.Errorf("counted: %v crowded, %v of another run", crowded, other)
 	}
 

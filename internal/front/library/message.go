@@ -16,8 +16,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// causeMalformed is the cause of Unknown for a token that the node cannot read. The caller has verified the token, so
-// a new login would not help.
+// causeMalformed is the cause of an Unknown verdict for a token that the node cannot parse. The verdict is not Invalid,
+// because the caller has verified the token, and a new login would not help.
 const causeMalformed = "malformed"
 
 type question struct {
@@ -27,7 +27,7 @@ type question struct {
 	tokens []service.Vouched
 }
 
-// The errors quote nothing of a request, which may have a token in any place.
+// These errors quote nothing from the request, because any part of it may contain a token.
 var (
 	errBody = refusal.Bad("body", "malformed", "",
 		"a JSON object in UTF-8, with no other members than run, position, wait_ms, after and tokens")
@@ -36,7 +36,6 @@ var (
 	errToken  = refusal.Bad("tokens", "malformed", "object", "either signed, or payload with an optional key_id")
 )
 
-// message is a request as it was sent.
 type message struct {
 	Run      string    `json:"run"`
 	Position uint64    `json:"position"`
@@ -51,9 +50,9 @@ type vouched struct {
 	KeyID   *string `json:"key_id"`
 }
 
-// read reads a request. size is its length, or -1.
+// read decodes and validates a request. size is the Content-Length, or -1.
 func read(body *server.Body, size int64) (*question, error) {
-	text, err := body.All(size)
+	text, err := body.JSON(size, server.ValuesOfOne)
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +98,7 @@ var (
 	tokenMembers = []string{"signed", "payload", "key_id"}
 )
 
-// decodeQuickly is decode for the messages that libraries usually send. It returns false for all others.
+// decodeQuickly is a fast path of decode for the messages that libraries usually send. It returns false for all others.
 func decodeQuickly(text []byte) (m message, ok bool) {
 	r := quickjson.New(text)
 	r.Object(members, func(name string) {
@@ -133,7 +132,7 @@ func readVouched(r *quickjson.Reader) (v vouched) {
 	return v
 }
 
-// encode returns the answer. Times are rounded down, because a library may use all of them.
+// encode returns the JSON response. Durations are rounded down, because a library may cache for their full length.
 func (f *Front) encode(s *service.Synced, pause time.Duration) []byte {
 	b := make([]byte, 0, 160+8*len(s.Changed)+96*len(s.Answers))
 	b = append(append(b, `{"run":"`...), s.Run...)

@@ -5,22 +5,23 @@ import (
 	"time"
 )
 
-// Every change ends the calls of all followers, and each of them calls again. The pauses keep these calls to one for
-// each turn, however many followers there are. A pause delays revocations, so a few followers get none.
+// Every new write ends the long polls of all clients, and each of them polls again. To avoid a thundering herd,
+// clients are told to pause, so that their polls arrive one turn (an interval) apart. Pauses delay revocations, so a
+// burst of up to freeTurns polls is not paused.
 const (
 	turn          = 400 * time.Microsecond
 	freeTurns     = 128
-	longestPause  = 500 * time.Millisecond // with two waits of a second, a library still hears within its 2.5 s
+	longestPause  = 500 * time.Millisecond // with two 1 s polls, fits the 2.5 s that a library trusts its cache
 	stoppingPause = 100 * time.Millisecond
 )
 
-// pace hands out turns.
+// pace is a leaky bucket that spaces out the clients' polls.
 type pace struct {
 	mu   sync.Mutex
 	next time.Time
 }
 
-// pause returns the time until the caller's turn.
+// pause reserves the next free time for a poll, and returns how long the client must wait for it.
 func (p *pace) pause(now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 
 // introspect answers a resource server that does not verify tokens itself.
 func (f *Front) introspect(w http.ResponseWriter, r *http.Request) {
-	req, q := server.RequestOf(r.Context()), service.Question{After: r.Header[server.HeaderAfter]}
+	req, q := server.RequestOf(r.Context()), service.Question{After: r.Header[server.HeaderAfter], Parse: true}
 	form, err := req.Body.Form()
 	if err == nil {
 		q.Token, err = server.OnlyValue(form, "token")
@@ -24,7 +24,8 @@ func (f *Front) introspect(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	a := f.checker.Check(r.Context(), q)
-	switch req.Done(a.Err); a.Status {
+	req.Done(a.Err)
+	switch a.Status {
 	case service.Active:
 		server.JSON(w, http.StatusOK, describe(a.Token))
 	case service.Unknown:
@@ -34,14 +35,14 @@ func (f *Front) introspect(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// echoed are the members of a token that its introspection shows.
+// echoed lists the claims that introspection copies into its response.
 var echoed = []string{"iss", "sub", "aud", "exp", "iat", "nbf", "jti", "cnf", "act"}
 
-// describe returns the answer about an active token.
+// describe returns the introspection response for an active token.
 func describe(t *token.Token) map[string]any {
 	answer := map[string]any{"active": true, "token_type": "Bearer"}
 	var claims map[string]json.RawMessage
-	if json.Unmarshal([]byte(t.Payload), &claims) != nil { // the verifier has read it before
+	if json.Unmarshal([]byte(t.Payload), &claims) != nil { // cannot fail: the verifier has parsed it
 		return answer
 	}
 	for _, name := range echoed {
@@ -65,7 +66,7 @@ func describe(t *token.Token) map[string]any {
 	return answer
 }
 
-// words reads a text of words, or an array of them.
+// words returns a scope claim, which is a string or an array of strings, as one space-separated string.
 func words(b json.RawMessage) string {
 	var one string
 	var many []string

@@ -15,13 +15,13 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// The paths.
+// The URL paths of the two endpoints.
 const (
 	RevokePath     = "/oauth2/revoke"
 	IntrospectPath = "/oauth2/introspect"
 )
 
-// Front answers the clients and resource servers of OAuth.
+// Front serves OAuth clients and resource servers.
 type Front struct {
 	guard   *access.Guard
 	checker *service.Checker
@@ -42,8 +42,8 @@ func (f *Front) Routes() []server.Route {
 	}}
 }
 
-// authorization takes the password of a client for its bearer token. The name of the client does not matter. A client
-// without a password shows no credential.
+// authorization returns the request's Authorization values, with an HTTP Basic password rewritten as a bearer token.
+// The client id is ignored. A client with an empty password counts as having no credential.
 func authorization(r *http.Request) []string {
 	header := r.Header["Authorization"]
 	_, password, basic := r.BasicAuth()
@@ -53,17 +53,17 @@ func authorization(r *http.Request) []string {
 	case password == "":
 		return nil
 	}
-	if plain, err := url.PathUnescape(password); err == nil { // RFC 6749, section 2.3.1, except that + stays
+	if plain, err := url.PathUnescape(password); err == nil { // URL-encoded (RFC 6749, 2.3.1); a + is kept
 		password = plain
 	}
 	return []string{"Bearer " + password}
 }
 
-// revoke ends a token. Holding the token is the only authorization needed. A client that shows a credential is held to
-// its grants. A refresh token stands for its session.
+// revoke serves RFC 7009 revocation. Holding the token is the only authorization needed, but a client that presents a
+// credential may revoke only what that credential allows. Revoking a refresh token revokes its whole session.
 func (f *Front) revoke(w http.ResponseWriter, r *http.Request) {
 	h, req := w.Header(), server.RequestOf(r.Context())
-	// Applications in a browser revoke their own tokens, so pages of all origins may call. No cookie is involved.
+	// Browser applications revoke their own tokens, so CORS allows every origin. That is safe without cookies.
 	h.Set("Access-Control-Allow-Origin", "*")
 	h.Set("Access-Control-Allow-Methods", http.MethodPost)
 	h.Set("Access-Control-Allow-Headers", "*, Authorization")
@@ -95,7 +95,8 @@ func (f *Front) revoke(w http.ResponseWriter, r *http.Request) {
 	if receipt.After != "" {
 		h.Set(server.HeaderAfter, receipt.After)
 	}
-	if err = cmp.Or(err, results[0].Err); req.Done(err) != nil {
+	err = cmp.Or(err, results[0].Err)
+	if req.Done(err) != nil {
 		refuseRevocation(w, refusal.Of(err), isRefresh(form))
 		return
 	}
@@ -105,7 +106,8 @@ func (f *Front) revoke(w http.ResponseWriter, r *http.Request) {
 func order(form url.Values, unreadable error) service.Order {
 	raw, err := server.OnlyValue(form, "token")
 	o := service.Order{Target: service.ByToken, Token: raw, Scope: service.ScopeByType, Err: cmp.Or(unreadable, err)}
-	if o.Reason = revocation.ReasonLogout; form.Get("token_type_hint") == "refresh_token" {
+	o.Reason = revocation.ReasonLogout
+	if form.Get("token_type_hint") == "refresh_token" {
 		o.Scope = service.ScopeRefresh
 	}
 	return o
@@ -115,37 +117,41 @@ func refuseRevocation(w http.ResponseWriter, r refusal.Refusal, refresh bool) {
 	switch {
 	case r.Kind == "grant", r.Kind == "action":
 		refuse(w, r, "unauthorized_client")
-	case r.Kind == "not_yet_valid": // the token will let somebody in, and can be revoked then
+	case r.Kind == "not_yet_valid": // the token will become valid, so the client must retry then
 		unavailable(w)
 	case slices.Contains(foreignKinds, r.Kind), r.Kind == "malformed" && r.Field == "token",
-		r.Kind == "signature" && refresh: // refresh tokens often have a secret of their own
-		refuse(w, r, "unsupported_token_type") // another program may accept the token
-	case slices.Contains(deadKinds, r.Kind): // RFC 7009 wants 200
+		r.Kind == "signature" && refresh: // refresh tokens are often signed with a separate secret
+		refuse(w, r, "unsupported_token_type") // not 200: the token may still be valid elsewhere
+	case slices.Contains(deadKinds, r.Kind): // RFC 7009 requires 200 for a token that is invalid anyway
 	default:
 		refuse(w, r, "invalid_request")
 	}
 }
 
-// deadKinds are the refusals of a token that lets nobody in, whether it is revoked or not.
+// deadKinds are the error kinds of a token that no verifier accepts, revoked or not.
 var deadKinds = strings.Fields("expired signature unsigned duplicate_claim")
 
-// foreignKinds are the refusals of a token that may be genuine. Keycloak does not publish the key of refresh tokens.
+// foreignKinds are the error kinds of a token that this node cannot verify, but that may be valid elsewhere. For
+// example, Keycloak does not publish the key of its refresh tokens.
 var foreignKinds = strings.Fields("unknown_issuer unknown_key algorithm type audience")
 
 // isRefresh reports whether the client or the token itself says that it is a refresh token.
 func isRefresh(form url.Values) bool {
-	raw, _ := revocation.Clean("token", form.Get("token")) // after an error there are no claims
+	raw, _ := revocation.Clean("token", form.Get("token")) // on error, parsing fails below
 	claims, err := token.ParseUnverified(raw)
 	return form.Get("token_type_hint") == "refresh_token" || err == nil && service.IsRefresh(claims)
 }
 
-// refuse answers with an error of OAuth if the refusal is final, and otherwise with 503.
+// refuse responds with 400 and the OAuth error code if a retry cannot succeed, and otherwise with 503.
 func refuse(w http.ResponseWriter, r refusal.Refusal, code string) {
+	status, body := http.StatusBadRequest, map[string]any{"error": code}
 	if !r.Final() {
-		unavailable(w)
-		return
+		status, body["error"] = http.StatusServiceUnavailable, "temporarily_unavailable"
 	}
-	server.JSON(w, http.StatusBadRequest, map[string]any{"error": code})
+	if r.Kind == "busy" || r.Kind == "too_large" || r.Kind == "shapes" { // the message names the limit
+		body["error_description"] = r.Message
+	}
+	server.JSON(w, status, body)
 }
 
 func unavailable(w http.ResponseWriter) {

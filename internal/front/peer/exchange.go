@@ -1,9 +1,9 @@
-// Package peer is the front for other replicas: the sessions of nodes and clients, and the filter and the lookups of
-// clients that hold no table.
+// Package peer serves replication: the streams of other nodes and of Go clients, their reports on tokens, and the Bloom
+// filter and the lookups for clients that hold no full replica.
 //
 // # Goroutines
 //
-// The handler of Exchange reads its session. A second goroutine ends the session when the server stops.
+// The handler of Exchange reads its stream. A second goroutine ends the session when the server stops.
 package peer
 
 import (
@@ -31,18 +31,19 @@ import (
 const (
 	HeaderNode   = "Revokd-Node"
 	HeaderClient = "Revokd-Client"
-	headerFinds  = "Revokd-Finds" // set by client replicas that find the user in whichever claim has it
+	headerFinds  = "Revokd-Finds" // sent by clients that recognize fallback user claims; older ones omit it
 )
 
 // sendTimeout is how long a peer may take to accept a message.
 const sendTimeout = 10 * time.Second
 
-// renewEvery is how often the deadline for sending is renewed. Each renewal wakes the goroutine of the connection.
+// renewEvery is how often the write deadline is extended. Doing so for every message would be costly, because each
+// extension wakes the connection's goroutine.
 const renewEvery = time.Second
 
 type bidiStream = connect.BidiStream[pb.ExchangeMessage, pb.ExchangeMessage]
 
-// Front answers other replicas.
+// Front serves replication to other nodes and to clients.
 type Front struct {
 	server  *server.Server
 	node    *node.Node
@@ -59,6 +60,7 @@ func (f *Front) Routes() []server.Route {
 	return []server.Route{
 		connectapi.Stream(f.server, rpc.ReplicationServiceExchangeProcedure, access.Followers, f.exchange),
 		connectapi.Unary(f.server, rpc.ReplicationServiceLookupProcedure, access.Followers, f.lookup),
+		connectapi.Unary(f.server, rpc.ReplicationServiceReportProcedure, access.Followers, f.report),
 		{Path: "/filter", Method: http.MethodGet, Roles: access.Followers, Handler: f.filter},
 	}
 }
@@ -76,7 +78,7 @@ func mayExchange(caller *access.Caller, peer node.SessionPeer) error {
 	return nil
 }
 
-// exchange holds a session with another replica.
+// exchange runs a replication session with another node or a client, until either side ends it.
 func (f *Front) exchange(ctx context.Context, stream *bidiStream) error {
 	call := server.RequestOf(ctx)
 	peer := node.SessionPeer{Name: call.Header.Get(HeaderNode)}
@@ -88,7 +90,7 @@ func (f *Front) exchange(ctx context.Context, stream *bidiStream) error {
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	go func() { // ends with the handler, because of ctx
+	go func() { // the deferred cancel ends this goroutine when the handler returns
 		select {
 		case <-f.server.Stopping():
 			cancel(refusal.ErrStopping)
@@ -102,19 +104,19 @@ func (f *Front) exchange(ctx context.Context, stream *bidiStream) error {
 		return err
 	}
 	err := f.node.Session(ctx, &session{call: call, stream: stream}, peer)
-	_ = call.Control.SetWriteDeadline(time.Now().Add(f.server.Limits.Read)) // for the end of the stream
+	_ = call.Control.SetWriteDeadline(time.Now().Add(f.server.Limits.Read)) // time to send the trailers
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, context.Canceled) {
 		return cause
 	}
 	return err
 }
 
-// session is the server's side of a session.
+// session adapts the server's side of an Exchange stream for [node.Node.Session].
 type session struct {
 	call   *server.Request
 	stream *bidiStream
 	once   sync.Once
-	renew  time.Time // time when the deadline for sending must be renewed; used by Send
+	renew  time.Time // when to extend the write deadline next; owned by Send
 	statedAge
 }
 
@@ -139,7 +141,7 @@ func (e *session) Receive() ([]byte, error) {
 	return m.GetFrames(), nil
 }
 
-// Close ends both directions.
+// Close interrupts Send and Receive by setting their deadlines to the past.
 func (e *session) Close() {
 	e.once.Do(func() {
 		_ = e.call.Control.SetReadDeadline(time.Unix(1, 0))

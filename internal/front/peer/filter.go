@@ -25,7 +25,7 @@ const (
 	maxLookup       = 256
 )
 
-// filter sends a filter of all records; see view.Filtered. The parameter max_age limits its age.
+// filter sends a Bloom filter of all records; see view.Filtered. The URL parameter max_age limits its age.
 func (f *Front) filter(w http.ResponseWriter, r *http.Request) {
 	server.SendFile(w, r, func(out io.Writer) error {
 		maxAge, err := time.ParseDuration(cmp.Or(r.URL.Query().Get("max_age"), "0s"))
@@ -44,7 +44,8 @@ func (f *Front) filter(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// lookup returns the records under fingerprints. A client sends only these keyed hashes, and no names.
+// lookup returns the records for a list of fingerprints, with which a client confirms a hit in its Bloom filter. The
+// client sends only these keyed hashes, never claim values.
 func (f *Front) lookup(ctx context.Context, _ *server.Request, asked *pb.LookupRequest) (*pb.LookupResponse, error) {
 	b := asked.GetFingerprints()
 	switch {
@@ -57,7 +58,7 @@ func (f *Front) lookup(ctx context.Context, _ *server.Request, asked *pb.LookupR
 	for ; len(b) > 0; b = b[fingerprintSize:] {
 		list = append(list, revocation.Fingerprint{Hi: binary.BigEndian.Uint64(b), Lo: binary.BigEndian.Uint64(b[8:])})
 	}
-	holds := f.node.Holds(ctx, asked.GetAfter()) // before the records
+	holds := f.node.Holds(ctx, asked.GetAfter()) // before Lookup, so that its records include the awaited writes
 	records, quorum, all, err := f.node.Lookup(list)
 	if err != nil {
 		return nil, err

@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	headerVersion = "Revokd-Version" // of a client replica; earlier releases do not send it
-	maxVersion    = 64               // bytes that are kept of it
-	// maxViewAge keeps a stated age from overflowing.
+	headerVersion = "Revokd-Version" // a client's version; earlier releases do not send it
+	maxVersion    = 64               // longer versions are truncated
+	// maxViewAge caps the staleness that a client reports, to prevent an overflow.
 	maxViewAge = 100 * 365 * 24 * time.Hour
 )
 
@@ -29,9 +29,9 @@ func follower(name string, call *server.Request) node.SessionPeer {
 	return peer
 }
 
-// statedAge is the age that a client replica has last stated for its view.
+// statedAge is the staleness that a client replica has last reported.
 type statedAge struct {
-	ms atomic.Int64 // the age + 1; 0: none
+	ms atomic.Int64 // staleness in milliseconds, plus 1; 0 if none was reported
 }
 
 var _ node.AgedStream = (*session)(nil)

@@ -17,7 +17,7 @@ import (
 // BackchannelPath is where providers send logout tokens.
 const BackchannelPath = "/logout/backchannel"
 
-// logoutEvent is the member of events that makes a token a logout token.
+// logoutEvent is the key in the "events" claim that marks a JWT as a logout token.
 const logoutEvent = "http://schemas.openid.net/event/backchannel-logout"
 
 func (f *Front) readBackchannel(ctx context.Context, _ http.Header, body []byte) (service.Logout, error) {
@@ -36,7 +36,7 @@ func logoutTokenIn(body []byte) (string, error) {
 	return server.OnlyValue(form, "logout_token")
 }
 
-// LogoutToken is the [service.LogoutReader] for a logout token. It returns one order.
+// LogoutToken is the [service.LogoutReader] for an OpenID Connect logout token. It revokes one user or one session.
 func LogoutToken(t *token.Report, p *revocation.Policy, now int64) (l service.Logout, err error) {
 	var claims, events object
 	switch {
@@ -69,7 +69,7 @@ func isID(v revocation.Value) bool {
 	return text != "" || v.Kind() == revocation.KindInt
 }
 
-// answerBackchannel answers with 200, 400 or 503. Some providers take no other status for success.
+// answerBackchannel answers with 200, 400 or 503. Some providers accept only 200 as success.
 func answerBackchannel(w http.ResponseWriter, err error) {
 	if err == nil {
 		return

@@ -108,7 +108,8 @@ func TestRead(t *testing.T) {
 			if jsonErr != nil {
 				t.Fatal(jsonErr)
 			}
-			if got = string(match); l.Ahead {
+			got = string(match)
+			if l.Ahead {
 				got += " ahead"
 			}
 			if _, session := l.Orders[0].Match.Get("sub"); session != (l.Orders[0].Scope == service.ScopeUser) || l.Orders[0].IssuedBefore > now+revocation.MaxAheadReported.Milliseconds() {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,12 +20,13 @@ import (
 
 type rule = token.WebhookRule
 
-// mappings has the ready ones. Each returns the rule for an event, or nil if the event ends nothing. With wide, the
-// end of a session means its user.
-var mappings = map[string]func(e document, wide bool) *rule{"clerk": clerk, "supabase": supabase}
+// mappings has the built-in webhook mappings by provider name. Each returns the rule for an event, or nil if the event
+// revokes nothing. If wide is true, the end of a session logs its user out everywhere.
+var mappings = map[string]func(e document, wide bool, now int64) *rule{"clerk": clerk, "supabase": supabase}
 
-// clerk never uses the id of a session or of a deleted user again. A ban can be lifted, so it has a time.
-func clerk(e document, wide bool) *rule {
+// clerk maps Clerk's events. Clerk never reuses the id of a session or of a deleted user, so those rules are Final and
+// need no event time. A ban can be lifted, so it only revokes the tokens issued up to its time.
+func clerk(e document, wide bool, _ int64) *rule {
 	when := "/timestamp"
 	if e.text(when) == "" {
 		when = "/data/updated_at"
@@ -45,29 +47,50 @@ func clerk(e document, wide bool) *rule {
 	return nil
 }
 
-// supabase reads database webhooks. A logout deletes a row of auth.sessions. banned_until stays after a ban has ended.
-// A deleted session does not say when it has ended, so it cannot mean its user.
-func supabase(e document, _ bool) *rule {
+// supabase maps Supabase's database webhooks. A logout deletes a row of auth.sessions. The row does not say when the
+// session ended, so the user's other tokens cannot be revoked up to that time, and the parameter wide is ignored.
+func supabase(e document, _ bool, now int64) *rule {
 	switch e.text("/type") + " " + e.text("/schema") + "." + e.text("/table") {
 	case "DELETE auth.sessions":
 		return &rule{Session: "/old_record/id", Final: true}
 	case "DELETE auth.users":
 		return &rule{User: "/old_record/id", Final: true}
 	case "UPDATE auth.users":
-		until, banned := e.time("/record/banned_until")
-		if updated, _ := e.time("/record/updated_at"); banned && until > updated {
-			return &rule{User: "/record/id", Time: "/record/updated_at"}
-		}
+		return supabaseBan(e, now)
 	}
 	return nil
 }
 
-// rulesFor returns the rules that apply to an event. Without a mapping, the event itself says what has ended.
-func rulesFor(from *token.Issuer, e document) (rules []rule) {
+// PostgreSQL's timestamps outside the years 1 to 9999.
+var (
+	farPast   = regexp.MustCompile(`^-infinity$| BC$`)
+	farFuture = regexp.MustCompile(`^infinity$|^[1-9]\d{4,}-`)
+)
+
+// supabaseBan returns the rule for a user who is banned now. banned_until stays set after a ban has ended. A ban in SQL
+// may leave updated_at alone, so the cutoff is the present: a banned user gets no tokens in between.
+func supabaseBan(e document, now int64) *rule {
+	const field = "/record/banned_until"
+	text := e.text(field)
+	until, dated := e.time(field)
+	switch updated, _ := e.time("/record/updated_at"); {
+	case text == "", farPast.MatchString(text), dated && until <= now:
+		return nil
+	case !dated && !farFuture.MatchString(text):
+		return &rule{User: "/record/id", Time: field} // which is refused, because that is no time
+	case updated > now && updated < now+revocation.MaxAheadReported.Milliseconds()-1000: // Supabase's clock is ahead
+		return &rule{User: "/record/id", Time: "/record/updated_at"}
+	}
+	return &rule{User: "/record/id"}
+}
+
+// rulesFor returns the rules that apply to an event. If the issuer has neither a built-in mapping nor rules, the event
+// must have a "time" field, and a "user" or "session" field.
+func rulesFor(from *token.Issuer, e document, now int64) (rules []rule) {
 	w := from.Webhook
 	switch ready := mappings[w.Provider]; {
 	case ready != nil:
-		if r := ready(e, from.LogoutUser); r != nil {
+		if r := ready(e, from.LogoutUser, now); r != nil {
 			return []rule{*r}
 		}
 		return nil
@@ -86,7 +109,7 @@ func rulesFor(from *token.Issuer, e document) (rules []rule) {
 	})
 }
 
-// choices returns the texts of a value, or of a list of values.
+// choices returns a JSON scalar, or a list of scalars, as strings.
 func choices(v any) (texts []string) {
 	for _, one := range listOf(v) {
 		texts = append(texts, document{one}.text(""))
@@ -136,19 +159,20 @@ func validRule(r rule) error {
 	return nil
 }
 
-// webhook returns what a genuine message asks for. It has one event, or a list of them.
+// webhook returns the revocations that an authenticated webhook asks for. The body is one event or a list of events.
 func webhook(from *token.Issuer, body []byte, p *revocation.Policy, sent, now int64) (l service.Logout, err error) {
 	var all any
 	body = []byte(textfile.TrimMark(string(body)))
 	d := json.NewDecoder(bytes.NewReader(body))
-	if d.UseNumber(); !json.Valid(body) || d.Decode(&all) != nil {
+	d.UseNumber()
+	if !json.Valid(body) || d.Decode(&all) != nil {
 		return l, refusal.Bad("body", "malformed", "", "JSON")
 	}
 	for _, e := range listOf(all) {
 		if _, ok := e.(map[string]any); !ok {
 			return l, refusal.Bad("body", "malformed", "", "an object, or a list of objects")
 		}
-		for _, r := range rulesFor(from, document{e}) {
+		for _, r := range rulesFor(from, document{e}, now) {
 			one, err := endByRule(r, document{e}, from.Name, p, sent, now)
 			if err != nil {
 				return l, err
@@ -168,8 +192,10 @@ func endByRule(r rule, e document, issuer string, p *revocation.Policy, sent, no
 		return service.Logout{}, refusal.Bad(r.User+r.Session, "missing", "", "a text or a number")
 	case r.Final && r.Session != "":
 		return denySession(p, revocation.String(id), issuer)
-	case r.Final: // no later login can suffer, so the cutoff allows for a clock that is a little ahead
+	case r.Final: // the user is gone for good, so also revoke tokens dated slightly ahead by a fast clock
 		when = max(sent, now) + revocation.MaxAhead.Milliseconds()
+	case r.Time == "": // only in a built-in mapping
+		when = max(sent, now)
 	case !dated || when > now+maxAge.Milliseconds():
 		const limit = "the time of the event, at most 5 min ahead: seconds, milliseconds, or RFC 3339"
 		return service.Logout{}, refusal.Bad(r.Time, "out_of_range", "", limit)
@@ -180,12 +206,12 @@ func endByRule(r rule, e document, issuer string, p *revocation.Policy, sent, no
 	return endUntil(service.ScopeUser, when, now, matches...), err
 }
 
-// document is decoded JSON.
+// document is a decoded JSON value whose members can be read by JSON pointer.
 type document struct{ value any }
 
 var unescape = strings.NewReplacer("~1", "/", "~0", "~")
 
-// text returns the text, number or truth value at a JSON pointer (RFC 6901). It returns "" for anything else.
+// text returns the string, number or boolean at a JSON pointer (RFC 6901) as a string. It returns "" for anything else.
 func (d document) text(pointer string) string {
 	v := d.value
 	for _, name := range strings.Split(pointer, "/")[1:] {
@@ -200,7 +226,7 @@ func (d document) text(pointer string) string {
 	switch v := v.(type) {
 	case string, json.Number, bool:
 		return fmt.Sprint(v)
-	case float64: // of the settings
+	case float64: // numbers in the issuers file are decoded as float64
 		return strconv.FormatFloat(v, 'f', -1, 64)
 	}
 	return ""

@@ -16,7 +16,7 @@ import (
 // maxAge is how far iat may be ahead of now, and how old a message without exp may be.
 const maxAge = 5 * time.Minute
 
-// object is a JSON object. A struct would not do, because it takes "EVENTS" for events.
+// object is a JSON object with case-sensitive names. Decoding into a struct would accept "EVENTS" for "events".
 type object map[string]json.RawMessage
 
 // issuedAt returns when a message was made, in Unix milliseconds.
@@ -28,7 +28,7 @@ func issuedAt(claims object, now int64) (int64, error) {
 	return issued, nil
 }
 
-// inForce is issuedAt for a message that expires.
+// inForce is like issuedAt, but also refuses an expired message. Without exp, a message expires maxAge after its iat.
 func inForce(claims object, now int64) (int64, error) {
 	issued, err := issuedAt(claims, now)
 	ends, ok := instant(claims["exp"])
@@ -45,10 +45,10 @@ func inForce(claims object, now int64) (int64, error) {
 	return issued, err
 }
 
-// The years 2000 and 5138. Other numbers are not seconds.
+// The accepted range of Unix seconds: the years 2000 to 5138. A number outside it is probably in another unit.
 const firstSecond, lastSecond = 946_684_800, 100_000_000_000
 
-// instant reads a time in seconds, which some providers write as text, and returns it in milliseconds.
+// instant parses Unix seconds, which some providers send as a string, and returns Unix milliseconds.
 func instant(b json.RawMessage) (ms int64, ok bool) {
 	seconds, err := strconv.ParseFloat(string(bytes.Trim(b, `"`)), 64)
 	if err != nil || !(seconds >= firstSecond && seconds < lastSecond) {
@@ -57,7 +57,7 @@ func instant(b json.RawMessage) (ms int64, ok bool) {
 	return int64(math.Floor(seconds * 1000)), true
 }
 
-// eventTime is instant for the time of an event, which Okta and Clerk write in milliseconds.
+// eventTime is like instant, but also accepts milliseconds, which Okta and Clerk use for the time of an event.
 func eventTime(b json.RawMessage) (ms int64, ok bool) {
 	if ms, ok := instant(b); ok {
 		return ms, true
@@ -71,14 +71,15 @@ func order(scope service.Scope, r revocation.Request) service.Order {
 	return service.Order{Request: r, Target: service.ByLogout, Scope: scope}
 }
 
-// cutoffAt returns the cutoff for the tokens up to a time, and those of the same second, which may be older. If the
-// provider's clock is so far ahead that no node would take that cutoff, it returns the latest possible one.
+// cutoffAt returns the cutoff that revokes the tokens issued up to when. It rounds up to the end of the second, because
+// iat has whole seconds. If the provider's clock is so far ahead that no node would accept that cutoff, it returns the
+// latest acceptable one, and ahead is true.
 func cutoffAt(when, now int64) (cutoff int64, ahead bool) {
 	cutoff, latest := when/1000*1000+999, now+revocation.MaxAheadReported.Milliseconds()
 	return min(cutoff, latest), cutoff > latest
 }
 
-// endUntil ends the matching tokens that were issued up to a time.
+// endUntil returns a logout of the matching tokens that were issued up to the time when, in Unix milliseconds.
 func endUntil(scope service.Scope, when, now int64, matches ...revocation.Match) (l service.Logout) {
 	var r revocation.Request
 	r.IssuedBefore, l.Ahead = cutoffAt(when, now)
@@ -88,10 +89,12 @@ func endUntil(scope service.Scope, when, now int64, matches ...revocation.Match)
 	return l
 }
 
-// endSession ends the tokens that a session of each issuer got up to a time. Providers give later logins the same id.
+// endSession revokes a session's tokens that were issued up to the time when, for each issuer. Later tokens stay valid,
+// because providers reuse a session id for later logins.
 func endSession(p *revocation.Policy, id revocation.Value, when, now int64, issuers ...string) (service.Logout, error) {
 	l, err := denySession(p, id, issuers...)
-	if cutoff, ahead := cutoffAt(when, now); !ahead { // otherwise only a deny ends all these tokens
+	// If the provider's clock is too far ahead, the cutoff would miss tokens. Then set none: revoke the whole session.
+	if cutoff, ahead := cutoffAt(when, now); !ahead {
 		for i := range l.Orders {
 			l.Orders[i].IssuedBefore = cutoff
 		}
@@ -99,7 +102,7 @@ func endSession(p *revocation.Policy, id revocation.Value, when, now int64, issu
 	return l, err
 }
 
-// denySession ends all tokens of a session of each issuer, also later ones.
+// denySession revokes all tokens of a session, including future ones, for each issuer.
 func denySession(p *revocation.Policy, id revocation.Value, issuers ...string) (l service.Logout, err error) {
 	for _, issuer := range issuers {
 		place, err := p.Find(revocation.Who{Session: id, Issuer: issuerValue(p, issuer)})

@@ -1,30 +1,30 @@
-// Package provider is the front for identity providers that report logouts. Each kind of message has a file with a
-// [receiver]: OpenID Connect Back-Channel Logout 1.0, Universal Logout, the events of Shared Signals, the actions of
-// Keycloak, and webhooks. [Front.Run] reads what Keycloak does not send.
+// Package provider receives the logouts that identity providers report. Each kind of message has a file with a
+// [receiver]: OpenID Connect Back-Channel Logout 1.0, Universal Logout, Shared Signals events, Keycloak's admin
+// actions, and webhooks. [Front.Run] polls the events of Keycloak: realm.go says what is read and what was missed,
+// keycloak_events.go which tokens an event ends, and keycloak_lookups.go what it takes from saved logins.
 //
 // # What it promises
 //
-//   - The message says what is revoked, since when, and for how long. So a repeat changes nothing, no message has to be
-//     remembered, and a second try after a failure is as good as the first.
-//   - A message may lack what real providers leave out: typ, and exp while the message is young. A token of another
-//     kind is refused.
-//   - The audience does not matter if the signed token names the user. Universal Logout names the user outside of its
-//     token, so that token must be for this address.
-//   - A provider speaks for its own users, and for those of the issuers that the configuration names.
-//   - Success means that the logout is as durable as any write. A failure that may pass gets 503, because some
-//     providers try again. A logout that may leave tokens alive is stored, but is not called a success.
-//   - Errors contain no value of a claim.
+//   - The message alone determines what is revoked, since when, and for how long. Handling it is therefore idempotent:
+//     no replay cache is needed, and a retry is as good as the first attempt.
+//   - A message may lack the fields that real providers omit: typ, and exp while the message is recent. A token of
+//     another type is refused.
+//   - The audience is not checked if the signed token names the user. Universal Logout names the user outside of its
+//     token, so there the audience must be this endpoint.
+//   - A provider may log out its own users, and those of the issuers that the configuration names.
+//   - Success means that the logout is as durable as any write. A transient failure gets 503, because some providers
+//     retry. A logout that may leave tokens valid is stored, but is not reported as a success.
+//   - Errors contain no claim values.
 //
 // # Goroutines
 //
-// [Front.Run] has one for each realm of Keycloak whose events it is reading.
+// [Front.Run] has one for each Keycloak realm that it polls.
 package provider
 
 import (
 	"cmp"
 	"context"
 	"errors"
-	"io"
 	"net/http"
 	"slices"
 	"time"
@@ -38,7 +38,6 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// receivers has one for each kind of message.
 var receivers = []receiver{
 	{BackchannelPath, server.MaxForm, (*Front).readBackchannel, answerBackchannel},
 	{UniversalPath, server.MaxForm, (*Front).readUniversal, answerPlain},
@@ -48,11 +47,32 @@ var receivers = []receiver{
 	{WebhookPath, maxWebhook, (*Front).readWebhook, answerPlain},
 }
 
-// receiver takes one kind of message.
+// proofHeaders are the request headers that authenticate a message. A sidecar forwards only these to the node. A
+// [receiver] is given only these too, so that forgetting one here fails everywhere, not only behind a sidecar.
+var proofHeaders = func() []string {
+	names := []string{"Authorization"}
+	for _, scheme := range signatureSchemes {
+		names = append(names, scheme.id, scheme.timestamp, scheme.list)
+	}
+	return names
+}()
+
+// proofIn returns the [proofHeaders] of a request.
+func proofIn(h http.Header) http.Header {
+	proof := http.Header{}
+	for _, name := range proofHeaders {
+		if values := h[name]; values != nil {
+			proof[name] = values
+		}
+	}
+	return proof
+}
+
+// receiver is the endpoint for one kind of message.
 type receiver struct {
 	path    string
 	maxBody int
-	// read verifies a message and returns what it asks for.
+	// read verifies a message and returns the revocations that it asks for. h has only the [proofHeaders].
 	read func(f *Front, ctx context.Context, h http.Header, body []byte) (service.Logout, error)
 	// answer tells the provider the result. err is nil if the logout was carried out.
 	answer func(w http.ResponseWriter, err error)
@@ -60,6 +80,9 @@ type receiver struct {
 
 // Front answers identity providers. It is also the collector of its metrics.
 type Front struct {
+	// StateDir is where the position in the events of each realm is kept; empty: nowhere. Set it before Run.
+	StateDir string
+
 	checker *service.Checker
 	writer  *service.Writer
 	*logoutStats
@@ -67,14 +90,14 @@ type Front struct {
 
 // New returns a Front.
 func New(c *service.Checker, w *service.Writer, clock func() time.Time, log hclog.Logger) *Front {
-	return &Front{c, w, newLogoutStats(clock, log)}
+	return &Front{checker: c, writer: w, logoutStats: newLogoutStats(c, clock, log)}
 }
 
 // Routes implements [server.Front].
 func (f *Front) Routes() (routes []server.Route) {
 	for _, r := range receivers {
 		routes = append(routes, server.Route{
-			Path: r.path, Method: http.MethodPost, Open: server.Signed,
+			Path: r.path, Method: http.MethodPost, Open: server.Signed, ProofHeaders: proofHeaders,
 			MaxBody: r.maxBody, Detached: true, Audit: r.path, Handler: f.handler(r),
 		})
 	}
@@ -84,11 +107,11 @@ func (f *Front) Routes() (routes []server.Route) {
 func (f *Front) handler(kind receiver) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, req := r.Context(), server.RequestOf(r.Context())
-		req.Stranger = true // anybody can repeat a message
+		req.Stranger = true // treat the sender as unauthenticated: anybody can replay a message
 		var l service.Logout
-		body, err := io.ReadAll(r.Body)
+		body, err := req.Body.Text(r.ContentLength)
 		if err == nil {
-			l, err = kind.read(f, ctx, r.Header, body)
+			l, err = kind.read(f, ctx, proofIn(r.Header), body)
 		}
 		if l.Issuer != nil {
 			req.Caller = access.Issuer(l.Issuer.Name)
@@ -102,15 +125,20 @@ func (f *Front) handler(kind receiver) http.HandlerFunc {
 		if req.Done(err) != nil {
 			f.refused(err)
 		}
+		if errors.Is(err, refusal.ErrOverload) { // name the limit, which other answers with this status do not
+			body := map[string]string{"error": "temporarily_unavailable", "error_description": refusal.Of(err).Message}
+			server.JSON(w, http.StatusServiceUnavailable, body)
+			return
+		}
 		kind.answer(w, err)
 	}
 }
 
-// applyLogout carries out a logout in the name of its provider. It adds Revokd-After to the header.
+// applyLogout writes the revocations of a logout on behalf of its provider. It adds the consistency token to h.
 func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Logout, h http.Header) error {
 	var all []service.Result
 	for orders := range slices.Chunk(l.Orders, service.MaxOrders) {
-		// A late logout is better than a lost one, so the write waits for the rate.
+		// A late logout is better than a lost one, so the write waits for the rate limit instead of failing.
 		results, receipt, err := f.writer.WriteSigned(ctx, by, orders, service.Options{Patient: true})
 		if receipt.After != "" {
 			h.Add(server.HeaderAfter, receipt.After)
@@ -118,7 +146,8 @@ func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Logo
 		for _, r := range results {
 			err = cmp.Or(err, r.Err)
 		}
-		if all = append(all, results...); err != nil {
+		all = append(all, results...)
+		if err != nil {
 			return err
 		}
 	}
@@ -126,7 +155,11 @@ func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Logo
 		f.writer.Ignored(by)
 		return nil
 	}
-	// The logout is stored anyway, because this node may have seen only some kinds of tokens.
+	if !slices.ContainsFunc(all, service.Stored) { // it is so old that all its tokens have expired
+		return nil
+	}
+	// Return an error if an event seems to match no token. Its revocations have been stored anyway, because matching
+	// tokens may exist that this node has not seen. l.Ends divides the results by event.
 	var miss error
 	from := 0
 	for _, to := range append(l.Ends, len(all)) {
@@ -148,12 +181,16 @@ func (f *Front) applyLogout(ctx context.Context, by service.Call, l service.Logo
 	return nil
 }
 
-// missed returns an error if each order of an event may miss its tokens.
+// missed returns an error if all revocations of an event seem to match no token, as judged by [mayMiss].
 func missed(orders []service.Order, results []service.Result) error {
-	switch {
-	case slices.ContainsFunc(results, func(r service.Result) bool { return !mayMiss(r) }):
+	if slices.ContainsFunc(results, func(r service.Result) bool { return !mayMiss(r) }) {
 		return nil
-	case onlySessions(orders):
+	}
+	return missError(orders)
+}
+
+func missError(orders []service.Order) error {
+	if onlySessions(orders) {
 		return errUnnamed
 	}
 	return errUnseen
@@ -170,21 +207,26 @@ var (
 		"no token that this node has seen names a session in this way; the logout is stored anyway")
 )
 
-// mayMiss reports whether a revocation names its tokens in a way that none has which the node has seen.
+// mayMiss reports whether a revocation uses a claim, or a format of its value, that the node has seen in no token.
 func mayMiss(r service.Result) bool {
-	return slices.ContainsFunc(r.Notes(), func(n revocation.Note) bool {
-		return n.Kind == revocation.NoteClaimNotSeen || n.Kind == revocation.NoteFormNotSeen
-	})
+	return slices.ContainsFunc(r.Notes(), saysMiss)
 }
 
-// classify returns the status that Global Token Revocation has for an error, and a text for the provider.
+func saysMiss(n revocation.Note) bool {
+	return n.Void() || n.Kind == revocation.NoteClaimNotSeen || n.Kind == revocation.NoteFormNotSeen
+}
+
+// classify returns the HTTP status for an error, as Global Token Revocation defines it, and a message for the provider.
 func classify(err error) (status int, why string) {
 	r := refusal.Of(err)
-	switch why = r.Message; {
+	why = r.Message
+	switch {
 	case errors.Is(err, service.ErrAhead):
 		return http.StatusServiceUnavailable, "the clock of the provider is too far ahead, so the youngest tokens stay"
 	case errors.Is(err, errSecretFile):
 		return http.StatusServiceUnavailable, "a file with a webhook secret cannot be read: revokd validate says why"
+	case errors.Is(err, errLookup):
+		return http.StatusServiceUnavailable, errLookup.Error()
 	case !r.Final():
 		return http.StatusServiceUnavailable, why
 	case errors.Is(err, errAddress):
@@ -199,7 +241,7 @@ func classify(err error) (status int, why string) {
 	return http.StatusBadRequest, why
 }
 
-// refuse answers with an error in the form of OAuth.
+// refuse writes an OAuth error response.
 func refuse(w http.ResponseWriter, status int, why string) {
 	body := map[string]string{"error": "invalid_request", "error_description": why}
 	switch status {

@@ -19,19 +19,19 @@ const SignalsPath = "/ssf/push"
 
 const eventPrefix = "https://schemas.openid.net/secevent/"
 
-// endingEvents end the tokens of their subject. A disabled account gets no new tokens, so nothing has to be lifted when
-// it is enabled again.
+// endingEvents are the event types that revoke the tokens of their subject. Only tokens issued up to the event are
+// revoked: a disabled account gets no new ones, and nothing has to be undone when it is enabled again.
 var endingEvents = []string{
 	"caep/event-type/session-revoked", "caep/event-type/credential-change",
 	"risc/event-type/account-disabled", "risc/event-type/account-purged", "risc/event-type/sessions-revoked",
 	"risc/event-type/credential-compromise", "risc/event-type/account-credential-change-required",
 }
 
-// allSessions is the session in the event with which Keycloak logs a user out everywhere.
+// allSessions is the session id that Keycloak sends when it logs a user out everywhere.
 const allSessions = "ALL"
 
 type event struct {
-	Subject    *subject        `json:"subject"` // of older transmitters; others use sub_id of the token
+	Subject    *subject        `json:"subject"` // sent by older transmitters; others use the token's sub_id
 	Timestamp  json.RawMessage `json:"event_timestamp"`
 	ChangeType string          `json:"change_type"`
 }
@@ -40,7 +40,7 @@ func (f *Front) readSignals(ctx context.Context, _ http.Header, body []byte) (se
 	return f.checker.ReadLogout(ctx, string(body), signals)
 }
 
-// signals returns what the events in a token ask for. Most events ask for nothing.
+// signals returns the revocations that the events in a Security Event Token ask for. Most events ask for none.
 func signals(t *token.Report, p *revocation.Policy, now int64) (l service.Logout, err error) {
 	var claims, events object
 	switch {
@@ -60,7 +60,8 @@ func signals(t *token.Report, p *revocation.Policy, now int64) (l service.Logout
 			return l, refusal.Bad("events", "malformed", "", "objects")
 		}
 		name, known := strings.CutPrefix(name, eventPrefix)
-		if !known || !slices.Contains(endingEvents, name) || e.ChangeType == "create" { // a new credential ends nothing
+		// Adding a credential is no logout.
+		if !known || !slices.Contains(endingEvents, name) || e.ChangeType == "create" {
 			continue
 		}
 		if e.Subject == nil && (json.Unmarshal(claims["sub_id"], &e.Subject) != nil || e.Subject == nil) {
@@ -81,7 +82,7 @@ func signals(t *token.Report, p *revocation.Policy, now int64) (l service.Logout
 	return l, nil
 }
 
-// endSubject ends a token, a session or a user. session says that the event is about one session.
+// endSubject revokes the token, session or user that s names. session is true for a session-revoked event.
 func endSubject(
 	t *token.Report, s subject, session bool, p *revocation.Policy, when, now int64,
 ) (service.Logout, error) {

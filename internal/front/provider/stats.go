@@ -5,40 +5,60 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
+	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/revocation"
 )
 
-// logoutStats remembers what became of logouts. Most providers try once and tell nobody, so the log, the metrics and
-// the status have to.
+// logoutStats records the outcomes of logouts. Most providers send a logout once and tell nobody if it fails, so the
+// node's log, metrics and status must show failures.
 type logoutStats struct {
-	*prometheus.CounterVec
-	clock func() time.Time
-	log   hclog.Logger
-	lines *rate.Limiter // of the log, because anybody can send messages
+	*meter.CounterVec
+	doubts func(revocation.Place) []revocation.Note
+	clock  func() time.Time
+	log    hclog.Logger
+	lines  *rate.Limiter // limits log lines, because anybody can send messages
 
 	mu            sync.Mutex
 	good, bad     uint64
 	lastBad       string // when and why the last logout was not carried out
-	unnamedIssuer string // its last logout names a session, and no token that was seen does
-	unnamedAdvice string // empty: there is no such issuer
+	unnamedIssuer string // an issuer whose last logout named a session, although its tokens have no session id
+	unnamedAdvice string // what the operator can do about unnamedIssuer; empty if there is no such issuer
 
-	realms map[string]string // why the admin events of a realm are missed; empty: they are read
+	counted map[logoutKind]counted // the logouts in good, for [logoutStats.recount]
+	realms  map[string]link        // by issuer
 }
 
-func newLogoutStats(clock func() time.Time, log hclog.Logger) *logoutStats {
-	s := &logoutStats{clock: clock, log: log, lines: rate.NewLimiter(10, 100), realms: map[string]string{}}
-	s.CounterVec = prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "revokd_provider_logouts_total", Help: "Logouts of identity providers, by what became of them.",
-	}, []string{"outcome"})
+// logoutKind groups the logouts that name tokens by the same claims.
+type logoutKind struct{ issuer, claims string }
+
+type counted struct {
+	n    uint64
+	last service.Logout
+}
+
+// link is the state of the connection to the events of a realm.
+type link struct {
+	broken  string // why events are being missed; empty if all are read
+	gap     gap
+	unsaved string // see [eventSettings.unsaved]
+}
+
+func newLogoutStats(c *service.Checker, clock func() time.Time, log hclog.Logger) *logoutStats {
+	s := &logoutStats{
+		doubts: c.Doubts, clock: clock, log: log, lines: rate.NewLimiter(10, 100),
+		counted: map[logoutKind]counted{}, realms: map[string]link{},
+	}
+	s.CounterVec = meter.NewCounterVec("revokd_provider_logouts_total",
+		"Logouts of identity providers, by what became of them.", "outcome")
 	for _, outcome := range []string{"done", "refused", "failed", "unread"} {
 		s.WithLabelValues(outcome)
 	}
@@ -61,7 +81,7 @@ func (s *logoutStats) refused(err error) {
 	}
 }
 
-// namesSessions notes whether the tokens of an issuer name sessions as its logouts do.
+// namesSessions records whether the issuer's access tokens carry the session id that its logouts name.
 func (s *logoutStats) namesSessions(l service.Logout, they bool) {
 	issuer, advice := l.Issuer.Name, ""
 	if !they {
@@ -79,32 +99,69 @@ func (s *logoutStats) namesSessions(l service.Logout, they bool) {
 
 func (s *logoutStats) done(l service.Logout, results []service.Result) {
 	s.WithLabelValues("done").Inc()
+	kind := logoutKind{l.Issuer.Name, strings.Join(l.Orders[0].Match.Names(), " ")}
+	last := service.Logout{Issuer: l.Issuer, Claims: l.Claims, Orders: l.Orders}
+	if n := slices.IndexFunc(l.Ends, func(end int) bool { return end > 0 }); n >= 0 { // keep one event of a list
+		last.Orders = slices.Clone(l.Orders[:l.Ends[n]])
+	}
 	s.mu.Lock()
 	s.good++
+	s.counted[kind] = counted{s.counted[kind].n + 1, last}
 	s.mu.Unlock()
-	if slices.ContainsFunc(results, service.Changed) && s.lines.Allow() { // a repeat gets no line
+	if slices.ContainsFunc(results, service.Changed) && s.lines.Allow() { // a repeated logout is not logged
 		user := slices.ContainsFunc(l.Orders, func(o service.Order) bool { return o.Scope == service.ScopeUser })
 		s.log.Info("an identity provider has logged somebody out", "issuer", l.Issuer.Name, "user", user)
 	}
 }
 
-// read notes the result of reading the admin events of a realm. The log gets each change.
-func (s *logoutStats) read(issuer string, err error) {
-	why := ""
+// recount takes back the logouts that turn out to match no token. A node that has seen no token of an issuer yet cannot
+// tell that when it writes them.
+func (s *logoutStats) recount() {
+	s.mu.Lock()
+	all := maps.Clone(s.counted)
+	s.mu.Unlock()
+	for kind, c := range all {
+		if slices.ContainsFunc(c.last.Orders, func(o service.Order) bool {
+			return !slices.ContainsFunc(s.doubts(revocation.Place{Match: o.Match, Also: o.Also}), saysMiss)
+		}) {
+			continue
+		}
+		s.mu.Lock()
+		n := s.counted[kind].n
+		delete(s.counted, kind)
+		s.good -= n
+		s.mu.Unlock()
+		for range n {
+			s.refused(missError(c.last.Orders))
+		}
+		if onlySessions(c.last.Orders) {
+			s.namesSessions(c.last, false)
+		}
+	}
+}
+
+// read records the result of polling a realm's events, and logs it if it differs from the last one.
+func (s *logoutStats) read(issuer string, err error, g gap, unsaved string) {
+	now := link{gap: g, unsaved: unsaved}
 	if err != nil {
-		why = err.Error()
+		now.broken = err.Error()
+	}
+	if err != nil || g != (gap{}) { // counting on while a gap matters keeps its alert firing
 		s.WithLabelValues("unread").Inc()
 	}
 	s.mu.Lock()
 	before, known := s.realms[issuer]
-	s.realms[issuer] = why
+	s.realms[issuer] = now
 	s.mu.Unlock()
 	switch {
-	case known && before == why:
+	case known && before.broken == now.broken:
 	case err == nil:
-		s.log.Info("the admin events of Keycloak are read", "issuer", issuer)
+		s.log.Info("the events of Keycloak are read", "issuer", issuer)
 	case s.lines.Allow():
-		s.log.Warn("admin events of Keycloak are missed", "issuer", issuer, "reason", why)
+		s.log.Warn("events of Keycloak are missed", "issuer", issuer, "reason", now.broken)
+	}
+	if err == nil && g != (gap{}) && (g != before.gap || before.broken != "") {
+		s.log.Warn("events of Keycloak were lost", "issuer", issuer, "gap", g.String())
 	}
 }
 
@@ -116,6 +173,7 @@ func (s *logoutStats) forget(issuer string) {
 
 // Notes adds notes to the status of the node.
 func (s *logoutStats) Notes(add func(kind, format string, args ...any)) {
+	s.recount()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.good+s.bad > 0 {
@@ -123,8 +181,16 @@ func (s *logoutStats) Notes(add func(kind, format string, args ...any)) {
 			s.good, s.bad, s.lastBad)
 	}
 	for _, issuer := range slices.Sorted(maps.Keys(s.realms)) {
-		if why := s.realms[issuer]; why != "" {
-			add("keycloak_events", "admin events of %s are missed, so a disabled user may keep tokens: %s", issuer, why)
+		switch l := s.realms[issuer]; {
+		case l.broken != "":
+			add("keycloak_events", "events of %s are missed, so tokens that Keycloak rejects may be accepted: %s",
+				issuer, l.broken)
+		case l.gap != (gap{}):
+			add("keycloak_events", "events of %s may be lost %s. Tokens from before then may be accepted until they "+
+				"expire, or until you set Not before of the realm", issuer, l.gap)
+		case l.unsaved != "":
+			add("keycloak_events", "some ways to end tokens of %s are missed: add these saved types in the User "+
+				"events settings: %s", issuer, l.unsaved)
 		}
 	}
 	if s.unnamedAdvice != "" {

@@ -13,7 +13,7 @@ import (
 type subject struct {
 	Format, Email, Iss, Sub, ID, JTI, URI string
 	User, Session                         *subject
-	Identifiers                           []subject // of the format aliases
+	Identifiers                           []subject // if Format is "aliases": other names of the same subject
 }
 
 var errSubject = refusal.Bad("sub_id", "not_allowed", "", "the user is named in a way that no access token has")
@@ -26,7 +26,8 @@ func speaksFor(t *token.Report, p *revocation.Policy) []string {
 	return t.Entry.LogoutFor
 }
 
-// findUser returns all matches that may mean a user, with each issuer that the sender may speak for.
+// findUser returns the matches for every claim that may hold the user's id, for each issuer whose users the sender may
+// log out.
 func findUser(t *token.Report, s subject, p *revocation.Policy) (matches []revocation.Match, err error) {
 	issuers, user, claims := speaksFor(t, p), "", []string(nil)
 	switch s.Format {
@@ -39,7 +40,8 @@ func findUser(t *token.Report, s subject, p *revocation.Policy) (matches []revoc
 	case "opaque":
 		user = s.ID
 	case "iss_sub":
-		if user = s.Sub; slices.Contains(issuers, s.Iss) {
+		user = s.Sub
+		if slices.Contains(issuers, s.Iss) {
 			issuers = []string{s.Iss}
 		} else if s.Iss != t.Issuer {
 			return nil, errSubject
@@ -51,7 +53,8 @@ func findUser(t *token.Report, s subject, p *revocation.Policy) (matches []revoc
 	}
 	spellings := []string{user}
 	switch small := strings.ToLower(user); {
-	case claims != nil && small != user: // providers ignore the case of addresses, and tokens often have small letters
+	// Providers ignore the case of email addresses, and tokens often have lower case.
+	case claims != nil && small != user:
 		spellings = append(spellings, small)
 	case claims == nil && isOktaID(user):
 		claims = []string{"uid"}
@@ -68,11 +71,11 @@ func findUser(t *token.Report, s subject, p *revocation.Policy) (matches []revoc
 	return matches, nil
 }
 
-// isOktaID recognises the id of a user of Okta, whose access tokens have it in uid and the login in sub. With other
-// providers, the same value in uid and in sub could mean two users.
+// isOktaID recognises an Okta user id. Okta's access tokens have it in the claim uid, and the login name in sub. Other
+// ids are not matched against uid, where the same value could name a different user.
 func isOktaID(id string) bool { return strings.HasPrefix(id, "00u") }
 
-// findAliases skips the names that no token can have, as long as one is left.
+// findAliases is findUser for a list of aliases. It skips unusable aliases, and fails only if none is left.
 func findAliases(t *token.Report, aliases []subject, p *revocation.Policy) (matches []revocation.Match, err error) {
 	for _, alias := range aliases {
 		if more, err := findUser(t, alias, p); err == nil {
@@ -85,8 +88,8 @@ func findAliases(t *token.Report, aliases []subject, p *revocation.Policy) (matc
 	return matches, nil
 }
 
-// userMatches returns the matches for a user in the issuer's user claim, in sub, and in further claims. A provider
-// does not know which claim the operator has chosen.
+// userMatches returns a match on user for each claim that may hold it: the issuer's configured user claim, sub, and the
+// given claims. All are needed because the provider does not know which claim the operator has configured.
 func userMatches(p *revocation.Policy, issuer, user string, claims ...string) ([]revocation.Match, error) {
 	place, err := p.Find(revocation.Who{User: revocation.String(user), Issuer: issuerValue(p, issuer)})
 	if err != nil {
@@ -106,7 +109,7 @@ func userMatches(p *revocation.Policy, issuer, user string, claims ...string) ([
 	return matches, nil
 }
 
-// issuerValue returns the iss for a match. It is missing if all tokens belong together.
+// issuerValue returns the iss value for a match, or the zero Value if the policy does not tell issuers apart.
 func issuerValue(p *revocation.Policy, issuer string) revocation.Value {
 	if p.Together {
 		return revocation.Value{}

@@ -28,8 +28,9 @@ func (f *Front) readUniversal(ctx context.Context, h http.Header, body []byte) (
 	return f.checker.ReadLogout(ctx, raw, read)
 }
 
-// universal returns what a request asks for. The token does not cover the body, so another receiver of such tokens
-// could send one here with a body of its own. Therefore the token must be for this address.
+// universal returns the revocations that a Universal Logout request asks for. The token's signature does not cover the
+// body, so another recipient of such tokens could replay one here with its own body. Therefore the audience must be
+// this endpoint.
 func universal(t *token.Report, body []byte, p *revocation.Policy, now int64) (l service.Logout, err error) {
 	var claims object
 	switch {
@@ -37,7 +38,7 @@ func universal(t *token.Report, body []byte, p *revocation.Policy, now int64) (l
 		return l, token.ErrType
 	case json.Unmarshal([]byte(t.Payload), &claims) != nil:
 		return l, token.ErrMalformed
-	case t.Entry.LogoutAddress == "" || !slices.Contains(texts(claims["aud"]), t.Entry.LogoutAddress):
+	case t.Entry.LogoutAddress == "" || !slices.Contains(stringsOf(claims["aud"]), t.Entry.LogoutAddress):
 		return l, errAddress
 	}
 	issued, err := inForce(claims, now)
@@ -46,7 +47,7 @@ func universal(t *token.Report, body []byte, p *revocation.Policy, now int64) (l
 	}
 	var in struct {
 		SubID   *subject `json:"sub_id"`
-		Subject *subject `json:"subject"` // of older senders
+		Subject *subject `json:"subject"` // the name that older senders use
 	}
 	if json.Unmarshal(body, &in) != nil {
 		return l, refusal.Bad("body", "malformed", "", "JSON with sub_id")
@@ -55,13 +56,13 @@ func universal(t *token.Report, body []byte, p *revocation.Policy, now int64) (l
 	return endUntil(service.ScopeUser, issued, now, matches...), err
 }
 
-// texts reads a text, or an array of texts.
-func texts(b json.RawMessage) []string {
+// stringsOf decodes a JSON string or an array of strings.
+func stringsOf(b json.RawMessage) []string {
 	var one string
 	if json.Unmarshal(b, &one) == nil {
 		return []string{one}
 	}
 	var many []string
-	_ = json.Unmarshal(b, &many) // after an error there are none
+	_ = json.Unmarshal(b, &many) // on error, return what was decoded, if anything
 	return many
 }

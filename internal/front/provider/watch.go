@@ -1,6 +1,7 @@
 package provider
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"sync"
@@ -18,34 +19,39 @@ const (
 	afterFailure = 10 * time.Second
 )
 
-// watched is what makes a realm another one when the issuers file is read again.
+// watched identifies a polled realm. If a reload of the issuers file changes it, polling starts anew.
 type watched struct {
-	issuer  string
-	account token.Keycloak
+	issuer     string
+	account    token.Keycloak
+	logoutUser bool
 }
 
-// Run reads the admin events of Keycloak until ctx ends. It begins when ready returns true.
+// Run reads the events of Keycloak until ctx ends. It begins when ready returns true.
 func (f *Front) Run(ctx context.Context, ready func() bool) {
 	var running sync.WaitGroup
 	defer running.Wait()
-	stops := map[watched]context.CancelFunc{}
+	stops := map[watched]func(){}
 	for ; ctx.Err() == nil; pause(ctx, pollEvery/4) {
-		wanted := map[watched]bool{}
+		f.recount()
+		wanted := map[watched]*token.Issuer{}
 		for _, i := range f.checker.IssuerSettings() {
 			if i.Keycloak == nil {
 				continue
 			}
-			w := watched{i.Name, *i.Keycloak}
-			if wanted[w] = true; stops[w] == nil && ready() {
-				watching, stop := context.WithCancel(ctx)
-				stops[w] = stop
-				running.Go(func() { f.watch(watching, i) })
-			}
+			wanted[watched{i.Name, *i.Keycloak, i.LogoutUser}] = i
 		}
 		for w, stop := range stops {
-			if !wanted[w] {
+			if wanted[w] == nil {
 				stop()
 				delete(stops, w)
+			}
+		}
+		for w, i := range wanted {
+			if stops[w] == nil && ready() {
+				watching, cancel := context.WithCancel(ctx)
+				ended := make(chan struct{})
+				stops[w] = func() { cancel(); <-ended } // a successor reads the state that this one saves
+				running.Go(func() { defer close(ended); f.watch(watching, i) })
 			}
 		}
 	}
@@ -53,32 +59,57 @@ func (f *Front) Run(ctx context.Context, ready func() bool) {
 
 func (f *Front) watch(ctx context.Context, i *token.Issuer) {
 	defer f.forget(i.Name)
-	now, _ := f.checker.Clocks()
-	r := newRealm(i, now-(f.checker.Policy().Settings(i.Name).MaxTokenLifetime+maxAge).Milliseconds())
+	file, saved := stateFile(f.StateDir, i.Name), int64(0)
+	r := newRealm(i, readState(file))
+	r.refetchKeys = func() { f.checker.RefetchKeys(i.Name) }
+	save := func() {
+		if err := r.realmState.write(file); err != nil {
+			f.log.Warn("the position in the events of Keycloak cannot be saved", "issuer", i.Name, "error", err)
+		}
+	}
+	defer save()
 	for ctx.Err() == nil {
-		now, _ = f.checker.Clocks()
-		err := r.poll(ctx, now, func(e adminEvent) bool { return ctx.Err() == nil && f.applyAdminEvent(ctx, i, e) })
+		now, _ := f.checker.Clocks()
+		before := r.Gap
+		err := r.poll(ctx, now, f.checker.Policy().Settings(i.Name).MaxTokenLifetime+maxAge)
+		more := r.apply(ctx, func(list []target, err error) bool { return f.applyEvent(ctx, i, list, err) })
 		if ctx.Err() != nil {
 			return
 		}
-		if f.read(i.Name, err); err != nil {
+		f.read(i.Name, err, r.Gap, r.settings.unsaved())
+		if elapsed(saved, now) || r.Gap.From != before.From {
+			save()
+			saved = now
+		}
+		switch {
+		case r.failing:
 			pause(ctx, afterFailure)
-		} else {
+		case !more:
 			pause(ctx, pollEvery)
 		}
 	}
 }
 
-// applyAdminEvent returns false if another try may do more.
-func (f *Front) applyAdminEvent(ctx context.Context, i *token.Issuer, e adminEvent) bool {
-	l, err := f.checker.ReadEvent(i, func(p *revocation.Policy, now int64) (service.Logout, error) {
-		return e.logout(i.Name, p, now)
+// applyEvent revokes the targets of an event. unclear is the error of [realm.targets]. It returns false if the event
+// should be retried.
+func (f *Front) applyEvent(ctx context.Context, i *token.Issuer, list []target, unclear error) bool {
+	l, err := f.checker.ReadEvent(i, func(p *revocation.Policy, now int64) (l service.Logout, err error) {
+		for _, t := range list {
+			one, err := t.logout(i.Name, p, now)
+			if err != nil {
+				return l, err
+			}
+			l.Add(one)
+		}
+		return l, nil
 	})
 	if err == nil && len(l.Orders) > 0 {
-		// Like a stranger's, a repeat gets no line in the audit: every node reads the event, and again after a start.
+		// Every node reads the event, and reads it again after a restart. Setting Stranger keeps those repeated writes,
+		// which change nothing, out of the audit log.
 		by := service.Call{Caller: access.Issuer(i.Name), Stranger: true, Method: "keycloak-events"}
 		err = f.applyLogout(ctx, by, l, http.Header{})
 	}
+	err = cmp.Or(err, unclear)
 	if err == nil || ctx.Err() != nil {
 		return err == nil
 	}

@@ -23,7 +23,7 @@ import (
 // WebhookPath is where providers send webhooks. The secret says which issuer has sent one.
 const WebhookPath = "/logout/webhook"
 
-// Limits of webhooks. Each message of a stranger is tried with all secrets.
+// Limits of webhooks. They bound the work for an unauthenticated request, which is checked against every secret.
 const (
 	maxWebhook    = 256 << 10 // bytes
 	maxSecrets    = 32
@@ -35,11 +35,11 @@ var (
 	errWebhookSecret = refusal.Bad("signature", "not_allowed", "",
 		"a signature of Standard Webhooks, or Authorization, with the webhook secret of an issuer")
 	errWebhookTime = refusal.Bad("webhook-timestamp", "out_of_range", "", "seconds, at most 5 min from now")
-	// errSecretFile asks for another try, because the file may be the one with the secret of the message.
+	// errSecretFile makes the provider retry, because the unreadable file may hold the secret of this message.
 	errSecretFile = fmt.Errorf("a file with a webhook secret cannot be read: %w", token.ErrKeysUnavailable)
 )
 
-// readSecret reads a file at each use, so a new secret needs no restart.
+// readSecret reads a secret from a file. It is called at each use, so a new secret needs no restart.
 func readSecret(path string) (string, error) {
 	b, err := textfile.Read(path, maxSecretFile)
 	secret := strings.TrimSpace(string(b))
@@ -72,23 +72,29 @@ func (f *Front) readWebhook(_ context.Context, h http.Header, body []byte) (serv
 	})
 }
 
-// signature is what the headers of a webhook prove its origin with.
+// signature is the proof of origin in a webhook's headers.
 type signature struct {
-	id, timestamp, list string // of Standard Webhooks
-	shared              string // the secret itself; only without a list
+	id, timestamp, list string // the headers of Standard Webhooks; list has the signatures
+	shared              string // the plain secret from Authorization; only set if list is empty
+}
+
+// signatureSchemes names the headers that carry a Standard Webhooks signature. Svix uses its own prefix.
+var signatureSchemes = []struct{ id, timestamp, list string }{
+	{"Webhook-Id", "Webhook-Timestamp", "Webhook-Signature"},
+	{"Svix-Id", "Svix-Timestamp", "Svix-Signature"},
 }
 
 func signatureOf(h http.Header) signature {
-	for _, prefix := range []string{"Webhook-", "Svix-"} {
-		if list := strings.Join(h.Values(prefix+"Signature"), " "); list != "" {
-			return signature{id: h.Get(prefix + "Id"), timestamp: h.Get(prefix + "Timestamp"), list: list}
+	for _, scheme := range signatureSchemes {
+		if list := strings.Join(h.Values(scheme.list), " "); list != "" {
+			return signature{id: h.Get(scheme.id), timestamp: h.Get(scheme.timestamp), list: list}
 		}
 	}
 	shared, _ := bearer.CutScheme(h.Get("Authorization"))
 	return signature{shared: strings.TrimSpace(shared)}
 }
 
-// sender returns the issuer with whose secret a message was made.
+// sender returns the issuer whose secret authenticates the message.
 func (s signature) sender(issuers []*token.Issuer, body []byte) (*token.Issuer, error) {
 	var unreadable error
 	for _, i := range issuers {
@@ -108,10 +114,10 @@ func (s signature) sender(issuers []*token.Issuer, body []byte) (*token.Issuer, 
 
 func (s signature) madeWith(secret string, body []byte) bool {
 	if s.list == "" {
-		given, want := sha256.Sum256([]byte(s.shared)), sha256.Sum256([]byte(secret)) // hides the length too
+		given, want := sha256.Sum256([]byte(s.shared)), sha256.Sum256([]byte(secret)) // hashing hides the length
 		return hmac.Equal(given[:], want[:])
 	}
-	encoded := strings.TrimPrefix(strings.TrimPrefix(secret, "v1,"), "whsec_") // Supabase shows the first prefix
+	encoded := strings.TrimPrefix(strings.TrimPrefix(secret, "v1,"), "whsec_") // Supabase prefixes secrets with "v1,"
 	key, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(encoded, "="))
 	if err != nil {
 		return false
@@ -128,7 +134,7 @@ func (s signature) madeWith(secret string, body []byte) bool {
 	return false
 }
 
-// sentAt returns the time of this try. It is not the time of the event: senders sign each try anew.
+// sentAt returns the time of this delivery attempt. It is not the time of the event: senders sign each attempt anew.
 func (s signature) sentAt(now int64) (int64, error) {
 	if s.list == "" {
 		return now, nil

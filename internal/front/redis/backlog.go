@@ -10,23 +10,23 @@ import (
 
 const (
 	maxUnsent = 64 << 20 // bytes in the backlogs of all connections
-	// unsentWait is how long a backlog may stand still. The connection then ends, so that other clients have room.
+	// unsentWait is how long a client may read none of its backlog. The connection is then closed, to free the memory.
 	unsentWait = 30 * time.Second
 )
 
-// backlog has the answers that a client has not read yet, and a goroutine that sends them. Many libraries send a whole
-// pipeline before they read. If the goroutine of the connection waited for such a client, each would wait for the
-// other.
+// backlog queues the replies that a client has not read yet, and sends them from a goroutine of its own. Many libraries
+// send a whole pipeline before they read. If the connection's goroutine blocked in a write to such a client, the two
+// would deadlock.
 type backlog struct {
 	server *Server
 	sender sync.WaitGroup
-	run    func() // one function for all senders, so that none allocates
+	run    func() // b.send, bound once so that starting the goroutine does not allocate
 
 	mu      sync.Mutex
 	to      net.Conn
 	waiting []byte
 	busy    bool  // the sender is running
-	err     error // of a write
+	err     error // the first write error
 }
 
 // idle reports whether all answers have been sent.
@@ -36,8 +36,8 @@ func (b *backlog) idle() bool {
 	return !b.busy && b.err == nil
 }
 
-// add sends a copy of p after the earlier answers, and does not wait. If it returns false, [backlog.drain] must come
-// before the next call.
+// add queues a copy of p and does not wait. It returns false if a write has failed or all backlogs together are too
+// large. The caller must then call [backlog.drain] before it adds more.
 func (b *backlog) add(to net.Conn, p []byte) (room bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -45,7 +45,7 @@ func (b *backlog) add(to net.Conn, p []byte) (room bool) {
 		return false
 	}
 	b.to, b.waiting = to, append(b.waiting, p...)
-	b.renew() // the client is still sending
+	b.renew() // the client is still sending commands, so give it more time to read
 	if !b.busy {
 		if b.run == nil {
 			b.run = b.send
@@ -57,10 +57,9 @@ func (b *backlog) add(to net.Conn, p []byte) (room bool) {
 	return b.server.unsent.Add(int64(len(p))) <= maxUnsent
 }
 
-// renew gives a client more time to read. A connection that refuses the deadline refuses the write too.
+// renew extends the write deadline. If that fails, the write fails too.
 func (b *backlog) renew() { _ = b.to.SetWriteDeadline(b.server.cfg.Now().Add(unsentWait)) }
 
-// send writes until nothing is waiting.
 func (b *backlog) send() {
 	defer b.sender.Done()
 	b.mu.Lock()
@@ -72,16 +71,18 @@ func (b *backlog) send() {
 		_, err := to.Write(piece)
 		b.mu.Lock()
 		b.server.unsent.Add(-int64(len(piece)))
-		if b.waiting, b.err = b.waiting[len(piece):], err; len(b.waiting) > 0 {
+		b.waiting, b.err = b.waiting[len(piece):], err
+		if len(b.waiting) > 0 {
 			b.renew()
 		}
 	}
 	b.server.unsent.Add(-int64(len(b.waiting)))
-	if b.busy, b.waiting = false, nil; cap(whole) <= smallBuffer {
+	b.busy, b.waiting = false, nil
+	if cap(whole) <= smallBuffer {
 		b.waiting = whole[:0]
 	}
 	if b.err != nil {
-		_ = to.SetReadDeadline(time.Unix(1, 0)) // ends the connection, unless it has ended
+		_ = to.SetReadDeadline(time.Unix(1, 0)) // wakes the reader, which then closes the connection
 		return
 	}
 	_ = to.SetWriteDeadline(time.Time{}) // for writes without the backlog
@@ -93,7 +94,7 @@ func (b *backlog) drain() (ok bool) {
 	return b.err == nil
 }
 
-// close sends what is left at the end of a connection. A stranger causes no line in the log.
+// close waits for the remaining replies when a connection ends. It logs a timeout only if known (logged in) is true.
 func (b *backlog) close(known bool) {
 	if !b.drain() && known && errors.Is(b.err, os.ErrDeadlineExceeded) {
 		b.server.cfg.Logger.Warn("a connection was closed because its client does not read the answers; a pipeline may be too long", "client", b.to.RemoteAddr().String())

@@ -43,7 +43,8 @@ func smallPair(t *testing.T) (client, served net.Conn) {
 		t.Fatal(err)
 	}
 	defer ln.Close()
-	if client, err = net.Dial("tcp", ln.Addr().String()); err == nil {
+	client, err = net.Dial("tcp", ln.Addr().String())
+	if err == nil {
 		served, err = ln.Accept()
 	}
 	for _, c := range []net.Conn{client, served} {
@@ -87,7 +88,8 @@ func TestPipelineBeforeReading(t *testing.T) {
 			if got, err := io.ReadAll(client); err != nil || string(got) != answers+strings.Repeat(okReply, 3) {
 				t.Errorf("%d bytes, %v", len(got), err)
 			}
-			if <-ended; s.unsent.Load() != 0 {
+			<-ended
+			if s.unsent.Load() != 0 {
 				t.Errorf("%d bytes are still counted", s.unsent.Load())
 			}
 		})
@@ -126,7 +128,8 @@ func TestSlowPipeline(t *testing.T) {
 				if c.sendPause > 0 {
 					<-sent
 				}
-				if synctest.Wait(); s.unsent.Load() > maxUnsent+2*flushAt {
+				synctest.Wait()
+				if s.unsent.Load() > maxUnsent+2*flushAt {
 					t.Errorf("%d bytes beyond the limit", s.unsent.Load()-maxUnsent)
 				}
 				var got strings.Builder
@@ -137,7 +140,8 @@ func TestSlowPipeline(t *testing.T) {
 					t.Errorf("%d bytes of %d", got.Len(), len(answers+okReply))
 				}
 				<-sent
-				if <-ended; s.unsent.Load() != c.others {
+				<-ended
+				if s.unsent.Load() != c.others {
 					t.Errorf("%d bytes are still counted", s.unsent.Load()-c.others)
 				}
 			})

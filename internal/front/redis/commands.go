@@ -1,115 +1,111 @@
 package redis
 
-// command is a command that revokd carries out.
+import "github.com/revokd/revokd/internal/denylist"
+
+// command is a Redis command with its handler.
 type command struct {
-	name  string
-	arity int // number of arguments with the name; negative: at least that many
-	run   func(*conn, [][]byte)
+	denylist.Command
+	run func(*conn, [][]byte) // nil if revokd refuses the command
 
-	writes   bool // only writers may send it
 	free     bool // it needs no credential
-	controls bool // it is carried out at once in a transaction
-
-	keys  int  // from one key to the next; -1: only the first argument is a key; 0: none is
-	value int  // from a key to its value; 0: there is none
-	ofSet bool // the key is a set
+	controls bool // it runs at once inside MULTI, instead of being queued
 
 	// The documentation of our own commands, as redis-cli shows it.
 	syntax, summary, complexity string
 
-	index int // in the counters
+	index int // in counters.calls
 }
 
-func (c *command) takes(args int) bool { return args == c.arity || c.arity < 0 && args >= -c.arity }
-
-// commands has all commands by their names in capital letters.
+// commands maps the names in [denylist.Commands], in upper case, to their handlers.
 var commands map[string]*command
 
-// An initialiser would refer to itself, because COMMAND lists the commands.
+// The table is filled in init to avoid an initialization cycle: the handler of COMMAND reads it.
 func init() {
-	list := []command{
-		{name: "HELLO", arity: -1, run: (*conn).hello, free: true},
-		{name: "AUTH", arity: -2, run: (*conn).auth, free: true},
-		{name: "QUIT", arity: -1, run: (*conn).quit, free: true, controls: true},
-		{name: "RESET", arity: 1, run: (*conn).reset, free: true, controls: true},
-		{name: "PING", arity: -1, run: (*conn).ping},
-		{name: "ECHO", arity: 2, run: (*conn).echo},
-		{name: "SELECT", arity: 2, run: (*conn).selectDB},
-		{name: "CLIENT", arity: -2, run: (*conn).clientCommand},
-		{name: "COMMAND", arity: -1, run: (*conn).commandCommand},
-		{name: "CONFIG", arity: -2, run: (*conn).config},
-		{name: "CLUSTER", arity: -2, run: (*conn).cluster},
-		{name: "READONLY", arity: 1, run: (*conn).cluster},
-		{name: "READWRITE", arity: 1, run: (*conn).cluster},
-		{name: "INFO", arity: -1, run: (*conn).info},
-		{name: "TIME", arity: 1, run: (*conn).time},
-		{name: "DBSIZE", arity: 1, run: (*conn).dbsize},
-		{name: "WAIT", arity: 3, run: (*conn).wait},
+	commands = map[string]*command{
+		"HELLO":     {run: (*conn).hello, free: true},
+		"AUTH":      {run: (*conn).auth, free: true},
+		"QUIT":      {run: (*conn).quit, free: true, controls: true},
+		"RESET":     {run: (*conn).reset, free: true, controls: true},
+		"PING":      {run: (*conn).ping},
+		"ECHO":      {run: (*conn).echo},
+		"SELECT":    {run: (*conn).selectDB},
+		"CLIENT":    {run: (*conn).clientCommand},
+		"COMMAND":   {run: (*conn).commandCommand},
+		"CONFIG":    {run: (*conn).config},
+		"CLUSTER":   {run: (*conn).cluster},
+		"READONLY":  {run: (*conn).cluster},
+		"READWRITE": {run: (*conn).cluster},
+		"INFO":      {run: (*conn).info},
+		"TIME":      {run: (*conn).time},
+		"DBSIZE":    {run: (*conn).dbsize},
+		"WAIT":      {run: (*conn).wait},
 
-		{name: "GET", arity: 2, run: (*conn).get, keys: -1},
-		{name: "MGET", arity: -2, run: (*conn).mget, keys: 1},
-		{name: "EXISTS", arity: -2, run: (*conn).exists, keys: 1},
-		{name: "TOUCH", arity: -2, run: (*conn).exists, keys: 1},
-		{name: "STRLEN", arity: 2, run: (*conn).strlen, keys: -1},
-		{name: "TYPE", arity: 2, run: (*conn).typeOf, keys: -1},
-		{name: "TTL", arity: 2, run: (*conn).ttl, keys: -1},
-		{name: "PTTL", arity: 2, run: (*conn).pttl, keys: -1},
-		{name: "EXPIRETIME", arity: 2, run: (*conn).expireTime, keys: -1},
-		{name: "PEXPIRETIME", arity: 2, run: (*conn).pexpireTime, keys: -1},
+		"GET":         {run: (*conn).get},
+		"MGET":        {run: (*conn).mget},
+		"EXISTS":      {run: (*conn).exists},
+		"TOUCH":       {run: (*conn).exists},
+		"STRLEN":      {run: (*conn).strlen},
+		"TYPE":        {run: (*conn).typeOf},
+		"TTL":         {run: (*conn).ttl},
+		"PTTL":        {run: (*conn).pttl},
+		"EXPIRETIME":  {run: (*conn).expireTime},
+		"PEXPIRETIME": {run: (*conn).pexpireTime},
 
-		{name: "SET", arity: -3, run: (*conn).set, writes: true, keys: -1, value: 1},
-		{name: "SETEX", arity: 4, run: (*conn).setex, writes: true, keys: -1, value: 2},
-		{name: "PSETEX", arity: 4, run: (*conn).psetex, writes: true, keys: -1, value: 2},
-		{name: "SETNX", arity: 3, run: (*conn).setnx, writes: true, keys: -1, value: 1},
-		{name: "GETSET", arity: 3, run: (*conn).getset, writes: true, keys: -1, value: 1},
-		{name: "GETEX", arity: -2, run: (*conn).getex, writes: true, keys: -1},
-		{name: "MSET", arity: -3, run: (*conn).mset, writes: true, keys: 2, value: 1},
-		{name: "EXPIRE", arity: -3, run: (*conn).expire, writes: true, keys: -1},
-		{name: "PEXPIRE", arity: -3, run: (*conn).pexpire, writes: true, keys: -1},
-		{name: "EXPIREAT", arity: -3, run: (*conn).expireAt, writes: true, keys: -1},
-		{name: "PEXPIREAT", arity: -3, run: (*conn).pexpireAt, writes: true, keys: -1},
-		{name: "PERSIST", arity: 2, run: (*conn).keepAll, writes: true, keys: -1},
-		{name: "DEL", arity: -2, run: (*conn).keepAll, writes: true, keys: 1},
-		{name: "UNLINK", arity: -2, run: (*conn).keepAll, writes: true, keys: 1},
+		"SET":       {run: (*conn).set},
+		"SETEX":     {run: (*conn).set},
+		"PSETEX":    {run: (*conn).set},
+		"SETNX":     {run: (*conn).set},
+		"GETSET":    {run: (*conn).set},
+		"GETEX":     {run: (*conn).getex},
+		"MSET":      {run: (*conn).mset},
+		"EXPIRE":    {run: (*conn).expire},
+		"PEXPIRE":   {run: (*conn).expire},
+		"EXPIREAT":  {run: (*conn).expire},
+		"PEXPIREAT": {run: (*conn).expire},
+		"PERSIST":   {run: (*conn).keepAll},
+		"DEL":       {run: (*conn).keepAll},
+		"UNLINK":    {run: (*conn).keepAll},
 
-		{name: "SADD", arity: -3, run: (*conn).sadd, writes: true, keys: -1, ofSet: true},
-		{name: "SREM", arity: -3, run: (*conn).srem, writes: true, keys: -1, ofSet: true},
-		{name: "SISMEMBER", arity: 3, run: (*conn).sismember, keys: -1, ofSet: true},
-		{name: "SMISMEMBER", arity: -3, run: (*conn).smismember, keys: -1, ofSet: true},
+		"SADD":       {run: (*conn).sadd},
+		"SREM":       {run: (*conn).srem},
+		"SISMEMBER":  {run: (*conn).sismember},
+		"SMISMEMBER": {run: (*conn).smismember},
 
-		{name: "MULTI", arity: 1, run: (*conn).multi, controls: true},
-		{name: "EXEC", arity: 1, run: (*conn).exec, controls: true},
-		{name: "DISCARD", arity: 1, run: (*conn).discard, controls: true},
-		{name: "WATCH", arity: -2, run: (*conn).watch, controls: true, keys: 1},
-		{name: "UNWATCH", arity: 1, run: (*conn).unwatch},
+		"MULTI":   {run: (*conn).multi, controls: true},
+		"EXEC":    {run: (*conn).exec, controls: true},
+		"DISCARD": {run: (*conn).discard, controls: true},
+		"WATCH":   {run: (*conn).watch, controls: true},
+		"UNWATCH": {run: (*conn).unwatch},
 
-		{
-			name: "REVOKD.CHECK", arity: -2, run: (*conn).checkCommand, complexity: "O(1)",
+		"REVOKD.CHECK": {
+			run: (*conn).checkCommand, complexity: "O(1)",
 			syntax:  "<token | [ID jti] [USER id] [SESSION id] [CLIENT id] [TENANT id] [ISSUER issuer] [ISSUED unix-time-seconds]> [AFTER after]",
 			summary: "Tells whether a token is revoked, or a token with these ids would be",
 		},
-		{
-			name: "REVOKD.REVOKE", arity: -3, run: (*conn).revokeCommand, writes: true, complexity: "O(1)",
-			syntax:  "TOKEN token [SCOPE TOKEN | SESSION | USER] | <[ID jti] [USER id] [SESSION id] [CLIENT id] [TENANT id]> [ISSUER issuer] [EX seconds | EXAT unix-time-seconds] [REASON reason]",
-			summary: "Revokes a token, or all tokens of a user, a session, a client or a tenant",
+		"REVOKD.REVOKE": {
+			run: (*conn).revokeCommand, complexity: "O(1)",
+			syntax: "TOKEN token [SCOPE TOKEN | SESSION | USER] | " +
+				"<[ID jti] [USER id] [SESSION id] [CLIENT id] [TENANT id]> [ISSUER issuer] " +
+				"[EX seconds | EXAT unix-time-seconds] " +
+				"[LOGOUT SESSION | EVERYWHERE | OTHER-DEVICES [REFRESH token]] [REASON reason]",
+			summary: "Logs out, or revokes a token, or all tokens of a user, a session, a client or a tenant",
 		},
-		{
-			name: "REVOKD.ROTATE", arity: -2, run: (*conn).rotateCommand, writes: true, complexity: "O(1)",
+		"REVOKD.ROTATE": {
+			run: (*conn).rotateCommand, complexity: "O(1)",
 			syntax:  "token [GRACE seconds]",
 			summary: "Spends a refresh token, and tells the claims of the next one",
 		},
 	}
-	commands = make(map[string]*command, len(list))
-	for i := range list {
-		list[i].index = i
-		commands[list[i].name] = &list[i]
+	for i := range denylist.Commands {
+		cmd := commands[denylist.Commands[i].Name]
+		cmd.Command, cmd.index = denylist.Commands[i], i
 	}
 }
 
-// maxName is at least the length of the longest name.
+// maxName is an upper bound on the length of a command name.
 const maxName = 32
 
-// find returns the command with a name in any spelling, or nil.
+// find returns the command with this name in any case, or nil. It does not allocate.
 func find(name []byte) *command {
 	if len(name) > maxName {
 		return nil

@@ -16,10 +16,22 @@ import (
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/admission"
+	"github.com/revokd/revokd/internal/denylist"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/revocation"
 )
+
+// jwt has the header {"alg":"HS256","typ":"JWT"} and the claims {"jti":"7"}.
+const jwt = "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJqdGkiOiI3In0.c2ln_bmF0dXJl"
+
+func TestEveryCommandIsDescribed(t *testing.T) {
+	for name, cmd := range commands {
+		if cmd.Name != name || cmd.run == nil {
+			t.Errorf("%s needs a handler, and a row in denylist.Commands", name)
+		}
+	}
+}
 
 // moody is a node that answers everything there is.
 type moody struct{ *rapid.T }
@@ -33,7 +45,14 @@ func (m moody) fails() error {
 func (moody) Attached(*service.Wanted) revocation.Attached { return revocation.Attached{} }
 func (moody) Issuers() []string                            { return nil }
 func (moody) Hint(*service.Answer) string                  { return "no\r\n+OK" }
-func (moody) Clocks() (wall, guarded int64)                { return 2 * year2000, 2 * year2000 }
+func (moody) Clocks() (wall, guarded int64)                { return 2 * denylist.Year2000, 2 * denylist.Year2000 }
+
+func (moody) Logout(
+	context.Context, service.Call, service.LogoutRequest, service.Options,
+) (r service.Result, receipt service.Receipt, err error) {
+	return r, receipt, nil
+}
+
 func (moody) Rotate(context.Context, service.Call, []service.Renewal) ([]service.Rotation, service.Receipt, error) {
 	return make([]service.Rotation, 1), service.Receipt{}, nil
 }
@@ -133,7 +152,8 @@ func TestOneAnswer(t *testing.T) {
 		rest := out.Bytes()
 		for i := range n {
 			var ok bool
-			if rest, ok = skip(rest); !ok {
+			rest, ok = skip(rest)
+			if !ok {
 				t.Fatalf("%d answers to %d commands: %q", i, n, out)
 			}
 		}

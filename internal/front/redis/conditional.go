@@ -4,17 +4,18 @@ import (
 	"hash/maphash"
 	"slices"
 	"time"
+
+	"github.com/revokd/revokd/internal/denylist"
 )
 
-// idLocks orders the writes whose answer depends on an earlier revocation. Of several clients that set one key with NX,
-// only one may succeed.
+// idLocks is a striped lock by token or user id. It serializes the writes whose reply depends on an earlier revocation:
+// of several clients that set one key with NX, only one may succeed.
 type idLocks struct {
 	seed  maphash.Seed
 	taken [1024]chan struct{}
 }
 
-// lockWait limits the wait for a lock. While writes hang, the repeats of a client would otherwise each wait for all
-// earlier ones.
+// lockWait limits the wait for a lock. While writes hang, a client's retries would otherwise queue up without bound.
 const lockWait = 10 * time.Second
 
 func newIDLocks() *idLocks {
@@ -25,13 +26,13 @@ func newIDLocks() *idLocks {
 	return l
 }
 
-// lock returns nil if a lock stays taken for too long.
+// lock takes the locks of all ids. It returns nil if that takes longer than lockWait.
 func (l *idLocks) lock(ids ...string) (unlock func()) {
 	places := make([]uint64, len(ids))
 	for i, id := range ids {
 		places[i] = maphash.String(l.seed, id) % uint64(len(l.taken))
 	}
-	slices.Sort(places) // all clients take them in one order
+	slices.Sort(places) // a fixed order prevents deadlock
 	places, held := slices.Compact(places), 0
 	unlock = func() {
 		for _, at := range places[:held] {
@@ -49,9 +50,9 @@ func (l *idLocks) lock(ids ...string) (unlock func()) {
 	return unlock
 }
 
-// putIf is put for options that depend on whether the key exists.
-func (c *conn) putIf(key []byte, r request, o options, reply string) {
-	out := c.reply() // may wait for the client, so it comes before the lock
+// putIf is set for options that depend on whether the key exists.
+func (c *conn) putIf(key []byte, r request, o denylist.Options, reply string) {
+	out := c.reply() // may block on a slow client, so call it before taking the lock
 	unlock := c.server.locks.lock(r.id())
 	if unlock == nil {
 		c.fail(errLocked)
@@ -64,26 +65,26 @@ func (c *conn) putIf(key []byte, r request, o options, reply string) {
 		return
 	}
 	switch {
-	case o.get:
+	case o.Get:
 		reply = c.valueText(&e)
-	case o.nx && e.revoked && reply == oneReply: // SETNX
+	case o.NX && e.revoked && reply == oneReply: // SETNX
 		reply = zeroReply
-	case o.nx && e.revoked, o.xx && !e.revoked:
+	case o.NX && e.revoked, o.XX && !e.revoked:
 		reply = c.valueText(&keyState{})
 	}
-	if o.xx && !e.revoked || o.nx && e.time != "" {
+	if o.XX && !e.revoked || o.NX && e.time != "" {
 		out.raw(reply)
 		return
 	}
-	if o.nx && e.revoked {
-		// The client takes the token for revoked, so the write is made all the same. It waits for other nodes, and it
-		// refuses a token that is not genuine.
+	if o.NX && e.revoked {
+		// NX found the key, but write anyway. The reply says that the token is revoked, and only a write waits for a
+		// quorum and refuses a token with an invalid signature. The stored value is not replaced.
 		r.Attachment = nil
-		o.keepTTL = r.Until == 0 || r.Until > e.until*1000
+		o.KeepTTL = r.Until == 0 || r.Until > e.until*1000
 	}
-	if o.keepTTL && e.revoked && r.JWT == "" {
+	if o.KeepTTL && e.revoked && r.JWT == "" {
 		r.Until = e.until * 1000
 	}
 	c.revoke(reply, r)
-	c.settle()
+	c.flushWrites()
 }

@@ -3,9 +3,12 @@ package redis
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"strings"
 
+	"github.com/revokd/revokd/internal/denylist"
+	"github.com/revokd/revokd/internal/rawsock"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/revocation"
 )
@@ -13,79 +16,81 @@ import (
 // conn is a connection with the state that Redis keeps for a client.
 type conn struct {
 	server *Server
-	ctx    context.Context // of the commands
+	ctx    context.Context // for commands; outlives the listener during shutdown
 	net    net.Conn
-	socket socket // the same connection as net, or nil
+	socket rawsock.Conn // net with raw system calls; nil with TLS, before login, and outside Linux
 	id     int64
 	name   string
 
 	identity
-	ids     service.IDs // of the question that is being asked
+	ids     service.IDs // of the running check; kept here to save an allocation
 	scratch service.Scratch
-	wanted  service.Wanted // the value that is being read
-	group   []byte         // memory for it
-	room    [128]byte
-	shared  revocation.LastRead
+	wanted  service.Wanted // the running lookup of a value
+	group   []byte         // buffer for the lookup's group name
+	// room is the buffer for value lookups. shared caches the last value read that several keys have in common.
+	room   [128]byte
+	shared revocation.LastRead
 
 	in      reader
 	out     replies
 	backlog backlog
-	command *command // that is being carried out
-	closing bool     // after the answers that are due
+	command *command // the running command
+	closing bool     // close the connection once the pending replies are sent
 
-	// Revocations of commands that follow each other are written together, before the next answer.
+	// The revocations of consecutive commands are batched into one write, which is made before the next reply.
 	revocations []request
-	promised    []promise
-	pending     map[string]string // their values by id, from the second command on
-	confirmed   int               // other nodes that hold the last write
+	deferred    []deferredReply
+	pending     map[string]string // the batch's Redis values by id; nil until it has a second command
+	confirmed   int               // number of other nodes that hold the last write, for WAIT
 
 	transaction *transaction // nil outside of MULTI
 	watched     []watched
-	kept        int        // bytes of both; see Server.kept
-	found       []keyState // by the command that is being carried out
+	kept        int        // bytes reserved for transaction and watched; see Server.kept
+	found       []keyState // the results of lookAll for the running command
 }
 
-// promise is the answer to a command whose revocations are not written yet.
-type promise struct {
+// deferredReply is the reply to a command whose revocations are not written yet.
+type deferredReply struct {
 	revocations int
-	reply       string // if all of them were written; empty: what became of the only one
+	reply       string // sent if all its revocations succeed; if empty, the reply is built from the result
 }
 
-// flushAt is the size at which answers are sent before more commands are carried out.
+// flushAt is the number of buffered reply bytes at which they are sent before more commands are executed.
 const flushAt = 32 << 10
 
 // serve carries out commands until the client or the server ends the connection.
 func (c *conn) serve() {
 	c.in.known = c.needsNoLogin()
-	for !c.in.known { // a stranger gets no socket, because Close must not wait when a new client takes its place
-		if c.turn() == ended {
+	for !c.in.known { // no rawsock yet: its Close waits for c.turn, but evicting a client before login must not block
+		if c.turn(c.net) == rawsock.Ended {
 			return
 		}
 	}
-	if c.socket = direct(c.net); c.socket != nil {
+	c.socket = rawsock.New(c.net)
+	if c.socket != nil {
 		c.net = c.socket
-		c.socket.serve(c.turn)
+		c.socket.Serve(c.turn)
 		return
 	}
-	for c.turn() != ended {
+	for c.turn(c.net) != rawsock.Ended {
 	}
 }
 
-// survive ends only this connection after a panic. It must be deferred.
-func (c *conn) survive() {
+// recoverPanic makes a panic end only this connection. It must be deferred.
+func (c *conn) recoverPanic() {
 	if p := recover(); p != nil {
 		name := ""
 		if c.command != nil {
-			name = c.command.name
+			name = c.command.Name
 		}
 		c.closing = true
 		c.server.cfg.Server.Panicked("redis "+name, p)
 	}
 }
 
-// turn reads once and carries out the commands that have arrived. It sends their answers together.
-func (c *conn) turn() (p progress) {
-	err := c.in.fill(c.net)
+// turn reads once, executes the commands that have arrived, and sends their replies together.
+func (c *conn) turn(from io.Reader) (p rawsock.Progress) {
+	err := c.in.fill(from)
 	if errors.Is(err, errBuffers) {
 		c.fail(errMemory)
 	}
@@ -97,39 +102,40 @@ func (c *conn) turn() (p progress) {
 			c.closing = true
 		case args != nil:
 			c.execute(args)
-			c.command, p = nil, answered
+			c.command, p = nil, rawsock.Answered
 		case c.server.ending.Load():
 			c.closing = true
 		default:
 			c.in.shrink()
 			if !c.send() {
-				return ended
+				return rawsock.Ended
 			}
 			return p
 		}
 	}
 	c.send()
-	return ended
+	return rawsock.Ended
 }
 
-// send carries out what is due and sends the answers.
+// send writes the batched revocations and sends the buffered replies. It returns false if the connection is broken.
 func (c *conn) send() (ok bool) {
-	c.settle()
+	c.flushWrites()
 	rest := c.out.b
 	if len(rest) > 0 && c.socket != nil && c.backlog.idle() {
-		rest = c.socket.offer(rest)
+		rest = c.socket.TryWrite(rest)
 	}
 	room := len(rest) == 0 || c.backlog.add(c.net, rest)
-	if c.out.b = c.out.b[:0]; cap(c.out.b) > 2*flushAt {
+	c.out.b = c.out.b[:0]
+	if cap(c.out.b) > 2*flushAt {
 		c.out.b = nil
 	}
-	return room && c.in.known || c.backlog.drain() // a stranger gets no memory for a backlog
+	return room && c.in.known || c.backlog.drain() // before login, wait instead of keeping a backlog
 }
 
-// reply returns the place for the next answer, behind those of earlier commands.
+// reply returns the buffer for the next reply. It first completes earlier commands, so that replies stay in order.
 func (c *conn) reply() *replies {
-	if len(c.promised) > 0 {
-		c.settle()
+	if len(c.deferred) > 0 {
+		c.flushWrites()
 	}
 	if len(c.out.b) >= flushAt && !c.send() {
 		c.closing = true
@@ -137,44 +143,53 @@ func (c *conn) reply() *replies {
 	return &c.out
 }
 
-// fail answers with an error. A write that the front refuses may be a lost logout, so it gets a line in the audit.
+// fail replies with an error. A refused write may be a lost logout, so it also gets an entry in the audit log.
 func (c *conn) fail(text string) {
 	c.reply()
-	c.wrong(text, c.command)
-	if c.command != nil && c.command.writes {
+	c.appendError(text, c.command)
+	if c.command != nil && c.command.Writes {
 		c.server.cfg.Writer.Refused(c.ctx, c.call(c.caller), errCommand)
 	}
 }
 
-// wrong appends an error at this place, and counts it. cmd may be nil.
-func (c *conn) wrong(text string, cmd *command) {
+// appendError appends an error reply and counts it. Unlike fail, it does not complete earlier commands. cmd may be nil.
+func (c *conn) appendError(text string, cmd *command) {
+	c.server.refusals.observe(text, cmd)
+	c.appendQuietly(text)
+}
+
+// appendQuietly is appendError for an error that is no reason to alarm the operator.
+func (c *conn) appendQuietly(text string) {
 	c.out.fail(text)
-	c.server.refusals.heard(text, cmd)
 	code, _, _ := strings.Cut(text, " ")
 	c.server.counters.errors.WithLabelValues(code).Inc()
 }
 
-// refuse answers a read with an error.
+// refuse is like [conn.fail], but takes an error value. The metrics count it as a refused check.
 func (c *conn) refuse(err error) {
 	c.fail(c.lineOf(err, false))
 }
 
-// execute carries out a command, or keeps it for the end of a transaction.
+// execute runs a command, or queues it if a transaction is open.
 func (c *conn) execute(args [][]byte) {
 	cmd := find(args[0])
 	c.command = cmd
 	switch {
 	case cmd == nil && isHTTP(args[0]):
-		c.closing = true // a web page wants to send commands through the browser of its reader
+		c.closing = true // a cross-protocol attack: a web page makes a browser send commands
+	case cmd == nil && c.transaction == nil && denylist.IsProbe(args):
+		_, why := denylist.Unsupported(args)
+		c.reply()
+		c.appendQuietly(string(why))
 	case cmd == nil:
-		var why errorLine
-		if c.command, why = unknown(args); c.command != nil && c.command.writes && c.allow(true) != nil {
-			c.command = nil // allow has recorded the refusal
+		known, why := denylist.Unsupported(args)
+		if known != nil && (!known.Writes || c.allow(true) == nil) { // if allow refuses, it records that itself
+			c.command = &command{Command: *known}
 		}
 		c.reject(string(why))
-	case !cmd.takes(len(args)):
-		c.reject(wrongNumber(cmd.name))
-	case !cmd.free && !c.allowed(cmd.writes):
+	case !cmd.Takes(len(args)):
+		c.reject(wrongNumber(cmd.Name))
+	case !cmd.free && !c.allowed(cmd.Writes):
 	case c.transaction != nil && !cmd.controls:
 		c.enqueue(cmd, args)
 	default:
@@ -182,7 +197,7 @@ func (c *conn) execute(args [][]byte) {
 	}
 }
 
-// reject answers a command that is not carried out, which ends a transaction.
+// reject replies with an error to a command that is not executed. An open transaction then fails at EXEC.
 func (c *conn) reject(text string) {
 	c.fail(text)
 	if t := c.transaction; t != nil {
@@ -194,17 +209,22 @@ func (c *conn) reject(text string) {
 func (c *conn) run(cmd *command, args [][]byte) {
 	c.command = cmd
 	if cmd.free {
-		c.settle() // the client may become another one, which did not ask for earlier revocations
+		c.flushWrites() // the command may change the identity, and earlier writes belong to the old one
 	}
 	c.server.counters.calls[cmd.index].Inc()
 	cmd.run(c, args)
 }
 
-// allowed reports whether the client may read, or also write, and otherwise answers.
+// allowed reports whether the client may read or, if write is true, write. If not, it replies with an error.
 func (c *conn) allowed(write bool) bool {
 	if err := c.allow(write); err != nil {
+		line, greeting := c.lineOf(err, write), !write && !c.command.HasKeys() && c.command.summary == ""
 		c.command = nil // allow has recorded the refusal
-		c.reject(c.lineOf(err, write))
+		if line == errNoAuth && greeting && c.transaction == nil {
+			c.askForLogin(line)
+		} else {
+			c.reject(line)
+		}
 		return false
 	}
 	c.in.known = true

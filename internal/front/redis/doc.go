@@ -1,25 +1,31 @@
-// Package redis is the front for code that keeps a denylist in Redis.
+// Package redis serves the Redis protocol, for applications that keep a JWT denylist in Redis.
 //
-// A [Server] speaks RESP2 and RESP3. [Keys] finds the token or the user that a key of a denylist names. Setting such a
-// key revokes, and reading the key checks; see write.go and read.go. The value of a key is stored with its revocation;
-// see values.go. Two own commands can do more; see own.go.
+// A [Server] speaks RESP2 and RESP3. Package denylist finds the token or the user that a key names. Setting such a key
+// revokes, and reading it checks. The value of a key is stored with its revocation.
 //
 // # What it promises
 //
-//   - Nil means that the token is not revoked. If nobody can tell, the answer is an error that client libraries repeat
-//     or raise; see status.go.
+//   - A nil reply means that the token is not revoked. If the verdict is unknown, the reply is an error that client
+//     libraries retry or raise.
 //   - A command that revokes is answered when the revocation is durable. The commands of a pipeline share a write, and
 //     so do those of several clients.
-//   - No command ends a revocation or shortens it. The time of a user never goes down.
-//   - The operator hears of each kind of refusal; see refusals.go.
-//   - Memory is allocated for what a client has sent, and not for what it announces. Each connection has a limit. The
-//     long commands, the open transactions and the unread answers of all clients together have one too.
+//   - No command removes or shortens a revocation. A user's cutoff never moves back.
+//   - Each kind of refusal is reported to the operator.
+//   - Memory is allocated for the bytes that a client has sent, not for the lengths that it announces. Each connection
+//     has a limit. So do the long commands, the open transactions and the unread replies of all clients together.
+//
+// # Files
+//
+//   - server.go, settings.go, conn.go, login.go: listener, flags, the command loop and authentication.
+//   - reader.go, reply.go, backlog.go: parsing and writing RESP.
+//   - commands.go: the table of handlers. They are in read.go, write.go, conditional.go, sets.go, transaction.go and
+//     handshake.go, and those of REVOKD.* in extensions.go and rotate.go.
+//   - values.go, legacy.go: the values of keys, and their migration from older releases.
+//   - errors.go, refusals.go, hazards.go, metrics.go: error replies, and their reports to the operator.
 //
 // # Goroutines
 //
-// [New] starts nothing. [Server.Serve] accepts connections and has a goroutine for each. A second one sends answers
-// while the client is slow to read, or has TLS, so that commands are still read; see backlog.go. Another one moves the
-// file of an earlier release; see earlier.go. All end before Serve returns.
-//
-// [Keys] may be used concurrently, and its zero value is ready.
+// [New] starts nothing. [Server.Serve] accepts connections and has a goroutine for each. A second one sends replies
+// while the client is slow to read, or has TLS, so that commands are still read; see backlog.go. All end before Serve
+// returns. [Server.Migrate] runs in the goroutine of its caller.
 package redis

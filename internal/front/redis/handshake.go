@@ -7,9 +7,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/revokd/revokd/internal/denylist"
 )
 
-// version is that of the Redis whose answers revokd gives.
+// version is the Redis version that revokd reports and imitates.
 const version = "7.0.15"
 
 const databases = 16
@@ -35,7 +37,8 @@ func (c *conn) hello(args [][]byte) {
 			i += 2
 		case option == "SETNAME" && i+1 < len(args):
 			i++
-			if name = string(args[i]); !isClientName(name) {
+			name = string(args[i])
+			if !isClientName(name) {
 				c.fail(errClientName)
 				return
 			}
@@ -48,7 +51,11 @@ func (c *conn) hello(args [][]byte) {
 		return
 	}
 	if err := c.allow(false); err != nil {
-		c.refuseLogin(err, errHelloNoAuth)
+		if line := c.lineOf(err, false); line == errNoAuth {
+			c.askForLogin(errHelloNoAuth)
+		} else {
+			c.fail(line)
+		}
 		return
 	}
 	c.in.known = true
@@ -78,8 +85,7 @@ func b2i(b bool) int {
 	return 0
 }
 
-// auth identifies the client by a bearer token. The name in front of it does not matter, because the token says who its
-// owner is.
+// auth answers AUTH. The password is a bearer token, which identifies its owner, so the user name is ignored.
 func (c *conn) auth(args [][]byte) {
 	switch len(args) {
 	case 2:
@@ -140,7 +146,7 @@ func isClientName(name string) bool {
 	return !strings.ContainsFunc(name, func(r rune) bool { return r < '!' || r > '~' })
 }
 
-// clientCommand has what client libraries send when they connect.
+// clientCommand answers the subcommands of CLIENT that libraries send when they connect.
 func (c *conn) clientCommand(args [][]byte) {
 	name := strings.ToLower(string(args[1]))
 	sizes := map[string]int{"id": 2, "getname": 2, "setname": 3, "setinfo": 4, "info": 2, "list": 2, "no-evict": 3, "no-touch": 3}
@@ -170,11 +176,11 @@ func (c *conn) clientCommand(args [][]byte) {
 		proto := 2 + b2i(c.out.v3)
 		c.reply().page(fmt.Sprintf("id=%d addr=%s laddr=%s name=%s db=0 resp=%d\n", c.id, c.net.RemoteAddr(), c.net.LocalAddr(), c.name, proto))
 	case "tracking":
-		if len(args) > 2 && strings.EqualFold(string(args[2]), "off") {
-			c.reply().ok()
+		if err := denylist.Tracking(args); err != nil {
+			c.refuse(err)
 			return
 		}
-		c.fail(errTracking)
+		c.reply().ok()
 	default:
 		c.fail("ERR unknown subcommand '" + cut(args[1], 128) + "'. Try CLIENT HELP.")
 	}
@@ -182,7 +188,7 @@ func (c *conn) clientCommand(args [][]byte) {
 
 func (c *conn) cluster([][]byte) { c.fail(errNoCluster) }
 
-// settings are the parameters that programs look up, in the way that they hold for revokd.
+// settings are the parameters that CONFIG GET reports, with the values that describe revokd's behaviour.
 var settings = [][2]string{
 	{"appendfsync", "always"},
 	{"appendonly", "yes"},
@@ -241,7 +247,8 @@ func (c *conn) time([][]byte) {
 	r.text(strconv.FormatInt(wall%1000*1000, 10))
 }
 
-// wait answers with the number of other nodes that hold the last write. A write has waited for them already.
+// wait answers WAIT with the number of other nodes that hold the last write. It does not block, because the write has
+// already waited for them.
 func (c *conn) wait(args [][]byte) {
 	for _, a := range args[1:] {
 		if _, err := strconv.Atoi(string(a)); err != nil {
@@ -249,7 +256,7 @@ func (c *conn) wait(args [][]byte) {
 			return
 		}
 	}
-	r := c.reply() // also ends the writes before it
+	r := c.reply() // first completes the batched writes, which sets c.confirmed
 	r.integer(int64(c.confirmed))
 }
 
@@ -260,7 +267,7 @@ func (c *conn) commandCommand(args [][]byte) {
 		what = strings.ToUpper(string(args[1]))
 	}
 	asked := make([]string, 0, len(commands))
-	if len(args) > 2 && what != "LIST" { // whose filters are for modules and categories
+	if len(args) > 2 && what != "LIST" { // the arguments of LIST are filters, which are ignored
 		for _, a := range args[2:] {
 			asked = append(asked, strings.ToUpper(string(a)))
 		}
@@ -295,7 +302,7 @@ func (c *conn) commandCommand(args [][]byte) {
 	}
 }
 
-// describe appends what client libraries read of a command.
+// describe appends a command's entry in the reply to COMMAND INFO.
 func (c *conn) describe(cmd *command) {
 	r := c.reply()
 	if cmd == nil {
@@ -303,15 +310,15 @@ func (c *conn) describe(cmd *command) {
 		return
 	}
 	kind := "readonly"
-	if cmd.writes {
+	if cmd.Writes {
 		kind = "write"
 	}
 	r.array(6)
-	r.text(strings.ToLower(cmd.name))
-	r.integer(int64(cmd.arity))
+	r.text(strings.ToLower(cmd.Name))
+	r.integer(int64(cmd.Arity))
 	r.array(1)
 	r.simple(kind)
-	for range 3 { // places of keys; only clients of a Redis cluster need them
+	for range 3 { // first key, last key and step; only Redis Cluster clients need them
 		r.integer(0)
 	}
 }
@@ -319,7 +326,7 @@ func (c *conn) describe(cmd *command) {
 // explain appends the documentation of a command, as redis-cli reads it.
 func (c *conn) explain(cmd *command) {
 	r := c.reply()
-	r.text(cmd.name)
+	r.text(cmd.Name)
 	r.pairs(4)
 	r.text("summary")
 	r.text(cmd.summary)

@@ -8,15 +8,17 @@ import (
 	"github.com/revokd/revokd/internal/service"
 )
 
-// identity says who the client of a connection is. The rules are those of the API.
+// identity says who the client of a connection is. Clients are authenticated and authorized as in the HTTP API.
 type identity struct {
-	marking context.Context // for server.MarkAuthenticated
+	marking context.Context // for server.MarkCaller
 	sender  access.Sender
 	caller  *access.Caller // nil if callers need no credential
-	rights  [2]right       // to read and to write
+	asked   bool           // the client was asked to log in, and has not done so yet
+	rights  [2]right       // cached decisions for reads (0) and for writes (1)
 }
 
-// right remembers whether the client may send a kind of command.
+// right caches whether the client may read, or write. The decision holds until the credentials are reloaded or the
+// caller's credential ends.
 type right struct {
 	known  bool
 	under  *access.Credentials
@@ -24,12 +26,13 @@ type right struct {
 	err    error
 }
 
-// needsNoLogin reports whether the client is known without a token.
+// needsNoLogin reports whether the client needs no AUTH: it has a client certificate, or the node requires no
+// credential.
 func (c *conn) needsNoLogin() bool {
 	return c.server.cfg.Server.Guard.Open() && c.sender.Zone != access.Outside || c.sender.Certified()
 }
 
-// allow returns nil if the client may read, or also write. A refused write gets a line in the audit.
+// allow returns nil if the client may read or, if write is true, write. A refused write gets an entry in the audit log.
 func (c *conn) allow(write bool) error {
 	guard, r := c.server.cfg.Server.Guard, &c.rights[b2i(write)]
 	if known := guard.Credentials(); !r.known || r.under != known || r.err == nil && guard.Ended(r.caller) {
@@ -38,12 +41,13 @@ func (c *conn) allow(write bool) error {
 			roles = access.Writers
 		}
 		*r = right{known: true, under: known}
-		if r.caller, r.err = guard.Authorize(c.sender, roles); r.err == nil {
-			server.MarkAuthenticated(c.marking)
+		r.caller, r.err = guard.Authorize(c.sender, roles)
+		if r.err == nil {
+			server.MarkCaller(c.marking, r.caller)
 		}
 	}
 	if r.err == nil {
-		c.caller = r.caller // only now: earlier commands may still have to be written, and nil would mean an admin
+		c.caller = r.caller // only on success: batched writes still need the caller, and nil would mean an admin
 	} else if write {
 		c.server.cfg.Writer.Refused(c.ctx, c.call(r.caller), r.err)
 	}
@@ -54,8 +58,9 @@ func (c *conn) call(by *access.Caller) service.Call {
 	return service.Call{Caller: by, From: c.sender.Addr, Method: "redis"}
 }
 
-// login identifies the client by a token, and answers only if it is refused. The client then stays who it was. Without
-// credentials it is as in Redis: the default user may have any password, and there is no other user.
+// login authenticates the client with a bearer token. On failure it replies with an error, and the client keeps its
+// previous identity. A node without credentials behaves as Redis does: the default user may give any password, and
+// there is no other user.
 func (c *conn) login(user, token string) bool {
 	if c.server.cfg.Server.Guard.Credentials() == nil {
 		switch {
@@ -72,24 +77,34 @@ func (c *conn) login(user, token string) bool {
 	c.sender.Secret, c.sender.HasSecret, c.rights = token, true, [2]right{}
 	err := c.allow(false)
 	if err == nil {
-		c.in.known = true
+		c.in.known, c.asked = true, false
 		return true
 	}
 	c.identity = before
-	c.refuseLogin(err, errWrongPass)
-	return false
-}
-
-// refuseLogin answers with the words that Redis has for a missing credential, or with any other refusal.
-func (c *conn) refuseLogin(err error, words string) {
 	line := c.lineOf(err, false)
 	if line == errNoAuth {
-		line = words
+		line = errWrongPass
 	}
 	c.fail(line)
+	return false
 }
 
 func (c *conn) logout() {
 	c.sender.Secret, c.sender.HasSecret, c.rights = "", false, [2]right{}
 	c.in.known = c.needsNoLogin()
+}
+
+// askForLogin replies with an error to a command of a handshake that comes before the login. Some libraries probe like
+// that and then log in, so the operator is only told if the connection ends without a login.
+func (c *conn) askForLogin(line string) {
+	c.reply()
+	c.appendQuietly(line)
+	c.asked = true
+}
+
+// reportNoLogin counts a refusal if the client was asked to log in and has not. It is called when the connection ends.
+func (c *conn) reportNoLogin() {
+	if c.asked {
+		c.server.refusals.add(noAccess, nil, "")
+	}
 }

@@ -3,64 +3,72 @@ package redis
 import (
 	"crypto/rand"
 
+	"github.com/revokd/revokd/internal/denylist"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/wire"
 	"github.com/revokd/revokd/revocation"
 )
 
-// keyState is what a key shows: the revocation of the token that it names, or the time of a user.
+// keyState is the result of reading a key: the revocation of the token that it names, or a user's cutoff.
 type keyState struct {
 	key      []byte // valid as long as the command
-	from, to int32  // the place of the id in it
+	from, to int32  // the id is key[from:to]
 	revoked  bool
-	tagged   bool               // see [revocation.Rule]
-	until    int64              // end in Unix seconds; 0: not revoked
+	tagged   bool               // made also identifies the rule's stored value; see [revocation.Rule]
+	until    int64              // expiry in Unix seconds; 0: not revoked
 	made     int64              // the time of the rule that revokes the token, in Unix milliseconds
-	token    *revocation.Claims // of a genuine JWT in the key
-	time     string             // the value of a user's key
+	token    *revocation.Claims // the claims, if the key has a JWT with a valid signature
+	time     string             // for a user's key: its value, the cutoff as the client wrote it
 }
 
-// look judges the token that a key names.
+// look checks the token or the user that a key names.
 func (c *conn) look(key []byte) (e keyState, err error) {
-	if len(c.promised) > 0 {
-		c.settle() // an earlier command may have revoked it
+	if len(c.deferred) > 0 {
+		c.flushWrites() // an earlier command may have revoked it
 	}
 	name, ok := c.server.keys.Find(key)
 	if !ok {
-		return e, c.server.keys.unknown(key)
+		return e, denylist.KeyError(key)
 	}
 	e.key, e.from, e.to = key, int32(len(name.Prefix)), int32(len(name.Prefix)+len(name.ID))
 	if name.User {
 		err = c.lookUser(&e)
 		return e, err
 	}
-	a, err := c.judge(&name)
+	a, err := c.checkName(&name)
 	// An expired or invalid token counts as revoked. The application would refuse it too, but may not expect an error.
-	if e.revoked = a.Status != service.Active; e.revoked {
+	e.revoked = a.Status != service.Active
+	if e.revoked {
 		rule := &a.Verdict.Rule
 		e.until, e.made, e.tagged = int64(rule.ExpiresAt), rule.Value, rule.Tagged
 		if a.Token != nil {
 			e.token = a.Token.Claims
 		}
+		// The stored value decides, so that a node that has not taken the write warns too.
+		if err == nil && name.MaybeSession(nil) {
+			if value, _ := c.stored(&e); name.MaybeSession([]byte(value)) {
+				c.server.hazards.add(denylist.Sessions)
+			}
+		}
 	}
 	return e, err
 }
 
-func (c *conn) judge(name *Name) (service.Answer, error) {
+func (c *conn) checkName(name *denylist.Name) (service.Answer, error) {
 	if name.JWT {
 		return c.check(service.Question{Token: string(name.ID)})
 	}
 	return c.check(c.about(service.IDs{JTI: text(name.ID), OnTime: true}))
 }
 
-// errTimeLost: the records of a user's time have not all arrived.
-const errTimeLost errorLine = "LOADING revokd cannot judge: the time of the user is not complete"
+// errTimeLost means that some of the records that store a user's cutoff have not been replicated to this node yet.
+const errTimeLost denylist.Error = "LOADING revokd cannot judge: the time of the user is not complete"
 
-// lookUser reads the time of a user. The check tells whether the node can know it.
+// lookUser reads a user's cutoff. It first runs a check, which fails if the replica is too stale to be trusted.
 func (c *conn) lookUser(e *keyState) error {
 	id := e.key[e.from:e.to]
 	answer, err := c.check(c.about(service.IDs{Roles: wire.Roles{User: string(id)}}))
-	if answer.Status == service.Revoked { // as for a blocked user. Only Active says that the view is fresh
+	if answer.Status == service.Revoked { // Revoked does not prove the replica fresh, so probe with a random jti
 		_, err = c.check(c.about(service.IDs{JTI: rand.Text()}))
 	}
 	if err != nil {
@@ -69,12 +77,12 @@ func (c *conn) lookUser(e *keyState) error {
 	a := c.attached(revocation.Lookup{Name: text(e.key), Cutoff: true}, nil)
 	switch {
 	case !a.Found && !a.Lost:
-		return c.earlierTime(e)
+		return c.legacyCutoff(e)
 	case int64(a.ExpiresAt)*1000 <= min(c.server.cfg.Checker.Clocks()):
 	case a.Lost:
 		return errTimeLost
 	default:
-		e.revoked, e.until, e.time = true, int64(a.ExpiresAt), string(unpack(a.Value, id))
+		e.revoked, e.until, e.time = true, int64(a.ExpiresAt), string(denylist.Unpack(a.Value, id))
 	}
 	return nil
 }
@@ -91,14 +99,14 @@ func (c *conn) value(e *keyState) {
 
 func (c *conn) get(args [][]byte) {
 	e, err := c.look(args[1])
-	if err != nil {
+	if err != nil && !denylist.IsProbe(args) { // the key of a probe does not exist
 		c.refuse(err)
 		return
 	}
 	c.value(&e)
 }
 
-// lookAll judges the tokens of several keys. It answers if one of them cannot be judged.
+// lookAll checks several keys and stores the results in c.found. If one cannot be checked, it replies with an error.
 func (c *conn) lookAll(keys [][]byte) (ok bool) {
 	c.found = reuse(c.found)
 	for _, key := range keys {
@@ -137,7 +145,7 @@ func (c *conn) strlen(args [][]byte) {
 	c.number(args[1], 0, func(e *keyState) int64 { return int64(len(c.valueOf(e))) })
 }
 
-// number answers with a number for a key, or with another one if the key does not exist.
+// number replies with the result of the function of for the key's state, or with missing if the key does not exist.
 func (c *conn) number(key []byte, missing int64, of func(*keyState) int64) {
 	e, err := c.look(key)
 	switch {
@@ -150,9 +158,10 @@ func (c *conn) number(key []byte, missing int64, of func(*keyState) int64) {
 	}
 }
 
-const noKey = -2 // of TTL and similar commands
+const noKey = -2 // the reply of TTL and similar commands for a missing key
 
-// left returns the milliseconds until a time in Unix seconds. If the clocks differ, the earlier one counts.
+// left returns the milliseconds until a time in Unix seconds. If the wall clock and the guarded clock (which ignores
+// jumps) differ, the earlier one counts.
 func (c *conn) left(until int64) int64 {
 	wall, guarded := c.server.cfg.Checker.Clocks()
 	return max(0, until*1000-min(wall, guarded))

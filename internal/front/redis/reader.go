@@ -7,44 +7,46 @@ import (
 	"io"
 	"strings"
 	"sync/atomic"
+
+	"github.com/revokd/revokd/internal/denylist"
 )
 
 // Limits of what a client sends.
 const (
-	maxCommand  = 1 << 20  // bytes of a command
-	maxArgs     = 10_000   // arguments of a command
-	maxArgument = 72 << 10 // bytes of an argument: a key with a JWT
-	maxInline   = 64 << 10 // bytes of a command without lengths
+	maxCommand  = denylist.MaxCommand
+	maxArgs     = denylist.MaxArgs
+	maxArgument = denylist.MaxArgument
+	maxInline   = 64 << 10 // bytes of an inline command
 
-	// The same for clients that have not shown a credential yet.
-	strangerArgs, strangerArgument = 10, 16 << 10
+	// maxArgs and maxArgument for clients that have not authenticated yet.
+	maxArgsBeforeLogin, maxArgumentBeforeLogin = 10, 16 << 10
 
 	smallBuffer = 4 << 10
-	largeBuffer = 64 << 10 // is enough for a pipeline
-	maxBuffers  = 64 << 20 // bytes of all buffers beyond the small ones
+	largeBuffer = 64 << 10 // large enough for a pipeline of ordinary commands
+	maxBuffers  = 64 << 20 // total bytes by which the buffers of all readers may exceed smallBuffer
 )
 
-// errBuffers: all clients together have sent too much that is not complete yet.
+// errBuffers means that the incomplete commands of all clients together exceed maxBuffers.
 var errBuffers = errors.New("too many long commands at once")
 
-// reader finds the commands in what a client has sent. It keeps its place in an incomplete command, so the time to read
-// a command does not depend on the number of pieces in which it arrives.
+// reader parses the commands that a client sends. It resumes an incomplete command where it stopped, so the parsing
+// time does not depend on the number of pieces in which the command arrives.
 type reader struct {
 	buf   []byte
-	start int // of the command
+	start int // offset of the current command
 	next  int // the first byte that was not looked at
-	end   int // of what was received
+	end   int // offset of the end of the received bytes
 
-	missing int // arguments of the command that are not complete
+	missing int // number of the command's arguments that have not fully arrived
 	length  int // of the next argument; -1: unknown
 	spans   []span
 	args    [][]byte
 
 	known  bool          // the client has shown a credential, or needs none
-	shared *atomic.Int64 // bytes of the buffers of all readers beyond the small ones; may be nil
+	shared *atomic.Int64 // total bytes by which the buffers of all readers exceed smallBuffer; may be nil
 }
 
-// span is that of an argument, counted from the start of the command.
+// span is the position of an argument, relative to the start of its command.
 type span struct{ from, to int }
 
 // shrink empties the buffer if all its commands have been carried out.
@@ -53,14 +55,14 @@ func (r *reader) shrink() {
 		return
 	}
 	r.start, r.next, r.end = 0, 0, 0
-	// Many connections that had a pipeline once, and are idle, must leave memory for others.
+	// Idle connections that once had a pipeline must give memory back when it is scarce.
 	if len(r.buf) > largeBuffer || len(r.buf) > smallBuffer && r.shared != nil && r.shared.Load() > maxBuffers/2 {
 		r.resize(smallBuffer)
 		r.spans, r.args = nil, nil
 	}
 }
 
-// fill reads more. It first makes room, but keeps the command that is not complete.
+// fill reads once. It first makes room in the buffer, and keeps an incomplete command.
 func (r *reader) fill(from io.Reader) error {
 	r.shrink()
 	if r.end == len(r.buf) {
@@ -76,7 +78,7 @@ func (r *reader) fill(from io.Reader) error {
 	return err
 }
 
-// room makes room behind what was received.
+// room makes space at the end of the buffer, by compacting or growing it.
 func (r *reader) room() error {
 	if r.start > 0 {
 		copy(r.buf, r.buf[r.start:r.end])
@@ -91,7 +93,7 @@ func (r *reader) room() error {
 	return nil
 }
 
-// resize respans the buffer. It returns false if all buffers together would be too large.
+// resize replaces the buffer with one of the given size. It returns false if all buffers together would be too large.
 func (r *reader) resize(size int) bool {
 	if more := int64(size - max(len(r.buf), smallBuffer)); more != 0 && r.shared != nil {
 		if r.shared.Add(more) > maxBuffers && more > 0 {
@@ -105,7 +107,7 @@ func (r *reader) resize(size int) bool {
 	return true
 }
 
-// release returns the reader's part of the shared memory.
+// release drops the buffer, and subtracts it from the total in r.shared.
 func (r *reader) release() {
 	if r.shared != nil && len(r.buf) > smallBuffer {
 		r.shared.Add(int64(smallBuffer - len(r.buf)))
@@ -114,7 +116,7 @@ func (r *reader) release() {
 }
 
 // command returns the arguments of the next command, the first of which is its name. They are valid until fill is
-// called. It returns nil if the command is not complete. After an error nobody can tell where the next command begins.
+// called. It returns nil if the command is incomplete. After an error the stream cannot be parsed further.
 func (r *reader) command() ([][]byte, error) {
 	for r.missing == 0 {
 		if r.next == r.end {
@@ -131,12 +133,13 @@ func (r *reader) command() ([][]byte, error) {
 		switch {
 		case err != nil || !ok:
 			return nil, err
-		case n > strangerArgs && !r.known:
+		case n > maxArgsBeforeLogin && !r.known:
 			return nil, protocolError("unauthenticated multibulk length")
 		case n > maxArgs:
 			return nil, protocolError(fmt.Sprintf("invalid multibulk length: at most %d arguments", maxArgs))
 		}
-		if r.missing = max(n, 0); n <= 0 {
+		r.missing = max(n, 0)
+		if n <= 0 {
 			r.start = r.next
 		}
 	}
@@ -173,7 +176,7 @@ func (r *reader) argument() (ok bool, err error) {
 	switch {
 	case err != nil || !ok:
 		return false, err
-	case n > strangerArgument && !r.known:
+	case n > maxArgumentBeforeLogin && !r.known:
 		return false, protocolError("unauthenticated bulk length")
 	case n < 0:
 		return false, protocolError("invalid bulk length")
@@ -184,7 +187,7 @@ func (r *reader) argument() (ok bool, err error) {
 	return true, nil
 }
 
-// number reads a line with a mark and a number. ok is false if the line is not complete.
+// number reads a line with a type byte and a number, such as "*3" or "$5". ok is false if the line is incomplete.
 func (r *reader) number(invalid string) (n int, ok bool, err error) {
 	at, sign := r.next+1, 1
 	if at < r.end && r.buf[at] == '-' {
@@ -212,8 +215,8 @@ func (r *reader) number(invalid string) (n int, ok bool, err error) {
 	return 0, false, nil
 }
 
-// inline reads a command that somebody has typed: a line with words. ok is false if the line is not complete, or after
-// an error.
+// inline reads an inline command: a line of words, as typed into telnet. ok is false if the line is incomplete, or
+// after an error.
 func (r *reader) inline() (args [][]byte, ok bool, err error) {
 	length := bytes.IndexByte(r.buf[r.next:r.end], '\n')
 	if length < 0 {
@@ -225,16 +228,17 @@ func (r *reader) inline() (args [][]byte, ok bool, err error) {
 	line := bytes.TrimSuffix(r.buf[r.next:r.next+length], []byte("\r"))
 	r.next += length + 1
 	r.start = r.next
-	if r.args, ok = split(r.args[:0], line); !ok {
+	r.args, ok = split(r.args[:0], line)
+	if !ok {
 		return nil, false, protocolError("unbalanced quotes in request")
 	}
 	return r.args, true, nil
 }
 
-// protocolError says why what a client sends is no command.
+// protocolError describes input that is not valid RESP.
 type protocolError string
 
-func (e protocolError) Error() string { return "Protocol error: " + string(e) } // clients know this text
+func (e protocolError) Error() string { return "Protocol error: " + string(e) } // the prefix that Redis uses
 
 func printable(c byte) rune {
 	if c < ' ' || c > '~' {
@@ -255,7 +259,8 @@ func split(words [][]byte, line []byte) (_ [][]byte, ok bool) {
 		var word []byte
 		switch line[0] {
 		case '"', '\'':
-			if word, line, ok = unquote(line); !ok {
+			word, line, ok = unquote(line)
+			if !ok {
 				return words, false
 			}
 		default:
@@ -269,8 +274,8 @@ func split(words [][]byte, line []byte) (_ [][]byte, ok bool) {
 	}
 }
 
-// unquote returns the word in the quotes at the beginning of a line, and what follows. It writes the word in the place
-// of its spelling, which is never shorter.
+// unquote returns the quoted word at the beginning of a line, and the rest of the line. It unescapes in place, which is
+// safe because the result is never longer than its source.
 func unquote(line []byte) (word, rest []byte, ok bool) {
 	quote := line[0]
 	word = line[:0]
@@ -300,6 +305,8 @@ func unquote(line []byte) (word, rest []byte, ok bool) {
 	}
 	return nil, nil, false
 }
+
+func isDigit(c byte) bool { return '0' <= c && c <= '9' }
 
 func isHex(c byte) bool { return isDigit(c) || 'a' <= c|0x20 && c|0x20 <= 'f' }
 

@@ -70,7 +70,7 @@ func TestReader(t *testing.T) {
 			}
 		}
 	}
-	for _, sent := range []string{"*11\r\n", fmt.Sprintf("*1\r\n$%d\r\n", strangerArgument+1)} {
+	for _, sent := range []string{"*11\r\n", fmt.Sprintf("*1\r\n$%d\r\n", maxArgumentBeforeLogin+1)} {
 		if _, err := readAll(new(reader), strings.NewReader(sent)); err == nil || !strings.Contains(err.Error(), "unauthenticated") {
 			t.Errorf("%q of a stranger: %v", sent, err)
 		}
@@ -110,7 +110,8 @@ func TestBuffers(t *testing.T) {
 		t.Errorf("%d shared", shared.Load())
 	}
 	r = reader{shared: &shared, buf: make([]byte, largeBuffer)}
-	if r.release(); shared.Load() != maxBuffers-largeBuffer+smallBuffer {
+	r.release()
+	if shared.Load() != maxBuffers-largeBuffer+smallBuffer {
 		t.Errorf("%d shared after a release", shared.Load())
 	}
 }

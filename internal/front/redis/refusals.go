@@ -1,168 +1,46 @@
 package redis
 
 import (
-	"bytes"
-	"errors"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/revokd/revokd/internal/denylist"
+	"github.com/revokd/revokd/internal/meter"
 )
 
-// Many applications take an error for "not revoked". So the operator hears of each kind of refusal too.
+// Many applications treat a Redis error as "not revoked". So each kind of refusal is also reported to the operator, in
+// the metrics, the log and the status.
 
-const onlyTokens = "REFUSED revokd keeps revoked tokens, "
-
-// ifRevocation has both layouts, because only the first refusal of a kind is logged.
-const ifRevocation = "If it is a revocation, state --redis-key '{jti}' for a key that is only the token or its id, " +
-	"or else 'prefix:{jti}'"
-
-// The errors about what applications send. Each says what would help.
-const (
-	errNoToken errorLine = onlyTokens + "and this key does not name one. Other data belongs in Redis. If the key " +
-		"does name a token or a user, start the node with its layout, such as --redis-key 'app:{jti}' or 'app:{user}'"
-	errTwoTokens errorLine = "REFUSED the key has more than one token: send a key for each"
-	errTagged    errorLine = onlyTokens + "and no tagged cache. Use the cache without tags. " +
-		"For Laravel's jwt-auth use the class RevokdStorage of docs/guide/php-ruby.md"
-	errValue errorLine = "REFUSED the value is too long: revokd keeps at most 4096 bytes for a key"
-	errInUse errorLine = "REFUSED the value says that the token is not revoked, and revokd keeps revoked tokens only: " +
-		"keep a list of tokens in use in Redis"
-	errSession errorLine = onlyTokens + "and this looks like a session: the value is an object, and the key does " +
-		"not say that it is denied. Sessions belong in Redis. " + ifRevocation
-	errEnds errorLine = "REFUSED a revocation cannot be taken back. If deleting this key is a logout, the key is a " +
-		"session and belongs in Redis. " + ifRevocation
-	errNoTime errorLine = "REFUSED the key names a user, so its value must be the time of the logout: a Unix time, or " +
-		"RFC 3339. To ban a user, use revokd block. If the key names a token, state --redis-key 'prefix:{jti}'"
-	errNoSet errorLine = onlyTokens + "and the name of this set does not say that it has them. Other sets belong in " +
-		"Redis. If it does have them, state --redis-key 'name{set}'"
-	errMember errorLine = "REFUSED a member of the set must be one token or its id"
-	errNames  errorLine = "REFUSED revokd stores fingerprints and cannot list keys or members: " +
-		"ask for one token with EXISTS or SISMEMBER"
-	errUndo errorLine = "REFUSED a revocation cannot be taken back"
-	errHash errorLine = onlyTokens + "and no hashes. Use SET and EXISTS: in .NET with StackExchange.Redis in place of " +
-		"IDistributedCache, in Spring with StringRedisTemplate in place of @RedisHash"
-	errCounter errorLine = onlyTokens + "and no counters. In place of a version for each user, " +
-		"use REVOKD.REVOKE USER id, or SET revoked_before:<id> to the time"
-	errScript errorLine = onlyTokens + "and runs no scripts. Use SET and EXISTS: in .NET with StackExchange.Redis " +
-		"in place of IDistributedCache"
-	errOther errorLine = onlyTokens + "and no other data: use Redis for this command"
-)
-
-// Kinds of refusals that have no error of their own.
+// Kinds of refusals beside those of [denylist.Kinds].
 const (
 	noValue   = "no_value"
-	noCommand = "command"
-	malformed = "malformed"
+	noCommand = denylist.KindCommand
+	malformed = denylist.KindMalformed
 	noAccess  = "access"
-	byNode    = "node"
+	byNode    = denylist.KindNode
 )
 
-// kinds has the label of each error in the metric.
-var kinds = map[errorLine]string{
-	errNoToken: "key", errTwoTokens: "tokens", errTagged: "tags", errValue: "size", errInUse: "in_use",
-	errSession: "session", errEnds: "deletion", errNoTime: "time", errNoSet: "set", errMember: "member",
-	errNames: "listing", errUndo: "undo", errHash: "hash", errCounter: "counter", errScript: "script", errOther: "data",
-}
-
-// advice is for the kinds whose errors can quote what the client has sent, and for the answer that is no error.
+// advice has the fixed text to log for a kind of refusal whose error line cannot be logged: it may quote the client's
+// data or, for noValue, does not exist.
 var advice = map[string]string{
 	noValue: "a revoked token has no value under this key, and got the value 1, which a cache library may take for a " +
 		"missing entry. State one that it reads with --redis-value",
-	noCommand: "revokd does not know the command: use Redis for it",
-	malformed: "the command has a wrong number of arguments, option or time, or is part of a transaction that failed",
+	noCommand: denylist.AdviceCommand,
+	malformed: denylist.AdviceMalformed,
 	noAccess:  "the client lacks a credential, or has a wrong one: see --credentials",
 }
 
-// Problem returns the kind of a refusal and its reason, for an error of [Keys.Entry] or [Keys.Try].
-func Problem(err error) (kind, reason string) {
-	line, _ := errors.AsType[errorLine](err)
-	_, reason, _ = strings.Cut(string(line), " ")
-	if kind = kinds[line]; kind == "" {
-		return noCommand, advice[noCommand]
-	}
-	return kind, reason
-}
-
-// unknown says why a key is refused.
-func (k *Keys) unknown(key []byte) errorLine {
-	if from, to, ok := findJWT(key); ok && hasOtherJWT(key, from, to) {
-		return errTwoTokens
-	}
-	if isTagged(key) {
-		return errTagged
-	}
-	return errNoToken
-}
-
-func setProblem(key []byte) errorLine {
-	if isTagged(key) {
-		return errTagged
-	}
-	return errNoSet
-}
-
-// isTagged recognises the keys in which Laravel and Symfony keep the tags of a cache.
-func isTagged(key []byte) bool {
-	for _, mark := range []string{"tag:", "_ref", "\x00tags\x00", "\x01tags\x01"} {
-		if bytes.Contains(key, []byte(mark)) && (mark != "_ref" || bytes.HasSuffix(key, []byte(mark))) {
-			return true
-		}
-	}
-	return false
-}
-
-// unsupported is a command of Redis that revokd does not carry out.
-type unsupported struct {
-	command // has no function
-	why     errorLine
-}
-
-// refused has them by their names.
-var refused = func() map[string]*unsupported {
-	m := map[string]*unsupported{}
-	for why, names := range map[errorLine][2]string{ // those that read, and those that write
-		errNames:   {"KEYS SCAN RANDOMKEY SMEMBERS SSCAN SCARD", ""},
-		errUndo:    {"", "FLUSHDB FLUSHALL GETDEL RENAME RENAMENX MOVE"},
-		errHash:    {"HEXISTS HGET HGETALL HKEYS HLEN HMGET", "HDEL HINCRBY HMSET HSET HSETNX"},
-		errCounter: {"", "DECR DECRBY INCR INCRBY INCRBYFLOAT"},
-		errScript:  {"EVAL_RO EVALSHA_RO SCRIPT", "EVAL EVALSHA FCALL"},
-		errOther: {
-			"BITCOUNT LLEN LRANGE PSUBSCRIBE SUBSCRIBE XREAD ZCARD ZCOUNT ZRANGE ZRANGEBYSCORE ZSCAN ZSCORE",
-			"APPEND BITOP BLPOP BRPOP LPOP LPUSH LREM LTRIM MSETNX PFADD PUBLISH RPOP RPUSH SETBIT SETRANGE XADD ZADD " +
-				"ZREM ZREMRANGEBYSCORE",
-		},
-	} {
-		for writes, list := range names {
-			for name := range strings.FieldsSeq(list) {
-				m[name] = &unsupported{command{name: name, writes: writes == 1, keys: -1}, why}
-			}
-		}
-	}
-	return m
-}()
-
-// unknown returns the answer to a command that revokd does not carry out, and the command if Redis has it.
-func unknown(args [][]byte) (*command, errorLine) {
-	u, ok := refused[strings.ToUpper(string(args[0]))]
-	switch {
-	case !ok:
-		return nil, errorLine(unknownCommand(args))
-	case len(args) > 1 && isTagged(args[1]):
-		return &u.command, errTagged
-	}
-	return &u.command, u.why
-}
-
-// refusals remembers what clients were refused.
+// refusals records the refused commands by kind.
 type refusals struct {
-	counter *prometheus.CounterVec
+	counter *meter.CounterVec
 	log     hclog.Logger
 	now     func() time.Time
 
 	mu   sync.Mutex
-	seen []refusedKind // in the order of their first time
+	seen []refusedKind // in order of first occurrence
 }
 
 type refusedKind struct {
@@ -175,12 +53,11 @@ type refusedKind struct {
 const shownFor = 24 * time.Hour
 
 func newRefusals(log hclog.Logger, now func() time.Time) *refusals {
-	r := &refusals{log: log, now: now, counter: prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "revokd_redis_refusals_total", Help: "Commands of clients of Redis that were refused, by the reason.",
-	}, []string{"kind"})}
-	// A series must exist before it rises, or the alert misses its first rise.
+	r := &refusals{log: log, now: now, counter: meter.NewCounterVec("revokd_redis_refusals_total",
+		"Commands of clients of Redis that were refused, by the reason.", "kind")}
+	// Create every series at zero, or an alert on its increase would miss the first refusal.
 	r.counter.WithLabelValues(byNode)
-	for _, kind := range kinds {
+	for kind := range denylist.Kinds() {
 		r.counter.WithLabelValues(kind)
 	}
 	for kind := range advice {
@@ -189,25 +66,25 @@ func newRefusals(log hclog.Logger, now func() time.Time) *refusals {
 	return r
 }
 
-// heard takes note of an error that a client gets. cmd may be nil.
-func (r *refusals) heard(line string, cmd *command) {
+// observe classifies and counts an error line that is sent to a client. cmd may be nil.
+func (r *refusals) observe(line string, cmd *command) {
 	code, reason, _ := strings.Cut(line, " ")
-	switch kind := kinds[errorLine(line)]; {
+	switch kind := denylist.Error(line).Kind(); {
 	case kind != "":
 		r.add(kind, cmd, reason)
-	case code == "LOADING": // it is counted with the checks
+	case code == "LOADING": // an Unknown verdict, which the check metrics count
 	case code == "NOAUTH", code == "NOPERM", code == "WRONGPASS", line == errNoPassword:
 		r.add(noAccess, cmd, "")
 	case strings.HasPrefix(reason, "unknown command"):
 		r.add(noCommand, nil, "")
 	case code == "REFUSED", code == "TRYAGAIN", code == "OOM":
 		r.add(byNode, cmd, reason)
-	case cmd != nil && (cmd.keys != 0 || cmd.writes): // libraries try other commands, and go on without them
+	case cmd != nil && (cmd.HasKeys() || cmd.Writes): // libraries probe for other commands, and work without them
 		r.add(malformed, cmd, "")
 	}
 }
 
-// add counts a refusal. The reason has nothing that the client has sent.
+// add counts a refusal, and logs the first of its kind. reason must not contain data from the client.
 func (r *refusals) add(kind string, cmd *command, reason string) {
 	r.counter.WithLabelValues(kind).Inc()
 	if reason == "" {
@@ -224,8 +101,9 @@ func (r *refusals) add(kind string, cmd *command, reason string) {
 	}
 	k, now := &r.seen[i], r.now()
 	if k.count == 0 || now.Sub(k.last) > shownFor {
-		if *k = (refusedKind{kind: kind, reason: reason, command: "a command"}); cmd != nil {
-			k.command = cmd.name
+		*k = (refusedKind{kind: kind, reason: reason, command: "a command"})
+		if cmd != nil {
+			k.command = cmd.Name
 		}
 		r.log.Warn("a client of Redis is refused; if it ignores errors, revoked tokens pass",
 			"kind", kind, "command", k.command, "reason", reason)
@@ -233,8 +111,9 @@ func (r *refusals) add(kind string, cmd *command, reason string) {
 	k.count, k.last = k.count+1, now
 }
 
-// Notes adds the refusals of the last day to the status of the node.
+// Notes adds the refusals and the hazards of the last day to the status of the node.
 func (s *Server) Notes(add func(kind, format string, args ...any)) {
+	s.hazards.notes(add)
 	r := s.refusals
 	r.mu.Lock()
 	defer r.mu.Unlock()

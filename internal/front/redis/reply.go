@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// replies are the answers that were not sent yet, in RESP2 or RESP3.
+// replies buffers unsent replies in RESP2, or in RESP3 if v3 is set.
 type replies struct {
 	b  []byte
 	v3 bool
@@ -52,7 +52,7 @@ func (r *replies) null() {
 	r.raw("$-1\r\n")
 }
 
-// nullArray stands for the answers of a transaction that was not carried out.
+// nullArray appends a null array, as for a transaction that WATCH has aborted.
 func (r *replies) nullArray() {
 	if r.v3 {
 		r.raw("_\r\n")
@@ -72,7 +72,7 @@ func (r *replies) pair(name, value string) {
 	r.text(value)
 }
 
-// page is a text that people read.
+// page appends text for people to read: a verbatim string in RESP3, a bulk string in RESP2.
 func (r *replies) page(s string) {
 	if !r.v3 {
 		r.text(s)

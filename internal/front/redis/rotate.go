@@ -7,14 +7,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/revokd/revokd/internal/denylist"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/revocation"
 )
 
 // rotateCommand answers REVOKD.ROTATE.
 func (c *conn) rotateCommand(args [][]byte) {
-	c.settle() // an earlier command may have revoked the token
+	c.flushWrites() // an earlier command may have revoked the token
 	asked := service.Renewal{Token: string(args[1]), Grace: service.DefaultGrace}
 	if len(args) > 2 {
 		if len(args) != 4 || !bytes.EqualFold(args[2], []byte("GRACE")) {
@@ -22,18 +22,20 @@ func (c *conn) rotateCommand(args [][]byte) {
 			return
 		}
 		seconds, err := strconv.ParseUint(string(args[3]), 10, 16)
-		if asked.Grace = time.Duration(seconds) * time.Second; err != nil {
-			asked.Grace = 0 // the service names the limits
+		asked.Grace = time.Duration(seconds) * time.Second
+		if err != nil {
+			asked.Grace = 0 // the service refuses 0 with an error that states the limits
 		}
 	}
 	answers, receipt, err := c.server.cfg.Writer.Rotate(c.ctx, c.call(c.caller), []service.Renewal{asked})
 	switch a := &answers[0]; {
 	case err != nil || a.Err != nil:
 		c.refuseRotation(cmp.Or(err, a.Err))
-	case a.Turn == service.TurnUnknown && a.Verdict.Cause == revocation.CauseExpired:
+	case a.Expired():
 		c.rotation(service.Expired.String(), textOf(refusal.Of(service.ErrTooOld)), a, "")
 	case a.Turn == service.TurnUnknown:
-		c.refuse(errorLine("LOADING revokd cannot judge: " + strings.TrimSuffix(a.Verdict.Cause.String()+": "+a.Hint, ": ")))
+		why := strings.TrimSuffix(a.Verdict.Cause.String()+": "+a.Hint, ": ")
+		c.refuse(denylist.Error("LOADING revokd cannot judge: " + why))
 	case a.Turn == service.TurnReused || a.Turn == service.TurnRevoked:
 		c.rotation(a.Turn.String(), a.Verdict.Rule.Reason.String(), a, receipt.After)
 	default:
@@ -41,7 +43,8 @@ func (c *conn) rotateCommand(args [][]byte) {
 	}
 }
 
-// refuseRotation gives a fault of the token as an outcome, because the user has to log in again. All else is an error.
+// refuseRotation replies to a failed rotation. An expired or invalid token is a normal outcome, after which the user
+// has to log in again. Anything else is an error reply.
 func (c *conn) refuseRotation(err error) {
 	switch r := refusal.Of(err); {
 	case r.Kind == "expired":
@@ -55,7 +58,7 @@ func (c *conn) refuseRotation(err error) {
 
 func (c *conn) rotation(outcome, reason string, a *service.Rotation, after string) {
 	r := c.reply()
-	r.pairs(6) // names that are added later come behind these
+	r.pairs(6) // add new fields at the end: RESP2 clients read by position
 	r.pair("outcome", outcome)
 	r.pair("reason", reason)
 	r.pair("sid", a.Next.Session)

@@ -13,12 +13,13 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/time/rate"
 
+	"github.com/revokd/revokd/internal/denylist"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/revocation"
 )
 
-// Checker is the part of [service.Checker] that the front uses.
+// Checker is the part of [service.Checker] that a Server uses.
 type Checker interface {
 	Check(context.Context, service.Question) service.Answer
 	Hint(*service.Answer) string
@@ -27,31 +28,34 @@ type Checker interface {
 	Issuers() []string
 }
 
-// Writer is the part of [service.Writer] that the front uses.
+// Writer is the part of [service.Writer] that a Server uses.
 type Writer interface {
 	Write(context.Context, service.Call, []service.Order, service.Options) ([]service.Result, service.Receipt, error)
+	Logout(
+		context.Context, service.Call, service.LogoutRequest, service.Options,
+	) (service.Result, service.Receipt, error)
 	Rotate(context.Context, service.Call, []service.Renewal) ([]service.Rotation, service.Receipt, error)
 	Refused(context.Context, service.Call, error)
 }
 
-// Config of a [Server]. Except for Settings, the file and AnyPassword, everything is required.
+// Config of a [Server]. All fields are required except Settings, AnyPassword and those for ValuesFile.
 type Config struct {
 	Settings
-	Server     *server.Server // its rules for connections, TLS and credentials apply
+	Server     *server.Server // the API server, whose connection limits, TLS and credentials apply here too
 	Checker    Checker
 	Writer     Writer
 	Info       func() Info
-	ValuesFile string           // of earlier releases, which is moved into the records; may be empty
-	Secret     [32]byte         // opens ValuesFile
-	DeniesEnd  func() int64     // with ValuesFile: when the last key can end, in Unix milliseconds
+	ValuesFile string           // an older release's file of values, to migrate; may be empty
+	Secret     [32]byte         // decrypts ValuesFile
+	DeniesEnd  func() int64     // with ValuesFile: the latest possible expiry of a key, in Unix milliseconds
 	Now        func() time.Time // the clock of the system, for the deadlines of connections
 	Logger     hclog.Logger
-	// AnyPassword lets every login succeed if no credential is needed. A client can then keep the password that it
-	// had for a node.
+	// AnyPassword lets every login succeed if no credential is needed. A client that moves from a node to a sidecar can
+	// then keep its password.
 	AnyPassword bool
 }
 
-// Info is what INFO and similar commands tell about the node.
+// Info describes the node for INFO and similar commands.
 type Info struct {
 	Node, Version string
 	Ready         bool
@@ -64,34 +68,36 @@ type Server struct {
 	cfg      Config
 	counters *counters
 	refusals *refusals
-	earlier  atomic.Pointer[earlierValues] // nil when they are in the records
-	wrapped  atomic.Bool                   // a cache library has written a value
-	kept     atomic.Int64                  // bytes for transactions and watched keys
-	keys     *Keys
-	warnings *rate.Limiter // about tokens, which anybody can make up
+	hazards  *hazards
+	legacy   atomic.Pointer[legacyValues] // nil if there is nothing left to migrate
+	kept     atomic.Int64                 // bytes for transactions and watched keys
+	keys     *denylist.Keys
+	warnings *rate.Limiter // limits log lines about invalid tokens, which anybody can send
 	locks    *idLocks
 	buffers  atomic.Int64 // see reader.shared
 	unsent   atomic.Int64 // bytes in all backlogs
-	ids      atomic.Int64 // of connections
-	ending   atomic.Bool  // no more commands are read
+	ids      atomic.Int64 // the last connection id
+	ending   atomic.Bool  // shutdown has begun: no more commands are read
 
 	mu    sync.Mutex
 	conns map[net.Conn]struct{}
 }
 
-// New returns a Server. It starts nothing. An error concerns the layouts of keys.
+// New returns a Server. It starts nothing. It fails only if a key layout is malformed.
 func New(cfg Config) (*Server, error) {
-	keys, err := NewKeys(cfg.Keys...)
+	keys, err := denylist.NewKeys(cfg.Keys...)
 	if err != nil {
 		return nil, err
 	}
 	s := &Server{
 		cfg: cfg, keys: keys, counters: newCounters(), locks: newIDLocks(), warnings: rate.NewLimiter(10, 100),
 		conns: map[net.Conn]struct{}{}, refusals: newRefusals(cfg.Logger, cfg.Now),
+		hazards: &hazards{log: cfg.Logger, now: cfg.Now, last: map[denylist.Hazard]time.Time{}},
 	}
 	if cfg.ValuesFile != "" {
-		file, err := readEarlier(cfg.ValuesFile, cfg.Secret, max(cfg.Checker.Clocks()))
-		if s.earlier.Store(file); err != nil {
+		file, err := readLegacy(cfg.ValuesFile, cfg.Secret, max(cfg.Checker.Clocks()))
+		s.legacy.Store(file)
+		if err != nil {
 			const warning = "the keys of an earlier release have lost their values: state --redis-value, and remove the file"
 			cfg.Logger.Warn(warning, "file", cfg.ValuesFile, "error", err)
 		}
@@ -99,11 +105,11 @@ func New(cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// acceptPause follows an error of the listener, which may have no file descriptor left.
+// acceptPause is the backoff after a failed Accept, as when file descriptors have run out.
 const acceptPause = 100 * time.Millisecond
 
-// Serve answers on a listener until ctx has ended and the server has lingered. Then it carries out the commands that
-// have arrived, and returns nil when all connections have ended. It closes ln. Serve may be called once.
+// Serve serves a listener until the context has ended and the server's Linger has passed. Then it executes the commands
+// that have already arrived, and returns nil when all connections have ended. It closes ln. Serve may be called once.
 func (s *Server) Serve(until context.Context, ln net.Listener) error {
 	commands, stop := context.WithCancel(context.WithoutCancel(until))
 	defer stop()
@@ -114,7 +120,6 @@ func (s *Server) Serve(until context.Context, ln net.Listener) error {
 	defer context.AfterFunc(ctx, func() { _ = ln.Close() })() // ends Accept
 	s.cfg.Logger.Info("listening", "address", ln.Addr().String())
 	var running sync.WaitGroup
-	running.Go(func() { s.migrate(ctx) })
 	var failed error
 	for ctx.Err() == nil && failed == nil {
 		c, err := ln.Accept()
@@ -148,7 +153,8 @@ func (s *Server) Serve(until context.Context, ln net.Listener) error {
 	return failed
 }
 
-// each calls fn without the lock, because Close may wait for a command that needs it.
+// each calls fn for every connection. It does not hold mu meanwhile, because Close may wait for a command that needs
+// mu.
 func (s *Server) each(fn func(net.Conn)) {
 	s.mu.Lock()
 	conns := slices.Collect(maps.Keys(s.conns))
@@ -165,24 +171,25 @@ func (s *Server) open() int {
 	return len(s.conns)
 }
 
-// answer carries out the commands of a connection.
+// answer serves one connection, and closes it.
 func (s *Server) answer(ctx context.Context, raw net.Conn) {
 	defer func() {
 		s.mu.Lock()
 		delete(s.conns, raw)
 		s.mu.Unlock()
-		_ = raw.Close() // the client has gone, or is sent away
+		_ = raw.Close() // an error changes nothing at this point
 	}()
 	marking, opened, sender, err := s.cfg.Server.Open(ctx, raw)
 	if err != nil {
 		return
 	}
-	defer opened.Close() // with TLS it says good-bye
+	defer opened.Close() // sends the close_notify of TLS
 	c := &conn{server: s, ctx: ctx, net: opened, identity: identity{marking: marking, sender: sender}, id: s.ids.Add(1)}
 	c.in.shared, c.backlog.server = &s.buffers, s
 	defer func() { c.backlog.close(c.in.known) }()
 	defer c.in.release()
 	defer c.forget()
-	defer c.survive()
+	defer c.reportNoLogin()
+	defer c.recoverPanic()
 	c.serve()
 }

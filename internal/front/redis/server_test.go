@@ -12,6 +12,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/denylist"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/revocation"
@@ -25,7 +26,14 @@ type fake struct{ revoke func([]service.Order) }
 func (fake) Attached(*service.Wanted) revocation.Attached { return revocation.Attached{} }
 func (fake) Issuers() []string                            { return nil }
 func (fake) Hint(*service.Answer) string                  { return "" }
-func (fake) Clocks() (wall, guarded int64)                { return year2000, year2000 }
+func (fake) Clocks() (wall, guarded int64)                { return denylist.Year2000, denylist.Year2000 }
+
+func (fake) Logout(
+	context.Context, service.Call, service.LogoutRequest, service.Options,
+) (r service.Result, receipt service.Receipt, err error) {
+	return r, receipt, nil
+}
+
 func (fake) Rotate(context.Context, service.Call, []service.Renewal) ([]service.Rotation, service.Receipt, error) {
 	return make([]service.Rotation, 1), service.Receipt{}, nil
 }

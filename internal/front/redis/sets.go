@@ -3,34 +3,28 @@ package redis
 import (
 	"strconv"
 
+	"github.com/revokd/revokd/internal/denylist"
 	"github.com/revokd/revokd/internal/service"
 )
 
-// All sets that are a denylist have the same members: the tokens that are revoked.
+// Sets are not stored. Every set that is a denylist has the same members: all revoked tokens.
 
-// members returns what the members of a set name. It answers if the key or a member is refused.
-func (c *conn) members(key []byte, members [][]byte) (names []Name, ok bool) {
-	if !c.server.keys.IsSet(key) {
-		c.refuse(setProblem(key))
-		return nil, false
+// members returns the tokens that the members of a set name. If the key or a member is refused, it replies with an
+// error.
+func (c *conn) members(key []byte, members [][]byte) (names []denylist.Name, ok bool) {
+	names, err := c.server.keys.Members(key, members)
+	if err != nil {
+		c.refuse(err)
 	}
-	for _, m := range members {
-		name, ok := Member(m)
-		if !ok {
-			c.refuse(errMember)
-			return nil, false
-		}
-		names = append(names, name)
-	}
-	return names, true
+	return names, err == nil
 }
 
-// among reports which of the members are revoked. It answers if one cannot be judged.
+// among reports which of the members are revoked. If one cannot be checked, it replies with an error.
 func (c *conn) among(key []byte, members [][]byte) (revoked []bool, ok bool) {
 	names, ok := c.members(key, members)
-	c.settle()
+	c.flushWrites()
 	for i := range names {
-		a, err := c.judge(&names[i])
+		a, err := c.checkName(&names[i])
 		if err != nil {
 			c.refuse(err)
 			return nil, false
@@ -57,13 +51,14 @@ func (c *conn) smismember(args [][]byte) {
 	}
 }
 
-// sadd counts the new members. Of several clients that add one token, only one hears that it is new.
+// sadd revokes the members and replies with the number of new ones. If several clients of this node add the same token,
+// it counts as new for only one of them.
 func (c *conn) sadd(args [][]byte) {
 	names, ok := c.members(args[1], args[2:])
 	if !ok {
 		return
 	}
-	c.reply() // may wait for the client, so it comes before the lock
+	c.reply() // may block on a slow client, so call it before taking the locks
 	var list []request
 	ids, added := make([]string, len(names)), map[string]bool{}
 	for i := range names {
@@ -76,7 +71,7 @@ func (c *conn) sadd(args [][]byte) {
 	}
 	defer unlock()
 	for i := range names {
-		a, err := c.judge(&names[i])
+		a, err := c.checkName(&names[i])
 		if err != nil {
 			c.refuse(err)
 			return
@@ -86,12 +81,20 @@ func (c *conn) sadd(args [][]byte) {
 		}
 	}
 	c.revoke(":"+strconv.Itoa(len(added))+"\r\n", list...)
-	c.settle()
+	c.flushWrites()
 }
 
-// srem answers like DEL: nothing has changed.
+// srem replies 0, as DEL does, because a revocation cannot be removed.
 func (c *conn) srem(args [][]byte) {
-	if _, ok := c.members(args[1], args[2:]); ok {
-		c.reply().integer(0)
+	names, ok := c.members(args[1], args[2:])
+	if !ok {
+		return
 	}
+	c.flushWrites()
+	for i := range names {
+		if a, _ := c.checkName(&names[i]); a.Status == service.Revoked { // an error only costs the warning
+			c.server.hazards.add(denylist.Deletion)
+		}
+	}
+	c.reply().integer(0)
 }

@@ -5,9 +5,11 @@ import (
 	"fmt"
 
 	"github.com/spf13/pflag"
+
+	"github.com/revokd/revokd/internal/denylist"
 )
 
-// Settings are those of the operator. The zero Settings are the defaults. [Settings.Flags] explains the fields.
+// Settings are the operator's options. The zero value has the defaults. [Settings.Flags] explains the fields.
 type Settings struct {
 	Addr  string
 	Keys  []string
@@ -27,11 +29,11 @@ func (s *Settings) Flags(f *pflag.FlagSet) {
 
 // Validate returns an error that names the flag.
 func (s Settings) Validate() error {
-	switch _, err := NewKeys(s.Keys...); {
+	switch _, err := denylist.NewKeys(s.Keys...); {
 	case (len(s.Keys) > 0 || s.Value != "") && s.Addr == "":
 		return errors.New("--redis-key, --redis-value: conflict: they are for clients of --redis-addr, " +
 			"which is missing")
-	case inUse(contentOf([]byte(s.Value)).text):
+	case denylist.SaysActive([]byte(s.Value)):
 		return errors.New("--redis-value: malformed: this value says that a token is not revoked, " +
 			"so applications would accept revoked tokens")
 	case err != nil:

@@ -17,11 +17,12 @@ type transaction struct {
 const (
 	maxTransaction = 4 << 20  // bytes for the commands of a transaction
 	maxKept        = 64 << 20 // bytes for the transactions and the watched keys of all connections
-	// freelyKept is what a connection may keep beyond that. A few clients then cannot stop the logouts of all others.
+	// freelyKept is the number of bytes that a connection may reserve even when maxKept is reached, so that a few
+	// clients cannot block the logouts of all others.
 	freelyKept = 4 << 10
 )
 
-// keep reserves memory until the end of a transaction. It answers if there is none.
+// keep reserves memory until the end of the transaction. If there is none left, it replies with an error.
 func (c *conn) keep(size int) (ok bool) {
 	if c.server.kept.Add(int64(size)) > maxKept && c.kept+size > freelyKept {
 		c.server.kept.Add(-int64(size))
@@ -32,7 +33,7 @@ func (c *conn) keep(size int) (ok bool) {
 	return true
 }
 
-// forget ends the transaction and the watching of keys.
+// forget discards the transaction and the watched keys, and releases their memory.
 func (c *conn) forget() {
 	c.server.kept.Add(-int64(c.kept))
 	c.transaction, c.watched, c.kept = nil, nil, 0
@@ -49,7 +50,7 @@ type watched struct {
 	keyVersion
 }
 
-// keyVersion is what can change about a key.
+// keyVersion is the state of a key that EXEC compares to detect a change.
 type keyVersion struct {
 	revoked bool
 	until   int64
@@ -60,7 +61,8 @@ func (c *conn) versionOf(e *keyState) keyVersion {
 	if !e.revoked {
 		return keyVersion{}
 	}
-	return keyVersion{true, e.until, maphash.String(c.server.locks.seed, c.valueOf(e))}
+	value, _ := c.stored(e)
+	return keyVersion{true, e.until, maphash.String(c.server.locks.seed, value)}
 }
 
 func (c *conn) multi([][]byte) {
@@ -72,14 +74,13 @@ func (c *conn) multi([][]byte) {
 	c.transaction = new(transaction)
 }
 
-// enqueue keeps a command for EXEC.
 func (c *conn) enqueue(cmd *command, args [][]byte) {
 	t := c.transaction
 	size := int(unsafe.Sizeof(queued{}))
 	for _, a := range args {
 		size += int(unsafe.Sizeof(a)) + len(a)
 	}
-	t.size, t.writes = t.size+size, t.writes || cmd.writes
+	t.size, t.writes = t.size+size, t.writes || cmd.Writes
 	switch {
 	case t.size > maxTransaction || len(t.queue) == maxArgs:
 		c.reject("ERR the transaction is too long")
@@ -98,8 +99,8 @@ func (c *conn) enqueue(cmd *command, args [][]byte) {
 	c.reply().simple("QUEUED")
 }
 
-// exec carries out the commands of a transaction, unless a watched key has changed. Plain writes that follow each other
-// are one durable write.
+// exec runs the commands of a transaction, unless a watched key has changed. Consecutive unconditional writes are
+// batched into one durable write.
 func (c *conn) exec([][]byte) {
 	t, watched := c.transaction, c.watched
 	if t == nil {
@@ -109,7 +110,8 @@ func (c *conn) exec([][]byte) {
 	c.transaction = nil
 	defer c.forget()
 	abort := func(why string) {
-		if c.fail(why); t.writes { // a logout may be lost
+		c.fail(why)
+		if t.writes { // the aborted write may have been a logout, so audit it
 			c.server.cfg.Writer.Refused(c.ctx, c.call(c.caller), errCommand)
 		}
 	}
@@ -130,7 +132,7 @@ func (c *conn) exec([][]byte) {
 	}
 	c.reply().array(len(t.queue))
 	for _, q := range t.queue {
-		if q.command.free || c.allowed(q.command.writes) { // who the client is may have changed
+		if q.command.free || c.allowed(q.command.Writes) { // the client's rights may have changed since MULTI
 			c.run(q.command, q.args)
 		}
 	}
@@ -172,6 +174,6 @@ func (c *conn) watch(args [][]byte) {
 }
 
 func (c *conn) unwatch([][]byte) {
-	c.forget() // in a transaction it is carried out by EXEC
+	c.forget() // discards no open transaction: after MULTI, UNWATCH is queued until EXEC
 	c.reply().ok()
 }

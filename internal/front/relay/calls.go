@@ -15,7 +15,7 @@ import (
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// Routes implements [server.Front]. It has the methods of the API that are passed on.
+// Routes implements [server.Front]. It returns the API methods that are forwarded.
 func (f *Front) Routes() []server.Route {
 	read, write := inside.Nodes.Read, inside.Nodes.Write
 	batch := unary[pb.RevokeBatchRequest, pb.RevokeBatchResponse](f, rpc.RevocationServiceRevokeBatchProcedure, write)
@@ -23,6 +23,7 @@ func (f *Front) Routes() []server.Route {
 	batch.MaxBody, rotations.MaxBody = f.server.Limits.Batch, f.server.Limits.Batch
 	return []server.Route{
 		batch, rotations,
+		unary[pb.LogoutRequest, pb.RevokeResponse](f, rpc.RevocationServiceLogoutProcedure, inside.Nodes.Logout),
 		unary[pb.RotateRequest, pb.RotateResponse](f, rpc.RevocationServiceRotateProcedure, write),
 		unary[pb.RevokeRequest, pb.RevokeResponse](f, rpc.RevocationServiceRevokeProcedure, write),
 		unary[pb.BlockRequest, pb.RevokeResponse](f, rpc.RevocationServiceBlockProcedure, write),
@@ -34,11 +35,11 @@ func (f *Front) Routes() []server.Route {
 	}
 }
 
-// requestHeaders are those of the caller that the node gets. Authorization is not among them.
+// requestHeaders are the request headers that are copied from the caller to the node. Authorization is not among them.
 var requestHeaders = []string{server.HeaderAfter, "Traceparent"}
 
-// unary returns the route of a method that is passed on. The role of the sidecar's credential decides at the node.
-func unary[Q, A any](f *Front, procedure string, how way) server.Route {
+// unary returns the route of a forwarded unary method. The node authorizes it by the sidecar's credential.
+func unary[Q, A any](f *Front, procedure string, how strategy) server.Route {
 	pass := func(ctx context.Context, r *connect.Request[Q]) (*connect.Response[A], error) {
 		o := f.ask(ctx, how, func(ctx context.Context, n inside.Node, _ func()) (any, error) {
 			on := connect.NewRequest(r.Msg)
@@ -46,11 +47,11 @@ func unary[Q, A any](f *Front, procedure string, how way) server.Route {
 			return connect.NewClient[Q, A](n.HTTP, n.URL+procedure, connect.WithReadMaxBytes(maxAnswer)).CallUnary(ctx, on)
 		})
 		if o.Err != nil {
-			return nil, f.settle(ctx, &o, nil)
+			return nil, f.awaitReplica(ctx, &o, nil)
 		}
 		theirs := o.Value.(*connect.Response[A])
 		if m, ok := theirs.Any().(interface{ GetReceipt() *pb.Receipt }); ok && !f.awaitReuse(ctx, &o, m) {
-			if err := f.settle(ctx, &o, m.GetReceipt()); err != nil {
+			if err := f.awaitReplica(ctx, &o, m.GetReceipt()); err != nil {
 				return nil, err
 			}
 		}
@@ -65,7 +66,8 @@ func unary[Q, A any](f *Front, procedure string, how way) server.Route {
 	}
 }
 
-// delay moves usable_after in an answer, because a second node may have carried out the write with a later cutoff.
+// delay adds by to usable_after, the time from which new tokens are accepted. After a failover, a second node may have
+// applied the same write with a later cutoff.
 func delay(answer any, by time.Duration) {
 	switch m := answer.(type) {
 	case *pb.RevokeResponse:
@@ -79,7 +81,8 @@ func delay(answer any, by time.Duration) {
 	}
 }
 
-// writeIfAwake is for an unblock. A frozen node would carry it out when it wakes, and might lift a later block.
+// writeIfAwake sends a write only to a node that has just answered a status call. Unblocks need that: a paused node
+// would apply one when it resumes, and might lift a newer block.
 func writeIfAwake(nodes inside.Nodes, ctx context.Context, call inside.Call) inside.Outcome {
 	return nodes.Write(ctx, func(ctx context.Context, n inside.Node, alive func()) (any, error) {
 		if _, err := status(ctx, n); err != nil {

@@ -1,16 +1,17 @@
-// Package relay is the front of a sidecar for all that only a node can do. It passes a request on under the sidecar's
-// credential, and gives the caller the answer of the node. The node decides, verifies and records.
+// Package relay lets a sidecar forward the requests that only a node can serve, above all writes. It sends them under
+// the sidecar's credential and returns the node's response. The node verifies, decides and audits.
 //
 // # What it promises
 //
-//   - A write goes from node to node as one of the Go client does.
+//   - A write fails over from node to node as it does in the Go client.
 //   - A write succeeds only when the sidecar's own replica holds it, so the next check sees it.
-//   - Nothing of the administration is passed on, whatever role the credential has. Nor does a caller get a key.
+//   - No administrative call is forwarded, whatever role the credential has. Nor does a caller get a key.
+//   - No field of a write is dropped on the way; see encode.go.
 //
 // # Goroutines
 //
-// A call has one for each node that it waits for, and a stream has one that reads. They end before the handler returns.
-// [Front.Run] has one for each node that it sends samples to.
+// A call has a goroutine for each node that it waits for. A stream has one that reads, and one that waits for shutdown.
+// All end before the handler returns. [Front.Run] has one for each node that it sends sampled checks to.
 package relay
 
 import (
@@ -30,7 +31,7 @@ import (
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// Front passes requests on.
+// Front forwards requests to the nodes.
 type Front struct {
 	server  *server.Server
 	nodes   func() inside.Nodes
@@ -39,7 +40,7 @@ type Front struct {
 	samples samples
 }
 
-// New returns a Front. nodes returns nil until a node has answered.
+// New returns a Front. The function nodes returns nil until the sidecar has reached a node.
 func New(s *server.Server, nodes func() inside.Nodes, now func() time.Time) *Front {
 	return &Front{server: s, nodes: nodes, now: now, streams: make(server.Slots, s.Limits.Streams), samples: newSamples()}
 }
@@ -51,11 +52,12 @@ func api(n inside.Node) rpc.RevocationServiceClient {
 	return rpc.NewRevocationServiceClient(n.HTTP, n.URL, connect.WithReadMaxBytes(maxAnswer))
 }
 
-// way is [inside.Nodes.Write] or [inside.Nodes.Read].
-type way func(inside.Nodes, context.Context, inside.Call) inside.Outcome
+// strategy chooses the nodes for a call, as [inside.Nodes.Write] and [inside.Nodes.Read] do.
+type strategy func(inside.Nodes, context.Context, inside.Call) inside.Outcome
 
-// ask calls the nodes. The error of the outcome is for the caller: the refusal of a node, or one of the sidecar.
-func (f *Front) ask(ctx context.Context, how way, call inside.Call) inside.Outcome {
+// ask runs call against the nodes. The outcome's error is ready for the sidecar's caller: it is a node's refusal, or
+// the sidecar's own.
+func (f *Front) ask(ctx context.Context, how strategy, call inside.Call) inside.Outcome {
 	nodes := f.nodes()
 	if nodes == nil {
 		return inside.Outcome{Err: refusal.ErrNoNode}
@@ -74,15 +76,17 @@ func (f *Front) ask(ctx context.Context, how way, call inside.Call) inside.Outco
 		o.Err = forCaller(o.Err)
 	case ctx.Err() != nil:
 		o.Err = ctx.Err()
-	case last.Load() != nil: // such as a rate or a full disk, which the caller must hear of
+	case last.Load() != nil: // such as a rate limit or a full disk, which the caller must see
 		o.Err = forCaller(last.Load())
+	case errors.Is(o.Err, inside.ErrNoLogout):
+		o.Err = refusal.ErrNoLogout
 	default:
 		o.Err = refusal.ErrNoNode
 	}
 	return o
 }
 
-// ofNode returns the error that a node has sent, or nil if the call has failed in another way.
+// ofNode returns the error that a node has sent, or nil if err has another source, such as the network.
 func ofNode(err error) *connect.Error {
 	coded, ok := errors.AsType[*connect.Error](err)
 	if !ok || !connect.IsWireError(coded) {
@@ -91,16 +95,17 @@ func ofNode(err error) *connect.Error {
 	return coded
 }
 
-// forCaller returns the error of a call as the node would give it to the sidecar's caller.
+// forCaller converts the error of a forwarded call into the one that the sidecar's caller gets.
 func forCaller(err error) error {
 	theirs := ofNode(err)
 	switch {
 	case theirs == nil:
 		return refusal.ErrNoNode
-	case theirs.Code() == connect.CodeUnauthenticated: // the caller would take it for a fault of its own
+	case theirs.Code() == connect.CodeUnauthenticated: // the caller would blame its own credential, not the sidecar's
 		return refusal.ErrSidecarRefused
 	}
-	ours := connect.NewError(theirs.Code(), errors.New(theirs.Message())) // Connect drops the headers of theirs
+	// A copy: Connect drops the headers of a received error.
+	ours := connect.NewError(theirs.Code(), errors.New(theirs.Message()))
 	for _, d := range theirs.Details() {
 		if m, err := d.Value(); err == nil { // decoded, so that JSON shows the fields
 			d, _ = connect.NewErrorDetail(m)
@@ -111,7 +116,7 @@ func forCaller(err error) error {
 	return ours
 }
 
-// answerHeaders are those of a node that the caller gets with every answer.
+// answerHeaders are the response headers that are copied from the node to the caller.
 var answerHeaders = []string{server.HeaderAfter, server.HeaderRequestID, "Retry-After"}
 
 func copyHeaders(to, from map[string][]string, names []string) {
@@ -135,8 +140,8 @@ func detailIn[T proto.Message](err error) (none T) {
 	return none
 }
 
-// plain converts an error of the API for a front that speaks another protocol.
-func plain(err error) error {
+// asRefusal converts a Connect error for a caller that uses another protocol, such as Redis.
+func asRefusal(err error) error {
 	coded, ok := errors.AsType[*connect.Error](err)
 	if !ok {
 		return err
@@ -153,9 +158,9 @@ func refusalOf(code, message string, d *pb.ErrorDetail) refusal.Refusal {
 	}
 }
 
-// settle waits until the replica holds what a node has written, and returns the error for the caller. r is the receipt
-// of a write that has succeeded. A write that too few nodes have confirmed has its receipt in the error.
-func (f *Front) settle(ctx context.Context, o *inside.Outcome, r *pb.Receipt) error {
+// awaitReplica waits until the sidecar's replica holds a write that a node has accepted, and returns the error for the
+// caller. r is the receipt of a successful write. A write that missed its quorum has its receipt in o.Err.
+func (f *Front) awaitReplica(ctx context.Context, o *inside.Outcome, r *pb.Receipt) error {
 	if o.Err != nil {
 		r = detailIn[*pb.Receipt](o.Err)
 	}

@@ -13,8 +13,8 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// A node learns from checks what tokens look like. That is how it warns of a revocation that matches no token, and
-// refuses one that would lock a user out. Behind sidecars it would see no check, so each sidecar repeats a few.
+// A dry run estimates its effect from the node's recent checks. Behind sidecars a node would see none, so each sidecar
+// forwards a sample of its own, limited by a token bucket.
 const (
 	samplesAtOnce = 32
 	sampleEvery   = time.Second
@@ -22,7 +22,7 @@ const (
 )
 
 type samples struct {
-	due     *atomic.Int32 // how many checks may be repeated now
+	due     *atomic.Int32 // the token bucket: how many checks may be sampled now
 	waiting chan *pb.CheckRequest
 }
 
@@ -32,7 +32,8 @@ func newSamples() samples {
 	return s
 }
 
-// Sample takes a check of a genuine token for the nodes, if one is due. The nodes get the claims without the signature.
+// Sample queues the check of a verified token for the nodes, if the rate allows. The nodes get the claims without the
+// signature.
 func (f *Front) Sample(s service.Sample) {
 	if due := f.samples.due; due.Load() <= 0 || due.Add(-1) < 0 {
 		return

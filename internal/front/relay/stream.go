@@ -22,8 +22,8 @@ type (
 
 var errNotReady = connect.NewError(connect.CodeUnavailable, errors.New("the node is not ready"))
 
-// revokeStream joins a stream with one to a node that is ready. If that node goes away, the stream ends, and the caller
-// resumes at acknowledged.
+// revokeStream proxies a stream to a node that is ready. If that node fails, the stream ends, and the caller resumes
+// after the last acknowledged item.
 func (f *Front) revokeStream(ctx context.Context, caller *fromCaller) error {
 	if !f.streams.Take() {
 		return refusal.ErrStreams
@@ -40,11 +40,11 @@ func (f *Front) revokeStream(ctx context.Context, caller *fromCaller) error {
 		return o.Err
 	}
 	r := server.RequestOf(ctx)
-	_ = r.Control.SetWriteDeadline(time.Time{}) // the deadline of the server is for a whole call
+	_ = r.Control.SetWriteDeadline(time.Time{}) // the server's write timeout is meant for unary calls
 	both, end := context.WithCancelCause(ctx)
 	node := api(o.Node).RevokeStream(both)
 	copyHeaders(node.RequestHeader(), r.Header, requestHeaders)
-	_ = node.Send(nil) // opens the stream; Receive has the error
+	_ = node.Send(nil) // opens the stream; Receive reports any error
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
@@ -82,7 +82,7 @@ func (f *Front) revokeStream(ctx context.Context, caller *fromCaller) error {
 		case first:
 			copyHeaders(caller.ResponseHeader(), node.ResponseHeader(), answerHeaders)
 		}
-		if err := f.settle(ctx, &o, m.GetReceipt()); err != nil {
+		if err := f.awaitReplica(ctx, &o, m.GetReceipt()); err != nil {
 			return err
 		}
 		_ = r.Control.SetWriteDeadline(f.now().Add(f.server.Limits.Read))
@@ -93,11 +93,11 @@ func (f *Front) revokeStream(ctx context.Context, caller *fromCaller) error {
 	}
 }
 
-// send passes the caller's messages on. The node ends a stream that is idle.
+// send forwards the caller's messages. It needs no idle timeout, because the node has one.
 func (f *Front) send(ctx context.Context, r *server.Request, caller *fromCaller, node *toNode) error {
 	for {
 		_ = r.Control.SetReadDeadline(time.Time{})
-		if ctx.Err() != nil { // the handler may have set a deadline before the line above
+		if ctx.Err() != nil { // the line above may have cleared the deadline by which the handler interrupts us
 			return nil
 		}
 		m, err := caller.Receive()
@@ -105,7 +105,7 @@ func (f *Front) send(ctx context.Context, r *server.Request, caller *fromCaller,
 		case errors.Is(err, io.EOF):
 			return node.CloseRequest()
 		case connect.CodeOf(err) == connect.CodeResourceExhausted && !errors.Is(err, refusal.ErrOverload):
-			return refusal.ErrTooLarge // from Connect, which knows the length of one message
+			return refusal.ErrTooLarge // Connect has refused a message for its size
 		case err == nil:
 			err = connectapi.Decoded(m)
 		}
@@ -115,7 +115,7 @@ func (f *Front) send(ctx context.Context, r *server.Request, caller *fromCaller,
 		failed := node.Send(m)
 		r.Body.Release(r.Body.Take())
 		if failed != nil {
-			return nil // Receive has the reason
+			return nil // the handler's node.Receive reports the reason
 		}
 	}
 }

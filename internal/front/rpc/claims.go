@@ -14,7 +14,8 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// deepest is the largest depth of claims with a chain of actors. ParseClaims has the exact limit.
+// deepest is an upper bound on the nesting of claims, including a chain of "act" claims. ParseClaims enforces the exact
+// limit.
 const deepest = revocation.MaxDepth + revocation.MaxActors
 
 // maxExact is the limit below which a double can represent every integer.

@@ -48,8 +48,8 @@ func (f *Front) mintToken(_ context.Context, _ *server.Request, m *pb.MintTokenR
 	return &pb.MintTokenResponse{Token: t}, err
 }
 
-// whole turns whole numbers in a Struct, which are doubles, into integers. Otherwise a token could contain 7e0 in place
-// of 7.
+// whole converts the integral float64 values in v, which comes from a Struct, to int64. Otherwise a token could contain
+// 7e0 instead of 7.
 func whole(v any) any {
 	switch v := v.(type) {
 	case float64:

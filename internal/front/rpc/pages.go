@@ -16,7 +16,8 @@ import (
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// pages returns the routes that describe the API, and those of a development node.
+// pages returns the routes besides RevocationService: the index page, gRPC health and reflection, and on a development
+// node DevService and the key set.
 func (f *Front) pages() []server.Route {
 	s, options := f.server, connectapi.Options(f.server)
 	routes := []server.Route{{Path: "/", Method: http.MethodGet, Open: server.Anybody, Handler: f.index}}

@@ -15,7 +15,8 @@ func question(r *server.Request, m *pb.CheckRequest) (q service.Question, err er
 	if q.Freshness, err = connectapi.Freshness(m); err != nil {
 		return q, err
 	}
-	switch q.After = r.Header[server.HeaderAfter]; m.GetSubject().(type) {
+	q.After = r.Header[server.HeaderAfter]
+	switch m.GetSubject().(type) {
 	case *pb.CheckRequest_Token:
 		q.Token = m.GetToken()
 		return q, nil
@@ -26,7 +27,8 @@ func question(r *server.Request, m *pb.CheckRequest) (q service.Question, err er
 	default:
 		err = refusal.Bad("token", "missing", "", "a token, claims or a payload")
 	}
-	if q.Message = m; err == nil && m.KeyId != nil {
+	q.Message = m
+	if err == nil && m.KeyId != nil {
 		q.Claims.SetHeaderKID(m.GetKeyId())
 	}
 	return q, err
@@ -131,7 +133,8 @@ func rehearsedOrder(m *pb.RehearseRequest) service.Order {
 	return service.Order{Err: refusal.Bad("request", "missing", "", "a revoke, a block, an unblock or a withdraw")}
 }
 
-// setWords sets the reason and the comment. Both lists of reasons have the same numbers, which a test checks.
+// setWords sets the order's reason and comment. The protobuf enum and revocation.Reason use the same numbers, which
+// TestReasonsAreTheSame checks.
 func setWords(o *service.Order, reason pb.Reason, comment string) error {
 	o.Comment = comment
 	if _, ok := pb.Reason_name[int32(reason)]; !ok {

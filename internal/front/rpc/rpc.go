@@ -1,35 +1,34 @@
-// Package rpc is the front for applications that call the API: the checks and writes of RevocationService, DevService,
-// gRPC health and reflection, and the first page.
+// Package rpc serves the API for applications: the checks and writes of RevocationService, DevService, gRPC health and
+// reflection, and the index page.
 //
-// # What it promises
+// # Guarantees
 //
-//   - A revoked token, and one that cannot be judged, are answers with status 200 and not errors.
-//   - A write without an error has the durability in its receipt.
-//   - Every refusal names the field, the kind and the limit.
+//   - The verdicts revoked and unknown are responses with status 200, not errors.
+//   - A successful write is as durable as its receipt says.
+//   - Every rejection names the field, the kind of error and the limit.
 //
 // # Goroutines
 //
-// Each RevokeStream has one that reads ahead. It ends before the handler returns.
+// Each RevokeStream call has a goroutine that reads ahead. It ends before the handler returns.
 package rpc
 
 import (
 	"cmp"
 	"context"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/connectapi"
 	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
-// Front answers the API. It is also the collector of its metrics.
+// Front serves the API for applications. It is also the collector of its metrics.
 type Front struct {
-	prometheus.GaugeFunc
+	meter.Collector
 	server  *server.Server
 	checker *service.Checker
 	writer  *service.Writer
@@ -37,11 +36,11 @@ type Front struct {
 	streams server.Slots
 }
 
-// New returns a Front. Without dev there is no DevService.
+// New returns a Front. If dev is nil, DevService is not served.
 func New(s *server.Server, c *service.Checker, w *service.Writer, dev *devissuer.Issuer) *Front {
 	f := &Front{server: s, checker: c, writer: w, dev: dev, streams: make(server.Slots, s.Limits.Streams)}
-	open := prometheus.GaugeOpts{Name: "revokd_api_streams", Help: "Calls of RevokeStream that are open."}
-	f.GaugeFunc = prometheus.NewGaugeFunc(open, func() float64 { return float64(len(f.streams)) })
+	f.Collector = meter.NewGaugeFunc("revokd_api_streams", "Calls of RevokeStream that are open.",
+		func() float64 { return float64(len(f.streams)) })
 	return f
 }
 
@@ -55,6 +54,7 @@ func (f *Front) Routes() []server.Route {
 		connectapi.Lean(s, rpc.RevocationServiceCheckProcedure, access.Readers, f.check),
 		large(connectapi.Unary(s, rpc.RevocationServiceCheckBatchProcedure, access.Readers, f.checkBatch)),
 		connectapi.Unary(s, rpc.RevocationServiceExplainProcedure, access.Readers, f.explain),
+		connectapi.Audited(s, rpc.RevocationServiceLogoutProcedure, access.Writers, f.logout),
 		connectapi.Audited(s, rpc.RevocationServiceRevokeProcedure, access.Writers, f.revoke),
 		large(connectapi.Audited(s, rpc.RevocationServiceRevokeBatchProcedure, access.Writers, f.revokeBatch)),
 		connectapi.Audited(s, rpc.RevocationServiceRotateProcedure, access.Writers, f.rotate),
@@ -70,8 +70,9 @@ func (f *Front) check(ctx context.Context, r *server.Request, m *pb.CheckRequest
 	return f.ask(ctx, r, m, false, nil)
 }
 
-// ask answers an expired token with an error, as any verifier would. Its revocation may have been forgotten. late says
-// that the wait for Revokd-After is over.
+// ask runs one check. An expired token is an error, as in any JWT verifier, because its revocation may already have
+// been evicted. late says that the wait for the Revokd-After consistency token has already timed out. read, if not nil,
+// lets the items of a batch share one quorum read.
 func (f *Front) ask(
 	ctx context.Context, r *server.Request, m *pb.CheckRequest, late bool, read *service.Read,
 ) (*pb.CheckResponse, error) {
@@ -184,7 +185,8 @@ func (f *Front) rehearse(ctx context.Context, r *server.Request, m *pb.RehearseR
 	return connectapi.Rehearsal(would), nil
 }
 
-// itemError converts the error of one of several items, and counts it. It returns nil for nil.
+// itemError converts the error of one item of a batch or a stream, and counts it in the metrics. It returns nil for
+// nil.
 func (f *Front) itemError(err error, r *server.Request) *pb.ItemError {
 	if err == nil {
 		return nil

@@ -17,33 +17,34 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// readAhead is the number of messages of a stream that can wait while one is being written.
+// readAhead is the number of a stream's messages that are buffered while earlier ones are being written.
 const readAhead = 4
 
 type bidiStream = connect.BidiStream[pb.RevokeStreamRequest, pb.RevokeStreamResponse]
 
-// received is a message of a stream, or the reason for its end.
+// received is a message of a stream, or the error that ends the stream.
 type received struct {
 	msg   *pb.RevokeStreamRequest
-	bytes int64 // memory that the message occupies until it is written
+	bytes int64 // charged to the server's request memory budget until the message is written
 	err   error // io.EOF: the caller has finished
 }
 
-// stream is a call of RevokeStream.
+// stream is the state of one RevokeStream call.
 type stream struct {
 	front   *Front
 	request *server.Request
 	conn    *bidiStream
 
-	// The fields below belong to the goroutine that writes.
+	// The handler's goroutine owns the fields below.
 	options service.Options
 	begun   bool
-	totals  pb.RevokeStreamResponse // its errors belong to the next answer
+	totals  pb.RevokeStreamResponse // running totals; Errors has only those not yet sent
 	written bool
-	reached []service.Position // the last record of each origin that was written or covers an item
+	reached []service.Position // per replication log, the last position that the receipt must cover
 }
 
-// revokeStream writes items in order. Waiting messages are joined to one durable write, up to its limit.
+// revokeStream writes the items of a stream in order. Buffered messages are batched into one durable write, up to the
+// size limit of a write.
 func (f *Front) revokeStream(ctx context.Context, conn *bidiStream) error {
 	r := server.RequestOf(ctx)
 	if !f.streams.Take() {
@@ -52,7 +53,7 @@ func (f *Front) revokeStream(ctx context.Context, conn *bidiStream) error {
 	}
 	defer f.streams.Free()
 	s := &stream{front: f, request: r, conn: conn}
-	_ = r.Control.SetWriteDeadline(time.Time{}) // the deadline of the server is for a whole call; see answer
+	_ = r.Control.SetWriteDeadline(time.Time{}) // the server's deadline is for unary calls; answer sets its own
 	messages, quit, ended := make(chan received, readAhead), make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -84,7 +85,7 @@ func (s *stream) receive(out chan<- received, quit <-chan struct{}) {
 	for {
 		_ = s.request.Control.SetReadDeadline(time.Now().Add(s.front.server.Limits.Idle))
 		select {
-		case <-quit: // the handler may have set a deadline before the line above
+		case <-quit: // the handler interrupts reads with a past deadline, which the line above may have replaced
 			return
 		default:
 		}
@@ -110,24 +111,27 @@ func (s *stream) receive(out chan<- received, quit <-chan struct{}) {
 	}
 }
 
-// take writes a message and those that are waiting after it, and answers.
+// take writes the items of m and of the messages that are buffered in more, and responds. done is true when the client
+// has closed the stream.
 func (s *stream) take(ctx context.Context, m received, more <-chan received) (done bool, err error) {
 	var items []*pb.RevokeRequest
 	var bytes int64
 	defer func() { s.request.Body.Release(bytes) }()
 	for {
-		if bytes += m.bytes; m.err == nil {
+		bytes += m.bytes
+		if m.err == nil {
 			m.err = s.admit(m.msg)
 		}
 		if m.err != nil {
 			break
 		}
-		if items = append(items, m.msg.GetItems()...); len(items) >= service.MaxOrders || len(more) == 0 {
+		items = append(items, m.msg.GetItems()...)
+		if len(items) >= service.MaxOrders || len(more) == 0 {
 			break
 		}
 		m = <-more
 	}
-	for len(items) > 0 { // the items before the end or an error come first
+	for len(items) > 0 { // items received before EOF or an error are still written
 		n := service.Fitting(items, func(m **pb.RevokeRequest) int { return len((*m).GetAttachment().GetValue()) })
 		if err := s.write(ctx, items[:n]); err != nil {
 			return false, err
@@ -143,7 +147,7 @@ func (s *stream) take(ctx context.Context, m received, more <-chan received) (do
 	return false, m.err
 }
 
-// admit checks a message as a whole.
+// admit validates the item count and the options of a message. Items are validated when they are written.
 func (s *stream) admit(m *pb.RevokeStreamRequest) error {
 	err := connectapi.Count(len(m.GetItems()), 0)
 	switch o := m.GetOptions(); {
@@ -160,7 +164,8 @@ func (s *stream) admit(m *pb.RevokeStreamRequest) error {
 	return err
 }
 
-// write makes items durable on this node, and answers. Waiting for other nodes would take a round trip each time.
+// write makes items durable on this node, and responds. Only finish waits for other nodes, because waiting here would
+// cost a round trip per batch.
 func (s *stream) write(ctx context.Context, items []*pb.RevokeRequest) error {
 	t, o := &s.totals, s.options
 	o.Streamed, o.Patient, o.FirstItem = true, true, int(t.GetAcknowledged())+1
@@ -209,13 +214,14 @@ func (s *stream) finish(ctx context.Context) error {
 	if err != nil && !connectapi.Unconfirmed(err) {
 		return err
 	}
-	if s.totals.Receipt = connectapi.Receipt(&receipt); receipt.After != "" {
+	s.totals.Receipt = connectapi.Receipt(&receipt)
+	if receipt.After != "" {
 		s.conn.ResponseTrailer().Set(server.HeaderAfter, receipt.After)
 	}
 	return errors.Join(connectapi.WriteError(err, &receipt), s.answer())
 }
 
-// answer sends the totals. It ends the stream if the caller does not read.
+// answer sends the totals. Its write deadline ends the stream if the client does not read.
 func (s *stream) answer() error {
 	control := s.request.Control
 	_ = control.SetWriteDeadline(time.Now().Add(s.front.server.Limits.Read))

@@ -1,7 +1,8 @@
-// Package alloctest is the oracle of fuzz targets and tests for what a parser may allocate: an attacker who sends little must not make a node take much.
+// Package alloctest limits how much memory a function may allocate. Tests and fuzz targets use it to check that a small
+// input cannot make a parser allocate much.
 //
-// The counter that it reads is the whole process's, so what others allocate meanwhile counts too; a limit leaves room for that, or the measurement is repeated. Functions may be used
-// by one goroutine at a time. To read the counter stops all threads: .ci/fuzz has one for each worker.
+// It reads the allocation counter of the whole process, so other goroutines count too, and tests that use it cannot be
+// parallel. Reading the counter stops the world, which is why .ci/fuzz gives each fuzz worker a single thread.
 package alloctest
 
 import (
@@ -9,7 +10,7 @@ import (
 	"testing"
 )
 
-// tries is how often what seems too much is measured.
+// tries is how many measurements must exceed the limit before [AtMost] fails.
 const tries = 3
 
 // Bytes returns how many bytes fn allocates.
@@ -21,12 +22,14 @@ func Bytes(fn func()) uint64 {
 	return after.TotalAlloc - before.TotalAlloc
 }
 
-// AtMost fails the test if fn allocates more than most bytes. It is called again, at most twice, when it seems to, and must do the same each time.
+// AtMost fails the test if fn allocates more than most bytes. It may call fn up to three times to rule out allocations
+// by other goroutines, so fn must do the same work each time.
 func AtMost(t testing.TB, most int, fn func()) {
 	t.Helper()
 	least := ^uint64(0)
 	for range tries {
-		if least = min(least, Bytes(fn)); least <= uint64(most) {
+		least = min(least, Bytes(fn))
+		if least <= uint64(most) {
 			return
 		}
 	}

@@ -19,9 +19,9 @@ func TestAtMost(t *testing.T) {
 		bytes []int // of each call
 		want  int
 	}{
-		{"within", []int{60 << 10}, 0},
+		{"within", []int{40 << 10}, 0},
 		{"beyond", []int{70 << 10, 70 << 10, 70 << 10}, 1},
-		{"once, as when something else allocates", []int{70 << 10, 60 << 10}, 0},
+		{"once, as when something else allocates", []int{70 << 10, 40 << 10}, 0},
 	} {
 		f, calls := &failures{TB: t}, 0
 		AtMost(f, 64<<10, func() {

@@ -5,6 +5,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"io/fs"
 	"os"
 	"path"
@@ -12,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -35,14 +37,23 @@ func parse(name, source string) (file, error) {
 	}
 	pkg := path.Dir(name)
 	return file{
-		name: name, pkg: pkg, source: source, ast: tree, test: strings.HasSuffix(name, "_test.go"),
-		command: strings.HasPrefix(pkg, "cmd/") || tree.Name.Name == "main", made: ast.IsGenerated(tree),
+		name: name, pkg: pkg, source: source, ast: tree, made: ast.IsGenerated(tree),
+		test:    strings.HasSuffix(name, "_test.go") || among(pkg, testSupport...),
+		command: among(pkg, "cmd/", "internal/cli", "internal/cli/") || tree.Name.Name == "main",
 	}, nil
 }
 
-// module parses all files of this module and none of the modules within it.
+// module returns all files of this module and none of the modules within it.
 func module(t *testing.T) []file {
 	t.Helper()
+	files, err := parseModule()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return files
+}
+
+var parseModule = sync.OnceValues(func() ([]file, error) {
 	root := "../../.."
 	var files []file
 	err := filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
@@ -77,11 +88,8 @@ func module(t *testing.T) []file {
 		files = append(files, f)
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return files
-}
+	return files, err
+})
 
 // imported returns the paths that f imports.
 func (f *file) imported() []string {
@@ -100,7 +108,8 @@ func (f *file) calls(packagePath string, fn func(name string, call *ast.CallExpr
 		if spec.Path.Value != strconv.Quote(packagePath) {
 			continue
 		}
-		if local = path.Base(packagePath); spec.Name != nil {
+		local = path.Base(packagePath)
+		if spec.Name != nil {
 			local = spec.Name.Name
 		}
 	}
@@ -155,7 +164,7 @@ func stale[V any](p *problems, table string, rows map[string]V) {
 func checkImports(files []file, allowed map[string]string) []string {
 	var p problems
 	for _, f := range files {
-		if among(f.pkg, edge...) {
+		if among(f.pkg, edge...) || among(f.pkg, testSupport...) {
 			continue
 		}
 		p.use(f.pkg)
@@ -168,7 +177,7 @@ func checkImports(files []file, allowed map[string]string) []string {
 			if f.test || !within(imp, modulePath) {
 				continue
 			}
-			if short := strings.TrimPrefix(imp, modulePath+"/"); !slices.Contains(strings.Fields(row), short) {
+			if short := strings.TrimPrefix(imp, modulePath+"/"); !among(short, strings.Fields(row)...) {
 				p.add("%s: %s may not import %s", f.name, f.pkg, short)
 			}
 		}
@@ -219,8 +228,12 @@ func checkClockReaders(files []file, allowed map[string]string) []string {
 			if f.test || name != "Now" && name != "Since" && name != "Until" {
 				return
 			}
-			p.use(f.pkg)
-			if allowed[f.pkg] == "" {
+			row := f.pkg
+			if parent := path.Dir(f.pkg) + "/"; allowed[parent] != "" {
+				row = parent
+			}
+			p.use(row)
+			if allowed[row] == "" {
 				p.add("%s: time.%s: the time is given, see internal/clock", f.name, name)
 			}
 		})
@@ -366,52 +379,59 @@ func isLogger(x ast.Expr) bool {
 	return name == "log" || name == "logger" || name == "Logger"
 }
 
-// checkFaults compares the names that are asked for with those that internal/faults knows.
+// checkFaults compares the arguments of faults.Value with the names that internal/faults knows.
 func checkFaults(files []file) []string {
 	var p problems
-	known := map[string]map[string]bool{"Value": {}, "Mutant": {}}
+	known := map[string]bool{}
 	for _, f := range files {
 		if f.name == "internal/faults/faults.go" {
-			keys(f.ast, "names", known["Value"])
-			keys(f.ast, "mutants", known["Mutant"])
+			keys(f.ast, "names", known)
 		}
 	}
 	for _, f := range files {
-		check := func(name string, call *ast.CallExpr) {
-			if f.test || known[name] == nil || len(call.Args) != 1 {
+		f.calls(modulePath+"/internal/faults", func(name string, call *ast.CallExpr) {
+			if f.test || name != "Value" {
 				return
 			}
-			lit, ok := call.Args[0].(*ast.BasicLit)
-			if !ok {
-				return // passed on: the caller has the literal
-			}
-			fault, _ := strconv.Unquote(lit.Value)
+			fault, _ := strconv.Unquote(types.ExprString(call.Args[0]))
 			p.use(fault)
-			if !known[name][fault] {
-				p.add("%s: internal/faults knows no %q for %s", f.name, fault, name)
+			if !known[fault] {
+				p.add("%s: internal/faults knows no %q", f.name, fault)
 			}
-		}
-		f.calls(modulePath+"/internal/faults", check)
-		// A package may keep faults.Mutant in a field or variable, by the name mutant.
+		})
+	}
+	stale(&p, "values in internal/faults", known)
+	return p.found
+}
+
+// checkHeaders finds side effects in the headers of if and switch statements. A header may declare variables, or
+// have the form "if err = f(); err != nil".
+func checkHeaders(files []file) []string {
+	var p problems
+	for _, f := range files {
 		ast.Inspect(f.ast, func(n ast.Node) bool {
-			if call, ok := n.(*ast.CallExpr); ok {
-				switch fun := call.Fun.(type) {
-				case *ast.Ident:
-					if fun.Name == "mutant" {
-						check("Mutant", call)
-					}
-				case *ast.SelectorExpr:
-					if fun.Sel.Name == "mutant" {
-						check("Mutant", call)
-					}
-				}
+			var init ast.Stmt
+			errorCheck := false
+			switch n := n.(type) {
+			case *ast.IfStmt:
+				init, errorCheck = n.Init, types.ExprString(n.Cond) == "err != nil"
+			case *ast.SwitchStmt:
+				init = n.Init
+			case *ast.TypeSwitchStmt:
+				init = n.Init
+			}
+			a, assigns := init.(*ast.AssignStmt)
+			switch {
+			case init == nil, f.made:
+			case assigns && a.Tok == token.DEFINE:
+			case assigns && errorCheck && len(a.Rhs) == 1 && types.ExprString(a.Lhs[len(a.Lhs)-1]) == "err":
+			default:
+				line := 1 + strings.Count(f.source[:init.Pos()-f.ast.FileStart], "\n")
+				p.add("%s:%d: a side effect in a header: give it a line of its own", f.name, line)
 			}
 			return true
 		})
 	}
-	p.use("mutant") // read by internal/faults itself
-	stale(&p, "values in internal/faults", known["Value"])
-	stale(&p, "mutants in internal/faults", known["Mutant"])
 	return p.found
 }
 
@@ -493,6 +513,7 @@ func TestWord(t *testing.T)            { report(t, checkWord(module(t), wordless
 func TestLibraries(t *testing.T)       { report(t, checkLibraries(module(t), libraries)) }
 func TestLogs(t *testing.T)            { report(t, checkLogs(module(t))) }
 func TestFaults(t *testing.T)          { report(t, checkFaults(module(t))) }
+func TestHeaders(t *testing.T)         { report(t, checkHeaders(module(t))) }
 func TestRules(t *testing.T)           { report(t, checkRules(module(t))) }
 
 // The licences that go into a product without conditions on its own code.

@@ -91,14 +91,12 @@ func TestChecksFind(t *testing.T) {
 			checkLogs,
 			"a/a.go", "package a\nfunc f(c Config) { c.Logger.With(7, \"v\") }", "logs 7 without a name",
 		},
-		"unknown mutant": {
+		"unknown fault": {
 			checkFaults,
-			"a/a.go", "package a\nimport \"github.com/revokd/revokd/internal/faults\"\nvar x = faults.Mutant(\"y\")", `knows no "y" for Mutant`,
+			"a/a.go", "package a\nimport \"github.com/revokd/revokd/internal/faults\"\nvar x = faults.Value(\"y\")", `knows no "y"`,
 		},
-		"unknown mutant by way of a field": {
-			checkFaults,
-			"a/a.go", "package a\nfunc f(c struct{ mutant func(string) bool }) { c.mutant(\"y\") }", `knows no "y" for Mutant`,
-		},
+		"increment in an if":     {checkHeaders, "a/a.go", "package a\nfunc f(n int) { if n++; n > 1 {} }", "a/a.go:2"},
+		"assignment in a switch": {checkHeaders, "a/a.go", "package a\nfunc f(n int) { switch n = 1; n {} }", "a/a.go:2"},
 		"rule without a test": {
 			checkRules,
 			"cluster/replication/a.go", "package replication\nfunc f(r *Replica) { r.without(\"y\") }", `no test is for the rule "y"`,
@@ -107,9 +105,9 @@ func TestChecksFind(t *testing.T) {
 			checkRules,
 			"cluster/replication/mutants_test.go", "package replication\nvar mutants = map[string]int{\"y\": 1}", "y is in the table of mutants",
 		},
-		"mutant that nobody has": {
+		"fault that nobody uses": {
 			checkFaults,
-			"internal/faults/faults.go", "package faults\nvar mutants = map[string]string{\"y\": \"\"}", "y is in the table of mutants",
+			"internal/faults/faults.go", "package faults\nvar names = map[string]string{\"y\": \"\"}", "y is in the table of values",
 		},
 	} {
 		f, err := parse(test.name, test.source)

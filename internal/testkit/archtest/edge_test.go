@@ -23,8 +23,8 @@ func brokenRule(pkg, imp string) string {
 	switch {
 	case among(imp, fronts) && front:
 		return "no front imports another front"
-	case among(imp, fronts) && !among(pkg, "internal/app", "internal/app/", "cmd/revokd", "cmd/revokd/"):
-		return "only app and the command import fronts"
+	case among(imp, fronts) && !among(pkg, "internal/app", "internal/app/"):
+		return "only app imports fronts"
 	case front && !among(path.Base(pkg), "admin", "peer") && among(imp, "node", "cluster", "cluster/", "journal"):
 		return "among the fronts only admin and peer know the node"
 	case front && path.Base(pkg) != "admin" && imp == "internal/audit":
@@ -34,14 +34,14 @@ func brokenRule(pkg, imp string) string {
 		return "service, access and refusal know no protocol"
 	case pkg == "internal/server" && imp == "internal/service":
 		return "the server does not know the service"
-	case !among(pkg, "internal/", "cmd/") && among(imp, edge...):
+	case !among(pkg, "internal/", "cmd/", "embedded", "revokdtest") && among(imp, edge...):
 		return "public packages do not know the edge"
 	}
 	return ""
 }
 
 // serviceOnly are the methods that no front calls: those that verify a token, and those that write the audit.
-var serviceOnly = []string{"Verify", "VerifyWith", "VerifyReport", "Append", "AppendEach"}
+var serviceOnly = []string{"Verify", "VerifyWith", "VerifyEntry", "VerifyReport", "Append", "AppendEach"}
 
 func checkEdge(files []file) []string {
 	var p problems

@@ -6,41 +6,76 @@ var edge = []string{
 	"internal/refusal", "internal/server", "internal/service",
 }
 
+// testSupport has the packages that count as tests, whatever their files are called.
+var testSupport = []string{"test/", "internal/testkit/apitest"}
+
 // imports has a row for each other package: what it may import of this module. Tests may import anything.
 var imports = map[string]string{
 	// Commands, and what the edge shares with them
-	"cmd/revokd":                   "internal/admission internal/connectapi internal/nodeurl internal/audit internal/devissuer cluster cmd/revokd/internal/bulk cmd/revokd/internal/denylist internal/app internal/app/edge internal/atomicfile internal/bearer internal/clock internal/access internal/pki internal/front/redis internal/textfile internal/transport internal/wire node proto/revokd/v1 proto/revokd/v1/revokdv1connect revocation",
-	"cmd/revokd/internal/denylist": "internal/connectapi internal/front/redis proto/revokd/v1 revocation",
-	"cmd/revokd/internal/bulk":     "internal/textfile proto/revokd/v1 proto/revokd/v1/revokdv1connect revocation",
-	"internal/wire":                "proto/revokd/v1 revocation",
-	"internal/devissuer":           "token revocation",
-	"internal/pki":                 "internal/atomicfile internal/clock internal/textfile",
-	"internal/bearer":              "internal/textfile",
-	"internal/nodeurl":             "internal/bearer internal/textfile",
-	"internal/inside":              "proto/revokd/v1 revocation",
-	"internal/transport":           "",
+	"cmd/revokd":              "internal/cli",
+	"internal/cli":            "internal/cli/",
+	"internal/cli/agentcmd":   "internal/app internal/app/edge internal/process internal/cli/cmdutil node",
+	"internal/cli/bulk":       "internal/textfile proto/ revocation",
+	"internal/cli/clustercmd": "cluster internal/cli/cmdutil proto/",
+	"internal/cli/cmdutil": "internal/bearer internal/clock internal/nodeurl internal/pki internal/textfile " +
+		"internal/clustersecret internal/transport proto/",
+	"internal/cli/datacmd": "internal/app internal/atomicfile internal/audit internal/cli/cmdutil node",
+	"internal/cli/democmd": "client internal/app internal/process internal/cli/cmdutil internal/devissuer " +
+		"proto/ revocation token",
+	"internal/cli/redisimport": "internal/connectapi internal/denylist proto/ revocation",
+	"internal/cli/setupcmd": "internal/access internal/admission internal/app internal/atomicfile internal/bearer " +
+		"internal/cli/agentcmd internal/cli/cmdutil internal/devissuer internal/nodeurl internal/pki " +
+		"internal/clustersecret internal/textfile node revocation",
+	"internal/cli/tokencmd": "internal/atomicfile internal/cli/bulk internal/cli/cmdutil internal/cli/redisimport " +
+		"internal/connectapi internal/denylist internal/devissuer internal/textfile internal/wire proto/ revocation",
+
+	"internal/denylist":  "revocation",
+	"internal/rawsock":   "",
+	"internal/wire":      "proto/revokd/v1 revocation",
+	"internal/devissuer": "token revocation",
+	"internal/pki":       "internal/atomicfile internal/clock internal/textfile",
+	"internal/bearer":    "internal/textfile",
+	"internal/nodeurl":   "internal/bearer internal/textfile",
+	"internal/inside":    "internal/clock proto/revokd/v1 revocation",
+	"internal/transport": "",
+
+	"internal/clustersecret": "internal/bearer internal/pki internal/textfile",
 
 	"internal/audit": "internal/clock journal",
 
-	// In other programs
-	"client": "bloom cluster/replication internal/bearer internal/clock internal/faults internal/inside internal/nodeurl internal/pki internal/transport internal/view internal/wire proto/revokd/v1 proto/revokd/v1/revokdv1connect revocation ttlstore",
+	"internal/meter":      "",
+	"internal/process":    "internal/clock internal/meter",
+	"internal/slogbridge": "",
+	"internal/version":    "",
 
-	"client/revokdgrpc": "client revocation",
-	"client/revokdhttp": "client revocation",
+	// In other programs
+	"client": "bloom cluster/replication internal/bearer internal/clock internal/inside internal/nodeurl " +
+		"internal/pki internal/slogbridge internal/transport internal/version internal/view internal/wire " +
+		"proto/revokd/v1 proto/revokd/v1/revokdv1connect revocation ttlstore",
+
+	"client/revokdauth": "client internal/inside revocation token",
+	"client/revokdgrpc": "client client/revokdauth revocation token",
+	"client/revokdhttp": "client client/revokdauth revocation token",
 	"client/revokdjwt":  "internal/recent revocation token",
 
+	// A whole node in another program
+	"embedded": "client internal/app internal/app/edge internal/meter internal/slogbridge internal/version",
+	"revokdtest": "client internal/app internal/app/edge internal/clock internal/inside node proto/ revocation " +
+		"ttlstore",
+
 	// Process
-	"node": "cluster cluster/replication cluster/voters internal/admission internal/atomicfile internal/clock internal/faults internal/view journal revocation ttlstore",
+	"node": "cluster cluster/replication cluster/voters internal/admission internal/atomicfile internal/clock " +
+		"internal/settings internal/view journal revocation ttlstore",
 
 	"internal/admission": "revocation",
 
 	// Meaning: the only packages that know what a token is
-	"revocation": "internal/faults ttlstore",
-	"token":      "internal/recent internal/textfile revocation",
+	"revocation": "ttlstore",
+	"token":      "internal/atomicfile internal/textfile revocation ttlstore",
 
 	// Movement
 	"journal":                             "internal/faults",
-	"cluster":                             "internal/atomicfile internal/clock internal/faults",
+	"cluster":                             "internal/atomicfile internal/clock",
 	"cluster/replication":                 "cluster/replication/internal/next",
 	"cluster/replication/internal/next":   "",
 	"cluster/replication/internal/sim":    "cluster/replication cluster/replication/internal/next cluster/voters revocation",
@@ -64,18 +99,21 @@ var imports = map[string]string{
 	// Seams for tests
 	"internal/clock":                  "internal/faults",
 	"internal/clock/clocktest":        "internal/clock",
-	"internal/view":                   "bloom cluster/replication internal/clock internal/faults revocation",
+	"internal/settings":               "revocation",
+	"internal/view":                   "bloom cluster/replication internal/clock revocation",
 	"internal/faults":                 "",
 	"internal/testkit/alloctest":      "",
 	"internal/testkit/archtest":       "",
-	"internal/testkit/e2e":            "",
+	"internal/testkit/agentproc":      "",
 	"internal/testkit/history":        "internal/clock revocation",
 	"internal/testkit/history/totals": "internal/testkit/history",
-	"internal/testkit/mutants":        "internal/faults",
+	"internal/testkit/gobuild":        "",
+	"internal/testkit/mutant":         "",
 	"internal/testkit/oracle":         "", // it must not share the ideas of the code
+	"internal/testkit/sweep":          "",
 
 	// Tests of the libraries in other languages
-	"libraries/conformance": "internal/app/edge/edgetest internal/clock/clocktest internal/testkit/e2e " +
+	"libraries/conformance": "internal/app/edge/edgetest internal/clock/clocktest internal/testkit/agentproc " +
 		"internal/testkit/oracle node revocation",
 	"internal/app/edge/edgetest": "internal/access internal/clock internal/front/library internal/server " +
 		"internal/service node revocation ttlstore",
@@ -86,11 +124,15 @@ var wordless = []string{"bloom", "ttlstore", "journal", "cluster", "cluster/vote
 
 // clockReaders read the clock of the system, each for a reason. Everybody else is given the time.
 var clockReaders = map[string]string{
-	"internal/clock":                      "the seam itself",
-	"internal/faults":                     "looks at its control file at most every 10 ms, in test builds",
-	"internal/server":                     "deadlines of connections and durations in metrics, which no verdict depends on",
-	"internal/service":                    "deadlines of calls and times of spans; verdicts get the time from the replica",
+	"internal/clock":    "the seam itself",
+	"internal/faults":   "looks at its control file at most every 10 ms, in test builds",
+	"internal/server":   "deadlines of connections and durations in metrics, which no verdict depends on",
+	"internal/service":  "deadlines of calls and times of spans; verdicts get the time from the replica",
+	"client/revokdauth": "exp and nbf follow the wall clock, as in other verifiers",
+	"token": "the age of a saved key set; tokens are checked at the time that the " +
+		"caller gives",
 	"client/revokdjwt":                    "the default of Config.Now, as in golang-jwt",
+	"revokdtest":                          "tokens and clocks of a test follow package time, which synctest replaces",
 	"internal/front/rpc":                  "deadlines of streams",
 	"internal/front/peer":                 "the same",
 	"internal/front/gateway":              "durations in metrics",
@@ -99,7 +141,7 @@ var clockReaders = map[string]string{
 	"journal":                             "how long an fsync took, and when to try a full disk again; no record depends on it",
 	"cluster/replication/internal/simrun": "how long a simulation takes",
 	"libraries/conformance":               "deadlines, measurements, and the times of tokens for real nodes",
-	"cmd/revokd":                          "turns the durations that a user types into instants, and shows progress",
+	"internal/cli/":                       "turns the durations that a user types into instants, and shows progress",
 }
 
 // panics may stop the process or a request, each for a reason. In commands and tests anything may.
@@ -123,38 +165,61 @@ type library struct {
 
 // libraries are the direct dependencies. An entry is a decision: its code runs in front of a login.
 var libraries = []library{
-	{"connectrpc.com/connect", "Apache-2.0", "the API as gRPC and JSON on one port", "client internal/app cmd/revokd cmd/revokd/internal/bulk proto/revokd/v1/revokdv1connect internal/connectapi internal/server internal/front/"},
+	{"connectrpc.com/connect", "Apache-2.0", "the API as gRPC and JSON on one port", "client internal/app internal/cli internal/cli/ proto/revokd/v1/revokdv1connect internal/connectapi internal/server internal/front/"},
 	{"connectrpc.com/grpchealth", "Apache-2.0", "the health service that gRPC clients ask", "internal/front/rpc"},
 	{"connectrpc.com/grpcreflect", "Apache-2.0", "lets grpcurl list the API", "internal/front/rpc"},
 	{"github.com/MicahParks/jwkset", "Apache-2.0", "JSON web keys", "token internal/devissuer"},
 	{"github.com/anishathalye/porcupine", "MIT", "judges histories of real nodes in tests", ""},
 	{"github.com/bits-and-blooms/bloom/v3", "BSD-2-Clause", "sizes of filters, and the layout that other languages read", "bloom"},
 	{"github.com/dchest/siphash", "CC0-1.0", "SipHash-128, against which tests hold our own", ""},
-	{"github.com/golang-jwt/jwt/v5", "MIT", "parses and verifies tokens", "client/revokdjwt token internal/devissuer"},
-	{"github.com/gomodule/redigo", "Apache-2.0", "reads a denylist in Redis, to take it over", "cmd/revokd/internal/denylist"},
-	{"github.com/hashicorp/go-hclog", "MIT", "logs", "client cmd/revokd internal/app internal/audit internal/pki token node journal cluster internal/app/edge internal/app/edge/edgetest internal/server internal/service internal/front/"},
+	{
+		"github.com/golang-jwt/jwt/v5", "MIT", "parses and verifies tokens",
+		"client/revokdjwt token internal/devissuer revokdtest",
+	},
+	{"github.com/gomodule/redigo", "Apache-2.0", "reads a denylist in Redis, to take it over", "internal/cli/redisimport"},
+	{
+		"github.com/hashicorp/go-hclog", "MIT", "logs",
+		"client internal/inside internal/cli internal/cli/ internal/app internal/audit internal/pki token node " +
+			"journal cluster internal/app/edge internal/app/edge/edgetest internal/server internal/service " +
+			"internal/front/ embedded internal/process internal/slogbridge",
+	},
 	{"github.com/hashicorp/go-msgpack/v2", "MIT", "decodes memberlist's messages as memberlist does, to see what may pass", "cluster"},
 	{"github.com/hashicorp/memberlist", "MPL-2.0", "membership and failure detection", "cluster"},
-	{"github.com/mattn/go-isatty", "MIT", "whether a person or a program reads the output", "cmd/revokd"},
-	{"github.com/prometheus/client_golang", "Apache-2.0", "metrics, at the edge only", "internal/app/edge internal/metrics internal/server internal/service internal/front/"},
+	{"github.com/mattn/go-isatty", "MIT", "whether a person or a program reads the output", "internal/cli internal/cli/"},
+	{"github.com/prometheus/client_golang", "Apache-2.0", "metrics of the process and the runtime", "internal/process"},
+	{"github.com/prometheus/client_model", "Apache-2.0", "the data model of metrics", "embedded internal/meter"},
+	{"github.com/prometheus/common", "Apache-2.0", "the formats of /metrics", "internal/metrics"},
 	{"github.com/rogpeppe/go-internal", "BSD-3-Clause", "command-line scripts in tests", ""},
-	{"github.com/spf13/cobra", "Apache-2.0", "commands, help and shell completion", "cmd/revokd"},
-	{"github.com/spf13/pflag", "BSD-3-Clause", "flags of cobra", "cmd/revokd internal/app/edge internal/front/"},
-	{"go.opentelemetry.io/otel", "Apache-2.0", "attributes of spans, and the trace that a caller's request belongs to; writes only, off by default", "internal/app internal/service"},
-	{"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp", "Apache-2.0", "sends spans, as the standard variables say; brings a part of grpc, of which nothing runs", "internal/app"},
-	{"go.opentelemetry.io/otel/sdk", "Apache-2.0", "samples spans and queues them, within limits", "internal/app"},
-	{"go.opentelemetry.io/otel/trace", "Apache-2.0", "draws spans", "internal/app internal/app/edge internal/service"},
+	{"github.com/spf13/cobra", "Apache-2.0", "commands, help and shell completion", "internal/cli internal/cli/"},
+	{"github.com/spf13/pflag", "BSD-3-Clause", "flags of cobra", "internal/cli internal/cli/ internal/app/edge internal/front/"},
+	{
+		"go.opentelemetry.io/otel", "Apache-2.0",
+		"attributes of spans, and the trace that a caller's request belongs to; writes only, off by default",
+		"internal/process internal/service",
+	},
+	{
+		"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp", "Apache-2.0",
+		"sends spans, as the standard variables say; brings a part of grpc, of which nothing runs", "internal/process",
+	},
+	{"go.opentelemetry.io/otel/sdk", "Apache-2.0", "samples spans and queues them, within limits", "internal/process"},
+	{
+		"go.opentelemetry.io/otel/trace", "Apache-2.0", "draws spans",
+		"internal/app internal/app/edge internal/service internal/process",
+	},
 	{"go.opentelemetry.io/proto/otlp", "Apache-2.0", "reads in tests what was sent", ""},
 	{"go.uber.org/goleak", "MIT", "finds goroutines without an owner in tests", ""},
-	{"go.yaml.in/yaml/v3", "MIT", "the configuration file and the credentials, with the line of each mistake", "cmd/revokd internal/access"},
-	{"golang.org/x/crypto/x509roots/fallback", "BSD-3-Clause", "certificate authorities where the system has none, as in an image from scratch", "cmd/revokd"},
+	{"go.yaml.in/yaml/v3", "MIT", "the configuration file and the credentials, with the line of each mistake", "internal/cli internal/cli/ internal/access"},
+	{"golang.org/x/crypto/x509roots/fallback", "BSD-3-Clause", "certificate authorities where the system has none, as in an image from scratch", "internal/cli internal/cli/"},
 	{"golang.org/x/net", "BSD-3-Clause", "frames of HTTP/2 that no client sends, in tests", ""},
-	{"golang.org/x/sync", "BSD-3-Clause", "errgroup: Run returns when all it started has ended", "internal/audit node internal/app token cmd/revokd/internal/bulk cmd/revokd/internal/denylist cluster"},
-	{"golang.org/x/sys", "BSD-3-Clause", "CLOCK_BOOTTIME, memory outside the heap, TCP_INQ and statx", "internal/clock journal ttlstore internal/front/redis"},
+	{
+		"golang.org/x/sync", "BSD-3-Clause", "errgroup: Run returns when all it started has ended",
+		"internal/audit node internal/app token internal/cli/ cluster revokdtest",
+	},
+	{"golang.org/x/sys", "BSD-3-Clause", "CLOCK_BOOTTIME, memory outside the heap, TCP_INQ and statx", "internal/clock journal ttlstore internal/rawsock"},
 	{"golang.org/x/text", "BSD-3-Clause", "accents in one piece and in two", "revocation"},
 	{"golang.org/x/time", "BSD-3-Clause", "how often an issuer is asked for its keys, what one writer may write, and how many strangers are recorded", "token internal/admission internal/service internal/front/"},
 	{"google.golang.org/genproto/googleapis/rpc", "Apache-2.0", "details of gRPC errors", "client/revokdgrpc"},
 	{"google.golang.org/grpc", "Apache-2.0", "interceptors for the servers that most programs use; in tests the client", "client/revokdgrpc"},
-	{"google.golang.org/protobuf", "BSD-3-Clause", "messages of the API", "client client/revokdgrpc internal/app cmd/revokd cmd/revokd/internal/bulk cmd/revokd/internal/denylist proto/revokd/v1 proto/revokd/envoy/v1 internal/connectapi internal/server internal/front/"},
+	{"google.golang.org/protobuf", "BSD-3-Clause", "messages of the API", "client client/revokdgrpc internal/app internal/cli internal/cli/ proto/revokd/v1 proto/revokd/envoy/v1 internal/connectapi internal/server internal/front/"},
 	{"pgregory.net/rapid", "MPL-2.0", "property tests", ""},
 }

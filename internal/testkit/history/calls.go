@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Outage is the Kind of a call of an application that has failed although a majority was healthy.
+// Outage is the [Kind] of an application's call that failed although a majority of the nodes was healthy.
 const Outage Kind = "outage"
 
 // Call is a kind of call that must succeed while a majority is healthy.
@@ -26,7 +26,7 @@ func (c Call) String() string { return [...]string{"check of a good token", "log
 const (
 	// minStall is the shortest delay that counts as a stall. A busy machine has shorter ones all the time.
 	minStall = 200 * time.Millisecond
-	// maxStalled is the sum of stalls within MaxStaleness from which no majority counts as healthy.
+	// maxStalled is the total stall time, during a call and shortly before it, that excuses the call's failure.
 	maxStalled = time.Second
 )
 
@@ -39,38 +39,37 @@ type failure struct {
 	err     error
 }
 
-// failureKind is what the failures of one violation have in common. One outage fails thousands of checks.
+// failureKind groups failed calls into one violation, because a single outage fails thousands of checks.
 type failureKind struct {
 	call   Call
 	during string
 }
 
-// Calls judges the calls of applications in a run whose faults always spare a majority. Only the machine of the test
-// can then make that majority unhealthy, by standing still. Nothing that a node does or says excuses a failure. Calls
-// may be used concurrently.
+// Calls records and judges the calls of applications, in a run whose injected faults always leave a majority of the
+// nodes healthy. A failed call is excused only if the test machine itself stalled. Calls is safe for concurrent use.
 type Calls struct {
 	j     *Judge
 	began time.Duration
 	made  [Logout + 1]atomic.Int64
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	during  string
 	failed  []failure
-	logouts []span // that have succeeded
+	logouts []span // successful logouts
 	stalls  []span
 }
 
-// Calls returns a judge of the calls from now on. It has the clock of j.
+// Calls starts recording calls, on the clock of j.
 func (j *Judge) Calls() *Calls { return &Calls{j: j, began: j.now(), during: "the start"} }
 
-// During names the fault that begins now, for the texts of violations.
+// During names the fault that begins now, for the messages of violations.
 func (c *Calls) During(fault string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.during = fault
 }
 
-// Ended notes a call that has just ended.
+// Ended records a call that has just returned.
 func (c *Calls) Ended(call Call, replica string, began time.Duration, err error) {
 	c.made[call].Add(1)
 	if err == nil && call == GoodCheck {
@@ -86,7 +85,7 @@ func (c *Calls) Ended(call Call, replica string, began time.Duration, err error)
 	}
 }
 
-// Waited notes that the test has just waited for a processor or for the disk, since began.
+// Waited records that the test has been waiting for the CPU or the disk since began. A long wait counts as a stall.
 func (c *Calls) Waited(began time.Duration) {
 	if now := c.j.now(); now-began >= minStall {
 		c.mu.Lock()
@@ -95,7 +94,8 @@ func (c *Calls) Waited(began time.Duration) {
 	}
 }
 
-// healthy reports whether the machine has worked during a call, and for MaxStaleness before it. The stalls are sorted.
+// healthy reports whether the machine stalled for less than maxStalled during a call and the MaxStaleness before it.
+// c.stalls must be sorted.
 func (c *Calls) healthy(call span) bool {
 	var stalled time.Duration
 	from := call.from - c.j.cfg.MaxStaleness
@@ -113,18 +113,19 @@ type CallCounts struct {
 	FailedChecks, FailedLogouts int64         // while a majority was healthy
 	Excused                     int64         // failures of both kinds at other times
 	Slowest                     time.Duration // of the logouts that succeeded while a majority was healthy
-	Lasted, Healthy             time.Duration // the run, and its part with a healthy majority
+	Lasted, Healthy             time.Duration // duration of the run, and of its part with a healthy majority
 }
 
-// Judge reports the failures beside a healthy majority, as one [Outage] for each fault and kind of call. It is called
-// once, after the last call.
+// Judge reports one [Outage] for each fault and kind of call that had failures while a majority was healthy. Call it
+// once, after the last call has ended.
 func (c *Calls) Judge() CallCounts {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	slices.SortFunc(c.stalls, func(a, b span) int { return cmp.Compare(a.from, b.from) })
 	n := CallCounts{Checks: c.made[GoodCheck].Load(), Logouts: c.made[Logout].Load()}
 	for at, now := c.began, c.j.now(); at < now; at += time.Second {
-		if n.Lasted += time.Second; c.healthy(span{at, at + time.Second}) {
+		n.Lasted += time.Second
+		if c.healthy(span{at, at + time.Second}) {
 			n.Healthy += time.Second
 		}
 	}
@@ -158,7 +159,7 @@ func (c *Calls) Judge() CallCounts {
 	return n
 }
 
-// Valid returns an error that matches [ErrInvalid] if the machine has stood still for too much of the run.
+// Valid returns an error that matches [ErrInvalid] if the machine was stalled for more than three quarters of the run.
 func (n CallCounts) Valid() error {
 	if n.Healthy < n.Lasted/4 {
 		return fmt.Errorf("%w: the machine has worked for only %s of %s", ErrInvalid, n.Healthy, n.Lasted)

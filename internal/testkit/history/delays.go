@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// delays counts how old what a majority had acknowledged was in checks that still called it active; 0 in those that called it revoked. It may be used concurrently.
+// delays is a histogram of propagation delays. Each check of an acknowledged revocation adds one sample: the
+// revocation's age if the check still answered Active, and 0 if it answered Revoked. It is safe for concurrent use.
 type delays struct {
 	counts [4 * 64]atomic.Int64 // four buckets for each power of two, in microseconds
 	worst  atomic.Int64
@@ -21,7 +22,7 @@ func bucket(d time.Duration) int {
 	return 4*(n-2) + int(us>>(n-3))&3
 }
 
-// upTo is the end of a bucket.
+// upTo returns the upper bound of a bucket.
 func upTo(b int) time.Duration {
 	if b < 4 {
 		return time.Duration(b) * time.Microsecond
@@ -39,8 +40,9 @@ func (d *delays) note(by time.Duration) {
 	}
 }
 
-// Delay says how long what a majority had acknowledged could still be called active: by so many of the checks that began afterwards, no longer than that, within a quarter; and by none
-// longer than Max. In calm it is the way from the writer to whoever checks; cut off, it is bounded by MaxStaleness.
+// Delay has percentiles of how long after its acknowledgement by a quorum a revocation was still answered with Active.
+// The percentiles are accurate to 25%, and Max is exact. Without faults this is the replication lag; in a partition
+// MaxStaleness bounds it.
 type Delay struct{ P50, P95, P99, P999, Max time.Duration }
 
 func (d *delays) read() (q Delay) {
@@ -57,7 +59,8 @@ func (d *delays) read() (q Delay) {
 	}{{0.50, &q.P50}, {0.95, &q.P95}, {0.99, &q.P99}, {0.999, &q.P999}} {
 		left := int64(float64(total) * want.share)
 		for i, n := range counts {
-			if left -= n; left < 0 {
+			left -= n
+			if left < 0 {
 				*want.into = min(upTo(i), q.Max)
 				break
 			}

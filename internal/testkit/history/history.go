@@ -1,23 +1,23 @@
-// Package history judges what was seen of a cluster of real processes: which revocations were acknowledged when, and what each replica answered about
-// them when. It knows the promises (docs/promises.md) as intervals on one monotonic clock and nothing of how a cluster works.
+// Package history checks a history of a real cluster against the guarantees in docs/promises.md. A history records, on
+// one monotonic clock, when each revocation was acknowledged and what each replica (a node or a client) answered about
+// it. The package knows nothing of how a cluster works.
 //
-// For each revocation and each replica (a node or a client) it tells apart
+// It reports these violations:
 //
-//   - [Lost]: acknowledged by a majority, and not enforced at the end, when everything is whole again;
-//   - [Late]: called active later than MaxStaleness after a majority had acknowledged it: what an answer that is too old looks like from outside;
-//   - [Flap]: called active after the same process had called it revoked;
-//   - [Early]: the same between its ExpiresAt and the end of the retention;
-//   - [Resurrected]: called revoked again after it had been forgotten, once its time was over;
-//   - [Overdue]: still enforced long after its time, with [Config].Overdue;
-//   - [False]: a token that nobody has revoked, or not yet, is called revoked.
+//   - [Lost]: acknowledged by a quorum, but not enforced at the end, after all faults were healed
+//   - [Late]: Active more than MaxStaleness after a quorum acknowledged the revocation
+//   - [Flap]: Active after the same process had answered Revoked
+//   - [Early]: like Late or Flap, but between the revocation's ExpiresAt and the end of its retention
+//   - [Resurrected]: Revoked again after the replica had evicted the expired revocation
+//   - [Overdue]: still Revoked more than [Config].Overdue after the end of the retention
+//   - [False]: Revoked for a token that nobody had revoked yet
 //
 // [Calls] adds the view of applications: an [Outage] is a call that fails while a majority is healthy.
 //
-// An attempt whose end is not known ([Unsure]: a time-out, a connection that ended, too few acknowledgements) may have happened or not, at any time from
-// its beginning on, so only Flap, Early, Resurrected and False apply to it.
+// A write with an [Unsure] outcome may take effect at any time after it began, or never, so it cannot be Lost or Late.
 //
-// Nothing is kept of a check but what later ones need: 16 bytes for each revocation and replica that has asked for it. A [Judge] may be used concurrently, a [Replica] by one
-// goroutine at a time. Neither zero value is usable.
+// Checks are judged as they are recorded, which takes only 16 bytes for each pair of revocation and replica. A [Judge]
+// is safe for concurrent use; a [Replica] is not.
 package history
 
 import (
@@ -48,26 +48,26 @@ const (
 	False       Kind = "false"
 )
 
-// Outcome is what became of an attempt to revoke.
+// Outcome is the result of an attempt to revoke.
 type Outcome uint32
 
 // The outcomes. The zero Outcome is that of an attempt that has not ended.
 const (
 	pending Outcome = iota
 	Quorum          // a majority has acknowledged it
-	Unsure          // it may be there or not: too few, no answer, or one node only
-	Refused         // it was refused and is not there
+	Unsure          // it may or may not be stored: a timeout, a lost connection or too few acknowledgements
+	Refused         // it was rejected and is not stored
 )
 
-// Config of a [Judge].
+// Config configures a [Judge].
 type Config struct {
-	MaxStaleness time.Duration // of the replicas
-	Slack        time.Duration // how long beyond ExpiresAt a record is enforced at least
-	Overdue      time.Duration // how long beyond that at most; 0: any time
-	Behind       time.Duration // how far a replica's time may be behind, after a start or with a wrong clock: for so long it may know again what it had forgotten
+	MaxStaleness time.Duration // the replicas' staleness bound
+	Slack        time.Duration // retention: a record must be enforced for this long after ExpiresAt
+	Overdue      time.Duration // it must be evicted this long after the retention; 0 means no limit
+	Behind       time.Duration // how far a replica's clock may lag; an evicted record may reappear for this long
 }
 
-// maxViolations bounds how many are kept; all are counted.
+// maxViolations is how many violations are kept in detail. All are counted.
 const maxViolations = 100
 
 // Violation is one broken promise.
@@ -75,14 +75,14 @@ type Violation struct {
 	Kind    Kind
 	Replica string
 	ID      string
-	Detail  string // the times
+	Detail  string // the times involved
 }
 
 func (v Violation) String() string {
 	return fmt.Sprintf("%s: %s on %s: %s", v.Kind, v.ID, v.Replica, v.Detail)
 }
 
-// Revocation is one attempt. Times are since the Judge was made.
+// Revocation is one attempt to revoke a token. Its times are on the clock of [Judge.Now].
 type Revocation struct {
 	ID      string
 	number  int
@@ -92,16 +92,16 @@ type Revocation struct {
 	outcome atomic.Uint32
 }
 
-// Outcome returns what has become of the attempt, and when.
+// Outcome returns the result of the attempt and the time at which it ended.
 func (r *Revocation) Outcome() (Outcome, time.Duration) {
 	o := Outcome(r.outcome.Load())
 	return o, time.Duration(r.ended.Load())
 }
 
-// Expires returns its ExpiresAt.
+// Expires returns the revocation's ExpiresAt.
 func (r *Revocation) Expires() time.Duration { return r.expires }
 
-// Judge collects a history.
+// Judge records a history and checks it.
 type Judge struct {
 	cfg Config
 	now func() time.Duration
@@ -109,10 +109,10 @@ type Judge struct {
 	invoked atomic.Int64
 	ended   [Refused + 1]atomic.Int64
 	checks  [revocation.Revoked + 1]atomic.Int64
-	judged  atomic.Int64 // checks of revocations that a majority had acknowledged, beyond MaxStaleness
+	judged  atomic.Int64 // checks that began more than MaxStaleness after a quorum acknowledged
 	delays  delays
 
-	mu         sync.Mutex // guards what follows
+	mu         sync.Mutex // guards the fields below
 	violations []Violation
 	broken     map[Kind]int
 	faults     map[string]int
@@ -128,19 +128,19 @@ func New(cfg Config) *Judge {
 // Now returns the time on the clock of the judge, which is monotonic.
 func (j *Judge) Now() time.Duration { return j.now() }
 
-// Invoke notes that a revocation is about to be asked for. No check may be noted that began before and concerns it.
+// Invoke records that a revocation is about to be sent. Checks of its token that began earlier must not be recorded.
 func (j *Judge) Invoke(id string, expires time.Duration) *Revocation {
 	return &Revocation{ID: id, number: int(j.invoked.Add(1)) - 1, expires: expires, invoked: j.now()}
 }
 
-// End notes what has become of it. It is called once.
+// End records the outcome of a revocation. Call it once for each.
 func (j *Judge) End(r *Revocation, o Outcome) {
 	r.ended.Store(int64(j.now()))
 	r.outcome.Store(uint32(o))
 	j.ended[o].Add(1)
 }
 
-// Fault notes that a fault has really taken effect.
+// Fault counts an injected fault that has been seen to take effect.
 func (j *Judge) Fault(kind string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -156,25 +156,26 @@ func (j *Judge) broke(kind Kind, replica, id, format string, args ...any) {
 	}
 }
 
-// sighting is what a replica has seen of one revocation.
+// sighting is one replica's state for one revocation.
 type sighting struct {
-	revoked int64  // the earliest end of a check that said so; 0: none
-	process uint32 // that said so; the highest bit: it was forgotten since, its time being over
+	revoked int64  // end time of the first check that answered Revoked; 0 if none did
+	process uint32 // Replica.process of that check, plus the bit forgotten
 }
 
+// forgotten marks a sighting whose revocation the replica has since evicted, after the retention.
 const forgotten = 1 << 31
 
 const chunk = 1 << 12
 
-// Replica is one node or client as its checks see it.
+// Replica records the answers of one node or client.
 type Replica struct {
 	j       *Judge
 	name    string
-	process uint32
-	seen    [][]sighting // by number, in chunks made when first needed
+	process uint32       // counts restarts
+	seen    [][]sighting // indexed by Revocation.number, in chunks that are allocated on demand
 }
 
-// Replica returns a replica.
+// Replica returns a new recorder for the answers of the named node or client.
 func (j *Judge) Replica(name string) *Replica { return &Replica{j: j, name: name} }
 
 // Restarted notes that checks from now on are answered by a new process.
@@ -191,7 +192,7 @@ func (r *Replica) sighting(number int) *sighting {
 	return &(*c)[number%chunk]
 }
 
-// Innocent notes the answer about a token that nobody ever revokes.
+// Innocent records the verdict on a token that is never revoked.
 func (r *Replica) Innocent(id string, v revocation.Status) {
 	r.j.checks[v].Add(1)
 	if v == revocation.Revoked {
@@ -199,7 +200,8 @@ func (r *Replica) Innocent(id string, v revocation.Status) {
 	}
 }
 
-// Saw notes what a check answered that began and ended at these times. The token checked must not have been revoked by anything else.
+// Saw records and judges the verdict of a check that ran from began to ended. No revocation other than rev may match
+// the token.
 func (r *Replica) Saw(rev *Revocation, began, ended time.Duration, v revocation.Status) {
 	j := r.j
 	j.checks[v].Add(1)
@@ -256,7 +258,7 @@ func (j *Judge) count(rev *Revocation, began time.Duration, outcome Outcome, at 
 	}
 }
 
-// Final notes what a replica answers when all faults have ended and everything has had the time to settle.
+// Final records the verdict after all faults have been healed and the cluster has converged.
 func (r *Replica) Final(rev *Revocation, v revocation.Status) {
 	now := r.j.now()
 	if outcome, _ := rev.Outcome(); outcome == Quorum && v != revocation.Revoked && now < rev.expires+r.j.cfg.Slack {
@@ -266,7 +268,7 @@ func (r *Replica) Final(rev *Revocation, v revocation.Status) {
 	r.Saw(rev, now, now, v)
 }
 
-// Counts of a history.
+// Counts summarizes a history.
 type Counts struct {
 	Acknowledged, Unsure, Refused int64
 	Checks, Unknown               int64
@@ -276,7 +278,7 @@ type Counts struct {
 	Broken                        map[Kind]int
 }
 
-// Counts returns how much has happened.
+// Counts returns the summary of the history so far.
 func (j *Judge) Counts() Counts {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -297,16 +299,16 @@ func (j *Judge) Violations() []Violation {
 	return slices.Clone(j.violations)
 }
 
-// ErrInvalid: too little has happened for the history to show anything.
+// ErrInvalid means that too little happened in a run for it to prove anything.
 var ErrInvalid = errors.New("history: invalid run")
 
-// Gate is the least that must have happened.
+// Gate has the minimum counts of a valid run.
 type Gate struct {
 	Acknowledged, Checks, Judged int64
 	Faults                       map[string]int
 }
 
-// Valid returns an error that matches [ErrInvalid] and says what is missing, if something is.
+// Valid returns an error that matches [ErrInvalid] and lists the counts that are below the gate, or nil.
 func (c Counts) Valid(g Gate) error {
 	var short []string
 	need := func(what string, have, want int64) {

@@ -73,7 +73,8 @@ func TestHistories(t *testing.T) {
 				if c.restart {
 					r.Restarted()
 				}
-				if now = c.began; c.final {
+				now = c.began
+				if c.final {
 					r.Final(rev, c.verdict)
 				} else {
 					r.Saw(rev, c.began, c.ended, c.verdict)

@@ -8,7 +8,7 @@ import (
 	"os"
 )
 
-// Report is what a run leaves behind for those who add up a lane.
+// Report is the summary of one test run. The command totals adds up the reports of a [Lane].
 type Report struct {
 	Test    string
 	Seed    uint64 `json:",omitempty"`
@@ -19,10 +19,10 @@ type Report struct {
 	Calls   CallCounts `json:",omitzero"`
 }
 
-// Simulation is the Test of a report about simulated clusters.
+// Simulation is the value of [Report].Test for simulated clusters.
 const Simulation = "simulation"
 
-// Save appends a line to the file that REVOKD_REPORT names, and does nothing if there is none.
+// Save appends the report as a line of JSON to the file in REVOKD_REPORT. It does nothing if that variable is not set.
 func (r Report) Save() error {
 	path := os.Getenv("REVOKD_REPORT")
 	if path == "" {
@@ -40,7 +40,7 @@ func (r Report) Save() error {
 	return errors.Join(err, file.Close())
 }
 
-// ReadReports reads what [Report.Save] has written.
+// ReadReports reads the reports that [Report.Save] has written.
 func ReadReports(from io.Reader) ([]Report, error) {
 	var all []Report
 	d := json.NewDecoder(from)
@@ -56,36 +56,35 @@ func ReadReports(from io.Reader) ([]Report, error) {
 	}
 }
 
-// Lane is what a report is held against.
+// Lane is a kind of test run, CI or nightly. Each has its own minimum counts.
 type Lane string
 
-// The lanes; a release is ten nights.
+// The lanes. A release check counts as ten nightly runs.
 const (
 	CI    Lane = "ci"
 	Night Lane = "night"
 )
 
-// Least is how much of something a lane has to see: with real processes, and in all.
+// Least is the minimum count that a lane requires: with real processes, and including simulations.
 type Least struct{ Real, All int64 }
 
-// Total is one quantity of a lane: what was seen of it, and what has to be.
+// Total is one quantity summed over the reports of a lane, with its required minimum.
 type Total struct {
 	Name      string
 	Real      int64 // with real processes
 	Simulated int64
-	Least     Least // the zero Least: any number
+	Least     Least // zero if there is no minimum
 }
 
-// Enough reports whether that is as much as in so many runs of the lane.
+// Enough reports whether the total reaches the minimum for the given number of runs of the lane.
 func (t Total) Enough(runs float64) bool {
 	return float64(t.Real) >= runs*float64(t.Least.Real) && float64(t.Real+t.Simulated) >= runs*float64(t.Least.All)
 }
 
-// Broken names the Total that has to be 0.
+// Broken is the name of the [Total] that counts violations, which must be 0.
 const Broken = "broken promises"
 
-// quantities of a lane; what a night has to see is from the reference of the fault programme, and
-// CI sees each kind of fault. What ends in kill -9 counts as that too.
+// quantities lists the totals and their minimums. Faults that end in SIGKILL also count as kills.
 var quantities = []struct {
 	name      string
 	ci, night Least
@@ -110,7 +109,7 @@ var quantities = []struct {
 	}},
 }
 
-// faults counts those of some names.
+// faults returns a function that sums the counts of the named faults.
 func faults(names ...string) func(Counts) int64 {
 	return func(c Counts) int64 {
 		sum := 0

@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// Writer is a credential.
+// Writer is a credential that may write. With a Grant it is scoped to the tokens that have those claims.
 type Writer struct {
 	Name  string
 	Grant Claims
 }
 
-// The writers without grants.
+// The writers whose credentials are not scoped.
 var (
 	Admin       = Writer{Name: "admin"}
 	Application = Writer{Name: "application"}
@@ -23,20 +23,20 @@ var (
 type Step struct {
 	Request  *Request
 	Writer   Writer
-	Provider string // the issuer that sends the request as an event, in the place of a writer
+	Provider string // if set, this issuer sends the request as an event, instead of Writer
 	Repeats  *Step  // the event that is sent again
 	AtOnce   bool   // the next step does not wait for this one
 
 	Login func(now time.Time) *Token
 }
 
-// Story is a part of a history, about people of its own. In one long story nearly every token would soon be revoked.
+// Story is a part of a history that has its own users. In one long story nearly every token would soon be revoked.
 type Story struct {
-	Tokens []*Token // that exist at its beginning
+	Tokens []*Token // the tokens that exist before the first step
 	Steps  []*Step
 }
 
-// History is a row of stories on one cluster. Only its times depend on anything but the seed.
+// History is a sequence of stories on one cluster. The seed determines everything except the times.
 type History struct {
 	Model   *Model // without requests: the driver adds those that the nodes acknowledge
 	Writers []Writer
@@ -81,7 +81,7 @@ func (h *History) Story(n int, now time.Time) Story {
 		s.step(kinds)
 	}
 	for i, step := range s.Steps[1:] {
-		// Revocations mean the same in any order. Blocks and withdrawals do not.
+		// Only revocations commute, so only they may run concurrently.
 		if before := s.Steps[i]; before.revokes() && step.revokes() && step.Repeats == nil {
 			before.AtOnce = s.oneIn(4)
 		}
@@ -91,20 +91,20 @@ func (h *History) Story(n int, now time.Time) Story {
 
 func (s *Step) revokes() bool { return s.Request != nil && s.Request.Action == Revoke }
 
-// story makes a Story.
+// story generates a [Story].
 type story struct {
 	Story
 	*rand.Rand
 	model        *Model
-	number, left int // stories before and after it
+	number, left int // how many stories come before and after this one
 	begin        time.Time
 	frameworks   []framework
 	limited      []Writer
 	devices      []device
-	made         int // tokens
+	made         int // number of tokens generated
 }
 
-// device is where a user has logged in.
+// device is one login session of a user, with its tokens.
 type device struct {
 	framework
 	claims Claims
@@ -123,7 +123,7 @@ func (s *story) uuid() string {
 		s.Uint32(), s.IntN(1<<16), s.IntN(1<<12), s.IntN(1<<12), s.Int64N(1<<48))
 }
 
-// date returns one of a few moments of the last minutes, so that tokens and cutoffs often have the same one.
+// date returns one of a few times in the last three minutes, so that a token's iat often equals a cutoff.
 func (s *story) date() time.Time {
 	return s.begin.Add(time.Duration(-30*(1+s.IntN(5))+pick(s, 0, 0, 0, 1, -1)) * time.Second)
 }

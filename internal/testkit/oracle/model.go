@@ -1,8 +1,8 @@
-// Package oracle is a model of what the manual promises, and makes seeded histories to hold real nodes against it.
+// Package oracle is a reference model of the manual, and generates seeded histories to test real nodes against it.
 //
-// The model keeps every request as it was given, and reads all of them for each question. It is written from the
+// The model keeps every request as it was given, and scans all of them for each check. It is written from the
 // manual and imports nothing of the product, so it does not share the product's mistakes. If the two differ, correct
-// the product or the manual first. TestOracle in internal/testkit/e2e plays the histories.
+// the product or the manual first. TestOracle in test/faults plays the histories.
 package oracle
 
 import (
@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// Role is what a claim says about a token.
+// Role is the meaning of a claim, such as the user id. Several claim names can have one role.
 type Role string
 
 // The roles of docs/api/who.md.
@@ -25,7 +25,7 @@ const (
 	Tenant  Role = "tenant"
 )
 
-// roleClaims has those claims of each role that the histories use. The first one that a token has counts.
+// roleClaims lists the claims of each role that the histories use. The first one that a token has counts.
 var roleClaims = map[Role][]string{
 	User:    {"sub", "user_id", "userId", "id", "nameid", "userID"},
 	Session: {"sid", "session_id", "origin_jti", "sessionId"},
@@ -33,16 +33,17 @@ var roleClaims = map[Role][]string{
 	Tenant:  {"tenant_id", "tid", "org_id", "tenantId"},
 }
 
-// KeyClaim is the name of the signing key in a match.
+// KeyClaim is the pseudo-claim that stands for the kid in a token's header.
 const KeyClaim = "header.kid"
 
-// Claims has texts, integers and lists of texts. In a match, "iss" with an empty text means tokens without iss.
+// Claims maps claim names to strings, integers and lists of strings. In a match, an empty "iss" means tokens without
+// iss.
 type Claims map[string]any
 
-// Span is a moment that is only known to lie between two others.
+// Span is a point in time that is only known to lie between From and To.
 type Span struct{ From, To time.Time }
 
-// At returns the span of a moment that is known.
+// At returns the span of an exactly known time.
 func At(t time.Time) Span { return Span{t, t} }
 
 // Token is a token as its issuer made it.
@@ -50,11 +51,11 @@ type Token struct {
 	Name    string // for reports
 	Claims  Claims // with KeyClaim, if the header has a kid
 	Issued  Span
-	Text    string
+	Text    string // the raw JWT
 	Expired bool
 }
 
-// Issuer returns iss, or an empty text.
+// Issuer returns the iss claim, or "".
 func (t *Token) Issuer() string {
 	iss, _ := t.Claims["iss"].(string)
 	return iss
@@ -71,7 +72,7 @@ const (
 	Withdraw Action = "withdraw"
 )
 
-// Keep has one of its fields.
+// Keep exempts a token or a session from a cutoff. Exactly one field is set.
 type Keep struct {
 	Token        *Token
 	Session, JTI string
@@ -80,16 +81,16 @@ type Keep struct {
 // Request is a write. It names either a token with a scope, or Who and Match.
 type Request struct {
 	Action Action
-	Grant  Claims // of the writer; nil: the writer is not limited
+	Grant  Claims // claims to which the writer's credential is scoped; nil if it is not scoped
 
 	Token *Token
-	Scope Role // empty: the token itself
+	Scope Role // empty means only the token itself
 	Who   map[Role]string
 	Match Claims
 
-	Before  Span   // the stated cutoff; zero: none
-	Below   string // the compared claim; empty: none
-	Version int64  // what it is compared with. In a withdrawal: the threshold that remains, or 0
+	Before  Span   // explicit cutoff, or zero
+	Below   string // claim that is compared with Version, or empty
+	Version int64  // threshold; in a withdrawal the threshold that remains, or 0
 	Keeps   []Keep
 
 	Made Span // from the call to its answer
@@ -97,12 +98,12 @@ type Request struct {
 
 // Model has the settings of the nodes, and the requests that they have acknowledged.
 type Model struct {
-	Issuers    []string          // nil: the nodes have one secret, and take all tokens for those of one issuer
+	Issuers    []string          // nil if the nodes have a single secret, and treat all tokens as from one issuer
 	UserClaims map[string]string // user_claim, by issuer
 	Requests   []*Request
 }
 
-// ClaimOf returns the claim that has a role in a token, or an empty text.
+// ClaimOf returns the name of the claim that has a role in a token, or "".
 func (m *Model) ClaimOf(t *Token, role Role) string {
 	if name := m.UserClaims[t.Issuer()]; name != "" && role == User {
 		return name
@@ -115,7 +116,7 @@ func (m *Model) ClaimOf(t *Token, role Role) string {
 	return ""
 }
 
-// ID returns the user, session, client or tenant of a token, or an empty text.
+// ID returns the user, session, client or tenant of a token, or "".
 func (m *Model) ID(t *Token, role Role) string {
 	if value := t.Claims[m.ClaimOf(t, role)]; value != nil {
 		return fmt.Sprint(value)
@@ -123,7 +124,7 @@ func (m *Model) ID(t *Token, role Role) string {
 	return ""
 }
 
-// spelled returns one spelling for all that are one value: 1 and "1", and a UUID in small and in capital letters.
+// spelled returns the canonical form of a claim value: 1 equals "1", and UUIDs ignore case.
 func spelled(value any) string {
 	text := fmt.Sprint(value)
 	if len(text) == 36 && strings.Count(text, "-") == 4 {
@@ -132,7 +133,7 @@ func spelled(value any) string {
 	return text
 }
 
-// has reports whether a token has all claims of a match. A list has each of its members.
+// has reports whether a token has all claims of a match. A list claim matches each of its elements.
 func (m *Model) has(t *Token, match Claims) bool {
 	for name, want := range match {
 		value := t.Claims[name]
@@ -155,7 +156,7 @@ func (m *Model) has(t *Token, match Claims) bool {
 	return true
 }
 
-// isToken reports whether t is the token that a request has shown.
+// isToken reports whether t is the token shown, by jti if shown has one and otherwise by the raw JWT.
 func isToken(t, shown *Token) bool {
 	if jti := shown.Claims["jti"]; jti != nil {
 		return t.Claims["jti"] == jti
@@ -163,7 +164,7 @@ func isToken(t, shown *Token) bool {
 	return t.Text == shown.Text
 }
 
-// names reports whether a request is about a token, whatever its rule then says.
+// names reports whether a token matches a request, regardless of the request's rule.
 func (m *Model) names(r *Request, t *Token) bool {
 	switch {
 	case !m.has(t, r.Grant) || !m.has(t, r.Match):
@@ -183,7 +184,7 @@ func (m *Model) names(r *Request, t *Token) bool {
 	return spelled(m.ID(t, r.Scope)) == spelled(m.ID(r.Token, r.Scope))
 }
 
-// Cutoff reports whether a request ends the tokens that were issued before some time.
+// Cutoff reports whether a request revokes only the tokens that were issued before some time.
 func (r *Request) Cutoff() bool {
 	forGood := r.Token != nil && r.Scope != User || r.Who[Session] != "" || r.Match["jti"] != nil ||
 		r.Match[KeyClaim] != nil
@@ -207,7 +208,7 @@ func (m *Model) spares(k Keep, t *Token) bool {
 	return isToken(t, k.Token)
 }
 
-// kept says whether request number i has kept a token. A token that has expired or is revoked keeps nothing.
+// kept reports whether request i exempts a token. An exemption by an expired or revoked token has no effect.
 func (m *Model) kept(i int, t *Token) (kept truth) {
 	r := m.Requests[i]
 	for _, k := range r.Keeps {
@@ -222,7 +223,7 @@ func (m *Model) kept(i int, t *Token) (kept truth) {
 	return kept
 }
 
-// endedBefore says whether a token was revoked when a node got a request.
+// endedBefore reports whether a token was already revoked when a node received the request r.
 func (m *Model) endedBefore(r *Request, t *Token) (ended truth) {
 	then := *m
 	then.Requests = slices.DeleteFunc(slices.Clone(m.Requests), func(other *Request) bool {
@@ -240,7 +241,7 @@ func sameMatch(a, b *Request) bool {
 		maps.EqualFunc(a.Match, b.Match, func(x, y any) bool { return spelled(x) == spelled(y) })
 }
 
-// truth is maybe where the answer depends on a moment that only the node knows.
+// truth is three-valued logic. It is maybe if the answer depends on an exact time that only the node knows.
 type truth int
 
 const (
@@ -259,8 +260,8 @@ func earlier(a, b Span) truth {
 	return no
 }
 
-// ends says whether request number i ends a token. Each request is judged by itself. Only an unblock or a withdrawal
-// of the same match changes it afterwards.
+// ends reports whether request i revokes a token. Requests are independent of each other, except that a later unblock
+// or withdrawal of the same match undoes one.
 func (m *Model) ends(i int, t *Token) truth {
 	r := m.Requests[i]
 	if r.Action == Unblock || r.Action == Withdraw || !m.names(r, t) {
@@ -301,7 +302,7 @@ func (m *Model) Withdraws(w *Request) (found bool) {
 	return found
 }
 
-// Granted reports whether a request lies within the grant of its writer.
+// Granted reports whether the writer's credential allows a request.
 func (m *Model) Granted(r *Request) bool {
 	if r.Token != nil {
 		return m.has(r.Token, r.Grant)

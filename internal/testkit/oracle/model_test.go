@@ -22,7 +22,8 @@ func TestAsk(t *testing.T) {
 		return &Request{Action: action, Who: user, Below: "ver", Version: version}
 	}
 	block, unblock := &Request{Action: Block, Who: user}, &Request{Action: Unblock, Who: user}
-	key := &Request{Action: Revoke, Match: Claims{KeyClaim: "k"}, Made: later}
+	key := &Request{Action: Revoke, Match: Claims{"iss": "a", KeyClaim: "k"}, Made: later}
+	everyKey := &Request{Action: Revoke, Match: Claims{KeyClaim: "k"}, Made: later}
 	limited := &Request{Action: Revoke, Token: token, Grant: Claims{"iss": "a", "tenant_id": "acme"}}
 	byID := Question{IDs: &IDs{JTI: true, Issued: later}}
 	for name, c := range map[string]struct {
@@ -41,6 +42,7 @@ func TestAsk(t *testing.T) {
 		"a lowered threshold":       {[]*Request{below(Revoke, 9), below(Withdraw, 3)}, Question{}, "active"},
 		"a threshold that remains":  {[]*Request{below(Revoke, 9), below(Withdraw, 4)}, Question{}, "revoked"},
 		"a key, without its id":     {[]*Request{key}, Question{NoText: true, NoKey: true}, "revoked or unknown"},
+		"a key of all issuers":      {[]*Request{everyKey}, Question{NoText: true, NoKey: true}, "active"},
 		"an id is one token":        {[]*Request{logout(later)}, byID, "active"},
 		"a limited writer":          {[]*Request{limited}, byID, "revoked or unknown"},
 	} {

@@ -58,7 +58,8 @@ func (s *story) device(f framework, user string) device {
 	return device{framework: f, claims: c}
 }
 
-// list returns n names. Requests name only the one that is the story's own, which half of the lists have.
+// list returns a list claim with n elements. Half of the lists include s.own(kind), the only element that requests
+// name.
 func (s *story) list(kind string, n int) []string {
 	list := make([]string, n)
 	for i := range list {
@@ -70,7 +71,7 @@ func (s *story) list(kind string, n int) []string {
 	return list
 }
 
-// token returns a token of a device that is still to be issued.
+// token returns a new token of a device, without times or signature. [framework.issue] adds those.
 func (s *story) token(d device) *Token {
 	s.made++
 	t := &Token{Name: fmt.Sprintf("T%d.%d", s.number, s.made), Claims: maps.Clone(d.claims)}
@@ -102,7 +103,7 @@ func (s *story) login(d device, _ *Token, _ Writer) {
 		switch {
 		case way == 0 || d.noIat:
 			now = now.Truncate(time.Second)
-		case way == 1: // what usable_after says
+		case way == 1: // the next whole second, as usable_after advises
 			now = now.Truncate(time.Second).Add(time.Second)
 		}
 		d.issue(t, now)
@@ -110,7 +111,7 @@ func (s *story) login(d device, _ *Token, _ Writer) {
 	}})
 }
 
-// keeps returns what a user keeps in "log out all other devices".
+// keeps returns the exemptions for a "log out all other devices" by the user of a token.
 func (s *story) keeps(of *Token) (keeps []Keep) {
 	mine := slices.DeleteFunc(slices.Clone(s.devices), func(d device) bool {
 		t := d.tokens[0]

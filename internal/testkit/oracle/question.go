@@ -6,15 +6,15 @@ import (
 	"slices"
 )
 
-// Question is a token, and what a caller tells about it. Without further fields, the caller shows the whole token.
+// Question is a check of a token. By default the caller sends the raw JWT; the other fields make it send less.
 type Question struct {
 	Token  *Token
-	NoText bool // only claims or payload
-	NoKey  bool // and no key id either
-	IDs    *IDs // only these
+	NoText bool // the caller sends only the claims or the payload
+	NoKey  bool // the caller also omits the key id
+	IDs    *IDs // the caller sends only these ids
 }
 
-// IDs is a question in the way of REVOKD.CHECK, or of a key with a jti.
+// IDs describes a lookup by ids instead of by token, as with REVOKD.CHECK or a Redis key that holds a jti.
 type IDs struct {
 	JTI, Issuer bool
 	Roles       []Role
@@ -27,7 +27,7 @@ type Answers struct {
 	Because                  []*Request
 }
 
-// Ask returns the right answers to a question.
+// Ask returns the verdicts that the manual allows for a check.
 func (m *Model) Ask(q Question) Answers {
 	a, sure := Answers{Active: true}, false
 	told := m.told(q)
@@ -42,7 +42,7 @@ func (m *Model) Ask(q Question) Answers {
 		} else if q.NoText && m.keepsTwin(r, q.Token) {
 			ended = min(ended, maybe)
 		}
-		// What the question leaves open, the token decides: it must not pass if it is revoked.
+		// If the check omits a value, the real token decides: a revoked token must never be Active.
 		hidden := min(open, m.ends(i, q.Token))
 		a.Revoked = a.Revoked || ended != no || hidden != no
 		a.Unknown = a.Unknown || open != no
@@ -55,7 +55,8 @@ func (m *Model) Ask(q Question) Answers {
 	return a
 }
 
-// told returns the tokens that a question describes. Ids without an issuer stand for a token of each issuer.
+// told returns the tokens as the node sees them in a check. A lookup without an issuer stands for one token of each
+// issuer.
 func (m *Model) told(q Question) (all []*Token) {
 	if q.IDs == nil {
 		t := *q.Token
@@ -84,18 +85,22 @@ func (m *Model) told(q Question) (all []*Token) {
 	return all
 }
 
-// leftOpen says whether request number i would end t if t had something about which the question is silent: the
-// signing key, or a claim of the writer's grant. Only then may the verdict be Unknown.
+// leftOpen reports whether request i would revoke t if t had a value that the check omits: the key id, or a claim of
+// the writer's grant. Only then may the verdict be Unknown.
 func (m *Model) leftOpen(i int, q Question, t *Token) truth {
 	r, unsaid, limit := m.Requests[i], Claims{}, yes
-	if kid := r.Match[KeyClaim]; kid != nil && (q.NoKey || q.IDs != nil) && m.anyKeyRevoked() {
+	// With an issuers file, a key that is revoked for all issuers affects only checks that name it.
+	forAll := m.Issuers != nil && r.Match["iss"] == nil && r.Grant["iss"] == nil
+	if kid := r.Match[KeyClaim]; kid != nil && !forAll && (q.NoKey || q.IDs != nil) && m.anyKeyRevoked() {
 		unsaid[KeyClaim] = kid
 		limit = earlier(t.Issued, r.Made)
 		if q.IDs != nil {
 			limit = min(limit, maybe) // ids need not be those of a signed token
 		}
 	}
-	if q.IDs != nil && r.narrow() {
+	// Without an issuers file, iss is a claim like any other, so it narrows the revocation of a tenant.
+	byIssuer := q.IDs != nil && q.IDs.Issuer && m.Issuers == nil && (r.Match["iss"] != nil || r.Grant["iss"] != nil)
+	if byIssuer || q.IDs != nil && r.narrow() {
 		if tenant := r.Grant["tenant_id"]; tenant != nil && !slices.Contains(q.IDs.Roles, Tenant) {
 			unsaid["tenant_id"] = tenant
 		}
@@ -111,7 +116,7 @@ func (m *Model) leftOpen(i int, q Question, t *Token) truth {
 	whole := *t
 	whole.Claims = maps.Clone(t.Claims)
 	maps.Copy(whole.Claims, unsaid)
-	if r.Action == Revoke { // keeps and withdrawals do not make the question complete
+	if r.Action == Revoke { // Unknown stays allowed despite exemptions and withdrawals
 		bare := *r
 		bare.Keeps = nil
 		m, i = &Model{m.Issuers, m.UserClaims, []*Request{&bare}}, 0
@@ -134,8 +139,8 @@ func (r *Request) narrow() bool {
 	return names > 0 || r.Token != nil
 }
 
-// twins reports whether only their texts can tell two tokens apart: both lack a jti, are of one user, and begin and end
-// in the same second.
+// twins reports whether only the raw JWTs can tell two tokens apart: both lack a jti, belong to one user, and were
+// issued in the same second.
 func (m *Model) twins(a, b *Token) bool {
 	return a != nil && a.Claims["jti"] == nil && b.Claims["jti"] == nil && a.Issued.From.Unix() == b.Issued.From.Unix() &&
 		(m.Issuers == nil || a.Issuer() == b.Issuer()) && spelled(m.ID(a, User)) == spelled(m.ID(b, User))
@@ -147,7 +152,7 @@ func (m *Model) keepsTwin(r *Request, t *Token) bool {
 	return slices.ContainsFunc(r.Keeps, func(k Keep) bool { return m.twins(k.Token, t) && m.ID(k.Token, Session) == "" })
 }
 
-// Concerning returns the requests that name a token, or a part of what a question tells about it.
+// Concerning returns the requests that are relevant to a check, for the report of a failure.
 func (m *Model) Concerning(q Question) (all []*Request) {
 	told := append(m.told(q), q.Token)
 	for i, r := range m.Requests {

@@ -9,7 +9,7 @@ import (
 // stepKind adds a step about a token of a device, unless the token or the story lacks what the step needs.
 type stepKind func(device, *Token, Writer)
 
-// kinds returns all kinds of steps, and more of a few that belong together.
+// kinds returns the kinds of steps to draw from: all of them, with extra weight on one group of related kinds.
 func (s *story) kinds() []stepKind {
 	return append(slices.Repeat(pick(s,
 		[]stepKind{s.otherDevices, s.otherDevices, s.user, s.event},
@@ -22,7 +22,7 @@ func (s *story) kinds() []stepKind {
 	)
 }
 
-// step adds a step of one of the kinds. Now and then a limited writer tries what its grant does not allow.
+// step adds a step of one of the kinds. Occasionally a scoped writer attempts a write outside its grant.
 func (s *story) step(kinds []stepKind) {
 	for n := len(s.Steps); len(s.Steps) == n; {
 		d := pick(s, s.devices...)
@@ -40,8 +40,8 @@ func (s *story) add(w Writer, r *Request) {
 	s.Steps = append(s.Steps, &Step{Request: r, Writer: w})
 }
 
-// about returns a revocation that names a token's issuer, tenant and roles as far as the writer needs them. It returns
-// nil if the token lacks one of them.
+// about returns a revocation that names the given roles of a token, plus its issuer and tenant if the writer's grant
+// requires them. It returns nil if the token lacks one of the roles.
 func (s *story) about(t *Token, w Writer, roles ...Role) *Request {
 	r := &Request{Action: Revoke, Who: map[Role]string{}, Match: Claims{}}
 	if w.Grant["tenant_id"] != nil {
@@ -64,7 +64,8 @@ func (s *story) about(t *Token, w Writer, roles ...Role) *Request {
 	return r
 }
 
-// shown returns a revocation by a token of a device. An expired one still names its session and its user.
+// shown returns a revocation that carries a token of a device. For a session or a user, the token is sometimes an
+// expired one.
 func (s *story) shown(d device, t *Token, scope Role) *Request {
 	if scope != "" && s.oneIn(6) {
 		t = s.expired(d)
@@ -151,7 +152,8 @@ func (s *story) below(d device, t *Token, w Writer) {
 	}
 }
 
-// key revokes a signing key. That leaves questions without a key id open in later stories too, so it comes late.
+// key revokes a signing key. That makes checks without a key id Unknown in later stories too, so only the last third of
+// the stories do it.
 func (s *story) key(d device, t *Token, w Writer) {
 	if r := s.about(t, w); r != nil && d.kid && s.left < s.number/2 {
 		r.Match[KeyClaim] = t.Claims[KeyClaim]
@@ -173,7 +175,7 @@ func (s *story) block(d device, t *Token, w Writer) {
 	}
 }
 
-// earlier returns one of the story's steps that fit, or nil.
+// earlier returns a random earlier write of the story for which fits is true, or nil.
 func (s *story) earlier(fits func(*Step) bool) *Step {
 	steps := slices.DeleteFunc(slices.Clone(s.Steps), func(step *Step) bool { return step.Request == nil || !fits(step) })
 	if len(steps) == 0 {
@@ -207,8 +209,8 @@ func (s *story) withdraw(device, *Token, Writer) {
 	s.add(Admin, &r)
 }
 
-// event is what the issuer of a token reports, late: the end of the token, or of those that its session or user
-// has got until then.
+// event adds a delayed event from the token's issuer. It revokes the token, or the tokens of its session or user up to
+// the time of the event.
 func (s *story) event(d device, t *Token, _ Writer) {
 	r := &Request{Action: Revoke, Who: map[Role]string{}, Match: Claims{}}
 	if s.model.Issuers != nil {
@@ -224,7 +226,7 @@ func (s *story) event(d device, t *Token, _ Writer) {
 	default:
 		r.Who[User] = s.model.ID(t, User)
 	}
-	if at := s.date(); len(r.Who) > 0 { // "until then" includes a token of the same second
+	if at := s.date(); len(r.Who) > 0 { // the cutoff includes tokens of the event's own second
 		r.Before = Span{at.Add(time.Millisecond), at.Add(time.Second)}
 	}
 	s.Steps = append(s.Steps, &Step{Request: r, Provider: d.issuer})

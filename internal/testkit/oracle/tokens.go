@@ -13,22 +13,23 @@ import (
 const (
 	// Secret signs the tokens of all issuers.
 	Secret = "the secret of the oracle's issuers, of 32 bytes or more"
-	// Lifetime is that of all tokens.
+	// Lifetime is the time from iat to exp in every token.
 	Lifetime = time.Hour
 
 	entra = "https://login.entra.test/acme/v2.0"
 )
 
-// framework says which claims the tokens of one kind have. An empty name stands for a claim that they lack.
+// framework describes the tokens of one web framework or identity provider. An empty claim name means that they lack
+// that claim.
 type framework struct {
 	issuer                        string
 	user, session, client, tenant string
-	numbers                       bool // ids that are numbers stand as numbers
+	numbers                       bool // numeric user ids are JSON numbers, not strings
 	jti, kid, groups, version     bool
 	noIat                         bool
 }
 
-// multiTenant are the frameworks that limited writers have a grant for.
+// multiTenant lists the frameworks whose tokens have a tenant_id, to which a writer can be scoped.
 var multiTenant = []framework{
 	{ // Keycloak
 		issuer: "https://keycloak.test/realms/shop", user: "sub", session: "sid", client: "azp", tenant: "tenant_id",
@@ -62,7 +63,7 @@ func Sign(typ string, claims Claims) string {
 		delete(payload, KeyClaim)
 	}
 	part := func(c Claims) string {
-		b, _ := json.Marshal(c) // texts, numbers, and lists and maps of them
+		b, _ := json.Marshal(c) // cannot fail for strings, numbers, lists and maps
 		return base64.RawURLEncoding.EncodeToString(b)
 	}
 	text := part(header) + "." + part(payload)
@@ -71,7 +72,7 @@ func Sign(typ string, claims Claims) string {
 	return text + "." + base64.RawURLEncoding.EncodeToString(mac.Sum(nil))
 }
 
-// issue gives a token its times and its text. A time that is no whole second becomes an iat with a fraction.
+// issue sets a token's iat and exp, and signs it. If at is not a whole second, iat gets a fraction.
 func (f framework) issue(t *Token, at time.Time) {
 	switch {
 	case f.noIat:

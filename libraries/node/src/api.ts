@@ -5,4 +5,4 @@ export type { Next, NowOptions, RotateOptions } from './renewal.js';
 export { verifyOnce } from './verified.js';
 export { ExpiredError, ReusedError, RevokdError, RevokedError, UnknownError, WriteError } from './verdict.js';
 export type { Verdict } from './verdict.js';
-export type { Id, Keep, Note, Receipt, WhoOptions, WriteOptions } from './writes.js';
+export type { Id, Keep, LogoutOptions, Note, Reason, Receipt, WhoOptions, WriteOptions } from './writes.js';

@@ -1,3 +1,4 @@
+import { acceptedToken } from './accepted.js';
 import { Checker } from './checker.js';
 import { now, since, sleep } from './clock.js';
 import { Nodes, type Transport } from './nodes.js';
@@ -5,8 +6,8 @@ import { aboutClaims, aboutToken, MAX_AFTER, type Question } from './protocol.js
 import { checkNow, type Next, type NowOptions, rotate, type RotateOptions } from './renewal.js';
 import type { Settings } from './settings.js';
 import { demand, messageOf, ReusedError, unknown, UnknownError, type Verdict } from './verdict.js';
-import { common, idOf, keepOf, tokenOf, write } from './writes.js';
-import type { Id, Keep, Receipt, WhoOptions, WriteOptions } from './writes.js';
+import { common, idOf, keepOf, tokenOf, withKnownReason, write } from './writes.js';
+import type { Id, Keep, LogoutOptions, Receipt, WhoOptions, WriteOptions } from './writes.js';
 
 export interface CheckOptions {
   /** The header Revokd-After of the request, or `after` of a receipt. The verdict then includes that write. */
@@ -91,10 +92,44 @@ export abstract class Client {
     return next;
   }
 
+  /**
+   * Revokes the token's session, or else the token, and the refresh token. In place of the token it takes a request
+   * that an adapter has accepted. Every logout resolves when a new login works, which can take a second, and rejects
+   * with WriteError if it misses tokens.
+   */
+  async logout<R extends string>(tokenOrRequest: string | object, options?: LogoutOptions<R>): Promise<Receipt> {
+    return this.logoutByToken('SESSION', tokenOrRequest, options);
+  }
+
+  /** Revokes all tokens of the token's user. */
+  async logoutEverywhere<R extends string>(
+    tokenOrRequest: string | object,
+    options?: LogoutOptions<R>,
+  ): Promise<Receipt> {
+    return this.logoutByToken('EVERYWHERE', tokenOrRequest, options);
+  }
+
+  /** Revokes all tokens of the token's user, except this session or these tokens. */
+  async logoutOtherDevices<R extends string>(
+    tokenOrRequest: string | object,
+    options?: LogoutOptions<R>,
+  ): Promise<Receipt> {
+    return this.logoutByToken('OTHER_DEVICES', tokenOrRequest, options);
+  }
+
+  /** Like `logoutEverywhere`, for a caller without a token, such as a password reset. */
+  async logoutUser<R extends string>(user: Id, options: WhoOptions<R> = {}): Promise<Receipt> {
+    const who = userOf(user, options);
+    return this.write('Logout', { ...common(options, 'issuer'), who, scope: 'LOGOUT_SCOPE_EVERYWHERE' });
+  }
+
   /** Revokes a token, or with `scope` its whole session or user. The node verifies it. It may have expired. */
-  async revoke(
+  async revoke<R extends string>(
     token: string,
-    options: WriteOptions & { scope?: 'token' | 'session' | 'subject' | undefined; expiresAt?: Date | undefined } = {},
+    options: WriteOptions<R> & {
+      scope?: 'token' | 'session' | 'subject' | undefined;
+      expiresAt?: Date | undefined;
+    } = {},
   ): Promise<Receipt> {
     const scope = options.scope && `SCOPE_${options.scope.toUpperCase()}`;
     const expiresAt = options.expiresAt?.toISOString();
@@ -107,31 +142,44 @@ export abstract class Client {
   }
 
   /** Revokes all tokens with this session id. */
-  async revokeSession(session: Id, options: WhoOptions = {}): Promise<Receipt> {
+  async revokeSession<R extends string>(session: Id, options: WhoOptions<R> = {}): Promise<Receipt> {
     const who = { session: idOf('session', session), issuer: options.issuer };
     return this.write('Revoke', { ...common(options, 'issuer'), who });
   }
 
   /** Logs a user out everywhere, but for the tokens and sessions in `keep`. */
-  async revokeUser(user: Id, options: WhoOptions & { keep?: readonly Keep[] | undefined } = {}): Promise<Receipt> {
+  async revokeUser<R extends string>(
+    user: Id,
+    options: WhoOptions<R> & { keep?: readonly Keep[] | undefined } = {},
+  ): Promise<Receipt> {
     const keeps = options.keep === undefined ? undefined : [options.keep].flat().map(keepOf);
     return this.write('Revoke', { ...common(options, 'issuer', 'keep'), who: userOf(user, options), keeps });
   }
 
   /** Refuses all tokens of a user, also later ones, until `expiresAt` (default: 400 days). */
-  async blockUser(user: Id, options: WhoOptions & { expiresAt?: Date | undefined } = {}): Promise<Receipt> {
+  async blockUser<R extends string>(
+    user: Id,
+    options: WhoOptions<R> & { expiresAt?: Date | undefined } = {},
+  ): Promise<Receipt> {
     const expiresAt = options.expiresAt?.toISOString();
     return this.write('Block', { ...common(options, 'issuer', 'expiresAt'), who: userOf(user, options), expiresAt });
   }
 
-  async unblockUser(user: Id, options: WhoOptions = {}): Promise<Receipt> {
+  async unblockUser<R extends string>(user: Id, options: WhoOptions<R> = {}): Promise<Receipt> {
     return this.write('Unblock', { ...common(options, 'issuer'), who: userOf(user, options) });
   }
 
   /** Makes any write. `request` is the JSON of the API. */
-  async write(method: 'Revoke' | 'Block' | 'Unblock', request: object): Promise<Receipt> {
+  async write(method: 'Logout' | 'Revoke' | 'Block' | 'Unblock', request: object): Promise<Receipt> {
     const { timeoutMs, warn } = this.settings;
-    const receipt = await write(this.nodes, method, request, timeoutMs);
+    const stored: string[] = [];
+    const sent = withKnownReason(request, warn);
+    const receipt = await write(this.nodes, method, sent, timeoutMs, (after) => stored.push(after)).catch(
+      async (error: unknown) => {
+        for (const after of stored) await this.checker.wrote(after);
+        throw error;
+      },
+    );
     for (const { kind, message } of receipt.notes) warn(kind, `${kind}: ${message}`);
     await this.settle(receipt.after);
     return receipt;
@@ -177,6 +225,19 @@ export abstract class Client {
   /** Called for each check. */
   protected abstract used(): void;
 
+  private logoutByToken<R extends string>(
+    scope: string,
+    tokenOrRequest: unknown,
+    options: LogoutOptions<R> = {},
+  ): Promise<Receipt> {
+    return this.write('Logout', {
+      ...common(options, 'refreshToken'),
+      token: acceptedToken(tokenOrRequest),
+      refreshToken: options.refreshToken ? tokenOf('refreshToken', options.refreshToken) : undefined,
+      scope: `LOGOUT_SCOPE_${scope}`,
+    });
+  }
+
   /** Makes an own write count in this process, and gives the other processes a moment to hear of it. */
   private async settle(after: string): Promise<void> {
     if (after) await this.checker.wrote(after);
@@ -221,6 +282,6 @@ function afterOf(options: CheckOptions | undefined): string {
   return typeof after === 'string' ? after : after.join(',');
 }
 
-function userOf(user: Id, { issuer }: WhoOptions): object {
+function userOf(user: Id, { issuer }: { issuer?: string | undefined }): object {
   return { user: idOf('user', user), issuer };
 }

@@ -87,9 +87,13 @@ class Fetcher implements Transport {
     // The runtime owns the connections.
   }
 
-  private async send(address: Address, { path, body }: Post, signal: AbortSignal): Promise<Reply> {
+  private async send(address: Address, { path, body, limitMs }: Post, signal: AbortSignal): Promise<Reply> {
     const { fetch, url } = this;
-    const headers = { 'Content-Type': 'application/json', ...(url.token && { Authorization: `Bearer ${url.token}` }) };
+    const headers = {
+      'Content-Type': 'application/json',
+      ...(url.token && { Authorization: `Bearer ${url.token}` }),
+      ...(limitMs && { 'Connect-Timeout-Ms': String(limitMs) }),
+    };
     const to = `${url.tls ? 'https' : 'http'}://${address.text}${path}`;
     const response = await fetch(to, { method: 'POST', headers, body, signal, redirect: 'manual' });
     const reader = (response.body as ReadableStream<Uint8Array> | null)?.getReader();

@@ -17,6 +17,8 @@ export interface Reply {
 export interface Post {
   readonly path: string;
   readonly body: string;
+  /** Tells the node how long the caller waits. */
+  readonly limitMs?: number | undefined;
   /** The call does not keep the process alive. */
   readonly background?: boolean;
 }
@@ -34,6 +36,8 @@ export interface Tour<T> extends Post {
   readonly timeoutMs: number;
   /** How long a node may be silent before the next one is called too. */
   readonly patienceMs: number;
+  /** The call of a silent node ends before the next one begins. */
+  readonly alone?: boolean;
   /** Turns a reply into the result, or throws to go on with the next node. */
   read(reply: Reply, sent: Time, address: Address): T;
 }
@@ -47,6 +51,10 @@ export class Nodes {
   private closed = false;
 
   constructor(private readonly transport: Transport) {}
+
+  count(): number {
+    return this.transport.addresses().length;
+  }
 
   /** Calls each node at most once. A silent call goes on beside the next one, because its node may only be slow. */
   call<T>(tour: Tour<T>): Promise<T> {
@@ -81,6 +89,11 @@ export class Nodes {
         if (begun === addresses.length || !address || this.closed) {
           if (running.size === 0) fail();
           return;
+        }
+        for (const [silent, cancel] of tour.alone ? running : []) {
+          running.delete(silent);
+          cancel();
+          failures.push(`${silent.text}: no answer within ${tour.patienceMs} ms`);
         }
         if (++begun < addresses.length) patience = after(tour.patienceMs, next);
         const sent = now();

@@ -74,7 +74,7 @@ export class Rows<Row> {
   }
 
   /** Makes every process read the rows with these claims again. Call it after the commit. */
-  async revoke(claims: Names, options: WriteOptions = {}): Promise<Receipt> {
+  async revoke<R extends string>(claims: Names, options: WriteOptions<R> = {}): Promise<Receipt> {
     return this.revokd.write('Revoke', { ...common(options), match: { claims: textsOf(claims) } });
   }
 }

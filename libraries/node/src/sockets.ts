@@ -78,11 +78,12 @@ export class Sockets implements Transport {
     return url.addresses;
   }
 
-  post(address: Address, { path, body }: Post, done: (reply: Reply | Error) => void): () => void {
+  post(address: Address, { path, body, limitMs }: Post, done: (reply: Reply | Error) => void): () => void {
     const token = this.current?.token;
     const request =
       `POST ${path} HTTP/1.1\r\nHost: ${address.text}\r\nContent-Type: application/json\r\n` +
       (token ? `Authorization: Bearer ${token}\r\n` : '') +
+      (limitMs ? `Connect-Timeout-Ms: ${limitMs}\r\n` : '') +
       `Content-Length: ${Buffer.byteLength(body)}\r\n\r\n${body}`;
     let active: Connection | undefined;
 

@@ -1,7 +1,8 @@
-import { backoff, sleep } from './clock.js';
+import { backoff, sleep, type Time } from './clock.js';
 import type { Nodes, Reply } from './nodes.js';
 import { isObject, list, readObject, readRefusal, text } from './protocol.js';
-import { refuseOthers } from './settings.js';
+import { refuseOthers, type Settings } from './settings.js';
+import type { Address } from './url.js';
 import { messageOf, WriteError } from './verdict.js';
 
 /** The id of a user or a session. */
@@ -10,9 +11,30 @@ export type Id = string | number | bigint;
 /** What "log out everywhere" spares. A token with a session keeps the whole session. */
 export type Keep = string | { session: Id } | { jti: string };
 
-export interface WriteOptions {
-  /** For the audit, such as `logout` or `password_changed`. */
-  reason?: string | undefined;
+const REASONS = [
+  'logout',
+  'password_changed',
+  'user_deleted',
+  'user_suspended',
+  'token_reused',
+  'credential_stolen',
+  'client_disabled',
+  'tenant_disabled',
+  'key_compromised',
+  'issuer_compromised',
+  'privileges_changed',
+  'administrative',
+  'reinstated',
+] as const;
+
+export type Reason = (typeof REASONS)[number];
+
+/** A literal must be a Reason. Only a value of the type `string` is left to the run time. */
+type Spelled<R extends string> = string extends R ? R : Lowercase<R> extends Reason ? R : Reason;
+
+export interface WriteOptions<R extends string = string> {
+  /** For the audit. One that is no Reason is left out with a warning. */
+  reason?: Spelled<R> | undefined;
   comment?: string | undefined;
   /** Which nodes must have the write on disk. Default: a majority. */
   ack?: 'local' | 'quorum' | 'all' | undefined;
@@ -20,7 +42,12 @@ export interface WriteOptions {
   confirmation?: string | undefined;
 }
 
-export interface WhoOptions extends WriteOptions {
+export interface LogoutOptions<R extends string = Reason> extends WriteOptions<R> {
+  /** The refresh token of the same login. It can be left out if both tokens have the same `sid`. */
+  refreshToken?: string | null | undefined;
+}
+
+export interface WhoOptions<R extends string = string> extends WriteOptions<R> {
   /** Needed if the node knows several issuers. */
   issuer?: string | undefined;
 }
@@ -48,15 +75,27 @@ const START_ROUNDS = 14;
 /** How long a call may take that waits for disks or for other nodes. */
 export const WRITE_MS = 10_000;
 
+/** A node answers a logout only when a new login works, so it may be silent that much longer. */
+const LOGOUT_WAIT_MS = 2000;
+
 /** Returns the members that all writes have. `more` names the other options of this one. */
-export function common(options: WriteOptions, ...more: string[]): object {
+export function common<R extends string>(options: WriteOptions<R>, ...more: string[]): object {
   refuseOthers(options, ['reason', 'comment', 'ack', 'confirmation', ...more]);
-  const { reason, comment, ack, confirmation } = options;
+  const { comment, ack, confirmation } = options;
+  const reason: unknown = options.reason;
   return {
-    reason: reason && `REASON_${reason.toUpperCase()}`,
+    reason: reason ? `REASON_${text(reason).toUpperCase().replace(/^REASON_/, '')}` : undefined,
     comment,
     options: { ack: ack && `ACK_LEVEL_${ack.toUpperCase()}`, confirmation },
   };
+}
+
+/** Leaves out a reason that the node would refuse, because the tokens would then live on. */
+export function withKnownReason(request: object, warn: Settings['warn']): object {
+  const { reason, ...rest } = request as { reason?: unknown };
+  if (typeof reason !== 'string' || REASONS.some((name) => reason === `REASON_${name.toUpperCase()}`)) return request;
+  if (reason !== 'REASON_UNSPECIFIED') warn('reason', `${reason} is left out: want one of ${REASONS.join(', ')}`);
+  return rest;
 }
 
 /** A missing id must not be left out of the request, which would then mean more tokens. */
@@ -78,17 +117,38 @@ export function keepOf(keep: unknown): object {
   return 'session' in keep ? { session: idOf('keep', keep.session) } : { jti: idOf('keep', keep.jti) };
 }
 
-/** Carries a write out. A repeated write goes unchanged and gets a later cutoff, which is the safe one. */
-export async function write(nodes: Nodes, method: string, request: object, patienceMs: number): Promise<Receipt> {
-  const post = { path: `/revokd.v1.RevocationService/${method}`, body: JSON.stringify(request) };
-  const timeoutMs = Math.max(WRITE_MS, patienceMs);
+/**
+ * Carries a write out. A repeated write goes unchanged and gets a later cutoff, which is the safe one. `stored` gets
+ * the Revokd-After of each refusal whose write is in force nevertheless.
+ */
+export async function write(
+  nodes: Nodes,
+  method: string,
+  request: object,
+  checkMs: number,
+  stored: (after: string) => void,
+): Promise<Receipt> {
+  // Beside a second node's later cutoff, the first node's answer would not mean that a new login works.
+  const alone = method === 'Logout';
+  const patienceMs = alone ? LOGOUT_WAIT_MS + 3 * checkMs : checkMs;
+  const timeoutMs = Math.max(WRITE_MS, alone ? 3 * patienceMs : patienceMs);
+  // A node that would have to wait longer says so at once, and the logout is not repeated.
+  const limitMs = alone ? Math.ceil(patienceMs) : undefined;
+  const post = { path: `/revokd.v1.RevocationService/${method}`, body: JSON.stringify(request), limitMs };
+  const earlier = new Set<string>(); // nodes of a release without Logout
   let rounds = ROUNDS;
   let kind = 'unanswered';
 
-  const read = (reply: Reply): Receipt | WriteError => {
+  const read = (reply: Reply, _: Time, address: Address): Receipt | WriteError => {
     if (reply.status === 200) return readReceipt(reply);
     const refusal = readRefusal(reply);
     kind = refusal.kind;
+    if (reply.after) stored(reply.after);
+    if (method === 'Logout' && (reply.status === 404 || reply.status === 501 || kind === 'earlier_node')) {
+      kind = 'earlier_node';
+      if (earlier.add(address.text).size < nodes.count()) throw new Error(`no method Logout: ${refusal.message}`);
+      return new WriteError(503, kind, `no node has the method Logout, so update them: ${refusal.message}`);
+    }
     if (kind === 'not_ready') rounds = START_ROUNDS;
     if (kind === 'ack') rounds = 1; // this node has the write, and only another node can do better
     if (reply.status >= 500 || kind === 'busy' || kind === 'rate') throw new Error(refusal.message);
@@ -97,7 +157,7 @@ export async function write(nodes: Nodes, method: string, request: object, patie
 
   const began = performance.now();
   for (let round = 1; ; round++) {
-    const result = await nodes.call({ ...post, timeoutMs, patienceMs, read }).catch(messageOf);
+    const result = await nodes.call({ ...post, timeoutMs, patienceMs, alone, read }).catch(messageOf);
     if (result instanceof WriteError) throw result;
     if (typeof result !== 'string') return result;
     if (round >= rounds || performance.now() - began >= timeoutMs) {

@@ -93,13 +93,12 @@ test('the frameworks', async (t) => {
     const [here, there] = [await user.login(`${name}-2`), await user.login(`${name}-2`)];
     const renewed = await expect(200, () => user.renew(there));
     await expect(200, () => user.me(there));
-    const { usableAfter } = await expect(200, () => user.password(here));
+    await expect(200, () => user.password(here));
+    const next = await user.login(`${name}-2`);
     for (const session of [there, renewed]) await expect(401, () => user.me(session));
     await expect(401, () => user.renew(there));
     await expect(200, () => user.me(here));
     await expect(200, () => user.renew(here));
-    await until('usableAfter', () => Date.now() >= Date.parse(usableAfter));
-    const next = await user.login(`${name}-2`);
     await expect(200, () => user.me(next));
   });
 
@@ -118,12 +117,14 @@ test('the frameworks', async (t) => {
 
   await t.test('the other kinds of logout', async () => {
     const user = userOf('express');
-    for (const kind of ['session', 'sid', 'everywhere']) {
+    for (const kind of ['logout', 'sid', 'everywhere', 'reset']) {
       const [here, there] = [await user.login(kind), await user.login(kind)];
       await expect(200, () => user.post(kind, here));
+      const next = await user.login(kind);
       await expect(401, () => user.me(here));
       await expect(401, () => user.renew(here));
-      await expect(kind === 'everywhere' ? 401 : 200, () => user.me(there));
+      await expect(['logout', 'sid'].includes(kind) ? 200 : 401, () => user.me(there));
+      await expect(200, () => user.me(next));
     }
     const [admin, suspect] = [await user.login('admin'), await user.login('suspect')];
     await expect(200, () => user.post('block', admin, { other: 'suspect' }));
@@ -132,6 +133,7 @@ test('the frameworks', async (t) => {
     await expect(200, () => user.me(suspect));
     await expect(400, () => user.post('block', admin, {}));
     await expect(400, () => user.post('logout', admin, { refresh: 'no.real.token' }));
+    await expect(401, () => user.me(admin));
   });
 
   await t.test('tabs that rotate together go on, and an older token ends the session', async () => {
@@ -183,6 +185,23 @@ test('the frameworks', async (t) => {
     });
     await other.revoke(session.access);
     await cut;
+  });
+
+  await t.test('tokens without a session, in a process that hears of nothing but its own writes', async () => {
+    const deaf = new Revokd({ urlFile: cluster.urlFile, timeoutMs: 60_000, follower: false, maxLagMs: 300_000 });
+    const active = (tokens) => Promise.all(tokens.map(async (token) => (await deaf.check(token)).verdict === 'active'));
+    for (const [method, left] of Object.entries({
+      logout: [false, false, true],
+      logoutEverywhere: [false, false, false],
+      logoutOtherDevices: [true, true, false],
+    })) {
+      const tokens = [0, 1, 2].map(() => sign({ sub: method }));
+      assert.deepEqual(await active(tokens), [true, true, true]);
+      await deaf[method](tokens[0], { refreshToken: tokens[1], reason: 'pasword_changed' });
+      assert.deepEqual(await active([sign({ sub: method }), ...tokens]), [true, ...left], method);
+    }
+    await assert.rejects(deaf.logoutEverywhere(sign({ sub: undefined, account: 7 })), /--user-claim/);
+    deaf.close();
   });
 
   await testAdapters(t, other);

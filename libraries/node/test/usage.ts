@@ -46,3 +46,16 @@ export const handle = async (req: globalThis.Request) =>
 
 forSockets.protect(revokd, new Server(), String, (socket) => socket.handshake.query.token);
 forSockets.protect(revokd, new Server().of('/chat'), String);
+
+export async function reasons(request: Request, any: string) {
+  await revokd.logout(request);
+  await revokd.logoutOtherDevices(request, { refreshToken: 'a.b.c', reason: 'password_changed' });
+  await revokd.revokeUser(1, { reason: any });
+  await revokd.revoke('a.b.c', { reason: 'LOGOUT', scope: 'session' });
+  // @ts-expect-error a misspelled reason
+  await revokd.logoutEverywhere(request, { reason: 'pasword_changed' });
+  // @ts-expect-error a misspelled reason
+  await revokd.logoutUser(1, { reason: 'reset' });
+  // @ts-expect-error a misspelled reason
+  await revokd.revokeUser(1, { reason: 'log_out', keep: [] });
+}

@@ -48,36 +48,35 @@ from rest_framework.decorators import api_view
 from rest_framework.response import Response
 from rest_framework_simplejwt import views
 
-from revokd.simplejwt import client
+from revokd import simplejwt
 
 
 @api_view(["GET", "DELETE"])
 def me(request):
     if request.method == "DELETE":
-        client().block(user=request.user.id)  # the user is deleted or suspended
+        simplejwt.block_user(request.user)  # the user is deleted or suspended
     return Response({"user": request.user.username})
 
 
 @api_view(["POST"])
 def logout(request):
-    receipt = client().revoke_session(request.auth.token)  # log out
+    receipt = simplejwt.logout(request)
     return Response({}, headers={"Revokd-After": receipt.after})
 
 
 @api_view(["POST"])
 def logout_everywhere(request):
-    client().revoke_user(request.user.id)  # log out everywhere
+    simplejwt.logout_everywhere(request)
     return Response({})
 
 
 @api_view(["POST"])
 def change_password(request):
     user, password = request.user, request.data["password"]
-    client().revoke_user(user.id, keep=[request.auth.token])  # log out the other devices
+    simplejwt.logout_other_devices(request)  # for a new password
     user.set_password(password)
     user.save()
-    # Again, for logins with the old password meanwhile. A renewed token counts only after the wait.
-    client().revoke_user(user.id, keep=[request.auth.token], wait=True)
+    simplejwt.logout_other_devices(request)  # for logins with the old password meanwhile
     return Response({})
 
 

@@ -52,22 +52,22 @@ async def me(claims: Claims):
 
 @private.post("/logout")
 async def logout(token: Token, response: Response):
-    receipt = await revokd.aio.revoke_session(token)  # log out
+    receipt = await revokd.aio.logout(token)
     response.headers["Revokd-After"] = receipt.after
     return {}
 
 
 @private.post("/logout-everywhere")
-async def logout_everywhere(claims: Claims):
-    await revokd.aio.revoke_user(claims["sub"])  # log out everywhere
+async def logout_everywhere(token: Token):
+    await revokd.aio.logout_everywhere(token)
     return {}
 
 
 @private.post("/password")
 async def change_password(claims: Claims, token: Token, password: Field):
-    await revokd.aio.revoke_user(claims["sub"], keep=[token])  # log out the other devices
+    await revokd.aio.logout_other_devices(token)  # for a new password
     PASSWORDS[claims["sub"]] = password
-    await revokd.aio.revoke_user(claims["sub"], keep=[token])  # for logins with the old password meanwhile
+    await revokd.aio.logout_other_devices(token)  # for logins with the old password meanwhile
     return {}
 
 

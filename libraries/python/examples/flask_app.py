@@ -9,7 +9,6 @@ from revokd.flask import JWTManager  # in place of that of flask_jwt_extended
 app = Flask(__name__)
 app.config["JWT_SECRET_KEY"] = SECRET
 jwt = JWTManager(app, remember=10)
-revokd = jwt.revokd
 
 
 @app.post("/login")
@@ -37,14 +36,14 @@ def me():
 @app.post("/logout")
 @jwt_required()
 def logout():
-    receipt = revokd.revoke_session(jwt.token)  # log out
+    receipt = jwt.logout()
     return {}, {"Revokd-After": receipt.after}
 
 
 @app.post("/logout-everywhere")
 @jwt_required()
 def logout_everywhere():
-    revokd.revoke_user(get_jwt_identity())  # log out everywhere
+    jwt.logout_everywhere()
     return {}
 
 
@@ -52,14 +51,14 @@ def logout_everywhere():
 @jwt_required()
 def change_password():
     user, password = get_jwt_identity(), request.json["password"]
-    revokd.revoke_user(user, keep=[jwt.token])  # log out the other devices
+    jwt.logout_other_devices()  # for a new password
     PASSWORDS[user] = password
-    revokd.revoke_user(user, keep=[jwt.token])  # for logins with the old password meanwhile
+    jwt.logout_other_devices()  # for logins with the old password meanwhile
     return {}
 
 
 @app.delete("/me")
 @jwt_required()
 def delete_user():
-    revokd.block(user=get_jwt_identity())  # the user is deleted or suspended
+    jwt.block_user(get_jwt_identity())  # the user is deleted or suspended
     return {}

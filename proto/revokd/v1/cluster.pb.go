@@ -25,6 +25,118 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type ReportRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Seen          []byte                 `protobuf:"bytes,1,opt,name=seen,proto3" json:"seen,omitempty"`       // JSON of package revocation: names and formats of claims, never their values
+	Hearsay       []byte                 `protobuf:"bytes,2,opt,name=hearsay,proto3" json:"hearsay,omitempty"` // from a node: the same with the reports of credentials that may not revoke every user
+	Mutual        bool                   `protobuf:"varint,3,opt,name=mutual,proto3" json:"mutual,omitempty"`  // from a node: it asks for the report of the other one
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportRequest) Reset() {
+	*x = ReportRequest{}
+	mi := &file_revokd_v1_cluster_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportRequest) ProtoMessage() {}
+
+func (x *ReportRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_revokd_v1_cluster_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
+func (*ReportRequest) Descriptor() ([]byte, []int) {
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *ReportRequest) GetSeen() []byte {
+	if x != nil {
+		return x.Seen
+	}
+	return nil
+}
+
+func (x *ReportRequest) GetHearsay() []byte {
+	if x != nil {
+		return x.Hearsay
+	}
+	return nil
+}
+
+func (x *ReportRequest) GetMutual() bool {
+	if x != nil {
+		return x.Mutual
+	}
+	return false
+}
+
+type ReportResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Seen          []byte                 `protobuf:"bytes,1,opt,name=seen,proto3" json:"seen,omitempty"`
+	Hearsay       []byte                 `protobuf:"bytes,2,opt,name=hearsay,proto3" json:"hearsay,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportResponse) Reset() {
+	*x = ReportResponse{}
+	mi := &file_revokd_v1_cluster_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportResponse) ProtoMessage() {}
+
+func (x *ReportResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_revokd_v1_cluster_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportResponse.ProtoReflect.Descriptor instead.
+func (*ReportResponse) Descriptor() ([]byte, []int) {
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ReportResponse) GetSeen() []byte {
+	if x != nil {
+		return x.Seen
+	}
+	return nil
+}
+
+func (x *ReportResponse) GetHearsay() []byte {
+	if x != nil {
+		return x.Hearsay
+	}
+	return nil
+}
+
 type ExchangeMessage struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Frames []byte                 `protobuf:"bytes,1,opt,name=frames,proto3" json:"frames,omitempty"`
@@ -36,7 +148,7 @@ type ExchangeMessage struct {
 
 func (x *ExchangeMessage) Reset() {
 	*x = ExchangeMessage{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[0]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -48,7 +160,7 @@ func (x *ExchangeMessage) String() string {
 func (*ExchangeMessage) ProtoMessage() {}
 
 func (x *ExchangeMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[0]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -61,7 +173,7 @@ func (x *ExchangeMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeMessage.ProtoReflect.Descriptor instead.
 func (*ExchangeMessage) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{0}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ExchangeMessage) GetFrames() []byte {
@@ -89,7 +201,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[1]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -101,7 +213,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[1]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -114,7 +226,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{1}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *LookupRequest) GetKeyId() uint64 {
@@ -151,7 +263,7 @@ type LookupResponse struct {
 
 func (x *LookupResponse) Reset() {
 	*x = LookupResponse{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[2]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -163,7 +275,7 @@ func (x *LookupResponse) String() string {
 func (*LookupResponse) ProtoMessage() {}
 
 func (x *LookupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[2]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -176,7 +288,7 @@ func (x *LookupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupResponse.ProtoReflect.Descriptor instead.
 func (*LookupResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{2}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *LookupResponse) GetRecords() []byte {
@@ -215,7 +327,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[3]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -227,7 +339,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[3]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -240,7 +352,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{3}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{5}
 }
 
 type MembersResponse struct {
@@ -253,7 +365,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[4]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -265,7 +377,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[4]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -278,7 +390,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{4}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *MembersResponse) GetMembers() []*Member {
@@ -308,7 +420,7 @@ type Voters struct {
 
 func (x *Voters) Reset() {
 	*x = Voters{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[5]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -320,7 +432,7 @@ func (x *Voters) String() string {
 func (*Voters) ProtoMessage() {}
 
 func (x *Voters) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[5]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -333,7 +445,7 @@ func (x *Voters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Voters.ProtoReflect.Descriptor instead.
 func (*Voters) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Voters) GetNumber() uint64 {
@@ -391,7 +503,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[6]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -403,7 +515,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[6]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -416,7 +528,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Member) GetName() string {
@@ -566,7 +678,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[7]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -578,7 +690,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[7]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -591,7 +703,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Lag) GetCount() uint64 {
@@ -631,7 +743,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[8]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -643,7 +755,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[8]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -656,7 +768,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *JoinRequest) GetAddresses() []string {
@@ -674,7 +786,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[9]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -686,7 +798,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[9]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -699,7 +811,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 type LeaveRequest struct {
@@ -710,7 +822,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[10]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -722,7 +834,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[10]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -735,7 +847,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 type LeaveResponse struct {
@@ -746,7 +858,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[11]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -758,7 +870,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[11]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -771,7 +883,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 type ForgetRequest struct {
@@ -784,7 +896,7 @@ type ForgetRequest struct {
 
 func (x *ForgetRequest) Reset() {
 	*x = ForgetRequest{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[12]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -796,7 +908,7 @@ func (x *ForgetRequest) String() string {
 func (*ForgetRequest) ProtoMessage() {}
 
 func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[12]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -809,7 +921,7 @@ func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ForgetRequest) GetName() string {
@@ -835,7 +947,7 @@ type ForgetResponse struct {
 
 func (x *ForgetResponse) Reset() {
 	*x = ForgetResponse{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[13]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -847,7 +959,7 @@ func (x *ForgetResponse) String() string {
 func (*ForgetResponse) ProtoMessage() {}
 
 func (x *ForgetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[13]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -860,7 +972,7 @@ func (x *ForgetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetResponse.ProtoReflect.Descriptor instead.
 func (*ForgetResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ForgetResponse) GetNodes() []string {
@@ -885,7 +997,7 @@ type ChangeVotersRequest struct {
 
 func (x *ChangeVotersRequest) Reset() {
 	*x = ChangeVotersRequest{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[14]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -897,7 +1009,7 @@ func (x *ChangeVotersRequest) String() string {
 func (*ChangeVotersRequest) ProtoMessage() {}
 
 func (x *ChangeVotersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[14]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -910,7 +1022,7 @@ func (x *ChangeVotersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeVotersRequest.ProtoReflect.Descriptor instead.
 func (*ChangeVotersRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ChangeVotersRequest) GetChange() isChangeVotersRequest_Change {
@@ -985,7 +1097,7 @@ type ChangeVotersResponse struct {
 
 func (x *ChangeVotersResponse) Reset() {
 	*x = ChangeVotersResponse{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[15]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -997,7 +1109,7 @@ func (x *ChangeVotersResponse) String() string {
 func (*ChangeVotersResponse) ProtoMessage() {}
 
 func (x *ChangeVotersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[15]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1010,7 +1122,7 @@ func (x *ChangeVotersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeVotersResponse.ProtoReflect.Descriptor instead.
 func (*ChangeVotersResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ChangeVotersResponse) GetVoters() *Voters {
@@ -1035,7 +1147,7 @@ type GossipKeysRequest struct {
 
 func (x *GossipKeysRequest) Reset() {
 	*x = GossipKeysRequest{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[16]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1047,7 +1159,7 @@ func (x *GossipKeysRequest) String() string {
 func (*GossipKeysRequest) ProtoMessage() {}
 
 func (x *GossipKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[16]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1060,7 +1172,7 @@ func (x *GossipKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipKeysRequest.ProtoReflect.Descriptor instead.
 func (*GossipKeysRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GossipKeysRequest) GetChange() isGossipKeysRequest_Change {
@@ -1135,7 +1247,7 @@ type GossipKeysResponse struct {
 
 func (x *GossipKeysResponse) Reset() {
 	*x = GossipKeysResponse{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[17]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1147,7 +1259,7 @@ func (x *GossipKeysResponse) String() string {
 func (*GossipKeysResponse) ProtoMessage() {}
 
 func (x *GossipKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[17]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1160,7 +1272,7 @@ func (x *GossipKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipKeysResponse.ProtoReflect.Descriptor instead.
 func (*GossipKeysResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GossipKeysResponse) GetNodes() []*GossipKeysResponse_NodeKeys {
@@ -1185,7 +1297,7 @@ type FingerprintKeysRequest struct {
 
 func (x *FingerprintKeysRequest) Reset() {
 	*x = FingerprintKeysRequest{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[18]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1197,7 +1309,7 @@ func (x *FingerprintKeysRequest) String() string {
 func (*FingerprintKeysRequest) ProtoMessage() {}
 
 func (x *FingerprintKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[18]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1210,7 +1322,7 @@ func (x *FingerprintKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FingerprintKeysRequest.ProtoReflect.Descriptor instead.
 func (*FingerprintKeysRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FingerprintKeysRequest) GetChange() isFingerprintKeysRequest_Change {
@@ -1286,7 +1398,7 @@ type FingerprintKeysResponse struct {
 
 func (x *FingerprintKeysResponse) Reset() {
 	*x = FingerprintKeysResponse{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[19]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1298,7 +1410,7 @@ func (x *FingerprintKeysResponse) String() string {
 func (*FingerprintKeysResponse) ProtoMessage() {}
 
 func (x *FingerprintKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[19]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1311,7 +1423,7 @@ func (x *FingerprintKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FingerprintKeysResponse.ProtoReflect.Descriptor instead.
 func (*FingerprintKeysResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *FingerprintKeysResponse) GetKeys() []*FingerprintKey {
@@ -1333,7 +1445,7 @@ type FingerprintKey struct {
 
 func (x *FingerprintKey) Reset() {
 	*x = FingerprintKey{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[20]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1345,7 +1457,7 @@ func (x *FingerprintKey) String() string {
 func (*FingerprintKey) ProtoMessage() {}
 
 func (x *FingerprintKey) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[20]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1358,7 +1470,7 @@ func (x *FingerprintKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FingerprintKey.ProtoReflect.Descriptor instead.
 func (*FingerprintKey) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *FingerprintKey) GetId() string {
@@ -1397,7 +1509,7 @@ type IdentityRequest struct {
 
 func (x *IdentityRequest) Reset() {
 	*x = IdentityRequest{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[21]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1409,7 +1521,7 @@ func (x *IdentityRequest) String() string {
 func (*IdentityRequest) ProtoMessage() {}
 
 func (x *IdentityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[21]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1422,7 +1534,7 @@ func (x *IdentityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdentityRequest.ProtoReflect.Descriptor instead.
 func (*IdentityRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 type IdentityResponse struct {
@@ -1434,13 +1546,15 @@ type IdentityResponse struct {
 	Policy         []byte                 `protobuf:"bytes,5,opt,name=policy,proto3" json:"policy,omitempty"`                           // of the issuers' tokens, JSON
 	Slack          *durationpb.Duration   `protobuf:"bytes,6,opt,name=slack,proto3" json:"slack,omitempty"`                             // how long records are kept beyond their ExpiresAt
 	Ring           []byte                 `protobuf:"bytes,7,opt,name=ring,proto3" json:"ring,omitempty"`                               // the fingerprint keys in force, if there have been others than the first, which fingerprint_key is
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Keyed digests of the issuers, their keys and other settings that the policy lacks. Only for nodes and admins.
+	Digests       map[string]string `protobuf:"bytes,8,rep,name=digests,proto3" json:"digests,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *IdentityResponse) Reset() {
 	*x = IdentityResponse{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[22]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1452,7 +1566,7 @@ func (x *IdentityResponse) String() string {
 func (*IdentityResponse) ProtoMessage() {}
 
 func (x *IdentityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[22]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1465,7 +1579,7 @@ func (x *IdentityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdentityResponse.ProtoReflect.Descriptor instead.
 func (*IdentityResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *IdentityResponse) GetKeyId() string {
@@ -1517,6 +1631,13 @@ func (x *IdentityResponse) GetRing() []byte {
 	return nil
 }
 
+func (x *IdentityResponse) GetDigests() map[string]string {
+	if x != nil {
+		return x.Digests
+	}
+	return nil
+}
+
 type NodesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Local         bool                   `protobuf:"varint,1,opt,name=local,proto3" json:"local,omitempty"`         // this node only
@@ -1527,7 +1648,7 @@ type NodesRequest struct {
 
 func (x *NodesRequest) Reset() {
 	*x = NodesRequest{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[23]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1539,7 +1660,7 @@ func (x *NodesRequest) String() string {
 func (*NodesRequest) ProtoMessage() {}
 
 func (x *NodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[23]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1552,7 +1673,7 @@ func (x *NodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodesRequest.ProtoReflect.Descriptor instead.
 func (*NodesRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *NodesRequest) GetLocal() bool {
@@ -1578,7 +1699,7 @@ type NodesResponse struct {
 
 func (x *NodesResponse) Reset() {
 	*x = NodesResponse{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[24]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1590,7 +1711,7 @@ func (x *NodesResponse) String() string {
 func (*NodesResponse) ProtoMessage() {}
 
 func (x *NodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[24]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1603,7 +1724,7 @@ func (x *NodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodesResponse.ProtoReflect.Descriptor instead.
 func (*NodesResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *NodesResponse) GetNodes() []*NodeStatus {
@@ -1626,7 +1747,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[25]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1638,7 +1759,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[25]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1651,7 +1772,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *NodeStatus) GetName() string {
@@ -1691,7 +1812,7 @@ type Followers struct {
 
 func (x *Followers) Reset() {
 	*x = Followers{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[26]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1703,7 +1824,7 @@ func (x *Followers) String() string {
 func (*Followers) ProtoMessage() {}
 
 func (x *Followers) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[26]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1716,7 +1837,7 @@ func (x *Followers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Followers.ProtoReflect.Descriptor instead.
 func (*Followers) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Followers) GetList() []*Follower {
@@ -1743,7 +1864,7 @@ type Follower struct {
 
 func (x *Follower) Reset() {
 	*x = Follower{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[27]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1755,7 +1876,7 @@ func (x *Follower) String() string {
 func (*Follower) ProtoMessage() {}
 
 func (x *Follower) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[27]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1768,7 +1889,7 @@ func (x *Follower) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Follower.ProtoReflect.Descriptor instead.
 func (*Follower) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Follower) GetName() string {
@@ -1822,7 +1943,7 @@ type LoadRequest struct {
 
 func (x *LoadRequest) Reset() {
 	*x = LoadRequest{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[28]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1834,7 +1955,7 @@ func (x *LoadRequest) String() string {
 func (*LoadRequest) ProtoMessage() {}
 
 func (x *LoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[28]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1847,7 +1968,7 @@ func (x *LoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRequest.ProtoReflect.Descriptor instead.
 func (*LoadRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LoadRequest) GetNode() string {
@@ -1867,7 +1988,7 @@ type LoadResponse struct {
 
 func (x *LoadResponse) Reset() {
 	*x = LoadResponse{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[29]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1879,7 +2000,7 @@ func (x *LoadResponse) String() string {
 func (*LoadResponse) ProtoMessage() {}
 
 func (x *LoadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[29]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1892,7 +2013,7 @@ func (x *LoadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadResponse.ProtoReflect.Descriptor instead.
 func (*LoadResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LoadResponse) GetNode() string {
@@ -1932,7 +2053,7 @@ type LoadSample struct {
 
 func (x *LoadSample) Reset() {
 	*x = LoadSample{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[30]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1944,7 +2065,7 @@ func (x *LoadSample) String() string {
 func (*LoadSample) ProtoMessage() {}
 
 func (x *LoadSample) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[30]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1957,7 +2078,7 @@ func (x *LoadSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadSample.ProtoReflect.Descriptor instead.
 func (*LoadSample) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LoadSample) GetUntil() *timestamppb.Timestamp {
@@ -2064,7 +2185,7 @@ type AuditRequest struct {
 
 func (x *AuditRequest) Reset() {
 	*x = AuditRequest{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[31]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2076,7 +2197,7 @@ func (x *AuditRequest) String() string {
 func (*AuditRequest) ProtoMessage() {}
 
 func (x *AuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[31]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2089,7 +2210,7 @@ func (x *AuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRequest.ProtoReflect.Descriptor instead.
 func (*AuditRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AuditRequest) GetFrom() *timestamppb.Timestamp {
@@ -2174,7 +2295,7 @@ type AuditResponse struct {
 
 func (x *AuditResponse) Reset() {
 	*x = AuditResponse{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[32]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2186,7 +2307,7 @@ func (x *AuditResponse) String() string {
 func (*AuditResponse) ProtoMessage() {}
 
 func (x *AuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[32]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2199,7 +2320,7 @@ func (x *AuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditResponse.ProtoReflect.Descriptor instead.
 func (*AuditResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AuditResponse) GetLines() []*AuditLine {
@@ -2242,7 +2363,7 @@ type AuditLine struct {
 
 func (x *AuditLine) Reset() {
 	*x = AuditLine{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[33]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2254,7 +2375,7 @@ func (x *AuditLine) String() string {
 func (*AuditLine) ProtoMessage() {}
 
 func (x *AuditLine) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[33]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2267,7 +2388,7 @@ func (x *AuditLine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditLine.ProtoReflect.Descriptor instead.
 func (*AuditLine) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AuditLine) GetNode() string {
@@ -2310,7 +2431,7 @@ type BlocksRequest struct {
 
 func (x *BlocksRequest) Reset() {
 	*x = BlocksRequest{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[34]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2322,7 +2443,7 @@ func (x *BlocksRequest) String() string {
 func (*BlocksRequest) ProtoMessage() {}
 
 func (x *BlocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[34]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2335,7 +2456,7 @@ func (x *BlocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlocksRequest.ProtoReflect.Descriptor instead.
 func (*BlocksRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *BlocksRequest) GetKind() RuleKind {
@@ -2379,7 +2500,7 @@ type BlocksResponse struct {
 
 func (x *BlocksResponse) Reset() {
 	*x = BlocksResponse{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[35]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2391,7 +2512,7 @@ func (x *BlocksResponse) String() string {
 func (*BlocksResponse) ProtoMessage() {}
 
 func (x *BlocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[35]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2404,7 +2525,7 @@ func (x *BlocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlocksResponse.ProtoReflect.Descriptor instead.
 func (*BlocksResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{35}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *BlocksResponse) GetEntries() []*BlockEntry {
@@ -2459,7 +2580,7 @@ type BlockEntry struct {
 
 func (x *BlockEntry) Reset() {
 	*x = BlockEntry{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[36]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2471,7 +2592,7 @@ func (x *BlockEntry) String() string {
 func (*BlockEntry) ProtoMessage() {}
 
 func (x *BlockEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[36]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2484,7 +2605,7 @@ func (x *BlockEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockEntry.ProtoReflect.Descriptor instead.
 func (*BlockEntry) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{36}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *BlockEntry) GetId() string {
@@ -2547,7 +2668,7 @@ type GossipKeysResponse_NodeKeys struct {
 
 func (x *GossipKeysResponse_NodeKeys) Reset() {
 	*x = GossipKeysResponse_NodeKeys{}
-	mi := &file_revokd_v1_cluster_proto_msgTypes[37]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2559,7 +2680,7 @@ func (x *GossipKeysResponse_NodeKeys) String() string {
 func (*GossipKeysResponse_NodeKeys) ProtoMessage() {}
 
 func (x *GossipKeysResponse_NodeKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_cluster_proto_msgTypes[37]
+	mi := &file_revokd_v1_cluster_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2572,7 +2693,7 @@ func (x *GossipKeysResponse_NodeKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipKeysResponse_NodeKeys.ProtoReflect.Descriptor instead.
 func (*GossipKeysResponse_NodeKeys) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{17, 0}
+	return file_revokd_v1_cluster_proto_rawDescGZIP(), []int{19, 0}
 }
 
 func (x *GossipKeysResponse_NodeKeys) GetNode() string {
@@ -2600,7 +2721,14 @@ var File_revokd_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_revokd_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x17revokd/v1/cluster.proto\x12\trevokd.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16revokd/v1/revokd.proto\"^\n" +
+	"\x17revokd/v1/cluster.proto\x12\trevokd.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16revokd/v1/revokd.proto\"U\n" +
+	"\rReportRequest\x12\x12\n" +
+	"\x04seen\x18\x01 \x01(\fR\x04seen\x12\x18\n" +
+	"\ahearsay\x18\x02 \x01(\fR\ahearsay\x12\x16\n" +
+	"\x06mutual\x18\x03 \x01(\bR\x06mutual\">\n" +
+	"\x0eReportResponse\x12\x12\n" +
+	"\x04seen\x18\x01 \x01(\fR\x04seen\x12\x18\n" +
+	"\ahearsay\x18\x02 \x01(\fR\ahearsay\"^\n" +
 	"\x0fExchangeMessage\x12\x16\n" +
 	"\x06frames\x18\x01 \x01(\fR\x06frames\x12#\n" +
 	"\vview_age_ms\x18\x02 \x01(\x12H\x00R\tviewAgeMs\x88\x01\x01B\x0e\n" +
@@ -2698,7 +2826,7 @@ const file_revokd_v1_cluster_proto_rawDesc = "" +
 	"\arecords\x18\x03 \x01(\x04R\arecords\x129\n" +
 	"\n" +
 	"live_until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tliveUntil\"\x11\n" +
-	"\x0fIdentityRequest\"\xef\x01\n" +
+	"\x0fIdentityRequest\"\xef\x02\n" +
 	"\x10IdentityResponse\x12\x15\n" +
 	"\x06key_id\x18\x01 \x01(\tR\x05keyId\x12'\n" +
 	"\x0ffingerprint_key\x18\x02 \x01(\fR\x0efingerprintKey\x12\x1d\n" +
@@ -2708,7 +2836,11 @@ const file_revokd_v1_cluster_proto_rawDesc = "" +
 	"gossipAddr\x12\x16\n" +
 	"\x06policy\x18\x05 \x01(\fR\x06policy\x12/\n" +
 	"\x05slack\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x05slack\x12\x12\n" +
-	"\x04ring\x18\a \x01(\fR\x04ring\"B\n" +
+	"\x04ring\x18\a \x01(\fR\x04ring\x12B\n" +
+	"\adigests\x18\b \x03(\v2(.revokd.v1.IdentityResponse.DigestsEntryR\adigests\x1a:\n" +
+	"\fDigestsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"B\n" +
 	"\fNodesRequest\x12\x14\n" +
 	"\x05local\x18\x01 \x01(\bR\x05local\x12\x1c\n" +
 	"\tfollowers\x18\x02 \x01(\bR\tfollowers\"<\n" +
@@ -2794,10 +2926,11 @@ const file_revokd_v1_cluster_proto_rawDesc = "" +
 	"\x05match\x18\x04 \x01(\v2\x10.revokd.v1.MatchR\x05match\x12\x16\n" +
 	"\x06author\x18\x05 \x01(\tR\x06author\x12\x18\n" +
 	"\acomment\x18\x06 \x01(\tR\acomment\x12\x1c\n" +
-	"\tuncertain\x18\a \x01(\bR\tuncertain2\xa0\x01\n" +
+	"\tuncertain\x18\a \x01(\bR\tuncertain2\xdf\x01\n" +
 	"\x12ReplicationService\x12F\n" +
 	"\bExchange\x12\x1a.revokd.v1.ExchangeMessage\x1a\x1a.revokd.v1.ExchangeMessage(\x010\x01\x12B\n" +
-	"\x06Lookup\x12\x18.revokd.v1.LookupRequest\x1a\x19.revokd.v1.LookupResponse\"\x03\x90\x02\x012\xca\x06\n" +
+	"\x06Lookup\x12\x18.revokd.v1.LookupRequest\x1a\x19.revokd.v1.LookupResponse\"\x03\x90\x02\x01\x12=\n" +
+	"\x06Report\x12\x18.revokd.v1.ReportRequest\x1a\x19.revokd.v1.ReportResponse2\xca\x06\n" +
 	"\x0eClusterService\x12E\n" +
 	"\aMembers\x12\x19.revokd.v1.MembersRequest\x1a\x1a.revokd.v1.MembersResponse\"\x03\x90\x02\x01\x127\n" +
 	"\x04Join\x12\x16.revokd.v1.JoinRequest\x1a\x17.revokd.v1.JoinResponse\x12:\n" +
@@ -2825,134 +2958,140 @@ func file_revokd_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_revokd_v1_cluster_proto_rawDescData
 }
 
-var file_revokd_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_revokd_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_revokd_v1_cluster_proto_goTypes = []any{
-	(*ExchangeMessage)(nil),             // 0: revokd.v1.ExchangeMessage
-	(*LookupRequest)(nil),               // 1: revokd.v1.LookupRequest
-	(*LookupResponse)(nil),              // 2: revokd.v1.LookupResponse
-	(*MembersRequest)(nil),              // 3: revokd.v1.MembersRequest
-	(*MembersResponse)(nil),             // 4: revokd.v1.MembersResponse
-	(*Voters)(nil),                      // 5: revokd.v1.Voters
-	(*Member)(nil),                      // 6: revokd.v1.Member
-	(*Lag)(nil),                         // 7: revokd.v1.Lag
-	(*JoinRequest)(nil),                 // 8: revokd.v1.JoinRequest
-	(*JoinResponse)(nil),                // 9: revokd.v1.JoinResponse
-	(*LeaveRequest)(nil),                // 10: revokd.v1.LeaveRequest
-	(*LeaveResponse)(nil),               // 11: revokd.v1.LeaveResponse
-	(*ForgetRequest)(nil),               // 12: revokd.v1.ForgetRequest
-	(*ForgetResponse)(nil),              // 13: revokd.v1.ForgetResponse
-	(*ChangeVotersRequest)(nil),         // 14: revokd.v1.ChangeVotersRequest
-	(*ChangeVotersResponse)(nil),        // 15: revokd.v1.ChangeVotersResponse
-	(*GossipKeysRequest)(nil),           // 16: revokd.v1.GossipKeysRequest
-	(*GossipKeysResponse)(nil),          // 17: revokd.v1.GossipKeysResponse
-	(*FingerprintKeysRequest)(nil),      // 18: revokd.v1.FingerprintKeysRequest
-	(*FingerprintKeysResponse)(nil),     // 19: revokd.v1.FingerprintKeysResponse
-	(*FingerprintKey)(nil),              // 20: revokd.v1.FingerprintKey
-	(*IdentityRequest)(nil),             // 21: revokd.v1.IdentityRequest
-	(*IdentityResponse)(nil),            // 22: revokd.v1.IdentityResponse
-	(*NodesRequest)(nil),                // 23: revokd.v1.NodesRequest
-	(*NodesResponse)(nil),               // 24: revokd.v1.NodesResponse
-	(*NodeStatus)(nil),                  // 25: revokd.v1.NodeStatus
-	(*Followers)(nil),                   // 26: revokd.v1.Followers
-	(*Follower)(nil),                    // 27: revokd.v1.Follower
-	(*LoadRequest)(nil),                 // 28: revokd.v1.LoadRequest
-	(*LoadResponse)(nil),                // 29: revokd.v1.LoadResponse
-	(*LoadSample)(nil),                  // 30: revokd.v1.LoadSample
-	(*AuditRequest)(nil),                // 31: revokd.v1.AuditRequest
-	(*AuditResponse)(nil),               // 32: revokd.v1.AuditResponse
-	(*AuditLine)(nil),                   // 33: revokd.v1.AuditLine
-	(*BlocksRequest)(nil),               // 34: revokd.v1.BlocksRequest
-	(*BlocksResponse)(nil),              // 35: revokd.v1.BlocksResponse
-	(*BlockEntry)(nil),                  // 36: revokd.v1.BlockEntry
-	(*GossipKeysResponse_NodeKeys)(nil), // 37: revokd.v1.GossipKeysResponse.NodeKeys
-	(*durationpb.Duration)(nil),         // 38: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),       // 39: google.protobuf.Timestamp
-	(*StatusResponse)(nil),              // 40: revokd.v1.StatusResponse
-	(*Match)(nil),                       // 41: revokd.v1.Match
-	(*Who)(nil),                         // 42: revokd.v1.Who
-	(RuleKind)(0),                       // 43: revokd.v1.RuleKind
-	(*Rule)(nil),                        // 44: revokd.v1.Rule
+	(*ReportRequest)(nil),               // 0: revokd.v1.ReportRequest
+	(*ReportResponse)(nil),              // 1: revokd.v1.ReportResponse
+	(*ExchangeMessage)(nil),             // 2: revokd.v1.ExchangeMessage
+	(*LookupRequest)(nil),               // 3: revokd.v1.LookupRequest
+	(*LookupResponse)(nil),              // 4: revokd.v1.LookupResponse
+	(*MembersRequest)(nil),              // 5: revokd.v1.MembersRequest
+	(*MembersResponse)(nil),             // 6: revokd.v1.MembersResponse
+	(*Voters)(nil),                      // 7: revokd.v1.Voters
+	(*Member)(nil),                      // 8: revokd.v1.Member
+	(*Lag)(nil),                         // 9: revokd.v1.Lag
+	(*JoinRequest)(nil),                 // 10: revokd.v1.JoinRequest
+	(*JoinResponse)(nil),                // 11: revokd.v1.JoinResponse
+	(*LeaveRequest)(nil),                // 12: revokd.v1.LeaveRequest
+	(*LeaveResponse)(nil),               // 13: revokd.v1.LeaveResponse
+	(*ForgetRequest)(nil),               // 14: revokd.v1.ForgetRequest
+	(*ForgetResponse)(nil),              // 15: revokd.v1.ForgetResponse
+	(*ChangeVotersRequest)(nil),         // 16: revokd.v1.ChangeVotersRequest
+	(*ChangeVotersResponse)(nil),        // 17: revokd.v1.ChangeVotersResponse
+	(*GossipKeysRequest)(nil),           // 18: revokd.v1.GossipKeysRequest
+	(*GossipKeysResponse)(nil),          // 19: revokd.v1.GossipKeysResponse
+	(*FingerprintKeysRequest)(nil),      // 20: revokd.v1.FingerprintKeysRequest
+	(*FingerprintKeysResponse)(nil),     // 21: revokd.v1.FingerprintKeysResponse
+	(*FingerprintKey)(nil),              // 22: revokd.v1.FingerprintKey
+	(*IdentityRequest)(nil),             // 23: revokd.v1.IdentityRequest
+	(*IdentityResponse)(nil),            // 24: revokd.v1.IdentityResponse
+	(*NodesRequest)(nil),                // 25: revokd.v1.NodesRequest
+	(*NodesResponse)(nil),               // 26: revokd.v1.NodesResponse
+	(*NodeStatus)(nil),                  // 27: revokd.v1.NodeStatus
+	(*Followers)(nil),                   // 28: revokd.v1.Followers
+	(*Follower)(nil),                    // 29: revokd.v1.Follower
+	(*LoadRequest)(nil),                 // 30: revokd.v1.LoadRequest
+	(*LoadResponse)(nil),                // 31: revokd.v1.LoadResponse
+	(*LoadSample)(nil),                  // 32: revokd.v1.LoadSample
+	(*AuditRequest)(nil),                // 33: revokd.v1.AuditRequest
+	(*AuditResponse)(nil),               // 34: revokd.v1.AuditResponse
+	(*AuditLine)(nil),                   // 35: revokd.v1.AuditLine
+	(*BlocksRequest)(nil),               // 36: revokd.v1.BlocksRequest
+	(*BlocksResponse)(nil),              // 37: revokd.v1.BlocksResponse
+	(*BlockEntry)(nil),                  // 38: revokd.v1.BlockEntry
+	(*GossipKeysResponse_NodeKeys)(nil), // 39: revokd.v1.GossipKeysResponse.NodeKeys
+	nil,                                 // 40: revokd.v1.IdentityResponse.DigestsEntry
+	(*durationpb.Duration)(nil),         // 41: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),       // 42: google.protobuf.Timestamp
+	(*StatusResponse)(nil),              // 43: revokd.v1.StatusResponse
+	(*Match)(nil),                       // 44: revokd.v1.Match
+	(*Who)(nil),                         // 45: revokd.v1.Who
+	(RuleKind)(0),                       // 46: revokd.v1.RuleKind
+	(*Rule)(nil),                        // 47: revokd.v1.Rule
 }
 var file_revokd_v1_cluster_proto_depIdxs = []int32{
-	38, // 0: revokd.v1.LookupResponse.quorum_age:type_name -> google.protobuf.Duration
-	38, // 1: revokd.v1.LookupResponse.all_age:type_name -> google.protobuf.Duration
-	6,  // 2: revokd.v1.MembersResponse.members:type_name -> revokd.v1.Member
-	5,  // 3: revokd.v1.MembersResponse.voters:type_name -> revokd.v1.Voters
-	39, // 4: revokd.v1.Member.since:type_name -> google.protobuf.Timestamp
-	38, // 5: revokd.v1.Member.rtt:type_name -> google.protobuf.Duration
-	38, // 6: revokd.v1.Member.clock_offset:type_name -> google.protobuf.Duration
-	38, // 7: revokd.v1.Member.view_age:type_name -> google.protobuf.Duration
-	38, // 8: revokd.v1.Member.audit_age:type_name -> google.protobuf.Duration
-	7,  // 9: revokd.v1.Member.lag:type_name -> revokd.v1.Lag
-	38, // 10: revokd.v1.Lag.p50:type_name -> google.protobuf.Duration
-	38, // 11: revokd.v1.Lag.p99:type_name -> google.protobuf.Duration
-	38, // 12: revokd.v1.Lag.last:type_name -> google.protobuf.Duration
-	38, // 13: revokd.v1.ChangeVotersRequest.timeout:type_name -> google.protobuf.Duration
-	5,  // 14: revokd.v1.ChangeVotersResponse.voters:type_name -> revokd.v1.Voters
-	37, // 15: revokd.v1.GossipKeysResponse.nodes:type_name -> revokd.v1.GossipKeysResponse.NodeKeys
-	38, // 16: revokd.v1.FingerprintKeysRequest.timeout:type_name -> google.protobuf.Duration
-	20, // 17: revokd.v1.FingerprintKeysResponse.keys:type_name -> revokd.v1.FingerprintKey
-	39, // 18: revokd.v1.FingerprintKey.live_until:type_name -> google.protobuf.Timestamp
-	38, // 19: revokd.v1.IdentityResponse.slack:type_name -> google.protobuf.Duration
-	25, // 20: revokd.v1.NodesResponse.nodes:type_name -> revokd.v1.NodeStatus
-	40, // 21: revokd.v1.NodeStatus.status:type_name -> revokd.v1.StatusResponse
-	26, // 22: revokd.v1.NodeStatus.followers:type_name -> revokd.v1.Followers
-	27, // 23: revokd.v1.Followers.list:type_name -> revokd.v1.Follower
-	38, // 24: revokd.v1.Follower.connected:type_name -> google.protobuf.Duration
-	38, // 25: revokd.v1.Follower.view_age:type_name -> google.protobuf.Duration
-	30, // 26: revokd.v1.LoadResponse.samples:type_name -> revokd.v1.LoadSample
-	39, // 27: revokd.v1.LoadSample.until:type_name -> google.protobuf.Timestamp
-	38, // 28: revokd.v1.LoadSample.period:type_name -> google.protobuf.Duration
-	38, // 29: revokd.v1.LoadSample.check_p50:type_name -> google.protobuf.Duration
-	38, // 30: revokd.v1.LoadSample.check_p99:type_name -> google.protobuf.Duration
-	38, // 31: revokd.v1.LoadSample.revocation_p50:type_name -> google.protobuf.Duration
-	38, // 32: revokd.v1.LoadSample.revocation_p99:type_name -> google.protobuf.Duration
-	39, // 33: revokd.v1.AuditRequest.from:type_name -> google.protobuf.Timestamp
-	39, // 34: revokd.v1.AuditRequest.until:type_name -> google.protobuf.Timestamp
-	41, // 35: revokd.v1.AuditRequest.match:type_name -> revokd.v1.Match
-	42, // 36: revokd.v1.AuditRequest.who:type_name -> revokd.v1.Who
-	33, // 37: revokd.v1.AuditResponse.lines:type_name -> revokd.v1.AuditLine
-	39, // 38: revokd.v1.AuditResponse.back:type_name -> google.protobuf.Timestamp
-	25, // 39: revokd.v1.AuditResponse.silent:type_name -> revokd.v1.NodeStatus
-	39, // 40: revokd.v1.AuditLine.time:type_name -> google.protobuf.Timestamp
-	43, // 41: revokd.v1.BlocksRequest.kind:type_name -> revokd.v1.RuleKind
-	36, // 42: revokd.v1.BlocksResponse.entries:type_name -> revokd.v1.BlockEntry
-	25, // 43: revokd.v1.BlocksResponse.silent:type_name -> revokd.v1.NodeStatus
-	44, // 44: revokd.v1.BlockEntry.rule:type_name -> revokd.v1.Rule
-	41, // 45: revokd.v1.BlockEntry.match:type_name -> revokd.v1.Match
-	0,  // 46: revokd.v1.ReplicationService.Exchange:input_type -> revokd.v1.ExchangeMessage
-	1,  // 47: revokd.v1.ReplicationService.Lookup:input_type -> revokd.v1.LookupRequest
-	3,  // 48: revokd.v1.ClusterService.Members:input_type -> revokd.v1.MembersRequest
-	8,  // 49: revokd.v1.ClusterService.Join:input_type -> revokd.v1.JoinRequest
-	10, // 50: revokd.v1.ClusterService.Leave:input_type -> revokd.v1.LeaveRequest
-	12, // 51: revokd.v1.ClusterService.Forget:input_type -> revokd.v1.ForgetRequest
-	14, // 52: revokd.v1.ClusterService.ChangeVoters:input_type -> revokd.v1.ChangeVotersRequest
-	16, // 53: revokd.v1.ClusterService.GossipKeys:input_type -> revokd.v1.GossipKeysRequest
-	18, // 54: revokd.v1.ClusterService.FingerprintKeys:input_type -> revokd.v1.FingerprintKeysRequest
-	21, // 55: revokd.v1.ClusterService.Identity:input_type -> revokd.v1.IdentityRequest
-	23, // 56: revokd.v1.ClusterService.Nodes:input_type -> revokd.v1.NodesRequest
-	28, // 57: revokd.v1.ClusterService.Load:input_type -> revokd.v1.LoadRequest
-	31, // 58: revokd.v1.ClusterService.Audit:input_type -> revokd.v1.AuditRequest
-	34, // 59: revokd.v1.ClusterService.Blocks:input_type -> revokd.v1.BlocksRequest
-	0,  // 60: revokd.v1.ReplicationService.Exchange:output_type -> revokd.v1.ExchangeMessage
-	2,  // 61: revokd.v1.ReplicationService.Lookup:output_type -> revokd.v1.LookupResponse
-	4,  // 62: revokd.v1.ClusterService.Members:output_type -> revokd.v1.MembersResponse
-	9,  // 63: revokd.v1.ClusterService.Join:output_type -> revokd.v1.JoinResponse
-	11, // 64: revokd.v1.ClusterService.Leave:output_type -> revokd.v1.LeaveResponse
-	13, // 65: revokd.v1.ClusterService.Forget:output_type -> revokd.v1.ForgetResponse
-	15, // 66: revokd.v1.ClusterService.ChangeVoters:output_type -> revokd.v1.ChangeVotersResponse
-	17, // 67: revokd.v1.ClusterService.GossipKeys:output_type -> revokd.v1.GossipKeysResponse
-	19, // 68: revokd.v1.ClusterService.FingerprintKeys:output_type -> revokd.v1.FingerprintKeysResponse
-	22, // 69: revokd.v1.ClusterService.Identity:output_type -> revokd.v1.IdentityResponse
-	24, // 70: revokd.v1.ClusterService.Nodes:output_type -> revokd.v1.NodesResponse
-	29, // 71: revokd.v1.ClusterService.Load:output_type -> revokd.v1.LoadResponse
-	32, // 72: revokd.v1.ClusterService.Audit:output_type -> revokd.v1.AuditResponse
-	35, // 73: revokd.v1.ClusterService.Blocks:output_type -> revokd.v1.BlocksResponse
-	60, // [60:74] is the sub-list for method output_type
-	46, // [46:60] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	41, // 0: revokd.v1.LookupResponse.quorum_age:type_name -> google.protobuf.Duration
+	41, // 1: revokd.v1.LookupResponse.all_age:type_name -> google.protobuf.Duration
+	8,  // 2: revokd.v1.MembersResponse.members:type_name -> revokd.v1.Member
+	7,  // 3: revokd.v1.MembersResponse.voters:type_name -> revokd.v1.Voters
+	42, // 4: revokd.v1.Member.since:type_name -> google.protobuf.Timestamp
+	41, // 5: revokd.v1.Member.rtt:type_name -> google.protobuf.Duration
+	41, // 6: revokd.v1.Member.clock_offset:type_name -> google.protobuf.Duration
+	41, // 7: revokd.v1.Member.view_age:type_name -> google.protobuf.Duration
+	41, // 8: revokd.v1.Member.audit_age:type_name -> google.protobuf.Duration
+	9,  // 9: revokd.v1.Member.lag:type_name -> revokd.v1.Lag
+	41, // 10: revokd.v1.Lag.p50:type_name -> google.protobuf.Duration
+	41, // 11: revokd.v1.Lag.p99:type_name -> google.protobuf.Duration
+	41, // 12: revokd.v1.Lag.last:type_name -> google.protobuf.Duration
+	41, // 13: revokd.v1.ChangeVotersRequest.timeout:type_name -> google.protobuf.Duration
+	7,  // 14: revokd.v1.ChangeVotersResponse.voters:type_name -> revokd.v1.Voters
+	39, // 15: revokd.v1.GossipKeysResponse.nodes:type_name -> revokd.v1.GossipKeysResponse.NodeKeys
+	41, // 16: revokd.v1.FingerprintKeysRequest.timeout:type_name -> google.protobuf.Duration
+	22, // 17: revokd.v1.FingerprintKeysResponse.keys:type_name -> revokd.v1.FingerprintKey
+	42, // 18: revokd.v1.FingerprintKey.live_until:type_name -> google.protobuf.Timestamp
+	41, // 19: revokd.v1.IdentityResponse.slack:type_name -> google.protobuf.Duration
+	40, // 20: revokd.v1.IdentityResponse.digests:type_name -> revokd.v1.IdentityResponse.DigestsEntry
+	27, // 21: revokd.v1.NodesResponse.nodes:type_name -> revokd.v1.NodeStatus
+	43, // 22: revokd.v1.NodeStatus.status:type_name -> revokd.v1.StatusResponse
+	28, // 23: revokd.v1.NodeStatus.followers:type_name -> revokd.v1.Followers
+	29, // 24: revokd.v1.Followers.list:type_name -> revokd.v1.Follower
+	41, // 25: revokd.v1.Follower.connected:type_name -> google.protobuf.Duration
+	41, // 26: revokd.v1.Follower.view_age:type_name -> google.protobuf.Duration
+	32, // 27: revokd.v1.LoadResponse.samples:type_name -> revokd.v1.LoadSample
+	42, // 28: revokd.v1.LoadSample.until:type_name -> google.protobuf.Timestamp
+	41, // 29: revokd.v1.LoadSample.period:type_name -> google.protobuf.Duration
+	41, // 30: revokd.v1.LoadSample.check_p50:type_name -> google.protobuf.Duration
+	41, // 31: revokd.v1.LoadSample.check_p99:type_name -> google.protobuf.Duration
+	41, // 32: revokd.v1.LoadSample.revocation_p50:type_name -> google.protobuf.Duration
+	41, // 33: revokd.v1.LoadSample.revocation_p99:type_name -> google.protobuf.Duration
+	42, // 34: revokd.v1.AuditRequest.from:type_name -> google.protobuf.Timestamp
+	42, // 35: revokd.v1.AuditRequest.until:type_name -> google.protobuf.Timestamp
+	44, // 36: revokd.v1.AuditRequest.match:type_name -> revokd.v1.Match
+	45, // 37: revokd.v1.AuditRequest.who:type_name -> revokd.v1.Who
+	35, // 38: revokd.v1.AuditResponse.lines:type_name -> revokd.v1.AuditLine
+	42, // 39: revokd.v1.AuditResponse.back:type_name -> google.protobuf.Timestamp
+	27, // 40: revokd.v1.AuditResponse.silent:type_name -> revokd.v1.NodeStatus
+	42, // 41: revokd.v1.AuditLine.time:type_name -> google.protobuf.Timestamp
+	46, // 42: revokd.v1.BlocksRequest.kind:type_name -> revokd.v1.RuleKind
+	38, // 43: revokd.v1.BlocksResponse.entries:type_name -> revokd.v1.BlockEntry
+	27, // 44: revokd.v1.BlocksResponse.silent:type_name -> revokd.v1.NodeStatus
+	47, // 45: revokd.v1.BlockEntry.rule:type_name -> revokd.v1.Rule
+	44, // 46: revokd.v1.BlockEntry.match:type_name -> revokd.v1.Match
+	2,  // 47: revokd.v1.ReplicationService.Exchange:input_type -> revokd.v1.ExchangeMessage
+	3,  // 48: revokd.v1.ReplicationService.Lookup:input_type -> revokd.v1.LookupRequest
+	0,  // 49: revokd.v1.ReplicationService.Report:input_type -> revokd.v1.ReportRequest
+	5,  // 50: revokd.v1.ClusterService.Members:input_type -> revokd.v1.MembersRequest
+	10, // 51: revokd.v1.ClusterService.Join:input_type -> revokd.v1.JoinRequest
+	12, // 52: revokd.v1.ClusterService.Leave:input_type -> revokd.v1.LeaveRequest
+	14, // 53: revokd.v1.ClusterService.Forget:input_type -> revokd.v1.ForgetRequest
+	16, // 54: revokd.v1.ClusterService.ChangeVoters:input_type -> revokd.v1.ChangeVotersRequest
+	18, // 55: revokd.v1.ClusterService.GossipKeys:input_type -> revokd.v1.GossipKeysRequest
+	20, // 56: revokd.v1.ClusterService.FingerprintKeys:input_type -> revokd.v1.FingerprintKeysRequest
+	23, // 57: revokd.v1.ClusterService.Identity:input_type -> revokd.v1.IdentityRequest
+	25, // 58: revokd.v1.ClusterService.Nodes:input_type -> revokd.v1.NodesRequest
+	30, // 59: revokd.v1.ClusterService.Load:input_type -> revokd.v1.LoadRequest
+	33, // 60: revokd.v1.ClusterService.Audit:input_type -> revokd.v1.AuditRequest
+	36, // 61: revokd.v1.ClusterService.Blocks:input_type -> revokd.v1.BlocksRequest
+	2,  // 62: revokd.v1.ReplicationService.Exchange:output_type -> revokd.v1.ExchangeMessage
+	4,  // 63: revokd.v1.ReplicationService.Lookup:output_type -> revokd.v1.LookupResponse
+	1,  // 64: revokd.v1.ReplicationService.Report:output_type -> revokd.v1.ReportResponse
+	6,  // 65: revokd.v1.ClusterService.Members:output_type -> revokd.v1.MembersResponse
+	11, // 66: revokd.v1.ClusterService.Join:output_type -> revokd.v1.JoinResponse
+	13, // 67: revokd.v1.ClusterService.Leave:output_type -> revokd.v1.LeaveResponse
+	15, // 68: revokd.v1.ClusterService.Forget:output_type -> revokd.v1.ForgetResponse
+	17, // 69: revokd.v1.ClusterService.ChangeVoters:output_type -> revokd.v1.ChangeVotersResponse
+	19, // 70: revokd.v1.ClusterService.GossipKeys:output_type -> revokd.v1.GossipKeysResponse
+	21, // 71: revokd.v1.ClusterService.FingerprintKeys:output_type -> revokd.v1.FingerprintKeysResponse
+	24, // 72: revokd.v1.ClusterService.Identity:output_type -> revokd.v1.IdentityResponse
+	26, // 73: revokd.v1.ClusterService.Nodes:output_type -> revokd.v1.NodesResponse
+	31, // 74: revokd.v1.ClusterService.Load:output_type -> revokd.v1.LoadResponse
+	34, // 75: revokd.v1.ClusterService.Audit:output_type -> revokd.v1.AuditResponse
+	37, // 76: revokd.v1.ClusterService.Blocks:output_type -> revokd.v1.BlocksResponse
+	62, // [62:77] is the sub-list for method output_type
+	47, // [47:62] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_revokd_v1_cluster_proto_init() }
@@ -2961,19 +3100,19 @@ func file_revokd_v1_cluster_proto_init() {
 		return
 	}
 	file_revokd_v1_revokd_proto_init()
-	file_revokd_v1_cluster_proto_msgTypes[0].OneofWrappers = []any{}
-	file_revokd_v1_cluster_proto_msgTypes[6].OneofWrappers = []any{}
-	file_revokd_v1_cluster_proto_msgTypes[14].OneofWrappers = []any{
+	file_revokd_v1_cluster_proto_msgTypes[2].OneofWrappers = []any{}
+	file_revokd_v1_cluster_proto_msgTypes[8].OneofWrappers = []any{}
+	file_revokd_v1_cluster_proto_msgTypes[16].OneofWrappers = []any{
 		(*ChangeVotersRequest_Add)(nil),
 		(*ChangeVotersRequest_Remove)(nil),
 		(*ChangeVotersRequest_AcceptLoss)(nil),
 	}
-	file_revokd_v1_cluster_proto_msgTypes[16].OneofWrappers = []any{
+	file_revokd_v1_cluster_proto_msgTypes[18].OneofWrappers = []any{
 		(*GossipKeysRequest_Install)(nil),
 		(*GossipKeysRequest_Use)(nil),
 		(*GossipKeysRequest_Remove)(nil),
 	}
-	file_revokd_v1_cluster_proto_msgTypes[18].OneofWrappers = []any{
+	file_revokd_v1_cluster_proto_msgTypes[20].OneofWrappers = []any{
 		(*FingerprintKeysRequest_Add)(nil),
 		(*FingerprintKeysRequest_Use)(nil),
 		(*FingerprintKeysRequest_Drop)(nil),
@@ -2984,7 +3123,7 @@ func file_revokd_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_revokd_v1_cluster_proto_rawDesc), len(file_revokd_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   38,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

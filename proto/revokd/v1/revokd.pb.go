@@ -279,6 +279,59 @@ func (Freshness) EnumDescriptor() ([]byte, []int) {
 	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{3}
 }
 
+// LogoutScope says what a logout revokes.
+type LogoutScope int32
+
+const (
+	LogoutScope_LOGOUT_SCOPE_UNSPECIFIED   LogoutScope = 0 // LOGOUT_SCOPE_SESSION
+	LogoutScope_LOGOUT_SCOPE_SESSION       LogoutScope = 1 // the token's session, or the token if it names none
+	LogoutScope_LOGOUT_SCOPE_EVERYWHERE    LogoutScope = 2 // all tokens of the user
+	LogoutScope_LOGOUT_SCOPE_OTHER_DEVICES LogoutScope = 3 // the same, except this session or these tokens
+)
+
+// Enum value maps for LogoutScope.
+var (
+	LogoutScope_name = map[int32]string{
+		0: "LOGOUT_SCOPE_UNSPECIFIED",
+		1: "LOGOUT_SCOPE_SESSION",
+		2: "LOGOUT_SCOPE_EVERYWHERE",
+		3: "LOGOUT_SCOPE_OTHER_DEVICES",
+	}
+	LogoutScope_value = map[string]int32{
+		"LOGOUT_SCOPE_UNSPECIFIED":   0,
+		"LOGOUT_SCOPE_SESSION":       1,
+		"LOGOUT_SCOPE_EVERYWHERE":    2,
+		"LOGOUT_SCOPE_OTHER_DEVICES": 3,
+	}
+)
+
+func (x LogoutScope) Enum() *LogoutScope {
+	p := new(LogoutScope)
+	*p = x
+	return p
+}
+
+func (x LogoutScope) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (LogoutScope) Descriptor() protoreflect.EnumDescriptor {
+	return file_revokd_v1_revokd_proto_enumTypes[4].Descriptor()
+}
+
+func (LogoutScope) Type() protoreflect.EnumType {
+	return &file_revokd_v1_revokd_proto_enumTypes[4]
+}
+
+func (x LogoutScope) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use LogoutScope.Descriptor instead.
+func (LogoutScope) EnumDescriptor() ([]byte, []int) {
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{4}
+}
+
 type Outcome int32
 
 const (
@@ -321,11 +374,11 @@ func (x Outcome) String() string {
 }
 
 func (Outcome) Descriptor() protoreflect.EnumDescriptor {
-	return file_revokd_v1_revokd_proto_enumTypes[4].Descriptor()
+	return file_revokd_v1_revokd_proto_enumTypes[5].Descriptor()
 }
 
 func (Outcome) Type() protoreflect.EnumType {
-	return &file_revokd_v1_revokd_proto_enumTypes[4]
+	return &file_revokd_v1_revokd_proto_enumTypes[5]
 }
 
 func (x Outcome) Number() protoreflect.EnumNumber {
@@ -334,7 +387,7 @@ func (x Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Outcome.Descriptor instead.
 func (Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{4}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{5}
 }
 
 type Durability int32
@@ -370,11 +423,11 @@ func (x Durability) String() string {
 }
 
 func (Durability) Descriptor() protoreflect.EnumDescriptor {
-	return file_revokd_v1_revokd_proto_enumTypes[5].Descriptor()
+	return file_revokd_v1_revokd_proto_enumTypes[6].Descriptor()
 }
 
 func (Durability) Type() protoreflect.EnumType {
-	return &file_revokd_v1_revokd_proto_enumTypes[5]
+	return &file_revokd_v1_revokd_proto_enumTypes[6]
 }
 
 func (x Durability) Number() protoreflect.EnumNumber {
@@ -383,7 +436,7 @@ func (x Durability) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Durability.Descriptor instead.
 func (Durability) EnumDescriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{5}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{6}
 }
 
 // Rotation says what became of a refresh token. Only ROTATED and REPEATED allow new tokens.
@@ -429,11 +482,11 @@ func (x Rotation) String() string {
 }
 
 func (Rotation) Descriptor() protoreflect.EnumDescriptor {
-	return file_revokd_v1_revokd_proto_enumTypes[6].Descriptor()
+	return file_revokd_v1_revokd_proto_enumTypes[7].Descriptor()
 }
 
 func (Rotation) Type() protoreflect.EnumType {
-	return &file_revokd_v1_revokd_proto_enumTypes[6]
+	return &file_revokd_v1_revokd_proto_enumTypes[7]
 }
 
 func (x Rotation) Number() protoreflect.EnumNumber {
@@ -442,7 +495,7 @@ func (x Rotation) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Rotation.Descriptor instead.
 func (Rotation) EnumDescriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{6}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{7}
 }
 
 type Verdict int32
@@ -481,11 +534,11 @@ func (x Verdict) String() string {
 }
 
 func (Verdict) Descriptor() protoreflect.EnumDescriptor {
-	return file_revokd_v1_revokd_proto_enumTypes[7].Descriptor()
+	return file_revokd_v1_revokd_proto_enumTypes[8].Descriptor()
 }
 
 func (Verdict) Type() protoreflect.EnumType {
-	return &file_revokd_v1_revokd_proto_enumTypes[7]
+	return &file_revokd_v1_revokd_proto_enumTypes[8]
 }
 
 func (x Verdict) Number() protoreflect.EnumNumber {
@@ -494,7 +547,7 @@ func (x Verdict) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Verdict.Descriptor instead.
 func (Verdict) EnumDescriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{7}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{8}
 }
 
 type RuleKind int32
@@ -542,11 +595,11 @@ func (x RuleKind) String() string {
 }
 
 func (RuleKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_revokd_v1_revokd_proto_enumTypes[8].Descriptor()
+	return file_revokd_v1_revokd_proto_enumTypes[9].Descriptor()
 }
 
 func (RuleKind) Type() protoreflect.EnumType {
-	return &file_revokd_v1_revokd_proto_enumTypes[8]
+	return &file_revokd_v1_revokd_proto_enumTypes[9]
 }
 
 func (x RuleKind) Number() protoreflect.EnumNumber {
@@ -555,7 +608,7 @@ func (x RuleKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RuleKind.Descriptor instead.
 func (RuleKind) EnumDescriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{8}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{9}
 }
 
 // Match names zero to four claims with their values; a token matches when it has all of them.
@@ -915,6 +968,141 @@ func (*Keep_Session) isKeep_Kept() {}
 
 func (*Keep_Jti) isKeep_Kept() {}
 
+type LogoutRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Target:
+	//
+	//	*LogoutRequest_Token
+	//	*LogoutRequest_Who
+	Target isLogoutRequest_Target `protobuf_oneof:"target"`
+	Scope  LogoutScope            `protobuf:"varint,3,opt,name=scope,proto3,enum=revokd.v1.LogoutScope" json:"scope,omitempty"`
+	// A signed refresh token. It is revoked too, or with LOGOUT_SCOPE_OTHER_DEVICES exempt too.
+	RefreshToken string        `protobuf:"bytes,4,opt,name=refresh_token,json=refreshToken,proto3" json:"refresh_token,omitempty"`
+	Reason       Reason        `protobuf:"varint,5,opt,name=reason,proto3,enum=revokd.v1.Reason" json:"reason,omitempty"` // default, and in place of an unknown one: REASON_LOGOUT
+	Comment      string        `protobuf:"bytes,6,opt,name=comment,proto3" json:"comment,omitempty"`                      // at most 256 bytes; audit log only
+	Options      *WriteOptions `protobuf:"bytes,7,opt,name=options,proto3" json:"options,omitempty"`
+	// The claim in which the caller's framework keeps the user, such as SimpleJWT's USER_ID_CLAIM. It takes the place of
+	// the node's rule for finding the user. LOGOUT_SCOPE_SESSION ignores it.
+	UserClaim     string `protobuf:"bytes,8,opt,name=user_claim,json=userClaim,proto3" json:"user_claim,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LogoutRequest) Reset() {
+	*x = LogoutRequest{}
+	mi := &file_revokd_v1_revokd_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogoutRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogoutRequest) ProtoMessage() {}
+
+func (x *LogoutRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_revokd_v1_revokd_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogoutRequest.ProtoReflect.Descriptor instead.
+func (*LogoutRequest) Descriptor() ([]byte, []int) {
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *LogoutRequest) GetTarget() isLogoutRequest_Target {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+func (x *LogoutRequest) GetToken() string {
+	if x != nil {
+		if x, ok := x.Target.(*LogoutRequest_Token); ok {
+			return x.Token
+		}
+	}
+	return ""
+}
+
+func (x *LogoutRequest) GetWho() *Who {
+	if x != nil {
+		if x, ok := x.Target.(*LogoutRequest_Who); ok {
+			return x.Who
+		}
+	}
+	return nil
+}
+
+func (x *LogoutRequest) GetScope() LogoutScope {
+	if x != nil {
+		return x.Scope
+	}
+	return LogoutScope_LOGOUT_SCOPE_UNSPECIFIED
+}
+
+func (x *LogoutRequest) GetRefreshToken() string {
+	if x != nil {
+		return x.RefreshToken
+	}
+	return ""
+}
+
+func (x *LogoutRequest) GetReason() Reason {
+	if x != nil {
+		return x.Reason
+	}
+	return Reason_REASON_UNSPECIFIED
+}
+
+func (x *LogoutRequest) GetComment() string {
+	if x != nil {
+		return x.Comment
+	}
+	return ""
+}
+
+func (x *LogoutRequest) GetOptions() *WriteOptions {
+	if x != nil {
+		return x.Options
+	}
+	return nil
+}
+
+func (x *LogoutRequest) GetUserClaim() string {
+	if x != nil {
+		return x.UserClaim
+	}
+	return ""
+}
+
+type isLogoutRequest_Target interface {
+	isLogoutRequest_Target()
+}
+
+type LogoutRequest_Token struct {
+	// The signed token of the request that logs out. It may have expired.
+	Token string `protobuf:"bytes,1,opt,name=token,proto3,oneof"`
+}
+
+type LogoutRequest_Who struct {
+	// A user by id, for callers without a token, as in a password reset. Only with LOGOUT_SCOPE_EVERYWHERE.
+	Who *Who `protobuf:"bytes,2,opt,name=who,proto3,oneof"`
+}
+
+func (*LogoutRequest_Token) isLogoutRequest_Target() {}
+
+func (*LogoutRequest_Who) isLogoutRequest_Target() {}
+
 type RevokeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Target:
@@ -944,7 +1132,7 @@ type RevokeRequest struct {
 
 func (x *RevokeRequest) Reset() {
 	*x = RevokeRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[5]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -956,7 +1144,7 @@ func (x *RevokeRequest) String() string {
 func (*RevokeRequest) ProtoMessage() {}
 
 func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[5]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -969,7 +1157,7 @@ func (x *RevokeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeRequest.ProtoReflect.Descriptor instead.
 func (*RevokeRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{5}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RevokeRequest) GetTarget() isRevokeRequest_Target {
@@ -1116,7 +1304,7 @@ type Attachment struct {
 
 func (x *Attachment) Reset() {
 	*x = Attachment{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[6]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1128,7 +1316,7 @@ func (x *Attachment) String() string {
 func (*Attachment) ProtoMessage() {}
 
 func (x *Attachment) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[6]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1141,7 +1329,7 @@ func (x *Attachment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attachment.ProtoReflect.Descriptor instead.
 func (*Attachment) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{6}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Attachment) GetName() []byte {
@@ -1201,7 +1389,7 @@ type WriteOptions struct {
 
 func (x *WriteOptions) Reset() {
 	*x = WriteOptions{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[7]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1213,7 +1401,7 @@ func (x *WriteOptions) String() string {
 func (*WriteOptions) ProtoMessage() {}
 
 func (x *WriteOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[7]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1226,7 +1414,7 @@ func (x *WriteOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteOptions.ProtoReflect.Descriptor instead.
 func (*WriteOptions) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{7}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *WriteOptions) GetAck() AckLevel {
@@ -1274,7 +1462,7 @@ type Confirmation struct {
 
 func (x *Confirmation) Reset() {
 	*x = Confirmation{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[8]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1286,7 +1474,7 @@ func (x *Confirmation) String() string {
 func (*Confirmation) ProtoMessage() {}
 
 func (x *Confirmation) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[8]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1299,7 +1487,7 @@ func (x *Confirmation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Confirmation.ProtoReflect.Descriptor instead.
 func (*Confirmation) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{8}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Confirmation) GetCode() string {
@@ -1359,7 +1547,7 @@ type RevokeResponse struct {
 
 func (x *RevokeResponse) Reset() {
 	*x = RevokeResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[9]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1371,7 +1559,7 @@ func (x *RevokeResponse) String() string {
 func (*RevokeResponse) ProtoMessage() {}
 
 func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[9]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1384,7 +1572,7 @@ func (x *RevokeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeResponse.ProtoReflect.Descriptor instead.
 func (*RevokeResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{9}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RevokeResponse) GetOutcome() Outcome {
@@ -1439,7 +1627,7 @@ type RehearseRequest struct {
 
 func (x *RehearseRequest) Reset() {
 	*x = RehearseRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[10]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1451,7 +1639,7 @@ func (x *RehearseRequest) String() string {
 func (*RehearseRequest) ProtoMessage() {}
 
 func (x *RehearseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[10]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1464,7 +1652,7 @@ func (x *RehearseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RehearseRequest.ProtoReflect.Descriptor instead.
 func (*RehearseRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{10}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RehearseRequest) GetRequest() isRehearseRequest_Request {
@@ -1558,7 +1746,7 @@ type RehearseResponse struct {
 
 func (x *RehearseResponse) Reset() {
 	*x = RehearseResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[11]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1570,7 +1758,7 @@ func (x *RehearseResponse) String() string {
 func (*RehearseResponse) ProtoMessage() {}
 
 func (x *RehearseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[11]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1583,7 +1771,7 @@ func (x *RehearseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RehearseResponse.ProtoReflect.Descriptor instead.
 func (*RehearseResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{11}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RehearseResponse) GetResult() *RevokeResponse {
@@ -1666,7 +1854,7 @@ type Receipt struct {
 
 func (x *Receipt) Reset() {
 	*x = Receipt{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[12]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1678,7 +1866,7 @@ func (x *Receipt) String() string {
 func (*Receipt) ProtoMessage() {}
 
 func (x *Receipt) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[12]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1691,7 +1879,7 @@ func (x *Receipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Receipt.ProtoReflect.Descriptor instead.
 func (*Receipt) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{12}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Receipt) GetDurability() Durability {
@@ -1747,7 +1935,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[13]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1759,7 +1947,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[13]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1772,7 +1960,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{13}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Position) GetOrigin() uint64 {
@@ -1803,7 +1991,7 @@ type BlockRequest struct {
 
 func (x *BlockRequest) Reset() {
 	*x = BlockRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[14]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1815,7 +2003,7 @@ func (x *BlockRequest) String() string {
 func (*BlockRequest) ProtoMessage() {}
 
 func (x *BlockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[14]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1828,7 +2016,7 @@ func (x *BlockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockRequest.ProtoReflect.Descriptor instead.
 func (*BlockRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{14}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *BlockRequest) GetMatch() *Match {
@@ -1887,7 +2075,7 @@ type UnblockRequest struct {
 
 func (x *UnblockRequest) Reset() {
 	*x = UnblockRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[15]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1899,7 +2087,7 @@ func (x *UnblockRequest) String() string {
 func (*UnblockRequest) ProtoMessage() {}
 
 func (x *UnblockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[15]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1912,7 +2100,7 @@ func (x *UnblockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockRequest.ProtoReflect.Descriptor instead.
 func (*UnblockRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{15}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *UnblockRequest) GetMatch() *Match {
@@ -1978,7 +2166,7 @@ type WithdrawRequest struct {
 
 func (x *WithdrawRequest) Reset() {
 	*x = WithdrawRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[16]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1990,7 +2178,7 @@ func (x *WithdrawRequest) String() string {
 func (*WithdrawRequest) ProtoMessage() {}
 
 func (x *WithdrawRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[16]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2003,7 +2191,7 @@ func (x *WithdrawRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WithdrawRequest.ProtoReflect.Descriptor instead.
 func (*WithdrawRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{16}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WithdrawRequest) GetMatch() *Match {
@@ -2092,7 +2280,7 @@ type RevokeBatchRequest struct {
 
 func (x *RevokeBatchRequest) Reset() {
 	*x = RevokeBatchRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[17]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2104,7 +2292,7 @@ func (x *RevokeBatchRequest) String() string {
 func (*RevokeBatchRequest) ProtoMessage() {}
 
 func (x *RevokeBatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[17]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2117,7 +2305,7 @@ func (x *RevokeBatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeBatchRequest.ProtoReflect.Descriptor instead.
 func (*RevokeBatchRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{17}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RevokeBatchRequest) GetItems() []*RevokeRequest {
@@ -2144,7 +2332,7 @@ type RevokeBatchResponse struct {
 
 func (x *RevokeBatchResponse) Reset() {
 	*x = RevokeBatchResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[18]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2156,7 +2344,7 @@ func (x *RevokeBatchResponse) String() string {
 func (*RevokeBatchResponse) ProtoMessage() {}
 
 func (x *RevokeBatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[18]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2169,7 +2357,7 @@ func (x *RevokeBatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeBatchResponse.ProtoReflect.Descriptor instead.
 func (*RevokeBatchResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{18}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RevokeBatchResponse) GetResults() []*RevokeResult {
@@ -2196,7 +2384,7 @@ type RevokeResult struct {
 
 func (x *RevokeResult) Reset() {
 	*x = RevokeResult{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[19]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2208,7 +2396,7 @@ func (x *RevokeResult) String() string {
 func (*RevokeResult) ProtoMessage() {}
 
 func (x *RevokeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[19]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2221,7 +2409,7 @@ func (x *RevokeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeResult.ProtoReflect.Descriptor instead.
 func (*RevokeResult) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{19}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RevokeResult) GetResponse() *RevokeResponse {
@@ -2249,7 +2437,7 @@ type ItemError struct {
 
 func (x *ItemError) Reset() {
 	*x = ItemError{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[20]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2261,7 +2449,7 @@ func (x *ItemError) String() string {
 func (*ItemError) ProtoMessage() {}
 
 func (x *ItemError) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[20]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2274,7 +2462,7 @@ func (x *ItemError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemError.ProtoReflect.Descriptor instead.
 func (*ItemError) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{20}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ItemError) GetCode() string {
@@ -2308,7 +2496,7 @@ type RevokeStreamRequest struct {
 
 func (x *RevokeStreamRequest) Reset() {
 	*x = RevokeStreamRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[21]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2320,7 +2508,7 @@ func (x *RevokeStreamRequest) String() string {
 func (*RevokeStreamRequest) ProtoMessage() {}
 
 func (x *RevokeStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[21]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2333,7 +2521,7 @@ func (x *RevokeStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeStreamRequest.ProtoReflect.Descriptor instead.
 func (*RevokeStreamRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{21}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RevokeStreamRequest) GetItems() []*RevokeRequest {
@@ -2366,7 +2554,7 @@ type RevokeStreamResponse struct {
 
 func (x *RevokeStreamResponse) Reset() {
 	*x = RevokeStreamResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[22]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2378,7 +2566,7 @@ func (x *RevokeStreamResponse) String() string {
 func (*RevokeStreamResponse) ProtoMessage() {}
 
 func (x *RevokeStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[22]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2391,7 +2579,7 @@ func (x *RevokeStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeStreamResponse.ProtoReflect.Descriptor instead.
 func (*RevokeStreamResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{22}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RevokeStreamResponse) GetAcknowledged() int64 {
@@ -2460,7 +2648,7 @@ type CountedNote struct {
 
 func (x *CountedNote) Reset() {
 	*x = CountedNote{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[23]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2472,7 +2660,7 @@ func (x *CountedNote) String() string {
 func (*CountedNote) ProtoMessage() {}
 
 func (x *CountedNote) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[23]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2485,7 +2673,7 @@ func (x *CountedNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountedNote.ProtoReflect.Descriptor instead.
 func (*CountedNote) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{23}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CountedNote) GetNote() *Note {
@@ -2512,7 +2700,7 @@ type IndexedError struct {
 
 func (x *IndexedError) Reset() {
 	*x = IndexedError{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[24]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2524,7 +2712,7 @@ func (x *IndexedError) String() string {
 func (*IndexedError) ProtoMessage() {}
 
 func (x *IndexedError) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[24]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2537,7 +2725,7 @@ func (x *IndexedError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexedError.ProtoReflect.Descriptor instead.
 func (*IndexedError) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{24}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *IndexedError) GetIndex() int64 {
@@ -2573,7 +2761,7 @@ type RotateRequest struct {
 
 func (x *RotateRequest) Reset() {
 	*x = RotateRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[25]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2585,7 +2773,7 @@ func (x *RotateRequest) String() string {
 func (*RotateRequest) ProtoMessage() {}
 
 func (x *RotateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[25]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2598,7 +2786,7 @@ func (x *RotateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateRequest.ProtoReflect.Descriptor instead.
 func (*RotateRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{25}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RotateRequest) GetSubject() isRotateRequest_Subject {
@@ -2683,7 +2871,7 @@ type Next struct {
 
 func (x *Next) Reset() {
 	*x = Next{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[26]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2695,7 +2883,7 @@ func (x *Next) String() string {
 func (*Next) ProtoMessage() {}
 
 func (x *Next) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[26]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2708,7 +2896,7 @@ func (x *Next) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Next.ProtoReflect.Descriptor instead.
 func (*Next) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{26}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Next) GetSid() string {
@@ -2747,7 +2935,7 @@ type RotateResponse struct {
 
 func (x *RotateResponse) Reset() {
 	*x = RotateResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[27]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2759,7 +2947,7 @@ func (x *RotateResponse) String() string {
 func (*RotateResponse) ProtoMessage() {}
 
 func (x *RotateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[27]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2772,7 +2960,7 @@ func (x *RotateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateResponse.ProtoReflect.Descriptor instead.
 func (*RotateResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{27}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RotateResponse) GetOutcome() Rotation {
@@ -2826,7 +3014,7 @@ type RotateBatchRequest struct {
 
 func (x *RotateBatchRequest) Reset() {
 	*x = RotateBatchRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[28]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2838,7 +3026,7 @@ func (x *RotateBatchRequest) String() string {
 func (*RotateBatchRequest) ProtoMessage() {}
 
 func (x *RotateBatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[28]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2851,7 +3039,7 @@ func (x *RotateBatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateBatchRequest.ProtoReflect.Descriptor instead.
 func (*RotateBatchRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{28}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RotateBatchRequest) GetItems() []*RotateRequest {
@@ -2871,7 +3059,7 @@ type RotateBatchResponse struct {
 
 func (x *RotateBatchResponse) Reset() {
 	*x = RotateBatchResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[29]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2883,7 +3071,7 @@ func (x *RotateBatchResponse) String() string {
 func (*RotateBatchResponse) ProtoMessage() {}
 
 func (x *RotateBatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[29]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2896,7 +3084,7 @@ func (x *RotateBatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateBatchResponse.ProtoReflect.Descriptor instead.
 func (*RotateBatchResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{29}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RotateBatchResponse) GetResults() []*RotateResult {
@@ -2923,7 +3111,7 @@ type RotateResult struct {
 
 func (x *RotateResult) Reset() {
 	*x = RotateResult{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[30]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2935,7 +3123,7 @@ func (x *RotateResult) String() string {
 func (*RotateResult) ProtoMessage() {}
 
 func (x *RotateResult) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[30]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2948,7 +3136,7 @@ func (x *RotateResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateResult.ProtoReflect.Descriptor instead.
 func (*RotateResult) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{30}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RotateResult) GetResponse() *RotateResponse {
@@ -2984,7 +3172,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[31]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2996,7 +3184,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[31]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3009,7 +3197,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{31}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CheckRequest) GetSubject() isCheckRequest_Subject {
@@ -3098,7 +3286,7 @@ type CheckBatchRequest struct {
 
 func (x *CheckBatchRequest) Reset() {
 	*x = CheckBatchRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[32]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3110,7 +3298,7 @@ func (x *CheckBatchRequest) String() string {
 func (*CheckBatchRequest) ProtoMessage() {}
 
 func (x *CheckBatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[32]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3123,7 +3311,7 @@ func (x *CheckBatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckBatchRequest.ProtoReflect.Descriptor instead.
 func (*CheckBatchRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{32}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *CheckBatchRequest) GetItems() []*CheckRequest {
@@ -3142,7 +3330,7 @@ type CheckBatchResponse struct {
 
 func (x *CheckBatchResponse) Reset() {
 	*x = CheckBatchResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[33]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3154,7 +3342,7 @@ func (x *CheckBatchResponse) String() string {
 func (*CheckBatchResponse) ProtoMessage() {}
 
 func (x *CheckBatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[33]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3167,7 +3355,7 @@ func (x *CheckBatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckBatchResponse.ProtoReflect.Descriptor instead.
 func (*CheckBatchResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{33}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CheckBatchResponse) GetResults() []*CheckResult {
@@ -3187,7 +3375,7 @@ type CheckResult struct {
 
 func (x *CheckResult) Reset() {
 	*x = CheckResult{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[34]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3199,7 +3387,7 @@ func (x *CheckResult) String() string {
 func (*CheckResult) ProtoMessage() {}
 
 func (x *CheckResult) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[34]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3212,7 +3400,7 @@ func (x *CheckResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResult.ProtoReflect.Descriptor instead.
 func (*CheckResult) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{34}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CheckResult) GetResponse() *CheckResponse {
@@ -3243,7 +3431,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[35]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3255,7 +3443,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[35]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3268,7 +3456,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{35}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CheckResponse) GetVerdict() Verdict {
@@ -3323,7 +3511,7 @@ type Rule struct {
 
 func (x *Rule) Reset() {
 	*x = Rule{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[36]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3335,7 +3523,7 @@ func (x *Rule) String() string {
 func (*Rule) ProtoMessage() {}
 
 func (x *Rule) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[36]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3348,7 +3536,7 @@ func (x *Rule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rule.ProtoReflect.Descriptor instead.
 func (*Rule) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{36}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Rule) GetKind() RuleKind {
@@ -3417,7 +3605,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[37]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3429,7 +3617,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[37]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3442,7 +3630,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{37}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ExplainResponse) GetVerdict() *CheckResponse {
@@ -3467,7 +3655,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[38]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3479,7 +3667,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[38]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3492,7 +3680,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{38}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{39}
 }
 
 type StatusResponse struct {
@@ -3525,13 +3713,14 @@ type StatusResponse struct {
 	// When the node's certificate ends, or the authority's if that is sooner; absent without TLS.
 	CertificateEnds  *timestamppb.Timestamp `protobuf:"bytes,24,opt,name=certificate_ends,json=certificateEnds,proto3" json:"certificate_ends,omitempty"`
 	MemoryLimitBytes int64                  `protobuf:"varint,25,opt,name=memory_limit_bytes,json=memoryLimitBytes,proto3" json:"memory_limit_bytes,omitempty"` // for records: beyond it writes are refused
+	Store            *StoreStatus           `protobuf:"bytes,26,opt,name=store,proto3" json:"store,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[39]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3543,7 +3732,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[39]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3556,7 +3745,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{39}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *StatusResponse) GetNode() string {
@@ -3734,6 +3923,83 @@ func (x *StatusResponse) GetMemoryLimitBytes() int64 {
 	return 0
 }
 
+func (x *StatusResponse) GetStore() *StoreStatus {
+	if x != nil {
+		return x.Store
+	}
+	return nil
+}
+
+// StoreStatus describes the Bloom filter and the eviction of records.
+type StoreStatus struct {
+	state                   protoimpl.MessageState `protogen:"open.v1"`
+	FilterBytes             int64                  `protobuf:"varint,1,opt,name=filter_bytes,json=filterBytes,proto3" json:"filter_bytes,omitempty"`                                          // part of memory_bytes
+	FilterFalsePositiveRate float64                `protobuf:"fixed64,2,opt,name=filter_false_positive_rate,json=filterFalsePositiveRate,proto3" json:"filter_false_positive_rate,omitempty"` // share of lookups for absent keys that pass the filter, sampled now
+	Evicted                 uint64                 `protobuf:"varint,3,opt,name=evicted,proto3" json:"evicted,omitempty"`                                                                     // records that have expired and were freed since the node started
+	// No record is evicted before this time. The sweep that frees it follows within 10 s. Absent without records.
+	NextEviction  *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=next_eviction,json=nextEviction,proto3" json:"next_eviction,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoreStatus) Reset() {
+	*x = StoreStatus{}
+	mi := &file_revokd_v1_revokd_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoreStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoreStatus) ProtoMessage() {}
+
+func (x *StoreStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_revokd_v1_revokd_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoreStatus.ProtoReflect.Descriptor instead.
+func (*StoreStatus) Descriptor() ([]byte, []int) {
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *StoreStatus) GetFilterBytes() int64 {
+	if x != nil {
+		return x.FilterBytes
+	}
+	return 0
+}
+
+func (x *StoreStatus) GetFilterFalsePositiveRate() float64 {
+	if x != nil {
+		return x.FilterFalsePositiveRate
+	}
+	return 0
+}
+
+func (x *StoreStatus) GetEvicted() uint64 {
+	if x != nil {
+		return x.Evicted
+	}
+	return 0
+}
+
+func (x *StoreStatus) GetNextEviction() *timestamppb.Timestamp {
+	if x != nil {
+		return x.NextEviction
+	}
+	return nil
+}
+
 type ReplicationStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Voters        []string               `protobuf:"bytes,1,rep,name=voters,proto3" json:"voters,omitempty"`
@@ -3752,7 +4018,7 @@ type ReplicationStatus struct {
 
 func (x *ReplicationStatus) Reset() {
 	*x = ReplicationStatus{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[40]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3764,7 +4030,7 @@ func (x *ReplicationStatus) String() string {
 func (*ReplicationStatus) ProtoMessage() {}
 
 func (x *ReplicationStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[40]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3777,7 +4043,7 @@ func (x *ReplicationStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicationStatus.ProtoReflect.Descriptor instead.
 func (*ReplicationStatus) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{40}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ReplicationStatus) GetVoters() []string {
@@ -3863,7 +4129,7 @@ type JournalStatus struct {
 
 func (x *JournalStatus) Reset() {
 	*x = JournalStatus{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[41]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3875,7 +4141,7 @@ func (x *JournalStatus) String() string {
 func (*JournalStatus) ProtoMessage() {}
 
 func (x *JournalStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[41]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3888,7 +4154,7 @@ func (x *JournalStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JournalStatus.ProtoReflect.Descriptor instead.
 func (*JournalStatus) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{41}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *JournalStatus) GetDir() string {
@@ -3940,7 +4206,7 @@ type MintTokenRequest struct {
 
 func (x *MintTokenRequest) Reset() {
 	*x = MintTokenRequest{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[42]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3952,7 +4218,7 @@ func (x *MintTokenRequest) String() string {
 func (*MintTokenRequest) ProtoMessage() {}
 
 func (x *MintTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[42]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3965,7 +4231,7 @@ func (x *MintTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MintTokenRequest.ProtoReflect.Descriptor instead.
 func (*MintTokenRequest) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{42}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *MintTokenRequest) GetSub() string {
@@ -4019,7 +4285,7 @@ type MintTokenResponse struct {
 
 func (x *MintTokenResponse) Reset() {
 	*x = MintTokenResponse{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[43]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4031,7 +4297,7 @@ func (x *MintTokenResponse) String() string {
 func (*MintTokenResponse) ProtoMessage() {}
 
 func (x *MintTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[43]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4044,7 +4310,7 @@ func (x *MintTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MintTokenResponse.ProtoReflect.Descriptor instead.
 func (*MintTokenResponse) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{43}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *MintTokenResponse) GetToken() string {
@@ -4067,7 +4333,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[44]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4079,7 +4345,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[44]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4092,7 +4358,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{44}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ErrorDetail) GetKind() string {
@@ -4144,7 +4410,7 @@ type ExplainResponse_Step struct {
 
 func (x *ExplainResponse_Step) Reset() {
 	*x = ExplainResponse_Step{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[48]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4156,7 +4422,7 @@ func (x *ExplainResponse_Step) String() string {
 func (*ExplainResponse_Step) ProtoMessage() {}
 
 func (x *ExplainResponse_Step) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[48]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4169,7 +4435,7 @@ func (x *ExplainResponse_Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse_Step.ProtoReflect.Descriptor instead.
 func (*ExplainResponse_Step) Descriptor() ([]byte, []int) {
-	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{37, 0}
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{38, 0}
 }
 
 func (x *ExplainResponse_Step) GetClaims() []string {
@@ -4264,7 +4530,18 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x05token\x18\x01 \x01(\tH\x00R\x05token\x12\x1a\n" +
 	"\asession\x18\x02 \x01(\tH\x00R\asession\x12\x12\n" +
 	"\x03jti\x18\x03 \x01(\tH\x00R\x03jtiB\x06\n" +
-	"\x04kept\"\xc6\x04\n" +
+	"\x04kept\"\xbf\x02\n" +
+	"\rLogoutRequest\x12\x16\n" +
+	"\x05token\x18\x01 \x01(\tH\x00R\x05token\x12\"\n" +
+	"\x03who\x18\x02 \x01(\v2\x0e.revokd.v1.WhoH\x00R\x03who\x12,\n" +
+	"\x05scope\x18\x03 \x01(\x0e2\x16.revokd.v1.LogoutScopeR\x05scope\x12#\n" +
+	"\rrefresh_token\x18\x04 \x01(\tR\frefreshToken\x12)\n" +
+	"\x06reason\x18\x05 \x01(\x0e2\x11.revokd.v1.ReasonR\x06reason\x12\x18\n" +
+	"\acomment\x18\x06 \x01(\tR\acomment\x121\n" +
+	"\aoptions\x18\a \x01(\v2\x17.revokd.v1.WriteOptionsR\aoptions\x12\x1d\n" +
+	"\n" +
+	"user_claim\x18\b \x01(\tR\tuserClaimB\b\n" +
+	"\x06target\"\xc6\x04\n" +
 	"\rRevokeRequest\x12\x16\n" +
 	"\x05token\x18\x01 \x01(\tH\x00R\x05token\x12(\n" +
 	"\x05match\x18\x02 \x01(\v2\x10.revokd.v1.MatchH\x00R\x05match\x12\"\n" +
@@ -4468,7 +4745,7 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x0ecompared_claim\x18\x06 \x01(\tR\rcomparedClaim\x12\x14\n" +
 	"\x05actor\x18\a \x01(\x05R\x05actor\x12&\n" +
 	"\x04held\x18\b \x01(\v2\x12.revokd.v1.ReceiptR\x04held\"\x0f\n" +
-	"\rStatusRequest\"\xca\a\n" +
+	"\rStatusRequest\"\xf8\a\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x14\n" +
@@ -4499,7 +4776,13 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x05epoch\x18\x16 \x01(\tR\x05epoch\x12%\n" +
 	"\x05notes\x18\x17 \x03(\v2\x0f.revokd.v1.NoteR\x05notes\x12E\n" +
 	"\x10certificate_ends\x18\x18 \x01(\v2\x1a.google.protobuf.TimestampR\x0fcertificateEnds\x12,\n" +
-	"\x12memory_limit_bytes\x18\x19 \x01(\x03R\x10memoryLimitBytes\"\xd2\x02\n" +
+	"\x12memory_limit_bytes\x18\x19 \x01(\x03R\x10memoryLimitBytes\x12,\n" +
+	"\x05store\x18\x1a \x01(\v2\x16.revokd.v1.StoreStatusR\x05store\"\xc8\x01\n" +
+	"\vStoreStatus\x12!\n" +
+	"\ffilter_bytes\x18\x01 \x01(\x03R\vfilterBytes\x12;\n" +
+	"\x1afilter_false_positive_rate\x18\x02 \x01(\x01R\x17filterFalsePositiveRate\x12\x18\n" +
+	"\aevicted\x18\x03 \x01(\x04R\aevicted\x12?\n" +
+	"\rnext_eviction\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\fnextEviction\"\xd2\x02\n" +
 	"\x11ReplicationStatus\x12\x16\n" +
 	"\x06voters\x18\x01 \x03(\tR\x06voters\x12#\n" +
 	"\rvoters_number\x18\x02 \x01(\x04R\fvotersNumber\x12\x14\n" +
@@ -4565,7 +4848,12 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\rFRESHNESS_ANY\x10\x01\x12\x14\n" +
 	"\x10FRESHNESS_QUORUM\x10\x02\x12\x11\n" +
 	"\rFRESHNESS_ALL\x10\x03\x12\x11\n" +
-	"\rFRESHNESS_NOW\x10\x04*\x97\x01\n" +
+	"\rFRESHNESS_NOW\x10\x04*\x82\x01\n" +
+	"\vLogoutScope\x12\x1c\n" +
+	"\x18LOGOUT_SCOPE_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14LOGOUT_SCOPE_SESSION\x10\x01\x12\x1b\n" +
+	"\x17LOGOUT_SCOPE_EVERYWHERE\x10\x02\x12\x1e\n" +
+	"\x1aLOGOUT_SCOPE_OTHER_DEVICES\x10\x03*\x97\x01\n" +
 	"\aOutcome\x12\x17\n" +
 	"\x13OUTCOME_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fOUTCOME_REVOKED\x10\x01\x12\x13\n" +
@@ -4597,8 +4885,9 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x0fRULE_KIND_BELOW\x10\x03\x12\x13\n" +
 	"\x0fRULE_KIND_BLOCK\x10\x04\x12\x15\n" +
 	"\x11RULE_KIND_UNBLOCK\x10\x05\x12\x12\n" +
-	"\x0eRULE_KIND_KEEP\x10\x062\xa7\a\n" +
+	"\x0eRULE_KIND_KEEP\x10\x062\xe6\a\n" +
 	"\x11RevocationService\x12=\n" +
+	"\x06Logout\x12\x18.revokd.v1.LogoutRequest\x1a\x19.revokd.v1.RevokeResponse\x12=\n" +
 	"\x06Revoke\x12\x18.revokd.v1.RevokeRequest\x1a\x19.revokd.v1.RevokeResponse\x12L\n" +
 	"\vRevokeBatch\x12\x1d.revokd.v1.RevokeBatchRequest\x1a\x1e.revokd.v1.RevokeBatchResponse\x12S\n" +
 	"\fRevokeStream\x12\x1e.revokd.v1.RevokeStreamRequest\x1a\x1f.revokd.v1.RevokeStreamResponse(\x010\x01\x12;\n" +
@@ -4629,209 +4918,220 @@ func file_revokd_v1_revokd_proto_rawDescGZIP() []byte {
 	return file_revokd_v1_revokd_proto_rawDescData
 }
 
-var file_revokd_v1_revokd_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_revokd_v1_revokd_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
+var file_revokd_v1_revokd_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
+var file_revokd_v1_revokd_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
 var file_revokd_v1_revokd_proto_goTypes = []any{
 	(Scope)(0),                    // 0: revokd.v1.Scope
 	(Reason)(0),                   // 1: revokd.v1.Reason
 	(AckLevel)(0),                 // 2: revokd.v1.AckLevel
 	(Freshness)(0),                // 3: revokd.v1.Freshness
-	(Outcome)(0),                  // 4: revokd.v1.Outcome
-	(Durability)(0),               // 5: revokd.v1.Durability
-	(Rotation)(0),                 // 6: revokd.v1.Rotation
-	(Verdict)(0),                  // 7: revokd.v1.Verdict
-	(RuleKind)(0),                 // 8: revokd.v1.RuleKind
-	(*Match)(nil),                 // 9: revokd.v1.Match
-	(*Who)(nil),                   // 10: revokd.v1.Who
-	(*Note)(nil),                  // 11: revokd.v1.Note
-	(*Below)(nil),                 // 12: revokd.v1.Below
-	(*Keep)(nil),                  // 13: revokd.v1.Keep
-	(*RevokeRequest)(nil),         // 14: revokd.v1.RevokeRequest
-	(*Attachment)(nil),            // 15: revokd.v1.Attachment
-	(*WriteOptions)(nil),          // 16: revokd.v1.WriteOptions
-	(*Confirmation)(nil),          // 17: revokd.v1.Confirmation
-	(*RevokeResponse)(nil),        // 18: revokd.v1.RevokeResponse
-	(*RehearseRequest)(nil),       // 19: revokd.v1.RehearseRequest
-	(*RehearseResponse)(nil),      // 20: revokd.v1.RehearseResponse
-	(*Receipt)(nil),               // 21: revokd.v1.Receipt
-	(*Position)(nil),              // 22: revokd.v1.Position
-	(*BlockRequest)(nil),          // 23: revokd.v1.BlockRequest
-	(*UnblockRequest)(nil),        // 24: revokd.v1.UnblockRequest
-	(*WithdrawRequest)(nil),       // 25: revokd.v1.WithdrawRequest
-	(*RevokeBatchRequest)(nil),    // 26: revokd.v1.RevokeBatchRequest
-	(*RevokeBatchResponse)(nil),   // 27: revokd.v1.RevokeBatchResponse
-	(*RevokeResult)(nil),          // 28: revokd.v1.RevokeResult
-	(*ItemError)(nil),             // 29: revokd.v1.ItemError
-	(*RevokeStreamRequest)(nil),   // 30: revokd.v1.RevokeStreamRequest
-	(*RevokeStreamResponse)(nil),  // 31: revokd.v1.RevokeStreamResponse
-	(*CountedNote)(nil),           // 32: revokd.v1.CountedNote
-	(*IndexedError)(nil),          // 33: revokd.v1.IndexedError
-	(*RotateRequest)(nil),         // 34: revokd.v1.RotateRequest
-	(*Next)(nil),                  // 35: revokd.v1.Next
-	(*RotateResponse)(nil),        // 36: revokd.v1.RotateResponse
-	(*RotateBatchRequest)(nil),    // 37: revokd.v1.RotateBatchRequest
-	(*RotateBatchResponse)(nil),   // 38: revokd.v1.RotateBatchResponse
-	(*RotateResult)(nil),          // 39: revokd.v1.RotateResult
-	(*CheckRequest)(nil),          // 40: revokd.v1.CheckRequest
-	(*CheckBatchRequest)(nil),     // 41: revokd.v1.CheckBatchRequest
-	(*CheckBatchResponse)(nil),    // 42: revokd.v1.CheckBatchResponse
-	(*CheckResult)(nil),           // 43: revokd.v1.CheckResult
-	(*CheckResponse)(nil),         // 44: revokd.v1.CheckResponse
-	(*Rule)(nil),                  // 45: revokd.v1.Rule
-	(*ExplainResponse)(nil),       // 46: revokd.v1.ExplainResponse
-	(*StatusRequest)(nil),         // 47: revokd.v1.StatusRequest
-	(*StatusResponse)(nil),        // 48: revokd.v1.StatusResponse
-	(*ReplicationStatus)(nil),     // 49: revokd.v1.ReplicationStatus
-	(*JournalStatus)(nil),         // 50: revokd.v1.JournalStatus
-	(*MintTokenRequest)(nil),      // 51: revokd.v1.MintTokenRequest
-	(*MintTokenResponse)(nil),     // 52: revokd.v1.MintTokenResponse
-	(*ErrorDetail)(nil),           // 53: revokd.v1.ErrorDetail
-	nil,                           // 54: revokd.v1.Match.ClaimsEntry
-	nil,                           // 55: revokd.v1.Match.IntegersEntry
-	nil,                           // 56: revokd.v1.Match.BooleansEntry
-	(*ExplainResponse_Step)(nil),  // 57: revokd.v1.ExplainResponse.Step
-	(*timestamppb.Timestamp)(nil), // 58: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 59: google.protobuf.Duration
-	(*structpb.Struct)(nil),       // 60: google.protobuf.Struct
+	(LogoutScope)(0),              // 4: revokd.v1.LogoutScope
+	(Outcome)(0),                  // 5: revokd.v1.Outcome
+	(Durability)(0),               // 6: revokd.v1.Durability
+	(Rotation)(0),                 // 7: revokd.v1.Rotation
+	(Verdict)(0),                  // 8: revokd.v1.Verdict
+	(RuleKind)(0),                 // 9: revokd.v1.RuleKind
+	(*Match)(nil),                 // 10: revokd.v1.Match
+	(*Who)(nil),                   // 11: revokd.v1.Who
+	(*Note)(nil),                  // 12: revokd.v1.Note
+	(*Below)(nil),                 // 13: revokd.v1.Below
+	(*Keep)(nil),                  // 14: revokd.v1.Keep
+	(*LogoutRequest)(nil),         // 15: revokd.v1.LogoutRequest
+	(*RevokeRequest)(nil),         // 16: revokd.v1.RevokeRequest
+	(*Attachment)(nil),            // 17: revokd.v1.Attachment
+	(*WriteOptions)(nil),          // 18: revokd.v1.WriteOptions
+	(*Confirmation)(nil),          // 19: revokd.v1.Confirmation
+	(*RevokeResponse)(nil),        // 20: revokd.v1.RevokeResponse
+	(*RehearseRequest)(nil),       // 21: revokd.v1.RehearseRequest
+	(*RehearseResponse)(nil),      // 22: revokd.v1.RehearseResponse
+	(*Receipt)(nil),               // 23: revokd.v1.Receipt
+	(*Position)(nil),              // 24: revokd.v1.Position
+	(*BlockRequest)(nil),          // 25: revokd.v1.BlockRequest
+	(*UnblockRequest)(nil),        // 26: revokd.v1.UnblockRequest
+	(*WithdrawRequest)(nil),       // 27: revokd.v1.WithdrawRequest
+	(*RevokeBatchRequest)(nil),    // 28: revokd.v1.RevokeBatchRequest
+	(*RevokeBatchResponse)(nil),   // 29: revokd.v1.RevokeBatchResponse
+	(*RevokeResult)(nil),          // 30: revokd.v1.RevokeResult
+	(*ItemError)(nil),             // 31: revokd.v1.ItemError
+	(*RevokeStreamRequest)(nil),   // 32: revokd.v1.RevokeStreamRequest
+	(*RevokeStreamResponse)(nil),  // 33: revokd.v1.RevokeStreamResponse
+	(*CountedNote)(nil),           // 34: revokd.v1.CountedNote
+	(*IndexedError)(nil),          // 35: revokd.v1.IndexedError
+	(*RotateRequest)(nil),         // 36: revokd.v1.RotateRequest
+	(*Next)(nil),                  // 37: revokd.v1.Next
+	(*RotateResponse)(nil),        // 38: revokd.v1.RotateResponse
+	(*RotateBatchRequest)(nil),    // 39: revokd.v1.RotateBatchRequest
+	(*RotateBatchResponse)(nil),   // 40: revokd.v1.RotateBatchResponse
+	(*RotateResult)(nil),          // 41: revokd.v1.RotateResult
+	(*CheckRequest)(nil),          // 42: revokd.v1.CheckRequest
+	(*CheckBatchRequest)(nil),     // 43: revokd.v1.CheckBatchRequest
+	(*CheckBatchResponse)(nil),    // 44: revokd.v1.CheckBatchResponse
+	(*CheckResult)(nil),           // 45: revokd.v1.CheckResult
+	(*CheckResponse)(nil),         // 46: revokd.v1.CheckResponse
+	(*Rule)(nil),                  // 47: revokd.v1.Rule
+	(*ExplainResponse)(nil),       // 48: revokd.v1.ExplainResponse
+	(*StatusRequest)(nil),         // 49: revokd.v1.StatusRequest
+	(*StatusResponse)(nil),        // 50: revokd.v1.StatusResponse
+	(*StoreStatus)(nil),           // 51: revokd.v1.StoreStatus
+	(*ReplicationStatus)(nil),     // 52: revokd.v1.ReplicationStatus
+	(*JournalStatus)(nil),         // 53: revokd.v1.JournalStatus
+	(*MintTokenRequest)(nil),      // 54: revokd.v1.MintTokenRequest
+	(*MintTokenResponse)(nil),     // 55: revokd.v1.MintTokenResponse
+	(*ErrorDetail)(nil),           // 56: revokd.v1.ErrorDetail
+	nil,                           // 57: revokd.v1.Match.ClaimsEntry
+	nil,                           // 58: revokd.v1.Match.IntegersEntry
+	nil,                           // 59: revokd.v1.Match.BooleansEntry
+	(*ExplainResponse_Step)(nil),  // 60: revokd.v1.ExplainResponse.Step
+	(*timestamppb.Timestamp)(nil), // 61: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 62: google.protobuf.Duration
+	(*structpb.Struct)(nil),       // 63: google.protobuf.Struct
 }
 var file_revokd_v1_revokd_proto_depIdxs = []int32{
-	54,  // 0: revokd.v1.Match.claims:type_name -> revokd.v1.Match.ClaimsEntry
-	55,  // 1: revokd.v1.Match.integers:type_name -> revokd.v1.Match.IntegersEntry
-	56,  // 2: revokd.v1.Match.booleans:type_name -> revokd.v1.Match.BooleansEntry
-	9,   // 3: revokd.v1.Who.match:type_name -> revokd.v1.Match
-	9,   // 4: revokd.v1.RevokeRequest.match:type_name -> revokd.v1.Match
-	10,  // 5: revokd.v1.RevokeRequest.who:type_name -> revokd.v1.Who
-	0,   // 6: revokd.v1.RevokeRequest.scope:type_name -> revokd.v1.Scope
-	12,  // 7: revokd.v1.RevokeRequest.below:type_name -> revokd.v1.Below
-	58,  // 8: revokd.v1.RevokeRequest.issued_before:type_name -> google.protobuf.Timestamp
-	58,  // 9: revokd.v1.RevokeRequest.expires_at:type_name -> google.protobuf.Timestamp
-	13,  // 10: revokd.v1.RevokeRequest.keep:type_name -> revokd.v1.Keep
-	1,   // 11: revokd.v1.RevokeRequest.reason:type_name -> revokd.v1.Reason
-	16,  // 12: revokd.v1.RevokeRequest.options:type_name -> revokd.v1.WriteOptions
-	13,  // 13: revokd.v1.RevokeRequest.keeps:type_name -> revokd.v1.Keep
-	15,  // 14: revokd.v1.RevokeRequest.attachment:type_name -> revokd.v1.Attachment
-	58,  // 15: revokd.v1.Attachment.until:type_name -> google.protobuf.Timestamp
-	2,   // 16: revokd.v1.WriteOptions.ack:type_name -> revokd.v1.AckLevel
-	59,  // 17: revokd.v1.WriteOptions.ack_timeout:type_name -> google.protobuf.Duration
-	58,  // 18: revokd.v1.Confirmation.expires_at:type_name -> google.protobuf.Timestamp
-	4,   // 19: revokd.v1.RevokeResponse.outcome:type_name -> revokd.v1.Outcome
-	45,  // 20: revokd.v1.RevokeResponse.rule:type_name -> revokd.v1.Rule
-	58,  // 21: revokd.v1.RevokeResponse.usable_after:type_name -> google.protobuf.Timestamp
-	21,  // 22: revokd.v1.RevokeResponse.receipt:type_name -> revokd.v1.Receipt
-	11,  // 23: revokd.v1.RevokeResponse.notes:type_name -> revokd.v1.Note
-	14,  // 24: revokd.v1.RehearseRequest.revoke:type_name -> revokd.v1.RevokeRequest
-	23,  // 25: revokd.v1.RehearseRequest.block:type_name -> revokd.v1.BlockRequest
-	24,  // 26: revokd.v1.RehearseRequest.unblock:type_name -> revokd.v1.UnblockRequest
-	25,  // 27: revokd.v1.RehearseRequest.withdraw:type_name -> revokd.v1.WithdrawRequest
-	18,  // 28: revokd.v1.RehearseResponse.result:type_name -> revokd.v1.RevokeResponse
-	58,  // 29: revokd.v1.RehearseResponse.checks_since:type_name -> google.protobuf.Timestamp
-	5,   // 30: revokd.v1.Receipt.durability:type_name -> revokd.v1.Durability
-	2,   // 31: revokd.v1.Receipt.ack:type_name -> revokd.v1.AckLevel
-	22,  // 32: revokd.v1.Receipt.positions:type_name -> revokd.v1.Position
-	9,   // 33: revokd.v1.BlockRequest.match:type_name -> revokd.v1.Match
-	58,  // 34: revokd.v1.BlockRequest.expires_at:type_name -> google.protobuf.Timestamp
-	1,   // 35: revokd.v1.BlockRequest.reason:type_name -> revokd.v1.Reason
-	16,  // 36: revokd.v1.BlockRequest.options:type_name -> revokd.v1.WriteOptions
-	10,  // 37: revokd.v1.BlockRequest.who:type_name -> revokd.v1.Who
-	9,   // 38: revokd.v1.UnblockRequest.match:type_name -> revokd.v1.Match
-	1,   // 39: revokd.v1.UnblockRequest.reason:type_name -> revokd.v1.Reason
-	16,  // 40: revokd.v1.UnblockRequest.options:type_name -> revokd.v1.WriteOptions
-	10,  // 41: revokd.v1.UnblockRequest.who:type_name -> revokd.v1.Who
-	9,   // 42: revokd.v1.WithdrawRequest.match:type_name -> revokd.v1.Match
-	10,  // 43: revokd.v1.WithdrawRequest.who:type_name -> revokd.v1.Who
-	12,  // 44: revokd.v1.WithdrawRequest.below:type_name -> revokd.v1.Below
-	16,  // 45: revokd.v1.WithdrawRequest.options:type_name -> revokd.v1.WriteOptions
-	14,  // 46: revokd.v1.RevokeBatchRequest.items:type_name -> revokd.v1.RevokeRequest
-	16,  // 47: revokd.v1.RevokeBatchRequest.options:type_name -> revokd.v1.WriteOptions
-	28,  // 48: revokd.v1.RevokeBatchResponse.results:type_name -> revokd.v1.RevokeResult
-	21,  // 49: revokd.v1.RevokeBatchResponse.receipt:type_name -> revokd.v1.Receipt
-	18,  // 50: revokd.v1.RevokeResult.response:type_name -> revokd.v1.RevokeResponse
-	29,  // 51: revokd.v1.RevokeResult.error:type_name -> revokd.v1.ItemError
-	53,  // 52: revokd.v1.ItemError.detail:type_name -> revokd.v1.ErrorDetail
-	14,  // 53: revokd.v1.RevokeStreamRequest.items:type_name -> revokd.v1.RevokeRequest
-	16,  // 54: revokd.v1.RevokeStreamRequest.options:type_name -> revokd.v1.WriteOptions
-	33,  // 55: revokd.v1.RevokeStreamResponse.errors:type_name -> revokd.v1.IndexedError
-	21,  // 56: revokd.v1.RevokeStreamResponse.receipt:type_name -> revokd.v1.Receipt
-	32,  // 57: revokd.v1.RevokeStreamResponse.notes:type_name -> revokd.v1.CountedNote
-	11,  // 58: revokd.v1.CountedNote.note:type_name -> revokd.v1.Note
-	29,  // 59: revokd.v1.IndexedError.error:type_name -> revokd.v1.ItemError
-	60,  // 60: revokd.v1.RotateRequest.claims:type_name -> google.protobuf.Struct
-	59,  // 61: revokd.v1.RotateRequest.grace:type_name -> google.protobuf.Duration
-	6,   // 62: revokd.v1.RotateResponse.outcome:type_name -> revokd.v1.Rotation
-	35,  // 63: revokd.v1.RotateResponse.next:type_name -> revokd.v1.Next
-	45,  // 64: revokd.v1.RotateResponse.rule:type_name -> revokd.v1.Rule
-	21,  // 65: revokd.v1.RotateResponse.receipt:type_name -> revokd.v1.Receipt
-	34,  // 66: revokd.v1.RotateBatchRequest.items:type_name -> revokd.v1.RotateRequest
-	39,  // 67: revokd.v1.RotateBatchResponse.results:type_name -> revokd.v1.RotateResult
-	21,  // 68: revokd.v1.RotateBatchResponse.receipt:type_name -> revokd.v1.Receipt
-	36,  // 69: revokd.v1.RotateResult.response:type_name -> revokd.v1.RotateResponse
-	29,  // 70: revokd.v1.RotateResult.error:type_name -> revokd.v1.ItemError
-	60,  // 71: revokd.v1.CheckRequest.claims:type_name -> google.protobuf.Struct
-	3,   // 72: revokd.v1.CheckRequest.freshness:type_name -> revokd.v1.Freshness
-	59,  // 73: revokd.v1.CheckRequest.max_staleness:type_name -> google.protobuf.Duration
-	40,  // 74: revokd.v1.CheckBatchRequest.items:type_name -> revokd.v1.CheckRequest
-	43,  // 75: revokd.v1.CheckBatchResponse.results:type_name -> revokd.v1.CheckResult
-	44,  // 76: revokd.v1.CheckResult.response:type_name -> revokd.v1.CheckResponse
-	29,  // 77: revokd.v1.CheckResult.error:type_name -> revokd.v1.ItemError
-	7,   // 78: revokd.v1.CheckResponse.verdict:type_name -> revokd.v1.Verdict
-	45,  // 79: revokd.v1.CheckResponse.rule:type_name -> revokd.v1.Rule
-	59,  // 80: revokd.v1.CheckResponse.age:type_name -> google.protobuf.Duration
-	8,   // 81: revokd.v1.Rule.kind:type_name -> revokd.v1.RuleKind
-	58,  // 82: revokd.v1.Rule.issued_before:type_name -> google.protobuf.Timestamp
-	58,  // 83: revokd.v1.Rule.since:type_name -> google.protobuf.Timestamp
-	58,  // 84: revokd.v1.Rule.expires_at:type_name -> google.protobuf.Timestamp
-	1,   // 85: revokd.v1.Rule.reason:type_name -> revokd.v1.Reason
-	44,  // 86: revokd.v1.ExplainResponse.verdict:type_name -> revokd.v1.CheckResponse
-	57,  // 87: revokd.v1.ExplainResponse.steps:type_name -> revokd.v1.ExplainResponse.Step
-	5,   // 88: revokd.v1.StatusResponse.durability:type_name -> revokd.v1.Durability
-	58,  // 89: revokd.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
-	58,  // 90: revokd.v1.StatusResponse.guarded:type_name -> google.protobuf.Timestamp
-	59,  // 91: revokd.v1.StatusResponse.uptime:type_name -> google.protobuf.Duration
-	50,  // 92: revokd.v1.StatusResponse.journal:type_name -> revokd.v1.JournalStatus
-	49,  // 93: revokd.v1.StatusResponse.replication:type_name -> revokd.v1.ReplicationStatus
-	11,  // 94: revokd.v1.StatusResponse.notes:type_name -> revokd.v1.Note
-	58,  // 95: revokd.v1.StatusResponse.certificate_ends:type_name -> google.protobuf.Timestamp
-	59,  // 96: revokd.v1.ReplicationStatus.quorum_age:type_name -> google.protobuf.Duration
-	59,  // 97: revokd.v1.ReplicationStatus.all_age:type_name -> google.protobuf.Duration
-	59,  // 98: revokd.v1.MintTokenRequest.ttl:type_name -> google.protobuf.Duration
-	58,  // 99: revokd.v1.MintTokenRequest.iat:type_name -> google.protobuf.Timestamp
-	60,  // 100: revokd.v1.MintTokenRequest.claims:type_name -> google.protobuf.Struct
-	8,   // 101: revokd.v1.ExplainResponse.Step.kind:type_name -> revokd.v1.RuleKind
-	45,  // 102: revokd.v1.ExplainResponse.Step.found:type_name -> revokd.v1.Rule
-	21,  // 103: revokd.v1.ExplainResponse.Step.held:type_name -> revokd.v1.Receipt
-	14,  // 104: revokd.v1.RevocationService.Revoke:input_type -> revokd.v1.RevokeRequest
-	26,  // 105: revokd.v1.RevocationService.RevokeBatch:input_type -> revokd.v1.RevokeBatchRequest
-	30,  // 106: revokd.v1.RevocationService.RevokeStream:input_type -> revokd.v1.RevokeStreamRequest
-	23,  // 107: revokd.v1.RevocationService.Block:input_type -> revokd.v1.BlockRequest
-	24,  // 108: revokd.v1.RevocationService.Unblock:input_type -> revokd.v1.UnblockRequest
-	25,  // 109: revokd.v1.RevocationService.Withdraw:input_type -> revokd.v1.WithdrawRequest
-	19,  // 110: revokd.v1.RevocationService.Rehearse:input_type -> revokd.v1.RehearseRequest
-	34,  // 111: revokd.v1.RevocationService.Rotate:input_type -> revokd.v1.RotateRequest
-	37,  // 112: revokd.v1.RevocationService.RotateBatch:input_type -> revokd.v1.RotateBatchRequest
-	40,  // 113: revokd.v1.RevocationService.Check:input_type -> revokd.v1.CheckRequest
-	41,  // 114: revokd.v1.RevocationService.CheckBatch:input_type -> revokd.v1.CheckBatchRequest
-	40,  // 115: revokd.v1.RevocationService.Explain:input_type -> revokd.v1.CheckRequest
-	47,  // 116: revokd.v1.RevocationService.Status:input_type -> revokd.v1.StatusRequest
-	51,  // 117: revokd.v1.DevService.MintToken:input_type -> revokd.v1.MintTokenRequest
-	18,  // 118: revokd.v1.RevocationService.Revoke:output_type -> revokd.v1.RevokeResponse
-	27,  // 119: revokd.v1.RevocationService.RevokeBatch:output_type -> revokd.v1.RevokeBatchResponse
-	31,  // 120: revokd.v1.RevocationService.RevokeStream:output_type -> revokd.v1.RevokeStreamResponse
-	18,  // 121: revokd.v1.RevocationService.Block:output_type -> revokd.v1.RevokeResponse
-	18,  // 122: revokd.v1.RevocationService.Unblock:output_type -> revokd.v1.RevokeResponse
-	18,  // 123: revokd.v1.RevocationService.Withdraw:output_type -> revokd.v1.RevokeResponse
-	20,  // 124: revokd.v1.RevocationService.Rehearse:output_type -> revokd.v1.RehearseResponse
-	36,  // 125: revokd.v1.RevocationService.Rotate:output_type -> revokd.v1.RotateResponse
-	38,  // 126: revokd.v1.RevocationService.RotateBatch:output_type -> revokd.v1.RotateBatchResponse
-	44,  // 127: revokd.v1.RevocationService.Check:output_type -> revokd.v1.CheckResponse
-	42,  // 128: revokd.v1.RevocationService.CheckBatch:output_type -> revokd.v1.CheckBatchResponse
-	46,  // 129: revokd.v1.RevocationService.Explain:output_type -> revokd.v1.ExplainResponse
-	48,  // 130: revokd.v1.RevocationService.Status:output_type -> revokd.v1.StatusResponse
-	52,  // 131: revokd.v1.DevService.MintToken:output_type -> revokd.v1.MintTokenResponse
-	118, // [118:132] is the sub-list for method output_type
-	104, // [104:118] is the sub-list for method input_type
-	104, // [104:104] is the sub-list for extension type_name
-	104, // [104:104] is the sub-list for extension extendee
-	0,   // [0:104] is the sub-list for field type_name
+	57,  // 0: revokd.v1.Match.claims:type_name -> revokd.v1.Match.ClaimsEntry
+	58,  // 1: revokd.v1.Match.integers:type_name -> revokd.v1.Match.IntegersEntry
+	59,  // 2: revokd.v1.Match.booleans:type_name -> revokd.v1.Match.BooleansEntry
+	10,  // 3: revokd.v1.Who.match:type_name -> revokd.v1.Match
+	11,  // 4: revokd.v1.LogoutRequest.who:type_name -> revokd.v1.Who
+	4,   // 5: revokd.v1.LogoutRequest.scope:type_name -> revokd.v1.LogoutScope
+	1,   // 6: revokd.v1.LogoutRequest.reason:type_name -> revokd.v1.Reason
+	18,  // 7: revokd.v1.LogoutRequest.options:type_name -> revokd.v1.WriteOptions
+	10,  // 8: revokd.v1.RevokeRequest.match:type_name -> revokd.v1.Match
+	11,  // 9: revokd.v1.RevokeRequest.who:type_name -> revokd.v1.Who
+	0,   // 10: revokd.v1.RevokeRequest.scope:type_name -> revokd.v1.Scope
+	13,  // 11: revokd.v1.RevokeRequest.below:type_name -> revokd.v1.Below
+	61,  // 12: revokd.v1.RevokeRequest.issued_before:type_name -> google.protobuf.Timestamp
+	61,  // 13: revokd.v1.RevokeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	14,  // 14: revokd.v1.RevokeRequest.keep:type_name -> revokd.v1.Keep
+	1,   // 15: revokd.v1.RevokeRequest.reason:type_name -> revokd.v1.Reason
+	18,  // 16: revokd.v1.RevokeRequest.options:type_name -> revokd.v1.WriteOptions
+	14,  // 17: revokd.v1.RevokeRequest.keeps:type_name -> revokd.v1.Keep
+	17,  // 18: revokd.v1.RevokeRequest.attachment:type_name -> revokd.v1.Attachment
+	61,  // 19: revokd.v1.Attachment.until:type_name -> google.protobuf.Timestamp
+	2,   // 20: revokd.v1.WriteOptions.ack:type_name -> revokd.v1.AckLevel
+	62,  // 21: revokd.v1.WriteOptions.ack_timeout:type_name -> google.protobuf.Duration
+	61,  // 22: revokd.v1.Confirmation.expires_at:type_name -> google.protobuf.Timestamp
+	5,   // 23: revokd.v1.RevokeResponse.outcome:type_name -> revokd.v1.Outcome
+	47,  // 24: revokd.v1.RevokeResponse.rule:type_name -> revokd.v1.Rule
+	61,  // 25: revokd.v1.RevokeResponse.usable_after:type_name -> google.protobuf.Timestamp
+	23,  // 26: revokd.v1.RevokeResponse.receipt:type_name -> revokd.v1.Receipt
+	12,  // 27: revokd.v1.RevokeResponse.notes:type_name -> revokd.v1.Note
+	16,  // 28: revokd.v1.RehearseRequest.revoke:type_name -> revokd.v1.RevokeRequest
+	25,  // 29: revokd.v1.RehearseRequest.block:type_name -> revokd.v1.BlockRequest
+	26,  // 30: revokd.v1.RehearseRequest.unblock:type_name -> revokd.v1.UnblockRequest
+	27,  // 31: revokd.v1.RehearseRequest.withdraw:type_name -> revokd.v1.WithdrawRequest
+	20,  // 32: revokd.v1.RehearseResponse.result:type_name -> revokd.v1.RevokeResponse
+	61,  // 33: revokd.v1.RehearseResponse.checks_since:type_name -> google.protobuf.Timestamp
+	6,   // 34: revokd.v1.Receipt.durability:type_name -> revokd.v1.Durability
+	2,   // 35: revokd.v1.Receipt.ack:type_name -> revokd.v1.AckLevel
+	24,  // 36: revokd.v1.Receipt.positions:type_name -> revokd.v1.Position
+	10,  // 37: revokd.v1.BlockRequest.match:type_name -> revokd.v1.Match
+	61,  // 38: revokd.v1.BlockRequest.expires_at:type_name -> google.protobuf.Timestamp
+	1,   // 39: revokd.v1.BlockRequest.reason:type_name -> revokd.v1.Reason
+	18,  // 40: revokd.v1.BlockRequest.options:type_name -> revokd.v1.WriteOptions
+	11,  // 41: revokd.v1.BlockRequest.who:type_name -> revokd.v1.Who
+	10,  // 42: revokd.v1.UnblockRequest.match:type_name -> revokd.v1.Match
+	1,   // 43: revokd.v1.UnblockRequest.reason:type_name -> revokd.v1.Reason
+	18,  // 44: revokd.v1.UnblockRequest.options:type_name -> revokd.v1.WriteOptions
+	11,  // 45: revokd.v1.UnblockRequest.who:type_name -> revokd.v1.Who
+	10,  // 46: revokd.v1.WithdrawRequest.match:type_name -> revokd.v1.Match
+	11,  // 47: revokd.v1.WithdrawRequest.who:type_name -> revokd.v1.Who
+	13,  // 48: revokd.v1.WithdrawRequest.below:type_name -> revokd.v1.Below
+	18,  // 49: revokd.v1.WithdrawRequest.options:type_name -> revokd.v1.WriteOptions
+	16,  // 50: revokd.v1.RevokeBatchRequest.items:type_name -> revokd.v1.RevokeRequest
+	18,  // 51: revokd.v1.RevokeBatchRequest.options:type_name -> revokd.v1.WriteOptions
+	30,  // 52: revokd.v1.RevokeBatchResponse.results:type_name -> revokd.v1.RevokeResult
+	23,  // 53: revokd.v1.RevokeBatchResponse.receipt:type_name -> revokd.v1.Receipt
+	20,  // 54: revokd.v1.RevokeResult.response:type_name -> revokd.v1.RevokeResponse
+	31,  // 55: revokd.v1.RevokeResult.error:type_name -> revokd.v1.ItemError
+	56,  // 56: revokd.v1.ItemError.detail:type_name -> revokd.v1.ErrorDetail
+	16,  // 57: revokd.v1.RevokeStreamRequest.items:type_name -> revokd.v1.RevokeRequest
+	18,  // 58: revokd.v1.RevokeStreamRequest.options:type_name -> revokd.v1.WriteOptions
+	35,  // 59: revokd.v1.RevokeStreamResponse.errors:type_name -> revokd.v1.IndexedError
+	23,  // 60: revokd.v1.RevokeStreamResponse.receipt:type_name -> revokd.v1.Receipt
+	34,  // 61: revokd.v1.RevokeStreamResponse.notes:type_name -> revokd.v1.CountedNote
+	12,  // 62: revokd.v1.CountedNote.note:type_name -> revokd.v1.Note
+	31,  // 63: revokd.v1.IndexedError.error:type_name -> revokd.v1.ItemError
+	63,  // 64: revokd.v1.RotateRequest.claims:type_name -> google.protobuf.Struct
+	62,  // 65: revokd.v1.RotateRequest.grace:type_name -> google.protobuf.Duration
+	7,   // 66: revokd.v1.RotateResponse.outcome:type_name -> revokd.v1.Rotation
+	37,  // 67: revokd.v1.RotateResponse.next:type_name -> revokd.v1.Next
+	47,  // 68: revokd.v1.RotateResponse.rule:type_name -> revokd.v1.Rule
+	23,  // 69: revokd.v1.RotateResponse.receipt:type_name -> revokd.v1.Receipt
+	36,  // 70: revokd.v1.RotateBatchRequest.items:type_name -> revokd.v1.RotateRequest
+	41,  // 71: revokd.v1.RotateBatchResponse.results:type_name -> revokd.v1.RotateResult
+	23,  // 72: revokd.v1.RotateBatchResponse.receipt:type_name -> revokd.v1.Receipt
+	38,  // 73: revokd.v1.RotateResult.response:type_name -> revokd.v1.RotateResponse
+	31,  // 74: revokd.v1.RotateResult.error:type_name -> revokd.v1.ItemError
+	63,  // 75: revokd.v1.CheckRequest.claims:type_name -> google.protobuf.Struct
+	3,   // 76: revokd.v1.CheckRequest.freshness:type_name -> revokd.v1.Freshness
+	62,  // 77: revokd.v1.CheckRequest.max_staleness:type_name -> google.protobuf.Duration
+	42,  // 78: revokd.v1.CheckBatchRequest.items:type_name -> revokd.v1.CheckRequest
+	45,  // 79: revokd.v1.CheckBatchResponse.results:type_name -> revokd.v1.CheckResult
+	46,  // 80: revokd.v1.CheckResult.response:type_name -> revokd.v1.CheckResponse
+	31,  // 81: revokd.v1.CheckResult.error:type_name -> revokd.v1.ItemError
+	8,   // 82: revokd.v1.CheckResponse.verdict:type_name -> revokd.v1.Verdict
+	47,  // 83: revokd.v1.CheckResponse.rule:type_name -> revokd.v1.Rule
+	62,  // 84: revokd.v1.CheckResponse.age:type_name -> google.protobuf.Duration
+	9,   // 85: revokd.v1.Rule.kind:type_name -> revokd.v1.RuleKind
+	61,  // 86: revokd.v1.Rule.issued_before:type_name -> google.protobuf.Timestamp
+	61,  // 87: revokd.v1.Rule.since:type_name -> google.protobuf.Timestamp
+	61,  // 88: revokd.v1.Rule.expires_at:type_name -> google.protobuf.Timestamp
+	1,   // 89: revokd.v1.Rule.reason:type_name -> revokd.v1.Reason
+	46,  // 90: revokd.v1.ExplainResponse.verdict:type_name -> revokd.v1.CheckResponse
+	60,  // 91: revokd.v1.ExplainResponse.steps:type_name -> revokd.v1.ExplainResponse.Step
+	6,   // 92: revokd.v1.StatusResponse.durability:type_name -> revokd.v1.Durability
+	61,  // 93: revokd.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
+	61,  // 94: revokd.v1.StatusResponse.guarded:type_name -> google.protobuf.Timestamp
+	62,  // 95: revokd.v1.StatusResponse.uptime:type_name -> google.protobuf.Duration
+	53,  // 96: revokd.v1.StatusResponse.journal:type_name -> revokd.v1.JournalStatus
+	52,  // 97: revokd.v1.StatusResponse.replication:type_name -> revokd.v1.ReplicationStatus
+	12,  // 98: revokd.v1.StatusResponse.notes:type_name -> revokd.v1.Note
+	61,  // 99: revokd.v1.StatusResponse.certificate_ends:type_name -> google.protobuf.Timestamp
+	51,  // 100: revokd.v1.StatusResponse.store:type_name -> revokd.v1.StoreStatus
+	61,  // 101: revokd.v1.StoreStatus.next_eviction:type_name -> google.protobuf.Timestamp
+	62,  // 102: revokd.v1.ReplicationStatus.quorum_age:type_name -> google.protobuf.Duration
+	62,  // 103: revokd.v1.ReplicationStatus.all_age:type_name -> google.protobuf.Duration
+	62,  // 104: revokd.v1.MintTokenRequest.ttl:type_name -> google.protobuf.Duration
+	61,  // 105: revokd.v1.MintTokenRequest.iat:type_name -> google.protobuf.Timestamp
+	63,  // 106: revokd.v1.MintTokenRequest.claims:type_name -> google.protobuf.Struct
+	9,   // 107: revokd.v1.ExplainResponse.Step.kind:type_name -> revokd.v1.RuleKind
+	47,  // 108: revokd.v1.ExplainResponse.Step.found:type_name -> revokd.v1.Rule
+	23,  // 109: revokd.v1.ExplainResponse.Step.held:type_name -> revokd.v1.Receipt
+	15,  // 110: revokd.v1.RevocationService.Logout:input_type -> revokd.v1.LogoutRequest
+	16,  // 111: revokd.v1.RevocationService.Revoke:input_type -> revokd.v1.RevokeRequest
+	28,  // 112: revokd.v1.RevocationService.RevokeBatch:input_type -> revokd.v1.RevokeBatchRequest
+	32,  // 113: revokd.v1.RevocationService.RevokeStream:input_type -> revokd.v1.RevokeStreamRequest
+	25,  // 114: revokd.v1.RevocationService.Block:input_type -> revokd.v1.BlockRequest
+	26,  // 115: revokd.v1.RevocationService.Unblock:input_type -> revokd.v1.UnblockRequest
+	27,  // 116: revokd.v1.RevocationService.Withdraw:input_type -> revokd.v1.WithdrawRequest
+	21,  // 117: revokd.v1.RevocationService.Rehearse:input_type -> revokd.v1.RehearseRequest
+	36,  // 118: revokd.v1.RevocationService.Rotate:input_type -> revokd.v1.RotateRequest
+	39,  // 119: revokd.v1.RevocationService.RotateBatch:input_type -> revokd.v1.RotateBatchRequest
+	42,  // 120: revokd.v1.RevocationService.Check:input_type -> revokd.v1.CheckRequest
+	43,  // 121: revokd.v1.RevocationService.CheckBatch:input_type -> revokd.v1.CheckBatchRequest
+	42,  // 122: revokd.v1.RevocationService.Explain:input_type -> revokd.v1.CheckRequest
+	49,  // 123: revokd.v1.RevocationService.Status:input_type -> revokd.v1.StatusRequest
+	54,  // 124: revokd.v1.DevService.MintToken:input_type -> revokd.v1.MintTokenRequest
+	20,  // 125: revokd.v1.RevocationService.Logout:output_type -> revokd.v1.RevokeResponse
+	20,  // 126: revokd.v1.RevocationService.Revoke:output_type -> revokd.v1.RevokeResponse
+	29,  // 127: revokd.v1.RevocationService.RevokeBatch:output_type -> revokd.v1.RevokeBatchResponse
+	33,  // 128: revokd.v1.RevocationService.RevokeStream:output_type -> revokd.v1.RevokeStreamResponse
+	20,  // 129: revokd.v1.RevocationService.Block:output_type -> revokd.v1.RevokeResponse
+	20,  // 130: revokd.v1.RevocationService.Unblock:output_type -> revokd.v1.RevokeResponse
+	20,  // 131: revokd.v1.RevocationService.Withdraw:output_type -> revokd.v1.RevokeResponse
+	22,  // 132: revokd.v1.RevocationService.Rehearse:output_type -> revokd.v1.RehearseResponse
+	38,  // 133: revokd.v1.RevocationService.Rotate:output_type -> revokd.v1.RotateResponse
+	40,  // 134: revokd.v1.RevocationService.RotateBatch:output_type -> revokd.v1.RotateBatchResponse
+	46,  // 135: revokd.v1.RevocationService.Check:output_type -> revokd.v1.CheckResponse
+	44,  // 136: revokd.v1.RevocationService.CheckBatch:output_type -> revokd.v1.CheckBatchResponse
+	48,  // 137: revokd.v1.RevocationService.Explain:output_type -> revokd.v1.ExplainResponse
+	50,  // 138: revokd.v1.RevocationService.Status:output_type -> revokd.v1.StatusResponse
+	55,  // 139: revokd.v1.DevService.MintToken:output_type -> revokd.v1.MintTokenResponse
+	125, // [125:140] is the sub-list for method output_type
+	110, // [110:125] is the sub-list for method input_type
+	110, // [110:110] is the sub-list for extension type_name
+	110, // [110:110] is the sub-list for extension extendee
+	0,   // [0:110] is the sub-list for field type_name
 }
 
 func init() { file_revokd_v1_revokd_proto_init() }
@@ -4846,26 +5146,30 @@ func file_revokd_v1_revokd_proto_init() {
 		(*Keep_Jti)(nil),
 	}
 	file_revokd_v1_revokd_proto_msgTypes[5].OneofWrappers = []any{
+		(*LogoutRequest_Token)(nil),
+		(*LogoutRequest_Who)(nil),
+	}
+	file_revokd_v1_revokd_proto_msgTypes[6].OneofWrappers = []any{
 		(*RevokeRequest_Token)(nil),
 		(*RevokeRequest_Match)(nil),
 		(*RevokeRequest_Who)(nil),
 	}
-	file_revokd_v1_revokd_proto_msgTypes[10].OneofWrappers = []any{
+	file_revokd_v1_revokd_proto_msgTypes[11].OneofWrappers = []any{
 		(*RehearseRequest_Revoke)(nil),
 		(*RehearseRequest_Block)(nil),
 		(*RehearseRequest_Unblock)(nil),
 		(*RehearseRequest_Withdraw)(nil),
 	}
-	file_revokd_v1_revokd_proto_msgTypes[16].OneofWrappers = []any{
+	file_revokd_v1_revokd_proto_msgTypes[17].OneofWrappers = []any{
 		(*WithdrawRequest_Below)(nil),
 		(*WithdrawRequest_NoThreshold)(nil),
 	}
-	file_revokd_v1_revokd_proto_msgTypes[25].OneofWrappers = []any{
+	file_revokd_v1_revokd_proto_msgTypes[26].OneofWrappers = []any{
 		(*RotateRequest_Token)(nil),
 		(*RotateRequest_Claims)(nil),
 		(*RotateRequest_Payload)(nil),
 	}
-	file_revokd_v1_revokd_proto_msgTypes[31].OneofWrappers = []any{
+	file_revokd_v1_revokd_proto_msgTypes[32].OneofWrappers = []any{
 		(*CheckRequest_Token)(nil),
 		(*CheckRequest_Claims)(nil),
 		(*CheckRequest_Payload)(nil),
@@ -4875,8 +5179,8 @@ func file_revokd_v1_revokd_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_revokd_v1_revokd_proto_rawDesc), len(file_revokd_v1_revokd_proto_rawDesc)),
-			NumEnums:      9,
-			NumMessages:   49,
+			NumEnums:      10,
+			NumMessages:   51,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -10,8 +10,8 @@ import "encoding/binary"
 // Frame is a type of frame that this version does not know.
 const Frame = 63
 
-// fixed has the frames that cannot grow, because their last field takes the rest of the frame: records, a definition, scanned records, a control message, a
-// leaf.
+// fixed lists the frame types that cannot be extended, because their last field takes the rest of the frame: records, a
+// definition, scanned records, a control message, a leaf.
 var fixed = map[byte]bool{4: true, 5: true, 10: true, 14: true, 17: true, 21: true}
 
 // Message returns the message as a later version would send it.

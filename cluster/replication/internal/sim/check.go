@@ -11,29 +11,29 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 )
 
-// write is one call of a writer.
+// write is one simulated write request.
 type write struct {
 	by      string
-	host    *host // who waits for it; nil: it is undecided for ever, or done
+	host    *host // the host that waits for it; nil once it is done or its outcome is unknown
 	record  replication.Record
 	began   time.Duration
 	needs   []replication.Dot
 	barrier []replication.VectorEntry
-	local   bool                   // durable where it was made, and that disk has not been lost since
-	origins []replication.OriginID // of needs
+	local   bool                   // durable on the writing host, whose disk has not been lost since
+	origins []replication.OriginID // the origins of the dots in needs
 	quorum  bool                   // acknowledged by a majority
 	at      time.Duration
-	wait    replication.Wait // what the replica is told; the write is acknowledged by a majority in any case
+	wait    replication.Wait // the level passed to the replica; settle always waits for a majority
 }
 
-// write begins a call at a host.
+// write starts a write request on h. It returns nil if h is down, paused or a client.
 func (h *host) write(r replication.Record, lane replication.Lane) *write {
 	w := h.w
 	if !h.up || w.now < h.paused || h.client {
 		return nil
 	}
 	held, dot, ok := h.store.Held(&r, h.now())
-	if r[36] == 4 || r[36] == 5 { // the later call wins
+	if r[36] == 4 || r[36] == 5 { // block and unblock: the later write wins
 		p := parse(&r)
 		if ok {
 			p.Value = max(p.Value, parse(&held).Value+1)
@@ -54,7 +54,7 @@ func (h *host) write(r replication.Record, lane replication.Lane) *write {
 	return wr
 }
 
-// written: the call is durable here, or covered by something.
+// written makes wr wait for its quorum, once it is durable on h or covered by an existing record.
 func (h *host) written(wr *write) {
 	h.waiters = append(h.waiters, wr)
 	wr.local = h.disk.covers(&wr.record)
@@ -65,7 +65,7 @@ func (h *host) forget(wr *write) {
 	h.waiters = slices.DeleteFunc(h.waiters, func(x *write) bool { return x == wr })
 }
 
-// settle acknowledges what a majority has confirmed, as package node does.
+// settle acknowledges the pending writes that a majority has confirmed, as package node does.
 func (h *host) settle() {
 	if h.client || h.rogue != nil || len(h.voters.Names) == 0 {
 		return
@@ -113,7 +113,7 @@ func (h *host) acknowledged(wr *write) {
 	holders, why := 0, fmt.Sprintf("%s; ", h.store.describe(&wr.record))
 	for _, name := range h.voters.Names {
 		if h := w.byName[name]; h.holdsContent(h.disk, &wr.record) || h.before != nil && w.now < h.wipedAt+time.Second && h.holdsContent(h.before, &wr.record) {
-			holders++ // or it did when it said so, and has been wiped since
+			holders++ // a disk wiped within the last second counts: it held the record when it acknowledged
 		} else {
 			why += fmt.Sprintf("%s has %s; ", name, h.disk.describe(&wr.record))
 		}
@@ -129,12 +129,13 @@ type holder interface {
 	describe(r *replication.Record) string
 }
 
-// holdsContent reports whether a holder has what a number stands for, or no longer needs it: no host's guarded time is ahead of the true one.
+// holdsContent reports whether s holds at least the record r, or r has expired. Expiry is judged by the true time,
+// which no host's guarded time is ahead of.
 func (h *host) holdsContent(s holder, r *replication.Record) bool {
 	return s.covers(r) || expired(r, epoch+int64(h.w.now/time.Millisecond))
 }
 
-// checkVector holds the vector against what the store has.
+// checkVector verifies that the store has every record that the version vector claims.
 func (h *host) checkVector() {
 	for _, v := range h.core.Vector() {
 		id, ok := h.ids[v.Index]
@@ -153,7 +154,7 @@ func (h *host) checkRange(s holder, what string, id replication.OriginID, from, 
 	}
 	for n := from; n <= to; n++ {
 		if n > uint64(len(list)) {
-			// A seal of an origin that numbered nothing, or whose records are gone, stands for no content.
+			// An origin that never numbered a record, or whose records are gone, may be sealed at 1 without content.
 			if from == 1 && len(list) == 0 || h.w.broken != "" {
 				return to
 			}
@@ -168,12 +169,12 @@ func (h *host) checkRange(s holder, what string, id replication.OriginID, from, 
 	return max(to, from-1)
 }
 
-// checkDisk holds a vector on disk against the records there.
+// checkDisk verifies that the disk has the records of an origin numbered from to to.
 func (h *host) checkDisk(id replication.OriginID, from, to uint64) {
 	h.checkRange(h.disk, "vector on disk", id, from, to)
 }
 
-// checkDurable holds what is said to be durable against the disk.
+// checkDurable verifies the replica's durable version vector against the vector on disk.
 func (h *host) checkDurable() {
 	if h.client {
 		return
@@ -193,7 +194,8 @@ func (h *host) checkDurable() {
 	}
 }
 
-// checkFresh holds the view against the acknowledged writes that are older than it.
+// checkFresh verifies that the replica has every write that was acknowledged before the time as of which it claims to
+// be fresh.
 func (h *host) checkFresh() {
 	quorum, _ := h.core.FreshSince()
 	at := h.w.now
@@ -215,7 +217,7 @@ func (h *host) checkFresh() {
 	}
 }
 
-// viewsOf says as of when this replica holds what each voter held, and who has a record.
+// viewsOf describes, for a failure message, how fresh h is relative to each voter, and which voters have the write.
 func (h *host) viewsOf(wr *write) string {
 	r := &wr.record
 	var b strings.Builder
@@ -229,10 +231,10 @@ func (h *host) viewsOf(wr *write) string {
 	return b.String()
 }
 
-// cloned: a test has copied a running node.
+// cloned reports whether fencing is expected in this run: it has a cloned node, a rogue or a mutant.
 func (w *World) cloned() bool { return len(w.ambiguous) > 0 || w.rogue != nil || w.broken != "" }
 
-// quiesce heals everything and waits until all replicas are equal.
+// quiesce heals all faults, waits up to limit for the replicas to converge, and runs the final checks.
 func (w *World) quiesce(limit time.Duration) {
 	w.calm = true
 	clear(w.cut)
@@ -260,13 +262,13 @@ func (w *World) quiesce(limit time.Duration) {
 	w.checkEnd()
 }
 
-// difference says how replicas differ, nothing if they do not.
+// difference describes one way in which the replicas differ, or returns "" if they have converged.
 func (w *World) difference() string {
 	first := w.nodes[0]
 	expected := w.live(first)
 	vector := first.vectorByID()
 	for _, o := range first.core.Origins() {
-		if o.Node == rogueName { // how much of it each node takes depends on what it has of it already
+		if o.Node == rogueName { // nodes may accept different amounts from the rogue, because of quotas
 			delete(vector, o.ID)
 		}
 	}
@@ -279,14 +281,14 @@ func (w *World) difference() string {
 		if h.core.Stats().Behind > 0 && w.rogue == nil {
 			return h.name + " is behind"
 		}
-		if w.rogue != nil { // what it has written, and joined with theirs, they need not all have
+		if w.rogue != nil { // with a rogue, only the honest writes must be everywhere
 			for _, wr := range w.writes {
 				if (wr.quorum || wr.local && !h.client) && !h.holdsContent(h.store, &wr.record) {
 					return h.name + " lacks content"
 				}
 			}
 		}
-		if h.client { // it may hold what went from a node straight to it, and was lost with that node's disk
+		if h.client { // a client may hold extra records, which a node sent it before losing its disk
 			if d := w.lacks(h, expected, vector); d != "" {
 				return d
 			}
@@ -311,7 +313,8 @@ func (w *World) difference() string {
 				return h.name + " holds content without a name"
 			}
 		}
-		// Of an origin that one of them has not heard of yet, too: what expires soon is in no comparison but this one.
+		// Compare the version vectors for all origins, including those that a replica has not heard of. No other check
+		// covers records that expire soon.
 		have := h.vectorByID()
 		for id := range w.content {
 			if have[id] != vector[id] && !w.ambiguous[id] && w.rogue == nil {
@@ -321,14 +324,16 @@ func (w *World) difference() string {
 		if len(h.queue) > 0 || h.behind.missed {
 			return h.name + " writes to its disk"
 		}
-		if !w.large && !h.votes && (w.rogue == nil || h.core.Stats().Refused == 0) { // what it refuses keeps it from being level
+		// A node that refuses the rogue's records cannot catch up and vote.
+		if !w.large && !h.votes && (w.rogue == nil || h.core.Stats().Refused == 0) {
 			return h.name + " does not vote"
 		}
 	}
 	return ""
 }
 
-// stranded are the keys of what a node has taken above a hole that nobody can fill, since its origin's disk is lost: only a comparison of sums moves it on. None if sums are compared.
+// stranded returns the keys of records that a node holds above a gap in their origin. If the origin's disk is lost,
+// only anti-entropy spreads such records, so the result is empty when anti-entropy is on.
 func (w *World) stranded() map[replication.Key]bool {
 	keys := make(map[replication.Key]bool)
 	if w.compares {
@@ -348,7 +353,7 @@ func (w *World) stranded() map[replication.Key]bool {
 	return keys
 }
 
-// lacks says what a client lacks of what the nodes hold.
+// lacks describes what client h lacks compared with the nodes, or returns "".
 func (w *World) lacks(h *host, expected map[replication.Key]*dottedRecord, vector map[replication.OriginID]uint64) string {
 	for _, e := range expected {
 		if !h.store.covers(&e.record) {
@@ -364,7 +369,7 @@ func (w *World) lacks(h *host, expected map[replication.Key]*dottedRecord, vecto
 	return ""
 }
 
-// live returns what a replica holds that will not expire while one looks.
+// live returns the records of h that will not expire within a minute.
 func (w *World) live(h *host) map[replication.Key]*dottedRecord {
 	live := make(map[replication.Key]*dottedRecord, len(h.store.records))
 	for k, e := range h.store.records {
@@ -383,10 +388,10 @@ func (h *host) vectorByID() map[replication.OriginID]uint64 {
 	return m
 }
 
-// checkEnd holds what all replicas have against what was acknowledged and what was ever asked for.
+// checkEnd verifies the converged state: every acknowledged write is present, and nothing that was never written.
 func (w *World) checkEnd() {
 	for _, h := range w.hosts {
-		h.rotten = false // by now it must have been repaired
+		h.rotten = false // anti-entropy must have repaired the bit rot by now
 	}
 	first := w.nodes[0]
 	now := first.now().Guarded
@@ -432,9 +437,10 @@ func (w *World) checkEnd() {
 	}
 }
 
-// checkRogue: it has made nobody keep more than one node may, and everybody has what was acknowledged in the end. What a rogue can do meanwhile, until sums are compared, is
-// to have others believe that they hold what a node has written, while that node is away (docs/adr/0010): so claims, views and acknowledgements are not held against the content in a world with
-// one, and no disk is lost there.
+// checkRogue verifies that h holds no more of the rogue's records than the quota allows, no record with implausible
+// times, and every acknowledged write. Until anti-entropy runs, a rogue can make others believe that they hold the
+// records of a node that is down (docs/adr/0010). So a run with a rogue does not verify version vectors, freshness or
+// acknowledgements along the way, and wipes no disk.
 func (h *host) checkRogue() {
 	w := h.w
 	n := 0
@@ -467,7 +473,7 @@ func (h *host) nodeOf(index uint32) (string, bool) {
 	return "", false
 }
 
-// verifyDisk holds the whole vector on disk against the records there.
+// verifyDisk verifies that the disk has every record that its version vector claims.
 func (h *host) verifyDisk() {
 	for _, index := range slices.Sorted(maps.Keys(h.disk.vector)) {
 		if o, ok := h.disk.origins[index]; ok {
@@ -480,7 +486,7 @@ func describe(r *replication.Record) string {
 	return fmt.Sprintf("class %d value +%d until +%d s", r[36], parse(r).Value-epoch, int64(deadline(r))-epoch/1000)
 }
 
-// describe compares a record with what is held under its key.
+// describe formats r and the record stored under its key, for a failure message.
 func (s *store) describe(r *replication.Record) string {
 	if e := s.records[r.Key()]; e != nil {
 		return fmt.Sprintf("%s; held is %s as %d:%d", describe(r), describe(&e.record), e.dot.Index(), e.dot.Number())
@@ -488,7 +494,7 @@ func (s *store) describe(r *replication.Record) string {
 	return describe(r) + "; nothing is held"
 }
 
-// Describe says where every replica stands.
+// Describe returns the statistics, version vector and peers of every replica, for debugging.
 func (w *World) Describe() string {
 	var b strings.Builder
 	for _, h := range w.hosts {

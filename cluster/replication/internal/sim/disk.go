@@ -8,10 +8,10 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 )
 
-// disk is what has been synced.
+// disk is a host's fsynced state, which survives a crash.
 type disk struct {
 	records []dottedRecord
-	byKey   map[replication.Key][]replication.Record // of records
+	byKey   map[replication.Key][]replication.Record // index of records
 	origins map[uint32]replication.Origin
 	vector  map[uint32]uint64
 	voters  []byte
@@ -37,7 +37,8 @@ func (d *disk) apply(h *host, b *batch) {
 	d.raise(h, b.vector)
 }
 
-// covers reports whether a start finds at least r as long as r counts: what expires earlier may be gone by then.
+// covers reports whether a restart would recover at least r for as long as r is live. Records that expire before r do
+// not count, because they may be gone by then.
 func (d *disk) covers(r *replication.Record) bool {
 	list := d.byKey[r.Key()]
 	all := replication.Record{}
@@ -76,11 +77,12 @@ func (d *disk) raise(h *host, vector []replication.VectorEntry) {
 	}
 }
 
-// restore is what node does at a start.
+// restore replays the disk into the host's store, as package node does at startup. It returns the origins, the version
+// vector, and the latest record deadline of each origin.
 func (d *disk) restore(h *host) ([]replication.Origin, []replication.VectorEntry, map[uint32]uint32) {
 	now := h.now()
 	last, latest := make(map[uint32]uint64), make(map[uint32]uint32)
-	gone := h.w.chance(0.5) // files of what has expired
+	gone := h.w.chance(0.5) // whether the journal files of expired records have been deleted
 	for i := range d.records {
 		e := &d.records[i]
 		h.store.defs[definition(&e.record)] = true
@@ -116,5 +118,3 @@ func (d *disk) restore(h *host) ([]replication.Origin, []replication.VectorEntry
 	}
 	return origins, vector, latest
 }
-
-// Voters.

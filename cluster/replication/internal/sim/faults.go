@@ -6,7 +6,7 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 )
 
-// Run simulates a cluster to its end: writes and faults, then calm, twice.
+// Run simulates a cluster through two cycles of writes and faults, each followed by healing and convergence.
 func Run(o Options) Result {
 	w := New(o)
 	w.settleVoters()
@@ -49,7 +49,7 @@ func (w *World) settleVoters() {
 	w.failf("the voters never agree")
 }
 
-// workload writes by chance: few keys, so that writes meet.
+// workload schedules random writes until end. It uses few keys, so that writes conflict.
 func (w *World) workload(end time.Duration) {
 	keys := uint64(w.rng.IntN(60) + 3)
 	every := w.between(500*time.Microsecond, 20*time.Millisecond)
@@ -82,7 +82,7 @@ func (w *World) workload(end time.Duration) {
 	w.after(0, next)
 }
 
-// nemesis breaks things until a time.
+// nemesis injects random faults until end.
 func (w *World) nemesis(end time.Duration) {
 	pause := w.between(10*time.Millisecond, 80*time.Millisecond)
 	wipes, steps, disks, versions := w.chance(0.4), w.chance(0.3), w.chance(0.4), w.chance(0.4)
@@ -98,7 +98,7 @@ func (w *World) nemesis(end time.Duration) {
 			if l := w.links[w.rng.IntN(len(w.links))]; l.conn != nil {
 				l.conn.close(w.chance(0.7))
 			}
-		case k < 7: // one way
+		case k < 7: // a one-way partition
 			w.sever([]*host{h}, w.others(h, true), false, w.between(10*time.Millisecond, 600*time.Millisecond))
 		case k < 9:
 			w.sever([]*host{h}, w.others(h, false), true, w.between(50*time.Millisecond, 800*time.Millisecond))
@@ -119,12 +119,13 @@ func (w *World) nemesis(end time.Duration) {
 				w.result.Pauses++
 				h.paused = w.now + w.between(5*time.Millisecond, 500*time.Millisecond)
 			}
-		case k < 18 && steps && w.rogue == nil: // whose clock cannot be believed judges no record
+		case k < 18 && steps && w.rogue == nil:
+			// Not with a rogue: a host with a wrong clock cannot validate record times.
 			w.result.Steps++
 			h.wall = int64(w.between(-time.Hour, time.Hour) / time.Millisecond)
 			h.guarded = int64(w.between(-20*time.Second, 0) / time.Millisecond)
 		case k >= 22:
-			if disks && !h.client { // full, or failing: memory goes on
+			if disks && !h.client { // the disk is full or failing, while memory keeps working
 				h.refuses = w.now + w.between(5*time.Millisecond, 600*time.Millisecond)
 			}
 		case k >= 20:
@@ -143,7 +144,7 @@ func (w *World) nemesis(end time.Duration) {
 	w.after(0, next)
 }
 
-// others are all hosts but one, or some of them.
+// others returns all hosts except h or, if some is set, a random subset of them.
 func (w *World) others(h *host, some bool) []*host {
 	var list []*host
 	for _, x := range w.hosts {
@@ -154,7 +155,7 @@ func (w *World) others(h *host, some bool) []*host {
 	return list
 }
 
-// sever cuts from a to b, perhaps both ways, for a while.
+// sever drops traffic from the hosts in a to those in b for the duration d, and also the reverse if both is set.
 func (w *World) sever(a, b []*host, both bool, d time.Duration) {
 	w.result.Cuts++
 	set := func(cut bool) {
@@ -174,7 +175,7 @@ func (w *World) sever(a, b []*host, both bool, d time.Duration) {
 	w.after(d, func() { set(false) })
 }
 
-// crash stops a host and starts it again after a while, perhaps with an empty disk, if the promises still hold then.
+// crash stops a host and restarts it after d. If wipe is set and the cluster can tolerate it, the disk is lost too.
 func (w *World) crash(h *host, wipe bool, d time.Duration) {
 	if !h.up {
 		return
@@ -190,14 +191,15 @@ func (w *World) crash(h *host, wipe bool, d time.Duration) {
 	})
 }
 
-// roll starts a host again with the other version of the program.
+// roll restarts a host with the other protocol version, as in a rolling upgrade or rollback.
 func (w *World) roll(h *host, d time.Duration) {
 	h.next = !h.next
 	w.result.Rolls++
 	w.crash(h, false, d)
 }
 
-// mayLose reports whether another disk may be lost: no more at a time than a majority can miss, and one that was lost counts until it votes again.
+// mayLose reports whether the disk of h may be wiped while a majority stays intact. A wiped node counts as lost until
+// it votes again.
 func (w *World) mayLose(h *host) bool {
 	n := 1
 	for _, x := range w.nodes {

@@ -12,10 +12,10 @@ import (
 	"github.com/revokd/revokd/cluster/voters"
 )
 
-// epoch is the wall clock at the beginning, Unix milliseconds.
+// epoch is the wall time at which every simulation starts, in Unix milliseconds.
 const epoch = int64(1_800_000_000_000)
 
-// host does for a replica what package node does.
+// host is a simulated machine. It drives one replica, as package node does in production.
 type host struct {
 	w      *World
 	name   string
@@ -24,14 +24,14 @@ type host struct {
 	inc    replication.Incarnation
 	rng    *rand.Rand
 	links  []*link
-	rogue  *rogue // nil: an honest one
+	rogue  *rogue // nil for an honest host
 
 	up       bool
-	run      int // counts starts: what an earlier one began is void
+	run      int // counts starts; callbacks from an earlier run are dropped
 	base     time.Duration
-	wall     int64 // how far its clocks are off
+	wall     int64 // errors of the wall clock and (next field) guarded time, in milliseconds
 	guarded  int64
-	paused   time.Duration // until then it does nothing
+	paused   time.Duration // the host is frozen until this time
 	core     *replication.Replica
 	store    *store
 	disk     *disk
@@ -43,30 +43,30 @@ type host struct {
 	votes   bool
 	caught  []replication.CaughtUp
 	lost    bool  // wiped, and not yet a voter again
-	before  *disk // that was wiped
+	before  *disk // the disk that was last wiped
 	wipedAt time.Duration
-	rotten  bool                    // its disk has lost something without knowing
-	slow    time.Duration           // least time of a sync
-	refuses time.Duration           // until then its disk takes nothing
-	fails   bool                    // the next commit fails, and is on disk all the same
-	next    bool                    // it runs a later version
-	same    [2]replication.OriginID // of its clone: the next origins of this run
+	rotten  bool                    // the disk has silently lost a record
+	slow    time.Duration           // extra latency of each fsync
+	refuses time.Duration           // disk writes fail until this time
+	fails   bool                    // the next commit reports failure but reaches the disk
+	next    bool                    // the host runs the made-up later protocol version
+	same    [2]replication.OriginID // origin ids to reuse by lane, which makes the host a clone
 
 	own     [2]ownOrigin
 	fenced  bool
-	ids     map[uint32]replication.OriginID // by index
-	origins map[uint32]replication.Origin   // news for the disk
+	ids     map[uint32]replication.OriginID // origin ids by index
+	origins map[uint32]replication.Origin   // changed origins that are not on disk yet
 	dropped map[uint32]bool
 
 	queue   []*batch
 	syncing bool
-	due     bool   // queue has a batch that must not wait for a later one
-	behind  behind // what its disk has refused
+	due     bool   // queue has a batch that needs an fsync now
+	behind  behind // recovery state after failed disk writes
 	waiters []*write
 	tickAt  time.Duration
 
-	verified map[replication.OriginID]uint64 // of the vector
-	fresh    int                             // acknowledged writes that have been looked up
+	verified map[replication.OriginID]uint64 // by origin: the number up to which checkVector has checked
+	fresh    int                             // how many of World.acked checkFresh has checked
 }
 
 type ownOrigin struct {
@@ -87,7 +87,7 @@ func (h *host) now() replication.Now {
 	return replication.Now{Mono: h.w.now - h.base, Wall: ms + h.wall, Guarded: ms + h.guarded}
 }
 
-// start boots the host from what its disk has.
+// start boots the host from its disk.
 func (h *host) start() {
 	w := h.w
 	h.up, h.run = true, h.run+1
@@ -144,14 +144,14 @@ func (h *host) start() {
 	}
 	h.step(replication.SetMembers{Count: len(w.nodes)})
 	if !h.client {
-		h.house(h.run)
+		h.housekeep(h.run)
 	}
 	for _, l := range h.links {
 		l.dial(w.between(0, 5*time.Millisecond))
 	}
 }
 
-// stop ends the run of a host. What was not synced may be on disk or not.
+// stop crashes the host. Batches whose fsync was in progress may or may not reach the disk.
 func (h *host) stop() {
 	if !h.up {
 		return
@@ -179,7 +179,7 @@ func (h *host) stop() {
 	clear(h.sessions)
 }
 
-// wipe takes the data directory.
+// wipe replaces the host's disk with an empty one.
 func (h *host) wipe() {
 	h.w.result.Wipes++
 	h.before, h.wipedAt = h.disk, h.w.now
@@ -195,7 +195,7 @@ func (h *host) wipe() {
 	}
 }
 
-// later calls do in this run, when the host is not paused.
+// later calls do after d, or when a pause of the host ends. The call is dropped if the host crashes first.
 func (h *host) later(d time.Duration, do func()) {
 	run := h.run
 	var try func()
@@ -217,7 +217,7 @@ func (h *host) open(s *session) {
 	h.step(replication.Connected{Peer: s.id, Name: s.other.name, Client: s.other.client})
 }
 
-// step tells the replica what has happened and carries out its answer.
+// step passes an event to the replica, carries out its outputs, and checks the invariants.
 func (h *host) step(e replication.Event) {
 	w := h.w
 	out := h.core.Step(h.now(), e)
@@ -248,7 +248,7 @@ func (h *host) step(e replication.Event) {
 	}
 	h.caught = append(h.caught, out.CaughtUp...)
 	for _, j := range out.Journal {
-		if w.large { // a disk that does its work
+		if w.large { // large runs use an ideal disk that only adds latency
 			token := j.Token
 			h.later(w.syncs[0], func() { h.step(replication.Journaled{Token: token}) })
 			continue
@@ -263,7 +263,7 @@ func (h *host) step(e replication.Event) {
 	}
 	if out.Fence && w.broken != "ignore-fence" {
 		h.fenced = true
-		h.enqueue(&batch{own: true}) // a start must know it
+		h.enqueue(&batch{own: true}) // persist the fence, so that a restart knows of it
 	}
 	if out.Fence && !h.w.cloned() {
 		w.failf("%s is told that it has a clone", h.name)
@@ -271,7 +271,7 @@ func (h *host) step(e replication.Event) {
 	if h.client {
 		h.voters = h.core.Voters()
 	}
-	acks, views, closing := out.Acks, out.Views, slices.Clone(out.Close) // what follows may step again
+	acks, views, closing := out.Acks, out.Views, slices.Clone(out.Close) // copied, because a nested step reuses out
 	if acks || views {
 		h.settle()
 	}
@@ -295,7 +295,7 @@ func (h *host) step(e replication.Event) {
 	h.schedule()
 }
 
-// schedule sees to the next tick.
+// schedule arranges a Tick at the replica's next deadline.
 func (h *host) schedule() {
 	next := h.core.Deadline() + h.base
 	next = max(next, h.w.now+50*time.Microsecond)
@@ -310,7 +310,7 @@ func (h *host) schedule() {
 	})
 }
 
-// fill writes messages until there are none.
+// fill sends messages on the session until the replica has no more.
 func (h *host) fill(s *session) {
 	if !s.open {
 		return
@@ -329,206 +329,6 @@ func (h *host) fill(s *session) {
 	}
 	s.send(b)
 	h.later(2*time.Microsecond+time.Duration(len(b)), func() { h.fill(s) })
-}
-
-// batch is one write to the journal.
-type batch struct {
-	own     bool
-	renames bool
-	lane    replication.Lane
-	write   *write
-	records []replication.Record
-	dots    []replication.Dot
-	token   uint64
-	vector  []replication.VectorEntry
-	mend    *mending // a piece of what the disk has missed
-
-	taken   bool // a sync is under way
-	origins []replication.Origin
-	dropped []uint32
-}
-
-// enqueue adds a batch. Records of peers wait for the next sync.
-func (h *host) enqueue(b *batch) {
-	if h.queue = append(h.queue, b); b.own || b.mend != nil {
-		h.flush()
-	}
-}
-
-func (h *host) flush() {
-	h.due = len(h.queue) > 0 && !h.queue[len(h.queue)-1].taken
-	h.sync()
-}
-
-// sync takes what waits: numbers are given in the order in which batches reach the disk.
-func (h *host) sync() {
-	if h.syncing || !h.due || len(h.queue) == 0 {
-		return
-	}
-	h.syncing, h.due = true, false
-	n := len(h.queue)
-	for _, b := range h.queue {
-		h.assign(b)
-	}
-	// What is committed together fails together.
-	failed, reached := !h.w.calm && h.w.chance(0.005) || h.fails, h.w.chance(0.5) || h.fails
-	h.fails = false
-	d := h.w.between(h.w.syncs[0], h.w.syncs[1]) + h.slow
-	if !h.w.calm && h.w.chance(0.02) {
-		d *= 30
-	}
-	h.later(d, func() {
-		list := h.queue[:n:n]
-		h.queue = slices.Clone(h.queue[n:])
-		h.syncing = false
-		if h.w.now < h.refuses {
-			failed, reached = true, false
-		}
-		missed := h.behind.missed
-		for _, b := range list {
-			if failed {
-				h.failed(b, reached, missed)
-			} else {
-				h.committed(b)
-			}
-		}
-		h.sync()
-	})
-}
-
-func (h *host) assign(b *batch) {
-	b.taken = true
-	if b.own {
-		h.number(b)
-	}
-	b.dropped = slices.Sorted(maps.Keys(h.dropped))
-	for _, index := range slices.Sorted(maps.Keys(h.origins)) {
-		b.origins = append(b.origins, h.origins[index])
-	}
-	clear(h.origins)
-	clear(h.dropped)
-}
-
-// number gives records their dots.
-func (h *host) number(b *batch) {
-	if h.fenced {
-		h.fenced, h.own = false, [2]ownOrigin{}
-	}
-	o := &h.own[b.lane]
-	if o.id == 0 {
-		id := replication.MakeOrigin(h.rng.Uint64(), b.lane)
-		if h.same[b.lane] != 0 {
-			id, h.same[b.lane] = h.same[b.lane], 0
-		} else if h.w.broken == "reuse-epoch" {
-			id = replication.MakeOrigin(mix(99, h.id), b.lane)
-		}
-		index, err := h.core.NewOrigin(id)
-		if err != nil && h.w.broken == "reuse-epoch" {
-			id = replication.MakeOrigin(h.rng.Uint64(), b.lane)
-			index, err = h.core.NewOrigin(id)
-		}
-		if err != nil {
-			h.w.failf("%s: %v", h.name, err)
-			return
-		}
-		*o = ownOrigin{index: index, id: id}
-		h.ids[index] = id
-		h.origins[index] = replication.Origin{Index: index, ID: id, Node: h.name}
-	}
-	for i := range b.records {
-		o.next++
-		b.dots = append(b.dots, replication.MakeDot(o.index, o.next))
-		h.w.newContent(o.id, o.next, &b.records[i])
-	}
-}
-
-// failed is called when a batch is on disk or not, and nobody knows. Its numbers are never given again. missed: something in front of it is not there.
-func (h *host) failed(b *batch, reached, missed bool) {
-	if reached {
-		if missed && b.mend == nil {
-			b.vector = nil
-		}
-		h.disk.apply(h, b)
-	} else {
-		for _, o := range b.origins {
-			if _, ok := h.origins[o.Index]; !ok && h.ids[o.Index] == o.ID {
-				h.origins[o.Index] = o
-			}
-		}
-		for _, index := range b.dropped {
-			h.dropped[index] = true
-		}
-	}
-	if !b.own {
-		h.behind.missed, h.behind.mending = true, nil // from the beginning
-		h.w.result.Refusals++
-		return
-	}
-	h.own[b.lane] = ownOrigin{}
-	if b.write != nil {
-		h.forget(b.write)
-	}
-}
-
-// apply brings a batch to the disk. Behind one that the disk has refused it brings no vector: a start would believe that it has what was in there.
-func (h *host) apply(b *batch) {
-	if h.behind.missed && b.mend == nil && h.w.broken != "vector-over-refused" {
-		b.vector = nil
-	}
-	h.disk.apply(h, b)
-}
-
-// committed is called when a batch is durable.
-func (h *host) committed(b *batch) {
-	h.apply(b)
-	switch {
-	case b.mend != nil:
-		if b.mend == h.behind.mending {
-			h.mended(b.mend)
-		}
-		return
-	case !b.own:
-		if (len(b.records) > 0 || len(b.vector) > 0) && (!h.behind.missed || h.w.broken == "vector-over-refused") {
-			h.step(replication.Journaled{Token: b.token})
-		}
-		return
-	}
-	if len(b.records) == 0 {
-		return
-	}
-	e := replication.Written{Index: b.dots[0].Index(), First: b.dots[0].Number(), Records: b.records}
-	now := h.now()
-	full := h.store.full
-	h.store.full = false // a host admits before it writes
-	defer func() { h.store.full = full }()
-	for i := range b.records {
-		h.store.defs[definition(&b.records[i])] = true
-		if m, err := h.store.Merge(&b.records[i], b.dots[i], now, true); err == nil && m.Unnamed {
-			e.Unnamed = append(e.Unnamed, b.records[i])
-		}
-		if b.renames {
-			h.store.rename(&b.records[i], b.dots[i])
-		}
-	}
-	if wr := b.write; wr != nil {
-		wr.needs = append(wr.needs, b.dots[len(b.dots)-1])
-		h.written(wr)
-		e.Wait = wr.wait
-	}
-	h.step(e)
-}
-
-// house writes what has become known of origins.
-func (h *host) house(run int) {
-	h.later(h.w.between(200*time.Millisecond, 400*time.Millisecond), func() {
-		if h.run == run {
-			if len(h.origins)+len(h.dropped) > 0 {
-				h.enqueue(&batch{own: true})
-			}
-			h.mend()
-			h.house(run)
-		}
-	})
 }
 
 func (h *host) votersTick(run int) {
@@ -577,7 +377,7 @@ func (h *host) stepVoters(e voters.Event) {
 	h.adopt()
 }
 
-// adopt puts what the machine has adopted in force.
+// adopt passes the current configuration of the voters machine to the replica, if it has changed.
 func (h *host) adopt() {
 	st := h.machine.Status()
 	votes := st.Votes

@@ -3,6 +3,6 @@
 package sim
 
 const (
-	enough = 40
-	large  = 200 // nodes
+	sampleSeeds, fullSeeds = 40, 40
+	sampleNodes, fullNodes = 200, 200
 )

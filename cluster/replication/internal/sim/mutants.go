@@ -1,9 +1,10 @@
 package sim
 
-// Mutants are the rules that can be left out, each by the name that [Options].Mutant takes, with what it does: when built with the tag faults, for most of them are
-// in package replication. Those of the host, the disk and the store are the simulator's own. What the simulator does not come by is in a test of package replication.
+// Mutants maps the names that [Options].Mutant accepts to the bug that each plants. Most disable a rule of package
+// replication and need the build tag faults; the others are in the simulator's host, disk and store. Rules that the
+// simulator cannot reach are covered by TestMutants of package replication.
 var Mutants = map[string]string{
-	// Copying
+	// Replication
 	"skip-record":      "one record in twenty is not merged",
 	"raise-at-begin":   "the vector rises when a scan begins",
 	"scan-vector-late": "a scan raises the vector to what its server held at the end",
@@ -11,7 +12,7 @@ var Mutants = map[string]string{
 	"scan-max":         "parts of a scan raise the vector to the best of their servers",
 	"floor-kept":       "the log is served over the hole that a scan has left",
 	"no-pull":          "nobody asks for what he lacks",
-	// Names and content
+	// Dots and joins
 	"min-for-max":     "the lesser of two thresholds wins",
 	"one-of-two-dots": "content that came of a join keeps one of the names",
 	"reuse-epoch":     "a node that lost its disk numbers from 1 under its old name",
@@ -33,7 +34,7 @@ var Mutants = map[string]string{
 	"compare-horizon":       "sums are compared with who has the same horizon only",
 	"repair-unsaid":         "clients do not get what a comparison has repaired",
 	"no-compare":            "nobody compares sums",
-	// Votes and views
+	// Voting and freshness
 	"silent-votes":         "a voter that lost its disk goes on voting",
 	"incarnation-kept":     "a lost data directory is not noticed",
 	"view-at-answer":       "a view is as old as the answer, not as the question",

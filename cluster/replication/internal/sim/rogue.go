@@ -8,22 +8,23 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 )
 
-// A rogue is a host with a certificate that everybody trusts, which does what a replica does, and sends what it likes beside. It is no voter: what one of those
-// confirms falsely nobody can know. What must hold all the same: nothing is lost, removed or shortened, no view is younger than it is, and the others
-// become level on what they have written. Of its own records they keep no more than one node may have.
+// A rogue is a Byzantine host with a trusted certificate: it runs a normal replica and also sends forged messages. It
+// is not a voter, because a voter's false acknowledgement cannot be detected. Despite it, no record may be lost,
+// removed or shortened, no replica may understate its staleness, and the honest nodes must converge on their own
+// writes. They must keep no more of the rogue's records than one node's quota.
 type rogue struct {
-	made     []replication.OriginID // origins of its own invention
+	made     []replication.OriginID // origins that it has invented
 	numbers  map[replication.OriginID]uint64
-	messages [][]byte // that went over its sessions
+	messages [][]byte // messages captured from its sessions, for replay
 }
 
 const (
 	rogueName    = "r1"
-	rogueRecords = 300 // NodeRecords where there is one
+	rogueRecords = 300 // Config.NodeRecords in a run with a rogue
 	rogueRef     = 30_000
 )
 
-// addRogue adds one with a link to every node.
+// addRogue adds a rogue host with a link to every node.
 func (w *World) addRogue() {
 	h := w.addHost(rogueName, uint64(len(w.hosts)+1), false)
 	h.rogue = &rogue{numbers: make(map[replication.OriginID]uint64)}
@@ -35,7 +36,7 @@ func (w *World) addRogue() {
 	w.rogue = h
 }
 
-// misbehave sends something to somebody, again and again.
+// misbehave sends a forged message to a random peer every few milliseconds.
 func (h *host) misbehave(run int) {
 	h.later(h.w.between(2*time.Millisecond, 30*time.Millisecond), func() {
 		if h.run != run {
@@ -43,7 +44,7 @@ func (h *host) misbehave(run int) {
 		}
 		var open []*session
 		for _, l := range h.links {
-			if l.conn != nil && l.conn.ends[1].helped {
+			if l.conn != nil && l.conn.ends[1].sent {
 				open = append(open, l.conn.ends[1])
 			}
 		}
@@ -57,7 +58,7 @@ func (h *host) misbehave(run int) {
 	})
 }
 
-// talk reports whether two nodes have a session that works.
+// talk reports whether two nodes have a working session.
 func (w *World) talk(a, b *host) bool {
 	if w.isCut(a, b) || w.isCut(b, a) || a.paused > w.now || b.paused > w.now {
 		return false
@@ -92,15 +93,16 @@ func (f *frames) origin(ref uint64, id replication.OriginID, sealed, expires uin
 	f.add(2, num(ref), fixed(uint64(id)), num(sealed, expires, uint64(len(node))), []byte(node), []byte{own})
 }
 
-// evil returns one of many messages that no honest node sends.
+// evil returns a random message of a kind that no honest node sends.
 func (h *host) evil(s *session) []byte {
 	w, g, rng := h.w, h.rogue, h.w.rng
 	f := &frames{}
-	// Somebody's origin that is in use, and one of its own.
+	// Pick an active origin of an honest node, and one of the rogue's own.
 	var live replication.OriginID
 	honest := ""
 	for _, n := range w.nodes {
-		// Who has no session with that node takes others' word for it: only a comparison of sums finds what is wrong then.
+		// The target must be able to ask the origin's writer. Otherwise it believes relays, and only anti-entropy would
+		// find the lie.
 		if id := n.own[rng.IntN(2)].id; id != 0 && (n == s.other || w.talk(n, s.other)) {
 			live, honest = id, n.name
 		}
@@ -131,15 +133,15 @@ func (h *host) evil(s *session) []byte {
 		}
 	}
 	switch rng.IntN(14) {
-	case 0: // it holds what its node has not written
+	case 0: // claim more records than their writer has written
 		f.origin(rogueRef, live, 0, 0, honest, 0)
 		n := number + 1 + rng.Uint64N(100)
 		f.add(3, num(1, rogueRef, n, n))
-	case 1: // unasked for, under somebody's name
+	case 1: // push records of another node's origin, unasked
 		f.origin(rogueRef, live, 0, 0, honest, 1)
 		define()
 		f.add(4, num(rogueRef, number+1), run(3, record))
-	case 2: // out of bounds
+	case 2: // a record with implausible times or an invalid class
 		f.origin(rogueRef, own, 0, 0, rogueName, 1)
 		define()
 		f.add(4, num(rogueRef, g.numbers[own]+1), run(1, func() replication.Record {
@@ -154,7 +156,7 @@ func (h *host) evil(s *session) []byte {
 			}
 			return r
 		}))
-	case 3: // many of its own, with the same numbers and other content for each
+	case 3: // flood its own origin, sometimes reusing numbers for other content
 		f.origin(rogueRef, own, 0, 0, rogueName, 1)
 		define()
 		first := g.numbers[own] + 1
@@ -166,18 +168,18 @@ func (h *host) evil(s *session) []byte {
 			return makeRecord(1000+rng.Uint64N(100_000), epoch+int64(rng.IntN(100)), uint32(epoch/1000)+3600)
 		}))
 		g.numbers[own] = max(g.numbers[own], first+uint64(n)-1)
-	case 4: // an origin that its node has not made
+	case 4: // invent an origin for an honest node
 		id := replication.MakeOrigin(rng.Uint64(), replication.Urgent)
 		w.ambiguous[id] = true
 		f.origin(rogueRef, id, 0, 0, honest, byte(rng.IntN(2)))
 		define()
 		f.add(4, num(rogueRef, 1), run(1, record))
-	case 5: // sealed, and expired long ago
+	case 5: // declare an active origin sealed and long expired
 		f.origin(rogueRef, live, 1+rng.Uint64N(number+1), 1, honest, byte(rng.IntN(2)))
-	case 6: // nobody's log reaches back that far
+	case 6: // claim that the log has evicted the records, to provoke a scan
 		f.origin(rogueRef, live, 0, 0, honest, 0)
 		f.add(7, fixed(uint64(live)), num(number+rng.Uint64N(50)))
-	case 7: // floods
+	case 7: // flood with requests
 		for range 200 {
 			switch rng.IntN(5) {
 			case 0:
@@ -192,7 +194,7 @@ func (h *host) evil(s *session) []byte {
 				f.add(8, num(rng.Uint64N(9)), make([]byte, 32))
 			}
 		}
-	case 8: // sizes: the session ends
+	case 8: // oversized lengths and counts, which end the session
 		switch rng.IntN(3) {
 		case 0:
 			f.b = append(f.b, 4, 0xff, 0xff, 0xff, 0x7f, 1)
@@ -201,7 +203,7 @@ func (h *host) evil(s *session) []byte {
 		case 2:
 			f.add(20, fixed(1), []byte{1}, num(1, 1<<30))
 		}
-	case 9: // it votes, and its views of everybody are young
+	case 9: // pose as a voter that is fresh relative to all others
 		hash := w.nodes[0].voters.Hash
 		f.add(20, fixed(hash), []byte{1}, num(1, 0))
 		f.add(3, num(0))
@@ -216,18 +218,18 @@ func (h *host) evil(s *session) []byte {
 		for range 20 {
 			f.add(5, fixed(rng.Uint64()))
 		}
-	case 11: // what was sent once
+	case 11: // replay a captured message
 		if len(g.messages) > 0 {
 			return g.messages[rng.IntN(len(g.messages))]
 		}
-	case 12: // a scan that it was not asked for, or was: nothing in it, and all is there
+	case 12: // answer guessed scan ids with empty scans that claim to be complete
 		f.origin(rogueRef, live, 0, 0, honest, 0)
 		f.origin(rogueRef+1, own, 0, 0, rogueName, 0)
 		for id := range uint64(60) {
 			f.add(9, num(id), []byte{1}, num(2, rogueRef, number+1+rng.Uint64N(9), rogueRef+1, 5))
 			f.add(11, num(id))
 		}
-	case 13: // leaves of a comparison
+	case 13: // send Merkle tree leaves for guessed comparison ids
 		for id := range uint64(30) {
 			r := record()
 			f.add(17, num(id, uint64(r[0])<<8|uint64(r[1])), []byte{1, 1}, r[:], fixed(uint64(replication.MakeDot(rogueRef, 1))))

@@ -25,8 +25,10 @@ func scripts(t *testing.T) map[string]Script {
 
 // Every history holds. That each breaks a promise when its rule is left out is TestMutants, built with the tag faults.
 func TestScenarios(t *testing.T) {
+	t.Parallel()
 	for name, s := range scripts(t) {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			r, err := s.Run("")
 			if err != nil || len(r.Failures) > 0 {
 				t.Fatal(err, r.Failures)

@@ -11,36 +11,38 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 )
 
-// Script is a history in text. Lines, in the order in which they happen; # begins a comment:
+// Script is a simulation scenario in text form. Its lines are executed in order, and # begins a comment:
 //
-//	nodes 3, clients 1, seed 7         who there is; before everything else
-//	set log=600 compare=50ms window=3  small logs (bytes), comparisons, windows (records)
-//	chance 700ms                       first, writes and faults by chance for so long
-//	mutants raise-early no-pull        rules without which the history must break a promise
-//	write n1 5 or 5..40 [at 17 [2s]]   writes keys at a node, with that threshold, or a later one each time, that ends so long after the beginning, or in an hour
-//	stream n1 60ms                     one of a thousand keys every 200 us for so long, from here on
-//	acked n1 5 yes, no                 whether the last write of a key there is acknowledged by a majority
-//	cut n1 n2, cut n1 > n2, heal       links, both ways or one; * is all others
-//	crash n1, wipe n1, clone n1        the last with an empty disk and the names of the origins that it had before
-//	start n1
-//	rot n1 5                           its disk loses a key, without a sign, and it starts again
-//	slow n1 400ms                      its disk
-//	refuse n1 400ms                    its disk takes nothing for so long
-//	full n1 10ms                       its memory takes nothing for so long
-//	fail n1                            the next commit to its disk fails, and is there all the same
-//	roll n1                            it starts again with the other version of the program
-//	pause n1 300ms                     a node that does nothing for a while
-//	clock n1 -10s                      guarded and wall time
-//	follow c1 n2                       a client goes to a node
-//	run 100ms
-//	repaired                           a comparison must have brought something
-//	level                              all heals, and all must be equal; also at the end
+//	nodes 3, clients 1, seed 7         set up the cluster; one per line, before all commands
+//	set log=600 compare=50ms window=3  log size in bytes, anti-entropy interval, flow-control window in records
+//	chance 700ms                       run random writes and faults for this long
+//	mutants raise-early no-pull        name the mutants that this scenario must catch
+//	write n1 5 or 5..40 [at 17 [2s]]   write keys at a node, with a threshold (default: rising) and an expiry
+//	                                   counted from the start of the run (default: an hour)
+//	stream n1 60ms                     write one of 1000 keys every 200 us for this long, in the background
+//	acked n1 5 yes, no                 assert whether a majority has acknowledged the node's last write of a key
+//	cut n1 n2, cut n1 > n2, heal       cut a link both ways or one way (* is all other hosts); restore all links
+//	crash n1, wipe n1                  stop a node; wipe also empties its disk
+//	clone n1                           wipe a node, and make its next run reuse its origin ids
+//	start n1                           start a stopped node
+//	rot n1 5                           silently drop a key from the node's disk, and restart the node
+//	slow n1 400ms                      add this latency to each fsync
+//	refuse n1 400ms                    fail disk writes for this long
+//	full n1 10ms                       make the store refuse new keys for this long
+//	fail n1                            make the next commit report failure although it reaches the disk
+//	roll n1                            restart the node with the other protocol version
+//	pause n1 300ms                     freeze the node for this long
+//	clock n1 -10s                      offset the wall clock and, if negative, guarded time
+//	follow c1 n2                       connect a client to another node
+//	run 100ms                          let virtual time pass
+//	repaired                           assert that anti-entropy has repaired a record
+//	level                              heal all faults and assert convergence; implied at the end
 type Script struct {
 	Mutants []string
 	text    string
 }
 
-// ParseScript reads the lines that say what must break.
+// ParseScript returns the script in text. It parses only the "mutants" lines; [Script.Run] parses the rest.
 func ParseScript(text string) (s Script) {
 	s.text = text
 	for line := range strings.Lines(text) {
@@ -51,7 +53,7 @@ func ParseScript(text string) (s Script) {
 	return s
 }
 
-// Run carries out a script, perhaps without a rule. An error is a mistake in the script.
+// Run executes the script, with the named mutant if that is not empty. An error means that the script is malformed.
 func (s Script) Run(mutant string) (Result, error) {
 	o := Options{Mutant: mutant, Nodes: 3}
 	var cfg []func(*replication.Config)
@@ -283,7 +285,7 @@ func (w *World) command(f []string) error {
 		h.wall, h.guarded = d.Milliseconds(), min(0, d.Milliseconds())
 	case "follow":
 		if n := w.byName[arg(2)]; n != nil && n.rotten {
-			h.rotten = true // the client copies the gap, and must be whole at the end like its node
+			h.rotten = true // the client copies the gap, and must be repaired by the end like its node
 		}
 		h.links[0].ends[1] = w.byName[arg(2)]
 		if c := h.links[0].conn; c != nil {

@@ -8,7 +8,8 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 )
 
-// Seeded fills in what o leaves open by its seed: how many nodes and clients, for how long, how small logs, windows and intervals are.
+// Seeded derives the unset options from seed: the numbers of nodes and clients, the duration, and the sizes of logs,
+// windows and intervals.
 func Seeded(seed uint64, o Options) Options {
 	rng := rand.New(rand.NewPCG(seed, 3))
 	o.Seed = seed
@@ -18,7 +19,7 @@ func Seeded(seed uint64, o Options) Options {
 	piece := []int{1, 5, 4096}[rng.IntN(3)]
 	scans := 1 + rng.IntN(4)
 	compareEvery := []time.Duration{-1, -1, 200 * time.Millisecond}[rng.IntN(3)]
-	if o.Rogue { // what it has others believe only a comparison of sums finds
+	if o.Rogue { // only anti-entropy repairs the effects of a rogue's lies
 		compareEvery = 200 * time.Millisecond
 	}
 	if o.Nodes == 0 {

@@ -4,6 +4,6 @@ package sim
 
 // With the tag long there are more seeds, and a larger cluster.
 const (
-	enough = 15
-	large  = 100 // nodes
+	sampleSeeds, fullSeeds = 4, 15
+	sampleNodes, fullNodes = 30, 100
 )

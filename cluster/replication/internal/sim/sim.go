@@ -1,18 +1,17 @@
-// Package sim runs clusters of [replication.Replica] in virtual time: one goroutine, one heap of events, one seed, and the same trace each
-// time. It stands in for hosts, disks, networks and clocks, breaks all of them, and holds the promises of package replication against what really happened.
+// Package sim is a deterministic simulator for clusters of [replication.Replica]. It runs in virtual time, on one
+// goroutine and from one seed. It simulates hosts, disks, networks and clocks, injects faults into all of them, and
+// checks the guarantees of package replication against what really happened.
 //
-// # What it knows
+// The simulator knows the ground truth: the record behind every dot, the content of every disk, and when each write was
+// acknowledged. The replicas know only what they are sent. Voters are chosen by the real state machine of package
+// voters, and records are joined by package revocation.
 //
-// Everything: which content every number of every origin stands for, what lies on every disk, when each write was acknowledged. The replicas
-// know only what they are told. Voters are agreed on by the real machine of package voters; joins are those of package revocation.
-//
-// # What it promises
-//
-// Any broken promise ends the run with a sentence that says when, where and what. The same [Options] give the same [Result], bit for bit.
+// A violated guarantee ends the run with a message that says when, where and what. The same [Options] give the same
+// [Result], bit for bit.
 //
 // # Concurrency
 //
-// A [World] is for one goroutine. The zero World is not usable: see [New].
+// A [World] is not safe for concurrent use. The zero World is not usable: see [New].
 package sim
 
 import (
@@ -32,16 +31,16 @@ type Options struct {
 	Seed    uint64
 	Nodes   int           // default 3
 	Clients int           // replicas that only read
-	For     time.Duration // how long things break and writes happen; default 1.5 s
-	Rogue   bool          // there is one: see rogue
-	Calm    bool          // nothing breaks, nobody writes by chance
-	Mutant  string        // a rule that is left out: see Mutants
+	For     time.Duration // duration of faults and writes; default 1.5 s
+	Rogue   bool          // add a Byzantine host: see rogue
+	Calm    bool          // no faults and no random writes
+	Mutant  string        // name of a bug to plant: see Mutants
 	Config  func(*replication.Config)
 
-	large bool // there are no voters, and disks do their work without being looked at; so it is with more nodes than can vote
+	large bool // no voters, ideal disks and no invariant checks; implied by more nodes than can vote
 }
 
-// Result is what came of a run.
+// Result holds the counters and failures of a run.
 type Result struct {
 	Trace    uint64 // a hash over everything that happened
 	Events   uint64
@@ -55,14 +54,14 @@ type Result struct {
 	Rolls    int // changes of a host's version
 	Cuts     int // links cut for a while, one way or both
 	Pauses   int
-	Steps    int // of wall clocks
+	Steps    int // wall clock jumps
 	Refusals int // batches of peers' records that a disk refused
 	Breaks   int // sessions that ended
 	Scans    uint64
 	Pulls    uint64
 	Reissued uint64
 	Repaired uint64
-	Checked  uint64 // acknowledged writes that were looked up in a view that had to have them
+	Checked  uint64 // acknowledged writes looked up on replicas that claimed to be fresh
 	Failures []string
 }
 
@@ -80,25 +79,26 @@ type World struct {
 	trace  uint64
 	result Result
 
-	nodes     []*host // and then clients
-	hosts     []*host
-	rogue     *host // one of them, and none of nodes
-	byName    map[string]*host
-	links     []*link
-	lastID    replication.PeerID
-	content   map[replication.OriginID][]replication.Record // by number - 1
+	nodes  []*host // the honest nodes; hosts also has the clients and the rogue
+	hosts  []*host
+	rogue  *host // nil if there is none
+	byName map[string]*host
+	links  []*link
+	lastID replication.PeerID
+	// Ground truth: each origin's records, by sequence number - 1.
+	content   map[replication.OriginID][]replication.Record
 	writes    []*write
-	acked     []*write // by a majority, in the order of time
+	acked     []*write // writes that a majority has acknowledged, oldest first
 	cut       map[[2]*host]bool
 	calm      bool
-	ambiguous map[replication.OriginID]bool // origins of nodes that were cloned
+	ambiguous map[replication.OriginID]bool // origins whose dots may have several contents, due to a clone or a rogue
 	setup     bool                          // the first voters are still being agreed on
 
 	latency  [2]time.Duration
 	silent   time.Duration
 	syncs    [2]time.Duration
-	large    bool // no checks on the way
-	compares bool // replicas compare sums
+	large    bool // see Options.large
+	compares bool // anti-entropy is on
 	arrived  func(replication.Key)
 }
 
@@ -112,7 +112,7 @@ type events []action
 
 func (a *action) before(b *action) bool { return a.at < b.at || a.at == b.at && a.order < b.order }
 
-// push and pop keep a heap with four children to a node; container/heap allocates for each of them.
+// push and pop maintain a 4-ary heap. container/heap would allocate on every call.
 func (e *events) push(a action) {
 	h := append(*e, a)
 	i := len(h) - 1
@@ -165,7 +165,7 @@ func (w *World) at(t time.Duration, do func()) {
 	w.queue.push(action{max(t, w.now), w.order, do})
 }
 
-// run carries on until a time, or until something is wrong.
+// run processes events until the given virtual time or the first failure.
 func (w *World) run(until time.Duration) {
 	for len(w.queue) > 0 && w.queue[0].at <= until && len(w.result.Failures) == 0 {
 		a := w.queue.pop()
@@ -203,7 +203,7 @@ func (w *World) between(a, b time.Duration) time.Duration {
 
 func (w *World) chance(p float64) bool { return w.rng.Float64() < p }
 
-// New makes a cluster whose nodes have agreed on who votes.
+// New returns a cluster whose hosts have started. They have yet to agree on the voters.
 func New(o Options) *World {
 	if o.Nodes == 0 {
 		o.Nodes = 3
@@ -240,7 +240,7 @@ func (w *World) addHost(name string, id uint64, client bool) *host {
 	return h
 }
 
-// connectAll makes the links: sessions are begun over them, and begun anew when they end.
+// connectAll creates the links between the nodes, and from each client to a random node.
 func (w *World) connectAll() {
 	n := len(w.nodes)
 	for i := range n {
@@ -262,22 +262,22 @@ func (w *World) connectAll() {
 	}
 }
 
-// link is where two hosts may have a session. That of a client moves from node to node.
+// link is a pair of hosts that keep redialing a session. A client's link can move to another node.
 type link struct {
 	w    *World
 	ends [2]*host
-	dead bool // for good
+	dead bool // permanently down
 	conn *conn
 	busy bool // a dial is under way
 }
 
-// conn is one session: two ends, ordered messages both ways.
+// conn is a simulated TCP connection: two ends, with ordered delivery in both directions.
 type conn struct {
 	link    *link
 	ends    [2]*session
-	last    [2]time.Duration // arrival of the last message to an end
-	queue   [2][]packet      // on their way to an end
-	waiting [2]bool          // a link that is cut is waited for
+	last    [2]time.Duration // by end: arrival time of the last message
+	queue   [2][]packet      // by end: messages in flight
+	waiting [2]bool          // by end: a timeout is running because the link is cut
 	over    bool
 }
 
@@ -286,7 +286,7 @@ type packet struct {
 	message []byte
 }
 
-// session is one end.
+// session is one end of a conn.
 type session struct {
 	id      replication.PeerID
 	conn    *conn
@@ -295,13 +295,13 @@ type session struct {
 	other   *host
 	filling bool
 	open    bool
-	helped  bool // something was sent
-	heard   bool // it has said something
+	sent    bool // this end has sent a message
+	heard   bool // this end has received a message of over 100 bytes
 }
 
 func (w *World) isCut(from, to *host) bool { return w.cut[[2]*host{from, to}] }
 
-// dial begins a session over a link if there can be one, now or a little later.
+// dial opens a session over the link after a delay, and retries while the other end is unreachable.
 func (l *link) dial(after time.Duration) {
 	if l.busy || l.dead {
 		return
@@ -332,7 +332,7 @@ func (l *link) dial(after time.Duration) {
 	})
 }
 
-// move takes a client to another node.
+// move reconnects a client to a random node.
 func (l *link) move() {
 	c, old := l.ends[0], l.ends[1]
 	next := l.w.nodes[l.w.rng.IntN(len(l.w.nodes))]
@@ -343,7 +343,7 @@ func (l *link) move() {
 	l.w.mark(4, c.id, old.id, next.id)
 }
 
-// close ends a session; what is on its way is lost if hard, else one side learns later than the other.
+// close ends the connection. If hard is set, messages in flight are lost; otherwise one end notices only later.
 func (c *conn) close(hard bool) {
 	if c.over {
 		return
@@ -357,13 +357,13 @@ func (c *conn) close(hard bool) {
 	other := c.ends[1-first]
 	if hard || !other.open {
 		other.shut()
-	} else { // it still receives what was sent, then the end
+	} else { // the other end still receives the messages in flight, then the close
 		w.at(max(c.last[1-first], w.now)+w.between(0, w.latency[1]), other.shut)
 	}
 	c.link.dial(w.between(1*time.Millisecond, 30*time.Millisecond))
 }
 
-// shut tells the host of an end.
+// shut closes this end and tells its replica.
 func (s *session) shut() {
 	if !s.open {
 		return
@@ -376,10 +376,10 @@ func (s *session) shut() {
 	}
 }
 
-// send puts a message on its way.
+// send queues a message for the other end, with a random latency.
 func (s *session) send(message []byte) {
 	w := s.host.w
-	s.helped = true
+	s.sent = true
 	s.host.overheard(message)
 	s.other.overheard(message)
 	w.result.Messages++
@@ -391,7 +391,8 @@ func (s *session) send(message []byte) {
 	w.at(t, func() { c.pump(side) })
 }
 
-// pump delivers what has arrived at an end, in order, unless the link is cut or the host does nothing: then it waits.
+// pump delivers the messages that have arrived at one end, in order. It holds them back while the link is cut or the
+// host is paused.
 func (c *conn) pump(side int) {
 	w, s := c.link.w, c.ends[side]
 	for s.open && s.host.up && len(c.queue[side]) > 0 && c.queue[side][0].at <= w.now {
@@ -400,7 +401,7 @@ func (c *conn) pump(side int) {
 			if !c.waiting[side] {
 				c.waiting[side] = true
 				first := c.queue[side][0].at
-				w.after(w.silent, func() { // TCP sends it again, or gives up
+				w.after(w.silent, func() { // like TCP, give up if the link is still cut after a timeout
 					c.waiting[side] = false
 					if len(c.queue[side]) > 0 && c.queue[side][0].at == first && w.isCut(s.other, s.host) {
 						c.close(true)
@@ -422,7 +423,7 @@ func (c *conn) pump(side int) {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// release lets through what was held.
+// release delivers the messages that a partition held back.
 func (w *World) release() {
 	for _, l := range w.links {
 		c := l.conn
@@ -435,7 +436,7 @@ func (w *World) release() {
 	}
 }
 
-// newContent notes what a number stands for.
+// newContent records the ground truth for a dot, and fails the run if a number is reused or skipped.
 func (w *World) newContent(id replication.OriginID, number uint64, r *replication.Record) {
 	list := w.content[id]
 	switch {
@@ -450,7 +451,7 @@ func (w *World) newContent(id replication.OriginID, number uint64, r *replicatio
 	}
 }
 
-// record makes the record of a key: class and definition follow from it.
+// makeRecord returns a record for key, from which its class and definition are derived.
 func makeRecord(key uint64, value int64, expires uint32) replication.Record {
 	var r replication.Record
 	h := mix(1, key)
@@ -461,14 +462,16 @@ func makeRecord(key uint64, value int64, expires uint32) replication.Record {
 	binary.BigEndian.PutUint32(r[32:], expires)
 	r[36] = byte([]int{2, 2, 4}[key%3])
 	if r[36] == 4 {
-		// A later stamp wins with its deadline, which must not be earlier: else the loser would be there again when the winner has expired.
+		// For blocks, the later stamp wins along with its deadline. All get the same deadline, because the loser would
+		// otherwise reappear after the winner has expired.
 		binary.BigEndian.PutUint32(r[32:], uint32(epoch/1000)+36_000)
 		r[36] += byte(value % 2)
 	}
 	return r
 }
 
-// nextRecord is what a later version makes of a record: another class now and then, under a key of its own, and one more flag.
+// nextRecord returns r as the made-up later version would write it: with an extra flag and, for every fourth key, an
+// unknown class under a key of its own.
 func nextRecord(r replication.Record, key uint64) replication.Record {
 	if key%4 == 0 {
 		binary.BigEndian.PutUint64(r[8:], mix(key, 9))

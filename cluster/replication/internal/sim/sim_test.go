@@ -1,16 +1,30 @@
 package sim
 
 import (
+	"cmp"
 	"flag"
+	"runtime/debug"
 	"testing"
 	"time"
+
+	"github.com/revokd/revokd/internal/testkit/sweep"
 )
 
-var seeds = flag.Uint64("seeds", enough, "how many seeds TestSeeds runs")
+var seeds = flag.Uint64("seeds", 0, "how many seeds TestSeeds runs (0: 4; 15 in a full sweep; 40 with the tag long)")
+
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(400) // the simulations make much garbage on a small heap
+	m.Run()
+}
+
+func seedCount(t *testing.T) uint64 {
+	return cmp.Or(*seeds, sweep.Size[uint64](t, sampleSeeds, fullSeeds))
+}
 
 // Clusters of 3 to 9 nodes, with everything that can happen to them: package comment.
 func TestSeeds(t *testing.T) {
-	n := *seeds
+	t.Parallel()
+	n := seedCount(t)
 	var total Result
 	for seed := uint64(1); seed <= n; seed++ {
 		r := Run(Seeded(seed, Options{Clients: -1}))
@@ -29,7 +43,8 @@ func TestSeeds(t *testing.T) {
 
 // With a host that is trusted and sends what it likes, nobody keeps more than he must, nothing out of bounds is taken, and in the end everybody has what was acknowledged.
 func TestRogueSeeds(t *testing.T) {
-	n := *seeds / 2
+	t.Parallel()
+	n := seedCount(t) / 2
 	var total Result
 	for seed := uint64(1); seed <= n; seed++ {
 		r := Run(Seeded(seed, Options{Clients: -1, Rogue: true}))
@@ -46,7 +61,8 @@ func TestRogueSeeds(t *testing.T) {
 
 // The same seed is the same run, to the bit.
 func TestSameSeedSameTrace(t *testing.T) {
-	for seed := range uint64(4) {
+	t.Parallel()
+	for seed := range sweep.Size[uint64](t, 1, 4) {
 		a, b := Run(Seeded(seed, Options{Clients: 2, For: 600 * time.Millisecond})), Run(Seeded(seed, Options{Clients: 2, For: 600 * time.Millisecond}))
 		if a.Trace != b.Trace || a.Events != b.Events || a.Bytes != b.Bytes {
 			t.Fatalf("seed %d: %v\n%v", seed, a, b)
@@ -59,6 +75,7 @@ func TestSameSeedSameTrace(t *testing.T) {
 
 // A small cluster is held against the same: it has no voters, so nothing is acknowledged.
 func TestSpreadOfFew(t *testing.T) {
+	t.Parallel()
 	for _, nodes := range []int{3, 5, 6, 8} {
 		if s := RunSpread(1, nodes, 100); len(s.Failures) > 0 || s.Quorum > 0 {
 			t.Errorf("%d nodes: %d acknowledged, %v", nodes, s.Quorum, s.Failures)
@@ -68,6 +85,8 @@ func TestSpreadOfFew(t *testing.T) {
 
 // A large cluster, with the sessions that it has, and one link in ten dead.
 func TestSpread(t *testing.T) {
+	t.Parallel()
+	large := sweep.Size(t, sampleNodes, fullNodes)
 	a := RunSpread(1, large, 500)
 	t.Logf("p50 %v, p99 %v, most %v; %d of %d links dead; %v", a.P50, a.P99, a.Max, a.Dead, a.Links, a.Result)
 	if len(a.Failures) > 0 || a.Dead == 0 {

@@ -7,17 +7,17 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 )
 
-// Spread is what came of copying single records through a large cluster.
+// Spread is the result of [RunSpread]: the propagation latency of single records in a large cluster.
 type Spread struct {
 	Result
 	Links, Dead int
-	Copies      int // of records, on all nodes
+	Copies      int // records stored, summed over all nodes
 	P50, P99    time.Duration
-	Max         time.Duration // from when the record was durable where it was written until a node held it
+	Max         time.Duration // latency from a record's commit on its writer to its arrival on a node
 }
 
-// RunSpread writes records one by one, within a tenth of a second, at nodes picked by chance; the nodes have the sessions that those of a
-// cluster of that size have, and one link in ten is dead from the beginning.
+// RunSpread writes single records at random nodes within 100 ms, and measures how fast they spread. The nodes have the
+// production topology for their number, with one link in ten permanently down.
 func RunSpread(seed uint64, nodes, records int) Spread {
 	var s Spread
 	w := New(Options{Seed: seed, Nodes: nodes, Calm: true, large: true, Config: func(c *replication.Config) {

@@ -9,14 +9,14 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// store is a replica's records: what revocation.Table does, on a map.
+// store is a map-based model of revocation.Table that implements replication.Store.
 type store struct {
 	records map[replication.Key]*dottedRecord
 	keys    []replication.Key // sorted
 	defs    map[uint64]bool
 	broken  rule
-	full    bool        // takes no new keys
-	trusted func() bool // its clock may judge; nil: never
+	full    bool        // new keys are refused
+	trusted func() bool // reports whether the clock may validate record times; nil: never
 	arrived func(replication.Key)
 }
 
@@ -53,7 +53,7 @@ func encode(r revocation.Record) (out replication.Record) {
 	return out
 }
 
-// join is the oracle: what two contents of one key must become.
+// join is the oracle: the correct merge of two records with the same key.
 func join(a, b *replication.Record) replication.Record {
 	return encode(revocation.Join(parse(a), parse(b)))
 }
@@ -69,7 +69,7 @@ func (s *store) join(a, b *replication.Record) replication.Record {
 	return j
 }
 
-// covers reports whether what is held is at least r.
+// covers reports whether the stored record subsumes r, so that merging r would change nothing.
 func (s *store) covers(r *replication.Record) bool {
 	e := s.records[r.Key()]
 	return e != nil && (e.record == *r || join(&e.record, r) == e.record)
@@ -135,7 +135,7 @@ func (s *store) merge(r *replication.Record, d replication.Dot, guarded int64) r
 	return replication.Merged{Changed: true, Unnamed: e.dot == 0}
 }
 
-// rename gives content another dot, if it is what is held.
+// rename gives the stored record the dot d, if it equals r.
 func (s *store) rename(r *replication.Record, d replication.Dot) {
 	if e := s.records[r.Key()]; e != nil && e.record == *r {
 		e.dot = d
@@ -153,7 +153,8 @@ func (s *store) Held(r *replication.Record, now replication.Now) (replication.Re
 func (s *store) Scan(from replication.Key, budget int, now replication.Now, keep func(replication.Dot) bool, fn func(*replication.Record, replication.Dot) bool) (replication.Key, bool) {
 	i, _ := slices.BinarySearchFunc(s.keys, from, compareKeys)
 	for ; i < len(s.keys); i++ {
-		if budget--; budget < 0 {
+		budget--
+		if budget < 0 {
 			return s.keys[i], true
 		}
 		e := s.records[s.keys[i]]
@@ -180,7 +181,7 @@ func (s *store) Each(from replication.Key, budget int, now replication.Now, fn f
 
 func (s *store) Size() int { return len(s.records) }
 
-// Early stands for keeps: half of all.
+// Early selects a pseudo-random half of the records, in place of the exemptions that production sends first.
 func (s *store) Early(replication.Now) func(*replication.Record) bool {
 	return func(r *replication.Record) bool { return digest(r)&1 == 0 }
 }
@@ -200,7 +201,7 @@ func (s *store) Define(b []byte, _ replication.Now) error {
 	return nil
 }
 
-// digest stands for a keyed PRF.
+// digest is a cheap stand-in for the keyed hash of anti-entropy.
 func digest(r *replication.Record) uint64 {
 	h := uint64(0x9e3779b97f4a7c15)
 	for i := 0; i < len(r); i += 8 {

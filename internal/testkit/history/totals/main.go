@@ -1,9 +1,9 @@
-// Command totals adds up the reports of a lane of the fault programme, prints them as a Markdown table beside what the lane has to see, and ends with status 1 if there was less or a
-// promise was broken:
+// Command totals adds up the reports of a CI or nightly run, and prints a Markdown table of the totals and their required
+// minimums. It exits with status 1 if a total is too low or a guarantee was violated.
 //
 //	go run ./internal/testkit/history/totals -lane night -of 0.33 histories.json
 //
-// With -part only some stages of the lane have run. They may have seen too little, and need not have judged any history.
+// Use -part if only some stages have run. Low totals and a missing report file are then accepted.
 package main
 
 import (

@@ -1,6 +1,8 @@
 import type { Client } from '../client.js';
+import { sleep } from '../clock.js';
 import { text } from '../protocol.js';
-import { UnknownError, type Verdict } from '../verdict.js';
+import { UnknownError, type Verdict, WriteError } from '../verdict.js';
+import type { Receipt } from '../writes.js';
 import { UNAVAILABLE } from './request.js';
 
 type Token = Record<string, unknown>;
@@ -14,6 +16,7 @@ interface Config {
 }
 
 const DEFAULT_MAX_AGE = 30 * 86_400;
+const MAX_WAIT_MS = 10_000;
 
 /**
  * Returns the configuration with sessions that can be revoked. Auth.js gives its cookie a new `jti` and `iat` whenever
@@ -63,6 +66,22 @@ export async function unavailable(
 ): Promise<Response | undefined> {
   const verdict = token && (await judge(revokd, token, request?.headers.get('Revokd-After')));
   return verdict?.verdict === 'unknown' ? new Response(UNAVAILABLE, { status: 503 }) : undefined;
+}
+
+/**
+ * Takes the result of `getToken`, and logs out the other sessions of its user. Like the client's method, which needs a
+ * token that the node can read, it resolves when a new login works.
+ */
+export async function logoutOtherDevices(revokd: Pick<Client, 'revokeUser'>, token: Token): Promise<Receipt> {
+  const keep = [{ session: text(loginOf(token).sid) }];
+  const receipt = await revokd.revokeUser(text(token.sub), { keep, reason: 'logout' });
+  const missed = receipt.notes.find(({ kind }) => kind.startsWith('void_'));
+  if (missed) throw new WriteError(503, 'void', missed.message);
+  // The next login gets its time from this clock.
+  const waitMs = (receipt.usableAfter?.getTime() ?? 0) - Date.now();
+  if (waitMs > MAX_WAIT_MS) throw new WriteError(503, 'next_login', `a new login works only in ${waitMs} ms`);
+  if (waitMs > 0) await sleep(waitMs + 2);
+  return receipt;
 }
 
 /** A cookie from before the adapter counts as a login at its last renewal. */

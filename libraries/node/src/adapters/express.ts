@@ -1,3 +1,4 @@
+import { accept } from '../accepted.js';
 import { type OnceOptions, Verified } from '../verified.js';
 import { checkRequest, type Checks, demandInPublic, type WithHeaders } from './request.js';
 
@@ -41,6 +42,7 @@ export function protect<P extends object, M>(
     const verdict = await checkRequest(revokd, plain, token);
     if (verdict.verdict === 'unknown') demandInPublic(verdict);
     if (verdict.verdict !== 'active') return true;
+    accept(request, token);
     verified?.put(token, decoded.payload);
     return false;
   };
@@ -53,7 +55,9 @@ export function protect<P extends object, M>(
     if (claims === undefined) return undefined;
     const verdict = await checkRequest(revokd, request, token);
     if (verdict.verdict === 'unknown') demandInPublic(verdict);
-    return verdict.verdict === 'active' ? claims : undefined; // express-jwt words the refusal
+    if (verdict.verdict !== 'active') return undefined; // express-jwt words the refusal
+    accept(request, token);
+    return claims;
   };
   const middleware: Middleware = (request, response, next) => {
     recall(request).then((claims) => {

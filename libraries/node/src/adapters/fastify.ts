@@ -1,3 +1,4 @@
+import { accept } from '../accepted.js';
 import { refuseOthers } from '../settings.js';
 import { type OnceOptions, Verified } from '../verified.js';
 import { checkRequest, type Checks, demandInPublic, type WithHeaders } from './request.js';
@@ -32,5 +33,6 @@ export function protect(revokd: Checks, options: Options = {}): (request: Reques
       (request as unknown as Record<string, unknown>)[decoratorName] = known;
     }
     demandInPublic(await checkRequest(revokd, request, token));
+    accept(request, token);
   };
 }

@@ -1,6 +1,7 @@
 import type { Context, MiddlewareHandler } from 'hono';
 import { getCookie, getSignedCookie } from 'hono/cookie';
 import { HTTPException } from 'hono/http-exception';
+import { accept } from '../accepted.js';
 import { type OnceOptions, Verified } from '../verified.js';
 import { type Checks, UNAVAILABLE } from './request.js';
 
@@ -23,7 +24,10 @@ export function protect<O extends object>(
 
   const allow = async (c: Context, token: string): Promise<void> => {
     const { verdict } = await revokd.check(token, { after: c.req.header('Revokd-After') });
-    if (verdict === 'active') return;
+    if (verdict === 'active') {
+      accept(c, token);
+      return;
+    }
     if (verdict === 'unknown') throw new HTTPException(503, { message: UNAVAILABLE });
     const headers = { 'WWW-Authenticate': `Bearer error="invalid_token",error_description="the token is ${verdict}"` };
     const res = new Response('Unauthorized', { status: 401, headers });

@@ -1,4 +1,5 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import { accept } from '../accepted.js';
 import { checkRequest, UNAVAILABLE, type Watches } from './request.js';
 
 export interface Options {
@@ -30,6 +31,7 @@ export function protect(
             cut(response);
           }),
         );
+        accept(request, token);
         next();
         return;
       }

@@ -1,3 +1,4 @@
+import { accept } from '../accepted.js';
 import { refuseOthers } from '../settings.js';
 import { type OnceOptions, Verified } from '../verified.js';
 import { checkRequest, type Checks, demandInPublic, type WithHeaders } from './request.js';
@@ -44,8 +45,11 @@ export function protect<S extends new (...args: never[]) => object>(
         checkRequest(revokd, request, token)
           .then((verdict) => {
             if (verdict.verdict === 'unknown') demandInPublic(verdict);
-            if (verdict.verdict !== 'active') done(null, false, { message: `the token is ${verdict.verdict}` });
-            else return options.passReqToCallback ? verify(request, claims, done) : verify(claims, done);
+            if (verdict.verdict === 'active') {
+              accept(request, token);
+              return options.passReqToCallback ? verify(request, claims, done) : verify(claims, done);
+            }
+            done(null, false, { message: `the token is ${verdict.verdict}` });
             return undefined;
           })
           .catch(done);

@@ -1,3 +1,4 @@
+import { accept } from '../accepted.js';
 import { text } from '../protocol.js';
 import { checkRequest, UNAVAILABLE, type Watches, type WithHeaders } from './request.js';
 
@@ -41,6 +42,7 @@ export function protect<S extends Socket>(
     if (verdict !== 'active') return refusal(401, `the token is ${verdict}`);
     // `data` outlasts a recovery, and may travel to other servers. So the signature stays out.
     socket.data.revokd = token.slice(0, token.lastIndexOf('.') + 1);
+    accept(socket, token);
     return undefined;
   };
   io.use((socket, next) => {

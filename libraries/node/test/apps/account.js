@@ -30,15 +30,11 @@ export const open = {
 
 const actions = {
   me: ({ id }) => ({ user: id }),
-  async logout({ token: access, refresh }) {
-    let receipt;
-    for (const token of [refresh, access]) receipt = /* guide: log out */ 0;
-    return receipt;
-  },
-  session: async ({ token }) => /* guide: end the session of a token with `sid` */ 0,
+  logout: async ({ request, refresh: refreshToken }) => /* guide: log out */ 0,
   sid: async ({ sid }) => /* guide: end a session by its id */ 0,
-  everywhere: async ({ id }) => /* guide: log out everywhere */ 0,
-  async password({ id, token, refresh }) {
+  everywhere: async ({ request }) => /* guide: log out everywhere */ 0,
+  reset: async ({ id }) => /* guide: password reset, without a token */ 0,
+  async password({ request, refresh: refreshToken }) {
     const change = async () => /* guide: new password */ 0;
     await change();
     await sleep(1); // saves it
@@ -49,8 +45,8 @@ const actions = {
 };
 
 /** The routes behind the protection. */
-export function act(name, { sub, sid }, authorization, body) {
-  return actions[name]({ ...body, id: sub, sid, token: authorization.slice('Bearer '.length) });
+export function act(name, { sub, sid }, request, body) {
+  return actions[name]({ ...body, id: sub, sid, request });
 }
 
 export function ready(server) {

@@ -3,6 +3,7 @@
 import { Auth } from '@auth/core';
 import Credentials from '@auth/core/providers/credentials';
 import { serve } from '@hono/node-server';
+import { logoutOtherDevices } from 'revokd/authjs';
 import { ready, revokd, SECRET } from './account.js';
 
 const providers = [Credentials({ credentials: { user: {} }, authorize: ({ user }) => ({ id: user, name: user }) })];
@@ -13,7 +14,7 @@ async function handle(request) {
   if (refusal) return refusal;
   if (!request.url.endsWith('/password')) return Auth(request, { ...config, trustHost: true, basePath: '/auth' });
   const token = await getToken({ req: request, secret: SECRET });
-  return revokd.revokeUser(token.sub, { keep: [{ session: token.sid }] }).then(
+  return logoutOtherDevices(revokd, token).then(
     (receipt) => Response.json(receipt),
     (error) => new Response(error.message, { status: error.status }),
   );

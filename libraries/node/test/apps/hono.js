@@ -10,6 +10,6 @@ for (const [name, route] of Object.entries(open)) {
 }
 /* guide: hono */
 app.post('/:name', async (c) =>
-  c.json(await act(c.req.param('name'), c.get('jwtPayload'), c.req.header('authorization'), await c.req.json())),
+  c.json(await act(c.req.param('name'), c.get('jwtPayload'), c, await c.req.json())),
 );
 ready(serve({ fetch: app.fetch, port: 0, hostname: '127.0.0.1' }));

@@ -17,8 +17,8 @@ class Account {
   refresh({ body }) {
     return open.refresh(body);
   }
-  act({ params, user, headers, body }) {
-    return act(params.name, user, headers.authorization, body);
+  act(request) {
+    return act(request.params.name, request.user, request, request.body);
   }
 }
 class App {}

@@ -15,5 +15,5 @@ for (const [name, route] of Object.entries(open))
 export const privateRoutes = (claimsOf) =>
   express.Router().post(
     '/:name',
-    answer((request) => act(request.params.name, claimsOf(request), request.headers.authorization, request.body)),
+    answer((request) => act(request.params.name, claimsOf(request), request, request.body)),
   );

@@ -1,7 +1,9 @@
 // What the conformance suite does not cover: the errors, the options and the input of JavaScript.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
+import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { ExpiredError, Revokd, RevokedError, Rows, UnknownError, verifyOnce } from 'revokd';
@@ -155,8 +157,9 @@ test('writes say what was meant', async (t) => {
 
 test('a write with a missing id or a misspelled option is not sent', async (t) => {
   const { revokd, calls } = await setUp(t);
+  const methods = ['logout', 'logoutUser', 'revoke', 'revokeSession', 'revokeUser', 'blockUser', 'unblockUser'];
   for (const id of [undefined, null, '', 2 ** 53, 1.5, {}]) {
-    for (const method of ['revoke', 'revokeSession', 'revokeUser', 'blockUser', 'unblockUser']) {
+    for (const method of methods) {
       await assert.rejects(revokd[method](id), { name: 'WriteError', status: 400 });
     }
     await assert.rejects(revokd.revokeUser('ann', { keep: [id] }), { status: 400 });
@@ -164,6 +167,54 @@ test('a write with a missing id or a misspelled option is not sent', async (t) =
   await assert.rejects(revokd.revoke('a.b.c', { scop: 'session' }), /no option scop/);
   await assert.rejects(revokd.revoke('a.b.c', 'session'), /as an object/);
   assert.deepEqual(calls, []);
+});
+
+test('each reason of the API is sent, and a misspelled one stops no write', async (t) => {
+  const proto = readFileSync(join(process.env.REVOKD_GUIDE, '../../../proto/revokd/v1/revokd.proto'));
+  const known = [...proto.toString().matchAll(/^ {2}(REASON_\w+) = [1-9]/gm)].map(([, name]) => name);
+  for (const method of ['logout', 'logoutUser', 'revoke', 'revokeUser']) {
+    const { revokd, calls, log } = await setUp(t);
+    for (const reason of [...known.map((name) => name.slice('REASON_'.length).toLowerCase()), 'pasword', 7]) {
+      await revokd[method]('a.b.c', { reason });
+    }
+    assert.deepEqual(
+      calls.filter((call) => !('run' in call)).map(({ reason }) => reason),
+      [...known, undefined, undefined],
+    );
+    assert.match(log.join(), /PASWORD is left out/);
+  }
+});
+
+test('a logout passes over a node that lacks the method, and fails if all do', async (t) => {
+  const sidecar = { code: 'failed_precondition', details: [{ debug: { kind: 'earlier_node' } }] };
+  for (const [Variant, answer] of [
+    [Revokd, [404, {}]],
+    [Edge, [501, { code: 'unimplemented' }]],
+    [Revokd, [400, sidecar]],
+  ]) {
+    const [old, older, current] = [await setUp(t, () => answer), await setUp(t, () => answer), await setUp(t)];
+    const client = (a, b) => new Variant({ url: `${a.url},${b.url.slice(7)}`, timeoutMs: 600_000, log() {} });
+    assert.equal((await client(old, current).logout('a.b.c')).outcome, 'revoked');
+    await assert.rejects(client(old, older).logout('a.b.c'), { kind: 'earlier_node', status: 503 });
+    assert.deepEqual([old.calls.length, older.calls.length], [2, 1]);
+  }
+});
+
+test('a node that waits with a logout is not taken for silent, and no two nodes have it at once', async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const calls = [];
+  const fetch = (to, { signal }) => new Promise((resolve) => calls.push({ signal, resolve }));
+  const edge = new Edge({ url: 'http://127.0.0.1:1,127.0.0.1:2', fetch, timeoutMs: 100, settleMs: 0 });
+  const done = edge.logoutEverywhere('a.b.c');
+  t.mock.timers.tick(2000);
+  assert.equal(calls.length, 1);
+  t.mock.timers.tick(300);
+  assert.deepEqual(
+    calls.map(({ signal }) => signal.aborted),
+    [true, false],
+  );
+  calls[1].resolve(Response.json({ outcome: 'OUTCOME_REVOKED' }));
+  await done;
 });
 
 test('a refusal has its kind and its confirmation, and is not repeated', async (t) => {

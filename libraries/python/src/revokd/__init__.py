@@ -26,6 +26,7 @@ from ._results import (
     Verdict,
 )
 from ._rows import AsyncRows, Rows
+from ._writes import Reason
 
 __all__ = [
     "AsyncRevokd",
@@ -34,6 +35,7 @@ __all__ = [
     "Expired",
     "Next",
     "Note",
+    "Reason",
     "Receipt",
     "Refused",
     "Reused",

@@ -17,7 +17,7 @@ from ._protocol import Key, claims_key
 from ._renewal import Next, Subject
 from ._results import ACTIVE, Receipt, Status, Verdict
 from ._threads import run
-from ._writes import Body, Id, Who, token_text
+from ._writes import Body, Id, Reason, Who, token_text
 
 if TYPE_CHECKING:
     import asyncio
@@ -67,6 +67,7 @@ class Revokd:
         self._max_lag = max_lag
         self._follows = follow and max_lag > 0
         self._local = _Local(0, None)
+        self._user_claim: Callable[[], str | None] = lambda: None  # An adapter reads it from its framework.
         self.aio = AsyncRevokd(self)
         """The same methods for asyncio. Both share the remembered verdicts."""
 
@@ -117,12 +118,43 @@ class Revokd:
         process = self._follower().process
         return run(_renewal.rotate(process, process.threads, token_or_claims, key_id, grace))
 
-    def revoke(self, token: Token, *more: Token, reason: str | None = None) -> Receipt:
+    def logout(self, token: Token, refresh_token: Token | None = None, *, reason: Reason | None = None) -> Receipt:
+        """Revokes the token's session, or else the token, and the refresh token. The node verifies both.
+
+        Every logout returns when a new login works, which can take a second. It raises Refused if it misses tokens.
+        """
+        bodies = _writes.for_logout("SESSION", token, refresh_token, reason, self._user_claim())
+        return self._write("Logout", bodies)
+
+    def logout_everywhere(
+        self, token: Token, refresh_token: Token | None = None, *, reason: Reason | None = None
+    ) -> Receipt:
+        """Revokes all tokens of the token's user."""
+        bodies = _writes.for_logout("EVERYWHERE", token, refresh_token, reason, self._user_claim())
+        return self._write("Logout", bodies)
+
+    def logout_other_devices(
+        self, token: Token, refresh_token: Token | None = None, *, reason: Reason | None = None
+    ) -> Receipt:
+        """Revokes all tokens of the token's user, except this session or these tokens."""
+        bodies = _writes.for_logout("OTHER_DEVICES", token, refresh_token, reason, self._user_claim())
+        return self._write("Logout", bodies)
+
+    def logout_user(self, user: Id, *, issuer: str | None = None, reason: Reason | None = None) -> Receipt:
+        """Is logout_everywhere for a caller without a token, such as a password reset."""
+        return self._write("Logout", _writes.for_logout_user(user, issuer, reason, self._user_claim()))
+
+    def revoke(self, token: Token, *more: Token, reason: Reason | None = None) -> Receipt:
         """Revokes tokens, also expired ones. The node verifies them. Every write raises Refused or Unavailable."""
         return self._write("Revoke", _writes.for_tokens((token, *more), reason))
 
     def revoke_session(
-        self, token: Token | None = None, *, id: Id | None = None, issuer: str | None = None, reason: str | None = None
+        self,
+        token: Token | None = None,
+        *,
+        id: Id | None = None,
+        issuer: str | None = None,
+        reason: Reason | None = None,
     ) -> Receipt:
         """Revokes all tokens of the session that a token belongs to, or that has an id."""
         return self._write("Revoke", _writes.for_session(token, id, issuer, reason))
@@ -133,7 +165,7 @@ class Revokd:
         *,
         keep: Iterable[Token] = (),
         issuer: str | None = None,
-        reason: str | None = None,
+        reason: Reason | None = None,
         wait: bool = False,
     ) -> Receipt:
         """Revokes the tokens that a user has now, except those in keep and their sessions.
@@ -142,16 +174,16 @@ class Revokd:
         """
         return self._write("Revoke", _writes.for_user(user, issuer, keep, reason), wait)
 
-    def block(self, *, until: datetime | None = None, reason: str | None = None, **who: Unpack[Who]) -> Receipt:
+    def block(self, *, until: datetime | None = None, reason: Reason | None = None, **who: Unpack[Who]) -> Receipt:
         """Refuses all tokens of a user, session, client or tenant, also later ones. The default is for 400 days."""
         return self._write("Block", _writes.for_who(who, reason, until))
 
-    def unblock(self, *, reason: str | None = None, **who: Unpack[Who]) -> Receipt:
+    def unblock(self, *, reason: Reason | None = None, **who: Unpack[Who]) -> Receipt:
         """Lifts a block."""
         return self._write("Unblock", _writes.for_who(who, reason))
 
     def write(self, method: str, request: Mapping[str, Any]) -> Receipt:
-        """Sends any other request to Revoke, Block or Unblock, in the JSON of the API."""
+        """Sends any other request to Logout, Revoke, Block or Unblock, in the JSON of the API."""
         return self._write(method, [dict(request)])
 
     def on_revoked(self, token: Token, callback: Callable[[], object]) -> Callable[[], None]:
@@ -271,11 +303,37 @@ class AsyncRevokd:
         process = self._revokd._follower().process
         return await _renewal.rotate(process, process.tasks(), token_or_claims, key_id, grace)
 
-    async def revoke(self, token: Token, *more: Token, reason: str | None = None) -> Receipt:
+    async def logout(
+        self, token: Token, refresh_token: Token | None = None, *, reason: Reason | None = None
+    ) -> Receipt:
+        bodies = _writes.for_logout("SESSION", token, refresh_token, reason, self._revokd._user_claim())
+        return await self._write("Logout", bodies)
+
+    async def logout_everywhere(
+        self, token: Token, refresh_token: Token | None = None, *, reason: Reason | None = None
+    ) -> Receipt:
+        bodies = _writes.for_logout("EVERYWHERE", token, refresh_token, reason, self._revokd._user_claim())
+        return await self._write("Logout", bodies)
+
+    async def logout_other_devices(
+        self, token: Token, refresh_token: Token | None = None, *, reason: Reason | None = None
+    ) -> Receipt:
+        bodies = _writes.for_logout("OTHER_DEVICES", token, refresh_token, reason, self._revokd._user_claim())
+        return await self._write("Logout", bodies)
+
+    async def logout_user(self, user: Id, *, issuer: str | None = None, reason: Reason | None = None) -> Receipt:
+        return await self._write("Logout", _writes.for_logout_user(user, issuer, reason, self._revokd._user_claim()))
+
+    async def revoke(self, token: Token, *more: Token, reason: Reason | None = None) -> Receipt:
         return await self._write("Revoke", _writes.for_tokens((token, *more), reason))
 
     async def revoke_session(
-        self, token: Token | None = None, *, id: Id | None = None, issuer: str | None = None, reason: str | None = None
+        self,
+        token: Token | None = None,
+        *,
+        id: Id | None = None,
+        issuer: str | None = None,
+        reason: Reason | None = None,
     ) -> Receipt:
         return await self._write("Revoke", _writes.for_session(token, id, issuer, reason))
 
@@ -285,15 +343,17 @@ class AsyncRevokd:
         *,
         keep: Iterable[Token] = (),
         issuer: str | None = None,
-        reason: str | None = None,
+        reason: Reason | None = None,
         wait: bool = False,
     ) -> Receipt:
         return await self._write("Revoke", _writes.for_user(user, issuer, keep, reason), wait)
 
-    async def block(self, *, until: datetime | None = None, reason: str | None = None, **who: Unpack[Who]) -> Receipt:
+    async def block(
+        self, *, until: datetime | None = None, reason: Reason | None = None, **who: Unpack[Who]
+    ) -> Receipt:
         return await self._write("Block", _writes.for_who(who, reason, until))
 
-    async def unblock(self, *, reason: str | None = None, **who: Unpack[Who]) -> Receipt:
+    async def unblock(self, *, reason: Reason | None = None, **who: Unpack[Who]) -> Receipt:
         return await self._write("Unblock", _writes.for_who(who, reason))
 
     async def write(self, method: str, request: Mapping[str, Any]) -> Receipt:

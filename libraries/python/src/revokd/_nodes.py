@@ -62,7 +62,8 @@ class Nodes:
         if self.current == node:
             self.current = (node + 1) % len(self.addresses)
 
-    def request(self, node: int, path: bytes, body: bytes) -> bytes:
+    def request(self, node: int, path: bytes, body: bytes, timeout: float = 0) -> bytes:
+        """Returns the text of a request. A timeout tells the node how long the caller waits."""
         file = self._settings.url.file
         if file and (now := _clock.now()) > self._read_at + _REREAD:
             self._read_at = now
@@ -72,7 +73,8 @@ class Nodes:
                     self._heads = self._make_heads(token)
             except (OSError, ValueError) as error:
                 log.warning("%s cannot be read, so the earlier token stays in use: %s", file, error)
-        return b"POST %b HTTP/1.1\r\n%bContent-Length: %d\r\n\r\n%b" % (path, self._heads[node], len(body), body)
+        head = self._heads[node] + (b"Connect-Timeout-Ms: %d\r\n" % int(timeout * 1000) if timeout else b"")
+        return b"POST %b HTTP/1.1\r\n%bContent-Length: %d\r\n\r\n%b" % (path, head, len(body), body)
 
     def tls(self) -> "ssl.SSLContext | None":
         settings = self._settings

@@ -11,7 +11,7 @@ from typing import Any, Generic, NamedTuple, TypeVar
 from . import _clock
 from ._client import Revokd
 from ._results import ACTIVE, Receipt
-from ._writes import Body, Id, id_text, with_reason
+from ._writes import Body, Id, Reason, id_text, with_reason
 
 Row = TypeVar("Row")
 Read = TypeVar("Read")
@@ -90,7 +90,7 @@ class Rows(_Cache[Row, tuple[Row, Names] | None]):
         keep = self._begin_read(digest)
         return keep(self._load(key))
 
-    def revoke(self, claims: Names, *, reason: str | None = None) -> Receipt:
+    def revoke(self, claims: Names, *, reason: Reason | None = None) -> Receipt:
         """Makes every process read the rows with these claims again. Call it after the commit."""
         return self._revokd.write("Revoke", _match(claims, reason))
 
@@ -108,11 +108,11 @@ class AsyncRows(_Cache[Row, Awaitable[tuple[Row, Names] | None]]):
         keep = self._begin_read(digest)
         return keep(await self._load(key))
 
-    async def revoke(self, claims: Names, *, reason: str | None = None) -> Receipt:
+    async def revoke(self, claims: Names, *, reason: Reason | None = None) -> Receipt:
         return await self._revokd.aio.write("Revoke", _match(claims, reason))
 
 
-def _match(claims: Names, reason: str | None) -> Body:
+def _match(claims: Names, reason: Reason | None) -> Body:
     return with_reason({"match": {"claims": _texts(claims)}}, reason)
 
 

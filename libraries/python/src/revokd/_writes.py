@@ -1,4 +1,4 @@
-"""Revoke, Block and Unblock of the node's API."""
+"""Logout, Revoke, Block and Unblock of the node's API."""
 
 import json
 import random
@@ -7,7 +7,7 @@ import uuid
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from datetime import datetime, timezone
-from typing import Any, TypedDict
+from typing import Any, Literal, TypedDict, get_args
 
 from ._driver import Driver
 from ._http import Response, refusal
@@ -16,11 +16,27 @@ from ._results import Note, Receipt, Refused, Unavailable, log
 
 Id = str | int | uuid.UUID
 Body = dict[str, Any]
+Reason = Literal[
+    "logout",
+    "password_changed",
+    "user_deleted",
+    "user_suspended",
+    "token_reused",
+    "credential_stolen",
+    "client_disabled",
+    "tenant_disabled",
+    "key_compromised",
+    "issuer_compromised",
+    "privileges_changed",
+    "administrative",
+    "reinstated",
+]
 
 SERVICE = b"/revokd.v1.RevocationService/"
 _ATTEMPTS = 5  # unless there are more nodes
 _START_ATTEMPTS = 20  # once a node has said that it is not ready, because that passes
 TIMEOUTS = 10  # A write waits for disks and for other nodes, so it has this many times the timeout of a check.
+_LOGOUT_WAIT = 2.0  # seconds more for each node, which answers a logout only when a new login works
 _MAX_UNCONFIRMED = 16
 _RETRY = {"unavailable", "resource_exhausted", "aborted", "internal", "unknown", "canceled", "deadline_exceeded"}
 
@@ -74,9 +90,12 @@ def _who(who: Mapping[str, Any]) -> Body:
     return {"who": named}
 
 
-def with_reason(body: Body, reason: str | None, until: datetime | None = None) -> Body:
-    if reason:
-        body["reason"] = "REASON_" + reason.upper().removeprefix("REASON_")
+def with_reason(body: Body, reason: Reason | None, until: datetime | None = None) -> Body:
+    name = reason.lower().removeprefix("reason_") if isinstance(reason, str) else None
+    if name in get_args(Reason):
+        body["reason"] = f"reason_{name}".upper()
+    elif reason:  # The node would refuse it, and the tokens would live on.
+        log.warning("the reason %r is left out: want one of %s", reason, ", ".join(get_args(Reason)))
     if until:
         if until.tzinfo is None:
             raise ValueError("until: want a time with a time zone")
@@ -84,11 +103,11 @@ def with_reason(body: Body, reason: str | None, until: datetime | None = None) -
     return body
 
 
-def for_tokens(tokens: Iterable[str | bytes], reason: str | None) -> list[Body]:
+def for_tokens(tokens: Iterable[str | bytes], reason: Reason | None) -> list[Body]:
     return [with_reason({"token": _sent_token(token)}, reason) for token in tokens]
 
 
-def for_session(token: str | bytes | None, session: Id | None, issuer: str | None, reason: str | None) -> list[Body]:
+def for_session(token: str | bytes | None, session: Id | None, issuer: str | None, reason: Reason | None) -> list[Body]:
     if session is not None and token is None:
         return for_who({"session": session, "issuer": issuer}, reason)
     if session is not None or issuer is not None:
@@ -96,27 +115,52 @@ def for_session(token: str | bytes | None, session: Id | None, issuer: str | Non
     return [with_reason({"token": _sent_token(token or ""), "scope": "SCOPE_SESSION"}, reason)]
 
 
-def for_user(user: Id, issuer: str | None, keep: Iterable[str | bytes], reason: str | None) -> list[Body]:
+def for_user(user: Id, issuer: str | None, keep: Iterable[str | bytes], reason: Reason | None) -> list[Body]:
     body = with_reason(_who({"user": user, "issuer": issuer}), reason)
     if keeps := [{"token": _sent_token(token)} for token in ([keep] if isinstance(keep, str | bytes) else keep)]:
         body["keeps"] = keeps
     return [body]
 
 
-def for_who(who: Mapping[str, Any], reason: str | None, until: datetime | None = None) -> list[Body]:
+def for_who(who: Mapping[str, Any], reason: Reason | None, until: datetime | None = None) -> list[Body]:
     return [with_reason(_who(who), reason, until)]
+
+
+def for_logout(
+    scope: str, token: str | bytes, refresh_token: str | bytes | None, reason: Reason | None, claim: str | None
+) -> list[Body]:
+    body: Body = {"token": _sent_token(token)}
+    if refresh_token:
+        body["refreshToken"] = _sent_token(refresh_token)
+    return _logout(body, scope, reason, claim)
+
+
+def for_logout_user(user: Id, issuer: str | None, reason: Reason | None, claim: str | None) -> list[Body]:
+    return _logout(_who({"user": user, "issuer": issuer}), "EVERYWHERE", reason, claim)
+
+
+def _logout(body: Body, scope: str, reason: Reason | None, claim: str | None) -> list[Body]:
+    body["scope"] = "LOGOUT_SCOPE_" + scope
+    if claim:
+        body["userClaim"] = claim
+    return [with_reason(body, reason)]
+
+
+def for_block(user: Id, claim: str | None, reason: Reason | None, until: datetime | None = None) -> Body:
+    """Names a user by a claim. Without one the node finds the claim, and an operator's unblock --user fits."""
+    body = {"match": {"claims": {claim: id_text("user", user)}}} if claim else _who({"user": user})
+    return with_reason(body, reason, until)
 
 
 async def write(process: Process, driver: Driver, method: str, bodies: list[Body], wait: bool) -> Receipt:
     """Carries out the writes. One that is refused does not stop the others, and is raised at the end."""
-    if method not in ("Revoke", "Block", "Unblock"):
-        raise ValueError("method: must be one of Revoke, Block and Unblock")
-    path = SERVICE + method.encode()
+    if method not in ("Logout", "Revoke", "Block", "Unblock"):
+        raise ValueError("method: must be one of Logout, Revoke, Block and Unblock")
     receipts: list[Receipt] = []
     refused: Refused | None = None
     for body in bodies:
         try:
-            receipts.append(await _send(process, driver, path, json.dumps(body).encode()))
+            receipts.append(await _send(process, driver, method, json.dumps(body).encode()))
         except Refused as error:
             process.warn(f"refused {error.kind}", f"a write is refused: {error}")  # Adapters hide this text.
             refused = refused or error
@@ -138,22 +182,27 @@ async def write(process: Process, driver: Driver, method: str, bodies: list[Body
     return receipt
 
 
-async def _send(process: Process, driver: Driver, path: bytes, body: bytes) -> Receipt:
+async def _send(process: Process, driver: Driver, method: str, body: bytes) -> Receipt:
     """Repeats a write unchanged, so that the later cutoff counts. Each node has its turn before any has a second."""
     nodes = process.nodes
     tour = nodes.tour()
     deadline = time.monotonic() + TIMEOUTS * process.settings.timeout
+    path, wait = SERVICE + method.encode(), _LOGOUT_WAIT if method == "Logout" else 0
     errors: dict[int, str] = {}
+    earlier: set[int] = set()  # nodes of a release without Logout
     attempt, attempts = 0, max(len(tour), _ATTEMPTS)
     while attempt < attempts and (left := deadline - time.monotonic()) > 0:
         node = tour[attempt % len(tour)]
         attempt += 1
-        timeout = left * 0.3 if attempt < len(tour) else left
+        timeout = wait + (left * 0.3 if attempt < len(tour) else left)
+        # A node that would have to wait longer says so at once, and the logout is not repeated.
+        request = nodes.request(node, path, body, timeout if wait else 0)
         try:
-            response, connection = await driver.post(node, nodes.request(node, path, body), timeout)
+            response, connection = await driver.post(node, request, timeout)
         except OSError as error:
             errors[node] = str(error) or "timed out"
             nodes.leave(node)
+            deadline += wait  # A silent node must not use up the time of the next one.
         else:
             driver.release(node, connection, response.reusable)
             answer = response.json()
@@ -163,12 +212,17 @@ async def _send(process: Process, driver: Driver, path: bytes, body: bytes) -> R
                 return receipt
             errors[node] = refusal(response)
             refused = refusal_of(response, f"{nodes.addresses[node]}: ")
-            if refused.code not in _RETRY and 400 <= response.status < 500 and response.status not in (408, 429):
+            if (after := after_of(response)) or refused.kind == "ack":  # The write is in force on this node.
+                process.wrote(after)
+            if method == "Logout" and (response.status in (404, 501) or refused.kind == "earlier_node"):
+                earlier.add(node)
+                if len(earlier) == len(tour):
+                    raise Refused(f"no node has the method Logout: {refused}", "unimplemented", "earlier_node")
+            elif refused.code not in _RETRY and 400 <= response.status < 500 and response.status not in (408, 429):
                 raise refused
-            if refused.kind == "not_ready":
+            elif refused.kind == "not_ready":
                 attempts = max(attempts, _START_ATTEMPTS)
-            elif refused.kind == "ack":  # The write is in force on this node. Only another node can do better.
-                process.wrote(after_of(response))
+            elif refused.kind == "ack":  # Only another node can do better.
                 attempts = len(tour)
         if len(tour) <= attempt < attempts:
             await driver.sleep(random.uniform(0.5, 1) * 0.1 * 2 ** min(attempt - len(tour), 3))

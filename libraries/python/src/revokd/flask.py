@@ -2,15 +2,17 @@
 
 import uuid
 from collections.abc import Callable
+from datetime import datetime
 from typing import Any
 
 import flask_jwt_extended
-from flask import Flask, current_app, g, has_request_context, jsonify, request
+from flask import Flask, current_app, g, has_app_context, has_request_context, jsonify, request
 from flask.wrappers import Response
 
-from ._client import Revokd
-from ._results import Denied, RevokdError
+from ._client import Revokd, Token
+from ._results import Denied, Receipt, RevokdError
 from ._verified import Verified
+from ._writes import Reason, for_block
 
 __all__ = ["JWTManager"]
 
@@ -68,9 +70,39 @@ class JWTManager(flask_jwt_extended.JWTManager):
         identity = flask_jwt_extended.get_jwt_identity() if identity is None else identity
         return self.create_tokens(identity, {**(additional_claims or {}), **following})
 
+    def logout(self, refresh_token: Token | None = None, *, reason: Reason | None = None) -> Receipt:
+        """Is Revokd.logout with the token of this request."""
+        return self.revokd.logout(self.token, refresh_token, reason=reason)
+
+    def logout_everywhere(self, refresh_token: Token | None = None, *, reason: Reason | None = None) -> Receipt:
+        """Is Revokd.logout_everywhere with the token of this request."""
+        return self.revokd.logout_everywhere(self.token, refresh_token, reason=reason)
+
+    def logout_other_devices(self, refresh_token: Token | None = None, *, reason: Reason | None = None) -> Receipt:
+        """Is Revokd.logout_other_devices with the token of this request."""
+        return self.revokd.logout_other_devices(self.token, refresh_token, reason=reason)
+
+    def logout_user(self, identity: Any, *, issuer: str | None = None, reason: Reason | None = None) -> Receipt:
+        """Is Revokd.logout_user for what create_access_token takes. It passes the user_identity_loader."""
+        return self.revokd.logout_user(self._user_identity_callback(identity), issuer=issuer, reason=reason)
+
+    def block_user(self, identity: Any, *, until: datetime | None = None, reason: Reason | None = None) -> Receipt:
+        """Refuses all tokens of a user, also later ones. identity is that of logout_user."""
+        return self._block("Block", identity, reason, until)
+
+    def unblock_user(self, identity: Any, *, reason: Reason | None = None) -> Receipt:
+        """Lifts the block of block_user."""
+        return self._block("Unblock", identity, reason)
+
+    def _block(self, method: str, identity: Any, reason: Reason | None, until: datetime | None = None) -> Receipt:
+        user, claim = self._user_identity_callback(identity), self.revokd._user_claim()
+        return self.revokd.write(method, for_block(user, None if claim == "sub" else claim, reason, until))
+
     def init_app(self, app: Flask, add_context_processor: bool = False) -> None:
         super().init_app(app, add_context_processor)
         app.register_error_handler(RevokdError, _answer)
+        # A background job may have no context.
+        self.revokd._user_claim = lambda: (current_app if has_app_context() else app).config.get("JWT_IDENTITY_CLAIM")
 
     def token_in_blocklist_loader(self, callback: Callable[..., Any]) -> Callable[..., Any]:
         """Adds the application's own blocklist. It does not replace revokd."""

@@ -9,6 +9,7 @@ import functools
 import uuid
 from collections.abc import Awaitable, Callable, Iterator
 from contextvars import ContextVar
+from datetime import datetime
 from typing import Any, cast
 
 from asgiref.sync import iscoroutinefunction, markcoroutinefunction
@@ -18,11 +19,11 @@ from rest_framework.exceptions import APIException
 from rest_framework_simplejwt import serializers, tokens
 from rest_framework_simplejwt.exceptions import TokenError
 
-from ._client import Revokd
+from ._client import Revokd, Token
 from ._renewal import Next
-from ._results import Denied, RevokdError
+from ._results import Denied, Receipt, RevokdError
 from ._verified import Verified
-from ._writes import token_text
+from ._writes import Id, Reason, for_block, token_text
 
 __all__ = [
     "AccessToken",
@@ -34,7 +35,13 @@ __all__ = [
     "TokenRefreshSerializer",
     "TokenVerifySerializer",
     "UntypedToken",
+    "block_user",
     "client",
+    "logout",
+    "logout_everywhere",
+    "logout_other_devices",
+    "logout_user",
+    "unblock_user",
 ]
 
 _after: ContextVar[str | None] = ContextVar("revokd_after", default=None)
@@ -43,7 +50,66 @@ _after: ContextVar[str | None] = ContextVar("revokd_after", default=None)
 @functools.cache
 def client() -> Revokd:
     """Returns the client of the project. It is made late, so that commands such as migrate need no REVOKD_URL."""
-    return Revokd(**{name: value for name, value in _settings().items() if name not in ("remember", "rotation_grace")})
+    made = Revokd(**{name: value for name, value in _settings().items() if name not in ("remember", "rotation_grace")})
+    made._user_claim = lambda: _token_setting("USER_ID_CLAIM")
+    return made
+
+
+def logout(request: Any, refresh_token: Token | None = None, *, reason: Reason | None = None) -> Receipt:
+    """Is Revokd.logout with the token that has authenticated a request of REST framework."""
+    return client().logout(_token_of(request), refresh_token, reason=reason)
+
+
+def logout_everywhere(request: Any, refresh_token: Token | None = None, *, reason: Reason | None = None) -> Receipt:
+    """Is Revokd.logout_everywhere with the token that has authenticated a request of REST framework."""
+    return client().logout_everywhere(_token_of(request), refresh_token, reason=reason)
+
+
+def logout_other_devices(request: Any, refresh_token: Token | None = None, *, reason: Reason | None = None) -> Receipt:
+    """Is Revokd.logout_other_devices with the token that has authenticated a request of REST framework."""
+    return client().logout_other_devices(_token_of(request), refresh_token, reason=reason)
+
+
+def logout_user(user: Any, *, issuer: str | None = None, reason: Reason | None = None) -> Receipt:
+    """Is Revokd.logout_user for an instance of the user model. Its id is that of USER_ID_FIELD."""
+    return client().logout_user(_id_of(user), issuer=issuer, reason=reason)
+
+
+def block_user(user: Any, *, until: datetime | None = None, reason: Reason | None = None) -> Receipt:
+    """Refuses all tokens of an instance of the user model, also later ones."""
+    return _block("Block", user, reason, until)
+
+
+def unblock_user(user: Any, *, reason: Reason | None = None) -> Receipt:
+    """Lifts the block of block_user."""
+    return _block("Unblock", user, reason)
+
+
+def _block(method: str, user: Any, reason: Reason | None, until: datetime | None = None) -> Receipt:
+    claim = _token_setting("USER_ID_CLAIM")
+    return client().write(method, for_block(_id_of(user), None if claim == "user_id" else claim, reason, until))
+
+
+def _token_of(request: Any) -> Token:
+    token = getattr(request, "auth", None)
+    if not isinstance(token, tokens.Token):
+        raise TypeError("no JWT has authenticated the request: use JWTAuthentication, or logout_user")
+    return cast("Token | None", token.token) or str(token)
+
+
+def _id_of(user: Any) -> Id:
+    """Returns what Token.for_user puts into the claim."""
+    from rest_framework_simplejwt.models import TokenUser  # late, because it needs the loaded apps
+
+    field = "id" if isinstance(user, TokenUser) else _token_setting("USER_ID_FIELD")
+    value = getattr(user, field, None)
+    if value is None:
+        raise TypeError(f"want an instance of the user model with a value in {field}, not {type(user).__name__}")
+    return str(value)
+
+
+def _token_setting(name: str) -> str:
+    return cast("str", getattr(tokens.api_settings, name))  # type: ignore[attr-defined]  # as in for_user
 
 
 def _settings() -> dict[str, Any]:

@@ -18,10 +18,6 @@ COMMANDS = {
 }
 
 
-def next_second():
-    time.sleep(1.01 - time.time() % 1)
-
-
 class Login:
     def __init__(self, app, user="ann", password="tulip"):
         self.app = app
@@ -99,13 +95,12 @@ def test_life_of_a_login(framework, tmp_path):
 
             assert laptop.post("/password", password="rose").status == 200
             assert (laptop.me(), tablet.me(), tablet.renew(), bob.me()) == (200, 401, 401, 200)
-            next_second()
-            assert (laptop.renew(), laptop.me()) == (200, 200)
             again = Login(app, password="rose")
-            assert again.me() == 200
+            assert (again.me(), laptop.renew(), laptop.me()) == (200, 200, 200)
 
             assert again.post("/logout-everywhere").status == 200
             assert (again.me(), laptop.me(), laptop.renew(), bob.me()) == (401, 401, 401, 200)
+            assert Login(app, password="rose").me() == 200
 
             # A dead node: a known token goes on while the node's last word is fresh, and nothing else does.
             asked = time.monotonic()
@@ -124,7 +119,6 @@ def test_life_of_a_login(framework, tmp_path):
             assert (bob.me(), Login(app, "bob", "daisy").me()) == (401, 401)
 
             if framework == "django":
-                next_second()
                 last = Login(app, password="rose")
                 assert app.call("POST", "/verify", body={"token": last.refresh}).status == 200
                 spent = copy(last)
@@ -180,7 +174,7 @@ def test_mcp_server(tmp_path):
             # A changed password, of which this server hears by the header.
             kept = Session(app, sign(aud="access"))
             assert kept.begin() == 200
-            agent.headers["Revokd-After"] = admin.revoke_user("ann", keep=[kept.token]).after
+            agent.headers["Revokd-After"] = admin.logout_other_devices(kept.token).after
             assert (agent.add(), kept.add()) == (401, 200)
             kept.headers["Revokd-After"] = "x" * 3000
             assert kept.add() == 503

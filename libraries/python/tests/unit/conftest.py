@@ -19,6 +19,7 @@ class Fake(ThreadingHTTPServer):
         self.run = "r"
         self.fresh_ms = 300000
         self.connections = 0
+        self.write = (200, {"outcome": "OUTCOME_REVOKED"})  # the answer to writes
         self.open = threading.Event()
         self.open.set()
 
@@ -38,6 +39,10 @@ class Handler(BaseHTTPRequestHandler):
         question = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         self.server.requests.append((self.headers, question))
         self.server.open.wait()
+        if self.path != "/v1/sync":
+            status, body = self.server.write[0], json.dumps(self.server.write[1]).encode()
+            self.wfile.write(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%b" % (status, len(body), body))
+            return
         if not question["tokens"]:  # The follower always fails.
             self.close_connection = True
             return
@@ -48,13 +53,16 @@ class Handler(BaseHTTPRequestHandler):
         self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body))
 
 
-@pytest.fixture
-def fake():
+def serve():
     with Fake() as server:
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         yield server
         server.open.set()
         server.shutdown()
+
+
+fake = pytest.fixture(serve, name="fake")
+second = pytest.fixture(serve, name="second")
 
 
 @pytest.fixture

@@ -65,6 +65,11 @@ def test_a_setting_out_of_range_is_refused(setting):
 @pytest.mark.parametrize(
     ("write", "error"),
     [
+        (lambda client: client.logout(None), Refused),
+        (lambda client: client.logout_everywhere(""), Refused),
+        (lambda client: client.logout_other_devices("a.b.c", 7), Refused),
+        (lambda client: client.logout_user(""), ValueError),
+        (lambda client: client.logout_user(1e21), TypeError),
         (lambda client: client.revoke(None), Refused),
         (lambda client: client.revoke("a.b.c", ""), Refused),
         (lambda client: client.revoke_user(None), TypeError),

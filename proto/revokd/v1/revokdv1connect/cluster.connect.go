@@ -42,6 +42,9 @@ const (
 	// ReplicationServiceLookupProcedure is the fully-qualified name of the ReplicationService's Lookup
 	// RPC.
 	ReplicationServiceLookupProcedure = "/revokd.v1.ReplicationService/Lookup"
+	// ReplicationServiceReportProcedure is the fully-qualified name of the ReplicationService's Report
+	// RPC.
+	ReplicationServiceReportProcedure = "/revokd.v1.ReplicationService/Report"
 	// ClusterServiceMembersProcedure is the fully-qualified name of the ClusterService's Members RPC.
 	ClusterServiceMembersProcedure = "/revokd.v1.ClusterService/Members"
 	// ClusterServiceJoinProcedure is the fully-qualified name of the ClusterService's Join RPC.
@@ -78,6 +81,8 @@ type ReplicationServiceClient interface {
 	Exchange(context.Context) *connect.BidiStreamForClient[v1.ExchangeMessage, v1.ExchangeMessage]
 	// Lookup returns the records under fingerprints: a client replica that holds only a filter asks about those that the filter does not exclude.
 	Lookup(context.Context, *connect.Request[v1.LookupRequest]) (*connect.Response[v1.LookupResponse], error)
+	// Report tells a node which claims the tokens have that the caller checks. The node judges writes by that.
+	Report(context.Context, *connect.Request[v1.ReportRequest]) (*connect.Response[v1.ReportResponse], error)
 }
 
 // NewReplicationServiceClient constructs a client for the revokd.v1.ReplicationService service. By
@@ -104,6 +109,12 @@ func NewReplicationServiceClient(httpClient connect.HTTPClient, baseURL string, 
 			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 			connect.WithClientOptions(opts...),
 		),
+		report: connect.NewClient[v1.ReportRequest, v1.ReportResponse](
+			httpClient,
+			baseURL+ReplicationServiceReportProcedure,
+			connect.WithSchema(replicationServiceMethods.ByName("Report")),
+			connect.WithClientOptions(opts...),
+		),
 	}
 }
 
@@ -111,6 +122,7 @@ func NewReplicationServiceClient(httpClient connect.HTTPClient, baseURL string, 
 type replicationServiceClient struct {
 	exchange *connect.Client[v1.ExchangeMessage, v1.ExchangeMessage]
 	lookup   *connect.Client[v1.LookupRequest, v1.LookupResponse]
+	report   *connect.Client[v1.ReportRequest, v1.ReportResponse]
 }
 
 // Exchange calls revokd.v1.ReplicationService.Exchange.
@@ -123,6 +135,11 @@ func (c *replicationServiceClient) Lookup(ctx context.Context, req *connect.Requ
 	return c.lookup.CallUnary(ctx, req)
 }
 
+// Report calls revokd.v1.ReplicationService.Report.
+func (c *replicationServiceClient) Report(ctx context.Context, req *connect.Request[v1.ReportRequest]) (*connect.Response[v1.ReportResponse], error) {
+	return c.report.CallUnary(ctx, req)
+}
+
 // ReplicationServiceHandler is an implementation of the revokd.v1.ReplicationService service.
 type ReplicationServiceHandler interface {
 	// Exchange carries messages of package cluster/replication in both directions, whole and in order. The caller names
@@ -130,6 +147,8 @@ type ReplicationServiceHandler interface {
 	Exchange(context.Context, *connect.BidiStream[v1.ExchangeMessage, v1.ExchangeMessage]) error
 	// Lookup returns the records under fingerprints: a client replica that holds only a filter asks about those that the filter does not exclude.
 	Lookup(context.Context, *connect.Request[v1.LookupRequest]) (*connect.Response[v1.LookupResponse], error)
+	// Report tells a node which claims the tokens have that the caller checks. The node judges writes by that.
+	Report(context.Context, *connect.Request[v1.ReportRequest]) (*connect.Response[v1.ReportResponse], error)
 }
 
 // NewReplicationServiceHandler builds an HTTP handler from the service implementation. It returns
@@ -152,12 +171,20 @@ func NewReplicationServiceHandler(svc ReplicationServiceHandler, opts ...connect
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
+	replicationServiceReportHandler := connect.NewUnaryHandler(
+		ReplicationServiceReportProcedure,
+		svc.Report,
+		connect.WithSchema(replicationServiceMethods.ByName("Report")),
+		connect.WithHandlerOptions(opts...),
+	)
 	return "/revokd.v1.ReplicationService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case ReplicationServiceExchangeProcedure:
 			replicationServiceExchangeHandler.ServeHTTP(w, r)
 		case ReplicationServiceLookupProcedure:
 			replicationServiceLookupHandler.ServeHTTP(w, r)
+		case ReplicationServiceReportProcedure:
+			replicationServiceReportHandler.ServeHTTP(w, r)
 		default:
 			http.NotFound(w, r)
 		}
@@ -173,6 +200,10 @@ func (UnimplementedReplicationServiceHandler) Exchange(context.Context, *connect
 
 func (UnimplementedReplicationServiceHandler) Lookup(context.Context, *connect.Request[v1.LookupRequest]) (*connect.Response[v1.LookupResponse], error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("revokd.v1.ReplicationService.Lookup is not implemented"))
+}
+
+func (UnimplementedReplicationServiceHandler) Report(context.Context, *connect.Request[v1.ReportRequest]) (*connect.Response[v1.ReportResponse], error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("revokd.v1.ReplicationService.Report is not implemented"))
 }
 
 // ClusterServiceClient is a client for the revokd.v1.ClusterService service.

@@ -44,6 +44,9 @@ const (
 // reflection-formatted method names, remove the leading slash and convert the remaining slash to a
 // period.
 const (
+	// RevocationServiceLogoutProcedure is the fully-qualified name of the RevocationService's Logout
+	// RPC.
+	RevocationServiceLogoutProcedure = "/revokd.v1.RevocationService/Logout"
 	// RevocationServiceRevokeProcedure is the fully-qualified name of the RevocationService's Revoke
 	// RPC.
 	RevocationServiceRevokeProcedure = "/revokd.v1.RevocationService/Revoke"
@@ -87,6 +90,9 @@ const (
 
 // RevocationServiceClient is a client for the revokd.v1.RevocationService service.
 type RevocationServiceClient interface {
+	// Logout ends the session of a token, or all sessions of its user, or all but that one. It returns when a new login
+	// works, and fails if it cannot revoke what was asked for.
+	Logout(context.Context, *connect.Request[v1.LogoutRequest]) (*connect.Response[v1.RevokeResponse], error)
 	// Revoke denies one token, or every token that a match and a rule describe. When it
 	// returns without an error the revocation has the durability that the receipt states.
 	Revoke(context.Context, *connect.Request[v1.RevokeRequest]) (*connect.Response[v1.RevokeResponse], error)
@@ -132,6 +138,12 @@ func NewRevocationServiceClient(httpClient connect.HTTPClient, baseURL string, o
 	baseURL = strings.TrimRight(baseURL, "/")
 	revocationServiceMethods := v1.File_revokd_v1_revokd_proto.Services().ByName("RevocationService").Methods()
 	return &revocationServiceClient{
+		logout: connect.NewClient[v1.LogoutRequest, v1.RevokeResponse](
+			httpClient,
+			baseURL+RevocationServiceLogoutProcedure,
+			connect.WithSchema(revocationServiceMethods.ByName("Logout")),
+			connect.WithClientOptions(opts...),
+		),
 		revoke: connect.NewClient[v1.RevokeRequest, v1.RevokeResponse](
 			httpClient,
 			baseURL+RevocationServiceRevokeProcedure,
@@ -220,6 +232,7 @@ func NewRevocationServiceClient(httpClient connect.HTTPClient, baseURL string, o
 
 // revocationServiceClient implements RevocationServiceClient.
 type revocationServiceClient struct {
+	logout       *connect.Client[v1.LogoutRequest, v1.RevokeResponse]
 	revoke       *connect.Client[v1.RevokeRequest, v1.RevokeResponse]
 	revokeBatch  *connect.Client[v1.RevokeBatchRequest, v1.RevokeBatchResponse]
 	revokeStream *connect.Client[v1.RevokeStreamRequest, v1.RevokeStreamResponse]
@@ -233,6 +246,11 @@ type revocationServiceClient struct {
 	checkBatch   *connect.Client[v1.CheckBatchRequest, v1.CheckBatchResponse]
 	explain      *connect.Client[v1.CheckRequest, v1.ExplainResponse]
 	status       *connect.Client[v1.StatusRequest, v1.StatusResponse]
+}
+
+// Logout calls revokd.v1.RevocationService.Logout.
+func (c *revocationServiceClient) Logout(ctx context.Context, req *connect.Request[v1.LogoutRequest]) (*connect.Response[v1.RevokeResponse], error) {
+	return c.logout.CallUnary(ctx, req)
 }
 
 // Revoke calls revokd.v1.RevocationService.Revoke.
@@ -302,6 +320,9 @@ func (c *revocationServiceClient) Status(ctx context.Context, req *connect.Reque
 
 // RevocationServiceHandler is an implementation of the revokd.v1.RevocationService service.
 type RevocationServiceHandler interface {
+	// Logout ends the session of a token, or all sessions of its user, or all but that one. It returns when a new login
+	// works, and fails if it cannot revoke what was asked for.
+	Logout(context.Context, *connect.Request[v1.LogoutRequest]) (*connect.Response[v1.RevokeResponse], error)
 	// Revoke denies one token, or every token that a match and a rule describe. When it
 	// returns without an error the revocation has the durability that the receipt states.
 	Revoke(context.Context, *connect.Request[v1.RevokeRequest]) (*connect.Response[v1.RevokeResponse], error)
@@ -343,6 +364,12 @@ type RevocationServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewRevocationServiceHandler(svc RevocationServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	revocationServiceMethods := v1.File_revokd_v1_revokd_proto.Services().ByName("RevocationService").Methods()
+	revocationServiceLogoutHandler := connect.NewUnaryHandler(
+		RevocationServiceLogoutProcedure,
+		svc.Logout,
+		connect.WithSchema(revocationServiceMethods.ByName("Logout")),
+		connect.WithHandlerOptions(opts...),
+	)
 	revocationServiceRevokeHandler := connect.NewUnaryHandler(
 		RevocationServiceRevokeProcedure,
 		svc.Revoke,
@@ -428,6 +455,8 @@ func NewRevocationServiceHandler(svc RevocationServiceHandler, opts ...connect.H
 	)
 	return "/revokd.v1.RevocationService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
+		case RevocationServiceLogoutProcedure:
+			revocationServiceLogoutHandler.ServeHTTP(w, r)
 		case RevocationServiceRevokeProcedure:
 			revocationServiceRevokeHandler.ServeHTTP(w, r)
 		case RevocationServiceRevokeBatchProcedure:
@@ -462,6 +491,10 @@ func NewRevocationServiceHandler(svc RevocationServiceHandler, opts ...connect.H
 
 // UnimplementedRevocationServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedRevocationServiceHandler struct{}
+
+func (UnimplementedRevocationServiceHandler) Logout(context.Context, *connect.Request[v1.LogoutRequest]) (*connect.Response[v1.RevokeResponse], error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("revokd.v1.RevocationService.Logout is not implemented"))
+}
 
 func (UnimplementedRevocationServiceHandler) Revoke(context.Context, *connect.Request[v1.RevokeRequest]) (*connect.Response[v1.RevokeResponse], error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("revokd.v1.RevocationService.Revoke is not implemented"))

@@ -104,19 +104,19 @@ public class App {
 
     @PostMapping("/logout-here")
     ResponseEntity<Void> logout(@RequestAttribute String token) {
-        return ResponseEntity.ok().header(Revokd.AFTER, revokd.revokeSession(token).after()).build();
+        return ResponseEntity.ok().header(Revokd.AFTER, revokd.logout(token).after()).build();
     }
 
     @PostMapping("/logout-everywhere")
-    void logoutEverywhere(@RequestAttribute String user) {
-        revokd.revokeUser(user);
+    void logoutEverywhere(@RequestAttribute String token) {
+        revokd.logoutEverywhere(token);
     }
 
     @PostMapping("/password")
     void changePassword(@RequestAttribute String user, @RequestAttribute String token, @RequestBody Form form) {
-        revokd.revokeUser(user, token);
+        revokd.logoutOtherDevices(token);
         passwords.put(user, form.password());
-        revokd.revokeUser(user, token); // for logins with the old password meanwhile
+        revokd.logoutOtherDevices(token); // for logins with the old password meanwhile
     }
 
     @DeleteMapping("/me")

@@ -83,20 +83,20 @@ public class App {
 
     @PostMapping("/logout-here")
     ResponseEntity<Void> logout(@AuthenticationPrincipal Jwt jwt) {
-        Receipt receipt = revokd.revokeSession(jwt.getTokenValue()); // log out
+        Receipt receipt = revokd.logout(jwt.getTokenValue());
         return ResponseEntity.ok().header(Revokd.AFTER, receipt.after()).build();
     }
 
     @PostMapping("/logout-everywhere")
     void logoutEverywhere(@AuthenticationPrincipal Jwt jwt) {
-        revokd.revokeUser(jwt.getSubject()); // log out everywhere
+        revokd.logoutEverywhere(jwt.getTokenValue());
     }
 
     @PostMapping("/password")
     void changePassword(@AuthenticationPrincipal Jwt jwt, @RequestBody Form form) {
-        revokd.revokeUser(jwt.getSubject(), jwt.getTokenValue()); // log out the other devices
+        revokd.logoutOtherDevices(jwt.getTokenValue()); // for a new password
         Users.PASSWORDS.put(jwt.getSubject(), form.password());
-        revokd.revokeUser(jwt.getSubject(), jwt.getTokenValue()); // for logins with the old password meanwhile
+        revokd.logoutOtherDevices(jwt.getTokenValue()); // for logins with the old password meanwhile
     }
 
     @DeleteMapping("/me")

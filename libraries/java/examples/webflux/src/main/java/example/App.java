@@ -2,6 +2,7 @@ package example;
 
 import example.Users.Form;
 import example.Users.Tokens;
+import io.github.revokd.Reason;
 import io.github.revokd.Receipt;
 import io.github.revokd.Revokd;
 import io.github.revokd.Who;
@@ -85,18 +86,18 @@ public class App {
 
     @PostMapping("/logout-here")
     Mono<ResponseEntity<Void>> logout(@AuthenticationPrincipal Jwt jwt) {
-        return write(Write.sessionOf(jwt.getTokenValue())) // log out
+        return write(Write.logout(jwt.getTokenValue(), null))
                 .map(receipt -> ResponseEntity.ok().header(Revokd.AFTER, receipt.after()).build());
     }
 
     @PostMapping("/logout-everywhere")
     Mono<Void> logoutEverywhere(@AuthenticationPrincipal Jwt jwt) {
-        return write(Write.revoke(Who.user(jwt.getSubject()))).then(); // log out everywhere
+        return write(Write.logoutEverywhere(jwt.getTokenValue(), null)).then();
     }
 
     @PostMapping("/password")
     Mono<Void> changePassword(@AuthenticationPrincipal Jwt jwt, @RequestBody Form form) {
-        Write others = Write.revoke(Who.user(jwt.getSubject())).keep(jwt.getTokenValue()); // log out the other devices
+        Write others = Write.logoutOtherDevices(jwt.getTokenValue(), null).reason(Reason.PASSWORD_CHANGED);
         return write(others)
                 .doOnNext(receipt -> Users.PASSWORDS.put(jwt.getSubject(), form.password()))
                 .then(write(others)) // for logins with the old password meanwhile

@@ -83,9 +83,14 @@ final class Nodes {
 
         /** Sends JSON that has only ASCII. */
         Response post(String path, String json, long deadline) throws IOException {
+            return post(path, "", json, deadline);
+        }
+
+        /** Is post with more headers, each of which begins with its line break. */
+        Response post(String path, String headers, String json, long deadline) throws IOException {
             String bearer = token();
             byte[] request = ("POST " + path + " HTTP/1.1\r\nHost: " + address.host() + ":" + address.port()
-                    + (bearer.isEmpty() ? "" : "\r\nAuthorization: Bearer ") + bearer
+                    + (bearer.isEmpty() ? "" : "\r\nAuthorization: Bearer ") + bearer + headers
                     + "\r\nContent-Type: application/json\r\nContent-Length: " + json.length() + "\r\n\r\n" + json)
                     .getBytes(ISO_8859_1);
             Connection old = take();

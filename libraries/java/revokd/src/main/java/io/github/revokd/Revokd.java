@@ -145,6 +145,69 @@ public final class Revokd implements AutoCloseable {
         return CompletableFuture.supplyAsync(() -> rotate(token, grace), renewalPool);
     }
 
+    /**
+     * Revokes the token's session, or else the token, and the refresh token, which may be null. Every logout returns
+     * when a new login works, which can take a second. It throws Refused if it misses tokens.
+     */
+    public Receipt logout(String token, String refreshToken) {
+        return write(Write.logout(token, refreshToken));
+    }
+
+    public Receipt logout(String token) {
+        return logout(token, null);
+    }
+
+    public CompletableFuture<Receipt> logoutAsync(String token, String refreshToken) {
+        return CompletableFuture.supplyAsync(() -> logout(token, refreshToken), writePool);
+    }
+
+    public CompletableFuture<Receipt> logoutAsync(String token) {
+        return logoutAsync(token, null);
+    }
+
+    /** Revokes all tokens of the token's user. The refresh token may be null. */
+    public Receipt logoutEverywhere(String token, String refreshToken) {
+        return write(Write.logoutEverywhere(token, refreshToken));
+    }
+
+    public Receipt logoutEverywhere(String token) {
+        return logoutEverywhere(token, null);
+    }
+
+    public CompletableFuture<Receipt> logoutEverywhereAsync(String token, String refreshToken) {
+        return CompletableFuture.supplyAsync(() -> logoutEverywhere(token, refreshToken), writePool);
+    }
+
+    public CompletableFuture<Receipt> logoutEverywhereAsync(String token) {
+        return logoutEverywhereAsync(token, null);
+    }
+
+    /** Revokes all tokens of the token's user, except this session or these tokens. The refresh token may be null. */
+    public Receipt logoutOtherDevices(String token, String refreshToken) {
+        return write(Write.logoutOtherDevices(token, refreshToken));
+    }
+
+    public Receipt logoutOtherDevices(String token) {
+        return logoutOtherDevices(token, null);
+    }
+
+    public CompletableFuture<Receipt> logoutOtherDevicesAsync(String token, String refreshToken) {
+        return CompletableFuture.supplyAsync(() -> logoutOtherDevices(token, refreshToken), writePool);
+    }
+
+    public CompletableFuture<Receipt> logoutOtherDevicesAsync(String token) {
+        return logoutOtherDevicesAsync(token, null);
+    }
+
+    /** Is logoutEverywhere for a caller without a token, such as a password reset. */
+    public Receipt logoutUser(String user) {
+        return write(Write.logoutUser(Who.user(user)));
+    }
+
+    public CompletableFuture<Receipt> logoutUserAsync(String user) {
+        return CompletableFuture.supplyAsync(() -> logoutUser(user), writePool);
+    }
+
     /** Revokes tokens, also expired ones. */
     public Receipt revoke(String token, String... more) {
         return write(Write.tokens(token, more));

@@ -10,6 +10,8 @@ import java.util.Map;
 
 /** A request for {@link Revokd#write}. It never changes: each option returns a new one. */
 public final class Write {
+    private static final Log LOG = new Log();
+
     final String method;
     final List<Map<String, ?>> bodies;
     final boolean waits;
@@ -18,6 +20,26 @@ public final class Write {
         this.method = method;
         this.bodies = bodies;
         this.waits = waits;
+    }
+
+    /** Is {@link Revokd#logout(String, String)}. */
+    public static Write logout(String token, String refreshToken) {
+        return logoutByToken("LOGOUT_SCOPE_SESSION", token, refreshToken);
+    }
+
+    /** Is {@link Revokd#logoutEverywhere(String, String)}. */
+    public static Write logoutEverywhere(String token, String refreshToken) {
+        return logoutByToken("LOGOUT_SCOPE_EVERYWHERE", token, refreshToken);
+    }
+
+    /** Is {@link Revokd#logoutOtherDevices(String, String)}. */
+    public static Write logoutOtherDevices(String token, String refreshToken) {
+        return logoutByToken("LOGOUT_SCOPE_OTHER_DEVICES", token, refreshToken);
+    }
+
+    /** Is {@link Revokd#logoutUser}, for a user whose issuer or tenant can be named too. */
+    public static Write logoutUser(Who user) {
+        return of("Logout", Map.of("who", user.ids(), "scope", "LOGOUT_SCOPE_EVERYWHERE"));
     }
 
     /** Revokes tokens, also expired ones. The node verifies them. One that is refused does not stop the others. */
@@ -52,10 +74,10 @@ public final class Write {
         return of("Unblock", Map.of("who", who.ids()));
     }
 
-    /** Is any other request to Revoke, Block or Unblock, in the JSON of the API. */
+    /** Is any other request to Logout, Revoke, Block or Unblock, in the JSON of the API. */
     public static Write of(String method, Map<String, ?> request) {
-        if (!List.of("Revoke", "Block", "Unblock").contains(method)) {
-            throw new IllegalArgumentException("method: must be one of Revoke, Block and Unblock");
+        if (!List.of("Logout", "Revoke", "Block", "Unblock").contains(method)) {
+            throw new IllegalArgumentException("method: must be one of Logout, Revoke, Block and Unblock");
         }
         return new Write(method, List.of(Map.copyOf(request)), false);
     }
@@ -67,9 +89,18 @@ public final class Write {
         return keeps.isEmpty() ? this : with("keeps", keeps);
     }
 
-    /** Gives a reason of the API, such as "password_changed". */
+    public Write reason(Reason reason) {
+        return reason == null ? this : with("reason", "REASON_" + reason.name());
+    }
+
+    /** Gives a {@link Reason} by its name, such as "password_changed". Any other is left out with a warning. */
     public Write reason(String reason) {
-        return with("reason", "REASON_" + reason.toUpperCase(Locale.ROOT).replaceFirst("^REASON_", ""));
+        try {
+            return reason(Reason.valueOf(String.valueOf(reason).toUpperCase(Locale.ROOT).replaceFirst("^REASON_", "")));
+        } catch (IllegalArgumentException unknown) { // The node would refuse it, and the tokens would live on.
+            LOG.warn("reason", "the reason " + reason + " is left out: want one of " + List.of(Reason.values()));
+            return this;
+        }
     }
 
     /** Sets the end of a block. */
@@ -80,6 +111,11 @@ public final class Write {
     /** New tokens of a revoked user count from the next second on. With this option the write returns only then. */
     public Write waitUntilUsable() {
         return new Write(method, bodies, true);
+    }
+
+    private static Write logoutByToken(String scope, String token, String refreshToken) {
+        Write write = of("Logout", named(token)).with("scope", scope);
+        return refreshToken == null || refreshToken.isEmpty() ? write : write.with("refreshToken", refreshToken);
     }
 
     private Write with(String name, Object value) {

@@ -3,6 +3,7 @@ package io.github.revokd;
 import java.io.IOException;
 import java.time.Instant;
 import java.util.ArrayList;
+import java.util.HashSet;
 import java.util.LinkedHashMap;
 import java.util.LinkedHashSet;
 import java.util.List;
@@ -12,11 +13,12 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ThreadLocalRandom;
 
-/** Revoke, Block and Unblock. */
+/** Logout, Revoke, Block and Unblock. */
 final class Writes {
     static final String SERVICE = "/revokd.v1.RevocationService/";
     static final int TIMEOUTS = 10; // A write waits for disks and other nodes, so it has so many of a check's.
 
+    private static final long LOGOUT_WAIT = 2000; // more for each node, which answers only when a new login works
     private static final int MAX_UNCONFIRMED = 16;
     private static final int ATTEMPTS = 5; // unless there are more nodes
     private static final int START_ATTEMPTS = 20; // once a node has said that it is not ready, because that passes
@@ -76,26 +78,38 @@ final class Writes {
         String body = Json.write(request);
         List<Nodes.Node> tour = state.nodes.tour();
         Map<Nodes.Node, String> errors = new LinkedHashMap<>();
+        Set<Nodes.Node> earlier = new HashSet<>(); // of a release without Logout
+        boolean logout = method.equals("Logout");
+        long wait = logout ? LOGOUT_WAIT : 0;
         long deadline = Clock.steady() + TIMEOUTS * state.settings.timeout();
         int attempts = Math.max(tour.size(), ATTEMPTS);
         for (int attempt = 1; attempt <= attempts && Clock.steady() < deadline; attempt++) {
             Nodes.Node node = tour.get((attempt - 1) % tour.size());
             long until = attempt < tour.size() ? Clock.steady() + (deadline - Clock.steady()) * 3 / 10 : deadline;
+            // A node that would have to wait longer says so at once, and the logout is not repeated.
+            String headers = logout ? "\r\nConnect-Timeout-Ms: " + Math.max(until + wait - Clock.steady(), 1) : "";
             try {
-                Response response = node.post(SERVICE + method, body, until);
+                Response response = node.post(SERVICE + method, headers, body, until + wait);
                 if (response.status() == 200 && response.json().get("outcome") instanceof String) {
                     return response;
                 }
                 RevokdException.Refused refused = response.refused(node);
                 errors.put(node, refused.getMessage());
                 int status = response.status();
-                if (!RETRY.contains(refused.code()) && status / 100 == 4 && status != 408 && status != 429) {
-                    throw refused;
-                }
-                if (refused.kind().equals("not_ready")) {
-                    attempts = Math.max(attempts, START_ATTEMPTS);
-                } else if (refused.kind().equals("ack")) { // The write is in force here. Only another node does better.
+                if (!response.receiptAfter().isEmpty() || refused.kind().equals("ack")) { // The write is in force here.
                     state.wrote(response.receiptAfter());
+                }
+                if (logout && (status == 404 || status == 501 || refused.kind().equals("earlier_node"))) {
+                    earlier.add(node);
+                    if (earlier.size() == tour.size()) {
+                        String message = "no node has the method Logout: " + refused.getMessage();
+                        throw new RevokdException.Refused(message, "unimplemented", "earlier_node");
+                    }
+                } else if (!RETRY.contains(refused.code()) && status / 100 == 4 && status != 408 && status != 429) {
+                    throw refused;
+                } else if (refused.kind().equals("not_ready")) {
+                    attempts = Math.max(attempts, START_ATTEMPTS);
+                } else if (refused.kind().equals("ack")) { // Only another node does better.
                     attempts = tour.size();
                 }
             } catch (IOException error) {
@@ -104,6 +118,7 @@ final class Writes {
                     break;
                 }
                 node.leave();
+                deadline += wait; // A silent node must not use up the time of the next one.
             }
             if (attempt >= tour.size() && attempt < attempts) {
                 Clock.sleep(ThreadLocalRandom.current().nextLong(50, 100) << Math.min(attempt - tour.size(), 3));

@@ -123,11 +123,12 @@ class ExamplesTest {
         assertEquals(200, browser.me(there.access()));
         Map<String, ?> form = Map.of("password", "poppy");
         assertEquals(200, browser.send("POST /password", here.access(), form, null).join().statusCode());
+        assertEquals(200, browser.me(browser.login("ann", "poppy").access()));
         assertEquals(List.of(401, 401), List.of(browser.me(there.access()), browser.renew(there).statusCode()));
         assertEquals(200, browser.me(here.access()));
         Login renewed = Login.of(browser.renew(here));
-        until("a login with the new password", () -> browser.me(browser.login("ann", "poppy").access()) == 200);
         assertEquals(200, browser.call("POST /logout-everywhere", renewed.access()).statusCode());
+        assertEquals(200, browser.me(browser.login("ann", "poppy").access()));
         assertEquals(List.of(401, 401), List.of(browser.me(renewed.access()), browser.renew(renewed).statusCode()));
     }
 

@@ -30,6 +30,7 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.BiConsumer;
 import java.util.function.Function;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
@@ -86,7 +87,32 @@ class LibraryTest {
         revokd.blockUser(user);
         assertEquals(Verdict.REVOKED, revokd.check(young));
         assertEquals("unblocked", revokd.unblockUser(user).outcome());
-        assertThrows(RevokdException.Refused.class, () -> revokd.write(Write.tokens(young).reason("no such")));
+        assertEquals("revoked", revokd.write(Write.tokens(young).reason("no such")).outcome());
+    }
+
+    @Test
+    void eachLogoutEndsItsTokensAndTheNextLoginWorks() {
+        assertEquals(List.of(false, false, true), activeAfter("one", revokd -> revokd::logout));
+        assertEquals(List.of(false, false, false), activeAfter("all", revokd -> revokd::logoutEverywhere));
+        assertEquals(List.of(true, true, false), activeAfter("others",
+                revokd -> (token, refresh) -> revokd.logoutOtherDevicesAsync(token, refresh).join()));
+        assertEquals(List.of(false, false, false),
+                activeAfter("reset", revokd -> (token, refresh) -> revokd.logoutUserAsync("reset").join()));
+        assertEquals(List.of(false, true, true), activeAfter("half", revokd -> (token, refresh) ->
+                assertThrows(RevokdException.Refused.class, () -> revokd.logout(token, "a.b.c"))));
+    }
+
+    /** Logs out with two of a user's three tokens, in a client that hears of nothing but its own writes. */
+    private static List<Boolean> activeAfter(String user, Function<Revokd, BiConsumer<String, String>> logout) {
+        try (Revokd deaf = node.client().follow(false).maxLag(Duration.ofSeconds(300)).build()) {
+            List<String> tokens = Stream.generate(() -> Node.sign(Map.of("sub", user))).limit(3).toList();
+            tokens.forEach(deaf::allow);
+            logout.apply(deaf).accept(tokens.get(0), tokens.get(1));
+            String next = Node.sign(Map.of("sub", user));
+            List<Boolean> active = tokens.stream().map(token -> deaf.check(token) != Verdict.REVOKED).toList();
+            deaf.allow(next);
+            return active;
+        }
     }
 
     @Test

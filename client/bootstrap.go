@@ -1,0 +1,227 @@
+package client
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/view"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/ttlstore"
+)
+
+// openTime is how long Open waits for a node if the service fails open, and so can start without one.
+const openTime = 2 * time.Second
+
+// quietOpen is how long Open waits for a node before it logs why.
+const quietOpen = time.Second
+
+// errUnusable means that a node sent keys, a policy or a filter from which no replica can be built.
+var errUnusable = errors.New("the node's answer cannot be used")
+
+// initPlaceholder gives the client an empty table and replication state machine, to use until a node has answered.
+func (c *Client) initPlaceholder() error {
+	c.tableConfig = revocation.TableConfig{Ring: revocation.NewRing(revocation.Key{1})}
+	table, err := c.emptyTable()
+	if err != nil {
+		return err
+	}
+	c.data.Store(&replicaData{table: table, placeholder: true})
+	c.store = &store{Store: view.Store{Table: table}}
+	c.core, err = c.newCore(replication.Config{}, 0, nil, nil)
+	return err
+}
+
+func (c *Client) emptyTable() (*revocation.Table, error) {
+	cfg := c.tableConfig
+	cfg.Store = ttlstore.Config{Heap: true, Shards: 1}
+	return revocation.NewTable(cfg)
+}
+
+// start builds the replica for Open. If the service fails open and no node can be reached, start leaves the placeholder
+// in place and succeeds. It does not do so if a node rejects the client: a wrong credential must not turn the checks
+// off.
+func (c *Client) start(ctx context.Context) error {
+	if err := c.initPlaceholder(); err != nil {
+		return err
+	}
+	if c.cfg.OnUnknown == Deny() {
+		return c.bootstrap(ctx)
+	}
+	brief, cancel := context.WithTimeout(ctx, c.timeShare(ctx, openTime, 2))
+	defer cancel()
+	err := c.tryBootstrap(brief)
+	c.mu.Lock()
+	refused := len(c.logged.refusals) > 0
+	c.mu.Unlock()
+	switch {
+	case err == nil || permanent(err):
+		return err
+	case refused || ctx.Err() != nil:
+		return c.bootstrap(ctx)
+	}
+	c.logged.due = 0       // log at once that tokens are not being checked
+	c.logged.waited = true // Open returns now, so there is no wait to report
+	return nil
+}
+
+// permanent reports whether a retry of the bootstrap would fail with the same error.
+func permanent(err error) bool {
+	return errors.Is(err, errUnusable) || !errors.Is(err, ErrUnavailable)
+}
+
+// bootstrap retries tryBootstrap with backoff until the replica exists, the error is permanent, or ctx ends.
+func (c *Client) bootstrap(ctx context.Context) error {
+	var cause error // the error of the last attempt that ctx did not interrupt
+	for attempt := 0; ; attempt++ {
+		err := c.tryBootstrap(ctx)
+		if err == nil || permanent(err) {
+			return err
+		}
+		if cause == nil || ctx.Err() == nil {
+			cause = err
+		}
+		if ctx.Err() == nil {
+			c.logWaiting(err)
+			c.logStatus()
+		}
+		if !c.pause(ctx, attempt) {
+			if !errors.Is(cause, ctx.Err()) {
+				cause = errors.Join(cause, ctx.Err())
+			}
+			return cause
+		}
+		c.addresses(ctx) // resolve the DNS names again: they may point to other nodes by now
+	}
+}
+
+// bootstrapLater builds the replica in the background if Open reached no node. It returns false if ctx ends first.
+func (c *Client) bootstrapLater(ctx context.Context) bool {
+	for !c.initialized.Load() {
+		c.logStatus()
+		if c.bootstrap(ctx) != nil && !c.pause(ctx, 16) {
+			return false
+		}
+	}
+	return true
+}
+
+// tryBootstrap fetches the fingerprint key and the policy from any node, and builds the replica.
+func (c *Client) tryBootstrap(ctx context.Context) error {
+	o := callNodes(ctx, c, reading, func(
+		ctx context.Context, addr string, _ func(),
+	) (*revokdv1.IdentityResponse, error) {
+		ctx, cancel := context.WithTimeout(ctx, idleTimeout)
+		defer cancel()
+		res, err := c.clusterService(addr).Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{}))
+		if err != nil {
+			return nil, c.explainFailure(ctx, addr, err)
+		}
+		return res.Msg, nil
+	})
+	err := o.err
+	if err == nil {
+		c.mu.Lock()
+		c.node = o.addr // later calls go to this node first, and so reuse the connection
+		c.mu.Unlock()
+		err = c.initReplica(ctx, o.value)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lastError = err
+	return err
+}
+
+// initReplica replaces the placeholder with a table and a state machine for the cluster that identity describes.
+func (c *Client) initReplica(ctx context.Context, identity *revokdv1.IdentityResponse) error {
+	unusable := func(what string, err error) error {
+		return fmt.Errorf("%w: %w: %s: %w", ErrUnavailable, errUnusable, what, err)
+	}
+	var first revocation.Key
+	if copy(first[:], identity.GetFingerprintKey()) != len(first) || len(identity.GetFingerprintKey()) != len(first) {
+		return unusable("its fingerprint key", errors.New("missing"))
+	}
+	ring := revocation.NewRing(first)
+	if b := identity.GetRing(); len(b) > 0 {
+		var err error
+		ring, err = revocation.ParseRing(b)
+		if err != nil || ring.Name() != first.ID() {
+			return unusable("its fingerprint keys", errors.Join(err, ErrKeyChanged))
+		}
+	}
+	policy, err := revocation.ParsePolicy(identity.GetPolicy())
+	if err != nil {
+		return unusable("its policy", err)
+	}
+	cfg := revocation.TableConfig{Ring: ring, Slack: identity.GetSlack().AsDuration(), Store: c.cfg.Store, Policy: policy}
+	c.mu.Lock()
+	c.ring, c.after, c.tableConfig, c.policy = ring.Name(), view.NewAfter(first), cfg, identity.GetPolicy()
+	c.mu.Unlock()
+	var origins []replication.Origin
+	var vector []replication.VectorEntry
+	var guarded int64
+	var core replication.Config
+	h := new(replicaData)
+	if c.cfg.Mode == Filter {
+		f, err := c.fetchFilter(ctx, 0)
+		if err != nil {
+			return err
+		}
+		h, err = c.newFilterData(f)
+		if errors.Is(err, errUnknownKey) { // the keys have just changed, or one node is ahead of another
+			return fmt.Errorf("%w: %w", ErrUnavailable, err)
+		} else if err != nil {
+			return errors.Join(errUnusable, err)
+		}
+		for _, o := range f.Origins {
+			origins = append(origins, o.Origin)
+			if o.Number > 0 {
+				vector = append(vector, replication.VectorEntry{Index: o.Index, Number: o.Number})
+			}
+		}
+		guarded = f.Guarded
+	} else {
+		if h.table, err = revocation.NewTable(cfg); err != nil {
+			return err
+		}
+		digest := first.Digest()
+		core.Digest = func(rec *replication.Record) uint64 { return digest((*[revocation.RecordSize]byte)(rec)) }
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	machine, err := c.newCore(core, cfg.Slack, origins, vector)
+	if err != nil {
+		return errors.Join(err, h.table.Close())
+	}
+	mono := c.cfg.clock.Mono()
+	c.core, c.store.Store, c.guarded, c.guardedAt = machine, view.Store{Table: h.table}, guarded, mono
+	c.now.Store(guarded)
+	c.data.Store(h)
+	c.failover.notBefore = mono + min(stableSession, c.failoverAge())
+	c.initialized.Store(true)
+	c.reached.Broadcast()
+	return nil
+}
+
+// newCore fills in the rest of cfg and returns a new replication state machine.
+func (c *Client) newCore(
+	cfg replication.Config, slack time.Duration, origins []replication.Origin, vector []replication.VectorEntry,
+) (*replication.Replica, error) {
+	cfg.Name, cfg.Boot, cfg.KeyID, cfg.Client = c.cfg.Name, random(), uint64(c.ring), true
+	cfg.Random, cfg.ProbeEvery = random, c.cfg.ProbeEvery
+	cfg.Deadline = func(rec *replication.Record) uint32 {
+		until := view.RetainUntil(rec)
+		if d := until + uint32(slack/time.Second); d > until {
+			return d
+		}
+		return ^uint32(0)
+	}
+	cfg.DefinitionID = func(rec *replication.Record) uint64 { return binary.BigEndian.Uint64(rec[24:32]) }
+	return replication.New(cfg, c.store, origins, vector)
+}

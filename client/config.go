@@ -1,0 +1,242 @@
+package client
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"encoding/hex"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/internal/bearer"
+	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/internal/nodeurl"
+	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/slogbridge"
+	"github.com/revokd/revokd/ttlstore"
+)
+
+// Freshness says which voters a replica must have caught up with, within MaxStaleness, to answer Active.
+type Freshness uint8
+
+// The levels. The zero Freshness is Quorum.
+const (
+	Quorum Freshness = iota // a majority of the voters
+	All
+	Any // no limit on staleness
+)
+
+// Mode says which records a replica holds.
+type Mode uint8
+
+// The modes. The zero Mode is Full.
+const (
+	// Full holds every record, so no check leaves the process. The package comment compares the memory of both modes.
+	Full Mode = iota
+	// Filter holds a Bloom filter of about 2 bytes per record, and the records received since the filter was built. A
+	// check that hits the filter asks a node: about one check in a thousand for tokens that are not revoked, and every
+	// check for tokens whose revocation is older than the filter.
+	Filter
+)
+
+// Config of a [Client]. Zero fields mean the defaults.
+type Config struct {
+	// Addrs are the API addresses of nodes: host:port, or dns+name:port for all addresses of a name. Names are resolved
+	// before each session. If Addrs is empty, the addresses, the CA certificate and the bearer token come from
+	// REVOKD_URL, or from the file in REVOKD_URL_FILE.
+	Addrs []string
+	// TLS is required for addresses other than loopback: see [LoadTLS]. Nil: no TLS.
+	TLS *tls.Config
+	// TokenFile names a file with a bearer token that identifies this client in place of a certificate. A replaced file
+	// is read within seconds. Without TLS the token is sent to loopback addresses only. Empty: no token.
+	TokenFile string
+	// Dial connects to a node, as [net.Dialer.DialContext] does; for proxies and tests. Nil: a dialer that gives up
+	// after 3 s.
+	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
+	// Name of this replica in the lists that nodes show. Default: the host name and a random part.
+	Name string
+
+	Mode Mode
+	// AskTimeout bounds how long a check waits for nodes in Filter mode; default 500 ms.
+	AskTimeout time.Duration
+
+	Freshness    Freshness
+	MaxStaleness time.Duration // default 30 s
+	OnUnknown    Policy        // default Deny
+	// ProbeEvery is how often the client probes the node for freshness; default 1 s, at most 2 s and MaxStaleness/3.
+	ProbeEvery time.Duration
+
+	// Store limits the replica's memory.
+	Store ttlstore.Config
+	// MinBackoff and MaxBackoff limit the pause before the client tries another node. Default 100 ms and 5 s, with
+	// jitter.
+	MinBackoff, MaxBackoff time.Duration
+
+	// Slog gets one line, with the cause, when [Open] has to wait, when a node refuses the client, when checks become
+	// Unknown, and when they recover. Without Slog and Logger only the first is logged, to [slog.Default], and so is
+	// the advice of package revokdauth about a missing setting.
+	Slog *slog.Logger
+	// Logger is Slog for services that use hclog. Set at most one of them.
+	Logger hclog.Logger
+
+	url       *nodeurl.URL // set by useURL
+	adviceLog hclog.Logger // is told why Open waits, and which setting revokdauth lacks
+
+	// For tests.
+	clock        clock.Clock
+	refreshEvery time.Duration
+	refreshAbove int
+	policyEvery  time.Duration
+	balanceFirst time.Duration
+	quietOpen    time.Duration
+}
+
+// maxProbeEvery is short enough that neither side times out a healthy session; see idleTimeout.
+const maxProbeEvery = 2 * time.Second
+
+func (c *Config) validate() error {
+	if err := c.useURL(); err != nil {
+		return err
+	}
+	if len(c.Addrs) == 0 || len(c.Addrs) > 64 {
+		return fmt.Errorf("%w: Addrs: must have 1 to 64 addresses", ErrConfig)
+	}
+	for _, a := range c.Addrs {
+		if _, _, err := net.SplitHostPort(strings.TrimPrefix(a, "dns+")); err != nil {
+			return fmt.Errorf("%w: Addrs: must be host:port or dns+name:port", ErrConfig)
+		}
+	}
+	if c.ProbeEvery > maxProbeEvery {
+		return fmt.Errorf("%w: ProbeEvery: must be at most %s, because nodes end silent sessions", ErrConfig, maxProbeEvery)
+	}
+	if c.MaxStaleness < 0 || c.ProbeEvery < 0 || c.MinBackoff < 0 || c.MaxBackoff < 0 || c.AskTimeout < 0 || c.Freshness > Any || c.Mode > Filter {
+		return fmt.Errorf("%w: a limit is out of range", ErrConfig)
+	}
+	def := func(d *time.Duration, v time.Duration) {
+		if *d == 0 {
+			*d = v
+		}
+	}
+	def(&c.MaxStaleness, 30*time.Second)
+	def(&c.AskTimeout, 500*time.Millisecond)
+	def(&c.refreshEvery, refreshEvery)
+	def(&c.policyEvery, policyEvery)
+	def(&c.balanceFirst, balanceFirst)
+	def(&c.quietOpen, quietOpen)
+	if c.refreshAbove == 0 {
+		c.refreshAbove = refreshAbove
+	}
+	def(&c.ProbeEvery, time.Second)
+	c.ProbeEvery = min(c.ProbeEvery, max(c.MaxStaleness/3, time.Millisecond))
+	def(&c.MinBackoff, 100*time.Millisecond)
+	def(&c.MaxBackoff, 5*time.Second)
+	c.MaxBackoff = max(c.MaxBackoff, c.MinBackoff)
+	if c.Name == "" {
+		var b [4]byte
+		rand.Read(b[:])
+		host, _ := os.Hostname()
+		c.Name = fmt.Sprintf("%.48s-%s", host, hex.EncodeToString(b[:]))
+	}
+	if len(c.Name) > 64 {
+		return fmt.Errorf("%w: Name: must have 1 to 64 bytes", ErrConfig)
+	}
+	if err := c.chooseLogger(); err != nil {
+		return err
+	}
+	if c.clock == nil {
+		c.clock = clock.System()
+	}
+	if c.TokenFile != "" {
+		if _, err := bearer.ReadFile(c.TokenFile); err != nil {
+			return fmt.Errorf("%w: TokenFile: %w", ErrConfig, err)
+		}
+	}
+	return nil
+}
+
+func (c *Config) chooseLogger() error {
+	if c.Slog != nil && c.Logger != nil {
+		return fmt.Errorf("%w: Slog, Logger: conflict: set only one of them", ErrConfig)
+	}
+	if c.Slog != nil {
+		c.Logger, c.Slog = slogbridge.New(c.Slog), nil
+	}
+	c.adviceLog = c.Logger
+	if c.Logger == nil { // a program that hangs at its start must say why, even without a log
+		c.Logger, c.adviceLog = hclog.NewNullLogger(), slogbridge.New(slog.Default())
+	}
+	return nil
+}
+
+// useURL fills in a configuration that has no addresses from REVOKD_URL or REVOKD_URL_FILE. TLS and TokenFile take
+// precedence over the CA certificate and the token in the URL.
+func (c *Config) useURL() error {
+	if len(c.Addrs) > 0 {
+		return nil
+	}
+	u, err := nodeurl.FromEnv(os.Getenv)
+	switch {
+	case err != nil:
+		return fmt.Errorf("%w: %w", ErrConfig, err)
+	case u == nil:
+		return fmt.Errorf("%w: Addrs: missing, and %s is not set", ErrConfig, nodeurl.Variable)
+	case !u.TLS && c.TLS != nil:
+		return fmt.Errorf("%w: REVOKD_URL: conflict: it begins with http, and TLS is configured", ErrConfig)
+	case u.TLS && c.TLS == nil && u.Authorities == nil:
+		return fmt.Errorf("%w: REVOKD_URL: missing: https needs the authority of the cluster in ca", ErrConfig)
+	case u.TLS && c.TLS == nil:
+		source, err := pki.Load(pki.Config{CA: nodeurl.Variable, CAText: u.Authorities, Clock: clock.System()})
+		if err != nil {
+			return fmt.Errorf("%w: %w", ErrConfig, err)
+		}
+		c.TLS = source.ClientConfig("")
+	}
+	c.Addrs, c.url = u.Addrs, u
+	return nil
+}
+
+// withToken returns a transport that sends the bearer token of TokenFile, or else that of the URL.
+func (c *Config) withToken(base http.RoundTripper) http.RoundTripper {
+	u := c.url
+	switch {
+	case c.TokenFile != "":
+		return &bearer.Transport{Base: base, File: c.TokenFile, Mono: c.clock.Mono}
+	case u == nil || u.Token == "":
+		return base
+	case u.File == "":
+		return &bearer.Transport{Base: base, Token: u.Token}
+	}
+	return &bearer.Transport{Base: base, File: u.File, Mono: c.clock.Mono, Read: func(path string) (string, error) {
+		again, err := nodeurl.ReadFile(path)
+		if err != nil {
+			return "", err
+		}
+		return again.Token, nil
+	}}
+}
+
+// LoadTLS makes a [Config.TLS] from files that "revokd ca issue client" has written. The client presents this
+// certificate, whose role says what it may do, and accepts only nodes of the same cluster, at any address. The files
+// are read again for each new connection, so a renewed certificate takes effect while the service runs. If the new
+// files are unusable, the former certificate stays in use. With empty certFile and keyFile the client presents no
+// certificate. Errors match [ErrConfig].
+func LoadTLS(certFile, keyFile, caFile string) (*tls.Config, error) {
+	source, err := pki.Load(pki.Config{CA: caFile, Cert: certFile, Key: keyFile, Clock: clock.System()})
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
+	}
+	cfg := source.ClientConfig("")
+	verify := cfg.VerifyConnection
+	cfg.VerifyConnection = func(cs tls.ConnectionState) error { // runs before the client sends its certificate
+		_ = source.Reload() // on failure the former files stay in use
+		return verify(cs)
+	}
+	return cfg, nil
+}

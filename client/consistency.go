@@ -1,0 +1,170 @@
+package client
+
+import (
+	"context"
+	"math"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/internal/view"
+	"github.com/revokd/revokd/revocation"
+)
+
+// HeaderAfter is the HTTP header that carries consistency tokens from one service to the next. Each token names writes
+// that the receiver's checks must not miss. In gRPC it is the metadata "revokd-after".
+const HeaderAfter = "Revokd-After"
+
+type afterKey struct{}
+
+// WithAfter returns a context that carries consistency tokens, so that [Client.CheckContext] does not miss the writes
+// that they name. The tokens come from [Receipt.After], or from the header [HeaderAfter] of a request. The middleware
+// of packages revokdhttp and revokdgrpc calls WithAfter for each request that has the header.
+func WithAfter(ctx context.Context, texts ...string) context.Context {
+	known, _ := ctx.Value(afterKey{}).([]string)
+	all, size := slices.Clip(known), 0
+	for text := range view.SplitAfter(texts) {
+		if slices.Contains(all, text) {
+			continue
+		}
+		all = append(all, text)
+		size += len(text)
+		if size > view.MaxAfter { // past this size no check answers Active, so further tokens change nothing
+			break
+		}
+	}
+	if len(all) == len(known) {
+		return ctx
+	}
+	return context.WithValue(ctx, afterKey{}, all)
+}
+
+// After returns the value of [HeaderAfter] for calls to other services: the consistency tokens in ctx, or "".
+func After(ctx context.Context) string {
+	texts, _ := ctx.Value(afterKey{}).([]string)
+	return strings.Join(texts, ", ")
+}
+
+// CheckContext is Check with read-your-writes consistency. If ctx carries consistency tokens (see [WithAfter]), the
+// verdict reflects the writes that they name, including unblocks and exemptions.
+//
+// CheckContext waits for those writes to arrive: half a second, or half of the time that ctx has left if that is less.
+// After that the verdict is Unknown with the cause [revocation.CauseAfter], which no [Policy] accepts. A token that is
+// denied by its id is Revoked without waiting. Consistency tokens from another cluster, or older than an hour, are
+// ignored.
+func (c *Client) CheckContext(ctx context.Context, claims *revocation.Claims) revocation.Verdict {
+	if after, _ := ctx.Value(afterKey{}).([]string); len(after) > 0 {
+		return c.checkAfter(ctx, claims, after)
+	}
+	return c.Check(claims)
+}
+
+func (c *Client) checkAfter(ctx context.Context, claims *revocation.Claims, after []string) revocation.Verdict {
+	if !c.initialized.Load() { // consistency tokens cannot be decrypted without the cluster's key
+		return revocation.Verdict{Cause: revocation.CauseAfter}
+	}
+	needs, readable := c.after.Read(after, c.now.Load())
+	if readable && len(needs) == 0 {
+		return c.Check(claims)
+	}
+	o := CheckOptions{Freshness: c.cfg.Freshness, after: &after}
+	v, held := c.after.Check(ctx, afterReplica{c}, needs, readable, func() revocation.Verdict {
+		return c.CheckFresh(claims, o)
+	})
+	// A fail-open Policy accepts the causes below, but must not accept a token when a named write may be missing. That
+	// includes a failed lookup in Filter mode, which may mean that no node has the write.
+	if !held && staleOrNotReady(v) || v.Cause == revocation.CauseUnanswered {
+		v.Status, v.Cause = revocation.Unknown, revocation.CauseAfter
+	}
+	return v
+}
+
+// AllowContext is Allow with the verdict of [Client.CheckContext].
+func (c *Client) AllowContext(ctx context.Context, claims *revocation.Claims) error {
+	return c.Decide(c.CheckContext(ctx, claims))
+}
+
+// afterReplica adapts a Client to [view.Replica], which keeps these methods out of the API of Client.
+type afterReplica struct{ c *Client }
+
+func (r afterReplica) Holds(needs []view.Position) bool {
+	r.c.mu.Lock()
+	defer r.c.mu.Unlock()
+	return r.holdsLocked(needs)
+}
+
+func (r afterReplica) Reach(ctx context.Context, needs []view.Position) bool {
+	return r.c.wait(ctx, func() bool { return r.holdsLocked(needs) }) == nil
+}
+
+func (r afterReplica) holdsLocked(needs []view.Position) bool {
+	missing := func(p view.Position) bool { return !r.c.core.ReachedOrigin(p.Origin, p.Number) }
+	return !slices.ContainsFunc(needs, missing)
+}
+
+// readTimeout limits a fresh read. Nodes use the same limit.
+const readTimeout = 2500 * time.Millisecond
+
+// CheckNow is Check with a fresh read, for use when a token is renewed. The verdict reflects every write that a
+// majority of the voters had confirmed before the call. That takes a round trip to the node, and one from there to the
+// voters. Concurrent calls share these round trips.
+//
+// CheckNow waits 2.5 s, or half of the time that ctx has left if that is less. After that a token that would be Active
+// is Unknown with the cause [revocation.CauseStale]. The same happens with a node of an older release that does not
+// support fresh reads.
+func (c *Client) CheckNow(ctx context.Context, claims *revocation.Claims) revocation.Verdict {
+	ctx, cancel := clock.Within(ctx, readTimeout)
+	defer cancel()
+	for began := c.elapsed.Mono(); ; {
+		complete := c.readNow(ctx)
+		// In Filter mode the lookup may go to a different, staler node than the fresh read. Retry in that case.
+		if v, asOf := c.checkAtAnyAge(claims); !complete || v.Status != revocation.Active || asOf >= began {
+			return view.AfterRead(v, complete)
+		}
+	}
+}
+
+// AllowNow is Allow with the verdict of [Client.CheckNow]. It ignores [Config.OnUnknown], because a token that is
+// issued by mistake outlives the outage.
+func (c *Client) AllowNow(ctx context.Context, claims *revocation.Claims) error {
+	v := c.CheckNow(ctx, claims)
+	if v.Status == revocation.Unknown {
+		return unknownError(v.Cause.String(), "")
+	}
+	return c.Decide(v)
+}
+
+// readNow makes a fresh read: it waits until the replica has every write that a majority had confirmed before the call.
+// It reports whether that succeeded.
+func (c *Client) readNow(ctx context.Context) bool {
+	if !c.initialized.Load() || ctx.Err() != nil {
+		return false
+	}
+	c.mu.Lock()
+	if c.closed {
+		c.mu.Unlock()
+		return false
+	}
+	_ = c.step(replication.BeginRead{})
+	read, _ := c.core.Reads()
+	c.mu.Unlock()
+	return c.wait(ctx, func() bool {
+		_, done := c.core.Reads()
+		return done >= read && c.ready.Load() && !c.otherKey
+	}) == nil
+}
+
+// checkAtAnyAge checks a token without a staleness limit. If the check needed a node's answer, asOf is the time, on
+// Client.elapsed, up to which that node had caught up. Otherwise asOf is the largest Duration.
+func (c *Client) checkAtAnyAge(claims *revocation.Claims) (v revocation.Verdict, asOf time.Duration) {
+	h := c.data.Load()
+	defer runtime.KeepAlive(h)
+	if h.filtered != nil && c.ready.Load() &&
+		h.table.CheckWith(claims, c.now.Load(), h.filtered).Cause == revocation.CauseUnanswered {
+		return c.ask(h, claims, false, 0, nil)
+	}
+	return c.CheckFresh(claims, CheckOptions{Freshness: Any}), math.MaxInt64
+}

@@ -1,0 +1,334 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/view"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+)
+
+const (
+	// nodeAge is the greatest staleness of a healthy node. Nodes probe each other at least every 2 s.
+	nodeAge = 3 * time.Second
+	// surveyTime limits a survey, which asks all nodes for their staleness. surveyGrace limits the wait for more
+	// answers once a healthy node has answered.
+	surveyTime  = 3 * time.Second
+	surveyGrace = 250 * time.Millisecond
+	// A healthy client looks for a nearer node about balanceFirst after each change of node. The interval then doubles
+	// up to balanceLast.
+	balanceFirst = 20 * time.Second
+	balanceLast  = 10 * time.Minute
+	// A node is near if its round trip takes at most twice as long as the shortest one, plus nearSlack.
+	nearSlack = 5 * time.Millisecond
+)
+
+// failoverState is the state of the search for a better node. It is guarded by Client.mu, and its times are on the
+// monotonic clock.
+type failoverState struct {
+	wake         chan struct{}
+	busy         bool
+	failures     int           // surveys since the replica was last fresh
+	notBefore    time.Duration // earliest time of the next survey that staleness triggers
+	balanceAt    time.Duration // time of the next periodic survey, which looks for a nearer node
+	interval     time.Duration // current interval between periodic surveys
+	noBetterNode bool          // the last survey found no node that could make the replica fresh
+	otherKey     bool          // all nodes that answered the last survey have another fingerprint key
+	outdated     map[string]outdatedNode
+	stopPeriodic context.CancelFunc // of the latest survey; see abandonSurvey
+}
+
+// outdatedNode is a healthy node whose voter list has a lower version than the list that this replica follows.
+type outdatedNode struct {
+	name string
+	at   time.Duration
+}
+
+// report is one node's answer to a survey, in which the client asks all nodes for their staleness.
+type report struct {
+	addr string
+	err  error
+	age  time.Duration // the node's staleness with respect to a quorum; [view.Oldest] if unknown
+	rtt  time.Duration
+}
+
+// failoverAge is the staleness at which the client looks for another node. It leaves time to find one before checks
+// become Unknown.
+func (c *Client) failoverAge() time.Duration {
+	return min(c.cfg.MaxStaleness/2, c.cfg.ProbeEvery+nodeAge)
+}
+
+// needsFailover reports whether the replica's staleness exceeds failoverAge.
+func (c *Client) needsFailover() bool {
+	return c.fresh.Load().Age(c.elapsed.Mono(), false) > c.failoverAge()
+}
+
+// healthy reports whether following the reporting node would keep the replica's staleness below failoverAge.
+func (c *Client) healthy(r report) bool { return r.age <= c.failoverAge()-c.cfg.ProbeEvery }
+
+// planSurvey wakes runSurveys if it is time to ask the nodes for their staleness; mu is held.
+func (c *Client) planSurvey(mono time.Duration) {
+	s := &c.failover
+	due := mono >= s.balanceAt && c.stream != nil
+	if c.needsFailover() {
+		due = mono >= s.notBefore
+		s.abandonSurvey()
+	} else {
+		s.failures, s.noBetterNode, s.otherKey = 0, false, false
+	}
+	if due && !s.busy {
+		s.busy = true
+		signal(s.wake)
+	}
+}
+
+// abandonSurvey ends a periodic survey without a result; mu is held. A silent address holds a survey up for surveyTime.
+// Meanwhile it must not delay a failover, and its old answers must not lead back to a node that the client has left.
+func (s *failoverState) abandonSurvey() {
+	if s.stopPeriodic != nil {
+		s.stopPeriodic()
+	}
+}
+
+// responsive reports whether the current node has sent something as recently as expected; mu is held.
+func (c *Client) responsive(mono time.Duration) bool {
+	if c.stream != nil {
+		return mono-c.stream.heard <= c.cfg.ProbeEvery+c.grace()
+	}
+	return c.attempt != nil && mono-c.attempt.began <= c.grace()
+}
+
+func (c *Client) grace() time.Duration { return min(surveyGrace, c.failoverAge()/8) }
+
+// runSurveys surveys the nodes when planSurvey asks for it, and moves the session to a better node if there is one,
+// until ctx ends.
+func (c *Client) runSurveys(ctx context.Context) {
+	s := &c.failover
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.wake:
+		}
+		periodic, stop := context.WithCancel(ctx)
+		c.mu.Lock()
+		s.stopPeriodic = stop
+		c.mu.Unlock()
+		var reports []report
+		stale := c.needsFailover()
+		if stale {
+			reports = c.diagnose(ctx)
+		} else if addrs := c.addresses(ctx); len(addrs) > 1 {
+			reports = c.survey(periodic, addrs, false)
+		}
+		c.mu.Lock()
+		mono := c.cfg.clock.Mono()
+		maps.DeleteFunc(s.outdated, func(_ string, e outdatedNode) bool { return mono-e.at >= penaltyTime })
+		maps.DeleteFunc(c.nodes.penalized, func(addr string, _ time.Duration) bool { return !c.isPenalized(addr) })
+		switch {
+		case !stale && periodic.Err() != nil: // abandoned
+		case !stale:
+			c.rebalance(reports)
+			s.interval = min(2*s.interval, balanceLast)
+			s.balanceAt = mono + jitter(s.interval)
+		case c.needsFailover():
+			c.failOver(reports, mono)
+			s.notBefore = mono + min(c.backoff(s.failures), jitter(c.failoverAge()/2))
+			s.failures++
+		}
+		stop()
+		s.busy = false
+		idle := c.stream != nil && c.target == ""
+		c.reached.Broadcast()
+		c.mu.Unlock()
+		if idle && len(reports) > 1 {
+			c.http.CloseIdleConnections()
+		}
+	}
+}
+
+// diagnose surveys the nodes because the replica is stale. It asks no other node while the current one is healthy, as
+// it is during a long initial sync.
+func (c *Client) diagnose(ctx context.Context) []report {
+	c.mu.Lock()
+	_, outdated := c.outdatedPeer()
+	addr, heard := c.node, c.stream != nil && c.responsive(c.cfg.clock.Mono())
+	c.mu.Unlock()
+	if heard && !outdated {
+		ctx, cancel := context.WithTimeout(ctx, c.failoverAge()/4)
+		defer cancel()
+		if r := c.probe(ctx, addr); c.healthy(r) {
+			return []report{r}
+		}
+	}
+	return c.survey(ctx, c.cachedAddresses(ctx), true)
+}
+
+// survey asks all nodes concurrently for their staleness. With hurry it returns soon after the first healthy answer.
+// Otherwise it waits for all nodes and measures their round trips.
+func (c *Client) survey(ctx context.Context, addrs []string, hurry bool) []report {
+	ctx, cancel := context.WithTimeout(ctx, surveyTime)
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	defer cancel()
+	answers := make(chan report, len(addrs))
+	reports := make([]report, len(addrs))
+	for i, addr := range addrs {
+		reports[i] = report{addr: addr, err: errSilent, age: view.Oldest}
+		calls.Go(func() {
+			r := c.probe(ctx, addr)
+			for n := 0; n < 2 && !hurry && r.err == nil; n++ { // the first call includes the handshake
+				rtt := r.rtt
+				r = c.probe(ctx, addr)
+				r.rtt = min(r.rtt, rtt)
+			}
+			if r.err != nil {
+				r.err = c.explainFailure(ctx, addr, r.err)
+			}
+			answers <- r
+		})
+	}
+	var enough <-chan time.Time
+	for left := len(addrs); left > 0; {
+		select {
+		case r := <-answers:
+			left--
+			reports[slices.Index(addrs, r.addr)] = r
+			if hurry && enough == nil && c.healthy(r) {
+				enough = time.After(c.grace())
+			}
+		case <-enough:
+			c.mu.Lock()
+			// Keep waiting if the current node is alive but has not answered yet: it may just be far away.
+			awaited := c.responsive(c.cfg.clock.Mono()) && errors.Is(c.currentReport(reports).err, errSilent)
+			c.mu.Unlock()
+			if !awaited {
+				return reports
+			}
+			enough = time.After(c.grace())
+		}
+	}
+	return reports
+}
+
+// probe asks one node for its staleness. It sends a dummy lookup, because nodes of all releases include their staleness
+// in the response.
+func (c *Client) probe(ctx context.Context, addr string) report {
+	req := &revokdv1.LookupRequest{KeyId: uint64(c.ring), Fingerprints: make([]byte, 16)}
+	began := c.cfg.clock.Mono()
+	res, err := c.replication(addr).Lookup(ctx, connect.NewRequest(req))
+	r := report{addr: addr, err: err, age: view.Oldest, rtt: c.cfg.clock.Mono() - began}
+	if err == nil && res.Msg.GetQuorumAge().IsValid() {
+		r.age = res.Msg.GetQuorumAge().AsDuration()
+	}
+	return r
+}
+
+func (c *Client) replication(addr string) revokdv1connect.ReplicationServiceClient {
+	return revokdv1connect.NewReplicationServiceClient(c.http, c.url(addr), connect.WithReadMaxBytes(1<<20))
+}
+
+// currentReport returns the report of the node that the client follows, or is connecting to; mu is held.
+func (c *Client) currentReport(reports []report) report {
+	for _, r := range reports {
+		if c.attempt != nil && r.addr == c.attempt.addr {
+			return r
+		}
+	}
+	return report{age: view.Oldest}
+}
+
+// usable returns the reports sorted by preference, without nodes known to have an outdated voter list; mu is held.
+func (c *Client) usable(reports []report) []report {
+	list := slices.DeleteFunc(slices.Clone(reports), func(r report) bool {
+		_, ok := c.failover.outdated[r.addr]
+		return ok
+	})
+	slices.SortFunc(list, func(a, b report) int { return c.prefer(a.addr, b.addr) })
+	return list
+}
+
+// rebalance moves a healthy client to its preferred node among the near ones; mu is held.
+func (c *Client) rebalance(reports []report) {
+	reports = slices.DeleteFunc(c.usable(reports), func(r report) bool {
+		return !c.healthy(r) || c.isPenalized(r.addr)
+	})
+	if len(reports) == 0 {
+		return
+	}
+	shortest := reports[0].rtt
+	for _, r := range reports {
+		shortest = min(shortest, r.rtt)
+	}
+	clear(c.nodes.far)
+	for _, r := range reports {
+		c.nodes.far[r.addr] = r.rtt > 2*shortest+nearSlack
+	}
+	if best := c.usable(reports)[0].addr; c.attempt != nil && c.attempt.addr != best {
+		c.switchTo(best)
+	}
+}
+
+// failOver moves a stale client to a fresher node; mu is held. If all nodes are about equally stale, the client stays.
+func (c *Client) failOver(reports []report, mono time.Duration) {
+	s := &c.failover
+	foreign := func(r report) bool { return errors.Is(r.err, ErrKeyChanged) }
+	s.otherKey = slices.ContainsFunc(reports, foreign) &&
+		!slices.ContainsFunc(reports, func(r report) bool { return r.err == nil })
+	here := c.currentReport(reports)
+	peer, outdated := c.outdatedPeer()
+	s.noBetterNode = false
+	outdated = outdated && c.healthy(here)
+	if outdated {
+		s.outdated[here.addr] = outdatedNode{peer.Name, mono}
+	} else if c.healthy(here) {
+		return // the node is fine, and the replica is still catching up
+	}
+	others := c.usable(reports)
+	i := slices.IndexFunc(others, c.healthy)
+	if i < 0 && !outdated {
+		i = slices.IndexFunc(others, func(r report) bool { return r.age < here.age/2 })
+	}
+	switch {
+	case i >= 0:
+		c.switchTo(others[i].addr)
+	case outdated && c.recovered(c.nodes.count):
+		clear(s.outdated)
+		c.logged.recovered = true
+		_ = c.step(replication.SetVoters{Voters: c.core.VotersOf(peer.ID)})
+	default:
+		s.noBetterNode = len(reports) == c.nodes.count
+	}
+}
+
+// outdatedPeer returns the current node if this replica has rejected that node's voter list in favor of a newer one; mu
+// is held.
+func (c *Client) outdatedPeer() (replication.PeerStats, bool) {
+	for _, p := range c.core.Peers() {
+		if v := c.core.VotersOf(p.ID); len(v.Names) > 0 && v.Hash != c.core.Voters().Hash {
+			return p, true
+		}
+	}
+	return replication.PeerStats{}, false
+}
+
+// recovered reports whether the cluster has restarted with an older voter list, as after a restore from a backup; mu is
+// held. It requires a majority, because a minority with such a list may be leftover nodes that lack acknowledged
+// writes.
+func (c *Client) recovered(addresses int) bool {
+	voters, seen := c.core.Voters(), make(map[string]bool)
+	for _, e := range c.failover.outdated {
+		if slices.Contains(voters.Names, e.name) {
+			seen[e.name] = true
+		}
+	}
+	return len(seen) >= voters.Majority() || len(c.failover.outdated) > addresses/2
+}

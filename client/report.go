@@ -1,0 +1,93 @@
+package client
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"connectrpc.com/connect"
+
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+	"github.com/revokd/revokd/revocation"
+)
+
+const (
+	sampleEvery   = 100 * time.Millisecond // at most one token of each kind is sampled per interval
+	reportEvery   = time.Minute            // how often a report is resent to update its token counts
+	reportTimeout = time.Second
+)
+
+// reports holds what the client tells the nodes about the tokens it checks, which the nodes never see. A node uses that
+// to warn when a logout matches no token, or would reject the next login too. Claim values are never sent.
+type reports struct {
+	sampler revocation.Sampler
+	seen    *revocation.Seen
+
+	mu   sync.Mutex
+	told told // the last report delivered to the current node
+}
+
+// told identifies a delivered report: the replication session at the time, and the version of reports.seen.
+type told struct{ session, version uint64 }
+
+// report describes the sampled tokens to the node at addr. Unless again is set, it skips a report that the node already
+// has. Errors are only logged: without the report the node merely gives fewer warnings about writes.
+func (c *Client) report(ctx context.Context, addr string, again bool) {
+	r := &c.reports
+	if now := c.now.Load(); now > 0 { // 0 until the first sync, when the policy and the time become known
+		r.sampler.Drain(r.seen, c.data.Load().table.Policy(), now)
+	}
+	state := told{version: r.seen.Version()}
+	if state.version == 0 || addr == "" {
+		return
+	}
+	c.mu.Lock()
+	if c.stream != nil && c.node == addr { // only an open session proves that the node has not restarted
+		state.session = c.sessions
+	}
+	c.mu.Unlock()
+	r.mu.Lock()
+	known := r.told == state
+	r.mu.Unlock()
+	if known && !again {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.timeShare(ctx, reportTimeout, 4))
+	defer cancel()
+	service := revokdv1connect.NewReplicationServiceClient(c.http, c.url(addr))
+	_, err := service.Report(ctx, connect.NewRequest(&revokdv1.ReportRequest{Seen: r.seen.Report()}))
+	if err != nil { // nodes of earlier releases do not have the method
+		c.log.Debug("the node has not taken the report on tokens", "node", addr, "error", err)
+	}
+	if state.session != 0 && (err == nil || !retriable(err)) {
+		r.mu.Lock()
+		r.told = state
+		r.mu.Unlock()
+	}
+}
+
+// runReports reports to the current node until ctx ends, so that the node can warn about other callers' writes too.
+func (c *Client) runReports(ctx context.Context) {
+	t := time.NewTicker(sampleEvery)
+	defer t.Stop()
+	due := c.cfg.clock.Mono() + jitter(reportEvery)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-t.C:
+		}
+		addr := ""
+		c.mu.Lock()
+		if c.stream != nil {
+			addr = c.node
+		}
+		c.mu.Unlock()
+		now := c.cfg.clock.Mono()
+		c.report(ctx, addr, now >= due)
+		if now >= due {
+			due = now + jitter(reportEvery)
+		}
+	}
+}

@@ -1,0 +1,107 @@
+package revokdauth
+
+import (
+	"cmp"
+	"errors"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/revokd/revokd/internal/inside"
+	"github.com/revokd/revokd/token"
+)
+
+// Config says which tokens are valid. Set exactly one of Secret, PublicKey and JWKSURL. Other zero fields mean the
+// defaults.
+type Config struct {
+	// Secret is the HMAC key that tokens are signed with, byte for byte.
+	Secret []byte
+	// PublicKey is an *rsa.PublicKey, an *ecdsa.PublicKey or an ed25519.PublicKey, or a string or []byte with public
+	// keys or certificates in PEM.
+	PublicKey any
+	// JWKSURL is the URL of a key set. The set is fetched at the start, about every 10 minutes, and when a token names
+	// an unknown key. The URL must use https, except on loopback and in private networks.
+	JWKSURL string
+
+	// KeyID is the id of Secret or PublicKey: the kid of your tokens, or the id by which the nodes know the key. Tokens
+	// that name another key are refused, and those that name none get this id. So revoking the id stops all that the
+	// key signs. Several keys with ids need JWKSURL.
+	//
+	// Without KeyID and NoKeyID, tokens that have a kid are refused, because whoever has stolen a revoked key can write
+	// any kid. Tokens without one get 503 if they are older than the revocation of any key of their issuer.
+	KeyID string
+	// NoKeyID says that Secret or PublicKey is never revoked by an id. Tokens may then have any kid, or none, as on a
+	// node with --jwt-secret-file. Only replacing the key here stops a thief of it.
+	NoKeyID bool
+
+	// Issuer is the iss that a token must have; each * matches text without a slash. Default: any, or none. JWKSURL
+	// requires it, because some providers sign the tokens of all their customers with the same keys.
+	Issuer string
+	// Audience lists the accepted values of aud. Default: any, or none. JWKSURL requires it or AnyAudience, because
+	// providers such as Google and Apple sign tokens with the same iss for anybody's application.
+	Audience []string
+	// AnyAudience says that all tokens of Issuer are for this service, or that Require tells them apart.
+	AnyAudience bool
+	// Require has claims that a token must have, with their string values, such as "token_use": "access". A name that
+	// begins with a slash is a JSON pointer.
+	//
+	// Refresh tokens are refused: those whose claim typ, type, token_type, tokenType or token_use begins with "refresh",
+	// unless Require asks for that value. If yours have the same key and another mark, set Require, Types or Audience.
+	Require map[string]string
+	// Types lists the accepted values of typ in the header, such as at+jwt. Default: any, or none.
+	Types []string
+	// AllowNoExpiry accepts tokens that have iat and no exp, until they reach the longest lifetime that the nodes allow.
+	AllowNoExpiry bool
+	// Algorithms lists the accepted algorithms, such as ES256. Default: all that fit the type of the key.
+	Algorithms []string
+	// Leeway is the tolerated clock skew for exp and nbf, at most 5 minutes. For nbf it is at least a minute.
+	Leeway time.Duration
+
+	// CacheBytes limits the cache of verified tokens, which grows on demand. Default 32 MiB, enough for 400 000 tokens
+	// in use. Negative: no cache.
+	CacheBytes int64
+	// HTTPClient fetches the key set. Only its transport is used. Default http.DefaultTransport.
+	HTTPClient *http.Client
+}
+
+const defaultCacheBytes = 32 << 20
+
+// validate refuses what would leave open whose tokens are meant. Package token validates the single values.
+func (c *Config) validate() error {
+	set := c.JWKSURL != ""
+	switch {
+	case !exactlyOne(c.Secret != nil, c.PublicKey != nil, set):
+		return errors.New("exactly one of Secret, PublicKey and JWKSURL must be set and not empty")
+	case set && c.Issuer == "":
+		return errors.New("JWKSURL needs Issuer: the keys may also sign the tokens of the provider's other customers")
+	case set && len(c.Audience) == 0 && !c.AnyAudience:
+		return errors.New("JWKSURL needs Audience, or AnyAudience if the issuer signs no tokens for other applications")
+	case set && (c.KeyID != "" || c.NoKeyID):
+		return errors.New("KeyID and NoKeyID are not for JWKSURL: a key set has the ids of its keys")
+	case c.KeyID != "" && c.NoKeyID:
+		return errors.New("set at most one of KeyID and NoKeyID")
+	case len(c.Audience) > 0 && c.AnyAudience:
+		return errors.New("set at most one of Audience and AnyAudience")
+	case slices.Contains(c.Audience, ""): // as from an environment variable that is not set
+		return errors.New("a value of Audience is empty")
+	}
+	return nil
+}
+
+func exactlyOne(a, b, c bool) bool { return a != b != c && !(a && b) }
+
+// unknownKeyID reports whether the nodes may know the key by an id that c does not state.
+func (c *Config) unknownKeyID() bool { return c.JWKSURL == "" && c.KeyID == "" && !c.NoKeyID }
+
+// tokens returns the configuration for package token.
+func (c *Config) tokens(host inside.Host) token.Config {
+	return token.Config{
+		Issuers: []token.Issuer{{
+			Name: c.Issuer, Secret: c.Secret, PublicKey: c.PublicKey, JWKSURL: c.JWKSURL,
+			KeyID: c.KeyID, UnknownKeyID: c.unknownKeyID(),
+			Audiences: c.Audience, Types: c.Types, Algorithms: c.Algorithms, Leeway: c.Leeway,
+		}},
+		Together: c.Issuer == "", HTTPClient: c.HTTPClient, Logger: host.Logger(),
+		Remember: max(cmp.Or(c.CacheBytes, defaultCacheBytes), 0),
+	}
+}

@@ -1,0 +1,127 @@
+package revokdauth
+
+import (
+	"context"
+	"encoding/json"
+	"sync/atomic"
+
+	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
+)
+
+// request is the context of an accepted request. It is its own value, which saves an allocation.
+type request struct {
+	context.Context
+	client *client.Client
+	cached token.Cached
+	parsed atomic.Pointer[token.Token] // nil for a cached token, until a handler asks for the claims
+}
+
+type requestKey struct{}
+
+// claimsKey is a context key under which revokdhttp or revokdgrpc keeps the claims of another credential.
+type claimsKey interface{ RevokdClaimsKey() }
+
+func (r *request) Value(key any) any {
+	switch key.(type) {
+	case requestKey:
+		return r
+	case claimsKey: // hidden, so that FromContext agrees with User and the logouts
+		return nil
+	}
+	return r.Context.Value(key)
+}
+
+// String keeps the token out of logs that print a context.
+func (*request) String() string { return "revokdauth.Context" }
+
+// check checks the claims of a verified token. If they pass, it returns r with that token.
+func (r *request) check(raw string, t *token.Token) (context.Context, error) {
+	if err := r.client.AllowContext(r.Context, t.Claims); err != nil {
+		return r.Context, err
+	}
+	r.cached.Raw = raw
+	r.parsed.Store(t)
+	return r, nil
+}
+
+func requestOf(ctx context.Context) *request {
+	r, _ := ctx.Value(requestKey{}).(*request)
+	return r
+}
+
+func tokenOf(ctx context.Context) (*token.Token, error) {
+	r := requestOf(ctx)
+	if r == nil {
+		return nil, ErrNoToken
+	}
+	if r.parsed.Load() == nil {
+		t, err := r.cached.Parse()
+		if err != nil {
+			return nil, invalid(err)
+		}
+		r.parsed.CompareAndSwap(nil, t)
+	}
+	return r.parsed.Load(), nil
+}
+
+// User returns the id of the request's user, with an integer in decimal. It comes from the claim by which the nodes
+// name users: sub or a fallback such as user_id, unless they have --user-claim. It is empty if the token names nobody,
+// or if ctx is not that of an accepted request.
+func User(ctx context.Context) string {
+	r := requestOf(ctx)
+	if r == nil {
+		return ""
+	}
+	if t := r.parsed.Load(); t != nil {
+		return t.User
+	}
+	return r.cached.User()
+}
+
+// Claims returns the claims of the request's token, or nil if ctx is not that of an accepted request. They must not be
+// changed. For arrays and objects, use [Decode].
+func Claims(ctx context.Context) *revocation.Claims {
+	t, err := tokenOf(ctx)
+	if err != nil {
+		return nil
+	}
+	return t.Claims
+}
+
+// Decode stores the payload of the request's token in v, as [json.Unmarshal] does. It returns [ErrNoToken] if ctx is
+// not that of an accepted request.
+func Decode(ctx context.Context, v any) error {
+	t, err := tokenOf(ctx)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal([]byte(t.Payload), v)
+}
+
+// Logout ends the session of the request: see [client.Client.Logout]. The nodes verify the token, so they need its key
+// too. The error is [ErrNoToken] if ctx is not that of an accepted request.
+func Logout(ctx context.Context, o ...client.Option) (client.Receipt, error) {
+	return logout(ctx, (*client.Client).Logout, o)
+}
+
+// LogoutEverywhere is [Logout] for all sessions of the request's user.
+func LogoutEverywhere(ctx context.Context, o ...client.Option) (client.Receipt, error) {
+	return logout(ctx, (*client.Client).LogoutEverywhere, o)
+}
+
+// LogoutOtherDevices is [Logout] for all sessions of the request's user except its own.
+func LogoutOtherDevices(ctx context.Context, o ...client.Option) (client.Receipt, error) {
+	return logout(ctx, (*client.Client).LogoutOtherDevices, o)
+}
+
+type logoutMethod func(*client.Client, context.Context, string, ...client.Option) (client.Receipt, error)
+
+func logout(ctx context.Context, method logoutMethod, o []client.Option) (client.Receipt, error) {
+	r := requestOf(ctx)
+	if r == nil {
+		return client.Receipt{}, ErrNoToken
+	}
+	return method(r.client, ctx, r.cached.Raw, o...)
+}

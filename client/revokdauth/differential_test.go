@@ -1,0 +1,411 @@
+package revokdauth
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/golang-jwt/jwt/v5"
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/clock/clocktest"
+	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/testkit/sweep"
+	"github.com/revokd/revokd/internal/view"
+	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
+)
+
+// TestCacheChangesNothing asks a service and a node about the same tokens with and without the cache, while tokens,
+// revocations, shapes, keys, the policy and the clock change. Readers run beside the changes, to leave entries that a
+// race has made wrong. After each change every token is compared.
+func TestCacheChangesNothing(t *testing.T) {
+	for seed := range uint64(sweep.Size(t, 1, 3)) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			w := newWorld(t, seed)
+			var done atomic.Bool
+			var readers sync.WaitGroup
+			for reader := range uint64(2) {
+				readers.Go(func() {
+					for r := rand.New(rand.NewPCG(seed, 1+reader)); !done.Load(); {
+						w.compare(r.IntN(len(w.tokens)), r.IntN(8))
+						w.pause(r)
+					}
+				})
+			}
+			defer readers.Wait()
+			defer done.Store(true)
+			w.story()
+			for range sweep.Size(t, 60, 300) {
+				if t.Failed() {
+					return
+				}
+				w.change(w.randomChange)
+			}
+			for _, want := range []string{
+				"service cleared", "service active", "service revoked", "service unknown", "service invalid",
+				"node cleared", "node active", "node revoked", "node unknown", "node expired",
+			} {
+				if _, ok := w.seen.Load(want); !ok {
+					t.Errorf("no answer was %q", want)
+				}
+			}
+		})
+	}
+}
+
+// world is a node and a service with a replica. Each has one verifier with a cache and one without.
+type world struct {
+	t      *testing.T
+	random *rand.Rand // of the goroutine that makes the changes
+	clock  *clocktest.Fake
+	node   *node.Node
+	client *client.Client
+
+	ways      []way
+	verifiers []*token.Verifier
+	keys      [3]atomic.Bool // which keys the issuer publishes
+	tokens    [24]atomic.Pointer[issued]
+	serial    int
+	receipt   atomic.Pointer[string] // the consistency token of the last write
+
+	version atomic.Uint64 // odd during a change
+	seen    sync.Map      // the kinds of answers so far
+}
+
+type issued struct {
+	raw    string
+	claims map[string]any // with header.kid
+}
+
+// way is a way to ask about a token. An answer begins with its status. cleared says that the token was not parsed.
+type way struct {
+	name          string
+	cached, plain ask
+}
+
+type ask func(ctx context.Context, raw string, after []string) (answer string, cleared bool)
+
+func newWorld(t *testing.T, seed uint64) *world {
+	// The clock stays half a minute from the times in tokens, so the lag of the client's clock does not matter.
+	w := &world{
+		t: t, random: rand.New(rand.NewPCG(seed, 0)), clock: clocktest.New(time.Now().Truncate(time.Minute).Add(30 * time.Second)),
+	}
+	w.receipt.Store(new(""))
+	for i := range w.keys {
+		w.keys[i].Store(true)
+	}
+	const url = "https://id.example/keys"
+	keys, algorithms := &http.Client{Transport: w}, []string{"HS256"}
+	for _, bytes := range []int64{1 << 20, 0} {
+		w.verifiers = append(w.verifiers, must(token.NewVerifier(token.Config{
+			Issuers:  []token.Issuer{{JWKSURL: url, Algorithms: algorithms, MaxTokenLifetime: 2 * time.Hour}},
+			Together: true, HTTPClient: keys, Remember: bytes,
+		})))
+	}
+	var open func(client.Config) *client.Client
+	w.node, open = startNode(t, w.verifiers[0], w.clock)
+	w.client = open(client.Config{ProbeEvery: 20 * time.Millisecond}) // probes bring the node's time
+	replica := service.OnNode(w.node, w.clock)
+	onNode := func(v *token.Verifier) ask { return askNode(service.NewChecker(replica, v, hclog.NewNullLogger())) }
+	inService := func(bytes int64) ask {
+		v := must(New(w.client, Config{
+			JWKSURL: url, Issuer: "i", AnyAudience: true, AllowNoExpiry: true,
+			Algorithms: algorithms, HTTPClient: keys, CacheBytes: bytes,
+		}))
+		v.now = w.clock.Now
+		w.verifiers = append(w.verifiers, v.tokens)
+		return askService(v)
+	}
+	w.ways = []way{{"node", onNode(w.verifiers[0]), onNode(w.verifiers[1])}, {"service", inService(0), inService(-1)}}
+	w.fetchKeys()
+	for i := range w.tokens {
+		w.issue(i)
+	}
+	return w
+}
+
+func askNode(c *service.Checker) ask {
+	return func(ctx context.Context, raw string, after []string) (string, bool) {
+		a := c.Check(ctx, service.Question{Token: raw, After: after})
+		switch {
+		case lacksKey(a.Err):
+			return "no key", false
+		case a.Verified():
+			return fmt.Sprint(a.Status, " ", a.Cause, " ", a.Verdict.Rule.Class, " ", a.User()), a.Token == nil
+		}
+		return fmt.Sprint(a.Status, " ", a.Cause, " ", a.Err), false
+	}
+}
+
+func askService(v *Verifier) ask {
+	return func(ctx context.Context, raw string, after []string) (string, bool) {
+		ctx, err := v.Verify(ctx, raw, after...)
+		switch {
+		case lacksKey(err):
+			return "no key", false
+		case errors.Is(err, client.ErrRevoked):
+			return "revoked " + err.Error(), false
+		case errors.Is(err, client.ErrUnknown):
+			return "unknown " + err.Error(), false
+		case err != nil:
+			return "invalid " + err.Error(), false
+		}
+		cleared, user := requestOf(ctx).parsed.Load() == nil, User(ctx)
+		return fmt.Sprint("active ", user, Claims(ctx).Lookup(revocation.HeaderKID), Claims(ctx).Lookup("jti")), cleared
+	}
+}
+
+// lacksKey reports whether no published key has signed a token. The exact error depends on when the set was fetched.
+func lacksKey(err error) bool {
+	return errors.Is(err, token.ErrKeysUnavailable) || errors.Is(err, token.ErrUnknownKey) ||
+		errors.Is(err, token.ErrSignature)
+}
+
+// compare asks about token i in all ways. variant chooses the consistency token.
+func (w *world) compare(i, variant int) {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel() // nothing waits, neither for a write nor for keys
+	version, t := w.version.Load(), w.tokens[i].Load()
+	var after []string
+	switch variant {
+	case 1:
+		after = []string{*w.receipt.Load()}
+	case 2: // a write that never arrives
+		after = []string{view.NewAfter(fingerprintKey).Text([]view.Position{{Origin: 7, Number: 1}}, w.node.Now())}
+	}
+	for _, way := range w.ways {
+		want, _ := way.plain(ctx, t.raw, after)
+		got, cleared := way.cached(ctx, t.raw, after)
+		if got != want {
+			// The client's clock follows the node's with a delay, so an answer can also change between two changes.
+			if again, _ := way.plain(ctx, t.raw, after); again == want && version%2 == 0 && version == w.version.Load() {
+				w.t.Errorf("%s, variant %d, %v: %q with the cache, %q without", way.name, variant, t.claims, got, want)
+			}
+		}
+		status, _, _ := strings.Cut(got, " ")
+		if cleared {
+			status = "cleared"
+		}
+		w.seen.LoadOrStore(way.name+" "+status, true)
+	}
+}
+
+// pause leaves the cores to the node and the client now and then.
+func (*world) pause(r *rand.Rand) {
+	if r.IntN(4) == 0 {
+		time.Sleep(50 * time.Microsecond) // varies the interleaving
+	}
+}
+
+// change makes a change, and then compares all tokens.
+func (w *world) change(do func()) {
+	w.version.Add(1)
+	do()
+	w.version.Add(1)
+	for i := range w.tokens {
+		w.compare(i, 0)
+		w.compare(i, w.random.IntN(3))
+	}
+}
+
+// story makes the changes that chance would seldom put in this order.
+func (w *world) story() {
+	// A shape whose records have all expired gets a new one, which brings no new view.
+	soon := func() int64 { return w.node.Now() + time.Minute.Milliseconds() }
+	w.change(func() { w.write(revocation.Request{Match: matchOf("jti", "gone"), ExpiresAt: soon()}) })
+	w.change(func() { w.moveClock(w.clock.Advance, 15*time.Minute) })
+	for i := range w.tokens {
+		w.issue(i)
+	}
+	w.change(func() {})
+	for i := range 4 {
+		w.change(func() {
+			w.write(revocation.Request{Match: matchOf("jti", w.tokens[i].Load().claims["jti"]), ExpiresAt: soon()})
+		})
+	}
+	w.change(func() { w.toggleKey(0) })
+	w.change(func() { w.toggleKey(0) })
+	// The clock goes back to before the nbf of cached tokens.
+	w.change(func() { w.moveClock(w.clock.Jump, -5*time.Minute) })
+	w.change(func() { w.moveClock(w.clock.Advance, 20*time.Minute) })
+}
+
+func (w *world) randomChange() {
+	r := w.random
+	minutes := time.Duration(1+r.IntN(30)) * time.Minute
+	switch n := r.IntN(40); {
+	case n < 14:
+		for range 4 {
+			w.issue(r.IntN(len(w.tokens)))
+		}
+	case n < 31:
+		w.revoke()
+	case n < 33:
+		w.toggleKey(r.IntN(len(w.keys)))
+	case n < 34:
+		p := w.verifiers[0].Policy()
+		p.Default.MaxTokenLifetime = time.Duration(1+r.IntN(120)) * time.Minute
+		if err := w.node.SetPolicy(w.t.Context(), p); err != nil {
+			w.t.Error(err)
+		}
+	case n < 38:
+		w.moveClock(w.clock.Advance, minutes)
+	case n < 39:
+		w.moveClock(w.clock.Jump, minutes)
+	default:
+		w.moveClock(w.clock.Jump, -minutes)
+	}
+}
+
+// issue replaces token i by a new one. Most are ordinary, and the others have one oddity each.
+func (w *world) issue(i int) {
+	r, now := w.random, w.clock.Now().Truncate(time.Minute).Unix()
+	w.serial++
+	key := r.IntN(len(w.keys))
+	c := map[string]any{
+		"iss": "i", "jti": fmt.Sprint("j", w.serial), "sid": fmt.Sprint("s", w.serial/2), "sub": fmt.Sprint("u", r.IntN(40)),
+		"client_id": fmt.Sprint("c", r.IntN(8)), "tenant_id": fmt.Sprint("t", r.IntN(8)), "role": fmt.Sprint("r", r.IntN(8)),
+		"iat": now, "nbf": now, "exp": now + 60*(5+r.Int64N(90)),
+	}
+	kid := fmt.Sprint("k", key)
+	header := fmt.Sprintf(`{"alg":"HS256","kid":%q}`, kid)
+	switch w.serial % 24 {
+	case 5:
+		header = `{"alg":"HS256"}`
+	case 7:
+		delete(c, "iat")
+	case 9:
+		delete(c, "exp")
+	case 11:
+		c["exp"] = now + 100*3600
+	case 13:
+		c["role"] = []string{"r1", "r2"}
+	case 15:
+		c["role"] = map[string]string{"name": "r1"}
+	case 17:
+		c["act"] = map[string]any{"sub": fmt.Sprint("u", r.IntN(4))}
+	case 19:
+		c["sub"] = r.IntN(40)
+	case 21:
+		c["sub"] = "<u>" // encoded with escapes
+	case 23:
+		c["exp"] = now
+	}
+	raw := sign(jwt.SigningMethodHS256, secretOf(key), header, string(must(json.Marshal(c))))
+	c[revocation.HeaderKID] = kid
+	w.tokens[i].Store(&issued{raw, c})
+}
+
+func secretOf(key int) []byte { return fmt.Appendf(nil, "%032d", key) }
+
+func matchOf(name string, value any) revocation.Match {
+	return must(revocation.NewMatch(map[string]revocation.Value{name: revocation.String(fmt.Sprint(value))}))
+}
+
+// revoke writes a rule about one or two claims of a token.
+func (w *world) revoke() {
+	r := w.random
+	names := []string{"jti", "jti", "sid", "sid", "sub", "sub", "sub", "client_id", "tenant_id", "role", "header.kid"}
+	name, claims := names[r.IntN(len(names))], w.tokens[r.IntN(len(w.tokens))].Load().claims
+	req := revocation.Request{Match: matchOf(name, claims[name])}
+	switch n := r.IntN(10); {
+	case name == "header.kid" || name == "jti":
+		req.ExpiresAt = w.node.Now() + time.Minute.Milliseconds()
+	case n == 0:
+		req.Action, req.ExpiresAt = revocation.Block, w.node.Now()+10*time.Minute.Milliseconds()
+	case n == 1:
+		req.Action = revocation.Unblock
+	case n == 2 && name == "sub":
+		req.Match = must(req.Match.With("client_id", revocation.String(fmt.Sprint(claims["client_id"]))))
+	case n == 3 && name == "sub":
+		req.Keep = []revocation.Match{matchOf("sid", claims["sid"])}
+	}
+	w.write(req)
+}
+
+// write returns when the client has the result too. The node may refuse, as it does after a jump of its clock.
+func (w *world) write(req revocation.Request) {
+	_, receipt, err := w.node.Write(w.t.Context(), []revocation.Request{req}, node.WriteOptions{})
+	if err == nil {
+		w.receipt.Store(&receipt.After)
+	}
+	for client.Inside(w.client).ReadNow(w.t.Context()) != nil { // it times out on an overloaded machine
+	}
+}
+
+// moveClock moves the node's clock. The client's time follows within a tenth of a second, which only a full sweep waits
+// for.
+func (w *world) moveClock(move func(time.Duration), d time.Duration) {
+	move(d)
+	w.node.Wall() // makes the node read its clock
+	expired := func(margin time.Duration) bool {
+		c := new(revocation.Claims)
+		c.SetExpiresAt(w.node.Now() - (revocation.DefaultSlack + margin).Milliseconds())
+		return w.client.Check(c).Cause == revocation.CauseExpired
+	}
+	for sweep.Full(w.t) && (!expired(20*time.Second) || expired(-20*time.Second)) {
+		time.Sleep(time.Millisecond) // between polls
+	}
+}
+
+// toggleKey adds or removes a key. The last one always stays, because an empty set is refused.
+func (w *world) toggleKey(key int) {
+	w.keys[key].Store(!w.keys[key].Load() || key == len(w.keys)-1)
+	w.fetchKeys()
+}
+
+func (w *world) fetchKeys() {
+	for _, v := range w.verifiers {
+		if err := v.Fetch(w.t.Context()); err != nil {
+			w.t.Error(err)
+		}
+	}
+}
+
+// RoundTrip serves the key set.
+func (w *world) RoundTrip(*http.Request) (*http.Response, error) {
+	var keys []string
+	for i := range w.keys {
+		if w.keys[i].Load() {
+			keys = append(keys, fmt.Sprintf(`{"kty":"oct","kid":"k%d","k":%q}`, i, encode(secretOf(i))))
+		}
+	}
+	body := strings.NewReader(`{"keys":[` + strings.Join(keys, ",") + `]}`)
+	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(body)}, nil
+}
+
+// A node that answers from its cache still gives a sidecar its samples, and introspection the parsed token.
+func TestCachedTokenOnNode(t *testing.T) {
+	w := newWorld(t, 0)
+	c := service.NewChecker(service.OnNode(w.node, w.clock), w.verifiers[0], hclog.NewNullLogger())
+	var sampled string
+	c.Sampled = func(s service.Sample) {
+		payload, kid := s.Token()
+		sampled = kid + string(payload)
+	}
+	claims := fmt.Sprintf(`{"sub":"alice","iat":%d}`, w.clock.Now().Unix())
+	q := service.Question{Token: sign(jwt.SigningMethodHS256, secretOf(1), `{"alg":"HS256"}`, claims)}
+	for cleared := false; !cleared; { // the node first fills its own sample
+		a := c.Check(t.Context(), q)
+		if a.Status != service.Active || a.User() != "alice" || sampled != "k1"+claims {
+			t.Fatalf("%s, sampled as %s", a.Status, sampled)
+		}
+		cleared, sampled = a.Token == nil, ""
+	}
+	q.Parse = true
+	if a := c.Check(t.Context(), q); a.Token == nil || a.Token.Payload != claims {
+		t.Errorf("the token was not parsed: %+v", a.Token)
+	}
+}

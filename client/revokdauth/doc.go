@@ -1,0 +1,39 @@
+// Package revokdauth verifies the JWT of a request, checks that it is not revoked, and gives the handler its user, its
+// claims and the logouts.
+//
+// Most services use it through revokdhttp.Protect or revokdgrpc.Protect:
+//
+//	protect, err := revokdhttp.Protect(revoked, revokdauth.Config{Secret: secret})
+//	...
+//	mux.Handle("GET /me", protect(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+//		fmt.Fprintln(w, revokdauth.User(r.Context()))
+//	})))
+//
+// A handler logs out with [Logout], [LogoutEverywhere] or [LogoutOtherDevices], and reads the claims with [Claims] or
+// [Decode]. All of them need only the request's context.
+//
+// A service that already has JWT middleware calls [Check] with the token that it has verified. A server without
+// net/http or gRPC, such as fiber, calls [Verifier.Verify].
+//
+// # Which tokens pass
+//
+// A token needs a valid signature and exp, and must not be marked as a refresh token. With a key set, [Config] must
+// name the issuer and the audience. If tokens have a kid and the key is given as a value, it must name that id.
+//
+// # Errors
+//
+// Answer 401 if an error of Check or Verify matches [ErrNoToken], [ErrInvalidToken] or client.ErrRevoked. Answer 503
+// if it matches client.ErrUnknown: the token may be good, and a browser discards it after 401. revokdhttp.RefusalOf
+// makes that decision.
+//
+// # The cache
+//
+// A Verifier caches the tokens that it has accepted, so that their next requests need neither parsing nor a signature
+// check. It caches no verdict. Revocations, expiry, staleness, consistency tokens and removed keys count for each
+// request, exactly as without the cache.
+//
+// # Goroutines
+//
+// With [Config.JWKSURL], [New] starts the goroutines of token.Verifier.Run, which refresh the keys. They end when the
+// client is closed. All functions and methods may be called concurrently.
+package revokdauth

@@ -1,0 +1,74 @@
+package revokdauth
+
+import (
+	"context"
+	"encoding/base64"
+	"net"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/golang-jwt/jwt/v5"
+	"go.uber.org/goleak"
+
+	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/app/edge"
+	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/node"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+var fingerprintKey = revocation.Key{1, 2, 3}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+var encode = base64.RawURLEncoding.EncodeToString
+
+func sign(method jwt.SigningMethod, key any, header, payload string) string {
+	signed := encode([]byte(header)) + "." + encode([]byte(payload))
+	return signed + "." + encode(must(method.Sign(signed, key)))
+}
+
+// startNode starts a node in memory, with its API on loopback. open returns a client that has caught up with it.
+func startNode(t testing.TB, v *token.Verifier, c clock.Clock) (n *node.Node, open func(client.Config) *client.Client) {
+	t.Helper()
+	n = must(node.New(node.Config{
+		Name: "n1", Key: fingerprintKey, Durability: node.DurabilityMemory, Policy: v.Policy(), Clock: c,
+	}))
+	cfg := edge.Config{Node: n, Verifier: v, Clock: c}
+	cfg.Identity = func() *pb.IdentityResponse { return &pb.IdentityResponse{FingerprintKey: fingerprintKey[:]} }
+	api, listener := must(edge.New(cfg)), must(net.Listen("tcp", "127.0.0.1:0"))
+	ctx, stop := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	report := func(err error) {
+		if err != nil {
+			t.Error(err)
+		}
+	}
+	running.Go(func() { report(n.Run(ctx)) })
+	running.Go(func() { report(api.Serve(ctx, listener)) })
+	t.Cleanup(func() {
+		stop()
+		running.Wait()
+		report(n.Close())
+	})
+	for len(n.Ready()) > 0 {
+		time.Sleep(time.Millisecond) // between polls
+	}
+	return n, func(cfg client.Config) *client.Client {
+		cfg.Addrs, cfg.MaxStaleness = []string{listener.Addr().String()}, time.Hour
+		c := must(client.Open(ctx, cfg))
+		t.Cleanup(func() { report(c.Close()) })
+		report(c.Ready(ctx))
+		return c
+	}
+}

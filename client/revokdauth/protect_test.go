@@ -1,0 +1,573 @@
+package revokdauth_test
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto"
+	"crypto/ecdsa"
+	"crypto/ed25519"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/golang-jwt/jwt/v5"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/client/revokdauth"
+	"github.com/revokd/revokd/client/revokdgrpc"
+	"github.com/revokd/revokd/client/revokdhttp"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/revokdtest"
+	"github.com/revokd/revokd/token"
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+// call is a request to a protected service. It returns the HTTP status, and runs handler if the request passes.
+type call func(raw, after string, handler func(context.Context)) int
+
+func overHTTP(protect func(http.Handler) http.Handler) call {
+	return func(raw, after string, handler func(context.Context)) int {
+		r, w := httptest.NewRequest(http.MethodGet, "/", nil), httptest.NewRecorder()
+		if raw != "" {
+			r.Header.Set("Authorization", "Bearer "+raw)
+		}
+		if after != "" {
+			r.Header.Set(client.HeaderAfter, after)
+		}
+		protect(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { handler(r.Context()) })).ServeHTTP(w, r)
+		return w.Code
+	}
+}
+
+func overGRPC(intercept func(context.Context, func(context.Context)) error) call {
+	return func(raw, after string, handler func(context.Context)) int {
+		md := metadata.Pairs("authorization", "Bearer "+raw, "revokd-after", after)
+		err := intercept(metadata.NewIncomingContext(context.Background(), md), handler)
+		return map[codes.Code]int{codes.OK: 200, codes.Unauthenticated: 401, codes.Unavailable: 503}[status.Code(err)]
+	}
+}
+
+type serverStream struct {
+	grpc.ServerStream
+	ctx context.Context
+}
+
+func (s serverStream) Context() context.Context { return s.ctx }
+
+// protections are the ways to protect a service.
+var protections = map[string]func(*client.Client, revokdauth.Config) call{
+	"http": func(c *client.Client, cfg revokdauth.Config) call { return overHTTP(must(revokdhttp.Protect(c, cfg))) },
+	"unary": func(c *client.Client, cfg revokdauth.Config) call {
+		guard := must(revokdgrpc.Protect(c, cfg))
+		return overGRPC(func(ctx context.Context, handler func(context.Context)) error {
+			_, err := guard.Unary(ctx, nil, &grpc.UnaryServerInfo{}, func(ctx context.Context, _ any) (any, error) {
+				handler(ctx)
+				return nil, nil
+			})
+			return err
+		})
+	},
+	"own middleware": func(c *client.Client, cfg revokdauth.Config) call {
+		return overHTTP(func(next http.Handler) http.Handler {
+			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				raw, _ := revokdhttp.Token(r)
+				verified, err := jwt.Parse(raw, func(*jwt.Token) (any, error) { return cfg.Secret, nil },
+					jwt.WithIssuer(cfg.Issuer), jwt.WithAudience(cfg.Audience...))
+				if err != nil {
+					w.WriteHeader(http.StatusUnauthorized)
+				} else if r, ok := revokdhttp.Check(w, r, c, verified.Raw); ok {
+					next.ServeHTTP(w, r)
+				}
+			})
+		})
+	},
+}
+
+// expect asks three times, so that the cache answers too.
+func (c call) expect(t *testing.T, what, raw string, want int) {
+	t.Helper()
+	for range 3 {
+		passed := false
+		if got := c(raw, "", func(context.Context) { passed = true }); got != want || passed != (want == 200) {
+			t.Errorf("%s: status %d, want %d; the handler ran: %v", what, got, want, passed)
+			return
+		}
+	}
+}
+
+func eachProtection(t *testing.T, test func(*testing.T, *revokdtest.Node, call), opts ...revokdtest.Option) {
+	for name, protect := range protections {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ours := revokdtest.WithClaims(revokdtest.Claims{"iss": "i", "aud": "shop"})
+				n := revokdtest.New(t, append([]revokdtest.Option{ours}, opts...)...)
+				test(t, n, protect(n.Client, revokdauth.Config{Secret: n.Secret, Issuer: "i", Audience: []string{"shop"}}))
+			})
+		})
+	}
+}
+
+func TestAnswers(t *testing.T) {
+	eachProtection(t, func(t *testing.T, n *revokdtest.Node, c call) {
+		good, revoked := n.Token("alice"), n.Token("bob")
+		short := n.Token("alice", revokdtest.Claims{"exp": time.Now().Unix() + 2})
+		for _, raw := range []string{good, revoked, short} {
+			c.expect(t, "a good token", raw, 200)
+		}
+		must(n.Logout(t.Context(), revoked))
+		time.Sleep(2 * time.Second) // virtual: a short-lived token expires
+		payload := func(raw string) string { return strings.Split(raw, ".")[1] }
+		for what, raw := range map[string]string{
+			"no token": "", "garbage": "a.b.c", "revoked": revoked, "expired": short,
+			"another payload":  strings.Replace(good, payload(good), payload(n.Token("root")), 1),
+			"another issuer":   n.Token("alice", revokdtest.Claims{"iss": "other"}),
+			"another audience": n.Token("alice", revokdtest.Claims{"aud": []string{"other"}}),
+			"too early":        n.Token("alice", revokdtest.Claims{"nbf": time.Now().Unix() + 120}),
+		} {
+			c.expect(t, what, raw, 401)
+		}
+		c.expect(t, "a good token", good, 200)
+		if got := c(good, strings.Repeat("x", 4096), func(context.Context) {}); got != 503 {
+			t.Errorf("with a consistency token that cannot be read: %d", got)
+		}
+		n.Outage()
+		c.expect(t, "a good token in an outage", good, 503)
+		c.expect(t, "a revoked token in an outage", revoked, 401)
+		n.Restore()
+		c.expect(t, "a good token after the outage", good, 200)
+	})
+}
+
+func TestFailOpen(t *testing.T) {
+	eachProtection(t, func(t *testing.T, n *revokdtest.Node, c call) {
+		raw := n.Token("alice")
+		c.expect(t, "a good token", raw, 200)
+		n.Outage()
+		c.expect(t, "a good token in an outage", raw, 200)
+	}, revokdtest.WithClient(client.Config{OnUnknown: client.Allow()}))
+}
+
+// In Filter mode the replica's table lacks the older revocations, so the cache must not answer from it.
+func TestFilterMode(t *testing.T) {
+	eachProtection(t, func(t *testing.T, n *revokdtest.Node, c call) {
+		raw := n.Token("alice")
+		c.expect(t, "a good token", raw, 200)
+		claims := must(token.ParseUnverified(raw))
+		if s := client.InsideHost(n.Client).Summarize(claims, revocation.Summary{}); s != (revocation.Summary{}) {
+			t.Error("the token has a summary")
+		}
+		must(n.Logout(t.Context(), raw))
+		c.expect(t, "a revoked token", raw, 401)
+	}, revokdtest.WithClient(client.Config{Mode: client.Filter}))
+}
+
+func TestLogouts(t *testing.T) {
+	eachProtection(t, func(t *testing.T, n *revokdtest.Node, c call) {
+		for i, l := range []struct {
+			logout      func(context.Context, ...client.Option) (client.Receipt, error)
+			this, other int
+		}{{revokdauth.Logout, 401, 200}, {revokdauth.LogoutEverywhere, 401, 401}, {revokdauth.LogoutOtherDevices, 200, 401}} {
+			this, other, stranger := n.Token(i), n.Token(i), n.Token("stranger")
+			for _, raw := range []string{this, other, stranger} {
+				c.expect(t, "before the logout", raw, 200)
+			}
+			c(this, "", func(ctx context.Context) { must(l.logout(ctx)) })
+			c.expect(t, fmt.Sprint("this session after logout ", i), this, l.this)
+			c.expect(t, fmt.Sprint("another session after logout ", i), other, l.other)
+			c.expect(t, "another user", stranger, 200)
+			c.expect(t, "a new login", n.Token(i), 200)
+			if _, err := l.logout(t.Context()); !errors.Is(err, revokdauth.ErrNoToken) {
+				t.Errorf("a logout without a request: %v", err)
+			}
+		}
+	})
+}
+
+// Each handler gets its own user and claims, by the claim that the nodes use, also after later requests.
+func TestUserAndClaims(t *testing.T) {
+	eachProtection(t, func(t *testing.T, n *revokdtest.Node, c call) {
+		users := []any{"alice", 7, "<b>", "Zoë", strings.Repeat("u", 300)}
+		var contexts []context.Context
+		for _, user := range users {
+			raw := n.Token(user, revokdtest.Claims{"sub": "other", "name": fmt.Sprint(user)})
+			for range 3 {
+				c(raw, "", func(ctx context.Context) { contexts = append(contexts, ctx) })
+			}
+		}
+		if len(contexts) != 3*len(users) {
+			t.Fatalf("%d requests passed", len(contexts))
+		}
+		for i, ctx := range contexts {
+			var decoded struct{ Name string }
+			user, err := revokdauth.User(ctx), revokdauth.Decode(ctx, &decoded)
+			name, _ := revokdhttp.FromContext(ctx).Lookup("name").AsString()
+			if want := fmt.Sprint(users[i/3]); user != want || name != want || decoded.Name != want || err != nil {
+				t.Errorf("user %q, claim %q, decoded %q, %v; want %q", user, name, decoded.Name, err, want)
+			}
+			if printed := fmt.Sprint(ctx); strings.Contains(printed, "eyJ") {
+				t.Error("a printed context shows the token")
+			}
+		}
+		ctx := t.Context()
+		if revokdauth.User(ctx) != "" || revokdauth.Claims(ctx) != nil || revokdauth.Decode(ctx, new(any)) == nil {
+			t.Error("a context without a request has a token")
+		}
+	}, revokdtest.WithUserClaim("account"))
+}
+
+func TestClaimRules(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		type claims = revokdtest.Claims
+		n, access := revokdtest.New(t), map[string]string{"use": "access"}
+		for _, c := range []struct {
+			cfg    revokdauth.Config
+			claims claims
+			want   int
+		}{
+			{claims: claims{"typ": "Bearer", "token_use": "access"}, want: 200},
+			{claims: claims{"typ": "Refresh"}, want: 401},
+			{claims: claims{"type": "refresh"}, want: 401},
+			{claims: claims{"token_type": "refresh"}, want: 401},
+			{claims: claims{"tokenType": "REFRESH"}, want: 401},
+			{claims: claims{"token_use": "refresh_token"}, want: 401},
+			{claims: claims{"type": 7, "scope": "refresh_token"}, want: 200},
+			{revokdauth.Config{Require: access}, claims{"use": "access", "typ": "refresh"}, 401},
+			{revokdauth.Config{Require: map[string]string{"/a/b": "c"}}, claims{"a": claims{"b": "c"}}, 200},
+			{revokdauth.Config{Require: map[string]string{"/typ": "refresh"}}, claims{"typ": "refresh"}, 200},
+			{revokdauth.Config{Require: map[string]string{"typ": "refresh"}}, claims{"typ": "refresh"}, 200},
+			{revokdauth.Config{Require: access}, claims{"use": "access"}, 200},
+			{revokdauth.Config{Require: access}, claims{"use": "renew"}, 401},
+			{revokdauth.Config{Require: access}, nil, 401},
+			{revokdauth.Config{Types: []string{"at+jwt"}}, nil, 401},
+			{revokdauth.Config{Types: []string{"at+jwt", "JWT"}}, nil, 200},
+			{claims: claims{"exp": nil}, want: 401},
+			{claims: claims{"exp": nil, "iat": nil}, want: 401},
+			{revokdauth.Config{AllowNoExpiry: true}, claims{"exp": nil}, 200},
+			{revokdauth.Config{AllowNoExpiry: true}, claims{"exp": nil, "iat": nil}, 401},
+		} {
+			c.cfg.Secret = n.Secret
+			for _, way := range []string{"http", "unary"} {
+				protections[way](n.Client, c.cfg).expect(t, fmt.Sprint(c.claims), n.Token("alice", c.claims), c.want)
+			}
+		}
+	})
+}
+
+// Behind middleware for another credential, FromContext gives the claims of the JWT.
+func TestInnerClaimsWin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, key := revokdtest.New(t), new(revocation.Claims)
+		raw, cfg := n.Token("alice"), revokdauth.Config{Secret: n.Secret}
+		outer := revokdgrpc.NewContext(revokdhttp.NewContext(t.Context(), key), key)
+		r, w := httptest.NewRequestWithContext(outer, http.MethodGet, "/", nil), httptest.NewRecorder()
+		r.Header.Set("Authorization", "Bearer "+raw)
+		checked, _ := revokdhttp.Check(w, r, n.Client, raw)
+		inner := map[string]context.Context{
+			"Verify":           must(must(revokdauth.New(n.Client, cfg)).Verify(outer, raw)),
+			"revokdauth.Check": must(revokdauth.Check(outer, n.Client, raw)),
+			"revokdhttp.Check": checked.Context(),
+			"revokdhttp":       outer,
+		}
+		must(revokdhttp.Protect(n.Client, cfg))(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			inner["revokdhttp"] = r.Context()
+		})).ServeHTTP(w, r)
+		incoming := metadata.NewIncomingContext(outer, metadata.Pairs("authorization", "Bearer "+raw))
+		guard := must(revokdgrpc.Protect(n.Client, cfg))
+		inner["revokdgrpc"] = must(guard.Unary(incoming, nil, new(grpc.UnaryServerInfo),
+			func(ctx context.Context, _ any) (any, error) { return ctx, nil })).(context.Context)
+		for name, ctx := range inner {
+			c := revokdauth.Claims(ctx)
+			if c == nil || revokdhttp.FromContext(ctx) != c || revokdgrpc.FromContext(ctx) != c {
+				t.Errorf("%s: FromContext does not have the claims of the JWT", name)
+			}
+			if revokdhttp.FromContext(revokdhttp.NewContext(ctx, key)) != key {
+				t.Errorf("%s: the JWT hides a credential that was accepted after it", name)
+			}
+		}
+	})
+}
+
+func TestStreamEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := revokdtest.New(t)
+		guard, raw := must(revokdgrpc.Protect(n.Client, revokdauth.Config{Secret: n.Secret}, "/open")), n.Token("alice")
+		stream := func(method string) call {
+			return overGRPC(func(ctx context.Context, handler func(context.Context)) error {
+				info := &grpc.StreamServerInfo{FullMethod: method}
+				return guard.Stream(nil, serverStream{ctx: ctx}, info, func(_ any, s grpc.ServerStream) error {
+					handler(s.Context())
+					return nil
+				})
+			})
+		}
+		stream("/open").expect(t, "an open method", "", 200)
+		stream("/closed").expect(t, "no token", "", 401)
+		stream("/closed").expect(t, "a good token", raw, 200)
+		got := stream("/closed")(raw, "", func(ctx context.Context) {
+			must(n.Logout(t.Context(), raw))
+			<-ctx.Done()
+		})
+		if got != 401 {
+			t.Errorf("a stream whose token was revoked ends with %d", got)
+		}
+	})
+}
+
+func TestOptions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := revokdtest.New(t)
+		var refused revokdhttp.Refusal
+		handler := must(revokdhttp.Protect(n.Client, revokdauth.Config{Secret: n.Secret}, revokdhttp.Cookie("session"),
+			revokdhttp.OnError(func(w http.ResponseWriter, _ *http.Request, r revokdhttp.Refusal, _ error) {
+				refused = r
+				w.WriteHeader(http.StatusFound)
+			})))(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+		for _, c := range []struct {
+			header, value string
+			status        int
+			challenge     string
+		}{
+			{"Cookie", "session=" + n.Token("alice"), 200, ""},
+			{"Authorization", "Bearer " + n.Token("alice"), 302, "Bearer"},
+			{
+				"Cookie", "session=" + n.Token("alice", revokdtest.Claims{"exp": time.Now().Unix()}), 302,
+				`Bearer error="invalid_token", error_description="The access token has expired"`,
+			},
+		} {
+			r, w := httptest.NewRequest(http.MethodGet, "/", nil), httptest.NewRecorder()
+			r.Header.Set(c.header, c.value)
+			handler.ServeHTTP(w, r)
+			if w.Code != c.status || refused.Challenge != c.challenge {
+				t.Errorf("%s: %d %q, want %d %q", c.header, w.Code, refused.Challenge, c.status, c.challenge)
+			}
+		}
+	})
+}
+
+func pemOf(key crypto.Signer) []byte {
+	return pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: must(x509.MarshalPKIXPublicKey(key.Public()))})
+}
+
+func signed(method jwt.SigningMethod, key any, kid string) string {
+	t := jwt.NewWithClaims(method, jwt.MapClaims{
+		"iss": "i", "sub": "alice", "iat": time.Now().Unix(), "exp": time.Now().Unix() + 3600,
+	})
+	if kid != "" {
+		t.Header["kid"] = kid
+	}
+	return must(t.SignedString(key))
+}
+
+func TestKeys(t *testing.T) {
+	ec, ed := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)), ed25519.NewKeyFromSeed(make([]byte, 32))
+	synctest.Test(t, func(t *testing.T) {
+		n := revokdtest.New(t)
+		protect := func(key any) call { return protections["http"](n.Client, revokdauth.Config{PublicKey: key}) }
+		for _, key := range []any{ec.Public(), pemOf(ec), string(pemOf(ec)) + string(pemOf(ed))} {
+			protect(key).expect(t, "ES256", signed(jwt.SigningMethodES256, ec, ""), 200)
+			protect(key).expect(t, "the public key as a secret", signed(jwt.SigningMethodHS256, pemOf(ec), ""), 401)
+		}
+		c := protect(ed.Public())
+		c.expect(t, "EdDSA", signed(jwt.SigningMethodEdDSA, ed, ""), 200)
+		c.expect(t, "another key", signed(jwt.SigningMethodES256, ec, ""), 401)
+	})
+}
+
+// Whoever has stolen a key chooses kid and iat, so only the configuration can say which key has signed a token.
+func TestRevokedKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, ed := revokdtest.New(t), ed25519.NewKeyFromSeed(make([]byte, 32))
+		kids := [...]string{"old", "new", ""}
+		issue := func() (tokens [2][len(kids)]string) {
+			for i, kid := range kids {
+				tokens[0][i] = signed(jwt.SigningMethodHS256, n.Secret, kid)
+				tokens[1][i] = signed(jwt.SigningMethodEdDSA, ed, kid)
+			}
+			return tokens
+		}
+		before := issue()
+		must(n.Revoke(t.Context(), client.Match{revocation.HeaderKID: "old"}))
+		time.Sleep(2 * time.Minute) // virtual: the next token is issued well after the revocation
+		after := issue()
+		// The node has the secret as a value, like an embedded one, and knows that it has no id.
+		node := must(token.NewVerifier(token.Config{Issuers: []token.Issuer{{Secret: n.Secret}}, Together: true}))
+		if err := n.Allow(must(node.Verify(t.Context(), before[0][2], time.Now().UnixMilli())).Claims); err != nil {
+			t.Errorf("a token without a kid, as a node sees it: %v", err)
+		}
+		for _, c := range []struct {
+			id            string
+			none          bool
+			before, after [len(kids)]int
+		}{
+			{"old", false, [...]int{401, 401, 401}, [...]int{401, 401, 401}},
+			{"new", false, [...]int{401, 200, 200}, [...]int{401, 200, 200}},
+			{"", true, [...]int{401, 200, 200}, [...]int{401, 200, 200}},
+			{"", false, [...]int{401, 401, 503}, [...]int{401, 401, 200}},
+		} {
+			for key, cfg := range []revokdauth.Config{{Secret: n.Secret}, {PublicKey: ed.Public()}} {
+				cfg.KeyID, cfg.NoKeyID = c.id, c.none
+				service := protections["http"](n.Client, cfg)
+				for i, kid := range kids {
+					what := fmt.Sprintf("key %d, KeyID %q, NoKeyID %t, kid %q", key, c.id, c.none, kid)
+					service.expect(t, what+", before", before[key][i], c.before[i])
+					service.expect(t, what+", after", after[key][i], c.after[i])
+				}
+			}
+		}
+	})
+}
+
+// logBuffer is a log that a test may read while the client writes to it.
+type logBuffer struct {
+	mu   sync.Mutex
+	text bytes.Buffer
+}
+
+func (l *logBuffer) Write(b []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(b)
+}
+
+func (l *logBuffer) count(s string) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return strings.Count(l.text.String(), s)
+}
+
+// A 401 does not say which setting is missing, so the log does. Forged tokens must not cause that advice.
+func TestLogNamesTheSetting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log := new(logBuffer)
+		n := revokdtest.New(t, revokdtest.WithClient(client.Config{Slog: slog.New(slog.NewTextHandler(log, nil))}))
+		c := protections["http"](n.Client, revokdauth.Config{Secret: n.Secret})
+		c.expect(t, "a forged token", signed(jwt.SigningMethodHS256, []byte("another secret"), "k1"), 401)
+		if log.count("Config.") != 0 {
+			t.Error("a forged token has caused advice")
+		}
+		c.expect(t, "no exp", n.Token("alice", revokdtest.Claims{"exp": nil}), 401)
+		c.expect(t, "a kid", signed(jwt.SigningMethodHS256, n.Secret, "k1"), 401)
+		for _, field := range []string{"Config.AllowNoExpiry", "Config.KeyID"} {
+			if got := log.count(field); got != 1 {
+				t.Errorf("the log names %s %d times", field, got)
+			}
+		}
+	})
+}
+
+func TestRefusedConfigs(t *testing.T) {
+	ec, ed := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)), ed25519.NewKeyFromSeed(make([]byte, 32))
+	synctest.Test(t, func(t *testing.T) {
+		const url = "https://id.example/keys"
+		n, set, shop := revokdtest.New(t), new(keySet), []string{"shop"}
+		set.publish("k", ed)
+		der := must(x509.MarshalPKIXPublicKey(ec.Public()))
+		for what, cfg := range map[string]revokdauth.Config{
+			"no key": {}, "an empty secret": {Secret: []byte("")}, "a private key": {PublicKey: ec},
+			"two keys":             {Secret: n.Secret, PublicKey: ec.Public()},
+			"three keys":           {Secret: n.Secret, PublicKey: ec.Public(), JWKSURL: url},
+			"PEM as a secret":      {Secret: pemOf(ec)},
+			"DER as a secret":      {Secret: der},
+			"base64 as a secret":   {Secret: []byte(base64.StdEncoding.EncodeToString(der))},
+			"a secret as a key":    {PublicKey: n.Secret},
+			"a nil key":            {PublicKey: (*rsa.PublicKey)(nil)},
+			"a short Ed25519 key":  {PublicKey: ed25519.PublicKey("short")},
+			"the algorithm none":   {Secret: n.Secret, Algorithms: []string{"none"}},
+			"too long a leeway":    {Secret: n.Secret, Leeway: time.Hour},
+			"a set without TLS":    {JWKSURL: "http://id.example/keys", Issuer: "i", Audience: shop},
+			"a set, no issuer":     {JWKSURL: url, Audience: shop},
+			"a set, no audience":   {JWKSURL: url, Issuer: "i"},
+			"an empty audience":    {JWKSURL: url, Issuer: "i", Audience: []string{""}},
+			"one and any audience": {Secret: n.Secret, Audience: shop, AnyAudience: true},
+			"a set with KeyID":     {JWKSURL: url, Issuer: "i", Audience: shop, KeyID: "k"},
+			"a set with NoKeyID":   {JWKSURL: url, Issuer: "i", Audience: shop, NoKeyID: true},
+			"an id and none":       {Secret: n.Secret, KeyID: "k", NoKeyID: true},
+			"too long an id":       {Secret: n.Secret, KeyID: strings.Repeat("k", 513)},
+			"one id for two keys":  {PublicKey: string(pemOf(ec)) + string(pemOf(ed)), KeyID: "k"},
+			"a claim, no name":     {Secret: n.Secret, Require: map[string]string{"": "x"}},
+			"a claim, no value":    {Secret: n.Secret, Require: map[string]string{"use": ""}},
+		} {
+			cfg.HTTPClient = &http.Client{Transport: set}
+			if _, err := revokdauth.New(n.Client, cfg); !errors.Is(err, revokdauth.ErrConfig) {
+				t.Errorf("%s: %v", what, err)
+			}
+		}
+	})
+}
+
+// keySet serves one Ed25519 key, or fails.
+type keySet struct{ body atomic.Pointer[string] }
+
+func (s *keySet) publish(kid string, key ed25519.PrivateKey) {
+	x := base64.RawURLEncoding.EncodeToString(key.Public().(ed25519.PublicKey))
+	s.body.Store(new(fmt.Sprintf(`{"keys":[{"kty":"OKP","crv":"Ed25519","kid":%q,"x":%q}]}`, kid, x)))
+}
+
+func (s *keySet) RoundTrip(*http.Request) (*http.Response, error) {
+	body, code := s.body.Load(), http.StatusOK
+	if body == nil {
+		code = http.StatusBadGateway
+	}
+	return &http.Response{StatusCode: code, Body: io.NopCloser(strings.NewReader(*cmp.Or(body, new(""))))}, nil
+}
+
+// The keys of a URL are refreshed until the client is closed. The bubble would not end while a goroutine is left.
+func TestKeySet(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, set := revokdtest.New(t), new(keySet)
+		cfg := revokdauth.Config{
+			JWKSURL: "https://id.example/keys", Issuer: "i", AnyAudience: true, HTTPClient: &http.Client{Transport: set},
+		}
+		if _, err := revokdauth.New(n.Client, cfg); !errors.Is(err, token.ErrKeysUnavailable) {
+			t.Fatalf("without a key set: %v", err)
+		}
+		old, next := ed25519.NewKeyFromSeed(make([]byte, 32)), ed25519.NewKeyFromSeed([]byte(strings.Repeat("n", 32)))
+		set.publish("old", old)
+		c := protections["http"](n.Client, cfg)
+		first, second := signed(jwt.SigningMethodEdDSA, old, "old"), signed(jwt.SigningMethodEdDSA, next, "next")
+		c.expect(t, "the first key", first, 200)
+		synctest.Wait()
+
+		set.body.Store(nil)
+		c.expect(t, "a new key while the set is down", second, 503)
+		c.expect(t, "the first key while the set is down", first, 200)
+		set.publish("next", next)
+		time.Sleep(10 * time.Second) // virtual: the key set may be fetched again
+		c.expect(t, "a removed key", first, 401)
+		c.expect(t, "the new key", second, 200)
+
+		if err := n.Close(); err != nil {
+			t.Fatal(err)
+		}
+		c.expect(t, "a closed client", second, 503)
+		if _, err := revokdauth.New(n.Client, cfg); !errors.Is(err, client.ErrClosed) {
+			t.Errorf("with a closed client: %v", err)
+		}
+	})
+}

@@ -1,0 +1,92 @@
+package revokdauth
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/revokd/revokd/internal/inside"
+	"github.com/revokd/revokd/revocation"
+)
+
+// rules are what a service demands of a token beyond what a node does. They depend only on the token, so their result
+// can be cached.
+type rules struct {
+	require       map[string]string // by canonical name
+	refuseKID     bool              // the id of the key is unknown, so a kid cannot be believed
+	allowNoExpiry bool
+
+	host                 inside.Host // for its log
+	kidAdvice, expAdvice sync.Once
+}
+
+// kindClaims are the claims in which common libraries and providers mark refresh tokens.
+var kindClaims = []string{"typ", "type", "token_type", "tokenType", "token_use"}
+
+var (
+	errKID      = errors.New("the token has a kid, and neither Config.KeyID nor Config.NoKeyID is set")
+	errNoExpiry = errors.New("the token has no exp, which needs iat and Config.AllowNoExpiry")
+	errRefresh  = errors.New("the token is a refresh token")
+)
+
+func newRules(cfg *Config, host inside.Host) (*rules, error) {
+	r := &rules{
+		require: map[string]string{}, refuseKID: cfg.unknownKeyID(), allowNoExpiry: cfg.AllowNoExpiry, host: host,
+	}
+	for name, text := range cfg.Require {
+		name, err := revocation.CanonicalName(name)
+		if err != nil {
+			return nil, fmt.Errorf("Config.Require: %w", err)
+		}
+		if text == "" || revocation.String(text).Kind() != revocation.KindString {
+			return nil, fmt.Errorf("Config.Require: the value of %s must have 1 to 512 bytes of UTF-8", name)
+		}
+		r.require[name] = text
+	}
+	return r, nil
+}
+
+// check judges the claims of a token whose signature is valid.
+func (r *rules) check(c *revocation.Claims) error {
+	if r.refuseKID && textOf(c, revocation.HeaderKID) != "" {
+		return r.advise(&r.kidAdvice, errKID)
+	}
+	for name, want := range r.require {
+		if textOf(c, name) != want {
+			return fmt.Errorf("the claim %s lacks the value of Config.Require", name)
+		}
+	}
+	if slices.ContainsFunc(kindClaims, func(name string) bool { return r.marksRefresh(c, name) }) {
+		return errRefresh
+	}
+	_, expires := c.ExpiresAt()
+	_, dated := c.IssuedAt() // with neither, no check could ever say that the token is active
+	if !expires && (!r.allowNoExpiry || !dated) {
+		return r.advise(&r.expAdvice, errNoExpiry)
+	}
+	return nil
+}
+
+// marksRefresh reports whether a claim says "refresh" although Config.Require does not ask for that.
+func (r *rules) marksRefresh(c *revocation.Claims, name string) bool {
+	const mark = "refresh"
+	kind := textOf(c, name)
+	if len(kind) < len(mark) || !strings.EqualFold(kind[:len(mark)], mark) {
+		return false
+	}
+	_, required := r.require[name]
+	return !required
+}
+
+// advise logs the first refusal of a kind that usually means a missing setting, which a 401 does not reveal.
+func (r *rules) advise(once *sync.Once, err error) error {
+	once.Do(func() { r.host.AdviceLogger().Warn("tokens with a valid signature are refused", "error", err) })
+	return err
+}
+
+func textOf(c *revocation.Claims, name string) string {
+	text, _ := c.Lookup(name).AsString()
+	return text
+}

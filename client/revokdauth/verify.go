@@ -1,0 +1,145 @@
+package revokdauth
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/inside"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
+)
+
+// The errors of this package. Errors may also match those of packages client and token.
+var (
+	// ErrConfig: the configuration cannot be used.
+	ErrConfig = errors.New("revokdauth: invalid configuration")
+	// ErrNoToken: the token is empty, or the context is not that of an accepted request. Answer 401.
+	ErrNoToken = errors.New("revokdauth: there is no token")
+	// ErrInvalidToken: the token is malformed, expired, wrongly signed, or not of the kind that Config asks for.
+	// Answer 401.
+	ErrInvalidToken = errors.New("revokdauth: the token is not valid")
+)
+
+// Verifier verifies tokens and checks them. The zero Verifier is not usable.
+type Verifier struct {
+	client    *client.Client
+	host      inside.Host
+	freshness inside.Freshness
+	tokens    *token.Verifier
+	rules     *rules
+	now       func() time.Time // replaced in tests
+}
+
+// New returns a Verifier that checks tokens with c. With a JWKSURL it waits up to 10 s for the keys. Errors match
+// [ErrConfig], token.ErrKeysUnavailable if the key set cannot be fetched, or client.ErrClosed.
+func New(c *client.Client, cfg Config) (*Verifier, error) {
+	if c == nil {
+		return nil, fmt.Errorf("%w: the client is nil", ErrConfig)
+	}
+	if len(cfg.Secret) == 0 { // as from an environment variable that is not set
+		cfg.Secret = nil
+	}
+	if err := cfg.validate(); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
+	}
+	host := client.InsideHost(c)
+	rules, err := newRules(&cfg, host)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
+	}
+	tokens, err := token.NewVerifier(cfg.tokens(host))
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
+	}
+	if cfg.JWKSURL != "" {
+		if err := tokens.Fetch(context.Background()); err != nil {
+			return nil, fmt.Errorf("revokdauth: JWKSURL: %w: %w", token.ErrKeysUnavailable, err)
+		}
+		if err := host.Go(func(ctx context.Context) { _ = tokens.Run(ctx) }); err != nil { // Run never fails
+			return nil, err
+		}
+	}
+	now := func() time.Time { return time.Now() }
+	return &Verifier{client: c, host: host, freshness: host.Freshness(), tokens: tokens, rules: rules, now: now}, nil
+}
+
+// Verify verifies a token and checks that it is not revoked. It returns the context for the request's handler, or ctx
+// and an error. after has the values of the request's header client.HeaderAfter, if any.
+//
+// The context refers to raw. If the server reuses the memory of its headers, as fiber does, and the context is to
+// outlive the request, pass a copy.
+func (v *Verifier) Verify(ctx context.Context, raw string, after ...string) (context.Context, error) {
+	if raw == "" {
+		return ctx, ErrNoToken
+	}
+	var e token.Entry
+	v.tokens.Locate(raw, &e)
+	if len(after) > 0 {
+		ctx = client.WithAfter(ctx, after...)
+	}
+	r := &request{Context: ctx, client: v.client}
+	waits := client.After(ctx) != "" // only the full check waits for the writes that consistency tokens name
+	found := e.Find(v.now().UnixMilli())
+	if found && !waits && v.clears(&e) {
+		r.cached = e.Cached()
+		return r, nil
+	}
+	t, err := v.tokens.VerifyEntry(ctx, &e)
+	if err == nil {
+		err = v.rules.check(t.Claims) // before Keep, so that the cache has only tokens that pass
+	}
+	if err != nil {
+		return ctx, invalid(err)
+	}
+	// The summary is made before the policy is read, so that a change of the user claim in between makes it void.
+	e.Summary = v.host.Summarize(t.Claims, e.Summary)
+	t.User = userOf(v.host, t)
+	e.Keep(t)
+	if !found && !waits && v.clears(&e) { // nobody has seen the claims, and most handlers do not ask for them
+		r.cached = e.Cached()
+		e.Recycle()
+		return r, nil
+	}
+	return r.check(raw, t)
+}
+
+func (v *Verifier) clears(e *token.Entry) bool {
+	return v.host.Clears(e.Summary, v.freshness).Status == revocation.Active
+}
+
+// Check is [Verifier.Verify] for a service whose own middleware has verified the token. It does not look at the
+// signature, the issuer or the audience, so raw must be exactly the string that was verified. In golang-jwt that is
+// Token.Raw.
+//
+// The middleware must also require exp, refuse refresh tokens, and accept each key only under its own kid. Check
+// believes the kid, and whoever has stolen a revoked key can write another one, or none.
+func Check(ctx context.Context, c *client.Client, raw string, after ...string) (context.Context, error) {
+	if raw == "" {
+		return ctx, ErrNoToken
+	}
+	raw = strings.Clone(raw) // some servers reuse the memory of a header
+	t, err := token.ReadUnverified(raw)
+	if err != nil {
+		return ctx, invalid(err)
+	}
+	t.User = userOf(client.InsideHost(c), t)
+	r := &request{Context: client.WithAfter(ctx, after...), client: c}
+	return r.check(raw, t)
+}
+
+// userOf returns the user whom a logout of the token would mean.
+func userOf(host inside.Host, t *token.Token) string {
+	return token.UserOf(t.Claims, host.Policy().Settings(t.Issuer).UserClaim)
+}
+
+// invalid classifies an error of package token.
+func invalid(err error) error {
+	if errors.Is(err, token.ErrKeysUnavailable) {
+		return fmt.Errorf("%w: %w", client.ErrUnknown, err)
+	}
+	return fmt.Errorf("%w: %w", ErrInvalidToken, err)
+}

@@ -1,0 +1,84 @@
+package revokdhttp
+
+import (
+	"net/http"
+
+	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/client/revokdauth"
+)
+
+// An Option changes where [Protect] finds the token, or how it refuses a request.
+type Option func(*options)
+
+type options struct {
+	token   func(*http.Request) (string, error)
+	onError func(http.ResponseWriter, *http.Request, Refusal, error)
+}
+
+// TokenFrom takes the token from find in place of the Authorization header. An empty result means no token.
+func TokenFrom(find func(*http.Request) string) Option {
+	return func(o *options) { o.token = func(r *http.Request) (string, error) { return find(r), nil } }
+}
+
+// Cookie takes the token from a cookie in place of the Authorization header. Browsers send cookies by themselves, so
+// such a service needs protection against cross-site requests, such as [http.CrossOriginProtection].
+func Cookie(name string) Option {
+	return TokenFrom(func(r *http.Request) string {
+		c, err := r.Cookie(name)
+		if err != nil {
+			return ""
+		}
+		return c.Value
+	})
+}
+
+// OnError lets answer respond to a refused request in place of [Refusal.Write]. Its last argument is the reason.
+func OnError(answer func(http.ResponseWriter, *http.Request, Refusal, error)) Option {
+	return func(o *options) { o.onError = answer }
+}
+
+// Protect returns middleware that lets a request pass only if its bearer token is valid by cfg and not revoked. The
+// handlers behind it get the user, the claims and the logouts from package revokdauth. Errors are those of
+// [revokdauth.New].
+func Protect(c *client.Client, cfg revokdauth.Config, opts ...Option) (func(http.Handler) http.Handler, error) {
+	v, err := revokdauth.New(c, cfg)
+	if err != nil {
+		return nil, err
+	}
+	o := options{token: Token}
+	for _, set := range opts {
+		set(&o)
+	}
+	return func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			ctx := r.Context()
+			raw, err := o.token(r)
+			if err == nil {
+				ctx, err = v.Verify(ctx, raw, r.Header[client.HeaderAfter]...)
+			}
+			switch {
+			case err == nil:
+				next.ServeHTTP(w, r.WithContext(ctx))
+			case o.onError != nil:
+				o.onError(w, r, RefusalOf(err), err)
+			default:
+				RefusalOf(err).Write(w)
+			}
+		})
+	}, nil
+}
+
+// Check is [Protect] for a service whose own middleware has verified the token. raw must be exactly the string that was
+// verified: see [revokdauth.Check]. If the token may pass, Check returns the request for the next handler and true.
+// Otherwise it has answered the request, and the caller must stop.
+func Check(w http.ResponseWriter, r *http.Request, c *client.Client, raw string) (_ *http.Request, ok bool) {
+	ctx, err := revokdauth.Check(r.Context(), c, raw, r.Header[client.HeaderAfter]...)
+	if err != nil {
+		RefusalOf(err).Write(w)
+		return r, false
+	}
+	return r.WithContext(ctx), true
+}
+
+// RefusalOf returns the HTTP response for an error of this package, of package revokdauth or of package client.
+func RefusalOf(err error) Refusal { return new(Config).Refusal(err) }

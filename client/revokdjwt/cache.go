@@ -1,0 +1,152 @@
+package revokdjwt
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"hash/maphash"
+	"sync/atomic"
+
+	"github.com/golang-jwt/jwt/v5"
+
+	"github.com/revokd/revokd/internal/recent"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
+)
+
+// memory is the cache of verified tokens. A nil memory caches nothing.
+type memory struct {
+	seed    maphash.Seed
+	entries *recent.Map[entry]
+	lastKey atomic.Pointer[key] // lets consecutive tokens of one key share a copy of it
+}
+
+func newMemory(bytes int64) *memory {
+	if bytes < 0 {
+		return nil
+	}
+	return &memory{seed: maphash.MakeSeed(), entries: recent.New[entry](bytes)}
+}
+
+// find returns the entry for exactly this raw token, or nil. Tokens are compared only if their seeded hashes are equal,
+// so the timing of the comparison reveals nothing about another user's token.
+func (m *memory) find(raw string) (hash uint64, e *entry) {
+	if m == nil || len(raw) > token.MaxSize {
+		return 0, nil
+	}
+	hash = maphash.String(m.seed, raw)
+	e = m.entries.Get(hash)
+	if e == nil || e.raw != raw {
+		return hash, nil
+	}
+	return hash, e
+}
+
+func (m *memory) add(hash uint64, e *entry) { m.entries.Put(hash, e, e.size()) }
+
+// copyKey returns a copy of a key that has verified a token. It returns nil if the token must not be cached.
+func (m *memory) copyKey(signer any) *key {
+	if m == nil {
+		return nil
+	}
+	k := m.lastKey.Load()
+	if !k.is(signer) {
+		k = newKey(signer)
+		m.lastKey.Store(k)
+	}
+	return k
+}
+
+// entry is a parsed token. Once it is in the cache, only its atomic fields change.
+type entry struct {
+	raw string
+	key atomic.Pointer[key] // the key that verified the signature; nil: not verified
+	// spare is a jwt.Token from an earlier request, kept for reuse because building its maps would take most of a
+	// request's time. Only one request holds it at a time, because the Config.Keys callback may write to it.
+	spare  atomic.Pointer[jwt.Token]
+	method jwt.SigningMethod
+	valid  period
+	token.Unverified
+}
+
+// token builds a new jwt.Token, in the state in which golang-jwt passes it to Config.Keys.
+func (e *entry) token(newClaims func() jwt.Claims) (*jwt.Token, error) {
+	t := &jwt.Token{Raw: e.raw, Method: e.method, Header: e.Header.Map(), Signature: bytes.Clone(e.Signature)}
+	if newClaims == nil {
+		t.Claims = jwt.MapClaims(e.Members.Map())
+		return t, nil
+	}
+	claims := newClaims()
+	t.Claims = claims
+	var into any = &claims
+	if m, ok := claims.(jwt.MapClaims); ok {
+		into = &m
+	}
+	// A custom UnmarshalJSON may keep or change its input.
+	if err := json.Unmarshal(bytes.Clone(e.Payload), into); err != nil {
+		return nil, fmt.Errorf("%w: could not JSON decode claim: %w", jwt.ErrTokenMalformed, err)
+	}
+	return t, nil
+}
+
+// sameSignature reports whether t still has the signature of e, and a built-in signing method, whose result depends
+// only on the signed bytes and the key.
+func (e *entry) sameSignature(t *jwt.Token) bool {
+	switch e.method.(type) {
+	case *jwt.SigningMethodHMAC, *jwt.SigningMethodECDSA, *jwt.SigningMethodRSA, *jwt.SigningMethodRSAPSS,
+		*jwt.SigningMethodEd25519:
+		return t.Method == e.method && bytes.Equal(t.Signature, e.Signature) && t.Raw == e.raw && !t.Valid
+	}
+	return false
+}
+
+// sameClaims reports whether Config.Keys has left the claims of t unchanged. If t is reused (spare), it compares only
+// their number: Keys left them unchanged before, and a full comparison would make a request 50% slower.
+func (e *entry) sameClaims(t *jwt.Token, spare bool) bool {
+	m, _ := t.Claims.(jwt.MapClaims)
+	if spare {
+		return m != nil && len(m) == len(e.Members)
+	}
+	return e.Members.Equal(m)
+}
+
+// Upper bounds in bytes on the memory of an entry's parts, without their strings. TestMemoryIsBounded compares them
+// with the heap.
+const (
+	entrySize   = 1100 // includes the revocation.Claims, the spare token and the cache's own overhead
+	actorSize   = 800
+	objectSize  = 400
+	memberSize  = 150
+	elementSize = 130
+)
+
+func (e *entry) size() int {
+	// The token is stored three times: raw, decoded, and again as unescaped strings or as the payload.
+	size := entrySize + 3*len(e.raw) + len(e.Payload) + e.key.Load().size() + sizeOf(e.Header, 0)
+	claims := sizeOf(e.Members, 0)
+	if e.Members == nil {
+		claims = len(e.Payload) * memberSize
+	}
+	if actors := e.Claims.Actors(); actors > 0 { // the claims nested in "act" (RFC 8693) are stored twice
+		size += actors*actorSize + claims
+	}
+	return size + claims
+}
+
+// sizeOf returns an upper bound on the memory of a JSON value. That includes the paths by which revocation.Claims names
+// nested members. The parameter above is the length of the path that leads to value.
+func sizeOf(value any, above int) (size int) {
+	switch value := value.(type) {
+	case revocation.Object:
+		size = objectSize
+		for _, m := range value {
+			path := min(above+2*len(m.Name)+1, revocation.MaxNameBytes)
+			size += memberSize + path + sizeOf(m.Value, path)
+		}
+	case []any:
+		for _, element := range value {
+			size += elementSize + sizeOf(element, 0)
+		}
+	}
+	return size
+}

@@ -1,0 +1,158 @@
+package client
+
+import (
+	"context"
+	"runtime"
+	"time"
+
+	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/internal/inside"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+)
+
+// Inside exposes the client's internals to revokd sidecar, which answers in place of a node. It is only for revokd's
+// own packages, and its result may change with every release. The client must be in [Full] mode.
+func Inside(c *Client) inside.Client { return sidecarClient{c} }
+
+type sidecarClient struct{ c *Client }
+
+func levelOf(f inside.Freshness) Freshness {
+	switch {
+	case f.All:
+		return All
+	case f.Any:
+		return Any
+	}
+	return Quorum
+}
+
+func (in sidecarClient) CheckAfter(
+	ctx context.Context, claims *revocation.Claims, f inside.Freshness, after []string,
+) revocation.Verdict {
+	c, o := in.c, CheckOptions{Freshness: levelOf(f), MaxStaleness: f.MaxStaleness, synthetic: f.Synthetic}
+	if len(after) == 0 || !c.initialized.Load() {
+		return c.CheckFresh(claims, o)
+	}
+	needs, readable := c.after.Read(after, c.now.Load())
+	v, _ := c.after.Check(ctx, afterReplica(in), needs, readable, func() revocation.Verdict {
+		return c.CheckFresh(claims, o)
+	})
+	return v
+}
+
+func (in sidecarClient) Holds(ctx context.Context, after []string) bool {
+	c, r := in.c, afterReplica(in)
+	if !c.initialized.Load() {
+		return false
+	}
+	needs, readable := c.after.Read(after, c.now.Load())
+	return readable && (r.Holds(needs) || c.after.Wait(ctx, r, needs))
+}
+
+func (in sidecarClient) Explain(claims *revocation.Claims) (revocation.Verdict, []revocation.Step) {
+	c := in.c
+	f := c.fresh.Load() // load before the records, for the reason given in check
+	h := c.data.Load()
+	defer runtime.KeepAlive(h)
+	v, steps := h.table.Explain(claims, c.now.Load())
+	c.applyFreshness(&v, f, c.cfg.Freshness, c.cfg.MaxStaleness)
+	return v, steps
+}
+
+func (in sidecarClient) Narrowed(claims *revocation.Claims) bool {
+	h := in.c.data.Load()
+	defer runtime.KeepAlive(h)
+	return h.table.Narrowed(claims, in.c.now.Load())
+}
+
+func (in sidecarClient) Attached(l *revocation.Lookup) revocation.Attached {
+	h := in.c.data.Load()
+	defer runtime.KeepAlive(h)
+	return h.table.Attached(l, in.c.now.Load())
+}
+
+func (in sidecarClient) Policy() *revocation.Policy { return in.c.data.Load().table.Policy() }
+
+func (in sidecarClient) Write(ctx context.Context, call inside.Call) inside.Outcome {
+	return in.callNodes(ctx, writing, call)
+}
+
+func (in sidecarClient) Read(ctx context.Context, call inside.Call) inside.Outcome {
+	return in.callNodes(ctx, reading, call)
+}
+
+func (in sidecarClient) callNodes(ctx context.Context, m retryPolicy, call inside.Call) inside.Outcome {
+	o := callNodes(ctx, in.c, m, func(ctx context.Context, addr string, alive func()) (any, error) {
+		return call(ctx, in.node(addr), alive)
+	})
+	end := inside.Outcome{Value: o.value, Err: o.err}
+	if o.addr != "" {
+		end.Node = in.node(o.addr)
+	}
+	if o.hedged {
+		end.Later = o.took.Truncate(time.Second) + time.Second
+	}
+	return end
+}
+
+func (in sidecarClient) node(addr string) inside.Node {
+	return inside.Node{Addr: addr, URL: in.c.url(addr), HTTP: in.c.http, Bare: in.c.conn}
+}
+
+func (in sidecarClient) All(ctx context.Context) (all []inside.Node) {
+	for _, addr := range in.c.cachedAddresses(ctx) {
+		all = append(all, in.node(addr))
+	}
+	return all
+}
+
+func (in sidecarClient) Await(ctx context.Context, from inside.Node, at []*revokdv1.Position, after []string) error {
+	c := in.c
+	if len(at) == 0 && c.initialized.Load() {
+		needs, _ := c.after.Read(after, c.now.Load()) // the tokens come from a node, so they are readable
+		for _, p := range needs {
+			at = append(at, &revokdv1.Position{Origin: uint64(p.Origin), Number: p.Number})
+		}
+	}
+	return c.awaitWrite(ctx, Receipt{positions: at}, from.Addr)
+}
+
+func (in sidecarClient) ReadNow(ctx context.Context) error {
+	ctx, cancel := clock.Within(ctx, readTimeout)
+	defer cancel()
+	if !in.c.readNow(ctx) {
+		return ErrUnavailable
+	}
+	return nil
+}
+
+// InsideFeed returns the replica's change feed, from which a sidecar tells libraries which cached verdicts to
+// invalidate. Like [Inside], it is only for revokd's own packages.
+func InsideFeed(c *Client) inside.Feed { return feed{c, c.data.Load()} }
+
+// feed is the change feed of one table. Once the client has replaced that table, the feed reports itself stale.
+type feed struct {
+	c *Client
+	h *replicaData
+}
+
+func (f feed) Changes() *revocation.Changes { return f.h.table.Changes() }
+
+func (f feed) Holds(ctx context.Context, after []string) bool {
+	return sidecarClient{f.c}.Holds(ctx, after) && f.c.data.Load() == f.h
+}
+
+func (f feed) FreshFor() time.Duration {
+	c := f.c
+	view := c.fresh.Load()
+	if !c.ready.Load() || c.data.Load() != f.h {
+		return 0
+	}
+	return view.Left(c.elapsed.Mono(), c.cfg.MaxStaleness)
+}
+
+func (f feed) Lease(claims *revocation.Claims, verdict revocation.Status) revocation.Lease {
+	defer runtime.KeepAlive(f.h) // see releaseTable
+	return f.h.table.Lease(claims, verdict, f.c.cfg.clock.Now().UnixMilli(), f.c.now.Load())
+}

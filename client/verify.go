@@ -1,0 +1,68 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"runtime"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/internal/inside"
+	"github.com/revokd/revokd/revocation"
+)
+
+// InsideHost returns what a verifier with a cache of tokens needs of a client. Like [Inside], it is only for revokd's
+// own packages.
+func InsideHost(c *Client) inside.Host { return host{c} }
+
+type host struct{ c *Client }
+
+func (in host) Summarize(claims *revocation.Claims, s revocation.Summary) revocation.Summary {
+	// In Filter mode the table lacks most records, so its Bloom filter cannot clear a token.
+	if h := in.c.data.Load(); h.filtered == nil && !h.placeholder {
+		h.table.Summarize(claims, in.c.now.Load(), &s)
+		runtime.KeepAlive(h)
+	}
+	return s
+}
+
+func (in host) Clears(s revocation.Summary, want inside.Freshness) (v revocation.Verdict) {
+	c := in.c
+	f := c.fresh.Load() // load before the records, for the reason given in check
+	h := c.data.Load()
+	ok := h.table.Clears(&s, c.now.Load(), c.reports.sampler.Kinds())
+	runtime.KeepAlive(h)
+	if !ok {
+		return v
+	}
+	v.Status = revocation.Active
+	c.applyFreshness(&v, f, levelOf(want), cmp.Or(want.MaxStaleness, c.cfg.MaxStaleness))
+	return v
+}
+
+func (in host) Freshness() inside.Freshness {
+	return inside.Freshness{All: in.c.cfg.Freshness == All, Any: in.c.cfg.Freshness == Any}
+}
+
+func (in host) Policy() *revocation.Policy { return in.c.data.Load().table.Policy() }
+
+func (in host) Logger() hclog.Logger { return in.c.log }
+
+func (in host) AdviceLogger() hclog.Logger { return in.c.cfg.adviceLog.Named("revokd") }
+
+func (in host) Go(run func(context.Context)) error {
+	c := in.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed { // otherwise Close has not read c.stop yet
+		return ErrClosed
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	stop := c.stop
+	c.stop = func() {
+		cancel()
+		stop()
+	}
+	c.ended.Go(func() { run(ctx) })
+	return nil
+}

@@ -1,0 +1,91 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+)
+
+// errOther means that the peer answered in HTTP or TLS instead of gossip.
+var errOther = errors.New("cluster: the address speaks HTTP or TLS")
+
+// explainJoinError tells an operator why joining the address failed. It matches error strings, because memberlist does
+// not wrap errors.
+func (m *Members) explainJoinError(at netip.AddrPort, err error) string {
+	text := strings.TrimSpace(err.Error())
+	says := func(what ...error) bool {
+		return slices.ContainsFunc(what, func(w error) bool { return strings.HasSuffix(text, w.Error()) })
+	}
+	switch {
+	case says(syscall.ECONNREFUSED):
+		return fmt.Sprintf("nobody gossips at %s", at)
+	case says(errOther), says(os.ErrDeadlineExceeded) && m.speaksHTTP(at):
+		return fmt.Sprintf("%s is an API address: --join needs the --gossip-addr of that node", at)
+	case says(io.EOF, syscall.ECONNRESET, errSealed):
+		return fmt.Sprintf("%s does not accept the gossip key of this node (revokd keys list)", at)
+	case says(os.ErrDeadlineExceeded):
+		return fmt.Sprintf("%s does not answer", at)
+	}
+	return fmt.Sprintf("%s: %s", at, text)
+}
+
+// speaksHTTP reports whether an HTTP server listens at the address. Such a server lets a join time out, because it
+// waits for the end of a request line.
+func (m *Members) speaksHTTP(at netip.AddrPort) bool {
+	conn, err := m.transport.Transport.DialTimeout(at.String(), time.Second)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	answer := make([]byte, 5)
+	_ = conn.SetDeadline(m.cfg.Clock.Now().Add(time.Second))
+	_, err = io.WriteString(conn, "GET /healthz HTTP/1.0\r\n\r\n")
+	if err == nil {
+		_, err = io.ReadFull(conn, answer)
+	}
+	return err == nil && string(answer) == "HTTP/"
+}
+
+// maxTroubles is the most reasons that [Members.Trouble] returns.
+const maxTroubles = 3
+
+// Trouble returns the reasons why this node has not joined any other. It returns nil if it has joined one or has not
+// tried yet.
+func (m *Members) Trouble() []string {
+	if t := m.troubles.Load(); t != nil {
+		return *t
+	}
+	return nil
+}
+
+// refusal describes a node that was not admitted.
+type refusal struct {
+	why string
+	at  time.Duration
+}
+
+func (t *table) refuse(n *memberlist.Node, err error) {
+	t.refused.Add(1)
+	at, _ := addrPort(n.Addr, n.Port)
+	name := "a node"
+	if validName(n.Name) {
+		name = n.Name
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.refusal = refusal{fmt.Sprintf("%s at %s is not admitted: %s", name, at, err), max(t.clock.Mono(), 1)}
+}
+
+func (t *table) lastRefusal() refusal {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.refusal
+}

@@ -1,0 +1,452 @@
+package cluster
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"io"
+	"net/netip"
+	"sync/atomic"
+
+	"github.com/hashicorp/go-msgpack/v2/codec"
+)
+
+// Message types of memberlist's protocol, version 2. The numbers are memberlist's.
+const (
+	msgPing         = 0
+	msgIndirectPing = 1
+	msgAck          = 2
+	msgSuspect      = 3
+	msgAlive        = 4
+	msgDead         = 5
+	msgPushPull     = 6
+	msgCompound     = 7
+	msgEncrypted    = 10
+	msgNack         = 11
+	msgChecked      = 12 // preceded by a CRC
+	msgError        = 13
+)
+
+// Limits for memberlist's 32-bit incarnation numbers. A member refutes an accusation (a suspect or dead message) with
+// the next incarnation. The last one wraps to zero, which no node accepts, so a single accusation near the end would
+// remove a member permanently (memberlist issue 358). Real incarnations stay small: they count restarts, refutations
+// and metadata changes. Accusations, and messages about this node, must therefore be below maxAccused. A member can
+// pass that limit by refuting an accusation just below it, so alive messages are accepted below maxAlive.
+const (
+	maxAccused = 1 << 31
+	maxAlive   = maxAccused + 1<<30
+)
+
+// Limits of a push/pull state exchange, in bytes and in entries. [MaxMembers] members take less than 1 MiB.
+const (
+	maxState  = 4 << 20
+	maxStates = 4 * MaxMembers
+)
+
+// Reasons to refuse a stream.
+var (
+	errSealed    = errors.New("cluster: stream is not encrypted with a key of this ring")
+	errForbidden = errors.New("cluster: stream has content that does not belong to gossip")
+	errTooLarge  = errors.New("cluster: stream is larger than any valid state")
+)
+
+// accusation mirrors memberlist's suspect and dead messages; the types below mirror its other messages. The field names
+// are part of the wire format.
+type accusation struct {
+	Incarnation uint32
+	Node        string
+	From        string
+}
+
+type ping struct {
+	SeqNo      uint32
+	Node       string
+	SourceAddr []byte
+	SourcePort uint16
+	SourceNode string
+}
+
+type alive struct {
+	Incarnation uint32
+	Node        string
+	Addr        []byte
+	Port        uint16
+	Meta        []byte
+	Vsn         []uint8
+}
+
+type stateHeader struct {
+	Nodes        int
+	UserStateLen int
+	Join         bool
+}
+
+type state struct {
+	Name        string
+	Addr        []byte
+	Port        uint16
+	Meta        []byte
+	Incarnation uint32
+	State       int
+	Vsn         []uint8
+}
+
+const (
+	stateAlive = iota
+	stateSuspect
+	stateDead
+	stateLeft
+)
+
+// refusals counts refused messages by reason.
+type refusals struct {
+	key         atomic.Uint64 // not encrypted with a key of the ring, or with the label of another cluster
+	kind        atomic.Uint64 // malformed, or not about membership
+	incarnation atomic.Uint64
+	streams     atomic.Uint64 // streams over the limit of concurrent ones
+}
+
+// filter accepts membership messages and rejects everything else. It uses the same MessagePack decoder as memberlist,
+// so that both read a message the same way.
+type filter struct {
+	self    string
+	own     bool // the filter is for outgoing messages, whose incarnations are not limited
+	seen    observer
+	refused *refusals
+	at      func() netip.AddrPort // address of this node; nil for outgoing messages
+	echo    atomic.Bool           // this node has received its own ping, so the pinged address is its own
+}
+
+// observer is told about accepted messages, because memberlist tells its delegates neither of suspicions nor whether a
+// member died or left.
+type observer interface {
+	sawAlive(name string, incarnation uint32)
+	sawSuspect(name string, incarnation uint32)
+	sawLeft(name string, incarnation uint32)
+}
+
+// packet returns the acceptable part of a decrypted packet, or nil.
+func (f *filter) packet(b []byte) []byte {
+	if len(b) >= 5 && b[0] == msgChecked {
+		if crc32.ChecksumIEEE(b[5:]) != binary.BigEndian.Uint32(b[1:]) {
+			f.refused.kind.Add(1)
+			return nil
+		}
+		b = b[5:]
+	}
+	if len(b) == 0 {
+		f.refused.kind.Add(1)
+		return nil
+	}
+	if b[0] != msgCompound {
+		if !f.message(b, new(decoder)) {
+			return nil
+		}
+		return b
+	}
+	parts, ok := split(b[1:])
+	if !ok {
+		f.refused.kind.Add(1)
+		return nil
+	}
+	var pass [][]byte
+	var d decoder
+	for _, part := range parts {
+		if f.message(part, &d) {
+			pass = append(pass, part)
+		}
+	}
+	switch len(pass) {
+	case 0:
+		return nil
+	case len(parts):
+		return b
+	}
+	return compound(pass)
+}
+
+// split returns the parts of a compound message, which is encoded as their number, their lengths, and the parts.
+func split(b []byte) ([][]byte, bool) {
+	if len(b) < 1 || len(b) < 1+2*int(b[0]) {
+		return nil, false
+	}
+	n := int(b[0])
+	lengths, rest := b[1:], b[1+2*n:]
+	parts := make([][]byte, 0, n)
+	for i := range n {
+		length := int(binary.BigEndian.Uint16(lengths[2*i:]))
+		if length > len(rest) {
+			return nil, false
+		}
+		parts, rest = append(parts, rest[:length]), rest[length:]
+	}
+	return parts, true
+}
+
+// compound encodes up to 255 parts as one compound message.
+func compound(parts [][]byte) []byte {
+	b := []byte{msgCompound, byte(len(parts))}
+	for _, part := range parts {
+		b = binary.BigEndian.AppendUint16(b, uint16(len(part)))
+	}
+	return append(b, bytes.Join(parts, nil)...)
+}
+
+// message reports whether a message of a packet is acceptable.
+func (f *filter) message(b []byte, d *decoder) bool {
+	if len(b) == 0 {
+		f.refused.kind.Add(1)
+		return false
+	}
+	kind := b[0]
+	body, err := value(bytes.NewReader(b[1:]))
+	if err != nil {
+		f.refused.kind.Add(1)
+		return false
+	}
+	switch kind {
+	case msgPing:
+		var p ping
+		if f.at != nil && d.decode(body, &p) == nil && p.SourceNode == f.self {
+			if from, ok := addrPort(p.SourceAddr, p.SourcePort); ok && from == f.at() {
+				f.echo.Store(true)
+			}
+		}
+		return true
+	case msgIndirectPing, msgAck, msgNack:
+		return true
+	case msgSuspect, msgDead:
+		var a accusation
+		if d.decode(body, &a) != nil {
+			break
+		}
+		return f.accused(a.Node, a.Incarnation, kind == msgDead && a.Node == a.From, kind == msgSuspect)
+	case msgAlive:
+		var a alive
+		if d.decode(body, &a) != nil || !supportedVersion(a.Vsn) {
+			break
+		}
+		return f.alive(a.Node, a.Incarnation)
+	}
+	f.refused.kind.Add(1)
+	return false
+}
+
+func (f *filter) accused(name string, incarnation uint32, left, suspect bool) bool {
+	if !f.own && incarnation >= maxAccused {
+		f.refused.incarnation.Add(1)
+		return false
+	}
+	switch {
+	case left:
+		f.seen.sawLeft(name, incarnation)
+	case suspect:
+		f.seen.sawSuspect(name, incarnation)
+	}
+	return true
+}
+
+func (f *filter) alive(name string, incarnation uint32) bool {
+	if !f.own && (incarnation >= maxAlive || name == f.self && incarnation >= maxAccused) {
+		f.refused.incarnation.Add(1)
+		return false
+	}
+	f.seen.sawAlive(name, incarnation)
+	return true
+}
+
+// supportedVersion reports whether a node's version list says protocol version 2 without delegate versions. A single
+// entry with other versions would make memberlist reject every state exchange that contains it.
+func supportedVersion(vsn []uint8) bool {
+	return len(vsn) >= 6 && vsn[0] > 0 && vsn[0] <= 2 && vsn[1] >= 2 && vsn[2] == 2 && vsn[3] == 0 && vsn[4] == 0 && vsn[5] == 0
+}
+
+// handle is the MessagePack configuration, safe for concurrent use. MaxInitLen makes a slice grow as it is read instead
+// of trusting its declared length, with which seven bytes could allocate a quarter of a megabyte.
+var handle = func() *codec.MsgpackHandle {
+	h := new(codec.MsgpackHandle)
+	h.MaxInitLen = 64
+	return h
+}()
+
+// decoder reuses one codec.Decoder for all messages of a packet or entries of a stream. A packet may have 255 messages,
+// and each new codec.Decoder allocates several hundred bytes.
+type decoder struct{ library *codec.Decoder }
+
+func (d *decoder) decode(b []byte, into any) error {
+	if d.library == nil {
+		d.library = codec.NewDecoderBytes(b, handle)
+	} else {
+		d.library.ResetBytes(b)
+	}
+	return d.library.Decode(into)
+}
+
+// stream reads the single, already decrypted message of a TCP stream from r, and returns it without rejected entries.
+func (f *filter) stream(r io.Reader) ([]byte, error) {
+	limited := &io.LimitedReader{R: r, N: maxState}
+	clean, err := f.readMessage(bufio.NewReader(limited))
+	switch {
+	case err == nil || errors.Is(err, io.EOF) && limited.N == maxState:
+		return clean, err // io.EOF: the other side has closed the stream without a message
+	case limited.N <= 0:
+		err = errTooLarge
+	}
+	f.refused.kind.Add(1)
+	return nil, err
+}
+
+func (f *filter) readMessage(r *bufio.Reader) ([]byte, error) {
+	kind, err := r.ReadByte()
+	if err != nil {
+		return nil, err
+	}
+	switch kind {
+	case msgPushPull:
+		return f.states(r)
+	case msgPing, msgAck, msgError:
+		b, err := value(r) // memberlist validates the fields later
+		if err != nil {
+			return nil, err
+		}
+		var message struct{ SeqNo uint32 }
+		return append([]byte{kind}, b...), new(decoder).decode(b, &message)
+	}
+	return nil, errForbidden
+}
+
+type bytesReader interface {
+	io.Reader
+	io.ByteReader
+}
+
+// value reads one raw MessagePack value (https://github.com/msgpack/msgpack/blob/master/spec.md). The codec library
+// allocates a declared length, up to 4 GiB, before it reads the data. value allocates only for data that has arrived,
+// which r limits.
+//
+// Arrays are rejected, because memberlist does not use them, and decoding an array in place of a string takes quadratic
+// time and memory.
+func value(r bytesReader) ([]byte, error) {
+	var b []byte
+	var err error
+	read := func(n int64) []byte { // reads the next n bytes
+		from := len(b)
+		for n > 0 && err == nil {
+			part := min(n, 4096)
+			b = append(b, make([]byte, part)...)
+			_, err = io.ReadFull(r, b[len(b)-int(part):])
+			n -= part
+		}
+		return b[from:]
+	}
+	length := func(size int64) (n int64) { // reads a big-endian length of size bytes
+		for _, c := range read(size) {
+			n = n<<8 | int64(c)
+		}
+		return n
+	}
+	for values := int64(1); values > 0 && err == nil; values-- {
+		var head byte
+		if head, err = r.ReadByte(); err != nil {
+			break
+		}
+		b = append(b, head)
+		switch {
+		case head <= 0x7f || head >= 0xe0 || head == 0xc0 || head == 0xc2 || head == 0xc3: // small integers, nil and booleans
+		case head <= 0x8f:
+			values += 2 * int64(head&0x0f)
+		case head <= 0x9f || head == 0xc1 || head == 0xdc || head == 0xdd:
+			return nil, errForbidden
+		case head <= 0xbf:
+			read(int64(head & 0x1f))
+		case head <= 0xc6: // bytes
+			read(length(1 << (head - 0xc4)))
+		case head <= 0xc9: // extension: one type byte precedes the data
+			read(length(1<<(head-0xc7)) + 1)
+		case head <= 0xcb:
+			read(4 << (head - 0xca))
+		case head <= 0xcf:
+			read(1 << (head - 0xcc))
+		case head <= 0xd3:
+			read(1 << (head - 0xd0))
+		case head <= 0xd8:
+			read(1<<(head-0xd4) + 1)
+		case head <= 0xdb:
+			read(length(1 << (head - 0xd9)))
+		default:
+			values += 2 * length(2<<(head-0xde))
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return b, nil
+}
+
+// states reads a push/pull state exchange and re-encodes it without the rejected entries.
+func (f *filter) states(r *bufio.Reader) ([]byte, error) {
+	var header stateHeader
+	var d decoder
+	if err := d.next(r, &header); err != nil {
+		return nil, err
+	}
+	if header.UserStateLen != 0 || header.Nodes < 0 || header.Nodes > maxStates {
+		return nil, errForbidden
+	}
+	var pass []state
+	for range header.Nodes {
+		var s state
+		if err := d.next(r, &s); err != nil {
+			return nil, err
+		}
+		if f.state(&s) {
+			pass = append(pass, s)
+		}
+	}
+	header.Nodes = len(pass)
+	clean := bytes.NewBuffer([]byte{msgPushPull})
+	enc := codec.NewEncoder(clean, handle)
+	err := enc.Encode(&header)
+	for i := range pass {
+		err = errors.Join(err, enc.Encode(&pass[i]))
+	}
+	return clean.Bytes(), err
+}
+
+// next decodes the next value of a stream.
+func (d *decoder) next(r *bufio.Reader, into any) error {
+	b, err := value(r)
+	if err != nil {
+		return err
+	}
+	return d.decode(b, into)
+}
+
+func (f *filter) state(s *state) bool {
+	if !supportedVersion(s.Vsn) {
+		f.refused.kind.Add(1)
+		return false
+	}
+	switch s.State {
+	case stateAlive:
+		return f.alive(s.Name, s.Incarnation)
+	case stateSuspect, stateDead:
+		return f.accused(s.Name, s.Incarnation, false, true) // memberlist treats both as a suspicion
+	case stateLeft:
+		return f.accused(s.Name, s.Incarnation, true, false)
+	}
+	f.refused.kind.Add(1)
+	return false
+}
+
+// addrPort returns the address that a node announces. ok is false if nobody can be reached at such an address.
+func addrPort(ip []byte, port uint16) (netip.AddrPort, bool) {
+	addr, ok := netip.AddrFromSlice(ip)
+	addr = addr.Unmap()
+	if !ok || port == 0 || addr.IsUnspecified() || addr.IsMulticast() {
+		return netip.AddrPort{}, false
+	}
+	return netip.AddrPortFrom(addr, port), true
+}

@@ -1,0 +1,116 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"syscall"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+)
+
+// ErrName is matched by the error of [Members.Run] if another running node has the same name.
+var ErrName = errors.New("cluster: the name is taken")
+
+const (
+	namePings  = 3 // unanswered pings after which the other address of this node's name counts as unreachable
+	nameEvery  = 500 * time.Millisecond
+	rivalEvery = time.Minute // interval between warnings
+)
+
+// rival is an address, other than this node's own, that gossip has announced under this node's name.
+type rival struct {
+	addr netip.AddrPort
+	at   time.Duration // time of the last announcement on the monotonic clock; 0: none
+}
+
+// Named reports whether this node owns its name: it has met another member, and no member knows the name at another
+// address. Until then, a request addressed to the name could be meant for another node.
+func (m *Members) Named() bool { return m.named.Load() }
+
+// Rival returns the other address that members know for this node's name, and whether this node is still waiting for
+// the name to be released.
+func (m *Members) Rival() (netip.AddrPort, bool) {
+	r := m.table.otherSelf()
+	return r.addr, r.at != 0 && !m.named.Load()
+}
+
+// claimName checks for a name conflict after a join round. began is the monotonic start time of the round, and met
+// reports whether a join succeeded. An error is fatal: another running node has the name.
+//
+// Members bind a name to its first address until they declare that node dead. If a node answers at that address, it
+// keeps the name. If none does, either this is the same node at a new address or the other one is partitioned. This
+// node cannot tell which, so it waits until the members declare the old address dead.
+func (m *Members) claimName(ctx context.Context, began time.Duration, met bool) error {
+	r := m.table.otherSelf()
+	heard := r.at >= began && r.at != 0
+	switch {
+	case m.named.Load():
+		if heard && (m.warnedRival == 0 || r.at-m.warnedRival >= rivalEvery) {
+			m.warnedRival = r.at
+			m.log.Warn("another node has the same name: give this one its own (--node-name)", "name", m.cfg.Name, "address", r.addr.String())
+		}
+		return nil
+	case !heard:
+		if met {
+			m.named.Store(true)
+		}
+		return nil
+	}
+	answers, here := m.ping(ctx, r.addr)
+	switch {
+	case ctx.Err() != nil:
+	case here:
+		m.named.Store(true)
+	case answers:
+		return fmt.Errorf("%w: a node called %s runs at %s: give this one its own name (--node-name), or stop the other", ErrName, m.cfg.Name, r.addr)
+	case m.warnedRival == 0:
+		m.warnedRival = r.at
+		m.log.Warn("the members know this node at another address, where nobody answers: it waits until they have given up that address", "name", m.cfg.Name, "address", r.addr.String())
+	}
+	return nil
+}
+
+// ping reports whether a node with this node's name answers at the address at. here is true if no other node can be
+// there, because the port is closed on this machine or because the ping came back to this node.
+func (m *Members) ping(ctx context.Context, at netip.AddrPort) (answers, here bool) {
+	if at.Addr() == m.table.local().Addr.Addr() { // on the same machine a closed port proves that nobody is there
+		conn, err := m.transport.DialTimeout(at.String(), nameEvery)
+		if errors.Is(err, syscall.ECONNREFUSED) {
+			return false, true
+		}
+		if err == nil {
+			conn.Close()
+		}
+	}
+	for range namePings {
+		if ctx.Err() != nil {
+			return false, false
+		}
+		if _, err := m.list.Ping(m.cfg.Name, net.UDPAddrFromAddrPort(at)); err == nil {
+			return true, m.transport.filter.echo.Load() // the address may be another one of this node
+		}
+	}
+	return false, false
+}
+
+func (t *table) otherSelf() rival {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.rival
+}
+
+// NotifyConflict is called when two nodes use the same name. The first one keeps it until it is dead.
+func (t *table) NotifyConflict(_, other *memberlist.Node) {
+	t.conflicts.Add(1)
+	addr, ok := addrPort(other.Addr, other.Port)
+	if !ok || other.Name != t.self {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.rival = rival{addr, max(t.clock.Mono(), 1)}
+}

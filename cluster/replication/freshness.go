@@ -1,0 +1,437 @@
+package replication
+
+import (
+	"math"
+	"slices"
+	"time"
+)
+
+// never is the monotonic time that stands for an event that has not happened, such as catching up with a peer.
+const never = time.Duration(math.MinInt64)
+
+// probe is a request for a peer's version vector. Once this replica holds everything in the answer, it is caught up
+// with the peer as of the time when the probe was sent.
+type probe struct {
+	id       uint64
+	sent     time.Duration
+	read     uint64 // number of the latest quorum read begun before the probe was sent: see read.go
+	answered bool
+	need     []uint64 // the peer's version vector when it answered, by origin index
+	hash     uint64   // hash of the voter configuration under which the peer answered
+	votes    bool     // whether the peer was one of these voters
+	ages     []uint64 // the peer's staleness relative to each voter, in ms + 1; 0: unknown
+}
+
+// probe requests the peer's version vector, at most once per interval every.
+func (r *Replica) probe(p *peer, every time.Duration) {
+	if r.now.Mono < p.probeAt+every || p.client {
+		return
+	}
+	p.probes = slices.DeleteFunc(p.probes, func(q probe) bool { return !q.answered && r.now.Mono > q.sent+probeTimeout })
+	if len(p.probes) >= maxProbes {
+		return
+	}
+	p.probeAt = r.now.Mono
+	p.probeID++
+	p.probes = append(p.probes, probe{id: p.probeID, sent: r.now.Mono, read: r.reads.begun})
+	if !r.cfg.Client {
+		p.reads.asked = r.reads.begun
+	}
+	r.queueNumbers(p, frameProbe, p.probeID)
+}
+
+func (r *Replica) receiveProbe(p *peer, f *reader) {
+	id := f.uint()
+	if f.err != nil || r.cfg.Client || len(p.answers) == maxProbes {
+		return // a correct peer never has more than maxProbes outstanding
+	}
+	p.answers = append(p.answers, id)
+	r.wake(p)
+	r.probe(p, r.cfg.ProbeEvery/2) // piggyback our own probe on the answer: it saves a packet when idle
+}
+
+// fillAnswers answers the peer's probes. Each answer refers to the version vector that was written just before it.
+func (r *Replica) fillAnswers(w *writer, p *peer) {
+	for _, id := range p.answers {
+		w.frame(frameAnswer)
+		w.uint(id)
+		w.uint(uint64(max(0, r.now.Wall)))
+		w.uint(uint64(max(0, r.now.Guarded)))
+		w.uint(uint64(len(r.voters.Names)))
+		for _, name := range r.voters.Names {
+			w.uint(r.age(name))
+		}
+		w.uint(uint64(r.store.Size()))
+		w.end()
+	}
+	p.answers = p.answers[:0]
+}
+
+// age encodes this replica's staleness relative to a voter: milliseconds, rounded up, plus 1. It returns 0 if the
+// replica has never caught up with that voter.
+func (r *Replica) age(name string) uint64 {
+	if name == r.cfg.Name && !r.cfg.Client {
+		return uint64(bit(r.votes))
+	}
+	at := r.View(name)
+	if at == never {
+		return 0
+	}
+	return uint64((r.now.Mono-at+time.Millisecond-1)/time.Millisecond) + 1
+}
+
+func (r *Replica) receiveAnswer(p *peer, f *reader) {
+	id, wall, guarded := f.uint(), f.limited(1<<62), f.limited(1<<62)
+	n := f.count(1)
+	if n > maxVoters {
+		f.fail("too many ages")
+	}
+	if f.err != nil {
+		return
+	}
+	ages := make([]uint64, n)
+	for i := range ages {
+		ages[i] = f.uint()
+	}
+	records, counted := uint64(0), len(f.b) > 0
+	if counted {
+		records = f.limited(1 << 62)
+	}
+	i := slices.IndexFunc(p.probes, func(q probe) bool { return q.id == id && !q.answered })
+	if f.err != nil || i < 0 {
+		return
+	}
+	q := &p.probes[i]
+	p.answered = max(p.answered, id)
+	q.answered, q.need, q.hash, q.votes, q.ages = true, slices.Clone(p.applied), p.hash, p.votes, ages
+	if r.without("view-at-answer") {
+		q.sent = r.now.Mono
+	}
+	p.rtt = r.now.Mono - q.sent
+	if !p.timed || p.rtt < p.distance {
+		p.distance = p.rtt
+	}
+	p.guarded, p.guardedAt = int64(guarded), r.now.Mono
+	p.records, p.counted = records, counted
+	if !p.timed || p.rtt < time.Second {
+		p.timed, p.offset = true, int64(wall)-(r.now.Wall-p.rtt.Milliseconds()/2)
+	}
+}
+
+// updateView finds the latest answered probe whose records have all arrived, and marks this replica as caught up with
+// the peer as of that probe.
+func (r *Replica) updateView(p *peer) {
+	last := -1
+	for i := range p.probes {
+		if p.probes[i].answered && (r.holds(p.probes[i].need) || r.without("view-without-holding")) {
+			last = i
+		}
+	}
+	if last < 0 || p.overflows { // on overflow the peer has records that this replica cannot track
+		return
+	}
+	q := p.probes[last]
+	p.probes = append(p.probes[:0], p.probes[last+1:]...)
+	if !r.caughtUp {
+		r.caughtUp = true
+		if slices.ContainsFunc(r.reg.list, func(o *origin) bool { return o != nil && o.Partial }) {
+			r.searching, r.searchAt = true, Key{} // look for own records that no peer will pull: see needsDot
+		}
+	}
+	p.viewed = q.sent
+	if p.caught != q.hash && p.catchUpHash == 0 {
+		p.catchUpTo, p.catchUpHash = q.need, q.hash
+	}
+	if (q.hash != r.voters.Hash || p.hash != q.hash) && !r.without("other-hash") || len(q.ages) != len(r.voters.Names) {
+		return // the peer uses another voter configuration
+	}
+	if q.votes && p.votes || r.without("non-voters") {
+		r.view(p.name, q.sent)
+		if slices.Contains(r.voters.Names, p.name) {
+			r.reads.answered[p.name] = max(r.reads.answered[p.name], q.read)
+		}
+	}
+	if !r.cfg.Client && !slices.Contains(r.voters.Names, p.name) && !r.without("hearsay-views") {
+		// q.ages says how current the peer is with each voter. A non-voter is not believed, because by lying it could
+		// make any replica look fresh. A client is the exception: it trusts the node that it follows.
+		return
+	}
+	for i, name := range r.voters.Names {
+		if age := q.ages[i]; age > 0 && age < 1<<40 && name != p.name {
+			r.view(name, q.sent-time.Duration(age-1)*time.Millisecond)
+		}
+	}
+}
+
+// receiveVoters notes the peer's voter configuration, which applies to all its later acknowledgements and answers.
+func (r *Replica) receiveVoters(p *peer, f *reader) {
+	hash, votes := f.fixed(), f.flag()
+	if p.answered > 0 && hash == r.voters.Hash && (hash != p.hash || votes != p.votes) {
+		p.probeAt = -time.Hour // probe again at once, because the peer's earlier answers did not count
+	}
+	p.hash, p.votes = hash, votes
+	v := Voters{Hash: p.hash, Number: f.uint()}
+	n := f.count(1)
+	if n > maxVoters {
+		f.fail("too many voters")
+		return
+	}
+	r.out.Acks, r.out.Views = true, true
+	if !r.cfg.Client { // nodes agree on their voters among themselves
+		f.take(len(f.b))
+		return
+	}
+	for range n {
+		v.Names = append(v.Names, f.string(maxName))
+	}
+	if f.err != nil {
+		return
+	}
+	// A client adopts the newest configuration among its peers. Only a SetVoters event can bring back an older one.
+	p.voters = v
+	if v.Hash != r.voters.Hash && v.Number >= r.voters.Number {
+		r.setVoters(v, false)
+	}
+}
+
+// carried is the result of FreshSince at the moment when the voter configuration changed. It remains valid, as it does
+// on a replica that has not heard of the change. Without it, checks would be Unknown until a majority has answered
+// again.
+type carried struct{ quorum, all time.Duration }
+
+func (r *Replica) setVoters(v Voters, votes bool) {
+	changed := v.Hash != r.voters.Hash
+	switch {
+	case changed && v.Number <= r.voters.Number, r.votes && !votes && slices.Contains(v.Names, r.cfg.Name):
+		// The new list does not succeed the old one, or it names this node with another data directory. The freshness
+		// measured so far may then stem from another cluster, so it is dropped.
+		r.carried = carried{never, never}
+	case changed:
+		quorum, all := r.FreshSince()
+		r.carried = carried{min(quorum, r.now.Mono), min(all, r.now.Mono)}
+	}
+	if changed {
+		// Freshness counts only under the voter configuration in which it was measured.
+		clear(r.views)
+		clear(r.reads.answered)
+		for _, p := range r.order {
+			p.probes, p.probeAt = nil, -time.Hour
+		}
+	}
+	r.voters, r.votes = v, votes
+	r.out.Views, r.out.Acks = true, true
+	for _, p := range r.order {
+		r.wake(p)
+	}
+}
+
+// reportCaughtUp emits CaughtUp when everything that the peer held at an answered probe is durable here. It does so
+// once per session and voter configuration.
+func (r *Replica) reportCaughtUp(p *peer) {
+	if p.catchUpHash == 0 {
+		return
+	}
+	if p.catchUpHash != r.voters.Hash {
+		p.catchUpTo, p.catchUpHash = nil, 0
+		return
+	}
+	for i, n := range p.catchUpTo {
+		if o := r.reg.get(uint32(i)); n > 0 && o != nil && o.durable < n {
+			return
+		}
+	}
+	p.caught, p.catchUpTo, p.catchUpHash = p.catchUpHash, nil, 0
+	r.out.CaughtUp = append(r.out.CaughtUp, CaughtUp{p.name, p.incarnation, p.caught})
+}
+
+func (r *Replica) holds(need []uint64) bool {
+	for i, n := range need {
+		if n == 0 {
+			continue
+		}
+		if o := r.reg.get(uint32(i)); o != nil && o.applied < n {
+			return false
+		}
+	}
+	return true
+}
+
+func (r *Replica) view(name string, at time.Duration) {
+	if old, ok := r.views[name]; !ok || at > old {
+		if !ok && len(r.views) > 4096 {
+			return
+		}
+		r.views[name] = at
+		r.out.Views = true
+	}
+}
+
+// View returns the latest monotonic time at which the named node held nothing that this replica lacks now. If no such
+// time is known, it returns the smallest Duration.
+func (r *Replica) View(name string) time.Duration {
+	if at, ok := r.views[name]; ok {
+		return at
+	}
+	return never
+}
+
+// FreshSince returns the monotonic times from which staleness is measured. This replica holds everything that a
+// majority of the voters held at the time quorum, and everything that all voters held at the time all. An unknown time
+// is the smallest Duration. A replica that votes is always current with itself. Times from an earlier voter
+// configuration apply until the current one gives later times.
+func (r *Replica) FreshSince() (quorum, all time.Duration) {
+	n := len(r.voters.Names)
+	if n == 0 {
+		return never, never
+	}
+	at := make([]time.Duration, 0, n)
+	for _, name := range r.voters.Names {
+		if name == r.cfg.Name && !r.cfg.Client {
+			if r.votes {
+				at = append(at, math.MaxInt64)
+			}
+			continue
+		}
+		at = append(at, r.View(name))
+	}
+	for len(at) < n {
+		at = append(at, never)
+	}
+	slices.SortFunc(at, func(a, b time.Duration) int {
+		switch {
+		case a > b:
+			return -1
+		case a < b:
+			return 1
+		}
+		return 0
+	})
+	return max(at[r.voters.Majority()-1], r.carried.quorum), max(at[n-1], r.carried.all)
+}
+
+// Leveled reports whether this replica has caught up with any peer since it started.
+func (r *Replica) Leveled() bool { return r.caughtUp }
+
+// Confirmed returns the connected voters that have acknowledged the origin with this index as durable up to number. It
+// counts only peers with the same voter configuration, and excludes this replica.
+func (r *Replica) Confirmed(index uint32, number uint64) (names []string) {
+	if o := r.reg.get(index); o == nil || o.Fenced {
+		return nil // a clone reused these sequence numbers, so the acknowledgements may be for its records
+	}
+	for _, p := range r.order {
+		votes, held := r.counts(p), at(p.durable, index)
+		switch {
+		case r.without("non-voters"):
+			votes = p.hash == r.voters.Hash
+		case r.without("other-hash"):
+			votes = p.votes
+		case r.without("ack-applied"):
+			held = at(p.applied, index)
+		}
+		if p.hello && !p.client && votes && held >= number {
+			names = append(names, p.name)
+		}
+	}
+	return names
+}
+
+// Own returns, for each lane (urgent, bulk), the dot of the last record that this node has written since it started.
+func (r *Replica) Own() (last []Dot) {
+	for _, o := range r.own {
+		if o != nil && o.applied > 0 {
+			last = append(last, MakeDot(o.Index, o.applied))
+		}
+	}
+	return last
+}
+
+// Durable reports whether the record that d identifies is on this replica's disk.
+func (r *Replica) Durable(d Dot) bool {
+	o := r.reg.get(d.Index())
+	return o != nil && o.durable >= d.Number()
+}
+
+// Barrier returns the named peers' current version vectors, concatenated. [Replica.Reached] tests for catching up.
+func (r *Replica) Barrier(names []string) []VectorEntry {
+	var list []VectorEntry
+	for _, p := range r.order {
+		if p.client || !slices.Contains(names, p.name) {
+			continue
+		}
+		for i, n := range p.applied {
+			if n > 0 {
+				list = append(list, VectorEntry{uint32(i), n})
+			}
+		}
+	}
+	return list
+}
+
+// Reached reports whether this replica holds everything in a vector.
+func (r *Replica) Reached(vector []VectorEntry) bool {
+	for _, v := range vector {
+		if o := r.reg.get(v.Index); o != nil && o.applied < v.Number {
+			return false
+		}
+	}
+	return true
+}
+
+// sample is a record of this node whose replication lag to a peer is being measured.
+type sample struct {
+	index  uint32
+	number uint64
+	at     time.Duration
+}
+
+// Lag is a histogram of replication lag: how long records of this node took until a peer reported holding them. The
+// times include the return trip, and use only this node's clock.
+type Lag struct {
+	Count   uint64
+	Sum     time.Duration
+	Last    time.Duration
+	Buckets [len(LagBounds) + 1]uint64
+}
+
+// LagBounds are the upper bounds of Lag.Buckets.
+var LagBounds = [...]time.Duration{
+	250 * time.Microsecond, 500 * time.Microsecond, time.Millisecond, 2500 * time.Microsecond, 5 * time.Millisecond, 10 * time.Millisecond, 25 * time.Millisecond,
+	50 * time.Millisecond, 100 * time.Millisecond, 250 * time.Millisecond, time.Second, 5 * time.Second, 30 * time.Second,
+}
+
+// Quantile returns the upper bound of the bucket that contains quantile q, but at most the last of [LagBounds].
+func (l *Lag) Quantile(q float64) time.Duration {
+	rank, n := uint64(q*float64(l.Count)), uint64(0)
+	for i, c := range l.Buckets {
+		n += c
+		if n > rank {
+			return LagBounds[min(i, len(LagBounds)-1)]
+		}
+	}
+	return 0
+}
+
+// takeSample starts measuring the replication lag of the origin's latest record. Each sample makes the peer send a
+// version vector, so there is at most one per peer and ProbeEvery.
+func (r *Replica) takeSample(p *peer, o *origin) {
+	if p.hello && !p.client && p.sample.number == 0 && r.now.Mono >= p.sampleAt {
+		p.sample, p.sampleAt = sample{o.Index, o.applied, r.now.Mono}, r.now.Mono+r.cfg.ProbeEvery
+		r.tellAwait(p, o, 0)
+	}
+}
+
+func (r *Replica) measure(p *peer, o *origin) {
+	if p.sample.number == 0 || p.sample.index != o.Index || p.applied[o.Index] < p.sample.number {
+		return
+	}
+	d := r.now.Mono - p.sample.at
+	p.sample = sample{}
+	p.lag.Count++
+	p.lag.Sum += d
+	p.lag.Last = d
+	i := 0
+	for i < len(LagBounds) && d > LagBounds[i] {
+		i++
+	}
+	p.lag.Buckets[i]++
+}

@@ -1,0 +1,296 @@
+package replication
+
+import (
+	"encoding/binary"
+	"slices"
+)
+
+// Fill appends the next message for a peer to b and returns the result. If it appends nothing, the host should wait
+// until Outputs.Wake names the peer. now must not be earlier than in the last step.
+func (r *Replica) Fill(now Now, id PeerID, b []byte) []byte {
+	p := r.peers[id]
+	if p == nil {
+		return b
+	}
+	r.now = now
+	w := &writer{b: b}
+	if !p.helloSent {
+		p.helloSent = true
+		w.hello(hello{protocolVersion, r.cfg.KeyID, r.cfg.Name, r.cfg.Incarnation, r.cfg.Boot, r.cfg.Client, true})
+	}
+	if !p.hello {
+		p.woken = len(w.b) > len(b)
+		return outgoing(w.b, len(b))
+	}
+	start := len(b)
+	// The order matters, because later frames depend on earlier ones: fingerprint keys, origin definitions, voters, the
+	// version vector, and then answers to probes.
+	if p.toldKeys != r.keysVersion {
+		p.toldKeys = r.keysVersion
+		w.frame(frameKeys)
+		w.string(string(r.keys))
+		w.end()
+	}
+	w.b = append(w.b, p.names...)
+	p.names = p.names[:0]
+	r.fillVoters(w, p)
+	r.fillPace(w, p)
+	if !p.vectorSent || p.due || len(p.answers) > 0 || r.owesRead(p) ||
+		r.owesVector(p) && now.Mono >= p.vectorAt+r.vectorEvery(p) {
+		p.due = !r.fillVector(w, p)
+		if !p.due {
+			r.fillAnswers(w, p)
+			r.fillRead(w, p)
+		}
+	}
+	if len(p.out) > 0 {
+		w.b = append(w.b, p.out...)
+		p.out, p.controls = p.out[:0], 0
+	}
+	for _, lane := range [lanes]Lane{Urgent, Bulk} {
+		for len(w.b)-start < fillTarget && r.fillLane(w, p, lane) {
+		}
+	}
+	if len(w.b)-start < fillTarget {
+		r.fillScan(w, p)
+	}
+	p.woken = len(w.b) > len(b)
+	return outgoing(w.b, len(b))
+}
+
+// define queues the definition of an origin for a peer, unless the peer has the current one. It is sent ahead of all
+// other queued frames.
+func (r *Replica) define(p *peer, o *origin) {
+	p.defined = grow(p.defined, o.Index)
+	if p.defined[o.Index] == o.told() {
+		return
+	}
+	w := writer{b: p.names}
+	w.origin(o)
+	p.names = w.b
+	p.defined[o.Index] = o.told()
+}
+
+// defineIn is like define, but writes into the current message.
+func (r *Replica) defineIn(w *writer, p *peer, o *origin) {
+	p.defined = grow(p.defined, o.Index)
+	if p.defined[o.Index] != o.told() {
+		w.origin(o)
+		p.defined[o.Index] = o.told()
+	}
+}
+
+func (w *writer) origin(o *origin) {
+	w.frame(frameOrigin)
+	w.uint(uint64(o.Index))
+	w.fixed(uint64(o.ID))
+	w.uint(o.Sealed)
+	w.uint(uint64(o.expires()))
+	w.string(o.Node)
+	w.flag(o.own)
+	w.end()
+}
+
+// fillVoters writes the voter configuration under which this replica acknowledges from now on, if it has changed.
+func (r *Replica) fillVoters(w *writer, p *peer) {
+	votes := r.votes && !r.renaming
+	if r.cfg.Client || p.toldHash == r.voters.Hash && p.toldVotes == votes {
+		return
+	}
+	p.toldHash, p.toldVotes = r.voters.Hash, votes
+	w.frame(frameVoters)
+	w.fixed(r.voters.Hash)
+	w.flag(votes)
+	w.uint(r.voters.Number)
+	w.uint(uint64(len(r.voters.Names)))
+	for _, name := range r.voters.Names {
+		w.string(name)
+	}
+	w.end()
+}
+
+// fillVector writes the version vector entries that changed since the peer last got them. If too many origins need
+// defining for one message, it writes no vector and returns false, and the next message continues.
+func (r *Replica) fillVector(w *writer, p *peer) bool {
+	const inFrame = 1024
+	indices := r.movedSince(p.version)
+	start := len(w.b)
+	for _, index := range indices {
+		if len(w.b)-start > maxDefined {
+			return false
+		}
+		r.defineIn(w, p, r.reg.get(index))
+	}
+	var moved []*origin
+	flush := func() {
+		w.frame(frameVector)
+		w.uint(uint64(len(moved)))
+		for _, o := range moved {
+			w.uint(uint64(o.Index))
+			w.uint(o.applied)
+			w.uint(o.durable)
+		}
+		w.end()
+		moved = moved[:0]
+	}
+	for _, index := range indices {
+		moved = append(moved, r.reg.get(index))
+		if len(moved) == inFrame {
+			flush()
+		}
+	}
+	if len(moved) > 0 || !p.vectorSent { // the first vector is sent even if it is empty
+		flush()
+	}
+	p.vectorSent, p.pace.taken = true, 0
+	p.version, p.vectorAt = r.version, r.now.Mono
+	return true
+}
+
+// fillLane writes one batch of records of the lane (urgent or bulk), pushed or pulled. It reports whether it wrote
+// anything.
+func (r *Replica) fillLane(w *writer, p *peer, lane Lane) bool {
+	if r.cfg.Client || !p.heard { // nothing is sent until the peer's version vector shows where to begin
+		return false
+	}
+	if p.client {
+		if r.fillClient(w, p, lane) {
+			return true
+		}
+	} else if o := r.own[lane]; o != nil && r.fillPush(w, p, o) {
+		return true
+	}
+	for i := 0; i < len(p.pulls); i++ {
+		q := &p.pulls[i]
+		o := r.reg.get(q.index)
+		if o != nil && o.ID.Lane() != lane {
+			continue
+		}
+		if o == nil || q.next > q.to {
+			p.pulls = append(p.pulls[:i], p.pulls[i+1:]...)
+			i--
+			continue
+		}
+		n := r.fillRun(w, p, o, q.next, min(q.to, r.window(p, o)))
+		if n == 0 {
+			if q.next <= o.floor { // the log no longer has these records
+				r.defineIn(w, p, o)
+				w.below(o)
+				q.next = q.to + 1
+				return true
+			}
+			continue
+		}
+		q.next += n
+		return true
+	}
+	return false
+}
+
+// fillClient is fillLane for a client, which is pushed the records of all origins. It looks only at origins that have
+// changed since they were last sent completely.
+func (r *Replica) fillClient(w *writer, p *peer, lane Lane) bool {
+	if p.pushed < r.version {
+		for _, index := range r.movedSince(p.pushed) {
+			if !slices.Contains(p.todo, index) {
+				p.todo = append(p.todo, index)
+			}
+		}
+		p.pushed = r.version
+	}
+	for i := 0; i < len(p.todo); i++ {
+		o := r.reg.get(p.todo[i])
+		if o != nil && o.ID.Lane() != lane {
+			continue
+		}
+		if o != nil && r.fillPush(w, p, o) {
+			return true
+		}
+		// Drop the origin if all is sent or the log lacks the next record. If flow control blocks it, it stays.
+		if o == nil || p.cursor[o.Index] >= o.applied || p.cursor[o.Index] < o.floor {
+			p.todo = slices.Delete(p.todo, i, i+1)
+			i--
+		}
+	}
+	return false
+}
+
+// window returns the highest sequence number that flow control allows to send. Bulk records may be only Config.Window
+// ahead of the peer's version vector, so that urgent records do not queue behind them.
+func (r *Replica) window(p *peer, o *origin) uint64 {
+	if o.ID.Lane() == Urgent {
+		return o.applied
+	}
+	return min(o.applied, at(p.applied, o.Index)+uint64(r.cfg.Window))
+}
+
+// fillPush writes the next records of o after the peer's cursor, or tells the peer that the log no longer has them. It
+// reports whether it wrote anything.
+func (r *Replica) fillPush(w *writer, p *peer, o *origin) bool {
+	p.cursor = grow(p.cursor, o.Index)
+	cursor := max(p.cursor[o.Index], at(p.applied, o.Index))
+	p.cursor[o.Index] = cursor
+	if cursor >= o.applied {
+		return false
+	}
+	if cursor < o.floor {
+		p.told = grow(p.told, o.Index)
+		if p.told[o.Index] != o.floor+1 && cursor < p.told[o.Index] || p.told[o.Index] == 0 {
+			p.told[o.Index] = o.floor + 1
+			r.defineIn(w, p, o)
+			w.below(o)
+			return true
+		}
+		return false
+	}
+	n := r.fillRun(w, p, o, cursor+1, r.window(p, o))
+	p.cursor[o.Index] += n
+	return n > 0
+}
+
+// fillRun writes one frame of log records numbered from to to, inclusive, and returns how many it wrote.
+func (r *Replica) fillRun(w *writer, p *peer, o *origin, from, to uint64) uint64 {
+	if from > to {
+		return 0
+	}
+	b := o.read(from, int(min(recordsInRun, to-from+1)))
+	if len(b) == 0 {
+		return 0
+	}
+	r.defineIn(w, p, o)
+	r.fillDefinitions(w, p, b)
+	w.frame(frameRecords)
+	w.uint(uint64(o.Index))
+	w.uint(from)
+	w.records(b)
+	w.end()
+	n := uint64(len(b) / RecordSize)
+	r.stats.Sent += n
+	return n
+}
+
+func (r *Replica) fillDefinitions(w *writer, p *peer, records []byte) {
+	last := uint64(0)
+	for ; len(records) > 0; records = records[RecordSize:] {
+		id := r.cfg.DefinitionID((*Record)(records))
+		if id == last {
+			continue
+		}
+		r.fillDefinition(w, p, id)
+		last = id
+	}
+}
+
+func (r *Replica) fillDefinition(w *writer, p *peer, id uint64) {
+	if p.defs[id] {
+		return
+	}
+	if d := r.store.Definition(id); d != nil { // nil if evicted with its records; it may return, so do not mark it sent
+		p.defs[id] = true
+		w.frame(frameDefine)
+		w.b = append(w.b, d...)
+		w.end()
+	}
+}
+
+func putDot(b []byte, d Dot) []byte { return binary.BigEndian.AppendUint64(b, uint64(d)) }

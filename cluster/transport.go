@@ -1,0 +1,330 @@
+package cluster
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"io"
+	"net"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+)
+
+// maxStreams limits concurrent inbound streams. A stream beyond it is closed, and its node retries in the next join
+// round. memberlist's own limit of 128 counts only streams that have already sent their message type.
+const maxStreams = 96
+
+var errClosed = errors.New("cluster: transport is closed")
+
+// transport wraps memberlist's transport with encryption and a message filter. It uses memberlist's encryption format,
+// so a stock memberlist node with the same key and label interoperates. Decryption happens here because memberlist acts
+// on a message as soon as it has decrypted it, which would leave no place for the filter.
+type transport struct {
+	memberlist.Transport
+	label  string
+	ring   *ring
+	filter filter // for incoming messages
+	own    filter // for outgoing messages
+	limit  int    // maximum number of concurrent inbound streams
+
+	packets chan *memberlist.Packet
+	streams chan net.Conn
+	closing chan struct{} // closed when shutdown begins; nothing more is passed to memberlist
+	stop    chan struct{} // closed when the underlying transport has shut down
+	once    sync.Once
+	wg      sync.WaitGroup
+
+	mu      sync.Mutex
+	closed  bool             // no further stream is opened
+	conns   map[*stream]bool // open streams; true for inbound ones
+	inbound int
+
+	packetsIn, packetsOut, bytesIn, bytesOut atomic.Uint64
+}
+
+var _ memberlist.NodeAwareTransport = (*transport)(nil)
+
+func newTransport(below memberlist.Transport, cfg *Config, ring *ring, seen *table, refused *refusals) *transport {
+	w := &transport{
+		Transport: below, label: cfg.Label, ring: ring, limit: cfg.maxStreams,
+		filter: filter{
+			self: cfg.Name, seen: seen, refused: refused, at: func() netip.AddrPort { return seen.local().Addr },
+		},
+		own:     filter{self: cfg.Name, own: true, seen: seen, refused: refused},
+		packets: make(chan *memberlist.Packet, 64), streams: make(chan net.Conn), closing: make(chan struct{}), stop: make(chan struct{}), conns: map[*stream]bool{},
+	}
+	w.wg.Add(2)
+	go w.takePackets()
+	go w.takeStreams()
+	return w
+}
+
+// overhead returns the number of bytes that encryption adds to a packet.
+func (w *transport) overhead() int {
+	n := 0
+	if w.label != "" {
+		n += 2 + len(w.label)
+	}
+	return n + sealedOverhead
+}
+
+func (w *transport) PacketCh() <-chan *memberlist.Packet { return w.packets }
+func (w *transport) StreamCh() <-chan net.Conn           { return w.streams }
+
+// takePackets decrypts and filters incoming packets for memberlist. It keeps receiving until the underlying transport
+// has shut down, because that shutdown can block on an undelivered packet.
+func (w *transport) takePackets() {
+	defer w.wg.Done()
+	for {
+		select {
+		case p := <-w.Transport.PacketCh():
+			w.packetsIn.Add(1)
+			w.bytesIn.Add(uint64(len(p.Buf)))
+			plain := w.openPacket(p.Buf)
+			if plain == nil {
+				continue
+			}
+			select {
+			case w.packets <- &memberlist.Packet{Buf: plain, From: p.From, Timestamp: p.Timestamp}:
+			case <-w.closing: // memberlist may no longer read
+			}
+		case <-w.stop:
+			return
+		}
+	}
+}
+
+func (w *transport) openPacket(b []byte) []byte {
+	b, label, err := memberlist.RemoveLabelHeaderFromPacket(b)
+	if err != nil || label != w.label {
+		w.filter.refused.key.Add(1)
+		return nil
+	}
+	if len(w.ring.all()) > 0 {
+		b = w.ring.open(b, []byte(label))
+		if b == nil {
+			w.filter.refused.key.Add(1)
+			return nil
+		}
+	}
+	return w.filter.packet(b)
+}
+
+// WriteToAddress encrypts and sends a packet. The packet passes the filter too, so that the member list learns of
+// suspicions that this node raises.
+func (w *transport) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
+	b = w.own.packet(b)
+	if b == nil {
+		return time.Time{}, errForbidden
+	}
+	if len(w.ring.all()) > 0 {
+		b = w.ring.seal(nil, b, []byte(w.label))
+	}
+	b, err := memberlist.AddLabelHeaderToPacket(b, w.label)
+	if err != nil {
+		return time.Time{}, err
+	}
+	w.packetsOut.Add(1)
+	w.bytesOut.Add(uint64(len(b)))
+	if aware, ok := w.Transport.(memberlist.NodeAwareTransport); ok {
+		return aware.WriteToAddress(b, to)
+	}
+	return w.Transport.WriteTo(b, to.Addr)
+}
+
+func (w *transport) WriteTo(b []byte, to string) (time.Time, error) {
+	return w.WriteToAddress(b, memberlist.Address{Addr: to})
+}
+
+func (w *transport) DialAddressTimeout(to memberlist.Address, timeout time.Duration) (net.Conn, error) {
+	var conn net.Conn
+	var err error
+	if aware, ok := w.Transport.(memberlist.NodeAwareTransport); ok {
+		conn, err = aware.DialAddressTimeout(to, timeout)
+	} else {
+		conn, err = w.Transport.DialTimeout(to.Addr, timeout)
+	}
+	if err != nil {
+		return nil, err
+	}
+	s := &stream{Conn: conn, transport: w, dialed: true}
+	if !w.keep(s, false) {
+		return nil, errors.Join(errClosed, conn.Close())
+	}
+	return s, nil
+}
+
+func (w *transport) DialTimeout(to string, timeout time.Duration) (net.Conn, error) {
+	return w.DialAddressTimeout(memberlist.Address{Addr: to}, timeout)
+}
+
+func (w *transport) takeStreams() {
+	defer w.wg.Done()
+	for {
+		select {
+		case conn := <-w.Transport.StreamCh():
+			s := &stream{Conn: conn, transport: w}
+			if !w.keep(s, true) {
+				w.filter.refused.streams.Add(1)
+				conn.Close()
+				continue
+			}
+			select {
+			case w.streams <- s:
+			case <-w.closing:
+				s.Close()
+			}
+		case <-w.stop:
+			return
+		}
+	}
+}
+
+// keep registers an open stream. It returns false if there are too many, or if the transport is closed.
+func (w *transport) keep(s *stream, inbound bool) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.closed || inbound && w.inbound >= w.limit {
+		return false
+	}
+	if inbound {
+		w.inbound++
+	}
+	w.conns[s] = inbound
+	return true
+}
+
+func (w *transport) drop(s *stream) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.conns[s] {
+		w.inbound--
+	}
+	delete(w.conns, s)
+}
+
+// Shutdown closes all streams and returns when all goroutines of the transport have ended.
+func (w *transport) Shutdown() error {
+	var err error
+	w.once.Do(func() {
+		w.mu.Lock()
+		w.closed = true
+		conns := make([]*stream, 0, len(w.conns))
+		for s := range w.conns {
+			conns = append(conns, s)
+		}
+		w.mu.Unlock()
+		for _, s := range conns {
+			s.Close()
+		}
+		close(w.closing)
+		err = w.Transport.Shutdown()
+		close(w.stop)
+		w.wg.Wait()
+	})
+	return err
+}
+
+// stream carries one message in each direction. memberlist uses it from one goroutine.
+type stream struct {
+	net.Conn
+	transport *transport
+	dialed    bool // this side dialed, so it sends the label before its first message
+
+	wrote  bool
+	plain  *bytes.Reader // the decrypted incoming message; nil before the first Read
+	failed error
+}
+
+// Write encrypts one message. memberlist writes each message with a single call.
+func (s *stream) Write(plain []byte) (int, error) {
+	var b []byte
+	if s.dialed && !s.wrote && s.transport.label != "" {
+		b = append(b, 244, byte(len(s.transport.label)))
+		b = append(b, s.transport.label...)
+	}
+	s.wrote = true
+	if len(s.transport.ring.all()) == 0 {
+		b = append(b, plain...)
+	} else {
+		header := binary.BigEndian.AppendUint32([]byte{msgEncrypted}, uint32(len(plain)+sealedOverhead))
+		b = append(b, header...)
+		b = s.transport.ring.seal(b, plain, append(header, s.transport.label...))
+	}
+	s.transport.bytesOut.Add(uint64(len(b)))
+	if _, err := s.Conn.Write(b); err != nil {
+		return 0, err
+	}
+	return len(plain), nil
+}
+
+// Read reads and checks the whole message before it returns any of it.
+func (s *stream) Read(p []byte) (int, error) {
+	if s.plain == nil && s.failed == nil {
+		b, err := s.message()
+		s.plain, s.failed = bytes.NewReader(b), err
+	}
+	if s.failed != nil {
+		return 0, s.failed
+	}
+	return s.plain.Read(p)
+}
+
+func (s *stream) message() ([]byte, error) {
+	if !s.dialed && s.transport.label != "" {
+		header := make([]byte, 2+len(s.transport.label))
+		if n, err := io.ReadFull(s.Conn, header); err != nil {
+			if n == 0 {
+				return nil, io.EOF
+			}
+			s.transport.filter.refused.key.Add(1)
+			return nil, errSealed
+		}
+		if header[0] != 244 || int(header[1]) != len(s.transport.label) || string(header[2:]) != s.transport.label {
+			s.transport.filter.refused.key.Add(1)
+			return nil, errSealed
+		}
+	}
+	from := bufio.NewReader(s.Conn)
+	if first, err := from.Peek(1); err == nil && s.dialed && (first[0] == 'H' || first[0] == 0x15) { // the answer is HTTP or a TLS alert
+		return nil, errOther
+	}
+	if len(s.transport.ring.all()) == 0 {
+		return s.transport.filter.stream(from)
+	}
+	header := make([]byte, 5)
+	if n, err := io.ReadFull(from, header); err != nil {
+		if n == 0 {
+			return nil, io.EOF
+		}
+		s.transport.filter.refused.key.Add(1)
+		return nil, errSealed
+	}
+	size := binary.BigEndian.Uint32(header[1:])
+	if header[0] != msgEncrypted || size > maxState {
+		s.transport.filter.refused.key.Add(1)
+		return nil, errSealed
+	}
+	// The buffer grows with the received data, not with the announced length.
+	var sealed bytes.Buffer
+	if _, err := io.CopyN(&sealed, from, int64(size)); err != nil {
+		return nil, err
+	}
+	s.transport.bytesIn.Add(uint64(len(header)) + uint64(size))
+	plain := s.transport.ring.open(sealed.Bytes(), append(header, s.transport.label...))
+	if plain == nil {
+		s.transport.filter.refused.key.Add(1)
+		return nil, errSealed
+	}
+	return s.transport.filter.stream(bytes.NewReader(plain))
+}
+
+func (s *stream) Close() error {
+	s.transport.drop(s)
+	return s.Conn.Close()
+}

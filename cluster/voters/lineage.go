@@ -1,0 +1,238 @@
+package voters
+
+import (
+	"fmt"
+	"slices"
+)
+
+// This file handles voter lists that may be unrelated to this node's own. Numbers order only the lists of one cluster,
+// and two lists without a common voter may come from two clusters: a backup still holds an old list, and so does a node
+// that was down while all others were lost. Such a list is adopted only while a majority of its own voters report that
+// they follow (have adopted) it, so that a stray node cannot take away another node's vote.
+
+const (
+	standsFor  = 5000 // ms for which a voter's report of the list that it follows stays valid
+	doubtEvery = 1000 // ms between polls of which list the voters follow
+	doubtFor   = 3000 // ms that the current voters get to answer before another list may replace theirs
+	lateBy     = 2000 // ms by which messages may be reordered
+)
+
+// peerReport records which voter list a node followed in its last message.
+type peerReport struct {
+	inc    Incarnation
+	hash   uint64
+	losses uint32
+	number uint64
+	other  bool // the list names some node other than the local one
+	at     int64
+}
+
+// heard records which voter list the sender of msg has adopted. It ignores a message that seems to be out of order.
+func (m *Machine) heard(from string, msg message, hash uint64) {
+	last, known := m.reports[from]
+	older := msg.cur.Compare(Config{Losses: last.losses, Number: last.number}) < 0
+	if !known && len(m.reports) >= maxPeers || known && last.inc == msg.inc && older && m.now < last.at+lateBy {
+		return
+	}
+	other := slices.ContainsFunc(msg.cur.Voters, func(v Voter) bool { return v.Name != m.self.Name })
+	m.reports[from] = peerReport{msg.inc, hash, msg.cur.Losses, msg.cur.Number, other, m.now}
+}
+
+// followers returns how many voters of c have recently reported that they have adopted the list with this hash.
+func (m *Machine) followers(c Config, hash uint64) int {
+	n := 0
+	for _, v := range c.Voters {
+		if v.is(m.self.Name, m.self.Incarnation) {
+			if m.hash == hash {
+				n++
+			}
+			continue
+		}
+		if s := m.reports[v.Name]; s.inc == v.Incarnation && s.hash == hash && m.now-s.at <= standsFor {
+			n++
+		}
+	}
+	return n
+}
+
+// hasMajority reports whether a majority of the voters of c have recently reported that they have adopted c.
+func (m *Machine) hasMajority(c Config) bool {
+	return !c.IsZero() && m.followers(c, c.Hash()) >= c.Majority()
+}
+
+// known returns the latest list that this node knows of but has not adopted, from a peer or from a restored directory.
+func (m *Machine) known() Config {
+	if m.rumour.Compare(m.before) > 0 {
+		return m.rumour
+	}
+	return m.before
+}
+
+// unproven returns the text that tells an operator what this node waits for while it knows a list but has adopted none.
+func (m *Machine) unproven() string {
+	return "a majority of the voters that are known: " + m.known().names()
+}
+
+// shares reports whether c and d have a voter in common, by name and incarnation.
+func (c Config) shares(d Config) bool {
+	return slices.ContainsFunc(c.Voters, func(v Voter) bool { return d.Contains(v.Name, v.Incarnation) })
+}
+
+// believes reports whether this node should adopt d, another node's list, in place of its own.
+func (m *Machine) believes(d Config) bool {
+	newer := d.Compare(m.cur)
+	if m.taken(ruleStands) || d.Contains(m.self.Name, m.self.Incarnation) || m.cur.shares(d) {
+		return newer > 0
+	}
+	switch alone := len(m.cur.Voters) == 1 && m.cur.Contains(m.self.Name, m.self.Incarnation); {
+	case !m.hasMajority(d):
+		return false
+	case m.cur.IsZero():
+		return true
+	case alone && len(d.Voters) == 1: // both nodes bootstrapped alone, and only one list can stay
+		return newer > 0 || newer == 0 && d.Voters[0].Name < m.self.Name
+	case alone: // this node bootstrapped alone while it could not reach the others
+		return true
+	case m.followers(m.cur, d.Hash()) >= m.cur.Majority(): // a majority of this node's own voters has moved to d
+		return true
+	}
+	// While a majority still has this node's list, the cluster can be at most one change ahead, and that list would
+	// share voters with this node's. d shares none, so adopt it only if this node's list has lost its majority.
+	return newer > 0 && m.now >= m.doubted+doubtFor && !m.hasMajority(m.cur)
+}
+
+// doubt handles a newer list d that this node cannot adopt yet. It polls the voters of d and of the current list to
+// learn which list each follows.
+func (m *Machine) doubt(d Config) {
+	if d.Compare(m.rumour) > 0 {
+		m.rumour = d
+	}
+	if m.now < m.doubtAt {
+		return
+	}
+	if m.now > m.doubtAt+standsFor {
+		m.doubted = m.now
+	}
+	m.doubtAt = m.now + doubtEvery
+	for _, v := range d.Voters {
+		if v.Name != m.self.Name {
+			m.send(v.Name, message{kind: kindHello})
+		}
+	}
+	for _, v := range m.cur.Voters {
+		if v.Name != m.self.Name {
+			m.send(v.Name, message{kind: kindWant})
+		}
+	}
+}
+
+// mayBootstrap reports whether this node, which has no voter list, may start one. Every node that it sees must have
+// reported its list, and no reported list may name any node but this one.
+func (m *Machine) mayBootstrap() bool {
+	if m.taken(ruleBootstrap) {
+		return true
+	}
+	for _, v := range m.boot.Seen {
+		if s, told := m.reports[v.Name]; v.Name != m.self.Name && (!told || s.inc != v.Incarnation) {
+			return false
+		}
+	}
+	for _, s := range m.reports {
+		if s.other {
+			return false
+		}
+	}
+	return true
+}
+
+// rebootstrap starts a new voter list on a restored directory. The list has only this node, which adds the former
+// voters when they have caught up. It compares newer than the old list, which a stray node may still report. Seeing
+// more than Bootstrap.Expect nodes is allowed here, because the cluster may have grown since it was first formed.
+func (m *Machine) rebootstrap() {
+	if m.boot.Expect == 0 || len(m.bootSeen()) < m.boot.Expect || !m.mayBootstrap() {
+		return
+	}
+	old := m.known()
+	c := old.successor([]Voter{m.self})
+	c.Losses++
+	m.adopt(c, true)
+	for _, v := range old.Voters {
+		if v.Name != m.self.Name {
+			m.former = append(m.former, v.Name)
+		}
+	}
+}
+
+// lineage is the decoded Persist.History: the incarnation that wrote the state, and the voters from before a restore.
+type lineage struct {
+	of     Incarnation
+	before Config   // the list that this directory had before it was restored or repaired
+	former []string // former voters that this node will add back
+}
+
+func (h lineage) encode() []byte {
+	b := append([]byte{version}, h.of[:]...)
+	b = appendConfig(b, h.before)
+	b = append(b, byte(len(h.former)))
+	for _, name := range h.former {
+		b = append(append(b, byte(len(name))), name...)
+	}
+	return b
+}
+
+func decodeLineage(b []byte) (h lineage, err error) {
+	if len(b) > MaxMessage {
+		return h, fmt.Errorf("%w: history of %d bytes, at most %d", ErrState, len(b), MaxMessage)
+	}
+	r := reader{b: b}
+	v := r.byte()
+	h.of, h.before = r.incarnation(), r.config()
+	for range min(int(r.byte()), MaxVoters) {
+		h.former = append(h.former, r.string())
+	}
+	if r.bad || len(r.b) > 0 || v != version {
+		return h, fmt.Errorf("%w: history", ErrState)
+	}
+	return h, nil
+}
+
+// Open is like [New], but also handles a directory that was repaired, or restored from a backup of this or another
+// node. Such a directory has a new [Incarnation], so the node neither votes in the list stored in state nor announces
+// that list. past is the History field of the last [Persist]. It may be empty, because older releases did not write it.
+func Open(self Voter, state, past []byte, seed uint64) (*Machine, error) {
+	m, err := New(self, nil, seed)
+	if err != nil || len(state) == 0 {
+		return m, err
+	}
+	name, d, err := readState(state)
+	if err != nil {
+		return nil, err
+	}
+	former := name != self.Name
+	if i, ok := d.cur.find(self.Name); ok && d.cur.Voters[i].Incarnation != self.Incarnation {
+		former = true
+	}
+	var h lineage
+	if len(past) > 0 {
+		if h, err = decodeLineage(past); err != nil {
+			return nil, err
+		}
+		former = h.of != self.Incarnation
+	}
+	switch {
+	case !former:
+		m.durable, m.before, m.former = d, h.before, h.former
+	case d.cur.IsZero():
+		m.before = h.before
+	default:
+		m.before = d.cur
+	}
+	m.derive()
+	return m, nil
+}
+
+// Owner returns the name of the node that persisted a state.
+func Owner(state []byte) (string, error) {
+	name, _, err := readState(state)
+	return name, err
+}

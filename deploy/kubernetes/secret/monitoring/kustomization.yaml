@@ -1,0 +1,13 @@
+# With the Prometheus Operator: docs/guide/kubernetes.md.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+namespace: revokd
+resources:
+  - servicemonitor.yaml
+  - networkpolicy.yaml
+generatorOptions: {disableNameSuffixHash: true}
+secretGenerator:
+  - name: revokd-prometheus
+    files:
+      - prometheus/ca.crt
+      - prometheus/token

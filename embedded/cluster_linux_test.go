@@ -1,0 +1,178 @@
+//go:build long
+
+package embedded
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/netip"
+	"os"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/client/revokdauth"
+	"github.com/revokd/revokd/internal/clustersecret"
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+// member is an instance in the test's own process.
+type member struct {
+	*Node
+	cfg      Config
+	verifier *revokdauth.Verifier
+}
+
+func (m *member) start(t *testing.T) {
+	n := must(Start(t.Context(), m.cfg))
+	t.Cleanup(func() { _ = n.Close() }) // a test may have made it fail
+	m.Node, m.verifier = n, must(revokdauth.New(n.Client, revokdauth.Config{Secret: jwtSecret}))
+}
+
+func (m *member) verify(token string) error {
+	_, err := m.verifier.Verify(context.Background(), token)
+	return err
+}
+
+func threeMembers(t *testing.T, log io.Writer) (all []*member) {
+	for _, p := range threeProcesses(t) {
+		m := &member{cfg: Config{
+			ClusterSecretFile: p.cfg.Secret, DataDir: p.cfg.Dir, Join: p.cfg.Join, JWTSecret: jwtSecret,
+			Name: p.cfg.Name, APIAddr: p.cfg.API, GossipAddr: p.cfg.Gossip, Slog: slog.New(slog.NewTextHandler(log, nil)),
+		}}
+		m.start(t)
+		all = append(all, m)
+	}
+	return all
+}
+
+// logOutAtEach logs a user out at each instance, and waits until all refuse the token. It returns the last token.
+func logOutAtEach(t *testing.T, all []*member, when string) (token string) {
+	t.Helper()
+	for _, at := range all {
+		token = sign(at.cfg.Name + " " + when)
+		until(t, fmt.Sprint("a logout at ", at.cfg.Name, " ", when), func() bool {
+			_, err := at.Logout(t.Context(), token)
+			return err == nil
+		})
+		for _, m := range all {
+			until(t, fmt.Sprint(m.cfg.Name, " has the logout ", when), func() bool {
+				return errors.Is(m.verify(token), client.ErrRevoked) && m.verify(sign("good")) == nil
+			})
+		}
+	}
+	return token
+}
+
+// rereads counts the log lines of nodes that have applied a changed cluster secret file.
+type rereads struct{ atomic.Int32 }
+
+func (r *rereads) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte("a changed cluster secret file is in use")) {
+		r.Add(1)
+	}
+	return len(line), nil
+}
+
+// The steps of docs/operations/cluster.md change the secret under running instances, whose clients follow.
+func TestSecretChanges(t *testing.T) {
+	t.Parallel()
+	var applied rereads
+	all := threeMembers(t, io.MultiWriter(t.Output(), &applied))
+	path := all[0].cfg.ClusterSecretFile
+	text, old := string(must(os.ReadFile(path))), must(clustersecret.Read(path))
+	_, callers, _ := strings.Cut(text, "\n") // the first line is the secret
+	next := must(old.Next())
+	token := logOutAtEach(t, all, "with the old secret")
+	for step, text := range []string{text + next, next + text, next + callers} {
+		if err := errors.Join(os.WriteFile(path+".new", []byte(text), 0o600), os.Rename(path+".new", path)); err != nil {
+			t.Fatal(err)
+		}
+		until(t, "all have read the file", func() bool { return int(applied.Load()) == len(all)*(step+1) })
+		logOutAtEach(t, all, fmt.Sprint("after step ", step+1))
+	}
+	for _, m := range all {
+		if was, is := provesWith(m, old), provesWith(m, must(clustersecret.Read(path))); was || !is {
+			t.Errorf("%s has a certificate of the old secret: %t, of the new one: %t", m.cfg.Name, was, is)
+		}
+	}
+
+	if err := all[0].Close(); err != nil {
+		t.Fatal(err)
+	}
+	all[0].start(t)
+	logOutAtEach(t, all, "after a restart")
+	if err := all[0].verify(token); !errors.Is(err, client.ErrRevoked) {
+		t.Errorf("a token that was revoked under the old secret: %v", err)
+	}
+}
+
+// provesWith reports whether the certificate of an instance comes from a secret in f.
+func provesWith(m *member, f *clustersecret.File) bool {
+	conn := must(tls.Dial("tcp", m.cfg.APIAddr, &tls.Config{InsecureSkipVerify: true})) // verified below
+	defer conn.Close()
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(f.AuthoritiesPEM())
+	_, err := conn.ConnectionState().PeerCertificates[0].Verify(x509.VerifyOptions{Roots: roots})
+	return err == nil
+}
+
+// A node that fails says so by Done, Err, Ready, Gather and Close. Its client goes on with the other instances.
+func TestNodeFails(t *testing.T) {
+	t.Parallel()
+	all := threeMembers(t, t.Output())
+	logOutAtEach(t, all, "before the failure")
+	m := all[0]
+	select {
+	case <-m.Done():
+		t.Fatalf("a running node is done: %v", m.Err())
+	default:
+	}
+
+	breakListener(t, netip.MustParseAddrPort(m.cfg.APIAddr))
+	until(t, "the node ends", func() bool { return m.Err() != nil })
+	<-m.Done()
+	_, gathered := m.Gather()
+	for call, err := range map[string]error{"Err": m.Err(), "Ready": m.Ready(t.Context()), "Gather": gathered} {
+		if !errors.Is(err, syscall.EINVAL) || errors.Is(err, ErrStopped) {
+			t.Errorf("%s: %v", call, err)
+		}
+	}
+	logOutAtEach(t, all, "after the failure")
+	if err := m.Close(); !errors.Is(err, syscall.EINVAL) {
+		t.Errorf("Close: %v", err)
+	}
+
+	m.start(t) // the failed node has released its directory and its ports
+	logOutAtEach(t, all, "after a restart")
+}
+
+// breakListener shuts down this process's listener at addr, so that its accept fails with EINVAL.
+func breakListener(t *testing.T, addr netip.AddrPort) {
+	for fd := range 4096 {
+		name, _ := syscall.Getsockname(fd) // most numbers are no sockets
+		listens, _ := syscall.GetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_ACCEPTCONN)
+		ip, ok := name.(*syscall.SockaddrInet4)
+		if ok && listens == 1 && netip.AddrPortFrom(netip.AddrFrom4(ip.Addr), uint16(ip.Port)) == addr {
+			if err := syscall.Shutdown(fd, syscall.SHUT_RD); err != nil {
+				t.Fatal(err)
+			}
+			return
+		}
+	}
+	t.Fatalf("nothing listens at %s", addr)
+}

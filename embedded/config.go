@@ -1,0 +1,141 @@
+package embedded
+
+import (
+	"cmp"
+	"errors"
+	"log/slog"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/app"
+	"github.com/revokd/revokd/internal/slogbridge"
+	"github.com/revokd/revokd/internal/version"
+)
+
+// Config of a [Node]. It can be the same in all instances. Zero fields mean the defaults.
+type Config struct {
+	// ClusterSecretFile is the file from "revokd secret new", the same on all instances. A changed file is read again
+	// within 10 s. Required.
+	ClusterSecretFile string
+	// DataDir holds the revocations, in a subdirectory with the node's name. It must outlive the instance. Required.
+	DataDir string
+
+	// Join lists the instances that vote, at least three, as host or host:port of their GossipAddr. A new cluster forms
+	// when all of them are up. An instance that is not in the list joins and does not vote. Required unless Alone.
+	Join []string
+	// FirstVoters lists the Name of each voter, if Join cannot: behind NAT, or with dns+name for all addresses of a name.
+	FirstVoters []string
+	// Alone says that the service has exactly one instance. Two instances with Alone do not see each other's logouts.
+	Alone bool
+
+	// Set exactly one of these four. The node verifies the token of each logout with it.
+	JWTSecret    []byte // the HMAC key, byte for byte
+	JWTPublicKey any    // as revokdauth.Config.PublicKey
+	JWKSURL      string // the URL of a key set
+	Issuer       string // the URL of an OpenID provider
+	// TokenLifetime is the longest lifetime of a token. Tokens that live longer are Unknown. Default 90 days; tokens
+	// without iat need their exact lifetime here.
+	TokenLifetime time.Duration
+	// UserClaim and SessionClaim name the claims with the user and the session. Default: sub, sid or a usual equivalent.
+	UserClaim, SessionClaim string
+
+	Name       string // of the node; default: that of the data in DataDir, else the host name
+	APIAddr    string // for the other nodes and the revokd command, with TLS; default :7950
+	GossipAddr string // ip:port, UDP and TCP; default: port 7956 where the API listens. Not with Alone.
+	// MaxBytes limits the node's memory for revocations. The client needs as much again. A full node refuses further
+	// writes. Default 256 MiB.
+	MaxBytes int64
+
+	OnUnknown client.Policy // default: deny
+	Slog      *slog.Logger  // default [slog.Default]
+}
+
+const defaultMaxBytes = 256 << 20
+
+// validate refuses what the agent would accept although it is almost surely a mistake in a service.
+func (c *Config) validate() error {
+	voters := cmp.Or(len(c.FirstVoters), len(c.Join))
+	keys := []bool{len(c.JWTSecret) > 0, c.JWTPublicKey != nil, c.JWKSURL != "", c.Issuer != ""}
+	switch {
+	case c.ClusterSecretFile == "":
+		return errors.New("Config.ClusterSecretFile: missing: make the file with revokd secret new")
+	case c.DataDir == "":
+		return errors.New("Config.DataDir: missing: without a disk, a restart of all instances loses the revocations")
+	case len(slices.DeleteFunc(keys, func(set bool) bool { return !set })) != 1:
+		return errors.New("exactly one of JWTSecret, JWTPublicKey, JWKSURL and Issuer must be set and not empty")
+	case c.Alone && (voters > 0 || c.GossipAddr != ""):
+		return errors.New("Config.Alone: conflict: a single instance has no Join, FirstVoters or GossipAddr")
+	case c.Alone:
+		return nil
+	case len(c.Join) == 0 || slices.Contains(c.Join, ""):
+		return errors.New("Config.Join: missing: list the hosts of all instances, or set Alone if there is only one")
+	case len(c.FirstVoters) == 0 && slices.ContainsFunc(c.Join, app.IsLookup):
+		return errors.New("Config.FirstVoters: missing: dns+ and dnssrv+ in Join do not say which instances vote")
+	case voters < 3:
+		return errors.New("Config.Join, FirstVoters: too few: below three voters, each restart stops all logouts")
+	}
+	return nil
+}
+
+func (c *Config) logger() hclog.Logger { return slogbridge.New(cmp.Or(c.Slog, slog.Default())) }
+
+func (c *Config) agent() app.AgentConfig {
+	a := app.AgentConfig{
+		Version: version.Module(), Logger: c.logger().Named("revokd"),
+		ClusterSecretFile: c.ClusterSecretFile, DataDir: c.DataDir, NodeName: c.Name, APIAddr: c.APIAddr,
+		Domain: app.DomainConfig{
+			Secret: c.JWTSecret, PublicKey: c.JWTPublicKey, JWKSURL: c.JWKSURL, Issuer: c.Issuer,
+			TokenLifetime: c.TokenLifetime, UserClaim: c.UserClaim, SessionClaim: c.SessionClaim,
+		},
+	}
+	if len(c.JWTSecret) == 0 { // as from an environment variable that is not set
+		a.Domain.Secret = nil
+	}
+	a.Cluster.Gossip.Seeds, a.Cluster.Gossip.Bind, a.Cluster.FirstVoters = c.Join, c.GossipAddr, c.FirstVoters
+	a.Node.Store.MaxBytes, a.Node.MaxStaleness = cmp.Or(c.MaxBytes, defaultMaxBytes), maxStaleness
+	return a
+}
+
+func (c *Config) client() client.Config {
+	return client.Config{OnUnknown: c.OnUnknown, MaxStaleness: maxStaleness, Logger: c.logger()}
+}
+
+// addresses returns the nodes for the client: this one, which listens on own, and the hosts of Join at the same port.
+// With those the service goes on while its own node is catching up or has failed.
+func (c *Config) addresses(own string) []string {
+	host, port, _ := net.SplitHostPort(own) // the address of a listener
+	if ip, err := netip.ParseAddr(host); err == nil && ip.IsUnspecified() {
+		host = "127.0.0.1"
+	}
+	addrs := []string{net.JoinHostPort(host, port)}
+	for _, seed := range c.Join {
+		host, _, err := net.SplitHostPort(seed)
+		if err != nil {
+			host = strings.Trim(seed, "[]")
+		}
+		if addr := net.JoinHostPort(host, port); !strings.HasPrefix(seed, "dnssrv+") && !slices.Contains(addrs, addr) {
+			addrs = append(addrs, addr)
+		}
+	}
+	return addrs
+}
+
+// fieldError is an error of the agent, whose message names the fields of Config in place of the agent's flags.
+type fieldError struct{ error }
+
+var fields = strings.NewReplacer(
+	"--cluster-secret-file", "ClusterSecretFile", "--data-dir", "DataDir", "--join", "Join",
+	"--first-voters", "FirstVoters", "--jwt-secret-file", "JWTSecret or JWTPublicKey", "--jwks-url", "JWKSURL",
+	"--issuers", "--issuers", "--issuer", "Issuer", "--token-lifetime", "TokenLifetime", "--user-claim", "UserClaim",
+	"--session-claim", "SessionClaim", "--node-name", "Name", "--api-addr", "APIAddr", "--gossip-addr", "GossipAddr",
+	"--max-memory", "MaxBytes",
+)
+
+func (e fieldError) Error() string { return "embedded: " + fields.Replace(e.error.Error()) }
+func (e fieldError) Unwrap() error { return e.error }

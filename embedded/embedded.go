@@ -1,0 +1,173 @@
+// Package embedded makes each instance of a service a revokd node, so that three instances need no other server.
+//
+// It suits three or five long-lived instances with stable names and disks. It is wrong for autoscaling, for diskless or
+// serverless instances, for blue-green deployments and for exactly two instances: if all disks are replaced, the
+// revocations are gone. Such services use client.Open and separate nodes.
+//
+//	node, err := embedded.Start(ctx, embedded.Config{
+//		ClusterSecretFile: "cluster.secret", // from: revokd secret new
+//		DataDir:           "/var/lib/shop/revokd",
+//		Join:              []string{"shop-1", "shop-2", "shop-3"},
+//		JWTSecret:         secret,
+//	})
+//	...
+//	defer node.Close()
+//	protect, err := revokdhttp.Protect(node.Client, revokdauth.Config{Secret: secret})
+//
+// # The process
+//
+// Neither the import nor [Start] adds a handler to the default mux, sets a memory limit, handles a signal, reads the
+// variables of OpenTelemetry or systemd, or registers metrics. Like any client, a node starts a garbage collection when
+// it has replaced more than 8 MiB of its table, and when it is closed with a larger table than that.
+//
+// # Goroutines
+//
+// Start runs the node and its client. [Node.Close] waits for both.
+package embedded
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	dto "github.com/prometheus/client_model/go"
+
+	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/app"
+	"github.com/revokd/revokd/internal/app/edge"
+	"github.com/revokd/revokd/internal/meter"
+)
+
+// ErrStopped means that the node has ended without a failure: it was closed, or an operator has removed it from the
+// cluster.
+var ErrStopped = errors.New("embedded: the node has stopped")
+
+// Node is a node in this process, with the methods of its client. The client may check, log out, block and unblock.
+// Wider revocations are for the revokd command. All methods may be called concurrently.
+type Node struct {
+	*client.Client
+
+	api     *edge.Edge
+	stop    context.CancelFunc
+	done    chan struct{}
+	failure error // set before done is closed
+}
+
+// Start starts a node and its client. It returns before the instances have found each other, and checks are Unknown
+// until they have: see [Node.Ready]. ctx limits only the start. Errors name the field of cfg that is at fault.
+func Start(ctx context.Context, cfg Config) (*Node, error) {
+	if err := cfg.validate(); err != nil {
+		return nil, fmt.Errorf("embedded: %w: %w", client.ErrConfig, err)
+	}
+	life, stop := context.WithCancel(context.WithoutCancel(ctx))
+	n := &Node{stop: stop, done: make(chan struct{})}
+	agent, replica := cfg.agent(), cfg.client()
+	connections, listening := newDialer(), make(chan string, 1)
+	replica.Dial, agent.SecretRemoved = connections.dial, connections.closeAll
+	agent.ClientTLS = func(c *tls.Config) { replica.TLS = c }
+	agent.Assembled = func(e *edge.Edge) { n.api = e }
+	agent.Listening = func(addr string) { listening <- addr }
+
+	starting, abort := context.WithCancel(ctx)
+	defer abort()
+	go func() {
+		defer close(n.done)
+		defer abort()
+		if err := app.Agent(life, agent); err != nil {
+			n.failure = fieldError{err}
+		}
+	}()
+	var err error
+	select {
+	case addr := <-listening:
+		replica.Addrs = cfg.addresses(addr)
+		n.Client, err = client.Open(starting, replica)
+	case <-starting.Done():
+		err = starting.Err()
+	}
+	if err == nil {
+		return n, nil
+	}
+	stop()
+	<-n.done
+	if n.failure != nil && ctx.Err() == nil {
+		return nil, n.failure
+	}
+	return nil, fmt.Errorf("embedded: %w", err)
+}
+
+// readyPoll is the interval at which Ready looks at the node and the client.
+const readyPoll = 10 * time.Millisecond
+
+// maxStaleness is how stale the node and the client may be, and still accept tokens. It is the default of both.
+const maxStaleness = 30 * time.Second
+
+// Ready waits until this node has caught up, and checks get real answers. For that a majority of the voters must be up,
+// and at the very first start all of them. If ctx ends first, the error says what is missing.
+func (n *Node) Ready(ctx context.Context) error {
+	tick := time.NewTicker(readyPoll)
+	defer tick.Stop()
+	for n.Err() == nil {
+		missing := n.waitingFor()
+		if len(missing) == 0 {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("embedded: not ready: %s: %w", strings.Join(missing, "; "), ctx.Err())
+		case <-tick.C:
+		}
+	}
+	return n.Err()
+}
+
+func (n *Node) waitingFor() []string {
+	if missing := n.api.WaitingFor(); len(missing) > 0 {
+		return missing
+	}
+	switch s := n.Status(); {
+	case !s.Ready:
+		return []string{"the client is copying the revocations"}
+	case s.QuorumAge > maxStaleness:
+		return []string{"a majority of the voters does not answer"}
+	}
+	return nil
+}
+
+// Done returns a channel that is closed when the node has ended. The client then goes on with the other instances, but
+// the cluster lacks a voter, so the service should shut down and be restarted.
+func (n *Node) Done() <-chan struct{} { return n.done }
+
+// Err returns nil while the node runs. After that it returns the node's failure, or [ErrStopped].
+func (n *Node) Err() error {
+	select {
+	case <-n.done:
+	default:
+		return nil
+	}
+	if n.failure != nil {
+		return n.failure
+	}
+	return ErrStopped
+}
+
+// Close ends the client and the node, and returns the node's failure, if any. Checks answer Unknown afterwards. The
+// node stays a voter, and continues with its data at the next Start.
+func (n *Node) Close() error {
+	err := n.Client.Close()
+	n.stop()
+	<-n.done
+	return errors.Join(err, n.failure)
+}
+
+// Gather returns the node's metrics. It makes a Node a prometheus.Gatherer, which prometheus.Gatherers can serve
+// together with the service's own metrics.
+func (n *Node) Gather() ([]*dto.MetricFamily, error) {
+	if err := n.Err(); err != nil {
+		return nil, err
+	}
+	return meter.Gather(n.api.Scraped), nil
+}

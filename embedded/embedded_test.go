@@ -1,0 +1,237 @@
+package embedded
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"runtime"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/golang-jwt/jwt/v5"
+	"go.opentelemetry.io/otel"
+	"go.uber.org/goleak"
+
+	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/client/revokdauth"
+	"github.com/revokd/revokd/internal/clustersecret"
+)
+
+// instance is set by the test of several processes, each of which is this program.
+var instance func()
+
+func TestMain(m *testing.M) {
+	if instance != nil {
+		instance()
+	}
+	goleak.VerifyTestMain(m)
+}
+
+var jwtSecret = []byte("0123456789abcdef0123456789abcdef")
+
+// sign returns a token that lives three days.
+func sign(user string) string {
+	now := time.Now().Unix()
+	claims := jwt.MapClaims{"sub": user, "jti": user, "iat": now, "exp": now + 3*86400}
+	raw, _ := jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString(jwtSecret) // HMAC cannot fail
+	return raw
+}
+
+// alone returns the configuration of a single instance.
+func alone(t *testing.T) Config {
+	cfg := Config{
+		ClusterSecretFile: filepath.Join(t.TempDir(), "cluster.secret"), DataDir: t.TempDir(), Alone: true, Name: "a",
+		APIAddr: "127.0.0.1:0", JWTSecret: jwtSecret, Slog: slog.New(slog.NewTextHandler(t.Output(), nil)),
+	}
+	if err := os.WriteFile(cfg.ClusterSecretFile, []byte(clustersecret.New([16]byte{})), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return cfg
+}
+
+func start(t *testing.T, cfg Config) (n *Node, verify func(token string) error) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel() // must not stop the node
+	n, err := Start(ctx, cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := n.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	if cfg.Alone {
+		if err := n.Ready(ctx); err != nil {
+			t.Fatal(err)
+		}
+	}
+	v, err := revokdauth.New(n.Client, revokdauth.Config{Secret: jwtSecret})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return n, func(token string) error {
+		_, err := v.Verify(t.Context(), token)
+		return err
+	}
+}
+
+func TestLifecycle(t *testing.T) {
+	t.Parallel()
+	cfg := alone(t)
+	n, verify := start(t, cfg)
+	alice, bob := sign("alice"), sign("bob")
+	if _, err := n.Logout(t.Context(), alice); err != nil {
+		t.Fatal(err)
+	}
+	everything := client.Confirm(func(client.Confirmation) bool { return true })
+	if _, err := n.Revoke(t.Context(), client.Match{}, everything); err == nil {
+		t.Error("the service has revoked every token")
+	}
+	if _, err := Start(t.Context(), cfg); err == nil {
+		t.Error("a second node has the same directory")
+	}
+	families, err := n.Gather()
+	if text := fmt.Sprint(families); err != nil || !strings.Contains(text, "revokd_records") {
+		t.Errorf("metrics: %v: %.200s", err, text)
+	}
+	if err := errors.Join(n.Err(), n.Close()); err != nil {
+		t.Fatal(err)
+	}
+	<-n.Done()
+	if !errors.Is(n.Err(), ErrStopped) || !errors.Is(n.Ready(t.Context()), ErrStopped) {
+		t.Errorf("after Close: %v", n.Err())
+	}
+	if err := verify(bob); !errors.Is(err, client.ErrUnknown) {
+		t.Errorf("a check after Close: %v", err)
+	}
+
+	_, verify = start(t, cfg)
+	if revoked, good := verify(alice), verify(bob); !errors.Is(revoked, client.ErrRevoked) || good != nil {
+		t.Errorf("after a restart: %v, %v", revoked, good)
+	}
+}
+
+// In a container, an agent on loopback suggests --app-network, which a node with a cluster secret refuses.
+func TestLogSuggestsNoAppNetwork(t *testing.T) {
+	t.Parallel()
+	var logged strings.Builder
+	cfg := alone(t)
+	cfg.Slog = slog.New(slog.NewTextHandler(&logged, nil))
+	n, _ := start(t, cfg)
+	if err := n.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if strings.Contains(logged.String(), "--app-network") {
+		t.Error(logged.String())
+	}
+}
+
+// Start does not wait for the other instances. Checks are Unknown without them, and Ready says why.
+func TestStartBeforeTheOthers(t *testing.T) {
+	t.Parallel()
+	stranger, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg := alone(t)
+	cfg.Alone, cfg.GossipAddr = false, "127.0.0.1:0"
+	cfg.Join, cfg.FirstVoters = []string{stranger.Addr().String()}, []string{"a", "b", "c"}
+	n, verify := start(t, cfg)
+	defer stranger.Close()
+	if err := verify(sign("alice")); !errors.Is(err, client.ErrUnknown) {
+		t.Errorf("a check: %v", err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := n.Ready(ctx); !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "not ready: ") {
+		t.Errorf("Ready: %v", err)
+	}
+}
+
+func TestRefusedConfigs(t *testing.T) {
+	t.Parallel()
+	join := func(hosts ...string) func(*Config) { return func(c *Config) { c.Alone, c.Join = false, hosts } }
+	for want, change := range map[string]func(*Config){
+		"ClusterSecretFile: missing": func(c *Config) { c.ClusterSecretFile = "" },
+		"ClusterSecretFile: ":        func(c *Config) { c.ClusterSecretFile += ".absent" },
+		"DataDir: missing":           func(c *Config) { c.DataDir = "" },
+		"exactly one of JWTSecret":   func(c *Config) { c.JWTSecret = []byte{} },
+		"JWTPublicKey":               func(c *Config) { c.JWTSecret, c.JWTPublicKey = nil, "no PEM" },
+		"TokenLifetime: out of":      func(c *Config) { c.TokenLifetime = -time.Hour },
+		"Name: malformed":            func(c *Config) { c.Name = "a/b" },
+		"Alone: conflict":            func(c *Config) { c.Join = []string{"127.0.0.1"} },
+		"Join: missing":              join(),
+		"Join: missing: list":        join(""), // as from an environment variable that is not set
+		"too few":                    join("127.0.0.1", "127.0.0.2"),
+		"FirstVoters: missing":       join("dns+localhost"),
+	} {
+		cfg := alone(t)
+		change(&cfg)
+		if _, err := Start(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %s", err, want)
+		}
+	}
+}
+
+func TestAddresses(t *testing.T) {
+	cfg := Config{Join: []string{"a", "b:8000", "::1", "[fd00::2]:7956", "127.0.0.1:1", "dns+shop", "dnssrv+shop"}}
+	want := []string{"127.0.0.1:7950", "a:7950", "b:7950", "[::1]:7950", "[fd00::2]:7950", "dns+shop:7950"}
+	if got := cfg.addresses("[::]:7950"); !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+// processState describes what a library must leave alone.
+func processState() string {
+	slack, _ := os.ReadFile("/proc/self/timerslack_ns") // only Linux has it
+	stacks := make([]byte, 1<<20)
+	handlesSignals := strings.Contains(string(stacks[:runtime.Stack(stacks, true)]), "os/signal.")
+	return fmt.Sprintf("memory %d, procs %d, slack %s, signals %t %t, logs %p %p, http %p %p, otel %p %p",
+		debug.SetMemoryLimit(-1), runtime.GOMAXPROCS(0), slack, handlesSignals, signal.Ignored(syscall.SIGPIPE),
+		slog.Default(), log.Writer(), http.DefaultTransport, http.DefaultClient,
+		otel.GetErrorHandler(), otel.GetTracerProvider())
+}
+
+// Neither the import nor a running node changes the process, even if its environment asks an agent to. A rule in
+// internal/testkit/archtest keeps out the packages that could, such as the Prometheus client with its global registry.
+func TestProcessIsLeftAlone(t *testing.T) {
+	var spans atomic.Int32
+	collector := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { spans.Add(1) }))
+	defer collector.Close()
+	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", collector.URL)
+	t.Setenv("OTEL_TRACES_SAMPLER", "always_on")
+	t.Setenv("NOTIFY_SOCKET", "malformed, which stops an agent")
+	t.Setenv("REVOKD_URL", "malformed, which stops a client")
+
+	before := processState()
+	n, _ := start(t, alone(t))
+	if _, err := n.Logout(t.Context(), sign("alice")); err != nil {
+		t.Fatal(err)
+	}
+	if now := processState(); now != before {
+		t.Errorf("before: %s\n after: %s", before, now)
+	}
+	for _, path := range []string{"/", "/debug/pprof/", "/debug/vars", "/debug/requests", "/debug/events", "/metrics"} {
+		if _, pattern := http.DefaultServeMux.Handler(httptest.NewRequest(http.MethodGet, path, nil)); pattern != "" {
+			t.Errorf("the default mux serves %s", pattern)
+		}
+	}
+	if err := n.Close(); err != nil || spans.Load() > 0 { // an exporter would send its spans at the end
+		t.Errorf("Close: %v; %d exports of spans", err, spans.Load())
+	}
+}

@@ -1,0 +1,77 @@
+package frameworks
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"github.com/gin-gonic/gin"
+	"github.com/gofiber/fiber/v2/middleware/adaptor"
+
+	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/revokdtest"
+)
+
+func init() { gin.SetMode(gin.TestMode) }
+
+// want calls a service. A refused request must not reach its handler, which would write the user.
+func want(t *testing.T, service http.Handler, status int, method, path, token string) {
+	t.Helper()
+	w, r := httptest.NewRecorder(), httptest.NewRequest(method, path, nil)
+	r.Header.Set("Authorization", "Bearer "+token)
+	service.ServeHTTP(w, r)
+	if w.Code != status || path == "/me" && (w.Body.String() == "alice") != (status == http.StatusOK) {
+		t.Errorf("%s %s: %d %q, want %d", method, path, w.Code, w.Body, status)
+	}
+}
+
+func TestFrameworks(t *testing.T) {
+	for name, newService := range map[string]func(*client.Client, []byte) (http.Handler, error){
+		"gin": Gin, "gin-jwt": GinJWT, "echo": Echo, "echo-jwt": EchoJWT, "jwtauth": JWTAuth, "jwx": JWX, "auth0": Auth0,
+		"fiber": func(c *client.Client, secret []byte) (http.Handler, error) {
+			return adaptor.FiberApp(Fiber(c, secret)), nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			claims := revokdtest.WithClaims(revokdtest.Claims{"iss": "https://login.example", "aud": "shop"})
+			node := revokdtest.New(t, claims)
+			service, err := newService(node.Client, node.Secret)
+			if err != nil {
+				t.Fatal(err)
+			}
+			phone, laptop := node.Token("alice"), node.Token("alice")
+			want(t, service, http.StatusOK, "GET", "/me", phone)
+			want(t, service, http.StatusUnauthorized, "GET", "/me", revokdtest.New(t, claims).Token("alice")) // another key
+			want(t, service, http.StatusOK, "POST", "/logout", phone)
+			want(t, service, http.StatusUnauthorized, "GET", "/me", phone)
+			want(t, service, http.StatusUnauthorized, "POST", "/logout", phone)
+			want(t, service, http.StatusOK, "GET", "/me", laptop)
+
+			node.Cut()
+			want(t, service, http.StatusServiceUnavailable, "POST", "/logout", laptop)
+			node.Outage()
+			want(t, service, http.StatusServiceUnavailable, "GET", "/me", laptop)
+			node.Restore()
+			want(t, service, http.StatusOK, "GET", "/me", laptop)
+		})
+	}
+}
+
+// gin-jwt's own tokens have identity and orig_iat, and no sub, sid, jti or iat.
+func TestGinJWTRefresh(t *testing.T) {
+	t.Parallel()
+	node := revokdtest.New(t)
+	service, err := GinJWT(node.Client, node.Secret)
+	if err != nil {
+		t.Fatal(err)
+	}
+	token := node.Token(nil, revokdtest.Claims{
+		"identity": "alice", "orig_iat": time.Now().Unix(), "sid": nil, "jti": nil, "iat": nil,
+	})
+	want(t, service, http.StatusOK, "GET", "/me", token)
+	want(t, service, http.StatusOK, "POST", "/refresh", token)
+	want(t, service, http.StatusOK, "POST", "/logout", token)
+	want(t, service, http.StatusUnauthorized, "POST", "/refresh", token)
+}

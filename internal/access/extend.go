@@ -1,0 +1,49 @@
+package access
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// Extend returns the text of a credentials file in which a bearer token expires at until, or nil if the file does not
+// have the token. It changes only that value, so comments and layout survive. Errors match [ErrFile].
+func Extend(text []byte, token string, until, now time.Time) ([]byte, error) {
+	if _, err := Parse(text, now); err != nil {
+		return nil, err
+	}
+	var in struct {
+		Tokens []struct {
+			SHA256  string    `yaml:"sha256"`
+			Expires yaml.Node `yaml:"expires"`
+		} `yaml:"tokens"`
+	}
+	_ = yaml.Unmarshal(text, &in) // Parse has read it
+	hash := sha256.Sum256([]byte(token))
+	for _, e := range in.Tokens {
+		if !strings.EqualFold(e.SHA256, hex.EncodeToString(hash[:])) {
+			continue
+		}
+		old, lines := e.Expires, slices.Collect(strings.Lines(string(text)))
+		if i := old.Line - 1; old.Kind == yaml.ScalarNode && old.Anchor == "" && i < len(lines) {
+			line := []rune(lines[i])
+			at := min(old.Column-1, len(line))
+			lines[i] = string(line[:at]) + strings.Replace(string(line[at:]), old.Value, until.Format(time.RFC3339), 1)
+		}
+		extended := []byte(strings.Join(lines, ""))
+		known, err := Parse(extended, now)
+		if err != nil {
+			return nil, err
+		}
+		if c, ok := known.Token(token, now); !ok || !c.Expires.Equal(until) {
+			return nil, fmt.Errorf("%w: line %d: expires is not a plain value: change it by hand", ErrFile, old.Line)
+		}
+		return extended, nil
+	}
+	return nil, nil
+}

@@ -1,0 +1,183 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/revokd/revokd/internal/pki"
+)
+
+// With a cluster secret all machines run the same command, so each node finds out its own addresses.
+
+const (
+	gossipPort    = "7956"
+	locateTimeout = 3 * time.Second
+)
+
+// secretDefaults fills in the addresses that may be left out with a cluster secret, and lets --join name the first
+// voters.
+func (c *AgentConfig) secretDefaults() {
+	if !c.hasSecret() {
+		return
+	}
+	if c.APIAddr == "" {
+		c.APIAddr = strings.TrimPrefix(DefaultAPIAddr, "127.0.0.1")
+	}
+	seeds := slices.Clone(c.Cluster.Gossip.Seeds)
+	for i, seed := range seeds {
+		if _, _, err := net.SplitHostPort(seed); err != nil && !strings.HasPrefix(seed, "dnssrv+") {
+			seeds[i] = net.JoinHostPort(strings.Trim(seed, "[]"), gossipPort)
+		}
+	}
+	c.Cluster.Gossip.Seeds, c.Cluster.SeedsVote = seeds, true
+}
+
+// locate completes the addresses at which other nodes reach this one. Gossip listens where the API does. If that is all
+// interfaces, the node advertises the address from [ownAddr].
+func (a *agent) locate(ctx context.Context, resolve lookup) error {
+	c, g := &a.cfg.Cluster, &a.cfg.Cluster.Gossip
+	api, err := netip.ParseAddrPort(a.apiAddr)
+	if !a.cfg.hasSecret() || !c.enabled() || err != nil {
+		return err
+	}
+	if g.Bind == "" {
+		g.Bind = net.JoinHostPort(api.Addr().String(), gossipPort)
+		if api.Addr().IsUnspecified() {
+			g.Bind = "0.0.0.0:" + gossipPort
+		}
+	}
+	seeds, complete := resolveSeeds(ctx, g.Seeds, resolve)
+	if api.Addr().IsLoopback() && c.APIAddr == "" && slices.ContainsFunc(seeds, isRemote) {
+		return errors.New("--api-addr: conflict: the nodes of --join cannot reach a loopback address. " +
+			"Leave the flag out: with a cluster secret the API has TLS, and listens on all interfaces")
+	}
+	own, err := netip.ParseAddrPort(withoutIPv4Brackets(g.Bind))
+	if err != nil {
+		return nil // package cluster reports it
+	}
+	switch {
+	case g.Advertise != "":
+		own, _ = netip.ParseAddrPort(g.Advertise) // package cluster reports a malformed one
+	case own.Addr().IsUnspecified():
+		ip := api.Addr()
+		if ip.IsUnspecified() {
+			ip = ownAddr(seeds, complete, interfaceAddrs(), routeSource)
+		}
+		own = netip.AddrPortFrom(ip, own.Port())
+		if own.IsValid() && own.Port() != 0 {
+			g.Advertise = own.String()
+		}
+	}
+	if c.APIAddr == "" && api.Addr().IsUnspecified() && own.IsValid() {
+		c.APIAddr = net.JoinHostPort(own.Addr().String(), strconv.Itoa(int(api.Port())))
+	}
+	return nil
+}
+
+// withoutIPv4Brackets turns [10.0.0.1]:7956 into 10.0.0.1:7956. A manifest with [$(POD_IP)]:7956 is meant for IPv6, but
+// must also work with IPv4.
+func withoutIPv4Brackets(addr string) string {
+	at, err := netip.ParseAddrPort(strings.NewReplacer("[", "", "]", "").Replace(addr))
+	if err == nil && at.Addr().Is4() {
+		return at.String()
+	}
+	return addr
+}
+
+func isRemote(ip netip.Addr) bool { return !ip.IsLoopback() }
+
+// ownAddr returns this machine's address among the seeds, or else the one from which it reaches them. Loopback counts
+// only if the whole cluster is on it, because many systems resolve their own host name to 127.0.1.1. The result is
+// invalid if the machine has no address.
+func ownAddr(seeds []netip.Addr, complete bool, own []netip.Addr, route func(netip.Addr) netip.Addr) netip.Addr {
+	remote := slices.DeleteFunc(slices.Clone(seeds), netip.Addr.IsLoopback)
+	if complete && len(seeds) > 0 && len(remote) == 0 {
+		return netip.AddrFrom4([4]byte{127, 0, 0, 1})
+	}
+	if i := slices.IndexFunc(remote, func(ip netip.Addr) bool { return slices.Contains(own, ip) }); i >= 0 {
+		return remote[i]
+	}
+	for _, seed := range remote {
+		if ip := route(seed); ip.IsValid() {
+			return ip
+		}
+	}
+	if i := slices.IndexFunc(own, netip.Addr.IsGlobalUnicast); i >= 0 { // includes private addresses
+		return own[i]
+	}
+	return netip.Addr{}
+}
+
+// routeSource returns the address from which this machine reaches another. Connecting a UDP socket sends nothing.
+func routeSource(to netip.Addr) netip.Addr {
+	c, err := net.Dial("udp", net.JoinHostPort(to.String(), gossipPort))
+	if err != nil {
+		return netip.Addr{}
+	}
+	defer c.Close()
+	return c.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
+}
+
+// seedHost returns the host of a --join entry, or "" if only an SRV record knows it.
+func seedHost(seed string) string {
+	host, _, _ := net.SplitHostPort(strings.TrimPrefix(seed, "dns+"))
+	return host
+}
+
+// resolveSeeds returns the IP addresses of the --join entries, and whether each entry has one.
+func resolveSeeds(ctx context.Context, seeds []string, resolve lookup) (ips []netip.Addr, complete bool) {
+	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
+	defer cancel()
+	found := make([][]netip.Addr, len(seeds))
+	var wg sync.WaitGroup
+	for i, seed := range seeds {
+		if host := seedHost(seed); host != "" {
+			// A name may appear only when its machine is up. Gossip keeps trying it.
+			wg.Go(func() { found[i], _, _ = addresses(ctx, net.JoinHostPort(host, gossipPort), resolve) })
+		}
+	}
+	wg.Wait()
+	for _, ip := range slices.Concat(found...) {
+		ips = append(ips, ip.Unmap())
+	}
+	return ips, !slices.ContainsFunc(found, func(ips []netip.Addr) bool { return len(ips) == 0 })
+}
+
+// interfaceAddrs returns the IP addresses of this machine, or none if the system does not tell them.
+func interfaceAddrs() (ips []netip.Addr) {
+	addrs, _ := net.InterfaceAddrs()
+	for _, a := range addrs {
+		if p, err := netip.ParsePrefix(a.String()); err == nil {
+			ips = append(ips, p.Addr())
+		}
+	}
+	return ips
+}
+
+// maxInterfaceHosts keeps the certificate small on a machine with thousands of virtual addresses.
+const maxInterfaceHosts = 32
+
+// certificateHosts returns the names and addresses for a self-issued certificate: all by which a client may know this
+// node. Every owner of the secret could issue any of them, so a needless one gives nothing away.
+func (c *AgentConfig) certificateHosts() []string {
+	machine, _ := os.Hostname()
+	hosts := append([]string{c.NodeName, machine}, c.TLSHosts...)
+	g := c.Cluster.Gossip
+	for _, addr := range append([]string{c.APIAddr, c.Cluster.APIAddr, g.Advertise}, g.Seeds...) {
+		hosts = append(hosts, strings.TrimSuffix(seedHost(addr), "."))
+	}
+	own := slices.DeleteFunc(interfaceAddrs(), func(ip netip.Addr) bool { return !ip.IsGlobalUnicast() })
+	for _, ip := range own[:min(len(own), maxInterfaceHosts)] {
+		hosts = append(hosts, ip.String())
+	}
+	slices.Sort(hosts)
+	return slices.DeleteFunc(slices.Compact(hosts), func(host string) bool { return !pki.ValidHost(host) })
+}

@@ -1,0 +1,172 @@
+package edge_test
+
+import (
+	"fmt"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/internal/app/edge"
+	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/front/oauth"
+	"github.com/revokd/revokd/internal/front/provider"
+	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/token"
+)
+
+// summariesOf stops the server, and returns the lines about requests that changed nothing.
+func summariesOf(f *apitest.Fixture) (lines []string) {
+	f.Helper()
+	if err := f.Stop(); err != nil {
+		f.Fatal(err)
+	}
+	for _, l := range f.AuditOf("unchanged") {
+		line := fmt.Sprintln(l["method"], l["who"], l["from"], l["outcome"], l["count"])
+		lines = append(lines, strings.TrimSpace(strings.ReplaceAll(line, "<nil>", "-")))
+	}
+	return lines
+}
+
+// On every route without a credential, a request that changes nothing has no line of its own. It is in a sum.
+func TestRepeatsAreSummedUp(t *testing.T) {
+	t.Parallel()
+	const address, proxy = "https://shop.example/global-token-revocation", "203.0.113.9"
+	secret := filepath.Join(t.TempDir(), "secret.txt")
+	if err := os.WriteFile(secret, []byte(apitest.AppSecret), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	f := apitest.Start(t, func(c *apitest.Setup) {
+		c.Tokens.Issuers = []token.Issuer{{Name: apitest.AppIssuer, SecretFiles: []string{secret}, LogoutAddress: address}}
+	})
+	old := apitest.Noon.Add(-365 * 24 * time.Hour)
+	event := func(kind string) string {
+		return apitest.Sign(t, fmt.Sprintf(`{"header":{"typ":"secevent+jwt"},"exp":null,"iat":%d,`+
+			`"sub_id":{"format":"opaque","id":"canary-1"},"events":{"https://schemas.openid.net/secevent/%s":{}}}`,
+			apitest.Noon.Unix(), kind))
+	}
+	okta := "Bearer " + apitest.Sign(t, fmt.Sprintf(
+		`{"header":{"typ":"global-token-revocation+jwt"},"sub":"client","aud":%q,"iat":%d}`, address, apitest.Noon.Unix()))
+	session := f.Mint(devissuer.Params{Sub: "canary-ann", Sid: "canary-old", IssuedAt: old})
+	requests := []struct {
+		path, body, authorization string
+		status                    int
+	}{
+		{oauth.RevokePath, "token=" + f.Mint(devissuer.Params{Sub: "canary-ann", IssuedAt: old}), "", 200},
+		{oauth.RevokePath, "token=" + f.Mint(devissuer.Params{Sub: "canary-ann"}), "", 200},
+		{oauth.RevokePath, "token_type_hint=refresh_token&token=" + session, "", 200},
+		{provider.BackchannelPath, "logout_token=" + f.LogoutToken(devissuer.Params{Sid: "canary-2"}), "", 200},
+		{provider.BackchannelPath, "logout_token=" + f.LogoutToken(devissuer.Params{Sid: "x", IssuedAt: old}), "", 400},
+		{provider.SignalsPath, event("risc/event-type/account-disabled"), "", 202},
+		{provider.SignalsPath, event("risc/event-type/account-enabled"), "", 202},
+		{provider.UniversalPath, `{"sub_id":{"format":"opaque","id":"canary-3"}}`, okta, 204},
+	}
+	for range 3 {
+		for i, r := range requests {
+			header := []string{"Content-Type", apitest.FormType}
+			if r.authorization != "" {
+				header = append(header, "Authorization", r.authorization)
+			}
+			if w := f.ServeFrom("POST", proxy+":443", "shop.example", r.path, r.body, header...); w.Code != r.status {
+				t.Fatalf("request %d: %d %s", i, w.Code, w.Body)
+			}
+		}
+		f.Advance(2 * time.Second) // a deadline that counts from now moves
+	}
+	if lines := f.AuditOf("write", "access"); len(lines) != 5 {
+		t.Errorf("%d lines, want one for each of the 5 changes: %v", len(lines), lines)
+	}
+	dev, app := " issuer:"+devissuer.Name+" "+proxy, " issuer:"+apitest.AppIssuer+" "+proxy
+	want := []string{
+		provider.UniversalPath + app + " covered 2",
+		provider.BackchannelPath + dev + " covered 2",
+		provider.BackchannelPath + dev + " expired 3",
+		oauth.RevokePath + " - " + proxy + " already_expired 3",
+		oauth.RevokePath + " - " + proxy + " covered 4",
+		provider.SignalsPath + app + " covered 2",
+		provider.SignalsPath + app + " ignored 3",
+	}
+	if got := summariesOf(f); !slices.Equal(got, want) {
+		t.Errorf("the sums are\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+	}
+}
+
+// All requests come through one proxy, and the clock stands still. Repeats leave the rates and the quota to others.
+func TestRepeatsUseNoRate(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t, func(c *apitest.Setup) {
+		c.API.Rates, c.Node.IssuerRecords = edge.Rates{Writer: 50, Bulk: 50, Issuer: 50}, 4
+	})
+	send := func(path, field, raw string) {
+		t.Helper()
+		if res, text := f.SendForm(path, url.Values{field: {raw}}); res.StatusCode != 200 {
+			t.Fatalf("%s: %s %s", path, res.Status, text)
+		}
+	}
+	expired := f.Mint(devissuer.Params{Sub: "canary-ann", IssuedAt: apitest.Noon.Add(-3 * time.Hour)})
+	live := f.Mint(devissuer.Params{Sub: "canary-ann", Sid: "canary-0"})
+	logout := f.LogoutToken(devissuer.Params{Sid: "canary-1"})
+	for range 350 { // together more than may come at once
+		send(oauth.RevokePath, "token", expired)
+		send(oauth.RevokePath, "token", live)
+		send(provider.BackchannelPath, "logout_token", logout)
+	}
+	bob, eve := f.Mint(devissuer.Params{Sub: "canary-bob"}), f.Mint(devissuer.Params{Sub: "canary-eve", Sid: "canary-2"})
+	send(oauth.RevokePath, "token", bob)
+	send(provider.BackchannelPath, "logout_token", f.LogoutToken(devissuer.Params{Sid: "canary-2"}))
+	for _, raw := range []string{bob, eve} {
+		if got := f.Post("Check", `{"token":"`+raw+`"}`).Field("verdict"); got != "VERDICT_REVOKED" {
+			t.Errorf("after the repeats a logout leaves %s", got)
+		}
+	}
+}
+
+// Malformed requests do not take the lines of refused credentials, and each refusal is in a line or in a count.
+func TestRefusedCredentialsKeepTheirLine(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t, func(c *apitest.Setup) {
+		c.API.Dev, c.API.Credentials, c.API.Now = nil, apitest.Tokens(t), func() time.Time { return apitest.Noon }
+	})
+	const malformed = 150
+	flood := func() {
+		for range malformed {
+			f.SendForm(provider.BackchannelPath, nil)
+		}
+	}
+	flood()
+	f.ServeFrom("POST", apitest.LocalAddr, "localhost", oauth.RevokePath, "client_secret=wrong", "Content-Type", apitest.FormType)
+	f.ServeFrom("POST", apitest.LocalAddr, "localhost", "/console/sign-in", "token=wrong", "Content-Type", apitest.FormType)
+	flood()
+	summariesOf(f)
+	var all float64
+	var methods []any
+	for _, l := range f.AuditOf("access") {
+		count, _ := l["count"].(float64)
+		all += max(count, 1)
+		if l["error"] == "unauthenticated" {
+			methods = append(methods, l["method"])
+		}
+	}
+	if all != 2*malformed+2 || !slices.Equal(methods, []any{oauth.RevokePath, "sign-in"}) {
+		t.Errorf("%v refusals, and lines for the credentials at %v", all, methods)
+	}
+}
+
+// A node that cannot write does not give each repeat a line either.
+func TestRepeatsAtANodeThatIsNotReady(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t, func(c *apitest.Setup) { c.NoRun = true })
+	form := url.Values{"token": {f.Mint(devissuer.Params{Sub: "canary-ann"})}}
+	began := time.Now()
+	for range 300 {
+		if res, _ := f.SendForm(oauth.RevokePath, form); res.StatusCode != 503 {
+			t.Fatal(res.Status)
+		}
+	}
+	if got, most := len(f.AuditOf("write")), 100+int(10*time.Since(began).Seconds()); got == 0 || got > most {
+		t.Errorf("%d lines, want 1 to %d", got, most)
+	}
+}

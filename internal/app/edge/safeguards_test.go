@@ -1,0 +1,158 @@
+package edge_test
+
+import (
+	"encoding/base64"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/testkit/apitest"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
+)
+
+// voidNotes returns the kinds and messages of the void notes in the answer to a write.
+func voidNotes(r apitest.Reply) (text string) {
+	res, _ := r.Message.(*revokdv1.RevokeResponse)
+	for _, n := range res.GetNotes() {
+		if (revocation.Note{Kind: n.GetKind()}).Void() {
+			text += n.GetKind() + ": " + n.GetMessage()
+		}
+	}
+	return text
+}
+
+func TestVoidWrites(t *testing.T) {
+	t.Parallel()
+	who := func(ids string) string { return `{"who":{"issuer":"` + apitest.AppIssuer + `",` + ids + `}}` }
+	key := func(iss, kid string) string {
+		return fmt.Sprintf(`{"match":{"claims":{"iss":%q,"header.kid":%q}}}`, iss, kid)
+	}
+	for _, c := range []struct {
+		userClaim, token, method, body string
+		void                           string // a part of the note; empty: there is none
+		revoked                        bool
+	}{
+		{method: "Revoke", body: who(`"user":"7"`)}, // no token yet
+		{token: `{"sub":"8"}`, method: "Revoke", body: who(`"user":"7"`)},
+		{
+			token: `{"ID":"7"}`, method: "Revoke", body: who(`"user":"7"`),
+			void: "void_claim: no token that this node has seen names a user",
+		},
+		{token: `{"ID":"7"}`, method: "Block", body: who(`"user":"7"`), void: "set user_claim"},
+		{token: `{"ID":"7"}`, method: "Unblock", body: who(`"user":"7"`)},
+		{token: `{"ID":"7"}`, userClaim: "ID", method: "Revoke", body: who(`"user":"7"`), revoked: true},
+		{token: `{"sub":"7"}`, userClaim: "ID", method: "Revoke", body: who(`"user":"7"`), void: "names a user, in ID"},
+		{token: `{"sub":{"no":7}}`, method: "Revoke", body: who(`"user":"8"`), void: "/sub/NAME"},
+		{token: `{"sub":{"id":7}}`, method: "Revoke", body: who(`"user":"7"`), revoked: true},
+		{token: `{"sub":""}`, method: "Revoke", body: who(`"user":"7"`), void: "names a user"},
+		{
+			token: `{"account":7,"email":"a@b.example"}`, method: "Revoke", body: who(`"user":"7"`),
+			void: "only by email",
+		},
+		{
+			token: `{"account":7,"email":"a@b.example"}`, method: "Revoke", body: who(`"user":"a@b.example"`),
+			revoked: true,
+		},
+		{token: `{"sub":"7"}`, method: "Revoke", body: who(`"session":"7"`), void: "names a session"},
+		{token: `{"sub":"7"}`, method: "Revoke", body: who(`"user":"7","tenant":"a"`), void: "names a tenant"},
+
+		{token: `{"sub":12345678}`, method: "Revoke", body: who(`"user":"1.2345678e+07"`), revoked: true},
+		{token: `{"sub":"12345678"}`, method: "Block", body: who(`"user":"%!s(float64=1.2345678e+07)"`), revoked: true},
+		{token: `{"sub":"1.2345678e+07"}`, method: "Revoke", body: who(`"user":"1.2345678e+07"`), revoked: true},
+		{token: `{"sub":"1e+21"}`, method: "Revoke", body: who(`"user":"1e+21"`), revoked: true},
+		{token: `{"sub":12345700}`, method: "Revoke", body: who(`"user":"1.23457e+07"`), void: "void_number"},
+		{method: "Revoke", body: who(`"user":"1e+21"`), void: "void_number"},
+
+		{method: "Revoke", body: key(devissuer.Name, "k9"), void: "void_key"},
+		{method: "Revoke", body: key(apitest.AppIssuer, "k9")}, // a secret signs under any key id
+		{method: "Revoke", body: `{"who":{"issuer":"https://*.example","user":"7"}}`, void: "void_issuer"},
+	} {
+		t.Run(c.token+c.method+c.body, func(t *testing.T) {
+			t.Parallel()
+			app := token.Issuer{Name: apitest.AppIssuer, UserClaim: c.userClaim}
+			f := apitest.WithIssuers(t, app, token.Issuer{Name: "https://*.example"})
+			check := func() string {
+				return f.Post("Check", `{"token":"`+apitest.Sign(t, c.token)+`"}`).Field("verdict")
+			}
+			if c.token != "" && check() != "VERDICT_ACTIVE" {
+				t.Fatal("the token does not pass to begin with")
+			}
+			r := f.Post(c.method, c.body)
+			if got := voidNotes(r); r.Code != "ok" || (got == "") != (c.void == "") || !strings.Contains(got, c.void) {
+				t.Errorf("%s %s, %q, want %q", r.Code, r.Text, got, c.void)
+			}
+			if c.token != "" && (check() == "VERDICT_REVOKED") != c.revoked {
+				t.Errorf("%s, want revoked: %v", check(), c.revoked)
+			}
+		})
+	}
+}
+
+// A limited credential cannot have the logouts of others refused, or called void. Its own are judged by its report.
+func TestReportsOfLimitedCredentials(t *testing.T) {
+	t.Parallel()
+	const entry = "{name: %s, sha256: $%s, role: %s, expires: 2026-12-01T00:00:00Z%s}"
+	for _, c := range []struct {
+		limits, reporter, writer string
+		binding                  bool
+	}{
+		{"", "subscriber+writer", "writer", true},
+		{"", "admin", "writer", true},
+		{"", "subscriber", "writer", false},
+		{", grants: [{iss: '" + devissuer.Name + "'}]", "subscriber+writer", "writer", false},
+		{", actions: [logout]", "subscriber+writer", "writer", false},
+		{", actions: [logout]", "subscriber+writer", "subscriber+writer", true},
+	} {
+		f := apitest.Start(t, func(s *apitest.Setup) {
+			var list []string
+			for _, role := range []string{"subscriber", "writer", "admin", "subscriber+writer"} {
+				limits := map[string]string{"subscriber+writer": c.limits}[role]
+				list = append(list, fmt.Sprintf(entry,
+					strings.ReplaceAll(role, "+", "-"), strings.ToUpper(role), role, limits))
+			}
+			s.API.Dev, s.API.Now = nil, func() time.Time { return apitest.Noon }
+			s.API.Credentials = apitest.ParseCredentials(t, "tokens: ["+strings.Join(list, ",")+"]")
+		})
+		logout := func(tokens string) apitest.Reply {
+			f.UseToken(apitest.TokenOf(c.reporter))
+			seen := base64.StdEncoding.EncodeToString(fmt.Appendf(nil, `{%q:%s}`, devissuer.Name, tokens))
+			res, text := f.Send("POST", "/revokd.v1.ReplicationService/Report",
+				"application/json", `{"seen":"`+seen+`"}`)
+			if res.StatusCode != 200 {
+				t.Fatal(text)
+			}
+			f.UseToken(apitest.TokenOf(c.writer))
+			return f.Post("Revoke", `{"who":{"user":"7"}}`)
+		}
+		r := logout(`{"Complete":true}`)
+		kinds := []string{r.Field("notes.0.kind"), r.Field("notes.1.kind")}
+		if (voidNotes(r) != "") != c.binding || !slices.Contains(kinds, "claim_not_seen") {
+			t.Errorf("%+v, no user: %s %s %v", c, r.Code, r.Text, r.Message)
+		}
+		r = logout(`{"Names":["sub"],"Undated":3600000000000}`)
+		if (r.Code != "ok") != c.binding ||
+			!c.binding && (r.Field("notes.0.kind") != "needs_iat" || r.Field("usableAfter") == "") {
+			t.Errorf("%+v, no iat: %s %s %v", c, r.Code, r.Text, r.Message)
+		}
+	}
+}
+
+func TestConsoleWarnsOfVoidWrites(t *testing.T) {
+	t.Parallel()
+	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer})
+	f.Post("Check", `{"token":"`+apitest.Sign(t, `{"ID":"42"}`)+`"}`)
+	p := f.Person()
+	page := p.LookUpUser("issuer", apitest.AppIssuer)
+	p.Reads(page, "Active", "names a user", "user_claim")
+	p.Reads(p.Press(page, "Log out all devices"), "Log out all devices?", "This would refuse no token", "names a user")
+	p.Reads(p.Perform(page, "Log out all devices"), "Stored, but it matches no token", "names a user")
+
+	_, page = p.Visit("/", "kind", "key", "text", "k9", "issuer", devissuer.Name)
+	p.Reads(page, "Active", "The key set has no key with this id")
+	p.Reads(p.Perform(page, "Revoke the key"), "Stored, but it matches no token", "The key set has no key with this id")
+}

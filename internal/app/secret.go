@@ -1,0 +1,82 @@
+package app
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/revokd/revokd/cluster"
+	"github.com/revokd/revokd/internal/clustersecret"
+	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/revocation"
+)
+
+func (c *AgentConfig) hasSecret() bool { return c.ClusterSecretFile != "" }
+
+// hasTLS reports whether the node's ports speak TLS.
+func (c *AgentConfig) hasTLS() bool { return c.hasSecret() || c.TLS.enabled() }
+
+func (c *AgentConfig) validateSecret() error {
+	switch {
+	case c.hasSecret() && c.Dev:
+		return errors.New("--cluster-secret-file: conflict: nodes with --dev make their own keys, and have no TLS")
+	case len(c.TLSHosts) > 0 && !c.hasSecret():
+		return errors.New("--tls-host: conflict: only with --cluster-secret-file; see revokd ca issue node --host")
+	case c.ClientTLS != nil && !c.hasSecret():
+		return errors.New("--cluster-secret-file: missing: a client in the same process needs it")
+	}
+	for _, host := range c.TLSHosts {
+		if !pki.ValidHost(host) {
+			return fmt.Errorf("--tls-host %s: malformed: want a host name or an IP address, without a port", host)
+		}
+	}
+	return nil
+}
+
+// secretKey returns the fingerprint key in the cluster secret. It must be the one that the node has used so far.
+func (a *agent) secretKey() (revocation.Key, error) {
+	key := revocation.Key(a.callers.secret.Key())
+	flag, path := "--key-file", a.cfg.KeyFile
+	if path == "" {
+		flag, path = "--data-dir", filepath.Join(a.dir, ownKeyFile)
+	}
+	former, err := ReadKey(path)
+	switch {
+	case a.cfg.KeyFile == "" && (errors.Is(err, os.ErrNotExist) || !hasJournal(a.dir)):
+		return key, nil
+	case err != nil:
+		return key, fmt.Errorf("%s: %w", flag, err)
+	case former != key:
+		return key, fmt.Errorf("--cluster-secret-file: conflict: the node's revocations are stored under another "+
+			"fingerprint key. Make a secret that keeps it, and give that to all nodes: %s secret new --key-file %s",
+			a.cfg.Command, shellWord(path))
+	}
+	return key, nil
+}
+
+// gossipKeys returns the gossip keys of a node with a cluster secret. While a cluster moves from certificates to the
+// secret, its former keys stay in use as long as its certificates do, and are then only accepted.
+func (a *agent) gossipKeys(secret *clustersecret.File) [][]byte {
+	if a.cfg.TLS.Cert != "" {
+		return slices.Concat(a.formerGossipKeys, secret.GossipKeys())
+	}
+	return slices.Concat(secret.GossipKeys(), a.formerGossipKeys)
+}
+
+// useSecretForGossip replaces the gossip keys in g, which are those of --gossip-key-file, with [agent.gossipKeys].
+func (a *agent) useSecretForGossip(g *cluster.Config) error {
+	a.formerGossipKeys = g.Keys
+	if a.cfg.Cluster.GossipKeyFile != "" || a.cfg.TLS.Cert != "" {
+		// If the former keys were ever rotated, the current ones are in the node's directory.
+		rotated, err := readGossipKeys(g.KeyFile)
+		if err == nil {
+			a.formerGossipKeys = rotated
+		} else if !errors.Is(err, os.ErrNotExist) {
+			return fmt.Errorf("%s: %w", g.KeyFile, err)
+		}
+	}
+	g.Keys, g.FixedKeys = a.gossipKeys(a.callers.secret), true
+	return nil
+}

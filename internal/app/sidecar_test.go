@@ -1,0 +1,97 @@
+package app
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/golang-jwt/jwt/v5"
+)
+
+// runSidecar runs a sidecar of a node until the test ends, and returns its URL and its answer of /readyz.
+func runSidecar(t *testing.T, node string, d DomainConfig) (url, readiness string) {
+	t.Helper()
+	var cfg SidecarConfig
+	out := new(output)
+	cfg.APIAddr, cfg.Domain, cfg.Stdout, cfg.Gateway.UserHeader = "127.0.0.1:0", d, out, "X-User"
+	cfg.Client.Addrs = []string{strings.TrimPrefix(node, "http://")}
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan error, 1)
+	go func() { done <- Sidecar(ctx, cfg) }()
+	t.Cleanup(func() {
+		http.DefaultClient.CloseIdleConnections()
+		cancel()
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+	})
+	eventually(t, "the sidecar is ready", func() bool {
+		m := printedURL.FindStringSubmatch(out.String())
+		if m == nil {
+			return false
+		}
+		res, err := http.Get(m[1] + "/readyz")
+		if err != nil {
+			return false
+		}
+		defer res.Body.Close()
+		body, _ := io.ReadAll(res.Body)
+		url, readiness = m[1], string(body)
+		return res.StatusCode == http.StatusOK
+	})
+	return url, readiness
+}
+
+func TestSidecarTakesSettingsFromNodes(t *testing.T) {
+	t.Parallel()
+	secret := []string{filepath.Join(t.TempDir(), "secret")}
+	if err := os.WriteFile(secret[0], []byte(oneSecret), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const long = 200 * 24 * time.Hour // more than the sidecar's default
+	node := run(t, AgentConfig{
+		NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(),
+		Domain: DomainConfig{SecretFiles: secret, UserClaim: "account", TokenLifetime: long},
+	})
+	issued := time.Now().Add(-long / 2)
+	raw, err := jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{
+		"sub": "login", "account": "7", "nick": "ann", "iat": issued.Unix(), "exp": issued.Add(long).Unix(),
+	}).SignedString([]byte(oneSecret))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		flags       DomainConfig
+		user, warns string
+	}{
+		{DomainConfig{}, "7", ""},
+		{DomainConfig{UserClaim: "account", TokenLifetime: long}, "7", ""},
+		{DomainConfig{UserClaim: "nick", TokenLifetime: time.Hour}, "ann", "--user-claim, --token-lifetime"},
+	} {
+		t.Run(fmt.Sprint(c.flags.UserClaim, c.flags.TokenLifetime), func(t *testing.T) {
+			c.flags.SecretFiles = secret
+			url, readiness := runSidecar(t, node.url, c.flags)
+			if strings.Contains(readiness, "warnings") != (c.warns != "") || !strings.Contains(readiness, c.warns) {
+				t.Errorf("readiness: %s", readiness)
+			}
+			for range 2 { // the second answer comes from the cache
+				req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, url+"/gateway/check", nil)
+				req.Header.Set("Authorization", "Bearer "+raw)
+				res, err := http.DefaultClient.Do(req)
+				if err != nil {
+					t.Fatal(err)
+				}
+				res.Body.Close()
+				if user := res.Header.Get("X-User"); res.StatusCode != http.StatusOK || user != c.user {
+					t.Errorf("%s, user %q", res.Status, user)
+				}
+			}
+		})
+	}
+}

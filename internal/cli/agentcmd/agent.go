@@ -1,0 +1,267 @@
+package agentcmd
+
+import (
+	"fmt"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/revokd/revokd/internal/app"
+	"github.com/revokd/revokd/internal/app/edge"
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/process"
+	"github.com/revokd/revokd/node"
+)
+
+// agentSettings holds the agent's configuration and the flags that are bound to it.
+type agentSettings struct {
+	cfg      app.AgentConfig
+	trace    process.TraceConfig
+	settings *cmdutil.Settings
+	levels   cmdutil.LogLevels  // --log-level
+	format   cmdutil.ChoiceFlag // --log-format
+	logs     *cmdutil.Loggers   // set by the config method
+}
+
+func agentCommand(c *cmdutil.Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "agent",
+		Short: "Run a node",
+		Long: `Run a node until SIGINT or SIGTERM. The node then stops being ready, finishes the requests that it
+has accepted, writes everything to disk and leaves the cluster. A second signal ends it at once.
+
+SIGHUP makes the node reload --issuers, --jwt-secret-file, --cluster-secret-file, --credentials, the
+TLS files, and the log level and rates in the file of --config. If one of them is wrong, none changes.
+
+One flag says who signs the tokens: --jwt-secret-file, --issuer or --jwks-url. For several issuers,
+--issuers names a file. With --dev nothing needs to be configured: the node has its own issuer, and
+"revokd dev token" makes tokens. A node for API keys alone takes --no-issuer.
+
+Each flag can also be set in the environment (for example REVOKD_API_ADDR for --api-addr) and in the
+file that --config names. Flags win over the environment, and the environment over the file. "revokd
+config" checks and prints the result.`,
+		Example: `  revokd agent --jwt-secret-file secret.txt
+  revokd agent --issuer https://id.example --data-dir /var/lib/revokd
+  revokd agent --dev
+  revokd agent --cluster-secret-file cluster.secret --join a,b,c --jwt-secret-file secret.txt
+  revokd agent --issuers issuers.json --key-file fingerprint.key --node-name n1 --api-addr 10.0.0.1:7950 \
+    --tls-cert n1.crt --tls-key n1.key --tls-ca ca.crt`,
+		Args: cmdutil.NoArguments,
+	}
+	a := agentFlags(c, cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		// Keep running if the process that reads the log exits.
+		signal.Ignore(syscall.SIGPIPE)
+		log := cmdutil.NewLogWriter(c.Stderr)
+		c.Stderr = log
+		cfg, err := a.config(cmd, c)
+		if err != nil {
+			return err
+		}
+		say := func(lines int64) { cfg.Logger.Warn("log lines were lost, because nobody read them", "lines", lines) }
+		log.OnLost.Store(&say)
+		for _, name := range a.settings.Unknown {
+			cfg.Logger.Warn("unknown environment variable", "name", name)
+		}
+		if cfg.Supervisor, err = app.SupervisorFromEnv(c.Getenv, os.Getpid()); err != nil {
+			return err
+		}
+		reload := make(chan os.Signal, 1)
+		signal.Notify(reload, syscall.SIGHUP)
+		defer signal.Stop(reload)
+		cfg.Reload = reload
+		cfg.Reread = func() (edge.Rates, func(), error) { return a.reread(c) }
+		process.RelaxTimers()
+		return app.Agent(cmd.Context(), cfg)
+	}
+	return cmd
+}
+
+// agentFlags declares the agent's flags on cmd. Each flag is bound directly to a field of [app.AgentConfig], so a new
+// flag needs only a line here. Its environment variable and its key in the --config file follow from its name.
+func agentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
+	a := &agentSettings{
+		cfg:    app.AgentConfig{Version: c.Version, Stdout: c.Stdout, Command: cmdutil.ProgramName()},
+		levels: cmdutil.LogLevels{Text: "info", Base: hclog.Info},
+		format: cmdutil.ChoiceFlag{Value: "text", Allowed: []string{"text", "json"}},
+	}
+	a.cfg.Trace, a.cfg.Profiles = &a.trace, process.Profiles()
+	a.cfg.FitMemory, a.cfg.Edge.Process = process.FitMemory, process.Metrics()
+	flags := cmd.Flags()
+	flags.SortFlags = false
+	var path string
+	cmdutil.FileVar(flags, &path, "config", "", "YAML file with values for these flags, by their names; flags and the environment win over it")
+	flags.BoolVar(&a.cfg.Dev, "dev", false, "run a development node that needs no configuration and makes tokens")
+	flags.StringVar(&a.cfg.APIAddr, "api-addr", app.DefaultAPIAddr, "address of the API; other addresses than loopback need TLS. Port 0 takes a free port, and so does --dev if the port is taken")
+	cmdutil.FileVar(flags, &a.cfg.DataDir, "data-dir", "", "directory for data; the node uses a subdirectory with its name (default $XDG_STATE_HOME/revokd, else ~/.local/state/revokd)")
+	flags.StringVar(&a.cfg.NodeName, "node-name", "",
+		"name of the node (default: dev with --dev, else the node that has data in --data-dir, else the host name)")
+	cmdutil.ChoiceVar(cmd, &cmdutil.ChoiceFlag{Value: "disk", Allowed: []string{"disk", "memory"}, OnSet: func(v string) {
+		a.cfg.Node.Durability = map[string]node.Durability{"disk": node.DurabilityDisk, "memory": node.DurabilityMemory}[v]
+	}}, "durability", "disk: acknowledged revocations survive a restart; memory: they do not")
+	DomainFlags(flags, &a.cfg.Domain, &a.cfg.IssuersFile)
+	NoIssuerFlag(flags, &a.cfg.Domain)
+	cmdutil.FileVar(flags, &a.cfg.ClusterSecretFile, "cluster-secret-file", "",
+		"file from revokd secret new, the same on all nodes. It supplies TLS, all keys and the tokens of callers. The "+
+			"node then listens on all interfaces, and --join needs no ports")
+	flags.Var(&cmdutil.ListFlag{To: &a.cfg.TLSHosts}, "tls-host",
+		"with --cluster-secret-file: a further host name by which clients reach this node; may be repeated")
+	cmdutil.FileVar(flags, &a.cfg.KeyFile, "key-file", "", "file with the fingerprint key of the cluster: 16 random bytes as 32 hex digits; a single node makes its own key and keeps it with its data")
+	flags.Var(&cmdutil.ListFlag{To: &a.cfg.Cluster.Gossip.Seeds}, "join",
+		"gossip address of another node: host:port, dns+name:port or dnssrv+name; with --dev the address of its "+
+			"API. For several, repeat the flag or use commas")
+	flags.StringVar(&a.cfg.Cluster.Gossip.Bind, "gossip-addr", "", "ip:port for gossip, over UDP and TCP (default "+app.DefaultGossipAddr+" in a cluster, a free port with --dev)")
+	flags.StringVar(&a.cfg.Cluster.Gossip.Advertise, "gossip-advertise", "",
+		"ip:port at which other nodes reach --gossip-addr, if it differs")
+	flags.StringVar(&a.cfg.Cluster.APIAddr, "api-advertise", "",
+		"host:port at which other nodes reach the API, if it differs from --api-addr")
+	cmdutil.FileVar(flags, &a.cfg.Cluster.GossipKeyFile, "gossip-key-file", "", "file with the gossip keys in base64, one on each line (revokd keys generate); required for gossip beyond loopback")
+	flags.Var(&cmdutil.ListFlag{To: &a.cfg.Cluster.FirstVoters}, "first-voters",
+		"names of the nodes that form a new cluster, such as n1,n2,n3: all of them are needed, and any other node "+
+			"only joins")
+	flags.IntVar(&a.cfg.Cluster.BootstrapExpect, "bootstrap-expect", 0,
+		"number of nodes that form a new cluster, whichever they are; --first-voters is safer. 1 makes a cluster of "+
+			"this node")
+	flags.BoolVar(&a.cfg.Cluster.StartAlone, "start-alone", false, "do not wait for another node after a start; a check with freshness any may then answer active for a revoked token")
+	cmdutil.DurationVar(flags, &a.cfg.Node.MaxStaleness, "max-staleness",
+		"largest age of the view that a majority shares; with an older view, checks answer unknown (default 30s)")
+	cmdutil.DurationVar(flags, &a.cfg.Node.AckTimeout, "ack-timeout",
+		"how long a write waits for the confirmation of other nodes (default 5s)")
+	cmdutil.FileVar(flags, &a.cfg.TLS.Cert, "tls-cert", "", "file with the certificate of this node (revokd ca issue node), for TLS with other nodes and clients; a renewed one is used without a restart")
+	cmdutil.FileVar(flags, &a.cfg.TLS.Key, "tls-key", "", "file with the key of the certificate")
+	cmdutil.FileVar(flags, &a.cfg.TLS.CA, "tls-ca", "", "file with the authority that has issued the accepted certificates; the role in a certificate says what its owner may do")
+	flags.BoolVar(&a.cfg.Edge.Insecure, "insecure", false,
+		"allow addresses beyond loopback without TLS. Anybody who reaches the port can read everything and do "+
+			"everything. The log repeats this warning every hour")
+	flags.StringArrayVar((*[]string)(&a.cfg.Apps), "app-network", nil, "network whose applications may check and revoke without TLS, such as 10.0.0.0/8, or attached for the networks of this container; may be repeated. They get neither keys nor administration. The API then listens on all interfaces")
+	cmdutil.FileVar(flags, &a.cfg.CredentialsFile, "credentials", "", "YAML file with the accepted bearer tokens (revokd credentials new), and with the issuers and tenants that each writer may revoke for")
+	flags.IntVar(&a.cfg.Edge.Rates.Writer, "writer-rate", edge.DefaultWriterRate,
+		"records per second that one writer may write in single calls; admins have no limit")
+	flags.IntVar(&a.cfg.Edge.Rates.Bulk, "bulk-rate", edge.DefaultBulkRate,
+		"records per second that one writer may write in streams; a faster stream is slowed down")
+	flags.IntVar(&a.cfg.Edge.Rates.Issuer, "issuer-rate", edge.DefaultIssuerRate,
+		"records per second that all writers together may write for one issuer")
+	flags.IntVar(&a.cfg.Node.IssuerRecords, "issuer-records", 0,
+		"live records that all writers together may have on this node for one issuer; admins have no limit "+
+			"(default: only the limits of the node)")
+	flags.IntVar(&a.cfg.Node.NodeRecords, "max-node-records", 0,
+		"live records that one node of the cluster may have written; use the same value on all nodes (default: as "+
+			"many as writers may write)")
+	flags.IntVar(&a.cfg.Node.NodeRate, "max-node-rate", 0,
+		"records per second that one node of the cluster may write, on average over ten seconds (default 250000)")
+	flags.IntVar(&a.cfg.Node.Store.MaxItems, "max-records", 0,
+		"largest number of records; a full node refuses writes (default 100 million)")
+	flags.Var((*cmdutil.SizeFlag)(&a.cfg.Node.Store.MaxBytes), "max-memory",
+		"largest amount of memory for records, such as 512MiB; a full node refuses writes (default 8GiB, or three "+
+			"quarters of the container's memory limit)")
+	cmdutil.DurationVar(flags, &a.cfg.Edge.Linger, "shutdown-delay",
+		"how long the node still answers after SIGTERM, while it is not ready; give a load balancer enough time to "+
+			"notice")
+	a.cfg.Edge.Settings.Flags(flags)
+	flags.StringVar(&a.trace.Endpoint, "trace-endpoint", "",
+		"URL of an OTLP receiver over HTTP for the spans of writes, such as http://127.0.0.1:4318 "+
+			"(default OTEL_EXPORTER_OTLP_ENDPOINT; without either there are no spans)")
+	flags.StringVar(&a.trace.Sample, "trace-sample", "",
+		"share of the writes to trace if the caller does not decide (default OTEL_TRACES_SAMPLER, else 0.01)")
+	flags.StringVar(&a.cfg.PprofAddr, "pprof-addr", "", "loopback address for runtime profiles (/debug/pprof/), which everybody on this machine can read (default: none)")
+	cmdutil.FileVar(flags, &a.cfg.Audit.Dir, "audit-dir", "", "directory for the audit log, which records who changed what (default: audit in the data of the node)")
+	flags.BoolVar(&a.cfg.Edge.AuditValues, "audit-values", false,
+		"write the values of claims to the audit log, in addition to their names and a fingerprint")
+	cmdutil.ChoiceVar(cmd, &cmdutil.ChoiceFlag{Value: "refuse", Allowed: []string{"refuse", "continue"}, OnSet: func(v string) {
+		a.cfg.Edge.AuditGoOn = v == "continue"
+	}}, "audit-on-failure",
+		"what happens to changes while the audit log cannot be written: refuse them, or continue and count the lost lines")
+	cmdutil.FileVar(flags, &a.cfg.Audit.KeyFile, "audit-key-file", "", "file with a key for the audit log, at least 32 random bytes in hex; only its owners can verify or forge the log")
+	flags.Var((*cmdutil.SizeFlag)(&a.cfg.Audit.FileBytes), "audit-file-size",
+		"size at which the audit log begins a new file, 64KiB to 1GiB (default 64MiB)")
+	cmdutil.DurationVar(flags, &a.cfg.Audit.FileAge, "audit-file-age", "age at which the audit log begins a new file (default 24h)")
+	flags.IntVar(&a.cfg.Audit.Files, "audit-files", 0, "number of files of the audit log that are kept (default 100)")
+	flags.Var(&a.levels, "log-level", "lowest level to log: "+strings.Join(cmdutil.LevelNames, ", ")+"; parts of the node can have their own: info,cluster=debug,journal=trace")
+	cmdutil.Complete(cmd, "log-level", a.levels.Completions())
+	cmdutil.ChoiceVar(cmd, &a.format, "log-format", "format of the log on stderr: text, or one JSON object per line")
+	a.settings = cmdutil.NewSettings(flags)
+	return a
+}
+
+// DomainFlags declares the flags that configure token issuers and their keys, which agent, gateway, sidecar and setup
+// share.
+func DomainFlags(flags *pflag.FlagSet, d *app.DomainConfig, issuers *string) {
+	flags.Var(&cmdutil.ListFlag{To: &d.SecretFiles, Files: true}, "jwt-secret-file", "file with the secret or the public key for your application's tokens; may be repeated, and then each key is accepted")
+	flags.StringVar(&d.Issuer, "issuer", "", "URL of the identity provider that issues the tokens (their iss); discovery finds its keys")
+	flags.StringVar(&d.JWKSURL, "jwks-url", "", "URL of the key set for the tokens, whatever their iss is")
+	flags.Var(&cmdutil.DurationFlag{To: &d.TokenLifetime}, "token-lifetime",
+		"lifetime of the tokens, such as 30m or 30d; needed for tokens without iat (default 90d)")
+	flags.StringVar(&d.UserClaim, "user-claim", "", "claim that names the user in the tokens, such as userId or /user/id (default: sub, or what frameworks use in its place)")
+	flags.StringVar(&d.SessionClaim, "session-claim", "", "claim that names the session in the tokens (default: sid, or what frameworks use in its place)")
+	cmdutil.FileVar(flags, issuers, "issuers", "", `JSON file with several issuers: {"issuers":[{"issuer":"https://id.example","discovery":true}]}`)
+}
+
+// NoIssuerFlag declares --no-issuer. It is separate from [DomainFlags] because gateways and sidecars always verify
+// tokens.
+func NoIssuerFlag(flags *pflag.FlagSet, d *app.DomainConfig) {
+	flags.BoolVar(&d.NoIssuer, "no-issuer", false, "verify no tokens, and answer about claims only; for API keys")
+}
+
+// config returns the configuration of the agent from flags, environment, file and defaults.
+func (a *agentSettings) config(cmd *cobra.Command, c *cmdutil.Env) (cfg app.AgentConfig, err error) {
+	if err := a.settings.Resolve(cmd, c.Environ); err != nil {
+		return cfg, err
+	}
+	cfg = a.cfg
+	if a.settings.Sources["api-addr"] == cmdutil.FromDefault {
+		cfg.APIAddr = "" // the default depends on --cluster-secret-file
+	}
+	if cfg.DataDir == "" {
+		if cfg.DataDir, err = cmdutil.DefaultDataDir(c.Getenv); err != nil {
+			return cfg, err
+		}
+	}
+	a.logs = cmdutil.NewLoggers(c.Stderr, a.format.Value == "json", a.levels)
+	cfg.Logger = a.logs.Root
+	return cfg, nil
+}
+
+// reloadable are the settings in the file of --config that SIGHUP can change.
+var reloadable = []string{"log-level", "writer-rate", "bulk-rate", "issuer-rate"}
+
+// reread implements [app.AgentConfig.Reread]: it resolves the original command line against the environment and the
+// current --config file. apply sets the new log levels, and warns of changed settings that need a restart.
+func (a *agentSettings) reread(c *cmdutil.Env) (rates edge.Rates, apply func(), err error) {
+	again := &cobra.Command{}
+	next := agentFlags(c, again)
+	for _, f := range a.settings.Flags {
+		if a.settings.Sources[f.Name] != cmdutil.FromFlag {
+			continue
+		}
+		values := []string{f.Value.String()}
+		if several, ok := f.Value.(pflag.SliceValue); ok {
+			values = several.GetSlice()
+		}
+		for _, v := range values {
+			if err := again.Flags().Set(f.Name, v); err != nil {
+				return rates, nil, fmt.Errorf("--%s: %w", f.Name, err)
+			}
+		}
+	}
+	if err := next.settings.Resolve(again, c.Environ); err != nil {
+		return rates, nil, err
+	}
+	var restart []string
+	for _, f := range a.settings.Flags {
+		if !slices.Contains(reloadable, f.Name) && f.Value.String() != again.Flag(f.Name).Value.String() {
+			restart = append(restart, f.Name)
+		}
+	}
+	return next.cfg.Edge.Rates, func() {
+		a.logs.Set(next.levels)
+		if len(restart) > 0 {
+			a.logs.Root.Warn("settings have changed in the file and need a restart", "settings", strings.Join(restart, ","))
+		}
+	}, nil
+}

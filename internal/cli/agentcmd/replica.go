@@ -1,0 +1,111 @@
+package agentcmd
+
+import (
+	"context"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/revokd/revokd/internal/app"
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/process"
+)
+
+func gatewayCommand(c *cmdutil.Env) *cobra.Command {
+	cfg := new(app.GatewayConfig)
+	cmd := &cobra.Command{
+		Use:   "gateway",
+		Short: "Answer a gateway on this machine from a copy of the revocations",
+		Long: `Answer a gateway such as nginx or Envoy at /gateway/check, like a node. The program keeps a copy of
+all revocations and follows the nodes, so an answer does not need the network. If no node can be
+reached, it continues for --max-staleness and then answers 503. SIGHUP makes it read the issuers
+again.
+
+Settings work as for "revokd agent": use flags, the environment, or the file that --config names.`,
+		Example: `  revokd gateway --follow 10.0.0.1:7950 --tls-ca ca.crt --tls-cert web1.crt --tls-key web1.key --issuer https://id.example`,
+		Args:    cmdutil.NoArguments,
+	}
+	replicaCommand(c, cmd, cfg, func(*pflag.FlagSet) {}, func(ctx context.Context) error { return app.Gateway(ctx, *cfg) })
+	return cmd
+}
+
+// replicaCommand sets up cmd as a server with a replica: a gateway or a sidecar. more declares the command's own flags,
+// and run starts the server after cfg has been filled in.
+func replicaCommand(
+	c *cmdutil.Env, cmd *cobra.Command, cfg *app.GatewayConfig, more func(*pflag.FlagSet), run func(context.Context) error,
+) {
+	cfg.Version, cfg.Stdout = c.Version, c.Stdout
+	var path string
+	levels, format := cmdutil.LogLevels{Text: "info", Base: hclog.Info}, cmdutil.ChoiceFlag{Value: "text", Allowed: []string{"text", "json"}}
+	flags := cmd.Flags()
+	flags.SortFlags = false
+	cmdutil.FileVar(flags, &path, "config", "", "YAML file with values for these flags, by their names; flags and the environment win over it")
+	flags.Var(&cmdutil.ListFlag{To: &cfg.Client.Addrs}, "follow", "API address of a node: host:port or dns+name:port. For several, repeat the flag or use commas (default: REVOKD_URL)")
+	cmdutil.FileVar(flags, &cfg.TLS.CA, "tls-ca", "", "file with the authority of the cluster; it turns on TLS")
+	cmdutil.FileVar(flags, &cfg.TLS.Cert, "tls-cert", "", "file with a certificate with the role subscriber (revokd ca issue client web1 --role subscriber)")
+	cmdutil.FileVar(flags, &cfg.TLS.Key, "tls-key", "", "file with the key of the certificate")
+	cmdutil.FileVar(flags, &cfg.Client.TokenFile, "token-file", "", "file with a bearer token, in place of a certificate")
+	flags.StringVar(&cfg.APIAddr, "api-addr", app.DefaultAPIAddr, "address to listen on; port 0 takes a free port")
+	flags.BoolVar(&cfg.Insecure, "insecure", false, "allow addresses beyond loopback; tokens then cross the network unencrypted")
+	more(flags)
+	DomainFlags(flags, &cfg.Domain, &cfg.IssuersFile)
+	cfg.Gateway.Flags(flags)
+	cmdutil.DurationVar(flags, &cfg.Client.MaxStaleness, "max-staleness", "largest age of the view that a majority shares; with an older view the answer is 503 (default 30s)")
+	cmdutil.DurationVar(flags, &cfg.ShutdownDelay, "shutdown-delay", "how long to answer after SIGTERM, while not ready")
+	flags.Var(&levels, "log-level", "lowest level to log: "+strings.Join(cmdutil.LevelNames, ", "))
+	cmdutil.ChoiceVar(cmd, &format, "log-format", "format of the log on stderr: text, or one JSON object per line")
+	all := cmdutil.NewSettings(flags)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if err := all.Resolve(cmd, c.Environ); err != nil {
+			return err
+		}
+		signal.Ignore(syscall.SIGPIPE) // keep running if the process that reads the log exits
+		c.Stderr = cmdutil.NewLogWriter(c.Stderr)
+		cfg.Logger = cmdutil.NewLoggers(c.Stderr, format.Value == "json", levels).Root
+		for _, name := range all.Unknown {
+			cfg.Logger.Warn("unknown environment variable", "name", name)
+		}
+		cfg.Process = process.Metrics()
+		var err error
+		if cfg.Supervisor, err = app.SupervisorFromEnv(c.Getenv, os.Getpid()); err != nil {
+			return err
+		}
+		reload := make(chan os.Signal, 1)
+		signal.Notify(reload, syscall.SIGHUP)
+		defer signal.Stop(reload)
+		cfg.Reload = reload
+		return run(cmd.Context())
+	}
+}
+
+func sidecarCommand(c *cmdutil.Env) *cobra.Command {
+	cfg := new(app.SidecarConfig)
+	cmd := &cobra.Command{
+		Use:   "sidecar",
+		Short: "Stand in for a lone node, in front of a cluster",
+		Long: `Answer an application as a lone node does, without TLS and without a credential. The program keeps a
+copy of all revocations and answers checks from it. It passes writes on to a healthy node, within
+the rights of its own credential, which needs the roles subscriber and writer. Give it the same
+issuers and keys as the nodes. SIGHUP makes it read them again. It takes claim names and lifetimes
+from the nodes, and warns if its own flags say otherwise.
+
+Settings work as for "revokd agent": use flags, the environment, or the file that --config names.`,
+		Example: `  export REVOKD_URL_FILE=cluster/app/revokd.url
+  revokd sidecar --jwt-secret-file secret.txt`,
+		Args: cmdutil.NoArguments,
+	}
+	more := func(flags *pflag.FlagSet) {
+		_ = flags.MarkHidden("insecure") // accepted only so that the error can recommend --app-network
+		flags.StringArrayVar((*[]string)(&cfg.Apps), "app-network", nil, "network whose applications may check and "+
+			"revoke, such as 10.0.0.0/8, or attached for the networks of this container; may be repeated. The API then "+
+			"listens on all interfaces")
+		cfg.Redis.Flags(flags)
+	}
+	replicaCommand(c, cmd, &cfg.GatewayConfig, more, func(ctx context.Context) error { return app.Sidecar(ctx, *cfg) })
+	return cmd
+}

@@ -1,0 +1,89 @@
+package bulk
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+)
+
+// maxElement is the largest size of an array element, including the white space around it.
+const maxElement = 1 << 20
+
+// array converts the elements of a JSON array to lines. It holds one element at a time.
+type array struct {
+	in      io.Reader
+	left    int // number of bytes that the current element may still take
+	decoder *json.Decoder
+	out     []byte
+	done    bool
+}
+
+// limited is the reader under the JSON decoder. It fails when the current element exceeds maxElement.
+type limited struct{ *array }
+
+func (l limited) Read(p []byte) (int, error) {
+	if l.left <= 0 {
+		return 0, fmt.Errorf("too large: an entry has at most %d bytes", maxElement)
+	}
+	n, err := l.in.Read(p[:min(len(p), l.left)])
+	l.left -= n
+	return n, err
+}
+
+func (a *array) Read(p []byte) (int, error) {
+	for len(a.out) == 0 {
+		if a.done {
+			return 0, io.EOF
+		}
+		if err := a.next(); err != nil {
+			return 0, err
+		}
+	}
+	n := copy(p, a.out)
+	a.out = a.out[n:]
+	return n, nil
+}
+
+func (a *array) next() error {
+	a.left = maxElement
+	if a.decoder == nil {
+		a.decoder = json.NewDecoder(limited{a})
+		if _, err := a.decoder.Token(); err != nil {
+			return notJSON(err)
+		}
+	}
+	if !a.decoder.More() {
+		if _, err := a.decoder.Token(); err != nil {
+			return notJSON(err)
+		}
+		if _, err := a.decoder.Token(); !errors.Is(err, io.EOF) {
+			return errors.New("malformed: there is more text after the array")
+		}
+		a.done = true
+		return nil
+	}
+	var element json.RawMessage
+	if err := a.decoder.Decode(&element); err != nil {
+		return notJSON(err)
+	}
+	var line bytes.Buffer
+	if err := json.Compact(&line, element); err != nil {
+		return notJSON(err)
+	}
+	a.out = append(line.Bytes(), '\n')
+	return nil
+}
+
+// notJSON rewrites an error of encoding/json so that it does not quote the input, which may hold tokens.
+func notJSON(err error) error {
+	var syntax *json.SyntaxError
+	switch {
+	case errors.As(err, &syntax):
+		return fmt.Errorf("malformed: no valid JSON at byte %d", syntax.Offset)
+	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF):
+		return errors.New("malformed: the array does not end")
+	}
+	return err
+}

@@ -1,0 +1,246 @@
+package bulk
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/revokd/revokd/internal/textfile"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+)
+
+// keys maps common column names, normalized by [bareName], to the JSON keys of a line.
+var keys = map[string]string{
+	"user": "user", "userid": "user", "sub": "user", "subject": "user",
+	"session": "session", "sessionid": "session", "sid": "session",
+	"client": "client", "clientid": "client", "azp": "client",
+	"tenant": "tenant", "tenantid": "tenant", "tid": "tenant",
+	"jti": "jti", "tokenid": "jti", "jwtid": "jti", "tokenjti": "jti",
+	"token": "token", "accesstoken": "token", "refreshtoken": "token", "jwt": "token",
+	"iss": "iss", "issuer": "iss",
+	"exp": "exp", "expires": "exp", "expiresat": "exp", "expireat": "exp", "expiry": "exp", "expirydate": "exp",
+	"expiration": "exp", "expirationdate": "exp", "expirationtime": "exp",
+	"reason": "reason", "scope": "scope",
+}
+
+// Pseudo-keys for columns whose values are not sent to the node.
+const (
+	unnamed = "-"          // a column without a header, as spreadsheets export them; must be empty
+	ignored = "ignored"    // a column that does not identify the token
+	flagged = "revoked"    // a boolean; rows with false are skipped
+	dated   = "revoked_at" // the time of revocation; empty for a token that is not revoked
+)
+
+// bookkeeping lists the extra columns that tables of revoked tokens usually have. They are accepted only if a jti or
+// token column identifies one token. In a row that names a user, dropping them could widen the revocation.
+var bookkeeping = map[string]string{
+	"id": ignored, "pk": ignored, "type": ignored, "tokentype": ignored, "aud": ignored, "iat": ignored,
+	"created": ignored, "createdat": ignored, "createdon": ignored, "insertedat": ignored, "issuedat": ignored,
+	"updatedat": ignored, "useridentity": ignored, "username": ignored, "email": ignored,
+	"revoked": flagged, "isrevoked": flagged, "blacklisted": flagged, "isblacklisted": flagged,
+	"revokedat": dated, "revokedon": dated, "blacklistedat": dated, "blacklistedon": dated,
+}
+
+var nameSigns = strings.NewReplacer(" ", "", "_", "", "-", "", `"`, "", "'", "", "\ufeff", "")
+
+// bareName normalizes a column name: lower case, without quotes, spaces, hyphens and underscores.
+func bareName(name string) string { return strings.ToLower(nameSigns.Replace(strings.TrimSpace(name))) }
+
+// columns is a parsed header: keys has the JSON key or pseudo-key of each column.
+type columns struct {
+	keys    []string
+	export  bool // has columns such as created_at, so it is a dump of an application's table
+	tokenID int  // index of a token_id column that is used as the jti, or -1
+	// Indexes of the jti and token columns, or -1. Only one is sent, so each row's values must agree.
+	jti, token int
+	note       string
+}
+
+const wantJoin = "the jti, but token_id is the number of a row in another table. Join the tables, and export its jti. " +
+	"If the numbers are the ids of the tokens, call the column jti"
+
+// readColumns parses a header. as is the value of the --as flag, or empty. Errors name field as their place.
+func readColumns(field string, names []string, as string) (*columns, error) {
+	bare := make([]string, len(names))
+	c := &columns{keys: make([]string, len(names))}
+	for i, name := range names {
+		bare[i] = bareName(name)
+		c.keys[i] = keys[bare[i]]
+	}
+	c.tokenID = slices.Index(bare, "tokenid")
+	if c.tokenID >= 0 && slices.Contains(bare, "jti") {
+		c.keys[c.tokenID], c.tokenID = ignored, -1
+	}
+	// Django SimpleJWT's blacklist table, where token_id is a foreign key.
+	if c.tokenID >= 0 && slices.Contains(bare, "blacklistedat") && slices.Contains(bare, "id") {
+		return nil, malformed(field, "header", wantJoin)
+	}
+	// Prefer the jti to the raw token, which the node would have to verify. A scope column needs the token, whose
+	// claims name the session or user to revoke.
+	c.jti, c.token = slices.Index(c.keys, "jti"), slices.Index(c.keys, "token")
+	one, hasToken, stated := "", c.token >= 0, slices.Clone(c.keys)
+	if c.jti >= 0 && !(hasToken && (as == "token" || slices.Contains(c.keys, "scope"))) {
+		one = "jti"
+	} else if hasToken {
+		one = "token"
+	}
+	for i, key := range c.keys {
+		switch {
+		case bare[i] == "" && i > 0:
+			c.keys[i] = unnamed
+		case key == "" && one != "" && bookkeeping[bare[i]] != "":
+			c.keys[i], c.export = bookkeeping[bare[i]], true
+		case key == "" || key != ignored && slices.Contains(stated[:i], key):
+			return nil, &revocation.FieldError{Field: field, Kind: "not_allowed", ValueKind: "header", Limit: fmt.Sprintf(
+				"column %d is unknown or occurs twice. Remove columns that do not say whose tokens are revoked. "+
+					"Known are user, session, client, tenant, jti, token, iss, exp, scope and reason", i+1)}
+		case one == "" || key == one:
+		case key == as:
+			return nil, &revocation.FieldError{Field: field, Kind: "conflict", ValueKind: "header", Limit: fmt.Sprintf(
+				"with the column %s each row names one token, and not a %s. Remove that column, or --as", one, as)}
+		case slices.Contains(Roles, key), one == "token" && (key == "exp" || key == "iss"):
+			c.keys[i] = ignored // redundant, because the jti or token already identifies the token
+		}
+	}
+	switch {
+	case slices.Contains(c.keys, flagged):
+		c.note = "rows that the table marks as not revoked are left out"
+	case one == "jti" && hasToken && c.export && !slices.Contains(c.keys, dated):
+		c.note = "every row is revoked. SimpleJWT has these columns in its table of all refresh tokens, revoked or not"
+	}
+	return c, nil
+}
+
+// object converts a row to a line's JSON object. It returns nil if the row is empty or marked as not revoked.
+func (c *columns) object(cells []string) (*object, error) {
+	o := &object{members: make([]member, 0, len(c.keys))}
+	blank, lacking, undated := true, false, false
+	for i := range max(len(cells), len(c.keys)) {
+		cell, key := "", unnamed
+		if i < len(cells) {
+			cell = strings.TrimSpace(cells[i])
+		}
+		if i < len(c.keys) {
+			key = c.keys[i]
+		}
+		blank = blank && cell == ""
+		switch {
+		case cell == "" || isNull(cell):
+			lacking = lacking || slices.Contains(Roles, key) || key == "iss" || key == flagged
+			undated = undated || key == dated
+		case key == unnamed:
+			return nil, malformed("line", "text", "no more values than the header has names")
+		case key == ignored, key == dated:
+		case key == flagged:
+			if revoked, err := strconv.ParseBool(cell); err != nil {
+				return nil, malformed(flagged, "text", "true or false, or 1 or 0")
+			} else if !revoked {
+				return nil, nil
+			}
+		case key == "exp":
+			exp, err := seconds(cell)
+			if err != nil {
+				return nil, err
+			}
+			o.members = append(o.members, member{key: key, value: exp})
+		// Ignore an application's free-text reason.
+		case key == "reason" && c.export && reasonOf(cell) == revokdv1.Reason_REASON_UNSPECIFIED:
+		case i == c.tokenID && len(cell) <= 10 && strings.Trim(cell, "0123456789") == "":
+			return nil, malformed("line", "number", wantJoin)
+		default:
+			o.members = append(o.members, member{key: key, value: quote(cell)})
+		}
+	}
+	missing := func(limit string) error {
+		return &revocation.FieldError{Field: "line", Kind: "missing", ValueKind: "text", Limit: limit}
+	}
+	switch {
+	case blank:
+		return nil, nil
+	case lacking: // without the empty cell's condition, the row would revoke more tokens
+		return nil, missing("a value for each column of the header except exp, scope and reason")
+	case min(c.jti, c.token) >= 0 && max(c.jti, c.token) < len(cells) && differ(cells[c.jti], cells[c.token]):
+		return nil, &revocation.FieldError{
+			Field: "line", Kind: "conflict", ValueKind: "text",
+			Limit: "one token in each row, but this token does not have this jti. Export each of the two columns alone",
+		}
+	case undated && !slices.Contains(c.keys, flagged):
+		return nil, missing("the date of the revocation: this token may be in use. Export only revoked tokens")
+	}
+	return o, nil
+}
+
+// differ reports whether both cells have a value and the token's jti claim is not jti.
+func differ(jti, token string) bool {
+	jti, token = strings.TrimSpace(jti), strings.TrimSpace(token)
+	if jti == "" || token == "" || isNull(jti) || isNull(token) {
+		return false
+	}
+	_, payload, _ := strings.Cut(token, ".")
+	payload, _, _ = strings.Cut(payload, ".")
+	b, err := base64.RawURLEncoding.DecodeString(payload)
+	var claims struct{ JTI string }
+	return err != nil || json.Unmarshal(b, &claims) != nil || claims.JTI != jti
+}
+
+// seconds converts a cell with Unix seconds or a date to the value of exp.
+func seconds(cell string) (string, error) {
+	if strings.Trim(cell, "0123456789.") == "" {
+		return cell, nil
+	}
+	at, err := textfile.Time(cell)
+	if errors.Is(err, textfile.ErrZone) {
+		// Databases often print no time zone. Assume the latest instant that the value can mean, which is safe: the
+		// revocation only lasts longer.
+		if !strings.Contains(cell, ":") {
+			cell += " 23:59:59.999"
+		}
+		at, err = textfile.Time(cell + "-12:00")
+	}
+	if err != nil {
+		return "", malformed("exp", "text", "seconds since 1970, or a time such as 2026-01-31 12:00:00. "+
+			"Without this column, revocations last as long as tokens can live")
+	}
+	return strconv.FormatFloat(float64(at.UnixMicro())/1e6, 'f', 6, 64), nil
+}
+
+// exported treats a JSON object with a database's column names as a table row, and converts it. Other objects are
+// returned unchanged.
+func exported(o *object, as string) (*object, error) {
+	own := func(m member) bool { return keys[m.key] == m.key }
+	if o.has("match") || !slices.ContainsFunc(o.members, func(m member) bool { return !own(m) }) {
+		return o, nil
+	}
+	names, cells := make([]string, len(o.members)), make([]string, len(o.members))
+	for i, m := range o.members {
+		names[i] = m.key
+		switch kindOf(m.value) {
+		case "string":
+			if m.value != `""` {
+				var err error
+				if cells[i], _, err = (&object{members: []member{m}}).text(m.key); err != nil {
+					return o, nil
+				}
+			}
+		case "number", "boolean":
+			cells[i] = m.value
+		case "null":
+			cells[i] = "NULL"
+		default: // an object or array, such as MongoDB's {"$oid": ...}
+			if bookkeeping[bareName(m.key)] == "" {
+				return o, nil
+			}
+			cells[i] = m.value
+		}
+	}
+	c, err := readColumns("line", names, as)
+	if err != nil || !slices.Contains(c.keys, "jti") && !slices.Contains(c.keys, "token") {
+		return o, nil // o.request will reject the unknown key by name
+	}
+	return c.object(cells)
+}

@@ -1,0 +1,174 @@
+package bulk
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"testing/iotest"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protojson"
+
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+const jwt = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhbm4ifQ.c2lnbmF0dXJl"
+
+// entries reads a list and returns what each line is, or why it is refused.
+func entries(in io.Reader, plain Plain) (list []string, err error) {
+	lines, form, err := Open(in, plain)
+	if err != nil {
+		return nil, err
+	}
+	reader := newLineReader(lines, form, Progress{})
+	for {
+		e, err := reader.next(&revokdv1.RevokeRequest{})
+		if errors.Is(err, io.EOF) {
+			return list, nil
+		}
+		if err != nil {
+			return list, err
+		}
+		text := e.req.GetToken()
+		if e.err != nil {
+			text = e.err.Error()
+		} else if text == "" {
+			b, err := protojson.Marshal(e.req)
+			if err != nil {
+				return list, err
+			}
+			text = strings.ReplaceAll(strings.ReplaceAll(string(b), " ", ""), `"`, "")
+		}
+		list = append(list, fmt.Sprintf("%d %s", e.line, text))
+	}
+}
+
+func TestForms(t *testing.T) {
+	for _, c := range []struct {
+		name, text, as string
+		want           []string // a part of each
+	}{
+		{"JSON lines", "{\"user\":\"a\"}\n\n{\"user\":\"b\"}", "", []string{"1 {who:{user:a}}", "3 {who:{user:b}}"}},
+		{"JSON lines that were put together", "{\"user\":\"a\"}\n\ufeff{\"user\":\"b\"}", "", []string{"1 {who:{user:a}}", "2 {who:{user:b}}"}},
+		{"array", "[ {\"user\" : \"a\"},\n{\"user\":\"b\"} ]\n", "", []string{"1 {who:{user:a}}", "2 {who:{user:b}}"}},
+		{"array with a comma at its end and a comment", "[{\"user\":\"a\",},\n// old\n{\"user\":\"b\"},\n]\n", "", []string{"1 {who:{user:a}}", "2 {who:{user:b}}"}},
+		{"array of texts and numbers", `["0042",17]`, "user", []string{"1 {who:{user:0042}}", "2 {who:{user:17}}"}},
+		{"empty array", "[]", "", nil},
+		{"CSV", "user,reason\n0042,logout\n\"b\",\n", "", []string{"2 {who:{user:0042},reason:REASON_LOGOUT}", "3 {who:{user:b}}"}},
+		{"CSV of a spreadsheet", "\r\nJTI;Issuer;Expires at;;\r\na1;https://id.example;1767225600;;\r\n;;;;\r\na2;https://id.example;2026-01-01T00:00:00Z;;\r\n", "", []string{
+			"3 {match:{claims:{iss:https://id.example,jti:a1}},expiresAt:2026-01-01T00:00:00Z}", "5 {match:{claims:{iss:https://id.example,jti:a2}},expiresAt:2026-01-01T00:00:00Z}",
+		}},
+		{"CSV with a separator", "sep=;\r\nuser;reason\r\na;logout\r\n", "", []string{"3 {who:{user:a},reason:REASON_LOGOUT}"}},
+		{"CSV with tabs", "session_id\ttenant\ns1\tt1\ns2\t\ns3\n", "", []string{"2 {who:{session:s1,tenant:t1}}", "3 line: missing", "4 line: missing"}},
+		{"CSV with quotes", "user\n\"CN=a,OU=\"\"b\"\"\"\nCN=a,OU=b\n\"a\n", "", []string{`2 {who:{user:CN=a,OU=\b\}}`, "3 line: malformed", "4 line: malformed"}},
+		{
+			"exp that is not a time",
+			"jti;expires_at\na;46402.4375\nb;46402\nc;46402,4375\nd;3600\ne;1h\n" +
+				"f;01:00:00\ng;20270115\nh;1970-01-01 12:53:22\n", "",
+			[]string{
+				"2 exp: out_of_range", "3 exp: out_of_range", "4 exp: malformed",
+				"5 exp: out_of_range", "6 exp: malformed",
+				"7 exp: malformed", "8 exp: out_of_range", "9 exp: out_of_range",
+			},
+		},
+		{"exp of a spreadsheet", "jti,exp\na1,1.76723E+09\n", "", []string{"2 exp: malformed"}},
+		{"tokens", jwt + "\nBearer " + jwt + "\n", "", []string{"1 " + jwt, "2 " + jwt}},
+		{"tokens by name", "\"" + jwt + "\"\n", "token", []string{"1 " + jwt}},
+		{"users", "0042\r\n b \r\n\r\n\"c\"\r\nundefined\r\n", "user", []string{"1 {who:{user:0042}}", "2 {who:{user:b}}", "4 {who:{user:c}}", "5 user: malformed"}},
+		{"users with a header", "User ID\na\n", "user", []string{"2 {who:{user:a}}"}},
+		{"users with other columns", "a;2026-01-01\n", "user", []string{"1 line: malformed"}},
+		{"jtis", "a1\n" + jwt + "\n", "jti", []string{"1 {match:{claims:{jti:a1}}}", "2 jti: malformed (token)"}},
+		{"tenants", "acme", "tenant", []string{"1 {who:{tenant:acme}}"}},
+		{"legacy code page", "user\nZo\xeb\n", "", []string{"2 line: malformed (text): valid UTF-8: the file seems to be in Windows-1252"}},
+		{"nothing", "", "user", nil},
+		{"blank", "\r\n \r\n", "", nil},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			for _, in := range []io.Reader{strings.NewReader(c.text), iotest.OneByteReader(strings.NewReader(c.text))} {
+				got, err := entries(in, Plain{As: c.as})
+				if err != nil || !slices.EqualFunc(got, c.want, strings.HasPrefix) {
+					t.Errorf("%q, %v; want %q", got, err, c.want)
+				}
+			}
+		})
+	}
+}
+
+func TestFormsRefused(t *testing.T) {
+	for _, c := range []struct{ name, text, says string }{
+		{"ids of nobody knows what", "a1\na2\n", "--as"},
+		{"carriage returns", "user\ra\rb\r", "carriage return"},
+		{"title", "Users that left;;\nuser;reason;\n", "Remove a title above the header"},
+		{"unknown column", "user,device\na,b\n", "column 2 is unknown"},
+		{"column that is there twice", "user,sub\na,b\n", "column 2 is unknown or occurs twice"},
+		{"array that does not end", `[{"user":"a"}`, "does not end"},
+		{"array with an error", `[{"user":"secret"},,]`, "no valid JSON"},
+		{"array and more", `[{"user":"a"}] x`, "there is more text"},
+		{"array with an element without end", `["` + strings.Repeat("a", maxElement), "too large"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			_, err := entries(strings.NewReader(c.text), Plain{})
+			if err == nil || !strings.Contains(err.Error(), c.says) || strings.Contains(err.Error(), "secret") {
+				t.Errorf("%v; want %q", err, c.says)
+			}
+		})
+	}
+}
+
+// endless is a list without an end.
+type endless struct {
+	line string
+	at   int
+	read int
+}
+
+func (e *endless) Read(p []byte) (int, error) {
+	for i := range p {
+		p[i] = e.line[e.at]
+		e.at = (e.at + 1) % len(e.line)
+	}
+	e.read += len(p)
+	return len(p), nil
+}
+
+// A list is read as it comes: the first entries are there while the rest is not.
+func TestFormsStream(t *testing.T) {
+	for _, c := range []struct{ head, line string }{{"[", `{"user":"a"},`}, {"user\n", "a\n"}, {"", `{"user":"a"}` + "\n"}} {
+		in := &endless{line: c.line}
+		lines, form, err := Open(io.MultiReader(strings.NewReader(c.head), in), Plain{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		reader := newLineReader(lines, form, Progress{})
+		for range 1000 {
+			if e, err := reader.next(&revokdv1.RevokeRequest{}); err != nil || e.err != nil {
+				t.Fatalf("%s: %v, %v", c.line, err, e.err)
+			}
+		}
+		if in.read > 1<<20 {
+			t.Errorf("%s: %d bytes were read for 1000 entries", c.line, in.read)
+		}
+	}
+	// What is typed is taken line by line.
+	r, w := io.Pipe()
+	defer w.Close()
+	go func() { _, _ = io.WriteString(w, "a\n") }()
+	done := make(chan parsedLine)
+	go func() {
+		if lines, form, err := Open(r, Plain{As: "user"}); err == nil {
+			e, _ := newLineReader(lines, form, Progress{}).next(&revokdv1.RevokeRequest{})
+			done <- e
+		}
+	}()
+	select {
+	case e := <-done:
+		if e.req.GetWho().GetUser() != "a" {
+			t.Errorf("%v", e)
+		}
+	case <-time.After(10 * time.Second):
+		t.Error("the first line waits for the second one")
+	}
+}

@@ -1,0 +1,449 @@
+package bulk
+
+import (
+	"encoding/json"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/revokd/revokd/internal/textfile"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+)
+
+// MaxLine is the size limit of a line in bytes, without the line ending. It leaves room for a token of 64 KiB.
+const MaxLine = 66 << 10
+
+// request converts o to a request. It rejects unknown keys and times in the wrong unit, because guessing could revoke
+// the wrong tokens. exp reports whether the expiry came from the key "exp". Errors are *revocation.FieldError and never
+// quote a value.
+func (o *object) request() (req *revokdv1.RevokeRequest, exp bool, err error) {
+	req = &revokdv1.RevokeRequest{}
+	switch {
+	case o.has("token"):
+		err = o.token(req)
+	case o.has("match"):
+		err = o.match(req)
+	case o.has("jti"):
+		err = o.jti(req)
+	case o.has("user") || o.has("session") || o.has("client") || o.has("tenant"):
+		err = o.who(req)
+	default:
+		err = &revocation.FieldError{Field: "line", Kind: "missing", ValueKind: "object", Limit: "one of jti, match, token, user, session, client and tenant"}
+	}
+	if err != nil {
+		return nil, false, err
+	}
+	if name, ok := o.unread(); ok {
+		return nil, false, &revocation.FieldError{Field: name, Kind: "not_allowed", ValueKind: "key", Limit: "unknown, or without effect in this line"}
+	}
+	return req, o.has("exp"), nil
+}
+
+type object struct{ members []member }
+
+type member struct {
+	key, value string // key without its quotes, value as raw JSON
+	read       bool
+}
+
+func malformed(field, kind, limit string) error {
+	return &revocation.FieldError{Field: field, Kind: "malformed", ValueKind: kind, Limit: limit}
+}
+
+// parseObject reads a line. It refuses repeated keys, invalid UTF-8 and lone surrogates.
+func parseObject(line []byte) (*object, error) {
+	switch {
+	case len(line) > MaxLine:
+		return nil, &revocation.FieldError{Field: "line", Kind: "too_large", ValueKind: "object", Limit: fmt.Sprintf("at most %d bytes", MaxLine)}
+	case !utf8.Valid(line):
+		return nil, malformed("line", "text", "valid UTF-8: the file "+textfile.CodePage)
+	case !json.Valid(line):
+		return nil, malformed("line", "JSON", "one JSON object")
+	}
+	s := skipSpace(string(line))
+	if s[0] != '{' {
+		return nil, malformed("line", "JSON", "one JSON object")
+	}
+	// The text is valid JSON, so the members are found by counting brackets outside strings.
+	o := &object{members: make([]member, 0, 4)}
+	for s = skipSpace(s[1:]); s[0] != '}'; s = skipSpace(s) {
+		if s[0] == ',' {
+			s = skipSpace(s[1:])
+		}
+		end := valueEnd(s)
+		key := s[1 : end-1]
+		s = skipSpace(s[end:])
+		s = skipSpace(s[1:]) // the colon
+		end = valueEnd(s)
+		if o.find(key) != nil {
+			return nil, &revocation.FieldError{Field: fieldName(key), Kind: "conflict", ValueKind: "key", Limit: "each key once"}
+		}
+		o.members = append(o.members, member{key: key, value: s[:end]})
+		s = s[end:]
+	}
+	return o, nil
+}
+
+func skipSpace(s string) string {
+	for s != "" && (s[0] == ' ' || s[0] == '\t' || s[0] == '\r' || s[0] == '\n') {
+		s = s[1:]
+	}
+	return s
+}
+
+// valueEnd returns the end of the JSON value at the start of s. The value must be valid.
+func valueEnd(s string) int {
+	depth, inString := 0, false
+	for i := 0; i < len(s); i++ {
+		switch c := s[i]; {
+		case inString && c == '\\':
+			i++
+		case c == '"':
+			inString = !inString
+			if !inString && depth == 0 {
+				return i + 1
+			}
+		case inString:
+		case c == '{' || c == '[':
+			depth++
+		case depth == 0 && strings.IndexByte(",}] \t\r\n", c) >= 0:
+			return i // the end of a number or a literal
+		case c == '}' || c == ']':
+			depth--
+			if depth == 0 {
+				return i + 1
+			}
+		}
+	}
+	return len(s)
+}
+
+// fieldName shortens a key for a message.
+func fieldName(key string) string {
+	if len(key) > 40 {
+		key = key[:40]
+	}
+	return strconv.QuoteToASCII(key)
+}
+
+// find returns the member with this key, or nil. Escapes in keys are not decoded, so such keys never match.
+func (o *object) find(key string) *member {
+	for i := range o.members {
+		if o.members[i].key == key {
+			return &o.members[i]
+		}
+	}
+	return nil
+}
+
+func (o *object) has(key string) bool { return o.find(key) != nil }
+
+// take returns the value of a member and marks it as read.
+func (o *object) take(key string) (value string, ok bool) {
+	m := o.find(key)
+	if m == nil {
+		return "", false
+	}
+	m.read = true
+	return m.value, true
+}
+
+// unread returns the quoted key of the first member that has not been consumed, which is an unknown or misplaced key.
+func (o *object) unread() (field string, ok bool) {
+	for _, m := range o.members {
+		if !m.read {
+			return fieldName(m.key), true
+		}
+	}
+	return "", false
+}
+
+// text returns a string member. ok is false if it is missing.
+func (o *object) text(key string) (s string, ok bool, err error) {
+	raw, ok := o.take(key)
+	switch {
+	case !ok:
+		return "", false, nil
+	case raw[0] != '"':
+		return "", false, malformed(key, kindOf(raw), "a string")
+	case raw == `""`:
+		return "", false, &revocation.FieldError{Field: key, Kind: "missing", ValueKind: "string", Limit: "at least 1 byte"}
+	case strings.IndexByte(raw, '\\') < 0:
+		return raw[1 : len(raw)-1], true, nil
+	}
+	if err := json.Unmarshal([]byte(raw), &s); err != nil {
+		return "", false, malformed(key, "string", "a string")
+	}
+	// encoding/json replaces a lone surrogate with U+FFFD, which would silently change the id.
+	if strings.ContainsRune(s, utf8.RuneError) && !strings.Contains(raw, "\uFFFD") {
+		return "", false, malformed(key, "string", "no lone surrogate and no escaped U+FFFD")
+	}
+	return s, true, nil
+}
+
+// id returns a member that is an id, cleaned by [revocation.Clean]. The ids of users, sessions, clients and tenants can
+// be integers.
+func (o *object) id(key string) (s string, ok bool, err error) {
+	if m := o.find(key); m != nil && slices.Contains(Roles[:4], key) {
+		if n, err := strconv.ParseInt(m.value, 10, 64); err == nil && strconv.FormatInt(n, 10) == m.value {
+			m.read = true
+			return m.value, true, nil
+		}
+	}
+	s, ok, err = o.text(key)
+	if ok {
+		s, err = revocation.Clean(key, s)
+	}
+	return s, ok, err
+}
+
+func kindOf(raw string) string {
+	switch raw[0] {
+	case '"':
+		return "string"
+	case '{':
+		return "object"
+	case '[':
+		return "array"
+	case 't', 'f':
+		return "boolean"
+	case 'n':
+		return "null"
+	}
+	return "number"
+}
+
+func (o *object) token(req *revokdv1.RevokeRequest) error {
+	token, _, err := o.id("token")
+	if err != nil {
+		return err
+	}
+	req.Target = &revokdv1.RevokeRequest_Token{Token: token}
+	scope, ok, err := o.text("scope")
+	if err != nil {
+		return err
+	}
+	if ok {
+		n, known := revokdv1.Scope_value["SCOPE_"+strings.ToUpper(scope)]
+		if !known || n == 0 {
+			return malformed("scope", "string", "token, session or subject")
+		}
+		req.Scope = revokdv1.Scope(n)
+	}
+	return o.reason(req)
+}
+
+func (o *object) who(req *revokdv1.RevokeRequest) error {
+	who := &revokdv1.Who{}
+	for key, to := range map[string]*string{"user": &who.User, "session": &who.Session, "client": &who.Client, "tenant": &who.Tenant} {
+		var err error
+		if *to, _, err = o.id(key); err != nil {
+			return err
+		}
+	}
+	iss, ok, err := o.id("iss")
+	if err != nil {
+		return err
+	}
+	if ok {
+		who.Issuer = &iss
+	}
+	req.Target = &revokdv1.RevokeRequest_Who{Who: who}
+	return o.reason(req)
+}
+
+func (o *object) jti(req *revokdv1.RevokeRequest) error {
+	claims := make(map[string]string, 2)
+	for _, name := range [...]string{"jti", "iss"} {
+		s, ok, err := o.id(name)
+		if err != nil {
+			return err
+		}
+		if ok {
+			claims[name] = s
+		}
+	}
+	req.Target = &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: claims}}
+	if raw, ok := o.take("exp"); ok {
+		var err error
+		if req.ExpiresAt, err = numericDate(raw); err != nil {
+			return err
+		}
+	}
+	return o.reason(req)
+}
+
+// A duration given as exp by mistake would look long past and revoke nothing, so numbers below longAgo (2000-01-01) are
+// rejected. 11 to 20 days in milliseconds exceed longAgo, and are caught as multiples of dayMillis.
+const (
+	longAgo   = 946_684_800
+	dayMillis = 86_400_000
+)
+
+// numericDate parses exp as a JWT NumericDate (seconds), and rounds it up to milliseconds.
+func numericDate(raw string) (*timestamppb.Timestamp, error) {
+	const limit = "seconds since 1970 (RFC 7519 NumericDate)"
+	f, err := strconv.ParseFloat(raw, 64)
+	switch {
+	case err != nil || kindOf(raw) != "number":
+		return nil, malformed("exp", kindOf(raw), limit)
+	case f < 0:
+		return nil, &revocation.FieldError{Field: "exp", Kind: "out_of_range", ValueKind: "negative number", Limit: limit}
+	case f >= 100_000_000_000:
+		return nil, &revocation.FieldError{Field: "exp", Kind: "out_of_range", ValueKind: "milliseconds", Limit: limit + "; this looks like milliseconds"}
+	case f < longAgo, f <= 20*dayMillis && math.Mod(f, dayMillis) == 0:
+		return nil, &revocation.FieldError{
+			Field: "exp", Kind: "out_of_range", ValueKind: "number",
+			Limit: limit + "; this looks like a duration or a spreadsheet's day number, and would revoke nothing. " +
+				"Without exp, revocations last as long as tokens can live",
+		}
+	}
+	return timestamppb.New(time.UnixMilli(int64(math.Ceil(f * 1000)))), nil
+}
+
+// inLine renames the field expires_at in a node's error to exp, the name that the input line used.
+func inLine(item *revokdv1.ItemError) *revokdv1.ItemError {
+	if item.GetDetail().GetField() != "expires_at" {
+		return item
+	}
+	item = proto.CloneOf(item)
+	item.Detail.Field = "exp"
+	item.Message = strings.ReplaceAll(item.Message, "expires_at", "exp")
+	return item
+}
+
+func (o *object) match(req *revokdv1.RevokeRequest) error {
+	raw, _ := o.take("match")
+	if kindOf(raw) != "object" {
+		return malformed("match", kindOf(raw), "an object of claims")
+	}
+	var m revocation.Match
+	if err := m.UnmarshalJSON([]byte(raw)); err != nil {
+		return fmt.Errorf("match: %w", err)
+	}
+	if len(m.Names()) == 0 {
+		return &revocation.FieldError{Field: "match", Kind: "missing", ValueKind: "object", Limit: "at least one claim: a list cannot revoke everything"}
+	}
+	req.Target = &revokdv1.RevokeRequest_Match{Match: ProtoMatch(m)}
+	for _, field := range []struct {
+		key string
+		to  **timestamppb.Timestamp
+	}{{"expires_at", &req.ExpiresAt}, {"issued_before", &req.IssuedBefore}} {
+		if raw, ok := o.take(field.key); ok {
+			at, err := parseTime(field.key, raw)
+			if err != nil {
+				return err
+			}
+			*field.to = timestamppb.New(at)
+		}
+	}
+	if raw, ok := o.take("below"); ok {
+		below, err := parseBelow(raw)
+		if err != nil {
+			return err
+		}
+		req.Below = below
+	}
+	return o.reason(req)
+}
+
+// parseTime reads RFC 3339 or Unix milliseconds. It refuses a number that looks like another unit, because it would
+// mean 1970 or a far future.
+func parseTime(field, raw string) (time.Time, error) {
+	const limit = "RFC 3339, or Unix milliseconds"
+	switch kindOf(raw) {
+	case "string":
+		var s string
+		if json.Unmarshal([]byte(raw), &s) == nil {
+			if at, err := textfile.Time(s); err == nil {
+				return at, nil
+			}
+		}
+	case "number":
+		n, err := strconv.ParseInt(raw, 10, 64)
+		switch {
+		case err != nil:
+		case n < 100_000_000_000:
+			return time.Time{}, &revocation.FieldError{Field: field, Kind: "out_of_range", ValueKind: "seconds", Limit: limit + "; this looks like seconds"}
+		case n < 100_000_000_000_000:
+			return time.UnixMilli(n), nil
+		default:
+			return time.Time{}, &revocation.FieldError{Field: field, Kind: "out_of_range", ValueKind: "number", Limit: limit + " before the year 5138"}
+		}
+	}
+	return time.Time{}, malformed(field, kindOf(raw), limit)
+}
+
+func parseBelow(raw string) (*revokdv1.Below, error) {
+	const limit = `an object such as {"claim":"token_version","value":7}`
+	if kindOf(raw) != "object" {
+		return nil, malformed("below", kindOf(raw), limit)
+	}
+	o, err := parseObject([]byte(raw))
+	if err != nil {
+		return nil, err
+	}
+	claim, ok, err := o.text("claim")
+	if err != nil || !ok {
+		return nil, malformed("below", "object", limit)
+	}
+	value, ok := o.take("value")
+	if !ok {
+		return nil, malformed("below", "object", limit)
+	}
+	n, err := strconv.ParseInt(value, 10, 64)
+	if _, more := o.unread(); err != nil || more {
+		return nil, malformed("below", "object", limit)
+	}
+	return &revokdv1.Below{Claim: claim, Value: n}, nil
+}
+
+func (o *object) reason(req *revokdv1.RevokeRequest) error {
+	s, ok, err := o.text("reason")
+	if err != nil || !ok {
+		return err
+	}
+	req.Reason = reasonOf(s)
+	if req.Reason == revokdv1.Reason_REASON_UNSPECIFIED {
+		return malformed("reason", "string", "a reason of the closed list such as logout")
+	}
+	return nil
+}
+
+var underscores = strings.NewReplacer("-", "_", " ", "_")
+
+// reasonOf returns the reason with this name, or REASON_UNSPECIFIED if there is none.
+func reasonOf(name string) revokdv1.Reason {
+	return revokdv1.Reason(revokdv1.Reason_value["REASON_"+strings.ToUpper(underscores.Replace(strings.TrimSpace(name)))])
+}
+
+// ProtoMatch converts m to its protobuf message.
+func ProtoMatch(m revocation.Match) *revokdv1.Match {
+	out := &revokdv1.Match{}
+	for _, name := range m.Names() {
+		v, _ := m.Get(name)
+		if s, ok := v.AsString(); ok {
+			put(&out.Claims, name, s)
+		} else if n, ok := v.AsInt(); ok {
+			put(&out.Integers, name, n)
+		} else if b, ok := v.AsBool(); ok {
+			put(&out.Booleans, name, b)
+		}
+	}
+	return out
+}
+
+func put[V any](m *map[string]V, name string, v V) {
+	if *m == nil {
+		*m = make(map[string]V)
+	}
+	(*m)[name] = v
+}

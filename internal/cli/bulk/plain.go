@@ -1,0 +1,147 @@
+package bulk
+
+import (
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// Roles are the values of --as: the kinds of id that a plain list can hold.
+var Roles = []string{"user", "session", "client", "tenant", "jti", "token"}
+
+// Plain configures the parsing of a list of bare ids. The node accepts any string as an id, so a misread line would be
+// "revoked" without affecting any token. Lines that may be something other than an id are therefore rejected here.
+type Plain struct {
+	As     string // which of the [Roles] each line names
+	Prefix string // stripped from each line; a line without it is rejected
+	Whole  bool   // accept ids that look like Redis keys, table rows or comments
+}
+
+// isHeader reports whether name is a known column name that agrees with p.As.
+func (p *Plain) isHeader(name string) bool {
+	key := keys[bareName(name)]
+	return key != "" && (p.As == "" || key == p.As)
+}
+
+var (
+	// numbered matches a list or set element as redis-cli prints it on a terminal: 1) "id".
+	numbered = regexp.MustCompile(`^\d+[)~] (".*")$`)
+	// nested matches an element of a nested list or of a map in the output of redis-cli.
+	nested = regexp.MustCompile(`^\s*\d+(?:[)~] +(?:\d+[)~#] |\()|# ")`)
+	// failure matches a Redis error, which redis-cli prints instead of the list.
+	failure = regexp.MustCompile(`^(?:\(error\)|ERR|WRONGTYPE|NOAUTH|NOPERM|WRONGPASS|MOVED|LOADING|BUSY) `)
+	// properName matches a person's name of two to four words, which is a plausible id despite its spaces.
+	properName = regexp.MustCompile(`^\pL[\pL\pM.'’-]*(?: \pL[\pL\pM.'’-]*){1,3}$`)
+	// uri matches ids such as urn:x, whose colon does not separate a key prefix.
+	uri = regexp.MustCompile(`^(?:urn:|did:|arn:|mailto:|[a-z]+://)`)
+	// listName matches the usual prefixes of denylist keys in Redis, such as "blacklist:".
+	listName = regexp.MustCompile(`(?i)^(?:(?:jwt|token)s?[_./-]?)?(?:(?:black|block|deny)list(?:ed)?|revoked)s?[:_./-]`)
+)
+
+// Fragments of error messages.
+const (
+	wantFlat = "one id on each line, but this answer of Redis has several parts. Use redis-cli --scan, SMEMBERS or HKEYS"
+	butKey   = ", but this looks like a key with a prefix. " +
+		"Name all that stands before the id with --prefix, or add --whole-ids if it belongs to the id"
+	butComment = ", but # or // may begin a comment here. A comment needs a line of its own, and a blank after the sign"
+)
+
+// line extracts the id from one line of the list, and rejects a line that may hold anything else.
+func (p *Plain) line(text string) (string, error) {
+	text = strings.TrimSpace(text)
+	if strings.Contains(text, " ") {
+		if nested.MatchString(text) {
+			return "", malformed("line", "text", wantFlat)
+		}
+		if failure.MatchString(text) {
+			return "", malformed("line", "text", "an id, but this is an error of Redis")
+		}
+		if m := numbered.FindStringSubmatch(text); m != nil {
+			id, err := strconv.Unquote(m[1]) // redis-cli's escapes are a subset of Go's
+			if err != nil || !utf8.ValidString(id) {
+				return "", malformed("line", "text", "one text in UTF-8 after the number. Use redis-cli --raw")
+			}
+			return p.id(id)
+		}
+	}
+	if p.As == "token" {
+		return p.id(text) // no checks here: the node rejects anything that is not a token
+	}
+	if len(text) > 2 && text[0] == '"' && text[len(text)-1] == '"' {
+		text = text[1 : len(text)-1]
+		if strings.Contains(text, `"`) || strings.Contains(text, `\x`) {
+			return "", malformed("line", "text", "one "+p.As+" on each line, without escapes. Use redis-cli --raw, or JSON")
+		}
+		return p.id(text)
+	}
+	if why := p.doubt(text); why != "" {
+		return "", malformed("line", "text", "one "+p.As+" on each line"+why)
+	}
+	return p.id(text)
+}
+
+// doubt returns the reason, as the end of an error message, why an unquoted line may hold more than an id. It returns
+// "" if the line looks like a plain id.
+func (p *Plain) doubt(text string) string {
+	const orWhole = ". If it belongs to the id, put quotes around the id or add --whole-ids"
+	switch {
+	case strings.ContainsAny(text, ",;\t"):
+		return ". For several columns add a header, and put quotes around an id that contains a comma"
+	case isNull(text) || text == "(nil)":
+		return ", but this is what a database prints for a missing value"
+	case p.Whole:
+	case mayHaveComment(text):
+		return butComment + orWhole
+	case strings.ContainsAny(text, bars) && !ofAuth0(text):
+		return ", but | may separate columns here. A table must begin with its header" + orWhole
+	case strings.ContainsFunc(text, unicode.IsSpace) &&
+		(p.As == "jti" || p.As == "session" || !properName.MatchString(text)):
+		return ", but a blank may separate other text from it here" + orWhole
+	}
+	return ""
+}
+
+// id strips p.Prefix from text. It rejects a result that still looks like a Redis key with a prefix.
+func (p *Plain) id(text string) (string, error) {
+	id, ok := strings.CutPrefix(text, p.Prefix)
+	switch {
+	case !ok:
+		return "", malformed("line", "text", "a key that begins with the text of --prefix")
+	case p.Whole || p.As == "token":
+	case strings.Contains(id, ":") && !uri.MatchString(id), namesList(p.As, id):
+		return "", malformed("line", "text", "one "+p.As+" on each line"+butKey)
+	}
+	return id, nil
+}
+
+// namesList reports whether id starts with a denylist prefix such as "blacklist:". role is the kind of id.
+func namesList(role, id string) bool {
+	if role == "jti" && (strings.HasPrefix(id, "bl_") || strings.HasPrefix(id, "bl:")) {
+		return true
+	}
+	// Every match of listName has an l or an r. UUIDs have neither, and so skip the slow regexp.
+	return strings.ContainsAny(id, "lLrR") && listName.MatchString(id)
+}
+
+// mayHaveComment reports whether a word of text starts with # or //.
+func mayHaveComment(text string) bool {
+	text = " " + text
+	return strings.Contains(text, " #") || strings.Contains(text, " //")
+}
+
+// connections are the prefixes of Auth0 user ids, as in auth0|123. The | in such an id is not a column separator.
+var connections = []string{
+	"auth0", "email", "sms", "oauth2", "oidc", "samlp", "ad", "adfs", "waad", "okta", "google-oauth2", "google-apps",
+	"apple", "facebook", "github", "linkedin", "twitter", "windowslive",
+}
+
+func ofAuth0(id string) bool {
+	connection, _, ok := strings.Cut(id, "|")
+	return ok && slices.Contains(connections, connection)
+}
+
+// isNull recognises a missing value as mysql and COPY print it.
+func isNull(cell string) bool { return cell == "NULL" || cell == `\N` }

@@ -1,0 +1,124 @@
+package bulk
+
+import (
+	"bytes"
+	"encoding/csv"
+	"encoding/json"
+	"slices"
+	"strings"
+	"unicode/utf8"
+)
+
+// rows converts the lines of a list to objects.
+type rows struct {
+	Form
+	line bytes.Buffer
+	csv  *csv.Reader
+}
+
+// object parses a line into a JSON object, whatever the list's format. It returns nil for a line to skip, such as a
+// comment.
+func (r *rows) object(line []byte) (*object, error) {
+	line = bytes.TrimPrefix(line, []byte("\ufeff")) // a byte order mark, left by concatenating files
+	if len(line) > MaxLine || !utf8.Valid(line) {
+		return parseObject(line) // for its error message
+	}
+	isObject := len(line) > 0 && line[0] == '{'
+	mayHaveRules := r.table || r.columns == nil && r.plain.As != ""
+	if !isObject && !r.array && (isRemark(string(line)) || mayHaveRules && isRule(string(line))) {
+		return nil, nil
+	}
+	if r.plain.As == "" && r.columns == nil || r.array && isObject {
+		o, err := parseObject(line)
+		if err != nil {
+			return nil, err
+		}
+		return exported(o, r.plain.As)
+	}
+	if r.columns == nil {
+		id, err := r.id(string(line))
+		if err != nil {
+			return nil, err
+		}
+		return &object{members: []member{{key: r.plain.As, value: quote(id)}}}, nil
+	}
+	cells, err := r.cells(string(line))
+	if err != nil {
+		return nil, err
+	}
+	// Unlike in a plain list, ids may contain colons here. A jti that starts like "blacklist:" is still rejected.
+	for i, key := range r.columns.keys[:min(len(cells), len(r.columns.keys))] {
+		if key == r.plain.As && r.plain.Prefix != "" {
+			cells[i], err = r.plain.id(strings.TrimSpace(cells[i]))
+		} else if key == "jti" && !r.plain.Whole && namesList(key, strings.TrimSpace(cells[i])) {
+			err = malformed("line", "text", "a jti"+butKey+". Both flags need --as jti")
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return r.columns.object(cells)
+}
+
+// id returns the id in a line of a list without names of columns.
+func (r *rows) id(line string) (string, error) {
+	switch {
+	case r.array && line[0] == '"':
+		id, _, err := (&object{members: []member{{key: r.plain.As, value: line}}}).text(r.plain.As)
+		if err != nil {
+			return "", err
+		}
+		return r.plain.id(id)
+	case r.array && line[0] == '[':
+		return "", malformed("line", "array", "one "+r.plain.As+" in each entry")
+	case r.table:
+		cells := cellsOf(line)
+		if len(cells) != 1 {
+			return "", malformed("line", "text", "one column, as in the first row")
+		}
+		line = cells[0]
+	}
+	return r.plain.line(line)
+}
+
+// cells splits a line below a header.
+func (r *rows) cells(line string) ([]string, error) {
+	if r.table {
+		cells := cellsOf(line)
+		if len(cells) != len(r.columns.keys) {
+			return nil, malformed("line", "text", "as many values as the header has names, on one line")
+		}
+		return cells, nil
+	}
+	cells, err := r.split(line)
+	if err != nil || r.plain.Whole || strings.Contains(line, `"`) {
+		return cells, err
+	}
+	for i, key := range r.columns.keys[:min(len(cells), len(r.columns.keys))] {
+		if (key == "iss" || key != "token" && slices.Contains(Roles, key)) && mayHaveComment(cells[i]) {
+			return nil, malformed("line", "text", "values only"+butComment+". If it belongs to the id, put quotes around it")
+		}
+	}
+	return cells, nil
+}
+
+func (r *rows) split(line string) ([]string, error) {
+	if r.csv == nil {
+		r.csv = csv.NewReader(&r.line)
+		r.csv.Comma, r.csv.FieldsPerRecord, r.csv.ReuseRecord = r.comma, -1, true
+	}
+	r.line.Reset()
+	r.line.WriteString(line)
+	r.line.WriteByte('\n')
+	cells, err := r.csv.Read()
+	if err != nil {
+		return nil, malformed("line", "text", "values as in the header, each with its quotes, on one line")
+	}
+	return cells, nil
+}
+
+// quote encodes s, which must be valid UTF-8, as a JSON string.
+func quote(s string) string {
+	b, _ := json.Marshal(s) // a string can always be encoded
+	return string(b)
+}

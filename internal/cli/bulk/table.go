@@ -1,0 +1,78 @@
+package bulk
+
+import (
+	"slices"
+	"strings"
+)
+
+// The characters with which mysql, psql and sqlite3 draw tables.
+const (
+	bars    = "|│"
+	strokes = "-─═"
+	joints  = "+┌┬┐├┼┤└┴┘╭╮╰╯╞╪╡"
+)
+
+// isRule recognises a horizontal line of a table.
+func isRule(line string) bool {
+	return strings.Trim(line, strokes+joints+bars+" :") == "" && strings.ContainsAny(line, strokes) && len(line) > 2
+}
+
+// cellsOf splits a table row into cells. Only a | with a space on each side separates cells, because ids may contain |
+// too.
+func cellsOf(row string) []string {
+	// psql draws no outer border. A row of psql may begin with | (an empty first cell), so a border needs | at both
+	// ends.
+	text := strings.ReplaceAll(strings.TrimSpace(row), "│", "|")
+	framed := strings.HasPrefix(text, "| ") && strings.HasSuffix(text, " |")
+	cells := strings.Split(" "+text+" ", " | ")
+	if framed && len(cells) > 2 {
+		cells = cells[1 : len(cells)-1]
+	}
+	for i := range cells {
+		cells[i] = strings.TrimSpace(cells[i])
+	}
+	return cells
+}
+
+const wantTable = "a table and nothing else. Remove what stands above it"
+
+// tableHeader finds out whether line begins a table, and returns the names of its columns if it has any.
+func (f *Form) tableHeader(h *head, line string) (names []string, err error) {
+	if isRule(line) { // the top of a frame
+		f.table, line = true, h.next()
+		at := h.line
+		if strings.IndexAny(strings.TrimSpace(line), bars) != 0 {
+			return nil, malformed("line 1", "text", wantTable)
+		}
+		// The first row is a header only if a horizontal line and more text follow it. Otherwise it is data, as in the
+		// output of mysql -N.
+		if !isRule(h.next()) || h.next() == "" {
+			if len(cellsOf(line)) > 1 {
+				return nil, malformed("line 1", "text", "a table with a header, or with one column")
+			}
+			return nil, nil
+		}
+		f.skip = at
+		return cellsOf(line), nil
+	}
+	// Peek at the next line only if this one can be a header, so that an id typed on stdin is sent at once.
+	name := bareName(line)
+	if ofAuth0(line) || !strings.ContainsAny(line, bars+" ") && keys[name] == "" && !slices.Contains(otherHeaders, name) {
+		return nil, nil
+	}
+	rule := h.next()
+	if !isRule(rule) {
+		return nil, nil
+	}
+	if strings.IndexAny(rule, joints) == 0 { // the top of a frame, below a prompt or a title
+		return nil, malformed("line 1", "text", wantTable)
+	}
+	if strings.Contains(strings.TrimSpace(rule), "- ") && !strings.ContainsAny(rule, bars) {
+		return nil, malformed("line 1", "text", "columns with more than blanks between them. Print the table as CSV")
+	}
+	f.table, f.skip = true, h.line
+	return cellsOf(line), nil
+}
+
+// otherHeaders are common headers of a one-column table that do not tell the kind of id, so --as is needed.
+var otherHeaders = []string{"id", "key", "name", "username", "email", "value"}

@@ -1,0 +1,117 @@
+package clustercmd
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+func followersCommand(c *cmdutil.Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "followers",
+		Short: "List the Go services, gateways and sidecars that follow the nodes",
+		Long: `List the Go services, gateways and sidecars that follow any node of the cluster.
+
+  VERSION     of revokd in the follower. An earlier release states neither its version nor its view.
+  VIEW        the age of its view of a majority. Its checks become Unknown when the view is too old.
+  NODE        the node that it follows.
+  CONNECTED   the age of its session with that node.
+  CREDENTIAL  the name of its certificate or bearer token.
+
+The exit code is 1 if the followers of a node are missing from the list.`,
+		Example: `  revokd followers
+  revokd followers --output json | jq -r '.followers[].version' | sort | uniq -c`,
+		Args: cmdutil.NoArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			svc, err := c.ClusterService()
+			if err != nil {
+				return err
+			}
+			res, err := cmdutil.Call(cmd.Context(), c, svc.Nodes, &revokdv1.NodesRequest{Followers: true})
+			if err != nil {
+				return err
+			}
+			list := listFollowers(res)
+			err = c.PrintValue(list, list.text)
+			if err == nil && len(list.Missing) > 0 {
+				err = cmdutil.ExitCode(cmdutil.ExitError)
+			}
+			return err
+		},
+	}
+	c.AddClientFlags(cmd)
+	return cmd
+}
+
+// followerList is the output of "revokd followers".
+type followerList struct {
+	Followers []listedFollower `json:"followers"`
+	Missing   []unlistedNode   `json:"missing,omitempty"`
+}
+
+type listedFollower struct {
+	Name       string   `json:"name"`
+	Version    string   `json:"version"`
+	View       *float64 `json:"viewAgeSeconds,omitempty"`
+	Node       string   `json:"node"`
+	Connected  float64  `json:"connectedSeconds"`
+	Address    string   `json:"address"`
+	Credential string   `json:"credential,omitempty"`
+
+	view, connected *durationpb.Duration
+}
+
+// unlistedNode is a node that did not list its replicas, because it is unreachable or runs an earlier release.
+type unlistedNode struct {
+	Node   string `json:"node"`
+	Reason string `json:"reason"`
+}
+
+func listFollowers(res *revokdv1.NodesResponse) followerList {
+	list := followerList{Followers: []listedFollower{}}
+	for _, n := range res.GetNodes() {
+		if count := n.GetStatus().GetReplication().GetClients(); n.GetStatus() == nil {
+			list.Missing = append(list.Missing, unlistedNode{n.GetName(), n.GetError()})
+		} else if n.GetFollowers() == nil {
+			reason := fmt.Sprintf("it runs an earlier release, which only counts them: %d", count)
+			list.Missing = append(list.Missing, unlistedNode{n.GetName(), reason})
+		}
+		for _, f := range n.GetFollowers().GetList() {
+			one := listedFollower{
+				Name: f.GetName(), Version: cmp.Or(f.GetVersion(), "earlier"), Node: n.GetName(),
+				Connected: f.GetConnected().AsDuration().Seconds(), Address: f.GetAddress(), Credential: f.GetCredential(),
+				view: f.GetViewAge(), connected: f.GetConnected(),
+			}
+			if one.view != nil {
+				one.View = new(one.view.AsDuration().Seconds())
+			}
+			list.Followers = append(list.Followers, one)
+		}
+	}
+	slices.SortStableFunc(list.Followers, func(a, b listedFollower) int { return cmp.Compare(a.Name, b.Name) })
+	return list
+}
+
+func (l followerList) text(w io.Writer) {
+	rows := [][]string{{"NAME", "VERSION", "VIEW", "NODE", "CONNECTED", "ADDRESS", "CREDENTIAL"}}
+	for _, f := range l.Followers {
+		rows = append(rows, []string{
+			f.Name, f.Version, cmdutil.PreciseText(f.view), f.Node, cmdutil.PreciseText(f.connected), f.Address, cmdutil.OrDash(f.Credential),
+		})
+	}
+	if len(l.Followers) > 0 {
+		cmdutil.Table(w, rows)
+	} else if len(l.Missing) == 0 {
+		fmt.Fprintln(w, "no followers")
+	}
+	for _, n := range l.Missing {
+		fmt.Fprintf(w, "the followers of %s are missing: %s\n", n.Node, cmdutil.OneLine(n.Reason))
+	}
+}

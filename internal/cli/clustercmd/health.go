@@ -1,0 +1,179 @@
+package clustercmd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+)
+
+func healthCommand(c *cmdutil.Env) *cobra.Command {
+	var live bool
+	cmd := &cobra.Command{
+		Use:   "health",
+		Short: "Report with the exit code whether the node or sidecar is ready",
+		Long: `Exit with 0 if the node is ready to answer, and with 1 if not. Use it as a health check for
+containers and in scripts. Warnings go to stderr and do not change the exit code: a cluster of
+several nodes has only one voter, or settings differ.
+
+Beside a sidecar or gateway the command reports that, and not the nodes of REVOKD_URL. It looks for
+one at the address in REVOKD_API_ADDR or REVOKD_CONFIG, or else at 127.0.0.1:7950.`,
+		Example: `  revokd health
+  until revokd health >/dev/null 2>&1; do sleep 0.1; done`,
+		Args: cmdutil.NoArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			p, err := findProcess(cmd, c)
+			if err != nil {
+				return err
+			}
+			if live {
+				return reportAlive(cmd.Context(), c, p)
+			}
+			return reportReady(cmd.Context(), c, p)
+		},
+	}
+	c.AddClientFlags(cmd)
+	cmd.Flags().BoolVar(&live, "live", false, "only ask whether the process is alive, for a liveness probe")
+	return cmd
+}
+
+// process is the node, sidecar or gateway that health asks.
+type process struct {
+	client  *http.Client
+	base    string
+	explain func(error) error
+}
+
+// get requests a page once, without retries: a script that waits for a node polls.
+func (p *process) get(ctx context.Context, c *cmdutil.Env, path string) (status int, body []byte, err error) {
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, p.base+path, nil)
+	if err != nil {
+		return 0, nil, err
+	}
+	res, err := p.client.Do(req)
+	if err != nil {
+		return 0, nil, p.explain(err)
+	}
+	defer res.Body.Close()
+	if body, err = io.ReadAll(io.LimitReader(res.Body, 64<<10)); err != nil {
+		return 0, nil, p.explain(err)
+	}
+	return res.StatusCode, body, nil
+}
+
+func (p *process) unexpected(path string, status int) error {
+	return fmt.Errorf("%s%s: unexpected answer %d %s: is this a revokd node?",
+		p.base, path, status, http.StatusText(status))
+}
+
+// findProcess returns the sidecar or gateway that runs in this environment, or else the node that commands call.
+func findProcess(cmd *cobra.Command, c *cmdutil.Env) (*process, error) {
+	if addr, expected := sidecarAddr(cmd, c); addr != "" {
+		p := &process{client: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}, base: "http://" + addr}
+		p.explain = func(err error) error { return fmt.Errorf("the sidecar at %s does not answer: %w", addr, err) }
+		// A sidecar has the health checks of a node, but not its administration.
+		status, _, err := p.get(cmd.Context(), c, revokdv1connect.ClusterServiceMembersProcedure)
+		switch {
+		case errors.Is(err, context.DeadlineExceeded), expected && errors.Is(err, syscall.ECONNREFUSED):
+			return nil, err
+		case status == http.StatusNotFound:
+			return p, nil
+		}
+	}
+	client, base, err := c.HTTPClient()
+	return &process{client, base, c.ExplainFailure}, err
+}
+
+// sidecarAddr returns the address on this machine at which a sidecar with this environment would listen. It returns ""
+// if the user has named a node, or if the environment has no nodes to follow. expected is true if the environment sets
+// the address, so that silence there is a failure.
+func sidecarAddr(cmd *cobra.Command, c *cmdutil.Env) (addr string, expected bool) {
+	sidecar, _, err := cmd.Root().Find([]string{"sidecar"})
+	if err != nil || c.Addr != "" || c.Getenv("REVOKD_ADDR") != "" {
+		return "", false
+	}
+	s := cmdutil.NewSettings(sidecar.Flags())
+	if s.Resolve(sidecar, c.Environ) != nil { // such as the configuration file of a node
+		return "", false
+	}
+	set := func(flag string) bool { return s.Sources[flag] != cmdutil.FromDefault }
+	host, port, err := net.SplitHostPort(sidecar.Flag("api-addr").Value.String())
+	follows := set("follow") || c.Getenv("REVOKD_URL") != "" || c.Getenv("REVOKD_URL_FILE") != ""
+	if err != nil || port == "0" || !follows {
+		return "", false
+	}
+	ip, err := netip.ParseAddr(host)
+	switch {
+	case host == "" || ip.IsUnspecified():
+		host = "127.0.0.1"
+	case host != "localhost" && (err != nil || !isLocal(ip)):
+		return "", false
+	}
+	return net.JoinHostPort(host, port), set("follow") || set("api-addr") && !set("tls-cert")
+}
+
+func isLocal(ip netip.Addr) bool {
+	own, _ := net.InterfaceAddrs() // after an error only loopback counts
+	return ip.IsLoopback() || slices.ContainsFunc(own, func(a net.Addr) bool {
+		prefix, err := netip.ParsePrefix(a.String())
+		return err == nil && prefix.Addr() == ip
+	})
+}
+
+func reportAlive(ctx context.Context, c *cmdutil.Env, p *process) error {
+	status, _, err := p.get(ctx, c, "/healthz")
+	switch {
+	case err != nil:
+		return err
+	case status != http.StatusOK:
+		return p.unexpected("/healthz", status)
+	}
+	return c.PrintValue(map[string]bool{"alive": true}, func(w io.Writer) { fmt.Fprintln(w, "alive") })
+}
+
+// readiness is the answer of /readyz.
+type readiness struct {
+	Ready      bool     `json:"ready"`
+	WaitingFor []string `json:"waitingFor,omitempty"`
+	Warnings   []string `json:"warnings,omitempty"`
+}
+
+func reportReady(ctx context.Context, c *cmdutil.Env, p *process) error {
+	status, body, err := p.get(ctx, c, "/readyz")
+	var r readiness
+	switch {
+	case err != nil:
+		return err
+	case json.Unmarshal(body, &r) != nil || r.Ready != (status == http.StatusOK):
+		return p.unexpected("/readyz", status)
+	case c.Output == "json":
+		err = c.PrintJSON(r)
+	case r.Ready:
+		err = c.Write([]byte("ready\n"))
+	default:
+		err = c.Write([]byte("not ready: " + cmdutil.OneLine(strings.Join(r.WaitingFor, "; ")) + "\n"))
+	}
+	if c.Output != "json" {
+		for _, warning := range r.Warnings {
+			fmt.Fprintln(c.Stderr, "warning:", cmdutil.OneLine(warning))
+		}
+	}
+	if err == nil && !r.Ready {
+		err = cmdutil.ExitCode(cmdutil.ExitError)
+	}
+	return err
+}

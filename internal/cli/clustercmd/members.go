@@ -1,0 +1,224 @@
+package clustercmd
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+func membersCommand(c *cmdutil.Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "members",
+		Short: "List the nodes of the cluster, or give up a dead one",
+		Long: `List the nodes of the cluster as the node that is asked sees them.
+
+  STATUS     according to gossip: alive, suspect, dead or left. unseen is a voter that this node has
+             not met since it started.
+  STATE      what the other node says about itself: starting, replaying, syncing, ready or leaving.
+  CONNECTED  whether there is a session that carries records.
+  EPOCH      a number that changes with each start of the node.
+  RECORDS    the number of records; expired ones may cause small differences.
+  RTT        round trip time of the session.
+  CLOCK      how far the other node's clock is ahead.
+  BEHIND     records of this node that the other one lacks.
+  AHEAD      records of the other node that this one lacks.
+  VIEW       the age of this node's knowledge about the other one.
+  COMPARED   the time since a comparison of sums over all records last found no difference.
+  LAG        how long it takes until the other node confirms revocations that were made here, for half
+             of them and for 99 in 100. Without new revocations there is no LAG; look at RTT and VIEW.`,
+		Example: `  revokd members
+  revokd members forget n3             # it is gone for good
+  revokd members --output json | jq '.members[] | select(.status != "alive") | .name'`,
+		Args: cmdutil.NoArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			res, err := fetchMembers(c, cmd)
+			if err != nil {
+				return err
+			}
+			return c.Print(res, func(w io.Writer) { membersText(w, res) })
+		},
+	}
+	c.AddClientFlags(cmd)
+	cmd.AddCommand(forgetCommand(c))
+	return cmd
+}
+
+func forgetCommand(c *cmdutil.Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "forget NAME",
+		Short: "Give up a dead node",
+		Long: `Give up a dead node that is gone for good. For all living nodes it then counts as one that has left.
+They no longer ask it to join, and the rotation of gossip and fingerprint keys no longer waits for
+it.
+
+The command does nothing if a node says that the other one is alive or connected, if a node does not
+answer, or if the dead node is a voter. Remove it from the voters first. If a forgotten node
+returns, it becomes a member again, but without the new keys. Therefore give it an empty data
+directory and the current gossip key.`,
+		Example:           `  revokd voters remove n3 && revokd members forget n3`,
+		Args:              cmdutil.Arguments(1, 1, "the name of one node, as revokd members lists it"),
+		ValidArgsFunction: completeMembers(c),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			svc, err := c.ClusterService()
+			if err != nil {
+				return err
+			}
+			res, err := cmdutil.Call(cmd.Context(), c, svc.Forget, &revokdv1.ForgetRequest{Name: args[0]})
+			if err != nil {
+				return err
+			}
+			return c.Print(res, func(w io.Writer) {
+				fmt.Fprintf(w, "%s counts as left on %s\n", args[0], strings.Join(res.GetNodes(), ", "))
+			})
+		},
+	}
+	c.AddClientFlags(cmd)
+	c.LongTimeout(cmd)
+	return cmd
+}
+
+func fetchMembers(c *cmdutil.Env, cmd *cobra.Command) (*revokdv1.MembersResponse, error) {
+	svc, err := c.ClusterService()
+	if err != nil {
+		return nil, err
+	}
+	return cmdutil.Call(cmd.Context(), c, svc.Members, &revokdv1.MembersRequest{})
+}
+
+func membersText(w io.Writer, m *revokdv1.MembersResponse) {
+	rows := [][]string{{"NAME", "STATUS", "STATE", "VOTER", "CONNECTED", "VERSION", "EPOCH", "RECORDS", "RTT", "CLOCK", "BEHIND", "AHEAD", "VIEW", "COMPARED", "LAG P50", "LAG P99"}}
+	for _, p := range m.GetMembers() {
+		row := []string{p.GetName(), p.GetStatus(), p.GetState(), yesNo(p.GetVoter())}
+		connected := yesNo(p.GetConnected())
+		if p.GetSelf() {
+			connected = "asked here"
+		}
+		records := "-"
+		if p.Records != nil {
+			records = strconv.FormatUint(p.GetRecords(), 10)
+		}
+		row = append(row, connected, cmdutil.OrDash(p.GetVersion()), cmdutil.OrDash(p.GetEpoch()), records, cmdutil.PreciseText(p.GetRtt()), signText(p.GetClockOffset()))
+		if p.GetConnected() {
+			row = append(row, strconv.FormatUint(p.GetBehind(), 10), strconv.FormatUint(p.GetAhead(), 10))
+		} else {
+			row = append(row, "-", "-")
+		}
+		row = append(row, cmdutil.PreciseText(p.GetViewAge()), cmdutil.PreciseText(p.GetAuditAge()))
+		if lag := p.GetLag(); lag.GetCount() > 0 {
+			row = append(row, cmdutil.PreciseText(lag.GetP50()), cmdutil.PreciseText(lag.GetP99()))
+		} else {
+			row = append(row, "-", "-")
+		}
+		rows = append(rows, row)
+	}
+	cmdutil.Table(w, rows)
+	fmt.Fprintln(w)
+	fmt.Fprintln(w, votersLine(m.GetVoters()))
+	if p := m.GetVoters().GetPending(); p != "" {
+		fmt.Fprintln(w, "waits for", p)
+	}
+}
+
+func votersLine(v *revokdv1.Voters) string {
+	if v.GetNumber() == 0 {
+		return "no voters yet: the first list is formed when all first voters are there"
+	}
+	return fmt.Sprintf("voters, list %d: %s; %d of them are a quorum", v.GetNumber(), strings.Join(v.GetNames(), ", "), len(v.GetNames())/2+1)
+}
+
+func yesNo(b bool) string {
+	if b {
+		return "yes"
+	}
+	return "no"
+}
+
+func signText(m *durationpb.Duration) string {
+	if m.AsDuration() > 0 {
+		return "+" + cmdutil.PreciseText(m)
+	}
+	return cmdutil.PreciseText(m)
+}
+
+func joinCommand(c *cmdutil.Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "join ADDR...",
+		Short: "Connect a running node to others",
+		Long: `Connect a running node to others. The node keeps trying, and remembers the addresses after a
+restart. An address is the gossip address (--gossip-addr) of another node, not its API:
+
+  host:port           all current addresses of the host
+  dns+name:port       the same, for a full domain name
+  dnssrv+name         hosts and ports from SRV records
+
+The nodes must have the same fingerprint key and a common gossip key. A new node has no vote until
+"revokd voters add".`,
+		Example: `  revokd join 10.0.0.1:7956 10.0.0.2:7956
+  revokd join dnssrv+_revokd._udp.example.com`,
+		Args:              cmdutil.Arguments(1, 64, "the gossip addresses of other nodes"),
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			svc, err := c.ClusterService()
+			if err != nil {
+				return err
+			}
+			res, err := cmdutil.Call(cmd.Context(), c, svc.Join, &revokdv1.JoinRequest{Addresses: args})
+			if err != nil {
+				return err
+			}
+			return c.Print(res, func(w io.Writer) {
+				fmt.Fprintln(w, "joining: the node keeps trying until it has met them; \"revokd members\" lists the nodes")
+			})
+		},
+	}
+	c.AddClientFlags(cmd)
+	return cmd
+}
+
+func leaveCommand(c *cmdutil.Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "leave",
+		Short: "Let a node leave its cluster and stop",
+		Long: `Let the node that is asked leave the cluster and stop. Its data stays, and when it starts again, it
+becomes a member again.
+
+The node stays a voter, so while it is away the others need a majority without it. To take a node
+away for good, first remove it from the voters.`,
+		Example: `  revokd voters remove n3              # for good: on any node, first
+  revokd leave --addr 10.0.0.3:7950`,
+		Args: cmdutil.NoArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			before, err := fetchMembers(c, cmd)
+			if err != nil {
+				return err
+			}
+			svc, err := c.ClusterService()
+			if err != nil {
+				return err
+			}
+			res, err := cmdutil.Call(cmd.Context(), c, svc.Leave, &revokdv1.LeaveRequest{})
+			if err != nil {
+				return err
+			}
+			return c.Print(res, func(w io.Writer) {
+				fmt.Fprintln(w, "left: the node has left the cluster and stops")
+				i := slices.IndexFunc(before.GetMembers(), func(m *revokdv1.Member) bool { return m.GetSelf() && m.GetVoter() })
+				if i >= 0 && len(before.GetVoters().GetNames()) > 1 {
+					name := before.GetMembers()[i].GetName()
+					fmt.Fprintf(w, "it is still a voter. If it does not come back, ask another node to remove it: revokd voters remove %s\n", name)
+				}
+			})
+		},
+	}
+	c.AddClientFlags(cmd)
+	c.LongTimeout(cmd)
+	return cmd
+}

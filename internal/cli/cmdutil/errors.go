@@ -1,0 +1,177 @@
+package cmdutil
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// PrintError writes an error to stderr, as text or as one JSON object.
+func (c *Env) PrintError(err error) {
+	code, message, detail := Describe(err)
+	receipt := ReceiptOf(err)
+	var short *UnderReplicatedError
+	errors.As(err, &short)
+	if c.Output != "json" {
+		open, ask := errors.AsType[*NeedsConfirmationError](err)
+		if ask {
+			why := "deny every token, or every token of an issuer"
+			switch detail.GetKind() {
+			case "lockout":
+				why = "refuse the next login too"
+			case "withdrawal":
+				why = "let tokens pass again"
+			}
+			message = fmt.Sprintf("nothing was done, because this would %s\n%s To do it, repeat the command with --confirm %s",
+				why, ConfirmText(open.Asked, err), open.Asked.GetCode())
+		}
+		fmt.Fprintf(c.Stderr, "revokd: %s\n", message)
+		if receipt != nil {
+			fmt.Fprintf(c.Stderr, "receipt: %s\n", ReceiptText(receipt))
+		}
+		if short != nil {
+			fmt.Fprintf(c.Stderr, "To wait for the others again, repeat the command with --idempotency-key %s.\n", short.Key)
+		}
+		return
+	}
+	var out struct {
+		Error struct {
+			Code    string `json:"code,omitempty"`
+			Message string `json:"message"`
+			Kind    string `json:"kind,omitempty"`
+			Field   string `json:"field,omitempty"`
+			Limit   string `json:"limit,omitempty"`
+
+			// Set if the write is durable on the node, but too few other nodes have confirmed it.
+			Receipt        json.RawMessage `json:"receipt,omitempty"`
+			IdempotencyKey string          `json:"idempotencyKey,omitempty"`
+
+			Confirmation json.RawMessage `json:"confirmation,omitempty"` // set if the write needs --confirm
+		} `json:"error"`
+	}
+	if open, ok := errors.AsType[*NeedsConfirmationError](err); ok {
+		if b, err := CompactJSON(open.Asked); err == nil {
+			out.Error.Confirmation = b
+		}
+	}
+	if receipt != nil {
+		if b, err := CompactJSON(receipt); err == nil {
+			out.Error.Receipt = b
+		}
+	}
+	if short != nil {
+		out.Error.IdempotencyKey = short.Key
+	}
+	out.Error.Code, out.Error.Message = code, message
+	out.Error.Kind, out.Error.Field, out.Error.Limit = detail.GetKind(), detail.GetField(), detail.GetLimit()
+	if b, err := json.Marshal(out); err == nil {
+		fmt.Fprintf(c.Stderr, "%s\n", b)
+	}
+}
+
+// ReceiptOf returns the receipt (which nodes confirmed a write) attached to an under-replicated write's error, or nil.
+func ReceiptOf(err error) *revokdv1.Receipt {
+	r, _ := DetailOf[*revokdv1.Receipt](err)
+	return r
+}
+
+// DetailOf returns the first detail of type T in an error from a node.
+func DetailOf[T proto.Message](err error) (found T, ok bool) {
+	var remote *connect.Error
+	if !errors.As(err, &remote) {
+		return found, false
+	}
+	for _, d := range remote.Details() {
+		if v, err := d.Value(); err == nil {
+			found, ok = v.(T)
+			if ok {
+				return found, true
+			}
+		}
+	}
+	return found, false
+}
+
+// Describe splits an error into the node's error code, a one-line message and the node's error detail. code and detail
+// are empty if err is not an RPC error.
+func Describe(err error) (code, message string, detail *revokdv1.ErrorDetail) {
+	var remote *connect.Error
+	if !errors.As(err, &remote) {
+		return "", OneLine(err.Error()), nil
+	}
+	detail, _ = DetailOf[*revokdv1.ErrorDetail](err)
+	message = remote.Message()
+	if message == "" {
+		message = remote.Code().String()
+	}
+	return remote.Code().String(), WithDetail(message, detail), detail
+}
+
+// WithDetail adds the offending field and the exceeded limit from detail to message, unless it already has them.
+func WithDetail(message string, detail *revokdv1.ErrorDetail) string {
+	if f := detail.GetField(); f != "" && !strings.Contains(message, f) {
+		message = f + ": " + message
+	}
+	if l := detail.GetLimit(); l != "" && !strings.Contains(message, l) {
+		message += ": " + l
+	}
+	return OneLine(message)
+}
+
+// OneLine makes a string from a server safe to print: it replaces control characters with spaces and redacts tokens.
+func OneLine(s string) string {
+	return strings.Map(func(r rune) rune {
+		if r < ' ' || r == 0x7f {
+			return ' '
+		}
+		return r
+	}, WithoutTokens(s))
+}
+
+// typedToken matches a JWT or a prefix of one, by the base64 of its JSON header, and revokd's bearer tokens and
+// cluster secrets.
+var typedToken = regexp.MustCompile(`\bey[JAK0I][\w-]{6,}(\.[\w-]*)*|\brvk_[\w-]{6,}|\brvs1[\w-]{40,}`)
+
+// WithoutTokens redacts tokens. A token typed in the wrong place would otherwise be echoed in an error, which may end
+// up in a log.
+func WithoutTokens(message string) string { return typedToken.ReplaceAllString(message, "(a token)") }
+
+// ConfirmText describes the effect of a write that needs the user's confirmation. asked is the node's request for that
+// confirmation, and err is the error in which it arrived.
+func ConfirmText(asked *revokdv1.Confirmation, err error) string {
+	if detail, _ := DetailOf[*revokdv1.ErrorDetail](err); detail.GetKind() == "withdrawal" {
+		return "After the withdrawal, " + asked.GetEffect() + "."
+	}
+	whose := ""
+	if len(asked.GetIssuers()) > 0 {
+		whose = " (" + strings.Join(asked.GetIssuers(), ", ") + ")"
+	}
+	return fmt.Sprintf("This denies %s%s. The node has %s now.", asked.GetEffect(), whose, Count(asked.GetLiveRecords(), "record"))
+}
+
+// NeedsConfirmationError is the error of a dangerous write that the node executes only if it is repeated with the code
+// in Asked.
+type NeedsConfirmationError struct {
+	Err   error
+	Asked *revokdv1.Confirmation
+}
+
+func (e *NeedsConfirmationError) Error() string { return e.Err.Error() }
+func (e *NeedsConfirmationError) Unwrap() error { return e.Err }
+
+// UnderReplicatedError is the error of a write that is durable on one node, but that too few other nodes have
+// confirmed. Repeating the write with the same Key waits for them again.
+type UnderReplicatedError struct {
+	Err error
+	Key string // idempotency key of the write
+}
+
+func (e *UnderReplicatedError) Error() string { return e.Err.Error() }
+func (e *UnderReplicatedError) Unwrap() error { return e.Err }

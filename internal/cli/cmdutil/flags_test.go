@@ -1,0 +1,49 @@
+package cmdutil
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestParseInstant(t *testing.T) {
+	now := time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
+	for s, want := range map[string]string{
+		"2026-01-31T12:00:00Z":          "2026-01-31T12:00:00Z",
+		"2026-01-31T12:00:00.250+01:00": "2026-01-31T11:00:00.25Z",
+		"1767225600000":                 "2026-01-01T00:00:00Z",
+		"+1h":                           "2026-01-01T13:00:00Z",
+		"-30m":                          "2026-01-01T11:30:00Z",
+		"+30d":                          "2026-01-31T12:00:00Z",
+		"-2 hours":                      "2026-01-01T10:00:00Z",
+		"1h ago":                        "2026-01-01T11:00:00Z",
+		"2026-01-31 12:00 UTC":          "2026-01-31T12:00:00Z",
+	} {
+		if got, err := parseInstant(s, now, false); err != nil || got.UTC().Format(time.RFC3339Nano) != want {
+			t.Errorf("%s: %v, %v; want %s", s, got, err, want)
+		}
+	}
+	for s, want := range map[string]string{
+		"":                 "want RFC 3339",
+		"1767225600":       "looks like seconds",
+		"1767225600000000": "beyond the year 5138",
+		"1h":               "want RFC 3339",
+		"+":                "want a duration",
+		"-5":               "want a duration",
+		"2026-01-31":       "want RFC 3339",
+		"2026-01-31T12:00": "time zone",
+	} {
+		if _, err := parseInstant(s, now, false); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", s, err, want)
+		}
+	}
+}
+
+func TestSizeFlag(t *testing.T) {
+	for s, want := range map[string]int64{"1": 1, "512MiB": 512 << 20, "4GiB": 4 << 30, "1TiB": 1 << 40, "": 0, "0": 0, "-1": 0, "4GB": 0, "9999999999TiB": 0} {
+		var f SizeFlag
+		if err := f.Set(s); (err == nil) != (want > 0) || int64(f) != want {
+			t.Errorf("%q: %d, %v; want %d", s, f, err, want)
+		}
+	}
+}

@@ -1,0 +1,91 @@
+package cmdutil
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/mattn/go-isatty"
+)
+
+// Meter shows the progress of a bulk revocation: as a bar on a terminal, and otherwise as one line for every 10%.
+type Meter struct {
+	TerminalOnly bool // print no lines without a terminal
+
+	w        io.Writer
+	terminal bool
+	Unit     string // noun for the counted items, in the singular
+	size     int64  // offset at which the input ends; 0 if unknown
+	begun    time.Time
+	start    int64 // offset at which this run began
+	drawn    time.Time
+	tenth    int64
+	onScreen bool
+}
+
+const (
+	drawEvery = 100 * time.Millisecond // redraw interval on a terminal
+	quiet     = time.Second            // without a terminal, shorter runs print nothing
+)
+
+// NewMeter returns a Meter for an input of the given size, of which an earlier run has already done start.
+func NewMeter(w io.Writer, size, start int64, now time.Time) *Meter {
+	f, ok := w.(*os.File)
+	m := &Meter{w: w, terminal: ok && isatty.IsTerminal(f.Fd()), Unit: "line", size: size, begun: now, start: start}
+	if size > 0 {
+		m.tenth = start * 10 / size
+	}
+	return m
+}
+
+// Update reports that count items, up to offset, are done. It redraws only as often as necessary.
+func (m *Meter) Update(offset, count int64, now time.Time) {
+	if m.size > 0 { // offsets count UTF-8 bytes, so they can exceed the size of a UTF-16 file
+		offset = min(offset, m.size)
+	}
+	switch {
+	case m.terminal && now.Sub(m.drawn) >= drawEvery:
+		m.Show(m.line(offset, count, now), now)
+	case !m.terminal && !m.TerminalOnly && m.size > 0 && now.Sub(m.begun) > quiet && offset*10/m.size > m.tenth:
+		m.tenth = offset * 10 / m.size
+		fmt.Fprintln(m.w, m.line(offset, count, now))
+	}
+}
+
+// Show replaces the bar by a line of text. Without a terminal it does nothing.
+func (m *Meter) Show(line string, now time.Time) {
+	if m.terminal {
+		m.drawn, m.onScreen = now, true
+		fmt.Fprintf(m.w, "\r%s\x1b[K", line)
+	}
+}
+
+// line returns the current text of the meter.
+func (m *Meter) line(offset, count int64, now time.Time) string {
+	elapsed := now.Sub(m.begun).Seconds()
+	moved := offset - m.start
+	if m.size == 0 || moved <= 0 || elapsed <= 0 {
+		return Count(count, m.Unit)
+	}
+	percent := offset * 100 / m.size
+	rate := float64(moved) / elapsed // offset units per second
+	eta := time.Duration(float64(m.size-offset) / rate * float64(time.Second))
+	linesPerByte := float64(count) / float64(offset)
+	s := fmt.Sprintf("%3d%%  %s  %.0f/s  %s left", percent, Count(count, m.Unit), rate*linesPerByte, AgeText(eta))
+	if !m.terminal {
+		return s
+	}
+	const width = 30
+	done := int(percent * width / 100)
+	return "[" + strings.Repeat("=", done) + strings.Repeat(" ", width-done) + "] " + s
+}
+
+// Clear removes the bar from the screen, so that a line can be written.
+func (m *Meter) Clear() {
+	if m.onScreen {
+		fmt.Fprint(m.w, "\r\x1b[K")
+		m.onScreen = false
+	}
+}

@@ -1,0 +1,335 @@
+package cmdutil
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/internal/nodeurl"
+	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/textfile"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// nodes is the list of nodes that a command may call, with the credentials for them. A command sticks to one node
+// unless it fails, because idempotency keys and streams are local to a node.
+type nodes struct {
+	urls  []*url.URL
+	tls   pki.Config // for https
+	token string     // from REVOKD_URL
+
+	mu sync.Mutex
+	// inUse is the index in urls of the current node. Guarded by mu.
+	inUse int
+	probe http.RoundTripper // for /readyz; sends no bearer token
+}
+
+// findNodes returns the configured nodes, and caches them. The first source that is set wins: --addr or REVOKD_ADDR
+// (one node), REVOKD_URL, then the settings of the local agent.
+func (c *Env) findNodes() (*nodes, error) {
+	if c.nodes != nil {
+		return c.nodes, nil
+	}
+	u, err := nodeurl.FromEnv(c.Getenv)
+	if err != nil {
+		return nil, &UsageError{Err: err}
+	}
+	n := &nodes{tls: c.TLSConfig(u)}
+	// As with certificates, a flag wins over the URL, and the URL over the other settings.
+	if c.secretFile != "" || c.SecretFile() != "" && (u == nil || u.TLS && u.Authorities == nil) {
+		if err := c.useSecret(&n.tls); err != nil {
+			return nil, err
+		}
+	}
+	addrs, source, scheme := []string{c.Addr}, "--addr", "http"
+	if u != nil {
+		scheme = u.Scheme()
+	} else if n.hasAuthority() {
+		scheme = "https"
+	}
+	switch {
+	case c.Addr != "":
+	case c.Getenv("REVOKD_ADDR") != "":
+		addrs[0], source = c.Getenv("REVOKD_ADDR"), "REVOKD_ADDR"
+	case u != nil:
+		addrs, source = u.Addrs, nodeurl.Variable
+	default:
+		addrs, source = append([]string{c.localAddr()}, c.LocalAgent().OtherNodes...), "REVOKD_CONFIG"
+		if n.tls.Derived != nil {
+			addrs[0] = strings.TrimPrefix(addrs[0], "http://") // the default address has TLS then
+		}
+	}
+	for _, addr := range addrs {
+		base, err := c.parseAddr(addr, scheme, source, n.hasAuthority())
+		if err != nil {
+			return nil, err
+		}
+		n.urls = append(n.urls, base)
+	}
+	if first := n.urls[0]; u != nil {
+		// A stale REVOKD_ADDR would silently send revocations to another cluster.
+		if source == "REVOKD_ADDR" && (first.Scheme != scheme || !slices.Contains(u.Addrs, first.Host)) {
+			return nil, Usagef("REVOKD_ADDR: conflict: it names no node of %s: set only one of them", nodeurl.Variable)
+		}
+		// With a flag for a certificate send no token: the node would prefer it.
+		if first.Scheme == scheme && c.TLS.Cert == "" && c.secretFile == "" {
+			n.token = u.Token
+		}
+	}
+	c.nodes = n
+	return n, nil
+}
+
+func (n *nodes) hasAuthority() bool { return n.tls.CA != "" || n.tls.Derived != nil }
+
+// parseAddr turns a URL, host:port, host or port into a node's URL. scheme is the default scheme, and source names the
+// flag or variable for error messages.
+func (c *Env) parseAddr(addr, scheme, source string, hasAuthority bool) (*url.URL, error) {
+	addr = strings.Trim(addr, ` "'`)
+	if _, err := strconv.ParseUint(addr, 10, 16); err == nil {
+		addr = "127.0.0.1:" + addr
+	}
+	if !strings.Contains(addr, "://") {
+		addr = scheme + "://" + addr
+	}
+	u, err := url.Parse(addr)
+	switch {
+	case strings.Contains(addr, "@"):
+		return nil, Usagef("%s: malformed: want a URL such as %s, or host:port. A URL with a token belongs in %s",
+			source, DefaultAddr, nodeurl.Variable)
+	case err != nil || u.Hostname() == "" || u.RawQuery != "" || u.Fragment != "" ||
+		strings.ContainsAny(u.Host, ",; ") || strings.HasPrefix(u.Path, "//"):
+		return nil, Usagef("%s: malformed: want a URL such as %s, or host:port", source, DefaultAddr)
+	case u.Scheme != "http" && u.Scheme != "https":
+		return nil, Usagef("%s: malformed: scheme %q: want http or https", source, u.Scheme)
+	case u.Scheme == "https" && !hasAuthority:
+		return nil, Usagef("--tls-ca: missing: https needs the file with the authority of the cluster " +
+			"(or REVOKD_TLS_CA), or --cluster-secret-file")
+	case u.Scheme == "http" && (c.TLS != TLSFiles{} || c.secretFile != ""):
+		return nil, Usagef("%s: conflict: http has no TLS; use https, or only host:port", source)
+	case u.Port() == "":
+		u.Host = net.JoinHostPort(u.Hostname(), "7950")
+	}
+	return u, nil
+}
+
+// localAddr returns the API address of the local agent (see [Env.LocalAgent]), or DefaultAddr.
+func (c *Env) localAddr() string {
+	host, port, err := net.SplitHostPort(c.LocalAgent().APIAddr)
+	if err != nil || port == "0" {
+		return DefaultAddr
+	}
+	if ip, err := netip.ParseAddr(host); host == "" || err == nil && ip.IsUnspecified() {
+		host = "127.0.0.1"
+	}
+	return net.JoinHostPort(host, port)
+}
+
+// TLSFiles are the paths of a certificate, its private key and the CA certificate.
+type TLSFiles struct{ Cert, Key, CA string }
+
+// TLSConfig merges the TLS settings. A flag wins over its variable, and both win over the CA certificate in u, which
+// may be nil. Only if u has no CA certificate do the local agent's files serve as defaults.
+func (c *Env) TLSConfig(u *nodeurl.URL) pki.Config {
+	cfg := pki.Config{
+		CA:    cmp.Or(c.TLS.CA, c.Getenv("REVOKD_TLS_CA")),
+		Cert:  cmp.Or(c.TLS.Cert, c.Getenv("REVOKD_TLS_CERT")),
+		Key:   cmp.Or(c.TLS.Key, c.Getenv("REVOKD_TLS_KEY")),
+		Clock: clock.System(),
+	}
+	if u == nil || u.Authorities == nil {
+		here := c.LocalAgent().TLS
+		cfg.CA, cfg.Cert, cfg.Key = cmp.Or(cfg.CA, here.CA), cmp.Or(cfg.Cert, here.Cert), cmp.Or(cfg.Key, here.Key)
+	} else if cfg.CA == "" {
+		cfg.CA, cfg.CAText = nodeurl.Variable, u.Authorities
+	}
+	return cfg
+}
+
+// BaseURL returns the URL of the node in use.
+func (c *Env) BaseURL() (string, error) {
+	n, err := c.findNodes()
+	if err != nil {
+		return "", err
+	}
+	return strings.TrimSuffix(n.current().String(), "/"), nil
+}
+
+func (n *nodes) current() *url.URL {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.urls[n.inUse]
+}
+
+// several reports whether more than one node is configured. n may be nil.
+func (n *nodes) several() bool { return n != nil && len(n.urls) > 1 }
+
+// The search for a ready node takes at most longestSearch. It hedges: if a node has not answered its probe within
+// headStart, the next node is probed too.
+const (
+	longestSearch = 3 * time.Second
+	headStart     = 200 * time.Millisecond
+)
+
+// begin picks the first node to call, if there are several and none has been picked yet.
+func (n *nodes) begin(probe http.RoundTripper, timeout time.Duration) {
+	if n.several() && n.probe == nil {
+		n.probe = probe
+		n.choose(context.Background(), 0, timeout)
+	}
+}
+
+// failOver picks a node again, probing the current one last.
+func (n *nodes) failOver(ctx context.Context, timeout time.Duration) {
+	n.choose(ctx, slices.Index(n.urls, n.current())+1, timeout)
+}
+
+// choose probes the nodes round-robin, starting at index from, and switches to the first that is ready. If none is, it
+// prefers one that responded, because that node can report what is wrong. It uses at most half of timeout.
+func (n *nodes) choose(ctx context.Context, from int, timeout time.Duration) {
+	limit := min(longestSearch, timeout/2)
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	defer cancel()
+	type answer struct{ node, status int }
+	answers := make(chan answer, len(n.urls))
+	for asked, answered := 0, 0; answered < len(n.urls); {
+		var next <-chan time.Time
+		if asked < len(n.urls) {
+			i := (from + asked) % len(n.urls)
+			asking.Go(func() { answers <- answer{i, n.readyStatus(ctx, n.urls[i])} })
+			asked, next = asked+1, time.After(min(headStart, limit/time.Duration(2*len(n.urls))))
+		}
+		select {
+		case a := <-answers:
+			answered++
+			if a.status == http.StatusOK || a.status == http.StatusServiceUnavailable {
+				n.mu.Lock()
+				n.inUse = a.node
+				n.mu.Unlock()
+			}
+			if a.status == http.StatusOK {
+				return
+			}
+		case <-next:
+		}
+	}
+}
+
+// readyStatus returns the status of a node's /readyz, or 0 if the node does not answer.
+func (n *nodes) readyStatus(ctx context.Context, node *url.URL) int {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, node.JoinPath("readyz").String(), nil)
+	if err != nil {
+		return 0
+	}
+	res, err := n.probe.RoundTrip(req)
+	if err != nil {
+		return 0
+	}
+	_ = res.Body.Close() // only the status code matters
+	return res.StatusCode
+}
+
+// toNodeInUse is a transport that sends each request to the node in use.
+type toNodeInUse struct {
+	base  http.RoundTripper
+	nodes *nodes
+}
+
+func (t toNodeInUse) RoundTrip(r *http.Request) (*http.Response, error) {
+	if host := t.nodes.current().Host; host != r.URL.Host {
+		r = r.Clone(r.Context())
+		r.URL.Host, r.Host = host, host
+	}
+	return t.base.RoundTrip(r)
+}
+
+// CloseIdleConnections forwards [http.Client.CloseIdleConnections] to the base transport.
+func (t toNodeInUse) CloseIdleConnections() { (&http.Client{Transport: t.base}).CloseIdleConnections() }
+
+// isReadOnly reports whether a request has no side effects, so that it may be retried on any node.
+func isReadOnly(req any) bool {
+	switch req.(type) {
+	case *revokdv1.CheckRequest, *revokdv1.StatusRequest, *revokdv1.RehearseRequest, *revokdv1.MembersRequest,
+		*revokdv1.NodesRequest:
+		return true
+	}
+	return false
+}
+
+// rejectedUnstarted reports whether err is a node's response that guarantees that the request was not executed.
+func rejectedUnstarted(err error) bool {
+	detail, _ := DetailOf[*revokdv1.ErrorDetail](err)
+	kinds := []string{"not_ready", "clock", "keys_unavailable"}
+	return connect.IsWireError(err) && slices.Contains(kinds, detail.GetKind())
+}
+
+// isForOneNode reports whether a request changes only the node that gets it.
+func isForOneNode(req any) bool {
+	_, leave := req.(*revokdv1.LeaveRequest)
+	local, ok := req.(interface{ GetLocal() bool })
+	return leave || ok && local.GetLocal()
+}
+
+// ClusterURL returns a value for REVOKD_URL, still without a token: the addresses and the CA certificate of the
+// configured nodes. If addrs is not empty, it replaces the configured addresses.
+func (c *Env) ClusterURL(addrs []string) (*nodeurl.URL, error) {
+	if len(addrs) > 0 {
+		c.Addr = addrs[0]
+	}
+	n, err := c.findNodes()
+	if err != nil {
+		return nil, err
+	}
+	scheme, nodes := n.urls[0].Scheme, n.urls
+	for _, addr := range addrs[min(1, len(addrs)):] {
+		node, err := c.parseAddr(addr, scheme, "--addr", n.hasAuthority())
+		if err != nil {
+			return nil, err
+		}
+		nodes = append(nodes, node)
+	}
+	u, hosts := &nodeurl.URL{TLS: scheme == "https"}, make([]string, len(nodes))
+	for i, node := range nodes {
+		hosts[i] = node.Host
+		if node.Scheme != scheme || len(node.Path) > 1 {
+			return nil, Usagef("--addr: conflict: the addresses in a URL have one scheme and no path")
+		}
+	}
+	if err := u.SetAddrs(hosts); err != nil {
+		return nil, Usagef("--addr: %w", err)
+	}
+	u.Authorities = n.tls.CAText
+	if !u.TLS {
+		u.Authorities = nil
+	} else if u.Authorities == nil && n.tls.CA != "" {
+		if u.Authorities, err = ReadAuthorities(n.tls.CA); err != nil {
+			return nil, fmt.Errorf("--tls-ca: %w", err)
+		}
+	}
+	for _, a := range n.tls.Derived {
+		u.Authorities = slices.Concat(u.Authorities, []byte("\n"), a.PEM())
+	}
+	return u, nil
+}
+
+// ReadAuthorities returns the content of a CA file, after checking that a client could load it.
+func ReadAuthorities(path string) ([]byte, error) {
+	if _, err := pki.Load(pki.Config{CA: path, Clock: clock.System()}); err != nil {
+		return nil, err
+	}
+	return textfile.Read(path, nodeurl.MaxBytes)
+}

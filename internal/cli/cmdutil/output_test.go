@@ -1,0 +1,54 @@
+package cmdutil
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestMeter(t *testing.T) {
+	begun := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	var out bytes.Buffer
+	m := NewMeter(&out, 1000, 0, begun)
+	for i := int64(1); i <= 100; i++ {
+		m.Update(10*i, i, begun.Add(time.Duration(i)*100*time.Millisecond))
+	}
+	// A line for each tenth, after the first second.
+	if got := strings.Count(out.String(), "\n"); got != 10 {
+		t.Errorf("%d lines, want 10:\n%s", got, out.String())
+	}
+	if !strings.HasPrefix(out.String(), " 11%  11 lines  10/s  9s left\n 20%") || !strings.HasSuffix(out.String(), "100%  100 lines  10/s  0s left\n") {
+		t.Errorf("%s", out.String())
+	}
+
+	out.Reset()
+	m = NewMeter(&out, 1000, 500, begun) // resumed
+	m.terminal = true
+	m.Update(750, 75, begun.Add(time.Second))
+	m.Update(751, 75, begun.Add(time.Second+time.Millisecond))
+	m.Clear()
+	if want := "\r[======================        ]  75%  75 lines  25/s  1s left\x1b[K\r\x1b[K"; out.String() != want {
+		t.Errorf("%q, want %q", out.String(), want)
+	}
+
+	out.Reset()
+	m = NewMeter(&out, 0, 0, begun) // stdin
+	m.Update(10, 1, begun.Add(time.Second))
+	if out.Len() != 0 {
+		t.Errorf("%q", out.String())
+	}
+}
+
+func TestWithoutTokens(t *testing.T) {
+	for text, want := range map[string]string{
+		`unknown flag: --eyJhbGciOiJIUzI1NiJ9.eyJzdWIi.c2ln`: "unknown flag: --(a token)",
+		`open "eyJhbGciOiJIUzI1NiJ9.e": no such file`:        `open "(a token)": no such file`,
+		"eyes.only.txt: no such file":                        "eyes.only.txt: no such file",
+		"keyJacket0000":                                      "keyJacket0000",
+	} {
+		if got := WithoutTokens(text); got != want {
+			t.Errorf("%s: %s", text, got)
+		}
+	}
+}

@@ -1,0 +1,160 @@
+package datacmd
+
+import (
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/revokd/revokd/internal/app"
+	"github.com/revokd/revokd/internal/audit"
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+)
+
+func auditCommand(c *cmdutil.Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "audit",
+		Short: "Verify the audit log: who changed what",
+		Long: `A node records every change that a caller requests, whether it is accepted or refused. The audit log
+has one JSON object per line: who, when, from where, what, why, and the result. Its files are in
+DATA/NAME/audit. Each line has a hash of itself and of the line before.`,
+		Args: cmdutil.NoArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(auditVerifyCommand(c))
+	return cmd
+}
+
+// damagedLine is the JSON form of an audit line that is incomplete or breaks the hash chain.
+type damagedLine struct {
+	File   string `json:"file"`
+	Line   int    `json:"line"`
+	Reason string `json:"reason"`
+}
+
+func auditVerifyCommand(c *cmdutil.Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "verify [PATH...]",
+		Short: "Check that no line of an audit log was changed, removed or added",
+		Long: `Read the files of an audit log in order and check the chain of hashes. PATH is a directory or a
+file. The default is the audit log of the node that --data-dir and --node-name name. The files may
+be copies, and the node may be running. The exit code is 0 if the chain is intact. Otherwise it is
+1, and the command names the first line that does not fit.
+
+The command cannot check what came before the first line of the oldest file. The files alone also do
+not show whether lines were cut off at the end, or whether the chain was written anew from some line
+on. To detect that, store the head, which this command and the log of the node print, in another
+place, and pass it with --head. If the agent has --audit-key-file, only the owners of the key can
+write a chain anew, and this command needs --key-file.`,
+		Example: `  revokd audit verify
+  revokd audit verify /var/lib/revokd/n1/audit --output json
+  revokd audit verify copies/ --key-file audit.key --head 1042:5f2c...`,
+		ValidArgsFunction: cmdutil.CompleteFiles,
+	}
+	data := dataFlags(c, cmd)
+	var keyFiles []string
+	var head string
+	cmd.Flags().Var(&cmdutil.ListFlag{To: &keyFiles, Files: true}, "key-file", "file with a key of the chain; may be repeated")
+	cmd.Flags().StringVar(&head, "head", "", "number and hash of a line that must be in the files, such as 1042:5f2c...")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		var d app.Data
+		var err error
+		if len(args) == 0 {
+			if d, err = data(nil); err != nil {
+				return err
+			}
+		}
+		var anchor *audit.Head
+		if head != "" {
+			h, err := audit.ParseHead(head)
+			if err != nil {
+				return cmdutil.Usagef("--head: %w", err)
+			}
+			anchor = &h
+		}
+		files, err := d.AuditFiles(args)
+		if err != nil {
+			return err
+		}
+		keys, err := app.AuditKeys(keyFiles)
+		if err != nil {
+			return fmt.Errorf("--key-file: %w", err)
+		}
+		r, err := audit.Verify(cmd.Context(), files, keys, anchor)
+		if err != nil {
+			return err
+		}
+		if err := c.PrintValue(auditReportOf(&r), func(w io.Writer) { auditText(w, &r) }); err != nil {
+			return err
+		}
+		if !r.Whole() {
+			return cmdutil.ExitCode(cmdutil.ExitError)
+		}
+		return nil
+	}
+	c.AddOutputFlag(cmd)
+	return cmd
+}
+
+// auditReport is the output of verify.
+type auditReport struct {
+	Whole   bool          `json:"whole"`
+	Files   int           `json:"files"`
+	Lines   uint64        `json:"lines"`
+	Bytes   int64         `json:"bytes"`
+	Nodes   []string      `json:"nodes"`
+	First   uint64        `json:"firstLine"`
+	Last    uint64        `json:"lastLine"`
+	Head    string        `json:"head,omitempty"`
+	From    *time.Time    `json:"from,omitempty"`
+	Until   *time.Time    `json:"until,omitempty"`
+	Lost    uint64        `json:"lostLines"`
+	Open    int64         `json:"openBytes"`
+	Torn    []damagedLine `json:"torn"`
+	Break   *damagedLine  `json:"break,omitempty"`
+	Missing string        `json:"missingHead,omitempty"`
+}
+
+func auditReportOf(r *audit.Report) auditReport {
+	out := auditReport{
+		Whole: r.Whole(), Files: r.Files, Lines: r.Lines, Bytes: r.Bytes, Nodes: append([]string{}, r.Nodes...), First: r.First.N, Last: r.Last.N,
+		From: timeOrNil(r.From), Until: timeOrNil(r.Until), Lost: r.Lost, Open: r.Open, Torn: []damagedLine{},
+	}
+	for _, t := range r.Torn {
+		out.Torn = append(out.Torn, damagedLine(t))
+	}
+	if r.Last.N > 0 {
+		out.Head = r.Last.String()
+	}
+	if r.Break != nil {
+		out.Break = (*damagedLine)(r.Break)
+	}
+	if r.Missing != nil {
+		out.Missing = r.Missing.String()
+	}
+	return out
+}
+
+func auditText(w io.Writer, r *audit.Report) {
+	for _, t := range r.Torn {
+		fmt.Fprintf(w, "torn    %s\n", cmdutil.OneLine(t.String()))
+	}
+	if r.Lost > 0 {
+		fmt.Fprintf(w, "lost    %s that could not be written, as the log itself says\n", cmdutil.Count(r.Lost, "line"))
+	}
+	if r.Open > 0 {
+		fmt.Fprintf(w, "open    %s at the end, not a whole line: a write is under way, or a crash has interrupted it\n", cmdutil.Count(r.Open, "byte"))
+	}
+	if r.Lines > 0 {
+		fmt.Fprintf(w, "lines   %d to %d, in %s, %s\nhead    %s\n", r.First.N, r.Last.N, cmdutil.Count(r.Files, "file"), cmdutil.SizeText(r.Bytes), r.Last)
+	}
+	switch {
+	case r.Break != nil:
+		fmt.Fprintf(w, "broken  %s\n", cmdutil.OneLine(r.Break.String()))
+	case r.Missing != nil:
+		fmt.Fprintf(w, "broken  no line is %s: the end was cut off or written anew\n", r.Missing)
+	default:
+		fmt.Fprintln(w, "whole")
+	}
+}

@@ -1,0 +1,152 @@
+package democmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/app"
+	"github.com/revokd/revokd/internal/process"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+)
+
+const (
+	// margin is how long the demo's nodes keep an entry after its tokens have expired, and how often they sweep.
+	margin = time.Second
+	// patience limits each wait. A step takes a few seconds at most on an idle machine.
+	patience = time.Minute
+)
+
+// cluster is everything that a demo has started.
+type cluster struct {
+	dir    string
+	nodes  [3]*node
+	client *client.Client
+}
+
+// node is a running node, with clients of its API.
+type node struct {
+	name string
+	addr string
+	api  revokdv1connect.RevocationServiceClient
+	dev  revokdv1connect.DevServiceClient
+	stop func() // returns when the node has ended; may be called again
+}
+
+// startNode starts node i+1 on its data directory. All nodes but the first join the first.
+func (d *demo) startNode(ctx context.Context, i int) error {
+	listening := make(chan string, 1)
+	cfg := app.AgentConfig{
+		Version: d.version, Dev: true, NodeName: fmt.Sprintf("node-%d", i+1), DataDir: d.dir, APIAddr: "127.0.0.1:0",
+		Listening: func(addr string) { listening <- addr },
+	}
+	cfg.Trace, cfg.FitMemory, cfg.Edge.Process = new(process.TraceConfig), process.FitMemory, process.Metrics()
+	cfg.Node.Slack, cfg.Node.SweepEvery = margin, margin
+	if i > 0 {
+		cfg.Cluster.Gossip.Seeds = []string{d.nodes[0].addr}
+	}
+	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		if err := app.Agent(life, cfg); err != nil {
+			d.abort(fmt.Errorf("node %d: %w", i+1, err))
+		}
+	}()
+	connections := &http.Client{Transport: &http.Transport{}} // the zero Transport uses no proxy
+	n := &node{name: fmt.Sprint("node ", i+1), stop: func() {
+		connections.CloseIdleConnections()
+		cancel()
+		<-ended
+	}}
+	d.nodes[i] = n
+	select {
+	case n.addr = <-listening:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	n.api = revokdv1connect.NewRevocationServiceClient(connections, "http://"+n.addr)
+	n.dev = revokdv1connect.NewDevServiceClient(connections, "http://"+n.addr)
+	return nil
+}
+
+// close stops the client and the nodes, and removes their data.
+func (c *cluster) close() (err error) {
+	if c.client != nil {
+		err = c.client.Close()
+	}
+	for _, n := range c.nodes {
+		if n != nil {
+			n.stop()
+		}
+	}
+	return errors.Join(err, os.RemoveAll(c.dir))
+}
+
+func (n *node) status(ctx context.Context) (*pb.StatusResponse, error) {
+	res, err := n.api.Status(ctx, connect.NewRequest(&pb.StatusRequest{}))
+	if err != nil {
+		return nil, err
+	}
+	return res.Msg, nil
+}
+
+// login returns a new JWT for the user, signed by the nodes' development issuer.
+func (n *node) login(ctx context.Context, user string) (string, error) {
+	res, err := n.dev.MintToken(ctx, connect.NewRequest(&pb.MintTokenRequest{Sub: user}))
+	if err != nil {
+		return "", err
+	}
+	return res.Msg.GetToken(), nil
+}
+
+func (n *node) check(ctx context.Context, jwt string) (pb.Verdict, error) {
+	res, err := n.api.Check(ctx, connect.NewRequest(&pb.CheckRequest{Subject: &pb.CheckRequest_Token{Token: jwt}}))
+	if err != nil {
+		return 0, err
+	}
+	return res.Msg.GetVerdict(), nil
+}
+
+// revoke revokes a token, and verifies that the node rejects it from then on.
+func (n *node) revoke(ctx context.Context, jwt string) error {
+	_, err := n.api.Revoke(ctx, connect.NewRequest(&pb.RevokeRequest{Target: &pb.RevokeRequest_Token{Token: jwt}}))
+	if err != nil {
+		return err
+	}
+	verdict, err := n.check(ctx, jwt)
+	if err == nil && verdict != revoked {
+		return fmt.Errorf("%s answers %s for a token that it has revoked", n.name, verdict)
+	}
+	return err
+}
+
+// poll calls done at the given interval until it returns true or an error, or the limit has passed.
+func poll(ctx context.Context, what string, interval, limit time.Duration, done func() (bool, error)) error {
+	for deadline := time.Now().Add(limit); time.Now().Before(deadline); {
+		ok, err := done()
+		if ok || err != nil {
+			return err
+		}
+		if err := sleep(ctx, interval); err != nil {
+			return err
+		}
+	}
+	return fmt.Errorf("timed out waiting for %s", what)
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

@@ -1,0 +1,148 @@
+// Package democmd has the command demo: a tour of three nodes and an embedded client.
+//
+// The nodes are real ones, with their own ports and journals, but they run in the process of the command. So no
+// process can be left behind, and their shorter safety margin needs no flag that a real node could be given.
+//
+// # Goroutines
+//
+// Each node runs in a goroutine that ends before the command does. The step that measures propagation polls each
+// node from a goroutine, and waits for them.
+package democmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+)
+
+const (
+	minRecords = 100_000 // memory is mapped in steps of 2 MiB, which would hide the size of fewer
+	maxRecords = 10_000_000
+)
+
+// Commands returns the top-level commands of this package.
+func Commands(c *cmdutil.Env) []*cobra.Command {
+	var records int
+	var keep bool
+	cmd := &cobra.Command{
+		Use:   "demo",
+		Short: "Watch three nodes revoke, gossip, recover and evict, in half a minute",
+		Long: `Start three nodes and an embedded Go client on free loopback ports, and show step by step what they
+do. Every figure is measured in this run. The data is in a temporary directory, which is removed at
+the end, also after Ctrl-C.`,
+		Example: `  revokd demo
+  revokd demo --records 1000000
+  revokd demo --keep`,
+		Args: cmdutil.NoArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if records < minRecords || records > maxRecords {
+				return cmdutil.Usagef("--records: out of range: %d to %d", minRecords, maxRecords)
+			}
+			// A closed pipe or terminal must not kill the process before it has removed its directory.
+			signal.Ignore(syscall.SIGPIPE)
+			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP)
+			defer stop()
+			d := &demo{out: c.Stdout, progress: c.Stderr, version: c.Version, records: records}
+			return d.run(ctx, keep)
+		},
+	}
+	cmd.Flags().IntVar(&records, "records", 200_000, "number of revocations to load, from 100000 to 10 million")
+	cmd.Flags().BoolVar(&keep, "keep", false, "leave the cluster up until Ctrl-C, and print the address of its console")
+	return []*cobra.Command{cmd}
+}
+
+// demo is one run of the command.
+type demo struct {
+	out, progress io.Writer
+	version       string
+	records       int
+
+	cluster
+	abort context.CancelCauseFunc // ends the run early: a node has failed, or nobody reads the output
+	peak  usage                   // of node 1 after the load
+	ttl   time.Duration           // of the loaded revocations
+}
+
+func (d *demo) run(ctx context.Context, keep bool) (err error) {
+	ctx, d.abort = context.WithCancelCause(ctx)
+	defer d.abort(nil)
+	d.dir, err = os.MkdirTemp("", "revokd-demo-")
+	if err != nil {
+		return fmt.Errorf("demo: no directory for the journals (set TMPDIR): %w", err)
+	}
+	defer func() { err = errors.Join(err, d.close()) }()
+
+	began := time.Now()
+	for i, step := range []struct {
+		title string
+		run   func(context.Context) error
+	}{
+		{"Start three nodes and an embedded Go client", d.startCluster},
+		{"Revoke a JWT on node 1, and gossip spreads it", d.revokeToken},
+		{"Log out everywhere: one cutoff for all of a user's tokens", d.logOutEverywhere},
+		{"A node goes down and catches up", d.catchUp},
+		{fmt.Sprintf("Load %s revocations", grouped(int64(d.records))), d.load},
+		{"Entries are evicted when their tokens have expired", d.evict},
+	} {
+		d.printf("%d. %s", i+1, step.title)
+		if err := step.run(ctx); err != nil {
+			return failure(ctx, i+1, err)
+		}
+	}
+	d.printf("Done in %.0f s. Next: the same by hand in docs/tutorial.md", time.Since(began).Seconds())
+	if !keep {
+		return nil
+	}
+	d.printf(`
+The cluster runs until Ctrl-C. Console: http://%[2]s/console
+  T=$(%[1]s dev token --addr %[2]s --sub alice)
+  %[1]s revoke --addr %[2]s "$T"
+  %[1]s check --addr %[3]s "$T"`, cmdutil.ProgramName(), d.nodes[0].addr, d.nodes[1].addr)
+	<-ctx.Done()
+	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) {
+		return fmt.Errorf("demo: %w", cause)
+	}
+	return nil
+}
+
+// failure describes a failed step. If ctx has ended, err is only a consequence of that.
+func failure(ctx context.Context, step int, err error) error {
+	cause := context.Cause(ctx)
+	if errors.Is(cause, context.Canceled) {
+		return errors.New("demo: interrupted")
+	}
+	if cause != nil {
+		err = cause
+	}
+	return fmt.Errorf("demo: step %d failed: %w", step, err)
+}
+
+// printf prints one line.
+func (d *demo) printf(format string, args ...any) {
+	if _, err := fmt.Fprintf(d.out, format+"\n", args...); err != nil {
+		d.abort(err)
+	}
+}
+
+// report prints one line of a step's results.
+func (d *demo) report(format string, args ...any) { d.printf("   "+format, args...) }
+
+// grouped formats a count with commas between the thousands.
+func grouped(n int64) string {
+	if n < 1000 {
+		return fmt.Sprint(n)
+	}
+	return fmt.Sprintf("%s,%03d", grouped(n/1000), n%1000)
+}
+
+// millis formats a delay in milliseconds.
+func millis(d time.Duration) string { return fmt.Sprintf("%.1f ms", d.Seconds()*1000) }

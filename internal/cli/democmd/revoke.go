@@ -1,0 +1,167 @@
+package democmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/revokd/revokd/client"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
+)
+
+const (
+	active  = pb.Verdict_VERDICT_ACTIVE
+	revoked = pb.Verdict_VERDICT_REVOKED
+)
+
+func (d *demo) startCluster(ctx context.Context) (err error) {
+	for i := range d.nodes {
+		if err := d.startNode(ctx, i); err != nil {
+			return err
+		}
+	}
+	for _, n := range d.nodes {
+		err := poll(ctx, n.name+" to vote", 20*time.Millisecond, patience, func() (bool, error) {
+			s, err := n.status(ctx)
+			r := s.GetReplication()
+			return s.GetReady() && r.GetVotes() && len(r.GetVoters()) == len(d.nodes) && r.GetQuorumAge() != nil, err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	// The client follows node 2, so a revocation on node 1 has to travel two hops.
+	d.client, err = client.Open(ctx, client.Config{Addrs: []string{d.nodes[1].addr}, Name: "demo"})
+	if err != nil {
+		return err
+	}
+	if err := d.client.Ready(ctx); err != nil {
+		return err
+	}
+	d.report("%s, %s and %s, all in this process", d.nodes[0].addr, d.nodes[1].addr, d.nodes[2].addr)
+	return nil
+}
+
+// await returns when a checker gives the wanted verdict. Revoked is final, so it fails at once in place of active.
+func await(ctx context.Context, who string, want pb.Verdict, check func() (pb.Verdict, error)) error {
+	what := fmt.Sprintf("%s to answer %s", who, want)
+	return poll(ctx, what, 50*time.Microsecond, patience, func() (bool, error) {
+		got, err := check()
+		if got == revoked && want != revoked {
+			return false, fmt.Errorf("%s rejects a good token", who)
+		}
+		return got == want, err
+	})
+}
+
+// awaitAll polls the three nodes and the client at once, and returns when each of them first gave the verdict.
+func (d *demo) awaitAll(ctx context.Context, jwt string, want pb.Verdict) (at [4]time.Time, err error) {
+	claims, err := token.ParseUnverified(jwt) // an application has verified the signature before it asks
+	if err != nil {
+		return at, err
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	watch := func(i int, who string, check func() (pb.Verdict, error)) {
+		g.Go(func() error {
+			err := await(ctx, who, want, check)
+			at[i] = time.Now()
+			return err
+		})
+	}
+	for i, n := range d.nodes {
+		watch(i, n.name, func() (pb.Verdict, error) { return n.check(ctx, jwt) })
+	}
+	verdicts := map[revocation.Status]pb.Verdict{revocation.Active: active, revocation.Revoked: revoked}
+	watch(3, "the client", func() (pb.Verdict, error) { return verdicts[d.client.Check(claims).Status], nil })
+	err = g.Wait()
+	return at, err
+}
+
+// login returns a new token of the user, which all nodes and the client have accepted.
+func (d *demo) login(ctx context.Context, user string) (string, error) {
+	jwt, err := d.nodes[0].login(ctx, user)
+	if err != nil {
+		return "", err
+	}
+	_, err = d.awaitAll(ctx, jwt, active)
+	return jwt, err
+}
+
+func (d *demo) revokeToken(ctx context.Context) error {
+	jwt, err := d.login(ctx, "alice")
+	if err != nil {
+		return err
+	}
+	d.report("alice's token %.12s... is accepted by all three nodes and the client", jwt)
+	g, ctx := errgroup.WithContext(ctx)
+	began := time.Now()
+	g.Go(func() error { return d.nodes[0].revoke(ctx, jwt) })
+	var at [4]time.Time
+	g.Go(func() (err error) {
+		at, err = d.awaitAll(ctx, jwt, revoked)
+		return err
+	})
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	d.report("rejected after %s on node 2, %s on node 3, %s in the client",
+		millis(at[1].Sub(began)), millis(at[2].Sub(began)), millis(at[3].Sub(began)))
+	return nil
+}
+
+func (d *demo) logOutEverywhere(ctx context.Context) (err error) {
+	var devices [3]string
+	for i := range devices {
+		if devices[i], err = d.login(ctx, "bob"); err != nil {
+			return err
+		}
+	}
+	if _, err := d.client.LogoutEverywhere(ctx, devices[0]); err != nil {
+		return err
+	}
+	for _, jwt := range devices {
+		if _, err := d.awaitAll(ctx, jwt, revoked); err != nil {
+			return err
+		}
+	}
+	if _, err := d.login(ctx, "bob"); err != nil {
+		return err
+	}
+	d.report("bob's %d tokens are rejected everywhere, and his next login is accepted", len(devices))
+	return nil
+}
+
+func (d *demo) catchUp(ctx context.Context) error {
+	jwt, err := d.login(ctx, "carol")
+	if err != nil {
+		return err
+	}
+	d.nodes[2].stop()
+	if err := d.nodes[0].revoke(ctx, jwt); err != nil {
+		return err
+	}
+	d.report("node 3 is down; nodes 1 and 2 are a quorum and revoke carol's token")
+	began := time.Now()
+	if err := d.startNode(ctx, 2); err != nil {
+		return err
+	}
+	err = await(ctx, "node 3", revoked, func() (pb.Verdict, error) {
+		got, err := d.nodes[2].check(ctx, jwt)
+		if got == active {
+			return got, errors.New("node 3 has accepted a revoked token")
+		}
+		return got, err
+	})
+	if err != nil {
+		return err
+	}
+	d.report("node 3 restarts, never accepts the token, and rejects it after %s", millis(time.Since(began)))
+	return nil
+}

@@ -1,0 +1,44 @@
+package cli
+
+import (
+	"bufio"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+)
+
+// destructive maps the commands that stop a node, discard something, or re-admit rejected tokens to a warning, which
+// they show at a terminal before asking for confirmation. An empty warning means that the command asks by itself. These
+// commands are never suggested for a mistyped word.
+var destructive = map[string]string{
+	"leave":                 "The node leaves its cluster and stops.",
+	"unblock":               "Tokens that only this block rejects are accepted again.",
+	"blocks lift":           "Tokens that only this entry rejects are accepted again.",
+	"withdraw":              "",
+	"members forget":        "The cluster gives this node up, and key rotations no longer wait for it.",
+	"voters remove":         "The node loses its vote, and the cluster may tolerate fewer failures.",
+	"voters accept-loss":    "",
+	"keys remove":           "All nodes delete this gossip key.",
+	"keys fingerprint drop": "All nodes delete this fingerprint key.",
+	"journal repair":        "Unreadable revocations are given up, and their tokens are accepted again.",
+	"restore":               "Tokens that were revoked after the backup may be accepted again.",
+}
+
+// askFirst makes cmd ask for a confirmation if stdin is a terminal, and adds --yes.
+func askFirst(c *cmdutil.Env, cmd *cobra.Command, warning string) {
+	yes := cmd.Flags().Bool("yes", false, "do not ask before starting; without a terminal the command never asks")
+	run := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		dryRun, _ := cmd.Flags().GetBool("dry-run") // false if there is no such flag
+		if *yes || dryRun || cmd.Flags().Changed("confirm") || !c.AtTerminal() {
+			return run(cmd, args)
+		}
+		in := bufio.NewReader(io.LimitReader(c.Stdin, 256))
+		if err := c.Confirm(cmd.Context(), in, warning+"\nType yes to do it: ", "yes", "yes"); err != nil {
+			return err
+		}
+		return run(cmd, args)
+	}
+}

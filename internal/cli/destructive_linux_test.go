@@ -1,0 +1,102 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+)
+
+// terminal returns a pseudo-terminal on which the user has typed input.
+func terminal(t *testing.T, input string) *os.File {
+	t.Helper()
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
+	check(err)
+	t.Cleanup(func() { keyboard.Close() })
+	check(unix.IoctlSetPointerInt(int(keyboard.Fd()), unix.TIOCSPTLCK, 0))
+	n, err := unix.IoctlGetInt(int(keyboard.Fd()), unix.TIOCGPTN)
+	check(err)
+	tty, err := os.OpenFile(fmt.Sprintf("/dev/pts/%d", n), os.O_RDWR|unix.O_NOCTTY, 0)
+	check(err)
+	t.Cleanup(func() { tty.Close() })
+	_, err = keyboard.WriteString(input)
+	check(err)
+	return tty
+}
+
+func TestAsksAtTerminal(t *testing.T) {
+	var calls atomic.Int64
+	node := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		calls.Add(1)
+		w.WriteHeader(http.StatusForbidden)
+	}))
+	node.Config.Protocols = new(http.Protocols)
+	node.Config.Protocols.SetUnencryptedHTTP2(true)
+	node.Start()
+	defer node.Close()
+	home := t.TempDir()
+	type result struct {
+		code   int
+		stderr string
+		called bool
+	}
+	run := func(line string, stdin io.Reader) result {
+		var errs strings.Builder
+		calls.Store(0)
+		env := []string{"REVOKD_ADDR=" + node.URL, "HOME=" + home}
+		code := Run(strings.Fields(line), &cmdutil.Env{Stdin: stdin, Stdout: io.Discard, Stderr: &errs, Environ: env})
+		return result{code, errs.String(), calls.Load() > 0}
+	}
+	const prompt, id = "Type yes to do it: ", " 9b1c0d2e3f405162"
+	for _, line := range []string{
+		"leave", "leave --json", "unblock --user 1 --idempotency-key k",
+		"blocks lift" + id + id[1:], "members forget n1", "voters remove n1",
+		"keys remove" + id, "keys fingerprint drop" + id, "journal repair", "restore " + home,
+	} {
+		script := run(line, strings.NewReader("no\n"))
+		if script.code != cmdutil.ExitError || strings.Contains(script.stderr, prompt) {
+			t.Errorf("revokd %s without a terminal: %+v", line, script)
+		}
+		if got := run(line+" --yes", terminal(t, "no\n")); got != script {
+			t.Errorf("revokd %s --yes: %+v, want %+v", line, got, script)
+		}
+		got := run(line, terminal(t, "yes\n"))
+		_, got.stderr, _ = strings.Cut(got.stderr, prompt)
+		if got != script {
+			t.Errorf("revokd %s, confirmed: %+v, want %+v", line, got, script)
+		}
+		got = run(line, terminal(t, "\n"))
+		if got.code != cmdutil.ExitError || got.called || !strings.Contains(got.stderr, "not confirmed") {
+			t.Errorf("revokd %s, declined: %+v", line, got)
+		}
+	}
+	if got := run("leave", terminal(t, "\x04")); got.code == cmdutil.ExitOK || got.called {
+		t.Errorf("Ctrl-D: %+v", got)
+	}
+	if got := run("unblock --user 1 --dry-run", terminal(t, "no\n")); !got.called {
+		t.Errorf("--dry-run: %+v", got)
+	}
+
+	ctx, interrupt := context.WithCancel(t.Context())
+	interrupt()
+	root := NewRoot(&cmdutil.Env{Stdin: terminal(t, ""), Stdout: io.Discard, Stderr: io.Discard})
+	root.SetArgs([]string{"leave", "--addr", node.URL})
+	if err := root.ExecuteContext(ctx); err == nil || !strings.Contains(err.Error(), "not confirmed") {
+		t.Errorf("Ctrl-C: %v", err)
+	}
+}

@@ -1,0 +1,83 @@
+//go:build unix
+
+package cli
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+)
+
+// mixedCluster has a node of today, a silent one, and one of an earlier release.
+type mixedCluster struct {
+	revokdv1connect.UnimplementedClusterServiceHandler
+}
+
+func (mixedCluster) Nodes(
+	context.Context, *connect.Request[revokdv1.NodesRequest],
+) (*connect.Response[revokdv1.NodesResponse], error) {
+	minute := durationpb.New(time.Minute)
+	return connect.NewResponse(&revokdv1.NodesResponse{Nodes: []*revokdv1.NodeStatus{
+		{Name: "n1", Status: &revokdv1.StatusResponse{}, Followers: &revokdv1.Followers{List: []*revokdv1.Follower{
+			{Name: "shop", Version: "v1", ViewAge: durationpb.New(time.Second), Connected: minute, Address: "a:1"},
+			{Name: "old", Connected: minute, Address: "b:1", Credential: "web"},
+		}}},
+		{Name: "n2", Error: "it cannot be reached"},
+		{Name: "n3", Status: &revokdv1.StatusResponse{Replication: &revokdv1.ReplicationStatus{Clients: 7}}},
+	}}), nil
+}
+
+func serveCluster(t *testing.T) string {
+	mux := http.NewServeMux()
+	mux.Handle(revokdv1connect.NewClusterServiceHandler(mixedCluster{}))
+	mux.HandleFunc("/readyz", func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `{"ready":true,"warnings":["one voter"]}`)
+	})
+	s := httptest.NewUnstartedServer(mux)
+	s.Config.Protocols = new(http.Protocols)
+	s.Config.Protocols.SetUnencryptedHTTP2(true)
+	s.Start()
+	t.Cleanup(s.Close)
+	return s.URL
+}
+
+// A list that lacks the followers of a node says so, also with its exit code.
+func TestFollowersOfMixedCluster(t *testing.T) {
+	addr := serveCluster(t)
+	for format, parts := range map[string][]string{
+		"text": {
+			"old earlier - n1 1m0s b:1 web shop v1 1s n1 1m0s a:1 -",
+			"n2 are missing: it cannot be reached", "n3 are missing: it runs an earlier release, which only counts them: 7",
+		},
+		"json": {
+			`{"name":"shop","version":"v1","viewAgeSeconds":1,"node":"n1","connectedSeconds":60,"address":"a:1"}`,
+			`"missing":[{"node":"n2","reason":"it cannot be reached"},{"node":"n3"`,
+		},
+	} {
+		code, out, _ := runLine("followers", "--addr", addr, "--output", format)
+		for _, part := range parts {
+			if code != cmdutil.ExitError || !strings.Contains(strings.Join(strings.Fields(out), " "), part) {
+				t.Errorf("exit code %d, want %q in\n%s", code, part, out)
+			}
+		}
+	}
+}
+
+// A warning changes neither the exit code nor the line that scripts compare.
+func TestHealthWarns(t *testing.T) {
+	code, stdout, stderr := runLine("health", "--addr", serveCluster(t))
+	if code != cmdutil.ExitOK || stdout != "ready\n" || stderr != "warning: one voter\n" {
+		t.Errorf("exit code %d, %q, %q", code, stdout, stderr)
+	}
+}

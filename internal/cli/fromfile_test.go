@@ -1,0 +1,155 @@
+//go:build unix
+
+package cli
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/internal/cli/bulk"
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+)
+
+// fakeNode acknowledges what it is sent; after some items it calls a function and acknowledges nothing more.
+type fakeNode struct {
+	revokdv1connect.UnimplementedRevocationServiceHandler
+
+	mu    sync.Mutex
+	items map[string]bool
+	stop  int
+	then  func()
+}
+
+func (n *fakeNode) Status(context.Context, *connect.Request[revokdv1.StatusRequest]) (*connect.Response[revokdv1.StatusResponse], error) {
+	return connect.NewResponse(&revokdv1.StatusResponse{}), nil
+}
+
+func (n *fakeNode) RevokeStream(ctx context.Context, s *connect.BidiStream[revokdv1.RevokeStreamRequest, revokdv1.RevokeStreamResponse]) error {
+	var out revokdv1.RevokeStreamResponse
+	for {
+		in, err := s.Receive()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		n.mu.Lock()
+		for _, item := range in.GetItems() {
+			n.items[item.GetMatch().GetClaims()["jti"]] = true
+			out.Acknowledged++
+			out.Revoked++
+		}
+		stopped := n.stop > 0 && len(n.items) >= n.stop
+		n.mu.Unlock()
+		if stopped {
+			n.then()
+			<-ctx.Done()
+			return ctx.Err()
+		}
+		if err := s.Send(&out); err != nil {
+			return err
+		}
+	}
+}
+
+func (n *fakeNode) start(t *testing.T) (url string) {
+	t.Helper()
+	n.items = map[string]bool{}
+	mux := http.NewServeMux()
+	mux.Handle(revokdv1connect.NewRevocationServiceHandler(n))
+	srv := httptest.NewUnstartedServer(mux)
+	srv.Config.Protocols = new(http.Protocols)
+	srv.Config.Protocols.SetUnencryptedHTTP2(true)
+	srv.Start()
+	t.Cleanup(srv.CloseClientConnections)
+	t.Cleanup(srv.Close)
+	return srv.URL
+}
+
+func runLine(args ...string) (code int, stdout, stderr string) {
+	var out, errOut bytes.Buffer
+	code = Run(args, &cmdutil.Env{Stdin: strings.NewReader(""), Stdout: &out, Stderr: &errOut})
+	return code, out.String(), errOut.String()
+}
+
+// TestRevokeFileInterrupted: SIGINT in the middle of 20 000 lines leaves a resume file and says how to go on; the same command
+// then does the rest, and nothing is left behind.
+func TestRevokeFileInterrupted(t *testing.T) {
+	const lines = 20_000
+	dir := t.TempDir()
+	path := filepath.Join(dir, "ids.ndjson")
+	var text bytes.Buffer
+	for i := range lines {
+		if i == 10 || i == 15_000 {
+			text.WriteString("{\n")
+			continue
+		}
+		fmt.Fprintf(&text, `{"jti":"%d","iss":"https://id.example","exp":4000000000}`+"\n", i)
+	}
+	if err := os.WriteFile(path, text.Bytes(), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	n := &fakeNode{stop: 12_000, then: func() {
+		if err := syscall.Kill(os.Getpid(), syscall.SIGINT); err != nil {
+			t.Error(err)
+		}
+	}}
+	url := n.start(t)
+	command := []string{"revoke", "--addr", url, "--from-file", path, "--errors", filepath.Join(dir, "refused")}
+
+	code, stdout, stderr := runLine(command...)
+	if code != cmdutil.ExitError || stdout != "" || !strings.Contains(stderr, "revokd: interrupted; ") || !strings.Contains(stderr, "run the same command again") {
+		t.Fatalf("exit code %d, stdout %q, stderr %q", code, stdout, stderr)
+	}
+	b, err := os.ReadFile(path + ".revokd-progress")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var state bulk.Progress
+	if err := json.Unmarshal(b, &state); err != nil || state.Line < 5000 || state.Line > 12_002 || state.Refused != 1 {
+		t.Fatalf("%s, %v", b, err)
+	}
+	if got := bytes.Count(text.Bytes()[:state.Offset], []byte("\n")); got != int(state.Line) {
+		t.Errorf("offset %d is behind line %d, not %d", state.Offset, got, state.Line)
+	}
+
+	n.mu.Lock()
+	n.stop = 0
+	n.mu.Unlock()
+	code, stdout, stderr = runLine(command...)
+	if code != cmdutil.ExitError || !strings.HasPrefix(stdout, "20000 lines: 19998 revoked, 0 covered, 0 already expired, 2 refused") {
+		t.Errorf("exit code %d, stdout %q, stderr %q", code, stdout, stderr)
+	}
+	if !strings.Contains(stderr, fmt.Sprintf("continuing after line %d,", state.Line)) || !strings.Contains(stderr, ":15001: line: malformed") {
+		t.Errorf("stderr %q", stderr)
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if len(n.items) != lines-2 {
+		t.Errorf("%d of %d arrived", len(n.items), lines-2)
+	}
+	refused, err := os.ReadFile(filepath.Join(dir, "refused"))
+	if err != nil || strings.Count(string(refused), "\n") != 2 {
+		t.Errorf("refused %q, %v", refused, err)
+	}
+	if _, err := os.Stat(path + ".revokd-progress"); !os.IsNotExist(err) {
+		t.Errorf("the resume file is still there: %v", err)
+	}
+}

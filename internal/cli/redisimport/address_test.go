@@ -1,0 +1,46 @@
+package redisimport
+
+import (
+	"errors"
+	"strings"
+	"testing"
+)
+
+func TestAddress(t *testing.T) {
+	for text, want := range map[string]address{
+		"redis://":                       {network: "tcp", host: "127.0.0.1", port: "6379"},
+		"127.0.0.1:7000":                 {network: "tcp", host: "127.0.0.1", port: "7000"},
+		"redis":                          {network: "tcp", host: "redis", port: "6379"},
+		"redis://h:1/2":                  {network: "tcp", host: "h", port: "1", database: 2},
+		"redis://h?db=3":                 {network: "tcp", host: "h", port: "6379", database: 3},
+		"redis://:p%2Fw@h":               {network: "tcp", host: "h", port: "6379", password: "p/w"},
+		"redis://ann:pw@[::1]:7":         {network: "tcp", host: "::1", port: "7", user: "ann", password: "pw"},
+		"redis://pw@h":                   {network: "tcp", host: "h", port: "6379", password: "pw"},
+		"VALKEY://h":                     {network: "tcp", host: "h", port: "6379"},
+		"unix:///run/redis.sock?db=1":    {network: "unix", host: "/run/redis.sock", database: 1},
+		"unix://:pw@/run/redis.sock":     {network: "unix", host: "/run/redis.sock", password: "pw"},
+		"redis+socket:///run/redis.sock": {network: "unix", host: "/run/redis.sock"},
+	} {
+		if got, err := parseAddress(text); err != nil || *got != want {
+			t.Errorf("%s: %+v, %v; want %+v", text, got, err, want)
+		}
+	}
+	a, err := parseAddress("rediss://h:1?ssl_cert_reqs=none")
+	if err != nil || a.tls == nil || !a.tls.InsecureSkipVerify {
+		t.Errorf("%+v, %v", a, err)
+	}
+	a, err = parseAddress("rediss://h:1")
+	if err != nil || a.tls == nil || a.tls.InsecureSkipVerify {
+		t.Errorf("%+v, %v", a, err)
+	}
+	_, err = parseAddress("redis://:p@x/y@h/1")
+	if err == nil || !strings.Contains(err.Error(), "write / as %2F") {
+		t.Errorf("a password with a slash: %v", err)
+	}
+	for _, text := range []string{"http://:secret@h", "redis://:secret/x@h", "redis://:secret#x@h", "redis://:se@x/secret@h", "redis://h/secret", "redis://:se%cret@h", "rediss://:secret@h?ssl_ca_certs=none.pem", "rediss://:secret@h?ssl_certfile=none.pem"} {
+		_, err := parseAddress(text)
+		if err == nil || strings.Contains(err.Error(), "secret") || !errors.Is(err, ErrAddress) && !strings.Contains(err.Error(), "none.pem") {
+			t.Errorf("%s: error %v", text, err)
+		}
+	}
+}

@@ -1,0 +1,286 @@
+// Package redisimport reads an application's token denylist from a Redis server or cluster.
+//
+// It uses SCAN, so it does not block other clients, and it never writes. A key that exists during the whole scan is
+// read at least once. Package denylist interprets the keys and values. The revocations come out as lines for package
+// bulk, which [Decode] parses. Other keys are only counted, and errors and reports never contain a part of a key that
+// could be an id.
+//
+// A [List] is not safe for concurrent use.
+package redisimport
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/gomodule/redigo/redis"
+
+	"github.com/revokd/revokd/internal/denylist"
+)
+
+// replyTimeout limits the wait for one reply from Redis.
+const replyTimeout = 30 * time.Second
+
+// Config configures [Open].
+type Config struct {
+	Address  string         // such as redis://:password@host:6379/1
+	Password string         // used if Address has none
+	Keys     *denylist.Keys // finds the token or user id in a key
+	Issuer   string         // iss for keys that hold an id and not a whole token; may be empty
+	Trial    bool           // for import --check: read all keys and fill Report.Findings
+	NoValues bool           // the node's version is too old to store the values of keys
+
+	// Verify is for a trial. It returns why the node does not accept a whole token, or "". nil: there is no node.
+	Verify func(token string) (refusal string)
+
+	Now     func() time.Time        // the clock of the node
+	Lasting time.Time               // the node's default expiry, for keys without a TTL; zero: unknown
+	Scanned func(keys, total int64) // called after each SCAN page; may be nil
+}
+
+// Error is an error from Redis or from the connection to it. It has no Unwrap method on purpose: the consumer of the
+// lines would mistake a wrapped [io.EOF] for the end of the list.
+type Error struct{ error }
+
+// Why is the reason why a key was skipped.
+type Why uint8
+
+// The reasons for skipping a key.
+const (
+	Other   Why = iota // the key is unrelated to revocations
+	Unclear            // the key looks like part of a denylist, but has no token id
+	Grouped            // the key is a set, list or hash that is not a denylist
+	InUse              // the value says that the token is not revoked
+	Session            // the value is an object, as in a session store
+	NoTime             // the key names a user, but the value is not a cutoff time
+)
+
+// Kind identifies a group of skipped keys: those with the same reason and the same leading words, such as "session:".
+type Kind struct {
+	Why   Why
+	Words string // may be empty
+}
+
+// maxKinds caps the number of groups in a report, in case each key has its own prefix, such as a user name.
+const maxKinds = 1000
+
+// Report has the counts of a scan.
+type Report struct {
+	Keys    int64 // keys scanned
+	Found   int64 // revocations
+	Ended   int64 // revocations whose keys expired during the scan
+	Skipped map[Kind]int64
+
+	TooLong int64 // revocations imported without their oversized value
+
+	// Set only with Config.Trial.
+	Commands int64
+	Tokens   bool // some key has a whole token
+	Findings map[Finding]Count
+}
+
+// List reads the keys of one Redis server, or of all masters of a cluster.
+type List struct {
+	cfg    Config
+	nodes  []*address
+	total  int64
+	report Report
+	seed   maphash.Seed
+	recent map[uint64]bool // hashes of recently imported ids, to detect duplicates
+
+	trial   *denylist.Trial
+	kinds   map[denylist.TokenKind]verified
+	denying map[string]bool   // the prefixes without a word such as "revoked" whose values have one
+	doubted map[Finding]int64 // counts monitored reads that may belong to a denylist; see [List.settle]
+}
+
+func newList(cfg Config, first *address) *List {
+	return &List{
+		cfg: cfg, nodes: []*address{first}, report: Report{Skipped: map[Kind]int64{}, Findings: map[Finding]Count{}},
+		seed: maphash.MakeSeed(), recent: map[uint64]bool{},
+		trial: denylist.NewTrial(cfg.Keys), kinds: map[denylist.TokenKind]verified{}, denying: map[string]bool{},
+	}
+}
+
+// Open asks a Redis how many keys it has, and which other masters its cluster has. It fails if the keys cannot be
+// listed.
+func Open(ctx context.Context, cfg Config) (*List, error) {
+	first, err := parseAddress(cfg.Address)
+	if err != nil {
+		return nil, err
+	}
+	if first.password == "" {
+		first.password = cfg.Password
+	}
+	l := newList(cfg, first)
+	err = l.with(ctx, first, func(c redis.Conn) error {
+		if _, err := c.Do("SCAN", 0, "COUNT", 1); err != nil {
+			return err
+		}
+		shards, err := redis.Values(c.Do("CLUSTER", "SLOTS"))
+		if refusal, refused := errors.AsType[redis.Error](err); refused {
+			if !strings.HasPrefix(string(refusal), "NOPERM") {
+				return nil // cluster mode is disabled
+			}
+			if _, other := c.Do("EXISTS", "a", "b"); other == nil {
+				return nil // not a cluster: a cluster would have rejected keys from two hash slots
+			}
+		}
+		if err != nil {
+			return err
+		}
+		l.nodes, err = masters(first, shards)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, node := range l.nodes {
+		err := l.with(ctx, node, func(c redis.Conn) error {
+			n, err := redis.Int64(c.Do("DBSIZE"))
+			l.total += n
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return l, nil
+}
+
+// masters returns the nodes of a cluster that hold its keys.
+func masters(asked *address, shards []any) ([]*address, error) {
+	var nodes []*address
+	known := map[string]bool{}
+	for _, s := range shards {
+		shard, err := redis.Values(s, nil)
+		if err != nil || len(shard) < 3 {
+			return nil, fmt.Errorf("CLUSTER SLOTS: unexpected answer")
+		}
+		master, err := redis.Values(shard[2], nil)
+		if err != nil || len(master) < 2 {
+			return nil, fmt.Errorf("CLUSTER SLOTS: unexpected answer")
+		}
+		node := *asked
+		if host, _ := redis.String(master[0], nil); host != "" && host != "?" {
+			node.host = host
+		}
+		port, err := redis.Int(master[1], nil)
+		if err != nil {
+			return nil, fmt.Errorf("CLUSTER SLOTS: unexpected answer")
+		}
+		node.network, node.port = "tcp", strconv.Itoa(port)
+		if !known[node.String()] {
+			known[node.String()] = true
+			nodes = append(nodes, &node)
+		}
+	}
+	if len(nodes) == 0 {
+		return []*address{asked}, nil
+	}
+	return nodes, nil
+}
+
+// with dials a and calls fn with the connection, which is closed when fn returns or ctx ends.
+func (l *List) with(ctx context.Context, a *address, fn func(redis.Conn) error) error {
+	c, err := redis.DialContext(ctx, a.network, a.String(), a.options()...)
+	if err == nil {
+		stop := context.AfterFunc(ctx, func() { c.Close() })
+		err = fn(c)
+		stop()
+		c.Close() // nothing was written, so the error does not matter
+	}
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	if errors.Is(err, io.EOF) {
+		err = errors.New("the connection was closed (EOF)")
+	}
+	if err != nil {
+		return &Error{fmt.Errorf("redis at %s: %w", a, err)}
+	}
+	return nil
+}
+
+// Databases returns the numbers of the other databases that have keys, or none if the Redis does not tell.
+func (l *List) Databases(ctx context.Context) (numbers []string) {
+	_ = l.with(ctx, l.nodes[0], func(c redis.Conn) error { // best effort: the result only improves an error message
+		text, err := redis.String(c.Do("INFO", "keyspace"))
+		numbers = otherDatabases(text, l.nodes[0].database)
+		return err
+	})
+	return numbers
+}
+
+// otherDatabases returns the numbers of the databases in the answer to INFO keyspace, without own.
+func otherDatabases(info string, own int) (numbers []string) {
+	for line := range strings.Lines(info) {
+		if name, _, ok := strings.Cut(line, ":"); ok && strings.HasPrefix(name, "db") && name != fmt.Sprint("db", own) {
+			numbers = append(numbers, name[len("db"):])
+		}
+	}
+	return numbers
+}
+
+// Size returns the number of keys.
+func (l *List) Size() int64 { return l.total }
+
+// Report returns what was read. Call it when Read and Watch have returned.
+func (l *List) Report() *Report {
+	l.settle()
+	return &l.report
+}
+
+// Read scans all keys and writes one line to w for each revocation. [Decode] parses the lines.
+func (l *List) Read(ctx context.Context, w io.Writer) error {
+	out := bufio.NewWriter(w)
+	for _, node := range l.nodes {
+		err := l.with(ctx, node, func(c redis.Conn) error {
+			ends, err := l.endings(c)
+			if err != nil {
+				return err
+			}
+			for cursor := "0"; ; {
+				answer, err := redis.Values(c.Do("SCAN", cursor, "COUNT", 1000))
+				if err != nil {
+					return err
+				}
+				var batch [][]byte
+				if _, err := redis.Scan(answer, &cursor, &batch); err != nil {
+					return err
+				}
+				if err := l.take(c, ends, batch, out); err != nil {
+					return err
+				}
+				if err := out.Flush(); err != nil {
+					return err
+				}
+				if l.cfg.Scanned != nil {
+					l.cfg.Scanned(l.report.Keys, l.total)
+				}
+				if cursor == "0" {
+					return nil
+				}
+			}
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *List) skip(key []byte, why Why) {
+	words, _ := denylist.Purpose(key)
+	kind := Kind{why, words}
+	if _, known := l.report.Skipped[kind]; !known && len(l.report.Skipped) >= maxKinds {
+		kind.Words = ""
+	}
+	l.report.Skipped[kind]++
+}

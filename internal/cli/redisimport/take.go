@@ -1,0 +1,194 @@
+package redisimport
+
+import (
+	"cmp"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/gomodule/redigo/redis"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/revokd/revokd/internal/connectapi"
+	"github.com/revokd/revokd/internal/denylist"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// take fetches the values and expiries of one SCAN page in a pipeline, and writes a line for each revocation.
+func (l *List) take(c redis.Conn, ends *endings, batch [][]byte, out io.Writer) error {
+	l.report.Keys += int64(len(batch))
+	asked := batch[:0]
+	for _, key := range batch {
+		name, ok := l.cfg.Keys.Find(key)
+		_, revoked := denylist.Purpose(key)
+		if !l.cfg.Trial && (!ok && !revoked && !l.cfg.Keys.IsSet(key) || !utf8.Valid(name.ID)) {
+			l.skip(key, Other)
+			continue
+		}
+		asked = append(asked, key)
+		// GETRANGE bounds the read, and fails for keys that are not strings. The range allows for a value that contains
+		// its key, plus a few bytes to detect an oversized value.
+		err := errors.Join(c.Send("GETRANGE", key, 0, denylist.MaxValue+len(key)+8), c.Send(ends.command, key))
+		if err != nil {
+			return err
+		}
+	}
+	if err := c.Flush(); err != nil {
+		return err
+	}
+	others := map[string]int64{} // keys of other types than string, with their expiry replies
+	for _, key := range asked {
+		value, wrong := redis.Bytes(c.Receive())
+		end, err := redis.Int64(c.Receive())
+		switch {
+		case isWrongType(wrong) && err == nil:
+			others[string(key)] = end
+		case wrong != nil || err != nil:
+			return errors.Join(wrong, err)
+		default:
+			if err := l.takeString(key, value, ends, end, out); err != nil {
+				return err
+			}
+		}
+	}
+	for key, end := range others {
+		if err := l.takeSet(c, []byte(key), l.until(ends, end), out); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func isWrongType(err error) bool {
+	refusal, refused := errors.AsType[redis.Error](err)
+	return refused && strings.HasPrefix(string(refusal), "WRONGTYPE")
+}
+
+// maxRecent caps List.recent. A duplicate id matters only within one write batch on the node, which is far smaller.
+const maxRecent = 1 << 20
+
+// skippedFor maps the error labels that [denylist.Problem] returns to reasons for skipping a key.
+var skippedFor = map[string]Why{"in_use": InUse, "session": Session, "time": NoTime}
+
+func (l *List) takeString(key, value []byte, ends *endings, end int64, out io.Writer) error {
+	const gone = -2
+	if l.cfg.Trial && end != gone {
+		set := [][]byte{[]byte("SET"), key, value}
+		if until := l.until(ends, end); !until.IsZero() {
+			// A key that expires during the scan is no deletion.
+			left := max(until.Sub(l.cfg.Now()), time.Second)
+			set = append(set, []byte("PX"), strconv.AppendInt(nil, left.Milliseconds(), 10))
+		}
+		l.try(set, true)
+		return nil
+	}
+	e, err := l.cfg.Keys.Entry(key, value)
+	switch kind, _ := denylist.Problem(err); {
+	case e.ID == nil:
+		l.skip(key, Unclear)
+	case end == gone:
+		l.report.Ended++
+	case skippedFor[kind] != Other:
+		l.skip(key, skippedFor[kind])
+	default:
+		if err != nil { // the value is too long: revoke the token anyway, without the value
+			l.report.TooLong++
+		}
+		if len(l.recent) == maxRecent {
+			clear(l.recent)
+		}
+		id := maphash.Bytes(l.seed, e.ID)
+		if l.recent[id] {
+			e.Attachment.Group = "" // a second key for this id stores its own value: only one per id can be shared
+		}
+		l.recent[id] = true
+		return l.write(out, &e, err == nil && !l.cfg.NoValues, l.until(ends, end))
+	}
+	return nil
+}
+
+// takeSet writes a line for each member of a set that is a denylist.
+func (l *List) takeSet(c redis.Conn, key []byte, until time.Time, out io.Writer) error {
+	for cursor := "0"; l.cfg.Keys.IsSet(key); {
+		answer, err := redis.Values(c.Do("SSCAN", key, cursor, "COUNT", 1000))
+		if isWrongType(err) {
+			break
+		}
+		var members [][]byte
+		if err == nil {
+			_, err = redis.Scan(answer, &cursor, &members)
+		}
+		for _, m := range members {
+			l.try([][]byte{[]byte("SADD"), key, m}, true)
+			if name, ok := denylist.Member(m); !ok || !utf8.Valid(name.ID) {
+				l.skip(key, Unclear)
+			} else if err == nil {
+				err = l.write(out, &denylist.Entry{Name: name}, false, until)
+			}
+		}
+		if err != nil || cursor == "0" {
+			return err
+		}
+	}
+	l.skip(key, Grouped)
+	if !l.cfg.Trial {
+		return nil
+	}
+	kind, err := redis.String(c.Do("TYPE", key))
+	if command := map[string]string{"set": "SADD", "hash": "HSET"}; kind != "none" && err == nil {
+		l.try([][]byte{[]byte(cmp.Or(command[kind], "ZADD")), key, nil}, true)
+	}
+	return err
+}
+
+// write writes one revocation as a line of base64 protobuf. A zero until lets the node choose the expiry.
+func (l *List) write(out io.Writer, e *denylist.Entry, withValue bool, until time.Time) error {
+	l.report.Found++
+	m := &pb.RevokeRequest{}
+	switch {
+	case e.JWT: // the token's exp sets the expiry
+		m.Target = &pb.RevokeRequest_Token{Token: string(e.ID)}
+	case e.User:
+		who := &pb.Who{User: string(e.ID)}
+		if l.cfg.Issuer != "" {
+			who.Issuer = &l.cfg.Issuer
+		}
+		m.Target, m.IssuedBefore = &pb.RevokeRequest_Who{Who: who}, timestamppb.New(time.UnixMilli(e.Cutoff))
+		if !until.IsZero() {
+			e.Attachment.Until = until.UnixMilli()
+		}
+	default:
+		claims := map[string]string{"jti": string(e.ID)}
+		if l.cfg.Issuer != "" {
+			claims["iss"] = l.cfg.Issuer
+		}
+		m.Target = (&pb.RevokeRequest_Match{Match: &pb.Match{Claims: claims}})
+		if !until.IsZero() {
+			m.ExpiresAt = timestamppb.New(until.Truncate(time.Millisecond))
+		}
+	}
+	if withValue {
+		m.Attachment = connectapi.Attachment(&e.Attachment)
+	}
+	b, err := proto.Marshal(m)
+	if err == nil {
+		_, err = fmt.Fprintln(out, base64.StdEncoding.EncodeToString(b))
+	}
+	return err
+}
+
+// Decode returns the request in a line of [List.Read].
+func Decode(line []byte) (*pb.RevokeRequest, error) {
+	m := &pb.RevokeRequest{}
+	if b, err := base64.StdEncoding.AppendDecode(nil, line); err != nil || proto.Unmarshal(b, m) != nil {
+		return nil, errors.New("the key is too long")
+	}
+	return m, nil
+}

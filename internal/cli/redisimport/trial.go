@@ -1,0 +1,281 @@
+package redisimport
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/gomodule/redigo/redis"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/revokd/revokd/internal/denylist"
+)
+
+// Outlook predicts how revokd would handle a key or command of the application.
+type Outlook uint8
+
+// The outlooks, in the order in which they are shown.
+const (
+	Works      Outlook = iota
+	Differs            // accepted, and differs from Redis in a way that does no harm, or that a flag of the node cures
+	Unverified         // has whole tokens that may be signed with a second key; only a node can tell
+	NeedsFlag          // accepted once --redis-key gives the key layout
+	Fails              // looks like part of a denylist, but would be rejected or misread
+	Foreign            // unrelated data, which would be rejected
+)
+
+// Finding is a group of keys or commands with the same outlook. It contains no ids or values, so it is safe to print.
+type Finding struct {
+	Outlook Outlook
+	Words   string // common prefix of the keys; may be empty
+	Command string // name of the failing command; empty for keys
+	Advice  string // the suggested layout, or the reason for the failure
+
+	// What [List.settleAccepted] needs to know of a finding that seems to work.
+	whole   bool // it has whole tokens
+	neutral bool // it may be about sessions
+}
+
+// Count is the number of keys and commands in a [Finding].
+type Count struct{ Keys, Commands int64 }
+
+// try classifies a command and counts it in the findings. If isKey is set, args is a synthetic write that stands for an
+// existing key.
+func (l *List) try(args [][]byte, isKey bool) {
+	if l.cfg.Trial {
+		l.count(l.trial.Try(args, l.cfg.Now().UnixMilli()), args, isKey)
+	}
+}
+
+// tryScripted is try for a command that a script has sent. revokd runs no scripts, so it never works.
+func (l *List) tryScripted(args [][]byte) {
+	if r := l.trial.Try(args, l.cfg.Now().UnixMilli()); r.Denylist {
+		eval := [][]byte{[]byte("EVAL")}
+		_, r.Err = denylist.Unsupported(eval)
+		l.count(r, eval, false)
+	}
+}
+
+func (l *List) count(r denylist.Result, args [][]byte, isKey bool) {
+	key := r.Key
+	if key == nil && r.Err == nil {
+		return
+	}
+	value := denylist.Value(args)
+	var f Finding
+	f.Words, _ = denylist.Purpose(key)
+	kind, reason := denylist.Problem(r.Err)
+	switch {
+	case r.Err == nil:
+		l.classify(&f, r, value != nil)
+	case !r.Denylist && !denylist.Concerns(key, value) && kind != "session" && kind != "deletion" && kind != "tags":
+		f.Outlook = Foreign
+		if kind == "key" && value == nil && !isKey && !deletes(args[0]) {
+			l.doubt(Finding{Outlook: NeedsFlag, Words: f.Words, Advice: denylist.Guess(key, nil)})
+		}
+	case kind == "key" && denylist.Guess(key, value) != "" && (!r.Denylist || denylist.Concerns(key, value)):
+		f.Outlook, f.Advice = NeedsFlag, denylist.Guess(key, value)
+	default:
+		f.Outlook, f.Advice = Fails, reason
+	}
+	if !isKey && f.Advice != "" && f.Outlook != NeedsFlag && f.Advice != denylist.AdviceCommand {
+		f.Command = strings.ToUpper(string(args[0]))
+	}
+	if _, known := l.report.Findings[f]; !known && len(l.report.Findings) >= maxKinds {
+		f.Words = ""
+		if f.Outlook == NeedsFlag {
+			f.Advice = "prefix:{jti}"
+		}
+	}
+	count := l.report.Findings[f]
+	if isKey {
+		count.Keys++
+	} else {
+		count.Commands++
+	}
+	l.report.Findings[f] = count
+}
+
+// classify sets the outlook of a command that the node would accept.
+func (l *List) classify(f *Finding, r denylist.Result, hasValue bool) {
+	refusal := l.verify(r.Tokens)
+	switch {
+	case r.Hazard != "" && !r.Hazard.Harmless():
+		f.Outlook, f.Advice = Fails, string(r.Hazard)
+		return
+	case refusal != "":
+		f.Outlook, f.Advice = Fails, refusal+"; "+string(denylist.SecondKey)
+		return
+	case r.Hazard != "":
+		f.Outlook, f.Advice = Differs, string(r.Hazard)
+	}
+	f.whole, f.neutral = len(r.Tokens) > 0, r.Neutral
+	if r.Neutral && hasValue && len(l.denying) < maxKinds {
+		l.denying[f.Words] = true
+	}
+}
+
+// maxVerified is how many tokens of each kind the node is asked about.
+const maxVerified = 100
+
+// verify returns why the node does not accept one of the tokens, or "". Without a node it only notes their kinds.
+func (l *List) verify(tokens []denylist.Token) (refusal string) {
+	for _, t := range tokens {
+		l.report.Tokens = true
+		k, known := l.kinds[t.Kind]
+		if !known && len(l.kinds) >= maxKinds {
+			continue
+		}
+		if k.asked < maxVerified && l.cfg.Verify != nil {
+			k.asked, k.refusal = k.asked+1, l.cfg.Verify(t.Raw)
+		}
+		l.kinds[t.Kind], refusal = k, cmp.Or(refusal, k.refusal)
+	}
+	return refusal
+}
+
+// verified counts the tokens of one kind that the node was asked about. Its last answer stands for further ones.
+type verified struct {
+	asked   int
+	refusal string
+}
+
+// settleAccepted decides the findings that seemed to work, but depend on other keys and commands.
+func (l *List) settleAccepted() {
+	several := len(l.kinds) > 1
+	for kind := range l.kinds {
+		several = several || kind.Refresh
+	}
+	settled := map[Finding]Count{}
+	for f, n := range l.report.Findings {
+		switch {
+		case f.neutral && !l.denying[f.Words]:
+			f.Outlook, f.Command, f.Advice = Fails, "", string(denylist.Sessions)
+		case f.whole && several && l.cfg.Verify == nil:
+			f.Outlook, f.Command = Unverified, ""
+			f.Advice = "there are refresh tokens, or tokens of several kinds, and " + string(denylist.SecondKey)
+		}
+		f.whole, f.neutral = false, false
+		settled[f] = Count{settled[f].Keys + n.Keys, settled[f].Commands + n.Commands}
+	}
+	l.report.Findings = settled
+}
+
+func deletes(command []byte) bool {
+	return strings.EqualFold(string(command), "DEL") || strings.EqualFold(string(command), "UNLINK")
+}
+
+// doubt records a read that looks unrelated ([Foreign]), but would work with the key pattern in f; see [List.settle].
+func (l *List) doubt(f Finding) {
+	if l.doubted == nil {
+		l.doubted = map[Finding]int64{}
+	}
+	if l.doubted[f] > 0 || len(l.doubted) < maxKinds {
+		l.doubted[f]++
+	}
+}
+
+// settle reclassifies the reads that doubt has recorded. A read carries no value, so only the writes to the same prefix
+// show whether the keys are a denylist, and whether they name tokens or users.
+func (l *List) settle() {
+	l.settleAccepted()
+	found := l.report.Findings
+	for f, n := range l.doubted {
+		other := Finding{Outlook: Foreign, Words: f.Words}
+		if found[f] == (Count{}) {
+			f.Advice = strings.Replace(f.Advice, "{jti}", "{user}", 1)
+		}
+		// Once there are maxKinds findings, reads are counted without their prefix, so found[other] may lack them.
+		if found[f] == (Count{}) || found[other].Commands < n {
+			continue
+		}
+		found[f] = Count{found[f].Keys, found[f].Commands + n}
+		found[other] = (Count{found[other].Keys, found[other].Commands - n})
+		if found[other] == (Count{}) {
+			delete(found, other)
+		}
+	}
+	l.doubted = nil
+	for f, count := range l.report.Findings {
+		ofUser := f
+		ofUser.Advice = strings.Replace(f.Advice, "{jti}", "{user}", 1)
+		if n, ok := l.report.Findings[ofUser]; ok && ofUser != f {
+			l.report.Findings[ofUser] = Count{n.Keys + count.Keys, n.Commands + count.Commands}
+			delete(l.report.Findings, f)
+		}
+	}
+}
+
+// Watch classifies the commands of other clients for the duration d. It uses MONITOR, which slows down a busy Redis.
+// begun is called once all masters are being monitored.
+func (l *List) Watch(ctx context.Context, d time.Duration, begun func()) error {
+	watching, stop := context.WithCancel(ctx)
+	defer stop()
+	g, watching := errgroup.WithContext(watching)
+	var mu sync.Mutex
+	waiting := len(l.nodes)
+	for _, node := range l.nodes {
+		g.Go(func() error {
+			return l.with(watching, node, func(c redis.Conn) error {
+				if _, err := c.Do("MONITOR"); err != nil {
+					return err
+				}
+				mu.Lock()
+				waiting--
+				if waiting == 0 {
+					begun()
+					time.AfterFunc(d, stop)
+				}
+				mu.Unlock()
+				for {
+					line, err := redis.String(redis.ReceiveWithTimeout(c, 0))
+					if err != nil {
+						return err
+					}
+					if database, args := parseMonitor(line); database == node.database && len(args) > 0 {
+						mu.Lock()
+						l.report.Commands++
+						if scripted.MatchString(line) {
+							l.tryScripted(args)
+						} else {
+							l.try(args, false)
+						}
+						mu.Unlock()
+					}
+				}
+			})
+		})
+	}
+	if err := g.Wait(); !errors.Is(err, context.Canceled) {
+		return err
+	}
+	return context.Cause(ctx)
+}
+
+// scripted matches a line of MONITOR whose command comes from a script, not from a client.
+var scripted = regexp.MustCompile(`^\S+ \[\d+ lua\]`)
+
+// parseMonitor reads a line such as: 1339518083.107412 [0 127.0.0.1:60866] "get" "a"
+func parseMonitor(line string) (database int, args [][]byte) {
+	_, line, _ = strings.Cut(line, " [")
+	number, _, _ := strings.Cut(line, " ")
+	database, err := strconv.Atoi(number)
+	at := strings.Index(line, `] "`)
+	if err != nil || at < 0 {
+		return 0, nil
+	}
+	for line = line[at+1:]; strings.HasPrefix(line, " "); {
+		quoted, err := strconv.QuotedPrefix(line[1:])
+		if err != nil {
+			return 0, nil
+		}
+		arg, _ := strconv.Unquote(quoted) // QuotedPrefix has checked it
+		args, line = append(args, []byte(arg)), line[1+len(quoted):]
+	}
+	return database, args
+}

@@ -1,0 +1,144 @@
+package redisimport
+
+import (
+	"bytes"
+	"encoding/base64"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/internal/denylist"
+)
+
+// Reads have no value, and come before and after a write. All get one layout, because a node takes the first that fits.
+func TestOneLayoutForAKey(t *testing.T) {
+	const id = "0b9f6c1e-7a52-4c0d-9e33-5d1f2a8b7c64"
+	for commands, want := range map[string]string{
+		"GET last_logout:42":                                            "last_logout:{user}",
+		"SET token_invalidated_at:42 1700000000":                        "token_invalidated_at:{user}",
+		"GET revoked_before:tenant:42":                                  "revoked_before:tenant:{jti}",
+		"GET blacklist:user:42:x,SET blacklist:user:42:x 1":             "blacklist:user:{jti}:*",
+		"GET bl:user:42:x,SET bl:user:42:x 1700000000,GET bl:user:42:x": "bl:user:{user}:*",
+		"GET blacklist:abcdef:x,SET blacklist:abcdef:x 1700000000":      "blacklist:{jti}:*",
+		"SET revoked_before:device:42 1700000000":                       "revoked_before:device:{jti}",
+
+		"GET jwt:" + id + ",SET jwt:" + id + " revoked,EXISTS jwt:" + id: "jwt:{jti}",
+
+		"GET password_changed:42,SET password_changed:42 1700000000": "password_changed:{user}",
+		"SET min_iat:42 1700000000,GET min_iat:42":                   "min_iat:{user}",
+		"SET user:42:passwordChangedAt 1700000000":                   "user:{user}:passwordChangedAt",
+	} {
+		l := newTrial(nil)
+		for command := range strings.SplitSeq(commands, ",") {
+			l.try(bytes.Fields([]byte(command)), false)
+		}
+		found := l.Report().Findings
+		for f, n := range found {
+			if f.Outlook != NeedsFlag || f.Advice != want || int(n.Commands) != 1+strings.Count(commands, ",") {
+				t.Errorf("%s: %v, want %s", commands, found, want)
+			}
+		}
+		if len(found) != 1 {
+			t.Errorf("%s: %d findings", commands, len(found))
+		}
+	}
+}
+
+// Other data stays in Redis, also beside a denylist with the same prefix.
+func TestOtherDataStays(t *testing.T) {
+	for _, command := range []string{
+		"GET app:cart:7", "SET min_iat:tenant:7 1700000000", "SET password_changed:7 mailed", "SET seen:7 1700000000",
+	} {
+		l := newTrial(nil)
+		l.try(bytes.Fields([]byte("SET app:9f86d081884c7d65 revoked")), false)
+		l.try(bytes.Fields([]byte(command)), false)
+		words, _ := denylist.Purpose(bytes.Fields([]byte(command))[1])
+		if found := l.Report().Findings; found[Finding{Outlook: Foreign, Words: words}].Commands != 1 {
+			t.Errorf("%s: %v", command, found)
+		}
+	}
+}
+
+func newTrial(verify func(string) string) *List {
+	now := func() time.Time { return time.Unix(1_800_000_000, 0) }
+	return newList(Config{Keys: new(denylist.Keys), Trial: true, Now: now, Verify: verify}, nil)
+}
+
+// "Will work" is not said of what the node would refuse, ignore or misread.
+func TestOutlooks(t *testing.T) {
+	jwt := func(claims, signature string) string {
+		return "eyJhbGciOiJIUzI1NiJ9." + base64.RawURLEncoding.EncodeToString([]byte(claims)) + "." + signature
+	}
+	tokens := strings.NewReplacer(
+		"ACCESS", jwt(`{"iat":1799999000,"exp":1800000600}`, "first"),
+		"LONGER", jwt(`{"iat":1799999000,"exp":1800090000}`, "second"),
+		"REFRESH", jwt(`{"type":"refresh"}`, "first"),
+	)
+	node := func(token string) string {
+		if strings.HasSuffix(token, "second") {
+			return "wrong signature"
+		}
+		return ""
+	}
+	for _, c := range []struct {
+		commands string
+		verify   func(string) string
+		worst    Outlook
+		advice   string
+	}{
+		{
+			"SETEX bl:7 60 1,SETEX bl:7 59 1,EXPIRE bl:7 90,TTL bl:7,SENTINEL MASTERS,GET __Booksleeve_TieBreak",
+			nil, Works, "",
+		},
+		{"SETEX user_blacklist:42 86400 1800000000,DEL user_blacklist:42", nil, Fails, "ignores a deletion"},
+		{"SREM blacklist 7", nil, Fails, "ignores a deletion"},
+		{"EXPIRE bl:7 0", nil, Fails, "ignores a deletion"},
+		{"PERSIST bl:7", nil, Fails, "ignores PERSIST"},
+		{"SET revoked_before:7 1800000000,SET revoked_before:7 1700000000", nil, Fails, "never lowers"},
+		{"SET revoked_before:7 1800000000,EXPIRE revoked_before:7 9", nil, Fails, "never shortens"},
+		{"SET revoked_before:7 1800003600", nil, Fails, "5 s ahead"},
+		{"SET bl:undefined 1", nil, Fails, "missing value"},
+		{"SET bl:7 1 PXAT 1800000060", nil, Fails, "option or time"},
+		{"MGET bl:7 cart:7", nil, Fails, "Other data belongs in Redis"},
+		{"SCAN 0 MATCH blacklist:*", nil, Fails, "cannot list"},
+		{"EVALSHA 9f86 1 blacklist:7", nil, Fails, "no scripts"},
+		{"script SET 0b9f6c1e-7a52-4c0d-9e33-5d1f2a8b7c64 1", nil, Fails, "no scripts"},
+		{"CLIENT TRACKING ON", nil, Fails, "client-side caching"},
+		{"SET bl:7 1,EXPIRE bl:7 60", nil, Differs, "longer than in Redis"},
+		{"SET bl:access:7 1,GET bl:refresh:7", nil, Differs, "exist together"},
+		{`SET bl:7 {"value":"bob"}`, nil, Differs, "--redis-value"},
+		{"SET token:ACCESS 42", nil, Fails, "user 1"},
+		{"SET token:ACCESS 1", nil, Fails, "user 1"},
+		{"GET token:ACCESS", nil, Fails, "user 1"},
+		{"GET token:ACCESS,SET token:ACCESS revoked", nil, Works, ""},
+		{"GET bl:REFRESH", nil, Unverified, "second secret"},
+		{"GET bl:ACCESS,GET bl:LONGER", nil, Unverified, "second secret"},
+		{"GET bl:ACCESS,GET bl:REFRESH", node, Works, ""},
+		{"GET bl:ACCESS,SISMEMBER blacklist LONGER", node, Fails, "wrong signature"},
+	} {
+		l := newTrial(c.verify)
+		for command := range strings.SplitSeq(tokens.Replace(c.commands), ",") {
+			if command, scripted := strings.CutPrefix(command, "script "); scripted {
+				l.tryScripted(bytes.Fields([]byte(command)))
+			} else {
+				l.try(bytes.Fields([]byte(command)), false)
+			}
+		}
+		found := slices.Collect(maps.Keys(l.Report().Findings))
+		worst := slices.MaxFunc(found, func(a, b Finding) int { return int(a.Outlook) - int(b.Outlook) })
+		if worst.Outlook != c.worst || !strings.Contains(worst.Advice, c.advice) {
+			t.Errorf("%s: %+v", c.commands, found)
+		}
+	}
+}
+
+func TestOtherDatabases(t *testing.T) {
+	const info = "# Keyspace\r\ndb0:keys=1\r\ndb1:keys=2\r\ndb10:keys=3\r\n"
+	for own, want := range map[int]string{0: "1 10", 1: "0 10", 2: "0 1 10"} {
+		if got := strings.Join(otherDatabases(info, own), " "); got != want {
+			t.Errorf("in database %d: %q, want %q", own, got, want)
+		}
+	}
+}

@@ -1,0 +1,70 @@
+package cli
+
+import (
+	"crypto/x509"
+	"runtime/debug"
+	"strings"
+	"testing"
+
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+)
+
+// TestTypedToken: a token that was typed in the wrong place is not in the message, which may end in a log.
+func TestTypedToken(t *testing.T) {
+	const token = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhbm4ifQ.c2lnbmF0dXJl"
+	const ours = "rvk_0123456789abcdefghijklmnopqrstuvwxyz"
+	t.Setenv("HOME", t.TempDir())
+	for _, secret := range []string{token, "Bearer " + token, token[:len(token)-1], token + " ", ours} {
+		for _, line := range []string{
+			"TOKEN", "status TOKEN", "agent TOKEN", "block TOKEN", "keys use TOKEN x", "revoke --TOKEN", "revoke -TOKEN", "revoke --reason TOKEN", "revoke --ttl TOKEN", "revoke --below TOKEN",
+			"revoke --scope TOKEN", "revoke --expires-at TOKEN", "check --output TOKEN", "check --addr TOKEN x.y.z", "check --token-file TOKEN a.b.c", "revoke --match TOKEN", "revoke --from-file TOKEN", "check --claims @TOKEN",
+			"revoke --token a.b.c TOKEN", "check a.b.c TOKEN", "config TOKEN", "config print --join TOKEN --max-records TOKEN",
+		} {
+			args := strings.Fields(line)
+			for i := range args {
+				args[i] = strings.ReplaceAll(args[i], "TOKEN", secret)
+			}
+			code, out, errs := command([]string{"REVOKD_ADDR=127.0.0.1:1"}, append(args, "--timeout=10ms")...)
+			if code == cmdutil.ExitOK || errs == "" {
+				t.Errorf("%s: %d %s", line, code, out)
+			}
+			for _, part := range []string{token[:12], token[21:30], ours[4:12]} {
+				if strings.Contains(out+errs, part) {
+					t.Errorf("%s: %s%s", line, out, errs)
+				}
+			}
+		}
+	}
+}
+
+// In an image without certificate authorities the program has some: they can be set once, and are.
+func TestRoots(t *testing.T) {
+	defer func() {
+		if recover() == nil {
+			t.Error("no authorities are there when the system has none")
+		}
+	}()
+	x509.SetFallbackRoots(x509.NewCertPool())
+}
+
+func TestStamp(t *testing.T) {
+	built := func(version string, settings ...debug.BuildSetting) *debug.BuildInfo {
+		return &debug.BuildInfo{Main: debug.Module{Version: version}, Settings: settings}
+	}
+	revision, at := debug.BuildSetting{Key: "vcs.revision", Value: "abc"}, debug.BuildSetting{Key: "vcs.time", Value: "2026-01-02T03:04:05Z"}
+	for _, c := range []struct {
+		linked [3]string
+		info   *debug.BuildInfo
+		want   [3]string
+	}{
+		{[3]string{}, nil, [3]string{"unreleased", "", ""}},
+		{[3]string{}, built("(devel)", revision, at), [3]string{"unreleased", "abc", "2026-01-02T03:04:05Z"}},
+		{[3]string{}, built("v1.2.3"), [3]string{"v1.2.3", "", ""}},
+		{[3]string{"v2", "def", "then"}, built("v1.2.3", revision, at), [3]string{"v2", "def", "then"}},
+	} {
+		v, commit, date := stamp(c.linked[0], c.linked[1], c.linked[2], c.info)
+		if got := [3]string{v, commit, date}; got != c.want {
+			t.Errorf("%v: %v, want %v", c.linked, got, c.want)
+		}
+	}
+}

@@ -1,0 +1,417 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/testkit/agentproc"
+	"github.com/revokd/revokd/internal/testkit/sweep"
+)
+
+// TestMain installs this test binary as revokd in PATH. The binary links the whole program, so a change to the program
+// invalidates the cached test results.
+func TestMain(m *testing.M) {
+	// Most of these tests wait for processes, timeouts and retries, so more of them than there are cores run at once.
+	// The command line is parsed later and wins.
+	if err := flag.Set("test.parallel", "6"); err != nil {
+		panic(err)
+	}
+	testscript.Main(m, map[string]func(){"revokd": func() { os.Exit(Main("", "", "")) }})
+}
+
+// patience bounds every wait of these tests.
+const patience = 20 * time.Second
+
+// noNap is in the environment of the programs that are run: they are this test binary, and under the race detector each would sleep for a second as it ends.
+var noNap = "GORACE=" + strings.TrimSpace("atexit_sleep_ms=0 "+os.Getenv("GORACE"))
+
+// TestScript runs the program as people do. Besides the commands of testscript the scripts have
+//
+//	agent [flags]           starts an agent with --dev and a free port; sets REVOKD_ADDR; see seedIdentity
+//	terminate, crash        ends it with SIGTERM and expects exit code 0; ends it with SIGKILL
+//	hangup                  sends it SIGHUP and waits until it has said what became of that
+//	ended                   waits until the agent has ended by itself, with exit code 0
+//	log regexp...           the agent's log has it (or not, with !)
+//	exits N program [args]  runs a program and expects that exit code; see inProcess
+//	confirm [flags]         revokes what has to be confirmed
+//	token NAME [flags]      sets a variable to a token of revokd dev token
+//	login NAME [flags]      the same, again and again until the token is active: a user who logs in anew
+//	claim NAME token name   sets a variable to a member of the token's header or payload
+//	active, revoked, unknown token   what revokd check says by its exit code
+//	http METHOD path [body] prints status and body of the answer
+//	write FILE line...      writes a file, variables expanded
+//	listen NAME             occupies a port and sets a variable to it
+//	redis NAME key=value... starts a Redis with these keys, and sets a variable to its address
+//	damage PATTERN N        flips a bit in frame N, from the end if negative, of the first file that matches
+func TestScript(t *testing.T) {
+	t.Parallel()
+	full := sweep.Full(t)
+	testscript.Run(t, testscript.Params{
+		Dir:                 filepath.Join("testdata", "script"),
+		RequireExplicitExec: true,
+		RequireUniqueNames:  true,
+		Setup: func(env *testscript.Env) error {
+			home := filepath.Join(env.WorkDir, "home")
+			env.Setenv("HOME", home)
+			if full {
+				env.Setenv("ALWAYS_EXEC", "1")
+				env.Setenv("OWN_IDENTITY", "1")
+			}
+			env.Vars = append(env.Vars, noNap)
+			env.Setenv("ISS", "https://dev.revokd.test")
+			env.Setenv("SOON", strconv.FormatInt(time.Now().Add(time.Hour).Unix(), 10)) // an exp
+			env.Values[current{}] = &scriptAgent{}
+			return os.Mkdir(home, 0o700)
+		},
+		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
+			"agent": cmdAgent, "terminate": cmdTerminate, "hangup": cmdHangup, "confirm": cmdConfirm, "crash": cmdCrash, "ended": cmdEnded, "log": cmdLog, "exits": cmdExits, "token": cmdToken, "login": cmdLogin,
+			"claim": cmdClaim, "active": cmdVerdict(cmdutil.ExitOK), "revoked": cmdVerdict(cmdutil.ExitRevoked), "unknown": cmdVerdict(cmdutil.ExitUnknown),
+			"http": cmdHTTP, "write": cmdWrite, "listen": cmdListen, "damage": cmdDamage, "redis": cmdRedis,
+			"entry": cmdEntry,
+		},
+	})
+}
+
+// anyGossipPort is in the environment of agents: of several that start at once only one can have the default port.
+const anyGossipPort = "REVOKD_GOSSIP_ADDR=127.0.0.1:0"
+
+// current is the key of a script's agent.
+type current struct{}
+
+type scriptAgent struct{ process *agentproc.Process }
+
+func agentOf(ts *testscript.TestScript) *scriptAgent { return ts.Value(current{}).(*scriptAgent) }
+
+func cmdAgent(ts *testscript.TestScript, _ bool, args []string) {
+	a := agentOf(ts)
+	if a.process != nil {
+		ts.Fatalf("an agent is running")
+	}
+	program, err := exec.LookPath("revokd")
+	ts.Check(err)
+	elsewhere := slices.Contains(args, "--data-dir") || slices.Contains(args, "--node-name")
+	if !elsewhere && ts.Getenv("REVOKD_DATA_DIR")+ts.Getenv("OWN_IDENTITY") == "" {
+		ts.Check(seedIdentity(ts.Getenv("HOME")))
+	}
+	env := []string{anyGossipPort}
+	for _, name := range []string{"PATH", "HOME", "TMPDIR", "REVOKD_DATA_DIR", "REVOKD_LOG_LEVEL", "REVOKD_LOG_FORMAT", "REVOKD_NONSENSE", "GORACE"} {
+		if v := ts.Getenv(name); v != "" {
+			env = append(env, name+"="+v)
+		}
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	var client *http.Client
+	if i := slices.Index(args, "--tls-ca"); i >= 0 {
+		source, err := pki.Load(pki.Config{CA: ts.MkAbs(args[i+1]), Clock: clock.System()})
+		ts.Check(err)
+		client = &http.Client{Transport: &http.Transport{TLSClientConfig: source.ClientConfig("")}}
+	}
+	a.process, err = agentproc.Start(ctx, agentproc.Config{
+		HTTP: client,
+		Args: append([]string{program, "agent", "--dev", "--api-addr", "127.0.0.1:0"}, args...), Env: env, Dir: ts.MkAbs("."),
+	})
+	ts.Check(err)
+	p := a.process
+	ts.Defer(p.Kill)
+	ts.Setenv("REVOKD_ADDR", p.URL)
+	_, err = io.WriteString(ts.Stdout(), p.Stdout())
+	ts.Check(err)
+}
+
+func (a *scriptAgent) take(ts *testscript.TestScript) *agentproc.Process {
+	p := a.process
+	if p == nil {
+		ts.Fatalf("no agent is running")
+	}
+	a.process = nil
+	return p
+}
+
+func cmdTerminate(ts *testscript.TestScript, _ bool, _ []string) {
+	p := agentOf(ts).take(ts)
+	ts.Check(p.Signal(syscall.SIGTERM))
+	awaitEnd(ts, p)
+}
+
+func cmdHangup(ts *testscript.TestScript, _ bool, _ []string) {
+	p := agentOf(ts).process
+	if p == nil {
+		ts.Fatalf("no agent is running")
+	}
+	said := func() int { return strings.Count(p.Stderr(), "reloaded") }
+	before := said()
+	ts.Check(p.Signal(syscall.SIGHUP))
+	for deadline := time.Now().Add(patience); said() == before; time.Sleep(time.Millisecond) { // between polls: the log comes through a pipe
+		if time.Now().After(deadline) {
+			ts.Fatalf("nothing came of SIGHUP; log:\n%s", p.Stderr())
+		}
+	}
+}
+
+func cmdEnded(ts *testscript.TestScript, _ bool, _ []string) { awaitEnd(ts, agentOf(ts).take(ts)) }
+
+func awaitEnd(ts *testscript.TestScript, p *agentproc.Process) {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	code, err := p.Wait(ctx)
+	ts.Check(err)
+	if code != cmdutil.ExitOK {
+		ts.Fatalf("the agent ended with exit code %d; stderr:\n%s", code, p.Stderr())
+	}
+	_, err = io.WriteString(ts.Stderr(), p.Stderr())
+	ts.Check(err)
+}
+
+func cmdCrash(ts *testscript.TestScript, _ bool, _ []string) { agentOf(ts).take(ts).Kill() }
+
+func cmdLog(ts *testscript.TestScript, neg bool, args []string) {
+	p := agentOf(ts).process
+	if p == nil {
+		ts.Fatalf("no agent is running")
+	}
+	for _, text := range args {
+		if !neg { // a pipe is between what it has said and us
+			for deadline := time.Now().Add(patience); !strings.Contains(p.Stderr(), text) && time.Now().Before(deadline); {
+				time.Sleep(time.Millisecond) // between polls
+			}
+		}
+		if strings.Contains(p.Stderr(), text) == neg {
+			ts.Fatalf("%q in the log: %v, want %v; log:\n%s", text, neg, !neg, p.Stderr())
+		}
+	}
+}
+
+func runFor(ts *testscript.TestScript, args ...string) int {
+	err := ts.Exec(args[0], args[1:]...)
+	var exit *exec.ExitError
+	switch {
+	case err == nil:
+		return 0
+	case !errors.As(err, &exit):
+		ts.Fatalf("%v", err)
+	}
+	return exit.ExitCode()
+}
+
+// clientCommand matches the commands that only call a node, and fileArgument the arguments that make them use a file or
+// stdin.
+var (
+	clientCommand = regexp.MustCompile(`^(check|explain|revoke|block|unblock|blocks|withdraw|status|health|members|followers|voters|join|keys|dev)$`)
+	fileArgument  = regexp.MustCompile(`^(-$|@|--tls-|--[a-z-]*file|--errors|accept-loss$)`)
+)
+
+// inProcess reports whether a command line can be run by inside. Starting a process costs 30 ms of CPU, ten times as
+// much as a typical command. The full sweep starts a process for every "exits".
+func inProcess(ts *testscript.TestScript, args []string) bool {
+	return len(args) > 1 && args[0] == "revokd" && clientCommand.MatchString(args[1]) &&
+		!slices.ContainsFunc(args, fileArgument.MatchString) && ts.Getenv("REVOKD_CONFIG")+ts.Getenv("ALWAYS_EXEC") == ""
+}
+
+// inside runs a command line in this process, with the script's variables for clients. It has no stdin, and relative
+// paths in args would not be resolved against the script's directory.
+func inside(ts *testscript.TestScript, args ...string) (code int, stdout string) {
+	var environ []string
+	for _, name := range []string{"HOME", "REVOKD_ADDR", "REVOKD_TLS_CA", "REVOKD_TLS_CERT", "REVOKD_TLS_KEY", "REVOKD_TOKEN_FILE", "REVOKD_URL_FILE"} {
+		v := ts.Getenv(name)
+		if v != "" && name != "REVOKD_ADDR" {
+			v = ts.MkAbs(v)
+		}
+		environ = append(environ, name+"="+v)
+	}
+	var out, errs bytes.Buffer
+	code = Run(args, &cmdutil.Env{Stdin: strings.NewReader(""), Stdout: &out, Stderr: &errs, Environ: environ})
+	fmt.Fprint(ts.Stdout(), out.String())
+	fmt.Fprint(ts.Stderr(), errs.String())
+	return code, out.String()
+}
+
+func cmdExits(ts *testscript.TestScript, _ bool, args []string) {
+	want, err := strconv.Atoi(args[0])
+	ts.Check(err)
+	var code int
+	if inProcess(ts, args[1:]) {
+		code, _ = inside(ts, args[2:]...)
+	} else {
+		code = runFor(ts, args[1:]...)
+	}
+	if code != want {
+		ts.Fatalf("exit code %d, want %d", code, want)
+	}
+}
+
+func mint(ts *testscript.TestScript, args []string) string {
+	code, token := inside(ts, append([]string{"dev", "token"}, args...)...)
+	if code != cmdutil.ExitOK {
+		ts.Fatalf("exit code %d of revokd dev token", code)
+	}
+	return strings.TrimSpace(token)
+}
+
+func cmdToken(ts *testscript.TestScript, _ bool, args []string) {
+	ts.Setenv(args[0], mint(ts, args[1:]))
+}
+
+func cmdLogin(ts *testscript.TestScript, _ bool, args []string) {
+	for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
+		token := mint(ts, args[1:])
+		if code, _ := inside(ts, "check", "--token", token); code == cmdutil.ExitOK {
+			ts.Setenv(args[0], token)
+			return
+		}
+		time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second))) // a token of the next second can be active
+	}
+	ts.Fatalf("no new token is active within %s", patience)
+}
+
+func cmdClaim(ts *testscript.TestScript, _ bool, args []string) {
+	for _, part := range strings.Split(args[1], ".")[:2] {
+		b, err := base64.RawURLEncoding.DecodeString(part)
+		ts.Check(err)
+		var members map[string]any
+		ts.Check(json.Unmarshal(b, &members))
+		if v, ok := members[args[2]]; ok {
+			ts.Setenv(args[0], fmt.Sprint(v))
+			return
+		}
+	}
+	ts.Fatalf("the token has no %s", args[2])
+}
+
+func cmdVerdict(want int) func(ts *testscript.TestScript, neg bool, args []string) {
+	return func(ts *testscript.TestScript, _ bool, args []string) {
+		for _, token := range args {
+			if code, _ := inside(ts, "check", "--token", token); code != want {
+				ts.Fatalf("exit code %d of check, want %d", code, want)
+			}
+		}
+	}
+}
+
+func cmdHTTP(ts *testscript.TestScript, _ bool, args []string) {
+	body := ""
+	if len(args) > 2 {
+		body = args[2]
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, args[0], ts.Getenv("REVOKD_ADDR")+args[1], strings.NewReader(body))
+	ts.Check(err)
+	if body != "" {
+		req.Header.Set("Content-Type", "application/json")
+	}
+	res, err := http.DefaultClient.Do(req)
+	ts.Check(err)
+	defer res.Body.Close()
+	text, err := io.ReadAll(io.LimitReader(res.Body, 1<<20))
+	ts.Check(err)
+	fmt.Fprintf(ts.Stdout(), "%d\n%s\n", res.StatusCode, text)
+}
+
+func cmdWrite(ts *testscript.TestScript, _ bool, args []string) {
+	ts.Check(os.WriteFile(ts.MkAbs(args[0]), []byte(strings.Join(args[1:], "\n")+"\n"), 0o600))
+}
+
+func cmdListen(ts *testscript.TestScript, _ bool, args []string) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	ts.Check(err)
+	ts.Defer(func() { ln.Close() })
+	ts.Setenv(args[0], strconv.Itoa(ln.Addr().(*net.TCPAddr).Port))
+}
+
+func cmdDamage(ts *testscript.TestScript, _ bool, args []string) {
+	names, err := filepath.Glob(ts.MkAbs(args[0]))
+	ts.Check(err)
+	n, err := strconv.Atoi(args[1])
+	ts.Check(err)
+	if len(names) == 0 {
+		ts.Fatalf("nothing matches %s", args[0])
+	}
+	b, err := os.ReadFile(names[0])
+	ts.Check(err)
+	const header = 32
+	frames := []int{}
+	for at := 0; ; {
+		next := bytes.Index(b[at:], []byte{0x7f, 0xab, 0x46, '\n'})
+		if next < 0 {
+			break
+		}
+		frames = append(frames, at+next)
+		at += next + 1
+	}
+	if n < 0 {
+		n += len(frames)
+	}
+	if n < 0 || n >= len(frames) {
+		ts.Fatalf("there are %d frames", len(frames))
+	}
+	b[frames[n]+header] ^= 1
+	ts.Check(os.WriteFile(names[0], b, 0o600))
+}
+
+// cmdConfirm is a revoke that is asked about: the second call has the code that the first one was answered with.
+func cmdConfirm(ts *testscript.TestScript, _ bool, args []string) {
+	args = append([]string{"revoke"}, args...)
+	if err := ts.Exec("revokd", args...); err == nil {
+		ts.Fatalf("nothing was asked")
+	}
+	_, code, ok := strings.Cut(ts.ReadFile("stderr"), "--confirm ")
+	if !ok {
+		ts.Fatalf("no code in %s", ts.ReadFile("stderr"))
+	}
+	ts.Check(ts.Exec("revokd", append(args, "--confirm", strings.TrimSpace(code))...))
+}
+
+// cmdEntry, as in "entry NAME stdout", sets a variable to the first id of a block in the last output.
+func cmdEntry(ts *testscript.TestScript, _ bool, args []string) {
+	id := regexp.MustCompile(`\b[0-9a-f]{32}\b`).FindString(ts.ReadFile(args[1]))
+	if id == "" {
+		ts.Fatalf("%s has no id", args[1])
+	}
+	ts.Setenv(args[0], id)
+}
+
+// sharedIssuer is generated once for all tests, because its RSA key takes a tenth of a second or more.
+var sharedIssuer = sync.OnceValues(devissuer.New)
+
+// seedIdentity writes the identity file of the default dev node under home, so that the agent need not generate keys.
+func seedIdentity(home string) error {
+	dir := filepath.Join(home, ".local", "state", "revokd", "dev")
+	if _, err := os.Stat(dir); err == nil {
+		return nil // the node has run before
+	}
+	issuer, err := sharedIssuer()
+	if err != nil {
+		return err
+	}
+	var key [16]byte
+	rand.Read(key[:])
+	text := fmt.Appendf(nil, `{"version":1,"fingerprint_key":"%x","issuer":%s}`, key, issuer.Marshal())
+	return errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(filepath.Join(dir, "identity.json"), text, 0o600))
+}

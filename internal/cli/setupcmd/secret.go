@@ -1,0 +1,213 @@
+package setupcmd
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/revokd/revokd/internal/app"
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/clustersecret"
+	"github.com/revokd/revokd/internal/nodeurl"
+)
+
+func secretCommand(c *cmdutil.Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "secret",
+		Short: "Make and change the one secret file of a cluster",
+		Long: `A cluster secret is one file that every node gets with --cluster-secret-file. The nodes derive mutual
+TLS, the gossip key and the bearer tokens of callers from it, and nothing expires. Whoever reads the
+file is an administrator. These commands print text, and neither change the file nor talk to a node.
+
+Nodes read the file again every 10 s. To lock a caller out, delete its line on every node.
+
+To change the secret, let each step reach all nodes before the next:
+
+  1. Append the output of "revokd secret next".
+  2. Restart the applications with a new "revokd url", and give other callers their new tokens.
+  3. Move the new line to the top.
+  4. Delete the old line.
+
+Applications trust the old secret's CA until they get another "revokd url" after step 4.`,
+		Example: `  revokd secret new >cluster.secret
+  export REVOKD_CLUSTER_SECRET_FILE=cluster.secret
+  revokd secret add prometheus --role reader >>cluster.secret
+  revokd secret token prometheus`,
+		Args: cmdutil.NoArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(
+		secretNewCommand(c), secretNextCommand(c), secretAddCommand(c), secretTokenCommand(c), secretCACommand(c),
+	)
+	return cmd
+}
+
+// printText prints text, which ends with a line break, or as JSON an object that has it in the named field.
+func printText(c *cmdutil.Env, field, text string) error {
+	return c.PrintValue(map[string]string{field: strings.TrimSpace(text)}, func(w io.Writer) { fmt.Fprint(w, text) })
+}
+
+// printFromSecret completes a command that prints what text makes of the cluster secret.
+func printFromSecret(
+	c *cmdutil.Env, cmd *cobra.Command, field string, text func(f *clustersecret.File, args []string) (string, error),
+) *cobra.Command {
+	c.AddSecretFlag(cmd, "file with the cluster secret")
+	c.AddOutputFlag(cmd)
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		if c.SecretFile() == "" {
+			return cmdutil.Usagef("--cluster-secret-file: missing (or set REVOKD_CLUSTER_SECRET_FILE)")
+		}
+		file, err := clustersecret.ReadText(c.SecretFile())
+		if err != nil {
+			return fmt.Errorf("--cluster-secret-file: %w", err)
+		}
+		f, err := clustersecret.Parse(file)
+		if err != nil {
+			return fmt.Errorf("--cluster-secret-file: %s: %w", c.SecretFile(), err)
+		}
+		out, err := text(f, args)
+		if err != nil {
+			return err
+		}
+		// A line is appended to the file, whose last line an editor may have left open.
+		if field == "line" && len(file) > 0 && file[len(file)-1] != '\n' {
+			out = "\n" + out
+		}
+		return printText(c, field, out)
+	}
+	return cmd
+}
+
+func secretNewCommand(c *cmdutil.Env) *cobra.Command {
+	var keyFile string
+	cmd := &cobra.Command{
+		Use:   "new",
+		Short: "Print the secret file of a new cluster",
+		Long: `Print a new cluster secret, and a line that allows the application "app". If the output is a file, it
+gets mode 0600. Keep a copy in a safe place: the secret contains the fingerprint key, without which
+all revocations and backups are useless.
+
+If there are revocations already, pass their fingerprint key with --key-file. A single node keeps it
+in its data directory, and "revokd setup" in the directory of each node.`,
+		Example: `  revokd secret new >cluster.secret
+  revokd secret new --key-file ~/.local/state/revokd/n1/fingerprint.key >cluster.secret`,
+		Args: cmdutil.NoArguments,
+		RunE: func(*cobra.Command, []string) (err error) {
+			var key [16]byte
+			if keyFile != "" {
+				if key, err = app.ReadKey(keyFile); err != nil {
+					return fmt.Errorf("--key-file: %w", err)
+				}
+			}
+			if out, ok := c.Stdout.(*os.File); ok {
+				if info, err := out.Stat(); err == nil && info.Mode().IsRegular() && info.Size() == 0 {
+					_ = out.Chmod(0o600) // some file systems have no modes
+				}
+			}
+			return printText(c, "file", clustersecret.New(key))
+		},
+	}
+	cmdutil.FileVar(cmd.Flags(), &keyFile, "key-file", "", "file with the fingerprint key to keep (default: a new key)")
+	c.AddOutputFlag(cmd)
+	return cmd
+}
+
+func secretNextCommand(c *cmdutil.Env) *cobra.Command {
+	return printFromSecret(c, &cobra.Command{
+		Use:   "next",
+		Short: "Print the line of a secret that replaces the current one",
+		Long: `Print a new secret with the same fingerprint key, so that all revocations and backups stay valid.
+Append it to the file. "revokd secret --help" has the further steps.`,
+		Example: `  revokd secret next --cluster-secret-file cluster.secret >>cluster.secret`,
+		Args:    cmdutil.NoArguments,
+	}, "line", func(f *clustersecret.File, _ []string) (string, error) { return f.Next() })
+}
+
+func secretAddCommand(c *cmdutil.Env) *cobra.Command {
+	role := cmdutil.ChoiceFlag{Value: "app", Allowed: []string{"app", "reader", "admin"}}
+	cmd := &cobra.Command{
+		Use:   "add NAME",
+		Short: "Print the line that allows another caller",
+		Long: `Print the line of a new caller. Append it to the file on every node. "revokd url NAME" or "revokd
+secret token NAME" then prints its credential.
+
+An app may check tokens, keep a replica, and log out, block and unblock single users. A reader may
+check tokens and read status and metrics, which suits Prometheus. An admin may do everything, for
+example in the console. For other limits, use --credentials beside the secret.`,
+		Example: `  revokd secret add shop --cluster-secret-file cluster.secret >>cluster.secret
+  revokd secret add prometheus --role reader --cluster-secret-file cluster.secret >>cluster.secret`,
+		Args: cmdutil.Arguments(1, 1, "the name of a caller"),
+	}
+	cmdutil.ChoiceVar(cmd, &role, "role", "what the caller may do")
+	return printFromSecret(c, cmd, "line", func(f *clustersecret.File, args []string) (string, error) {
+		return f.Add(clustersecret.Kind(role.Value), args[0])
+	})
+}
+
+func secretTokenCommand(c *cmdutil.Env) *cobra.Command {
+	return printFromSecret(c, &cobra.Command{
+		Use:   "token NAME",
+		Short: "Print the bearer token of a caller",
+		Long: `Print the bearer token of a caller in the file: for Prometheus, the console, curl or a Redis client.
+The token is valid as long as its line and its secret are in the file. Of several secrets the newest
+is used.`,
+		Example: `  revokd secret token prometheus --cluster-secret-file cluster.secret >prometheus.token`,
+		Args:    cmdutil.Arguments(1, 1, "the name of a caller"),
+	}, "token", func(f *clustersecret.File, args []string) (string, error) {
+		token, err := f.Token(args[0])
+		return token + "\n", err
+	})
+}
+
+func secretCACommand(c *cmdutil.Env) *cobra.Command {
+	return printFromSecret(c, &cobra.Command{
+		Use:   "ca",
+		Short: "Print the CA certificate with which callers verify the nodes",
+		Long: `Print the CA certificate of each secret in the file, in PEM. It is public. Never add it to the trust
+store of a browser or a system: whoever reads the secret could then pose as any web site.`,
+		Example: `  revokd secret ca --cluster-secret-file cluster.secret >ca.crt`,
+		Args:    cmdutil.NoArguments,
+	}, "ca", func(f *clustersecret.File, _ []string) (string, error) { return string(f.AuthoritiesPEM()), nil })
+}
+
+func urlCommand(c *cmdutil.Env) *cobra.Command {
+	var nodes []string
+	cmd := &cobra.Command{
+		Use:   "url [NAME]",
+		Short: "Print the REVOKD_URL of an application, from the cluster secret",
+		Long: `Print the one setting that an application needs: the addresses of the nodes, their CA, and the token of
+a caller in the cluster secret file, by default "app". The command needs no running node. The URL is
+a secret. Put it into REVOKD_URL, or into the file that REVOKD_URL_FILE names.
+
+Each host must be in the certificate of its node: one of --join, an IP address of the node, or a name
+from the node's --tls-host.`,
+		Example: `  revokd url --nodes a,b,c --cluster-secret-file cluster.secret
+  revokd url shop --nodes a,b,c --cluster-secret-file cluster.secret >shop.url`,
+		Args: cmdutil.Arguments(0, 1, "the name of a caller"),
+	}
+	cmd.Flags().SortFlags = false
+	cmd.Flags().Var(&cmdutil.ListFlag{To: &nodes}, "nodes", "host or host:port of each node's API, with commas")
+	cmdutil.FileVar(cmd.Flags(), &c.TLS.CA, "tls-ca", "",
+		"file with a further CA to trust, while a cluster moves from certificates to the secret")
+	return printFromSecret(c, cmd, "url", func(f *clustersecret.File, args []string) (_ string, err error) {
+		u := nodeurl.URL{TLS: true, Name: append(args, clustersecret.DefaultCaller)[0], Authorities: f.AuthoritiesPEM()}
+		if len(nodes) == 0 {
+			return "", cmdutil.Usagef("--nodes: missing: the hosts of the nodes, such as a,b,c")
+		}
+		if err := u.SetAddrs(nodes); err != nil {
+			return "", cmdutil.Usagef("--nodes: %w", err)
+		}
+		if c.TLS.CA != "" {
+			former, err := cmdutil.ReadAuthorities(c.TLS.CA)
+			if err != nil {
+				return "", fmt.Errorf("--tls-ca: %w", err)
+			}
+			u.Authorities = append(u.Authorities, former...)
+		}
+		u.Token, err = f.Token(u.Name)
+		return u.Secret() + "\n", err
+	})
+}

@@ -1,0 +1,487 @@
+package setupcmd
+
+import (
+	"crypto/rand"
+	"encoding/base64"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/revokd/revokd/internal/app"
+	"github.com/revokd/revokd/internal/atomicfile"
+	"github.com/revokd/revokd/internal/cli/agentcmd"
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/node"
+)
+
+// Names of the files that setup makes for each node, beside its certificate.
+const (
+	setupConfig         = "config.yaml"
+	setupGossipKey      = "gossip.key"
+	setupFingerprintKey = "fingerprint.key"
+	setupIssuers        = "issuers.json"
+	setupCredentials    = "credentials.yaml"
+	setupJWKS           = "jwks.json"
+)
+
+// Names of the directories that setup makes.
+const (
+	setupOut     = "cluster"
+	setupCA      = "ca"
+	setupNodes   = "nodes"
+	setupAdmin   = "admin"
+	setupApp     = "app"     // also the name of the applications' credential
+	setupClients = "clients" // certificates from ca issue
+)
+
+// setupURL is the file in the setupApp directory that holds the applications' REVOKD_URL.
+const setupURL = "revokd.url"
+
+const maxSetupNodes = 64
+
+// Ports of nodes that setup configures.
+const (
+	setupAPIPort    = "7950"
+	setupGossipPort = "7956"
+)
+
+// newCluster is the cluster that the flags of setup describe.
+type newCluster struct {
+	name             string
+	nodes            []string // NAME or NAME=HOST,HOST
+	issuers, keyFile string
+	domain           app.DomainConfig
+}
+
+// nodeConfig is the configuration file that setup writes.
+type nodeConfig struct {
+	NodeName        string         `yaml:"node-name"`
+	APIAddr         string         `yaml:"api-addr"`
+	APIAdvertise    string         `yaml:"api-advertise,omitempty"`
+	GossipAddr      string         `yaml:"gossip-addr"`
+	Join            []string       `yaml:"join,flow"`
+	BootstrapExpect int            `yaml:"bootstrap-expect,omitempty"`
+	TLSCert         string         `yaml:"tls-cert"`
+	TLSKey          string         `yaml:"tls-key"`
+	TLSCA           string         `yaml:"tls-ca"`
+	GossipKeyFile   string         `yaml:"gossip-key-file"`
+	KeyFile         string         `yaml:"key-file"`
+	Credentials     string         `yaml:"credentials,omitempty"`
+	Rest            map[string]any `yaml:",inline"` // the issuer settings
+}
+
+func setupCommand(c *cmdutil.Env) *cobra.Command {
+	var n newCluster
+	var out string
+	var ifMissing, addApp bool
+	cmd := &cobra.Command{
+		Use:   "setup",
+		Short: "Make all files of a new cluster, or of another node",
+		Long: `Make all files of a new cluster. Name each node with its address, and say who signs the tokens, with
+the same flags as for "revokd agent". Each node gets a directory of its own. Copy it to the node's
+machine, and start the node with "revokd agent --config config.yaml".
+
+  OUT/ca/            the authority; keep its key off the nodes
+  OUT/admin/         the certificate of an admin, and settings for commands:
+                     export REVOKD_CONFIG=OUT/admin/config.yaml
+  OUT/app/           revokd.url, the REVOKD_URL of applications. For a year it can check, and log
+                     out, block and unblock single users
+  OUT/nodes/NAME/    config.yaml and the files that it names: certificate, keys, issuers, credentials
+
+Keep the fingerprint key safe: without it all revocations are lost. If a node has run alone before,
+pass its key with --key-file, and the node brings its revocations into the cluster. If you do not
+say who signs the tokens, the command configures an example issuer for trials.
+
+If OUT exists already, the command adds nodes to that cluster. They join it, and can vote after
+"revokd voters add". Existing files are not overwritten.`,
+		Example: `  revokd setup --node n1=10.0.0.1 --node n2=10.0.0.2 --node n3=10.0.0.3 --jwt-secret-file secret.txt
+  revokd agent --config cluster/nodes/n1/config.yaml
+  revokd setup --node n4=10.0.0.4`,
+		Args: cmdutil.NoArguments,
+		RunE: func(*cobra.Command, []string) error {
+			if len(n.nodes) == 0 || len(n.nodes) > maxSetupNodes {
+				return cmdutil.Usagef("--node: out of range: 1 to %d nodes, each as NAME or NAME=HOST,HOST", maxSetupNodes)
+			}
+			there := exists(out)
+			switch {
+			case addApp && !ifMissing:
+				return cmdutil.Usagef("--add-app: conflict: it needs --if-missing")
+			case there && addApp && !exists(filepath.Join(out, setupApp)):
+				if err := n.addApplication(out, time.Now()); err != nil {
+					return caFailure(err)
+				}
+				return c.Write(fmt.Appendf(nil, "%s was added: start each node with --credentials and the %s in its directory\n",
+					filepath.Join(out, setupApp, setupURL), setupCredentials))
+			case there && ifMissing:
+				return c.Write([]byte(out + " exists already: nothing was made\n"))
+			}
+			build := n.make
+			if there {
+				build = n.add
+			}
+			names, err := build(out, time.Now())
+			if err != nil {
+				return caFailure(err)
+			}
+			if a, b := n.sameAddress(); a != "" {
+				fmt.Fprintf(c.Stderr, "note: %s and %s have the same address and ports, so only one of them can run. On one machine with Linux, give them 127.0.0.1, 127.0.0.2 and so on\n", a, b)
+			}
+			if even := len(names); !there && even%2 == 0 {
+				fmt.Fprintf(c.Stderr, "note: an even number of voters does not help: %d survive the loss of %d, "+
+					"and so do %d. With %d the cluster survives the loss of %d\n", even, even/2-1, even-1, even+1, even/2)
+			}
+			r := struct {
+				Out     string   `json:"out"`
+				Cluster string   `json:"cluster"`
+				Nodes   []string `json:"nodes"`
+			}{out, n.name, names}
+			return c.PrintValue(r, func(w io.Writer) {
+				fmt.Fprintf(w, "cluster %s in %s\n", n.name, out)
+				for _, name := range names {
+					fmt.Fprintf(w, "  node   %s  %s\n", name, filepath.Join(out, setupNodes, name))
+				}
+				if !there {
+					fmt.Fprintf(w, "  admin  %s\n  app    %s\n",
+						filepath.Join(out, setupAdmin), filepath.Join(out, setupApp, setupURL))
+					fmt.Fprintf(w, "  keep   %s off the nodes\n", filepath.Join(out, setupCA, pki.AuthorityKey))
+				}
+				fmt.Fprintf(w, "\nCopy the directory of each node to its machine, and start the node there:\n\n  %s agent --config %s\n\n", cmdutil.ProgramName(), setupConfig)
+				if there {
+					fmt.Fprintf(w, "The new node joins the others. When it is ready, make it a voter:\n\n  %s voters add %s\n", cmdutil.ProgramName(), names[0])
+					fmt.Fprintf(w, "\nKeep the number of voters odd. Add its address to REVOKD_URL, and to %s in REVOKD_CONFIG.\n",
+						cmdutil.OtherNodesKey)
+					return
+				}
+				fmt.Fprintf(w, "Give applications the content of %s as REVOKD_URL. It is a secret.\n\n", setupURL)
+				fmt.Fprintf(w, "To use commands with this cluster as an admin:\n\n  export REVOKD_CONFIG=%s\n", filepath.Join(out, setupAdmin, setupConfig))
+			})
+		},
+	}
+	cmd.Flags().SortFlags = false
+	cmd.Flags().StringArrayVar(&n.nodes, "node", nil, "name and addresses of a node: NAME or NAME=HOST,HOST; may be repeated")
+	agentcmd.DomainFlags(cmd.Flags(), &n.domain, &n.issuers)
+	agentcmd.NoIssuerFlag(cmd.Flags(), &n.domain)
+	cmdutil.FileVar(cmd.Flags(), &n.keyFile, "key-file", "", "file with the fingerprint key of a node that has run alone (default: a new key)")
+	cmd.Flags().StringVar(&n.name, "cluster", "", "name of the cluster in its certificates: lower-case letters, digits, dashes (default revokd)")
+	cmdutil.FileVar(cmd.Flags(), &out, "out", setupOut, "directory for the files")
+	cmd.Flags().BoolVar(&ifMissing, "if-missing", false, "succeed without a change if the directory exists")
+	cmd.Flags().BoolVar(&addApp, "add-app", false,
+		"with --if-missing: add OUT/app and the credentials of the nodes, if an earlier release has made the directory")
+	c.AddOutputFlag(cmd)
+	return cmd
+}
+
+// stagingDir returns the path of a temporary directory next to out, after removing any leftover. Files are written
+// there and renamed into place at the end, so that an interrupted run leaves no half-written cluster.
+func stagingDir(out string) (string, error) {
+	aside := strings.TrimSuffix(out, string(filepath.Separator)) + ".tmp"
+	return aside, os.RemoveAll(aside)
+}
+
+// make generates the files of a new cluster in out, and returns the names of its nodes.
+func (n *newCluster) make(out string, now time.Time) (names []string, err error) {
+	if n.name == "" {
+		n.name = "revokd"
+	}
+	files, settings, err := n.shared()
+	if err != nil {
+		return nil, err
+	}
+	aside, err := stagingDir(out)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(aside)) }()
+	authority, err := pki.Create(filepath.Join(aside, setupCA), n.name, pki.AuthorityLifetime, false, now)
+	if err != nil {
+		return nil, err
+	}
+	template := nodeConfig{BootstrapExpect: len(n.nodes), GossipKeyFile: setupGossipKey, KeyFile: setupFingerprintKey, Rest: settings}
+	var addrs []string
+	for _, text := range n.nodes {
+		_, hosts := nameAndHosts(text)
+		template.Join = append(template.Join, net.JoinHostPort(hosts[0], setupGossipPort))
+		addrs = append(addrs, net.JoinHostPort(hosts[0], setupAPIPort))
+	}
+	template.Credentials = setupCredentials
+	if names, err = n.makeNodes(aside, authority, template, files, now); err != nil {
+		return nil, err
+	}
+	if err := writeApplication(aside, names, addrs, now); err != nil {
+		return nil, err
+	}
+	if _, err := authority.Issue(filepath.Join(aside, setupAdmin), pki.Request{Role: pki.RoleAdmin, Name: "admin"}, false, now); err != nil {
+		return nil, err
+	}
+	if err := atomicfile.Create(filepath.Join(aside, setupAdmin, setupConfig), adminConfig(addrs)); err != nil {
+		return nil, err
+	}
+	return names, os.Rename(aside, out)
+}
+
+// adminConfig returns the settings with which commands find the nodes and act as an admin.
+func adminConfig(addrs []string) []byte {
+	text := fmt.Appendf(nil, "# For commands: export REVOKD_CONFIG=FILE, with the path of this file.\napi-addr: %q\ntls-cert: admin.crt\ntls-key: admin.key\ntls-ca: %s\n",
+		addrs[0], pki.AuthorityCert)
+	if len(addrs) > 1 {
+		text = append(text, cmdutil.OtherNodesKey+":\n"...)
+	}
+	for _, addr := range addrs[1:] {
+		text = fmt.Appendf(text, "  - %q\n", addr)
+	}
+	return text
+}
+
+// add generates the files of additional nodes, modeled on an existing node in out. The new nodes join the cluster
+// instead of bootstrapping it.
+func (n *newCluster) add(out string, now time.Time) (names []string, err error) {
+	authority, err := pki.Open(filepath.Join(out, setupCA))
+	if err != nil {
+		return nil, fmt.Errorf("--out: %s exists already, and no node can be added to it: %w", out, err)
+	}
+	if n.name != "" && n.name != authority.Cluster() || n.issuers != "" || n.keyFile != "" || !reflect.DeepEqual(n.domain, app.DomainConfig{}) {
+		return nil, fmt.Errorf("--out: %s exists already: nothing is overwritten. To add a node, use only --node and --out", out)
+	}
+	n.name = authority.Cluster()
+	paths, err := fs.Glob(os.DirFS(out), setupNodes+"/*/"+setupConfig)
+	if err != nil || len(paths) == 0 {
+		return nil, errors.Join(fmt.Errorf("--out: conflict: %s exists already, but no node in it has a %s", out, setupConfig), err)
+	}
+	model := filepath.Join(out, filepath.FromSlash(paths[0]))
+	text, err := os.ReadFile(model)
+	if err != nil {
+		return nil, err
+	}
+	var template nodeConfig
+	if err := yaml.Unmarshal(text, &template); err != nil {
+		return nil, fmt.Errorf("%s: %w", model, err)
+	}
+	template.BootstrapExpect = 0
+	files, err := sharedWith(filepath.Dir(model), template.NodeName)
+	if err != nil {
+		return nil, err
+	}
+	for _, text := range n.nodes {
+		name, _ := nameAndHosts(text)
+		if at := filepath.Join(out, setupNodes, name); exists(at) {
+			return nil, fmt.Errorf("--node %s: %s exists already: nothing is overwritten", name, at)
+		}
+	}
+	aside, err := stagingDir(out)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(aside)) }()
+	if names, err = n.makeNodes(aside, authority, template, files, now); err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		if err := os.Rename(filepath.Join(aside, setupNodes, name), filepath.Join(out, setupNodes, name)); err != nil {
+			return nil, err
+		}
+	}
+	return names, nil
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}
+
+func (n *newCluster) makeNodes(dir string, authority *pki.Authority, template nodeConfig, files map[string][]byte, now time.Time) (names []string, err error) {
+	for _, text := range n.nodes {
+		name, hosts := nameAndHosts(text)
+		at := filepath.Join(dir, setupNodes, name)
+		if _, err := authority.Issue(at, pki.Request{Role: pki.RoleNode, Name: name, Hosts: append([]string{name}, hosts...)}, false, now); err != nil {
+			return nil, fmt.Errorf("--node %s: %w", name, err)
+		}
+		config, err := template.of(name, hosts[0])
+		if err != nil {
+			return nil, fmt.Errorf("--node %s: %w", name, err)
+		}
+		own := maps.Clone(files)
+		own[setupConfig] = config
+		for file, content := range own {
+			path := filepath.Join(at, filepath.FromSlash(file))
+			if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+				return nil, err
+			}
+			if err := atomicfile.Create(path, content); err != nil {
+				return nil, err
+			}
+		}
+		names = append(names, name)
+	}
+	return names, nil
+}
+
+// nameAndHosts parses a value of --node, NAME or NAME=HOST,HOST. The first host is the one that other nodes dial.
+func nameAndHosts(text string) (name string, hosts []string) {
+	name, list, _ := strings.Cut(text, "=")
+	if list == "" {
+		return name, []string{name}
+	}
+	return name, strings.Split(list, ",")
+}
+
+// sameAddress returns the names of two nodes that have the same address, or empty strings if there are none.
+func (n *newCluster) sameAddress() (a, b string) {
+	at := map[string]string{}
+	for _, text := range n.nodes {
+		name, hosts := nameAndHosts(text)
+		if other, taken := at[hosts[0]]; taken {
+			return other, name
+		}
+		at[hosts[0]] = name
+	}
+	return "", ""
+}
+
+// of returns the config.yaml of one node, with c as the template.
+func (c nodeConfig) of(name, host string) ([]byte, error) {
+	c.NodeName, c.TLSCert, c.TLSKey, c.TLSCA = name, name+".crt", name+".key", pki.AuthorityCert
+	c.APIAddr, c.APIAdvertise, c.GossipAddr = net.JoinHostPort(host, setupAPIPort), "", net.JoinHostPort(host, setupGossipPort)
+	// A host name may resolve differently on the node itself, so bind to all interfaces.
+	if _, err := netip.ParseAddr(host); err != nil {
+		c.APIAdvertise, c.APIAddr, c.GossipAddr = c.APIAddr, "0.0.0.0:"+setupAPIPort, "0.0.0.0:"+setupGossipPort
+	}
+	text, err := yaml.Marshal(c)
+	return append([]byte("# Settings of the node: revokd agent --config "+setupConfig+". Files are relative to this one.\n"), text...), err
+}
+
+// shared returns the files that every node gets a copy of, by name, and the issuer settings for config.yaml.
+func (n *newCluster) shared() (files map[string][]byte, settings map[string]any, err error) {
+	var gossip [32]byte
+	var fingerprint [16]byte
+	rand.Read(gossip[:])
+	rand.Read(fingerprint[:])
+	files = map[string][]byte{
+		setupGossipKey:      []byte(base64.StdEncoding.EncodeToString(gossip[:]) + "\n"),
+		setupFingerprintKey: []byte(hex.EncodeToString(fingerprint[:]) + "\n"),
+	}
+	if n.keyFile != "" {
+		if _, err := app.Validate("", n.keyFile); err != nil {
+			return nil, nil, err
+		}
+		if files[setupFingerprintKey], err = os.ReadFile(n.keyFile); err != nil {
+			return nil, nil, fmt.Errorf("--key-file: %w", err)
+		}
+		if err := n.keepsName(); err != nil {
+			return nil, nil, err
+		}
+	}
+	if n.issuers == "" && reflect.DeepEqual(n.domain, app.DomainConfig{}) {
+		example, err := devissuer.New()
+		if err != nil {
+			return nil, nil, err
+		}
+		files[setupJWKS] = example.JWKS()
+		files[setupIssuers] = fmt.Appendf(nil, "{\"issuers\":[{\"issuer\":%q,\"keys_file\":%q}]}\n", example.TokenIssuer().Name, setupJWKS)
+		return files, map[string]any{"issuers": setupIssuers}, nil
+	}
+	// Validate the issuer flags and their files as a single node would.
+	single := app.AgentConfig{NodeName: "setup", DataDir: ".", IssuersFile: n.issuers, Domain: n.domain}
+	single.Node.Durability = node.DurabilityMemory
+	if _, err := app.ValidateConfig(single); err != nil {
+		return nil, nil, err
+	}
+	copied := func(flag, from, as string) error {
+		if files[as] != nil || as == setupConfig || as == setupCredentials {
+			return fmt.Errorf("--%s: %s: conflict: another file of the node has that name: rename it", flag, as)
+		}
+		if files[as], err = os.ReadFile(from); err != nil {
+			return fmt.Errorf("--%s: %w", flag, err)
+		}
+		return nil
+	}
+	settings = map[string]any{}
+	if n.issuers != "" {
+		settings["issuers"] = setupIssuers
+		if err := copied("issuers", n.issuers, setupIssuers); err != nil {
+			return nil, nil, err
+		}
+		names, err := app.FilesOfIssuers(n.issuers)
+		if err != nil {
+			return nil, nil, err
+		}
+		for _, name := range names {
+			if err := copied("issuers", filepath.Join(filepath.Dir(n.issuers), name), name); err != nil {
+				return nil, nil, err
+			}
+		}
+	}
+	var secrets []string
+	for _, path := range n.domain.SecretFiles {
+		secrets = append(secrets, filepath.Base(path))
+		if err := copied("jwt-secret-file", path, filepath.Base(path)); err != nil {
+			return nil, nil, err
+		}
+	}
+	if len(secrets) > 0 {
+		settings["jwt-secret-file"] = secrets
+	}
+	if n.domain.Issuer != "" {
+		settings["issuer"] = n.domain.Issuer
+	}
+	if n.domain.JWKSURL != "" {
+		settings["jwks-url"] = n.domain.JWKSURL
+	}
+	if n.domain.NoIssuer {
+		settings["no-issuer"] = true
+	}
+	if n.domain.UserClaim != "" {
+		settings["user-claim"] = n.domain.UserClaim
+	}
+	if n.domain.SessionClaim != "" {
+		settings["session-claim"] = n.domain.SessionClaim
+	}
+	if n.domain.TokenLifetime != 0 {
+		settings["token-lifetime"] = n.domain.TokenLifetime.String()
+	}
+	return files, settings, nil
+}
+
+// keepsName returns an error if --key-file lies in the data directory of an existing node whose name is not among the
+// --node flags. Data is stored by node name, so under a new name that node would start without its revocations.
+func (n *newCluster) keepsName() error {
+	path, err := filepath.Abs(n.keyFile)
+	if err != nil || !exists(filepath.Join(filepath.Dir(path), "journal")) {
+		return err
+	}
+	former := filepath.Base(filepath.Dir(path))
+	for _, text := range n.nodes {
+		if name, _ := nameAndHosts(text); name == former {
+			return nil
+		}
+	}
+	return fmt.Errorf("--key-file: conflict: the revocations of node %s are beside it. Use the same name in the cluster: --node %s=HOST", former, former)
+}
+
+// sharedWith reads the files in a node's directory that a new node needs too: all but its TLS files and config.yaml.
+func sharedWith(dir, name string) (map[string][]byte, error) {
+	files := map[string][]byte{}
+	err := fs.WalkDir(os.DirFS(dir), ".", func(path string, e fs.DirEntry, err error) error {
+		if err != nil || e.IsDir() || slices.Contains([]string{name + ".crt", name + ".key", pki.AuthorityCert, setupConfig}, path) {
+			return err
+		}
+		files[path], err = os.ReadFile(filepath.Join(dir, filepath.FromSlash(path)))
+		return err
+	})
+	return files, err
+}

@@ -1,0 +1,141 @@
+package setupcmd
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/admission"
+	"github.com/revokd/revokd/internal/atomicfile"
+	"github.com/revokd/revokd/internal/bearer"
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/nodeurl"
+	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/textfile"
+)
+
+// applicationLifetime is the lifetime of the applications' bearer token. It equals that of the certificates.
+const applicationLifetime = 365 * 24 * time.Hour
+
+// applicationFiles returns the REVOKD_URL for a new cluster's applications, and a credentials file for its token.
+func applicationFiles(authorityDir string, addrs []string, now time.Time) (url, credentials []byte, err error) {
+	u := nodeurl.URL{TLS: true, Name: setupApp, Token: bearer.New()}
+	if err := u.SetAddrs(addrs); err != nil {
+		return nil, nil, cmdutil.Usagef("--node: %w", err)
+	}
+	if u.Authorities, err = textfile.Read(filepath.Join(authorityDir, pki.AuthorityCert), nodeurl.MaxBytes); err != nil {
+		return nil, nil, err
+	}
+	e, err := access.NewEntry(u.Token, u.Name, pki.RoleSubscriberWriter, nil, 0, 0, now.Add(applicationLifetime), now)
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := e.Limit(admission.OfApplications, now); err != nil {
+		return nil, nil, err
+	}
+	entry, err := e.YAML()
+	const head = "# The same on every node. To add a token: revokd credentials new ... >>FILE, then SIGHUP.\ntokens:\n"
+	return []byte(u.Secret() + "\n"), append([]byte(head), entry...), err
+}
+
+// addApplication adds the applications' URL, and the nodes' credentials files that accept it, to a directory from an
+// earlier release of setup. The URL is written last, so that an interrupted run can be repeated.
+func (n *newCluster) addApplication(out string, now time.Time) error {
+	app := filepath.Join(out, setupApp)
+	aside := app + ".tmp"
+	var addrs, files []string
+	for _, text := range n.nodes {
+		name, hosts := nameAndHosts(text)
+		dir := filepath.Join(out, setupNodes, name)
+		file := filepath.Join(dir, setupCredentials)
+		switch {
+		case !exists(dir):
+			return fmt.Errorf("--add-app: --node %s: missing: there is no %s", name, dir)
+		case exists(file) && !exists(aside):
+			return fmt.Errorf("--add-app: conflict: %s exists already: add an entry with revokd credentials new --url", file)
+		}
+		addrs, files = append(addrs, net.JoinHostPort(hosts[0], setupAPIPort)), append(files, file)
+	}
+	url, credentials, err := applicationFiles(filepath.Join(out, setupCA), addrs, now)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(aside, 0o700); err != nil {
+		return err
+	}
+	for _, file := range files {
+		if err := atomicfile.Write(file, credentials); err != nil {
+			return err
+		}
+	}
+	if err := atomicfile.Write(filepath.Join(aside, setupURL), url); err != nil {
+		return err
+	}
+	return os.Rename(aside, app)
+}
+
+// writeApplication writes the URL for applications, and gives each node the credentials that accept it.
+func writeApplication(dir string, nodes, addrs []string, now time.Time) error {
+	url, credentials, err := applicationFiles(filepath.Join(dir, setupCA), addrs, now)
+	if err != nil {
+		return err
+	}
+	for _, name := range nodes {
+		if err := atomicfile.Create(filepath.Join(dir, setupNodes, name, setupCredentials), credentials); err != nil {
+			return err
+		}
+	}
+	if err := os.Mkdir(filepath.Join(dir, setupApp), 0o700); err != nil {
+		return err
+	}
+	return atomicfile.Create(filepath.Join(dir, setupApp, setupURL), url)
+}
+
+// renewedToken is a credentials file in which the applications' token has a new expiry.
+type renewedToken struct {
+	File    string    `json:"file"`
+	Expires time.Time `json:"expires"`
+}
+
+// renewApplication extends the token of the applications' URL in the credentials file of each node in dir. A lifetime
+// of 0 means a year. It skips files without the token, from which an operator has removed it.
+func renewApplication(dir string, lifetime time.Duration, now time.Time) (renewed []renewedToken, err error) {
+	u, err := nodeurl.ReadFile(filepath.Join(dir, setupApp, setupURL))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	names, err := fs.Glob(os.DirFS(dir), setupNodes+"/*/"+setupCredentials)
+	if err != nil {
+		return nil, err
+	}
+	// Nodes refuse a later expiry than access.MaxLifetime, by clocks that may be behind this one.
+	lifetime = min(cmp.Or(lifetime, applicationLifetime), access.MaxLifetime-24*time.Hour)
+	until := now.Add(lifetime).UTC().Truncate(time.Second)
+	for _, name := range names {
+		path := filepath.Join(dir, filepath.FromSlash(name))
+		text, err := textfile.Read(path, access.MaxFile)
+		if err != nil {
+			return nil, err
+		}
+		if text, err = access.Extend(text, u.Token, until, now); err != nil {
+			return nil, fmt.Errorf("%s: %w", path, err)
+		}
+		if text == nil {
+			continue
+		}
+		if err := atomicfile.Write(path, text); err != nil {
+			return nil, err
+		}
+		renewed = append(renewed, renewedToken{path, until})
+	}
+	return renewed, nil
+}

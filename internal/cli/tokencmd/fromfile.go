@@ -1,0 +1,202 @@
+package tokencmd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/revokd/revokd/internal/cli/bulk"
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// bulkFlags are the flags of revoke --from-file.
+type bulkFlags struct {
+	file, errors, resume string
+	as                   cmdutil.ChoiceFlag
+	prefix               string
+	restart, whole       bool
+}
+
+func (f *bulkFlags) add(cmd *cobra.Command) {
+	cmdutil.FileVar(cmd.Flags(), &f.file, "from-file", "",
+		`revoke all entries of a list, or of stdin with -. The list can be CSV or the table of a database, with a header such as user, jti,iss,exp or token; with --as it has one id or token per line; or it has JSON, one object per line or an array: {"user":".."}, `+
+			`{"jti":"..","iss":"..","exp":..}, {"match":{..},"expires_at":..,"issued_before":..,"below":{..}} or {"token":"..","scope":".."}, each with an optional "reason"`)
+	f.as.Allowed = bulk.Roles
+	cmdutil.ChoiceVar(cmd, &f.as, "as", "with --from-file: what each line of a plain list names")
+	cmd.Flags().StringVar(&f.prefix, "prefix", "", "with --as: the lines are keys, and this text stands before each id")
+	cmd.Flags().BoolVar(&f.whole, "whole-ids", false, "with --as: colons, blanks, | and # belong to the ids")
+	cmdutil.FileVar(cmd.Flags(), &f.errors, "errors", "", "with --from-file: append a JSON object for each refused line to this file")
+	cmdutil.FileVar(cmd.Flags(), &f.resume, "resume-file", "", "with --from-file: file for the progress (default: the name of the list + "+resumeSuffix+")")
+	cmd.Flags().BoolVar(&f.restart, "restart", false, "with --from-file: begin again, although an earlier run has left a resume file")
+}
+
+const resumeSuffix = ".revokd-progress"
+
+// fromFileFlags are the flags of revoke that may be combined with --from-file. All other values must be given per line.
+var fromFileFlags = map[string]bool{
+	"from-file": true, "as": true, "prefix": true, "whole-ids": true,
+	"errors": true, "resume-file": true, "restart": true,
+	"reason": true, "comment": true, "ack": true, "ack-timeout": true, "addr": true, "timeout": true, "output": true,
+	"tls-ca": true, "tls-cert": true, "tls-key": true, "token-file": true,
+}
+
+func revokeFile(c *cmdutil.Env, cmd *cobra.Command, f *revokeFlags) error {
+	if err := checkFileFlags(cmd, f); err != nil {
+		return err
+	}
+	svc, err := c.RevocationService()
+	if err != nil {
+		return err
+	}
+	src, err := openSource(c, &f.bulk)
+	if err != nil {
+		return err
+	}
+	defer src.close()
+	// Fail fast on a wrong address. bulk.Run would keep retrying it, as it does during an outage.
+	if _, err := cmdutil.Call(cmd.Context(), c, svc.Status, &revokdv1.StatusRequest{}); err != nil {
+		return err
+	}
+	input, form, err := bulk.Open(src.in, bulk.Plain{As: f.bulk.as.Value, Prefix: f.bulk.prefix, Whole: f.bulk.whole})
+	if err == nil {
+		_, err = io.CopyN(io.Discard, input, src.start.Offset)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", src.name, err)
+	}
+	if note := form.Note(); note != "" {
+		fmt.Fprintf(c.Stderr, "note: %s\n", note)
+	}
+	refusals, err := openRefusals(c.Stderr, src.name, form.Entries(), f.bulk.errors)
+	if err != nil {
+		return err
+	}
+	defer refusals.close()
+
+	meter := cmdutil.NewMeter(c.Stderr, src.size, src.start.Offset, time.Now())
+	refusals.before = meter.Clear
+	options := f.write.options()
+	options.IdempotencyKey = "" // idempotency keys apply to unary calls, not to streams
+	var receipt *revokdv1.Receipt
+	var notes []*revokdv1.CountedNote // collected over all streams, since bulk.Run may reconnect
+	done, err := bulk.Run(cmd.Context(), bulk.Config{
+		Service: svc, Input: input, Form: form, Start: src.start, Options: options,
+		Default: &revokdv1.RevokeRequest{Reason: f.write.reasonValue(), Comment: f.write.comment},
+		Refused: refusals.add, Confirmed: func(r *revokdv1.Receipt) { receipt = r },
+		Noted: func(of []*revokdv1.CountedNote) { notes = append(notes, of...) },
+		Settled: func(p bulk.Progress) error {
+			now := time.Now()
+			meter.Update(p.Offset, p.Line, now)
+			return src.save(p, now)
+		},
+	})
+	meter.Clear()
+	for _, n := range notes {
+		fmt.Fprintf(c.Stderr, "%s %s (entries: %d)\n", noteLabel(n.GetNote()), n.GetNote().GetMessage(), n.GetItems())
+	}
+	unconfirmed := errors.Is(err, bulk.ErrUnconfirmed) && cmd.Context().Err() == nil
+	if err != nil && !unconfirmed {
+		return interrupted(cmd.Context(), c, src, done, err)
+	}
+	if err := errors.Join(refusals.close(), src.remove()); err != nil {
+		return err
+	}
+	if done.Revoked+done.Covered+done.AlreadyExpired+done.Refused == 0 {
+		return fmt.Errorf("%s: missing: the list is empty, and nothing was revoked", src.name)
+	}
+	if unconfirmed {
+		receipt = nil // printed with the error instead
+	}
+	if err := printSummary(c, done, receipt); err != nil {
+		return err
+	}
+	if unconfirmed {
+		return underReplicated(c, err)
+	}
+	if done.Refused > 0 {
+		return cmdutil.ExitCode(cmdutil.ExitError)
+	}
+	return nil
+}
+
+// underReplicated returns the error of a bulk write that too few nodes have confirmed. If the node sent no receipt, it
+// adds the connection error as the cause.
+func underReplicated(c *cmdutil.Env, err error) error {
+	if cmdutil.ReceiptOf(err) != nil {
+		return err
+	}
+	_, cause, _ := cmdutil.Describe(c.ExplainFailure(err))
+	return fmt.Errorf("%w: %s", bulk.ErrUnconfirmed, cause)
+}
+
+func checkFileFlags(cmd *cobra.Command, f *revokeFlags) error {
+	var err error
+	cmd.Flags().Visit(func(flag *pflag.Flag) {
+		if err == nil && !fromFileFlags[flag.Name] {
+			err = cmdutil.Usagef("--%s: conflict: with --from-file, put it into the lines", flag.Name)
+		}
+	})
+	if err == nil && f.bulk.as.Value == "" && (f.bulk.prefix != "" || f.bulk.whole) {
+		err = cmdutil.Usagef("--as: missing: --prefix and --whole-ids need it to know what the ids name")
+	}
+	if err == nil && f.bulk.file == "-" && (f.bulk.resume != "" || f.bulk.restart) {
+		err = cmdutil.Usagef("--from-file: conflict: stdin cannot be resumed: use a file")
+	}
+	return err
+}
+
+// interrupted saves a checkpoint after a run has stopped early, and returns an error that tells the user how to resume.
+func interrupted(ctx context.Context, c *cmdutil.Env, src *source, done bulk.Progress, err error) error {
+	switch {
+	case ctx.Err() != nil:
+		err = errors.New("interrupted")
+	case errors.Is(err, bulk.ErrInput):
+		err = fmt.Errorf("%s: %w", src.name, err)
+	default:
+		err = c.ExplainFailure(err)
+	}
+	if src.resume == "" {
+		return fmt.Errorf("%w; done: %s of stdin", err, cmdutil.Count(done.Line, "line"))
+	}
+	if saveErr := src.write(done); saveErr != nil {
+		return errors.Join(err, saveErr)
+	}
+	return fmt.Errorf("%w; done: %s; run the same command again to continue", err, cmdutil.Count(done.Line, "line"))
+}
+
+// printSummary prints the counts of revoked, covered, expired and rejected lines and, in a cluster, the receipt.
+func printSummary(c *cmdutil.Env, p bulk.Progress, receipt *revokdv1.Receipt) error {
+	shared, err := clusterReceiptJSON(receipt)
+	if err != nil {
+		return err
+	}
+	out := struct {
+		Lines          int64           `json:"lines"`
+		Revoked        int64           `json:"revoked"`
+		Covered        int64           `json:"covered"`
+		AlreadyExpired int64           `json:"already_expired"`
+		Refused        int64           `json:"refused"`
+		Receipt        json.RawMessage `json:"receipt,omitempty"`
+	}{p.Line, p.Revoked, p.Covered, p.AlreadyExpired, p.Refused, shared}
+	return c.PrintValue(out, func(w io.Writer) {
+		fmt.Fprintf(w, "%s: %d revoked, %d covered, %d already expired, %d refused\n", cmdutil.Count(p.Line, "line"), p.Revoked, p.Covered, p.AlreadyExpired, p.Refused)
+		if shared != nil {
+			fmt.Fprintln(w, cmdutil.ReceiptText(receipt))
+		}
+	})
+}
+
+// clusterReceiptJSON encodes a receipt. It returns nil for a single node, whose receipt is not worth printing.
+func clusterReceiptJSON(r *revokdv1.Receipt) (json.RawMessage, error) {
+	if len(r.GetConfirmed())+len(r.GetUnconfirmed()) < 2 {
+		return nil, nil
+	}
+	return cmdutil.CompactJSON(r)
+}

@@ -1,0 +1,355 @@
+package tokencmd
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/revokd/revokd/internal/cli/bulk"
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/cli/redisimport"
+	"github.com/revokd/revokd/internal/connectapi"
+	"github.com/revokd/revokd/internal/denylist"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+)
+
+type importFlags struct {
+	write  writeFlags
+	keys   []string
+	issuer string
+	check  bool
+	verify bool // with check: the user has named a node
+	watch  time.Duration
+}
+
+func importCommand(c *cmdutil.Env) *cobra.Command {
+	f := &importFlags{}
+	cmd := &cobra.Command{
+		Use:   "import ADDRESS",
+		Short: "Take over a denylist from Redis",
+		Long: `Revoke every token that a denylist in Redis has, each for the time that is left there. Redis is only
+read. Repeat the command as often as you like: what has been taken over is "covered".
+
+The address is the one in the settings of the application. If it has no password, that of
+REDISCLI_AUTH is used. With @file it is read from a file, and with - from stdin.
+
+Keys keep their values, and the time of a user becomes a cutoff. With --check the command needs no
+node: it reads the keys, watches what the application sends, and says what will work with revokd.
+With --addr too, that node verifies the whole tokens in the keys.
+
+Keys that name no revoked token are skipped. The command counts them, and shows their first words.`,
+		Example: `  # see whether the application can switch
+  revokd import --check redis://127.0.0.1:6379/0
+
+  # see what would be taken over, then do it
+  revokd import redis://127.0.0.1:6379/0 --dry-run
+  revokd import redis://127.0.0.1:6379/0
+
+  # with TLS and a password; through a socket
+  revokd import rediss://:secret@redis.example:6380
+  revokd import unix:///run/redis/redis.sock
+
+  # keys that only this application writes like that
+  revokd import redis://127.0.0.1 --redis-key 'app:{jti}'`,
+		Args: oneAddress,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := f.write.extendTimeout(c, cmd); err != nil {
+				return err
+			}
+			if cmd.Flags().Changed("watch") && !f.check || f.watch < 0 {
+				return cmdutil.Usagef("--watch: conflict: it is a duration for --check")
+			}
+			f.verify = cmd.Flags().Changed("addr")
+			return runImport(cmd.Context(), c, f, args[0])
+		},
+	}
+	cmd.Flags().StringArrayVar(&f.keys, "redis-key", nil, "layout of keys that revokd does not recognise, such as app:{jti}; repeat the flag for others (default: those of the agent in the same environment)")
+	cmd.Flags().StringVar(&f.issuer, "issuer", "", "issuer of the tokens, if the node has several")
+	cmd.Flags().BoolVar(&f.check, "check", false, "write nothing, and say which keys and commands of the application will work")
+	cmd.Flags().DurationVar(&f.watch, "watch", 30*time.Second, "with --check: how long the commands are watched; 0 reads only the keys")
+	f.write.addShared(cmd)
+	cmd.Flags().BoolVar(&f.write.dryRun, "dry-run", false, "write nothing, and print what the command would take over")
+	c.AddClientFlags(cmd)
+	return cmd
+}
+
+func oneAddress(_ *cobra.Command, args []string) error {
+	switch len(args) {
+	case 0:
+		return cmdutil.Usagef("missing: the address of the Redis, such as redis://127.0.0.1:6379/0")
+	case 1:
+		return nil
+	}
+	return cmdutil.Usagef("unexpected argument: want one address, such as redis://127.0.0.1:6379/0")
+}
+
+func runImport(ctx context.Context, c *cmdutil.Env, f *importFlags, text string) error {
+	address, err := c.ReadInput("address", text)
+	if err != nil {
+		return err
+	}
+	if len(f.keys) == 0 {
+		f.keys = c.LocalAgent().RedisKeys
+	}
+	layouts, err := denylist.NewKeys(f.keys...)
+	if err != nil {
+		return cmdutil.Usagef("--redis-key: %w", err)
+	}
+	source := redisimport.Config{Address: address, Password: c.Getenv("REDISCLI_AUTH"), Keys: layouts, Issuer: f.issuer}
+	if f.check {
+		return checkImport(ctx, c, source, f)
+	}
+	svc, err := c.RevocationService()
+	if err != nil {
+		return err
+	}
+	status, err := cmdutil.Call(ctx, c, svc.Status, &revokdv1.StatusRequest{})
+	if err != nil {
+		return err
+	}
+	var ahead time.Duration // how far the node's clock is ahead of the local one
+	if at := status.GetNow(); at != nil {
+		ahead = time.Until(at.AsTime())
+	}
+	var meter *cmdutil.Meter
+	source.Lasting, source.Now = defaultExpiry(ctx, c, svc, f.issuer), func() time.Time { return time.Now().Add(ahead) }
+	source.Scanned = func(keys, total int64) { meter.Update(keys, keys, time.Now()) }
+	source.NoValues = storesNoValues(ctx, c, svc)
+	if source.NoValues {
+		fmt.Fprintln(c.Stderr, "note: this node is of an earlier release, and stores no values. Import again after its upgrade")
+	}
+	list, err := redisimport.Open(ctx, source)
+	if errors.Is(err, redisimport.ErrAddress) {
+		return &cmdutil.UsageError{Err: err}
+	}
+	if err != nil {
+		return importError(ctx, c, withRedisAdvice(err))
+	}
+	meter = cmdutil.NewMeter(c.Stderr, list.Size(), 0, time.Now())
+	meter.Unit = "key"
+
+	t := &importRun{list: list, refused: map[string]int64{}}
+	if f.write.dryRun {
+		err = list.Read(ctx, io.Discard)
+	} else {
+		err = t.run(ctx, bulk.Config{
+			Service: svc, Options: f.write.options(), Default: &revokdv1.RevokeRequest{Reason: f.write.reasonValue(), Comment: f.write.comment},
+		})
+	}
+	meter.Clear()
+	t.explain(c.Stderr)
+	unconfirmed := errors.Is(err, bulk.ErrUnconfirmed) && ctx.Err() == nil
+	if err != nil && !unconfirmed {
+		return fmt.Errorf("%w; %d taken over: run the same command again for the rest", importError(ctx, c, err), t.done.Revoked+t.done.Covered)
+	}
+	if list.Report().Found+list.Report().Ended == 0 {
+		where := ""
+		if others := list.Databases(ctx); len(others) > 0 {
+			where = ": there are keys in " + strings.Join(others, ", ")
+		}
+		return fmt.Errorf("no key of %d names a revoked token. If one does, say how, as in --redis-key 'app:{jti}'. Or state another database, as in redis://127.0.0.1:6379/1%s", list.Report().Keys, where)
+	}
+	if err := t.print(c, f.write.dryRun, unconfirmed); err != nil {
+		return err
+	}
+	switch {
+	case unconfirmed:
+		return underReplicated(c, err)
+	case t.done.Refused > 0:
+		return cmdutil.ExitCode(cmdutil.ExitError)
+	}
+	return nil
+}
+
+// defaultExpiry asks the node, with a dry run, when the revocation of a jti without a TTL would expire. It returns the
+// zero time if the dry run fails; the real writes then report the cause.
+func defaultExpiry(ctx context.Context, c *cmdutil.Env, svc revokdv1connect.RevocationServiceClient, issuer string) time.Time {
+	match := &revokdv1.Match{Claims: map[string]string{"jti": "import"}}
+	if issuer != "" {
+		match.Claims["iss"] = issuer
+	}
+	res, err := cmdutil.Call(ctx, c, svc.Rehearse, &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Revoke{Revoke: &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Match{Match: match}}}})
+	if end := res.GetResult().GetRule().GetExpiresAt(); err == nil && end != nil {
+		return end.AsTime()
+	}
+	return time.Time{}
+}
+
+// storesNoValues reports whether the node runs an earlier release that cannot store the Redis values attached to
+// revocations.
+func storesNoValues(ctx context.Context, c *cmdutil.Env, svc revokdv1connect.RevocationServiceClient) bool {
+	probe := &revokdv1.RehearseRequest_Revoke{Revoke: &revokdv1.RevokeRequest{
+		Target:     &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: map[string]string{"jti": "import"}}},
+		Attachment: &revokdv1.Attachment{Name: []byte("import")},
+	}}
+	_, err := cmdutil.Call(ctx, c, svc.Rehearse, &revokdv1.RehearseRequest{Request: probe})
+	return connectapi.TooNew(err)
+}
+
+// importError returns the error to show for a failed import: an interrupt, a Redis error or a node error.
+func importError(ctx context.Context, c *cmdutil.Env, err error) error {
+	switch {
+	case ctx.Err() != nil:
+		return errors.New("interrupted")
+	case errors.As(err, new(*redisimport.Error)):
+		return err
+	}
+	return c.ExplainFailure(err)
+}
+
+// withRedisAdvice adds a hint to the common errors of connecting to Redis.
+func withRedisAdvice(err error) error {
+	for _, a := range []struct{ part, advice string }{
+		{"NOAUTH", "put the password into the address, redis://:password@host, or into REDISCLI_AUTH"},
+		{"NOPERM", "the user needs +@read, +select for a database other than 0, and in a cluster +cluster|slots"},
+		{"revokd stores fingerprints", "this is the address of revokd: state that of the Redis with the old list"},
+		{"unexpected response line", "what answers there is no Redis"},
+		{"certificate signed by unknown authority", "state its authority, as in rediss://host:port?ssl_ca_certs=ca.pem"},
+		{"TLS handshake", "a Redis without TLS has an address that begins with redis://"},
+		{"connection reset", "a Redis with TLS has an address that begins with rediss://"},
+		{"EOF", "a Redis with TLS has an address that begins with rediss://"},
+	} {
+		if strings.Contains(err.Error(), a.part) {
+			return fmt.Errorf("%w (%s)", err, a.advice)
+		}
+	}
+	return err
+}
+
+// importRun pipes the revocations from Redis to a node and collects the results.
+type importRun struct {
+	list    *redisimport.List
+	done    bulk.Progress
+	receipt *revokdv1.Receipt
+	notes   []*revokdv1.CountedNote
+	refused map[string]int64 // number of rejected tokens, by error message
+}
+
+func (t *importRun) run(ctx context.Context, cfg bulk.Config) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	in, out := io.Pipe()
+	ended := make(chan error, 1)
+	go func() {
+		err := t.list.Read(ctx, out)
+		out.CloseWithError(err)
+		ended <- err
+	}()
+	cfg.Input, cfg.Decode = in, redisimport.Decode
+	cfg.Options.IdempotencyKey = "" // idempotency keys apply to unary calls, not to streams
+	cfg.Confirmed = func(r *revokdv1.Receipt) { t.receipt = r }
+	cfg.Noted = func(of []*revokdv1.CountedNote) { t.notes = append(t.notes, of...) }
+	cfg.Refused = func(r bulk.Refusal) error {
+		why := r.Item.GetMessage()
+		if r.Err != nil {
+			why = cmdutil.OneLine(r.Err.Error())
+		}
+		t.refused[why]++ // messages contain no ids, so the map stays small
+		return nil
+	}
+	var err error
+	t.done, err = bulk.Run(ctx, cfg)
+	cancel()
+	in.Close() // unblocks list.Read if it is writing to the pipe
+	if read := <-ended; errors.Is(err, bulk.ErrInput) {
+		err = read
+	}
+	return err
+}
+
+// skipReasons has the description and the advice for each reason to skip a key, the most important first.
+var skipReasons = []struct {
+	why          redisimport.Why
+	keys, advice string
+}{
+	{redisimport.Unclear, "keys that seem to belong to a denylist, although it is not clear which part names a token", ". If one does, say so, as in --redis-key 'blacklist:{jti}:*' or 'blacklist:*:{jti}', and for the time of a user 'last_logout:{user}'"},
+	{redisimport.Grouped, "lists, hashes and sets with other names", ". For a set state --redis-key 'name{set}'. For the members of others use revoke --from-file - --as jti"},
+	{redisimport.NoTime, "keys that name a user, and whose value is no time", ". To ban a user, use revokd block"},
+	{redisimport.Session, "keys that look like sessions, because their values are objects", ". If they are revocations, state their layout with --redis-key"},
+	{redisimport.InUse, "keys with a value such as false, which says that the token is not revoked", ""},
+	{redisimport.Other, "keys that name no revoked token", ""},
+}
+
+// explain summarizes the skipped keys by prefix, and prints the node's rejections and notes.
+func (t *importRun) explain(w io.Writer) {
+	const most = 5
+	skipped := t.list.Report().Skipped
+	for _, y := range skipReasons {
+		kinds := slices.DeleteFunc(slices.Collect(maps.Keys(skipped)), func(k redisimport.Kind) bool { return k.Why != y.why })
+		slices.SortFunc(kinds, func(a, b redisimport.Kind) int {
+			return cmp.Or(cmp.Compare(skipped[b], skipped[a]), strings.Compare(a.Words, b.Words))
+		})
+		var all, shown int64
+		var examples []string
+		for _, k := range kinds {
+			all += skipped[k]
+			if k.Words != "" && len(examples) < most {
+				examples = append(examples, fmt.Sprintf("%s (%d)", k.Words, skipped[k]))
+				shown += skipped[k]
+			}
+		}
+		if all == 0 {
+			continue
+		}
+		switch {
+		case shown == 0:
+			examples = []string{fmt.Sprint(all)}
+		case all > shown:
+			examples = append(examples, fmt.Sprintf("others (%d)", all-shown))
+		}
+		fmt.Fprintf(w, "note: skipped %s: %s%s\n", y.keys, strings.Join(examples, ", "), y.advice)
+	}
+	if n := t.list.Report().TooLong; n > 0 {
+		fmt.Fprintf(w, "note: tokens were revoked without their values, which are longer than %d bytes (tokens: %d)\n", denylist.MaxValue, n)
+	}
+	for _, why := range slices.Sorted(maps.Keys(t.refused)) {
+		fmt.Fprintf(w, "refused: %s (tokens: %d)\n", why, t.refused[why])
+	}
+	for _, n := range t.notes {
+		fmt.Fprintf(w, "%s %s (tokens: %d)\n", noteLabel(n.GetNote()), n.GetNote().GetMessage(), n.GetItems())
+	}
+}
+
+func (t *importRun) print(c *cmdutil.Env, dryRun, unconfirmed bool) error {
+	read := t.list.Report()
+	var shared json.RawMessage
+	if !unconfirmed {
+		var err error
+		if shared, err = clusterReceiptJSON(t.receipt); err != nil {
+			return err
+		}
+	}
+	out := struct {
+		Keys           int64           `json:"keys"`
+		Found          int64           `json:"found"`
+		Skipped        int64           `json:"skipped"`
+		Revoked        int64           `json:"revoked"`
+		Covered        int64           `json:"covered"`
+		AlreadyExpired int64           `json:"already_expired"`
+		Refused        int64           `json:"refused"`
+		Receipt        json.RawMessage `json:"receipt,omitempty"`
+	}{read.Keys, read.Found, 0, t.done.Revoked, t.done.Covered, t.done.AlreadyExpired + read.Ended, t.done.Refused, shared}
+	for _, n := range read.Skipped {
+		out.Skipped += n
+	}
+	return c.PrintValue(out, func(w io.Writer) {
+		if dryRun {
+			fmt.Fprintf(w, "%s: %d would be taken over, %d skipped; nothing was written\n", cmdutil.Count(out.Keys, "key"), out.Found, out.Skipped)
+			return
+		}
+		fmt.Fprintf(w, "%s: %d revoked, %d covered, %d already expired, %d refused, %d skipped\n", cmdutil.Count(out.Keys, "key"), out.Revoked, out.Covered, out.AlreadyExpired, out.Refused, out.Skipped)
+		if shared != nil {
+			fmt.Fprintln(w, cmdutil.ReceiptText(t.receipt))
+		}
+	})
+}

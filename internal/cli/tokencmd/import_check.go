@@ -1,0 +1,178 @@
+package tokencmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/cli/redisimport"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+)
+
+// trialLine is one finding in the output of import --check.
+type trialLine struct {
+	Outlook  string `json:"outlook"`
+	Prefix   string `json:"prefix"`
+	Command  string `json:"command,omitempty"`
+	Advice   string `json:"advice,omitempty"`
+	Keys     int64  `json:"keys"`
+	Commands int64  `json:"commands"`
+}
+
+var outlooks = [...]string{"works", "differs", "unverified", "needs_flag", "fails", "other_data"}
+
+// checkImport implements import --check: it reports which keys and commands of an application would work if revokd
+// replaced its Redis. It needs no node, but with --addr it has one verify whole tokens.
+func checkImport(ctx context.Context, c *cmdutil.Env, cfg redisimport.Config, f *importFlags) error {
+	cfg.Trial, cfg.Now = true, time.Now
+	watch := f.watch
+	var unasked error // why the node could not be asked
+	if f.verify {
+		svc, err := c.RevocationService()
+		if err != nil {
+			return err
+		}
+		cfg.Verify = func(token string) (refusal string) {
+			if unasked == nil {
+				refusal, unasked = refusalOf(ctx, c, svc, token)
+			}
+			return refusal
+		}
+	}
+	list, err := redisimport.Open(ctx, cfg)
+	if errors.Is(err, redisimport.ErrAddress) {
+		return &cmdutil.UsageError{Err: err}
+	}
+	if err == nil {
+		err = list.Read(ctx, io.Discard)
+	}
+	if err != nil {
+		return importError(ctx, c, withRedisAdvice(err))
+	}
+	if watch > 0 {
+		err := list.Watch(ctx, watch, func() {
+			fmt.Fprintf(c.Stderr, "watching commands for %s: log in, log out and log out everywhere now\n", watch)
+		})
+		if err != nil {
+			return importError(ctx, c, fmt.Errorf("%w (without the right to send MONITOR, state --watch 0)", err))
+		}
+	}
+	if unasked != nil {
+		return importError(ctx, c, unasked)
+	}
+	report := list.Report()
+	found := slices.SortedFunc(maps.Keys(report.Findings), func(a, b redisimport.Finding) int {
+		x, y := report.Findings[a], report.Findings[b]
+		return cmp.Or(cmp.Compare(a.Outlook, b.Outlook), cmp.Compare(y.Keys+y.Commands, x.Keys+x.Commands),
+			strings.Compare(a.Words+a.Command+a.Advice, b.Words+b.Command+b.Advice))
+	})
+	var by [len(outlooks)][]trialLine
+	for _, f := range found {
+		n := report.Findings[f]
+		by[f.Outlook] = append(
+			by[f.Outlook],
+			trialLine{outlooks[f.Outlook], f.Words, f.Command, f.Advice, n.Keys, n.Commands},
+		)
+	}
+	ready := len(by[redisimport.Works])+len(by[redisimport.Differs]) > 0 &&
+		len(by[redisimport.Unverified])+len(by[redisimport.NeedsFlag])+len(by[redisimport.Fails]) == 0
+	out := struct {
+		Ready    bool        `json:"ready"`
+		Keys     int64       `json:"keys"`
+		Commands int64       `json:"commands"`
+		Findings []trialLine `json:"findings"`
+	}{ready, report.Keys, report.Commands, append([]trialLine{}, slices.Concat(by[:]...)...)}
+	err = c.PrintValue(out, func(w io.Writer) {
+		fmt.Fprintf(w, "%s and %s were read; nothing was written\n", cmdutil.Count(out.Keys, "key"), cmdutil.Count(out.Commands, "command"))
+		printTrial(w, by)
+		if report.Tokens && !f.verify {
+			fmt.Fprintln(w, "no token was verified: one with a second secret would read as revoked. "+
+				"Start a node and add --addr to find out")
+		}
+	})
+	if err == nil && !ready {
+		return cmdutil.ExitCode(cmdutil.ExitError)
+	}
+	return err
+}
+
+// refusalOf returns why a node would not check a token against its revocations, or "".
+func refusalOf(
+	ctx context.Context, c *cmdutil.Env, svc revokdv1connect.RevocationServiceClient, token string,
+) (string, error) {
+	req := &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: token}}
+	res, err := cmdutil.Call(ctx, c, svc.Explain, req)
+	refused, _ := errors.AsType[*connect.Error](err)
+	switch v := res.GetVerdict(); {
+	case v.GetVerdict() == revokdv1.Verdict_VERDICT_UNKNOWN:
+		return "the node cannot check the token: " + cmp.Or(v.GetHint(), v.GetUnknownCause()), nil
+	case refused == nil:
+		return "", err
+	case refused.Code() == connect.CodeFailedPrecondition: // the signature is valid, but the token is not current
+		return "", nil
+	case refused.Code() == connect.CodeInvalidArgument:
+		return refused.Message(), nil
+	}
+	return "", err
+}
+
+func printTrial(w io.Writer, by [len(outlooks)][]trialLine) {
+	accepted := slices.Concat(by[:redisimport.NeedsFlag]...)
+	asked := slices.ContainsFunc(accepted, func(l trialLine) bool { return l.Commands > 0 })
+	if works := by[redisimport.Works]; len(works) > 0 {
+		fmt.Fprintln(w, "will work:", trialList(works))
+	}
+	for outlook, format := range [...]string{
+		redisimport.Differs:    "differs: %s: %s\n",
+		redisimport.Unverified: "cannot tell: %s: %s\n",
+		redisimport.NeedsFlag:  "needs a flag: %s: --redis-key '%s', if that is the place of the id\n",
+		redisimport.Fails:      "will not work: %s: %s\n",
+	} {
+		for rest := by[outlook]; format != "" && len(rest) > 0; {
+			advice := rest[0].Advice
+			same := slices.DeleteFunc(slices.Clone(rest), func(l trialLine) bool { return l.Advice != advice })
+			rest = slices.DeleteFunc(slices.Clone(rest), func(l trialLine) bool { return l.Advice == advice })
+			fmt.Fprintf(w, format, trialList(same), cmdutil.OneLine(advice))
+		}
+	}
+	if len(by[redisimport.NeedsFlag]) > 0 {
+		fmt.Fprintln(w, "in a layout, {jti} is the id of a token and {user} that of a user: correct a wrong guess")
+	}
+	if other := by[redisimport.Foreign]; len(other) > 0 {
+		fmt.Fprintf(w, "stays in Redis: %s: give the denylist a client of its own. If one of these is the denylist, "+
+			"state its layout, as in --redis-key 'app:{jti}' or 'app:{user}'\n", trialList(other))
+	}
+	if !asked {
+		fmt.Fprintln(w, "not seen: a command for a denylist that works. Check again while the application is in use")
+	}
+}
+
+// trialList formats up to five findings, and counts the rest.
+func trialList(lines []trialLine) string {
+	const most = 5
+	var names []string
+	for _, l := range lines[:min(len(lines), most)] {
+		var counts []string
+		if l.Keys > 0 {
+			counts = append(counts, cmdutil.Count(l.Keys, "key"))
+		}
+		if l.Commands > 0 {
+			counts = append(counts, cmdutil.Count(l.Commands, "command"))
+		}
+		names = append(names, strings.TrimSpace(fmt.Sprintf("%s %s* (%s)", l.Command, l.Prefix, strings.Join(counts, ", "))))
+	}
+	if len(lines) > most {
+		names = append(names, fmt.Sprintf("%d more", len(lines)-most))
+	}
+	return strings.Join(names, ", ")
+}

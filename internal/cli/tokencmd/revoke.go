@@ -1,0 +1,282 @@
+package tokencmd
+
+import (
+	"errors"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+type revokeFlags struct {
+	match  matchFlags
+	write  writeFlags
+	expiry expiryFlags
+	bulk   bulkFlags
+
+	token, keepSession, keepJTI, below string
+	keepTokens                         []string
+
+	scope        cmdutil.ChoiceFlag
+	issuedBefore cmdutil.TimeFlag
+}
+
+func revokeCommand(c *cmdutil.Env) *cobra.Command {
+	f := &revokeFlags{scope: cmdutil.ChoiceFlag{Allowed: enumNames(revokdv1.Scope_name, "SCOPE_"), Synonyms: map[string]string{"user": "subject"}}, issuedBefore: cmdutil.TimeFlag{Now: time.Now}}
+	cmd := &cobra.Command{
+		Use:   "revoke [TOKEN]",
+		Short: "Deny a token, a session, or every token that matches",
+		Long: `Deny one token (--token), its session or all tokens of its user (--scope), or every token with
+certain claims.
+
+If the claims name a token, a session or a signing key, it is denied for good. Anything wider denies
+the tokens that were issued before now, or before --issued-before, or whose integer claim is --below
+a value. The answer says what a later login needs to pass.
+
+The command asks before it denies every token, or every token of an issuer, and if the node knows
+that later logins would be refused too. At a terminal it waits for "yes". Elsewhere it ends with
+exit code 1 and prints a code. Repeat it within two minutes with --confirm CODE.
+
+When the command returns, the revocation has the durability that it prints. In a cluster it also
+lists the nodes that hold the revocation. If there are fewer than --ack asks for, the exit code is
+1. The revocation is then durable and in force on the node that was asked, and reaches the others as
+soon as possible.`,
+		Example: `  # one token, its session, or all tokens of a user; see also "revokd logout"
+  revokd revoke "$T" --reason logout
+  revokd revoke "$T" --scope session
+  revokd revoke --user 1 --reason password-changed
+
+  # all other devices: everything but the tokens of this one
+  revokd revoke --user 1 --keep-token "$T" --keep-token "$REFRESH"
+
+  # others, also of one issuer among several
+  revokd revoke --session s1
+  revokd revoke --user 1 --below token_version=7
+  revokd revoke --issuer https://id.example --client web --reason client-disabled
+  revokd revoke --issuer https://id.example --kid k1 --reason key-compromised
+  revokd revoke --match tenant_id=acme,admin:=true
+  revokd revoke --everything                      # asks, or answers with a code
+  revokd revoke --everything --confirm CODE
+
+  # in a cluster: return when every voter holds it, or say who does not
+  revokd revoke --token "$T" --ack all --ack-timeout 2s
+
+  # many: CSV with a header, JSON, or one on each line; resumed after an interruption
+  revokd revoke --from-file ids.ndjson
+  revokd revoke --from-file users.txt --as user`,
+		Args: oneToken,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := f.write.extendTimeout(c, cmd); err != nil {
+				return err
+			}
+			if f.bulk.file != "" {
+				return revokeFile(c, cmd, f)
+			}
+			req, err := f.request(c, cmd)
+			if err != nil {
+				return err
+			}
+			svc, err := c.RevocationService()
+			if err != nil {
+				return err
+			}
+			if f.write.dryRun {
+				return rehearse(cmd.Context(), c, svc, &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Revoke{Revoke: req}})
+			}
+			revoke := svc.Revoke
+			// An earlier release would ignore the list of exemptions and revoke those tokens too.
+			if len(req.Keeps) == 0 {
+				revoke = withLegacyFallback(revoke, f.match.legacy, func(r *revokdv1.RevokeRequest, m *revokdv1.Match) { r.Target = &revokdv1.RevokeRequest_Match{Match: m} })
+			}
+			return sendWrite(cmd.Context(), c, revoke, req, req.Options)
+		},
+	}
+	cmd.Flags().StringVar(&f.token, "token", "", "a signed token, which the node verifies; @file reads it from a file, - from stdin")
+	cmdutil.ChoiceVar(cmd, &f.scope, "scope", "with --token: deny the token, its session, or all tokens of its subject (default token)")
+	f.match.add(cmd)
+	cmd.Flags().StringVar(&f.below, "below", "", "deny matching tokens whose claim is less than a value, missing or not a whole number: token_version=7")
+	cmd.Flags().Var(&f.issuedBefore, "issued-before", "deny matching tokens that were issued before this time: RFC 3339, Unix milliseconds, or relative to now such as -10m")
+	f.expiry.add(cmd, "when the node may forget the revocation (default: when all tokens that it names have expired)")
+	cmd.Flags().StringArrayVar(&f.keepTokens, "keep-token", nil, "spare the session of this token, or the token itself if it has none; @file reads it from a file, - from stdin; repeat the flag for a refresh token")
+	cmd.Flags().StringVar(&f.keepSession, "keep-session", "", "spare this session")
+	cmd.Flags().StringVar(&f.keepJTI, "keep-jti", "", "spare the token with this jti")
+	f.write.add(cmd)
+	f.bulk.add(cmd)
+	c.AddClientFlags(cmd)
+	return cmd
+}
+
+func (f *revokeFlags) request(c *cmdutil.Env, cmd *cobra.Command) (*revokdv1.RevokeRequest, error) {
+	for _, name := range []string{"errors", "resume-file", "restart", "prefix", "whole-ids"} {
+		if cmd.Flags().Changed(name) {
+			return nil, cmdutil.Usagef("--%s: only with --from-file", name)
+		}
+	}
+	if err := errors.Join(cmdutil.Exclusive(cmd, "keep-token", "keep-session", "keep-jti"), cmdutil.Exclusive(cmd, "below", "issued-before")); err != nil {
+		return nil, err
+	}
+	req := &revokdv1.RevokeRequest{
+		Reason: f.write.reasonValue(), Comment: f.write.comment, IssuedBefore: f.issuedBefore.Proto(), Options: f.write.options(),
+	}
+	if err := f.target(c, cmd, req); err != nil {
+		return nil, err
+	}
+	var err error
+	if req.ExpiresAt, err = f.expiry.proto(cmd); err != nil {
+		return nil, err
+	}
+	if cmd.Flags().Changed("below") {
+		if req.Below, err = parseBelow(f.below); err != nil {
+			return nil, err
+		}
+	}
+	keeps, err := f.keeps(c, cmd)
+	if len(keeps) == 1 {
+		req.Keep = keeps[0] // the singular field, which earlier releases understand too
+	} else {
+		req.Keeps = keeps
+	}
+	return req, err
+}
+
+func (f *revokeFlags) target(c *cmdutil.Env, cmd *cobra.Command, req *revokdv1.RevokeRequest) error {
+	if !cmd.Flags().Changed("token") {
+		if f.scope.Value != "" {
+			return cmdutil.Usagef("--scope: only with --token")
+		}
+		if !f.match.given(cmd) {
+			return cmdutil.Usagef("nothing to revoke: name a token with --token, tokens with --user, --session, --match and so on, or --everything")
+		}
+		m, who, err := f.match.parse(cmd)
+		req.Target = &revokdv1.RevokeRequest_Match{Match: m}
+		if who != nil {
+			req.Target = &revokdv1.RevokeRequest_Who{Who: who}
+		}
+		return err
+	}
+	if f.match.given(cmd) {
+		return cmdutil.Usagef("--token: conflict: either a token or claims")
+	}
+	token, err := readToken(c, "token", f.token)
+	req.Target = &revokdv1.RevokeRequest_Token{Token: token}
+	req.Scope = revokdv1.Scope(revokdv1.Scope_value["SCOPE_"+strings.ToUpper(f.scope.Value)])
+	return err
+}
+
+func parseBelow(s string) (*revokdv1.Below, error) {
+	claim, text, ok := strings.Cut(s, "=")
+	n, err := strconv.ParseInt(text, 10, 64)
+	if !ok || claim == "" || err != nil {
+		return nil, cmdutil.Usagef("--below: malformed: want a claim and an integer such as token_version=7")
+	}
+	return &revokdv1.Below{Claim: claim, Value: n}, nil
+}
+
+// keeps returns the exemptions: the sessions or tokens that the revocation must not affect.
+func (f *revokeFlags) keeps(c *cmdutil.Env, cmd *cobra.Command) ([]*revokdv1.Keep, error) {
+	switch flags := cmd.Flags(); {
+	case flags.Changed("keep-token"):
+		var keeps []*revokdv1.Keep
+		for _, text := range f.keepTokens {
+			token, err := readToken(c, "keep-token", text)
+			if err != nil {
+				return nil, err
+			}
+			keeps = append(keeps, &revokdv1.Keep{Kept: &revokdv1.Keep_Token{Token: token}})
+		}
+		return keeps, nil
+	case flags.Changed("keep-session"):
+		if f.keepSession == "" {
+			return nil, cmdutil.Usagef("--keep-session: empty")
+		}
+		return []*revokdv1.Keep{{Kept: &revokdv1.Keep_Session{Session: f.keepSession}}}, nil
+	case flags.Changed("keep-jti"):
+		if f.keepJTI == "" {
+			return nil, cmdutil.Usagef("--keep-jti: empty")
+		}
+		return []*revokdv1.Keep{{Kept: &revokdv1.Keep_Jti{Jti: f.keepJTI}}}, nil
+	}
+	return nil, nil
+}
+
+func blockCommand(c *cmdutil.Env) *cobra.Command {
+	var match matchFlags
+	var write writeFlags
+	var expiry expiryFlags
+	cmd := &cobra.Command{
+		Use:   "block",
+		Short: "Deny every matching token, old or new, until unblock",
+		Long: `Deny every matching token, whenever it was issued, until "revokd unblock" or the deadline. Use it
+for a suspended user, or for a client application that must not come back. By default a block ends
+after the longest time that the node allows (400 days).`,
+		Example: `  revokd block --user mallory --reason user-suspended
+  revokd block --issuer https://id.example --client web --ttl 30d`,
+		Args: namedByFlag,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			m, who, err := match.parse(cmd)
+			if err != nil {
+				return err
+			}
+			if err := write.extendTimeout(c, cmd); err != nil {
+				return err
+			}
+			until, err := expiry.proto(cmd)
+			if err != nil {
+				return err
+			}
+			svc, err := c.RevocationService()
+			if err != nil {
+				return err
+			}
+			req := &revokdv1.BlockRequest{Match: m, Who: who, ExpiresAt: until, Reason: write.reasonValue(), Comment: write.comment, Options: write.options()}
+			if write.dryRun {
+				return rehearse(cmd.Context(), c, svc, &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Block{Block: req}})
+			}
+			return sendWrite(cmd.Context(), c, withLegacyFallback(svc.Block, match.legacy, func(r *revokdv1.BlockRequest, m *revokdv1.Match) { r.Match, r.Who = m, nil }), req, req.Options)
+		},
+	}
+	match.add(cmd)
+	expiry.add(cmd, "when the block ends by itself (default: after 400 days, or the ceiling of the node)")
+	write.add(cmd)
+	c.AddClientFlags(cmd)
+	return cmd
+}
+
+func unblockCommand(c *cmdutil.Env) *cobra.Command {
+	var match matchFlags
+	var write writeFlags
+	cmd := &cobra.Command{
+		Use:   "unblock",
+		Short: "Lift a block",
+		Long: `Lift the block of exactly these claims. Other revocations stay: cutoffs and denied tokens cannot be
+lifted. After a revocation, issue a new token. "revokd withdraw" takes back a --kid or a --below.`,
+		Example: `  revokd unblock --user mallory --reason reinstated`,
+		Args:    namedByFlag,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			m, who, err := match.parse(cmd)
+			if err != nil {
+				return err
+			}
+			if err := write.extendTimeout(c, cmd); err != nil {
+				return err
+			}
+			svc, err := c.RevocationService()
+			if err != nil {
+				return err
+			}
+			req := &revokdv1.UnblockRequest{Match: m, Who: who, Reason: write.reasonValue(), Comment: write.comment, Options: write.options()}
+			if write.dryRun {
+				return rehearse(cmd.Context(), c, svc, &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Unblock{Unblock: req}})
+			}
+			return sendWrite(cmd.Context(), c, withLegacyFallback(svc.Unblock, match.legacy, func(r *revokdv1.UnblockRequest, m *revokdv1.Match) { r.Match, r.Who = m, nil }), req, req.Options)
+		},
+	}
+	match.add(cmd)
+	write.add(cmd)
+	c.AddClientFlags(cmd)
+	return cmd
+}

@@ -1,0 +1,151 @@
+package tokencmd
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+)
+
+// enumNames returns the names of an enum's values in the form that users type, in the order of their numbers and
+// without the zero value.
+func enumNames(names map[int32]string, prefix string) []string {
+	var out []string
+	for _, n := range slices.Sorted(maps.Keys(names)) {
+		if n != 0 {
+			out = append(out, cmdutil.EnumName(names[n], prefix))
+		}
+	}
+	return out
+}
+
+// ruleText formats a rule's kind and claim names, such as deny {iss, jti}.
+func ruleText(r *revokdv1.Rule) string {
+	s := cmdutil.EnumName(r.GetKind().String(), "RULE_KIND_") + " {" + strings.Join(r.GetClaims(), ", ") + "}"
+	switch {
+	case r.GetKind() == revokdv1.RuleKind_RULE_KIND_BELOW:
+		s += fmt.Sprintf(" %s < %d", r.GetCompared(), r.GetBelow())
+	case r.IssuedBefore != nil:
+		s += " cutoff " + cmdutil.FormatTime(r.IssuedBefore)
+	}
+	return s
+}
+
+// ruleLine is ruleText plus the rule's creation time, reason and expiry.
+func ruleLine(r *revokdv1.Rule) string {
+	s := "rule " + ruleText(r)
+	if r.Since != nil {
+		s += " since " + cmdutil.FormatTime(r.Since)
+	}
+	if r.GetReason() != revokdv1.Reason_REASON_UNSPECIFIED {
+		s += " reason " + cmdutil.EnumName(r.GetReason().String(), "REASON_")
+	}
+	if r.ExpiresAt != nil {
+		word := " expires "
+		if r.GetKind() == revokdv1.RuleKind_RULE_KIND_BLOCK {
+			word = " ends by itself " // unlike other rules, a block can end while its tokens are still valid
+		}
+		s += word + cmdutil.FormatTime(r.ExpiresAt)
+	}
+	return s
+}
+
+// verdictLine returns the first line of check and explain.
+func verdictLine(v *revokdv1.CheckResponse) string {
+	s := cmdutil.EnumName(v.GetVerdict().String(), "VERDICT_")
+	switch {
+	case v.GetVerdict() == revokdv1.Verdict_VERDICT_REVOKED && v.Rule != nil:
+		s += "  " + ruleLine(v.Rule)
+	case v.GetVerdict() == revokdv1.Verdict_VERDICT_UNKNOWN && v.GetUnknownCause() != "":
+		s += "  cause " + v.GetUnknownCause()
+	}
+	switch age := v.GetAge().AsDuration(); {
+	case age == math.MaxInt64:
+		s += "  by a view without a majority of the voters"
+	case age > 0: // the staleness is zero on a node that is a quorum by itself
+		s += "  by a view " + cmdutil.PreciseText(v.GetAge()) + " old"
+	}
+	return s
+}
+
+// verdictExit prints the node's hint, if any, to stderr and returns the exit code for the verdict, or nil for an active
+// token.
+func verdictExit(c *cmdutil.Env, v *revokdv1.CheckResponse) error {
+	if v.GetHint() != "" {
+		fmt.Fprintln(c.Stderr, "note:", v.GetHint())
+	}
+	switch v.GetVerdict() {
+	case revokdv1.Verdict_VERDICT_ACTIVE:
+		return nil
+	case revokdv1.Verdict_VERDICT_REVOKED:
+		return cmdutil.ExitCode(cmdutil.ExitRevoked)
+	}
+	return cmdutil.ExitCode(cmdutil.ExitUnknown)
+}
+
+// writeText prints the answer to revoke, block and unblock.
+func writeText(w io.Writer, res *revokdv1.RevokeResponse) {
+	if res.GetOutcome() == revokdv1.Outcome_OUTCOME_ALREADY_EXPIRED {
+		fmt.Fprintln(w, "already_expired  nothing stored: all tokens that this names have expired")
+		return
+	}
+	fmt.Fprint(w, cmdutil.EnumName(res.GetOutcome().String(), "OUTCOME_"))
+	if res.Rule != nil {
+		fmt.Fprint(w, "  ", ruleLine(res.Rule))
+	}
+	if res.Receipt != nil {
+		fmt.Fprint(w, "  ", cmdutil.ReceiptText(res.Receipt))
+	}
+	fmt.Fprintln(w)
+	needsIAT := func(n *revokdv1.Note) bool { return n.GetKind() == revocation.NoteNeedsIAT }
+	switch {
+	case res.UsableAfter == nil:
+	case slices.ContainsFunc(res.GetNotes(), needsIAT):
+		fmt.Fprintf(w, "tokens issued from %s on are accepted if they have iat\n", cmdutil.FormatTime(res.UsableAfter))
+	default:
+		fmt.Fprintf(w, "tokens issued from %s on are accepted\n", cmdutil.FormatTime(res.UsableAfter))
+	}
+}
+
+// printNotes writes the notes of a write to stderr. One that says that the write matches no token is a warning.
+func printNotes(c *cmdutil.Env, res *revokdv1.RevokeResponse) {
+	for _, note := range res.GetNotes() {
+		fmt.Fprintln(c.Stderr, noteLabel(note), cmdutil.OneLine(note.GetMessage()))
+	}
+}
+
+func noteLabel(n *revokdv1.Note) string {
+	if (revocation.Note{Kind: n.GetKind()}).Void() {
+		return "warning:"
+	}
+	return "note:"
+}
+
+// rehearsalText prints the result of --dry-run.
+func rehearsalText(w io.Writer, m *revokdv1.RehearseResponse) {
+	fmt.Fprint(w, "nothing was written. The result would be\n  ")
+	writeText(w, m.GetResult())
+	if m.GetResult().GetRule() != nil {
+		about := ""
+		if m.GetShapeRecordsEstimated() {
+			about = "about "
+		}
+		if m.GetShapeLive() {
+			fmt.Fprintf(w, "claims  in use: %s%s with these names and this rule\n", about, cmdutil.Count(m.GetShapeRecords(), "live revocation"))
+		} else {
+			fmt.Fprintln(w, "claims  new: no live revocation has these names")
+		}
+	}
+	if m.GetChecks() == 0 {
+		fmt.Fprintln(w, "checks  none: this node has answered no checks in the last minutes")
+		return
+	}
+	fmt.Fprintf(w, "checks  %d since %s: %d would have been refused, %d match and were refused anyway, %d unclear\n",
+		m.GetChecks(), cmdutil.FormatTime(m.GetChecksSince()), m.GetWouldRefuse(), m.GetAlreadyRefused(), m.GetUnclear())
+}

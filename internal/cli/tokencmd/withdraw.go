@@ -1,0 +1,70 @@
+package tokencmd
+
+import (
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+func withdrawCommand(c *cmdutil.Env) *cobra.Command {
+	var match matchFlags
+	var write writeFlags
+	var below string
+	cmd := &cobra.Command{
+		Use:   "withdraw",
+		Short: "Take back a mistaken revocation of a signing key, or a threshold",
+		Long: `Take back a rule that also refuses new logins: "revoke --kid" or "revoke --below". Name the rule with
+the flags that it was made with. For a threshold, --below states the threshold that remains, or none.
+
+The command first shows which tokens would pass again. At a terminal it waits for "yes". Elsewhere it
+ends with exit code 1 and prints a code. Repeat it within two minutes with --confirm CODE.
+
+Tokens that another rule has ended stay revoked. A later revocation of the same match counts again.
+The command is for administrators, and every node must run a release that has it.`,
+		Example: `  revokd withdraw --issuer https://id.example --kid k1
+  revokd withdraw --user 1 --below token_version=7    # 7000 was typed; tokens below 7 stay revoked
+  revokd withdraw --user 1 --below token_verison=none # no token has this claim`,
+		Args: namedByFlag,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			req := &revokdv1.WithdrawRequest{Comment: write.comment, Options: write.options()}
+			var err error
+			if req.Match, req.Who, err = match.parse(cmd); err != nil {
+				return err
+			}
+			if claim, none := strings.CutSuffix(below, "=none"); none && claim != "" {
+				req.Remains = &revokdv1.WithdrawRequest_NoThreshold{NoThreshold: claim}
+			} else if cmd.Flags().Changed("below") {
+				remains, err := parseBelow(below)
+				if err != nil {
+					return cmdutil.Usagef("--below: malformed: want the claim and the threshold that remains, such as " +
+						"token_version=7 or token_version=none")
+				}
+				req.Remains = &revokdv1.WithdrawRequest_Below{Below: remains}
+			}
+			if err := write.extendTimeout(c, cmd); err != nil {
+				return err
+			}
+			svc, err := c.RevocationService()
+			if err != nil {
+				return err
+			}
+			if write.dryRun {
+				rehearsed := &revokdv1.RehearseRequest_Withdraw{Withdraw: req}
+				return rehearse(cmd.Context(), c, svc, &revokdv1.RehearseRequest{Request: rehearsed})
+			}
+			return sendWrite(cmd.Context(), c, svc.Withdraw, req, req.Options)
+		},
+	}
+	match.add(cmd)
+	cmd.Flags().StringVar(&below, "below", "",
+		"the claim of the threshold, and the threshold that remains: token_version=7 or token_version=none")
+	write.add(cmd)
+	cmd.Flags().Lookup("reason").Hidden = true // a withdrawal has no reason of its own
+	cmd.Flags().Lookup("confirm").Usage = "code that confirms the withdrawal; the first call prints it"
+	cmd.Flags().Lookup("dry-run").Usage = "write nothing, and print what the command would do"
+	c.AddClientFlags(cmd)
+	return cmd
+}

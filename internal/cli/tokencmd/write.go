@@ -1,0 +1,219 @@
+package tokencmd
+
+import (
+	"bufio"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/mattn/go-isatty"
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+)
+
+// writeFlags are the flags that all commands that write have in common.
+type writeFlags struct {
+	reason, ack cmdutil.ChoiceFlag
+	ackTimeout  cmdutil.DurationFlag
+	comment     string
+	key         string
+	confirm     string
+	dryRun      bool
+}
+
+func (f *writeFlags) add(cmd *cobra.Command) {
+	f.addShared(cmd)
+	f.addRepeats(cmd)
+	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "write nothing, and print what the command would do and which checks of the last minutes it would have refused")
+}
+
+// addRepeats adds --confirm and --idempotency-key, the flags for repeating an earlier call.
+func (f *writeFlags) addRepeats(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.confirm, "confirm", "",
+		"code that confirms a command that would deny every token, every token of an issuer, "+
+			"or later logins too; the first call prints it")
+	cmd.Flags().StringVar(&f.key, "idempotency-key", "", "repeat an earlier call with the same key and get its answer. Use fixed times, because --ttl and other relative times would make it a different call (default: a new key)")
+}
+
+// addShared adds the subset of the flags that also applies to bulk imports.
+func (f *writeFlags) addShared(cmd *cobra.Command) {
+	f.reason.Allowed = enumNames(revokdv1.Reason_name, "REASON_")
+	cmdutil.ChoiceVar(cmd, &f.reason, "reason", "reason for the change")
+	f.addAck(cmd)
+}
+
+func (f *writeFlags) addAck(cmd *cobra.Command) {
+	f.ack.Allowed = enumNames(revokdv1.AckLevel_name, "ACK_LEVEL_")
+	cmdutil.ChoiceVar(cmd, &f.ack, "ack", "who must have stored the change before the command returns: local (the node), quorum (a majority of the voters) or all (default quorum with three or more voters)")
+	cmd.Flags().Var(&f.ackTimeout, "ack-timeout", "how long the node waits for these confirmations, at most 30s. After that the command fails and lists them. Nothing is undone (default 5s)")
+	cmd.Flags().StringVar(&f.comment, "comment", "", "free text for the audit log of the node, at most 256 bytes")
+}
+
+func (f *writeFlags) reasonValue() revokdv1.Reason {
+	return revokdv1.Reason(revokdv1.Reason_value["REASON_"+strings.ToUpper(f.reason.Value)])
+}
+
+// options returns the options of a write. All attempts have the same idempotency key, so a retry does not move a
+// cutoff.
+func (f *writeFlags) options() *revokdv1.WriteOptions {
+	if f.key == "" {
+		f.key = rand.Text()
+	}
+	o := &revokdv1.WriteOptions{
+		Ack:            revokdv1.AckLevel(revokdv1.AckLevel_value["ACK_LEVEL_"+strings.ToUpper(f.ack.Value)]),
+		IdempotencyKey: f.key, Confirmation: f.confirm,
+	}
+	if f.ackTimeout.Given {
+		o.AckTimeout = durationpb.New(f.ackTimeout.Value)
+	}
+	return o
+}
+
+// extendTimeout raises the default of --timeout above --ack-timeout, and rejects an explicit one that is too short.
+// Otherwise the command would give up before the node sends its receipt.
+func (f *writeFlags) extendTimeout(c *cmdutil.Env, cmd *cobra.Command) error {
+	const margin = 2 * time.Second
+	switch {
+	case !f.ackTimeout.Given:
+	case f.ackTimeout.Value <= 0:
+		return cmdutil.Usagef("--ack-timeout: out of range: more than 0")
+	case !cmd.Flags().Changed("timeout"):
+		c.Timeout = max(c.Timeout, f.ackTimeout.Value+margin)
+	case f.ackTimeout.Value >= c.Timeout:
+		return cmdutil.Usagef("--ack-timeout and --timeout: conflict: the command would end before the node answers")
+	}
+	return nil
+}
+
+// expiryFlags are --expires-at and --ttl, two ways to say when a revocation expires.
+type expiryFlags struct {
+	at  cmdutil.TimeFlag
+	ttl cmdutil.DurationFlag
+}
+
+func (f *expiryFlags) add(cmd *cobra.Command, usage string) {
+	f.at.Now = time.Now
+	cmd.Flags().Var(&f.at, "expires-at", usage+": RFC 3339, Unix milliseconds, or relative to now such as +12h")
+	cmd.Flags().Var(&f.ttl, "ttl", "the same as a duration from now: 90s, 12h, 30d")
+}
+
+func (f *expiryFlags) proto(cmd *cobra.Command) (*timestamppb.Timestamp, error) {
+	if err := cmdutil.Exclusive(cmd, "expires-at", "ttl"); err != nil {
+		return nil, err
+	}
+	if !f.ttl.Given {
+		return f.at.Proto(), nil
+	}
+	if f.ttl.Value <= 0 {
+		return nil, cmdutil.Usagef("--ttl: out of range: more than 0")
+	}
+	return timestamppb.New(time.Now().Add(f.ttl.Value)), nil
+}
+
+// rehearse implements --dry-run: it asks the node what a write would do, and prints the result.
+func rehearse(ctx context.Context, c *cmdutil.Env, svc revokdv1connect.RevocationServiceClient, req *revokdv1.RehearseRequest) error {
+	res, err := cmdutil.Call(ctx, c, svc.Rehearse, req)
+	if err != nil {
+		return err
+	}
+	printNotes(c, res.GetResult())
+	return c.Print(res, func(w io.Writer) { rehearsalText(w, res) })
+}
+
+// sendWrite sends a write and prints the result. If the node demands a confirmation, it asks the user and sends the
+// write again. If the outcome is unknown, the error names the idempotency key for a safe retry.
+func sendWrite[Req any](ctx context.Context, c *cmdutil.Env, m cmdutil.Method[Req, revokdv1.RevokeResponse], req *Req, o *revokdv1.WriteOptions) error {
+	key := o.GetIdempotencyKey()
+	res, err := cmdutil.Call(ctx, c, m, req)
+	for range 2 { // a write may need two confirmations: for denying every token, and for denying future logins
+		asked, ok := cmdutil.DetailOf[*revokdv1.Confirmation](err)
+		if !ok {
+			break
+		}
+		if err = askConfirmation(c, asked, err); err != nil {
+			break
+		}
+		o.Confirmation = asked.GetCode()
+		res, err = cmdutil.Call(ctx, c, m, req)
+	}
+	if err != nil {
+		var lost *cmdutil.AmbiguousError
+		if errors.As(err, &lost) {
+			return fmt.Errorf("%w; it may have been carried out: repeat the command with --idempotency-key %s", err, key)
+		}
+		if cmdutil.ReceiptOf(err) != nil {
+			return &cmdutil.UnderReplicatedError{Err: err, Key: key}
+		}
+		return err
+	}
+	printNotes(c, res)
+	return c.Print(res, func(w io.Writer) { writeText(w, res) })
+}
+
+// askConfirmation prompts the user to confirm a dangerous write. Without a terminal, or with JSON output, it returns an
+// error that carries the code for --confirm.
+func askConfirmation(c *cmdutil.Env, asked *revokdv1.Confirmation, err error) error {
+	in, ok := c.Stdin.(*os.File)
+	if !ok || !isatty.IsTerminal(in.Fd()) || c.Output == "json" {
+		return &cmdutil.NeedsConfirmationError{Err: err, Asked: asked}
+	}
+	fmt.Fprintf(c.Stderr, "%s\nType yes to do it: ", cmdutil.ConfirmText(asked, err))
+	line, readErr := bufio.NewReader(io.LimitReader(in, 64)).ReadString('\n')
+	if readErr != nil || strings.TrimSpace(line) != "yes" {
+		return errors.New("not confirmed: nothing was done")
+	}
+	return nil
+}
+
+// legacyMatch translates w for earlier releases, in which --subject, --session, --client and --tenant each meant one
+// fixed claim. It returns nil for --user (byUser), which has no such equivalent.
+func legacyMatch(w *revokdv1.Who, byUser bool) *revokdv1.Match {
+	if w == nil || byUser {
+		return nil
+	}
+	m := &revokdv1.Match{Claims: map[string]string{}}
+	if w.GetMatch() != nil {
+		m.Integers, m.Booleans = w.GetMatch().GetIntegers(), w.GetMatch().GetBooleans()
+		for name, value := range w.GetMatch().GetClaims() {
+			m.Claims[name] = value
+		}
+	}
+	if w.GetIssuer() != "" {
+		m.Claims["iss"] = w.GetIssuer()
+	}
+	for name, value := range map[string]string{"sub": w.GetUser(), "sid": w.GetSession(), "client_id": w.GetClient(), "tenant_id": w.GetTenant()} {
+		if value != "" {
+			m.Claims[name] = value
+		}
+	}
+	return m
+}
+
+// withLegacyFallback wraps m for rolling upgrades. A node of an earlier release ignores the Who field and rejects the
+// request as naming no tokens, without writing anything. The wrapper then calls the function with to put the match
+// earlier into the request, and retries.
+func withLegacyFallback[Req any](m cmdutil.Method[Req, revokdv1.RevokeResponse], earlier *revokdv1.Match, with func(*Req, *revokdv1.Match)) cmdutil.Method[Req, revokdv1.RevokeResponse] {
+	if earlier == nil {
+		return m
+	}
+	return func(ctx context.Context, req *connect.Request[Req]) (*connect.Response[revokdv1.RevokeResponse], error) {
+		res, err := m(ctx, req)
+		detail, ok := cmdutil.DetailOf[*revokdv1.ErrorDetail](err)
+		if !ok || detail.GetKind() != "missing" || detail.GetField() != "token" && detail.GetField() != "match" {
+			return res, err
+		}
+		with(req.Msg, earlier)
+		return m(ctx, connect.NewRequest(req.Msg))
+	}
+}

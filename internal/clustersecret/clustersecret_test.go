@@ -1,0 +1,176 @@
+package clustersecret
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/pem"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func vectors(t testing.TB) map[string]string {
+	t.Helper()
+	text, err := os.ReadFile("testdata/vectors.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	values := map[string]string{}
+	for line := range strings.Lines(string(text)) {
+		if name, value, _ := strings.Cut(strings.TrimSpace(line), " "); name != "#" {
+			values[name] = value
+		}
+	}
+	return values
+}
+
+func parse(t testing.TB, text string) *File {
+	t.Helper()
+	f, err := Parse([]byte(text))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return f
+}
+
+func TestVectors(t *testing.T) {
+	want := vectors(t)
+	f := parse(t, want["secret"]+"\napp shop salt1\nreader prometheus salt2\nadmin ann salt3\n")
+	key, authority := f.Key(), f.Authorities()[0].ID()
+	block, _ := pem.Decode(f.AuthoritiesPEM())
+	sum := sha256.Sum256(block.Bytes)
+	got := map[string]string{
+		"secret":          strings.TrimSpace(f.secrets[0].line()),
+		"fingerprint-key": hex.EncodeToString(key[:]),
+		"gossip-key":      hex.EncodeToString(f.GossipKeys()[0]),
+		"ca-public-key":   hex.EncodeToString([]byte(authority[len(authority)-65:])),
+		"ca-sha256":       hex.EncodeToString(sum[:]),
+	}
+	for i, c := range f.callers {
+		got[string(c.kind)+"/"+c.name+"/"+c.salt] = f.Tokens()[i].Text
+	}
+	for name, value := range want {
+		if got[name] != value {
+			t.Errorf("%s: got %s, want %s", name, got[name], value)
+		}
+	}
+}
+
+func TestRefused(t *testing.T) {
+	good := vectors(t)["secret"]
+	next, _ := parse(t, good).Next()
+	five := good + "\n"
+	for i := range maxSecrets {
+		five += (&secret{seed: [32]byte{1, byte(i)}, key: parse(t, good).Key()}).line()
+	}
+	for _, c := range []struct{ name, text, want string }{
+		{"empty", "# nothing\n", "has no secret"},
+		{"only callers", "app a b\n", "has no secret"},
+		{"password", "hunter2hunter2", "line 1: malformed: want a secret from"},
+		{"passphrase", "correct horse battery", "line 1: malformed: a caller is"},
+		{"hex", strings.Repeat("0f", 32), "line 1: malformed: want a secret from"},
+		{"cut off", good[:73], "mistyped or cut off"},
+		{"longer", good + "A", "mistyped or cut off"},
+		{"wrapped", good[:40] + "\n" + good[40:], "mistyped or cut off"},
+		{"joined", good + next, "mistyped or cut off"},
+		{"later format", "rvs2" + good[4:], "later release"},
+		{"zero seed", (&secret{key: [16]byte{1}}).line(), "not random"},
+		{"zero key", (&secret{seed: [32]byte{1}}).line(), "not random"},
+		{"twice", good + "\n" + next + good, "line 3: conflict: the secret occurs twice"},
+		{"two clusters", good + "\n" + New([16]byte{}), "line 2: conflict: the secret is of another cluster"},
+		{"five secrets", five, "line 5: too large"},
+		{"no salt", good + "\napp shop", "line 2: malformed"},
+		{"node", good + "\nnode n1 salt", "line 2: malformed: a caller is"},
+		{"zero byte", good + "\napp a\x00b salt", "line 2: malformed: a name or salt"},
+		{"secret as a name", good + "\napp " + good + " salt", "line 2: malformed: a name or salt"},
+		{"name twice", good + "\napp a b\nadmin a c", "line 3: conflict"},
+	} {
+		_, err := Parse([]byte(c.text))
+		if err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), good[4:20]) {
+			t.Errorf("%s: got %v, want %s", c.name, err, c.want)
+		}
+	}
+	for i := range good {
+		typo := []byte(good)
+		typo[i] ^= 1
+		if _, err := Parse(typo); err == nil {
+			t.Errorf("a mistake in character %d is accepted", i)
+		}
+	}
+	if _, err := Read(good); err == nil || strings.Contains(err.Error(), good) {
+		t.Errorf("the secret in place of a path: %v", err)
+	}
+}
+
+func TestFilesAsSaved(t *testing.T) {
+	good := vectors(t)["secret"]
+	plain := good + "\napp shop salt1\n"
+	utf16 := "\xff\xfe"
+	for _, c := range []byte(plain) {
+		utf16 += string([]byte{c, 0})
+	}
+	for name, text := range map[string]string{
+		"CRLF and BOM": "\uFEFF" + good + "\r\n\r\n\uFEFFapp shop salt1\r\n",
+		"UTF-16":       utf16,
+		"comments":     "# production\n  app\tshop  salt1 # the shop\n\"" + good + "\"",
+	} {
+		path := filepath.Join(t.TempDir(), "secret")
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if f, err := Read(path); err != nil || !slices.Equal(f.Tokens(), parse(t, plain).Tokens()) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// At every step of a change, callers get the token that is still valid after the last step.
+func TestTokenOfNewest(t *testing.T) {
+	for _, generation := range []uint8{0, 127, 255} {
+		old := (&secret{seed: [32]byte{1}, key: [16]byte{2}, generation: generation}).line()
+		next, err := parse(t, old).Next()
+		if err != nil {
+			t.Fatal(err)
+		}
+		last := parse(t, next+"app a b")
+		if last.Key() != [16]byte{2} || last.Tokens()[0] == parse(t, old+"app a b").Tokens()[0] {
+			t.Error("the next secret must keep the fingerprint key, and change the tokens")
+		}
+		for _, secrets := range []string{old + next, next + old} {
+			if got, err := parse(t, secrets+"app a b").Token("a"); got != last.Tokens()[0].Text || err != nil {
+				t.Errorf("generation %d: not the token of the new secret: %v", generation, err)
+			}
+		}
+	}
+}
+
+// What is accepted means the same when it is written out again.
+func FuzzClusterSecret(f *testing.F) {
+	good := vectors(f)["secret"]
+	f.Add(good + "\napp shop salt\n")
+	f.Add("\uFEFF# a\r\nadmin a b\r\n'" + good + "' # c")
+	f.Fuzz(func(t *testing.T, text string) {
+		file, err := Parse([]byte(text))
+		if err != nil {
+			if strings.Contains(err.Error(), good[4:20]) {
+				t.Fatalf("the error quotes the file: %v", err)
+			}
+			return
+		}
+		again := ""
+		for _, s := range file.secrets {
+			if !strings.Contains(text, strings.TrimSpace(s.line())) {
+				t.Fatal("a secret has a second spelling")
+			}
+			again += s.line()
+		}
+		for _, c := range file.callers {
+			again += c.line()
+		}
+		if !slices.Equal(parse(t, again).Tokens(), file.Tokens()) {
+			t.Fatal("the tokens differ")
+		}
+	})
+}

@@ -1,0 +1,242 @@
+// Package clustersecret reads and writes the file of --cluster-secret-file, and derives a cluster's credentials from
+// it: a CA, a gossip key, and the bearer tokens of callers.
+//
+//	rvs1...                 the secret in use
+//	rvs1...                 further secrets are only accepted, while one replaces another
+//	app shop 5hM0tQ2xLw9c   a caller: its kind, its name, and a salt
+//
+// A secret is "rvs1" followed by 52 bytes in unpadded base64url:
+//
+//	32  a random seed, from which everything is derived (derive.go)
+//	16  the fingerprint key. It is carried rather than derived, so that stored data outlives a change of the seed
+//	 1  the generation, which tells the newer of two secrets whatever their order in the file is
+//	 3  a checksum: the start of the SHA-256 of "rvs1" and the bytes above
+//
+// The checksum catches typing mistakes and keeps passwords out. A weak secret would be fatal, because anybody who
+// reaches a node gets a certificate against which to test guesses offline.
+//
+// The file and the derivation are a stored format: testdata/vectors.txt pins both. No error quotes the file. A [File]
+// is immutable.
+package clustersecret
+
+import (
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/textfile"
+)
+
+// Limits of a file.
+const (
+	MaxBytes   = 64 << 10
+	maxSecrets = 4
+	maxCallers = 250 // each has a token under each secret, and a request is compared with all tokens
+)
+
+const prefix = "rvs1"
+
+// Kind says what a caller may do. It is the first word of the caller's line.
+type Kind string
+
+// The kinds of callers.
+const (
+	App    Kind = "app"    // checks, keeps a replica, and logs out, blocks and unblocks single users
+	Reader Kind = "reader" // checks, and reads status and metrics
+	Admin  Kind = "admin"  // may do everything except being a node
+)
+
+var roles = map[Kind]pki.Role{App: pki.RoleSubscriberWriter, Reader: pki.RoleReader, Admin: pki.RoleAdmin}
+
+// DefaultCaller is the name of the application in a new file.
+const DefaultCaller = "app"
+
+// File is the content of a cluster secret file.
+type File struct {
+	secrets []secret // the first is in use
+	callers []caller
+}
+
+type secret struct {
+	seed       [32]byte
+	key        [16]byte
+	generation uint8
+
+	authority *pki.Authority // derived from seed
+}
+
+type caller struct {
+	kind       Kind
+	name, salt string
+}
+
+// New returns the text of a new file, with one secret and one application. The secret carries key as its fingerprint
+// key, or a random one if key is zero.
+func New(key [16]byte) string {
+	s := secret{key: key}
+	rand.Read(s.seed[:])
+	if key == [16]byte{} {
+		rand.Read(s.key[:])
+	}
+	return s.line() + newCaller(App, DefaultCaller).line()
+}
+
+// Next returns the line of a secret that succeeds the newest one in f. It has a new seed and the same fingerprint key.
+func (f *File) Next() (string, error) {
+	if len(f.secrets) == maxSecrets {
+		return "", fmt.Errorf("too large: the file has %d secrets already: delete an old one first", maxSecrets)
+	}
+	s := secret{key: f.Key(), generation: f.newest().generation + 1}
+	rand.Read(s.seed[:])
+	return s.line(), nil
+}
+
+// Add returns the line of a new caller, with a random salt.
+func (f *File) Add(kind Kind, name string) (string, error) {
+	c := newCaller(kind, name)
+	if err := f.checkCaller(c); err != nil {
+		return "", err
+	}
+	return c.line(), nil
+}
+
+// Key returns the fingerprint key.
+func (f *File) Key() [16]byte { return f.secrets[0].key }
+
+// newest returns the secret of the latest generation, or the last of several. Generations wrap around, so they are
+// compared as serial numbers (RFC 1982).
+func (f *File) newest() *secret {
+	newest := &f.secrets[0]
+	for i := range f.secrets {
+		if int8(f.secrets[i].generation-newest.generation) >= 0 {
+			newest = &f.secrets[i]
+		}
+	}
+	return newest
+}
+
+func (s *secret) line() string {
+	b := slices.Concat(s.seed[:], s.key[:], []byte{s.generation})
+	sum := sha256.Sum256(append([]byte(prefix), b...))
+	return prefix + base64.RawURLEncoding.EncodeToString(append(b, sum[:3]...)) + "\n"
+}
+
+func newCaller(kind Kind, name string) caller { return caller{kind, name, rand.Text()[:16]} }
+
+func (c caller) line() string { return string(c.kind) + " " + c.name + " " + c.salt + "\n" }
+
+// ReadText returns the text of a file, for [Parse]. Errors name the file.
+func ReadText(path string) ([]byte, error) {
+	if secretShape.MatchString(path) { // the error of opening it would put the secret into a log
+		return nil, errors.New("malformed: want the name of a file, not the secret itself")
+	}
+	return textfile.Read(path, MaxBytes)
+}
+
+// Read reads and parses a file. Errors name the file.
+func Read(path string) (*File, error) {
+	text, err := ReadText(path)
+	if err != nil {
+		return nil, err
+	}
+	f, err := Parse(text)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return f, nil
+}
+
+// Parse parses the text of a file. It ignores blank lines and comments, which begin with #.
+func Parse(text []byte) (*File, error) {
+	f, number := new(File), 0
+	for line := range strings.Lines(string(text)) {
+		number++
+		line, _, _ = strings.Cut(textfile.TrimMark(line), "#")
+		var err error
+		switch words := strings.Fields(line); len(words) {
+		case 0:
+		case 1:
+			err = f.parseSecret(textfile.Value(words[0]))
+		case 3:
+			err = f.parseCaller(caller{Kind(words[0]), words[1], words[2]})
+		default:
+			err = errors.New("malformed: want a secret, or a caller such as: app NAME SALT")
+		}
+		if err != nil {
+			return nil, fmt.Errorf("line %d: %w", number, err)
+		}
+	}
+	if len(f.secrets) == 0 {
+		return nil, errors.New("missing: the file has no secret (revokd secret new makes one)")
+	}
+	return f, nil
+}
+
+var (
+	secretShape = regexp.MustCompile(`rvs[0-9][A-Za-z0-9_-]{70}`)
+	laterFormat = regexp.MustCompile(`^rvs[2-9]`)
+	validWord   = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
+)
+
+func (f *File) parseSecret(word string) error {
+	encoded, ok := strings.CutPrefix(word, prefix)
+	switch {
+	case laterFormat.MatchString(word):
+		return errors.New("malformed: the secret is from a later release of revokd")
+	case !ok:
+		return errors.New("malformed: want a secret from revokd secret new; a password or another key is not accepted")
+	}
+	var s secret
+	if b, _ := base64.RawURLEncoding.DecodeString(encoded); len(b) > len(s.seed)+len(s.key) {
+		s = secret{seed: [32]byte(b), key: [16]byte(b[32:]), generation: b[48]}
+	}
+	switch {
+	case s.line() != word+"\n": // checks the length, the encoding and the checksum
+		return errors.New("malformed: the secret is mistyped or cut off: copy it again")
+	case s.seed == [32]byte{} || s.key == [16]byte{}:
+		return errors.New("malformed: the secret is not random")
+	case len(f.secrets) == maxSecrets:
+		return fmt.Errorf("too large: at most %d secrets", maxSecrets)
+	case len(f.secrets) > 0 && s.key != f.Key():
+		return errors.New("conflict: the secret is of another cluster than the first: use revokd secret next")
+	case slices.ContainsFunc(f.secrets, func(other secret) bool { return other.seed == s.seed }):
+		// Whoever deletes one of the two lines would believe that the secret is gone.
+		return errors.New("conflict: the secret occurs twice")
+	}
+	var err error
+	if s.authority, err = s.deriveAuthority(); err != nil {
+		return err
+	}
+	f.secrets = append(f.secrets, s)
+	return nil
+}
+
+func (f *File) parseCaller(c caller) error {
+	if err := f.checkCaller(c); err != nil {
+		return err
+	}
+	f.callers = append(f.callers, c)
+	return nil
+}
+
+// checkCaller returns an error if c cannot be added to f.
+func (f *File) checkCaller(c caller) error {
+	switch {
+	case roles[c.kind] == "":
+		return errors.New("malformed: a caller is an app, a reader or an admin")
+	case !validWord.MatchString(c.name) || !validWord.MatchString(c.salt):
+		return errors.New("malformed: a name or salt has 1 to 64 letters, digits, dots, dashes and underscores, " +
+			"the first a letter or digit")
+	case slices.ContainsFunc(f.callers, func(other caller) bool { return other.name == c.name }):
+		return errors.New("conflict: the file has a caller with this name already")
+	case len(f.callers) == maxCallers:
+		return fmt.Errorf("too large: at most %d callers", maxCallers)
+	}
+	return nil
+}

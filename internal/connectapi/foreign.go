@@ -1,0 +1,37 @@
+package connectapi
+
+import (
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/server"
+)
+
+// ForeignCodecs is the option for a method of somebody else's protocol, such as Envoy's. It ignores unknown fields, as
+// Connect does, but refuses a message with too many values before it decodes it.
+func ForeignCodecs() connect.HandlerOption {
+	return connect.WithHandlerOptions(
+		connect.WithCodec(foreignCodec{protoCodec{}}), connect.WithCodec(foreignCodec{jsonCodec{"json"}}),
+		connect.WithCodec(foreignCodec{jsonCodec{"json; charset=utf-8"}}),
+	)
+}
+
+type foreignCodec struct{ connect.Codec }
+
+func (c foreignCodec) Unmarshal(b []byte, m any) error {
+	msg, values, decode := m.(proto.Message), 0, proto.Unmarshal
+	if c.Name() == "proto" {
+		values, _ = countProto(b, msg)
+	} else {
+		values, decode = server.CountJSON(b), protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal
+	}
+	switch {
+	case values > server.ValuesOfOne:
+		return server.ErrValues
+	case decode(b, msg) != nil: // its error would quote the message
+		return refusal.Bad("body", "malformed", "", "")
+	}
+	return nil
+}

@@ -1,0 +1,196 @@
+package denylist
+
+import (
+	"strings"
+	"testing"
+)
+
+const (
+	javaNumber = "\xac\xed\x00\x05sr\x00\x0ejava.lang.Long;\x8b\xe4\x90\xcc\x8f#\xdf\x02\x00\x01J\x00\x05valuexr\x00\x10" +
+		"java.lang.Number\x86\xac\x95\x1d\x0b\x94\xe0\x8b\x02\x00\x00xp\x00\x00\x00\x00\x65\x53\xf1\x00"
+	railsEnd = ":\x0d@version0:\x10@created_atf\x0f1700000000:\x10@expires_inf\x0760"
+	object   = "(object)"
+)
+
+var contents = map[string]string{
+	"":                                     "",
+	"1":                                    "1",
+	"true":                                 "true",
+	`"true"`:                               "true",
+	"ann@example.com":                      "ann@example.com",
+	"a:b":                                  "a:b",
+	`{"id":1}`:                             object,
+	" [1]":                                 object,
+	"{":                                    object,
+	`"{\"id\":1}"`:                         object,
+	"<user/>":                              object,
+	"\x1f\x8b\x08":                         object,
+	`{"value":true,"expires":1}`:           "true",
+	`{"value":"x"}`:                        "x",
+	`{"value":{"id":1}}`:                   object,
+	`{"value":1,"id":2}`:                   object,
+	"b:1;":                                 "true",
+	"b:0;":                                 "false",
+	"i:17;":                                "17",
+	`s:2:"ab";`:                            "ab",
+	`O:1:"A":0:{}`:                         object,
+	"a:0:{}":                               object,
+	"\x00\x00\x00\x02\x05":                 "true",
+	"\x00\x00\x00\x02\x0a\x65\x53\xf1\x00": "1700000000",
+	"\x00\x00\x00\x02\x14\x00":             object,
+	"\x80\x05\x88.":                        "true",
+	"\x80\x05\x95\x06\x00\x00\x00\x00\x00\x00\x00\x8c\x02ab\x94.": "ab",
+	"\x80\x05}\x94.":                 object,
+	javaNumber:                       "1700000000",
+	"\xac\xed\x00\x05t\x00\x011":     "1",
+	"\xac\xed\x00\x05t\x00\x02{}":    object,
+	"\xac\xed\x00\x05sr\x00\x04User": object,
+
+	railsTo61 + "\x09:\x0b@valueT" + railsEnd:                                        "true",
+	railsTo61 + "\x09:\x0b@valuel+\x07\x00\xf1\x53\x65" + railsEnd:                   "1700000000",
+	railsTo61 + "\x09:\x0b@valueI\"\x07ab\x06:\x06ET" + railsEnd:                     "ab",
+	railsTo61 + "\x09:\x0b@value{\x00" + railsEnd:                                    object,
+	rails70 + "\x07i\x06f\x0f1700000000":                                             "1",
+	rails71 + "\x01\x00\x00\x00\x40\xfc\x54\xd9\x41\xff\xff\xff\xff" + marshal + "T": "true",
+}
+
+// Rails 7.0 writes a zero byte, and what Marshal makes of the value, its end and its version. These are from Ruby.
+func TestRails70(t *testing.T) {
+	const revoked, end = "I\"\x0crevoked\x06:\x06ET", "f\x111700000060.5"
+	for _, test := range []struct{ count, value, rest, want string }{
+		{"\x07", "T", end, "true"},
+		{"\x06", revoked, "", "revoked"},
+		{"\x08", revoked, end + "I\"\x07v1\x06;\x00T", "revoked"},
+		{"\x07", "l+\x07\x00\xf1\x53\x65", end, "1700000000"},
+		{"\x07", "f\x111.70000001e9", end, "1700000010"},
+	} {
+		in := contentOf([]byte("\x00\x04\x08[" + test.count + test.value + test.rest))
+		if in.object || in.text != test.want || string(in.lasting) != "\x00\x04\x08[\x06"+test.value {
+			t.Errorf("%q: %+v", test.value, in)
+		}
+	}
+}
+
+func TestContent(t *testing.T) {
+	for value, want := range contents {
+		in := contentOf([]byte(value))
+		if in.object != (want == object) || !in.object && in.text != want {
+			t.Errorf("%q: %q, object: %t; want %q", value, in.text, in.object, want)
+		}
+	}
+}
+
+// FuzzContent: a value without its end has the same content, and every value is stored whole.
+func FuzzContent(f *testing.F) {
+	for value := range contents {
+		f.Add([]byte(value))
+	}
+	f.Fuzz(func(t *testing.T, value []byte) {
+		in := contentOf(value)
+		if again := contentOf(in.lasting); !in.object && (again.object || again.text != in.text) {
+			t.Errorf("%q, and without its end %q", in.text, again.text)
+		}
+		timeOf(in.text)
+		id := value[len(value)/3 : len(value)/3*2]
+		if got := Unpack([]byte(Pack(value, id)), id); string(got) != string(value) {
+			t.Errorf("it is stored as %q", got)
+		}
+	})
+}
+
+// A value that is cut off anywhere is read without a panic.
+func TestContentCutOff(t *testing.T) {
+	for value := range contents {
+		for n := range len(value) {
+			contentOf([]byte(value[:n]))
+			contentOf([]byte(value[:n] + "."))
+		}
+	}
+}
+
+func TestTimeOf(t *testing.T) {
+	const at = 1_700_000_000_000
+	for text, want := range map[string]int64{
+		"1700000000": at, "1700000000000": at, "1700000000000000": at, "1700000000000000000": at, " 1700000000\n": at,
+		"1700000000.123": at + 123, "1700000000.0001": at + 1, "2023-11-14T22:13:20Z": at, "2023-11-14T23:13:20+01:00": at,
+		"2023-11-14 22:13:20.5+00:00": at + 500, "2023-11-14 22:13:20 UTC": at, "2023-11-14 23:13:20 +0100": at,
+		"": 0, "1": 0, "true": 0, "-1700000000": 0, "170000000000": 0, "17e8": 0, "1.2.3": 0, "2023-11-14T22:13:20": 0,
+	} {
+		if got, ok := timeOf(text); ok != (want != 0) || ok && got != want {
+			t.Errorf("%q: %d, %t", text, got, ok)
+		}
+	}
+}
+
+func TestFindUser(t *testing.T) {
+	for _, id := range []string{"42", uuid, "ann@example.com", "auth0|5f7c"} {
+		for _, form := range []string{
+			"revoked_before:%", "revoked_before::%", "revokedBefore:%", "revoked_before_%", "app:revoked_before_%",
+			"blacklist:user:%", "user_blacklist:%", "blacklist_user_%", ":1:revoked:users:%", "logout_all:%",
+			"tokens_valid_after:%", "jwt:invalid_before:%", "user:%:revoked_at", "open-webui:auth:user:%:revoked_at",
+			"user:%:logged_out_at", "user:%:tokens_valid_after", "%:revoked_before",
+		} {
+			key := strings.Replace(form, "%", id, 1)
+			if got, ok := new(Keys).Find([]byte(key)); !ok || !got.User || string(got.ID) != id {
+				t.Errorf("%q: %q, user: %t", key, got.ID, got.User)
+			}
+		}
+	}
+	for _, key := range []string{
+		"user:42", "user:42:last_login", "user:42:logout_count", "user:42:version", "revoked_before", "revoked_before:",
+		"revoked_before:tenant:7", "revoked_before:acme:" + uuid, "tenant:7:revoked_before:42", "revoked_at:" + uuid,
+		"token:" + uuid + ":revoked_at", "blacklist:user_token:7", "ratelimit:user:logout_7", "created_before:7",
+		"revoked:session:7", "blacklist:ip:7", "revoked_before:token:" + uuid, "user:42:logout_7", "user:42:blacklist:a:b",
+	} {
+		if got, ok := new(Keys).Find([]byte(key)); ok {
+			t.Errorf("%q: %q, user: %t", key, got.ID, got.User)
+		}
+	}
+}
+
+func TestTry(t *testing.T) {
+	for command, want := range map[string]string{
+		"PING": "", "SETEX bl:1 60 true": "", "MSET bl:1 1 bl:2 false": "in_use", "EXISTS bl:1 app:2": "key",
+		"SADD blacklist a": "", "EXPIRE blacklist 60": "", "SADD cart a": "set", "KEYS *": "listing", "FOO": "command",
+		"DEL TOKEN_" + jwt: "deletion", "SET TOKEN_" + jwt + " {}": "session", "SET revoked_before:7 1": "time",
+	} {
+		var args [][]byte
+		for arg := range strings.FieldsSeq(command) {
+			args = append(args, []byte(arg))
+		}
+		err := NewTrial(new(Keys)).Try(args, Year2000).Err
+		if kind, _ := Problem(err); (err == nil) != (want == "") || err != nil && kind != want {
+			t.Errorf("%s: %v", command, err)
+		}
+	}
+	for key, want := range map[string]string{
+		"app7:" + uuid: "app7:{jti}", "blacklist:9f86d081884c7d65:ann": "blacklist:{jti}:*", "out_" + uuid: "out_{jti}",
+		"app:token:" + uuid + ":revoked": "app:token:{jti}:revoked", "blacklist:count": "",
+	} {
+		got := Guess([]byte(key), nil)
+		if k, err := NewKeys(got); got != want || want != "" && (err != nil || k.layouts == nil) {
+			t.Errorf("%s: %q", key, got)
+		}
+	}
+}
+
+// The errors about sessions name the layout that helps for a key without a prefix.
+func TestAdviceForABareKey(t *testing.T) {
+	stated, err := NewKeys("{jti}")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, command := range []string{"SET " + jwt + ` {"a":1}`, "SET " + uuid + ` {"a":1}`, "DEL " + jwt} {
+		var args [][]byte
+		for arg := range strings.FieldsSeq(command) {
+			args = append(args, []byte(arg))
+		}
+		err := NewTrial(new(Keys)).Try(args, Year2000).Err
+		if err == nil || !strings.Contains(err.Error(), "--redis-key '{jti}'") {
+			t.Errorf("%s: %v", command, err)
+		}
+		if err := NewTrial(stated).Try(args, Year2000).Err; err != nil {
+			t.Errorf("%s, with the layout: %v", command, err)
+		}
+	}
+}

@@ -1,0 +1,113 @@
+package denylist
+
+import (
+	"bytes"
+	"encoding/binary"
+
+	"github.com/revokd/revokd/revocation"
+)
+
+// MaxValue is the size limit of a key's value, in bytes. A copy of the key's id inside the value does not count.
+const MaxValue = 4 << 10
+
+// Entry is the revocation that setting a key to a value stands for.
+type Entry struct {
+	Name
+	Cutoff     int64 // if the key names a user: tokens issued before this time are revoked; Unix milliseconds
+	Attachment revocation.Attachment
+
+	Wrapped bool // a cache library has serialized the value
+}
+
+// Entry interprets the write of a value to a key. [Problem] explains its errors.
+func (k *Keys) Entry(key, value []byte) (e Entry, err error) {
+	var ok bool
+	e.Name, ok = k.Find(key)
+	if !ok {
+		return e, KeyError(key)
+	}
+	stored := Pack(value, e.ID)
+	e.Attachment.Name, e.Attachment.Value = string(key), stored
+	in := contentOf(value)
+	long := len(stored) > revocation.MaxAttachment || stored[0] == asWritten && len(value) > MaxValue
+	switch {
+	case e.User:
+		e.Cutoff, ok = timeOf(in.text)
+		if !ok || in.object || long {
+			return e, errNoTime
+		}
+		return e, nil
+	case in.object && e.Neutral:
+		return e, errSession
+	case long:
+		return e, errValue
+	case !in.object && inUse(in.text):
+		return e, errInUse
+	case !in.object && isWord(in.text) && len(in.lasting) < 256:
+		e.Attachment.Usual = Pack(in.lasting, nil)
+	}
+	e.Attachment.Group, e.Wrapped = string(AppendGroup(nil, e.Prefix)), in.wrapped
+	return e, nil
+}
+
+// The first byte of a stored value.
+const (
+	asWritten = iota
+	withoutID // the key's id is cut out of the value, and the next two bytes hold its offset; see [Pack]
+)
+
+// Pack returns the stored form of a value. It cuts out a copy of the key's id, so that values which differ only in the
+// id become equal.
+func Pack(value, id []byte) string {
+	const shortest = 8 // a shorter id could occur in the value by chance
+	if at := bytes.Index(value, id); len(id) >= shortest && at >= 0 && at <= MaxValue {
+		head := binary.BigEndian.AppendUint16([]byte{withoutID}, uint16(at))
+		return string(head) + string(value[:at]) + string(value[at+len(id):])
+	}
+	return string(rune(asWritten)) + string(value)
+}
+
+// Unpack is the reverse of [Pack]. The result may share the memory of stored.
+func Unpack(stored, id []byte) []byte {
+	if len(stored) >= 3 && stored[0] == withoutID {
+		rest := stored[3:]
+		at := min(int(binary.BigEndian.Uint16(stored[1:])), len(rest))
+		return bytes.Join([][]byte{rest[:at], id, rest[at:]}, nil)
+	}
+	return stored[min(1, len(stored)):]
+}
+
+// AppendGroup appends the group name for keys with this prefix. The keys of a group can share one stored value. The
+// name is the prefix without the segments that contain digits, such as user ids or dates, which vary within a denylist.
+func AppendGroup(group, prefix []byte) []byte {
+	group = append(group, ':') // never empty, which would mean "no group"
+	begun, digits := len(group), false
+	for _, c := range stripFraming(prefix) {
+		group, digits = append(group, c), digits || isDigit(c)
+		if c == ':' {
+			if digits {
+				group = group[:begun]
+			}
+			begun, digits = len(group), false
+		}
+	}
+	return group
+}
+
+// SaysActive reports whether a value says that its token is not revoked, as "false" and "active" do.
+func SaysActive(value []byte) bool { return inUse(contentOf(value).text) }
+
+// IsConstant reports whether a value only means "revoked", as "1" and "true" do, and holds nothing specific to a token.
+func IsConstant(value []byte) bool {
+	in := contentOf(value)
+	return !in.object && isWord(in.text)
+}
+
+// PrefixValue turns the value of one key into a value for all keys with its prefix. ok is false if the value seems to
+// be the session of one user.
+func PrefixValue(prefix, value []byte) (shared []byte, ok bool) {
+	if in := contentOf(value); !in.object {
+		return in.lasting, true // the expiry of one entry must not apply to the others
+	}
+	return value, scanWords(stripFraming(prefix)).has(denies)
+}

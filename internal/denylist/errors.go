@@ -1,0 +1,141 @@
+package denylist
+
+import (
+	"bytes"
+	"errors"
+	"iter"
+	"maps"
+	"strings"
+)
+
+// Error is an error line as a Redis client gets it: a code such as REFUSED, a space and the reason.
+type Error string
+
+func (e Error) Error() string { return string(e) }
+
+// Kind returns the error's label in the metric of refusals, or "" if the error is not one of this package's constants.
+func (e Error) Kind() string { return kinds[e] }
+
+// Kinds returns every label that [Error.Kind] can return, except the empty one.
+func Kinds() iter.Seq[string] { return maps.Values(kinds) }
+
+// The metric labels of errors that are no constants, with a text for those that may quote the client's arguments, and
+// so must not be logged.
+const (
+	KindNode        = "node"
+	KindCommand     = "command"
+	AdviceCommand   = "revokd does not know the command: use Redis for it"
+	KindMalformed   = "malformed"
+	AdviceMalformed = "the command has a wrong number of arguments, option or time, " +
+		"or is part of a transaction that failed"
+)
+
+const onlyTokens = "REFUSED revokd keeps revoked tokens, "
+
+// ifRevocation suggests both forms of --redis-key: only the first refusal of a kind is logged, so it must fit any key.
+const ifRevocation = "If it is a revocation, state --redis-key '{jti}' for a key that is only the token or its id, " +
+	"or else 'prefix:{jti}'"
+
+// The errors for keys, values and commands that do not belong to a denylist. Each says what would help.
+const (
+	ErrNoToken Error = onlyTokens + "and this key does not name one. Other data belongs in Redis. If the key " +
+		"does name a token or a user, start the node with its layout, such as --redis-key 'app:{jti}' or 'app:{user}'"
+	errTwoTokens Error = "REFUSED the key has more than one token: send a key for each"
+	errTagged    Error = onlyTokens + "and no tagged cache. Use the cache without tags. " +
+		"For Laravel's jwt-auth use the class RevokdStorage of docs/guide/php-ruby.md"
+	errValue Error = "REFUSED the value is too long: revokd keeps at most 4096 bytes for a key"
+	errInUse Error = "REFUSED the value says that the token is not revoked, and revokd keeps revoked tokens only: " +
+		"keep a list of tokens in use in Redis"
+	errSession Error = onlyTokens + "and this looks like a session: the value is an object, and the key does " +
+		"not say that it is denied. Sessions belong in Redis. " + ifRevocation
+	ErrDelete Error = "REFUSED a revocation cannot be taken back. If deleting this key is a logout, the key is a " +
+		"session and belongs in Redis. " + ifRevocation
+	errNoTime Error = "REFUSED the key names a user, so its value must be the time of the logout: a Unix time, or " +
+		"RFC 3339. To ban a user, use revokd block. If the key names a token, state --redis-key 'prefix:{jti}'"
+	errNoSet Error = onlyTokens + "and the name of this set does not say that it has them. Other sets belong in " +
+		"Redis. If it does have them, state --redis-key 'name{set}'"
+	errMember Error = "REFUSED a member of the set must be one token or its id"
+	errNames  Error = "REFUSED revokd stores fingerprints and cannot list keys or members: " +
+		"ask for one token with EXISTS or SISMEMBER"
+	errUndo Error = "REFUSED a revocation cannot be taken back"
+	errHash Error = onlyTokens + "and no hashes. Use SET and EXISTS: in .NET with StackExchange.Redis in place of " +
+		"IDistributedCache, in Spring with StringRedisTemplate in place of @RedisHash"
+	errCounter Error = onlyTokens + "and no counters. In place of a version for each user, " +
+		"use REVOKD.REVOKE USER id, or SET revoked_before:<id> to the time"
+	errScript Error = onlyTokens + "and runs no scripts. Use SET and EXISTS: in .NET with StackExchange.Redis " +
+		"in place of IDistributedCache"
+	errOther Error = onlyTokens + "and no other data: use Redis for this command"
+)
+
+// Error lines of Redis that clients recognise by their exact wording.
+const (
+	ErrInteger Error = "ERR value is not an integer or out of range"
+	ErrSyntax  Error = "ERR syntax error"
+)
+
+// WrongNumber returns the error of Redis for a command with too few or too many arguments.
+func WrongNumber(name string) Error {
+	return Error("ERR wrong number of arguments for '" + strings.ToLower(name) + "' command")
+}
+
+const errTracking Error = "ERR revokd does not support client-side caching: a client that has lost touch would go on " +
+	"accepting revoked tokens. Turn it off"
+
+// What a [Trial] says of commands that the node refuses in its reader or its write path, with words of their own.
+const (
+	refusedID        = "REFUSED the key has no usable id: "
+	errAhead   Error = "REFUSED the time of a user may be at most 5 s ahead: store the time of the logout"
+	errTooLong Error = "REFUSED the command is too long: at most 72 KiB for an argument, 1 MiB and 10000 arguments"
+)
+
+// kinds maps each error to its label in the metric revokd_redis_refusals_total.
+var kinds = map[Error]string{
+	ErrNoToken: "key", errTwoTokens: "tokens", errTagged: "tags", errValue: "size", errInUse: "in_use",
+	errSession: "session", ErrDelete: "deletion", errNoTime: "time", errNoSet: "set", errMember: "member",
+	errNames: "listing", errUndo: "undo", errHash: "hash", errCounter: "counter", errScript: "script", errOther: "data",
+}
+
+// Problem returns the metric label ([Error.Kind]) and the explanation of an error from [Keys.Entry] or [Trial.Try].
+// The explanation has no data from the client.
+func Problem(err error) (kind, reason string) {
+	line, _ := errors.AsType[Error](err)
+	code, reason, _ := strings.Cut(string(line), " ")
+	switch {
+	case kinds[line] != "":
+		return kinds[line], reason
+	case code == "REFUSED", line == errTracking:
+		return KindNode, reason
+	case strings.HasPrefix(reason, "unknown command"):
+		return KindCommand, AdviceCommand
+	}
+	return KindMalformed, AdviceMalformed
+}
+
+// KeyError returns the error for a key that [Keys.Find] does not recognise.
+func KeyError(key []byte) Error {
+	if from, to, ok := findJWT(key); ok && hasOtherJWT(key, from, to) {
+		return errTwoTokens
+	}
+	if isTagged(key) {
+		return errTagged
+	}
+	return ErrNoToken
+}
+
+// setError returns the error for a key that [Keys.IsSet] does not recognise.
+func setError(key []byte) Error {
+	if isTagged(key) {
+		return errTagged
+	}
+	return errNoSet
+}
+
+// isTagged recognises the keys in which Laravel and Symfony keep the tags of a cache.
+func isTagged(key []byte) bool {
+	for _, mark := range []string{"tag:", "_ref", "\x00tags\x00", "\x01tags\x01"} {
+		if bytes.Contains(key, []byte(mark)) && (mark != "_ref" || bytes.HasSuffix(key, []byte(mark))) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,76 @@
+package denylist
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+)
+
+// Concerns reports whether a key seems to belong to a denylist, by its words or by a value such as "revoked". value is
+// nil if it is not known.
+func Concerns(key, value []byte) bool {
+	text := stripFraming(key)
+	w, in := scanWords(text[:min(len(text), maxPrefix)]), contentOf(value)
+	if w.has(denies) || isTagged(key) && w.has(token) || bytes.Contains(bytes.ToLower(text), []byte("token_version")) {
+		return true
+	}
+	if _, isTime := timeOf(in.text); isTime && !w.has(foreign) && hasUserTime(string(text)) {
+		return true
+	}
+	id := text[bytes.LastIndexAny(text, ":_")+1:]
+	return len(id) >= 16 && !w.has(keeps|foreign) && value != nil && !in.object && isWord(in.text)
+}
+
+// isUserTime recognises key segments, such as password_changed_at, that commonly hold the time before which a user's
+// tokens are invalid. They do not say "revoked", so [Guess] relies on them but [Keys.Find] does not.
+func isUserTime(part string) bool {
+	switch strings.ToLower(strings.ReplaceAll(strings.ReplaceAll(part, "_", ""), "-", "")) {
+	case "passwordchanged", "passwordchangedat", "pwdchanged", "pwdchangedat", "lastpasswordchange", "miniat":
+		return true
+	}
+	return false
+}
+
+func hasUserTime(key string) bool { return slices.ContainsFunc(strings.Split(key, ":"), isUserTime) }
+
+// Guess proposes a --redis-key pattern for a key that [Keys.Find] does not recognise. It assumes that the id is the
+// longest segment not made of known words, and returns "" if there is none. The pattern is safe to print: it keeps only
+// known words and the first segment. value is the key's value, or nil if that is not known.
+func Guess(key, value []byte) string {
+	placeholder, text := forToken, stripFraming(key)
+	w := scanWords(text[:min(len(text), maxPrefix)])
+	_, isTime := timeOf(contentOf(value).text)
+	namesTime := w.has(cutoff|moment) || hasUserTime(string(text))
+	if !w.has(foreign) && (isTime && w.has(user) || (isTime || value == nil) && namesTime) {
+		placeholder = forUser
+	}
+	parts := strings.Split(string(text), ":")
+	id, longest := -1, 0
+	for i, part := range parts {
+		name := i == 0 && len(parts) > 1 && len(part) <= 16 && part != "" && isLetter(part[0]) &&
+			!strings.ContainsAny(part, "@ *{}'")
+		if name || isUserTime(part) || !scanWords([]byte(part)).unknown {
+			continue
+		}
+		parts[i] = "*"
+		if len(part) >= longest {
+			id, longest = i, len(part)
+		}
+	}
+	switch words, _ := Purpose(key); {
+	case id < 0:
+		return ""
+	case len(parts) == 1:
+		return words + placeholder
+	}
+	parts[id] = placeholder
+	return strings.Join(parts, ":")
+}
+
+// Value returns the value that a command gives to its first key, or nil.
+func Value(args [][]byte) []byte {
+	if cmd := findCommand(args[0]); cmd != nil && cmd.valueOffset > 0 && cmd.Takes(len(args)) {
+		return cmd.Value(args)
+	}
+	return nil
+}

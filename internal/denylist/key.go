@@ -1,0 +1,325 @@
+package denylist
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/json"
+	"strings"
+	"unicode"
+)
+
+// Keys finds the token or the user that a denylist key names. Its zero value recognises the keys that most applications
+// write, and accepts no others: sessions and caches are often kept in the same Redis. A Keys may be used concurrently.
+type Keys struct {
+	layouts, sets []layout
+	bare          bool // the pattern "{jti}" was configured: any key without a colon is a token id
+}
+
+// Name is the part of a key that names a token or a user. It shares the memory of the key.
+type Name struct {
+	Prefix  []byte // the bytes before the id
+	ID      []byte // the jti, a whole JWT, or the user
+	JWT     bool
+	User    bool // ID is a user, and the key's value is the cutoff for that user's tokens
+	Neutral bool // nothing marks the key as part of a denylist: no word such as "revoked", no --redis-key pattern
+}
+
+// NewKeys returns a Keys that also recognises the given layouts, such as app:{jti}, revoked:*:{jti}, out:{user} or
+// tokens{set}. A star is a wildcard. Neither a star nor an id matches a colon.
+func NewKeys(layouts ...string) (*Keys, error) {
+	k := &Keys{}
+	for _, text := range layouts {
+		text = strings.TrimSpace(text)
+		if text == forToken {
+			k.bare = true
+			continue
+		}
+		l, err := parseLayout(string(stripFraming([]byte(text))))
+		if err != nil {
+			return nil, err
+		}
+		if l.names == forSet {
+			k.sets = append(k.sets, l)
+		} else {
+			k.layouts = append(k.layouts, l)
+		}
+	}
+	return k, nil
+}
+
+// Find returns the token or the user that a key names. ok is false if the key names neither. A JWT is found anywhere in
+// a key, by its form alone: the caller must verify it. Find allocates nothing unless the key has a JWT.
+func (k *Keys) Find(key []byte) (name Name, ok bool) {
+	text := stripFraming(key)
+	from, to, isJWT := findJWT(text)
+	name.JWT = isJWT
+	if isJWT {
+		w := scanWords(text[:from])
+		_, _, l := k.stated(text)
+		named := l != nil && l.names == forToken || k.bare && from == 0
+		name.Neutral = !named && !w.has(denies)
+		ok = (!name.Neutral || !w.has(other|keeps)) && !hasOtherJWT(text, from, to)
+	} else {
+		from, to, ok = k.find(text, &name)
+	}
+	if !ok {
+		return Name{}, false
+	}
+	name.Prefix, name.ID = key[:len(key)-len(text)+from], text[from:to]
+	return name, true
+}
+
+// stated returns the first configured layout that matches a key, and the position of the id. l is nil if none matches.
+func (k *Keys) stated(text []byte) (from, to int, l *layout) {
+	for i := range k.layouts {
+		if from, to, ok := k.layouts[i].match(text); ok {
+			return from, to, &k.layouts[i]
+		}
+	}
+	return 0, 0, nil
+}
+
+func (k *Keys) find(text []byte, name *Name) (from, to int, ok bool) {
+	from, to, l := k.stated(text)
+	if l != nil {
+		name.User = l.names == forUser
+		return from, to, true
+	}
+	from, to, ok = findUUID(text)
+	switch {
+	case ok && from == 0 && to == len(text):
+		name.Neutral = !k.bare
+		return from, to, true
+	case ok && scanWords(text[:from]).names(true):
+		if isLabel(text[to:]) {
+			return from, to, true
+		}
+		from, to, name.User = findUser(text)
+		return from, to, name.User
+	}
+	from = afterWord(text)
+	if from > 0 {
+		return from, len(text), true
+	}
+	from, to, name.User = findUser(text)
+	if name.User {
+		return from, to, true
+	}
+	return 0, len(text), k.bare && len(text) > 0 && bytes.IndexByte(text, ':') < 0
+}
+
+// IsSet reports whether a key can be a set of revoked tokens, such as blacklisted_tokens.
+func (k *Keys) IsSet(key []byte) bool {
+	text := stripFraming(key)
+	for i := range k.sets {
+		if _, _, ok := k.sets[i].match(text); ok {
+			return true
+		}
+	}
+	w := scanWords(text)
+	return w.has(denies) && !w.has(other) && !w.loose
+}
+
+// Member returns the token that a member of a denylist set names: a JWT, or else a jti.
+func Member(member []byte) (name Name, ok bool) {
+	text := member
+	if bytes.HasPrefix(text, []byte(javaStream)) {
+		text = stripFraming(text)
+	}
+	if from, to, isJWT := findJWT(text); isJWT {
+		return Name{ID: text[from:to], JWT: true}, !hasOtherJWT(text, from, to)
+	}
+	return Name{ID: text}, len(text) > 0
+}
+
+// Members returns the tokens that the members of a set name. Errors are of type [Error].
+func (k *Keys) Members(key []byte, members [][]byte) (names []Name, err error) {
+	if !k.IsSet(key) {
+		return nil, setError(key)
+	}
+	for _, m := range members {
+		name, ok := Member(m)
+		if !ok {
+			return nil, errMember
+		}
+		names = append(names, name)
+	}
+	return names, nil
+}
+
+// hasOtherJWT reports whether text has a second JWT outside of text[from:to]. Such a key is refused, because the
+// verdict on one token would be taken for both.
+func hasOtherJWT(text []byte, from, to int) bool {
+	_, _, before := findJWT(bytes.TrimRight(text[:from], "."))
+	_, _, behind := findJWT(text[to:])
+	return before || behind
+}
+
+// stripFraming returns a key as the application wrote it, without the prefix that a library adds: the Java string
+// header of Spring's default serializer, or Django's cache version, as in :1:blacklist:7.
+func stripFraming(key []byte) []byte {
+	const java = "\xac\xed\x00\x05t" // two bytes with the length follow
+	if len(key) >= len(java)+2 && string(key[:len(java)]) == java {
+		key = key[len(java)+2:]
+	}
+	if len(key) == 0 || key[0] != ':' {
+		return key
+	}
+	at := 1
+	for at < len(key) && isDigit(key[at]) {
+		at++
+	}
+	if at > 1 && at < len(key) && key[at] == ':' {
+		return key[at+1:]
+	}
+	return key
+}
+
+// maxLookalikes bounds the work of findJWT: it tries at most this many places that begin like a JWT. Real keys hardly
+// ever have two.
+const maxLookalikes = 8
+
+// findJWT returns the position of the first JWT. Separators do not show where it begins, because a JWT can both follow
+// and contain an underscore. So findJWT looks for a valid JOSE header.
+func findJWT(text []byte) (from, to int, ok bool) {
+	for at, dot, tries := 0, -1, 0; tries < maxLookalikes && at < len(text); at++ {
+		if dot < at {
+			next := bytes.IndexByte(text[at:], '.')
+			if next < 0 {
+				break
+			}
+			dot = at + next
+		}
+		e := bytes.IndexByte(text[at:dot], 'e')
+		if e < 0 {
+			at = dot
+			continue
+		}
+		at += e
+		// In base64, {" begins with "ey", and { plus white space with "ew" or "ey".
+		if text[at+1] != 'y' && text[at+1] != 'w' {
+			continue
+		}
+		tries++
+		header := text[at:dot]
+		payload := base64End(text, dot+1)
+		if payload == len(text) || text[payload] != '.' {
+			continue
+		}
+		end := base64End(text, payload+1)
+		if end > payload+1 && (end == len(text) || text[end] != '.') && isHeader(header) {
+			return at, end, true
+		}
+	}
+	return 0, 0, false
+}
+
+// base64End returns the end of the run of base64url characters that begins at text[at].
+func base64End(text []byte, at int) int {
+	for at < len(text) && (isLetter(text[at]) || isDigit(text[at]) || text[at] == '-' || text[at] == '_') {
+		at++
+	}
+	return at
+}
+
+func isHeader(text []byte) bool {
+	b := make([]byte, base64.RawURLEncoding.DecodedLen(len(text)))
+	if _, err := base64.RawURLEncoding.Decode(b, text); err != nil {
+		return false
+	}
+	var header struct{ Alg json.RawMessage }
+	return json.Unmarshal(b, &header) == nil && header.Alg != nil
+}
+
+// isLabel reports whether text, the rest of a key after a UUID, is empty or only a known word, such as :access.
+// Anything else may be the real token id, with the UUID naming a user.
+func isLabel(text []byte) bool {
+	text = bytes.TrimFunc(text, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
+	c := classOf(text)
+	return len(text) == 0 || c&(token|denies) != 0 && c&other == 0
+}
+
+const uuidLength = 36
+
+// findUUID returns the position of the last UUID. It includes the prefix of a Keycloak token id: six letters and a
+// colon, such as onrtac:, which say how the token was issued.
+func findUUID(text []byte) (from, to int, ok bool) {
+	for from = len(text) - uuidLength; from >= 0; from-- {
+		to = from + uuidLength
+		if !isUUID(text[from:to]) || from > 0 && isAlphanumeric(text[from-1]) || to < len(text) && isAlphanumeric(text[to]) {
+			continue
+		}
+		if at := from - len("onrtac:"); at >= 0 && text[from-1] == ':' && (at == 0 || !isAlphanumeric(text[at-1])) {
+			switch string(text[at : at+4]) {
+			case "onrt", "onlt", "ofrt", "oflt", "trrt", "trlt", "ntrt", "ntlt", "ftrt", "ftlt":
+				from = at
+			}
+		}
+		return from, to, true
+	}
+	return 0, 0, false
+}
+
+func isUUID(text []byte) bool {
+	if text[8] != '-' || text[13] != '-' || text[18] != '-' || text[23] != '-' {
+		return false
+	}
+	digits := 0
+	for _, c := range text {
+		if isDigit(c) || 'a' <= c|0x20 && c|0x20 <= 'f' {
+			digits++
+		}
+	}
+	return digits == uuidLength-4
+}
+
+// maxSeparators is how many underscores of a key may precede the id, as in
+// laravel_database_laravel_cache_jwt_blacklist_7.
+const maxSeparators = 8
+
+// afterWord returns the offset of the id in keys such as blacklist:7 and revoked_token_7, or 0 if it finds none. It
+// rejects keys like blacklist:abc:mobile, which need a --redis-key pattern: the unknown segment "abc" could be the id,
+// and "mobile" the same for many tokens.
+func afterWord(text []byte) int {
+	if colon := bytes.LastIndexByte(text, ':'); colon >= 0 {
+		id, before := text[colon+1:], scanWords(text[:colon])
+		switch {
+		case len(id) > 0 && classOf(id) == 0 && before.names(false):
+			return colon + 1
+		case !before.has(denies | other): // the prefix may just name the application, as laravel_cache: does
+			if from := afterWord(id); from > 0 {
+				return colon + 1 + from
+			}
+		}
+		return 0
+	}
+	from := 0
+	for range maxSeparators + 1 {
+		word := text[from:]
+		next := bytes.IndexAny(word, "_-.")
+		if next >= 0 {
+			word = word[:next]
+		}
+		if from > 0 && scanWords(text[:from]).names(false) {
+			c := classOf(word)
+			if len(word) < shortest && next >= 0 || bytes.ContainsFunc(word, unicode.IsUpper) {
+				c = 0 // more likely part of an id than a word
+			}
+			switch {
+			case c == 0 && len(text) > from:
+				return from
+			case c&token == 0:
+				return 0
+			}
+		}
+		if next < 0 {
+			return 0
+		}
+		from += next + 1
+	}
+	return 0
+}
+
+func isDigit(c byte) bool        { return '0' <= c && c <= '9' }
+func isLetter(c byte) bool       { return 'a' <= c|0x20 && c|0x20 <= 'z' }
+func isAlphanumeric(c byte) bool { return isDigit(c) || isLetter(c) }

@@ -1,0 +1,25 @@
+package denylist
+
+import (
+	"bytes"
+	"strings"
+)
+
+// tieBreaker is the key that StackExchange.Redis reads at each connect, to choose among several primaries.
+const tieBreaker = "__Booksleeve_TieBreak"
+
+// IsProbe reports whether client libraries and tools send this command by themselves, to learn what kind of server they
+// have. They work if it fails, and it is never about a token, so its refusal is no reason for an alarm.
+func IsProbe(args [][]byte) bool {
+	switch strings.ToUpper(string(args[0])) {
+	case "SENTINEL", "ROLE", "MODULE", "ACL", "ASKING", "LATENCY", "MEMORY", "SLOWLOG", "PUBSUB", "UNSUBSCRIBE",
+		"PUNSUBSCRIBE", "SUNSUBSCRIBE":
+		return true
+	case "GET":
+		return len(args) == 2 && string(args[1]) == tieBreaker
+	case "SUBSCRIBE": // to the news of a failover; the application may have configured a prefix for its channels
+		return len(args) == 2 &&
+			(bytes.HasSuffix(args[1], []byte("__Booksleeve_MasterChanged")) || string(args[1]) == "AzureRedisEvents")
+	}
+	return false
+}

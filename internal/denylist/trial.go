@@ -1,0 +1,275 @@
+package denylist
+
+import (
+	"cmp"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"hash/maphash"
+	"slices"
+	"strings"
+
+	"github.com/revokd/revokd/revocation"
+)
+
+// Trial predicts what a node would do with the commands that a Redis gets. It parses them with the functions that the
+// node uses, and follows the keys in Redis to notice what the node would ignore. It is not safe for concurrent use.
+type Trial struct {
+	keys *Keys
+	seed maphash.Seed
+	held map[uint64]heldKey // by the hash of the key, with the member for a set
+	ids  map[uint64]int64   // by the hash of a token's id: until when the node has it, in Unix milliseconds
+}
+
+// heldKey is a key that Redis has got. The times are Unix milliseconds.
+type heldKey struct{ until, cutoff int64 }
+
+const (
+	forever = 1<<63 - 1
+	// maxHeld bounds the memory of a Trial. An application treats its keys alike, so the latest ones stand for all.
+	maxHeld = 1 << 20
+	// slack is the difference in milliseconds up to which two expiries are the same. Applications round their TTLs.
+	slack = 2000
+)
+
+// NewTrial returns a Trial of an empty Redis.
+func NewTrial(k *Keys) *Trial {
+	return &Trial{k, maphash.MakeSeed(), map[uint64]heldKey{}, map[uint64]int64{}}
+}
+
+// Result is the prediction for one command. If Key and Err are nil, the command is about no data, as PING is.
+type Result struct {
+	Key    []byte // the key that Err or Hazard is about, or else the first key
+	Err    error  // the node refuses the command; see [Problem]
+	Hazard Hazard // the node accepts the command, but differs from Redis; may be empty
+
+	Denylist bool    // the node would understand some key of the command
+	Neutral  bool    // it has a key for which [Name.MaybeSession] depends on the value
+	Tokens   []Token // the whole tokens in its keys
+}
+
+// Token has what a whole token says about itself. Nothing of it is verified.
+type Token struct {
+	Raw     string
+	Kind    TokenKind
+	jti     string
+	expires int64 // Unix milliseconds; 0: not stated
+}
+
+// TokenKind tells tokens apart that may be signed with different keys.
+type TokenKind struct {
+	Refresh           bool
+	algorithm, issuer string
+	minutes           int64 // the lifetime
+}
+
+func readToken(name *Name) Token {
+	var header struct{ Alg string }
+	var claims struct {
+		Iss, Jti, Typ, Type any
+		TokenType           any `json:"token_type"`
+		Iat, Exp            float64
+	}
+	parts := strings.Split(string(name.ID), ".")
+	for i, to := range []any{&header, &claims} {
+		b, _ := base64.RawURLEncoding.DecodeString(parts[i])
+		_ = json.Unmarshal(b, to) // what cannot be read stays unknown
+	}
+	text := func(v any) string { s, _ := v.(string); return s }
+	t := Token{Raw: string(name.ID), jti: text(claims.Jti), expires: int64(claims.Exp * 1000)}
+	words := string(name.Prefix) + text(claims.Typ) + text(claims.Type) + text(claims.TokenType)
+	t.Kind = TokenKind{strings.Contains(strings.ToLower(words), "refresh"), header.Alg, text(claims.Iss), 0}
+	if claims.Iat > 0 && claims.Exp > 0 {
+		t.Kind.minutes = int64(claims.Exp-claims.Iat+30) / 60
+	}
+	return t
+}
+
+// Try predicts the result of the next command. now is in Unix milliseconds.
+func (t *Trial) Try(args [][]byte, now int64) (r Result) {
+	cmd := findCommand(args[0])
+	switch {
+	case IsProbe(args):
+		return r
+	case cmd == nil:
+		_, r.Err = Unsupported(args)
+		r.Key = keyOfUnsupported(args)
+		_, r.Denylist = t.keys.Find(r.Key)
+		return r
+	case !cmd.Takes(len(args)):
+		return Result{Err: WrongNumber(cmd.Name)}
+	case cmd.Name == "CLIENT" && strings.EqualFold(string(args[1]), "tracking"):
+		r.Err = Tracking(args)
+		return Result{Err: r.Err, Denylist: r.Err != nil}
+	case !cmd.HasKeys():
+		return r
+	}
+	r.Key = args[1]
+	o, err := cmd.Options(args, Now{now, now})
+	s := step{Trial: t, Result: &r, cmd: cmd, Options: o, now: now}
+	for at := 1; at == 1 || cmd.keyStep > 0 && at+cmd.valueOffset < len(args); at += max(cmd.keyStep, 1) {
+		s.key = args[at]
+		if err := s.try(args[at:]); err != nil && r.Err == nil {
+			r.Key, r.Err = s.key, err
+		}
+	}
+	r.Err = cmp.Or(r.Err, err, tooLong(args))
+	return r
+}
+
+// keyOfUnsupported returns the argument that shows best what a command is about, or nil.
+func keyOfUnsupported(args [][]byte) []byte {
+	if name := strings.ToUpper(string(args[0])); name == "SCAN" || strings.HasPrefix(name, "EVAL") || name == "FCALL" {
+		for _, arg := range slices.Backward(args[1:]) {
+			if _, revoked := Purpose(arg); revoked {
+				return arg
+			}
+		}
+	}
+	if len(args) == 1 {
+		return nil
+	}
+	return args[1]
+}
+
+func tooLong(args [][]byte) error {
+	size := 0
+	for _, a := range args {
+		size += len("$00000\r\n\r\n") + len(a)
+		if len(a) > MaxArgument || size > MaxCommand || len(args) > MaxArgs {
+			return errTooLong
+		}
+	}
+	return nil
+}
+
+// step is the trial of one key of a command.
+type step struct {
+	*Trial
+	*Result
+	Options
+	cmd *Command
+	key []byte
+	now int64
+}
+
+// warn records a hazard, unless the command has a worse one.
+func (s *step) warn(h Hazard) {
+	if s.Err == nil && (s.Hazard == "" || s.Hazard.Harmless() && !h.Harmless()) {
+		s.Key, s.Hazard = s.key, h
+	}
+}
+
+// try follows a key. args begins with the key.
+func (s *step) try(args [][]byte) error {
+	if s.cmd.onSet {
+		names, err := s.keys.Members(s.key, args[1:])
+		for i := range names {
+			err = cmp.Or(err, s.follow(&Entry{Name: names[i]}, string(s.key)+"\x00"+string(args[1+i])))
+		}
+		return err
+	}
+	name, found := s.keys.Find(s.key)
+	e := Entry{Name: name}
+	switch {
+	case !found && expireUnits[s.cmd.Name] != "" && s.keys.IsSet(s.key):
+		s.Denylist = true
+		if s.Delete {
+			s.warn(Deletion)
+		}
+		s.warn(otherTTL)
+		return nil
+	case !found:
+		return KeyError(s.key)
+	case s.cmd.valueOffset > 0:
+		var err error
+		value := args[s.cmd.valueOffset]
+		if e, err = s.keys.Entry(s.key, value); err != nil {
+			return err
+		}
+		if name.MaybeSession(value) {
+			s.warn(Sessions)
+		} else if e.Wrapped && e.Attachment.Usual == "" {
+			s.warn(unreadable)
+		}
+	case name.Neutral && (s.cmd.Name == "DEL" || s.cmd.Name == "UNLINK"):
+		return ErrDelete
+	}
+	s.Neutral = s.Neutral || name.MaybeSession(nil)
+	return s.follow(&e, string(s.key))
+}
+
+// follow compares what Redis and the node do with the token or the user of e. place identifies it in Redis.
+func (s *step) follow(e *Entry, place string) error {
+	s.Denylist = true
+	var tok Token
+	id, err := string(e.ID), error(nil)
+	if e.JWT {
+		tok = readToken(&e.Name)
+		s.Tokens, id = append(s.Tokens, tok), cmp.Or(tok.jti, id)
+	} else {
+		id, err = revocation.Clean("id", id)
+	}
+	if bad, ok := errors.AsType[*revocation.FieldError](err); ok {
+		return Error(refusedID + bad.Limit)
+	} else if e.Cutoff > s.now+revocation.MaxAhead.Milliseconds() {
+		return errAhead
+	}
+	at, idAt := maphash.String(s.seed, place), maphash.String(s.seed, strings.ToLower(id))
+	was := s.held[at]
+	exists, stores := was.until > s.now, s.cmd.valueOffset > 0 || s.cmd.Name == "SADD"
+	reads := !s.cmd.Writes || !stores || s.NX || s.XX || s.Get
+	switch {
+	case s.Delete, s.Until != 0 && s.Until <= s.now:
+		s.warn(Deletion)
+	case s.Persist:
+		s.warn(unending)
+	case tok.expires != 0 && tok.expires <= s.now:
+		s.warn(expired)
+	case reads && !exists && !e.User && s.ids[idAt] > s.now:
+		s.warn(aliased)
+	case exists && (e.JWT || was.until == forever || !e.User && s.ids[idAt] > was.until+slack) &&
+		(strings.HasSuffix(s.cmd.Name, "TTL") || strings.HasSuffix(s.cmd.Name, "EXPIRETIME")):
+		s.warn(otherTTL)
+	}
+	until, changes := s.expiry(was, exists, stores)
+	if !changes {
+		return nil
+	}
+	switch {
+	case e.User && stores && e.Cutoff < was.cutoff:
+		s.warn(userLowered)
+	case e.User && exists && until < was.until-slack:
+		s.warn(userShortened)
+	case !e.User && until < max(tok.expires, s.ids[idAt])-slack:
+		s.warn(shortened)
+	case !e.User && !exists && s.ids[idAt] > s.now: // the other key then lasts as long as this one
+		s.warn(aliased)
+	}
+	if len(s.held) == maxHeld {
+		clear(s.held)
+		clear(s.ids)
+	}
+	s.held[at] = heldKey{until, max(was.cutoff, e.Cutoff)}
+	if e.JWT {
+		s.ids[idAt] = max(s.ids[idAt], cmp.Or(tok.expires, forever))
+	} else if !e.User {
+		s.ids[idAt] = max(s.ids[idAt], until)
+	}
+	return nil
+}
+
+// expiry returns when the key expires in Redis after the command. changes is false if the command leaves it as it was.
+func (s *step) expiry(was heldKey, exists, stores bool) (until int64, changes bool) {
+	switch {
+	case stores && (s.NX && exists || s.XX && !exists):
+		return 0, false
+	case stores && s.KeepTTL && exists:
+		return was.until, true
+	case stores:
+		return cmp.Or(s.Until, forever), true
+	}
+	endless := was.until == forever
+	skips := s.NX && !endless || s.XX && endless || s.GT && s.Until <= was.until || s.LT && s.Until >= was.until
+	return s.Until, exists && s.Until != 0 && !skips
+}

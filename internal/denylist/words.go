@@ -1,0 +1,165 @@
+package denylist
+
+import "bytes"
+
+// class is a set of flags that says what a word in a key, such as "blacklist" or "user", implies about the id.
+type class uint8
+
+const (
+	denies  class = 1 << iota // the id is revoked
+	token                     // the id names a token
+	other                     // the id names something else, such as a user
+	keeps                     // the key belongs to an allowlist, a cache or a session store
+	user                      // refines other: the id names a user
+	cutoff                    // refines other: the value is a time, and older tokens are revoked
+	foreign                   // refines other: the word is about neither a user nor a time
+	moment                    // refines other: the value says when something happened
+)
+
+// classOfWord returns the class of a lower-case word, or 0 if the word is unknown.
+func classOfWord(word []byte) class {
+	switch string(word) {
+	case "blacklist", "bl", "revoked", "denylist", "blocklist", "logout", "blacklisted", "blocklisted", "denylisted", "blacklists", "deny", "denied", "revoke", "revocation", "revocations",
+		"logouts", "loggedout", "signout", "signedout", "invalid", "invalidated":
+		return denies
+	case "token", "tokens", "jwt", "jwts", "jti", "jtis", "jid", "id", "ids", "access", "auth", "list", "set":
+		return token
+	case "refresh":
+		return token | keeps // without a word such as "revoked", it usually marks a list of valid tokens
+	case "user", "users", "uid", "userid", "sub", "username", "account", "accounts", "member", "members":
+		return other | user
+	case "before", "after", "since", "cutoff", "all", "everywhere":
+		return other | cutoff
+	case "at", "time", "timestamp", "last", "updated":
+		return other | moment
+	case "client", "clients", "tenant", "tenants", "device", "devices", "ip", "ips", "email", "emails",
+		"phone", "domain", "domains", "host", "url", "by", "count", "counter", "total", "size", "reason", "attempts", "version":
+		return other | foreign
+	case "session", "sessions", "sess", "sid":
+		return other | foreign | keeps
+	case "cache", "cached", "whitelist", "whitelisted", "allowlist", "allowlisted", "allow", "allowed", "valid", "active", "login":
+		return keeps
+	}
+	return 0
+}
+
+// shortest is the minimum length of a word that is recognised inside a longer string. Shorter ones occur by chance.
+const shortest = 3
+
+// maxWord is the length of the longest string that classOf examines.
+const maxWord = 32
+
+// classOf returns the class of a string that is one known word or two, such as logged_out, ipBlacklist or
+// revokedtokens. It ignores case, underscores and hyphens. It returns 0 for any other string.
+func classOf(text []byte) class {
+	if len(text) > maxWord {
+		return 0
+	}
+	var buf [maxWord]byte
+	word := buf[:0]
+	for _, c := range text {
+		switch {
+		case isLetter(c):
+			word = append(word, c|0x20)
+		case c != '_' && c != '-':
+			return 0
+		}
+	}
+	if c := classOfWord(word); c != 0 {
+		return c
+	}
+	for at := shortest; at <= len(word)-shortest; at++ {
+		if first, second := classOfWord(word[:at]), classOfWord(word[at:]); first != 0 && second != 0 {
+			return first | second
+		}
+	}
+	return 0
+}
+
+// words summarizes the words in the part of a key that precedes the id.
+type words struct {
+	all, last class // the classes of all words, and of those in the last segment
+	loose     bool  // unrecognised text follows a word such as "blacklist" (class denies)
+	unknown   bool  // the prefix has something other than known words
+}
+
+func (w words) has(c class) bool { return w.all&c != 0 }
+
+// names reports whether the words, as in blacklist:jti:, imply that the id after them is a revoked token's. certain
+// means that the id is recognisable by itself, as a UUID is, so unrecognised text may precede it.
+func (w words) names(certain bool) bool {
+	return w.has(denies) && w.last&other == 0 && !w.has(cutoff) && (certain || !w.loose)
+}
+
+// maxPrefix is the length of the longest prefix that scanWords examines.
+const maxPrefix = 256
+
+// scanWords splits the prefix of a key into words and classifies them.
+func scanWords(text []byte) (w words) {
+	if len(text) > maxPrefix {
+		return words{unknown: true}
+	}
+	unknown, colon := -1, false // unknown is the offset of the previous word if that was not recognised
+	for at := 0; at < len(text); {
+		c := text[at]
+		if c == ':' {
+			colon = true
+			at++
+			continue
+		}
+		if colon {
+			w.last, colon = 0, false
+		}
+		if !isLetter(c) {
+			if c != '_' && c != '-' && c != '.' {
+				w.loose, w.unknown = w.loose || w.has(denies), true
+			}
+			at++
+			continue
+		}
+		end := at + 1
+		// CamelCase starts a new word.
+		for end < len(text) && isLetter(text[end]) && (text[end] >= 'a' || text[end-1] < 'a') {
+			end++
+		}
+		found := classOf(text[at:end])
+		if unknown >= 0 {
+			if both := classOf(text[unknown:end]); both != 0 { // such as black_list
+				found = both
+			} else {
+				w.unknown = true
+			}
+		}
+		w.loose = w.loose || found == 0 && w.has(denies)
+		w.all |= found
+		w.last |= found
+		unknown = -1
+		if found == 0 {
+			unknown = at
+		}
+		at = end
+	}
+	w.unknown = w.unknown || unknown >= 0
+	return w
+}
+
+// Purpose returns the leading words of a key, such as session: for session:7, or "" if there are none. They show what
+// the key is for without identifying anybody. revoked reports whether the key seems to belong to a denylist, even if
+// Find finds no token in it.
+func Purpose(key []byte) (words string, revoked bool) {
+	text := stripFraming(key)
+	revoked = scanWords(text[:min(len(text), maxPrefix)]).has(denies)
+	if classOf(text) != 0 {
+		return string(text), revoked
+	}
+	end := bytes.IndexByte(text, ':') + 1
+	if end == 0 {
+		end = bytes.IndexAny(text, "_-.") + 1
+	}
+	for _, c := range text[:end] {
+		if !isLetter(c) && bytes.IndexByte([]byte(":_-.{}"), c) < 0 || end > maxWord {
+			return "", revoked
+		}
+	}
+	return string(text[:end]), revoked
+}

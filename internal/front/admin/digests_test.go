@@ -1,0 +1,26 @@
+package admin_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/testkit/apitest"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// A replica has the fingerprint key, so with the digests it could test guesses of a JWT secret.
+func TestDigestsAreNotForReplicas(t *testing.T) {
+	t.Parallel()
+	f := apitest.StartTLS(t, func(c *apitest.Setup) {
+		c.API.Identity = func() *revokdv1.IdentityResponse { return new(revokdv1.IdentityResponse) }
+		c.Node.Digests = func([]byte) map[string]string { return map[string]string{"keys": "digest"} }
+	})
+	for role, want := range map[pki.Role]bool{pki.RoleSubscriber: false, pki.RoleNode: true} {
+		f.As(f.Source(t, role, "a-"+string(role)).ClientConfig(""))
+		res, body := f.Send("POST", "/revokd.v1.ClusterService/Identity", "application/json", "{}")
+		if res.StatusCode != 200 || strings.Contains(body, "digest") != want {
+			t.Errorf("%s: %s: %s", role, res.Status, body)
+		}
+	}
+}

@@ -1,0 +1,115 @@
+package admin_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/journal"
+	"github.com/revokd/revokd/node"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
+)
+
+// What was revoked while there was one issuer holds for all, and an operator can see how much that is.
+func TestForAllIssuers(t *testing.T) {
+	t.Parallel()
+	notes := func(f *apitest.Fixture) string {
+		for _, body := range []string{`{"match":{"claims":{"sub":"canary"}}}`, `{"match":{"claims":{"iss":"https://b.example","sub":"canary"}}}`} {
+			if r := f.Post("Revoke", body); r.Code != "ok" {
+				t.Fatalf("%+v", r)
+			}
+		}
+		f.Node.Recount()
+		return fmt.Sprint(f.Post("Status", "{}").Message)
+	}
+	if text := notes(apitest.Start(t)); strings.Contains(text, "all_issuers") {
+		t.Errorf("with one issuer: %s", text)
+	}
+	text := notes(apitest.Start(t, func(c *apitest.Setup) { c.Others = []string{"https://b.example"} }))
+	if !strings.Contains(text, "all_issuers") || !strings.Contains(text, "sub (records: 1, until 2") || strings.Contains(text, "iss and") {
+		t.Errorf("with two: %s", text)
+	}
+}
+
+func TestKeysWithoutTLS(t *testing.T) {
+	t.Parallel()
+	const name = "http://keycloak:8080/realms/shop" // nothing is fetched: the verifier does not run
+	f := apitest.Start(t, func(c *apitest.Setup) { c.Tokens.Issuers = []token.Issuer{{Name: name, Discovery: true}} })
+	notes := f.Post("Status", `{}`).Field("notes")
+	if !strings.Contains(notes, "keys_without_tls") || !strings.Contains(f.Logs.String(), "without TLS") {
+		t.Errorf("no warning: %s", notes)
+	}
+}
+
+// The status says where the journal is, how large, and why it refuses writes.
+func TestJournalInStatus(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	f := apitest.Start(t, apitest.OnDisk(dir))
+	status := func() *revokdv1.JournalStatus {
+		t.Helper()
+		res, err := f.Client().Status(t.Context(), connect.NewRequest(&revokdv1.StatusRequest{}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return res.Msg.GetJournal()
+	}
+	if j := status(); j.GetDir() != dir || j.GetBytes() == 0 || j.GetFiles() != 1 || j.GetError() != "" || j.GetCut() != 0 {
+		t.Errorf("%v", j)
+	}
+	if err := os.Remove(filepath.Join(dir, "LOCK")); err != nil { // one way to make the journal refuse writes
+		t.Fatal(err)
+	}
+	_, _, err := f.Node.Write(t.Context(), []revocation.Request{{Match: revocation.Match{}}}, node.WriteOptions{})
+	if !errors.Is(err, journal.ErrDisk) {
+		t.Fatal(err)
+	}
+	if j := status(); !strings.Contains(j.GetError(), "lock file") {
+		t.Errorf("%v", j)
+	}
+}
+
+// The status announces the next eviction, and counts the record when that time has come.
+func TestEvictionInStatus(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t, func(c *apitest.Setup) { c.Node.SweepEvery = 10 * time.Millisecond })
+	status := func() *revokdv1.StatusResponse {
+		t.Helper()
+		res, err := f.Client().Status(t.Context(), connect.NewRequest(&revokdv1.StatusRequest{}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return res.Msg
+	}
+	if s := status().GetStore(); s.GetFilterBytes() == 0 || s.GetEvicted() != 0 || s.GetNextEviction() != nil {
+		t.Errorf("without records: %v", s)
+	}
+	expires := f.Clock.Now().Add(time.Minute).Truncate(time.Second)
+	for id, at := range map[string]time.Time{"soon": expires, "later": expires.Add(time.Hour)} {
+		body := fmt.Sprintf(`{"match":{"claims":{"jti":%q}},"expiresAt":%q}`, id, at.Format(time.RFC3339))
+		if r := f.Post("Revoke", body); r.Code != "ok" {
+			t.Fatalf("%+v", r)
+		}
+	}
+	due := expires.Add(revocation.DefaultSlack + time.Second)
+	if s := status(); s.GetRecords() != 2 || !s.GetStore().GetNextEviction().AsTime().Equal(due) {
+		t.Fatalf("%d records and %v, want the next eviction at %v", s.GetRecords(), s.GetStore(), due)
+	}
+	f.Clock.Advance(due.Sub(f.Clock.Now()))
+	apitest.Eventually(t, "the eviction", func() bool {
+		f.Clock.Advance(10 * time.Millisecond)
+		return status().GetStore().GetEvicted() == 1
+	})
+	if s := status(); s.GetRecords() != 1 || !s.GetStore().GetNextEviction().AsTime().Equal(due.Add(time.Hour)) {
+		t.Errorf("after the eviction: %d records and %v", s.GetRecords(), s.GetStore())
+	}
+}

@@ -1,0 +1,179 @@
+package console
+
+import (
+	"cmp"
+	"encoding/json"
+	"html/template"
+	"slices"
+	"strings"
+	"time"
+
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+)
+
+// historyRow is an audit log entry, put into words for the page History.
+type historyRow struct {
+	At              time.Time
+	Node, Who, From string
+	What, Comment   string
+	Whom            template.HTML // set if the audit log records claim values
+	Reason, Error   string
+	Outcome, Class  string
+	Expires         time.Time // when the block expires, if the entry is a block
+	Asked           bool      // the request was a dry run
+	FirstStep       bool      // the node asked for a confirmation, which the audit log records as a refusal
+}
+
+// auditLine has the fields of an audit log entry that the console shows: see docs/operations/audit.md.
+type auditLine struct {
+	Event, Method, Who, From, Target, Rule, Compared string
+	Change, Name, Reason, Comment, Outcome, Error    string
+	Claims                                           []string
+	Values                                           json.RawMessage
+	Expires                                          time.Time
+	Count                                            int64
+}
+
+// refusalWords explains the usual kinds of refusals.
+var refusalWords = map[string]string{
+	"confirm":     "a second confirmation was asked for",
+	"withdrawal":  "a second confirmation was asked for",
+	"lockout":     "it would have refused the next login too",
+	"grant":       "the credential is limited to other tenants or issuers",
+	"action":      "the credential is limited to other actions",
+	"not_allowed": "this was not allowed",
+	"no_rule":     "there was no such rule",
+	"rate":        "too many changes in a second",
+	"quota":       "the credential has too many revocations in force",
+	"signature":   "the token was not genuine",
+}
+
+func (v *visit) historyRowOf(m *revokdv1.AuditLine) historyRow {
+	d := historyRow{At: m.GetTime().AsTime(), Node: m.GetNode()}
+	var l auditLine
+	if json.Unmarshal([]byte(m.GetLine()), &l) != nil {
+		d.What, d.Outcome, d.Class = "This line cannot be read: revokd audit verify says why", "unknown", "doubt"
+		return d
+	}
+	d.Who, d.From, d.Comment, d.Asked = callerName(l.Who), l.From, l.Comment, l.Event == "rehearsal"
+	d.Reason = strings.ReplaceAll(l.Reason, "-", " ")
+	d.What, d.Error = l.what(), cmp.Or(refusalWords[l.Error], strings.ReplaceAll(l.Error, "_", " "))
+	var match revocation.Match
+	if l.Values != nil && l.Method != signOutMethod && match.UnmarshalJSON(l.Values) == nil {
+		d.Whom = v.subjectOf(match).Whom()
+	}
+	if l.Rule == "block" {
+		d.Expires = l.Expires
+	}
+	d.Outcome, d.Class = strings.ReplaceAll(l.Outcome, "_", " "), "good"
+	switch l.Outcome {
+	case "revoked", "unblocked", "withdrawn":
+		d.Outcome = "done"
+	case "covered":
+		d.Outcome = "was so already"
+	case "already_expired", "expired":
+		d.Outcome = "nothing to do: the tokens had expired"
+	case "unconfirmed":
+		d.Outcome, d.Class = "done, but not confirmed by enough nodes", "doubt"
+	case "refused", "failed", "":
+		d.FirstStep = l.Error == "confirm" || l.Error == "withdrawal" || l.Error == "lockout"
+		d.Class = "bad"
+		if d.FirstStep {
+			d.Outcome, d.Class = "nothing was changed", ""
+		}
+	}
+	if d.Asked && d.Class == "good" {
+		d.Outcome, d.Class = "nothing was changed", ""
+	}
+	return d
+}
+
+// what returns a sentence on the action that the entry records, or on the attempt or dry run.
+func (l *auditLine) what() string {
+	switch {
+	case l.Event == "lost":
+		return grouped(l.Count) + " lines could not be written"
+	case l.Event == "receipt":
+		return "Confirmed " + grouped(l.Count) + " revocations of a list"
+	case l.Event == "unchanged":
+		return grouped(l.Count) + " requests to " + l.Method + " that changed nothing"
+	case l.Event == "access" && l.Count > 0:
+		return grouped(l.Count) + " more attempts without a credential in force"
+	case l.Event == "access":
+		return "Tried to " + cmp.Or(map[string]string{
+			"sign-in": "sign in", "Revoke": "log somebody out", "Block": "block somebody", "Unblock": "lift a block",
+			"Withdraw": "take a rule back", "Rehearse": "ask what an act would do", Path + "/act": "act in the console",
+		}[l.Method], "call "+l.Method)
+	}
+	done, wanted, rest := l.verb()
+	switch {
+	case l.Event == "rehearsal":
+		return "Asked what it would do to " + wanted + rest
+	case l.Outcome == "refused" || l.Outcome == "failed":
+		return "Tried to " + wanted + rest
+	}
+	return done + rest
+}
+
+// verb returns the entry's verb in the past tense and in the infinitive, and the rest of the sentence.
+func (l *auditLine) verb() (done, wanted, rest string) {
+	whom := " " + somebody(l.Claims)
+	// An entry without these fields is of a request that was refused before parsing, so its target is unknown.
+	if len(l.Claims) == 0 && l.Expires.IsZero() && l.Error != "confirm" {
+		whom = " tokens"
+	}
+	switch {
+	case l.Event == "cluster":
+		change := strings.TrimSpace(l.Method + " " + strings.ReplaceAll(l.Change, "_", " ") + " " + l.Name)
+		return "Changed", "change", " the cluster: " + change
+	case l.Method == signOutMethod:
+		return "Signed", "sign", " out of the console"
+	case l.Rule == "withdraw" || l.Method == "Withdraw" || l.Outcome == "withdrawn":
+		return "Took", "take", " back the rule for" + whom
+	case l.Rule == "block":
+		return "Blocked", "block", whom
+	case l.Rule == "unblock":
+		return "Lifted", "lift", " the block of" + whom
+	case l.Rule == "below":
+		return "Set", "set", " a minimum of the claim " + l.Compared + " for" + whom
+	case l.Target == "session":
+		return "Ended", "end", " the session of a token"
+	case l.Target == "subject":
+		return "Logged", "log", " the user of a token out everywhere"
+	case l.Target == "token":
+		return "Revoked", "revoke", " a token"
+	case l.Rule == "deny" || slices.Contains(l.Claims, revocation.HeaderKID):
+		return "Revoked", "revoke", whom
+	}
+	return "Logged", "log", " out" + whom
+}
+
+// somebody describes whose tokens a rule matches, such as "a user of a tenant", from the names of its claims alone.
+func somebody(claims []string) string {
+	var known, others []string
+	for _, role := range [][2]string{
+		{"jti", "a token"},
+		{"sid", "a session"},
+		{"sub", "a user"},
+		{"client_id", "a client"},
+		{"tenant_id", "a tenant"},
+		{revocation.HeaderKID, "a signing key"},
+	} {
+		if slices.Contains(claims, role[0]) {
+			known, others = append(known, role[1]), append(others, role[0])
+		}
+	}
+	others = slices.DeleteFunc(slices.Clone(claims), func(c string) bool {
+		return c == "iss" || slices.Contains(others, c)
+	})
+	switch {
+	case len(others) > 0:
+		return cmp.Or(strings.Join(known, " of "), "tokens") + " by " + list(others)
+	case len(known) > 0:
+		return strings.Join(known, " of ")
+	case len(claims) > 0:
+		return "all tokens of an issuer"
+	}
+	return "all tokens"
+}

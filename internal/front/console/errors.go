@@ -1,0 +1,152 @@
+package console
+
+import (
+	"errors"
+	"html/template"
+	"net/http"
+	"strings"
+
+	"connectrpc.com/connect"
+
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// userError is an error whose message is shown to the person as it is.
+type userError string
+
+func (s userError) Error() string { return string(s) }
+
+// fieldError is an error in one field of a form. Its text names the field and shows what a valid value looks like.
+type fieldError struct{ field, text string }
+
+func (w fieldError) Error() string { return w.text }
+
+// refusal says why a form was not accepted.
+type refusal struct {
+	Problem string
+	Field   string // id of the invalid field; empty if there is none, or it is not known
+}
+
+// Mark returns the ARIA attributes for the form field with this id, which mark it if it is invalid. help has the ids of
+// the elements that describe the field.
+func (r refusal) Mark(id string, help ...string) template.HTMLAttr {
+	attributes := ""
+	if r.Field == id {
+		attributes, help = `aria-invalid="true" autofocus `, append(help, "problem")
+	}
+	if len(help) > 0 {
+		attributes += `aria-describedby="` + strings.Join(help, " ") + `"`
+	}
+	return template.HTMLAttr(attributes)
+}
+
+// fieldOf maps fields of API requests to the ids of form fields.
+var fieldOf = map[string]string{"comment": "comment", "token": "text", "caller": "caller"}
+
+// refuse turns an error into the message for a form, and sets the HTTP status. For nil it returns the zero value.
+func (v *visit) refuse(err error) (r refusal) {
+	if err == nil {
+		return r
+	}
+	r.Problem, v.status = words(err)
+	r.Problem = v.advice(r.Problem)
+	if v.status == http.StatusInternalServerError {
+		r.Problem += " The log has the reason under " + v.cfg.Server.Unexpected(err, v.r.URL.Path) + "."
+	}
+	if kindIn(err) == "grant" {
+		r.Problem = "Nothing was done. " + v.onlyFor()
+	}
+	if field, ok := errors.AsType[fieldError](err); ok {
+		r.Field = field.field
+	} else {
+		r.Field = fieldOf[fieldIn(err)]
+	}
+	return r
+}
+
+// fieldIn returns the field of a request that the API has refused, or "".
+func fieldIn(err error) string {
+	if refused, ok := errors.AsType[*connect.Error](err); ok {
+		return detail[*revokdv1.ErrorDetail](refused).GetField()
+	}
+	return ""
+}
+
+// kindIn returns the kind of a refusal of the API, or "".
+func kindIn(err error) string {
+	if refused, ok := errors.AsType[*connect.Error](err); ok {
+		return detail[*revokdv1.ErrorDetail](refused).GetKind()
+	}
+	return ""
+}
+
+// fail shows an error on a page of its own.
+func (v *visit) fail(err error) {
+	text := v.refuse(err).Problem
+	if v.show("error", text) != nil { // the template is at fault
+		http.Error(v.w, text, http.StatusInternalServerError)
+	}
+}
+
+// typed returns the submitted value of a field, to fill the form in again. It returns "" if the value may contain a
+// token or a credential, which must not appear in any page.
+func (v *visit) typed(name string) string {
+	text := v.form.Get(name)
+	if strings.Contains(text, "eyJ") || strings.Contains(text, credential) {
+		return ""
+	}
+	return text
+}
+
+// credential is the prefix of revokd's bearer tokens. See package bearer.
+const credential = "rvk_"
+
+// words returns a message for the person and the HTTP status for an error. For an API error it uses the API's message,
+// with the limit that was exceeded.
+func words(err error) (text string, status int) {
+	var own userError
+	var field fieldError
+	var refused *connect.Error
+	switch {
+	case errors.As(err, &own):
+		return string(own), http.StatusBadRequest
+	case errors.As(err, &field):
+		return field.text, http.StatusBadRequest
+	case !errors.As(err, &refused):
+		return "The node could not make this page.", http.StatusInternalServerError
+	}
+	message, why := refused.Message(), detail[*revokdv1.ErrorDetail](refused)
+	// Rewrite a message that starts with "field: kind" as "field: limit", because the kind is meant for programs.
+	if why.GetLimit() != "" && strings.HasPrefix(message, why.GetField()+": "+why.GetKind()) {
+		message = strings.ReplaceAll(why.GetField(), "_", " ") + ": " + why.GetLimit()
+	}
+	text, status = sentence(message), http.StatusBadRequest
+	if limit := why.GetLimit(); !strings.Contains(text, limit) {
+		text = strings.TrimSuffix(text, ".") + " (" + limit + ")."
+	}
+	switch refused.Code() {
+	case connect.CodeUnauthenticated:
+		status = http.StatusUnauthorized
+	case connect.CodePermissionDenied:
+		status = http.StatusForbidden
+	case connect.CodeResourceExhausted:
+		status = http.StatusTooManyRequests
+	case connect.CodeUnavailable, connect.CodeDeadlineExceeded:
+		status = http.StatusServiceUnavailable
+	case connect.CodeInternal:
+		status = http.StatusInternalServerError
+	}
+	return text, status
+}
+
+// detail returns the detail of an error that has the type T, or nil.
+func detail[T any](err *connect.Error) (none T) {
+	for _, d := range err.Details() {
+		if m, err := d.Value(); err == nil {
+			if found, ok := m.(T); ok {
+				return found
+			}
+		}
+	}
+	return none
+}

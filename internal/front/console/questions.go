@@ -1,0 +1,188 @@
+package console
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+)
+
+// A lookup by id has fewer claims than a token. A rule can depend on a missing one, such as the tenant. The page then
+// asks the person for its value.
+
+// question asks the person for the value of a claim on which the verdict depends.
+type question struct {
+	Claim string
+	Label string // how the page calls the claim, such as "tenant" or "claim org"
+}
+
+func labelOf(claim string, roles map[string]string) string {
+	label := map[string]string{"iss": "issuer", revocation.HeaderKID: "id of the signing key"}[claim]
+	return cmp.Or(label, roles[claim], "claim "+claim)
+}
+
+// told summarizes the person's earlier answers, so that a typo in one is noticed.
+func (v *visit) told(s subject) string {
+	var all []string
+	for _, claim := range slices.Sorted(maps.Keys(s.Known)) {
+		label := labelOf(claim, v.roles(*cmp.Or(s.Issuer, new(string))))
+		all = append(all, "the "+label+" is "+cmp.Or(s.Known[claim], "missing"))
+	}
+	return list(all)
+}
+
+// ask adds a question, unless it is there already.
+func (f *finding) ask(claim string, roles map[string]string) {
+	f.Questions = append(f.Questions, question{claim, labelOf(claim, roles)})
+	slices.SortFunc(f.Questions, func(a, b question) int { return strings.Compare(a.Claim, b.Claim) })
+	f.Questions = slices.Compact(f.Questions)
+}
+
+// open lists the claims that the questions ask for, in words.
+func (f *finding) open() string {
+	var labels []string
+	for _, q := range f.Questions {
+		labels = append(labels, "the "+q.Label)
+	}
+	return list(labels)
+}
+
+// maxAnswers limits the claim values that a person can add to a lookup.
+const maxAnswers = 32
+
+// answers copies the claim values from the form into s.Known.
+func (v *visit) answers(s *subject) (err error) {
+	for _, claim := range v.form["claim"] {
+		text, none := strings.TrimSpace(v.form.Get("value-"+claim)), v.form.Get("none-"+claim) != ""
+		switch {
+		case text == "" && !none:
+			continue
+		case text != "" && none:
+			return userError("Either type the value, or say that the tokens have none.")
+		case mayNotBeText(text):
+			return userError("This value may be a list or a truth value, and rules tell these from texts. " +
+				"Paste a token of the user instead.")
+		case len(s.Known) == maxAnswers:
+			return userError("These are too many answers. Paste a token instead.")
+		case !none:
+			if text, err = cleanID("", "claim", text); err != nil {
+				return err
+			}
+		}
+		if s.Known == nil {
+			s.Known = map[string]string{}
+		}
+		s.Known[claim] = text
+	}
+	return nil
+}
+
+// mayNotBeText reports whether an answer may be a boolean or an array, so that looking it up as a string could miss a
+// rule. Numbers are safe, because a write covers both their forms.
+func mayNotBeText(answer string) bool {
+	return strings.EqualFold(answer, "true") || strings.EqualFold(answer, "false") || strings.ContainsAny(answer, "[,")
+}
+
+// claims returns the claim values, other than the subject's id, that its tokens are known to have.
+func (s *subject) claims() ([]revocation.Match, error) {
+	all, known := []revocation.Match{s.More}, map[string]string{}
+	maps.Copy(known, s.Known)
+	if s.Kind == aKey {
+		known[revocation.HeaderKID] = s.Text
+	}
+	for claim, text := range known {
+		if text == "" {
+			continue
+		}
+		m, err := revocation.NewMatch(map[string]revocation.Value{claim: revocation.String(text)})
+		if err != nil {
+			return nil, userError("This page is too old. Look it up again.")
+		}
+		all = append(all, m)
+	}
+	return all, nil
+}
+
+// lacking returns the claims that a step of the explanation needs and the lookup did not have. It returns none if the
+// step's rules cannot apply to the whole subject: a session's rule misses a new login, which gets a new session, and a
+// rule for one user does not block that user's tenant.
+func (f *finding) lacking(step *revokdv1.ExplainResponse_Step, in explained) (claims []string) {
+	for _, claim := range step.GetClaims() {
+		role := in.roles[claim]
+		_, none := f.known[claim]
+		switch {
+		case claim == "iss", in.claims.Find(claim).Kind() != revocation.KindMissing:
+		case none, revocation.NodeClaim(claim), role == aToken, role == aSession:
+			return nil
+		case f.Kind != aUser && f.Kind != aSession && (role != aKey || f.Kind == everybody):
+			return nil
+		default:
+			claims = append(claims, claim)
+		}
+	}
+	return claims
+}
+
+// askNarrowed asks the person for the tenant or the issuer. A credential that is limited to one of these adds it to the
+// revocations it writes, and a lookup by id alone misses those.
+func (f *finding) askNarrowed(in explained) {
+	if _, answered := f.known["iss"]; !answered && in.claims.Lookup("iss").Kind() == revocation.KindMissing {
+		f.ask("iss", in.roles)
+	}
+	for _, step := range in.GetSteps() {
+		for _, claim := range f.lacking(step, in) {
+			if in.roles[claim] == aTenant {
+				f.ask(claim, in.roles)
+			}
+		}
+	}
+}
+
+// askUnseen asks for the missing claims of the rules in force that the lookup had to skip.
+func (v *visit) askUnseen(f *finding, answers []explained) {
+	name := func(claims []string, compared string, block bool) string {
+		return strings.Join(claims, "\x00") + "\x01" + compared + map[bool]string{true: "\x01"}[block]
+	}
+	skipped := map[string]func(){}
+	for _, a := range answers {
+		for _, step := range a.GetSteps() {
+			claims := f.lacking(step, a)
+			if step.GetResult() != "skipped_missing_claim" || len(claims) == 0 {
+				continue
+			}
+			// The block of one user in one tenant, say, is no reason to doubt the other users.
+			class, known := classes[step.GetKind()]
+			if known && v.cfg.Checker.RulesOut(a.claims, step.GetClaims(), class) {
+				continue
+			}
+			ask := func() {
+				for _, claim := range claims {
+					f.ask(claim, a.roles)
+				}
+			}
+			kind := step.GetKind()
+			if kind != revokdv1.RuleKind_RULE_KIND_ISSUED_BEFORE {
+				skipped[name(step.GetClaims(), step.GetCompared(), kind == revokdv1.RuleKind_RULE_KIND_BLOCK)] = ask
+				// A cutoff matters for a session, which has old tokens, but not for a new login.
+			} else if f.Kind == aSession {
+				ask()
+			}
+		}
+	}
+	if len(skipped) == 0 {
+		return
+	}
+	// Ask only if a rule with these claims still exists. A skipped step does not prove that: the node remembers a
+	// combination of claim names after its rules are gone, for 400 days in the case of a lifted block.
+	v.cfg.Checker.EachStanding(func(s revocation.Standing) bool {
+		key := name(s.Shape.Names, s.Shape.Compared, s.Class == revocation.ClassBlock)
+		if ask := skipped[key]; ask != nil {
+			ask()
+			delete(skipped, key)
+		}
+		return len(skipped) > 0 && v.r.Context().Err() == nil
+	})
+}

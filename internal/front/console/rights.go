@@ -1,0 +1,109 @@
+package console
+
+import (
+	"errors"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/revokd/revokd/internal/admission"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
+)
+
+// The API decides what a person may do. This file predicts it, so that a page offers nothing that would be refused.
+
+// may reports whether the person's credential has all these actions.
+func (v *visit) may(needs admission.Actions) bool {
+	return v.caller.Writes && (v.credential == nil || v.credential.Actions.Has(needs))
+}
+
+// mayDo reports whether the person's credential has the actions that an act on s needs.
+func (v *visit) mayDo(name string, s *subject) bool {
+	needs := admission.Logout
+	if name == actBlock {
+		needs = admission.Block
+	}
+	if s.wide() {
+		needs |= admission.Wide
+	}
+	return v.may(needs)
+}
+
+// reaches reports whether a subject is within the grants of the person's credential.
+func (v *visit) reaches(s subject) bool {
+	if v.credential == nil || len(v.credential.Grants) == 0 {
+		return true
+	}
+	if s.Kind != aToken {
+		return slices.ContainsFunc(v.credential.Grants, func(g revocation.Match) bool {
+			_, ok := v.within(s, g)
+			return ok
+		})
+	}
+	claims, err := token.ParseUnverified(s.Text)
+	if err != nil {
+		return false
+	}
+	m, err := v.credential.Narrow(revocation.Match{}, func(claim string) revocation.Value {
+		if claim == "iss" {
+			known, _ := v.cfg.Checker.Policy().KnownIssuer(claims.Issuer())
+			return revocation.String(known)
+		}
+		return claims.Find(claim)
+	})
+	return err == nil && v.credential.Granted(m)
+}
+
+// onlyFor returns a sentence that names the grants of the person's credential.
+func (v *visit) onlyFor() string {
+	var yours []string
+	for _, g := range v.grants() {
+		yours = append(yours, g.words())
+	}
+	return "You can act only for " + strings.Join(yours, ", and for ") + "."
+}
+
+// needs reports whether the person's grants leave a field, tenant or issuer, open in the id s, so it must be named.
+func (v *visit) needs(field string, s subject) bool {
+	_, err := v.narrow(s)
+	missing, _ := errors.AsType[fieldError](err)
+	return missing.field == field
+}
+
+var (
+	setting    = regexp.MustCompile("(^|[ (`])--[a-z]|issuers file")
+	sentences  = regexp.MustCompile(`(?s).+?(\. |$)`)
+	lastClause = regexp.MustCompile(`(?s)^(.+)(?:[:;] | \()`)
+)
+
+// advice returns a message of the node for the person. Only an administrator can change a node's settings, so others
+// get it up to the first clause about a flag.
+func (v *visit) advice(text string) string {
+	text = strings.ReplaceAll(text, " as --kid", " here") // the console has a field for it
+	if v.caller.Admin || !setting.MatchString(text) {
+		return text
+	}
+	var kept strings.Builder
+	for _, one := range sentences.FindAllString(text, -1) {
+		at := setting.FindStringIndex(one)
+		if at == nil {
+			kept.WriteString(one)
+			continue
+		}
+		if head := lastClause.FindStringSubmatch(one[:at[0]+1]); head != nil {
+			kept.WriteString(head[1] + ". ")
+		}
+		break // what follows explains the setting
+	}
+	return kept.String() + "An administrator can help."
+}
+
+// advise applies [visit.advice] to the messages in lists.
+func (v *visit) advise(lists ...[]string) {
+	for _, list := range lists {
+		for i := range list {
+			list[i] = v.advice(list[i])
+		}
+	}
+}

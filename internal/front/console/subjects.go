@@ -1,0 +1,171 @@
+package console
+
+import (
+	"cmp"
+	"html/template"
+	"slices"
+
+	"github.com/revokd/revokd/internal/admission"
+	"github.com/revokd/revokd/internal/wire"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+)
+
+// claimOf returns the name of the claim that holds an issuer's user, session or other id. issuer may be nil.
+func (v *visit) claimOf(role string, issuer *string) string {
+	s := v.cfg.Checker.Policy().Settings(*cmp.Or(issuer, new(string)))
+	return map[string]string{
+		aUser: cmp.Or(s.UserClaim, "sub"), aSession: cmp.Or(s.SessionClaim, "sid"), aKey: revocation.HeaderKID,
+		aClient: cmp.Or(s.ClientClaim, "client_id"), aTenant: cmp.Or(s.TenantClaim, "tenant_id"),
+	}[role]
+}
+
+// subjectOf returns the subject that a match stands for.
+func (v *visit) subjectOf(m revocation.Match) subject {
+	s, rest := subject{Kind: everybody}, valuesOf(m)
+	if iss, ok := rest["iss"]; ok {
+		s.Issuer = new(admission.Text(iss))
+		delete(rest, "iss")
+	}
+	for _, role := range []string{aUser, aSession, aClient, aTenant, aKey} {
+		claim := v.claimOf(role, s.Issuer)
+		value, ok := rest[claim]
+		switch {
+		case !ok || value.Kind() == revocation.KindBool:
+			continue
+		case s.Kind == everybody:
+			s.Kind, s.Text = role, admission.Text(value)
+		case role == aTenant:
+			s.Tenant = admission.Text(value)
+		default:
+			continue
+		}
+		delete(rest, claim)
+	}
+	s.More, _ = revocation.NewMatch(rest) // a subset of a valid match is valid
+	return s
+}
+
+func valuesOf(m revocation.Match) map[string]revocation.Value {
+	values := map[string]revocation.Value{}
+	for _, name := range m.Names() {
+		values[name], _ = m.Get(name)
+	}
+	return values
+}
+
+// target converts a match into the target of a request; one result is nil. It prefers a Who (ids by role, not by claim
+// name), because the node then also covers the other claims in which the issuer puts the same id.
+func (v *visit) target(m revocation.Match) (*revokdv1.Match, *revokdv1.Who) {
+	s := v.subjectOf(m)
+	if w := s.who(); w != nil {
+		who, err := wire.Who(w)
+		place, unfit := v.cfg.Checker.Policy().Find(who)
+		if err == nil && unfit == nil && slices.Equal(place.Match.Names(), m.Names()) {
+			return nil, w
+		}
+	}
+	return wire.MatchMessage(m), nil
+}
+
+// Whom describes a subject other than a token, as in "user 42 of tenant acme from https://login.example.com".
+func (s subject) Whom() template.HTML {
+	return template.HTML(s.name(func(before, id string) string {
+		return string(plain(before) + ` <b class="id">` + plain(id) + `</b>`)
+	}))
+}
+
+// words is Whom as plain text.
+func (s subject) words() string {
+	return s.name(func(before, id string) string { return before + " " + id })
+}
+
+func (s subject) name(id func(before, id string) string) string {
+	text := id(s.Kind, s.Text)
+	if s.Kind == everybody {
+		text = everybody
+	}
+	if s.Tenant != "" {
+		text += id(" of tenant", s.Tenant)
+	}
+	for _, name := range s.More.Names() {
+		value, _ := s.More.Get(name)
+		text += id(" with "+name, admission.Text(value))
+	}
+	if s.Issuer != nil {
+		text += id(" from", cmp.Or(*s.Issuer, noIssuer))
+	}
+	return text
+}
+
+// grants returns the scopes that the person's credential is limited to.
+func (v *visit) grants() (all []subject) {
+	if v.credential != nil {
+		for _, g := range v.credential.Grants {
+			all = append(all, v.subjectOf(g))
+		}
+	}
+	return all
+}
+
+// within narrows a subject to one scope of the credential. ok is false if the two contradict each other.
+func (v *visit) within(s subject, grant revocation.Match) (_ subject, ok bool) {
+	rest := valuesOf(grant)
+	if iss, named := rest["iss"]; named {
+		if s.Issuer != nil {
+			if known, _ := v.cfg.Checker.Policy().KnownIssuer(*s.Issuer); known != admission.Text(iss) {
+				return s, false
+			}
+		}
+		s.Issuer = new(admission.Text(iss))
+		delete(rest, "iss")
+	}
+	for claim, value := range rest {
+		id := &s.Text
+		if claim != v.claimOf(s.Kind, s.Issuer) {
+			id = &s.Tenant
+			if claim != v.claimOf(aTenant, s.Issuer) || s.who() == nil {
+				continue
+			}
+		}
+		*id = cmp.Or(*id, admission.Text(value))
+		if !admission.Alike(claim, value, revocation.String(*id)) {
+			return s, false
+		}
+		delete(rest, claim)
+	}
+	s.More, _ = revocation.NewMatch(rest) // a subset of a valid match is valid
+	return s, true
+}
+
+// narrow restricts a typed id to the one scope of the person's credential that fits it. All pages then name the tenant,
+// so nobody assumes that an action reaches the user in other tenants. An id that no scope fits can only be looked up.
+func (v *visit) narrow(s subject) (subject, error) {
+	if v.credential == nil || !v.caller.Writes {
+		return s, nil
+	}
+	var fits []subject
+	for _, grant := range v.credential.Grants {
+		if one, ok := v.within(s, grant); ok && one.words() == s.words() {
+			return one, nil
+		} else if ok {
+			fits = append(fits, one)
+		}
+	}
+	var tenants, issuers []string
+	for _, one := range fits {
+		tenants, issuers = append(tenants, one.Tenant), append(issuers, *cmp.Or(one.Issuer, new(string)))
+	}
+	slices.Sort(tenants)
+	slices.Sort(issuers)
+	tenants, issuers = slices.Compact(tenants), slices.Compact(issuers)
+	switch {
+	case len(tenants) > 1 && tenants[0] != "":
+		return s, fieldError{"tenant", "Name the tenant. Yours are " + list(tenants) + "."}
+	case len(issuers) > 1 && issuers[0] != "":
+		return s, fieldError{"issuer", "Name the issuer. Yours are " + list(issuers) + "."}
+	case len(fits) == 1:
+		return fits[0], nil
+	}
+	return s, nil
+}

@@ -1,0 +1,163 @@
+package oauth_test
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/front/oauth"
+	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/token"
+)
+
+// 200 would tell an application that its refresh token has ended.
+func TestRevokeWhatCannotBeVerified(t *testing.T) {
+	t.Parallel()
+	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, Algorithms: []string{"HS256", "RS256"}, Audiences: []string{"shop"}})
+	forged := func(claims string) string { raw := apitest.Sign(t, claims); return raw[:len(raw)-7] + "AAAAAAA" }
+	for name, form := range map[string]url.Values{
+		"of Keycloak":               {"token": {apitest.Sign(t, `{"header":{"alg":"HS512"},"typ":"Refresh"}`)}},
+		"for the provider":          {"token": {apitest.Sign(t, `{"aud":"`+apitest.AppIssuer+`"}`)}},
+		"with a secret of its own":  {"token": {forged(`{"type":"refresh"}`)}},
+		"the same, known by a hint": {"token": {forged(`{}`)}, "token_type_hint": {"refresh_token"}},
+	} {
+		res, text := f.SendForm(oauth.RevokePath, form)
+		if res.StatusCode != 400 || !strings.Contains(text, "unsupported_token_type") {
+			t.Errorf("%s: %s %s", name, res.Status, text)
+		}
+	}
+}
+
+// Whoever has a token may end it, from a page of any origin too. Clients with a credential are held to their grants.
+func TestOAuthRevoke(t *testing.T) {
+	t.Parallel()
+	const grants = "grants: [{iss: https://dev.revokd.test, tenant_id: acme}]"
+	f := apitest.Start(t, func(c *apitest.Setup) {
+		c.API.Dev, c.API.Now = nil, func() time.Time { return apitest.Noon }
+		c.API.Credentials = apitest.ParseCredentials(t, "tokens: [{name: till, sha256: $WRITER, role: writer, expires: 2026-12-01T00:00:00Z, "+grants+"}]")
+	})
+	mint := func(claims map[string]any) string {
+		return f.Mint(devissuer.Params{Sub: "canary-ann", Sid: "canary-1", Claims: claims})
+	}
+	const refused = "refused|token|||network:203.0.113.9"
+	acme := map[string]any{"tenant_id": "acme"}
+	access, other, refresh, hinted := mint(nil), mint(nil), mint(map[string]any{"typ": "Refresh"}), mint(nil)
+	expired := f.Mint(devissuer.Params{Sub: "canary-ann", IssuedAt: apitest.Noon.Add(-3 * time.Hour)})
+	for _, c := range []struct {
+		name       string
+		form       string
+		header     []string
+		status     int
+		code, line string
+	}{
+		{"an opaque token", "token=2YotnFZFEjr1zCsicMWpAA", nil, 400, "unsupported_token_type", refused},
+		{"a logout token", "token=" + f.LogoutToken(devissuer.Params{Sub: "canary-ann"}), nil, 400, "unsupported_token_type", refused},
+		{"another issuer", "token=" + "eyJhbGciOiJFZERTQSJ9." + base64.RawURLEncoding.EncodeToString([]byte(`{"iss":"https://canary.example"}`)) + ".AAAA", nil, 400, "unsupported_token_type", refused},
+		{"a forged token", "token=" + access[:len(access)-8] + "AAAAAAAA", nil, 200, "", refused},
+		{"an expired token", "token=" + expired, nil, 200, "", ""},
+		{"no token", "client_id=web", nil, 400, "invalid_request", refused},
+		{"two tokens", "token=a&token=b", nil, 400, "invalid_request", refused},
+		{"an access token", "client_id=web&token=" + access, nil, 200, "", "revoked|token|deny|[iss jti]|network:203.0.113.9"},
+		{"again, with a wrong hint", "token_type_hint=saml2_bearer&token=" + access, nil, 200, "", ""},
+		{"a public client", "token=" + access, []string{"Authorization", apitest.BasicAuth("web", "")}, 200, "", ""},
+		{"a wrong password", "token=" + other, []string{"Authorization", apitest.BasicAuth("web", "secret")}, 401, "invalid_client", ""},
+		{"a wrong secret", "client_secret=secret&token=" + other, nil, 401, "invalid_client", ""},
+		{"a refresh token", "token=" + refresh, nil, 200, "", "revoked|session|deny|[iss sid]|network:203.0.113.9"},
+		{"one by its hint", "token_type_hint=refresh_token&token=" + hinted, nil, 200, "", ""},
+	} {
+		before := len(f.AuditOf("write"))
+		form, err := url.ParseQuery(c.form)
+		if err != nil {
+			t.Fatal(err)
+		}
+		res, text := f.SendForm(oauth.RevokePath, form, c.header...)
+		var said struct{ Error string }
+		if text != "" {
+			if err := json.Unmarshal([]byte(text), &said); err != nil {
+				t.Errorf("%s: %s", c.name, text)
+			}
+		}
+		if res.StatusCode != c.status || said.Error != c.code || res.Header.Get("Access-Control-Allow-Origin") != "*" || res.Header.Get("Cache-Control") != "no-store" || (c.status == 401) != (res.Header.Get("WWW-Authenticate") != "") {
+			t.Errorf("%s: %s %s %v", c.name, res.Status, text, res.Header)
+		}
+		line := ""
+		for _, l := range f.AuditOf("write")[before:] {
+			line += fmt.Sprintf("%v|%v|%v|%v|%v", l["outcome"], l["target"], l["rule"], l["claims"], l["who"])
+		}
+		line = strings.ReplaceAll(line, "<nil>", "")
+		if line != c.line {
+			t.Errorf("%s: the audit has %q, want %q", c.name, line, c.line)
+		}
+	}
+	// Beyond loopback a credential is not taken without TLS.
+	for name, c := range map[string]struct {
+		token string
+		want  int
+	}{"inside of the grants": {mint(acme), 200}, "outside": {f.Mint(devissuer.Params{Sub: "canary-bob"}), 400}} {
+		w := f.ServeFrom("POST", apitest.LocalAddr, "localhost", oauth.RevokePath, "token="+c.token, "Content-Type", apitest.FormType, "Authorization", apitest.BasicAuth("any", apitest.TokenOf("writer")))
+		if w.Code != c.want {
+			t.Errorf("%s: %d %s", name, w.Code, w.Body)
+		}
+	}
+	if w := f.ServeFrom("OPTIONS", "203.0.113.9:443", "revokd.example", oauth.RevokePath, "", "Origin", "https://shop.example", "Access-Control-Request-Method", "POST"); w.Code != 204 || !strings.Contains(w.Header().Get("Access-Control-Allow-Headers"), "Authorization") {
+		t.Errorf("a preflight: %d %v", w.Code, w.Header())
+	}
+}
+
+// A resource server learns what the token says if it is active, and nothing else if it is not. What cannot be judged is no answer.
+func TestIntrospect(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t, func(c *apitest.Setup) {
+		c.API.Dev, c.API.Credentials, c.API.Now = nil, apitest.Tokens(t), func() time.Time { return apitest.Noon }
+	})
+	active := f.Mint(devissuer.Params{Sub: "canary-ann", Claims: map[string]any{"jti": "j", "aud": []string{"api"}, "scp": []string{"read", "write"}, "azp": "web", "email": "canary@example.com"}})
+	bound := f.Mint(devissuer.Params{Sub: "7", Claims: map[string]any{"jti": "j", "scope": "read", "cnf": map[string]string{"jkt": "x"}}})
+	revoked := f.Mint(devissuer.Params{Sub: "canary-ann"})
+	if w := f.ServeFrom("POST", apitest.LocalAddr, "localhost", oauth.RevokePath, "token="+revoked, "Content-Type", apitest.FormType); w.Code != 200 {
+		t.Fatal(w.Code, w.Body)
+	}
+	times := fmt.Sprintf(`"exp":%d,"iat":%d,"iss":%q,"jti":"j"`, apitest.Noon.Add(devissuer.DefaultTTL).Unix(), apitest.Noon.Unix(), devissuer.Name)
+	for _, c := range []struct {
+		name, form, auth string
+		status           int
+		body             string
+	}{
+		{"active", "token=" + active, apitest.BasicAuth("api", apitest.TokenOf("reader")), 200, `{"active":true,"aud":["api"],"client_id":"web",` + times + `,"scope":"read write","sub":"canary-ann","token_type":"Bearer"}`},
+		{"bound to a key", "token_type_hint=access_token&token=" + bound, "Bearer " + apitest.TokenOf("reader"), 200, `{"active":true,"cnf":{"jkt":"x"},` + times + `,"scope":"read","sub":"7","token_type":"DPoP"}`},
+		{"revoked", "token=" + revoked, apitest.BasicAuth("api", apitest.TokenOf("reader")), 200, `{"active":false}`},
+		{"expired", "token=" + f.Mint(devissuer.Params{IssuedAt: apitest.Noon.Add(-3 * time.Hour)}), apitest.BasicAuth("api", apitest.TokenOf("reader")), 200, `{"active":false}`},
+		{"opaque", "token=abc", apitest.BasicAuth("api", apitest.TokenOf("reader")), 200, `{"active":false}`},
+		{"a logout token", "token=" + f.LogoutToken(devissuer.Params{Sub: "canary-ann"}), apitest.BasicAuth("api", apitest.TokenOf("reader")), 200, `{"active":false}`},
+		{"cannot be judged", "token=" + f.Mint(devissuer.Params{Sub: "canary-ann", TTL: 300 * 24 * time.Hour}), apitest.BasicAuth("api", apitest.TokenOf("reader")), 503, `{"error":"temporarily_unavailable"}`},
+		{"no token", "", apitest.BasicAuth("api", apitest.TokenOf("reader")), 400, `{"error":"invalid_request"}`},
+		{"nobody", "token=" + active, "", 401, ""},
+		{"a wrong password", "token=" + active, apitest.BasicAuth("api", "secret"), 401, ""},
+	} {
+		header := []string{"Content-Type", apitest.FormType}
+		if c.auth != "" {
+			header = append(header, "Authorization", c.auth)
+		}
+		w := f.ServeFrom("POST", apitest.LocalAddr, "localhost", oauth.IntrospectPath, c.form, header...)
+		if w.Code != c.status || c.body != "" && strings.TrimSpace(w.Body.String()) != c.body || w.Header().Get("Cache-Control") != "no-store" {
+			t.Errorf("%s: %d %s, want %d %s", c.name, w.Code, w.Body, c.status, c.body)
+		}
+	}
+}
+
+// OAuth has one error code for all that is temporary, so only the description can name a limit.
+func TestRevokeNamesTheLimit(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	for i := range 64 {
+		f.Post("Revoke", fmt.Sprintf(`{"match":{"claims":{"claim%d":"x"}}}`, i))
+	}
+	res, text := f.SendForm(oauth.RevokePath, url.Values{"token": {f.Mint(devissuer.Params{Sub: "canary-ann"})}})
+	if res.StatusCode != 503 || !strings.Contains(text, "combinations of claim names") {
+		t.Errorf("%s %s", res.Status, text)
+	}
+}

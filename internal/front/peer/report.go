@@ -1,0 +1,24 @@
+package peer
+
+import (
+	"context"
+
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/node"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// report records which claims the caller's tokens have. If the caller is a node, it gets this node's report in return.
+func (f *Front) report(_ context.Context, call *server.Request, m *pb.ReportRequest) (*pb.ReportResponse, error) {
+	by, limited := call.Caller, ""
+	if by != nil && !by.Admin && (!by.Has(access.Writers) || len(by.Grants) > 0 || by.Actions != 0) {
+		limited = by.ID
+	}
+	f.node.Learn(node.Report{Seen: m.GetSeen(), Hearsay: m.GetHearsay()}, limited)
+	if !m.GetMutual() || !by.Has(access.AdminsAndNodes) {
+		return &pb.ReportResponse{}, nil
+	}
+	ours := f.node.Report()
+	return &pb.ReportResponse{Seen: ours.Seen, Hearsay: ours.Hearsay}, nil
+}

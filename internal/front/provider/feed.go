@@ -1,0 +1,101 @@
+package provider
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"time"
+)
+
+// Limits of reading events.
+const (
+	firstPage = 20 // events in the first page of a poll; most polls need no more
+	laterPage = 200
+	// pageOverlap is how many events consecutive pages share. Events of the same millisecond may be ordered differently
+	// from call to call.
+	pageOverlap = 10
+	// settle is how long after its timestamp an event may still appear, because of a slow transaction or server.
+	settle = time.Minute
+)
+
+// feed reads one of Keycloak's two lists of events, which are sorted newest first and have no cursor. The exported
+// fields are saved across restarts. They serve only to detect lost events: after a start, the whole backlog is read.
+type feed struct {
+	Read      int64 `json:"read"`      // when the list was last read, in Unix milliseconds
+	Newest    int64 `json:"newest"`    // the time of its first event then; 0 if it was empty
+	Retention int64 `json:"retention"` // how many milliseconds Keycloak keeps an event; 0: not known, or for ever
+
+	following bool             // the last poll of this process has succeeded
+	since     int64            // all earlier events have been returned; on Keycloak's clock
+	seen      map[string]int64 // the times of the returned events from since on, by id
+	// A deep read goes back to since, and so finds late events behind known ones. deepAt is when the last one was made,
+	// and deepNewest the time of the newest event then.
+	deepAt, deepNewest int64
+}
+
+// read returns the events from oldest on that it has not returned before, newest first. query ends in ? or &. lost is
+// true if Keycloak may have deleted events that were never read.
+func (f *feed) read(
+	ctx context.Context, api *adminAPI, query string, oldest, now int64,
+) (events []*realmEvent, lost bool, err error) {
+	resumed := !f.following || now-f.Read > settle.Milliseconds()
+	f.since = max(f.since, oldest)
+	deep, found := elapsed(f.deepAt, now), map[string]int64{}
+	var newest, last int64 // the times of the first and the last event that were looked at
+	atEnd := false
+	for first, size := 0, firstPage; ; first, size = first+size-pageOverlap, laterPage {
+		var page []*realmEvent // new events only shift older ones to later pages, so paging skips none
+		if err := api.get(ctx, fmt.Sprintf("%sfirst=%d&max=%d", query, first, size), &page); err != nil {
+			return nil, false, err
+		}
+		known := false
+		for _, e := range page {
+			if e == nil {
+				continue
+			}
+			key := e.key()
+			_, known = f.seen[key]
+			if _, twice := found[key]; !known && !twice && e.Time >= f.since {
+				events, found[key] = append(events, e), e.Time
+			}
+			newest, last = max(newest, e.Time), e.Time
+		}
+		atEnd = len(page) < size
+		if atEnd || last < f.since || known && !deep {
+			break
+		}
+	}
+	if f.seen == nil {
+		f.seen = map[string]int64{}
+	}
+	maps.Copy(f.seen, found)
+	if deep {
+		reached := min(newest, now) // an event dated in the future must not hide the ones before it
+		f.since = max(f.since, f.deepNewest, reached-settle.Milliseconds())
+		f.deepAt, f.deepNewest = now, reached
+		maps.DeleteFunc(f.seen, func(_ string, at int64) bool { return at < f.since })
+	}
+
+	// Keycloak deletes the oldest events first. So nothing is lost while the newest one of the last read is there.
+	gone := f.Newest != 0 && atEnd && (last == 0 || last > max(f.Newest, oldest))
+	lost = resumed && (gone || f.Newest == 0 && f.Read != 0 && f.Retention > 0 && now-f.Read > f.Retention)
+	switch {
+	case gone && !resumed: // the API does not tell how long admin events are kept
+		f.Retention = max(now-f.Newest, 1)
+	case last != 0 && now-last > 2*f.Retention:
+		f.Retention = 0
+	}
+	f.Read, f.Newest, f.following = now, newest, true
+	return events, lost, nil
+}
+
+// key identifies an event. Earlier releases of Keycloak show no id.
+func (e *realmEvent) key() string {
+	if e.ID != "" {
+		return e.ID
+	}
+	return fmt.Sprint(e.Time, e.OperationType, e.ResourcePath, e.Type, e.ClientID, e.UserID, e.SessionID, e.Details)
+}
+
+// elapsed reports whether the settle period has passed since then, or the clock has gone back.
+func elapsed(then, now int64) bool { return now < then || now-then >= settle.Milliseconds() }

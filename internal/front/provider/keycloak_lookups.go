@@ -1,0 +1,153 @@
+package provider
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"time"
+)
+
+// Some events do not say which tokens they end. The saved logins then tell, as far as they reach back.
+
+// lookupTypes end no tokens. They are read only to understand another event.
+var lookupTypes = []string{"LOGIN", "CODE_TO_TOKEN", "CLIENT_LOGIN"}
+
+// maxLookup is the most events that one lookup reads.
+const maxLookup = 1000
+
+// errLookup makes an event wait for the next poll.
+var errLookup = errors.New("an event needs a lookup that Keycloak has not answered")
+
+// lookup returns the latest user events that fit a query, newest first.
+func (r *realm) lookup(ctx context.Context, query string) (events []realmEvent, err error) {
+	if r.api.get(ctx, fmt.Sprintf("/events?max=%d&%s", maxLookup, query), &events) != nil {
+		return nil, errLookup
+	}
+	return events, nil
+}
+
+// latest returns the latest events of some types. It asks for each type at most once in a poll.
+func (r *realm) latest(ctx context.Context, types ...string) (all []realmEvent, err error) {
+	for _, name := range types {
+		if _, known := r.byType[name]; !known {
+			events, err := r.lookup(ctx, "type="+name)
+			if err != nil {
+				return nil, err
+			}
+			r.byType[name] = events
+		}
+		all = append(all, r.byType[name]...)
+	}
+	return all, nil
+}
+
+// precedes reports whether a user event is a success, and not later than another event.
+func (e *realmEvent) precedes(other *realmEvent) bool { return e.Error == "" && e.Time <= other.Time }
+
+// newUser is how long after the creation of a user an event can be a step of the sign-up.
+const newUser = time.Hour
+
+// signsUp reports whether it is certain that a user had no token before the event. A backend that signs a user up sets
+// password and roles and logs in within a second, and a cutoff would revoke that first token.
+func (r *realm) signsUp(ctx context.Context, e *realmEvent, user string) bool {
+	s := &r.settings
+	if e.created <= r.incomplete || !s.saves("LOGIN") ||
+		s.EventsExpiration > 0 && r.now-e.created >= s.EventsExpiration*1000 {
+		return false // a login might be missing from the events
+	}
+	all, err := r.lookup(ctx, "user="+url.QueryEscape(user))
+	return err == nil && len(all) < maxLookup &&
+		!slices.ContainsFunc(all, func(earlier realmEvent) bool { return earlier.precedes(e) })
+}
+
+// sessions returns the sessions that began before the event with a login that has certain details.
+func (r *realm) sessions(ctx context.Context, e *realmEvent, fits func(*eventDetails) bool) ([]target, error) {
+	logins, err := r.latest(ctx, "LOGIN")
+	var list []target
+	for _, l := range logins {
+		if l.precedes(e) && l.SessionID != "" && fits(&l.Details) {
+			list = append(list, target{until: e.Time, session: l.SessionID})
+		}
+	}
+	return list, err
+}
+
+// offlineSessions returns the offline sessions that began before the event: those that a query of user events finds or,
+// without one, those of the realm. Each is limited to its client, because other clients share its id.
+func (r *realm) offlineSessions(ctx context.Context, e *realmEvent, query string) (list []target, err error) {
+	var logins []realmEvent
+	if query == "" {
+		logins, err = r.latest(ctx, "LOGIN", "CODE_TO_TOKEN")
+	} else {
+		logins, err = r.lookup(ctx, query)
+	}
+	for _, l := range logins {
+		t := target{until: e.Time, session: l.SessionID, client: l.ClientID}
+		if l.precedes(e) && l.SessionID != "" && l.Details.RefreshTokenType == "Offline" && !slices.Contains(list, t) {
+			list = append(list, t)
+		}
+	}
+	return list, err
+}
+
+// serviceAccount returns the tokens of a client's former service account. Only its logins tell the id of its user.
+func (r *realm) serviceAccount(ctx context.Context, e *realmEvent, client string) ([]target, error) {
+	logins, err := r.lookup(ctx, "type=CLIENT_LOGIN&client="+url.QueryEscape(client))
+	for _, l := range logins {
+		if l.precedes(e) && l.UserID != "" { // a later login is that of a new account
+			return []target{{until: e.Time, user: l.UserID}}, nil
+		}
+	}
+	if len(logins) >= maxLookup {
+		return []target{{until: e.Time, client: client}}, nil
+	}
+	return nil, err
+}
+
+// reusedCode returns the tokens that Keycloak ends after an invalid authorization code: those of the session and the
+// client that the code was made for. Keycloak copies the session from the code into the event, so it counts only if it
+// has got tokens. Otherwise anybody could fill the table with made-up sessions.
+func (r *realm) reusedCode(ctx context.Context, e *realmEvent) (list []target, err error) {
+	exchanges, err := r.latest(ctx, "CODE_TO_TOKEN")
+	for _, x := range exchanges {
+		if e.SessionID == "" || x.SessionID != e.SessionID || !x.precedes(e) {
+			continue
+		}
+		t := target{until: e.Time, session: e.SessionID, client: x.ClientID}
+		if x.ClientID == e.ClientID {
+			return []target{t}, nil
+		}
+		list = append(list, t) // the event names only the client that has presented the code
+	}
+	return list, err
+}
+
+// clientName returns the name that the tokens of a client have. Without one, the error is errLookup if the next poll
+// may find it, and otherwise unknown.
+func (r *realm) clientName(ctx context.Context, e *realmEvent, id string, unknown error) (string, error) {
+	if cmp.Or(e.client, r.Clients[id]) == "" {
+		r.listClients(ctx)
+	}
+	switch name := cmp.Or(e.client, r.Clients[id]); {
+	case name != "":
+		return name, nil
+	case r.listErr != nil && !denied(r.listErr):
+		return "", errLookup
+	}
+	return "", unknown
+}
+
+// listClients learns the names of the clients, at most once in a poll. It needs the optional role view-clients.
+func (r *realm) listClients(ctx context.Context) {
+	var clients []struct{ ID, ClientID string }
+	if !r.listed {
+		r.listErr = r.api.call(ctx, "/admin"+r.api.name+"/clients", nil, &clients)
+	}
+	r.listed = true
+	for _, c := range clients { // a known name stays until the event that renames the client is read
+		r.Clients[c.ID] = cmp.Or(r.Clients[c.ID], c.ClientID)
+	}
+}

@@ -1,0 +1,26 @@
+package provider
+
+import (
+	"net/http"
+	"slices"
+	"testing"
+)
+
+// Receivers see exactly the headers that their routes make a sidecar forward.
+func TestProofHeaders(t *testing.T) {
+	for _, route := range new(Front).Routes() {
+		h := http.Header{"Unlisted-Signature": {"x"}}
+		for _, name := range route.ProofHeaders {
+			h.Set(name, "x") // in canonical form, as net/http delivers it
+		}
+		seen := proofIn(h)
+		if len(seen) != len(route.ProofHeaders) || seen.Get("Unlisted-Signature") != "" {
+			t.Errorf("%s: the receiver sees %v, and a sidecar forwards %q", route.Path, seen, route.ProofHeaders)
+		}
+		for _, name := range []string{"Authorization", "Webhook-Signature", "Svix-Signature"} {
+			if !slices.Contains(route.ProofHeaders, name) {
+				t.Errorf("%s: %s is not forwarded", route.Path, name)
+			}
+		}
+	}
+}

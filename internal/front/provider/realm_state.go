@@ -1,0 +1,80 @@
+package provider
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/revokd/revokd/internal/atomicfile"
+)
+
+// realmState is what a node saves about a realm, so that it can tell after a restart whether events were lost.
+type realmState struct {
+	Version int               `json:"version"`
+	Admin   feed              `json:"admin"`
+	User    feed              `json:"user"`
+	Off     bool              `json:"off"` // at the last poll, the realm did not save all events
+	Gap     gap               `json:"gap"`
+	Clients map[string]string `json:"clients"` // the names that tokens have, by the ids that admin events have
+}
+
+const realmStateVersion = 1
+
+// gap is a period whose events may never be read. Several are merged into one.
+type gap struct {
+	From int64  `json:"from"` // Unix milliseconds
+	To   int64  `json:"to"`
+	Why  string `json:"why"`
+}
+
+// The causes of a gap.
+const (
+	gapOff     = "the realm did not save them"
+	gapDeleted = "they expired or were cleared before this node could read them"
+)
+
+func (g *gap) add(from, to int64, why string) {
+	*g = gap{min(cmp.Or(g.From, from), from), max(g.To, to), why}
+}
+
+func (g gap) String() string {
+	format := func(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
+	return fmt.Sprintf("from %s to %s: %s", format(g.From), format(g.To), g.Why)
+}
+
+// stateFile returns the path of an issuer's state, or "" if dir is empty.
+func stateFile(dir, issuer string) string {
+	if dir == "" {
+		return ""
+	}
+	sum := sha256.Sum256([]byte(issuer))
+	return filepath.Join(dir, fmt.Sprintf("%x.events.json", sum[:16]))
+}
+
+// readState returns the zero state if the file is missing, damaged or of another version.
+func readState(path string) (s realmState) {
+	b, err := os.ReadFile(path)
+	if err != nil || json.Unmarshal(b, &s) != nil || s.Version != realmStateVersion {
+		return realmState{}
+	}
+	return s
+}
+
+func (s realmState) write(path string) error {
+	if path == "" {
+		return nil
+	}
+	s.Version = realmStateVersion
+	b, err := json.Marshal(s)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+	return atomicfile.Write(path, b)
+}

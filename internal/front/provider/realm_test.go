@@ -1,0 +1,543 @@
+package provider
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/token"
+)
+
+// fakeRealm answers as Keycloak does.
+type fakeRealm struct {
+	admin, user []fakeEvent
+	settings    map[string]any
+	clients     string // the list of clients; empty: the role view-clients is missing
+	listStatus  int    // unless 0, the status of a request for that list
+	down        bool
+	logins      int    // only the token of the last login is valid
+	served      int    // events
+	meanwhile   func() // is called before each page of admin events
+}
+
+type fakeEvent struct {
+	Time                   int64
+	Type, UserID, ClientID string
+	raw                    string
+}
+
+// add saves an event, given as JSON.
+func (k *fakeRealm) add(raw string) {
+	e := fakeEvent{raw: raw}
+	if err := json.Unmarshal([]byte(raw), &e); err != nil {
+		panic(err)
+	}
+	list := &k.user
+	if e.Type == "" {
+		list = &k.admin
+	}
+	at, _ := slices.BinarySearchFunc(*list, e, func(a, b fakeEvent) int { return cmp.Compare(b.Time, a.Time) })
+	*list = slices.Insert(*list, at, e)
+}
+
+// change saves an admin event such as "DELETE USER users/u".
+func (k *fakeRealm) change(at int64, what, representation string) {
+	words := strings.SplitN(what, " ", 3)
+	k.add(fmt.Sprintf(`{"time":%d,"operationType":%q,"resourceType":%q,"resourcePath":%q,"representation":%q}`,
+		at, words[0], words[1], words[2], representation))
+}
+
+func (k *fakeRealm) RoundTrip(r *http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	page := func(list []fakeEvent) {
+		q := r.URL.Query()
+		skip, _ := strconv.Atoi(q.Get("first"))
+		size, _ := strconv.Atoi(q.Get("max"))
+		var found []string
+		for _, e := range list {
+			if q.Has("type") && !slices.Contains(q["type"], e.Type) || q.Has("user") && q.Get("user") != e.UserID ||
+				q.Has("client") && q.Get("client") != e.ClientID {
+				continue
+			}
+			skip--
+			if skip < 0 && len(found) < size {
+				found = append(found, e.raw)
+			}
+		}
+		k.served += len(found)
+		fmt.Fprint(w, "["+strings.Join(found, ",")+"]")
+	}
+	switch path := strings.TrimPrefix(r.URL.Host+r.URL.Path, "keycloak/auth"); {
+	case k.down:
+		w.WriteHeader(http.StatusBadGateway)
+	case path == "/realms/shop/protocol/openid-connect/token" && r.FormValue("client_secret") == "right" &&
+		r.FormValue("client_id") == "revokd":
+		k.logins++
+		fmt.Fprintf(w, `{"access_token":"%d"}`, k.logins)
+	case r.Header.Get("Authorization") != fmt.Sprint("Bearer ", k.logins):
+		w.WriteHeader(http.StatusUnauthorized)
+	case path == "/admin/realms/shop/events/config":
+		_ = json.NewEncoder(w).Encode(k.settings)
+	case path == "/admin/realms/shop/admin-events":
+		k.meanwhile()
+		page(k.admin)
+	case path == "/admin/realms/shop/events":
+		page(k.user)
+	case path == "/admin/realms/shop/clients" && k.listStatus != 0:
+		w.WriteHeader(k.listStatus)
+	case path == "/admin/realms/shop/clients" && k.clients != "":
+		fmt.Fprint(w, k.clients)
+	default:
+		w.WriteHeader(http.StatusForbidden)
+	}
+	return w.Result(), nil
+}
+
+// watcher is a node's view of a fakeRealm, in virtual time.
+type watcher struct {
+	*fakeRealm
+	r        *realm
+	issuer   *token.Issuer
+	now      int64
+	lifetime time.Duration
+}
+
+func newWatcher(t *testing.T, secret string) *watcher {
+	account := &token.Keycloak{SecretFile: secretFile(t, secret+"\r\n"), URL: "http://keycloak/auth/"}
+	i := &token.Issuer{Name: "https://id.example/realms/shop", Keycloak: account}
+	w := &watcher{now: noon.UnixMilli(), issuer: i}
+	w.fakeRealm = &fakeRealm{meanwhile: func() {}, settings: map[string]any{
+		"adminEventsEnabled": true, "adminEventsDetailsEnabled": true, "eventsEnabled": true,
+		"enabledEventTypes": slices.Concat(neededTypes, usualTypes, optionalTypes, lookupTypes),
+	}}
+	w.lifetime = 24 * time.Hour
+	w.start(realmState{})
+	return w
+}
+
+func (w *watcher) start(s realmState) {
+	w.r = newRealm(w.issuer, s)
+	w.r.api.client.Transport, w.r.refetchKeys = w.fakeRealm, func() {}
+}
+
+// restart passes the state through JSON, as its file does.
+func (w *watcher) restart() {
+	var s realmState
+	b, _ := json.Marshal(w.r.realmState)
+	_ = json.Unmarshal(b, &s)
+	w.start(s)
+}
+
+// step lets time pass, polls, and returns the targets of the new events, and all errors.
+func (w *watcher) step(t *testing.T, d time.Duration) (all []target, err error) {
+	w.now += d.Milliseconds()
+	err = w.r.poll(t.Context(), w.now, w.lifetime)
+	for w.r.apply(t.Context(), func(list []target, unclear error) bool {
+		all, err = append(all, list...), errors.Join(err, unclear)
+		return true
+	}) {
+	}
+	return all, err
+}
+
+// These are forms of events that the recording lacks.
+func TestAdminEvents(t *testing.T) {
+	t.Parallel()
+	_, policy := verifier(t, issuer("https://id.example"))
+	w := newWatcher(t, "right")
+	for _, c := range [][3]string{
+		{"DELETE USER_SESSION sessions/s", `{"offline":false}`, "sid:s -1m0s"},
+		{"ACTION USER users/u/logout", "", "sub:u -1m0s"},
+		{"ACTION USER users/f:1:a/b/logout", "", "sub:f:1:a/b -1m0s"},
+		{"ACTION USER users/u/reset-password", "", "sub:u -1m0s"},
+		{"ACTION USER users/u/consents/https://app/x", "", "client_id:https://app/x,,sub:u -1m0s"},
+		{"ACTION REALM logout-all", `{"successRequests":[]}`, " -1m0s"},
+		{"UPDATE REALM ", `{"realm":"shop","notBefore":HOUR}`, " -1h0m0s"},
+		{"UPDATE REALM ", `{"notBefore":4000000000}`, " -1m0s"},
+		{"UPDATE REALM users/u", `{"username":"Ann"}`, "preferred_username:ann -1m0s"},
+		{"UPDATE CLIENT clients/c", `{"clientId":"web","notBefore":HOUR}`, "client_id:web -1h0m0s"},
+		{"UPDATE CLIENT clients/listed", `{"enabled":false}`, "client_id:app -1m0s"},
+		{"DELETE REALM_ROLE_MAPPING ui-ext/role-mapping-delete/users/u", "", "sub:u -1m0s"},
+		{"DELETE GROUP_MEMBERSHIP users/u/groups/g", `{"realmRoles":["offline_access"]}`, "sub:u -1m0s"},
+
+		{"UPDATE CLIENT clients/c", `{"enabled":false}`, errWhichClient.Error()},
+		{"UPDATE ORGANIZATION organizations/o", `{"enabled":false}`, errWhichUsers.Error()},
+		{"DELETE ORGANIZATION organizations/o", "", errWhichUsers.Error()},
+		{
+			"UPDATE COMPONENT components/c",
+			`{"providerType":"org.keycloak.storage.UserStorageProvider","config":{"enabled":["false"]}}`,
+			errWhichUsers.Error(),
+		},
+		{"DELETE REALM_ROLE roles-by-id/r/composites", `[{"name":"offline_access"}]`, errWhichOffline.Error()},
+		{"DELETE REALM_ROLE roles/offline_access", `{"name":"offline_access"}`, errWhichOffline.Error()},
+		{"DELETE IDENTITY_PROVIDER identity-provider/instances/up", "", errWhichBrokered.Error()},
+
+		{"UPDATE REALM ", `{"realm":"shop","notBefore":0}`, ""},
+		{"UPDATE REALM events/config", `{"enabled":false}`, ""},
+		{"ACTION REALM push-revocation", `{"successRequests":[]}`, ""},
+		{"UPDATE USER users/u", "", ""},
+		{"UPDATE USER users/u", `{"enabled":true,"config":7}`, ""},
+		{"DELETE USER users/u/federated-identity/github", "", ""},
+		{"ACTION USER users/u/execute-actions-email", "", ""},
+		{"DELETE REALM_ROLE_MAPPING users/u/role-mappings/realm", `[{"name":"editor"}]`, ""},
+		{"DELETE CLIENT clients/c/client-secret/rotated", "", ""},
+		{"UPDATE CLIENT clients/c", `{"description":"d"}`, ""},
+		{"UPDATE REALM clients/r", `{"name":"a role of a client"}`, ""},
+		{"DELETE GROUP_MEMBERSHIP users/u/groups/g", `{"name":"staff"}`, ""},
+		{"DELETE GROUP groups/g", `{"name":"staff"}`, ""},
+		{"DELETE IDENTITY_PROVIDER_MAPPER identity-provider/instances/up/mappers/m", "", ""},
+	} {
+		w.admin, w.clients = nil, `[{"id":"listed","clientId":"app"}]`
+		w.start(realmState{})
+		w.change(noon.Add(-time.Minute).UnixMilli()+250, c[0], hourAgo.Replace(c[1]))
+		list, err := w.step(t, 0)
+		got := fmt.Sprint(cmp.Or(err, errors.New("")))
+		for _, one := range list {
+			l, err := one.logout("https://id.example", policy, w.now)
+			got += describe(t, l, err)
+		}
+		if got != c[2] {
+			t.Errorf("%q: %q", c, got)
+		}
+	}
+}
+
+// Some events do not say whose tokens end, and the saved logins do.
+func TestEventsThatNeedLogins(t *testing.T) {
+	t.Parallel()
+	const ann, bob = "session:ann-offline client:app; ", "session:bob-offline client:cli; "
+	for _, c := range []struct {
+		event, sent, want string
+		err               error
+	}{
+		{"DELETE IDENTITY_PROVIDER identity-provider/instances/up", "", "session:brokered; ", errWhichBrokered},
+		{"DELETE IDENTITY_PROVIDER identity-provider/instances/other", "", "", errWhichBrokered},
+		{"UPDATE REALM ", `{"rememberMe":false}`, "session:remembered; ", nil},
+		{"UPDATE REALM ", `{"rememberMe":true}`, "", nil},
+		{"DELETE GROUP_MEMBERSHIP users/ann/groups/g", `{"name":"staff"}`, ann, nil},
+		{"DELETE GROUP_MEMBERSHIP users/cy/groups/g", `{"name":"staff"}`, "", nil},
+		{"DELETE REALM_ROLE_MAPPING users/bob/role-mappings/realm", `[{"name":"staff"}]`, bob, nil},
+		{"DELETE CLIENT_ROLE_MAPPING users/bob/role-mappings/clients/c", `[{"name":"staff"}]`, bob, nil},
+		{"DELETE CLIENT_SCOPE_CLIENT_MAPPING clients/c/optional-client-scopes/s", "", ann, errWhichOffline},
+		{"DELETE REALM_ROLE ui-ext/role-mapping-delete/roles/r", "", bob + ann, errWhichOffline},
+		{"DELETE CLIENT_ROLE ui-ext/role-mapping-delete/roles/r", "", bob + ann, errWhichOffline},
+		{"DELETE CLIENT_ROLE_MAPPING ui-ext/role-mapping-delete/users/bob", `[{"name":"staff"}]`, bob, nil},
+		{
+			"DELETE REALM_ROLE_MAPPING groups/g/role-mappings/realm", `[{"name":"offline_access"}]`,
+			bob + ann, errWhichOffline,
+		},
+		{"DELETE REALM_ROLE_MAPPING ui-ext/role-mapping-delete/groups/g", "", "", errWhichOffline},
+		{"DELETE REALM_ROLE roles-by-id/r", "", "", errWhichOffline},
+		{"DELETE GROUP groups/g", `{"name":"staff"}`, "", errWhichOffline},
+		{"DELETE CLIENT_SCOPE client-scopes/s", "", "", errWhichOffline},
+		{"UPDATE REALM groups/g", `{"name":"staff"}`, "", errWhichOffline},
+		{"DELETE GROUP default-groups/g", "", "", nil},
+		{"UPDATE CLIENT clients/c", `{"serviceAccountsEnabled":false}`, "user:former; ", nil},
+	} {
+		w := newWatcher(t, "right")
+		w.clients = `[{"id":"c","clientId":"app"}]`
+		for _, login := range []struct {
+			after                                int64
+			kind, user, client, session, details string
+		}{
+			{-1, "LOGIN", "cy", "app", "brokered", `"identity_provider":"up"`},
+			{-1, "LOGIN", "cy", "app", "remembered", `"remember_me":"true"`},
+			{-1, "CODE_TO_TOKEN", "ann", "app", "online", `"refresh_token_type":"Refresh"`},
+			{-1, "CODE_TO_TOKEN", "ann", "app", "ann-offline", `"refresh_token_type":"Offline"`},
+			{-1, "LOGIN", "bob", "cli", "bob-offline", `"refresh_token_type":"Offline"`},
+			{-1, "LOGIN", "bob", "cli", "", `"refresh_token_type":"Offline","identity_provider":"up"`},
+			{+1, "LOGIN", "bob", "cli", "later", `"refresh_token_type":"Offline","identity_provider":"up"`},
+			{-1, "CLIENT_LOGIN", "former", "app", "", ""},
+			{+1, "CLIENT_LOGIN", "next", "app", "", ""},
+		} {
+			w.add(fmt.Sprintf(`{"time":%d,"type":%q,"userId":%q,"clientId":%q,"sessionId":%q,"details":{%s}}`,
+				w.now+login.after, login.kind, login.user, login.client, login.session, login.details))
+		}
+		w.change(w.now, c.event, c.sent)
+		list, err := w.step(t, time.Second)
+		if got := describeTargets(list); got != c.want || !errors.Is(err, c.err) {
+			t.Errorf("%s %s: %q, %v", c.event, c.sent, got, err)
+		}
+	}
+}
+
+func describeTargets(list []target) (text string) {
+	for _, t := range list {
+		parts := []string{"user:" + t.user, "session:" + t.session, "client:" + t.client}
+		parts = slices.DeleteFunc(parts, func(p string) bool { return strings.HasSuffix(p, ":") })
+		text += strings.Join(parts, " ") + "; "
+	}
+	return text
+}
+
+// An event waits for the name of its client, unless Keycloak will never tell it.
+func TestClientListFails(t *testing.T) {
+	t.Parallel()
+	for event, final := range map[string]error{
+		"DELETE CLIENT clients/c": errWhichClient,
+		"DELETE CLIENT_SCOPE_CLIENT_MAPPING clients/c/optional-client-scopes/s": errWhichOffline,
+	} {
+		for status, want := range map[int]error{
+			401: errLookup, 429: errLookup, 500: errLookup, 503: errLookup, 403: final, 404: final,
+		} {
+			w := newWatcher(t, "right")
+			w.listStatus = status
+			w.change(w.now, event, "")
+			if _, err := w.step(t, time.Second); !errors.Is(err, want) {
+				t.Errorf("%s, status %d: %v, want %v", event, status, err, want)
+			}
+		}
+	}
+}
+
+// Keycloak ends the tokens of the client that a reused code was made for, whichever client presents it.
+func TestReusedCode(t *testing.T) {
+	t.Parallel()
+	for by, want := range map[string]string{
+		"web": "session:s client:web; ", "thief": "session:s client:app; session:s client:web; ",
+	} {
+		w := newWatcher(t, "right")
+		for _, client := range []string{"web", "app"} {
+			w.add(fmt.Sprintf(`{"time":%d,"type":"CODE_TO_TOKEN","sessionId":"s","clientId":%q}`, w.now, client))
+		}
+		w.add(fmt.Sprintf(
+			`{"time":%d,"type":"CODE_TO_TOKEN_ERROR","error":"invalid_code","sessionId":"s","clientId":%q}`, w.now, by))
+		if list, err := w.step(t, time.Second); describeTargets(list) != want || err != nil {
+			t.Errorf("%s: %+v, %v", by, list, err)
+		}
+	}
+}
+
+// An event that names nobody does not end the tokens of everybody, and a made-up session is not stored.
+func TestUserEventsThatEndNothing(t *testing.T) {
+	t.Parallel()
+	w := newWatcher(t, "right")
+	for _, name := range slices.Concat(neededTypes, usualTypes, optionalTypes) {
+		w.add(fmt.Sprintf(`{"time":%d,"type":%q}`, w.now, name))
+	}
+	for _, rest := range []string{
+		`"type":"REVOKE_GRANT","details":{"revoked_client":"web"}`,
+		`"type":"CODE_TO_TOKEN_ERROR","error":"invalid_code","clientId":"web","sessionId":"made-up"`,
+		`"type":"REFRESH_TOKEN_ERROR","clientId":"web","sessionId":"s","details":{"reason":"Token is not active"}`,
+		`"type":"USER_DISABLED_BY_TEMPORARY_LOCKOUT","userId":"u"`,
+	} {
+		w.add(fmt.Sprintf(`{"time":%d,%s}`, w.now, rest))
+	}
+	if list, err := w.step(t, 0); list != nil || err != nil {
+		t.Errorf("%+v, %v", list, err)
+	}
+}
+
+func TestFirstPassword(t *testing.T) {
+	t.Parallel()
+	event := func(kind string, at int64, rest string) func(*watcher) {
+		return func(w *watcher) { w.add(fmt.Sprintf(`{"time":%d,"type":%q,"userId":"u"%s}`, w.now+at, kind, rest)) }
+	}
+	for _, c := range []struct {
+		name   string
+		before func(*watcher)
+		reset  bool
+	}{
+		{"no login", func(*watcher) {}, false},
+		{"a later login", event("LOGIN", 1, ""), false},
+		{"a failed login", event("LOGIN_ERROR", -1, `,"error":"invalid_user_credentials"`), false},
+		{"an earlier login", event("LOGIN", -1, ""), true},
+		{"a login at the same time", event("LOGIN", 0, ""), true},
+		{"an impersonation", event("IMPERSONATE", -1, ""), true},
+		{"the creation is not known", func(w *watcher) { w.admin = nil }, true},
+		{"an old user", func(w *watcher) { w.now += newUser.Milliseconds() }, true},
+		{"logins are not saved", func(w *watcher) { w.settings["enabledEventTypes"] = neededTypes }, true},
+		{"user events are off", func(w *watcher) { w.settings["eventsEnabled"] = false }, true},
+		{"they may have been off", func(w *watcher) { w.change(w.now-1, "UPDATE REALM events/config", "{}") }, true},
+		{"they may have expired", func(w *watcher) { w.settings["eventsExpiration"] = 5 }, true},
+	} {
+		for step, sent := range map[string]string{ // of a sign-up
+			"ACTION USER users/u/reset-password":                    "",
+			"DELETE REALM_ROLE_MAPPING users/u/role-mappings/realm": `[{"name":"default-roles-shop"}]`,
+		} {
+			w := newWatcher(t, "right")
+			w.change(w.now-10_000, "CREATE USER users/u", "{}")
+			c.before(w)
+			w.change(w.now, step, sent)
+			if list, _ := w.step(t, time.Second); (len(list) > 0) != c.reset {
+				t.Errorf("%s, %s: %+v", c.name, step, list)
+			}
+		}
+	}
+}
+
+// Each event is carried out once, although events come late, in bursts and between pages, writes fail, and tokens end.
+func TestPoll(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(3) {
+		random, w := rand.New(rand.NewPCG(seed, 1)), newWatcher(t, "right")
+		add := func(n int, age time.Duration) {
+			for range n {
+				w.change(w.now-random.Int64N(age.Milliseconds()), fmt.Sprint("DELETE USER users/", len(w.admin)), "")
+			}
+		}
+		add(250, time.Hour)
+		w.meanwhile = func() { add(random.IntN(3), settle/2) }
+		applied, calm := map[string]int{}, false
+		for round := range 40 {
+			calm = round >= 30
+			if calm {
+				w.meanwhile, w.served = func() {}, 0
+			} else if random.IntN(10) == 0 {
+				add(100, settle/2)
+				w.logins++
+			}
+			if err := w.r.poll(t.Context(), w.now, w.lifetime); err != nil {
+				t.Fatal(err)
+			}
+			w.r.apply(t.Context(), func(list []target, _ error) bool {
+				if !calm && random.IntN(50) == 0 {
+					return false
+				}
+				applied[list[0].user]++
+				return true
+			})
+			w.now += settle.Milliseconds() / 3
+		}
+		for n := range w.admin {
+			if times := applied[fmt.Sprint(n)]; times != 1 {
+				t.Fatalf("seed %d: event %d was carried out %d times", seed, n, times)
+			}
+		}
+		if w.served != firstPage || len(w.r.Admin.seen) > 1 {
+			t.Errorf("seed %d: a poll without news reads %d events, and %d are remembered",
+				seed, w.served, len(w.r.Admin.seen))
+		}
+	}
+}
+
+func TestBacklogIsReadOnce(t *testing.T) {
+	t.Parallel()
+	const backlog, polls = 1200, 70
+	w := newWatcher(t, "right")
+	for n := range int64(backlog) {
+		w.add(fmt.Sprintf(`{"time":%d,"type":"LOGOUT","sessionId":"%d"}`, w.now-n*10_000, n))
+	}
+	applied := 0
+	for range polls {
+		list, _ := w.step(t, pollEvery)
+		applied += len(list)
+	}
+	if applied != backlog || w.served > backlog*11/10+polls*firstPage {
+		t.Errorf("%d events were applied, and %d read", applied, w.served)
+	}
+}
+
+func TestPollSaysWhatIsWrong(t *testing.T) {
+	t.Parallel()
+	_, err := newWatcher(t, "canary").step(t, 0)
+	if fmt.Sprint(err) != "the login of the service account has failed: status 401" {
+		t.Errorf("a wrong secret: %v", err)
+	}
+	for setting, want := range map[string]string{
+		"adminEventsEnabled": "Admin events", "adminEventsDetailsEnabled": "Include representation",
+		"eventsEnabled": "User events", "enabledEventTypes": "LOGOUT",
+	} {
+		w := newWatcher(t, "right")
+		right := w.settings[setting]
+		w.settings[setting] = false
+		if setting == "enabledEventTypes" {
+			w.settings[setting] = []string{"LOGIN"}
+		}
+		if _, err := w.step(t, 0); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: %v", setting, err)
+		}
+		w.settings[setting] = right
+		if _, err := w.step(t, pollEvery); err != nil || w.r.Gap != (gap{noon.UnixMilli(), w.now, gapOff}) {
+			t.Errorf("%s is right again: %v, and the gap is %v", setting, err, w.r.Gap)
+		}
+	}
+}
+
+// The status names every type of event that is of use and is not saved, also if Keycloak does not save it by default.
+func TestUnsavedTypes(t *testing.T) {
+	t.Parallel()
+	if got := new(eventSettings).unsaved(); got != "REFRESH_TOKEN_ERROR, USER_SESSION_DELETED" {
+		t.Errorf("%q", got)
+	}
+}
+
+func TestGaps(t *testing.T) {
+	t.Parallel()
+	outage := func(t *testing.T, w *watcher) {
+		w.down = true
+		_, _ = w.step(t, time.Hour)
+		w.down = false
+	}
+	restart := func(_ *testing.T, w *watcher) { w.now += time.Hour.Milliseconds(); w.restart() }
+	type action = func(*testing.T, *watcher)
+	expire := func(_ *testing.T, w *watcher) { w.admin = nil }
+	expireUser := func(_ *testing.T, w *watcher) { w.user = nil }
+	poll := func(t *testing.T, w *watcher) { _, _ = w.step(t, time.Minute) }
+	off := func(_ *testing.T, w *watcher) { w.change(w.now+1, "UPDATE REALM ", `{"adminEventsEnabled":false}`) }
+	bare := func(_ *testing.T, w *watcher) { w.change(w.now+1, "UPDATE REALM events/config", "") }
+	keep := func(seconds int) action {
+		return func(_ *testing.T, w *watcher) { w.settings["eventsExpiration"] = seconds }
+	}
+	for _, c := range []struct {
+		name, want string
+		steps      []action
+	}{
+		{"an outage", "", []action{outage}},
+		{"a restart", "", []action{restart}},
+		{"events expire after they were read", "", []action{expire, poll}},
+		{"user events outlast an outage", "", []action{keep(7200), expireUser, poll, outage}},
+		{"admin events expire in an outage", gapDeleted, []action{outage, expire}},
+		{"user events expire in a restart", gapDeleted, []action{restart, expireUser}},
+		{"admin events were seen to expire sooner", gapDeleted, []action{expire, poll, restart}},
+		{"user events are set to expire sooner", gapDeleted, []action{keep(60), expireUser, poll, restart}},
+		{"off and on between two polls", gapOff, []action{off}},
+		{"off and on during a restart", gapOff, []action{restart, off}},
+		{"representations off and on during a restart", gapOff, []action{restart, bare}},
+	} {
+		for _, end := range []string{"expiry", "not-before"} {
+			w := newWatcher(t, "right")
+			w.change(w.now, "DELETE USER users/u", "")
+			w.add(fmt.Sprintf(`{"time":%d,"type":"LOGOUT","sessionId":"s"}`, w.now))
+			for _, step := range slices.Concat([]action{poll}, c.steps, []action{poll}) {
+				step(t, w)
+			}
+			found := w.r.Gap
+			w.restart()
+			if _, err := w.step(t, time.Second); err != nil || found.Why != c.want || w.r.Gap != found {
+				t.Errorf("%s: %v; the gap is %v, and after a restart %v", c.name, err, found, w.r.Gap)
+			}
+			if end == "expiry" {
+				w.lifetime = time.Second
+			} else {
+				w.change(w.now, "ACTION REALM logout-all", "")
+			}
+			if _, err := w.step(t, time.Second); err != nil || w.r.Gap != (gap{}) {
+				t.Errorf("%s: after %s: %v, %v", c.name, end, err, w.r.Gap)
+			}
+		}
+	}
+}
+
+func TestStateFile(t *testing.T) {
+	t.Parallel()
+	path, want := stateFile(t.TempDir()+"/new", "https://id.example"), gap{1, 2, gapOff}
+	if err := (realmState{Gap: want}).write(path); err != nil || readState(path).Gap != want {
+		t.Fatal(err, readState(path))
+	}
+	for _, text := range []string{"", `{"version":1,"gap":{"to":2},"off":7}`, `{"version":2,"gap":{"to":2}}`} {
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil || readState(path).Gap != (gap{}) {
+			t.Errorf("%q: %v, %v", text, err, readState(path))
+		}
+	}
+}

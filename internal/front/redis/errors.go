@@ -1,0 +1,117 @@
+package redis
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/revokd/revokd/internal/denylist"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/service"
+)
+
+// codes maps kinds of refusals to Redis error codes, the first word of an error, by which client libraries decide what
+// to do. For other kinds see lineOf. Libraries retry a command after LOADING and TRYAGAIN.
+var codes = map[string]string{
+	"attempts":    "WRONGPASS",
+	"plaintext":   "NOPERM",
+	"not_allowed": "NOPERM",
+	"action":      "NOPERM",
+	"grant":       "NOPERM",
+	"network":     "NOPERM",
+	"full":        "OOM",
+	"shapes":      "OOM",
+	"quota":       "OOM",
+	"disk_full":   "OOM",
+}
+
+// methods has the labels under which the metrics count refused reads (0) and writes (1).
+var methods = [2]string{"/revokd.v1.RevocationService/Check", "/revokd.v1.RevocationService/Revoke"}
+
+// lineOf counts the error of a read or a write in the metrics, and formats it as a Redis error line.
+func (c *conn) lineOf(err error, write bool) string {
+	if line, ok := errors.AsType[denylist.Error](err); ok {
+		return string(line)
+	}
+	r := c.server.cfg.Server.Refusal(err, methods[b2i(write)], "")
+	code, known := codes[r.Kind]
+	switch {
+	case r.Code == refusal.Unauthenticated:
+		return errNoAuth
+	case known:
+	case r.Final():
+		code = "REFUSED"
+	default:
+		code = "TRYAGAIN"
+	}
+	return code + " " + textOf(r)
+}
+
+func textOf(r refusal.Refusal) string {
+	if strings.Contains(r.Message, r.Limit) {
+		return r.Message
+	}
+	return r.Message + ": " + r.Limit
+}
+
+// otherKey lists the kinds of refusals that a token gets if it is signed with a key that the node lacks.
+var otherKey = []string{"signature", "unknown_key", "unknown_issuer", "algorithm"}
+
+// check runs a check. An unknown verdict becomes an error, because a nil reply would mean "not revoked". An expired or
+// invalid token is a normal result, but invalid ids are an error.
+func (c *conn) check(q service.Question) (a service.Answer, err error) {
+	a = c.server.cfg.Checker.Check(c.ctx, q)
+	switch {
+	case a.Status == service.Unknown:
+		hint := c.server.cfg.Checker.Hint(new(a)) // a copy, so that a stays on the stack
+		why := strings.TrimSuffix(a.Cause+": "+hint, ": ")
+		return a, denylist.Error("LOADING revokd cannot judge: " + why)
+	case a.Status == service.Invalid && q.IDs != nil:
+		return a, a.Err
+	case a.Err != nil:
+		r := c.server.cfg.Server.Refusal(a.Err, methods[0], "")
+		if slices.Contains(otherKey, r.Kind) {
+			c.server.hazards.add(denylist.SecondKey)
+		}
+		if a.Status == service.Invalid && c.server.warnings.Allow() {
+			const warning = "a client of Redis asks about a token that is not genuine"
+			c.server.cfg.Logger.Warn(warning, "kind", r.Kind, "reason", textOf(r))
+		}
+	}
+	return a, nil
+}
+
+// about returns the question for a lookup by ids. The ids are stored in c, so that the question does not allocate.
+func (c *conn) about(ids service.IDs) service.Question {
+	c.ids = ids
+	c.ids.Caller, c.ids.Scratch = c.caller, &c.scratch
+	return service.Question{IDs: &c.ids}
+}
+
+// Error lines of Redis that clients recognise by their exact wording.
+const (
+	errNoAuth      = "NOAUTH Authentication required."
+	errHelloNoAuth = "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time"
+	errWrongPass   = "WRONGPASS invalid username-password pair or user is disabled."
+	errNoPassword  = "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?"
+	errProto       = "NOPROTO unsupported protocol version"
+	errInteger     = string(denylist.ErrInteger)
+	errSyntax      = string(denylist.ErrSyntax)
+	errExecAbort   = "EXECABORT Transaction discarded because of previous errors."
+	errNoCluster   = "ERR This instance has cluster support disabled"
+)
+
+// Error lines of revokd's own. phpredis returns false for an error that begins with ERR, as it does for a missing key.
+// So errors that an application could mistake for "not revoked" use another code.
+const (
+	errMemory = "TRYAGAIN too many long commands at once"
+	errKept   = "TRYAGAIN the open transactions of all clients together have reached 64 MiB"
+	errLocked = "TRYAGAIN an earlier write has not ended"
+)
+
+// errCommand is recorded in the audit log for a write that this package refuses before it reaches the service.
+var errCommand = refusal.Bad("command", "malformed", "", "")
+
+func cut(b []byte, most int) string { return string(b[:min(len(b), most)]) }
+
+func wrongNumber(name string) string { return string(denylist.WrongNumber(name)) }

@@ -1,0 +1,154 @@
+package redis
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/revocation"
+)
+
+// checkCommand answers REVOKD.CHECK.
+func (c *conn) checkCommand(args [][]byte) {
+	c.flushWrites()             // an earlier command may have revoked the token
+	byToken := len(args)%2 == 0 // all arguments but a token come in pairs of keyword and value
+	var asked request
+	var ok bool
+	if byToken {
+		asked, ok = c.parseKeywords(request{JWT: string(args[1])}, args[2:], "AFTER")
+	} else {
+		asked, ok = c.parseKeywords(request{}, args[1:], "AFTER", "ISSUED")
+	}
+	if !ok {
+		return
+	}
+	q := service.Question{Token: asked.JWT}
+	if !byToken {
+		q = c.about(asked.IDs)
+	}
+	if asked.After != "" {
+		q.After = []string{asked.After}
+	}
+	switch a, err := c.check(q); {
+	case err != nil:
+		c.refuse(err)
+	case a.Status == service.Active:
+		c.verdict(2, a.Status.String(), "")
+	case a.Status == service.Revoked:
+		c.verdict(3, a.Status.String(), a.Verdict.Rule.Reason.String())
+		c.out.text("until")
+		c.out.integer(int64(a.Verdict.Rule.ExpiresAt))
+	default:
+		c.verdict(2, a.Status.String(), textOf(refusal.Of(cmp.Or(a.Err, service.ErrTooOld))))
+	}
+}
+
+// verdict begins a map reply of n fields. New fields go at the end, because RESP2 clients read by position.
+func (c *conn) verdict(n int, verdict, reason string) {
+	r := c.reply()
+	r.pairs(n)
+	r.pair("verdict", verdict)
+	r.pair("reason", reason)
+}
+
+// revokeCommand answers REVOKD.REVOKE.
+func (c *conn) revokeCommand(args [][]byte) {
+	if isLogout(args[1:]) {
+		c.logoutCommand(args[1:])
+		return
+	}
+	if asked, ok := c.parseKeywords(request{Told: true}, args[1:], "TOKEN", "SCOPE", "EX", "EXAT", "REASON"); ok {
+		c.revoke("", asked)
+	}
+}
+
+// outcome appends the reply to REVOKD.REVOKE.
+func (c *conn) outcome(result *service.Result, after string) {
+	notes := result.Notes()
+	r := &c.out
+	r.pairs(5) // add new fields at the end: RESP2 clients read by position
+	r.pair("outcome", result.Outcome.String())
+	r.text("until")
+	r.integer(int64(result.Rule.ExpiresAt))
+	r.text("usable-after")
+	r.integer(result.UsableAfter / 1000)
+	r.text("notes")
+	r.array(len(notes))
+	for _, n := range notes {
+		r.text(n.Kind + ": " + n.Message)
+	}
+	r.pair("after", after)
+}
+
+// parseKeywords parses pairs of keyword and value into asked. It accepts ID, USER, SESSION, CLIENT, TENANT, ISSUER and
+// the keywords in more. On failure it replies with an error.
+func (c *conn) parseKeywords(asked request, args [][]byte, more ...string) (_ request, ok bool) {
+	refuse := func(why string) (request, bool) {
+		c.fail(errSyntax + ": " + why)
+		return asked, false
+	}
+	s := &asked.IDs
+	var seen []string
+	for ; len(args) > 0; args = args[2:] {
+		word := strings.ToUpper(string(args[0]))
+		to := map[string]*string{"ID": &s.JTI, "USER": &s.User, "SESSION": &s.Session, "CLIENT": &s.Client, "TENANT": &s.Tenant, "TOKEN": &asked.JWT}[word]
+		switch {
+		case to == nil && word != "ISSUER" && !slices.Contains(more, word), word == "TOKEN" && !slices.Contains(more, word):
+			return refuse("want " + c.command.syntax)
+		case len(args) == 1 || len(args[1]) == 0 && word != "ISSUER":
+			return refuse("a value is missing behind " + word)
+		case slices.Contains(seen, word):
+			return refuse(word + " occurs twice")
+		}
+		seen = append(seen, word)
+		value := string(args[1])
+		switch {
+		case to != nil:
+			*to = value
+		case word == "ISSUER":
+			s.Issuer = &value // an empty one stands for tokens without iss
+		case word == "AFTER":
+			asked.After = value
+		case word == "SCOPE":
+			scope, known := scopes[strings.ToUpper(value)]
+			asked.Scope = scope
+			if !known {
+				return refuse("SCOPE is TOKEN, SESSION or USER")
+			}
+		case word == "REASON":
+			reason, err := revocation.ParseReason(strings.ToLower(value))
+			asked.Reason = reason
+			if err != nil {
+				return refuse("REASON is one of " + strings.Join(revocation.Reasons(), ", "))
+			}
+		case word == "ISSUED":
+			n, err := strconv.ParseInt(value, 10, 64)
+			s.Issued = n * 1000
+			if err != nil || n <= 0 || n > maxSeconds {
+				return refuse("ISSUED is a time in Unix seconds, as in iat")
+			}
+		default:
+			var err error
+			if asked.Until, err = c.command.Deadline(args[1], word, c.now()); err != nil {
+				c.refuse(err)
+				return asked, false
+			}
+		}
+	}
+	if asked.JWT != "" && asked.IDs != (service.IDs{}) {
+		return refuse("either a token or ids")
+	}
+	if asked.JWT == "" && slices.Contains(seen, "SCOPE") {
+		return refuse("SCOPE needs TOKEN")
+	}
+	return asked, true
+}
+
+var scopes = map[string]service.Scope{
+	"TOKEN": service.ScopeDefault, "SESSION": service.ScopeSession, "USER": service.ScopeUser,
+}
+
+const maxSeconds = 100_000_000_000 // a larger Unix time must be in milliseconds, by mistake

@@ -1,0 +1,517 @@
+package redis_test
+
+import (
+	"crypto/tls"
+	"fmt"
+	"io"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/revocation"
+)
+
+// The answers are those of Redis 7.0.15, apart from what docs/guide/redis.md lists.
+func TestRedis(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	c := apitest.DialRedis(t, f.ServeRedis())
+	c.Script(`
+		PING -> +PONG
+		ping a -> "a"
+		PING a b -> -ERR wrong number of arguments for 'ping' command
+		ECHO a -> "a"
+		FOO a b -> -ERR unknown command 'FOO', with args beginning with: 'a' 'b'...
+		SELECT 1 -> +OK
+		SELECT 16 -> -ERR DB index is out of range
+		CLIENT GETNAME -> nil
+		CLIENT SETNAME a -> +OK
+		CLIENT GETNAME -> "a"
+		CLIENT SETINFO LIB-NAME x -> +OK
+		CLIENT TRACKING ON -> -ERR revokd does not support client-side caching...
+		CLUSTER SLOTS -> -ERR This instance has cluster support disabled
+		CONFIG GET save -> ["save" ""]
+		INFO -> "# Server...
+		AUTH a -> -ERR AUTH <password> called without any password configured...
+		AUTH default a -> +OK
+		AUTH other a -> -WRONGPASS invalid username-password pair or user is disabled.
+
+		GET blacklist:a -> nil
+		EXISTS blacklist:a -> 0
+		TTL blacklist:a -> -2
+		TYPE blacklist:a -> +none
+		SET blacklist:a true EX 3600 -> +OK
+		GET blacklist:a -> "true"
+		EXISTS blacklist:a blacklist:a blacklist:b -> 2
+		TTL blacklist:a -> 3600
+		PTTL blacklist:a -> 3600000
+		EXPIRETIME blacklist:a -> 1793624401
+		STRLEN blacklist:a -> 4
+		TYPE blacklist:a -> +string
+		SETEX blacklist:a 60 true -> +OK
+		TTL blacklist:a -> 3600
+		MGET blacklist:a blacklist:b -> ["true" nil]
+		SETEX bl_b 100 "" -> +OK
+		GET bl_b -> ""
+		GET blacklist:a -> "true"
+		SET blacklist:a x NX -> nil
+		SET blacklist:a x NX GET EX 7200 -> "true"
+		TTL blacklist:a -> 3600
+		SET blacklist:c x XX -> nil
+		SET blacklist:c true NX GET EX 10 -> nil
+		SETNX blacklist:c true -> 0
+		SETNX blacklist:d true -> 1
+		TTL blacklist:d -> 86400
+		EXPIRE blacklist:c 100 -> 1
+		EXPIRE blacklist:c 100 -> 1
+		EXPIRE blacklist:c 100 GT -> 0
+		EXPIRE blacklist:c 50 -> 0
+		TTL blacklist:c -> 100
+		GETSET blacklist:c true -> "true"
+		MSET blacklist:e true blacklist:f true -> +OK
+		EXISTS blacklist:e blacklist:f -> 2
+		EXPIRE blacklist:x 50 -> 0
+		SETEX blacklist:forever 315360000 true -> +OK
+		TTL blacklist:forever -> 34556400
+		TTL blacklist:c -> 86400
+		DEL blacklist:a -> 0
+		GET blacklist:a -> "true"
+		SETEX blacklist:short 2 true -> +OK
+		GET blacklist:short -> "true"
+	`)
+	f.Clock.Advance(3 * time.Second)
+	c.Script(`
+		GET blacklist:short -> nil
+		EXISTS blacklist:short -> 0
+		TTL blacklist:short -> -2
+		SETEX blacklist:short 10 true -> +OK
+		EXISTS blacklist:short -> 1
+
+		SET blacklist:a -> -ERR wrong number of arguments for 'set' command
+		SET blacklist:a b EX 0 -> -ERR invalid expire time in 'set' command
+		SET blacklist:a b EX x -> -ERR value is not an integer or out of range
+		SET blacklist:a b EX 10 PX 10 -> -ERR syntax error
+		SET blacklist:a b PXAT 1793624401 -> -ERR invalid expire time in 'set' command
+		SET blacklist:a false EX 10 -> -REFUSED the value says that the token is not revoked...
+		SET session:a b -> -REFUSED revokd keeps revoked tokens...
+		GET session:a -> -REFUSED revokd keeps revoked tokens...
+		HGET a b -> -REFUSED revokd keeps revoked tokens...
+		FLUSHALL -> -REFUSED a revocation cannot be taken back
+		KEYS * -> -REFUSED revokd stores fingerprints...
+
+		MULTI -> +OK
+		GET blacklist:a -> +QUEUED
+		SET blacklist:g true EX 10 -> +QUEUED
+		SET blacklist:h true EX 0 -> +QUEUED
+		EXISTS blacklist:g -> +QUEUED
+		EXEC -> ["true" +OK -ERR invalid expire time in 'set' command 1]
+		MULTI -> +OK
+		GET -> -ERR wrong number of arguments for 'get' command
+		EXEC -> -EXECABORT Transaction discarded because of previous errors.
+		WATCH blacklist:w -> +OK
+		SETEX blacklist:w 9 true -> +OK
+		MULTI -> +OK
+		EXEC -> nil
+		EXEC -> -ERR EXEC without MULTI
+
+		HELLO 4 -> -NOPROTO unsupported protocol version
+		HELLO 3 -> {"server" "redis" "version" "7.0.15" "proto" 3 "id" 1 "mode" "standalone" "role" "master" "modules" []}
+		GET blacklist:x -> null
+		RESET -> +RESET
+		EXISTS bl:1 bl:2 bl:3 bl:4 bl:5 bl:6 bl:7 bl:8 bl:9 bl:10 bl:11 -> 0
+		GET blacklist:x -> nil
+		QUIT -> +OK
+		PING -> closed
+	`)
+}
+
+// A whole token in a key is judged by all its claims, and one id means the same token in every view.
+func TestRedisTokens(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	c := apitest.DialRedis(t, f.ServeRedis())
+	raw := f.Mint(devissuer.Params{Sub: "canary-ann", Sid: "canary-s", Claims: map[string]any{"jti": "canary-1"}})
+	other := f.Mint(devissuer.Params{Sub: "canary-ann", Claims: map[string]any{"jti": "canary-2"}})
+	expired := f.Mint(devissuer.Params{Sub: "canary-ann", IssuedAt: apitest.Noon.Add(-2 * time.Hour), TTL: time.Hour})
+	forged := raw[:len(raw)-8] + "AAAAAAAA"
+	after := strings.Trim(c.Do("REVOKD.REVOKE", "ID", "canary-0")[len(`["outcome" "revoked" "until" 1793707201 "usable-after" 0 "notes" [] "after" `):], `"]`)
+	c.Script(strings.NewReplacer("AFTER-0", after, "RAW", raw, "OTHER", other, "EXPIRED", expired, "FORGED", forged).Replace(`
+		GET blacklist:RAW -> nil
+		REVOKD.CHECK RAW -> ["verdict" "active" "reason" ""]
+		REVOKD.CHECK RAW AFTER AFTER-0 -> ["verdict" "active" "reason" ""]
+		SET blacklist:RAW 1 EX 10 -> +OK
+		EXISTS logout_RAW blacklist:canary-1 blacklist:canary-2 -> 2
+		TTL blacklist:RAW -> 3599
+		EXPIRE blacklist:RAW 100000 -> 0
+		REVOKD.CHECK RAW -> ["verdict" "revoked" "reason" "unspecified" "until" 1793624400]
+		REVOKD.CHECK ID canary-1 -> ["verdict" "revoked"...
+		REVOKD.CHECK ID canary-1 USER canary-u SESSION canary-x CLIENT canary-c -> ["verdict" "revoked"...
+		GET blacklist:OTHER -> nil
+
+		REVOKD.REVOKE USER canary-ann REASON logout -> ["outcome" "revoked" "until" 1793707201 "usable-after" 1793620801 "notes" [] "after"...
+		GET blacklist:OTHER -> "1"
+		GET blacklist:canary-2 -> nil
+		REVOKD.CHECK OTHER -> ["verdict" "revoked" "reason" "logout" "until" 1793707201]
+		REVOKD.CHECK USER canary-ann -> ["verdict" "active" "reason" ""]
+		REVOKD.CHECK USER canary-ann ISSUED 1793620000 -> ["verdict" "revoked" "reason" "logout" "until" 1793707201]
+		REVOKD.CHECK USER canary-ann ISSUED 1793534402 -> ["verdict" "revoked"...
+		REVOKD.CHECK USER canary-ann ISSUED 1793534400 -> ["verdict" "expired" "reason" "the token has expired: those of its issuer live no longer, by max_token_lifetime or --token-lifetime"]
+		REVOKD.CHECK USER canary-ann ISSUED 946684800 -> ["verdict" "expired"...
+		REVOKD.REVOKE TOKEN RAW SCOPE SESSION -> ["outcome" "revoked"...
+		REVOKD.CHECK SESSION canary-s -> ["verdict" "revoked"...
+		revokd.revoke token OTHER -> ["outcome" "revoked"...
+		REVOKD.REVOKE ID canary-3 EX 60 -> ["outcome" "revoked" "until" 1793620861...
+		EXISTS canary-3 -> -REFUSED revokd keeps revoked tokens...
+		EXISTS blacklist:canary-3 -> 1
+
+		EXISTS blacklist:EXPIRED blacklist:FORGED -> 2
+		SET blacklist:EXPIRED 1 -> +OK
+		SET blacklist:FORGED 1 -> -REFUSED the token's signature is wrong...
+		SET blacklist:FORGED 1 NX -> -REFUSED the token's signature is wrong...
+		SET blacklist:FORGED 1 NX GET -> -REFUSED the token's signature is wrong...
+		SETNX blacklist:FORGED 1 -> -REFUSED the token's signature is wrong...
+		SETNX blacklist:EXPIRED 1 -> 0
+		SETNX blacklist:RAW 1 -> 0
+		REVOKD.CHECK EXPIRED -> ["verdict" "expired" "reason" "the token has expired"]
+		REVOKD.CHECK FORGED -> ["verdict" "invalid" "reason" "the token's signature is wrong...
+
+		REVOKD.REVOKE USER -> -ERR wrong number of arguments for 'revokd.revoke' command
+		REVOKD.REVOKE USER canary REASON -> -ERR syntax error: a value is missing behind REASON
+		REVOKD.REVOKE USER canary USER canary -> -ERR syntax error: USER occurs twice
+		REVOKD.REVOKE USER canary REASON x -> -ERR syntax error: REASON is one of...
+		REVOKD.REVOKE TOKEN RAW USER canary -> -ERR syntax error: either a token or ids
+		REVOKD.REVOKE ID canary SCOPE USER -> -ERR syntax error: SCOPE needs TOKEN
+		REVOKD.REVOKE SCOPE TOKEN USER canary -> -ERR syntax error: SCOPE needs TOKEN
+		REVOKD.CHECK RAW USER canary -> -ERR syntax error...
+		REVOKD.REVOKE NAME canary -> -ERR syntax error: want TOKEN token...
+		REVOKD.REVOKE REASON logout -> -REFUSED ...
+		REVOKD.REVOKE USER undefined -> -REFUSED ...
+		REVOKD.CHECK USER undefined -> -REFUSED ...
+		HELLO 3 -> {"server"...
+		REVOKD.CHECK RAW -> {"verdict" "revoked" "reason"...
+	`))
+}
+
+// Answers come in order, and writes that follow each other are one.
+func TestRedisPipeline(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	c := apitest.DialRedis(t, f.ServeRedis())
+	const n = 3000
+	var b strings.Builder
+	for i := range n {
+		fmt.Fprintf(&b, "SETEX blacklist:canary-%d 100 1\r\n", i)
+	}
+	b.WriteString("GET blacklist:canary-0\r\nSETEX blacklist:canary-x 0 1\r\nSETEX blacklist:canary-y 10 1\r\nEXISTS blacklist:canary-y blacklist:canary-z\r\nPING\r\n")
+	if _, err := io.WriteString(c, b.String()); err != nil {
+		t.Fatal(err)
+	}
+	for i := range n {
+		if got := c.Answer(); got != "+OK" {
+			t.Fatalf("answer %d: %s", i, got)
+		}
+	}
+	for _, want := range []string{`"1"`, "-ERR invalid expire time in 'setex' command", "+OK", "1", "+PONG"} {
+		if got := c.Answer(); got != want {
+			t.Errorf("%s, want %s", got, want)
+		}
+	}
+	if got := f.Node.Status().Table.Items; got != n+1+4 { // the keys share four parts for their value
+		t.Errorf("%d records", got)
+	}
+}
+
+// The rules about credentials are those of the API, and so are grants and the audit.
+func TestRedisCredentials(t *testing.T) {
+	t.Parallel()
+	now := apitest.Noon
+	f := apitest.Start(t, func(s *apitest.Setup) {
+		s.API.Credentials, s.API.Dev, s.Others = apitest.Tokens(t), nil, []string{"https://other.example"}
+		s.API.Now = func() time.Time { return now }
+	})
+	addr := f.ServeRedis()
+	apitest.DialRedis(t, addr).Script(strings.NewReplacer("READER", apitest.TokenOf("reader"), "WRITER", apitest.TokenOf("writer"), "ADMIN", apitest.TokenOf("admin")).Replace(`
+		PING -> -NOAUTH Authentication required.
+		GET blacklist:canary -> -NOAUTH Authentication required.
+		HELLO 3 -> -NOAUTH HELLO must be called with the client already authenticated...
+		AUTH wrong -> -WRONGPASS invalid username-password pair or user is disabled.
+		AUTH READER -> +OK
+		EXISTS bl:1 bl:2 bl:3 bl:4 bl:5 bl:6 bl:7 bl:8 bl:9 bl:10 bl:11 -> 0
+		GET blacklist:canary -> nil
+		SET blacklist:canary 1 -> -NOPERM the caller's role may not do this...
+		AUTH wrong -> -WRONGPASS invalid username-password pair or user is disabled.
+		GET blacklist:canary -> nil
+		HELLO 2 AUTH anybody WRITER -> ["server"...
+		SETEX blacklist:canary 10 1 -> -NOPERM this node knows several issuers...
+		AUTH ADMIN -> +OK
+		SETEX blacklist:canary 10 1 -> +OK
+		GET blacklist:canary -> "1"
+		RESET -> +RESET
+		GET blacklist:canary -> -NOAUTH Authentication required.
+	`))
+	if lines := f.AuditOf("write"); len(lines) != 2 || lines[1]["outcome"] != "revoked" || lines[1]["method"] != "redis" || !strings.HasPrefix(fmt.Sprint(lines[1]["from"]), "127.0.0.1:") {
+		t.Errorf("the audit has %v", lines)
+	}
+
+	// A grant that names an issuer says whose tokens an id means, for those who write and for those who read.
+	granted := "{name: shop, sha256: $WRITER, role: writer, expires: 2026-12-01T00:00:00Z, grants: [{iss: https://other.example}]}"
+	f.Server.Guard.SetCredentials(apitest.ParseCredentials(t, "tokens: ["+granted+", {name: all, sha256: $READER, role: reader, expires: 2026-11-02T13:00:00Z}]"))
+	writer, reader := apitest.DialRedis(t, addr), apitest.DialRedis(t, addr)
+	writer.Script("AUTH " + apitest.TokenOf("writer") + " -> +OK\nSETEX blacklist:canary-2 10 1 -> +OK\nEXISTS blacklist:canary-2 -> 1")
+	reader.Script("AUTH " + apitest.TokenOf("reader") + " -> +OK\nEXISTS blacklist:canary-2 -> 1\nREVOKD.CHECK ID canary-2 ISSUER https://dev.revokd.test -> [\"verdict\" \"active\"...")
+
+	// A command counts for the client that sent it, also if the client logs in as another one before the answer.
+	if _, err := io.WriteString(writer, "SETEX blacklist:canary-3 10 1\r\nAUTH "+apitest.TokenOf("reader")+"\r\n"); err != nil {
+		t.Fatal(err)
+	}
+	if set, auth := writer.Answer(), writer.Answer(); set != "+OK" || auth != "+OK" {
+		t.Errorf("SETEX %s, AUTH %s", set, auth)
+	}
+	writer.Script(strings.NewReplacer("READER", apitest.TokenOf("reader"), "WRITER", apitest.TokenOf("writer")).Replace(`
+		AUTH WRITER -> +OK
+		MULTI -> +OK
+		AUTH READER -> +QUEUED
+		SETEX blacklist:canary-4 10 1 -> +QUEUED
+		EXEC -> [+OK -NOPERM the caller's role may not do this...
+		AUTH WRITER -> +OK
+	`))
+
+	now = apitest.Noon.Add(time.Hour)
+	reader.Script("EXISTS blacklist:canary-2 -> -NOAUTH Authentication required.")
+	writer.Script("EXISTS blacklist:canary-2 -> 1")
+	f.Server.Guard.SetCredentials(apitest.ParseCredentials(t, "tokens: []"))
+	writer.Script("EXISTS blacklist:canary-2 -> -NOAUTH Authentication required.")
+}
+
+// With TLS a certificate is a credential too.
+func TestRedisTLS(t *testing.T) {
+	t.Parallel()
+	s := apitest.StartTLS(t)
+	addr := s.ServeRedis()
+	c, err := tls.Dial("tcp", addr, s.Source(t, pki.RoleReader, "bare").ClientConfig("n1"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	apitest.NewRedisConn(t, c).Script("GET blacklist:canary -> nil\nSET blacklist:canary 1 -> -NOPERM the caller's role may not do this...")
+	if got := apitest.DialRedis(t, addr).Do("PING"); got != "closed" {
+		t.Errorf("without TLS: %s", got)
+	}
+}
+
+// An id means the same in a command that revokes and in one that asks, however it is written.
+func TestRedisIDs(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	c := apitest.DialRedis(t, f.ServeRedis())
+	for _, id := range []string{"canary", "canary.7", "7.0", "canary,", "a canary", "“canary”", "canary/7+8=", "CANARY", "<canary@x.example>", strings.Repeat("c", 512), strings.Repeat("c", 513), "null", "canary\x00"} {
+		set, exists := c.Do("SET", "blacklist:"+id, "1"), c.Do("EXISTS", "blacklist:"+id)
+		if set == "+OK" && exists != "1" || set != "+OK" && (!strings.HasPrefix(set, "-REFUSED ") || exists == "1") {
+			t.Errorf("%q: SET %s, EXISTS %s", id, set, exists)
+		}
+		if check := c.Do("REVOKD.CHECK", "ID", id); strings.HasPrefix(check, `["verdict" "revoked"`) != (exists == "1") {
+			t.Errorf("%q: EXISTS %s, REVOKD.CHECK %s", id, exists, check)
+		}
+	}
+}
+
+// An issuer means the same in both commands too, however it is written.
+func TestRedisIssuers(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	c := apitest.DialRedis(t, f.ServeRedis())
+	for _, iss := range []string{"https://dev.revokd.test", " https://dev.revokd.test/ ", `"https://dev.revokd.test"`, ""} {
+		user := fmt.Sprintf("canary-%d", len(iss))
+		revoke, check := c.Do("REVOKD.REVOKE", "USER", user, "ISSUER", iss), c.Do("REVOKD.CHECK", "USER", user, "ISSUER", iss, "ISSUED", "1793620000")
+		if !strings.HasPrefix(revoke, `["outcome" "revoked"`) || !strings.HasPrefix(check, `["verdict" "revoked"`) {
+			t.Errorf("%q: REVOKD.REVOKE %s, REVOKD.CHECK %s", iss, revoke, check)
+		}
+	}
+}
+
+// A revocation that names the issuer of all tokens concerns ids without an issuer too.
+func TestRedisOneIssuer(t *testing.T) {
+	t.Parallel()
+	for _, together := range []bool{false, true} {
+		f := apitest.Start(t, func(s *apitest.Setup) { s.API.Dev, s.Tokens.Together = nil, together })
+		apitest.DialRedis(t, f.ServeRedis()).Script(`
+			REVOKD.REVOKE ID canary ISSUER https://dev.revokd.test -> ["outcome" "revoked"...
+			REVOKD.REVOKE USER canary-ann ISSUER https://dev.revokd.test -> ["outcome" "revoked"...
+			REVOKD.REVOKE USER canary-bob -> ["outcome" "revoked"...
+			EXISTS blacklist:canary blacklist:canary-2 -> 1
+			REVOKD.CHECK ID canary -> ["verdict" "revoked"...
+			REVOKD.CHECK USER canary-ann ISSUED 1793620000 -> ["verdict" "revoked"...
+			REVOKD.CHECK USER canary-bob ISSUED 1793620000 -> ["verdict" "revoked"...
+			REVOKD.CHECK USER canary-joe ISSUED 1793620000 -> ["verdict" "active"...
+		`)
+	}
+}
+
+// To ask for an id allocates nothing.
+func TestRedisAllocations(t *testing.T) {
+	f := apitest.Start(t)
+	c := apitest.DialRedis(t, f.ServeRedis())
+	ask, answer := []byte("*2\r\n$6\r\nEXISTS\r\n$16\r\nblacklist:canary\r\n"), make([]byte, 4)
+	if n := testing.AllocsPerRun(1000, func() {
+		if _, err := c.Write(ask); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := io.ReadFull(c.Conn, answer); err != nil || string(answer) != ":0\r\n" {
+			t.Fatal(answer, err)
+		}
+	}); n > 0 {
+		t.Errorf("%v allocations", n)
+	}
+}
+
+// What cannot be judged is an error, because nil means that the token is not revoked.
+func TestRedisUnknown(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t, func(s *apitest.Setup) { s.NoRun = true })
+	apitest.DialRedis(t, f.ServeRedis()).Script(`
+		GET blacklist:canary -> -LOADING revokd cannot judge: not_ready
+		MGET blacklist:canary -> -LOADING revokd cannot judge: not_ready
+		EXISTS blacklist:canary -> -LOADING revokd cannot judge: not_ready
+		TTL blacklist:canary -> -LOADING revokd cannot judge: not_ready
+		REVOKD.CHECK ID canary -> -LOADING revokd cannot judge: not_ready
+		SET blacklist:canary 1 -> -TRYAGAIN the node is not ready
+	`)
+}
+
+// A web page can make a browser send lines to this machine.
+func TestRedisFromBrowser(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	c := apitest.DialRedis(t, f.ServeRedis())
+	if _, err := io.WriteString(c, "POST / HTTP/1.1\r\nHost: localhost\r\n\r\nREVOKD.REVOKE USER canary\r\n"); err != nil {
+		t.Fatal(err)
+	}
+	if got := c.Answer(); got != "closed" || f.Node.Status().Table.Items != 0 {
+		t.Errorf("%s, %d records", got, f.Node.Status().Table.Items)
+	}
+}
+
+// Applications use these commands to let a refresh token pass only once.
+func TestRedisOneWinner(t *testing.T) {
+	t.Parallel()
+	addr := apitest.Start(t).ServeRedis()
+	var clients [8]*apitest.RedisConn
+	for i := range clients {
+		clients[i] = apitest.DialRedis(t, addr)
+	}
+	for n, c := range []struct{ command, first, later string }{
+		{"SET %s 1 NX EX 60", "+OK", "nil"},
+		{"SETNX %s 1", "1", "0"},
+		{"GETSET %s 1", "nil", `"1"`},
+		{"SET %s 1 GET EX 60", "nil", `"1"`},
+	} {
+		for round := range 20 {
+			for _, client := range clients {
+				client.Send(strings.Fields(fmt.Sprintf(c.command, fmt.Sprintf("blacklist:canary-%d-%d", n, round)))...)
+			}
+			answers := map[string]int{}
+			for _, client := range clients {
+				answers[client.Answer()]++
+			}
+			if answers[c.first] != 1 || answers[c.later] != len(clients)-1 {
+				t.Fatalf("%s: %v", c.command, answers)
+			}
+		}
+	}
+}
+
+// A revocation stays in the table a little longer than its key exists. It must not hide another revocation of the id.
+func TestRedisEndedBesideLive(t *testing.T) {
+	t.Parallel()
+	const dev, other = "https://dev.revokd.test", "https://other.revokd.test"
+	for _, issuers := range [][2]string{{dev, other}, {other, dev}, {dev, ""}, {"", dev}} {
+		f := apitest.Start(t, func(s *apitest.Setup) { s.Others = []string{other} })
+		for i, lasts := range []time.Duration{2 * time.Second, time.Minute} {
+			values := map[string]revocation.Value{"jti": revocation.String("canary")}
+			if issuers[i] != "" {
+				values["iss"] = revocation.String(issuers[i])
+			}
+			m, err := revocation.NewMatch(values)
+			if err != nil {
+				t.Fatal(err)
+			}
+			results, _, err := f.Node.Write(t.Context(), []revocation.Request{{Match: m, ExpiresAt: apitest.Noon.Add(lasts).UnixMilli()}}, node.WriteOptions{})
+			if err != nil || results[0].Err != nil {
+				t.Fatal(err, results)
+			}
+		}
+		c := apitest.DialRedis(t, f.ServeRedis())
+		f.Clock.Advance(3 * time.Second)
+		c.Script("EXISTS blacklist:canary -> 1")
+		f.Clock.Advance(time.Minute)
+		c.Script("EXISTS blacklist:canary -> 0")
+	}
+}
+
+// A write that waits in a pipeline keeps its author when a later command finds that the credential has ended.
+func TestRedisCredentialEndsInPipeline(t *testing.T) {
+	t.Parallel()
+	var calls atomic.Int64
+	f := apitest.Start(t, func(s *apitest.Setup) {
+		s.API.Dev, s.API.Credentials = nil, apitest.Tokens(t)
+		s.API.Now = func() time.Time { return apitest.Noon.Add(time.Duration(calls.Add(1)) * time.Minute) }
+	})
+	c := apitest.DialRedis(t, f.ServeRedis())
+	c.Script("AUTH " + apitest.TokenOf("writer") + " -> +OK")
+	const n = 100 // each command takes a minute, and the credential lasts an hour
+	if _, err := io.WriteString(c, strings.Repeat("SETEX blacklist:canary 10 1\r\n", n)); err != nil {
+		t.Fatal(err)
+	}
+	answers := map[string]int{}
+	for range n {
+		answers[c.Answer()]++
+	}
+	lines := f.AuditOf("write")
+	if len(answers) != 2 || len(lines) != answers["+OK"] || len(f.AuditOf("access")) != n-len(lines) {
+		t.Errorf("%v, %d lines of writes", answers, len(lines))
+	}
+	for _, line := range lines {
+		if line["role"] != "writer" {
+			t.Fatalf("the audit has %v", line)
+		}
+	}
+}
+
+// A wall clock that has jumped ahead does not make the tokens of a user expired.
+func TestRedisAfterJump(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	f.Clock.Jump(48 * time.Hour)
+	apitest.DialRedis(t, f.ServeRedis()).Script(`REVOKD.CHECK USER canary ISSUED 1793620000 -> ["verdict" "active"...`)
+}
+
+func TestRotateOverRedis(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	redis, r0 := apitest.DialRedis(t, f.ServeRedis()), f.Mint(devissuer.Params{Sub: "canary", Sid: "s1", TTL: time.Hour})
+	next := fmt.Sprintf(`"reason" "" "sid" "s1" "gen" 1 "auth_time" %d "after" "`, apitest.Noon.Unix())
+	for _, step := range []struct {
+		after         time.Duration
+		command, want string
+	}{
+		{0, "R0 GRACE 0", "1 s to 5 min"},
+		{0, "R0 GRACE 1.5", "1 s to 5 min"},
+		{0, "R0 GRACE", "syntax error"},
+		{0, "a.b.c", `"outcome" "invalid"`},
+		{0, "R0", `"outcome" "rotated" ` + next},
+		{time.Minute, "R0 grace 60", `"outcome" "repeated" ` + next},
+		{0, "R0", `"outcome" "reused" "reason" "token-reused" "sid" "" "gen" 0`},
+		{0, "R0 GRACE 60", `"outcome" "revoked"`},
+		{2 * time.Hour, "R0", `"outcome" "expired"`},
+	} {
+		f.Advance(step.after)
+		got := redis.Do(strings.Fields("REVOKD.ROTATE " + strings.Replace(step.command, "R0", r0, 1))...)
+		if !strings.Contains(got, step.want) {
+			t.Errorf("%s: %s, want %s", step.command, got, step.want)
+		}
+	}
+}

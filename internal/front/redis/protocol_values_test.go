@@ -1,0 +1,353 @@
+package redis_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/testkit/apitest"
+)
+
+func recordCount(f *apitest.Fixture) int { return f.Node.Status().Table.Items }
+
+// A key gives back its own value, however long it is and however often it changes.
+func TestRedisValues(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	c := apitest.DialRedis(t, f.ServeRedis())
+	raw := f.Mint(devissuer.Params{Sub: "canary-ann", Claims: map[string]any{"jti": "canary-whole"}})
+	values := map[string]string{"blacklist:" + raw: "Bearer " + raw, "blacklist:canary-long-id": "is canary-long-id!"}
+	for i, size := range []int{0, 1, 3, 4, 5, 11, 12, 255, 256, 257, 4096} {
+		values[fmt.Sprint("blacklist:canary-", i)] = strings.Repeat("\xff\x00canary", size)[:size]
+	}
+	for i, v := range []string{"ann", "ann", "ann", "bob", "bob", "true", "revoked", "true", "ann"} {
+		if got := c.Do("SETEX", fmt.Sprint("bl:", i), "60", v); got != "+OK" {
+			t.Fatal(got)
+		}
+		defer c.Script(fmt.Sprintf("GET bl:%d -> %q", i, v))
+	}
+	for key, v := range values {
+		if got := c.Do("SETEX", key, "60", v); got != "+OK" {
+			t.Fatalf("%d bytes: %s", len(v), got)
+		}
+	}
+	for key, v := range values {
+		if got := c.Do("GET", key); got != strconv.Quote(v) {
+			t.Errorf("%.40s: %.60s", key, got)
+		}
+	}
+	c.Script("SET blacklist:a " + strings.Repeat("x", 4097) + ` -> -REFUSED the value is too long...
+		SET blacklist:a true -> +OK
+		SET blacklist:a other -> +OK
+		GET blacklist:a -> "other"
+		SET blacklist:a true -> +OK
+		GET blacklist:a -> "true"
+		SET blacklist:b true -> +OK
+		SET blacklist:b revoked -> +OK
+		GET blacklist:b -> "revoked"
+		SET bl_b third -> +OK
+		MGET blacklist:b bl_b -> ["revoked" "third"]
+		MSET blacklist:e true bl_e revoked -> +OK
+		MGET blacklist:e bl_e -> ["true" "revoked"]
+		MSET blacklist:c true blacklist:c 1 blacklist:c revoked -> +OK
+		GET blacklist:c -> "revoked"
+		MULTI -> +OK
+		SET blacklist:d revoked -> +QUEUED
+		SET blacklist:d 1 -> +QUEUED
+		SET blacklist:d true -> +QUEUED
+		EXEC -> [+OK +OK +OK]
+		GET blacklist:d -> "true"
+		WATCH blacklist:d -> +OK
+		SET blacklist:d changed KEEPTTL -> +OK
+		MULTI -> +OK
+		EXEC -> nil`)
+}
+
+// The value of a key lasts as long as the key, also if that is prolonged or a later write has a shorter time.
+func TestRedisValuesLast(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	c := apitest.DialRedis(t, f.ServeRedis())
+	c.Script(`
+		SETEX bl:own 10 mine -> +OK
+		SETEX bl:shared 10 mine -> +OK
+		SETEX bl:shorter 36000 first -> +OK
+		SETEX bl:shorter 10 second -> +OK
+		EXPIRE bl:own 36000 -> 1
+		GETEX bl:shared EX 36000 -> "mine"`)
+	f.Advance(5 * time.Hour)
+	c.Script(`MGET bl:own bl:shared bl:shorter -> ["mine" "mine" "second"]`)
+}
+
+// Keys with one value, or with their own id as the value, take one record each.
+func TestRedisConstantValues(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	c := apitest.DialRedis(t, f.ServeRedis())
+	for round, form := range []string{"blacklist:%s true", "bl_%s any-text", "revoked:%s %[1]s", "deny:%s:jti:%[1]s x"} {
+		const n = 300
+		before := recordCount(f)
+		for i := range n {
+			fmt.Fprintf(c, "SET "+form+"\r\n", fmt.Sprintf("%08d-4f89-41d3-9a0c-%012d", round, i))
+		}
+		for range n {
+			if got := c.Answer(); got != "+OK" {
+				t.Fatal(form, got)
+			}
+		}
+		if more := recordCount(f) - before; more > n+10 {
+			t.Errorf("%s: %d records for %d keys", form, more, n)
+		}
+	}
+}
+
+// More values than fit into one write arrive whole.
+func TestRedisLongValuesTogether(t *testing.T) {
+	t.Parallel()
+	c := apitest.DialRedis(t, apitest.Start(t).ServeRedis())
+	args := []string{"MSET"}
+	for i := range 140 {
+		args = append(args, fmt.Sprint("bl:", i), fmt.Sprintf("%4096d", i))
+	}
+	if set, get := c.Do(args...), c.Do("GET", "bl:139"); set != "+OK" || get != strconv.Quote(args[len(args)-1]) {
+		t.Errorf("MSET %s, GET %.50s", set, get)
+	}
+}
+
+// A token that was revoked in another way gets a word, and nothing that belongs to another key.
+func TestRedisValueWithoutKey(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	c := apitest.DialRedis(t, f.ServeRedis())
+	raw := f.Mint(devissuer.Params{Sub: "canary-ann", IssuedAt: apitest.Noon.Add(-time.Minute)})
+	c.Do("REVOKD.REVOKE", "ID", "api")
+	c.Script(`
+		MSET blacklist:1 canary-bob blacklist:2 canary-bob blacklist:` + raw + ` canary-bob -> +OK
+		SET keyv:bl:3 {"value":true,"expires":1793620802000} PX 2000 -> +OK
+		SET denied:4 logged-out -> +OK
+		SET revoked_before:canary-ann 1793620800 -> +OK
+		GET blacklist:` + raw + ` -> "canary-bob"
+		MGET keyv:bl:api denied:api -> ["{\"value\":true}" "logged-out"]
+		GET blacklist:api -> "1"`)
+	if got := f.Post("Status", "{}").Field("notes"); !strings.Contains(got, "--redis-value") {
+		t.Errorf("the status does not say that a library may not read the value: %s", got)
+	}
+}
+
+// The time of a user reads back as written, never goes down, and is a cutoff for everybody who checks.
+func TestRedisUsers(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t, func(s *apitest.Setup) { s.API.Redis.Keys = []string{"out:{user}"} })
+	c := apitest.DialRedis(t, f.ServeRedis())
+	const uuid = "3f1c2b9e-8d4a-4f6b-9c1d-2e5a7b8c9d01"
+	for user, form := range map[string][2]string{
+		uuid: {"revoked_before:%s", "1793620700"}, "42": {"blacklist:user:%s", "1793620700000"},
+		"canary-a": {"app:auth:user:%s:revoked_at", "1793620699.5"}, "canary-b": {"out:%s", "2026-11-02T12:58:20+01:00"},
+		"canary-c": {"keyv:logout_all:%s", `{"value":1793620700,"expires":1793624400000}`},
+	} {
+		early := f.Mint(devissuer.Params{Sub: user, IssuedAt: time.Unix(1793620699, 0)})
+		late := f.Mint(devissuer.Params{Sub: user, IssuedAt: time.Unix(1793620700, 0)})
+		c.Script(strings.NewReplacer("KEY", fmt.Sprintf(form[0], user), "QUOTED", strconv.Quote(form[1]), "VALUE", form[1],
+			"EARLY", early, "LATE", late, "WHO", user).Replace(`
+			GET KEY -> nil
+			SET KEY VALUE EX 60 -> +OK
+			GET KEY -> QUOTED
+			TTL KEY -> 60
+			REVOKD.CHECK EARLY -> ["verdict" "revoked"...
+			REVOKD.CHECK LATE -> ["verdict" "active"...
+			REVOKD.CHECK ID WHO -> ["verdict" "active"...
+			SET KEY 1793620000 EX 90 -> +OK
+			SET KEY 1793620750 NX -> nil
+			DEL KEY -> 0
+			GET KEY -> QUOTED
+			SET KEY 1793620750 KEEPTTL -> +OK
+			GET KEY -> "1793620750"
+			TTL KEY -> 90
+			REVOKD.CHECK LATE -> ["verdict" "revoked"...`))
+	}
+	c.Script(`
+		SET blacklist:user:7 1 -> -REFUSED the key names a user...
+		SET blacklist:user:7 2026-11-02T11:00:00 -> -REFUSED the key names a user...
+		SET blacklist:user:7 1793624400 -> -REFUSED ...
+		GET blacklist:user:7 -> nil
+		SET blacklist:user:7 1593620700 EX 60 -> +OK
+		SET blacklist:user:7 1593620700.0 EX 60 -> +OK
+		EXPIRE blacklist:user:7 200000 -> 1`)
+	f.Advance(2 * time.Minute)
+	c.Script(`
+		GET blacklist:user:42 -> nil
+		REVOKD.CHECK USER 42 ISSUED 1793620699 -> ["verdict" "revoked"...`)
+	f.Advance(48 * time.Hour)
+	c.Script(`GET blacklist:user:7 -> "1593620700.0"`)
+
+	apitest.DialRedis(t, apitest.Start(t, func(s *apitest.Setup) { s.NoRun = true }).ServeRedis()).Script(`
+		GET blacklist:user:7 -> -LOADING revokd cannot judge: not_ready
+		SISMEMBER blacklist 7 -> -LOADING revokd cannot judge: not_ready`)
+}
+
+func TestRedisSessionsAndSets(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t, func(s *apitest.Setup) { s.API.Redis.Keys = []string{"OUT_{jti}", "kong:*:jwts{set}"} })
+	ann, bob := f.Mint(devissuer.Params{Sub: "canary-ann"}), f.Mint(devissuer.Params{Sub: "canary-bob"})
+	apitest.DialRedis(t, f.ServeRedis()).Script(strings.NewReplacer("ANN", ann, "BOB", bob).Replace(`
+		SET TOKEN_ANN {"id":1} -> -REFUSED revokd keeps revoked tokens, and this looks like a session...
+		MSET 3f1c2b9e-8d4a-4f6b-9c1d-2e5a7b8c9d01 a:1:{i:0;i:1;} -> -REFUSED revokd keeps revoked tokens, and this looks like...
+		GET TOKEN_ANN -> nil
+		DEL TOKEN_ANN -> 0
+
+		SISMEMBER blacklisted_tokens ANN -> 0
+		SADD blacklisted_tokens ANN canary-1 ANN -> 2
+		SADD blacklisted_tokens ANN -> 0
+		EXPIRE blacklisted_tokens 60 -> 0
+		SREM blacklisted_tokens ANN -> 0
+		SMISMEMBER kong:a:jwts ANN BOB canary-1 canary-2 -> [1 0 1 0]
+		REVOKD.CHECK ANN -> ["verdict" "revoked"...
+		SADD blacklisted_users 7 -> -REFUSED revokd keeps revoked tokens, and the name of this set...
+		SMEMBERS blacklisted_tokens -> -REFUSED revokd stores fingerprints...
+
+		EXISTS blacklist:BOB,ANN -> -REFUSED the key has more than one token...
+		EXISTS blacklist:ANN.BOB -> -REFUSED the key has more than one token...
+		EXISTS blacklist:ANNBOB -> -REFUSED the key has more than one token...
+		SISMEMBER blacklist BOB,ANN -> -REFUSED a member of the set must be one token...
+
+		SET TOKEN_ANN 1 -> +OK
+		DEL TOKEN_ANN -> -REFUSED a revocation cannot be taken back. If deleting this key is a logout...
+		SET OUT_BOB {"id":2} -> +OK
+		SET blacklist:ANN {"id":1} -> +OK
+		MGET OUT_BOB blacklist:ANN TOKEN_ANN -> ["{\"id\":2}" "{\"id\":1}" "1"]`))
+}
+
+// The log, the status and a metric show each kind of refusal, and the audit has those that may be lost logouts.
+func TestRedisRefusalsAreSeen(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	c := apitest.DialRedis(t, f.ServeRedis())
+	c.Script("CLIENT FOO -> -ERR unknown subcommand...\nGET blacklist:canary -> nil")
+	if got := f.Post("Status", "{}").Field("notes"); strings.Contains(got, "redis_refused") {
+		t.Errorf("nothing was refused: %s", got)
+	}
+	for _, test := range []struct {
+		kind, command, advice string
+		audited               int
+	}{
+		{"key", "SET app7:canary 1", "--redis-key", 1},
+		{"listing", "KEYS logout_canary*", "EXISTS", 0},
+		{"hash", "HSET blacklist:canary a b", "IDistributedCache", 1},
+		{"counter", "INCR token_version:canary", "REVOKD.REVOKE USER", 1},
+		{"tags", "GET laravel:tag:canary:key", "RevokdStorage", 0},
+		{"set", "SADD canary canary", "{set}", 1},
+		{"time", "SET revoked_before:canary 3", "revokd block", 1},
+		{"command", "canary canary", "use Redis", 0},
+		{"malformed", "SETEX blacklist:canary canary 1", "wrong number", 1},
+	} {
+		before := len(f.AuditOf("access"))
+		for range 2 {
+			c.Do(strings.Fields(test.command)...)
+		}
+		notes := f.Post("Status", "{}").Field("notes")
+		if !strings.Contains(notes, "("+test.kind+": 2,") || !strings.Contains(notes, test.advice) {
+			t.Errorf("%s: the status has %s", test.command, notes)
+		}
+		f.NoSecrets("the status", notes)
+		if n := strings.Count(f.Logs.String(), `"kind":"`+test.kind+`"`); n != 1 {
+			t.Errorf("%s: %d lines in the log", test.command, n)
+		}
+		if n := len(f.AuditOf("access")) - before; n != 2*test.audited {
+			t.Errorf("%s: %d lines in the audit", test.command, n)
+		}
+	}
+	before := len(f.AuditOf("access"))
+	c.Script("MULTI -> +OK\nSET blacklist:canary 1 -> +QUEUED\nKEYS * -> -REFUSED ...\nEXEC -> -EXECABORT ...")
+	if n := len(f.AuditOf("access")) - before; n != 1 {
+		t.Errorf("a logout in a transaction that was aborted has %d lines in the audit", n)
+	}
+}
+
+// A writer that is limited to an issuer cannot replace what the readers of another issuer get.
+func TestRedisValuesOfIssuers(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t, func(s *apitest.Setup) {
+		s.API.Credentials, s.API.Dev, s.Others = apitest.Tokens(t), nil, []string{"https://other.example"}
+		s.API.Now = func() time.Time { return apitest.Noon }
+	})
+	const rest = ", role: writer, expires: 2026-12-01T00:00:00Z, grants: "
+	f.Server.Guard.SetCredentials(apitest.ParseCredentials(t, "tokens: [{name: a, sha256: $WRITER"+rest+"[{iss: https://other.example}]}, "+
+		"{name: b, sha256: $ADMIN"+rest+"[{iss: https://dev.revokd.test}]}, "+
+		"{name: all, sha256: $READER, role: reader, expires: 2026-12-01T00:00:00Z}]"))
+	names := strings.NewReplacer("ONE", apitest.TokenOf("writer"), "TWO", apitest.TokenOf("admin"), "ALL", apitest.TokenOf("reader"))
+	apitest.DialRedis(t, f.ServeRedis()).Script(names.Replace(`
+		AUTH ONE -> +OK
+		MSET blacklist:7 first revoked_before:7 1793620700 -> +OK
+		AUTH TWO -> +OK
+		SET blacklist:7 second -> +OK
+		MGET blacklist:7 revoked_before:7 -> ["second" nil]
+		AUTH ONE -> +OK
+		MGET blacklist:7 revoked_before:7 -> ["first" "1793620700"]
+		AUTH ALL -> +OK
+		GET revoked_before:7 -> "1793620700"`))
+}
+
+// The file of an earlier release moves into the records. TestPromisedFiles has a real one.
+func TestRedisEarlierValues(t *testing.T) {
+	t.Parallel()
+	const user = "3f1c2b9e-8d4a-4f6b-9c1d-2e5a7b8c9d01"
+	var list []struct{ Prefix, Value []byte }
+	for prefix, value := range map[string]string{
+		"blacklist:": "any text", "bl:": "true", "keyv:bl:": `{"value":true,"expires":1}`, "": `{"name":"canary"}`,
+		"revoked_before:": "1793620000",
+	} {
+		list = append(list, struct{ Prefix, Value []byte }{[]byte(prefix), []byte(value)})
+	}
+	b, err := json.Marshal(list)
+	file := filepath.Join(t.TempDir(), "redis-values.json")
+	if err != nil || os.WriteFile(file, b, 0o600) != nil {
+		t.Fatal("the file cannot be written")
+	}
+	disk := apitest.OnDisk(t.TempDir())
+	t.Run("before the upgrade", func(t *testing.T) {
+		apitest.Start(t, disk).Post("Revoke", `{"match":{"claims":{"jti":"`+user+`"}}}`)
+	})
+	f := apitest.Start(t, disk, func(s *apitest.Setup) { s.API.RedisValues = file })
+	c := apitest.DialRedis(t, f.ServeRedis())
+	apitest.Eventually(t, "the file is gone", func() bool { _, err := os.Stat(file); return os.IsNotExist(err) })
+	f.Advance(12 * time.Hour)
+	c.Do("REVOKD.REVOKE", "ID", "later")
+	c.Script(strings.ReplaceAll(`
+		MGET blacklist:ID bl:ID keyv:bl:ID ID -> ["any text" "true" "{\"value\":true}" "1"]
+		GET revoked_before:ID -> "1793620800"
+		MGET blacklist:later bl:later revoked_before:later -> ["1" "true" nil]`, "ID", user))
+}
+
+// BenchmarkRedisReads measures pipelines, in which the work of the front is not hidden by that of the system.
+func BenchmarkRedisReads(b *testing.B) {
+	c := apitest.DialRedis(b, apitest.Start(b).ServeRedis())
+	const id, depth = "3f1c2b9e-8d4a-4f6b-9c1d-2e5a7b8c9d0", 100
+	c.Do("SET", "blacklist:"+id+"1", "true")
+	for _, test := range []struct{ name, command, answer string }{
+		{"exists-miss", "EXISTS blacklist:" + id + "2", ":0\r\n"},
+		{"exists-hit", "EXISTS blacklist:" + id + "1", ":1\r\n"},
+		{"get-miss", "GET blacklist:" + id + "2", "$-1\r\n"},
+		{"get-hit", "GET blacklist:" + id + "1", "$4\r\ntrue\r\n"},
+	} {
+		b.Run(test.name, func(b *testing.B) {
+			name, key, _ := strings.Cut(test.command, " ")
+			one := fmt.Sprintf("*2\r\n$%d\r\n%s\r\n$%d\r\n%s\r\n", len(name), name, len(key), key)
+			ask, answers := []byte(strings.Repeat(one, depth)), make([]byte, depth*len(test.answer))
+			b.ReportAllocs()
+			for b.Loop() {
+				_ = c.SetDeadline(time.Time{}) // the write has the error
+				_, _ = c.Write(ask)            // and so has the read
+				if _, err := io.ReadFull(c.Conn, answers); err != nil {
+					b.Fatal(err)
+				}
+			}
+		})
+	}
+}

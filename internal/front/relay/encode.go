@@ -1,0 +1,165 @@
+package relay
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"reflect"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/revokd/revokd/internal/connectapi"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/service"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+)
+
+// This file encodes the writes of the Redis protocol as API requests. It encodes only the fields that this protocol
+// sets, but never silently drops any other field: each function works on a copy of its input, clears every field that
+// it encodes with [take], and fails if anything is left. A new field is therefore refused until it is encoded here.
+
+// errNotEncoded reports a bug: a write has a field or a value that the node would not receive.
+var errNotEncoded = errors.New("a sidecar cannot forward this part of a write")
+
+// take returns the value of a field and clears the field.
+func take[T any](field *T) (value T) {
+	value, *field = *field, value
+	return value
+}
+
+// leftover returns an error that names the first non-zero field of a struct, or nil if there is none.
+func leftover(rest any) error {
+	v := reflect.ValueOf(rest)
+	if v.IsZero() {
+		return nil
+	}
+	for _, field := range reflect.VisibleFields(v.Type()) {
+		if !field.Anonymous && !v.FieldByIndex(field.Index).IsZero() {
+			return fmt.Errorf("%w: %T.%s", errNotEncoded, rest, field.Name)
+		}
+	}
+	return fmt.Errorf("%w: %T", errNotEncoded, rest)
+}
+
+// checkOptions refuses the options that [Front.Write] would not honour.
+func checkOptions(o service.Options) error {
+	o.FirstItem = 0                     // the node sets this itself for every batch
+	o.Patient, o.NoAfter = false, false // Write uses them to choose between a batch and a stream
+	o.Shared = false                    // only an optimisation
+	return leftover(o)
+}
+
+var scopes = map[service.Scope]pb.Scope{
+	service.ScopeDefault: pb.Scope_SCOPE_UNSPECIFIED, service.ScopeToken: pb.Scope_SCOPE_TOKEN,
+	service.ScopeSession: pb.Scope_SCOPE_SESSION, service.ScopeUser: pb.Scope_SCOPE_SUBJECT,
+}
+
+func itemOf(o service.Order) (m *pb.RevokeRequest, err error) {
+	if o.Err != nil {
+		return nil, o.Err
+	}
+	m = &pb.RevokeRequest{
+		Reason: pb.Reason(take(&o.Reason)), Attachment: connectapi.Attachment(take(&o.Attachment)),
+		ExpiresAt: timestampOf(take(&o.ExpiresAt)), IssuedBefore: timestampOf(take(&o.IssuedBefore)),
+	}
+	if scope, ok := scopes[o.Scope]; ok {
+		m.Scope, o.Scope = scope, 0
+	}
+	switch take(&o.Target) {
+	case service.ByToken:
+		if !utf8.ValidString(o.Token) { // a protobuf string cannot carry it
+			_, err := revocation.Clean("token", o.Token)
+			return nil, cmp.Or(err, refusal.Bad("token", "malformed", "string", "must be valid UTF-8"))
+		}
+		m.Target = &pb.RevokeRequest_Token{Token: take(&o.Token)}
+	case service.ByWho:
+		target := &pb.RevokeRequest_Who{}
+		target.Who, err = whoOf(*take(&o.Who))
+		m.Target = target
+	case service.ByMatch:
+		target := &pb.RevokeRequest_Match{}
+		target.Match, err = matchOf(take(&o.Match))
+		m.Target = target
+	default:
+		err = fmt.Errorf("%w: service.Order.Target", errNotEncoded)
+	}
+	return m, cmp.Or(err, leftover(o))
+}
+
+// timestampOf converts Unix milliseconds, where 0 means "not set".
+func timestampOf(ms int64) *timestamppb.Timestamp {
+	if ms == 0 {
+		return nil
+	}
+	return timestamppb.New(time.UnixMilli(ms))
+}
+
+func matchOf(m revocation.Match) (*pb.Match, error) {
+	claims := map[string]string{}
+	for _, name := range m.Names() {
+		v, _ := m.Get(name)
+		s, ok := v.AsString()
+		if !ok {
+			return nil, fmt.Errorf("%w: a claim that is not a string", errNotEncoded)
+		}
+		claims[name] = s
+	}
+	return &pb.Match{Claims: claims}, nil
+}
+
+func whoOf(w revocation.Who) (m *pb.Who, err error) {
+	id := func(v *revocation.Value) string {
+		s, _ := v.AsString()
+		if s != "" { // the node would take an empty id for a missing one, and revoke more tokens
+			take(v)
+		}
+		return s
+	}
+	m = &pb.Who{User: id(&w.User), Session: id(&w.Session), Client: id(&w.Client), Tenant: id(&w.Tenant)}
+	if issuer, ok := w.Issuer.AsString(); ok {
+		m.Issuer, w.Issuer = &issuer, revocation.Value{}
+	}
+	if match := take(&w.Match); len(match.Names()) > 0 {
+		m.Match, err = matchOf(match)
+	}
+	return m, cmp.Or(err, leftover(w))
+}
+
+func renewalOf(r service.Renewal) (*pb.RotateRequest, error) {
+	m := &pb.RotateRequest{
+		Subject: &pb.RotateRequest_Token{Token: strings.ToValidUTF8(take(&r.Token), "?")},
+		Grace:   durationpb.New(take(&r.Grace)),
+	}
+	return m, leftover(r)
+}
+
+var logoutScopes = map[service.LogoutScope]pb.LogoutScope{
+	service.LogoutSession:      pb.LogoutScope_LOGOUT_SCOPE_SESSION,
+	service.LogoutEverywhere:   pb.LogoutScope_LOGOUT_SCOPE_EVERYWHERE,
+	service.LogoutOtherDevices: pb.LogoutScope_LOGOUT_SCOPE_OTHER_DEVICES,
+}
+
+func logoutOf(l service.LogoutRequest) (m *pb.LogoutRequest, err error) {
+	if l.Err != nil {
+		return nil, l.Err
+	}
+	m = &pb.LogoutRequest{
+		RefreshToken: strings.ToValidUTF8(take(&l.RefreshToken), "?"), Reason: pb.Reason(take(&l.Reason)),
+	}
+	if scope, ok := logoutScopes[l.Scope]; ok {
+		m.Scope, l.Scope = scope, 0
+	}
+	if l.Who != nil {
+		target := &pb.LogoutRequest_Who{}
+		target.Who, err = whoOf(*take(&l.Who))
+		m.Target = target
+	} else {
+		m.Target = &pb.LogoutRequest_Token{Token: strings.ToValidUTF8(take(&l.Token), "?")}
+	}
+	return m, cmp.Or(err, leftover(l))
+}

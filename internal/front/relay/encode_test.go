@@ -1,0 +1,108 @@
+package relay
+
+import (
+	"errors"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/revocation"
+)
+
+func claimMatch(t *testing.T, v revocation.Value) revocation.Match {
+	t.Helper()
+	m, err := revocation.NewMatch(map[string]revocation.Value{"role": v})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return m
+}
+
+// setNonZero gives a field some value other than zero.
+func setNonZero(t *testing.T, v reflect.Value) {
+	t.Helper()
+	switch {
+	case v.Type() == reflect.TypeFor[revocation.Match]():
+		v.Set(reflect.ValueOf(claimMatch(t, revocation.String("x"))))
+	case v.Type() == reflect.TypeFor[revocation.Value]():
+		v.Set(reflect.ValueOf(revocation.String("x")))
+	case v.Type() == reflect.TypeFor[error]():
+		v.Set(reflect.ValueOf(errors.New("x")))
+	case v.Kind() == reflect.String:
+		v.SetString("x")
+	case v.Kind() == reflect.Bool:
+		v.SetBool(true)
+	case v.CanInt():
+		v.SetInt(1)
+	case v.CanUint():
+		v.SetUint(1)
+	case v.Kind() == reflect.Slice:
+		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
+	case v.Kind() == reflect.Pointer:
+		v.Set(reflect.New(v.Type().Elem()))
+	default:
+		t.Fatalf("setNonZero needs a case for %s", v.Type())
+	}
+}
+
+// checkFields sets each field of base in turn. That must change the message, or cause an error that names the field.
+func checkFields[T any, M proto.Message](t *testing.T, base T, encode func(T) (M, error), except ...string) {
+	t.Helper()
+	plain, err := encode(base)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, field := range reflect.VisibleFields(reflect.TypeFor[T]()) {
+		if field.Anonymous || slices.Contains(except, field.Name) {
+			continue
+		}
+		changed := base
+		setNonZero(t, reflect.ValueOf(&changed).Elem().FieldByIndex(field.Index))
+		m, err := encode(changed)
+		if err == nil && proto.Equal(m, plain) {
+			t.Errorf("%T.%s is dropped", base, field.Name)
+		}
+		if errors.Is(err, errNotEncoded) && !strings.HasSuffix(err.Error(), "."+field.Name) {
+			t.Errorf("%T.%s: %v", base, field.Name, err)
+		}
+	}
+}
+
+func TestNoFieldIsDropped(t *testing.T) {
+	checkFields(t, service.Order{Target: service.ByToken}, itemOf, "Target")
+	checkFields(t, service.Order{Target: service.ByMatch}, itemOf, "Target")
+	who := &revocation.Who{User: revocation.String("ann")}
+	checkFields(t, service.Order{Target: service.ByWho, Who: who}, itemOf, "Target")
+	checkFields(t, revocation.Who{}, whoOf)
+	checkFields(t, service.Renewal{}, renewalOf)
+	checkFields(t, revocation.Attachment{}, func(a revocation.Attachment) (proto.Message, error) {
+		return itemOf(service.Order{Target: service.ByToken, Request: revocation.Request{Attachment: &a}})
+	})
+}
+
+func TestUnencodedValuesAreRefused(t *testing.T) {
+	number := claimMatch(t, revocation.Int(7))
+	for name, o := range map[string]service.Order{
+		"no target":       {},
+		"logout":          {Target: service.ByLogout},
+		"records":         {Target: service.ByRecords},
+		"scope":           {Target: service.ByToken, Scope: service.ScopeRefresh},
+		"number in match": {Target: service.ByMatch, Request: revocation.Request{Match: number}},
+		"number in who":   {Target: service.ByWho, Who: &revocation.Who{Match: number}},
+		"number as id":    {Target: service.ByWho, Who: &revocation.Who{User: revocation.Int(7)}},
+		"empty id":        {Target: service.ByWho, Who: &revocation.Who{User: revocation.String("")}},
+	} {
+		if _, err := itemOf(o); !errors.Is(err, errNotEncoded) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	var o service.Options
+	o.IdempotencyKey = "x"
+	if _, _, err := new(Front).Write(t.Context(), service.Call{}, nil, o); !errors.Is(err, errNotEncoded) {
+		t.Errorf("an option: %v", err)
+	}
+}

@@ -1,0 +1,106 @@
+package relay
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"sync/atomic"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/internal/inside"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/server"
+)
+
+// reply is a node's response to a plain HTTP request.
+type reply struct {
+	status int
+	header http.Header
+	body   []byte
+}
+
+var errLater = connect.NewError(connect.CodeUnavailable, errors.New("the node has answered 503"))
+
+// Pass replaces the handler of an OAuth or identity provider route with one that forwards to a node. If credential is
+// true, requests are sent under the sidecar's credential. Otherwise they are sent without it, and carry the caller's
+// own authentication, in the headers that route.ProofHeaders lists.
+func (f *Front) Pass(route server.Route, credential bool) server.Route {
+	route.Audit = ""
+	route.Handler = func(w http.ResponseWriter, r *http.Request) {
+		ctx, req := r.Context(), server.RequestOf(r.Context())
+		body, err := io.ReadAll(r.Body)
+		if err != nil {
+			req.Done(err)
+			server.JSON(w, http.StatusBadRequest, map[string]string{"error": "invalid_request"})
+			return
+		}
+		answer, err := f.post(ctx, r, body, credential, route.ProofHeaders)
+		if req.Done(err) != nil {
+			if credential { // allow CORS, as a node does
+				w.Header().Set("Access-Control-Allow-Origin", "*")
+			}
+			server.JSON(w, http.StatusServiceUnavailable, map[string]string{"error": "temporarily_unavailable"})
+			return
+		}
+		for name, values := range answer.header {
+			w.Header()[name] = values
+		}
+		w.WriteHeader(answer.status)
+		_, _ = w.Write(answer.body) // fails only if the client has gone
+	}
+	return route
+}
+
+// post forwards a request until a node answers with a status other than 503. If none does, it returns the last 503.
+func (f *Front) post(
+	ctx context.Context, r *http.Request, body []byte, credential bool, proof []string,
+) (*reply, error) {
+	var later atomic.Pointer[reply]
+	o := f.ask(ctx, inside.Nodes.Write, func(ctx context.Context, n inside.Node, _ func()) (any, error) {
+		answer, err := postTo(ctx, n, r, body, credential, proof)
+		if err == nil && answer.status == http.StatusServiceUnavailable {
+			later.Store(answer)
+			err = errLater
+		}
+		return answer, err
+	})
+	if o.Err != nil {
+		if answer := later.Load(); answer != nil {
+			return answer, nil
+		}
+		return nil, o.Err
+	}
+	answer := o.Value.(*reply)
+	switch after := answer.header[server.HeaderAfter]; {
+	case credential && answer.status == http.StatusUnauthorized:
+		return nil, refusal.ErrSidecarRefused
+	case len(after) > 0 && f.nodes().Await(ctx, o.Node, nil, after) != nil:
+		return nil, refusal.ErrNotHere
+	}
+	return answer, nil
+}
+
+func postTo(
+	ctx context.Context, n inside.Node, r *http.Request, body []byte, credential bool, proof []string,
+) (*reply, error) {
+	on, err := http.NewRequestWithContext(ctx, r.Method, n.URL+r.URL.Path, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	copyHeaders(on.Header, r.Header, []string{"Content-Type", "Traceparent"})
+	transport := n.HTTP.Transport
+	if !credential {
+		copyHeaders(on.Header, r.Header, proof)
+		transport = n.Bare
+	}
+	res, err := transport.RoundTrip(on)
+	if err != nil {
+		return nil, err
+	}
+	defer res.Body.Close()
+	text, err := io.ReadAll(io.LimitReader(res.Body, server.MaxForm))
+	return &reply{res.StatusCode, res.Header, text}, err
+}

@@ -1,0 +1,30 @@
+package relay
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"reflect"
+	"testing"
+
+	"github.com/revokd/revokd/internal/inside"
+)
+
+// headerRecorder is a transport that keeps the headers of the last request.
+type headerRecorder struct{ got http.Header }
+
+func (h *headerRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
+	h.got = r.Header
+	return &http.Response{StatusCode: http.StatusNoContent, Body: http.NoBody}, nil
+}
+
+func TestProofHeadersAreForwarded(t *testing.T) {
+	r, node := httptest.NewRequest(http.MethodPost, "/logout/webhook", nil), new(headerRecorder)
+	r.Header = http.Header{"New-Signature": {"a", "b"}, "Cookie": {"c"}}
+	n := inside.Node{URL: "http://127.0.0.1", HTTP: new(http.Client), Bare: node}
+	if _, err := postTo(t.Context(), n, r, nil, false, []string{"New-Signature"}); err != nil {
+		t.Fatal(err)
+	}
+	if want := (http.Header{"New-Signature": {"a", "b"}}); !reflect.DeepEqual(node.got, want) {
+		t.Errorf("the node got %v", node.got)
+	}
+}

@@ -1,0 +1,494 @@
+package relay_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/internal/app/edge"
+	"github.com/revokd/revokd/internal/bearer"
+	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/front/oauth"
+	"github.com/revokd/revokd/internal/front/provider"
+	"github.com/revokd/revokd/internal/inside"
+	"github.com/revokd/revokd/internal/metrics"
+	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/testkit/apitest"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+	"github.com/revokd/revokd/token"
+)
+
+const ann = `{"who":{"user":"canary-ann"}}`
+
+// upstream stands in for the Go client between a sidecar and one real node. It records the requests, and injects the
+// faults that a test sets.
+type upstream struct {
+	node inside.Node
+	base http.RoundTripper
+
+	down    atomic.Bool  // requests fail before they reach the node
+	earlier atomic.Bool  // the node lacks the method Logout
+	lagging atomic.Bool  // the sidecar's replica does not catch up with a write
+	later   atomic.Int64 // [inside.Outcome.Later]
+	awaited atomic.Int64 // the number of waits for the replica
+
+	mu       sync.Mutex
+	requests []*http.Request
+}
+
+func (u *upstream) RoundTrip(r *http.Request) (*http.Response, error) {
+	u.mu.Lock()
+	u.requests = append(u.requests, r.Clone(context.Background()))
+	u.mu.Unlock()
+	if u.down.Load() {
+		return nil, errors.Join(errors.New("connection refused"), r.Body.Close())
+	}
+	return u.base.RoundTrip(r)
+}
+
+// sent returns the requests so far, without the sampled checks that the sidecar sends in the background.
+func (u *upstream) sent() []*http.Request {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(u.requests), func(r *http.Request) bool {
+		return r.URL.Path == rpc.RevocationServiceCheckBatchProcedure
+	})
+}
+
+// Write makes one attempt. As in the Go client, a node that is unavailable has decided nothing.
+func (u *upstream) Write(ctx context.Context, call inside.Call) inside.Outcome {
+	v, err := call(ctx, u.node, func() {})
+	if err != nil && (!connect.IsWireError(err) || connect.CodeOf(err) == connect.CodeUnavailable) {
+		return inside.Outcome{Err: err}
+	}
+	return inside.Outcome{Value: v, Err: err, Node: u.node, Later: time.Duration(u.later.Load())}
+}
+
+func (u *upstream) Logout(ctx context.Context, call inside.Call) inside.Outcome {
+	if u.earlier.Load() {
+		return inside.Outcome{Err: inside.ErrNoLogout}
+	}
+	return u.Write(ctx, call)
+}
+
+func (u *upstream) Read(ctx context.Context, call inside.Call) inside.Outcome {
+	return u.Write(ctx, call)
+}
+
+func (u *upstream) All(context.Context) []inside.Node { return []inside.Node{u.node} }
+
+func (u *upstream) Await(context.Context, inside.Node, []*pb.Position, []string) error {
+	u.awaited.Add(1)
+	if u.lagging.Load() {
+		return context.DeadlineExceeded
+	}
+	return nil
+}
+
+// sidecar is a running sidecar. The embedded fixture sends its requests to the sidecar. Its node serves as the replica,
+// and receives no writes.
+type sidecar struct {
+	*apitest.Fixture
+	node  *apitest.Fixture // the node behind the sidecar, called as an admin
+	up    *upstream
+	redis string      // the address of the sidecar's Redis protocol
+	alone atomic.Bool // no node has answered the sidecar yet
+}
+
+// startSidecar starts a node that requires credentials, and a sidecar that has the bearer token of a role.
+func startSidecar(t *testing.T, role string, change ...func(*apitest.Setup)) *sidecar {
+	t.Helper()
+	return sidecarOf(t, role, apitest.Start(t, append(change, func(c *apitest.Setup) {
+		c.API.Dev, c.API.Credentials, c.API.Now = nil, apitest.Tokens(t), func() time.Time { return apitest.Noon }
+	})...))
+}
+
+func sidecarOf(t *testing.T, role string, node *apitest.Fixture) *sidecar {
+	t.Helper()
+	node.UseToken(apitest.TokenOf("admin"))
+	replica := *apitest.Start(t)
+	s := &sidecar{Fixture: &replica, node: node, up: &upstream{base: node.H2C().Transport}}
+	credential := &http.Client{Transport: &bearer.Transport{Base: s.up, Token: apitest.TokenOf(role)}}
+	s.up.node = inside.Node{Addr: "n1", URL: node.URL, HTTP: credential, Bare: s.up}
+	e, err := edge.NewSidecar(edge.SidecarConfig{
+		Replica: service.OnNode(replica.Node, replica.Clock).(service.Follower), Verifier: replica.Config.Verifier,
+		Ready: replica.Node.Ready, Status: func() metrics.Replica { return metrics.Replica{} },
+		Nodes: func() inside.Nodes {
+			if s.alone.Load() {
+				return nil
+			}
+			return s.up
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.URL, s.redis = "http://"+serve(t, e.Serve), serve(t, e.Redis.Serve)
+	t.Cleanup(s.HTTP.CloseIdleConnections)
+	return s
+}
+
+// serve runs a server on a loopback port until the test ends, and returns its address.
+func serve(t *testing.T, run func(context.Context, net.Listener) error) string {
+	t.Helper()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	ended := make(chan error, 1)
+	go func() { ended <- run(ctx, ln) }()
+	t.Cleanup(func() {
+		cancel()
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	})
+	return ln.Addr().String()
+}
+
+// wantVerdict checks a token at the node.
+func (s *sidecar) wantVerdict(raw, want string) {
+	s.Helper()
+	if got := s.node.Post("Check", `{"token":"`+raw+`"}`).Field("verdict"); got != "VERDICT_"+want {
+		s.Errorf("the node says %s, want %s", got, want)
+	}
+}
+
+// stream sends one revocation through RevokeStream, and returns the last response and the trailer.
+func (s *sidecar) stream(raw string) (last *pb.RevokeStreamResponse, trailer http.Header, err error) {
+	stream := s.Stream()
+	defer stream.CloseResponse()
+	items := []*pb.RevokeRequest{{Target: &pb.RevokeRequest_Token{Token: raw}}}
+	_, _ = stream.Send(&pb.RevokeStreamRequest{Items: items}), stream.CloseRequest() // Receive has the error
+	for {
+		m, err := stream.Receive()
+		if connect.IsWireError(err) {
+			return last, nil, err
+		}
+		if err != nil {
+			return last, stream.ResponseTrailer(), nil
+		}
+		last = m
+	}
+}
+
+// writeEverywhere sends a revocation by each protocol, and wants a failure that the caller will retry.
+func (s *sidecar) writeEverywhere(message string) {
+	s.Helper()
+	mint := func() string { return s.Mint(devissuer.Params{Sub: "canary-ann"}) }
+	_, _, streamed := s.stream(mint())
+	if streamed == nil {
+		s.Fatal("the stream has succeeded")
+	}
+	for name, r := range map[string]apitest.Reply{
+		"Revoke":       s.Post("Revoke", `{"token":"`+mint()+`"}`),
+		"RevokeBatch":  s.Post("RevokeBatch", `{"items":[{"token":"`+mint()+`"}]}`),
+		"Block":        s.Post("Block", ann),
+		"Unblock":      s.Post("Unblock", ann),
+		"RevokeStream": s.ConnectError(streamed),
+	} {
+		if r.Code != "unavailable" || r.Retry == "" || !strings.Contains(r.Text, message) {
+			s.Errorf("%s: %+v, want unavailable: %s", name, r, message)
+		}
+	}
+	got := apitest.DialRedis(s, s.redis).Do("SETEX", "blacklist:canary", "60", "1")
+	if !strings.HasPrefix(got, "-TRYAGAIN") || !strings.Contains(got, message) {
+		s.Errorf("Redis: %s, want TRYAGAIN: %s", got, message)
+	}
+	res, body := s.Send(http.MethodPost, oauth.RevokePath, apitest.FormType, "token="+mint())
+	if res.StatusCode != http.StatusServiceUnavailable || res.Header.Get("Access-Control-Allow-Origin") != "*" {
+		s.Errorf("OAuth: %s %s %v", res.Status, body, res.Header)
+	}
+}
+
+func TestForwardsCalls(t *testing.T) {
+	t.Parallel()
+	s := startSidecar(t, "writer")
+	raw := s.Mint(devissuer.Params{Sub: "canary-ann"})
+	refresh := `{"token":"` + s.Mint(devissuer.Params{Sub: "canary-bob", Sid: "s1"}) + `"}`
+	for _, c := range []struct {
+		method, body, field, want string
+		verdict                   string // of raw at the node afterwards
+		waits                     int64  // for the replica
+	}{
+		{"Rehearse", `{"revoke":` + ann + `}`, "result.outcome", "OUTCOME_REVOKED", "ACTIVE", 0},
+		{"Block", ann, "outcome", "OUTCOME_REVOKED", "REVOKED", 1},
+		{"Explain", `{"token":"` + raw + `"}`, "verdict.verdict", "VERDICT_REVOKED", "REVOKED", 0},
+		{"Unblock", ann, "outcome", "OUTCOME_UNBLOCKED", "ACTIVE", 1},
+		{"Status", `{}`, "node", "n1", "ACTIVE", 0},
+		{"Rotate", refresh, "outcome", "ROTATION_ROTATED", "ACTIVE", 0},
+		{"RotateBatch", `{"items":[` + refresh + `]}`, "results.0.response.outcome", "ROTATION_REPEATED", "ACTIVE", 0},
+		{"Revoke", `{"token":"` + raw + `"}`, "outcome", "OUTCOME_REVOKED", "REVOKED", 1},
+		{"RevokeBatch", `{"items":[` + ann + `]}`, "results.0.response.outcome", "OUTCOME_REVOKED", "REVOKED", 1},
+	} {
+		if r := s.Post(c.method, c.body); r.Field(c.field) != c.want {
+			t.Errorf("%s: %+v, want %s", c.method, r, c.want)
+		}
+		if got := s.up.awaited.Swap(0); got != c.waits {
+			t.Errorf("%s: %d waits for the replica, want %d", c.method, got, c.waits)
+		}
+		s.wantVerdict(raw, c.verdict)
+	}
+}
+
+// The node gets the sidecar's credential, never the caller's. The caller gets the consistency token and the request id.
+func TestForwardsHeaders(t *testing.T) {
+	t.Parallel()
+	s := startSidecar(t, "writer")
+	const trace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+	s.Send(http.MethodPost, apitest.RevocationPath+"Status", "application/json", "{}", server.HeaderAfter, "earlier")
+	res, body := s.Send(http.MethodPost, apitest.RevocationPath+"Revoke", "application/json", ann,
+		"Authorization", "Bearer "+apitest.TokenOf("admin"), "Cookie", "a=b", "Traceparent", trace)
+	sent, lines := s.up.sent(), s.node.AuditOf("write")
+	if len(sent) != 2 || len(lines) != 1 {
+		t.Fatalf("%d requests and %d audit lines after %s", len(sent), len(lines), body)
+	}
+	if got := sent[0].Header.Get(server.HeaderAfter); got != "earlier" {
+		t.Errorf("the node has got the consistency token %q", got)
+	}
+	if h := sent[1].Header; h.Get("Traceparent") != trace || h.Get("Cookie") != "" || lines[0]["role"] != "writer" {
+		t.Errorf("the node has got %v, and has recorded %v", h, lines[0])
+	}
+	after := res.Header.Get(server.HeaderAfter)
+	ids := res.Header.Values(server.HeaderRequestID)
+	if after == "" || !strings.Contains(body, after) || !slices.Contains(ids, fmt.Sprint(lines[0]["request"])) {
+		t.Errorf("the caller has got %v, and the node has recorded %v", res.Header, lines[0])
+	}
+}
+
+func TestForwardsStream(t *testing.T) {
+	t.Parallel()
+	s := startSidecar(t, "writer")
+	raw := s.Mint(devissuer.Params{Sub: "canary-ann"})
+	last, trailer, err := s.stream(raw)
+	if after := trailer.Get(server.HeaderAfter); last.GetRevoked() != 1 || after == "" || s.up.awaited.Load() != 1 {
+		t.Errorf("%v, %v, trailer %v, %d waits for the replica", last, err, trailer, s.up.awaited.Load())
+	}
+	s.wantVerdict(raw, "REVOKED")
+}
+
+func TestForwardsRedis(t *testing.T) {
+	t.Parallel()
+	s := startSidecar(t, "writer")
+	c := apitest.DialRedis(t, s.redis)
+	for _, command := range []string{
+		"SETEX blacklist:ID 7200 logged-out", "SETEX blacklist:RAW 7200 1", "REVOKD.REVOKE USER ID",
+		"REVOKD.REVOKE SESSION ID", "REVOKD.REVOKE TOKEN RAW SCOPE SESSION",
+	} {
+		id := fmt.Sprint("canary-", s.up.awaited.Load())
+		raw := s.Mint(devissuer.Params{Sub: id, Sid: id, Claims: map[string]any{"jti": id}})
+		s.wantVerdict(raw, "ACTIVE")
+		got := c.Do(strings.Fields(strings.NewReplacer("ID", id, "RAW", raw).Replace(command))...)
+		if got != "+OK" && !strings.HasPrefix(got, `["outcome" "revoked"`) {
+			t.Errorf("%s: %s", command, got)
+		}
+		s.wantVerdict(raw, "REVOKED")
+	}
+	apitest.DialRedis(t, s.node.ServeRedis()).Script(
+		"AUTH " + apitest.TokenOf("reader") + " -> +OK\n" + `GET blacklist:canary-0 -> "logged-out"`)
+	c.Script("REVOKD.ROTATE " + s.Mint(devissuer.Params{Sub: "canary", Sid: "s1"}) + ` -> ["outcome" "rotated"...`)
+}
+
+// OAuth revocations use the sidecar's credential. A provider's message must prove its own origin, and gets none.
+func TestForwardsForms(t *testing.T) {
+	t.Parallel()
+	s := startSidecar(t, "writer")
+	one, other := s.Mint(devissuer.Params{Sub: "canary-ann"}), s.Mint(devissuer.Params{Sub: "canary-bob"})
+	logout := s.LogoutToken(devissuer.Params{Sub: "canary-bob"})
+	for i, c := range []struct {
+		path          string
+		form          url.Values
+		status        int
+		authorization string // at the node
+	}{
+		{oauth.RevokePath, url.Values{"token": {one}}, 200, "Bearer " + apitest.TokenOf("writer")},
+		{oauth.RevokePath, url.Values{"token": {"opaque"}}, 400, "Bearer " + apitest.TokenOf("writer")},
+		{provider.BackchannelPath, url.Values{"logout_token": {logout}}, 200, ""},
+		{provider.BackchannelPath, url.Values{"logout_token": {one}}, 400, ""},
+	} {
+		res, body := s.Send(http.MethodPost, c.path, apitest.FormType, c.form.Encode())
+		if got := s.up.sent()[i].Header.Get("Authorization"); res.StatusCode != c.status || got != c.authorization {
+			t.Errorf("%s: %s %s, and the node has got the credential %q", c.path, res.Status, body, got)
+		}
+	}
+	s.wantVerdict(one, "REVOKED")
+	s.wantVerdict(other, "REVOKED")
+}
+
+// The node verifies a webhook, so the headers that authenticate it must arrive there.
+func TestForwardsWebhook(t *testing.T) {
+	t.Parallel()
+	s := sidecarOf(t, "writer", apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, Webhook: &token.Webhook{}}))
+	event := fmt.Sprintf(`{"user":"canary","time":%d}`, apitest.Noon.Unix())
+	for secret, want := range map[string]int{"wrong": 401, apitest.OtherSecret: 204} {
+		res, body := s.Send(http.MethodPost, provider.WebhookPath, "application/json", event, "Authorization", secret)
+		if res.StatusCode != want {
+			t.Errorf("%s %s, want %d", res.Status, body, want)
+		}
+	}
+	if lines := s.node.AuditOf("write"); len(lines) != 1 || lines[0]["who"] != "issuer:"+apitest.AppIssuer {
+		t.Errorf("the node has recorded %v", lines)
+	}
+	for _, name := range strings.Fields(
+		"Webhook-Id Webhook-Timestamp Webhook-Signature Svix-Id Svix-Timestamp Svix-Signature") {
+		s.Send(http.MethodPost, provider.WebhookPath, "application/json", event, name, "1")
+		if sent := s.up.sent(); sent[len(sent)-1].Header.Get(name) != "1" {
+			t.Errorf("%s does not reach the node", name)
+		}
+	}
+}
+
+// A sidecar answers checks itself, and repeats a sample of them at the node without the signature.
+func TestSamplesChecks(t *testing.T) {
+	t.Parallel()
+	s := startSidecar(t, "writer")
+	raw := s.Mint(devissuer.Params{Sub: "canary-ann"})
+	if got := s.Post("Check", `{"token":"`+raw+`"}`).Field("verdict"); got != "VERDICT_ACTIVE" || len(s.up.sent()) > 0 {
+		t.Errorf("%s, after %d requests to the node", got, len(s.up.sent()))
+	}
+	apitest.Eventually(t, "the node has seen the check", func() bool {
+		_, page := s.node.Get("/metrics")
+		return strings.Contains(page, `revokd_checks_total{cause="",verdict="active"} 1`)
+	})
+}
+
+// No administration is forwarded, even if the sidecar has the credential of an admin.
+func TestRefusesAdministration(t *testing.T) {
+	t.Parallel()
+	s := startSidecar(t, "admin")
+	tried := 0
+	for _, r := range s.node.Server.Routes() {
+		if !strings.Contains(r.Path, "ClusterService") && !strings.Contains(r.Path, "ReplicationService") &&
+			!slices.Contains([]string{"/backup", "/filter", "/console/", rpc.RevocationServiceWithdrawProcedure}, r.Path) {
+			continue
+		}
+		tried++
+		method := http.MethodPost
+		if r.Method != "" {
+			method = r.Method
+		}
+		if res, body := s.Send(method, r.Path, "application/json", "{}"); res.StatusCode != http.StatusNotFound {
+			t.Errorf("%s: %s %s", r.Path, res.Status, body)
+		}
+	}
+	if sent := s.up.sent(); tried < 15 || len(sent) > 0 {
+		t.Errorf("%d routes were tried, and %d requests have reached the node", tried, len(sent))
+	}
+}
+
+// The caller gets a node's refusal with its details. A request that cannot be decoded stops at the sidecar.
+func TestForwardsRefusals(t *testing.T) {
+	t.Parallel()
+	s := startSidecar(t, "writer")
+	r := s.Post("Revoke", `{"who":{"user":"canary-ann"},"scoep":"SCOPE_TOKEN"}`)
+	if r.Code != "invalid_argument" || r.Detail.GetKind() != "malformed" || len(s.up.sent()) > 0 {
+		t.Errorf("a misspelled field: %+v, after %d requests to the node", r, len(s.up.sent()))
+	}
+	got, want := s.Post("Revoke", `{"token":"a.b.c"}`), s.node.Post("Revoke", `{"token":"a.b.c"}`)
+	if got.Code != "invalid_argument" || got.Text != want.Text || got.Detail.String() != want.Detail.String() {
+		t.Errorf("%+v, and from the node %+v", got, want)
+	}
+	if r := s.Post("Revoke", `{"match":{"claims":{"iss":"`+devissuer.Name+`"}}}`); r.Confirm == "" {
+		t.Errorf("no confirmation code: %+v", r)
+	}
+
+	s = startSidecar(t, "reader")
+	if r := s.Post("Revoke", ann); r.Code != "permission_denied" {
+		t.Errorf("with the credential of a reader: %+v", r)
+	}
+	apitest.DialRedis(t, s.redis).Script("SETEX blacklist:canary 60 1 -> -NOPERM ...")
+}
+
+// A caller would take 401 for a fault of its own credential, so a rejected sidecar is reported as an outage.
+func TestCredentialRejected(t *testing.T) {
+	t.Parallel()
+	startSidecar(t, "nobody").writeEverywhere("do not accept the credential of this sidecar")
+}
+
+func TestNodeDown(t *testing.T) {
+	t.Parallel()
+	s := startSidecar(t, "writer")
+	s.alone.Store(true)
+	s.writeEverywhere("no node has answered")
+	s.alone.Store(false)
+	s.up.down.Store(true)
+	s.writeEverywhere("no node has answered")
+	if n := s.node.Node.Status().Table.Items; n != 0 {
+		t.Errorf("the node has %d records", n)
+	}
+
+	// A node that is frozen must not find an unblock in its queue when it resumes: it could lift a later block.
+	for _, r := range s.up.sent() {
+		if r.URL.Path == rpc.RevocationServiceUnblockProcedure {
+			t.Error("an unblock was sent to a node that does not answer")
+		}
+	}
+	raw := s.Mint(devissuer.Params{Sub: "canary-ann"})
+	if got := s.Post("Check", `{"token":"`+raw+`"}`).Field("verdict"); got != "VERDICT_ACTIVE" {
+		t.Errorf("a check during the outage: %s", got)
+	}
+	s.up.down.Store(false)
+	if r := s.Post("Revoke", ann); r.Code != "ok" {
+		t.Errorf("after the outage: %+v", r)
+	}
+}
+
+// If no node takes a write, the caller learns the reason that the last one has given.
+func TestNodeNotReady(t *testing.T) {
+	t.Parallel()
+	s := startSidecar(t, "writer", func(c *apitest.Setup) { c.NoRun = true })
+	if r := s.Post("Revoke", ann); r.Code != "unavailable" || r.Detail.GetKind() != "not_ready" || r.Retry == "" {
+		t.Errorf("%+v", r)
+	}
+	form := url.Values{"logout_token": {s.LogoutToken(devissuer.Params{Sub: "canary-ann"})}}
+	res, body := s.Send(http.MethodPost, provider.BackchannelPath, apitest.FormType, form.Encode())
+	if res.StatusCode != http.StatusServiceUnavailable || res.Header.Get("Retry-After") == "" {
+		t.Errorf("a provider gets %s %s %v", res.Status, body, res.Header)
+	}
+}
+
+// A write that the sidecar's own checks would miss is no success.
+func TestReplicaLags(t *testing.T) {
+	t.Parallel()
+	s := startSidecar(t, "writer")
+	s.up.lagging.Store(true)
+	s.writeEverywhere("do not see it yet")
+
+	// A reused refresh token is the exception: its session has ended, and the caller must learn that.
+	refresh := `{"token":"` + s.Mint(devissuer.Params{Sub: "canary-bob", Sid: "s1"}) + `"}`
+	s.Post("Rotate", refresh)
+	s.node.Advance(time.Minute)
+	s.up.awaited.Store(0)
+	if r := s.Post("Rotate", refresh); r.Field("outcome") != "ROTATION_REUSED" || s.up.awaited.Load() != 1 {
+		t.Errorf("%+v, after %d waits for the replica", r, s.up.awaited.Load())
+	}
+}
+
+// After a retry, another node may have chosen a later cutoff. usable_after must cover that one too.
+func TestUsableAfterCoversRetries(t *testing.T) {
+	t.Parallel()
+	s := startSidecar(t, "writer")
+	s.up.later.Store(int64(3 * time.Second))
+	direct := s.node.Post("Revoke", `{"who":{"user":"canary-joe"}}`).Message.(*pb.RevokeResponse).GetUsableAfter()
+	want := direct.AsTime().Add(3 * time.Second).Format(time.RFC3339Nano)
+	batch := s.Post("RevokeBatch", `{"items":[{"who":{"user":"canary-bob"}}]}`)
+	for _, got := range []string{s.Post("Revoke", ann).Field("usableAfter"), batch.Field("results.0.response.usableAfter")} {
+		if got != want {
+			t.Errorf("usable after %s, want %s", got, want)
+		}
+	}
+}

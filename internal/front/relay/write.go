@@ -1,0 +1,162 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/revokd/revokd/internal/connectapi"
+	"github.com/revokd/revokd/internal/inside"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/service"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// Write is [service.Writer.Write] for the Redis protocol. A result has only the fields that this protocol shows.
+func (f *Front) Write(
+	ctx context.Context, _ service.Call, orders []service.Order, o service.Options,
+) (results []service.Result, receipt service.Receipt, err error) {
+	if err := checkOptions(o); err != nil {
+		return nil, receipt, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, f.server.Limits.Deadline)
+	defer cancel()
+	results = make([]service.Result, len(orders))
+	var items []*pb.RevokeRequest
+	var index []int
+	for i := range orders {
+		item, err := itemOf(orders[i])
+		results[i].Err = err
+		if err == nil {
+			items, index = append(items, item), append(index, i)
+		}
+	}
+	for len(items) > 0 {
+		n := f.fitting(items)
+		answer, err := f.batch(ctx, items[:n], o.Patient && o.NoAfter)
+		if err != nil {
+			return results, receipt, asRefusal(err)
+		}
+		for i, r := range answer.GetResults() {
+			results[index[i]] = resultOf(r)
+		}
+		if r := answer.GetReceipt(); r != nil {
+			if receipt.After != "" {
+				receipt.After += ","
+			}
+			receipt.Confirmed, receipt.After = r.GetConfirmed(), receipt.After+r.GetAfter()
+		}
+		items, index = items[n:], index[n:]
+	}
+	return results, receipt, nil
+}
+
+// Refused does nothing, because a sidecar has no audit log.
+func (*Front) Refused(context.Context, service.Call, error) {}
+
+// fitting returns how many of the first items fit into one message.
+func (f *Front) fitting(items []*pb.RevokeRequest) int {
+	const framing = 8
+	room := f.server.Limits.Batch
+	for i, item := range items {
+		room -= proto.Size(item) + framing
+		if room < 0 {
+			return max(i, 1)
+		}
+	}
+	return len(items)
+}
+
+// batch sends items to a node as one batch. If that exceeds the sidecar's rate limit and patient is true, they are sent
+// again as a stream, which has a higher limit and applies backpressure. The results then carry only errors.
+func (f *Front) batch(ctx context.Context, items []*pb.RevokeRequest, patient bool) (*pb.RevokeBatchResponse, error) {
+	o := f.ask(ctx, inside.Nodes.Write, func(ctx context.Context, n inside.Node, alive func()) (any, error) {
+		items := items // a copy, because attempts on several nodes may run concurrently
+		res, err := api(n).RevokeBatch(ctx, connect.NewRequest(&pb.RevokeBatchRequest{Items: items}))
+		if connectapi.TooNew(err) {
+			items = withoutConstants(items)
+			res, err = api(n).RevokeBatch(ctx, connect.NewRequest(&pb.RevokeBatchRequest{Items: items}))
+		}
+		switch {
+		case patient && tooFast(res, err):
+			return streamTo(ctx, n, items, alive)
+		case err != nil:
+			return nil, err
+		case len(res.Msg.GetResults()) != len(items):
+			return nil, errCount
+		}
+		return res.Msg, nil
+	})
+	answer, _ := o.Value.(*pb.RevokeBatchResponse)
+	delay(answer, o.Later)
+	return answer, f.awaitReplica(ctx, &o, answer.GetReceipt())
+}
+
+// withoutConstants adapts items for a node of an older release, which cannot store Redis values. It drops the values
+// that only say "revoked", such as true, because reads fall back on --redis-value. It also drops requests to extend a
+// value's TTL. The node refuses the items that still have a value.
+func withoutConstants(items []*pb.RevokeRequest) []*pb.RevokeRequest {
+	items = slices.Clone(items)
+	for i, m := range items {
+		if a := m.GetAttachment(); a.GetExtend() || len(a.GetUsual()) > 0 {
+			items[i] = proto.CloneOf(m)
+			items[i].Attachment = nil
+		}
+	}
+	return items
+}
+
+var errCount = errors.New("the node has not answered for every item")
+
+func tooFast(res *connect.Response[pb.RevokeBatchResponse], err error) bool {
+	if err != nil {
+		return detailIn[*pb.ErrorDetail](err).GetKind() == "rate"
+	}
+	return slices.ContainsFunc(res.Msg.GetResults(), func(r *pb.RevokeResult) bool {
+		return r.GetError().GetDetail().GetKind() == "rate"
+	})
+}
+
+func streamTo(ctx context.Context, n inside.Node, items []*pb.RevokeRequest, alive func()) (any, error) {
+	stream := api(n).RevokeStream(ctx)
+	defer stream.CloseResponse()
+	_ = stream.Send(&pb.RevokeStreamRequest{Items: items}) // Receive reports any error
+	_ = stream.CloseRequest()
+	answer, acknowledged := &pb.RevokeBatchResponse{Results: make([]*pb.RevokeResult, len(items))}, 0
+	for {
+		alive()
+		m, err := stream.Receive()
+		switch {
+		case err == nil:
+		case !finished(err):
+			return nil, err
+		case acknowledged != len(items):
+			return nil, errCount
+		default:
+			return answer, nil
+		}
+		for _, e := range m.GetErrors() {
+			if e.GetIndex() < 0 || e.GetIndex() >= int64(len(items)) {
+				return nil, errCount
+			}
+			answer.Results[e.GetIndex()] = &pb.RevokeResult{Error: e.GetError()}
+		}
+		answer.Receipt, acknowledged = m.GetReceipt(), int(m.GetAcknowledged())
+	}
+}
+
+// finished reports whether a node has ended its stream without an error. A broken stream can match io.EOF too.
+func finished(err error) bool {
+	return errors.Is(err, io.EOF) && connect.CodeOf(err) == connect.CodeUnknown
+}
+
+func resultOf(r *pb.RevokeResult) service.Result {
+	if e := r.GetError(); e != nil {
+		return service.Result{Err: refusal.Passed(refusalOf(e.GetCode(), e.GetMessage(), e.GetDetail()))}
+	}
+	return connectapi.ResultOf(r.GetResponse())
+}

@@ -1,0 +1,261 @@
+package rpc_test
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/revokd/revokd/internal/testkit/apitest"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+const tooManyLimit = "at most 4096 values, 100000 in a batch, nested at most 128 deep"
+
+// JSON that does not decode is refused with its place, and no byte of it is quoted.
+func TestMalformed(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	for body, want := range map[string]string{
+		``:                           "valid JSON of the message expected at line 1, column 1",
+		"{\"token\":\n \"canary\"":   "valid JSON of the message expected at line 2, column 10",
+		"{\n\"token\": \"can\xff\"}": "at line 2",
+		"{\n\"token\": \"can\ary\"}": "at line 2",
+		"{} {}":                      "at line 1, column 4",
+		`canary`:                     "valid JSON of the message expected at line 1, column 1",
+		"{\n\"token\": canary}":      "line 2, column 10",
+		`{"token":"canary"`:          "valid JSON",
+		`{"tokenn":"canary"}`:        "no such member at line 1, column 2",
+		`{"token":7}`:                "valid JSON",
+		`{"token":"a","token":"b"}`:  "valid JSON",
+		`{"scope":"SCOPE_canary"}`:   "valid JSON",
+		`{"expiresAt":"canary"}`:     "valid JSON",
+		`[]`:                         "valid JSON",
+		"\xff":                       "valid JSON",
+		`{"token":"\ud800"}`:         "valid JSON",
+	} {
+		r := f.Post("Revoke", body)
+		if r.Code != "invalid_argument" || r.Detail.GetKind() != "malformed" || r.Detail.GetField() != "body" || !strings.Contains(r.Text, want) {
+			t.Errorf("%.60s: %s %s %v", body, r.Code, r.Text, r.Detail)
+		}
+	}
+	for _, typ := range []string{"application/proto", "application/grpc-web+proto"} {
+		body := "\x0a\xff\xff\xff\xff\x0fcanary"
+		if typ != "application/proto" {
+			body = "\x00\x00\x00\x00" + string(rune(len(body))) + body
+		}
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, f.URL+apitest.CheckPath, strings.NewReader(body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Header.Set("Content-Type", typ)
+		res, text := f.Do(r)
+		if !strings.Contains(text+res.Header.Get("Grpc-Message"), "format of Protobuf") {
+			t.Errorf("%s: %d %s %v", typ, res.StatusCode, text, res.Header)
+		}
+	}
+}
+
+// A small message must not become a large one in memory.
+func TestParts(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	list := func(n int) string { return `{"claims":{"a":[` + strings.Repeat(`1111111111111111,`, n) + `0]}}` }
+	deep := func(n int) string {
+		return `{"claims":` + strings.Repeat(`{"a":`, n) + `1` + strings.Repeat(`}`, n) + `}`
+	}
+	for _, c := range []struct{ name, method, body, limit string }{
+		{"list", "Check", list(4093), "at most 65536 bytes as JSON"}, // decoded, and then too long for claims
+		{"longer list", "Check", list(4094), tooManyLimit},
+		{"list in a batch", "CheckBatch", `{"items":[` + strings.Repeat(`{},`, 50_001) + `{}]}`, tooManyLimit},
+		{"deep", "Check", deep(20), "depth at most 8"},
+		{"deeper", "Check", deep(128), tooManyLimit},
+		{"much deeper", "Check", deep(4000), tooManyLimit},
+		{"commas and brackets in strings", "Check", `{"token":"` + strings.Repeat(`,[{\"`, 1000) + `"}`, ""},
+	} {
+		if r := f.Post(c.method, c.body); r.Code != "invalid_argument" || r.Detail.GetLimit() != c.limit {
+			t.Errorf("%s: %s %s %v", c.name, r.Code, r.Text, r.Detail)
+		}
+	}
+	values := make([]*structpb.Value, 3000)
+	for i := range values {
+		values[i] = structpb.NewStringValue("twenty-two characters!")
+	}
+	nested := structpb.NewNullValue()
+	for range 60 {
+		nested = structpb.NewListValue(&structpb.ListValue{Values: []*structpb.Value{nested}})
+	}
+	claims := func(v *structpb.Value) *revokdv1.CheckRequest {
+		return &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Claims{Claims: &structpb.Struct{Fields: map[string]*structpb.Value{"a": v}}}}
+	}
+	twice := structpb.NewListValue(&structpb.ListValue{Values: append(values, values...)})
+	for name, c := range map[string]struct {
+		m     *revokdv1.CheckRequest
+		limit string
+	}{
+		"values": {claims(structpb.NewListValue(&structpb.ListValue{Values: values})), "at most 65536 bytes as JSON"}, "more values": {claims(twice), tooManyLimit},
+		"deep": {claims(nested), "depth at most 8"}, "deeper": {claims(structpb.NewListValue(&structpb.ListValue{Values: []*structpb.Value{
+			structpb.NewListValue(&structpb.ListValue{Values: []*structpb.Value{structpb.NewListValue(&structpb.ListValue{Values: []*structpb.Value{nested}})}}),
+		}})), tooManyLimit},
+	} {
+		_, err := f.Client().Check(t.Context(), connect.NewRequest(c.m))
+		if r := f.ConnectError(err); r.Code != "invalid_argument" || r.Detail.GetLimit() != c.limit {
+			t.Errorf("%s: %s %s %v", name, r.Code, r.Text, r.Detail)
+		}
+	}
+}
+
+// Compressed requests are not unpacked for whoever comes.
+func TestNoCompression(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, f.URL+apitest.CheckPath, strings.NewReader("\x1f\x8b"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Header.Set("Content-Type", "application/json")
+	r.Header.Set("Content-Encoding", "gzip")
+	if res, body := f.Do(r); res.StatusCode != http.StatusNotImplemented {
+		t.Errorf("%d %s", res.StatusCode, body)
+	}
+}
+
+// A value of the wrong type is refused with the name of its field and the type that it must have.
+func TestWrongType(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	for _, c := range []struct{ method, body, want string }{
+		{"Revoke", `{"token":7}`, "token must be a text in quotes"},
+		{"Revoke", `{"reason":"REASON_LOGOUT","token":["canary"]}`, "token must be a text in quotes"},
+		{"Revoke", `{"match":{"claims":{"iss":"i","canary":7}}}`, "match.claims must be an object, and each value in it a text in quotes"},
+		{"Revoke", `{"match":{"claims":{"iss":"i"},"integers":{"canary":"x"}}}`, "match.integers must be an object, and each value in it an integer"},
+		{"Revoke", `{"match":"canary"}`, "match must be an object"},
+		{"Revoke", "{\"match\":\n{\"claims\":{\"Zoë\":\"Zoë\"}},\"scope\":\"canary\"}", "scope must be one of SCOPE_TOKEN, SCOPE_SESSION, SCOPE_SUBJECT at line 2"},
+		{"Revoke", `{"expiresAt":1767225600}`, "expiresAt must be a time such as 2026-01-31T12:00:00Z, in quotes"},
+		{"Revoke", `{"expires_at":"tomorrow"}`, "expiresAt must be a time"},
+		{"Revoke", `{"below":{"claim":"ver","value":"seven"}}`, "below.value must be an integer"},
+		{"Revoke", `{"options":{"ackTimeout":5}}`, "options.ackTimeout must be a duration"},
+		{"RevokeBatch", `{"items":[{"token":"a"},{"token":true}]}`, "items.token must be a text in quotes"},
+		{"RevokeBatch", `{"items":{"token":"a"}}`, "items must be a list, and each element an object"},
+		{"Check", `{"claims":"canary"}`, "claims must be an object"},
+		{"Check", `{"payload":{"sub":"canary"}}`, "payload must be bytes in base64"},
+	} {
+		r := f.Post(c.method, c.body)
+		if r.Code != "invalid_argument" || !strings.Contains(r.Text, c.want) || strings.Contains(r.Text, "canary") {
+			t.Errorf("%s: %s %s, want %q", c.body, r.Code, r.Text, c.want)
+		}
+	}
+}
+
+// A member that a message does not have is answered with those that it has.
+func TestMembers(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	for _, c := range []struct{ method, body, want string }{
+		{"Check", `{"jwt":"canary"}`, "at line 1, column 2; it has token, "},
+		{"Check", `{"token":"canary","canary":{"a":[1]}}`, "; it has token, "},
+		{"Revoke", `{"user":"canary"}`, ", who, "},
+		{"Revoke", `{"who":{"sub":"canary"}}`, "; it has issuer, user, session, client, tenant, match"},
+		{"Revoke", `{"match":{"sub":"canary"}}`, "; it has claims, integers, booleans"},
+		{"RevokeBatch", `{"items":[{"token":"canary"},{"canary:":1}]}`, "no such member"},
+		{"RevokeBatch", `{"items":[{"token":"canary"},{"user":1}]}`, ", who, "},
+	} {
+		r := f.Post(c.method, c.body)
+		if r.Code != "invalid_argument" || !strings.Contains(r.Text, c.want) || strings.Contains(r.Text, "canary") {
+			t.Errorf("%s: %s %s, want %q", c.body, r.Code, r.Text, c.want)
+		}
+	}
+}
+
+// What curl sends without a header is no JSON, and the answer says so.
+func TestWithoutContentType(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	for _, kind := range []string{"application/x-www-form-urlencoded", "text/plain", ""} {
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, f.URL+"/revokd.v1.RevocationService/Check", strings.NewReader(`{"token":"canary"}`))
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Header.Set("Content-Type", kind)
+		res, text := f.Do(r)
+		if res.StatusCode != http.StatusUnsupportedMediaType || !strings.Contains(text, "content-type: application/json") {
+			t.Errorf("%q: %d %s", kind, res.StatusCode, text)
+		}
+	}
+}
+
+// A field that a later client knows may narrow what is revoked: without it more would be.
+func TestUnknownFields(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	later := func(m proto.Message) {
+		b := protowire.AppendTag(m.ProtoReflect().GetUnknown(), 777, protowire.BytesType)
+		m.ProtoReflect().SetUnknown(protowire.AppendString(b, "canary"))
+	}
+	match := func() *revokdv1.Match {
+		return &revokdv1.Match{Claims: map[string]string{"iss": "https://dev.revokd.test", "tenant_id": "acme"}}
+	}
+	revoke := func(m *revokdv1.Match) *revokdv1.RevokeRequest {
+		return &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Match{Match: m}}
+	}
+	options := &revokdv1.WriteOptions{}
+	later(options)
+	narrower, top, unblock, check := match(), revoke(match()), &revokdv1.UnblockRequest{Match: match()}, &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Payload{Payload: []byte("{}")}}
+	for _, m := range []proto.Message{narrower, top, unblock, check} {
+		later(m)
+	}
+	c, ctx := f.Client(), t.Context()
+	stream := f.Stream()
+	_ = stream.Send(&revokdv1.RevokeStreamRequest{Items: []*revokdv1.RevokeRequest{revoke(match())}, Options: options})
+	_, streamed := stream.Receive()
+	for name, err := range map[string]error{
+		"request":          apitest.ErrorOf(c.Revoke(ctx, connect.NewRequest(top))),
+		"match":            apitest.ErrorOf(c.Revoke(ctx, connect.NewRequest(revoke(narrower)))),
+		"match in a batch": apitest.ErrorOf(c.RevokeBatch(ctx, connect.NewRequest(&revokdv1.RevokeBatchRequest{Items: []*revokdv1.RevokeRequest{revoke(match()), revoke(narrower)}}))),
+		"options":          apitest.ErrorOf(c.RevokeBatch(ctx, connect.NewRequest(&revokdv1.RevokeBatchRequest{Items: []*revokdv1.RevokeRequest{revoke(match())}, Options: options}))),
+		"stream":           streamed,
+		"block":            apitest.ErrorOf(c.Block(ctx, connect.NewRequest(&revokdv1.BlockRequest{Match: narrower}))),
+		"unblock":          apitest.ErrorOf(c.Unblock(ctx, connect.NewRequest(unblock))),
+		"rehearsal":        apitest.ErrorOf(c.Rehearse(ctx, connect.NewRequest(&revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Revoke{Revoke: revoke(narrower)}}))),
+		"check":            apitest.ErrorOf(c.Check(ctx, connect.NewRequest(check))),
+		"check in a batch": apitest.ErrorOf(c.CheckBatch(ctx, connect.NewRequest(&revokdv1.CheckBatchRequest{Items: []*revokdv1.CheckRequest{check}}))),
+		"explanation":      apitest.ErrorOf(c.Explain(ctx, connect.NewRequest(check))),
+	} {
+		if r := f.ConnectError(err); r.Code != "invalid_argument" || !strings.Contains(r.Text, "field 777 of ") || strings.Contains(r.Text, "canary") {
+			t.Errorf("%s: %s %s", name, r.Code, r.Text)
+		}
+	}
+	// Nothing was written, and what neither writes nor checks skips the field.
+	status := &revokdv1.StatusRequest{}
+	later(status)
+	if s, err := c.Status(ctx, connect.NewRequest(status)); err != nil || s.Msg.GetRecords() != 0 {
+		t.Errorf("%v, %v", s, err)
+	}
+}
+
+// A token is found in what people and programs put around it.
+func TestTokenWithSomethingAround(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	one := f.MintJSON(`{"sub":"ann"}`)
+	for _, c := range []struct{ method, body, want string }{
+		{"Check", `{"token":"Bearer ` + one + `"}`, "VERDICT_ACTIVE"},
+		{"Check", `{"token":"Authorization: Bearer ` + one + `\r\n"}`, "VERDICT_ACTIVE"},
+		{"Check", `{"token":"` + one + one + `"}`, "no signed JWT"},
+		{"Check", `{"token":"` + one + `, ` + f.MintJSON(`{"sub":"bob"}`) + `"}`, "the text has several"},
+		{"Check", `{"token":"undefined"}`, "missing value"},
+		{"Revoke", `{"who":{"user":"ann"},"keeps":[{"token":"Bearer ` + one + `"}]}`, "OUTCOME_REVOKED"},
+		{"Check", `{"token":"` + one + `"}`, "VERDICT_ACTIVE"},
+		{"Revoke", `{"token":"\"` + one + `\""}`, "OUTCOME_REVOKED"},
+		{"Check", `{"token":"` + one + `"}`, "VERDICT_REVOKED"},
+	} {
+		if r := f.Post(c.method, c.body); !strings.Contains(fmt.Sprintf("%s %v", r.Text, r.Message), c.want) {
+			t.Errorf("%s %s %v: want %s", c.method, r.Text, r.Message, c.want)
+		}
+	}
+}

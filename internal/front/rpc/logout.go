@@ -1,0 +1,28 @@
+package rpc
+
+import (
+	"cmp"
+	"context"
+	"math"
+
+	"github.com/revokd/revokd/internal/connectapi"
+	"github.com/revokd/revokd/internal/server"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+func (f *Front) logout(ctx context.Context, r *server.Request, m *pb.LogoutRequest) (*pb.RevokeResponse, error) {
+	options, err := connectapi.WriteOptions(m.GetOptions())
+	r.Err = cmp.Or(r.Err, err)
+	r.Body.Release(math.MaxInt64) // free the request's share of the memory budget, because a logout may wait
+	result, receipt, err := f.writer.Logout(ctx, r.Call, connectapi.LogoutOf(m), options)
+	if err != nil {
+		coded := f.server.Error(connectapi.WriteError(err, &receipt), r.Path(), r.ID)
+		if receipt.After != "" { // part of the logout was stored, and later checks must see it
+			coded.Meta().Set(server.HeaderAfter, receipt.After)
+		}
+		return nil, coded
+	}
+	answer := connectapi.Result(&result)
+	answer.Receipt = connectapi.Receipt(&receipt)
+	return answer, nil
+}

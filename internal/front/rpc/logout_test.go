@@ -1,0 +1,387 @@
+package rpc_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/testkit/apitest"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/token"
+)
+
+// lateInTheSecond moves the clock to a millisecond before a whole second, so that a logout hardly waits.
+func lateInTheSecond(f *apitest.Fixture) { f.Advance(499 * time.Millisecond) }
+
+func noteKinds(r apitest.Reply) (kinds string) {
+	m, _ := r.Message.(*pb.RevokeResponse)
+	for _, n := range m.GetNotes() {
+		kinds += n.GetKind() + " "
+	}
+	return kinds
+}
+
+func TestLogout(t *testing.T) {
+	t.Parallel()
+	const (
+		session    = `"token":"$A"`
+		everywhere = session + `,"scope":"LOGOUT_SCOPE_EVERYWHERE"`
+		others     = session + `,"scope":"LOGOUT_SCOPE_OTHER_DEVICES"`
+		refresh    = `,"refreshToken":"$R"`
+		opaque     = `,"refreshToken":"canary"`
+		byID       = `"scope":"LOGOUT_SCOPE_EVERYWHERE","who":`
+	)
+	at := func(claim string, d time.Duration) string {
+		return fmt.Sprintf(`%q:%d`, claim, apitest.Noon.Add(d).Unix())
+	}
+	const ann, s1 = `"sub":"7"`, `"sub":"7","sid":"s1"`
+	for _, c := range []struct {
+		name, request string
+		a, r          string // the claims of the tokens A and R
+		// The tokens that are revoked afterwards. Besides A and R: S is of user 7 in session s1, O in s2, and B
+		// of user 8.
+		revoked     string
+		kind, cause string // of the error, and a part of its message
+		note        string
+	}{
+		{name: "session", request: session, a: s1, r: s1, revoked: "ARS"},
+		{name: "no session", request: session, a: ann, r: ann, revoked: "A"},
+		{name: "empty session", request: session, a: ann + `,"sid":""`, revoked: "A"},
+		{name: "object as session", request: session, a: `"sid":{"id":"a"}`, r: `"sid":{"id":"a"}`, revoked: "AR"},
+		{
+			name: "object without id", request: session, a: `"sid":{}`,
+			revoked: "A", kind: "incomplete", cause: "--session-claim",
+		},
+		{name: "list as session", request: session, a: `"sid":["s1"]`, revoked: "A", kind: "incomplete"},
+		{name: "list in a fallback", request: session, a: `"session_id":["s1"]`, revoked: "A", kind: "incomplete"},
+		{name: "fraction as session", request: session, a: `"sid":5.5`, r: `"sid":5.5`, revoked: "AR"},
+		{
+			name: "list in the refresh token", request: session + refresh, a: ann, r: `"sid":[5]`,
+			revoked: "AR", kind: "incomplete",
+		},
+		{name: "no jti", request: session + refresh, a: ann + `,"jti":null`, r: `"jti":null`, revoked: "AR"},
+		{name: "no iat", request: session, a: ann + `,"jti":null,"iat":null`, r: ann, revoked: "A"},
+		{
+			name: "no times", request: session, a: `"jti":null,"iat":null,"exp":null`,
+			kind: "not_allowed", cause: "add exp",
+		},
+		{name: "expired", request: session, a: s1 + "," + at("exp", -time.Second), r: ann, revoked: "S"},
+		{name: "refresh in the session", request: session + refresh, a: s1, r: s1, revoked: "ARS"},
+		{name: "refresh without session", request: session + refresh, a: s1, r: ann, revoked: "ARS"},
+		{name: "refresh of another session", request: session + refresh, a: ann, r: `"sid":"s2"`, revoked: "ARO"},
+		{name: "refresh of another issuer", request: session + refresh, a: s1, r: s1 + `,"iss":"b"`, revoked: "ARS"},
+		{
+			name: "refresh expired", request: session + refresh, a: ann, r: s1 + "," + at("exp", -time.Hour),
+			revoked: "AS",
+		},
+		{
+			name: "refresh outlives the ceiling", request: session + refresh, a: s1, revoked: "ARS", note: "outlived",
+			r: s1 + `,"iat":null,` + at("exp", 500*24*time.Hour),
+		},
+		{
+			name: "refresh opaque", request: session + opaque, a: s1,
+			revoked: "AS", kind: "malformed", cause: "refresh token",
+		},
+		{
+			name: "only the refresh verifies", request: `"token":"a.b.c"` + refresh, r: s1,
+			revoked: "RS", kind: "malformed",
+		},
+
+		{name: "everywhere", request: everywhere + refresh, a: s1, r: `"sub":7`, revoked: "ARSO"},
+		{name: "fallback claim", request: everywhere, a: `"user_id":7`, r: `"id":"7"`, revoked: "ARSO"},
+		{name: "no user", request: everywhere + refresh, a: `"who":7`, kind: "missing", cause: "--user-claim"},
+		{name: "object as user", request: everywhere, a: `"sub":{"name":[]}`, kind: "malformed", cause: "--user-claim"},
+		{name: "undated", request: everywhere, a: ann + `,"iat":null`, kind: "lockout", cause: "--token-lifetime"},
+		{name: "undated refresh", request: everywhere + refresh, a: ann, r: ann + `,"iat":null`, kind: "lockout"},
+		{
+			name: "refresh without user", request: everywhere + refresh, a: s1, revoked: "ARSO",
+			kind: "incomplete", cause: "--user-claim",
+		},
+		{
+			name: "refresh of another user", request: everywhere + refresh, a: s1, r: `"sub":"8"`,
+			revoked: "ARSO", kind: "incomplete",
+		},
+		{name: "everywhere, opaque", request: everywhere + opaque, a: s1, revoked: "ASO", kind: "malformed"},
+		{name: "iat in this millisecond", request: everywhere, a: ann + "," + at("iat", 0) + ".999", revoked: "ASO"},
+		{
+			name: "issuer's clock ahead", request: everywhere, a: ann + "," + at("iat", time.Minute), revoked: "ASO",
+			kind: "incomplete", cause: "skew",
+		},
+
+		{name: "other devices", request: others, a: s1, r: ann, revoked: "RO"},
+		{name: "other devices, refresh", request: others + refresh, a: s1, r: ann, revoked: "O"},
+		{name: "other tokens", request: others + refresh, a: ann + `,"jti":null`, r: ann, revoked: "SO"},
+		{name: "other devices, expired", request: others, a: s1 + "," + at("exp", -time.Second), revoked: "O"},
+		{
+			name: "other devices, foreign", request: others + refresh, a: s1, r: `"sub":"8"`,
+			revoked: "O", kind: "incomplete",
+		},
+
+		{
+			name: "stated claim", request: everywhere + refresh + `,"userClaim":"n"`, a: ann + `,"n":1`, r: `"n":1`,
+			revoked: "AR",
+		},
+		{name: "stated sub", request: others + `,"userClaim":"sub"`, a: s1, revoked: "O"},
+		{
+			name: "stated claim missing", request: everywhere + `,"userClaim":"n"`, a: ann,
+			kind: "missing", cause: "--user-claim",
+		},
+		{
+			name: "stated claim by id", request: byID + `{"issuer":"a","user":7},"userClaim":"n"`, a: `"n":7`,
+			revoked: "A",
+		},
+		{
+			name: "stated claim in a tenant", request: byID + `{"issuer":"a","user":7,"tenant":"t"},"userClaim":"n"`,
+			a: `"n":7`, r: `"n":7,"tenant_id":"u"`, revoked: "A",
+		},
+
+		{name: "by id", request: byID + `{"issuer":"a","user":7}`, a: s1, revoked: "ASO"},
+		{name: "empty user", request: byID + `{"issuer":"a","user":"","tenant":"t"}`, kind: "missing"},
+		{name: "only a tenant", request: byID + `{"issuer":"a","tenant":"t"}`, kind: "missing"},
+		{name: "id and session", request: byID + `{"issuer":"a","user":"7","session":"s1"}`, kind: "conflict"},
+		{name: "id without scope", request: `"who":{"issuer":"a","user":"7"}`, kind: "conflict"},
+		{name: "nothing", kind: "missing"},
+		{name: "unknown scope", request: session + `,"scope":9`, a: s1, kind: "out_of_range"},
+		{name: "misspelled field", request: session + `,"scop":2,"reason":"x"`, a: s1, kind: "malformed"},
+
+		{
+			name: "misspelled reason", request: `"reason":"pasword",` + session, a: s1,
+			revoked: "AS", note: "reason_unknown",
+		},
+		{name: "later reason", request: session + `,"reason":257`, a: s1, revoked: "AS", note: "reason_unknown"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			f := apitest.WithIssuers(t, token.Issuer{Name: "a"}, token.Issuer{Name: "b"})
+			lateInTheSecond(f)
+			sign := func(id, claims string) string {
+				return apitest.Sign(t, strings.TrimSuffix(`{"iss":"a","tid":"t","jti":"`+id+`",`+claims, ",")+"}")
+			}
+			tokens := map[rune]string{
+				'A': sign("A", c.a), 'R': sign("R", c.r), 'S': sign("S", s1), 'O': sign("O", ann+`,"sid":"s2"`),
+				'B': sign("B", `"sub":"8","sid":"s3"`),
+			}
+			r := f.Post("Logout", strings.NewReplacer("$A", tokens['A'], "$R", tokens['R']).Replace("{"+c.request+"}"))
+			if r.Detail.GetKind() != c.kind || !strings.Contains(r.Text, c.cause) ||
+				!strings.Contains(noteKinds(r), c.note) {
+				t.Errorf("%+v", r)
+			}
+			revoked := ""
+			for _, name := range "ARSOB" {
+				if f.Post("Check", `{"token":"`+tokens[name]+`"}`).Field("verdict") == "VERDICT_REVOKED" {
+					revoked += string(name)
+				}
+			}
+			if revoked != c.revoked {
+				t.Errorf("revoked %q, want %q", revoked, c.revoked)
+			}
+			login := sign("N", ann+`,"sid":"s4",`+at("iat", time.Second))
+			if v := f.Post("Check", `{"token":"`+login+`"}`); v.Field("verdict") != "VERDICT_ACTIVE" {
+				t.Errorf("the next login: %+v", v)
+			}
+			if lines := f.AuditOf("write"); len(lines) == 0 || lines[0]["method"] != "Logout" {
+				t.Errorf("audit: %v", lines)
+			}
+		})
+	}
+}
+
+func TestLogoutReason(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	for written, want := range map[string]string{
+		`"REASON_PASSWORD_CHANGED"`: "PASSWORD_CHANGED", `"password-changed"`: "PASSWORD_CHANGED", `3`: "USER_DELETED",
+		`"user_deleted"`: "USER_DELETED", `"x"`: "LOGOUT", `""`: "LOGOUT", `null`: "LOGOUT", `-1`: "LOGOUT",
+	} {
+		r := f.Post("Logout", `{"reason" : `+written+` ,"token":"`+f.Mint(devissuer.Params{Sub: "canary"})+`"}`)
+		if r.Field("rule.reason") != "REASON_"+want {
+			t.Errorf("%s: %+v", written, r)
+		}
+	}
+}
+
+func TestLogoutWithConfiguredSessionClaim(t *testing.T) {
+	t.Parallel()
+	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, SessionClaim: "login"})
+	for value, kind := range map[string]string{`"a"`: "", `{"id":"a"}`: "", `{}`: "incomplete", `["a"]`: "incomplete"} {
+		if r := f.Post("Logout", `{"token":"`+apitest.Sign(t, `{"login":`+value+`}`)+`"}`); r.Detail.GetKind() != kind {
+			t.Errorf("%s: %+v", value, r)
+		}
+	}
+}
+
+func TestLogoutOfAnObjectAsUser(t *testing.T) {
+	t.Parallel()
+	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, UserClaim: "/sub/id"})
+	lateInTheSecond(f)
+	sign := func(id int) string { return apitest.Sign(t, fmt.Sprintf(`{"sub":{"id":%d}}`, id)) }
+	for id, target := range []string{
+		`"token":"` + sign(0) + `"`, `"token":"` + sign(1) + `","userClaim":"sub"`,
+		`"who":{"issuer":"` + apitest.AppIssuer + `","user":2},"userClaim":"sub"`,
+	} {
+		if r := f.Post("Logout", `{"scope":"LOGOUT_SCOPE_EVERYWHERE",`+target+`}`); r.Code != "ok" {
+			t.Errorf("user %d: %+v", id, r)
+		}
+		for id, want := range map[int]string{id: "VERDICT_REVOKED", id + 1: "VERDICT_ACTIVE"} {
+			if r := f.Post("Check", `{"token":"`+sign(id)+`"}`); r.Field("verdict") != want {
+				t.Errorf("user %d: %+v", id, r)
+			}
+		}
+	}
+}
+
+// A logout says when a new login works, or why it does not.
+func TestLogoutAndTheNextLogin(t *testing.T) {
+	t.Parallel()
+	nextSecond := apitest.Noon.Add(500 * time.Millisecond).Format(time.RFC3339)
+	const everywhere = `,"scope":"LOGOUT_SCOPE_EVERYWHERE"`
+	for _, c := range []struct {
+		name                 string
+		issuer               token.Issuer
+		claims, scope, first string
+		usable, kind, note   string
+	}{
+		{name: "cutoff", scope: everywhere, usable: nextSecond},
+		{name: "jti"},
+		{
+			name: "the same token again", claims: fmt.Sprintf(`,"jti":null,"iat":%d`, apitest.Noon.Unix()),
+			usable: nextSecond,
+		},
+		{
+			name: "skew beyond the deadline", issuer: token.Issuer{Skew: 50 * time.Second}, scope: everywhere,
+			kind: "next_login",
+		},
+		{name: "blocked", scope: everywhere, first: "Block", note: "still_blocked"},
+		{
+			name: "wrong lifetime", issuer: token.Issuer{LifetimeWithoutIAT: 24 * time.Hour}, claims: `,"iat":null`,
+			scope: everywhere, kind: "next_login",
+		},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			c.issuer.Name = apitest.AppIssuer
+			f := apitest.WithIssuers(t, c.issuer)
+			lateInTheSecond(f)
+			if c.first != "" {
+				f.Post(c.first, `{"who":{"user":"canary"}}`)
+			}
+			raw := apitest.Sign(t, `{"sub":"canary"`+c.claims+`}`)
+			r := f.Post("Logout", `{"token":"`+raw+`"`+c.scope+`}`)
+			if r.Detail.GetKind() != c.kind || !strings.Contains(noteKinds(r), c.note) ||
+				c.kind == "" && r.Field("usableAfter") != c.usable {
+				t.Errorf("%+v", r)
+			}
+			if v := f.Post("Check", `{"token":"`+raw+`"}`); v.Field("verdict") != "VERDICT_REVOKED" {
+				t.Errorf("%+v", v)
+			}
+		})
+	}
+}
+
+// The logout is in force before the wait, other writes go on meanwhile, and a disconnect undoes nothing.
+func TestLogoutWhileItWaits(t *testing.T) {
+	t.Parallel()
+	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer, Skew: 25 * time.Second})
+	raw := apitest.Sign(t, `{"sub":"canary"}`)
+	ctx, disconnect := context.WithCancel(t.Context())
+	defer disconnect()
+	ended := make(chan error, 1)
+	go func() {
+		ended <- apitest.ErrorOf(f.Client().Logout(ctx, connect.NewRequest(&pb.LogoutRequest{
+			Target: &pb.LogoutRequest_Token{Token: raw}, Scope: pb.LogoutScope_LOGOUT_SCOPE_EVERYWHERE,
+		})))
+	}()
+	apitest.Eventually(t, "the logout is audited", func() bool { return strings.Contains(f.AuditText(), `"Logout"`) })
+	if r := f.Post("Revoke", `{"who":{"user":"canary-bob"}}`); r.Code != "ok" {
+		t.Errorf("another write: %+v", r)
+	}
+	disconnect()
+	if err := <-ended; connect.CodeOf(err) != connect.CodeCanceled {
+		t.Errorf("the logout has not waited: %v", err)
+	}
+	if v := f.Post("Check", `{"token":"`+raw+`"}`); v.Field("verdict") != "VERDICT_REVOKED" {
+		t.Errorf("%+v", v)
+	}
+}
+
+func TestEmptyUserInJSON(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	for _, who := range []string{
+		`{"user":"","tenant":"t"}`, `{"tenant":7,"user" : null}`, `{"user":"","session":"","client":"c"}`,
+	} {
+		for method, body := range map[string]string{
+			"Revoke": `{"who":%s}`, "Block": `{"who":%s}`, "Unblock": `{"who":%s}`, "Rehearse": `{"revoke":{"who":%s}}`,
+		} {
+			r := f.Post(method, fmt.Sprintf(body, who))
+			if r.Status != http.StatusBadRequest || r.Detail.GetField() != "who.user" {
+				t.Errorf("%s %s: %+v", method, who, r)
+			}
+		}
+	}
+	r := f.Post("RevokeBatch",
+		`{"items":[{"who":{"user":"","tenant":"t"}},{"who":{"tenant":"t"}},{"who":{"user":"","session":"s"}}]}`)
+	if r.Field("results.0.error.detail.field") != "who.user" ||
+		r.Field("results.1.response.outcome") != "OUTCOME_REVOKED" ||
+		r.Field("results.2.response.outcome") != "OUTCOME_REVOKED" {
+		t.Errorf("%+v", r)
+	}
+	if r := f.ViaConnect(f.Client())("Revoke", `{"who":{"user":"","tenant":"u"}}`); r.Code != "ok" {
+		t.Errorf("the binary format has no empty user: %+v", r)
+	}
+}
+
+// A write that matches no token is stored and logged. Revoke keeps its status, and Logout fails.
+func TestVoidWrites(t *testing.T) {
+	t.Parallel()
+	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer})
+	lateInTheSecond(f)
+	f.Post("Check", `{"token":"`+apitest.Sign(t, `{"account":"canary"}`)+`"}`)
+	if r := f.Post("Revoke", `{"who":{"user":"canary"}}`); r.Code != "ok" || !strings.Contains(noteKinds(r), "void_") {
+		t.Errorf("%+v", r)
+	}
+	r := f.Post("Logout", `{"who":{"user":"canary-bob"},"scope":"LOGOUT_SCOPE_EVERYWHERE"}`)
+	if r.Detail.GetKind() != "void" || !strings.Contains(r.Text, "account") {
+		t.Errorf("%+v", r)
+	}
+	if n := strings.Count(f.Logs.String(), "a write was stored, but matches no token"); n != 2 {
+		t.Errorf("%d warnings in the log", n)
+	}
+	v := f.Post("Check", `{"token":"`+apitest.Sign(t, `{"sub":"canary-bob"}`)+`"}`)
+	if v.Field("verdict") != "VERDICT_REVOKED" {
+		t.Errorf("the write is not stored: %+v", v)
+	}
+}
+
+func TestLogoutWithScopedCredential(t *testing.T) {
+	t.Parallel()
+	const grant = `, grants: [{iss: "` + devissuer.Name + `", tenant_id: acme}]`
+	for _, c := range []struct{ limits, tenant, more, kind, cause string }{
+		{limits: grant, tenant: "acme"},
+		{limits: grant, tenant: "acme", more: `,"scope":"LOGOUT_SCOPE_EVERYWHERE"`},
+		{limits: grant, tenant: "other", kind: "grant"},
+		{limits: grant, tenant: "other", more: `,"scope":"LOGOUT_SCOPE_EVERYWHERE"`, kind: "grant"},
+		{limits: ", actions: [unblock]", kind: "action"},
+		{limits: ", actions: [logout]", more: `,"scope":"LOGOUT_SCOPE_EVERYWHERE","userClaim":"sub"`},
+		{
+			limits: ", actions: [logout]", more: `,"scope":"LOGOUT_SCOPE_EVERYWHERE","userClaim":"account"`,
+			kind: "action", cause: "--user-claim account",
+		},
+	} {
+		f := apitest.LimitedTo(t, c.limits)
+		lateInTheSecond(f)
+		f.UseToken(apitest.TokenOf("writer"))
+		raw := f.Mint(devissuer.Params{Sub: "canary", Claims: map[string]any{"tenant_id": c.tenant, "account": 7}})
+		r := f.Post("Logout", `{"token":"`+raw+`"`+c.more+`}`)
+		revoked := f.Post("Check", `{"token":"`+raw+`"}`).Field("verdict") == "VERDICT_REVOKED"
+		if r.Detail.GetKind() != c.kind || !strings.Contains(r.Text, c.cause) || revoked != (c.kind == "") {
+			t.Errorf("%+v: %+v, revoked: %t", c, r, revoked)
+		}
+	}
+}

@@ -1,0 +1,126 @@
+package rpc_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/testkit/apitest"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// Vector 15 of rotation.
+func TestRotateRefuses(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	claims := func(more string) string {
+		return fmt.Sprintf(`"claims":{"iss":"i","iat":%d,"exp":%d,%s}`, apitest.Noon.Unix(), apitest.Noon.Unix()+600, more)
+	}
+	for body, field := range map[string]string{
+		claims(`"sid":"canary","gen":-1`):                "gen",
+		claims(`"sid":"canary","gen":1.5`):               "gen",
+		claims(`"sid":"canary","gen":"1"`):               "gen",
+		claims(`"sid":"canary","gen":2147483647`):        "gen",
+		claims(`"sid":"canary","auth_time":"noon"`):      "auth_time",
+		claims(`"sid":"canary","auth_time":17936208000`): "auth_time",
+		claims(`"sid":["canary"],"jti":"canary"`):        "sid",
+		claims(`"sub":"canary"`):                         "claims",
+		claims(`"sid":"canary"`) + `,"grace":"0s"`:       "grace",
+		claims(`"sid":"canary"`) + `,"grace":"0.9s"`:     "grace",
+		claims(`"sid":"canary"`) + `,"grace":"-30s"`:     "grace",
+		claims(`"sid":"canary"`) + `,"grace":"301s"`:     "grace",
+		`"token":"a.b.c"`:                                "token",
+		``:                                               "token",
+	} {
+		if r := f.Post("Rotate", "{"+body+"}"); r.Code != "invalid_argument" || r.Detail.GetField() != field {
+			t.Errorf("%s: %s %v", body, r.Code, r.Detail)
+		}
+	}
+	if r := f.Post("Rotate", "{"+claims(`"sid":"canary"`)+`,"graze":"1s"}`); r.Code != "invalid_argument" {
+		t.Errorf("a misspelled field: %+v", r)
+	}
+	if records := f.Node.Status().Table.Items; records != 0 {
+		t.Errorf("%d records", records)
+	}
+	r := f.Post("Rotate", "{"+claims(`"sid":"s","gen":2147483646`)+"}")
+	if m, _ := r.Message.(*revokdv1.RotateResponse); m.GetNext().GetGen() != 2147483647 {
+		t.Errorf("the last generation: %+v", r)
+	}
+}
+
+// Only a reuse is in the audit, and every outcome is counted.
+func TestRotateIsCountedAndAudited(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	item := func(sid string) string {
+		return `{"token":"` + f.Mint(devissuer.Params{Sub: "canary", Sid: sid}) + `"}`
+	}
+	stolen := item("s1")
+	for _, want := range []string{"ROTATION_ROTATED", "ROTATION_REPEATED"} {
+		if r := f.Post("Rotate", stolen); r.Field("outcome") != want || r.Field("next.sid") != "s1" {
+			t.Fatalf("%+v, want %s", r, want)
+		}
+	}
+	f.Advance(31 * time.Second)
+	r := f.Post("RotateBatch", `{"items":[`+item("s2")+`,{},`+stolen+`]}`)
+	for field, want := range map[string]string{
+		"results.0.response.outcome": "ROTATION_ROTATED", "results.1.error.code": "invalid_argument",
+		"results.2.response.outcome": "ROTATION_REUSED", "results.2.response.rule.reason": "REASON_TOKEN_REUSED",
+		"results.2.response.next": "", "receipt.ack": "ACK_LEVEL_QUORUM",
+	} {
+		if got := r.Field(field); got != want {
+			t.Errorf("%s is %q, want %q", field, got, want)
+		}
+	}
+	if r := f.Post("Rotate", stolen); r.Field("outcome") != "ROTATION_REVOKED" || r.Field("receipt") != "" {
+		t.Errorf("%+v", r)
+	}
+	lines := f.AuditOf("write")
+	if len(lines) != 1 || lines[0]["method"] != "RotateBatch" || lines[0]["reason"] != "token-reused" ||
+		lines[0]["target"] != "session" || lines[0]["outcome"] != "revoked" {
+		t.Errorf("%v", lines)
+	}
+	_, page := f.Get("/metrics")
+	counts := map[string]int{"rotated": 2, "repeated": 1, "reused": 1, "revoked": 1, "refused": 1, "no_majority": 0}
+	for outcome, n := range counts {
+		if line := fmt.Sprintf("revokd_rotations_total{outcome=%q} %d\n", outcome, n); !strings.Contains(page, line) {
+			t.Errorf("no %s", line)
+		}
+	}
+}
+
+// A caller rotates only the tokens whose session it could end.
+func TestRotateWithLimitedCredentials(t *testing.T) {
+	t.Parallel()
+	claims := fmt.Sprintf(`{"claims":{"iss":%q,"sid":"s","tenant_id":"t1","iat":%d,"exp":%d}}`,
+		devissuer.Name, apitest.Noon.Unix(), apitest.Noon.Unix()+600)
+	const tenant = `, grants: [{iss: "` + devissuer.Name + `", tenant_id: t1}]`
+	for _, c := range []struct{ limits, tenant, want string }{
+		{", actions: [logout]", "", "ROTATION_ROTATED"},
+		{", actions: [block]", "", "action"},
+		{`, grants: [{iss: "` + devissuer.Name + `"}]`, "", "ROTATION_ROTATED"},
+		{`, grants: [{iss: other}]`, "", "grant"},
+		{tenant, "", "grant"},
+		{tenant, "t2", "grant"},
+		{tenant, "t1", "ROTATION_ROTATED"},
+	} {
+		f, body := apitest.LimitedTo(t, c.limits), claims
+		f.UseToken(apitest.TokenOf("writer"))
+		if c.tenant != "" {
+			body = `{"token":"` + f.Mint(devissuer.Params{Sid: "s", Claims: map[string]any{"tenant_id": c.tenant}}) + `"}`
+		}
+		r := f.ViaConnect(f.Client())("Rotate", body)
+		if r.Code != "ok" {
+			if r.Detail.GetKind() != c.want {
+				t.Errorf("%s %s: %+v, want %s", c.limits, c.tenant, r, c.want)
+			}
+			continue
+		}
+		f.Advance(time.Minute)
+		if again := f.Post("Rotate", body); r.Field("outcome") != c.want || again.Field("outcome") != "ROTATION_REUSED" {
+			t.Errorf("%s %s: %+v, then %+v", c.limits, c.tenant, r, again)
+		}
+	}
+}

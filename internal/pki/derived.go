@@ -1,0 +1,124 @@
+package pki
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"fmt"
+	"math/big"
+	"slices"
+	"time"
+)
+
+// DerivedCluster is the cluster name in all certificates of a derived CA. Such a CA belongs to one cluster, so the name
+// need not tell clusters apart.
+const DerivedCluster = "cluster-secret"
+
+// selfBackdated replaces backdated for self-issued certificates. They are often brand new, and a node whose clock is
+// hours behind must still reach the others to find that out.
+const selfBackdated = 7 * 24 * time.Hour
+
+// Derive returns the CA that has this key. Its certificate depends on nothing else, so all owners of the key get the
+// same bytes without talking to each other. The certificate never expires (RFC 5280, section 4.1.2.5).
+func Derive(key *ecdsa.PrivateKey) (*Authority, error) {
+	public, err := key.PublicKey.Bytes()
+	if err != nil {
+		return nil, fmt.Errorf("derive the CA: %w", err)
+	}
+	id := sha256.Sum256(public)
+	t := &x509.Certificate{
+		SerialNumber: big.NewInt(1), SubjectKeyId: id[:20], // RFC 7093, method 1
+		// Some TLS libraries look up an issuer by name alone, so two CAs need different names.
+		Subject:   pkix.Name{Organization: []string{DerivedCluster}, CommonName: fmt.Sprintf("revokd CA %x", id[:8])},
+		NotBefore: time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC),
+		NotAfter:  time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC),
+		IsCA:      true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign,
+	}
+	// Without a source of randomness, ECDSA signs deterministically (RFC 6979).
+	der, err := x509.CreateCertificate(nil, t, t, key.Public(), key)
+	if err != nil {
+		return nil, fmt.Errorf("derive the CA: %w", err)
+	}
+	a := &Authority{cluster: DerivedCluster, key: key, pem: pem.EncodeToMemory(&pem.Block{Type: pemCert, Bytes: der})}
+	if a.cert, err = x509.ParseCertificate(der); err != nil {
+		return nil, fmt.Errorf("derive the CA: %w", err)
+	}
+	return a, nil
+}
+
+// PEM returns the CA certificate.
+func (a *Authority) PEM() []byte { return slices.Clone(a.pem) }
+
+// ID identifies the CA by its public key. It is not printable.
+func (a *Authority) ID() string { return string(a.cert.RawSubjectPublicKeyInfo) }
+
+// PeerAuthority returns the [Authority.ID] of the CA by which a server has verified its client, or "".
+func PeerAuthority(cs *tls.ConnectionState) string {
+	if len(cs.VerifiedChains) == 0 {
+		return ""
+	}
+	return string(rootOf(cs.VerifiedChains).RawSubjectPublicKeyInfo)
+}
+
+func rootOf(chains [][]*x509.Certificate) *x509.Certificate { return chains[0][len(chains[0])-1] }
+
+// issueSelf returns a certificate with a new key, which exists only in memory.
+func (a *Authority) issueSelf(r Request, now time.Time) (tls.Certificate, error) {
+	t, err := a.template(r, now)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	t.NotBefore = now.Add(-selfBackdated)
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	cert, _, err := sign(t, a.cert, key.Public(), a.key)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key, Leaf: cert}, nil
+}
+
+// SetDerived replaces [Config.Derived] for new connections. The list must not be empty.
+func (s *Source) SetDerived(list []*Authority) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	m, err := s.parse(s.current.Load().files, list)
+	if err != nil {
+		return err
+	}
+	s.current.Store(m)
+	return nil
+}
+
+// renewed returns the material for a new connection. It first replaces a self-issued certificate that has spent a third
+// of its life. No timer is involved, so this also holds after a suspend or a step of the clock.
+func (s *Source) renewed() *material {
+	if m := s.current.Load(); !m.renewalDue(s.cfg.Clock.Now()) {
+		return m
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	m := s.current.Load()
+	if !m.renewalDue(s.cfg.Clock.Now()) { // another connection was faster
+		return m
+	}
+	next, err := s.parse(m.files, m.derived)
+	if err != nil {
+		s.cfg.Logger.Error("the TLS certificate cannot be renewed; the former one stays in use", "error", err)
+		return m
+	}
+	s.current.Store(next)
+	return next
+}
+
+func (m *material) renewalDue(now time.Time) bool {
+	age := now.Sub(m.issued)
+	return !m.issued.IsZero() && (age < 0 || age >= m.end.Sub(m.issued)/3)
+}

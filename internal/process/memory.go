@@ -1,0 +1,88 @@
+package process
+
+import (
+	"fmt"
+	"io/fs"
+	"math"
+	"os"
+	"path"
+	"runtime/debug"
+	"strconv"
+	"strings"
+
+	"github.com/hashicorp/go-hclog"
+)
+
+// memoryLimit returns the smallest memory limit in bytes of this process's cgroups and their ancestors, or 0 if there
+// is none. In /proc/self/cgroup, cgroup v2 has a line 0::PATH and v1 a line per controller; see cgroups(7). Walking up
+// to the root also covers containers, which mount their own cgroup as the root.
+func memoryLimit(root fs.FS) int64 {
+	groups, err := fs.ReadFile(root, "proc/self/cgroup")
+	if err != nil {
+		return 0
+	}
+	least := int64(math.MaxInt64)
+	for line := range strings.Lines(string(groups)) {
+		parts := strings.SplitN(strings.TrimSpace(line), ":", 3)
+		if len(parts) != 3 {
+			continue
+		}
+		mount, file := "sys/fs/cgroup", "memory.max"
+		if parts[1] != "" {
+			mount, file = "sys/fs/cgroup/memory", "memory.limit_in_bytes"
+		}
+		if parts[1] != "" && parts[1] != "memory" {
+			continue
+		}
+		for at := path.Join("/", parts[2]); ; at = path.Dir(at) {
+			text, err := fs.ReadFile(root, path.Join(mount, at, file))
+			// "max", which means no limit, fails to parse.
+			if n, numErr := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64); err == nil && numErr == nil && n > 0 {
+				least = min(least, n)
+			}
+			if at == "/" {
+				break
+			}
+		}
+	}
+	if least > 1<<50 { // cgroup v1 reports no limit as a huge number
+		return 0
+	}
+	return least
+}
+
+const (
+	defaultMaxMemory = 8 << 30  // default of ttlstore
+	leastMaxMemory   = 16 << 20 // minimum of ttlstore
+	mib              = 1 << 20
+)
+
+// FitMemory returns the memory budget for records, given --max-memory, and fits the process into its cgroup.
+func FitMemory(records int64, log hclog.Logger) int64 {
+	return fitMemory(records, memoryLimit(os.DirFS("/")), log)
+}
+
+// fitMemory returns the memory budget for records, given the cgroup's limit (0: none), both in bytes. Without
+// --max-memory, it leaves a quarter of the limit for everything else, because rejecting writes is better than being
+// OOM-killed. It also sets the Go runtime's soft memory limit.
+func fitMemory(records, limit int64, log hclog.Logger) int64 {
+	if limit == 0 {
+		return records
+	}
+	switch {
+	case records == 0 && limit/4*3 < defaultMaxMemory:
+		records = max(limit/4*3, leastMaxMemory)
+		log.Info("--max-memory is three quarters of the memory limit of the container or service",
+			"limit", mibs(limit), "max_memory", mibs(records))
+	case records > limit/10*9:
+		log.Warn("--max-memory is as large as the memory limit of the container or service: "+
+			"the kernel may kill the node before it refuses writes",
+			"limit", mibs(limit), "max_memory", mibs(records))
+	}
+	if os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(max(limit/5, 32*mib)) // a fifth is enough: records live outside the Go heap
+	}
+	return records
+}
+
+func mibs(n int64) string { return fmt.Sprintf("%dMiB", n/mib) }

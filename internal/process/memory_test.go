@@ -1,0 +1,57 @@
+package process
+
+import (
+	"strings"
+	"testing"
+	"testing/fstest"
+
+	"github.com/hashicorp/go-hclog"
+)
+
+func TestMemoryLimit(t *testing.T) {
+	for _, c := range []struct {
+		of    string
+		files map[string]string
+		want  int64
+	}{
+		{"a container", map[string]string{"proc/self/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": "268435456\n"}, 256 * mib},
+		{"a container without a limit", map[string]string{"proc/self/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": "max\n"}, 0},
+		{"a service of systemd", map[string]string{"proc/self/cgroup": "0::/system.slice/revokd.service\n", "sys/fs/cgroup/system.slice/revokd.service/memory.max": "max\n", "sys/fs/cgroup/system.slice/memory.max": "1073741824\n"}, 1024 * mib},
+		{"version 1, in a container that is told the path outside", map[string]string{
+			"proc/self/cgroup": "9:name=systemd:/docker/abc\n4:cpu,cpuacct:/docker/abc\n3:memory:/docker/abc\n", "sys/fs/cgroup/memory/memory.limit_in_bytes": "536870912\n",
+		}, 512 * mib},
+		{"version 1 without a limit", map[string]string{"proc/self/cgroup": "3:memory:/\n", "sys/fs/cgroup/memory/memory.limit_in_bytes": "9223372036854771712\n"}, 0},
+		{"no cgroups", nil, 0},
+		{"something else", map[string]string{"proc/self/cgroup": "what\n"}, 0},
+	} {
+		files := fstest.MapFS{}
+		for name, text := range c.files {
+			files[name] = &fstest.MapFile{Data: []byte(text)}
+		}
+		if got := memoryLimit(files); got != c.want {
+			t.Errorf("%s: %d, want %d", c.of, got, c.want)
+		}
+	}
+}
+
+func TestFitMemory(t *testing.T) {
+	t.Setenv("GOMEMLIMIT", "off") // of this process
+	for _, c := range []struct {
+		given, limit, want int64
+		says               string
+	}{
+		{0, 0, 0, ""},
+		{0, 512 * mib, 384 * mib, "three quarters"},
+		{0, 8 * mib, 16 * mib, "three quarters"},
+		{0, 64 << 30, 0, ""}, // the default fits
+		{100 * mib, 512 * mib, 100 * mib, ""},
+		{512 * mib, 512 * mib, 512 * mib, "may kill"},
+	} {
+		logged := new(strings.Builder)
+		log := hclog.New(&hclog.LoggerOptions{Output: logged})
+		got := fitMemory(c.given, c.limit, log)
+		if got != c.want || !strings.Contains(logged.String(), c.says) || c.says == "" && logged.String() != "" {
+			t.Errorf("%d of %d: %d, want %d; %s", c.given, c.limit, got, c.want, logged)
+		}
+	}
+}

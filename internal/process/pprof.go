@@ -1,0 +1,38 @@
+package process
+
+import (
+	"net"
+	"net/http"
+	"net/http/pprof"
+)
+
+// maxProfiles limits the profiles that are made at once.
+const maxProfiles = 2
+
+// Profiles returns the handler of /debug/pprof/, which answers only requests for a loopback address.
+func Profiles() http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /debug/pprof/", pprof.Index)
+	mux.HandleFunc("GET /debug/pprof/cmdline", pprof.Cmdline)
+	mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
+	mux.HandleFunc("GET /debug/pprof/symbol", pprof.Symbol)
+	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
+	places := make(chan struct{}, maxProfiles)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		// Reject DNS rebinding and cross-site requests, by which a web page could reach this port through a local
+		// browser.
+		host, _, err := net.SplitHostPort(r.Host)
+		site := r.Header.Get("Sec-Fetch-Site")
+		if ip := net.ParseIP(host); err != nil || host != "localhost" && !ip.IsLoopback() || site != "" && site != "none" && site != "same-origin" {
+			http.Error(w, "profiles are for programs on this machine that use a loopback address", http.StatusForbidden)
+			return
+		}
+		select {
+		case places <- struct{}{}:
+			defer func() { <-places }()
+			mux.ServeHTTP(w, r)
+		default:
+			http.Error(w, "another profile is being made", http.StatusTooManyRequests)
+		}
+	})
+}

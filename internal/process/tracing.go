@@ -1,0 +1,169 @@
+package process
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"go.opentelemetry.io/otel"
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
+	"go.opentelemetry.io/otel/sdk/resource"
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/revokd/revokd/internal/clock"
+)
+
+// TraceConfig configures the export of spans for writes over OTLP/HTTP. The zero value defers to the standard OTEL_
+// variables; without those, tracing is off.
+type TraceConfig struct {
+	Endpoint string // URL of the receiver; /v1/traces is appended if it has no path
+	// Sample is the fraction of writes, from 0 to 1, to trace if the caller has made no sampling decision. Empty:
+	// OTEL_TRACES_SAMPLER, else defaultSample.
+	Sample string
+
+	Getenv func(string) string // for tests; nil: os.Getenv, which the OpenTelemetry SDK always uses
+
+	Shutdown time.Duration // for tests; 0: traceShutdown
+}
+
+const (
+	defaultSample  = 0.01
+	traceShutdown  = 5 * time.Second
+	traceErrorsLog = time.Minute // interval between two warnings
+)
+
+func (c *TraceConfig) getenv(name string) string {
+	if c.Getenv != nil {
+		return c.Getenv(name)
+	}
+	return os.Getenv(name)
+}
+
+func (c *TraceConfig) enabled() bool {
+	if c.Endpoint != "" {
+		return true
+	}
+	exporter := cmp.Or(c.getenv("OTEL_TRACES_EXPORTER"), "otlp")
+	return exporter == "otlp" && !strings.EqualFold(c.getenv("OTEL_SDK_DISABLED"), "true") &&
+		(c.getenv("OTEL_EXPORTER_OTLP_ENDPOINT") != "" || c.getenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT") != "")
+}
+
+// Validate checks the settings. The error names the flag.
+func (c *TraceConfig) Validate() error {
+	if c.Endpoint != "" {
+		u, err := url.Parse(c.Endpoint)
+		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || u.RawQuery != "" || u.Fragment != "" {
+			return errors.New("--trace-endpoint: malformed: want a URL such as http://127.0.0.1:4318; credentials belong into OTEL_EXPORTER_OTLP_HEADERS")
+		}
+	}
+	if c.Sample != "" {
+		if f, err := strconv.ParseFloat(c.Sample, 64); err != nil || !(f >= 0 && f <= 1) {
+			return errors.New("--trace-sample: out of range: 0 to 1, such as 0.01")
+		}
+	}
+	return nil
+}
+
+// Start sets up the span exporter. The tracer is nil if tracing is off. end sends the remaining spans, with a short
+// timeout. Start does not connect to the collector; an unreachable one is logged later, by the global error handler of
+// OpenTelemetry, which Start replaces.
+func (c *TraceConfig) Start(
+	ctx context.Context, node, version string, log hclog.Logger,
+) (_ trace.Tracer, end func(), _ error) {
+	if !c.enabled() {
+		return nil, func() {}, nil
+	}
+	var options []otlptracehttp.Option
+	if c.Endpoint != "" {
+		u, err := url.Parse(c.Endpoint)
+		if err != nil {
+			return nil, nil, errors.New("--trace-endpoint: malformed")
+		}
+		if u.Path == "" || u.Path == "/" {
+			u.Path = "/v1/traces"
+		}
+		options = append(options, otlptracehttp.WithEndpointURL(u.String()))
+	}
+	exporter, err := otlptracehttp.New(ctx, options...)
+	if err != nil {
+		return nil, nil, fmt.Errorf("--trace-endpoint: %w", err)
+	}
+	who, err := resource.New(ctx,
+		resource.WithAttributes(attribute.String("service.name", "revokd"), attribute.String("service.instance.id", node), attribute.String("service.version", version)),
+		resource.WithTelemetrySDK())
+	if err != nil {
+		return nil, nil, fmt.Errorf("--trace-endpoint: %w", err)
+	}
+	// Attributes from the environment override the defaults.
+	if who, err = resource.Merge(who, c.envResource(ctx, log)); err != nil {
+		return nil, nil, fmt.Errorf("--trace-endpoint: %w", err)
+	}
+	// The queue has room for 2048 spans, or for OTEL_BSP_MAX_QUEUE_SIZE. Further spans are dropped, so that a write
+	// never waits.
+	provide := []sdktrace.TracerProviderOption{sdktrace.WithResource(who), sdktrace.WithBatcher(exporter)}
+	if c.Sample != "" || c.getenv("OTEL_TRACES_SAMPLER") == "" {
+		fraction := defaultSample
+		if c.Sample != "" {
+			fraction, _ = strconv.ParseFloat(c.Sample, 64) // checked by Validate
+		}
+		provide = append(provide, sdktrace.WithSampler(sdktrace.ParentBased(sdktrace.TraceIDRatioBased(fraction))))
+	}
+	otel.SetErrorHandler(&traceErrors{log: log, mono: clock.System().Mono})
+	log.Info("writes are traced")
+	provider := sdktrace.NewTracerProvider(provide...)
+	return provider.Tracer("github.com/revokd/revokd"), func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cmp.Or(c.Shutdown, traceShutdown))
+		defer cancel()
+		if err := provider.Shutdown(ctx); err != nil {
+			log.Warn("spans were lost when the node stopped", "error", err)
+		}
+	}, nil
+}
+
+// envResource returns the resource attributes from the environment. The OpenTelemetry specification requires that a
+// malformed OTEL_RESOURCE_ATTRIBUTES is reported and ignored.
+func (c *TraceConfig) envResource(ctx context.Context, log hclog.Logger) *resource.Resource {
+	r, err := resource.New(ctx, resource.WithFromEnv())
+	if err == nil {
+		return r
+	}
+	log.Warn("OTEL_RESOURCE_ATTRIBUTES is malformed and ignored: want key=value,key=value")
+	if name := c.getenv("OTEL_SERVICE_NAME"); name != "" {
+		return resource.NewSchemaless(attribute.String("service.name", name))
+	}
+	return nil
+}
+
+// traceErrors logs the errors of the OpenTelemetry SDK at most once per traceErrorsLog. An unreachable collector causes
+// one every few seconds.
+type traceErrors struct {
+	log  hclog.Logger
+	mono func() time.Duration
+
+	mu     sync.Mutex
+	last   time.Duration // time of the last warning; 0: none
+	missed int
+}
+
+// Handle implements [otel.ErrorHandler].
+func (e *traceErrors) Handle(err error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	now := e.mono()
+	if e.last != 0 && now-e.last < traceErrorsLog {
+		e.missed++
+		return
+	}
+	e.log.Warn("spans cannot be sent", "error", err, "left_out_before", e.missed)
+	e.last, e.missed = max(1, now), 0
+}

@@ -1,0 +1,163 @@
+package rawsock
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"testing"
+	"time"
+)
+
+// pair returns both ends of a connection.
+func pair(t *testing.T) (*net.TCPConn, Conn) {
+	t.Helper()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	client, err := net.Dial("tcp", ln.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { client.Close() })
+	accepted, err := ln.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { accepted.Close() })
+	if err := client.SetDeadline(time.Now().Add(20 * time.Second)); err != nil {
+		t.Fatal(err)
+	}
+	return client.(*net.TCPConn), New(accepted)
+}
+
+// readFull fills p in turns. It returns os.ErrDeadlineExceeded if the turns end before that.
+func readFull(c Conn, p []byte) (n int, err error) {
+	err = os.ErrDeadlineExceeded
+	c.Serve(func(r io.Reader) Progress {
+		more, failed := r.Read(p[n:])
+		n += more
+		if failed == nil && n < len(p) {
+			return Answered
+		}
+		err = failed
+		return Ended
+	})
+	return n, err
+}
+
+// Serve and Write behave as a net.Conn does: they wait, transfer everything, and report deadlines and the end.
+func TestDirect(t *testing.T) {
+	client, c := pair(t)
+	large := bytes.Repeat([]byte("0123456789abcdef"), 1<<20) // more than the buffers of the system hold
+	sent := make(chan error, 1)
+	go func() {
+		n, err := c.Write(large)
+		if err == nil && n != len(large) {
+			err = io.ErrShortWrite
+		}
+		sent <- err
+	}()
+	got := make([]byte, len(large))
+	if _, err := io.ReadFull(client, got); err != nil || !bytes.Equal(got, large) {
+		t.Fatalf("what was written does not arrive: %v", err)
+	}
+	if err := <-sent; err != nil {
+		t.Fatal(err)
+	}
+
+	go func() { _, err := client.Write(large); sent <- err }()
+	clear(got)
+	if _, err := readFull(c, got); err != nil || !bytes.Equal(got, large) {
+		t.Fatalf("what was sent is not read: %v", err)
+	}
+	if err := <-sent; err != nil {
+		t.Fatal(err)
+	}
+
+	if n, err := readFull(c, nil); n != 0 || err != nil {
+		t.Errorf("read nothing: %d, %v", n, err)
+	}
+	if err := c.SetReadDeadline(time.Unix(1, 0)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := readFull(c, got); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Errorf("after the deadline: %v", err)
+	}
+	if err := c.SetReadDeadline(time.Time{}); err != nil {
+		t.Fatal(err)
+	}
+	if err := client.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if n, err := readFull(c, got); n != 0 || !errors.Is(err, io.EOF) {
+		t.Errorf("at the end: %d, %v", n, err)
+	}
+	for err := error(nil); err == nil; { // the first writes may still be taken
+		_, err = c.Write(got[:1])
+	}
+	if err := c.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.Write(got[:1]); !errors.Is(err, net.ErrClosed) {
+		t.Errorf("after the end: %v", err)
+	}
+}
+
+func TestRead(t *testing.T) {
+	client, c := pair(t)
+	go func() {
+		_, _ = io.WriteString(client, "hello") // the comparison below notices a failure
+		client.Close()
+	}()
+	if got, err := io.ReadAll(c); err != nil || string(got) != "hello" {
+		t.Errorf("read %q, %v", got, err)
+	}
+	if err := c.SetReadDeadline(time.Unix(1, 0)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Errorf("after the deadline: %v", err)
+	}
+}
+
+// TryWrite does not wait for a peer that is not reading, and Write then sends exactly the rest.
+func TestTryWrite(t *testing.T) {
+	client, c := pair(t)
+	chunk := bytes.Repeat([]byte("0123456789abcdef"), 1<<16)
+	var rest []byte
+	chunks := 0
+	for ; len(rest) == 0; chunks++ {
+		rest = c.TryWrite(chunk)
+	}
+	go func() {
+		_, _ = c.Write(rest) // the comparison below notices a failure
+		c.Close()
+	}()
+	if got, err := io.ReadAll(client); err != nil || !bytes.Equal(got, bytes.Repeat(chunk, chunks)) {
+		t.Errorf("%d of %d bytes, %v", len(got), chunks*len(chunk), err)
+	}
+}
+
+func TestNoAllocations(t *testing.T) {
+	client, c := pair(t)
+	b := make([]byte, 1)
+	check := func(name string, f func()) {
+		if n := testing.AllocsPerRun(100, f); n > 0 {
+			t.Errorf("%s: %v allocations", name, n)
+		}
+	}
+	if _, err := client.Write(make([]byte, 1000)); err != nil {
+		t.Fatal(err)
+	}
+	check("Read", func() { _, _ = c.Read(b) })
+	check("Write", func() { _, _ = c.Write(b) })
+	check("TryWrite", func() { c.TryWrite(b) })
+	c.Serve(func(r io.Reader) Progress {
+		check("a turn's Read", func() { _, _ = r.Read(b) })
+		return Ended
+	})
+}

@@ -1,0 +1,121 @@
+package server
+
+import (
+	"context"
+	"net"
+	"sync"
+	"sync/atomic"
+)
+
+// fastConns tracks the connections on the fast path, which net/http no longer knows. It is also the listener from which
+// net/http accepts the connections that are handed back.
+type fastConns struct {
+	addr    net.Addr
+	back    chan net.Conn
+	closed  chan struct{}
+	closing atomic.Bool // set, under mu, when the channel above is closed
+
+	mu      sync.Mutex
+	all     map[*fastConn]struct{}
+	running sync.WaitGroup
+}
+
+func newFastConns(addr net.Addr) *fastConns {
+	return &fastConns{addr: addr, back: make(chan net.Conn), closed: make(chan struct{}), all: map[*fastConn]struct{}{}}
+}
+
+// add registers a connection, unless the server is shutting down. If it returns true, the caller must call remove.
+func (l *fastConns) add(c *fastConn) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.closing.Load() {
+		return false
+	}
+	l.all[c] = struct{}{}
+	l.running.Add(1)
+	return true
+}
+
+func (l *fastConns) remove(c *fastConn) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.all, c)
+	l.running.Done()
+}
+
+// handBack passes a connection to net/http. It returns false if the server is shutting down.
+func (l *fastConns) handBack(c net.Conn) bool {
+	select {
+	case l.back <- c:
+		return true
+	case <-l.closed:
+		return false
+	}
+}
+
+func (l *fastConns) Addr() net.Addr { return l.addr }
+
+func (l *fastConns) Accept() (net.Conn, error) {
+	select {
+	case c := <-l.back:
+		return c, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+// Close ends the idle connections. A busy one ends after its response.
+func (l *fastConns) Close() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.closing.Swap(true) {
+		close(l.closed)
+	}
+	for c := range l.all {
+		if c.state.CompareAndSwap(idle, dismissed) {
+			_ = c.stream.SetReadDeadline(longAgo) // wakes the connection's goroutine, which closes it
+		}
+	}
+	return nil
+}
+
+// drain waits for the running requests, and interrupts them when ctx ends. It reports whether it had to interrupt any.
+func (l *fastConns) drain(ctx context.Context) (interrupted bool) {
+	_ = l.Close()
+	var some atomic.Bool
+	defer context.AfterFunc(ctx, func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		for c := range l.all {
+			some.Store(true)
+			_ = c.own.Close() // the connection's goroutine then fails and exits
+			c.hangup.cancel()
+		}
+	})()
+	l.running.Wait()
+	return some.Load()
+}
+
+// handedBack is a connection that the fast path has returned to net/http.
+type handedBack struct {
+	net.Conn
+	own  *conn
+	left []byte // bytes that the fast path has received and net/http has not read yet
+}
+
+func (r *handedBack) Read(p []byte) (int, error) {
+	if len(r.left) == 0 {
+		return r.Conn.Read(p)
+	}
+	n := copy(p, r.left)
+	r.left = r.left[n:]
+	return n, nil
+}
+
+// CloseWrite forwards to the TLS connection, so that net/http closes it in the same way as one that was never hijacked.
+func (r *handedBack) CloseWrite() error {
+	if c, ok := r.Conn.(interface{ CloseWrite() error }); ok {
+		return c.CloseWrite()
+	}
+	return nil
+}

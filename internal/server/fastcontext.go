@@ -1,0 +1,66 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"net"
+	"os"
+	"sync"
+	"time"
+)
+
+// hangup is the context of the requests on a fast-path connection. It is canceled when the client disconnects.
+// Detecting that needs a goroutine that reads, which starts only when a handler calls Done, as few do.
+type hangup struct {
+	context.Context
+	cancel context.CancelFunc
+	stream net.Conn
+
+	mu      sync.Mutex
+	serving bool
+	read    chan []byte // receives the byte that watch has read, if any; nil while watch is not running
+}
+
+// longAgo is a deadline that ends a read at once.
+var longAgo = time.Unix(1, 0)
+
+func (h *hangup) Done() <-chan struct{} {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.serving && h.read == nil {
+		h.read = make(chan []byte, 1)
+		_ = h.stream.SetReadDeadline(time.Time{}) // on failure the read fails too
+		go h.watch(h.read)
+	}
+	return h.Context.Done()
+}
+
+// watch cancels the context if the client disconnects. As in net/http, it stops at the first byte of the next request.
+func (h *hangup) watch(read chan<- []byte) {
+	b := make([]byte, 1)
+	n, err := h.stream.Read(b)
+	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+		h.cancel()
+	}
+	read <- b[:n]
+}
+
+func (h *hangup) begin() {
+	h.mu.Lock()
+	h.serving = true
+	h.mu.Unlock()
+}
+
+// end is called after the handler has returned, and stops watch. If watch was running, the caller must set a new read
+// deadline, and early may hold the first byte of the next request.
+func (h *hangup) end() (early []byte, watched bool) {
+	h.mu.Lock()
+	read := h.read
+	h.serving, h.read = false, nil
+	h.mu.Unlock()
+	if read == nil {
+		return nil, false
+	}
+	_ = h.stream.SetReadDeadline(longAgo) // interrupts watch; if this fails, so does watch's read
+	return <-read, true
+}

@@ -1,0 +1,183 @@
+package server
+
+import (
+	"bytes"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+)
+
+type parseResult uint8
+
+const (
+	whole   parseResult = iota
+	partial             // more bytes are needed
+	unusual             // the request must be left to net/http
+)
+
+// headParser parses the request heads (request line and headers) on one connection. It accepts only the plainest form
+// of HTTP/1.1, so that it never disagrees with net/http about what a request says or where it ends.
+//
+// A client repeats most lines in every request, so the parser caches them. A repeated line is neither validated nor
+// copied again.
+type headParser struct {
+	first  string // the last request line parsed; method, target and url come from it
+	method string
+	target string
+	url    url.URL
+
+	fields []field // the header lines of the previous request, by position
+	header http.Header
+}
+
+type field struct {
+	line, name string
+	value      []string // has one element; shared between requests, so handlers must not change it
+}
+
+// maxFields is the most header lines that a request on the fast path may have.
+const maxFields = 64
+
+// read parses the head at the start of b into r, and returns its size in bytes. r is valid until the next call.
+func (h *headParser) read(b []byte, r *http.Request) (size int, is parseResult) {
+	line, rest, is := cutLine(b)
+	if is != whole {
+		return 0, is
+	}
+	if (h.first == "" || h.first != string(line)) && !h.readFirst(string(line)) {
+		return 0, unusual
+	}
+	count := 0
+	for ; ; count++ {
+		line, rest, is = cutLine(rest)
+		if is != whole {
+			return 0, is
+		}
+		if len(line) == 0 {
+			break
+		}
+		if count == len(h.fields) {
+			h.fields = append(h.fields, field{})
+		}
+		if f := &h.fields[count]; count == maxFields || f.line != string(line) && !f.read(string(line)) {
+			return 0, unusual
+		}
+	}
+	clear(h.fields[count:]) // or lines cached from earlier requests would accumulate
+	if !h.fill(r, h.fields[:count]) {
+		return 0, unusual
+	}
+	return len(b) - len(rest), whole
+}
+
+func cutLine(b []byte) (line, rest []byte, is parseResult) {
+	switch end := bytes.IndexByte(b, '\n'); {
+	case end < 0:
+		return nil, nil, partial
+	case end == 0 || b[end-1] != '\r':
+		return nil, nil, unusual
+	default:
+		return b[:end-1], b[end+1:], whole
+	}
+}
+
+func (h *headParser) readFirst(line string) bool {
+	method, target, _ := strings.Cut(line, " ")
+	target, version := strings.CutSuffix(target, " HTTP/1.1")
+	path, query, asks := strings.Cut(target, "?")
+	if method != http.MethodGet && method != http.MethodPost || !version || !strings.HasPrefix(path, "/") ||
+		!inPath.has(path) || !inQuery.has(query) {
+		return false
+	}
+	h.first, h.method, h.target = line, method, target
+	h.url = url.URL{Path: path, RawQuery: query, ForceQuery: asks && query == ""}
+	return true
+}
+
+func (f *field) read(line string) bool {
+	name, value, found := strings.Cut(line, ":")
+	if !found || name == "" || !inName.has(name) || !inValue.has(value) {
+		return false
+	}
+	value = strings.Trim(value, " ")
+	if !strings.EqualFold(name, f.name) {
+		name = http.CanonicalHeaderKey(name)
+	} else {
+		name = f.name
+	}
+	switch name {
+	case "Transfer-Encoding", "Te", "Trailer", "Expect", "Pragma":
+		return false
+	case "Host":
+		if !inHost.has(value) {
+			return false
+		}
+	case "Connection": // Java's client offers an HTTP/2 upgrade in every request; net/http ignores it too
+		if !strings.EqualFold(value, "keep-alive") && value != "Upgrade, HTTP2-Settings" {
+			return false
+		}
+	}
+	*f = field{line, name, []string{value}}
+	return true
+}
+
+// fill sets the fields of r as net/http would. It returns false if Host is missing or repeated, or if Content-Length is
+// repeated or invalid.
+func (h *headParser) fill(r *http.Request, fields []field) bool {
+	if h.header == nil {
+		h.header = http.Header{}
+	}
+	clear(h.header)
+	r.Method, r.RequestURI, r.URL, r.Header, r.ContentLength = h.method, h.target, &h.url, h.header, 0
+	hosts, lengths := 0, 0
+	for i := range fields {
+		f := &fields[i]
+		switch f.name {
+		case "Host":
+			r.Host, hosts = f.value[0], hosts+1
+			continue
+		case "Content-Length":
+			n, err := strconv.ParseUint(f.value[0], 10, 31)
+			if err != nil {
+				return false
+			}
+			r.ContentLength, lengths = int64(n), lengths+1
+		}
+		if earlier := h.header[f.name]; earlier != nil {
+			h.header[f.name] = append(earlier[:len(earlier):len(earlier)], f.value...)
+		} else {
+			h.header[f.name] = f.value
+		}
+	}
+	return hosts == 1 && lengths <= 1
+}
+
+// charset is the set of bytes that the fast path accepts in one part of a request, because they need no decoding.
+type charset [256]bool
+
+var (
+	inName  = lettersAnd("-_")
+	inHost  = lettersAnd("-_.:[]")
+	inPath  = lettersAnd("-_/&=.,~+:@")
+	inQuery = lettersAnd("-_/&=.,~+:@?%")
+	inValue = lettersAnd(" !\"#$%&'()*+,-./:;<=>?@[\\]^_`{|}~")
+)
+
+// lettersAnd returns the set of the ASCII letters and digits, and of the bytes in more.
+func lettersAnd(more string) *charset {
+	var s charset
+	for c := range byte(128) {
+		s[c] = 'a' <= c|0x20 && c|0x20 <= 'z' || '0' <= c && c <= '9' || strings.IndexByte(more, c) >= 0
+	}
+	return &s
+}
+
+func (s *charset) has(text string) bool {
+	for i := range len(text) {
+		if !s[text[i]] {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,288 @@
+package server
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/internal/access"
+)
+
+// echo is a server whose answers say what it has read. A request with the header Wait waits for its context or for
+// release.
+type echo struct {
+	*Server
+	addr           string
+	stop           func() error
+	waits, release chan struct{}
+	ended          chan error // the error of the context of each request that has waited
+}
+
+func startEcho(t testing.TB, lean bool, cfg Config) *echo {
+	cfg.Guard, cfg.Logger = access.NewGuard(access.Config{}), hclog.NewNullLogger()
+	s, err := New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	e := &echo{Server: s, waits: make(chan struct{}, 1), release: make(chan struct{}), ended: make(chan error, 1)}
+	for path, method := range map[string]string{"/get": http.MethodGet, "/post": http.MethodPost, "/other": ""} {
+		route := Route{Path: path, Roles: access.Readers, MaxBody: 30_000, Handler: e.answer}
+		if lean {
+			route.Lean = method
+		}
+		err = errors.Join(err, s.Add(route))
+	}
+	ln, err2 := net.Listen("tcp", "127.0.0.1:0")
+	if err = errors.Join(err, err2); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	served := make(chan error, 1)
+	go func() { served <- s.Serve(ctx, ln) }()
+	e.addr, e.stop = ln.Addr().String(), sync.OnceValue(func() error { cancel(); return <-served })
+	t.Cleanup(func() {
+		if err := e.stop(); err != nil {
+			t.Error(err)
+		}
+	})
+	return e
+}
+
+func (e *echo) answer(w http.ResponseWriter, r *http.Request) {
+	body, err := RequestOf(r.Context()).Body.All(r.ContentLength)
+	if r.Header["Panic"] != nil {
+		panic("as the test wishes")
+	}
+	if r.Header["Wait"] != nil {
+		done := r.Context().Done()
+		e.waits <- struct{}{}
+		select {
+		case <-done:
+		case <-e.release:
+		}
+		e.ended <- r.Context().Err()
+	}
+	text := fmt.Sprintf("%s %s %s %q %q %v", r.Method, r.Host, r.URL, r.Header, body, err)
+	w.Header().Set("Content-Length", strconv.Itoa(len(text)))
+	_, _ = io.WriteString(w, text)
+}
+
+func (e *echo) leanRequests() int {
+	return valueOf(e.stats.fastRequests)
+}
+
+type caller struct {
+	*net.TCPConn
+	in *bufio.Reader
+}
+
+// dial returns a connection that has had its first answer, so that the fast path has the next request.
+func (e *echo) dial(t testing.TB) caller {
+	raw, err := net.Dial("tcp", e.addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = raw.Close() })
+	_ = raw.SetDeadline(time.Now().Add(time.Minute))
+	c := caller{raw.(*net.TCPConn), bufio.NewReader(raw)}
+	c.send(get)
+	if !strings.HasPrefix(c.next(), "200") {
+		t.Fatal("no first answer")
+	}
+	return c
+}
+
+func (c caller) send(text string) { _, _ = io.WriteString(c, text) } // the answers show a failure
+
+// next describes the next answer. It returns "" at the end of the connection.
+func (c caller) next() string {
+	res, err := http.ReadResponse(c.in, nil)
+	if err != nil {
+		return ""
+	}
+	defer res.Body.Close()
+	body, _ := io.ReadAll(res.Body) // after a 400 net/http closes, which is a reset if it has not read everything
+	if res.Header["Date"] != nil {
+		res.Header.Set("Date", "some")
+	}
+	return fmt.Sprintf("%d close=%v %v %s\n", res.StatusCode, res.Close, res.Header, body)
+}
+
+// converse sends pieces of text, and returns all answers.
+func (e *echo) converse(t testing.TB, pieces ...string) (all string) {
+	c := e.dial(t)
+	defer c.Close()
+	for _, piece := range pieces {
+		c.send(piece)
+	}
+	_ = c.CloseWrite()
+	for answer := c.next(); answer != ""; answer = c.next() {
+		all += answer
+	}
+	return all
+}
+
+const (
+	get      = getLine + hostLine + "\r\n"
+	postHead = "POST /post HTTP/1.1\r\n" + hostLine + "Content-Type: application/json\r\n"
+)
+
+func post(headers, body string) string {
+	return fmt.Sprintf("%s%sContent-Length: %d\r\n\r\n%s", postHead, headers, len(body), body)
+}
+
+// conversations says how many of the requests in a text take the fast path.
+var conversations = map[string]int{
+	get + post("", "{}") + get: 3,
+	post("", get) + get:        2,
+	post("", "1") + "\r\n" + post("", "2") + "\r\n\r\n" + get: 3,
+	get + "\r\n" + get:                                      1,
+	post("Panic: yes\r\n", "1") + get:                       2,
+	post("Sec-Fetch-Site: cross-site\r\n", "1") + get:       2,
+	getLine + "Host: other.example\r\n\r\n" + get:           2,
+	get + post("Connection: close\r\n", "1") + get:          1,
+	get + post("Expect: 100-continue\r\n", "1") + get + get: 2,
+	get + post("", "") + get + get:                          2,
+	get + postHead + "Content-Length: 9\r\n\r\n1":           1,
+	get + getLine + "Host":                                  1,
+
+	post("Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: AA\r\n", "1"): 1,
+	get + postHead + "Transfer-Encoding: chunked\r\n\r\n1\r\na\r\n0\r\n\r\n" + get + get:       2,
+	get + "GET /other HTTP/1.1\r\n" + hostLine + "\r\n" + get + get:                            2,
+	get + getLine + hostLine + "Content-Length: 2\r\n\r\nab" + get + get:                       2,
+}
+
+// Both paths give the same answers, however the requests are cut.
+func TestLeanConversations(t *testing.T) {
+	t.Parallel()
+	lean, plain := startEcho(t, true, Config{}), startEcho(t, false, Config{})
+	for text, count := range conversations {
+		want, before := plain.converse(t, text), lean.leanRequests()
+		if got := lean.converse(t, text); got != want || want == "" || lean.leanRequests()-before != count {
+			t.Errorf("%q: %d lean requests\n%s\nnet/http:\n%s", text, lean.leanRequests()-before, got, want)
+		}
+		if strings.Contains(text, "close") || strings.Contains(text, get+"\r\n") {
+			continue // a server that closes before it has read everything resets the connection
+		}
+		if got := lean.converse(t, strings.Split(text, "")...); got != want {
+			t.Errorf("%q byte by byte:\n%s\nnet/http:\n%s", text, got, want)
+		}
+	}
+	var sizes string // around the size of each buffer
+	for _, size := range []int{4000, 4096, 9000, maxFastRequest - 100, maxFastRequest, 20_000} {
+		sizes += get + get + post("", strings.Repeat("a", size))
+	}
+	sizes += strings.Repeat(post("", "1"), 300)
+	if got, want := lean.converse(t, sizes), plain.converse(t, sizes); got != want {
+		t.Errorf("long requests: %d bytes of answers, net/http: %d", len(got), len(want))
+	}
+}
+
+// FuzzLean: both paths give the same answers to any bytes.
+func FuzzLean(f *testing.F) {
+	for text := range conversations {
+		f.Add(text)
+	}
+	for _, text := range unusualHeads {
+		f.Add(text)
+	}
+	lean, plain := startEcho(f, true, Config{}), startEcho(f, false, Config{})
+	f.Fuzz(func(t *testing.T, text string) {
+		// One read must take all, or a server that closes resets the connection. A connection that is handed back may
+		// begin HTTP/2, as a new one may. Only the handlers of these tests are ready to answer.
+		lower := strings.ToLower(text)
+		if len(text) > 3000 || strings.Contains(text, "PRI *") || strings.Contains(lower, "wait:") ||
+			strings.Contains(text, "/readyz") {
+			return
+		}
+		if got, want := lean.converse(t, text+get), plain.converse(t, text+get); got != want {
+			t.Fatalf("%s\nnet/http:\n%s", got, want)
+		}
+	})
+}
+
+// A request that waits ends for the same reasons on both paths.
+func TestLeanWaits(t *testing.T) {
+	waiting := post("Wait: yes\r\n", "1")
+	for _, lean := range []bool{false, true} {
+		scene := func(name string, cfg Config, want error, act func(*testing.T, *echo, caller)) {
+			t.Run(fmt.Sprint(name, ", lean ", lean), func(t *testing.T) {
+				e := startEcho(t, lean, cfg)
+				c := e.dial(t)
+				c.send(waiting)
+				<-e.waits
+				act(t, e, c)
+				if !errors.Is(<-e.ended, want) || lean != (e.leanRequests() > 0) {
+					t.Errorf("not ended by %v, or %d lean requests", want, e.leanRequests())
+				}
+			})
+		}
+		answers := func(t *testing.T, c caller, starts ...string) {
+			t.Helper()
+			for _, want := range starts {
+				if got := c.next(); !strings.HasPrefix(got, want) || want == "" && got != "" {
+					t.Errorf("%q, want %q", got, want)
+				}
+			}
+		}
+		scene("the caller hangs up", Config{}, context.Canceled, func(_ *testing.T, _ *echo, c caller) { _ = c.Close() })
+		scene("a further request", Config{}, nil, func(t *testing.T, e *echo, c caller) {
+			c.send(get)
+			close(e.release)
+			answers(t, c, "200 close=false", "200 close=false")
+		})
+		short := Config{Limits: Limits{Deadline: time.Millisecond}}
+		scene("the deadline", short, context.DeadlineExceeded, func(t *testing.T, _ *echo, c caller) {
+			c.send(get)
+			answers(t, c, "200", "200")
+		})
+		scene("the server ends", Config{Drain: time.Minute}, nil, func(t *testing.T, e *echo, c caller) {
+			unused := e.dial(t)
+			go func() { _ = e.stop() }() // the cleanup has the error
+			answers(t, unused, "")
+			close(e.release)
+			answers(t, c, "200 close=true", "")
+		})
+		scene("the drain ends", Config{Drain: time.Millisecond}, context.Canceled, func(t *testing.T, e *echo, c caller) {
+			_ = e.stop() // the cleanup has the error
+			answers(t, c, "")
+		})
+	}
+}
+
+// The limits of time hold on a connection that the fast path has.
+func TestLeanTimeouts(t *testing.T) {
+	t.Parallel()
+	const short = time.Second
+	checks := map[string]func(*testing.T){} // run after all connections are set up, so that their timeouts overlap
+	for name, x := range map[string]struct {
+		limits     Limits
+		text, want string
+	}{
+		"idle":    {Limits{Idle: short}, "", ""},
+		"headers": {Limits{Headers: short}, getLine, ""},
+		"body":    {Limits{Read: short}, postHead + "Content-Length: 9\r\n\r\n1", "deadline_exceeded"},
+	} {
+		c := startEcho(t, true, Config{Limits: x.limits}).dial(t)
+		c.send(x.text)
+		checks[name] = func(t *testing.T) {
+			if rest, err := io.ReadAll(c.in); err != nil || !strings.Contains(string(rest), x.want) {
+				t.Errorf("%q, %v", rest, err)
+			}
+		}
+	}
+	for name, check := range checks {
+		t.Run(name, check)
+	}
+}

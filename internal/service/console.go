@@ -1,0 +1,106 @@
+package service
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/revocation"
+)
+
+// The methods of this file are for the console. They need the Checker of a node.
+
+// Claims returns the claims of the token that was explained. They are synthetic for a lookup by ids.
+func (e *Explanation) Claims() *revocation.Claims { return e.claims }
+
+func addClaims(tokens []revocation.Claims, with []revocation.Match) {
+	for i := range tokens {
+		for _, m := range with {
+			for _, name := range m.Names() {
+				value, _ := m.Get(name)
+				_ = tokens[i].Set(name, value) // a match has valid names and no lists
+			}
+		}
+	}
+}
+
+// EachStanding calls fn for each rule that also rejects future logins, such as a block, until fn returns false. It
+// scans the whole table.
+func (c *Checker) EachStanding(fn func(revocation.Standing) bool) { c.node.EachStanding(fn) }
+
+// Stands reports whether the rule with fingerprint f is in force and also rejects future logins, as a block does.
+func (c *Checker) Stands(f revocation.Fingerprint) bool {
+	_, ok := c.node.Standing(f)
+	return ok
+}
+
+// RulesOut is [node.Node.RulesOut].
+func (c *Checker) RulesOut(claims *revocation.Claims, names []string, class revocation.Class) bool {
+	return c.node.RulesOut(claims, names, class)
+}
+
+// NeedsIssuer reports whether the caller's writes must name their issuer.
+func (w *Writer) NeedsIssuer(by *access.Caller) bool {
+	_, err := w.onlyIssuer(by)
+	return err != nil
+}
+
+// AfterCutoff is [node.Node.AfterCutoff].
+func (c *Checker) AfterCutoff(m revocation.Match) revocation.Outlook { return c.node.AfterCutoff(m) }
+
+// Fresh reports whether the node has caught up with a majority within its staleness limit.
+func (c *Checker) Fresh() bool { return c.node.FreshFor() > 0 }
+
+// signInIssuer is the iss under which console sessions are revoked. Checks do one lookup per set of claim names in use,
+// so reusing the set {iss, jti} of ordinary revocations costs them nothing.
+const signInIssuer = "revokd:console"
+
+// SignedOut reports whether a console session has been revoked. Only [Writer.SignOut] revokes one; rules for all tokens
+// do not apply to it.
+func (c *Checker) SignedOut(id string) bool {
+	var claims revocation.Claims
+	_ = claims.Set("iss", revocation.String(signInIssuer)) // the names are valid
+	_ = claims.Set("jti", revocation.String(id))
+	_, steps := c.node.Explain(&claims)
+	for _, s := range steps {
+		if s.Found != nil && s.Found.Class == revocation.ClassDeny && slices.Contains(s.Shape.Names, "jti") {
+			return true
+		}
+	}
+	return false
+}
+
+// Limits of [Writer.SignOut].
+const (
+	signOutPatience   = 3 * time.Second // how long to wait for the other nodes
+	signOutsOfReaders = 5               // sign-outs per second for each read-only credential
+)
+
+// SignOut revokes a console session for its remaining lifetime, left, and waits for all nodes. Every caller may revoke
+// its own session, whatever its role and grants. Errors are those of [Writer.Write].
+func (w *Writer) SignOut(ctx context.Context, by Call, id string, left time.Duration) (Receipt, error) {
+	values := map[string]revocation.Value{"jti": revocation.String(id)}
+	if !w.node.Policy().Together {
+		values["iss"] = revocation.String(signInIssuer)
+	}
+	o := Order{Target: ByLogout}
+	o.Match, o.Err = revocation.NewMatch(values)
+	o.ExpiresAt, o.Reason = max(w.checker.Clocks())+left.Milliseconds(), revocation.ReasonLogout
+	if by.Caller != nil {
+		free := *by.Caller
+		free.Grants, free.Actions, free.Records = nil, 0, 0
+		if !free.Has(access.Writers) {
+			free.Rate = signOutsOfReaders
+		}
+		by.Caller = &free
+	}
+	var options Options
+	options.Ack, options.AckTimeout = node.AckAll, signOutPatience
+	results, receipt, err := w.Write(ctx, by, []Order{o}, options)
+	if err == nil {
+		err = results[0].Err
+	}
+	return receipt, err
+}

@@ -1,0 +1,151 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/revokd/revokd/internal/admission"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/revocation"
+)
+
+// LogoutScope says what a [LogoutRequest] revokes.
+type LogoutScope uint8
+
+// The scopes of a logout.
+const (
+	LogoutSession      LogoutScope = iota // the token's session, or else the token
+	LogoutEverywhere                      // all tokens of the user
+	LogoutOtherDevices                    // like LogoutEverywhere, but the request's own session or tokens stay valid
+)
+
+// LogoutRequest is a logout that an application asks for. For logouts sent by an identity provider, see [Logout].
+type LogoutRequest struct {
+	Token        string
+	Who          *revocation.Who // instead of Token; only with LogoutEverywhere
+	Scope        LogoutScope
+	RefreshToken string            // may be empty
+	UserClaim    string            // the claim that names the user; empty: the node picks it, as for checks
+	Reason       revocation.Reason // a zero or unknown reason is recorded as "logout"
+	Comment      string
+	Err          error // why the protocol could not parse the request; Logout then refuses and audits it
+}
+
+// Logout carries out a logout in one durable write. It returns once a newly issued token of the user would be accepted.
+// Unlike [Writer.Write], it returns an error if the logout may miss tokens, or may reject the user's next login by
+// mistake. The revocations that could be made are stored even with such an error. For a user with a standing block, the
+// result has a note and no UsableAfter.
+func (w *Writer) Logout(ctx context.Context, by Call, l LogoutRequest, o Options) (Result, Receipt, error) {
+	ctx, cancel := context.WithTimeout(ctx, w.cfg.Deadline)
+	defer cancel()
+	p := w.planLogout(ctx, by.Caller, &l)
+	results, receipt, err := w.Write(ctx, by, p.orders, o)
+	if err = cmp.Or(err, results[0].Err); err != nil {
+		if l.UserClaim != "" && errors.Is(err, admission.ErrAction) {
+			err = refusal.Because(err, "if the node does not know that a claim names one user, start it with "+
+				"--user-claim "+l.UserClaim+" (user_claim in an issuers file)")
+		}
+		return Result{}, receipt, refusal.Verbose(err)
+	}
+	result := p.summarize(results)
+	failure := cmp.Or(w.missed(p, results), lockedOut(&results[0], o))
+	// The write is finished, so this wait does not block other writes.
+	err = w.awaitLogin(ctx, max(result.UsableAfter, afterCutoff(&result)))
+	return result, receipt, refusal.Verbose(cmp.Or(failure, err))
+}
+
+// summarize merges the results of a logout's orders. It picks the first that changed anything, and adds all notes.
+func (p *logoutPlan) summarize(results []Result) Result {
+	r := results[max(0, slices.IndexFunc(results, Changed))]
+	if results[0].Rule.Class == revocation.ClassIssuedBefore { // the caller needs to know the cutoff
+		r = results[0]
+	} else {
+		r.UsableAfter = p.distinctAfter
+	}
+	notes := p.notes
+	for i := range results {
+		for _, n := range results[i].Notes() {
+			if !slices.Contains(notes, n) {
+				notes = append(notes, n)
+			}
+		}
+	}
+	return r.WithNotes(notes)
+}
+
+// missed returns an error if a logout that was stored may leave tokens valid that it was meant to revoke.
+func (w *Writer) missed(p *logoutPlan, results []Result) error {
+	for i := range results {
+		if err := results[i].Err; err != nil {
+			return err
+		}
+	}
+	if p.err != nil {
+		return p.err
+	}
+	if p.byID { // unlike a verified token, a user id may be wrong and match nothing
+		if i := slices.IndexFunc(results[0].Notes(), revocation.Note.Void); i >= 0 {
+			return refusal.Because(refusal.ErrVoid, results[0].Notes()[i].Message)
+		}
+	}
+	for _, c := range p.revoked {
+		if v, _ := w.node.Explain(c); v.Status == revocation.Active {
+			const why = "a token of the request is still active: repeat the call without its idempotency key"
+			return refusal.Because(refusal.ErrIncomplete, why)
+		}
+	}
+	return nil
+}
+
+// lockedOut returns an error if the node expects the logout's cutoff to reject the user's next login too. It returns
+// nil if that is intended: the user is blocked, or the caller has confirmed the lockout.
+func lockedOut(r *Result, o Options) error {
+	if r.UsableAfter != 0 || o.Confirmation != "" {
+		return nil
+	}
+	var err error
+	for _, n := range r.Notes() {
+		switch n.Kind {
+		case revocation.NoteStillBlocked:
+			return nil
+		case revocation.NoteNeedsIAT:
+			err = refusal.Because(refusal.ErrNextLogin, n.Message+": add it, or correct --token-lifetime")
+		}
+	}
+	return err
+}
+
+// afterCutoff returns the cutoff in r, rounded up to a whole second, in Unix milliseconds. It is 0 without a cutoff.
+func afterCutoff(r *Result) int64 {
+	if r.Rule.Class != revocation.ClassIssuedBefore {
+		return 0
+	}
+	return revocation.UsableAfter(r.Rule.Value)
+}
+
+// awaitLogin waits until the wall clock shows at, in Unix milliseconds. It fails at once if ctx would end earlier: a
+// timeout would make the caller retry, and each retry moves the cutoff further ahead.
+func (w *Writer) awaitLogin(ctx context.Context, at int64) error {
+	wall, _ := w.checker.replica.Wall()
+	wait := time.Duration(at-wall) * time.Millisecond
+	if at <= wall {
+		return nil
+	}
+	if end, _ := ctx.Deadline(); time.Until(end) < wait {
+		return refusal.Because(refusal.ErrNextLogin, fmt.Sprintf(
+			"a new login works in %s, and the call's deadline is earlier: allow more time, or lower the issuer's skew",
+			wait))
+	}
+	timer := time.NewTimer(wait)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

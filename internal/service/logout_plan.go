@@ -1,0 +1,249 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/admission"
+	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/revocation"
+)
+
+// noteReasonUnknown is the kind of the note which says that an unknown reason was replaced by "logout".
+const noteReasonUnknown = "reason_unknown"
+
+// logoutPlan turns a [LogoutRequest] into orders.
+type logoutPlan struct {
+	writer *Writer
+	by     *access.Caller
+	policy *revocation.Policy
+
+	orders  []Order              // at least one; if the first is refused, the logout has failed
+	revoked []*revocation.Claims // the request's tokens that must not be active afterwards
+	byID    bool
+	notes   []revocation.Note
+	err     error // why the logout fails even if all orders are stored
+	// distinctAfter is the time, in Unix milliseconds, from which a login yields a token that differs from those
+	// revoked by their hash. It is 0 if no token was revoked by hash.
+	distinctAfter int64
+}
+
+func (w *Writer) planLogout(ctx context.Context, by *access.Caller, l *LogoutRequest) *logoutPlan {
+	p := &logoutPlan{writer: w, by: by, policy: w.node.Policy()}
+	switch {
+	case l.Err != nil:
+		p.orders = []Order{{Target: ByToken, Err: l.Err}}
+	case l.Who != nil:
+		o := userByID(p.policy, l)
+		p.orders, p.byID = []Order{o}, true
+		if o.Err == nil {
+			p.endSession(p.refreshToken(ctx, l))
+		}
+	case l.Scope == LogoutSession:
+		c, err := p.verify(ctx, "token", l.Token)
+		if err != nil {
+			p.orders = []Order{{Target: ByToken, Err: err}}
+		}
+		p.endSession(c)
+		p.endSession(p.refreshToken(ctx, l))
+	default:
+		if err := p.endUser(ctx, l); err != nil {
+			p.orders = []Order{{Target: ByToken, Scope: ScopeUser, Err: err}}
+		}
+	}
+	reason := cmp.Or(l.Reason, revocation.ReasonLogout)
+	if int(reason) >= len(revocation.Reasons()) {
+		reason = revocation.ReasonLogout
+		p.notes = append(p.notes, revocation.Note{
+			Kind: noteReasonUnknown, Message: `the reason is not one of the list, so "logout" was recorded`,
+		})
+	}
+	for i := range p.orders {
+		p.orders[i].Reason, p.orders[i].Comment = reason, l.Comment
+	}
+	return p
+}
+
+// verify returns the claims of a token with a valid signature. It may have expired.
+func (p *logoutPlan) verify(ctx context.Context, field, raw string) (*revocation.Claims, error) {
+	t, err := p.writer.checker.verify(ctx, field, raw)
+	if t == nil {
+		return nil, err
+	}
+	p.writer.node.Saw(t.Claims)
+	return t.Claims, nil
+}
+
+// refreshToken returns the claims of the request's refresh token, or nil. One that cannot be verified fails the call,
+// but does not stop the rest of the logout.
+func (p *logoutPlan) refreshToken(ctx context.Context, l *LogoutRequest) *revocation.Claims {
+	if l.RefreshToken == "" {
+		return nil
+	}
+	c, err := p.verify(ctx, "refresh_token", l.RefreshToken)
+	if err != nil {
+		p.err = refusal.Because(err, "this concerns the refresh token, and the rest of the logout was stored. Pass a "+
+			"refresh token only if it is a JWT that the node can verify")
+	}
+	return c
+}
+
+// endSession revokes the session of a token, or the token if it names none. c may be nil.
+func (p *logoutPlan) endSession(c *revocation.Claims) {
+	if c == nil {
+		return
+	}
+	p.revoke(c, ScopeRefresh)
+	if _, err := p.policy.Session(c); err == nil {
+		return
+	}
+	for _, name := range []string{p.policy.Settings(c.Issuer()).SessionClaim, revocation.DefaultSessionClaim} {
+		if v := c.Find(name); v.Kind() != revocation.KindMissing && v != revocation.String("") {
+			p.err = refusal.Because(refusal.ErrIncomplete, "the session claim "+name+" has no single id, so the "+
+				"token was revoked without its session: name another claim, or a member as in /sid/id, with "+
+				"--session-claim (session_claim in an issuers file)")
+		}
+	}
+}
+
+// revoke adds the order for a token or its session, unless the plan has it already.
+func (p *logoutPlan) revoke(c *revocation.Claims, scope Scope) {
+	o := Order{Target: ByLogout, Scope: scope}
+	o.Err = p.writer.byClaims(p.by, c, &o, &o.Request)
+	p.revoked = append(p.revoked, c)
+	same := slices.IndexFunc(p.orders, func(other Order) bool {
+		return other.Err == nil && other.ExpiresAt == o.ExpiresAt && sameMatch(other.Match, o.Match)
+	})
+	if o.Err == nil && same >= 0 {
+		outlast(&p.orders[same].Request, c)
+		return
+	}
+	p.orders = append(p.orders, o)
+	if _, byHash := o.Match.Get(revocation.TokenSHA256); byHash {
+		// The token has no jti, so a login within the same second would yield an identical, and thus revoked, token.
+		issued, _ := p.writer.checker.replica.Wall()
+		if _, ok := c.IssuedAt(); ok {
+			at, _ := p.policy.IssuedAt(c)
+			issued = min(issued, at)
+		}
+		p.distinctAfter = max(p.distinctAfter, revocation.UsableAfter(issued+1))
+	}
+}
+
+// endUser plans the cutoff for the user of the request's token. After an error nothing is to be revoked.
+func (p *logoutPlan) endUser(ctx context.Context, l *LogoutRequest) error {
+	c, err := p.verify(ctx, "token", l.Token)
+	if err != nil {
+		return err
+	}
+	user, err := userOf(p.policy, c, l.UserClaim)
+	if err != nil {
+		return err
+	}
+	o := Order{Target: ByLogout, Scope: ScopeUser, Request: revocation.Request{Match: user, Cutoff: true}}
+	if err := narrow(p.by, c, &o.Request); err != nil {
+		return err
+	}
+	p.orders = []Order{o}
+	tokens := []*revocation.Claims{c}
+	if refresh := p.refreshToken(ctx, l); refresh != nil {
+		if its, err := userOf(p.policy, refresh, l.UserClaim); err == nil && sameMatch(its, user) {
+			tokens = append(tokens, refresh)
+		} else {
+			p.foreign(refresh, l.Scope)
+		}
+	}
+	for _, c := range tokens {
+		if _, dated := p.policy.IssuedAt(c); !dated {
+			return &node.LockoutError{}
+		}
+		outlast(&p.orders[0].Request, c)
+		if l.Scope == LogoutOtherDevices {
+			p.exempt(c)
+		} else {
+			p.revoked = append(p.revoked, c)
+		}
+		p.reach(c, l.Scope)
+	}
+	return nil
+}
+
+// foreign handles a refresh token that does not name the same user as the request's token. The logout reports an error,
+// and writes no cutoff for the refresh token's user, who may be somebody else.
+func (p *logoutPlan) foreign(refresh *revocation.Claims, scope LogoutScope) {
+	if scope == LogoutEverywhere {
+		p.endSession(refresh)
+	}
+	p.err = refusal.InField("refresh_token", refusal.Because(refusal.ErrIncomplete, "the refresh token does not name "+
+		"the same user and issuer as the token, so the refresh tokens of other devices may stay valid: name a claim "+
+		"that both have with --user-claim (user_claim in an issuers file)"))
+}
+
+// exempt exempts a token's session, or the token, from the cutoff.
+func (p *logoutPlan) exempt(c *revocation.Claims) {
+	kept, err := p.policy.Keep(c)
+	switch {
+	case err != nil:
+		p.notes = append(p.notes, keepIgnored(refusal.Of(err).Message))
+	case p.writer.revoked(Keep{Kind: KeepToken}, c):
+		p.notes = append(p.notes, keepIgnored(alreadyRevoked))
+	default:
+		cutoff := &p.orders[0]
+		for _, m := range kept {
+			if !slices.ContainsFunc(cutoff.Keep, func(k revocation.Match) bool { return sameMatch(k, m) }) {
+				cutoff.Keep = append(cutoff.Keep, m)
+			}
+		}
+	}
+}
+
+// maxRounding is how far the iat of a new token may be ahead with a correct clock, in milliseconds: some issuers round
+// it up.
+const maxRounding = int64(time.Second / time.Millisecond)
+
+// reach moves the logout's cutoff past c's iat, if the default cutoff would miss c. If the iat is too far ahead to be
+// due to rounding, the issuer's clock is fast and other tokens may escape too, so the logout reports an error instead.
+func (p *logoutPlan) reach(c *revocation.Claims, scope LogoutScope) {
+	wall, believed := p.writer.checker.replica.Wall()
+	issued, _ := p.policy.IssuedAt(c)
+	switch ahead := issued - wall - p.policy.Settings(c.Issuer()).Skew.Milliseconds(); {
+	case ahead < 0, !believed: // without a trusted clock the node refuses the cutoff
+	case ahead <= maxRounding && issued < wall+revocation.MaxAhead.Milliseconds():
+		p.orders[0].IssuedBefore = max(p.orders[0].IssuedBefore, issued+1)
+	default:
+		if scope == LogoutEverywhere {
+			p.revoke(c, ScopeToken)
+		}
+		p.err = refusal.Because(refusal.ErrIncomplete, "a token of the request is dated ahead of the node's clock, so "+
+			"the user's newest tokens may stay valid: correct the clocks, or set skew in an issuers file; for tokens "+
+			"without iat, correct --token-lifetime")
+	}
+}
+
+// outlast sets r.Token to c if c expires later, so that the revocation lasts until both tokens have expired.
+func outlast(r *revocation.Request, c *revocation.Claims) {
+	end := func(c *revocation.Claims) int64 {
+		if exp, ok := c.ExpiresAt(); ok {
+			return exp
+		}
+		return math.MaxInt64
+	}
+	if r.Token == nil || end(c) > end(r.Token) {
+		r.Token = c
+	}
+}
+
+// sameMatch reports whether two matches have the same claims, with values that are [admission.Alike].
+func sameMatch(a, b revocation.Match) bool {
+	names := a.Names()
+	return slices.Equal(names, b.Names()) && !slices.ContainsFunc(names, func(name string) bool {
+		x, _ := a.Get(name)
+		y, _ := b.Get(name)
+		return !admission.Alike(name, x, y)
+	})
+}

@@ -1,0 +1,63 @@
+package service
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/revokd/revokd/revocation"
+)
+
+// Doubts returns warnings that the matches in place select no token, or may select none, for example because they name
+// an unknown signing key. The Checker must be a node's.
+func (c *Checker) Doubts(place revocation.Place) []revocation.Note {
+	notes := c.node.Doubts(place)
+	if note, ok := c.unknownKey(place.Match); ok {
+		notes = append(notes, note)
+	}
+	return notes
+}
+
+// unknownKey returns a "matches no token" note if m names a signing key that none of the issuers concerned has.
+func (c *Checker) unknownKey(m revocation.Match) (revocation.Note, bool) {
+	value, ok := m.Get(revocation.HeaderKID)
+	if !ok {
+		return revocation.Note{}, false
+	}
+	kid, _ := value.AsString()
+	issuers := c.keyIssuers(m)
+	advice := "Take it from the header of a token (kid), and pass it as --kid"
+	for _, issuer := range issuers {
+		ids, complete := c.verifier.KeyIDs(issuer)
+		if !complete || slices.Contains(ids, kid) {
+			return revocation.Note{}, false
+		}
+		if slices.ContainsFunc(ids, func(id string) bool { return strings.EqualFold(id, kid) }) {
+			advice = "The id of another key differs only in capital and small letters: pass exactly that as --kid"
+		}
+	}
+	return revocation.Note{
+		Kind:    revocation.NoteVoidKey,
+		Message: "the key set has no key with this id, so this matches no token that this node accepts. " + advice,
+	}, len(issuers) > 0
+}
+
+// keyIssuers returns the configured names of the issuers whose tokens m can match.
+func (c *Checker) keyIssuers(m revocation.Match) (names []string) {
+	policy := c.replica.Policy()
+	if policy.Together {
+		for _, k := range c.verifier.Keys() {
+			names = append(names, k.Issuer)
+		}
+		return names
+	}
+	names = policy.IssuerNames()
+	if iss, ok := m.Get("iss"); ok {
+		written, _ := iss.AsString()
+		written, _ = policy.KnownIssuer(written)
+		if slices.Contains(names, written) { // an exact name wins over patterns
+			return []string{written}
+		}
+		return slices.DeleteFunc(names, func(name string) bool { return !revocation.MatchIssuer(name, written) })
+	}
+	return names
+}

@@ -1,0 +1,173 @@
+// Package settings compares the settings that decide verdicts: claim names, lifetimes, issuers and JWT keys. A node
+// compares its own with those of its data and of its peers, and a sidecar with those of the nodes.
+package settings
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/revokd/revokd/revocation"
+)
+
+// Set is the settings of one process, or those that a journal was written with.
+type Set struct {
+	Policy revocation.Policy
+	// Digests are those of token.Verifier.Digests. Earlier releases have none, and only digests that both sets have are
+	// compared.
+	Digests map[string]string
+}
+
+// Difference is one setting in which two sets differ.
+type Difference struct {
+	Setting      string // as the operator knows it: a flag, or a field of the issuers file
+	Issuer       string // the entry of the issuers file, if any
+	Ours, Theirs string // empty if only digests were compared
+
+	// Role is set if the setting is the claim that names the user, session, client or tenant of the same issuer's
+	// tokens. A logout under the wrong name revokes nobody.
+	Role bool
+	// Unset is true if our value is a default that the operator has not spelled out.
+	Unset bool
+}
+
+// Text describes d. there says where the other value is, such as "on n2".
+func (d Difference) Text(there string) string {
+	setting := d.Setting
+	if d.Issuer != "" {
+		setting += " of " + d.Issuer
+	}
+	if d.Ours == d.Theirs {
+		return fmt.Sprintf("%s: not the same here and %s", setting, there)
+	}
+	return fmt.Sprintf("%s is %s here and %s %s", setting, d.Ours, d.Theirs, there)
+}
+
+// field is a field of [revocation.Settings] that an operator can set.
+type field struct {
+	key, flag string // in the issuers file, and without one
+	role      bool
+	standard  string                            // the value if get returns ""
+	get       func(*revocation.Settings) string // "" if the field is not set
+}
+
+func duration(d time.Duration) string {
+	if d == 0 {
+		return ""
+	}
+	return d.String()
+}
+
+var fields = []field{
+	{"user_claim", "--user-claim", true, "sub", func(s *revocation.Settings) string { return s.UserClaim }},
+	{"session_claim", "--session-claim", true, "sid", func(s *revocation.Settings) string { return s.SessionClaim }},
+	{"client_claim", "", true, "client_id", func(s *revocation.Settings) string { return s.ClientClaim }},
+	{"tenant_claim", "", true, "tenant_id", func(s *revocation.Settings) string { return s.TenantClaim }},
+	{"actor_claim", "", false, "unset", func(s *revocation.Settings) string { return s.ActorClaim }},
+	{lifetime, "--token-lifetime", false, "", func(s *revocation.Settings) string {
+		return duration(s.MaxTokenLifetime)
+	}},
+	{"lifetime_without_iat", "--token-lifetime", false, "unset", func(s *revocation.Settings) string {
+		return duration(s.LifetimeWithoutIAT)
+	}},
+	{"max_session_lifetime", "--token-lifetime", false, "", func(s *revocation.Settings) string {
+		return duration(s.MaxSessionLifetime)
+	}},
+	{"skew", "", false, "0s", func(s *revocation.Settings) string { return duration(s.Skew) }},
+}
+
+const lifetime = "max_token_lifetime"
+
+// unset reports whether f has its default in s, which is not validated yet.
+func (f *field) unset(s *revocation.Settings, flags bool) bool {
+	switch {
+	case f.key != lifetime:
+		return f.get(s) == ""
+	case flags: // the verifier has filled in the default lifetime, and --token-lifetime sets both fields
+		return s.LifetimeWithoutIAT == 0
+	}
+	return s.MaxTokenLifetime == revocation.DefaultMaxTokenLifetime
+}
+
+// The names of two digests, and what operators call these settings.
+const (
+	issuersDigest, keysDigest = "issuers", "keys"
+
+	issuers = "the issuers (--issuer, --issuers)"
+	keys    = "the JWT keys (--jwt-secret-file, --jwks-url, --issuers)"
+)
+
+// Compare returns the differences between two valid sets. [Difference.Unset] needs our policy as it was before
+// [revocation.Policy.Validate] filled in the defaults.
+func Compare(ours, theirs Set) (list []Difference) {
+	differs := func(digest string) bool {
+		a, b := ours.Digests[digest], theirs.Digests[digest]
+		return a != "" && b != "" && a != b
+	}
+	given, a, b := &ours.Policy, ours.Policy, theirs.Policy
+	_, _ = a.Validate(), b.Validate() // only for the defaults and the canonical claim names
+	others := a.Together != b.Together || !slices.Equal(a.IssuerNames(), b.IssuerNames()) || differs(issuersDigest)
+	// If flags stand on one side and the issuers differ, it is not known which tokens the flags were for. One issuer on
+	// each side is taken to be the same, because a wrong guess the other way would let logouts miss.
+	sameTokens := !others || !a.Together && !b.Together || len(a.IssuerNames()) <= 1 && len(b.IssuerNames()) <= 1
+
+	for _, name := range common(&a, &b) {
+		set, x, y := given.Settings(name), a.Settings(name), b.Settings(name)
+		for _, f := range fields {
+			d := Difference{
+				Setting: f.key, Issuer: name,
+				Ours: cmp.Or(f.get(&x), f.standard), Theirs: cmp.Or(f.get(&y), f.standard),
+				Role: f.role && sameTokens, Unset: f.unset(&set, a.Together),
+			}
+			if a.Together {
+				d.Setting, d.Issuer = cmp.Or(f.flag, f.key), ""
+			}
+			same := func(o Difference) bool { return o.Setting == d.Setting && o.Issuer == d.Issuer }
+			if d.Ours != d.Theirs && !slices.ContainsFunc(list, same) {
+				list = append(list, d)
+			}
+		}
+	}
+	if others { // every digest covers the names of the issuers, so all of them differ
+		return append(list, Difference{Setting: issuers})
+	}
+	for _, digest := range slices.Sorted(maps.Keys(ours.Digests)) {
+		switch {
+		case !differs(digest):
+		case digest == keysDigest:
+			list = append(list, Difference{Setting: keys})
+		default:
+			list = append(list, Difference{Setting: digest + " in --issuers"})
+		}
+	}
+	return list
+}
+
+// common returns the issuers whose tokens both policies describe. A policy from flags describes those of any issuer.
+func common(a, b *revocation.Policy) []string {
+	switch {
+	case a.Together && b.Together:
+		return []string{""}
+	case a.Together:
+		return b.IssuerNames()
+	case b.Together:
+		return a.IssuerNames()
+	}
+	theirs := b.IssuerNames()
+	return slices.DeleteFunc(a.IssuerNames(), func(name string) bool { return !slices.Contains(theirs, name) })
+}
+
+// Names returns the settings in list, each once and with commas between them. It has no values, so that anybody may
+// read it.
+func Names(list []Difference) string {
+	var names []string
+	for _, d := range list {
+		if !slices.Contains(names, d.Setting) {
+			names = append(names, d.Setting)
+		}
+	}
+	return strings.Join(names, ", ")
+}

@@ -1,0 +1,78 @@
+package io.github.revokd;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+
+import com.sun.net.httpserver.HttpServer;
+import java.io.IOException;
+import java.net.InetSocketAddress;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CopyOnWriteArrayList;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
+
+/** What a logout sends, and to which node. */
+class LogoutTest {
+    private static final String DONE = "{\"outcome\":\"OUTCOME_REVOKED\"}";
+
+    private final List<Map<?, ?>> requests = new CopyOnWriteArrayList<>();
+    private final List<HttpServer> stubs = new ArrayList<>();
+
+    @AfterEach
+    void stop() {
+        stubs.forEach(stub -> stub.stop(0));
+    }
+
+    @ParameterizedTest
+    @CsvSource({"404,", "501,unimplemented", "400,earlier_node"})
+    void aNodeWithoutLogoutIsPassedOver(int status, String kind) throws IOException {
+        String refusal = Json.write(Map.of("details", List.of(Map.of("debug", Map.of("kind", "" + kind)))));
+        String old = stub(status, refusal, 0);
+        assertEquals("revoked", client(120_000, old, stub(200, DONE, 0)).logout("a.b.c").outcome());
+        Revokd revokd = client(120_000, old, stub(status, refusal, 0));
+        assertEquals("earlier_node", assertThrows(RevokdException.Refused.class, () -> revokd.logoutUser("7")).kind());
+        assertEquals(4, requests.size());
+    }
+
+    /** Any other write would leave the first node after 300 ms. */
+    @Test
+    void aNodeThatWaitsIsNotTakenForSilent() throws IOException {
+        String waiting = stub(200, DONE, 400);
+        client(120_000, waiting).logout("a.b.c"); // loads the classes
+        requests.clear();
+        client(100, waiting, stub(200, DONE, 0)).logoutEverywhere("a.b.c", "d.e.f");
+        assertEquals(List.of(Map.of("token", "a.b.c", "refreshToken", "d.e.f", "scope", "LOGOUT_SCOPE_EVERYWHERE")),
+                requests);
+    }
+
+    @Test
+    void aMisspelledReasonIsLeftOut() {
+        Write write = Write.logout("a.b.c", null);
+        assertEquals("REASON_PASSWORD_CHANGED", write.reason("password_changed").bodies.get(0).get("reason"));
+        assertEquals(write.bodies, write.reason("pasword").reason((String) null).bodies);
+    }
+
+    private Revokd client(long timeout, String... nodes) {
+        return Revokd.builder().url("http://" + String.join(",", nodes)).timeout(Duration.ofMillis(timeout)).build();
+    }
+
+    private String stub(int status, String answer, long delay) throws IOException {
+        HttpServer stub = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 1);
+        stub.createContext("/", call -> {
+            requests.add(Json.object(new String(call.getRequestBody().readAllBytes(), UTF_8)));
+            Clock.sleep(delay);
+            call.sendResponseHeaders(status, answer.length());
+            call.getResponseBody().write(answer.getBytes(UTF_8));
+            call.close();
+        });
+        stub.start();
+        stubs.add(stub);
+        return "127.0.0.1:" + stub.getAddress().getPort();
+    }
+}

@@ -1,0 +1,57 @@
+"""What a logout sends, and to which node."""
+
+import re
+import threading
+from pathlib import Path
+from typing import get_args
+
+import pytest
+from rig import PATIENCE
+
+from revokd import Reason, Refused, Revokd, _writes
+
+
+def client(*nodes, timeout=PATIENCE):
+    return Revokd("http://" + ",".join(f"127.0.0.1:{node.server_port}" for node in nodes), timeout=timeout, settle=0)
+
+
+def test_the_reasons_are_those_of_the_api():
+    proto = (Path(__file__).parents[4] / "proto/revokd/v1/revokd.proto").read_text()
+    assert get_args(Reason) == tuple(name.lower() for name in re.findall(r"^  REASON_(\w+) = [1-9]", proto, re.M))
+
+
+@pytest.mark.parametrize("method", ["logout", "logout_user", "revoke", "revoke_user"])
+def test_a_misspelled_reason_stops_no_write(fake, caplog, method):
+    for reason in "password_changed", "REASON_LOGOUT", "pasword", 7:
+        getattr(client(fake), method)("a.b.c", reason=reason)
+    assert [body.get("reason") for _, body in fake.requests] == ["REASON_PASSWORD_CHANGED", "REASON_LOGOUT", None, None]
+    assert "'pasword' is left out" in caplog.text
+
+
+@pytest.mark.parametrize(
+    "answer",
+    [(404, {}), (501, {"code": "unimplemented"}), (400, {"details": [{"debug": {"kind": "earlier_node"}}]})],
+)
+def test_a_node_without_logout_is_passed_over(fake, second, answer):
+    fake.write = answer
+    assert client(fake, second).logout("a.b.c").outcome == "revoked"
+    second.write = answer
+    with pytest.raises(Refused, match="no node has the method Logout") as refusal:
+        client(fake, second).logout("a.b.c")
+    assert (refusal.value.kind, len(fake.requests), len(second.requests)) == ("earlier_node", 2, 2)
+
+
+def test_a_node_that_waits_is_not_taken_for_silent(fake, second, monkeypatch):
+    monkeypatch.setattr(_writes, "_LOGOUT_WAIT", PATIENCE)
+    fake.open.clear()
+    threading.Timer(0.5, fake.open.set).start()
+    client(fake, second, timeout=0.1).logout_everywhere("a.b.c", "d.e.f")
+    sent = {"token": "a.b.c", "refreshToken": "d.e.f", "scope": "LOGOUT_SCOPE_EVERYWHERE"}
+    assert ([body for _, body in fake.requests], second.requests) == ([sent], [])
+    assert int(fake.requests[0][0]["Connect-Timeout-Ms"]) >= 1000 * PATIENCE
+
+
+def test_a_void_revocation_returns_and_warns(fake, caplog):
+    fake.write = (200, {"outcome": "OUTCOME_REVOKED", "notes": [{"kind": "void_claim", "message": "names no user"}]})
+    assert client(fake).revoke_user(7).notes[0].kind == "void_claim"
+    assert [(line.levelname, line.message) for line in caplog.records] == [("WARNING", "void_claim: names no user")]

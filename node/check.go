@@ -1,0 +1,154 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/internal/view"
+	"github.com/revokd/revokd/revocation"
+)
+
+// Freshness says with how many voters the node must have synced recently for a check to answer Active. A single node is
+// the only voter.
+type Freshness uint8
+
+// The freshness levels.
+const (
+	FreshnessDefault Freshness = iota // the same as FreshnessQuorum
+	FreshnessAny
+	FreshnessQuorum
+	FreshnessAll
+	// FreshnessNow makes the check begin with a quorum read: see [Node.ReadNow]. If that fails, a token that would be
+	// Active is Unknown with the cause [revocation.CauseStale].
+	FreshnessNow
+)
+
+// CheckOptions set the consistency that a check requires.
+type CheckOptions struct {
+	Freshness    Freshness
+	MaxStaleness time.Duration // 0: the default
+	// Synthetic says that the claims do not come from a real token, so the node must not sample them for its warnings
+	// and dry runs. For revokd's own packages only.
+	Synthetic bool
+}
+
+// Check reports whether a token is revoked, with the default freshness. c must hold verified claims. Check does not
+// block and allocates nothing.
+func (n *Node) Check(c *revocation.Claims) revocation.Verdict { return n.CheckFresh(c, CheckOptions{}) }
+
+// CheckFresh is Check with options. It waits only with [FreshnessNow].
+func (n *Node) CheckFresh(c *revocation.Claims, o CheckOptions) (v revocation.Verdict) {
+	if o.Freshness == FreshnessNow {
+		return n.CheckAfter(context.Background(), c, o, nil)
+	}
+	f := n.fresh.Load() // loaded first, so that the table is at least as fresh as f says
+	n.table.CheckInto(c, n.now.Load(), &v)
+	n.applyStaleness(&v, f, o)
+	if !o.Synthetic {
+		n.sampled(c, &v)
+	}
+	return v
+}
+
+// Begin starts a check before the token's signature is verified, and [Node.End] finishes it afterwards. Begin
+// prefetches the table's cache lines, so the memory latency, which is most of a check's cost, overlaps the
+// verification. The check uses the revocations at the time of Begin. p belongs to the caller's goroutine and may be
+// reused.
+func (n *Node) Begin(c *revocation.Claims, p *revocation.Pending) {
+	p.Mark = n.fresh.Load()
+	n.table.Begin(c, n.now.Load(), p)
+}
+
+// End finishes a check that Begin started.
+func (n *Node) End(p *revocation.Pending) revocation.Verdict {
+	f, _ := p.Mark.(*view.Freshness)
+	v := p.End()
+	n.applyStaleness(&v, f, CheckOptions{})
+	return v
+}
+
+// Explain answers like [Node.Check] and also returns each lookup that it made, with the result. It allocates.
+func (n *Node) Explain(c *revocation.Claims) (revocation.Verdict, []revocation.Step) {
+	f := n.fresh.Load()
+	v, steps := n.table.Explain(c, n.now.Load())
+	n.applyStaleness(&v, f, CheckOptions{})
+	return v, steps
+}
+
+// applyStaleness turns Active into Unknown if the table is incomplete or too stale. Revoked stays Revoked.
+func (n *Node) applyStaleness(v *revocation.Verdict, f *view.Freshness, o CheckOptions) {
+	if !n.complete.Load() {
+		if v.Status == revocation.Active {
+			v.Status, v.Cause = revocation.Unknown, revocation.CauseNotReady
+		}
+		return
+	}
+	if f == nil { // a single node is never stale
+		return
+	}
+	limit := o.MaxStaleness
+	if limit == 0 {
+		limit = n.cfg.MaxStaleness
+	}
+	f.Judge(v, n.elapsed, o.Freshness == FreshnessAll, o.Freshness == FreshnessAny, limit)
+}
+
+// ErrNoMajority: too few voters have answered a quorum read in time. Nothing was written. Ask another node.
+var ErrNoMajority = errors.New("no majority of the voters has answered in time")
+
+// ReadNow makes a quorum read. When it returns nil, this node holds every write that a majority of the voters had
+// acknowledged before the call. Concurrent calls share their round trips. The timeout is half of Config.AckTimeout, or
+// half of the time that ctx has left if that is less. Errors match [ErrNotReady] or [ErrNoMajority].
+func (n *Node) ReadNow(ctx context.Context) error {
+	if !n.complete.Load() {
+		return ErrNotReady
+	}
+	if n.members == nil {
+		return nil
+	}
+	read, next := n.replica.beginRead()
+	if next == nil {
+		return nil
+	}
+	ctx, cancel := clock.Within(ctx, n.cfg.AckTimeout/2)
+	defer cancel()
+	for ; next != nil; next = n.replica.awaitRead(read) {
+		select {
+		case <-next:
+		case <-ctx.Done():
+			return fmt.Errorf("%w: %v", ErrNoMajority, ctx.Err())
+		}
+	}
+	return nil
+}
+
+// beginRead starts a quorum read. It returns the read's number, and the result of awaitRead for it.
+func (r *replica) beginRead() (read uint64, next <-chan struct{}) {
+	r.mu.Lock()
+	if r.ended {
+		r.mu.Unlock()
+		return 0, make(chan struct{}) // never closed: a stopped replica completes no read
+	}
+	r.stepLocked(replication.BeginRead{})
+	read, _ = r.core.Reads()
+	r.mu.Unlock()
+	return read, r.awaitRead(read)
+}
+
+// awaitRead returns nil if the read is complete. Otherwise it returns a channel that is closed when the next reads
+// complete, which may not include this one.
+func (r *replica) awaitRead(read uint64) <-chan struct{} {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if _, done := r.core.Reads(); done >= read {
+		return nil
+	}
+	if r.readsDone == nil {
+		r.readsDone = make(chan struct{})
+	}
+	return r.readsDone
+}

@@ -1,0 +1,107 @@
+package node
+
+import (
+	"context"
+	"slices"
+
+	"github.com/revokd/revokd/internal/view"
+	"github.com/revokd/revokd/revocation"
+)
+
+// CheckAfter is [Node.CheckFresh] with read-your-writes consistency. after holds consistency tokens, the values of the
+// header Revokd-After: see [Receipt.After].
+//
+// The verdict reflects the writes that the tokens name, including unblocks and exemptions. If they have not been
+// replicated here yet, CheckAfter waits for half a second, or half of the time that ctx has left if that is less. After
+// that the verdict is Unknown, with the cause [revocation.CauseAfter]. A token that is denied by its id is Revoked at
+// once. Consistency tokens that this cluster did not issue are ignored.
+func (n *Node) CheckAfter(ctx context.Context, c *revocation.Claims, o CheckOptions, after []string) revocation.Verdict {
+	if o.Freshness == FreshnessNow {
+		err := n.ReadNow(ctx)
+		return view.AfterRead(n.CheckAfter(ctx, c, CheckOptions{Freshness: FreshnessAny}, after), err == nil)
+	}
+	if len(after) == 0 {
+		return n.CheckFresh(c, o)
+	}
+	needs, readable := n.after.Read(after, n.Now())
+	v, _ := n.after.Check(ctx, n.replica, needs, readable, func() revocation.Verdict { return n.CheckFresh(c, o) })
+	return v
+}
+
+// Holds reports whether this node has the writes that the consistency tokens name. It waits as [Node.CheckAfter] does.
+// For revokd's own packages only.
+func (n *Node) Holds(ctx context.Context, after []string) bool {
+	needs, readable := n.after.Read(after, n.Now())
+	return readable && (n.replica.Holds(needs) || n.after.Wait(ctx, n.replica, needs))
+}
+
+// consistencyToken encodes the positions of a write as a value for the header Revokd-After.
+func (n *Node) consistencyToken(list []Position) string {
+	positions := make([]view.Position, len(list))
+	for i, p := range list {
+		positions[i] = view.Position(p)
+	}
+	return n.after.Text(positions, n.Now())
+}
+
+// afterWaiter is a check that waits for the writes named in its consistency tokens. replica.mu guards it until done is
+// closed.
+type afterWaiter struct {
+	needs []view.Position
+	done  chan struct{}
+}
+
+// Holds reports whether this node has every record up to these positions.
+func (r *replica) Holds(needs []view.Position) bool {
+	if len(needs) == 0 {
+		return true
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.holdsLocked(needs)
+}
+
+func (r *replica) holdsLocked(needs []view.Position) bool {
+	for _, p := range needs {
+		if r.core == nil || !r.core.ReachedOrigin(p.Origin, p.Number) {
+			return false
+		}
+	}
+	return true
+}
+
+// Reach waits until this node has every record up to these positions, or ctx ends. It reports whether they arrived.
+func (r *replica) Reach(ctx context.Context, needs []view.Position) bool {
+	w := &afterWaiter{needs, make(chan struct{})}
+	r.mu.Lock()
+	if r.holdsLocked(needs) {
+		r.mu.Unlock()
+		return true
+	}
+	if r.ended {
+		r.mu.Unlock()
+		return false
+	}
+	r.afterWaiters = append(r.afterWaiters, w)
+	r.mu.Unlock()
+	select {
+	case <-w.done:
+		return true
+	case <-ctx.Done():
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.afterWaiters = slices.DeleteFunc(r.afterWaiters, func(x *afterWaiter) bool { return x == w })
+	return r.holdsLocked(needs)
+}
+
+// release wakes the checks whose awaited records have arrived. r.mu must be held.
+func (r *replica) release() {
+	r.afterWaiters = slices.DeleteFunc(r.afterWaiters, func(w *afterWaiter) bool {
+		ok := r.holdsLocked(w.needs)
+		if ok {
+			close(w.done)
+		}
+		return ok
+	})
+}

@@ -1,0 +1,23 @@
+package node
+
+import "github.com/revokd/revokd/revocation"
+
+// Summarize returns the summary of verified claims for [Node.Clears]. s is their former summary, or zero. For revokd's
+// own packages only.
+func (n *Node) Summarize(c *revocation.Claims, s revocation.Summary) revocation.Summary {
+	n.table.Summarize(c, n.now.Load(), &s)
+	return s
+}
+
+// Clears is [Node.CheckFresh] for a cached token that has not been parsed. Only an Active verdict counts. After any
+// other the caller must check the claims. For revokd's own packages only.
+func (n *Node) Clears(s revocation.Summary, o CheckOptions) (v revocation.Verdict) {
+	f := n.fresh.Load() // loaded first, so that the table is at least as fresh as f says
+	// A check that is due for the sample needs the claims too.
+	if o.Freshness == FreshnessNow || n.rehearsals.due.Load() > 0 || !n.table.Clears(&s, n.now.Load(), &n.seen.kinds) {
+		return v
+	}
+	v.Status = revocation.Active
+	n.applyStaleness(&v, f, o)
+	return v
+}

@@ -1,0 +1,179 @@
+package node
+
+import (
+	"slices"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/clock"
+)
+
+// setGuard starts guarded time, the clock for expiry that ignores jumps of the wall clock. highWater is the last time
+// that an earlier run stored on disk.
+func (n *Node) setGuard(highWater time.Time) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.guard = clock.NewGuard(n.cfg.Clock, clock.GuardConfig{HighWater: highWater})
+	n.reading = n.guard.Read()
+	n.now.Store(n.reading.Guarded.UnixMilli())
+}
+
+// tick reads the clocks, updates the time that [Node.Now] returns, and logs when the wall clock loses or regains trust.
+func (n *Node) tick() clock.Reading {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	before := n.reading
+	n.reading = n.guard.Read()
+	n.now.Store(n.reading.Guarded.UnixMilli())
+	if n.members != nil && !n.reading.Trusted {
+		n.members.clockJumped.Store(true)
+	}
+	n.clockOK.Store(wallTrusted(n.reading) && (n.members == nil || !n.members.clockSkewed.Load()))
+	if before.String() != n.reading.String() && (before.String() == "ok") != (n.reading.String() == "ok") {
+		level := hclog.Warn
+		if n.reading.String() == "ok" {
+			level = hclog.Info
+		}
+		n.log.Log(level, "clock", "state", n.reading.String())
+	}
+	return n.reading
+}
+
+// clockProblem describes what is wrong with the wall clock, going by a reading and by the peers' clocks. It returns
+// "ok" if nothing is.
+func (n *Node) clockProblem(r clock.Reading) string {
+	apart := n.members != nil && n.members.jumpUnconfirmed()
+	if s := r.String(); s != "ok" || r.Trusted && !apart {
+		return s
+	}
+	return "has jumped, and seems right again, but no other clock has confirmed that"
+}
+
+// clockState describes the current problem of the wall clock, or returns "ok".
+func (n *Node) clockState() string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.reading.String()
+}
+
+// Now returns guarded time in Unix milliseconds: the time by which records expire, which ignores jumps of the wall
+// clock. The value is at most a tenth of a second old.
+func (n *Node) Now() int64 { return n.now.Load() }
+
+// Wall returns the wall clock in Unix milliseconds, against which exp and nbf are checked, as in other verifiers. If
+// believed is false, the wall clock is in doubt and [Node.Now] may be right instead.
+func (n *Node) Wall() (ms int64, believed bool) {
+	r := n.tick()
+	return r.Wall.UnixMilli(), n.clockOK.Load() && (n.members == nil || !n.members.jumpUnconfirmed())
+}
+
+// compareClocks measures the skew between this node's wall clock and those of its peers. It logs a large skew, and
+// makes the node refuse writes beyond stopOffset.
+func (m *membership) compareClocks() {
+	if !m.n.complete.Load() {
+		m.n.replica.refreshView()
+	}
+	offsets := []time.Duration{0}
+	for _, p := range m.n.Peers() {
+		if p.Timed && !p.Client {
+			offsets = append(offsets, p.Offset)
+		}
+	}
+	v := judgeClock(offsets)
+	if !v.known { // without another clock there is nothing to compare
+		return
+	}
+	before := time.Duration(m.offset.Swap(int64(v.offset)))
+	if far := v.offset.Abs() > warnOffset; far != (before.Abs() > warnOffset) {
+		switch {
+		case !far:
+			m.n.log.Info("the wall clock agrees with those of the other nodes")
+		case v.judged:
+			m.n.log.Warn("the wall clock differs from those of the other nodes", "offset", v.offset.String(), "writes_refused_beyond", stopOffset.String())
+		default:
+			m.n.log.Warn("the wall clocks of this node and of another differ, and it is unknown which one is right", "offset", v.offset.String())
+		}
+	}
+	// Act only on a conclusive comparison. Of two clocks that differ either may be wrong; two that agree are right.
+	if v.judged || v.most {
+		m.clockSkewed.Store(v.offset.Abs() > stopOffset)
+		m.n.mu.Lock()
+		m.n.guard.Ahead(-v.offset)
+		m.n.mu.Unlock()
+	}
+	if v.judged && v.most {
+		m.n.mu.Lock()
+		m.n.guard.Confirm()
+		m.n.mu.Unlock()
+	}
+}
+
+// clockVerdict is the result of comparing this node's wall clock with those of its peers.
+type clockVerdict struct {
+	known  bool          // there is another clock
+	judged bool          // there are at least three clocks, so their median counts as the true time
+	offset time.Duration // how far the median, or the only other clock, is ahead of this one
+	most   bool          // more than half of the clocks agree with this one
+}
+
+// judgeClock evaluates the offsets of all clocks from this node's, including its own offset of 0. A median of 0 does
+// not mean that most clocks agree with this one: it may be a wrong clock between one that is ahead and one that is
+// behind.
+func judgeClock(offsets []time.Duration) (v clockVerdict) {
+	slices.Sort(offsets)
+	near := 0
+	for _, o := range offsets {
+		if o.Abs() <= warnOffset {
+			near++
+		}
+	}
+	v.known, v.judged, v.most = len(offsets) > 1, len(offsets) > 2, 2*near > len(offsets)
+	switch {
+	case v.judged:
+		v.offset = offsets[(len(offsets)-1)/2]
+	case v.known:
+		v.offset = offsets[0] + offsets[1] // one offset is this node's own 0, so the sum is the other
+	}
+	return v
+}
+
+// agreed reports whether the wall clock has agreed with a peer's since the start. With a wrong clock this node would
+// write cutoffs that are too early, or records from the future, which peers refuse. A node that runs alone has no clock
+// to compare with, and passes.
+func (m *membership) agreed() bool {
+	return m.clockAgreed.Load() || m.cfg.StartAlone || m.n.replica.single()
+}
+
+// jumpUnconfirmed reports whether the wall clock has jumped and has not agreed with a peer's since.
+func (m *membership) jumpUnconfirmed() bool {
+	return m.clockJumped.Load() && !m.cfg.StartAlone && !m.n.replica.single()
+}
+
+// compare records that the wall clock agrees with the peer's, if it does.
+func (m *membership) compare(p replication.PeerStats) {
+	if p.Timed && !p.Client && p.Offset.Abs() <= stopOffset {
+		m.clockAgreed.Store(true)
+		m.clockJumped.Store(false)
+	}
+}
+
+// ClockOffset returns how far the median of the cluster's wall clocks is ahead of this node's.
+func (n *Node) ClockOffset() time.Duration {
+	if n.members == nil {
+		return 0
+	}
+	return time.Duration(n.members.offset.Load())
+}
+
+// wallTrusted reports whether the wall clock is reliable enough to revoke "all tokens issued until now". If it has just
+// jumped, or is behind the last time stored on disk, such a revocation could miss the latest tokens.
+func wallTrusted(r clock.Reading) bool {
+	return r.Trusted && (!r.Unconfirmed || r.Offset >= 0)
+}
+
+// trustsClock reports whether the wall clock is reliable enough to refuse peers' records for their timestamps.
+func (n *Node) trustsClock() bool {
+	return n.clockOK.Load() && (n.members == nil || !n.members.clockSkewed.Load())
+}

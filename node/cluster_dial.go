@@ -1,0 +1,151 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/revokd/revokd/cluster"
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/cluster/voters"
+)
+
+// dialing is the reconnection state for one peer. membership.mu guards it. Times are on the monotonic clock.
+type dialing struct {
+	busy    bool          // a dial or its session is in progress
+	missing time.Duration // when the peer was last seen connected
+	next    time.Duration // earliest time of the next attempt
+	backoff time.Duration
+	warned  time.Duration // time of the last warning that there is no session; 0: none since the last session
+	err     error         // of the last attempt
+}
+
+// sessionsLoop keeps replication sessions open with this node's neighbours, until ctx ends.
+func (m *membership) sessionsLoop(ctx context.Context) error {
+	g, ctx := errgroup.WithContext(ctx)
+	t := time.NewTicker(sessionsEvery)
+	defer t.Stop()
+	for {
+		if m.gossip.Named() { // do not dial until gossip has ruled out another node with this name
+			m.dialMissing(ctx, g)
+		}
+		m.n.replica.step(replication.SetMembers{Count: living(m.gossip.Members())})
+		select {
+		case <-ctx.Done():
+			return g.Wait()
+		case <-m.changed:
+		case <-t.C:
+		}
+	}
+}
+
+// living counts the members that may write records: those with an API that have neither left nor died.
+func living(members []cluster.Member) (n int) {
+	for _, p := range members {
+		if p.Meta.APIAddr != "" && p.Status != cluster.Left && p.Status != cluster.Dead {
+			n++
+		}
+	}
+	return n
+}
+
+// dialMissing dials the neighbours that have no session. Of two nodes the one with the lesser name dials at once, and
+// the other only after crossDialWait.
+func (m *membership) dialMissing(ctx context.Context, g *errgroup.Group) {
+	now := m.n.cfg.Clock.Mono()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for name, addr := range m.wanted() {
+		d := m.dials[name]
+		if d == nil {
+			d = &dialing{missing: now}
+			m.dials[name] = d
+		}
+		switch {
+		case m.n.replica.connected(name):
+			d.missing = now
+			if d.warned != 0 {
+				d.warned = 0
+				m.n.log.Info("there is a session again", "node", name)
+			}
+		case d.busy || now < d.next:
+		case m.n.cfg.Name > name && now-d.missing < crossDialWait:
+		default:
+			d.busy = true
+			g.Go(func() error {
+				m.session(ctx, name, addr, d)
+				return nil
+			})
+		}
+	}
+}
+
+// wanted returns the members with which this node needs a session, and their addresses.
+func (m *membership) wanted() map[string]string {
+	st := m.status.Load()
+	list := neighbours(m.gossip.Members(), st.Config, m.n.cfg.Name)
+	// After a restore from a backup, also dial the former voters: only they know if the restored list is current.
+	for name, addr := range neighbours(m.gossip.Members(), st.Before, m.n.cfg.Name) {
+		list[name] = addr
+	}
+	for name := range m.dials {
+		if list[name] == "" && !m.dials[name].busy {
+			delete(m.dials, name)
+		}
+	}
+	return list
+}
+
+// neighbours returns the API addresses, by name, of the members with which the named node keeps sessions: all voters,
+// and the nodes near it on the ring of names (in a small cluster, all nodes). A voter has sessions with every node,
+// because its acknowledgements count. A voter remains a neighbour even if gossip declares it dead: gossip may fail
+// where sessions work, and anyone with the gossip key can have a node declared dead.
+func neighbours(members []cluster.Member, config voters.Config, name string) map[string]string {
+	votes := func(name string) bool {
+		return slices.ContainsFunc(config.Voters, func(v voters.Voter) bool { return v.Name == name })
+	}
+	members = slices.DeleteFunc(slices.Clone(members), func(p cluster.Member) bool {
+		return p.Meta.APIAddr == "" || p.Status == cluster.Left || p.Name != name && p.Status == cluster.Dead && !votes(p.Name)
+	})
+	list := make(map[string]string)
+	self := slices.IndexFunc(members, func(p cluster.Member) bool { return p.Name == name })
+	if self < 0 {
+		return list
+	}
+	for i, p := range members {
+		if i != self && (replication.Near(i, self, len(members)) || votes(name) || votes(p.Name)) {
+			list[p.Name] = p.Meta.APIAddr
+		}
+	}
+	return list
+}
+
+// session dials a peer and runs the session until it ends. Then it schedules the next attempt, with backoff and jitter.
+func (m *membership) session(ctx context.Context, name, addr string, d *dialing) {
+	began := m.n.cfg.Clock.Mono()
+	dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
+	stream, err := m.cfg.Dial(dialCtx, name, addr)
+	if err == nil {
+		err = m.n.Session(ctx, stream, SessionPeer{Name: name, Dialed: true})
+	}
+	cancel()
+	now := m.n.cfg.Clock.Mono()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	d.backoff = min(max(2*d.backoff, dialBackoff), maxBackoff)
+	if now-began > sessionTimeout {
+		d.backoff = dialBackoff
+	}
+	d.err = err
+	d.busy, d.next = false, now+d.backoff/2+time.Duration(random()%uint64(d.backoff/2))
+	switch {
+	case ctx.Err() != nil:
+	case now-d.missing < missedAfter || d.warned != 0 && now-d.warned < missedEvery || m.n.replica.connected(name):
+		m.n.log.Debug("no session", "node", name, "error", err)
+	default:
+		d.warned = now
+		m.n.log.Warn("there is no session with a member, so no records are exchanged with it", "node", name, "address", addr, "for", (now - d.missing).Round(time.Second).String(), "error", err)
+	}
+}

@@ -1,0 +1,65 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"strings"
+	"testing"
+
+	"github.com/revokd/revokd/cluster"
+)
+
+// hostsFile resolves host names without DNS. It has no SRV records.
+type hostsFile struct {
+	cluster.Resolver
+	addrs map[string]string
+}
+
+func (h hostsFile) LookupNetIP(_ context.Context, _, host string) (addrs []netip.Addr, err error) {
+	for addr := range strings.FieldsSeq(h.addrs[host]) {
+		addrs = append(addrs, netip.MustParseAddr(addr))
+	}
+	if addrs == nil {
+		err = errors.New("no such host")
+	}
+	return addrs, err
+}
+
+func TestNamesAtSeeds(t *testing.T) {
+	hosts := hostsFile{addrs: map[string]string{
+		"a": "203.0.113.1", "b": "::ffff:203.0.113.2", "c": "203.0.113.3",
+		"alias": "203.0.113.2", "dead": "203.0.113.5",
+		"several": "203.0.113.2 203.0.113.3", "own": "127.0.1.1",
+	}}
+	member := func(name, gossip, api string, s cluster.Status) cluster.Member {
+		return cluster.Member{
+			Name: name, Addr: netip.MustParseAddrPort(gossip), Meta: cluster.Meta{APIAddr: api}, Status: s,
+		}
+	}
+	members := []cluster.Member{
+		member("n1", "203.0.113.1:7956", "203.0.113.1:7950", cluster.Alive),
+		member("n2", "203.0.113.2:7956", "203.0.113.2:7950", cluster.Suspect),
+		member("n3", "203.0.113.3:7956", "203.0.113.3:7950", cluster.Alive),
+		member("n4", "203.0.113.4:7956", "D.example:7950", cluster.Alive),
+		member("n5", "203.0.113.5:7956", "203.0.113.5:7950", cluster.Dead),
+	}
+	for _, c := range []struct{ seeds, self, want string }{
+		{"a:7956 b:7956 c:7956", "", "[n1 n2 n3] []"},
+		{"a:7956 b:7956 d.example:7956", "", "[n1 n2 n4] []"},
+		{"own:7956 b:7956 c:7956", "n1", "[n1 n2 n3] []"},
+		{"own:7956 b:7956 c:7956", "", "[n2 n3] [own:7956]"},
+		{"a:7956 b:7956 c:7957", "", "[n1 n2] [c:7957]"},
+		{"a:7956 b:7956 alias:7956", "", "[n1 n2] [alias:7956]"},
+		{"a:7956 several:7956 dead:7956 unknown:7956", "", "[n1] [several:7956 dead:7956 unknown:7956]"},
+	} {
+		var seeds []seed
+		for text := range strings.FieldsSeq(c.seeds) {
+			seeds = append(seeds, resolveSeed(t.Context(), hosts, text))
+		}
+		if got := fmt.Sprint(namesAt(seeds, members, c.self)); got != c.want {
+			t.Errorf("%s on %q: %s, want %s", c.seeds, c.self, got, c.want)
+		}
+	}
+}

@@ -1,0 +1,126 @@
+package node
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/journal"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/ttlstore"
+)
+
+// Durability says whether writes are stored on disk or only in memory.
+type Durability uint8
+
+// The durability levels. The zero value is DurabilityDisk.
+const (
+	DurabilityDisk   Durability = iota // fsynced before it is acknowledged
+	DurabilityMemory                   // lost with the process; must be chosen explicitly
+)
+
+func (d Durability) String() string {
+	if d == DurabilityMemory {
+		return "memory"
+	}
+	return "disk"
+}
+
+// Config configures a [Node]. Zero fields mean the defaults.
+type Config struct {
+	Name    string // this node's name, which receipts show; required
+	Version string // the program's version, which Status shows
+
+	Durability Durability
+	Dir        string     // directory of the journal; required unless Durability is memory
+	FS         journal.FS // nil: the operating system's
+
+	Key revocation.Key // the first fingerprint key of the cluster; required
+	// RingFile is the file that stores the fingerprint keys once a second key was added. It has mode 0600 and is
+	// replaced atomically. Without it keys cannot be rotated, unless Durability is memory.
+	RingFile string
+	Policy   revocation.Policy
+	Slack    time.Duration   // see revocation.TableConfig; fixed for the life of Dir: see ErrSlack
+	Store    ttlstore.Config // memory limits
+	// Digests is token.Verifier.Digests. If it is set, the node compares them and Policy with the settings of its data
+	// and of its peers: see [Node.Warnings]. It then refuses a policy that leaves out a claim name of its data. For
+	// revokd's own packages only.
+	Digests func(secret []byte) map[string]string
+
+	Clock  clock.Clock  // nil: the operating system's
+	Logger hclog.Logger // nil: no log
+
+	SweepEvery time.Duration // interval at which expired records are freed; default 10 s
+
+	// Cluster makes the node a member of a cluster, whose nodes hold the same records. The node is ready when it has
+	// caught up with another one. Nil: a single node.
+	Cluster      *ClusterConfig
+	MaxStaleness time.Duration // for checks that do not set it; default 30 s
+	AckTimeout   time.Duration // for writes that do not set it; default 5 s
+	ProbeEvery   time.Duration // interval of staleness probes; default MaxStaleness/15, 50 ms to 2 s
+	// NodeRecords limits the live records that this node holds from any one node, itself included. NodeRate limits the
+	// records per second that it accepts from any one peer, averaged over ten seconds. Records beyond these limits are
+	// refused. The defaults are the table's capacity for writers, and 250 000.
+	NodeRecords, NodeRate int
+	// IssuerRecords is the quota of live records that writers may create on this node for one issuer: see [Writer]. 0
+	// means no limit.
+	IssuerRecords int
+	AuditEvery    time.Duration // interval of anti-entropy with a peer; default 60 s, negative: never
+
+	compactEvery time.Duration // overrides the constant of that name, for tests
+}
+
+const (
+	defaultStaleness  = 30 * time.Second
+	defaultAckTimeout = 5 * time.Second
+	maxProbeEvery     = 2 * time.Second // must stay well below sessionTimeout
+)
+
+// Intervals of background work.
+const (
+	defaultSweep   = 10 * time.Second
+	tickEvery      = 100 * time.Millisecond // advances Node.Now, the clock for expiry
+	markEvery      = 30 * time.Second       // stores Node.Now in the journal
+	expireEvery    = time.Minute            // removes expired records from the journal
+	diskRetryEvery = time.Second            // retries writes that the disk has refused
+)
+
+func (c *Config) validate() error {
+	switch {
+	case c.Name == "" || len(c.Name) > 128:
+		return fmt.Errorf("name: %w: 1 to 128 bytes", revocation.ErrInvalid)
+	case c.Key == revocation.Key{}:
+		return fmt.Errorf("key: %w: a fingerprint key is required", revocation.ErrInvalid)
+	case c.Durability == DurabilityDisk && c.Dir == "":
+		return fmt.Errorf("dir: %w: required, unless durability is memory", revocation.ErrInvalid)
+	case c.Durability > DurabilityMemory:
+		return fmt.Errorf("durability: %w: disk or memory", revocation.ErrInvalid)
+	case c.SweepEvery < 0 || c.MaxStaleness < 0 || c.AckTimeout < 0 || c.ProbeEvery < 0 || c.NodeRecords < 0 || c.NodeRate < 0 || c.IssuerRecords < 0:
+		return fmt.Errorf("sweep interval, staleness, ack timeout, probe interval, limits of a node: %w: must not be negative", revocation.ErrInvalid)
+	}
+	if c.MaxStaleness == 0 {
+		c.MaxStaleness = defaultStaleness
+	}
+	if c.AckTimeout == 0 {
+		c.AckTimeout = defaultAckTimeout
+	}
+	if c.ProbeEvery == 0 {
+		c.ProbeEvery = min(max(c.MaxStaleness/15, 50*time.Millisecond), maxProbeEvery)
+	}
+	if c.SweepEvery == 0 {
+		c.SweepEvery = defaultSweep
+	}
+	if c.Slack == 0 {
+		c.Slack = revocation.DefaultSlack
+	}
+	c.Slack = (c.Slack + time.Second - 1).Truncate(time.Second) // rounded up to whole seconds, as in the table
+	if c.Clock == nil {
+		c.Clock = clock.System()
+	}
+	if c.Logger == nil {
+		c.Logger = hclog.NewNullLogger()
+	}
+	return nil
+}

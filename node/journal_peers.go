@@ -1,0 +1,260 @@
+package node
+
+import (
+	"encoding/binary"
+	"errors"
+	"slices"
+
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/view"
+	"github.com/revokd/revokd/journal"
+	"github.com/revokd/revokd/revocation"
+)
+
+// maxPeerBytes limits the data from peers that waits for the disk. Beyond it the node applies backpressure: it stops
+// reading from its sessions.
+const maxPeerBytes = 64 << 20
+
+// peerWrite is the state of a journal batch with records from peers.
+type peerWrite struct {
+	token    uint64
+	vector   []replication.VectorEntry
+	shapes   []revocation.ShapeID
+	origins  batchOrigins // the changes to origins that the batch stores
+	backfill *backfill    // set if the batch rewrites records that the disk had refused
+}
+
+func (w *peerWrite) assign(n *Node, b *journal.Batch) {
+	n.clearBlank(b)
+	// Store this node's name as the journal's owner. With neither a name nor a version vector on disk, the next start
+	// would take a peer for the owner, and assume that all of that peer's records are here.
+	if owner, _ := n.journal.Get(metaNode); string(owner) != n.cfg.Name {
+		b.Put(metaNode, []byte(n.cfg.Name))
+	}
+	w.origins = n.putOrigins(b)
+	n.putKeyIDs(b)
+	for _, id := range w.shapes {
+		if s, ok := n.table.Shape(id); ok {
+			n.putShape(b, id, s)
+		}
+	}
+	for _, v := range n.replica.storableVector(w) {
+		b.Put(vectorKey(v.Index), binary.BigEndian.AppendUint64(nil, v.Number))
+	}
+}
+
+func (w *peerWrite) committed(n *Node, b *journal.Batch, err error) {
+	if err == nil {
+		for _, id := range w.shapes {
+			n.onDisk.holds(id)
+		}
+	}
+	n.replica.peerCommitted(b, err)
+}
+
+// persist writes records from peers to the journal. r.mu must be held.
+func (r *replica) persist(w *replication.JournalWrite) {
+	r.lastSent = w.Token
+	if r.n.journal == nil {
+		r.stepLocked(replication.Journaled{Token: w.Token})
+		return
+	}
+	if r.missed && r.backfill == nil {
+		return // the backfill will write these records
+	}
+	b := newPeerBatch(w)
+	if r.missed {
+		// A backfill is running and may have passed these records, so they are written now. But their version vector is
+		// stored, and they count as durable, only when the backfill is complete.
+		for _, v := range w.Vector {
+			r.deferredVector[v.Index] = max(r.deferredVector[v.Index], v.Number)
+		}
+		p := b.User.(*peerWrite)
+		p.token, p.vector = 0, nil
+	}
+	r.enqueue(b)
+}
+
+// storableVector returns the version vector entries that a batch may store. After the disk has refused a batch, only
+// the backfill may store any, because the next start would assume that the refused records are on disk.
+func (r *replica) storableVector(w *peerWrite) []replication.VectorEntry {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.missed && w.backfill == nil {
+		return nil
+	}
+	return w.vector
+}
+
+func newPeerBatch(w *replication.JournalWrite) *journal.Batch {
+	p := &peerWrite{token: w.Token, vector: w.Vector}
+	b := &journal.Batch{Records: make([]byte, 0, len(w.Records)*entrySize), User: p}
+	last := revocation.ShapeID(0)
+	for i := range w.Records {
+		rec := &w.Records[i]
+		b.Records = append(b.Records, rec[:]...)
+		b.Records = binary.BigEndian.AppendUint64(b.Records, uint64(w.Dots[i]))
+		if id := revocation.ShapeID(binary.BigEndian.Uint64(rec[24:32])); id != last {
+			last = id
+			if !slices.Contains(p.shapes, id) {
+				p.shapes = append(p.shapes, id)
+			}
+		}
+	}
+	return b
+}
+
+// enqueue hands a batch to the journal, behind the backlog if there is one. The journal writes it with its next commit.
+// r.mu must be held.
+func (r *replica) enqueue(b *journal.Batch) {
+	r.bytes += len(b.Records) + 64
+	r.backlog = append(r.backlog, b)
+	if len(r.backlog) == 1 {
+		r.drainBacklog()
+	}
+}
+
+// flush hands the backlog to the journal and starts a commit, because the state machine may already have asked for an
+// fsync of these batches. r.mu must be held.
+func (r *replica) flush() {
+	if len(r.backlog) > 0 {
+		r.drainBacklog()
+		r.n.journal.Flush()
+	}
+}
+
+// drainBacklog hands batches to the journal until its queue is full. r.mu must be held.
+func (r *replica) drainBacklog() {
+	for len(r.backlog) > 0 {
+		b := r.backlog[0]
+		err := r.n.journal.AppendLater(b, func(error) {})
+		if errors.Is(err, journal.ErrBusy) {
+			return // peerCommitted tries again
+		}
+		r.backlog = r.backlog[1:]
+		if err != nil {
+			r.done(b, err)
+		}
+	}
+	r.backlog = nil
+}
+
+// peerCommitted is called in commit order when a batch of peers' records is durable or has failed.
+func (r *replica) peerCommitted(b *journal.Batch, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.done(b, err)
+	r.flush()
+}
+
+// done handles the result of a batch of peers' records. r.mu must be held.
+func (r *replica) done(b *journal.Batch, err error) {
+	w := b.User.(*peerWrite)
+	full := r.bytes > maxPeerBytes
+	r.bytes -= len(b.Records) + 64
+	if full && r.bytes <= maxPeerBytes {
+		now := r.n.cfg.Clock.Mono()
+		for _, s := range r.sessions {
+			s.heard = now // this node was not reading, so the peer's silence is no timeout
+		}
+	}
+	r.room.Broadcast()
+	if err != nil {
+		r.origins.requeue(w.origins)
+		if !r.missed && !errors.Is(err, journal.ErrClosed) {
+			r.n.log.Warn("the disk refuses records from other nodes; they are in memory", "error", err)
+		}
+		r.missed, r.backfill = true, nil // a running backfill must start over
+		return
+	}
+	if w.backfill != nil {
+		if w.backfill == r.backfill {
+			r.continueBackfill(w.backfill)
+		}
+		return
+	}
+	if !r.missed {
+		r.stepLocked(replication.Journaled{Token: w.token})
+	}
+}
+
+// backfill is the state of the recovery after the disk has refused a batch of peers' records. It scans the table and
+// writes every record that is not known to be durable, and then the version vector as of its start.
+type backfill struct {
+	token  uint64
+	vector []replication.VectorEntry
+	from   revocation.Fingerprint
+	last   bool
+}
+
+// superseded reports whether the journal can drop the record older, because held, its replacement in the table, is on
+// disk. dot is the origin and sequence number of held.
+//
+// A local record is on disk before it is merged. A peer's record in the table may be the merge of two records, and the
+// disk may need both to rebuild it. But a block or unblock with a later timestamp replaces an older one entirely.
+func (r *replica) superseded(older, held revocation.Record, dot replication.Dot) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.core == nil || !r.core.Durable(dot) {
+		return false
+	}
+	if slices.ContainsFunc(r.core.Own(), func(own replication.Dot) bool { return own.Index() == dot.Index() }) {
+		return true
+	}
+	return (held.Class == revocation.ClassBlock || held.Class == revocation.ClassUnblock) && held.Value > older.Value
+}
+
+// startBackfill starts a backfill if the disk lacks records of peers and accepts writes again.
+func (r *replica) startBackfill() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.missed || r.backfill != nil || r.n.journal.Err() != nil || len(r.backlog) > 0 {
+		return
+	}
+	r.backfill, r.deferredVector = &backfill{token: r.lastSent, vector: r.core.Vector()}, make(map[uint32]uint64)
+	r.backfillChunk(r.backfill)
+}
+
+// backfillChunk writes the next backfillRecords records, skipping those that are durable already. r.mu must be held.
+func (r *replica) backfillChunk(m *backfill) {
+	w := replication.JournalWrite{Token: m.token}
+	durable := r.core.DurableVector()
+	next, more := r.n.table.Select(m.from, backfillRecords, r.n.Now(), func(dot uint64) bool {
+		d := replication.Dot(dot)
+		return dot == 0 || int(d.Index()) >= len(durable) || d.Number() > durable[d.Index()]
+	}, func(rec revocation.Record, dot uint64) bool {
+		w.Records = append(w.Records, view.Encode(rec))
+		w.Dots = append(w.Dots, replication.Dot(dot))
+		return len(w.Records) < backfillRecords
+	})
+	m.from, m.last = next, !more
+	if m.last {
+		w.Vector = m.vector
+	}
+	b := newPeerBatch(&w)
+	b.User.(*peerWrite).backfill = m
+	r.enqueue(b)
+	r.n.journal.Flush()
+}
+
+const backfillRecords = 4096
+
+// continueBackfill is called when a chunk is on disk. After the last chunk it stores the version vector entries of the
+// records that arrived during the backfill, which are on disk by then. r.mu must be held.
+func (r *replica) continueBackfill(m *backfill) {
+	if !m.last {
+		r.backfillChunk(m)
+		return
+	}
+	w := replication.JournalWrite{Token: r.lastSent}
+	for index, number := range r.deferredVector {
+		w.Vector = append(w.Vector, replication.VectorEntry{Index: index, Number: number})
+	}
+	r.missed, r.backfill, r.deferredVector = false, nil, nil
+	r.n.log.Info("the disk has all records from other nodes again")
+	if len(w.Vector) > 0 {
+		r.enqueue(newPeerBatch(&w))
+		r.n.journal.Flush()
+	}
+	r.stepLocked(replication.Journaled{Token: m.token})
+}

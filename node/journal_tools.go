@@ -1,0 +1,257 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/revokd/revokd/journal"
+	"github.com/revokd/revokd/revocation"
+)
+
+// ErrNoJournal: the node stores nothing on disk.
+var ErrNoJournal = errors.New("the node has no journal: durability memory")
+
+// BackupInfo describes a backup.
+type BackupInfo struct {
+	KeyID   revocation.KeyID
+	Records int64 // some may be expired or occur twice
+	Shapes  int
+	Bytes   int64
+}
+
+func backupInfo(b journal.BackupInfo) BackupInfo {
+	info := BackupInfo{KeyID: revocation.KeyID(b.KeyID), Records: b.Records, Bytes: b.Bytes}
+	for _, key := range b.Keys {
+		if strings.HasPrefix(key, metaShape) {
+			info.Shapes++
+		}
+	}
+	return info
+}
+
+// Backup writes all durable data to w: the records and the metadata that they need, such as the policy. Checks and
+// writes go on meanwhile. Errors match [ErrNoJournal] or [ErrNotReady], or are those of w, of ctx and of the journal.
+// After an error the backup is incomplete, and [CheckBackup] refuses it.
+func (n *Node) Backup(ctx context.Context, w io.Writer) (BackupInfo, error) {
+	switch {
+	case n.journal == nil:
+		return BackupInfo{}, ErrNoJournal
+	case !n.complete.Load():
+		return BackupInfo{}, ErrNotReady
+	}
+	info, err := n.journal.Backup(ctx, w)
+	if errors.Is(err, journal.ErrClosed) {
+		err = fmt.Errorf("%w: %w", ErrNotReady, err)
+	}
+	return backupInfo(info), err
+}
+
+// CheckBackup reads and verifies a whole backup. Errors match [journal.ErrBackup] and other errors of
+// [journal.ReadBackup].
+func CheckBackup(r io.Reader) (BackupInfo, error) {
+	info, err := journal.ReadBackup(r, journal.BackupReader{Begin: func(info journal.BackupInfo, _ []journal.Meta) error {
+		if info.RecordSize != entrySize {
+			return fmt.Errorf("%w: %d bytes, expected %d", journal.ErrRecordSize, info.RecordSize, entrySize)
+		}
+		return nil
+	}})
+	return backupInfo(info), err
+}
+
+// RestoreJournal makes the journal of a node from a backup. The directory must be empty or not exist. ring has the
+// node's fingerprint keys. If the backup has records with another key, the error matches [revocation.ErrKey]. Other
+// errors are those of [journal.RestoreBackup].
+func RestoreJournal(ctx context.Context, dir string, ring revocation.Ring, r io.Reader) (BackupInfo, error) {
+	info, err := journal.RestoreBackup(ctx, journal.RestoreConfig{
+		Dir: dir, RecordSize: entrySize, KeyID: uint64(ring.Name()),
+		Check: func(meta []journal.Meta) error {
+			for _, m := range meta {
+				if err := checkKeyName(m.Key, ring); err != nil {
+					return err
+				}
+			}
+			return nil
+		},
+	}, r)
+	return backupInfo(info), err
+}
+
+// Damage is a part of a journal that cannot be read.
+type Damage = journal.Damage
+
+// JournalReport describes the journal in a directory. It counts the records in the files, so a revocation that was
+// repeated counts twice until the older record is removed.
+type JournalReport struct {
+	Dir         string
+	KeyID       revocation.KeyID
+	Incarnation string
+	Files       int
+	Bytes       int64
+	Torn        int64 // bytes of a torn, unacknowledged last write, which the next start removes
+	Records     int64
+	Live        int64 // records whose deadline, including the slack, has not passed
+	Expired     int64
+	Unusable    int64 // records that cannot be parsed, or live ones whose list of claim names is lost
+	Shapes      int
+
+	Oldest, Newest   time.Time // the earliest and latest time when live records were made; zero if unknown
+	Earliest, Latest time.Time // the earliest and latest ExpiresAt of live records; zero if there are none
+
+	Damage []Damage
+}
+
+// Whole reports whether a node can start with the journal.
+func (r *JournalReport) Whole() bool { return len(r.Damage) == 0 && r.Unusable == 0 }
+
+// JournalRecord has the fields of a record that can be read without the fingerprint key.
+type JournalRecord struct {
+	Fingerprint string // hex
+	Rule        string
+	Since       time.Time // time when it was made, or its cutoff; zero if the rule has none
+	ExpiresAt   time.Time
+}
+
+// DescribeJournal reads the journal in a directory without changing it. A node may be using it. now is the time of the
+// wall clock. The callback each, if not nil, gets every readable record, in any order and sometimes twice; an error
+// from it ends the scan. Damage is listed in the report and is not an error.
+func DescribeJournal(ctx context.Context, dir string, now time.Time, each func(JournalRecord) error) (JournalReport, error) {
+	r, err := journal.OpenReading(journal.ReadConfig{Dir: dir, RecordSize: entrySize})
+	if err != nil {
+		return JournalReport{}, err
+	}
+	defer r.Close()
+	report := JournalReport{Dir: dir, KeyID: revocation.KeyID(r.KeyID()), Incarnation: r.Incarnation().String()}
+	shapes := shapesOf(r)
+	slack, _ := slackOf(r.Get)
+	report.Shapes = len(shapes)
+	stats, err := r.Records(ctx, func(records []byte) error {
+		for ; len(records) > 0; records = records[entrySize:] {
+			rec, _, err := parseEntry(records[:entrySize])
+			if err != nil {
+				report.Unusable++
+				continue
+			}
+			report.count(rec, slack, now, shapes)
+			if each == nil {
+				continue
+			}
+			if err := each(describeRecord(rec)); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	report.Files, report.Bytes, report.Torn, report.Records = stats.Files, stats.Bytes, stats.Cut, stats.Records
+	report.Damage = r.Damage()
+	return report, err
+}
+
+func shapesOf(r *journal.Reading) map[revocation.ShapeID]bool {
+	shapes := make(map[revocation.ShapeID]bool)
+	for _, key := range r.Keys(metaShape) {
+		def, _ := r.Get(key)
+		if s, err := revocation.ParseShape(def); err == nil {
+			shapes[s.ID()] = true
+		}
+	}
+	return shapes
+}
+
+func describeRecord(r revocation.Record) JournalRecord {
+	d := JournalRecord{Fingerprint: fmt.Sprintf("%016x%016x", r.Fingerprint.Hi, r.Fingerprint.Lo), Rule: r.Class.String(), ExpiresAt: time.Unix(int64(r.ExpiresAt), 0).UTC()}
+	d.Since, _ = madeAt(r)
+	if r.IsPart() {
+		d.Rule = "part"
+	}
+	return d
+}
+
+// madeAt returns the timestamp in a record. The result is false if its rule has none or is unknown to this release.
+func madeAt(r revocation.Record) (time.Time, bool) {
+	switch r.Class {
+	case revocation.ClassDeny, revocation.ClassIssuedBefore, revocation.ClassBlock, revocation.ClassUnblock, revocation.ClassKeep:
+		if !r.IsPart() {
+			return time.UnixMilli(r.Value).UTC(), true
+		}
+	}
+	return time.Time{}, false
+}
+
+func expired(r revocation.Record, slack time.Duration, now time.Time) bool {
+	return time.Unix(int64(r.RetainUntil()), 0).Add(slack).Before(now)
+}
+
+func (j *JournalReport) count(r revocation.Record, slack time.Duration, now time.Time, shapes map[revocation.ShapeID]bool) {
+	if expired(r, slack, now) {
+		j.Expired++
+		return
+	}
+	j.Live++
+	if !shapes[r.Shape] {
+		j.Unusable++
+	}
+	if made, ok := madeAt(r); ok {
+		widen(&j.Oldest, &j.Newest, made)
+	}
+	widen(&j.Earliest, &j.Latest, time.Unix(int64(r.ExpiresAt), 0).UTC())
+}
+
+func widen(from, to *time.Time, t time.Time) {
+	if from.IsZero() || t.Before(*from) {
+		*from = t
+	}
+	if to.IsZero() || t.After(*to) {
+		*to = t
+	}
+}
+
+// RepairReport is the result of [RepairJournal].
+type RepairReport struct {
+	Dir         string
+	Repaired    bool     // false: there was nothing to repair, and nothing changed
+	Damage      []Damage // the parts that were lost
+	Kept        int64    // number of records
+	Unusable    int64    // readable records that were dropped, because their list of claim names was lost
+	Incarnation string   // new if Repaired is set
+	Quarantined []string // new places of damaged files, relative to Dir
+}
+
+// RepairJournal repairs a damaged journal, so that a node can start with it: see [journal.Repair]. now is the time of
+// the wall clock.
+func RepairJournal(ctx context.Context, dir string, now time.Time) (RepairReport, error) {
+	report := RepairReport{Dir: dir}
+	before, err := DescribeJournal(ctx, dir, now, nil)
+	if err != nil {
+		return report, err
+	}
+	shapes := make(map[revocation.ShapeID]bool)
+	done, err := journal.Repair(ctx, journal.RepairConfig{
+		Dir: dir, RecordSize: entrySize, Anyway: before.Unusable > 0, Mark: metaRepaired,
+		Keep: func(b []byte, get func(string) ([]byte, bool)) bool {
+			r, _, err := parseEntry(b)
+			if err != nil {
+				report.Unusable++
+				return false
+			}
+			known, asked := shapes[r.Shape]
+			if !asked {
+				def, _ := get(shapeKey(r.Shape))
+				shape, err := revocation.ParseShape(def)
+				known = err == nil && shape.ID() == r.Shape
+				shapes[r.Shape] = known
+			}
+			if slack, _ := slackOf(get); !known && !expired(r, slack, now) {
+				report.Unusable++
+			}
+			return known
+		},
+	})
+	report.Damage, report.Kept, report.Quarantined = done.Damage, done.Kept, done.Quarantined
+	report.Incarnation = done.Incarnation.String()
+	report.Repaired = err == nil && report.Incarnation != before.Incarnation
+	return report, err
+}

@@ -1,0 +1,355 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/atomicfile"
+	"github.com/revokd/revokd/internal/view"
+	"github.com/revokd/revokd/journal"
+	"github.com/revokd/revokd/revocation"
+)
+
+// ErrKeys: a change of the fingerprint keys was refused, or is not in force on all nodes yet. The error message gives
+// the reason.
+var ErrKeys = errors.New("the fingerprint keys were not changed")
+
+// KeysError gives the reason why a change of the fingerprint keys was refused, or names the nodes where it is not in
+// force yet. It matches [ErrKeys].
+type KeysError struct{ Why string }
+
+func (e *KeysError) Error() string { return ErrKeys.Error() + ": " + e.Why }
+
+// Is makes every KeysError match [ErrKeys].
+func (e *KeysError) Is(target error) bool { return target == ErrKeys }
+
+const (
+	// ringEvery is the interval at which a key ring that could not be adopted is retried, and at which peers are told
+	// when the last record under the older key expires.
+	ringEvery = time.Second
+	// defaultRingTimeout is how long a change waits for the other voters.
+	defaultRingTimeout = 10 * time.Second
+	maxRingFile        = 4096
+)
+
+// ringState coordinates changes to the ring of fingerprint keys. The steps always run in this order: refuse records
+// under removed keys, write the key file, accept records under new keys, tell the peers. So the file always has the key
+// of every record on this disk.
+type ringState struct {
+	// writes is read-locked by each write from its planning until its records are in the table, so that a new ring
+	// takes effect only between writes.
+	writes sync.RWMutex
+
+	changing sync.Mutex      // serializes changes, from writing the file to updating the table
+	attempt  revocation.Ring // the newest ring that may be in the file; guarded by changing
+
+	mu      sync.Mutex      // guards the fields below; not held across calls
+	offered revocation.Ring // the newest ring that a peer has sent
+	tried   revocation.Ring // the last offered ring that this node has tried to use
+	failed  string          // why tried is not in force; it is logged once
+	moved   chan struct{}   // closed when a peer has sent its ring, or when the ring in force has changed
+	wake    chan struct{}
+}
+
+func newRingState() ringState {
+	return ringState{moved: make(chan struct{}), wake: make(chan struct{}, 1)}
+}
+
+// LoadRing reads the file with a node's fingerprint keys. If it does not exist, the ring has only the first key. If it
+// is unusable, the error matches [revocation.ErrKey]. For revokd's own packages only.
+func LoadRing(path string, first revocation.Key) (revocation.Ring, error) {
+	ring := revocation.NewRing(first)
+	if path == "" {
+		return ring, nil
+	}
+	b, err := readRingFile(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return ring, nil
+	}
+	if err == nil {
+		ring, err = revocation.ParseRing(b)
+	}
+	if err == nil && ring.Name() != first.ID() {
+		err = fmt.Errorf("%w: the file belongs to the cluster whose first key is %s, not %s", revocation.ErrKey, ring.Name(), first.ID())
+	}
+	if err != nil {
+		return ring, fmt.Errorf("%s: %w", path, err)
+	}
+	return ring, nil
+}
+
+// loadRing puts the ring from Config.RingFile in force, if the file exists.
+func (n *Node) loadRing() error {
+	ring, err := LoadRing(n.cfg.RingFile, n.cfg.Key)
+	if err != nil {
+		return err
+	}
+	n.ring.attempt = ring
+	if ring == n.table.Ring() {
+		return nil
+	}
+	return n.table.SetRing(ring, 0) // the time is irrelevant: the table is still empty
+}
+
+func readRingFile(path string) ([]byte, error) {
+	info, err := os.Stat(path)
+	if err == nil && info.Size() > maxRingFile {
+		err = fmt.Errorf("%s: too large: at most %d bytes", path, maxRingFile)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return os.ReadFile(path)
+}
+
+// adopt puts a ring in force if it is newer than the current one. The error matches [revocation.ErrKey], or comes from
+// writing the key file; in that case adopt must be called again.
+func (n *Node) adopt(ring revocation.Ring) error {
+	k := &n.ring
+	k.changing.Lock()
+	defer k.changing.Unlock()
+	return n.adoptLocked(ring)
+}
+
+func (n *Node) adoptLocked(ring revocation.Ring) error {
+	k := &n.ring
+	if k.attempt.Compare(ring) > 0 { // never go back: the newer ring may be in the key file already
+		ring = k.attempt
+	}
+	switch {
+	case ring.Name() != n.cfg.Key.ID():
+		return fmt.Errorf("%w: the ring belongs to another cluster", revocation.ErrKey)
+	case ring.Compare(n.table.Ring()) <= 0:
+		return nil
+	case n.journal != nil && n.cfg.RingFile == "":
+		return fmt.Errorf("%w: the node has no file for its keys", revocation.ErrKey)
+	}
+	// Writers must wait, because the table may refuse their key between Retire and SetRing.
+	k.writes.Lock()
+	defer k.writes.Unlock()
+	if err := n.table.Retire(ring, n.Now()); err != nil {
+		return err
+	}
+	k.attempt = ring
+	if n.cfg.RingFile != "" {
+		b, _ := ring.MarshalBinary()
+		if err := atomicfile.Write(n.cfg.RingFile, b); err != nil {
+			return fmt.Errorf("the fingerprint keys cannot be stored: %w", err)
+		}
+	}
+	if err := n.table.SetRing(ring, n.Now()); err != nil {
+		return err
+	}
+	n.announceRing()
+	n.log.Info("fingerprint keys", "in_use", ring.Keys()[0].ID.String(), "keys", len(ring.Keys()))
+	return nil
+}
+
+// announceRing sends the ring in force to the peers.
+func (n *Node) announceRing() {
+	told := view.KeysOf(n.table)
+	n.replica.step(replication.SetKeys{Keys: told.Append(nil), Several: !told.Ring.Single()})
+	n.ring.signal()
+}
+
+// signal wakes the goroutines that wait for a change.
+func (k *ringState) signal() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	close(k.moved)
+	k.moved = make(chan struct{})
+}
+
+func (k *ringState) waits() <-chan struct{} {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.moved
+}
+
+// offer notes a ring that a peer has sent, and wakes ringLoop to adopt it.
+func (k *ringState) offer(ring revocation.Ring) {
+	k.mu.Lock()
+	if k.offered == (revocation.Ring{}) || ring.Compare(k.offered) > 0 {
+		k.offered = ring
+	}
+	k.mu.Unlock()
+	k.signal()
+	select {
+	case k.wake <- struct{}{}:
+	default:
+	}
+}
+
+// triedOffered reports whether the node has tried to adopt the newest ring that its peers have sent.
+func (k *ringState) triedOffered() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.tried == k.offered
+}
+
+// ringLoop adopts the key rings that peers offer and retries failed changes, until ctx ends.
+func (n *Node) ringLoop(ctx context.Context) error {
+	k := &n.ring
+	t := time.NewTicker(ringEvery)
+	defer t.Stop()
+	told := view.KeysOf(n.table)
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-k.wake:
+		case <-t.C:
+			if now := view.KeysOf(n.table); now != told {
+				told = now
+				n.announceRing()
+			}
+		}
+		k.mu.Lock()
+		offered := k.offered
+		k.mu.Unlock()
+		ring := offered
+		if ring == (revocation.Ring{}) { // no offer, but adopt still retries a ring that the disk has refused
+			ring = n.table.Ring()
+		}
+		failed := ""
+		if err := n.adopt(ring); err != nil {
+			failed = err.Error()
+		}
+		k.mu.Lock()
+		again := k.failed == failed
+		k.failed, k.tried = failed, offered
+		k.mu.Unlock()
+		if !n.complete.Load() {
+			n.replica.refreshView() // readiness may have been waiting for the keys
+		}
+		if failed != "" && !again {
+			n.log.Warn("the fingerprint keys of the cluster are not in use on this node: it refuses records with a missing key, and its view grows old", "error", failed)
+		}
+	}
+}
+
+// receivedRing handles the ring that a peer has sent; r.mu must be held.
+func (r *replica) receivedRing(m replication.Keys) {
+	s := r.sessions[m.Peer]
+	if s == nil || s.peer.Client {
+		return
+	}
+	told, err := view.ParseKeys(m.Keys)
+	// Ignore a ring of a later release or another cluster. That is safe: the table refuses records under unknown keys.
+	if err != nil || told.Ring.Name() != r.n.cfg.Key.ID() {
+		return
+	}
+	s.keys = &told
+	r.n.ring.offer(told.Ring)
+}
+
+// peerRings returns the key ring that each connected node has sent, or nil for a node that has sent none.
+func (r *replica) peerRings() map[string]*view.Keys {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	told := make(map[string]*view.Keys, len(r.byName))
+	for name, s := range r.byName {
+		told[name] = s.keys
+	}
+	return told
+}
+
+// metaKey is the prefix of the metadata entries "key/<number>/<id>", which list the fingerprint keys that records on
+// disk use. An entry is written with the first batch that has a record under its key. The first key needs none, because
+// the journal's format stores its id.
+const metaKey = "key/"
+
+func keyName(k revocation.RingKey) string {
+	return metaKey + strconv.FormatUint(uint64(k.Number), 10) + "/" + k.ID.String()
+}
+
+func parseKeyName(name string) (number uint8, id revocation.KeyID, err error) {
+	first, second, ok := strings.Cut(strings.TrimPrefix(name, metaKey), "/")
+	n, err := strconv.ParseUint(first, 10, 8)
+	v, err2 := strconv.ParseUint(second, 16, 64)
+	if !ok || err != nil || err2 != nil {
+		return 0, 0, fmt.Errorf("%w: the journal's list of keys is malformed", revocation.ErrKey)
+	}
+	return uint8(n), revocation.KeyID(v), nil
+}
+
+// putKeyIDs adds the ids of the keys that a batch's records use, unless they are on disk. Keys without records are left
+// out: such a key may yet lose against a concurrently added one, and its entry would then stop the next start.
+func (n *Node) putKeyIDs(b *journal.Batch) {
+	if !hasKey(b.Records, func(number uint8) bool { return number > 0 }) { // the first key needs no entry
+		return
+	}
+	for _, k := range n.table.Ring().Keys() {
+		if k.Number == 0 || !hasKey(b.Records, func(number uint8) bool { return number == k.Number }) {
+			continue
+		}
+		if name := keyName(k); !n.onDisk.keyIDs[name] {
+			b.Put(name, []byte{1})
+		}
+	}
+}
+
+// hasKey reports whether any journal entry has a key number that satisfies is.
+func hasKey(entries []byte, is func(number uint8) bool) bool {
+	for ; len(entries) >= entrySize; entries = entries[entrySize:] {
+		if is(entries[revocation.RecordSize-1]) { // a record's last byte: see revocation.Record.KeyNumber
+			return true
+		}
+	}
+	return false
+}
+
+// keptKeyIDs updates onDisk.keyIDs from a batch that has become durable.
+func (n *Node) keptKeyIDs(b *journal.Batch) {
+	for _, m := range b.Meta {
+		if strings.HasPrefix(m.Key, metaKey) {
+			if len(m.Value) > 0 {
+				n.onDisk.keyIDs[m.Key] = true
+			} else {
+				delete(n.onDisk.keyIDs, m.Key)
+			}
+		}
+	}
+}
+
+// dropKeyIDs makes a batch delete the entries of keys that are no longer in the ring.
+func (n *Node) dropKeyIDs(b *journal.Batch) {
+	ring := n.table.Ring()
+	for name := range n.onDisk.keyIDs {
+		if number, id, err := parseKeyName(name); err == nil && !ring.Has(number, id) {
+			b.Put(name, nil)
+		}
+	}
+}
+
+// checkKeyIDs returns an error if the journal may hold records under a key that the ring lacks.
+func (n *Node) checkKeyIDs() error {
+	ring := n.table.Ring()
+	for _, name := range n.journal.Keys(metaKey) {
+		if err := checkKeyName(name, ring); err != nil {
+			return fmt.Errorf("%w: restore %s, or copy that of another node", err, n.cfg.RingFile)
+		}
+		n.onDisk.keyIDs[name] = true
+	}
+	return nil
+}
+
+// checkKeyName returns an error if a metadata entry names a fingerprint key that the ring lacks and that was not
+// removed. The journal may then have records under that key.
+func checkKeyName(name string, ring revocation.Ring) error {
+	if !strings.HasPrefix(name, metaKey) {
+		return nil
+	}
+	number, id, err := parseKeyName(name)
+	if err == nil && !ring.Has(number, id) && !ring.Had(number) {
+		err = fmt.Errorf("%w: there are records of key %s", revocation.ErrKey, id)
+	}
+	return err
+}

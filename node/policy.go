@@ -1,0 +1,203 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/revokd/revokd/internal/settings"
+	"github.com/revokd/revokd/journal"
+	"github.com/revokd/revokd/revocation"
+)
+
+const (
+	policyEvery = time.Minute
+	// policyWait is how long a start waits for the policies of other nodes.
+	policyWait = 10 * time.Second
+)
+
+// policiesLoop polls the peers for their policies and applies their token lifetime limits here too, until ctx ends. A
+// revocation is kept only for the token lifetime that its writing node assumes. If this node allowed a longer lifetime,
+// it would accept revoked tokens once their revocation had expired, perhaps even before this node joined. The loop also
+// compares the settings: see settings.go.
+func (m *membership) policiesLoop(ctx context.Context) error {
+	heard := map[string]time.Duration{} // when each peer was last asked; at startup, only peers that answered
+	var since time.Duration             // when the first peer was asked
+	var compared time.Duration          // when the settings were last compared
+	peers := map[string]*settings.Set{} // the last answer of each connected peer
+	return m.n.every(ctx, sessionsEvery, func() {
+		names, _ := m.n.replica.others()
+		now := m.n.cfg.Clock.Mono()
+		before, due := maps.Clone(peers), now-compared >= compareEvery
+		maps.DeleteFunc(peers, func(name string, _ *settings.Set) bool { return !slices.Contains(names, name) })
+		var differing differences
+		if due { // a peer that seems to differ may have been changed too
+			compared, differing = now, m.compareSettings(peers)
+		}
+		next := make(map[string]time.Duration, len(names))
+		for _, name := range names {
+			at, ok := heard[name]
+			if !ok || now-at >= policyEvery || due && (peers[name] == nil || len(differing[name]) > 0) {
+				theirs := m.ask(ctx, name)
+				at, ok = now, theirs != nil
+				if ok {
+					peers[name] = theirs
+				}
+			}
+			if ok || m.policiesKnown.Load() {
+				next[name] = at
+			}
+		}
+		heard = next
+		if !maps.Equal(peers, before) {
+			m.publishDifferences(m.compareSettings(peers))
+		} else if due {
+			m.publishDifferences(differing)
+		}
+		m.settleNewcomer(ctx)
+		if m.policiesKnown.Load() || len(names) == 0 {
+			return
+		}
+		if since == 0 {
+			since = max(now, 1)
+		}
+		all := len(heard) == len(names)
+		if !all && now-since < policyWait {
+			return
+		}
+		if !all {
+			m.n.log.Warn("some nodes have not sent their token lifetimes; until they do, this node uses its own settings")
+		}
+		m.policiesKnown.Store(true)
+		m.n.replica.refreshView()
+	})
+}
+
+// addrOf returns the address of a member's API, or "".
+func (m *membership) addrOf(name string) (addr string) {
+	if m.gossip != nil {
+		for _, p := range m.gossip.Members() {
+			if p.Name == name {
+				addr = p.Meta.APIAddr
+			}
+		}
+	}
+	return addr
+}
+
+// ask fetches a peer's settings and applies its token lifetimes. It returns nil if that fails. It also exchanges
+// reports on tokens, so that a node that starts has them before it takes a write.
+func (m *membership) ask(ctx context.Context, name string) *settings.Set {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	var theirs settings.Set
+	var err error
+	theirs.Policy, err = m.cfg.Policy(ctx, name, m.addrOf(name))
+	if err == nil {
+		err = m.n.follow(ctx, name, &theirs.Policy)
+	}
+	if err == nil && m.cfg.Digests != nil {
+		theirs.Digests, err = m.cfg.Digests(ctx, name, m.addrOf(name))
+	}
+	if err != nil {
+		m.n.log.Debug("the policy of another node cannot be used", "node", name, "error", err)
+		return nil
+	}
+	if m.cfg.Share != nil {
+		m.share(ctx, name)
+	}
+	return &theirs
+}
+
+// follow adds the token lifetime limits of a peer's validated policy to the policy in force.
+func (n *Node) follow(ctx context.Context, name string, theirs *revocation.Policy) error {
+	n.settings.Lock()
+	defer n.settings.Unlock()
+	held, next := n.table.Policy(), succeeded(n.table.Policy(), theirs, n.raisedAt())
+	// Skip the update if the limits in force still cover the next two polls. A lasting difference in settings then
+	// costs one write per hour, not one per poll.
+	soon := max(n.Now(), n.cfg.Clock.Now().UnixMilli()) + 2*policyEvery.Milliseconds()
+	if same(held, next) || same(held, succeeded(held, theirs, soon)) {
+		return nil
+	}
+	n.log.Warn("another node has or had a lower max_token_lifetime, so older tokens that live longer are unknown here too", "node", name)
+	if n.journal == nil {
+		n.blank.Store(false)
+		n.table.SetPolicy(next)
+		return nil
+	}
+	return n.journal.Append(ctx, &journal.Batch{User: &housekeeping{next: next}})
+}
+
+// succeeded returns a copy of p that keeps the stricter limits of old for tokens issued until at.
+func succeeded(p, old *revocation.Policy, at int64) *revocation.Policy {
+	next := *p
+	next.Succeed(old, at)
+	return &next
+}
+
+func same(a, b *revocation.Policy) bool {
+	x, err := json.Marshal(a)
+	y, failed := json.Marshal(b)
+	return err == nil && failed == nil && bytes.Equal(x, y)
+}
+
+// SetPolicy replaces the policy in force: see [revocation.Policy.Succeed]. The new policy is durable before it is used
+// for a write, because a start must know how long records were kept. After an error the old policy stays in force. The
+// error matches [ErrNotReady] while the journal is being read. Calls must not overlap.
+func (n *Node) SetPolicy(ctx context.Context, p revocation.Policy) error {
+	given := p
+	if err := p.Validate(); err != nil {
+		return err
+	}
+	if !n.replayed.Load() {
+		return fmt.Errorf("%w: the journal is being read", ErrNotReady)
+	}
+	n.settings.Lock()
+	defer n.settings.Unlock()
+	if err := n.checkReload(given); err != nil {
+		return err
+	}
+	plain := p
+	p.Succeed(n.table.Policy(), n.raisedAt())
+	if n.journal == nil {
+		if n.Unused() {
+			p = plain
+		}
+		n.table.SetPolicy(&p)
+		return nil
+	}
+	return n.journal.Append(ctx, &journal.Batch{User: &housekeeping{next: &p, plain: &plain}})
+}
+
+// Unused reports whether this node has never held a record. For revokd's own packages only.
+func (n *Node) Unused() bool {
+	held, _ := n.table.Size()
+	return held == 0 && n.blank.Load()
+}
+
+// raisedWithin is how long the rollout of a new policy to all nodes may take. Meanwhile some nodes still write cutoffs
+// under the old one.
+const raisedWithin = time.Hour
+
+// raisedAt returns the Unix millisecond until which newly issued tokens keep the old lifetime limits, if the limits are
+// raised now.
+func (n *Node) raisedAt() int64 {
+	now := max(n.Now(), n.cfg.Clock.Now().UnixMilli())
+	if n.members == nil {
+		return now
+	}
+	return now + (raisedWithin - revocation.MaxAheadAbsolute).Milliseconds()
+}
+
+// clearBlank records, in memory and in the batch, that this node or a peer has held a record.
+func (n *Node) clearBlank(b *journal.Batch) {
+	n.blank.Store(false)
+	if _, blank := n.journal.Get(metaBlank); blank {
+		b.Put(metaBlank, nil)
+	}
+}

@@ -1,0 +1,237 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/revokd/revokd/internal/clock/clocktest"
+	"github.com/revokd/revokd/journal"
+	"github.com/revokd/revokd/revocation"
+)
+
+// Cutoffs are kept for as long as the node thought that has made them. What may be forgotten for that is Unknown on all nodes, also on one that comes
+// later, and on one that is told that tokens live longer.
+func TestLimitsOfOthers(t *testing.T) {
+	t.Parallel()
+	lifetime := func(d time.Duration) revocation.Policy {
+		return revocation.Policy{Default: revocation.Settings{MaxTokenLifetime: d}}
+	}
+	const day = 24 * time.Hour
+	for _, c := range []struct {
+		name string
+		a    []time.Duration // the lifetimes that a is told, one after the other
+		used bool            // something has been revoked before the last one
+		want revocation.Status
+	}{
+		{"raised before b came", []time.Duration{day, 8 * day}, true, revocation.Unknown},
+		{"not raised on a yet", []time.Duration{day}, true, revocation.Unknown},
+		{"nothing was revoked", []time.Duration{day}, false, revocation.Active},
+		{"alike", []time.Duration{8 * day}, true, revocation.Active},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			inVirtualTime(t, func(t *testing.T) {
+				m := &mesh{t: t, names: []string{"a", "b"}, nodes: map[string]*Node{}, stops: map[string]func(){}, links: map[string]func(){}}
+				t.Cleanup(func() {
+					for _, stop := range m.stops {
+						stop()
+					}
+					m.wg.Wait()
+				})
+				cfg := Config{Name: "a", Key: testKey, Dir: t.TempDir(), Policy: lifetime(c.a[0]), Cluster: &ClusterConfig{StartAlone: true}}
+				m.start("a", cfg)
+				a := m.nodes["a"]
+				m.until("a is ready", func() bool { return a.complete.Load() })
+				if c.used {
+					p := *a.Policy() // as if that had been forgotten already
+					if err := a.journal.Append(t.Context(), &journal.Batch{User: &housekeeping{next: &p}}); err != nil {
+						t.Fatal(err)
+					}
+				}
+				for _, d := range c.a[1:] {
+					if err := a.SetPolicy(t.Context(), lifetime(d)); err != nil {
+						t.Fatal(err)
+					}
+				}
+				fails := true
+				m.start("b", Config{Name: "b", Key: testKey, Dir: t.TempDir(), Policy: lifetime(8 * day), Cluster: &ClusterConfig{
+					Policy: func(_ context.Context, name, _ string) (revocation.Policy, error) {
+						fails = !fails
+						if !fails {
+							return revocation.Policy{}, errors.New("not yet")
+						}
+						p := *m.nodes[name].Policy()
+						p.Unused = m.nodes[name].Unused()
+						return p, nil
+					},
+				}})
+				m.link("a", "b")
+				b := m.nodes["b"]
+				m.until("b is ready", func() bool { return b.complete.Load() })
+				now := time.Now()
+				week, err := revocation.ParseClaims(fmt.Appendf(nil, `{"sub":"x","iat":%d,"exp":%d}`, now.Add(-time.Hour).Unix(), now.Add(6*day).Unix()))
+				if err != nil {
+					t.Fatal(err)
+				}
+				if v := b.table.Check(week, b.Now()); v.Status != c.want {
+					t.Errorf("b says %s (%s), want %s", v.Status, v.Cause, c.want)
+				}
+			})
+		})
+	}
+}
+
+// A limit that was raised does not reach tokens issued before: their cutoffs may be gone.
+func TestPolicyAcrossRestart(t *testing.T) {
+	dir, clk := t.TempDir(), clocktest.New(start)
+	hour := revocation.Policy{Default: revocation.Settings{MaxTokenLifetime: time.Hour}}
+	day := revocation.Policy{Default: revocation.Settings{MaxTokenLifetime: 24 * time.Hour}}
+	long := func(iat time.Time) *revocation.Claims {
+		c, err := revocation.ParseClaims(fmt.Appendf(nil, `{"iss":"i","sub":"alice","iat":%d,"exp":%d}`, iat.Unix(), iat.Add(20*time.Hour).Unix()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return c
+	}
+	n, stop := runNode(t, Config{Dir: dir, Clock: clk, Policy: hour})
+	write(t, n, revocation.Request{Match: match(t, "iss=i,sub=alice")})
+	stop()
+	clk.Advance(2 * time.Hour)
+	n, stop = runNode(t, Config{Dir: dir, Clock: clk, Policy: day})
+	clk.Advance(11 * time.Minute)
+	n.tick()
+	n.table.Sweep(n.Now()) // the cutoff has gone
+	if v := n.Check(long(start.Add(-time.Minute))); v.Status != revocation.Unknown || v.Cause != revocation.CauseLifetime {
+		t.Fatalf("token from before: %s (%s)", v.Status, v.Cause)
+	}
+	wantStatus(t, n, long(clk.Now()), revocation.Active)
+	if err := n.runHousekeeping(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	stop()
+	n, stop = runNode(t, Config{Dir: dir, Clock: clk, Policy: day}) // and it is remembered
+	defer stop()
+	if v := n.Check(long(start.Add(-time.Minute))); v.Status != revocation.Unknown {
+		t.Fatalf("token from before, after another restart: %s", v.Status)
+	}
+}
+
+// A disk that does not take the changed policy does not end the node: it answers, is not ready, and says why.
+func TestPolicyRefusedByDisk(t *testing.T) {
+	dir, clk := t.TempDir(), clocktest.New(start)
+	_, stop := runNode(t, Config{Dir: dir, Clock: clk})
+	stop()
+	day := revocation.Policy{Default: revocation.Settings{MaxTokenLifetime: 25 * time.Hour}}
+	n, err := New(Config{Name: "n1", Key: testKey, Dir: dir, Clock: clk, Policy: day})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := n.start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	n.replayed.Store(true)
+	if err := os.Remove(filepath.Join(dir, "LOCK")); err != nil { // one way to make the journal refuse everything
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	g, ctx := errgroup.WithContext(ctx)
+	if err := n.runJournal(ctx, g); err != nil {
+		t.Errorf("the journal refuses the policy: %v", err)
+	}
+	if n.policyKept.Load() || !strings.Contains(strings.Join(n.Ready(), "; "), "the disk refuses writes") {
+		t.Errorf("ready: %q", n.Ready())
+	}
+	cancel()
+	if err := errors.Join(g.Wait(), n.Close()); err != nil {
+		t.Error(err)
+	}
+	n, stop = runNode(t, Config{Dir: dir, Clock: clk, Policy: day})
+	defer stop()
+	if !n.policyKept.Load() || len(n.Ready()) > 0 {
+		t.Errorf("ready: %q", n.Ready())
+	}
+}
+
+// A policy that replaces another is on disk before it is in force, and cutoffs that were made under it bind the next start.
+func TestSetPolicy(t *testing.T) {
+	dir, clk := t.TempDir(), clocktest.New(start)
+	lifetime := func(d time.Duration) revocation.Policy {
+		return revocation.Policy{Default: revocation.Settings{MaxTokenLifetime: d}}
+	}
+	n, err := New(Config{Name: "n1", Key: testKey, Dir: t.TempDir(), Clock: clk})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := n.SetPolicy(t.Context(), lifetime(time.Hour)); !errors.Is(err, ErrNotReady) {
+		t.Errorf("before the journal is read: %v", err)
+	}
+	if err := n.Close(); err != nil {
+		t.Fatal(err)
+	}
+	n, stop := runNode(t, Config{Dir: dir, Clock: clk, Policy: lifetime(24 * time.Hour)})
+	write(t, n, deny(t, "j1"))
+	if err := n.SetPolicy(t.Context(), revocation.Policy{Ceiling: -1}); err == nil {
+		t.Error("a bad policy is taken")
+	}
+	if err := n.SetPolicy(t.Context(), lifetime(time.Hour)); err != nil {
+		t.Fatal(err)
+	}
+	if got := n.Policy().Default.MaxTokenLifetime; got != time.Hour {
+		t.Errorf("in force: %s", got)
+	}
+	if !bytes.Contains(n.onDisk.policy, []byte(fmt.Sprint(time.Hour.Nanoseconds()))) {
+		t.Errorf("on disk: %s", n.onDisk.policy)
+	}
+	stop()
+	n, stop = runNode(t, Config{Dir: dir, Clock: clk, Policy: lifetime(24 * time.Hour)})
+	defer stop()
+	if earlier := n.Policy().Default.Earlier; len(earlier) != 1 || earlier[0].MaxTokenLifetime != time.Hour {
+		t.Errorf("limits of what was made under the earlier one: %+v", earlier)
+	}
+}
+
+// A wrong lifetime can be corrected as long as nothing has been revoked: there is nothing that could have been forgotten.
+func TestFirstCorrection(t *testing.T) {
+	dir, clk := t.TempDir(), clocktest.New(start)
+	lifetime := func(d time.Duration) revocation.Policy {
+		return revocation.Policy{Default: revocation.Settings{MaxTokenLifetime: d}}
+	}
+	week, err := revocation.ParseClaims(fmt.Appendf(nil, `{"sub":"x","iat":%d,"exp":%d}`, start.Add(-time.Hour).Unix(), start.Add(6*24*time.Hour).Unix()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, stop := runNode(t, Config{Dir: dir, Clock: clk, Policy: lifetime(24 * time.Hour)})
+	stop()
+	n, stop := runNode(t, Config{Dir: dir, Clock: clk, Policy: lifetime(8 * 24 * time.Hour)})
+	wantStatus(t, n, week, revocation.Active)
+	if err := n.SetPolicy(t.Context(), lifetime(24*time.Hour)); err != nil {
+		t.Fatal(err)
+	}
+	wantStatus(t, n, week, revocation.Unknown)
+	if err := n.SetPolicy(t.Context(), lifetime(8*24*time.Hour)); err != nil {
+		t.Fatal(err)
+	}
+	wantStatus(t, n, week, revocation.Active)
+	if err := n.journal.Append(t.Context(), &journal.Batch{Meta: []journal.Meta{{Key: metaVoters, Value: []byte("a cluster keeps its voters there")}}}); err != nil {
+		t.Fatal(err)
+	}
+	write(t, n, deny(t, "j1"))
+	for _, d := range []time.Duration{24 * time.Hour, 8 * 24 * time.Hour} {
+		if err := n.SetPolicy(t.Context(), lifetime(d)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	wantStatus(t, n, week, revocation.Unknown)
+	stop()
+	n, stop = runNode(t, Config{Dir: dir, Clock: clk, Policy: lifetime(8 * 24 * time.Hour)})
+	defer stop()
+	wantStatus(t, n, week, revocation.Unknown)
+}

@@ -1,0 +1,98 @@
+package node
+
+import (
+	"time"
+
+	"github.com/revokd/revokd/revocation"
+)
+
+// EachStanding calls fn for each standing rule, one that also rejects later logins: see
+// [revocation.Table.EachStanding]. For revokd's own packages only.
+func (n *Node) EachStanding(fn func(revocation.Standing) bool) { n.table.EachStanding(n.Now(), fn) }
+
+// Standing returns the standing rule with a fingerprint: see [revocation.Table.Standing]. For revokd's own packages
+// only.
+func (n *Node) Standing(f revocation.Fingerprint) (revocation.Standing, bool) {
+	return n.table.Standing(f, n.Now())
+}
+
+// Overruled reports whether a write under the other fingerprint key has ended or replaced a standing rule: see
+// [revocation.Table.Overruled]. For revokd's own packages only.
+func (n *Node) Overruled(s revocation.Standing, m revocation.Match) bool {
+	return n.table.Overruled(s, m, n.Now())
+}
+
+// Rotating reports whether a rotation of fingerprint keys is in progress, so that the node has two. For revokd's own
+// packages only.
+func (n *Node) Rotating() bool { return len(n.table.Ring().Keys()) > 1 }
+
+// About returns the fingerprints by which an audit search for a tenant or a user finds the match: see
+// [revocation.Table.About]. For revokd's own packages only.
+func (n *Node) About(m revocation.Match) []revocation.Fingerprint { return n.table.About(m) }
+
+// AfterCutoff predicts, from the tokens seen so far, whether a new login would be accepted after all earlier tokens
+// that match m are revoked. For revokd's own packages only.
+func (n *Node) AfterCutoff(m revocation.Match) revocation.Outlook {
+	return n.seen.all.Outlook(n.Policy(), revocation.Revocation{Match: m, Class: revocation.ClassIssuedBefore}, n.Now())
+}
+
+// Doubts returns the notes that say why the ids in place match no token, or may match none. For revokd's own packages
+// only.
+func (n *Node) Doubts(place revocation.Place) []revocation.Note {
+	notes := n.void(&revocation.Request{Match: place.Match, Also: place.Also}, nil)
+	if note, ok := n.seen.all.Unmatched(n.Policy(), place.Match); ok && len(notes) == 0 && len(place.Also) == 0 {
+		notes = append(notes, note)
+	}
+	return notes
+}
+
+// Narrowed reports whether a scoped credential may have revoked a token of which the caller knows only some claims: see
+// [revocation.Table.Narrowed]. For revokd's own packages only.
+func (n *Node) Narrowed(c *revocation.Claims) bool { return n.table.Narrowed(c, n.now.Load()) }
+
+// Attached returns the Redis value that is stored with a revocation: see [revocation.Table.Attached]. For revokd's own
+// packages only.
+func (n *Node) Attached(l *revocation.Lookup) revocation.Attached {
+	return n.table.Attached(l, n.now.Load())
+}
+
+// DeniesEnd returns a time, in Unix milliseconds, by which all deny records in the table will have expired, or 0 if
+// there are none. For revokd's own packages only.
+func (n *Node) DeniesEnd() (ms int64) {
+	for _, c := range n.table.LiveClasses(n.now.Load()) {
+		if c.Class == revocation.ClassDeny {
+			ms = max(ms, int64(c.Until)*1000-n.Slack().Milliseconds())
+		}
+	}
+	return ms
+}
+
+// Fingerprints returns every value of [Result.Fingerprint] that a write with exactly this match can have had, to find
+// such writes in an audit log that omits claim values. It covers only the last two fingerprint keys. For revokd's own
+// packages only.
+func (n *Node) Fingerprints(m revocation.Match) []revocation.Fingerprint {
+	return n.table.Fingerprints(m)
+}
+
+// Changes returns the feed of invalidations for libraries that cache verdicts: see [revocation.Table.Changes]. For
+// revokd's own packages only.
+func (n *Node) Changes() *revocation.Changes { return n.table.Changes() }
+
+// Lease says how long a library may cache a verdict, by the node's clocks: see [revocation.Table.Lease]. For revokd's
+// own packages only.
+func (n *Node) Lease(c *revocation.Claims, verdict revocation.Status) revocation.Lease {
+	return n.table.Lease(c, verdict, n.cfg.Clock.Now().UnixMilli(), n.Now())
+}
+
+// FreshFor returns how much longer [Node.Check] could answer Active if no peer were heard from. For revokd's own
+// packages only.
+func (n *Node) FreshFor() time.Duration {
+	switch f := n.fresh.Load(); {
+	case !n.complete.Load():
+		return 0
+	case f == nil: // a single node is never stale
+		return n.cfg.MaxStaleness
+	default:
+		return f.Left(n.elapsed.Mono(), n.cfg.MaxStaleness)
+	}
+}

@@ -1,0 +1,233 @@
+package node
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/revokd/revokd/cluster"
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/cluster/voters"
+	"github.com/revokd/revokd/internal/settings"
+)
+
+// Ready returns the reasons why the node is not ready, or nothing if it is. On a ready node, checks with default
+// options can answer Active. Known revocations are reported as Revoked even before that.
+func (n *Node) Ready() []string {
+	var waiting []string
+	switch {
+	case !n.replayed.Load():
+		n.mu.Lock()
+		waiting = append(waiting, "the journal is being read: "+n.replay.String())
+		n.mu.Unlock()
+	case !n.available():
+		waiting = append(waiting, n.members.waitingFor())
+	}
+	if why := n.members.heldBack(); why != "" {
+		waiting = append(waiting, why)
+	}
+	if err := n.diskError(); err != nil {
+		waiting = append(waiting, "the disk refuses writes: "+err.Error())
+	} else if n.journal != nil && n.replayed.Load() && !n.policyKept.Load() {
+		waiting = append(waiting, "the policy in force is not on disk yet")
+	}
+	return waiting
+}
+
+// available reports whether the node is caught up and fresh enough for default checks to answer Active.
+func (n *Node) available() bool {
+	if !n.complete.Load() {
+		return false
+	}
+	f := n.fresh.Load()
+	return n.members == nil || f != nil && f.Age(n.elapsed.Mono(), false) <= n.cfg.MaxStaleness
+}
+
+// waitingFor explains why this node is not available: the first obstacle, with its cause. The message stays the same as
+// long as the cause does.
+func (m *membership) waitingFor() string {
+	if m == nil {
+		return "the node is starting"
+	}
+	st := m.status.Load()
+	connected, behind := m.n.replica.others()
+	first, _ := m.firstVoters()
+	var why []string
+	if m.gossip == nil && len(connected) == 0 {
+		why = append(why, "no other node is connected")
+	}
+	if m.gossip != nil {
+		if at, waits := m.gossip.Rival(); waits {
+			return fmt.Sprintf("the members know %s at %s, where nobody answers: this node waits until they have given that address up", m.n.cfg.Name, at)
+		}
+		why = m.unmet(connected, st)
+		if len(why) > 0 && !st.Config.IsZero() {
+			return why[0]
+		}
+	}
+	if awaited := m.awaitedFirst(connected); awaited != "" && st.Config.IsZero() {
+		why = append(why, awaited)
+	}
+	claims := m.peerDifferences().roles()
+	switch {
+	case st.Config.IsZero() && len(claims) > 0:
+		why = append(why, "no voters yet: the nodes have different claim names: "+settings.Names(claims))
+	case st.Config.IsZero() && len(st.Waits) > 0:
+		why = append(why, "no voters yet: "+strings.Join(st.Waits, "; "))
+	case st.Config.IsZero() && m.cfg.named() && !slices.Contains(first, m.n.cfg.Name):
+		why = append(why, "no voters yet, and this node is not one of the first voters, so it only joins")
+	case st.Config.IsZero() && m.cfg.BootstrapExpect > 0 && behind > 0:
+		why = append(why, fmt.Sprintf("no voters yet: this node must first have the records of the others: about %d are missing", behind))
+	case st.Config.IsZero() && m.cfg.BootstrapExpect > 0 && len(connected) > 0:
+		why = append(why, "no voters yet: the others have not reported yet what they hold")
+	case st.Config.IsZero() && len(connected) > 0:
+		why = append(why, "no voters yet, and this node was not told to form the first list: "+
+			"the nodes of a new cluster need --first-voters with their names")
+	case st.Config.IsZero():
+	case !m.n.complete.Load():
+		why = append(why, fmt.Sprintf("this node must catch up with another one: about %d records are missing", behind))
+	default:
+		why = append(why, "no view of a majority of the voters: "+strings.Join(m.absent(connected, st), ", "))
+	}
+	return strings.Join(why, "; ")
+}
+
+// unmet explains why no peer is connected. It returns nil if one is.
+func (m *membership) unmet(connected []string, st *voters.Status) []string {
+	if len(connected) > 0 {
+		return nil
+	}
+	members := slices.DeleteFunc(m.gossip.Members(), func(p cluster.Member) bool {
+		return p.Name == m.n.cfg.Name || p.Status == cluster.Left || p.Status == cluster.Dead
+	})
+	trouble := m.gossip.Trouble()
+	switch {
+	case len(members) > 0:
+		var list []string
+		for _, p := range members {
+			list = append(list, m.noSession(p.Name, p.Meta.APIAddr))
+		}
+		return []string{"no other node is connected: " + strings.Join(list, "; ")}
+	case len(trouble) > 0:
+		return []string{"no other node is connected: " + strings.Join(trouble, "; ")}
+	case st.Config.IsZero() && st.Before.IsZero() && m.cfg.BootstrapExpect == 0 && len(m.cfg.Gossip.Seeds) == 0:
+		return []string{"no other node is known: name one with --join, or use --bootstrap-expect 1 to make a cluster of this node alone"}
+	}
+	return []string{"no other node is connected: none has been found yet"}
+}
+
+// noSession returns the reason why there is no session with a member.
+func (m *membership) noSession(name, addr string) string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if d := m.dials[name]; d != nil && d.err != nil {
+		return fmt.Sprintf("%s at %s: %s", name, addr, strings.ReplaceAll(d.err.Error(), "\n", " "))
+	}
+	return fmt.Sprintf("%s at %s has not been reached yet", name, addr)
+}
+
+// absent explains, for each voter that does not count towards a quorum, why it does not.
+func (m *membership) absent(connected []string, st *voters.Status) (list []string) {
+	status := map[string]cluster.Member{}
+	if m.gossip != nil {
+		for _, p := range m.gossip.Members() {
+			status[p.Name] = p
+		}
+	}
+	for _, v := range st.Config.Voters {
+		p, met := status[v.Name]
+		switch {
+		case v.Name == m.n.cfg.Name && v.Incarnation == voters.Incarnation(m.n.replica.incarnation) && !v.Silent:
+		case v.Name == m.n.cfg.Name:
+			list = append(list, "this node has other data than before and has to catch up")
+		case slices.Contains(st.Changed, v.Name):
+			list = append(list, v.Name+" has lost the data that it voted with")
+		case slices.Contains(connected, v.Name):
+		case !met:
+			list = append(list, v.Name+" has not been seen")
+		case p.Status == cluster.Alive || p.Status == cluster.Suspect:
+			list = append(list, m.noSession(v.Name, p.Meta.APIAddr))
+		default:
+			list = append(list, v.Name+" is "+p.Status.String())
+		}
+	}
+	if len(list) == 0 {
+		list = append(list, "all are connected, but have not reported yet what they hold")
+	}
+	return list
+}
+
+// others returns the connected peer nodes, and the most records by which this node lags behind any one of them.
+func (r *replica) others() (names []string, behind uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.core == nil {
+		return nil, 0
+	}
+	for _, p := range r.core.Peers() {
+		if !p.Client && p.Incarnation != (replication.Incarnation{}) {
+			names, behind = append(names, p.Name), max(behind, p.Ahead)
+		}
+	}
+	return names, behind
+}
+
+// completed marks the table as complete. From then on a check that finds no record may answer Active.
+func (n *Node) completed() {
+	if n.complete.CompareAndSwap(false, true) {
+		if n.members != nil && n.members.gossip != nil {
+			n.members.gossip.UpdateMeta()
+		}
+		n.log.Info("ready", "records", n.table.Stats(n.Now()).Items, "durability", n.cfg.Durability.String())
+	}
+}
+
+// startupGrace is how long checks may be Unknown after a start before the reason is logged. A normal start is faster.
+const startupGrace = 10 * time.Second
+
+// availabilityLog is the state that logAvailability keeps in order to log each change only once.
+type availabilityLog struct {
+	before bool // the node has been available at some time since the start
+	lost   bool // the current outage has been logged
+	since  time.Duration
+}
+
+// logAvailability logs when checks start to return Unknown, with the reason, and when they recover.
+func (n *Node) logAvailability(a *availabilityLog) {
+	now, answers := n.cfg.Clock.Mono(), n.available()
+	switch {
+	case answers && a.lost:
+		n.log.Info("checks get real answers again", "after", (now - a.since).Round(time.Second).String())
+		a.lost = false
+	case !answers && !a.lost && (a.before || now >= n.started+startupGrace):
+		n.log.Warn("checks are answered Unknown, except for known revocations", "because", n.members.waitingFor())
+		a.lost, a.since = true, now
+	}
+	a.before = a.before || answers
+}
+
+// Warnings describes risks that do not affect readiness: too few voters, and settings that differ from those of the
+// data or of a peer. The messages name no node and no value, because the readiness endpoint is unauthenticated.
+func (n *Node) Warnings() []string { return append(n.votersWarnings(), n.settingsWarnings()...) }
+
+func (n *Node) votersWarnings() []string {
+	gossip := n.Gossip()
+	n.replica.mu.Lock()
+	voters := len(n.replica.voters.Names)
+	n.replica.mu.Unlock()
+	if gossip == nil || voters != 1 {
+		return nil
+	}
+	nodes := 0
+	for _, m := range gossip.Members() {
+		if m.Status != cluster.Left {
+			nodes++
+		}
+	}
+	if nodes < 2 {
+		return nil
+	}
+	return []string{fmt.Sprintf("only one of %d nodes votes, so the cluster fails with that node: "+
+		"add the others with revokd voters add", nodes)}
+}

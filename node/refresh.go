@@ -1,0 +1,155 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/admission"
+	"github.com/revokd/revokd/revocation"
+)
+
+// Renewal asks for the successor of a refresh token.
+type Renewal struct {
+	revocation.Refresh
+	// Grace is how long a spent token may be presented again and get the same successor, which covers retries. It is
+	// rounded up to whole seconds.
+	Grace time.Duration
+}
+
+// Turn is the outcome of presenting a refresh token for rotation.
+type Turn uint8
+
+// The turns. Only TurnRotated and TurnRepeated allow new tokens.
+const (
+	TurnUnknown  Turn = iota // the verdict is Unknown, or there is an error; the token is not spent
+	TurnRotated              // the token is spent now
+	TurnRepeated             // it was spent within the grace period
+	TurnReused               // it was spent before the grace period: reuse is detected
+	TurnRevoked
+)
+
+func (t Turn) String() string {
+	return nameOf(t, "unknown", "rotated", "repeated", "reused", "revoked")
+}
+
+// Next has the claims of the successor of a refresh token.
+type Next struct {
+	Session    string
+	Generation int32
+	AuthTime   uint32 // Unix seconds
+}
+
+// Rotation is the answer to a [Renewal].
+type Rotation struct {
+	Turn    Turn
+	Next    Next               // with TurnRotated and TurnRepeated
+	Verdict revocation.Verdict // of the token
+	Err     error              // a quota or the memory has no room for a new session's record
+}
+
+// Rotate spends 1 to [MaxBatch] refresh tokens, with one quorum read and one write. Each session has one record, its
+// mark, which holds the newest generation. For each [TurnReused] the caller must write [revocation.Policy.EndSession].
+// The writer by may be nil.
+//
+// Rotate waits for a quorum of acknowledgements. If it gets none in time, the answers are still valid and the receipt
+// shows the level reached, because an error would spend the tokens and give no successors. After an error of the disk
+// or of ctx the tokens may be spent. Other errors spend nothing: those of [Node.ReadNow], of a rate limit, [ErrClock],
+// [ErrBusy] and [ErrTooMany].
+func (n *Node) Rotate(ctx context.Context, list []Renewal, by *Writer) ([]Rotation, Receipt, error) {
+	if len(list) == 0 || len(list) > MaxBatch {
+		return nil, Receipt{}, ErrTooMany
+	}
+	began, believed := n.Wall() // read first, so that waiting does not use up the grace period
+	if err := n.writable(); err != nil {
+		return nil, Receipt{}, err
+	}
+	if !believed {
+		return nil, Receipt{}, fmt.Errorf("%w: %s", ErrClock, n.clockProblem(n.tick()))
+	}
+	if err := n.gate.EnterRotations((*admission.Caller)(by), len(list)); err != nil {
+		return nil, Receipt{}, err
+	}
+	if err := n.ReadNow(ctx); err != nil {
+		return nil, Receipt{}, err
+	}
+	if err := ctx.Err(); err != nil { // the caller may have retried on another node long ago
+		return nil, Receipt{}, err
+	}
+	// Rotation records are replicated at bulk priority, so that logouts overtake them.
+	w := &pendingWrite{node: n, lane: replication.Bulk, ticket: n.gate.Ticket((*admission.Caller)(by), false)}
+	w.ack = AckQuorum
+	defer w.abandon()
+	if err := w.begin(); err != nil {
+		return nil, Receipt{}, err
+	}
+	answers := make([]Rotation, len(list))
+	for i := range list {
+		answers[i] = w.rotate(&list[i], began/1000)
+	}
+	if len(w.staged) == 0 {
+		w.abandon() // release the key ring before waiting for other nodes
+	}
+	if err := w.commit(ctx); err != nil || len(w.done.needs) == 0 {
+		return answers, Receipt{}, err
+	}
+	receipt, err := n.replica.confirm(ctx, w.done.needs, AckQuorum, 0)
+	if err != nil && !errors.Is(err, ErrAck) {
+		return nil, Receipt{}, err
+	}
+	receipt.After = n.consistencyToken(receipt.Positions)
+	return answers, receipt, nil
+}
+
+// rotate decides the outcome for one token and stages its mark, the record of the session's newest generation. asked is
+// the Unix second in which the call began. Concurrent calls may both write the same generation; the merge then keeps
+// the earlier time.
+func (w *pendingWrite) rotate(r *Renewal, asked int64) (a Rotation) {
+	table, now := w.node.table, w.now()
+	held, dot := table.HeldMark(&r.Refresh, now)
+	mark, grace := revocation.MarkOf(held.Value), int64((r.Grace+time.Second-1)/time.Second)
+	switch {
+	case held.Class == 0 || r.Generation >= mark.Generation:
+		a.Turn, mark = TurnRotated, revocation.Mark{Generation: r.Generation + 1, Second: uint32(w.reading.Wall.Unix())}
+	case r.Generation < mark.Generation-1,
+		asked-int64(mark.Second) > grace:
+		a.Turn = TurnReused
+	default:
+		a.Turn = TurnRepeated
+	}
+	// Check after AuthTime, so that the check sees every logout that the successor's auth_time was chosen to pass.
+	authTime := table.AuthTime(&r.Refresh, mark, now)
+	a.Verdict = table.CheckRefresh(&r.Refresh, now)
+	switch {
+	case a.Verdict.Status == revocation.Revoked:
+		return Rotation{Turn: TurnRevoked, Verdict: a.Verdict}
+	case a.Verdict.Status != revocation.Active:
+		return Rotation{Turn: TurnUnknown, Verdict: a.Verdict}
+	case a.Turn == TurnReused:
+		return a
+	case a.Turn == TurnRepeated && dot != 0: // without a sequence number (dot) to await, the record is rewritten
+		w.done.needs = append(w.done.needs, replication.Dot(dot))
+	default:
+		if err := w.stageMark(table.PlanMark(&r.Refresh, mark, held, r.Grace, now), r, held.Class == 0); err != nil {
+			return Rotation{Err: err}
+		}
+	}
+	a.Next = Next{r.Session, mark.Generation, authTime}
+	return a
+}
+
+// stageMark applies the quotas to a session's rotation record and stages it. first says that the session has none yet.
+func (w *pendingWrite) stageMark(plan revocation.Plan, r *Renewal, first bool) error {
+	rev := &plan.Revocations[0]
+	record := w.node.table.Record(*rev)
+	err := w.ticket.AdmitMark(rev, record, r.Claims, first, w.now())
+	if quota, ok := errors.AsType[*admission.QuotaError](err); ok {
+		return (*QuotaError)(quota)
+	}
+	if err == nil {
+		w.staged = append(w.staged, stagedRecord{record: record, shape: rev.Shape})
+	}
+	return err
+}

@@ -1,0 +1,134 @@
+package node
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/view"
+	"github.com/revokd/revokd/revocation"
+)
+
+const (
+	// filterAge is how long a Bloom filter may be reused. Building one scans the whole table, so the node spends at
+	// most 1/filterPause of its time building filters, even if callers ask for fresher ones.
+	filterAge   = 30 * time.Second
+	filterPause = 10
+	// A filter is rebuilt early once it lacks more than filterBehind records plus 1/filterShare of its size.
+	filterBehind = 1 << 16
+	filterShare  = 16
+)
+
+// filters caches the latest Bloom filter of the table. Concurrent callers share one build.
+type filters struct {
+	mu   sync.Mutex
+	made *view.Filtered
+	at   time.Duration // when the build of made began, on the monotonic clock
+	took time.Duration
+	// busy is closed when the build in progress ends. It is nil if there is none.
+	busy chan struct{}
+}
+
+// Filter returns a Bloom filter of all live records, with the version vector from which a client replica continues. The
+// filter is at most maxAge old, unless rebuilding it that often would take too much CPU time. 0 means half a minute.
+// Callers share the filter and must not change it. Errors match [ErrNotReady], or are those of ctx. For revokd's own
+// packages only.
+func (n *Node) Filter(ctx context.Context, maxAge time.Duration) (*view.Filtered, error) {
+	if maxAge <= 0 || maxAge > filterAge {
+		maxAge = filterAge
+	}
+	for {
+		if !n.complete.Load() {
+			return nil, ErrNotReady
+		}
+		origins, vector := n.replica.vector()
+		now := n.cfg.Clock.Mono()
+		f := &n.filters
+		f.mu.Lock()
+		if f.made != nil && (now-f.at < filterPause*f.took || now-f.at < maxAge && !behind(f.made, origins, vector)) {
+			made := f.made
+			f.mu.Unlock()
+			return made, nil
+		}
+		if busy := f.busy; busy != nil {
+			f.mu.Unlock()
+			select {
+			case <-busy: // look again: the build may have been cancelled
+				continue
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		}
+		f.busy = make(chan struct{})
+		f.mu.Unlock()
+		made, err := view.Filter(ctx, n.table, uint64(n.cfg.Key.ID()), origins, vector, n.Now())
+		f.mu.Lock()
+		if err == nil {
+			f.made, f.at, f.took = made, now, n.cfg.Clock.Mono()-now
+		}
+		close(f.busy)
+		f.busy = nil
+		f.mu.Unlock()
+		return made, err
+	}
+}
+
+// sweep drops a filter that is too old to be returned.
+func (f *filters) sweep(now time.Duration) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if now-f.at >= filterAge {
+		f.made = nil
+	}
+}
+
+// behind reports whether so many records were written since f was built that it should be rebuilt.
+func behind(f *view.Filtered, origins []replication.Origin, vector []replication.VectorEntry) bool {
+	has := make(map[replication.OriginID]uint64, len(f.Origins))
+	for _, o := range f.Origins {
+		has[o.ID] = o.Number
+	}
+	ids := make(map[uint32]replication.OriginID, len(origins))
+	for _, o := range origins {
+		ids[o.Index] = o.ID
+	}
+	news := uint64(0)
+	for _, v := range vector {
+		news += v.Number - min(v.Number, has[ids[v.Index]])
+	}
+	return news > filterBehind+f.Filter.Meta().Count/filterShare
+}
+
+// vector returns this replica's known origins and its version vector.
+func (r *replica) vector() ([]replication.Origin, []replication.VectorEntry) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.core == nil {
+		return nil, nil
+	}
+	return r.core.Origins(), r.core.Vector()
+}
+
+// Lookup returns the records with the given fingerprints. quorum and all are the node's staleness before the lookup,
+// relative to a majority of the voters and to all of them. The error matches [ErrNotReady]. For revokd's own packages
+// only.
+func (n *Node) Lookup(list []revocation.Fingerprint) (records []revocation.Record, quorum, all time.Duration, err error) {
+	if !n.complete.Load() {
+		return nil, 0, 0, ErrNotReady
+	}
+	if f := n.fresh.Load(); f != nil {
+		now := n.elapsed.Mono()
+		quorum, all = f.Age(now, false), f.Age(now, true)
+	}
+	now := n.Now()
+	for _, f := range list {
+		if r, ok := n.table.Get(f, now); ok {
+			records = append(records, r)
+		}
+	}
+	return records, quorum, all, nil
+}
+
+// KeyID returns the id of the first fingerprint key.
+func (n *Node) KeyID() revocation.KeyID { return n.cfg.Key.ID() }

@@ -1,0 +1,271 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/view"
+)
+
+// ErrSession: the session cannot begin, or a newer session with the same node has replaced it.
+var ErrSession = errors.New("the session is not wanted")
+
+// Stream carries whole messages between two replicas, in order. Send and Receive are each called by one goroutine at a
+// time. Close makes both return.
+type Stream interface {
+	Send(message []byte) error
+	Receive() (message []byte, err error)
+	Close()
+}
+
+// SessionPeer describes the other end of a stream.
+type SessionPeer struct {
+	Name   string // from its certificate; on a loopback address it is not verified
+	Client bool
+	// Earlier is set for a client of an earlier release, which matches tokens only by sub, sid, client_id, tenant_id
+	// and jti.
+	Earlier bool
+	Dialed  bool // this node opened the connection
+	// These describe a client in [Node.Followers].
+	Version, Address, Credential string
+}
+
+const (
+	// maxClients is the largest number of client replicas that follow this node.
+	maxClients = 4096
+	// idleBuffer is the largest buffer that an idle session keeps. There may be thousands of clients.
+	idleBuffer = 8 << 10
+	// sessionTimeout is how long a peer may be silent before its session is closed. Each side sends a message at least
+	// once a second.
+	sessionTimeout = 5 * time.Second
+)
+
+// session is a replication connection with a peer node or a client replica.
+type session struct {
+	id     replication.PeerID
+	peer   SessionPeer
+	stream Stream
+	wake   chan struct{}
+	ended  chan struct{}
+	once   sync.Once
+	err    error
+	began  time.Duration // on the monotonic clock
+	heard  time.Duration // monotonic time of the last message; guarded by replica.mu
+	keys   *view.Keys    // the peer's latest key ring, or nil; guarded by replica.mu
+}
+
+func (s *session) signal() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+// fail ends the session. Only the first error counts.
+func (s *session) fail(err error) {
+	s.once.Do(func() {
+		s.err = err
+		close(s.ended)
+		s.stream.Close()
+	})
+}
+
+func (s *session) over() bool {
+	select {
+	case <-s.ended:
+		return true
+	default:
+		return false
+	}
+}
+
+// Session exchanges records with another replica over a stream until one of them ends it. It returns the reason and
+// closes the stream. There is at most one session per peer node. If two nodes dial each other at once, the connection
+// opened by the node with the lesser name wins.
+func (n *Node) Session(ctx context.Context, stream Stream, peer SessionPeer) error {
+	s, err := n.replica.open(stream, peer)
+	if err != nil {
+		stream.Close()
+		return err
+	}
+	defer n.replica.close(s)
+	defer context.AfterFunc(ctx, func() {
+		s.fail(ctx.Err())
+		n.replica.mu.Lock()
+		defer n.replica.mu.Unlock()
+		n.replica.room.Broadcast() // wake the session's reader if it waits for the disk
+	})()
+	var writer sync.WaitGroup
+	writer.Go(func() { n.replica.write(s) })
+	n.replica.read(s)
+	writer.Wait()
+	return s.err
+}
+
+func (r *replica) open(stream Stream, peer SessionPeer) (*session, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case r.core == nil || r.ended:
+		return nil, fmt.Errorf("%w: %w", ErrSession, ErrNotReady)
+	case peer.Name == "":
+		return nil, fmt.Errorf("%w: the peer has no name", ErrSession)
+	case peer.Client && len(r.sessions)-len(r.byName) >= maxClients:
+		return nil, fmt.Errorf("%w: %d clients", ErrBusy, maxClients)
+	case !peer.Client && peer.Name == r.n.cfg.Name:
+		return nil, fmt.Errorf("%w: the peer has the same name as this node", ErrSession)
+	}
+	if old := r.byName[peer.Name]; old != nil && !peer.Client {
+		if peer.Dialed != old.peer.Dialed && peer.Dialed != (r.n.cfg.Name < peer.Name) {
+			return nil, fmt.Errorf("%w: there is one already", ErrSession)
+		}
+		// The old session is dead, or the peer would not have opened a new one.
+		old.fail(fmt.Errorf("%w: replaced by a newer one", ErrSession))
+		r.forget(old)
+		r.room.Broadcast()
+	}
+	r.lastPeer++
+	s := &session{id: r.lastPeer, peer: peer, stream: stream, wake: make(chan struct{}, 1), ended: make(chan struct{}), heard: r.n.cfg.Clock.Mono()}
+	s.began, r.sessions[s.id] = s.heard, s
+	if !peer.Client {
+		r.byName[peer.Name] = s
+	}
+	if peer.Earlier && r.earlier.Add(1) == 1 {
+		r.n.log.Warn("a client of an earlier release is connected: it may accept revoked tokens that have no sub, no jti or no iss; upgrade it", "client", peer.Name)
+	}
+	r.stepLocked(replication.Connected{Peer: s.id, Name: peer.Name, Client: peer.Client})
+	return s, nil
+}
+
+func (r *replica) close(s *session) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.forget(s)
+}
+
+// forget unregisters a session and tells the state machine. r.mu must be held.
+func (r *replica) forget(s *session) {
+	if r.sessions[s.id] != s {
+		return
+	}
+	delete(r.sessions, s.id)
+	if s.peer.Earlier {
+		r.earlier.Add(-1)
+	}
+	if r.byName[s.peer.Name] == s {
+		delete(r.byName, s.peer.Name)
+	}
+	r.stepLocked(replication.Disconnected{Peer: s.id})
+}
+
+// write sends messages until the session ends.
+func (r *replica) write(s *session) {
+	var b []byte
+	for {
+		select {
+		case <-s.ended:
+			return
+		case <-s.wake:
+		}
+		for {
+			r.mu.Lock()
+			b = b[:0]
+			if !r.ended {
+				b = r.core.Fill(r.now(), s.id, b)
+			}
+			r.mu.Unlock()
+			if len(b) == 0 {
+				break
+			}
+			if err := s.stream.Send(b); err != nil {
+				s.fail(err)
+				return
+			}
+		}
+		if cap(b) > idleBuffer {
+			b = nil
+		}
+	}
+}
+
+// read handles messages until the session ends. It pauses while more than maxPeerBytes wait for the disk.
+func (r *replica) read(s *session) {
+	for {
+		message, err := s.stream.Receive()
+		if err != nil {
+			s.fail(err)
+			return
+		}
+		r.mu.Lock()
+		for r.bytes > maxPeerBytes && !r.ended && !s.over() {
+			r.room.Wait()
+		}
+		s.heard = r.n.cfg.Clock.Mono()
+		if r.sessions[s.id] == s {
+			r.stepLocked(replication.Received{Peer: s.id, Message: message})
+		}
+		r.mu.Unlock()
+	}
+}
+
+// closeSilent ends the sessions that have exceeded sessionTimeout, because a partition causes no read error.
+func (r *replica) closeSilent() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := r.n.cfg.Clock.Mono()
+	for _, s := range r.sessions {
+		if now-s.heard > sessionTimeout && r.bytes <= maxPeerBytes {
+			s.fail(fmt.Errorf("%w: nothing heard for %s", ErrSession, sessionTimeout))
+			// Unregister now: the stream may block much longer, and other nodes' reports about the peer count towards
+			// freshness only while there is no session with it.
+			r.forget(s)
+		}
+	}
+}
+
+// Follower is a client replica that has a session with this node.
+type Follower struct {
+	SessionPeer
+	Connected time.Duration // the age of the session
+	// ViewAge is the staleness, relative to a quorum, that the follower last reported, plus the time since that report.
+	// It is the largest Duration if the follower has never synced or does not report it.
+	ViewAge time.Duration
+}
+
+// AgedStream is a [Stream] whose other end reports its staleness. For revokd's own packages only.
+type AgedStream interface {
+	Stream
+	// ViewAge returns the staleness in the peer's last message, if there was one. Any goroutine may call it.
+	ViewAge() (age time.Duration, ok bool)
+}
+
+// Followers lists the client replicas by name.
+func (n *Node) Followers() []Follower {
+	var list []Follower
+	r := n.replica
+	r.mu.Lock()
+	now := n.cfg.Clock.Mono()
+	for _, s := range r.sessions {
+		if !s.peer.Client {
+			continue
+		}
+		f := Follower{SessionPeer: s.peer, Connected: now - s.began, ViewAge: view.Oldest}
+		if stream, ok := s.stream.(AgedStream); ok {
+			if age, ok := stream.ViewAge(); ok {
+				f.ViewAge = age + now - s.heard
+			}
+		}
+		list = append(list, f)
+	}
+	r.mu.Unlock()
+	slices.SortFunc(list, func(a, b Follower) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Address, b.Address))
+	})
+	return list
+}

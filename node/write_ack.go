@@ -1,0 +1,235 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/revocation"
+)
+
+// level resolves the acknowledgement level that a write asked for. The default is a quorum, unless there are known to
+// be fewer than three voters, where a quorum would not survive one failure. r.mu must be held.
+func (r *replica) level(asked Ack) Ack {
+	switch {
+	case asked != AckDefault:
+		return asked
+	case len(r.voters.Names) >= 3, r.awaitsVoters():
+		return AckQuorum
+	}
+	return AckLocal
+}
+
+// awaitsVoters reports whether this cluster member has not received a list of voters yet, for example on a new disk.
+// Its cluster may then be of any size. r.mu must be held.
+func (r *replica) awaitsVoters() bool {
+	return len(r.voters.Names) == 0 && r.n.cfg.Cluster != nil && !r.n.cfg.Cluster.StartAlone
+}
+
+// wait converts a write's acknowledgement level to the replication state machine's type. r.mu must be held.
+func (r *replica) wait(asked Ack) replication.Wait {
+	switch r.level(asked) {
+	case AckAll:
+		return replication.WaitAll
+	case AckQuorum:
+		return replication.WaitMajority
+	}
+	return replication.WaitSelf
+}
+
+// written tells the state machine about records that this node has committed, and about the acknowledgement level that
+// their write will wait for.
+func (r *replica) written(e replication.Written, asked Ack) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	e.Wait = r.wait(asked)
+	r.stepLocked(e)
+	r.flush() // local writes may have filled the journal's queue and left a backlog
+}
+
+// ackWaiter is a write that waits for acknowledgements from other nodes. replica.mu guards its fields until done is
+// closed.
+type ackWaiter struct {
+	needs []replication.Dot
+	// barriers maps each node that has acknowledged to its version vector at that moment. The acknowledgement counts
+	// only once this node has caught up with that vector.
+	barriers map[string][]replication.VectorEntry
+	level    Ack
+	done     chan struct{}
+	receipt  Receipt // valid once done is closed
+}
+
+// confirm waits until the records with these dots (origin and sequence number) are durable on as many voters as the
+// level requires, and until this replica has caught up with those voters. A limit of 0 means Config.AckTimeout.
+func (r *replica) confirm(ctx context.Context, needs []replication.Dot, asked Ack, limit time.Duration) (Receipt, error) {
+	if limit == 0 {
+		limit = r.n.cfg.AckTimeout
+	}
+	r.mu.Lock()
+	first := ackWaiter{needs: latest(needs), level: r.level(asked)}
+	if first.level > AckLocal {
+		first.barriers = make(map[string][]replication.VectorEntry)
+	}
+	receipt, ok := r.receipt(&first)
+	if ok {
+		r.mu.Unlock()
+		return receipt, nil
+	}
+	w := new(ackWaiter) // a copy, so that only calls that wait allocate
+	*w = first
+	w.done = make(chan struct{})
+	r.ackWaiters = append(r.ackWaiters, w)
+	for _, d := range w.needs {
+		r.stepLocked(replication.Await{Dot: d, For: r.wait(w.level)})
+	}
+	r.mu.Unlock()
+	t := time.NewTimer(limit)
+	defer t.Stop()
+	var err error
+	select {
+	case <-w.done:
+	case <-t.C:
+		err = fmt.Errorf("%w: %s", ErrAck, limit)
+	case <-ctx.Done():
+		err = fmt.Errorf("%w: %w", ErrAck, ctx.Err())
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.settle()
+	select {
+	case <-w.done: // the level was reached just as the wait ended
+		return w.receipt, nil // not recomputed, because a voter that acknowledged may have disconnected
+	default:
+		r.ackWaiters = slices.DeleteFunc(r.ackWaiters, func(x *ackWaiter) bool { return x == w })
+	}
+	if len(r.voters.Names) == 0 {
+		err = fmt.Errorf("%w: %w", err, ErrNoVoters)
+	}
+	receipt, _ = r.receipt(w)
+	return receipt, err
+}
+
+// Confirm waits until earlier writes, which were made with [AckLocal], reach an acknowledgement level. positions come
+// from their receipts. A limit of 0 means Config.AckTimeout. If the error matches [ErrAck], the receipt is valid too.
+// Other errors match [ErrNotReady]. For revokd's own packages only.
+func (n *Node) Confirm(ctx context.Context, positions []Position, level Ack, limit time.Duration) (Receipt, error) {
+	if !n.complete.Load() {
+		return Receipt{}, ErrNotReady
+	}
+	var needs []replication.Dot
+	n.replica.mu.Lock()
+	for _, p := range positions {
+		if d, ok := n.replica.core.DotOf(p.Origin, p.Number); ok { // skip forgotten origins: their records have expired
+			needs = append(needs, d)
+		}
+	}
+	n.replica.mu.Unlock()
+	receipt, err := n.replica.confirm(ctx, needs, level, limit)
+	receipt.After = n.consistencyToken(receipt.Positions)
+	return receipt, err
+}
+
+// Held reports which nodes hold the record that a step of [Node.Explain] found. ok is false if the node is not ready or
+// the record has no sequence number yet. For revokd's own packages only.
+func (n *Node) Held(s revocation.Step) (r Receipt, ok bool) {
+	if s.Dot == 0 || !n.complete.Load() {
+		return r, false
+	}
+	n.replica.mu.Lock()
+	defer n.replica.mu.Unlock()
+	r, _ = n.replica.receipt(&ackWaiter{needs: []replication.Dot{replication.Dot(s.Dot)}, level: AckLocal})
+	return r, true
+}
+
+// latest reduces dots (pairs of origin and sequence number) to the highest one of each origin. Waiting for these is
+// enough, because a node acknowledges an origin's records in order.
+func latest(dots []replication.Dot) []replication.Dot {
+	if len(dots) < 2 {
+		return dots
+	}
+	dots = slices.Clone(dots) // the idempotency cache may share the slice
+	slices.Sort(dots)
+	last := dots[:0]
+	for i, d := range dots {
+		if i+1 == len(dots) || dots[i+1].Index() != d.Index() {
+			last = append(last, d)
+		}
+	}
+	return last
+}
+
+// settle wakes the writes that have reached their acknowledgement level. r.mu must be held.
+func (r *replica) settle() {
+	r.ackWaiters = slices.DeleteFunc(r.ackWaiters, func(w *ackWaiter) bool {
+		receipt, ok := r.receipt(w)
+		if ok {
+			w.receipt = receipt
+			close(w.done)
+		}
+		return ok
+	})
+}
+
+// seen reports whether this node holds every record that the named node held when it acknowledged w. This is tracked
+// per node, because the last records of a failed node may never arrive. r.mu must be held.
+func (r *replica) seen(w *ackWaiter, name string) bool {
+	if w.level <= AckLocal {
+		return true
+	}
+	barrier, ok := w.barriers[name]
+	if !ok {
+		barrier = r.core.Barrier([]string{name})
+		w.barriers[name] = barrier
+	}
+	return r.core.Reached(barrier)
+}
+
+// receipt returns the nodes that hold a write durably, and whether they satisfy its level. r.mu must be held.
+func (r *replica) receipt(w *ackWaiter) (receipt Receipt, ok bool) {
+	receipt = Receipt{Durability: r.n.cfg.Durability, Ack: AckLocal}
+	held := true // the write is durable on this node
+	counts := make(map[string]int)
+	for _, d := range w.needs {
+		held = held && r.core.Durable(d)
+		for _, name := range r.core.Confirmed(d.Index(), d.Number()) {
+			counts[name]++
+		}
+	}
+	for _, d := range w.needs {
+		if id := r.core.OriginOf(d); id != 0 {
+			receipt.Positions = append(receipt.Positions, Position{id, d.Number()})
+		}
+	}
+	if len(w.needs) == 0 { // nothing was written
+		receipt.Ack, receipt.Confirmed = w.level, []string{r.n.cfg.Name}
+		return receipt, true
+	}
+	voting := 0
+	names := r.voters.Names
+	if !slices.Contains(names, r.n.cfg.Name) {
+		names = append([]string{r.n.cfg.Name}, names...)
+	}
+	for _, name := range names {
+		self := name == r.n.cfg.Name
+		confirmed := self && held || !self && counts[name] == len(w.needs) && r.seen(w, name)
+		if !confirmed {
+			receipt.Unconfirmed = append(receipt.Unconfirmed, name)
+			continue
+		}
+		receipt.Confirmed = append(receipt.Confirmed, name)
+		if !self || r.votes {
+			voting++
+		}
+	}
+	switch n := len(r.voters.Names); {
+	case n > 0 && voting == n:
+		receipt.Ack = AckAll
+	case n > 0 && voting >= r.voters.Majority():
+		receipt.Ack = AckQuorum
+	}
+	ok = held && receipt.Ack >= w.level
+	receipt.Ack = min(receipt.Ack, max(w.level, AckLocal))
+	return receipt, ok
+}

@@ -1,0 +1,141 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/revocation"
+)
+
+const (
+	// maxReporters is the number of limited credentials (those that may not revoke every user) whose reports on tokens
+	// are stored separately. The least recently heard one is evicted.
+	maxReporters = 64
+	shareTimeout = time.Second
+)
+
+// evidence is what the node knows about the claims that tokens have: from its own checks, from client replicas, and
+// from other nodes. Reports cannot be verified, so one from a limited credential (which may not revoke every user) can
+// cause warnings for anybody, but refusals and "matches no token" notes only for that credential's own writes.
+type evidence struct {
+	trusted *revocation.Seen // without the reports of limited credentials; only this is stored in the journal
+	all     *revocation.Seen
+	kinds   revocation.Variety
+
+	mu        sync.Mutex
+	reporters []reporter // one per limited credential, the most recently heard last
+}
+
+type reporter struct {
+	name string
+	seen *revocation.Seen
+}
+
+// of returns what the named credential has reported. For a new name it adds an entry, evicting the oldest if necessary.
+func (e *evidence) of(name string) *revocation.Seen {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	r := reporter{name, revocation.NewSeen()}
+	if i := slices.IndexFunc(e.reporters, func(r reporter) bool { return r.name == name }); i >= 0 {
+		r = e.reporters[i]
+		e.reporters = slices.Delete(e.reporters, i, i+1)
+	} else if len(e.reporters) == maxReporters {
+		e.reporters = slices.Delete(e.reporters, 0, 1)
+	}
+	e.reporters = append(e.reporters, r)
+	return r.seen
+}
+
+// confirms reports whether finding holds for evidence that the writer by can rely on: e.trusted, or the reports of by
+// itself. by may be nil.
+func (e *evidence) confirms(by *Writer, finding func(*revocation.Seen) bool) bool {
+	if finding(e.trusted) {
+		return true
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	own := func(r reporter) bool { return r.name == by.ID && finding(r.seen) }
+	return by != nil && slices.ContainsFunc(e.reporters, own)
+}
+
+// Saw shows the node the claims of a token with a valid signature, so that it can warn of revocations that would match
+// no real token. Sampled checks do the same. For revokd's own packages only.
+func (n *Node) Saw(c *revocation.Claims) {
+	policy, now := n.Policy(), n.Now()
+	n.seen.trusted.Add(policy, c, now)
+	n.seen.all.Add(policy, c, now)
+}
+
+// Report describes the tokens that a node or a client replica has seen: see [revocation.Seen.Report]. For revokd's own
+// packages only.
+type Report struct {
+	Seen []byte
+	// Hearsay is like Seen, but includes the less trusted reports of credentials that may not revoke every user.
+	Hearsay []byte
+}
+
+// Report returns what the node knows about tokens, for another node. For revokd's own packages only.
+func (n *Node) Report() Report { return Report{n.seen.trusted.Report(), n.seen.all.Report()} }
+
+// Learn takes the report of a node or a client replica. limited is the [Writer.ID] of the sender's credential if that
+// may not revoke every user, and otherwise empty. For revokd's own packages only.
+func (n *Node) Learn(r Report, limited string) {
+	policy, now, to := n.Policy(), n.Now(), n.seen.trusted
+	if limited != "" {
+		to = n.seen.of(limited)
+	}
+	n.seen.all.Merge(policy, r.Seen, now)
+	n.seen.all.Merge(policy, r.Hearsay, now)
+	to.Merge(policy, r.Seen, now)
+}
+
+// shareLoop exchanges reports on tokens with the connected nodes whenever this node has learned something, because any
+// node may take the next write. It runs until ctx ends. The next exchange, or [membership.ask], repairs a failed one.
+func (m *membership) shareLoop(ctx context.Context) error {
+	type state struct {
+		session      replication.PeerID
+		trusted, all uint64
+	}
+	var told map[string]state
+	return m.n.every(ctx, tickEvery, func() {
+		trusted, all := m.n.seen.trusted.Version(), m.n.seen.all.Version()
+		if all == 0 {
+			return
+		}
+		next := make(map[string]state, len(told))
+		var calls sync.WaitGroup
+		for name, id := range m.n.replica.peerSessions() {
+			next[name] = state{id, trusted, all}
+			if next[name] != told[name] {
+				calls.Go(func() { m.share(ctx, name) })
+			}
+		}
+		calls.Wait()
+		told = next
+	})
+}
+
+func (m *membership) share(ctx context.Context, name string) {
+	ctx, cancel := context.WithTimeout(ctx, shareTimeout)
+	defer cancel()
+	theirs, err := m.cfg.Share(ctx, name, m.addrOf(name), m.n.Report())
+	if err != nil { // nodes of earlier releases do not have the method
+		m.n.log.Debug("another node has not taken the report on tokens", "node", name, "error", err)
+		return
+	}
+	m.n.Learn(theirs, "")
+}
+
+// peerSessions returns the sessions with other nodes, by name.
+func (r *replica) peerSessions() map[string]replication.PeerID {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	ids := make(map[string]replication.PeerID, len(r.byName))
+	for name, s := range r.byName {
+		ids[name] = s.id
+	}
+	return ids
+}

@@ -1,0 +1,158 @@
+package node
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/revokd/revokd/cluster"
+	"github.com/revokd/revokd/internal/admission"
+	"github.com/revokd/revokd/journal"
+	"github.com/revokd/revokd/revocation"
+)
+
+// ErrLockout: the revocation would also refuse the next login, because the tokens do not say when they were issued or
+// lack the claim that is compared. Nothing was written.
+var ErrLockout = errors.New("the next login would be refused too")
+
+// LockoutError says why the next login would be refused. It matches [ErrLockout].
+type LockoutError struct {
+	// Left is the longest remaining lifetime seen in a token without iat. It is 0 if their lifetime is configured.
+	Left time.Duration
+	// Code, passed as [WriteOptions.Confirmation], forces the same request through. It is empty if that is not offered.
+	Code string
+
+	why string
+}
+
+func (e *LockoutError) Error() string { return ErrLockout.Error() + ": " + e.Advice() }
+func (e *LockoutError) Unwrap() error { return ErrLockout }
+
+// Advice returns the cause, and what the operator can do.
+func (e *LockoutError) Advice() string { return cmp.Or(e.why, revocation.UndatedAdvice(e.Left)) }
+
+// void returns the notes which say that a request matches no token. by may be nil.
+func (n *Node) void(r *revocation.Request, by *Writer) (notes []revocation.Note) {
+	// No warning is due for lifting a rule, or for a request whose ids were taken from an actual token.
+	if r.Action != revocation.Revoke && r.Action != revocation.Block || r.Token != nil {
+		return nil
+	}
+	policy, place := n.Policy(), revocation.Place{Match: r.Match, Also: r.Also}
+	lacks := func(s *revocation.Seen) bool {
+		_, ok := s.Lacking(policy, place)
+		return ok
+	}
+	if note, ok := n.seen.all.Lacking(policy, place); ok && n.seen.confirms(by, lacks) {
+		notes = append(notes, note)
+	}
+	misprinted := func(s *revocation.Seen) bool {
+		note, _ := s.Misprinted(policy, r.Match)
+		return note.Void()
+	}
+	if note, ok := n.seen.all.Misprinted(policy, r.Match); ok && (!note.Void() || n.seen.confirms(by, misprinted)) {
+		notes = append(notes, note)
+	}
+	return notes
+}
+
+// advise adds notes to a plan, based on the tokens that the node has seen. If the next login would be refused too, it
+// returns a [*LockoutError]; the plan stays valid for a caller that confirms the lockout.
+func (n *Node) advise(plan *revocation.Plan, by *Writer) error {
+	policy, main, now := n.Policy(), plan.Main(), n.Now()
+	if note, ok := n.seen.all.Several(policy, main.Match); ok {
+		plan.Notes = append(plan.Notes, note)
+	}
+	next := n.seen.all.Outlook(policy, main, now)
+	if next.Note.Kind != "" {
+		plan.Notes = append(plan.Notes, next.Note)
+	}
+	doubts := func(s *revocation.Seen) bool { return s.Outlook(policy, main, now).Doubtful }
+	if next.Doubtful && n.seen.confirms(by, doubts) {
+		plan.UsableAfter = 0
+	}
+	n.table.Passes(plan, now)
+	locks := func(s *revocation.Seen) bool { return s.Outlook(policy, main, now).Lockout != "" }
+	if next.Lockout != "" && n.seen.confirms(by, locks) {
+		return &LockoutError{Left: next.Left, why: next.Lockout}
+	}
+	return nil
+}
+
+// unlessConfirmed returns err, or nil if err is a lockout that the caller has confirmed. An unconfirmed lockout gets
+// its confirmation code filled in.
+func (w *pendingWrite) unlessConfirmed(r *revocation.Request, err error) error {
+	lockout, ok := errors.AsType[*LockoutError](err)
+	if !ok {
+		return err
+	}
+	if r.Reported && w.node.Policy().OneSession(r.Match) { // at worst this locks out one ended session
+		return nil
+	}
+	err = w.ticket.ConfirmLockout(r, w.code, lockout, lockout.Advice())
+	if asked, ok := errors.AsType[*admission.ConfirmError](err); ok {
+		lockout.Code = asked.Code
+	}
+	return err
+}
+
+// lockedOut warns once if a cutoff rejects a token without an issue time, which may be a new login. That happens if the
+// cutoff was written before the node had seen such tokens.
+func (n *Node) lockedOut(c *revocation.Claims, v *revocation.Verdict) {
+	if v.Status != revocation.Revoked || v.Rule.Class != revocation.ClassIssuedBefore {
+		return
+	}
+	if _, dated := n.Policy().IssuedAt(c); !dated && n.warnedLockout.CompareAndSwap(false, true) {
+		n.log.Warn("the node refuses a token that may be a new login: the token has no iat, and its user was logged out everywhere; add iat to the tokens, or start the node with --token-lifetime")
+	}
+}
+
+// putSeen adds the claim names seen in tokens to a batch, if they have changed.
+func (n *Node) putSeen(b *journal.Batch) {
+	if seen, changed := n.seen.trusted.Marshal(); changed {
+		b.Put(metaSeen, seen)
+	}
+}
+
+// ErrEarlierNode: a withdrawal was refused, because a node of the cluster may run a release that does not support
+// withdrawals. That node would keep rejecting the withdrawn rule's tokens, and if it wrote the rule again, would not
+// mark it as newer than the withdrawal. Nothing was written.
+var ErrEarlierNode = errors.New("not every node is known to run a release with withdrawals")
+
+// EarlierNodeError names the nodes that may not support withdrawals. It matches [ErrEarlierNode].
+type EarlierNodeError struct{ Names []string }
+
+func (e *EarlierNodeError) Error() string {
+	return fmt.Sprintf("%s: upgrade and start %s", ErrEarlierNode, strings.Join(e.Names, ", "))
+}
+
+func (e *EarlierNodeError) Unwrap() error { return ErrEarlierNode }
+
+// canWithdraw returns an error unless all nodes support withdrawals.
+func (n *Node) canWithdraw() error {
+	gossip := n.Gossip()
+	if gossip == nil {
+		return nil
+	}
+	voters, _ := n.voterNames()
+	return allWithdraw(voters, gossip.Members())
+}
+
+// allWithdraw returns an error unless the other voters and all live members have announced support for withdrawals
+// through gossip. For a dead voter its last announcement counts.
+func allWithdraw(voters []string, members []cluster.Member) error {
+	for _, m := range members {
+		switch i := slices.Index(voters, m.Name); {
+		case m.Meta.Withdraws && i >= 0:
+			voters = slices.Delete(voters, i, i+1)
+		case !m.Meta.Withdraws && i < 0 && (m.Status == cluster.Alive || m.Status == cluster.Suspect):
+			voters = append(voters, m.Name)
+		}
+	}
+	if len(voters) > 0 {
+		return &EarlierNodeError{voters}
+	}
+	return nil
+}

@@ -1,0 +1,411 @@
+package revocation
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+	"slices"
+	"sync"
+)
+
+// This file writes attachments, the values of Redis keys; attachment_read.go reads them. A value is encrypted with a
+// key stream derived from its name, and split into 8-byte pieces, each stored as a part (an auxiliary record). One more
+// part, the head, selects the current version. A value that many names have is stored once, under a tag from 0 to 999,
+// and each deny carries that tag in the milliseconds of its time. docs/adr/0018 has the reasons.
+
+// Attachment is a value that is stored with a revocation, and read by its name with [Table.Attached].
+//
+// With a deny, the last write wins, and the value lasts as long as the deny. With a cutoff, the value of the highest
+// cutoff wins. The two kinds have separate name spaces. For revokd's own packages only.
+type Attachment struct {
+	Name  string
+	Value string // at most [MaxAttachment] bytes
+
+	// With a deny:
+	Group  string // the same for names that often have the same value; empty: the value is not shared
+	Usual  string // default value for denies of the group that have none; empty: unchanged
+	Extend bool   // keep the stored value, and extend its TTL to that of the deny
+
+	// With a cutoff:
+	Until int64 // when the value expires, in Unix milliseconds; 0: after the longest token lifetime
+}
+
+// MaxAttachment is the largest size of a value in bytes: 4 KiB and a few bytes for the caller's own header.
+const MaxAttachment = 4<<10 + 8
+
+// maxShared is the largest size of a value that is stored once for many names.
+const maxShared = 256
+
+// classData is the class of the records that store attachments. Older releases replicate them correctly, because for an
+// unknown class they accept any 64-bit Value and keep the larger one in a merge.
+const classData Class = 128
+
+// flagTagged is set in a deny whose Value (its time) modulo tags is the tag of a shared attachment value.
+const (
+	flagTagged = 1 << 14
+	tags       = 1000
+)
+
+func (r *Record) tagged() bool { return r.Class == ClassDeny && r.Flags&flagTagged != 0 }
+
+// The root paths of the parts within a namespace. They are part of the on-disk format.
+const (
+	pathOwn       path = 101 + iota // the head of the value of a deny
+	pathTime                        // the head of the value of a cutoff
+	pathShared                      // followed by a tag: the head of a shared value
+	pathCollision                   // followed by a tag: the negated head, which reveals two values with one tag
+	pathUsual                       // a timestamp, and the tag of the group's default value
+)
+
+// versionBits is the number of low bits in a head that tell versions with the same timestamp apart. The bits above them
+// are the timestamp in milliseconds.
+const versionBits = 21
+
+// namespace derives the record keys and the key stream of the attachments for one name or group, one issuer and one
+// fingerprint key.
+type namespace struct {
+	name  prefix
+	base  Fingerprint
+	space path // hash of the issuer; 0 for writers that are not scoped to one
+}
+
+func namespaceOf(start *sip, name string) (d namespace) {
+	p := start.asPrefix()
+	d.name = p.with(&Value{kind: KindString, s: name})
+	d.base = d.name.sum()
+	return d
+}
+
+// of returns the namespace for writers that are scoped to issuer, so that they cannot overwrite the values of other
+// writers. The empty issuer leaves d as it is.
+func (d namespace) of(issuer string) namespace {
+	if issuer != "" {
+		d.space = path(d.hash(Value{kind: KindString, s: issuer}).Lo)
+	}
+	return d
+}
+
+func (d *namespace) hash(v Value) Fingerprint {
+	s := d.name.last(&v)
+	return s.fingerprint()
+}
+
+func (d *namespace) at(to path) Fingerprint {
+	return Fingerprint{d.base.Hi ^ uint64(to^d.space), d.base.Lo}
+}
+
+// mask returns the 8 bytes of key stream that encrypt the piece at a path.
+func (d *namespace) mask(piece path) uint64 { return d.hash(Int(int64(piece ^ d.space))).Hi }
+
+// versionHeader is the size of the prefix of a stored value: its length and its checksum, two bytes each.
+const versionHeader = 4
+
+func checksum(value []byte) uint16 { return uint16(crc32.ChecksumIEEE(value)) }
+
+// attacher adds the records that store an attachment to a plan.
+type attacher struct {
+	*Attachment
+	attachedReader
+	starts [2]sip
+	issuer string
+	main   *Revocation
+	wall   int64
+	parts  []Revocation
+}
+
+// attach prepends the records that store r.Attachment to plan.
+func (t *Table) attach(plan *Plan, r *Request, wall, now int64) error {
+	main := plan.Main()
+	v := t.view.Load()
+	a := attacher{Attachment: r.Attachment, attachedReader: t.attachedReader(v, now), main: &main, wall: wall}
+	if v.parts != nil {
+		a.starts = v.parts.starts
+	} else {
+		a.starts = v.ring.starts(partShape.Names)
+	}
+	if _, limited := r.Within.Get("iss"); limited && !v.policy.Together {
+		iss, _ := main.Match.Get("iss")
+		a.issuer = iss.s
+	}
+	switch {
+	case a.Name == "" || len(a.Value) > MaxAttachment || len(a.Usual) > maxShared:
+		const limit = "a name, a value of at most 4 KiB, and a usual value of at most 256 bytes"
+		return &FieldError{Field: "attachment", Kind: "out_of_range", Limit: limit}
+	case r.Action != Revoke || r.Below != nil:
+		return &FieldError{Field: "attachment", Kind: "not_allowed", Limit: "only with a deny or a cutoff"}
+	case r.IssuedBefore != 0:
+		a.withCutoff(r.IssuedBefore, max(wall, now)+v.policy.maxTokenLifetime(main.Match).Milliseconds())
+	default:
+		a.withDeny(plan, now)
+	}
+	plan.Revocations = append(a.parts, plan.Revocations...)
+	return nil
+}
+
+// outlast returns the expiry for a cutoff, in Unix milliseconds, such that it lasts at least as long as its attachment.
+func (p *Policy) outlast(r *Request, now clocks) int64 {
+	lifetime := p.maxTokenLifetime(r.Match)
+	for _, m := range r.Also {
+		lifetime = max(lifetime, p.maxTokenLifetime(m))
+	}
+	if r.Attachment.Until == 0 {
+		return max(r.ExpiresAt, r.IssuedBefore+lifetime.Milliseconds(), now.from(lifetime))
+	}
+	return max(r.ExpiresAt, r.IssuedBefore+lifetime.Milliseconds(), r.Attachment.Until)
+}
+
+func (a *attacher) namespace(name string) namespace {
+	return namespaceOf(&a.starts[a.view.ring.primary&1], name).of(a.issuer)
+}
+
+func (a *attacher) held(name string, head path) Attached {
+	return a.latest(name, []string{a.issuer}, head, nil)
+}
+
+func (a *attacher) withCutoff(cutoff, natural int64) {
+	d, held, until := a.namespace(a.Name), a.held(a.Name, pathTime), seconds(natural)
+	if a.Until != 0 {
+		until = seconds(a.Until)
+	}
+	// Pick the head's low bits from the lower half of their range, so that a later value with this cutoff can exceed
+	// it.
+	value, salt := a.Value, int64(d.hash(Value{kind: KindString, s: a.Value}).Hi>>1)
+	head := cutoff<<versionBits | salt%(1<<(versionBits-1))
+	switch {
+	case held.Found && (held.Stamp > cutoff || string(held.Value) == value):
+		value, head = string(held.Value), held.head
+	case held.Stamp == cutoff:
+		head = held.head + 1 + salt%(1<<12)
+	}
+	until = max(until, held.ExpiresAt)
+	// The value's pieces last as long as the cutoff itself. Another node that writes a lower cutoff can extend the TTL
+	// of the head, the record that points to them, and the head must not outlive them.
+	a.addPieces(&d, pathTime, head, value, max(until, a.main.ExpiresAt), true)
+	a.add(&d, pathTime, head, until, true)
+}
+
+func (a *attacher) withDeny(plan *Plan, now int64) {
+	var deny Record // the stored deny, or zero
+	for _, f := range a.table.places(a.main, now) {
+		if r, ok := a.table.Get(f, now); ok && (deny.Class == 0 || r.Value < deny.Value) {
+			deny = r
+		}
+	}
+	until := max(a.main.ExpiresAt, deny.ExpiresAt)
+	tagged := deny.tagged()
+	own, value := a.held(a.Name, pathOwn), a.Value
+	if own.head == 0 && deny.Class == 0 && a.reuseLastShared(plan, until) {
+		return
+	}
+	if a.Usual != "" && deny.Class == 0 {
+		a.addUsual(until)
+	}
+	switch {
+	case a.Extend && own.Found:
+		value = string(own.Value)
+	case a.Extend:
+		if shared := a.shared(a.Group, []string{a.issuer}, deny.Value%tags, nil); tagged && shared.Found {
+			a.addShared(string(shared.Value), deny.Value%tags, until)
+		}
+		return
+	case own.head == 0 && a.main.Class == ClassDeny:
+		tag := a.tagOf(value)
+		if (deny.Class == 0 || tagged && deny.Value%tags == tag) && a.shares(value, tag) {
+			a.addShared(value, tag, until)
+			plan.tag(tag)
+			a.remember(tag, deny.Class == 0)
+			return
+		}
+	}
+	d, head := a.namespace(a.Name), own.head
+	if !own.Found || string(own.Value) != value {
+		salt := d.hash(Value{kind: KindString, s: value}).Hi % (1 << versionBits)
+		head = max(a.wall, own.Stamp+1)<<versionBits | int64(salt)
+	}
+	until = max(until, own.ExpiresAt)
+	a.addPieces(&d, pathOwn, head, value, until, true)
+	a.add(&d, pathOwn, head, until, true)
+}
+
+// lastShared caches the last write of a shared value whose parts were all in the table already. Most writes store the
+// same value under another name, and can then skip the lookups.
+type lastShared struct {
+	view                        *view
+	group, issuer, value, usual string
+	tag, at                     int64
+	head                        Revocation // the part that is written last, so its presence implies the others
+}
+
+// lastSharedTTL is how long a lastShared entry is valid, in milliseconds.
+const lastSharedTTL = 100
+
+// remember caches this write in table.lastShared if all its records are stored already, and else clears the cache.
+func (a *attacher) remember(tag int64, withUsual bool) {
+	for i := range a.parts {
+		r := a.table.Record(a.parts[i])
+		if held, dot, _ := a.table.Held(r, int64(a.now)*1000); dot == 0 || held.Value != r.Value || !Covers(held, r) {
+			a.table.lastShared.Store(nil) // the group's default value may be changing
+			return
+		}
+	}
+	if withUsual {
+		d := a.namespace(a.Group)
+		at := d.at(pathShared.to(uint64(tag)))
+		head := a.parts[slices.IndexFunc(a.parts, func(r Revocation) bool { return r.part.place == at })]
+		head.Match = Match{}
+		a.table.lastShared.Store(&lastShared{a.view, a.Group, a.issuer, a.Value, a.Usual, tag, a.wall, head})
+	}
+}
+
+// reuseLastShared is the fast path for a new deny with the value in table.lastShared, and reports whether it applied.
+// The plan still includes the record that points to the value, so that the write waits until it is durable.
+func (a *attacher) reuseLastShared(plan *Plan, until uint32) bool {
+	l := a.table.lastShared.Load()
+	if l == nil || l.view != a.view || a.wall < l.at || a.wall > l.at+lastSharedTTL || l.head.ExpiresAt < until ||
+		l.group != a.Group || l.issuer != a.issuer || l.value != a.Value || l.usual != a.Usual ||
+		a.Extend || a.main.Class != ClassDeny {
+		return false
+	}
+	a.parts = append(make([]Revocation, 0, 1+len(plan.Revocations)), l.head)
+	a.parts[0].Match = a.main.Match
+	plan.tag(l.tag)
+	return true
+}
+
+// places returns the fingerprint of r under the primary key, and under the other key if that may have a record for r.
+func (t *Table) places(r *Revocation, now int64) []Fingerprint {
+	list := append(make([]Fingerprint, 0, 2), t.Record(*r).Fingerprint)
+	if twin, ok := t.Twin(*r, now); ok {
+		list = append(list, twin.Fingerprint)
+	}
+	return list
+}
+
+// tag encodes tag in each deny of the plan, by moving its time back to the latest millisecond that equals tag modulo
+// tags. A join keeps one of two times unchanged, so the tag survives merging.
+func (p *Plan) tag(tag int64) {
+	for i := range p.Revocations {
+		if r := &p.Revocations[i]; r.Class == ClassDeny && r.Value >= tags {
+			r.Value, r.tagged = r.Value-(r.Value-tag)%tags, true
+		}
+	}
+}
+
+func (a *attacher) tagOf(value string) int64 {
+	return int64(namespaceOf(&a.starts[a.view.ring.primary&1], value).base.Lo % tags)
+}
+
+// shares reports whether value is, or may become, the one value that a.Group stores under tag for many names.
+func (a *attacher) shares(value string, tag int64) bool {
+	if len(value) > maxShared || a.Group == "" {
+		return false
+	}
+	var issuers []string // a reader may search the namespaces of all issuers
+	if p := a.view.policy; !p.Together {
+		issuers = append(p.IssuerNames(), a.issuer)
+	}
+	if held := a.shared(a.Group, issuers, tag, nil); held.head != 0 {
+		return held.Found && string(held.Value) == value
+	}
+	d := a.namespace(a.Group)
+	id := d.hash(Value{kind: KindString, s: value}).Hi ^ uint64(d.space)
+	return a.table.sharedCandidates.admit(d.base.Lo, id, tag, value == a.Usual, a.wall)
+}
+
+// rounded rounds the expiry of a shared part up to the next hour, so that few revocations have to rewrite the part.
+func (a *attacher) rounded(until uint32) uint32 {
+	const hour = 3600
+	return max(until, min(until-until%hour+hour, seconds(a.wall+MaxCeiling.Milliseconds())))
+}
+
+func (a *attacher) addShared(value string, tag int64, until uint32) {
+	d := a.namespace(a.Group)
+	head := int64(d.hash(Value{kind: KindString, s: value}).Hi>>1 | 1)
+	until = a.rounded(until)
+	a.addPieces(&d, pathShared.to(uint64(tag)), head, value, until, false)
+	a.add(&d, pathCollision.to(uint64(tag)), -head, until, false)
+	a.add(&d, pathShared.to(uint64(tag)), head, until, false)
+}
+
+func (a *attacher) addUsual(until uint32) {
+	tag := a.tagOf(a.Usual)
+	if !a.shares(a.Usual, tag) {
+		return
+	}
+	d, held := a.namespace(a.Group), a.held(a.Group, pathUsual)
+	head := held.head
+	if head == 0 || head%(1<<versionBits) != tag {
+		head = max(a.wall, held.Stamp+1)<<versionBits | tag
+	}
+	a.addShared(a.Usual, tag, max(until, max(held.ExpiresAt, 1)-1))
+	a.add(&d, pathUsual, head, a.rounded(until), false)
+}
+
+// addPieces adds the parts that hold one version of a value.
+func (a *attacher) addPieces(d *namespace, of path, head int64, value string, until uint32, own bool) {
+	b := make([]byte, (versionHeader+len(value)+7)/8*8)
+	copy(b[versionHeader:], value)
+	binary.BigEndian.PutUint16(b, uint16(len(value)))
+	binary.BigEndian.PutUint16(b[2:], checksum(b[versionHeader:][:len(value)]))
+	for i := range len(b) / 8 {
+		at := of.to(uint64(head)).to(uint64(i))
+		a.add(d, at, int64(binary.BigEndian.Uint64(b[8*i:])^d.mask(at)), until, own)
+	}
+}
+
+func (a *attacher) add(d *namespace, at path, value int64, until uint32, own bool) {
+	f := d.at(at)
+	if !own && slices.ContainsFunc(a.parts, func(r Revocation) bool { return r.part.place == f }) {
+		return // added already, as the group's default value
+	}
+	a.parts = append(a.parts, Revocation{
+		Match: a.main.Match, Shape: partShape, Class: classData, Value: value, ExpiresAt: until,
+		part: partRef{path: at, extra: own, place: f},
+	})
+}
+
+// HoldsValue reports whether r stores an attachment value that belongs to one name, as opposed to a shared value. For
+// revokd's own packages only.
+func (r *Revocation) HoldsValue() bool { return r.Class == classData && r.part.extra }
+
+// sharedCandidates decides which attachment values are stored once and shared. It remembers them until the table has
+// them, so that two concurrent writes do not give one tag to two values.
+type sharedCandidates struct {
+	mu     sync.Mutex
+	groups [64]struct { // indexed by a hash of the group
+		last     uint64 // hash of the value in the last write
+		admitted [8]struct {
+			id      uint64
+			tag, at int64
+		}
+	}
+}
+
+// candidateTTL is how long an admitted value reserves its tag, in milliseconds. It is longer than any write takes.
+const candidateTTL = 60_000
+
+// admit reports whether the value with the hash id may be shared. It must have been written twice in a row, or be
+// certain to recur, and its tag must be free.
+func (n *sharedCandidates) admit(group, id uint64, tag int64, certain bool, now int64) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	g := &n.groups[group%uint64(len(n.groups))]
+	certain, g.last = certain || g.last == id, id
+	free := -1
+	for i, c := range g.admitted {
+		switch {
+		case c.id == id:
+			g.admitted[i].at = now
+			return true
+		case now-c.at >= candidateTTL:
+			free = i
+		case c.tag == tag:
+			certain = false
+		}
+	}
+	if !certain || free < 0 {
+		return false
+	}
+	c := &g.admitted[free]
+	c.id, c.tag, c.at = id, tag, now
+	return true
+}

@@ -1,0 +1,99 @@
+package revocation
+
+// Holding says whether a [Rest] has a record with a given fingerprint. For revokd's own packages only.
+type Holding uint8
+
+// The values of Holding.
+const (
+	Absent   Holding = iota // there is no record
+	Present                 // there is this record
+	Doubtful                // there may be a record
+)
+
+// Rest gives access to records that a partial table lacks because they are older than it. It may be approximate, such
+// as a Bloom filter. Held must be safe for concurrent use if [Table.CheckWith] is called concurrently. For revokd's own
+// packages only.
+type Rest interface {
+	Held(f Fingerprint) (Record, Holding)
+}
+
+// CheckWith answers like [Table.Check], for the records of the table and of rest together. Records with the same
+// fingerprint are joined. It allocates nothing unless rest does.
+//
+// If the answer depends on a Doubtful record, the verdict is Unknown with [CauseUnanswered]. A Doubtful record never
+// makes a token Revoked, but can turn Revoked into Unknown, because it may be an unblock or an exemption. For revokd's
+// own packages only.
+func (t *Table) CheckWith(c *Claims, now int64, rest Rest) Verdict {
+	p := Pending{rest: rest}
+	t.Begin(c, now, &p)
+	return p.End()
+}
+
+// LiveClass says until when a shape may have live records of one class under one fingerprint key. ClassBlock includes
+// unblocks. For revokd's own packages only.
+type LiveClass struct {
+	Shape Shape
+	Class Class
+	Key   uint8  // the number of the key
+	Until uint32 // Unix seconds, slack included
+	// MarkedFrom is the first Unix second in which every live record has its wildcard entries (see parts_markers.go),
+	// which earlier releases do not write. 0: never.
+	MarkedFrom uint32
+}
+
+// LiveClasses returns the shapes and classes that may have live records. Called after a scan, it covers every record
+// that the scan has seen. For revokd's own packages only.
+func (t *Table) LiveClasses(now int64) []LiveClass {
+	sec := unixSeconds(now)
+	var list []LiveClass
+	v := t.view.Load()
+	for _, s := range v.shapes {
+		for _, e := range s.classes {
+			if until := e.horizon.Load(); until >= sec {
+				marked := uint32(0)
+				if s.openable != 0 {
+					marked = addSat(e.unmarked.Load(), 1)
+				}
+				list = append(list, LiveClass{s.Shape, e.class, v.ring.keys[e.slot].number, until, marked})
+			}
+		}
+	}
+	return list
+}
+
+// Keeps reports whether the table may hold live keeps (exemptions from a cutoff). For revokd's own packages only.
+func (t *Table) Keeps(now int64) bool {
+	sec := unixSeconds(now)
+	for _, s := range t.view.Load().shapes {
+		for _, e := range s.classes {
+			if e.class == ClassKeep && e.horizon.Load() >= sec && s.id != partShapeID {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// Await makes checks look up a class whose records are not in the table but in a [Rest]. Errors are those of
+// [Table.Define]. They also match [ErrKey], and [ErrRecord] if the shape cannot have that class. For revokd's own
+// packages only.
+func (t *Table) Await(l LiveClass, now int64) error {
+	if _, err := t.Define(l.Shape, min(l.Until, maxExpiresAt), now, Unbound); err != nil {
+		return err
+	}
+	like := Record{Shape: l.Shape.ID(), Class: l.Class, ExpiresAt: l.Until, Flags: uint16(l.Key)}
+	switch {
+	case l.MarkedFrom > t.slack:
+		like.ExpiresAt = l.MarkedFrom - 1 - t.slack
+	case l.MarkedFrom != 0:
+		like.Flags |= flagMarked
+	}
+	_, err := t.activate(like, l.Until)
+	return err
+}
+
+// Get returns the record held under a fingerprint.
+func (t *Table) Get(f Fingerprint, now int64) (Record, bool) {
+	r, _, ok := t.Held(Record{Fingerprint: f}, now)
+	return r, ok
+}

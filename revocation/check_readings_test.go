@@ -1,0 +1,114 @@
+package revocation
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// A logout by id concerns the tokens of that user only, whatever kind of value the claim has. The records are those
+// that earlier releases wrote too, with and without parts.
+func TestOneLogoutCostsNobodyElse(t *testing.T) {
+	long := strings.Repeat("x", MaxValueBytes+1)
+	for _, c := range []struct {
+		userClaim, revoked string
+		tokens             map[string]Status
+	}{
+		{"", "sub=5", map[string]Status{
+			`"sub":{"id":5,"role":"staff"}`: Revoked, `"sub":{"id":"5"}`: Revoked, `"sub":{"id":5.0}`: Revoked,
+			`"sub":{"user_id":5}`: Revoked, `"sub":{"id":7,"role":"staff"}`: Active, `"sub":{"id":7,"org":5}`: Unknown,
+			`"sub":{"no":5}`: Unknown, `"sub":{"a":{"b":[5]}}`: Unknown, `"sub":{"no":7}`: Active, `"sub":{}`: Active,
+			`"sub":{"email":"a@x","no":5}`: Unknown, `"sub":{"role":"staff"},"uid":5`: Unknown,
+			`"sub":{"id":7},"uid":5`: Unknown, `"sub":[{"id":5}]`: Unknown, `"sub":[{"id":7}]`: Active,
+			`"sub":5.0`: Revoked, `"sub":0.5e1`: Revoked, `"sub":7.0`: Active,
+			`"sub":5.5`: Active, `"sub":1e30`: Active,
+			`"sub":"` + long + `"`: Active, `"sub":"` + long + `","uid":5`: Unknown,
+			`"sub":"ann","act":{"sub":{"id":5}}`: Revoked, `"sub":{"id":7},"act":{"sub":{"id":8}}`: Active,
+		}},
+		{"", "sub=ann", map[string]Status{
+			`"sub":{"id":5,"login":"ann"}`: Unknown, `"sub":{"id":5,"username":"ann"}`: Unknown,
+			`"sub":{"ann":1}`:                                Active,
+			`"sub":{"username":"ann","email":"a@x"}`:         Revoked,
+			`"sub":{"_id":{"$oid":"507f"},"username":"ann"}`: Unknown,
+			`"sub":{"id":null,"uid":"","username":"ann"}`:    Revoked,
+			`"sub":{"account":"bob","identity":"ann"}`:       Unknown,
+		}},
+		// Any value may be the id that the writer has meant, and only the best-ranked member is certain.
+		{"", "sub=5", map[string]Status{
+			`"sub":{"user":5,"id":900}`: Unknown, `"sub":{"id":900},"user_id":5`: Unknown,
+			`"sub":{"id":7,"username":"5"}`: Unknown, `"sub":{"id":5,"username":"7"}`: Revoked,
+			`"sub":{"id":5,"user_id":7}`: Unknown, `"sub":{"id":7,"user_id":5}`: Revoked,
+			`"sub":{"id":900},"_id":{"$oid":"5"}`: Unknown, `"sub":7.0,"uid":5`: Unknown,
+			`"sub":{"user":6,"id":900},"user_id":7`: Active,
+		}},
+		{"", "sub=u_8f3", map[string]Status{
+			`"sub":{"key":"u_8f3","username":"ann"}`: Unknown, `"sub":{"key":"u_9a1","username":"bob"}`: Active,
+		}},
+		{"", "sub=507f", map[string]Status{
+			`"sub":{"_id":{"$oid":"507f"},"username":"ann"}`: Unknown,
+			`"sub":{"_id":{"$oid":"6e"},"username":"bob"}`:   Active,
+		}},
+		{"", "sub=1.5", map[string]Status{`"sub":1.5`: Revoked, `"sub":1.50`: Revoked, `"sub":2.5`: Active}},
+		{"", "sub=18446744073709551615", map[string]Status{
+			`"sub":18446744073709551615`: Revoked, `"sub":18446744073709551614`: Active,
+		}},
+		{"", "sub=" + strings.Repeat("\u00eb", 200), map[string]Status{
+			`"sub":"` + strings.Repeat("e\u0308", 200) + `"`: Unknown,
+		}},
+		{"/sub/no", "sub=5", map[string]Status{ // written before the claim was configured
+			`"sub":{"no":5,"org":7}`: Revoked, `"sub":{"no":7,"org":5}`: Active, `"sub":{"no":7,"id":5}`: Active,
+			`"sub":{"no":"ann","id":5}`: Unknown, `"sub":{"no":7},"uid":5`: Unknown, `"sub":{"id":7,"org":5}`: Unknown,
+		}},
+		{"/sub/no", "/sub/no=5", map[string]Status{`"sub":{"no":5}`: Revoked, `"sub":{"no":7,"id":5}`: Active}},
+		{"member", "sub=5", map[string]Status{
+			`"sub":{"role":"a"},"member":5`: Revoked, `"sub":{"id":7},"member":5`: Unknown,
+			`"sub":{},"member":7`: Active,
+		}},
+		{"identity", "identity=5", map[string]Status{
+			`"identity":{"id":5}`: Revoked, `"identity":{"id":7,"org":5}`: Unknown,
+		}},
+		{"", "tenant_id=a", map[string]Status{`"tenant_id":{"id":"a"}`: Revoked, `"tenant_id":{"id":"b"}`: Active}},
+		{"", "tenant_id=a", map[string]Status{`"tenant_id":{"id":"b","org_id":"a"}`: Unknown}},
+		{"", "sid=a", map[string]Status{`"sid":{"id":"a"}`: Revoked, `"sid":{"id":"b"}`: Active, `"sid":1.5`: Active}},
+		{"", "jti=1.5", map[string]Status{`"jti":1.5`: Revoked, `"jti":2.5`: Active}},
+		{"", "/org/id=a", map[string]Status{`"org":[{"id":"a"}]`: Unknown, `"org":[{"id":"b"}]`: Active}},
+	} {
+		policy := oneFlag
+		policy.Default.UserClaim = c.userClaim
+		n := &replica{Table: newTable(t, policy)}
+		n.do(t, Request{Match: match(t, c.revoked)}, t0)
+		n.do(t, Request{Match: match(t, "/sub/absent=1")}, t0)
+		for payload, want := range c.tokens {
+			tok := claims(t, payloadOf(payload))
+			if got := ask(t, n.Table, tok, t0).Status; got != want || n.status(t, tok) != want {
+				t.Errorf("--user-claim %q, revoked %.30s, token %.60s: %s, want %s",
+					c.userClaim, c.revoked, payload, got, want)
+			}
+		}
+	}
+}
+
+// Exemptions, cutoffs, blocks and lifetimes work for readings as for ordinary values.
+func TestRulesApplyToReadings(t *testing.T) {
+	n, user := &replica{Table: newTable(t, oneFlag)}, match(t, "sub=5")
+	check := func(sub, sid string, iat int64) Verdict {
+		const payload = `{"sub":%s,"sid":%q,"iat":%d,"exp":%d}`
+		return n.Check(claims(t, fmt.Sprintf(payload, sub, sid, iat/1000, (iat+hour)/1000)), t0)
+	}
+	n.do(t, Request{Match: user, Keep: []Match{match(t, "sid=here")}}, t0-minute)
+	for sub, old := range map[string]Status{`{"id":5}`: Revoked, `{"no":5}`: Unknown} {
+		wantStatus(t, sub+", another device", check(sub, "there", t0-2*minute), old)
+		wantStatus(t, sub+", this device", check(sub, "here", t0-2*minute), Active)
+		wantStatus(t, sub+", the next login", check(sub, "new", t0), Active)
+	}
+	wantUnknown(t, "long expired", check(`{"id":7}`, "s", t0-day), CauseExpired)
+	n.do(t, Request{Action: Block, Match: user}, t0)
+	wantStatus(t, "blocked", check(`{"id":5}`, "new", t0), Revoked)
+	n.do(t, Request{Action: Unblock, Match: user}, t0)
+	wantStatus(t, "unblocked", check(`{"id":5}`, "new", t0), Active)
+
+	hint := n.Policy().Hint(claims(t, `{"sub":{"no":5}}`), CauseClaim)
+	if !strings.Contains(hint, "--user-claim /sub/") {
+		t.Errorf("the hint: %s", hint)
+	}
+}

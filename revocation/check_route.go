@@ -1,0 +1,161 @@
+package revocation
+
+import (
+	"math"
+	"strings"
+	"sync/atomic"
+)
+
+// route is the list of lookup steps of a check, specialised for one issuer: whatever depends only on iss is
+// precomputed.
+type route struct {
+	issuer   string
+	settings *Settings // nil: the settings of the issuer must be looked up
+	plain    int64     // see [Settings.plain]
+	steps    []step
+}
+
+// maxRoutes is the number of issuers with a route of their own. Tokens of other issuers take the common route.
+const maxRoutes = 64
+
+// routes caches a route for each issuer. An issuer gets its route with its first token, whether or not the policy lists
+// it.
+type routes struct {
+	first  atomic.Pointer[route] // the first issuer; most nodes have only one
+	common route
+	known  atomic.Int32
+	slots  [2 * maxRoutes]atomic.Pointer[route] // hash table with linear probing
+
+	layouts layouts // of the summaries that were made with these routes
+}
+
+// newRoutes returns the route cache for v, prefilled for the issuers in old.
+func newRoutes(v *view, old *routes) *routes {
+	r := &routes{common: route{steps: v.steps, plain: math.MinInt64}}
+	if old == nil {
+		return r
+	}
+	for i := range old.slots {
+		if held := old.slots[i].Load(); held != nil {
+			r.find(v, held.issuer)
+		}
+	}
+	return r
+}
+
+// route returns the lookup steps that are precomputed for the token's issuer.
+func (v *view) route(c *Claims) *route {
+	iss := &c.known[placeIssuer]
+	if iss.kind > KindString {
+		return &v.routes.common // a value that is not a string cannot name an issuer
+	}
+	if r := v.routes.first.Load(); r != nil && r.issuer == iss.s {
+		return r
+	}
+	return v.routes.find(v, iss.s)
+}
+
+// slotOf returns an issuer's index in routes.slots. It hashes the end and the middle of the name, where the issuers of
+// one provider differ.
+func slotOf(issuer string) int {
+	h := uint64(len(issuer))
+	if len(issuer) >= 8 {
+		h = h*issuerMix ^ word(issuer, len(issuer)-8)
+		h = h*issuerMix ^ word(issuer, (len(issuer)-8)/2)
+	}
+	return int(h * issuerMix >> 57)
+}
+
+const issuerMix = 0x9e3779b97f4a7c15 // an odd number with evenly spread bits
+
+// find returns the route of an issuer, and creates it if needed. It returns the common route if the cache is full.
+func (r *routes) find(v *view, issuer string) *route {
+	for at, i := slotOf(issuer), 0; i < len(r.slots); i++ {
+		slot := &r.slots[(at+i)%len(r.slots)]
+		held := slot.Load()
+		if held == nil {
+			if r.known.Load() >= maxRoutes || len(issuer) > MaxValueBytes {
+				break
+			}
+			if made := newRoute(v, strings.Clone(issuer)); slot.CompareAndSwap(nil, made) {
+				r.first.CompareAndSwap(nil, made)
+				r.known.Add(1)
+				return made
+			}
+			held = slot.Load()
+		}
+		if held.issuer == issuer {
+			return held
+		}
+	}
+	return &r.common
+}
+
+func newRoute(v *view, issuer string) *route {
+	settings := v.policy.settings(issuer)
+	r := &route{issuer: issuer, settings: settings, plain: settings.plain(), steps: make([]step, len(v.steps))}
+	name := String(issuer)
+	for i, s := range v.steps {
+		r.steps[i] = s.of(&name)
+	}
+	return r
+}
+
+// checkLifetime is [Settings.checkLifetime] with a fast path for ordinary tokens.
+func (r *route) checkLifetime(v *view, c *Claims, now, slack int64) (issued int64, cause Cause) {
+	if c.hasIAT && c.hasExp && c.exp+slack >= now && c.exp-c.iat <= r.plain {
+		return c.iat, CauseNone
+	}
+	settings := r.settings
+	if settings == nil {
+		settings = v.policy.settings(c.Issuer())
+	}
+	return settings.checkLifetime(c, now, slack)
+}
+
+// hashCache caches the hashes of claim values that many tokens share, such as a client id. It is direct-mapped and
+// never evicts; each new view starts with empty caches.
+type hashCache struct {
+	slots [16]atomic.Pointer[cachedHash]
+}
+
+type cachedHash struct {
+	value string
+	hi    uint64
+}
+
+// sharedPlace returns the index in Claims.known of the step's only claim besides iss, if many tokens share that claim's
+// values. Otherwise it returns -1.
+func (s *step) sharedPlace() int8 {
+	found := int8(-1)
+	for _, place := range s.places[:s.n] {
+		switch place {
+		case placeIssuer:
+		case placeClient, placeTenant, placeParty, placeAudience, placeKey:
+			if found >= 0 {
+				return -1
+			}
+			found = place
+		default:
+			return -1
+		}
+	}
+	return found
+}
+
+func (s *hashCache) slot(value string) *atomic.Pointer[cachedHash] {
+	h := uint(len(value))
+	if h > 0 {
+		h += uint(value[h-1]) + uint(value[h/2])<<2
+	}
+	return &s.slots[h%uint(len(s.slots))]
+}
+
+// learn caches hi as the hash of v, unless v's cache entry is taken.
+func (s *hashCache) learn(v *Value, hi uint64) {
+	if v.kind == KindString {
+		if slot := s.slot(v.s); slot.Load() == nil {
+			slot.CompareAndSwap(nil, &cachedHash{strings.Clone(v.s), hi})
+		}
+	}
+}

@@ -1,0 +1,257 @@
+package revocation
+
+import (
+	"encoding/binary"
+	"slices"
+	"sync"
+	"sync/atomic"
+)
+
+// Summary holds the hashes that a check of one token looks up in the Bloom filter. A cache of verified tokens stores it
+// in place of the claims, and [Table.Clears] repeats the check from it. It says nothing about records, so revocations
+// need not invalidate it. It is void once the table has other shapes, keys or another policy, and for any other table.
+// The zero Summary is void. For revokd's own packages only.
+//
+// Word 0 has the id of a [layout] (28 bits) and a time window: the logarithm of its length (4 bits) and its start in
+// Unix seconds (32 bits). The other words are high halves of fingerprints, before the tweak.
+type Summary [5]uint64
+
+const (
+	windowShift = 32
+	layoutShift = 36
+	maxWindow   = 12 // 2^12 seconds, a little more than an hour
+
+	maxSummaryProbes = 24
+	maxLayouts       = 2048 // for one view
+	lastLayoutID     = 1<<(64-layoutShift) - 1
+)
+
+// layout is the part of a summary that many tokens share, such as all with the same client and signing key.
+type layout struct {
+	id     uint64
+	kind   int // see [Variety]
+	probes []layoutProbe
+}
+
+// layoutProbe yields a key for the Bloom filter: hi, XORed with a word of the summary unless word is 0.
+type layoutProbe struct {
+	hi   uint64
+	word uint8
+}
+
+// layoutIDs numbers the layouts of all tables, so that no summary can be mistaken for one of another view.
+var layoutIDs atomic.Uint64
+
+// layouts interns the layouts of one view.
+type layouts struct {
+	byID atomic.Pointer[[2 * maxLayouts]atomic.Pointer[layout]] // direct-mapped; nil until the first layout
+
+	mu        sync.RWMutex
+	byContent map[string]uint64
+}
+
+// Clears reports whether [Table.Check] would answer Active for the token that s summarizes. False means only that the
+// check needs the claims: s is void, a record has one of its hashes, or sampled still waits for a token of this
+// kind. It takes no lock and does not allocate. For revokd's own packages only.
+func (t *Table) Clears(s *Summary, now int64, sampled *Variety) bool {
+	l := t.view.Load().routes.layouts.of(s, now)
+	if l == nil || !sampled.met[l.kind].Load() {
+		return false
+	}
+	filter := t.store.Filter()
+	for _, p := range l.probes {
+		filter.Request(p.key(s))
+	}
+	for _, p := range l.probes {
+		if hi := p.key(s); filter.MayHave(hi) && t.store.HasHi(hi) {
+			return false
+		}
+	}
+	return true
+}
+
+func (p layoutProbe) key(s *Summary) uint64 {
+	if p.word == 0 {
+		return p.hi
+	}
+	return p.hi ^ s[p.word]
+}
+
+// of returns the layout of s, or nil if s is void at the time now.
+func (ls *layouts) of(s *Summary, now int64) *layout {
+	byID, id := ls.byID.Load(), s[0]>>layoutShift
+	start, length := int64(uint32(s[0])), int64(1)<<(s[0]>>windowShift&15)
+	if byID == nil || now < start*1000 || now >= (start+length)*1000 {
+		return nil
+	}
+	if l := byID[id%uint64(len(byID))].Load(); l != nil && l.id == id {
+		return l
+	}
+	return nil
+}
+
+// Summarize renews *s, the summary of c, if it is void. It stays void for a token that has actors, a claim that cannot
+// be compared, too many values of its own, or times that do not allow Active. For revokd's own packages only.
+func (t *Table) Summarize(c *Claims, now int64, s *Summary) {
+	v := t.view.Load()
+	if v.routes.layouts.of(s, now) != nil {
+		return
+	}
+	*s = Summary{}
+	if c.chain != nil {
+		return
+	}
+	r := v.route(c)
+	window, ok := r.window(v, c, now, int64(t.slack)*1000)
+	if !ok {
+		return
+	}
+	var made Summary
+	var room [maxSummaryProbes]layoutProbe
+	probes, ok := r.summarize(c, &made, room[:0])
+	if !ok {
+		return
+	}
+	for _, p := range probes { // a check follows
+		t.store.Filter().Request(p.key(&made))
+	}
+	if id := v.routes.layouts.intern(kindOf(c), probes); id != 0 {
+		made[0] = id<<layoutShift | window
+		*s = made
+	}
+}
+
+// window returns a time window from now on in which the token's times allow Active, as a [Summary] encodes it. The
+// times at which they do are an interval, so it is enough to test both ends.
+func (r *route) window(v *view, c *Claims, now, slack int64) (window uint64, ok bool) {
+	allows := func(at int64) bool {
+		_, cause := r.checkLifetime(v, c, at, slack)
+		return cause == CauseNone
+	}
+	start := int64(unixSeconds(now))
+	if !allows(start * 1000) {
+		return 0, false
+	}
+	for log := maxWindow; log >= 0; log-- {
+		if allows((start+1<<log)*1000 - 1) {
+			return uint64(log)<<windowShift | uint64(start), true
+		}
+	}
+	return 0, false
+}
+
+// summarize hashes the token for every step, puts the hashes into the words of s, and appends a probe for each. Hashes
+// that find no free word go into their probes, so those that the fewest tokens share come first.
+//
+// It includes the steps without live records, because their next record does not bring a new view.
+func (r *route) summarize(c *Claims, s *Summary, probes []layoutProbe) (_ []layoutProbe, ok bool) {
+	used := 1
+	for by := byFew; by <= byMany; by++ {
+		for i := range r.steps {
+			st := &r.steps[i]
+			if st.sharing != by {
+				continue
+			}
+			for elem, elems := int32(0), int32(1); elem < elems; elem++ {
+				hi, n, outcome := st.high(c, elem)
+				if outcome == KindMissing || n == 0 {
+					break
+				}
+				if outcome == KindUnusable || len(probes) == maxSummaryProbes {
+					return nil, false
+				}
+				elems = n
+				// Rules on the same claims, such as a cutoff and a block, differ only in their tweak.
+				p := layoutProbe{st.tweak.Hi, uint8(1 + slices.Index(s[1:used], hi))}
+				switch {
+				case p.word != 0:
+				case used < len(s):
+					s[used], p.word = hi, uint8(used)
+					used++
+				case by == byFew:
+					return nil, false
+				default:
+					p.hi ^= hi
+				}
+				probes = append(probes, p)
+			}
+		}
+	}
+	return probes, true
+}
+
+// high is [step.hash] for the high half of the hash alone. It has the fast paths of [Pending.fill].
+func (s *step) high(c *Claims, elem int32) (hi uint64, elems int32, outcome Kind) {
+	if s.only >= 0 && c.known[s.only].kind == KindString {
+		text := c.known[s.only].s
+		if s.shared != nil {
+			if h := s.shared.slot(text).Load(); h != nil && h.value == text {
+				return h.hi, -1, KindString
+			}
+		} else if len(text) >= 8 {
+			return s.prefix.highOf(text, new(sip)), -1, KindString
+		}
+	}
+	state, elems, outcome := s.hash(c, elem)
+	hi, _ = state.high()
+	if s.shared != nil && outcome == KindString {
+		s.shared.learn(&c.known[s.only], hi)
+	}
+	return hi, elems, outcome
+}
+
+// sharing estimates how many tokens have the same values in the claims of a step. It affects only speed.
+type sharing uint8
+
+const (
+	byFew  sharing = iota // a token, a session or a user
+	bySome                // a tenant, or a claim of unknown meaning
+	byMany                // an issuer, a client, an audience or a key
+)
+
+func sharingOf(names []claimName) sharing {
+	by := byMany
+	for _, n := range names {
+		switch n.known {
+		case placeIssuer, placeClient, placeParty, placeAudience, placeKey, placeNoKey:
+		case placeTenant, -1:
+			by = bySome
+		default:
+			return byFew
+		}
+	}
+	return by
+}
+
+// intern returns the id of the layout with this content, or 0 if there is no room for another one.
+func (ls *layouts) intern(kind int, probes []layoutProbe) uint64 {
+	var room [2 + 9*maxSummaryProbes]byte
+	content := binary.LittleEndian.AppendUint16(room[:0], uint16(kind))
+	for _, p := range probes {
+		content = append(binary.LittleEndian.AppendUint64(content, p.hi), p.word)
+	}
+	ls.mu.RLock()
+	id, full := ls.byContent[string(content)], len(ls.byContent) == maxLayouts
+	ls.mu.RUnlock()
+	if id != 0 || full {
+		return id
+	}
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if id := ls.byContent[string(content)]; id != 0 || len(ls.byContent) == maxLayouts {
+		return id
+	}
+	if ls.byContent == nil {
+		ls.byContent = map[string]uint64{}
+		ls.byID.Store(new([2 * maxLayouts]atomic.Pointer[layout]))
+	}
+	byID := ls.byID.Load()
+	for id := layoutIDs.Add(1); id <= lastLayoutID; id = layoutIDs.Add(1) {
+		if slot := &byID[id%uint64(len(byID))]; slot.Load() == nil {
+			slot.Store(&layout{id, kind, append([]layoutProbe(nil), probes...)})
+			ls.byContent[string(content)] = id
+			return id
+		}
+	}
+	return 0
+}

@@ -1,0 +1,101 @@
+package revocation
+
+import "sync"
+
+// Object is a JSON object decoded by [ParseObject]. It must not be changed. For revokd's own packages only.
+type Object []Member
+
+// Member is a member of an [Object]. Its value is nil, a bool, a float64, a string, an Object, or a []any of these. For
+// revokd's own packages only.
+type Member struct {
+	Name  string
+	Value any
+}
+
+// ParseObject is [ParseClaims] for a caller that also needs the payload as encoding/json would decode it. One pass
+// produces both, so they cannot disagree. The Object is nil if a number is too large for a float64. For revokd's own
+// packages only.
+func ParseObject(payload []byte) (*Claims, Object, error) {
+	s := scratches.Get().(*scratch)
+	defer scratches.Put(s)
+	p := parser{claims: &Claims{others: s.others[:0]}, decode: true, names: s.names[:0], open: s.open[:0]}
+	if err := p.parse(payloadString(payload)); err != nil {
+		return nil, nil, err
+	}
+	p.claims.others = append([]claim(nil), p.claims.others...)
+	if p.overflow {
+		return p.claims, nil, nil
+	}
+	return p.claims, p.decoded.(Object), nil
+}
+
+// scratch is pooled backing storage for the parser's slices. Few tokens outgrow it.
+type scratch struct {
+	names  [48]string
+	open   [48]Member
+	others [48]claim
+}
+
+var scratches = sync.Pool{New: func() any { return new(scratch) }}
+
+// Map returns the object as encoding/json would decode it. All maps and slices in the result are new.
+func (o Object) Map() map[string]any {
+	m := make(map[string]any, len(o))
+	for _, member := range o {
+		m[member.Name] = mutable(member.Value)
+	}
+	return m
+}
+
+func mutable(v any) any {
+	switch v := v.(type) {
+	case Object:
+		return v.Map()
+	case []any:
+		list := make([]any, len(v))
+		for i := range v {
+			list[i] = mutable(v[i])
+		}
+		return list
+	}
+	return v
+}
+
+// Equal reports whether m is deeply equal to the result of [Object.Map].
+func (o Object) Equal(m map[string]any) bool {
+	if len(m) != len(o) || m == nil {
+		return false
+	}
+	for i := range o {
+		if got, ok := m[o[i].Name]; !ok || !equal(o[i].Value, got) {
+			return false
+		}
+	}
+	return true
+}
+
+func equal(want, got any) bool {
+	switch want := want.(type) {
+	case string:
+		s, ok := got.(string)
+		return ok && s == want
+	case float64:
+		f, ok := got.(float64)
+		return ok && f == want
+	case Object:
+		m, _ := got.(map[string]any)
+		return want.Equal(m)
+	case []any:
+		list, _ := got.([]any)
+		if len(list) != len(want) || list == nil {
+			return false
+		}
+		for i := range want {
+			if !equal(want[i], list[i]) {
+				return false
+			}
+		}
+		return true
+	}
+	return want == got
+}

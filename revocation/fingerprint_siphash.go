@@ -1,0 +1,83 @@
+package revocation
+
+import (
+	"encoding/binary"
+	"math/bits"
+)
+
+// sip is the state of SipHash-2-4 with 128 bits of output (Aumasson and Bernstein 2012). This package has its own
+// implementation because a check hashes many values after the same names: the state after the names is kept, and only
+// the values are hashed again. Tests compare it with github.com/dchest/siphash.
+type sip struct{ v0, v1, v2, v3 uint64 }
+
+func newSip(k Key) sip {
+	k0, k1 := binary.LittleEndian.Uint64(k[:8]), binary.LittleEndian.Uint64(k[8:])
+	return sip{k0 ^ 0x736f6d6570736575, k1 ^ 0x646f72616e646f6d ^ 0xee, k0 ^ 0x6c7967656e657261, k1 ^ 0x7465646279746573}
+}
+
+// after returns the state after a block of 16 bytes.
+func (s sip) after(p [16]byte) sip {
+	s.word(binary.LittleEndian.Uint64(p[:8]))
+	s.word(binary.LittleEndian.Uint64(p[8:]))
+	return s
+}
+
+func (s *sip) word(m uint64) {
+	s.v3 ^= m
+	s.v0, s.v1, s.v2, s.v3 = sipRound(s.v0, s.v1, s.v2, s.v3)
+	s.v0, s.v1, s.v2, s.v3 = sipRound(s.v0, s.v1, s.v2, s.v3)
+	s.v0 ^= m
+}
+
+// sum finishes the hash of a message whose start s has absorbed. words and the final block last are the remainder.
+func (s sip) sum(words []uint64, last uint64) Fingerprint {
+	v0, v1, v2, v3 := s.v0, s.v1, s.v2, s.v3
+	for _, m := range words {
+		v3 ^= m
+		v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
+		v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
+		v0 ^= m
+	}
+	s = sip{v0, v1, v2, v3}
+	s.word(last)
+	return s.fingerprint()
+}
+
+// high finalises the first 64 bits of the hash, and returns the state from which low computes the other 64. s must have
+// absorbed the whole message.
+func (s sip) high() (uint64, sip) {
+	v0, v1, v2, v3 := s.v0, s.v1, s.v2^0xee, s.v3
+	v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
+	v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
+	v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
+	v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
+	return v0 ^ v1 ^ v2 ^ v3, sip{v0, v1, v2, v3}
+}
+
+func (s sip) low() uint64 {
+	v0, v1, v2, v3 := s.v0, s.v1^0xdd, s.v2, s.v3
+	v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
+	v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
+	v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
+	v0, v1, v2, v3 = sipRound(v0, v1, v2, v3)
+	return v0 ^ v1 ^ v2 ^ v3
+}
+
+func (s sip) fingerprint() Fingerprint {
+	hi, rest := s.high()
+	return Fingerprint{hi, rest.low()}
+}
+
+func sipRound(v0, v1, v2, v3 uint64) (_, _, _, _ uint64) {
+	v0 += v1
+	v2 += v3
+	v1 = bits.RotateLeft64(v1, 13) ^ v0
+	v3 = bits.RotateLeft64(v3, 16) ^ v2
+	v0 = bits.RotateLeft64(v0, 32)
+	v2 += v1
+	v0 += v3
+	v1 = bits.RotateLeft64(v1, 17) ^ v2
+	v3 = bits.RotateLeft64(v3, 21) ^ v0
+	v2 = bits.RotateLeft64(v2, 32)
+	return v0, v1, v2, v3
+}

@@ -1,0 +1,275 @@
+package revocation
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// Clean extracts an id from a string that a person has typed or a program has passed on. name is a claim, such as jti,
+// or a role, such as user, and appears in errors. The name "token" asks for a raw token instead of an id.
+//
+// Clean removes white space, quotes, "Bearer " and the characters that spreadsheets and mail programs put around an id.
+// It finds a token inside a header, a cookie or JSON. It refuses input that cannot be an id, because the revocation
+// would succeed and have no effect: an empty string, a whole token in place of an id, and the words that programs write
+// for a missing value, such as undefined. Errors are *FieldError and do not contain the input.
+func Clean(name, text string) (string, error) {
+	if name != "token" && isClean(text) {
+		return text, nil
+	}
+	return clean(name, text)
+}
+
+// inID marks the bytes of ordinary ids, issuers and mail addresses.
+var inID = func() (in [256]bool) {
+	for c := range rune(utf8.RuneSelf) {
+		in[c] = inToken(c) || strings.ContainsRune(":/@|", c)
+	}
+	return in
+}()
+
+// isClean is a fast test for most ids that clean would return unchanged. Without it, cleaning takes a third of a
+// request in a bulk load.
+func isClean(text string) bool {
+	for _, c := range []byte(text) {
+		if !inID[c] {
+			return false
+		}
+	}
+	return text != "" && len(text) <= MaxValueBytes && !slices.Contains(nullWords, text) &&
+		!strings.EqualFold(text, "Bearer") && !strings.HasSuffix(text, ".0") &&
+		!strings.HasPrefix(text, "mailto:") && !strings.Contains(text, "ey")
+}
+
+func clean(name, text string) (string, error) {
+	refuse := func(kind, what, limit string) (string, error) {
+		return "", &FieldError{Field: name, Kind: kind, ValueKind: what, Limit: limit}
+	}
+	if !utf8.ValidString(text) {
+		return refuse("malformed", "string", "must be valid UTF-8")
+	}
+	id := unwrap(text)
+	isToken := name == "token"
+	if isToken {
+		var several bool
+		id, several = onlyToken(id)
+		if several {
+			return refuse("malformed", "string", "must be one token, but the text has several")
+		}
+	} else {
+		id = plain(id)
+	}
+	switch {
+	case id == "":
+		return refuse("missing", "string", "must not be empty")
+	case slices.Contains(nullWords, id) || template(id):
+		return refuse("malformed", "string", "this is what a program writes for a missing value: check where the value comes from")
+	case isToken:
+		return id, nil
+	case shortened(id):
+		return refuse("malformed", "string", "a spreadsheet has shortened this number and lost its last digits: format the column as text before you save the list")
+	case holdsToken(id):
+		return refuse("malformed", "token", "must be an id, but this is a whole token: pass it as the token")
+	case len(id) > MaxValueBytes:
+		return refuse("too_large", "string", "at most 512 bytes")
+	case strings.ContainsFunc(id, unicode.IsControl):
+		return refuse("malformed", "string", "must be one id, but the text has a line break or another control character")
+	}
+	return id, nil
+}
+
+// CleanClaim is [Clean] for claims that hold ids. It returns the value of any other claim unchanged.
+func CleanClaim(name, text string) (string, error) {
+	_, rank := fallbackFor(name)
+	switch i := knownIndex(name); {
+	case rank != 0, i >= placeUser && i <= placeParty, i == placeKey, i == placeIssuer && text != "":
+		return Clean(name, text)
+	}
+	return text, nil
+}
+
+// nullWords lists how JavaScript, Python and Go print a missing value.
+var nullWords = []string{
+	"undefined", "null", "NaN", "[object Object]", "[object Undefined]", "[object Null]",
+	"None", "<nil>", "%!s(<nil>)", "(null)",
+}
+
+// template recognises a variable that was not filled in, such as ${USER_ID} or {{ user.id }}.
+func template(id string) bool {
+	return strings.HasPrefix(id, "${") && strings.HasSuffix(id, "}") || strings.HasPrefix(id, "{{") && strings.HasSuffix(id, "}}")
+}
+
+// shortened recognises the way spreadsheets display long numbers, such as 1.23457E+15.
+func shortened(id string) bool {
+	digits, exponent, ok := strings.Cut(id, "E+")
+	first, rest, _ := strings.Cut(digits, ".")
+	number := func(s string) bool { return strings.Trim(s, "0123456789") == "" }
+	return ok && len(first) == 1 && len(exponent) == 2 && number(first+rest+exponent)
+}
+
+// blank reports whether a character is white space or invisible. Spreadsheets, web pages and mail programs leave
+// invisible marks.
+func blank(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) }
+
+const scheme = "Bearer "
+
+// unwrap strips white space, quotes and "Bearer " from around an id, however they are nested.
+func unwrap(s string) string {
+	for {
+		before := s
+		s = strings.TrimFunc(s, blank)
+		if len(s) >= len(scheme) && strings.EqualFold(s[:len(scheme)], scheme) {
+			s = s[len(scheme):]
+		} else if strings.EqualFold(s, strings.TrimSpace(scheme)) {
+			s = "" // a header without a token
+		}
+		for _, quotes := range [...]string{`""`, `''`, "``", "“”", "‘’", "„“", "„”", "‚‘", "«»", "»«", "‹›", "››", "””"} {
+			open, size := utf8.DecodeRuneInString(quotes)
+			if rest, ok := strings.CutPrefix(s, string(open)); ok {
+				if inner, ok := strings.CutSuffix(rest, quotes[size:]); ok {
+					s = inner
+				}
+			}
+		}
+		if s == before {
+			return s
+		}
+	}
+}
+
+// plain strips the decorations that other programs add to an id: ="0042", '0042 and 42.0 from spreadsheets, Ann
+// <ann@example.com> and mailto: from mail programs, and the trailing separator of a list.
+func plain(id string) string {
+	for {
+		before := id
+		id = unwrap(strings.TrimRight(id, ",;"))
+		if rest, ok := strings.CutPrefix(id, `="`); ok && strings.HasSuffix(rest, `"`) {
+			id = rest[:len(rest)-1]
+		}
+		if rest, ok := strings.CutPrefix(id, "'"); ok && digits(rest) {
+			id = rest
+		}
+		if rest, ok := strings.CutSuffix(id, ".0"); ok && digits(rest) {
+			id = rest
+		}
+		if at := strings.LastIndexByte(id, '<'); at >= 0 && id[len(id)-1] == '>' && strings.Contains(id[at:], "@") {
+			id = id[at+1 : len(id)-1]
+		}
+		if rest, ok := strings.CutPrefix(id, "mailto:"); ok && strings.Contains(rest, "@") {
+			id = rest
+		}
+		if uuid := strings.Map(ascii, id); isUUID(uuid) {
+			id = uuid
+		}
+		if id == before {
+			return id
+		}
+	}
+}
+
+func digits(s string) bool { return s != "" && strings.Trim(s, "0123456789") == "" }
+
+// ascii turns typographic hyphens into plain ones and removes invisible characters.
+func ascii(r rune) rune {
+	switch {
+	case r == '\u2010' || r == '\u2011' || r == '\u2013' || r == '\u2212':
+		return '-'
+	case unicode.Is(unicode.Cf, r):
+		return -1
+	}
+	return r
+}
+
+// onlyToken extracts the token from text, which a terminal or a mail program may have broken into lines. several is
+// true if text has more than one.
+func onlyToken(text string) (token string, several bool) {
+	joined := unwrap(strings.Join(strings.FieldsFunc(text, blank), ""))
+	if strings.HasPrefix(joined, "ey") && strings.Count(joined, ".") == 2 && !strings.ContainsFunc(joined, func(r rune) bool { return !inToken(r) }) {
+		return joined, false
+	}
+	for _, text := range [...]string{text, joined} {
+		token, several = signedIn(text)
+		if token != "" || several {
+			return token, several
+		}
+	}
+	return joined, false // an opaque token
+}
+
+// signedIn finds a JWT within text, such as a header, a cookie, a URL or JSON. Its lines may be quoted with ">" as in a
+// mail. found is empty if there is no token, or more than one.
+func signedIn(text string) (found string, several bool) {
+	text = strings.Map(ascii, text)
+	for from := 0; ; {
+		at := strings.Index(text[from:], "ey") // {" in base64, the start of a JSON header
+		if at < 0 {
+			return found, false
+		}
+		at += from
+		escaped := at >= 3 && text[at-3] == '%' // such as the space in Bearer%20, which cookies have
+		if at > 0 && inToken(rune(text[at-1])) && !escaped {
+			from = at + 2
+			continue
+		}
+		one, size := tokenAt(text[at:])
+		from = at + size
+		if one == "" {
+			continue
+		}
+		if found != "" && found != one {
+			return "", true
+		}
+		found = one
+	}
+}
+
+// tokenAt returns the JWT at the start of text, or "", and the number of bytes to skip.
+func tokenAt(text string) (token string, size int) {
+	var b strings.Builder
+	dots := 0
+scan:
+	for size < len(text) {
+		rest := text[size:]
+		switch c := rune(rest[0]); {
+		case inToken(c):
+			if c == '.' {
+				dots++
+			}
+			b.WriteByte(rest[0])
+			size++
+		case unicode.IsSpace(c) || (c == '=' || c == '\\') && len(rest) > 1 && (rest[1] == '\n' || rest[1] == '\r'):
+			next := strings.TrimLeft(rest[1:], " \t\r\n>")
+			if dots >= 2 && strings.HasPrefix(next, "ey") || !strings.ContainsAny(rest[:len(rest)-len(next)], "\r\n") {
+				break scan // another token follows, or other words
+			}
+			size = len(text) - len(next)
+		default:
+			break scan
+		}
+	}
+	token = b.String()
+	if dots == 3 || dots == 5 { // the last dot ends a sentence
+		if sentence, ok := strings.CutSuffix(token, "."); ok {
+			token, dots = sentence, dots-1
+		}
+	}
+	header, _, _ := strings.Cut(token, ".")
+	// an encrypted token has four dots
+	if b, err := base64.RawURLEncoding.DecodeString(header); err != nil || !json.Valid(b) || dots != 2 && dots != 4 {
+		return "", max(size, 2)
+	}
+	return token, size
+}
+
+func inToken(c rune) bool {
+	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '-' || c == '_' || c == '.'
+}
+
+// holdsToken reports whether a supposed id is or contains a JWT.
+func holdsToken(id string) bool {
+	found, several := signedIn(id)
+	return found != "" || several
+}

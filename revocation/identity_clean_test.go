@@ -1,0 +1,149 @@
+package revocation
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"unicode"
+)
+
+func TestClean(t *testing.T) {
+	const token = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhbm4ifQ.c2lnbmF0dXJl"
+	for _, c := range []struct{ name, text, want string }{
+		{"jti", "a1", "a1"},
+		{"jti", " a1 \r\n", "a1"},
+		{"jti", "\uFEFFa1\u00A0", "a1"},
+		{"jti", "Bearer a1", "a1"},
+		{"jti", `"a1"`, "a1"},
+		{"jti", `' a1'`, "a1"},
+		{"jti", "“a1”", "a1"},
+		{"user", "0042", "0042"},
+		{"user", "auth0|a b", "auth0|a b"},
+		{"user", "Zoë O'Neil", "Zoë O'Neil"},
+		{"user", "nullable", "nullable"},
+		{"user", "1E10", "1E10"},
+		{"user", "15E+1", "15E+1"},
+		{"user", "eyal.ben.ari", "eyal.ben.ari"},
+		{"user", `"`, `"`},
+		{"token", token, token},
+		{"token", "bearer " + token + "\n", token},
+		{"token", `"Bearer ` + token + `"`, token},
+		{"token", token[:20] + "\r\n  " + token[20:], token},
+		{"token", token[:50] + " " + token[50:], token},
+		{"token", "Authorization: Bearer " + token, token},
+		{"token", "-H 'authorization:Bearer " + token + "'", token},
+		{"token", "JWT " + token, token},
+		{"token", "Bearer%20" + token, token},
+		{"token", "%22" + token + "%22", token},
+		{"token", "access_token=" + token + "; Path=/; HttpOnly", token},
+		{"token", "https://app.example/#access_token=" + token + "&token_type=bearer", token},
+		{"token", `{"access_token": "` + token + `", "expires_in": 900}`, token},
+		{"token", "<" + token + ">", token},
+		{"token", "„" + token + "“,", token},
+		{"token", token + ".", token},
+		{"token", token + "==", token},
+		{"token", token[:50] + "=\r\n" + token[50:], token},              // quoted-printable
+		{"token", "> " + token[:50] + "\n> " + token[50:] + "\n", token}, // quoted in a mail
+		{"token", "'" + token[:50] + "\\\n" + token[50:] + "'", token},   // in a shell
+		{"token", "\u2060" + token[:50] + "\u00AD" + token[50:], token},
+		{"token", "opaque/token+of=", "opaque/token+of="},
+		{"user", "«42»", "42"},
+		{"user", "„42“", "42"},
+		{"user", "\u200E42\u2069", "42"},
+		{"user", "42;", "42"},
+		{"user", "42.0", "42"},
+		{"user", "'0042", "0042"},
+		{"user", `="0042"`, "0042"},
+		{"user", "ann@example.com,", "ann@example.com"},
+		{"user", "Ann <ann@example.com>", "ann@example.com"},
+		{"user", "<mailto:ann@example.com>;", "ann@example.com"},
+		{"user", "8f1c2f7e\u20116d7e–4c8c-9f53-0000\u00AD000000ab", "8f1c2f7e-6d7e-4c8c-9f53-0000000000ab"},
+		{"jti", "8F1C2f7e-6d7e-4c8c-9f53-0000000000ab", "8F1C2f7e-6d7e-4c8c-9f53-0000000000ab"},
+		{"user", "a–b\u00ADc", "a–b\u00ADc"},
+		{"user", "'t Hooft", "'t Hooft"},
+		{"user", "1.10.0", "1.10.0"},
+		{"user", "a<b>", "a<b>"},
+		{"user", "info@eyeglasses-department.example-company.com", "info@eyeglasses-department.example-company.com"},
+	} {
+		if got, err := Clean(c.name, c.text); err != nil || got != c.want {
+			t.Errorf("%s %q: %q, %v; want %q", c.name, c.text, got, err, c.want)
+		}
+	}
+	for _, c := range []struct{ name, text, says string }{
+		{"user", "", "missing"},
+		{"user", " \r\n", "missing"},
+		{"user", `""`, "missing"},
+		{"token", "Bearer ", "missing"},
+		{"jti", token, "whole token"},
+		{"session", "Bearer " + token, "whole token"},
+		{"jti", "token=" + token, "whole token"},
+		{"token", token + "\n" + token[:len(token)-1] + "A", "several"},
+		{"token", `{"access":"` + token + `","refresh":"` + token[:len(token)-1] + `A"}`, "several"},
+		{"user", "undefined", "missing value"},
+		{"user", "null", "missing value"},
+		{"user", "NaN", "missing value"},
+		{"user", "[object Object]", "missing value"},
+		{"user", "None\n", "missing value"},
+		{"token", "undefined", "missing value"},
+		{"tenant", "${TENANT}", "missing value"},
+		{"tenant", "{{ tenant.id }}", "missing value"},
+		{"user", "1.23457E+15", "spreadsheet"},
+		{"user", "1E+15", "spreadsheet"},
+		{"user", "a\nb", "one id"},
+		{"user", "a\xff", "valid UTF-8"},
+		{"token", "a\xff", "valid UTF-8"},
+		{"user", strings.Repeat("a", MaxValueBytes+1), "at most 512 bytes"},
+	} {
+		got, err := Clean(c.name, c.text)
+		var field *FieldError
+		if !errors.As(err, &field) || field.Field != c.name || !strings.Contains(err.Error(), c.says) {
+			t.Errorf("%s %q: %q, %v; want %q", c.name, c.text, got, err, c.says)
+		}
+	}
+}
+
+func TestTidyIsClean(t *testing.T) {
+	parts := append([]string{
+		"", "a", "42", ".0", ".", "-", "_", ":", "/", "@", "|", "bearer", "mailto:", "https://id.example", "1.2E", "+15", " ", ",", "'", "\u200b",
+		"eyJhbGciOiJIUzI1NiJ9.e30.c2ln", "1b4e28ba-2fa1-11d2-883f-0016d3cca427", strings.Repeat("x", MaxValueBytes),
+	}, nullWords...)
+	quick := 0
+	for _, a := range parts {
+		for _, b := range parts {
+			for _, c := range parts {
+				text := a + b + c
+				if !isClean(text) {
+					continue
+				}
+				quick++
+				if id, err := clean("jti", text); id != text || err != nil {
+					t.Errorf("%q is tidy, but becomes %q: %v", text, id, err)
+				}
+			}
+		}
+	}
+	if quick == 0 {
+		t.Error("no text is tidy")
+	}
+}
+
+// FuzzClean: what is clean stays as it is.
+func FuzzClean(f *testing.F) {
+	for _, seed := range []string{"a", ` "Bearer 'a'" `, "``", "Bearer Bearer", "“", "\uFEFF"} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		for _, name := range []string{"user", "token"} {
+			once, err := Clean(name, text)
+			if err != nil {
+				continue
+			}
+			if again, err := Clean(name, once); err != nil || again != once {
+				t.Fatalf("%q, then %q, %v", once, again, err)
+			}
+			if once == "" || strings.TrimFunc(once, unicode.IsSpace) != once {
+				t.Fatalf("%q is not clean", once)
+			}
+		}
+	})
+}

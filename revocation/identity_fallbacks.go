@@ -1,0 +1,172 @@
+package revocation
+
+import "slices"
+
+// xmlClaims is the prefix of claim names in ASP.NET.
+const xmlClaims = "http://schemas.xmlsoap.org/ws/2005/05/identity/claims/"
+
+// ginUser is the claim in which gin-jwt writes the user. Other tokens ignore it: see [Claims.useGinUser].
+const ginUser = "identity"
+
+// fallbacks lists, for each role, the claims to use if a token lacks the canonical one. The first that a token has
+// wins.
+//
+// Records do not say which claim was meant, so the order must never change, and a new name goes to the end of late.
+// Otherwise a token would resolve to another user, and stored revocations would miss it.
+var fallbacks = [placeTenant + 1]struct {
+	early []string // known to all releases; those up to commit 68432e6 lack the late ones
+	late  []string
+}{
+	placeUser: {
+		early: []string{
+			"user_id", "userId", "uid", "_id", "id", "/user/id", "/user/_id", "nameid", xmlClaims + "nameidentifier",
+			"username", "unique_name", xmlClaims + "name", "email",
+		},
+		late: []string{
+			"userID", "UserId", "UserID", "userid", "/data/user/id", "/https:~1~1hasura.io~1jwt~1claims/x-hasura-user-id",
+			"user_name", "userName", "Username", ginUser,
+		},
+	},
+	placeSession: {
+		early: []string{"session_id", "session_state", "origin_jti"},
+		late:  []string{"sessionId", "sessionID", "SessionId", "sessionid", "sessionHandle"},
+	},
+	placeClient: {
+		early: []string{"azp", "appid", "cid"},
+		late:  []string{"clientId", "clientID", "ClientId"},
+	},
+	placeTenant: {
+		early: []string{"tid", "org_id", "/o/id", "/firebase/tenant", "urn:zitadel:iam:user:resourceowner:id"},
+		late: []string{
+			"tenantId", "tenantID", "TenantId", "tenantid", "tId", "http://schemas.microsoft.com/identity/claims/tenantid",
+			"tenant", "orgId", "orgID", "OrgID", "orgid", "org_code", "organization_id", "organizationId",
+		},
+	},
+}
+
+type rankedName struct {
+	name        string
+	place, rank uint8
+}
+
+// fallbacksByLength indexes fallbacks by the length of the name. The parser looks up each claim of each token, and a
+// map would be slower.
+var fallbacksByLength = func() (index [MaxNameBytes][]rankedName) {
+	for place, s := range fallbacks {
+		for i, name := range slices.Concat(s.early, s.late) {
+			index[len(name)] = append(index[len(name)], rankedName{name, uint8(place), uint8(i + 1)})
+		}
+	}
+	return index
+}()
+
+// fallbackInitials has, for each length, a bit for the first byte of each name. It rules out most other claims.
+var fallbackInitials = func() (bits [MaxNameBytes]uint64) {
+	for length, list := range fallbacksByLength {
+		for _, s := range list {
+			bits[length] |= 1 << (s.name[0] % 64)
+		}
+	}
+	return bits
+}()
+
+// fallbackFor returns the index in Claims.known for which name is a fallback, and its rank. The lowest rank wins. Rank
+// 0 means that name is not a fallback.
+func fallbackFor(name string) (place int, rank uint8) {
+	if name != "" && len(name) < len(fallbacksByLength) && fallbackInitials[len(name)]>>(name[0]%64)&1 != 0 {
+		for _, s := range fallbacksByLength[len(name)] {
+			if s.name[0] == name[0] && s.name == name {
+				return int(s.place), s.rank
+			}
+		}
+	}
+	return 0, 0
+}
+
+// late reports whether the fallback of this rank was added after commit 68432e6, whose replicas do not know it.
+func late(place int, rank uint8) bool { return int(rank) > len(fallbacks[place].early) }
+
+// namedBy returns the name of the claim that has supplied c.known[place]: the canonical one or a fallback.
+func (c *Claims) namedBy(place int) string {
+	s, rank := &fallbacks[place], int(c.ranks[place])
+	switch {
+	case rank == 0:
+		return knownClaims[place]
+	case rank <= len(s.early):
+		return s.early[rank-1]
+	}
+	return s.late[rank-1-len(s.early)]
+}
+
+// namesEarly reports whether c.known[place] is an id from a claim that replicas of commit 68432e6 know too.
+func (c *Claims) namesEarly(place int) bool {
+	return c.known[place].names() && !late(place, c.ranks[place])
+}
+
+// addLiteralCopies adds a copy of each revocation in plan that relies on a late fallback claim. The copy uses the claim
+// name that the tokens have, so that replicas of commit 68432e6, which lack the fallback, match it too.
+//
+// Only rules that are never lifted are copied. The node that lifts a rule may have seen other tokens, and would leave
+// the copy in force.
+func (s *Seen) addLiteralCopies(p *Policy, plan *Plan) {
+	main := plan.Main()
+	if _, key := main.Match.Get(HeaderKID); key || main.Class != ClassDeny && main.Class != ClassIssuedBefore {
+		return
+	}
+	names := s.lateNames(p, main.Match)
+	if names == nil {
+		return
+	}
+	var copies []Revocation
+	for _, r := range plan.Revocations {
+		own := r.Shape.Names
+		if r.Shape.Keep { // rename only the claims of the cutoff, not the exempt token or session
+			own = r.Shape.KeepOf
+		}
+		renamed := slices.Clone(own)
+		values := map[string]Value{}
+		for _, c := range r.Match.claims {
+			if i := slices.Index(own, c.name); i >= 0 && names[c.name] != "" {
+				c.name = names[c.name]
+				renamed[i] = c.name
+			}
+			values[c.name] = c.value
+		}
+		if slices.Equal(renamed, own) || len(values) < len(r.Match.claims) {
+			continue
+		}
+		r.Match = Match{}
+		for name, v := range values {
+			r.Match = r.Match.with(Match{claims: []claim{{name, v}}})
+		}
+		r.Shape.Names = r.Match.Names()
+		if r.Shape.Keep {
+			r.Shape.KeepOf = slices.Sorted(slices.Values(renamed))
+		}
+		copies = append(copies, r)
+	}
+	plan.Revocations = slices.Insert(plan.Revocations, 0, copies...)
+}
+
+// lateNames maps canonical claims, such as sub, to the late fallbacks that the tokens of m's issuers were seen to use,
+// or returns nil. Each gets only one, because every further name adds a lookup to all checks. A claim that was also
+// seen beside a different id for the same role is left out: its copy would revoke somebody else's tokens.
+func (s *Seen) lateNames(p *Policy, m Match) (names map[string]string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, t := range s.of(p, m) {
+		for role, place := range rolePlaces {
+			for _, name := range t.Roles[role].Used {
+				_, rank := fallbackFor(name)
+				_, held := fallbackFor(names[knownClaims[place]])
+				if late(place, rank) && (held == 0 || rank < held) && !slices.Contains(t.Roles[role].Beside, name) {
+					if names == nil {
+						names = map[string]string{}
+					}
+					names[knownClaims[place]] = name
+				}
+			}
+		}
+	}
+	return names
+}

@@ -1,0 +1,311 @@
+package revocation
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Who selects tokens by user, session, client and tenant, whichever claims hold these. A token must match all fields
+// that are set.
+type Who struct {
+	Issuer                        Value // a string; "" means tokens without iss; missing: any issuer
+	User, Session, Client, Tenant Value
+	Match                         Match // further claims that the tokens must have
+}
+
+// Place is the set of matches that together select some tokens: Match, and alternatives for tokens that use other
+// claims. See [Request.Also].
+type Place struct {
+	Match Match
+	Also  []Match
+}
+
+// roles returns the issuer's claim names for user, session, client and tenant, in this order.
+func (s *Settings) roles() [4]string {
+	names := [4]string{s.UserClaim, s.SessionClaim, s.ClientClaim, s.TenantClaim}
+	for i, place := range rolePlaces {
+		if names[i] == "" {
+			names[i] = knownClaims[place]
+		}
+	}
+	return names
+}
+
+var rolePlaces = [4]int{placeUser, placeSession, placeClient, placeTenant}
+
+var actorRoles = [2]int{0, 2} // indexes in rolePlaces: an actor is a user or a client
+
+// Find translates w into matches, using the claim names that each issuer is configured with. Errors are *FieldError.
+func (p *Policy) Find(w Who) (Place, error) {
+	given := [4]Value{w.User, w.Session, w.Client, w.Tenant}
+	if given == ([4]Value{}) {
+		return Place{}, &FieldError{Field: "who", Kind: "missing", Limit: "a user, a session, a client or a tenant"}
+	}
+	for i, field := range []string{"who.user", "who.session", "who.client", "who.tenant"} {
+		if v := given[i]; v.kind != KindMissing && !v.names() {
+			return Place{}, &FieldError{Field: field, Kind: "malformed", ValueKind: v.kind.String(), Limit: "a text of 1 to 512 bytes, or an integer"}
+		}
+	}
+	settings := []*Settings{&p.Default}
+	if written, ok := w.Issuer.AsString(); ok {
+		issuer, _ := p.KnownIssuer(written) // resolve a trailing slash as Table.Spell will
+		settings[0] = p.settings(issuer)
+	} else if names := p.IssuerNames(); len(names) > 0 { // issuers may name users in different claims
+		settings = settings[:0]
+		for _, name := range names {
+			settings = append(settings, p.settings(name))
+		}
+	}
+	var places [][4]string
+	add := func(names [4]string) {
+		for i := range names {
+			if given[i].kind == KindMissing {
+				names[i] = ""
+			}
+		}
+		if !slices.Contains(places, names) {
+			places = append(places, names)
+		}
+	}
+	for _, s := range settings {
+		add(s.roles())
+		if s.ActorClaim != "" {
+			for _, role := range actorRoles {
+				names := s.roles()
+				names[role] = s.ActorClaim
+				add(names)
+			}
+		}
+	}
+	var found Place
+	for i, names := range places {
+		values := map[string]Value{}
+		if w.Issuer.kind != KindMissing {
+			values["iss"] = w.Issuer
+		}
+		for j, name := range names {
+			if name != "" {
+				values[name] = given[j]
+			}
+		}
+		for _, c := range w.Match.claims {
+			if _, twice := values[c.name]; twice {
+				return Place{}, &FieldError{Field: "who.match." + c.name, Kind: "conflict", Limit: "each claim once"}
+			}
+			values[c.name] = c.value
+		}
+		m, err := NewMatch(values)
+		if err != nil {
+			return Place{}, err
+		}
+		if i == 0 {
+			found.Match = m
+		} else {
+			found.Also = append(found.Also, m)
+		}
+	}
+	return found, nil
+}
+
+// issuer returns the token's iss as the start of a match. The map is empty if p.Together is set.
+func (p *Policy) issuer(c *Claims) map[string]Value {
+	if p.Together {
+		return map[string]Value{}
+	}
+	return map[string]Value{"iss": *c.at(placeIssuer)}
+}
+
+// User returns the match for the user of a token. Errors are *FieldError.
+func (p *Policy) User(c *Claims) (Match, error) { return p.role(c, 0) }
+
+// Session returns the match of a token's session. Errors are *FieldError.
+func (p *Policy) Session(c *Claims) (Match, error) { return p.role(c, 1) }
+
+// OneSession reports whether a match names a session.
+func (p *Policy) OneSession(m Match) bool {
+	return slices.ContainsFunc(m.claims, func(c claim) bool { return p.namesSession(m, c.name) })
+}
+
+func (p *Policy) role(c *Claims, role int) (Match, error) {
+	settings := p.settings(c.Issuer())
+	name := settings.roles()[role]
+	v := c.id(name, settings)
+	if !v.names() { // the configured claim has no id, so try the default claim
+		name = knownClaims[rolePlaces[role]]
+		v = c.id(name, settings)
+	}
+	if !v.names() {
+		kind, limit := "missing", "the token has no such claim to revoke by"
+		if v.kind != KindMissing && !v.empty() {
+			kind, limit = "malformed", "a string or an integer to revoke by"
+		}
+		return Match{}, &FieldError{Field: name, Kind: kind, ValueKind: v.kind.String(), Limit: limit}
+	}
+	values := p.issuer(c)
+	values[name] = v
+	return NewMatch(values)
+}
+
+// id returns the value of the named claim. If that is an object or a float, it returns the id that checks would extract
+// from it, if any. Of several it prefers an integer, then a string, and last an e-mail address, which can change.
+func (c *Claims) id(name string, s *Settings) Value {
+	n := newClaimName(name)
+	v := *c.value(&n)
+	if v.kind != KindUnusable {
+		return v
+	}
+	r := c.readings(&n, s)
+	if slices.Contains(r.possible, unusable) { // the id was rounded, so several users may share it
+		return v
+	}
+	for _, fits := range []func(Value) bool{
+		func(id Value) bool { return id.kind == KindInt },
+		func(id Value) bool { return id.names() && formOf(id) != formEmail },
+		func(id Value) bool { return id.names() },
+	} {
+		if i := slices.IndexFunc(r.certain, fits); i >= 0 {
+			return r.certain[i]
+		}
+	}
+	return v
+}
+
+// Token returns the match for a single token: by its jti or, without one, by its hash (token.sha256). For checks that
+// lack the raw token, it adds a match by the token's user or session and its times. Errors are *FieldError.
+func (p *Policy) Token(c *Claims) (Place, error) {
+	issuer := Match{}
+	if !p.Together {
+		issuer.claims = []claim{{"iss", *c.at(placeIssuer)}}
+	}
+	with := func(values map[string]Value) Match {
+		m := Match{}
+		for name, v := range values {
+			m.claims = append(m.claims, claim{name, v})
+		}
+		return issuer.with(m)
+	}
+	if id := c.known[placeID]; id.names() {
+		return Place{Match: with(map[string]Value{"jti": id})}, nil
+	}
+	if c.times.kind == KindMissing {
+		return Place{}, &FieldError{Field: "token", Kind: "not_allowed", Limit: "the token has neither jti, iat nor exp, so the next login gets the same token: add exp to your tokens"}
+	}
+	claims := map[string]Value{tokenMaybe: c.times}
+	for _, place := range []int{placeSession, placeUser} {
+		if v := c.known[place]; v.names() {
+			claims = map[string]Value{knownClaims[place]: v, tokenTimes: c.times}
+		}
+	}
+	byClaims := with(claims)
+	text := c.known[placeSHA256]
+	if text.kind == KindMissing {
+		return Place{Match: byClaims}, nil
+	}
+	return Place{Match: with(map[string]Value{TokenSHA256: text}), Also: []Match{byClaims}}, nil
+}
+
+// Keep returns the matches that exempt a token from a cutoff: its session if it has one, else the token itself. Errors
+// are *FieldError.
+func (p *Policy) Keep(c *Claims) ([]Match, error) {
+	session, noSession := p.Session(c)
+	if _, byPlace := session.Get(DefaultSessionClaim); noSession == nil && (!byPlace || c.namesEarly(placeSession)) {
+		return []Match{session}, nil
+	}
+	token, err := p.Token(c)
+	switch {
+	case noSession != nil:
+		return append(token.Also, token.Match), err
+	case err != nil:
+		return []Match{session}, nil
+	}
+	return []Match{token.Match, session}, nil // the token too: some replicas ignore this fallback session claim
+}
+
+// KnownIssuer returns the name under which the policy knows an issuer. That can be the same name with or without a
+// slash at its end. ok is false if the issuer is unknown.
+func (p *Policy) KnownIssuer(written string) (name string, ok bool) {
+	if len(p.byName) == 0 {
+		return written, false
+	}
+	if _, ok := p.listed(written); ok {
+		return written, true
+	}
+	other, had := strings.CutSuffix(written, "/")
+	if !had {
+		other += "/"
+	}
+	if _, ok := p.listed(other); ok {
+		return other, true
+	}
+	return written, false
+}
+
+// correct replaces the iss of m by the configured issuer if they differ only in a trailing slash. It returns warnings
+// about an issuer that may match nothing.
+func (p *Policy) correct(m Match) (Match, []Note, error) {
+	iss, ok := m.Get("iss")
+	written, isText := iss.AsString()
+	if !ok || !isText {
+		return m, nil, nil
+	}
+	if p.Together {
+		return m, []Note{{NoteIssuerNamed, "this concerns only tokens with exactly this iss: leave the issuer out for all tokens of this node"}}, nil
+	}
+	name, known := p.KnownIssuer(written)
+	if known && strings.Contains(name, "*") {
+		return m, []Note{
+			{NoteIssuerUnknown, "this issuer is a pattern, which no token has"},
+			{NoteVoidIssuer, "a pattern as the issuer matches nothing: name a single issuer (--issuer)"},
+		}, nil
+	}
+	if known && name == written {
+		return m, nil, nil
+	}
+	if !known {
+		names := p.IssuerNames()
+		if len(names) == 0 {
+			return m, nil, nil
+		}
+		return m, []Note{{NoteIssuerUnknown, fmt.Sprintf("no issuer of this name is configured here, so this may match nothing. Known issuers: %q", names[:min(len(names), 12)])}}, nil
+	}
+	m, err := m.With("iss", String(name))
+	return m, []Note{{NoteIssuerTaken, fmt.Sprintf("the known issuer %q was used", name)}}, err
+}
+
+// Single reports whether a match names a single user, session or token. Other matches can revoke the tokens of many
+// users: an issuer, a signing key, a tenant, a client, or a claim whose meaning the policy does not know.
+func (p *Policy) Single(m Match) bool {
+	settings := []*Settings{&p.Default}
+	if iss, ok := m.Get("iss"); ok {
+		issuer, _ := p.KnownIssuer(iss.s)
+		settings[0] = p.settings(issuer)
+	} else {
+		for _, name := range p.IssuerNames() {
+			settings = append(settings, p.settings(name))
+		}
+	}
+	for _, c := range m.claims {
+		if c.value.names() && namesOne(settings, c.name) {
+			return true
+		}
+	}
+	return false
+}
+
+// namesOne reports whether a claim names a user, a session or a token for one of the issuers, and a client or tenant
+// for none.
+func namesOne(settings []*Settings, name string) bool {
+	place, rank := fallbackFor(name)
+	if rank == 0 {
+		place = knownIndex(name)
+	}
+	one := namesToken(name) || place == placeUser || place == placeSession
+	for _, s := range settings {
+		if name == s.ClientClaim || name == s.TenantClaim {
+			return false
+		}
+		one = one || name == s.UserClaim || name == s.SessionClaim
+	}
+	return one
+}

@@ -1,0 +1,75 @@
+package revocation
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/revokd/revokd/internal/testkit/sweep"
+)
+
+// anyToken returns a payload with some of the claims by which tokens say whose they are, with values of all kinds.
+func anyToken(r *rand.Rand, issuer string, iat, exp int64) string {
+	names := []string{"sub", "user_id", "id", "email", "sid", "session_id", "client_id", "azp", "tid", "oid", "login_id", "jti"}
+	values := []string{`1`, `"1"`, `7`, `"ann"`, `"a3bb189e-8bf9-3888-9912-ace4e6543002"`, `""`, `true`, `{"a":1}`, `["x"]`, `null`, `1.5`}
+	claims := map[string]string{"iss": fmt.Sprintf("%q", issuer), "iat": fmt.Sprint(iat)}
+	if r.IntN(4) > 0 {
+		claims["exp"] = fmt.Sprint(exp)
+	}
+	for range 1 + r.IntN(4) {
+		claims[names[r.IntN(len(names))]] = values[r.IntN(len(values))]
+	}
+	var parts []string
+	for _, name := range slices.Sorted(maps.Keys(claims)) {
+		parts = append(parts, fmt.Sprintf("%q:%s", name, claims[name]))
+	}
+	return "{" + strings.Join(parts, ",") + "}"
+}
+
+// Whatever a token looks like: once it is revoked, no way of asking calls it active, and the next login passes.
+func TestAnyToken(t *testing.T) {
+	seed := sweep.Size(t, 1, rand.Uint64())
+	r := rand.New(rand.NewPCG(seed, 0))
+	issuers := []string{"https://id.example", "https://entra.example", "https://login.example/a/v2.0", ""}
+	for range sweep.Size(t, 600, 3000) {
+		p := []Policy{oneFlag, various}[r.IntN(2)]
+		issuer := issuers[r.IntN(len(issuers))]
+		iat := t0/1000 - 400 - r.Int64N(300)
+		payload := anyToken(r, issuer, iat, t0/1000+600)
+		token := claims(t, payload)
+		token.SetSigningInput(sha256.Sum256([]byte(payload)))
+		table := newTable(t, p)
+		request := Request{}
+		var err error
+		if r.IntN(2) == 0 {
+			var place Place
+			place, err = table.Policy().Token(token)
+			request.Match, request.Also = place.Match, place.Also
+		} else {
+			request.Cutoff = true
+			request.Match, err = table.Policy().User(token)
+		}
+		if err != nil {
+			continue // it names no user
+		}
+		carryOut(t, table, request, t0)
+		if v := table.Check(token, t0+second); v.Status != Revoked {
+			t.Errorf("seed %d: %s: %s (%s)", seed, payload, v.Status, v.Cause)
+		}
+		if v := table.Check(claims(t, payload), t0+second); v.Status == Active {
+			t.Errorf("seed %d: %s, asked without the text: active", seed, payload)
+		}
+		backdated := int64(table.Policy().Settings(issuer).Backdated.Seconds())
+		next := strings.Replace(payload, fmt.Sprintf(`"iat":%d`, iat), fmt.Sprintf(`"iat":%d`, t0/1000+2-backdated), 1)
+		if token.known[placeID].names() {
+			next = strings.Replace(next, `"jti":`, `"jti":"next","was":`, 1)
+		}
+		if v := table.Check(claims(t, next), t0+3*second); v.Status == Revoked {
+			t.Errorf("seed %d: %s, and the next login %s: revoked by %s", seed, payload, next, v.Rule.Shape)
+		}
+	}
+}

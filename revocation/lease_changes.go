@@ -1,0 +1,135 @@
+package revocation
+
+import (
+	"crypto/rand"
+	"encoding/binary"
+	"encoding/hex"
+	"slices"
+	"sync"
+)
+
+// Slot is a hash bucket of tokens, the unit of cache invalidation. A library that caches verdicts drops those whose
+// slots have changed, and so needs neither the fingerprint key nor any rule about claims. docs/api/sync.md has the
+// protocol. For revokd's own packages only.
+type Slot uint32
+
+const (
+	// Everything is the slot that every token is in. A change to it invalidates all cached verdicts.
+	Everything Slot = 0
+	// SlotBits is the number of bits in a slot.
+	SlotBits = 18
+	// MaxChanges is how many changes a table remembers.
+	MaxChanges = 4096
+)
+
+// Changes is the invalidation log of a table: a ring buffer with the slots of the latest changes. Its position counts
+// all changes. It keeps no state for a reader, and may be used concurrently.
+//
+// A writer makes its change visible before it logs the slot. A reader takes the position before it checks a token. So
+// either a verdict reflects a change, or the change is logged after the verdict's position. For revokd's own packages
+// only.
+type Changes struct {
+	run    string
+	secret uint64
+
+	mu       sync.Mutex
+	position uint64
+	read     uint64        // the latest position that Since has returned
+	grown    chan struct{} // closed at the next change; nil while nobody waits
+	ring     [MaxChanges]Slot
+}
+
+// NewChanges returns an empty log that belongs to no table. For revokd's own packages only.
+func NewChanges() *Changes {
+	var b [16]byte
+	_, _ = rand.Read(b[:]) // never fails
+	return &Changes{run: hex.EncodeToString(b[:8]), secret: binary.BigEndian.Uint64(b[8:])}
+}
+
+// Changes returns the table's invalidation log. The table starts logging with the first call. For revokd's own packages
+// only.
+func (t *Table) Changes() *Changes {
+	if t.changes.Load() == nil {
+		t.changes.CompareAndSwap(nil, NewChanges())
+	}
+	return t.changes.Load()
+}
+
+// Run returns the random id of the log. The positions and slots of one log mean nothing in another.
+func (c *Changes) Run() string { return c.run }
+
+// slot returns the [Slot] for the low half of the hash of a match. A record and its auxiliary records derive from the
+// same hash, and so share a slot.
+func (c *Changes) slot(low uint64) Slot { return max(1, Slot(mix(low^c.secret)>>(64-SlotBits))) }
+
+func (c *Changes) add(s Slot) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	// One write often logs the same slot several times in a row. Skip the repeat, unless a reader has already consumed
+	// the last entry and would miss this change.
+	unread := c.read < c.position
+	if unread && c.ring[(c.position-1)%MaxChanges] == s {
+		return
+	}
+	c.ring[c.position%MaxChanges] = s
+	c.position++
+	if c.grown != nil {
+		close(c.grown)
+		c.grown = nil
+	}
+}
+
+// Since returns the current position, and the distinct slots that have changed since an earlier one. It returns just
+// [Everything] if that position has left the ring buffer or belongs to another run.
+func (c *Changes) Since(run string, position uint64) (current uint64, changed []Slot) {
+	c.mu.Lock()
+	current, c.read = c.position, c.position
+	lost := run != c.run || position > current || current-position > MaxChanges
+	if !lost && position < current {
+		changed = make([]Slot, current-position)
+		for i := range changed {
+			changed[i] = c.ring[(position+uint64(i))%MaxChanges]
+		}
+	}
+	c.mu.Unlock()
+	slices.Sort(changed)
+	if lost || len(changed) > 0 && changed[0] == Everything {
+		return current, []Slot{Everything}
+	}
+	return current, slices.Compact(changed)
+}
+
+// Next returns a channel that is closed at the next change. It returns nil if [Changes.Since] already has something to
+// report.
+func (c *Changes) Next(run string, position uint64) <-chan struct{} {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if run != c.run || position != c.position {
+		return nil
+	}
+	if c.grown == nil {
+		c.grown = make(chan struct{})
+	}
+	return c.grown
+}
+
+// merged logs the slot of a record that checks can now see. It does so even if the table had the record: the writer
+// that stored it may not have logged it yet, and the caller is about to acknowledge the record.
+func (c *Changes) merged(r *Record, s *shape) {
+	if r.IsMark() { // rotation state changes no verdict
+		return
+	}
+	low := r.Fingerprint.Lo
+	if !r.IsPart() {
+		low ^= s.findClass(r.Class.group(), r.KeyNumber()&1).tweak.Lo
+	}
+	c.add(c.slot(low))
+}
+
+// invalidateAll invalidates all cached verdicts, after a new view has changed the slots or verdicts of tokens. The
+// caller holds t.mu, so no other writer can use the view and acknowledge a record first.
+func (t *Table) invalidateAll() {
+	if c := t.changes.Load(); c != nil {
+		c.add(Everything)
+	}
+}

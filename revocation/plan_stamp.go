@@ -1,0 +1,101 @@
+package revocation
+
+// Stamp raises the timestamp of a block or unblock above that of the stored record, so that the later call wins despite
+// clock skew. twin is the same record under the other fingerprint key, or zero. A timestamp more than
+// [MaxAheadAbsolute] ahead of wall (Unix milliseconds) is refused with a *FieldError. For revokd's own packages only.
+func (t *Table) Stamp(r, twin Record, now, wall int64) (Record, error) {
+	held, _, _ := t.Held(r, now)
+	if twin.Class != 0 {
+		other, _, _ := t.Held(twin, now)
+		held.Value = max(held.Value, other.Value)
+	}
+	if held.Value < r.Value {
+		return r, nil
+	}
+	r.Value = held.Value + 1
+	if r.Value > wall+MaxAheadAbsolute.Milliseconds() {
+		return r, errStamp()
+	}
+	if r.Class == ClassUnblock {
+		r.ExpiresAt = max(r.ExpiresAt, unblockExpiry(r.Value))
+	}
+	return r, nil
+}
+
+func errStamp() error {
+	return &FieldError{Field: "stamp", Kind: "out_of_range", ValueKind: "time", Limit: "at most 60 s ahead: the clock of this node is behind"}
+}
+
+// StampPlan gives all records of a block or unblock one timestamp and returns it. It is larger than above and than the
+// stored timestamps under both fingerprint keys. Other plans do not change. Errors are those of [Table.Stamp]. For
+// revokd's own packages only.
+func (t *Table) StampPlan(p Plan, records []Record, above, now, wall int64) (int64, error) {
+	main := &records[len(records)-1]
+	if !main.Stamped() {
+		return 0, nil
+	}
+	latest := above
+	for i, r := range records {
+		if !r.Stamped() { // a part (auxiliary record)
+			continue
+		}
+		twin, _ := t.Twin(p.Revocations[i], now)
+		for _, r := range [2]Record{r, twin} {
+			if r.Class != 0 {
+				held, _, _ := t.Held(r, now)
+				latest = max(latest, held.Value)
+			}
+		}
+	}
+	if latest >= main.Value {
+		latest++
+		if latest > wall+MaxAheadAbsolute.Milliseconds() {
+			return 0, errStamp()
+		}
+		for i := range records {
+			r := &records[i]
+			if !r.Stamped() {
+				continue
+			}
+			r.Value = latest
+			if r.Class == ClassUnblock {
+				r.ExpiresAt = max(r.ExpiresAt, unblockExpiry(latest))
+			}
+		}
+	}
+	return main.Value, nil
+}
+
+// Superseded reports whether the block or unblock in p, written at stamp, has lost to an opposite write that is no
+// older, under either fingerprint key. For revokd's own packages only.
+func (t *Table) Superseded(p Plan, stamp, now int64) bool {
+	for _, rev := range p.Revocations {
+		twin, _ := t.Twin(rev, now)
+		for _, r := range [2]Record{t.Record(rev), twin} {
+			if !r.Stamped() {
+				continue
+			}
+			if held, _, ok := t.Held(r, now); ok && held.Class != rev.Class && held.Value >= stamp {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// Covering returns the stored record for rev, whose encoding is r, and its dot (replication id). covers reports that
+// writing r would change nothing. In that case the record may be the one under the other fingerprint key. For revokd's
+// own packages only.
+func (t *Table) Covering(rev Revocation, r Record, now int64) (held Record, dot uint64, covers bool) {
+	held, dot, _ = t.Held(r, now)
+	if dot != 0 && Covers(held, r) {
+		return held, dot, true
+	}
+	if twin, ok := t.Twin(rev, now); ok {
+		r.Fingerprint, r.Flags = twin.Fingerprint, twin.Flags
+		if other, otherDot, ok := t.Held(r, now); ok && otherDot != 0 && Covers(other, r) {
+			return other, otherDot, true
+		}
+	}
+	return held, dot, false
+}

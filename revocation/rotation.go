@@ -1,0 +1,242 @@
+package revocation
+
+import (
+	"crypto/sha256"
+	"encoding/base64"
+	"math"
+	"strconv"
+	"time"
+)
+
+// This file has the state of refresh token rotation. The refresh tokens that descend from one login are a family,
+// identified by the session claim. A family has one record, its mark, which holds the newest generation. The mark is a
+// below rule on a reserved claim, so every release stores and merges it, and no check finds it.
+
+// tokenFamily is the reserved claim that holds the session id in the match of a [Mark].
+const tokenFamily = "token.family"
+
+var (
+	markShape   = Shape{Names: []string{"iss", tokenFamily}, Compared: "gen"}
+	markShapeID = markShape.ID()
+)
+
+// IsMark reports whether the record stores a [Mark], the rotation state of a session. For revokd's own packages only.
+func (r Record) IsMark() bool { return r.Shape == markShapeID }
+
+// HasMarks reports whether the table may hold live rotation state (see [Mark]). now is guarded time in milliseconds.
+// For revokd's own packages only.
+func (t *Table) HasMarks(now int64) bool {
+	s := t.view.Load().byID[markShapeID]
+	return s != nil && s.horizon.Load() >= unixSeconds(now)
+}
+
+// MaxGeneration is the largest gen of a token that can be rotated.
+const MaxGeneration = math.MaxInt32 - 1
+
+// Mark is the rotation state of a family of refresh tokens: the newest generation, and the Unix second in which that
+// was first issued. For revokd's own packages only.
+type Mark struct {
+	Generation int32
+	Second     uint32
+}
+
+// Value encodes m as a [Record] value. A join keeps the larger one: the later generation, and then the earlier time.
+func (m Mark) Value() int64 { return int64(m.Generation)<<32 | int64(^m.Second) }
+
+// MarkOf is the reverse of [Mark.Value]. For revokd's own packages only.
+func MarkOf(value int64) Mark { return Mark{int32(value >> 32), ^uint32(value)} }
+
+// Refresh is a refresh token that is to be exchanged. [Policy.Refresh] makes it. For revokd's own packages only.
+type Refresh struct {
+	Claims     *Claims
+	Session    string // the id of its token family
+	Generation int32
+
+	mark     Match // identifies the family's Mark record
+	login    int64 // auth_time, or else iat, in Unix seconds; -1: unknown
+	nameless bool  // the token has no session claim
+}
+
+// Refresh reads the claims of a refresh token. payload returns the token's exact JSON, or nil if that is not known. It
+// is called only for a token without session and jti. Errors are *FieldError. For revokd's own packages only.
+func (p *Policy) Refresh(c *Claims, payload func() []byte) (r Refresh, err error) {
+	r = Refresh{Claims: c, login: -1}
+	if v := c.Lookup("gen"); v.kind != KindMissing {
+		if v.kind != KindInt || v.n < 0 || v.n > MaxGeneration {
+			return r, badInteger("gen", v, "an integer from 0 to 2147483646")
+		}
+		r.Generation = int32(v.n)
+	}
+	s := p.settings(c.Issuer())
+	if v := c.Lookup("auth_time"); v.kind != KindMissing {
+		r.login = v.n
+		if v.kind != KindInt || v.n < 0 || v.n > math.MaxUint32 {
+			return r, badInteger("auth_time", v, "whole seconds since 1970")
+		}
+	} else if issued := s.issued(c); issued != unknownTime {
+		r.login = min(max(issued-s.Backdated.Milliseconds(), 0)/1000, math.MaxUint32)
+	}
+	name := s.roles()[1]
+	session := c.Find(name)
+	if !session.names() { // fall back to sid, as Policy.Session does
+		name, session = DefaultSessionClaim, c.known[placeSession]
+	}
+	switch {
+	case session.names():
+		r.Session = textOf(session)
+	case session.kind != KindMissing && !session.empty():
+		return r, &FieldError{Field: name, Kind: "malformed", ValueKind: session.kind.String(), Limit: "a text or an integer"}
+	default:
+		if r.Session, err = newFamily(c, payload); err != nil {
+			return r, err
+		}
+		r.nameless = true
+	}
+	iss := c.at(placeIssuer)
+	if iss.kind != KindString {
+		return r, &FieldError{Field: "iss", Kind: "malformed", ValueKind: iss.kind.String(), Limit: "a text"}
+	}
+	r.mark = Match{claims: []claim{{"iss", *iss}, {tokenFamily, String(r.Session)}}}
+	return r, nil
+}
+
+func badInteger(field string, v Value, limit string) error {
+	if v.kind == KindInt {
+		return &FieldError{Field: field, Kind: "out_of_range", ValueKind: v.kind.String(), Limit: limit}
+	}
+	return &FieldError{Field: field, Kind: "malformed", ValueKind: v.kind.String(), Limit: limit}
+}
+
+func textOf(v Value) string {
+	if v.kind == KindInt {
+		return strconv.FormatInt(v.n, 10)
+	}
+	return v.s
+}
+
+// newFamily derives a session id for a token that has none. The derivation must never change: a replayed token must
+// find its [Mark], on every node and in every release.
+func newFamily(c *Claims, payload func() []byte) (string, error) {
+	by, text := "jti", ""
+	if id := c.known[placeID]; id.names() {
+		text = textOf(id)
+	} else {
+		by, text = "payload", string(payload())
+	}
+	if text == "" {
+		const limit = "a session claim or a jti: without them, send the token or its payload"
+		return "", &FieldError{Field: "claims", Kind: "missing", Limit: limit}
+	}
+	iss := c.Issuer()
+	sum := sha256.Sum256([]byte("revokd family\x00" + strconv.Itoa(len(iss)) + ":" + iss + by + ":" + text))
+	return base64.RawURLEncoding.EncodeToString(sum[:16]), nil
+}
+
+// EndSession returns the request that revokes the session of a reused refresh token. It names the session by sid, which
+// the successor token has, and also by the issuer's configured session claim. For revokd's own packages only.
+func (p *Policy) EndSession(r *Refresh) Request {
+	by := func(name string) Match {
+		m := Match{claims: []claim{{name, String(r.Session)}}}
+		if p.Together {
+			return m
+		}
+		return m.with(Match{claims: r.mark.claims[:1]})
+	}
+	end := Request{Match: by(DefaultSessionClaim), Reason: ReasonTokenReused}
+	if name := p.settings(r.Claims.Issuer()).roles()[1]; name != DefaultSessionClaim {
+		end.Also = []Match{by(name)}
+	}
+	return end
+}
+
+// inSession returns a copy of the token's claims with r.Session in sid and in the issuer's configured session claim, so
+// that a revocation by either matches.
+func (r *Refresh) inSession(s *Settings) *Claims {
+	c, name := *r.Claims, s.roles()[1]
+	c.place(placeSession, String(r.Session))
+	if name != DefaultSessionClaim && !c.value(new(newClaimName(name))).names() {
+		c.others = append([]claim(nil), c.others...)
+		c.set(name, String(r.Session))
+	}
+	return &c
+}
+
+// checkSince is like [Table.Check], but a cutoff also revokes the token if login (Unix seconds; -1: unknown) is before
+// it.
+func (t *Table) checkSince(c *Claims, login, now int64) (v Verdict) {
+	var p Pending
+	t.Begin(c, now, &p)
+	if login >= 0 {
+		p.issued = min(p.issued, login*1000+p.view.policy.settings(c.Issuer()).Backdated.Milliseconds())
+	}
+	p.end(&v)
+	return v
+}
+
+// CheckRefresh is [Table.Check] for a refresh token. Cutoffs are compared with auth_time too, so a refresh that races
+// with a logout does not save its session. A token without a session claim is revoked with the family that it started.
+// For revokd's own packages only.
+func (t *Table) CheckRefresh(r *Refresh, now int64) Verdict {
+	login := int64(-1) // without auth_time, the check compares iat, which is more precise than r.login
+	if r.Claims.Lookup("auth_time").kind != KindMissing {
+		login = r.login
+	}
+	v := t.checkSince(r.Claims, login, now)
+	s := t.Policy().settings(r.Claims.Issuer())
+	if v.Status != Revoked && (r.nameless || s.roles()[1] != DefaultSessionClaim) {
+		if family := t.checkSince(r.inSession(s), login, now); family.Status == Revoked {
+			return family
+		}
+	}
+	return v
+}
+
+// AuthTime returns the auth_time for the successor of r, whose mark is m. It is that of r, raised past any cutoff that
+// would otherwise revoke the successor. That happens if the cutoff has exempted r by its jti, or lies in the second of
+// the login. The result is valid only if [Table.CheckRefresh] finds r active afterwards. For revokd's own packages
+// only.
+func (t *Table) AuthTime(r *Refresh, m Mark, now int64) uint32 {
+	s, login := t.Policy().settings(r.Claims.Issuer()), r.login
+	if login < 0 {
+		login = int64(m.Second)
+	}
+	next := r.inSession(s)
+	next.known[placeID], next.known[placeSHA256], next.times = Value{}, Value{}, Value{}
+	next.iat, next.hasIAT = math.MaxInt64/2, true
+	for range MaxLiveShapes {
+		v := t.checkSince(next, login, now)
+		if v.Status != Revoked || v.Rule.Class != ClassIssuedBefore {
+			break
+		}
+		login = max(login+1, UsableAfter(v.Rule.Value-s.Backdated.Milliseconds())/1000)
+	}
+	return uint32(login)
+}
+
+// HeldMark returns the stored [Mark] record of r's family, under either fingerprint key, and its dot (replication id).
+// The record is zero if there is none. For revokd's own packages only.
+func (t *Table) HeldMark(r *Refresh, now int64) (held Record, dot uint64) {
+	rev := Revocation{Match: r.mark, Shape: markShape, Class: ClassBelow}
+	held, dot, _ = t.Held(t.Record(rev), now)
+	if twin, ok := t.Twin(rev, now); ok {
+		if other, otherDot, ok := t.Held(twin, now); ok && other.Value > held.Value {
+			return other, otherDot
+		}
+	}
+	return held, dot
+}
+
+// PlanMark returns the plan that stores m in place of held, the family's current record. The new record lasts until the
+// token expires, plus grace. For revokd's own packages only.
+func (t *Table) PlanMark(r *Refresh, m Mark, held Record, grace time.Duration, now int64) Plan {
+	c, latest := r.Claims, now+MaxCeiling.Milliseconds()
+	end := c.exp
+	if !c.hasExp || end > latest { // without a usable exp, MaxTokenLifetime ends the token
+		end = now + t.Policy().settings(c.Issuer()).MaxTokenLifetime.Milliseconds()
+	}
+	// Expire no earlier than held. Otherwise merging the two would yield a third record that must be written too.
+	expires := max(seconds(min(end+grace.Milliseconds(), latest)), held.ExpiresAt)
+	return Plan{Revocations: []Revocation{{
+		Match: r.mark, Shape: markShape, Class: ClassBelow, Value: m.Value(), ExpiresAt: expires,
+	}}}
+}

@@ -1,0 +1,154 @@
+package revocation
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/revokd/revokd/ttlstore"
+)
+
+// Range calls fn for the records that are live at now, in the order of their fingerprints, beginning with from. It ends
+// when fn returns false. Records written meanwhile may be missing. fn must not call the table.
+func (t *Table) Range(from Fingerprint, now int64, fn func(Record, uint64) bool) {
+	v := t.view.Load()
+	sec := unixSeconds(now)
+	t.store.Range(ttlstore.Key{Hi: from.Hi, Lo: from.Lo}, func(it ttlstore.Item) bool {
+		if it.Deadline < sec {
+			return true
+		}
+		index := uint32(it.Data[2] >> 32)
+		s, ok := v.byIndex[index]
+		if !ok { // the shape was defined after Range began
+			v = t.view.Load()
+			s, ok = v.byIndex[index]
+			if !ok {
+				return true
+			}
+		}
+		return fn(t.unpack(&it, s), it.Data[1])
+	})
+}
+
+// Select is [Table.Range] for the records whose dot (replication id) passes the filter keep. It returns after about
+// budget records, or when fn returns false. next is where to continue, and more is false at the end. keep must be fast
+// and must not call the table. For revokd's own packages only.
+func (t *Table) Select(from Fingerprint, budget int, now int64, keep func(dot uint64) bool, fn func(Record, uint64) bool) (next Fingerprint, more bool) {
+	sec := unixSeconds(now)
+	k, more := t.store.Select(ttlstore.Key{Hi: from.Hi, Lo: from.Lo}, budget, func(it *ttlstore.Item) bool {
+		return it.Deadline >= sec && keep(it.Data[1])
+	}, func(it ttlstore.Item) bool {
+		s, ok := t.view.Load().byIndex[uint32(it.Data[2]>>32)]
+		return !ok || fn(t.unpack(&it, s), it.Data[1])
+	})
+	return Fingerprint{k.Hi, k.Lo}, more
+}
+
+// Each calls fn for the records that are live at now, in any order. It returns after about budget records. from is
+// zero, or the result of the last call. more is false at the end. fn must be fast and must not call the table.
+func (t *Table) Each(from Fingerprint, budget int, now int64, fn func(Record, uint64)) (next Fingerprint, more bool) {
+	sec := unixSeconds(now)
+	v := t.view.Load()
+	k, more := t.store.Each(ttlstore.Key{Hi: from.Hi, Lo: from.Lo}, budget, func(it *ttlstore.Item) {
+		s, ok := v.byIndex[uint32(it.Data[2]>>32)]
+		if !ok {
+			v = t.view.Load()
+			s, ok = v.byIndex[uint32(it.Data[2]>>32)]
+		}
+		if ok && it.Deadline >= sec {
+			fn(t.unpack(it, s), it.Data[1])
+		}
+	})
+	return Fingerprint{k.Hi, k.Lo}, more
+}
+
+// Shape returns the definition with this id.
+func (t *Table) Shape(id ShapeID) (Shape, bool) {
+	s, ok := t.view.Load().byID[id]
+	if !ok {
+		return Shape{}, false
+	}
+	return s.Shape, true
+}
+
+// Shapes returns the definitions of all shapes that may have live records, in the order of their names.
+func (t *Table) Shapes() []Shape {
+	v := t.view.Load()
+	list := make([]Shape, len(v.shapes))
+	for i, s := range v.shapes {
+		list[i] = s.Shape
+	}
+	return list
+}
+
+// forgetShapes is how long, in seconds, a shape is remembered after its last record has expired. A delayed record still
+// finds its definition, and so does a clock that steps back a little.
+const forgetShapes = 2 * 60 * 60
+
+// Census is the result of counting all records.
+type Census struct {
+	Kinds []KindCount // in descending order of records
+	Keys  []KeyCount  // in the order of key numbers, without those that have no records
+	// BlocksEnding counts the active blocks that end by the time until of [Table.Census], and may need renewal.
+	BlocksEnding int
+	// FilterWrong is the false positive rate of the table's Bloom filter, from 0 to 1.
+	FilterWrong float64
+}
+
+// KindCount counts the live records of one shape and rule.
+type KindCount struct {
+	Shape   Shape
+	Class   Class
+	Records int
+	Until   uint32 // the latest ExpiresAt, Unix seconds
+}
+
+// KeyCount counts the live records that were made under one key.
+type KeyCount struct {
+	Number  uint8
+	Records int
+}
+
+// censusBudget is about how many records a full scan reads in one call of [Table.Each].
+const censusBudget = 4096
+
+// Census counts the records that are live at now, and the blocks that end by until. Both times are guarded time in Unix
+// milliseconds. A record takes about 50 ns, so call Census from a timer and not in a request.
+func (t *Table) Census(now, until int64) Census {
+	type kind struct {
+		shape ShapeID
+		class Class
+	}
+	sec, last := unixSeconds(now), unixSeconds(until)
+	var c Census
+	type count struct {
+		records int
+		until   uint32
+	}
+	counts, keys := map[kind]count{}, [maxKeyNumber + 1]int{}
+	from, more := Fingerprint{}, true
+	for more {
+		from, more = t.Each(from, censusBudget, now, func(r Record, _ uint64) {
+			k := kind{r.Shape, r.Class}
+			counts[k] = count{counts[k].records + 1, max(counts[k].until, r.ExpiresAt)}
+			keys[r.KeyNumber()]++
+			if r.Class == ClassBlock && r.ExpiresAt >= sec && r.ExpiresAt <= last {
+				c.BlocksEnding++
+			}
+		})
+	}
+	for k, n := range counts {
+		if s, ok := t.Shape(k.shape); ok {
+			c.Kinds = append(c.Kinds, KindCount{s, k.class, n.records, n.until})
+		}
+	}
+	for number, n := range keys {
+		if n > 0 {
+			c.Keys = append(c.Keys, KeyCount{uint8(number), n})
+		}
+	}
+	slices.SortFunc(c.Kinds, func(a, b KindCount) int {
+		return cmp.Or(b.Records-a.Records, slices.Compare(a.Shape.Names, b.Shape.Names), cmp.Compare(a.Shape.Compared, b.Shape.Compared), int(a.Class)-int(b.Class))
+	})
+	c.FilterWrong = t.store.FilterWrong()
+	return c
+}

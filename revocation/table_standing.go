@@ -1,0 +1,208 @@
+package revocation
+
+import (
+	"encoding/binary"
+	"encoding/hex"
+	"slices"
+	"strings"
+)
+
+// A standing rule is one that also rejects later logins: a block, the deny of a signing key, or a threshold. This file
+// lists such rules and lifts them by fingerprint, since the table does not store the claim values.
+
+// Standing is a live rule that also rejects later logins: a block, the deny of a signing key, or a threshold.
+type Standing struct {
+	Rule
+	Fingerprint Fingerprint
+	// Written is the time of the latest write, in Unix milliseconds. It is 0 for a threshold that an earlier release
+	// wrote.
+	Written int64
+}
+
+// MaxRecords is the largest length of Request.Records.
+const MaxRecords = 256
+
+// Hex returns the fingerprint as 32 hex digits, as in the audit log.
+func (f Fingerprint) Hex() string {
+	return hex.EncodeToString(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, f.Hi), f.Lo))
+}
+
+// ParseFingerprint parses the output of [Fingerprint.Hex]. Errors are *FieldError.
+func ParseFingerprint(text string) (Fingerprint, error) {
+	b, err := hex.DecodeString(strings.TrimSpace(text))
+	if err != nil || len(b) != 16 {
+		return Fingerprint{}, &FieldError{Field: "id", Kind: "malformed", ValueKind: "string", Limit: "32 hex digits"}
+	}
+	return Fingerprint{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])}, nil
+}
+
+// Stands reports whether r is a [Standing] rule. Records with a [NodeClaim] are internal bookkeeping and never count.
+func (r Rule) Stands() bool { return r.Shape != nil && stands(r.Shape, r.Class) }
+
+func stands(s *Shape, c Class) bool {
+	return (c == ClassBlock || withdrawable(s, c)) && !slices.ContainsFunc(s.Names, NodeClaim)
+}
+
+// Stands reports whether r creates a [Standing] rule, one that also rejects later logins.
+func (r *Revocation) Stands() bool { return stands(&r.Shape, r.Class) }
+
+// stored identifies an existing record by its hash, for a revocation whose claim values are not known.
+type stored struct {
+	base Fingerprint // the hash of the match
+	key  uint8
+}
+
+// parents returns the [parents] of the record with this shape and class. The entry for the other fingerprint key stays
+// zero, because the values cannot be hashed again.
+func (s *stored) parents(of Shape, class Class) (list parents) {
+	list[s.key&1] = parent{s.base, tweak(of, class.group()).Hi}
+	return list
+}
+
+func (s *stored) record(r *Revocation) Record {
+	if r.IsPart() {
+		return partRecord(r, s.parents(r.part.of, r.part.class)[s.key&1], s.key)
+	}
+	return Record{
+		Fingerprint: s.base.xor(r.Shape.Tweak(r.Class)), Value: r.Value, Shape: r.Shape.ID(), ExpiresAt: r.ExpiresAt,
+		Class: r.Class, Reason: r.Reason, Flags: r.flags() | uint16(s.key),
+	}
+}
+
+// baseOf splits a record's fingerprint into the hash of its match and the tweak for its shape and class.
+func (s *shape) baseOf(r *Record) (base, by Fingerprint) {
+	by = s.findClass(r.Class.group(), r.KeyNumber()&1).tweak
+	return r.Fingerprint.xor(by), by
+}
+
+// standing returns r as a [Standing] rule. ok is false if it is of another kind, has expired or was withdrawn. now is
+// guarded time in milliseconds.
+func (t *Table) standing(r Record, now int64) (_ Standing, ok bool) {
+	s := t.view.Load().byID[r.Shape]
+	slot := r.KeyNumber() & 1
+	if s == nil || r.ExpiresAt < unixSeconds(now) || !stands(&s.Shape, r.Class) || s.findClass(r.Class, slot) == nil {
+		return Standing{}, false
+	}
+	written := r.Value
+	if r.Class != ClassBlock {
+		var of parents
+		base, by := s.baseOf(&r)
+		of[slot] = parent{base, by.Hi}
+		reader := t.reader(now)
+		if !reader.inForce(&r, &of, slot) && !reader.exhausted() {
+			return Standing{}, false
+		}
+		if r.Class == ClassBelow {
+			written = 0
+		}
+		written = max(written, reader.latest(of[slot], pathStamps))
+	}
+	return Standing{r.rule(s), r.Fingerprint, written}, true
+}
+
+// Standing returns the standing rule with a fingerprint. now is guarded time in milliseconds.
+func (t *Table) Standing(f Fingerprint, now int64) (Standing, bool) {
+	if r, ok := t.Get(f, now); ok {
+		return t.standing(r, now)
+	}
+	return Standing{}, false
+}
+
+// EachStanding calls fn for the standing rules in any order, until fn returns false. It reads all records, as
+// [Table.Census] does. While the ring has two keys, a rule may have been lifted under the other one: see
+// [Table.Overruled].
+func (t *Table) EachStanding(now int64, fn func(Standing) bool) {
+	var found []Record
+	for from, more := (Fingerprint{}), true; more; found = found[:0] {
+		v := t.view.Load()
+		from, more = t.Each(from, censusBudget, now, func(r Record, _ uint64) {
+			if r.Class == ClassBlock || r.Class == ClassBelow {
+				found = append(found, r)
+			} else if s := v.byID[r.Shape]; r.Class == ClassDeny && (s == nil || s.slowDeny) {
+				found = append(found, r)
+			}
+		})
+		for _, r := range found {
+			if s, ok := t.standing(r, now); ok && !fn(s) {
+				return
+			}
+		}
+	}
+}
+
+// Overruled reports whether a write under the other fingerprint key has lifted or replaced the rule s. It needs the
+// rule's match, m, to compute the fingerprint under that key. For revokd's own packages only.
+func (t *Table) Overruled(s Standing, m Match, now int64) bool {
+	r, ok := t.Get(s.Fingerprint, now)
+	rev := Revocation{Match: m, Shape: *s.Shape, Class: s.Class}
+	if !ok || s.Class != ClassBlock {
+		of, reader := t.view.Load().parents(&rev), t.reader(now)
+		return !ok || !reader.inForce(&r, &of, r.KeyNumber()&1) && !reader.exhausted()
+	}
+	twin, _ := t.Twin(rev, now)
+	return slices.ContainsFunc([]Record{t.Record(rev), twin}, func(other Record) bool {
+		held, ok := t.Get(other.Fingerprint, now)
+		return ok && held.Value > r.Value
+	})
+}
+
+// planRecords plans an unblock or a withdrawal by fingerprint (Request.Records). Records that are no longer in force
+// are skipped, so the request can be repeated.
+func (t *Table) planRecords(r *Request, wall, now int64) (plan Plan, err error) {
+	if len(r.Records) > MaxRecords {
+		return plan, &FieldError{Field: "records", Kind: "too_large", ValueKind: "array", Limit: "at most 256"}
+	}
+	for _, f := range slices.Backward(r.Records) { // Plan.Main, the last revocation, must be r.Records[0]
+		held, _ := t.Get(f, now)
+		s, ok := t.standing(held, now)
+		if !ok {
+			continue
+		}
+		rev := Revocation{
+			Shape: *s.Shape, Class: s.Class, Reason: r.Reason,
+			stored: &stored{f.xor(s.Shape.Tweak(s.Class)), held.KeyNumber()},
+		}
+		switch {
+		case r.Action == Unblock && s.Class == ClassBlock:
+			rev.Class, rev.Value, rev.ExpiresAt = ClassUnblock, wall, unblockExpiry(wall)
+		case r.Action == Withdraw && s.Class == ClassDeny && r.Below == nil:
+		case r.Action == Withdraw && s.Class == ClassBelow && r.Below != nil && r.Below.Claim == s.Shape.Compared:
+			rev.Value = r.Below.Value
+		default:
+			return Plan{}, &FieldError{Field: "records", Kind: "conflict", Limit: "blocks for an unblock; for a " +
+				"withdrawal signing keys, or thresholds with their claim and the threshold that remains"}
+		}
+		rev.marked = r.Action == Withdraw && held.Flags&flagMarked != 0
+		plan.Revocations = append(plan.Revocations, rev)
+	}
+	if len(plan.Revocations) == 0 {
+		return plan, ErrNoRule
+	}
+	if slices.Contains(plan.Main().Shape.Names, HeaderKID) { // lifting the key's token.nokid record needs the key id
+		plan.Notes = append(plan.Notes, Note{NoteKeyIDNeeded, "checks without the token or its key_id stay unknown " +
+			"for older tokens. To end that too, name the key by its id and not by its record"})
+	}
+	if r.Action == Withdraw {
+		err = t.planWithdrawal(&plan, r, wall, now)
+	}
+	return plan, err
+}
+
+// About returns two search fingerprints for a match that names a tenant and more: one for the tenant, and one for the
+// other claims. Each is among the [Table.Fingerprints] of that half, so a search by tenant or by user finds the match.
+// For revokd's own packages only.
+func (t *Table) About(m Match) (list []Fingerprint) {
+	iss, named := m.Get("iss")
+	tenant := t.Policy().settings(iss.s).roles()[3]
+	if _, ok := m.Get(tenant); !ok || len(m.claims) == 1 || named && len(m.claims) == 2 {
+		return nil
+	}
+	for _, keep := range [2]bool{true, false} {
+		part := Match{claims: slices.DeleteFunc(slices.Clone(m.claims), func(c claim) bool {
+			return c.name != "iss" && (c.name == tenant) != keep
+		})}
+		block := Revocation{Match: part, Shape: Shape{Names: part.Names()}, Class: ClassBlock}
+		list = append(list, t.Record(block).Fingerprint)
+	}
+	return list
+}

@@ -1,0 +1,303 @@
+package revocation
+
+import (
+	"slices"
+	"strings"
+	"sync/atomic"
+)
+
+// view is a copy-on-write snapshot of a table's metadata: shapes, keys and policy. A check loads it once and walks its
+// steps. A writer that needs another shape or class publishes a new view. Only the horizons change in place: the atomic
+// deadlines after which a shape or class has no live record.
+type view struct {
+	steps   []step
+	shapes  []*shape
+	byID    map[ShapeID]*shape
+	byIndex map[uint32]*shape
+	parts   *shape // the shape of auxiliary records (see parts.go); nil if there are none
+
+	ring    Ring
+	retired [2]bool // by key slot: the key is about to be removed, and its records are refused
+
+	policy *Policy
+	routes *routes // by issuer
+}
+
+// accepts reports whether records under a key may be merged.
+func (v *view) accepts(number uint8) bool { return v.ring.has(number) && !v.retired[number&1] }
+
+// step is one lookup of a check: the records of a shape and a group of classes under one key.
+type step struct {
+	horizon *atomic.Uint32      // Unix second after which all of the step's records are gone
+	prefix  prefix              // SipHash state after the names and, in a [route], the issuer
+	places  [maxShapeNames]int8 // index in Claims.known of each claim that is still to be hashed, or -1
+	n       int8                // number of these claims
+	only    int8                // fast path: index in Claims.known of the only claim to hash; else -1
+	shared  *hashCache          // cache of hashes, in a route; may be nil
+	tweak   Fingerprint
+	names   []claimName
+	shape   *shape
+	class   Class
+	slot    uint8 // slot of the fingerprint key in the ring
+	sharing sharing
+}
+
+// shape is a [Shape] with its state in a table. Each view has its own copies, which share their horizons.
+type shape struct {
+	Shape
+	id        ShapeID
+	by        Definer // whose quota the shape is charged to
+	text      string
+	index     uint32         // identifies the shape in store items
+	starts    [2]sip         // SipHash state after the names, by key slot
+	horizon   *atomic.Uint32 // Unix second after which all its records, stored or about to be, are gone
+	classes   []shapeClass   // the classes that have records
+	names     []claimName
+	compared  claimName
+	ambiguous bool     // a match can hit the wrong token: see tokenMaybe and tokenNoKID
+	slowDeny  bool     // a deny may not be final: the shape is ambiguous or has header.kid
+	openable  uint     // bit mask of the names that may be wildcards: see [openable]
+	inCutoff  []bool   // for an exemption: whether each name also belongs to its cutoff
+	keeps     []*shape // for a cutoff: the shapes of its exemptions
+}
+
+// shapeClass is the state of one class group within a shape, under one fingerprint key.
+type shapeClass struct {
+	class    Class // the result of Class.group
+	slot     uint8 // slot of the fingerprint key in the ring
+	tweak    Fingerprint
+	horizon  *atomic.Uint32
+	unmarked *atomic.Uint32 // latest deadline of the records written without wildcard entries
+}
+
+// findClass returns the shapeClass of a class group under a key, or nil if there never was such a record.
+func (s *shape) findClass(class Class, slot uint8) *shapeClass {
+	for i := range s.classes {
+		if s.classes[i].class == class && s.classes[i].slot == slot {
+			return &s.classes[i]
+		}
+	}
+	return nil
+}
+
+// otherLive is findClass for the key that is not in slot. It returns nil if that key has no live records.
+func (s *shape) otherLive(class Class, slot uint8, now uint32) *shapeClass {
+	if e := s.findClass(class, 1-slot); e != nil && e.horizon.Load() >= now {
+		return e
+	}
+	return nil
+}
+
+// fingerprint returns the fingerprint that a record about the token would have. ok is false if there can be no such
+// record.
+func (s *shape) fingerprint(e *shapeClass, c *Claims, elem int32) (Fingerprint, bool) {
+	var room [maxShapeNames]*Value
+	values := s.values(c, elem, &room)
+	for _, v := range values {
+		if !v.scalar() {
+			return Fingerprint{}, false // a claim is missing or cannot be compared
+		}
+	}
+	return s.starts[e.slot].hash(values).xor(e.tweak), true
+}
+
+// values returns the token's values for the claim names of s, using room as the buffer. elem selects the elements of
+// arrays, as in [step.hash].
+func (s *shape) values(c *Claims, elem int32, room *[maxShapeNames]*Value) []*Value {
+	values := room[:len(s.names)]
+	for i := range values {
+		v := c.value(&s.names[i])
+		if v.kind == KindArray && (!s.Keep || s.inCutoff[i]) {
+			if list := c.elements(v); len(list) > 0 {
+				v, elem = &list[elem%int32(len(list))], elem/int32(len(list))
+			}
+		}
+		values[i] = v
+	}
+	return values
+}
+
+// raise extends the horizons of s and of one of its classes to deadline, so that checks look the class up until then.
+// unmarked is the deadline of a record without markers, or 0. It returns false and does nothing if the class is not in
+// the view yet.
+func (s *shape) raise(class Class, slot uint8, deadline, unmarked uint32) bool {
+	e := s.findClass(class.group(), slot)
+	if e == nil {
+		return false
+	}
+	raise(s.horizon, deadline)
+	raise(e.horizon, deadline)
+	if s.openable != 0 {
+		raise(e.unmarked, unmarked)
+	}
+	return true
+}
+
+// find returns the shape with this definition, or nil. There are few shapes, and most differ in their first name.
+func (v *view) find(s Shape) *shape {
+	for _, held := range v.shapes {
+		if held.equal(s) {
+			return held
+		}
+	}
+	return nil
+}
+
+func (s *shape) equal(o Shape) bool {
+	return slices.Equal(s.Names, o.Names) && s.Compared == o.Compared && s.Keep == o.Keep && slices.Equal(s.KeepOf, o.KeepOf)
+}
+
+func raise(a *atomic.Uint32, to uint32) {
+	for old := a.Load(); old < to && !a.CompareAndSwap(old, to); old = a.Load() {
+	}
+}
+
+// next returns the successor of v, with copies of the given shapes, so that readers of v are not affected. The shapes
+// alone determine the order of the steps, so every replica finds the same rule first.
+func (v *view) next(ring Ring, shapes []*shape) *view {
+	was := v
+	v = &view{
+		byID: make(map[ShapeID]*shape, len(shapes)), byIndex: make(map[uint32]*shape, len(shapes)),
+		ring: ring, retired: was.retired, policy: was.policy,
+	}
+	for _, s := range shapes {
+		c := *s
+		c.keeps = nil
+		v.shapes = append(v.shapes, &c)
+		v.byID[c.id], v.byIndex[c.index] = &c, &c
+	}
+	slices.SortFunc(v.shapes, func(a, b *shape) int {
+		if d := slices.Compare(a.Names, b.Names); d != 0 {
+			return d
+		}
+		return strings.Compare(a.text, b.text)
+	})
+	for _, s := range v.shapes {
+		if s.id == partShapeID {
+			v.parts = s
+		} else if s.Keep {
+			if cutoff := v.byID[s.cutoff().ID()]; cutoff != nil {
+				cutoff.keeps = append(cutoff.keeps, s)
+			}
+		}
+	}
+	for rest := v.shapes; len(rest) > 0; {
+		n := 1
+		for n < len(rest) && slices.Equal(rest[n].Names, rest[0].Names) {
+			n++
+		}
+		for slot := range uint8(2) {
+			for _, s := range rest[:n] {
+				for _, c := range s.classes {
+					// These need no step: exemptions and auxiliary records are read only after a hit on their parent
+					// record, and a [Mark] only when a refresh token is rotated.
+					if c.slot == slot && c.class != ClassKeep && s.id != markShapeID && s.id != partShapeID {
+						made := newStep(s, slot)
+						made.horizon, made.tweak, made.class = c.horizon, c.tweak, c.class
+						v.steps = append(v.steps, made)
+					}
+				}
+			}
+		}
+		rest = rest[n:]
+	}
+	v.routes = newRoutes(v, was.routes)
+	return v
+}
+
+func newStep(s *shape, slot uint8) step {
+	made := step{
+		only: -1, prefix: s.starts[slot].asPrefix(), n: int8(len(s.names)), names: s.names, shape: s, slot: slot,
+		sharing: sharingOf(s.names),
+	}
+	for i, n := range s.names {
+		made.places[i] = n.known
+	}
+	return made
+}
+
+// of specialises the step for the tokens of one issuer. If iss is the first claim, it is hashed here once.
+func (s step) of(issuer *Value) step {
+	if s.n > 0 && s.places[0] == placeIssuer {
+		s.prefix = s.prefix.with(issuer)
+		copy(s.places[:], s.places[1:])
+		s.names = s.names[1:]
+		s.n--
+	}
+	s.only = s.sharedPlace()
+	if s.only >= 0 {
+		s.shared = new(hashCache)
+	} else if s.n == 1 {
+		s.only = s.places[0]
+	}
+	return s
+}
+
+// hash returns the SipHash state after the token's values. If claims are arrays, elems counts the combinations of their
+// elements, and elem selects one. Otherwise elems is -1. outcome is KindMissing if a claim is missing, so that nothing
+// can match. It is KindUnusable if a claim cannot be compared, and KindString otherwise.
+func (s *step) hash(c *Claims, elem int32) (state sip, elems int32, outcome Kind) {
+	elems, outcome = -1, KindString
+	p := &s.prefix
+	var room prefix
+	for i := range s.n {
+		var v *Value
+		if place := s.places[i]; place >= 0 {
+			v = &c.known[place]
+			if v.kind == KindMissing {
+				v = c.implied(place)
+			}
+		} else {
+			v = c.value(&s.names[i])
+		}
+		switch {
+		case v.kind == KindString:
+		case v.kind == KindMissing:
+			return state, -1, KindMissing
+		case v.kind == KindArray:
+			list := c.elements(v)
+			if len(list) == 0 {
+				return state, 0, KindString
+			}
+			elems = int32(min(int64(max(elems, 1))*int64(len(list)), maxCombinations+1))
+			v, elem = &list[elem%int32(len(list))], elem/int32(len(list))
+			if !v.scalar() {
+				outcome = KindUnusable
+			}
+		case v.kind == KindUnusable:
+			outcome = KindUnusable
+		}
+		if i == s.n-1 {
+			return p.last(v), elems, outcome
+		}
+		room = p.with(v)
+		p = &room
+	}
+	return p.end(), elems, outcome
+}
+
+// with returns a view in which s replaces the shape with the same id.
+func (v *view) with(s *shape) *view {
+	shapes := slices.DeleteFunc(slices.Clone(v.shapes), func(held *shape) bool { return held.id == s.id })
+	return v.next(v.ring, append(shapes, s))
+}
+
+// under returns a copy of v with the policy p.
+func (v *view) under(p *Policy) *view {
+	next := *v
+	next.policy = p
+	next.routes = newRoutes(&next, v.routes)
+	return &next
+}
+
+// liveUntil returns the latest deadline of any record under the key in a slot, or 0 if the key has had no records.
+func (v *view) liveUntil(slot uint8) (until uint32) {
+	for _, s := range v.shapes {
+		for _, e := range s.classes {
+			if e.slot == slot {
+				until = max(until, e.horizon.Load())
+			}
+		}
+	}
+	return until
+}

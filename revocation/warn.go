@@ -1,0 +1,63 @@
+package revocation
+
+import "strings"
+
+// Note is advice or a warning about a write. It contains no values of claims except names of configured issuers.
+type Note struct{ Kind, Message string }
+
+// Void reports whether the note says that the write, although stored, matches no token. The kinds of such notes begin
+// with "void_", so that a caller also recognizes those of later releases.
+func (n Note) Void() bool { return strings.HasPrefix(n.Kind, "void_") }
+
+// The kinds of notes for which [Note.Void] is true.
+const (
+	// NoteVoidClaim: the match names a user, session, client or tenant, and none of the tokens seen names one.
+	// Or all users seen are e-mail addresses, and the id is a number or a UUID.
+	NoteVoidClaim = "void_claim"
+	// NoteVoidKey: the key id is in none of the node's key sets.
+	NoteVoidKey = "void_key"
+	// NoteVoidNumber: an id is a floating-point number that may have lost digits, such as 1e+21. Or the users in
+	// tokens are such numbers, and the id is none.
+	NoteVoidNumber = "void_number"
+	// NoteVoidIssuer: the issuer is a pattern, which no token has as its iss.
+	NoteVoidIssuer = "void_issuer"
+)
+
+// The other kinds of notes.
+const (
+	NoteIssuerTaken = "issuer_taken" // the issuer was replaced by a known one that differs in a trailing slash
+	NoteIssuerNamed = "issuer_named" // the write is limited to one iss, although Policy.Together is set
+	// NoteIssuerUnknown: the match names an issuer that is not configured.
+	NoteIssuerUnknown = "issuer_unknown"
+	// NoteNotBlocked: there was no block to lift.
+	NoteNotBlocked = "not_blocked"
+	// NoteStillBlocked: an unblock for one issuer leaves a block for all issuers in force, or another rule refuses the
+	// logins after a cutoff.
+	NoteStillBlocked = "still_blocked"
+	// NoteClaimNotSeen: the match has a claim that no token seen by the node has.
+	NoteClaimNotSeen = "claim_not_seen"
+	// NoteFormNotSeen: a value has another format than in all tokens that the node has seen, such as an e-mail address
+	// in place of a number.
+	NoteFormNotSeen = "form_not_seen"
+	// NoteNumberRounded: an id looks like a long integer that was rounded to a float64.
+	NoteNumberRounded = "number_rounded"
+	// NoteActorNotSeen: the match names a user or client by a claim that no actor (party in the act claim) has had.
+	NoteActorNotSeen = "actor_not_seen"
+	// NoteSeveralClaims: tokens name the user, session, client or tenant in several claims, and the match uses one.
+	NoteSeveralClaims = "several_claims"
+	// NoteNeedsIAT: the cutoff may also refuse later logins, if their tokens do not say when they were issued.
+	NoteNeedsIAT = "needs_iat"
+	// NoteNeedsVersion: a minimum-version rule may also refuse later logins, if their tokens lack the version claim.
+	NoteNeedsVersion = "needs_version"
+	// NoteEarlierClient: a connected client replica is of an earlier release and may not find all these tokens.
+	NoteEarlierClient = "earlier_client"
+	// NoteKeepIgnored: an exemption matches no valid token, for example because the token has expired. The logout still
+	// happened.
+	NoteKeepIgnored = "keep_ignored"
+	// NoteWithdrawn says which tokens are accepted again after a withdrawal.
+	NoteWithdrawn = "withdrawn"
+	// NoteHigherThreshold: a higher threshold of the same match stays in force.
+	NoteHigherThreshold = "higher_threshold"
+	// NoteKeyIDNeeded: a key is revoked, so checks must know the key id of their token.
+	NoteKeyIDNeeded = "key_id_needed"
+)

@@ -1,0 +1,154 @@
+package revocation
+
+import (
+	"slices"
+	"strings"
+)
+
+// seenRole records which claims an issuer's tokens use for one role (user, session, client or tenant). The lists are
+// sorted, and have only names that this package knows.
+type seenRole struct {
+	Used   []string // the claims from which the role's id was taken
+	Beside []string // other claims for the role that had another value in the same token
+	Named  bool     // some token or actor had a usable id (not "" or an object without an id)
+}
+
+// otherUserClaims also identify a user, but are never a fallback for sub.
+var otherUserClaims = []string{"preferred_username", "upn", "oid"}
+
+// roleOf returns the index in knownClaims of the standard claim, such as sub, for which name is an alternative.
+func roleOf(name string) (place int, ok bool) {
+	if place, rank := fallbackFor(name); rank != 0 {
+		return place, true
+	}
+	return placeUser, slices.Contains(otherUserClaims, name)
+}
+
+// insert adds a name to a sorted list of a seenRole. The caller holds s.mu.
+func (s *Seen) insert(list *[]string, name string) {
+	if i, found := slices.BinarySearch(*list, name); !found {
+		*list, s.changed = slices.Insert(*list, i, strings.Clone(name)), true
+	}
+}
+
+// describeNamed records which of user, session, client and tenant c has a usable id for. The caller holds s.mu.
+func (s *Seen) describeNamed(t *seenTokens, c *Claims, settings *Settings) {
+	for role, place := range rolePlaces {
+		if v := &c.known[place]; !t.Roles[role].Named && !v.vacant() {
+			s.set(&t.Roles[role].Named, c.id(knownClaims[place], settings).kind != KindUnusable)
+		}
+	}
+}
+
+// describeRoles records which claims a token uses for its user, session, client and tenant. The caller holds s.mu.
+func (s *Seen) describeRoles(t *seenTokens, c *Claims) {
+	beside := func(name string, v Value) {
+		place, ok := roleOf(name)
+		if held := c.known[place]; ok && v.names() && v != held && !slices.Contains(spellValue(name, v, true), held) {
+			s.insert(&t.Roles[slices.Index(rolePlaces[:], place)].Beside, name)
+		}
+	}
+	for role, place := range rolePlaces {
+		if c.known[place].names() {
+			s.insert(&t.Roles[role].Used, c.namedBy(place))
+		}
+	}
+	beside(knownClaims[placeParty], c.known[placeParty])
+	for _, o := range c.others {
+		beside(o.name, o.value)
+	}
+}
+
+// roleWords are the names of the roles, in the order of rolePlaces.
+var roleWords = [4]string{"user", "session", "client", "tenant"}
+
+// Several returns a warning if m names a user, session, client or tenant for which the tokens have several claims. It
+// says which claim is matched, and how to match the others.
+func (s *Seen) Several(p *Policy, m Match) (Note, bool) {
+	if slices.ContainsFunc(m.claims, func(c claim) bool { return namesToken(c.name) }) {
+		return Note{}, false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var parts []string
+	for role := range rolePlaces {
+		matched, others := s.claimsOf(p, m, role)
+		if len(matched) == 0 || len(others) == 0 {
+			continue
+		}
+		word := roleWords[role]
+		text := "the " + word + " was matched by " + strings.Join(matched, " or ") + ", and not by " +
+			strings.Join(others, " or ") + ", which the tokens also have. To name the " + word + " by another claim, " +
+			"use a match, as in --match " + others[0] + "=VALUE"
+		switch {
+		case !p.Together:
+			text += ", or set " + word + "_claim in the issuers file"
+		case rolePlaces[role] == placeUser || rolePlaces[role] == placeSession:
+			text += ", or start the node with --" + word + "-claim " + others[0]
+		}
+		parts = append(parts, text)
+	}
+	return Note{NoteSeveralClaims, strings.Join(parts, "; ")}, len(parts) > 0
+}
+
+// claimsOf returns the claims that m compares for a role, and the other claims that tokens have for that role. The
+// caller holds s.mu.
+func (s *Seen) claimsOf(p *Policy, m Match, role int) (matched, others []string) {
+	place := knownClaims[rolePlaces[role]]
+	for issuer, t := range s.of(p, m) {
+		stated, seen := p.settings(issuer).roles()[role], &t.Roles[role]
+		if _, named := m.Get(stated); named && stated != place && t.has(stated) {
+			matched = append(matched, stated)
+			others = append(append(others, seen.Used...), seen.Beside...)
+		} else if _, named := m.Get(place); named && len(seen.Beside) > 0 {
+			matched, others = append(matched, seen.Used...), append(others, seen.Beside...)
+		}
+	}
+	slices.Sort(matched)
+	slices.SortFunc(others, compareRanks)
+	matched = slices.Compact(matched)
+	if len(matched) == 1 {
+		others = slices.DeleteFunc(others, func(name string) bool { return name == matched[0] })
+	}
+	return matched, slices.Compact(others)
+}
+
+// compareRanks sorts first the claims that are most likely to hold an id.
+func compareRanks(a, b string) int {
+	order := func(name string) int {
+		if _, rank := fallbackFor(name); rank != 0 && name != "email" {
+			return int(rank)
+		}
+		return 1 << 8
+	}
+	if d := order(a) - order(b); d != 0 {
+		return d
+	}
+	return strings.Compare(a, b)
+}
+
+// describeUser records whether the user of a token or an actor is a rounded float, and the formats of the ids in a sub
+// that is no plain value. The caller holds s.mu.
+func (s *Seen) describeUser(t *seenTokens, c *Claims, settings *Settings) {
+	for _, name := range [...]string{"sub", settings.UserClaim} {
+		if name == "" {
+			continue
+		}
+		n := newClaimName(name)
+		v := c.value(&n)
+		if v.kind != KindUnusable && v.kind != KindArray {
+			s.set(&t.Unrounded, v.names() && name == settings.roles()[0])
+			continue
+		}
+		r, rounded := c.readings(&n, settings), false
+		for _, id := range r.certain {
+			if _, large := largeFloat(id); large && r.rounded {
+				rounded = true
+			} else if name == "sub" {
+				s.form(t, name, formOf(id))
+			}
+		}
+		s.set(&t.Rounded, rounded)
+		s.set(&t.Unrounded, !rounded && len(r.certain) > 0 && name == settings.roles()[0])
+	}
+}

@@ -1,0 +1,167 @@
+package revocation
+
+import "slices"
+
+// Lacking returns a "matches no token" note if place names a user, session, client or tenant by a claim that no token
+// seen so far has had. It returns no note until a token of the issuers concerned has been seen.
+func (s *Seen) Lacking(p *Policy, place Place) (Note, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	role, name := s.lacking(p, place.Match)
+	if role < 0 {
+		return Note{}, false
+	}
+	var seen []*seenTokens
+	for _, t := range s.of(p, place.Match) {
+		seen = append(seen, t)
+	}
+	for _, m := range place.Also { // no note if one of the alternative matches can match a token
+		if !slices.ContainsFunc(m.claims, func(c claim) bool { return !anyHas(seen, c) }) {
+			return Note{}, false
+		}
+	}
+	word := roleWords[role]
+	text := "no token that this node has seen names a " + word + ", in " + name
+	switch {
+	case name == "sub" && slices.ContainsFunc(seen, (*seenTokens).onlyEmail):
+		text = "the tokens that this node has seen name a user only by email, and this id is no e-mail address"
+	case name == "sub" && slices.ContainsFunc(seen, (*seenTokens).onlyAddresses):
+		text = "in all tokens that this node has seen the user is an e-mail address, and this id is none"
+	case name == knownClaims[rolePlaces[role]]:
+		text += " or in a claim that stands in for it"
+	}
+	text += ", so this matches none of them. "
+	if names := namesIn(seen); names != "" {
+		text += "The tokens have " + names + ". "
+	}
+	text += "If a claim holds the " + word + ", "
+	member := "/" + knownClaims[rolePlaces[role]] + "/NAME"
+	if p.Together && (rolePlaces[role] == placeUser || rolePlaces[role] == placeSession) {
+		text += "start the node with --" + word + "-claim NAME"
+		member = "--" + word + "-claim " + member
+	} else {
+		text += "set " + word + "_claim in the issuers file (--issuers)"
+	}
+	return Note{NoteVoidClaim, text + ", and repeat the call. A member of an object is named as in " + member}, true
+}
+
+// lacking returns a role that m names by a claim that no token has had, and that claim. role is -1 if there is none.
+// The caller holds s.mu.
+func (s *Seen) lacking(p *Policy, m Match) (role int, name string) {
+	var room [seenIssuers]*seenTokens // on the stack, because every write comes here
+	seen := room[:0]
+	for _, t := range s.of(p, m) {
+		seen = append(seen, t)
+	}
+	for _, c := range m.claims {
+		if len(seen) == 0 || anyHas(seen, c) {
+			continue
+		}
+		if role := p.roleNamed(m, c.name); role >= 0 {
+			return role, c.name
+		}
+	}
+	return -1, ""
+}
+
+// anyHas reports whether tokens may have a claim that c can match. That always holds for iss and the reserved claims.
+func anyHas(seen []*seenTokens, c claim) bool {
+	place := knownIndex(c.name)
+	if place == placeIssuer || place >= placeKey {
+		return true
+	}
+	role := slices.Index(rolePlaces[:], place)
+	return slices.ContainsFunc(seen, func(t *seenTokens) bool {
+		switch {
+		case role < 0 || !t.seen: // state loaded from an earlier release lacks seenRole.Named
+			return t.has(c.name)
+		case place == placeUser && t.onlyEmail():
+			return formOf(c.value) == formEmail
+		case place == placeUser && t.onlyAddresses(): // a text may be an account such as admin, which the sample lacks
+			return formOf(c.value)&(formNumber|formUUID) == 0
+		}
+		return t.Roles[role].Named || len(t.Roles[role].Used) > 0
+	})
+}
+
+// onlyAddresses reports whether all users have been e-mail addresses. Other formats prove nothing: a number can be a
+// name among texts, and tokens of services can have UUIDs beside the numbers of people.
+func (t *seenTokens) onlyAddresses() bool { return t.Forms["sub"] == formEmail && !t.Rounded }
+
+// onlyEmail reports whether nothing but the claim email has named a user. An id of another format then matches nobody.
+func (t *seenTokens) onlyEmail() bool {
+	return t.onlyAddresses() && slices.Equal(t.Roles[0].Used, []string{"email"}) && !slices.Contains(t.Names, "sub")
+}
+
+// roleNamed returns the role that a claim of m stands for, as an index in rolePlaces, or -1.
+func (p *Policy) roleNamed(m Match, name string) int {
+	if role := slices.Index(rolePlaces[:], knownIndex(name)); role >= 0 {
+		return role
+	}
+	in := func(s *Settings) int {
+		names := s.roles()
+		return slices.Index(names[:], name)
+	}
+	if iss, named := m.Get("iss"); named || len(p.byName) == 0 {
+		return in(p.settings(iss.s))
+	}
+	for _, issuer := range p.IssuerNames() {
+		if role := in(p.settings(issuer)); role >= 0 {
+			return role
+		}
+	}
+	return -1
+}
+
+// Misprinted returns a note if an id in m has been through a floating-point number and may have lost digits, unless
+// tokens have had such ids too. It also returns one if that has happened to the users in tokens, but not to the id.
+func (s *Seen) Misprinted(p *Policy, m Match) (Note, bool) {
+	const advice = ". Pass the id with all its digits, as a text or an integer, or log out by the token"
+	for _, c := range m.claims {
+		if rounded, others := s.roundedUsers(p, m, c.name); rounded {
+			if printsFloat(c.value) {
+				continue
+			}
+			if _, large := largeFloat(c.value); large || !others {
+				return Note{NoteVoidNumber, "in tokens that this node has seen the user is a floating-point " +
+					"number that may have lost digits, and the value of " + c.name + " is no such number, " +
+					"so this matches none of them. Log out by the token, or pass the number " +
+					"as the token has it. Issue ids as texts or integers"}, true
+			}
+		}
+		lost := inexact(c.value)
+		if !lost && !looksRounded(c.value) || !p.namesSomebody(c.name) && p.roleNamed(m, c.name) < 0 || s.floats(p, m) {
+			continue
+		}
+		if lost {
+			return Note{NoteVoidNumber, "the value of " + c.name + " is a floating-point number that may have lost " +
+				"digits, so it matches no token with an integer there" + advice}, true
+		}
+		return Note{NoteNumberRounded, "the value of " + c.name + " looks like a long integer that was rounded to a " +
+			"floating-point number, so this may match nothing" + advice}, true
+	}
+	return Note{}, false
+}
+
+func (s *Seen) floats(p *Policy, m Match) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, t := range s.of(p, m) {
+		if t.Floats {
+			return true
+		}
+	}
+	return false
+}
+
+// roundedUsers reports whether the claim name of m stands for users that have been floats from 2^53 on, and whether
+// there have been other users.
+func (s *Seen) roundedUsers(p *Policy, m Match, name string) (rounded, others bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for issuer, t := range s.of(p, m) {
+		rounded = rounded || t.Rounded && name == p.settings(issuer).roles()[0]
+		others = others || t.Unrounded
+	}
+	return rounded, others
+}

@@ -1,0 +1,84 @@
+package revocation
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestVoidLogoutByID(t *testing.T) {
+	t.Parallel()
+	const mail, uuid = `"sub":"a@b.example"`, "7c9e6679-7425-40de-944b-e07fc1f90ae7"
+	const claim, number = NoteVoidClaim, NoteVoidNumber
+	for _, c := range []struct {
+		userClaim, tokens string            // tokens are separated by spaces
+		ids               map[string]string // the kind of the void note
+		says              string
+	}{
+		{"", mail, map[string]string{"578": claim, uuid: claim, "admin": "", "c@d.example": ""}, "e-mail address"},
+		{
+			"", `"email":"a@b.example"`,
+			map[string]string{"578": claim, "admin": claim, "c@d.example": ""},
+			"only by email",
+		},
+		{"", `"sub":"ann"`, map[string]string{"578": "", uuid: "", "c@d.example": ""}, ""},
+		{"", mail + ` "sub":"ann"`, map[string]string{"578": ""}, ""},
+		{"", mail + ` "sub":{"id":5}`, map[string]string{"578": ""}, ""},
+		{"", mail + ` "sub":[5]`, map[string]string{"578": ""}, ""},
+		{"", mail + `,"act":{"sub":5}`, map[string]string{"578": ""}, ""},
+		{"no", mail + `,"no":5`, map[string]string{"578": ""}, ""},
+		{"", `"sub":{"no":498}`, map[string]string{"498": claim}, "--user-claim /sub/NAME"},
+		{"/sub/no", `"sub":{"no":498}`, map[string]string{"498": ""}, ""},
+		{"", `"sub":1.344e30`, map[string]string{
+			"1.344e30": "", "1.344e+30": "", "1.344E30": "", "5": number, "ann": number, "1.23457e+30": number,
+			"1344000000000000000000000000001": number,
+		}, "by the token"},
+		{"", `"sub":9007199254740992.0 "sub":5.0`, map[string]string{
+			"9007199254740992": "", "9007199254740993": number, "5": "",
+		}, "by the token"},
+		{"", `"userID":1e30`, map[string]string{"1e30": claim}, "--user-claim NAME"},
+		{"userID", `"userID":1e30`, map[string]string{"1e30": "", "5": number}, ""},
+		{"", `"sub":{"id":1e30}`, map[string]string{"1e30": "", "5": number}, ""},
+		{"", `"sub":{"id":7,"quota":1e30}`, map[string]string{"5": "", "9007199254740993": ""}, ""},
+		{"no", `"sub":"access","no":1e30`, map[string]string{"1e+30": "", "5": number}, ""},
+	} {
+		p, seen := reportPolicy(t, Policy{Together: true, Default: Settings{UserClaim: c.userClaim}}), NewSeen()
+		for token := range strings.FieldsSeq(c.tokens) {
+			seen.Add(p, reportClaims(t, "{%s}", token), reportNow)
+		}
+		for id, want := range c.ids {
+			place, _ := p.Find(Who{User: String(id)})
+			note, ok := seen.Lacking(p, place)
+			if !ok {
+				note, _ = seen.Misprinted(p, place.Match)
+			}
+			if note.Kind != want || want != "" && !strings.Contains(note.Message, c.says) {
+				t.Errorf("tokens %s, id %s: %v, want %q with %q", c.tokens, id, note, want, c.says)
+			}
+		}
+	}
+}
+
+// A user who is a float from 2^53 on is found by each way to print the value, and the next float stays active.
+func TestLogoutOfARoundedUser(t *testing.T) {
+	t.Parallel()
+	for _, id := range []string{
+		"1.2345678901234568e+18", "1.2345678901234568e18", "1.2345678901234568E18", "1.2345678901234568E+18",
+		"1234567890123456800", "1234567890123456768", "1234567890123456768.000000",
+		"%!s(float64=1.2345678901234568e+18)",
+	} {
+		for _, token := range []string{`"sub":X`, `"sub":{"id":X}`, `"sub":[X]`, `"sub":1,"act":{"sub":X}`} {
+			n := &replica{Table: newTable(t, oneFlag)}
+			place, _ := n.Policy().Find(Who{User: String(id)})
+			n.do(t, Request{Match: place.Match}, t0)
+			for user, want := range map[string]Status{
+				"1.2345678901234568e18": Revoked, "1234567890123456789.0": Revoked, "1.234567890123457e18": Active,
+				"1e999": Active,
+			} {
+				tok := claims(t, payloadOf(strings.Replace(token, "X", user, 1)))
+				if got := ask(t, n.Table, tok, t0).Status; got != want || n.status(t, tok) != want {
+					t.Errorf("revoked %s, token %s with %s: %s, want %s", id, token, user, got, want)
+				}
+			}
+		}
+	}
+}

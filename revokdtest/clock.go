@@ -1,0 +1,53 @@
+package revokdtest
+
+import (
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+)
+
+// leaveYear2000 moves the clock of a synctest bubble to a time that nodes accept.
+func leaveYear2000() {
+	if now := time.Now(); now.Year() == 2000 {
+		time.Sleep(clock.Earliest.Sub(now))
+	}
+}
+
+// testClock is a clock that uses only package time, which synctest replaces. The system clock also asks the kernel.
+type testClock struct {
+	began time.Time
+	// ahead is added to the wall clock. A client takes such a jump for a pause of its machine, so its replica is stale.
+	// Tokens and records do not age, because the client judges them by the node's time.
+	ahead atomic.Int64
+}
+
+// newClock returns a clock whose monotonic time is above zero, like that of a machine.
+func newClock() *testClock { return &testClock{began: time.Now().Add(-time.Hour)} }
+
+func (c *testClock) Mono() time.Duration { return time.Since(c.began) }
+
+func (c *testClock) Now() time.Time { return time.Now().Round(0).Add(time.Duration(c.ahead.Load())) }
+
+// setAhead returns when the client's next look at the time is sure to notice the change. The client reads the wall
+// clock at most once a millisecond.
+func (c *testClock) setAhead(d time.Duration) {
+	c.ahead.Store(int64(d))
+	time.Sleep(2 * time.Millisecond)
+}
+
+// latency delays a call that begins in the first millisecond of a second. In a bubble time stands still, often at a
+// whole second. A logout would then get a cutoff equal to the iat of the tokens just issued, and those would stay valid.
+type latency struct{ http.RoundTripper }
+
+func withLatency(next http.RoundTripper) http.RoundTripper { return latency{next} }
+
+func (l latency) RoundTrip(r *http.Request) (*http.Response, error) {
+	if strings.Contains(r.URL.Path, revokdv1connect.RevocationServiceName) {
+		time.Sleep(time.Millisecond - time.Duration(time.Now().Nanosecond()))
+	}
+	return l.RoundTripper.RoundTrip(r)
+}

@@ -1,0 +1,45 @@
+package revokdtest
+
+import (
+	"crypto"
+	"time"
+
+	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/app"
+)
+
+// An Option makes the node or its client more like those in production.
+type Option func(*config)
+
+type config struct {
+	tokens app.DomainConfig
+	signer crypto.Signer // nil: tokens are signed with the secret
+	claims Claims
+	client client.Config
+}
+
+// WithSecret sets the HMAC key that the application signs its tokens with.
+func WithSecret(secret []byte) Option {
+	return func(c *config) { c.tokens.Secret, c.tokens.PublicKey, c.signer = secret, nil, nil }
+}
+
+// WithSigningKey has tokens signed with an *rsa.PrivateKey (RS256), an *ecdsa.PrivateKey (ES256, ES384 or ES512) or an
+// ed25519.PrivateKey. The node gets the public key.
+func WithSigningKey(key crypto.Signer) Option {
+	return func(c *config) { c.tokens.Secret, c.tokens.PublicKey, c.signer = nil, key.Public(), key }
+}
+
+// WithClaims adds claims, such as iss and aud, to every token of [Node.Token].
+func WithClaims(claims Claims) Option { return func(c *config) { c.claims = claims } }
+
+// WithUserClaim names the top-level claim that holds the user, as --user-claim does.
+func WithUserClaim(name string) Option { return func(c *config) { c.tokens.UserClaim = name } }
+
+// WithSessionClaim names the top-level claim that holds the session, as --session-claim does.
+func WithSessionClaim(name string) Option { return func(c *config) { c.tokens.SessionClaim = name } }
+
+// WithTokenLifetime states how long tokens live, as --token-lifetime does. [Node.Token] uses it too.
+func WithTokenLifetime(d time.Duration) Option { return func(c *config) { c.tokens.TokenLifetime = d } }
+
+// WithClient configures the client, for example with OnUnknown or Slog. The fields about the connection are ignored.
+func WithClient(cfg client.Config) Option { return func(c *config) { c.client = cfg } }

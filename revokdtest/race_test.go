@@ -1,0 +1,5 @@
+//go:build race
+
+package revokdtest_test
+
+const raceEnabled = true

@@ -1,0 +1,54 @@
+package revokdtest
+
+import (
+	"cmp"
+	"crypto/ecdsa"
+	"crypto/rand"
+	"crypto/rsa"
+	"maps"
+	"time"
+
+	"github.com/golang-jwt/jwt/v5"
+)
+
+// Claims are claims of a token. A nil value removes the claim.
+type Claims = map[string]any
+
+// Token signs a token for a new session of the user, whose id may be a string or a number. The token has sub, sid, jti,
+// iat and exp, and lives for an hour. The options of [New] and then the given claims change that.
+func (n *Node) Token(user any, claims ...Claims) string {
+	n.t.Helper()
+	c, now := &n.cfg, time.Now()
+	all := jwt.MapClaims{
+		cmp.Or(c.tokens.UserClaim, "sub"): user, cmp.Or(c.tokens.SessionClaim, "sid"): rand.Text(), "jti": rand.Text(),
+		"iat": now.Unix(), "exp": now.Add(cmp.Or(c.tokens.TokenLifetime, time.Hour)).Unix(),
+	}
+	maps.Copy(all, c.claims)
+	for _, more := range claims {
+		maps.Copy(all, more)
+	}
+	maps.DeleteFunc(all, func(_ string, value any) bool { return value == nil })
+	method, key := c.signing()
+	raw, err := jwt.NewWithClaims(method, all).SignedString(key)
+	if err != nil {
+		n.t.Fatalf("revokdtest: sign a token: %v", err)
+	}
+	return raw
+}
+
+var curveMethods = map[string]jwt.SigningMethod{
+	"P-256": jwt.SigningMethodES256, "P-384": jwt.SigningMethodES384, "P-521": jwt.SigningMethodES512,
+}
+
+// signing returns the method and the key for tokens. New has refused keys of other types and curves.
+func (c *config) signing() (jwt.SigningMethod, any) {
+	switch key := c.signer.(type) {
+	case nil:
+		return jwt.SigningMethodHS256, c.tokens.Secret
+	case *rsa.PrivateKey:
+		return jwt.SigningMethodRS256, key
+	case *ecdsa.PrivateKey:
+		return curveMethods[key.Params().Name], key
+	}
+	return jwt.SigningMethodEdDSA, c.signer
+}

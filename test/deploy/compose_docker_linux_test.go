@@ -1,0 +1,209 @@
+//go:build long
+
+package deploy_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+// dockerEngine runs a project with Docker Compose.
+type dockerEngine struct {
+	*testing.T
+	project string
+	dir     string
+	env     []string          // of docker-compose
+	compose []string          // the command
+	ids     map[string]string // of the containers, by service
+}
+
+// newDockerEngine gives the project a network of its own. REVOKD_NET, the first three bytes of the addresses, chooses
+// another network. A machine without an engine is the only reason to skip. The end of the test removes containers,
+// network, volumes and image.
+func newDockerEngine(t *testing.T, project, dir string) engine {
+	t.Helper()
+	c := &dockerEngine{T: t, project: project, dir: dir, ids: map[string]string{}}
+	if out, err := exec.Command("docker", "info", "--format", "{{.ServerVersion}}").CombinedOutput(); err != nil {
+		t.Skipf("no Docker Engine answers: %v: %s", err, out)
+	}
+	for _, command := range [][]string{{"docker-compose"}, {"docker", "compose"}} {
+		if exec.Command(command[0], append(command[1:], "version")...).Run() == nil {
+			c.compose = command
+			break
+		}
+	}
+	if c.compose == nil {
+		t.Skip("a Docker Engine answers, but there is neither docker-compose nor docker compose")
+	}
+	c.sweep()
+	network := os.Getenv("REVOKD_NET")
+	if network == "" {
+		network = fmt.Sprintf("172.29.%d", 80+os.Getpid()%160)
+	}
+	c.env = append(os.Environ(), "REVOKD_NET="+network, "REVOKD_PORT=", "REVOKD_IMAGE="+c.project)
+	t.Cleanup(c.remove)
+	return c
+}
+
+func (c *dockerEngine) buildAndUp() { c.run("up", "-d", "--build") }
+
+func (c *dockerEngine) up() { c.run("up", "-d") }
+
+func (c *dockerEngine) stop() { c.run("stop") }
+
+func (c *dockerEngine) start(service string) { c.run("start", service) }
+
+func (c *dockerEngine) pause(service string) { c.run("pause", service) }
+
+func (c *dockerEngine) unpause(service string) { c.run("unpause", service) }
+
+func (c *dockerEngine) kill(service string) { c.docker("kill", "--signal", "KILL", c.id(service)) }
+
+func (c *dockerEngine) down() {
+	c.run("down")
+	clear(c.ids)
+}
+
+func (c *dockerEngine) runOnce(service string, args ...string) {
+	c.run(append([]string{"run", "--rm", service}, args...)...)
+}
+
+func (c *dockerEngine) exec(service string, args ...string) (code int, out string) {
+	// docker exec does what docker-compose exec does, without the second that the latter takes to start.
+	cmd := exec.Command("docker", append([]string{"exec", c.id(service)}, args...)...)
+	text, err := cmd.CombinedOutput()
+	if cmd.ProcessState == nil {
+		c.Fatal(err)
+	}
+	return cmd.ProcessState.ExitCode(), string(text)
+}
+
+func (c *dockerEngine) state(service string) string {
+	return c.inspect(service, "{{.State.Status}} {{.State.Health.Status}}")
+}
+
+func (c *dockerEngine) exitCode(service string) int {
+	code, err := strconv.Atoi(c.inspect(service, "{{.State.ExitCode}}"))
+	if err != nil {
+		c.Fatal(err)
+	}
+	return code
+}
+
+func (c *dockerEngine) hostname(service string) string {
+	return c.inspect(service, "{{.Config.Hostname}}")
+}
+
+func (c *dockerEngine) logs(service string) string { return c.try("logs", "--no-color", service) }
+
+func (c *dockerEngine) copyOut(service, from, to string) { c.docker("cp", c.id(service)+":"+from, to) }
+
+func (c *dockerEngine) published(service, port string) string {
+	_, port, _ = strings.Cut(c.docker("port", c.id(service), port+"/tcp"), ":")
+	return "127.0.0.1:" + port
+}
+
+func (c *dockerEngine) disconnect(service string) (connect func()) {
+	network := c.project + "_cluster"
+	addr := c.inspect(service, "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}")
+	c.docker("network", "disconnect", network, c.id(service))
+	return func() { c.docker("network", "connect", "--ip", addr, "--alias", service, network, c.id(service)) }
+}
+
+func (c *dockerEngine) inspect(service, format string) string {
+	c.Helper()
+	return c.docker("inspect", "--format", format, c.id(service))
+}
+
+// sweep removes what tests have left that were killed.
+func (c *dockerEngine) sweep() {
+	for project := range strings.FieldsSeq(c.docker("ps", "-a", "--format", `{{.Label "com.docker.compose.project"}}`)) {
+		text, ours := strings.CutPrefix(project, "revokdtest")
+		pid, err := strconv.Atoi(text)
+		if !ours || err != nil || !errors.Is(unix.Kill(pid, 0), unix.ESRCH) {
+			continue
+		}
+		for _, kind := range []struct{ list, remove []string }{
+			{[]string{"ps", "-aq", "--filter", "label=com.docker.compose.project=" + project}, []string{"rm", "-f"}},
+			{[]string{"volume", "ls", "-q", "--filter", "name=" + project + "_"}, []string{"volume", "rm"}},
+			{[]string{"network", "ls", "-q", "--filter", "name=" + project + "_"}, []string{"network", "rm"}},
+		} {
+			if left := strings.Fields(c.docker(kind.list...)); len(left) > 0 {
+				_ = exec.Command("docker", slices.Concat(kind.remove, left)...).Run() // another sweep may be at it too
+			}
+		}
+		_ = exec.Command("docker", "rmi", project).Run()
+	}
+}
+
+// remove takes everything away and says what is left.
+func (c *dockerEngine) remove() {
+	if c.Failed() {
+		c.Log(c.try("logs", "--no-color", "--tail", "40"))
+	}
+	c.run("down", "--rmi", "local", "--volumes", "--remove-orphans", "--timeout", "5")
+	c.docker("rmi", c.project)
+	for _, list := range [][]string{
+		{"ps", "-aq", "--filter", "label=com.docker.compose.project=" + c.project},
+		{"volume", "ls", "-q", "--filter", "name=" + c.project + "_"},
+		{"network", "ls", "-q", "--filter", "name=" + c.project + "_"},
+	} {
+		if left := c.docker(list...); left != "" {
+			c.Errorf("docker %s: there is still %s", strings.Join(list, " "), left)
+		}
+	}
+}
+
+func (c *dockerEngine) command(args ...string) *exec.Cmd {
+	cmd := exec.Command(c.compose[0], slices.Concat(c.compose[1:], []string{"-p", c.project}, args)...)
+	cmd.Dir, cmd.Env = c.dir, c.env
+	return cmd
+}
+
+// run runs docker-compose.
+func (c *dockerEngine) run(args ...string) {
+	c.Helper()
+	if out, err := c.command(args...).CombinedOutput(); err != nil {
+		c.Fatalf("docker-compose %s: %v\n%s", strings.Join(args, " "), err, out)
+	}
+}
+
+func (c *dockerEngine) try(args ...string) string {
+	out, err := c.command(args...).CombinedOutput()
+	if err != nil {
+		return fmt.Sprintf("%s\n%v", out, err)
+	}
+	return string(out)
+}
+
+// docker runs docker and returns what it prints.
+func (c *dockerEngine) docker(args ...string) string {
+	c.Helper()
+	out, err := exec.Command("docker", args...).CombinedOutput()
+	if err != nil {
+		c.Fatalf("docker %s: %v\n%s", strings.Join(args, " "), err, out)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+// id is that of a service's container.
+func (c *dockerEngine) id(service string) string {
+	c.Helper()
+	if id := c.ids[service]; id != "" {
+		return id
+	}
+	id := c.docker("ps", "-aq", "--filter", "label=com.docker.compose.project="+c.project, "--filter", "label=com.docker.compose.service="+service)
+	if id == "" || strings.Contains(id, "\n") {
+		c.Fatalf("%s: containers %q", service, id)
+	}
+	c.ids[service] = id
+	return id
+}

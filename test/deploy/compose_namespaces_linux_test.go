@@ -1,0 +1,347 @@
+//go:build long
+
+package deploy_test
+
+import (
+	"cmp"
+	"crypto/rand"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/test/internal/harness"
+	"github.com/revokd/revokd/test/internal/netlab"
+)
+
+// namespaceEngine runs a project without Docker. It builds the images from the Dockerfiles, and runs each service in a
+// [container] with the command, environment, volumes, secrets, address and health check of docker-compose.yml.
+//
+// It does not show that Docker accepts these files. It pulls no image, restarts nothing and enforces no memory limit.
+// The names of the services are in /etc/hosts, not in DNS.
+type namespaceEngine struct {
+	t          *testing.T
+	lab        *netlab.Lab
+	dir        string // of the project
+	store      string // of images, containers and volumes
+	env        map[string]string
+	file       composeFile
+	machine    *netlab.Host            // where connections to published ports come from
+	images     map[string]*image       // by name
+	hosts      map[string]*netlab.Host // by service
+	containers map[string]*container
+}
+
+func newNamespaceEngine(t *testing.T, project, dir string) engine {
+	t.Helper()
+	e := &namespaceEngine{
+		t: t, lab: netlab.New(t), dir: dir, store: t.TempDir(),
+		env:    map[string]string{"REVOKD_PORT": "", "REVOKD_IMAGE": project},
+		images: map[string]*image{}, hosts: map[string]*netlab.Host{}, containers: map[string]*container{},
+	}
+	t.Cleanup(func() {
+		for service, c := range e.containers {
+			if c.main == nil {
+				continue
+			}
+			c.main.wait(0)
+			if t.Failed() {
+				t.Logf("%s:\n%s", service, harness.Tail(e.logs(service)))
+			}
+		}
+	})
+	return e
+}
+
+func (e *namespaceEngine) must(err error) {
+	e.t.Helper()
+	if err != nil {
+		e.t.Fatal(err)
+	}
+}
+
+func (e *namespaceEngine) services() []string { return slices.Sorted(maps.Keys(e.file.Services)) }
+
+func (e *namespaceEngine) buildAndUp() {
+	var err error
+	e.file, err = parseCompose(harness.ReadFile(e.t, filepath.Join(e.dir, "docker-compose.yml")), e.env)
+	e.must(err)
+	for service, s := range e.file.Services {
+		if s.Build.Context != "" {
+			context, root := filepath.Join(e.dir, s.Build.Context), filepath.Join(e.store, "images", service)
+			e.images[cmp.Or(s.Image, service)] = buildImage(e.t, context, s.Build.Target, root)
+		}
+	}
+	e.makeNetwork()
+	e.up()
+}
+
+// makeNetwork gives each service a host on the one network of the project.
+func (e *namespaceEngine) makeNetwork() {
+	subnet := netip.MustParsePrefix("172.18.0.0/24") // if the file names none
+	var err error
+	for _, network := range e.file.Networks {
+		subnet, err = netip.ParsePrefix(network.IPAM.Config[0].Subnet)
+		e.must(err)
+	}
+	if len(e.file.Networks) > 1 || subnet.Bits() != 24 {
+		e.t.Fatalf("the test knows one network of 24 bits, not %+v", e.file.Networks)
+	}
+	free := subnet.Addr().Next()
+	e.machine = e.lab.AddAt(free)
+	for _, service := range e.services() {
+		s := e.file.Services[service]
+		free = free.Next()
+		addr := free
+		for name, network := range s.Networks {
+			addr, err = netip.ParseAddr(network.Addr)
+			if _, declared := e.file.Networks[name]; err != nil || !declared || !subnet.Contains(addr) {
+				e.t.Fatalf("%s: %q is no address of the network %s", service, network.Addr, name)
+			}
+		}
+		e.hosts[service] = e.lab.AddAt(addr)
+		switch {
+		case s.NetworkMode == "none":
+			e.disconnect(service)
+		case s.NetworkMode != "" || len(s.Networks) != len(e.file.Networks):
+			e.t.Fatalf("%s is not on the network of the project", service)
+		}
+	}
+}
+
+func (e *namespaceEngine) up() {
+	for _, service := range e.services() {
+		e.upService(service)
+	}
+}
+
+func (e *namespaceEngine) upService(service string) {
+	if e.containers[service] != nil {
+		return
+	}
+	for other, need := range e.file.Services[service].DependsOn {
+		e.upService(other)
+		switch need.Condition {
+		case "service_completed_successfully":
+			if code := e.containers[other].main.wait(harness.Patience); code != 0 {
+				e.t.Fatalf("%s: exit code %d", other, code)
+			}
+		case "service_healthy":
+			check := e.file.Services[other].Healthcheck
+			for failures := 1; e.state(other) != runningHealthy; failures++ {
+				if failures >= check.Retries {
+					e.t.Fatalf("%s: %s", other, e.state(other))
+				}
+				time.Sleep(check.Interval) // as Docker waits between health checks
+			}
+		default:
+			e.t.Fatalf("%s: the test does not know the condition %q", service, need.Condition)
+		}
+	}
+	e.containers[service] = e.create(service)
+	e.start(service)
+}
+
+// create makes a container of a service, with the files that Docker adds to an image.
+func (e *namespaceEngine) create(service string) *container {
+	s := e.file.Services[service]
+	img := e.images[cmp.Or(s.Image, service)]
+	if img == nil {
+		e.t.Fatalf("%s: no service builds the image %q", service, s.Image)
+	}
+	name := strings.ToLower(rand.Text()[:12])
+	c := &container{
+		image: img, host: e.hosts[service], name: name, readOnly: s.ReadOnly,
+		root: filepath.Join(e.store, name), log: filepath.Join(e.store, name+".log"),
+		env:  append([]string{"HOME=/", "HOSTNAME=" + name}, img.env...),
+		args: slices.Concat(img.entrypoint, img.cmd),
+	}
+	if s.Command != nil {
+		c.args = slices.Concat(img.entrypoint, s.Command)
+	}
+	for variable, value := range s.Environment {
+		c.env = append(c.env, variable+"="+value)
+	}
+	mustRun(e.t, "cp", "-al", img.root, c.root)
+	mustRun(e.t, "install", "-d", filepath.Join(c.root, "proc"))
+	files := map[string]string{".dockerenv": "", "etc/hosts": fmt.Sprintf("127.0.0.1 localhost\n%s %s\n", c.host.Addr, name)}
+	for other, h := range e.hosts {
+		files["etc/hosts"] += fmt.Sprintln(h.Addr, other)
+	}
+	if s.MemLimit != "" {
+		mib, err := strconv.Atoi(strings.TrimSuffix(s.MemLimit, "m"))
+		e.must(err)
+		files["sys/fs/cgroup/memory.max"] = fmt.Sprintln(mib << 20)
+		files["sys/fs/cgroup/memory/memory.limit_in_bytes"] = fmt.Sprintln(mib << 20)
+	}
+	for _, secret := range s.Secrets {
+		at := "/run/secrets/" + secret
+		files[at] = ""
+		c.mounts = append(c.mounts, bindMount{filepath.Join(e.dir, e.file.Secrets[secret].File), at, true})
+	}
+	for path, text := range files {
+		writePublic(e.t, filepath.Join(c.root, path), text)
+	}
+	for _, volume := range s.Volumes {
+		parts := strings.Split(volume, ":")
+		if _, declared := e.file.Volumes[parts[0]]; !declared || len(parts) < 2 {
+			e.t.Fatalf("%s: %s is no volume of the project", service, volume)
+		}
+		e.mountVolume(c, parts[0], parts[1], slices.Contains(parts[2:], "ro"))
+	}
+	for i, at := range img.volumes {
+		if !slices.ContainsFunc(c.mounts, func(m bindMount) bool { return m.to == at }) {
+			e.mountVolume(c, fmt.Sprint(name, "-", i), at, false)
+		}
+	}
+	return c
+}
+
+// mountVolume adds a volume to a container. A new volume gets the content and the owner that the image has at its path.
+func (e *namespaceEngine) mountVolume(c *container, volume, at string, readOnly bool) {
+	dir, inImage := filepath.Join(e.store, "volume-"+volume), filepath.Join(c.root, at)
+	if _, err := os.Stat(inImage); err != nil {
+		mustRun(e.t, "install", "-d", inImage)
+	}
+	if _, err := os.Stat(dir); err != nil {
+		mustRun(e.t, "cp", "-a", inImage, dir)
+	}
+	c.mounts = append(c.mounts, bindMount{dir, at, readOnly})
+}
+
+func (e *namespaceEngine) start(service string) {
+	c := e.containers[service]
+	log, err := os.OpenFile(c.log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	e.must(err)
+	defer log.Close()
+	c.main, err = c.spawn(c.args, log)
+	e.must(err)
+}
+
+func (e *namespaceEngine) signal(service string, s syscall.Signal) {
+	e.t.Helper()
+	e.must(e.containers[service].main.cmd.Process.Signal(s))
+}
+
+func (e *namespaceEngine) pause(service string) { e.signal(service, syscall.SIGSTOP) }
+
+func (e *namespaceEngine) unpause(service string) { e.signal(service, syscall.SIGCONT) }
+
+func (e *namespaceEngine) kill(service string) { e.containers[service].main.wait(0) }
+
+func (e *namespaceEngine) stop() {
+	var stopping sync.WaitGroup
+	defer stopping.Wait()
+	for service, c := range e.containers {
+		if c.main.running() {
+			e.signal(service, syscall.SIGTERM)
+			stopping.Go(func() { c.main.wait(cmp.Or(e.file.Services[service].StopGracePeriod, harness.StopTime)) })
+		}
+	}
+}
+
+func (e *namespaceEngine) down() {
+	e.stop()
+	clear(e.containers)
+}
+
+func (e *namespaceEngine) disconnect(service string) (connect func()) {
+	h := e.hosts[service]
+	e.lab.IP("-n", h.NS, "addr", "flush", "dev", "eth0")
+	return func() { e.lab.IP("-n", h.NS, "addr", "add", h.Addr.String()+"/24", "dev", "eth0") }
+}
+
+func (e *namespaceEngine) runOnce(service string, args ...string) {
+	c := e.create(service)
+	code, out, err := c.run(slices.Concat(c.image.entrypoint, args), harness.Patience)
+	if err != nil || code != 0 {
+		e.t.Fatalf("%s %s: exit code %d, %v: %s", service, args, code, err, out)
+	}
+}
+
+func (e *namespaceEngine) exec(service string, args ...string) (code int, out string) {
+	code, out, err := e.containers[service].run(args, 2*harness.Patience)
+	e.must(err)
+	return code, out
+}
+
+func (e *namespaceEngine) copyOut(service, from, to string) {
+	c := e.containers[service]
+	path := filepath.Join(c.root, from)
+	for _, m := range c.mounts {
+		if rest, ok := strings.CutPrefix(from, m.to+"/"); ok {
+			path = filepath.Join(m.from, rest)
+		}
+	}
+	mustRun(e.t, "cp", path, to)
+}
+
+func (e *namespaceEngine) state(service string) string {
+	c, check := e.containers[service], e.file.Services[service].Healthcheck
+	if !c.main.running() {
+		return fmt.Sprint("exited with ", e.exitCode(service))
+	}
+	if len(check.Test) < 2 || check.Test[0] != "CMD" {
+		e.t.Fatalf("%s: the health check is %q, want CMD and a program", service, check.Test)
+	}
+	const defaultTimeout = 30 * time.Second
+	code, out, err := c.run(check.Test[1:], cmp.Or(check.Timeout, defaultTimeout))
+	e.must(err)
+	if code != 0 {
+		return "running unhealthy: " + out
+	}
+	return runningHealthy
+}
+
+func (e *namespaceEngine) exitCode(service string) int { return e.containers[service].main.wait(0) }
+
+func (e *namespaceEngine) hostname(service string) string { return e.containers[service].name }
+
+func (e *namespaceEngine) logs(service string) string {
+	return harness.ReadFile(e.t, e.containers[service].log)
+}
+
+// published forwards a port on loopback to the container, as Docker's proxy does, if the file publishes the port there.
+func (e *namespaceEngine) published(service, port string) string {
+	if ports := e.file.Services[service].Ports; !slices.Contains(ports, "127.0.0.1::"+port) {
+		e.t.Fatalf("%s publishes %q, and not %s on loopback", service, ports, port)
+	}
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	e.must(err)
+	to := net.JoinHostPort(e.hosts[service].Addr.String(), port)
+	var forwarding sync.WaitGroup
+	e.t.Cleanup(func() {
+		ln.Close()
+		forwarding.Wait()
+	})
+	pipe := func(to, from net.Conn) {
+		_, _ = io.Copy(to, from) // the caller sees an error as a closed connection
+		to.Close()
+	}
+	forwarding.Go(func() {
+		for {
+			outer, err := ln.Accept()
+			if err != nil {
+				return
+			}
+			inner, err := e.machine.Dial(e.t.Context(), "tcp", to)
+			if err != nil {
+				outer.Close()
+				continue
+			}
+			forwarding.Go(func() { pipe(inner, outer) })
+			forwarding.Go(func() { pipe(outer, inner) })
+		}
+	})
+	return ln.Addr().String()
+}

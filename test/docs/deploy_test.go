@@ -1,0 +1,377 @@
+package docs
+
+import (
+	"errors"
+	"io"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+)
+
+const deployDir = "../../deploy"
+
+type object = map[string]any
+
+// documents reads a file of YAML documents.
+func documents(t *testing.T, path string) (list []object) {
+	t.Helper()
+	f, err := os.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	for d := yaml.NewDecoder(f); ; {
+		var o object
+		switch err := d.Decode(&o); {
+		case errors.Is(err, io.EOF):
+			if len(list) == 0 {
+				t.Fatalf("%s is empty", path)
+			}
+			return list
+		case err != nil:
+			t.Fatalf("%s: %v", path, err)
+		}
+		list = append(list, o)
+	}
+}
+
+// at follows a path of keys, and of numbers of elements given as int.
+func at(t *testing.T, v any, keys ...any) any {
+	t.Helper()
+	for _, k := range keys {
+		switch k := k.(type) {
+		case string:
+			m, _ := v.(object)
+			v = m[k]
+		case int:
+			l, _ := v.([]any)
+			if k >= len(l) {
+				t.Fatalf("%v: too short", keys)
+			}
+			v = l[k]
+		}
+		if v == nil {
+			t.Fatalf("%v: there is no %v", keys, k)
+		}
+	}
+	return v
+}
+
+func texts(v any) (list []string) {
+	l, _ := v.([]any)
+	for _, e := range l {
+		s, _ := e.(string)
+		list = append(list, s)
+	}
+	return list
+}
+
+func agentCommand(t *testing.T) *cobra.Command {
+	t.Helper()
+	cmd, _, err := newRoot().Find([]string{"agent"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return cmd
+}
+
+// agentFiles has the program parse a command line of an agent, and returns the files that it names.
+func agentFiles(t *testing.T, where string, args []string) (files []string) {
+	t.Helper()
+	if len(args) < 2 || args[0] != "agent" {
+		t.Fatalf("%s: no command line of an agent: %q", where, args)
+	}
+	cmd := agentCommand(t)
+	if err := cmd.ParseFlags(args[1:]); err != nil {
+		t.Fatalf("%s: %v", where, err)
+	}
+	if rest := cmd.Flags().Args(); len(rest) > 0 {
+		t.Errorf("%s: %q is no flag", where, rest)
+	}
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		if f.Value.Type() == "file" {
+			files = append(files, f.Value.String())
+		}
+	})
+	return files
+}
+
+// environFiles does so with the environment of one.
+func environFiles(t *testing.T, where string, environ []string) (files []string) {
+	t.Helper()
+	cmd := agentCommand(t)
+	settings := cmdutil.NewSettings(cmd.Flags())
+	if err := settings.Resolve(cmd, environ); err != nil || len(settings.Unknown) > 0 {
+		t.Fatalf("%s: %v, unknown: %q", where, err, settings.Unknown)
+	}
+	for _, f := range settings.Flags {
+		if f.Value.Type() == "file" && settings.Sources[f.Name] != cmdutil.FromDefault {
+			files = append(files, f.Value.String())
+		}
+	}
+	if len(files) == 0 {
+		t.Errorf("%s names no files", where)
+	}
+	return files
+}
+
+// addedEnv returns the variables that the patches of the kustomization in dir add to the nodes.
+func addedEnv(t *testing.T, dir string) (env []any) {
+	t.Helper()
+	for _, patch := range at(t, documents(t, filepath.Join(dir, "kustomization.yaml"))[0], "patches").([]any) {
+		if at(t, patch, "target", "kind") != "StatefulSet" {
+			continue
+		}
+		text, err := os.ReadFile(filepath.Join(dir, at(t, patch, "path").(string)))
+		var operations []any
+		if err := errors.Join(err, yaml.Unmarshal(text, &operations)); err != nil {
+			t.Fatal(err)
+		}
+		for _, op := range operations {
+			env = append(env, at(t, op, "value"))
+		}
+	}
+	return env
+}
+
+// TestKubernetes: the manifests start agents that exist, with files that setup makes, and select the pods that they mean.
+func TestKubernetes(t *testing.T) {
+	dir := filepath.Join(deployDir, "kubernetes")
+	kustomization := documents(t, filepath.Join(dir, "kustomization.yaml"))[0]
+	base := filepath.Join(dir, "base")
+	resources := texts(at(t, documents(t, filepath.Join(base, "kustomization.yaml"))[0], "resources"))
+	entries, err := filepath.Glob(filepath.Join(base, "*.yaml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, e := range entries {
+		if name := filepath.Base(e); name != "kustomization.yaml" && !slices.Contains(resources, name) {
+			t.Errorf("%s is no resource", name)
+		}
+	}
+	kinds := map[string]object{}
+	for _, name := range resources {
+		for _, o := range documents(t, filepath.Join(base, name)) {
+			kinds[at(t, o, "kind").(string)+"/"+at(t, o, "metadata", "name").(string)] = o
+		}
+	}
+	want := []string{
+		"CronJob/revokd-backup", "NetworkPolicy/revokd", "PersistentVolumeClaim/revokd-backup", "PodDisruptionBudget/revokd",
+		"Service/revokd", "Service/revokd-api", "ServiceAccount/revokd", "StatefulSet/revokd",
+	}
+	if got := slices.Sorted(maps.Keys(kinds)); !slices.Equal(got, want) {
+		t.Errorf("kinds: %q", got)
+	}
+	set := kinds["StatefulSet/revokd"]
+	if at(t, set, "spec", "serviceName") != "revokd" || at(t, kinds["Service/revokd"], "spec", "publishNotReadyAddresses") != true {
+		t.Error("nodes that are not ready yet do not find each other")
+	}
+	for kind, where := range map[string][]any{
+		"Service/revokd": {"spec", "selector"}, "Service/revokd-api": {"spec", "selector"}, "PodDisruptionBudget/revokd": {"spec", "selector", "matchLabels"},
+		"NetworkPolicy/revokd": {"spec", "podSelector", "matchLabels"}, "StatefulSet/revokd": {"spec", "selector", "matchLabels"},
+	} {
+		pods := at(t, set, "spec", "template", "metadata", "labels").(object)
+		if selects := at(t, kinds[kind], where...).(object); !maps.Equal(selects, pods) || len(pods) == 0 {
+			t.Errorf("%s selects %v, and the pods have %v", kind, selects, pods)
+		}
+	}
+	container := at(t, set, "spec", "template", "spec", "containers", 0)
+	pod := at(t, set, "spec", "template", "spec")
+	if at(t, pod, "enableServiceLinks") != false || at(t, container, "imagePullPolicy") != "IfNotPresent" || len(at(t, pod, "affinity", "podAntiAffinity", "preferredDuringSchedulingIgnoredDuringExecution").([]any)) != 1 {
+		t.Error("variables for services look like settings, an image that is there is pulled, or pods stay pending on two workers")
+	}
+	// DNS may be at an address of the node, which no selector finds.
+	dns := slices.ContainsFunc(at(t, kinds["NetworkPolicy/revokd"], "spec", "egress").([]any), func(rule any) bool {
+		_, narrow := rule.(object)["to"]
+		return !narrow && at(t, rule, "ports", 0, "port") == 53
+	})
+	if !dns {
+		t.Error("the network policy blocks NodeLocal DNSCache")
+	}
+	grace := time.Duration(at(t, set, "spec", "template", "spec", "terminationGracePeriodSeconds").(int)) * time.Second
+
+	// What setup makes, at the place that the comment of the kustomization says.
+	made := t.TempDir()
+	setup := []string{"setup", "--cluster", "prod", "--out", filepath.Join(made, "cluster")}
+	for _, n := range []string{"revokd-0", "revokd-1", "revokd-2", "revokd-3", "revokd-4"} {
+		setup = append(setup, "--node", n+"="+n+".revokd.revokd.svc")
+	}
+	if code, _, stderr := command(nil, setup...); code != cmdutil.ExitOK {
+		t.Fatal(stderr)
+	}
+	keys := map[string]bool{}
+	admins := texts(at(t, kustomization, "secretGenerator", 1, "files"))
+	for _, entry := range append(texts(at(t, kustomization, "secretGenerator", 0, "files")), admins...) {
+		key, file, renamed := strings.Cut(entry, "=")
+		if !renamed {
+			file = entry
+		}
+		keys[key] = true
+		if _, err := os.Stat(filepath.Join(made, filepath.FromSlash(file))); err != nil {
+			t.Errorf("setup does not make what the secret takes: %v", err)
+		}
+	}
+	if count := at(t, kustomization, "replicas", 0, "count"); count != 3 {
+		t.Errorf("%d replicas", count)
+	}
+	secretDir := filepath.Join(dir, "secret")
+	secretKeys := map[string]bool{}
+	withSecret := documents(t, filepath.Join(secretDir, "kustomization.yaml"))[0]
+	for _, key := range texts(at(t, withSecret, "secretGenerator", 0, "files")) {
+		secretKeys[key] = true
+	}
+	checkPod := func(dir, node string, keys map[string]bool) {
+		fields := map[string]string{"metadata.name": node, "metadata.namespace": "revokd", "status.podIP": "10.0.0.1"}
+		var environ, expand []string
+		for _, v := range slices.Concat(at(t, container, "env").([]any), addedEnv(t, dir)) {
+			name, value := at(t, v, "name").(string), ""
+			if text, ok := v.(object)["value"].(string); ok {
+				value = strings.NewReplacer(expand...).Replace(text)
+			} else {
+				value = fields[at(t, v, "valueFrom", "fieldRef", "fieldPath").(string)]
+			}
+			if value == "" || strings.Contains(value, "$(") {
+				t.Errorf("%s=%s: a variable is not there, or only later", name, value)
+			}
+			expand = append(expand, "$("+name+")", value)
+			if strings.HasPrefix(name, cmdutil.EnvPrefix) {
+				environ = append(environ, name+"="+value)
+			}
+			if name == "REVOKD_SHUTDOWN_DELAY" {
+				if d, err := time.ParseDuration(value); err != nil || d+30*time.Second > grace {
+					t.Errorf("the pod is killed %s after SIGTERM, and %s passes before it begins to stop", grace, value)
+				}
+			}
+		}
+		if !slices.Contains(environ, "REVOKD_FIRST_VOTERS=revokd-0,revokd-1,revokd-2") {
+			t.Errorf("%s does not name the first voters: %q", node, environ)
+		}
+		for _, file := range environFiles(t, "statefulset.yaml", environ) {
+			if key, ok := strings.CutPrefix(file, "/secrets/"); ok && !keys[key] {
+				t.Errorf("%s: the secret has no %s", node, key)
+			} else if !ok && file != "/data" {
+				t.Errorf("%s: nothing is mounted at %s", node, file)
+			}
+		}
+	}
+	for _, node := range []string{"revokd-0", "revokd-1", "revokd-2", "revokd-3", "revokd-4"} {
+		checkPod(dir, node, keys)
+		checkPod(secretDir, node, secretKeys)
+	}
+	for _, probe := range []string{"startupProbe", "livenessProbe", "readinessProbe"} {
+		want := "/healthz"
+		if probe == "readinessProbe" {
+			want = "/readyz"
+		}
+		if get := at(t, container, probe, "httpGet"); at(t, get, "path") != want || at(t, get, "scheme") != "HTTPS" {
+			t.Errorf("%s: %v", probe, get)
+		}
+	}
+}
+
+// TestComposeFile: so does docker-compose.yml.
+func TestComposeFile(t *testing.T) {
+	text, err := os.ReadFile("../../docker-compose.yml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defaults := regexp.MustCompile(`\$\{[A-Z_]+:?-([^}]*)\}`)
+	var file object
+	if err := yaml.Unmarshal(defaults.ReplaceAll(text, []byte("$1")), &file); err != nil {
+		t.Fatal(err)
+	}
+	for _, node := range []string{"n1", "n2", "n3"} {
+		for _, f := range agentFiles(t, node, texts(at(t, file, "services", node, "command"))) {
+			if !strings.HasPrefix(f, "/secrets/all/nodes/"+node+"/") && f != "/data" {
+				t.Errorf("%s: %s is of somebody else", node, f)
+			}
+		}
+	}
+}
+
+// TestSystemd: and so does the unit.
+func TestSystemd(t *testing.T) {
+	text, err := os.ReadFile(filepath.Join(deployDir, "systemd", "revokd.service"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	unit := map[string]string{}
+	for line := range strings.Lines(string(text)) {
+		if key, value, ok := strings.Cut(strings.TrimSpace(line), "="); ok && !strings.HasPrefix(line, "#") {
+			unit[key] = value
+		}
+	}
+	args := strings.Fields(unit["ExecStart"])
+	if len(args) == 0 || path.Base(args[0]) != "revokd" {
+		t.Fatalf("ExecStart=%s", unit["ExecStart"])
+	}
+	agentFiles(t, "revokd.service", args[1:])
+	if unit["StartLimitIntervalSec"] != "0" {
+		t.Error("systemd gives up before an address that comes late is there")
+	}
+	if unit["ProcSubset"] != "" {
+		t.Error("the process does not see what it reads in /proc")
+	}
+	if unit["Type"] != "notify" || unit["WatchdogSec"] == "" || !strings.Contains(unit["ExecReload"], "-HUP") {
+		t.Errorf("Type=%s WatchdogSec=%s ExecReload=%s", unit["Type"], unit["WatchdogSec"], unit["ExecReload"])
+	}
+}
+
+// TestPackagedSettings: the configuration of the packages is one when any of its commented settings
+// is chosen, and says who signs the tokens with each.
+func TestPackagedSettings(t *testing.T) {
+	text, err := os.ReadFile(filepath.Join(deployDir, "package", "config.yaml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	choices := regexp.MustCompile(`(?m)^#([a-z-]+):`).FindAllSubmatchIndex(text, -1)
+	if len(choices) != 3 {
+		t.Errorf("%d settings to choose from", len(choices))
+	}
+	for _, at := range choices {
+		name := string(text[at[2]:at[3]])
+		file := filepath.Join(t.TempDir(), "config.yaml")
+		if err := os.WriteFile(file, slices.Delete(slices.Clone(text), at[0], at[0]+1), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		code, out, errs := command(nil, "config", "print", "--config", file)
+		if code != 0 || !regexp.MustCompile(`(?m)^`+name+` .*config\.yaml:\d+$`).MatchString(out) {
+			t.Errorf("%s: exit code %d, %s%s", name, code, out, errs)
+		}
+	}
+}
+
+// TestReleaseStamps: the linker is told variables that exist; it says nothing about others.
+func TestReleaseStamps(t *testing.T) {
+	source, err := os.ReadFile("../../cmd/revokd/main.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range []string{"../../.ci/dist", "../../Makefile", "../../Dockerfile"} {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		stamps := regexp.MustCompile(`-X main\.(\w+)=`).FindAllSubmatch(text, -1)
+		if len(stamps) == 0 {
+			t.Errorf("%s stamps nothing", file)
+		}
+		for _, m := range stamps {
+			if !regexp.MustCompile(`(?m)^\t` + string(m[1]) + ` += ""`).Match(source) {
+				t.Errorf("%s: there is no main.%s", file, m[1])
+			}
+		}
+	}
+}

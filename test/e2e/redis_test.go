@@ -1,0 +1,76 @@
+//go:build unix
+
+package e2e_test
+
+import (
+	"bufio"
+	"fmt"
+	"net"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/test/internal/harness"
+)
+
+// Clients of Redis that revoke at the same time get OK when a majority of the nodes has their revocations, and an error if there is no majority.
+func TestRedisInACluster(t *testing.T) {
+	f := harness.NewFleet(t, 3, "--redis-addr", "127.0.0.1:0", "--ack-timeout", "500ms")
+	addr := regexp.MustCompile(`redis: listening: address=(\S+)`).FindStringSubmatch(f.Nodes[0].Proc.Stderr())
+	if addr == nil {
+		t.Fatal(f.Nodes[0].Proc.Stderr())
+	}
+	var conns []*bufio.ReadWriter
+	for range 16 {
+		c, err := net.Dial("tcp", addr[1])
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if err := c.SetDeadline(time.Now().Add(harness.Patience)); err != nil {
+			t.Fatal(err)
+		}
+		conns = append(conns, bufio.NewReadWriter(bufio.NewReader(c), bufio.NewWriter(c)))
+	}
+	round := 0
+	revoke := func(want string) {
+		t.Helper()
+		round++
+		var running sync.WaitGroup
+		for i, c := range conns {
+			id, want := fmt.Sprintf("%d-%d", round, i), want
+			if i%4 == 0 {
+				id, want = "undefined", "-REFUSED"
+			}
+			running.Go(func() {
+				fmt.Fprintf(c, "SETEX blacklist:%s 100 1\r\n", id)
+				if err := c.Flush(); err != nil {
+					t.Error(err)
+				}
+				if got, err := c.ReadString('\n'); err != nil || !strings.HasPrefix(got, want) {
+					t.Errorf("%s: %q, %v, want %s", id, got, err, want)
+				}
+			})
+		}
+		running.Wait()
+	}
+	revoke("+OK")
+	f.Kill(f.Nodes[1])
+	revoke("+OK")
+	f.Kill(f.Nodes[2])
+	revoke("-TRYAGAIN")
+
+	// Client libraries repeat a command after TRYAGAIN. That the key exists by then does not make it durable.
+	c := conns[0]
+	for _, command := range []string{"SET blacklist:once 1 NX EX 100", "SET blacklist:once 1 NX EX 100", "SETNX blacklist:once 1"} {
+		fmt.Fprintf(c, "%s\r\n", command)
+		if err := c.Flush(); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := c.ReadString('\n'); err != nil || !strings.HasPrefix(got, "-TRYAGAIN") {
+			t.Errorf("%s: %q, %v", command, got, err)
+		}
+	}
+}

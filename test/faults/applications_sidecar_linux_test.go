@@ -1,0 +1,85 @@
+//go:build long
+
+package faults_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"os"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/internal/testkit/agentproc"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/test/internal/harness"
+)
+
+// appSecret signs the tokens of the application with the sidecar.
+const appSecret = "a secret of an application, 32 bytes and more"
+
+// besideSidecar is an application that sends whole tokens to a sidecar, as JSON over HTTP/1.1. It never retries.
+type besideSidecar struct {
+	api revokdv1connect.RevocationServiceClient
+}
+
+// startSidecar starts "revokd sidecar" on the host of the applications.
+func (s *site) startSidecar() besideSidecar {
+	t := s.T
+	t.Helper()
+	args := append(s.near.Command(), s.Program, "sidecar", "--api-addr", "127.0.0.1:0", "--issuers", s.path("issuers.json"),
+		"--tls-cert", s.path("tls/sub.crt"), "--tls-key", s.path("tls/sub.key"), "--tls-ca", s.path("tls/ca.crt"),
+		"--max-staleness", appStaleness.String())
+	for _, h := range s.hosts {
+		args = append(args, "--follow", h.At(7950))
+	}
+	web := &http.Client{Transport: &http.Transport{DialContext: s.near.Dial}}
+	t.Cleanup(web.CloseIdleConnections)
+	ctx, cancel := context.WithTimeout(t.Context(), harness.Patience)
+	defer cancel()
+	env := []string{"HOME=" + s.Home, "PATH=" + os.Getenv("PATH")}
+	p, err := agentproc.Start(ctx, agentproc.Config{Args: args, Env: env, Dir: s.Home, HTTP: web})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		p.Kill()
+		if t.Failed() {
+			t.Logf("sidecar:\n%s", harness.Tail(p.Stderr()))
+		}
+	})
+	return besideSidecar{revokdv1connect.NewRevocationServiceClient(web, p.URL, connect.WithProtoJSON())}
+}
+
+func (besideSidecar) token(id string) string {
+	return harness.SignHS256(appSecret, fmt.Sprintf(`{"iss":%q,"jti":%q,"sub":%q,"iat":%d,"exp":%d}`,
+		harness.Issuer, id, id, firstLogin.Unix(), firstLogin.Add(23*time.Hour).Unix()))
+}
+
+func (b besideSidecar) check(ctx context.Context, id string) (revocation.Status, error) {
+	req := &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: b.token(id)}}
+	res, err := b.api.Check(ctx, connect.NewRequest(req))
+	if err != nil {
+		return revocation.Unknown, err
+	}
+	v := verdicts[res.Msg.GetVerdict()]
+	if v == revocation.Unknown {
+		return v, fmt.Errorf("%v", res.Msg)
+	}
+	return v, nil
+}
+
+func (b besideSidecar) logout(ctx context.Context, id string, everywhere bool) error {
+	req := &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Token{Token: b.token(id)}}
+	if everywhere {
+		req.Target = &revokdv1.RevokeRequest_Who{Who: &revokdv1.Who{User: id}}
+	}
+	res, err := b.api.Revoke(ctx, connect.NewRequest(req))
+	if err == nil && res.Msg.GetReceipt().GetAck() < revokdv1.AckLevel_ACK_LEVEL_QUORUM {
+		err = fmt.Errorf("no majority has confirmed it: %v", res.Msg)
+	}
+	return err
+}

@@ -1,0 +1,245 @@
+package token
+
+import (
+	"crypto/aes"
+	"crypto/cipher"
+	"crypto/rand"
+	"encoding/base64"
+	"encoding/binary"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"unsafe"
+
+	"github.com/revokd/revokd/revocation"
+)
+
+// cache holds verified tokens, so that a token that comes with every request is verified once. It stores neither tokens
+// nor claims, only a [record] under a keyed hash of the raw token. A cache belongs to one set of issuers and keys: when
+// they change, the verifier starts an empty one.
+type cache struct {
+	gmac    cipher.AEAD
+	mix     cipher.Block
+	records *recordTable
+
+	mu   sync.Mutex               // serialises additions to kids
+	kids atomic.Pointer[[]string] // the ids of the keys that have signed tokens without a kid; append-only
+}
+
+// newCache returns a cache of the given size. It returns nil, which disables caching, if bytes is 0 or in FIPS mode,
+// which forbids this use of GCM.
+func newCache(bytes int64) *cache {
+	if bytes <= 0 {
+		return nil
+	}
+	gmac, err := cipher.NewGCM(randomCipher())
+	if err != nil {
+		return nil
+	}
+	m := &cache{gmac: gmac, mix: randomCipher(), records: newRecordTable(bytes)}
+	m.kids.Store(new([]string))
+	return m
+}
+
+func randomCipher() cipher.Block {
+	var key [16]byte
+	_, _ = rand.Read(key[:])          // never fails
+	block, _ := aes.NewCipher(key[:]) // fails only for other key sizes
+	return block
+}
+
+// forget empties the cache. Call it after the issuers or their keys have changed. A verification that is under way has
+// loaded the old cache, and stores its result there.
+func (v *Verifier) forget() { v.cache.Store(newCache(v.remember)) }
+
+// digest returns a keyed hash of a token: its GMAC, the GCM tag with the token as additional data, which is several
+// times as fast as SHA-256. A GMAC with a fixed nonce is linear, so it is encrypted once more. The result is a
+// pseudorandom function, which may be truncated, and whose bits may choose memory addresses.
+func (m *cache) digest(raw string) digest {
+	b := digestBuffers.Get().(*digestBuffer)
+	m.mix.Encrypt(b.sum[:], m.gmac.Seal(b.sum[:0], b.nonce[:], nil, readOnly(raw)))
+	d := digest{binary.LittleEndian.Uint64(b.sum[:]), binary.LittleEndian.Uint32(b.sum[8:])}
+	digestBuffers.Put(b)
+	return d
+}
+
+// digestBuffer holds the arguments of the ciphers, which would otherwise be allocated for each call.
+type digestBuffer struct {
+	sum   [16]byte
+	nonce [12]byte
+}
+
+var digestBuffers = sync.Pool{New: func() any { return new(digestBuffer) }}
+
+// readOnly returns the bytes of s without copying them.
+func readOnly(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)) }
+
+// kidNumber returns the value of record.kid for a key id, or 0 if there are too many.
+func (m *cache) kidNumber(kid string) uint8 {
+	if n := slices.Index(*m.kids.Load(), kid); n >= 0 {
+		return uint8(n + 1)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	kids := *m.kids.Load()
+	if len(kids) == math.MaxUint8 {
+		return 0
+	}
+	m.kids.Store(new(append(slices.Clip(kids), kid)))
+	return uint8(len(kids) + 1)
+}
+
+// Entry is one request's copy of what the cache has about a token. It lets a check skip parsing too:
+//
+//	var e token.Entry
+//	if v.Find(raw, now, &e) && table.Clears(&e.Summary, ...) {
+//		return // active
+//	}
+//	t, err := v.VerifyEntry(ctx, &e)
+//	table.Summarize(t.Claims, ..., &e.Summary)
+//	e.Keep(t)
+//	// check t.Claims
+//
+// For revokd's own packages only.
+type Entry struct {
+	Summary revocation.Summary
+
+	raw      string
+	now      int64
+	cache    *cache // nil: the token is not to be cached
+	record   record
+	verified bool    // the record is from the cache, and valid at now
+	memory   *memory // of the token that VerifyEntry has returned
+}
+
+// Find sets *e to the entry of a token, and reports whether [Verifier.Verify] has accepted exactly this token with the
+// present keys, and would accept it at now. For revokd's own packages only.
+func (v *Verifier) Find(raw string, now int64, e *Entry) bool {
+	v.Locate(raw, e)
+	return e.Find(now)
+}
+
+// Locate is the first half of [Verifier.Find], and [Entry.Find] the second. Work between the two overlaps the wait for
+// memory. For revokd's own packages only.
+func (v *Verifier) Locate(raw string, e *Entry) {
+	// The cache is loaded before the issuers and keys, so that it gets no token that only older ones accept.
+	*e = Entry{raw: raw, cache: v.cache.Load()}
+	if e.cache == nil || len(raw) > MaxSize {
+		e.cache = nil
+		return
+	}
+	e.record.digest = e.cache.digest(raw)
+	e.cache.records.prefetch(e.record.digest)
+}
+
+// Find is the second half of [Verifier.Find].
+func (e *Entry) Find(now int64) bool {
+	e.now = now
+	if e.cache == nil {
+		return false
+	}
+	d := e.record.digest
+	if !e.cache.records.get(d, &e.record) || now < int64(e.record.from)*1000 || now >= int64(e.record.ends)*1000 {
+		e.record = record{digest: d}
+		return false
+	}
+	e.Summary, e.verified = e.record.summary, true
+	return true
+}
+
+// accept notes in e that its token is valid now. signer is the id of the key that has signed it, if the header has
+// none.
+func (e *Entry) accept(p *parsed, i *issuer, signer *string) {
+	if e.cache == nil {
+		return
+	}
+	seconds := func(s float64) uint32 { return uint32(min(max(s, 0), math.MaxUint32)) }
+	r := &e.record
+	// Both ends are rounded inwards. In the rest of those seconds the token is verified each time.
+	r.ends = math.MaxUint32
+	if exp, ok := p.claims.ExpiresAt(); ok {
+		r.ends = seconds(float64((exp + i.Leeway.Milliseconds()) / 1000))
+	}
+	r.from = seconds(math.Floor(p.nbf-max(i.Leeway, MaxEarly).Seconds()) + 1)
+	if signer != nil {
+		r.kid = e.cache.kidNumber(*signer)
+		if r.kid == 0 {
+			e.cache = nil
+		}
+	}
+}
+
+// Keep stores the entry in the cache, with e.Summary and t.User. t is the token that [Verifier.VerifyEntry] has
+// returned for e without an error.
+func (e *Entry) Keep(t *Token) {
+	if e.cache == nil {
+		e.Summary = revocation.Summary{} // the record lacks what [Entry.Cached] needs
+		return
+	}
+	was, r := e.record, &e.record
+	// Any occurrence of the user's id in the payload will do. An id that is written with escapes has none, so such a
+	// token is parsed each time.
+	if at := strings.Index(t.Payload, t.User); at >= 0 && len(t.User) <= math.MaxUint8 {
+		r.userAt, r.userLen = uint16(at), uint8(len(t.User))
+	} else {
+		e.Summary = revocation.Summary{}
+	}
+	r.summary = e.Summary
+	if !e.verified || *r != was {
+		e.cache.records.put(r, e.now)
+	}
+}
+
+// Recycle lets a later verification reuse the memory of the token that [Verifier.VerifyEntry] has returned. Nothing may
+// refer to that token, its claims or their strings any more.
+func (e *Entry) Recycle() {
+	memories.Put(e.memory)
+	e.memory = nil
+}
+
+// Cached returns the token of an entry that has a valid summary, from [Verifier.Find] or after [Entry.Keep].
+func (e *Entry) Cached() Cached {
+	return Cached{Raw: e.raw, kid: e.kid(), userAt: e.record.userAt, userLen: e.record.userLen}
+}
+
+// kid returns the key id that the token has got from its key, or nil.
+func (e *Entry) kid() *string {
+	if e.record.kid == 0 {
+		return nil
+	}
+	return &(*e.cache.kids.Load())[e.record.kid-1]
+}
+
+// Cached is a verified token that has not been parsed for this request. For revokd's own packages only.
+type Cached struct {
+	Raw string
+
+	kid     *string
+	userAt  uint16
+	userLen uint8
+}
+
+// User returns [Token.User]. It decodes only that part of the payload.
+func (c *Cached) User() string {
+	var room [2 + math.MaxUint8]byte
+	group, skip := int(c.userAt/3), int(c.userAt%3) // base64 encodes groups of three bytes
+	encoded := c.Raw[strings.IndexByte(c.Raw, '.')+1+4*group:]
+	n := skip + int(c.userLen)
+	_, _ = base64.RawURLEncoding.Decode(room[:], readOnly(encoded[:base64.RawURLEncoding.EncodedLen(n)])) // verified
+	return string(room[skip:n])
+}
+
+// Parse returns the token as [Verifier.Verify] does. It fails only if the memory of c.Raw has been overwritten.
+func (c *Cached) Parse() (*Token, error) {
+	t, err := ReadUnverified(c.Raw)
+	if err != nil {
+		return nil, err
+	}
+	if c.kid != nil {
+		t.Claims.SetHeaderKID(*c.kid)
+	}
+	t.User = c.User()
+	return t, nil
+}

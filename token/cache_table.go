@@ -1,0 +1,238 @@
+package token
+
+import (
+	"math/bits"
+	"sync"
+	"sync/atomic"
+	"unsafe"
+
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/ttlstore"
+)
+
+// digest is a keyed 96-bit hash of a raw token. It never leaves the package.
+type digest struct {
+	a uint64
+	b uint32
+}
+
+// record is what the cache knows about a verified token.
+type record struct {
+	digest     digest
+	from, ends uint32 // Unix seconds; the token is valid in [from, ends)
+	userAt     uint16 // offset of the user's id in the decoded payload
+	userLen    uint8
+	kid        uint8 // index + 1 in cache.kids; 0: the token gets no key id from its key
+	summary    revocation.Summary
+}
+
+// slot is a record in one cache line. Its words are atomic because readers take no lock.
+type slot [8]atomic.Uint64
+
+func (s *slot) load(r *record) {
+	second, times := s[1].Load(), s[2].Load()
+	r.digest, r.from, r.ends = digest{s[0].Load(), uint32(second >> 32)}, uint32(times>>32), uint32(times)
+	r.userAt, r.userLen, r.kid = uint16(second>>16), uint8(second>>8), uint8(second)
+	for i := range r.summary {
+		r.summary[i] = s[3+i].Load()
+	}
+}
+
+func (s *slot) store(r *record) {
+	s[0].Store(r.digest.a)
+	s[1].Store(uint64(r.digest.b)<<32 | uint64(r.userAt)<<16 | uint64(r.userLen)<<8 | uint64(r.kid))
+	s[2].Store(uint64(r.from)<<32 | uint64(r.ends))
+	for i, w := range r.summary {
+		s[3+i].Store(w)
+	}
+}
+
+const (
+	shardCount  = 64
+	bucketSlots = 8
+	bucketBytes = bucketSlots * (64 + 1) // slots and their tags
+
+	eachByte = 0x0101010101010101
+	usedBit  = 0x80 // in a tag: the record was read since eviction last passed it
+)
+
+// recordTable is a hash table of records with a size limit. A record is in one of two buckets (two-choice hashing),
+// which keeps evictions rare until three quarters of the slots are taken. The table grows on demand. At its limit it
+// evicts by the CLOCK algorithm. It holds no pointers, so the garbage collector does not scan it.
+type recordTable struct {
+	shards     [shardCount]shard
+	maxBuckets int // of a shard
+}
+
+type shard struct {
+	buckets atomic.Pointer[buckets] // nil while the shard is empty
+	seq     atomic.Uint64           // seqlock: odd while a slot is being written
+	mu      sync.Mutex              // held by writers
+	_       [40]byte                // gives each shard a cache line of its own
+}
+
+type buckets struct {
+	tags  []atomic.Uint64 // for each slot one byte: usedBit and seven bits of the digest, or 0 if the slot is empty
+	slots []slot
+}
+
+func newRecordTable(bytes int64) *recordTable {
+	return &recordTable{maxBuckets: int(min(max(bytes/shardCount/bucketBytes, 1), 1<<24))}
+}
+
+func (d digest) tag() uint64 { return uint64(uint16(d.a>>8))*127>>16 + 1 }
+
+// choices returns the two buckets that may hold the record with digest d.
+func (b *buckets) choices(d digest) [2]int {
+	n := uint64(len(b.tags))
+	return [2]int{int(d.a >> 32 * n >> 32), int(uint64(d.b) * n >> 32)}
+}
+
+// matching returns a word with the top bit set in each byte of tags that has this tag.
+func matching(tags, tag uint64) uint64 {
+	differ := tags&^(usedBit*eachByte) ^ tag*eachByte
+	return ^(differ + 0x7f*eachByte) & (usedBit * eachByte)
+}
+
+// find loads the record with digest d into *r and returns its slot's index, or -1.
+func (b *buckets) find(d digest, r *record) int {
+	at := b.choices(d)
+	tags := [2]uint64{b.tags[at[0]].Load(), b.tags[at[1]].Load()} // both first, so that their cache misses overlap
+	for c := range at {
+		for m := matching(tags[c], d.tag()); m != 0; m &= m - 1 {
+			i := at[c]*bucketSlots + bits.TrailingZeros64(m)/8
+			b.slots[i].load(r)
+			if r.digest == d {
+				return i
+			}
+		}
+	}
+	return -1
+}
+
+// prefetch prefetches both buckets of d. Waiting for the tags, and then for the one slot that they point to, would take
+// two cache misses in a row.
+func (t *recordTable) prefetch(d digest) {
+	b := t.shards[d.a%shardCount].buckets.Load()
+	if b == nil {
+		return
+	}
+	at := b.choices(d)
+	ttlstore.Prefetch(unsafe.Pointer(&b.tags[at[0]]), unsafe.Pointer(&b.tags[at[1]]))
+	first, second := b.slots[at[0]*bucketSlots:][:bucketSlots], b.slots[at[1]*bucketSlots:][:bucketSlots]
+	for i := range bucketSlots {
+		ttlstore.Prefetch(unsafe.Pointer(&first[i]), unsafe.Pointer(&second[i]))
+	}
+}
+
+// get loads the record with digest d into *r, and reports whether there is one.
+func (t *recordTable) get(d digest, r *record) bool {
+	s := &t.shards[d.a%shardCount]
+	seq, b := s.seq.Load(), s.buckets.Load()
+	if b == nil {
+		return false
+	}
+	i := b.find(d, r)
+	// A read that overlaps a write could pair this token's digest with another token's summary.
+	if seq%2 != 0 || s.seq.Load() != seq {
+		s.mu.Lock()
+		b = s.buckets.Load()
+		i = b.find(d, r)
+		s.mu.Unlock()
+	}
+	if i < 0 {
+		return false
+	}
+	if tags, bit := &b.tags[i/bucketSlots], uint64(usedBit)<<(i%bucketSlots*8); tags.Load()&bit == 0 {
+		tags.Or(bit)
+	}
+	return true
+}
+
+// put adds or replaces a record. now is in Unix milliseconds.
+func (t *recordTable) put(r *record, now int64) {
+	s := &t.shards[r.digest.a%shardCount]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	b := s.buckets.Load()
+	if b == nil {
+		b = newBuckets(1)
+		s.buckets.Store(b)
+	}
+	var old record
+	i := b.find(r.digest, &old)
+	if i < 0 {
+		if b.free(r.digest) < 0 && len(b.tags) < t.maxBuckets {
+			b = b.resized(t.maxBuckets, now)
+			s.buckets.Store(b)
+		}
+		i = b.take(r.digest)
+	}
+	s.seq.Add(1)
+	b.slots[i].store(r)
+	s.seq.Add(1)
+}
+
+func newBuckets(n int) *buckets {
+	return &buckets{make([]atomic.Uint64, n), make([]slot, n*bucketSlots)}
+}
+
+// free returns the index of an empty slot in the emptier bucket of d, or -1.
+func (b *buckets) free(d digest) int {
+	at := b.choices(d)
+	bucket, empty := at[0], matching(b.tags[at[0]].Load(), 0)
+	if other := matching(b.tags[at[1]].Load(), 0); bits.OnesCount64(other) > bits.OnesCount64(empty) {
+		bucket, empty = at[1], other
+	}
+	if empty == 0 {
+		return -1
+	}
+	return bucket*bucketSlots + bits.TrailingZeros64(empty)/8
+}
+
+// take tags a slot for a new record and returns its index.
+func (b *buckets) take(d digest) int {
+	i := b.free(d)
+	if i < 0 {
+		i = b.victim(d)
+	}
+	tags, shift := &b.tags[i/bucketSlots], i%bucketSlots*8
+	tags.Store(tags.Load()&^(0xff<<shift) | d.tag()<<shift) // may lose a reader's usedBit, which is only a hint
+	return i
+}
+
+// victim chooses the slot to evict for d. From a pseudorandom start it takes the first that has no usedBit, and clears
+// the bit of those it passes.
+func (b *buckets) victim(d digest) (i int) {
+	at, start := b.choices(d), int(d.a>>24&15)
+	for n := start; n <= start+2*bucketSlots; n++ {
+		bucket := at[n/bucketSlots%2]
+		i = bucket*bucketSlots + n%bucketSlots
+		bit := uint64(usedBit) << (n % bucketSlots * 8)
+		if b.tags[bucket].Load()&bit == 0 {
+			break
+		}
+		b.tags[bucket].And(^bit)
+	}
+	return i
+}
+
+// resized returns a copy without the expired records, in which five of eight slots are taken.
+func (b *buckets) resized(maxBuckets int, now int64) *buckets {
+	live := func(i int) bool { return int64(uint32(b.slots[i][2].Load()))*1000 > now } // an empty slot ends at 0
+	n := 0
+	for i := range b.slots {
+		if live(i) {
+			n++
+		}
+	}
+	next := newBuckets(min(n/5+1, maxBuckets))
+	var r record
+	for i := range b.slots {
+		if live(i) {
+			b.slots[i].load(&r)
+			next.slots[next.take(r.digest)].store(&r)
+		}
+	}
+	return next
+}

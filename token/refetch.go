@@ -1,0 +1,125 @@
+package token
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+)
+
+// errTooSoon is returned if a token's key may be newer than the key set, but the rate limit forbids a refetch yet.
+var errTooSoon = fmt.Errorf("%w: the set lacks the key of the token, and is fetched again soon", ErrKeysUnavailable)
+
+// maxUnknownKeyTokens limits the tokens with an unknown key that an issuer remembers.
+const maxUnknownKeyTokens = 1024
+
+// unknownKeyTokens tracks whether the key set was read after a token with an unknown key first arrived. Only such a
+// read proves that the issuer lacks the key. It tracks tokens and not key ids, because an attacker could otherwise send
+// a future key id early, and get that key's real tokens rejected.
+type unknownKeyTokens struct {
+	mu          sync.Mutex
+	begun, good uint64                       // sequence numbers of the last read, and the last successful one
+	came        map[[sha256.Size]byte]uint64 // by token hash: the value of begun at its first arrival
+}
+
+func (s *unknownKeyTokens) begin() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.begun++
+}
+
+func (s *unknownKeyTokens) succeed() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.good = s.begun
+}
+
+// add returns the sequence number of the last read that began before the token first arrived.
+func (s *unknownKeyTokens) add(p *parsed) uint64 {
+	id := sha256.Sum256([]byte(p.signed))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if came, ok := s.came[id]; ok {
+		return came
+	}
+	if s.came == nil || len(s.came) >= maxUnknownKeyTokens {
+		s.came = map[[sha256.Size]byte]uint64{}
+	}
+	s.came[id] = s.begun
+	return s.begun
+}
+
+func (s *unknownKeyTokens) readAfter(read uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.good > read
+}
+
+// findSigner returns the key that has signed a token, and rereads the key set if it has none. If patient is set, it
+// waits for the rate limit on refetches.
+func (i *issuer) findSigner(ctx context.Context, p *parsed, patient bool) (key, error) {
+	keys := i.keys.Load()
+	if keys == nil {
+		i.want()
+		return key{}, ErrKeysUnavailable
+	}
+	k, err := p.signer(*keys)
+	if err == nil || errors.Is(err, errOtherKey) || i.fixed() {
+		return k, err
+	}
+	came := i.unknownKeyTokens.add(p)
+	open := i.renew(ctx, came)
+	for patient && errors.Is(open, errTooSoon) && sleep(ctx, i.untilRenewal(), nil) {
+		open = i.renew(ctx, came)
+	}
+	if now := i.keys.Load(); now != keys {
+		k, err = p.signer(*now)
+	}
+	if err != nil && open != nil {
+		return key{}, open
+	}
+	return k, err
+}
+
+// renew rereads the key set if the rate limit allows it. The error matches [ErrKeysUnavailable] if no fetch with a
+// sequence number above came has succeeded. It is then unknown whether a key belongs to the issuer.
+func (i *issuer) renew(ctx context.Context, came uint64) error {
+	fetched := i.url() != ""
+	if fetched && i.failing() {
+		i.want()
+		return ErrKeysUnavailable
+	}
+	switch {
+	case !fetched:
+		ctx = context.WithoutCancel(ctx) // a file is read at once
+	case ctx.Err() != nil: // the caller cannot wait, so leave the fetch to the background goroutine
+		if i.unknownKeyTokens.readAfter(came) {
+			return nil
+		}
+		if i.renewal.Allow() {
+			i.want()
+		}
+		return ErrKeysUnavailable
+	}
+	select {
+	case i.reading <- struct{}{}:
+		defer func() { <-i.reading }()
+	case <-ctx.Done():
+		return ErrKeysUnavailable
+	}
+	if i.renewal.Allow() && i.read(ctx) != nil && fetched {
+		i.want()
+		return ErrKeysUnavailable
+	}
+	if fetched && !i.unknownKeyTokens.readAfter(came) {
+		return errTooSoon
+	}
+	return nil
+}
+
+// untilRenewal returns the time after which a token with an unknown key may cause a fetch again.
+func (i *issuer) untilRenewal() time.Duration {
+	return time.Duration((1-i.renewal.Tokens())*float64(unknownEvery)) + time.Millisecond
+}

@@ -1,0 +1,68 @@
+package token
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"slices"
+
+	"github.com/revokd/revokd/revocation"
+)
+
+// nonAccessTypes lists the typ values of tokens that report an event or prove something, and grant no access. Many
+// parties may have seen such a token, so it must not be accepted as an access token (RFC 8725, section 3.12).
+var nonAccessTypes = []string{
+	"logout+jwt", "secevent+jwt", "dpop+jwt", "global-token-revocation+jwt", "token-introspection+jwt",
+}
+
+// Report is a token with a valid signature that reports an event, such as a logout token.
+type Report struct {
+	Token
+	Type  string  // typ of its header, in lower case and without "application/"; empty: none
+	Entry *Issuer // the configured issuer that verified it; must not be changed
+}
+
+// VerifyReport verifies only the signature of a token that [Verifier.Verify] rejects with [ErrKind]. The caller must
+// validate times, type and audience, because each standard has its own rules. A Report must never grant access: many
+// parties may have seen the token.
+//
+// Most reports are sent only once. So if the key is unknown, VerifyReport waits until the rate limit allows a refetch
+// of the key set.
+func (v *Verifier) VerifyReport(ctx context.Context, raw string) (*Report, error) {
+	p, err := parse(raw)
+	if err != nil {
+		return nil, err
+	}
+	i, err := v.issuers.Load().of(p.claims)
+	if err != nil {
+		return nil, err
+	}
+	if !slices.Contains(i.Algorithms, p.alg) {
+		return nil, ErrAlgorithm
+	}
+	if _, err := i.signer(ctx, p, true); err != nil {
+		return nil, err
+	}
+	return i.report(p, p.claims.Issuer()), nil
+}
+
+func (i *issuer) report(p *parsed, name string) *Report {
+	t := p.token(UserOf(p.claims, i.userClaim))
+	t.Issuer = name
+	return &Report{Token: *t, Type: p.typ, Entry: &i.Issuer}
+}
+
+// isOther reports whether a verified token is not an access token. A typ that the issuer's Types lists is accepted.
+func (i *issuer) isOther(p *parsed) bool {
+	return slices.Contains(nonAccessTypes, p.typ) && !slices.Contains(i.Types, p.typ) || p.reports()
+}
+
+// reports recognises security events, including logout tokens, by their claim events, which must be an object (RFC
+// 8417, section 2.2).
+func (p *parsed) reports() bool {
+	if p.claims.Lookup("events").Kind() != revocation.KindUnusable {
+		return false
+	}
+	var members map[string]json.RawMessage // a struct would accept "EVENTS" for events
+	return json.Unmarshal(p.payload, &members) == nil && bytes.HasPrefix(members["events"], []byte("{"))
+}

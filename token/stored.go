@@ -1,0 +1,130 @@
+package token
+
+import (
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/revokd/revokd/internal/atomicfile"
+)
+
+const (
+	storedVersion = 1
+	// maxStoredAge is how long after its fetch a stored key set may be taken into use.
+	maxStoredAge = 24 * time.Hour
+	// storeEvery is the interval at which an unchanged set is written again, to renew its date.
+	storeEvery = time.Hour
+)
+
+// storedSet is the file in [Config.KeyDir] with the last key set that was fetched from a URL.
+type storedSet struct {
+	Version int         `json:"version"`
+	Issuer  *string     `json:"issuer,omitempty"` // the exact name, from the discovery document
+	Fetched time.Time   `json:"fetched"`
+	Keys    []storedKey `json:"keys"`
+}
+
+type storedKey struct {
+	KID  string `json:"kid"`
+	Alg  string `json:"alg"`
+	PKIX []byte `json:"pkix"`
+}
+
+// keyFile is the state of an issuer's stored key set. It is guarded by issuer.reading.
+type keyFile struct {
+	dir     string
+	keys    *[]key // the set that was last written
+	written time.Time
+}
+
+// storedPath depends on the source of the keys too, so that keys of a former configuration are never used.
+func (i *issuer) storedPath() string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %t", i.Name, i.url(), i.Discovery))
+	return filepath.Join(i.stored.dir, fmt.Sprintf("%x.keys.json", sum[:16]))
+}
+
+// syncStored saves the keys after a good fetch. After a failed one it falls back to the saved keys, unless the issuer
+// has some. So a key that the provider has removed never comes back while the provider answers.
+func (i *issuer) syncStored(fetched bool) {
+	keys := i.keys.Load()
+	switch {
+	case i.stored.dir == "" || i.url() == "":
+	case !fetched && keys == nil:
+		i.restore()
+	case fetched && (keys != i.stored.keys || time.Since(i.stored.written) >= storeEvery):
+		i.stored.keys, i.stored.written = keys, time.Now()
+		if err := i.store(*keys); err != nil {
+			_ = os.Remove(i.storedPath()) // it may have a removed key
+			i.log.Warn("the key set cannot be saved, so a restart needs the provider", "issuer", i.Name, "error", err)
+		}
+	}
+}
+
+func (i *issuer) store(keys []key) error {
+	set := storedSet{Version: storedVersion, Issuer: i.named.Load(), Fetched: i.stored.written.UTC()}
+	for _, k := range keys {
+		if der, err := x509.MarshalPKIXPublicKey(k.key); err == nil { // which leaves out secrets
+			set.Keys = append(set.Keys, storedKey{k.kid, k.alg, der})
+		}
+	}
+	b, err := json.Marshal(set)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(i.stored.dir, 0o700); err != nil {
+		return err
+	}
+	return atomicfile.Write(i.storedPath(), b)
+}
+
+// restore takes the saved keys into use. A file that is missing, damaged, too old or of another version is ignored.
+func (i *issuer) restore() {
+	var set storedSet
+	b, err := os.ReadFile(i.storedPath())
+	if err != nil || json.Unmarshal(b, &set) != nil || set.Version != storedVersion ||
+		time.Since(set.Fetched).Abs() > maxStoredAge || i.Discovery && set.Issuer == nil {
+		return
+	}
+	var ring keyring
+	for _, k := range set.Keys {
+		public, failed := x509.ParsePKIXPublicKey(k.PKIX)
+		err = errors.Join(err, failed)
+		ring.add(key{kid: k.KID, alg: k.Alg, key: public, macs: new(macs)})
+	}
+	if err != nil || ring.usable() != nil {
+		return
+	}
+	i.named.CompareAndSwap(nil, set.Issuer)
+	i.keys.Store(&ring.keys)
+	i.forget()
+	i.log.Warn("the key set cannot be fetched, so the saved one is in use", "issuer", i.Name, "fetched", set.Fetched)
+}
+
+// Ready reports whether any issuer has keys, or none needs any. Once it is true it stays true, whatever happens to the
+// providers and the configuration: an outage of a provider must not take all its verifiers out of service.
+func (v *Verifier) Ready() bool {
+	if v.ready.Load() {
+		return true
+	}
+	all := v.issuers.Load().byName
+	ready := len(all) == 0
+	for _, i := range all {
+		ready = ready || i.keys.Load() != nil
+	}
+	if ready {
+		v.ready.Store(true)
+	}
+	return ready
+}
+
+// Refetch makes [Verifier.Run] read the key set of an issuer soon. It does not block.
+func (v *Verifier) Refetch(issuer string) {
+	if i := v.issuers.Load().byName[issuer]; i != nil {
+		i.want()
+	}
+}

@@ -23,11 +23,11 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 	"go.opentelemetry.io/otel"
-	"go.uber.org/goleak"
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/client/revokdauth"
 	"github.com/revokd/revokd/internal/clustersecret"
+	"github.com/revokd/revokd/internal/testkit/leaktest"
 )
 
 // instance is set by the test of several processes, each of which is this program.
@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 	if instance != nil {
 		instance()
 	}
-	goleak.VerifyTestMain(m)
+	os.Exit(leaktest.Run(m))
 }
 
 var jwtSecret = []byte("0123456789abcdef0123456789abcdef")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"runtime/debug"
 	"slices"
 	"strconv"
@@ -11,17 +12,16 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
-
 	"github.com/revokd/revokd/internal/clock"
 	"github.com/revokd/revokd/internal/clock/clocktest"
+	"github.com/revokd/revokd/internal/testkit/leaktest"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/ttlstore"
 )
 
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400) // the tests create hundreds of nodes, and few are alive at a time
-	goleak.VerifyTestMain(m)
+	os.Exit(leaktest.Run(m))
 }
 
 var (

@@ -4,23 +4,24 @@ import (
 	"context"
 	"encoding/base64"
 	"net"
+	"os"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
-	"go.uber.org/goleak"
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/internal/testkit/leaktest"
 	"github.com/revokd/revokd/node"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { os.Exit(leaktest.Run(m)) }
 
 var fingerprintKey = revocation.Key{1, 2, 3}
 

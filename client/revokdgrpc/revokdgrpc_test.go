@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -21,10 +21,11 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/testkit/leaktest"
 	"github.com/revokd/revokd/revocation"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { os.Exit(leaktest.Run(m)) }
 
 var errBad = errors.New("secret detail")
 

@@ -6,17 +6,17 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
-
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/testkit/leaktest"
 	"github.com/revokd/revokd/revocation"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { os.Exit(leaktest.Run(m)) }
 
 var errBad = errors.New("secret detail")
 

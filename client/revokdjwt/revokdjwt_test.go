@@ -11,19 +11,20 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
-	"go.uber.org/goleak"
 
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/testkit/leaktest"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { os.Exit(leaktest.Run(m)) }
 
 const issuer = "https://issuer.test"
 

@@ -1,13 +1,14 @@
 package edge_test
 
 import (
+	"os"
 	"runtime/debug"
 	"testing"
 
-	"go.uber.org/goleak"
+	"github.com/revokd/revokd/internal/testkit/leaktest"
 )
 
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400) // hundreds of short-lived nodes on a small heap would spend a fifth of the time in the GC
-	goleak.VerifyTestMain(m)
+	os.Exit(leaktest.Run(m))
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -15,18 +16,18 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"go.uber.org/goleak"
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/testkit/leaktest"
 	envoyv1 "github.com/revokd/revokd/proto/revokd/envoy/v1"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { os.Exit(leaktest.Run(m)) }
 
 var now = time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
 

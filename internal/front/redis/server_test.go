@@ -4,21 +4,22 @@ import (
 	"context"
 	"io"
 	"net"
+	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"go.uber.org/goleak"
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/denylist"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/testkit/leaktest"
 	"github.com/revokd/revokd/revocation"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { os.Exit(leaktest.Run(m)) }
 
 // fake is a node on which nothing is revoked.
 type fake struct{ revoke func([]service.Order) }

@@ -108,6 +108,7 @@ var imports = map[string]string{
 	"internal/testkit/history":        "internal/clock revocation",
 	"internal/testkit/history/totals": "internal/testkit/history",
 	"internal/testkit/gobuild":        "",
+	"internal/testkit/leaktest":       "",
 	"internal/testkit/mutant":         "",
 	"internal/testkit/oracle":         "", // it must not share the ideas of the code
 	"internal/testkit/sweep":          "",
@@ -207,7 +208,7 @@ var libraries = []library{
 		"internal/app internal/app/edge internal/service internal/process",
 	},
 	{"go.opentelemetry.io/proto/otlp", "Apache-2.0", "reads in tests what was sent", ""},
-	{"go.uber.org/goleak", "MIT", "finds goroutines without an owner in tests", ""},
+	{"go.uber.org/goleak", "MIT", "finds goroutines without an owner in tests", "internal/testkit/leaktest"},
 	{"go.yaml.in/yaml/v3", "MIT", "the configuration file and the credentials, with the line of each mistake", "internal/cli internal/cli/ internal/access"},
 	{"golang.org/x/crypto/x509roots/fallback", "BSD-3-Clause", "certificate authorities where the system has none, as in an image from scratch", "internal/cli internal/cli/"},
 	{"golang.org/x/net", "BSD-3-Clause", "frames of HTTP/2 that no client sends, in tests", ""},

@@ -25,11 +25,10 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
-
 	"github.com/revokd/revokd/internal/testkit/agentproc"
 	"github.com/revokd/revokd/internal/testkit/gobuild"
 	"github.com/revokd/revokd/internal/testkit/history"
+	"github.com/revokd/revokd/internal/testkit/leaktest"
 )
 
 // Patience is the timeout for anything that must happen in a test.
@@ -53,7 +52,7 @@ func Main(m *testing.M) {
 	http.DefaultTransport.(*http.Transport).CloseIdleConnections()
 	err := gobuild.RemoveShared()
 	if code == 0 {
-		err = errors.Join(err, goleak.Find())
+		err = errors.Join(err, leaktest.Find())
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

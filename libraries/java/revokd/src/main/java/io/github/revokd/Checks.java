@@ -50,6 +50,18 @@ final class Checks {
         return CompletableFuture.supplyAsync(() -> logged(askAfter(key, after, deadline)), pilot);
     }
 
+    /** Asks until a node has given a fresh answer. The last try may begin just before the patience ends. */
+    void ready(long patience) {
+        long end = Clock.steady() + patience;
+        for (Answer answer = state.sync(List.of()); answer == null || answer.fresh() == 0;) {
+            if (Clock.steady() >= end || state.settings.standIn() != null || Thread.currentThread().isInterrupted()) {
+                throw new RevokdException.Unavailable("no node is ready: " + unanswered().hint());
+            }
+            Clock.sleep(100);
+            answer = state.sync(List.of());
+        }
+    }
+
     Verdict logged(Verdict verdict) {
         // The failure of the nodes is logged already.
         if (verdict.kind() == Verdict.Kind.UNKNOWN && !verdict.cause().equals("unanswered")) {

@@ -39,6 +39,11 @@ final class Clock {
         }
     }
 
+    /** Returns Unix milliseconds. */
+    long wall() {
+        return wall.getAsLong();
+    }
+
     /** Returns milliseconds since some moment. They advance by the larger of what the two clocks say. */
     long now() {
         Offsets known = offsets;

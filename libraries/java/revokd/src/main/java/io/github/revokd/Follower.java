@@ -40,7 +40,11 @@ final class Follower {
     Revokd.Watch watch(Key key, Runnable callback) {
         Object handle = new Object();
         watchers.put(handle, new Watcher(key, callback));
-        start();
+        if (state.settings.standIn() == null) {
+            start();
+        } else {
+            callBack();
+        }
         return () -> watchers.remove(handle);
     }
 
@@ -106,7 +110,7 @@ final class Follower {
                 || Clock.steady() - began > wait / 2;
     }
 
-    private void callBack() {
+    void callBack() {
         long began = Clock.steady();
         long now = clock.now();
         Map<Object, Watcher> watching = new HashMap<>(watchers);

@@ -88,6 +88,9 @@ final class Nodes {
 
         /** Is post with more headers, each of which begins with its line break. */
         Response post(String path, String headers, String json, long deadline) throws IOException {
+            if (settings.standIn() != null) {
+                return settings.standIn().post(path, json);
+            }
             String bearer = token();
             byte[] request = ("POST " + path + " HTTP/1.1\r\nHost: " + address.host() + ":" + address.port()
                     + (bearer.isEmpty() ? "" : "\r\nAuthorization: Bearer ") + bearer + headers

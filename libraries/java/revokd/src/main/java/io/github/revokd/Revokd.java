@@ -2,12 +2,13 @@ package io.github.revokd;
 
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.EnumMap;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.Executor;
 import java.util.concurrent.atomic.LongAdder;
+import java.util.stream.Stream;
 import javax.net.ssl.KeyManager;
 
 /**
@@ -25,17 +26,10 @@ public final class Revokd implements AutoCloseable {
 
     private static final Duration GRACE = Duration.ofSeconds(30);
 
-    private final State state;
-    private final Clock clock;
-    private final boolean follows;
-    private final Executor checkPool = Threads.pool("revokd-check");
-    private final Executor writePool = Threads.pool("revokd-write"); // Slow writes must not hold up checks,
-    private final Executor renewalPool = Threads.pool("revokd-renewal"); // nor renewals a logout.
-    private final Checks checks;
-    private final Writes writes;
-    private final Renewals renewals;
-    private final Follower follower;
+    private final Core own;
+    private Core inTest; // for the latest stand-in of all clients
     private final LongAdder hits = new LongAdder();
+    private final Map<Verdict.Kind, LongAdder> verdicts = new EnumMap<>(Verdict.Kind.class);
 
     /** Stops watching when it is closed. */
     public interface Watch extends AutoCloseable {
@@ -44,13 +38,8 @@ public final class Revokd implements AutoCloseable {
     }
 
     private Revokd(Settings settings) {
-        state = new State(settings);
-        clock = settings.clock();
-        follows = settings.follow() && settings.maxLag() > 0;
-        checks = new Checks(state, checkPool);
-        writes = new Writes(state);
-        renewals = new Renewals(state, checks, writes);
-        follower = new Follower(state);
+        own = new Core(settings);
+        Stream.of(Verdict.Kind.values()).forEach(kind -> verdicts.put(kind, new LongAdder()));
     }
 
     public static Builder builder() {
@@ -112,11 +101,11 @@ public final class Revokd implements AutoCloseable {
     }
 
     public Verdict checkNow(String token) {
-        return renewals.check(Key.ofToken(token));
+        return core().renewals.check(Key.ofToken(token));
     }
 
     public CompletableFuture<Verdict> checkNowAsync(String token) {
-        return CompletableFuture.supplyAsync(() -> checkNow(token), renewalPool);
+        return CompletableFuture.supplyAsync(() -> checkNow(token), core().renewalPool);
     }
 
     /**
@@ -129,12 +118,12 @@ public final class Revokd implements AutoCloseable {
 
     /** Is rotate with a grace period from 1 to 300 seconds. */
     public Next rotate(String token, Duration grace) {
-        return renewals.rotate(Key.ofToken(token), Builder.millis("grace", grace, 1000, 300));
+        return core().renewals.rotate(Key.ofToken(token), Builder.millis("grace", grace, 1000, 300));
     }
 
     /** Is rotate for a verified token that the node cannot read. keyId is the kid of its header, or null. */
     public Next rotateClaims(Map<String, ?> claims, String keyId, Duration grace) {
-        return renewals.rotate(Key.ofClaims(claims, keyId), Builder.millis("grace", grace, 1000, 300));
+        return core().renewals.rotate(Key.ofClaims(claims, keyId), Builder.millis("grace", grace, 1000, 300));
     }
 
     public CompletableFuture<Next> rotateAsync(String token) {
@@ -142,7 +131,7 @@ public final class Revokd implements AutoCloseable {
     }
 
     public CompletableFuture<Next> rotateAsync(String token, Duration grace) {
-        return CompletableFuture.supplyAsync(() -> rotate(token, grace), renewalPool);
+        return CompletableFuture.supplyAsync(() -> rotate(token, grace), core().renewalPool);
     }
 
     /**
@@ -158,7 +147,7 @@ public final class Revokd implements AutoCloseable {
     }
 
     public CompletableFuture<Receipt> logoutAsync(String token, String refreshToken) {
-        return CompletableFuture.supplyAsync(() -> logout(token, refreshToken), writePool);
+        return CompletableFuture.supplyAsync(() -> logout(token, refreshToken), core().writePool);
     }
 
     public CompletableFuture<Receipt> logoutAsync(String token) {
@@ -175,7 +164,7 @@ public final class Revokd implements AutoCloseable {
     }
 
     public CompletableFuture<Receipt> logoutEverywhereAsync(String token, String refreshToken) {
-        return CompletableFuture.supplyAsync(() -> logoutEverywhere(token, refreshToken), writePool);
+        return CompletableFuture.supplyAsync(() -> logoutEverywhere(token, refreshToken), core().writePool);
     }
 
     public CompletableFuture<Receipt> logoutEverywhereAsync(String token) {
@@ -192,7 +181,7 @@ public final class Revokd implements AutoCloseable {
     }
 
     public CompletableFuture<Receipt> logoutOtherDevicesAsync(String token, String refreshToken) {
-        return CompletableFuture.supplyAsync(() -> logoutOtherDevices(token, refreshToken), writePool);
+        return CompletableFuture.supplyAsync(() -> logoutOtherDevices(token, refreshToken), core().writePool);
     }
 
     public CompletableFuture<Receipt> logoutOtherDevicesAsync(String token) {
@@ -205,7 +194,7 @@ public final class Revokd implements AutoCloseable {
     }
 
     public CompletableFuture<Receipt> logoutUserAsync(String user) {
-        return CompletableFuture.supplyAsync(() -> logoutUser(user), writePool);
+        return CompletableFuture.supplyAsync(() -> logoutUser(user), core().writePool);
     }
 
     /** Revokes tokens, also expired ones. */
@@ -234,11 +223,11 @@ public final class Revokd implements AutoCloseable {
 
     /** Carries out a write. Every write throws Refused or Unavailable of {@link RevokdException} if it fails. */
     public Receipt write(Write write) {
-        return writes.write(write);
+        return core().writes.write(write);
     }
 
     public CompletableFuture<Receipt> writeAsync(Write write) {
-        return CompletableFuture.supplyAsync(() -> write(write), writePool);
+        return CompletableFuture.supplyAsync(() -> write(write), core().writePool);
     }
 
     /**
@@ -250,26 +239,56 @@ public final class Revokd implements AutoCloseable {
         if (key.unfit() != null) {
             throw new RevokdException.Unknown(key.unfit());
         }
-        return follower.watch(key, Objects.requireNonNull(callback, "callback"));
+        return core().follower.watch(key, Objects.requireNonNull(callback, "callback"));
+    }
+
+    /** Returns when a node has given a fresh answer. Throws Unavailable of {@link RevokdException} after 10 seconds. */
+    public void ready() {
+        ready(Duration.ofSeconds(10));
+    }
+
+    /** Is ready with another timeout. With zero, it asks each node at most once. */
+    public void ready(Duration timeout) {
+        core().checks.ready(Builder.millis("timeout", timeout, 0, 86_400));
+    }
+
+    public CompletableFuture<Void> readyAsync(Duration timeout) {
+        return CompletableFuture.runAsync(() -> ready(timeout), core().renewalPool);
     }
 
     public Status status() {
+        Map<Verdict.Kind, Long> counts = new EnumMap<>(Verdict.Kind.class);
+        verdicts.forEach((kind, count) -> counts.put(kind, count.sum()));
+        Core core = core();
+        State state = core.state;
         Memory memory = state.memory;
         Optional<Duration> age = Optional.of(memory.heard).filter(heard -> heard != Clock.NEVER)
-                .map(heard -> Duration.ofMillis(clock.now() - heard));
+                .map(heard -> Duration.ofMillis(core.settings.clock().now() - heard));
         return new Status(hits.sum(), state.calls.sum(), memory.count(), memory.size, age,
-                Optional.ofNullable(state.lastError), follower.following());
+                Optional.ofNullable(state.lastError), core.follower.following(), Map.copyOf(counts), state.unconfirmed,
+                state.lostWrites.sum());
     }
 
     /** Ends the follower, the watchers and the connections. A program can also exit without it. */
     @Override
     public void close() {
-        follower.close();
-        state.nodes.close();
+        own.close();
     }
 
     Clock clock() {
-        return clock;
+        return core().settings.clock();
+    }
+
+    private Core core() {
+        StandIn standIn = StandIn.all;
+        return standIn == null ? own : coreFor(standIn);
+    }
+
+    private synchronized Core coreFor(StandIn standIn) {
+        if (inTest == null || inTest.settings.standIn() != standIn) {
+            inTest = new Core(Settings.of(standIn));
+        }
+        return inTest;
     }
 
     private CompletableFuture<Verdict> checkClaims(Map<String, ?> claims, String keyId, String after, boolean blocks) {
@@ -278,7 +297,7 @@ public final class Revokd implements AutoCloseable {
             key = Key.ofClaims(claims, keyId);
         } catch (IllegalArgumentException error) {
             String hint = "check the token itself, because its claims cannot be sent: " + error.getMessage();
-            return CompletableFuture.completedFuture(checks.logged(Verdict.unknown("claim", hint)));
+            return CompletableFuture.completedFuture(counted(core().checks.logged(Verdict.unknown("claim", hint))));
         }
         return check(key, after, blocks);
     }
@@ -289,19 +308,28 @@ public final class Revokd implements AutoCloseable {
     }
 
     private Verdict recall(Key key, String after) {
-        long now = clock.now();
-        if (follows) {
-            follower.use(now);
+        Core core = core();
+        long now = core.settings.clock().now();
+        if (core.settings.follow() && core.settings.maxLag() > 0) {
+            core.follower.use(now);
         }
-        Verdict verdict = after == null || after.isEmpty() ? state.recall(key, now) : null;
+        Verdict verdict = after == null || after.isEmpty() ? core.state.recall(key, now) : null;
         if (verdict != null) {
             hits.increment();
+            counted(verdict);
         }
         return verdict;
     }
 
     private CompletableFuture<Verdict> ask(Key key, String after, boolean blocks) {
-        return checks.check(key, after == null ? "" : after, blocks ? Runnable::run : checkPool);
+        Core core = core();
+        return core.checks.check(key, after == null ? "" : after, blocks ? Runnable::run : core.checkPool)
+                .thenApply(this::counted);
+    }
+
+    private Verdict counted(Verdict verdict) {
+        verdicts.get(verdict.kind()).increment();
+        return verdict;
     }
 
     /** The settings. Without url and urlFile, the variable REVOKD_URL or REVOKD_URL_FILE counts. */
@@ -387,13 +415,22 @@ public final class Revokd implements AutoCloseable {
             return build(new Clock());
         }
 
+        /** Returns a client that asks only the stand-in, unless there is one for all clients. */
+        Revokd build(StandIn standIn) {
+            return new Revokd(Settings.of(standIn));
+        }
+
         Revokd build(Clock clock) {
             String name = "REVOKD_URL";
+            if (StandIn.all != null && Stream.of(url, urlFile, System.getenv(name), System.getenv(name + "_FILE"))
+                    .allMatch(text -> Url.bare(text).isEmpty())) {
+                return new Revokd(Settings.withoutUrl());
+            }
             Url found = url == null && urlFile == null
                     ? Url.find(System.getenv(name), System.getenv(name + "_FILE"), name, name + "_FILE")
                     : Url.find(url, urlFile, "url", "urlFile");
-            return new Revokd(new Settings(
-                    found, Tls.sockets(found, caFile, keys), maxLag, grace, memory, timeout, settle, follow, clock));
+            return new Revokd(new Settings(found, Tls.sockets(found, caFile, keys), maxLag, grace, memory, timeout,
+                    settle, follow, clock, null));
         }
 
         static long millis(String name, Duration time, long leastMillis, long mostSeconds) {

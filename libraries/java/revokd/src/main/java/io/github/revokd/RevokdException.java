@@ -68,12 +68,12 @@ public abstract sealed class RevokdException extends RuntimeException {
         }
     }
 
-    /** No node has confirmed a write. It may have been carried out, and repeating it is safe. */
+    /** No node is ready, or none has confirmed a write. That may have been carried out, and repeating it is safe. */
     public static final class Unavailable extends RevokdException {
         private static final long serialVersionUID = 1;
 
-        Unavailable(String failures) {
-            super("no node has confirmed the write, which may have been carried out: " + failures, 503, LATER);
+        Unavailable(String message) {
+            super(message, 503, LATER);
         }
     }
 

@@ -49,7 +49,7 @@ public final class Rows<T> {
         Optional<Row<T>> load(String key) throws E;
     }
 
-    private record Held<T>(T value, Key claims, long end) { }
+    private record Held<T>(T value, Key claims, Clock clock, long end) { }
 
     /** Holds 10 000 rows for at most 5 minutes, with a skew of 5 seconds. */
     public Rows(Revokd revokd) {
@@ -124,20 +124,22 @@ public final class Rows<T> {
 
     private synchronized Held<T> find(ByteBuffer hash) {
         Held<T> row = held.get(hash);
-        return row != null && revokd.clock().now() < row.end ? row : null;
+        // Each test has its own clock, and must not get the rows of an earlier one.
+        return row != null && row.clock == revokd.clock() && row.clock.now() < row.end ? row : null;
     }
 
     /** Notes the time before a read, so that a change which the read misses has a later cutoff. */
     private synchronized Function<Optional<Row<T>>, Optional<T>> beginRead(ByteBuffer hash) {
         held.remove(hash);
-        long iat = Math.floorDiv(System.currentTimeMillis() - skew, 1000);
-        long end = revokd.clock().now() + maxAge;
+        Clock clock = revokd.clock();
+        long iat = Math.floorDiv(clock.wall() - skew, 1000);
+        long end = clock.now() + maxAge;
         return loaded -> loaded.map(row -> {
             Map<String, Object> claims = texts(row.claims);
             claims.put("iat", iat);
             claims.put("exp", iat + (skew + maxAge + 999) / 1000);
             if (row.value != null) {
-                keep(hash, new Held<>(row.value, Key.ofClaims(claims, null), end));
+                keep(hash, new Held<>(row.value, Key.ofClaims(claims, null), clock, end));
             }
             return row.value;
         });

@@ -1,8 +1,34 @@
 package io.github.revokd;
 
+import java.io.IOException;
+import java.util.List;
 import javax.net.ssl.SSLSocketFactory;
 
-/** What {@link Revokd.Builder} has checked. Times are in milliseconds. */
+/** What {@link Revokd.Builder} has checked. Times are in milliseconds. standIn is null except in tests. */
 record Settings(
         Url url, SSLSocketFactory tls, long maxLag, long grace, long memory, long timeout, long settle, boolean follow,
-        Clock clock) { }
+        Clock clock, StandIn standIn) {
+    static Settings of(StandIn standIn) {
+        Url url = new Url(false, List.of(new Url.Address("test-double", 0)), "", List.of(), null);
+        Clock clock = new Clock(standIn::millis, standIn::millis);
+        return new Settings(url, null, 0, 0, 0, 300_000, 0, false, clock, standIn);
+    }
+
+    /** Returns the settings of a client that was built without a URL during a test, for the time after the test. */
+    static Settings withoutUrl() {
+        return of(new StandIn() {
+            @Override
+            Response post(String path, String json) throws IOException {
+                throw new IOException("the client has no URL, and no test double is on");
+            }
+
+            @Override
+            long millis() {
+                return System.currentTimeMillis();
+            }
+
+            @Override
+            void waitUntil(long millis) { } // No write succeeds.
+        });
+    }
+}

@@ -20,6 +20,7 @@ final class State {
     final Log log = new Log();
     final Nodes nodes;
     final LongAdder calls = new LongAdder();
+    final LongAdder lostWrites = new LongAdder();
     volatile Memory memory;
     volatile String lastError;
     volatile long restUntil = Clock.NEVER; // After a failure, checks do not ask until then.
@@ -111,7 +112,7 @@ final class State {
         report(errors.isEmpty() ? List.of("timed out") : errors);
         // A stale node beside silent ones makes each check wait too. Only a call for tokens starts the rest, because
         // the follower's call also fails if the process was frozen and the node is well.
-        if (failed && !first.keys.isEmpty()) {
+        if (failed && !first.keys.isEmpty() && settings.standIn() == null) {
             restUntil = clock.now() + REST;
         }
         return stale;

@@ -58,7 +58,7 @@ final class Writes {
         notes.forEach(note -> state.log.warn(note.kind(), note.kind() + ": " + note.message()));
         Optional<Instant> usable = Optional.ofNullable(last.get("usableAfter")).map(Json::text).map(Instant::parse);
         if (write.waits && usable.isPresent()) {
-            Clock.sleep(Math.min(usable.get().toEpochMilli() - System.currentTimeMillis() + 1, 10_000));
+            waitUntil(usable.get().toEpochMilli() + 1);
         }
         after.removeIf(String::isEmpty);
         String outcome = Json.text(last.get("outcome")).replace("OUTCOME_", "").toLowerCase(Locale.ROOT);
@@ -70,7 +70,19 @@ final class Writes {
         if (state.unconfirmed > MAX_UNCONFIRMED) { // In a process that only writes, no check takes them away.
             state.sync(List.of());
         }
-        Clock.sleep(state.settings.settle());
+        if (state.settings.standIn() == null) {
+            Clock.sleep(state.settings.settle());
+        } else {
+            state.settings.standIn().changed();
+        }
+    }
+
+    private void waitUntil(long millis) {
+        if (state.settings.standIn() == null) {
+            Clock.sleep(Math.min(millis - System.currentTimeMillis(), 10_000));
+        } else {
+            state.settings.standIn().waitUntil(millis);
+        }
     }
 
     /** Repeats a request unchanged, so that the later cutoff counts. Each node has its turn before any has a second. */
@@ -82,7 +94,7 @@ final class Writes {
         boolean logout = method.equals("Logout");
         long wait = logout ? LOGOUT_WAIT : 0;
         long deadline = Clock.steady() + TIMEOUTS * state.settings.timeout();
-        int attempts = Math.max(tour.size(), ATTEMPTS);
+        int attempts = state.settings.standIn() == null ? Math.max(tour.size(), ATTEMPTS) : 1;
         for (int attempt = 1; attempt <= attempts && Clock.steady() < deadline; attempt++) {
             Nodes.Node node = tour.get((attempt - 1) % tour.size());
             long until = attempt < tour.size() ? Clock.steady() + (deadline - Clock.steady()) * 3 / 10 : deadline;
@@ -125,6 +137,7 @@ final class Writes {
             }
         }
         state.report(List.copyOf(errors.values()));
-        throw new RevokdException.Unavailable(String.join("; ", errors.values()));
+        throw new RevokdException.Unavailable(
+                "no node has confirmed the write, which may have been carried out: " + String.join("; ", errors.values()));
     }
 }

@@ -1,0 +1,40 @@
+package io.github.revokd;
+
+import java.util.concurrent.Executor;
+
+/** The parts of a client, for the nodes or for one {@link StandIn}. */
+final class Core {
+    final Settings settings;
+    final State state;
+    final Executor checkPool;
+    final Executor writePool; // Slow writes must not hold up checks,
+    final Executor renewalPool; // nor renewals a logout.
+    final Checks checks;
+    final Writes writes;
+    final Renewals renewals;
+    final Follower follower;
+
+    Core(Settings settings) {
+        this.settings = settings;
+        state = new State(settings);
+        checkPool = pool("revokd-check");
+        writePool = pool("revokd-write");
+        renewalPool = pool("revokd-renewal");
+        checks = new Checks(state, checkPool);
+        writes = new Writes(state);
+        renewals = new Renewals(state, checks, writes);
+        follower = new Follower(state);
+        if (settings.standIn() != null) {
+            settings.standIn().attach(follower);
+        }
+    }
+
+    void close() {
+        follower.close();
+        state.nodes.close();
+    }
+
+    private Executor pool(String name) {
+        return settings.standIn() == null ? Threads.pool(name) : Runnable::run;
+    }
+}

@@ -10,9 +10,6 @@ import (
 	"testing"
 )
 
-// tries is how many measurements must exceed the limit before [AtMost] fails.
-const tries = 3
-
 // Bytes returns how many bytes fn allocates.
 func Bytes(fn func()) uint64 {
 	var before, after runtime.MemStats
@@ -22,12 +19,12 @@ func Bytes(fn func()) uint64 {
 	return after.TotalAlloc - before.TotalAlloc
 }
 
-// AtMost fails the test if fn allocates more than most bytes. It may call fn up to three times to rule out allocations
-// by other goroutines, so fn must do the same work each time.
+// AtMost fails the test if fn allocates more than most bytes. It takes the least of several measurements, to leave
+// out other goroutines and the refilling of a [sync.Pool], so fn must do the same work each time.
 func AtMost(t testing.TB, most int, fn func()) {
 	t.Helper()
 	least := ^uint64(0)
-	for range tries {
+	for range measurements {
 		least = min(least, Bytes(fn))
 		if least <= uint64(most) {
 			return

@@ -1,6 +1,10 @@
 package alloctest
 
-import "testing"
+import (
+	"slices"
+	"sync"
+	"testing"
+)
 
 // failures notes that a test would have failed.
 type failures struct {
@@ -20,7 +24,7 @@ func TestAtMost(t *testing.T) {
 		want  int
 	}{
 		{"within", []int{40 << 10}, 0},
-		{"beyond", []int{70 << 10, 70 << 10, 70 << 10}, 1},
+		{"beyond", slices.Repeat([]int{70 << 10}, measurements), 1},
 		{"once, as when something else allocates", []int{70 << 10, 40 << 10}, 0},
 	} {
 		f, calls := &failures{TB: t}, 0
@@ -31,5 +35,20 @@ func TestAtMost(t *testing.T) {
 		if f.n != test.want || calls != len(test.bytes) {
 			t.Errorf("%s: %d failures, %d calls", test.name, f.n, calls)
 		}
+	}
+}
+
+// The race detector makes a pool drop a quarter of what it is given.
+func TestAtMostWithPools(t *testing.T) {
+	var pools [4]sync.Pool // as many as the verification of a token uses
+	for i := range pools {
+		pools[i].New = func() any { return new([64 << 10]byte) }
+	}
+	for range 100 {
+		AtMost(t, 32<<10, func() {
+			for i := range pools {
+				pools[i].Put(pools[i].Get())
+			}
+		})
 	}
 }

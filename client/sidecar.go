@@ -152,6 +152,8 @@ func (f feed) FreshFor() time.Duration {
 	return view.Left(c.elapsed.Mono(), c.cfg.MaxStaleness)
 }
 
+func (f feed) MaxStaleness() time.Duration { return f.c.cfg.MaxStaleness }
+
 func (f feed) Lease(claims *revocation.Claims, verdict revocation.Status) revocation.Lease {
 	defer runtime.KeepAlive(f.h) // see releaseTable
 	return f.h.table.Lease(claims, verdict, f.c.cfg.clock.Now().UnixMilli(), f.c.now.Load())

@@ -84,6 +84,9 @@ func (n *Node) Lease(c *revocation.Claims, verdict revocation.Status) revocation
 	return n.table.Lease(c, verdict, n.cfg.Clock.Now().UnixMilli(), n.Now())
 }
 
+// MaxStaleness returns the greatest value of [Node.FreshFor]. For revokd's own packages only.
+func (n *Node) MaxStaleness() time.Duration { return n.cfg.MaxStaleness }
+
 // FreshFor returns how much longer [Node.Check] could answer Active if no peer were heard from. For revokd's own
 // packages only.
 func (n *Node) FreshFor() time.Duration {

@@ -82,5 +82,6 @@ type Feed interface {
 	Changes() *revocation.Changes
 	Holds(ctx context.Context, after []string) bool
 	FreshFor() time.Duration
+	MaxStaleness() time.Duration
 	Lease(c *revocation.Claims, verdict revocation.Status) revocation.Lease
 }

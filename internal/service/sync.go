@@ -29,6 +29,7 @@ var noChanges = revocation.NewChanges()
 func (noFeed) Changes() *revocation.Changes         { return noChanges }
 func (noFeed) Holds(context.Context, []string) bool { return false }
 func (noFeed) FreshFor() time.Duration              { return 0 }
+func (noFeed) MaxStaleness() time.Duration          { return 0 }
 func (noFeed) Lease(*revocation.Claims, revocation.Status) revocation.Lease {
 	return revocation.Lease{}
 }
@@ -75,11 +76,16 @@ func (v *Vouched) whole() string {
 	return v.Signed + ".AA"
 }
 
+// maxHealthyStaleness is twice the longest default interval of a node's probes. The libraries count on this value: a
+// node that is not lagging has every write that a quorum confirmed 5 s ago.
+const maxHealthyStaleness = 4 * time.Second
+
 // Synced is the result of [Checker.Sync].
 type Synced struct {
 	Cursor
 	Changed  []revocation.Slot
 	FreshFor time.Duration
+	Lagging  bool     // the replica is staler than a healthy one, so the caller should look for another node
 	Holds    bool     // the replica has the writes that the caller's consistency tokens name
 	Answers  []Leased // one for each token
 }
@@ -106,6 +112,8 @@ func (c *Checker) Sync(ctx context.Context, from Cursor, after []string, tokens 
 	changes := feed.Changes()
 	s.Holds = len(after) == 0 || feed.Holds(ctx, after)
 	s.FreshFor, s.Run = feed.FreshFor(), changes.Run()
+	limit := feed.MaxStaleness()
+	s.Lagging = limit-s.FreshFor > min(maxHealthyStaleness, limit/2)
 	s.Position, s.Changed = changes.Since(from.Run, from.Position)
 	if s.Holds {
 		after = nil

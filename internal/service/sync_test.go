@@ -55,6 +55,7 @@ func (r *racing) Wall() (int64, bool)          { return syncNow, true }
 func (r *racing) Now() int64                   { return syncNow }
 func (r *racing) Policy() *revocation.Policy   { return r.table.Policy() }
 func (r *racing) Changes() *revocation.Changes { return r.table.Changes() }
+func (r *racing) MaxStaleness() time.Duration  { return time.Minute }
 
 func (r *racing) Holds(context.Context, []string) bool {
 	defer r.around()()
@@ -120,5 +121,35 @@ func TestSyncWithoutTable(t *testing.T) {
 	s := c.Sync(t.Context(), Cursor{}, []string{"a write"}, nil)
 	if s.Run == "" || s.Holds || s.FreshFor != 0 || c.NextChange(s.Cursor) == nil {
 		t.Errorf("%+v", s)
+	}
+}
+
+// aged is a replica of a given staleness.
+type aged struct {
+	Replica
+	noFeed
+	age, limit time.Duration
+}
+
+func (r aged) Feed() Feed                  { return r }
+func (r aged) FreshFor() time.Duration     { return max(0, r.limit-r.age) }
+func (r aged) MaxStaleness() time.Duration { return r.limit }
+
+func TestSyncLagging(t *testing.T) {
+	for _, test := range []struct {
+		age, limit time.Duration
+		want       bool
+	}{
+		{0, 30 * time.Second, false},
+		{4 * time.Second, 30 * time.Second, false},
+		{4001 * time.Millisecond, 30 * time.Second, true},
+		{time.Minute, 30 * time.Second, true},
+		{time.Second, 2 * time.Second, false},
+		{1001 * time.Millisecond, 2 * time.Second, true},
+	} {
+		c := &Checker{replica: aged{age: test.age, limit: test.limit}}
+		if got := c.Sync(t.Context(), Cursor{}, nil, nil).Lagging; got != test.want {
+			t.Errorf("staleness %v of %v: Lagging is %v", test.age, test.limit, got)
+		}
 	}
 }

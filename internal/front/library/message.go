@@ -141,6 +141,9 @@ func (f *Front) encode(s *service.Synced, pause time.Duration) []byte {
 	b = strconv.AppendInt(append(b, `,"fresh_ms":`...), s.FreshFor.Milliseconds(), 10)
 	b = strconv.AppendBool(append(b, `,"holds":`...), s.Holds)
 	b = strconv.AppendInt(append(b, `,"pause_ms":`...), pause.Milliseconds(), 10)
+	if s.Lagging {
+		b = append(b, `,"lagging":true`...)
+	}
 	b = append(b, `,"features":[],"answers":[`...)
 	for i := range s.Answers {
 		if i > 0 {

@@ -21,6 +21,7 @@ type synced struct {
 	Changed  []int
 	FreshMS  int `json:"fresh_ms"`
 	Holds    bool
+	Lagging  bool
 	PauseMS  int `json:"pause_ms"`
 	Features []string
 	Answers  []struct {
@@ -55,6 +56,7 @@ func TestSync(t *testing.T) {
 	alice, bob := f.Mint(devissuer.Params{Sub: "alice"}), f.Mint(devissuer.Params{Sub: "bob"})
 	first := callSync(f, t, synced{}, apitest.SyncTokens(alice))
 	if a := first.Answers[0]; !slices.Equal(first.Changed, []int{0}) || first.FreshMS != 30_000 || !first.Holds ||
+		first.Lagging ||
 		a.Verdict != "active" || a.KeepMS != 300_000 {
 		t.Fatalf("the first call: %+v", first)
 	}
@@ -205,7 +207,7 @@ func TestSyncNotReady(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(s *apitest.Setup) { s.NoRun = true })
 	s := callSync(f, t, synced{}, apitest.SyncTokens(f.Mint(devissuer.Params{Sub: "ann"})))
-	if s.FreshMS != 0 || s.Answers[0].Cause != "not_ready" || s.Answers[0].KeepMS != 0 {
+	if s.FreshMS != 0 || !s.Lagging || s.Answers[0].Cause != "not_ready" || s.Answers[0].KeepMS != 0 {
 		t.Errorf("%+v", s)
 	}
 }

@@ -171,6 +171,10 @@ func (p *player) step(s step) error {
 		return err
 	case "status":
 		return until(func() error { return p.status(s) })
+	case "asked", "writes":
+		return p.count(s)
+	case "stall":
+		return p.stall(s.word(1), time.Duration(number(s.word(2)))*time.Millisecond)
 	case "calm":
 		return p.calm(time.Duration(number(s.word(1))) * time.Millisecond)
 	default:
@@ -292,6 +296,38 @@ func (p *player) status(s step) error {
 	return err
 }
 
+// count checks which node got the latest call with tokens, or waits for an exact number of writes.
+func (p *player) count(s step) error {
+	compare := func() error {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		got := map[string]int{"asked": slices.Index(p.nodes, p.asked), "writes": p.writes}[s.word(0)]
+		if got != number(s.word(1)) {
+			return differs("it is %d", got)
+		}
+		return nil
+	}
+	if s.word(0) == "asked" {
+		return compare()
+	}
+	return cmp.Or(until(compare), p.moment(), compare())
+}
+
+// stall freezes the library's process for a time, as a garbage collection or a busy host would. The node sends the
+// answer that it holds back only afterwards, so that the library's timers are overdue when the process resumes.
+func (p *player) stall(name string, d time.Duration) error {
+	if err := p.service.signal("STOP"); err != nil {
+		return err
+	}
+	time.Sleep(d)
+	if err := cmp.Or(p.service.signal("CONT"), p.moment()); err != nil {
+		return err
+	}
+	close(p.holds[name].release)
+	delete(p.holds, name)
+	return nil
+}
+
 // calm checks that the library's follower pauses for at least apart between its calls. A slow machine only makes the
 // calls fewer.
 func (p *player) calm(apart time.Duration) error {
@@ -310,6 +346,9 @@ func (p *player) direct(s step) (err error) {
 	p.change(func() {
 		if s.word(0) == "node" {
 			p.chosen = slices.DeleteFunc(slices.Clone(p.nodes), func(n *scriptedNode) bool {
+				if i, err := strconv.Atoi(s.word(1)); err == nil {
+					return n != p.nodes[i]
+				}
 				return s.word(1) != "all" && (n == p.asked) != (s.word(1) == "asked")
 			})
 			return

@@ -18,6 +18,7 @@ import (
 const (
 	scriptedBearer = "rvk_bearer_token_of/the+scripts"
 	scriptedAfter  = "text-of-the-write"
+	unconfirmed    = "text-of-the-failed-attempt"
 	lastSlot       = 1<<18 - 1
 )
 
@@ -27,6 +28,7 @@ type stage struct {
 	nodes      []*scriptedNode
 	asked      *scriptedNode // the node that got the latest call with tokens
 	calls      int           // number of calls of /v1/sync
+	writes     int           // number of writes
 	sent       string        // the body of the latest call with tokens, or of the latest write
 	complaints []string      // the library's protocol violations
 	hold       *held         // if set, holds back the response to the next call with tokens
@@ -141,6 +143,10 @@ func (n *scriptedNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		answer, hold = n.sync(r, body)
 	} else {
 		n.sent = r.URL.Path + " " + string(body)
+		n.writes++
+		if n.settings["keeps_writes"] == 1 {
+			n.settings["holds"] = 1
+		}
 		w.Header().Set("Revokd-After", scriptedAfter)
 		answer = object{
 			"outcome": "OUTCOME_REVOKED", "receipt": object{"after": scriptedAfter},
@@ -150,6 +156,9 @@ func (n *scriptedNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	fault, once := strings.CutSuffix(n.fault, "-once")
 	if once {
 		n.fault = ""
+	}
+	if r.URL.Path != "/v1/sync" && n.settings["refuses_writes"] == 1 {
+		fault = "400"
 	}
 	n.mu.Unlock()
 	if hold != nil {
@@ -201,11 +210,15 @@ func (n *scriptedNode) sync(r *http.Request, body []byte) (answer object, hold *
 	for _, t := range call.Tokens {
 		answers = append(answers, n.judge(n.nameIn(t.Signed, t.Payload)+t.KeyID, holds))
 	}
-	return object{
+	answer = object{
 		"run": n.run, "position": n.first + len(n.ring), "changed": changed, "fresh_ms": n.settings["fresh_ms"],
 		"holds": holds, "pause_ms": n.settings["pause_ms"], "features": []string{"of-a-later-version"}, "answers": answers,
 		"later": object{"list": []any{1.5e-7, nil, true, "}\"\\ ë\u2028"}},
-	}, hold
+	}
+	if n.settings["lagging"] == 1 {
+		answer["lagging"] = true
+	}
+	return answer, hold
 }
 
 func (n *scriptedNode) nameIn(signed, payload string) string {
@@ -258,11 +271,19 @@ func respond(w http.ResponseWriter, fault string, answer object) {
 	status, _ := strconv.Atoi(fault)
 	switch {
 	case codes[status] != "":
+		w.Header().Del("Revokd-After")
 		w.WriteHeader(status)
 		body = encode(object{"code": codes[status], "message": "words-of-the-refusal"})
 	case status != 0:
 		http.Error(w, "words-of-the-text", status)
 		return
+	case fault == "ack": // stored on this node, and not confirmed by a quorum
+		w.Header().Set("Revokd-After", unconfirmed)
+		w.WriteHeader(http.StatusGatewayTimeout)
+		body = encode(object{
+			"code": "deadline_exceeded", "message": "words-of-the-refusal",
+			"details": []object{{"debug": object{"kind": "ack"}}},
+		})
 	case fault == "cut", fault == "silent":
 		panic(http.ErrAbortHandler)
 	case fault == "short": // complete JSON, but shorter than Content-Length

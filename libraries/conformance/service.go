@@ -171,3 +171,8 @@ func until(try func() error) error {
 		}
 	}
 }
+
+// signal sends the service a signal by its name. The shell sends it, because package syscall lacks SIGSTOP on Windows.
+func (s *service) signal(name string) error {
+	return exec.Command("sh", "-c", fmt.Sprintf("kill -%s %d", name, s.cmd.Process.Pid)).Run()
+}

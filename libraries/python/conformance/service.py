@@ -26,7 +26,7 @@ BUGS = {
     "position": ("_process", {"(verdict, answer.position,": "(verdict, memory.position,"}),
     "delete_older": ("_process", {"    memory.forget(key)": "    pass"}),
     "other_run": ("_process", {"own = answer.run == memory.run": "own = True"}),
-    "after_write": ("_process", {"self.writes[next(self._numbers)] = (after, now)": "pass"}),
+    "after_write": ("_process", {"self.writes.add(after, repeat, blocks)": "pass"}),
     "wall_clock": ("_clock", {"    steady = monotonic() + to_monotonic\n": "    return monotonic()\n"}),
     "monotonic_clock": ("_clock", {"    steady = monotonic() + to_monotonic\n": "    return time()\n"}),
     "after_header": ("_client", {"if after or process.writes": "if process.writes"}),
@@ -105,7 +105,7 @@ class Service:
             clocks = self.clocks = [0, 0]
             clock = self.package._clock
             clock.monotonic, clock.time = (lambda: clocks[0] / 1000), (lambda: clocks[1] / 1000)
-            clock._offsets = (0.0, 0.0)
+            clock._offsets, clock._latest = (0.0, 0.0), 0.0
         settings = {name: command[member] / 1000 for member, name in SETTINGS.items() if member in command}
         if "memory" in command:
             settings["memory"] = command["memory"]

@@ -1,18 +1,17 @@
 """A check that the memory cannot answer."""
 
-import time
-
 from . import _clock
 from ._driver import Driver, Flight
 from ._memory import length
 from ._process import Process
 from ._protocol import MAX_AFTER, MAX_TOKENS, Key
-from ._results import Verdict
+from ._results import Unavailable, Verdict
 
 _MAX_TOKEN = 64 << 10
 _MAX_FLYING = 8  # Further checks gather, and share a call.
 _MAX_PASSENGER = 4 << 10  # A shared call must stay below 1 MiB, also if JSON doubles every character.
 _BOARDING = 0.02  # seconds for which they gather at most
+_READY_POLL = 0.2  # seconds
 
 _NO_JWT = Verdict("unknown", "malformed", "want a signed JWT with three parts; for an encrypted one, check its claims")
 _TOO_LARGE = Verdict("unknown", "malformed", f"a token has at most {_MAX_TOKEN} bytes")
@@ -29,12 +28,25 @@ def unfit(key: Key) -> Verdict | None:
 async def check(process: Process, driver: Driver, key: Key, after: str) -> Verdict:
     verdict = unfit(key)
     if verdict is None:
-        deadline = time.monotonic() + process.settings.timeout
+        deadline = driver.clock.now() + process.settings.timeout
         if after:
             verdict = await _ask_after(process, driver, key, after, deadline)
         else:
             verdict = await _ask(process, driver, key, deadline)
     return tell(process, verdict)
+
+
+async def ready(process: Process, driver: Driver, timeout: float) -> None:
+    """Returns when a node has given a fresh answer. Raises Unavailable after the timeout."""
+    deadline = driver.clock.now() + timeout
+    while True:
+        answer = await process.sync(driver, [], driver.clock.now() + process.settings.timeout)
+        if answer and answer.fresh:
+            return
+        left = deadline - driver.clock.now()
+        if left <= 0:
+            raise Unavailable(f"no node is ready: {process.last_error}")
+        await driver.sleep(min(left, _READY_POLL))
 
 
 def tell(process: Process, verdict: Verdict) -> Verdict:
@@ -57,10 +69,10 @@ async def _ask(process: Process, driver: Driver, key: Key, deadline: float) -> V
     # A call that is under way was sent before this check began. So its answer counts only by way of the memory.
     flight = driver.flights.get(key)
     if flight and flight is not driver.boarding and process.settings.max_lag:
-        await _wait(process, driver, flight, deadline - time.monotonic())
+        await _wait(process, driver, flight, deadline - driver.clock.now())
         if (verdict := process.recall(key)) is not None:
             return verdict
-    while _clock.now() >= process.rest_until and time.monotonic() < deadline:
+    while _clock.now() >= process.rest_until and driver.clock.now() < deadline:
         with process.lock:
             flight = driver.boarding
             if flight and len(flight.keys) < MAX_TOKENS and length(key) <= _MAX_PASSENGER:
@@ -72,7 +84,7 @@ async def _ask(process: Process, driver: Driver, key: Key, deadline: float) -> V
                     driver.boarding = flight
             driver.flights[key] = flight
         if seat:
-            await _wait(process, driver, flight, deadline - time.monotonic())
+            await _wait(process, driver, flight, deadline - driver.clock.now())
         else:
             await _fly(process, driver, flight, deadline)
         if flight.verdicts:

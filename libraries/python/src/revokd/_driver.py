@@ -8,6 +8,7 @@ from ._http import Response
 from ._nodes import Nodes
 from ._protocol import Key
 from ._results import Verdict
+from ._running import RunningClock
 
 _MAX_IDLE = 16  # connections to each node
 _IDLE = 30.0  # seconds after which a connection is not used again, because a firewall may have forgotten it
@@ -37,13 +38,15 @@ class Flight:
 
 
 class Driver(ABC):
-    """What the threads of a process share, or the tasks of a loop. Deadlines are times of time.monotonic.
+    """What the threads of a process share, or the tasks of a loop. Deadlines are times of its clock.
 
     The two do not share flights: a blocking check in a loop's thread would wait for a task that cannot run.
     """
 
     def __init__(self, nodes: Nodes) -> None:
         self.nodes = nodes
+        self.clock = RunningClock()
+        self.writing: set[object] = set()  # the writes under way
         self.flights: dict[Key, Flight] = {}
         self.flying: list[Flight] = []
         self.boarding: Flight | None = None
@@ -65,12 +68,12 @@ class Driver(ABC):
 
     async def post(self, node: int, request: bytes, timeout: float) -> tuple[Response, Connection]:
         """Returns the answer, or raises OSError. The caller releases the connection."""
-        now = time.monotonic()
-        idle = self._take(node, now - _IDLE)
+        deadline = self.clock.now() + timeout
+        idle = self._take(node, time.monotonic() - _IDLE)
         while True:
-            connection, response = idle or await self.connect(node, now + timeout), Response()
+            connection, response = idle or await self.connect(node, deadline), Response()
             try:
-                await connection.exchange(request, response, now + timeout)
+                await connection.exchange(request, response, deadline)
             except BaseException as error:
                 connection.close()
                 if not idle or response.received or not isinstance(error, OSError) or isinstance(error, TimeoutError):
@@ -103,10 +106,3 @@ class Driver(ABC):
             if used > used_after:
                 return connection
             connection.close()
-
-
-def left(deadline: float) -> float:
-    seconds = deadline - time.monotonic()
-    if seconds <= 0:
-        raise TimeoutError("timed out")
-    return seconds

@@ -10,6 +10,7 @@ from ._memory import MAX_KEY, NEVER, length
 from ._process import Process
 from ._protocol import MAX_TOKENS, Key
 from ._results import log
+from ._spread import Spread
 from ._threads import run
 
 _IDLE = 60.0  # seconds without checks and watchers after which the thread ends
@@ -23,6 +24,7 @@ class Follower:
         self.used = NEVER  # the time of the latest check
         self._closed = False
         self._retry_at = NEVER
+        self._spread = Spread(process)
         self._new_watchers = False
         self._watchers: dict[object, tuple[Key, Callable[[], object]]] = {}
 
@@ -77,13 +79,14 @@ class Follower:
     def _round(self) -> bool:
         """Waits for a change. Reports whether the next call may follow at once."""
         process, settings = self.process, self.process.settings
+        self._spread.start_if_due()
         if self._new_watchers:
             self._ask_for_watchers()
         # Two calls must fit into max_lag, because it counts from the sending of the call before.
         wait = min(1.0, max(0.4 * settings.max_lag, 0.1))
         began, memory = time.monotonic(), process.memory
         known, writes = (memory.run, memory.position), bool(process.writes)
-        answer = run(process.sync(process.threads, [], began + settings.timeout, wait=wait))
+        answer = run(process.sync(process.threads, [], process.threads.clock.now() + settings.timeout, wait=wait))
         waited = time.monotonic() - began
         self._ask_for_watchers()
         if answer is None:
@@ -106,7 +109,7 @@ class Follower:
         small = [key for key in void if length(key) <= MAX_KEY]
         batches = [small[start : start + MAX_TOKENS] for start in range(0, len(small), MAX_TOKENS)]
         for keys in batches + [[key] for key in void if length(key) > MAX_KEY]:
-            deadline = time.monotonic() + process.settings.timeout
+            deadline = process.threads.clock.now() + process.settings.timeout
             answer = run(process.sync(process.threads, keys, deadline))
             if answer is None:
                 break

@@ -25,6 +25,7 @@ class Memory:
         self.heard = NEVER  # when the latest answered call was sent
         self.heard_fresh = NEVER  # the same for an answer that was fresh
         self.fresh = NEVER
+        self.behind = False  # The latest answer was lagging, or lacked a write of this process.
         self.entries: OrderedDict[Key, Entry] = OrderedDict()
         self.size = 0
         self._limit = limit

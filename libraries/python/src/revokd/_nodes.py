@@ -13,6 +13,7 @@ if TYPE_CHECKING:
 File = str | os.PathLike[str]
 
 _REREAD = 5.0  # seconds until a new token in the URL's file counts
+_SEARCH = 2.0  # seconds between searches for a node that is not lagging
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +52,7 @@ class Nodes:
         self._settings = settings
         self._context: ssl.SSLContext | None = None
         self._heads = self._make_heads(settings.url.token)
-        self._read_at = float("-inf")
+        self._read_at = self._searched_at = float("-inf")
 
     def tour(self) -> list[int]:
         """Returns all nodes, beginning with the one in use."""
@@ -61,6 +62,14 @@ class Nodes:
         """Turns to the next node, unless another call has done so."""
         if self.current == node:
             self.current = (node + 1) % len(self.addresses)
+
+    def begin_search(self) -> bool:
+        """Reports whether this call may look for a healthier node. Silent nodes must not delay every call."""
+        now = _clock.now()
+        if now - self._searched_at < _SEARCH:
+            return False
+        self._searched_at = now
+        return True
 
     def request(self, node: int, path: bytes, body: bytes, timeout: float = 0) -> bytes:
         """Returns the text of a request. A timeout tells the node how long the caller waits."""

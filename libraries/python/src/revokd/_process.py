@@ -3,7 +3,7 @@
 import itertools
 import math
 import threading
-import time
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from . import _clock, _protocol
@@ -11,6 +11,7 @@ from ._driver import Driver
 from ._http import Response, refusal
 from ._memory import NEVER, Memory
 from ._nodes import Nodes, Settings
+from ._pending import Pending
 from ._protocol import Answer, Key
 from ._results import ACTIVE, Verdict, log
 from ._threads import Threads
@@ -22,11 +23,12 @@ if TYPE_CHECKING:
 
 _SHARE = 0.6  # of the remaining time, for a node that is not the last
 _REST = 0.5  # seconds without calls after a failure, so that workers do not pile up
-_AFTER_LIFE = 3600.0  # seconds for which nodes heed a text of Revokd-After
+_DRAIN_POLL = 0.01  # seconds
 _OTHER_RUNS = 20  # returns to the remembered run that betray a balancer
 
-_Write = tuple[int, str]  # its number, and its text of Revokd-After
+_Write = tuple[int, str]  # its number, and its consistency token
 
+_STALE = "the node is not up to date"
 _LATE = Verdict("unknown", "stale", "the node is not up to date, or its answer took too long")
 _BEHIND = Verdict("unknown", "after", "the node does not have an earlier write yet")
 
@@ -40,15 +42,14 @@ class Process:
         self.threads = Threads(self.nodes)
         self.lock = threading.Lock()  # never held during I/O
         self.memory = Memory(settings.memory)
-        # The writes that no call has shown the node to hold: their texts of Revokd-After, and their times.
-        self.writes: dict[int, tuple[str, float]] = {}
+        self.writes = Pending()
         self.hits = self.calls = 0
         self.last_error: str | None = None
         self.rest_until = NEVER
-        self._numbers = itertools.count()
         self._loops: dict[asyncio.AbstractEventLoop, Tasks] = {}
         self._warned: dict[str, float] = {}
         self._home = 0  # the address at which the remembered run has answered last
+        self._moved_to: int | None = None  # a node whose run replaces the remembered one at once
         self._strayed = False
         self._returns = 0
 
@@ -84,13 +85,20 @@ class Process:
             return None
         return self.memory.recall(key, _clock.now(), math.inf, self.settings.grace)
 
-    def wrote(self, after: str) -> None:
-        now = _clock.now()
-        with self.lock:
-            while self.writes and self.writes[oldest := next(iter(self.writes))][1] < now - _AFTER_LIFE:
-                del self.writes[oldest]
-            self.writes[next(self._numbers)] = (after, now)
+    def wrote(self, node: int, after: str, repeat: Callable[[], object] | None, blocks: object = None) -> None:
+        """Takes note of a write. The node that has stored it is sure to have it, so checks go there."""
+        self.writes.add(after, repeat, blocks)
+        self.move(node)
         self.rest_until = NEVER
+
+    def move(self, node: int) -> None:
+        if node != self.nodes.current or node != self._home:
+            self.nodes.current = self._moved_to = node
+
+    async def drain(self, driver: Driver) -> None:
+        """Waits for the writes of threads and of this driver. A blocked loop could not finish those of its tasks."""
+        while self.threads.writing or driver.writing:
+            await driver.sleep(_DRAIN_POLL)
 
     def warn(self, topic: str, message: str) -> None:
         """Logs a message, but only once a minute for a topic."""
@@ -104,13 +112,16 @@ class Process:
     async def sync(
         self, driver: Driver, keys: list[Key], deadline: float, after: str = "", wait: float = 0.0
     ) -> Answer | None:
-        """Asks one node after the other. Returns None if none has answered by the deadline."""
+        """Asks one node after the other until a healthy one answers. Returns the best answer, if there is any."""
         errors: list[str] = []
+        lagging: Answer | None = None  # valid, but its node may be partitioned
         stale: Answer | None = None
         silent = False
-        tour = self.nodes.tour()
+        nodes, clock = self.nodes, driver.clock
+        tour = nodes.tour()
         for node in tour:
-            left = deadline - time.monotonic()
+            began = clock.now()
+            left = deadline - began
             if left <= 0:
                 break
             timeout = left if node == tour[-1] else left * _SHARE
@@ -120,27 +131,38 @@ class Process:
                 else:
                     answer = await self._exchange(driver, node, keys, timeout, after, [], wait)
             except OSError as error:
-                errors.append(f"{self.nodes.addresses[node]}: {str(error) or 'timed out'}")
+                errors.append(f"{nodes.addresses[node]}: {str(error) or 'timed out'}")
                 silent |= isinstance(error, TimeoutError)
                 driver.drop(node)
+                nodes.leave(node)
             else:
-                if answer.fresh:
-                    self.nodes.current, self.rest_until = node, NEVER
-                    if errors:
-                        self.failed(errors)
-                    return answer
-                stale = answer
-                errors.append(f"{self.nodes.addresses[node]}: the node is not up to date")
-            self.nodes.leave(node)
-            if stale and keys and all(verdict.kind != "unknown" for verdict in stale.verdicts):
-                break
-            deadline, wait = deadline + min(wait, time.monotonic() + left - deadline), 0.0  # Waiting does not count.
+                if answer.fresh and (answer.holds or after):
+                    if answer.healthy or not lagging:
+                        if node != tour[0]:  # Otherwise a long poll would undo a move that happened meanwhile.
+                            nodes.current = node
+                        if answer.healthy or not nodes.begin_search():
+                            return self._served(answer, errors)
+                        lagging = answer
+                else:
+                    stale = answer
+                    errors.append(f"{nodes.addresses[node]}: {_BEHIND.hint if answer.fresh else _STALE}")
+                    nodes.leave(node)
+                    if keys and not lagging and all(verdict.kind != "unknown" for verdict in answer.verdicts):
+                        break
+            deadline, wait = deadline + min(wait, clock.now() - began), 0.0  # Waiting does not count.
+        if lagging:
+            return self._served(lagging, errors)
         self.failed(errors or ["timed out"])
-        # A stale node beside silent ones makes each check wait too. Only a call for tokens starts the rest, because the
-        # follower's call also fails if the process was frozen and the node is well.
+        # A stale node beside silent ones makes each check wait too. The follower keeps nobody waiting.
         if keys and (silent or not stale):
             self.rest_until = _clock.now() + _REST
         return stale
+
+    def _served(self, answer: Answer, errors: list[str]) -> Answer:
+        self.rest_until = NEVER
+        if errors:
+            self.failed(errors)
+        return answer
 
     def failed(self, errors: list[str]) -> None:
         self.last_error = "; ".join(errors)
@@ -149,17 +171,16 @@ class Process:
     async def _exchange_after_writes(
         self, driver: Driver, node: int, keys: list[Key], timeout: float, after: str
     ) -> Answer:
-        """Sends the texts of the writes along. Those that do not fit get calls of their own."""
-        deadline = time.monotonic() + timeout
-        with self.lock:
-            writes = [(number, text) for number, (text, _) in self.writes.items()]
+        """Sends the consistency tokens of the writes along. Those that do not fit get calls of their own."""
+        deadline = driver.clock.now() + timeout
+        writes = self.writes.listed()
         while writes and len(after) + sum(len(text) + 1 for _, text in writes) >= _protocol.MAX_AFTER:
             sizes = itertools.accumulate(len(text) + 1 for _, text in writes)
             count = max(1, sum(size <= _protocol.MAX_AFTER for size in sizes))
             answer = await self._exchange(driver, node, [], timeout, "", writes[:count], 0.0)
             if not answer.holds:
                 raise ConnectionError(_BEHIND.hint)
-            writes, timeout = writes[count:], deadline - time.monotonic()
+            writes, timeout = writes[count:], deadline - driver.clock.now()
         return await self._exchange(driver, node, keys, timeout, after, writes, 0.0)
 
     async def _exchange(
@@ -184,10 +205,16 @@ class Process:
         response, connection = await driver.post(node, request, timeout + wait)
         reuse = False
         try:
-            answer = _read(response, len(keys), run, position)
-            own = self._take(memory, answer, sent, keys, bool(texts), writes)
+            answer = read_answer(response, len(keys), run, position)
+            own = self._take(memory, node, answer, sent, keys, bool(texts), writes)
+            lacks = bool(texts) and not after and not answer.holds  # A request's token could be the missing one.
             if own:
                 self._home = node
+            if answer.run == self.memory.run:
+                self.memory.behind = lacks or not answer.healthy
+            if lacks and answer.healthy:
+                for number, _ in writes:
+                    self.writes.missed(number, sent)
             # At the same address a new connection may lead back to the remembered run. At another it only costs.
             reuse = response.reusable and (own or node != self._home)
         finally:
@@ -195,14 +222,14 @@ class Process:
         return answer
 
     def _take(
-        self, memory: Memory, answer: Answer, sent: float, keys: list[Key], after: bool, writes: list[_Write]
+        self, memory: Memory, node: int, answer: Answer, sent: float, keys: list[Key], after: bool, writes: list[_Write]
     ) -> bool:
         """Applies an answer, and corrects its verdicts. Reports whether it is of the remembered run."""
         now = _clock.now()
         late = now >= sent + answer.fresh
         behind = after and not answer.holds
         with self.lock:
-            memory = self._memory_for(answer, memory, now)
+            memory = self._memory_for(node, answer, memory, now, behind)
             own = answer.run == memory.run
             if own:
                 memory.apply(answer, sent)
@@ -218,19 +245,23 @@ class Process:
                     self.memory.forget(key)
             if own and memory is self.memory and not behind:
                 for number, _ in writes:
-                    self.writes.pop(number, None)
+                    self.writes.drop(number)
         self._notice_balancer(own)
         return own
 
-    def _memory_for(self, answer: Answer, asked: Memory, now: float) -> Memory:
-        """Begins an empty memory for the answer's run if the remembered run has been silent for too long."""
-        if answer.run == asked.run or asked is not self.memory or not answer.fresh:
+    def _memory_for(self, node: int, answer: Answer, asked: Memory, now: float, behind: bool) -> Memory:
+        """Begins an empty memory for the answer's run if the remembered run is silent, or this one is better."""
+        if asked is not self.memory or not answer.fresh:
             return asked
+        moved = node == self._moved_to
+        better = answer.healthy and not behind and (moved or asked.behind)
         if not asked.run:
             asked.run = answer.run
-        elif now - asked.heard_fresh >= self.settings.max_lag:
+        elif answer.run != asked.run and (better or now - asked.heard_fresh >= self.settings.max_lag):
             self.memory = Memory(self.settings.memory, answer.run)
             self._strayed = False
+        if moved and answer.run == self.memory.run:
+            self._moved_to = None
         return self.memory
 
     def _notice_balancer(self, own: bool) -> None:
@@ -241,7 +272,7 @@ class Process:
         self._strayed = not own
 
 
-def _read(response: Response, asked: int, run: str, position: int) -> Answer:
+def read_answer(response: Response, asked: int, run: str, position: int) -> Answer:
     if response.status != 200:
         raise ConnectionError(refusal(response))
     try:

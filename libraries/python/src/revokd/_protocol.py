@@ -1,4 +1,4 @@
-"""The messages of POST /v1/sync, as docs/api/sync.md describes them."""
+"""The messages of POST /v1/sync, as docs/contributing/sync.md describes them."""
 
 import json
 import re
@@ -56,7 +56,7 @@ def _token(key: Key) -> str:
 class Answer:
     """An answer of a node, with times in seconds. One that is not as the protocol says raises ValueError."""
 
-    __slots__ = ("changed", "fresh", "holds", "pause", "position", "run", "terms", "verdicts")
+    __slots__ = ("changed", "fresh", "healthy", "holds", "pause", "position", "run", "terms", "verdicts")
 
     def __init__(self, body: dict[str, Any], asked: int) -> None:
         run, answers = body.get("run"), body.get("answers") or []
@@ -66,6 +66,7 @@ class Answer:
         self.position = _number(body.get("position"))
         self.changed = _slots(body.get("changed"))
         self.fresh = _number(body.get("fresh_ms")) / 1000
+        self.healthy = self.fresh > 0 and body.get("lagging") is not True
         self.holds = body.get("holds") is True
         self.pause = _number(body.get("pause_ms", 0)) / 1000
         self.verdicts: list[Verdict] = []

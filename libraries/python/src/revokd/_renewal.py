@@ -1,4 +1,4 @@
-"""The calls for a renewal: a check that asks the voters first, and Rotate. See docs/api/rotate.md."""
+"""The calls for a renewal: a check that asks the voters first, and Rotate. See docs/guide/refresh.md."""
 
 import base64
 import json
@@ -13,7 +13,7 @@ from ._http import Response
 from ._process import Process
 from ._protocol import claims_key
 from ._results import ACTIVE, EXPIRED, REVOKED, Reused, Unknown, Verdict
-from ._writes import SERVICE, TIMEOUTS, Body, after_of, refusal_of, token_text
+from ._writes import SERVICE, TIMEOUTS, Body, after_of, refusal_of, repeater, token_text, under_way
 
 Subject = str | bytes | Mapping[str, Any]
 
@@ -39,7 +39,7 @@ async def check(process: Process, driver: Driver, subject: Subject, key_id: str 
     body = _request(subject, key_id)
     if isinstance(body, Verdict):
         return tell(process, body)
-    verdict, _ = await _ask(process, driver, b"Check", {**body, "freshness": "FRESHNESS_NOW"}, math.inf)
+    verdict, _, _ = await _ask(process, driver, b"Check", {**body, "freshness": "FRESHNESS_NOW"}, math.inf)
     return tell(process, verdict)
 
 
@@ -50,10 +50,12 @@ async def rotate(process: Process, driver: Driver, subject: Subject, key_id: str
     if isinstance(body, Verdict):
         raise tell(process, body).error()
     # A silent node may have spent the token. A call to the next one after the grace period would look like theft.
-    verdict, response = await _ask(process, driver, b"Rotate", {**body, "grace": f"{grace:.3f}s"}, grace / 2)
+    with under_way(driver):
+        verdict, node, response = await _ask(process, driver, b"Rotate", {**body, "grace": f"{grace:.3f}s"}, grace / 2)
     answer = response.json()
     if answer.get("outcome") == "ROTATION_REUSED":
-        process.wrote(after_of(response))
+        again = {**body, "scope": "SCOPE_SESSION"}
+        process.wrote(node, after_of(response), repeater(process, "Revoke", again) if "token" in body else None)
         await driver.sleep(process.settings.settle)
         raise Reused("the refresh token was used before, so its session has ended")
     if verdict is not ACTIVE:
@@ -76,23 +78,29 @@ def _request(subject: Subject, key_id: str | None) -> Body | Verdict:
     return {"payload": base64.b64encode(key[0].encode()).decode(), **({} if key_id is None else {"keyId": key_id})}
 
 
-async def _ask(process: Process, driver: Driver, method: bytes, body: Body, most: float) -> tuple[Verdict, Response]:
-    """Asks each node at most once, until one has a majority."""
-    nodes, errors = process.nodes, []
-    deadline = time.monotonic() + min(TIMEOUTS * process.settings.timeout, most)
+async def _ask(
+    process: Process, driver: Driver, method: bytes, body: Body, most: float
+) -> tuple[Verdict, int, Response]:
+    """Asks each node at most once, until one has a majority. No node is asked after most seconds, stalls included."""
+    nodes = process.nodes
+    errors: list[str] = []
+    latest = time.monotonic() + most
+    deadline = driver.clock.now() + min(TIMEOUTS * process.settings.timeout, most)
     tour = nodes.tour()
     for node in tour:
-        left = deadline - time.monotonic()
+        if errors and time.monotonic() > latest:
+            break
+        left = deadline - driver.clock.now()
         request = nodes.request(node, SERVICE + method, json.dumps(body).encode())
         try:
             response, connection = await driver.post(node, request, left if node == tour[-1] else left / 3)
             driver.release(node, connection, response.reusable)
-            return _verdict(response, "outcome" if method == b"Rotate" else "verdict"), response
+            return _verdict(response, "outcome" if method == b"Rotate" else "verdict"), node, response
         except OSError as error:
             errors.append(f"{nodes.addresses[node]}: {str(error) or 'timed out'}")
             nodes.leave(node)
     process.failed(errors)
-    return Verdict("unknown", "unanswered", "; ".join(errors)), Response()
+    return Verdict("unknown", "unanswered", "; ".join(errors)), tour[0], Response()
 
 
 def _verdict(response: Response, member: str) -> Verdict:

@@ -2,16 +2,58 @@
 
 import asyncio
 import contextlib
-from typing import cast
+import threading
+import time
+from collections.abc import Callable
+from types import BuiltinFunctionType
+from typing import Any, cast
 
-from ._driver import Driver, left
+from ._driver import Driver
 from ._http import Response
 from ._nodes import Nodes
+from ._running import SLICE, RunningClock
+
+
+class _Alarm:
+    """Calls back in the running loop at a deadline of the running clock, which it reads in every slice."""
+
+    def __init__(self, clock: RunningClock, deadline: float, ring: Callable[[], object]) -> None:
+        self._loop, self._clock, self._deadline, self._ring = asyncio.get_running_loop(), clock, deadline, ring
+        self._timer: asyncio.TimerHandle | threading.Timer | None = None
+        self._set(clock.now())
+
+    def cancel(self) -> None:
+        if self._timer:
+            self._timer.cancel()
+        self._timer = None
+
+    def _set(self, now: float) -> None:
+        seconds = min(self._deadline - now, SLICE)
+        if isinstance(time.monotonic, BuiltinFunctionType):
+            self._timer = self._loop.call_later(seconds, self._tick)
+        else:  # freezegun has stopped the loop's clock, and its timers with it.
+            self._timer = threading.Timer(seconds, self._wake, [now + seconds])
+            self._timer.daemon = True
+            self._timer.start()
+
+    def _wake(self, reached: float) -> None:
+        self._clock.reach(reached)
+        with contextlib.suppress(RuntimeError):  # The loop has ended.
+            self._loop.call_soon_threadsafe(self._tick)
+
+    def _tick(self) -> None:
+        if self._timer is None:
+            return
+        now = self._clock.now()
+        if now < self._deadline:
+            self._set(now)
+        else:
+            self._ring()
 
 
 class _Connection(asyncio.Protocol):
-    def __init__(self) -> None:
-        self._loop = asyncio.get_running_loop()
+    def __init__(self, clock: RunningClock) -> None:
+        self._loop, self._clock = asyncio.get_running_loop(), clock
         self._transport: asyncio.Transport
         self._response = Response()
         self._whole: asyncio.Future[None] | None = None
@@ -42,13 +84,13 @@ class _Connection(asyncio.Protocol):
     async def exchange(self, request: bytes, response: Response, deadline: float) -> None:
         if self._transport.is_closing():
             raise ConnectionError("the node has closed the connection")
-        timer = self._loop.call_later(left(deadline), self.fail, TimeoutError)
+        alarm = _Alarm(self._clock, deadline, lambda: self.fail(TimeoutError))
         try:
             self._response, self._whole = response, self._loop.create_future()
             self._transport.write(request)
             await self._whole
         finally:
-            timer.cancel()
+            alarm.cancel()
 
     def close(self) -> None:
         self._transport.abort()
@@ -63,17 +105,31 @@ class Tasks(Driver):
         return asyncio.Event()
 
     async def wait(self, signal: asyncio.Event, seconds: float) -> None:
-        with contextlib.suppress(asyncio.TimeoutError):
-            await asyncio.wait_for(signal.wait(), seconds)
+        await self._run_until(self._loop.create_task(signal.wait()), self.clock.now() + seconds)
 
     async def connect(self, node: int, deadline: float) -> _Connection:
-        address, seconds = self.nodes.addresses[node], left(deadline)
-        opening = self._loop.create_connection(_Connection, address.host, address.port, ssl=self.nodes.tls())
+        address, context = self.nodes.addresses[node], self.nodes.tls()
+        opening = self._loop.create_task(
+            self._loop.create_connection(lambda: _Connection(self.clock), address.host, address.port, ssl=context)
+        )
         try:
-            _, connection = await asyncio.wait_for(opening, seconds)
-        except asyncio.TimeoutError:  # no OSError before Python 3.11
-            raise TimeoutError from None
-        return connection
+            await self._run_until(opening, deadline)
+        except asyncio.CancelledError:
+            if opening.done() and not opening.cancelled() and opening.exception() is None:
+                opening.result()[1].close()
+            raise
+        if opening.cancelled():
+            raise TimeoutError
+        return opening.result()[1]
+
+    async def _run_until(self, task: asyncio.Task[Any], deadline: float) -> None:
+        """Waits for a task, and cancels it at the deadline."""
+        alarm = _Alarm(self.clock, deadline, task.cancel)
+        try:
+            await asyncio.wait([task])
+        finally:
+            alarm.cancel()
+            task.cancel()
 
     def close_soon(self) -> None:
         """Closes the driver from any thread."""

@@ -2,11 +2,12 @@
 
 import socket
 import threading
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
-from ._driver import Driver, left
+from ._driver import Driver
 from ._http import Response
+from ._running import SLICE, RunningClock
 
 T = TypeVar("T")
 
@@ -22,17 +23,29 @@ def run(work: Coroutine[Any, Any, T]) -> T:
 
 
 class _Connection:
-    def __init__(self, opened: socket.socket) -> None:
-        self._socket = opened
+    def __init__(self, opened: socket.socket, clock: RunningClock) -> None:
+        self._socket, self._clock = opened, clock
 
     async def exchange(self, request: bytes, response: Response, deadline: float) -> None:
-        opened, seconds = self._socket, left(deadline)
-        # A timeout is set with a system call. The last one will do if it is a little shorter.
-        if not 0.95 * seconds < (opened.gettimeout() or 0) <= seconds:
-            opened.settimeout(0.98 * seconds)
-        opened.sendall(request)
-        while not response.feed(opened.recv(16384)):
-            opened.settimeout(left(deadline))
+        unsent = memoryview(request)
+        while unsent:
+            unsent = unsent[self.patiently(deadline, self._socket.send, unsent) :]
+        while not response.feed(self.patiently(deadline, self._socket.recv, 16384)):
+            pass
+
+    def patiently(self, deadline: float, operation: Callable[..., T], *args: object) -> T:
+        """Repeats an operation of the socket in slices of time, until it succeeds or the deadline has come."""
+        while True:
+            left = self._clock.left(deadline)
+            seconds = min(left, SLICE)
+            if self._socket.gettimeout() != seconds:  # Setting it takes a system call.
+                self._socket.settimeout(seconds)
+            try:
+                return operation(*args)
+            except TimeoutError as error:
+                if error.errno:  # The kernel has given up on the connection.
+                    raise
+                self._clock.reach(deadline - left + seconds)
 
     def close(self) -> None:
         self._socket.close()
@@ -43,17 +56,28 @@ class Threads(Driver):
         return threading.Event()
 
     async def wait(self, signal: threading.Event, seconds: float) -> None:
-        signal.wait(seconds)
+        now = self.clock.now()
+        deadline = now + seconds
+        while now < deadline and not signal.wait(min(deadline - now, SLICE)):
+            self.clock.reach(min(deadline, now + SLICE))
+            now = self.clock.now()
 
     async def connect(self, node: int, deadline: float) -> _Connection:
         address, context = self.nodes.addresses[node], self.nodes.tls()
-        opened = socket.create_connection((address.host, address.port), left(deadline))
+        seconds = self.clock.left(deadline)
+        try:  # The kernel connects during a stall too, so this needs no slices.
+            opened = socket.create_connection((address.host, address.port), seconds)
+        except TimeoutError:
+            self.clock.reach(deadline)
+            raise
         try:
             opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if context is None:
-                return _Connection(opened)
-            opened.settimeout(left(deadline))
-            return _Connection(context.wrap_socket(opened, server_hostname=address.host))
+                return _Connection(opened, self.clock)
+            opened = context.wrap_socket(opened, server_hostname=address.host, do_handshake_on_connect=False)
+            connection = _Connection(opened, self.clock)
+            connection.patiently(deadline, opened.do_handshake)
+            return connection
         except BaseException:
             opened.close()
             raise

@@ -1,10 +1,11 @@
 """Logout, Revoke, Block and Unblock of the node's API."""
 
+import contextlib
 import json
 import random
 import time
 import uuid
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime, timezone
 from typing import Any, Literal, TypedDict, get_args
@@ -13,6 +14,7 @@ from ._driver import Driver
 from ._http import Response, refusal
 from ._process import Process
 from ._results import Note, Receipt, Refused, Unavailable, log
+from ._threads import run
 
 Id = str | int | uuid.UUID
 Body = dict[str, Any]
@@ -158,14 +160,15 @@ async def write(process: Process, driver: Driver, method: str, bodies: list[Body
         raise ValueError("method: must be one of Logout, Revoke, Block and Unblock")
     receipts: list[Receipt] = []
     refused: Refused | None = None
-    for body in bodies:
-        try:
-            receipts.append(await _send(process, driver, method, json.dumps(body).encode()))
-        except Refused as error:
-            process.warn(f"refused {error.kind}", f"a write is refused: {error}")  # Adapters hide this text.
-            refused = refused or error
+    with under_way(driver):
+        for body in bodies:
+            try:
+                receipts.append(await _send(process, driver, method, body))
+            except Refused as error:
+                process.warn(f"refused {error.kind}", f"a write is refused: {error}")  # Adapters hide this text.
+                refused = refused or error
     if len(process.writes) > _MAX_UNCONFIRMED:  # In a process that only writes, no check takes them away.
-        await process.sync(driver, [], time.monotonic() + process.settings.timeout)
+        await process.sync(driver, [], driver.clock.now() + process.settings.timeout)
     if receipts and process.settings.settle:
         await driver.sleep(process.settings.settle)
     if refused:
@@ -182,16 +185,58 @@ async def write(process: Process, driver: Driver, method: str, bodies: list[Body
     return receipt
 
 
-async def _send(process: Process, driver: Driver, method: str, body: bytes) -> Receipt:
-    """Repeats a write unchanged, so that the later cutoff counts. Each node has its turn before any has a second."""
+@contextlib.contextmanager
+def under_way(driver: Driver) -> Iterator[None]:
+    """Makes close wait for a write."""
+    handle = object()
+    driver.writing.add(handle)
+    try:
+        yield
+    finally:
+        driver.writing.discard(handle)
+
+
+def repeater(process: Process, method: str, body: Body) -> Callable[[], None]:
+    """Returns what repeats a write if the cluster loses it."""
+
+    def repeat() -> None:
+        with under_way(process.threads):
+            run(_send(process, process.threads, method, body))
+
+    return repeat
+
+
+async def _send(process: Process, driver: Driver, method: str, body: Body) -> Receipt:
+    """Sends a write, and notes it as pending at the last node that has stored it."""
+    stored: list[tuple[int, str]] = []
+    try:
+        return await _try_nodes(process, driver, method, json.dumps(body).encode(), stored)
+    finally:
+        # No other node may ever get what a partitioned one has stored, so an earlier attempt does not count.
+        for node, after in stored[-1:]:
+            whom = (body.get("who"), body.get("match"))
+            if method == "Unblock":  # A repeat could undo a later block.
+                process.writes.lift(whom)
+                process.wrote(node, after, None)
+            else:
+                process.wrote(node, after, repeater(process, method, body), whom if method == "Block" else None)
+
+
+async def _try_nodes(
+    process: Process, driver: Driver, method: str, body: bytes, stored: list[tuple[int, str]]
+) -> Receipt:
+    """Retries a write unchanged, so that the later cutoff counts. Each node has its turn before any has a second.
+
+    It appends to stored each node that has the write, with the consistency token.
+    """
     nodes = process.nodes
     tour = nodes.tour()
-    deadline = time.monotonic() + TIMEOUTS * process.settings.timeout
+    deadline = driver.clock.now() + TIMEOUTS * process.settings.timeout
     path, wait = SERVICE + method.encode(), _LOGOUT_WAIT if method == "Logout" else 0
     errors: dict[int, str] = {}
     earlier: set[int] = set()  # nodes of a release without Logout
     attempt, attempts = 0, max(len(tour), _ATTEMPTS)
-    while attempt < attempts and (left := deadline - time.monotonic()) > 0:
+    while attempt < attempts and (left := deadline - driver.clock.now()) > 0:
         node = tour[attempt % len(tour)]
         attempt += 1
         timeout = wait + (left * 0.3 if attempt < len(tour) else left)
@@ -208,12 +253,12 @@ async def _send(process: Process, driver: Driver, method: str, body: bytes) -> R
             answer = response.json()
             if response.status == 200 and isinstance(answer.get("outcome"), str):
                 receipt = _receipt(answer, response)
-                process.wrote(receipt.after)
+                stored.append((node, receipt.after))
                 return receipt
             errors[node] = refusal(response)
             refused = refusal_of(response, f"{nodes.addresses[node]}: ")
             if (after := after_of(response)) or refused.kind == "ack":  # The write is in force on this node.
-                process.wrote(after)
+                stored.append((node, after))
             if method == "Logout" and (response.status in (404, 501) or refused.kind == "earlier_node"):
                 earlier.add(node)
                 if len(earlier) == len(tour):

@@ -88,7 +88,7 @@ func (r *rereads) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// The steps of docs/operations/cluster.md change the secret under running instances, whose clients follow.
+// The steps of docs/operations/security.md change the secret under running instances, whose clients follow.
 func TestSecretChanges(t *testing.T) {
 	t.Parallel()
 	var applied rereads

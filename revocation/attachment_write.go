@@ -10,7 +10,7 @@ import (
 // This file writes attachments, the values of Redis keys; attachment_read.go reads them. A value is encrypted with a
 // key stream derived from its name, and split into 8-byte pieces, each stored as a part (an auxiliary record). One more
 // part, the head, selects the current version. A value that many names have is stored once, under a tag from 0 to 999,
-// and each deny carries that tag in the milliseconds of its time. docs/adr/0018 has the reasons.
+// and each deny carries that tag in the milliseconds of its time. docs/contributing/adr/0018 has the reasons.
 
 // Attachment is a value that is stored with a revocation, and read by its name with [Table.Attached].
 //

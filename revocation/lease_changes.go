@@ -9,7 +9,7 @@ import (
 )
 
 // Slot is a hash bucket of tokens, the unit of cache invalidation. A library that caches verdicts drops those whose
-// slots have changed, and so needs neither the fingerprint key nor any rule about claims. docs/api/sync.md has the
+// slots have changed, and so needs neither the fingerprint key nor any rule about claims. docs/contributing/sync.md has the
 // protocol. For revokd's own packages only.
 type Slot uint32
 

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// library remembers verdicts by the rules of docs/api/sync.md.
+// library remembers verdicts by the rules of docs/contributing/sync.md.
 type library struct {
 	table    *Table
 	run      string

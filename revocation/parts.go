@@ -11,7 +11,7 @@ import (
 // hit on the parent (parts_markers.go has the exception). Its fingerprint is the hash of the parent's match, XORed with
 // a path. Its value is a time, and the later one wins; only attachments store other data in parts. All parts have one
 // shape, that of a keep which matches no token, so earlier releases store and forward them but decide by the parents
-// alone. docs/adr/0015 has the reasons.
+// alone. docs/contributing/adr/0015 has the reasons.
 //
 // The table offers only point lookups, so a map from numbers to times is stored as a trie with one part for each node.
 // The first level is the count of the number's hexadecimal digits, and each digit is one more level; the number 0 has

@@ -2,7 +2,7 @@
 
 package replication
 
-// protocolVersion is sent in the hello frame. Peers may differ in it: see wire.go and docs/operations/upgrade.md.
+// protocolVersion is sent in the hello frame. Peers may differ in it: see wire.go and docs/operations/maintain.md.
 const protocolVersion = 1
 
 // outgoing returns b unchanged. With the build tag nextversion, it rewrites the message as a later release would.

@@ -1,4 +1,4 @@
-# What somebody has to look at, and how soon: severity page, ticket or info. docs/operations/alerts.md says what each means and what to do.
+# What somebody has to look at, and how soon: severity page, ticket or info. docs/operations/monitor.md says what each means and what to do.
 groups:
   - name: revokd
     rules:

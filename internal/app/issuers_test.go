@@ -9,12 +9,13 @@ import (
 
 // The page about the file has a row for each field, and no other.
 func TestIssuersPage(t *testing.T) {
-	page, err := os.ReadFile("../../docs/issuers.md")
+	page, err := os.ReadFile("../../docs/operations/settings.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+	_, section, _ := strings.Cut(string(page), "\n## The issuers file\n")
 	var rows []string
-	for line := range strings.Lines(string(page)) {
+	for line := range strings.Lines(section) {
 		if name, ok := strings.CutPrefix(line, "| `"); ok && name[0] != '"' { // with a quote it is a token's claim
 			name, _, _ = strings.Cut(name, "`")
 			rows = append(rows, name)

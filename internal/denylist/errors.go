@@ -42,7 +42,7 @@ const (
 		"does name a token or a user, start the node with its layout, such as --redis-key 'app:{jti}' or 'app:{user}'"
 	errTwoTokens Error = "REFUSED the key has more than one token: send a key for each"
 	errTagged    Error = onlyTokens + "and no tagged cache. Use the cache without tags. " +
-		"For Laravel's jwt-auth use the class RevokdStorage of docs/guide/php-ruby.md"
+		"For Laravel's jwt-auth use the class RevokdStorage of docs/guide/http.md"
 	errValue Error = "REFUSED the value is too long: revokd keeps at most 4096 bytes for a key"
 	errInUse Error = "REFUSED the value says that the token is not revoked, and revokd keeps revoked tokens only: " +
 		"keep a list of tokens in use in Redis"

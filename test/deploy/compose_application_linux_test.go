@@ -23,12 +23,12 @@ func TestComposeBesideApplicationInNamespaces(t *testing.T) {
 	composeBesideApplication(t, newComposed(t, newNamespaceEngine))
 }
 
-// composeBesideApplication follows docs/guide/containers.md: an application in another
+// composeBesideApplication follows docs/operations/deploy.md: an application in another
 // container checks and revokes over their network and gets no keys, and a container that is made
 // anew on the same volume remembers.
 func composeBesideApplication(t *testing.T, c *composed) {
 	const secret = "a secret of an ordinary application"
-	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "guide", "containers.md"))
+	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "operations", "deploy.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -124,7 +124,7 @@ type podTemplate struct {
 	}
 }
 
-// TestKubernetesBase follows docs/guide/kubernetes.md with the real program, from the setup to the return from a backup.
+// TestKubernetesBase follows docs/operations/kubernetes.md with the real program, from the setup to the return from a backup.
 func TestKubernetesBase(t *testing.T) {
 	lab := netlab.New(t) // a process can have only one
 	t.Run("secret", func(t *testing.T) {
@@ -585,7 +585,7 @@ func (k *kube) job(name string, pod podTemplate) {
 // heading of its own.
 func (k *kube) block(heading string, index int) string {
 	k.Helper()
-	text, err := os.ReadFile("../../docs/guide/kubernetes.md")
+	text, err := os.ReadFile("../../docs/operations/kubernetes.md")
 	if err != nil {
 		k.Fatal(err)
 	}

@@ -16,11 +16,11 @@ import (
 // TestWhatGoesWrong does each thing that the handbook lists: the node says what is in the table,
 // the command that stands beside it is carried out, and the node answers.
 func TestWhatGoesWrong(t *testing.T) {
-	text, err := os.ReadFile("../../docs/operations/troubleshooting.md")
+	text, err := os.ReadFile("../../docs/operations/monitor.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(text), "\n## What goes wrong\n")
+	_, section, _ := strings.Cut(string(text), "\n## A node is not ready\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	done := map[string]bool{}
 	for line := range strings.Lines(section) {

@@ -59,7 +59,7 @@ func sameNames(t *testing.T, page string, rows, source []string) {
 }
 
 func TestFieldsOfCredentials(t *testing.T) {
-	const page = "docs/operations/access.md"
+	const page = "docs/operations/security.md"
 	_, section, _ := strings.Cut(readPage(t, page), "\n## Credentials\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	var fields []string
@@ -192,7 +192,7 @@ func TestFieldsInDocuments(t *testing.T) {
 	}
 	found := 0
 	for _, page := range pages(t) {
-		if !strings.HasPrefix(page, "docs/api/") && page != "docs/operations/limits.md" {
+		if !strings.HasPrefix(page, "docs/api/") && page != "docs/operations/sizing.md" {
 			continue
 		}
 		for _, m := range codeSpan.FindAllStringSubmatch(readPage(t, page), -1) {

@@ -116,12 +116,13 @@ func TestOperations(t *testing.T) {
 			flags = append(flags, "--"+name)
 		}
 	}
-	sameNames(t, page, firstColumn(readPage(t, page)), flags)
+	tables, _, _ := strings.Cut(readPage(t, page), "\n## The issuers file\n") // TestIssuersPage checks the rest
+	sameNames(t, page, firstColumn(tables), flags)
 }
 
-// TestPromises: every test that docs/promises.md names is there.
+// TestPromises: every test that docs/contributing/guarantees-and-tests.md names is there.
 func TestPromises(t *testing.T) {
-	text, err := os.ReadFile("../../docs/promises.md")
+	text, err := os.ReadFile("../../docs/contributing/guarantees-and-tests.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -150,7 +151,7 @@ func TestPromises(t *testing.T) {
 	}
 	for name, found := range names {
 		if !found {
-			t.Errorf("docs/promises.md names %s, which does not exist", name)
+			t.Errorf("docs/contributing/guarantees-and-tests.md names %s, which does not exist", name)
 		}
 	}
 }

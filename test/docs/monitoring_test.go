@@ -86,7 +86,7 @@ func tested(t *testing.T) (fires, quiet map[string]bool) {
 // TestMonitoring: alerts and dashboard ask for metrics that exist, the handbook says what each alert means, and each is tested.
 func TestMonitoring(t *testing.T) {
 	known := documented(t)
-	handbook, err := os.ReadFile("../../docs/operations/alerts.md")
+	handbook, err := os.ReadFile("../../docs/operations/monitor.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +98,7 @@ func TestMonitoring(t *testing.T) {
 		}
 		exprs = append(exprs, at(t, rule, "expr").(string))
 		if !strings.Contains(string(handbook), "| `"+name+"` |") {
-			t.Errorf("docs/operations/alerts.md does not say what %s means", name)
+			t.Errorf("docs/operations/monitor.md does not say what %s means", name)
 		}
 	}
 	text, err := os.ReadFile(filepath.Join(deployDir, "grafana", "revokd.json"))

@@ -18,7 +18,7 @@ func TestAllLost(t *testing.T) {
 	m.Form()
 	m.Kill("n1", "n2", "n3")
 	m.LoseData("n1", "n2", "n3")
-	commands := harness.ManualCommands(t, "backup.md", "All nodes are lost")
+	commands := harness.ManualCommands(t, "maintain.md", "All nodes are lost")
 	for _, line := range commands {
 		switch words := strings.Fields(line); {
 		case line == "systemctl start revokd": // on each

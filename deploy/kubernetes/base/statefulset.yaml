@@ -80,7 +80,7 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 2
-          # REVOKD_MAX_MEMORY is for records; docs/operations/capacity.md has the rest of the sum.
+          # REVOKD_MAX_MEMORY is for records; docs/operations/sizing.md has the rest of the sum.
           resources:
             requests: {cpu: 500m, memory: 2Gi}
             limits: {memory: 2Gi}

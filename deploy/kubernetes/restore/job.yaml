@@ -1,5 +1,5 @@
 # After the loss of all nodes: the newest backup becomes the data of revokd-0.
-# docs/guide/kubernetes.md has the steps.
+# docs/operations/kubernetes.md has the steps.
 apiVersion: batch/v1
 kind: Job
 metadata: {name: revokd-restore, namespace: revokd}

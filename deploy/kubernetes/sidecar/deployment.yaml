@@ -44,7 +44,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # It holds all revocations: see docs/operations/capacity.md.
+          # It holds all revocations: see docs/operations/sizing.md.
           resources:
             requests: {cpu: 100m, memory: 256Mi}
             limits: {memory: 2Gi}

@@ -1,4 +1,4 @@
-# An application with revokd sidecar in its pod: docs/guide/kubernetes.md.
+# An application with revokd sidecar in its pod: docs/operations/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: default

@@ -1,5 +1,5 @@
 # For kubectl patch deployment shop --patch-file: revokd gateway joins the pod, and follows the nodes of
-# deploy/kubernetes over their own TLS. The Secret has REVOKD_URL, as in docs/guide/kubernetes.md. Not run.
+# deploy/kubernetes over their own TLS. The Secret has REVOKD_URL, as in docs/operations/kubernetes.md. Not run.
 spec:
   template:
     metadata:

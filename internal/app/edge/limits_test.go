@@ -29,7 +29,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// published has a row for each limit in docs/operations/limits.md: its text there, the value that the code has, the value that the text means, and the test that
+// published has a row for each limit in docs/operations/sizing.md: its text there, the value that the code has, the value that the text means, and the test that
 // holds it at its edge.
 func published(l server.Limits) []struct {
 	what     string
@@ -42,57 +42,57 @@ func published(l server.Limits) []struct {
 		test     string
 	}{
 		{"connections", l.Connections, 10_000, "internal/app/edge TestConnectionLimit"},
-		{"unauthenticated connections: a new one closes the oldest", l.Strangers, 1000, "internal/server TestListener"},
-		{"of these from one address (IPv6: one /64), while there are too many", l.Share(), 100, "internal/server TestListener"},
-		{"calls at once on a connection", server.HTTP2Streams, 250, "internal/app/edge TestStreamsOfAConnection"},
-		{"streams of revocations", l.Streams, 64, "internal/front/rpc TestStreamLimit"},
+		{"unauthenticated connections (the oldest is closed)", l.Strangers, 1000, "internal/server TestListener"},
+		{"of these, from one address or IPv6 /64, while over that limit", l.Share(), 100, "internal/server TestListener"},
+		{"concurrent calls on a connection", server.HTTP2Streams, 250, "internal/app/edge TestStreamsOfAConnection"},
+		{"revocation streams", l.Streams, 64, "internal/front/rpc TestStreamLimit"},
 		{"headers", server.MaxHeaderBytes, 16 << 10, "internal/app/edge TestHeaderLimit"},
-		{"headers of a gateway's question", server.MaxProxyHeaders, 64 << 10, "internal/front/gateway TestGateway"},
-		{"request", l.Message, 1 << 20, "internal/app/edge TestSizes"},
-		{"batch, message of a stream", l.Batch, 8 << 20, "internal/app/edge TestSizes"},
-		{"all requests together", l.Total, int64(64 << 20), "internal/app/edge TestTotal"},
-		{"items in one message", service.MaxOrders, 1000, "internal/front/rpc TestBatchLimit"},
+		{"headers of a gateway check", server.MaxProxyHeaders, 64 << 10, "internal/front/gateway TestGateway"},
+		{"request body", l.Message, 1 << 20, "internal/app/edge TestSizes"},
+		{"batch or stream message", l.Batch, 8 << 20, "internal/app/edge TestSizes"},
+		{"all requests in flight", l.Total, int64(64 << 20), "internal/app/edge TestTotal"},
+		{"items in a message", service.MaxOrders, 1000, "internal/front/rpc TestBatchLimit"},
 		{"values in a request", server.ValuesOfOne, 4096, "internal/front/rpc TestParts"},
 		{"values in a batch", server.ValuesOfMany, 100_000, "internal/front/rpc TestParts"},
-		{"nesting of a message", server.MaxNesting, 128, "internal/front/rpc TestParts"},
+		{"message nesting depth", server.MaxNesting, 128, "internal/front/rpc TestParts"},
 		{"claims of a check", revocation.MaxPayloadBytes, 64 << 10, "revocation TestParseClaimsRefuses"},
-		{"depth of claims, without the actors in `act`", revocation.MaxDepth, 8, "revocation TestParseClaimsRefuses"},
-		{"actors in `act`: with more the verdict is Unknown", revocation.MaxActors, 16, "revocation TestActors"},
-		{"value of a claim", revocation.MaxValueBytes, 512, "revocation TestParseMatch"},
-		{"live shapes", revocation.MaxLiveShapes, 64, "internal/app/edge TestShapes"},
-		{"of these that one writer was the first to use", revocation.WriterShapes, 16, "internal/app/edge TestShapesOfWriters"},
-		{"of these for admins only", revocation.AdminShapes, 8, "internal/app/edge TestShapesOfWriters"},
+		{"claim nesting depth, excluding `act`", revocation.MaxDepth, 8, "revocation TestParseClaimsRefuses"},
+		{"actors in `act` (more give unknown)", revocation.MaxActors, 16, "revocation TestActors"},
+		{"claim value", revocation.MaxValueBytes, 512, "revocation TestParseMatch"},
+		{"live claim sets", revocation.MaxLiveShapes, 64, "internal/app/edge TestShapes"},
+		{"of these, introduced by one writer", revocation.WriterShapes, 16, "internal/app/edge TestShapesOfWriters"},
+		{"of these, reserved for admins", revocation.AdminShapes, 8, "internal/app/edge TestShapesOfWriters"},
 		{"comment", service.MaxComment, 256, "internal/app/edge TestScripts"},
 		{"idempotency key", connectapi.MaxKey, 64, "internal/app/edge TestScripts"},
-		{"headers to arrive, handshake of TLS", l.Headers, 10 * time.Second, "internal/app/edge TestSilence"},
-		{"request to arrive, answer of a stream to be read", l.Read, 15 * time.Second, "internal/app/edge TestSlowBody"},
-		{"call", l.Deadline, 30 * time.Second, "internal/app/edge TestDeadline"},
-		{"connection without a call, stream without a message", l.Idle, 2 * time.Minute, "internal/front/rpc TestStreamIdle"},
-		{"tokens not in force, from one address", access.FailuresPerMinute, 10, "internal/app/edge TestFailuresOfAnAddress"},
-		{"records of a writer, in calls", edge.DefaultWriterRate, 1000, "internal/app/edge TestBudgets"},
-		{"records of a writer, in streams", edge.DefaultBulkRate, 50_000, "internal/app/edge TestBudgets"},
-		{"records of an issuer", edge.DefaultIssuerRate, 50_000, "internal/app/edge TestBudgets"},
-		{"live records that writers have written for an issuer", new(node.Config).IssuerRecords, 0, "internal/app/edge TestQuotas"},
-		{"live records that were written under a grant", new(access.Caller).Records, 0, "internal/app/edge TestQuotas"},
-		{"issuers and grants whose live records are counted apart", admission.MaxAccounts, 1024, "internal/admission TestManyQuotas"},
-		{"addresses, writers, issuers told apart", admission.MaxBuckets, 4096, "internal/admission TestRates"},
-		{"a confirmation is good for", admission.ConfirmTime, 2 * time.Minute, "internal/admission TestCodes"},
-		{"bearer token, letters", []int{bearer.MinBytes, bearer.MaxBytes}, []int{22, 256}, "internal/bearer TestFormat"},
+		{"timeout for headers and the TLS handshake", l.Headers, 10 * time.Second, "internal/app/edge TestSilence"},
+		{"timeout for reading a request or a stream's response", l.Read, 15 * time.Second, "internal/app/edge TestSlowBody"},
+		{"call timeout", l.Deadline, 30 * time.Second, "internal/app/edge TestDeadline"},
+		{"idle timeout of connections and streams", l.Idle, 2 * time.Minute, "internal/front/rpc TestStreamIdle"},
+		{"failed authentications from one address", access.FailuresPerMinute, 10, "internal/app/edge TestFailuresOfAnAddress"},
+		{"a writer's records, in calls", edge.DefaultWriterRate, 1000, "internal/app/edge TestBudgets"},
+		{"a writer's records, in streams", edge.DefaultBulkRate, 50_000, "internal/app/edge TestBudgets"},
+		{"an issuer's records", edge.DefaultIssuerRate, 50_000, "internal/app/edge TestBudgets"},
+		{"quota of an issuer", new(node.Config).IssuerRecords, 0, "internal/app/edge TestQuotas"},
+		{"quota of a grant", new(access.Caller).Records, 0, "internal/app/edge TestQuotas"},
+		{"issuers and grants with separate quotas", admission.MaxAccounts, 1024, "internal/admission TestManyQuotas"},
+		{"addresses, writers and issuers with separate rate limits", admission.MaxBuckets, 4096, "internal/admission TestRates"},
+		{"confirmation code lifetime", admission.ConfirmTime, 2 * time.Minute, "internal/admission TestCodes"},
+		{"bearer token length", []int{bearer.MinBytes, bearer.MaxBytes}, []int{22, 256}, "internal/bearer TestFormat"},
 		{"credentials of each kind", access.MaxEntries, 1000, "internal/access TestRefused"},
-		{"life of a token", access.MaxLifetime, 400 * 24 * time.Hour, "internal/access TestRefused"},
+		{"bearer token lifetime", access.MaxLifetime, 400 * 24 * time.Hour, "internal/access TestRefused"},
 	}
 }
 
 // Every limit that is published is the one in the code, and a test holds it at its edge.
 func TestPublishedLimits(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../../../docs/operations/limits.md")
+	text, err := os.ReadFile("../../../docs/operations/sizing.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, section, ok := strings.Cut(string(text), "\n## Limits of a node\n")
 	if !ok {
-		t.Fatal("docs/operations/limits.md has no limits")
+		t.Fatal("docs/operations/sizing.md has no limits")
 	}
 	section, _, _ = strings.Cut(section, "\n## ")
 	rows := map[string]bool{}
@@ -106,14 +106,14 @@ func TestPublishedLimits(t *testing.T) {
 			t.Errorf("%s: the code has %v, not %v", p.what, p.has, p.say)
 		}
 		if !rows[p.what] {
-			t.Errorf("docs/operations/limits.md does not know: %s", p.what)
+			t.Errorf("docs/operations/sizing.md does not know: %s", p.what)
 		}
 		delete(rows, p.what)
 		dir, name, _ := strings.Cut(p.test, " ")
 		sourceOf(t, dir, name)
 	}
 	for what := range rows {
-		t.Errorf("no test holds what docs/operations/limits.md says of: %s", what)
+		t.Errorf("no test holds what docs/operations/sizing.md says of: %s", what)
 	}
 }
 

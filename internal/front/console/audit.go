@@ -25,7 +25,7 @@ type historyRow struct {
 	FirstStep       bool      // the node asked for a confirmation, which the audit log records as a refusal
 }
 
-// auditLine has the fields of an audit log entry that the console shows: see docs/operations/audit.md.
+// auditLine has the fields of an audit log entry that the console shows: see docs/operations/monitor.md.
 type auditLine struct {
 	Event, Method, Who, From, Target, Rule, Compared string
 	Change, Name, Reason, Comment, Outcome, Error    string

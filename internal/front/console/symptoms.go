@@ -12,7 +12,7 @@ import (
 )
 
 // saying is a reason that a node gives for not being ready, with its cause and remedy. The wording is that of
-// docs/operations/troubleshooting.md, and a test compares the two.
+// docs/operations/monitor.md, and a test compares the two.
 type saying struct {
 	says, cause, helps string
 	// find matches the reason in a node's status. example is the placeholder in helps that is replaced by the names
@@ -23,36 +23,42 @@ type saying struct {
 
 var noMajority = saying{
 	says: "no view of a majority of the voters: n2 is dead, n3 is dead", find: regexp.MustCompile(`no view of a majority of the voters`), example: "n2 n3",
-	cause: "Too many voters are away",
-	helps: "Start them. If they are gone for good: `revokd voters accept-loss n2 n3`, which says what may be lost",
+	cause: "There is no quorum: too many voters are unreachable",
+	helps: "Start them. If they are permanently lost: `revokd voters accept-loss n2 n3`, which says what may " +
+		"be lost",
 }
 
 var sayings = []saying{
 	{
 		says: "nobody gossips at 10.0.0.1", find: regexp.MustCompile(`nobody gossips at ([^\s;,:]+)`), example: "10.0.0.1",
-		cause: "That node is down, or `--join` names another port than its `--gossip-addr`", helps: "`revokd join 10.0.0.1:7956`, and correct `--join`",
+		cause: "That node is down, or `--join` names another port than its `--gossip-addr`",
+		helps: "`revokd join 10.0.0.1:7956`, and correct `--join`",
 	},
 	{
 		says: "is an API address", find: regexp.MustCompile(`([^\s;,:]+):\d+ is an API address`), example: "10.0.0.1",
-		cause: "`--join` names the port of the API", helps: "`revokd join 10.0.0.1:7956`, and correct `--join`",
+		cause: "`--join` names the API port instead of the gossip port",
+		helps: "`revokd join 10.0.0.1:7956`, and correct `--join`",
 	},
 	{
 		says: "does not accept the gossip key of this node", find: regexp.MustCompile(`does not accept the gossip key of this node`),
-		cause: "The others have another key, or none",
-		helps: "`systemctl restart revokd`, with a copy of their `--gossip-key-file`, or of a node's `gossip.keys` if keys were rotated",
+		cause: "The other nodes have a different gossip key, or none",
+		helps: "`systemctl restart revokd`, with a copy of their `--gossip-key-file`, or of a node's " +
+			"`gossip.keys` if keys were rotated",
 	},
 	{
 		says: "with another fingerprint key", find: regexp.MustCompile(`with another fingerprint key`),
-		cause: "`--key-file` belongs to another cluster", helps: "`systemctl restart revokd`, with a copy of their key and an empty data directory",
+		cause: "`--key-file` belongs to another cluster",
+		helps: "`systemctl restart revokd`, with a copy of their key and an empty data directory",
 	},
 	{
 		says: "a node called n2 runs at", find: regexp.MustCompile(`a node called \S+ runs at`),
-		cause: "Two nodes have one name. This one has ended, and its log says so", helps: "`systemctl restart revokd`, with a `--node-name` of its own",
+		cause: "Two nodes have the same name. This one has exited",
+		helps: "`systemctl restart revokd`, with a unique `--node-name`",
 	},
 	{
 		says: "the members know n2 at", find: regexp.MustCompile(`the members know \S+ at`),
-		cause: "The node has moved, or was copied while the other one is cut off",
-		helps: "nothing: it goes on when the members have declared the old address dead, within half a minute",
+		cause: "The node has moved, or was cloned while the original is partitioned",
+		helps: "nothing: it continues once the old address is declared dead, within 30 s",
 	},
 	{
 		says: "this node was not told to form the first list", find: regexp.MustCompile(`this node was not told to form the first list`),
@@ -69,8 +75,8 @@ var sayings = []saying{
 	{
 		says: "the nodes have different claim names",
 		find: regexp.MustCompile(`the nodes have different claim names`),
-		cause: "The nodes of a new cluster differ in `--user-claim` or another claim name, so logouts " +
-			"would revoke nobody on some",
+		cause: "The nodes of a new cluster differ in `--user-claim` or another claim name, so logouts would " +
+			"revoke nobody on some",
 		helps: "`systemctl restart revokd`, with the same claim names on all nodes",
 	},
 	{
@@ -82,18 +88,18 @@ var sayings = []saying{
 	noMajority,
 	{
 		says: "a majority of the voters that are known: n1, n2, n3", find: regexp.MustCompile(`a majority of the voters that are known`), example: "n2 n3",
-		cause: "This node was restored or repaired, and the others are not there",
-		helps: "Start them. If they are gone for good: `revokd voters accept-loss n2 n3`",
+		cause: "This node was restored or repaired, and the others are unreachable",
+		helps: "Start them. If they are permanently lost: `revokd voters accept-loss n2 n3`",
 	},
 	{
 		says: "n2 has lost the data that it voted with", find: regexp.MustCompile(`(\S+) has lost the data that it voted with`), example: "n2 n3",
-		cause: "This node comes from a cluster that was lost, and the others have begun anew",
-		helps: "`revokd voters accept-loss n2 n3`. Then it follows them, and they get what it holds",
+		cause: "This node comes from a cluster that was lost, and the others have formed a new one",
+		helps: "`revokd voters accept-loss n2 n3`. It then joins them, and they receive its revocations",
 	},
 }
 
 // sign is a symptom that can be detected in the status of the nodes. It is named after the corresponding alert, and its
-// wording is that of docs/operations/alerts.md. sees describes the problem of a node, or returns "".
+// wording is that of docs/operations/monitor.md. sees describes the problem of a node, or returns "".
 type sign struct {
 	alert, means, helps string
 	urgent              bool
@@ -103,22 +109,35 @@ type sign struct {
 // signs are in the order in which people should look at them.
 var signs = []sign{
 	{
-		"RevokdNotReady", "`/readyz` is 503: the node reads its journal, waits for another node, or a disk refuses writes, also that of the audit",
-		"`revokd status` says what it waits for. Journal: wait. Other nodes: check network, `--join`, certificates and gossip keys", true,
+		"RevokdNotReady",
+		"`/readyz` is 503: the node is replaying its journal, waiting for a peer, or cannot write its " +
+			"journal or audit log",
+		"`revokd status` says which. Journal: wait. Peers: check the network, `--join`, certificates and " +
+			"gossip keys",
+		true,
 		nil, // states.waits describes this symptom instead
 	},
 	{
-		"RevokdVoterMissing", "A voter does not answer. As long as a majority is there, nothing else is wrong",
-		"Bring it back. If it is gone for good: `revokd voters remove n3`, then `revokd members forget n3`", true,
+		"RevokdVoterMissing",
+		"A voter does not answer. The cluster works as long as it has a quorum",
+		"Bring it back. If it is permanently lost: `revokd voters remove n3`, then `revokd members forget " +
+			"n3`",
+		true,
 		func(_ *states, m *nodeState) string { return m.silent(true) },
 	},
 	{
-		"RevokdDown", "The node does not answer", "Is the process there? Is the certificate valid? The log says why it ended", true,
+		"RevokdDown",
+		"The node does not answer",
+		"Check the process and its certificate. The log says why it exited",
+		true,
 		func(_ *states, m *nodeState) string { return m.silent(false) },
 	},
 	{
-		"RevokdViewStale", "The node has not heard from a majority. Checks become Unknown, and writes at quorum fail",
-		"Check the network and `revokd members`. If two of three are gone for good: `revokd voters accept-loss`", true,
+		"RevokdViewStale",
+		"The node has not heard from a quorum. Checks return unknown, and quorum writes fail",
+		"Check the network and `revokd members`. If the quorum is permanently lost: `revokd voters " +
+			"accept-loss`",
+		true,
 		func(_ *states, m *nodeState) string {
 			if age := m.Status.GetReplication().GetQuorumAge().AsDuration(); m.Status.GetReady() && age > 15*time.Second {
 				return fmt.Sprintf("%s has not heard from a majority for %s", m.Name, span(age))
@@ -127,15 +146,21 @@ var signs = []sign{
 		},
 	},
 	{
-		"RevokdJournalFailed", "The disk refuses writes. Checks go on",
-		"Full: make room, and it goes on by itself. Latched: replace the disk or restart. The log has the error", true,
+		"RevokdJournalFailed",
+		"Disk writes fail. Checks continue",
+		"If the disk is full, free space and the node recovers. If the failure is latched, replace the " +
+			"disk or restart. The log has the error",
+		true,
 		func(_ *states, m *nodeState) string {
 			return m.when(m.Status.GetJournal().GetError() != "", "The disk of %s refuses writes")
 		},
 	},
 	{
-		"RevokdClockWrong", "The wall clock is wrong, or not believed yet after a jump. Some or all writes are refused (`clock`; `revokd status` says which)",
-		"Check NTP. Nothing is forgotten meanwhile", true,
+		"RevokdClockWrong",
+		"The wall clock is wrong, or not yet trusted after a jump. Some or all writes fail with `clock`; " +
+			"`revokd status` says which",
+		"Check NTP. Nothing is evicted meanwhile",
+		true,
 		func(_ *states, m *nodeState) string {
 			if clock := m.Status.GetClock(); clock != "" && clock != "ok" {
 				return fmt.Sprintf("The clock of %s %s", m.Name, clock)
@@ -144,19 +169,26 @@ var signs = []sign{
 		},
 	},
 	{
-		"RevokdFull", "95 % of the records or memory are used. Writes will be refused soon",
-		"Raise `--max-memory` and restart one node after the other. The audit shows who writes so much", true,
+		"RevokdFull",
+		"Records or memory are at 95 % of the limit. Writes will soon be rejected",
+		"Raise `--max-memory` with a rolling restart. The audit log shows who writes most",
+		true,
 		func(_ *states, m *nodeState) string { return m.when(m.full() > 0.95, "%s is nearly full") },
 	},
 	{
-		"RevokdFillingUp", "80 % of a limit are used", "Raise `--max-memory` in time, or find out from the audit who writes so much", false,
+		"RevokdFillingUp",
+		"Records or memory are at 80 % of the limit",
+		"Raise `--max-memory`, or find the busiest writer in the audit log",
+		false,
 		func(_ *states, m *nodeState) string {
 			return m.when(m.full() > 0.8 && m.full() <= 0.95, "%s is filling up")
 		},
 	},
 	{
-		"RevokdCertificateEnding", "The certificate of a node ends within 30 days. After that nobody connects to it",
-		"`revokd ca renew`, and copy the files: [Certificates](keys.md#certificates)", false,
+		"RevokdCertificateEnding",
+		"A node's certificate expires within 30 days. After that, all connections to it fail",
+		"`revokd ca renew`, and copy the files: [Renew certificates](security.md#renew-certificates)",
+		false,
 		func(c *states, m *nodeState) string {
 			if end := m.Status.GetCertificateEnds(); end != nil && end.AsTime().Sub(c.now) < 30*24*time.Hour {
 				return fmt.Sprintf("The certificate of %s ends %s", m.Name, distance(end.AsTime(), c.now))
@@ -165,52 +197,74 @@ var signs = []sign{
 		},
 	},
 	{
-		"RevokdOneVoter", "A cluster of several nodes has only one voter. Revocations are acknowledged from one disk, " +
-			"and all checks become Unknown when that node fails",
-		"`revokd voters add NAME` for the other nodes, until three vote", false,
+		"RevokdOneVoter",
+		"A cluster of several nodes has only one voter. Writes are acknowledged from one disk, and all " +
+			"checks return unknown if that node fails",
+		"`revokd voters add NAME` for the other nodes, until three vote",
+		false,
 		func(c *states, m *nodeState) string {
 			another := slices.ContainsFunc(c.machines, func(o *nodeState) bool { return o != m && o.Member.GetVoter() })
 			return m.when(m.Member.GetVoter() && !another && len(c.machines) > 1, "%s is the only voter")
 		},
 	},
 	{
-		"RevokdVotersDiffer", "A node has an old list of voters", "It is cut off, or has just come back", false,
+		"RevokdVotersDiffer",
+		"A node has an outdated voter list",
+		"Check whether it is partitioned or has just rejoined",
+		false,
 		func(c *states, m *nodeState) string {
 			number := m.Status.GetReplication().GetVotersNumber()
 			return m.when(m.Status != nil && number < c.newest, "%s has an old list of voters")
 		},
 	},
 	{
-		"RevokdPeerSlow", "Another node gets revocations a second late or more", "Check the network, and the processor and disk of the other node", false,
+		"RevokdPeerSlow",
+		"Replication lag to a peer is a second or more",
+		"Check the network, and the peer's CPU and disk",
+		false,
 		func(_ *states, m *nodeState) string {
 			return m.when(m.Member.GetLag().GetLast().AsDuration() >= time.Second, "%s gets revocations late")
 		},
 	},
 	{
-		"RevokdAuditOld", "Two nodes could not be compared for an hour", "They are not connected, or one is always behind", false,
+		"RevokdAuditOld",
+		"Anti-entropy between two nodes has not completed for an hour",
+		"Check whether they are disconnected, or one always lags",
+		false,
 		func(_ *states, m *nodeState) string {
 			return m.when(m.Member.GetAuditAge().AsDuration() >= time.Hour, "%s could not be compared with this node for an hour")
 		},
 	},
 	{
-		"RevokdShapes", "80 % of the 64 combinations of claim names are used",
-		"Find out who writes unusual combinations. Each goes when its revocations have expired", false,
+		"RevokdShapes",
+		"80 % of the 64 combinations of claim names are in use",
+		"Find out who revokes by unusual claims. A combination is freed when its revocations expire",
+		false,
 		func(_ *states, m *nodeState) string {
 			return m.when(5*m.Status.GetLiveShapes() > 4*m.Status.GetLiveShapesLimit(), "%s has many combinations of claim names")
 		},
 	},
 	{
-		"RevokdRecordsRepaired", "A comparison found what a node lacked although it claimed to hold it",
-		"`revokd journal verify` on both nodes. It is a lost sync, a flipped bit or a bug: report it", false,
+		"RevokdRecordsRepaired",
+		"Anti-entropy found records missing from a node that claimed to have them",
+		"Run `revokd journal verify` on both nodes, and report it: the cause is a lost fsync, a flipped " +
+			"bit or a bug",
+		false,
 		func(_ *states, m *nodeState) string {
 			return m.when(m.Status.GetReplication().GetRepaired() > 0, "%s lacked records that it claimed to hold")
 		},
 	},
 	{
-		"RevokdBlocksEnding", "Blocks of suspended users end within a week", "Block again who shall stay blocked", false,
+		"RevokdBlocksEnding",
+		"Blocks of suspended users expire within a week",
+		"Renew the blocks that should continue",
+		false,
 		func(_ *states, m *nodeState) string {
 			// All nodes have the same blocks, so report them for this node only.
-			return m.when(m.Self && m.Status.GetBlocksEndingSoon() > 0, "Blocks of suspended users end soon")
+			if m.Self && m.Status.GetBlocksEndingSoon() > 0 {
+				return "Blocks of suspended users expire soon"
+			}
+			return ""
 		},
 	},
 }

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -46,7 +47,7 @@ func handbook(t *testing.T, page, section string) map[string][2]string {
 
 // The page and the handbook say the same.
 func TestSymptomsAreThoseOfTheHandbook(t *testing.T) {
-	rows := handbook(t, "troubleshooting.md", "What goes wrong")
+	rows := handbook(t, "monitor.md", "A node is not ready")
 	for _, s := range sayings {
 		if rows[s.says] != [2]string{s.cause, s.helps} {
 			t.Errorf("%q: %q, %q\nin the handbook %q", s.says, s.cause, s.helps, rows[s.says])
@@ -62,7 +63,7 @@ func TestSymptomsAreThoseOfTheHandbook(t *testing.T) {
 	for says := range rows {
 		t.Errorf("the page does not know %q", says)
 	}
-	rows = handbook(t, "alerts.md", "Alerts")
+	rows = handbook(t, "monitor.md", "Alerts")
 	for _, s := range signs {
 		if rows[s.alert] != [2]string{s.means, s.helps} {
 			t.Errorf("%s: %q, %q\nin the handbook %q", s.alert, s.means, s.helps, rows[s.alert])
@@ -106,7 +107,7 @@ func TestProblems(t *testing.T) {
 		"a node without a vote": {func(n *revokdv1.NodesResponse, m *revokdv1.MembersResponse) {
 			n.Nodes[1] = &revokdv1.NodeStatus{Name: "n2", Error: "no answer within 2s"}
 			m.Members[1].Voter = false
-		}, "n2 does not answer: no answer within 2s", "The node does not answer", "The log says why it ended"},
+		}, "n2 does not answer: no answer within 2s", "The node does not answer", "The log says why it exited"},
 		"one voter": {func(_ *revokdv1.NodesResponse, m *revokdv1.MembersResponse) {
 			m.Members[0].Voter, m.Members[2].Voter = false, false
 		}, "n2 is the only voter", "has only one voter", "`revokd voters add NAME`"},
@@ -116,7 +117,7 @@ func TestProblems(t *testing.T) {
 		"a majority is away": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
 			n.Nodes[1], n.Nodes[2] = &revokdv1.NodeStatus{Name: "n2"}, &revokdv1.NodeStatus{Name: "n3"}
 			n.Nodes[0].Status.Ready, n.Nodes[0].Status.WaitingFor = false, []string{"no view of a majority of the voters: n2 is dead, n3 is dead"}
-		}, "No majority of the voters is there. No answer from n2 and n3", "Too many voters are away", "`revokd voters accept-loss n2 n3`"},
+		}, "No majority of the voters is there. No answer from n2 and n3", "too many voters are unreachable", "`revokd voters accept-loss n2 n3`"},
 		"a wrong address": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
 			n.Nodes[1].Status.Ready, n.Nodes[1].Status.WaitingFor = false, []string{"no other node is connected: nobody gossips at 192.0.2.9:7957"}
 		}, "n2 is not ready: no other node", "names another port", "`revokd join 192.0.2.9:7956`"},
@@ -126,10 +127,10 @@ func TestProblems(t *testing.T) {
 		}, "n1 is not ready", "comes from a cluster that was lost", "`revokd voters accept-loss b c`"},
 		"it reads its journal": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
 			n.Nodes[1].Status.Ready, n.Nodes[1].Status.WaitingFor = false, []string{"the journal is being read: 12 %"}
-		}, "n2 is not ready: the journal is being read: 12 %", "reads its journal", "Journal: wait"},
+		}, "n2 is not ready: the journal is being read: 12 %", "replaying its journal", "Journal: wait"},
 		"the disk": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
 			n.Nodes[1].Status.Journal = &revokdv1.JournalStatus{Error: "input/output error"}
-		}, "The disk of n2 refuses writes", "Checks go on", "replace the disk"},
+		}, "The disk of n2 refuses writes", "Checks continue", "replace the disk"},
 		"the clock": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
 			n.Nodes[1].Status.Clock = "has jumped"
 		}, "The clock of n2 has jumped", "", "Check NTP"},
@@ -165,7 +166,7 @@ func TestProblems(t *testing.T) {
 		}, "n2 lacked records", "", "revokd journal verify"},
 		"blocks": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
 			n.Nodes[0].Status.BlocksEndingSoon, n.Nodes[1].Status.BlocksEndingSoon = 2, 2
-		}, "Blocks of suspended users end soon", "", "Block again"},
+		}, "Blocks of suspended users expire soon", "", "Renew the blocks"},
 		"urgent first": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
 			n.Nodes[0].Status.LiveShapes, n.Nodes[2].Status.Clock = 60, "is behind"
 		}, "The clock of n3 is behind", "", ""},
@@ -178,6 +179,9 @@ func TestProblems(t *testing.T) {
 		}
 		if len(list) == 0 {
 			list = []problem{{}}
+		}
+		if strings.Contains(fmt.Sprint(list), "%!") {
+			t.Errorf("%s: a format does not fit its arguments: %+v", name, list)
 		}
 		if first := list[0]; !strings.Contains(first.What, c.what) || (c.what == "") != (first.What == "") || !strings.Contains(first.Means, c.means) || !strings.Contains(first.Helps, c.help) {
 			t.Errorf("%s: %+v", name, list)

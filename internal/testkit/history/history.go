@@ -1,4 +1,4 @@
-// Package history checks a history of a real cluster against the guarantees in docs/promises.md. A history records, on
+// Package history checks a history of a real cluster against the guarantees in docs/guarantees.md. A history records, on
 // one monotonic clock, when each revocation was acknowledged and what each replica (a node or a client) answered about
 // it. The package knows nothing of how a cluster works.
 //

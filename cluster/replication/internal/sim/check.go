@@ -439,7 +439,7 @@ func (w *World) checkEnd() {
 
 // checkRogue verifies that h holds no more of the rogue's records than the quota allows, no record with implausible
 // times, and every acknowledged write. Until anti-entropy runs, a rogue can make others believe that they hold the
-// records of a node that is down (docs/adr/0010). So a run with a rogue does not verify version vectors, freshness or
+// records of a node that is down (docs/contributing/adr/0010). So a run with a rogue does not verify version vectors, freshness or
 // acknowledgements along the way, and wipes no disk.
 func (h *host) checkRogue() {
 	w := h.w

@@ -5,8 +5,10 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 
-/** An answer of POST /v1/sync, as docs/api/sync.md describes it. Times are in milliseconds. */
-record Answer(String run, long position, int[] changed, long fresh, boolean holds, long pause, List<Item> items) {
+/** An answer of POST /v1/sync, as docs/contributing/sync.md describes it. Times are in milliseconds. */
+record Answer(
+        String run, long position, int[] changed, long fresh, boolean lagging, boolean holds, long pause,
+        List<Item> items) {
     static final int SLOTS = 1 << 18;
     static final int MAX_TOKENS = 100; // in a call
     static final int MAX_AFTER = 2048; // characters in a call
@@ -45,7 +47,16 @@ record Answer(String run, long position, int[] changed, long fresh, boolean hold
             throw malformed();
         }
         return new Answer(run, position, slots(body.get("changed")), number(body.get("fresh_ms")),
-                Boolean.TRUE.equals(body.get("holds")), optional(body.get("pause_ms")), items);
+                Boolean.TRUE.equals(body.get("lagging")), Boolean.TRUE.equals(body.get("holds")),
+                optional(body.get("pause_ms")), items);
+    }
+
+    boolean healthy() {
+        return fresh > 0 && !lagging;
+    }
+
+    boolean judgesAll() {
+        return items.stream().noneMatch(item -> item.verdict().kind() == Verdict.Kind.UNKNOWN);
     }
 
     Verdict verdict(int index) {

@@ -10,11 +10,12 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.concurrent.TimeUnit;
 
-/** The checks that the memory cannot answer. Each one ends by its deadline, and none blocks but in its pilot. */
+/** The checks that the memory cannot answer. None blocks but in its pilot. */
 final class Checks {
     private static final int MAX_FLYING = 8; // Further checks gather, and share a call.
     private static final int MAX_PASSENGER = 4 << 10; // A shared call stays below 1 MiB if JSON doubles each character.
     private static final long BOARDING = 20; // milliseconds for which they gather at most
+    private static final long READY_PAUSE = 100;
     private static final Verdict BAD_AFTER =
             Verdict.unknown("after", "Revokd-After has at most " + Answer.MAX_AFTER + " characters, all of them ASCII");
 
@@ -29,6 +30,7 @@ final class Checks {
     private static final class Flight {
         final List<Key> keys = new ArrayList<>();
         final CompletableFuture<Answer> answer = new CompletableFuture<>();
+        volatile boolean interrupted;
     }
 
     Checks(State state, Executor pool) {
@@ -39,27 +41,32 @@ final class Checks {
 
     /** Begins a check. If it needs a call of its own, the pilot makes it. */
     CompletableFuture<Verdict> check(Key key, String after, Executor pilot) {
-        long deadline = Clock.steady() + state.settings.timeout();
         Verdict unfit = key.unfit();
         if (unfit != null) {
             return completedFuture(logged(unfit));
         }
         if (after.isEmpty()) {
-            return ask(key, deadline, pilot).thenApply(this::logged);
+            return ask(key, pilot).thenApply(this::logged);
         }
-        return CompletableFuture.supplyAsync(() -> logged(askAfter(key, after, deadline)), pilot);
+        return CompletableFuture.supplyAsync(() -> logged(askAfter(key, after)), pilot);
     }
 
-    /** Asks until a node has given a fresh answer. The last try may begin just before the patience ends. */
+    /** Asks until a node has given a fresh answer. Without patience it makes one try of the usual length. */
     void ready(long patience) {
-        long end = Clock.steady() + patience;
-        for (Answer answer = state.sync(List.of()); answer == null || answer.fresh() == 0;) {
-            if (Clock.steady() >= end || state.settings.standIn() != null || Thread.currentThread().isInterrupted()) {
-                throw new RevokdException.Unavailable("no node is ready: " + unanswered().hint());
+        long timeout = state.settings.timeout();
+        Deadline deadline = Deadline.in(patience);
+        do {
+            Deadline once = deadline.within(patience == 0 ? timeout : Math.min(timeout, deadline.left()));
+            Answer answer = new Tour(state).run(new State.Question(List.of(), "", 0), once);
+            if (answer != null && answer.fresh() > 0) {
+                return;
             }
-            Clock.sleep(100);
-            answer = state.sync(List.of());
-        }
+            if (state.settings.standIn() != null) {
+                break;
+            }
+            deadline.sleep(READY_PAUSE);
+        } while (deadline.left() > READY_PAUSE && !Thread.currentThread().isInterrupted());
+        throw new RevokdException.Unavailable("no node is ready: " + unanswered().hint());
     }
 
     Verdict logged(Verdict verdict) {
@@ -70,31 +77,31 @@ final class Checks {
         return verdict;
     }
 
-    private Verdict askAfter(Key key, String after, long deadline) {
+    private Verdict askAfter(Key key, String after) {
         if (after.length() > Answer.MAX_AFTER || after.chars().anyMatch(c -> c > '~')) {
             return BAD_AFTER;
         }
-        Answer answer = resting() ? null : state.sync(new State.Question(List.of(key), after, 0), deadline);
+        Answer answer = resting() ? null : state.sync(new State.Question(List.of(key), after, 0));
         return answer == null ? unanswered() : answer.verdict(0);
     }
 
-    private CompletableFuture<Verdict> ask(Key key, long deadline, Executor pilot) {
+    private CompletableFuture<Verdict> ask(Key key, Executor pilot) {
         Flight earlier;
         synchronized (this) {
             earlier = flights.get(key) == boarding ? null : flights.get(key);
         }
         if (earlier == null || state.settings.maxLag() == 0) {
-            return board(key, deadline, pilot);
+            return board(key, pilot);
         }
         // That call was sent before this check began. So its answer counts only by way of the memory.
         return earlier.answer.thenCompose(ignored -> {
             Verdict verdict = state.recall(key, clock.now());
-            return verdict == null ? board(key, deadline, pool) : completedFuture(verdict);
+            return verdict == null ? board(key, pool) : completedFuture(verdict);
         });
     }
 
-    private CompletableFuture<Verdict> board(Key key, long deadline, Executor pilot) {
-        if (resting() || Clock.steady() >= deadline) {
+    private CompletableFuture<Verdict> board(Key key, Executor pilot) {
+        if (resting()) {
             return completedFuture(withoutNodes(key));
         }
         Flight flight;
@@ -117,19 +124,20 @@ final class Checks {
         }
         if (seat == 0) {
             Flight waitFor = ahead;
-            pilot.execute(() -> fly(flight, waitFor, deadline));
+            pilot.execute(() -> fly(flight, waitFor));
         }
         return flight.answer.thenCompose(answer -> {
             if (answer != null) {
                 return completedFuture(answer.verdict(seat));
             }
             // The pilot may have been interrupted, which says nothing about the nodes.
-            return seat == 0 ? completedFuture(withoutNodes(key)) : board(key, deadline, pool);
+            return seat > 0 && flight.interrupted ? board(key, pool) : completedFuture(withoutNodes(key));
         });
     }
 
-    private void fly(Flight flight, Flight ahead, long deadline) {
+    private void fly(Flight flight, Flight ahead) {
         Answer answer = null;
+        Throwable failure = null;
         try {
             if (ahead != null) {
                 ahead.answer.copy().completeOnTimeout(null, BOARDING, TimeUnit.MILLISECONDS).join();
@@ -138,14 +146,20 @@ final class Checks {
                     flying.add(flight);
                 }
             }
-            answer = state.sync(new State.Question(flight.keys, "", 0), deadline);
-        } finally {
-            synchronized (this) {
-                boarding = boarding == flight ? null : boarding;
-                flying.remove(flight);
-                flight.keys.forEach(key -> flights.remove(key, flight));
-            }
+            answer = state.sync(new State.Question(flight.keys, "", 0));
+            flight.interrupted = Thread.currentThread().isInterrupted();
+        } catch (RuntimeException | Error error) {
+            failure = error;
+        }
+        synchronized (this) {
+            boarding = boarding == flight ? null : boarding;
+            flying.remove(flight);
+            flight.keys.forEach(key -> flights.remove(key, flight));
+        }
+        if (failure == null) {
             flight.answer.complete(answer);
+        } else {
+            flight.answer.completeExceptionally(failure);
         }
     }
 

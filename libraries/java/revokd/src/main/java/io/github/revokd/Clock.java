@@ -25,7 +25,7 @@ final class Clock {
         offsets = new Offsets(-monotonic.getAsLong(), -wall.getAsLong());
     }
 
-    /** Returns the milliseconds in which deadlines of sockets count. */
+    /** Returns monotonic milliseconds, which no test replaces. */
     static long steady() {
         return System.nanoTime() / 1_000_000;
     }

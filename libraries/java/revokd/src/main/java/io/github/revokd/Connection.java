@@ -1,5 +1,6 @@
 package io.github.revokd;
 
+import java.io.FilterInputStream;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.OutputStream;
@@ -8,38 +9,69 @@ import java.net.Proxy;
 import java.net.Socket;
 import java.net.SocketTimeoutException;
 import java.net.UnknownHostException;
-import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import javax.net.ssl.SSLParameters;
 import javax.net.ssl.SSLSocket;
 import javax.net.ssl.SSLSocketFactory;
 
-/** A connection to a node, for one call at a time. Deadlines are in the time of {@link Clock#steady}. */
+/** A connection to a node, for one call at a time. */
 final class Connection {
     private static final int FITS_BUFFERS = 16 << 10;
 
-    private final Socket tcp = new Socket(Proxy.NO_PROXY);
-    private final ResponseReader reader = new ResponseReader(this::read);
-    private Socket socket = tcp;
+    private final Socket tcp = new Tcp();
     private InputStream in;
+    private final ResponseReader reader = new ResponseReader((buffer, at, most) -> in.read(buffer, at, most));
     private OutputStream out;
-    private long deadline;
+    private Deadline deadline;
 
-    void open(Url.Address address, SSLSocketFactory tls, long until) throws IOException {
-        deadline = until;
-        InetSocketAddress resolved = new InetSocketAddress(address.host(), address.port());
-        if (resolved.isUnresolved()) {
-            throw new UnknownHostException("the name of the host is not known");
+    /** Reads until the deadline. That happens below TLS, because a handshake does not survive a timeout. */
+    private final class Tcp extends Socket {
+        Tcp() {
+            super(Proxy.NO_PROXY);
         }
-        tcp.setTcpNoDelay(true);
-        tcp.connect(resolved, left());
+
+        @Override
+        public InputStream getInputStream() throws IOException {
+            return new FilterInputStream(super.getInputStream()) {
+                @Override
+                public int read() throws IOException {
+                    byte[] one = new byte[1];
+                    return read(one, 0, 1) < 0 ? -1 : one[0] & 0xff;
+                }
+
+                @Override
+                public int read(byte[] buffer, int offset, int length) throws IOException {
+                    return deadline.await(millis -> {
+                        setSoTimeout(millis);
+                        return super.read(buffer, offset, length);
+                    });
+                }
+            };
+        }
+    }
+
+    void open(Url.Address address, SSLSocketFactory tls, Deadline until) throws IOException {
+        deadline = until;
+        aside(() -> {
+            InetSocketAddress resolved = new InetSocketAddress(address.host(), address.port());
+            if (resolved.isUnresolved()) {
+                throw new UnknownHostException("the name of the host is not known");
+            }
+            tcp.setTcpNoDelay(true);
+            tcp.connect(resolved);
+            return 0;
+        });
+        Socket socket = tcp;
         if (tls != null) {
             String host = address.host().replaceAll("[\\[\\]]", "");
             SSLSocket secure = (SSLSocket) tls.createSocket(tcp, host, address.port(), true);
             SSLParameters parameters = secure.getSSLParameters();
             parameters.setEndpointIdentificationAlgorithm("HTTPS");
             secure.setSSLParameters(parameters);
-            secure.setSoTimeout(left());
             secure.startHandshake();
             socket = secure;
         }
@@ -47,11 +79,14 @@ final class Connection {
         out = socket.getOutputStream();
     }
 
-    Response call(byte[] request, long until) throws IOException {
+    Response call(byte[] request, Deadline until) throws IOException {
         deadline = until;
         reader.reset();
-        if (request.length > FITS_BUFFERS) {
-            writeLarge(request);
+        if (request.length > FITS_BUFFERS) { // It waits for a node that does not read.
+            aside(() -> {
+                out.write(request);
+                return 0;
+            });
         } else {
             out.write(request);
         }
@@ -75,30 +110,24 @@ final class Connection {
         }
     }
 
-    /** A write has no timeout, and a large one waits for a node that does not read. */
-    private void writeLarge(byte[] request) throws IOException {
-        CompletableFuture<Void> written = new CompletableFuture<>();
-        written.orTimeout(left(), TimeUnit.MILLISECONDS).exceptionally(late -> {
-            close();
-            return null;
+    /** Waits for a step that cannot be cut into slices. It has a thread of its own, which {@link #close} ends. */
+    private void aside(Callable<Integer> step) throws IOException {
+        FutureTask<Integer> task = new FutureTask<>(step);
+        Threads.daemon(task, "revokd-connection").start();
+        deadline.await(millis -> {
+            boolean interrupted = Thread.interrupted(); // As with a socket, an interrupt must not prevent a logout.
+            try {
+                return task.get(millis, TimeUnit.MILLISECONDS);
+            } catch (InterruptedException | TimeoutException notYet) {
+                interrupted |= notYet instanceof InterruptedException;
+                throw new SocketTimeoutException();
+            } catch (ExecutionException failed) {
+                throw failed.getCause() instanceof IOException error ? error : new IOException(failed.getCause());
+            } finally {
+                if (interrupted) {
+                    Thread.currentThread().interrupt();
+                }
+            }
         });
-        try {
-            out.write(request);
-        } finally {
-            written.complete(null);
-        }
-    }
-
-    private int read(byte[] buffer, int offset, int length) throws IOException {
-        socket.setSoTimeout(left());
-        return in.read(buffer, offset, length);
-    }
-
-    private int left() throws SocketTimeoutException {
-        long left = deadline - Clock.steady();
-        if (left <= 0) {
-            throw new SocketTimeoutException("timed out");
-        }
-        return (int) left;
     }
 }

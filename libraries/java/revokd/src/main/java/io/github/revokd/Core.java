@@ -1,5 +1,6 @@
 package io.github.revokd;
 
+import java.util.List;
 import java.util.concurrent.Executor;
 
 /** The parts of a client, for the nodes or for one {@link StandIn}. */
@@ -13,10 +14,11 @@ final class Core {
     final Writes writes;
     final Renewals renewals;
     final Follower follower;
+    final Running running = new Running();
 
     Core(Settings settings) {
         this.settings = settings;
-        state = new State(settings);
+        state = new State(settings, this::repeat);
         checkPool = pool("revokd-check");
         writePool = pool("revokd-write");
         renewalPool = pool("revokd-renewal");
@@ -30,8 +32,17 @@ final class Core {
     }
 
     void close() {
+        running.await();
         follower.close();
         state.nodes.close();
+        List.of(checkPool, writePool, renewalPool).forEach(Threads::retire);
+    }
+
+    private void repeat(Pending.Entry write) {
+        running.callAsync(() -> {
+            writes.repeat(write);
+            return null;
+        }, renewalPool); // Unblocks wait for repeats, and could fill the pool of writes.
     }
 
     private Executor pool(String name) {

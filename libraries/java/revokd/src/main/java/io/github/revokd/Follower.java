@@ -15,6 +15,7 @@ final class Follower {
 
     private final State state;
     private final Clock clock;
+    private final Survey survey;
     private final Map<Object, Watcher> watchers = new ConcurrentHashMap<>();
     private volatile long used = Clock.NEVER;
     private volatile boolean running;
@@ -25,6 +26,7 @@ final class Follower {
     Follower(State state) {
         this.state = state;
         clock = state.settings.clock();
+        survey = new Survey(state);
     }
 
     /** Notes a check. */
@@ -88,14 +90,15 @@ final class Follower {
 
     /** Waits for a change. Reports whether the next call may follow at once. */
     private boolean round() {
+        survey.tick(Clock.steady());
         callBack();
         // Two calls must fit into maxLag, because it counts from the sending of the call before.
         long wait = Math.min(1000, Math.max(state.settings.maxLag() * 2 / 5, 100));
         long began = Clock.steady();
         String run = state.memory.run;
         long position = state.memory.position;
-        boolean writes = state.unconfirmed > 0;
-        Answer answer = state.sync(new State.Question(List.of(), "", wait), began + state.settings.timeout());
+        boolean writes = state.pending.count > 0;
+        Answer answer = state.sync(new State.Question(List.of(), "", wait));
         if (answer == null) {
             return false;
         }

@@ -23,6 +23,10 @@ final class Log {
         }
     }
 
+    void error(String message) {
+        LOGGER.log(Level.ERROR, message);
+    }
+
     void error(String message, Throwable cause) {
         LOGGER.log(Level.ERROR, message, cause);
     }

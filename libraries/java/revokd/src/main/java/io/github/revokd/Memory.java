@@ -16,6 +16,9 @@ final class Memory {
     volatile long heard = Clock.NEVER; // when the latest answered call was sent
     volatile long heardFresh = Clock.NEVER; // the same for an answer that was fresh
     volatile long size;
+    // Either lets a healthy answer of another run replace this memory at once. The lock of State guards them.
+    boolean doubted; // The latest answer of this run lagged, or lacked a write of this process.
+    boolean left; // The client has moved to another node on purpose.
 
     private final long limit;
     private final Map<Key, Link> entries = new ConcurrentHashMap<>();

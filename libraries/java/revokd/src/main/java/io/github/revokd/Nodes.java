@@ -16,6 +16,7 @@ import java.util.concurrent.atomic.AtomicReference;
 final class Nodes {
     private static final int MAX_IDLE = 32; // connections to one node
     private static final long REREAD = 5000; // milliseconds until a new token in the URL's file counts
+    private static final long SEARCH_PAUSE = 2000; // milliseconds between two searches for a node that does not lag
 
     private final Settings settings;
     private final Log log;
@@ -25,6 +26,7 @@ final class Nodes {
     private volatile String token;
     private volatile long tokenRead = Clock.NEVER;
     private volatile boolean closed;
+    private long searched = Clock.NEVER;
 
     Nodes(Settings settings, Log log) {
         this.settings = settings;
@@ -42,6 +44,22 @@ final class Nodes {
     /** Returns all nodes, beginning with the one in use. */
     List<Node> tour() {
         return tours.get(current.get());
+    }
+
+    Node current() {
+        return current.get();
+    }
+
+    /** Reports whether the caller is to look for a node that does not lag. If all lag, few calls pay for that. */
+    synchronized boolean beginSearch() {
+        long now = settings.clock().now();
+        boolean due = all.size() > 1 && now - searched >= SEARCH_PAUSE;
+        searched = due ? now : searched;
+        return due;
+    }
+
+    boolean closed() {
+        return closed;
     }
 
     void close() {
@@ -82,12 +100,12 @@ final class Nodes {
         }
 
         /** Sends JSON that has only ASCII. */
-        Response post(String path, String json, long deadline) throws IOException {
+        Response post(String path, String json, Deadline deadline) throws IOException {
             return post(path, "", json, deadline);
         }
 
         /** Is post with more headers, each of which begins with its line break. */
-        Response post(String path, String headers, String json, long deadline) throws IOException {
+        Response post(String path, String headers, String json, Deadline deadline) throws IOException {
             if (settings.standIn() != null) {
                 return settings.standIn().post(path, json);
             }
@@ -101,7 +119,7 @@ final class Nodes {
                 try {
                     return old.call(request, deadline);
                 } catch (IOException error) { // The node may have closed the connection while it was idle.
-                    if (old.answerBegan() || Clock.steady() >= deadline) {
+                    if (old.answerBegan() || deadline.passed()) {
                         throw error;
                     }
                 } finally {

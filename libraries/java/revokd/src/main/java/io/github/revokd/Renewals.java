@@ -10,7 +10,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 
-/** The calls for a renewal: a check that asks the voters first, and Rotate. See docs/api/rotate.md. */
+/** The calls for a renewal: a check that asks the voters first, and Rotate. See docs/guide/refresh.md. */
 final class Renewals {
     private static final Map<String, Verdict> VERDICTS = Map.of(
             "VERDICT_ACTIVE", Verdict.ACTIVE, "ROTATION_ROTATED", Verdict.ACTIVE, "ROTATION_REPEATED", Verdict.ACTIVE,
@@ -21,8 +21,8 @@ final class Renewals {
     private final Checks checks;
     private final Writes writes;
 
-    /** The response is null if no node has judged the token. */
-    private record Result(Verdict verdict, Response response) { }
+    /** The node and its response are null if none has judged the token. */
+    private record Result(Verdict verdict, Nodes.Node node, Response response) { }
 
     Renewals(State state, Checks checks, Writes writes) {
         this.state = state;
@@ -39,7 +39,12 @@ final class Renewals {
         Result result = ask("Rotate", key, Map.of("grace", BigDecimal.valueOf(grace, 3) + "s"), grace / 2);
         Map<?, ?> answer = result.response == null ? Map.of() : result.response.json();
         if ("ROTATION_REUSED".equals(answer.get("outcome"))) {
-            state.wrote(result.response.receiptAfter());
+            state.moveTo(result.node);
+            if (key.claims()) { // Revoke takes no claims.
+                state.wrote(result.response.receiptAfter(), "Rotate", null);
+            } else {
+                state.wrote(result.response.receiptAfter(), "Revoke", Write.sessionOf(key.text()).bodies.get(0));
+            }
             writes.settle();
             throw new RevokdException.Reused();
         }
@@ -54,20 +59,23 @@ final class Renewals {
     /** Asks each node at most once, until one has a majority. */
     private Result ask(String method, Key key, Map<String, String> options, long most) {
         if (key.unfit() != null) {
-            return new Result(key.unfit(), null);
+            return new Result(key.unfit(), null, null);
         }
         String body = request(key, options);
-        long deadline = Clock.steady() + Math.min(Writes.TIMEOUTS * state.settings.timeout(), most);
+        Deadline deadline = Deadline.in(Math.min(Writes.TIMEOUTS * state.settings.timeout(), most));
+        long began = state.settings.clock().now();
         List<Nodes.Node> tour = state.nodes.tour();
         List<String> errors = new ArrayList<>();
         for (Nodes.Node node : tour) {
-            long now = Clock.steady();
+            if (!errors.isEmpty() && state.settings.clock().now() - began >= most) { // Stalls count at the nodes too.
+                break;
+            }
             try {
-                long until = node == tour.get(tour.size() - 1) ? deadline : now + (deadline - now) / 3;
+                Deadline until = node == tour.get(tour.size() - 1) ? deadline : deadline.share(1.0 / 3);
                 Response response = node.post(Writes.SERVICE + method, body, until);
                 Verdict verdict = verdict(node, response, method.equals("Rotate") ? "outcome" : "verdict");
                 if (verdict != null) {
-                    return new Result(verdict, response);
+                    return new Result(verdict, node, response);
                 }
                 errors.add(node + ": " + (response.status() == 200 ? "it reaches no majority" : response.refusal()));
             } catch (IOException error) {
@@ -79,7 +87,7 @@ final class Renewals {
             }
         }
         state.report(errors);
-        return new Result(Verdict.unknown("unanswered", String.join("; ", errors)), null);
+        return new Result(Verdict.unknown("unanswered", String.join("; ", errors)), null, null);
     }
 
     /** The whole token travels, because claims alone miss a revocation by the hash of its text. */

@@ -8,6 +8,7 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.LongAdder;
+import java.util.function.Supplier;
 import java.util.stream.Stream;
 import javax.net.ssl.KeyManager;
 
@@ -71,7 +72,7 @@ public final class Revokd implements AutoCloseable {
     public Verdict check(String token, String after) {
         Key key = Key.ofToken(token);
         Verdict verdict = recall(key, after);
-        return verdict == null ? ask(key, after, true).join() : verdict;
+        return verdict == null ? Threads.join(ask(key, after, true)) : verdict;
     }
 
     public CompletableFuture<Verdict> checkAsync(String token, String after) {
@@ -85,7 +86,7 @@ public final class Revokd implements AutoCloseable {
 
     /** Is check for a token whose text cannot be had. keyId is the kid of its header, or null. */
     public Verdict checkClaims(Map<String, ?> claims, String keyId, String after) {
-        return checkClaims(claims, keyId, after, true).join();
+        return Threads.join(checkClaims(claims, keyId, after, true));
     }
 
     public CompletableFuture<Verdict> checkClaimsAsync(Map<String, ?> claims, String keyId, String after) {
@@ -118,12 +119,12 @@ public final class Revokd implements AutoCloseable {
 
     /** Is rotate with a grace period from 1 to 300 seconds. */
     public Next rotate(String token, Duration grace) {
-        return core().renewals.rotate(Key.ofToken(token), Builder.millis("grace", grace, 1000, 300));
+        return rotate(Key.ofToken(token), grace);
     }
 
     /** Is rotate for a verified token that the node cannot read. keyId is the kid of its header, or null. */
     public Next rotateClaims(Map<String, ?> claims, String keyId, Duration grace) {
-        return core().renewals.rotate(Key.ofClaims(claims, keyId), Builder.millis("grace", grace, 1000, 300));
+        return rotate(Key.ofClaims(claims, keyId), grace);
     }
 
     public CompletableFuture<Next> rotateAsync(String token) {
@@ -131,7 +132,7 @@ public final class Revokd implements AutoCloseable {
     }
 
     public CompletableFuture<Next> rotateAsync(String token, Duration grace) {
-        return CompletableFuture.supplyAsync(() -> rotate(token, grace), core().renewalPool);
+        return core().running.callAsync(() -> rotate(token, grace), core().renewalPool);
     }
 
     /**
@@ -147,7 +148,7 @@ public final class Revokd implements AutoCloseable {
     }
 
     public CompletableFuture<Receipt> logoutAsync(String token, String refreshToken) {
-        return CompletableFuture.supplyAsync(() -> logout(token, refreshToken), core().writePool);
+        return writeLater(() -> logout(token, refreshToken));
     }
 
     public CompletableFuture<Receipt> logoutAsync(String token) {
@@ -164,7 +165,7 @@ public final class Revokd implements AutoCloseable {
     }
 
     public CompletableFuture<Receipt> logoutEverywhereAsync(String token, String refreshToken) {
-        return CompletableFuture.supplyAsync(() -> logoutEverywhere(token, refreshToken), core().writePool);
+        return writeLater(() -> logoutEverywhere(token, refreshToken));
     }
 
     public CompletableFuture<Receipt> logoutEverywhereAsync(String token) {
@@ -181,7 +182,7 @@ public final class Revokd implements AutoCloseable {
     }
 
     public CompletableFuture<Receipt> logoutOtherDevicesAsync(String token, String refreshToken) {
-        return CompletableFuture.supplyAsync(() -> logoutOtherDevices(token, refreshToken), core().writePool);
+        return writeLater(() -> logoutOtherDevices(token, refreshToken));
     }
 
     public CompletableFuture<Receipt> logoutOtherDevicesAsync(String token) {
@@ -194,7 +195,7 @@ public final class Revokd implements AutoCloseable {
     }
 
     public CompletableFuture<Receipt> logoutUserAsync(String user) {
-        return CompletableFuture.supplyAsync(() -> logoutUser(user), core().writePool);
+        return writeLater(() -> logoutUser(user));
     }
 
     /** Revokes tokens, also expired ones. */
@@ -223,11 +224,12 @@ public final class Revokd implements AutoCloseable {
 
     /** Carries out a write. Every write throws Refused or Unavailable of {@link RevokdException} if it fails. */
     public Receipt write(Write write) {
-        return core().writes.write(write);
+        Core core = core();
+        return core.running.call(() -> core.writes.write(write));
     }
 
     public CompletableFuture<Receipt> writeAsync(Write write) {
-        return CompletableFuture.supplyAsync(() -> write(write), core().writePool);
+        return writeLater(() -> write(write));
     }
 
     /**
@@ -265,11 +267,11 @@ public final class Revokd implements AutoCloseable {
         Optional<Duration> age = Optional.of(memory.heard).filter(heard -> heard != Clock.NEVER)
                 .map(heard -> Duration.ofMillis(core.settings.clock().now() - heard));
         return new Status(hits.sum(), state.calls.sum(), memory.count(), memory.size, age,
-                Optional.ofNullable(state.lastError), core.follower.following(), Map.copyOf(counts), state.unconfirmed,
-                state.lostWrites.sum());
+                Optional.ofNullable(state.lastError), core.follower.following(), Map.copyOf(counts),
+                state.pending.count, core.writes.lost.sum());
     }
 
-    /** Ends the follower, the watchers and the connections. A program can also exit without it. */
+    /** Waits for running writes and rotations. Then it ends the follower, the watchers and the connections. */
     @Override
     public void close() {
         own.close();
@@ -289,6 +291,16 @@ public final class Revokd implements AutoCloseable {
             inTest = new Core(Settings.of(standIn));
         }
         return inTest;
+    }
+
+    private Next rotate(Key key, Duration grace) {
+        Core core = core();
+        return core.running.call(() -> core.renewals.rotate(key, Builder.millis("grace", grace, 1000, 300)));
+    }
+
+    private CompletableFuture<Receipt> writeLater(Supplier<Receipt> write) {
+        Core core = core();
+        return core.running.callAsync(write, core.writePool);
     }
 
     private CompletableFuture<Verdict> checkClaims(Map<String, ?> claims, String keyId, String after, boolean blocks) {
@@ -422,13 +434,13 @@ public final class Revokd implements AutoCloseable {
 
         Revokd build(Clock clock) {
             String name = "REVOKD_URL";
-            if (StandIn.all != null && Stream.of(url, urlFile, System.getenv(name), System.getenv(name + "_FILE"))
-                    .allMatch(text -> Url.bare(text).isEmpty())) {
+            boolean given = url != null || urlFile != null;
+            String text = given ? url : System.getenv(name);
+            String file = given ? urlFile : System.getenv(name + "_FILE");
+            if (StandIn.all != null && Url.bare(text).isEmpty() && Url.bare(file).isEmpty()) {
                 return new Revokd(Settings.withoutUrl());
             }
-            Url found = url == null && urlFile == null
-                    ? Url.find(System.getenv(name), System.getenv(name + "_FILE"), name, name + "_FILE")
-                    : Url.find(url, urlFile, "url", "urlFile");
+            Url found = given ? Url.find(text, file, "url", "urlFile") : Url.find(text, file, name, name + "_FILE");
             return new Revokd(new Settings(found, Tls.sockets(found, caFile, keys), maxLag, grace, memory, timeout,
                     settle, follow, clock, null));
         }

@@ -81,7 +81,7 @@ public final class Rows<T> {
         }
         ByteBuffer hash = hash(key);
         Held<T> row = find(hash);
-        if (row != null && revokd.check(row.claims, after, true).join() == Verdict.ACTIVE) {
+        if (row != null && Threads.join(revokd.check(row.claims, after, true)) == Verdict.ACTIVE) {
             return Optional.of(row.value);
         }
         return beginRead(hash).apply(loader.load(key));

@@ -1,5 +1,7 @@
 package io.github.revokd;
 
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
 import java.util.concurrent.Executor;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.ThreadPoolExecutor;
@@ -22,5 +24,24 @@ final class Threads {
                 new LinkedBlockingQueue<>(), task -> daemon(task, name));
         pool.allowCoreThreadTimeOut(true);
         return pool;
+    }
+
+    /** Ends the idle threads of a pool now, and later ones as soon as they are idle. */
+    static void retire(Executor pool) {
+        if (pool instanceof ThreadPoolExecutor threads) {
+            threads.setKeepAliveTime(1, TimeUnit.MILLISECONDS);
+        }
+    }
+
+    /** Is join, but throws what the future has failed with, as a direct call would. */
+    static <T> T join(CompletableFuture<T> future) {
+        try {
+            return future.join();
+        } catch (CompletionException failed) {
+            if (failed.getCause() instanceof Error error) {
+                throw error;
+            }
+            throw failed.getCause() instanceof RuntimeException error ? error : failed;
+        }
     }
 }

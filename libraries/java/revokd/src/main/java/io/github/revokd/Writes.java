@@ -12,6 +12,8 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.atomic.LongAdder;
+import java.util.function.Consumer;
 
 /** Logout, Revoke, Block and Unblock. */
 final class Writes {
@@ -24,6 +26,8 @@ final class Writes {
     private static final int START_ATTEMPTS = 20; // once a node has said that it is not ready, because that passes
     private static final Set<String> RETRY = Set.of(
             "unavailable", "resource_exhausted", "aborted", "internal", "unknown", "canceled", "deadline_exceeded");
+
+    final LongAdder lost = new LongAdder(); // and not repeated
 
     private final State state;
 
@@ -41,7 +45,6 @@ final class Writes {
             try {
                 Response response = send(write.method, body);
                 after.add(response.receiptAfter());
-                state.wrote(response.receiptAfter());
                 last = response.json();
                 Json.list(last.get("notes")).stream().map(Json::map).forEach(note ->
                         notes.add(new Receipt.Note(Json.text(note.get("kind")), Json.text(note.get("message")))));
@@ -67,7 +70,7 @@ final class Writes {
 
     /** Gives other processes the time to hear of a write. */
     void settle() {
-        if (state.unconfirmed > MAX_UNCONFIRMED) { // In a process that only writes, no check takes them away.
+        if (state.pending.count > MAX_UNCONFIRMED) { // In a process that only writes, no check takes them away.
             state.sync(List.of());
         }
         if (state.settings.standIn() == null) {
@@ -85,31 +88,71 @@ final class Writes {
         }
     }
 
-    /** Repeats a request unchanged, so that the later cutoff counts. Each node has its turn before any has a second. */
+    /** Repeats a write that the cluster has lost, for example by a restore. Until it is dropped, no token is active. */
+    void repeat(Pending.Entry write) {
+        String what = "the cluster has lost a write of this process (" + write.method + ")";
+        try {
+            if (write.lifted) {
+                state.log.warn("lifted", what + ", which is not repeated because an unblock has followed it");
+            } else if (write.body == null || write.method.equals("Unblock")) { // It could undo a later block.
+                lost.increment();
+                state.log.error(what + ", which cannot be repeated safely");
+            } else {
+                state.log.warn("lost", what + ", so it is repeated");
+                send(write.method, write.body);
+            }
+        } catch (RevokdException error) { // The words of a refusal may quote the request.
+            lost.increment();
+            String why = error instanceof RevokdException.Refused refused
+                    ? "was refused: " + refused.code() + " " + refused.kind() : "was not confirmed";
+            state.log.error("a revocation is lost: " + what + ", and its repeat " + why);
+        } finally {
+            state.pending.drop(write);
+        }
+    }
+
+    /** Sends one request, and notes it as pending. */
     private Response send(String method, Map<String, ?> request) {
-        String body = Json.write(request);
+        if (method.equals("Unblock")) {
+            state.pending.lift(request);
+        }
+        // A node that is cut off keeps its copy to itself. Checks that waited for that would fail on all other nodes.
+        List<String> unconfirmed = new ArrayList<>();
+        try {
+            Response response = attempt(method, Json.write(request), unconfirmed::add);
+            state.wrote(response.receiptAfter(), method, request);
+            return response;
+        } catch (RevokdException error) {
+            unconfirmed.forEach(after -> state.wrote(after, method, request));
+            throw error;
+        }
+    }
+
+    /** Repeats a request unchanged, so that the later cutoff counts. Each node has its turn before any has a second. */
+    private Response attempt(String method, String body, Consumer<String> unconfirmed) {
         List<Nodes.Node> tour = state.nodes.tour();
         Map<Nodes.Node, String> errors = new LinkedHashMap<>();
         Set<Nodes.Node> earlier = new HashSet<>(); // of a release without Logout
         boolean logout = method.equals("Logout");
         long wait = logout ? LOGOUT_WAIT : 0;
-        long deadline = Clock.steady() + TIMEOUTS * state.settings.timeout();
+        Deadline deadline = Deadline.in(TIMEOUTS * state.settings.timeout());
         int attempts = state.settings.standIn() == null ? Math.max(tour.size(), ATTEMPTS) : 1;
-        for (int attempt = 1; attempt <= attempts && Clock.steady() < deadline; attempt++) {
+        for (int attempt = 1; attempt <= attempts && !deadline.passed(); attempt++) {
             Nodes.Node node = tour.get((attempt - 1) % tour.size());
-            long until = attempt < tour.size() ? Clock.steady() + (deadline - Clock.steady()) * 3 / 10 : deadline;
+            Deadline until = (attempt < tour.size() ? deadline.share(0.3) : deadline).plus(wait);
             // A node that would have to wait longer says so at once, and the logout is not repeated.
-            String headers = logout ? "\r\nConnect-Timeout-Ms: " + Math.max(until + wait - Clock.steady(), 1) : "";
+            String headers = logout ? "\r\nConnect-Timeout-Ms: " + until.left() : "";
             try {
-                Response response = node.post(SERVICE + method, headers, body, until + wait);
+                Response response = node.post(SERVICE + method, headers, body, until);
                 if (response.status() == 200 && response.json().get("outcome") instanceof String) {
+                    state.moveTo(node);
                     return response;
                 }
                 RevokdException.Refused refused = response.refused(node);
                 errors.put(node, refused.getMessage());
                 int status = response.status();
                 if (!response.receiptAfter().isEmpty() || refused.kind().equals("ack")) { // The write is in force here.
-                    state.wrote(response.receiptAfter());
+                    unconfirmed.accept(response.receiptAfter());
                 }
                 if (logout && (status == 404 || status == 501 || refused.kind().equals("earlier_node"))) {
                     earlier.add(node);
@@ -130,14 +173,14 @@ final class Writes {
                     break;
                 }
                 node.leave();
-                deadline += wait; // A silent node must not use up the time of the next one.
+                deadline = deadline.plus(wait); // A silent node must not use up the time of the next one.
             }
             if (attempt >= tour.size() && attempt < attempts) {
-                Clock.sleep(ThreadLocalRandom.current().nextLong(50, 100) << Math.min(attempt - tour.size(), 3));
+                deadline.sleep(ThreadLocalRandom.current().nextLong(50, 100) << Math.min(attempt - tour.size(), 3));
             }
         }
         state.report(List.copyOf(errors.values()));
-        throw new RevokdException.Unavailable(
-                "no node has confirmed the write, which may have been carried out: " + String.join("; ", errors.values()));
+        throw new RevokdException.Unavailable("no node has confirmed the write, which may have been carried out: "
+                + String.join("; ", errors.values()));
     }
 }

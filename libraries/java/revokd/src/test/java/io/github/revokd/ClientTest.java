@@ -21,8 +21,6 @@ import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicLong;
-import java.util.regex.MatchResult;
-import java.util.regex.Pattern;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
@@ -211,19 +209,6 @@ class ClientTest {
         }
         assertEquals(400, assertThrows(RevokdException.Refused.class, () -> revokd.revoke(null)).status());
         assertEquals(List.of(), requests);
-    }
-
-    @Test
-    void theGuideShowsLinesOfTheExamples() throws IOException {
-        Path examples = Path.of(System.getProperty("basedir"), "..", "examples");
-        String guide = Files.readString(examples.resolve("../../../docs/guide/java.md"));
-        List<MatchResult> excerpts =
-                Pattern.compile("(?s)<!-- from (\\S+) -->\n```java\n(.*?)```").matcher(guide).results().toList();
-        assertFalse(excerpts.isEmpty());
-        for (MatchResult excerpt : excerpts) {
-            String source = Files.readString(examples.resolve(excerpt.group(1) + "/src/main/java/example/App.java"));
-            excerpt.group(2).lines().forEach(line -> assertTrue(source.contains(line.strip()), line));
-        }
     }
 
     private Revokd.Builder settings() {

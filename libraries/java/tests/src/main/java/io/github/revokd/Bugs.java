@@ -26,7 +26,7 @@ final class Bugs {
             bug("position", "State", "item.verdict(), answer.position()", "item.verdict(), target.position"),
             bug("delete_older", "State", "target.forget(keys.get(i));", ""),
             bug("other_run", "State", "own = answer.run().equals(target.run)", "own = true"),
-            bug("after_write", "State", "writes.add(new Written(++written, after, now));", ""),
+            bug("after_write", "State", "pending.add(after, method, body);", ""),
             bug("wall_clock", "Clock", BOTH_CLOCKS, "bySteady"),
             bug("monotonic_clock", "Clock", BOTH_CLOCKS, "byWall"),
             bug("after_header", "Revokd", "after == null || after.isEmpty() ?", "true ?"));

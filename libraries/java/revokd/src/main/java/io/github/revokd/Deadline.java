@@ -1,0 +1,96 @@
+package io.github.revokd;
+
+import java.io.IOException;
+import java.net.SocketTimeoutException;
+import java.util.concurrent.TimeUnit;
+
+/**
+ * A timeout that counts only the time in which its thread really waits. A pause of the garbage collector, SIGSTOP or a
+ * busy carrier thread says nothing about a node. So it waits in slices, and a slice counts with at most its nominal
+ * length. One thread at a time uses a deadline and those derived from it. Times are in milliseconds.
+ */
+final class Deadline {
+    private static final long SLICE = 100;
+
+    private final Account account;
+    private final long end;
+
+    /** What a deadline shares with those derived from it. */
+    private static final class Account {
+        final long began = Clock.steady();
+        long waitedNanos;
+    }
+
+    /** Waits for something. It looks for the result before it gives up. */
+    interface Wait {
+        int atMost(int millis) throws IOException;
+    }
+
+    private Deadline(Account account, long end) {
+        this.account = account;
+        this.end = end;
+    }
+
+    static Deadline in(long millis) {
+        return new Deadline(new Account(), millis);
+    }
+
+    /** Returns a deadline that is so far from now. Waits for either count for both. */
+    Deadline within(long millis) {
+        return new Deadline(account, waited() + millis);
+    }
+
+    /** Returns a deadline with this part of the time that is left. */
+    Deadline share(double part) {
+        return within((long) Math.ceil(left() * part));
+    }
+
+    Deadline plus(long millis) {
+        return new Deadline(account, end + millis);
+    }
+
+    long left() {
+        return Math.max(end - waited(), 0);
+    }
+
+    boolean passed() {
+        return left() == 0;
+    }
+
+    long waited() {
+        return TimeUnit.NANOSECONDS.toMillis(account.waitedNanos);
+    }
+
+    /** Returns the elapsed time that has not counted. */
+    long stalled() {
+        return Clock.steady() - account.began - waited();
+    }
+
+    /** Repeats a wait while it throws SocketTimeoutException, and throws that itself when the time is up. */
+    int await(Wait wait) throws IOException {
+        while (!passed()) {
+            int slice = (int) Math.min(SLICE, (left() + 1) / 2); // One stall must not use up a short timeout.
+            long began = System.nanoTime();
+            try {
+                return wait.atMost(slice);
+            } catch (SocketTimeoutException notYet) {
+                // The next slice follows.
+            } finally {
+                count(began, slice);
+            }
+        }
+        throw new SocketTimeoutException("timed out");
+    }
+
+    /** Pauses between two attempts. An interrupt ends the pause, and stays set. */
+    void sleep(long millis) {
+        long began = System.nanoTime();
+        long nominal = Math.min(millis, left());
+        Clock.sleep(nominal);
+        count(began, nominal);
+    }
+
+    private void count(long began, long nominal) {
+        account.waitedNanos += Math.min(System.nanoTime() - began, TimeUnit.MILLISECONDS.toNanos(nominal));
+    }
+}

@@ -1,0 +1,78 @@
+package io.github.revokd;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import com.sun.net.httpserver.HttpExchange;
+import com.sun.net.httpserver.HttpServer;
+import java.io.IOException;
+import java.net.InetSocketAddress;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.UUID;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.atomic.AtomicInteger;
+
+/** A node on loopback that calls every token active, and every refresh token reused. It holds its own writes. */
+final class FakeNode implements AutoCloseable {
+    final List<String> writes = new CopyOnWriteArrayList<>(); // the method, a blank and the body
+    final Set<Object> held = ConcurrentHashMap.newKeySet();
+    final AtomicInteger judged = new AtomicInteger();
+    volatile int fresh = 30_000;
+    volatile boolean lagging;
+    volatile boolean confirms = true;
+    volatile CompletableFuture<Void> writeGate = CompletableFuture.completedFuture(null);
+    volatile Runnable onSync = () -> { };
+
+    private final HttpServer server = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 100);
+
+    FakeNode() throws IOException {
+        server.setExecutor(Threads.pool("fake-node"));
+        server.createContext("/v1/sync", this::sync);
+        server.createContext(Writes.SERVICE, this::write);
+        server.start();
+    }
+
+    String address() {
+        return "127.0.0.1:" + server.getAddress().getPort();
+    }
+
+    @Override
+    public void close() {
+        server.stop(0);
+    }
+
+    private void sync(HttpExchange call) throws IOException {
+        Map<?, ?> request = Json.object(new String(call.getRequestBody().readAllBytes(), UTF_8));
+        onSync.run();
+        List<?> answers = Json.list(request.get("tokens")).stream()
+                .map(token -> Map.of("verdict", "active", "keep_ms", 300_000, "slots", List.of(1))).toList();
+        judged.addAndGet(answers.size());
+        send(call, 200, Map.of("run", address(), "position", 0, "changed", List.of(), "fresh_ms", fresh,
+                "lagging", lagging, "holds", held.containsAll(Json.list(request.get("after"))), "answers", answers));
+    }
+
+    private void write(HttpExchange call) throws IOException {
+        String method = call.getRequestURI().getPath().substring(Writes.SERVICE.length());
+        writes.add(method + " " + new String(call.getRequestBody().readAllBytes(), UTF_8));
+        writeGate.join();
+        String after = UUID.randomUUID().toString().repeat(10); // Six of them do not fit into one call.
+        held.add(after);
+        call.getResponseHeaders().set(Revokd.AFTER, after);
+        if (confirms) {
+            send(call, 200, Map.of("outcome", method.equals("Rotate") ? "ROTATION_REUSED" : "OUTCOME_REVOKED"));
+        } else {
+            send(call, 504, Map.of("details", List.of(Map.of("debug", Map.of("kind", "ack")))));
+        }
+    }
+
+    private static void send(HttpExchange call, int status, Map<String, ?> answer) throws IOException {
+        byte[] body = Json.write(answer).getBytes(UTF_8);
+        call.getResponseHeaders().set("Connection", "close"); // The server is slow on a connection that is used again.
+        call.sendResponseHeaders(status, body.length);
+        call.getResponseBody().write(body);
+        call.close();
+    }
+}

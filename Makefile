@@ -166,7 +166,7 @@ mutants: ## the tests against known bugs, one after the other
 	go run ./test/mutants
 
 .PHONY: nightly
-nightly: ## the fault programme of docs/reliability.md, 2 to 4 hours; FRACTION divides its counts
+nightly: ## the fault programme of docs/contributing/reliability.md, 2 to 4 hours; FRACTION divides its counts
 	.ci/reliability nightly $${FRACTION:-1}
 
 .PHONY: release-check

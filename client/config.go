@@ -114,7 +114,7 @@ func (c *Config) validate() error {
 		}
 	}
 	if c.ProbeEvery > maxProbeEvery {
-		return fmt.Errorf("%w: ProbeEvery: must be at most %s, because nodes end silent sessions", ErrConfig, maxProbeEvery)
+		return fmt.Errorf("%w: ProbeEvery: must be at most %s, because nodes close idle sessions", ErrConfig, maxProbeEvery)
 	}
 	if c.MaxStaleness < 0 || c.ProbeEvery < 0 || c.MinBackoff < 0 || c.MaxBackoff < 0 || c.AskTimeout < 0 || c.Freshness > Any || c.Mode > Filter {
 		return fmt.Errorf("%w: a limit is out of range", ErrConfig)
@@ -190,7 +190,7 @@ func (c *Config) useURL() error {
 	case !u.TLS && c.TLS != nil:
 		return fmt.Errorf("%w: REVOKD_URL: conflict: it begins with http, and TLS is configured", ErrConfig)
 	case u.TLS && c.TLS == nil && u.Authorities == nil:
-		return fmt.Errorf("%w: REVOKD_URL: missing: https needs the authority of the cluster in ca", ErrConfig)
+		return fmt.Errorf("%w: REVOKD_URL: missing: https needs the cluster's CA certificate in ca", ErrConfig)
 	case u.TLS && c.TLS == nil:
 		source, err := pki.Load(pki.Config{CA: nodeurl.Variable, CAText: u.Authorities, Clock: clock.System()})
 		if err != nil {

@@ -223,7 +223,7 @@ func (c *Client) resolve(q *query) bool {
 	if len(mine) > 0 {
 		answers, err := c.lookup(ctx, mine, nil)
 		if err != nil {
-			c.log.Debug("no node answers questions that the filter leaves open", "error", err)
+			c.log.Debug("no node answers the lookups that the Bloom filter cannot decide", "error", err)
 			c.askAfter.Store(int64(c.cfg.clock.Mono() + lookupBackoff))
 		}
 		c.finishFlights(p, mine, answers)

@@ -18,7 +18,7 @@ import (
 
 var (
 	// ErrReused: the refresh token was spent earlier, so its session is revoked now. Answer 401. It matches ErrRevoked.
-	ErrReused = fmt.Errorf("%w: it was spent earlier, and its session has ended", ErrRevoked)
+	ErrReused = fmt.Errorf("%w: it was spent earlier, and its session is revoked", ErrRevoked)
 	// ErrInvalid: the token has no valid signature, is not valid yet, or has a claim that cannot be read. Answer 401.
 	ErrInvalid = errors.New("client: the token is invalid")
 )

@@ -216,9 +216,9 @@ func (c *Client) unknownReason() string {
 		return c.node + " has an earlier list of voters than this replica, and too few other nodes have it: " +
 			"if the cluster was recovered with fewer nodes, restart this program"
 	case c.cfg.Freshness == All:
-		return c.node + " has no fresh view of all voters"
+		return c.node + " has not heard from all voters recently"
 	}
-	return c.node + " has no fresh view of a majority of the voters"
+	return c.node + " has not heard from a quorum recently"
 }
 
 func oneLine(err error) string { return strings.ReplaceAll(err.Error(), "\n", "; ") }

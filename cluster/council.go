@@ -202,7 +202,7 @@ func (c *Council) keysOf(ctx context.Context, members []Member, change KeyChange
 		return err
 	}) {
 		if err != nil && members[i].Status == Dead {
-			err = fmt.Errorf("%w (if it is gone for good: revokd members forget %s)", err, members[i].Name)
+			err = fmt.Errorf("%w (if it is permanently lost: revokd members forget %s)", err, members[i].Name)
 		}
 		list[i].Node, list[i].Err = members[i].Name, err
 	}

@@ -123,7 +123,7 @@ func decodeMeta(b []byte) (Meta, error) {
 		*field.into = string(b[1 : 1+int(b[0])])
 		b = b[1+int(b[0]):]
 		if len(*field.into) > field.max || !printable(*field.into) {
-			return Meta{}, fmt.Errorf("%w: text is too long, or not printable ASCII", ErrMeta)
+			return Meta{}, fmt.Errorf("%w: string is too long, or not printable ASCII", ErrMeta)
 		}
 	}
 	m.Joins = len(b) > 0 && b[0]&1 != 0

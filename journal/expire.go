@@ -488,7 +488,7 @@ func (j *Journal) apply(c *change) error {
 	if len(c.made) > 0 {
 		if err := j.committer.syncDir(j.dir.path(expDir)); err != nil {
 			j.discard(c)
-			return diskError("sync a directory", err)
+			return diskError("fsync a directory", err)
 		}
 	}
 	files := make([]*expiryFile, 0, len(c.files))
@@ -564,7 +564,7 @@ func (j *Journal) bury(c *change) error {
 	}
 	for _, sub := range []string{walDir, expDir} {
 		if err := j.committer.syncDir(j.dir.path(sub)); err != nil {
-			return diskError("sync a directory", err)
+			return diskError("fsync a directory", err)
 		}
 	}
 	j.mu.Lock()

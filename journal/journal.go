@@ -396,13 +396,13 @@ func (j *Journal) adopt(m *image) error {
 	// The previous process may have died before it fsynced the directories.
 	for _, d := range []string{j.dir.path(walDir), j.dir.path(expDir), j.dir.root} {
 		if err := j.committer.syncDir(d); err != nil {
-			return diskError("sync a directory", err)
+			return diskError("fsync a directory", err)
 		}
 	}
 	// The previous process may not have fsynced its last commit. The new segment's head frame repeats that commit, but
 	// cannot be written on a full disk, so fsync the old segment too. (That is futile if an earlier fsync has failed.)
 	if err := j.committer.syncFile(m.segments[len(m.segments)-1].name()); err != nil {
-		return diskError("sync the last segment", err)
+		return diskError("fsync the last segment", err)
 	}
 	if err := j.committer.begin(); err != nil && j.latched {
 		return err

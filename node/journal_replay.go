@@ -267,7 +267,7 @@ func (n *Node) readOrigins(disk *restored) error {
 		b, _ := n.journal.Get(key)
 		index, err := indexOf(key, metaVector)
 		if err != nil || len(b) != 8 {
-			return errors.New("a vector in the journal is malformed")
+			return errors.New("a version vector in the journal is malformed")
 		}
 		if o := disk.origins[index]; o != nil {
 			o.held = binary.BigEndian.Uint64(b)

@@ -230,7 +230,7 @@ func (n *Node) ringLoop(ctx context.Context) error {
 			n.replica.refreshView() // readiness may have been waiting for the keys
 		}
 		if failed != "" && !again {
-			n.log.Warn("the fingerprint keys of the cluster are not in use on this node: it refuses records with a missing key, and its view grows old", "error", failed)
+			n.log.Warn("the fingerprint keys of the cluster are not in use on this node: it refuses records with a missing key, and becomes stale", "error", failed)
 		}
 	}
 }

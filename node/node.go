@@ -29,7 +29,7 @@ var (
 	ErrNotReady = errors.New("node is not ready")
 	// ErrClock: the request depends on the wall clock, which is not trusted at the moment. Set issued_before and
 	// expires_at, or wait.
-	ErrClock = errors.New("the wall clock of the node cannot be believed")
+	ErrClock = errors.New("the wall clock of the node is not trusted")
 	// ErrTooMany: more than [MaxBatch] requests in one call, or none.
 	ErrTooMany = errors.New("1 to 1000 requests in one call")
 	// ErrBusy: a queue is full. Nothing was written. Retry.

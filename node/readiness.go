@@ -112,7 +112,7 @@ func (m *membership) unmet(connected []string, st *voters.Status) []string {
 	case len(trouble) > 0:
 		return []string{"no other node is connected: " + strings.Join(trouble, "; ")}
 	case st.Config.IsZero() && st.Before.IsZero() && m.cfg.BootstrapExpect == 0 && len(m.cfg.Gossip.Seeds) == 0:
-		return []string{"no other node is known: name one with --join, or use --bootstrap-expect 1 to make a cluster of this node alone"}
+		return []string{"no other node is known: name one with --join, or use --bootstrap-expect 1 to start a cluster with only this node"}
 	}
 	return []string{"no other node is connected: none has been found yet"}
 }

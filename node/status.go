@@ -153,7 +153,7 @@ func (n *Node) count() {
 	c := n.countLocked(every)
 	if mono := n.cfg.Clock.Mono(); c.BlocksEnding > 0 && (e.warned == 0 || mono-e.warned >= endingWarn) {
 		e.warned = max(mono, 1)
-		n.log.Warn("blocks end soon, and their tokens will be accepted again; to extend a block, make it again", "blocks", c.BlocksEnding, "within", endingSoon.String())
+		n.log.Warn("blocks expire soon, and their tokens will be accepted again; renew those that should continue", "blocks", c.BlocksEnding, "within", endingSoon.String())
 	}
 }
 

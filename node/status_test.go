@@ -39,7 +39,7 @@ func TestBlocksEndingSoon(t *testing.T) {
 	check := func(what string, soon, warnings int) {
 		t.Helper()
 		n.count()
-		if got := n.Status().Census.BlocksEnding; got != soon || strings.Count(log.String(), "blocks end soon") != warnings {
+		if got := n.Status().Census.BlocksEnding; got != soon || strings.Count(log.String(), "blocks expire soon") != warnings {
 			t.Errorf("%s: %d end soon, want %d; log %s", what, got, soon, log.String())
 		}
 	}

@@ -433,7 +433,7 @@ func (w *pendingWrite) admit(p *planned) error {
 	if len(w.staged)+len(p.records) > maxStaged {
 		return &revocation.FieldError{
 			Field: "items", Kind: "too_large", ValueKind: "array",
-			Limit: "at most 65 536 records in a call, with keeps, parts and spellings: send this item again",
+			Limit: "at most 65 536 records in a call, including exemptions and auxiliary records: send this item again",
 		}
 	}
 	err := w.ticket.Admit(&p.plan, p.records, w.now())

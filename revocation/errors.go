@@ -14,7 +14,7 @@ var (
 	// ErrFull: the table has reached the limit for writers. No record was dropped. Retry when some have expired.
 	ErrFull = errors.New("table is full")
 	// ErrShapes: the number of live shapes (distinct sets of claim names in matches) has reached the limit for writers.
-	ErrShapes = errors.New("too many live shapes")
+	ErrShapes = errors.New("too many combinations of claim names")
 	// ErrWriterShapes: one writer has used up its quota of live shapes. It matches [ErrShapes].
 	ErrWriterShapes = fmt.Errorf("%w of one writer", ErrShapes)
 	// ErrUnknownShape: a record names a shape that is not defined here.

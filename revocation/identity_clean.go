@@ -57,7 +57,7 @@ func clean(name, text string) (string, error) {
 		var several bool
 		id, several = onlyToken(id)
 		if several {
-			return refuse("malformed", "string", "must be one token, but the text has several")
+			return refuse("malformed", "string", "must be one token, but the string has several")
 		}
 	} else {
 		id = plain(id)
@@ -76,7 +76,7 @@ func clean(name, text string) (string, error) {
 	case len(id) > MaxValueBytes:
 		return refuse("too_large", "string", "at most 512 bytes")
 	case strings.ContainsFunc(id, unicode.IsControl):
-		return refuse("malformed", "string", "must be one id, but the text has a line break or another control character")
+		return refuse("malformed", "string", "must be one id, but the string has a line break or another control character")
 	}
 	return id, nil
 }

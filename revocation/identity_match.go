@@ -44,7 +44,7 @@ func (p *Policy) Find(w Who) (Place, error) {
 	}
 	for i, field := range []string{"who.user", "who.session", "who.client", "who.tenant"} {
 		if v := given[i]; v.kind != KindMissing && !v.names() {
-			return Place{}, &FieldError{Field: field, Kind: "malformed", ValueKind: v.kind.String(), Limit: "a text of 1 to 512 bytes, or an integer"}
+			return Place{}, &FieldError{Field: field, Kind: "malformed", ValueKind: v.kind.String(), Limit: "a string of 1 to 512 bytes, or an integer"}
 		}
 	}
 	settings := []*Settings{&p.Default}

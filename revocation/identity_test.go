@@ -238,7 +238,7 @@ func TestChecksWithoutKeyID(t *testing.T) {
 func TestNoteOfRevokedKey(t *testing.T) {
 	for key, want := range map[string]string{
 		"iss=https://id.example,header.kid=k1": "older tokens of all keys are unknown",
-		"header.kid=k1":                        "all tokens of this key pass",
+		"header.kid=k1":                        "all tokens of this key are accepted",
 	} {
 		plan, err := newTable(t, listed).Spell(Request{Match: match(t, key)}, t0, t0)
 		says := func(n Note) bool { return n.Kind == NoteKeyIDNeeded && strings.Contains(n.Message, want) }

@@ -354,7 +354,7 @@ func TestWithdrawalOutlivesItsRule(t *testing.T) {
 	n.do(t, Request{Match: user, Below: &Below{"ver", 7000}}, t0)
 	n.do(t, Request{Match: user, Below: &Below{"ver", 3}}, t0)
 	plan := n.do(t, Request{Action: Withdraw, Match: user, Below: &Below{"ver", 2}}, t0)
-	if !strings.Contains(plan.Effect, "from 2 to 6999 pass again") || !strings.Contains(plan.Effect, "thresholds 3, 7000") {
+	if !strings.Contains(plan.Effect, "from 2 to 6999 are accepted again") || !strings.Contains(plan.Effect, "thresholds 3, 7000") {
 		t.Errorf("the effect: %s", plan.Effect)
 	}
 	for now := t0; now < t0+900*day; now += 150 * day {

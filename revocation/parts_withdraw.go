@@ -288,9 +288,9 @@ func (r *partReader) warn(plan *Plan) {
 		return
 	}
 	if rule.Class == ClassDeny {
-		without := "older tokens of all keys are unknown, and new tokens of this key pass"
+		without := "older tokens of all keys are unknown, and new tokens of this key are accepted"
 		if !slices.ContainsFunc(plan.Revocations, func(r Revocation) bool { return r.shadow() }) {
-			without = "all tokens of this key pass, because the revocation names no issuer"
+			without = "all tokens of this key are accepted, because the revocation names no issuer"
 		}
 		plan.Notes = append(plan.Notes, Note{NoteKeyIDNeeded, "checks by claims must now send key_id: without it " +
 			without + ". revokd withdraw takes a mistake back"})
@@ -335,15 +335,15 @@ const maxShown = 8
 func withdrawalEffect(r *Request, thresholds []int64) string {
 	const unless = ", unless another rule refuses them"
 	if r.Below == nil {
-		return "tokens that are signed with this key pass again, old and new ones" + unless
+		return "tokens that are signed with this key are accepted again, old and new ones" + unless
 	}
 	slices.Sort(thresholds)
 	thresholds = slices.Compact(thresholds)
 	top := thresholds[len(thresholds)-1]
-	text := fmt.Sprintf("matching tokens whose claim %s is below %d, missing or not an integer pass again%s",
+	text := fmt.Sprintf("matching tokens whose claim %s is below %d, missing or not an integer are accepted again%s",
 		r.Below.Claim, top, unless)
 	if r.Below.Value != NoThreshold {
-		text = fmt.Sprintf("matching tokens whose claim %s is from %d to %d pass again%s; those below %[2]d stay revoked",
+		text = fmt.Sprintf("matching tokens whose claim %s is from %d to %d are accepted again%s; those below %[2]d stay revoked",
 			r.Below.Claim, r.Below.Value, top-1, unless)
 	}
 	if len(thresholds) == 1 {

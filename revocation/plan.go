@@ -295,7 +295,7 @@ func (p *Policy) keep(deny, kept Match) (Match, error) {
 	case named != 1:
 		return bad("must have one of jti, token.sha256 or the session claim, and may have iss")
 	case len(joined.claims) > maxShapeNames:
-		return bad("a token without jti and session cannot be spared by a match with so many claims: remove a claim, or name the issuer")
+		return bad("a token without jti and session cannot be exempted from a match with so many claims: remove a claim, or name the issuer")
 	}
 	return joined, nil
 }
@@ -338,7 +338,7 @@ func (p *Policy) planBlock(r Request, now clocks) (Plan, error) {
 	switch {
 	case r.Action == Unblock:
 		if r.ExpiresAt != 0 {
-			return Plan{}, &FieldError{Field: "expires_at", Kind: "not_allowed", Limit: "an unblock takes no end, because it must outlive the block"}
+			return Plan{}, &FieldError{Field: "expires_at", Kind: "not_allowed", Limit: "an unblock takes no expiry, because it must outlive the block"}
 		}
 		rev.Class = ClassUnblock
 		rev.ExpiresAt = unblockExpiry(now.wall)

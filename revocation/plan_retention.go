@@ -55,7 +55,7 @@ func (p *Policy) retainFor(plan *Plan, r *Request, now clocks) bool {
 	if last <= until+now.slack/2 { // half of the grace period is reserved for the leeway of verifiers
 		return true
 	}
-	plan.Notes = append(plan.Notes, Note{NoteOutlived, "the revocation ends on " +
+	plan.Notes = append(plan.Notes, Note{NoteOutlived, "the revocation expires on " +
 		time.UnixMilli(until).UTC().Format(time.DateOnly) + ", and the token may be accepted again afterwards. " +
 		"Revoke it again before that day, or change the signing key. " +
 		"Give tokens an iat that is the time of their issue"})

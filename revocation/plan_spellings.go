@@ -87,7 +87,7 @@ func (t *Table) SpellFor(seen *Seen, r Request, wall, guarded int64) (Plan, erro
 		}
 	}
 	if slices.Contains(kept, false) {
-		notes = append(notes, Note{NoteKeepIgnored, "a keep names a token that this revocation does not concern"})
+		notes = append(notes, Note{NoteKeepIgnored, "an exemption names a token that this revocation does not concern"})
 	}
 	if r.Action == Unblock && t.blockedElsewhere(r.Match, guarded) {
 		notes = append(notes, Note{NoteStillBlocked, "a block for all issuers is still in force: to lift it, unblock without an issuer"})

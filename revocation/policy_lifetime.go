@@ -92,7 +92,7 @@ func (p *Policy) Hint(c *Claims, cause Cause) string {
 	case cause == CauseText:
 		return "a token like this one, or a key of its issuer, was revoked: send the token itself, or its key_id or tenant"
 	case cause == CauseClaim && c.chain != nil && c.chain.partial:
-		return fmt.Sprintf("the token's act names more than %d actors, or one that is neither an object nor a text", MaxActors)
+		return fmt.Sprintf("the token's act names more than %d actors, or one that is neither an object nor a string", MaxActors)
 	case cause == CauseClaim && c.known[placeUser].nested():
 		return "the token's sub is an object, and a revocation may mean this token: name the member that holds the " +
 			"user id with --user-claim /sub/NAME (user_claim in an issuers file), and log the user out by that id"

@@ -85,7 +85,7 @@ func (p *Policy) Refresh(c *Claims, payload func() []byte) (r Refresh, err error
 	case session.names():
 		r.Session = textOf(session)
 	case session.kind != KindMissing && !session.empty():
-		return r, &FieldError{Field: name, Kind: "malformed", ValueKind: session.kind.String(), Limit: "a text or an integer"}
+		return r, &FieldError{Field: name, Kind: "malformed", ValueKind: session.kind.String(), Limit: "a string or an integer"}
 	default:
 		if r.Session, err = newFamily(c, payload); err != nil {
 			return r, err
@@ -94,7 +94,7 @@ func (p *Policy) Refresh(c *Claims, payload func() []byte) (r Refresh, err error
 	}
 	iss := c.at(placeIssuer)
 	if iss.kind != KindString {
-		return r, &FieldError{Field: "iss", Kind: "malformed", ValueKind: iss.kind.String(), Limit: "a text"}
+		return r, &FieldError{Field: "iss", Kind: "malformed", ValueKind: iss.kind.String(), Limit: "a string"}
 	}
 	r.mark = Match{claims: []claim{{"iss", *iss}, {tokenFamily, String(r.Session)}}}
 	return r, nil

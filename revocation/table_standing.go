@@ -180,7 +180,7 @@ func (t *Table) planRecords(r *Request, wall, now int64) (plan Plan, err error) 
 	}
 	if slices.Contains(plan.Main().Shape.Names, HeaderKID) { // lifting the key's token.nokid record needs the key id
 		plan.Notes = append(plan.Notes, Note{NoteKeyIDNeeded, "checks without the token or its key_id stay unknown " +
-			"for older tokens. To end that too, name the key by its id and not by its record"})
+			"for older tokens. To fix that too, name the key by its id and not by its record"})
 	}
 	if r.Action == Withdraw {
 		err = t.planWithdrawal(&plan, r, wall, now)

@@ -128,7 +128,7 @@ func (s *Seen) cutoffOutlook(p *Policy, m Match, now int64) (o Outlook) {
 	case !seen && stated > 0:
 		o.Note.Message = onlyIfStated(stated)
 	case !seen:
-		o.Note.Message = "later logins pass if their tokens have iat; if not, start the node with --token-lifetime"
+		o.Note.Message = "later logins are accepted if their tokens have iat; if not, start the node with --token-lifetime"
 	}
 	if o.Note.Message != "" {
 		o.Note.Kind = NoteNeedsIAT
@@ -137,7 +137,7 @@ func (s *Seen) cutoffOutlook(p *Policy, m Match, now int64) (o Outlook) {
 }
 
 func onlyIfStated(stated time.Duration) string {
-	return "a later login without iat passes only if its token lives the stated " + stated.String() +
+	return "a later login without iat is accepted only if its token lives the stated " + stated.String() +
 		". A token that lives shorter is refused until the difference has passed: tokens of two lifetimes need iat"
 }
 
@@ -201,7 +201,7 @@ func (s *Seen) belowOutlook(p *Policy, m Match, claim string) (o Outlook) {
 			why = "this node has seen too many claims to tell"
 		case slices.Contains(t.others, claim) || slices.Contains(t.Names, claim):
 			o.Lockout = "the claim " + claim + " is no whole number in the tokens that this node has seen, so no token " +
-				"can reach the threshold. To end the present tokens, revoke without below. " + t.offers()
+				"can reach the threshold. To revoke the current tokens, revoke without below. " + t.offers()
 		default:
 			why = "no token that this node has seen has the claim " + claim + ". " + t.offers()
 			if t.tokens >= enoughTokens || len(t.counters()) > 0 { // the claim name is probably a mistake
@@ -214,7 +214,7 @@ func (s *Seen) belowOutlook(p *Policy, m Match, claim string) (o Outlook) {
 	}
 	why = cmp.Or(o.Lockout, why)
 	if why != "" {
-		o.Note = Note{NoteNeedsVersion, "later logins pass only if their tokens have " + claim +
+		o.Note = Note{NoteNeedsVersion, "later logins are accepted only if their tokens have " + claim +
 			" as a whole number that reaches the threshold, and " + why}
 	}
 	return o

@@ -253,7 +253,7 @@ func (s *Seen) actorless(p *Policy, m Match) (Note, bool) {
 		}
 		if len(without) > 0 && !found {
 			return Note{NoteActorNotSeen, "no actor in act that this node has seen has the claim " + c.name +
-				", so this may not end tokens with which the same user or client acts for others. Revoke these by what actors have: " + namesIn(without)}, true
+				", so this may not revoke tokens with which the same user or client acts for others. Revoke these by what actors have: " + namesIn(without)}, true
 		}
 	}
 	return Note{}, false
@@ -322,7 +322,7 @@ func (f form) claims() []string {
 
 func (f form) String() string {
 	var names []string
-	for i, name := range [...]string{"a number", "a UUID", "an e-mail address", "a text"} {
+	for i, name := range [...]string{"a number", "a UUID", "an e-mail address", "a string"} {
 		if f&(1<<i) != 0 {
 			names = append(names, name)
 		}

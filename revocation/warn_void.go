@@ -116,7 +116,7 @@ func (p *Policy) roleNamed(m Match, name string) int {
 // Misprinted returns a note if an id in m has been through a floating-point number and may have lost digits, unless
 // tokens have had such ids too. It also returns one if that has happened to the users in tokens, but not to the id.
 func (s *Seen) Misprinted(p *Policy, m Match) (Note, bool) {
-	const advice = ". Pass the id with all its digits, as a text or an integer, or log out by the token"
+	const advice = ". Pass the id with all its digits, as a string or an integer, or log out by the token"
 	for _, c := range m.claims {
 		if rounded, others := s.roundedUsers(p, m, c.name); rounded {
 			if printsFloat(c.value) {
@@ -126,7 +126,7 @@ func (s *Seen) Misprinted(p *Policy, m Match) (Note, bool) {
 				return Note{NoteVoidNumber, "in tokens that this node has seen the user is a floating-point " +
 					"number that may have lost digits, and the value of " + c.name + " is no such number, " +
 					"so this matches none of them. Log out by the token, or pass the number " +
-					"as the token has it. Issue ids as texts or integers"}, true
+					"as the token has it. Issue ids as strings or integers"}, true
 			}
 		}
 		lost := inexact(c.value)

@@ -16,17 +16,17 @@ groups:
         expr: revokd_view_age_seconds{freshness="quorum"} > 15
         for: 10s
         labels: {severity: page}
-        annotations: {summary: "{{ $labels.instance }} has not heard of a majority of the voters for {{ $value }} s: checks become unknown at --max-staleness"}
+        annotations: {summary: "{{ $labels.instance }} has not heard from a quorum for {{ $value }} s: checks become unknown at --max-staleness"}
       - alert: RevokdUnknownVerdicts
         expr: sum by (instance) (rate(revokd_checks_total{verdict="unknown"}[5m])) / sum by (instance) (rate(revokd_checks_total{verdict=~"active|revoked|unknown"}[5m])) > 0.01
         for: 5m
         labels: {severity: page}
-        annotations: {summary: "{{ $labels.instance }} cannot judge {{ $value | humanizePercentage }} of the tokens"}
+        annotations: {summary: "{{ $labels.instance }} answers unknown for {{ $value | humanizePercentage }} of the tokens"}
       - alert: RevokdJournalFailed
         expr: revokd_journal_failed == 1 or revokd_journal_latched == 1
         for: 30s
         labels: {severity: page}
-        annotations: {summary: "the disk of {{ $labels.instance }} refuses writes; checks go on"}
+        annotations: {summary: "the disk of {{ $labels.instance }} refuses writes; checks continue"}
       - alert: RevokdWritesFailing
         expr: sum by (instance) (rate(revokd_writes_total{outcome="failed"}[5m])) > 0
         for: 2m
@@ -40,15 +40,15 @@ groups:
         expr: sum by (instance) (increase(revokd_provider_logouts_total{outcome="unread"}[3m])) > 0
         for: 5m
         labels: {severity: ticket}
-        annotations: {summary: "{{ $labels.instance }} misses events of Keycloak, so revoked tokens may pass: revokd status says why"}
+        annotations: {summary: "{{ $labels.instance }} misses events of Keycloak, so revoked tokens may be accepted: revokd status says why"}
       - alert: RevokdRedisRefused
         expr: sum by (instance, kind) (increase(revokd_redis_refusals_total[1h])) > 0
         labels: {severity: ticket}
-        annotations: {summary: "{{ $labels.instance }} refuses clients of Redis ({{ $labels.kind }}), so revoked tokens may pass: revokd status says why"}
+        annotations: {summary: "{{ $labels.instance }} refuses clients of Redis ({{ $labels.kind }}), so revoked tokens may be accepted: revokd status says why"}
       - alert: RevokdAuditLogFailed
         expr: revokd_audit_log_failed == 1 or increase(revokd_audit_log_lost_total[5m]) > 0
         labels: {severity: page}
-        annotations: {summary: "the audit of {{ $labels.instance }} cannot be written: changes are refused, or go on without a record"}
+        annotations: {summary: "the audit log of {{ $labels.instance }} cannot be written: changes are refused, or continue without a record"}
       - alert: RevokdFull
         expr: revokd_memory_bytes / revokd_memory_limit_bytes > 0.95 or revokd_records / revokd_records_limit > 0.95
         for: 1m
@@ -83,7 +83,7 @@ groups:
         expr: revokd_view_age_seconds{freshness="all"} > 300
         for: 1m
         labels: {severity: ticket}
-        annotations: {summary: "{{ $labels.instance }} has not heard of every voter for 5 min: a majority is there, but one more must not fail"}
+        annotations: {summary: "{{ $labels.instance }} has not heard from every voter for 5 min: there is a quorum, but one more must not fail"}
       - alert: RevokdOneVoter
         expr: revokd_voters == 1 and on (instance) sum by (instance) (revokd_gossip_members{status!="left"}) > 1
         for: 10m
@@ -97,7 +97,7 @@ groups:
       - alert: RevokdRecordsRepaired
         expr: increase(revokd_replication_records_repaired_total[1h]) > 0
         labels: {severity: ticket}
-        annotations: {summary: "a comparison of sums found records that {{ $labels.instance }} lacked: a lost disk, a flipped bit or a bug"}
+        annotations: {summary: "anti-entropy found records that {{ $labels.instance }} lacked: a lost disk, a flipped bit or a bug"}
       - alert: RevokdAuditOld
         expr: revokd_peer_audit_age_seconds > 3600 and on (instance) revokd_uptime_seconds > 7200
         for: 15m
@@ -122,19 +122,19 @@ groups:
         expr: increase(revokd_gossip_refused_total{reason="key"}[10m]) > 0
         for: 10m
         labels: {severity: ticket}
-        annotations: {summary: "{{ $labels.instance }} hears gossip that is sealed with a key it does not have"}
+        annotations: {summary: "{{ $labels.instance }} hears gossip that is encrypted with a key it does not have"}
       - alert: RevokdGossipKeyWornOut
         expr: sum(revokd_gossip_sealed_total) > 3e9
         labels: {severity: ticket}
-        annotations: {summary: "the gossip key has sealed {{ $value }} messages: rotate it before 2^32"}
+        annotations: {summary: "the gossip key has encrypted {{ $value }} messages: rotate it before 2^32"}
       - alert: RevokdCertificateEnding
         expr: revokd_certificate_end_timestamp_seconds - time() < 30 * 86400
         labels: {severity: ticket}
-        annotations: {summary: "the certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}: revokd ca renew"}
+        annotations: {summary: "the certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}: revokd ca renew"}
       - alert: RevokdClientCertificateEnding
         expr: min by (client, role) (revokd_client_certificate_end_timestamp_seconds) - time() < 30 * 86400
         labels: {severity: ticket}
-        annotations: {summary: "the certificate or bearer token of the client {{ $labels.client }} ends in {{ $value | humanizeDuration }}: revokd ca renew, or revokd credentials new"}
+        annotations: {summary: "the certificate or bearer token of the client {{ $labels.client }} expires in {{ $value | humanizeDuration }}: revokd ca renew, or revokd credentials new"}
       - alert: RevokdInsecure
         expr: revokd_insecure == 1
         labels: {severity: ticket}
@@ -146,8 +146,8 @@ groups:
       - alert: RevokdTokenReused
         expr: sum(increase(revokd_rotations_total{outcome="reused"}[15m])) > 0
         labels: {severity: ticket}
-        annotations: {summary: "a spent refresh token came back, and its session was ended; the audit has it"}
+        annotations: {summary: "a spent refresh token came back, and its session was revoked; the audit log has it"}
       - alert: RevokdBlocksEnding
         expr: max(revokd_blocks_ending) > 0
         labels: {severity: info}
-        annotations: {summary: "{{ $value }} blocks end by themselves within a week"}
+        annotations: {summary: "{{ $value }} blocks expire within a week"}

@@ -99,7 +99,7 @@ tests:
         alertname: RevokdViewStale
         exp_alerts:
           - exp_labels: {severity: page, instance: n1, freshness: quorum}
-            exp_annotations: {summary: "n1 has not heard of a majority of the voters for 36 s: checks become unknown at --max-staleness"}
+            exp_annotations: {summary: "n1 has not heard from a quorum for 36 s: checks become unknown at --max-staleness"}
       - eval_time: 3m
         alertname: RevokdClockWrong
         exp_alerts:
@@ -109,7 +109,7 @@ tests:
         alertname: RevokdUnknownVerdicts
         exp_alerts:
           - exp_labels: {severity: page, instance: n1}
-            exp_annotations: {summary: "n1 cannot judge 10% of the tokens"}
+            exp_annotations: {summary: "n1 answers unknown for 10% of the tokens"}
       - eval_time: 15m
         alertname: RevokdTokensInvalid
         exp_alerts:
@@ -181,9 +181,9 @@ tests:
         alertname: RevokdJournalFailed
         exp_alerts:
           - exp_labels: {severity: page, instance: n1}
-            exp_annotations: {summary: "the disk of n1 refuses writes; checks go on"}
+            exp_annotations: {summary: "the disk of n1 refuses writes; checks continue"}
           - exp_labels: {severity: page, instance: n2}
-            exp_annotations: {summary: "the disk of n2 refuses writes; checks go on"}
+            exp_annotations: {summary: "the disk of n2 refuses writes; checks continue"}
       - eval_time: 40m
         alertname: RevokdWritesFailing
         exp_alerts:
@@ -193,12 +193,12 @@ tests:
         alertname: RevokdRedisRefused
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1, kind: key}
-            exp_annotations: {summary: "n1 refuses clients of Redis (key), so revoked tokens may pass: revokd status says why"}
+            exp_annotations: {summary: "n1 refuses clients of Redis (key), so revoked tokens may be accepted: revokd status says why"}
       - eval_time: 40m
         alertname: RevokdProviderEventsMissed
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1}
-            exp_annotations: {summary: "n1 misses events of Keycloak, so revoked tokens may pass: revokd status says why"}
+            exp_annotations: {summary: "n1 misses events of Keycloak, so revoked tokens may be accepted: revokd status says why"}
       - eval_time: 40m
         alertname: RevokdLogoutsRefused
         exp_alerts:
@@ -208,9 +208,9 @@ tests:
         alertname: RevokdAuditLogFailed
         exp_alerts:
           - exp_labels: {severity: page, instance: n1}
-            exp_annotations: {summary: "the audit of n1 cannot be written: changes are refused, or go on without a record"}
+            exp_annotations: {summary: "the audit log of n1 cannot be written: changes are refused, or continue without a record"}
           - exp_labels: {severity: page, instance: n2}
-            exp_annotations: {summary: "the audit of n2 cannot be written: changes are refused, or go on without a record"}
+            exp_annotations: {summary: "the audit log of n2 cannot be written: changes are refused, or continue without a record"}
       - eval_time: 40m
         alertname: RevokdFull
         exp_alerts:
@@ -239,7 +239,7 @@ tests:
         alertname: RevokdVoterMissing
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1, freshness: all}
-            exp_annotations: {summary: "n1 has not heard of every voter for 5 min: a majority is there, but one more must not fail"}
+            exp_annotations: {summary: "n1 has not heard from every voter for 5 min: there is a quorum, but one more must not fail"}
       - eval_time: 40m
         alertname: RevokdOneVoter
         exp_alerts:
@@ -254,7 +254,7 @@ tests:
         alertname: RevokdRecordsRepaired
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1}
-            exp_annotations: {summary: "a comparison of sums found records that n1 lacked: a lost disk, a flipped bit or a bug"}
+            exp_annotations: {summary: "anti-entropy found records that n1 lacked: a lost disk, a flipped bit or a bug"}
       - eval_time: 40m
         alertname: RevokdAuditOld
         exp_alerts:
@@ -281,22 +281,22 @@ tests:
         alertname: RevokdGossipKeys
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1, reason: key}
-            exp_annotations: {summary: "n1 hears gossip that is sealed with a key it does not have"}
+            exp_annotations: {summary: "n1 hears gossip that is encrypted with a key it does not have"}
       - eval_time: 40m
         alertname: RevokdGossipKeyWornOut
         exp_alerts:
           - exp_labels: {severity: ticket}
-            exp_annotations: {summary: "the gossip key has sealed 4e+09 messages: rotate it before 2^32"}
+            exp_annotations: {summary: "the gossip key has encrypted 4e+09 messages: rotate it before 2^32"}
       - eval_time: 40m
         alertname: RevokdCertificateEnding
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1}
-            exp_annotations: {summary: "the certificate of n1 ends in 29d 23h 0m 0s: revokd ca renew"}
+            exp_annotations: {summary: "the certificate of n1 expires in 29d 23h 0m 0s: revokd ca renew"}
       - eval_time: 40m
         alertname: RevokdClientCertificateEnding
         exp_alerts:
           - exp_labels: {severity: ticket, client: login, role: writer}
-            exp_annotations: {summary: "the certificate or bearer token of the client login ends in 1d 0h 0m 0s: revokd ca renew, or revokd credentials new"}
+            exp_annotations: {summary: "the certificate or bearer token of the client login expires in 1d 0h 0m 0s: revokd ca renew, or revokd credentials new"}
       - eval_time: 40m
         alertname: RevokdInsecure
         exp_alerts:
@@ -311,9 +311,9 @@ tests:
         alertname: RevokdTokenReused
         exp_alerts:
           - exp_labels: {severity: ticket}
-            exp_annotations: {summary: "a spent refresh token came back, and its session was ended; the audit has it"}
+            exp_annotations: {summary: "a spent refresh token came back, and its session was revoked; the audit log has it"}
       - eval_time: 40m
         alertname: RevokdBlocksEnding
         exp_alerts:
           - exp_labels: {severity: info}
-            exp_annotations: {summary: "3 blocks end by themselves within a week"}
+            exp_annotations: {summary: "3 blocks expire within a week"}

@@ -249,7 +249,7 @@ func decode(b []byte, to *file) error {
 		want := whole
 		switch m[2] {
 		case "string":
-			want = "a text"
+			want = "a string"
 		case "int":
 			want = "a number"
 		case "[]access.Claims":
@@ -354,8 +354,8 @@ func grant(claims Claims) (revocation.Match, error) {
 		case bool:
 			values[name] = revocation.Bool(v)
 		default:
-			return revocation.Match{}, errors.New("malformed: a value must be a text, an integer, true or false; " +
-				"with quotes everything is a text")
+			return revocation.Match{}, errors.New("malformed: a value must be a string, an integer, true or false; " +
+				"with quotes everything is a string")
 		}
 	}
 	return revocation.NewMatch(values)

@@ -192,7 +192,7 @@ func (c *AgentConfig) validate() error {
 	case !c.Dev && c.KeyFile == "" && !c.hasSecret() && c.Cluster.enabled():
 		return errors.New("--key-file: missing: the nodes of a cluster share a fingerprint key, 16 random bytes in hex " +
 			"(openssl rand -hex 16 >key; keep it: without it the journal is useless). " +
-			"A node that has run alone has its own key: " +
+			"A former single node has its own key: " +
 			ownKeyFile + " in its directory. " +
 			"--cluster-secret-file replaces this key and TLS with one file (revokd secret new)")
 	}
@@ -296,7 +296,7 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 	}
 	defer func() { err = errors.Join(err, a.node.Close()) }()
 	if cfg.Node.Durability == node.DurabilityMemory {
-		cfg.Logger.Warn("revocations are lost when this process ends, because of --durability=memory")
+		cfg.Logger.Warn("revocations are lost when this process exits, because of --durability=memory")
 	}
 	a.logApps()
 	a.banner(cfg.Stdout)
@@ -544,7 +544,7 @@ func (a *agent) banner(out io.Writer) {
 	}
 	durability := "kept in " + a.dir
 	if a.cfg.Node.Durability == node.DurabilityMemory {
-		durability = "in memory only, and lost when this process ends"
+		durability = "in memory only, and lost when this process exits"
 	}
 	fmt.Fprintf(w, "revokd %[1]s, node %[2]s\n  API          %[3]s\n  console      %[3]s/console\n", a.cfg.Version, a.cfg.NodeName, url)
 	if a.redis != nil {

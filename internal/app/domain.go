@@ -74,7 +74,7 @@ func (d *DomainConfig) validate(issuersFile string, dev bool) error {
 	case len(given) == 0 && issuersFile == "" && !dev:
 		return errors.New("--jwt-secret-file, --issuer, --jwks-url or --issuers: missing: a node needs to know who signs the tokens. " +
 			"Name a file with the secret or public key of your application, the URL of your identity provider or of its key set, or a file with several issuers. To try revokd without configuration, use --dev. " +
-			"A node for API keys alone takes --no-issuer")
+			"A node for API keys only takes --no-issuer")
 	case d.TokenLifetime != 0 && (d.TokenLifetime < time.Second || d.TokenLifetime > revocation.MaxCeiling):
 		return errors.New("--token-lifetime: out of range: 1s to 400d")
 	}
@@ -85,7 +85,7 @@ func (d *DomainConfig) validate(issuersFile string, dev bool) error {
 	}
 	if d.JWKSURL != "" {
 		if u, err := url.Parse(d.JWKSURL); err == nil && slices.Contains(sharedKeys, strings.ToLower(u.Hostname())) {
-			return errors.New("--jwks-url: not allowed: the provider uses these keys for all its customers, so tokens of strangers would be accepted. " +
+			return errors.New("--jwks-url: not allowed: the provider uses these keys for all its customers, so other customers' tokens would be accepted. " +
 				"Use --issuer with the URL of your tenant or project, which is the iss of your tokens")
 		}
 	}

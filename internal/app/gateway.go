@@ -64,9 +64,9 @@ func (c *GatewayConfig) validate() error {
 	}
 	switch {
 	case len(c.Client.Addrs) == 0 && !nodeurl.IsSet():
-		return errors.New("--follow: missing: the address of a node, host:port, whose revocations are copied; or REVOKD_URL")
+		return errors.New("--follow: missing: the address of a node, host:port, to replicate from; or REVOKD_URL")
 	case c.TLS.enabled() && c.TLS.CA == "":
-		return errors.New("--tls-ca: missing: the file with the authority of the nodes, to verify their certificates")
+		return errors.New("--tls-ca: missing: the file with the cluster's CA certificate, to verify the nodes")
 	case c.ShutdownDelay < 0 || c.ShutdownDelay > maxShutdownDelay:
 		return fmt.Errorf("--shutdown-delay: out of range: 0 to %s", maxShutdownDelay)
 	case c.Gateway.Validate() != nil:
@@ -176,7 +176,7 @@ func (f *follower) Ready() []string {
 	case revocation.CauseNotReady:
 		return []string{"no node has answered yet, or the revocations are being copied"}
 	case revocation.CauseStale:
-		return []string{fmt.Sprintf("the view of a majority of the nodes is %s old", v.Age.Round(time.Second))}
+		return []string{fmt.Sprintf("the replica is stale: it last heard from a quorum %s ago", v.Age.Round(time.Second))}
 	}
 	return edge.WaitingForKeys(f.verifier)
 }

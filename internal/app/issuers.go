@@ -79,7 +79,7 @@ func (t *stringList) UnmarshalJSON(b []byte) error {
 	}
 	var many []string
 	if err := json.Unmarshal(b, &many); err != nil {
-		return errors.New(`want a text, or a list such as ["a","b"]`)
+		return errors.New(`want a string, or a list such as ["a","b"]`)
 	}
 	*t = many
 	return nil

@@ -74,7 +74,7 @@ func ParseMark(text string) (m Mark, err error) {
 	m.File, err = strconv.ParseUint(file, 10, 64)
 	m.Offset, err2 = strconv.ParseInt(offset, 10, 64)
 	if err != nil || err2 != nil || m.File == 0 || m.Offset < 0 {
-		return Mark{}, fmt.Errorf("%w: a place in the audit must be two numbers with a dash between them", ErrInvalid)
+		return Mark{}, fmt.Errorf("%w: a position in the audit log must be two numbers with a dash between them", ErrInvalid)
 	}
 	return m, nil
 }

@@ -198,7 +198,7 @@ func (f *File) parseSecret(word string) error {
 	}
 	switch {
 	case s.line() != word+"\n": // checks the length, the encoding and the checksum
-		return errors.New("malformed: the secret is mistyped or cut off: copy it again")
+		return errors.New("malformed: the secret is mistyped or truncated: copy it again")
 	case s.seed == [32]byte{} || s.key == [16]byte{}:
 		return errors.New("malformed: the secret is not random")
 	case len(f.secrets) == maxSecrets:

@@ -72,7 +72,7 @@ func members(b []byte, d protoreflect.MessageDescriptor, line, column int) strin
 func typeText(f protoreflect.FieldDescriptor) string {
 	switch f.Kind() {
 	case protoreflect.StringKind:
-		return "a text in quotes"
+		return "a string in quotes"
 	case protoreflect.BytesKind:
 		return "bytes in base64"
 	case protoreflect.BoolKind:

@@ -75,7 +75,7 @@ func Follower(status func() Replica) meter.Collector {
 func (m out) replica(r Replica) {
 	gauge(m, "records", "Records held, expired but unswept ones included.", r.Records)
 	gauge(m, "memory_bytes", "Memory for records.", r.Bytes)
-	const help = "Age of the view of a majority of the voters, and of all; +Inf without one."
+	const help = "Staleness relative to a quorum, and to all voters; +Inf before the first contact."
 	gauge(m, "view_age_seconds", help, ageSeconds(r.QuorumAge), "freshness", "quorum")
 	gauge(m, "view_age_seconds", help, ageSeconds(r.AllAge), "freshness", "all")
 }

@@ -21,11 +21,11 @@ func Access(g *access.Guard, insecure bool, certificateEnds func() time.Time) me
 		gauge(m, "insecure", "1 if the API may be reached from elsewhere without TLS: --insecure.", truth(insecure))
 		m.counter("api_unknown_tokens_total", "Bearer tokens that are not in force.", g.WrongTokens())
 		if certificateEnds != nil {
-			gauge(m, "certificate_end_timestamp_seconds", "End of the node's certificate.", certificateEnds().Unix())
+			gauge(m, "certificate_end_timestamp_seconds", "Expiry of the node's certificate.", certificateEnds().Unix())
 		}
 		for id, end := range g.EndingCertificates() {
 			gauge(m, "client_certificate_end_timestamp_seconds",
-				"End of a client's certificate or bearer token, if within 30 days.",
+				"Expiry of a client's certificate or bearer token, if within 30 days.",
 				end.Unix(), "client", id.Name, "role", string(id.Role))
 		}
 	})
@@ -38,10 +38,10 @@ func Audit(log *audit.Log) meter.Collector {
 			return
 		}
 		s := log.Stats()
-		m.counter("audit_log_lines_total", "Lines written to the audit.", s.Lines)
-		m.counter("audit_log_lost_total", "Lines that could not be written to the audit.", s.Lost)
-		gauge(m, "audit_log_failed", "1 if the audit cannot be written now.", truth(s.Failed))
-		gauge(m, "audit_log_files", "Files of the audit.", s.Files)
+		m.counter("audit_log_lines_total", "Lines written to the audit log.", s.Lines)
+		m.counter("audit_log_lost_total", "Lines that could not be written to the audit log.", s.Lost)
+		gauge(m, "audit_log_failed", "1 if the audit log cannot be written now.", truth(s.Failed))
+		gauge(m, "audit_log_files", "Files of the audit log.", s.Files)
 		gauge(m, "audit_log_queue_bytes", "Bytes of lines that wait for the disk.", s.QueueBytes)
 	})
 }
@@ -52,7 +52,7 @@ func Node(n *node.Node) meter.Collector {
 		st := n.Status()
 		gauge(m, "durability_info", "1, with what a write survives.", 1, "durability", st.Durability.String())
 		gauge(m, "uptime_seconds", "Time since the node was made.", st.Uptime.Seconds())
-		gauge(m, "clock_ok", "1 if the wall clock is believed.", truth(st.Clock == "ok"))
+		gauge(m, "clock_ok", "1 if the wall clock is trusted.", truth(st.Clock == "ok"))
 		gauge(m, "clock_ahead_seconds", "Lead of the wall clock over guarded time.", st.Wall.Sub(st.Guarded).Seconds())
 		gauge(m, "clock_offset_seconds", "Lead of the median of the peers' wall clocks.", n.ClockOffset().Seconds())
 		m.replica(Replica{st.Table.Items, st.Table.Bytes, st.QuorumAge, st.AllAge})
@@ -77,11 +77,11 @@ func (m out) table(st *node.Status) {
 	gauge(m, "memory_limit_bytes", "Memory that may be used for records.", t.BytesLimit)
 	gauge(m, "live_shapes", "Combinations of claim names with live records.", t.LiveShapes)
 	gauge(m, "live_shapes_limit", "Combinations of claim names that writers may use.", revocation.MaxLiveShapes)
-	gauge(m, "blocks_ending", "Blocks that end within 7 days, counted every ten minutes.", st.Census.BlocksEnding)
+	gauge(m, "blocks_ending", "Blocks that expire within 7 days, counted every ten minutes.", st.Census.BlocksEnding)
 	gauge(m, "filter_saturation", "Records in the filter, freed ones included, over its capacity.", t.Saturation)
-	gauge(m, "filter_false_positives_ratio", "Share of absent keys that pass the filter.", st.Census.FilterWrong)
+	gauge(m, "filter_false_positives_ratio", "False positive rate of the Bloom filter.", st.Census.FilterWrong)
 	gauge(m, "filter_bytes", "Memory of the filter.", float64(t.FilterBits/8))
-	m.counter("expired_total", "Records freed because their time had passed.", t.Expired)
+	m.counter("expired_total", "Records evicted because their TTL ended.", t.Expired)
 	m.counters("writes_total", "Requests to write, by what became of them.", "outcome", counts{
 		"revoked": w.Revoked, "covered": w.Covered, "already_expired": w.AlreadyExpired,
 		"unblocked": w.Unblocked, "withdrawn": w.Withdrawn, "refused": w.Refused, "failed": w.Failed,
@@ -121,14 +121,14 @@ func (m out) replication(st *node.Status) {
 	m.counter("replication_records_refused_total", "Records of peers that were refused.", r.Refused)
 	m.counter("replication_impostors_total", "Reports of records that their node has not written.", r.Impostors)
 	m.counter("replication_records_unasked_total", "Records of other nodes that a peer sent unasked.", r.Unasked)
-	m.counter("replication_records_reissued_total", "Joins of two records that were written anew.", r.Reissued)
-	m.counter("replication_records_repaired_total", "Records that only a comparison of sums found.", r.Repaired)
+	m.counter("replication_records_reissued_total", "Merged records that were written again.", r.Reissued)
+	m.counter("replication_records_repaired_total", "Records that only anti-entropy found.", r.Repaired)
 	m.counter("replication_pulls_total", "Requests for records of a peer's log.", r.Pulls)
 	m.counter("replication_scans_total", "Scans of a peer's table, because its log was too short.", r.Scans)
-	m.counters("replication_audits_total", "Comparisons of sums over all records.", "result",
+	m.counters("replication_audits_total", "Anti-entropy rounds.", "result",
 		counts{"equal": r.AuditsEqual, "different": r.AuditDifferences})
-	gauge(m, "replication_origins", "Origins of records that are known.", r.Origins)
-	gauge(m, "replication_behind_origins", "Origins of which a peer holds more than this node.", r.Behind)
+	gauge(m, "replication_origins", "Entries of the version vector.", r.Origins)
+	gauge(m, "replication_behind_origins", "Entries of the version vector in which a peer is ahead.", r.Behind)
 	gauge(m, "replication_log_bytes", "Memory for recent records that peers may still need.", r.LogBytes)
 	for _, n := range st.Nodes {
 		gauge(m, "replication_node_records", "Live records of a node, at most.", n.Records, "node", n.Name)
@@ -147,8 +147,8 @@ func (m out) peers(peers []node.Peer) {
 		}
 		sessions["node"]++
 		peer := []string{"peer", p.Name}
-		gauge(m, "peer_view_age_seconds", "Age of the view of a peer, or +Inf.", ageSeconds(p.ViewAge), peer...)
-		gauge(m, "peer_audit_age_seconds", "Time since sums were found equal.", ageSeconds(p.AuditAge), peer...)
+		gauge(m, "peer_view_age_seconds", "Staleness relative to a peer, or +Inf.", ageSeconds(p.ViewAge), peer...)
+		gauge(m, "peer_audit_age_seconds", "Time since anti-entropy found both nodes equal.", ageSeconds(p.AuditAge), peer...)
 		gauge(m, "peer_behind_records", "Records that this node holds and a peer lacks.", p.Behind, peer...)
 		gauge(m, "peer_ahead_records", "Records that a peer holds and this node lacks.", p.Ahead, peer...)
 		if p.Timed {
@@ -174,7 +174,7 @@ func (m out) gossip(g cluster.Stats) {
 	} {
 		gauge(m, "gossip_members", "Members of the cluster, this node included.", n, "status", status.String())
 	}
-	gauge(m, "gossip_health", "0 is well; higher: this node does not keep up.", g.Health)
+	gauge(m, "gossip_health", "0 is healthy; higher: this node does not keep up.", g.Health)
 	m.counter("gossip_join_rounds_total", "Rounds of looking for members that are missing.", g.Rounds)
 	m.counter("gossip_joins_total", "Exchanges of states that began here to join.", g.Joins)
 	m.counter("gossip_joins_failed_total", "Exchanges of states that failed.", g.JoinsFailed)
@@ -186,7 +186,7 @@ func (m out) gossip(g cluster.Stats) {
 		"streams": g.RefusedStreams, "members": g.RefusedMembers,
 	})
 	m.counter("gossip_name_conflicts_total", "Announcements of a name at a second address.", g.Conflicts)
-	m.counter("gossip_sealed_total", "Messages sealed with the key in use; keep the sum below 2^32.", g.Sealed)
+	m.counter("gossip_sealed_total", "Messages encrypted with the key in use; keep the sum below 2^32.", g.Sealed)
 	m.counter("gossip_log_lines_left_out_total", "Lines of the library's log that were not logged.", g.LinesLeftOut)
 }
 
@@ -197,7 +197,7 @@ func (m out) journal(j *journal.Stats) {
 	gauge(m, "journal_metadata_bytes", "Bytes of the journal's metadata.", j.MetaBytes)
 	gauge(m, "journal_failed", "1 if the disk refuses writes now.", truth(j.Failed != nil))
 	gauge(m, "journal_latched", "1 if writes are refused until the next start.", truth(j.Latched))
-	m.counter("journal_failures_total", "Writes, syncs and new files of the journal that failed.", j.Failures)
+	m.counter("journal_failures_total", "Writes, fsyncs and new files of the journal that failed.", j.Failures)
 	m.counter("journal_batches_total", "Batches that are on disk; several share a commit.", j.Batches)
 	m.counter("journal_records_total", "Records in those batches.", j.Records)
 	m.counter("journal_written_bytes_total", "Bytes written, those of expiry included.", j.Written)
@@ -214,6 +214,6 @@ func (m out) journal(j *journal.Stats) {
 		sum += n
 		buckets[j.Commit.Bound(i).Seconds()] = sum
 	}
-	m.page.Histogram(prefix+"journal_commit_seconds", "Time of a commit, from the write to the end of the sync.",
+	m.page.Histogram(prefix+"journal_commit_seconds", "Commit latency, from the write to the end of the fsync.",
 		j.Commit.Count, j.Commit.Sum.Seconds(), buckets)
 }

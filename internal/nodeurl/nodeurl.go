@@ -176,7 +176,7 @@ func (u *URL) readQuery(query string) error {
 	for text := range strings.SplitSeq(list, ",") {
 		der, err := base64.RawURLEncoding.DecodeString(strings.TrimRight(text, "="))
 		if err != nil || !isAuthority(der) {
-			return errors.New("ca: malformed: want the certificate of an authority in base64url; is the URL cut off?")
+			return errors.New("ca: malformed: want a CA certificate in base64url; is the URL truncated?")
 		}
 		u.Authorities = append(u.Authorities, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})...)
 	}

@@ -148,7 +148,7 @@ type Issued struct {
 // certificate. Without force, an existing key that has no certificate is reused.
 func (a *Authority) Issue(dir string, r Request, force bool, now time.Time) (Issued, error) {
 	if strings.EqualFold(r.Name, "ca") {
-		return Issued{}, fmt.Errorf("name: %w: ca.crt and ca.key are the files of the authority", ErrInvalid)
+		return Issued{}, fmt.Errorf("name: %w: ca.crt and ca.key are the files of the CA", ErrInvalid)
 	}
 	t, err := a.template(r, now)
 	if err != nil {
@@ -192,7 +192,7 @@ var renewable = []string{"*.crt", "*/*.crt", "*/*/*.crt"}
 // outlives the CA. If one cannot be renewed, none changes.
 func (a *Authority) Renew(dir string, lifetime time.Duration, now time.Time) ([]Renewed, error) {
 	if !now.Before(a.cert.NotAfter) {
-		return nil, fmt.Errorf("authority: %w: it ended %s", ErrInvalid, a.cert.NotAfter.UTC().Format(time.RFC3339))
+		return nil, fmt.Errorf("CA: %w: it expired %s", ErrInvalid, a.cert.NotAfter.UTC().Format(time.RFC3339))
 	}
 	var list []Renewed
 	var contents [][]byte
@@ -266,7 +266,7 @@ func (a *Authority) putRoot(path string, force bool) error {
 	case bytes.Contains(b, bytes.TrimSpace(a.pem)):
 		return nil
 	case !force:
-		return fmt.Errorf("%s has another authority: %w", path, os.ErrExist)
+		return fmt.Errorf("%s has another CA: %w", path, os.ErrExist)
 	}
 	return atomicfile.Write(path, a.pem)
 }
@@ -294,7 +294,7 @@ func (a *Authority) template(r Request, now time.Time) (*x509.Certificate, error
 	case r.Lifetime < 0:
 		return nil, fmt.Errorf("lifetime: %w: more than 0", ErrInvalid)
 	case ends.After(a.cert.NotAfter):
-		return nil, fmt.Errorf("lifetime: %w: must not exceed that of the authority, which ends %s", ErrInvalid, a.cert.NotAfter.UTC().Format(time.RFC3339))
+		return nil, fmt.Errorf("lifetime: %w: must not exceed that of the CA, which expires %s", ErrInvalid, a.cert.NotAfter.UTC().Format(time.RFC3339))
 	}
 	serial, err := serialNumber()
 	if err != nil {

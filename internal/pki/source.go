@@ -160,7 +160,7 @@ func (s *Source) parse(files [3][]byte, derived []*Authority) (*material, error)
 	for _, c := range authorities {
 		// A root certificate is trusted without a check of its signature, so it must be a CA certificate.
 		if !c.BasicConstraintsValid || !c.IsCA {
-			return nil, fmt.Errorf("%s: %w: the file has a certificate that does not belong to an authority", s.cfg.CA, ErrFile)
+			return nil, fmt.Errorf("%s: %w: the file has a certificate that is not a CA certificate", s.cfg.CA, ErrFile)
 		}
 		m.roots.AddCert(c)
 	}

@@ -37,7 +37,7 @@ var (
 	ErrPlaintext     = errors.New("a token without TLS")
 	ErrFailures      = errors.New("too many tokens that are not ours")
 	ErrConfirmInList = errors.New("a global deny among others")
-	ErrAudit         = errors.New("the audit cannot be written")
+	ErrAudit         = errors.New("the audit log cannot be written")
 	ErrUnaudited     = errors.New("the call could not be recorded")
 	ErrNoIdentity    = errors.New("no secrets are handed out")
 	ErrVoid          = errors.New("the logout matches no token")
@@ -109,7 +109,7 @@ var table = []row{
 		"the logout was stored, but a new login may be rejected too"),
 	is(node.ErrNotReady, Unavailable, "not_ready", "", "the node is not ready").retry(1),
 	is(node.ErrClock, Unavailable, "clock", "",
-		"the node's wall clock cannot be believed, and the request, or the time of its token, needs it").retry(5).
+		"the node's wall clock is not trusted, and the request or its token depends on it; check NTP").retry(5).
 		limit("wait, or state issued_before and expires_at"),
 	is(node.ErrNoMajority, Unavailable, "no_majority", "",
 		"the node reaches no majority of the voters; the token is not spent").retry(1),
@@ -141,7 +141,7 @@ var table = []row{
 	is(node.ErrKeys, FailedPrecondition, "fingerprint_keys", "",
 		"the fingerprint keys were not changed, or not everywhere yet"),
 	is(node.ErrSession, Aborted, "session", "",
-		"the session is not wanted: there is one already, or the node is not ready"),
+		"the session was rejected: there is one already, or the node is not ready"),
 	is(replication.ErrIncompatible, PermissionDenied, "incompatible", "",
 		"the peer belongs to another cluster, has another fingerprint key or speaks another version"),
 	is(replication.ErrProtocol, InvalidArgument, "malformed", "frames", "the message is malformed"),
@@ -170,16 +170,16 @@ var table = []row{
 	is(node.ErrTooMany, InvalidArgument, "out_of_range", "items", "1 to 1000 items in one message").limit("1 to 1000"),
 	is(node.ErrIdempotencyConflict, AlreadyExists, "conflict", "options.idempotency_key",
 		"the idempotency key was used for another request"),
-	is(journal.ErrFull, ResourceExhausted, "disk_full", "", "the disk is full; checks go on").retry(30),
-	is(journal.ErrDisk, Unavailable, "disk", "", "the disk refuses writes; checks go on").retry(30),
+	is(journal.ErrFull, ResourceExhausted, "disk_full", "", "the disk is full; free space on it; checks continue").retry(30),
+	is(journal.ErrDisk, Unavailable, "disk", "", "the disk refuses writes; see the log; checks continue").retry(30),
 
 	is(ErrHost, PermissionDenied, "host", "host", "this server does not answer to that Host").
 		limit("localhost, a loopback address or a configured name"),
 	is(ErrCrossSite, PermissionDenied, "cross_site", "origin", "cross-site requests are refused").
 		limit("requests of the same origin"),
 	is(ErrNoCredential, Unauthenticated, "unauthenticated", "certificate",
-		"this needs a client certificate or a bearer token in force").
-		limit("of the cluster's authority, or of --credentials"),
+		"this needs a client certificate or a valid bearer token").
+		limit("of the cluster's CA, or of --credentials"),
 	is(ErrOutside, PermissionDenied, "network", "address",
 		"your address is on none of the networks whose applications may call this node").
 		limit("the networks of --app-network, or a loopback address"),
@@ -197,8 +197,8 @@ var table = []row{
 		"this node, or this credential, rotates more tokens than it may; the token is not spent").retry(1).
 		limit("half of --max-node-rate, or the rate of the credential"),
 	is(ErrFailures, ResourceExhausted, "attempts", "authorization",
-		"too many attempts with tokens that are not in force").retry(6).
-		limit("10 tokens a minute that are not in force, from one address"),
+		"too many attempts with unknown or expired bearer tokens").retry(6).
+		limit("10 unknown or expired tokens a minute, from one address"),
 	is(admission.ErrAction, PermissionDenied, "action", "match", "the caller is limited to other actions"),
 	is(admission.ErrGrant, PermissionDenied, "grant", "match",
 		"the caller is limited to certain issuers or tenants, and the request is outside of them"),
@@ -206,7 +206,7 @@ var table = []row{
 		"nothing was done: this would deny every token there is, or of an issuer; the same request with the code"+
 			" does it").limit("the code of the Confirmation in the details, within 2 minutes"),
 	is(admission.ErrWithdrawal, FailedPrecondition, "withdrawal", "options.confirmation",
-		"nothing was done: this would let tokens pass again; the same request with the code does it").
+		"nothing was done: this would accept tokens again; the same request with the code does it").
 		limit("the code of the Confirmation in the details, within 2 minutes"),
 	is(ErrConfirmInList, InvalidArgument, "confirm", "match",
 		"what denies every token, or every token of an issuer, has to be confirmed, which many at once cannot be").
@@ -229,13 +229,13 @@ var table = []row{
 	is(ErrIdle, DeadlineExceeded, "timeout", "", "no message came for too long; resume at acknowledged"),
 	is(ErrStopping, Unavailable, "not_ready", "", "the node is stopping; resume at acknowledged on another").retry(1),
 
-	is(ErrAudit, Unavailable, "audit", "", "nothing was changed: the audit of this node cannot be written").retry(1),
-	is(ErrUnaudited, Unavailable, "audit", "", "it was carried out, but the audit of this node could not be written").
+	is(ErrAudit, Unavailable, "audit", "", "nothing was changed: this node's audit log is unwritable").retry(1),
+	is(ErrUnaudited, Unavailable, "audit", "", "it was carried out, but the audit log of this node could not be written").
 		retry(1),
 
 	{ErrPanic, internal},
 
-	is(context.Canceled, Canceled, "canceled", "", "the call was canceled; whether it was carried out is open"),
+	is(context.Canceled, Canceled, "canceled", "", "the call was canceled; it may or may not have been applied"),
 	is(context.DeadlineExceeded, DeadlineExceeded, "timeout", "",
-		"the call took too long; whether it was carried out is open"),
+		"the call took too long; it may or may not have been applied"),
 }

@@ -19,8 +19,8 @@ func (m *stats) init() {
 		"method", "code")
 	m.open = meter.NewGauge(api+"connections", "Open connections.")
 	m.dropped = meter.NewCounter(api+"connections_refused_total", "Connections closed because there were too many.")
-	m.evicted = meter.NewCounter(api+"connections_evicted_total", "Connections of strangers closed to make room.")
-	m.fastRequests = meter.NewCounter(api+"lean_requests_total", "Requests that took the lean path of HTTP/1.1.")
+	m.evicted = meter.NewCounter(api+"connections_evicted_total", "Unauthenticated connections closed to make room.")
+	m.fastRequests = meter.NewCounter(api+"lean_requests_total", "Requests that took the HTTP/1.1 fast path.")
 	m.panics = meter.NewCounter(api+"panics_total", "Handlers that panicked.")
 }
 

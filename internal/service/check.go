@@ -109,7 +109,7 @@ type Checker struct {
 // NewChecker returns a Checker. Hints on how to avoid Unknown verdicts go to log, because a gateway cannot show them.
 func NewChecker(r Replica, v *token.Verifier, log hclog.Logger) *Checker {
 	c := &Checker{replica: r, verifier: v, log: log, CounterVec: meter.NewCounterVec("revokd_checks_total",
-		"Checks of all fronts, by verdict and the cause of unknown.", "verdict", "cause")}
+		"Checks over all protocols, by verdict and the cause of unknown.", "verdict", "cause")}
 	c.table, _ = r.(Table)
 	c.summaries, _ = r.(Summarizer)
 	if on, ok := r.(*nodeReplica); ok {
@@ -256,7 +256,7 @@ func (c *Checker) logHint(a *Answer) {
 	if !known {
 		issuer = "" // an unknown issuer is a claim value, which must not be logged
 	}
-	c.log.Warn("tokens cannot be judged", "cause", a.Cause, "issuer", issuer, "hint", c.Hint(a))
+	c.log.Warn("tokens cannot be checked", "cause", a.Cause, "issuer", issuer, "hint", c.Hint(a))
 }
 
 // Clocks returns the wall clock and guarded time (the clock that is protected against jumps) in Unix milliseconds.

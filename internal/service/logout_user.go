@@ -59,7 +59,7 @@ func userByID(p *revocation.Policy, l *LogoutRequest) Order {
 	case who.User.Kind() == revocation.KindMissing:
 		o.Err = refusal.Bad("who.user", "missing", "string", "must not be empty")
 	case who.Session.Kind() != revocation.KindMissing:
-		o.Err = refusal.Bad("who.session", "conflict", "", "a logout by user id ends all sessions: Revoke ends one")
+		o.Err = refusal.Bad("who.session", "conflict", "", "a logout by user id revokes all sessions: use Revoke for one")
 	case !nodeDecides(p, issuer, l.UserClaim):
 		who.Match, o.Err = who.Match.With(l.UserClaim, who.User)
 		who.User = revocation.Value{}

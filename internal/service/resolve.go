@@ -189,7 +189,7 @@ func (w *Writer) byLogoutToken(ctx context.Context, by *access.Caller, o *Order,
 	case err != nil:
 		return refusal.InField("token", err)
 	case r.Below != nil || r.IssuedBefore != 0 || r.ExpiresAt != 0 || len(o.Keeps) > 0 || o.Scope != ScopeDefault:
-		const limit = "a logout token already says what it ends, so scope, times and keeps are not allowed"
+		const limit = "a logout token already says what it revokes, so scope, times and exemptions (keeps) are not allowed"
 		return refusal.Bad("token", "conflict", "", limit)
 	case l.Ahead:
 		return ErrAhead
@@ -244,7 +244,7 @@ const alreadyRevoked = "what it names is revoked already"
 
 func keepIgnored(why string) revocation.Note {
 	return revocation.Note{
-		Kind: revocation.NoteKeepIgnored, Message: "the logout was carried out without one of its keeps: " + why,
+		Kind: revocation.NoteKeepIgnored, Message: "the logout was carried out without one of its exemptions: " + why,
 	}
 }
 

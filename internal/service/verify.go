@@ -98,8 +98,8 @@ type Text struct {
 }
 
 var (
-	errNoToken  = errors.New("the text has no token")
-	errStranger = errors.New("a stranger vouches for a token")
+	errNoToken  = errors.New("the string contains no token")
+	errStranger = errors.New("an untrusted proxy vouches for a token")
 )
 
 // longestScheme is the length of the longest HTTP auth scheme, with some margin. Any token is longer.

@@ -32,7 +32,7 @@ func (c *Checker) unknownKey(m revocation.Match) (revocation.Note, bool) {
 			return revocation.Note{}, false
 		}
 		if slices.ContainsFunc(ids, func(id string) bool { return strings.EqualFold(id, kid) }) {
-			advice = "The id of another key differs only in capital and small letters: pass exactly that as --kid"
+			advice = "The id of another key differs only in letter case: pass exactly that as --kid"
 		}
 	}
 	return revocation.Note{

@@ -38,7 +38,7 @@ const hostileWindow = time.Second
 const attacker = "127.0.0.2"
 
 // TestHostile attacks the ports of a real node, without TLS and with it, in every way that needs no credentials, while others use it: those see no error, the memory stays
-// within what docs/operations/capacity.md says, and afterwards nothing is left.
+// within what docs/operations/sizing.md says, and afterwards nothing is left.
 func TestHostile(t *testing.T) {
 	t.Run("plain", func(t *testing.T) {
 		p, _ := harness.NewNode(t, "").Start(t)
@@ -114,7 +114,7 @@ func hostile(t *testing.T, g *prey, client func() *http.Client) {
 	using.Wait()
 	u.report()
 
-	// docs/operations/capacity.md allows 64 MiB for requests under way, and more for each connection that sends. The attacks together get no more than the first.
+	// docs/operations/sizing.md allows 64 MiB for requests under way, and more for each connection that sends. The attacks together get no more than the first.
 	if bound := quietRSS + 64<<20; peak.Load() > bound {
 		t.Errorf("memory: %d MiB, limit %d MiB", peak.Load()>>20, bound>>20)
 	}

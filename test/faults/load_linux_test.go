@@ -41,7 +41,7 @@ type loads struct {
 }
 
 // TestNightlyLoad: whatever many do at once, those whom a cluster serves beside them see no error, all that was acknowledged is enforced, nodes use no more memory than
-// docs/operations/capacity.md says, and after each load they are as they were before it. REVOKD_LOAD is the size of the loads (default 100): so many subscribers and as many
+// docs/operations/sizing.md says, and after each load they are as they were before it. REVOKD_LOAD is the size of the loads (default 100): so many subscribers and as many
 // connections on which nothing is said, a fiftieth of it slow subscribers, twenty times as many records in a burst, and forty times as many logouts of one account. What is
 // written while there is a crowd is as much as makes two million records sent.
 func TestNightlyLoad(t *testing.T) {
@@ -102,7 +102,7 @@ func (l *loads) during(name string, load func()) {
 		name, time.Since(began).Seconds(), quiet.Round(10*time.Microsecond), busy.Round(10*time.Microsecond), u.goroutines, u.files, u.rss>>20, u.records)
 }
 
-// footprints of all nodes together, each of which must keep to the formula of docs/operations/capacity.md.
+// footprints of all nodes together, each of which must keep to the formula of docs/operations/sizing.md.
 func (l *loads) footprints() (sum footprint) {
 	l.Helper()
 	for _, n := range l.Nodes {

@@ -338,7 +338,7 @@ var shifts = []time.Duration{-30 * time.Second, 30 * time.Second, time.Hour, -ti
 
 // clock steps the wall clock of a node and, later, back; sometimes the node is started in between.
 func (f *faults) clock(rng *rand.Rand, hold time.Duration) bool {
-	// Most clocks are right, or nobody can know the time: docs/promises.md.
+	// Most clocks are right, or nobody can know the time: docs/guarantees.md.
 	f.mu.Lock()
 	few := f.wrong < (len(f.tr.Nodes)-1)/2
 	if few {
@@ -859,7 +859,7 @@ func (tr *trial) within(m *harness.Member, u footprint) {
 	}
 }
 
-// memoryLimit is what a node may use (docs/operations/capacity.md): 60 bytes for each record, twice that for a part of the table while it grows, 64 MiB for requests, so much for
+// memoryLimit is what a node may use (docs/operations/sizing.md): 60 bytes for each record, twice that for a part of the table while it grows, 64 MiB for requests, so much for
 // connections, and the program; and half as much again, which the garbage collector may leave.
 func memoryLimit(records, connections int64) int64 {
 	const program = 64 << 20

@@ -203,7 +203,7 @@ func (r *oracleRun) write(writes []*oracleWriting) {
 			r.report("a write outside of the grants is accepted", w.way.name, w.String())
 		case errors.Is(w.err, errOracleGrant) && !granted,
 			w.err != nil && harness.ErrorKind(w.err) == "no_rule" && void,
-			// A history can name more combinations of claims than docs/operations/limits.md allows.
+			// A history can name more combinations of claims than docs/operations/sizing.md allows.
 			w.err != nil && strings.Contains(w.err.Error(), "combinations of claim names"):
 			r.count["refusals"]++
 		case w.err != nil:

@@ -42,7 +42,7 @@ func forEachRelease(t *testing.T, test func(t *testing.T, commit string), commit
 	}
 }
 
-// hasParts reports whether a release has parts (auxiliary records, see docs/adr/0015), rotation marks, and Redis values
+// hasParts reports whether a release has parts (auxiliary records, see docs/contributing/adr/0015), rotation marks, and Redis values
 // in its records.
 func hasParts(commit string) bool { return commit != firstRelease && commit != secondRelease }
 

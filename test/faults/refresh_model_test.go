@@ -78,7 +78,7 @@ type (
 	callEnds    struct{ sessionCall }
 )
 
-// sessionModel is the promise "Rotation" of docs/promises.md. skew is how far the clocks of the nodes differ.
+// sessionModel is the promise "Rotation" of docs/guarantees.md. skew is how far the clocks of the nodes differ.
 func sessionModel(grace, skew time.Duration) porcupine.Model {
 	shortest, longest := grace-skew, grace+skew+time.Second // a mark has whole seconds
 	step := func(s sessionBounds, op any) (bool, sessionBounds) {

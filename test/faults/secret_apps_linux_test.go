@@ -3,16 +3,10 @@
 package faults_test
 
 import (
-	"bufio"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os"
-	"os/exec"
-	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -74,61 +68,23 @@ func (g *goApp) logout(jwt string) error {
 	return err
 }
 
-// libraryApp drives a library through its service of the conformance suite; see libraries/conformance/README.md.
-type libraryApp struct {
-	in  io.Writer
-	out *bufio.Reader
-}
+// libraryApp is one of the libraries.
+type libraryApp struct{ *libraryService }
 
-func startLibrary(t *testing.T, h *netlab.Host, command string) *libraryApp {
-	t.Helper()
-	args := append(h.Command(), strings.Fields(command)...)
-	cmd := exec.Command(args[0], args[1:]...)
-	cmd.Stderr = os.Stderr
-	in, err := cmd.StdinPipe()
-	out, outErr := cmd.StdoutPipe()
-	if err := errors.Join(err, outErr, cmd.Start()); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
-	return &libraryApp{in, bufio.NewReader(out)}
-}
-
-func (l *libraryApp) do(command map[string]any) (verdict string, err error) {
-	command["id"] = 1
-	if err := json.NewEncoder(l.in).Encode(command); err != nil {
-		return "", err
-	}
-	line, err := l.out.ReadBytes('\n')
-	var answer struct{ Verdict, Message, Error string }
-	if err := errors.Join(err, json.Unmarshal(line, &answer)); err != nil {
-		return "", err
-	}
-	if problem := answer.Error + answer.Message; problem != "" {
-		return "", errors.New(problem)
-	}
-	return answer.Verdict, nil
-}
-
-func (l *libraryApp) open(url string) error {
-	_, err := l.do(map[string]any{
+func (l libraryApp) open(url string) error {
+	return l.do(map[string]any{
 		"do": "create", "url": url, "follower": true, "frozen": false, "timeout_ms": callTimeout.Milliseconds(),
 	})
-	return err
 }
 
-func (l *libraryApp) close() error {
-	_, err := l.do(map[string]any{"do": "close"})
-	return err
+func (l libraryApp) close() error { return l.do(map[string]any{"do": "close"}) }
+
+func (l libraryApp) check(jwt string) (string, error) {
+	return l.send(map[string]any{"do": "check", "token": jwt})()
 }
 
-func (l *libraryApp) check(jwt string) (string, error) {
-	return l.do(map[string]any{"do": "check", "token": jwt})
-}
-
-func (l *libraryApp) logout(jwt string) error {
-	_, err := l.do(map[string]any{"do": "write", "kind": "token", "token": jwt})
-	return err
+func (l libraryApp) logout(jwt string) error {
+	return l.do(map[string]any{"do": "write", "kind": "token", "token": jwt})
 }
 
 // urlApp is an application that logs in, checks and logs out without a pause. It never retries.
@@ -146,8 +102,8 @@ type urlApp struct {
 func (l *secretLab) startApps(h *netlab.Host, libraries []string) {
 	l.apps = []*urlApp{{urlClient: &goApp{t: l.T, host: h}, name: "go"}}
 	for _, command := range libraries {
-		name := filepath.Base(strings.Fields(command)[0])
-		l.apps = append(l.apps, &urlApp{urlClient: startLibrary(l.T, h, command), name: name})
+		library := libraryApp{startLibrary(l.T, h, command, os.Stderr)}
+		l.apps = append(l.apps, &urlApp{urlClient: library, name: runtimeOf(command)})
 	}
 	var working sync.WaitGroup
 	for _, a := range l.apps {

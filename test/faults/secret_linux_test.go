@@ -39,12 +39,9 @@ import (
 func TestClusterSecret(t *testing.T) { liveWithSecret(t, nil, true) }
 
 // TestNightlyClusterSecret is TestClusterSecret with the three libraries and without SIGHUP, and adds the two ways to
-// such a cluster. REVOKD_SERVICES has a line from "libraries/LANGUAGE/check service" for each library.
+// such a cluster.
 func TestNightlyClusterSecret(t *testing.T) {
-	libraries := strings.Split(strings.TrimSpace(os.Getenv("REVOKD_SERVICES")), "\n")
-	if len(libraries) != 3 {
-		t.Skip("REVOKD_SERVICES: want three lines")
-	}
+	libraries := libraryServices(t, 3)
 	t.Run("life", func(t *testing.T) { liveWithSecret(t, libraries, false) })
 	t.Run("growth", func(t *testing.T) { growWithSecret(t, libraries) })
 	t.Run("growth of an earlier release", growEarlierRelease)

@@ -193,7 +193,7 @@ func TestAuditThatFails(t *testing.T) {
 		disk.On.Store(true)
 		for i := 1; i <= 2; i++ {
 			r := f.Post("Revoke", fmt.Sprintf(body, i))
-			if _, page := f.Get("/readyz"); strings.Contains(page, "the audit cannot be written") == goOn {
+			if _, page := f.Get("/readyz"); strings.Contains(page, "the audit log cannot be written") == goOn {
 				t.Errorf("%t: %d: /readyz: %s", goOn, i, page)
 			}
 			if goOn != (r.Code == "ok") || !goOn && r.Detail.GetKind() != "audit" {

@@ -141,7 +141,7 @@ func New(cfg Config) (_ *Edge, err error) {
 		Ready: func() []string {
 			waiting := append(cfg.Node.Ready(), WaitingForKeys(cfg.Verifier)...)
 			if e.writer.Ready() != nil {
-				return append(waiting, "the audit cannot be written, so changes are refused: the log says why")
+				return append(waiting, "the audit log cannot be written, so changes are refused: the log says why")
 			}
 			return waiting
 		},

@@ -165,7 +165,7 @@ func TestMatrix(t *testing.T) {
 		for row, roles := range matrix {
 			method, path, _ := strings.Cut(row, " ")
 			code, text := statusOf(s, method, path)
-			unknown := code == http.StatusUnauthorized || code == http.StatusTooManyRequests && strings.Contains(text, "not in force")
+			unknown := code == http.StatusUnauthorized || code == http.StatusTooManyRequests && strings.Contains(text, "unknown or expired")
 			refused := unknown || code == http.StatusForbidden && strings.Contains(text, "role may not do this")
 			want := allowed(strings.Fields(roles))
 			if refused == want {

@@ -41,7 +41,7 @@ TLS files, and the log level and rates in the file of --config. If one of them i
 
 One flag says who signs the tokens: --jwt-secret-file, --issuer or --jwks-url. For several issuers,
 --issuers names a file. With --dev nothing needs to be configured: the node has its own issuer, and
-"revokd dev token" makes tokens. A node for API keys alone takes --no-issuer.
+"revokd dev token" makes tokens. A node for API keys only takes --no-issuer.
 
 Each flag can also be set in the environment (for example REVOKD_API_ADDR for --api-addr) and in the
 file that --config names. Flags win over the environment, and the environment over the file. "revokd
@@ -130,12 +130,12 @@ func agentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 			"this node")
 	flags.BoolVar(&a.cfg.Cluster.StartAlone, "start-alone", false, "do not wait for another node after a start; a check with freshness any may then answer active for a revoked token")
 	cmdutil.DurationVar(flags, &a.cfg.Node.MaxStaleness, "max-staleness",
-		"largest age of the view that a majority shares; with an older view, checks answer unknown (default 30s)")
+		"how long after the last contact with a quorum checks still get a verdict; then they answer unknown (default 30s)")
 	cmdutil.DurationVar(flags, &a.cfg.Node.AckTimeout, "ack-timeout",
 		"how long a write waits for the confirmation of other nodes (default 5s)")
 	cmdutil.FileVar(flags, &a.cfg.TLS.Cert, "tls-cert", "", "file with the certificate of this node (revokd ca issue node), for TLS with other nodes and clients; a renewed one is used without a restart")
 	cmdutil.FileVar(flags, &a.cfg.TLS.Key, "tls-key", "", "file with the key of the certificate")
-	cmdutil.FileVar(flags, &a.cfg.TLS.CA, "tls-ca", "", "file with the authority that has issued the accepted certificates; the role in a certificate says what its owner may do")
+	cmdutil.FileVar(flags, &a.cfg.TLS.CA, "tls-ca", "", "file with the trusted CA certificates; the role in a certificate says what its owner may do")
 	flags.BoolVar(&a.cfg.Edge.Insecure, "insecure", false,
 		"allow addresses beyond loopback without TLS. Anybody who reaches the port can read everything and do "+
 			"everything. The log repeats this warning every hour")
@@ -169,7 +169,7 @@ func agentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 			"(default OTEL_EXPORTER_OTLP_ENDPOINT; without either there are no spans)")
 	flags.StringVar(&a.trace.Sample, "trace-sample", "",
 		"share of the writes to trace if the caller does not decide (default OTEL_TRACES_SAMPLER, else 0.01)")
-	flags.StringVar(&a.cfg.PprofAddr, "pprof-addr", "", "loopback address for runtime profiles (/debug/pprof/), which everybody on this machine can read (default: none)")
+	flags.StringVar(&a.cfg.PprofAddr, "pprof-addr", "", "loopback address for runtime profiles (/debug/pprof/), which any local user can read (default: none)")
 	cmdutil.FileVar(flags, &a.cfg.Audit.Dir, "audit-dir", "", "directory for the audit log, which records who changed what (default: audit in the data of the node)")
 	flags.BoolVar(&a.cfg.Edge.AuditValues, "audit-values", false,
 		"write the values of claims to the audit log, in addition to their names and a fingerprint")

@@ -20,11 +20,10 @@ func gatewayCommand(c *cmdutil.Env) *cobra.Command {
 	cfg := new(app.GatewayConfig)
 	cmd := &cobra.Command{
 		Use:   "gateway",
-		Short: "Answer a gateway on this machine from a copy of the revocations",
-		Long: `Answer a gateway such as nginx or Envoy at /gateway/check, like a node. The program keeps a copy of
-all revocations and follows the nodes, so an answer does not need the network. If no node can be
-reached, it continues for --max-staleness and then answers 503. SIGHUP makes it read the issuers
-again.
+		Short: "Answer a gateway on this machine from a local replica",
+		Long: `Answer a gateway such as nginx or Envoy at /gateway/check, like a node. The program holds a replica
+of all revocations, so an answer needs no network round trip. If no node is reachable, it
+continues for --max-staleness and then fails closed with 503. SIGHUP reloads the issuers.
 
 Settings work as for "revokd agent": use flags, the environment, or the file that --config names.`,
 		Example: `  revokd gateway --follow 10.0.0.1:7950 --tls-ca ca.crt --tls-cert web1.crt --tls-key web1.key --issuer https://id.example`,
@@ -46,7 +45,7 @@ func replicaCommand(
 	flags.SortFlags = false
 	cmdutil.FileVar(flags, &path, "config", "", "YAML file with values for these flags, by their names; flags and the environment win over it")
 	flags.Var(&cmdutil.ListFlag{To: &cfg.Client.Addrs}, "follow", "API address of a node: host:port or dns+name:port. For several, repeat the flag or use commas (default: REVOKD_URL)")
-	cmdutil.FileVar(flags, &cfg.TLS.CA, "tls-ca", "", "file with the authority of the cluster; it turns on TLS")
+	cmdutil.FileVar(flags, &cfg.TLS.CA, "tls-ca", "", "file with the cluster's CA certificate; it turns on TLS")
 	cmdutil.FileVar(flags, &cfg.TLS.Cert, "tls-cert", "", "file with a certificate with the role subscriber (revokd ca issue client web1 --role subscriber)")
 	cmdutil.FileVar(flags, &cfg.TLS.Key, "tls-key", "", "file with the key of the certificate")
 	cmdutil.FileVar(flags, &cfg.Client.TokenFile, "token-file", "", "file with a bearer token, in place of a certificate")
@@ -55,7 +54,7 @@ func replicaCommand(
 	more(flags)
 	DomainFlags(flags, &cfg.Domain, &cfg.IssuersFile)
 	cfg.Gateway.Flags(flags)
-	cmdutil.DurationVar(flags, &cfg.Client.MaxStaleness, "max-staleness", "largest age of the view that a majority shares; with an older view the answer is 503 (default 30s)")
+	cmdutil.DurationVar(flags, &cfg.Client.MaxStaleness, "max-staleness", "how long after the last contact with a quorum checks still get a verdict; then the answer is 503 (default 30s)")
 	cmdutil.DurationVar(flags, &cfg.ShutdownDelay, "shutdown-delay", "how long to answer after SIGTERM, while not ready")
 	flags.Var(&levels, "log-level", "lowest level to log: "+strings.Join(cmdutil.LevelNames, ", "))
 	cmdutil.ChoiceVar(cmd, &format, "log-format", "format of the log on stderr: text, or one JSON object per line")
@@ -87,10 +86,10 @@ func sidecarCommand(c *cmdutil.Env) *cobra.Command {
 	cfg := new(app.SidecarConfig)
 	cmd := &cobra.Command{
 		Use:   "sidecar",
-		Short: "Stand in for a lone node, in front of a cluster",
-		Long: `Answer an application as a lone node does, without TLS and without a credential. The program keeps a
-copy of all revocations and answers checks from it. It passes writes on to a healthy node, within
-the rights of its own credential, which needs the roles subscriber and writer. Give it the same
+		Short: "Make a cluster look like a single local node",
+		Long: `Answer an application as a single node does, without TLS and without a credential. The program holds
+a replica of all revocations and answers checks from it. It forwards writes to a healthy node, with
+the permissions of its own credential, which needs the roles subscriber and writer. Give it the same
 issuers and keys as the nodes. SIGHUP makes it read them again. It takes claim names and lifetimes
 from the nodes, and warns if its own flags say otherwise.
 

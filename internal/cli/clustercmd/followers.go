@@ -16,16 +16,16 @@ import (
 func followersCommand(c *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "followers",
-		Short: "List the Go services, gateways and sidecars that follow the nodes",
-		Long: `List the Go services, gateways and sidecars that follow any node of the cluster.
+		Short: "List the replicas: Go services, gateways and sidecars",
+		Long: `List the replicas that are connected to any node of the cluster: Go services, gateways and sidecars.
 
-  VERSION     of revokd in the follower. An earlier release states neither its version nor its view.
-  VIEW        the age of its view of a majority. Its checks become Unknown when the view is too old.
-  NODE        the node that it follows.
+  VERSION     of revokd in the replica. An earlier release reports neither version nor staleness.
+  VIEW        its staleness: the time since it heard from a quorum. At its limit, checks answer unknown.
+  NODE        the node that it replicates from.
   CONNECTED   the age of its session with that node.
   CREDENTIAL  the name of its certificate or bearer token.
 
-The exit code is 1 if the followers of a node are missing from the list.`,
+The exit code is 1 if a node could not report its replicas.`,
 		Example: `  revokd followers
   revokd followers --output json | jq -r '.followers[].version' | sort | uniq -c`,
 		Args: cmdutil.NoArguments,
@@ -112,6 +112,6 @@ func (l followerList) text(w io.Writer) {
 		fmt.Fprintln(w, "no followers")
 	}
 	for _, n := range l.Missing {
-		fmt.Fprintf(w, "the followers of %s are missing: %s\n", n.Node, cmdutil.OneLine(n.Reason))
+		fmt.Fprintf(w, "the replicas of %s are missing: %s\n", n.Node, cmdutil.OneLine(n.Reason))
 	}
 }

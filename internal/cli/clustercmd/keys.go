@@ -33,7 +33,7 @@ nothing if a node lacks the key, still encrypts with the key to be removed, or d
   revokd keys remove ID        remove the old key
 
 A dead node blocks the rotation. Start it again, and it gets the new key within half a minute. If it
-is gone for good, give it up with "revokd members forget". If a forgotten node returns, change its
+is permanently lost, remove it with "revokd members forget". If a forgotten node returns, change its
 keys with --local and its address (--addr).
 
 The first keys come from "revokd keys generate". A node keeps its ring in the file gossip.keys in
@@ -111,7 +111,7 @@ func keysInstallCommand(c *cmdutil.Env) *cobra.Command {
 		Use:   "install",
 		Short: "Give another key to all nodes",
 		Long: `Give another key to all nodes: a new one, which is printed, or the one of --key. From then on the
-nodes can decrypt with it, but they still encrypt with the old key. A node that is away gets the key
+nodes can decrypt with it, but they still encrypt with the old key. A node that is down gets the key
 when it returns. Store the new key safely, because nodes that join later need it in their
 --gossip-key-file.
 

@@ -17,7 +17,7 @@ import (
 func membersCommand(c *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "members",
-		Short: "List the nodes of the cluster, or give up a dead one",
+		Short: "List the nodes of the cluster, or forget a dead one",
 		Long: `List the nodes of the cluster as the node that is asked sees them.
 
   STATUS     according to gossip: alive, suspect, dead or left. unseen is a voter that this node has
@@ -30,12 +30,12 @@ func membersCommand(c *cmdutil.Env) *cobra.Command {
   CLOCK      how far the other node's clock is ahead.
   BEHIND     records of this node that the other one lacks.
   AHEAD      records of the other node that this one lacks.
-  VIEW       the age of this node's knowledge about the other one.
-  COMPARED   the time since a comparison of sums over all records last found no difference.
-  LAG        how long it takes until the other node confirms revocations that were made here, for half
-             of them and for 99 in 100. Without new revocations there is no LAG; look at RTT and VIEW.`,
+  VIEW       staleness: how old this node's information about the other one is.
+  COMPARED   the time since anti-entropy, which compares all records, last found no difference.
+  LAG        replication lag, p50 and p99: the time until the other node acknowledges a revocation
+             made here. Without new revocations there is no LAG; look at RTT and VIEW.`,
 		Example: `  revokd members
-  revokd members forget n3             # it is gone for good
+  revokd members forget n3             # it is permanently lost
   revokd members --output json | jq '.members[] | select(.status != "alive") | .name'`,
 		Args: cmdutil.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -54,8 +54,8 @@ func membersCommand(c *cmdutil.Env) *cobra.Command {
 func forgetCommand(c *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "forget NAME",
-		Short: "Give up a dead node",
-		Long: `Give up a dead node that is gone for good. For all living nodes it then counts as one that has left.
+		Short: "Forget a dead node",
+		Long: `Forget a node that is permanently lost. All live nodes then treat it as one that has left.
 They no longer ask it to join, and the rotation of gossip and fingerprint keys no longer waits for
 it.
 
@@ -190,9 +190,9 @@ func leaveCommand(c *cmdutil.Env) *cobra.Command {
 		Long: `Let the node that is asked leave the cluster and stop. Its data stays, and when it starts again, it
 becomes a member again.
 
-The node stays a voter, so while it is away the others need a majority without it. To take a node
-away for good, first remove it from the voters.`,
-		Example: `  revokd voters remove n3              # for good: on any node, first
+The node stays a voter, so while it is down the others need a quorum without it. To decommission a
+node, first remove it from the voters.`,
+		Example: `  revokd voters remove n3              # to decommission: on any node, first
   revokd leave --addr 10.0.0.3:7950`,
 		Args: cmdutil.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {

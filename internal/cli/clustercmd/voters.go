@@ -18,9 +18,9 @@ func votersCommand(c *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "voters",
 		Short: "List or change the voters",
-		Long: `List or change the voters: the nodes whose confirmations and views count. At the level quorum a
-revocation is acknowledged when more than half of the voters have stored it. A check is as fresh as
-the view that more than half of them share.
+		Long: `List or change the voters: the nodes that count towards a quorum. With --ack quorum, a revocation is
+acknowledged when more than half of the voters have stored it. The staleness of a check is the time
+since the node last caught up with more than half of them.
 
 The voters agree on their list by themselves, one change at a time, and need a majority for that.
 Other nodes also hold all revocations and answer checks, but nobody waits for them.`,
@@ -95,7 +95,7 @@ func votersRemoveCommand(c *cmdutil.Env) *cobra.Command {
 		Use:   "remove NAME",
 		Short: "Remove a node from the voters",
 		Long: `Remove a running or dead node from the voters. A majority of the voters must be there to agree. If a
-node is gone for good, remove it and then add another one with "revokd voters add".`,
+node is permanently lost, remove it and then add another one with "revokd voters add".`,
 		Example: `  revokd voters remove n1 && revokd voters add n4`,
 	}
 	voterChange(c, cmd, func(name string) *revokdv1.ChangeVotersRequest {

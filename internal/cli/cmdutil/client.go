@@ -34,7 +34,7 @@ func (c *Env) AddClientFlags(cmd *cobra.Command) {
 	cmd.Flags().SortFlags = false // --help lists the flags in declaration order
 	cmd.Flags().StringVar(&c.Addr, "addr", "", "URL or host:port of the node (env REVOKD_ADDR, default the nodes of REVOKD_URL or REVOKD_CONFIG, else "+DefaultAddr+")")
 	c.AddSecretFlag(cmd, "file with the cluster secret; it turns on TLS, and makes you an admin")
-	FileVar(cmd.Flags(), &c.TLS.CA, "tls-ca", "", "file with the authority of the cluster; it turns on TLS (env REVOKD_TLS_CA)")
+	FileVar(cmd.Flags(), &c.TLS.CA, "tls-ca", "", "file with the cluster's CA certificate; it turns on TLS (env REVOKD_TLS_CA)")
 	FileVar(cmd.Flags(), &c.TLS.Cert, "tls-cert", "", "file with your certificate, whose role says what you may do (env REVOKD_TLS_CERT)")
 	FileVar(cmd.Flags(), &c.TLS.Key, "tls-key", "", "file with the key of the certificate (env REVOKD_TLS_KEY)")
 	FileVar(cmd.Flags(), &c.tokenFile, "token-file", "", "file with a bearer token that identifies you instead of a certificate (env REVOKD_TOKEN_FILE)")
@@ -221,7 +221,7 @@ func (c *Env) ExplainFailure(err error) error {
 		return fmt.Errorf("%s does not use the secret of --cluster-secret-file, or a clock is wrong: %s",
 			base, rootCause(err))
 	case noHandshake(err) && errors.As(err, new(*net.OpError)):
-		return fmt.Errorf("%s does not accept the certificate of --tls-cert: is it from the node's authority and cluster, and not expired? (%s)", base, rootCause(err))
+		return fmt.Errorf("%s does not accept the certificate of --tls-cert: is it from the node's CA and cluster, and not expired? (%s)", base, rootCause(err))
 	case noHandshake(err) && c.nodes.tls.CAText != nil:
 		return fmt.Errorf("%s is not accepted as a node of the cluster of REVOKD_URL, which may be out of date: %s",
 			base, rootCause(err))

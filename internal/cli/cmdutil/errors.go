@@ -27,7 +27,7 @@ func (c *Env) PrintError(err error) {
 			case "lockout":
 				why = "refuse the next login too"
 			case "withdrawal":
-				why = "let tokens pass again"
+				why = "accept tokens again"
 			}
 			message = fmt.Sprintf("nothing was done, because this would %s\n%s To do it, repeat the command with --confirm %s",
 				why, ConfirmText(open.Asked, err), open.Asked.GetCode())

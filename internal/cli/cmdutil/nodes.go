@@ -115,7 +115,7 @@ func (c *Env) parseAddr(addr, scheme, source string, hasAuthority bool) (*url.UR
 	case u.Scheme != "http" && u.Scheme != "https":
 		return nil, Usagef("%s: malformed: scheme %q: want http or https", source, u.Scheme)
 	case u.Scheme == "https" && !hasAuthority:
-		return nil, Usagef("--tls-ca: missing: https needs the file with the authority of the cluster " +
+		return nil, Usagef("--tls-ca: missing: https needs the file with the cluster's CA certificate " +
 			"(or REVOKD_TLS_CA), or --cluster-secret-file")
 	case u.Scheme == "http" && (c.TLS != TLSFiles{} || c.secretFile != ""):
 		return nil, Usagef("%s: conflict: http has no TLS; use https, or only host:port", source)

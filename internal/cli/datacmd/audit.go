@@ -43,10 +43,10 @@ be copies, and the node may be running. The exit code is 0 if the chain is intac
 1, and the command names the first line that does not fit.
 
 The command cannot check what came before the first line of the oldest file. The files alone also do
-not show whether lines were cut off at the end, or whether the chain was written anew from some line
+not show whether the log was truncated at the end, or whether the chain was rewritten from some line
 on. To detect that, store the head, which this command and the log of the node print, in another
 place, and pass it with --head. If the agent has --audit-key-file, only the owners of the key can
-write a chain anew, and this command needs --key-file.`,
+rewrite a chain, and this command needs --key-file.`,
 		Example: `  revokd audit verify
   revokd audit verify /var/lib/revokd/n1/audit --output json
   revokd audit verify copies/ --key-file audit.key --head 1042:5f2c...`,

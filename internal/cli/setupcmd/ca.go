@@ -20,8 +20,8 @@ import (
 func caCommand(c *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ca",
-		Short: "Make the certificates of a cluster: a private authority, nodes, clients",
-		Long: `Make the certificates of a cluster. "ca init" makes a private authority, once. "ca issue" makes the
+		Short: "Make the certificates of a cluster: a private CA, nodes, clients",
+		Long: `Make the certificates of a cluster. "ca init" makes a private CA, once. "ca issue" makes the
 certificate of a node or a client. "ca renew" renews all certificates, and "ca show" describes one.
 These commands work on files and do not talk to a node.
 
@@ -32,9 +32,9 @@ owner can take any identity.
 A certificate is valid for a year. Renew all of them with one command, and copy each new one over
 the old one. A running node uses it within seconds.
 
-To replace the authority, make a new one in another directory. Join both ` + pki.AuthorityCert + `
+To rotate the CA, make a new one in another directory. Join both ` + pki.AuthorityCert + `
 files with cat, and copy the result to all nodes and clients. Then renew all certificates with --ca,
-and finally remove the old authority from the joined files.`,
+and finally remove the old CA from the joined files.`,
 		Example: `  revokd ca init --cluster prod
   revokd ca issue node n1 --host 10.0.0.1 --host n1.example
   revokd ca issue client login --role writer
@@ -64,8 +64,8 @@ func caInitCommand(c *cmdutil.Env) *cobra.Command {
 	var lifetime cmdutil.DurationFlag
 	cmd := &cobra.Command{
 		Use:   "init",
-		Short: "Make the private authority of a cluster",
-		Long: `Make the private authority of a cluster. Every node and client needs ` + pki.AuthorityCert + `. ` +
+		Short: "Make the private CA of a cluster",
+		Long: `Make the private CA of a cluster. Every node and client needs ` + pki.AuthorityCert + `. ` +
 			pki.AuthorityKey + ` issues certificates. Keep it in a safe place and not on a node. Both files have
 mode 0600. Existing files are not overwritten without --force, which makes all earlier certificates
 useless.`,
@@ -99,7 +99,7 @@ useless.`,
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringVar(&cluster, "cluster", "", "name of the cluster: lower-case letters, digits, dashes")
 	cmdutil.FileVar(cmd.Flags(), &out, "out", "ca", "directory for the files")
-	cmd.Flags().Var(&lifetime, "lifetime", "how long the authority is valid (default 3650d)")
+	cmd.Flags().Var(&lifetime, "lifetime", "how long the CA is valid (default 3650d)")
 	cmd.Flags().BoolVar(&force, "force", false, "overwrite existing files")
 	c.AddOutputFlag(cmd)
 	return cmd
@@ -113,7 +113,7 @@ type issuing struct {
 }
 
 func issueFlags(c *cmdutil.Env, cmd *cobra.Command, i *issuing) {
-	cmdutil.FileVar(cmd.Flags(), &i.ca, "ca", "ca", "directory of the authority; the one that revokd setup has made is found without this flag")
+	cmdutil.FileVar(cmd.Flags(), &i.ca, "ca", "ca", "directory of the CA; the one that revokd setup has made is found without this flag")
 	cmdutil.FileVar(cmd.Flags(), &i.out, "out", ".", "directory for the files; after revokd setup the default is a place beside the others")
 	cmd.Flags().Var(&i.lifetime, "lifetime", "how long the certificate is valid (default 365d)")
 	cmd.Flags().BoolVar(&i.force, "force", false, "overwrite existing files, for example to renew a certificate")
@@ -136,7 +136,7 @@ func (i *issuing) place(flags *pflag.FlagSet, dir, name string) {
 func issue(c *cmdutil.Env, i *issuing, r pki.Request, use string) error {
 	authority, err := pki.Open(i.ca)
 	if errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("--ca: %w: make the authority first: revokd ca init", err)
+		return fmt.Errorf("--ca: %w: make the CA first: revokd ca init", err)
 	}
 	if err != nil {
 		return fmt.Errorf("--ca: %w", err)
@@ -204,8 +204,8 @@ func issueClientCommand(c *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "client NAME",
 		Short: "Issue the certificate of a client",
-		Long: `Issue the certificate of a client with a role. A reader may ask. A subscriber may also follow
-changes. A writer may also revoke. An admin may do everything. A service that checks in its own
+		Long: `Issue the certificate of a client with a role. A reader may check. A subscriber may also hold a
+replica. A writer may also revoke. An admin may do everything. A service that checks in its own
 memory and revokes needs subscriber,writer.
 
 Give each program the smallest sufficient role. The file of --credentials on the nodes can limit a
@@ -284,7 +284,7 @@ file as well. The URL does not change, so applications need nothing.`,
 				return caFailure(err)
 			}
 			if len(renewed) == 0 {
-				return fmt.Errorf("%s: missing: no certificate of cluster %s has the authority of --ca in a %s beside it", dir, authority.Cluster(), pki.AuthorityCert)
+				return fmt.Errorf("%s: missing: no certificate of cluster %s has the CA certificate of --ca in a %s beside it", dir, authority.Cluster(), pki.AuthorityCert)
 			}
 			token, err := renewApplication(dir, lifetime.Value, time.Now())
 			if err != nil {
@@ -294,7 +294,7 @@ file as well. The URL does not change, so applications need nothing.`,
 		},
 	}
 	cmd.Flags().SortFlags = false
-	cmdutil.FileVar(cmd.Flags(), &ca, "ca", "", "directory of the authority (default ca in DIR)")
+	cmdutil.FileVar(cmd.Flags(), &ca, "ca", "", "directory of the CA (default ca in DIR)")
 	cmd.Flags().Var(&lifetime, "lifetime", "how long the new certificates are valid (default: as long as the old ones)")
 	c.AddOutputFlag(cmd)
 	return cmd
@@ -326,7 +326,7 @@ func printRenewed(c *cmdutil.Env, renewed []pki.Renewed, token []renewedToken, a
 		cmdutil.Table(w, rows)
 		fmt.Fprintln(w, "\nCopy each over the old one. The keys are the same, and nothing needs a restart.")
 		if short {
-			fmt.Fprintf(w, "The authority ends %s, and so do all certificates. Replace it before that (%s ca --help).\n", authorityEnds.Format(time.RFC3339), cmdutil.ProgramName())
+			fmt.Fprintf(w, "The CA expires %s, and so do all certificates. Replace it before that (%s ca --help).\n", authorityEnds.Format(time.RFC3339), cmdutil.ProgramName())
 		}
 	})
 }

@@ -67,9 +67,9 @@ func credentialsNewCommand(c *cmdutil.Env) *cobra.Command {
 file of --out, and does not store it anywhere else. The entry for the token goes to stdout. Put it
 under "tokens:" in the file of --credentials on every node.
 
-With --url the token comes in a URL that also has the addresses of the nodes and their authority.
+With --url the token comes in a URL that also has the addresses of the nodes and their CA certificate.
 That is all that an application or a command needs, in REVOKD_URL or in the file of REVOKD_URL_FILE.
-The nodes and the authority are those that other commands would use, for example from REVOKD_CONFIG.`,
+The nodes and the CA are those that other commands would use, for example from REVOKD_CONFIG.`,
 		Example: `  revokd credentials new --name login --role writer --actions logout --issuer https://id.example
   revokd credentials new --name till --role writer --grant iss=https://id.example,tenant_id=acme --rate 50
   revokd credentials new --name gateway --role subscriber --expires 30d --out gateway.token
@@ -139,10 +139,10 @@ The nodes and the authority are those that other commands would use, for example
 	cmd.Flags().IntVar(&records, "records", 0, "live records on a node under each of these grants, from all writers that have the grant (default: only the limits of the node)")
 	cmd.Flags().Var(&expires, "expires", "how long the token is valid, at most 400d (default 90d)")
 	cmd.Flags().BoolVar(&asURL, "url", false,
-		"give the token as a value for REVOKD_URL, with the nodes and their authority")
+		"give the token as a value for REVOKD_URL, with the nodes and their CA certificate")
 	cmd.Flags().Var(&cmdutil.ListFlag{To: &addrs}, "addr",
 		"with --url: host:port of a node; for several, repeat the flag or use commas")
-	cmdutil.FileVar(cmd.Flags(), &c.TLS.CA, "tls-ca", "", "with --url: file with the authority of the cluster")
+	cmdutil.FileVar(cmd.Flags(), &c.TLS.CA, "tls-ca", "", "with --url: file with the cluster's CA certificate")
 	cmdutil.FileVar(cmd.Flags(), &out, "out", "", "new file for the token, with mode 0600; the token is then not printed")
 	c.AddOutputFlag(cmd)
 	return cmd

@@ -97,14 +97,14 @@ func setupCommand(c *cmdutil.Env) *cobra.Command {
 the same flags as for "revokd agent". Each node gets a directory of its own. Copy it to the node's
 machine, and start the node with "revokd agent --config config.yaml".
 
-  OUT/ca/            the authority; keep its key off the nodes
+  OUT/ca/            the CA; keep its key off the nodes
   OUT/admin/         the certificate of an admin, and settings for commands:
                      export REVOKD_CONFIG=OUT/admin/config.yaml
   OUT/app/           revokd.url, the REVOKD_URL of applications. For a year it can check, and log
                      out, block and unblock single users
   OUT/nodes/NAME/    config.yaml and the files that it names: certificate, keys, issuers, credentials
 
-Keep the fingerprint key safe: without it all revocations are lost. If a node has run alone before,
+Keep the fingerprint key safe: without it all revocations are lost. To grow from a single node,
 pass its key with --key-file, and the node brings its revocations into the cluster. If you do not
 say who signs the tokens, the command configures an example issuer for trials.
 
@@ -177,7 +177,7 @@ If OUT exists already, the command adds nodes to that cluster. They join it, and
 	cmd.Flags().StringArrayVar(&n.nodes, "node", nil, "name and addresses of a node: NAME or NAME=HOST,HOST; may be repeated")
 	agentcmd.DomainFlags(cmd.Flags(), &n.domain, &n.issuers)
 	agentcmd.NoIssuerFlag(cmd.Flags(), &n.domain)
-	cmdutil.FileVar(cmd.Flags(), &n.keyFile, "key-file", "", "file with the fingerprint key of a node that has run alone (default: a new key)")
+	cmdutil.FileVar(cmd.Flags(), &n.keyFile, "key-file", "", "file with the fingerprint key of an existing single node (default: a new key)")
 	cmd.Flags().StringVar(&n.name, "cluster", "", "name of the cluster in its certificates: lower-case letters, digits, dashes (default revokd)")
 	cmdutil.FileVar(cmd.Flags(), &out, "out", setupOut, "directory for the files")
 	cmd.Flags().BoolVar(&ifMissing, "if-missing", false, "succeed without a change if the directory exists")

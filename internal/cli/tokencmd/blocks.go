@@ -30,7 +30,7 @@ func blocksCommand(c *cmdutil.Env) *cobra.Command {
 		Short: "List the blocks, and the other rules that refuse new logins",
 		Long: `List the blocks, the revoked signing keys and the thresholds, the newest first.
 
-Author, comment and name come from the audits of all nodes. An audit has names only with --audit-values.
+Author, comment and name come from the audit logs of all nodes. Names need --audit-values.
 A writer sees the entries that have a name within its grants. An administrator sees all.
 
 "revokd blocks lift" takes an entry back. The exit code is 1 if the node may lack changes.`,
@@ -108,7 +108,7 @@ func blocksText(w io.Writer, list *revokdv1.BlocksResponse) {
 		fmt.Fprintln(w, "no entries that this caller may see")
 	}
 	for _, n := range list.GetSilent() {
-		fmt.Fprintf(w, "the audit of %s is missing: %s\n", n.GetName(), cmdutil.OneLine(n.GetError()))
+		fmt.Fprintf(w, "the audit log of %s is missing: %s\n", n.GetName(), cmdutil.OneLine(n.GetError()))
 	}
 	for _, note := range []struct {
 		applies bool
@@ -117,7 +117,7 @@ func blocksText(w io.Writer, list *revokdv1.BlocksResponse) {
 		{list.GetNext() != "", "there are older entries: raise --most"},
 		{list.GetUnsearched(), "the search of the audits has run out of time, so names may be missing"},
 		{uncertain, "the fingerprint key is being changed, so an entry without a name may have been lifted already"},
-		{list.GetStale(), "the node is not ready or is cut off, so it may lack changes"},
+		{list.GetStale(), "the node is not ready or is partitioned, so it may lack changes"},
 	} {
 		if note.applies {
 			fmt.Fprintln(w, note.text)

@@ -28,7 +28,7 @@ func (f *checkFlags) add(cmd *cobra.Command) {
 	f.addSubject(cmd)
 	f.freshness.Allowed = enumNames(revokdv1.Freshness_name, "FRESHNESS_")
 	cmdutil.ChoiceVar(cmd, &f.freshness, "freshness", "which voters' records the answer must include to count as fresh: any (no requirement), quorum (a majority), all, or now (the node asks a majority first) (default quorum)")
-	cmd.Flags().Var(&f.maxStaleness, "max-staleness", "largest age of the node's view; with an older view the answer is unknown instead of active (default: as configured on the node, else 30s)")
+	cmd.Flags().Var(&f.maxStaleness, "max-staleness", "highest staleness to accept; beyond it the answer is unknown instead of active (default: as configured on the node, else 30s)")
 }
 
 func (f *checkFlags) request(c *cmdutil.Env, cmd *cobra.Command) (*revokdv1.CheckRequest, error) {
@@ -59,12 +59,12 @@ func checkCommand(c *cmdutil.Env) *cobra.Command {
 		Use:   "check [TOKEN]",
 		Short: "Ask whether a token is revoked",
 		Long: `Ask whether a token is revoked. The exit code is the answer: 0 active, 3 revoked, 4 unknown. Unknown
-means that the node cannot judge the token: refuse the request, with status 503 rather than 401. The
+means that the node cannot check the token: reject the request, with status 503 rather than 401. The
 exit code is 1 if there was no answer.
 
-In a cluster a node answers from its view, which is as old as its last news from the voters. It
-answers active only if the view is younger than --max-staleness. It always reports a revocation that
-it knows. With --freshness any the age of the view does not matter.`,
+In a cluster a node answers from its own memory. Its staleness is the time since it last caught up
+with the voters, and it answers active only if that is below --max-staleness. It always reports a
+revocation that it knows. With --freshness any, staleness is ignored.`,
 		Example: `  revokd check "$T" && echo welcome
   echo "$T" | revokd check --token -
   revokd check --claims '{"iss":"https://id.example","sub":"alice","iat":1767225600,"exp":1767229200}'

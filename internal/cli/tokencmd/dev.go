@@ -85,7 +85,7 @@ func tokenCommand(c *cmdutil.Env) *cobra.Command {
 	cmdutil.FileVar(cmd.Flags(), &secretFile, "jwt-secret-file", "", "sign with the secret in this file, without a node")
 	cmd.Flags().StringVar(&sub, "sub", "", "subject")
 	cmd.Flags().StringVar(&sid, "sid", "", "session")
-	cmd.Flags().StringArrayVar(&claims, "claim", nil, "another claim: name=text, or name:=JSON for other types, such as token_version:=7; may be repeated")
+	cmd.Flags().StringArrayVar(&claims, "claim", nil, "another claim: name=string, or name:=JSON for other types, such as token_version:=7; may be repeated")
 	cmd.Flags().Var(&iat, "iat", "time of issue: RFC 3339, Unix seconds as in tokens, Unix milliseconds, or relative to now such as -1h (default now)")
 	cmd.Flags().Var(&ttl, "ttl", "lifetime (default 1h)")
 	cmdutil.ChoiceVar(cmd, &alg, "alg", "signature algorithm (default EdDSA)")
@@ -106,7 +106,7 @@ func parseClaims(list []string) (*structpb.Struct, error) {
 		name, text, ok := strings.Cut(s, "=")
 		name, isJSON := strings.CutSuffix(name, ":")
 		if !ok || name == "" {
-			return nil, cmdutil.Usagef("--claim: malformed: want name=text or name:=JSON")
+			return nil, cmdutil.Usagef("--claim: malformed: want name=string or name:=JSON")
 		}
 		if _, twice := out.Fields[name]; twice {
 			return nil, cmdutil.Usagef("--claim: %s is named twice", name)

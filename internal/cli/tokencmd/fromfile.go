@@ -30,7 +30,7 @@ func (f *bulkFlags) add(cmd *cobra.Command) {
 			`{"jti":"..","iss":"..","exp":..}, {"match":{..},"expires_at":..,"issued_before":..,"below":{..}} or {"token":"..","scope":".."}, each with an optional "reason"`)
 	f.as.Allowed = bulk.Roles
 	cmdutil.ChoiceVar(cmd, &f.as, "as", "with --from-file: what each line of a plain list names")
-	cmd.Flags().StringVar(&f.prefix, "prefix", "", "with --as: the lines are keys, and this text stands before each id")
+	cmd.Flags().StringVar(&f.prefix, "prefix", "", "with --as: the lines are keys, and this prefix precedes each id")
 	cmd.Flags().BoolVar(&f.whole, "whole-ids", false, "with --as: colons, blanks, | and # belong to the ids")
 	cmdutil.FileVar(cmd.Flags(), &f.errors, "errors", "", "with --from-file: append a JSON object for each refused line to this file")
 	cmdutil.FileVar(cmd.Flags(), &f.resume, "resume-file", "", "with --from-file: file for the progress (default: the name of the list + "+resumeSuffix+")")

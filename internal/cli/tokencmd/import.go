@@ -214,7 +214,7 @@ func withRedisAdvice(err error) error {
 		{"NOPERM", "the user needs +@read, +select for a database other than 0, and in a cluster +cluster|slots"},
 		{"revokd stores fingerprints", "this is the address of revokd: state that of the Redis with the old list"},
 		{"unexpected response line", "what answers there is no Redis"},
-		{"certificate signed by unknown authority", "state its authority, as in rediss://host:port?ssl_ca_certs=ca.pem"},
+		{"certificate signed by unknown authority", "name its CA certificate, as in rediss://host:port?ssl_ca_certs=ca.pem"},
 		{"TLS handshake", "a Redis without TLS has an address that begins with redis://"},
 		{"connection reset", "a Redis with TLS has an address that begins with rediss://"},
 		{"EOF", "a Redis with TLS has an address that begins with rediss://"},

@@ -51,7 +51,7 @@ func (f *matchFlags) add(cmd *cobra.Command) {
 	}
 	cmd.Flags().Lookup("issuer").Value.(*once).replaces = true // lets a script override the --issuer in a shell alias
 	cmd.Flags().StringArrayVar(&f.match, "match", nil,
-		`claims that a token must have: name=text, name:=7 or name:=true, separated by commas (\, is a comma in a value); may be repeated`)
+		`claims that a token must have: name=string, name:=7 or name:=true, separated by commas (\, is a comma in a value); may be repeated`)
 	cmd.Flags().BoolVar(&f.everything, "everything", false, "all tokens; no claims may be given")
 }
 

@@ -33,9 +33,9 @@ func revokeCommand(c *cmdutil.Env) *cobra.Command {
 		Long: `Deny one token (--token), its session or all tokens of its user (--scope), or every token with
 certain claims.
 
-If the claims name a token, a session or a signing key, it is denied for good. Anything wider denies
+If the claims name a token, a session or a signing key, it is denied permanently. Anything wider denies
 the tokens that were issued before now, or before --issued-before, or whose integer claim is --below
-a value. The answer says what a later login needs to pass.
+a value. The answer says what a later login needs to be accepted.
 
 The command asks before it denies every token, or every token of an issuer, and if the node knows
 that later logins would be refused too. At a terminal it waits for "yes". Elsewhere it ends with
@@ -100,10 +100,10 @@ soon as possible.`,
 	f.match.add(cmd)
 	cmd.Flags().StringVar(&f.below, "below", "", "deny matching tokens whose claim is less than a value, missing or not a whole number: token_version=7")
 	cmd.Flags().Var(&f.issuedBefore, "issued-before", "deny matching tokens that were issued before this time: RFC 3339, Unix milliseconds, or relative to now such as -10m")
-	f.expiry.add(cmd, "when the node may forget the revocation (default: when all tokens that it names have expired)")
-	cmd.Flags().StringArrayVar(&f.keepTokens, "keep-token", nil, "spare the session of this token, or the token itself if it has none; @file reads it from a file, - from stdin; repeat the flag for a refresh token")
-	cmd.Flags().StringVar(&f.keepSession, "keep-session", "", "spare this session")
-	cmd.Flags().StringVar(&f.keepJTI, "keep-jti", "", "spare the token with this jti")
+	f.expiry.add(cmd, "when the node may evict the revocation (default: when all tokens that it names have expired)")
+	cmd.Flags().StringArrayVar(&f.keepTokens, "keep-token", nil, "exempt the session of this token, or the token itself if it has none; @file reads it from a file, - from stdin; repeat the flag for a refresh token")
+	cmd.Flags().StringVar(&f.keepSession, "keep-session", "", "exempt this session")
+	cmd.Flags().StringVar(&f.keepJTI, "keep-jti", "", "exempt the token with this jti")
 	f.write.add(cmd)
 	f.bulk.add(cmd)
 	c.AddClientFlags(cmd)
@@ -211,7 +211,7 @@ func blockCommand(c *cmdutil.Env) *cobra.Command {
 		Use:   "block",
 		Short: "Deny every matching token, old or new, until unblock",
 		Long: `Deny every matching token, whenever it was issued, until "revokd unblock" or the deadline. Use it
-for a suspended user, or for a client application that must not come back. By default a block ends
+for a suspended user, or for a client application that must not come back. By default a block expires
 after the longest time that the node allows (400 days).`,
 		Example: `  revokd block --user mallory --reason user-suspended
   revokd block --issuer https://id.example --client web --ttl 30d`,
@@ -240,7 +240,7 @@ after the longest time that the node allows (400 days).`,
 		},
 	}
 	match.add(cmd)
-	expiry.add(cmd, "when the block ends by itself (default: after 400 days, or the ceiling of the node)")
+	expiry.add(cmd, "when the block expires (default: after 400 days, or the ceiling of the node)")
 	write.add(cmd)
 	c.AddClientFlags(cmd)
 	return cmd

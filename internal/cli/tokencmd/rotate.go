@@ -18,10 +18,10 @@ func rotateCommand(c *cmdutil.Env) *cobra.Command {
 		Use:   "rotate [TOKEN]",
 		Short: "Spend a refresh token, and get the claims of the next one",
 		Long: `Spend a refresh token, and print the claims that go into the next one: sid, gen and auth_time. Within
---grace the same token gets the same answer again. A token that comes back later ends its session.
+--grace the same token gets the same answer again. A token that comes back later revokes its session.
 
 The exit code is 0 if new tokens may be issued, 3 if the token is revoked or was reused, and 4 if the
-node cannot judge it. It is 1 if the token has expired or does not verify, or if there was no
+node cannot check it. It is 1 if the token has expired or does not verify, or if there was no
 answer.`,
 		Example: `  revokd rotate "$R"
   revokd rotate --token @refresh.jwt --grace 10s --output json`,

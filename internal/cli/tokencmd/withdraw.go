@@ -19,10 +19,10 @@ func withdrawCommand(c *cmdutil.Env) *cobra.Command {
 		Long: `Take back a rule that also refuses new logins: "revoke --kid" or "revoke --below". Name the rule with
 the flags that it was made with. For a threshold, --below states the threshold that remains, or none.
 
-The command first shows which tokens would pass again. At a terminal it waits for "yes". Elsewhere it
-ends with exit code 1 and prints a code. Repeat it within two minutes with --confirm CODE.
+The command first shows which tokens would be accepted again. At a terminal it waits for "yes".
+Elsewhere it exits with 1 and prints a code. Repeat it within two minutes with --confirm CODE.
 
-Tokens that another rule has ended stay revoked. A later revocation of the same match counts again.
+Tokens that another rule covers stay revoked. A later revocation of the same match counts again.
 The command is for administrators, and every node must run a release that has it.`,
 		Example: `  revokd withdraw --issuer https://id.example --kid k1
   revokd withdraw --user 1 --below token_version=7    # 7000 was typed; tokens below 7 stay revoked

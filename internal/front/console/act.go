@@ -85,7 +85,7 @@ func describe(s *subject, name string) (a act, ok bool) {
 	case name == actAll && (s.Kind == aToken || s.Kind == aUser):
 		a.Text, a.Effect = "Log out all devices", "All tokens of this user that were issued until now are refused."
 	case name == actOthers && (s.Kind == aToken || s.Kind == aUser):
-		a.Text, a.Effect = "Log out all other devices", "All tokens of this user that were issued until now are refused, except those of the session that is kept."
+		a.Text, a.Effect = "Log out all other devices", "All tokens of this user that were issued until now are refused, except those of the exempted session."
 	case name == actAll && (s.Kind == aClient || s.Kind == aTenant):
 		a.Text, a.Effect = "Log out everybody of this "+s.Kind, "All tokens of this "+s.Kind+" that were issued until now are refused, of every user."
 	case name == actAll && s.Kind == everybody:

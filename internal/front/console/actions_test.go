@@ -251,7 +251,7 @@ func TestConsoleTenantAgent(t *testing.T) {
 	_, page = d.admin.Visit("/history", "kind", "user", "name", "42")
 	d.admin.Reads(page, "History", "Logged out a user of a tenant", "Blocked a user")
 	_, page = d.admin.Visit("/history", "kind", "tenant", "name", "acme")
-	d.admin.Reads(page, "History", "Nothing fits")
+	d.admin.Reads(page, "History", "Nothing matches")
 	d.UseToken(apitest.TokenOf("writer"))
 	r := d.Post("Block", blockOf(user42))
 	if limit := r.Detail.GetLimit(); !strings.Contains(limit, "tenant_id=acme") || !strings.Contains(limit, "beta") {
@@ -447,7 +447,7 @@ func TestConsoleZones(t *testing.T) {
 	d := startDesk(t, acmeGrant)
 	page := d.admin.Perform(d.admin.LookUpUser(), "Block the user", "until", "2026-11-09", "until-offset", "-300")
 	d.admin.Reads(page, "Blocked", "10 Nov 2026, 05:00:00 UTC")
-	for offset, says := range map[string]string{"120": "Blocked a user", "": "Nothing fits"} {
+	for offset, says := range map[string]string{"120": "Blocked a user", "": "Nothing matches"} {
 		_, page = d.admin.Visit("/history", "from", "2026-11-02T13:00", "from-offset", offset)
 		d.admin.Reads(page, "History", says)
 	}

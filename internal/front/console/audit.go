@@ -46,7 +46,7 @@ var refusalWords = map[string]string{
 	"no_rule":     "there was no such rule",
 	"rate":        "too many changes in a second",
 	"quota":       "the credential has too many revocations in force",
-	"signature":   "the token was not genuine",
+	"signature":   "the token could not be verified",
 }
 
 func (v *visit) historyRowOf(m *revokdv1.AuditLine) historyRow {

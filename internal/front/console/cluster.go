@@ -167,7 +167,7 @@ func (c *states) page() clusterPage {
 		}
 	}
 	if spare := (voters - 1) / 2; voters > 1 {
-		p.Majority = fmt.Sprintf("%d nodes vote. Revocations go on as long as %d of them are there.", voters, voters-spare)
+		p.Majority = fmt.Sprintf("%d nodes vote. Revocations work as long as %d of them are reachable.", voters, voters-spare)
 	}
 	return p
 }

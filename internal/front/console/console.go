@@ -94,7 +94,7 @@ func (c *Console) table() []*page {
 		{path: "/", menu: "Look up", get: (*visit).lookup, post: (*visit).found},
 		{path: blocksPath, menu: "Blocks", blocks: true, get: (*visit).blocks},
 		{path: "/cluster", menu: "Cluster", outage: true, get: (*visit).nodes},
-		{path: "/followers", menu: "Followers", outage: true, get: (*visit).followers},
+		{path: "/followers", menu: "Replicas", outage: true, get: (*visit).followers},
 		{path: "/live", menu: "Live", outage: true, get: (*visit).live},
 		{path: historyPath, menu: "History", audit: true, get: (*visit).history, post: (*visit).search},
 		{path: "/act", get: (*visit).home, post: (*visit).act},

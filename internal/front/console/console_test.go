@@ -182,7 +182,7 @@ func TestConsoleSessions(t *testing.T) {
 	reader, writer := f.Person(), f.Person()
 	reader.Says(reader.Visit("/"))(401, "Sign in")
 	reader.Says(reader.Visit("/", "kind", "user", "text", apitest.Canary))(401, "Sign in")
-	reader.Says(reader.Visit("/sign-in", "token", apitest.TokenOf("nobody")))(401, "bearer token in force")
+	reader.Says(reader.Visit("/sign-in", "token", apitest.TokenOf("nobody")))(401, "valid bearer token")
 	if text := f.AuditText(); !strings.Contains(text, `"method":"sign-in"`) {
 		t.Errorf("the audit does not have the attempt:\n%s", text)
 	}

@@ -49,7 +49,7 @@ func newFollowersPage(nodes *revokdv1.NodesResponse) followersPage {
 			if st := n.GetStatus(); st != nil {
 				why = fmt.Sprint("it runs an earlier release, which only counts them: ", st.GetReplication().GetClients())
 			}
-			p.Missing = append(p.Missing, fmt.Sprintf("The followers of %s are missing: %s.", n.GetName(), why))
+			p.Missing = append(p.Missing, fmt.Sprintf("The replicas of %s are missing: %s.", n.GetName(), why))
 		}
 		for _, f := range n.GetFollowers().GetList() {
 			r := followerRow{

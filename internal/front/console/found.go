@@ -290,7 +290,7 @@ func (f *finding) judge(answers ...explained) {
 			f.askNarrowed(a)
 		default:
 			f.State, f.Hint = stateUnknown, verdict.GetHint()
-			f.Why = cmp.Or(causes[verdict.GetUnknownCause()], "The node cannot judge it.")
+			f.Why = cmp.Or(causes[verdict.GetUnknownCause()], "The node cannot check it.")
 		}
 	}
 	slices.SortStableFunc(f.Rules, func(a, b rule) int { return a.rank - b.rank })

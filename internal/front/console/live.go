@@ -52,7 +52,7 @@ func (v *visit) live() error {
 	case asked.GetStatus() == "alive" || asked.GetSince() == nil:
 		p.Away = "Node " + p.Node + " does not answer"
 	default:
-		p.Away, p.Since = "Node "+p.Node+" has been away", asked.GetSince().AsTime()
+		p.Away, p.Since = "Node "+p.Node+" has been unreachable", asked.GetSince().AsTime()
 	}
 	if p.Away != "" {
 		p.Nodes = slices.DeleteFunc(p.Nodes, func(name string) bool { return name == p.Node })

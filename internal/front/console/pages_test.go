@@ -242,7 +242,7 @@ func TestLivePageOfAnAbsentNode(t *testing.T) {
 		since        *timestamppb.Timestamp
 	}{
 		{"alive", "Node n3 does not answer.", timestamppb.New(noon.Add(-time.Hour))},
-		{"dead", "Node n3 has been away since <time datetime=\"2026-11-02T11:55:00Z\">2 Nov 2026, 11:55:00 UTC</time>, 5 minutes ago.", timestamppb.New(noon.Add(-5 * time.Minute))},
+		{"dead", "Node n3 has been unreachable since <time datetime=\"2026-11-02T11:55:00Z\">2 Nov 2026, 11:55:00 UTC</time>, 5 minutes ago.", timestamppb.New(noon.Add(-5 * time.Minute))},
 		{"unseen", "Node n3 does not answer.", nil},
 	} {
 		absent.Status, absent.Since = c.status, c.since

@@ -63,7 +63,7 @@ func (v *visit) answers(s *subject) (err error) {
 		case text != "" && none:
 			return userError("Either type the value, or say that the tokens have none.")
 		case mayNotBeText(text):
-			return userError("This value may be a list or a truth value, and rules tell these from texts. " +
+			return userError("This value may be a list or a boolean, and rules distinguish these from strings. " +
 				"Paste a token of the user instead.")
 		case len(s.Known) == maxAnswers:
 			return userError("These are too many answers. Paste a token instead.")

@@ -121,7 +121,7 @@ func ruleOf(step *revokdv1.ExplainResponse_Step, in explained, token bool) rule 
 	case revokdv1.RuleKind_RULE_KIND_UNBLOCK:
 		r.Text = "A block was lifted."
 	case revokdv1.RuleKind_RULE_KIND_KEEP:
-		r.Text = "It was kept when the others were logged out."
+		r.Text = "It was exempted when the others were logged out."
 	default:
 		r.Text = "A newer release has made a rule that this node does not understand."
 	}
@@ -138,7 +138,7 @@ func ruleOf(step *revokdv1.ExplainResponse_Step, in explained, token bool) rule 
 			r.Text += " This token is newer."
 		}
 	case "kept":
-		r.Text += " This token was kept."
+		r.Text += " This token was exempted."
 	case "withdrawn":
 		r.Text += " That was taken back."
 	case "ended":

@@ -82,7 +82,7 @@ func (v *visit) identify() (why string, ok bool) {
 			return "", false
 		}
 		if v.page != nil && !v.page.outage && s.Outage != v.cfg.Node && !v.cfg.Checker.Fresh() {
-			return "Nothing was done. This node is not ready or is cut off, so it cannot tell who has signed out. " +
+			return "Nothing was done. This node is not ready or is partitioned, so it cannot tell who has signed out. " +
 				"Sign in again, or use another node.", false
 		}
 		v.sealedIn = s

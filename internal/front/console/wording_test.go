@@ -28,7 +28,7 @@ func TestConsoleHistoryWords(t *testing.T) {
 	_, page = p.Visit("/history")
 	p.Reads(page, "History", "a second confirmation was asked for")
 	_, page = p.Visit("/history", "outcome", "refused")
-	p.Reads(page, "History", "Nothing fits")
+	p.Reads(page, "History", "Nothing matches")
 }
 
 // The block of some tenant may be that of the user's own, so the heading asks for the tenant.

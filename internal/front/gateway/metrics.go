@@ -21,7 +21,7 @@ func newCounters() *counters {
 		answers: meter.NewCounterVec("revokd_gateway_answers_total",
 			"Answers to gateways, and the cause of unknown.", "answer", "cause"),
 		seconds: meter.NewHistogram("revokd_gateway_answer_seconds",
-			"Time from a gateway's question to its answer, of 100 a second.",
+			"Latency of gateway checks, sampled up to 100 times a second.",
 			[]float64{
 				1e-5, 2.5e-5, 5e-5, 1e-4, 2.5e-4, 5e-4, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 10,
 			}),

@@ -30,7 +30,7 @@ func (s *Settings) Flags(f *pflag.FlagSet) {
 	f.StringVar(&s.UserHeader, "gateway-user-header", "",
 		"response header that tells a gateway the verified user, such as X-User")
 	f.BoolVar(&s.OtherIssuers, "gateway-other-issuers", false,
-		"accept tokens of issuers that are not configured here; the application has to judge them")
+		"accept tokens of issuers that are not configured here; the application has to validate them")
 	f.BoolVar(&s.Verified, "gateway-verified", false, "trust the claims of tokens, because the gateway has verified "+
 		"them; the gateway must be on this machine or show a certificate")
 }
@@ -44,7 +44,7 @@ func (s Settings) Validate() error {
 		return errors.New("--gateway-query: malformed: the name of a parameter, with a letter in it")
 	case !each(s.Origins, isOrigin):
 		return errors.New("--gateway-origins: malformed: an origin as browsers send it, such as https://app.example: " +
-			"in small letters, and without a path, a wildcard or the default port")
+			"in lower case, and without a path, a wildcard or the default port")
 	case !isName(s.UserHeader):
 		return errors.New("--gateway-user-header: malformed: the name of a header")
 	case s.UserHeader != "" && s.Verified:

@@ -143,7 +143,7 @@ func validRule(r rule) error {
 	pointers := []string{r.User + r.Session, cmp.Or(r.Time, "/")}
 	for pointer, want := range r.If {
 		if texts := choices(want); len(texts) == 0 || slices.Contains(texts, "") {
-			return errors.New("if: malformed: want a text, a number, true or false, or a list of them")
+			return errors.New("if: malformed: want a string, a number, true or false, or a list of them")
 		}
 		pointers = append(pointers, pointer)
 	}
@@ -152,7 +152,7 @@ func validRule(r rule) error {
 		return errors.New("conflict: want either user or session")
 	case (r.Time != "") == r.Final:
 		return errors.New(`conflict: want either time, or "final": true for a user or session that never comes back. ` +
-			"Otherwise a late event would end later logins")
+			"Otherwise a late event would revoke later logins")
 	case slices.ContainsFunc(pointers, func(p string) bool { return !strings.HasPrefix(p, "/") }):
 		return errors.New("malformed: want places in the event, such as /data/id")
 	}
@@ -189,7 +189,7 @@ func endByRule(r rule, e document, issuer string, p *revocation.Policy, sent, no
 	when, dated := e.time(r.Time)
 	switch {
 	case id == "":
-		return service.Logout{}, refusal.Bad(r.User+r.Session, "missing", "", "a text or a number")
+		return service.Logout{}, refusal.Bad(r.User+r.Session, "missing", "", "a string or a number")
 	case r.Final && r.Session != "":
 		return denySession(p, revocation.String(id), issuer)
 	case r.Final: // the user is gone for good, so also revoke tokens dated slightly ahead by a fast clock

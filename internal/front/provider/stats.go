@@ -87,7 +87,7 @@ func (s *logoutStats) namesSessions(l service.Logout, they bool) {
 	if !they {
 		advice = "have the provider put the session into its access tokens"
 		if l.Claims != nil && l.Claims.Lookup("sub").Kind() != revocation.KindMissing {
-			advice += `, or set "logout": "user" in the issuers file: then a logout ends all tokens of the user`
+			advice += `, or set "logout": "user" in the issuers file: then a logout revokes all tokens of the user`
 		}
 	}
 	s.mu.Lock()
@@ -189,7 +189,7 @@ func (s *logoutStats) Notes(add func(kind, format string, args ...any)) {
 			add("keycloak_events", "events of %s may be lost %s. Tokens from before then may be accepted until they "+
 				"expire, or until you set Not before of the realm", issuer, l.gap)
 		case l.unsaved != "":
-			add("keycloak_events", "some ways to end tokens of %s are missed: add these saved types in the User "+
+			add("keycloak_events", "some ways to revoke tokens of %s are missed: add these saved types in the User "+
 				"events settings: %s", issuer, l.unsaved)
 		}
 	}

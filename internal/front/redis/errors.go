@@ -74,7 +74,7 @@ func (c *conn) check(q service.Question) (a service.Answer, err error) {
 			c.server.hazards.add(denylist.SecondKey)
 		}
 		if a.Status == service.Invalid && c.server.warnings.Allow() {
-			const warning = "a client of Redis asks about a token that is not genuine"
+			const warning = "a client of Redis asks about a token that cannot be verified"
 			c.server.cfg.Logger.Warn(warning, "kind", r.Kind, "reason", textOf(r))
 		}
 	}

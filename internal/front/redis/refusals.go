@@ -105,7 +105,7 @@ func (r *refusals) add(kind string, cmd *command, reason string) {
 		if cmd != nil {
 			k.command = cmd.Name
 		}
-		r.log.Warn("a client of Redis is refused; if it ignores errors, revoked tokens pass",
+		r.log.Warn("a client of Redis is refused; if it ignores errors, revoked tokens are accepted",
 			"kind", kind, "command", k.command, "reason", reason)
 	}
 	k.count, k.last = k.count+1, now
@@ -120,7 +120,7 @@ func (s *Server) Notes(add func(kind, format string, args ...any)) {
 	for _, k := range r.seen {
 		if r.now().Sub(k.last) <= shownFor {
 			add("redis_refused", "clients of Redis were refused (%s: %d, the last at %s). If they ignore errors, "+
-				"revoked tokens pass. The first was %s: %s",
+				"revoked tokens are accepted. The first was %s: %s",
 				k.kind, k.count, k.last.UTC().Format(time.RFC3339), k.command, k.reason)
 		}
 	}

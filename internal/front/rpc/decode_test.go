@@ -130,9 +130,9 @@ func TestWrongType(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	for _, c := range []struct{ method, body, want string }{
-		{"Revoke", `{"token":7}`, "token must be a text in quotes"},
-		{"Revoke", `{"reason":"REASON_LOGOUT","token":["canary"]}`, "token must be a text in quotes"},
-		{"Revoke", `{"match":{"claims":{"iss":"i","canary":7}}}`, "match.claims must be an object, and each value in it a text in quotes"},
+		{"Revoke", `{"token":7}`, "token must be a string in quotes"},
+		{"Revoke", `{"reason":"REASON_LOGOUT","token":["canary"]}`, "token must be a string in quotes"},
+		{"Revoke", `{"match":{"claims":{"iss":"i","canary":7}}}`, "match.claims must be an object, and each value in it a string in quotes"},
 		{"Revoke", `{"match":{"claims":{"iss":"i"},"integers":{"canary":"x"}}}`, "match.integers must be an object, and each value in it an integer"},
 		{"Revoke", `{"match":"canary"}`, "match must be an object"},
 		{"Revoke", "{\"match\":\n{\"claims\":{\"Zoë\":\"Zoë\"}},\"scope\":\"canary\"}", "scope must be one of SCOPE_TOKEN, SCOPE_SESSION, SCOPE_SUBJECT at line 2"},
@@ -140,7 +140,7 @@ func TestWrongType(t *testing.T) {
 		{"Revoke", `{"expires_at":"tomorrow"}`, "expiresAt must be a time"},
 		{"Revoke", `{"below":{"claim":"ver","value":"seven"}}`, "below.value must be an integer"},
 		{"Revoke", `{"options":{"ackTimeout":5}}`, "options.ackTimeout must be a duration"},
-		{"RevokeBatch", `{"items":[{"token":"a"},{"token":true}]}`, "items.token must be a text in quotes"},
+		{"RevokeBatch", `{"items":[{"token":"a"},{"token":true}]}`, "items.token must be a string in quotes"},
 		{"RevokeBatch", `{"items":{"token":"a"}}`, "items must be a list, and each element an object"},
 		{"Check", `{"claims":"canary"}`, "claims must be an object"},
 		{"Check", `{"payload":{"sub":"canary"}}`, "payload must be bytes in base64"},
@@ -247,7 +247,7 @@ func TestTokenWithSomethingAround(t *testing.T) {
 		{"Check", `{"token":"Bearer ` + one + `"}`, "VERDICT_ACTIVE"},
 		{"Check", `{"token":"Authorization: Bearer ` + one + `\r\n"}`, "VERDICT_ACTIVE"},
 		{"Check", `{"token":"` + one + one + `"}`, "no signed JWT"},
-		{"Check", `{"token":"` + one + `, ` + f.MintJSON(`{"sub":"bob"}`) + `"}`, "the text has several"},
+		{"Check", `{"token":"` + one + `, ` + f.MintJSON(`{"sub":"bob"}`) + `"}`, "the string has several"},
 		{"Check", `{"token":"undefined"}`, "missing value"},
 		{"Revoke", `{"who":{"user":"ann"},"keeps":[{"token":"Bearer ` + one + `"}]}`, "OUTCOME_REVOKED"},
 		{"Check", `{"token":"` + one + `"}`, "VERDICT_ACTIVE"},

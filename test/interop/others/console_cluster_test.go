@@ -92,7 +92,7 @@ func TestConsoleCluster(t *testing.T) {
 		value[bool](b, table+`.scrollLeft = 0, true`)
 		b.shot("killed")
 		b.open(n1 + "/console/live?node=n3")
-		b.says("Node n3 has been away since", "Choose another node above")
+		b.says("Node n3 has been unreachable since", "Choose another node above")
 		if links := value[string](b, `[...document.querySelectorAll("#live nav a")].map(a => a.innerText).join(" ")`); links != "n1 n2" {
 			t.Errorf("the page leads to %q", links)
 		}

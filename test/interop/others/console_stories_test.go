@@ -251,7 +251,7 @@ func TestConsoleStories(t *testing.T) {
 		b.press("Accept the key again")
 		b.look("")
 		b.press("Accept the key again")
-		b.says("Nothing was done yet", "pass again")
+		b.says("Nothing was done yet", "are accepted again")
 		b.look("")
 		b.press("Yes, take it back")
 		b.says("The key is accepted again")

@@ -11,28 +11,19 @@ import django
 from django.conf import settings
 from users import PASSWORDS, SECRET
 
-SIMPLE_JWT = {}
-MIDDLEWARE = ["django.middleware.security.SecurityMiddleware"]
-
-SIMPLE_JWT["AUTH_TOKEN_CLASSES"] = ["revokd.simplejwt.AccessToken"]
-SIMPLE_JWT["TOKEN_REFRESH_SERIALIZER"] = "revokd.simplejwt.TokenRefreshSerializer"
-SIMPLE_JWT["TOKEN_VERIFY_SERIALIZER"] = "revokd.simplejwt.TokenVerifySerializer"
-SIMPLE_JWT["TOKEN_BLACKLIST_SERIALIZER"] = "revokd.simplejwt.TokenBlacklistSerializer"
-MIDDLEWARE += ["revokd.simplejwt.Middleware"]
-
-SIMPLE_JWT["ROTATE_REFRESH_TOKENS"] = True
-SIMPLE_JWT["TOKEN_OBTAIN_SERIALIZER"] = "revokd.simplejwt.TokenObtainPairSerializer"  # gives each login a sid
+INSTALLED_APPS = ["django.contrib.auth", "django.contrib.contenttypes", "rest_framework"]
+INSTALLED_APPS += ["revokd.django"]
 
 settings.configure(
-    SIMPLE_JWT=SIMPLE_JWT,
-    MIDDLEWARE=MIDDLEWARE,
+    SIMPLE_JWT={"ROTATE_REFRESH_TOKENS": True},
+    MIDDLEWARE=["django.middleware.security.SecurityMiddleware"],
     REVOKD={"remember": 10},
     REST_FRAMEWORK={
         "DEFAULT_AUTHENTICATION_CLASSES": ["rest_framework_simplejwt.authentication.JWTAuthentication"],
         "DEFAULT_PERMISSION_CLASSES": ["rest_framework.permissions.IsAuthenticated"],
     },
     SECRET_KEY=SECRET,
-    INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes", "rest_framework"],
+    INSTALLED_APPS=INSTALLED_APPS,
     DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "users.sqlite3"}},
     PASSWORD_HASHERS=["django.contrib.auth.hashers.MD5PasswordHasher"],  # quick, and only for a trial
     ROOT_URLCONF=__name__,

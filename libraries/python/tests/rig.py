@@ -124,7 +124,7 @@ class Program:
 
 
 class Node(Program):
-    def __init__(self, directory, output=None, tls=False):
+    def __init__(self, directory, output=None, tls=False, user_claim=None):
         port, program = free_port(), Path(os.environ["REVOKD_BIN"]).absolute()
         (directory / "secret.txt").write_text(SECRET)
         flags = ["--jwt-secret-file", "secret.txt"]
@@ -136,6 +136,7 @@ class Node(Program):
             gossip = f"127.0.0.1:{free_port()}"
             flags = ["--config", "cluster/nodes/n1/config.yaml", "--api-advertise", f"127.0.0.1:{port}"]
             flags += ["--gossip-addr", gossip, "--gossip-advertise", gossip]
+        flags += ["--user-claim", user_claim] if user_claim else []
         flags += ["--data-dir", "data", "--api-addr", f"127.0.0.1:{port}"]
         super().__init__(directory, port, [program, "agent", *flags], output)
 

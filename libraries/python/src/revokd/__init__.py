@@ -6,7 +6,8 @@ The library verifies no signature. Call it behind the code that does::
     claims = jwt.decode(token, key, algorithms=["HS256"])
     revokd.allow(token)  # raises Revoked, Expired or Unknown
 
-The adapters are revokd.flask, revokd.simplejwt, revokd.fastapi and revokd.mcp.
+The adapters are revokd.flask, revokd.django with revokd.simplejwt, revokd.fastapi and revokd.mcp. Tests use
+revokd.testing in place of a node.
 """
 
 from ._client import AsyncRevokd, Revokd

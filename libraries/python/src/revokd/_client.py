@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
 from datetime import datetime
 from os import getpid
 from typing import TYPE_CHECKING, Any
@@ -34,6 +35,7 @@ class Revokd:
 
     Args:
         url: the nodes and the credentials. The default is REVOKD_URL, or the file that REVOKD_URL_FILE names.
+            If neither is set yet, the first call reads them again, and raises ValueError without them.
         url_file: a file with the URL. A new token in the file counts within 5 seconds.
         ca_file: authorities in PEM, which replace those of the URL.
         cert_file: a client certificate in PEM.
@@ -61,11 +63,8 @@ class Revokd:
         settle: float = 0.02,
         follow: bool = True,
     ) -> None:
-        self._settings = Settings(
-            _url.find(url, url_file), ca_file, cert_file, key_file, max_lag, grace, memory, timeout, settle, follow
-        )
-        self._max_lag = max_lag
-        self._follows = follow and max_lag > 0
+        found = _url.find_early(url, url_file)
+        self._use(Settings(found, ca_file, cert_file, key_file, max_lag, grace, memory, timeout, settle, follow))
         self._local = _Local(0, None)
         self._user_claim: Callable[[], str | None] = lambda: None  # An adapter reads it from its framework.
         self.aio = AsyncRevokd(self)
@@ -172,7 +171,7 @@ class Revokd:
 
         New tokens count from the next second on. With wait, the call returns only then.
         """
-        return self._write("Revoke", _writes.for_user(user, issuer, keep, reason), wait)
+        return self._write("Revoke", _for_user(user, issuer, keep, reason, self._user_claim()), wait)
 
     def block(self, *, until: datetime | None = None, reason: Reason | None = None, **who: Unpack[Who]) -> Receipt:
         """Refuses all tokens of a user, session, client or tenant, also later ones. The default is for 400 days."""
@@ -209,11 +208,20 @@ class Revokd:
             following=follower.following(),
         )
 
+    def ready(self, timeout: float = 10) -> None:
+        """Returns when a node that is up to date has answered, or raises Unavailable. A timeout of 0 tries once."""
+        process = self._follower().process
+        run(_checks.ready(process, process.threads, _ready_timeout(timeout)))
+
     def close(self) -> None:
-        """Ends the thread, the watchers and the connections. A program can also exit without it."""
-        follower = self._follower()
-        follower.close()
-        follower.process.close()
+        """Waits for the writes of other threads, then ends the thread, the watchers and the connections.
+
+        A program can also exit without it. With asyncio, use aio.close, which waits for the writes of tasks too.
+        """
+        if follower := self._started():
+            run(follower.process.drain(follower.process.threads))
+            follower.close()
+            follower.process.close()
 
     def __enter__(self) -> Revokd:
         return self
@@ -221,14 +229,32 @@ class Revokd:
     def __exit__(self, *_: object) -> None:
         self.close()
 
+    def _use(self, settings: Settings) -> None:
+        self._settings = settings
+        self._max_lag = settings.max_lag
+        self._follows = settings.follow and settings.max_lag > 0
+
+    def _configure(self, url: str | None = None, url_file: File | None = None, **changes: Any) -> None:
+        """Takes arguments of the constructor from a framework whose configuration is loaded after the import."""
+        settings = replace(self._settings, url=_url.find_early(url, url_file), **changes)
+        if self._local.pid and settings != self._settings:
+            raise ValueError("conflict: the client is in use already, so its settings cannot change")
+        self._use(settings)
+
     def _follower(self) -> Follower:
         """Returns the state of this process. uWSGI forks without Python's hooks, so the process id decides."""
         local = self._local
         if local.pid != (pid := getpid()):
+            if self._settings.url is _url.PENDING:
+                self._use(replace(self._settings, url=_url.find(None, None)))
             # setdefault needs no lock, and an inherited lock might never be released.
             fresh = _Local(pid, Follower(Process(self._settings)), local)
             local = self._local = local.children.setdefault(pid, fresh)
         return local.follower
+
+    def _started(self) -> Follower | None:
+        """Is _follower for a client that has been used. One that has not may have no URL."""
+        return self._follower() if self._local.pid else None
 
     def _recall(self, key: Key, after: str | None) -> Verdict | None:
         """Is Process.recall with the bookkeeping of a check. Each call that it saves is a tenth of a check."""
@@ -346,7 +372,7 @@ class AsyncRevokd:
         reason: Reason | None = None,
         wait: bool = False,
     ) -> Receipt:
-        return await self._write("Revoke", _writes.for_user(user, issuer, keep, reason), wait)
+        return await self._write("Revoke", _for_user(user, issuer, keep, reason, self._revokd._user_claim()), wait)
 
     async def block(
         self, *, until: datetime | None = None, reason: Reason | None = None, **who: Unpack[Who]
@@ -386,6 +412,17 @@ class AsyncRevokd:
 
         return stop
 
+    async def ready(self, timeout: float = 10) -> None:
+        process = self._revokd._follower().process
+        await _checks.ready(process, process.tasks(), _ready_timeout(timeout))
+
+    async def close(self) -> None:
+        """Waits for the writes of threads and of this loop, then closes the client."""
+        if follower := self._revokd._started():
+            await follower.process.drain(follower.process.tasks())
+            follower.close()
+            follower.process.close()
+
     async def _ask(self, key: Key, after: str | None) -> Verdict:
         follower = self._revokd._follower()
         verdict = await _checks.check(follower.process, follower.process.tasks(), key, after or "")
@@ -410,6 +447,25 @@ class _Local:
         self.children: dict[int, _Local] = {}
         # A collected socket would close its descriptor, which the child may have closed and used again.
         self._parent = parent
+
+
+def _for_user(
+    user: Id, issuer: str | None, keep: Iterable[Token], reason: Reason | None, claim: str | None
+) -> list[Body]:
+    """Names the user by the framework's claim, if there is one, and by the node's rule, which API keys follow."""
+    [body] = _writes.for_user(user, issuer, keep, reason)
+    if not claim:
+        return [body]
+    rest = dict(body)
+    who = rest.pop("who")
+    claims = {claim: who["user"], **({"iss": who["issuer"]} if "issuer" in who else {})}
+    return [{"match": {"claims": claims}, **rest}, body]
+
+
+def _ready_timeout(seconds: float) -> float:
+    if not seconds >= 0:  # also for NaN
+        raise ValueError("timeout: out of range: want 0 or more seconds")
+    return seconds
 
 
 def _raise(verdict: Verdict) -> None:

@@ -1,4 +1,4 @@
-"""REVOKD_URL, as docs/operations/url.md describes it. The text is a secret, so no error quotes it."""
+"""REVOKD_URL, as docs/operations/deploy.md describes it. The text is a secret, so no error quotes it."""
 
 import base64
 import codecs
@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.parse import unquote
 
+_VARIABLES = ("REVOKD_URL", "REVOKD_URL_FILE")
 _MAX_BYTES = 32 << 10
 _MAX_ADDRESSES = 64
 _ADDRESS = re.compile(r"(?:\[([0-9A-Fa-f:.]+)\]|([A-Za-z0-9_][A-Za-z0-9._-]{0,252}))(?::([0-9]{1,5}))?")
@@ -39,11 +40,21 @@ class URL:
     file: Path | None = None
 
 
+# Stands for the URL until the environment names one. It has TLS, so that no other setting conflicts with it.
+PENDING = URL(True, (), "", b"")
+
+
+def find_early(url: str | None, file: str | os.PathLike[str] | None) -> URL:
+    """Is find at import time, when the environment may have no URL yet. A wrong one is still refused."""
+    named = url is not None or file is not None or any(_bare(os.environ.get(name, "")) for name in _VARIABLES)
+    return find(url, file) if named else PENDING
+
+
 def find(url: str | None, file: str | os.PathLike[str] | None) -> URL:
     """Returns the URL that the arguments name, or else the environment."""
     names = ("url", "url_file")
     if url is None and file is None:
-        names = ("REVOKD_URL", "REVOKD_URL_FILE")
+        names = _VARIABLES
         url, file = (os.environ.get(name) for name in names)
     text, path = _bare(url or ""), _bare(os.fspath(file or ""))
     if text and path:

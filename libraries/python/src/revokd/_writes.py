@@ -148,12 +148,6 @@ def _logout(body: Body, scope: str, reason: Reason | None, claim: str | None) ->
     return [with_reason(body, reason)]
 
 
-def for_block(user: Id, claim: str | None, reason: Reason | None, until: datetime | None = None) -> Body:
-    """Names a user by a claim. Without one the node finds the claim, and an operator's unblock --user fits."""
-    body = {"match": {"claims": {claim: id_text("user", user)}}} if claim else _who({"user": user})
-    return with_reason(body, reason, until)
-
-
 async def write(process: Process, driver: Driver, method: str, bodies: list[Body], wait: bool) -> Receipt:
     """Carries out the writes. One that is refused does not stop the others, and is raised at the end."""
     if method not in ("Logout", "Revoke", "Block", "Unblock"):

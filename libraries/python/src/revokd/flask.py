@@ -1,5 +1,6 @@
 """The adapter for Flask-JWT-Extended."""
 
+import inspect
 import uuid
 from collections.abc import Callable
 from datetime import datetime
@@ -9,10 +10,11 @@ import flask_jwt_extended
 from flask import Flask, current_app, g, has_app_context, has_request_context, jsonify, request
 from flask.wrappers import Response
 
+from . import _blocks
 from ._client import Revokd, Token
 from ._results import Denied, Receipt, RevokdError
 from ._verified import Verified
-from ._writes import Reason, for_block
+from ._writes import Reason
 
 __all__ = ["JWTManager"]
 
@@ -23,8 +25,9 @@ class JWTManager(flask_jwt_extended.JWTManager):
     """Takes the place of the framework's JWTManager, so that every jwt_required asks revokd.
 
     Args:
-        revokd: the client. The default reads REVOKD_URL.
-        remember: seconds for which a verified token is not verified again.
+        revokd: the client. The default takes each argument of Revokd from app.config, as in REVOKD_URL and
+            REVOKD_MAX_LAG. Without a URL there, it reads the environment.
+        remember: seconds for which a verified token is not verified again. REVOKD_REMEMBER in app.config overrides it.
     """
 
     def __init__(
@@ -36,6 +39,8 @@ class JWTManager(flask_jwt_extended.JWTManager):
         remember: float = 0,
     ) -> None:
         self.revokd = revokd or Revokd()
+        self._configurable = revokd is None
+        self._arguments: dict[str, Any] | None = None
         self._verified = Verified(remember)
         self._own_blocklist: Callable[[_Claims, _Claims], bool] | None = None
         super().__init__(app, add_context_processor)
@@ -96,13 +101,28 @@ class JWTManager(flask_jwt_extended.JWTManager):
 
     def _block(self, method: str, identity: Any, reason: Reason | None, until: datetime | None = None) -> Receipt:
         user, claim = self._user_identity_callback(identity), self.revokd._user_claim()
-        return self.revokd.write(method, for_block(user, None if claim == "sub" else claim, reason, until))
+        return _blocks.write(self.revokd, method, user, claim or "sub", reason, until)
 
     def init_app(self, app: Flask, add_context_processor: bool = False) -> None:
+        self._configure(app)
         super().init_app(app, add_context_processor)
         app.register_error_handler(RevokdError, _answer)
         # A background job may have no context.
         self.revokd._user_claim = lambda: (current_app if has_app_context() else app).config.get("JWT_IDENTITY_CLAIM")
+
+    def _configure(self, app: Flask) -> None:
+        config = {name: value for name, value in app.config.get_namespace("REVOKD_").items() if value is not None}
+        if "remember" in config:
+            self._verified = Verified(config["remember"])
+        if not self._configurable:
+            return
+        arguments = {name: config[name] for name in inspect.signature(Revokd).parameters if name in config}
+        if self._arguments is None:
+            if arguments:
+                self.revokd._configure(**arguments)
+            self._arguments = arguments
+        elif arguments != self._arguments:  # One of the applications would ask the other's cluster.
+            raise ValueError("conflict: applications with different REVOKD_ settings each need their own JWTManager")
 
     def token_in_blocklist_loader(self, callback: Callable[..., Any]) -> Callable[..., Any]:
         """Adds the application's own blocklist. It does not replace revokd."""

@@ -1,5 +1,8 @@
 """The adapter for Django REST framework with SimpleJWT.
 
+"revokd.django" in INSTALLED_APPS turns it on. The classes here are for projects that name them in SIMPLE_JWT instead,
+and for serializers of your own.
+
 The setting REVOKD may hold the arguments of Revokd, and two more. "remember" is the seconds for which a verified token
 is not verified again. "rotation_grace" is the grace of Revokd.rotate.
 """
@@ -13,17 +16,20 @@ from datetime import datetime
 from typing import Any, cast
 
 from asgiref.sync import iscoroutinefunction, markcoroutinefunction
+from django.apps import apps
 from django.conf import settings
+from django.core.signals import setting_changed
 from django.http import HttpRequest, JsonResponse
 from rest_framework.exceptions import APIException
 from rest_framework_simplejwt import serializers, tokens
 from rest_framework_simplejwt.exceptions import TokenError
 
+from . import _blocks
 from ._client import Revokd, Token
 from ._renewal import Next
-from ._results import Denied, Receipt, RevokdError
+from ._results import Denied, Receipt, RevokdError, log
 from ._verified import Verified
-from ._writes import Id, Reason, for_block, token_text
+from ._writes import Id, Reason, token_text
 
 __all__ = [
     "AccessToken",
@@ -52,6 +58,8 @@ def client() -> Revokd:
     """Returns the client of the project. It is made late, so that commands such as migrate need no REVOKD_URL."""
     made = Revokd(**{name: value for name, value in _settings().items() if name not in ("remember", "rotation_grace")})
     made._user_claim = lambda: _token_setting("USER_ID_CLAIM")
+    if apps.apps_ready and apps.is_installed("dj_rest_auth") and not apps.is_installed("revokd.django"):
+        log.warning('the refresh and logout of dj-rest-auth bypass revokd: add "revokd.django" to INSTALLED_APPS')
     return made
 
 
@@ -86,14 +94,18 @@ def unblock_user(user: Any, *, reason: Reason | None = None) -> Receipt:
 
 
 def _block(method: str, user: Any, reason: Reason | None, until: datetime | None = None) -> Receipt:
-    claim = _token_setting("USER_ID_CLAIM")
-    return client().write(method, for_block(_id_of(user), None if claim == "user_id" else claim, reason, until))
+    return _blocks.write(client(), method, _id_of(user), _token_setting("USER_ID_CLAIM"), reason, until)
 
 
 def _token_of(request: Any) -> Token:
     token = getattr(request, "auth", None)
     if not isinstance(token, tokens.Token):
         raise TypeError("no JWT has authenticated the request: use JWTAuthentication, or logout_user")
+    return _text(token)
+
+
+def _text(token: tokens.Token) -> Token:
+    # str signs anew, which suits only a token that was made in this request.
     return cast("Token | None", token.token) or str(token)
 
 
@@ -125,6 +137,16 @@ def _verified() -> Verified:
     return Verified(_settings().get("remember", 0))
 
 
+def _forget_settings(setting: str, **_: object) -> None:
+    """Follows override_settings in tests."""
+    if setting == "REVOKD":
+        client.cache_clear()
+        _verified.cache_clear()
+
+
+setting_changed.connect(_forget_settings)
+
+
 @contextlib.contextmanager
 def _api_errors() -> Iterator[None]:
     """SimpleJWT answers a TokenError with 401, which would end the login of a user whose token is only unknown."""
@@ -142,7 +164,7 @@ class _Backend:
     """SimpleJWT's backend, with a decode that remembers."""
 
     def __init__(self, backend: Any) -> None:
-        self._backend = backend
+        self._backend: Any = backend._backend if isinstance(backend, _Backend) else backend
 
     def __getattr__(self, name: str) -> Any:
         if name == "_backend":  # A copy asks for attributes before it has any.
@@ -160,6 +182,47 @@ class _Backend:
         return claims
 
 
+def _check(token: tokens.Token) -> None:
+    client().allow(_text(token), after=_after.get())
+
+
+def _check_now(token: tokens.Token) -> None:
+    if _after.get():
+        _check(token)
+    client().allow_now(_text(token))
+
+
+def _rotate(token: tokens.Token) -> Next:
+    return client().rotate(_text(token), grace=_settings().get("rotation_grace", 30))
+
+
+def _begin_session(token: tokens.Token) -> None:
+    """One write can then end all tokens of the login."""
+    token.payload.setdefault("sid", uuid.uuid4().hex)
+
+
+def _end_session(token: tokens.Token) -> None:
+    """The whole session ends, because rotation may have given a refresh token a twin or a successor."""
+    if "sid" in token.payload:
+        client().revoke_session(_text(token))
+        return
+    try:
+        _end_successors(token)
+    finally:
+        client().revoke(_text(token))
+
+
+def _end_successors(token: tokens.Token) -> None:
+    """Only a rotation tells the sid that the successors of a token without one have."""
+    if not _rotates():
+        return
+    try:
+        sid = _rotate(token)["sid"]
+    except RevokdError:  # A reuse has ended the session. Without a majority the token is still revoked.
+        return
+    client().revoke_session(id=sid, issuer=token.payload.get("iss"))
+
+
 class _Checked(tokens.Token):
     def get_token_backend(self) -> Any:
         return _Backend(super().get_token_backend())
@@ -170,11 +233,7 @@ class _Checked(tokens.Token):
             self._ask_revokd()
 
     def _ask_revokd(self) -> None:
-        client().allow(self._text(), after=_after.get())
-
-    def _text(self) -> str:
-        # str signs anew, which suits only a token that was made in this request.
-        return cast("str | None", self.token) or str(self)
+        _check(self)
 
 
 class AccessToken(_Checked, tokens.AccessToken):
@@ -190,30 +249,11 @@ class _Refresh(_Checked, tokens.RefreshToken):  # type: ignore[misc]  # SimpleJW
     no_copy_claims = (*tokens.RefreshToken.no_copy_claims, "iat")  # type: ignore[assignment]
 
     def blacklist(self) -> Any:
-        """Logs out. The whole session ends, because rotation may have given the token a twin or a successor."""
+        """Logs out: the token's session ends."""
         with _api_errors():
-            if "sid" in self.payload:
-                client().revoke_session(self._text())
-            else:
-                try:
-                    self._end_successors()
-                finally:
-                    client().revoke(self._text())
+            _end_session(self)
         inherited = getattr(super(), "blacklist", None)  # only with the app token_blacklist
         return inherited() if inherited else None
-
-    def _end_successors(self) -> None:
-        """Only a rotation tells the sid that the successors of a token without one have."""
-        if not _rotates():
-            return
-        try:
-            sid = self._rotate()["sid"]
-        except RevokdError:  # A reuse has ended the session. Without a majority the token is still revoked.
-            return
-        client().revoke_session(id=sid, issuer=self.payload.get("iss"))
-
-    def _rotate(self) -> Next:
-        return client().rotate(self._text(), grace=_settings().get("rotation_grace", 30))
 
 
 class RefreshToken(_Refresh):
@@ -221,15 +261,12 @@ class RefreshToken(_Refresh):
 
     @classmethod
     def for_user(cls, user: Any) -> Any:
-        """Begins a session, so that one write ends all tokens of the login."""
         token = super().for_user(user)
-        token["sid"] = uuid.uuid4().hex
+        _begin_session(token)
         return token
 
     def _ask_revokd(self) -> None:
-        if _after.get():
-            super()._ask_revokd()
-        client().allow_now(self._text())
+        _check_now(self)
 
 
 class RenewedToken(RefreshToken):
@@ -240,7 +277,7 @@ class RenewedToken(RefreshToken):
 
     def _ask_revokd(self) -> None:
         if _rotates():
-            self.payload.update(self._rotate())
+            self.payload.update(_rotate(self))
         else:
             super()._ask_revokd()
 
@@ -299,4 +336,6 @@ class Middleware:
             _after.reset(earlier)
 
     def process_exception(self, _: HttpRequest, error: Exception) -> JsonResponse | None:
-        return JsonResponse({"detail": error.public}, status=error.status) if isinstance(error, RevokdError) else None
+        # A view outside REST framework does not handle the APIException of a token that it has parsed.
+        cause = error.__cause__ if isinstance(error, APIException) else error
+        return JsonResponse({"detail": cause.public}, status=cause.status) if isinstance(cause, RevokdError) else None

@@ -68,6 +68,28 @@ def test_flask_compares_the_csrf_token_of_a_remembered_cookie(revokd):
         assert client.post("/", headers={"Cookie": cookie, "X-CSRF-TOKEN": csrf}).status_code == status
 
 
+def test_flask_takes_its_settings_from_the_config(node, monkeypatch):
+    monkeypatch.delenv("REVOKD_URL", raising=False)
+    manager = JWTManager()
+    early = manager.revokd
+
+    def app(**config):
+        made = flask.Flask(__name__)
+        made.config.update(REVOKD_URL=node.url, REVOKD_TIMEOUT=60, REVOKD_URL_FILE=None, REVOKD_MINE=1, **config)
+        manager.init_app(made)
+
+    for _ in range(2):
+        app(REVOKD_MAX_LAG=0)
+        early.ready()
+        asyncio.run(early.aio.ready())
+    token = sign()
+    early.allow(token)
+    early.allow(token)
+    assert early.status().hits == 0
+    with pytest.raises(ValueError, match="own JWTManager"):
+        app(REVOKD_MAX_LAG=1)
+
+
 def test_fastapi_takes_every_kind_of_verifier(revokd):
     def plain(token):
         return jwt.decode(token, SECRET, ["HS256"])
@@ -116,7 +138,13 @@ django_app.settings.REVOKD.update(timeout=60, follow=False, max_lag=300)
 django_app.settings.ALLOWED_HOSTS += ["testserver"]
 serializers.api_settings.BLACKLIST_AFTER_ROTATION = True
 user = django_app.User.objects.get(username="ann")
-old, plain = ({"refresh": str(tokens.RefreshToken.for_user(user))} for _ in range(2))  # from before revokd
+
+def before_revokd():
+    token = tokens.RefreshToken.for_user(user)
+    token.payload.pop("sid", None)
+    return {"refresh": str(token)}
+
+old, plain = before_revokd(), before_revokd()
 
 async def main():
     async def renew(body, status, **headers):
@@ -131,12 +159,19 @@ async def main():
 
     # A logout with a token that has no sid ends its successor, which another tab or a thief may have.
     for renewals in 0, 1, 2:
-        first = successor = {"refresh": str(tokens.RefreshToken.for_user(user))}
+        first = successor = before_revokd()
         for _ in range(renewals):
             successor = await renew(successor, 200)
         assert (await AsyncClient().post("/blacklist", first)).status_code == 200
         await renew(successor, 401)
         await renew(first, 401)
+
+    login = (await AsyncClient().post("/login", {"username": "ann", "password": "tulip"})).json()
+    for status in 200, 401:
+        me = await AsyncClient().get("/me", headers={"Authorization": "Bearer " + login["access"]})
+        verify = await AsyncClient().post("/verify", {"token": login["access"]})
+        logout = await AsyncClient().post("/blacklist", login)
+        assert [answer.status_code for answer in (me, verify, logout)] == [status] * 3
 
     serializers.api_settings.ROTATE_REFRESH_TOKENS = False
     client().allow(plain["refresh"])
@@ -149,13 +184,34 @@ asyncio.run(main())
 """
 
 
+# The example, with the settings that do the same without the app revokd.django.
+WITHOUT_THE_APP = """
+from django.conf import LazySettings
+
+def configure(self, configure=LazySettings.configure, **settings):
+    settings["INSTALLED_APPS"].remove("revokd.django")
+    settings["MIDDLEWARE"] += ["revokd.simplejwt.Middleware"]
+    settings["SIMPLE_JWT"].update(
+        AUTH_TOKEN_CLASSES=["revokd.simplejwt.AccessToken"],
+        TOKEN_OBTAIN_SERIALIZER="revokd.simplejwt.TokenObtainPairSerializer",
+        TOKEN_REFRESH_SERIALIZER="revokd.simplejwt.TokenRefreshSerializer",
+        TOKEN_VERIFY_SERIALIZER="revokd.simplejwt.TokenVerifySerializer",
+        TOKEN_BLACKLIST_SERIALIZER="revokd.simplejwt.TokenBlacklistSerializer",
+    )
+    configure(self, **settings)
+
+LazySettings.configure = configure
+"""
+
+
 def run_django(program, node, directory):
     environment = {**node.environment, "REVOKD_URL": node.url, "JWT_SECRET": SECRET, "PYTHONPATH": str(EXAMPLES)}
     subprocess.run([sys.executable, "-c", program], cwd=directory, env=environment, check=True)
 
 
-def test_django_under_asgi_renews_tokens_of_an_earlier_login(node, tmp_path):
-    run_django(DJANGO, node, tmp_path)
+@pytest.mark.parametrize("prelude", ["", WITHOUT_THE_APP], ids=["app", "settings"])
+def test_django_under_asgi_renews_tokens_of_an_earlier_login(node, tmp_path, prelude):
+    run_django(prelude + DJANGO, node, tmp_path)
 
 
 ROLES = """

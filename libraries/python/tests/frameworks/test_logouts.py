@@ -1,6 +1,7 @@
 """The logouts against a real node, also where a framework has its own name for the user."""
 
 import asyncio
+import subprocess
 from types import SimpleNamespace
 
 import flask
@@ -74,7 +75,7 @@ def test_flask_follows_its_identity_claim(tmp_path, claim, setup):
             (jwt.logout_other_devices, [True, True, False, False]),
             (jwt.logout_everywhere, [False] * 4),
             (lambda _: jwt.logout_user(ann), [False] * 4),
-            (lambda _: jwt.block_user(ann), [False] * 4),
+            (lambda keep: revokd.revoke_user("ann", keep=[keep], wait=True), [False, True, False, False]),
         ]:
             here, there, other = login(ann), login(ann), login(bob)
             assert all(active(revokd, *here, *there, *other))
@@ -82,8 +83,34 @@ def test_flask_follows_its_identity_claim(tmp_path, claim, setup):
                 flask_jwt_extended.verify_jwt_in_request()
                 call(here[1])
             assert active(revokd, *here, *there, *other) == [*left, True, True]
-        jwt.unblock_user(ann)
-        assert all(active(revokd, *login(ann)))
+
+
+@pytest.mark.parametrize(
+    ("claim", "flag", "fits"),
+    [("sub", None, True), ("account", "account", True), ("account", None, False), ("sub", "account", False)],
+)
+def test_a_block_fits_the_tokens_and_an_operator_lifts_it_or_it_is_refused(tmp_path, claim, flag, fits):
+    with Node(tmp_path, user_claim=flag) as node, Revokd(node.url, timeout=60, max_lag=0) as revokd:
+        app = flask.Flask(__name__)
+        app.config["JWT_IDENTITY_CLAIM"] = claim
+        jwt = JWTManager(app, revokd=revokd)
+        jwt.user_identity_loader(lambda user: user.name)
+        ann = SimpleNamespace(name="ann")
+        tokens = [sign(**{"sub": None, "email": name + "@a.b", claim: name}) for name in ("ann", "bob")]
+
+        def operator(_):
+            command = [node.command[0], "unblock", "--user", "ann"]
+            subprocess.run(command, env={**node.environment, "REVOKD_URL": node.url}, check=True)
+
+        for unblock in operator, jwt.unblock_user:
+            if not fits:
+                with pytest.raises(Refused, match="--user-claim " + claim):
+                    jwt.block_user(ann)
+                continue
+            jwt.block_user(ann)
+            assert active(revokd, *tokens) == [False, True]
+            unblock(ann)
+            assert active(revokd, *tokens) == [True, True]
 
 
 def test_a_claim_that_the_credential_may_not_name_fails_with_the_flag(tmp_path):
@@ -106,6 +133,7 @@ ann, bob = (django_app.User.objects.get(username=name) for name in ("ann", "bob"
 
 def login(user):
     refresh = tokens.RefreshToken.for_user(user)
+    del refresh["sid"]
     access = refresh.access_token
     access["email"] = user.username + "@a.b"
     return str(access), str(refresh)
@@ -119,6 +147,7 @@ for call, left in [
     (lambda: simplejwt.logout_everywhere(request), [False] * 4),
     (lambda: simplejwt.logout_user(ann), [False] * 4),
     (lambda: simplejwt.logout_user(models.TokenUser(request.auth)), [False] * 4),
+    (lambda: simplejwt.client().revoke_user(simplejwt._id_of(ann), wait=True), [False] * 4),
     (lambda: simplejwt.block_user(ann), [False] * 4),
 ]:
     here, there, other = login(ann), login(ann), login(bob)
@@ -137,6 +166,7 @@ for no_user in ann.id, django_app.User(username=None):
 """
 
 
-@pytest.mark.parametrize("settings", [("username", "user_id"), ("id", "account")])
-def test_django_follows_the_settings_of_simplejwt(node, tmp_path, settings):
-    run_django(DJANGO.format(settings=settings), node, tmp_path)
+@pytest.mark.parametrize(("settings", "flag"), [(("username", "user_id"), None), (("id", "account"), "account")])
+def test_django_follows_the_settings_of_simplejwt(tmp_path, settings, flag):
+    with Node(tmp_path, user_claim=flag) as node:
+        run_django(DJANGO.format(settings=settings), node, tmp_path)

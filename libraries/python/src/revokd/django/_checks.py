@@ -1,0 +1,135 @@
+"""System checks: the ways to authenticate that revokd does not cover."""
+
+import inspect
+import sys
+from collections.abc import Iterable, Iterator
+from types import FunctionType, MethodType, ModuleType
+from typing import Any
+
+from django.apps import apps
+from django.conf import settings
+from django.core import checks
+from django.urls import get_resolver
+from django.utils.module_loading import import_string
+from rest_framework.authentication import SessionAuthentication
+from rest_framework.settings import api_settings as rest_settings
+from rest_framework_simplejwt import settings as jwt_settings
+from rest_framework_simplejwt import tokens
+from rest_framework_simplejwt.backends import TokenBackend
+
+from .. import _url, simplejwt
+from ._wrap import is_wrapped
+
+_JWT_LIBRARIES = {"jwt", "jose", "joserfc", "authlib", "jwcrypto"}
+_JWT_APPS = ("ninja_jwt", "graphql_jwt", "rest_framework_jwt")
+_USE_SIMPLEJWT = "Parse tokens with SimpleJWT's token classes, or call revokd.simplejwt.client().allow(token)."
+
+
+def coverage(**_: object) -> list[Any]:
+    routed = set(_views(get_resolver().url_patterns)) if getattr(settings, "ROOT_URLCONF", None) else set()
+    classes = {view for view, _ in routed}
+    authenticators = {*rest_settings.DEFAULT_AUTHENTICATION_CLASSES, *(one for _, its in routed for one in its)}
+    found = [*_own_verifiers(authenticators), *_sliding(classes), *_logouts(classes), *_sessions(authenticators)]
+    return sorted(found, key=str)
+
+
+def url(**_: object) -> list[Any]:
+    arguments = simplejwt._settings()
+    try:
+        _url.find(arguments.get("url"), arguments.get("url_file"))
+    except ValueError as error:
+        return [checks.Warning(f"revokd has no usable URL, so every token is rejected: {error}", id="revokd.W005")]
+    return []
+
+
+def _views(patterns: Iterable[Any]) -> Iterator[tuple[type, tuple[Any, ...]]]:
+    """Yields the views of REST framework, with their authentication classes."""
+    for pattern in patterns:
+        if hasattr(pattern, "url_patterns"):
+            yield from _views(pattern.url_patterns)
+        elif inspect.isclass(view := getattr(getattr(pattern, "callback", None), "cls", None)):
+            default = getattr(view, "authentication_classes", ())
+            named = getattr(pattern.callback, "initkwargs", {}).get("authentication_classes", default)
+            yield view, tuple(named) if isinstance(named, list | tuple) else ()
+
+
+def _own_verifiers(authenticators: set[Any]) -> Iterator[Any]:
+    configured = map(import_string, [*settings.MIDDLEWARE, *settings.AUTHENTICATION_BACKENDS])
+    token_classes: Any = jwt_settings.api_settings.AUTH_TOKEN_CLASSES
+    names = {_name(one) for one in (*authenticators, *configured) if _decodes_tokens(one)}
+    names |= {_name(one) for one in token_classes if not (inspect.isclass(one) and issubclass(one, tokens.Token))}
+    names |= set(filter(apps.is_installed, _JWT_APPS))
+    for name in names:
+        text = "This seems to verify JWTs without SimpleJWT's token classes, so it would accept revoked tokens."
+        yield checks.Warning(text, hint=_USE_SIMPLEJWT, obj=name, id="revokd.W001")
+
+
+def _decodes_tokens(thing: Any) -> bool:
+    """Goes by what its modules import, because only running the code could tell more."""
+    for part in getattr(thing, "__mro__", [thing]):
+        module = getattr(part, "__module__", "")
+        package = module.partition(".")[0]
+        if package in _JWT_APPS:
+            return True
+        if package != "rest_framework_simplejwt" and any(map(_is_decoder, _globals(module))):
+            return True
+    return False
+
+
+def _globals(module: str) -> list[object]:
+    return list(vars(sys.modules[module]).values()) if module in sys.modules else []
+
+
+def _is_decoder(value: Any) -> bool:
+    kind = type(value)  # isinstance would evaluate Django's lazy objects
+    if kind is ModuleType:
+        source = value.__name__
+    elif kind in (FunctionType, MethodType):
+        source = value.__module__ or ""
+    else:
+        return value is TokenBackend or issubclass(kind, TokenBackend)
+    return source.partition(".")[0] in _JWT_LIBRARIES
+
+
+def _sliding(classes: set[type]) -> Iterator[Any]:
+    from rest_framework_simplejwt import views  # late, because it imports the project's authentication classes
+
+    for view in classes:
+        if issubclass(view, views.TokenObtainSlidingView | views.TokenRefreshSlidingView):
+            text = "revokd checks sliding tokens, but blacklist() does not reach it, and a renewal can outrun a logout."
+            yield checks.Warning(text, hint="Use access and refresh tokens.", obj=_name(view), id="revokd.W002")
+
+
+def _logouts(classes: set[type]) -> Iterator[Any]:
+    logout_view = getattr(sys.modules.get("dj_rest_auth.views"), "LogoutView", None)
+    for view in classes:
+        if logout_view is None or not issubclass(view, logout_view) or not _rest_auth("USE_JWT"):
+            continue
+        if not is_wrapped(logout_view.logout):
+            hint = 'Add "dj_rest_auth" to INSTALLED_APPS.'
+        elif not all(_reaches_logout(getattr(view, name)) for name in ("post", "logout")):
+            hint = "Call super().logout(request), or revokd.simplejwt.logout(request)."
+        else:
+            continue
+        yield checks.Warning("This logout does not revoke the access token.", hint, _name(view), "revokd.W003")
+
+
+def _reaches_logout(method: Any) -> bool:
+    names = getattr(getattr(inspect.unwrap(method), "__code__", None), "co_names", ())
+    return is_wrapped(method) or any(name.startswith("logout") or name == "post" for name in names)
+
+
+def _sessions(authenticators: set[Any]) -> Iterator[Any]:
+    accepted = any(inspect.isclass(one) and issubclass(one, SessionAuthentication) for one in authenticators)
+    if accepted and _rest_auth("USE_JWT") and _rest_auth("SESSION_LOGIN"):
+        text = "The login of dj-rest-auth also starts a Django session, which the API accepts and revokd cannot end."
+        yield checks.Warning(text, hint='Set REST_AUTH["SESSION_LOGIN"] = False.', id="revokd.W004")
+
+
+def _rest_auth(name: str) -> bool:
+    module = sys.modules.get("dj_rest_auth.app_settings")
+    return bool(module and getattr(module.api_settings, name))
+
+
+def _name(thing: Any) -> str:
+    return f"{getattr(thing, '__module__', '')}.{getattr(thing, '__qualname__', thing)}"

@@ -1,0 +1,67 @@
+"""The logout and the cookies of dj-rest-auth. Its login and refresh go through SimpleJWT's classes."""
+
+import contextlib
+import functools
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from dj_rest_auth.app_settings import api_settings
+from dj_rest_auth.jwt_auth import JWTCookieAuthentication
+from dj_rest_auth.views import LogoutView
+from django.utils.translation import gettext
+from rest_framework_simplejwt import tokens
+from rest_framework_simplejwt.exceptions import InvalidToken, TokenError
+
+from .. import simplejwt
+from .._results import Revoked
+from ._wrap import wrap
+
+
+@functools.cache
+def install() -> None:
+    wrap(LogoutView, "logout")(_logout)
+    wrap(JWTCookieAuthentication, "authenticate")(_authenticate)
+
+
+def _logout(original: Callable[..., Any], view: Any, request: Any) -> Any:
+    if not api_settings.USE_JWT:
+        return original(view, request)
+    try:
+        response = original(view, request)  # first, because it answers 401 for a refresh token that is revoked
+    finally:
+        revoked = _revoke(request)
+    if revoked and response.status_code == 200:  # Its message may say that the token is still valid.
+        response.data = {"detail": gettext("Successfully logged out.")}
+    return response
+
+
+def _revoke(request: Any) -> bool:
+    """Ends the sessions of all tokens in the request. Reports whether there was one."""
+    revoked = isinstance(request.auth, tokens.Token)
+    try:
+        if revoked:
+            with simplejwt._api_errors():
+                simplejwt.logout(request)
+    finally:
+        for text in _refresh_tokens(request):
+            with contextlib.suppress(TokenError):  # It is invalid, expired or revoked already.
+                simplejwt._Refresh(text).blacklist()
+                revoked = True
+    return revoked
+
+
+def _refresh_tokens(request: Any) -> set[Any]:
+    in_body = request.data.get("refresh") if isinstance(request.data, Mapping) else None
+    in_cookie = request.COOKIES.get(api_settings.JWT_AUTH_REFRESH_COOKIE)
+    return {text for text in (in_body, in_cookie) if text and isinstance(text, str)}
+
+
+def _authenticate(original: Callable[..., Any], authentication: Any, request: Any) -> Any:
+    """A revoked cookie counts as none. The browser keeps sending it, so a 401 would also block the login."""
+    try:
+        return original(authentication, request)
+    except InvalidToken as error:
+        reasons = [entry.get("message") for entry in getattr(error, "detail", {}).get("messages", ())]
+        if authentication.get_header(request) is None and Revoked.public in reasons:
+            return None
+        raise

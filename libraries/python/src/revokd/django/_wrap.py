@@ -1,0 +1,27 @@
+"""Changes methods in place, because other packages import the classes directly and ignore SimpleJWT's settings."""
+
+import functools
+from collections.abc import Callable
+from typing import Any
+
+
+def wrap(owner: type, name: str) -> Callable[[Callable[..., Any]], None]:
+    """Replaces a method, also an inherited one, by a function that gets the original as its first argument."""
+
+    def install(wrapper: Callable[..., Any]) -> None:
+        original = getattr(owner, name)
+        bound = hasattr(original, "__self__")  # a class method
+        function = original.__func__ if bound else original
+
+        @functools.wraps(function)
+        def method(*args: Any, **kwargs: Any) -> Any:
+            return wrapper(function, *args, **kwargs)
+
+        method.revokd = True  # type: ignore[attr-defined]
+        setattr(owner, name, classmethod(method) if bound else method)
+
+    return install
+
+
+def is_wrapped(method: object) -> bool:
+    return hasattr(method, "revokd")

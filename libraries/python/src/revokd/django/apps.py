@@ -1,0 +1,23 @@
+from django.apps import AppConfig, apps
+from django.conf import settings
+from django.core import checks
+
+_MIDDLEWARE = "revokd.simplejwt.Middleware"
+
+
+class RevokdConfig(AppConfig):  # type: ignore[misc]  # Django has no types
+    name = "revokd.django"
+    label = "revokd"
+
+    def ready(self) -> None:
+        from . import _checks, _simplejwt  # late, because SimpleJWT needs the loaded models
+
+        _simplejwt.install()
+        if apps.is_installed("dj_rest_auth"):
+            from . import _dj_rest_auth
+
+            _dj_rest_auth.install()
+        if _MIDDLEWARE not in settings.MIDDLEWARE:  # first, because other middleware may check tokens too
+            settings.MIDDLEWARE = [_MIDDLEWARE, *settings.MIDDLEWARE]
+        checks.register(_checks.coverage, checks.Tags.security)
+        checks.register(_checks.url, checks.Tags.security, deploy=True)

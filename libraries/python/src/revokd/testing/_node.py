@@ -1,0 +1,307 @@
+"""The JSON calls of a node that was started with --jwt-secret-file. libraries/conformance/double.json tests them."""
+
+import base64
+import hashlib
+import math
+from datetime import datetime, timezone
+from typing import Any
+
+from . import _claims
+from ._claims import Claims, Match, NotImitated, Refusal
+from ._table import DAY, SLACK, Cutoff, Table
+
+Body = dict[str, Any]
+
+_MEMBERS = {
+    "sync": {"run", "position", "wait_ms", "after", "tokens"},
+    "Check": {"token", "payload", "keyId", "freshness"},
+    "Rotate": {"token", "payload", "keyId", "grace"},
+    "Logout": {"token", "who", "scope", "refreshToken", "userClaim", "reason", "comment"},
+    "Revoke": {"token", "who", "match", "scope", "keeps", "reason", "comment"},
+    "Block": {"who", "match", "expiresAt", "reason", "comment"},
+    "Unblock": {"who", "match", "reason", "comment"},
+}
+_LIFETIME = "the token has no iat, and may live longer than the token lifetime"
+_LOCKOUT = "the tokens have no iat, so the next login would be rejected too: add iat, or set the token lifetime"
+
+
+class Node:
+    def __init__(self, user_claim: str = "", session_claim: str = "", token_lifetime: float | None = None) -> None:
+        self._table = Table(user_claim or "sub", session_claim or "sid", token_lifetime and token_lifetime * 1000)
+        self._generations: dict[tuple[str, str], tuple[int, int]] = {}  # of each session, with the second it began
+        self._dated: set[bool] = set()  # whether the tokens so far have had a known age
+        self._now = 0
+
+    def call(self, method: str, request: Body, now: int) -> tuple[int, Body]:
+        """Returns the HTTP status and the answer. now is in Unix milliseconds."""
+        if method not in _MEMBERS:
+            raise NotImitated(f"the method {method}")
+        _only(request, _MEMBERS[method], method)
+        if len(request.keys() & {"token", "payload", "who", "match"}) > 1:
+            raise NotImitated(f"a call of {method} with several targets")
+        self._now = now
+        try:
+            return 200, getattr(self, "_" + method.lower())(request)
+        except Refusal as refusal:
+            return 400, {"code": refusal.code, "message": str(refusal), "details": [{"debug": {"kind": refusal.kind}}]}
+
+    def _sync(self, request: Body) -> Body:
+        answers = [self._answer(token) for token in request.get("tokens", ())]
+        return {"run": "fake", "position": 0, "changed": [], "fresh_ms": 2**50, "holds": True, "answers": answers}
+
+    def _answer(self, token: Body) -> Body:
+        """It has no keep_ms, so the client caches nothing."""
+        try:
+            signed = token.get("signed")
+            claims = _claims.of_token("token", signed, 2) if signed else _claims.of_payload(token["payload"])
+        except (Refusal, ValueError):
+            return {"verdict": "unknown", "cause": "malformed"}
+        verdict = self._table.verdict(self._saw(claims), self._now)
+        return {"verdict": verdict, **({"cause": "lifetime", "hint": _LIFETIME} if verdict == "unknown" else {})}
+
+    def _check(self, request: Body) -> Body:
+        verdict = self._table.verdict(self._subject(request), self._now)
+        return _unknown("verdict", "VERDICT", verdict) or {"verdict": "VERDICT_" + verdict.upper()}
+
+    def _subject(self, request: Body) -> Claims:
+        if "payload" in request:
+            return self._saw(_claims.of_payload(base64.b64decode(request["payload"])))
+        claims = self._read("token", request.get("token"))
+        if self._has_expired(claims):
+            raise Refusal("failed_precondition", "expired", "the token has expired")
+        if claims.get("nbf", 0) * 1000 > self._now + 60_000:
+            raise NotImitated("tokens that are not valid yet")
+        return claims
+
+    def _has_expired(self, claims: Claims) -> bool:
+        return bool(claims.get("exp", math.inf) * 1000 <= self._now)
+
+    def _read(self, field: str, text: object) -> Claims:
+        return self._saw(_claims.of_token(field, text))
+
+    def _saw(self, claims: Claims) -> Claims:
+        self._dated.add(self._table.issued(claims) > -math.inf)
+        return claims
+
+    def _rotate(self, request: Body) -> Body:
+        table, claims = self._table, self._subject(request)
+        generation, sid = _whole(claims, "gen", 0), self._family(claims, request)
+        family = {**claims, table.session_claim: sid, "sid": sid}
+        verdict = table.verdict(claims, self._now)
+        login = min(table.issued(claims), _whole(claims, "auth_time", 2**40) * 1000)
+        if verdict == "active" and any(table.revokes(one, self._now, login) for one in (claims, family)):
+            verdict = "revoked"
+        if verdict != "active":
+            return _unknown("outcome", "ROTATION", verdict) or {"outcome": "ROTATION_REVOKED"}
+
+        key, second = (str(claims.get("iss", "")), sid), self._now // 1000
+        newest, since = self._generations.get(key, (0, 0))
+        grace = math.ceil(float(request.get("grace", "30s").removesuffix("s")))
+        if generation >= newest:
+            outcome, (newest, since) = "ROTATION_ROTATED", (generation + 1, second)
+            self._generations[key] = (newest, since)
+        elif generation < newest - 1 or second - since > grace:
+            table.denied += [{"sid": sid}, {table.session_claim: sid}]
+            return {"outcome": "ROTATION_REUSED"}
+        else:
+            outcome = "ROTATION_REPEATED"
+        issued = table.issued(claims)
+        auth_time = _whole(claims, "auth_time", since if issued == -math.inf else int(issued // 1000))
+        # A cutoff may have exempted this token by its jti, which the successor does not share.
+        cutoff = table.cutoff({**family, "jti": None, "iat": None})
+        if cutoff > auth_time * 1000:
+            auth_time = math.ceil(cutoff / 1000)
+        return {"outcome": outcome, "next": {"sid": sid, "gen": newest, "auth_time": auth_time}}
+
+    def _family(self, claims: Claims, request: Body) -> str:
+        """Returns the id of the token's session, or the one that a real node derives for a token without one."""
+        if session := self._table.session(claims):
+            return str(*session.values())
+        jti = _claims.lookup(claims, "jti")
+        encoded = request.get("payload") or request["token"].split(".")[1]
+        source = base64.urlsafe_b64decode(encoded + "==")
+        issuer = str(claims.get("iss", "")).encode()
+        by = b"payload:" + source if jti is None else f"jti:{jti}".encode()
+        digest = hashlib.sha256(b"revokd family\0%d:%b%b" % (len(issuer), issuer, by)).digest()
+        return base64.urlsafe_b64encode(digest[:16]).rstrip(b"=").decode()
+
+    def _logout(self, request: Body) -> Body:
+        scope = request.get("scope", "LOGOUT_SCOPE_SESSION").removeprefix("LOGOUT_SCOPE_")
+        claim = request.get("userClaim", "")
+        if scope not in ("SESSION", "EVERYWHERE", "OTHER_DEVICES"):
+            raise NotImitated(f"the scope {request['scope']}")
+        if "who" in request:
+            who = request["who"]
+            if scope != "EVERYWHERE" or "refreshToken" in request or "user" not in who or "session" in who:
+                raise NotImitated("a logout by id with anything but a user and LOGOUT_SCOPE_EVERYWHERE")
+            named = "" if self._table.user_claim.startswith(f"/{claim}/") else claim
+            return self._cut_off(self._who(who, named), [])
+        tokens, failure = [self._read("token", request.get("token"))], None
+        try:
+            if request.get("refreshToken"):
+                tokens.append(self._read("refresh_token", request["refreshToken"]))
+        except Refusal as refusal:  # The rest of the logout is stored.
+            failure = refusal
+        answer = self._end_sessions(tokens) if scope == "SESSION" else self._end_user(tokens, claim, scope)
+        if failure:
+            raise failure
+        return answer
+
+    def _end_sessions(self, tokens: list[Claims]) -> Body:
+        answers = []
+        for claims in tokens:
+            session = self._table.session(claims)
+            answers.append(self._deny(session) if session else self._deny_token(claims))
+        answer = next((answer for answer in answers if answer["outcome"] == "OUTCOME_REVOKED"), answers[0])
+        # A login in the same second would give the same token again.
+        nameless = [one for one in tokens if not self._table.session(one) and "token.times" in self._table.token(one)]
+        times = [min(self._now, claims.get("iat", math.inf) * 1000) + 1 for claims in nameless]
+        return {**answer, "usableAfter": _whole_second(max(times))} if times else answer
+
+    def _end_user(self, tokens: list[Claims], claim: str, scope: str) -> Body:
+        table = self._table
+        user = self._user(tokens[0], claim)
+        own = [claims for claims in tokens if table.same(user, table.user(claims, claim) or {})]
+        newest = max(map(table.issued, own))
+        if min(map(table.issued, own)) == -math.inf:
+            raise Refusal("failed_precondition", "lockout", _LOCKOUT)
+        if newest > self._now + 1000:
+            raise NotImitated("logging out everywhere by a token that is dated ahead of the clock")
+        answer = self._cut_off(user, own if scope == "OTHER_DEVICES" else [], newest)
+        if len(own) < len(tokens):
+            if scope == "EVERYWHERE":
+                self._end_sessions(tokens[1:])
+            raise Refusal("failed_precondition", "incomplete", "the refresh token does not name the same user")
+        return answer
+
+    def _user(self, claims: Claims, claim: str = "") -> Match:
+        user = self._table.user(claims, claim)
+        if user is None:
+            raise Refusal("invalid_argument", "missing", "the token names no user: set the node's user claim")
+        return user
+
+    def _revoke(self, request: Body) -> Body:
+        scope, table = request.get("scope"), self._table
+        if "token" not in request:
+            if scope:
+                raise Refusal("invalid_argument", "conflict", "scope: only with a token")
+            match = self._target(request)
+            denies = match.keys() & {"jti", "sid", table.session_claim, *_claims.FALLBACKS["sid"]}
+            if denies and not request.get("keeps"):
+                return self._deny(match)
+            return self._cut_off(match, self._keeps(request))
+        claims = self._read("token", request["token"])
+        if scope == "SCOPE_SUBJECT":
+            if table.issued(claims) == -math.inf:
+                raise Refusal("failed_precondition", "lockout", _LOCKOUT)
+            return self._cut_off(self._user(claims), self._keeps(request))
+        if scope not in (None, "SCOPE_TOKEN", "SCOPE_SESSION") or request.get("keeps"):
+            raise NotImitated(f"Revoke with {'keeps and ' if request.get('keeps') else ''}the scope {scope}")
+        if scope != "SCOPE_SESSION":
+            return self._deny_token(claims)
+        if (session := table.session(claims)) is None:
+            raise Refusal("invalid_argument", "missing", "the token names no session")
+        return self._deny(session)
+
+    def _keeps(self, request: Body) -> list[Claims]:
+        """An exemption that names no valid token is ignored."""
+        kept = []
+        for keep in request.get("keeps", ()):
+            _only(keep, {"token"}, "keeps")
+            try:
+                kept.append(self._read("keeps", keep.get("token")))
+            except Refusal:
+                continue
+        if len(kept) > 8:
+            raise Refusal("invalid_argument", "too_large", "keeps: at most 8")
+        return [claims for claims in kept if not self._has_expired(claims)]
+
+    def _deny_token(self, claims: Claims) -> Body:
+        if claims.get("exp", math.inf) * 1000 + SLACK < self._now:
+            return {"outcome": "OUTCOME_ALREADY_EXPIRED"}
+        return self._deny(self._table.token(claims))
+
+    def _deny(self, match: Match) -> Body:
+        covered = match in self._table.denied
+        self._table.denied.append(match)
+        return _stored("OUTCOME_COVERED" if covered else "OUTCOME_REVOKED", match)
+
+    def _cut_off(self, match: Match, kept: list[Claims], newest: float = 0) -> Body:
+        if self._dated == {False}:
+            raise Refusal("failed_precondition", "lockout", _LOCKOUT)
+        table = self._table
+        valid = [claims for claims in kept if not table.revokes(claims, self._now, table.issued(claims))]
+        before = max(self._now, newest) + 1  # so that it includes the tokens of a frozen clock
+        table.cutoffs.append(Cutoff(match, before, [table.session(one) or table.token(one) for one in valid]))
+        return {**_stored("OUTCOME_REVOKED", match), "usableAfter": _whole_second(before)}
+
+    def _block(self, request: Body) -> Body:
+        match, end = self._target(request), self._now + 400.0 * DAY
+        if "expiresAt" in request:
+            asked = math.ceil(datetime.fromisoformat(request["expiresAt"].replace("Z", "+00:00")).timestamp()) * 1000
+            if not self._now <= asked <= end:
+                raise NotImitated("a block that ends in the past, or after more than 400 days")
+            end = asked
+        self._table.block(match, end)
+        return _stored("OUTCOME_REVOKED", match)
+
+    def _unblock(self, request: Body) -> Body:
+        match = self._target(request)
+        self._table.block(match, -math.inf)
+        return _stored("OUTCOME_UNBLOCKED", match)
+
+    def _target(self, request: Body) -> Match:
+        match = self._who(request["who"]) if "who" in request else _match(request.get("match", {}))
+        if not match.keys() - {"iss"}:
+            raise NotImitated("a write for all tokens, or for all of an issuer")
+        return match
+
+    def _who(self, who: Body, user_claim: str = "") -> Match:
+        table = self._table
+        names = {"user": user_claim or table.user_claim, "session": table.session_claim}
+        names |= {"client": "client_id", "tenant": "tenant_id", "issuer": "iss"}
+        _only(who, {*names, "match"}, "who")
+        named = {claim: _claims.written(claim, who[role]) for role, claim in names.items() if role in who}
+        more = _match(who.get("match", {}))
+        if not named.keys() - {"iss"} or named.keys() & more.keys():
+            raise NotImitated("a who that names nobody, or names a claim twice")
+        return {**named, **more}
+
+
+def _match(match: Body) -> Match:
+    _only(match, {"claims"}, "match")
+    claims = match.get("claims", {})
+    for name in claims:
+        if name.startswith(("token.", "header.")):
+            raise NotImitated(f"a match on {name}")
+    if len(claims) > 4:
+        raise NotImitated("a match on more than four claims")
+    return {name: _claims.written(name, value) for name, value in claims.items()}
+
+
+def _only(body: Body, members: set[str], where: str) -> None:
+    if others := sorted(body.keys() - members):
+        raise NotImitated(f"the member {', '.join(others)} of {where}")
+
+
+def _whole(claims: Claims, name: str, default: int) -> int:
+    value = claims.get(name, default)
+    if type(value) is not int or value < 0:
+        raise Refusal("invalid_argument", "malformed", f"{name}: want a whole number")
+    return value
+
+
+def _stored(outcome: str, match: Match) -> Body:
+    return {"outcome": outcome, "rule": {"claims": sorted(match)}, "receipt": {"after": "fake"}}
+
+
+def _unknown(member: str, prefix: str, verdict: str) -> Body | None:
+    if verdict == "expired":
+        return {member: prefix + "_UNKNOWN", "unknownCause": "expired"}
+    return (
+        {member: prefix + "_UNKNOWN", "unknownCause": "lifetime", "hint": _LIFETIME} if verdict == "unknown" else None
+    )
+
+
+def _whole_second(milliseconds: float) -> str:
+    return datetime.fromtimestamp(math.ceil(milliseconds / 1000), timezone.utc).strftime("%Y-%m-%dT%H:%M:%SZ")

@@ -1,7 +1,12 @@
 // Compiles src to dist/esm, and makes dist/cjs from it.
-import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { execSync } from 'node:child_process';
+import { cpSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 
+// When an application installs this directory, npm runs the build without installing the compiler.
+if (!existsSync('node_modules/typescript')) {
+  execSync('npm ci --prefix . --include=dev --ignore-scripts --no-audit --no-fund', { stdio: ['ignore', 2, 2] });
+}
 const ts = createRequire(import.meta.url)('typescript');
 
 rmSync('dist', { recursive: true, force: true });

@@ -1,7 +1,9 @@
 import { NEVER, now, since, type Time } from './clock.js';
 import { type Nodes, type Reply, Silence } from './nodes.js';
-import { MAX_AFTER, type Question, readRefusal, readSync, type Sync } from './protocol.js';
+import { Pending, type PendingWrite } from './pending.js';
+import { isHealthy, type Question, readRefusal, readSync, type Sync } from './protocol.js';
 import type { Settings } from './settings.js';
+import { isNotImitated } from './stand-in.js';
 import { type Entry, State } from './state.js';
 import type { Address } from './url.js';
 import { ACTIVE, messageOf, REVOKED, unknown, type Verdict } from './verdict.js';
@@ -9,16 +11,37 @@ import { ACTIVE, messageOf, REVOKED, unknown, type Verdict } from './verdict.js'
 /** After a failure checks do not ask for so long, so that requests do not pile up. */
 const REST_MS = 500;
 
-/** Own writes get half of what a node reads, and the header of a request gets the rest. */
-const OWN_AFTER = MAX_AFTER / 2;
+/** While the node lags, the others are asked so often. */
+const SEARCH_MS = 2000;
+
+const LACKS = 'the node lacks a write of this process';
+const LATE = unknown('stale', 'the answer came too late');
 
 export interface Outcome {
   readonly verdicts: readonly Verdict[];
+  /** Whether the answer was fresh. */
+  readonly fresh?: boolean;
   /** The answer, if it was fresh and of the state's run. */
   readonly sync?: Sync | undefined;
 }
 
-/** Checker has the rules of docs/api/sync.md: when a remembered verdict counts, and what an answer changes. */
+/** One call of /v1/sync, which may go to several nodes. */
+interface Call {
+  readonly state: State;
+  readonly questions: readonly Question[];
+  readonly own: readonly PendingWrite[];
+  /** Revokd-After of a request. */
+  readonly after: string;
+  /** How many writes had been noted when it began. */
+  readonly writes: number;
+  searching?: boolean;
+  // Answers that serve, in this order, if no node gives a better one.
+  lagging?: { readonly outcome: Outcome; readonly address: Address };
+  lacking?: Outcome;
+  stale?: Outcome;
+}
+
+/** Checker has the rules of docs/contributing/sync.md: when a remembered verdict counts, and what an answer changes. */
 export class Checker {
   hits = 0;
   calls = 0;
@@ -28,8 +51,11 @@ export class Checker {
   state: State;
   /** Called after each answer. */
   onAnswer: (() => void) | undefined;
-  /** The texts of Revokd-After of own writes that the state may not have seen. */
-  private readonly written = new Set<string>();
+  /** Called with writes of this process that the cluster has lost. */
+  onLost: ((writes: PendingWrite[]) => void) | undefined;
+  readonly pending = new Pending();
+  private writes = 0;
+  private searched = NEVER;
   private failed = NEVER;
   /** The address at which the state's run has answered last. */
   private home = '';
@@ -43,11 +69,6 @@ export class Checker {
     this.state = new State(settings.memory);
   }
 
-  /** Whether own writes wait for a call that holds them. */
-  get writing(): boolean {
-    return this.written.size > 0;
-  }
-
   /** Returns the verdict of an entry of the state, if it counts. */
   recall(entry: Entry | undefined, at: Time): Verdict | undefined {
     const { maxLagMs } = this.settings;
@@ -55,13 +76,16 @@ export class Checker {
     return entry && this.counts(entry, at, 0) ? entry.verdict : undefined;
   }
 
-  /** Asks a node, unless one has just failed. It never rejects. */
+  /** Asks a node, unless one has just failed. Only the test double makes it reject. */
   async ask(questions: readonly Question[], after: string): Promise<readonly Verdict[]> {
     if (since(this.failed, now()) >= REST_MS) {
       try {
-        if (this.written.size > 0) await this.catchUp();
-        return (await this.sync(questions, after, 0)).verdicts;
-      } catch {
+        if (this.pending.size > 0 && !(await this.catchUp())) return questions.map(() => unknown('after', LACKS));
+        const { verdicts, fresh } = await this.sync(questions, after, 0);
+        // An answer that has aged during a stall of this process is no reason to reject a request.
+        return fresh && verdicts.includes(LATE) ? (await this.sync(questions, after, 0)).verdicts : verdicts;
+      } catch (error) {
+        if (isNotImitated(error)) throw error;
         this.failed = now();
       }
     }
@@ -77,61 +101,31 @@ export class Checker {
   }
 
   /** Notes an own write. No remembered verdict counts until a node has said that it holds the write. */
-  async wrote(after: string): Promise<void> {
-    this.written.add(after);
+  async wrote(after: string, method: string, body: string | undefined): Promise<void> {
+    this.pending.note(after, method, body);
+    this.writes++;
     this.failed = NEVER;
-    // A process that only writes must not collect texts without end. If this fails, the next check tries again.
+    // A process that only writes must not collect them without end. If this fails, the next check tries again.
     await this.catchUp().catch(() => undefined);
+  }
+
+  /** Makes a node the current one. Its first healthy answer then replaces the state. */
+  moveTo(address: Address): void {
+    this.nodes.moveTo(address);
+    if (address.text !== this.home) this.state.left = true;
   }
 
   /** Makes one call, at as many nodes as it takes. With `waitMs` it is a call of the follower. */
   async sync(questions: readonly Question[], after: string, waitMs: number): Promise<Outcome> {
     const { state } = this;
     const { timeoutMs } = this.settings;
-    const own = this.oldestWrites();
-    const texts = after ? [...own, after] : own;
+    const call: Call = { state, questions, own: this.pending.oldest(), after, writes: this.writes };
+    const texts = new Set(call.own.map((write) => write.after));
+    if (after) texts.add(after);
     let body = `{"run":${JSON.stringify(state.run)},"position":${state.position}`;
     if (waitMs > 0) body += `,"wait_ms":${waitMs}`;
-    if (texts.length > 0) body += `,"after":${JSON.stringify(texts)}`;
+    if (texts.size > 0) body += `,"after":${JSON.stringify([...texts])}`;
     if (questions.length > 0) body += `,"tokens":[${questions.map(({ json }) => json).join(',')}]`;
-
-    let stale: Outcome | undefined;
-    const read = (reply: Reply, sent: Time, address: Address): Outcome => {
-      if (questions.length > 0 && (reply.status === 400 || reply.status === 413)) {
-        // The fault is in this request. It must not make the checks of other requests rest.
-        const { kind, message } = readRefusal(reply);
-        return { verdicts: questions.map(() => unknown(kind, message)) };
-      }
-      const sync = readSync(reply, questions.length);
-      const at = now();
-      const ours = state.run === '' || state.run === sync.run;
-      const verdicts = sync.answers.map((answer, i) => {
-        const text = questions[i]?.text ?? '';
-        let { verdict } = answer;
-        if (verdict === ACTIVE && since(sent, at) >= sync.freshMs)
-          verdict = unknown('stale', 'the answer came too late');
-        if (verdict === ACTIVE && texts.length > 0 && !sync.holds) verdict = unknown('after', 'the node lacks a write');
-        if (ours && verdict === answer.verdict && answer.keepMs > 0) state.remember(text, answer, sync, sent);
-        else this.forget(text, state);
-        return verdict;
-      });
-      if (ours) {
-        this.home = address.text;
-        state.apply(sync, sent, at);
-        if (sync.holds && state === this.state) for (const text of own) this.written.delete(text);
-      } else {
-        // At the same address a new connection may lead back to the state's run. At another it only costs.
-        if (address.text === this.home) reply.hangUp();
-        if (state === this.state && since(state.heardFresh, at) >= this.settings.maxLagMs) this.begin();
-      }
-      this.watchBalancer(ours);
-      if (sync.freshMs > 0) this.failed = NEVER;
-      this.onAnswer?.();
-      if (sync.freshMs > 0) return { verdicts, sync: ours ? sync : undefined };
-      if (verdicts.length > 0 && verdicts.every((verdict) => verdict === REVOKED)) return { verdicts };
-      stale = { verdicts };
-      throw new Error('the node is not ready, or is cut off from the others');
-    };
 
     this.calls++;
     try {
@@ -139,21 +133,107 @@ export class Checker {
         path: '/v1/sync',
         body: body + '}',
         background: waitMs > 0,
-        timeoutMs: waitMs + timeoutMs,
-        patienceMs: waitMs + timeoutMs / 4,
-        read,
+        waitMs,
+        timeoutMs,
+        patienceMs: timeoutMs / 4,
+        read: (reply, sent, address, first) => this.read(call, reply, sent, address, first),
+        // Only the first node of a call is sure to have the half second that it needs to say that it lacks a write.
+        resume: () => call.lagging?.address ?? (call.own.length > 0 ? 'next' : undefined),
       });
     } catch (error) {
+      if (call.lagging) return call.lagging.outcome;
       this.lastError = messageOf(error);
-      if (!stale) throw error;
+      if (call.lacking) return call.lacking;
+      if (!call.stale) throw error;
       // A stale node beside silent ones makes each check wait too.
       if (error instanceof Silence && questions.length > 0) this.failed = now();
-      return stale;
+      return call.stale;
     }
   }
 
+  /** Takes a node's reply, and throws if the call is to go on to the next node. */
+  private read(call: Call, reply: Reply, sent: Time, address: Address, first: boolean): Outcome {
+    const { questions } = call;
+    if (questions.length > 0 && (reply.status === 400 || reply.status === 413)) {
+      // The fault is in this request. It must not make the checks of other requests rest.
+      const { kind, message } = readRefusal(reply);
+      return { verdicts: questions.map(() => unknown(kind, message)) };
+    }
+    const sync = readSync(reply, questions.length);
+    const at = now();
+    const state = this.stateFor(call, sync);
+    const ours = state.takes(sync);
+    // With Revokd-After of a request, the missing write may be that one.
+    const lacks = !sync.holds && call.own.length > 0 && !call.after;
+    const verdicts = this.takeVerdicts(call, state, sync, ours, sent, at);
+    if (ours) {
+      this.home = address.text;
+      state.apply(sync, sent, at);
+      state.behind = sync.lagging || lacks;
+      if (state.left && this.nodes.isCurrent(address)) state.left = false;
+      if (sync.holds && state === this.state) for (const write of call.own) this.pending.delete(write);
+    } else {
+      // At the same address a new connection may lead back to the state's run. At another it only costs.
+      if (address.text === this.home) reply.hangUp();
+      if (state === this.state && since(state.heardFresh, at) >= this.settings.maxLagMs) this.begin();
+    }
+    if (address.text === this.home) this.watchBalancer(ours);
+    if (lacks && isHealthy(sync)) this.onLost?.(this.pending.lost(sent));
+    if (sync.freshMs > 0) this.failed = NEVER;
+    this.onAnswer?.();
+
+    if (sync.freshMs === 0) {
+      if (verdicts.length > 0 && verdicts.every((verdict) => verdict === REVOKED)) return { verdicts };
+      call.stale = { verdicts };
+      throw new Error('the node is not ready, or is cut off from the others');
+    }
+    const outcome = { verdicts, fresh: true, sync: ours ? sync : undefined };
+    if (lacks) {
+      if (ours || !call.lacking) call.lacking = outcome;
+      throw new Error(LACKS);
+    }
+    if (!sync.lagging) return outcome;
+    call.searching ||= this.beginSearch(at);
+    if (!call.searching) return outcome;
+    if (first || !call.lagging) call.lagging = { outcome, address };
+    throw new Error('the node lags');
+  }
+
+  /** Returns the state that has asked, or a new one if that is behind or was left, and a healthy node has answered. */
+  private stateFor({ state, writes }: Call, sync: Sync): State {
+    if (state !== this.state || state.takes(sync)) return state;
+    if (!isHealthy(sync) || !(state.behind || state.left)) return state;
+    this.begin();
+    // The answer may be older than a write that only the old state has seen.
+    return writes === this.writes ? this.state : state;
+  }
+
+  /** Returns the verdicts of an answer, and remembers those that may be remembered. */
+  private takeVerdicts(call: Call, state: State, sync: Sync, ours: boolean, sent: Time, at: Time): Verdict[] {
+    const { questions } = call;
+    const missing = !sync.holds && (call.own.length > 0 || call.after !== '');
+    return sync.answers.map((answer, i) => {
+      const text = questions[i]?.text ?? '';
+      let { verdict } = answer;
+      if (verdict === ACTIVE && since(sent, at) >= sync.freshMs) verdict = LATE;
+      if (verdict === ACTIVE && missing) verdict = unknown('after', 'the node lacks a write');
+      // A search that finds only another lagging node must not cost what the state's node has just said.
+      if (!ours && sync.lagging && verdict === this.state.entries.get(text)?.verdict) return verdict;
+      if (ours && verdict === answer.verdict && answer.keepMs > 0) state.remember(text, answer, sync, sent);
+      else this.forget(text, state);
+      return verdict;
+    });
+  }
+
+  /** Reports whether this call is the one that looks for a healthy node. */
+  private beginSearch(at: Time): boolean {
+    if (this.nodes.addresses().length === 1 || since(this.searched, at) < SEARCH_MS) return false;
+    this.searched = at;
+    return true;
+  }
+
   private counts(entry: Entry, at: Time, graceMs: number): boolean {
-    return this.written.size === 0 && this.state.counts(entry, at, graceMs);
+    return this.pending.size === 0 && this.state.counts(entry, at, graceMs);
   }
 
   /** An answer that is not remembered deletes the older one. */
@@ -169,29 +249,19 @@ export class Checker {
     this.returns = 0;
   }
 
-  /** Returns as many own writes as one call takes. */
-  private oldestWrites(): string[] {
-    const texts: string[] = [];
-    let length = 0;
-    for (const text of this.written) {
-      length += text.length + 1;
-      if (length > OWN_AFTER && texts.length > 0) break;
-      texts.push(text);
-    }
-    return texts;
-  }
-
-  /** Asks until one call can name all own writes that are left. */
-  private async catchUp(): Promise<void> {
-    while (this.oldestWrites().length < this.written.size) {
-      let { sync } = await this.sync([], '', 0);
+  /** Asks until one call can name all own writes that are left. It returns false if the nodes lack one. */
+  private async catchUp(): Promise<boolean> {
+    while (this.pending.oldest().length < this.pending.size) {
+      let { sync, fresh } = await this.sync([], '', 0);
       if (!sync) {
         // The state's node does not answer, so only an empty state can learn of the writes.
         this.begin();
-        ({ sync } = await this.sync([], '', 0));
+        ({ sync, fresh } = await this.sync([], '', 0));
       }
-      if (!sync?.holds) throw new Error((this.lastError = 'the node lacks a write of this process'));
+      if (!fresh) throw new Error(this.lastError);
+      if (!sync?.holds) return false;
     }
+    return true;
   }
 
   private watchBalancer(ours: boolean): void {

@@ -1,12 +1,13 @@
 import { acceptedToken } from './accepted.js';
-import { Checker } from './checker.js';
-import { now, since, sleep } from './clock.js';
-import { Nodes, type Transport } from './nodes.js';
+import { now, since } from './clock.js';
+import { Core } from './core.js';
+import type { Transport } from './nodes.js';
 import { aboutClaims, aboutToken, MAX_AFTER, type Question } from './protocol.js';
-import { checkNow, type Next, type NowOptions, rotate, type RotateOptions } from './renewal.js';
-import type { Settings } from './settings.js';
+import { checkNow, type Next, type NowOptions, type RotateOptions } from './renewal.js';
+import { DAY, inRange, type Settings } from './settings.js';
+import { seat, type StandIn } from './stand-in.js';
 import { demand, messageOf, ReusedError, unknown, UnknownError, type Verdict } from './verdict.js';
-import { common, idOf, keepOf, tokenOf, withKnownReason, write } from './writes.js';
+import { common, idOf, keepOf, tokenOf } from './writes.js';
 import type { Id, Keep, LogoutOptions, Receipt, WhoOptions, WriteOptions } from './writes.js';
 
 export interface CheckOptions {
@@ -34,15 +35,32 @@ export interface Status {
 
 /** What the variants for Node.js and for edge runtimes share. No method verifies the signature of a checked token. */
 export abstract class Client {
-  protected readonly checker: Checker;
-  private readonly nodes: Nodes;
+  protected readonly real: Core;
+  private double: Core | undefined;
 
   protected constructor(
     transport: Transport,
     protected readonly settings: Settings,
   ) {
-    this.nodes = new Nodes(transport);
-    this.checker = new Checker(this.nodes, settings);
+    this.real = new Core(transport, settings);
+  }
+
+  /** The real nodes, unless a test has turned the double on. */
+  private get core(): Core {
+    const { node } = seat;
+    if (!node) return this.real;
+    if (this.double?.transport !== node) this.double = new Core(node, { ...this.settings, settleMs: 0 });
+    return this.double;
+  }
+
+  /**
+   * Resolves when a node has given a fresh answer, and otherwise rejects with UnknownError after `timeoutMs`. With 0 it
+   * tries once, which suits a readiness probe. The error's message has the addresses of the nodes.
+   */
+  async ready(timeoutMs = 10_000): Promise<void> {
+    inRange('timeoutMs', timeoutMs, 0, DAY);
+    // An outage of the double is reported at once.
+    await this.core.ready(seat.node ? 0 : timeoutMs);
   }
 
   /** Resolves for an active token. Otherwise it rejects with RevokedError, ExpiredError or UnknownError. */
@@ -74,7 +92,7 @@ export abstract class Client {
 
   /** Like `check`, for a renewal without rotation. It always asks a node, and that node asks the voters. */
   async checkNow(tokenOrClaims: string | object, options: NowOptions = {}): Promise<Verdict> {
-    return this.tell(await checkNow(this.nodes, tokenOrClaims, options, this.settings.timeoutMs));
+    return this.tell(await checkNow(this.core.nodes, tokenOrClaims, options, this.settings.timeoutMs));
   }
 
   /**
@@ -82,11 +100,8 @@ export abstract class Client {
    * ReusedError for a token that was spent before the grace period.
    */
   async rotate(tokenOrClaims: string | object, options: RotateOptions = {}): Promise<Next> {
-    const { verdict, next, reused } = await rotate(this.nodes, tokenOrClaims, options, this.settings.timeoutMs);
-    if (reused !== undefined) {
-      await this.settle(reused);
-      throw new ReusedError();
-    }
+    const { verdict, next, reused } = await this.core.writer.rotate(tokenOrClaims, options);
+    if (reused) throw new ReusedError();
     demand(this.tell(verdict));
     if (!next) throw new UnknownError('verdict', 'the answer lacks the next claims');
     return next;
@@ -171,30 +186,18 @@ export abstract class Client {
 
   /** Makes any write. `request` is the JSON of the API. */
   async write(method: 'Logout' | 'Revoke' | 'Block' | 'Unblock', request: object): Promise<Receipt> {
-    const { timeoutMs, warn } = this.settings;
-    const stored: string[] = [];
-    const sent = withKnownReason(request, warn);
-    const receipt = await write(this.nodes, method, sent, timeoutMs, (after) => stored.push(after)).catch(
-      async (error: unknown) => {
-        for (const after of stored) await this.checker.wrote(after);
-        throw error;
-      },
-    );
-    for (const { kind, message } of receipt.notes) warn(kind, `${kind}: ${message}`);
-    await this.settle(receipt.after);
-    return receipt;
+    return this.core.writer.write(method, request);
   }
 
   status(): Status {
-    const { hits, calls, lastError, state } = this.checker;
+    const { hits, calls, lastError, state } = this.core.checker;
     const { size: tokens, bytes } = state.entries;
     return { hits, calls, tokens, bytes, ageMs: since(state.heard, now()), lastError, following: false };
   }
 
-  /** Ends the connections. A process also exits without this. */
-  close(): void {
-    this.nodes.close();
-    this.checker.begin();
+  /** Refuses new writes, waits for the running ones, and ends the connections. A process also exits without this. */
+  async close(): Promise<void> {
+    await Promise.all([this.real.close(), seat.node && this.core.close()]);
   }
 
   /**
@@ -204,22 +207,22 @@ export abstract class Client {
   onRevoked(token: string, callback: () => unknown): () => void {
     const question = aboutToken(token);
     if ('verdict' in question) throw new TypeError('revokd: onRevoked wants a signed JWT');
-    return this.watch(question, async () => {
+    const call = async (): Promise<void> => {
       try {
         await callback();
       } catch (error) {
         this.settings.warn('callback', `the callback of onRevoked has failed: ${messageOf(error)}`);
       }
-    });
+    };
+    return seat.node ? watchDouble(seat.node, this.core, question, call) : this.watch(question, call);
   }
 
   /** Starts a watch. The callback never rejects. */
   protected abstract watch(question: Question, callback: () => Promise<void>): () => void;
 
   /** Asks a node about a token that has no remembered verdict. */
-  protected async ask(question: Question, after: string): Promise<Verdict> {
-    const [verdict = unknown('unanswered', '')] = await this.checker.ask([question], after);
-    return verdict;
+  protected ask(question: Question, after: string): Promise<Verdict> {
+    return askOnce(this.real, question, after);
   }
 
   /** Called for each check. */
@@ -238,14 +241,8 @@ export abstract class Client {
     });
   }
 
-  /** Makes an own write count in this process, and gives the other processes a moment to hear of it. */
-  private async settle(after: string): Promise<void> {
-    if (after) await this.checker.wrote(after);
-    if (this.settings.settleMs > 0) await sleep(this.settings.settleMs);
-  }
-
   private judgeToken(token: string, options: CheckOptions | undefined): Verdict | Promise<Verdict> {
-    const { checker } = this;
+    const { checker } = this.core;
     const after = afterOf(options);
     const entry = !after && typeof token === 'string' ? checker.state.find(token) : undefined;
     const verdict = entry && checker.recall(entry, (checker.used = now()));
@@ -259,7 +256,8 @@ export abstract class Client {
     if ('verdict' in question) return this.tell(question);
     if (after.length > MAX_AFTER)
       return this.tell(unknown('after', `Revokd-After has at most ${MAX_AFTER} characters`));
-    const { checker } = this;
+    if (seat.node) return this.tell(await askOnce(this.core, question, after));
+    const { checker } = this.real;
     checker.used = now();
     let verdict = after ? undefined : checker.recall(checker.state.entries.get(question.text), checker.used);
     if (verdict) checker.hits++;
@@ -275,6 +273,29 @@ export abstract class Client {
     if (verdict.verdict === 'unknown') this.settings.warn(verdict.cause, verdict.message);
     return verdict;
   }
+}
+
+async function askOnce({ checker }: Core, question: Question, after: string): Promise<Verdict> {
+  const [verdict = unknown('unanswered', '')] = await checker.ask([question], after);
+  return verdict;
+}
+
+/** The double reports its changes itself, so no timer and no follower outlives a test. */
+function watchDouble(node: StandIn, core: Core, question: Question, callback: () => Promise<void>): () => void {
+  let watching = true;
+  const look = async (): Promise<void> => {
+    const { verdict } = await askOnce(core, question, '');
+    if (!watching || (verdict !== 'revoked' && verdict !== 'expired')) return;
+    stop();
+    void callback();
+  };
+  const unwatch = node.watch(look);
+  const stop = (): void => {
+    watching = false;
+    unwatch();
+  };
+  void look();
+  return stop;
 }
 
 function afterOf(options: CheckOptions | undefined): string {

@@ -30,7 +30,3 @@ export function later(a: Time, b: Time, at: Time): Time {
 export function backoff(failures: number): number {
   return 50 + Math.random() * Math.min(50 * 2 ** failures, 1950);
 }
-
-export function sleep(ms: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, ms));
-}

@@ -2,15 +2,22 @@
 
 import { Client } from './client.js';
 import { MAX_ANSWER, type Post, type Reply, type Transport } from './nodes.js';
-import type { Question } from './protocol.js';
+import { isObject, type Question } from './protocol.js';
 import { type Options, settingsOf } from './settings.js';
+import { type Cancel, sleep, timer } from './timers.js';
 import { type Address, type NodeUrl, parseUrl } from './url.js';
-import { messageOf } from './verdict.js';
+import { messageOf, type Verdict } from './verdict.js';
 
 export * from './api.js';
 
 /** A watched token is checked so often. Most of these checks are answered from memory. */
 const WATCH_MS = 250;
+
+/** How long a request stays open for the repeat of a lost write, which the runtime would cancel with it. */
+const REPEAT_MS = 2000;
+
+/** The codes with which `fetch` of Node.js and Bun reports a connection that the other side has closed. */
+const CLOSED_CODES: readonly unknown[] = ['UND_ERR_SOCKET', 'ECONNRESET', 'EPIPE'];
 
 type Fetch = (url: string, init: RequestInit) => Promise<Response>;
 
@@ -21,39 +28,32 @@ export interface RevokdOptions extends Options {
 
 /** Asks a node once about each token. It has no follower, so a revocation may take maxLagMs. */
 export class Revokd extends Client {
-  private closed = false;
-
-  /** It does no I/O. */
+  /** It does no I/O. A missing URL is an error only at the first use, so that tests and builds can import a client. */
   constructor(options: RevokdOptions = {}) {
     const settings = settingsOf(options, ['fetch']);
-    const text = options.url ?? (typeof process === 'undefined' ? undefined : process.env.REVOKD_URL);
-    if (text === undefined) throw new TypeError('revokd: set the option url, or REVOKD_URL');
-    const url = parseUrl(text);
-    if (url.authorities.length > 0 && !options.fetch) {
-      throw new TypeError('REVOKD_URL: fetch cannot be given a ca: use a public certificate, or the option fetch');
-    }
-    super(new Fetcher(url, options.fetch ?? ((to, init) => fetch(to, init))), settings);
+    super(new Fetcher(options), settings);
   }
 
-  override close(): void {
-    this.closed = true;
-    super.close();
+  protected override async ask(question: Question, after: string): Promise<Verdict> {
+    const verdict = await super.ask(question, after);
+    for (let ms = 0; ms < REPEAT_MS && this.real.writer.repeating; ms += 20) await sleep(20);
+    return verdict;
   }
 
   /** Each watch has its own timer, because a timer ends with the request or the connection that has started it. */
   protected watch(question: Question, callback: () => Promise<void>): () => void {
-    let timer: ReturnType<typeof setTimeout> | undefined;
+    let cancel: Cancel | undefined;
     let stopped = false;
     const look = async (): Promise<void> => {
       const { verdict } = await this.judge(question, '');
-      if (stopped || this.closed) return;
+      if (stopped || this.real.closed) return;
       if (verdict === 'revoked' || verdict === 'expired') await callback();
-      else timer = setTimeout(() => void look(), WATCH_MS);
+      else cancel = timer(WATCH_MS, () => void look());
     };
     void look();
     return () => {
       stopped = true;
-      clearTimeout(timer);
+      cancel?.();
     };
   }
 
@@ -63,12 +63,15 @@ export class Revokd extends Client {
 }
 
 class Fetcher implements Transport {
-  constructor(
-    private readonly url: NodeUrl,
-    private readonly fetch: Fetch,
-  ) {}
+  private url: NodeUrl | undefined;
+
+  constructor(private readonly options: RevokdOptions) {
+    this.url = findUrl(options);
+  }
 
   addresses(): readonly Address[] {
+    this.url ??= findUrl(this.options);
+    if (!this.url) throw new Error('set the option url, or REVOKD_URL');
     return this.url.addresses;
   }
 
@@ -76,7 +79,7 @@ class Fetcher implements Transport {
     const abort = new AbortController();
     this.send(address, post, abort.signal).then(done, (error: unknown) => {
       abort.abort();
-      done(new Error(messageOf(error instanceof Error ? (error.cause ?? error) : error)));
+      done(new Error(messageOf(causeOf(error))));
     });
     return () => {
       abort.abort();
@@ -88,14 +91,21 @@ class Fetcher implements Transport {
   }
 
   private async send(address: Address, { path, body, limitMs }: Post, signal: AbortSignal): Promise<Reply> {
-    const { fetch, url } = this;
+    const { url } = this;
+    const { fetch = globalThis.fetch } = this.options;
     const headers = {
       'Content-Type': 'application/json',
-      ...(url.token && { Authorization: `Bearer ${url.token}` }),
+      ...(url?.token && { Authorization: `Bearer ${url.token}` }),
       ...(limitMs && { 'Connect-Timeout-Ms': String(limitMs) }),
     };
-    const to = `${url.tls ? 'https' : 'http'}://${address.text}${path}`;
-    const response = await fetch(to, { method: 'POST', headers, body, signal, redirect: 'manual' });
+    const to = `${url?.tls ? 'https' : 'http'}://${address.text}${path}`;
+    const init: RequestInit = { method: 'POST', headers, body, signal, redirect: 'manual' };
+    const response = await fetch(to, init).catch((error: unknown) => {
+      // The node may have closed an idle connection while this process did not run.
+      const cause = causeOf(error);
+      if (isObject(cause) && CLOSED_CODES.includes(cause.code)) return fetch(to, init);
+      throw error;
+    });
     const reader = (response.body as ReadableStream<Uint8Array> | null)?.getReader();
     const decoder = new TextDecoder();
     let text = '';
@@ -106,4 +116,17 @@ class Fetcher implements Transport {
     const after = response.headers.get('revokd-after') ?? '';
     return { status: response.status, body: text, after, hangUp: () => undefined };
   }
+}
+
+function findUrl(options: RevokdOptions): NodeUrl | undefined {
+  const text = options.url ?? ((typeof process === 'undefined' ? undefined : process.env.REVOKD_URL) || undefined);
+  const url = text === undefined ? undefined : parseUrl(text);
+  if (url?.authorities.length && !options.fetch) {
+    throw new TypeError('REVOKD_URL: fetch cannot be given a ca: use a public certificate, or the option fetch');
+  }
+  return url;
+}
+
+function causeOf(error: unknown): unknown {
+  return isObject(error) ? (error.cause ?? error) : error;
 }

@@ -14,8 +14,14 @@ export function findUrl(url: string | undefined, urlFile: string | undefined): (
   if (path.includes('://')) {
     throw new TypeError('REVOKD_URL_FILE: want the name of a file; the URL itself belongs in REVOKD_URL');
   }
+  if (!given && !text && !path) {
+    // An application may load its .env after it has imported the client.
+    let late: (() => NodeUrl) | undefined;
+    const set = (): boolean => Boolean(unquote(process.env.REVOKD_URL) || unquote(process.env.REVOKD_URL_FILE));
+    return () => (late ??= findUrl(set() ? undefined : DEFAULT_URL, undefined))();
+  }
   if (!path) {
-    const parsed = parseUrl(given ? text : text || DEFAULT_URL);
+    const parsed = parseUrl(text);
     return () => parsed;
   }
   let known: NodeUrl | undefined;

@@ -2,6 +2,8 @@ import type { Checker } from './checker.js';
 import { backoff, now, since } from './clock.js';
 import type { Question } from './protocol.js';
 import type { Settings } from './settings.js';
+import type { Survey } from './survey.js';
+import { sleep, timer } from './timers.js';
 import type { Verdict } from './verdict.js';
 
 const IDLE_MS = 60_000;
@@ -23,11 +25,12 @@ export class Follower {
   running = false;
   private closed = false;
   private readonly watchers = new Set<Watcher>();
-  private sweep: NodeJS.Immediate | undefined;
+  private sweepPlanned = false;
 
   constructor(
     private readonly checker: Checker,
     private readonly settings: Settings,
+    private readonly survey: Survey,
     private readonly ask: (question: Question) => Promise<Verdict>,
   ) {
     checker.onAnswer = () => {
@@ -38,6 +41,7 @@ export class Follower {
   start(): void {
     if (this.running || this.closed) return;
     this.running = true;
+    this.survey.start();
     void this.follow();
   }
 
@@ -52,6 +56,7 @@ export class Follower {
   close(): void {
     this.closed = true;
     this.running = false;
+    this.survey.stop();
     this.watchers.clear();
   }
 
@@ -61,7 +66,8 @@ export class Follower {
     const waitMs = Math.round(Math.min(1000, Math.max(100, 0.4 * (this.settings.maxLagMs || Infinity))));
     let failures = 0;
     while (!this.closed && (this.watchers.size > 0 || since(checker.used, now()) < IDLE_MS)) {
-      const { state, writing } = checker;
+      const { state } = checker;
+      const writing = checker.pending.size > 0;
       const began = now();
       const sync = await checker.sync([], '', waitMs).then(
         (outcome) => outcome.sync,
@@ -71,22 +77,29 @@ export class Follower {
       const news = sync && (sync.changed.length > 0 || (writing && sync.holds));
       const useful = news || (sync && since(began, now()) >= waitMs / 2);
       if (sync || state !== checker.state) failures = Math.min(failures, useful ? 0 : 2);
-      if (!sync) this.sweepSoon();
+      this.sweep();
       const pauseMs = Math.max(Math.min(sync?.pauseMs ?? 0, IDLE_MS), useful ? 0 : backoff(failures++));
-      if (pauseMs > 0) await rest(pauseMs);
+      if (pauseMs > 0) await sleep(pauseMs, true);
     }
     this.running = false;
+    this.survey.stop();
   }
 
+  /** Many answers in a row share one sweep. */
   private sweepSoon(): void {
-    if (this.watchers.size === 0) return;
-    this.sweep ??= setImmediate(() => {
-      this.sweep = undefined;
-      const at = now();
-      for (const watcher of this.watchers) {
-        if (!watcher.busy && this.recall(watcher, at)?.verdict !== 'active') void this.judge(watcher);
-      }
+    if (this.watchers.size === 0 || this.sweepPlanned) return;
+    this.sweepPlanned = true;
+    timer(0, () => {
+      this.sweepPlanned = false;
+      this.sweep();
     });
+  }
+
+  private sweep(): void {
+    const at = now();
+    for (const watcher of this.watchers) {
+      if (!watcher.busy && this.recall(watcher, at)?.verdict !== 'active') void this.judge(watcher);
+    }
   }
 
   private recall({ question }: Watcher, at = now()): Verdict | undefined {
@@ -102,12 +115,8 @@ export class Follower {
     }
     // If a change has overtaken the answer, the entry is there but void. That is no reason to wait.
     const remembered = this.settings.maxLagMs > 0 && this.checker.state.entries.get(watcher.question.text);
-    if (!this.recall(watcher)) await rest(remembered && verdict === 'active' ? 50 : AGAIN_MS);
+    if (!this.recall(watcher)) await sleep(remembered && verdict === 'active' ? 50 : AGAIN_MS, true);
     watcher.busy = false;
     if (!this.recall(watcher)) this.sweepSoon();
   }
-}
-
-function rest(ms: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, ms).unref());
 }

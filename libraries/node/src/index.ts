@@ -6,6 +6,7 @@ import type { Question } from './protocol.js';
 import { Queue } from './queue.js';
 import { type Options, settingsOf } from './settings.js';
 import { Sockets } from './sockets.js';
+import { Survey } from './survey.js';
 import type { Verdict } from './verdict.js';
 
 export * from './api.js';
@@ -31,17 +32,19 @@ export class Revokd extends Client {
     const settings = settingsOf(options, ['urlFile', 'tls', 'follower']);
     super(new Sockets(findUrl(options.url, options.urlFile), options.tls), settings);
     this.follows = options.follower ?? true;
-    this.queue = new Queue(this.checker);
-    this.follower = new Follower(this.checker, settings, (question) => this.queue.ask(question));
+    const { checker } = this.real;
+    const survey = new Survey(this.real, settings.timeoutMs);
+    this.queue = new Queue(checker);
+    this.follower = new Follower(checker, settings, survey, (question) => this.queue.ask(question));
   }
 
   override status(): Status {
     return { ...super.status(), following: this.follower.running };
   }
 
-  override close(): void {
+  override close(): Promise<void> {
     this.follower.close();
-    super.close();
+    return super.close();
   }
 
   protected override ask(question: Question, after: string): Promise<Verdict> {

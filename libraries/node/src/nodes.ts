@@ -1,4 +1,6 @@
-import { now, type Time } from './clock.js';
+import { now, since, type Time } from './clock.js';
+import { isNotImitated } from './stand-in.js';
+import { type Cancel, timeout } from './timers.js';
 import type { Address } from './url.js';
 import { messageOf } from './verdict.js';
 
@@ -32,61 +34,105 @@ export interface Transport {
 }
 
 export interface Tour<T> extends Post {
-  /** For all nodes together. */
+  /** For all nodes together. Like `patienceMs`, it counts only time in which the process runs. */
   readonly timeoutMs: number;
   /** How long a node may be silent before the next one is called too. */
   readonly patienceMs: number;
+  /** The first node may hold the call so long, which is added to both times. */
+  readonly waitMs?: number;
   /** The call of a silent node ends before the next one begins. */
   readonly alone?: boolean;
+  /** No node is called later than this after the first, stalls included. */
+  readonly withinMs?: number;
+  /** Calls this node only, and leaves the current one as it is. */
+  readonly only?: Address;
   /** Turns a reply into the result, or throws to go on with the next node. */
-  read(reply: Reply, sent: Time, address: Address): T;
+  read(reply: Reply, sent: Time, address: Address, first: boolean): T;
+  /** Where the next call begins if this one fails. Default: at the first node that was not called. */
+  resume?(): Address | 'next' | undefined;
 }
+
+export const CLOSED = 'the client is closed';
 
 /** A call has failed, and has waited for its whole time. */
 export class Silence extends Error {}
 
-/** Nodes takes a call from node to node, beginning with the one that answered last. */
+/** Nodes takes a call from node to node, beginning with the current one. */
 export class Nodes {
+  /** Called when another node becomes the current one. */
+  onMove: (() => void) | undefined;
   private current = 0;
   private closed = false;
 
   constructor(private readonly transport: Transport) {}
 
-  count(): number {
-    return this.transport.addresses().length;
+  /** It throws if the URL cannot be had. */
+  addresses(): readonly Address[] {
+    return this.transport.addresses();
   }
 
-  /** Calls each node at most once. A silent call goes on beside the next one, because its node may only be slow. */
+  isCurrent(address: Address): boolean {
+    return this.addresses()[this.current] === address;
+  }
+
+  moveTo(address: Address): void {
+    this.move(this.addresses().indexOf(address));
+  }
+
+  /** Calls the nodes in turn. A silent call goes on beside the next one, because its node may only be slow. */
   call<T>(tour: Tour<T>): Promise<T> {
     return new Promise((resolve, reject) => {
-      if (this.closed) throw new Error('the client is closed');
-      const addresses = this.transport.addresses();
-      const first = this.current;
-      const running = new Map<Address, () => void>();
+      if (this.closed) throw new Error(CLOSED);
+      const addresses = tour.only ? [tour.only] : this.addresses();
+      const { waitMs = 0, withinMs = Infinity, background } = tour;
+      const timeoutMs = waitMs + tour.timeoutMs;
+      const first = tour.only ? 0 : this.current;
+      const began = now();
+      const running = new Map<Address, Cancel>();
       const failures: string[] = [];
       let begun = 0;
-      let patience: NodeJS.Timeout | undefined;
+      let patience: Cancel | undefined;
 
-      const after = (ms: number, then: () => void): NodeJS.Timeout => {
-        const timer = setTimeout(then, ms);
-        return tour.background ? timer.unref() : timer;
-      };
-      const end = (): void => {
-        clearTimeout(patience);
-        clearTimeout(deadline);
+      const end = (nextIndex: number): void => {
+        patience?.();
+        deadline();
         for (const cancel of running.values()) cancel();
+        running.clear();
+        // A call from before a move must not undo it.
+        if (!tour.only && this.current === first) this.move(nextIndex % addresses.length);
       };
       const fail = (): void => {
-        end();
-        for (const { text } of running.keys()) failures.push(`${text}: no answer within ${tour.timeoutMs} ms`);
-        this.current = (first + begun) % addresses.length;
+        for (const { text } of running.keys()) failures.push(`${text}: no answer within ${timeoutMs} ms`);
         reject(new (running.size > 0 ? Silence : Error)(failures.join('; ')));
+        const resume = tour.resume?.();
+        end(resume === 'next' ? first + 1 : resume ? addresses.indexOf(resume) : first + begun);
       };
-      const next = (): void => {
-        clearTimeout(patience);
+      const mayCall = (at: Time): boolean => !this.closed && since(began, at) < withinMs;
+      const post = (address: Address, index: number, sent: Time): void => {
+        const cancel = this.transport.post(address, tour, (reply) => {
+          if (!running.delete(address)) return;
+          if (reply instanceof Error && since(sent, now()) > timeoutMs && mayCall(now())) {
+            // Only a stall lets a call outlive its timeout. A node closes a connection on which nothing comes.
+            post(address, index, now());
+            return;
+          }
+          try {
+            if (reply instanceof Error) throw reply;
+            resolve(tour.read(reply, sent, address, index === first));
+            end(index);
+          } catch (error) {
+            failures.push(`${address.text}: ${messageOf(error)}`);
+            if (isNotImitated(error)) reject(error);
+            next();
+          }
+        });
+        running.set(address, cancel);
+      };
+      const next = (at = now()): void => {
+        patience?.();
         const index = (first + begun) % addresses.length;
         const address = addresses[index];
-        if (begun === addresses.length || !address || this.closed) {
+        if (begun === addresses.length || !address || !mayCall(at)) {
           if (running.size === 0) fail();
           return;
         }
@@ -95,31 +141,25 @@ export class Nodes {
           cancel();
           failures.push(`${silent.text}: no answer within ${tour.patienceMs} ms`);
         }
-        if (++begun < addresses.length) patience = after(tour.patienceMs, next);
-        const sent = now();
-        const cancel = this.transport.post(address, tour, (reply) => {
-          if (!running.delete(address)) return;
-          try {
-            if (reply instanceof Error) throw reply;
-            resolve(tour.read(reply, sent, address));
-            this.current = index;
-            end();
-          } catch (error) {
-            failures.push(`${address.text}: ${messageOf(error)}`);
-            next();
-          }
-        });
-        running.set(address, cancel);
+        const patienceMs = tour.patienceMs + (begun === 0 ? waitMs : 0);
+        begun++;
+        if (begun < addresses.length) patience = timeout(patienceMs, next, background);
+        post(address, index, at);
       };
 
-      // Timers run before sockets are read. If the event loop was blocked, the answer may be there already.
-      let deadline = after(tour.timeoutMs, () => (deadline = after(10, fail)));
-      next();
+      const deadline = timeout(timeoutMs, fail, background);
+      next(began);
     });
   }
 
   close(): void {
     this.closed = true;
     this.transport.close();
+  }
+
+  private move(index: number): void {
+    if (index === this.current) return;
+    this.current = index;
+    this.onMove?.();
   }
 }

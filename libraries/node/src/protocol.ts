@@ -1,4 +1,4 @@
-// The messages of POST /v1/sync, and the refusals of all calls. See docs/api/sync.md.
+// The messages of POST /v1/sync, and the refusals of all calls. See docs/contributing/sync.md.
 
 import type { Reply } from './nodes.js';
 import { ACTIVE, EXPIRED, REVOKED, unknown, type Verdict } from './verdict.js';
@@ -30,6 +30,8 @@ export interface Sync {
   readonly changed: readonly number[];
   readonly freshMs: number;
   readonly holds: boolean;
+  /** The node's view is valid, but so old that another node may know more. */
+  readonly lagging: boolean;
   readonly pauseMs: number;
   readonly answers: readonly Answer[];
 }
@@ -73,9 +75,14 @@ export function readSync(reply: Reply, questions: number): Sync {
     changed: slots(body.changed),
     freshMs: count(body.fresh_ms),
     holds: body.holds === true,
+    lagging: body.lagging === true,
     pauseMs: count(body.pause_ms ?? 0),
     answers: answers.map(readAnswer),
   };
+}
+
+export function isHealthy({ freshMs, lagging }: Sync): boolean {
+  return freshMs > 0 && !lagging;
 }
 
 function readAnswer(answer: unknown): Answer {

@@ -1,8 +1,10 @@
-// The calls for a renewal: a check that asks the voters first, and Rotate. See docs/api/rotate.md.
+// The calls for a renewal: a check that asks the voters first, and Rotate. See docs/guide/refresh.md.
 
 import type { Nodes, Reply } from './nodes.js';
 import { aboutClaims, aboutToken, isObject, readObject, readRefusal, text } from './protocol.js';
 import { inRange, refuseOthers } from './settings.js';
+import { isNotImitated } from './stand-in.js';
+import type { Address } from './url.js';
 import { ACTIVE, EXPIRED, messageOf, REVOKED, unknown, type Verdict } from './verdict.js';
 import { WRITE_MS } from './writes.js';
 
@@ -25,11 +27,11 @@ export interface Next {
 
 type Subject = { token: string } | { claims: object; keyId: string | undefined };
 
-interface Judged {
+export interface Judged {
   readonly verdict: Verdict;
   readonly next?: Next;
-  /** After a reuse: the text of Revokd-After for the end of the session. */
-  readonly reused?: string;
+  /** After a reuse: the consistency token for the end of the session, and the node that has ended it. */
+  readonly reused?: { readonly after: string; readonly address: Address };
 }
 
 export async function checkNow(nodes: Nodes, token: unknown, options: NowOptions, timeoutMs: number): Promise<Verdict> {
@@ -55,7 +57,7 @@ function subjectOf(token: unknown, keyId: string | undefined): Subject | Verdict
   return isObject(token) ? { claims: token, keyId } : { token: text(token) };
 }
 
-/** Asks each node at most once, until one has a majority. It never rejects. */
+/** Asks each node at most once, until one has a majority. Only the test double makes it reject. */
 async function ask(nodes: Nodes, method: string, request: object, timeoutMs: number, mostMs: number): Promise<Judged> {
   const allMs = Math.min(Math.max(WRITE_MS, timeoutMs), mostMs);
   try {
@@ -64,14 +66,16 @@ async function ask(nodes: Nodes, method: string, request: object, timeoutMs: num
       body: JSON.stringify(request),
       timeoutMs: allMs,
       patienceMs: Math.min(timeoutMs, allMs / 3),
-      read: (reply) => read(reply, method === 'Rotate' ? 'outcome' : 'verdict'),
+      withinMs: mostMs,
+      read: (reply, _, address) => read(reply, method === 'Rotate' ? 'outcome' : 'verdict', address),
     });
   } catch (error) {
+    if (isNotImitated(error)) throw error;
     return { verdict: unknown('unanswered', messageOf(error)) };
   }
 }
 
-function read(reply: Reply, member: 'outcome' | 'verdict'): Judged {
+function read(reply: Reply, member: 'outcome' | 'verdict', address: Address): Judged {
   if (reply.status !== 200) {
     const { code, kind, message } = readRefusal(reply);
     if (code !== 'invalid_argument' && code !== 'failed_precondition') throw new Error(message);
@@ -88,8 +92,10 @@ function read(reply: Reply, member: 'outcome' | 'verdict'): Judged {
     case 'VERDICT_REVOKED':
     case 'ROTATION_REVOKED':
       return { verdict: REVOKED };
-    case 'ROTATION_REUSED':
-      return { verdict: REVOKED, reused: reply.after || (isObject(receipt) ? text(receipt.after) : '') };
+    case 'ROTATION_REUSED': {
+      const after = reply.after || (isObject(receipt) ? text(receipt.after) : '');
+      return { verdict: REVOKED, reused: { after, address } };
+    }
   }
   if (unknownCause === 'stale' || unknownCause === 'not_ready') throw new Error('the node reaches no majority');
   return { verdict: unknownCause === 'expired' ? EXPIRED : unknown(text(unknownCause) || 'verdict', text(hint)) };

@@ -5,6 +5,7 @@ import type { CheckOptions, Client } from './client.js';
 import { now, since, type Time } from './clock.js';
 import { isObject } from './protocol.js';
 import { DAY, inRange, refuseOthers } from './settings.js';
+import { seat } from './stand-in.js';
 import { messageOf } from './verdict.js';
 import { common, type Id, idOf, type Receipt, type WriteOptions } from './writes.js';
 
@@ -36,6 +37,7 @@ export class Rows<Row> {
   private readonly maxRows: number;
   private readonly maxAgeMs: number;
   private readonly skewMs: number;
+  private double = seat.node;
 
   constructor(
     private readonly revokd: Pick<Client, 'checkClaims' | 'write'>,
@@ -51,6 +53,9 @@ export class Rows<Row> {
   /** Returns the row of a key, or undefined. Callers share a row, and must not change it. */
   async get(key: string | null | undefined, options?: CheckOptions): Promise<Row | undefined> {
     if (!key) return undefined;
+    // Each test with the double starts empty.
+    if (this.double !== seat.node) this.held.clear();
+    this.double = seat.node;
     // UTF-8 would give all lone surrogates one hash.
     const hash = createHash('sha256').update(key, 'utf16le').digest('base64');
     const held = this.held.get(hash);

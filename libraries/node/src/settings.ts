@@ -21,6 +21,8 @@ export interface Settings {
   readonly timeoutMs: number;
   readonly settleMs: number;
   readonly memory: number;
+  readonly log: (message: string) => void;
+  /** Logs each kind once a minute. */
   readonly warn: (kind: string, message: string) => void;
 }
 
@@ -28,7 +30,14 @@ export const DAY = 86_400_000;
 
 export function settingsOf(options: Options, more: readonly string[]): Settings {
   refuseOthers(options, ['url', 'maxLagMs', 'graceMs', 'timeoutMs', 'settleMs', 'memory', 'log', ...more]);
-  const log = options.log ?? console.warn;
+  const write = options.log ?? console.warn;
+  const log = (message: string): void => {
+    try {
+      write(`revokd: ${message}`);
+    } catch {
+      // A broken logger must not change a verdict.
+    }
+  };
   const logged = new Map<string, number>();
   return {
     maxLagMs: inRange('maxLagMs', options.maxLagMs ?? 2500, 0, DAY),
@@ -36,16 +45,13 @@ export function settingsOf(options: Options, more: readonly string[]): Settings 
     timeoutMs: inRange('timeoutMs', options.timeoutMs ?? 1000, 1, DAY),
     settleMs: inRange('settleMs', options.settleMs ?? 20, 0, DAY),
     memory: inRange('memory', options.memory ?? 16 << 20, 0, 2 ** 32),
+    log,
     warn(kind, message) {
       const at = performance.now();
       if (at - (logged.get(kind) ?? -Infinity) < 60_000) return;
       if (logged.size >= 256) logged.clear();
       logged.set(kind, at);
-      try {
-        log(`revokd: ${message}`);
-      } catch {
-        // A broken logger must not change a verdict.
-      }
+      log(message);
     },
   };
 }

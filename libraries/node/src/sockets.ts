@@ -1,6 +1,6 @@
 // A small keep-alive client. node:http and fetch cost several times as much for each call.
 
-import { connect, isIP, type OnReadOpts, type Socket } from 'node:net';
+import { connect, isIP, type Socket } from 'node:net';
 import { connect as connectTls, createSecureContext, type SecureContext, type SecureContextOptions } from 'node:tls';
 import { readResponse } from './http.js';
 import type { Post, Reply, Transport } from './nodes.js';
@@ -14,20 +14,18 @@ const IDLE_MS = 30_000;
 
 const NOTHING = Buffer.alloc(0);
 
-/** All sockets read into this buffer, which saves an allocation and the work of a stream for each answer. */
-const SHARED = Buffer.alloc(64 << 10);
-
 class Connection {
-  readonly socket: Socket;
   idleSince = 0;
   /** Gets the bytes of the current response so far. */
   listener: ((bytes: Buffer, end?: Error) => void) | undefined;
   private bytes: Buffer = NOTHING;
 
-  constructor(open: (onread: OnReadOpts) => Socket) {
-    const socket = (this.socket = open({ buffer: SHARED, callback: (length) => this.read(length) }));
+  constructor(readonly socket: Socket) {
     let failure: Error | undefined;
     socket.setNoDelay(true);
+    socket.on('data', (data) => {
+      this.read(data);
+    });
     socket.on('error', (error) => (failure = error));
     socket.on('end', () => socket.destroy());
     socket.on('close', () => this.listener?.(this.bytes, failure ?? new Error('the connection was closed')));
@@ -40,17 +38,13 @@ class Connection {
     this.bytes = NOTHING;
   }
 
-  private read(length: number): boolean {
-    const { listener } = this;
-    if (!listener) {
+  private read(data: Buffer): void {
+    if (!this.listener) {
       this.socket.destroy();
-      return false;
+      return;
     }
-    const data = SHARED.subarray(0, length);
-    const bytes = this.bytes.length === 0 ? data : Buffer.concat([this.bytes, data]);
-    listener(bytes);
-    if (this.listener === listener) this.bytes = bytes === data ? Buffer.from(data) : bytes;
-    return true;
+    this.bytes = this.bytes.length === 0 ? data : Buffer.concat([this.bytes, data]);
+    this.listener(this.bytes);
   }
 }
 
@@ -128,12 +122,9 @@ export class Sockets implements Transport {
   private connect({ host, port }: Address): Connection {
     const secureContext = this.context;
     const tls = { secureContext, rejectUnauthorized: true, ...(!isIP(host) && { servername: host }) };
-    return new Connection((onread) => {
-      const options = { host, port, onread };
-      const socket = secureContext ? connectTls({ ...options, ...tls }) : connect(options);
-      this.open.add(socket);
-      return socket.on('close', () => this.open.delete(socket));
-    });
+    const socket = secureContext ? connectTls({ host, port, ...tls }) : connect({ host, port });
+    this.open.add(socket);
+    return new Connection(socket.on('close', () => this.open.delete(socket)));
   }
 
   private take(address: Address): Connection | undefined {

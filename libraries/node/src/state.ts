@@ -20,6 +20,10 @@ export class State {
   heard = NEVER;
   /** The same for calls whose answer was fresh. */
   heardFresh = NEVER;
+  /** The run's latest answer was lagging, or lacked a write of this process. */
+  behind = false;
+  /** The library has chosen another node. */
+  left = false;
   readonly entries: Shelf<Entry>;
   private fresh = NEVER;
   private changes = 0;
@@ -27,6 +31,11 @@ export class State {
 
   constructor(memory: number) {
     this.entries = new Shelf(memory);
+  }
+
+  /** Reports whether an answer is of this state's run. An empty state takes any. */
+  takes(sync: Sync): boolean {
+    return this.run === '' || this.run === sync.run;
   }
 
   /** Takes the changes of an answer. Answers come in any order, so everything only grows. */

@@ -33,6 +33,7 @@ export class RevokedError extends RevokdError {
 
   constructor(message = 'the token is revoked') {
     super(401, message);
+    dropFrames(this);
   }
 }
 
@@ -42,6 +43,7 @@ export class ReusedError extends RevokedError {
 
   constructor() {
     super('the refresh token was used before, so its session has ended');
+    dropFrames(this);
   }
 }
 
@@ -50,6 +52,7 @@ export class ExpiredError extends RevokdError {
 
   constructor() {
     super(401, 'the token has expired');
+    dropFrames(this);
   }
 }
 
@@ -60,8 +63,10 @@ export class UnknownError extends RevokdError {
   constructor(
     readonly kind: string,
     message: string,
+    options?: ErrorOptions,
   ) {
-    super(503, message);
+    super(503, message, options);
+    dropFrames(this);
   }
 }
 
@@ -76,9 +81,15 @@ export class WriteError extends RevokdError {
     message: string,
     /** For the kinds `confirm` and `lockout`: the option `confirmation` that carries the write out anyway. */
     readonly confirmation?: string,
+    options?: ErrorOptions,
   ) {
-    super(status, message);
+    super(status, message, options);
   }
+}
+
+/** A refusal is no bug, and frameworks log the stack of every error. */
+function dropFrames(error: Error): void {
+  error.stack = `${error.name}: ${error.message}`;
 }
 
 /** Throws unless the verdict is Active. */
@@ -91,7 +102,9 @@ export function demand(verdict: Verdict): void {
     case 'expired':
       throw new ExpiredError();
     case 'unknown':
-      throw new UnknownError(verdict.cause, verdict.message);
+      if (verdict.cause !== 'unanswered') throw new UnknownError(verdict.cause, verdict.message);
+      // Error handlers show the message to the caller, and this one has the addresses of the nodes.
+      throw new UnknownError(verdict.cause, 'the token cannot be judged (unanswered)', { cause: verdict.message });
   }
 }
 

@@ -50,8 +50,8 @@ export function verifyOnce<T>(verify: (token: string) => T | Promise<T>, ms: num
   };
 }
 
-/** Returns `exp` in milliseconds, or 0 if it cannot be read. */
-function expiryOf(token: string): number {
+/** Returns `exp` in milliseconds: Infinity if there is none, and 0 if it cannot be read. */
+export function expiryOf(token: string): number {
   try {
     const { exp } = readObject(atob((token.split('.')[1] ?? '').replaceAll('-', '+').replaceAll('_', '/')));
     if (exp === undefined) return Infinity;

@@ -1,7 +1,9 @@
-import { backoff, sleep, type Time } from './clock.js';
+import { backoff, type Time } from './clock.js';
 import type { Nodes, Reply } from './nodes.js';
 import { isObject, list, readObject, readRefusal, text } from './protocol.js';
 import { refuseOthers, type Settings } from './settings.js';
+import { isNotImitated } from './stand-in.js';
+import { sleep, timeout } from './timers.js';
 import type { Address } from './url.js';
 import { messageOf, WriteError } from './verdict.js';
 
@@ -68,6 +70,12 @@ export interface Receipt {
   readonly notes: readonly Note[];
 }
 
+/** A receipt, and the node that gave it. */
+export interface Confirmed {
+  readonly receipt: Receipt;
+  readonly address: Address;
+}
+
 const ROUNDS = 5;
 /** A node that is not ready gets about ten seconds. */
 const START_ROUNDS = 14;
@@ -124,29 +132,30 @@ export function keepOf(keep: unknown): object {
 export async function write(
   nodes: Nodes,
   method: string,
-  request: object,
+  body: string,
   checkMs: number,
   stored: (after: string) => void,
-): Promise<Receipt> {
+): Promise<Confirmed> {
   // Beside a second node's later cutoff, the first node's answer would not mean that a new login works.
   const alone = method === 'Logout';
   const patienceMs = alone ? LOGOUT_WAIT_MS + 3 * checkMs : checkMs;
   const timeoutMs = Math.max(WRITE_MS, alone ? 3 * patienceMs : patienceMs);
   // A node that would have to wait longer says so at once, and the logout is not repeated.
   const limitMs = alone ? Math.ceil(patienceMs) : undefined;
-  const post = { path: `/revokd.v1.RevocationService/${method}`, body: JSON.stringify(request), limitMs };
+  const post = { path: `/revokd.v1.RevocationService/${method}`, body, limitMs };
   const earlier = new Set<string>(); // nodes of a release without Logout
   let rounds = ROUNDS;
   let kind = 'unanswered';
 
-  const read = (reply: Reply, _: Time, address: Address): Receipt | WriteError => {
-    if (reply.status === 200) return readReceipt(reply);
+  const read = (reply: Reply, _: Time, address: Address): Confirmed | WriteError => {
+    if (reply.status === 200) return { receipt: readReceipt(reply), address };
     const refusal = readRefusal(reply);
     kind = refusal.kind;
     if (reply.after) stored(reply.after);
     if (method === 'Logout' && (reply.status === 404 || reply.status === 501 || kind === 'earlier_node')) {
       kind = 'earlier_node';
-      if (earlier.add(address.text).size < nodes.count()) throw new Error(`no method Logout: ${refusal.message}`);
+      earlier.add(address.text);
+      if (earlier.size < nodes.addresses().length) throw new Error(`no method Logout: ${refusal.message}`);
       return new WriteError(503, kind, `no node has the method Logout, so update them: ${refusal.message}`);
     }
     if (kind === 'not_ready') rounds = START_ROUNDS;
@@ -155,15 +164,24 @@ export async function write(
     return new WriteError(refusal.code === 'invalid_argument' ? 400 : 503, kind, refusal.message, refusal.confirmation);
   };
 
-  const began = performance.now();
-  for (let round = 1; ; round++) {
-    const result = await nodes.call({ ...post, timeoutMs, patienceMs, alone, read }).catch(messageOf);
-    if (result instanceof WriteError) throw result;
-    if (typeof result !== 'string') return result;
-    if (round >= rounds || performance.now() - began >= timeoutMs) {
-      throw new WriteError(503, kind, `the write is not confirmed, but may have been carried out: ${result}`);
+  const time = { over: false };
+  const cancel = timeout(timeoutMs, () => (time.over = true), true);
+  try {
+    for (let round = 1; ; round++) {
+      const result = await nodes.call({ ...post, timeoutMs, patienceMs, alone, read }).catch((error: unknown) => {
+        if (isNotImitated(error)) throw error;
+        return messageOf(error);
+      });
+      if (result instanceof WriteError) throw result;
+      if (typeof result !== 'string') return result;
+      if (round >= rounds || time.over) {
+        const message = `the write is not confirmed (${kind}), but may have been carried out`;
+        throw new WriteError(503, kind, message, undefined, { cause: result });
+      }
+      await sleep(backoff(Math.min(round - 1, 5)));
     }
-    await sleep(backoff(Math.min(round - 1, 5)));
+  } finally {
+    cancel();
   }
 }
 

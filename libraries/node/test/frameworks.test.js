@@ -5,7 +5,8 @@ import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { Revokd } from 'revokd';
 import { testAdapters } from './adapters.js';
-import { SECRET, setUpCluster, sign, start, stop, until } from './cluster.js';
+import { freePort, SECRET, setUpCluster, sign, start, stop, until } from './cluster.js';
+import { testRefusals } from './refusals.js';
 import { testRenewals } from './renewals.js';
 import { BearerUser, CookieUser, McpUser, SocketUser } from './users.js';
 
@@ -20,6 +21,9 @@ const kinds = {
   mcp: McpUser,
 };
 
+/** The machine may be slow. */
+const patient = (code) => code.replace('new Revokd()', 'new Revokd({ timeoutMs: 60_000 })');
+
 /** Copies the applications to the directory "run", with the blocks and the table rows of the guide in them. */
 function writeApplications() {
   const guide = readFileSync(process.env.REVOKD_GUIDE, 'utf8');
@@ -32,10 +36,13 @@ function writeApplications() {
       const found = code.get(name) ?? assert.fail(`the guide has no code "${name}"`);
       assert.ok(found.trim().split('\n').length <= 5, `${name} has more than five lines`);
       code.delete(name);
-      return found.replace('new Revokd()', 'new Revokd({ timeoutMs: 60_000 })'); // the machine may be slow
+      return patient(found);
     });
     writeFileSync(`run/${file}`, text);
   }
+  const [, first] = /<!-- program -->\n```js\n(.*?)```/s.exec(guide);
+  writeFileSync('run/first.js', patient(first).replace('process.env.PORT', "$&, '127.0.0.1'"));
+  writeFileSync('run/double.js', /<!-- double -->\n```js\n(.*?)```/s.exec(guide)[1]);
   assert.deepEqual([...code.keys()], [], 'code of the guide that no application runs');
 }
 
@@ -52,7 +59,7 @@ async function expect(status, call) {
 test('the frameworks', async (t) => {
   writeApplications();
   const cluster = await setUpCluster();
-  const env = { REVOKD_URL_FILE: cluster.urlFile, SECRET, NODE_ENV: 'test' };
+  const env = { REVOKD_URL_FILE: cluster.urlFile, SECRET };
   const apps = Object.keys(kinds).map((name) => ({
     name,
     child: start(process.execPath, [`run/${name}.js`], { env }),
@@ -204,7 +211,26 @@ test('the frameworks', async (t) => {
     deaf.close();
   });
 
+  await t.test('the first example of the guide', async (t) => {
+    const port = await freePort();
+    const child = start(process.execPath, ['run/first.js'], { env: { ...env, PORT: port } });
+    t.after(() => stop(child));
+    const send = (method, path, token) =>
+      fetch(`http://127.0.0.1:${port}${path}`, { method, headers: { authorization: `Bearer ${token}` } });
+    await until('the example', () => send('GET', '/me', '').catch(() => assert.equal(child.exitCode, null, child.log)));
+    const token = sign({ sub: 'reader' });
+    await expect(200, () => send('GET', '/me', token));
+    await expect(204, () => send('POST', '/logout', token));
+    await expect(401, () => send('GET', '/me', token));
+  });
+
+  await t.test('the tests of the guide', async () => {
+    const child = start(process.execPath, ['run/double.js'], { env: {} });
+    assert.deepEqual(await child.ended, [0, null], child.log);
+  });
+
   await testAdapters(t, other);
+  await testRefusals(t, other);
   await testRenewals(t, cluster.urlFile, other);
 
   // Whichever node an application uses, it dies.
@@ -225,8 +251,14 @@ test('the frameworks', async (t) => {
   await each('all nodes are dead', async ({ name, user, blocked }) => {
     const session = await user.login(`${name}-5`);
     await expect(503, () => user.me(session));
-    await expect(503, () => user.renew(session));
-    await expect(503, () => user.logout(session));
+    for (const call of [user.renew, user.logout]) {
+      const body = await expect(503, () => call.call(user, session));
+      assert.doesNotMatch(body ?? '', /127\.0\.0\.\d:|ECONNREFUSED/);
+    }
     assert.notEqual((await user.me(blocked.session)).status, 200);
+  });
+
+  await each('no refusal has logged a stack', ({ child }) => {
+    assert.doesNotMatch(child.log, /(Revoked|Reused|Unknown)Error.*\n\s+at |been revoked.*\n\s+at /);
   });
 });

@@ -1,11 +1,14 @@
 import assert from 'node:assert/strict';
-import { writeFileSync } from 'node:fs';
+import { execSync } from 'node:child_process';
+import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { build } from 'esbuild';
 import { Revokd } from 'revokd';
 import workerd from 'workerd';
-import { freePort, SECRET, sign, singleNode, start, stop, until } from './cluster.js';
+import { freePort, SECRET, setUpCluster, sign, singleNode, start, stop, until } from './cluster.js';
 
 const node = await singleNode();
 after(() => stop(node.child));
@@ -68,6 +71,31 @@ test('a process exits without close, after its last check', async (t) => {
   }
 });
 
+/** The packages' install scripts do not run, so this finds the program among their optional dependencies. */
+function binary(scope, path) {
+  const names = readdirSync(scope).filter((name) => !name.includes('musl'));
+  return names.map((name) => `${scope}/${name}/${path}`).find(existsSync);
+}
+
+test('Bun and Deno run both variants, and exit without close', async (t) => {
+  const cluster = await setUpCluster();
+  const nodes = [0, 1, 2].map(cluster.start);
+  t.after(() => Promise.all(nodes.map(stop)));
+  for (const [program, ...args] of [
+    [binary('node_modules/bun-oldest/node_modules/@oven', 'bin/bun'), '--no-install'],
+    [binary('node_modules/@oven', 'bin/bun'), '--no-install'],
+    [binary('node_modules/@deno', 'deno'), 'run', '--allow-all', '--cached-only'],
+  ]) {
+    const quiet = { DO_NOT_TRACK: '1', DENO_NO_UPDATE_CHECK: '1', HOME: process.cwd() };
+    const env = { ...quiet, PLAIN_URL: node.url, TLS_URL_FILE: cluster.urlFile };
+    const child = start(program, [...args, 'test/hosts/runtime.js'], { env });
+    t.after(() => stop(child));
+    assert.equal(await child.line(), 'done', program);
+    await until(`the exit of ${program}`, () => child.exitCode !== null);
+    assert.equal(child.exitCode, 0, child.log);
+  }
+});
+
 test('workerd runs the edge variant, without the compatibility for Node.js', async (t) => {
   const { url, child } = await singleNode();
   const port = await freePort();
@@ -107,4 +135,17 @@ test('workerd runs the edge variant, without the compatibility for Node.js', asy
   await stop(child);
   assert.equal((await get('/me', sign({ sub: 'carol' }))).status, 503);
   assert.doesNotMatch(runtime.log, /different request|cross.request/i);
+});
+
+test('the command of the guide installs the package from a fresh clone', (t) => {
+  const cwd = mkdtempSync(join(tmpdir(), 'revokd-node-'));
+  t.after(() => rmSync(cwd, { recursive: true }));
+  const guide = process.env.REVOKD_GUIDE;
+  const filter = (path) => !/node\/(node_modules|dist)$/.test(path);
+  cpSync(join(guide, '../../../libraries/node'), join(cwd, 'revokd/libraries/node'), { recursive: true, filter });
+  writeFileSync(join(cwd, 'package.json'), '{"private":true}');
+  execSync(/^npm install .*libraries\/node.*/m.exec(readFileSync(guide, 'utf8'))[0], { cwd, stdio: 'pipe' });
+  // The application needs only its tarball from now on.
+  rmSync(join(cwd, 'revokd'), { recursive: true });
+  assert.equal(execSync(`npm ci >&2 && node -p "require('revokd').Revokd.name"`, { cwd }).toString(), 'Revokd\n');
 });

@@ -28,8 +28,8 @@ const bugs = {
   position: [['state.js', 'position: sync.position', 'position: Math.max(this.position, sync.position)']],
   only_grow: [['state.js', 'Math.max(this.changedAt(slot), sync.position)', 'sync.position']],
   delete_older: [['checker.js', 'this.forget(text, state)', '']],
-  other_run: [['checker.js', 'state.run === sync.run', 'true']],
-  after_write: [['checker.js', 'this.written.size === 0 &&', '']],
+  other_run: [['state.js', 'this.run === sync.run', 'true']],
+  after_write: [['checker.js', 'this.pending.size === 0 &&', '']],
   after_header: [['client.js', 'after ? undefined : checker.recall', 'checker.recall']],
 };
 
@@ -119,7 +119,7 @@ async function serve(line) {
   try {
     answer = await commands[command.do](command);
   } catch (error) {
-    answer = { error: error.message };
+    answer = { error: [error.message, error.cause].filter(Boolean).join(': ') };
   }
   process.stdout.write(JSON.stringify({ id: command.id, ...answer }) + '\n');
 }

@@ -2,12 +2,14 @@
 import { Auth } from '@auth/core';
 import { getToken } from '@auth/core/jwt';
 import '@fastify/jwt';
+import { PassportStrategy } from '@nestjs/passport';
 import express, { type Request } from 'express';
 import { expressjwt } from 'express-jwt';
 import fastify from 'fastify';
 import { Hono } from 'hono';
 import { jwk } from 'hono/jwk';
 import { jwt } from 'hono/jwt';
+import type { AuthOptions } from 'next-auth';
 import passport from 'passport';
 import { ExtractJwt, Strategy } from 'passport-jwt';
 import { Revokd } from 'revokd';
@@ -36,6 +38,17 @@ const Checked = forPassport.protect(revokd, Strategy, { verifyOnceMs: 1 });
 passport.use(new Checked(options, (claims, done) => done(null, claims.sub)));
 new Checked({ ...options, passReqToCallback: true }, (_: Request, claims, done) => done(null, claims));
 
+export class JwtStrategy extends PassportStrategy(forPassport.protect(Strategy, { throwUnknown: true })) {
+  constructor(revokd: Revokd) {
+    super({ ...options, revokd });
+  }
+  validate = (claims: object) => claims;
+}
+const Injected = forPassport.protect(Strategy);
+new Injected({ ...options, revokd, passReqToCallback: true }, (_: Request, claims, done) => done(null, claims));
+// @ts-expect-error it needs the client
+new Injected(options, () => undefined);
+
 new Hono()
   .use(forHono.protect(new Edge(), jwt, { secret, alg: 'HS256' }))
   .use(forHono.protect(revokd, jwk, { keys: [], alg: ['RS256'] }));
@@ -43,6 +56,8 @@ new Hono()
 export const handle = async (req: globalThis.Request) =>
   (await forAuth.unavailable(revokd, await getToken({ req, secret }), req)) ??
   Auth(req, forAuth.protect(revokd, { providers: [] }));
+
+export const four = forAuth.protect<AuthOptions>(revokd, { providers: [], callbacks: { jwt: ({ token }) => token } });
 
 forSockets.protect(revokd, new Server(), String, (socket) => socket.handshake.query.token);
 forSockets.protect(revokd, new Server().of('/chat'), String);

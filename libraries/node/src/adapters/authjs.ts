@@ -1,22 +1,33 @@
 import type { Client } from '../client.js';
-import { sleep } from '../clock.js';
 import { text } from '../protocol.js';
-import { UnknownError, type Verdict, WriteError } from '../verdict.js';
+import { sleep } from '../timers.js';
+import { EXPIRED, RevokedError, type Verdict, WriteError } from '../verdict.js';
 import type { Receipt } from '../writes.js';
-import { UNAVAILABLE } from './request.js';
+import { demandInPublic, UNAVAILABLE } from './request.js';
 
 type Token = Record<string, unknown>;
 
-/** The part of the configuration of Auth.js that the adapter reads. */
+interface SignIn {
+  user: { id?: unknown };
+  account?: { type?: string; provider: string; providerAccountId: string | number } | null;
+  profile?: Token;
+}
+
+/** The part of the configuration of Auth.js or next-auth 4 that the adapter reads. */
 interface Config {
   adapter?: unknown;
   session?: { strategy?: string; maxAge?: number };
-  callbacks?: { jwt?: (params: { token: Token; user?: unknown }) => Token | null | Promise<Token | null> };
+  callbacks?: {
+    signIn?: (params: SignIn) => unknown;
+    jwt?: (params: { token: Token; user?: unknown }) => Token | null | Promise<Token | null>;
+    session?: (params: { session: unknown; token: Token | null }) => unknown;
+  };
   events?: { signOut?: (message: { token?: Token | null }) => unknown };
 }
 
 const DEFAULT_MAX_AGE = 30 * 86_400;
 const MAX_WAIT_MS = 10_000;
+const RANDOM_UUID = /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{12}$/;
 
 /**
  * Returns the configuration with sessions that can be revoked. Auth.js gives its cookie a new `jti` and `iat` whenever
@@ -29,30 +40,60 @@ export function protect<C extends object>(revokd: Pick<Client, 'checkClaims' | '
   }
   const maxAge = session?.maxAge ?? DEFAULT_MAX_AGE;
 
+  // Without a database Auth.js draws a new user id for each OAuth login, so no revocation could name the user.
+  const drawn = new WeakMap<object, unknown>();
+  const signIn = (params: SignIn): unknown => {
+    if (!adapter && hasDrawnId(params)) {
+      const id = stableId(params);
+      if (id) params.user.id = id;
+      else drawn.set(params.user, params.user.id);
+    }
+    return callbacks?.signIn ? callbacks.signIn(params) : true;
+  };
+
   const own: Required<Config>['callbacks']['jwt'] = (params) => (callbacks?.jwt ? callbacks.jwt(params) : params.token);
   const jwt: typeof own = async (params) => {
     if (params.user) {
       const token = await own(params);
       const at = Math.floor(Date.now() / 1000);
-      if (token && !text(token.sub ?? params.token.sub))
-        throw new TypeError('revokd: the token of Auth.js needs a sub');
-      return (
-        token && { sub: params.token.sub, ...token, sid: crypto.randomUUID(), login_at: at, login_end: at + maxAge }
-      );
+      if (!token) return null;
+      const sub = text(token.sub ?? params.token.sub);
+      if (!sub || sub === drawn.get(params.user)) {
+        throw new TypeError('revokd: the user needs a stable id: return one from profile(), or set token.sub in jwt()');
+      }
+      return { ...token, sub, sid: crypto.randomUUID(), login_at: at, login_end: at + maxAge };
     }
     const login = loginOf(params.token);
-    const verdict = await judge(revokd, params.token, undefined);
+    const verdict = await checkSession(revokd, params.token);
     // Auth.js deletes the cookie after an error. `unavailable` refuses such a request before it gets here.
-    if (verdict.verdict === 'unknown') throw new UnknownError(verdict.cause, verdict.message);
+    if (verdict.verdict === 'unknown') demandInPublic(verdict);
     if (verdict.verdict !== 'active') return null;
     const token = await own({ ...params, token: { ...params.token, ...login } });
     return token && { sub: params.token.sub, ...token, ...login };
+  };
+  // next-auth 4 does not end the session when `jwt` returns null. It builds one from the cookie, unless this throws.
+  const readSession: Required<Config>['callbacks']['session'] = (params) => {
+    if (!params.token) throw new RevokedError('the session is revoked or has expired');
+    return callbacks?.session ? callbacks.session(params) : params.session;
   };
   const signOut = async (message: { token?: Token | null }): Promise<void> => {
     if (message.token) await revokd.revokeSession(text(loginOf(message.token).sid), { reason: 'logout' });
     await events?.signOut?.(message);
   };
-  return { ...config, callbacks: { ...callbacks, jwt }, events: { ...events, signOut } };
+  const wrapped = { ...callbacks, signIn, jwt, session: readSession };
+  return { ...config, callbacks: wrapped, events: { ...events, signOut } };
+}
+
+/** Takes the result of `getToken`, which checks no revocation, and returns the verdict about its session. */
+export async function checkSession(
+  revokd: Pick<Client, 'checkClaims'>,
+  token: Token,
+  request?: Request,
+): Promise<Verdict> {
+  const { sid, login_at: iat, login_end: exp } = loginOf(token);
+  // A session that was renewed without end would outlive its revocation.
+  if (!(Number(exp) * 1000 > Date.now())) return EXPIRED;
+  return revokd.checkClaims({ sub: token.sub, sid, iat, exp }, { after: request?.headers.get('Revokd-After') });
 }
 
 /**
@@ -64,7 +105,7 @@ export async function unavailable(
   token: Token | null,
   request?: Request,
 ): Promise<Response | undefined> {
-  const verdict = token && (await judge(revokd, token, request?.headers.get('Revokd-After')));
+  const verdict = token && (await checkSession(revokd, token, request));
   return verdict?.verdict === 'unknown' ? new Response(UNAVAILABLE, { status: 503 }) : undefined;
 }
 
@@ -90,13 +131,17 @@ function loginOf(token: Token): Token {
   return { sid: token.sid, login_at: token.login_at, login_end: token.login_end };
 }
 
-async function judge(
-  revokd: Pick<Client, 'checkClaims'>,
-  token: Token,
-  after: string | null | undefined,
-): Promise<Verdict> {
-  const { sid, login_at: iat, login_end: exp } = loginOf(token);
-  // A session that was renewed without end would outlive its revocation.
-  if (!(Number(exp) * 1000 > Date.now())) return { verdict: 'expired' };
-  return revokd.checkClaims({ sub: token.sub, sid, iat, exp }, { after });
+/** next-auth 4 keeps the provider's id. */
+function hasDrawnId({ user, account }: SignIn): boolean {
+  const oauth = account?.type === 'oauth' || account?.type === 'oidc';
+  return oauth && String(user.id) !== String(account.providerAccountId);
+}
+
+/** Returns `provider:id`, because two providers may give different people the same id. */
+function stableId({ account, profile }: SignIn): string | undefined {
+  if (!account) return undefined;
+  const given = String(account.providerAccountId);
+  // Auth.js draws this id too if `profile()` returns none. A UUID that the provider has not sent may be such a one.
+  const id = RANDOM_UUID.test(given) && !JSON.stringify(profile ?? {}).includes(given) ? text(profile?.sub) : given;
+  return id ? `${account.provider}:${id}` : undefined;
 }

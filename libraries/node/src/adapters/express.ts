@@ -1,6 +1,8 @@
 import { accept } from '../accepted.js';
+import { UnknownError } from '../verdict.js';
 import { type OnceOptions, Verified } from '../verified.js';
-import { checkRequest, type Checks, demandInPublic, type WithHeaders } from './request.js';
+import { answerUnavailable, canAnswer, checkRequest, demandInPublic } from './request.js';
+import type { Checks, UnknownOptions, WithHeaders } from './request.js';
 
 type Middleware = (request: WithHeaders, response: unknown, next: (error?: unknown) => void) => unknown;
 
@@ -11,16 +13,13 @@ interface Params {
   requestProperty?: string;
 }
 
-/**
- * Returns `expressjwt(params)`, which also refuses revoked tokens. A token that cannot be judged goes to the error
- * handler with the status 503.
- */
+/** Returns `expressjwt(params)`, which also refuses revoked tokens, and answers 503 if a token cannot be checked. */
 export function protect<P extends object, M>(
   revokd: Checks,
   expressjwt: (params: P) => M,
-  params: NoInfer<P> & OnceOptions,
+  params: NoInfer<P> & OnceOptions & UnknownOptions,
 ): M {
-  const { verifyOnceMs, ...rest } = params;
+  const { verifyOnceMs, throwUnknown, ...rest } = params;
   const { getToken, isRevoked, requestProperty = 'auth' } = params as Params;
   const verified = Verified.for<unknown>(verifyOnceMs);
   if (verified && (isRevoked || /[.[]/.test(requestProperty))) {
@@ -47,11 +46,10 @@ export function protect<P extends object, M>(
     return false;
   };
   const inner = expressjwt({ ...rest, ...(getToken && { getToken: find }), isRevoked: hook } as P) as Middleware;
-  if (!verified) return inner as M;
 
   const recall = async (request: WithHeaders): Promise<unknown> => {
     const token = (getToken ? await getToken(request) : bearer(request)) ?? '';
-    const claims = verified.get(token);
+    const claims = verified?.get(token);
     if (claims === undefined) return undefined;
     const verdict = await checkRequest(revokd, request, token);
     if (verdict.verdict === 'unknown') demandInPublic(verdict);
@@ -60,14 +58,26 @@ export function protect<P extends object, M>(
     return claims;
   };
   const middleware: Middleware = (request, response, next) => {
-    recall(request).then((claims) => {
-      if (claims === undefined) return inner(request, response, next);
+    const done = (error?: unknown): void => {
+      if (error instanceof UnknownError && !throwUnknown && canAnswer(response)) answerUnavailable(response);
+      else next(withoutTrace(error));
+    };
+    if (!verified) return inner(request, response, done);
+    return recall(request).then((claims) => {
+      if (claims === undefined) return inner(request, response, done);
       (request as unknown as Record<string, unknown>)[requestProperty] = claims;
       next();
       return undefined;
-    }, next);
+    }, done);
   };
   return Object.assign(middleware, inner) as M; // with `unless`
+}
+
+/** Express logs the stack of each error that no handler takes, and a revoked token is no fault of the program. */
+function withoutTrace(error: unknown): unknown {
+  const refusal = error as (Error & { code?: unknown }) | undefined;
+  if (refusal?.code === 'revoked_token') refusal.stack = `${refusal.name}: ${refusal.message}`;
+  return error;
 }
 
 /** Reads the header as express-jwt does. */

@@ -1,6 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { accept } from '../accepted.js';
 import { checkRequest, UNAVAILABLE, type Watches } from './request.js';
+import { watch } from './watch.js';
 
 export interface Options {
   /** As given to `requireBearerAuth`. A refused client finds the authorization server there. */
@@ -9,7 +10,7 @@ export interface Options {
 
 /**
  * Returns a middleware for the place behind `requireBearerAuth`. It refuses revoked tokens, and cuts a running stream
- * when its token is revoked. The verifier of the SDK is not the place for this, because it cannot answer 503.
+ * when its token is revoked or expires. The verifier of the SDK is not the place for this: it cannot answer 503.
  */
 export function protect(
   revokd: Watches,
@@ -27,7 +28,7 @@ export function protect(
         if (response.closed) return;
         response.once(
           'close',
-          revokd.onRevoked(token, () => {
+          watch(revokd, token, () => {
             cut(response);
           }),
         );

@@ -1,7 +1,8 @@
 import { accept } from '../accepted.js';
 import { refuseOthers } from '../settings.js';
 import { type OnceOptions, Verified } from '../verified.js';
-import { checkRequest, type Checks, demandInPublic, type WithHeaders } from './request.js';
+import { answerUnavailable, canAnswer, checkRequest, demandInPublic } from './request.js';
+import type { Checks, UnknownOptions, WithHeaders } from './request.js';
 
 type Done = (error: unknown, user?: unknown, info?: unknown) => void;
 
@@ -9,6 +10,7 @@ type Done = (error: unknown, user?: unknown, info?: unknown) => void;
 interface Options {
   jwtFromRequest(request: WithHeaders): string | null;
   passReqToCallback?: boolean | undefined;
+  revokd?: Checks | undefined;
 }
 
 /** A strategy as Passport calls it: for each request it makes an heir of the strategy that has these actions. */
@@ -21,16 +23,29 @@ interface Running {
 
 type Verify = (...args: unknown[]) => unknown;
 
+type Class = new (...args: never[]) => object;
+
+type Settings = OnceOptions & UnknownOptions;
+
+/** passport-jwt declares two constructors, with and without passReqToCallback. Both get the option `revokd`. */
+type Injected<S> = S extends { new (a: infer A, b: infer B): infer I; new (c: infer C, d: infer D): unknown }
+  ? (new (options: A & { revokd: Checks }, verify: B) => I) & (new (options: C & { revokd: Checks }, verify: D) => I)
+  : never;
+
 /**
  * Takes the class Strategy of passport-jwt, and returns one that also refuses revoked tokens. Its callback, or
  * `validate` in NestJS, runs only for active tokens, and in each request.
  */
-export function protect<S extends new (...args: never[]) => object>(
-  revokd: Checks,
-  Strategy: S,
-  once: OnceOptions = {},
-): S {
-  refuseOthers(once, ['verifyOnceMs']);
+export function protect<S extends Class>(revokd: Checks, Strategy: S, settings?: Settings): S;
+/** For dependency injection, where the class exists before the client. The client is the strategy's option `revokd`. */
+export function protect<S extends Class>(Strategy: S, settings?: Settings): Injected<S>;
+export function protect(first: Checks | Class, second?: Class | Settings, third?: Settings): unknown {
+  if (typeof first === 'function') return extend(undefined, first, second as Settings | undefined);
+  return extend(first, second as Class, third);
+}
+
+function extend(client: Checks | undefined, Strategy: Class, settings: Settings = {}): Class {
+  refuseOthers(settings, ['verifyOnceMs', 'throwUnknown']);
   const Base = Strategy as unknown as new (options: Options, verify: Verify) => Running;
 
   return class extends Base {
@@ -38,18 +53,23 @@ export function protect<S extends new (...args: never[]) => object>(
     private readonly revokdRecall: (request: WithHeaders, done: Done) => boolean;
 
     constructor(options: Options, verify: Verify) {
+      const revokd = client ?? options.revokd;
+      if (!revokd) throw new TypeError('revokd: pass the client to protect, or to the strategy as the option revokd');
       // Each strategy has a secret of its own, so strategies must not share verified tokens.
-      const verified = Verified.for<unknown>(once.verifyOnceMs);
+      const verified = Verified.for<unknown>(settings.verifyOnceMs);
       const tokenOf = (request: WithHeaders): string => options.jwtFromRequest(request) ?? '';
       const admit = (request: WithHeaders, token: string, claims: unknown, done: Done): void => {
         checkRequest(revokd, request, token)
           .then((verdict) => {
-            if (verdict.verdict === 'unknown') demandInPublic(verdict);
             if (verdict.verdict === 'active') {
               accept(request, token);
               return options.passReqToCallback ? verify(request, claims, done) : verify(claims, done);
             }
-            done(null, false, { message: `the token is ${verdict.verdict}` });
+            // Passport gives a strategy no response, but Express links it to the request.
+            const { res } = request as { res?: unknown };
+            if (verdict.verdict !== 'unknown') done(null, false, { message: `the token is ${verdict.verdict}` });
+            else if (!settings.throwUnknown && canAnswer(res)) answerUnavailable(res);
+            else demandInPublic(verdict);
             return undefined;
           })
           .catch(done);
@@ -76,5 +96,5 @@ export function protect<S extends new (...args: never[]) => object>(
       });
       if (!known) super.authenticate(request, options);
     }
-  } as unknown as S;
+  };
 }

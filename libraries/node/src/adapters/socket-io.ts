@@ -1,14 +1,18 @@
 import { accept } from '../accepted.js';
-import { text } from '../protocol.js';
+import { isObject, text } from '../protocol.js';
+import { expiryOf } from '../verified.js';
 import { checkRequest, UNAVAILABLE, type Watches, type WithHeaders } from './request.js';
+import { watch } from './watch.js';
 
 interface Socket {
   readonly handshake: WithHeaders & { readonly auth: Readonly<Record<string, unknown>> };
+  readonly id: string;
+  readonly connected: boolean;
   readonly recovered?: boolean;
   readonly data: Record<string, unknown>;
   readonly conn: { close(): unknown };
   use(middleware: (event: unknown, next: () => void) => void): unknown;
-  once(event: 'disconnect', listener: () => void): unknown;
+  once(event: 'disconnecting' | 'disconnect', listener: () => void): unknown;
   disconnect(): unknown;
 }
 
@@ -19,8 +23,9 @@ interface Namespace<S> {
 }
 
 /**
- * Refuses connections without an active token, and disconnects a socket when its token is revoked. `verify` throws for
- * a bad token. Its result becomes `socket.data.auth`. The error of a refused client has `data.status`: 401 or 503.
+ * Refuses connections without an active token, and disconnects a socket when its token is revoked or expires.
+ * `verify` throws for a bad token. Its result becomes `socket.data.auth`. The error of a refused client has
+ * `data.status`: 401 or 503.
  */
 export function protect<S extends Socket>(
   revokd: Watches,
@@ -28,6 +33,9 @@ export function protect<S extends Socket>(
   verify: (token: string) => unknown,
   getToken: (socket: S) => unknown = (socket) => socket.handshake.auth.token,
 ): void {
+  // Not in `socket.data`, which applications replace, fill with what a client sends, and broadcast.
+  const admitted = new WeakMap<S, string>();
+
   const admit = async (socket: S): Promise<Error | undefined> => {
     let token: string;
     try {
@@ -40,8 +48,7 @@ export function protect<S extends Socket>(
     const { verdict } = await checkRequest(revokd, socket.handshake, token);
     if (verdict === 'unknown') return refusal(503, UNAVAILABLE);
     if (verdict !== 'active') return refusal(401, `the token is ${verdict}`);
-    // `data` outlasts a recovery, and may travel to other servers. So the signature stays out.
-    socket.data.revokd = token.slice(0, token.lastIndexOf('.') + 1);
+    admitted.set(socket, token);
     accept(socket, token);
     return undefined;
   };
@@ -50,22 +57,25 @@ export function protect<S extends Socket>(
   });
 
   io.prependListener('connection', (socket) => {
-    const token = text(socket.data.revokd);
+    const token = admitted.get(socket) ?? takeOver(socket);
     if (!token) {
       socket.disconnect(); // recovered from before this protection
       return;
     }
+    socket.once('disconnecting', () => {
+      handOver(socket, token);
+    });
     socket.once(
       'disconnect',
-      revokd.onRevoked(token, () => socket.disconnect()),
+      watch(revokd, token, () => socket.disconnect()),
     );
-    if (!socket.recovered) return;
-    // A recovered connection may have skipped the middleware. Its events wait for the verdict.
+    if (admitted.has(socket)) return;
+    // This connection was recovered, and has skipped the middleware. Its events wait for the verdict.
     const checked = checkRequest(revokd, socket.handshake, token).then(({ verdict }) => {
       if (verdict === 'unknown')
         socket.conn.close(); // the client tries again
-      else if (verdict !== 'active') socket.disconnect();
-      return verdict === 'active';
+      else if (verdict !== 'active' || expiryOf(token) <= Date.now()) socket.disconnect();
+      return verdict === 'active' && socket.connected;
     });
     socket.use((_, next) => {
       void checked.then((active) => {
@@ -73,6 +83,19 @@ export function protect<S extends Socket>(
       });
     });
   });
+}
+
+/**
+ * Only `data` outlasts a recovery, and socket.io saves it right after `disconnecting`. It may travel to other servers,
+ * so the signature stays out. The id is there because an application may give several sockets the same object.
+ */
+function handOver({ id, data }: Socket, token: string): void {
+  if (isObject(data)) Reflect.set(data, 'revokd', { id, token: token.slice(0, token.lastIndexOf('.') + 1) });
+}
+
+function takeOver({ id, data, recovered }: Socket): string {
+  const saved = recovered && isObject(data) && data.revokd;
+  return isObject(saved) && saved.id === id ? text(saved.token) : '';
 }
 
 function refusal(status: number, message: string): Error {

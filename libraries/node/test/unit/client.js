@@ -139,6 +139,20 @@ test('checks rest if one node is stale and the others are silent', async () => {
   assert.equal(calls, 1);
 });
 
+test('with a pending write, each silent call begins at another node', async () => {
+  const ports = [];
+  const done = () => Response.json({ outcome: 'OUTCOME_REVOKED' }, { headers: { 'Revokd-After': 'w' } });
+  const fetch = async (to) => (to.endsWith('/sync') ? new Promise(() => ports.push(new URL(to).port)) : done());
+  const edge = new Edge({ url: 'http://127.0.0.1:1,127.0.0.1:2', fetch, timeoutMs: 100, settleMs: 0 });
+  await edge.revoke('a.b.c');
+  const firsts = [];
+  for (let i = 0; i < 3; i++) {
+    await assert.rejects(edge.ready(0), UnknownError);
+    firsts.push(ports.splice(0)[0]);
+  }
+  assert.match(firsts.join(), /^(1,2,1|2,1,2)$/);
+});
+
 test('writes say what was meant', async (t) => {
   const { revokd, calls, log } = await setUp(t);
   const keep = ['a.b.c', { session: 7 }, { jti: 'j' }];
@@ -200,21 +214,19 @@ test('a logout passes over a node that lacks the method, and fails if all do', a
   }
 });
 
-test('a node that waits with a logout is not taken for silent, and no two nodes have it at once', async (t) => {
-  t.mock.timers.enable({ apis: ['setTimeout'] });
+test('a node that waits with a logout is not taken for silent, and no two nodes have it at once', async () => {
   const calls = [];
-  const fetch = (to, { signal }) => new Promise((resolve) => calls.push({ signal, resolve }));
-  const edge = new Edge({ url: 'http://127.0.0.1:1,127.0.0.1:2', fetch, timeoutMs: 100, settleMs: 0 });
-  const done = edge.logoutEverywhere('a.b.c');
-  t.mock.timers.tick(2000);
-  assert.equal(calls.length, 1);
-  t.mock.timers.tick(300);
+  const began = process.hrtime.bigint();
+  const fetch = (to, { signal }) => {
+    calls.push({ signal, aborted: calls.map((call) => call.signal.aborted), ns: process.hrtime.bigint() - began });
+    return calls.length === 1 ? new Promise(() => {}) : Promise.resolve(Response.json({ outcome: 'OUTCOME_REVOKED' }));
+  };
+  await new Edge({ url: 'http://127.0.0.1:1,127.0.0.1:2', fetch, timeoutMs: 100 }).logoutEverywhere('a.b.c');
   assert.deepEqual(
-    calls.map(({ signal }) => signal.aborted),
-    [true, false],
+    calls.map(({ aborted }) => aborted),
+    [[], [true]],
   );
-  calls[1].resolve(Response.json({ outcome: 'OUTCOME_REVOKED' }));
-  await done;
+  assert.ok(calls[1].ns >= 2e9); // a slow machine only makes it later
 });
 
 test('a refusal has its kind and its confirmation, and is not repeated', async (t) => {
@@ -286,7 +298,62 @@ test('a closed client lets nothing pass', async (t) => {
   const { revokd } = await setUp(t);
   await revokd.allow('a.active.sig');
   revokd.close();
-  await assert.rejects(revokd.allow('a.active.sig'), /closed/);
+  await assert.rejects(revokd.allow('a.active.sig'), ({ cause }) => /closed/.test(cause));
+});
+
+test('close waits for a running write, and refuses a new one', async (t) => {
+  const { revokd, calls } = await setUp(t);
+  let outcome;
+  void revokd.logout('a.b.c').then((receipt) => ({ outcome } = receipt));
+  const closed = revokd.close();
+  await assert.rejects(revokd.logout('d.e.f'), /closed/);
+  await closed;
+  await new Promise(setImmediate);
+  assert.deepEqual([outcome, calls.length], ['revoked', 1]);
+});
+
+test('ready waits for a fresh answer, or rejects with the cause', async (t) => {
+  const stale = [200, { run: 'r', position: 1, changed: [], fresh_ms: 0 }];
+  const { revokd, calls } = await setUp(t, () => (calls.length < 4 ? stale : undefined));
+  await assert.rejects(revokd.ready(0), { name: 'UnknownError', message: /not ready/ });
+  assert.equal(calls.length, 1);
+  await revokd.ready(600_000);
+  assert.equal(calls.length, 4);
+  const silent = new Edge({ url: 'http://127.0.0.1:1', fetch: () => new Promise(() => {}) });
+  await assert.rejects(silent.ready(20), /no node is ready/);
+});
+
+test('a refusal has no stack frames and no address, and a missing URL fails at the first use', async () => {
+  const dead = new Edge({ url: 'http://127.0.0.1:1', fetch: () => Promise.reject(new Error('no')), log() {} });
+  const error = await dead.allow('a.b.c').catch((error) => error);
+  assert.equal(error.stack, 'UnknownError: the token cannot be judged (unanswered)');
+  assert.match(error.cause, /127.0.0.1:1: no/);
+  assert.match((await new Edge({ log() {} }).check('a.b.c')).message, /set the option url/);
+});
+
+test('a blocked event loop is no timeout', async (t) => {
+  const stall = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1200);
+  const { timeout } = await import(new URL('timers.js', import.meta.resolve('revokd')));
+  let over = false;
+  t.after(timeout(1000, () => (over = true)));
+  stall();
+  for (let turn = 0; turn < 3; turn++) await new Promise((resolve) => setTimeout(resolve, 15));
+  assert.equal(over, false);
+});
+
+test('a survey moves to a healthy node, and stays there', async (t) => {
+  const lagging = await setUp(t, () => [200, { run: 'l', position: 1, changed: [], fresh_ms: 9000, lagging: true }]);
+  const [a, b] = [await setUp(t), await setUp(t)];
+  const { Survey } = await import(new URL('survey.js', import.meta.resolve('revokd')));
+  const url = `${lagging.url},${a.url.slice(7)},${b.url.slice(7)}`;
+  const revokd = new Revokd({ url, follower: false, timeoutMs: 600_000, maxLagMs: 0 });
+  const survey = new Survey(revokd.real, 600_000);
+  for (let i = 0; i < 5; i++) {
+    await survey.run();
+    await revokd.allow('a.active.sig');
+  }
+  const checks = [lagging, a, b].map(({ calls }) => calls.filter(({ tokens }) => tokens).length);
+  assert.match(checks.join(), /^0,(5,0|0,5)$/);
 });
 
 test('bad options are refused at once', () => {
@@ -295,7 +362,6 @@ test('bad options are refused at once', () => {
   assert.throws(() => new Revokd({ url, maxLag: 0 }), /no option maxLag,/);
   for (const maxLagMs of [NaN, -1, '5']) assert.throws(() => new Revokd({ url, maxLagMs }), RangeError);
   assert.throws(() => new Revokd({ url: '' }), /must begin/);
-  assert.throws(() => new Edge(), /set the option url/);
   assert.throws(() => verifyOnce(String, 300_001), RangeError);
 });
 

@@ -1,0 +1,21 @@
+import { expiryOf } from '../verified.js';
+import type { Watches } from './request.js';
+
+/** `exp` is a time of the wall clock, which may jump, and a timer overflows after 24 days. */
+const LONGEST_WAIT_MS = 60_000;
+
+/** Calls `close` when the token of a long connection is revoked or expires. The result ends the watch. */
+export function watch(revokd: Watches, token: string, close: () => unknown): () => void {
+  const expiry = expiryOf(token);
+  const unwatch = revokd.onRevoked(token, close);
+  let timer: NodeJS.Timeout | undefined;
+  const wait = (): void => {
+    const ms = Math.max(0, Math.min(expiry - Date.now(), LONGEST_WAIT_MS));
+    timer = setTimeout(() => (Date.now() < expiry ? wait : close)(), ms).unref();
+  };
+  if (expiry < Infinity) wait();
+  return () => {
+    clearTimeout(timer);
+    unwatch();
+  };
+}

@@ -1,0 +1,231 @@
+// The writes of the double: Logout, Revoke, Block and Unblock.
+
+import { isObject, list, text } from '../protocol.js';
+import { DAY } from '../settings.js';
+import { NotImitatedError, only, Refused } from './refusals.js';
+import { select, type Selector, SLACK_MS, type Table, usableAfter } from './table.js';
+import { isSessionFallback, type Match, Token, UUID, writtenId } from './tokens.js';
+
+const NO_USER = 'the token names no user: name the claim with --user-claim (userClaim of the double)';
+const LOCKOUT =
+  'the tokens have no iat, so the next login would be rejected too: add it, or set --token-lifetime ' +
+  '(tokenLifetimeMs of the double)';
+
+export interface Written {
+  readonly outcome: string;
+  /** In Unix milliseconds. */
+  readonly usableAfter?: number | undefined;
+}
+
+/** Revocations carries writes out. Like a node, it refuses those that do not suit the tokens that it has seen. */
+export class Revocations {
+  private readonly users = new Set<string | undefined>();
+  private readonly dated = new Set<boolean>();
+
+  constructor(private readonly table: Table) {}
+
+  see(token: Token): Token {
+    this.users.add(token.id(this.table.userClaim));
+    this.dated.add(this.table.issued(token) !== undefined);
+    return token;
+  }
+
+  logout(body: unknown, now: number): Written {
+    const request = read('Logout', body, ['token', 'who', 'scope', 'refreshToken', 'userClaim']);
+    const { scope = 'LOGOUT_SCOPE_SESSION', who } = request;
+    const userClaim = text(request.userClaim);
+    if (who !== undefined) {
+      if (scope !== 'LOGOUT_SCOPE_EVERYWHERE') throw new Refused('conflict', 'a user id needs the scope everywhere');
+      only('a Logout by id', request, ['who', 'scope', 'userClaim', ...COMMON]);
+      const { user } = only('who of a Logout', who, ['user', 'issuer']);
+      const written = this.cutOff(this.matchOfWho(who, userClaim), now + 1, [], now);
+      if (!userClaim && this.matchesNobody(text(user))) throw new Refused('void', 'no token seen has such a user');
+      return written;
+    }
+    const token = this.see(Token.ofText(request.token));
+    // A refresh token that cannot be read fails the call, but the rest of the logout is stored.
+    const refresh = request.refreshToken ? attempt(() => this.see(Token.ofText(request.refreshToken))) : undefined;
+    const tokens = refresh instanceof Token ? [token, refresh] : [token];
+    let written: Written;
+    if (scope === 'LOGOUT_SCOPE_SESSION') written = this.endSessions(tokens, now);
+    else if (scope === 'LOGOUT_SCOPE_EVERYWHERE') written = this.endUser(token, tokens, userClaim, false, now);
+    else if (scope === 'LOGOUT_SCOPE_OTHER_DEVICES') written = this.endUser(token, tokens, userClaim, true, now);
+    else throw new NotImitatedError('this scope of Logout');
+    if (refresh instanceof Refused) throw new Refused(refresh.kind, 'refresh_token: want a JWT; the rest was stored');
+    return written;
+  }
+
+  revoke(body: unknown, now: number): Written {
+    const { table } = this;
+    const request = read('Revoke', body, ['token', 'scope', 'who', 'match', 'keeps']);
+    const keeps = list(request.keeps ?? []);
+    if (keeps.length > 8) throw new Refused('too_large', 'keeps: at most 8');
+    const cutOff = (match: Match): Written => {
+      const exempt = keeps.flatMap((keep) => this.keepOf(keep, now));
+      return this.cutOff(match, now + 1, exempt, now);
+    };
+    const deny = (whom: Selector): Written => {
+      if (keeps.length > 0) throw new NotImitatedError('keeps beside a token or a session');
+      return this.deny(whom);
+    };
+    if (request.token === undefined) {
+      if (request.scope !== undefined) throw new Refused('conflict', 'scope: only with a token');
+      const match = this.matchOf(request);
+      return ['jti', 'sid', table.sessionClaim].some((name) => name in match) ? deny(select(match)) : cutOff(match);
+    }
+    only('a Revoke by token', request, ['token', 'scope', 'keeps', ...COMMON]);
+    const token = this.see(Token.ofText(request.token));
+    switch (request.scope ?? 'SCOPE_TOKEN') {
+      case 'SCOPE_TOKEN':
+        return longExpired(token, now) ? { outcome: 'OUTCOME_ALREADY_EXPIRED' } : deny(table.one(token));
+      case 'SCOPE_SESSION':
+        return deny(select(table.sessionOf(token) ?? missing('the token has no session to revoke by')));
+      case 'SCOPE_SUBJECT':
+        if (table.issued(token) === undefined) throw new Refused('lockout', LOCKOUT);
+        return cutOff(table.userOf(token) ?? missing(NO_USER));
+      default:
+        throw new NotImitatedError('this scope of Revoke');
+    }
+  }
+
+  block(body: unknown, now: number): Written {
+    const request = read('Block', body, ['who', 'match', 'expiresAt']);
+    const until = request.expiresAt === undefined ? now + 400 * DAY : Date.parse(text(request.expiresAt));
+    if (!(until > now && until <= now + 400 * DAY)) throw new NotImitatedError('expiresAt beyond the next 400 days');
+    const whom = select(this.matchOf(request));
+    this.table.blocks.set(whom.key, { whom, until });
+    return { outcome: 'OUTCOME_REVOKED' };
+  }
+
+  unblock(body: unknown): Written {
+    const { blocks } = this.table;
+    const { key } = select(this.matchOf(read('Unblock', body, ['who', 'match'])));
+    const uuids = (of: string): string => of.replace(/[\dA-F-]{36}/gi, (id) => id.toLowerCase());
+    if ([...blocks.keys()].some((other) => other !== key && uuids(other) === uuids(key))) {
+      throw new NotImitatedError('an Unblock with another spelling of the id');
+    }
+    blocks.delete(key);
+    return { outcome: 'OUTCOME_UNBLOCKED' };
+  }
+
+  private endSessions(tokens: readonly Token[], now: number): Written {
+    const outcomes: string[] = [];
+    let distinct: number | undefined;
+    for (const token of tokens) {
+      const session = this.table.sessionOf(token);
+      if (session) outcomes.push(this.deny(select(session)).outcome);
+      else if (longExpired(token, now)) outcomes.push('OUTCOME_ALREADY_EXPIRED');
+      else outcomes.push(this.deny(this.table.one(token)).outcome);
+      // A login in the same second would get the same token.
+      if (!session && !token.by('jti')) distinct = Math.max(distinct ?? 0, Math.min(now, token.iat ?? now) + 1);
+    }
+    const outcome = outcomes.find((one) => one === 'OUTCOME_REVOKED') ?? outcomes[0] ?? '';
+    return { outcome, usableAfter: distinct && usableAfter(distinct) };
+  }
+
+  private endUser(token: Token, tokens: readonly Token[], userClaim: string, exempt: boolean, now: number): Written {
+    const { table } = this;
+    const userOf = (one: Token): Match | undefined => (userClaim ? one.by(userClaim) : table.userOf(one));
+    const user = userOf(token) ?? missing(NO_USER);
+    const own = tokens.filter((one) => select(userOf(one) ?? {}).key === select(user).key);
+    const issued = own.map((one) => table.issued(one) ?? NaN);
+    if (issued.includes(NaN)) throw new Refused('lockout', LOCKOUT);
+    const newest = Math.max(now, ...issued);
+    if (newest > now + 1000) throw new NotImitatedError('a logout with a token that is dated ahead of the clock');
+    const written = this.cutOff(user, newest + 1, exempt ? own.flatMap((one) => this.exempt(one, now)) : [], now);
+    if (own.length === tokens.length) return written;
+    if (!exempt) this.endSessions(tokens.slice(1), now);
+    throw new Refused('incomplete', 'refresh_token: it does not name the same user as the token');
+  }
+
+  private deny(whom: Selector): Written {
+    const covered = this.table.denied.has(whom.key);
+    this.table.denied.set(whom.key, whom);
+    return { outcome: covered ? 'OUTCOME_COVERED' : 'OUTCOME_REVOKED' };
+  }
+
+  private cutOff(match: Match, before: number, keeps: readonly Selector[], now: number): Written {
+    if (this.dated.has(false) && !this.dated.has(true)) throw new Refused('lockout', LOCKOUT);
+    this.table.cutoffs.push({ whom: select(match), before, keeps });
+    const blocked = this.table.blocked(new Token(match), now);
+    return { outcome: 'OUTCOME_REVOKED', usableAfter: blocked ? undefined : usableAfter(before) };
+  }
+
+  private exempt(token: Token, now: number): Selector[] {
+    if (this.table.revokes(token, now)) return [];
+    const session = this.table.sessionOf(token);
+    return [session ? select(session) : this.table.one(token)];
+  }
+
+  /** An exemption that matches no valid token is ignored. */
+  private keepOf(keep: unknown, now: number): Selector[] {
+    const { token, session, jti } = only('a keep', keep, ['token', 'session', 'jti']);
+    if (session !== undefined) return [select({ [this.table.sessionClaim]: writtenId('keep', session) })];
+    if (jti !== undefined) return [select({ jti: writtenId('keep', jti) })];
+    const kept = attempt(() => unexpired(Token.ofText(token), now));
+    return kept instanceof Token ? this.exempt(kept, now) : [];
+  }
+
+  private matchOf({ who, match }: Record<string, unknown>): Match {
+    if (who !== undefined && match !== undefined) throw new NotImitatedError('who beside match');
+    if (who !== undefined) return this.matchOfWho(who, '');
+    const { claims } = only('a match', match ?? missing('want a token, a match or who'), ['claims']);
+    const entries = Object.entries(isObject(claims) ? claims : {});
+    const odd = entries.find(([name]) => /^(token|header)\./.test(name) || isSessionFallback(name));
+    if (odd) throw new NotImitatedError(`a match by ${odd[0]}`);
+    if (entries.every(([name]) => name === 'iss')) throw new NotImitatedError('a write that needs a confirmation');
+    if (entries.length > 4) throw new Refused('too_large', 'a match has at most four claims');
+    return Object.fromEntries(entries.map(([name, id]) => [name, writtenId(name, id)]));
+  }
+
+  private matchOfWho(who: unknown, userClaim: string): Match {
+    const claims: Match = {
+      user: userClaim || this.table.userClaim,
+      session: this.table.sessionClaim,
+      client: 'client_id',
+      tenant: 'tenant_id',
+      issuer: 'iss',
+    };
+    const given = Object.entries(only('who', who, Object.keys(claims)));
+    if (given.every(([role]) => role === 'issuer')) missing('who: want a user, a session, a client or a tenant');
+    return Object.fromEntries(given.map(([role, id]) => [claims[role] ?? role, writtenId(claims[role] ?? role, id)]));
+  }
+
+  private matchesNobody(id: string): boolean {
+    const users = [...this.users].filter((user) => user !== undefined);
+    if (users.length === 0) return this.users.size > 0;
+    return users.every((user) => /^[^@\s]+@[^@\s]+$/.test(user)) && (/^\d+$/.test(id) || UUID.test(id));
+  }
+}
+
+/** Members that change no verdict. */
+const COMMON = ['reason', 'comment', 'options'];
+
+function read(method: string, body: unknown, names: readonly string[]): Record<string, unknown> {
+  const request = only(method, body, [...names, ...COMMON]);
+  only('options', request.options ?? {}, ['ack']);
+  return request;
+}
+
+/** Refuses a token as the verifier of a node does. */
+export function unexpired(token: Token, now: number): Token {
+  if (token.exp !== undefined && token.exp <= now) throw new Refused('expired', 'the token has expired');
+  return token;
+}
+
+function longExpired({ exp }: Token, now: number): boolean {
+  return exp !== undefined && exp + SLACK_MS < now;
+}
+
+function missing(message: string): never {
+  throw new Refused('missing', message);
+}
+
+export function attempt<T>(work: () => T): T | Refused {
+  try {
+    return work();
+  } catch (error) {
+    if (error instanceof Refused) return error;
+    throw error;
+  }
+}

@@ -1,0 +1,74 @@
+// Timers in real time. An application's tests may fake the global ones, and a call to a node must still end.
+
+export type Cancel = () => void;
+
+interface Timers {
+  setTimeout: (then: () => void, ms: number) => NodeJS.Timeout | number;
+  clearTimeout: (timer: NodeJS.Timeout | number) => void;
+}
+
+/** A timeout passes in slices of at most this length. */
+const SLICE_MS = 100;
+
+/** A timeout lasts at least so many turns of the event loop, which is enough for a TLS handshake and a call. */
+const SLICES = 8;
+
+/** Timers run before sockets are read, so a timeout ends with a pause for an answer that has arrived. */
+const READ_MS = 10;
+
+const start = realTimer('setTimeout');
+const stop = realTimer('clearTimeout');
+
+/** The fakes of node:test and jest's legacy ones hide the real function, if they came before this module. */
+const faked = '_isMockFunction' in start || start.name.startsWith('bound #');
+
+/** The fakes of jest, vitest and sinon keep the real function on their clock. */
+function realTimer<Name extends keyof Timers>(name: Name): Timers[Name] {
+  const found = (globalThis as Timers)[name];
+  return (found as { clock?: Record<string, Timers[Name] | undefined> }).clock?.[`_${name}`] ?? found;
+}
+
+/** A `background` timer does not keep the process alive. */
+export function timer(ms: number, then: () => void, background = false): Cancel {
+  if (faked) return signalTimer(ms, then, background);
+  const handle = start(then, ms);
+  if (background && typeof handle === 'object') handle.unref();
+  return () => {
+    stop(handle);
+  };
+}
+
+function signalTimer(ms: number, then: () => void, background: boolean): Cancel {
+  const signal = AbortSignal.timeout(Math.ceil(ms));
+  // The signal keeps no process alive, but a port with a listener does.
+  const port = background ? undefined : new MessageChannel().port1.on('message', () => undefined);
+  const cancel = (): void => {
+    signal.removeEventListener('abort', fire);
+    port?.close();
+  };
+  const fire = (): void => {
+    cancel();
+    then();
+  };
+  signal.addEventListener('abort', fire);
+  return cancel;
+}
+
+/** Like `timer`, but counts only time in which the event loop runs: a stall of any length uses up one slice. */
+export function timeout(ms: number, then: () => void, background = false): Cancel {
+  const sliceMs = Math.min(SLICE_MS, Math.ceil(ms / SLICES));
+  let leftMs = ms;
+  let cancel: Cancel;
+  const next = (): void => {
+    cancel = leftMs > 0 ? timer(Math.min(sliceMs, leftMs), next, background) : timer(READ_MS, then, background);
+    leftMs -= sliceMs;
+  };
+  next();
+  return () => {
+    cancel();
+  };
+}
+
+export function sleep(ms: number, background = false): Promise<void> {
+  return new Promise((resolve) => timer(ms, resolve, background));
+}

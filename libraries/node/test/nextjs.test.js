@@ -1,0 +1,95 @@
+// The recipe of the guide in a production build of Next.js, with the URL of a cluster and real OAuth logins.
+import assert from 'node:assert/strict';
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { dirname, resolve } from 'node:path';
+import { test } from 'node:test';
+import { Revokd } from 'revokd';
+import { Browser, startProvider } from './browser.js';
+import { freePort, SECRET, setUpCluster, sign, start, stop, until } from './cluster.js';
+
+const next = resolve('node_modules/next/dist/bin/next');
+
+const client = "id: 'local', name: 'local', clientId: 'app', clientSecret: 'secret', checks: ['state', 'pkce']";
+
+// What an application has anyway: its provider, and the route of Auth.js.
+const versions = {
+  'next-auth': {
+    provider: `{ ${client}, type: 'oauth', wellKnown: process.env.ISSUER + '/.well-known/openid-configuration',
+      idToken: true, httpOptions: { timeout: 120000 }, profile: ({ sub, name }) => ({ id: sub, name }) }`,
+    route: 'const handler = NextAuth(authOptions); export { handler as GET, handler as POST };',
+    sub: 'ann',
+  },
+  'next-auth-5': {
+    provider: `{ ${client}, type: 'oidc', issuer: process.env.ISSUER }`,
+    route: 'export const { GET, POST } = NextAuth(authOptions).handlers;',
+    sub: 'local:ann',
+  },
+};
+
+function writeApplication(name, { provider, route }) {
+  const blocks = readFileSync(process.env.REVOKD_GUIDE, 'utf8').matchAll(/<!-- nextjs (\S+) -->\n```js\n(.*?)```/gs);
+  const files = Object.fromEntries([...blocks].map(([, file, code]) => [file, code]));
+  assert.deepEqual(Object.keys(files), ['auth.js', 'proxy.js']);
+  files['auth.js'] = `const providers = [${provider}];\n${files['auth.js']}`;
+  files['app/api/auth/[...nextauth]/route.js'] = `import NextAuth from 'next-auth';
+    import { authOptions } from '../../../../auth.js';\n${route}`;
+  files['app/private/route.js'] = "export const GET = () => new Response('private');";
+  files['next.config.mjs'] = 'export default { experimental: { agentUpgrade: false } };'; // or it asks npm for updates
+  rmSync(name, { recursive: true, force: true });
+  for (const [file, code] of Object.entries(files)) {
+    mkdirSync(dirname(`${name}/${file}`), { recursive: true });
+    const patient = code.replace('new Revokd()', 'new Revokd({ timeoutMs: 60_000 })'); // the machine may be slow
+    writeFileSync(`${name}/${file}`, patient.replaceAll("from 'next-auth", `from '${name}`));
+  }
+  writeFileSync(`${name}/package.json`, '{"private":true}');
+}
+
+for (const [name, version] of Object.entries(versions)) {
+  test(`Next.js with ${name}`, async (t) => {
+    writeApplication(name, version);
+    const quiet = { NEXT_TELEMETRY_DISABLED: '1', CI: '1', PATH: process.env.PATH };
+    const build = start(process.execPath, [next, 'build'], { cwd: name, env: quiet }); // without REVOKD_URL
+    build.stdout.resume();
+    assert.deepEqual(await build.ended, [0, null], build.log);
+
+    const [cluster, provider, port] = await Promise.all([setUpCluster(), startProvider(t), freePort()]);
+    const nodes = [0, 1, 2].map(cluster.start);
+    const base = `http://localhost:${port}`;
+    const REVOKD_URL = readFileSync(cluster.urlFile, 'utf8').trim();
+    assert.match(REVOKD_URL, /^https:.*,.*\?ca=/);
+    const env = { ...quiet, REVOKD_URL, ISSUER: provider.issuer, AUTH_SECRET: SECRET, AUTH_TRUST_HOST: 'true' };
+    const args = [next, 'start', '--port', port, '--hostname', 'localhost'];
+    const app = start(process.execPath, args, { cwd: name, env: { ...env, NEXTAUTH_URL: base } });
+    const other = new Revokd({ url: REVOKD_URL, timeoutMs: 60_000, log() {} });
+    t.after(() => Promise.all([other.close(), ...[app, ...nodes].map(stop)]));
+    await until('the cluster', () => other.revoke(sign({ sub: 'first' }), { ack: 'all' }).catch(() => undefined));
+    const anonymous = new Browser(base);
+    await until('Next.js', () => anonymous.send('/private').catch(() => assert.equal(app.exitCode, null, app.log)));
+
+    const login = (user) => new Browser(base).login(provider, user);
+    const status = async (browser) => (await browser.send('/private')).status;
+    const turns = (browser, wanted) => until(`status ${wanted}`, async () => (await status(browser)) === wanted);
+    const [laptop, phone, tablet, bob] = [await login('ann'), await login('ann'), await login('ann'), await login('b')];
+    const thief = tablet.copy();
+    assert.deepEqual(await Promise.all([anonymous, laptop, phone, thief].map(status)), [302, 200, 200, 200], app.log);
+
+    await tablet.submit('/api/auth/signout');
+    assert.deepEqual(await Promise.all([thief, laptop].map(status)), [302, 200]);
+
+    await other.logoutUser(version.sub);
+    await Promise.all([turns(laptop, 302), turns(phone, 302)]);
+    assert.equal(await phone.user(), undefined);
+    assert.equal(await status(await laptop.login(provider, 'ann')), 200, 'a revoked cookie does not block the login');
+
+    await stop(nodes[0]);
+    await turns(await login('cyd'), 200);
+
+    const fresh = await login('dan');
+    const { cookie } = fresh;
+    await Promise.all(nodes.map(stop));
+    for (const path of ['/private', '/api/auth/session']) assert.equal((await fresh.send(path)).status, 503);
+    assert.equal(fresh.cookie, cookie, 'an outage logs nobody out');
+    assert.notEqual(await status(thief), 200);
+    assert.notEqual(await status(bob), 302);
+  });
+}

@@ -1,0 +1,170 @@
+// Auth.js and next-auth 4, with real OAuth logins and without a database, against a real node.
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { createRequire } from 'node:module';
+import { test } from 'node:test';
+import { inspect } from 'node:util';
+import { Auth } from '@auth/core';
+import { getToken } from '@auth/core/jwt';
+import { getRequestListener } from '@hono/node-server';
+import express from 'express';
+import { Revokd } from 'revokd';
+import { checkSession, logoutOtherDevices, protect, unavailable } from 'revokd/authjs';
+import { Browser, startProvider } from './browser.js';
+import { SECRET, singleNode, stop } from './cluster.js';
+
+const require = createRequire(import.meta.url);
+const { default: NextAuth, getServerSession } = require('next-auth/next');
+
+const client = { clientId: 'app', clientSecret: 'secret', checks: ['state', 'pkce'] };
+
+const versions = {
+  'Auth.js': {
+    provider: (id, issuer) => ({ id, name: id, type: 'oidc', issuer, ...client }),
+    handler: (config) =>
+      getRequestListener((request) => Auth(request, { ...config, trustHost: true, basePath: '/api/auth' }), {
+        overrideGlobalObjects: false,
+      }),
+    token: ({ cookie }) => getToken({ req: { headers: { cookie } }, secret: SECRET }),
+    sub: (user) => `local:${user}`,
+  },
+  'next-auth 4': {
+    provider: (id, issuer) => ({
+      ...client,
+      id,
+      name: id,
+      type: 'oauth',
+      wellKnown: `${issuer}/.well-known/openid-configuration`,
+      httpOptions: { timeout: 120_000 },
+      idToken: true,
+      profile: ({ sub, name }) => ({ id: sub, name }),
+    }),
+    // What Next.js hands to an API route.
+    handler: (config) =>
+      express.Router().use(express.urlencoded({ extended: false }), ({ method, headers, body, path, query }, res) => {
+        const pairs = (headers.cookie ?? '').split('; ').map((pair) => pair.split('=').map(decodeURIComponent));
+        const cookies = Object.fromEntries(pairs);
+        const nextauth = path.split('/').slice(3);
+        return NextAuth({ method, headers, body, cookies, query: { ...query, nextauth } }, res, config);
+      }),
+    token: ({ cookies }) => require('next-auth/jwt').getToken({ req: { cookies, headers: {} }, secret: SECRET }),
+    sub: (user) => user,
+  },
+};
+
+test('OAuth logins', async (t) => {
+  const [node, provider] = await Promise.all([singleNode(), startProvider(t)]);
+  const revokd = new Revokd({ url: node.url, timeoutMs: 60_000, maxLagMs: 0, log() {} });
+  t.after(() => Promise.all([revokd.close(), stop(node.child)]));
+
+  /** `profile` goes to the providers, and `own` to the configuration. */
+  async function serve(t, version, { profile, ...own } = {}, through = revokd) {
+    const errors = [];
+    const logger = { error: (...args) => errors.push(inspect(args, { depth: 5 })), warn() {} };
+    const providers = ['local', 'second'].map((id) => ({
+      ...version.provider(id, provider.issuer),
+      ...(profile && { profile }),
+    }));
+    const config = protect(through, { providers, secret: SECRET, logger, ...own });
+    const server = express().use(version.handler(config)).listen(0, '127.0.0.1');
+    server.keepAliveTimeout = 0;
+    await once(server, 'listening');
+    t.after(() => server.close().closeAllConnections());
+    const base = (process.env.NEXTAUTH_URL = `http://127.0.0.1:${server.address().port}`);
+    return { base, config, errors, login: (user, id) => new Browser(base).login(provider, user, id) };
+  }
+
+  for (const [name, version] of Object.entries(versions)) {
+    const users = (...browsers) => Promise.all(browsers.map((browser) => browser.user()));
+    const [ann, bob] = ['ann', 'bob'].map((user) => `${user}-${name.slice(0, 4)}`);
+
+    await t.test(`${name}: logouts reach every device and every copy, and log no stack`, async (t) => {
+      const { login, errors } = await serve(t, version);
+      const [laptop, phone, tablet, other] = [await login(ann), await login(ann), await login(ann), await login(bob)];
+      const thief = tablet.copy();
+      assert.deepEqual(await users(laptop, phone, tablet, thief), [ann, ann, ann, ann]);
+
+      await tablet.submit('/api/auth/signout');
+      assert.equal((await checkSession(revokd, await version.token(thief))).verdict, 'revoked');
+      assert.deepEqual(await users(laptop, phone, thief), [ann, ann, undefined]);
+      assert.equal(await version.token(thief), null, 'the cookie is deleted');
+
+      await logoutOtherDevices(revokd, await version.token(laptop));
+      assert.deepEqual(await users(laptop, phone), [ann, undefined]);
+
+      const again = await login(ann);
+      const { sub } = await version.token(again);
+      assert.equal(sub, version.sub(ann));
+      await revokd.logoutUser(sub);
+      assert.deepEqual(await users(laptop, again, other, await login(ann)), [undefined, undefined, bob, ann]);
+
+      await revokd.blockUser(version.sub(bob));
+      assert.deepEqual(await users(other, await login(bob)), [undefined, undefined]);
+      assert.doesNotMatch(errors.join('\n'), /\bat .*:\d+:\d+/);
+    });
+
+    await t.test(`${name}: the application's callbacks run, and not for a revoked session`, async (t) => {
+      const callbacks = {
+        signIn: ({ user }) => user.name !== 'stranger',
+        jwt: ({ token, user }) => (user ? { ...token, sub: user.id } : token),
+        session: ({ token }) => ({ user: { name: token?.sub ?? 'anybody' } }),
+      };
+      const { login } = await serve(t, version, { callbacks });
+      const [browser, stranger] = [await login('cyd'), await login('stranger')];
+      assert.deepEqual(await users(browser, stranger), [version.sub('cyd'), undefined]);
+      await revokd.blockUser(version.sub('cyd'));
+      assert.equal(await browser.user(), undefined);
+    });
+
+    await t.test(`${name}: an id from the application stays`, async (t) => {
+      for (const callbacks of [
+        { signIn: ({ user }) => Boolean((user.id = 'row-7')) },
+        { jwt: ({ token, user }) => (user ? { ...token, sub: 'row-7' } : token) },
+      ]) {
+        const { login } = await serve(t, version, { callbacks });
+        assert.equal((await version.token(await login('dan'))).sub, 'row-7');
+      }
+    });
+
+    await t.test(`${name}: an outage gives 503 in the guard, and no session without it`, async (t) => {
+      const down = { checkClaims: async () => ({ verdict: 'unknown', cause: 'unanswered', message: '' }) };
+      const browser = await (await serve(t, version, {}, down)).login('eve');
+      assert.equal((await unavailable(down, await version.token(browser))).status, 503);
+      assert.equal(await browser.user(), undefined);
+    });
+  }
+
+  await t.test('next-auth 4: getServerSession', async (t) => {
+    const { login, config } = await serve(t, versions['next-auth 4']);
+    const { cookies } = await login('fay');
+    const read = () => getServerSession({ headers: {}, cookies }, { getHeader() {}, setHeader() {} }, config);
+    assert.equal((await read()).user.name, 'fay');
+    await revokd.blockUser('fay');
+    assert.equal(await read(), null);
+  });
+
+  const authjs = versions['Auth.js'];
+  const subOf = async (login) => (await authjs.token(await login))?.sub;
+
+  await t.test('Auth.js: ids of two providers differ, and a UUID is an id', async (t) => {
+    const { login } = await serve(t, authjs);
+    const id = '0b5c1d0e-8f0a-4c57-9d53-0c2f1a7e6b11';
+    assert.deepEqual([await subOf(login(id)), await subOf(login(id, 'second'))], [`local:${id}`, `second:${id}`]);
+  });
+
+  await t.test('Auth.js: a profile without an id counts by its sub, or else the login is refused', async (t) => {
+    const profile = ({ name }) => ({ name });
+    assert.equal(await subOf((await serve(t, authjs, { profile })).login('gus')), 'local:gus');
+
+    const nameless = (id, issuer) => ({
+      ...authjs.provider(id, issuer),
+      type: 'oauth',
+      authorization: `${issuer}/authorize`,
+      token: `${issuer}/token`,
+      userinfo: { url: `${issuer}/userinfo`, request: () => ({ name: 'gus' }) },
+    });
+    const { login, errors } = await serve(t, { ...authjs, provider: nameless });
+    assert.equal(await subOf(login('gus')), undefined);
+    assert.match(errors.join(), /revokd: the user needs a stable id/);
+  });
+});

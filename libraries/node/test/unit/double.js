@@ -1,0 +1,73 @@
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { join } from 'node:path';
+import { beforeEach, test } from 'node:test';
+import { Revokd, Rows } from 'revokd';
+import { fakeRevokd } from 'revokd/testing';
+import { sign } from '../cluster.js';
+
+const { MemoryNode } = await import(new URL('testing/node.js', import.meta.resolve('revokd')));
+const options = { url: 'http://127.0.0.1:1', timeoutMs: 600_000, log() {} };
+const revokd = new Revokd(options);
+const double = fakeRevokd(beforeEach);
+
+const vectors = JSON.parse(readFileSync(join(process.env.REVOKD_GUIDE, '../../../libraries/conformance/double.json')));
+assert.ok(vectors.length > 0);
+for (const { name, user_claim: userClaim, steps } of vectors) {
+  test(`vectors: ${name}`, () => {
+    const node = new MemoryNode({ userClaim });
+    for (const { line, now_ms: now, method, request, want } of steps) {
+      const { status, body } = node.answer(method, request, now);
+      const { outcome, verdict, usableAfter, next, code, answers, details } = body;
+      const [verdicts, kind] = [answers?.map((answer) => answer.verdict), details?.[0].debug.kind];
+      const got = { status, outcome, verdict, usableAfter, next, code, verdicts, kind };
+      assert.deepEqual(JSON.parse(JSON.stringify(got)), want, line);
+    }
+  });
+}
+
+test('a CommonJS client shares the double, and a login works after a logout everywhere', async () => {
+  const other = new (createRequire(import.meta.url)('revokd').Revokd)(options);
+  const token = sign({ sub: 'ann' });
+  let called = 0;
+  other.onRevoked(token, () => called++);
+  await other.allow(token);
+  await revokd.logoutEverywhere(token);
+  await assert.rejects(other.allow(token), { status: 401 });
+  assert.equal(called, 1);
+  await other.allow(sign({ sub: 'ann' }));
+});
+
+test('an outage fails every call, and ends at once', async () => {
+  const token = sign({ sub: 'ann' });
+  await revokd.allow(token);
+  double.outage();
+  for (const method of ['allow', 'allowNow', 'rotate', 'logout']) {
+    await assert.rejects(revokd[method](token), { status: 503, kind: 'unanswered' });
+  }
+  await assert.rejects(revokd.ready(), { status: 503 });
+  double.outage(false);
+  await revokd.allow(token);
+});
+
+test('what is not imitated is an error, and neither unknown nor retried', async () => {
+  for (const token of [sign({ sub: 'ann', act: { sub: 'bot' } }), sign({ sub: { id: 1 } }), sign({ sub: ['a'] })]) {
+    for (const method of ['check', 'checkNow', 'rotate', 'logout']) {
+      await assert.rejects(revokd[method](token), { name: 'NotImitatedError' });
+    }
+  }
+  await assert.rejects(revokd.write('Revoke', { who: { user: 'ann' }, below: {} }), /member below/);
+  await assert.rejects(revokd.revokeUser(' ann'), { name: 'NotImitatedError' });
+});
+
+test('rows are read again after a revocation and after a reset, which also reopens a client', async () => {
+  let reads = 0;
+  const rows = new Rows(revokd, () => ({ row: ++reads, claims: { api_key_id: 7 } }));
+  assert.deepEqual([await rows.get('key'), await rows.get('key')], [1, 1]);
+  await rows.revoke({ api_key_id: 7 });
+  assert.equal(await rows.get('key'), 2);
+  await revokd.close();
+  double.reset();
+  assert.deepEqual([await rows.get('key'), await rows.get('key')], [3, 3]);
+});

@@ -14,6 +14,7 @@
   <modules>
     <module>revokd</module>
     <module>revokd-spring-boot-starter</module>
+    <module>revokd-test</module>
   </modules>
 
   <properties>

@@ -3,14 +3,18 @@ package example;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import io.github.revokd.Revokd;
+import io.github.revokd.spring.RevokdFilter;
 import io.jsonwebtoken.Claims;
 import io.jsonwebtoken.JwtException;
 import io.jsonwebtoken.JwtParser;
 import io.jsonwebtoken.Jwts;
 import io.jsonwebtoken.security.Keys;
-import jakarta.servlet.Filter;
+import jakarta.servlet.FilterChain;
+import jakarta.servlet.ServletException;
+import jakarta.servlet.ServletRequest;
+import jakarta.servlet.ServletResponse;
 import jakarta.servlet.http.HttpServletRequest;
-import jakarta.servlet.http.HttpServletResponse;
+import java.io.IOException;
 import java.time.Instant;
 import java.util.Date;
 import java.util.List;
@@ -23,18 +27,26 @@ import org.springframework.boot.autoconfigure.SpringBootApplication;
 import org.springframework.context.annotation.Bean;
 import org.springframework.http.HttpStatus;
 import org.springframework.http.ResponseEntity;
+import org.springframework.security.authentication.UsernamePasswordAuthenticationToken;
+import org.springframework.security.config.annotation.web.builders.HttpSecurity;
+import org.springframework.security.config.http.SessionCreationPolicy;
+import org.springframework.security.core.Authentication;
+import org.springframework.security.core.context.SecurityContextHolder;
+import org.springframework.security.web.SecurityFilterChain;
+import org.springframework.security.web.authentication.UsernamePasswordAuthenticationFilter;
+import org.springframework.web.bind.annotation.CrossOrigin;
 import org.springframework.web.bind.annotation.DeleteMapping;
 import org.springframework.web.bind.annotation.ExceptionHandler;
 import org.springframework.web.bind.annotation.GetMapping;
 import org.springframework.web.bind.annotation.PostMapping;
-import org.springframework.web.bind.annotation.RequestAttribute;
 import org.springframework.web.bind.annotation.RequestBody;
 import org.springframework.web.bind.annotation.ResponseStatus;
 import org.springframework.web.bind.annotation.RestController;
 
-/** jjwt in a filter of the application's own, with refresh tokens that do not rotate. */
+/** Spring Security with a jjwt filter of the application's own, with refresh tokens that do not rotate. */
 @SpringBootApplication
 @RestController
+@CrossOrigin("https://app.example")
 public class App {
     /** The secret is that in the file which revokd reads. */
     private static final SecretKey KEY = Keys.hmacShaKeyFor(System.getenv("JWT_SECRET").getBytes(UTF_8));
@@ -55,23 +67,33 @@ public class App {
     }
 
     @Bean
-    Filter authentication() {
-        return (anyRequest, response, chain) -> {
-            HttpServletRequest request = (HttpServletRequest) anyRequest;
-            if (!List.of("/login", "/refresh").contains(request.getServletPath())) {
-                String token = String.valueOf(request.getHeader("Authorization")).replaceFirst("^Bearer ", "");
-                try {
-                    Claims claims = accessTokens.parseSignedClaims(token).getPayload();
-                    revokd.allow(token, request.getHeader(Revokd.AFTER));
-                    request.setAttribute("user", claims.getSubject());
-                    request.setAttribute("token", token);
-                } catch (JwtException | IllegalArgumentException invalid) {
-                    ((HttpServletResponse) response).setStatus(401);
-                    return;
-                }
+    SecurityFilterChain security(HttpSecurity http) throws Exception {
+        return http.csrf(csrf -> csrf.disable())
+                .sessionManagement(sessions -> sessions.sessionCreationPolicy(SessionCreationPolicy.STATELESS))
+                .authorizeHttpRequests(all ->
+                        all.requestMatchers("/login", "/refresh").permitAll().anyRequest().authenticated())
+                .exceptionHandling(errors -> errors.authenticationEntryPoint((request, response, error) -> {
+                    response.setHeader("WWW-Authenticate", "Bearer error=\"invalid_token\"");
+                    response.sendError(401);
+                }))
+                .addFilterBefore(this::authenticate, UsernamePasswordAuthenticationFilter.class)
+                .build();
+    }
+
+    private void authenticate(ServletRequest request, ServletResponse response, FilterChain chain)
+            throws IOException, ServletException {
+        String header = ((HttpServletRequest) request).getHeader("Authorization");
+        String token = String.valueOf(header).replaceFirst("^Bearer ", "");
+        try {
+            Claims claims = accessTokens.parseSignedClaims(token).getPayload();
+            if (RevokdFilter.accepts(revokd, token)) {
+                var user = new UsernamePasswordAuthenticationToken(claims.getSubject(), token, List.of());
+                SecurityContextHolder.getContext().setAuthentication(user);
             }
-            chain.doFilter(request, response);
-        };
+        } catch (JwtException | IllegalArgumentException invalid) {
+            SecurityContextHolder.clearContext();
+        }
+        chain.doFilter(request, response);
     }
 
     @PostMapping("/login")
@@ -98,30 +120,34 @@ public class App {
     void invalidToken() { }
 
     @GetMapping("/me")
-    Map<String, String> me(@RequestAttribute String user) {
-        return Map.of("user", user);
+    Map<String, String> me(Authentication user) {
+        return Map.of("user", user.getName());
     }
 
     @PostMapping("/logout-here")
-    ResponseEntity<Void> logout(@RequestAttribute String token) {
-        return ResponseEntity.ok().header(Revokd.AFTER, revokd.logout(token).after()).build();
+    ResponseEntity<Void> logout(Authentication user) {
+        return ResponseEntity.ok().header(Revokd.AFTER, revokd.logout(token(user)).after()).build();
     }
 
     @PostMapping("/logout-everywhere")
-    void logoutEverywhere(@RequestAttribute String token) {
-        revokd.logoutEverywhere(token);
+    void logoutEverywhere(Authentication user) {
+        revokd.logoutEverywhere(token(user));
     }
 
     @PostMapping("/password")
-    void changePassword(@RequestAttribute String user, @RequestAttribute String token, @RequestBody Form form) {
-        revokd.logoutOtherDevices(token);
-        passwords.put(user, form.password());
-        revokd.logoutOtherDevices(token); // for logins with the old password meanwhile
+    void changePassword(Authentication user, @RequestBody Form form) {
+        revokd.logoutOtherDevices(token(user));
+        passwords.put(user.getName(), form.password());
+        revokd.logoutOtherDevices(token(user)); // for logins with the old password meanwhile
     }
 
     @DeleteMapping("/me")
-    void deleteUser(@RequestAttribute String user) {
-        revokd.blockUser(user);
+    void deleteUser(Authentication user) {
+        revokd.blockUser(user.getName());
+    }
+
+    private static String token(Authentication user) {
+        return (String) user.getCredentials();
     }
 
     private static String sign(String user, String sid, String kind, long seconds) {

@@ -1,7 +1,10 @@
 package io.github.revokd;
 
+import java.util.EnumMap;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.Executor;
+import java.util.concurrent.atomic.LongAdder;
 
 /** The parts of a client, for the nodes or for one {@link StandIn}. */
 final class Core {
@@ -15,9 +18,12 @@ final class Core {
     final Renewals renewals;
     final Follower follower;
     final Running running = new Running();
+    final LongAdder hits = new LongAdder();
+    final Map<Verdict.Kind, LongAdder> verdicts = new EnumMap<>(Verdict.Kind.class);
 
     Core(Settings settings) {
         this.settings = settings;
+        List.of(Verdict.Kind.values()).forEach(kind -> verdicts.put(kind, new LongAdder()));
         state = new State(settings, this::repeat);
         checkPool = pool("revokd-check");
         writePool = pool("revokd-write");
@@ -29,6 +35,11 @@ final class Core {
         if (settings.standIn() != null) {
             settings.standIn().attach(follower);
         }
+    }
+
+    Verdict counted(Verdict verdict) {
+        verdicts.get(verdict.kind()).increment();
+        return verdict;
     }
 
     void close() {

@@ -7,9 +7,7 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.atomic.LongAdder;
 import java.util.function.Supplier;
-import java.util.stream.Stream;
 import javax.net.ssl.KeyManager;
 
 /**
@@ -29,8 +27,6 @@ public final class Revokd implements AutoCloseable {
 
     private final Core own;
     private Core inTest; // for the latest stand-in of all clients
-    private final LongAdder hits = new LongAdder();
-    private final Map<Verdict.Kind, LongAdder> verdicts = new EnumMap<>(Verdict.Kind.class);
 
     /** Stops watching when it is closed. */
     public interface Watch extends AutoCloseable {
@@ -40,7 +36,6 @@ public final class Revokd implements AutoCloseable {
 
     private Revokd(Settings settings) {
         own = new Core(settings);
-        Stream.of(Verdict.Kind.values()).forEach(kind -> verdicts.put(kind, new LongAdder()));
     }
 
     public static Builder builder() {
@@ -259,14 +254,14 @@ public final class Revokd implements AutoCloseable {
     }
 
     public Status status() {
-        Map<Verdict.Kind, Long> counts = new EnumMap<>(Verdict.Kind.class);
-        verdicts.forEach((kind, count) -> counts.put(kind, count.sum()));
         Core core = core();
+        Map<Verdict.Kind, Long> counts = new EnumMap<>(Verdict.Kind.class);
+        core.verdicts.forEach((kind, count) -> counts.put(kind, count.sum()));
         State state = core.state;
         Memory memory = state.memory;
         Optional<Duration> age = Optional.of(memory.heard).filter(heard -> heard != Clock.NEVER)
                 .map(heard -> Duration.ofMillis(core.settings.clock().now() - heard));
-        return new Status(hits.sum(), state.calls.sum(), memory.count(), memory.size, age,
+        return new Status(core.hits.sum(), state.calls.sum(), memory.count(), memory.size, age,
                 Optional.ofNullable(state.lastError), core.follower.following(), Map.copyOf(counts),
                 state.pending.count, core.writes.lost.sum());
     }
@@ -309,7 +304,8 @@ public final class Revokd implements AutoCloseable {
             key = Key.ofClaims(claims, keyId);
         } catch (IllegalArgumentException error) {
             String hint = "check the token itself, because its claims cannot be sent: " + error.getMessage();
-            return CompletableFuture.completedFuture(counted(core().checks.logged(Verdict.unknown("claim", hint))));
+            Core core = core();
+            return CompletableFuture.completedFuture(core.counted(core.checks.logged(Verdict.unknown("claim", hint))));
         }
         return check(key, after, blocks);
     }
@@ -327,8 +323,8 @@ public final class Revokd implements AutoCloseable {
         }
         Verdict verdict = after == null || after.isEmpty() ? core.state.recall(key, now) : null;
         if (verdict != null) {
-            hits.increment();
-            counted(verdict);
+            core.hits.increment();
+            core.counted(verdict);
         }
         return verdict;
     }
@@ -336,12 +332,7 @@ public final class Revokd implements AutoCloseable {
     private CompletableFuture<Verdict> ask(Key key, String after, boolean blocks) {
         Core core = core();
         return core.checks.check(key, after == null ? "" : after, blocks ? Runnable::run : core.checkPool)
-                .thenApply(this::counted);
-    }
-
-    private Verdict counted(Verdict verdict) {
-        verdicts.get(verdict.kind()).increment();
-        return verdict;
+                .thenApply(core::counted);
     }
 
     /** The settings. Without url and urlFile, the variable REVOKD_URL or REVOKD_URL_FILE counts. */
@@ -433,16 +424,24 @@ public final class Revokd implements AutoCloseable {
         }
 
         Revokd build(Clock clock) {
+            try {
+                return new Revokd(settings(clock));
+            } catch (IllegalArgumentException unusable) {
+                if (StandIn.all == null) {
+                    throw unusable;
+                }
+                return new Revokd(Settings.withoutUrl()); // A test lacks the variables and the files of production.
+            }
+        }
+
+        private Settings settings(Clock clock) {
             String name = "REVOKD_URL";
             boolean given = url != null || urlFile != null;
             String text = given ? url : System.getenv(name);
             String file = given ? urlFile : System.getenv(name + "_FILE");
-            if (StandIn.all != null && Url.bare(text).isEmpty() && Url.bare(file).isEmpty()) {
-                return new Revokd(Settings.withoutUrl());
-            }
             Url found = given ? Url.find(text, file, "url", "urlFile") : Url.find(text, file, name, name + "_FILE");
-            return new Revokd(new Settings(found, Tls.sockets(found, caFile, keys), maxLag, grace, memory, timeout,
-                    settle, follow, clock, null));
+            return new Settings(found, Tls.sockets(found, caFile, keys), maxLag, grace, memory, timeout, settle, follow,
+                    clock, null);
         }
 
         static long millis(String name, Duration time, long leastMillis, long mostSeconds) {

@@ -14,7 +14,7 @@ record Settings(
         return new Settings(url, null, 0, 0, 0, 300_000, 0, false, clock, standIn);
     }
 
-    /** Returns the settings of a client that was built without a URL during a test, for the time after the test. */
+    /** Returns the settings of a client that a test built without a usable URL, for the time after the test. */
     static Settings withoutUrl() {
         return of(new StandIn() {
             @Override

@@ -97,7 +97,7 @@ record Url(boolean tls, List<Address> addresses, String token, List<Certificate>
         return addresses.toString();
     }
 
-    static String bare(String written) {
+    private static String bare(String written) {
         String text = written == null ? "" : written.replace("\ufeff", "").strip();
         return text.matches("(?s)\".*\"|'.*'") ? text.substring(1, text.length() - 1).strip() : text;
     }

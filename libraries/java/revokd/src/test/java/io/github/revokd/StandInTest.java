@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
@@ -110,12 +111,16 @@ class StandInTest {
     }
 
     @Test
-    void aClientWithoutAUrlAcceptsNothingAfterTheTest() {
-        StandIn.all = fake;
-        Revokd revokd = Revokd.builder().url("").build();
-        revokd.allow("a.b.c");
-        StandIn.all = null;
-        assertTrue(revokd.check("a.b.c").hint().contains("no URL"));
-        assertThrows(IllegalArgumentException.class, () -> Revokd.builder().url("").build());
+    void aClientWithoutAUsableUrlAcceptsNothingAfterTheTest() {
+        for (Revokd.Builder builder : List.of(Revokd.builder().url(""), Revokd.builder().url("${REVOKD_URL}"),
+                Revokd.builder().urlFile(Path.of("no-such-file")),
+                Revokd.builder().url("https://127.0.0.1:1").caFile(Path.of("no-such-file")))) {
+            StandIn.all = fake;
+            Revokd revokd = builder.build();
+            revokd.allow("a.b.c");
+            StandIn.all = null;
+            assertTrue(revokd.check("a.b.c").hint().contains("no URL"));
+            assertThrows(IllegalArgumentException.class, builder::build);
+        }
     }
 }

@@ -12,6 +12,8 @@ import java.util.concurrent.CompletableFuture;
 
 /** The user of an application on loopback. */
 record Browser(int port) {
+    static final String ORIGIN = "https://app.example";
+
     private static final HttpClient HTTP =
             HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).proxy(HttpClient.Builder.NO_PROXY).build();
 
@@ -27,6 +29,7 @@ record Browser(int port) {
         String[] words = route.split(" ");
         HttpRequest.Builder request = HttpRequest.newBuilder(URI.create("http://127.0.0.1:" + port + words[1]))
                 .timeout(Duration.ofMillis(Program.PATIENCE)).header("Content-Type", "application/json")
+                .header("Origin", ORIGIN)
                 .method(words[0], HttpRequest.BodyPublishers.ofString(body == null ? "" : Json.write(body)));
         if (token != null) {
             request.header("Authorization", "Bearer " + token);

@@ -32,9 +32,15 @@ class ExamplesTest {
                 app.start();
                 browser = new Browser(app.port);
                 try {
+                    if (name.equals("jjwt")) {
+                        signInAndCors(browser.login("ann", "tulip").access(), 503);
+                    }
                     withoutAnyNode(node);
                     renewal(!name.equals("jjwt"));
                     Login loggedOut = logout(node);
+                    if (name.equals("jjwt")) {
+                        signInAndCors(loggedOut.access(), 401);
+                    }
                     silentNode(node);
                     deadNode(node, loggedOut);
                     changedPassword();
@@ -56,6 +62,15 @@ class ExamplesTest {
         assertEquals(401, browser.me(ann.refresh()));
         node.start();
         until("the first verdict", () -> browser.me(ann.access()) == 200);
+    }
+
+    /** A page sends its old token with every request, also with the next login. */
+    private void signInAndCors(String rejected, int status) {
+        Map<String, ?> form = Map.of("username", "ann", "password", "tulip");
+        assertEquals(200, browser.send("POST /login", rejected, form, null).join().statusCode());
+        HttpResponse<String> refused = browser.call("GET /me", rejected);
+        assertEquals(status, refused.statusCode());
+        assertEquals(List.of(Browser.ORIGIN), refused.headers().allValues("Access-Control-Allow-Origin"));
     }
 
     private void renewal(boolean rotates) {

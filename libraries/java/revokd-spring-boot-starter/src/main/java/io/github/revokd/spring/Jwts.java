@@ -24,14 +24,14 @@ final class Jwts {
 
     static void allow(Revokd revokd, Jwt jwt, Request request) {
         String after = request == null ? null : request.after;
-        judge(jwt, request, encrypted(jwt)
-                ? revokd.checkClaims(claims(jwt), keyId(jwt), after) : revokd.check(jwt.getTokenValue(), after));
+        judge(jwt, request, signed(jwt)
+                ? revokd.check(jwt.getTokenValue(), after) : revokd.checkClaims(claims(jwt), keyId(jwt), after));
     }
 
     static CompletableFuture<Jwt> allowAsync(Revokd revokd, Jwt jwt, Request request) {
         String after = request == null ? null : request.after;
-        CompletableFuture<Verdict> check = encrypted(jwt) ? revokd.checkClaimsAsync(claims(jwt), keyId(jwt), after)
-                : revokd.checkAsync(jwt.getTokenValue(), after);
+        CompletableFuture<Verdict> check = signed(jwt) ? revokd.checkAsync(jwt.getTokenValue(), after)
+                : revokd.checkClaimsAsync(claims(jwt), keyId(jwt), after);
         return check.thenApply(verdict -> judge(jwt, request, verdict));
     }
 
@@ -60,6 +60,9 @@ final class Jwts {
         try {
             verdict.allow();
         } catch (RevokdException.Revoked | RevokdException.Expired denied) {
+            if (request != null) {
+                request.rejected = denied;
+            }
             throw new BadJwtException(denied.publicMessage(), denied);
         }
         if (request != null) {
@@ -68,11 +71,14 @@ final class Jwts {
         return jwt;
     }
 
-    /** The text decides, because Spring gives the inner header of a token that is signed and then encrypted. */
-    private static boolean encrypted(Jwt jwt) {
+    /**
+     * The raw token decides, because Spring gives the inner header of a token that is signed and then encrypted. The
+     * Jwt of Spring Security's jwt() post-processor has only claims, too.
+     */
+    private static boolean signed(Jwt jwt) {
         String token = jwt.getTokenValue();
         int second = token.indexOf('.', token.indexOf('.') + 1);
-        return token.indexOf('.', second + 1) > 0;
+        return second > 0 && second == token.lastIndexOf('.');
     }
 
     private static Map<String, Object> claims(Jwt jwt) {

@@ -13,6 +13,7 @@ import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplicat
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
+import org.springframework.context.annotation.Import;
 import org.springframework.security.oauth2.jwt.JwtDecoder;
 import org.springframework.security.oauth2.jwt.ReactiveJwtDecoder;
 import reactor.core.publisher.Mono;
@@ -20,11 +21,12 @@ import reactor.core.publisher.Mono;
 /** Adds the bean Revokd, and makes every decoder of Spring Security ask it. Without a URL the start fails. */
 @AutoConfiguration
 @EnableConfigurationProperties(RevokdProperties.class)
+@Import(Monitoring.class)
 public class RevokdAutoConfiguration {
     @Bean
     @ConditionalOnMissingBean
     Revokd revokd(RevokdProperties properties) {
-        return properties.builder().build();
+        return properties.build();
     }
 
     /** Replaces beans. It looks up its own late, so that they are not made before the other post-processors. */

@@ -1,22 +1,54 @@
 package io.github.revokd.spring;
 
 import io.github.revokd.Revokd;
+import io.github.revokd.RevokdException;
 import jakarta.servlet.FilterChain;
 import jakarta.servlet.ServletException;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
 import java.util.Collections;
+import org.springframework.context.ApplicationContext;
+import org.springframework.context.ApplicationContextAware;
 import org.springframework.core.Ordered;
 import org.springframework.web.filter.OncePerRequestFilter;
 
-/** Hands Revokd-After to {@link RevokdJwtDecoder}, and answers the library's errors. It runs before Spring Security. */
-public final class RevokdFilter extends OncePerRequestFilter implements Ordered {
+/** Hands Revokd-After to the checks of a request, and answers the library's errors. It runs before Spring Security. */
+public final class RevokdFilter extends OncePerRequestFilter implements Ordered, ApplicationContextAware {
     static final int ORDER = HIGHEST_PRECEDENCE + 100;
+
+    private ApplicationContext context;
+
+    /**
+     * Reports whether a verified token is active, for an authentication filter of the application's own. If not, let
+     * the request go on without a user, so that public routes such as the sign-in page still work. If the verdict was
+     * unknown and the application then answers 401 or 403, the status becomes 503: an outage logs nobody out.
+     *
+     * @throws RevokdException.Unknown only in a request that has not passed this filter
+     */
+    public static boolean accepts(Revokd revokd, String token) {
+        Request request = Request.OF_THREAD.get();
+        try {
+            revokd.allow(token, request == null ? null : request.after);
+            return true;
+        } catch (RevokdException rejected) {
+            if (request != null) {
+                request.rejected = rejected;
+            } else if (rejected instanceof RevokdException.Unknown) {
+                throw rejected;
+            }
+            return false;
+        }
+    }
 
     @Override
     public int getOrder() {
         return ORDER;
+    }
+
+    @Override
+    public void setApplicationContext(ApplicationContext applicationContext) {
+        context = applicationContext;
     }
 
     @Override
@@ -27,20 +59,17 @@ public final class RevokdFilter extends OncePerRequestFilter implements Ordered 
     @Override
     protected void doFilterInternal(HttpServletRequest request, HttpServletResponse response, FilterChain chain)
             throws IOException, ServletException {
-        Request.OF_THREAD.set(new Request(Collections.list(request.getHeaders(Revokd.AFTER))));
+        Request shared = new Request(Collections.list(request.getHeaders(Revokd.AFTER)));
+        RefusingResponse refusing = new RefusingResponse(response, shared, () -> Cors.add(context, request, response));
+        Request.OF_THREAD.set(shared);
         try {
-            chain.doFilter(request, response);
+            chain.doFilter(request, refusing);
         } catch (ServletException | RuntimeException error) {
             Refusal refusal = response.isCommitted() ? null : Refusal.of(error);
             if (refusal == null) {
                 throw error;
             }
-            // sendError would lead to the error page, where Spring Security turns 503 into 401.
-            response.resetBuffer();
-            response.setStatus(refusal.status());
-            refusal.headers().forEach(response::setHeader);
-            response.setContentType("application/json");
-            response.getOutputStream().write(refusal.body());
+            refusing.refuse(refusal);
         } finally {
             Request.OF_THREAD.remove();
         }

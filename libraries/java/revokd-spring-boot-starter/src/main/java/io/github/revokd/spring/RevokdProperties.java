@@ -23,10 +23,6 @@ public record RevokdProperties(
 
     /** Returns a builder with these properties, for a bean of your own that adds a client certificate. */
     public Revokd.Builder builder() {
-        if (!StringUtils.hasText(url) && !StringUtils.hasText(urlFile)) {
-            throw new IllegalArgumentException(
-                    "revokd.url: missing: set it or REVOKD_URL, as in http://127.0.0.1:7950, or set revokd.url-file");
-        }
         Revokd.Builder builder = Revokd.builder();
         Optional.ofNullable(url).ifPresent(builder::url);
         Optional.ofNullable(urlFile).map(Path::of).ifPresent(builder::urlFile);
@@ -38,6 +34,20 @@ public record RevokdProperties(
         Optional.ofNullable(timeout).ifPresent(builder::timeout);
         Optional.ofNullable(settle).ifPresent(builder::settle);
         return builder;
+    }
+
+    /** Returns the client. Only its builder knows whether a URL is needed: the test double needs none. */
+    Revokd build() {
+        Revokd.Builder builder = builder();
+        try {
+            return builder.build();
+        } catch (IllegalArgumentException error) {
+            if (StringUtils.hasText(url) || StringUtils.hasText(urlFile)) {
+                throw error;
+            }
+            throw new IllegalArgumentException("revokd.url: missing: set it or REVOKD_URL, as in http://127.0.0.1:7950,"
+                    + " or set revokd.url-file. Tests can use @WithFakeRevokd of revokd-test instead");
+        }
     }
 
     /** The URL is a secret. */

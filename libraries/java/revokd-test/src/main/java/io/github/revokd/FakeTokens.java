@@ -1,0 +1,65 @@
+package io.github.revokd;
+
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.Map;
+import java.util.Set;
+
+/** Reads the tokens of calls, and keeps what a node learns from them: whether a write by id can match any. */
+final class FakeTokens {
+    private final FakeSettings settings;
+    private final Map<String, FakeToken> mocks = new HashMap<>(); // the latest for each token value
+    private final Set<Map<?, ?>> mockClaims = new HashSet<>();
+    private final Set<FakeToken> seen = new HashSet<>();
+
+    FakeTokens(FakeSettings settings) {
+        this.settings = settings;
+    }
+
+    /** Makes a token value that is no JWT stand for these claims. */
+    void mock(String value, Map<String, ?> claims) {
+        FakeToken token = FakeToken.of(settings, Json.write(claims), null, true);
+        mocks.put(value, token);
+        mockClaims.add(token.claims());
+    }
+
+    /** Reads a whole token. Its signature is not verified. */
+    FakeToken raw(String text) {
+        String token = text.strip().replaceFirst("(?i)^Bearer +", "");
+        if (mocks.containsKey(token)) {
+            return saw(mocks.get(token));
+        }
+        if (token.matches("[\\w-]+\\.[\\w-]+\\.[\\w-]*")) {
+            return signed(token.substring(0, token.lastIndexOf('.')));
+        }
+        if (token.matches("(?s).*ey[\\w-]+\\..*")) {
+            throw new NotImitatedError("a token that is encrypted, or stands inside other text");
+        }
+        throw FakeRefusal.invalid(token.isEmpty() ? "missing" : "malformed", "the token is not a JWT");
+    }
+
+    FakeToken signed(String text) {
+        return saw(FakeToken.ofSigned(settings, text));
+    }
+
+    FakeToken payload(String json) {
+        return saw(FakeToken.of(settings, json, null, mockClaims.contains(Json.object(json))));
+    }
+
+    /** Reports whether a cutoff would reject every later login, as far as the tokens so far tell. */
+    boolean lockout() {
+        return !seen.isEmpty() && seen.stream().allMatch(FakeToken::lacksIssueTime);
+    }
+
+    /** Reports whether no token so far could have had this id in that claim. */
+    boolean voids(String claim, Object id) {
+        boolean numeric = id.toString().matches("-?\\d+") || FakeIds.UUID.matcher(id.toString()).matches();
+        return !seen.isEmpty() && seen.stream().map(token -> token.value(claim)).allMatch(held -> held == null
+                || held.equals("") || numeric && claim.equals("sub") && held.toString().matches("[^@\\s]+@[^@\\s]+"));
+    }
+
+    private FakeToken saw(FakeToken token) {
+        seen.add(token);
+        return token;
+    }
+}

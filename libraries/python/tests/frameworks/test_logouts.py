@@ -86,17 +86,27 @@ def test_flask_follows_its_identity_claim(tmp_path, claim, setup):
 
 
 @pytest.mark.parametrize(
-    ("claim", "flag", "fits"),
-    [("sub", None, True), ("account", "account", True), ("account", None, False), ("sub", "account", False)],
+    ("claim", "beside", "flag", "fits"),
+    [
+        ("sub", "user_id", None, True),
+        ("uid", "email", None, True),
+        ("account", "email", "account", True),
+        ("user_id", "sub", "user_id", True),
+        ("account", "email", None, False),
+        ("sub", "email", "account", False),
+        ("user_id", "sub", None, False),
+        ("username", "id", None, False),
+    ],
 )
-def test_a_block_fits_the_tokens_and_an_operator_lifts_it_or_it_is_refused(tmp_path, claim, flag, fits):
+def test_a_block_fits_the_tokens_and_an_operator_lifts_it_or_it_is_refused(tmp_path, claim, beside, flag, fits):
     with Node(tmp_path, user_claim=flag) as node, Revokd(node.url, timeout=60, max_lag=0) as revokd:
         app = flask.Flask(__name__)
         app.config["JWT_IDENTITY_CLAIM"] = claim
         jwt = JWTManager(app, revokd=revokd)
         jwt.user_identity_loader(lambda user: user.name)
         ann = SimpleNamespace(name="ann")
-        tokens = [sign(**{"sub": None, "email": name + "@a.b", claim: name}) for name in ("ann", "bob")]
+        tokens = [sign(**{"sub": None, beside: name + "@a.b", claim: name}) for name in ("ann", "bob")]
+        assert active(revokd, *tokens) == [True, True]
 
         def operator(_):
             command = [node.command[0], "unblock", "--user", "ann"]

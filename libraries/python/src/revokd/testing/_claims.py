@@ -6,15 +6,14 @@ import re
 import unicodedata
 from typing import Any
 
+from .._blocks import USER_FALLBACKS
+
 Claims = dict[str, Any]
 Match = dict[str, str | int]
 
-_XML = "http://schemas.xmlsoap.org/ws/2005/05/identity/claims/"
 # The first of these counts in a token that lacks the usual claim.
 FALLBACKS = {
-    "sub": f"""user_id userId uid _id id /user/id /user/_id nameid {_XML}nameidentifier username unique_name {_XML}name
-        email userID UserId UserID userid /data/user/id /https:~1~1hasura.io~1jwt~1claims/x-hasura-user-id user_name
-        userName Username""".split(),
+    "sub": USER_FALLBACKS,
     "sid": "session_id session_state origin_jti sessionId sessionID SessionId sessionid sessionHandle".split(),  # noqa: SIM905
     "client_id": ["azp", "appid", "cid", "clientId", "clientID", "ClientId"],
     "tenant_id": """tid org_id /o/id /firebase/tenant urn:zitadel:iam:user:resourceowner:id tenantId tenantID TenantId

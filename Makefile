@@ -130,9 +130,13 @@ examples: ## the examples, a module of their own, with their tests
 	go vet -C examples ./... && go test -C examples -count=1 ./...
 
 .PHONY: bench
-bench: ## the full set beside Redis, memcached, NATS, PostgreSQL and others: about 35 minutes on an idle machine; see bench/README.md
+bench: ## all benchmarks, beside Redis, NATS and others: about 12 minutes on an idle machine; see bench/README.md
 	bench/deps
 	go run -C bench . $(ARGS)
+
+.PHONY: bench-lookup
+bench-lookup: ## lookup latency beside a map, otter and Redis if it is installed: under a minute, with only Go
+	go run -C bench . -scenario lookup -runs 1 -out bin/bench-lookup
 
 .PHONY: bench-quick
 bench-quick: ## the same with small sizes: shows that it works
@@ -144,8 +148,8 @@ bench-go: ## Go benchmarks of the packages, COUNT times (default 6), in the form
 	go test -run '^$$' -bench . -benchmem -count $${COUNT:-6} -timeout 120m ./revocation ./ttlstore ./bloom ./journal ./token ./node ./client
 
 .PHONY: readme-figures
-readme-figures: ## the report and the figures in README.md, from bench/results
-	go run -C bench . -readme
+readme-figures: ## the report and the figures in README.md and docs/performance.md, from bench/results
+	go run -C bench . -publish
 
 .PHONY: generate
 generate: ## the code that is generated from proto/

@@ -2,523 +2,268 @@ package main
 
 import (
 	"context"
-	"crypto"
-	"crypto/ecdsa"
-	"crypto/ed25519"
-	"crypto/elliptic"
-	"crypto/rand"
-	"crypto/rsa"
 	"errors"
 	"fmt"
-	"os"
 	"runtime"
 	"runtime/debug"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/HdrHistogram/hdrhistogram-go"
-	"github.com/golang-jwt/jwt/v5"
 	"github.com/maypok86/otter/v2"
 
-	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/revocation"
 )
 
-// The row that others are compared with.
-const tableCheck = "revokd Table.Check, one shape"
-
-// Rows that goals name.
 const (
-	oneKey       = "revokd ttlstore, one key, hashed"
-	batchKeys    = "revokd ttlstore, batch of 128"
-	clientFull   = "revokd client.Check, Full"
-	mapLock      = "map + RWMutex"
-	otterCache   = "otter"
-	otterDefault = "otter, default clock"
-	redisTCP     = "Redis EXISTS, go-redis, TCP"
-	tableSix     = "revokd Table.Check, six shapes"
-	sixMaps      = "six maps + RWMutex, a lookup in each"
+	mapName   = "map"
+	otterName = "otter"
 )
 
-var lookupSizes = []int{10_000, 1_000_000, 10_000_000}
+// lookupCases are numbers of revocations, and of the shapes that they are spread over evenly.
+var lookupCases = []struct{ count, kinds int }{{1_000_000, 3}, {10_000, 3}, {1_000_000, 1}, {10_000, 1}}
 
-// lookupTable is that of n records, when this share of the questions finds one.
-func lookupTable(n int, hits float64) string { return fmt.Sprintf("lookup/%d/%g", n, hits*100) }
-
-func runLookup(ctx context.Context, r *Result, o options) error {
-	debug.SetMemoryLimit(14 << 30)
-	r.note("The garbage collector stood still while lookups were timed. The clock's own cost (%d ns, median of two readings) has been taken off every single call.", clockCost())
-	r.note("Maps and otter are made for the number of records. otter has its coarse clock and no maximum, so it keeps no order for evictions. Their keys are the bare ids: " +
-		"revokd also compares the issuer and judges the token's times. revokd asks the system for huge pages; the others have those that the Go heap gets.")
-	r.note("node.Check and client.Check are those of a single node. In a cluster each check also reads the processor's counter for the age of its view.")
-	r.note("The questions repeat after %d tokens. Back to back, the rows of ttlstore and the floor read so little else that a large cache can hold their lines.", probeMask+1)
-	sizes, held, rounds, slot := lookupSizes, 1_000_000, 7, 20*time.Millisecond
-	if o.quick {
-		sizes, held, rounds, slot = []int{20_000}, 20_000, 2, 5*time.Millisecond
+func lookupTable(count, kinds int) string {
+	what := "token, session and user"
+	if kinds == 1 {
+		what = "the token alone"
 	}
-	r.note("Redis holds %s keys beside every size, because its socket decides its time.", size(held))
-	dir, err := os.MkdirTemp("", "revokd-bench")
+	return fmt.Sprintf("Lookup of %s, %s revocations", what, size(count))
+}
+
+func measureLookups(ctx context.Context, r *rig) error {
+	probes, err := newProbes()
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
-	start := func(ctx context.Context, dir string) (*server, error) { return startRedis(ctx, dir, nil) }
-	redis, asked := serve(ctx, r, dir, "redis", start, func(s *server) ([]*subject, error) {
-		if err := fillRedis(s, 0, held, lifetime); err != nil {
-			return nil, err
-		}
-		return redisSubjects(ctx, s)
-	})
-	defer redis.stop()
-	defer closeAll(asked)
-	var overTCP []*subject
-	for _, s := range asked {
-		s.missesOnly = true
-		if s.name == redisTCP {
-			overTCP = append(overTCP, &subject{name: s.name, remote: true, missesOnly: true, ask: s.ask})
-		}
-	}
-	yardstick(r, rounds, slot)
-	for _, n := range sizes {
-		remote := overTCP
-		if n == held {
-			remote = asked
-		}
-		if err := lookupSize(ctx, r, o, remote, n, rounds, slot); err != nil {
-			return fmt.Errorf("%s records: %w", size(n), err)
-		}
-		debug.SetGCPercent(100)
-		debug.FreeOSMemory()
-	}
-	return nil
-}
-
-func closeAll(list []*subject) {
-	for _, s := range list {
-		if s.close != nil {
-			s.close()
-		}
-	}
-}
-
-func lookupSize(ctx context.Context, r *Result, o options, remote []*subject, n, rounds int, slot time.Duration) error {
-	dir, err := os.MkdirTemp("", "revokd-bench")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)
-	now := time.Now()
-	var missed atomic.Int64
-	list, end, err := subjects(ctx, r, o, dir, n, now, &missed)
-	defer end()
-	if err != nil {
-		return err
-	}
-	list = slices.Concat(list, remote)
-	if n == 1_000_000 || o.quick {
-		if err := inSitu(r, n, rounds, slot*4, now); err != nil {
-			return err
-		}
-		if err := lookupKinds(r, n, rounds, slot, now); err != nil {
-			return err
-		}
-	}
-	if err := lookupRounds(ctx, r, list, n, rounds, slot, now); err != nil {
-		return err
-	}
-	if n >= 1_000_000 || o.quick {
-		if err := underWrites(ctx, r, list, n, rounds, slot*4, now); err != nil {
-			return err
-		}
-	}
-	if m := missed.Load(); m > 0 {
-		r.note("With %s records KrakenD's filter said %d times that a revoked token was not: its hash functions are shared by concurrent callers.", size(n), m)
-	}
-	return nil
-}
-
-// lookupRounds lets the subjects take turns, for each share of hits.
-func lookupRounds(ctx context.Context, r *Result, list []*subject, n, rounds int, slot time.Duration, now time.Time) error {
-	for _, hits := range []float64{0, 1} {
-		p := newProbes(n, hits, now)
-		id := lookupTable(n, hits)
-		title := map[float64]string{0: "nothing is found", 1: "all are revoked"}[hits]
-		r.table(Table{ID: id, Title: fmt.Sprintf("%s records, %s", size(n), title), Reference: tableCheck, Ratio: "p50", Note: "p50 to p99.9 of calls one at a time; calls/s back to back. A batch is divided by its size, which hides its slowest checks."})
-		progress("%s records, %s: %d subjects, %d rounds", size(n), title, len(list), rounds)
-		params := map[string]float64{"records": float64(n), "hits": hits}
-		curves := map[string]*hdrhistogram.Histogram{}
-		for round := range rounds + 1 { // the first one warms up
-			for _, s := range list {
-				if s.missesOnly && hits > 0 {
-					continue
-				}
-				if err := ctx.Err(); err != nil {
-					return err
-				}
-				if s.failed {
-					continue
-				}
-				if err := lookupSlot(r, id, s, p, round, slot, params, curves); err != nil {
-					s.failed = true
-					r.fail(fmt.Sprintf("%s, %s", s.name, title), err)
-				}
-			}
-		}
-		if hits == 0 {
-			for _, s := range list {
-				if h := curves[s.name]; h != nil {
-					r.curve(id, s.name, "ns", h)
-				}
-			}
-		}
-	}
-	return nil
-}
-
-// lookupSlot measures one subject once. The place of the next question is kept by the round, so that rounds ask for different keys.
-func lookupSlot(r *Result, id string, s *subject, p *probes, round int, slot time.Duration, params map[string]float64, curves map[string]*hdrhistogram.Histogram) error {
-	h := histogram()
-	ask := s.ask(p, 0)
-	if s.remote {
-		slot *= 2
-	}
-	next, err := single(slot, ask, p.touchBatch(max(1, s.batch)), round*30_011, h)
-	if err != nil {
-		return err
-	}
-	one, err := backToBack(slot, 1, func(w int) question { return s.ask(p, w) }, next)
-	if err != nil {
-		return err
-	}
-	all, err := backToBack(slot, runtime.NumCPU(), func(w int) question { return s.ask(p, w) }, next)
-	if err != nil || round == 0 {
-		return err
-	}
-	batch := float64(max(1, s.batch))
-	for _, q := range []struct {
-		name string
-		at   float64
-	}{{"p50", 50}, {"p90", 90}, {"p99", 99}, {"p99.9", 99.9}} {
-		r.add(id, s.name, q.name, "ns", float64(h.ValueAtQuantile(q.at))/batch, params)
-	}
-	r.add(id, s.name, "one core", "/s", one*batch, params)
-	r.add(id, s.name, "all cores", "/s", all*batch, params)
-	if round == 1 {
-		r.add(id, s.name, "allocs", "", allocations(ask)/batch, params)
-	}
-	if s.batch == 0 {
-		if curves[s.name] == nil {
-			curves[s.name] = histogram()
-		}
-		curves[s.name].Merge(h)
-	}
-	return nil
-}
-
-// subjects makes the stores in memory; end ends them. Above a million records it makes only those that goals name.
-func subjects(ctx context.Context, r *Result, o options, dir string, n int, now time.Time, missed *atomic.Int64) (list []*subject, end func(), err error) {
-	var agents *cluster
-	end = func() {
-		closeAll(list)
-		agents.stop()
-	}
-	all := n <= 1_000_000
-	var table, six, one, batch, full, nd, filter, floor, plain, coarse, maps, sixfold, syncMap, krakend *subject
-	made := func() []*subject {
-		list := []*subject{table, six, one, batch, floor, full, nd, filter, plain, coarse, maps, sixfold, syncMap, krakend}
-		return slices.DeleteFunc(list, func(s *subject) bool { return s == nil })
-	}
-	err = atOnce(
-		func() (err error) { table, err = tableSubject(tableCheck, n, 1, now); return err },
-		func() (err error) { six, err = tableSubject(tableSix, n, 6, now); return err },
-		func() (err error) { one, batch, err = storeSubject(n, now); return err },
-		func() (err error) {
-			if n >= 1_000_000 || o.quick { // the clock cannot tell a read of a smaller filter from nothing
-				floor, err = floorSubject(n)
-			}
-			return err
-		},
-		func() (err error) { agents, err = filled(ctx, o.program, dir, n); return err },
-	)
-	if err != nil {
-		return made(), end, err
-	}
-	progress("%s records: the tables and the node are filled", size(n))
-	p := newProbes(n, 0, now)
-	start := func(s *subject, err error) (*subject, error) {
-		if err == nil {
-			err = firstChecks(r, s, p, n)
-		}
-		return s, err
-	}
-	full, err = start(clientSubject(ctx, agents.nodes[0], clientFull, client.Full, false))
-	if err == nil && all {
-		nd, err = start(nodeSubject(ctx, dir, n))
-	}
-	if err == nil && all {
-		filter, err = start(clientSubject(ctx, agents.nodes[0], "revokd client.Check, Filter", client.Filter, false))
-	}
-	if err != nil {
-		return made(), end, err
-	}
-	progress("%s records: the clients are filled", size(n))
-	// From here on the collector would run for seconds through the maps of the others and disturb everybody: the scenario memory says what it costs.
-	runtime.GC()
-	debug.SetGCPercent(-1)
-	err = atOnce(
-		func() (err error) { plain, err = otterSubject(otterDefault, n, nil); return err },
-		func() (err error) {
-			coarse, err = otterSubject(otterCache, n, otter.NewCoarseClock(time.Second))
-			return err
-		},
-		func() error { maps, sixfold = mapSubject(n, now), sixMapsSubject(n, now); return nil },
-	)
-	if all {
-		syncMap, krakend = syncMapSubject(n, now), krakendSubject(n, missed)
-	}
-	progress("%s records: the rivals are filled", size(n))
-	return append(made(), full.inBatches), end, err // not behind its client, which would fill the cache for it
-}
-
-// atOnce calls functions side by side. Filling a store takes one core only.
-func atOnce(list ...func() error) error {
-	errs := make([]error, len(list))
-	var wg sync.WaitGroup
-	for i, f := range list {
-		wg.Go(func() { errs[i] = f() })
-	}
-	wg.Wait()
-	return errors.Join(errs...)
-}
-
-// underWrites measures single calls while the store is written to.
-func underWrites(ctx context.Context, r *Result, list []*subject, n, rounds int, slot time.Duration, now time.Time) error {
-	const rate = 100_000
-	p := newProbes(n, 0.01, now)
-	id := fmt.Sprintf("lookup-writes/%d", n)
-	r.table(Table{
-		ID: id, Title: fmt.Sprintf("%s records, 1 %% are revoked, while %s revocations/s come and go", size(n), size(rate)), Reference: tableCheck, Ratio: "p99",
-		Note: "Each store also holds about 60 000 revocations that pass. quiet: the same without writes, in the same round. Maps and otter are told which entries to delete; that is cheaper than finding them. " +
-			"The table finds them in a third goroutine, which competes for the cores.",
-	})
-	params := map[string]float64{"records": float64(n), "writes": rate}
-	for round := range rounds + 1 {
-		for _, s := range list {
-			if s.put == nil || s.failed {
-				continue
-			}
-			if err := ctx.Err(); err != nil {
+	for _, c := range lookupCases {
+		if err := r.scope(func(r *rig) error {
+			count := r.scaled(c.count)
+			n, err := r.filledNode(ctx, count, c.kinds)
+			if err != nil {
 				return err
 			}
-			for s.written < passing { // so that keys go from the first round on
-				s.churn()
-			}
-			s.settle()
-			quiet, busy := histogram(), histogram()
-			next, err := single(slot/2, s.ask(p, 0), p.touch, round*30_011, histogram()) // both measurements find warm caches
-			if err == nil {
-				next, err = single(slot/2, s.ask(p, 0), p.touch, next, quiet)
-			}
+			stores, err := r.storesInMemory(ctx, n, count, c.kinds)
 			if err != nil {
-				return fmt.Errorf("%s: %w", s.name, err)
+				return err
 			}
-			stop := write(s, rate)
-			_, err = single(slot, s.ask(p, 0), p.touch, next, busy)
-			wrote := stop()
-			s.settle()
-			if err != nil {
-				return fmt.Errorf("%s under writes: %w", s.name, err)
+			redis, err := r.filledRedis(ctx, count)
+			switch {
+			case err == nil:
+				stores = append(stores, redisStore(ctx, redis, c.kinds))
+			case !errors.Is(err, errMissing):
+				return err
 			}
-			if round == 0 {
-				continue
-			}
-			r.add(id, s.name, "quiet p50", "ns", float64(quiet.ValueAtQuantile(50)), params)
-			r.add(id, s.name, "p50", "ns", float64(busy.ValueAtQuantile(50)), params)
-			r.add(id, s.name, "quiet p99", "ns", float64(quiet.ValueAtQuantile(99)), params)
-			r.add(id, s.name, "p99", "ns", float64(busy.ValueAtQuantile(99)), params)
-			r.add(id, s.name, "p99.9", "ns", float64(busy.ValueAtQuantile(99.9)), params)
-			r.add(id, s.name, "writes", "/s", wrote, params)
+			return r.compareLookups(ctx, lookupTable(c.count, c.kinds), stores, probes, count, c.kinds)
+		}); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// passing is the number of writes after which a key goes. The table's writer has a clock that makes it so.
-const passing = 60_000
-
-// churn puts a key, and deletes an old one unless the store forgets by itself.
-func (s *subject) churn() {
-	const first = 4 * absentFrom
-	s.put(first + s.written)
-	if s.del != nil && s.written >= passing {
-		s.del(first + s.written - passing)
-	}
-	s.written++
+// probe is a verified token, in the form that each store takes.
+type probe struct {
+	ids    login
+	claims *revocation.Claims
 }
 
-// settle waits for the end of a sweep, which would disturb the next measurement.
-func (s *subject) settle() {
-	if s.sweeping != nil {
-		s.sweeping <- struct{}{}
-		<-s.sweeping
-	}
+func newProbe(l login) (probe, error) {
+	claims, err := revocation.ParseClaims(l.payload())
+	return probe{l, claims}, err
 }
 
-// write lets keys come and go at a rate; stop returns the rate that was reached.
-func write(s *subject, rate int) (stop func() float64) {
-	var done atomic.Bool
-	var wg sync.WaitGroup
-	began := time.Now()
-	written := 0
-	wg.Go(func() {
-		for ; !done.Load(); time.Sleep(time.Millisecond) { // until more writes are due
-			for due := int(time.Since(began).Seconds() * float64(rate)); written < due && !done.Load(); written++ {
-				s.churn()
-			}
-		}
-	})
-	return func() float64 {
-		done.Store(true)
-		wg.Wait()
-		return float64(written) / time.Since(began).Seconds()
+// probeCount is so large that the CPU cache cannot hold the parts of a large store that the probes hit.
+const probeCount = 1 << 17
+
+// newProbes returns tokens that are not revoked, as nearly all are that a service sees.
+func newProbes() (probes []probe, err error) {
+	probes = make([]probe, probeCount)
+	for i := 0; i < len(probes) && err == nil; i++ {
+		probes[i], err = newProbe(newLogin())
 	}
+	return probes, err
 }
 
-// yardstick is what verifying the signature costs that a check comes after.
-func yardstick(r *Result, rounds int, slot time.Duration) {
-	r.table(Table{ID: "verify", Title: "What verifying the token takes (golang-jwt, parse and verify)", Reference: "ES256", Ratio: "p50"})
-	asks := map[string]question{}
-	algorithms := []string{"HS256", "RS256", "ES256", "EdDSA"}
-	for _, alg := range algorithms {
-		verify, err := verifier(alg)
-		if err != nil {
-			r.fail(alg, err)
-			return
-		}
-		asks[alg] = verify
+// touch reads the token into the CPU cache, where it is when a service has just parsed it.
+func (p *probe) touch() (sum byte) {
+	for i, claim := range shapes {
+		value, _ := p.claims.Lookup(claim).AsString()
+		sum += value[0] + value[len(value)-1] + p.ids[i][0] + p.ids[i][len(value)-1]
 	}
-	for round := range rounds + 1 {
-		for _, alg := range algorithms {
-			h := histogram()
-			if _, err := single(slot, asks[alg], nil, 0, h); err != nil {
-				r.fail(alg, err)
-				return
-			}
-			if round > 0 {
-				r.quantiles("verify", alg, "us", h, nil)
-				r.add("verify", alg, "allocs", "", allocations(asks[alg]), nil)
-			}
-		}
-	}
+	iss, _ := p.claims.Lookup("iss").AsString()
+	return sum + iss[0]
 }
 
-func verifier(alg string) (question, error) {
-	var private crypto.PrivateKey
-	var public any
-	switch alg {
-	case "HS256":
-		secret := make([]byte, 32)
-		_, _ = rand.Read(secret) // never fails
-		private, public = secret, secret
-	case "RS256":
-		k, err := rsa.GenerateKey(rand.Reader, 2048)
-		if err != nil {
-			return nil, err
-		}
-		private, public = k, k.Public()
-	case "ES256":
-		k, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-		if err != nil {
-			return nil, err
-		}
-		private, public = k, k.Public()
-	case "EdDSA":
-		pub, k, err := ed25519.GenerateKey(rand.Reader)
-		if err != nil {
-			return nil, err
-		}
-		private, public = k, pub
+// touched keeps the compiler from dropping touch.
+var touched byte
+
+// store gives the verdict for a token.
+type store struct {
+	name  string
+	check func(*probe) revocation.Status
+}
+
+func statusOf(revoked bool) revocation.Status {
+	if revoked {
+		return revocation.Revoked
 	}
-	raw, err := jwt.NewWithClaims(jwt.GetSigningMethod(alg), jwt.MapClaims{
-		"iss": issuer, "sub": "user-" + key(1), "jti": key(1), "sid": key(2), "client_id": "web", "iat": time.Now().Unix(), "exp": time.Now().Add(time.Hour).Unix(),
-	}).SignedString(private)
+	return revocation.Active
+}
+
+// storesInMemory returns a Go client of a filled node, and maps and caches with the same revocations.
+func (r *rig) storesInMemory(ctx context.Context, n *node, count, kinds int) ([]store, error) {
+	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // filling makes little garbage, and collections double its time
+	maps := make(chan store, 1)
+	go func() { maps <- mapStore(count, kinds) }()
+	caches, err := r.otterStore(count, kinds)
 	if err != nil {
 		return nil, err
 	}
-	parser := jwt.NewParser(jwt.WithValidMethods([]string{alg}))
-	keys := func(*jwt.Token) (any, error) { return public, nil }
-	return func(int) bool {
-		_, err := parser.Parse(raw, keys)
-		return err == nil
-	}, nil
+	c, err := r.openClient(ctx, n)
+	if err != nil {
+		return nil, err
+	}
+	return []store{{revokdName, func(p *probe) revocation.Status { return c.Check(p.claims).Status }}, <-maps, caches}, nil
 }
 
-// inSitu is what a service pays for a check of six shapes straight after it has verified an ES256 token, when caches are cold.
-func inSitu(r *Result, n, rounds int, slot time.Duration, now time.Time) error {
-	t, err := newTable(n, 6, now)
-	if err != nil {
-		return err
+// mapStore has a map from id to expiry for each shape, under one RWMutex.
+func mapStore(count, kinds int) store {
+	var mu sync.RWMutex
+	maps, now := make([]map[string]int64, kinds), started.Unix()
+	for k := range maps {
+		maps[k] = make(map[string]int64, count/kinds)
 	}
-	defer t.Close()
-	verify, err := verifier("ES256")
-	if err != nil {
-		return err
+	for i := range count {
+		maps[i%kinds][id(i)] = started.Add(lifetime).Unix()
 	}
-	id := fmt.Sprintf("insitu/%d", n)
-	r.table(Table{ID: id, Title: fmt.Sprintf("A check of six shapes with %s records straight after an ES256 verification", size(n)), Reference: "check after the verification", Ratio: "p50"})
-	p := newProbes(n, 0, now)
-	ms := now.UnixMilli()
-	params := map[string]float64{"records": float64(n)}
-	i := 0
-	for round := range rounds + 1 {
-		check, begin, rest, whole, verified := histogram(), histogram(), histogram(), histogram(), histogram()
-		for end := time.Now().Add(slot); time.Now().Before(end); i++ {
-			c := p.claims[i&probeMask]
-			at := time.Now()
-			if !verify(0) {
-				return errors.New("the token is not accepted")
-			}
-			record(verified, time.Since(at))
-			p.touch(i)
-			at = time.Now()
-			v := t.Check(c, ms)
-			record(check, time.Since(at)-time.Duration(clockCost()))
-			if v.Status != revocation.Active {
-				return fmt.Errorf("verdict %v %v", v.Status, v.Cause)
-			}
-			c = p.claims[(i+probeMask/2)&probeMask]
-			var pending revocation.Pending
-			if !verify(0) { // of the request before
-				return errors.New("the token is not accepted")
-			}
-			p.touch(i + probeMask/2)
-			at = time.Now()
-			t.Begin(c, ms, &pending)
-			first := time.Since(at) - time.Duration(clockCost())
-			if !verify(0) {
-				return errors.New("the token is not accepted")
-			}
-			at = time.Now()
-			v = pending.End()
-			second := time.Since(at) - time.Duration(clockCost())
-			record(begin, first)
-			record(rest, second)
-			record(whole, first+second)
-			if v.Status != revocation.Active {
-				return fmt.Errorf("verdict %v %v", v.Status, v.Cause)
+	return store{mapName, func(p *probe) revocation.Status {
+		revoked := false
+		mu.RLock()
+		for k, m := range maps {
+			revoked = revoked || m[p.ids[k]] >= now
+		}
+		mu.RUnlock()
+		return statusOf(revoked)
+	}}
+}
+
+// otterStore has a cache for each shape, with the fastest settings: the coarse clock, and no maximum size.
+func (r *rig) otterStore(count, kinds int) (store, error) {
+	var caches []*otter.Cache[string, struct{}]
+	for range kinds {
+		c, err := otter.New(&otter.Options[string, struct{}]{
+			InitialCapacity: count / kinds, Clock: otter.NewCoarseClock(time.Second),
+			ExpiryCalculator: otter.ExpiryWriting[string, struct{}](lifetime),
+		})
+		if err != nil {
+			return store{}, err
+		}
+		r.onExit(func() { c.StopAllGoroutines() })
+		caches = append(caches, c)
+	}
+	for i := range count {
+		caches[i%kinds].Set(id(i), struct{}{})
+	}
+	return store{otterName, func(p *probe) revocation.Status {
+		for k, c := range caches {
+			if _, revoked := c.GetIfPresent(p.ids[k]); revoked {
+				return revocation.Revoked
 			}
 		}
-		if round == 0 {
-			continue
+		return revocation.Active
+	}}, nil
+}
+
+// redisStore asks for all shapes in one EXISTS.
+func redisStore(ctx context.Context, s *redisServer, kinds int) store {
+	return store{redisName, func(p *probe) revocation.Status {
+		found, err := s.Exists(ctx, p.ids[:kinds]...).Result()
+		if err != nil {
+			return revocation.Unknown
 		}
-		r.quantiles(id, "check after the verification", "ns", check, params)
-		r.quantiles(id, "begun before it: what comes before", "ns", begin, params)
-		r.quantiles(id, "begun before it: what is left after", "ns", rest, params)
-		r.quantiles(id, "begun before it: both", "ns", whole, params)
-		r.quantiles(id, "ES256 verification", "ns", verified, params)
-		r.add(id, "check after the verification", "% of ES256", "%", 100*float64(check.ValueAtQuantile(50))/float64(verified.ValueAtQuantile(50)), params)
+		return statusOf(found > 0)
+	}}
+}
+
+// compareLookups times the stores while the garbage collector is off, which favours those that are full of pointers.
+func (r *rig) compareLookups(ctx context.Context, table string, all []store, probes []probe, count, kinds int) error {
+	var list []contender
+	for _, s := range all {
+		if err := s.findsRevoked(count, kinds); err != nil {
+			return err
+		}
+		list = append(list, contender{s.name, s.turns(probes)})
+	}
+	runtime.GC()
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	return r.takeTurns(ctx, table, 9, 20*time.Millisecond, list...)
+}
+
+// findsRevoked makes sure that a store is not fast because it is empty.
+func (s store) findsRevoked(count, kinds int) error {
+	for k := range kinds {
+		for _, i := range []int{k, count/2 + k, count - 1 - k} {
+			p, err := newProbe(revokedLogin(i, kinds))
+			if err != nil {
+				return err
+			}
+			if got := s.check(&p); got != revocation.Revoked {
+				return fmt.Errorf("%s answers %v for revocation %d", s.name, got, i)
+			}
+		}
 	}
 	return nil
+}
+
+// clockCost is the median time between two readings of the clock. It is subtracted from each lookup.
+var clockCost = sync.OnceValue(func() time.Duration {
+	costs := make([]time.Duration, 100_000)
+	for i := range costs {
+		costs[i] = time.Since(time.Now())
+	}
+	return quantile(costs, 50)
+})
+
+var errNotActive = errors.New("a token that was not revoked is not active")
+
+// turns returns a turn that times single lookups, and then counts lookups in a loop on all cores.
+func (s store) turns(probes []probe) func(time.Duration) (sample, error) {
+	next := 0
+	return func(span time.Duration) (sample, error) {
+		latencies, cost := make([]time.Duration, 0, probeCount), clockCost()
+		for end := time.Now().Add(span); len(latencies) == 0 || time.Now().Before(end); next++ {
+			p := &probes[next%probeCount]
+			touched += p.touch()
+			began := time.Now()
+			status := s.check(p)
+			latencies = append(latencies, max(1, time.Since(began)-cost))
+			if status != revocation.Active {
+				return sample{}, errNotActive
+			}
+		}
+		rate, err := s.onAllCores(probes, next, span)
+		return sample{latencies, map[metric]float64{throughput: rate}}, err
+	}
+}
+
+func (s store) onAllCores(probes []probe, first int, span time.Duration) (perSecond float64, err error) {
+	var wg sync.WaitGroup
+	var total atomic.Int64
+	var failure firstError
+	cores, began := runtime.GOMAXPROCS(0), time.Now()
+	for core := range cores {
+		wg.Go(func() {
+			from, n := first+core*probeCount/cores, 0 // far apart, so that no core fills the cache for another
+			for ; n == 0 || n%32 != 0 || time.Since(began) < span; n++ {
+				if s.check(&probes[(from+n)%probeCount]) != revocation.Active {
+					failure.set(errNotActive)
+					return
+				}
+			}
+			total.Add(int64(n))
+		})
+	}
+	wg.Wait()
+	return float64(total.Load()) / time.Since(began).Seconds(), failure.get()
 }

@@ -12,9 +12,6 @@ import (
 // quietBelow is the share of the machine that others may take. The load average cannot tell: a scenario fills it.
 const quietBelow = 0.05
 
-// disturbed reports whether others took too much of the machine while this was measured.
-func (r *Result) disturbed() bool { return r.Others > quietBelow }
-
 // watchOthers returns a function that tells the share of all cores that others have taken since. Others are the
 // processes beside this one, and the host of a virtual machine. The scenario's servers must have ended by then.
 func watchOthers() (share func() float64) {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -11,137 +12,122 @@ import (
 	"time"
 )
 
-// passes is how often the rows of the first page are measured.
-const passes = 3
+// wholeRuns is how often a whole benchmark runs each scenario.
+const wholeRuns = 3
 
-// job is one process: a whole scenario, or one pass of its front form.
-type job struct {
-	scenario
-	pass int // 0: the whole scenario
-}
-
-// resultName names a job and its file.
-func resultName(scenario string, pass int) string {
-	if pass == 0 {
-		return scenario
-	}
-	return fmt.Sprintf("%s-front%d", scenario, pass)
-}
-
-func (j job) String() string { return resultName(j.name, j.pass) }
-
-func (j job) file(dir string) string { return filepath.Join(dir, j.String()+".json") }
-
-func (j job) expected() time.Duration {
-	if j.pass > 0 {
-		return time.Duration(j.frontSeconds) * time.Second
-	}
-	return time.Duration(j.seconds) * time.Second
-}
-
-// jobs orders a run. The passes stand at its start, middle and end, so that their range shows how the machine drifts.
-func jobs(chosen []scenario, o options) []job {
-	total := 0
-	for _, s := range chosen {
-		total += s.seconds
-	}
-	var between [passes][]job // after each pass
-	before := 0
-	for _, s := range chosen {
-		i := before * (passes - 1) / total
-		between[i] = append(between[i], job{scenario: s})
-		before += s.seconds
-	}
-	var list []job
-	for i := range passes {
+// plan orders the runs. Those of one scenario are far apart, so that a slow minute spoils only one of them.
+func plan(chosen []scenario, runs int) (list []scenario) {
+	for i := range runs {
 		for _, s := range chosen {
-			if s.frontSeconds > 0 && (i == 0 || !o.quick) {
-				list = append(list, job{s, i + 1})
+			if !s.once || i == runs-1 {
+				list = append(list, s)
 			}
-		}
-		if !o.front {
-			list = append(list, between[i]...)
 		}
 	}
 	return list
 }
 
-// done reports whether the directory holds a result of the job that nothing speaks against.
-func (j job) done(dir string) bool {
-	r, err := readResult(j.file(dir))
-	return err == nil && len(r.Failed) == 0 && !r.disturbed()
-}
-
-// runJobs goes on after a failure, and ends with a list of what each job took.
-func runJobs(ctx context.Context, list []job, o options) (failed int) {
-	var left time.Duration
-	for _, j := range list {
-		left += j.expected()
-	}
-	summary := ""
-	for i, j := range list {
-		fmt.Printf("== %d of %d, about %s left: %s: %s\n", i+1, len(list), left, j, j.about)
-		began := time.Now()
-		err := runProcess(ctx, j, o)
-		line := fmt.Sprintf("== %s took %.0f s, expected %.0f s", j, time.Since(began).Seconds(), j.expected().Seconds())
-		switch {
-		case err != nil:
-			failed++
-			line += fmt.Sprintf(", FAILED: %v", err)
-		case !j.done(o.dir):
-			line += ", NOT QUIET"
-		}
-		fmt.Println(line)
-		summary += line + "\n"
-		left -= j.expected()
-		if ctx.Err() != nil {
-			break
-		}
-	}
-	fmt.Print("\n" + summary)
-	return failed
-}
-
-// runProcess runs a job in a process of its own, which writes its result. If it does not, a result says so.
-func runProcess(ctx context.Context, j job, o options) error {
-	self, err := os.Executable()
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, 3*j.expected()+2*time.Minute)
-	defer cancel()
-	if err := os.Remove(j.file(o.dir)); err != nil && !os.IsNotExist(err) {
-		return err
-	}
-	began := time.Now()
-	cmd := exec.CommandContext(ctx, self, "-child", j.name, "-pass", strconv.Itoa(j.pass), "-out", o.dir,
-		"-profile", o.profile, "-program", o.program, "-quick="+strconv.FormatBool(o.quick))
-	if j.isolated && os.Geteuid() == 0 {
-		cmd.SysProcAttr = isolated()
-	}
-	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-	tmp, err := openTemp() // what the process leaves when it is killed goes too
+// runAll builds everything first, so that all figures are of one commit. It goes on after a failed run.
+func runAll(ctx context.Context, chosen []scenario, o options) error {
+	began, machine := time.Now(), describe(o)
+	tmp, err := os.MkdirTemp("", "revokd-bench")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(tmp)
-	cmd.Env = append(os.Environ(), "TMPDIR="+tmp)
-	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
-	cmd.WaitDelay = 20 * time.Second // in which it ends the servers that it has started
-	err = cmd.Run()
-	if _, missing := os.Stat(j.file(o.dir)); missing != nil {
-		r := newResult(j, o)
-		r.Began, r.Ended, r.Failed = began, time.Now(), []string{fmt.Sprintf("the process: %v", err)}
-		return errors.Join(err, r.write(o.dir))
+	if o.program, err = buildRevokd(ctx, o, tmp); err != nil {
+		return err
 	}
-	return err
+	commands, broken := buildApplications(ctx, chosen, o)
+	list, all, failed := plan(chosen, o.runs), results{}, 0
+	for i, s := range list {
+		fmt.Printf("== %d of %d, at %s: %s\n", i+1, len(list), time.Since(began).Round(time.Second), s.name)
+		r, err := result{}, broken[s.name]
+		if err == nil {
+			o.command = commands[s.name]
+			r, err = runProcess(ctx, s, o, tmp)
+		}
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		r.Quick, r.Date, r.Machine = o.quick, began.UTC().Format(time.DateOnly), machine
+		if err != nil {
+			r.Error = err.Error()
+		}
+		if r.Error != "" {
+			fmt.Printf("== %s FAILED: %s\n", s.name, r.Error)
+			failed++
+		}
+		all[s.name] = append(all[s.name], r)
+		if err := all.write(o.out, s.name); err != nil {
+			return err
+		}
+	}
+	if _, err := writeReport(o.out); err != nil {
+		return err
+	}
+	fmt.Printf("\n%s\n== %s in all. The report and its plots are in %s\n",
+		summary(all), time.Since(began).Round(time.Second), o.out)
+	if failed > 0 {
+		return fmt.Errorf("%d of %d runs failed: repeat them with -scenario NAME -out %s", failed, len(list), o.out)
+	}
+	return nil
 }
 
-// openTemp makes a temporary directory that servers of other users can enter.
-func openTemp() (string, error) {
-	dir, err := os.MkdirTemp("", "revokd-bench")
-	if err != nil {
-		return "", err
+func buildRevokd(ctx context.Context, o options, dir string) (string, error) {
+	if o.program != "" {
+		return fromRoot(o.root, o.program), nil
 	}
-	return dir, os.Chmod(dir, 0o755)
+	fmt.Println("== building revokd")
+	path := filepath.Join(dir, "revokd")
+	cmd := exec.CommandContext(ctx, "go", "build", "-o", path, "./cmd/revokd")
+	cmd.Dir, cmd.Env = o.root, append(os.Environ(), "CGO_ENABLED=0") // as releases are built
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("go build: %w: %s", err, lastLines(string(out)))
+	}
+	return path, nil
+}
+
+// runProcess runs a scenario once, in a new process. One that hangs is interrupted.
+func runProcess(ctx context.Context, s scenario, o options, tmp string) (r result, err error) {
+	self, err := os.Executable()
+	if err != nil {
+		return r, err
+	}
+	dir, err := os.MkdirTemp(tmp, "")
+	if err != nil {
+		return r, err
+	}
+	defer os.RemoveAll(dir)
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(3*s.seconds)*time.Second+time.Minute)
+	defer cancel()
+	file := filepath.Join(dir, "result.json")
+	cmd := exec.CommandContext(ctx, self, "-child", "-scenario", s.name, "-out", file,
+		"-program", o.program, "-command", o.command, "-quick="+strconv.FormatBool(o.quick))
+	cmd.Stdout, cmd.Stderr, cmd.Env = os.Stdout, os.Stderr, append(os.Environ(), "TMPDIR="+dir)
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	cmd.WaitDelay = 10 * time.Second
+	if err := cmd.Run(); err != nil {
+		return r, errors.Join(err, ctx.Err())
+	}
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return r, err
+	}
+	err = json.Unmarshal(text, &r)
+	return r, err
+}
+
+// runChild is the process that runProcess starts.
+func runChild(ctx context.Context, s scenario, o options) error {
+	r, others := &rig{options: o, result: new(result)}, watchOthers()
+	if err := r.scope(func(r *rig) error { return s.measure(ctx, r) }); err != nil {
+		r.Error = err.Error()
+	}
+	r.Others = others()
+	text, err := json.Marshal(r.result)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(o.out, text, 0o644)
 }

@@ -1,169 +1,169 @@
 package main
 
 import (
-	"bytes"
 	"fmt"
-	"image/color"
+	"html"
 	"math"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
-
-	"gonum.org/v1/plot"
-	"gonum.org/v1/plot/font"
-	"gonum.org/v1/plot/plotter"
-	"gonum.org/v1/plot/plotutil"
-	"gonum.org/v1/plot/vg"
-	"gonum.org/v1/plot/vg/draw"
-	"gonum.org/v1/plot/vg/vgsvg"
 )
 
-// series is one line of a plot.
-type series struct {
-	name   string
-	points plotter.XYs
-}
-
-// scalings are figures drawn over a size.
-var scalings = []struct {
-	scenario, file, title, table, metric, param string
-}{
-	{"lookup", "lookup-p50-by-records.svg", "Lookup, nothing found: p50 by records", "lookup/*/0", "p50", "records"},
-	{"lookup", "lookup-p99-by-records.svg", "Lookup, nothing found: p99 by records", "lookup/*/0", "p99", "records"},
-	{"lookup", "lookup-cores-by-records.svg", "Lookups a second on all cores by records", "lookup/*/0", "all cores", "records"},
-	{"remote", "remote-by-callers.svg", "Remote check: keys a second by callers", "remote/*", "keys", "callers"},
-	{"memory", "memory-by-records.svg", "Resident bytes for a record by records", "memory/*", "resident", "records"},
-	{"everywhere", "everywhere-p99-by-nodes.svg", "1000/s, from due to the last node: p99 by nodes", "everywhere/*/1000", "p99", "nodes"},
-	{"everywhere", "everywhere-p50-by-rate.svg", "5 nodes, from due to the last node: p50 by rate", "everywhere/5/*", "p50", "rate"},
-	{"writes", "writes-by-writers.svg", "Fsynced revocations a second by writers", "writes/*", "revocations", "writers"},
-	{"growth", "simulated-by-nodes.svg", "Simulated: p50 and p99 until everywhere, by nodes", "simulated", "*", "nodes"},
-}
-
-// writePlots returns the files that it has made, by scenario.
-func writePlots(dir string, all []*Result) (map[string][]string, error) {
-	files := map[string][]string{}
-	old, err := filepath.Glob(filepath.Join(dir, "*.svg"))
-	if err != nil {
-		return nil, err
-	}
-	for _, f := range old { // of results that are not there any more
-		if err := os.Remove(f); err != nil {
-			return nil, err
+// plotOf returns the SVG of a scenario, or "" if it has none.
+func plotOf(scenario string, all results) string {
+	switch scenario {
+	case "lookup":
+		if p, ok := lookupBesideMaps.median(all); ok {
+			return lookupPlot(p.run)
 		}
+	case "growth":
+		return growthPlot(all[scenario][0])
+	case "regions":
+		return regionsPlot(all[scenario][0])
 	}
-	for _, r := range all {
-		for _, t := range r.Tables {
-			var lines []series
-			unit := ""
-			for _, c := range r.Curves {
-				if c.Table != t.ID {
-					continue
-				}
-				s := series{name: c.Subject}
-				for i, v := range c.Values {
-					s.points = append(s.points, plotter.XY{X: math.Max(v, 1e-3), Y: c.Shares[i] * 100})
-				}
-				lines, unit = append(lines, s), c.Unit
-			}
-			if len(lines) == 0 {
+	return ""
+}
+
+// colours are those of Okabe and Ito, which people with colour blindness can tell apart.
+var colours = []string{"#0072b2", "#e69f00", "#009e73", "#d55e00"}
+
+const (
+	plotWidth = 760
+	gridGrey  = "#ddd"
+)
+
+type svg struct{ strings.Builder }
+
+// newSVG has a white background, so that it is readable on a dark page too.
+func newSVG(height int, title string, r result) *svg {
+	s := new(svg)
+	fmt.Fprintf(s, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" `+
+		`font-family="sans-serif" font-size="13">`+"\n"+`<rect width="100%%" height="100%%" fill="#fff"/>`+"\n",
+		plotWidth, height)
+	if r.Quick {
+		title += " (a quick run: the figures mean nothing)"
+	}
+	s.text(16, 24, `font-size="15" font-weight="bold"`, title)
+	return s
+}
+
+func (s *svg) text(x, y float64, attributes, text string) {
+	fmt.Fprintf(s, `<text x="%.1f" y="%.1f" %s>%s</text>`+"\n", x, y, attributes, html.EscapeString(text))
+}
+
+func (s *svg) line(x1, y1, x2, y2 float64, colour string, width int) {
+	fmt.Fprintf(s, `<line x1="%.1f" y1="%.1f" x2="%.1f" y2="%.1f" stroke="%s" stroke-width="%d"/>`+"\n",
+		x1, y1, x2, y2, colour, width)
+}
+
+func (s *svg) dot(x, y float64, colour string) {
+	fmt.Fprintf(s, `<circle cx="%.1f" cy="%.1f" r="4.5" fill="%s"/>`+"\n", x, y, colour)
+}
+
+func (s *svg) end() string { return s.String() + "</svg>\n" }
+
+const (
+	alignEnd    = `text-anchor="end"`
+	alignMiddle = `text-anchor="middle"`
+)
+
+// lookupPlot draws a line from p50 to p99 for each store, on a logarithmic axis from 10 ns to 1 ms.
+func lookupPlot(r result) string {
+	const left, right, top, step = 150.0, plotWidth - 30.0, 44.0, 18.0
+	x := func(seconds float64) float64 { return left + (right-left)*min(max(math.Log10(seconds)+8, 0), 5)/5 }
+	stores := distinct(r.Figures, func(f figure) string { return f.Subject })
+	bottom := top + step*float64(len(lookupCases))*(float64(len(stores))+1.5)
+	s := newSVG(int(bottom)+28, "Lookup latency in Go, from p50 to p99", r)
+	for exponent := -8; exponent <= -3; exponent++ {
+		at := math.Pow10(exponent)
+		s.line(x(at), top, x(at), bottom, gridGrey, 1)
+		s.text(x(at), bottom+16, alignMiddle, p50.format(at))
+	}
+	y := top - step/2
+	for _, c := range lookupCases {
+		table := lookupTable(c.count, c.kinds)
+		y += 1.5 * step
+		s.text(16, y, `font-weight="bold"`, table)
+		for i, store := range stores {
+			y += step
+			median, ok := r.value(table, store, p50)
+			if !ok {
 				continue
 			}
-			name := "cdf-" + strings.NewReplacer("/", "-", ".", "_").Replace(t.ID) + ".svg"
-			if err := drawPlot(filepath.Join(dir, name), t.Title, "latency, "+unit, "% of calls up to it", false, lines); err != nil {
-				return nil, fmt.Errorf("%s: %w", name, err)
-			}
-			files[r.Scenario] = append(files[r.Scenario], name)
-		}
-		for _, s := range scalings {
-			if s.scenario != r.Scenario {
-				continue
-			}
-			var lines []series
-			unit := ""
-			for _, f := range r.Figures {
-				if ok, _ := filepath.Match(s.table, f.Table); !ok || s.metric != "*" && f.Metric != s.metric || f.Params[s.param] == 0 || f.Median() <= 0 {
-					continue
-				}
-				name := f.Subject
-				if s.metric == "*" {
-					name = f.Metric
-				}
-				i := slices.IndexFunc(lines, func(l series) bool { return l.name == name })
-				if i < 0 {
-					lines, i = append(lines, series{name: name}), len(lines)
-				}
-				lines[i].points = append(lines[i].points, plotter.XY{X: f.Params[s.param], Y: f.Median()})
-				unit = f.Unit
-			}
-			lines = slices.DeleteFunc(lines, func(l series) bool { return len(l.points) < 2 })
-			if len(lines) == 0 {
-				continue
-			}
-			if err := drawPlot(filepath.Join(dir, s.file), s.title, s.param, unit, true, lines); err != nil {
-				return nil, fmt.Errorf("%s: %w", s.file, err)
-			}
-			files[r.Scenario] = append(files[r.Scenario], s.file)
+			tail, _ := r.value(table, store, p99) // a short run has too few calls for one
+			s.text(32, y, "", store)
+			s.text(left-8, y, alignEnd, p50.format(median))
+			s.line(x(median), y-4, x(max(median, tail)), y-4, colours[i], 3)
+			s.dot(x(median), y-4, colours[i])
 		}
 	}
-	return files, nil
+	return s.end()
 }
 
-// drawPlot writes an SVG with logarithmic axes; yLog: both, else x alone.
-func drawPlot(path, title, xName, yName string, yLog bool, lines []series) error {
-	p := newPlot()
-	p.Title.Text, p.X.Label.Text, p.Y.Label.Text = title, xName, yName
-	p.X.Scale, p.X.Tick.Marker = plot.LogScale{}, plot.LogTicks{Prec: -1}
-	if yLog {
-		p.Y.Scale, p.Y.Tick.Marker = plot.LogScale{}, plot.LogTicks{Prec: -1}
-	} else {
-		p.Y.Min, p.Y.Max = 0, 100
+func growthPlot(r result) string {
+	var labels []string
+	for _, count := range growthSizes {
+		labels = append(labels, size(count))
 	}
-	p.Add(plotter.NewGrid())
-	for i, s := range lines {
-		slices.SortFunc(s.points, func(a, b plotter.XY) int { return int(math.Copysign(1, a.X-b.X)) })
-		line, err := plotter.NewLine(s.points)
-		if err != nil {
-			return err
-		}
-		line.Color, line.Dashes, line.Width = plotutil.Color(i), plotutil.Dashes(i/len(plotutil.DefaultColors)), vg.Points(1.5)
-		p.Add(line)
-		if yLog {
-			dots, err := plotter.NewScatter(s.points)
-			if err != nil {
-				return err
+	return curves(r, "Lookup latency by revoked tokens, p50", labels, []string{revokdName, mapName, otterName},
+		func(name string, i int) (float64, bool) { return r.value(growthTable(growthSizes[i]), name, p50) })
+}
+
+func regionsPlot(r result) string {
+	var labels []string
+	for _, percent := range regionPercentiles {
+		labels = append(labels, string(percentile(percent)))
+	}
+	return curves(r, "Propagation latency to three regions", labels, regionCurves,
+		func(name string, i int) (float64, bool) { return r.value(regionsTable, name, metric(labels[i])) })
+}
+
+// curves draws times on a linear axis, over evenly spaced labels. It returns "" if a value is missing.
+func curves(r result, title string, labels, names []string, value func(name string, i int) (float64, bool)) string {
+	const left, right, top, bottom = 80.0, plotWidth - 210.0, 50.0, 310.0
+	values := make([][]float64, len(names))
+	for n, name := range names {
+		for i := range labels {
+			v, ok := value(name, i)
+			if !ok {
+				return ""
 			}
-			dots.Color, dots.Shape = plotutil.Color(i), plotutil.Shape(0)
-			p.Add(dots)
+			values[n] = append(values[n], v)
 		}
-		p.Legend.Add(s.name, line)
 	}
-	const width, height, legend = 620, 400, 330
-	p.Legend.Top, p.Legend.Left, p.Legend.XOffs, p.Legend.Padding = true, true, vg.Points(width-40), vg.Points(2) // beside the plot
-	canvas := vgsvg.New(vg.Points(width+legend), vg.Points(height))
-	p.Draw(plotArea(canvas, width))
-	return writeSVG(path, canvas)
-}
-
-func newPlot() *plot.Plot {
-	plot.DefaultFont = font.Font{Typeface: "Liberation", Variant: "Sans"}
-	plotter.DefaultFont = plot.DefaultFont
-	return plot.New()
-}
-
-func writeSVG(path string, canvas *vgsvg.Canvas) error {
-	var b bytes.Buffer
-	if _, err := canvas.WriteTo(&b); err != nil {
-		return err
+	tick, ticks := ticksFor(slices.Max(slices.Concat(values...)))
+	x := func(i int) float64 { return left + (right-left)*float64(i)/float64(len(labels)-1) }
+	y := func(v float64) float64 { return bottom - (bottom-top)*v/tick/float64(ticks) }
+	s := newSVG(bottom+34, title, r)
+	s.line(left, bottom, right, bottom, "#000", 1)
+	for i := range ticks {
+		at := float64(i+1) * tick
+		s.line(left, y(at), right, y(at), gridGrey, 1)
+		s.text(left-10, y(at)+4, alignEnd, p50.format(at))
 	}
-	// Whoever looks at it need not have the font.
-	return os.WriteFile(path, bytes.ReplaceAll(b.Bytes(), []byte("Liberation Sans"), []byte("Liberation Sans,Arial,Helvetica,sans-serif")), 0o644)
+	for i, label := range labels {
+		s.text(x(i), bottom+20, alignMiddle, label)
+	}
+	for n, name := range names {
+		for i, v := range values[n] {
+			s.dot(x(i), y(v), colours[n])
+			if i > 0 {
+				s.line(x(i-1), y(values[n][i-1]), x(i), y(v), colours[n], 2)
+			}
+		}
+		s.dot(right+24, top+20*float64(n), colours[n])
+		s.text(right+34, top+20*float64(n)+4, "", name)
+	}
+	return s.end()
 }
 
-// plotArea is the left part of a canvas on a white ground: the legend stands to its right.
-func plotArea(c *vgsvg.Canvas, width float64) draw.Canvas {
-	whole := draw.New(c)
-	whole.SetColor(color.White)
-	whole.Fill(whole.Rectangle.Path())
-	return draw.Crop(whole, 0, vg.Points(width)-whole.Max.X, 0, 0)
+// ticksFor returns a round step, and how many of them reach a value: at most six.
+func ticksFor(most float64) (tick float64, count int) {
+	unit := math.Pow10(int(math.Floor(math.Log10(most))) - 1)
+	for _, factor := range []float64{2, 5, 10, 20} {
+		tick, count = factor*unit, int(math.Ceil(most/factor/unit))
+		if count <= 6 {
+			break
+		}
+	}
+	return tick, count
 }

@@ -2,269 +2,131 @@ package main
 
 import (
 	"bytes"
-	"encoding/csv"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io/fs"
 	"math"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
-	"strings"
-	"time"
 )
 
-// Figure is one number with all its repetitions: what was measured, of whom, and at which size.
-type Figure struct {
-	Table   string             `json:"table"`   // the ID of the Table it stands in
-	Subject string             `json:"subject"` // its row
-	Metric  string             `json:"metric"`  // its column
-	Unit    string             `json:"unit"`    // ns, us, ms, s, B, /s; empty: a count
-	Samples []float64          `json:"samples"`
-	Params  map[string]float64 `json:"params,omitempty"` // records, nodes, rate, writers: what it is a function of
-	// Beyond counts the calls above a quantile, in all repetitions; 0: the figure is none.
-	Beyond float64 `json:"beyond,omitempty"`
-}
+// metric is a column of a table. Times are in seconds.
+type metric string
 
-// Table says how figures are shown together. The ratio compares a column of each row with that of the reference.
-type Table struct {
-	ID        string `json:"id"`
-	Title     string `json:"title"`
-	Reference string `json:"reference,omitempty"` // a subject
-	Ratio     string `json:"ratio,omitempty"`     // a metric
-	Higher    bool   `json:"higher,omitempty"`    // more of it is better
-	Note      string `json:"note,omitempty"`
-}
+const (
+	p50        metric = "p50"
+	p99        metric = "p99"
+	throughput metric = "throughput" // per second; the only one of which more is better
+	cpu        metric = "CPU time"   // of all nodes, per revocation
+	ack        metric = "ack p50"
+	memory     metric = "memory" // resident bytes per entry
+	restart    metric = "restart"
+)
 
-// Curve is a distribution, for the plots.
-type Curve struct {
-	Table   string    `json:"table"`
-	Subject string    `json:"subject"`
-	Unit    string    `json:"unit"`
-	Values  []float64 `json:"values"`
-	Shares  []float64 `json:"shares"` // of what was measured, up to the value
-}
-
-// Result is all that a scenario has to say. It is the raw data: report and plots are made from it.
-type Result struct {
-	Scenario string      `json:"scenario"`
-	Pass     int         `json:"pass,omitempty"` // of the front form; 0: the whole scenario
-	Quick    bool        `json:"quick"`
-	Began    time.Time   `json:"began"`
-	Ended    time.Time   `json:"ended"`
-	Others   float64     `json:"others"` // the share of the machine that others took meanwhile
-	Machine  Environment `json:"machine"`
-	Tables   []Table     `json:"tables"`
-	Figures  []Figure    `json:"figures"`
-	Curves   []Curve     `json:"curves,omitempty"`
-	Absent   []string    `json:"absent,omitempty"` // competitors that were not measured, and why
-	Notes    []string    `json:"notes,omitempty"`
-	Failed   []string    `json:"failed,omitempty"`
-}
-
-// unstable is the spread above which a figure is marked: the distance of the quartiles over the median.
-const unstable = 0.25
-
-// spread returns median, least, greatest and the distance of the quartiles over the median of samples, of which there must be one.
-func spread(samples []float64) (median, least, most, quartiles float64) {
-	s := slices.Sorted(slices.Values(samples))
-	at := func(q float64) float64 {
-		x := q * float64(len(s)-1)
-		i := int(x)
-		if i+1 == len(s) {
-			return s[i]
-		}
-		return s[i] + (x-float64(i))*(s[i+1]-s[i])
+// format gives a value with three significant digits, and its unit.
+func (m metric) format(v float64) string {
+	v = significant(v, 3)
+	switch {
+	case m == memory:
+		return digits(v, 3) + " B"
+	case m == throughput && v >= 1e6:
+		return digits(v/1e6, 3) + " M/s"
+	case m == throughput && v >= 1e3:
+		return digits(v/1e3, 3) + " k/s"
+	case m == throughput:
+		return digits(v, 3) + "/s"
+	case v < 1e-6:
+		return digits(v*1e9, 3) + " ns"
+	case v < 1e-3:
+		return digits(v*1e6, 3) + " us"
+	case v < 1:
+		return digits(v*1e3, 3) + " ms"
 	}
-	median = at(0.5)
-	if median != 0 {
-		quartiles = (at(0.75) - at(0.25)) / median
-	}
-	return median, s[0], s[len(s)-1], quartiles
+	return digits(v, 3) + " s"
 }
 
-// Median of the repetitions.
-func (f *Figure) Median() float64 { m, _, _, _ := spread(f.Samples); return m }
-
-// Unstable reports whether the repetitions disagree.
-func (f *Figure) Unstable() bool { _, _, _, q := spread(f.Samples); return q > unstable }
-
-// fewCalls is the number of calls above a quantile below which it is marked. A p99 needs a thousand calls.
-const fewCalls = 10
-
-// marks are those of a figure that nobody should build on.
-func (f *Figure) marks() (marks string) {
-	if f.Unstable() {
-		marks += " !"
-	}
-	if f.Beyond > 0 && f.Beyond < fewCalls {
-		marks += " ?"
-	}
-	return marks
+func significant(v float64, n int) float64 {
+	rounded, _ := strconv.ParseFloat(strconv.FormatFloat(v, 'e', n-1, 64), 64) // it has just been a number
+	return rounded
 }
 
-func (r *Result) table(t Table) {
-	if !slices.ContainsFunc(r.Tables, func(have Table) bool { return have.ID == t.ID }) {
-		r.Tables = append(r.Tables, t)
+// digits formats v with at most n significant digits, and no exponent.
+func digits(v float64, n int) string { return strconv.FormatFloat(significant(v, n), 'f', -1, 64) }
+
+// size formats a round number of records.
+func size(n int) string {
+	if n >= 1_000_000 {
+		return fmt.Sprintf("%d M", n/1_000_000)
 	}
+	return fmt.Sprintf("%d k", n/1000)
 }
 
-// add notes one repetition.
-func (r *Result) add(table, subject, metric, unit string, value float64, params map[string]float64) {
-	if math.IsNaN(value) || math.IsInf(value, 0) { // JSON has no such number, so all other figures would be lost too
-		r.fail(fmt.Sprintf("%s, %s, %s", table, subject, metric), fmt.Errorf("%g is no figure", value))
+// figure is one cell of a table.
+type figure struct {
+	Table   string  `json:"table"`
+	Subject string  `json:"subject"`
+	Metric  metric  `json:"metric"`
+	Value   float64 `json:"value"`
+}
+
+// result is one run of a scenario.
+type result struct {
+	Quick   bool     `json:"quick,omitempty"`
+	Date    string   `json:"date"`
+	Machine machine  `json:"machine"`
+	Others  float64  `json:"others"` // the share of the CPU that other programs took meanwhile
+	Error   string   `json:"error,omitempty"`
+	Figures []figure `json:"figures"`
+}
+
+func (r *result) add(table, subject string, m metric, value float64) {
+	if value <= 0 || math.IsNaN(value) || math.IsInf(value, 0) { // it would have no ratio, or no form in JSON
+		r.Error = fmt.Sprintf("%s: %s: %s is %g", table, subject, m, value)
 		return
 	}
-	for i := range r.Figures {
-		f := &r.Figures[i]
-		if f.Table == table && f.Subject == subject && f.Metric == metric {
-			f.Samples = append(f.Samples, value)
-			return
+	r.Figures = append(r.Figures, figure{table, subject, m, significant(value, 5)})
+}
+
+func (r result) value(table, subject string, m metric) (float64, bool) {
+	for _, f := range r.Figures {
+		if f.Table == table && f.Subject == subject && f.Metric == m {
+			return f.Value, true
 		}
 	}
-	r.Figures = append(r.Figures, Figure{Table: table, Subject: subject, Metric: metric, Unit: unit, Samples: []float64{value}, Params: params})
+	return 0, false
 }
 
-func (r *Result) absent(who string, why error) {
-	text := fmt.Sprintf("%s: %v", who, why)
-	if !slices.Contains(r.Absent, text) {
-		progress("absent: %s", text)
-		r.Absent = append(r.Absent, text)
+// results has the runs of each scenario. A scenario's file has one run on each line.
+type results map[string][]result
+
+func resultsFile(dir, scenario string) string { return filepath.Join(dir, scenario+".jsonl") }
+
+func (all results) write(dir, scenario string) error {
+	var text bytes.Buffer
+	for _, r := range all[scenario] {
+		if err := json.NewEncoder(&text).Encode(r); err != nil {
+			return err
+		}
 	}
+	return os.WriteFile(resultsFile(dir, scenario), text.Bytes(), 0o644)
 }
 
-func (r *Result) note(format string, args ...any) {
-	if text := fmt.Sprintf(format, args...); !slices.Contains(r.Notes, text) {
-		r.Notes = append(r.Notes, text)
-	}
-}
-
-// fail notes what went wrong; the scenario goes on with what does not need it.
-func (r *Result) fail(what string, err error) {
-	progress("FAILED: %s: %v", what, err)
-	r.Failed = append(r.Failed, fmt.Sprintf("%s: %v", what, err))
-}
-
-func (r *Result) name() string { return resultName(r.Scenario, r.Pass) }
-
-func (r *Result) write(dir string) error { return r.writeFile(filepath.Join(dir, r.name()+".json")) }
-
-func (r *Result) writeFile(path string) error {
-	compact, err := json.Marshal(r)
-	if err != nil {
-		return err
-	}
-	b, err := seriesByLine(compact)
-	if err != nil {
-		return err
-	}
-	return os.WriteFile(path, b, 0o644)
-}
-
-// seriesByLine puts each member of a JSON object on a line, and each element of a member that is a list.
-// A figure with all its repetitions is then one line of a diff.
-func seriesByLine(object []byte) ([]byte, error) {
-	d := json.NewDecoder(bytes.NewReader(object))
-	if _, err := d.Token(); err != nil {
-		return nil, err
-	}
-	var members []string
-	for d.More() {
-		name, err := d.Token()
-		if err != nil {
+func readResults(dir string) (results, error) {
+	all := results{}
+	for _, s := range scenarios {
+		text, err := os.ReadFile(resultsFile(dir, s.name))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
-		var value json.RawMessage
-		if err := d.Decode(&value); err != nil {
-			return nil, err
-		}
-		text := string(value)
-		var list []json.RawMessage
-		if json.Unmarshal(value, &list) == nil && len(list) > 0 {
-			lines := make([]string, len(list))
-			for i, element := range list {
-				lines[i] = "  " + string(element)
+		for line := range bytes.Lines(text) {
+			var r result
+			if err := json.Unmarshal(line, &r); err != nil {
+				return nil, fmt.Errorf("%s: %w", resultsFile(dir, s.name), err)
 			}
-			text = "[\n" + strings.Join(lines, ",\n") + "\n ]"
+			all[s.name] = append(all[s.name], r)
 		}
-		members = append(members, fmt.Sprintf(" %q: %s", name, text))
-	}
-	return []byte("{\n" + strings.Join(members, ",\n") + "\n}\n"), nil
-}
-
-func readResult(path string) (*Result, error) {
-	b, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
-	r := new(Result)
-	if err := json.Unmarshal(b, r); err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
-	}
-	return r, nil
-}
-
-// readResults returns what a directory holds, in the order of a run.
-func readResults(dir string) ([]*Result, error) {
-	var all []*Result
-	for _, j := range jobs(scenarios(), options{}) {
-		r, err := readResult(j.file(dir))
-		if os.IsNotExist(err) {
-			continue
-		}
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, r)
 	}
 	return all, nil
-}
-
-// whole returns the results of whole scenarios.
-func whole(all []*Result) []*Result {
-	return slices.DeleteFunc(slices.Clone(all), func(r *Result) bool { return r.Pass > 0 })
-}
-
-// fronts returns the results of front forms.
-func fronts(all []*Result) []*Result {
-	return slices.DeleteFunc(slices.Clone(all), func(r *Result) bool { return r.Pass == 0 })
-}
-
-func figures(all []*Result) (list []*Figure) {
-	for _, r := range all {
-		for i := range r.Figures {
-			list = append(list, &r.Figures[i])
-		}
-	}
-	return list
-}
-
-// find returns the first figure at an address, or nil.
-func find(all []*Result, table, subject, metric string) *Figure {
-	for _, r := range all {
-		if f := r.figure(address{table, subject, metric}); f != nil {
-			return f
-		}
-	}
-	return nil
-}
-
-// writeCSV writes every repetition of every figure, one on each line.
-func writeCSV(dir string, all []*Result) error {
-	f, err := os.Create(filepath.Join(dir, "figures.csv"))
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	w := csv.NewWriter(f)
-	_ = w.Write([]string{"scenario", "table", "subject", "metric", "unit", "repetition", "value"}) // Error tells
-	for _, r := range all {
-		for _, fig := range r.Figures {
-			for i, v := range fig.Samples {
-				_ = w.Write([]string{r.name(), fig.Table, fig.Subject, fig.Metric, fig.Unit, strconv.Itoa(i + 1), strconv.FormatFloat(v, 'g', 6, 64)})
-			}
-		}
-	}
-	w.Flush()
-	return w.Error()
 }

@@ -1,0 +1,149 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/testkit/agentproc"
+)
+
+// node is a process of revokd on loopback, with a journal on disk and no TLS.
+type node struct {
+	name, addr, dir string
+	args            []string
+	proc            *agentproc.Process // nil while it is stopped
+}
+
+// newNode returns a node that is not started yet.
+func (r *rig) newNode(name string, flags ...string) (*node, error) {
+	addr, err := freeAddr()
+	if err != nil {
+		return nil, err
+	}
+	issuers := fmt.Appendf(nil, `{"issuers":[{"issuer":%q,"secret_file":"secret"}]}`, issuer)
+	n := &node{name: name, addr: addr, dir: r.dir, args: append([]string{
+		r.program, "agent", "--dev", "--issuers", "issuers.json", "--node-name", name, "--data-dir", r.dir,
+		"--api-addr", addr, "--log-level", "warn",
+	}, flags...)}
+	r.onExit(func() {
+		if n.proc != nil {
+			n.proc.Kill()
+		}
+	})
+	return n, errors.Join(
+		os.WriteFile(filepath.Join(r.dir, "secret"), []byte(secret), 0o600),
+		os.WriteFile(filepath.Join(r.dir, "issuers.json"), issuers, 0o600))
+}
+
+// start returns when the node is ready.
+func (n *node) start(ctx context.Context, flags ...string) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	n.proc, err = agentproc.Start(ctx, agentproc.Config{
+		Args: slices.Concat(n.args, flags), Env: []string{"HOME=" + n.dir}, Dir: n.dir, Sys: dieWithParent(),
+	})
+	return err
+}
+
+// stop shuts the node down gracefully.
+func (n *node) stop(ctx context.Context) error {
+	if err := n.proc.Signal(syscall.SIGTERM); err != nil {
+		return err
+	}
+	code, err := n.proc.Wait(ctx)
+	if err != nil {
+		return err
+	}
+	if code != 0 {
+		return fmt.Errorf("%s: exit code %d: %s", n.name, code, lastLines(n.proc.Stderr()))
+	}
+	n.proc = nil
+	return nil
+}
+
+func (r *rig) startNode(ctx context.Context, flags ...string) (*node, error) {
+	n, err := r.newNode("n1", flags...)
+	if err != nil {
+		return nil, err
+	}
+	return n, n.start(ctx)
+}
+
+// startCluster returns when all nodes are voters.
+func (r *rig) startCluster(ctx context.Context, count int) (nodes []*node, err error) {
+	for i := range count {
+		n, err := r.newNode(fmt.Sprint("n", i+1))
+		if err != nil {
+			return nil, err
+		}
+		if err := n.start(ctx, joining(nodes)...); err != nil {
+			return nil, err
+		}
+		nodes = append(nodes, n)
+	}
+	return nodes, awaitVoters(ctx, nodes)
+}
+
+func joining(nodes []*node) (flags []string) {
+	for _, n := range nodes {
+		flags = append(flags, "--join", n.addr)
+	}
+	return flags
+}
+
+func awaitVoters(ctx context.Context, nodes []*node) error {
+	return until(ctx, func() error {
+		for _, n := range nodes {
+			var members struct{ Voters struct{ Names []string } }
+			if err := n.call("ClusterService/Members", struct{}{}, &members); err != nil {
+				return err
+			}
+			if got := len(members.Voters.Names); got != len(nodes) {
+				return fmt.Errorf("%s knows %d voters of %d", n.name, got, len(nodes))
+			}
+		}
+		return nil
+	})
+}
+
+var httpClient = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: manyCallers}}
+
+// call posts to the JSON API.
+func (n *node) call(method string, request, response any) error {
+	body, err := json.Marshal(request)
+	if err != nil {
+		return err
+	}
+	res, err := httpClient.Post("http://"+n.addr+"/revokd.v1."+method, "application/json", bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	if body, err = io.ReadAll(res.Body); err != nil {
+		return err
+	}
+	if res.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s: status %d: %s", method, res.StatusCode, body)
+	}
+	return json.Unmarshal(body, response)
+}
+
+// openClient returns a Go client that has caught up with a node.
+func (r *rig) openClient(ctx context.Context, n *node) (*client.Client, error) {
+	c, err := client.Open(ctx, client.Config{Addrs: []string{n.addr}})
+	if err != nil {
+		return nil, err
+	}
+	r.onExit(func() { _ = c.Close() })
+	return c, c.Ready(ctx)
+}

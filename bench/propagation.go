@@ -1,0 +1,153 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	slowPropagation   = "Propagation to 3 nodes, 20 revocations/s"
+	fastPropagation   = "Propagation to 3 nodes, 1 000 revocations/s"
+	stressPropagation = "Propagation to 5 nodes, 1 000 revocations/s"
+)
+
+func measurePropagation(ctx context.Context, r *rig) error {
+	systems, err := r.startSystems(ctx, 3)
+	if err != nil {
+		return err
+	}
+	if err := r.takeTurns(ctx, fastPropagation, 5, 700*time.Millisecond, atRate(ctx, systems, 1000)...); err != nil {
+		return err
+	}
+	return r.takeTurns(ctx, slowPropagation, 5, time.Second, atRate(ctx, systems, 20)...)
+}
+
+// measureStress has no goal: on two cores it measures the run queue.
+func measureStress(ctx context.Context, r *rig) error {
+	systems, err := r.startSystems(ctx, 5)
+	if err != nil {
+		return err
+	}
+	return r.takeTurns(ctx, stressPropagation, 3, 700*time.Millisecond, atRate(ctx, systems, 1000)...)
+}
+
+func (r *rig) startSystems(ctx context.Context, count int) ([]*system, error) {
+	nodes, err := r.startCluster(ctx, count)
+	if err != nil {
+		return nil, err
+	}
+	revokd, err := r.revokdSystem(ctx, nodes)
+	if err != nil {
+		return nil, err
+	}
+	redis, err := r.redisSystem(ctx, count)
+	if err != nil {
+		return nil, err
+	}
+	nats, err := r.natsSystem(ctx, count)
+	return []*system{revokd, redis, nats}, err
+}
+
+// atRate measures the time from when a revocation is due until the last subscriber has it.
+func atRate(ctx context.Context, systems []*system, perSecond int) (list []contender) {
+	for _, s := range systems {
+		list = append(list, contender{s.name, func(span time.Duration) (sample, error) {
+			p, err := s.propagate(ctx, perSecond, span)
+			if err != nil {
+				return sample{}, err
+			}
+			var last []time.Duration
+			for _, arrivals := range p.arrivals {
+				last = append(last, slices.Max(arrivals))
+			}
+			return sample{last, map[metric]float64{ack: quantile(p.acks, 50).Seconds(), cpu: p.cpu.Seconds()}}, nil
+		}})
+	}
+	return list
+}
+
+// propagation has times from when each revocation was due.
+type propagation struct {
+	acks     []time.Duration
+	arrivals [][]time.Duration // by revocation and node
+	cpu      time.Duration     // of all nodes, per revocation
+}
+
+// propagate revokes at a fixed rate, and waits until all subscribers have everything.
+func (s *system) propagate(ctx context.Context, perSecond int, span time.Duration) (p propagation, err error) {
+	ids := make([]string, max(1, int(float64(perSecond)*span.Seconds())))
+	for i := range ids {
+		ids[i] = newID()
+		if s.expect == nil {
+			continue
+		}
+		if err := s.expect(ids[i]); err != nil {
+			return p, err
+		}
+	}
+	arrived, complete := s.seen.await(ids)
+	acked, used := make([]time.Time, len(ids)), cpuTime(s.pids)
+	due, err := openLoop(len(ids), perSecond, func(i int) error {
+		err := s.revoke(ctx, i, ids[i])
+		acked[i] = time.Now()
+		return err
+	})
+	if err != nil {
+		return p, err
+	}
+	select {
+	case <-complete:
+	case <-ctx.Done():
+		return p, ctx.Err()
+	case <-time.After(30 * time.Second):
+		return p, fmt.Errorf("a subscriber has missed some of %d revocations", len(ids))
+	}
+	p.cpu = (cpuTime(s.pids) - used) / time.Duration(len(ids))
+	for i, id := range ids {
+		var arrivals []time.Duration
+		for _, at := range arrived[id] {
+			arrivals = append(arrivals, at.Sub(due[i]))
+		}
+		p.acks, p.arrivals = append(p.acks, acked[i].Sub(due[i])), append(p.arrivals, arrivals)
+	}
+	return p, nil
+}
+
+// sightings notes when the subscriber of each node first learns of an id.
+type sightings struct {
+	nodes int
+
+	mu       sync.Mutex // guards the fields below
+	arrived  map[string][]time.Time
+	missing  int
+	complete chan struct{}
+}
+
+// await replaces the ids that are looked for. arrived may be read once complete is closed.
+func (s *sightings) await(ids []string) (arrived map[string][]time.Time, complete <-chan struct{}) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.arrived, s.missing, s.complete = map[string][]time.Time{}, s.nodes*len(ids), make(chan struct{})
+	for _, id := range ids {
+		s.arrived[id] = make([]time.Time, s.nodes)
+	}
+	return s.arrived, s.complete
+}
+
+func (s *sightings) saw(node int, id string) {
+	now := time.Now()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	at := s.arrived[id]
+	if at == nil || !at[node].IsZero() {
+		return
+	}
+	at[node] = now
+	s.missing--
+	if s.missing == 0 {
+		close(s.complete)
+	}
+}

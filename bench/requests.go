@@ -1,0 +1,135 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+)
+
+// application serves GET /me behind a check of the bearer token.
+//
+// Its command takes arguments PORT=URL, and serves on each port: with revokd if the URL is that of a node, and with a
+// denylist of token ids if it is one of Redis. All share one process, and so the same compiled code. The key of the
+// tokens is in JWT_SECRET.
+type application struct {
+	title  string
+	tokens int           // in use
+	warmUp time.Duration // of each server, for the JIT compiler
+}
+
+var (
+	goApplication     = application{"Go, net/http", 100_000, 100 * time.Millisecond}
+	pythonApplication = application{"Python, FastAPI", 1000, 200 * time.Millisecond}
+	nodeApplication   = application{"Node.js, Express", 1000, 1500 * time.Millisecond}
+	javaApplication   = application{"Java, Spring", 1000, 5 * time.Second}
+)
+
+// distance is the round trip from an application to Redis and to the node, as within a data centre.
+const (
+	distance  = 500 * time.Microsecond
+	farSuffix = ": 0.5 ms of round trip"
+)
+
+func (a application) table(far bool) string {
+	if far {
+		return "A request in " + a.title + farSuffix
+	}
+	return "A request in " + a.title + ": loopback"
+}
+
+// denylistSize is the number of revocations while requests are measured.
+const denylistSize = 100_000
+
+// startDenylists starts a node and Redis with the same revocations.
+func (r *rig) startDenylists(ctx context.Context) (*node, *redisServer, error) {
+	n, err := r.filledNode(ctx, r.scaled(denylistSize), len(shapes))
+	if err != nil {
+		return nil, nil, err
+	}
+	redis, err := r.filledRedis(ctx, r.scaled(denylistSize))
+	return n, redis, err
+}
+
+func (a application) measure(ctx context.Context, r *rig) error {
+	n, redis, err := r.startDenylists(ctx)
+	if err != nil {
+		return err
+	}
+	delay, err := r.delayFor(distance, redis.addr)
+	if err != nil {
+		return err
+	}
+	farNode, err := r.fixedRelay(n.addr, delay)
+	if err != nil {
+		return err
+	}
+	farRedis, err := r.fixedRelay(redis.addr, delay)
+	if err != nil {
+		return err
+	}
+	servers, err := a.start(ctx, r, "http://"+n.addr, "redis://"+redis.addr, "http://"+farNode, "redis://"+farRedis)
+	if err != nil {
+		return err
+	}
+	for i, addr := range []string{redis.addr, farRedis} {
+		pings, err := r.pinger(addr)
+		if err != nil {
+			return err
+		}
+		if err := r.takeTurns(ctx, a.table(addr == farRedis), 10, 100*time.Millisecond,
+			contender{revokdName, closedLoop(1, servers[2*i].request)},
+			contender{redisName, closedLoop(1, servers[2*i+1].request)},
+			contender{pings.name, func(span time.Duration) (sample, error) { return pings.turn(span / 5) }},
+		); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// start returns a server for each URL, warmed up.
+func (a application) start(ctx context.Context, r *rig, urls ...string) (servers []*traffic, err error) {
+	const conns = 16
+	command := strings.Fields(r.command)
+	if len(command) == 0 {
+		self, err := os.Executable()
+		if err != nil {
+			return nil, err
+		}
+		command = []string{self, "-serve"}
+	}
+	addrs, err := freeAddrs(len(urls))
+	if err != nil {
+		return nil, err
+	}
+	for i, url := range urls {
+		command = append(command, portOf(addrs[i])+"="+url)
+	}
+	if _, err := r.launch(ctx, r.dir, listening(addrs...), command...); err != nil {
+		return nil, err
+	}
+	for i, url := range urls {
+		t, err := r.newTraffic(addrs[i], conns, r.scaled(a.tokens))
+		if err == nil && !strings.HasPrefix(url, "redis:") { // the denylist caches nothing
+			err = t.showAll()
+		}
+		if err != nil {
+			return nil, fmt.Errorf("with %s: %w", url, err)
+		}
+		servers = append(servers, t)
+	}
+	rounds := 5
+	if r.quick {
+		rounds = 0
+	}
+	for range rounds {
+		for _, t := range servers {
+			if _, err := closedLoop(conns, t.request)(a.warmUp / 5); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return servers, nil
+}

@@ -1,0 +1,150 @@
+package main
+
+import (
+	"cmp"
+	"slices"
+)
+
+// row compares revokd with another contender of the same table.
+type row struct {
+	what, beside string
+	table        string
+	metric       metric
+	other        string
+	own          string // default: revokdName
+}
+
+// pair has both numbers of a row, from one run.
+type pair struct {
+	own, other float64
+	run        result
+}
+
+func (p pair) ratio() float64 { return p.own / p.other }
+
+// pairs returns the runs that have both numbers of the row, ordered by their ratio.
+func (w row) pairs(all results) (list []pair) {
+	for _, runs := range all {
+		for _, r := range runs {
+			own, ok1 := r.value(w.table, cmp.Or(w.own, revokdName), w.metric)
+			other, ok2 := r.value(w.table, w.other, w.metric)
+			if ok1 && ok2 {
+				list = append(list, pair{own, other, r})
+			}
+		}
+	}
+	slices.SortStableFunc(list, func(a, b pair) int { return cmp.Compare(a.ratio(), b.ratio()) })
+	return list
+}
+
+// median returns the run with the median ratio. Of two in the middle it takes the one that is worse for revokd.
+func (w row) median(all results) (pair, bool) {
+	list := w.pairs(all)
+	if len(list) == 0 {
+		return pair{}, false
+	}
+	if w.metric == throughput {
+		slices.Reverse(list)
+	}
+	return list[len(list)/2], true
+}
+
+const (
+	besideDenylist = "a denylist in Redis"
+	besideFsync    = "Redis, `appendfsync always`"
+)
+
+func lookupRow(count, kinds int, other, beside string) row {
+	table := lookupTable(count, kinds)
+	return row{what: table + ", p50", beside: beside, table: table, metric: p50, other: other}
+}
+
+func requestRow(a application, far bool) row {
+	return row{what: a.table(far) + ", p50", beside: besideDenylist, table: a.table(far), metric: p50, other: redisName}
+}
+
+func propagationRow(table string, m metric, other string) row {
+	beside := map[string]string{redisName: besideFsync, natsName: "NATS, without fsync"}[other]
+	return row{what: table + ", " + string(m), beside: beside, table: table, metric: m, other: other}
+}
+
+func writesRow(nodes, callers int) row {
+	table := writesTable(nodes, callers)
+	return row{what: table, beside: besideFsync, table: table, metric: throughput, other: redisName}
+}
+
+func remoteRow(callers int, m metric) row {
+	table := remoteTable(callers)
+	return row{what: table + ", " + string(m), beside: "Redis `EXISTS`", table: table, metric: m, other: redisName}
+}
+
+var (
+	lookupBesideRedis = lookupRow(1_000_000, 3, redisName, "Redis `EXISTS` on loopback")
+	lookupBesideMaps  = lookupRow(1_000_000, 3, mapName, "three Go maps")
+	lookupBesideOtter = lookupRow(1_000_000, 1, otterName, "otter, an in-process cache")
+	rotationRow       = row{
+		what: rotationTable, beside: "a Lua script in Redis",
+		table: rotationTable, metric: throughput, own: rotateByRedis, other: redisName,
+	}
+)
+
+// pageRows are the table of docs/performance.md.
+var pageRows = []row{
+	lookupBesideRedis,
+	lookupBesideMaps,
+	lookupBesideOtter,
+	requestRow(goApplication, false), requestRow(goApplication, true),
+	requestRow(pythonApplication, false), requestRow(pythonApplication, true),
+	requestRow(nodeApplication, false), requestRow(nodeApplication, true),
+	requestRow(javaApplication, false), requestRow(javaApplication, true),
+	{what: gatewayTable, beside: "Redis from Lua", table: gatewayTable, metric: throughput, other: redisName},
+	remoteRow(1, p50),
+	propagationRow(fastPropagation, p50, redisName),
+	writesRow(3, manyCallers),
+	rotationRow,
+	{what: "Memory per entry, 1 M revocations", beside: "Redis", table: footprintTable, metric: memory, other: redisName},
+	{what: "Restart, 1 M revocations", beside: "Redis, RDB", table: footprintTable, metric: restart, other: redisName},
+}
+
+// readmeRows are those that the README repeats.
+var readmeRows = []row{
+	lookupBesideRedis,
+	lookupBesideOtter,
+	requestRow(goApplication, true),
+	propagationRow(fastPropagation, p50, redisName),
+}
+
+// goal bounds the ratio of revokd's number to the other one: from below for throughput, else from above.
+type goal struct {
+	row
+	required, aim float64
+}
+
+func (g goal) within(ratio, bound float64) bool {
+	if g.metric == throughput {
+		return ratio >= bound
+	}
+	return ratio <= bound
+}
+
+var goals = []goal{
+	{lookupBesideMaps, 0.55, 0.35},
+	{lookupBesideOtter, 1.3, 1},
+	{lookupRow(10_000, 1, mapName, "a Go map"), 3.2, 2.3},
+	{requestRow(goApplication, false), 0.9, 0.67},
+	{requestRow(pythonApplication, false), 0.9, 0.67},
+	{requestRow(nodeApplication, false), 0.9, 0.67},
+	{requestRow(javaApplication, false), 0.9, 0.67},
+	{remoteRow(1, p50), 2.5, 1.3},
+	{remoteRow(manyCallers, throughput), 0.6, 0.9},
+	{propagationRow(slowPropagation, p50, redisName), 1.25, 1},
+	{propagationRow(slowPropagation, p50, natsName), 1.1, 0.9},
+	{propagationRow(fastPropagation, p50, redisName), 1.7, 1.1},
+	{propagationRow(fastPropagation, p50, natsName), 1.55, 0.95},
+	{propagationRow(fastPropagation, cpu, redisName), 2.3, 1.7},
+	{propagationRow(fastPropagation, cpu, natsName), 0.95, 0.7},
+	{writesRow(1, 1), 0.4, 0.6},
+	{writesRow(1, manyCallers), 0.55, 0.8},
+	{writesRow(3, manyCallers), 0.6, 0.9},
+	{rotationRow, 1, 1},
+}

@@ -1,0 +1,75 @@
+package main
+
+import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/binary"
+	"encoding/hex"
+	"fmt"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	issuer = "https://id.example"
+	secret = "a secret of the benchmark, 32 bytes or more"
+	// lifetime of revocations: none expires during a run.
+	lifetime = 24 * time.Hour
+)
+
+var started = time.Now()
+
+// shapes are the claims by which a token, a session and a user are revoked. A store with n revocations of k shapes
+// holds id(0) to id(n-1), and id(i) is a value of the claim shapes[i%k].
+var shapes = [...]string{"jti", "sid", "sub"}
+
+// id returns a distinct UUID for each number.
+func id(i int) string {
+	var b [16]byte
+	binary.LittleEndian.PutUint64(b[:], mix(uint64(i)))
+	binary.LittleEndian.PutUint64(b[8:], mix(uint64(i)+0x9e3779b97f4a7c15))
+	t := hex.EncodeToString(b[:])
+	return t[:8] + "-" + t[8:12] + "-" + t[12:16] + "-" + t[16:20] + "-" + t[20:]
+}
+
+// mix is the finalizer of SplitMix64, a permutation.
+func mix(x uint64) uint64 {
+	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
+	x = (x ^ x>>27) * 0x94d049bb133111eb
+	return x ^ x>>31
+}
+
+var idsUsed atomic.Int64
+
+// newID returns an id that no store was filled with.
+func newID() string { return id(1<<40 + int(idsUsed.Add(1))) }
+
+// login has the ids of an access token, in the order of shapes.
+type login [len(shapes)]string
+
+func newLogin() login { return login{newID(), newID(), newID()} }
+
+// revokedLogin returns a login that only the i-th revocation of a store with so many shapes matches.
+func revokedLogin(i, shapes int) login {
+	l := newLogin()
+	l[i%shapes] = id(i)
+	return l
+}
+
+func (l login) payload() []byte {
+	return fmt.Appendf(nil, `{"iss":"%s","jti":"%s","sid":"%s","sub":"%s","client_id":"web","tenant_id":"acme",`+
+		`"scope":"openid profile orders","iat":%d,"exp":%d}`,
+		issuer, l[0], l[1], l[2], started.Unix()-60, started.Unix()+3600)
+}
+
+// token has about 450 bytes.
+func (l login) token() string { return sign(l.payload()) }
+
+func sign(payload []byte) string {
+	encode := base64.RawURLEncoding.EncodeToString
+	text := encode([]byte(`{"alg":"HS256","typ":"JWT"}`)) + "." + encode(payload)
+	mac := hmac.New(sha256.New, []byte(secret))
+	mac.Write([]byte(text))
+	return text + "." + encode(mac.Sum(nil))
+}

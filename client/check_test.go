@@ -66,30 +66,41 @@ func TestCheckBatch(t *testing.T) {
 	}
 }
 
-// heldLine is a connection that can hold back what the client sends.
+// heldLine can hold back what a client sends on its connections.
 type heldLine struct {
-	net.Conn
-	mu    sync.Mutex
-	holds bool
-	held  []byte
+	mu   sync.Mutex
+	held map[net.Conn][]byte // nil while nothing is held back
 }
 
-func (s *heldLine) Write(b []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.holds {
-		s.held = append(s.held, b...)
+type heldConn struct {
+	net.Conn
+	line *heldLine
+}
+
+func (s *heldLine) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	c, err := new(net.Dialer).DialContext(ctx, network, addr)
+	return heldConn{c, s}, err
+}
+
+func (c heldConn) Write(b []byte) (int, error) {
+	c.line.mu.Lock()
+	defer c.line.mu.Unlock()
+	if held := c.line.held; held != nil {
+		held[c.Conn] = append(held[c.Conn], b...)
 		return len(b), nil
 	}
-	return s.Conn.Write(b)
+	return c.Conn.Write(b)
 }
 
 func (s *heldLine) hold(on bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.holds = on
-	if !on {
-		_, _ = s.Conn.Write(s.held) // a failure shows in the client
+	for c, b := range s.held {
+		_, _ = c.Write(b) // a failure shows in the client
+	}
+	s.held = nil
+	if on {
+		s.held = make(map[net.Conn][]byte)
 	}
 }
 
@@ -113,11 +124,7 @@ func TestReadyAfterLongCopy(t *testing.T) {
 			lines := make(map[*Client]*heldLine)
 			for range test.clients {
 				line := new(heldLine)
-				dial := func(ctx context.Context, network, addr string) (_ net.Conn, err error) {
-					line.Conn, err = new(net.Dialer).DialContext(ctx, network, addr)
-					return line, err
-				}
-				c := open(t, Config{Addrs: []string{s.addr}, Dial: dial, clock: clk})
+				c := open(t, Config{Addrs: []string{s.addr}, Dial: line.dial, clock: clk})
 				lines[c] = line
 				c.mu.Lock()
 				c.failover.busy = true // the test gives the result of the survey

@@ -81,8 +81,10 @@ type Client struct {
 	asks     atomic.Uint64 // calls to nodes
 	filters  atomic.Uint64 // filters that replaced an older one
 
-	watch   watch
-	reports reports
+	watch       watch
+	reports     reports
+	coalescer   coalescer
+	lastService atomic.Pointer[nodeService]
 
 	switched chan struct{} // signals that target is set, which cuts a backoff short
 	stop     context.CancelFunc
@@ -169,6 +171,7 @@ func newClient(cfg Config) *Client {
 	c.failover = failoverState{wake: make(chan struct{}, 1), outdated: make(map[string]outdatedNode)}
 	mono := cfg.clock.Mono()
 	c.logged = statusLog{opened: mono, due: mono + startingTime, refusals: make(map[string]refusal)}
+	c.coalescer.init()
 	c.watch.init()
 	c.reports.seen = revocation.NewSeen()
 	c.fresh.Store(&view.Freshness{})
@@ -231,6 +234,19 @@ func (c *Client) clusterService(addr string) revokdv1connect.ClusterServiceClien
 	return revokdv1connect.NewClusterServiceClient(c.http, c.url(addr))
 }
 
+// nodeService is the RevocationService of one node.
+type nodeService struct {
+	revokdv1connect.RevocationServiceClient
+	addr string
+}
+
+// service keeps the last Connect client that it has built, because building one costs more than a call.
 func (c *Client) service(addr string) revokdv1connect.RevocationServiceClient {
-	return revokdv1connect.NewRevocationServiceClient(c.http, c.url(addr), connect.WithReadMaxBytes(16<<20))
+	s := c.lastService.Load()
+	if s == nil || s.addr != addr {
+		limit := connect.WithReadMaxBytes(16 << 20)
+		s = &nodeService{revokdv1connect.NewRevocationServiceClient(c.http, c.url(addr), limit), addr}
+		c.lastService.Store(s)
+	}
+	return s
 }

@@ -287,34 +287,37 @@ func TestCloseLeavesNoConnection(t *testing.T) {
 	}
 }
 
-// A client that begins needs one connection, though it knows of several nodes, and one that has gone over to another node keeps none to the first.
-func TestOneConnection(t *testing.T) {
+// A client keeps connections only to its node, also after it has moved to another one: one for the stream and one for
+// calls, or a single one in Filter mode.
+func TestConnections(t *testing.T) {
 	t.Parallel()
-	cfg := Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr, newServer(t, "127.0.0.1:0").addr}, MinBackoff: time.Millisecond, MaxBackoff: time.Millisecond}
-	var d dialer
-	cfg.Dial = d.dial
-	var c *Client
-	for i := range int64(8) {
-		c = open(t, cfg)
-		if n := d.opened.Load(); n != i+1 {
-			t.Fatalf("%d connections for %d clients", n, i+1)
-		}
-	}
-	moves := 0
-	for moves < 3 {
-		before := c.Status()
-		c.mu.Lock()
-		c.stream.cancel() // the session ends, not the connection
-		c.mu.Unlock()
-		now := before
-		for deadline := time.Now().Add(20 * time.Second); now.Sessions == before.Sessions || now.Node == "" || d.open.Load() != 8; now = c.Status() {
-			if time.Now().After(deadline) {
-				t.Fatalf("%d connections for 8 clients: %+v", d.open.Load(), now)
+	addrs := []string{newServer(t, "127.0.0.1:0").addr, newServer(t, "127.0.0.1:0").addr}
+	for mode, each := range map[Mode]struct{ dialed, kept int64 }{Full: {3, 2}, Filter: {1, 1}} {
+		var d dialer
+		cfg := Config{Addrs: addrs, Mode: mode, Dial: d.dial, MinBackoff: time.Millisecond, MaxBackoff: time.Millisecond}
+		var c *Client
+		for i := range int64(8) {
+			c = open(t, cfg)
+			if n := d.opened.Load(); n != (i+1)*each.dialed {
+				t.Fatalf("mode %d: %d connections were opened for %d clients", mode, n, i+1)
 			}
-			time.Sleep(time.Millisecond) // between polls
 		}
-		if now.Node != before.Node {
-			moves++
+		for moves := 0; moves < 3; {
+			before := c.Status()
+			c.mu.Lock()
+			c.stream.cancel()
+			c.mu.Unlock()
+			now := before
+			settled := func() bool { return now.Sessions > before.Sessions && now.Node != "" && d.open.Load() == 8*each.kept }
+			for deadline := time.Now().Add(20 * time.Second); !settled(); now = c.Status() {
+				if time.Now().After(deadline) {
+					t.Fatalf("mode %d: %d connections for 8 clients: %+v", mode, d.open.Load(), now)
+				}
+				time.Sleep(time.Millisecond) // between polls
+			}
+			if now.Node != before.Node {
+				moves++
+			}
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -12,10 +13,10 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/exchange"
 	"github.com/revokd/revokd/internal/version"
 	"github.com/revokd/revokd/internal/view"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
-	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -153,16 +154,14 @@ func (c *Client) pause(ctx context.Context, attempt int) bool {
 func (c *Client) session(ctx context.Context, addr string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	service := revokdv1connect.NewReplicationServiceClient(c.http, c.url(addr), connect.WithGRPC(), connect.WithReadMaxBytes(replication.MaxMessage+1024))
-	ex := service.Exchange(ctx)
-	ex.RequestHeader().Set(headerClient, c.cfg.Name)
-	ex.RequestHeader().Set(headerFinds, "1")
-	ex.RequestHeader().Set(headerVersion, version.Module())
-	hurry := time.AfterFunc(idleTimeout, cancel) // limits dialing and the first answer
-	err := ex.Send(nil)
-	if err == nil {
-		_, err = ex.Receive() // an empty message: the node accepts the session
+	dial := exchange.Dial
+	if c.cfg.Mode == Filter { // checks wait for lookups, which must find a connection that is already open
+		dial = exchange.DialGRPC
 	}
+	hurry := time.AfterFunc(idleTimeout, cancel) // limits dialing and the first answer
+	ex, err := dial(ctx, c.http, c.url(addr), http.Header{
+		headerClient: {c.cfg.Name}, headerFinds: {"1"}, headerVersion: {version.Module()},
+	})
 	if err == nil { // refresh the policy before the session makes the replica fresh: it may have changed
 		err = c.readPolicy(ctx, addr)
 	}
@@ -207,9 +206,7 @@ func (c *Client) closeStream(s *stream) {
 	_ = c.step(replication.Disconnected{Peer: s.id})
 }
 
-func (c *Client) writeLoop(
-	ctx context.Context, s *stream, ex *connect.BidiStreamForClient[revokdv1.ExchangeMessage, revokdv1.ExchangeMessage],
-) {
+func (c *Client) writeLoop(ctx context.Context, s *stream, ex exchange.Stream) {
 	var b []byte
 	for {
 		select {

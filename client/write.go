@@ -202,12 +202,19 @@ func (c *Client) revoke(ctx context.Context, req *revokdv1.RevokeRequest, o []Op
 	if err != nil {
 		return Receipt{}, err
 	}
-	req.Reason, req.Comment, req.Options = reason, w.comment, opts
+	req.Reason, req.Comment = reason, w.comment
 	req.IssuedBefore, req.ExpiresAt, req.Keeps = stamp(w.issuedBefore), stamp(w.expiresAt), w.keeps
-	return w.confirmed(opts, func() (Receipt, error) {
+	alone := func() (Receipt, error) {
+		req.Options = opts
 		return c.do(ctx, func(ctx context.Context, addr string) (*writeResponse, error) {
 			return c.service(addr).Revoke(ctx, connect.NewRequest(req))
 		})
+	}
+	return w.confirmed(opts, func() (Receipt, error) {
+		if opts.Confirmation != "" || !c.mayCoalesce(ctx, &w) {
+			return alone()
+		}
+		return c.coalesce(ctx, req, w.ack, alone)
 	})
 }
 
@@ -264,22 +271,27 @@ func (c *Client) finishWrite(ctx context.Context, o outcome[*writeResponse]) (Re
 		}
 		return Receipt{}, o.err
 	}
-	res := o.value
-	r := receiptOf(res.Msg.GetReceipt())
-	r.Outcome = outcomeOf(res.Msg.GetOutcome())
-	if u := res.Msg.GetUsableAfter(); u != nil {
+	r := c.receiptFor(o.value.Msg, o.hedged, o.took)
+	return r, c.awaitWrite(ctx, r, o.addr)
+}
+
+// receiptFor converts a node's answer to a successful write. hedged and took are those of its [outcome].
+func (c *Client) receiptFor(m *revokdv1.RevokeResponse, hedged bool, took time.Duration) Receipt {
+	r := receiptOf(m.GetReceipt())
+	r.Outcome = outcomeOf(m.GetOutcome())
+	if u := m.GetUsableAfter(); u != nil {
 		r.UsableAfter = u.AsTime()
-		if o.hedged { // the later attempt may have written a later cutoff
-			r.UsableAfter = r.UsableAfter.Add(o.took.Truncate(time.Second) + time.Second)
+		if hedged { // the later attempt may have written a later cutoff
+			r.UsableAfter = r.UsableAfter.Add(took.Truncate(time.Second) + time.Second)
 		}
 	}
-	for _, n := range res.Msg.GetNotes() {
+	for _, n := range m.GetNotes() {
 		r.Notes = append(r.Notes, Note{n.GetKind(), n.GetMessage()})
 		if (revocation.Note{Kind: n.GetKind()}).Void() {
 			c.log.Warn("the write is stored, but matches no token", "note", n.GetKind(), "cause", n.GetMessage())
 		}
 	}
-	return r, c.awaitWrite(ctx, r, o.addr)
+	return r
 }
 
 func notConfirmed(r Receipt) error {
@@ -329,7 +341,8 @@ func (c *Client) awaitWrite(ctx context.Context, r Receipt, addr string) error {
 func receiptOf(m *revokdv1.Receipt) Receipt {
 	return Receipt{
 		Durable: m.GetDurability() == revokdv1.Durability_DURABILITY_DISK, Ack: Ack(m.GetAck()),
-		Confirmed: m.GetConfirmed(), Unconfirmed: m.GetUnconfirmed(), After: m.GetAfter(), positions: m.GetPositions(),
+		After: m.GetAfter(), positions: m.GetPositions(),
+		Confirmed: slices.Clone(m.GetConfirmed()), Unconfirmed: slices.Clone(m.GetUnconfirmed()), // a batch shares m
 	}
 }
 

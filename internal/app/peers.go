@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -17,7 +18,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/cluster"
-	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/exchange"
 	"github.com/revokd/revokd/internal/front/peer"
 	"github.com/revokd/revokd/internal/textfile"
 	"github.com/revokd/revokd/journal"
@@ -147,16 +148,10 @@ func readGossipKeys(path string) ([][]byte, error) {
 // dial opens a replication stream to another node.
 func (a *agent) dial(ctx context.Context, name, addr string) (node.Stream, error) {
 	client, scheme := a.peerTransport(name)
-	service := revokdv1connect.NewReplicationServiceClient(client, scheme+"://"+addr, connect.WithGRPC(), connect.WithReadMaxBytes(replication.MaxMessage+1024))
 	// ctx bounds only the dial. The stream must outlive it.
 	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, cancel)
-	stream := service.Exchange(life)
-	stream.RequestHeader().Set(peer.HeaderNode, a.cfg.NodeName)
-	err := stream.Send(nil) // sends the headers
-	if err == nil {
-		_, err = stream.Receive() // the peer accepts the session with an empty first message
-	}
+	stream, err := exchange.Dial(life, client, scheme+"://"+addr, http.Header{peer.HeaderNode: {a.cfg.NodeName}})
 	if err != nil || !stop() {
 		cancel()
 		return nil, fmt.Errorf("dial node %s: %w", name, errors.Join(err, ctx.Err()))
@@ -166,7 +161,7 @@ func (a *agent) dial(ctx context.Context, name, addr string) (node.Stream, error
 
 // dialed is the client side of a replication stream. It implements [node.Stream].
 type dialed struct {
-	stream *connect.BidiStreamForClient[revokdv1.ExchangeMessage, revokdv1.ExchangeMessage]
+	stream exchange.Stream
 	cancel context.CancelFunc
 }
 

@@ -87,9 +87,6 @@ func (protoCodec) MarshalAppend(b []byte, m any) ([]byte, error) {
 
 func (protoCodec) Unmarshal(b []byte, m any) error {
 	msg := m.(proto.Message)
-	if quickMessage(b, msg) {
-		return nil
-	}
 	values, unknown := countProto(b, msg)
 	refused := unknown.of != nil && strict(msg) && values <= maxValues(msg)
 	switch {

@@ -3,6 +3,7 @@ package connectapi
 import (
 	"context"
 	"net/http"
+	"path"
 	"strconv"
 	"time"
 
@@ -12,9 +13,8 @@ import (
 	"github.com/revokd/revokd/internal/server"
 )
 
-// Lean is [Unary] for a hot method, which applications call once per request. A plain JSON call bypasses Connect, and
-// may take the server's HTTP/1.1 fast path. The method's response must have no receipt, because this path does not set
-// the Revokd-After header.
+// Lean is [Unary] for a hot method. A plain call in JSON or Protobuf bypasses Connect, and may take the server's
+// HTTP/1.1 fast path.
 func Lean[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Method[Q, A]) server.Route {
 	route, refuser := Unary(s, procedure, roles, fn), connect.NewErrorWriter()
 	general := route.Handler
@@ -31,7 +31,7 @@ func Lean[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Met
 			defer done()
 		}
 		h["Content-Type"], h["Accept-Encoding"] = r.Header["Content-Type"], noCompression
-		answer, err := callJSON(ctx, s, r.ContentLength, fn)
+		answer, err := call(ctx, s, r.ContentLength, h, fn)
 		if err != nil {
 			_ = refuser.Write(w, r, err) // fails only if the caller has gone
 			return
@@ -42,16 +42,23 @@ func Lean[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Met
 	return route
 }
 
+// LeanAudited is [Lean] for a method that is [Audited].
+func LeanAudited[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Method[Q, A]) server.Route {
+	r := Lean(s, procedure, roles, fn)
+	r.Audit = path.Base(procedure)
+	return r
+}
+
 // noCompression is the Accept-Encoding value with which Connect says that it supports no compression.
 var noCompression = []string{""}
 
-// plainCall reports whether r is a JSON POST without any header that Connect would reject or act on, apart from a
-// timeout, which it returns.
+// plainCall reports whether r is a POST in JSON or Protobuf without any header that Connect would reject or act on,
+// apart from a timeout, which it returns.
 func plainCall(r *http.Request) (timeout time.Duration, ok bool) {
 	h := r.Header
 	version := h["Connect-Protocol-Version"]
-	if r.Method != http.MethodPost || r.ContentLength <= 0 || !server.IsJSON(h) || h["Content-Encoding"] != nil ||
-		version != nil && version[0] != "1" {
+	if r.Method != http.MethodPost || r.ContentLength <= 0 || !server.IsJSON(h) && !server.IsProto(h) ||
+		h["Content-Encoding"] != nil || version != nil && version[0] != "1" {
 		return 0, false
 	}
 	text := h["Connect-Timeout-Ms"]
@@ -62,13 +69,18 @@ func plainCall(r *http.Request) (timeout time.Duration, ok bool) {
 	return time.Duration(ms) * time.Millisecond, err == nil && ms > 0 && len(text[0]) <= 10
 }
 
-func callJSON[Q, A any](ctx context.Context, s *server.Server, size int64, fn Method[Q, A]) ([]byte, error) {
+// call decodes a request of size bytes, calls fn, and returns the encoded answer, whose headers it adds to h.
+func call[Q, A any](ctx context.Context, s *server.Server, size int64, h http.Header, fn Method[Q, A]) ([]byte, error) {
 	r, question := server.RequestOf(ctx), new(Q)
+	var codec connect.Codec = jsonCodec{}
+	if server.IsProto(r.Header) {
+		codec = protoCodec{}
+	}
 	text, err := r.Body.All(size)
 	if err != nil {
 		return nil, err
 	}
-	_ = jsonCodec{}.Unmarshal(text, question) // errors are stored in the message; see Decoded
+	_ = codec.Unmarshal(text, question) // errors are stored in the message; see Decoded
 	var answer *A
 	err = interceptor{s}.unary(r, question, func() (err error) {
 		err = ctx.Err()
@@ -80,8 +92,10 @@ func callJSON[Q, A any](ctx context.Context, s *server.Server, size int64, fn Me
 	if err != nil {
 		return nil, err
 	}
-	if text, err = (jsonCodec{}).Marshal(answer); err != nil {
+	text, err = codec.Marshal(answer)
+	if err != nil {
 		return nil, connect.NewError(connect.CodeInternal, err)
 	}
+	setAfter(h, answer)
 	return text, nil
 }

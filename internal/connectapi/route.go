@@ -9,6 +9,7 @@ package connectapi
 import (
 	"context"
 	"errors"
+	"net/http"
 	"path"
 
 	"connectrpc.com/connect"
@@ -30,13 +31,18 @@ func Unary[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Me
 			return nil, err
 		}
 		answer := connect.NewResponse(m)
-		if m, ok := answer.Any().(interface{ GetReceipt() *pb.Receipt }); ok && m.GetReceipt().GetAfter() != "" {
-			answer.Header().Set(server.HeaderAfter, m.GetReceipt().GetAfter())
-		}
+		setAfter(answer.Header(), m)
 		return answer, nil
 	}
 	handler := connect.NewUnaryHandler(procedure, unary, Options(s)...)
 	return server.Route{Path: procedure, Roles: roles, MaxBody: s.Limits.Message, Handler: handler.ServeHTTP}
+}
+
+// setAfter copies the consistency token of a write's answer to the headers.
+func setAfter(h http.Header, answer any) {
+	if m, ok := answer.(interface{ GetReceipt() *pb.Receipt }); ok && m.GetReceipt().GetAfter() != "" {
+		h.Set(server.HeaderAfter, m.GetReceipt().GetAfter())
+	}
 }
 
 // Audited returns the route of a method that may change state. The method is called even for a message that cannot be

@@ -118,13 +118,19 @@ func (s *Server) suitsFastPath(r *http.Request) bool {
 	case r.Method == http.MethodGet:
 		return r.ContentLength == 0
 	}
-	return r.ContentLength > 0 && r.ContentLength <= maxFastRequest && IsJSON(r.Header)
+	return r.ContentLength > 0 && r.ContentLength <= maxFastRequest && (IsJSON(r.Header) || IsProto(r.Header))
 }
 
 // IsJSON reports whether a request has one of the two usual content types of JSON.
 func IsJSON(h http.Header) bool {
 	kind := h["Content-Type"]
 	return len(kind) == 1 && (kind[0] == "application/json" || kind[0] == "application/json; charset=utf-8")
+}
+
+// IsProto reports whether a request has the content type of a unary Connect call in binary Protobuf.
+func IsProto(h http.Header) bool {
+	kind := h["Content-Type"]
+	return len(kind) == 1 && kind[0] == "application/proto"
 }
 
 // keep serves the connection's requests after first, which net/http has answered. early holds the bytes that net/http

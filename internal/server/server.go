@@ -16,6 +16,7 @@
 //   - route.go, handle.go: the routing table, and the checks that every request passes.
 //   - body.go, deadline.go: limits on request bodies and on time.
 //   - refuse.go, stats.go: error responses and metrics.
+//   - upgrade.go: switching a connection to another protocol.
 //   - fast*.go: the HTTP/1.1 fast path, which serves the most frequent requests with the same handlers but without
 //     net/http; see [Route.Lean].
 //

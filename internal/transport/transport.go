@@ -1,5 +1,5 @@
 // Package transport connects clients, nodes and commands to the API of a node. It uses HTTP/2, which bidirectional
-// streams need.
+// streams need, and HTTP/1.1 for protocol upgrades and the calls beside them: see upgrade.go.
 //
 // It sends each message of a Connect stream in one write. Connect itself writes a message's five-byte prefix
 // separately, which would cost a frame, a TLS record, a packet and a wake-up of the receiver. A Transport may be used
@@ -34,7 +34,8 @@ const (
 // CloseIdleConnections alone would miss those that are being dialed or have just lost their last stream.
 type Transport struct {
 	*http.Transport
-	secure bool // whether TLS is used; net/http sets TLSClientConfig even without TLS
+	config *tls.Config // nil without TLS; net/http sets TLSClientConfig even then
+	dial   func(ctx context.Context, network, addr string) (net.Conn, error)
 
 	endDials context.CancelFunc // cancels all dials, which net/http lets outlive their requests
 
@@ -42,6 +43,9 @@ type Transport struct {
 	open    map[*conn]struct{}
 	dialing map[chan struct{}]struct{} // a channel is closed when its dial has ended
 	closed  bool
+
+	children map[*upgraded]struct{} // all that may have connections
+	upgraded map[string]*upgraded   // by host, the latest whose stream is open
 }
 
 // New returns a transport that identifies itself with cfg, or uses no TLS if cfg is nil. It notices a dead connection
@@ -51,8 +55,9 @@ func New(cfg *tls.Config, dial func(ctx context.Context, network, addr string) (
 		dial = (&net.Dialer{Timeout: dialTimeout}).DialContext
 	}
 	dials, endDials := context.WithCancel(context.Background())
-	t := &Transport{secure: cfg != nil, open: map[*conn]struct{}{}, endDials: endDials}
+	t := &Transport{config: cfg, dial: dial, open: map[*conn]struct{}{}, endDials: endDials}
 	t.dialing = map[chan struct{}]struct{}{}
+	t.children, t.upgraded = map[*upgraded]struct{}{}, map[string]*upgraded{}
 	// cfg is cloned, because http.Transport adds to its NextProtos and callers may share it.
 	t.Transport = &http.Transport{
 		Protocols: new(http.Protocols), TLSClientConfig: cfg.Clone(), TLSHandshakeTimeout: 5 * time.Second, IdleConnTimeout: idleTimeout,
@@ -84,7 +89,12 @@ func New(cfg *tls.Config, dial func(ctx context.Context, network, addr string) (
 
 // RoundTrip implements [http.RoundTripper].
 func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.Body != nil && r.ContentLength < 0 { // a stream
+	switch {
+	case r.Header["Upgrade"] != nil:
+		return t.upgrade(r)
+	case r.Header.Get("Content-Type") == "application/proto":
+		return t.unary(r)
+	case r.Body != nil && r.ContentLength < 0: // a stream
 		r = r.WithContext(r.Context()) // a copy, because the caller's request must not change
 		e := &envelopes{ReadCloser: r.Body}
 		// net/http notices the end of the context only at the next read or write, so a silent stream would continue.
@@ -104,7 +114,7 @@ func (t *Transport) Refused(ctx context.Context, addr string, failure error) err
 	op, _ := errors.AsType[*net.OpError](failure)
 	switch {
 	// The failure cannot be a rejected certificate.
-	case !t.secure || errors.Is(failure, context.DeadlineExceeded) || op != nil && op.Op == "dial":
+	case t.config == nil || errors.Is(failure, context.DeadlineExceeded) || op != nil && op.Op == "dial":
 		return nil
 	case op != nil && op.Op == "remote error":
 		return op
@@ -140,7 +150,11 @@ func (t *Transport) Close() error {
 	t.mu.Lock()
 	t.closed = true
 	open, dialing := slices.Collect(maps.Keys(t.open)), slices.Collect(maps.Keys(t.dialing))
+	children := slices.Collect(maps.Keys(t.children))
 	t.mu.Unlock()
+	for _, u := range children {
+		u.release()
+	}
 	for _, c := range open {
 		_ = c.Close() // the connection is not used any more, so errors do not matter
 	}

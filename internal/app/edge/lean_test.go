@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"crypto/tls"
 	"encoding/base64"
+	"encoding/binary"
 	"fmt"
 	"io"
 	"maps"
@@ -109,6 +110,20 @@ func compareLean(f *apitest.Fixture, t *testing.T, credential string, dial func(
 			strings.Replace(posted(path, credential, body), "/json", "/json; charset=utf-8", 1))
 	}
 
+	// None of these writes changes anything, so that both paths can give the same answer.
+	message := func(token string) string { return fmt.Sprintf("\x0a%s%s", binary.AppendUvarint(nil, uint64(len(token))), token) }
+	for _, method := range []string{"Check", "Revoke", "RevokeBatch", "Logout", "Rotate"} {
+		path := apitest.RevocationPath + method
+		bodies := []string{message("a.YQ.b"), "\x0a", "\xf8\x07\x01", message(strings.Repeat("a", 3000))}
+		if method == "Check" {
+			bodies = append(bodies, message(good), message(dead))
+		}
+		for _, body := range bodies {
+			requests = append(requests, strings.Replace(posted(path, credential, body), "/json", "/proto", 1))
+		}
+		requests = append(requests, posted(path, credential, `{"tokn":1}`))
+	}
+
 	_, addr, _ := strings.Cut(f.URL, "://")
 	connect := func() func(request string) (string, map[string]float64) {
 		c, err := dial(addr)
@@ -127,6 +142,9 @@ func compareLean(f *apitest.Fixture, t *testing.T, credential string, dial func(
 			defer res.Body.Close()
 			body, err := io.ReadAll(res.Body)
 			res.Header.Del("Date")
+			if res.Header.Get("X-Request-Id") != "" {
+				res.Header.Set("X-Request-Id", "random")
+			}
 			risen := counters(f.Server.Recent)
 			for name := range risen {
 				risen[name] -= before[name]

@@ -19,6 +19,7 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/connectapi"
+	"github.com/revokd/revokd/internal/exchange"
 	"github.com/revokd/revokd/internal/pki"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/server"
@@ -41,8 +42,6 @@ const sendTimeout = 10 * time.Second
 // extension wakes the connection's goroutine.
 const renewEvery = time.Second
 
-type bidiStream = connect.BidiStream[pb.ExchangeMessage, pb.ExchangeMessage]
-
 // Front serves replication to other nodes and to clients.
 type Front struct {
 	server  *server.Server
@@ -58,7 +57,7 @@ func New(s *server.Server, n *node.Node) *Front {
 // Routes implements [server.Front].
 func (f *Front) Routes() []server.Route {
 	return []server.Route{
-		connectapi.Stream(f.server, rpc.ReplicationServiceExchangeProcedure, access.Followers, f.exchange),
+		f.upgradable(connectapi.Stream(f.server, rpc.ReplicationServiceExchangeProcedure, access.Followers, f.exchange)),
 		connectapi.Unary(f.server, rpc.ReplicationServiceLookupProcedure, access.Followers, f.lookup),
 		connectapi.Unary(f.server, rpc.ReplicationServiceReportProcedure, access.Followers, f.report),
 		{Path: "/filter", Method: http.MethodGet, Roles: access.Followers, Handler: f.filter},
@@ -78,16 +77,31 @@ func mayExchange(caller *access.Caller, peer node.SessionPeer) error {
 	return nil
 }
 
-// exchange runs a replication session with another node or a client, until either side ends it.
-func (f *Front) exchange(ctx context.Context, stream *bidiStream) error {
-	call := server.RequestOf(ctx)
-	peer := node.SessionPeer{Name: call.Header.Get(HeaderNode)}
+// peerOf describes the caller of Exchange.
+func peerOf(call *server.Request) node.SessionPeer {
 	if name := call.Header.Get(HeaderClient); name != "" {
-		peer = follower(name, call)
+		return follower(name, call)
 	}
-	if err := mayExchange(call.Caller, peer); err != nil {
+	return node.SessionPeer{Name: call.Header.Get(HeaderNode)}
+}
+
+func (f *Front) exchange(ctx context.Context, stream *connect.BidiStream[pb.ExchangeMessage, pb.ExchangeMessage]) error {
+	call := server.RequestOf(ctx)
+	if err := mayExchange(call.Caller, peerOf(call)); err != nil {
 		return err
 	}
+	return f.serve(ctx, stream, call.Control)
+}
+
+// deadlines are those of an HTTP/2 stream or of a connection.
+type deadlines interface {
+	SetReadDeadline(time.Time) error
+	SetWriteDeadline(time.Time) error
+}
+
+// serve runs a replication session with another node or a client, until either side ends it.
+func (f *Front) serve(ctx context.Context, stream exchange.Stream, limits deadlines) error {
+	call := server.RequestOf(ctx)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() { // the deferred cancel ends this goroutine when the handler returns
@@ -97,14 +111,14 @@ func (f *Front) exchange(ctx context.Context, stream *bidiStream) error {
 		case <-ctx.Done():
 		}
 	}()
-	_ = call.Control.SetReadDeadline(time.Time{})
-	_ = call.Control.SetWriteDeadline(time.Time{})
+	_ = limits.SetReadDeadline(time.Time{})
+	_ = limits.SetWriteDeadline(time.Time{})
 	// This sends the headers, so that the other side knows that the session has begun.
 	if err := stream.Send(&pb.ExchangeMessage{}); err != nil {
 		return err
 	}
-	err := f.node.Session(ctx, &session{call: call, stream: stream}, peer)
-	_ = call.Control.SetWriteDeadline(time.Now().Add(f.server.Limits.Read)) // time to send the trailers
+	err := f.node.Session(ctx, &session{call: call, stream: stream, limits: limits}, peerOf(call))
+	_ = limits.SetWriteDeadline(time.Now().Add(f.server.Limits.Read)) // time to send the trailers
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, context.Canceled) {
 		return cause
 	}
@@ -114,7 +128,8 @@ func (f *Front) exchange(ctx context.Context, stream *bidiStream) error {
 // session adapts the server's side of an Exchange stream for [node.Node.Session].
 type session struct {
 	call   *server.Request
-	stream *bidiStream
+	stream exchange.Stream
+	limits deadlines
 	once   sync.Once
 	renew  time.Time // when to extend the write deadline next; owned by Send
 	statedAge
@@ -122,7 +137,7 @@ type session struct {
 
 func (e *session) Send(message []byte) error {
 	if now := time.Now(); now.After(e.renew) {
-		_ = e.call.Control.SetWriteDeadline(now.Add(sendTimeout))
+		_ = e.limits.SetWriteDeadline(now.Add(sendTimeout))
 		e.renew = now.Add(renewEvery)
 	}
 	return e.stream.Send(&pb.ExchangeMessage{Frames: message})
@@ -144,7 +159,7 @@ func (e *session) Receive() ([]byte, error) {
 // Close interrupts Send and Receive by setting their deadlines to the past.
 func (e *session) Close() {
 	e.once.Do(func() {
-		_ = e.call.Control.SetReadDeadline(time.Unix(1, 0))
-		_ = e.call.Control.SetWriteDeadline(time.Unix(1, 0))
+		_ = e.limits.SetReadDeadline(time.Unix(1, 0))
+		_ = e.limits.SetWriteDeadline(time.Unix(1, 0))
 	})
 }

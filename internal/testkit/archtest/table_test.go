@@ -37,7 +37,8 @@ var imports = map[string]string{
 	"internal/bearer":    "internal/textfile",
 	"internal/nodeurl":   "internal/bearer internal/textfile",
 	"internal/inside":    "internal/clock proto/revokd/v1 revocation",
-	"internal/transport": "",
+	"internal/transport": "internal/rawsock",
+	"internal/exchange":  "cluster/replication proto/",
 
 	"internal/clustersecret": "internal/bearer internal/pki internal/textfile",
 
@@ -49,9 +50,9 @@ var imports = map[string]string{
 	"internal/version":    "",
 
 	// In other programs
-	"client": "bloom cluster/replication internal/bearer internal/clock internal/inside internal/nodeurl " +
-		"internal/pki internal/slogbridge internal/transport internal/version internal/view internal/wire " +
-		"proto/revokd/v1 proto/revokd/v1/revokdv1connect revocation ttlstore",
+	"client": "bloom cluster/replication internal/bearer internal/clock internal/exchange internal/inside " +
+		"internal/nodeurl internal/pki internal/slogbridge internal/transport internal/version internal/view " +
+		"internal/wire proto/revokd/v1 proto/revokd/v1/revokdv1connect revocation ttlstore",
 
 	"client/revokdauth": "client internal/inside revocation token",
 	"client/revokdgrpc": "client client/revokdauth revocation token",
@@ -166,7 +167,7 @@ type library struct {
 
 // libraries are the direct dependencies. An entry is a decision: its code runs in front of a login.
 var libraries = []library{
-	{"connectrpc.com/connect", "Apache-2.0", "the API as gRPC and JSON on one port", "client internal/app internal/cli internal/cli/ proto/revokd/v1/revokdv1connect internal/connectapi internal/server internal/front/"},
+	{"connectrpc.com/connect", "Apache-2.0", "the API as gRPC and JSON on one port", "client internal/app internal/cli internal/cli/ proto/revokd/v1/revokdv1connect internal/connectapi internal/exchange internal/server internal/front/"},
 	{"connectrpc.com/grpchealth", "Apache-2.0", "the health service that gRPC clients ask", "internal/front/rpc"},
 	{"connectrpc.com/grpcreflect", "Apache-2.0", "lets grpcurl list the API", "internal/front/rpc"},
 	{"github.com/MicahParks/jwkset", "Apache-2.0", "JSON web keys", "token internal/devissuer"},
@@ -221,6 +222,6 @@ var libraries = []library{
 	{"golang.org/x/time", "BSD-3-Clause", "how often an issuer is asked for its keys, what one writer may write, and how many strangers are recorded", "token internal/admission internal/service internal/front/"},
 	{"google.golang.org/genproto/googleapis/rpc", "Apache-2.0", "details of gRPC errors", "client/revokdgrpc"},
 	{"google.golang.org/grpc", "Apache-2.0", "interceptors for the servers that most programs use; in tests the client", "client/revokdgrpc"},
-	{"google.golang.org/protobuf", "BSD-3-Clause", "messages of the API", "client client/revokdgrpc internal/app internal/cli internal/cli/ proto/revokd/v1 proto/revokd/envoy/v1 internal/connectapi internal/server internal/front/"},
+	{"google.golang.org/protobuf", "BSD-3-Clause", "messages of the API", "client client/revokdgrpc internal/app internal/cli internal/cli/ proto/revokd/v1 proto/revokd/envoy/v1 internal/connectapi internal/exchange internal/server internal/front/"},
 	{"pgregory.net/rapid", "MPL-2.0", "property tests", ""},
 }

@@ -1,0 +1,257 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"path"
+	"sync"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/internal/inside"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+)
+
+// tap notes the revocation calls of a client.
+type tap struct {
+	http.RoundTripper
+	onBatch func(*http.Request) error // may hold a batch up or fail it
+
+	mu      sync.Mutex
+	alone   int
+	batches []*revokdv1.RevokeBatchRequest
+}
+
+func (p *tap) RoundTrip(r *http.Request) (*http.Response, error) {
+	switch path.Base(r.URL.Path) {
+	case "Revoke":
+		p.mu.Lock()
+		p.alone++
+		p.mu.Unlock()
+	case "RevokeBatch":
+		body, err := io.ReadAll(r.Body)
+		m := new(revokdv1.RevokeBatchRequest)
+		if err := errors.Join(err, proto.Unmarshal(body, m)); err != nil {
+			return nil, err
+		}
+		r = r.Clone(r.Context())
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		p.mu.Lock()
+		p.batches = append(p.batches, m)
+		p.mu.Unlock()
+		if p.onBatch != nil {
+			if err := p.onBatch(r); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return p.RoundTripper.RoundTrip(r)
+}
+
+// busyClient returns a client whose revocations all join a batch, which waits until release is called or it is full.
+func busyClient(t *testing.T, p *tap) (c *Client, release func()) {
+	t.Helper()
+	hooks := inside.Hooks{Clock: clock.System(), Transport: func(next http.RoundTripper) http.RoundTripper {
+		p.RoundTripper = next
+		return p
+	}}
+	cfg := Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}}
+	c, err := Open(inside.WithHooks(t.Context(), hooks), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close() })
+	if err := c.Ready(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	c.coalescer.delay, c.coalescer.timeout = time.Hour, time.Hour
+	for range coalesceAfter {
+		c.coalescer.inFlight <- struct{}{}
+	}
+	return c, func() { <-c.coalescer.inFlight }
+}
+
+type result struct {
+	Receipt
+	err error
+}
+
+// enqueue starts a revocation, and returns when it has joined a batch.
+func enqueue(ctx context.Context, t *testing.T, c *Client, m Match, o ...Option) <-chan result {
+	t.Helper()
+	queued := func() (n int) {
+		c.coalescer.mu.Lock()
+		defer c.coalescer.mu.Unlock()
+		for _, b := range c.coalescer.open {
+			n += len(b.items)
+		}
+		return n
+	}
+	before, done := queued(), make(chan result, 1)
+	go func() {
+		r, err := c.Revoke(ctx, m, o...)
+		done <- result{r, err}
+	}()
+	until(t, c, "the revocation has joined a batch", func() bool { return queued() != before })
+	return done
+}
+
+func tokenID(id any) Match { return Match{"iss": "i", "jti": fmt.Sprint(id)} }
+
+var inAnHour = ExpiresAt(time.Now().Add(time.Hour))
+
+// Each item of a batch ends as its own call would have.
+func TestBatchGivesEachItsOwnResult(t *testing.T) {
+	t.Parallel()
+	var p tap
+	c, release := busyClient(t, &p)
+	denied := enqueue(t.Context(), t, c, tokenID("a"), inAnHour)
+	user := enqueue(t.Context(), t, c, Match{"iss": "i", "sub": "bob"})
+	expired := enqueue(t.Context(), t, c, tokenID("b"), ExpiresAt(time.Now().Add(-time.Hour)))
+	invalid := enqueue(t.Context(), t, c, tokenID("c"), inAnHour, Comment(string(make([]byte, 300))))
+	asked := false
+	broad := enqueue(t.Context(), t, c, Match{"iss": "other"}, Confirm(func(Confirmation) bool {
+		asked = true
+		return true
+	}))
+	release()
+	if r := <-denied; r.err != nil || r.Outcome != "revoked" || r.After == "" || !r.UsableAfter.IsZero() {
+		t.Errorf("a token: %+v", r)
+	}
+	want(t, c, "a", revocation.Revoked)
+	if r := <-user; r.err != nil || r.Outcome != "revoked" || r.UsableAfter.IsZero() {
+		t.Errorf("a user: %+v", r)
+	}
+	if r := <-expired; r.err != nil || r.Outcome != "already_expired" || r.After != "" {
+		t.Errorf("an expired token: %+v", r)
+	}
+	if r := <-invalid; connect.CodeOf(r.err) != connect.CodeInvalidArgument || kindOf(r.err) == "" {
+		t.Errorf("a long comment: %+v", r)
+	}
+	if r := <-broad; r.err != nil || r.Outcome != "revoked" || !asked {
+		t.Errorf("an issuer, asked %v: %+v", asked, r)
+	}
+	want(t, c, "c", revocation.Active)
+	if len(p.batches) != 1 || len(p.batches[0].GetItems()) != 5 || p.alone != 3 {
+		t.Errorf("%d batches and %d single calls, want 1 and 3", len(p.batches), p.alone)
+	}
+}
+
+func TestBatchLimits(t *testing.T) {
+	t.Parallel()
+	var p tap
+	c, release := busyClient(t, &p)
+	var results []<-chan result
+	for i := range 2 {
+		results = append(results, enqueue(t.Context(), t, c, tokenID(-1-i), inAnHour, Acknowledged(AckLocal, 0)))
+	}
+	for i := range maxBatch {
+		results = append(results, enqueue(t.Context(), t, c, tokenID(i), inAnHour))
+	}
+	if r := <-results[2]; r.err != nil { // a full batch does not wait
+		t.Fatal(r.err)
+	}
+	release()
+	for _, done := range append(results[:2], results[3:]...) {
+		if r := <-done; r.err != nil || r.Outcome != "revoked" {
+			t.Fatalf("%+v", r)
+		}
+	}
+	if len(p.batches) != 2 || len(p.batches[0].GetItems()) != maxBatch || p.alone != 0 ||
+		p.batches[1].GetOptions().GetAck() != revokdv1.AckLevel_ACK_LEVEL_LOCAL {
+		t.Errorf("%d single calls, and the batches %v", p.alone, p.batches)
+	}
+}
+
+// These calls would wait for an hour if they joined a batch.
+func TestCallsThatGoAlone(t *testing.T) {
+	t.Parallel()
+	c, _ := busyClient(t, new(tap))
+	for i, o := range []Option{IdempotencyKey("k"), Acknowledged(AckAll, time.Second)} {
+		if _, err := c.Revoke(t.Context(), tokenID(i), inAnHour, o); err != nil {
+			t.Fatal(err)
+		}
+	}
+	short, cancel := context.WithTimeout(t.Context(), 900*time.Millisecond)
+	defer cancel()
+	if c.mayCoalesce(short, new(write)) {
+		t.Error("a call with a short deadline may wait for a batch")
+	}
+}
+
+// Whatever happens to a batch, its callers' revocations are made.
+func TestFailedBatch(t *testing.T) {
+	t.Parallel()
+	silent := func(r *http.Request) error {
+		<-r.Context().Done()
+		return r.Context().Err()
+	}
+	for _, fault := range []string{"fails", "is silent", "loses its sender", "loses a caller"} {
+		t.Run(fault, func(t *testing.T) {
+			var p tap
+			c, release := busyClient(t, &p)
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			contexts := []context.Context{t.Context(), t.Context(), t.Context()}
+			switch fault {
+			case "fails":
+				p.onBatch = func(*http.Request) error { return io.ErrUnexpectedEOF }
+			case "is silent":
+				p.onBatch, c.coalescer.timeout = silent, time.Millisecond
+			case "loses its sender":
+				contexts[0], p.onBatch = ctx, func(r *http.Request) error { cancel(); return silent(r) }
+			case "loses a caller":
+				contexts[1] = ctx
+			}
+			var results []<-chan result
+			for i, ctx := range contexts {
+				results = append(results, enqueue(ctx, t, c, tokenID(i), inAnHour))
+			}
+			if fault == "loses a caller" {
+				cancel()
+				until(t, c, "the caller has returned", func() bool { return len(results[1]) == 1 })
+			}
+			release()
+			for i, done := range results {
+				r := <-done
+				switch {
+				case contexts[i] != ctx && r.err == nil:
+					want(t, c, fmt.Sprint(i), revocation.Revoked)
+				case contexts[i] != ctx, !errors.Is(r.err, context.Canceled), !errors.Is(r.err, ErrUnavailable):
+					t.Errorf("caller %d: %+v", i, r)
+				}
+			}
+		})
+	}
+}
+
+// A caller reads its own write, in or out of a batch.
+func TestConcurrentRevocations(t *testing.T) {
+	t.Parallel()
+	c := open(t, Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}})
+	var callers sync.WaitGroup
+	for caller := range 100 {
+		callers.Go(func() {
+			for i := range 10 {
+				id := fmt.Sprint(caller, "-", i)
+				_, err := c.Revoke(t.Context(), tokenID(id), inAnHour)
+				if v := c.Check(claims(t, id)); err != nil || v.Status != revocation.Revoked {
+					t.Errorf("%s is %s: %v", id, v.Status, err)
+				}
+			}
+		})
+	}
+	callers.Wait()
+	if n := len(c.coalescer.inFlight); n != 0 {
+		t.Errorf("%d calls are still in flight", n)
+	}
+}

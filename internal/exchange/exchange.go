@@ -1,0 +1,77 @@
+// Package exchange carries the replication stream, ReplicationService.Exchange, between nodes and to Go clients.
+//
+// A message over HTTP/2 costs several goroutine switches on each side. So the caller first asks for an HTTP/1.1
+// upgrade, after which the connection carries plain frames. It falls back to gRPC if the node or a proxy declines.
+package exchange
+
+import (
+	"context"
+	"errors"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/cluster/replication"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+)
+
+// Protocol is the value of the Upgrade header. It names the format of [Framed].
+const Protocol = "revokd-exchange/1"
+
+// maxMessage is the largest encoded ExchangeMessage.
+const maxMessage = replication.MaxMessage + 1024
+
+// Stream is one end of a replication stream. One goroutine may send while another one receives.
+type Stream interface {
+	Send(*pb.ExchangeMessage) error
+	Receive() (*pb.ExchangeMessage, error)
+}
+
+// Dial opens a stream to the node at baseURL, and returns once the node has accepted it. The stream ends with ctx,
+// which the caller must cancel in any case. The client's transport must be of package transport.
+func Dial(ctx context.Context, client *http.Client, baseURL string, header http.Header) (Stream, error) {
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, baseURL+rpc.ReplicationServiceExchangeProcedure, nil)
+	if err != nil {
+		return nil, err
+	}
+	maps.Copy(r.Header, header)
+	r.Header.Set("Connection", "Upgrade")
+	r.Header.Set("Upgrade", Protocol)
+	res, err := client.Do(r)
+	if err != nil {
+		if op, _ := errors.AsType[*net.OpError](err); ctx.Err() != nil || op != nil && op.Op == "dial" {
+			return nil, connect.NewError(connect.CodeUnavailable, errors.Unwrap(err)) // without the URL, as in Connect
+		}
+		return DialGRPC(ctx, client, baseURL, header) // a proxy may speak only HTTP/2
+	}
+	conn, upgraded := res.Body.(io.ReadWriteCloser)
+	if !upgraded || res.Header.Get("Upgrade") != Protocol {
+		_ = res.Body.Close() // if this is a refusal, gRPC gets it too, with its details
+		return DialGRPC(ctx, client, baseURL, header)
+	}
+	context.AfterFunc(ctx, func() { _ = conn.Close() })
+	return accepted(NewFramed(conn))
+}
+
+// DialGRPC is [Dial] without the upgrade. The stream shares an HTTP/2 connection with the client's other calls.
+func DialGRPC(ctx context.Context, client *http.Client, baseURL string, header http.Header) (Stream, error) {
+	service := rpc.NewReplicationServiceClient(client, baseURL, connect.WithGRPC(), connect.WithReadMaxBytes(maxMessage))
+	stream := service.Exchange(ctx)
+	maps.Copy(stream.RequestHeader(), header)
+	if err := stream.Send(nil); err != nil { // sends the headers
+		return nil, err
+	}
+	return accepted(stream)
+}
+
+// accepted waits for the empty message with which a node accepts a stream.
+func accepted(s Stream) (Stream, error) {
+	if _, err := s.Receive(); err != nil {
+		return nil, err
+	}
+	return s, nil
+}

@@ -1,0 +1,122 @@
+package exchange
+
+import (
+	"bufio"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/revokd/revokd/cluster/replication"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// A frame has one byte for its kind, four for the length of the payload (big-endian), and a Protobuf payload.
+const (
+	kindMessage = 0 // an ExchangeMessage
+	kindEnd     = 1 // an ItemError: why the node ends the stream
+	headBytes   = 5
+	// keptBytes is the size of the buffers that a stream keeps between messages. A node has thousands of streams.
+	keptBytes = 4 << 10
+)
+
+// Framed is a [Stream] over an upgraded connection.
+type Framed struct {
+	in *bufio.Reader
+
+	out    io.Writer
+	buffer []byte
+	failed error // sticky: after a partial write, the next frame would be read as the rest of this one
+}
+
+// NewFramed returns a stream over conn. The caller closes conn.
+func NewFramed(conn io.ReadWriter) *Framed {
+	return &Framed{in: bufio.NewReaderSize(conn, keptBytes), out: conn}
+}
+
+// Send sends m in one write.
+func (f *Framed) Send(m *pb.ExchangeMessage) error { return f.send(kindMessage, m) }
+
+// End tells the other side why the stream ends. Its Receive returns that as a *connect.Error.
+func (f *Framed) End(reason *connect.Error) error {
+	m := &pb.ItemError{Code: reason.Code().String(), Message: reason.Message()}
+	for _, d := range reason.Details() {
+		value, _ := d.Value() // nil on failure
+		if detail, ok := value.(*pb.ErrorDetail); ok {
+			m.Detail = detail
+		}
+	}
+	return f.send(kindEnd, m)
+}
+
+func (f *Framed) send(kind byte, m proto.Message) error {
+	if f.failed != nil {
+		return f.failed
+	}
+	frame, err := proto.MarshalOptions{}.MarshalAppend(append(f.buffer[:0], kind, 0, 0, 0, 0), m)
+	if err != nil {
+		return err
+	}
+	if cap(frame) <= keptBytes {
+		f.buffer = frame
+	}
+	binary.BigEndian.PutUint32(frame[1:], uint32(len(frame)-headBytes))
+	_, f.failed = f.out.Write(frame)
+	return f.failed
+}
+
+// Receive returns the next message. A malformed frame gives an error that matches [replication.ErrProtocol].
+func (f *Framed) Receive() (*pb.ExchangeMessage, error) {
+	var head [headBytes]byte
+	if _, err := io.ReadFull(f.in, head[:]); err != nil {
+		return nil, err
+	}
+	kind, size := head[0], binary.BigEndian.Uint32(head[1:])
+	if kind > kindEnd || size > maxMessage {
+		return nil, fmt.Errorf("%w: a frame of kind %d with %d bytes", replication.ErrProtocol, kind, size)
+	}
+	payload, err := f.read(int(size))
+	if err != nil {
+		return nil, err
+	}
+	if kind == kindEnd {
+		return nil, endOf(payload)
+	}
+	m := new(pb.ExchangeMessage)
+	if proto.Unmarshal(payload, m) != nil {
+		return nil, errMalformed
+	}
+	return m, nil
+}
+
+// read returns the next size bytes. Its buffer grows as they arrive, so that a length alone reserves no memory.
+func (f *Framed) read(size int) ([]byte, error) {
+	var b []byte
+	for have := 0; have < size; have = len(b) {
+		b = append(b, make([]byte, min(size-have, max(3*have, keptBytes)))...)
+		if _, err := io.ReadFull(f.in, b[have:]); err != nil {
+			return nil, err
+		}
+	}
+	return b, nil
+}
+
+var errMalformed = fmt.Errorf("%w: a frame is not valid Protobuf", replication.ErrProtocol)
+
+// endOf is the inverse of [Framed.End].
+func endOf(payload []byte) error {
+	var m pb.ItemError
+	if proto.Unmarshal(payload, &m) != nil {
+		return errMalformed
+	}
+	code := connect.CodeUnknown
+	_ = code.UnmarshalText([]byte(m.GetCode())) // an unknown name leaves the code as it is
+	reason := connect.NewWireError(code, errors.New(m.GetMessage()))
+	if detail, err := connect.NewErrorDetail(m.GetDetail()); err == nil {
+		reason.AddDetail(detail)
+	}
+	return reason
+}

@@ -1,0 +1,133 @@
+package exchange
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"testing"
+	"testing/iotest"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/testkit/alloctest"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+type duplex struct {
+	io.Reader
+	io.Writer
+}
+
+func TestMessages(t *testing.T) {
+	var wire bytes.Buffer
+	f := NewFramed(duplex{iotest.HalfReader(&wire), &wire})
+	sent := []*pb.ExchangeMessage{{}, {ViewAgeMs: new(int64(-1))}}
+	for _, size := range []int{1, keptBytes - 3, keptBytes, 5 * keptBytes, replication.MaxMessage, 2} {
+		sent = append(sent, &pb.ExchangeMessage{Frames: bytes.Repeat([]byte{byte(size % 251)}, size)})
+	}
+	for _, m := range sent {
+		if err := f.Send(m); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for i, want := range sent {
+		if got, err := f.Receive(); err != nil || !proto.Equal(got, want) {
+			t.Fatalf("message %d has %d bytes, want %d: %v", i, len(got.GetFrames()), len(want.GetFrames()), err)
+		}
+	}
+	if _, err := f.Receive(); err != io.EOF {
+		t.Fatalf("after the last message: %v", err)
+	}
+}
+
+// Neighbouring releases must agree on these bytes.
+func TestFormat(t *testing.T) {
+	var wire bytes.Buffer
+	f := NewFramed(&wire)
+	if err := errors.Join(
+		f.Send(&pb.ExchangeMessage{Frames: []byte("ab")}), f.End(connect.NewError(connect.CodeAborted, errors.New("x"))),
+	); err != nil {
+		t.Fatal(err)
+	}
+	want := "\x00\x00\x00\x00\x04\x0a\x02ab" + "\x01\x00\x00\x00\x0c\x0a\x07aborted\x12\x01x"
+	if wire.String() != want {
+		t.Fatalf("got %q, want %q", wire.String(), want)
+	}
+}
+
+func TestEnd(t *testing.T) {
+	reason := connect.NewError(connect.CodeUnauthenticated, errors.New("the credential was removed"))
+	detail, err := connect.NewErrorDetail(&pb.ErrorDetail{Kind: "no_credential"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	reason.AddDetail(detail)
+	f := NewFramed(new(bytes.Buffer))
+	if err := f.End(reason); err != nil {
+		t.Fatal(err)
+	}
+	_, err = f.Receive()
+	got, _ := errors.AsType[*connect.Error](err)
+	if !connect.IsWireError(err) || err.Error() != reason.Error() || !bytes.Equal(got.Details()[0].Bytes(), detail.Bytes()) {
+		t.Fatalf("got %v", err)
+	}
+}
+
+// shortWriter takes half of its first write, as at a deadline, and all of the later ones.
+type shortWriter struct{ bytes.Buffer }
+
+func (w *shortWriter) Write(p []byte) (int, error) {
+	if w.Len() > 0 {
+		return w.Buffer.Write(p)
+	}
+	n, _ := w.Buffer.Write(p[:len(p)/2])
+	return n, io.ErrShortWrite
+}
+
+// The last frame must not become the rest of a message that was cut off.
+func TestNothingAfterPartialWrite(t *testing.T) {
+	f := NewFramed(new(shortWriter))
+	if f.Send(&pb.ExchangeMessage{Frames: make([]byte, 20)}) == nil {
+		t.Fatal("the write has not failed")
+	}
+	if f.End(connect.NewError(connect.CodeUnavailable, errors.New("the node is stopping"))) == nil {
+		t.Error("End has written")
+	}
+	if m, err := f.Receive(); !errors.Is(err, io.ErrUnexpectedEOF) {
+		t.Fatalf("received %v, %v", m, err)
+	}
+}
+
+var malformed = map[string]string{
+	"unknown kind":     "\x02\x00\x00\x00\x00",
+	"too long":         "\x00\x00\x10\x04\x01",
+	"not Protobuf":     "\x00\x00\x00\x00\x01\x0a",
+	"end not Protobuf": "\x01\x00\x00\x00\x01\x0a",
+}
+
+func TestMalformed(t *testing.T) {
+	for name, wire := range malformed {
+		if _, err := NewFramed(bytes.NewBufferString(wire)).Receive(); !errors.Is(err, replication.ErrProtocol) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// FuzzFrames: any bytes end in an error, and cost memory only as they arrive.
+func FuzzFrames(f *testing.F) {
+	for _, wire := range malformed {
+		f.Add([]byte(wire))
+	}
+	f.Add([]byte("\x00\x00\x10\x00\x00a megabyte that never comes"))
+	f.Add([]byte("\x00\x00\x00\x00\x04\x0a\x02ab\x01\x00\x00\x00\x0c\x0a\x07aborted\x12\x01x"))
+	f.Fuzz(func(t *testing.T, wire []byte) {
+		alloctest.AtMost(t, 64<<10+100*len(wire), func() {
+			stream := NewFramed(duplex{bytes.NewReader(wire), io.Discard})
+			for err := error(nil); err == nil; {
+				_, err = stream.Receive()
+			}
+		})
+	})
+}

@@ -1,0 +1,61 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/exchange"
+	"github.com/revokd/revokd/internal/server"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// endTimeout limits the write of the last frame, because a stopping server waits for it.
+const endTimeout = 500 * time.Millisecond
+
+// upgradable lets the route of Exchange serve its stream after an HTTP/1.1 upgrade too. A caller that may not exchange
+// gets no upgrade, and learns the reason when it falls back to gRPC.
+func (f *Front) upgradable(route server.Route) server.Route {
+	grpc := route.Handler
+	route.Handler = func(w http.ResponseWriter, r *http.Request) {
+		call := server.RequestOf(r.Context())
+		if !server.WantsUpgrade(r, exchange.Protocol) || mayExchange(call.Caller, peerOf(call)) != nil {
+			grpc(w, r)
+			return
+		}
+		conn, err := server.Upgrade(r.Context(), exchange.Protocol)
+		if err != nil {
+			return // the caller has gone
+		}
+		defer conn.Close()
+		stream := framed{exchange.NewFramed(conn)}
+		if reason := call.Done(f.serve(r.Context(), stream, conn)); reason != nil {
+			_ = conn.SetWriteDeadline(time.Now().Add(endTimeout))
+			_ = stream.End(reason) // fails only if the caller has gone
+		}
+	}
+	return route
+}
+
+// framed reports a broken connection as a canceled call, as HTTP/2 does, and not as an internal error.
+type framed struct{ *exchange.Framed }
+
+func (s framed) Send(m *pb.ExchangeMessage) error { return hungUp(s.Framed.Send(m)) }
+
+func (s framed) Receive() (*pb.ExchangeMessage, error) {
+	m, err := s.Framed.Receive()
+	return m, hungUp(err)
+}
+
+func hungUp(err error) error {
+	_, refused := errors.AsType[*connect.Error](err)
+	if err == nil || refused || errors.Is(err, replication.ErrProtocol) {
+		return err
+	}
+	return fmt.Errorf("%w: %s", context.Canceled, err.Error())
+}

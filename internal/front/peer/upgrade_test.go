@@ -1,0 +1,134 @@
+package peer_test
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"strings"
+	"testing"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/internal/exchange"
+	"github.com/revokd/revokd/internal/front/peer"
+	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/internal/transport"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+func dial(t *testing.T, conn *transport.Transport, base, header, name string) (exchange.Stream, error) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	t.Cleanup(func() {
+		cancel()
+		_ = conn.Close()
+	})
+	return exchange.Dial(ctx, &http.Client{Transport: conn}, base, http.Header{header: {name}})
+}
+
+// end returns the error with which a stream ends.
+func end(s exchange.Stream) (err error) {
+	for err == nil {
+		_, err = s.Receive()
+	}
+	return err
+}
+
+// The upgrade admits exactly the callers that gRPC admits, and the others learn why.
+func TestUpgradeAuthorization(t *testing.T) {
+	t.Parallel()
+	f := apitest.StartTLS(t)
+	for _, test := range []struct {
+		role         pki.Role
+		cert         string
+		header, name string
+		want         connect.Code // 0: accepted
+	}{
+		{pki.RoleNode, "n2", peer.HeaderNode, "n2", 0},
+		{pki.RoleSubscriber, "shop", peer.HeaderClient, "any", 0},
+		{pki.RoleNode, "n3", peer.HeaderNode, "n2", connect.CodePermissionDenied},
+		{pki.RoleSubscriber, "n4", peer.HeaderNode, "n4", connect.CodePermissionDenied},
+		{pki.RoleReader, "till", peer.HeaderClient, "till", connect.CodePermissionDenied},
+		{pki.RoleNode, "n5", peer.HeaderNode, "", connect.CodeInvalidArgument},
+	} {
+		conn := transport.New(f.Source(t, test.role, test.cert).ClientConfig("n1"), nil)
+		stream, err := dial(t, conn, f.URL, test.header, test.name)
+		_, upgraded := stream.(*exchange.Framed)
+		if upgraded != (test.want == 0) || test.want != 0 && connect.CodeOf(err) != test.want {
+			t.Errorf("%+v: upgraded %v: %v", test, upgraded, err)
+		}
+	}
+}
+
+func TestUpgradedStreamEnds(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	open := func(name string) (exchange.Stream, *transport.Transport) {
+		conn := transport.New(nil, nil)
+		stream, err := dial(t, conn, f.URL, peer.HeaderClient, name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return stream, conn
+	}
+	followers := func(n int) {
+		apitest.Eventually(t, "the node lists its replicas", func() bool { return len(f.Node.Followers()) == n })
+	}
+	stays, _ := open("stays")
+	_, leaves := open("leaves")
+	followers(2)
+	_ = leaves.Close()
+	followers(1)
+	if log := f.Logs.String(); strings.Contains(log, "request failed") {
+		t.Errorf("a replica that leaves is an internal error: %s", log)
+	}
+
+	broken, _ := open("broken")
+	if err := broken.Send(&pb.ExchangeMessage{Frames: []byte{0xff}}); err != nil {
+		t.Fatal(err)
+	}
+	if err := end(broken); !connect.IsWireError(err) {
+		t.Errorf("after a malformed message: %v", err)
+	}
+
+	if err := f.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	if err := end(stays); connect.CodeOf(err) != connect.CodeUnavailable || !strings.Contains(err.Error(), "stopping") {
+		t.Errorf("when the node stops: %v", err)
+	}
+}
+
+// A stream works through a proxy that does not pass the upgrade on, and so with a node that does not know it.
+func TestFallbackToGRPC(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	target, err := url.Parse(f.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, http1 := range map[string]bool{"drops the upgrade": true, "speaks only HTTP/2": false} {
+		proxy := &httputil.ReverseProxy{Transport: f.H2C().Transport, FlushInterval: -1}
+		proxy.Rewrite = func(r *httputil.ProxyRequest) {
+			r.SetURL(target)
+			r.Out.Header.Del("Upgrade")
+			r.Out.Header.Del("Connection")
+		}
+		s := httptest.NewUnstartedServer(proxy)
+		s.Config.Protocols = new(http.Protocols)
+		s.Config.Protocols.SetUnencryptedHTTP2(true)
+		s.Config.Protocols.SetHTTP1(http1)
+		s.Start()
+		t.Cleanup(s.Close)
+		stream, err := dial(t, transport.New(nil, nil), s.URL, peer.HeaderClient, "shop")
+		if _, upgraded := stream.(*exchange.Framed); err != nil || upgraded {
+			t.Fatalf("a proxy that %s: upgraded %v: %v", name, upgraded, err)
+		}
+		if hello, err := stream.Receive(); len(hello.GetFrames()) == 0 {
+			t.Errorf("a proxy that %s: the session has not begun: %v", name, err)
+		}
+	}
+}

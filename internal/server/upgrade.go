@@ -1,0 +1,58 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/revokd/revokd/internal/rawsock"
+)
+
+// WantsUpgrade reports whether r asks to switch its connection to a protocol.
+func WantsUpgrade(r *http.Request, protocol string) bool {
+	return r.ProtoMajor == 1 && r.ProtoMinor == 1 && r.Method == http.MethodPost && r.ContentLength == 0 &&
+		r.Header.Get("Upgrade") == protocol
+}
+
+// Upgrade answers the request of a [Route.Stream] with 101 Switching Protocols, and returns the connection, without
+// deadlines. What is read from it counts as the request's [Body]. One goroutine may read while another one writes. The
+// handler must close the connection, and must end when the server stops.
+func Upgrade(ctx context.Context, protocol string) (net.Conn, error) {
+	r, own := RequestOf(ctx), ctx.Value(connKey{}).(*conn)
+	stream, buffered, err := r.Control.Hijack()
+	if err != nil {
+		return nil, err
+	}
+	r.Body.ReadCloser = stream
+	c := upgradedConn{stream, own, &r.Body}
+	if raw := rawsock.New(own.Conn); raw != nil {
+		own.socket = raw
+	}
+	_ = c.SetDeadline(time.Now().Add(r.server.Limits.Read)) // on failure the write fails too
+	if buffered.Reader.Buffered() > 0 {
+		err = errors.New("data before the answer to an upgrade")
+	} else {
+		const answer = "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n"
+		_, err = fmt.Fprintf(c, answer, protocol)
+	}
+	if err != nil {
+		_ = c.Close()
+		return nil, err
+	}
+	_ = c.SetDeadline(time.Time{})
+	return c, nil
+}
+
+type upgradedConn struct {
+	net.Conn
+	own  *conn
+	body *Body
+}
+
+func (c upgradedConn) Read(p []byte) (int, error) { return c.body.Read(p) }
+
+// Close skips the close_notify of TLS, which would wait for seconds if the peer does not read.
+func (c upgradedConn) Close() error { return c.own.Close() }

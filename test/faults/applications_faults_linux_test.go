@@ -19,8 +19,6 @@ import (
 )
 
 const (
-	// outlast is the length of a fault that ends no connection. A follower that stays with its node is stale by then.
-	outlast = appStaleness + 2*time.Second
 	// downtime is the time for which a killed node stays away.
 	downtime = 2 * time.Second
 	// everything is a rule of nft.
@@ -45,10 +43,9 @@ var setbacks = []setback{
 }
 
 // suffer lets a setback happen, and waits until the cluster is whole again.
-func (s *site) suffer(b setback) {
+func (s *site) suffer(b setback, victims []*harness.Member) {
 	s.T.Helper()
-	victims, followers := s.victims()
-	doing := fmt.Sprintf("%s (%s, with %d followers)", b.name, victims[0].Name, followers)
+	doing := fmt.Sprintf("%s (%s)", b.name, victims[0].Name)
 	s.T.Logf("%s: %s", s.judge.Now().Round(time.Millisecond), doing)
 	s.calls.During(doing)
 	if !b.strike(s, victims) {
@@ -59,8 +56,8 @@ func (s *site) suffer(b setback) {
 	s.answer()
 }
 
-// victims returns the largest minority with the most followers, and the number of followers of its first node.
-func (s *site) victims() ([]*harness.Member, int) {
+// busiest returns the largest minority with the most followers.
+func (s *site) busiest() []*harness.Member {
 	followers := map[string]int{}
 	for _, a := range s.apps {
 		if f, ok := a.endpoint.(goFollower); ok {
@@ -69,7 +66,8 @@ func (s *site) victims() ([]*harness.Member, int) {
 	}
 	of := func(m *harness.Member) int { return followers[s.hosts[m].At(7950)] }
 	nodes := slices.SortedStableFunc(slices.Values(s.Nodes), func(a, b *harness.Member) int { return of(b) - of(a) })
-	return nodes[:(len(nodes)-1)/2], of(nodes[0])
+	s.T.Logf("%s has %d followers", nodes[0].Name, of(nodes[0]))
+	return nodes[:(len(nodes)-1)/2]
 }
 
 // whole waits until each node is ready, votes and acknowledges. Any minority can be spared from then on.
@@ -107,7 +105,7 @@ func (s *site) freezeSome(victims []*harness.Member) bool {
 	for _, m := range victims {
 		harness.Freeze(s.T, m.Proc)
 	}
-	time.Sleep(outlast) // for which they stand still
+	time.Sleep(s.outlast) // for which they stand still
 	stopped := true
 	for _, m := range victims {
 		stopped = harness.IsStopped(m.Proc.Pid()) && m.Proc.Signal(syscall.SIGCONT) == nil && stopped
@@ -129,7 +127,7 @@ func (s *site) sides(victims []*harness.Member) (minority, majority []*netlab.Ho
 
 // cutFromPeers cuts the victims off from the other nodes. They go on talking to their followers.
 func (s *site) cutFromPeers(victims []*harness.Member) bool {
-	return s.cutOff(apart(s.sides(victims)), outlast)
+	return s.cutOff(apart(s.sides(victims)), s.outlast)
 }
 
 // cutFromAll leaves the victims alone with the remote applications, which must stop accepting tokens.
@@ -138,7 +136,7 @@ func (s *site) cutFromAll(victims []*harness.Member) bool {
 		a.unknown.Store(0)
 	}
 	minority, majority := s.sides(victims)
-	dropped := s.cutOff(apart(append(minority, s.remote), append(majority, s.near)), outlast)
+	dropped := s.cutOff(apart(append(minority, s.remote), append(majority, s.near)), s.outlast)
 	return dropped && slices.ContainsFunc(s.apps, func(a *caller) bool { return a.remote && a.unknown.Load() > 0 })
 }
 
@@ -173,7 +171,7 @@ func (s *site) upgradeAll([]*harness.Member) bool {
 	return all
 }
 
-// replaceOne puts the spare machine in the place of a node, as docs/operations/cluster.md says.
+// replaceOne puts the spare machine in the place of a node, as docs/operations/maintain.md says.
 func (s *site) replaceOne(victims []*harness.Member) bool {
 	t, old, fresh := s.T, victims[0], s.spare
 	t.Helper()

@@ -90,20 +90,20 @@ type site struct {
 	near, remote *netlab.Host    // of the applications
 	spare        *harness.Member // all applications know its address, but its machine is silent until it replaces a node
 	rekeyed      bool
+	// outlast is the length of a fault that ends no connection. A follower that stays with its node is stale by then.
+	outlast time.Duration
 }
 
-func newSite(t *testing.T, nodes int, seed uint64) *site {
-	t.Helper()
-	next := harness.Program(t, nextTags)
-	w := newNetworkOf(t, nodes, harness.Program(t, "faults"), true, "--max-staleness", appStaleness.String())
-	w.run("ca", "issue", "client", "sub", "--role", "subscriber,writer", "--ca", w.path("ca"), "--out", w.path("tls"))
-	s := &site{spare: w.add("spare"), near: w.lab.Add(), remote: w.lab.Add()}
+// formSite starts the nodes of a network, with this MaxStaleness. The site has no applications yet.
+func formSite(w *network, seed uint64, maxStaleness time.Duration) *site {
+	w.T.Helper()
+	w.Args = append(w.Args, "--max-staleness", maxStaleness.String())
+	s := &site{spare: w.add("spare"), near: w.lab.Add(), remote: w.lab.Add(), outlast: maxStaleness + 2*time.Second}
 	s.trial = &trial{
 		network: w, seed: seed, starts: map[*harness.Member]*generation{},
-		judge: history.New(history.Config{MaxStaleness: appStaleness, Slack: slack, Behind: afterStart}),
+		judge: history.New(history.Config{MaxStaleness: maxStaleness, Slack: slack, Behind: afterStart}),
 	}
 	s.faults.init(s.trial)
-	s.next = next
 	for m := range w.hosts {
 		s.starts[m] = &generation{}
 	}
@@ -111,6 +111,16 @@ func newSite(t *testing.T, nodes int, seed uint64) *site {
 	w.file("issuers.json", fmt.Sprintf(`{"issuers":[{"issuer":%q,"secret_file":"jwt.secret"}]}`, harness.Issuer))
 	w.form()
 	s.hosts[s.spare].Drop(everything)
+	return s
+}
+
+func newSite(t *testing.T, nodes int, seed uint64) *site {
+	t.Helper()
+	next := harness.Program(t, nextTags)
+	w := newNetworkOf(t, nodes, harness.Program(t, "faults"), true)
+	w.run("ca", "issue", "client", "sub", "--role", "subscriber,writer", "--ca", w.path("ca"), "--out", w.path("tls"))
+	s := formSite(w, seed, appStaleness)
+	s.next = next
 	for i := range followerCount {
 		mode := replica.Full
 		if i%6 == 0 {
@@ -133,16 +143,22 @@ func (s *site) follow(name string, h *netlab.Host, mode replica.Mode) {
 	s.apps = append(s.apps, &caller{endpoint: goFollower{harness.OpenReplica(s.T, cfg)}, name: name, remote: h == s.remote})
 }
 
-// start begins the calls of the applications, and the watch over the machine.
+// start begins the calls of the applications.
 func (s *site) start() {
-	ctx, cancel := context.WithCancel(s.T.Context())
-	s.stop, s.calls = cancel, s.judge.Calls()
+	ctx := s.watch()
 	for i, a := range s.apps {
 		s.working.Go(func() { s.checks(ctx, a, rand.New(rand.NewPCG(s.seed, uint64(1+i)))) })
 		s.working.Go(func() { s.logouts(ctx, a) })
 	}
+}
+
+// watch begins the watch over the machine. The context that it returns ends with the load.
+func (s *site) watch() context.Context {
+	ctx, cancel := context.WithCancel(s.T.Context())
+	s.stop, s.calls = cancel, s.judge.Calls()
 	s.working.Go(func() { s.watchProcessor(ctx) })
 	s.working.Go(func() { s.watchDisk(ctx) })
+	return ctx
 }
 
 // watchProcessor notes when this process gets no processor. The nodes share the processors with it.
@@ -252,14 +268,20 @@ func (s *site) enforce(rng *rand.Rand) {
 			if outcome, _ := mk.Outcome(); outcome != history.Quorum || !all && rng.IntN(len(s.marks)) >= 200 {
 				continue
 			}
-			s.Until(a.name+" refuses "+mk.ID, func() error {
-				if v, err := s.verdict(a, mk.ID); v != revocation.Revoked {
-					return fmt.Errorf("%s: %v", v, err)
-				}
-				return nil
-			})
+			s.refuses(a, mk.ID)
 		}
 	}
+}
+
+// refuses waits until an application calls a token revoked.
+func (s *site) refuses(a *caller, id string) {
+	s.T.Helper()
+	s.Until(a.name+" refuses "+id, func() error {
+		if v, err := s.verdict(a, id); v != revocation.Revoked {
+			return fmt.Errorf("%s: %v", v, err)
+		}
+		return nil
+	})
 }
 
 // listed returns nil if one node knows each application as a follower with a version and a young view.
@@ -283,39 +305,48 @@ func (s *site) listed() error {
 	return nil
 }
 
-// TestApplications: applications survive what the cluster survives. Thirty followers and a sidecar check tokens
-// and log users out, while one fault after another strikes a minority of the nodes. No check of a good token fails, no
-// logout fails, and no revoked token passes late.
-//
-// A round has each fault once. REVOKD_NEMESIS_ROUNDS is the number of rounds (default 1), and REVOKD_NEMESIS_NODES that
-// of the nodes (3). REVOKD_NEMESIS_SEED repeats the order of the faults, and REVOKD_NEMESIS_ONLY picks some of them.
-func TestApplications(t *testing.T) {
-	seed := uint64(harness.FromEnv(t, "REVOKD_NEMESIS_SEED", int(time.Now().UnixNano())))
-	rounds, nodes := harness.FromEnv(t, "REVOKD_NEMESIS_ROUNDS", 1), harness.FromEnv(t, "REVOKD_NEMESIS_NODES", 3)
-	t.Logf("REVOKD_NEMESIS_SEED=%d REVOKD_NEMESIS_ROUNDS=%d REVOKD_NEMESIS_NODES=%d", seed, rounds, nodes)
-	list := slices.Clone(setbacks)
-	if only := os.Getenv("REVOKD_NEMESIS_ONLY"); only != "" {
-		list = slices.DeleteFunc(list, func(b setback) bool { return !slices.Contains(strings.Split(only, ","), b.name) })
+// programme is what a test does to a site; see [TestApplications] for the variables that set it.
+type programme struct {
+	seed          uint64
+	rounds, nodes int
+	setbacks      []setback
+}
+
+func newProgramme(t *testing.T, all []setback) programme {
+	t.Helper()
+	p := programme{
+		seed:   uint64(harness.FromEnv(t, "REVOKD_NEMESIS_SEED", int(time.Now().UnixNano()))),
+		rounds: harness.FromEnv(t, "REVOKD_NEMESIS_ROUNDS", 1), nodes: harness.FromEnv(t, "REVOKD_NEMESIS_NODES", 3),
 	}
-	if len(list) == 0 {
+	t.Logf("REVOKD_NEMESIS_SEED=%d REVOKD_NEMESIS_ROUNDS=%d REVOKD_NEMESIS_NODES=%d", p.seed, p.rounds, p.nodes)
+	only := os.Getenv("REVOKD_NEMESIS_ONLY")
+	p.setbacks = slices.DeleteFunc(slices.Clone(all), func(b setback) bool {
+		return only != "" && !slices.Contains(strings.Split(only, ","), b.name)
+	})
+	if len(p.setbacks) == 0 {
 		t.Fatal("REVOKD_NEMESIS_ONLY names no fault of this test")
 	}
-	s := newSite(t, nodes, seed)
-	rng := rand.New(rand.NewPCG(seed, 0))
-	s.whole()
-	s.start()
-	defer func() {
+	return p
+}
+
+// endure goes through a programme, ends the load, and judges the calls. It calls victims before each fault.
+func (s *site) endure(
+	p programme, rng *rand.Rand, victims func() []*harness.Member,
+) (history.Counts, history.CallCounts) {
+	t, list := s.T, slices.Clone(p.setbacks)
+	t.Helper()
+	t.Cleanup(func() {
 		if t.Failed() {
 			for _, m := range s.Running() {
 				t.Logf("%s:\n%s", m.Name, harness.Tail(m.Proc.Stderr()))
 			}
 		}
-	}()
+	})
 	defer s.end()
-	for range rounds {
+	for range p.rounds {
 		rng.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
 		for _, b := range list {
-			s.suffer(b)
+			s.suffer(b, victims())
 		}
 	}
 	s.end()
@@ -331,11 +362,27 @@ func TestApplications(t *testing.T) {
 	t.Logf("applications: %d checks could have shown a revoked token that passes late; broken promises: %v; faults: %s",
 		c.Judged, c.Broken, kinds(c.Faults))
 	harness.SaveReport(t, history.Report{
-		Seed: seed, Nodes: nodes, Rounds: rounds, Seconds: int(calls.Lasted.Seconds()), Counts: c, Calls: calls,
+		Seed: p.seed, Nodes: p.nodes, Rounds: p.rounds, Seconds: int(calls.Lasted.Seconds()), Counts: c, Calls: calls,
 	})
+	return c, calls
+}
+
+// TestApplications: applications survive what the cluster survives. Thirty followers and a sidecar check tokens
+// and log users out, while one fault after another strikes a minority of the nodes. No check of a good token fails, no
+// logout fails, and no revoked token passes late.
+//
+// A round has each fault once. REVOKD_NEMESIS_ROUNDS is the number of rounds (default 1), and REVOKD_NEMESIS_NODES that
+// of the nodes (3). REVOKD_NEMESIS_SEED repeats the order of the faults, and REVOKD_NEMESIS_ONLY picks some of them.
+func TestApplications(t *testing.T) {
+	p := newProgramme(t, setbacks)
+	s := newSite(t, p.nodes, p.seed)
+	rng := rand.New(rand.NewPCG(p.seed, 0))
+	s.whole()
+	s.start()
+	c, calls := s.endure(p, rng, s.busiest)
 	s.enforce(rng)
 	s.Until("one node lists all followers", s.listed)
-	faults := int64(rounds * len(list))
+	faults := int64(p.rounds * len(p.setbacks))
 	gate := history.Gate{Acknowledged: 10 * faults, Checks: 500 * faults, Judged: 200 * (faults - 1)}
 	if err := errors.Join(c.Valid(gate), calls.Valid()); err != nil {
 		t.Error(err)

@@ -54,13 +54,14 @@ func (s *site) startSidecar() besideSidecar {
 	return besideSidecar{revokdv1connect.NewRevocationServiceClient(web, p.URL, connect.WithProtoJSON())}
 }
 
-func (besideSidecar) token(id string) string {
+// appToken returns a signed token that has the id as its jti and its user.
+func appToken(id string) string {
 	return harness.SignHS256(appSecret, fmt.Sprintf(`{"iss":%q,"jti":%q,"sub":%q,"iat":%d,"exp":%d}`,
 		harness.Issuer, id, id, firstLogin.Unix(), firstLogin.Add(23*time.Hour).Unix()))
 }
 
 func (b besideSidecar) check(ctx context.Context, id string) (revocation.Status, error) {
-	req := &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: b.token(id)}}
+	req := &revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: appToken(id)}}
 	res, err := b.api.Check(ctx, connect.NewRequest(req))
 	if err != nil {
 		return revocation.Unknown, err
@@ -73,7 +74,7 @@ func (b besideSidecar) check(ctx context.Context, id string) (revocation.Status,
 }
 
 func (b besideSidecar) logout(ctx context.Context, id string, everywhere bool) error {
-	req := &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Token{Token: b.token(id)}}
+	req := &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Token{Token: appToken(id)}}
 	if everywhere {
 		req.Target = &revokdv1.RevokeRequest_Who{Who: &revokdv1.Who{User: id}}
 	}

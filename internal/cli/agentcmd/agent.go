@@ -182,7 +182,7 @@ func agentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 		"size at which the audit log begins a new file, 64KiB to 1GiB (default 64MiB)")
 	cmdutil.DurationVar(flags, &a.cfg.Audit.FileAge, "audit-file-age", "age at which the audit log begins a new file (default 24h)")
 	flags.IntVar(&a.cfg.Audit.Files, "audit-files", 0, "number of files of the audit log that are kept (default 100)")
-	flags.Var(&a.levels, "log-level", "lowest level to log: "+strings.Join(cmdutil.LevelNames, ", ")+"; parts of the node can have their own: info,cluster=debug,journal=trace")
+	flags.Var(&a.levels, "log-level", "lowest level to log: "+strings.Join(cmdutil.LevelNames, ", ")+"; components can have their own: info,cluster=debug,journal=trace")
 	cmdutil.Complete(cmd, "log-level", a.levels.Completions())
 	cmdutil.ChoiceVar(cmd, &a.format, "log-format", "format of the log on stderr: text, or one JSON object per line")
 	a.settings = cmdutil.NewSettings(flags)
@@ -194,7 +194,7 @@ func agentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 func DomainFlags(flags *pflag.FlagSet, d *app.DomainConfig, issuers *string) {
 	flags.Var(&cmdutil.ListFlag{To: &d.SecretFiles, Files: true}, "jwt-secret-file", "file with the secret or the public key for your application's tokens; may be repeated, and then each key is accepted")
 	flags.StringVar(&d.Issuer, "issuer", "", "URL of the identity provider that issues the tokens (their iss); discovery finds its keys")
-	flags.StringVar(&d.JWKSURL, "jwks-url", "", "URL of the key set for the tokens, whatever their iss is")
+	flags.StringVar(&d.JWKSURL, "jwks-url", "", "URL of the JWKS for the tokens, whatever their iss is")
 	flags.Var(&cmdutil.DurationFlag{To: &d.TokenLifetime}, "token-lifetime",
 		"lifetime of the tokens, such as 30m or 30d; needed for tokens without iat (default 90d)")
 	flags.StringVar(&d.UserClaim, "user-claim", "", "claim that names the user in the tokens, such as userId or /user/id (default: sub, or what frameworks use in its place)")

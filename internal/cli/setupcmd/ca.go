@@ -91,7 +91,7 @@ useless.`,
 				NotAfter time.Time `json:"notAfter"`
 			}{cluster, cert, filepath.Join(out, pki.AuthorityKey), d[0].NotAfter}
 			return c.PrintValue(r, func(w io.Writer) {
-				fmt.Fprintf(w, "authority of cluster %s, until %s\n  certificate  %s\n  key          %s  keep it off the nodes\n\n  %s ca issue node NAME --ca %s --host ADDRESS\n",
+				fmt.Fprintf(w, "CA of cluster %s, until %s\n  certificate  %s\n  key          %s  keep it off the nodes\n\n  %s ca issue node NAME --ca %s --host ADDRESS\n",
 					cluster, r.NotAfter.Format(time.RFC3339), r.Cert, r.Key, cmdutil.ProgramName(), out)
 			})
 		},
@@ -401,7 +401,7 @@ func certificateText(w io.Writer, cert certificate, now time.Time) {
 	whose := cert.Identity
 	switch {
 	case cert.Authority:
-		whose = "an authority"
+		whose = "a CA"
 	case whose == "":
 		whose = "not from revokd"
 	}

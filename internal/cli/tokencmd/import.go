@@ -43,7 +43,7 @@ read. Repeat the command as often as you like: what has been taken over is "cove
 The address is the one in the settings of the application. If it has no password, that of
 REDISCLI_AUTH is used. With @file it is read from a file, and with - from stdin.
 
-Keys keep their values, and the time of a user becomes a cutoff. With --check the command needs no
+Keys keep their values, and a user's logout time becomes a cutoff. With --check the command needs no
 node: it reads the keys, watches what the application sends, and says what will work with revokd.
 With --addr too, that node verifies the whole tokens in the keys.
 

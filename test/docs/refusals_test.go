@@ -21,11 +21,11 @@ import (
 const cliDir = "../../internal/cli/"
 
 var (
-	refusalRow = regexp.MustCompile("(?m)^\\| `([^`]+)` \\| exit code ([12]) \\|")
+	refusalRow = regexp.MustCompile(`(?m)^\| ([^|]+) \| exit code ([12]) \|`)
 	letters    = regexp.MustCompile(`[a-z]{2}`)
 )
 
-// TestRefusals: a script, or another test, produces each row of the table in docs/api/refusals.md that has an
+// TestRefusals: a script, or another test, produces each phrase of the table in docs/api/refusals.md that has an
 // exit code, and the table has words of every message.
 func TestRefusals(t *testing.T) {
 	t.Parallel() // it waits for timeouts and retries
@@ -42,10 +42,12 @@ func TestRefusals(t *testing.T) {
 	said["1"] += string(lists)
 	var documented []string
 	for _, row := range refusalRow.FindAllStringSubmatch(string(doc), -1) {
-		words, code := row[1], row[2]
-		documented = append(documented, words)
-		if !strings.Contains(said[code], words) {
-			t.Errorf("no test has %q with exit code %s", words, code)
+		for _, span := range codeSpan.FindAllStringSubmatch(row[1], -1) {
+			words, code := span[1], row[2]
+			documented = append(documented, words)
+			if !strings.Contains(said[code], words) {
+				t.Errorf("no test has %q with exit code %s", words, code)
+			}
 		}
 	}
 	for _, text := range messages(t) {

@@ -50,10 +50,11 @@ func withRevokd(addr string) (http.Handler, error) {
 func withRedis(addr string) (http.Handler, error) {
 	denylist := redis.NewClient(&redis.Options{Addr: addr})
 	parser, key := jwt.NewParser(jwt.WithValidMethods([]string{"HS256"})), []byte(secret)
+	keyFor := func(*jwt.Token) (any, error) { return key, nil }
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var claims jwt.RegisteredClaims
 		raw := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
-		if _, err := parser.ParseWithClaims(raw, &claims, func(*jwt.Token) (any, error) { return key, nil }); err != nil {
+		if _, err := parser.ParseWithClaims(raw, &claims, keyFor); err != nil {
 			w.WriteHeader(http.StatusUnauthorized)
 			return
 		}

@@ -62,7 +62,8 @@ func (r *rig) fillAndStop(ctx context.Context, n *node, count, kinds int) error 
 	if err := n.stop(ctx); err != nil {
 		return err
 	}
-	return fillJournal(ctx, filepath.Join(n.dir, n.name, "journal"), revocation.Key(identity.FingerprintKey), count, kinds)
+	dir := filepath.Join(n.dir, n.name, "journal")
+	return fillJournal(ctx, dir, revocation.Key(identity.FingerprintKey), count, kinds)
 }
 
 func fillJournal(ctx context.Context, dir string, key revocation.Key, count, kinds int) (err error) {
@@ -111,16 +112,15 @@ func fillJournal(ctx context.Context, dir string, key revocation.Key, count, kin
 
 // recordMaker returns a function that revokes a value of a claim as a node does: a cutoff for a user, else a deny.
 func recordMaker(key revocation.Key, claim string) func(value string) (revocation.Record, error) {
-	shape := revocation.Shape{Names: []string{"iss", claim}}
+	shape, class := revocation.Shape{Names: []string{"iss", claim}}, revocation.ClassDeny
+	if claim == "sub" {
+		shape.Compared, class = revocation.IAT, revocation.ClassIssuedBefore
+	}
 	names, _ := revocation.NewRing(key).Names(shape, 0) // the ring has the key
 	record := revocation.Record{
-		Shape: shape.ID(), Class: revocation.ClassDeny,
-		Value: time.Now().UnixMilli(), ExpiresAt: uint32(started.Add(lifetime).Unix()),
+		Shape: shape.ID(), Class: class, Value: time.Now().UnixMilli(), ExpiresAt: uint32(started.Add(lifetime).Unix()),
 	}
-	if claim == "sub" {
-		record.Class = revocation.ClassIssuedBefore
-	}
-	tweak := shape.Tweak(record.Class)
+	tweak := shape.Tweak(class)
 	var claims revocation.Claims
 	var bases []revocation.Fingerprint
 	return func(value string) (revocation.Record, error) {

@@ -66,7 +66,8 @@ func measureGateway(ctx context.Context, r *rig) error {
 	if err := os.WriteFile(file, []byte(config), 0o644); err != nil {
 		return err
 	}
-	if _, err := r.launch(ctx, r.dir, listening(addrs...), "nginx", "-e", "stderr", "-p", r.dir, "-c", file); err != nil {
+	nginx := []string{"nginx", "-e", "stderr", "-p", r.dir, "-c", file}
+	if _, err := r.launch(ctx, r.dir, listening(addrs...), nginx...); err != nil {
 		return err
 	}
 	var list []contender

@@ -20,8 +20,8 @@ const (
 	otterName = "otter"
 )
 
-// lookupCases are numbers of revocations, and of the shapes that they are spread over evenly.
-var lookupCases = []struct{ count, kinds int }{{1_000_000, 3}, {10_000, 3}, {1_000_000, 1}, {10_000, 1}}
+// The numbers of revocations, and of the shapes that they are spread over evenly.
+var lookupSizes, lookupShapes = []int{1_000_000, 10_000}, []int{len(shapes), 1}
 
 func lookupTable(count, kinds int) string {
 	what := "token, session and user"
@@ -36,25 +36,34 @@ func measureLookups(ctx context.Context, r *rig) error {
 	if err != nil {
 		return err
 	}
-	for _, c := range lookupCases {
+	for _, nominal := range lookupSizes {
+		if err := r.scope(func(r *rig) error { return measureLookupsAt(ctx, r, nominal, probes) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func measureLookupsAt(ctx context.Context, r *rig, nominal int, probes []probe) error {
+	count := r.scaled(nominal)
+	redis, err := r.filledRedis(ctx, count)
+	if err != nil && !errors.Is(err, errMissing) {
+		return err
+	}
+	for _, kinds := range lookupShapes {
 		if err := r.scope(func(r *rig) error {
-			count := r.scaled(c.count)
-			n, err := r.filledNode(ctx, count, c.kinds)
+			n, err := r.filledNode(ctx, count, kinds)
 			if err != nil {
 				return err
 			}
-			stores, err := r.storesInMemory(ctx, n, count, c.kinds)
+			stores, err := r.storesInMemory(ctx, n, count, kinds)
 			if err != nil {
 				return err
 			}
-			redis, err := r.filledRedis(ctx, count)
-			switch {
-			case err == nil:
-				stores = append(stores, redisStore(ctx, redis, c.kinds))
-			case !errors.Is(err, errMissing):
-				return err
+			if redis != nil {
+				stores = append(stores, redisStore(ctx, redis, kinds))
 			}
-			return r.compareLookups(ctx, lookupTable(c.count, c.kinds), stores, probes, count, c.kinds)
+			return r.compareLookups(ctx, lookupTable(nominal, kinds), stores, probes, count, kinds)
 		}); err != nil {
 			return err
 		}
@@ -95,9 +104,6 @@ func (p *probe) touch() (sum byte) {
 	return sum + iss[0]
 }
 
-// touched keeps the compiler from dropping touch.
-var touched byte
-
 // store gives the verdict for a token.
 type store struct {
 	name  string
@@ -124,7 +130,8 @@ func (r *rig) storesInMemory(ctx context.Context, n *node, count, kinds int) ([]
 	if err != nil {
 		return nil, err
 	}
-	return []store{{revokdName, func(p *probe) revocation.Status { return c.Check(p.claims).Status }}, <-maps, caches}, nil
+	replica := store{revokdName, func(p *probe) revocation.Status { return c.Check(p.claims).Status }}
+	return []store{replica, <-maps, caches}, nil
 }
 
 // mapStore has a map from id to expiry for each shape, under one RWMutex.
@@ -234,7 +241,7 @@ func (s store) turns(probes []probe) func(time.Duration) (sample, error) {
 		latencies, cost := make([]time.Duration, 0, probeCount), clockCost()
 		for end := time.Now().Add(span); len(latencies) == 0 || time.Now().Before(end); next++ {
 			p := &probes[next%probeCount]
-			touched += p.touch()
+			runtime.KeepAlive(p.touch()) // or the compiler may drop the reads
 			began := time.Now()
 			status := s.check(p)
 			latencies = append(latencies, max(1, time.Since(began)-cost))

@@ -20,7 +20,7 @@ type scenario struct {
 	name    string
 	measure func(context.Context, *rig) error
 	seconds int  // of one run on two idle cores
-	once    bool // it draws curves, and is not repeated
+	once    bool // it has no row and no goal, and is not repeated
 }
 
 var scenarios = []scenario{
@@ -32,11 +32,11 @@ var scenarios = []scenario{
 	{"gateway", measureGateway, 5, false},
 	{"remote", measureRemote, 5, false},
 	{"propagation", measurePropagation, 32, false},
-	{"stress", measureStress, 12, false},
+	{"stress", measureStress, 15, true},
 	{"writes", measureWrites, 14, false},
 	{"rotate", measureRotations, 5, false},
 	{"footprint", measureFootprint, 9, false},
-	{"growth", measureGrowth, 60, true},
+	{"growth", measureGrowth, 75, true},
 	{"regions", measureRegions, 35, true},
 }
 

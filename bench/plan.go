@@ -43,6 +43,10 @@ func runAll(ctx context.Context, chosen []scenario, o options) error {
 	for i, s := range list {
 		fmt.Printf("== %d of %d, at %s: %s\n", i+1, len(list), time.Since(began).Round(time.Second), s.name)
 		r, err := result{}, broken[s.name]
+		if errors.Is(err, errMissing) {
+			fmt.Printf("== %s is left out: %v\n", s.name, err)
+			continue
+		}
 		if err == nil {
 			o.command = commands[s.name]
 			r, err = runProcess(ctx, s, o, tmp)

@@ -71,7 +71,8 @@ func lookupPlot(r result) string {
 	const left, right, top, step = 150.0, plotWidth - 30.0, 44.0, 18.0
 	x := func(seconds float64) float64 { return left + (right-left)*min(max(math.Log10(seconds)+8, 0), 5)/5 }
 	stores := distinct(r.Figures, func(f figure) string { return f.Subject })
-	bottom := top + step*float64(len(lookupCases))*(float64(len(stores))+1.5)
+	tables := distinct(r.Figures, func(f figure) string { return f.Table })
+	bottom := top + step*float64(len(tables))*(float64(len(stores))+1.5)
 	s := newSVG(int(bottom)+28, "Lookup latency in Go, from p50 to p99", r)
 	for exponent := -8; exponent <= -3; exponent++ {
 		at := math.Pow10(exponent)
@@ -79,8 +80,7 @@ func lookupPlot(r result) string {
 		s.text(x(at), bottom+16, alignMiddle, p50.format(at))
 	}
 	y := top - step/2
-	for _, c := range lookupCases {
-		table := lookupTable(c.count, c.kinds)
+	for _, table := range tables {
 		y += 1.5 * step
 		s.text(16, y, `font-weight="bold"`, table)
 		for i, store := range stores {

@@ -35,7 +35,7 @@ func (r *rig) startRedis(ctx context.Context, name string, flags ...string) (*re
 		defer c.Close()
 		return ping(c)
 	}
-	args := []string{"redis-server", "--bind", "127.0.0.1", "--port", portOf(addr), "--save", "", "--loglevel", "warning"}
+	args := []string{"redis-server", "--bind", "127.0.0.1", "--port", portOf(addr), "--save", ""}
 	s, err := r.launch(ctx, filepath.Join(r.dir, name), loaded, append(args, flags...)...)
 	if err != nil {
 		return nil, err

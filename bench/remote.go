@@ -7,7 +7,9 @@ import (
 	"time"
 )
 
-func remoteTable(callers int) string { return "A check over the network, " + counted(callers, "caller") }
+func remoteTable(callers int) string {
+	return "A check over the network, " + counted(callers, "caller")
+}
 
 // measureRemote posts whole tokens as JSON with net/http, beside EXISTS of their ids with go-redis.
 func measureRemote(ctx context.Context, r *rig) error {
@@ -37,7 +39,8 @@ func measureRemote(ctx context.Context, r *rig) error {
 	}
 	for _, callers := range []int{manyCallers, 1} {
 		if err := r.takeTurns(ctx, remoteTable(callers), 5, 150*time.Millisecond,
-			contender{revokdName, closedLoop(callers, check)}, contender{redisName, closedLoop(callers, exists)}); err != nil {
+			contender{revokdName, closedLoop(callers, check)},
+			contender{redisName, closedLoop(callers, exists)}); err != nil {
 			return err
 		}
 	}

@@ -20,7 +20,8 @@ func reportFiles(all results) map[string]string {
 	if runs := all.inOrder(); len(runs) > 0 {
 		fmt.Fprintf(&b, "Software: %s.\n\n", runs[0].Machine.Software)
 	}
-	fmt.Fprintf(&b, "## Summary\n\n%s\n## Goals\n\n%s\n", rowsTable(pageRows, all).markdown(), goalsTable(all).markdown())
+	fmt.Fprintf(&b, "## Summary\n\n%s\n", rowsTable(pageRows, all).markdown())
+	fmt.Fprintf(&b, "## Goals\n\n%s\n", goalsTable(all).markdown())
 	b.WriteString("The sections below have all figures of each scenario. A cell lists the runs in their order.\n")
 	for _, s := range scenarios {
 		if len(all[s.name]) == 0 {

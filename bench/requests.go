@@ -78,7 +78,11 @@ func (a application) measure(ctx context.Context, r *rig) error {
 		if err != nil {
 			return err
 		}
-		if err := r.takeTurns(ctx, a.table(addr == farRedis), 10, 100*time.Millisecond,
+		far, span := addr == farRedis, 100*time.Millisecond
+		if far {
+			span = 150 * time.Millisecond // for enough calls to have a p99
+		}
+		if err := r.takeTurns(ctx, a.table(far), 10, span,
 			contender{revokdName, closedLoop(1, servers[2*i].request)},
 			contender{redisName, closedLoop(1, servers[2*i+1].request)},
 			contender{pings.name, func(span time.Duration) (sample, error) { return pings.turn(span / 5) }},

@@ -102,7 +102,7 @@ var pageRows = []row{
 	propagationRow(fastPropagation, p50, redisName),
 	writesRow(3, manyCallers),
 	rotationRow,
-	{what: "Memory per entry, 1 M revocations", beside: "Redis", table: footprintTable, metric: memory, other: redisName},
+	{what: "Bytes per entry, 1 M revocations", beside: "Redis", table: footprintTable, metric: memory, other: redisName},
 	{what: "Restart, 1 M revocations", beside: "Redis, RDB", table: footprintTable, metric: restart, other: redisName},
 }
 

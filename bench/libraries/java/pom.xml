@@ -9,18 +9,13 @@
   <artifactId>bench</artifactId>
 
   <properties>
-    <main>io.github.revokd.Bench</main>
+    <main>io.github.revokd.Application</main>
   </properties>
 
   <dependencies>
     <dependency>
       <groupId>io.github.revokd</groupId>
       <artifactId>revokd-spring-boot-starter</artifactId>
-      <version>${project.version}</version>
-    </dependency>
-    <dependency>
-      <groupId>io.github.revokd</groupId>
-      <artifactId>tests</artifactId>
       <version>${project.version}</version>
     </dependency>
     <dependency>

@@ -1,10 +1,13 @@
 package io.github.revokd;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import io.github.revokd.spring.RevokdAutoConfiguration;
+import java.net.URI;
+import javax.crypto.spec.SecretKeySpec;
 import org.springframework.beans.factory.annotation.Value;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
-import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.security.core.annotation.AuthenticationPrincipal;
 import org.springframework.security.oauth2.jwt.BadJwtException;
@@ -13,38 +16,39 @@ import org.springframework.security.oauth2.jwt.JwtDecoder;
 import org.springframework.security.oauth2.jwt.NimbusJwtDecoder;
 import org.springframework.web.bind.annotation.GetMapping;
 import org.springframework.web.bind.annotation.RestController;
-import redis.clients.jedis.ConnectionPoolConfig;
 import redis.clients.jedis.RedisClient;
 
-/** One application on Spring Security and Tomcat, with revokd, with a denylist in Redis, or with neither. */
+/** Spring Security on Tomcat, with revokd and with a denylist in Redis. bench/requests.go explains the arguments. */
 @EnableAutoConfiguration
 @RestController
-class Application {
-    static final String WITHOUT_REVOKD = "--spring.autoconfigure.exclude=" + RevokdAutoConfiguration.class.getName();
+public class Application {
+    private static final String WITHOUT_REVOKD =
+            "--spring.autoconfigure.exclude=" + RevokdAutoConfiguration.class.getName();
 
-    static ConfigurableApplicationContext start(String one, String other) {
-        return SpringApplication.run(Application.class, one, other, "--server.address=127.0.0.1", "--server.port=0",
-                "--server.tomcat.max-keep-alive-requests=-1", "--revokd.timeout=30", "--logging.level.root=error",
-                "--spring.main.banner-mode=off");
-    }
-
-    static RedisClient redis(int port) {
-        ConnectionPoolConfig pool = new ConnectionPoolConfig();
-        pool.setMaxTotal(Bench.CONNECTIONS);
-        pool.setMaxIdle(Bench.CONNECTIONS);
-        return RedisClient.builder().hostAndPort("127.0.0.1", port).poolConfig(pool).build();
+    public static void main(String[] args) {
+        for (String argument : args) {
+            String[] portAndUrl = argument.split("=", 2);
+            String url = portAndUrl[1];
+            boolean redis = url.startsWith("redis:");
+            SpringApplication.run(Application.class, (redis ? "--denylist=" : "--revokd.url=") + url,
+                    redis ? WITHOUT_REVOKD : "--revokd.timeout=30",
+                    "--server.address=127.0.0.1", "--server.port=" + portAndUrl[0],
+                    "--server.tomcat.max-keep-alive-requests=-1", "--server.tomcat.keep-alive-timeout=10m",
+                    "--logging.level.root=error", "--spring.main.banner-mode=off");
+        }
     }
 
     @Bean
-    JwtDecoder decoder(@Value("${denylist:0}") int port) {
-        JwtDecoder verifier = NimbusJwtDecoder.withSecretKey(Node.KEY).build();
-        if (port == 0) {
+    JwtDecoder decoder(@Value("${denylist:}") String url) {
+        SecretKeySpec key = new SecretKeySpec(System.getenv("JWT_SECRET").getBytes(UTF_8), "HmacSHA256");
+        JwtDecoder verifier = NimbusJwtDecoder.withSecretKey(key).build();
+        if (url.isEmpty()) {
             return verifier;
         }
-        RedisClient denylist = redis(port);
+        RedisClient denylist = RedisClient.builder().hostAndPort("127.0.0.1", URI.create(url).getPort()).build();
         return token -> {
             Jwt jwt = verifier.decode(token);
-            if (denylist.get(jwt.getId()) != null) {
+            if (denylist.exists(jwt.getId())) {
                 throw new BadJwtException("revoked");
             }
             return jwt;

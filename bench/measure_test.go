@@ -1,0 +1,176 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/internal/testkit/gobuild"
+	"github.com/revokd/revokd/revocation"
+)
+
+func inScope(t *testing.T, o options, f func(*rig) error) {
+	t.Helper()
+	if err := (&rig{options: o, result: new(result)}).scope(f); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// The journal is filled behind the node's back, so a change of its format must not leave a store that finds nothing.
+func TestFilledStores(t *testing.T) {
+	program := filepath.Join(t.TempDir(), "revokd")
+	gobuild.Build(t, program, gobuild.Root(t), "./cmd/revokd")
+	inScope(t, options{program: program}, func(r *rig) error {
+		const count = 300
+		n, err := r.filledNode(t.Context(), count, len(shapes))
+		if err != nil {
+			return err
+		}
+		stores, err := r.storesInMemory(t.Context(), n, count, len(shapes))
+		if err != nil {
+			return err
+		}
+		for i := range 2 * count {
+			p, err := newProbe(revokedLogin(i, len(shapes)))
+			if err != nil {
+				return err
+			}
+			for _, s := range stores {
+				if got := s.check(&p); got != statusOf(i < count) {
+					t.Errorf("%s answers %v for id %d", s.name, got, i)
+				}
+			}
+		}
+		return nil
+	})
+}
+
+func TestEmptyStoreIsNotMeasured(t *testing.T) {
+	if (store{"empty", func(*probe) revocation.Status { return revocation.Active }}).findsRevoked(100, 3) == nil {
+		t.Error("a store that finds nothing has passed")
+	}
+}
+
+func TestTakeTurns(t *testing.T) {
+	var order string
+	counting := func(name string) contender {
+		turns := 0
+		return contender{name, func(time.Duration) (sample, error) {
+			order += name
+			turns++
+			latency := time.Duration(turns) * time.Second
+			return sample{[]time.Duration{latency}, map[metric]float64{cpu: float64(turns)}}, nil
+		}}
+	}
+	inScope(t, options{}, func(r *rig) error {
+		err := r.takeTurns(t.Context(), "t", 3, time.Second, counting("a"), counting("b"))
+		// The warm-up does not count, and three calls have no p99.
+		want := []figure{{"t", "a", p50, 3}, {"t", "a", cpu, 3}, {"t", "b", p50, 3}, {"t", "b", cpu, 3}}
+		if order != "abbaabba" || !slices.Equal(r.Figures, want) {
+			t.Errorf("order %s, figures %v", order, r.Figures)
+		}
+		return err
+	})
+}
+
+func TestOpenLoopDoesNotWaitForAnswers(t *testing.T) {
+	const calls = 20
+	var begun sync.WaitGroup
+	begun.Add(calls)
+	due, err := openLoop(calls, 1000, func(int) error {
+		begun.Done()
+		begun.Wait()
+		return nil
+	})
+	if err != nil || len(due) != calls || due[calls-1].Sub(due[0]) != (calls-1)*time.Millisecond {
+		t.Errorf("due at %v: %v", due, err)
+	}
+}
+
+func TestLoopsReportFailedCalls(t *testing.T) {
+	broken := errors.New("broken")
+	fail := func(int) error { return broken }
+	_, closed := closedLoop(4, fail)(time.Hour)
+	_, open := openLoop(5, 1000, fail)
+	if !errors.Is(closed, broken) || !errors.Is(open, broken) {
+		t.Errorf("closed loop: %v; open loop: %v", closed, open)
+	}
+}
+
+func TestSightingsNeedEveryNode(t *testing.T) {
+	s := sightings{nodes: 2}
+	_, complete := s.await([]string{"a"})
+	s.saw(0, "a")
+	s.saw(0, "a")
+	s.saw(1, "other")
+	select {
+	case <-complete:
+		t.Fatal("complete without the second node")
+	default:
+	}
+	s.saw(1, "a")
+	<-complete
+}
+
+// A slow machine can only lengthen the round trip, so its lower bound is no race.
+func TestRelayDelaysBothDirections(t *testing.T) {
+	const delay, text = 5 * time.Millisecond, "ping"
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	go func() {
+		if c, err := l.Accept(); err == nil {
+			defer c.Close()
+			_, _ = io.CopyN(c, c, int64(len(text)))
+		}
+	}()
+	inScope(t, options{}, func(r *rig) error {
+		addr, err := r.fixedRelay(l.Addr().String(), delay)
+		if err != nil {
+			return err
+		}
+		c, err := net.Dial("tcp", addr)
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		began := time.Now()
+		if _, err := io.WriteString(c, text); err != nil {
+			return err
+		}
+		echo, err := io.ReadAll(c)
+		if took := time.Since(began); string(echo) != text || took < 2*delay {
+			t.Errorf("%q after %s", echo, took)
+		}
+		return err
+	})
+}
+
+func TestTicksOfOthers(t *testing.T) {
+	proc := t.TempDir()
+	files := map[string]string{"stat": "cpu  9 9 9 9 9 9 9 5000 0 0\n"}
+	for pid, parent := range map[int]int{1: 0, 30: 2, 40: 1, 50: 40, 60: 50} { // 50 is the scenario
+		files[fmt.Sprint(pid, "/stat")] = fmt.Sprintf("%d (a) b) S %d 0 0 0 0 0 0 0 0 0 1 2 100 200 20\n", pid, parent)
+	}
+	for name, text := range files {
+		path := filepath.Join(proc, name)
+		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got, want := ticksOfOthers(proc, 50), 5000+3+303; got != want {
+		t.Errorf("%d and not %d", got, want)
+	}
+}

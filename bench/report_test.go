@@ -1,0 +1,199 @@
+package main
+
+import (
+	"encoding/xml"
+	"math"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func readFile(t *testing.T, path ...string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(path...))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+func publishedResults(t *testing.T) results {
+	t.Helper()
+	all, err := readResults(filepath.Join("..", published))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return all
+}
+
+func TestPublishedFiguresAgree(t *testing.T) {
+	all := publishedResults(t)
+	for name, rows := range pages {
+		page := readFile(t, "..", name)
+		want, err := withFigures(page, rows, all)
+		if err != nil || page != want {
+			t.Errorf("%s differs from the results: run make readme-figures (%v)", name, err)
+		}
+	}
+	for name, want := range reportFiles(all) {
+		if strings.HasSuffix(name, ".md") && readFile(t, "..", published, name) != want {
+			t.Errorf("%s differs from the results: run make readme-figures", name)
+		}
+	}
+}
+
+// A row whose names no scenario writes would never be measured.
+func TestEveryRowHasFigures(t *testing.T) {
+	all, rows := publishedResults(t), slices.Clone(pageRows)
+	for _, g := range goals {
+		rows = append(rows, g.row)
+	}
+	for _, w := range rows {
+		if len(w.pairs(all)) == 0 {
+			t.Errorf("no figures for %q beside %s", w.what, w.beside)
+		}
+	}
+}
+
+func TestPlots(t *testing.T) {
+	files := reportFiles(publishedResults(t))
+	for _, name := range []string{"lookup.svg", "growth.svg", "regions.svg"} {
+		var plot struct {
+			Dots []struct {
+				X float64 `xml:"cx,attr"`
+				Y float64 `xml:"cy,attr"`
+			} `xml:"circle"`
+			Height float64 `xml:"height,attr"`
+		}
+		if err := xml.Unmarshal([]byte(files[name]), &plot); err != nil || len(plot.Dots) < 12 {
+			t.Fatalf("%s has %d dots: %v", name, len(plot.Dots), err)
+		}
+		for _, d := range plot.Dots {
+			if !(d.X > 0 && d.X < plotWidth && d.Y > 0 && d.Y < plot.Height) {
+				t.Errorf("%s: the dot %v is outside", name, d)
+			}
+		}
+	}
+}
+
+// runsOf returns a run for each pair of values.
+func runsOf(w row, values ...float64) results {
+	all := results{}
+	for p := range slices.Chunk(values, 2) {
+		var r result
+		r.add(w.table, revokdName, w.metric, p[0])
+		r.add(w.table, w.other, w.metric, p[1])
+		all["writes"] = append(all["writes"], r)
+	}
+	return all
+}
+
+func TestRowIsOfOneRun(t *testing.T) {
+	latency, rate := remoteRow(1, p50), writesRow(3, manyCallers)
+	for _, c := range []struct {
+		row    row
+		values []float64
+		want   []string
+	}{
+		// The medians of the columns would be 4 s and 3 s.
+		{latency, []float64{1, 2, 4, 12, 9, 3}, []string{"1 s", "2 s", "2x better"}},
+		{rate, []float64{1, 2, 4, 12, 9, 3}, []string{"1/s", "2/s", "**2x worse**"}},
+		{latency, []float64{1, 2, 3, 2}, []string{"3 s", "2 s", "**1.5x worse**"}},
+		{rate, []float64{1, 2, 3, 2}, []string{"1/s", "2/s", "**2x worse**"}},
+		{rate, []float64{3000, 2000}, []string{"3 k/s", "2 k/s", "1.5x better"}},
+		{latency, []float64{104e-6, 100e-6}, []string{"104 us", "100 us", "level"}},
+		{latency, nil, []string{"", "", notMeasured}},
+	} {
+		got := rowsTable([]row{c.row}, runsOf(c.row, c.values...)).lines[1][2:]
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s of %v: %q, want %q", c.row.metric, c.values, got, c.want)
+		}
+	}
+}
+
+func TestGoals(t *testing.T) {
+	if len(goals) > 25 {
+		t.Errorf("%d goals are more than anybody reads", len(goals))
+	}
+	rate, latency := writesRow(3, manyCallers), propagationRow(fastPropagation, p50, redisName)
+	for _, c := range []struct {
+		row   row
+		ratio float64
+		want  string
+	}{
+		{rate, 0.59, "**missed**"},
+		{rate, 0.6, "reached"},
+		{rate, 0.95, "aim reached"},
+		{latency, 1.71, "**missed**"},
+		{latency, 1.7, "reached"},
+		{latency, 1, "aim reached"},
+	} {
+		lines := goalsTable(runsOf(c.row, c.ratio, 1)).lines
+		if len(lines) != 2 || lines[1][len(lines[1])-1] != c.want {
+			t.Errorf("%s at %g: %q, want %s", c.row.what, c.ratio, lines[1:], c.want)
+		}
+	}
+}
+
+func TestWarnings(t *testing.T) {
+	for want, spoil := range map[string]func(all results){
+		"":                          func(results) {},
+		"mean nothing: java.":       func(all results) { all["java"][1].Quick = true },
+		"Failed: java.":             func(all results) { all["java"][1].Error = "broken" },
+		"Uncommitted code: java.":   func(all results) { all["java"][1].Machine.Commit += dirty },
+		"of the CPU: java.":         func(all results) { all["java"][1].Others = 0.06 },
+		"several commits":           func(all results) { all["java"][1].Machine.Commit = "another" },
+		"Runs are missing: java.":   func(all results) { all["java"] = all["java"][1:] },
+		"Runs are missing: growth.": func(all results) { delete(all, "growth") },
+		"0.6 ms: java.": func(all results) {
+			all["java"][1].add(javaApplication.table(true), roundTripName, p50, 0.001)
+		},
+	} {
+		all := results{}
+		for _, s := range plan(scenarios, wholeRuns) {
+			all[s.name] = append(all[s.name], result{Machine: machine{Commit: "abc"}})
+		}
+		spoil(all)
+		got := provenance(all)
+		if !strings.Contains(got, want) || strings.Contains(got, "Warning") == (want == "") {
+			t.Errorf("want %q in %q", want, got)
+		}
+	}
+}
+
+func TestFormat(t *testing.T) {
+	for _, c := range []struct {
+		metric metric
+		value  float64
+		want   string
+	}{
+		{p50, 271e-9, "271 ns"},
+		{p50, 999.7e-9, "1 us"},
+		{p99, 0.024549, "24.5 ms"},
+		{restart, 1.357, "1.36 s"},
+		{throughput, 946, "946/s"},
+		{throughput, 3.941e6, "3.94 M/s"},
+		{memory, 69.12, "69.1 B"},
+	} {
+		if got := c.metric.format(c.value); got != c.want {
+			t.Errorf("%s of %g: %q, want %q", c.metric, c.value, got, c.want)
+		}
+	}
+}
+
+func TestResultsSurviveABadFigure(t *testing.T) {
+	all, dir := runsOf(remoteRow(1, p50), 1, 2, 3, math.Inf(1)), t.TempDir()
+	if err := all.write(dir, "writes"); err != nil {
+		t.Fatal(err)
+	}
+	got, err := readResults(dir)
+	if err != nil || !reflect.DeepEqual(got, all) {
+		t.Fatalf("read %v, %v; want %v", got, err, all)
+	}
+	if bad := got["writes"][1]; len(bad.Figures) != 1 || bad.Error == "" {
+		t.Errorf("the run with an infinite figure is %v", bad)
+	}
+}

@@ -115,6 +115,7 @@ func newLibrarySite(t *testing.T, nodes int, seed uint64) *librarySite {
 	w := newNetworkOf(t, nodes, program, false)
 	entry := w.run("credentials", "new", "--name", "app", "--role", "writer,subscriber", "--issuer", harness.Issuer,
 		"--out", w.path("app.token"))
+	w.run("ca", "issue", "client", "sub", "--role", "subscriber", "--ca", w.path("ca"), "--out", w.path("tls"))
 	w.file("credentials.yaml", "tokens:\n"+string(entry))
 	w.Args = append(w.Args, "--credentials", w.path("credentials.yaml"))
 	s.site = formSite(w, seed, libraryStaleness)

@@ -126,10 +126,10 @@ class Process:
                 break
             timeout = left if node == tour[-1] else left * _SHARE
             try:
-                if self.writes:
-                    answer = await self._exchange_after_writes(driver, node, keys, timeout, after)
-                else:
-                    answer = await self._exchange(driver, node, keys, timeout, after, [], wait)
+                answer = await self._ask(driver, node, keys, timeout, after, wait)
+                timeout -= clock.now() - began
+                if answer.fresh and _LATE in answer.verdicts and timeout > 0:  # It has aged during a stall.
+                    answer = await self._ask(driver, node, keys, timeout, after, 0.0)
             except OSError as error:
                 errors.append(f"{nodes.addresses[node]}: {str(error) or 'timed out'}")
                 silent |= isinstance(error, TimeoutError)
@@ -167,6 +167,11 @@ class Process:
     def failed(self, errors: list[str]) -> None:
         self.last_error = "; ".join(errors)
         self.warn("nodes", self.last_error)
+
+    async def _ask(self, driver: Driver, node: int, keys: list[Key], timeout: float, after: str, wait: float) -> Answer:
+        if self.writes:
+            return await self._exchange_after_writes(driver, node, keys, timeout, after)
+        return await self._exchange(driver, node, keys, timeout, after, [], wait)
 
     async def _exchange_after_writes(
         self, driver: Driver, node: int, keys: list[Key], timeout: float, after: str

@@ -294,7 +294,8 @@ func TestConnections(t *testing.T) {
 	addrs := []string{newServer(t, "127.0.0.1:0").addr, newServer(t, "127.0.0.1:0").addr}
 	for mode, each := range map[Mode]struct{ dialed, kept int64 }{Full: {3, 2}, Filter: {1, 1}} {
 		var d dialer
-		cfg := Config{Addrs: addrs, Mode: mode, Dial: d.dial, MinBackoff: time.Millisecond, MaxBackoff: time.Millisecond}
+		cfg := Config{Addrs: addrs, Mode: mode, Dial: d.dial}
+		cfg.MinBackoff, cfg.MaxBackoff = time.Millisecond, time.Millisecond
 		var c *Client
 		for i := range int64(8) {
 			c = open(t, cfg)
@@ -308,7 +309,9 @@ func TestConnections(t *testing.T) {
 			c.stream.cancel()
 			c.mu.Unlock()
 			now := before
-			settled := func() bool { return now.Sessions > before.Sessions && now.Node != "" && d.open.Load() == 8*each.kept }
+			settled := func() bool {
+				return now.Sessions > before.Sessions && now.Node != "" && d.open.Load() == 8*each.kept
+			}
 			for deadline := time.Now().Add(20 * time.Second); !settled(); now = c.Status() {
 				if time.Now().After(deadline) {
 					t.Fatalf("mode %d: %d connections for 8 clients: %+v", mode, d.open.Load(), now)

@@ -59,8 +59,8 @@ func Dial(ctx context.Context, client *http.Client, baseURL string, header http.
 
 // DialGRPC is [Dial] without the upgrade. The stream shares an HTTP/2 connection with the client's other calls.
 func DialGRPC(ctx context.Context, client *http.Client, baseURL string, header http.Header) (Stream, error) {
-	service := rpc.NewReplicationServiceClient(client, baseURL, connect.WithGRPC(), connect.WithReadMaxBytes(maxMessage))
-	stream := service.Exchange(ctx)
+	limit := connect.WithReadMaxBytes(maxMessage)
+	stream := rpc.NewReplicationServiceClient(client, baseURL, connect.WithGRPC(), limit).Exchange(ctx)
 	maps.Copy(stream.RequestHeader(), header)
 	if err := stream.Send(nil); err != nil { // sends the headers
 		return nil, err

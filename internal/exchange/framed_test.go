@@ -47,7 +47,8 @@ func TestFormat(t *testing.T) {
 	var wire bytes.Buffer
 	f := NewFramed(&wire)
 	if err := errors.Join(
-		f.Send(&pb.ExchangeMessage{Frames: []byte("ab")}), f.End(connect.NewError(connect.CodeAborted, errors.New("x"))),
+		f.Send(&pb.ExchangeMessage{Frames: []byte("ab")}),
+		f.End(connect.NewError(connect.CodeAborted, errors.New("x"))),
 	); err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +71,8 @@ func TestEnd(t *testing.T) {
 	}
 	_, err = f.Receive()
 	got, _ := errors.AsType[*connect.Error](err)
-	if !connect.IsWireError(err) || err.Error() != reason.Error() || !bytes.Equal(got.Details()[0].Bytes(), detail.Bytes()) {
+	if !connect.IsWireError(err) || err.Error() != reason.Error() ||
+		!bytes.Equal(got.Details()[0].Bytes(), detail.Bytes()) {
 		t.Fatalf("got %v", err)
 	}
 }

@@ -111,7 +111,9 @@ func compareLean(f *apitest.Fixture, t *testing.T, credential string, dial func(
 	}
 
 	// None of these writes changes anything, so that both paths can give the same answer.
-	message := func(token string) string { return fmt.Sprintf("\x0a%s%s", binary.AppendUvarint(nil, uint64(len(token))), token) }
+	message := func(token string) string {
+		return fmt.Sprintf("\x0a%s%s", binary.AppendUvarint(nil, uint64(len(token))), token)
+	}
 	for _, method := range []string{"Check", "Revoke", "RevokeBatch", "Logout", "Rotate"} {
 		path := apitest.RevocationPath + method
 		bodies := []string{message("a.YQ.b"), "\x0a", "\xf8\x07\x01", message(strings.Repeat("a", 3000))}

@@ -56,8 +56,9 @@ func New(s *server.Server, n *node.Node) *Front {
 
 // Routes implements [server.Front].
 func (f *Front) Routes() []server.Route {
+	stream := connectapi.Stream(f.server, rpc.ReplicationServiceExchangeProcedure, access.Followers, f.exchange)
 	return []server.Route{
-		f.upgradable(connectapi.Stream(f.server, rpc.ReplicationServiceExchangeProcedure, access.Followers, f.exchange)),
+		f.upgradable(stream),
 		connectapi.Unary(f.server, rpc.ReplicationServiceLookupProcedure, access.Followers, f.lookup),
 		connectapi.Unary(f.server, rpc.ReplicationServiceReportProcedure, access.Followers, f.report),
 		{Path: "/filter", Method: http.MethodGet, Roles: access.Followers, Handler: f.filter},
@@ -85,7 +86,9 @@ func peerOf(call *server.Request) node.SessionPeer {
 	return node.SessionPeer{Name: call.Header.Get(HeaderNode)}
 }
 
-func (f *Front) exchange(ctx context.Context, stream *connect.BidiStream[pb.ExchangeMessage, pb.ExchangeMessage]) error {
+func (f *Front) exchange(
+	ctx context.Context, stream *connect.BidiStream[pb.ExchangeMessage, pb.ExchangeMessage],
+) error {
 	call := server.RequestOf(ctx)
 	if err := mayExchange(call.Caller, peerOf(call)); err != nil {
 		return err

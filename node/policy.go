@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/settings"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
@@ -29,11 +30,17 @@ func (m *membership) policiesLoop(ctx context.Context) error {
 	var since time.Duration             // when the first peer was asked
 	var compared time.Duration          // when the settings were last compared
 	peers := map[string]*settings.Set{} // the last answer of each connected peer
+	var sessions map[string]replication.PeerID
 	return m.n.every(ctx, sessionsEvery, func() {
+		former := sessions
+		sessions = m.n.replica.sessionIDs()
 		names, _ := m.n.replica.others()
 		now := m.n.cfg.Clock.Mono()
 		before, due := maps.Clone(peers), now-compared >= compareEvery
-		maps.DeleteFunc(peers, func(name string, _ *settings.Set) bool { return !slices.Contains(names, name) })
+		// A peer can restart with other settings between two ticks, and then only its session shows that.
+		ended := func(name string) bool { return !slices.Contains(names, name) || sessions[name] != former[name] }
+		maps.DeleteFunc(peers, func(name string, _ *settings.Set) bool { return ended(name) })
+		maps.DeleteFunc(heard, func(name string, _ time.Duration) bool { return ended(name) })
 		var differing differences
 		if due { // a peer that seems to differ may have been changed too
 			compared, differing = now, m.compareSettings(peers)

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -87,6 +88,40 @@ func TestLimitsOfOthers(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A peer that restarts between two ticks is never missing from the list of peers, but may have other settings.
+func TestPolicyOfReconnectedPeer(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		m := &mesh{
+			t: t, names: []string{"a", "b"},
+			nodes: map[string]*Node{}, stops: map[string]func(){}, links: map[string]func(){},
+		}
+		t.Cleanup(func() {
+			for _, stop := range m.stops {
+				stop()
+			}
+			m.wg.Wait()
+		})
+		var asked atomic.Int32
+		m.start("a", Config{Name: "a", Key: testKey, Dir: t.TempDir(), Cluster: &ClusterConfig{StartAlone: true}})
+		a := m.nodes["a"]
+		m.start("b", Config{Name: "b", Key: testKey, Dir: t.TempDir(), Cluster: &ClusterConfig{
+			Policy: func(context.Context, string, string) (revocation.Policy, error) {
+				asked.Add(1)
+				return *a.Policy(), nil
+			},
+		}})
+		m.link("a", "b")
+		m.ready()
+		before := asked.Load()
+		m.link("a", "b") // replaces the session while no time passes
+		time.Sleep(2 * sessionsEvery)
+		if asked.Load() == before {
+			t.Error("the peer was not asked again")
+		}
+	})
 }
 
 // A limit that was raised does not reach tokens issued before: their cutoffs may be gone.

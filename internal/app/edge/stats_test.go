@@ -36,6 +36,12 @@ func TestMetricsAreDocumented(t *testing.T) {
 	if _, err := f.Server.Guard.Identify(sender); err != nil {
 		t.Fatal(err)
 	}
+	// The lag is sampled only for writes that follow the handshake.
+	apitest.Eventually(t, "the other node has answered", func() bool {
+		f.Clock.Advance(5 * time.Millisecond)
+		_, text := f.Get("/metrics")
+		return strings.Contains(text, `revokd_peer_rtt_seconds{`)
+	})
 	token := f.Mint(devissuer.Params{Sub: "canary"})
 	f.Post("Revoke", `{"token":"`+token+`"}`)
 	f.Post("Check", `{"token":"`+token+`"}`)
@@ -43,7 +49,8 @@ func TestMetricsAreDocumented(t *testing.T) {
 	apitest.Eventually(t, "the other node says that it holds the record", func() bool {
 		f.Clock.Advance(5 * time.Millisecond)
 		_, text := f.Get("/metrics")
-		return strings.Contains(text, `revokd_peer_lag_seconds_count{peer="n2"} 1`) && strings.Contains(text, `revokd_peer_rtt_seconds{`) && strings.Contains(text, `revokd_records_by_rule{claims="iss,jti",rule="deny"} 1`)
+		return strings.Contains(text, `revokd_peer_lag_seconds_count{peer="n2"} 1`) &&
+			strings.Contains(text, `revokd_records_by_rule{claims="iss,jti",rule="deny"} 1`)
 	})
 	_, text := f.Get("/metrics")
 	for _, want := range []string{

@@ -85,6 +85,8 @@ func (m *membership) waitingFor() string {
 		why = append(why, "no voters yet, and this node was not told to form the first list: "+
 			"the nodes of a new cluster need --first-voters with their names")
 	case st.Config.IsZero():
+	case !m.n.complete.Load() && behind == 0:
+		why = append(why, "this node must catch up with another one")
 	case !m.n.complete.Load():
 		why = append(why, fmt.Sprintf("this node must catch up with another one: about %d records are missing", behind))
 	default:

@@ -84,7 +84,7 @@ const errTracking Error = "ERR revokd does not support client-side caching: a cl
 // What a [Trial] says of commands that the node refuses in its reader or its write path, with words of their own.
 const (
 	refusedID        = "REFUSED the key has no usable id: "
-	errAhead   Error = "REFUSED the time of a user may be at most 5 s ahead: store the time of the logout"
+	errAhead   Error = "REFUSED a user's cutoff may be at most 5 s ahead: store the time of the logout"
 	errTooLong Error = "REFUSED the command is too long: at most 72 KiB for an argument, 1 MiB and 10000 arguments"
 )
 

@@ -17,7 +17,7 @@ const (
 	unending Hazard = "revokd ignores PERSIST, so the key expires although the token may be alive: SET it again " +
 		"without a time"
 	userShortened Hazard = "revokd never shortens the TTL of a user's key: state it once, with SET and EX"
-	userLowered   Hazard = "revokd never lowers the time of a user, so the key keeps its later value"
+	userLowered   Hazard = "revokd never lowers a user's cutoff, so the key keeps its later value"
 	shortened     Hazard = "the token stays revoked for longer than in Redis, because revokd never shortens a TTL, " +
 		"and keeps a whole token until its exp"
 	otherTTL Hazard = "the TTL is that of the token, or the longest token lifetime, and not that of the key in Redis"

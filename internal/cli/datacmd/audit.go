@@ -153,7 +153,7 @@ func auditText(w io.Writer, r *audit.Report) {
 	case r.Break != nil:
 		fmt.Fprintf(w, "broken  %s\n", cmdutil.OneLine(r.Break.String()))
 	case r.Missing != nil:
-		fmt.Fprintf(w, "broken  no line is %s: the end was cut off or written anew\n", r.Missing)
+		fmt.Fprintf(w, "broken  no line is %s: the log was truncated or rewritten\n", r.Missing)
 	default:
 		fmt.Fprintln(w, "whole")
 	}

@@ -272,7 +272,7 @@ var skipReasons = []struct {
 	why          redisimport.Why
 	keys, advice string
 }{
-	{redisimport.Unclear, "keys that seem to belong to a denylist, although it is not clear which part names a token", ". If one does, say so, as in --redis-key 'blacklist:{jti}:*' or 'blacklist:*:{jti}', and for the time of a user 'last_logout:{user}'"},
+	{redisimport.Unclear, "keys that seem to belong to a denylist, although it is not clear which part names a token", ". If one does, say so, as in --redis-key 'blacklist:{jti}:*' or 'blacklist:*:{jti}', and for a user's cutoff 'last_logout:{user}'"},
 	{redisimport.Grouped, "lists, hashes and sets with other names", ". For a set state --redis-key 'name{set}'. For the members of others use revoke --from-file - --as jti"},
 	{redisimport.NoTime, "keys that name a user, and whose value is no time", ". To ban a user, use revokd block"},
 	{redisimport.Session, "keys that look like sessions, because their values are objects", ". If they are revocations, state their layout with --redis-key"},

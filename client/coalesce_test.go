@@ -146,6 +146,31 @@ func TestBatchGivesEachItsOwnResult(t *testing.T) {
 	}
 }
 
+// Text that Protobuf cannot send is the caller's error, not an outage, and does not fail the rest of a batch.
+func TestInvalidUTF8(t *testing.T) {
+	t.Parallel()
+	c, release := busyClient(t, new(tap))
+	bad := enqueue(t.Context(), t, c, tokenID("a\xff"), inAnHour)
+	good := enqueue(t.Context(), t, c, tokenID("b"), inAnHour)
+	release()
+	if r := <-good; r.err != nil {
+		t.Errorf("beside it in a batch: %v", r.err)
+	}
+	failure := func(_ Receipt, err error) error { return err }
+	for name, err := range map[string]error{
+		"Revoke":      (<-bad).err,
+		"RevokeToken": failure(c.RevokeToken(t.Context(), "a\xff")),
+		"RevokeWho":   failure(c.RevokeWho(t.Context(), User("a\xff"))),
+		"BlockWho":    failure(c.BlockWho(t.Context(), User("a\xff"))),
+		"LogoutUser":  failure(c.LogoutUser(t.Context(), User("a\xff"))),
+		"Comment":     failure(c.Revoke(t.Context(), tokenID("c"), inAnHour, Comment("a\xff"))),
+	} {
+		if connect.CodeOf(err) != connect.CodeInvalidArgument || errors.Is(err, ErrUnavailable) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
 func TestBatchLimits(t *testing.T) {
 	t.Parallel()
 	var p tap

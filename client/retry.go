@@ -89,6 +89,7 @@ func callNodes[T any](
 						c.report(callCtx, addr, false)
 					}
 					value, err := call(callCtx, addr, alive)
+					err = asInvalidArgument(err)
 					select {
 					case ended <- outcome[T]{value: value, err: err, addr: addr, took: c.cfg.clock.Mono() - began}:
 					case <-callCtx.Done():
@@ -244,6 +245,19 @@ func signal(wake chan<- struct{}) {
 func kindOf(err error) string {
 	detail, _ := detailIn[*revokdv1.ErrorDetail](err)
 	return detail.GetKind()
+}
+
+// asInvalidArgument blames the caller for a request with invalid UTF-8, and returns other errors unchanged. Connect
+// reports that as an internal error, which would be retried and end as [ErrUnavailable].
+func asInvalidArgument(err error) error {
+	type utf8Error interface {
+		error
+		InvalidUTF8() bool
+	}
+	if cause, ok := errors.AsType[utf8Error](err); ok && connect.CodeOf(err) == connect.CodeInternal {
+		return connect.NewError(connect.CodeInvalidArgument, cause)
+	}
+	return err
 }
 
 // retriable reports whether another node may accept a call that failed with err. Queues, disks, rates and quotas are

@@ -54,7 +54,7 @@ const notMeasured = "not measured"
 
 func rowsTable(rows []row, all results) table {
 	t := table{firstNumber: 2}
-	t.add("What", "Beside", "revokd", "The other", "revokd is")
+	t.add("What", "Compared with", "revokd", "Peer", "revokd is")
 	for _, w := range rows {
 		p, ok := w.median(all)
 		if !ok {
@@ -81,7 +81,7 @@ func verdict(m metric, p pair) string {
 // goalsTable leaves out the goals without figures.
 func goalsTable(all results) table {
 	t := table{firstNumber: 2}
-	t.add("Goal: revokd divided by the other", "Beside", "Required", "Aim", "Median", "All runs", "Result")
+	t.add("Goal: revokd divided by the peer", "Compared with", "Required", "Aim", "Median", "All runs", "Result")
 	for _, g := range goals {
 		p, ok := g.median(all)
 		if !ok {

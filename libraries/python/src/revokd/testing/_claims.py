@@ -11,6 +11,9 @@ from .._blocks import USER_FALLBACKS
 Claims = dict[str, Any]
 Match = dict[str, str | int]
 
+# Stands for the token without its signature. A check of claims lacks it.
+TEXT = "token.sha256"
+
 # The first of these counts in a token that lacks the usual claim.
 FALLBACKS = {
     "sub": USER_FALLBACKS,
@@ -55,7 +58,7 @@ def of_token(field: str, text: object, parts: int = 3) -> Claims:
     try:
         pieces = str(text).split(".")
         if len(pieces) == parts and isinstance(json.loads(base64.urlsafe_b64decode(pieces[0] + "==")), dict):
-            return of_payload(base64.urlsafe_b64decode(pieces[1] + "=="))
+            return {**of_payload(base64.urlsafe_b64decode(pieces[1] + "==")), TEXT: ".".join(pieces[:2])}
     except ValueError:
         pass
     raise Refusal("invalid_argument", "malformed", f"{field}: malformed: want a signed JWT")

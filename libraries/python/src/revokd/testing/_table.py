@@ -63,6 +63,7 @@ class Table:
         return all(
             self._value(claims, name) in _claims.spellings(name, value, self.user_claim)
             for name, value in match.items()
+            if name != _claims.TEXT or name in claims
         )
 
     def same(self, match: Match, other: Match) -> bool:
@@ -86,7 +87,7 @@ class Table:
         return _first(claims, self.session_claim, "sid")
 
     def token(self, claims: Claims) -> Match:
-        """A token without jti is known by its user or session, and its times."""
+        """A token without jti is known by its text, and in a check of claims by its user or session and its times."""
         if by_id := _first(claims, "jti"):
             return by_id
         if "iat" not in claims and "exp" not in claims:
@@ -94,7 +95,7 @@ class Table:
         owner = _first(claims, "sub", "sid")
         if owner is None:
             raise NotImitated("revoking a token that has no jti, no user and no session")
-        return {**owner, "token.times": str(self._value(claims, "token.times"))}
+        return {**owner, "token.times": str(self._value(claims, "token.times")), _claims.TEXT: claims[_claims.TEXT]}
 
 
 def _first(claims: Claims, *names: str) -> Match | None:

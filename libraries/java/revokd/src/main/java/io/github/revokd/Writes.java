@@ -49,6 +49,7 @@ final class Writes {
                 Json.list(last.get("notes")).stream().map(Json::map).forEach(note ->
                         notes.add(new Receipt.Note(Json.text(note.get("kind")), Json.text(note.get("message")))));
             } catch (RevokdException.Refused error) {
+                state.log.warn("refused " + error.kind(), "a write was refused: " + error.getMessage());
                 refused = refused == null ? error : refused;
             }
         }

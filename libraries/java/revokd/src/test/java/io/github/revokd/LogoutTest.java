@@ -3,8 +3,10 @@ package io.github.revokd;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.sun.net.httpserver.HttpServer;
+import java.io.ByteArrayOutputStream;
 import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.time.Duration;
@@ -12,6 +14,9 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.logging.Logger;
+import java.util.logging.SimpleFormatter;
+import java.util.logging.StreamHandler;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -56,6 +61,23 @@ class LogoutTest {
         Write write = Write.logout("a.b.c", null);
         assertEquals("REASON_PASSWORD_CHANGED", write.reason("password_changed").bodies.get(0).get("reason"));
         assertEquals(write.bodies, write.reason("pasword").reason((String) null).bodies);
+    }
+
+    /** The response shows users only publicMessage, so the cause, such as a wrong key, must be in the log. */
+    @Test
+    void aRefusalIsLogged() throws IOException {
+        Revokd revokd = client(120_000, stub(400, "{\"code\":\"invalid_argument\",\"message\":\"bad signature\"}", 0));
+        var text = new ByteArrayOutputStream();
+        var handler = new StreamHandler(text, new SimpleFormatter());
+        Logger logger = Logger.getLogger("revokd");
+        logger.addHandler(handler);
+        try {
+            assertThrows(RevokdException.Refused.class, () -> revokd.logout("a.b.c"));
+        } finally {
+            logger.removeHandler(handler);
+            handler.close();
+        }
+        assertTrue(text.toString(UTF_8).contains("bad signature"), text.toString(UTF_8));
     }
 
     private Revokd client(long timeout, String... nodes) {

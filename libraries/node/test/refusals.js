@@ -6,11 +6,14 @@ import fastifyJwt from '@fastify/jwt';
 import express from 'express';
 import { expressjwt } from 'express-jwt';
 import fastify from 'fastify';
+import { Hono } from 'hono';
+import { jwt as honoJwt } from 'hono/jwt';
 import jwt from 'jsonwebtoken';
 import { Passport } from 'passport';
 import { ExtractJwt, Strategy } from 'passport-jwt';
 import * as forExpress from 'revokd/express';
 import * as forFastify from 'revokd/fastify';
+import * as forHono from 'revokd/hono';
 import * as forMcp from 'revokd/mcp';
 import * as forPassport from 'revokd/passport';
 import * as forSockets from 'revokd/socket.io';
@@ -69,6 +72,26 @@ const frameworks = {
   },
 };
 
+// Each returns a function from headers to the user on a route that swallows refusals, as with an optional login.
+const optional = {
+  async fastify(revokd, settings, decoratorName = 'user') {
+    const app = await fastify().register(fastifyJwt, { secret: SECRET, decoratorName });
+    const guard = forFastify.protect(revokd, { ...settings, ...(settings.verifyOnceMs && { decoratorName }) });
+    app.addHook('onRequest', async (request) => guard(request).catch(() => {}));
+    app.get('/', async (request) => request[decoratorName]?.sub ?? 'nobody');
+    return async (headers) => (await app.inject({ url: '/', headers })).body;
+  },
+  'fastify with another decorator': (revokd, settings) => optional.fastify(revokd, settings, 'account'),
+  hono(revokd, settings) {
+    const guard = forHono.protect(revokd, honoJwt, { secret: SECRET, alg: 'HS256', ...settings });
+    const app = new Hono().get('/', async (c) => {
+      await guard(c, async () => {}).catch(() => {});
+      return c.text(c.get('jwtPayload')?.sub ?? 'nobody');
+    });
+    return async (headers) => (await app.request('/', { headers })).text();
+  },
+};
+
 const event = (socket, ...names) => new Promise((resolve) => names.forEach((name) => socket.once(name, resolve)));
 
 export async function testRefusals(t, revokd) {
@@ -97,6 +120,19 @@ export async function testRefusals(t, revokd) {
         verdict = { verdict: 'revoked' };
         assert.equal((await fetch(url, { headers })).status, 401);
         assert.equal(seen.length, 1, 'only the 401 reaches the application');
+      });
+    }
+  }
+
+  for (const [name, make] of Object.entries(optional)) {
+    for (const settings of [{}, { verifyOnceMs: 300_000 }]) {
+      await t.test(`${name} leaves no user after a refusal, with ${JSON.stringify(settings)}`, async () => {
+        let verdict;
+        const user = await make({ check: async () => ({ verdict, cause: 'unanswered', message: '' }) }, settings);
+        const headers = { authorization: `Bearer ${sign({ sub: 'ann' })}` };
+        for (verdict of ['revoked', 'active', 'revoked', 'expired', 'unknown', 'active']) {
+          assert.equal(await user(headers), verdict === 'active' ? 'ann' : 'nobody', verdict);
+        }
       });
     }
   }

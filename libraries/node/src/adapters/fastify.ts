@@ -30,12 +30,15 @@ export function protect(revokd: Checks, options: Options = {}): (request: Reques
   return async (request, reply) => {
     if (open.has(request.routeOptions.url)) return;
     const token = request.server.jwt.lookupToken(request as never);
-    const known = verified?.get(token);
-    if (known === undefined) {
-      const user = await request.jwtVerify();
+    const members = request as unknown as Record<string, unknown>;
+    let user = verified?.get(token);
+    let name = decoratorName;
+    if (user === undefined) {
+      user = await request.jwtVerify();
       verified?.put(token, user);
-    } else {
-      (request as unknown as Record<string, unknown>)[decoratorName] = known;
+      // jwtVerify has set the user already, and a route with an optional login goes on after a refusal.
+      if (members[name] !== user) name = Object.keys(members).find((key) => members[key] === user) ?? name;
+      members[name] = null;
     }
     const verdict = await checkRequest(revokd, request, token);
     if (verdict.verdict === 'unknown' && !options.throwUnknown) {
@@ -43,6 +46,7 @@ export function protect(revokd: Checks, options: Options = {}): (request: Reques
     }
     // Also after the 503: Fastify then ignores the error, and code that awaits this hook must not go on.
     demandInPublic(verdict);
+    members[name] = user;
     accept(request, token);
   };
 }

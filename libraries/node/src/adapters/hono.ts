@@ -47,8 +47,10 @@ export function protect<O extends object>(
     const before: unknown = c.get('jwtPayload');
     return verify(c, async () => {
       const claims: unknown = c.get('jwtPayload');
+      c.set('jwtPayload', before); // a route with an optional login goes on after a refusal
       // `jwk` with allow_anon also goes on without a token.
       if (token || claims !== before) await allow(c, token);
+      c.set('jwtPayload', claims);
       if (claims !== before) verified?.put(key, claims);
       await next();
     });

@@ -33,7 +33,7 @@ func (m *membership) policiesLoop(ctx context.Context) error {
 	var sessions map[string]replication.PeerID
 	return m.n.every(ctx, sessionsEvery, func() {
 		former := sessions
-		sessions = m.n.replica.sessionIDs()
+		sessions = m.n.replica.peerSessions()
 		names, _ := m.n.replica.others()
 		now := m.n.cfg.Clock.Mono()
 		before, due := maps.Clone(peers), now-compared >= compareEvery

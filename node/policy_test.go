@@ -117,6 +117,7 @@ func TestPolicyOfReconnectedPeer(t *testing.T) {
 		m.ready()
 		before := asked.Load()
 		m.link("a", "b") // replaces the session while no time passes
+		// In virtual time: two ticks, far below policyEvery, after which the peer would be asked anyway.
 		time.Sleep(2 * sessionsEvery)
 		if asked.Load() == before {
 			t.Error("the peer was not asked again")

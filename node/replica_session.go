@@ -143,17 +143,6 @@ func (r *replica) open(stream Stream, peer SessionPeer) (*session, error) {
 	return s, nil
 }
 
-// sessionIDs returns the id of the open session with each peer node.
-func (r *replica) sessionIDs() map[string]replication.PeerID {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	ids := make(map[string]replication.PeerID, len(r.byName))
-	for name, s := range r.byName {
-		ids[name] = s.id
-	}
-	return ids
-}
-
 func (r *replica) close(s *session) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -49,13 +49,13 @@ type Issuer struct {
 	Discovery bool
 	KeysFile  string // a file with a JWK set; it is read again when it changes
 	// SecretFiles contain the secrets that tokens are signed with, as text, bytes, base64 or hex. They can also contain
-	// public keys or certificates in PEM, or JWKs. A token may be signed with any of them. The files are read again
-	// when they change.
+	// public keys or certificates in PEM or DER, or JWKs, also quoted or in base64 or hex. A token may be signed with any
+	// of them. The files are read again when they change.
 	SecretFiles []string
 	KeysJSON    []byte // a JWK set (RFC 7517)
-	Secret      []byte // the HMAC key, byte for byte
+	Secret      []byte // the HMAC key, byte for byte; a public key is refused
 	// PublicKey is an *rsa.PublicKey, an *ecdsa.PublicKey or an ed25519.PublicKey, or a string or []byte with public keys
-	// or certificates in PEM.
+	// or certificates in PEM or DER, also in base64 or hex.
 	PublicKey any
 	// KeyID is the id of Secret or of the one key in PublicKey. Tokens that name another key are refused, and those
 	// without a kid get this id. Default: the key has no id, and a token may have any kid.

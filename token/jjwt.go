@@ -99,6 +99,6 @@ func (s *keyring) addJJWT(secret []byte, letters, size int) {
 		s.skip("the secret as jjwt reads it, which is less than half of it. " +
 			"If the application uses jjwt, put only the letters, digits, +, / and = of the secret into the file")
 	default:
-		s.keys = append(s.keys, key{key: secret, cut: len(secret) < minSecret})
+		s.keys = append(s.keys, key{key: secret, variant: true, cut: len(secret) < minSecret})
 	}
 }

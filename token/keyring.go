@@ -13,6 +13,8 @@ import (
 
 	"github.com/MicahParks/jwkset"
 	"github.com/golang-jwt/jwt/v5"
+
+	"github.com/revokd/revokd/internal/keyformat"
 )
 
 // Limits of keys.
@@ -28,6 +30,7 @@ type key struct {
 	kid, alg string // alg is empty if the set does not name one
 	key      any    // *rsa.PublicKey, *ecdsa.PublicKey, ed25519.PublicKey, []byte
 	cut      bool   // the secret as the Java library jjwt decodes it, and shorter than minSecret
+	variant  bool   // another decoding of a secret that the set already has
 	macs     *macs  // for a secret in a set that is in use
 }
 
@@ -208,6 +211,10 @@ func (s *keyring) addJWK(raw json.RawMessage) {
 		jwkset.JWKMarshalOptions{Private: true}, jwkset.JWKValidateOptions{SkipAll: true})
 	if err != nil {
 		s.skip("a malformed key, or one of an unknown type")
+		return
+	}
+	if secret, ok := k.Key().([]byte); ok && keyformat.CheckSecret(secret) != nil {
+		s.skip("a secret that is a public key, with which anybody could sign")
 		return
 	}
 	s.add(key{kid: j.KID, alg: canonicalAlgorithm(j.Alg), key: k.Key()})

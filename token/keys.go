@@ -189,6 +189,9 @@ func (i *issuer) readAny(ctx context.Context) error {
 		}
 		i.keys.Store(&set.keys)
 		i.forget()
+		if old != nil || i.url() != "" { // the start-up message has the others
+			i.log.Info("signing keys loaded", "issuer", i.Name, "keys", i.keyKinds())
+		}
 	}
 	return nil
 }

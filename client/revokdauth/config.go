@@ -14,10 +14,10 @@ import (
 // Config says which tokens are valid. Set exactly one of Secret, PublicKey and JWKSURL. Other zero fields mean the
 // defaults.
 type Config struct {
-	// Secret is the HMAC key that tokens are signed with, byte for byte.
+	// Secret is the HMAC key that tokens are signed with, byte for byte. A public key is refused.
 	Secret []byte
 	// PublicKey is an *rsa.PublicKey, an *ecdsa.PublicKey or an ed25519.PublicKey, or a string or []byte with public
-	// keys or certificates in PEM.
+	// keys or certificates in PEM or DER, also in base64 or hex.
 	PublicKey any
 	// JWKSURL is the URL of a key set. The set is fetched at the start, about every 10 minutes, and when a token names
 	// an unknown key. The URL must use https, except on loopback and in private networks.

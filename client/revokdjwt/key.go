@@ -9,10 +9,13 @@ import (
 	"crypto/elliptic"
 	"crypto/rsa"
 	"fmt"
+	"hash/crc32"
 	"math/big"
 	"slices"
 
 	"github.com/golang-jwt/jwt/v5"
+
+	"github.com/revokd/revokd/internal/keyformat"
 )
 
 // signerOf verifies the signature of a token with keys, the key or key set that Config.Keys returned. It returns the
@@ -35,6 +38,24 @@ func signerOf(t *jwt.Token, signed string, keys any) (signer any, err error) {
 		return nil, fmt.Errorf("%w: %w", jwt.ErrTokenSignatureInvalid, err)
 	}
 	return signer, nil
+}
+
+// checkSecret refuses an HMAC secret that is a public key. golang-jwt takes any []byte for a secret, also the PEM that
+// Config.Keys should have parsed.
+func (v *Verifier) checkSecret(signer any) error {
+	secret, ok := signer.([]byte)
+	if !ok {
+		return nil
+	}
+	checked := &v.checkedSecrets[byte(crc32.ChecksumIEEE(secret))]
+	if checked.Load().is(signer) {
+		return nil
+	}
+	if err := keyformat.CheckSecret(secret); err != nil {
+		return fmt.Errorf("%w: keyfunc returned no secret: %w", jwt.ErrTokenUnverifiable, err)
+	}
+	checked.Store(newKey(signer))
+	return nil
 }
 
 // key is a copy of a verification key, compared by value. Comparing pointers would not do: applications change keys in

@@ -45,6 +45,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
@@ -68,7 +69,7 @@ type Config struct {
 	// key's id into the header, so that the revocation check knows it. If the keys are unavailable, the error should
 	// match client.ErrUnknown, so that the answer is 503 and not 401. Keys is called for each request. It should not
 	// change the claims, and must not keep the *jwt.Token, which may be reused for a later request with the same JWT.
-	// Required.
+	// A []byte is an HMAC secret, and verifies nothing if it holds a public key. Required.
 	Keys jwt.Keyfunc
 	// Algorithms lists the accepted algorithms, such as ES256. Required.
 	Algorithms []string
@@ -106,6 +107,9 @@ type Verifier struct {
 	parser    *jwt.Parser // used only to produce golang-jwt's own errors
 	validator *jwt.Validator
 	memory    *memory // nil if the cache is off
+
+	// checkedSecrets is a direct-mapped cache for checkSecret, which takes longer than verifying a token.
+	checkedSecrets [256]atomic.Pointer[key]
 }
 
 // New checks the configuration. Errors match [ErrConfig].
@@ -261,6 +265,9 @@ func (v *Verifier) verify(ctx context.Context, raw string, keep bool) (*jwt.Toke
 	sameClaims := v.cfg.NewClaims == nil && e.sameClaims(t, lent)
 	if !sameSignature || !e.key.Load().among(keys) {
 		signer, err := signerOf(t, e.Signed, keys)
+		if err == nil {
+			err = v.checkSecret(signer)
+		}
 		if err != nil {
 			return nil, nil, err
 		}

@@ -315,3 +315,26 @@ func TestNewClaimsMustBeDecodable(t *testing.T) {
 		}
 	}
 }
+
+func TestPublicKeyIsNoSecret(t *testing.T) {
+	var secret []byte
+	cfg := newIssuing(t).cfg
+	cfg.Algorithms, cfg.Keys = []string{"HS256"}, func(*jwt.Token) (any, error) { return secret, nil }
+	v, err := New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const public = "MCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE="
+	want := map[string]error{public: jwt.ErrTokenUnverifiable}
+	for n, text := range []string{"a secret", public, public, "a secret"} {
+		secret = []byte(text)
+		claims := jwt.MapClaims{"iss": issuer, "exp": now.Unix() + 60}
+		raw, err := jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString(secret)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := v.Verify(t.Context(), raw); !errors.Is(err, want[text]) {
+			t.Errorf("token %d: %v, want %v", n, err, want[text])
+		}
+	}
+}

@@ -550,7 +550,7 @@ func (a *agent) banner(out io.Writer) {
 	if a.redis != nil {
 		fmt.Fprintf(w, "  Redis        %s\n", a.redis.Addr())
 	}
-	fmt.Fprintf(w, "  revocations  %s\n", durability)
+	fmt.Fprintf(w, "  revocations  %s\n%s", durability, keyLines(a.verifier))
 	flag := a.flags()
 	if !a.cfg.Dev {
 		fmt.Fprintf(w, "\n  %s status%s\n", a.cfg.Command, flag)

@@ -1,12 +1,14 @@
 package app
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 
 	"github.com/revokd/revokd/internal/audit"
+	"github.com/revokd/revokd/internal/keyformat"
 	"github.com/revokd/revokd/internal/textfile"
 )
 
@@ -46,7 +48,7 @@ func AuditKeys(paths []string) (keys []audit.Key, err error) {
 			return nil, err
 		}
 		key, err := audit.ParseKey(string(b))
-		if err != nil {
+		if err = cmp.Or(keyformat.CheckSecret(b), err); err != nil {
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
 		keys = append(keys, key)

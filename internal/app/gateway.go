@@ -128,7 +128,8 @@ func Gateway(ctx context.Context, cfg GatewayConfig) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(cfg.Stdout, "revokd %s, beside a gateway\n  API          http://%s\n", cfg.Version, listener.Addr())
+	fmt.Fprintf(cfg.Stdout, "revokd %s, beside a gateway\n  API          http://%s\n%s",
+		cfg.Version, listener.Addr(), keyLines(f.verifier))
 	return f.run(ctx, s, func(ctx context.Context) error { return s.Serve(ctx, listener) })
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -107,6 +108,15 @@ func newVerifier(
 		return nil, fmt.Errorf("%s: %w", flag, err)
 	}
 	return v, nil
+}
+
+// keyLines returns the lines of a start-up message that name the kinds of the signing keys.
+func keyLines(v *token.Verifier) string {
+	var lines strings.Builder
+	for _, kinds := range v.KeyKinds() {
+		fmt.Fprintf(&lines, "  keys         %s\n", kinds)
+	}
+	return lines.String()
 }
 
 // reloads calls reload for each signal until ctx ends. loaded returns the key-value pairs for the log line of a

@@ -88,7 +88,7 @@ func Sidecar(ctx context.Context, cfg SidecarConfig) error {
 		}
 		banner += fmt.Sprintf("  Redis        %s\n", clients.Addr())
 	}
-	fmt.Fprint(cfg.Stdout, banner)
+	fmt.Fprint(cfg.Stdout, banner, keyLines(f.verifier))
 	if len(cfg.Apps) > 0 {
 		cfg.Logger.Info("applications on these networks may check and revoke without TLS", "networks", cfg.Apps)
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/MicahParks/jwkset"
 	"github.com/golang-jwt/jwt/v5"
 
+	"github.com/revokd/revokd/internal/keyformat"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
@@ -151,7 +152,10 @@ func MintWith(secret []byte, p Params, now time.Time) (string, error) {
 	if p.Alg != "" && p.Alg != "HS256" {
 		return "", &revocation.FieldError{Field: "alg", Kind: "out_of_range", ValueKind: "string", Limit: "HS256 with a secret"}
 	}
-	if bytes.Contains(secret, []byte("-----BEGIN ")) {
+	if err := keyformat.CheckSecret(secret); err != nil {
+		return "", &revocation.FieldError{Field: "secret", Kind: "malformed", Limit: "a secret: " + err.Error()}
+	}
+	if bytes.Contains(secret, []byte("-----BEGIN ")) { // a node verifies with the public half of a private key
 		return "", &revocation.FieldError{Field: "secret", Kind: "malformed", Limit: "a secret: this is a key in PEM"}
 	}
 	claims, err := p.claims(now)

@@ -68,6 +68,9 @@ func statusText(w io.Writer, s *revokdv1.StatusResponse) {
 		{"key id", keyText(s)},
 		{"issuers", cmdutil.IssuersText(s.GetIssuers())},
 	}...)
+	for _, line := range s.GetSigningKeys() {
+		rows = append(rows, []string{"signing keys", cmdutil.OneLine(line)})
+	}
 	if end := s.GetCertificateEnds(); end != nil {
 		rows = append(rows, []string{"certificate", cmdutil.ValidUntil(end.AsTime(), s.GetNow().AsTime())})
 	}

@@ -31,7 +31,7 @@ func (f *Front) ownStatus() *pb.StatusResponse {
 		MemoryBytes: st.Table.Bytes, MemoryLimitBytes: st.Table.BytesLimit,
 		LiveShapes: int32(st.Table.LiveShapes), LiveShapesLimit: revocation.MaxLiveShapes,
 		BlocksEndingSoon: int64(st.Census.BlocksEnding), Dev: f.cfg.Dev, Issuers: f.cfg.Checker.Issuers(),
-		Notes: f.notes(st), Replication: &pb.ReplicationStatus{
+		SigningKeys: f.cfg.Verifier.KeyKinds(), Notes: f.notes(st), Replication: &pb.ReplicationStatus{
 			Voters: st.Voters, VotersNumber: st.VotersNumber, Votes: st.Votes,
 			QuorumAge: ageAnswer(st.QuorumAge), AllAge: ageAnswer(st.AllAge),
 			Behind: int64(st.Replication.Behind), Repaired: st.Replication.Repaired, Refused: st.Replication.Refused,

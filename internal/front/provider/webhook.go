@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/revokd/revokd/internal/bearer"
+	"github.com/revokd/revokd/internal/keyformat"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/textfile"
@@ -51,6 +52,9 @@ func readSecret(path string) (string, error) {
 
 func readWebhookSecret(path string) (string, error) {
 	secret, err := readSecret(path)
+	if err := keyformat.CheckSecret([]byte(secret)); err != nil {
+		return "", fmt.Errorf("%s: malformed: want a secret: %w", path, err)
+	}
 	if err == nil && len(secret) < minSecret {
 		err = fmt.Errorf("%s: too short: want at least %d characters, as from openssl rand -hex 32", path, minSecret)
 	}

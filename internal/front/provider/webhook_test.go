@@ -206,6 +206,7 @@ func TestValidate(t *testing.T) {
 		"<nil>":                    {{SecretFiles: good, Rules: webhookMappings["rules"].Rules}},
 		"secret_file: missing":     {{}},
 		"too short":                {{SecretFiles: []string{secretFile(t, "secret")}}},
+		"a public key":             {{SecretFiles: []string{secretFile(t, "whpk_"+strings.Repeat("s", 44))}}},
 		"one line":                 {{SecretFiles: []string{secretFile(t, "a\n"+strings.Repeat("s", minSecret))}}},
 		"has the same secret":      {{SecretFiles: good}, {SecretFiles: good}},
 		"provider: out of range":   {{SecretFiles: good, Provider: "Clerk"}},

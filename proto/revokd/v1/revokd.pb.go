@@ -3714,8 +3714,10 @@ type StatusResponse struct {
 	CertificateEnds  *timestamppb.Timestamp `protobuf:"bytes,24,opt,name=certificate_ends,json=certificateEnds,proto3" json:"certificate_ends,omitempty"`
 	MemoryLimitBytes int64                  `protobuf:"varint,25,opt,name=memory_limit_bytes,json=memoryLimitBytes,proto3" json:"memory_limit_bytes,omitempty"` // for records: beyond it writes are refused
 	Store            *StoreStatus           `protobuf:"bytes,26,opt,name=store,proto3" json:"store,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The kinds of the keys that verify tokens, for people: one line for each issuer.
+	SigningKeys   []string `protobuf:"bytes,27,rep,name=signing_keys,json=signingKeys,proto3" json:"signing_keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -3926,6 +3928,13 @@ func (x *StatusResponse) GetMemoryLimitBytes() int64 {
 func (x *StatusResponse) GetStore() *StoreStatus {
 	if x != nil {
 		return x.Store
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetSigningKeys() []string {
+	if x != nil {
+		return x.SigningKeys
 	}
 	return nil
 }
@@ -4745,7 +4754,7 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x0ecompared_claim\x18\x06 \x01(\tR\rcomparedClaim\x12\x14\n" +
 	"\x05actor\x18\a \x01(\x05R\x05actor\x12&\n" +
 	"\x04held\x18\b \x01(\v2\x12.revokd.v1.ReceiptR\x04held\"\x0f\n" +
-	"\rStatusRequest\"\xf8\a\n" +
+	"\rStatusRequest\"\x9b\b\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x14\n" +
@@ -4777,7 +4786,8 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x05notes\x18\x17 \x03(\v2\x0f.revokd.v1.NoteR\x05notes\x12E\n" +
 	"\x10certificate_ends\x18\x18 \x01(\v2\x1a.google.protobuf.TimestampR\x0fcertificateEnds\x12,\n" +
 	"\x12memory_limit_bytes\x18\x19 \x01(\x03R\x10memoryLimitBytes\x12,\n" +
-	"\x05store\x18\x1a \x01(\v2\x16.revokd.v1.StoreStatusR\x05store\"\xc8\x01\n" +
+	"\x05store\x18\x1a \x01(\v2\x16.revokd.v1.StoreStatusR\x05store\x12!\n" +
+	"\fsigning_keys\x18\x1b \x03(\tR\vsigningKeys\"\xc8\x01\n" +
 	"\vStoreStatus\x12!\n" +
 	"\ffilter_bytes\x18\x01 \x01(\x03R\vfilterBytes\x12;\n" +
 	"\x1afilter_false_positive_rate\x18\x02 \x01(\x01R\x17filterFalsePositiveRate\x12\x18\n" +

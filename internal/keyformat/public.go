@@ -1,0 +1,69 @@
+package keyformat
+
+import (
+	"bytes"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"regexp"
+	"slices"
+)
+
+const (
+	inDER = "a public key in DER"
+	inJWK = "a public key or another JWK"
+
+	// maxDepth limits the nested encodings of a key inside a document. Each level can multiply the work by four.
+	maxDepth = 3
+)
+
+// markers occur in public keys. Each has at least five bytes, so that a random secret has none. Zero bytes are left
+// out, because they are removed before the search.
+var markers = []struct {
+	what  string
+	texts []string
+}{
+	{"a public key in PEM", []string{"PUBLIC KEY", "PUBLIC+KEY", "CERTIFICATE---"}},
+	{"a public key in XML", []string{"SAKeyValue", "ECKeyValue", "<Modulus>"}},
+	{"a public key of OpenSSH", []string{"ssh-rsa", "ssh-dss", "ssh-ed25519", "ecdsa-sha2-"}},
+	{"a public key as openssl prints it", []string{"Public-Key:"}},
+	{"a public key of Standard Webhooks or PASETO", []string{"whpk_", "k2.public.", "k3.public.", "k4.public."}},
+	{"a discovery document, with the URL of the public keys", []string{`"jwks_uri"`}},
+	{inJWK, []string{`"kty"`, `"AQAB"`, `'AQAB'`}},
+	{inDER, []string{
+		"\x2a\x86\x48\x86\xf7\x0d\x01", // the OIDs of RSA and PKCS
+		"\x06\x07\x2a\x86\x48\xce",     // of ECDSA and DSA
+		"\x30\x05\x06\x03\x2b\x65",     // of Ed25519 and Ed448
+		// PKCS #1 has no OID. These are its headers for 1024, 2048, 3072 and 4096 bits.
+		"\x30\x81\x89\x02\x81\x81", "\x30\x82\x01\x0a\x02\x82", "\x30\x82\x01\x8a\x02\x82", "\x30\x82\x02\x0a\x02\x82",
+	}},
+}
+
+// looseJWK matches a JWK in YAML, in source code, or with escaped quotes.
+var looseJWK = regexp.MustCompile(`kty\W{0,8}[:=]\W{0,8}(RSA|EC|OKP)\b`)
+
+// findPublic names a public key anywhere in b, under at most depth encodings. It returns "" if there is none.
+func findPublic(b []byte, depth int) string {
+	for _, curve := range []elliptic.Curve{elliptic.P256(), elliptic.P384(), elliptic.P521()} {
+		if _, err := ecdsa.ParseUncompressedPublicKey(curve, b); err == nil {
+			return "a public key as a bare point of a curve"
+		}
+	}
+	b = bytes.ReplaceAll(b, []byte{0}, nil) // for UTF-16
+	for _, m := range markers {
+		if slices.ContainsFunc(m.texts, func(text string) bool { return bytes.Contains(b, []byte(text)) }) {
+			return m.what
+		}
+	}
+	if looseJWK.Match(b) {
+		return inJWK
+	}
+	if depth <= 0 {
+		return ""
+	}
+	for _, inner := range embedded(b) {
+		if what := findPublic(inner, depth-1); what != "" {
+			return what
+		}
+	}
+	return ""
+}

@@ -1,0 +1,203 @@
+package token
+
+import (
+	"crypto/ecdsa"
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/hex"
+	"encoding/json"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"math/big"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/revokd/revokd/revocation"
+)
+
+func inBase64(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
+
+func inPEM(kind string, der []byte) string {
+	return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
+}
+
+func inLines(s string) string { return regexp.MustCompile(`.{1,76}`).ReplaceAllString(s, "$0\r\n") }
+
+func inUTF16(s string) string {
+	return "\xff\xfe" + strings.Join(strings.Split(s, ""), "\x00") + "\x00"
+}
+
+// encodings leave no doubt about the key, so a node must use it.
+var encodings = map[string]func(string) string{
+	"plain":           func(s string) string { return s },
+	"base64":          inBase64,
+	"base64 in lines": func(s string) string { return inLines(inBase64(s)) },
+	"base64url":       func(s string) string { return base64.RawURLEncoding.EncodeToString([]byte(s)) },
+	"base64 twice":    func(s string) string { return inBase64(inBase64(s) + "\n") },
+	"quoted base64":   func(s string) string { return "\ufeff'" + inBase64(s) + "'\r\n" },
+	"UTF-16":          func(s string) string { return inUTF16(inBase64(s)) },
+	"hex":             func(s string) string { return inLines(hex.EncodeToString([]byte(s))) },
+	"hex with colons": func(s string) string { return strings.ReplaceAll(fmt.Sprintf("% X", s), " ", ":") },
+	"data URL":        func(s string) string { return "data:application/octet-stream;base64," + inBase64(s) },
+	"escaped URL":     func(s string) string { return "data:," + url.PathEscape(s) },
+}
+
+// documents have a key among other things, so a node must refuse them.
+var documents = map[string]func(string) string{
+	".env":       func(s string) string { return "PORT=80\nJWT_KEY=" + inBase64(s) + "\n" },
+	"properties": func(s string) string { return "jwt.public-key=" + inBase64(s) },
+	"prefix":     func(s string) string { return "base64:" + inBase64(s) },
+	"Kubernetes": func(s string) string { return "kind: Secret\ndata:\n  key: " + inBase64(inBase64(s)) },
+	"JSON":       func(s string) string { return fmt.Sprintf(`{"Jwt":{"Key":%q}}`, inLines(inBase64(s))) },
+	"XML":        func(s string) string { return "<key>\n" + inLines(inBase64(s)) + "</key>" },
+	"source":     func(s string) string { return fmt.Sprintf("{% #x}", s) },
+}
+
+// publicForms returns the formats of a signer's public key that a node reads.
+func publicForms(s signer) map[string]string {
+	spki := must(x509.MarshalPKIXPublicKey(publicKey(s.key)))
+	template := &x509.Certificate{SerialNumber: big.NewInt(1)}
+	certificate := must(x509.CreateCertificate(rand.Reader, template, template, publicKey(s.key), s.key))
+	jwk := string(must(json.Marshal(s.jwk())))
+	forms := map[string]string{
+		"PEM":                 inPEM("PUBLIC KEY", spki),
+		"PEM in UTF-16":       inUTF16(inPEM("PUBLIC KEY", spki)),
+		"DER":                 string(spki),
+		"certificate":         inPEM("CERTIFICATE", certificate),
+		"certificate in DER":  string(certificate),
+		"Keycloak realm":      `{"realm":"keys","public_key":"` + inBase64(string(spki)) + `","tokens-not-before":0}`,
+		"JWK":                 jwk,
+		"JWK set":             string(keySet(s)),
+		"JWK array":           "[" + jwk + "]",
+		"JWK in quotes":       "'" + jwk + "'",
+		"JWK in plain quotes": `"` + jwk + `"`,
+		"JWK in a string":     string(must(json.Marshal(jwk))),
+	}
+	if k, ok := s.key.(*rsa.PrivateKey); ok {
+		forms["PKCS 1"] = string(x509.MarshalPKCS1PublicKey(&k.PublicKey))
+	}
+	return forms
+}
+
+func verifierOf(i Issuer) (*Verifier, error) {
+	return NewVerifier(Config{Issuers: []Issuer{i}, Together: true})
+}
+
+func verifyTokenOf(t *testing.T, v *Verifier, s signer) error {
+	_, err := v.Verify(t.Context(), s.sign(fmt.Sprintf(`{"alg":%q}`, s.alg), payload("")), now.UnixMilli())
+	return err
+}
+
+// refusedAsSecret checks the sources that say that their value is a secret.
+func refusedAsSecret(t *testing.T, name, value string) {
+	t.Helper()
+	for source, i := range map[string]Issuer{
+		"Secret":  {Secret: []byte(value)},
+		"oct JWK": {KeysJSON: keySet(newSigner("HS256", "k", []byte(value))), Algorithms: symmetric},
+	} {
+		_, err := verifierOf(i)
+		if !errors.Is(err, revocation.ErrInvalid) || !strings.Contains(err.Error(), "public key") {
+			t.Errorf("%s as %s: %v", name, source, err)
+		}
+	}
+}
+
+func TestEncodedPublicKeyIsUsed(t *testing.T) {
+	for _, s := range []signer{rs, ec256, ed} {
+		for form, text := range publicForms(s) {
+			for encoding, encode := range encodings {
+				name, value := s.alg+", "+form+", "+encoding, encode(text)
+				used := func(v *Verifier, err error) {
+					t.Helper()
+					if err == nil {
+						err = verifyTokenOf(t, v, s)
+					}
+					if err != nil || v.Keys()[0].Keys != 1 { // so there is no secret beside the key
+						t.Errorf("%s is not the only key: %v", name, err)
+					}
+				}
+				used(together(t, value))
+				refusedAsSecret(t, name, value)
+				v, err := verifierOf(Issuer{PublicKey: value})
+				if !strings.HasPrefix(form, "JWK") {
+					used(v, err)
+				} else if err == nil || !strings.Contains(err.Error(), "JWK") {
+					t.Errorf("%s as PublicKey: %v", name, err)
+				}
+			}
+		}
+	}
+}
+
+func TestUnreadablePublicKeyIsRefused(t *testing.T) {
+	refused := func(name, value, cause string) {
+		t.Helper()
+		_, err := together(t, value)
+		if !errors.Is(err, revocation.ErrInvalid) || !strings.Contains(err.Error(), cause) {
+			t.Errorf("%s: %v, want %q", name, err, cause)
+		}
+		refusedAsSecret(t, name, value)
+	}
+	for _, s := range []signer{rs, ec256, ed} {
+		for form, text := range publicForms(s) {
+			for document, embed := range documents {
+				refused(s.alg+", "+form+", "+document, embed(text), "public key")
+			}
+		}
+	}
+	n := inBase64(string(rs.key.(*rsa.PrivateKey).N.Bytes()))
+	for _, c := range []struct{ cause, text string }{
+		{"XML", "<RSAKeyValue><Modulus>" + n + "</Modulus><Exponent>AQAB</Exponent></RSAKeyValue>"},
+		{"JWK", "kty: RSA\ne: AQAB\nn: " + n},
+		{"JWK", "{'kty': 'RSA', 'e': 'AQAB', 'n': '" + n + "'}"},
+		{"JWK", `{"Modulus":"` + n + `","Exponent":"AQAB"}`},
+		{"OpenSSH", `from="a" ssh-rsa AAAAB3NzaC1yc2EAAAADAQABAAABAQ` + n},
+		{"openssl", "Public-Key: (2048 bit)\nModulus:\n    00:c3:5a"},
+		{"point", string(must(ec256.key.(*ecdsa.PrivateKey).PublicKey.Bytes()))},
+		{"DER", publicForms(rs)["DER"][:100]},
+		{"PEM", publicForms(rs)["PEM"][:200]},
+	} {
+		for encoding, encode := range encodings {
+			refused(c.cause+", "+encoding, encode(c.text), c.cause)
+		}
+	}
+}
+
+// Some applications sign HS256 tokens with the text of a private key, which is as secret as any other.
+func TestPrivateKeyMayBeSecret(t *testing.T) {
+	private := inPEM("PRIVATE KEY", must(x509.MarshalPKCS8PrivateKey(rs.key)))
+	body := inBase64(string(x509.MarshalPKCS1PrivateKey(rs.key.(*rsa.PrivateKey))))
+	for n, secret := range []string{private, inBase64(private), body} {
+		v := must(verifierOf(Issuer{Secret: []byte(secret)}))
+		if err := verifyTokenOf(t, v, newSigner("HS256", "", []byte(secret))); err != nil {
+			t.Errorf("secret %d: %v", n, err)
+		}
+	}
+	v := must(together(t, inBase64(private)))
+	for _, s := range []signer{rs, newSigner("HS256", "", []byte(inBase64(private)))} {
+		if err := verifyTokenOf(t, v, s); err != nil {
+			t.Errorf("%s: %v", s.alg, err)
+		}
+	}
+}
+
+func TestKeyKinds(t *testing.T) {
+	files := must(together(t, inBase64("the old secret")+"\n", publicForms(rs)["PEM"], "the new secret\n"))
+	issuers := must(NewVerifier(Config{Issuers: []Issuer{
+		{Name: "a", KeysJSON: keySet(ec256, ed)}, {Name: "b", JWKSURL: "https://id.example/keys"},
+	}}))
+	for v, want := range map[*Verifier][]string{
+		files:   {"2 HMAC secrets, 1 RSA-2048 public key"},
+		issuers: {"a: 1 ECDSA P-256 public key, 1 Ed25519 public key", "b: not fetched yet"},
+	} {
+		if got := v.KeyKinds(); !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

@@ -31,8 +31,9 @@ import (
 // These releases came before the commit in .ci/promised. Their data still opens and their Go clients still work, but
 // their nodes need not form a cluster with today's.
 const (
-	firstRelease  = "06a678b439ba0fd04333d1ef9cc12eab89149efe"
-	secondRelease = "68432e62f3032b302bc1153bb51e7543d07dc823" // adds a node's own key, and redis-values.json
+	firstRelease  = "06a678b439ba0fd04333d1ef9cc12eab89149efe" // 0.1
+	secondRelease = "68432e62f3032b302bc1153bb51e7543d07dc823" // 0.2 adds a node's own key, and redis-values.json
+	thirdRelease  = "cbd89d5ddc570e928e7f7c4e436ec1e2e1f4a9fe" // 0.3 adds parts, rotation marks and Redis values
 )
 
 // forEachRelease runs a subtest for each commit.
@@ -211,7 +212,7 @@ func TestPromisedCluster(t *testing.T) {
 			})
 		}
 	}
-	// The promised nodes send no digests of their settings, which is no difference.
+	// Both releases must compute the same digests of the same settings.
 	if log := f.Nodes[1].Proc.Stderr(); strings.Contains(log, "setting differs") {
 		t.Errorf("a false alarm:\n%s", log)
 	}
@@ -220,7 +221,7 @@ func TestPromisedCluster(t *testing.T) {
 // TestPromisedClient: a service built with the Go client of any release follows a node of today, sees what is revoked,
 // and revokes.
 func TestPromisedClient(t *testing.T) {
-	forEachRelease(t, servesClientOf, promisedCommit(t), secondRelease, firstRelease)
+	forEachRelease(t, servesClientOf, promisedCommit(t), thirdRelease, secondRelease, firstRelease)
 }
 
 func servesClientOf(t *testing.T, commit string) {
@@ -287,7 +288,7 @@ func servesClientOf(t *testing.T, commit string) {
 
 // TestPromisedData: today's program opens the data and the backup of each release, and nothing is missing.
 func TestPromisedData(t *testing.T) {
-	forEachRelease(t, opensDataOf, promisedCommit(t), secondRelease, firstRelease)
+	forEachRelease(t, opensDataOf, promisedCommit(t), thirdRelease, secondRelease, firstRelease)
 }
 
 func opensDataOf(t *testing.T, commit string) {
@@ -343,7 +344,7 @@ func opensDataOf(t *testing.T, commit string) {
 // TestPromisedFiles: today's program opens a single node's own key and its Redis values, in each release that has them.
 // Without the key a revoked token is active, and without the values an application that compares them accepts it.
 func TestPromisedFiles(t *testing.T) {
-	forEachRelease(t, opensFilesOf, promisedCommit(t), secondRelease)
+	forEachRelease(t, opensFilesOf, promisedCommit(t), thirdRelease, secondRelease)
 }
 
 func opensFilesOf(t *testing.T, commit string) {

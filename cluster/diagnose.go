@@ -8,10 +8,11 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/revokd/revokd/internal/platform"
 )
 
 // errOther means that the peer answered in HTTP or TLS instead of gossip.
@@ -25,11 +26,11 @@ func (m *Members) explainJoinError(at netip.AddrPort, err error) string {
 		return slices.ContainsFunc(what, func(w error) bool { return strings.HasSuffix(text, w.Error()) })
 	}
 	switch {
-	case says(syscall.ECONNREFUSED):
+	case says(platform.ErrConnRefused):
 		return fmt.Sprintf("nobody gossips at %s", at)
 	case says(errOther), says(os.ErrDeadlineExceeded) && m.speaksHTTP(at):
 		return fmt.Sprintf("%s is an API address: --join needs the --gossip-addr of that node", at)
-	case says(io.EOF, syscall.ECONNRESET, errSealed):
+	case says(io.EOF, platform.ErrConnReset, errSealed):
 		return fmt.Sprintf("%s does not accept the gossip key of this node (revokd keys list)", at)
 	case says(os.ErrDeadlineExceeded):
 		return fmt.Sprintf("%s does not answer", at)

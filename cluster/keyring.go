@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 
 	"github.com/revokd/revokd/internal/atomicfile"
+	"github.com/revokd/revokd/internal/platform"
 )
 
 // MaxKeys is the maximum number of gossip keys in a node's keyring.
@@ -135,7 +136,7 @@ func readKeys(path string) ([][]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if info.Mode().Perm()&0o077 != 0 {
+	if platform.OpenToOthers(info.Mode()) {
 		return nil, fmt.Errorf("%w: others can read %s, which has mode %04o: set 0600 and change the keys", ErrKeyFile, path, info.Mode().Perm())
 	}
 	content, err := io.ReadAll(io.LimitReader(f, 4096))

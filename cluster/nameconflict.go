@@ -6,10 +6,11 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"syscall"
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/revokd/revokd/internal/platform"
 )
 
 // ErrName is matched by the error of [Members.Run] if another running node has the same name.
@@ -79,7 +80,7 @@ func (m *Members) claimName(ctx context.Context, began time.Duration, met bool) 
 func (m *Members) ping(ctx context.Context, at netip.AddrPort) (answers, here bool) {
 	if at.Addr() == m.table.local().Addr.Addr() { // on the same machine a closed port proves that nobody is there
 		conn, err := m.transport.DialTimeout(at.String(), nameEvery)
-		if errors.Is(err, syscall.ECONNREFUSED) {
+		if errors.Is(err, platform.ErrConnRefused) {
 			return false, true
 		}
 		if err == nil {

@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"slices"
 	"syscall"
+
+	"github.com/revokd/revokd/internal/platform"
 )
 
 // FS has the operations that the journal needs from a file system. Names are paths with slashes, as in [Config.Dir].
@@ -50,8 +52,12 @@ type File interface {
 	Linked() (bool, error)
 }
 
-// isFull reports whether err means that the disk or the user's disk quota is full.
-func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
+// isFull reports whether err means that the disk or the user's disk quota is full. An [FS] may use the numbers of Unix
+// on any system.
+func isFull(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) ||
+		errors.Is(err, platform.ErrDiskFull) || errors.Is(err, platform.ErrDiskQuota)
+}
 
 // isTransient reports whether err is a temporary condition, such as a lack of space, memory or file descriptors.
 func isTransient(err error) bool {

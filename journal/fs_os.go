@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/revokd/revokd/internal/atomicfile"
 	"github.com/revokd/revokd/internal/faults"
 )
 
@@ -28,7 +29,7 @@ func (osFS) Open(name string, write bool) (File, error) {
 }
 
 func openOS(name string, flag int) (File, error) {
-	f, err := os.OpenFile(name, flag, 0o600)
+	f, err := openFile(name, flag)
 	if err != nil {
 		return nil, err
 	}
@@ -49,19 +50,10 @@ func (osFS) Rename(from, to string) error { return os.Rename(from, to) }
 func (osFS) Remove(name string) error     { return os.Remove(name) }
 
 func (osFS) SyncDir(name string) error {
-	d, err := os.Open(name)
-	if err != nil {
+	if err := syncFault(name); err != nil {
 		return err
 	}
-	err = syncFault(name)
-	if err == nil {
-		err = d.Sync()
-	}
-	if errors.Is(err, syscall.EINVAL) { // unsupported on squashfs, autofs and the like, which have nothing to sync
-		err = nil
-	}
-	d.Close()
-	return err
+	return atomicfile.SyncDir(name)
 }
 
 func (osFS) Lock(name string, create bool) (Lock, error) {
@@ -133,11 +125,7 @@ func (f osFile) Linked() (bool, error) {
 	if n, ok := links(f.File); ok {
 		return n > 0, nil
 	}
-	info, err := f.Stat()
-	if err != nil {
-		return false, err
-	}
-	return linked(info), nil
+	return linked(f.File)
 }
 
 // LockFile takes the exclusive lock of a file without waiting, and creates the file if necessary. The error matches

@@ -5,7 +5,6 @@ package journal
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"syscall"
 )
@@ -18,7 +17,13 @@ func flock(f *os.File) error {
 	return os.NewSyscallError("flock", err)
 }
 
-func linked(info fs.FileInfo) bool {
+func openFile(name string, flag int) (*os.File, error) { return os.OpenFile(name, flag, 0o600) }
+
+func linked(f *os.File) (bool, error) {
+	info, err := f.Stat()
+	if err != nil {
+		return false, err
+	}
 	st, ok := info.Sys().(*syscall.Stat_t)
-	return !ok || st.Nlink > 0
+	return !ok || st.Nlink > 0, nil
 }

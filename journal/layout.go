@@ -11,6 +11,7 @@ import (
 	"io"
 	"io/fs"
 	"path"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -245,8 +246,9 @@ func newDirectory(fsys FS, root string) directory {
 	return directory{fsys, root}
 }
 
+// path returns a name for the [FS]. Package path alone would not do: it knows no drives and shares of Windows.
 func (d directory) path(elem ...string) string {
-	return path.Join(append([]string{d.root}, elem...)...)
+	return filepath.ToSlash(filepath.Join(append([]string{d.root}, elem...)...))
 }
 
 // errFormat: FORMAT is unreadable or malformed.
@@ -316,7 +318,7 @@ func (d directory) makeMissing() error {
 }
 
 func (d directory) makeDir(name string) error {
-	parent := path.Dir(name)
+	parent := filepath.ToSlash(filepath.Dir(name))
 	if parent != name {
 		if err := d.makeDir(parent); err != nil {
 			return err

@@ -8,9 +8,10 @@ import (
 	"net/netip"
 	"strconv"
 	"strings"
-	"syscall"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/revokd/revokd/internal/platform"
 )
 
 // Names of the flags for listen addresses, for error messages.
@@ -37,7 +38,7 @@ func listen(ctx context.Context, flag, addr string, dev, beyond bool, resolve lo
 	}
 	var lc net.ListenConfig
 	ln, err := lc.Listen(ctx, "tcp", where)
-	if dev && errors.Is(err, syscall.EADDRINUSE) {
+	if dev && errors.Is(err, platform.ErrAddrInUse) {
 		ln, err = lc.Listen(ctx, "tcp", netip.AddrPortFrom(at.Addr(), 0).String())
 	}
 	if err != nil {

@@ -1,8 +1,8 @@
 // Package atomicfile writes files so that a crash leaves the old content or the new, never a part.
 //
 // The sequence is: temporary file in the same directory (mode 0600), write, fsync, rename or link, fsync of the
-// directory. When a function returns nil the new content survives a power loss. Functions may be called concurrently;
-// for the same path the last one wins.
+// directory. When a function returns nil the new content survives a power loss (for Windows, see [SyncDir]). Functions
+// may be called concurrently; for the same path the last one wins.
 package atomicfile
 
 import (
@@ -11,6 +11,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime"
 	"syscall"
 )
 
@@ -64,12 +65,17 @@ func place(path string, write func(io.Writer) error, put func(from, to string) e
 
 // SyncDir fsyncs a directory, so that its entries survive a power loss. It ignores EINVAL from file systems such as
 // squashfs and autofs, which cannot fsync a directory and have no entries to lose.
+//
+// On Windows, which refuses to flush a directory that is open for reading, it only checks that the directory exists.
+// A power loss can undo the latest changes of its entries there.
 func SyncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {
 		return err
 	}
-	err = d.Sync()
+	if runtime.GOOS != "windows" {
+		err = d.Sync()
+	}
 	if errors.Is(err, syscall.EINVAL) {
 		err = nil
 	}

@@ -11,11 +11,11 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/platform"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
@@ -88,7 +88,7 @@ func findProcess(cmd *cobra.Command, c *cmdutil.Env) (*process, error) {
 		// A sidecar has the health checks of a node, but not its administration.
 		status, _, err := p.get(cmd.Context(), c, revokdv1connect.ClusterServiceMembersProcedure)
 		switch {
-		case errors.Is(err, context.DeadlineExceeded), expected && errors.Is(err, syscall.ECONNREFUSED):
+		case errors.Is(err, context.DeadlineExceeded), expected && errors.Is(err, platform.ErrConnRefused):
 			return nil, err
 		case status == http.StatusNotFound:
 			return p, nil

@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
-	"syscall"
 	"time"
 
 	"connectrpc.com/connect"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/revokd/revokd/internal/bearer"
 	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/platform"
 	"github.com/revokd/revokd/internal/transport"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -137,7 +137,8 @@ func Call[Req, Res any](ctx context.Context, c *Env, m Method[Req, Res], req *Re
 			lastErr = err
 		}
 		err = lastErr
-		arrived = arrived || !connect.IsWireError(err) && !errors.Is(err, syscall.ECONNREFUSED) && (!noHandshake(err) || errors.As(err, new(*probableCause)))
+		arrived = arrived || !connect.IsWireError(err) && !errors.Is(err, platform.ErrConnRefused) &&
+			(!noHandshake(err) || errors.As(err, new(*probableCause)))
 		// A connection that the server closes immediately can look like a cancellation. A retry finds the real cause.
 		ended := connect.CodeOf(err) == connect.CodeCanceled && ctx.Err() == nil
 		again := (connect.CodeOf(err) == connect.CodeUnavailable || ended) && attempt < len(retries) && !noHandshake(err)
@@ -215,7 +216,7 @@ func (c *Env) ExplainFailure(err error) error {
 			return fmt.Errorf("%s: REVOKD_URL: not allowed: %w", base, bearer.ErrPlaintext)
 		}
 		return fmt.Errorf("%s: --token-file: not allowed: %w (--tls-ca)", base, bearer.ErrPlaintext)
-	case errors.Is(err, syscall.ECONNREFUSED):
+	case errors.Is(err, platform.ErrConnRefused):
 		return fmt.Errorf("nobody listens at %s: is `revokd agent` running there? (--addr or REVOKD_ADDR names the node)", base)
 	case noHandshake(err) && c.nodes.tls.Derived != nil && c.nodes.tls.Cert == "":
 		return fmt.Errorf("%s does not use the secret of --cluster-secret-file, or a clock is wrong: %s",
@@ -248,7 +249,8 @@ func (c *Env) ExplainFailure(err error) error {
 // closed reports whether the server closed the connection. If that happens before the first response, net/http
 // sometimes has no error value to compare, so the message is matched too.
 func closed(err error) bool {
-	return errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) ||
+	return errors.Is(err, io.ErrUnexpectedEOF) ||
+		errors.Is(err, platform.ErrConnReset) || errors.Is(err, platform.ErrConnBroken) ||
 		strings.Contains(err.Error(), "http2: client conn could not be established")
 }
 

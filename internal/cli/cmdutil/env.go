@@ -14,6 +14,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"time"
 
@@ -113,9 +114,13 @@ func ProgramName() string {
 }
 
 // DefaultDataDir returns the default of --data-dir: revokd in the state directory of the XDG Base Directory
-// specification.
+// specification, which on Windows defaults to %LOCALAPPDATA%.
 func DefaultDataDir(getenv func(string) string) (string, error) {
 	if dir := getenv("XDG_STATE_HOME"); filepath.IsAbs(dir) { // the specification ignores relative paths
+		return filepath.Join(dir, "revokd"), nil
+	}
+	// This comes before HOME, which only some shells set on Windows: all of them must find the same data.
+	if dir := getenv("LOCALAPPDATA"); runtime.GOOS == "windows" && dir != "" {
 		return filepath.Join(dir, "revokd"), nil
 	}
 	if home := getenv("HOME"); home != "" {

@@ -16,12 +16,12 @@ var imports = map[string]string{
 	"internal/cli":            "internal/cli/",
 	"internal/cli/agentcmd":   "internal/app internal/app/edge internal/process internal/cli/cmdutil node",
 	"internal/cli/bulk":       "internal/textfile proto/ revocation",
-	"internal/cli/clustercmd": "cluster internal/cli/cmdutil proto/",
+	"internal/cli/clustercmd": "cluster internal/cli/cmdutil internal/platform proto/",
 	"internal/cli/cmdutil": "internal/bearer internal/clock internal/nodeurl internal/pki internal/textfile " +
-		"internal/clustersecret internal/transport proto/",
+		"internal/clustersecret internal/platform internal/transport proto/",
 	"internal/cli/datacmd": "internal/app internal/atomicfile internal/audit internal/cli/cmdutil node",
 	"internal/cli/democmd": "client internal/app internal/process internal/cli/cmdutil internal/devissuer " +
-		"proto/ revocation token",
+		"internal/clock internal/inside proto/ revocation token",
 	"internal/cli/redisimport": "internal/connectapi internal/denylist proto/ revocation",
 	"internal/cli/setupcmd": "internal/access internal/admission internal/app internal/atomicfile internal/bearer " +
 		"internal/cli/agentcmd internal/cli/cmdutil internal/devissuer internal/nodeurl internal/pki " +
@@ -32,7 +32,7 @@ var imports = map[string]string{
 	"internal/denylist":  "revocation",
 	"internal/rawsock":   "",
 	"internal/wire":      "proto/revokd/v1 revocation",
-	"internal/devissuer": "token revocation",
+	"internal/devissuer": "internal/keyformat token revocation",
 	"internal/pki":       "internal/atomicfile internal/clock internal/textfile",
 	"internal/bearer":    "internal/textfile",
 	"internal/nodeurl":   "internal/bearer internal/textfile",
@@ -57,7 +57,7 @@ var imports = map[string]string{
 	"client/revokdauth": "client internal/inside revocation token",
 	"client/revokdgrpc": "client client/revokdauth revocation token",
 	"client/revokdhttp": "client client/revokdauth revocation token",
-	"client/revokdjwt":  "internal/recent revocation token",
+	"client/revokdjwt":  "internal/keyformat internal/recent revocation token",
 
 	// A whole node in another program
 	"embedded": "client internal/app internal/app/edge internal/meter internal/slogbridge internal/version",
@@ -72,11 +72,11 @@ var imports = map[string]string{
 
 	// Meaning: the only packages that know what a token is
 	"revocation": "ttlstore",
-	"token":      "internal/atomicfile internal/textfile revocation ttlstore",
+	"token":      "internal/atomicfile internal/keyformat internal/textfile revocation ttlstore",
 
 	// Movement
-	"journal":                             "internal/faults",
-	"cluster":                             "internal/atomicfile internal/clock",
+	"journal":                             "internal/atomicfile internal/faults internal/platform",
+	"cluster":                             "internal/atomicfile internal/clock internal/platform",
 	"cluster/replication":                 "cluster/replication/internal/next",
 	"cluster/replication/internal/next":   "",
 	"cluster/replication/internal/sim":    "cluster/replication cluster/replication/internal/next cluster/voters revocation",
@@ -87,7 +87,9 @@ var imports = map[string]string{
 	"ttlstore":            "bloom",
 	"bloom":               "",
 	"internal/atomicfile": "",
+	"internal/platform":   "",
 	"internal/textfile":   "",
+	"internal/keyformat":  "internal/textfile",
 	"internal/quickjson":  "",
 	"internal/recent":     "",
 
@@ -110,6 +112,7 @@ var imports = map[string]string{
 	"internal/testkit/history/totals": "internal/testkit/history",
 	"internal/testkit/gobuild":        "",
 	"internal/testkit/leaktest":       "",
+	"internal/testkit/modetest":       "",
 	"internal/testkit/mutant":         "",
 	"internal/testkit/oracle":         "", // it must not share the ideas of the code
 	"internal/testkit/sweep":          "",
@@ -217,7 +220,10 @@ var libraries = []library{
 		"golang.org/x/sync", "BSD-3-Clause", "errgroup: Run returns when all it started has ended",
 		"internal/audit node internal/app token internal/cli/ cluster revokdtest",
 	},
-	{"golang.org/x/sys", "BSD-3-Clause", "CLOCK_BOOTTIME, memory outside the heap, TCP_INQ and statx", "internal/clock journal ttlstore internal/rawsock"},
+	{
+		"golang.org/x/sys", "BSD-3-Clause", "CLOCK_BOOTTIME, memory outside the heap, TCP_INQ, statx, and Windows",
+		"internal/clock journal ttlstore internal/platform internal/rawsock",
+	},
 	{"golang.org/x/text", "BSD-3-Clause", "accents in one piece and in two", "revocation"},
 	{"golang.org/x/time", "BSD-3-Clause", "how often an issuer is asked for its keys, what one writer may write, and how many strangers are recorded", "token internal/admission internal/service internal/front/"},
 	{"google.golang.org/genproto/googleapis/rpc", "Apache-2.0", "details of gRPC errors", "client/revokdgrpc"},

@@ -1,0 +1,14 @@
+// Package platform hides how Windows differs from Unix in error numbers and file modes.
+//
+// Package syscall defines ECONNREFUSED and the like on Windows too, but no call there returns them. Compare errors
+// with the constants of this package instead.
+package platform
+
+import (
+	"io/fs"
+	"runtime"
+)
+
+// OpenToOthers reports whether a file's mode gives access to anybody but its owner. It is false on Windows, where
+// access control lists decide that, and every writable file shows the mode 0666.
+func OpenToOthers(mode fs.FileMode) bool { return runtime.GOOS != "windows" && mode.Perm()&0o077 != 0 }

@@ -1,0 +1,59 @@
+package journal
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+// The tests of this file hold what the journal needs from every system, and Windows does not give by default.
+
+func TestOSRenamesAndRemovesOpenFile(t *testing.T) {
+	d := newDirectory(nil, filepath.Join(t.TempDir(), "missing", "parents"))
+	if err := d.make(); err != nil {
+		t.Fatal(err)
+	}
+	f, err := d.fs.Create(d.path("old"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if err := d.fs.Rename(d.path("old"), d.path("new")); err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(f.Truncate(1), f.Sync(), d.fs.SyncDir(d.root)); err != nil {
+		t.Fatal(err)
+	}
+	if ok, err := f.Linked(); !ok || err != nil {
+		t.Errorf("Linked after a rename = %v, %v", ok, err)
+	}
+	if err := d.fs.Remove(d.path("new")); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := f.ReadAt(make([]byte, 1), 0); err != nil {
+		t.Errorf("read after the removal: %v", err)
+	}
+}
+
+func TestOSLock(t *testing.T) {
+	name := filepath.Join(t.TempDir(), lockName)
+	for _, create := range []bool{true, false} {
+		lock, err := OS().Lock(name, create)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := LockFile(name); !errors.Is(err, ErrLocked) {
+			t.Errorf("second lock: %v", err)
+		}
+		if ok, err := lock.Linked(); !ok || err != nil {
+			t.Errorf("Linked = %v, %v", ok, err)
+		}
+		if _, err := os.ReadFile(name); err != nil {
+			t.Errorf("the locked file cannot be copied: %v", err)
+		}
+		if err := lock.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

@@ -131,7 +131,7 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 		return nil, err
 	}
 	c := newClient(cfg)
-	if hooked {
+	if hooks.Transport != nil {
 		c.http.Transport = hooks.Transport(c.http.Transport)
 	}
 	if err := c.start(ctx); err != nil {

@@ -13,6 +13,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/clock"
 	"github.com/revokd/revokd/internal/exchange"
 	"github.com/revokd/revokd/internal/version"
 	"github.com/revokd/revokd/internal/view"
@@ -343,7 +344,8 @@ func (c *Client) advanceTime() time.Duration {
 		}
 	}
 	if c.guarded > 0 {
-		c.now.Store(c.guarded + (mono - c.guardedAt).Milliseconds())
+		now := time.UnixMilli(c.guarded + (mono - c.guardedAt).Milliseconds())
+		c.now.Store(clock.ExpiryTime(c.cfg.clock, now).UnixMilli())
 	}
 	return mono
 }

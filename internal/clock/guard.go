@@ -195,6 +195,7 @@ func (g *Guard) Read() Reading {
 	if most := wall.Add(g.cfg.Step - g.ahead); g.ahead > g.cfg.Step && most.Before(r.Guarded) {
 		r.Guarded = most
 	}
+	r.Guarded = ExpiryTime(g.clock, r.Guarded)
 	r.Trusted = (!g.jumped || mono-g.since >= g.cfg.Distrust) && !wall.Before(Earliest)
 	return r
 }

@@ -7,10 +7,10 @@ import (
 	"github.com/revokd/revokd/internal/clock"
 )
 
-// Hooks are what package revokdtest changes in a client, and applications must not be able to change.
+// Hooks are what package revokdtest and the demo change in a client, and applications must not be able to change.
 type Hooks struct {
 	Clock     clock.Clock
-	Transport func(http.RoundTripper) http.RoundTripper // wraps the calls to nodes
+	Transport func(http.RoundTripper) http.RoundTripper // wraps the calls to nodes; may be nil
 }
 
 type hooksKey struct{}

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/revokd/revokd/test/internal/harness"
 )
@@ -99,6 +100,24 @@ func TestDemo(t *testing.T) {
 		t.Errorf("the console does not count the evictions: %v\n%s", err, page)
 	}
 	d.signal(os.Interrupt)
+	d.ends(0, `^$`)
+}
+
+// A machine that stalls during the load, for longer than the TTL and the timeouts of a write, changes no count.
+func TestDemoStalled(t *testing.T) {
+	t.Parallel()
+	d := startDemo(t, harness.Program(t, ""))
+	d.readUntil("5. ")
+	time.Sleep(500 * time.Millisecond) // some revocations are stored, and others are under way
+	d.signal(syscall.SIGSTOP)
+	time.Sleep(15 * time.Second)
+	d.signal(syscall.SIGCONT)
+	out := d.readUntil("Done in")
+	for _, want := range []string{"holds 200,005 entries", "evicted 200,000 by itself, and holds 5 entries"} {
+		if !strings.Contains(out, want) {
+			t.Errorf("no %q in\n%s", want, out)
+		}
+	}
 	d.ends(0, `^$`)
 }
 

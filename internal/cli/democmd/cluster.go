@@ -12,6 +12,7 @@ import (
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/app"
+	"github.com/revokd/revokd/internal/clock"
 	"github.com/revokd/revokd/internal/process"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
@@ -27,6 +28,7 @@ const (
 // cluster is everything that a demo has started.
 type cluster struct {
 	dir    string
+	clock  clock.Holder
 	nodes  [3]*node
 	client *client.Client
 }
@@ -49,6 +51,7 @@ func (d *demo) startNode(ctx context.Context, i int) error {
 	}
 	cfg.Trace, cfg.FitMemory, cfg.Edge.Process = new(process.TraceConfig), process.FitMemory, process.Metrics()
 	cfg.Node.Slack, cfg.Node.SweepEvery = margin, margin
+	cfg.Node.Clock, cfg.Node.AckTimeout = &d.clock, patience
 	if i > 0 {
 		cfg.Cluster.Gossip.Seeds = []string{d.nodes[0].addr}
 	}
@@ -128,9 +131,21 @@ func (n *node) revoke(ctx context.Context, jwt string) error {
 	return err
 }
 
-// poll calls done at the given interval until it returns true or an error, or the limit has passed.
+// resend calls a write of the client again while it fails only because the nodes are slow.
+func resend(ctx context.Context, write func() error) error {
+	var last error
+	err := poll(ctx, "a write", time.Second, patience, func() (bool, error) {
+		last = write()
+		return !errors.Is(last, client.ErrUnavailable) && !errors.Is(last, client.ErrNotConfirmed), nil
+	})
+	return errors.Join(err, last)
+}
+
+// poll calls done at the given interval until it returns true or an error, or the limit has passed. One round
+// counts as a second at most, so that a stalled machine does not use up the limit.
 func poll(ctx context.Context, what string, interval, limit time.Duration, done func() (bool, error)) error {
-	for deadline := time.Now().Add(limit); time.Now().Before(deadline); {
+	for limit > 0 {
+		began := time.Now()
 		ok, err := done()
 		if ok || err != nil {
 			return err
@@ -138,6 +153,7 @@ func poll(ctx context.Context, what string, interval, limit time.Duration, done 
 		if err := sleep(ctx, interval); err != nil {
 			return err
 		}
+		limit -= min(time.Since(began), time.Second)
 	}
 	return fmt.Errorf("timed out waiting for %s", what)
 }

@@ -1,7 +1,8 @@
 // Package democmd has the command demo: a tour of three nodes and an embedded client.
 //
 // The nodes are real ones, with their own ports and journals, but they run in the process of the command. So no
-// process can be left behind, and their shorter safety margin needs no flag that a real node could be given.
+// process can be left behind, and their shorter safety margin needs no flag that a real node could be given. They share
+// a [clock.Holder], so that nothing expires before it has been counted, however long the load takes.
 //
 // # Goroutines
 //
@@ -51,7 +52,7 @@ the end, also after Ctrl-C.`,
 			signal.Ignore(syscall.SIGPIPE)
 			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP)
 			defer stop()
-			d := &demo{out: c.Stdout, progress: c.Stderr, version: c.Version, records: records}
+			d := &demo{out: c.Stdout, progress: c.Stderr, version: c.Version, records: records, elapsed: stopwatch()}
 			return d.run(ctx, keep)
 		},
 	}
@@ -65,11 +66,11 @@ type demo struct {
 	out, progress io.Writer
 	version       string
 	records       int
+	elapsed       func() time.Duration // the clock for latencies
 
 	cluster
 	abort context.CancelCauseFunc // ends the run early: a node has failed, or nobody reads the output
 	peak  usage                   // of node 1 after the load
-	ttl   time.Duration           // of the loaded revocations
 }
 
 func (d *demo) run(ctx context.Context, keep bool) (err error) {

@@ -11,12 +11,14 @@ import (
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 	"github.com/revokd/revokd/internal/devissuer"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
 
 const (
-	lookups    = 100_000 // different tokens that are timed, once each
-	emptyBytes = 4 << 20 // a table keeps up to two mappings of 2 MiB when its entries are gone
+	ttl        = 10 * time.Second // of the loaded revocations, from the start of the load
+	lookups    = 100_000          // different tokens that are timed, once each
+	emptyBytes = 4 << 20          // a table keeps up to two mappings of 2 MiB when its entries are gone
 )
 
 // usage is what a node's table holds.
@@ -34,40 +36,59 @@ func claimsOf(i int, now time.Time) (*revocation.Claims, error) {
 	return revocation.ParseClaims(fmt.Appendf(nil, payload, devissuer.Name, i, tokenID(i), now.Unix(), now.Unix()+900))
 }
 
-func (d *demo) load(ctx context.Context) error {
-	// The TTL has to outlast the load and the measurement: two cores load about 100,000 entries a second.
-	d.ttl = max(10*time.Second, time.Duration(d.records)*25*time.Microsecond).Round(time.Second)
+// revokeAll revokes the tokens below d.records. After a timeout it resumes at the first that was not acknowledged.
+func (d *demo) revokeAll(ctx context.Context, expires time.Time) error {
+	var done int64
 	items := func(yield func(client.Item) bool) {
-		for i := range d.records {
+		for i := int(done); i < d.records; i++ {
 			match := client.Match{"iss": devissuer.Name, "jti": tokenID(i)}
-			if !yield(client.Item{Match: match, ExpiresAt: time.Now().Add(d.ttl)}) {
+			if !yield(client.Item{Match: match, ExpiresAt: expires}) {
 				return
 			}
 		}
 	}
-	began := time.Now()
-	bar := cmdutil.NewMeter(d.progress, int64(d.records), 0, began)
+	bar := cmdutil.NewMeter(d.progress, int64(d.records), 0, time.Now())
 	bar.Unit, bar.TerminalOnly = "revocation", d.records < 1_000_000 // a load of seconds needs no lines in a log
-	bulk, err := d.client.RevokeAll(ctx, items, func(b client.Bulk) {
-		bar.Update(b.Acknowledged, b.Acknowledged, time.Now())
-	})
-	bar.Clear()
-	if err != nil {
+	defer bar.Clear()
+	return resend(ctx, func() error {
+		bulk, err := d.client.RevokeAll(ctx, items, func(b client.Bulk) {
+			bar.Update(done+b.Acknowledged, done+b.Acknowledged, time.Now())
+		})
+		done += bulk.Acknowledged
+		if lost := bulk.Refused + bulk.AlreadyExpired; lost > 0 {
+			return fmt.Errorf("%d revocations were not stored: %v", lost, bulk.Refusals)
+		}
 		return err
-	}
-	if bulk.Revoked != int64(d.records) {
-		return fmt.Errorf("only %d revocations were stored: %v", bulk.Revoked, bulk.Refusals)
-	}
-	took := time.Since(began)
+	})
+}
 
+func (d *demo) load(ctx context.Context) error {
+	// No TTL outlasts the load on every machine, so expiry waits until the entries are counted and timed.
+	began := time.Now()
+	d.clock.Hold(began)
+	defer d.clock.Release()
 	s, err := d.nodes[0].status(ctx)
 	if err != nil {
 		return err
 	}
+	want := s.GetRecords() + int64(d.records)
+	if err := d.revokeAll(ctx, began.Add(ttl)); err != nil {
+		return err
+	}
+	took := time.Since(began)
+
+	// The quorum may have been nodes 2 and 3.
+	err = poll(ctx, "node 1 to hold all entries", 20*time.Millisecond, patience, func() (bool, error) {
+		s, err = d.nodes[0].status(ctx)
+		return s.GetRecords() >= want, err
+	})
+	if err != nil {
+		return err
+	}
 	d.peak = usage{s.GetRecords(), s.GetMemoryBytes()}
-	d.report("fsynced on a quorum in %.1f s", took.Seconds())
+	d.report("fsynced on a quorum in %.1f s; the demo holds back expiry until step 6", took.Seconds())
 	d.report("node 1 holds %s: %d bytes per entry", d.peak, d.peak.bytes/d.peak.entries)
-	times, err := d.timeLookups()
+	times, err := d.timeLookups(ctx)
 	if err != nil {
 		return err
 	}
@@ -79,7 +100,7 @@ func (d *demo) load(ctx context.Context) error {
 }
 
 // timeLookups returns the sorted latencies of checks of good tokens.
-func (d *demo) timeLookups() ([]time.Duration, error) {
+func (d *demo) timeLookups(ctx context.Context) ([]time.Duration, error) {
 	last, err := claimsOf(d.records-1, time.Now())
 	if err != nil {
 		return nil, err
@@ -95,11 +116,15 @@ func (d *demo) timeLookups() ([]time.Duration, error) {
 		if err != nil {
 			return nil, err
 		}
-		start := time.Since(began) // reads only the monotonic clock
-		verdict := d.client.Check(claims)
-		times[i] = time.Since(began) - start
-		if verdict.Status != revocation.Active {
-			return nil, fmt.Errorf("the client calls a good token %v", verdict.Status)
+		// After a stall the client answers Unknown until it has heard from its node. That is not the lookup to time.
+		err = await(ctx, "the client", active, func() (pb.Verdict, error) {
+			start := d.elapsed()
+			verdict := d.client.Check(claims)
+			times[i] = d.elapsed() - start
+			return verdicts[verdict.Status], nil
+		})
+		if err != nil {
+			return nil, err
 		}
 	}
 	slices.Sort(times)
@@ -108,12 +133,12 @@ func (d *demo) timeLookups() ([]time.Duration, error) {
 
 func (d *demo) evict(ctx context.Context) error {
 	d.report("TTL %.0f s plus a safety margin of %.0f s (real nodes: %.0f minutes)",
-		d.ttl.Seconds(), margin.Seconds(), revocation.DefaultSlack.Minutes())
+		ttl.Seconds(), margin.Seconds(), revocation.DefaultSlack.Minutes())
 	line := cmdutil.NewMeter(d.progress, 0, 0, time.Now())
 	var now usage
 	var evicted int64
 	// The memory falls some sweeps after the count: it is unmapped only when no lookup can still be reading it.
-	err := poll(ctx, "the evictions", 100*time.Millisecond, d.ttl+patience, func() (bool, error) {
+	err := poll(ctx, "the evictions", 100*time.Millisecond, ttl+patience, func() (bool, error) {
 		s, err := d.nodes[0].status(ctx)
 		now, evicted = usage{s.GetRecords(), s.GetMemoryBytes()}, int64(s.GetStore().GetEvicted())
 		wait := max(0, time.Until(s.GetStore().GetNextEviction().AsTime())).Round(time.Second)
@@ -122,7 +147,8 @@ func (d *demo) evict(ctx context.Context) error {
 		} else {
 			line.Show(fmt.Sprintf("   node 1 holds %s", now), time.Now())
 		}
-		return evicted >= int64(d.records) && now.bytes <= max(d.peak.bytes/2, emptyBytes), err
+		gone := min(evicted, d.peak.entries-now.entries) // during a sweep the two counts can differ
+		return gone >= int64(d.records) && now.bytes <= max(d.peak.bytes/2, emptyBytes), err
 	})
 	line.Clear()
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/inside"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
@@ -18,6 +19,9 @@ const (
 	active  = pb.Verdict_VERDICT_ACTIVE
 	revoked = pb.Verdict_VERDICT_REVOKED
 )
+
+// verdicts translates the answers of the client.
+var verdicts = map[revocation.Status]pb.Verdict{revocation.Active: active, revocation.Revoked: revoked}
 
 func (d *demo) startCluster(ctx context.Context) (err error) {
 	for i := range d.nodes {
@@ -37,6 +41,7 @@ func (d *demo) startCluster(ctx context.Context) (err error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+	ctx = inside.WithHooks(ctx, inside.Hooks{Clock: &d.clock})
 	// The client follows node 2, so a revocation on node 1 has to travel two hops.
 	d.client, err = client.Open(ctx, client.Config{Addrs: []string{d.nodes[1].addr}, Name: "demo"})
 	if err != nil {
@@ -62,7 +67,7 @@ func await(ctx context.Context, who string, want pb.Verdict, check func() (pb.Ve
 }
 
 // awaitAll polls the three nodes and the client at once, and returns when each of them first gave the verdict.
-func (d *demo) awaitAll(ctx context.Context, jwt string, want pb.Verdict) (at [4]time.Time, err error) {
+func (d *demo) awaitAll(ctx context.Context, jwt string, want pb.Verdict) (at [4]time.Duration, err error) {
 	claims, err := token.ParseUnverified(jwt) // an application has verified the signature before it asks
 	if err != nil {
 		return at, err
@@ -71,14 +76,13 @@ func (d *demo) awaitAll(ctx context.Context, jwt string, want pb.Verdict) (at [4
 	watch := func(i int, who string, check func() (pb.Verdict, error)) {
 		g.Go(func() error {
 			err := await(ctx, who, want, check)
-			at[i] = time.Now()
+			at[i] = d.elapsed()
 			return err
 		})
 	}
 	for i, n := range d.nodes {
 		watch(i, n.name, func() (pb.Verdict, error) { return n.check(ctx, jwt) })
 	}
-	verdicts := map[revocation.Status]pb.Verdict{revocation.Active: active, revocation.Revoked: revoked}
 	watch(3, "the client", func() (pb.Verdict, error) { return verdicts[d.client.Check(claims).Status], nil })
 	err = g.Wait()
 	return at, err
@@ -101,9 +105,9 @@ func (d *demo) revokeToken(ctx context.Context) error {
 	}
 	d.report("alice's token %.12s... is accepted by all three nodes and the client", jwt)
 	g, ctx := errgroup.WithContext(ctx)
-	began := time.Now()
+	began := d.elapsed()
 	g.Go(func() error { return d.nodes[0].revoke(ctx, jwt) })
-	var at [4]time.Time
+	var at [4]time.Duration
 	g.Go(func() (err error) {
 		at, err = d.awaitAll(ctx, jwt, revoked)
 		return err
@@ -112,7 +116,7 @@ func (d *demo) revokeToken(ctx context.Context) error {
 		return err
 	}
 	d.report("rejected after %s on node 2, %s on node 3, %s in the client",
-		millis(at[1].Sub(began)), millis(at[2].Sub(began)), millis(at[3].Sub(began)))
+		millis(at[1]-began), millis(at[2]-began), millis(at[3]-began))
 	return nil
 }
 
@@ -123,7 +127,11 @@ func (d *demo) logOutEverywhere(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if _, err := d.client.LogoutEverywhere(ctx, devices[0]); err != nil {
+	err = resend(ctx, func() error {
+		_, err := d.client.LogoutEverywhere(ctx, devices[0])
+		return err
+	})
+	if err != nil {
 		return err
 	}
 	for _, jwt := range devices {
@@ -148,7 +156,7 @@ func (d *demo) catchUp(ctx context.Context) error {
 		return err
 	}
 	d.report("node 3 is down; nodes 1 and 2 are a quorum and revoke carol's token")
-	began := time.Now()
+	began := d.elapsed()
 	if err := d.startNode(ctx, 2); err != nil {
 		return err
 	}
@@ -162,6 +170,6 @@ func (d *demo) catchUp(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.report("node 3 restarts, never accepts the token, and rejects it after %s", millis(time.Since(began)))
+	d.report("node 3 restarts, never accepts the token, and rejects it after %s", millis(d.elapsed()-began))
 	return nil
 }

@@ -21,6 +21,7 @@ import (
 
 	"github.com/revokd/revokd/internal/clock/clocktest"
 	"github.com/revokd/revokd/internal/testkit/alloctest"
+	"github.com/revokd/revokd/internal/testkit/modetest"
 )
 
 func TestNewRefuses(t *testing.T) {
@@ -113,7 +114,7 @@ func TestRing(t *testing.T) {
 			t.Errorf("%v, from the file %v; want %v", got, again.list(), keys)
 		}
 		info, err := os.Stat(path)
-		if err != nil || info.Mode().Perm() != 0o600 {
+		if err != nil || !modetest.Has(info, 0o600) {
 			t.Errorf("%v, %v; want mode 0600", info.Mode(), err)
 		}
 	}
@@ -182,7 +183,10 @@ func TestKeyFileThatIsRefused(t *testing.T) {
 		"short":    {"AQEB\n", 0o600, ErrKeySize},
 	} {
 		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, []byte(test.content), test.mode); err != nil {
+		if err := os.WriteFile(path, []byte(test.content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Chmod(path, test.mode); err != nil { // whatever the umask is
 			t.Fatal(err)
 		}
 		if _, err := openRing(path, nil); !errors.Is(err, test.want) || strings.Contains(err.Error(), "AQEB") {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/internal/testkit/modetest"
 	"github.com/revokd/revokd/internal/testkit/sweep"
 	"github.com/revokd/revokd/revocation"
 )
@@ -521,7 +522,7 @@ func TestCrashBetweenFileAndJournal(t *testing.T) {
 	}
 	revoke(n, "2", time.Hour)
 	used := n.Ring()
-	if info, err := os.Stat(cfg.RingFile); err != nil || info.Mode().Perm() != 0o600 {
+	if info, err := os.Stat(cfg.RingFile); err != nil || !modetest.Has(info, 0o600) {
 		t.Fatal(info, err)
 	}
 	var backup bytes.Buffer

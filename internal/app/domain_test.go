@@ -14,6 +14,7 @@ import (
 	"connectrpc.com/connect"
 	"github.com/golang-jwt/jwt/v5"
 
+	"github.com/revokd/revokd/internal/testkit/modetest"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/revocation"
@@ -119,7 +120,7 @@ func TestOwnKey(t *testing.T) {
 		t.Fatalf("%v, %v", first, err)
 	}
 	path := filepath.Join(dir, ownKeyFile)
-	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
+	if info, err := os.Stat(path); err != nil || !modetest.Has(info, 0o600) {
 		t.Errorf("%v, %v", info, err)
 	}
 	if err := os.MkdirAll(filepath.Join(dir, journalDir, "x"), 0o700); err != nil {

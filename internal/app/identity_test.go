@@ -11,6 +11,7 @@ import (
 
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/testkit/alloctest"
+	"github.com/revokd/revokd/internal/testkit/modetest"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
@@ -32,7 +33,7 @@ func TestDevIdentitySurvives(t *testing.T) {
 		t.Error("the issuer's keys are others")
 	}
 	info, err := os.Stat(filepath.Join(dir, identityFile))
-	if err != nil || info.Mode().Perm() != 0o600 {
+	if err != nil || !modetest.Has(info, 0o600) {
 		t.Errorf("mode %v, %v; want 0600", info.Mode(), err)
 	}
 	entries, err := os.ReadDir(dir)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/revokd/revokd/internal/atomicfile"
+	"github.com/revokd/revokd/internal/testkit/modetest"
 )
 
 func TestWriteAndCreate(t *testing.T) {
@@ -21,7 +22,7 @@ func TestWriteAndCreate(t *testing.T) {
 			t.Errorf("%q, %v; want %q", b, err, want)
 		}
 		info, err := os.Stat(path)
-		if err != nil || info.Mode().Perm() != 0o600 {
+		if err != nil || !modetest.Has(info, 0o600) {
 			t.Errorf("%v, %v; want mode 0600", info.Mode(), err)
 		}
 		if entries, err := os.ReadDir(dir); err != nil || len(entries) != 1 {

@@ -20,6 +20,7 @@ import (
 
 	"github.com/revokd/revokd/internal/clock/clocktest"
 	"github.com/revokd/revokd/internal/testkit/leaktest"
+	"github.com/revokd/revokd/internal/testkit/modetest"
 	"github.com/revokd/revokd/internal/testkit/sweep"
 	"github.com/revokd/revokd/journal"
 )
@@ -126,7 +127,7 @@ func TestLines(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
+	if info, err := os.Stat(path); err != nil || !modetest.Has(info, 0o600) {
 		t.Errorf("%v, %v", info.Mode(), err)
 	}
 	var got []map[string]any

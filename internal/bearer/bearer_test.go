@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -90,7 +91,7 @@ func TestRotation(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := shown(); !strings.Contains(got, "no such file") {
+	if got := shown(); !strings.Contains(got, syscall.ENOENT.Error()) {
 		t.Error(got)
 	}
 	put("short")

@@ -28,6 +28,7 @@ import (
 	"github.com/revokd/revokd/internal/clock/clocktest"
 	"github.com/revokd/revokd/internal/testkit/alloctest"
 	"github.com/revokd/revokd/internal/testkit/leaktest"
+	"github.com/revokd/revokd/internal/testkit/modetest"
 )
 
 func TestMain(m *testing.M) { os.Exit(leaktest.Run(m)) }
@@ -413,7 +414,7 @@ func TestAuthority(t *testing.T) {
 		if e.IsDir() {
 			want = 0o700
 		}
-		if err == nil && info.Mode().Perm() != want {
+		if err == nil && !modetest.Has(info, want) {
 			t.Errorf("%s has mode %v", path, info.Mode())
 		}
 		return err

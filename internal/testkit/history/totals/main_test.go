@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/revokd/revokd/internal/testkit/history"
@@ -26,7 +27,7 @@ func TestPart(t *testing.T) {
 	}{
 		{few, "too small", ""},
 		{broken, "were broken", "were broken"},
-		{filepath.Join(dir, "none"), "no such file", ""},
+		{filepath.Join(dir, "none"), syscall.ENOENT.Error(), ""},
 		{file("cut", `{"name":`), "EOF", "EOF"},
 	} {
 		for part, want := range map[bool]string{false: c.whole, true: c.part} {

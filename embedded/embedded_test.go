@@ -197,8 +197,9 @@ func TestAddresses(t *testing.T) {
 }
 
 // processState describes what a library must leave alone.
-func processState() string {
-	slack, _ := os.ReadFile("/proc/self/timerslack_ns") // only Linux has it
+func processState(t *testing.T) string {
+	t.Helper()
+	slack := timerSlack(t)
 	stacks := make([]byte, 1<<20)
 	handlesSignals := strings.Contains(string(stacks[:runtime.Stack(stacks, true)]), "os/signal.")
 	return fmt.Sprintf("memory %d, procs %d, slack %s, signals %t %t, logs %p %p, http %p %p, otel %p %p",
@@ -218,12 +219,12 @@ func TestProcessIsLeftAlone(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", "malformed, which stops an agent")
 	t.Setenv("REVOKD_URL", "malformed, which stops a client")
 
-	before := processState()
+	before := processState(t)
 	n, _ := start(t, alone(t))
 	if _, err := n.Logout(t.Context(), sign("alice")); err != nil {
 		t.Fatal(err)
 	}
-	if now := processState(); now != before {
+	if now := processState(t); now != before {
 		t.Errorf("before: %s\n after: %s", before, now)
 	}
 	for _, path := range []string{"/", "/debug/pprof/", "/debug/vars", "/debug/requests", "/debug/events", "/metrics"} {

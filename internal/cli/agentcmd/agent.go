@@ -99,7 +99,8 @@ func agentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 	cmdutil.FileVar(flags, &path, "config", "", "YAML file with values for these flags, by their names; flags and the environment win over it")
 	flags.BoolVar(&a.cfg.Dev, "dev", false, "run a development node that needs no configuration and makes tokens")
 	flags.StringVar(&a.cfg.APIAddr, "api-addr", app.DefaultAPIAddr, "address of the API; other addresses than loopback need TLS. Port 0 takes a free port, and so does --dev if the port is taken")
-	cmdutil.FileVar(flags, &a.cfg.DataDir, "data-dir", "", "directory for data; the node uses a subdirectory with its name (default $XDG_STATE_HOME/revokd, else ~/.local/state/revokd)")
+	cmdutil.FileVar(flags, &a.cfg.DataDir, "data-dir", "",
+		"directory for data; the node uses a subdirectory with its name "+cmdutil.DataDirHelp)
 	flags.StringVar(&a.cfg.NodeName, "node-name", "",
 		"name of the node (default: dev with --dev, else the node that has data in --data-dir, else the host name)")
 	cmdutil.ChoiceVar(cmd, &cmdutil.ChoiceFlag{Value: "disk", Allowed: []string{"disk", "memory"}, OnSet: func(v string) {

@@ -113,6 +113,9 @@ func ProgramName() string {
 	return "revokd"
 }
 
+// DataDirHelp describes [DefaultDataDir] in the help of a flag.
+const DataDirHelp = `(default $XDG_STATE_HOME/revokd, else ~/.local/state/revokd, on Windows %LOCALAPPDATA%\revokd)`
+
 // DefaultDataDir returns the default of --data-dir: revokd in the state directory of the XDG Base Directory
 // specification, which on Windows defaults to %LOCALAPPDATA%.
 func DefaultDataDir(getenv func(string) string) (string, error) {

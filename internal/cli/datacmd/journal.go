@@ -39,7 +39,8 @@ agent, or as an argument. If there is the data of only one node, you can leave i
 func dataFlags(c *cmdutil.Env, cmd *cobra.Command) func(args []string) (app.Data, error) {
 	var d app.Data
 	cmd.Flags().SortFlags = false
-	cmdutil.FileVar(cmd.Flags(), &d.DataDir, "data-dir", "", "directory with the data of the nodes, in which each has a subdirectory (default $XDG_STATE_HOME/revokd, else ~/.local/state/revokd)")
+	cmdutil.FileVar(cmd.Flags(), &d.DataDir, "data-dir", "",
+		"directory with the data of the nodes, in which each has a subdirectory "+cmdutil.DataDirHelp)
 	cmd.Flags().StringVar(&d.NodeName, "node-name", "", "name of the node (default: the only one that has data there)")
 	return func(args []string) (app.Data, error) {
 		both := cmdutil.Settings{Flags: []*pflag.Flag{cmd.Flag("data-dir"), cmd.Flag("node-name")}}

@@ -56,6 +56,7 @@ var documents = map[string]func(string) string{
 	"Kubernetes": func(s string) string { return "kind: Secret\ndata:\n  key: " + inBase64(inBase64(s)) },
 	"JSON":       func(s string) string { return fmt.Sprintf(`{"Jwt":{"Key":%q}}`, inLines(inBase64(s))) },
 	"XML":        func(s string) string { return "<key>\n" + inLines(inBase64(s)) + "</key>" },
+	"numbers":    func(s string) string { return fmt.Sprint([]byte(s)) },
 	"source":     func(s string) string { return fmt.Sprintf("{% #x}", s) },
 }
 
@@ -159,6 +160,12 @@ func TestUnreadablePublicKeyIsRefused(t *testing.T) {
 		{"JWK", `{"Modulus":"` + n + `","Exponent":"AQAB"}`},
 		{"OpenSSH", `from="a" ssh-rsa AAAAB3NzaC1yc2EAAAADAQABAAABAQ` + n},
 		{"openssl", "Public-Key: (2048 bit)\nModulus:\n    00:c3:5a"},
+		{"OpenSSH", "---- BEGIN SSH2 PUBLIC KEY ----\nAAAAB3NzaC1yc2EAAAADAQABAAABAQ" + n},
+		{"openssl", "Modulus=C35A74"},
+		{"Python", "<RSAPublicNumbers(e=65537, n=2466)>"},
+		{"Windows", "\x06\x02\x00\x00\x00\xa4\x00\x00RSA1\x00\x08\x00\x00"},
+		{"DER", `b'0\x82\x01"0\r\x06\t*\x86H\x86\xf7\r\x01\x01\x01\x05\x00\''`},
+		{"DER", "[48, -126, 1, 34, 48, 13, 6, 9, 42, -122, 72, -122, -9, 13, 1, 1, 1, 5, 0]"},
 		{"point", string(must(ec256.key.(*ecdsa.PrivateKey).PublicKey.Bytes()))},
 		{"DER", publicForms(rs)["DER"][:100]},
 		{"PEM", publicForms(rs)["PEM"][:200]},

@@ -34,12 +34,12 @@ func parseSecret(b []byte) (s keyring, err error) {
 		s.addPEM(v.Content)
 	case v.Format != keyformat.None:
 		return parseKeys(v)
+	case isSettings(text):
+		return s, invalid("secret_file", "malformed", "a secret or a public key and nothing else: this file has settings "+
+			"like NAME=value, so put the value into its own file. If that is the secret itself, save it in base64")
 	case v.Public != "":
-		return s, invalid("secret_file", "malformed", "a secret, or one whole key in PEM, DER or JSON and nothing else: "+
-			"the file has "+v.Public+". Save the key alone, as PEM")
-	}
-	if isSettings(text) {
-		return s, invalid("secret_file", "malformed", "a secret and nothing else: this file has settings like NAME=value, so put the value into its own file")
+		return s, invalid("secret_file", "malformed", "the file has "+v.Public+
+			", in a form that cannot be used or among other data. Save the whole key alone, as PEM")
 	}
 	// The application may use the secret with the file's trailing newline, without it, or with all surrounding white
 	// space trimmed.

@@ -6,8 +6,11 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"net/url"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
+	"unicode"
 
 	"github.com/revokd/revokd/internal/textfile"
 )
@@ -67,6 +70,7 @@ const (
 
 // embedded decodes the base64 and the hex anywhere in b, without knowing where they begin: it drops all other
 // characters, and decodes the rest at each alignment. One of the results has the embedded bytes, amid garbage.
+// It also decodes bytes as programs print them, with \x escapes or as a list of numbers.
 func embedded(b []byte) (all [][]byte) {
 	digits := only(b, base64Digits, `\n`, `\r`)
 	for n := 0; n < 4 && len(digits)-n >= minDigits; n++ {
@@ -77,13 +81,26 @@ func embedded(b []byte) (all [][]byte) {
 		plain, _ := hex.AppendDecode(nil, digits[n:]) // an odd last digit is the only possible error
 		all = append(all, plain)
 	}
-	return all
+	if bytes.Contains(b, []byte(`\x`)) {
+		all = append(all, escape.ReplaceAllFunc(b, func(e []byte) []byte {
+			c, _, _, _ := strconv.UnquoteChar(string(e), 0) // the pattern admits only valid escapes
+			return []byte{byte(c)}
+		}))
+	}
+	var list []byte
+	for number := range bytes.FieldsFuncSeq(b, func(r rune) bool { return r != '-' && !unicode.IsDigit(r) }) {
+		n, _ := strconv.Atoi(string(number)) // Java prints bytes with a sign
+		list = append(list, byte(n))
+	}
+	return append(all, list)
 }
+
+var escape = regexp.MustCompile(`\\(x[[:xdigit:]]{2}|[abfnrtv\\])`)
 
 // only returns the bytes of b that are in alphabet and not part of an escape.
 func only(b []byte, alphabet string, escapes ...string) []byte {
-	for _, escape := range escapes {
-		b = bytes.ReplaceAll(b, []byte(escape), nil)
+	for _, e := range escapes {
+		b = bytes.ReplaceAll(b, []byte(e), nil)
 	}
 	return slices.DeleteFunc(bytes.Clone(b), func(c byte) bool { return strings.IndexByte(alphabet, c) < 0 })
 }

@@ -12,7 +12,7 @@ const (
 	inDER = "a public key in DER"
 	inJWK = "a public key or another JWK"
 
-	// maxDepth limits the nested encodings of a key inside a document. Each level can multiply the work by four.
+	// maxDepth limits the nested encodings of a key inside a document. Each level can multiply the work by five.
 	maxDepth = 3
 )
 
@@ -22,10 +22,13 @@ var markers = []struct {
 	what  string
 	texts []string
 }{
-	{"a public key in PEM", []string{"PUBLIC KEY", "PUBLIC+KEY", "CERTIFICATE---"}},
 	{"a public key in XML", []string{"SAKeyValue", "ECKeyValue", "<Modulus>"}},
-	{"a public key of OpenSSH", []string{"ssh-rsa", "ssh-dss", "ssh-ed25519", "ecdsa-sha2-"}},
-	{"a public key as openssl prints it", []string{"Public-Key:"}},
+	{"a public key of OpenSSH", []string{"ssh-rsa", "ssh-dss", "ssh-ed25519", "ecdsa-sha2-", "SSH2 PUBLIC"}},
+	{"a public key in PEM", []string{"PUBLIC KEY", "PUBLIC+KEY", "CERTIFICATE---"}},
+	{"a public key as openssl, Java or Python print it", []string{
+		"Public-Key:", "Modulus=", "Subject Public Key", "public exponent:", "public x coord:", "PublicNumbers(",
+	}},
+	{"a public key as a blob of Windows", []string{"\x06\x02\xa4RSA1", "\x06\x02\x24RSA1"}},
 	{"a public key of Standard Webhooks or PASETO", []string{"whpk_", "k2.public.", "k3.public.", "k4.public."}},
 	{"a discovery document, with the URL of the public keys", []string{`"jwks_uri"`}},
 	{inJWK, []string{`"kty"`, `"AQAB"`, `'AQAB'`}},
@@ -57,7 +60,7 @@ func findPublic(b []byte, depth int) string {
 	if looseJWK.Match(b) {
 		return inJWK
 	}
-	if depth <= 0 {
+	if depth <= 0 || len(b) < minDigits {
 		return ""
 	}
 	for _, inner := range embedded(b) {

@@ -34,18 +34,23 @@ func Root(t testing.TB) string {
 func Build(t testing.TB, out, dir string, args ...string) {
 	t.Helper()
 	Track(t, dir, args...)
-	if err := build(out, dir, args); err != nil {
+	if err := build(Root(t), out, dir, args); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// build uses go run with cp as its launcher. Unlike go build, go run keeps the executable in the build cache, so an
-// unchanged program is not linked again.
-func build(out, dir string, args []string) error {
+// build uses go run, with a launcher that copies the executable instead of starting it. Unlike go build, go run keeps
+// the executable in the build cache, so an unchanged program is not linked again.
+func build(root, out, dir string, args []string) error {
 	if err := os.MkdirAll(filepath.Dir(out), 0o755); err != nil { // as go build -o does
 		return err
 	}
-	cmd := goCommand(dir, slices.Concat([]string{"run", "-exec", "cp"}, args, []string{out}))
+	source, err := filepath.Abs(filepath.Join(root, "internal", "testkit", "gobuild", "testdata", "copy.go"))
+	if err != nil {
+		return err
+	}
+	launcher := `go run "` + source + `"` // -exec knows quotes, but no escapes
+	cmd := goCommand(dir, slices.Concat([]string{"run", "-exec", launcher}, args, []string{out}))
 	if output, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("building %v: %w\n%s", args, err, output)
 	}
@@ -77,14 +82,14 @@ var (
 func Shared(t testing.TB, dir string, args ...string) string {
 	t.Helper()
 	Track(t, dir, args...)
-	parent := SharedDir(t)
+	root, parent := Root(t), SharedDir(t)
 	path, err := programs.get(dir, args, func() (string, error) {
 		own, err := os.MkdirTemp(parent, "")
 		if err != nil {
 			return "", err
 		}
 		out := filepath.Join(own, filepath.Base(args[len(args)-1]))
-		return out, build(out, dir, args)
+		return out, build(root, out, dir, args)
 	})
 	if err != nil {
 		t.Fatal(err)

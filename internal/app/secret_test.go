@@ -181,13 +181,14 @@ func TestSecretKeepsData(t *testing.T) {
 	if err := Agent(ctx, alone); err != nil {
 		t.Fatal(err)
 	}
-	key := must(ReadKey(filepath.Join(dir, "former-host", ownKeyFile)))
+	keyFile := filepath.Join(dir, "former-host", ownKeyFile)
+	key := must(ReadKey(keyFile))
 	for _, c := range []struct {
 		name, want string
 		key        [16]byte
 	}{
 		{"", "", key},
-		{"", "secret new --key-file " + dir, [16]byte{}},
+		{"", "secret new --key-file " + shellWord(keyFile), [16]byte{}},
 		{"n1", "Use --node-name former-host", key},
 	} {
 		cfg := alone

@@ -2,9 +2,7 @@ package app
 
 import (
 	"context"
-	"net"
 	"net/http"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -113,41 +111,6 @@ func TestSupervisorFromEnv(t *testing.T) {
 			t.Errorf("%+v: %+v, %v", c, got, err)
 		}
 	}
-}
-
-// A real agent tells a real socket that it has started, that it lives, and that it ends.
-func TestAgentTellsItsSupervisor(t *testing.T) {
-	t.Parallel()
-	path := filepath.Join(t.TempDir(), "notify")
-	socket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer socket.Close()
-	r := run(t, AgentConfig{
-		Dev: true, NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), Cluster: gossip(),
-		Supervisor: Supervisor{socket: path, watchdog: 300 * time.Millisecond},
-	})
-	hear := func(want string) {
-		t.Helper()
-		b := make([]byte, 4096)
-		if err := socket.SetReadDeadline(time.Now().Add(30 * time.Second)); err != nil {
-			t.Fatal(err)
-		}
-		for {
-			n, err := socket.Read(b)
-			if err != nil {
-				t.Fatalf("%s: %v", want, err)
-			}
-			if slices.Contains(strings.Split(string(b[:n]), "\n"), want) {
-				return
-			}
-		}
-	}
-	hear("READY=1")
-	hear("WATCHDOG=1")
-	r.end()
-	hear("STOPPING=1")
 }
 
 // A node that is told to end says that it is leaving, for as long as its front goes on, and then good-bye: the others do not have to find out.

@@ -42,7 +42,7 @@ func TestHealthBesideSidecar(t *testing.T) {
 	if err := os.WriteFile(config, fmt.Appendf(nil, "follow: %s\napi-addr: %s\n", node, sidecar), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	url := "REVOKD_URL=http://" + node + " REVOKD_API_ADDR="
+	url := "REVOKD_URL=http://" + node + "\nREVOKD_API_ADDR="
 	for _, c := range []struct {
 		env, args string
 		code      int
@@ -54,12 +54,13 @@ func TestHealthBesideSidecar(t *testing.T) {
 		{url + sidecar, "--live", 0, "alive"},
 		{url + sidecar, "--addr " + node, 0, "ready"},
 		{url + otherNode, "", 0, "ready"},
+		{url + "127.0.0.1:1\nREVOKD_TLS_CERT=n1.crt", "", 0, "ready"}, // a node's address: no sidecar is expected
 		{url + "127.0.0.1:1", "", 1, "the sidecar at"},
 		{url + "127.0.0.1:1", "--live", 1, "the sidecar at"},
 	} {
-		code, out := commandWith(strings.Fields(c.env), append([]string{"health"}, strings.Fields(c.args)...)...)
+		code, out := commandWith(strings.Split(c.env, "\n"), append([]string{"health"}, strings.Fields(c.args)...)...)
 		if code != c.code || !strings.Contains(out, c.says) {
-			t.Errorf("%s health %s: exit code %d: %s", c.env, c.args, code, out)
+			t.Errorf("%q health %s: exit code %d: %s", c.env, c.args, code, out)
 		}
 	}
 }

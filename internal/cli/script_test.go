@@ -69,6 +69,8 @@ var noNap = "GORACE=" + strings.TrimSpace("atexit_sleep_ms=0 "+os.Getenv("GORACE
 //	listen NAME             occupies a port and sets a variable to it
 //	redis NAME key=value... starts a Redis with these keys, and sets a variable to its address
 //	damage PATTERN N        flips a bit in frame N, from the end if negative, of the first file that matches
+//
+// The scripts run no program but revokd. What they need of a shell and its utilities is in script_files_test.go.
 func TestScript(t *testing.T) {
 	t.Parallel()
 	full := sweep.Full(t)
@@ -93,7 +95,8 @@ func TestScript(t *testing.T) {
 			"agent": cmdAgent, "terminate": cmdTerminate, "hangup": cmdHangup, "confirm": cmdConfirm, "crash": cmdCrash, "ended": cmdEnded, "log": cmdLog, "exits": cmdExits, "token": cmdToken, "login": cmdLogin,
 			"claim": cmdClaim, "active": cmdVerdict(cmdutil.ExitOK), "revoked": cmdVerdict(cmdutil.ExitRevoked), "unknown": cmdVerdict(cmdutil.ExitUnknown),
 			"http": cmdHTTP, "write": cmdWrite, "listen": cmdListen, "damage": cmdDamage, "redis": cmdRedis,
-			"entry": cmdEntry,
+			"entry": cmdEntry, "cat": cmdCat, "ls": cmdLs, "mode": cmdMode, "writable": cmdWritable,
+			"cpdir": cmdCpdir, "replace": cmdReplace, "capture": cmdCapture, "search": cmdSearch, "append": cmdAppend,
 		},
 	})
 }

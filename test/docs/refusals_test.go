@@ -120,10 +120,13 @@ func refusalsWithoutNode(t *testing.T, said map[string]string) {
 		"1 status --timeout 1s --addr " + ends.URL,
 		"1 status --timeout 100ms --addr " + silent.Addr().String(),
 		"1 revoke --user 1 --timeout 100ms --addr " + silent.Addr().String(),
-		"1 check --claims @" + filepath.Join(dir, "old.json"),
-		"2 check --claims @" + filepath.Join(dir, "large.json"),
+		"1 check --claims @old.json",
+		"2 check --claims @large.json",
 	} {
 		words := strings.Fields(line)
+		if name, ok := strings.CutPrefix(words[len(words)-1], "@"); ok {
+			words[len(words)-1] = "@" + filepath.Join(dir, name) // only now, because dir may contain spaces
+		}
 		code, _, stderr := command(nil, words[1:]...)
 		if strconv.Itoa(code) != words[0] {
 			t.Errorf("%s: exit code %d: %s", line, code, stderr)

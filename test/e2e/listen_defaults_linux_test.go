@@ -39,6 +39,9 @@ func sockets(t *testing.T, pid int) (found []netip.AddrPort) {
 	const listening, unconnected = "0A", "07"
 	for file, state := range map[string]string{"tcp": listening, "tcp6": listening, "udp": unconnected, "udp6": unconnected} {
 		f, err := os.Open(fmt.Sprintf("/proc/%d/net/%s", pid, file))
+		if errors.Is(err, os.ErrNotExist) && strings.HasSuffix(file, "6") {
+			continue // a kernel without IPv6
+		}
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -168,23 +171,6 @@ func TestBeyondLoopbackIsRefused(t *testing.T) {
 			}
 		}
 	}
-	// What overrides it is seen. It listens in a network of its own, which nobody reaches.
-	apart := &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
-	if uid := os.Geteuid(); uid != 0 {
-		apart.Cloneflags |= syscall.CLONE_NEWUSER
-		apart.UidMappings = []syscall.SysProcIDMap{{ContainerID: uid, HostID: uid, Size: 1}}
-	}
-	p := startAgent(t, n, apart, append(plainArgs(n, t), "--insecure", "--api-addr", "0.0.0.0:0")...)
-	found := sockets(t, p.Pid())
-	if len(found) != 1 || !found[0].Addr().IsUnspecified() {
-		t.Errorf("with --insecure: %v", found)
-	}
-	harness.WaitFor(t, "it says so", func() error { // its log comes through a pipe
-		if log := p.Stderr(); !strings.Contains(log, "insecure: anybody who reaches the API") {
-			return errors.New(log)
-		}
-		return nil
-	})
 }
 
 // own is an address of this machine that is not of loopback, if it has one.

@@ -66,9 +66,17 @@ func TestDamage(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// The advice names the program as it was called, unless that needs quotes, as a temporary directory may.
+	if err := os.Symlink(n.Program, filepath.Join(n.Home, "revokd-here")); err != nil {
+		t.Fatal(err)
+	}
+	n.Program = "./revokd-here"
 	code, output := n.Try(t, "agent", "--dev", "--api-addr", "127.0.0.1:0")
 	file := "wal/" + filepath.Base(names[0])
-	for _, want := range []string{file + ": ", " bytes at offset ", "(about ", "revokd-", " journal verify --data-dir ", " journal repair --data-dir "} {
+	for _, want := range []string{
+		file + ": ", " bytes at offset ", "(about ",
+		"`./revokd-here journal verify --data-dir ", "`./revokd-here journal repair --data-dir ",
+	} {
 		if code != 1 || !strings.Contains(output, want) {
 			t.Errorf("the start: exit code %d, no %q in\n%s", code, want, output)
 		}

@@ -14,7 +14,7 @@ import (
 // All nodes are lost, and the operator does what the handbook says, word for word: the cluster
 // answers, and has its three voters.
 func TestAllLost(t *testing.T) {
-	m := harness.NewMachines(t)
+	m := harness.NewMachinesOnFreePorts(t)
 	m.Form()
 	m.Kill("n1", "n2", "n3")
 	m.LoseData("n1", "n2", "n3")
@@ -43,7 +43,7 @@ func TestAllLost(t *testing.T) {
 	m.AwaitAnswers("n1", "n2", "n3")
 	m.Until("all three vote", func() error {
 		for _, name := range []string{"n1", "n2", "n3"} {
-			if out, err := m.Try("voters", "--addr", m.At(name)+":7950"); err != nil || !strings.Contains(out, ": n1, n2, n3;") || strings.Contains(out, "waits for") {
+			if out, err := m.Try("voters", "--addr", m.APIAddr(name)); err != nil || !strings.Contains(out, ": n1, n2, n3;") || strings.Contains(out, "waits for") {
 				return fmt.Errorf("%s: %w: %s", name, err, out)
 			}
 		}
@@ -56,7 +56,7 @@ func TestAllLost(t *testing.T) {
 // A node that still has data of a cluster that was lost, or has got them back from a backup, comes
 // to those that have begun anew. They go on, also over a restart, and the restored one answers.
 func TestLateComer(t *testing.T) {
-	m := harness.NewMachines(t)
+	m := harness.NewMachinesOnFreePorts(t)
 	m.Form()
 	m.Kill("n1", "n2", "n3")
 	m.LoseData("n2", "n3")
@@ -85,14 +85,14 @@ func TestLateComer(t *testing.T) {
 	m.Start("n1")
 	m.AwaitAnswers("n1", "n2", "n3")
 	undisturbed()
-	if out := m.Must("voters", "--addr", m.At("n1")+":7950"); !strings.Contains(out, ": n2, n3;") {
+	if out := m.Must("voters", "--addr", m.APIAddr("n1")); !strings.Contains(out, ": n2, n3;") {
 		t.Errorf("voters: %s", out)
 	}
 }
 
 // A node that only joins may be there first: it does not count among those that form the first list.
 func TestJoinerBeforeFirstList(t *testing.T) {
-	m := harness.NewMachines(t)
+	m := harness.NewMachinesOnFreePorts(t)
 	m.Start("n4")
 	for _, name := range []string{"n1", "n2", "n3"} {
 		m.Start(name, "--bootstrap-expect", "3")
@@ -107,7 +107,7 @@ func TestJoinerBeforeFirstList(t *testing.T) {
 // A second node of a name ends and says why; the others answer all the while. One whose old address
 // is silent waits until the members have given that up, and has the name then.
 func TestNameTwice(t *testing.T) {
-	m := harness.NewMachines(t)
+	m := harness.NewMachinesOnFreePorts(t)
 	m.Form()
 	m.AwaitAnswers("n1", "n2", "n3")
 	stop := make(chan struct{})
@@ -134,7 +134,7 @@ func TestNameTwice(t *testing.T) {
 	if code, err := twin.Wait(ctx); code != 1 || err != nil {
 		t.Errorf("the second n2: exit code %d, %v", code, err)
 	}
-	if want := "a node called n2 runs at " + m.At("n2") + ":7956"; !strings.Contains(twin.Stderr(), want) {
+	if want := "a node called n2 runs at " + m.GossipAddr("n2"); !strings.Contains(twin.Stderr(), want) {
 		t.Errorf("it does not say %q:\n%s", want, twin.Stderr())
 	}
 	close(stop)
@@ -160,7 +160,7 @@ func hasLogged(m *harness.Machines, name, line string, times int) error {
 // A node is ready when it gives real answers: not a node that is cut off from the majority, nor one
 // that has started and finds too few.
 func TestReadyAnswers(t *testing.T) {
-	m := harness.NewMachines(t)
+	m := harness.NewMachinesOnFreePorts(t)
 	flags := []string{"--bootstrap-expect", "3", "--max-staleness", "2s"}
 	names := []string{"n1", "n2", "n3"}
 	for _, name := range names {
@@ -186,7 +186,7 @@ func TestReadyAnswers(t *testing.T) {
 	m.Kill("n1")
 	m.Start("n1", flags...)
 	becomes("n1", false, "no other node is connected")
-	if list := m.Must("members", "--addr", m.At("n1")+":7950"); strings.Count(list, "unseen") != 2 {
+	if list := m.Must("members", "--addr", m.APIAddr("n1")); strings.Count(list, "unseen") != 2 {
 		t.Errorf("voters that were not seen since the start:\n%s", list)
 	}
 	m.Until("the log says why, after a start too", func() error { return hasLogged(m, "n1", "checks are answered Unknown", 1) })
@@ -199,7 +199,7 @@ func TestReadyAnswers(t *testing.T) {
 // A node that has lost its disk is started with --bootstrap-expect 1, which was left in its
 // settings. It is one of the three again, and calls nothing active that was revoked.
 func TestLeftoverFlag(t *testing.T) {
-	m := harness.NewMachines(t)
+	m := harness.NewMachinesOnFreePorts(t)
 	m.Form()
 	m.Kill("n1")
 	m.LoseData("n1")
@@ -211,7 +211,7 @@ func TestLeftoverFlag(t *testing.T) {
 		return harness.ExpectVerdict(t.Context(), m.API("n1"), "good", revokdv1.Verdict_VERDICT_ACTIVE)
 	})
 	m.AwaitAnswers("n1", "n2", "n3")
-	if out := m.Must("voters", "--addr", m.At("n1")+":7950"); !strings.Contains(out, ": n1, n2, n3;") {
+	if out := m.Must("voters", "--addr", m.APIAddr("n1")); !strings.Contains(out, ": n1, n2, n3;") {
 		t.Errorf("voters: %s", out)
 	}
 }

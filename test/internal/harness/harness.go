@@ -6,7 +6,7 @@
 //   - [Node]: a single node in development mode
 //   - [Fleet]: a cluster in development mode, on free ports
 //   - [Secured]: a cluster with TLS, encrypted gossip and bearer tokens, on free ports
-//   - [Machines]: a cluster on the default ports, with one loopback address for each node
+//   - [Machines]: a cluster with one loopback address for each node
 //
 // A [Ledger] puts a node under write load and records which writes it acknowledged. All processes are killed when their
 // test ends.
@@ -74,7 +74,8 @@ func Freeze(t *testing.T, p *agentproc.Process) {
 		if errors.Is(err, syscall.EINTR) {
 			continue
 		}
-		if err != nil || !status.Stopped() {
+		// On macOS and the BSDs, status.Stopped is false if the signal was SIGSTOP.
+		if err != nil || status.Exited() || status.Signaled() {
 			t.Fatalf("it does not stop: %v, status %#x", err, status)
 		}
 		return

@@ -28,20 +28,42 @@ type Machines struct {
 	Program, Home, Net string
 	Join               []string                      // --join addresses for nodes that start from now on
 	Procs              map[string]*agentproc.Process // running nodes, by data directory
+
+	apiPort, gossipPort string
 }
 
 // NewMachines marks the test as parallel, and prepares the files for a cluster in a random loopback subnet. It starts
 // no node.
 func NewMachines(t *testing.T) *Machines {
 	t.Helper()
+	return newMachines(t, "7950", "7956")
+}
+
+// NewMachinesOnFreePorts is like [NewMachines], for tests without the tag long. A developer's node that listens on all
+// interfaces occupies the default ports of every loopback address.
+func NewMachinesOnFreePorts(t *testing.T) *Machines {
+	t.Helper()
+	freePort := func() string {
+		addr, err := agentproc.FreeAddr()
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, port, _ := strings.Cut(addr, ":")
+		return port
+	}
+	return newMachines(t, freePort(), freePort())
+}
+
+func newMachines(t *testing.T, apiPort, gossipPort string) *Machines {
+	t.Helper()
 	t.Parallel()
 	var b [2]byte
 	rand.Read(b[:])
 	m := &Machines{
-		T: t, Program: Program(t, ""), Home: t.TempDir(),
+		T: t, Program: Program(t, ""), Home: t.TempDir(), apiPort: apiPort, gossipPort: gossipPort,
 		Net: fmt.Sprintf("127.%d.%d.", 1+b[0]%254, b[1]), Procs: map[string]*agentproc.Process{},
 	}
-	m.Join = []string{m.Net + "1:7956", m.Net + "2:7956", m.Net + "3:7956"}
+	m.Join = []string{m.GossipAddr("n1"), m.GossipAddr("n2"), m.GossipAddr("n3")}
 	m.Must("setup", "--cluster", "test", "--node", "n1", "--out", "made")
 	for name, text := range map[string]string{
 		"fingerprint.key": "00112233445566778899aabbccddeeff",
@@ -62,6 +84,12 @@ func (m *Machines) At(name string) string {
 	return m.Net + strings.TrimLeft(name, "abcdefghijklmnopqrstuvwxyz")
 }
 
+// APIAddr returns the address of a node's API.
+func (m *Machines) APIAddr(name string) string { return m.At(name) + ":" + m.apiPort }
+
+// GossipAddr returns the address at which a node gossips.
+func (m *Machines) GossipAddr(name string) string { return m.At(name) + ":" + m.gossipPort }
+
 // Start starts a node with extra flags, and waits until it listens. It does not wait for readiness.
 func (m *Machines) Start(name string, flags ...string) *agentproc.Process {
 	m.Helper()
@@ -75,7 +103,7 @@ func (m *Machines) StartAt(at, name, dir string, flags ...string) *agentproc.Pro
 	defer cancel()
 	args := []string{
 		m.Program, "agent", "--node-name", name, "--data-dir", m.Path(dir),
-		"--api-addr", at + ":7950", "--gossip-addr", at + ":7956",
+		"--api-addr", at + ":" + m.apiPort, "--gossip-addr", at + ":" + m.gossipPort,
 		"--key-file", "fingerprint.key", "--issuers", "issuers.json",
 	}
 	for _, addr := range m.Join {
@@ -136,7 +164,7 @@ func (m *Machines) Must(args ...string) string {
 
 // API returns an API client for a node.
 func (m *Machines) API(name string) revokdv1connect.RevocationServiceClient {
-	return revokdv1connect.NewRevocationServiceClient(http.DefaultClient, "http://"+m.At(name)+":7950")
+	return revokdv1connect.NewRevocationServiceClient(http.DefaultClient, "http://"+m.APIAddr(name))
 }
 
 // Until polls until ok returns nil. After [Patience] it prints the nodes' logs and ends the test.
@@ -182,7 +210,7 @@ func (m *Machines) Form() {
 		return Revoke(m.Context(), m.API("n3"), "gone", &revokdv1.WriteOptions{Ack: revokdv1.AckLevel_ACK_LEVEL_ALL})
 	})
 	m.Until("n3 makes a backup", func() error {
-		out, err := m.Try("backup", "newest.backup", "--addr", m.At("n3")+":7950")
+		out, err := m.Try("backup", "newest.backup", "--addr", m.APIAddr("n3"))
 		if err != nil {
 			err = fmt.Errorf("%w: %s", err, out)
 		}
@@ -218,7 +246,7 @@ func ManualCommands(t *testing.T, page, section string) (lines []string) {
 func (m *Machines) Readiness(name string) (ready bool, why string) {
 	m.Helper()
 	for _, page := range []string{"healthz", "readyz"} {
-		res, err := http.Get("http://" + m.At(name) + ":7950/" + page)
+		res, err := http.Get("http://" + m.APIAddr(name) + "/" + page)
 		if err != nil {
 			m.Fatal(err)
 		}

@@ -106,7 +106,8 @@ func (c *Env) parseAddr(addr, scheme, source string, hasAuthority bool) (*url.UR
 	}
 	u, err := url.Parse(addr)
 	switch {
-	case strings.Contains(addr, "@"):
+	// As a host name, a token would be sent to the DNS resolver. A short match may be a real name.
+	case strings.Contains(addr, "@"), len(typedToken.FindString(addr)) >= 40:
 		return nil, Usagef("%s: malformed: want a URL such as %s, or host:port. A URL with a token belongs in %s",
 			source, DefaultAddr, nodeurl.Variable)
 	case err != nil || u.Hostname() == "" || u.RawQuery != "" || u.Fragment != "" ||

@@ -25,6 +25,9 @@ func TestBaseURL(t *testing.T) {
 		"http://h/?q":            "",
 		"http://h:1\n":           "",
 		"127.0.0.1:7000\x00evil": "",
+		"rvk_cluster":            "http://rvk_cluster:7950",
+
+		"eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhbm4ifQ.c2lnbmF0dXJl": "",
 	} {
 		c := &Env{Addr: addr}
 		got, err := c.BaseURL()

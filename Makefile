@@ -26,6 +26,11 @@ build: ## bin/revokd, static
 image: build ## the image revokd from bin/revokd, nothing pulled
 	docker build --target prebuilt -t revokd .
 
+.PHONY: source-image
+source-image: ## the same image, compiled inside the Go image
+	docker build -t revokd .
+	docker run --rm revokd version
+
 .PHONY: dist
 dist: ## bin/dist: archives, deb, rpm, wheel, npm tarball and jars of one version; PLATFORMS=linux/amd64 for fewer
 	.ci/dist

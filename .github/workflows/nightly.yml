@@ -20,7 +20,7 @@ jobs:
           - make nightly
           - make vulncheck
           - make dist
-          - .ci/run # only a whole run checks that every test has run in some stage
+          - .ci/run full # only this checks that every test has run in some stage
     steps:
       - uses: actions/checkout@v4
         with:
@@ -28,4 +28,9 @@ jobs:
       - uses: ./.github/actions/setup
         with:
           cache: ${{ matrix.command }}
+      - uses: mamba-org/setup-micromamba@v2 # for newer proxies and a newer JDK than Debian has
+        if: matrix.command == 'make nightly'
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - run: ${{ matrix.command }}

@@ -21,20 +21,21 @@ jobs:
       fail-fast: false
       matrix:
         stages:
+          - readme
           - test sweeps cached-pass
-          - race
+          - race-core race
           - tidy lint workflows doc-links go-api
           - cross-vet arm64 examples embedded
           - known-bugs
           - simulation fuzz
-          - last-release upgrade first-day
-          - packages compose compose-docker kubernetes alerts
+          - last-release upgrade first-day manual privileged
+          - packages compose kubernetes alerts
           - library-python library-node frameworks
           - library-java jjwt http-clients
           - gateways oauth redis console
           - rotation oracle troubleshooting resize-and-rotate
           - network-faults client-failover crash-loop
-          - hostile-input cluster-faults
+          - hostile-input cluster-faults applications
           - bench
     steps:
       - uses: actions/checkout@v4
@@ -44,3 +45,35 @@ jobs:
         with:
           cache: ${{ matrix.stages }}
       - run: .ci/run ${{ matrix.stages }}
+  docker:
+    runs-on: ubuntu-24.04 # has Docker, which the image golang lacks
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: go.mod
+      - run: make source-image
+      - run: .ci/run compose-docker
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 40
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: go.mod
+      - run: go run ./cmd/revokd demo
+      - run: go test ./...
+  windows:
+    runs-on: windows-2025
+    timeout-minutes: 40
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: go.mod
+      - run: go run ./cmd/revokd demo
+      # The tests of other packages assume Unix: signals, file modes, or removing a locked file.
+      - run: go test ./embedded ./revokdtest ./internal/audit ./internal/atomicfile ./internal/clock ./internal/platform
+      - run: go test ./journal -run TestOS

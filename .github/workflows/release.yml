@@ -19,7 +19,7 @@ jobs:
       - uses: ./.github/actions/setup
         with:
           cache: release
-      - run: .ci/run
+      - run: .ci/run full
       - run: make dist
       - uses: actions/upload-artifact@v4
         with:

@@ -11,8 +11,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// The workflows cannot run here, so they hold no logic: each step calls stages of .ci/run or a target of make.
-// Pull requests run each stage exactly once.
+// The workflows cannot run here, so they hold no logic: each step calls stages of .ci/run, a target of make, or a
+// command of the README. Pull requests run each stage exactly once.
 func TestWorkflows(t *testing.T) {
 	names := func(file, pattern string) (found []string) {
 		content, err := os.ReadFile("../../" + file)
@@ -35,10 +35,11 @@ func TestWorkflows(t *testing.T) {
 			switch {
 			case words[0] == ".ci/run" && name == "pull-request":
 				inPullRequests = append(inPullRequests, words[1:]...)
-			case command == ".ci/run":
+			case command == ".ci/run full":
+			case command == "go run ./cmd/revokd demo", strings.HasPrefix(command, "go test ./"):
 			case words[0] == "make" && len(words) == 2 && slices.Contains(targets, words[1]):
 			default:
-				t.Errorf("%s: %q is neither .ci/run nor a target of make", name, command)
+				t.Errorf("%s: %q is neither .ci/run, a target of make nor a command of the README", name, command)
 			}
 		}
 	}

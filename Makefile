@@ -4,9 +4,11 @@ SHELL := /bin/bash
 TOOL := go tool -modfile=tools/go.mod
 CI_TOOL := go tool -modfile=tools/ci/go.mod
 VERSION = $(shell .ci/version)
-# Every file is built with one of these sets, but for a few lines that need the tag race. That tag builds all
-# dependencies once more, so only the nightly adds it.
-ALL_TAGS := long faults,nextversion
+# All packages are checked with each of these sets of tags. A few lines need the tag race, which builds all dependencies
+# once more, so only the nightly uses it.
+ALL_TAGS := long
+# The packages with files that the tag long leaves out, and that the tags faults and nextversion build.
+TAGGED = $(sort $(dir $(shell grep -rlE --include '*.go' '^//go:build.*(faults|nextversion|!long)' .)))
 # Each system builds all dependencies once more.
 SYSTEMS := windows/amd64 darwin/arm64 linux/arm64
 # The modules with Go code beside the main one.
@@ -78,6 +80,7 @@ race: ## the same under the race detector
 check: ## format, vet and staticcheck, for all modules and build tags
 	@unformatted="$$($(TOOL) gofumpt -l . | grep -v '^proto/' || true)"; if [ -n "$$unformatted" ]; then echo "not gofumpt-ed:"; echo "$$unformatted"; exit 1; fi
 	for tags in $(ALL_TAGS); do go vet -tags "$$tags" ./...; $(TOOL) staticcheck -tags "$$tags" ./...; done
+	go vet -tags faults,nextversion $(TAGGED); $(TOOL) staticcheck -tags faults,nextversion $(TAGGED)
 	staticcheck=$$($(TOOL) -n staticcheck); for module in $(MODULES); do \
 	  (cd $$module; go vet -tags long ./...; $$staticcheck -tags long ./...); \
 	done

@@ -76,11 +76,15 @@ sweeps: ## the exhaustive tests in full, which go test ./... only samples
 race: ## the same under the race detector
 	go test -race ./...
 
-.PHONY: check
-check: ## format, vet and staticcheck, for all modules and build tags
+.PHONY: check check-main check-modules
+check: check-main check-modules ## format, vet and staticcheck, for all modules and build tags
+
+check-main:
 	@unformatted="$$($(TOOL) gofumpt -l . | grep -v '^proto/' || true)"; if [ -n "$$unformatted" ]; then echo "not gofumpt-ed:"; echo "$$unformatted"; exit 1; fi
 	for tags in $(ALL_TAGS); do go vet -tags "$$tags" ./...; $(TOOL) staticcheck -tags "$$tags" ./...; done
 	go vet -tags faults,nextversion $(TAGGED); $(TOOL) staticcheck -tags faults,nextversion $(TAGGED)
+
+check-modules:
 	staticcheck=$$($(TOOL) -n staticcheck); for module in $(MODULES); do \
 	  (cd $$module; go vet -tags long ./...; $$staticcheck -tags long ./...); \
 	done

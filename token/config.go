@@ -49,8 +49,8 @@ type Issuer struct {
 	Discovery bool
 	KeysFile  string // a file with a JWK set; it is read again when it changes
 	// SecretFiles contain the secrets that tokens are signed with, as text, bytes, base64 or hex. They can also contain
-	// public keys or certificates in PEM or DER, or JWKs, also quoted or in base64 or hex. A token may be signed with any
-	// of them. The files are read again when they change.
+	// public keys or certificates in PEM or DER, or JWKs, also quoted or in base64 or hex. A token may be signed with
+	// any of them. The files are read again when they change.
 	SecretFiles []string
 	KeysJSON    []byte // a JWK set (RFC 7517)
 	Secret      []byte // the HMAC key, byte for byte; a public key is refused

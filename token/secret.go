@@ -35,8 +35,9 @@ func parseSecret(b []byte) (s keyring, err error) {
 	case v.Format != keyformat.None:
 		return parseKeys(v)
 	case isSettings(text):
-		return s, invalid("secret_file", "malformed", "a secret or a public key and nothing else: this file has settings "+
-			"like NAME=value, so put the value into its own file. If that is the secret itself, save it in base64")
+		return s, invalid("secret_file", "malformed", "a secret or a public key and nothing else: "+
+			"this file has settings like NAME=value, so put the value into its own file. "+
+			"If that is the secret itself, save it in base64")
 	case v.Public != "":
 		return s, invalid("secret_file", "malformed", "the file has "+v.Public+
 			", in a form that cannot be used or among other data. Save the whole key alone, as PEM")

@@ -14,7 +14,8 @@ import (
 func TestSecretsAreNoKeys(t *testing.T) {
 	secrets := []string{
 		"", " ", `"`, "null", "12345678", "{super-secret}", `["a"]`, `"quoted"`, "data:", "100%", "public key",
-		"django-insecure-=k$ty(%41)!", `{"secret":"0123456789abcdef0123456789abcdef"}`, "whsec_MfKQ9r8GKYqrTwjUPD8ILPZI",
+		"django-insecure-=k$ty(%41)!", `{"secret":"0123456789abcdef0123456789abcdef"}`,
+		"whsec_MfKQ9r8GKYqrTwjUPD8ILPZI",
 	}
 	random := rand.NewChaCha8([32]byte{})
 	for n := range 2000 {

@@ -51,7 +51,8 @@ func TestPromisedSecret(t *testing.T) {
 	names, urls := []string{"n1", "n2", "n3"}, map[string][]string{}
 	for _, name := range names {
 		start(name)
-		urls[name] = []string{"REVOKD_URL=" + stdout("url", "--cluster-secret-file=cluster.secret", "--nodes", m.At(name))}
+		url := stdout("url", "--cluster-secret-file=cluster.secret", "--nodes", m.At(name))
+		urls[name] = []string{"REVOKD_URL=" + url}
 	}
 	var revoked []string
 	logOutAt := func(name string) {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/rawsock"
 )
 
 // listener limits the connections of a port. Unauthenticated connections have a lower limit of their own, so that a
@@ -213,6 +214,13 @@ func (s *Server) ConnContext(ctx context.Context, c net.Conn) context.Context {
 func zoneOf(ctx context.Context) access.Zone {
 	zone, _ := ctx.Value(zoneKey{}).(access.Zone)
 	return zone
+}
+
+// LowerRTO applies [rawsock.LowerRTO] to the connection of a request.
+func LowerRTO(ctx context.Context) {
+	if c, ok := ctx.Value(connKey{}).(*conn); ok {
+		rawsock.LowerRTO(c.Conn)
+	}
 }
 
 // MarkAuthenticated marks the connection of a request as authenticated, which protects it from eviction.

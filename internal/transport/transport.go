@@ -4,6 +4,10 @@
 // It sends each message of a Connect stream in one write. Connect itself writes a message's five-byte prefix
 // separately, which would cost a frame, a TLS record, a packet and a wake-up of the receiver. A Transport may be used
 // concurrently. Its zero value is not usable.
+//
+// # Goroutines
+//
+// [DialPeer] has one that starts further attempts to connect, and one for each of these. All end before it returns.
 package transport
 
 import (

@@ -105,6 +105,10 @@ type deadlines interface {
 // serve runs a replication session with another node or a client, until either side ends it.
 func (f *Front) serve(ctx context.Context, stream exchange.Stream, limits deadlines) error {
 	call := server.RequestOf(ctx)
+	peer := peerOf(call)
+	if !peer.Client { // only nodes tune their end too
+		server.LowerRTO(ctx)
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() { // the deferred cancel ends this goroutine when the handler returns
@@ -120,7 +124,7 @@ func (f *Front) serve(ctx context.Context, stream exchange.Stream, limits deadli
 	if err := stream.Send(&pb.ExchangeMessage{}); err != nil {
 		return err
 	}
-	err := f.node.Session(ctx, &session{call: call, stream: stream, limits: limits}, peerOf(call))
+	err := f.node.Session(ctx, &session{call: call, stream: stream, limits: limits}, peer)
 	_ = limits.SetWriteDeadline(time.Now().Add(f.server.Limits.Read)) // time to send the trailers
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, context.Canceled) {
 		return cause

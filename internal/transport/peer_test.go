@@ -1,0 +1,96 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"net"
+	"os"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// counted is a connection that only keeps a count of the open ones.
+type counted struct {
+	net.Conn
+	open *atomic.Int32
+}
+
+func (c counted) Close() error {
+	c.open.Add(-1)
+	return nil
+}
+
+func TestHedge(t *testing.T) {
+	const ms, never = time.Millisecond, time.Hour
+	refused := errors.New("refused")
+	for _, tt := range []struct {
+		name        string
+		heals, trip time.Duration // an attempt before heals is lost; a later one is answered after trip
+		late        bool          // attempts connect just as they are canceled
+		err         error
+		took        time.Duration // in virtual time
+		attempts    int32
+	}{
+		{name: "answered", trip: ms, took: ms, attempts: 1},
+		{name: "refused", trip: ms, err: refused, took: ms, attempts: 1},
+		{name: "long round trip", trip: 500 * ms, took: 500 * ms, attempts: 3},
+		{name: "partition ends", heals: 700 * ms, trip: ms, took: 801 * ms, attempts: 5},
+		{name: "losers connect too", trip: 500 * ms, late: true, took: 500 * ms, attempts: 3},
+		{name: "unanswered", heals: never, err: os.ErrDeadlineExceeded, took: 2900 * ms, attempts: 15},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var attempts, running, open atomic.Int32
+				began := time.Now()
+				dial := func(ctx context.Context) (net.Conn, error) {
+					attempts.Add(1)
+					running.Add(1)
+					defer running.Add(-1)
+					wait, err := tt.trip, tt.err
+					if time.Since(began) < tt.heals {
+						wait, err = 2900*ms, os.ErrDeadlineExceeded
+					}
+					select {
+					case <-time.After(wait):
+					case <-ctx.Done():
+						if !tt.late {
+							err = ctx.Err()
+						}
+					}
+					if err != nil {
+						return nil, err
+					}
+					open.Add(1)
+					return counted{open: &open}, nil
+				}
+				c, err := hedge(t.Context(), dial, func(ctx context.Context) net.Conn {
+					c, _ := dial(ctx)
+					return c
+				})
+				took := time.Since(began)
+				if !errors.Is(err, tt.err) || took != tt.took || attempts.Load() != tt.attempts {
+					t.Errorf("%v after %s and %d attempts, want %v after %s and %d",
+						err, took, attempts.Load(), tt.err, tt.took, tt.attempts)
+				}
+				if err == nil {
+					_ = c.Close()
+				}
+				if running.Load() != 0 || open.Load() != 0 {
+					t.Errorf("%d attempts and %d connections are left", running.Load(), open.Load())
+				}
+			})
+		})
+	}
+}
+
+// Callers recognize a failed dial by its net.OpError, and then try no other protocol.
+func TestDialPeerCanceled(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	_, err := DialPeer(ctx, "tcp", "127.0.0.1:0")
+	if op, ok := errors.AsType[*net.OpError](err); !ok || op.Op != "dial" || !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want a canceled dial", err)
+	}
+}

@@ -122,11 +122,14 @@ func neighbours(members []cluster.Member, config voters.Config, name string) map
 	return list
 }
 
-// session dials a peer and runs the session until it ends. Then it schedules the next attempt, with backoff and jitter.
+// session dials a peer and runs the session until it ends. Then it schedules the next attempt: at once if the dial has
+// timed out, and otherwise with backoff and jitter.
 func (m *membership) session(ctx context.Context, name, addr string, d *dialing) {
 	began := m.n.cfg.Clock.Mono()
 	dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
 	stream, err := m.cfg.Dial(dialCtx, name, addr)
+	// The duration tells a timeout better than the error does: unanswered ARP, for one, ends in "no route to host".
+	timedOut := err != nil && m.n.cfg.Clock.Mono()-began >= maxBackoff
 	if err == nil {
 		err = m.n.Session(ctx, stream, SessionPeer{Name: name, Dialed: true})
 	}
@@ -140,6 +143,10 @@ func (m *membership) session(ctx context.Context, name, addr string, d *dialing)
 	}
 	d.err = err
 	d.busy, d.next = false, now+d.backoff/2+time.Duration(random()%uint64(d.backoff/2))
+	if timedOut { // a pause would only delay the recovery from a partition
+		d.backoff, d.next = 0, now
+		m.signal()
+	}
 	switch {
 	case ctx.Err() != nil:
 	case now-d.missing < missedAfter || d.warned != 0 && now-d.warned < missedEvery || m.n.replica.connected(name):

@@ -1,0 +1,51 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/revocation"
+)
+
+func TestDialBacksOffUnlessTimedOut(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		var takes time.Duration
+		dial := func(context.Context, string, string) (Stream, error) {
+			time.Sleep(takes) // virtual time
+			return nil, errors.New("no connection")
+		}
+		cfg := Config{Name: "a", Key: revocation.Key{1}, Durability: DurabilityMemory, Clock: newRuntimeClock()}
+		cfg.Cluster = &ClusterConfig{Dial: dial}
+		n, err := New(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer n.Close()
+		m, d := n.members, new(dialing)
+		for i, step := range []struct{ takes, backoff time.Duration }{
+			{0, dialBackoff},
+			{0, 2 * dialBackoff},
+			{0, 4 * dialBackoff},
+			{0, maxBackoff},
+			{0, maxBackoff},
+			{3 * time.Second, 0},
+			{dialTimeout, 0},
+			{0, dialBackoff},
+		} {
+			takes = step.takes
+			m.session(t.Context(), "b", "b:7950", d)
+			if pause := d.next - cfg.Clock.Mono(); pause < step.backoff/2 || pause > step.backoff {
+				t.Errorf("dial %d: a pause of %s, want %s to %s", i, pause, step.backoff/2, step.backoff)
+			}
+			woken := len(m.changed) > 0
+			if woken != (step.backoff == 0) {
+				t.Errorf("dial %d: the loop is woken: %t", i, woken)
+			}
+			if woken {
+				<-m.changed
+			}
+		}
+	})
+}

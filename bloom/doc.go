@@ -5,8 +5,8 @@
 // make the keys with a keyed hash.
 //
 // The package has two kinds of filters. Segments are for the hot path of a table in the same process: a lookup reads
-// one cache line. A [Filter] can be sent to other programs. It has the layout of github.com/bits-and-blooms/bloom/v3,
-// which is easy to read in other languages, inside an envelope.
+// one cache line. A [Filter] can be sent to other programs. It is built on github.com/bits-and-blooms/bloom/v3, whose
+// layout is easy to read in other languages, and adds an envelope and safe concurrent use.
 //
 //	f, err := bloom.New(1_000_000, 0.001) // for a million keys, one false "maybe" in a thousand
 //	f.Add(hi, lo)
@@ -38,5 +38,7 @@
 //
 // # Concurrency
 //
-// All methods of [Filter] may be called concurrently. Has is wait-free and allocates nothing.
+// All methods of [Filter] may be called concurrently. Has allocates nothing. A filter is meant to be filled first and
+// queried afterwards: while keys are being added, Add and Has share a mutex. Has is wait-free after ReadFrom, WriteTo,
+// or about M/64 lookups without an Add. The next Add then copies the bits once.
 package bloom

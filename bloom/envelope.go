@@ -6,7 +6,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"sync/atomic"
+
+	library "github.com/bits-and-blooms/bloom/v3"
 )
 
 // The errors of [ReadFrom]. Other errors come from the reader.
@@ -58,13 +59,13 @@ func (f *Filter) WriteTo(w io.Writer) (int64, error) {
 		b = b[:0]
 		return err
 	}
-	for i := range f.words {
+	for _, word := range f.bits.freeze().BitSet().Words() {
 		if len(b)+8 > chunk {
 			if err := flush(); err != nil {
 				return written, fmt.Errorf("write filter: %w", err)
 			}
 		}
-		b = binary.BigEndian.AppendUint64(b, atomic.LoadUint64(&f.words[i]))
+		b = binary.BigEndian.AppendUint64(b, word)
 	}
 	if err := flush(); err != nil {
 		return written, fmt.Errorf("write filter: %w", err)
@@ -139,8 +140,8 @@ func (in *reader) header() (f *Filter, size int64, err error) {
 		return nil, 0, err
 	}
 	length, m, k := field(5), field(6), field(7)
-	if m > MaxBits {
-		return nil, 0, fmt.Errorf("%w: %d bits, limit %d", ErrTooLarge, m, uint64(MaxBits))
+	if m > maxBits {
+		return nil, 0, fmt.Errorf("%w: %d bits, limit %d", ErrTooLarge, m, maxBits)
 	}
 	if err := checkSize(m, k); err != nil {
 		return nil, 0, fmt.Errorf("%w: %w", ErrFormat, err)
@@ -154,7 +155,7 @@ func (in *reader) header() (f *Filter, size int64, err error) {
 	return f, f.EncodedSize(), nil
 }
 
-// words reads the bits of f.
+// words reads the bits of f. The library's ReadFrom would allocate whatever size the header claims.
 func (in *reader) words(f *Filter) error {
 	total := int(f.m / 64)
 	words := make([]uint64, 0, min(total, chunk/8))
@@ -171,6 +172,7 @@ func (in *reader) words(f *Filter) error {
 			words = append(words, binary.BigEndian.Uint64(b[i:]))
 		}
 	}
-	f.words = words
+	f.bits.filter = library.From(words, uint(f.k))
+	f.bits.freeze()
 	return nil
 }

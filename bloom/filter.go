@@ -1,10 +1,10 @@
 package bloom
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
-	"math/bits"
 	"sync/atomic"
 
 	library "github.com/bits-and-blooms/bloom/v3"
@@ -22,14 +22,17 @@ const (
 	MinRate, MaxRate = 1e-9, 0.5
 )
 
+// maxBits is below MaxBits on 32-bit platforms, because the library counts bits in a uint.
+const maxBits uint64 = min(MaxBits, math.MaxUint&^63)
+
 // ErrSize: a size or rate is out of range.
 var ErrSize = errors.New("bloom: size out of range")
 
 // Filter is a Bloom filter that can be sent to other programs. Create it with [New], [FromSize] or [ReadFrom]. The zero
 // Filter excludes nothing: Has always returns true, Add does nothing, and WriteTo fails.
 type Filter struct {
-	words []uint64 // accessed atomically; bits are never cleared
-	m     uint64   // number of bits in words
+	bits  guarded
+	m     uint64 // number of bits
 	k     uint64
 	count atomic.Uint64
 	label atomic.Pointer[label]
@@ -67,12 +70,12 @@ func FromSize(m, k uint64) (*Filter, error) {
 	if err := checkSize(m, k); err != nil {
 		return nil, err
 	}
-	return &Filter{words: make([]uint64, m/64), m: m, k: k}, nil
+	return &Filter{bits: guarded{filter: library.From(make([]uint64, m/64), uint(k))}, m: m, k: k}, nil
 }
 
 func checkSize(m, k uint64) error {
-	if m == 0 || m%64 != 0 || m > MaxBits {
-		return fmt.Errorf("%w: %d bits, limit a multiple of 64 up to %d", ErrSize, m, uint64(MaxBits))
+	if m == 0 || m%64 != 0 || m > maxBits {
+		return fmt.Errorf("%w: %d bits, limit a multiple of 64 up to %d", ErrSize, m, maxBits)
 	}
 	if k == 0 || k > MaxBitsPerKey {
 		return fmt.Errorf("%w: %d bits per key, limit 1 to %d", ErrSize, k, uint64(MaxBitsPerKey))
@@ -82,37 +85,22 @@ func checkSize(m, k uint64) error {
 
 // Add adds a key. Has returns true for the key as soon as Add has returned.
 func (f *Filter) Add(hi, lo uint64) {
-	h := hash(hi, lo)
-	for i := range f.k {
-		at := h.location(i) % f.m
-		if !f.bit(at) { // an unneeded write would invalidate the cache line on other cores
-			atomic.OrUint64(&f.words[at/64], 1<<(at%64))
-		}
+	if f.m != 0 {
+		f.bits.add(keyBytes(hi, lo))
 	}
 	f.count.Add(1)
 }
 
 // Has returns false if the key was certainly not added, and true if it may have been.
-func (f *Filter) Has(hi, lo uint64) bool {
-	if f.k == 0 {
-		return true
-	}
-	b := mixBlock(hi, lo)
-	h0, h1 := b.first()
-	if !f.bit(h0 % f.m) { // half of the absent keys end here, without the second hash
-		return false
-	}
-	h2, h3 := b.second()
-	h := hashes{h0, h1, h2, h3}
-	for i := uint64(1); i < f.k; i++ {
-		if !f.bit(h.location(i) % f.m) {
-			return false
-		}
-	}
-	return true
-}
+func (f *Filter) Has(hi, lo uint64) bool { return f.m == 0 || f.bits.test(keyBytes(hi, lo)) }
 
-func (f *Filter) bit(at uint64) bool { return atomic.LoadUint64(&f.words[at/64])&(1<<(at%64)) != 0 }
+// keyBytes returns the bytes that the library hashes. It is inlined, so they stay on the stack.
+func keyBytes(hi, lo uint64) []byte {
+	var b [16]byte
+	binary.BigEndian.PutUint64(b[:8], hi)
+	binary.BigEndian.PutUint64(b[8:], lo)
+	return b[:]
+}
 
 // M returns the number of bits.
 func (f *Filter) M() uint64 { return f.m }
@@ -138,11 +126,7 @@ func (f *Filter) FillRatio() float64 {
 	if f.m == 0 {
 		return 0
 	}
-	set := 0
-	for i := range f.words {
-		set += bits.OnesCount64(atomic.LoadUint64(&f.words[i]))
-	}
-	return float64(set) / float64(f.m)
+	return float64(f.bits.onesCount()) / float64(f.m)
 }
 
 // FalsePositiveRate estimates the probability that Has returns true for a key that was not added. It counts the set

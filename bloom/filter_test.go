@@ -36,23 +36,6 @@ func mustNew(tb testing.TB, n uint64, rate float64) *Filter {
 	return f
 }
 
-// The library is the oracle for the bits of a key.
-func TestLocationsAreTheLibrarys(t *testing.T) {
-	rng := rand.New(rand.NewPCG(1, 2))
-	keys := [][2]uint64{{0, 0}, {0, 1}, {1, 0}, {math.MaxUint64, math.MaxUint64}, {1 << 63, 1}, {0x0102030405060708, 0x090a0b0c0d0e0f10}}
-	for range 20000 {
-		keys = append(keys, [2]uint64{rng.Uint64(), rng.Uint64()})
-	}
-	for _, k := range keys {
-		h := hash(k[0], k[1])
-		for i, want := range library.Locations(key(k[0], k[1]), MaxBitsPerKey) {
-			if got := h.location(uint64(i)); got != want {
-				t.Fatalf("key %x: location %d is %x, the library's is %x", k, i, got, want)
-			}
-		}
-	}
-}
-
 func TestNoFalseNegatives(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		f, err := FromSize(64*rapid.Uint64Range(1, 200).Draw(t, "words"), rapid.Uint64Range(1, MaxBitsPerKey).Draw(t, "k"))
@@ -125,9 +108,7 @@ func TestFillRatio(t *testing.T) {
 	if got := f.FillRatio(); got != 1.0/640 {
 		t.Errorf("one bit: %g", got)
 	}
-	for i := range f.words {
-		f.words[i] = math.MaxUint64
-	}
+	f.bits.filter.BitSet().SetAll()
 	if f.FillRatio() != 1 || f.FalsePositiveRate() != 1 {
 		t.Error("a full filter is not full")
 	}

@@ -175,7 +175,7 @@ var libraries = []library{
 	{"connectrpc.com/grpcreflect", "Apache-2.0", "lets grpcurl list the API", "internal/front/rpc"},
 	{"github.com/MicahParks/jwkset", "Apache-2.0", "JSON web keys", "token internal/devissuer"},
 	{"github.com/anishathalye/porcupine", "MIT", "judges histories of real nodes in tests", ""},
-	{"github.com/bits-and-blooms/bloom/v3", "BSD-2-Clause", "sizes of filters, and the layout that other languages read", "bloom"},
+	{"github.com/bits-and-blooms/bloom/v3", "BSD-2-Clause", "the filter that nodes build for clients", "bloom"},
 	{"github.com/dchest/siphash", "CC0-1.0", "SipHash-128, against which tests hold our own", ""},
 	{
 		"github.com/golang-jwt/jwt/v5", "MIT", "parses and verifies tokens",

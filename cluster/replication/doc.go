@@ -28,6 +28,9 @@
 //
 //   - Push (send.go, receive.go, log.go): a node sends the records of its own origins to every peer as they are
 //     written. They come from the in-memory log, in which each peer has a cursor.
+//   - Gossip (datagram.go, gossip_send.go, gossip_receive.go): a node also hands its urgent records to the host as
+//     signed datagrams, which may be lost, repeated, reordered or forged. A receiver merges only whole writes that
+//     continue its vector. A datagram answers no probe and acknowledges nothing, so it makes no replica fresh.
 //   - Pull (pull.go): if a peer's vector shows records that this replica lacks, and their writer does not send them,
 //     the replica requests them from that peer.
 //   - Scan (scan.go, scan_serve.go, scan_shared.go): records that no log has any more are copied from a peer's store in

@@ -40,6 +40,7 @@ func (r *Replica) written(e Written) {
 		r.takeSample(p, o)
 	}
 	r.await(o, o.applied, e.Wait)
+	r.scheduleGossip(o)
 }
 
 // journaled advances the durable version vector once the journal writes up to token are on disk.

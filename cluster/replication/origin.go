@@ -220,31 +220,12 @@ func (r *Replica) receiveOrigin(p *peer, f *reader) error {
 			return nil
 		}
 		in.Node = string(node)
-		// If this node wrote the origin but has no trace of it, an earlier disk was lost. The records come back from
-		// peers in any order, so holding one does not imply holding those with lower numbers.
-		in.Partial = in.Node == r.cfg.Name && !r.cfg.Client && !r.without("lost-origin-whole")
-		if index, failed := r.failed[in.ID]; failed {
-			if in.Node != r.cfg.Name {
-				return fmt.Errorf("%w: an origin of two nodes", ErrProtocol)
-			}
-			// This node's write to the origin failed, yet a peer knows the origin, so a clone has used it. The local
-			// disk may have different records under the same numbers.
-			in.Index, in.Fenced = index, true
-		}
-		if in.Node == r.cfg.Name && r.caughtUp {
-			r.stats.Impostors++ // this node would know the origin if it had written it
-		}
-		if r.reg.of[in.Node] >= nodeOrigins && r.metered() {
-			p.refs[ref], p.overflows = 0, true
-			r.meter(in.Node).refused++
-			return nil
-		}
-		o = r.reg.add(in)
+		var err error
+		o, err = r.admitOrigin(in)
 		if o == nil {
-			return fmt.Errorf("%w: more than %d origins", ErrRefused, MaxOrigins)
+			p.refs[ref], p.overflows = 0, true
+			return err
 		}
-		delete(r.failed, in.ID)
-		r.out.Origins = append(r.out.Origins, o.Origin)
 	} else if o.Node != string(node) {
 		return fmt.Errorf("%w: an origin of two nodes", ErrProtocol)
 	}
@@ -265,6 +246,35 @@ func (r *Replica) receiveOrigin(p *peer, f *reader) error {
 		r.out.Origins = append(r.out.Origins, o.Origin)
 	}
 	return nil
+}
+
+// admitOrigin registers an origin that a peer has named. It returns nil and no error if its node has too many.
+func (r *Replica) admitOrigin(in Origin) (*origin, error) {
+	// If this node wrote the origin but has no trace of it, an earlier disk was lost. The records come back from
+	// peers in any order, so holding one does not imply holding those with lower numbers.
+	in.Partial = in.Node == r.cfg.Name && !r.cfg.Client && !r.without("lost-origin-whole")
+	if index, failed := r.failed[in.ID]; failed {
+		if in.Node != r.cfg.Name {
+			return nil, fmt.Errorf("%w: an origin of two nodes", ErrProtocol)
+		}
+		// This node's write to the origin failed, yet a peer knows the origin, so a clone has used it. The local
+		// disk may have different records under the same numbers.
+		in.Index, in.Fenced = index, true
+	}
+	if in.Node == r.cfg.Name && r.caughtUp {
+		r.stats.Impostors++ // this node would know the origin if it had written it
+	}
+	if r.reg.of[in.Node] >= nodeOrigins && r.metered() {
+		r.meter(in.Node).refused++
+		return nil, nil
+	}
+	o := r.reg.add(in)
+	if o == nil {
+		return nil, fmt.Errorf("%w: more than %d origins", ErrRefused, MaxOrigins)
+	}
+	delete(r.failed, in.ID)
+	r.out.Origins = append(r.out.Origins, o.Origin)
+	return o, nil
 }
 
 // expired reports whether an origin whose last record expires at the Unix time second can be forgotten by now.

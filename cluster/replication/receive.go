@@ -10,6 +10,9 @@ func (r *Replica) receive(p *peer, message []byte) error {
 	if len(message) > maxMessage {
 		return fmt.Errorf("%w: %d bytes, limit %d", ErrProtocol, len(message), maxMessage)
 	}
+	if p.signer != nil {
+		p.signer.heard = r.now.Mono
+	}
 	in := reader{b: message}
 	for {
 		t, f, ok := in.next()
@@ -47,15 +50,7 @@ func (r *Replica) frame(p *peer, t frameType, f *reader) error {
 	case frameRecords:
 		return r.receiveRecords(p, f)
 	case frameDefine:
-		if len(f.b) > maxDefinition {
-			return fmt.Errorf("%w: a definition of %d bytes, limit %d", ErrProtocol, len(f.b), maxDefinition)
-		}
-		if r.metered() && !r.meter(p.name).definitions.take(1, definitionBurst, definitionRate, r.now.Mono) {
-			return fmt.Errorf("%w: more than %d definitions at once, or %d a second", ErrQuota, definitionBurst, definitionRate)
-		}
-		if err := r.store.Define(f.take(len(f.b)), r.now); err != nil {
-			return fmt.Errorf("%w: %w", ErrRefused, err)
-		}
+		return r.addDefinition(p.name, f.take(len(f.b)))
 	case framePull:
 		r.receivePull(p, f)
 	case frameBelow:
@@ -111,6 +106,8 @@ func (r *Replica) frame(p *peer, t frameType, f *reader) error {
 		r.receiveAwait(p, f)
 	case framePace:
 		r.receivePace(p, f)
+	case frameSigner:
+		r.receiveSigner(p, f)
 	case frameRepair:
 		return r.receiveRepair(p, f)
 	default: // frames of later versions are skipped
@@ -141,7 +138,23 @@ func (r *Replica) receiveHello(p *peer, f *reader) error {
 	}
 	p.knowsKeys = h.keys
 	p.hello, p.name, p.client, p.incarnation = true, h.name, h.client, h.incarnation
+	r.announceSigner(p)
 	r.wake(p)
+	return nil
+}
+
+// addDefinition stores a definition that the named node has sent.
+func (r *Replica) addDefinition(node string, definition []byte) error {
+	if len(definition) > maxDefinition {
+		return fmt.Errorf("%w: a definition of %d bytes, limit %d", ErrProtocol, len(definition), maxDefinition)
+	}
+	if r.metered() && !r.meter(node).definitions.take(1, definitionBurst, definitionRate, r.now.Mono) {
+		return fmt.Errorf("%w: more than %d definitions at once, or %d a second",
+			ErrQuota, definitionBurst, definitionRate)
+	}
+	if err := r.store.Define(definition, r.now); err != nil {
+		return fmt.Errorf("%w: %w", ErrRefused, err)
+	}
 	return nil
 }
 
@@ -224,12 +237,18 @@ func (r *Replica) receiveRecords(p *peer, f *reader) error {
 				return nil
 			}
 			b = b[:max(0, int(claim+1)-int(first))*RecordSize]
-			last = claim
 			if len(b) == 0 {
 				return nil
 			}
 		}
 	}
+	return r.mergeRun(o, first, b, p.id, p.name == o.Node)
+}
+
+// mergeRun merges consecutive records of o that the version vector does not cover, numbered from first. from is the
+// session that delivered them, or 0. direct is true if they come from their writer. An error must end the session.
+func (r *Replica) mergeRun(o *origin, first uint64, b []byte, from PeerID, direct bool) error {
+	last := first + uint64(len(b)/RecordSize) - 1
 	m := r.meter(o.Node)
 	if err := r.checkRate(m, o.Node, len(b)/RecordSize); err != nil {
 		r.refuse(o, err)
@@ -239,7 +258,6 @@ func (r *Replica) receiveRecords(p *peer, f *reader) error {
 	var records []Record
 	var dots []Dot
 	run := b
-	direct := p.name == o.Node
 	taken := first - 1
 	var broken error // error that ends the session
 	for number := first; len(b) > 0; b, number = b[RecordSize:], number+1 {
@@ -295,7 +313,7 @@ func (r *Replica) receiveRecords(p *peer, f *reader) error {
 		switch {
 		case o.applied >= o.askedTo:
 			o.asked = 0
-		case o.asked == p.id:
+		case o.asked == from:
 			o.askedAt = r.now
 		}
 		r.advance(o)

@@ -67,6 +67,9 @@ type Replica struct {
 	// version vector does not cover them meanwhile, so this replica does not vote.
 	renaming bool
 
+	gossiping gossiping
+	signers   []*signer
+
 	pacing   pacing
 	waits    []wait        // pending quorum writes, oldest first
 	waitsAt  time.Duration // when the first of waits times out
@@ -157,6 +160,7 @@ func New(cfg Config, store Store, origins []Origin, vector []VectorEntry) (*Repl
 func (r *Replica) Step(now Now, e Event) *Outputs {
 	r.out.reset()
 	r.now = now
+	r.dropSigners(func(s *signer) bool { return now.Mono >= s.heard+signerFor && r.peers[s.session] == nil })
 	switch e := e.(type) {
 	case Connected:
 		r.connect(e)
@@ -171,6 +175,10 @@ func (r *Replica) Step(now Now, e Event) *Outputs {
 		}
 	case Written:
 		r.written(e)
+	case Gossiped:
+		r.gossiped(e.Datagram)
+	case ForgetSigners:
+		r.dropSigners(func(*signer) bool { return true })
 	case Journaled:
 		r.journaled(e.Token)
 	case SetVoters:
@@ -282,6 +290,7 @@ func (r *Replica) work() {
 	r.runComparison()
 	r.runWaits()
 	r.runPace()
+	r.runGossip()
 }
 
 // Deadline returns the time of the next Tick if no other event comes first.
@@ -298,6 +307,9 @@ func (r *Replica) Deadline() time.Duration {
 	}
 	if r.pacing.at != 0 {
 		next = min(next, r.pacing.at)
+	}
+	if r.gossiping.due != 0 {
+		next = min(next, r.gossiping.due)
 	}
 	if len(r.waits) > 0 {
 		next = min(next, r.waitsAt)

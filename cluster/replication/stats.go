@@ -7,7 +7,8 @@ import (
 
 // Stats describes a replica and counts what it has done.
 type Stats struct {
-	Sent, Received uint64 // records pushed or pulled, as opposed to scanned
+	Sent, Received uint64 // records from a log, as opposed to scanned
+	Gossiped       uint64 // received records that gossip delivered before any session
 	Duplicates     uint64 // received records that were here already
 	ScanSent       uint64
 	Scanned        uint64 // records received by scans and anti-entropy

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"crypto/ed25519"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -174,6 +175,9 @@ type Config struct {
 	Boot        uint64 // random number of this run, new at each start
 	KeyID       uint64
 	Client      bool // a client only reads: it accepts everything from its peers, and serves no records
+
+	// Signer is the public key for the datagrams of this run, new at each start. Nil: the replica does not gossip.
+	Signer ed25519.PublicKey
 
 	// Digest is a keyed hash (a PRF) of a record, for anti-entropy. It is required unless Client is set. A client
 	// without it runs no anti-entropy.
@@ -358,6 +362,10 @@ type Outputs struct {
 	Fence    bool     // a copy of this node has used its origins, so the host must call NewOrigin
 	Views    bool     // the result of [Replica.FreshSince] or [Replica.View] may have changed
 	Reads    bool     // more reads are complete: see [Replica.Reads]
+
+	Gossip  []*Datagram // to sign and broadcast, in this order; the host may retain or drop them
+	Relay   *Datagram   // the newest datagram of another node, to pass on
+	Signers bool        // the result of [Replica.Signers] has changed
 }
 
 func (o *Outputs) reset() {

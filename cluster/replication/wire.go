@@ -43,7 +43,8 @@ const (
 	frameRead       frameType = 28 // quorum read number; to a client, after the node's version vector
 	frameAwait      frameType = 29 // ref, number; requests the version vector once number is durable; 0: at once
 	framePace       frameType = 30 // sender accepts batched version vectors (1); older versions never send it
-	frameUnknown    frameType = 31 // this type and all higher ones belong to later versions and are skipped
+	frameSigner     frameType = 31 // public key for datagrams (32), serial of the last one; only between nodes
+	frameUnknown    frameType = 32 // this type and all higher ones belong to later versions and are skipped
 )
 
 // Limits of the format.

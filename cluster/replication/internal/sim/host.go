@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"crypto/ed25519"
 	"errors"
 	"maps"
 	"math/rand/v2"
@@ -33,6 +34,7 @@ type host struct {
 	guarded  int64
 	paused   time.Duration // the host is frozen until this time
 	core     *replication.Replica
+	key      ed25519.PrivateKey // signs the datagrams of this run
 	store    *store
 	disk     *disk
 	sessions map[replication.PeerID]*session
@@ -104,6 +106,10 @@ func (h *host) start() {
 		Name: h.name, Incarnation: h.inc, Boot: h.rng.Uint64(), KeyID: 7, Client: h.client,
 		Digest: digest, Deadline: deadline, DefinitionID: definition, Random: h.rng.Uint64,
 		ProbeEvery: 20 * time.Millisecond, AuditEvery: -1,
+	}
+	if w.o.Gossip && !h.client {
+		h.key = h.newKey()
+		cfg.Signer = h.key.Public().(ed25519.PublicKey)
 	}
 	if w.rogue != nil {
 		cfg.NodeRecords = rogueRecords
@@ -226,6 +232,9 @@ func (h *host) step(e replication.Event) {
 			s.filling = true
 			h.later(time.Microsecond, func() { h.fill(s) })
 		}
+	}
+	for _, d := range out.Gossip {
+		h.gossip(d)
 	}
 	for _, o := range out.Origins {
 		h.origins[o.Index] = o

@@ -12,6 +12,7 @@ var Mutants = map[string]string{
 	"scan-max":         "parts of a scan raise the vector to the best of their servers",
 	"floor-kept":       "the log is served over the hole that a scan has left",
 	"no-pull":          "nobody asks for what he lacks",
+	"gossip-unsigned":  "a datagram is merged without a valid signature",
 	// Dots and joins
 	"min-for-max":     "the lesser of two thresholds wins",
 	"one-of-two-dots": "content that came of a join keeps one of the names",

@@ -13,6 +13,7 @@ import (
 func Seeded(seed uint64, o Options) Options {
 	rng := rand.New(rand.NewPCG(seed, 3))
 	o.Seed = seed
+	o.Gossip = o.Gossip || seed%2 == 1 // in the other runs gossip cannot hide a fault of the sessions
 	nodes, clients, span := 3+rng.IntN(3)+rng.IntN(2)*rng.IntN(5), rng.IntN(3), time.Duration(500+rng.IntN(2000))*time.Millisecond
 	logBytes := []int{600, 2_000, 20_000, 1 << 20}[rng.IntN(4)]
 	window := []int{3, 50, 16384}[rng.IntN(3)]
@@ -62,10 +63,13 @@ func (r *Result) Add(o *Result) {
 	r.Pulls += o.Pulls
 	r.Reissued += o.Reissued
 	r.Repaired += o.Repaired
+	r.Gossiped += o.Gossiped
+	r.Forged += o.Forged
 	r.Checked += o.Checked
 }
 
 func (r Result) String() string {
 	return fmt.Sprintf("trace %016x, %d events, %v virtual, %d messages, %d bytes, %d writes (%d at quorum), %d crashes, %d wipes, %d changes of version, %d cuts, %d pauses, %d clock steps, %d refusals of a disk, %d sessions ended, %d scans, %d pulls, %d reissued, %d repaired, %d looked up in fresh views",
-		r.Trace, r.Events, r.Virtual.Round(time.Millisecond), r.Messages, r.Bytes, r.Writes, r.Quorum, r.Crashes, r.Wipes, r.Rolls, r.Cuts, r.Pauses, r.Steps, r.Refusals, r.Breaks, r.Scans, r.Pulls, r.Reissued, r.Repaired, r.Checked)
+		r.Trace, r.Events, r.Virtual.Round(time.Millisecond), r.Messages, r.Bytes, r.Writes, r.Quorum, r.Crashes, r.Wipes, r.Rolls, r.Cuts, r.Pauses, r.Steps, r.Refusals, r.Breaks, r.Scans, r.Pulls, r.Reissued, r.Repaired, r.Checked) +
+		fmt.Sprintf(", %d gossiped, %d forged datagrams", r.Gossiped, r.Forged)
 }

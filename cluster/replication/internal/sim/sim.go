@@ -33,6 +33,7 @@ type Options struct {
 	Clients int           // replicas that only read
 	For     time.Duration // duration of faults and writes; default 1.5 s
 	Rogue   bool          // add a Byzantine host: see rogue
+	Gossip  bool          // nodes send datagrams beside their sessions
 	Calm    bool          // no faults and no random writes
 	Mutant  string        // name of a bug to plant: see Mutants
 	Config  func(*replication.Config)
@@ -61,6 +62,8 @@ type Result struct {
 	Pulls    uint64
 	Reissued uint64
 	Repaired uint64
+	Gossiped uint64 // records that a datagram delivered first
+	Forged   int    // datagrams
 	Checked  uint64 // acknowledged writes looked up on replicas that claimed to be fresh
 	Failures []string
 }

@@ -1,0 +1,88 @@
+package replication
+
+import (
+	"crypto/ed25519"
+	"fmt"
+)
+
+const (
+	// maxDatagram is the size of the largest signed datagram. It fits an encrypted gossip packet with any label.
+	maxDatagram = 1024
+	// datagramOverhead bounds the size of a signed datagram without its node name, records and definitions.
+	datagramOverhead = ed25519.SignatureSize + 2 + 8 + 8 + 6 + 1 + 1 + 1
+)
+
+// A Datagram carries consecutive records of one node by gossip. Its encoding is an Ed25519 signature of these fields:
+// node, serial (8), origin id (8), first, final (1), n, n records, m, m × (length, definition). Later versions may
+// add fields at the end.
+//
+// Its methods do not use the replica, so the host can sign and verify without holding its lock.
+type Datagram struct {
+	node        string
+	serial      uint64 // counts the datagrams of one run of the node
+	origin      OriginID
+	first       uint64 // sequence number of the first record
+	final       bool   // the last record ends a write
+	records     []byte
+	definitions []string
+
+	signed []byte            // the encoding, if the datagram was parsed
+	signer ed25519.PublicKey // the key that Verify has accepted
+}
+
+// ParseDatagram decodes a signed datagram without verifying it. It retains b. The error matches [ErrProtocol].
+func ParseDatagram(b []byte) (*Datagram, error) {
+	if len(b) > maxDatagram {
+		return nil, fmt.Errorf("%w: a datagram of %d bytes, limit %d", ErrProtocol, len(b), maxDatagram)
+	}
+	in := reader{b: b}
+	in.take(ed25519.SignatureSize)
+	d := &Datagram{signed: b, node: in.string(maxName), serial: in.fixed(), origin: OriginID(in.fixed())}
+	d.first, d.final = in.limited(MaxNumber), in.flag()
+	d.records = in.take(in.count(RecordSize) * RecordSize)
+	for range in.count(1) {
+		d.definitions = append(d.definitions, in.string(maxDefinition))
+	}
+	if d.origin < lanes || d.first == 0 || len(d.records) == 0 || d.last() > MaxNumber {
+		in.fail("datagram")
+	}
+	if in.err != nil {
+		return nil, in.err
+	}
+	return d, nil
+}
+
+// Node returns the name of the node that wrote the records, as the datagram states it.
+func (d *Datagram) Node() string { return d.node }
+
+// Bytes returns the signed encoding from which d was parsed.
+func (d *Datagram) Bytes() []byte { return d.signed }
+
+// Sign returns the signed encoding. key belongs to [Config.Signer].
+func (d *Datagram) Sign(key ed25519.PrivateKey) []byte {
+	var w writer
+	w.string(d.node)
+	w.fixed(d.serial)
+	w.fixed(uint64(d.origin))
+	w.uint(d.first)
+	w.flag(d.final)
+	w.uint(uint64(len(d.records) / RecordSize))
+	w.records(d.records)
+	w.uint(uint64(len(d.definitions)))
+	for _, definition := range d.definitions {
+		w.string(definition)
+	}
+	return append(ed25519.Sign(key, w.b), w.b...)
+}
+
+// Verify reports whether a parsed datagram was signed with key, the result of [Replica.Signer]. A replica ignores a
+// datagram that has not passed Verify.
+func (d *Datagram) Verify(key ed25519.PublicKey) bool {
+	if key == nil || !ed25519.Verify(key, d.signed[ed25519.SignatureSize:], d.signed[:ed25519.SignatureSize]) {
+		return false
+	}
+	d.signer = key
+	return true
+}
+
+func (d *Datagram) last() uint64 { return d.first + uint64(len(d.records)/RecordSize) - 1 }

@@ -1,0 +1,67 @@
+package sim
+
+import (
+	"crypto/ed25519"
+	"encoding/binary"
+	"slices"
+	"time"
+
+	"github.com/revokd/revokd/cluster/replication"
+)
+
+// newKey returns a signing key that depends only on the seed of the run.
+func (h *host) newKey() ed25519.PrivateKey {
+	seed := make([]byte, ed25519.SeedSize)
+	binary.BigEndian.PutUint64(seed, h.rng.Uint64())
+	return ed25519.NewKeyFromSeed(seed)
+}
+
+// gossip delivers a datagram to each node up to three times, also across cut links and into the node's next run. That
+// stands for relays and replays too. Forgeries arrive first.
+func (h *host) gossip(d *replication.Datagram) {
+	w, signed := h.w, d.Sign(h.key)
+	for _, to := range w.nodes {
+		if w.chance(0.1) {
+			w.result.Forged++
+			to.deliver(0, h.forge(signed), true)
+		}
+		for _, latest := range []time.Duration{time.Millisecond, 20 * time.Millisecond, time.Second} {
+			if w.chance(0.5) {
+				to.deliver(w.between(0, latest), signed, false)
+			}
+		}
+	}
+}
+
+// forge flips a bit of a datagram of h, and may sign the result with the key of another node.
+func (h *host) forge(signed []byte) []byte {
+	w, b := h.w, slices.Clone(signed)
+	b[w.rng.IntN(len(b))] ^= 1 << w.rng.IntN(8)
+	other := w.nodes[w.rng.IntN(len(w.nodes))]
+	if d, err := replication.ParseDatagram(b); err == nil && other != h && d.Node() == h.name && w.chance(0.5) {
+		return d.Sign(other.key)
+	}
+	return b
+}
+
+// deliver passes a datagram to the replica whether or not its signature is valid.
+func (h *host) deliver(after time.Duration, b []byte, forged bool) {
+	w := h.w
+	w.after(after, func() {
+		d, err := replication.ParseDatagram(b)
+		if err != nil && !forged {
+			w.failf("%s cannot parse a datagram: %v", h.name, err)
+		}
+		if err != nil || !h.up || w.now < h.paused {
+			return
+		}
+		d.Verify(h.core.Signer(d))
+		before := h.core.Stats().Gossiped
+		h.step(replication.Gossiped{Datagram: d})
+		merged := h.core.Stats().Gossiped - before
+		w.result.Gossiped += merged
+		if forged && merged > 0 {
+			w.failf("%s has merged a forged datagram", h.name)
+		}
+	})
+}

@@ -1,6 +1,7 @@
 // Package cluster maintains cluster membership by gossip. It runs hashicorp/memberlist, which detects failures and
-// spreads a few hundred bytes of metadata per node, and it retries joins until all expected nodes are members. Records
-// travel through package replication instead, because memberlist loses broadcasts and cannot exchange large states.
+// spreads a few hundred bytes of metadata per node, and it retries joins until all expected nodes are members. It also
+// broadcasts small messages, with which package replication gossips new records. Broadcasts may be lost, so that
+// package has streams too.
 //
 //	members, err := cluster.New(cluster.Config{Name: "n1", Bind: "10.0.0.1:7956", Keys: keys, Seeds: seeds, Meta: meta})
 //	go members.Run(ctx)
@@ -13,7 +14,7 @@
 //     partition that lasts longer than it remembers dead members.
 //   - Gossip never crosses a network unencrypted. Without a key, [New] accepts only loopback addresses. With keys, a
 //     node drops everything that is not encrypted with one of them. The wire format is memberlist's.
-//   - Only membership messages are accepted. User messages, user state and compression are rejected. So are incarnation
+//   - Only membership messages and broadcasts are accepted. User state and compression are rejected. So are incarnation
 //     numbers near the end of their 32 bits, with which a single message could remove a member permanently.
 //   - A node is admitted by its name, address, metadata and cluster id, before anything else about it is known.
 //   - Suspect and Dead are only this node's opinion of a member. They are reported, and close no connection.
@@ -21,7 +22,7 @@
 // # Limits
 //
 // Whoever holds a gossip key is trusted, and can announce any name, accuse any member and replay old messages. An
-// eavesdropper without a key can also replay an encrypted packet. Therefore no verdict may depend on gossip. A key
+// eavesdropper without a key can also replay an encrypted packet. Therefore broadcasts need a signature. A key
 // holder cannot remove a member permanently, but can spread forged or outdated metadata about it, which lasts until the
 // member has been down for a minute. Rotate a key that has leaked.
 //
@@ -36,6 +37,7 @@
 //
 //   - members.go, meta.go: configuration, life cycle and the metadata of a node.
 //   - table.go: the member list, which is also memberlist's delegate.
+//   - broadcast.go: sending and relaying the messages of the program.
 //   - rejoin.go, nameconflict.go, diagnose.go: the rejoin loop, duplicate node names, and explanations of failed joins.
 //   - transport.go, filter.go, advertise.go: encryption, validation of incoming messages, and the advertised address.
 //   - keyring.go, council.go: gossip keys, and changes that involve all members.

@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"io"
 	"net/netip"
+	"slices"
 	"sync/atomic"
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
@@ -23,6 +24,7 @@ const (
 	msgDead         = 5
 	msgPushPull     = 6
 	msgCompound     = 7
+	msgUser         = 8
 	msgEncrypted    = 10
 	msgNack         = 11
 	msgChecked      = 12 // preceded by a CRC
@@ -108,11 +110,12 @@ type refusals struct {
 	streams     atomic.Uint64 // streams over the limit of concurrent ones
 }
 
-// filter accepts membership messages and rejects everything else. It uses the same MessagePack decoder as memberlist,
-// so that both read a message the same way.
+// filter accepts membership messages and broadcasts, and rejects everything else. It uses the same MessagePack decoder
+// as memberlist, so that both read a message the same way.
 type filter struct {
 	self    string
 	own     bool // the filter is for outgoing messages, whose incarnations are not limited
+	user    bool // packets may have user messages
 	seen    observer
 	refused *refusals
 	at      func() netip.AddrPort // address of this node; nil for outgoing messages
@@ -136,35 +139,27 @@ func (f *filter) packet(b []byte) []byte {
 		}
 		b = b[5:]
 	}
-	if len(b) == 0 {
-		f.refused.kind.Add(1)
-		return nil
-	}
-	if b[0] != msgCompound {
-		if !f.message(b, new(decoder)) {
-			return nil
-		}
-		return b
-	}
-	parts, ok := split(b[1:])
-	if !ok {
-		f.refused.kind.Add(1)
-		return nil
-	}
-	var pass [][]byte
 	var d decoder
-	for _, part := range parts {
-		if f.message(part, &d) {
-			pass = append(pass, part)
+	return selectParts(b, func(part []byte) bool { return f.message(part, &d) })
+}
+
+// selectParts returns a packet with the messages that keep accepts, or nil if there are none. A malformed compound
+// message is passed to keep as a whole.
+func selectParts(packet []byte, keep func([]byte) bool) []byte {
+	parts := [][]byte{packet}
+	if len(packet) > 0 && packet[0] == msgCompound {
+		if inner, ok := split(packet[1:]); ok {
+			parts = inner
 		}
 	}
-	switch len(pass) {
+	kept := slices.DeleteFunc(parts, func(part []byte) bool { return !keep(part) })
+	switch len(kept) {
 	case 0:
 		return nil
 	case len(parts):
-		return b
+		return packet
 	}
-	return compound(pass)
+	return compound(kept)
 }
 
 // split returns the parts of a compound message, which is encoded as their number, their lengths, and the parts.
@@ -201,6 +196,9 @@ func (f *filter) message(b []byte, d *decoder) bool {
 		return false
 	}
 	kind := b[0]
+	if kind == msgUser && f.user && len(b) <= 1+maxMessage {
+		return true
+	}
 	body, err := value(bytes.NewReader(b[1:]))
 	if err != nil {
 		f.refused.kind.Add(1)

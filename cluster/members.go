@@ -53,8 +53,11 @@ type Config struct {
 	// OnChange, if not nil, is called with all members after a change. Calls come from one goroutine, and one call may
 	// cover several changes. A slow call delays only later calls.
 	OnChange func([]Member)
-	Clock    clock.Clock
-	Logger   hclog.Logger
+	// OnMessage is called with each message of [Members.Broadcast] that arrives, and may retain it. It must not block.
+	// Any holder of a gossip key can forge messages. Nil: messages are neither sent nor accepted.
+	OnMessage func([]byte)
+	Clock     clock.Clock
+	Logger    hclog.Logger
 
 	maxStreams int  // for tests
 	joinOnce   bool // for tests: never rejoin, like plain memberlist
@@ -173,6 +176,7 @@ func New(cfg Config) (*Members, error) {
 		started: make(chan struct{}), ended: make(chan struct{}), leave: make(chan struct{}),
 		poke: make(chan struct{}, 1), publish: make(chan struct{}, 1), taken: make(chan error, 1),
 	}
+	m.table.broadcasts.init(cfg.OnMessage)
 	m.lines = newLogLimiter(m.log, cfg.Clock.Mono)
 	if err := m.addSeeds(cfg.Seeds); err != nil {
 		return nil, err

@@ -77,6 +77,8 @@ type memberState struct {
 // table is the member list, and memberlist's delegate. memberlist calls the delegate methods while it holds its own
 // lock, so they take only mu and never block, and memberlist must not be called while mu is held.
 type table struct {
+	broadcasts
+
 	self     string
 	loopback bool // gossip is not encrypted, so only loopback addresses are admitted
 	clock    clock.Clock
@@ -132,12 +134,10 @@ func (t *table) notice() {
 // NodeMeta returns the metadata for memberlist to announce.
 func (t *table) NodeMeta(int) []byte { return *t.ownBytes.Load() }
 
-// NotifyMsg and the next three methods do nothing: gossip carries no user messages or user state.
+// LocalState and MergeRemoteState do nothing: gossip carries no user state.
 
-func (t *table) NotifyMsg([]byte)                {}
-func (t *table) GetBroadcasts(int, int) [][]byte { return nil }
-func (t *table) LocalState(bool) []byte          { return nil }
-func (t *table) MergeRemoteState([]byte, bool)   {}
+func (t *table) LocalState(bool) []byte        { return nil }
+func (t *table) MergeRemoteState([]byte, bool) {}
 
 // Reasons not to admit a node. memberlist logs them.
 var (

@@ -32,6 +32,8 @@ type transport struct {
 	own    filter // for outgoing messages
 	limit  int    // maximum number of concurrent inbound streams
 
+	broadcasts *broadcasts
+
 	packets chan *memberlist.Packet
 	streams chan net.Conn
 	closing chan struct{} // closed when shutdown begins; nothing more is passed to memberlist
@@ -51,13 +53,14 @@ var _ memberlist.NodeAwareTransport = (*transport)(nil)
 
 func newTransport(below memberlist.Transport, cfg *Config, ring *ring, seen *table, refused *refusals) *transport {
 	w := &transport{
-		Transport: below, label: cfg.Label, ring: ring, limit: cfg.maxStreams,
+		Transport: below, label: cfg.Label, ring: ring, limit: cfg.maxStreams, broadcasts: &seen.broadcasts,
 		filter: filter{
 			self: cfg.Name, seen: seen, refused: refused, at: func() netip.AddrPort { return seen.local().Addr },
 		},
 		own:     filter{self: cfg.Name, own: true, seen: seen, refused: refused},
 		packets: make(chan *memberlist.Packet, 64), streams: make(chan net.Conn), closing: make(chan struct{}), stop: make(chan struct{}), conns: map[*stream]bool{},
 	}
+	w.filter.user, w.own.user = cfg.OnMessage != nil, cfg.OnMessage != nil
 	w.wg.Add(2)
 	go w.takePackets()
 	go w.takeStreams()
@@ -121,6 +124,10 @@ func (w *transport) WriteToAddress(b []byte, to memberlist.Address) (time.Time, 
 	b = w.own.packet(b)
 	if b == nil {
 		return time.Time{}, errForbidden
+	}
+	b = w.broadcasts.packetFor(to.Name, b)
+	if b == nil {
+		return time.Time{}, nil
 	}
 	if len(w.ring.all()) > 0 {
 		b = w.ring.seal(nil, b, []byte(w.label))

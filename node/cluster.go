@@ -80,6 +80,7 @@ type membership struct {
 	n             *Node
 	cfg           *ClusterConfig
 	gossip        *cluster.Members // nil without gossip
+	datagrams     *datagrams       // nil without gossip
 	machine       *voters.Machine  // consensus on the list of voters; owned by votersLoop after begin
 	changed       chan struct{}    // signalled when gossip changes the member list
 	events        chan voters.Event
@@ -123,7 +124,8 @@ func newMembership(n *Node) (*membership, error) {
 	}
 	g := m.cfg.Gossip
 	g.Name, g.Clock, g.Logger = n.cfg.Name, n.cfg.Clock, n.cfg.Logger
-	g.Meta = n.meta
+	m.datagrams = newDatagrams()
+	g.Meta, g.OnMessage = n.meta, m.datagrams.arrived
 	g.OnChange = func([]cluster.Member) { m.signal() }
 	var err error
 	m.gossip, err = cluster.New(g)
@@ -174,6 +176,7 @@ func (m *membership) run(ctx context.Context, g *errgroup.Group) {
 	if m.gossip != nil {
 		g.Go(func() error { return m.gossip.Run(ctx) })
 		g.Go(func() error { return m.sessionsLoop(ctx) })
+		g.Go(func() error { return m.gossipLoop(ctx) })
 	}
 }
 

@@ -20,7 +20,8 @@
 //	rotation     refresh.go (refresh tokens)
 //	disk         journal.go (metadata), journal_replay.go (startup), journal_peers.go (records of peers),
 //	             journal_origins.go, journal_maintenance.go, journal_tools.go (backup, restore, repair)
-//	replication  replica.go (drives the state machine), replica_session.go, replica_filter.go (for client replicas)
+//	replication  replica.go (drives the state machine), replica_session.go, replica_filter.go (for client replicas),
+//	             replica_gossip.go (datagrams)
 //	membership   cluster.go, cluster_dial.go, cluster_voters.go, cluster_first.go (the first voters)
 //	keys         keyring.go, keyring_change.go (fingerprint keys)
 //	time         clock.go (guarded time, clock skew), policy.go (token lifetimes)
@@ -93,6 +94,7 @@
 //   - One goroutine tells the connected nodes what tokens look like, each in a goroutine that it waits for.
 //   - If the seeds name the first voters, one goroutine resolves them until there are voters. It waits for its lookups.
 //   - Gossip is [cluster.Members.Run].
+//   - One goroutine signs, sends and verifies datagrams. It must not hold the lock of the replica meanwhile.
 //   - The dialer starts a goroutine for each session that this node begins. It must never give up on a member.
 //
 // [Node.Session] reads the stream in the goroutine of its caller, and starts one writer. Both end with the session. The

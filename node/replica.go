@@ -79,6 +79,7 @@ func (r *replica) begin(origins []replication.Origin, vector []replication.Vecto
 		Digest:       func(rec *replication.Record) uint64 { return digest((*[revocation.RecordSize]byte)(rec)) },
 		Deadline:     func(rec *replication.Record) uint32 { return r.n.deadlineOf(view.RetainUntil(rec)) },
 		DefinitionID: func(rec *replication.Record) uint64 { return binary.BigEndian.Uint64(rec[24:32]) },
+		Signer:       r.n.signer(),
 		Random:       random,
 		ProbeEvery:   r.n.cfg.ProbeEvery,
 		AuditEvery:   r.n.cfg.AuditEvery,
@@ -127,6 +128,15 @@ func (r *replica) stepLocked(e replication.Event) {
 		if s := r.sessions[id]; s != nil {
 			s.signal()
 		}
+	}
+	if out.Signers {
+		r.n.members.gossip.SetRecipients(r.core.Signers())
+	}
+	if len(out.Gossip) > 0 {
+		r.n.members.datagrams.send(out.Gossip)
+	}
+	if out.Relay != nil {
+		r.n.members.gossip.Relay(out.Relay.Node(), out.Relay.Bytes())
 	}
 	if len(out.Origins) > 0 || len(out.Dropped) > 0 {
 		r.origins.add(out.Origins, out.Dropped)

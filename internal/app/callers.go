@@ -103,7 +103,7 @@ func (a *agent) setCallers(next callers) error {
 	if slices.ContainsFunc(before.Authorities(), func(old *pki.Authority) bool {
 		return !slices.ContainsFunc(authorities, func(kept *pki.Authority) bool { return kept.ID() == old.ID() })
 	}) {
-		a.closePeers() // the other end may have proved its identity with the removed secret
+		a.distrustPeers()
 		if a.cfg.SecretRemoved != nil {
 			a.cfg.SecretRemoved()
 		}
@@ -112,6 +112,12 @@ func (a *agent) setCallers(next callers) error {
 	a.cfg.Logger.Info("a changed cluster secret file is in use",
 		"secrets", len(authorities), "connections_closed", closed)
 	return nil
+}
+
+// distrustPeers is called when a secret or a CA was removed, with which other nodes may have proved their identity.
+func (a *agent) distrustPeers() {
+	a.closePeers()
+	a.node.Reauthenticate()
 }
 
 const (

@@ -38,6 +38,7 @@ func (a *agent) loadTLS() error {
 		return nil
 	}
 	cfg := pki.Config{CA: c.CA, Cert: c.Cert, Key: c.Key, Clock: clock.System(), Logger: a.cfg.Logger.Named("tls")}
+	cfg.Removed = a.distrustPeers
 	if a.callers.secret != nil {
 		cfg.Derived, cfg.Self = a.callers.secret.Authorities(), a.selfRequest(pki.RoleNode)
 	}

@@ -32,6 +32,8 @@ type Config struct {
 	Derived []*Authority
 	// Self describes that certificate. It is required with Derived, and is called for each renewal.
 	Self func() Request
+	// Removed, unless nil, is called after a reload has removed a certificate from CA.
+	Removed func()
 
 	Clock    clock.Clock   // required: decides whether certificates are valid
 	Interval time.Duration // interval at which Run checks the files; default 10 s
@@ -49,6 +51,7 @@ type Source struct {
 type material struct {
 	files   [3][]byte // CA, Cert and Key as read
 	derived []*Authority
+	listed  []*x509.Certificate // the certificates in CA
 	roots   *x509.CertPool
 	cert    *tls.Certificate // may be nil
 	id      Identity
@@ -93,10 +96,15 @@ func (s *Source) NotAfter() time.Time { return s.renewed().end }
 // not change.
 func (s *Source) Reload() error {
 	s.mu.Lock()
-	defer s.mu.Unlock()
+	old := s.current.Load()
 	m, err := s.read()
 	if m != nil {
 		s.current.Store(m)
+	}
+	s.mu.Unlock()
+	gone := func(c *x509.Certificate) bool { return !slices.ContainsFunc(m.listed, c.Equal) }
+	if m != nil && old != nil && s.cfg.Removed != nil && slices.ContainsFunc(old.listed, gone) {
+		s.cfg.Removed()
 	}
 	return err
 }
@@ -164,6 +172,7 @@ func (s *Source) parse(files [3][]byte, derived []*Authority) (*material, error)
 		}
 		m.roots.AddCert(c)
 	}
+	m.listed = authorities
 	name := s.cfg.Cert
 	switch {
 	case s.cfg.Cert != "":

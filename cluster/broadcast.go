@@ -1,0 +1,90 @@
+package cluster
+
+import (
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+
+	"github.com/hashicorp/memberlist"
+)
+
+const (
+	maxMessage = 1024 // bytes; it fits a packet with the longest label
+	fanout     = 8    // members that get a broadcast at once; the others get it in gossip rounds
+)
+
+// SetRecipients names the members to which messages are sent. At first there are none, because nodes without
+// [Config.OnMessage] count a message as a fault. It retains names.
+func (m *Members) SetRecipients(names []string) { m.table.recipients.Store(&names) }
+
+// Broadcast sends messages of at most 1024 bytes to up to eight recipients, and repeats the last one like
+// [Members.Relay]. They may be lost, repeated and reordered.
+func (m *Members) Broadcast(messages ...[]byte) {
+	select {
+	case <-m.started:
+	default:
+		return
+	}
+	to := slices.DeleteFunc(m.table.list(), func(p Member) bool { return p.Status == Left || !m.table.sendsTo(p.Name) })
+	rand.Shuffle(len(to), func(i, j int) { to[i], to[j] = to[j], to[i] })
+	for _, message := range messages {
+		for _, p := range to[:min(len(to), fanout)] {
+			node := &memberlist.Node{Name: p.Name, Addr: p.Addr.Addr().AsSlice(), Port: p.Addr.Port()}
+			_ = m.list.SendBestEffort(node, message) // an error is one more way to lose it
+		}
+		m.Relay(m.cfg.Name, message)
+	}
+}
+
+// Relay sends a message of the named node to random recipients in the next gossip rounds. The message is retained, and
+// replaces that node's previous one. Relay does not block.
+func (m *Members) Relay(node string, message []byte) {
+	m.table.queue.QueueBroadcast(&broadcast{node, message})
+}
+
+// broadcasts is the part of memberlist's delegate that handles user messages.
+type broadcasts struct {
+	queue      memberlist.TransmitLimitedQueue
+	recipients atomic.Pointer[[]string]
+	deliver    func([]byte)
+}
+
+func (b *broadcasts) init(deliver func([]byte)) {
+	b.deliver = deliver
+	b.recipients.Store(new([]string))
+	b.queue.RetransmitMult = memberlist.DefaultLANConfig().RetransmitMult
+	b.queue.NumNodes = func() int { return len(*b.recipients.Load()) + 1 }
+	// memberlist's queue reuses ids whenever it is empty for a moment, and then drops one of two messages of equal
+	// length. A message that fits no packet keeps it from being empty.
+	b.queue.QueueBroadcast(&broadcast{"/", make([]byte, 2*maxMessage)})
+}
+
+// NotifyMsg copies the message, which would otherwise keep a receive buffer of 64 KiB alive.
+func (b *broadcasts) NotifyMsg(message []byte) { b.deliver(slices.Clone(message)) }
+
+// GetBroadcasts returns the messages for one packet.
+func (b *broadcasts) GetBroadcasts(overhead, limit int) [][]byte {
+	return b.queue.GetBroadcasts(overhead, limit)
+}
+
+func (b *broadcasts) sendsTo(name string) bool { return slices.Contains(*b.recipients.Load(), name) }
+
+// packetFor returns what the named member may get of a filtered packet, or nil. GetBroadcasts cannot decide that,
+// because memberlist does not tell it the destination.
+func (b *broadcasts) packetFor(name string, packet []byte) []byte {
+	if b.sendsTo(name) {
+		return packet
+	}
+	return selectParts(packet, func(part []byte) bool { return part[0] != msgUser })
+}
+
+// broadcast is a [memberlist.NamedBroadcast].
+type broadcast struct {
+	node    string
+	message []byte
+}
+
+func (b *broadcast) Name() string                          { return b.node }
+func (b *broadcast) Message() []byte                       { return b.message }
+func (b *broadcast) Invalidates(memberlist.Broadcast) bool { return false }
+func (b *broadcast) Finished()                             {}

@@ -1,0 +1,67 @@
+package cluster
+
+import (
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+)
+
+// n0 broadcasts. n1 gets the message at once, n2 only by relay, and n3 is of a release that takes none.
+func TestBroadcast(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *sim) {
+		var got [3]atomic.Int32
+		for i := range 4 {
+			n := s.start(fmt.Sprint("n", i), simAddr(i), []string{simAddr(0)}, func(c *Config) {
+				c.Label = strings.Repeat("l", memberlist.LabelMaxSize)
+				if i < len(got) {
+					c.OnMessage = func(b []byte) { got[i].Store(int32(len(b))) }
+				}
+			})
+			n.SetRecipients([]string{"n1", "n2"})
+		}
+		s.within(30*time.Second, "all members", func() string { return complete(s.nodes) })
+		s.net.setCut(func(from, to string) bool { return from == simAddr(0) && to == simAddr(2) })
+		message := make([]byte, maxMessage)
+		s.nodes[0].Broadcast(message)
+		time.Sleep(5 * time.Millisecond) // virtual: less than a gossip round
+		if got[1].Load() != maxMessage || got[2].Load() != 0 {
+			t.Fatalf("n1 has %d bytes, and n2 %d", got[1].Load(), got[2].Load())
+		}
+		for range 20 { // some of these are piggybacked on probes
+			s.nodes[1].Relay("n0", message)
+			time.Sleep(250 * time.Millisecond) // virtual
+		}
+		if got[2].Load() != maxMessage {
+			t.Error("the message was not relayed")
+		}
+		if older := s.nodes[3].Stats(); older.RefusedKind != 0 || older.Alive != 4 {
+			t.Errorf("the node that takes no messages: %+v", older)
+		}
+	})
+}
+
+func TestQueueRepeatsTheNewestMessageOfEachNode(t *testing.T) {
+	var b broadcasts
+	b.init(nil)
+	sent := map[string]int{}
+	packet := func() {
+		for _, message := range b.GetBroadcasts(0, 2) { // room for one
+			sent[string(message)]++
+		}
+	}
+	b.queue.QueueBroadcast(&broadcast{"a", []byte("a1")})
+	packet()
+	b.queue.QueueBroadcast(&broadcast{"b", []byte("b1")})
+	packet()
+	b.queue.QueueBroadcast(&broadcast{"b", []byte("b2")})
+	for range 20 {
+		packet()
+	}
+	if got := fmt.Sprint(sent); got != "map[a1:4 b1:1 b2:4]" {
+		t.Errorf("sent %s", got)
+	}
+}

@@ -156,7 +156,11 @@ func (a *agent) dial(ctx context.Context, name, addr string) (node.Stream, error
 		cancel()
 		return nil, fmt.Errorf("dial node %s: %w", name, errors.Join(err, ctx.Err()))
 	}
-	return &dialed{stream: stream, cancel: cancel}, nil
+	var s node.Stream = &dialed{stream: stream, cancel: cancel}
+	if a.cfg.WrapStream != nil {
+		s = a.cfg.WrapStream(name, s)
+	}
+	return s, nil
 }
 
 // dialed is the client side of a replication stream. It implements [node.Stream].

@@ -116,6 +116,7 @@ func (m out) replication(st *node.Status) {
 	m.counters("replication_records_sent_total", "Records sent.", "by", counts{"log": r.Sent, "scan": r.ScanSent})
 	m.counters("replication_records_received_total", "Records taken.", "by",
 		counts{"log": r.Received, "scan": r.Scanned})
+	m.counter("replication_records_gossiped_total", "Records that gossip delivered before any stream.", r.Gossiped)
 	m.counter("replication_records_duplicate_total", "Records received by log that were held already.", r.Duplicates)
 	m.counter("replication_records_scanned_new_total", "Records received by scan that were not held.", r.ScannedNew)
 	m.counter("replication_records_refused_total", "Records of peers that were refused.", r.Refused)

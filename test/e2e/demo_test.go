@@ -113,7 +113,7 @@ func TestDemoStalled(t *testing.T) {
 	time.Sleep(15 * time.Second)
 	d.signal(syscall.SIGCONT)
 	out := d.readUntil("Done in")
-	for _, want := range []string{"holds 200,005 entries", "evicted 200,000 by itself, and holds 5 entries"} {
+	for _, want := range []string{"holds 200,006 entries", "evicted 200,000 by itself, and holds 6 entries"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("no %q in\n%s", want, out)
 		}

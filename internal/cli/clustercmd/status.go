@@ -134,13 +134,17 @@ func replicationRows(r *revokdv1.ReplicationStatus) [][]string {
 		}
 		return cmdutil.PreciseText(d) + " old"
 	}
-	return [][]string{
+	rows := [][]string{
 		{"voters", voters},
 		{"connected", cmdutil.Count(r.GetPeers(), "node") + ", " + cmdutil.Count(r.GetClients(), "client replica")},
 		{"view", fmt.Sprintf("of a majority of the voters %s, of all %s", age(r.GetQuorumAge()), age(r.GetAllAge()))},
 		{"behind", "in " + cmdutil.Count(r.GetBehind(), "origin") + " of records"},
 		{"from peers", fmt.Sprintf("%s refused, %d repaired by comparisons", cmdutil.Count(r.GetRefused(), "record"), r.GetRepaired())},
 	}
+	if r.Gossiped != nil {
+		rows = append(rows, []string{"gossip", "delivered " + cmdutil.Count(r.GetGossiped(), "record") + " first"})
+	}
+	return rows
 }
 
 // keyText formats the id of the cluster's first fingerprint key and, after a key rotation, the ids of the current keys.

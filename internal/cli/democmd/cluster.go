@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"sync"
 	"time"
 
 	"connectrpc.com/connect"
@@ -14,6 +15,7 @@ import (
 	"github.com/revokd/revokd/internal/app"
 	"github.com/revokd/revokd/internal/clock"
 	"github.com/revokd/revokd/internal/process"
+	revokdnode "github.com/revokd/revokd/node"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -31,6 +33,8 @@ type cluster struct {
 	clock  clock.Holder
 	nodes  [3]*node
 	client *client.Client
+
+	blocked sync.RWMutex // locked while the streams of node 3 are blocked
 }
 
 // node is a running node, with clients of its API.
@@ -52,6 +56,12 @@ func (d *demo) startNode(ctx context.Context, i int) error {
 	cfg.Trace, cfg.FitMemory, cfg.Edge.Process = new(process.TraceConfig), process.FitMemory, process.Metrics()
 	cfg.Node.Slack, cfg.Node.SweepEvery = margin, margin
 	cfg.Node.Clock, cfg.Node.AckTimeout = &d.clock, patience
+	cfg.WrapStream = func(peer string, s revokdnode.Stream) revokdnode.Stream {
+		if i == 2 || peer == "node-3" {
+			return blockable{s, &d.blocked}
+		}
+		return s
+	}
 	if i > 0 {
 		cfg.Cluster.Gossip.Seeds = []string{d.nodes[0].addr}
 	}

@@ -88,8 +88,9 @@ func (d *demo) run(ctx context.Context, keep bool) (err error) {
 		run   func(context.Context) error
 	}{
 		{"Start three nodes and an embedded Go client", d.startCluster},
-		{"Revoke a JWT on node 1, and gossip spreads it", d.revokeToken},
+		{"Revoke a JWT on node 1, and every node rejects it", d.revokeToken},
 		{"Log out everywhere: one cutoff for all of a user's tokens", d.logOutEverywhere},
+		{"Streams fail, and gossip delivers", d.gossipAlone},
 		{"A node goes down and catches up", d.catchUp},
 		{fmt.Sprintf("Load %s revocations", grouped(int64(d.records))), d.load},
 		{"Entries are evicted when their tokens have expired", d.evict},

@@ -86,7 +86,7 @@ func (d *demo) load(ctx context.Context) error {
 		return err
 	}
 	d.peak = usage{s.GetRecords(), s.GetMemoryBytes()}
-	d.report("fsynced on a quorum in %.1f s; the demo holds back expiry until step 6", took.Seconds())
+	d.report("fsynced on a quorum in %.1f s; the demo holds back expiry until step 7", took.Seconds())
 	d.report("node 1 holds %s: %d bytes per entry", d.peak, d.peak.bytes/d.peak.entries)
 	times, err := d.timeLookups(ctx)
 	if err != nil {

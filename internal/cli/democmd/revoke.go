@@ -33,7 +33,8 @@ func (d *demo) startCluster(ctx context.Context) (err error) {
 		err := poll(ctx, n.name+" to vote", 20*time.Millisecond, patience, func() (bool, error) {
 			s, err := n.status(ctx)
 			r := s.GetReplication()
-			return s.GetReady() && r.GetVotes() && len(r.GetVoters()) == len(d.nodes) && r.GetQuorumAge() != nil, err
+			all := len(r.GetVoters()) == len(d.nodes) && int(r.GetPeers()) == len(d.nodes)-1
+			return s.GetReady() && r.GetVotes() && all && r.GetQuorumAge() != nil, err
 		})
 		if err != nil {
 			return err
@@ -147,7 +148,7 @@ func (d *demo) logOutEverywhere(ctx context.Context) (err error) {
 }
 
 func (d *demo) catchUp(ctx context.Context) error {
-	jwt, err := d.login(ctx, "carol")
+	jwt, err := d.login(ctx, "dave")
 	if err != nil {
 		return err
 	}
@@ -155,7 +156,7 @@ func (d *demo) catchUp(ctx context.Context) error {
 	if err := d.nodes[0].revoke(ctx, jwt); err != nil {
 		return err
 	}
-	d.report("node 3 is down; nodes 1 and 2 are a quorum and revoke carol's token")
+	d.report("node 3 is down; nodes 1 and 2 are a quorum and revoke dave's token")
 	began := d.elapsed()
 	if err := d.startNode(ctx, 2); err != nil {
 		return err

@@ -35,6 +35,7 @@ func (f *Front) ownStatus() *pb.StatusResponse {
 			Voters: st.Voters, VotersNumber: st.VotersNumber, Votes: st.Votes,
 			QuorumAge: ageAnswer(st.QuorumAge), AllAge: ageAnswer(st.AllAge),
 			Behind: int64(st.Replication.Behind), Repaired: st.Replication.Repaired, Refused: st.Replication.Refused,
+			Gossiped: new(st.Replication.Gossiped),
 		},
 	}
 	m.Store = &pb.StoreStatus{

@@ -4021,6 +4021,7 @@ type ReplicationStatus struct {
 	Behind        int64                  `protobuf:"varint,8,opt,name=behind,proto3" json:"behind,omitempty"`                       // origins of which a peer holds more
 	Repaired      uint64                 `protobuf:"varint,9,opt,name=repaired,proto3" json:"repaired,omitempty"`                   // records that only a comparison found
 	Refused       uint64                 `protobuf:"varint,10,opt,name=refused,proto3" json:"refused,omitempty"`                    // records of peers that were refused
+	Gossiped      *uint64                `protobuf:"varint,11,opt,name=gossiped,proto3,oneof" json:"gossiped,omitempty"`            // records that gossip delivered before a stream; absent up to 0.4
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4121,6 +4122,13 @@ func (x *ReplicationStatus) GetRepaired() uint64 {
 func (x *ReplicationStatus) GetRefused() uint64 {
 	if x != nil {
 		return x.Refused
+	}
+	return 0
+}
+
+func (x *ReplicationStatus) GetGossiped() uint64 {
+	if x != nil && x.Gossiped != nil {
+		return *x.Gossiped
 	}
 	return 0
 }
@@ -4792,7 +4800,7 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\ffilter_bytes\x18\x01 \x01(\x03R\vfilterBytes\x12;\n" +
 	"\x1afilter_false_positive_rate\x18\x02 \x01(\x01R\x17filterFalsePositiveRate\x12\x18\n" +
 	"\aevicted\x18\x03 \x01(\x04R\aevicted\x12?\n" +
-	"\rnext_eviction\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\fnextEviction\"\xd2\x02\n" +
+	"\rnext_eviction\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\fnextEviction\"\x80\x03\n" +
 	"\x11ReplicationStatus\x12\x16\n" +
 	"\x06voters\x18\x01 \x03(\tR\x06voters\x12#\n" +
 	"\rvoters_number\x18\x02 \x01(\x04R\fvotersNumber\x12\x14\n" +
@@ -4805,7 +4813,9 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x06behind\x18\b \x01(\x03R\x06behind\x12\x1a\n" +
 	"\brepaired\x18\t \x01(\x04R\brepaired\x12\x18\n" +
 	"\arefused\x18\n" +
-	" \x01(\x04R\arefused\"u\n" +
+	" \x01(\x04R\arefused\x12\x1f\n" +
+	"\bgossiped\x18\v \x01(\x04H\x00R\bgossiped\x88\x01\x01B\v\n" +
+	"\t_gossiped\"u\n" +
 	"\rJournalStatus\x12\x10\n" +
 	"\x03dir\x18\x01 \x01(\tR\x03dir\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x14\n" +
@@ -5184,6 +5194,7 @@ func file_revokd_v1_revokd_proto_init() {
 		(*CheckRequest_Claims)(nil),
 		(*CheckRequest_Payload)(nil),
 	}
+	file_revokd_v1_revokd_proto_msgTypes[42].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

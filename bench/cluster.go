@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,30 +12,35 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"syscall"
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/testkit/agentproc"
 )
 
-// node is a process of revokd on loopback, with a journal on disk and no TLS.
+// node is a process of revokd, with a journal on disk and no TLS.
 type node struct {
 	name, addr, dir string
 	args            []string
 	proc            *agentproc.Process // nil while it is stopped
 }
 
-// newNode returns a node that is not started yet.
+// newNode returns a node on loopback that is not started yet.
 func (r *rig) newNode(name string, flags ...string) (*node, error) {
 	addr, err := freeAddr()
 	if err != nil {
 		return nil, err
 	}
+	return r.newNodeOn(loopback, name, addr, append([]string{"--dev"}, flags...)...)
+}
+
+func (r *rig) newNodeOn(h host, name, addr string, flags ...string) (*node, error) {
 	issuers := fmt.Appendf(nil, `{"issuers":[{"issuer":%q,"secret_file":"secret"}]}`, issuer)
-	n := &node{name: name, addr: addr, dir: r.dir, args: append([]string{
-		r.program, "agent", "--dev", "--issuers", "issuers.json", "--node-name", name, "--data-dir", r.dir,
+	n := &node{name: name, addr: addr, dir: r.dir, args: append(h.command(
+		r.program, "agent", "--issuers", "issuers.json", "--node-name", name, "--data-dir", r.dir,
 		"--api-addr", addr, "--log-level", "warn",
-	}, flags...)}
+	), flags...)}
 	r.onExit(func() {
 		if n.proc != nil {
 			n.proc.Kill()
@@ -51,6 +57,7 @@ func (n *node) start(ctx context.Context, flags ...string) (err error) {
 	defer cancel()
 	n.proc, err = agentproc.Start(ctx, agentproc.Config{
 		Args: slices.Concat(n.args, flags), Env: []string{"HOME=" + n.dir}, Dir: n.dir, Sys: dieWithParent(),
+		HTTP: httpClient, // the default client would ask a proxy for addresses beyond loopback
 	})
 	return err
 }
@@ -90,6 +97,37 @@ func (r *rig) startCluster(ctx context.Context, count int) (nodes []*node, err e
 			return nil, err
 		}
 		nodes = append(nodes, n)
+	}
+	return nodes, awaitVoters(ctx, nodes)
+}
+
+// startClusterOn is startCluster beyond loopback, where --dev is not allowed and gossip needs a key.
+func (r *rig) startClusterOn(ctx context.Context, hosts []host) (nodes []*node, err error) {
+	for name, key := range map[string]string{
+		"gossip.key":      base64.StdEncoding.EncodeToString([]byte(secret[:32])),
+		"fingerprint.key": fmt.Sprintf("%x", secret[:16]),
+	} {
+		if err := os.WriteFile(filepath.Join(r.dir, name), []byte(key), 0o600); err != nil {
+			return nil, err
+		}
+	}
+	for i, h := range hosts {
+		n, err := r.newNodeOn(h, fmt.Sprint("n", i+1), h.ip+":7950", "--insecure",
+			"--gossip-key-file", "gossip.key", "--key-file", "fingerprint.key",
+			"--gossip-addr", h.ip+":7956", "--join", hosts[0].ip+":7956", "--bootstrap-expect", fmt.Sprint(len(hosts)))
+		if err != nil {
+			return nil, err
+		}
+		nodes = append(nodes, n)
+	}
+	var wg sync.WaitGroup
+	var failure firstError
+	for _, n := range nodes { // none is ready without the others
+		wg.Go(func() { failure.set(n.start(ctx)) })
+	}
+	wg.Wait()
+	if err := failure.get(); err != nil {
+		return nil, err
 	}
 	return nodes, awaitVoters(ctx, nodes)
 }

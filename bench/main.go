@@ -25,6 +25,7 @@ type scenario struct {
 
 var scenarios = []scenario{
 	{"lookup", measureLookups, 20, false},
+	{"bloom", measureBloom, 3, false},
 	{"go", goApplication.measure, 12, false},
 	{"python", pythonApplication.measure, 12, false},
 	{"node", nodeApplication.measure, 15, false},
@@ -32,6 +33,8 @@ var scenarios = []scenario{
 	{"gateway", measureGateway, 5, false},
 	{"remote", measureRemote, 5, false},
 	{"propagation", measurePropagation, 32, false},
+	{"loss", measureLoss, 175, false},
+	{"release", measureRelease, 70, false},
 	{"stress", measureStress, 15, true},
 	{"writes", measureWrites, 14, false},
 	{"rotate", measureRotations, 5, false},
@@ -47,7 +50,7 @@ type options struct {
 	out     string // directory of the results
 	root    string // of the repository
 	program string // revokd
-	command string // of the scenario's application, if it has one in another language
+	command string // what was built for the scenario: an application in another language, or the previous release
 }
 
 func main() {
@@ -67,7 +70,7 @@ func run() error {
 	flag.StringVar(&o.program, "program", "", "measure this revokd, instead of building one")
 	publish := flag.Bool("publish", false, "measure nothing: write the report and the manual's figures from "+published)
 	child := flag.Bool("child", false, "internal: run one scenario in this process, and write its result to -out")
-	flag.StringVar(&o.command, "command", "", "internal: the application of that scenario")
+	flag.StringVar(&o.command, "command", "", "internal: what was built for that scenario")
 	serve := flag.Bool("serve", false, "internal: be the Go application")
 	flag.Parse()
 	if *serve {

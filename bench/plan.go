@@ -38,7 +38,7 @@ func runAll(ctx context.Context, chosen []scenario, o options) error {
 	if o.program, err = buildRevokd(ctx, o, tmp); err != nil {
 		return err
 	}
-	commands, broken := buildApplications(ctx, chosen, o)
+	commands, broken := prepareAll(ctx, chosen, o, tmp)
 	list, all, failed := plan(chosen, o.runs), results{}, 0
 	for i, s := range list {
 		fmt.Printf("== %d of %d, at %s: %s\n", i+1, len(list), time.Since(began).Round(time.Second), s.name)
@@ -82,9 +82,9 @@ func buildRevokd(ctx context.Context, o options, dir string) (string, error) {
 	if o.program != "" {
 		return fromRoot(o.root, o.program), nil
 	}
-	fmt.Println("== building revokd")
+	fmt.Println("== building revokd in", o.root)
 	path := filepath.Join(dir, "revokd")
-	cmd := exec.CommandContext(ctx, "go", "build", "-o", path, "./cmd/revokd")
+	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-o", path, "./cmd/revokd")
 	cmd.Dir, cmd.Env = o.root, append(os.Environ(), "CGO_ENABLED=0") // as releases are built
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("go build: %w: %s", err, lastLines(string(out)))
@@ -111,6 +111,9 @@ func runProcess(ctx context.Context, s scenario, o options, tmp string) (r resul
 	cmd.Stdout, cmd.Stderr, cmd.Env = os.Stdout, os.Stderr, append(os.Environ(), "TMPDIR="+dir)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = 10 * time.Second
+	if s.name == "loss" {
+		cmd.SysProcAttr = inNewNetwork()
+	}
 	if err := cmd.Run(); err != nil {
 		return r, errors.Join(err, ctx.Err())
 	}

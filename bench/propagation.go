@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -35,15 +36,11 @@ func measureStress(ctx context.Context, r *rig) error {
 }
 
 func (r *rig) startSystems(ctx context.Context, count int) ([]*system, error) {
-	nodes, err := r.startCluster(ctx, count)
+	revokd, err := r.startRevokd(ctx, count)
 	if err != nil {
 		return nil, err
 	}
-	revokd, err := r.revokdSystem(ctx, nodes)
-	if err != nil {
-		return nil, err
-	}
-	redis, err := r.redisSystem(ctx, count)
+	redis, err := r.redisSystem(ctx, onLoopback(count))
 	if err != nil {
 		return nil, err
 	}
@@ -59,11 +56,8 @@ func atRate(ctx context.Context, systems []*system, perSecond int) (list []conte
 			if err != nil {
 				return sample{}, err
 			}
-			var last []time.Duration
-			for _, arrivals := range p.arrivals {
-				last = append(last, slices.Max(arrivals))
-			}
-			return sample{last, map[metric]float64{ack: quantile(p.acks, 50).Seconds(), cpu: p.cpu.Seconds()}}, nil
+			values := map[metric]float64{ack: quantile(p.acks, 50).Seconds(), cpu: p.cpu.Seconds()}
+			return sample{p.lastArrivals(), values}, nil
 		}})
 	}
 	return list
@@ -76,8 +70,27 @@ type propagation struct {
 	cpu      time.Duration     // of all nodes, per revocation
 }
 
-// propagate revokes at a fixed rate, and waits until all subscribers have everything.
-func (s *system) propagate(ctx context.Context, perSecond int, span time.Duration) (p propagation, err error) {
+// lastArrivals returns when each revocation had reached all subscribers.
+func (p propagation) lastArrivals() (last []time.Duration) {
+	for _, arrivals := range p.arrivals {
+		last = append(last, slices.Max(arrivals))
+	}
+	return last
+}
+
+// propagate revokes at a fixed rate, and fails unless all subscribers get everything.
+func (s *system) propagate(ctx context.Context, perSecond int, span time.Duration) (propagation, error) {
+	p, err := s.propagateFrom(ctx, time.Now(), perSecond, span)
+	if slices.Contains(p.lastArrivals(), never) {
+		return p, fmt.Errorf("a subscriber has missed some of %d revocations", len(p.arrivals))
+	}
+	return p, err
+}
+
+// propagateFrom begins no earlier than start. What a subscriber has missed has the latency never.
+func (s *system) propagateFrom(
+	ctx context.Context, start time.Time, perSecond int, span time.Duration,
+) (p propagation, err error) {
 	ids := make([]string, max(1, int(float64(perSecond)*span.Seconds())))
 	for i := range ids {
 		ids[i] = newID()
@@ -89,6 +102,7 @@ func (s *system) propagate(ctx context.Context, perSecond int, span time.Duratio
 		}
 	}
 	arrived, complete := s.seen.await(ids)
+	time.Sleep(time.Until(start))
 	acked, used := make([]time.Time, len(ids)), cpuTime(s.pids)
 	due, err := openLoop(len(ids), perSecond, func(i int) error {
 		err := s.revoke(ctx, i, ids[i])
@@ -102,13 +116,16 @@ func (s *system) propagate(ctx context.Context, perSecond int, span time.Duratio
 	case <-complete:
 	case <-ctx.Done():
 		return p, ctx.Err()
-	case <-time.After(30 * time.Second):
-		return p, fmt.Errorf("a subscriber has missed some of %d revocations", len(ids))
+	case <-time.After(cmp.Or(s.timeout, 30*time.Second)):
+		s.seen.await(nil) // so that a late arrival does not race with the reads below
 	}
 	p.cpu = (cpuTime(s.pids) - used) / time.Duration(len(ids))
 	for i, id := range ids {
 		var arrivals []time.Duration
 		for _, at := range arrived[id] {
+			if at.IsZero() {
+				at = due[i].Add(never)
+			}
 			arrivals = append(arrivals, at.Sub(due[i]))
 		}
 		p.acks, p.arrivals = append(p.acks, acked[i].Sub(due[i])), append(p.arrivals, arrivals)
@@ -126,7 +143,7 @@ type sightings struct {
 	complete chan struct{}
 }
 
-// await replaces the ids that are looked for. arrived may be read once complete is closed.
+// await replaces the ids that are looked for. arrived may be read once complete is closed, or after the next call.
 func (s *sightings) await(ids []string) (arrived map[string][]time.Time, complete <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -23,10 +23,15 @@ type redisServer struct {
 
 // startRedis starts Redis, without persistence unless flags ask for it. A name that was used before has its files.
 func (r *rig) startRedis(ctx context.Context, name string, flags ...string) (*redisServer, error) {
+	return r.startRedisOn(ctx, loopback, name, flags...)
+}
+
+func (r *rig) startRedisOn(ctx context.Context, h host, name string, flags ...string) (*redisServer, error) {
 	addr, err := freeAddr()
 	if err != nil {
 		return nil, err
 	}
+	addr = net.JoinHostPort(h.ip, portOf(addr))
 	loaded := func() error { // it accepts connections while it loads its snapshot
 		c, err := net.Dial("tcp", addr)
 		if err != nil {
@@ -35,7 +40,7 @@ func (r *rig) startRedis(ctx context.Context, name string, flags ...string) (*re
 		defer c.Close()
 		return ping(c)
 	}
-	args := []string{"redis-server", "--bind", "127.0.0.1", "--port", portOf(addr), "--save", ""}
+	args := h.command("redis-server", "--bind", h.ip, "--port", portOf(addr), "--save", "", "--protected-mode", "no")
 	s, err := r.launch(ctx, filepath.Join(r.dir, name), loaded, append(args, flags...)...)
 	if err != nil {
 		return nil, err

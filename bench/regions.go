@@ -37,8 +37,7 @@ func measureRegions(ctx context.Context, r *rig) error {
 	if err != nil {
 		return err
 	}
-	anywhere := s.revoke
-	s.revoke = func(ctx context.Context, _ int, id string) error { return anywhere(ctx, 0, id) }
+	s.writeToFirstNode()
 	spans := []time.Duration{2 * time.Second, 6 * time.Second} // the first one warms up
 	if r.quick {
 		spans = []time.Duration{time.Second / 2}

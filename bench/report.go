@@ -79,14 +79,27 @@ func (all results) inOrder() (runs []result) {
 }
 
 // provenance says where the figures come from, and warns unless that is a whole benchmark on a quiet machine.
-func provenance(all results) string {
+func provenance(all results) string { return provenanceOf(all, gaps(all, true)) }
+
+// pageProvenance leaves out the scenarios that give the page no figure.
+func pageProvenance(rows []row, all results) string {
+	shown := results{}
+	for name, runs := range all {
+		if slices.ContainsFunc(rows, func(w row) bool { return len(w.pairs(results{name: runs})) > 0 }) {
+			shown[name] = runs
+		}
+	}
+	return provenanceOf(shown, gaps(shown, false))
+}
+
+func provenanceOf(all results, gaps []string) string {
 	runs := all.inOrder()
 	if len(runs) == 0 {
 		return "Nothing was measured.\n"
 	}
 	text := fmt.Sprintf("`make bench` measured commit %s on %s, on %s. Callers and servers share the cores.\n",
 		runs[0].Machine.Commit, runs[0].Date, runs[0].Machine.Hardware)
-	if list := append(doubts(all), gaps(all)...); len(list) > 0 {
+	if list := append(doubts(all), gaps...); len(list) > 0 {
 		text += "\n> **Warning.** " + strings.Join(list, " ") + "\n"
 	}
 	return text
@@ -122,10 +135,14 @@ func wrongDistance(r result) bool {
 	})
 }
 
-// gaps returns a sentence about the scenarios that have run less often than in a whole benchmark.
-func gaps(all results) []string {
+// gaps returns a sentence about the scenarios that have run less often than in a whole benchmark. Those that have
+// not run at all count only with needAll.
+func gaps(all results, needAll bool) []string {
 	return naming("Runs are missing", func(s scenario) bool {
-		return len(all[s.name]) == 0 || !s.once && len(all[s.name]) < wholeRuns
+		if len(all[s.name]) == 0 {
+			return needAll
+		}
+		return !s.once && len(all[s.name]) < wholeRuns
 	})
 }
 

@@ -164,6 +164,17 @@ func TestWarnings(t *testing.T) {
 	}
 }
 
+func TestPageWarnsOfItsOwnFigures(t *testing.T) {
+	w := writesRow(3, manyCallers)
+	all := runsOf(w, 1, 2)
+	all["writes"][0].Quick = true
+	all["java"] = []result{{Quick: true, Machine: machine{Commit: "another"}}}
+	got := pageProvenance([]row{w}, all)
+	if !strings.HasSuffix(got, "mean nothing: writes. Runs are missing: writes.\n") {
+		t.Errorf("the page says %q", got)
+	}
+}
+
 func TestFormat(t *testing.T) {
 	for _, c := range []struct {
 		metric metric

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"time"
 )
 
 // metric is a column of a table. Times are in seconds.
@@ -18,12 +19,20 @@ type metric string
 const (
 	p50        metric = "p50"
 	p99        metric = "p99"
+	slowest    metric = "max"
+	mean       metric = "mean"
+	lost       metric = "dropped"    // a share of the packets
 	throughput metric = "throughput" // per second; the only one of which more is better
 	cpu        metric = "CPU time"   // of all nodes, per revocation
 	ack        metric = "ack p50"
 	memory     metric = "memory" // resident bytes per entry
 	restart    metric = "restart"
 )
+
+// never is the latency of what did not arrive. It is finite, because JSON has no infinity.
+const never = 1e9 * time.Second
+
+func isNever(seconds float64) bool { return seconds == never.Seconds() }
 
 // format gives a value with three significant digits, and its unit.
 func (m metric) format(v float64) string {
@@ -37,6 +46,10 @@ func (m metric) format(v float64) string {
 		return digits(v/1e3, 3) + " k/s"
 	case m == throughput:
 		return digits(v, 3) + "/s"
+	case m == lost:
+		return digits(v*100, 3) + " %"
+	case isNever(v):
+		return "never"
 	case v < 1e-6:
 		return digits(v*1e9, 3) + " ns"
 	case v < 1e-3:

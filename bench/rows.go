@@ -22,6 +22,13 @@ type pair struct {
 
 func (p pair) ratio() float64 { return p.own / p.other }
 
+func (p pair) formatRatio() string {
+	if isNever(p.own) {
+		return "never"
+	}
+	return digits(p.ratio(), 3)
+}
+
 // pairs returns the runs that have both numbers of the row, ordered by their ratio.
 func (w row) pairs(all results) (list []pair) {
 	for _, runs := range all {

@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// errMissing: a program is not installed.
-var errMissing = errors.New("not installed")
+// errMissing: the machine lacks a program or a privilege.
+var errMissing = errors.New("not available")
 
 func installed(programs ...string) error {
 	for _, p := range programs {

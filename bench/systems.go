@@ -31,6 +31,21 @@ type system struct {
 	revoke func(ctx context.Context, turn int, id string) error
 	// expect tells the subscribers of an id that will be revoked. It is nil if they report all ids.
 	expect func(id string) error
+	// timeout bounds the wait for the subscribers after the last write. Default: 30 s.
+	timeout time.Duration
+}
+
+func (s *system) writeToFirstNode() {
+	anywhere := s.revoke
+	s.revoke = func(ctx context.Context, _ int, id string) error { return anywhere(ctx, 0, id) }
+}
+
+func (r *rig) startRevokd(ctx context.Context, count int) (*system, error) {
+	nodes, err := r.startCluster(ctx, count)
+	if err != nil {
+		return nil, err
+	}
+	return r.revokdSystem(ctx, nodes)
 }
 
 // revokdSystem gives each node a Go client, which is both its subscriber and its writer.
@@ -67,13 +82,13 @@ func revokeByID(ctx context.Context, c *client.Client, id string) error {
 }
 
 // startReplicatedRedis starts a primary, which comes first, and its replicas. All of them fsync each write.
-func (r *rig) startReplicatedRedis(ctx context.Context, count int) (servers []*redisServer, err error) {
-	for i := range count {
+func (r *rig) startReplicatedRedis(ctx context.Context, hosts []host) (servers []*redisServer, err error) {
+	for i, h := range hosts {
 		flags := slices.Concat(fsyncAlways, []string{"--repl-diskless-sync-delay", "0"})
 		if i > 0 {
-			flags = append(flags, "--replicaof", "127.0.0.1 "+portOf(servers[0].addr))
+			flags = append(flags, "--replicaof", hosts[0].ip+" "+portOf(servers[0].addr))
 		}
-		s, err := r.startRedis(ctx, fmt.Sprint("redis", i+1), flags...)
+		s, err := r.startRedisOn(ctx, h, fmt.Sprint("redis", i+1), flags...)
 		if err != nil {
 			return nil, err
 		}
@@ -94,12 +109,12 @@ func (r *rig) startReplicatedRedis(ctx context.Context, count int) (servers []*r
 }
 
 // redisSystem subscribes to the keyspace events of a primary and of its replicas.
-func (r *rig) redisSystem(ctx context.Context, count int) (*system, error) {
-	servers, err := r.startReplicatedRedis(ctx, count)
+func (r *rig) redisSystem(ctx context.Context, hosts []host) (*system, error) {
+	servers, err := r.startReplicatedRedis(ctx, hosts)
 	if err != nil {
 		return nil, err
 	}
-	s := &system{name: redisName, seen: &sightings{nodes: count}}
+	s := &system{name: redisName, seen: &sightings{nodes: len(hosts)}}
 	for i, server := range servers {
 		s.pids = append(s.pids, server.pid())
 		if err := server.ConfigSet(ctx, "notify-keyspace-events", "E$").Err(); err != nil {

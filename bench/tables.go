@@ -72,6 +72,10 @@ func verdict(m metric, p pair) string {
 	switch {
 	case factor < 1.05:
 		return "level"
+	case isNever(p.other):
+		return "better"
+	case isNever(p.own):
+		return "**worse**"
 	case (p.own > p.other) == (m == throughput):
 		return digits(factor, 2) + "x better"
 	}
@@ -99,10 +103,10 @@ func goalsTable(all results) table {
 		}
 		var ratios []string
 		for _, p := range g.pairs(all) {
-			ratios = append(ratios, digits(p.ratio(), 3))
+			ratios = append(ratios, p.formatRatio())
 		}
 		t.add(g.what, g.beside, sign+digits(g.required, 3), sign+digits(g.aim, 3),
-			digits(p.ratio(), 3), strings.Join(ratios, ", "), outcome)
+			p.formatRatio(), strings.Join(ratios, ", "), outcome)
 	}
 	return t
 }

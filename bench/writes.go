@@ -37,7 +37,7 @@ func compareWrites(ctx context.Context, r *rig, count int, callers ...int) error
 	if err != nil {
 		return err
 	}
-	redis, err := r.startReplicatedRedis(ctx, count)
+	redis, err := r.startReplicatedRedis(ctx, onLoopback(count))
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"os/exec"
@@ -13,18 +14,14 @@ import (
 // libraryTools has what the application of a library needs, by the name of its scenario and of its directories.
 var libraryTools = map[string][]string{"python": {"python3"}, "node": {"node", "npm"}, "java": {"java", "mvn"}}
 
-// buildApplications returns, for the scenarios of libraries, the command of the application or why there is none.
-func buildApplications(ctx context.Context, chosen []scenario, o options) (map[string]string, map[string]error) {
+// prepareAll returns, by scenario, the command that was built for it, or why it cannot run.
+func prepareAll(ctx context.Context, chosen []scenario, o options, tmp string) (map[string]string, map[string]error) {
 	commands, broken := map[string]string{}, map[string]error{}
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	for _, s := range chosen {
-		if libraryTools[s.name] == nil {
-			continue
-		}
-		fmt.Println("== building the library and the application for", s.name)
 		wg.Go(func() {
-			command, err := buildApplication(ctx, o.root, s.name)
+			command, err := prepare(ctx, o.root, tmp, s.name)
 			mu.Lock()
 			defer mu.Unlock()
 			commands[s.name], broken[s.name] = command, err
@@ -32,6 +29,19 @@ func buildApplications(ctx context.Context, chosen []scenario, o options) (map[s
 	}
 	wg.Wait()
 	return commands, broken
+}
+
+func prepare(ctx context.Context, root, tmp, name string) (command string, err error) {
+	switch {
+	case name == "loss":
+		return "", cmp.Or(installed("redis-server"), canDropPackets(ctx))
+	case name == "release":
+		return buildPrevious(ctx, root, tmp)
+	case libraryTools[name] != nil:
+		fmt.Println("== building the library and the application for", name)
+		return buildApplication(ctx, root, name)
+	}
+	return "", nil
 }
 
 // buildApplication runs "check bench" of a library, which builds bench/libraries/NAME and prints its command.

@@ -107,7 +107,12 @@ type period struct{ from, to time.Duration }
 // newLibrarySite starts a cluster that takes a bearer token. REVOKD_BIN may name the program.
 func newLibrarySite(t *testing.T, nodes int, seed uint64) *librarySite {
 	t.Helper()
-	s := &librarySite{commands: libraryServices(t, 1)}
+	return newLibrarySiteOf(t, libraryServices(t, 1), nodes, seed, libraryStaleness)
+}
+
+func newLibrarySiteOf(t *testing.T, commands []string, nodes int, seed uint64, staleness time.Duration) *librarySite {
+	t.Helper()
+	s := &librarySite{commands: commands}
 	program := os.Getenv("REVOKD_BIN")
 	if program == "" {
 		program = harness.Program(t, "")
@@ -118,7 +123,7 @@ func newLibrarySite(t *testing.T, nodes int, seed uint64) *librarySite {
 	w.run("ca", "issue", "client", "sub", "--role", "subscriber", "--ca", w.path("ca"), "--out", w.path("tls"))
 	w.file("credentials.yaml", "tokens:\n"+string(entry))
 	w.Args = append(w.Args, "--credentials", w.path("credentials.yaml"))
-	s.site = formSite(w, seed, libraryStaleness)
+	s.site = formSite(w, seed, staleness)
 	s.whole()
 	return s
 }

@@ -49,6 +49,7 @@ var deck = []struct {
 	{"partition/isolate", (*faults).isolate, 2},
 	{"partition/oneway", (*faults).oneWay, 2},
 	{"partition/bridge", (*faults).bridge, 1},
+	{"partition/streams", (*faults).streams, 2},
 	{"loss", (*faults).loss, 1},
 	{"weather", (*faults).badWeather, 2},
 	{"slow-link", (*faults).slowLink, 1},
@@ -283,6 +284,16 @@ func (f *faults) bridge(rng *rand.Rand, hold time.Duration) bool {
 	nodes, clients := f.shuffled(rng)
 	n := (len(nodes) - 1) / 2
 	return f.cutOff(apart(slices.Concat(nodes[:n], clients[:1]), slices.Concat(nodes[n:len(nodes)-1], clients[1:])), hold)
+}
+
+// streams: a node and a client have only each other, and gossip.
+func (f *faults) streams(rng *rand.Rand, hold time.Duration) bool {
+	nodes, clients := f.shuffled(rng)
+	rules := apart([]*netlab.Host{nodes[0], clients[0]}, slices.Concat(nodes[1:], clients[1:]))
+	for _, list := range rules {
+		list[0] += " " + allTCP
+	}
+	return f.cutOff(rules, hold)
 }
 
 func (f *faults) loss(rng *rand.Rand, hold time.Duration) bool {

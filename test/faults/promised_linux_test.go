@@ -185,7 +185,7 @@ func agrees(t *testing.T, api revokdv1connect.RevocationServiceClient, all []out
 // TestPromisedCluster: nodes of the promised program and of today's are one cluster, and so are commands and nodes.
 func TestPromisedCluster(t *testing.T) {
 	old := promised(t, "")
-	f := harness.NewFleetOf(t, []string{old, "", old}, "--redis-addr", "127.0.0.1:0")
+	f := harness.NewFleetOf(t, []string{old, "", old, ""}, "--redis-addr", "127.0.0.1:0")
 	commands := map[string]*harness.Node{"the promised command": harness.NewNode(t, ""), "today's command": harness.NewNode(t, "")}
 	commands["the promised command"].Program = old
 	var all []outcome
@@ -210,6 +210,11 @@ func TestPromisedCluster(t *testing.T) {
 				}
 				return nil
 			})
+		}
+	}
+	for _, m := range f.Nodes { // today's two nodes gossip records with each other
+		if n := metricOf(t, m, `revokd_gossip_refused_total{reason="kind"}`); n != "0" {
+			t.Errorf("%s has refused %s gossip messages", m.Name, n)
 		}
 	}
 	// Both releases must compute the same digests of the same settings.

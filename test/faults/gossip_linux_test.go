@@ -1,0 +1,218 @@
+//go:build long
+
+package faults_test
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	replica "github.com/revokd/revokd/client"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/test/internal/harness"
+)
+
+const allTCP = "ip protocol tcp"
+
+// TestPartitionOfStreams blocks TCP to the third node. It and its Go clients must still reject revoked tokens within a
+// second, and know that they are stale.
+func TestPartitionOfStreams(t *testing.T) { withoutStreams(t, nil) }
+
+// TestNightlyLibrariesGossip adds the three libraries.
+func TestNightlyLibrariesGossip(t *testing.T) { withoutStreams(t, libraryServices(t, 3)) }
+
+func withoutStreams(t *testing.T, libraries []string) {
+	s := newLibrarySiteOf(t, libraries, 3, 1, 30*time.Second)
+	ctx, first, third := t.Context(), s.Nodes[1], s.Nodes[2]
+	host := s.hosts[third]
+	added, err := first.Admin.FingerprintKeys(ctx, connect.NewRequest(
+		&pb.FingerprintKeysRequest{Change: &pb.FingerprintKeysRequest_Add{Add: true}}))
+	s.must(err)
+	_, err = first.Admin.FingerprintKeys(ctx, connect.NewRequest(
+		&pb.FingerprintKeysRequest{Change: &pb.FingerprintKeysRequest_Use{Use: added.Msg.GetKeys()[1].GetId()}}))
+	s.must(err)
+
+	// The applications share the host of the third node, so they cannot fail over.
+	apps := map[string]endpoint{}
+	for name, mode := range map[string]replica.Mode{"full": replica.Full, "filter": replica.Filter} {
+		cfg := s.config(host, name, mode)
+		cfg.Addrs, cfg.MaxStaleness = []string{host.At(7950)}, 30*time.Second
+		apps[name] = goFollower{harness.OpenReplica(t, cfg)}
+	}
+	for _, command := range libraries {
+		p := s.launch(command, "reader", host)
+		s.must(p.open(regexp.MustCompile(`,[^?]*`).ReplaceAllString(s.url(third), "")))
+		apps[p.name] = p
+	}
+	await := func(id string, want revocation.Status) {
+		t.Helper()
+		for name, app := range apps {
+			s.Until(fmt.Sprintf("%s is %s for %s", id, want, name), func() error {
+				if got, err := app.check(ctx, id); got != want {
+					return fmt.Errorf("%s, %v", got, err)
+				}
+				return nil
+			})
+		}
+	}
+	arrives := func(write func(id string) error, ids ...string) {
+		t.Helper()
+		for _, id := range ids {
+			await(id, revocation.Active) // the libraries cache that
+		}
+		var writers sync.WaitGroup
+		for _, id := range ids {
+			writers.Go(func() {
+				if err := write(id); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		writers.Wait()
+		began := time.Now()
+		for _, id := range ids {
+			await(id, revocation.Revoked)
+		}
+		t.Logf("%s: rejected after %s", ids[0], time.Since(began))
+		if time.Since(began) > time.Second {
+			t.Errorf("%s: later than 1 s", ids[0])
+		}
+	}
+	s.run("ca", "issue", "client", "sub", "--role", "subscriber,writer", "--ca", "ca", "--out", "tls", "--force")
+	cfg := s.config(s.hosts[first], "writer", replica.Full)
+	cfg.Addrs = []string{s.hosts[first].At(7950)}
+	writer := harness.OpenReplica(t, cfg)
+	token := func(id string) error { return goFollower{writer}.logout(ctx, id, false) }
+	user := func(id string) error { return goFollower{writer}.logout(ctx, id, true) }
+	await("good", revocation.Active)
+
+	host.Drop(allTCP)
+	arrives(token, "token")
+	arrives(user, "cutoff")
+	arrives(func(id string) error {
+		_, err := writer.Block(ctx, replica.Match{"iss": harness.Issuer, "sub": id})
+		return err
+	}, "block")
+	exempt := harness.SignHS256(appSecret, fmt.Sprintf(`{"iss":%q,"sub":"others","jti":"exempt","iat":%d,"exp":%d}`,
+		harness.Issuer, firstLogin.Unix(), firstLogin.Add(time.Hour).Unix()))
+	arrives(func(id string) error {
+		_, err := writer.LogoutOthers(ctx, harness.Issuer, id, exempt)
+		return err
+	}, "others")
+	var many []string
+	for i := range 80 {
+		many = append(many, fmt.Sprint("concurrent-", i))
+	}
+	arrives(user, many...)
+	s.Until("the streams have timed out", func() error {
+		if n := metricOf(t, third, `revokd_replication_sessions{kind="node"}`); n != "0" {
+			return fmt.Errorf("%s sessions", n)
+		}
+		return nil
+	})
+	arrives(token, "late")
+	host.Drop(allTCP, "ip saddr "+s.hosts[first].Addr.String())
+	arrives(user, "relayed")
+
+	for limit, want := range map[time.Duration]pb.Verdict{
+		30 * time.Second: pb.Verdict_VERDICT_ACTIVE, 4 * time.Second: pb.Verdict_VERDICT_UNKNOWN,
+	} {
+		res, err := third.API.Check(ctx, connect.NewRequest(&pb.CheckRequest{
+			Subject: &pb.CheckRequest_Token{Token: exempt}, MaxStaleness: durationpb.New(limit),
+		}))
+		s.must(err)
+		if res.Msg.GetVerdict() != want {
+			t.Errorf("the exempt token, with a staleness of up to %s: %v", limit, res.Msg)
+		}
+	}
+	status, err := s.faults.status(third)
+	s.must(err)
+	n, metric := status.GetReplication().GetGossiped(), metricOf(t, third, "revokd_replication_records_gossiped_total")
+	if n < 2*uint64(len(many)) || fmt.Sprint(n) != metric {
+		t.Errorf("the status counts %d gossiped records, and the metric %s", n, metric)
+	}
+}
+
+// A node that removes a CA or a secret takes no gossip from nodes that have not authenticated again.
+func TestPartitionOfStreamsAndLockout(t *testing.T) {
+	for file, next := range map[string]func(*network) string{
+		"tls/ca.crt": func(w *network) string {
+			w.run("ca", "init", "--cluster", "lab", "--out", "ca2")
+			return harness.ReadFile(w.T, w.path("ca2/ca.crt"))
+		},
+		"cluster.secret": func(w *network) string {
+			return string(w.run("secret", "next", "--cluster-secret-file", "cluster.secret"))
+		},
+	} {
+		t.Run(file, func(t *testing.T) {
+			if file == "cluster.secret" {
+				t.Setenv("REVOKD_NEMESIS_SECRET", "1")
+			}
+			w := newNetwork(t, 3)
+			w.form()
+			third, original := w.Nodes[2], harness.ReadFile(t, w.path(file))
+			reload := func(text string) {
+				w.file(file, text)
+				before := strings.Count(third.Proc.Stderr(), "reloaded")
+				if err := third.Proc.Signal(syscall.SIGHUP); err != nil {
+					t.Fatal(err)
+				}
+				w.Until("the reload", func() error {
+					if strings.Count(third.Proc.Stderr(), "reloaded") == before {
+						return fmt.Errorf("%s has not logged it", third.Name)
+					}
+					return nil
+				})
+			}
+			revoke := func(id string, ack pb.AckLevel) {
+				w.Until(id+" is acknowledged", func() error {
+					return harness.Revoke(t.Context(), w.Nodes[0].API, id, &pb.WriteOptions{Ack: ack})
+				})
+			}
+			block := func(id string) {
+				revoke(id, pb.AckLevel_ACK_LEVEL_ALL)
+				w.hosts[third].Drop(allTCP)
+			}
+			block("connected")
+			reload(original + next(w))
+			revoke("added", pb.AckLevel_ACK_LEVEL_QUORUM)
+			w.AwaitRevoked([]string{"added"})
+
+			reload(original)
+			revoke("removed", pb.AckLevel_ACK_LEVEL_QUORUM)
+			time.Sleep(time.Second) // in which gossip would arrive
+			if res, err := w.Check(third, "removed"); err != nil || res.GetVerdict() == pb.Verdict_VERDICT_REVOKED {
+				t.Fatalf("gossip is still accepted: %v, %v", res, err)
+			}
+
+			w.hosts[third].Heal()
+			block("connected again")
+			revoke("authenticated", pb.AckLevel_ACK_LEVEL_QUORUM)
+			w.AwaitRevoked([]string{"removed", "authenticated"})
+		})
+	}
+}
+
+// metricOf returns the value of a time series of a node.
+func metricOf(t *testing.T, m *harness.Member, series string) string {
+	t.Helper()
+	res, err := m.HTTP.Get(m.Proc.URL + "/metrics")
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := readAll(res)
+	_, rest, found := strings.Cut(text, "\n"+series+" ")
+	if err != nil || !found {
+		t.Fatalf("%s has no %s: %v", m.Name, series, err)
+	}
+	value, _, _ := strings.Cut(rest, "\n")
+	return value
+}

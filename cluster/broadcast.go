@@ -69,15 +69,6 @@ func (b *broadcasts) GetBroadcasts(overhead, limit int) [][]byte {
 
 func (b *broadcasts) sendsTo(name string) bool { return slices.Contains(*b.recipients.Load(), name) }
 
-// packetFor returns what the named member may get of a filtered packet, or nil. GetBroadcasts cannot decide that,
-// because memberlist does not tell it the destination.
-func (b *broadcasts) packetFor(name string, packet []byte) []byte {
-	if b.sendsTo(name) {
-		return packet
-	}
-	return selectParts(packet, func(part []byte) bool { return part[0] != msgUser })
-}
-
 // broadcast is a [memberlist.NamedBroadcast].
 type broadcast struct {
 	node    string

@@ -1,10 +1,12 @@
 package cluster
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -26,7 +28,12 @@ func TestBroadcast(t *testing.T) {
 		s.within(30*time.Second, "all members", func() string { return complete(s.nodes) })
 		s.net.setCut(func(from, to string) bool { return from == simAddr(0) && to == simAddr(2) })
 		message := make([]byte, maxMessage)
+		synctest.Wait()
+		sealed := s.nodes[0].Stats().Sealed
 		s.nodes[0].Broadcast(message)
+		if s.nodes[0].Stats().Sealed != sealed {
+			t.Error("a broadcast counts towards the limit of the key")
+		}
 		time.Sleep(5 * time.Millisecond) // virtual: less than a gossip round
 		if got[1].Load() != maxMessage || got[2].Load() != 0 {
 			t.Fatalf("n1 has %d bytes, and n2 %d", got[1].Load(), got[2].Load())
@@ -38,7 +45,7 @@ func TestBroadcast(t *testing.T) {
 		if got[2].Load() != maxMessage {
 			t.Error("the message was not relayed")
 		}
-		if older := s.nodes[3].Stats(); older.RefusedKind != 0 || older.Alive != 4 {
+		if older := s.nodes[3].Stats(); older.RefusedKind+older.RefusedKey != 0 || older.Alive != 4 {
 			t.Errorf("the node that takes no messages: %+v", older)
 		}
 	})
@@ -63,5 +70,29 @@ func TestQueueRepeatsTheNewestMessageOfEachNode(t *testing.T) {
 	}
 	if got := fmt.Sprint(sent); got != "map[a1:4 b1:1 b2:4]" {
 		t.Errorf("sent %s", got)
+	}
+}
+
+func TestSaltedPackets(t *testing.T) {
+	a, b, label := bytes.Repeat([]byte{1}, 16), bytes.Repeat([]byte{2}, 32), []byte("label")
+	sender, _ := openRing("", [][]byte{a})
+	rotating, _ := openRing("", [][]byte{b, a})
+	rotated, _ := openRing("", [][]byte{b})
+	sealed := sender.sealSalted([]byte("hello"), label)
+	if got := rotating.open(sealed, label); string(got) != "hello" {
+		t.Fatalf("opened %q", got)
+	}
+	if rotated.open(sealed, label) != nil || sender.open(sealed, nil) != nil {
+		t.Error("opened with another key or label")
+	}
+	if bytes.HasPrefix(sender.sealSalted([]byte("hello"), label), sealed[:1+saltSize]) {
+		t.Error("the salt repeats")
+	}
+	for i := range sealed {
+		flipped := bytes.Clone(sealed)
+		flipped[i] ^= 0x81
+		if sender.open(flipped, label) != nil || sender.open(sealed[:i], label) != nil {
+			t.Errorf("opened with damage at byte %d", i)
+		}
 	}
 }

@@ -13,7 +13,7 @@
 //     contacts up to 16 seeds and 16 remembered peers that are not live members. memberlist alone would not heal a
 //     partition that lasts longer than it remembers dead members.
 //   - Gossip never crosses a network unencrypted. Without a key, [New] accepts only loopback addresses. With keys, a
-//     node drops everything that is not encrypted with one of them. The wire format is memberlist's.
+//     node drops everything that is not encrypted with one of them. Membership has memberlist's wire format.
 //   - Only membership messages and broadcasts are accepted. User state and compression are rejected. So are incarnation
 //     numbers near the end of their 32 bits, with which a single message could remove a member permanently.
 //   - A node is admitted by its name, address, metadata and cluster id, before anything else about it is known.
@@ -31,7 +31,8 @@
 // A node has a keyring of up to eight keys. It encrypts with the first (the primary key) and decrypts with all. To
 // rotate a key, install the new one, then use it, then remove the old one, and complete each step on every node before
 // the next. Keys are identified by a hash. A key can safely encrypt 2^32 messages; [Stats] counts those of this node,
-// including earlier runs. memberlist's metrics are dropped unless the program sets a global sink for them.
+// including earlier runs. Broadcasts use derived keys and do not count. memberlist's metrics are dropped unless the
+// program sets a global sink for them.
 //
 // # Files
 //
@@ -39,7 +40,7 @@
 //   - table.go: the member list, which is also memberlist's delegate.
 //   - broadcast.go: sending and relaying the messages of the program.
 //   - rejoin.go, nameconflict.go, diagnose.go: the rejoin loop, duplicate node names, and explanations of failed joins.
-//   - transport.go, filter.go, advertise.go: encryption, validation of incoming messages, and the advertised address.
+//   - transport.go, seal.go, filter.go, advertise.go: encryption, validation of messages, and the advertised address.
 //   - keyring.go, council.go: gossip keys, and changes that involve all members.
 //   - log.go: the rate limit for memberlist's log.
 //

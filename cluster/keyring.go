@@ -269,29 +269,3 @@ func (r *ring) recount(line string) {
 		r.all()[i].sealed.Store(n)
 	}
 }
-
-// Encrypted messages use memberlist's format 1: a version byte, a 12-byte nonce, and AES-GCM with a 16-byte tag.
-const (
-	sealedVersion  = 1
-	sealedOverhead = 1 + 12 + 16
-)
-
-// seal encrypts plain with the primary key, authenticates the additional data, and appends the result to dst.
-func (r *ring) seal(dst, plain, data []byte) []byte {
-	primary := r.all()[0]
-	primary.sealed.Add(1)
-	return primary.aead.Seal(append(dst, sealedVersion), nil, plain, data)
-}
-
-// open decrypts b into a new slice. It returns nil if no key of the ring fits.
-func (r *ring) open(b, data []byte) []byte {
-	if len(b) <= sealedOverhead || b[0] != sealedVersion {
-		return nil
-	}
-	for _, s := range r.all() {
-		if plain, err := s.aead.Open(nil, nil, b[1:], data); err == nil {
-			return plain
-		}
-	}
-	return nil
-}

@@ -73,7 +73,7 @@ func (w *transport) overhead() int {
 	if w.label != "" {
 		n += 2 + len(w.label)
 	}
-	return n + sealedOverhead
+	return n + saltSize + sealedOverhead
 }
 
 func (w *transport) PacketCh() <-chan *memberlist.Packet { return w.packets }
@@ -125,11 +125,17 @@ func (w *transport) WriteToAddress(b []byte, to memberlist.Address) (time.Time, 
 	if b == nil {
 		return time.Time{}, errForbidden
 	}
-	b = w.broadcasts.packetFor(to.Name, b)
-	if b == nil {
-		return time.Time{}, nil
+	membership := selectParts(b, func(part []byte) bool { return part[0] != msgUser })
+	if !w.broadcasts.sendsTo(to.Name) { // memberlist does not tell GetBroadcasts the destination
+		b = membership
 	}
-	if len(w.ring.all()) > 0 {
+	switch {
+	case b == nil:
+		return time.Time{}, nil
+	case len(w.ring.all()) == 0:
+	case membership == nil:
+		b = w.ring.sealSalted(b, []byte(w.label))
+	default:
 		b = w.ring.seal(nil, b, []byte(w.label))
 	}
 	b, err := memberlist.AddLabelHeaderToPacket(b, w.label)

@@ -1,0 +1,58 @@
+package cluster
+
+import (
+	"crypto/hkdf"
+	"crypto/rand"
+	"crypto/sha256"
+)
+
+// Encrypted messages use memberlist's format 1: a version byte, a 12-byte nonce, and AES-GCM with a 16-byte tag.
+const (
+	sealedVersion  = 1
+	sealedOverhead = 1 + 12 + 16
+)
+
+// Random nonces limit a key to 2^32 messages, which the broadcasts of a busy cluster would reach within months. So a
+// packet of broadcasts has a key of its own, derived from a random salt that follows the version byte.
+const (
+	saltedVersion = 0x80
+	saltSize      = 16
+)
+
+// seal encrypts plain with the primary key, authenticates the additional data, and appends the result to dst.
+func (r *ring) seal(dst, plain, data []byte) []byte {
+	primary := r.all()[0]
+	primary.sealed.Add(1)
+	return primary.aead.Seal(append(dst, sealedVersion), nil, plain, data)
+}
+
+// sealSalted is like seal, and does not count towards the key's limit. Only recipients of broadcasts can open it.
+func (r *ring) sealSalted(plain, data []byte) []byte {
+	b := make([]byte, 1+saltSize, saltSize+sealedOverhead+len(plain))
+	b[0] = saltedVersion
+	rand.Read(b[1:])
+	return r.all()[0].derive(b[1:]).aead.Seal(b, nil, plain, data)
+}
+
+func (s *secret) derive(salt []byte) *secret {
+	key, _ := hkdf.Key(sha256.New, s.key, salt, "revokd gossip packet", 32) // neither call fails for this size
+	derived, _ := newSecret(key)
+	return derived
+}
+
+// open decrypts b into a new slice. It returns nil if no key of the ring fits.
+func (r *ring) open(b, data []byte) []byte {
+	if len(b) <= sealedOverhead || b[0] != sealedVersion && b[0] != saltedVersion {
+		return nil
+	}
+	for _, s := range r.all() {
+		sealed := b[1:]
+		if b[0] == saltedVersion {
+			s, sealed = s.derive(sealed[:saltSize]), sealed[saltSize:]
+		}
+		if plain, err := s.aead.Open(nil, nil, sealed, data); err == nil {
+			return plain
+		}
+	}
+	return nil
+}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
@@ -38,6 +39,7 @@ type node struct {
 	name, host  string
 	api, gossip string
 	advertise   string             // address that other nodes dial, if it differs from api
+	gossipProxy string             // likewise for gossip
 	process     *agentproc.Process // nil while the node is down
 }
 
@@ -49,7 +51,7 @@ var started struct {
 
 func secretOf(w oracle.Writer) string { return fmt.Sprintf("rvk_%x", sha256.Sum256([]byte(w.Name))) }
 
-// startCluster starts the nodes for a history. If wires is not nil, the replication streams pass through it and can be
+// startCluster starts the nodes for a history. If wires is not nil, their traffic passes through it and can be
 // cut. The caller must close the cluster, even after an error.
 func startCluster(h *oracle.History, wires *wiring, flags ...string) (c *cluster, err error) {
 	c = &cluster{model: h.Model, flags: flags}
@@ -73,6 +75,9 @@ func startCluster(h *oracle.History, wires *wiring, flags ...string) (c *cluster
 		wire := func(string) {}
 		if wires != nil {
 			if n.advertise, wire, err = wires.listen(n); err != nil {
+				return c, err
+			}
+			if err := wires.listenGossip(n); err != nil {
 				return c, err
 			}
 		}
@@ -169,10 +174,10 @@ func (c *cluster) start(n *node) (err error) {
 		"--tls-ca", "ca/ca.crt", "--tls-cert", files + ".crt", "--tls-key", files + ".key",
 	}, c.flags...)
 	if n.advertise != "" {
-		args = append(args, "--api-advertise", n.advertise)
+		args = append(args, "--api-advertise", n.advertise, "--gossip-advertise", n.gossipProxy)
 	}
 	for _, other := range c.running() {
-		args = append(args, "--join", other.gossip)
+		args = append(args, "--join", cmp.Or(other.gossipProxy, other.gossip))
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
@@ -187,6 +192,9 @@ func (c *cluster) start(n *node) (err error) {
 		return err
 	}
 	n.api = strings.TrimPrefix(n.process.URL, "https://")
+	if n.gossipProxy != "" {
+		return nil
+	}
 	return until(func() error {
 		members, err := c.members(n)
 		for _, m := range members {

@@ -9,13 +9,15 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+
+	"github.com/revokd/revokd/internal/testkit/agentproc"
 )
 
-// wiring proxies the replication streams between the nodes, so that the suite can partition one node from the others.
-// The library still reaches each node directly. Gossip continues too, but carries no records.
+// wiring proxies the streams and the gossip between the nodes, so that the suite can partition one node from the
+// others. The library still reaches each node directly.
 type wiring struct {
 	mu        sync.Mutex
-	listeners []net.Listener
+	listeners []io.Closer
 	wires     map[net.Conn]*node // accepted connections, and the node that each leads to
 	alone     *node
 }
@@ -39,6 +41,44 @@ func (w *wiring) listen(n *node) (address string, started func(api string), err 
 		}
 	}()
 	return listener.Addr().String(), func(address string) { api.Store(&address) }, nil
+}
+
+// listenGossip chooses a node's gossip port, because the node reports only the advertised one, and starts its proxy.
+func (w *wiring) listenGossip(n *node) error {
+	free, err := agentproc.FreeAddr()
+	if err != nil {
+		return err
+	}
+	_, port, _ := net.SplitHostPort(free)
+	to, err := net.ResolveUDPAddr("udp", net.JoinHostPort(n.host, port))
+	if err != nil {
+		return err
+	}
+	address, started, err := w.listen(n)
+	if err != nil {
+		return err
+	}
+	n.gossip, n.gossipProxy = to.String(), address
+	started(n.gossip)
+	packets, err := net.ListenPacket("udp", address)
+	if err != nil {
+		return err
+	}
+	w.listeners = append(w.listeners, packets)
+	go func() {
+		for b := make([]byte, 1<<16); ; {
+			size, from, err := packets.ReadFrom(b)
+			if err != nil {
+				return
+			}
+			w.mu.Lock()
+			if w.alone == nil || w.alone != n && w.alone.gossip != from.String() {
+				_, _ = packets.WriteTo(b[:size], to) // gossip may be lost
+			}
+			w.mu.Unlock()
+		}
+	}()
+	return nil
 }
 
 func (w *wiring) carry(from net.Conn, to *node, api *string) {

@@ -122,8 +122,9 @@ type AgentConfig struct {
 	Listening func(addr string)
 	// Assembled, unless nil, is given the protocols before Listening is called, for their readiness and metrics.
 	Assembled func(*edge.Edge)
-	// WrapStream, unless nil, wraps each replication stream that this node opens to the named node.
-	WrapStream func(peer string, s node.Stream) node.Stream
+	// Stall, unless nil, is called for each message, in both directions, of the streams that this node opens to other
+	// nodes. The message waits until it returns.
+	Stall func(peer string)
 }
 
 // Tracing exports the spans of writes. The methods are documented on process.TraceConfig.

@@ -156,20 +156,22 @@ func (a *agent) dial(ctx context.Context, name, addr string) (node.Stream, error
 		cancel()
 		return nil, fmt.Errorf("dial node %s: %w", name, errors.Join(err, ctx.Err()))
 	}
-	var s node.Stream = &dialed{stream: stream, cancel: cancel}
-	if a.cfg.WrapStream != nil {
-		s = a.cfg.WrapStream(name, s)
-	}
-	return s, nil
+	return &dialed{stream: stream, cancel: cancel, stall: func() {
+		if a.cfg.Stall != nil {
+			a.cfg.Stall(name)
+		}
+	}}, nil
 }
 
 // dialed is the client side of a replication stream. It implements [node.Stream].
 type dialed struct {
 	stream exchange.Stream
 	cancel context.CancelFunc
+	stall  func()
 }
 
 func (d *dialed) Send(message []byte) error {
+	d.stall()
 	return d.stream.Send(&revokdv1.ExchangeMessage{Frames: message})
 }
 
@@ -178,6 +180,7 @@ func (d *dialed) Receive() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	d.stall()
 	return m.GetFrames(), nil
 }
 

@@ -15,7 +15,6 @@ import (
 	"github.com/revokd/revokd/internal/app"
 	"github.com/revokd/revokd/internal/clock"
 	"github.com/revokd/revokd/internal/process"
-	revokdnode "github.com/revokd/revokd/node"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -56,11 +55,11 @@ func (d *demo) startNode(ctx context.Context, i int) error {
 	cfg.Trace, cfg.FitMemory, cfg.Edge.Process = new(process.TraceConfig), process.FitMemory, process.Metrics()
 	cfg.Node.Slack, cfg.Node.SweepEvery = margin, margin
 	cfg.Node.Clock, cfg.Node.AckTimeout = &d.clock, patience
-	cfg.WrapStream = func(peer string, s revokdnode.Stream) revokdnode.Stream {
+	cfg.Stall = func(peer string) {
 		if i == 2 || peer == "node-3" {
-			return blockable{s, &d.blocked}
+			d.blocked.RLock()
+			defer d.blocked.RUnlock()
 		}
-		return s
 	}
 	if i > 0 {
 		cfg.Cluster.Gossip.Seeds = []string{d.nodes[0].addr}

@@ -207,3 +207,16 @@ func (h *Host) Sent() int {
 	h.T.Fatalf("no eth0 in %s", out)
 	return 0
 }
+
+// Retransmitted returns how many TCP segments the host has retransmitted.
+func (h *Host) Retransmitted() (n int) {
+	h.T.Helper()
+	out, err := exec.Command("ip", "netns", "exec", h.NS, "nstat", "-asz", "TcpRetransSegs").Output()
+	if err == nil {
+		_, err = fmt.Sscanf(string(out), "#kernel\nTcpRetransSegs %d", &n)
+	}
+	if err != nil {
+		h.T.Fatalf("nstat: %v: %s", err, out)
+	}
+	return n
+}

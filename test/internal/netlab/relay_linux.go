@@ -20,6 +20,7 @@ import (
 // because not every kernel has netem.
 type Impairment struct {
 	Delay, Jitter time.Duration // a packet waits for Delay plus up to Jitter, which reorders packets
+	InOrder       bool          // a packet also waits for those before it, as in the queue of a router
 	Duplicate     float64       // probability that a packet is sent twice
 	Loss          float64       // probability that a packet is dropped
 	Rate          int           // bytes per second; 0 means no limit
@@ -149,6 +150,7 @@ func (w Impairment) forward(did *RelayStats, from, to int, stop <-chan struct{})
 	var (
 		waiting flights
 		clear   time.Time // when the rate-limited link is next idle
+		last    time.Time // when the previous packet is due
 		number  int
 		latest  int
 		b       = make([]byte, 1<<16)
@@ -203,6 +205,10 @@ func (w Impairment) forward(did *RelayStats, from, to int, stop <-chan struct{})
 			if w.Jitter > 0 {
 				due = due.Add(rand.N(w.Jitter))
 			}
+			if w.InOrder && !due.After(last) {
+				due = last.Add(time.Nanosecond)
+			}
+			last = due
 			did.Delayed.Add(1)
 			heap.Push(&waiting, flight{due, number, append([]byte(nil), b[:n]...)})
 		}

@@ -1,0 +1,74 @@
+package peer_test
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"os"
+	"strconv"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/revokd/revokd/internal/exchange"
+	"github.com/revokd/revokd/internal/front/peer"
+	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/internal/transport"
+)
+
+// minRTO returns TCP_RTO_MIN_US of this process's socket between two addresses, or 0 if the kernel lacks the option.
+func minRTO(t *testing.T, local, remote net.Addr) int {
+	t.Helper()
+	files, err := os.ReadDir("/proc/self/fd")
+	if err != nil {
+		t.Fatal(err)
+	}
+	same := func(got unix.Sockaddr, want net.Addr) bool {
+		in, ok := got.(*unix.SockaddrInet4)
+		return ok && in.Port == want.(*net.TCPAddr).Port
+	}
+	for _, file := range files {
+		fd, _ := strconv.Atoi(file.Name())
+		own, _ := unix.Getsockname(fd)
+		other, _ := unix.Getpeername(fd)
+		if same(own, local) && same(other, remote) {
+			us, _ := unix.GetsockoptInt(fd, unix.SOL_TCP, unix.TCP_RTO_MIN_US)
+			return us
+		}
+	}
+	t.Fatalf("no socket from %s to %s", local, remote)
+	return 0
+}
+
+func TestRTOIsLoweredOnlyForNodes(t *testing.T) {
+	t.Parallel()
+	f := apitest.StartTLS(t)
+	type opener func(context.Context, *http.Client, string, http.Header) (exchange.Stream, error)
+	for name, open := range map[string]opener{"upgrade": exchange.Dial, "grpc": exchange.DialGRPC} {
+		for _, header := range []string{peer.HeaderNode, peer.HeaderClient} {
+			t.Run(name+"/"+header, func(t *testing.T) {
+				dial := new(net.Dialer).DialContext
+				if header == peer.HeaderNode {
+					dial = transport.DialPeer
+				}
+				var c net.Conn
+				keep := func(ctx context.Context, network, addr string) (_ net.Conn, err error) {
+					c, err = dial(ctx, network, addr)
+					return c, err
+				}
+				tr := transport.New(f.Source(t, pki.RoleNode, name+header).ClientConfig("n1"), keep)
+				defer tr.Close()
+				_, err := open(t.Context(), &http.Client{Transport: tr}, f.URL, http.Header{header: {name + header}})
+				if err != nil {
+					t.Fatal(err)
+				}
+				dialing, accepting := minRTO(t, c.LocalAddr(), c.RemoteAddr()), minRTO(t, c.RemoteAddr(), c.LocalAddr())
+				t.Logf("dialing end %d µs, accepting end %d µs", dialing, accepting)
+				if dialing != accepting || header == peer.HeaderNode && dialing > 20_000 {
+					t.Error("want the same on both ends, and at most 20 ms between nodes")
+				}
+			})
+		}
+	}
+}

@@ -1,0 +1,55 @@
+package app
+
+import (
+	"net/netip"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/internal/testkit/apitest"
+)
+
+func TestAddressWatch(t *testing.T) {
+	advertised, other := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")
+	for _, tt := range []struct {
+		name            string
+		own             [][]netip.Addr // the machine's addresses, minute by minute
+		notes, warnings int
+	}{
+		{"changed", [][]netip.Addr{{advertised}, {other}}, 1, 1},
+		{"restored", [][]netip.Addr{{advertised}, {other}, {advertised}}, 0, 1},
+		{"added", [][]netip.Addr{{advertised}, {other, advertised}}, 0, 0},
+		{"behind NAT", [][]netip.Addr{{other}, {other.Next()}}, 0, 0},
+		{"unreadable", [][]netip.Addr{{advertised}, nil}, 0, 0},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var (
+					w      addressWatch
+					logged apitest.Buffer
+					minute atomic.Int32
+				)
+				log := hclog.New(&hclog.LoggerOptions{Output: &logged})
+				go w.run(t.Context(), log, advertised, func() []netip.Addr { return tt.own[minute.Load()] })
+				for i := range tt.own {
+					minute.Store(int32(i))
+					time.Sleep(time.Minute) // virtual time
+				}
+				notes := 0
+				w.notes(func(kind, _ string, _ ...any) {
+					if kind == "gossip_address" {
+						notes++
+					}
+				})
+				warnings := strings.Count(logged.String(), addressLost)
+				if notes != tt.notes || warnings != tt.warnings {
+					t.Errorf("%d notes and %d warnings, want %d and %d", notes, warnings, tt.notes, tt.warnings)
+				}
+			})
+		})
+	}
+}

@@ -65,8 +65,9 @@ func (r *rig) startHosts(ctx context.Context, count int) (hosts []host, err erro
 		r.onExit(func() { _, _ = holder.Process.Kill(), holder.Wait() })
 		pid := fmt.Sprint(holder.Process.Pid)
 		h := host{fmt.Sprint("10.77.0.", i+1), []string{"nsenter", "--net", "--target", pid}}
+		veth := fmt.Sprintf("link add p%d master br0 up type veth peer name eth0 netns %s", i, pid)
 		if err := errors.Join(
-			loopback.configure(ctx, fmt.Sprintf("link add p%d master br0 up type veth peer name eth0 netns %s", i, pid)),
+			loopback.configure(ctx, veth),
 			h.configure(ctx, "link set lo up", "link set eth0 up", "addr add "+h.ip+"/24 dev eth0"),
 		); err != nil {
 			return nil, err

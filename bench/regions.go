@@ -66,11 +66,23 @@ func measureRegions(ctx context.Context, r *rig) error {
 	return nil
 }
 
-// startRegions starts a node in each region. Each advertises a relay, whose delay depends on the node that dials.
+// startRegions starts a node in each region. Each advertises relays, whose delay depends on the sending node.
 func (r *rig) startRegions(ctx context.Context) (nodes []*node, err error) {
+	gossip, err := freeAddrs(len(regionDelays))
+	if err != nil {
+		return nil, err
+	}
 	var pids sync.Map // by region
 	for to := range regionDelays {
-		n, err := r.newNode(fmt.Sprint("n", to+1))
+		delays := map[string]time.Duration{}
+		for from, addr := range gossip {
+			delays[addr] = regionDelays[from][to]
+		}
+		advertised, err := r.gossipRelay(gossip[to], delays)
+		if err != nil {
+			return nil, err
+		}
+		n, err := r.newNode(fmt.Sprint("n", to+1), "--gossip-addr", gossip[to], "--gossip-advertise", advertised)
 		if err != nil {
 			return nil, err
 		}

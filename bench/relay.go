@@ -43,6 +43,37 @@ func (r *rig) fixedRelay(to string, delay time.Duration) (addr string, err error
 	return r.relay(to, func(net.Conn) (time.Duration, bool) { return delay, true })
 }
 
+// gossipRelay delays UDP by the address of its sender, and drops that of others. TCP on the same port carries only
+// membership, and is not delayed.
+func (r *rig) gossipRelay(to string, delays map[string]time.Duration) (addr string, err error) {
+	dst, err := net.ResolveUDPAddr("udp", to)
+	if err != nil {
+		return "", err
+	}
+	addr, err = r.fixedRelay(to, 0)
+	if err != nil {
+		return "", err
+	}
+	c, err := net.ListenPacket("udp", addr)
+	if err != nil {
+		return "", err
+	}
+	r.onExit(func() { _ = c.Close() })
+	go func() {
+		for b := make([]byte, 64<<10); ; {
+			n, from, err := c.ReadFrom(b)
+			if err != nil {
+				return
+			}
+			if delay, ok := delays[from.String()]; ok {
+				packet := slices.Clone(b[:n])
+				time.AfterFunc(delay, func() { _, _ = c.WriteTo(packet, dst) }) // UDP may lose it
+			}
+		}
+	}()
+	return addr, nil
+}
+
 // copyLater writes each piece of src to dst a delay after its arrival, and closes dst after the last one.
 func copyLater(dst, src net.Conn, delay time.Duration) {
 	defer dst.Close()

@@ -52,3 +52,16 @@ func (w *addressWatch) notes(add func(kind, format string, args ...any)) {
 		add("gossip_address", "%s (%s)", addressLost, ip)
 	}
 }
+
+// watchAddress runs the agent's addressWatch once gossip has chosen its address.
+func (a *agent) watchAddress(ctx context.Context) {
+	g := a.node.Gossip()
+	if g == nil {
+		return
+	}
+	select {
+	case <-ctx.Done():
+	case <-g.Started():
+		a.address.run(ctx, a.cfg.Logger, g.Local().Addr.Addr(), interfaceAddrs)
+	}
+}

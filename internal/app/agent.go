@@ -9,6 +9,7 @@
 //   - listen.go, apps.go, tls.go, peers.go: listeners, who may reach them, and connections to other nodes
 //   - voters.go: which nodes form a new cluster
 //   - secret.go, address.go: the keys from a cluster secret, and the addresses that a node with one finds by itself
+//   - address_watch.go: the warning that the machine has lost the gossip address
 //   - callers.go, expiry.go: rereading the cluster secret and the credentials, and warnings of what expires
 //   - dev.go: advice for a dev node whose former cluster is gone
 //   - gateway.go, sidecar.go: the servers that hold only a replica
@@ -20,6 +21,7 @@
 //
 //   - The reloader rereads settings, issuers, credentials and TLS files on SIGHUP, and applies all or none.
 //   - The watcher rereads the cluster secret and the credentials every 10 s, and warns of what expires soon.
+//   - The address watch checks every 5 s that the machine still has the gossip address.
 //   - The systemd notifier stops its watchdog pings if the node's clock stalls or its locks are stuck.
 //   - The pprof server runs if --pprof-addr is set.
 //   - A dev node watches its own start, until it is ready or has logged how to reset it.
@@ -215,6 +217,7 @@ type agent struct {
 	apiAddr  string       // address of the API
 	redis    net.Listener // may be nil
 	profiles *profiles    // may be nil
+	address  addressWatch
 
 	seeds          []string                   // for a joining dev node: gossip address of the node it joins
 	identityAnswer *revokdv1.IdentityResponse // template for the responses of tellIdentity
@@ -366,7 +369,10 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 	c.Node, c.Verifier, c.Dev, c.Audit = a.node, a.verifier, a.dev, a.audit
 	c.Version, c.Logger = a.cfg.Version, a.cfg.Logger
 	c.RedisValues, c.Apps, c.Credentials = filepath.Join(a.dir, redisValuesFile), a.cfg.Apps.contain(), a.callers.all()
-	c.Notes = a.accessNotes
+	c.Notes = func(add func(kind, format string, args ...any)) {
+		a.accessNotes(add)
+		a.address.notes(add)
+	}
 	if lost {
 		a.cfg.Logger.Error(journalLost, "dir", a.dir)
 		c.Warning = journalLost
@@ -480,6 +486,7 @@ func (a *agent) run(ctx context.Context) error {
 	g.Go(func() error { return a.node.Run(below) })
 	g.Go(func() error { return a.verifier.Run(below) })
 	g.Go(func() error { return a.audit.Run(below) })
+	g.Go(func() error { a.watchAddress(below); return nil })
 	if a.tls != nil {
 		g.Go(func() error { return a.tls.Run(below) })
 	}

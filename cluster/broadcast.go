@@ -11,6 +11,7 @@ import (
 const (
 	maxMessage = 1024 // bytes; it fits a packet with the longest label
 	fanout     = 8    // members that get a broadcast at once; the others get it in gossip rounds
+	copies     = 3    // of each message of a burst, because gossip rounds repeat only the last
 )
 
 // SetRecipients names the members to which messages are sent. At first there are none, because nodes without
@@ -27,6 +28,9 @@ func (m *Members) Broadcast(messages ...[]byte) {
 	}
 	to := slices.DeleteFunc(m.table.list(), func(p Member) bool { return p.Status == Left || !m.table.sendsTo(p.Name) })
 	rand.Shuffle(len(to), func(i, j int) { to[i], to[j] = to[j], to[i] })
+	if len(messages) > 1 {
+		messages = slices.Repeat(messages, copies)
+	}
 	for _, message := range messages {
 		for _, p := range to[:min(len(to), fanout)] {
 			node := &memberlist.Node{Name: p.Name, Addr: p.Addr.Addr().AsSlice(), Port: p.Addr.Port()}

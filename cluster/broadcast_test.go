@@ -96,3 +96,23 @@ func TestSaltedPackets(t *testing.T) {
 		}
 	}
 }
+
+func TestBurstIsSentThreeTimes(t *testing.T) {
+	inBubble(t, func(t *testing.T, s *sim) {
+		var got [3]atomic.Int32
+		for i := range 2 {
+			s.start(fmt.Sprint("n", i), simAddr(i), []string{simAddr(0)}, func(c *Config) {
+				c.OnMessage = func(b []byte) { got[b[0]].Add(1) }
+			})
+		}
+		s.within(30*time.Second, "all members", func() string { return complete(s.nodes) })
+		s.nodes[0].SetRecipients([]string{"n1"})
+		s.nodes[0].Broadcast([]byte{0}, []byte{1}, []byte{2})
+		time.Sleep(5 * time.Millisecond) // virtual
+		for i := range got {
+			if n := got[i].Load(); n < 3 {
+				t.Errorf("message %d has arrived %d times", i, n)
+			}
+		}
+	})
+}

@@ -153,6 +153,6 @@ func (m *membership) session(ctx context.Context, name, addr string, d *dialing)
 		m.n.log.Debug("no session", "node", name, "error", err)
 	default:
 		d.warned = now
-		m.n.log.Warn("there is no session with a member, so no records are exchanged with it", "node", name, "address", addr, "for", (now - d.missing).Round(time.Second).String(), "error", err)
+		m.n.log.Warn("there is no session with a member, so replication with it is incomplete", "node", name, "address", addr, "for", (now - d.missing).Round(time.Second).String(), "error", err)
 	}
 }

@@ -178,7 +178,11 @@ func TestDatagramMakesUpForLostOnes(t *testing.T) {
 	if n := len(p.r[1].signers[0].waiting); n != maxWaiting {
 		t.Errorf("%d datagrams wait", n)
 	}
+	behind := p.r[1].Stats().Behind
 	p.exchange(time.Second)
+	if after := p.r[1].Stats().Behind; behind != 1 || after != 0 {
+		t.Errorf("behind in %d origins at the gap, and in %d afterwards", behind, after)
+	}
 	p.deliver(p.gossip(1)...)
 	p.holds("after the session has closed the gap", int(p.next[0]-1))
 }

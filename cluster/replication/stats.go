@@ -58,6 +58,13 @@ type PeerStats struct {
 func (r *Replica) Stats() Stats {
 	s := r.stats
 	s.Origins, s.LogBytes, s.Behind = len(r.reg.byID), r.log.bytes, len(r.behind)
+	for _, from := range r.signers { // without sessions, only waiting datagrams show a gap
+		if slices.ContainsFunc(from.waiting, func(d *Datagram) bool {
+			return r.lacks(d) && !r.reg.byID[d.origin].behind
+		}) {
+			s.Behind++
+		}
+	}
 	return s
 }
 

@@ -71,7 +71,9 @@ func requestRow(a application, far bool) row {
 }
 
 func propagationRow(table string, m metric, other string) row {
-	beside := map[string]string{redisName: besideFsync, natsName: "NATS, without fsync"}[other]
+	beside := map[string]string{
+		redisName: besideFsync, natsName: "NATS, without fsync", previousName: previousName, limitName: "1 s",
+	}[other]
 	return row{what: table + ", " + string(m), beside: beside, table: table, metric: m, other: other}
 }
 
@@ -100,6 +102,10 @@ var pageRows = []row{
 	lookupBesideRedis,
 	lookupBesideMaps,
 	lookupBesideOtter,
+	{
+		what: bloomTable + ", " + blockedName, beside: libraryName + ", which `Filter` clients use",
+		table: bloomTable, metric: mean, own: blockedName, other: libraryName,
+	},
 	requestRow(goApplication, false), requestRow(goApplication, true),
 	requestRow(pythonApplication, false), requestRow(pythonApplication, true),
 	requestRow(nodeApplication, false), requestRow(nodeApplication, true),
@@ -107,6 +113,12 @@ var pageRows = []row{
 	{what: gatewayTable, beside: "Redis from Lua", table: gatewayTable, metric: throughput, other: redisName},
 	remoteRow(1, p50),
 	propagationRow(fastPropagation, p50, redisName),
+	propagationRow(lossTable(0), p99, redisName),
+	propagationRow(lossTable(5), p99, redisName),
+	propagationRow(lossTable(20), p99, redisName),
+	propagationRow(blockedTable, slowest, redisName),
+	propagationRow(slowRelease, p50, previousName),
+	propagationRow(fastRelease, cpu, previousName),
 	writesRow(3, manyCallers),
 	rotationRow,
 	{what: "Bytes per entry, 1 M revocations", beside: "Redis", table: footprintTable, metric: memory, other: redisName},
@@ -150,6 +162,11 @@ var goals = []goal{
 	{propagationRow(fastPropagation, p50, natsName), 1.55, 0.95},
 	{propagationRow(fastPropagation, cpu, redisName), 2.3, 1.7},
 	{propagationRow(fastPropagation, cpu, natsName), 0.95, 0.7},
+	{propagationRow(lossTable(5), p99, redisName), 0.12, 0.03},
+	{propagationRow(lossTable(20), p99, redisName), 0.08, 0.02},
+	{propagationRow(blockedTable, slowest, limitName), 1, 1},
+	{propagationRow(slowRelease, p50, previousName), 1.15, 1},
+	{propagationRow(fastRelease, cpu, previousName), 1.05, 1},
 	{writesRow(1, 1), 0.4, 0.6},
 	{writesRow(1, manyCallers), 0.55, 0.8},
 	{writesRow(3, manyCallers), 0.6, 0.9},

@@ -103,8 +103,8 @@ func withoutStreams(t *testing.T, libraries []string) {
 	}, "block")
 	exempt := harness.SignHS256(appSecret, fmt.Sprintf(`{"iss":%q,"sub":"others","jti":"exempt","iat":%d,"exp":%d}`,
 		harness.Issuer, firstLogin.Unix(), firstLogin.Add(time.Hour).Unix()))
-	arrives(func(id string) error {
-		_, err := writer.LogoutOthers(ctx, harness.Issuer, id, exempt)
+	arrives(func(string) error {
+		_, err := writer.LogoutOtherDevices(ctx, exempt)
 		return err
 	}, "others")
 	var many []string

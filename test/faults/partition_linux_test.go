@@ -612,9 +612,10 @@ func TestPartitions(t *testing.T) {
 
 // What is dropped, in the words of nft.
 const (
-	loss     = "numgen random mod 100 < 20"
-	gossip   = "th dport 7956 meta l4proto { tcp, udp }"
-	sessions = " tcp dport 7950"
+	loss   = "numgen random mod 100 < 20"
+	gossip = "th dport 7956 meta l4proto { tcp, udp }"
+	// Both directions: over a half-open stream, peers would rightly acknowledge what gossip has brought them.
+	sessions = " tcp sport != 7956 tcp dport != 7956"
 )
 
 // active tells which node has not answered a check of after since with Active.

@@ -12,7 +12,7 @@
 //   - address_watch.go: the warning that the machine has lost the gossip address
 //   - callers.go, expiry.go: rereading the cluster secret and the credentials, and warnings of what expires
 //   - dev.go: advice for a dev node whose former cluster is gone
-//   - gateway.go, sidecar.go: the servers that hold only a replica
+//   - gateway.go, sidecar.go, follower_settings.go: the servers that hold only a replica
 //   - supervisor.go, pprof.go: systemd, and the port for profiles
 //
 // # Goroutines
@@ -27,8 +27,8 @@
 //   - A dev node watches its own start, until it is ready or has logged how to reset it.
 //
 // A gateway or sidecar has a goroutine that owns its replica, and replaces it if the cluster's fingerprint key has
-// changed. It outlives the listeners and never blocks a check. Another one logs where a sidecar's settings differ
-// from those of the nodes.
+// changed. It outlives the listeners and never blocks a check. Another one logs where its settings differ from
+// those of the nodes.
 package app
 
 import (

@@ -80,7 +80,7 @@ type follower struct {
 	cfg      GatewayConfig
 	replica  atomic.Pointer[client.Client] // nil until a node has answered
 	verifier *token.Verifier
-	policy   atomic.Pointer[revocation.Policy] // of verifier
+	own      atomic.Pointer[revocation.Policy] // of verifier
 }
 
 // newFollower loads the issuers and TLS files. The replica is opened later, by follow.
@@ -111,12 +111,13 @@ func Gateway(ctx context.Context, cfg GatewayConfig) error {
 	}
 	s, err := server.New(server.Config{
 		Guard: access.NewGuard(access.Config{Now: clock.System().Now}), Ready: f.Ready, Linger: cfg.ShutdownDelay,
-		Hosts: []string{"*"}, Logger: cfg.Logger.Named("api"),
+		Hosts: []string{"*"}, Warnings: f.warnings, Logger: cfg.Logger.Named("api"),
 	})
 	if err != nil {
 		return err
 	}
 	checker := service.NewChecker(f, f.verifier, cfg.Logger.Named("gateway"))
+	checker.UserClaim = f.userClaim
 	fronts := []server.Front{gateway.New(cfg.Gateway, checker)}
 	// Register "/" so that a proxy that sends its auth subrequests there by mistake gets 421.
 	root := server.Route{Path: "/", Open: server.Anybody, Handler: http.NotFound}
@@ -144,6 +145,7 @@ func (f *follower) run(ctx context.Context, s *server.Server, serve func(context
 	defer context.AfterFunc(below, stopServing)()
 	g.Go(func() error { return f.follow(below) })
 	g.Go(func() error { return f.verifier.Run(below) })
+	g.Go(func() error { f.logDifferences(below); return nil })
 	g.Go(func() error {
 		reloads(below, cfg.Reload, cfg.Logger, f.reload, func() []any { return []any{"issuers", len(f.verifier.Keys())} })
 		return nil
@@ -212,12 +214,11 @@ func (f *follower) Clears(s revocation.Summary, want service.Freshness) (v revoc
 
 func (f *follower) Wall() (ms int64, believed bool) { return f.Now(), true }
 func (*follower) Now() int64                        { return clock.System().Now().UnixMilli() }
-func (f *follower) Policy() *revocation.Policy      { return f.policy.Load() }
 
 func (f *follower) setPolicy(v *token.Verifier) {
 	p := v.Policy()
 	_ = p.Validate() // fills in the defaults; token.NewVerifier has rejected an invalid policy
-	f.policy.Store(&p)
+	f.own.Store(&p)
 }
 
 func (f *follower) status() metrics.Replica {

@@ -1,14 +1,11 @@
 package app
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"strings"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -17,7 +14,6 @@ import (
 	"github.com/revokd/revokd/internal/front/redis"
 	"github.com/revokd/revokd/internal/inside"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/internal/settings"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
@@ -70,7 +66,7 @@ func Sidecar(ctx context.Context, cfg SidecarConfig) error {
 		Replica: r, Nodes: r.nodes, Ready: f.Ready, Status: f.status, Verifier: f.verifier,
 		Gateway: cfg.Gateway, Redis: cfg.Redis, Apps: cfg.Apps.contain(),
 		Linger: cfg.ShutdownDelay, Version: cfg.Version, Logger: cfg.Logger, Process: cfg.Process,
-		Warnings: r.warnings, UserClaim: r.userClaim,
+		Warnings: f.warnings, UserClaim: f.userClaim,
 	})
 	if err != nil {
 		return err
@@ -95,7 +91,6 @@ func Sidecar(ctx context.Context, cfg SidecarConfig) error {
 	return f.run(ctx, e.Server, func(ctx context.Context) error {
 		g, ctx := errgroup.WithContext(ctx)
 		g.Go(func() error { return e.Serve(ctx, api) })
-		g.Go(func() error { r.logDifferences(ctx); return nil })
 		if clients != nil {
 			g.Go(func() error { return e.Redis.Serve(ctx, clients) })
 		}
@@ -165,61 +160,6 @@ func (r sidecarReplica) Attached(l *revocation.Lookup) (a revocation.Attached) {
 		a = in.Attached(l)
 	}
 	return a
-}
-
-// Policy returns the issuer settings of the nodes, because the records were written under those. Until a node has been
-// reached, it returns the sidecar's own.
-func (r sidecarReplica) Policy() *revocation.Policy {
-	if in := r.client(); in != nil {
-		return in.Policy()
-	}
-	return r.follower.Policy()
-}
-
-// userClaim returns the claim that the user header of a gateway is filled from: the sidecar's own, or else the nodes'.
-func (r sidecarReplica) userClaim(issuer string) string {
-	return cmp.Or(r.follower.Policy().Settings(issuer).UserClaim, r.Policy().Settings(issuer).UserClaim)
-}
-
-// differences returns the claim names and lifetimes that the sidecar was given and the nodes do not have. Logouts and
-// verdicts follow the nodes, so the operator must learn of them.
-func (r sidecarReplica) differences() []settings.Difference {
-	own, theirs := r.verifier.Policy(), *r.Policy()
-	if list := r.verifier.Issuers(); own.Together && len(list) == 1 {
-		if name, known := theirs.KnownIssuer(list[0].Name); known { // the nodes' other issuers do not matter here
-			theirs = revocation.Policy{Together: true, Default: theirs.Settings(name)}
-		}
-	}
-	list := settings.Compare(settings.Set{Policy: own}, settings.Set{Policy: theirs})
-	return slices.DeleteFunc(list, func(d settings.Difference) bool { return d.Unset || d.Ours == "" })
-}
-
-func (r sidecarReplica) warnings() []string {
-	if list := r.differences(); len(list) > 0 {
-		return []string{"settings differ from those of the nodes, which decide: " + settings.Names(list)}
-	}
-	return nil
-}
-
-// logDifferences logs each difference from the nodes when it arises, until ctx ends.
-func (r sidecarReplica) logDifferences(ctx context.Context) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	var compared [2]*revocation.Policy
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-		if now := [2]*revocation.Policy{r.follower.Policy(), r.Policy()}; now != compared {
-			compared = now
-			for _, d := range r.differences() {
-				r.cfg.Logger.Warn("a setting differs from that of the nodes, which decides logouts and verdicts",
-					"difference", d.Text("on the nodes"))
-			}
-		}
-	}
 }
 
 // Feed implements [service.Feeder].

@@ -14,16 +14,21 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 )
 
-// runSidecar runs a sidecar of a node until the test ends, and returns its URL and its answer of /readyz.
-func runSidecar(t *testing.T, node string, d DomainConfig) (url, readiness string) {
+// followers are the servers that hold only a replica.
+var followers = map[string]func(context.Context, GatewayConfig) error{
+	"gateway": Gateway,
+	"sidecar": func(ctx context.Context, c GatewayConfig) error { return Sidecar(ctx, SidecarConfig{GatewayConfig: c}) },
+}
+
+// runFollower runs one of followers until the test ends, and returns its URL and its answer of /readyz.
+func runFollower(t *testing.T, kind, node string, cfg GatewayConfig) (url, readiness string) {
 	t.Helper()
-	var cfg SidecarConfig
 	out := new(output)
-	cfg.APIAddr, cfg.Domain, cfg.Stdout, cfg.Gateway.UserHeader = "127.0.0.1:0", d, out, "X-User"
+	cfg.APIAddr, cfg.Stdout, cfg.Gateway.UserHeader = "127.0.0.1:0", out, "X-User"
 	cfg.Client.Addrs = []string{strings.TrimPrefix(node, "http://")}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
-	go func() { done <- Sidecar(ctx, cfg) }()
+	go func() { done <- followers[kind](ctx, cfg) }()
 	t.Cleanup(func() {
 		http.DefaultClient.CloseIdleConnections()
 		cancel()
@@ -31,7 +36,7 @@ func runSidecar(t *testing.T, node string, d DomainConfig) (url, readiness strin
 			t.Error(err)
 		}
 	})
-	eventually(t, "the sidecar is ready", func() bool {
+	eventually(t, "the "+kind+" is ready", func() bool {
 		m := printedURL.FindStringSubmatch(out.String())
 		if m == nil {
 			return false
@@ -48,13 +53,13 @@ func runSidecar(t *testing.T, node string, d DomainConfig) (url, readiness strin
 	return url, readiness
 }
 
-func TestSidecarTakesSettingsFromNodes(t *testing.T) {
+func TestFollowersTakeSettingsFromNodes(t *testing.T) {
 	t.Parallel()
 	secret := []string{filepath.Join(t.TempDir(), "secret")}
 	if err := os.WriteFile(secret[0], []byte(oneSecret), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	const long = 200 * 24 * time.Hour // more than the sidecar's default
+	const long = 200 * 24 * time.Hour // more than the default
 	node := run(t, AgentConfig{
 		NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(),
 		Domain: DomainConfig{SecretFiles: secret, UserClaim: "account", TokenLifetime: long},
@@ -74,24 +79,26 @@ func TestSidecarTakesSettingsFromNodes(t *testing.T) {
 		{DomainConfig{UserClaim: "account", TokenLifetime: long}, "7", ""},
 		{DomainConfig{UserClaim: "nick", TokenLifetime: time.Hour}, "ann", "--user-claim, --token-lifetime"},
 	} {
-		t.Run(fmt.Sprint(c.flags.UserClaim, c.flags.TokenLifetime), func(t *testing.T) {
-			c.flags.SecretFiles = secret
-			url, readiness := runSidecar(t, node.url, c.flags)
-			if strings.Contains(readiness, "warnings") != (c.warns != "") || !strings.Contains(readiness, c.warns) {
-				t.Errorf("readiness: %s", readiness)
-			}
-			for range 2 { // the second answer comes from the cache
-				req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, url+"/gateway/check", nil)
-				req.Header.Set("Authorization", "Bearer "+raw)
-				res, err := http.DefaultClient.Do(req)
-				if err != nil {
-					t.Fatal(err)
+		for kind := range followers {
+			t.Run(fmt.Sprint(kind, c.flags.UserClaim, c.flags.TokenLifetime), func(t *testing.T) {
+				c.flags.SecretFiles = secret
+				url, readiness := runFollower(t, kind, node.url, GatewayConfig{Domain: c.flags})
+				if strings.Contains(readiness, "warnings") != (c.warns != "") || !strings.Contains(readiness, c.warns) {
+					t.Errorf("readiness: %s", readiness)
 				}
-				res.Body.Close()
-				if user := res.Header.Get("X-User"); res.StatusCode != http.StatusOK || user != c.user {
-					t.Errorf("%s, user %q", res.Status, user)
+				for range 2 { // the second answer comes from the cache
+					req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, url+"/gateway/check", nil)
+					req.Header.Set("Authorization", "Bearer "+raw)
+					res, err := http.DefaultClient.Do(req)
+					if err != nil {
+						t.Fatal(err)
+					}
+					res.Body.Close()
+					if user := res.Header.Get("X-User"); res.StatusCode != http.StatusOK || user != c.user {
+						t.Errorf("%s, user %q", res.Status, user)
+					}
 				}
-			}
-		})
+			})
+		}
 	}
 }

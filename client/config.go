@@ -5,11 +5,13 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,6 +22,7 @@ import (
 	"github.com/revokd/revokd/internal/nodeurl"
 	"github.com/revokd/revokd/internal/pki"
 	"github.com/revokd/revokd/internal/slogbridge"
+	"github.com/revokd/revokd/internal/transport"
 	"github.com/revokd/revokd/ttlstore"
 )
 
@@ -49,8 +52,10 @@ const (
 // Config of a [Client]. Zero fields mean the defaults.
 type Config struct {
 	// Addrs are the API addresses of nodes: host:port, or dns+name:port for all addresses of a name. Names are resolved
-	// before each session. If Addrs is empty, the addresses, the CA certificate and the bearer token come from
-	// REVOKD_URL, or from the file in REVOKD_URL_FILE.
+	// before each session.
+	//
+	// REVOKD_URL, or the file in REVOKD_URL_FILE, has the defaults of Addrs, TLS and TokenFile. With Addrs the URL is
+	// ignored if TLS has a certificate, and with a warning if it is malformed or cannot be meant for these addresses.
 	Addrs []string
 	// TLS is required for addresses other than loopback: see [LoadTLS]. Nil: no TLS.
 	TLS *tls.Config
@@ -80,8 +85,8 @@ type Config struct {
 	MinBackoff, MaxBackoff time.Duration
 
 	// Slog gets one line, with the cause, when [Open] has to wait, when a node refuses the client, when checks become
-	// Unknown, and when they recover. Without Slog and Logger only the first is logged, to [slog.Default], and so is
-	// the advice of package revokdauth about a missing setting.
+	// Unknown, and when they recover. Without Slog and Logger only the first is logged, to [slog.Default], and so are
+	// an ignored REVOKD_URL and the advice of package revokdauth about a missing setting.
 	Slog *slog.Logger
 	// Logger is Slog for services that use hclog. Set at most one of them.
 	Logger hclog.Logger
@@ -102,6 +107,9 @@ type Config struct {
 const maxProbeEvery = 2 * time.Second
 
 func (c *Config) validate() error {
+	if err := c.chooseLogger(); err != nil {
+		return err
+	}
 	if err := c.useURL(); err != nil {
 		return err
 	}
@@ -147,9 +155,6 @@ func (c *Config) validate() error {
 	if len(c.Name) > 64 {
 		return fmt.Errorf("%w: Name: must have 1 to 64 bytes", ErrConfig)
 	}
-	if err := c.chooseLogger(); err != nil {
-		return err
-	}
 	if c.clock == nil {
 		c.clock = clock.System()
 	}
@@ -175,12 +180,26 @@ func (c *Config) chooseLogger() error {
 	return nil
 }
 
-// useURL fills in a configuration that has no addresses from REVOKD_URL or REVOKD_URL_FILE. TLS and TokenFile take
-// precedence over the CA certificate and the token in the URL.
+// useURL fills in what the configuration lacks from REVOKD_URL or REVOKD_URL_FILE. A program that names its nodes must
+// keep working if the URL is there for another program, so then no fault of the URL is an error.
 func (c *Config) useURL() error {
-	if len(c.Addrs) > 0 {
+	if len(c.Addrs) == 0 {
+		return c.takeURL()
+	}
+	// A node would prefer the URL's token to the certificate.
+	certified := c.TLS != nil && (len(c.TLS.Certificates) > 0 || c.TLS.GetClientCertificate != nil)
+	if certified || c.TLS != nil && c.TokenFile != "" || !nodeurl.IsSet() {
 		return nil
 	}
+	if err := c.takeURL(); err != nil {
+		c.adviceLog.Warn("revokd: the client ignores REVOKD_URL, and connects to the given addresses", "because", err)
+	}
+	return nil
+}
+
+// takeURL takes those of the addresses, the CA certificate and the token from the URL that c lacks. After an error c is
+// unchanged.
+func (c *Config) takeURL() error {
 	u, err := nodeurl.FromEnv(os.Getenv)
 	switch {
 	case err != nil:
@@ -189,8 +208,12 @@ func (c *Config) useURL() error {
 		return fmt.Errorf("%w: Addrs: missing, and %s is not set", ErrConfig, nodeurl.Variable)
 	case !u.TLS && c.TLS != nil:
 		return fmt.Errorf("%w: REVOKD_URL: conflict: it begins with http, and TLS is configured", ErrConfig)
+	case !u.TLS && u.Token != "" && slices.ContainsFunc(c.Addrs, isRemote):
+		return fmt.Errorf("%w: REVOKD_URL: not allowed: %w", ErrConfig, bearer.ErrPlaintext)
 	case u.TLS && c.TLS == nil && u.Authorities == nil:
 		return fmt.Errorf("%w: REVOKD_URL: missing: https needs the cluster's CA certificate in ca", ErrConfig)
+	case u.TLS && c.TLS == nil && c.localWithoutTLS():
+		return fmt.Errorf("%w: REVOKD_URL: conflict: it begins with https, and the local node has no TLS", ErrConfig)
 	case u.TLS && c.TLS == nil:
 		source, err := pki.Load(pki.Config{CA: nodeurl.Variable, CAText: u.Authorities, Clock: clock.System()})
 		if err != nil {
@@ -198,13 +221,42 @@ func (c *Config) useURL() error {
 		}
 		c.TLS = source.ClientConfig("")
 	}
-	c.Addrs, c.url = u.Addrs, u
+	if len(c.Addrs) == 0 {
+		c.Addrs = u.Addrs
+	}
+	c.url = u
 	return nil
+}
+
+func isRemote(addr string) bool {
+	host, _, _ := net.SplitHostPort(strings.TrimPrefix(addr, "dns+"))
+	return !bearer.Loopback(host)
+}
+
+// localWithoutTLS reports whether all of Addrs are on this machine, and one answers a TLS handshake in plaintext. That
+// tells a development node from a forwarded port of the URL's cluster. No other address is asked, because anybody on
+// the network could then turn TLS off.
+func (c *Config) localWithoutTLS() bool {
+	dial := c.Dial
+	if dial == nil {
+		dial = new(net.Dialer).DialContext
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	return !slices.ContainsFunc(c.Addrs, isRemote) && slices.ContainsFunc(c.Addrs, func(addr string) bool {
+		conn, err := dial(ctx, "tcp", strings.TrimPrefix(addr, "dns+"))
+		if err != nil {
+			return false
+		}
+		defer conn.Close()
+		err = tls.Client(conn, &tls.Config{ServerName: "localhost"}).HandshakeContext(ctx)
+		return errors.As(err, new(tls.RecordHeaderError))
+	})
 }
 
 // withToken returns a transport that sends the bearer token of TokenFile, or else that of the URL.
 func (c *Config) withToken(base http.RoundTripper) http.RoundTripper {
-	u := c.url
+	u, base := c.url, transport.MissingMethods{RoundTripper: base}
 	switch {
 	case c.TokenFile != "":
 		return &bearer.Transport{Base: base, File: c.TokenFile, Mono: c.clock.Mono}
@@ -233,6 +285,9 @@ func LoadTLS(certFile, keyFile, caFile string) (*tls.Config, error) {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	cfg := source.ClientConfig("")
+	if certFile == "" {
+		cfg.GetClientCertificate = nil // by which useURL knows that a token is needed
+	}
 	verify := cfg.VerifyConnection
 	cfg.VerifyConnection = func(cs tls.ConnectionState) error { // runs before the client sends its certificate
 		_ = source.Reload() // on failure the former files stay in use

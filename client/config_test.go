@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/app/edge"
@@ -293,6 +294,43 @@ func TestOpenWithURL(t *testing.T) {
 	if strings.Contains(fmt.Sprintf("%+v %+v", c.Status(), c.cfg), u.Token) {
 		t.Error("the token can be printed")
 	}
+
+	// Addrs replace only the addresses, and TLS without a certificate only the CA certificate.
+	elsewhere := u
+	elsewhere.Addrs = []string{"127.0.0.1:1"}
+	t.Setenv(nodeurl.Variable, elsewhere.Secret())
+	onlyCA, err := LoadTLS("", "", ca)
+	must(err)
+	want(t, open(t, Config{Addrs: []string{s.addr}}), "a", revocation.Active)
+	want(t, open(t, Config{Addrs: []string{s.addr}, TLS: onlyCA}), "a", revocation.Active)
+
+	// A program that has all it needs works whatever the URL is.
+	files, err = authority.Issue(dir, pki.Request{Role: pki.RoleSubscriber, Name: "web", Lifetime: time.Hour}, false, now)
+	must(err)
+	certified, err := LoadTLS(files.Cert, files.Key, ca)
+	must(err)
+	plain := newServer(t, "127.0.0.1:0")
+	elsewhere.Token = bearer.New()
+	for _, other := range []string{elsewhere.Secret(), "http://" + elsewhere.Token + "@127.0.0.1:1", "https://a", "junk"} {
+		t.Setenv(nodeurl.Variable, other)
+		want(t, open(t, Config{Addrs: []string{s.addr}, TLS: certified}), "a", revocation.Active)
+		want(t, open(t, Config{Addrs: []string{plain.addr}}), "a", revocation.Active)
+	}
+
+	// Beyond loopback no answer turns TLS off, and no token is sent without it.
+	toPlain := func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, plain.addr)
+	}
+	remote := Config{Addrs: []string{plain.addr, "node.test:7950"}, Dial: toPlain, Logger: hclog.NewNullLogger()}
+	for text, withTLS := range map[string]bool{u.Secret(): true, "http://" + u.Token + "@127.0.0.1:1": false} {
+		t.Setenv(nodeurl.Variable, text)
+		cfg := remote
+		must(cfg.validate())
+		if (cfg.TLS != nil) != withTLS || (cfg.url != nil) != withTLS {
+			t.Errorf("remote addresses and the URL %v: TLS is %t", cfg.url, cfg.TLS != nil)
+		}
+	}
+
 	for _, bad := range []string{"", "https://" + s.addr, u.Secret()[:len(u.Secret())-9]} {
 		t.Setenv(nodeurl.Variable, bad)
 		if _, err := Open(t.Context(), Config{}); !errors.Is(err, ErrConfig) || strings.Contains(err.Error(), u.Token) {

@@ -3,6 +3,8 @@ package client
 import (
 	"context"
 	"errors"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -12,6 +14,8 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/revokd/revokd/internal/inside"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
@@ -80,6 +84,31 @@ func TestLogout(t *testing.T) {
 	}
 	if _, err := c.RevokeToken(ctx, "a.b.c", RefreshToken("a.b.c")); !errors.Is(err, ErrConfig) {
 		t.Errorf("a refresh token that would be lost: %v", err)
+	}
+}
+
+// With TLS or credentials, earlier releases refuse a method that they lack much as they refuse a wrong role.
+func TestLogoutAtEarlierNodeWithCredentials(t *testing.T) {
+	t.Parallel()
+	s := newServer(t, "127.0.0.1:0")
+	for limit, lacks := range map[string]bool{"no role": true, "one of the roles writer, admin, node": false} {
+		earlier := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			refused := connect.NewError(connect.CodePermissionDenied, errors.New("the caller's role may not do this"))
+			detail, _ := connect.NewErrorDetail(&revokdv1.ErrorDetail{Kind: "not_allowed", Limit: limit})
+			refused.AddDetail(detail)
+			_ = connect.NewErrorWriter().Write(w, r, refused)
+		}))
+		earlier.Config.Protocols = new(http.Protocols)
+		earlier.Config.Protocols.SetUnencryptedHTTP2(true)
+		earlier.Start()
+		defer earlier.Close()
+		c := open(t, Config{Addrs: []string{s.addr}, MaxBackoff: time.Millisecond, MinBackoff: time.Millisecond})
+		o := callLogout(t.Context(), c, func(ctx context.Context, _ string) (any, error) {
+			return c.service(earlier.Listener.Addr().String()).Logout(ctx, connect.NewRequest(&revokdv1.LogoutRequest{}))
+		})
+		if errors.Is(o.err, inside.ErrNoLogout) != lacks || (kindOf(o.err) == "not_allowed") == lacks {
+			t.Errorf("%s: %v", limit, o.err)
+		}
 	}
 }
 

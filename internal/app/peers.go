@@ -21,6 +21,7 @@ import (
 	"github.com/revokd/revokd/internal/exchange"
 	"github.com/revokd/revokd/internal/front/peer"
 	"github.com/revokd/revokd/internal/textfile"
+	"github.com/revokd/revokd/internal/transport"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -190,6 +191,7 @@ func (d *dialed) Close() { d.cancel() }
 // peer returns a client for the cluster API of another member.
 func (a *agent) peer(m cluster.Member) revokdv1connect.ClusterServiceClient {
 	client, scheme := a.peerTransport(m.Name)
+	client = &http.Client{Transport: transport.MissingMethods{RoundTripper: client.Transport}}
 	return revokdv1connect.NewClusterServiceClient(client, scheme+"://"+m.Meta.APIAddr)
 }
 

@@ -42,6 +42,13 @@ func (c *Env) AddClientFlags(cmd *cobra.Command) {
 	c.AddOutputFlag(cmd)
 }
 
+// IsClientFlag reports whether [Env.AddClientFlags] adds a flag of that name.
+func IsClientFlag(name string) bool {
+	var cmd cobra.Command
+	new(Env).AddClientFlags(&cmd)
+	return cmd.Flags().Lookup(name) != nil
+}
+
 // HTTPClient returns an HTTP/2 client with the user's TLS settings and bearer token, and the base URL of a node. If
 // several nodes are configured, it picks one that is ready.
 func (c *Env) HTTPClient() (client *http.Client, base string, err error) {
@@ -79,7 +86,7 @@ func (e *probableCause) Unwrap() error { return e.error }
 type certDiagnoser struct{ *transport.Transport }
 
 func (t certDiagnoser) RoundTrip(r *http.Request) (*http.Response, error) {
-	res, err := t.Transport.RoundTrip(r)
+	res, err := transport.MissingMethods{RoundTripper: t.Transport}.RoundTrip(r)
 	if err != nil && r.Context().Err() == nil && !noHandshake(err) {
 		if refused := t.Refused(r.Context(), r.URL.Host, err); refused != nil {
 			return nil, &probableCause{refused}

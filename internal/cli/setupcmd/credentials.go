@@ -75,7 +75,7 @@ The nodes and the CA are those that other commands would use, for example from R
   revokd credentials new --name gateway --role subscriber --expires 30d --out gateway.token
   revokd credentials new --name shop --role subscriber,writer --actions logout,block,unblock --url --out shop.url`,
 		Args: cmdutil.NoArguments,
-		RunE: func(*cobra.Command, []string) error {
+		RunE: func(cmd *cobra.Command, _ []string) error {
 			if role == "" {
 				return cmdutil.Usagef("--role: missing: one of reader, subscriber, writer, admin")
 			}
@@ -115,8 +115,8 @@ The nodes and the CA are those that other commands would use, for example from R
 				return err
 			}
 			if !asURL {
-				if len(addrs) > 0 || c.TLS.CA != "" {
-					return cmdutil.Usagef("--addr, --tls-ca: conflict: only with --url")
+				if len(addrs) > 0 || c.TLS.CA != "" || cmd.Flags().Changed("cluster-secret-file") {
+					return cmdutil.Usagef("--addr, --tls-ca, --cluster-secret-file: conflict: only with --url")
 				}
 				return printToken(c, token, "", out, e, entry)
 			}
@@ -143,6 +143,7 @@ The nodes and the CA are those that other commands would use, for example from R
 	cmd.Flags().Var(&cmdutil.ListFlag{To: &addrs}, "addr",
 		"with --url: host:port of a node; for several, repeat the flag or use commas")
 	cmdutil.FileVar(cmd.Flags(), &c.TLS.CA, "tls-ca", "", "with --url: file with the cluster's CA certificate")
+	c.AddSecretFlag(cmd, "with --url: file with the cluster secret, from which the CA certificate is derived")
 	cmdutil.FileVar(cmd.Flags(), &out, "out", "", "new file for the token, with mode 0600; the token is then not printed")
 	c.AddOutputFlag(cmd)
 	return cmd

@@ -39,12 +39,12 @@ func (f *bulkFlags) add(cmd *cobra.Command) {
 
 const resumeSuffix = ".revokd-progress"
 
-// fromFileFlags are the flags of revoke that may be combined with --from-file. All other values must be given per line.
+// fromFileFlags are the flags of revoke that may be combined with --from-file, as may those of the connection. All
+// other values must be given per line.
 var fromFileFlags = map[string]bool{
 	"from-file": true, "as": true, "prefix": true, "whole-ids": true,
 	"errors": true, "resume-file": true, "restart": true,
-	"reason": true, "comment": true, "ack": true, "ack-timeout": true, "addr": true, "timeout": true, "output": true,
-	"tls-ca": true, "tls-cert": true, "tls-key": true, "token-file": true,
+	"reason": true, "comment": true, "ack": true, "ack-timeout": true,
 }
 
 func revokeFile(c *cmdutil.Env, cmd *cobra.Command, f *revokeFlags) error {
@@ -139,7 +139,7 @@ func underReplicated(c *cmdutil.Env, err error) error {
 func checkFileFlags(cmd *cobra.Command, f *revokeFlags) error {
 	var err error
 	cmd.Flags().Visit(func(flag *pflag.Flag) {
-		if err == nil && !fromFileFlags[flag.Name] {
+		if err == nil && !fromFileFlags[flag.Name] && !cmdutil.IsClientFlag(flag.Name) {
 			err = cmdutil.Usagef("--%s: conflict: with --from-file, put it into the lines", flag.Name)
 		}
 	})

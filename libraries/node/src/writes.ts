@@ -152,7 +152,9 @@ export async function write(
     const refusal = readRefusal(reply);
     kind = refusal.kind;
     if (reply.after) stored(reply.after);
-    if (method === 'Logout' && (reply.status === 404 || reply.status === 501 || kind === 'earlier_node')) {
+    // With TLS or credentials, releases up to 0.4 answer that no role may call a method that they lack.
+    const lacks = reply.status === 403 ? reply.body.includes('"no role"') : [404, 501].includes(reply.status);
+    if (method === 'Logout' && (lacks || kind === 'earlier_node')) {
       kind = 'earlier_node';
       earlier.add(address.text);
       if (earlier.size < nodes.addresses().length) throw new Error(`no method Logout: ${refusal.message}`);

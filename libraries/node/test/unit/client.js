@@ -205,6 +205,7 @@ test('a logout passes over a node that lacks the method, and fails if all do', a
     [Revokd, [404, {}]],
     [Edge, [501, { code: 'unimplemented' }]],
     [Revokd, [400, sidecar]],
+    [Revokd, [403, { code: 'permission_denied', details: [{ debug: { kind: 'not_allowed', limit: 'no role' } }] }]],
   ]) {
     const [old, older, current] = [await setUp(t, () => answer), await setUp(t, () => answer), await setUp(t)];
     const client = (a, b) => new Variant({ url: `${a.url},${b.url.slice(7)}`, timeoutMs: 600_000, log() {} });

@@ -253,7 +253,7 @@ async def _try_nodes(
             refused = refusal_of(response, f"{nodes.addresses[node]}: ")
             if (after := after_of(response)) or refused.kind == "ack":  # The write is in force on this node.
                 stored.append((node, after))
-            if method == "Logout" and (response.status in (404, 501) or refused.kind == "earlier_node"):
+            if method == "Logout" and (_lacks_method(response) or refused.kind == "earlier_node"):
                 earlier.add(node)
                 if len(earlier) == len(tour):
                     raise Refused(f"no node has the method Logout: {refused}", "unimplemented", "earlier_node")
@@ -272,6 +272,11 @@ async def _try_nodes(
 
 def after_of(response: Response) -> str:
     return response.header(b"revokd-after").decode("ascii", "ignore")
+
+
+def _lacks_method(response: Response) -> bool:
+    """With TLS or credentials, releases up to 0.4 answer that no role may call a method that they lack."""
+    return response.status in (404, 501) or (response.status == 403 and b'"no role"' in response.body)
 
 
 def _receipt(answer: Body, response: Response) -> Receipt:

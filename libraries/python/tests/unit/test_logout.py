@@ -30,7 +30,12 @@ def test_a_misspelled_reason_stops_no_write(fake, caplog, method):
 
 @pytest.mark.parametrize(
     "answer",
-    [(404, {}), (501, {"code": "unimplemented"}), (400, {"details": [{"debug": {"kind": "earlier_node"}}]})],
+    [
+        (404, {}),
+        (501, {"code": "unimplemented"}),
+        (400, {"details": [{"debug": {"kind": "earlier_node"}}]}),
+        (403, {"code": "permission_denied", "details": [{"debug": {"kind": "not_allowed", "limit": "no role"}}]}),
+    ],
 )
 def test_a_node_without_logout_is_passed_over(fake, second, answer):
     fake.write = answer

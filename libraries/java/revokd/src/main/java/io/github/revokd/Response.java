@@ -9,6 +9,11 @@ record Response(int status, String after, String body) {
         return Json.object(body);
     }
 
+    /** With TLS or credentials, releases up to 0.4 answer that no role may call a method that they lack. */
+    boolean lacksMethod() {
+        return status == 404 || status == 501 || (status == 403 && body.contains("\"no role\""));
+    }
+
     /** Says in words why the status is not 200. */
     String refusal() {
         if (status == 404) {

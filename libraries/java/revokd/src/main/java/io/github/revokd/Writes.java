@@ -155,7 +155,7 @@ final class Writes {
                 if (!response.receiptAfter().isEmpty() || refused.kind().equals("ack")) { // The write is in force here.
                     unconfirmed.accept(response.receiptAfter());
                 }
-                if (logout && (status == 404 || status == 501 || refused.kind().equals("earlier_node"))) {
+                if (logout && (response.lacksMethod() || refused.kind().equals("earlier_node"))) {
                     earlier.add(node);
                     if (earlier.size() == tour.size()) {
                         String message = "no node has the method Logout: " + refused.getMessage();

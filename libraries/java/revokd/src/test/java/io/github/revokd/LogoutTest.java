@@ -35,9 +35,10 @@ class LogoutTest {
     }
 
     @ParameterizedTest
-    @CsvSource({"404,", "501,unimplemented", "400,earlier_node"})
-    void aNodeWithoutLogoutIsPassedOver(int status, String kind) throws IOException {
-        String refusal = Json.write(Map.of("details", List.of(Map.of("debug", Map.of("kind", "" + kind)))));
+    @CsvSource({"404,,", "501,unimplemented,", "400,earlier_node,", "403,not_allowed,no role"})
+    void aNodeWithoutLogoutIsPassedOver(int status, String kind, String limit) throws IOException {
+        Map<String, String> detail = Map.of("kind", "" + kind, "limit", "" + limit);
+        String refusal = Json.write(Map.of("details", List.of(Map.of("debug", detail))));
         String old = stub(status, refusal, 0);
         assertEquals("revoked", client(120_000, old, stub(200, DONE, 0)).logout("a.b.c").outcome());
         Revokd revokd = client(120_000, old, stub(status, refusal, 0));

@@ -1,0 +1,140 @@
+package cli
+
+import (
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/internal/bearer"
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/internal/clustersecret"
+	"github.com/revokd/revokd/internal/nodeurl"
+	"github.com/revokd/revokd/internal/pki"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// earlierNode starts a server with TLS that answers every call as release 0.4 answers a method that it lacks. caller
+// gets the bearer token, or else the name in the certificate.
+func earlierNode(t *testing.T, cfg pki.Config, caller *atomic.Value) (addr string) {
+	cfg.Clock = clock.System()
+	source, err := pki.Load(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		name := bearer.FromHeader(r.Header.Get("Authorization"))
+		if id, err := pki.PeerIdentity(*r.TLS); err == nil && name == "" {
+			name = id.Name
+		}
+		caller.Store(name)
+		refused := connect.NewError(connect.CodePermissionDenied, errors.New("the caller's role may not do this"))
+		detail, _ := connect.NewErrorDetail(&revokdv1.ErrorDetail{Kind: "not_allowed", Limit: "no role"})
+		refused.AddDetail(detail)
+		_ = connect.NewErrorWriter().Write(w, r, refused)
+	}))
+	s.TLS, s.EnableHTTP2 = source.ServerConfig(), true
+	s.StartTLS()
+	t.Cleanup(s.Close)
+	return s.Listener.Addr().String()
+}
+
+// Every command that calls a node reaches it with each kind of credential, given by flags alone. It also tells a method
+// that the node lacks from a wrong role.
+func TestConnectionFlags(t *testing.T) {
+	t.Parallel()
+	const jwt = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhbm4ifQ.c2lnbmF0dXJl"
+	redis, stop, err := (&oldRedis{password: "secret", keys: []oldKey{{"blacklist:" + jwt, "1", "60000"}}}).start()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stop()
+	dir, token := t.TempDir(), bearer.New()
+	words := strings.NewReplacer("DIR/", dir+string(filepath.Separator), "JWT", jwt, "REDIS", "redis://:secret@"+redis)
+	run := func(line string) (code int, stdout, stderr string) {
+		args := strings.Fields(line)
+		for i := range args {
+			args[i] = words.Replace(args[i])
+		}
+		return command(nil, args...)
+	}
+	write := func(name, text string) {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("token", token)
+	write("list", `{"user":"ann"}`)
+	_, text, _ := run("secret new")
+	write("secret", text)
+	for _, line := range []string{
+		"ca init --cluster c --out DIR/ca", "ca issue node n1 --ca DIR/ca --out DIR/ --host 127.0.0.1",
+		"ca issue client ops --role admin --ca DIR/ca --out DIR/",
+	} {
+		if code, _, stderr := run(line); code != cmdutil.ExitOK {
+			t.Fatalf("%s: %s", line, stderr)
+		}
+	}
+	secret, err := clustersecret.Read(filepath.Join(dir, "secret"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var caller atomic.Value
+	withSecret := earlierNode(t, pki.Config{Derived: secret.Authorities(), Self: func() pki.Request {
+		return pki.Request{Role: pki.RoleNode, Name: "n1", Hosts: []string{"127.0.0.1"}, Lifetime: time.Hour}
+	}}, &caller)
+	withCA := earlierNode(t, pki.Config{
+		CA: filepath.Join(dir, "ca", "ca.crt"), Cert: filepath.Join(dir, "n1.crt"), Key: filepath.Join(dir, "n1.key"),
+	}, &caller)
+	flagsOf := map[string]string{ // by caller
+		"admin": "--addr " + withSecret + " --cluster-secret-file DIR/secret",
+		"ops":   "--addr " + withCA + " --tls-ca DIR/ca/ca.crt --tls-cert DIR/ops.crt --tls-key DIR/ops.key",
+		token:   "--addr " + withCA + " --tls-ca DIR/ca/ca.crt --token-file DIR/token",
+	}
+
+	arguments := map[string][]string{ // of the commands that need any, one for each mode
+		"backup": {"DIR/backup"}, "block": {"--user ann"}, "unblock": {"--user ann"}, "blocks lift": {"00112233445566778899aabbccddeeff"},
+		"check": {"JWT"}, "explain": {"JWT"}, "rotate": {"JWT"}, "logout": {"JWT", "--user ann"},
+		"revoke":   {"JWT", "--user ann --dry-run", "--from-file DIR/list"},
+		"import":   {"REDIS", "REDIS --dry-run", "REDIS --check --watch 0"},
+		"withdraw": {"--issuer i --kid k"}, "health": {"", "--live"}, "join": {"127.0.0.1:1"}, "members forget": {"n2"},
+		"keys use": {"0011223344556677"}, "keys remove": {"0011223344556677"},
+		"keys fingerprint use": {"1"}, "keys fingerprint drop": {"1"},
+		"voters add": {"n2"}, "voters remove": {"n2"}, "voters accept-loss": {"n2 --yes"},
+	}
+	noCalls := []string{"backup", "health"} // they get pages
+	for path, cmd := range commandsByPath(NewRoot(&cmdutil.Env{})) {
+		if cmd.Flags().Lookup("addr") == nil || path == "credentials new" {
+			continue
+		}
+		if arguments[path] == nil {
+			arguments[path] = []string{""}
+		}
+		for _, args := range arguments[path] {
+			for want, flags := range flagsOf {
+				caller.Store("")
+				_, _, stderr := run(path + " " + args + " " + flags + " --timeout 20s --json")
+				if caller.Load() != want {
+					t.Errorf("%s %s %s: the node has not seen the credential: %s", path, args, flags, stderr)
+				} else if strings.Contains(stderr, "role") && !slices.Contains(noCalls, path) {
+					t.Errorf("%s %s: %s", path, args, stderr)
+				}
+			}
+		}
+	}
+
+	// This command calls no node, but needs their CA.
+	code, _, stderr := run("credentials new --name shop --role writer --url --out DIR/url " + flagsOf["admin"])
+	if u, err := nodeurl.ReadFile(filepath.Join(dir, "url")); code != cmdutil.ExitOK || err != nil || u.Authorities == nil {
+		t.Errorf("credentials new: %v, %s", err, stderr)
+	}
+}

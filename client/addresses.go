@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -19,6 +20,7 @@ type nodes struct {
 	// their node when it is back.
 	seed      maphash.Seed
 	resolved  map[string][]string      // the last addresses of each name
+	last      atomic.Pointer[[]string] // the result of listed
 	count     int                      // number of distinct addresses
 	far       map[string]bool          // nodes with a long round trip in the last survey
 	penalized map[string]time.Duration // when each node last refused a session, on the monotonic clock
@@ -74,7 +76,16 @@ func (c *Client) listed() []string {
 	slices.SortFunc(list, func(a, b string) int { return cmp.Or(trueLast(a != c.node, b != c.node), c.prefer(a, b)) })
 	list = slices.Compact(list)
 	c.nodes.count = len(list)
+	c.nodes.last.Store(new(slices.Clone(list)))
 	return list
+}
+
+// distinct returns the addresses that listed has found last. It needs no lock.
+func (c *Client) distinct() []string {
+	if list := c.nodes.last.Load(); list != nil {
+		return *list
+	}
+	return nil
 }
 
 // prefer compares two addresses for sorting, the better one first; mu is held.

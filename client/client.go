@@ -55,10 +55,11 @@ var (
 
 // Client is a live replica of the revocations. See the package comment.
 type Client struct {
-	cfg  Config
-	log  hclog.Logger
-	http *http.Client         // for calls to nodes
-	conn *transport.Transport // the transport below http; closed with the client
+	cfg     Config
+	log     hclog.Logger
+	http    *http.Client         // for calls to nodes
+	conn    *transport.Transport // the transport below http; closed with the client
+	members *transport.Members   // between the two
 
 	tableConfig revocation.TableConfig
 	data        atomic.Pointer[replicaData] // replaced under mu
@@ -161,7 +162,8 @@ func newClient(cfg Config) *Client {
 	c := &Client{
 		cfg: cfg, elapsed: clock.NewElapsed(cfg.clock), log: cfg.Logger.Named("revokd"), http: &http.Client{Transport: conn}, conn: conn, asking: make(chan struct{}, maxAsking),
 	}
-	c.http.Transport = cfg.withToken(conn)
+	c.members = &transport.Members{Base: conn, Addrs: c.distinct, Mono: cfg.clock.Mono}
+	c.http.Transport = cfg.withToken(c.members)
 	c.reached = sync.NewCond(&c.mu)
 	c.switched = make(chan struct{}, 1)
 	c.nodes = nodes{

@@ -11,6 +11,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/internal/transport"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -22,6 +23,11 @@ const (
 	startAttempts = 20
 	// doublings caps the exponential backoff, because a caller is waiting.
 	doublings = 3
+	// spareCalls is how often a silent call is hedged if there is only one address. That may be a load balancer, or the
+	// connection may be dead, so a new connection takes the place of another node.
+	spareCalls = 2
+	// minSpareDelay keeps a short deadline from tripling the load on a node that is only slow.
+	minSpareDelay = 250 * time.Millisecond
 )
 
 // retryPolicy says how a kind of call is retried and hedged across nodes.
@@ -30,13 +36,15 @@ type retryPolicy struct {
 	hedgeDelay time.Duration
 	// once gives each node exactly one attempt, whatever errors the others have returned.
 	once bool
+	// long marks a stream, which is too costly to repeat at the same address. The pings of HTTP/2 end it.
+	long bool
 	// judged sends [Client.report] before the call, so that the node can warn if a write would match no real token.
 	judged bool
 }
 
 var (
 	writing   = retryPolicy{hedgeDelay: time.Second, judged: true}
-	streaming = retryPolicy{hedgeDelay: 3 * time.Second, judged: true} // a second stream is costly
+	streaming = retryPolicy{hedgeDelay: 3 * time.Second, long: true, judged: true} // a second stream is costly
 	reading   = retryPolicy{hedgeDelay: time.Second, once: true}
 )
 
@@ -46,6 +54,7 @@ type outcome[T any] struct {
 	err   error
 	addr  string
 	took  time.Duration
+	call  int // its number among the calls that were begun
 	// hedged reports that another node was called after this one, and may have carried out the call too.
 	hedged bool
 }
@@ -83,15 +92,19 @@ func callNodes[T any](
 			}
 			addr, ok := t.next(ctx)
 			if ok {
+				o, ownCtx := outcome[T]{addr: addr, call: t.begun}, callCtx
+				if t.first == 1 && len(t.running) > 1 {
+					ownCtx = transport.WithReconnect(callCtx)
+				}
 				calls.Go(func() {
 					began := c.cfg.clock.Mono()
 					if m.judged {
 						c.report(callCtx, addr, false)
 					}
-					value, err := call(callCtx, addr, alive)
-					err = asInvalidArgument(err)
+					o.value, o.err = call(ownCtx, addr, alive)
+					o.err, o.took = asInvalidArgument(o.err), c.cfg.clock.Mono()-began
 					select {
-					case ended <- outcome[T]{value: value, err: err, addr: addr, took: c.cfg.clock.Mono() - began}:
+					case ended <- o:
 					case <-callCtx.Done():
 					}
 				})
@@ -99,13 +112,13 @@ func callNodes[T any](
 			switch {
 			case len(t.running) == 0: // there is no address
 				next.Reset(t.pause())
-			case len(t.untried) > 0:
+			case len(t.untried) > 0 || t.spare > 0:
 				next.Reset(t.hedgeDelay)
 			case unconfirmed.err != nil:
 				next.Reset(unconfirmed.took + t.hedgeDelay) // a working node will have answered by then
 			}
 		case o := <-ended:
-			o.hedged = o.addr != t.latest
+			o.hedged = o.call != t.begun
 			if o.err == nil {
 				return o
 			}
@@ -148,7 +161,8 @@ type retryState struct {
 	made, limit int
 	untried     []string
 	running     []string
-	latest      string           // address of the last attempt
+	begun       int              // calls so far
+	spare       int              // further calls that may overlap a silent one at the only address
 	errs        map[string]error // the last error from each address
 }
 
@@ -159,6 +173,9 @@ func (c *Client) newRetryState(ctx context.Context, m retryPolicy) *retryState {
 		t.limit = len(list)
 	}
 	t.hedgeDelay = c.timeShare(ctx, m.hedgeDelay, 2*(len(list)-1)) // leaves half of the time for the last node
+	if len(list) == 1 && !m.long {
+		t.spare, t.hedgeDelay = spareCalls, max(c.timeShare(ctx, m.hedgeDelay, 2*spareCalls), minSpareDelay)
+	}
 	return t
 }
 
@@ -176,6 +193,8 @@ func (t *retryState) inFirstRound() bool { return t.made < t.first }
 // next begins an attempt and returns its address. ok is false if there is none to begin.
 func (t *retryState) next(ctx context.Context) (addr string, ok bool) {
 	switch {
+	case t.spare > 0 && len(t.running) > 0:
+		t.spare, t.limit, t.untried = t.spare-1, t.limit+1, []string{t.running[0]}
 	case t.made >= t.limit:
 		return "", false
 	case len(t.untried) > 0:
@@ -190,13 +209,14 @@ func (t *retryState) next(ctx context.Context) (addr string, ok bool) {
 	if len(t.untried) == 0 {
 		return "", false
 	}
-	t.latest, t.untried = t.untried[0], t.untried[1:]
-	t.running = append(t.running, t.latest)
-	return t.latest, true
+	addr, t.untried = t.untried[0], t.untried[1:]
+	t.running, t.begun = append(t.running, addr), t.begun+1
+	return addr, true
 }
 
 func (t *retryState) failed(addr string, err error) {
-	t.running = slices.DeleteFunc(t.running, func(a string) bool { return a == addr })
+	i := slices.Index(t.running, addr)
+	t.running = slices.Delete(t.running, i, i+1)
 	if t.errs == nil {
 		t.errs = make(map[string]error)
 	}
@@ -213,14 +233,14 @@ func (t *retryState) pause() time.Duration {
 
 // causes returns an error that lists why each node failed.
 func (t *retryState) causes() error {
-	if t.latest == "" {
+	if t.begun == 0 {
 		return errNoAddress
 	}
 	var list []error
 	for _, addr := range slices.Sorted(maps.Keys(t.errs)) {
 		list = append(list, t.errs[addr])
 	}
-	for _, addr := range t.running {
+	for _, addr := range slices.Compact(t.running) {
 		if t.errs[addr] == nil {
 			list = append(list, fmt.Errorf("%s: %w", addr, errSilent))
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/clock"
 	"github.com/revokd/revokd/internal/exchange"
+	"github.com/revokd/revokd/internal/transport"
 	"github.com/revokd/revokd/internal/version"
 	"github.com/revokd/revokd/internal/view"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -74,6 +75,9 @@ func (c *Client) follow(ctx context.Context) {
 		}
 		if lasted {
 			attempt = 0
+		}
+		if len(c.distinct()) == 1 { // an HTTP/2 connection would lead to the same node behind a load balancer
+			c.conn.Reconnect()
 		}
 		if c.endAttempt(v, lasted, err) {
 			continue
@@ -389,6 +393,9 @@ const policyEvery = time.Minute
 func (c *Client) renewPolicy(ctx context.Context) {
 	for {
 		wait := c.cfg.policyEvery
+		if c.members.UsesAlone() { // the call also looks for a cluster
+			wait = min(wait, transport.AloneFor)
+		}
 		select {
 		case <-ctx.Done():
 			return
@@ -401,6 +408,11 @@ func (c *Client) renewPolicy(ctx context.Context) {
 		callCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
 		err := c.readPolicy(callCtx, addrs[0]) // addrs[0] is the current node
 		cancel()
+		c.mu.Lock()
+		if errors.Is(err, transport.ErrAlone) && c.stream != nil && c.node == addrs[0] {
+			c.stream.cancel()
+		}
+		c.mu.Unlock()
 		if err != nil {
 			c.log.Debug("the policy cannot be read from the node", "node", addrs[0], "error", err)
 		}

@@ -97,7 +97,7 @@ func (in sidecarClient) callNodes(ctx context.Context, m retryPolicy, call insid
 }
 
 func (in sidecarClient) node(addr string) inside.Node {
-	return inside.Node{Addr: addr, URL: in.c.url(addr), HTTP: in.c.http, Bare: in.c.conn}
+	return inside.Node{Addr: addr, URL: in.c.url(addr), HTTP: in.c.http, Bare: in.c.members}
 }
 
 func (in sidecarClient) All(ctx context.Context) (all []inside.Node) {

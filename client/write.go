@@ -329,8 +329,10 @@ func (c *Client) awaitWrite(ctx context.Context, r Receipt, addr string) error {
 		c.mu.Lock()
 		// Keep a replication session that has just begun, or writes on different nodes would keep forcing switches.
 		// A second switch only ends an attempt without a session, which may be waiting for a silent address.
-		v, mayMove := c.attempt, !moved || c.stream == nil
-		if mayMove && (v == nil || v.addr != addr && c.cfg.clock.Mono()-v.began >= delay) {
+		v, mono, mayMove := c.attempt, c.cfg.clock.Mono(), !moved || c.stream == nil
+		// The only address may be a load balancer. A silent session is then with another node than the write was.
+		silent := c.nodes.count == 1 && c.ready.Load() && (c.stream == nil || mono-c.stream.heard >= delay)
+		if v == nil && mayMove || v != nil && mono-v.began >= delay && (silent || mayMove && v.addr != addr) {
 			moved, delay = true, 2*delay // a distant node must get the time for its handshake
 			c.switchTo(addr)
 		}

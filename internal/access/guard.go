@@ -148,9 +148,6 @@ func (g *Guard) Authorize(s Sender, roles []pki.Role) (*Caller, error) {
 }
 
 func rolesText(roles []pki.Role) string {
-	if len(roles) == 0 {
-		return "no role"
-	}
 	names := make([]string, len(roles))
 	for i, r := range roles {
 		names[i] = string(r)

@@ -368,6 +368,7 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 	c := a.cfg.Edge
 	c.Node, c.Verifier, c.Dev, c.Audit = a.node, a.verifier, a.dev, a.audit
 	c.Version, c.Logger = a.cfg.Version, a.cfg.Logger
+	c.Alone = members == nil && (a.beyond() || a.cfg.KeyFile != "") // else it cannot be mistaken for a member
 	c.RedisValues, c.Apps, c.Credentials = filepath.Join(a.dir, redisValuesFile), a.cfg.Apps.contain(), a.callers.all()
 	c.Notes = func(add func(kind, format string, args ...any)) {
 		a.accessNotes(add)
@@ -561,6 +562,9 @@ func (a *agent) banner(out io.Writer) {
 		fmt.Fprintf(w, "  Redis        %s\n", a.redis.Addr())
 	}
 	fmt.Fprintf(w, "  revocations  %s\n%s", durability, keyLines(a.verifier))
+	if a.cfg.hasSecret() && !a.cfg.Cluster.enabled() {
+		fmt.Fprintln(w, "  cluster      none: this node is alone. To replace a node of a cluster, it needs --join")
+	}
 	flag := a.flags()
 	if !a.cfg.Dev {
 		fmt.Fprintf(w, "\n  %s status%s\n", a.cfg.Command, flag)

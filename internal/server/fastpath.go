@@ -31,6 +31,7 @@ const (
 // fastConn is a connection on the fast path.
 type fastConn struct {
 	server *Server
+	all    *fastConns
 	own    *conn
 	stream net.Conn // what requests are read from: own itself, or a TLS connection over it
 	state  atomic.Int32
@@ -80,13 +81,13 @@ func (s *Server) takeOver(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	own.tls = r.TLS
-	c := &fastConn{server: s, own: own, room: make([]byte, 4<<10)}
+	c := &fastConn{server: s, all: s.fastConns.Load(), own: own, room: make([]byte, 4<<10)}
 	c.hangup.Context, c.hangup.cancel = context.WithCancel(context.WithoutCancel(r.Context()))
 	defer c.hangup.cancel()
-	if !s.fastConns.add(c) {
+	if !c.all.add(c) {
 		return
 	}
-	defer s.fastConns.remove(c)
+	defer c.all.remove(c)
 	back := false
 	defer func() {
 		if !back { // also after a panic
@@ -104,7 +105,7 @@ func (s *Server) takeOver(w http.ResponseWriter, r *http.Request) {
 	}
 	if c.keep(early, r) {
 		own.socket = own.Conn
-		back = s.fastConns.handBack(&handedBack{Conn: c.stream, left: c.in, own: own})
+		back = c.all.handBack(&handedBack{Conn: c.stream, left: c.in, own: own})
 	} else {
 		_ = c.stream.Close() // sends the close_notify of TLS
 	}
@@ -187,7 +188,7 @@ func (c *fastConn) skipBlanks() {
 // await waits for the first bytes of a request. It returns false if the connection or the server ends first.
 func (c *fastConn) await() bool {
 	c.state.Store(idle)
-	if c.server.fastConns.closing.Load() {
+	if c.all.closing.Load() {
 		return false
 	}
 	n, _ := c.stream.Read(c.room) // an error that comes with data is reported again by the next read
@@ -234,7 +235,8 @@ func (c *fastConn) serve() bool {
 	if early, watched := c.hangup.end(); watched {
 		c.in, c.renewed = append(slices.Clip(c.in), early...), time.Time{}
 	}
-	now, last := time.Now(), s.fastConns.closing.Load()
+	c.answer.WriteHeader(http.StatusOK) // unless the handler has done so
+	now, last := time.Now(), c.all.closing.Load() || c.answer.closes
 	c.answered(c.request.Method, now)
 	_, err := c.stream.Write(c.answer.finish(now, last))
 	return err == nil && !last

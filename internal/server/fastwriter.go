@@ -13,6 +13,7 @@ type fastWriter struct {
 	header     http.Header
 	head, body []byte // head is empty until the status is set
 	typed      bool   // the handler has set a content type
+	closes     bool   // the handler has set "Connection: close"
 
 	// The Date header is formatted once a second.
 	date   []byte
@@ -29,7 +30,8 @@ func (a *fastWriter) WriteHeader(status int) {
 	b = append(append(append(b, ' '), cmp.Or(http.StatusText(status), "status")...), "\r\n"...)
 	for name, values := range a.header {
 		a.typed = a.typed || name == "Content-Type"
-		if name == "Content-Length" {
+		a.closes = a.closes || name == "Connection"
+		if name == "Content-Length" || name == "Connection" {
 			continue
 		}
 		for _, v := range values {
@@ -53,7 +55,6 @@ func (a *fastWriter) Write(p []byte) (int, error) {
 // finish returns the complete response, which is valid until the next one begins, and resets the writer. last adds
 // "Connection: close".
 func (a *fastWriter) finish(now time.Time, last bool) []byte {
-	a.WriteHeader(http.StatusOK)
 	if now.Unix() != a.second {
 		a.date, a.second = now.UTC().AppendFormat(a.date[:0], http.TimeFormat), now.Unix()
 	}

@@ -29,9 +29,10 @@ type Request struct {
 	Body    Body
 	Control *http.ResponseController
 
-	server *Server
-	route  *Route
-	began  time.Time
+	server   *Server
+	route    *Route
+	response http.Header
+	began    time.Time
 }
 
 type requestKey struct{}
@@ -48,6 +49,7 @@ var noSniff, noStore = []string{"nosniff"}, []string{"no-store"}
 // ServeHTTP applies the rules for all requests, and calls the handler of the route.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer s.recovered(w, r.URL.Path)
+	closeIfShed(w, r)
 	route, sender := s.route(r.URL.Path), access.Sender{Addr: r.RemoteAddr, Zone: zoneOf(r.Context()), TLS: r.TLS}
 	if sender.Zone != access.Outside {
 		if route.Open == Proxy || route.Open == Signed {
@@ -72,6 +74,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err := s.admit(r, req); err != nil {
 		req.Refuse(r.Context(), err)
 		s.refuse(w, r, err)
+		return
+	}
+	if s.refuseAlone(w, r) {
 		return
 	}
 	switch {
@@ -107,6 +112,7 @@ func (s *Server) newRequest(w http.ResponseWriter, r *http.Request, route *Route
 	req := &Request{
 		Call: access.Call{From: r.RemoteAddr, Method: route.Audit}, Sender: WithSecret(sender, header),
 		Header: r.Header, Control: http.NewResponseController(w), server: s, route: route, began: time.Now(),
+		response: w.Header(),
 	}
 	if route.Audit != "" {
 		req.ID, req.Trace = audit.NewRequestID(), r.Header.Get("Traceparent")
@@ -167,7 +173,7 @@ var crossOrigin http.CrossOriginProtection
 // because the browser checks it against the certificate.
 func (s *Server) screen(r *http.Request, zone access.Zone) error {
 	if zone == access.Usual {
-		if s.TLS == nil && !s.ownsHost(r.Host) {
+		if s.TLS == nil && r.Host != "" && !s.ownsHost(r.Host) { // browsers always send it; health checks may not
 			return refusal.ErrHost
 		}
 		if crossOrigin.Check(r) != nil {

@@ -78,7 +78,9 @@ type conn struct {
 	net.Conn
 	listener *listener
 	from     netip.Prefix
+	shed     chan struct{} // see [Shed]
 
+	failsOpen     atomic.Bool                   // see [FailOpen]
 	authenticated atomic.Bool                   // atomic, so that the client's requests need no lock
 	caller        atomic.Pointer[access.Caller] // the last one that [MarkCaller] has recorded
 	certified     sync.Once                     // runs [Server.markCertificate]
@@ -96,7 +98,7 @@ type conn struct {
 
 // admit registers a new connection, and evicts another one if necessary. It returns nil if there is no room.
 func (l *listener) admit(raw net.Conn) *conn {
-	c := &conn{Conn: raw, socket: raw, listener: l, from: network(raw.RemoteAddr())}
+	c := &conn{Conn: raw, socket: raw, listener: l, from: network(raw.RemoteAddr()), shed: *l.server.shed.Load()}
 	l.mu.Lock()
 	var evicted *conn
 	if limits := &l.server.Limits; l.open >= limits.Connections || l.waiting.Len() >= limits.Strangers {

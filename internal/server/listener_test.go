@@ -34,6 +34,7 @@ func come(d *listener, from string) (*conn, *visitor) {
 
 func newTestListener(connections, strangers int) (*listener, *stats) {
 	s := &Server{Config: Config{Limits: Limits{Connections: connections, Strangers: strangers}}}
+	s.shed.Store(new(make(chan struct{})))
 	s.stats.init()
 	return s.newListener(nil), &s.stats
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/pki"
 )
 
@@ -100,8 +101,8 @@ func (s *Server) Routes() (list []Route) {
 	return list
 }
 
-// noRoute handles unknown paths. It admits no role, so where credentials are required, callers get a refusal, not 404.
-var noRoute = Route{Handler: http.NotFound}
+// noRoute handles unknown paths. Any authenticated caller gets 404, by which clients know a node that lacks a method.
+var noRoute = Route{Roles: access.Readers, Handler: http.NotFound}
 
 func (s *Server) route(path string) *Route {
 	for _, r := range s.subtrees {
@@ -131,7 +132,7 @@ func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) {
 		Ready      bool     `json:"ready"`
 		WaitingFor []string `json:"waitingFor,omitempty"`
 		Warnings   []string `json:"warnings,omitempty"`
-	}{WaitingFor: s.WaitingFor()}
+	}{WaitingFor: s.Unhealthy()}
 	if s.Warnings != nil {
 		answer.Warnings = s.Warnings()
 	}

@@ -35,10 +35,11 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	// A second Serve accepts the connections that the fast path hands back. net/http configures HTTP/2 in its first
 	// Serve, which must be the one for the port, so the second one starts from BaseContext, which is called after that.
 	var second sync.WaitGroup
-	s.fastConns = newFastConns(ln.Addr())
+	fast := newFastConns(ln.Addr())
+	s.fastConns.Store(fast)
 	srv.BaseContext = func(from net.Listener) context.Context {
-		if from != s.fastConns {
-			second.Go(func() { _ = srv.Serve(s.fastConns) }) // it fails only when the server ends
+		if from != fast {
+			second.Go(func() { _ = srv.Serve(fast) }) // it fails only when the server ends
 		}
 		return context.Background()
 	}
@@ -66,7 +67,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 		drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.Drain)
 		defer cancel()
 		defer time.AfterFunc(unauthenticatedGrace, accept.dismiss).Stop()
-		if late := srv.Shutdown(drain) != nil; s.fastConns.drain(drain) || late {
+		if late := srv.Shutdown(drain) != nil; fast.drain(drain) || late {
 			s.Logger.Warn("some calls were interrupted at the end", "drain", s.Drain.String())
 		}
 		<-failed
@@ -74,7 +75,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	err = errors.Join(err, srv.Close())
 	over, end := context.WithCancel(ctx)
 	end()
-	s.fastConns.drain(over)
+	fast.drain(over)
 	second.Wait()
 	s.mu.Lock()
 	s.ended = true

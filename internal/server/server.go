@@ -13,6 +13,7 @@
 //   - server.go, serve.go: configuration, start and graceful shutdown.
 //   - listener.go: limits on connections, and eviction of unauthenticated ones.
 //   - removed.go: closing connections whose credentials were removed from the cluster secret.
+//   - shed.go, alone.go: sending callers to another node.
 //   - route.go, handle.go: the routing table, and the checks that every request passes.
 //   - body.go, deadline.go: limits on request bodies and on time.
 //   - refuse.go, stats.go: error responses and metrics.
@@ -29,6 +30,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"crypto/tls"
 	"fmt"
 	"net/http"
@@ -52,6 +54,10 @@ type Config struct {
 	Ready func() []string // returns the reasons why the process is not ready; required
 	// Warnings returns the warnings that /readyz shows, whether the process is ready or not. It may be nil.
 	Warnings func() []string
+	// Draining reports whether health checks should fail although the process is ready. It may be nil.
+	Draining func() bool
+	// Alone makes the server refuse callers that have the addresses of several nodes.
+	Alone bool
 	// Refused writes the audit entry for a request that is refused before its handler can read it. It may be nil.
 	Refused func(context.Context, access.Call, error)
 
@@ -124,8 +130,10 @@ type Server struct {
 
 	routes      map[string]*Route
 	subtrees    []*Route
-	interceptor Interceptor // may be nil
-	fastConns   *fastConns  // set by Serve
+	interceptor Interceptor                   // may be nil
+	fastConns   atomic.Pointer[fastConns]     // set by Serve
+	shed        atomic.Pointer[chan struct{}] // for new connections; see [Server.Shed]
+	run         string                        // identifies this process
 	refuser     *connect.ErrorWriter
 	stats       stats
 	identified  identified
@@ -143,7 +151,8 @@ func New(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{Config: cfg, routes: map[string]*Route{}, refuser: connect.NewErrorWriter()}
-	s.stopping = make(chan struct{})
+	s.stopping, s.run = make(chan struct{}), rand.Text()[:8]
+	s.shed.Store(new(make(chan struct{})))
 	s.stats.init()
 	s.identified.conns = map[*conn][]*access.Caller{}
 	return s, s.Add(
@@ -164,6 +173,15 @@ func (s *Server) WaitingFor() []string {
 	default:
 		return waiting
 	}
+}
+
+// Unhealthy returns the reasons why a load balancer should send no new caller here.
+func (s *Server) Unhealthy() []string {
+	waiting := s.WaitingFor()
+	if len(waiting) == 0 && s.Draining != nil && s.Draining() {
+		return []string{"the node lags behind a quorum of the voters, so callers should use another one"}
+	}
+	return waiting
 }
 
 // ownsHost reports whether a Host header names this server.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/inside"
+	"github.com/revokd/revokd/internal/view"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
@@ -76,10 +77,6 @@ func (v *Vouched) whole() string {
 	return v.Signed + ".AA"
 }
 
-// maxHealthyStaleness is twice the longest default interval of a node's probes. The libraries count on this value: a
-// node that is not lagging has every write that a quorum confirmed 5 s ago.
-const maxHealthyStaleness = 4 * time.Second
-
 // Synced is the result of [Checker.Sync].
 type Synced struct {
 	Cursor
@@ -113,7 +110,7 @@ func (c *Checker) Sync(ctx context.Context, from Cursor, after []string, tokens 
 	s.Holds = len(after) == 0 || feed.Holds(ctx, after)
 	s.FreshFor, s.Run = feed.FreshFor(), changes.Run()
 	limit := feed.MaxStaleness()
-	s.Lagging = limit-s.FreshFor > min(maxHealthyStaleness, limit/2)
+	s.Lagging = limit-s.FreshFor > min(view.MaxHealthyStaleness, limit/2)
 	s.Position, s.Changed = changes.Since(from.Run, from.Position)
 	if s.Holds {
 		after = nil

@@ -21,6 +21,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -38,10 +39,12 @@ const (
 // CloseIdleConnections alone would miss those that are being dialed or have just lost their last stream.
 type Transport struct {
 	*http.Transport
-	config *tls.Config // nil without TLS; net/http sets TLSClientConfig even then
+	pool   atomic.Pointer[http.Transport] // for new calls: the above, or a clone of it after [Transport.Reconnect]
+	config *tls.Config                    // nil without TLS; net/http sets TLSClientConfig even then
 	dial   func(ctx context.Context, network, addr string) (net.Conn, error)
 
-	endDials context.CancelFunc // cancels all dials, which net/http lets outlive their requests
+	reconnected atomic.Bool        // within the last reconnectEvery
+	endDials    context.CancelFunc // cancels all dials, which net/http lets outlive their requests
 
 	mu      sync.Mutex
 	open    map[*conn]struct{}
@@ -88,11 +91,15 @@ func New(cfg *tls.Config, dial func(ctx context.Context, network, addr string) (
 	t.Protocols.SetUnencryptedHTTP2(cfg == nil)
 	t.Protocols.SetHTTP2(cfg != nil)
 	t.Protocols.SetHTTP1(cfg != nil) // for gateways without HTTP/2: unary calls work, bidirectional streams do not
+	t.pool.Store(t.Transport)
 	return t
 }
 
 // RoundTrip implements [http.RoundTripper].
 func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.Context().Value(reconnectKey{}) != nil {
+		t.Reconnect()
+	}
 	switch {
 	case r.Header["Upgrade"] != nil:
 		return t.upgrade(r)
@@ -105,8 +112,11 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		e.forget = context.AfterFunc(r.Context(), func() { _ = e.ReadCloser.Close() })
 		r.Body = e
 	}
-	return t.Transport.RoundTrip(r)
+	return t.pool.Load().RoundTrip(r)
 }
+
+// CloseIdleConnections closes the unused connections, except those beside an upgraded stream.
+func (t *Transport) CloseIdleConnections() { t.pool.Load().CloseIdleConnections() }
 
 // Refused finds out whether a call to the server at addr (host:port) has failed because the server refuses our
 // certificate. It returns the TLS alert ([net.OpError] "remote error"), or nil.

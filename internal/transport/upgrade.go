@@ -12,15 +12,17 @@ import (
 )
 
 // A unary call is much cheaper over HTTP/1.1 than over HTTP/2, above all on the node's fast path. But a proxy may speak
-// only HTTP/2, and HTTP/1.1 has no pings to detect a frozen node. An upgraded replication stream settles both: it
-// proves that HTTP/1.1 gets through, and it ends when the node falls silent. So unary calls use HTTP/1.1 only while
-// such a stream to their host is open.
+// only HTTP/2, and HTTP/1.1 has no pings to detect a frozen node. An upgraded replication stream proves that HTTP/1.1
+// gets through, and it ends when its node falls silent. So unary calls use HTTP/1.1 only while such a stream to their
+// host is open. Behind a load balancer they may reach another node than the stream, so they have a timeout too.
 
 const (
 	// http1Calls is how many calls to a host use HTTP/1.1 at a time. Each needs a connection, so the rest use HTTP/2.
 	http1Calls = 4
 	// http1Grace is how long those calls may continue after the stream has ended.
 	http1Grace = 5 * time.Second
+	// http1Timeout ends a call on a dead connection. A node answers within 30 s.
+	http1Timeout = 35 * time.Second
 )
 
 // upgraded is a connection that has switched protocols, and the HTTP/1.1 connections that depend on it.
@@ -45,7 +47,7 @@ func (t *Transport) upgrade(r *http.Request) (*http.Response, error) {
 		u.release()
 		return nil, net.ErrClosed
 	}
-	res, err := u.http1.Transport.RoundTrip(r)
+	res, err := u.askUpgrade(r)
 	if err != nil {
 		u.release()
 		return nil, err
@@ -62,6 +64,21 @@ func (t *Transport) upgrade(r *http.Request) (*http.Response, error) {
 	t.upgraded[u.host] = u
 	t.mu.Unlock()
 	return res, nil
+}
+
+// askUpgrade sends r, which has no body, first without its Upgrade header. A proxy that speaks HTTP/2 to the node cannot
+// forward an upgrade, and Caddy counts that as a failure of the node. So the header follows only if the node says that
+// it was reached over HTTP/1.1: with 426, or up to release 0.4 with 505.
+func (u *upgraded) askUpgrade(r *http.Request) (*http.Response, error) {
+	plain := r.Clone(r.Context())
+	plain.Header.Del("Connection")
+	plain.Header.Del("Upgrade")
+	res, err := u.http1.Transport.RoundTrip(plain)
+	if err != nil || res.StatusCode != http.StatusUpgradeRequired && res.StatusCode != http.StatusHTTPVersionNotSupported {
+		return res, err
+	}
+	_ = res.Body.Close() // it is empty, so the connection is used again
+	return u.http1.Transport.RoundTrip(r)
 }
 
 // newHTTP1 returns a transport like t that speaks only HTTP/1.1, over raw sockets where the system has them.
@@ -81,7 +98,7 @@ func (t *Transport) newHTTP1() *Transport {
 	if h.TLSClientConfig != nil {
 		h.TLSClientConfig.NextProtos = []string{"http/1.1"}
 	}
-	h.MaxConnsPerHost, h.MaxIdleConnsPerHost = http1Calls, http1Calls
+	h.MaxConnsPerHost, h.MaxIdleConnsPerHost, h.ResponseHeaderTimeout = http1Calls, http1Calls, http1Timeout
 	return h
 }
 
@@ -111,7 +128,7 @@ func (t *Transport) unary(r *http.Request) (*http.Response, error) {
 		default:
 		}
 	}
-	return t.Transport.RoundTrip(r)
+	return t.pool.Load().RoundTrip(r)
 }
 
 // Close ends the stream now, and the running calls after http1Grace.

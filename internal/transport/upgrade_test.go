@@ -36,6 +36,10 @@ func newUpgradable(t *testing.T) *upgradable {
 func (u *upgradable) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch r.URL.Path {
 	case "/upgrade":
+		if r.Header["Upgrade"] == nil {
+			w.WriteHeader(http.StatusUpgradeRequired)
+			return
+		}
 		conn, _, err := http.NewResponseController(w).Hijack()
 		if err != nil {
 			u.Error(err)

@@ -146,6 +146,10 @@ func (s *Store) Define(definition []byte, now replication.Now) error {
 	return err
 }
 
+// MaxHealthyStaleness is twice the longest default interval of a node's probes. The libraries count on this value: a
+// node that is not lagging has every write that a quorum confirmed 5 s ago.
+const MaxHealthyStaleness = 4 * time.Second
+
 // Oldest is the staleness reported for a replica that has never caught up.
 const Oldest = time.Duration(math.MaxInt64)
 

@@ -82,6 +82,7 @@ type Config struct {
 	Credentials   *access.Credentials
 	Apps          func(local, remote netip.Addr) bool
 	Insecure      bool // serving beyond loopback without TLS; any Host header is accepted
+	Alone         bool
 	Hosts         []string
 	Limits        server.Limits
 	Linger, Drain time.Duration
@@ -109,6 +110,7 @@ type Edge struct {
 	checker *service.Checker
 	writer  *service.Writer
 	logouts *provider.Front
+	lagging func() bool
 }
 
 // New returns an Edge. It starts no goroutine.
@@ -125,12 +127,13 @@ func New(cfg Config) (_ *Edge, err error) {
 		cfg.Hosts = []string{"*"}
 	}
 	cfg.Rates.Apply(cfg.Node)
-	e := new(Edge)
+	e := &Edge{lagging: cfg.Node.Lagging}
 	rules := access.Config{TLS: cfg.TLS != nil, Credentials: cfg.Credentials, Apps: cfg.Apps, Now: cfg.Now}
 	rules.AppActions = cfg.AppActions
 	e.Server, err = server.New(server.Config{
 		Guard: access.NewGuard(rules), TLS: cfg.TLS, Hosts: cfg.Hosts, Limits: cfg.Limits,
 		Linger: cfg.Linger, Drain: cfg.Drain, Logger: cfg.Logger.Named("api"),
+		Draining: cfg.Node.Draining, Alone: cfg.Alone,
 		Refused: func(ctx context.Context, by access.Call, err error) { e.writer.Refused(ctx, by, err) },
 		Warnings: func() []string {
 			if cfg.Warning != "" {
@@ -241,6 +244,7 @@ func (e *Edge) Serve(ctx context.Context, ln net.Listener) error {
 	defer running.Wait()
 	defer stop()
 	running.Go(func() { e.Admin.Run(background) })
+	running.Go(func() { shedWhile(background, e.lagging, e.Shed) })
 	running.Go(func() { e.Redis.Migrate(background) })
 	running.Go(func() { e.logouts.Run(background, func() bool { return len(e.WaitingFor()) == 0 }) })
 	counting, sumUp := context.WithCancel(context.WithoutCancel(ctx)) // outlives ctx, to count requests during shutdown

@@ -168,6 +168,13 @@ func TestMatrix(t *testing.T) {
 			unknown := code == http.StatusUnauthorized || code == http.StatusTooManyRequests && strings.Contains(text, "unknown or expired")
 			refused := unknown || code == http.StatusForbidden && strings.Contains(text, "role may not do this")
 			want := allowed(strings.Fields(roles))
+			if roles == noOne && who != "nobody" && who != "stranger" && who != "anybody" {
+				// By this a client tells a method that the node lacks from one that its role may not call.
+				if code != http.StatusNotFound {
+					t.Errorf("%s as %s: %d %s, want 404", row, who, code, text)
+				}
+				continue
+			}
 			if refused == want {
 				t.Errorf("%s as %s: %d %s, allowed %v", row, who, code, text, want)
 			}

@@ -26,7 +26,7 @@ func healthCommand(c *cmdutil.Env) *cobra.Command {
 		Short: "Report with the exit code whether the node or sidecar is ready",
 		Long: `Exit with 0 if the node is ready to answer, and with 1 if not. Use it as a health check for
 containers and in scripts. Warnings go to stderr and do not change the exit code: a cluster of
-several nodes has only one voter, or settings differ.
+several nodes has only one voter, settings differ, or a node of REVOKD_URL is not in the cluster.
 
 Beside a sidecar or gateway the command reports that, and not the nodes of REVOKD_URL. It looks for
 one at the address in REVOKD_API_ADDR or REVOKD_CONFIG, or else at 127.0.0.1:7950.`,
@@ -160,6 +160,9 @@ func reportReady(ctx context.Context, c *cmdutil.Env, p *process) error {
 		return err
 	case json.Unmarshal(body, &r) != nil || r.Ready != (status == http.StatusOK):
 		return p.unexpected("/readyz", status)
+	}
+	r.Warnings = append(r.Warnings, c.Strays(ctx)...)
+	switch {
 	case c.Output == "json":
 		err = c.PrintJSON(r)
 	case r.Ready:

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/revokd/revokd/internal/bearer"
+	"github.com/revokd/revokd/internal/clock"
 	"github.com/revokd/revokd/internal/pki"
 	"github.com/revokd/revokd/internal/platform"
 	"github.com/revokd/revokd/internal/transport"
@@ -71,9 +72,10 @@ func (c *Env) HTTPClient() (client *http.Client, base string, err error) {
 		}
 	}
 	conn := transport.New(cfg, nil)
-	n.begin(conn, c.Timeout)
+	members := &transport.Members{Base: certDiagnoser{conn}, Addrs: n.addrs, Mono: clock.System().Mono}
+	n.begin(members, c.Timeout)
 	base, err = c.BaseURL()
-	return &http.Client{Transport: toNodeInUse{&bearer.Transport{Base: certDiagnoser{conn}, Token: token}, n}}, base, err
+	return &http.Client{Transport: toNodeInUse{&bearer.Transport{Base: members, Token: token}, n}}, base, err
 }
 
 // probableCause is an error that was diagnosed by a separate probe after a call had failed. It does not prove that the
@@ -139,12 +141,13 @@ func Call[Req, Res any](ctx context.Context, c *Env, m Method[Req, Res], req *Re
 		if err == nil {
 			return res.Msg, nil
 		}
-		begun = begun || !rejectedUnstarted(err) && !notDialed(err)
+		stray := errors.Is(err, transport.ErrAlone)
+		begun = begun || !rejectedUnstarted(err) && !notDialed(err) && !stray
 		if ctx.Err() == nil || lastErr == nil {
 			lastErr = err
 		}
 		err = lastErr
-		arrived = arrived || !connect.IsWireError(err) && !errors.Is(err, platform.ErrConnRefused) &&
+		arrived = arrived || !connect.IsWireError(err) && !errors.Is(err, platform.ErrConnRefused) && !stray &&
 			(!noHandshake(err) || errors.As(err, new(*probableCause)))
 		// A connection that the server closes immediately can look like a cancellation. A retry finds the real cause.
 		ended := connect.CodeOf(err) == connect.CodeCanceled && ctx.Err() == nil

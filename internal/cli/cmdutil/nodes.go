@@ -3,6 +3,7 @@ package cmdutil
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -20,6 +21,7 @@ import (
 	"github.com/revokd/revokd/internal/nodeurl"
 	"github.com/revokd/revokd/internal/pki"
 	"github.com/revokd/revokd/internal/textfile"
+	"github.com/revokd/revokd/internal/transport"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -174,6 +176,13 @@ func (n *nodes) current() *url.URL {
 	return n.urls[n.inUse]
 }
 
+func (n *nodes) addrs() (list []string) {
+	for _, u := range n.urls {
+		list = append(list, u.Host)
+	}
+	return list
+}
+
 // several reports whether more than one node is configured. n may be nil.
 func (n *nodes) several() bool { return n != nil && len(n.urls) > 1 }
 
@@ -183,6 +192,9 @@ const (
 	longestSearch = 3 * time.Second
 	headStart     = 200 * time.Millisecond
 )
+
+// straySearch is short, because a silent address delays the health check by that long.
+const straySearch = time.Second
 
 // begin picks the first node to call, if there are several and none has been picked yet.
 func (n *nodes) begin(probe http.RoundTripper, timeout time.Duration) {
@@ -211,7 +223,10 @@ func (n *nodes) choose(ctx context.Context, from int, timeout time.Duration) {
 		var next <-chan time.Time
 		if asked < len(n.urls) {
 			i := (from + asked) % len(n.urls)
-			asking.Go(func() { answers <- answer{i, n.readyStatus(ctx, n.urls[i])} })
+			asking.Go(func() {
+				status, _ := n.readyStatus(ctx, n.urls[i]) // the call itself reports an error
+				answers <- answer{i, status}
+			})
 			asked, next = asked+1, time.After(min(headStart, limit/time.Duration(2*len(n.urls))))
 		}
 		select {
@@ -230,18 +245,40 @@ func (n *nodes) choose(ctx context.Context, from int, timeout time.Duration) {
 	}
 }
 
+// Strays returns a warning for each configured node that is alone, while others may form a cluster. It may be called
+// after [Env.HTTPClient].
+func (c *Env) Strays(ctx context.Context) []string {
+	n := c.nodes
+	if !n.several() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, min(straySearch, c.Timeout))
+	defer cancel()
+	found := make([]string, len(n.urls))
+	var asking sync.WaitGroup
+	for i, node := range n.urls {
+		asking.Go(func() {
+			if _, err := n.readyStatus(ctx, node); errors.Is(err, transport.ErrAlone) {
+				found[i] = node.Host + ": " + err.Error()
+			}
+		})
+	}
+	asking.Wait()
+	return slices.DeleteFunc(found, func(s string) bool { return s == "" })
+}
+
 // readyStatus returns the status of a node's /readyz, or 0 if the node does not answer.
-func (n *nodes) readyStatus(ctx context.Context, node *url.URL) int {
+func (n *nodes) readyStatus(ctx context.Context, node *url.URL) (int, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, node.JoinPath("readyz").String(), nil)
 	if err != nil {
-		return 0
+		return 0, err
 	}
 	res, err := n.probe.RoundTrip(req)
 	if err != nil {
-		return 0
+		return 0, err
 	}
 	_ = res.Body.Close() // only the status code matters
-	return res.StatusCode
+	return res.StatusCode, nil
 }
 
 // toNodeInUse is a transport that sends each request to the node in use.

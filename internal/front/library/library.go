@@ -95,6 +95,7 @@ func (f *Front) wait(ctx context.Context, q *question) time.Duration {
 		return f.pace.pause(time.Now())
 	case <-f.server.Stopping(): // the server still accepts requests for a while, so clients must pause or would spin
 		return stoppingPause
+	case <-server.Shed(ctx):
 	case <-over.C:
 	case <-ctx.Done():
 	}

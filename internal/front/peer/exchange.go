@@ -3,7 +3,8 @@
 //
 // # Goroutines
 //
-// The handler of Exchange reads its stream. A second goroutine ends the session when the server stops.
+// The handler of Exchange reads its stream. A second goroutine ends the session when the server stops, or sheds a
+// client.
 package peer
 
 import (
@@ -12,6 +13,7 @@ import (
 	"fmt"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect"
@@ -41,6 +43,14 @@ const sendTimeout = 10 * time.Second
 // renewEvery is how often the write deadline is extended. Doing so for every message would be costly, because each
 // extension wakes the connection's goroutine.
 const renewEvery = time.Second
+
+// A session is copying the table until copyPause after its last message of at least copyBytes.
+const (
+	copyBytes = 8 << 10
+	copyPause = 2 * time.Second
+)
+
+var errLagging = errors.New("the node lags behind a quorum of the voters: reconnect, to reach another one")
 
 // Front serves replication to other nodes and to clients.
 type Front struct {
@@ -111,25 +121,45 @@ func (f *Front) serve(ctx context.Context, stream exchange.Stream, limits deadli
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	go func() { // the deferred cancel ends this goroutine when the handler returns
-		select {
-		case <-f.server.Stopping():
-			cancel(refusal.ErrStopping)
-		case <-ctx.Done():
-		}
-	}()
+	s := &session{call: call, stream: stream, limits: limits}
+	go func() { cancel(f.awaitEnd(ctx, s, peer.Client)) }() // the deferred cancel ends it when the handler returns
 	_ = limits.SetReadDeadline(time.Time{})
 	_ = limits.SetWriteDeadline(time.Time{})
 	// This sends the headers, so that the other side knows that the session has begun.
 	if err := stream.Send(&pb.ExchangeMessage{}); err != nil {
 		return err
 	}
-	err := f.node.Session(ctx, &session{call: call, stream: stream, limits: limits}, peer)
+	err := f.node.Session(ctx, s, peer)
 	_ = limits.SetWriteDeadline(time.Now().Add(f.server.Limits.Read)) // time to send the trailers
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, context.Canceled) {
 		return cause
 	}
 	return err
+}
+
+// awaitEnd waits until the server wants a session to end, and returns the reason. It returns nil if ctx ends first.
+func (f *Front) awaitEnd(ctx context.Context, s *session, client bool) error {
+	var shed <-chan struct{}
+	if client {
+		shed = server.Shed(ctx)
+	}
+	var quiet <-chan time.Time
+	for {
+		select {
+		case <-f.server.Stopping():
+			return refusal.ErrStopping
+		case <-ctx.Done():
+			return nil
+		case <-shed:
+		case <-quiet:
+		}
+		// A replica that copies the table would have to begin again, and might never finish while all nodes lag.
+		left := time.Until(time.UnixMilli(s.copied.Load()).Add(copyPause))
+		if left <= 0 {
+			return connect.NewError(connect.CodeUnavailable, errLagging)
+		}
+		shed, quiet = nil, time.After(min(left, copyPause))
+	}
 }
 
 // session adapts the server's side of an Exchange stream for [node.Node.Session].
@@ -138,12 +168,17 @@ type session struct {
 	stream exchange.Stream
 	limits deadlines
 	once   sync.Once
-	renew  time.Time // when to extend the write deadline next; owned by Send
+	renew  time.Time    // when to extend the write deadline next; owned by Send
+	copied atomic.Int64 // when Send last had copyBytes, in Unix milliseconds
 	statedAge
 }
 
 func (e *session) Send(message []byte) error {
-	if now := time.Now(); now.After(e.renew) {
+	now := time.Now()
+	if len(message) >= copyBytes {
+		e.copied.Store(now.UnixMilli())
+	}
+	if now.After(e.renew) {
 		_ = e.limits.SetWriteDeadline(now.Add(sendTimeout))
 		e.renew = now.Add(renewEvery)
 	}

@@ -24,8 +24,13 @@ func (f *Front) upgradable(route server.Route) server.Route {
 	grpc := route.Handler
 	route.Handler = func(w http.ResponseWriter, r *http.Request) {
 		call := server.RequestOf(r.Context())
-		if !server.WantsUpgrade(r, exchange.Protocol) || mayExchange(call.Caller, peerOf(call)) != nil {
+		if r.ProtoMajor != 1 || mayExchange(call.Caller, peerOf(call)) != nil {
 			grpc(w, r)
+			return
+		}
+		if !server.WantsUpgrade(r, exchange.Protocol) {
+			w.Header().Set("Upgrade", exchange.Protocol)
+			w.WriteHeader(http.StatusUpgradeRequired)
 			return
 		}
 		conn, err := server.Upgrade(r.Context(), exchange.Protocol)

@@ -36,6 +36,7 @@ type conn struct {
 	backlog backlog
 	command *command // the running command
 	closing bool     // close the connection once the pending replies are sent
+	leaving bool     // close it after the commands that have arrived, so that a load balancer picks another node
 
 	// The revocations of consecutive commands are batched into one write, which is made before the next reply.
 	revocations []request
@@ -103,7 +104,7 @@ func (c *conn) turn(from io.Reader) (p rawsock.Progress) {
 		case args != nil:
 			c.execute(args)
 			c.command, p = nil, rawsock.Answered
-		case c.server.ending.Load():
+		case c.server.ending.Load(), c.leaving:
 			c.closing = true
 		default:
 			c.in.shrink()

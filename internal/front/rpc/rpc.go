@@ -80,6 +80,9 @@ func (f *Front) ask(
 	if err != nil {
 		return nil, err
 	}
+	if m.GetFreshness() == pb.Freshness_FRESHNESS_ANY {
+		server.FailOpen(ctx)
+	}
 	q.NoWait, q.Read = late, read
 	a := f.checker.Check(ctx, q)
 	if a.Err != nil {

@@ -37,7 +37,7 @@ var imports = map[string]string{
 	"internal/bearer":    "internal/textfile",
 	"internal/nodeurl":   "internal/bearer internal/textfile",
 	"internal/inside":    "internal/clock proto/revokd/v1 revocation",
-	"internal/transport": "internal/rawsock",
+	"internal/transport": "internal/platform internal/rawsock",
 	"internal/exchange":  "cluster/replication proto/",
 
 	"internal/clustersecret": "internal/bearer internal/pki internal/textfile",
@@ -66,7 +66,7 @@ var imports = map[string]string{
 
 	// Process
 	"node": "cluster cluster/replication cluster/voters internal/admission internal/atomicfile internal/clock " +
-		"internal/settings internal/view journal revocation ttlstore",
+		"internal/platform internal/settings internal/view journal revocation ttlstore",
 
 	"internal/admission": "revocation",
 

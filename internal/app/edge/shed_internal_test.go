@@ -1,0 +1,39 @@
+package edge
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// roundsOf returns when shedWhile sheds in a run of the given length.
+func roundsOf(t *testing.T, length time.Duration, lags func(time.Duration) bool) (rounds []time.Duration) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), length)
+		defer cancel()
+		began := time.Now()
+		shedWhile(ctx, func() bool { return lags(time.Since(began)) }, func() { rounds = append(rounds, time.Since(began)) })
+	})
+	return rounds
+}
+
+func TestShedRounds(t *testing.T) {
+	if rounds := roundsOf(t, time.Minute, func(time.Duration) bool { return false }); rounds != nil {
+		t.Errorf("a healthy node sheds at %v", rounds)
+	}
+	rounds := roundsOf(t, 10*time.Minute, func(time.Duration) bool { return true })
+	before := func(d time.Duration) int {
+		n, _ := slices.BinarySearch(rounds, d)
+		return n
+	}
+	if rounds[0] != lagEvery || before(5*time.Second) != 5 || before(time.Minute) > 11 ||
+		len(rounds)-before(5*time.Minute) != 10 {
+		t.Errorf("a lagging node sheds at %v", rounds)
+	}
+	flapping := roundsOf(t, time.Minute, func(at time.Duration) bool { return at/lagEvery%2 == 0 })
+	if len(flapping) > 60 {
+		t.Errorf("a node that flaps sheds %d times a minute", len(flapping))
+	}
+}

@@ -1,0 +1,21 @@
+package server
+
+import (
+	"fmt"
+	"net/http"
+
+	"github.com/revokd/revokd/internal/transport"
+)
+
+// refuseAlone answers a caller that has the addresses of a cluster, if this node belongs to none. It reports whether it
+// has done so. [transport.Members] is the caller's side.
+func (s *Server) refuseAlone(w http.ResponseWriter, r *http.Request) bool {
+	if !s.Alone || r.Header[transport.HeaderCluster] == nil {
+		return false
+	}
+	w.Header().Set(transport.HeaderAlone, s.run)
+	text := fmt.Sprintf("this node is alone, and not of the cluster at the caller's other addresses: "+
+		"restart it with --join, or give the caller only its address (run %s)", s.run)
+	http.Error(w, text, http.StatusMisdirectedRequest)
+	return true
+}

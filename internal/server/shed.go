@@ -1,0 +1,54 @@
+package server
+
+import (
+	"context"
+	"net/http"
+)
+
+// A load balancer picks a node for each connection, and leaves open connections alone when the node fails its health
+// check. So only the node can move the callers that it should no longer serve, by making them connect again.
+
+// Shed asks the callers on all open connections to reconnect, and fails no request. A connection ends after its next
+// response, or with GOAWAY in HTTP/2. Idle ones on the fast path end now: a pool might use them much later.
+// Shed must not be called concurrently.
+func (s *Server) Shed() {
+	close(*s.shed.Swap(new(make(chan struct{}))))
+	if fast := s.fastConns.Load(); fast != nil {
+		fast.dismissIdle(func(c *conn) bool { return !c.failsOpen.Load() })
+	}
+}
+
+// Shed returns a channel that [Server.Shed] closes if the connection of ctx was open then. A caller's stream or long
+// poll should end with it.
+func Shed(ctx context.Context) <-chan struct{} {
+	if c, ok := ctx.Value(connKey{}).(*conn); ok {
+		return c.shed
+	}
+	return nil
+}
+
+// IsShed reports whether the channel of [Shed] is closed.
+func IsShed(ctx context.Context) bool {
+	select {
+	case <-Shed(ctx):
+		return true
+	default:
+		return false
+	}
+}
+
+// closeIfShed makes the response the last one of a connection that was shed.
+func closeIfShed(w http.ResponseWriter, r *http.Request) {
+	if IsShed(r.Context()) {
+		w.Header().Set("Connection", "close")
+	}
+}
+
+// FailOpen keeps the connection of a caller that accepts verdicts of any staleness. If all nodes lag, its load balancer
+// would have no node for a new connection.
+func FailOpen(ctx context.Context) {
+	if c, ok := ctx.Value(connKey{}).(*conn); ok {
+		c.failsOpen.Store(true)
+		RequestOf(ctx).response.Del("Connection")
+	}
+}

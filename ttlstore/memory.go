@@ -40,7 +40,7 @@ type memory struct {
 	rest    []uint64              // unused part of the last region
 	free    map[uint64][][]uint64 // free list: pieces by their size in cache lines
 	idle    int64                 // total bytes in free
-	kept    int64                 // bytes in free after the last trim
+	kept    int64                 // the lowest value of idle since the free list was last coalesced
 }
 
 // region is one mapping (whole) and the part of it that is aligned to huge pages (use).
@@ -80,10 +80,10 @@ func (m *memory) block(lines uint64, isolate bool) (*block, error) {
 func (m *memory) retire(words int) { m.retired.Add(int64(words * 8)) }
 
 // wantsGC reports whether more than least bytes, and more than 1/16 of the store, await a garbage collection. If so, it
-// resets the count.
+// resets the count. Under a small limit it takes less, or garbage would use up the room for items.
 func (m *memory) wantsGC(least int64) bool {
 	r := m.retired.Load()
-	return r > least && r > m.size.Load()/16 && !m.running.Load() && m.retired.CompareAndSwap(r, 0)
+	return r > min(least, m.limit/32) && r > m.size.Load()/16 && !m.running.Load() && m.retired.CompareAndSwap(r, 0)
 }
 
 // reclaim starts a garbage collection if wantsGC says so. It does not wait for the collection, because the caller may
@@ -125,9 +125,15 @@ func (m *memory) allocate(lines uint64, isolate bool) (unsafe.Pointer, error) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	return m.take(lines, isolate)
+}
+
+// take is allocate for mapped memory. The caller holds m.mu.
+func (m *memory) take(lines uint64, isolate bool) (unsafe.Pointer, error) {
+	n := int64(lines * lineBytes)
 	isolate = isolate && m.size.Load() > minRegion
 	if isolate && uint64(len(m.rest)) < lines*lineWords {
-		isolate = m.mapRegion(n) == nil
+		isolate = m.mapRegion(n, m.limit) == nil
 	}
 	if !isolate {
 		if words := m.reuse(lines); words != nil {
@@ -136,7 +142,15 @@ func (m *memory) allocate(lines uint64, isolate bool) (unsafe.Pointer, error) {
 		}
 	}
 	if uint64(len(m.rest)) < lines*lineWords {
-		if err := m.mapRegion(n); err != nil {
+		err := m.mapRegion(n, m.limit)
+		if err != nil && m.idle > m.kept { // the free memory may only be fragmented
+			m.coalesce()
+			return m.take(lines, false)
+		}
+		if err != nil { // live chunks cannot move, so the gaps between them must not count against the limit
+			err = m.mapRegion(n, m.limit+min(m.idle, m.limit/4))
+		}
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -165,6 +179,7 @@ func (m *memory) reuse(lines uint64) []uint64 {
 	}
 	m.idle -= int64(len(words) * 8)
 	m.put(words[lines*lineWords:])
+	m.kept = min(m.kept, m.idle)
 	return words[:lines*lineWords]
 }
 
@@ -176,14 +191,17 @@ func (m *memory) put(words []uint64) {
 	}
 }
 
-// trim coalesces adjacent free pieces and unmaps the regions that are entirely free. It does nothing unless at least
-// half of the memory is free.
+// trim returns memory to the system if at least half of it is free.
 func (m *memory) trim() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.idle < minRegion || m.idle < m.size.Load()/2 || m.idle <= m.kept {
-		return
+	if m.idle >= minRegion && m.idle >= m.size.Load()/2 && m.idle > m.kept {
+		m.coalesce()
 	}
+}
+
+// coalesce joins adjacent free pieces and unmaps the regions that are entirely free. The caller holds m.mu.
+func (m *memory) coalesce() {
 	address := func(words []uint64) uintptr { return uintptr(unsafe.Pointer(unsafe.SliceData(words))) }
 	var pieces [][]uint64
 	for _, list := range m.free {
@@ -221,15 +239,15 @@ func (m *memory) trim() {
 	m.kept = m.idle
 }
 
-// mapRegion maps a region with room for n bytes.
-func (m *memory) mapRegion(n int64) error {
+// mapRegion maps a region with room for n bytes, unless more than limit bytes would then be mapped.
+func (m *memory) mapRegion(n, limit int64) error {
 	have := m.size.Load()
 	size := max(n, min(max(have/32, minRegion), maxRegion))
-	if have+size > m.limit {
+	if have+size > limit {
 		size = n
 	}
 	size = (size + hugeBytes - 1) / hugeBytes * hugeBytes
-	if have+size > m.limit {
+	if have+size > limit {
 		return m.full()
 	}
 	whole, b, err := mapMemory(int(size))

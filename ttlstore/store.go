@@ -516,3 +516,17 @@ func (s *Store) Stats() Stats {
 
 // Size returns Items and Bytes of [Stats] without reading the shards.
 func (s *Store) Size() (items int, bytes int64) { return int(s.items.Load()), s.memory.bytes() }
+
+// An item takes about 55 bytes with its slot and its share of the filter. The rest of itemBudget is for replaced tables
+// that await a garbage collection, and for fragmentation. fixedBytes is for the tables of a small store, which grow in
+// large steps.
+const (
+	itemBudget = 80
+	fixedBytes = 4 << 20
+)
+
+// Capacity returns the number of items to plan for under MaxItems and MaxBytes. Compare it with the number of items to
+// tell how full the store is. The bytes in use do not tell, because the memory of freed items is kept for new ones.
+func (s *Store) Capacity() int {
+	return int(min(int64(s.cfg.MaxItems), (s.cfg.MaxBytes-fixedBytes)/itemBudget))
+}

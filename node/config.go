@@ -42,8 +42,10 @@ type Config struct {
 	// replaced atomically. Without it keys cannot be rotated, unless Durability is memory.
 	RingFile string
 	Policy   revocation.Policy
-	Slack    time.Duration   // see revocation.TableConfig; fixed for the life of Dir: see ErrSlack
-	Store    ttlstore.Config // memory limits
+	Slack    time.Duration // see revocation.TableConfig; fixed for the life of Dir: see ErrSlack
+	// Store limits the memory. The node is full at MaxItems-Reserve records, or earlier if MaxBytes requires it. It then
+	// refuses writes, except for an admin's blocks, and still accepts its peers' records.
+	Store ttlstore.Config
 	// Digests is token.Verifier.Digests. If it is set, the node compares them and Policy with the settings of its data
 	// and of its peers: see [Node.Warnings]. It then refuses a policy that leaves out a claim name of its data. For
 	// revokd's own packages only.
@@ -62,7 +64,7 @@ type Config struct {
 	ProbeEvery   time.Duration // interval of staleness probes; default MaxStaleness/15, 50 ms to 2 s
 	// NodeRecords limits the live records that this node holds from any one node, itself included. NodeRate limits the
 	// records per second that it accepts from any one peer, averaged over ten seconds. Records beyond these limits are
-	// refused. The defaults are the table's capacity for writers, and 250 000.
+	// refused. The defaults are all that the table holds, and 250 000.
 	NodeRecords, NodeRate int
 	// IssuerRecords is the quota of live records that writers may create on this node for one issuer: see [Writer]. 0
 	// means no limit.

@@ -11,7 +11,8 @@
 //
 // # Files
 //
-// The node's life cycle is in node.go, and its settings in config.go. The other files are grouped by job:
+// The node's life cycle is in node.go, its settings in config.go, and the limit of its records in limit.go. The other
+// files are grouped by job:
 //
 //	checks       check.go, check_after.go (consistency tokens), query.go (other reads of the table)
 //	writes       write.go (the steps), write_commit.go (sequence numbers, journal, merge), write_ack.go (quorum),
@@ -26,7 +27,7 @@
 //	keys         keyring.go, keyring_change.go (fingerprint keys)
 //	time         clock.go (guarded time, clock skew), policy.go (token lifetimes)
 //	settings     settings.go (differences from the data and from peers)
-//	monitoring   readiness.go, status.go
+//	monitoring   readiness.go, obstacles.go (why logouts fail), status.go
 //
 // # Terms
 //

@@ -215,7 +215,8 @@ const reportEvery = 2 * time.Second
 
 func (n *Node) progress(p journal.Progress) {
 	if p.Files == 0 && p.Records == 0 {
-		n.table.Expect(int(p.BytesTotal / entrySize)) // a slight overestimate, to presize the table
+		// Presize the table. The journal may have many more expired records than there is memory for.
+		n.table.Expect(min(int(p.BytesTotal/entrySize), n.limit))
 	}
 	n.mu.Lock()
 	n.replay = p

@@ -54,6 +54,7 @@ type Node struct {
 	cfg         Config
 	log         hclog.Logger
 	table       *revocation.Table
+	limit       int // the number of records at which the node is full
 	commits     commits
 	journal     *journal.Journal // nil with DurabilityMemory
 	idempotency *idempotencyCache
@@ -105,21 +106,18 @@ func New(cfg Config) (*Node, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	table, err := revocation.NewTable(revocation.TableConfig{Key: cfg.Key, Slack: cfg.Slack, Store: cfg.Store, Policy: cfg.Policy})
+	table, limit, err := newTable(&cfg)
 	if err != nil {
 		return nil, err
 	}
 	n := &Node{cfg: cfg, log: cfg.Logger.Named("node"), table: table, started: cfg.Clock.Mono(), elapsed: clock.NewElapsed(cfg.Clock), after: view.NewAfter(cfg.Key)}
-	limits := table.Stats(0)
-	forWriters := limits.Limit - cfg.Store.Reserve
-	if n.cfg.NodeRecords == 0 {
-		n.cfg.NodeRecords = forWriters
-	}
+	n.limit = limit
+	// By default the quota of a node refuses nothing that the table has room for.
+	n.cfg.NodeRecords = cmp.Or(cfg.NodeRecords, table.Stats(0).Limit)
 	n.gate = admission.New(admission.Config{
 		Table: table, Key: cfg.Key, Now: cfg.Clock.Now, Deadline: n.deadlineOf,
-		Records: forWriters, OwnRecords: n.cfg.NodeRecords, IssuerRecords: cfg.IssuerRecords,
-		Bytes: limits.BytesLimit / 10 * 9, // 10% is headroom for resizing tables and for the next start
-		Own:   func() int { return int(n.replica.held.Load()) },
+		Records: limit, Reserve: reserve(limit), OwnRecords: n.cfg.NodeRecords, IssuerRecords: cfg.IssuerRecords,
+		Own: func() int { return int(n.replica.held.Load()) },
 		// Peers refuse all records beyond NodeRate, so refresh token rotations leave half of it to logouts.
 		Rotations: max(1, cmp.Or(cfg.NodeRate, replication.DefaultNodeRate)/2),
 	})

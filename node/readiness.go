@@ -28,7 +28,8 @@ func (n *Node) Ready() []string {
 		waiting = append(waiting, why)
 	}
 	if err := n.diskError(); err != nil {
-		waiting = append(waiting, "the disk refuses writes: "+err.Error())
+		waiting = append(waiting, "the disk refuses writes: "+err.Error()+
+			"; free space in --data-dir, or repair the disk and restart")
 	} else if n.journal != nil && n.replayed.Load() && !n.policyKept.Load() {
 		waiting = append(waiting, "the policy in force is not on disk yet")
 	}

@@ -76,8 +76,8 @@ type Status struct {
 	WaitingFor    []string
 	Durability    Durability
 	Wall, Guarded time.Time
-	Clock         string // "ok", or a description of the problem
-	Table         revocation.TableStats
+	Clock         string                // "ok", or a description of the problem
+	Table         revocation.TableStats // its Limit is the number of records at which the node is full
 	Uptime        time.Duration
 	KeyID         revocation.KeyID // id of the first fingerprint key, even after its removal
 	Keys          []KeyStatus
@@ -108,6 +108,7 @@ func (n *Node) Status() Status {
 		Table: n.table.Stats(n.Now()), Uptime: n.cfg.Clock.Mono() - n.started, KeyID: n.cfg.Key.ID(), Keys: n.Keys(), Writes: n.counts.stats(),
 		EarlierClients: int(n.replica.earlier.Load()),
 	}
+	s.Table.Limit = n.limit
 	if c := n.census.last.Load(); c != nil {
 		s.Census = *c
 	}

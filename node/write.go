@@ -512,7 +512,7 @@ func (n *Node) writable() error {
 func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (revocation.Plan, error) {
 	wall := reading.Wall
 	switch {
-	case wallTrusted(reading) && (n.members == nil || !n.members.jumpUnconfirmed()):
+	case n.datesCutoffs(reading):
 	case needsClock(r):
 		return revocation.Plan{}, fmt.Errorf("%w: %s", ErrClock, n.clockProblem(reading))
 	default:
@@ -535,6 +535,11 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 		plan.Notes = append(plan.Notes, revocation.Note{Kind: revocation.NoteEarlierClient, Message: "a Go service with a client of an earlier release is connected, which may not apply this revocation"})
 	}
 	return plan, n.advise(&plan, by)
+}
+
+// datesCutoffs reports whether the wall clock is trusted to say what "now" means in a request.
+func (n *Node) datesCutoffs(r clock.Reading) bool {
+	return wallTrusted(r) && (n.members == nil || !n.members.jumpUnconfirmed())
 }
 
 // needsClock reports whether the meaning of a request depends on the current time.

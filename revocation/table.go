@@ -412,6 +412,9 @@ func (t *Table) Held(r Record, now int64) (held Record, dot uint64, ok bool) {
 	return t.unpack(&it, s), it.Data[1], true
 }
 
+// Capacity returns how many records fit: see [ttlstore.Store.Capacity]. For revokd's own packages only.
+func (t *Table) Capacity() int { return t.store.Capacity() }
+
 // Expect makes room for about this many records: see [ttlstore.Store.Expect].
 func (t *Table) Expect(records int) { t.store.Expect(records) }
 

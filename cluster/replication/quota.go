@@ -119,14 +119,16 @@ func (r *Replica) recount() {
 }
 
 // recountEarly starts a recount when a meter is halfway from its last count to the quota. Overwrites raise a meter too,
-// and would otherwise get the node's records refused until the next recount.
+// and would otherwise get the node's records refused until the next recount. It also recounts while this node is near
+// its own quota: it may then write nothing, and only a recount shows that its records have expired.
 func (r *Replica) recountEarly() {
 	if r.now.Mono < r.metersAt || !r.metered() {
 		return
 	}
 	r.metersAt = r.now.Mono + recountEvery
-	for _, m := range r.meters {
-		if m.held > m.counted && m.held > (m.counted+r.cfg.NodeRecords)/2 {
+	for node, m := range r.meters {
+		near := node == r.cfg.Name && m.held >= r.cfg.NodeRecords/10*8
+		if near || m.held > m.counted && m.held > (m.counted+r.cfg.NodeRecords)/2 {
 			r.recount()
 		}
 	}

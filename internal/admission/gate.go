@@ -28,13 +28,13 @@ type Config struct {
 	// Deadline returns when the table evicts a record that must be retained until the given time, in Unix seconds.
 	Deadline func(until uint32) uint32
 
-	// Writes are refused once the table holds Records records or Bytes bytes. OwnRecords limits the live records that
-	// this node itself has written, and Own returns their current number.
-	Records, OwnRecords int
-	Bytes               int64
-	Own                 func() int
-	IssuerRecords       int // largest number of live records on this node from writers for one issuer; 0: no limit
-	Rotations           int // largest number of rotations in a second; 0: no limit
+	// The node is full once the table holds Records records. An admin's blocks and unblocks may add Reserve more.
+	Records, Reserve int
+	// OwnRecords limits the live records that this node itself has written, and Own returns their current number.
+	OwnRecords    int
+	Own           func() int
+	IssuerRecords int // largest number of live records on this node from writers for one issuer; 0: no limit
+	Rotations     int // largest number of rotations in a second; 0: no limit
 }
 
 // Gate checks the writes on a node. It may be used concurrently.
@@ -132,7 +132,11 @@ func (g *Gate) Ticket(by *Caller, rehearsal bool) Ticket {
 // [revocation.Table.Define]. now is the time by which records expire, in Unix milliseconds.
 func (t *Ticket) Admit(plan *revocation.Plan, records []revocation.Record, now int64) error {
 	g := t.gate
-	if err := g.room(len(records)); err != nil {
+	limit := g.cfg.Records
+	if !t.by.bound() && records[len(records)-1].Stamped() { // an admin's block or unblock
+		limit += g.cfg.Reserve
+	}
+	if err := g.room(limit, len(records)); err != nil {
 		return err
 	}
 	charges, err := t.charge(plan, records, now)
@@ -181,18 +185,22 @@ func (t *Ticket) Close(failed bool) {
 // Pending returns the number of admitted records that are not in the table yet.
 func (g *Gate) Pending() int { return int(g.pending.Load()) }
 
-// room returns an error if the table cannot take more additional records, so that they are refused before they reach
-// the disk. It may refuse a little early, because some pending records will only replace existing ones.
-func (g *Gate) room(more int) error {
-	records, bytes := g.cfg.Table.Size()
-	more += g.Pending()
-	switch c := &g.cfg; {
-	case records+more > c.Records:
-		return fmt.Errorf("%w: %d records, limit %d", revocation.ErrFull, records, c.Records)
-	case c.OwnRecords < c.Records && c.Own()+more > c.OwnRecords:
-		return fmt.Errorf("%w: %d records of this node, limit %d", revocation.ErrFull, c.Own(), c.OwnRecords)
-	case bytes > c.Bytes:
-		return fmt.Errorf("%w: %d bytes, limit %d", revocation.ErrFull, bytes, c.Bytes)
+// Full returns the error that a logout would get for lack of room, or nil. The error names the setting that helps.
+func (g *Gate) Full() error {
+	const ofUser = 2 // the records of a user's logout
+	return g.room(g.cfg.Records, ofUser)
+}
+
+// room returns an error if the table has reached limit, so that records are refused before they reach the disk. It may
+// refuse a little early, because some pending records will only replace existing ones. The last write may exceed limit,
+// so that a full node is full for writes of any size. Peers enforce OwnRecords exactly, so all more records must fit.
+func (g *Gate) room(limit, more int) error {
+	records, _ := g.cfg.Table.Size()
+	switch c, pending := &g.cfg, g.Pending(); {
+	case records+pending >= limit:
+		return fmt.Errorf("%w: raise --max-memory, and --max-records if it is set", revocation.ErrFull)
+	case c.OwnRecords < limit && c.Own()+pending+more > c.OwnRecords:
+		return fmt.Errorf("%w for the writes of this node: raise --max-node-records on all nodes", revocation.ErrFull)
 	}
 	return nil
 }

@@ -39,9 +39,6 @@ func testGate(t testing.TB, c Config) *Gate {
 	if c.Records == 0 {
 		c.Records, c.OwnRecords = 1000, 1000
 	}
-	if c.Bytes == 0 {
-		c.Bytes = 1 << 40
-	}
 	return New(c)
 }
 

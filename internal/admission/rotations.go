@@ -98,11 +98,11 @@ func (t *Ticket) AdmitMark(
 
 // roomForMark refuses a new rotation record once the table is 90% full. The last tenth is reserved for revocations.
 func (g *Gate) roomForMark() error {
-	records, bytes := g.cfg.Table.Size()
+	records, _ := g.cfg.Table.Size()
 	c, pending := &g.cfg, g.Pending()
-	if records+pending >= c.Records-c.Records/10 || bytes > c.Bytes-c.Bytes/10 ||
+	if records+pending >= c.Records-c.Records/10 ||
 		c.OwnRecords < c.Records && c.Own()+pending >= c.OwnRecords-c.OwnRecords/10 {
-		return fmt.Errorf("%w: %d records, %d bytes, and the rest is for revocations", revocation.ErrFull, records, bytes)
+		return fmt.Errorf("%w: %d records, and the rest is for revocations", revocation.ErrFull, records)
 	}
 	return nil
 }

@@ -73,7 +73,7 @@ const maxKinds = 100
 
 func (m out) table(st *node.Status) {
 	t, w := &st.Table, &st.Writes
-	gauge(m, "records_limit", "Records that may be held.", t.Limit)
+	gauge(m, "records_limit", "Records at which the node is full, derived from --max-memory.", t.Limit)
 	gauge(m, "memory_limit_bytes", "Memory that may be used for records.", t.BytesLimit)
 	gauge(m, "live_shapes", "Combinations of claim names with live records.", t.LiveShapes)
 	gauge(m, "live_shapes_limit", "Combinations of claim names that writers may use.", revocation.MaxLiveShapes)

@@ -92,7 +92,7 @@ var table = []row{
 
 	is(revocation.ErrDuplicateClaim, InvalidArgument, "duplicate_claim", "payload", "a claim is named twice"),
 	is(revocation.ErrFull, ResourceExhausted, "full", "", "the limit of live records is reached; nothing was dropped").
-		retry(30),
+		retry(30).limit("--max-memory, --max-records or --max-node-records: revokd health says which"),
 	is(revocation.ErrWriterShapes, ResourceExhausted, "shapes", "",
 		"this writer has made too many combinations of claim names").retry(30).
 		limit("at most 16 combinations of claim names with live records that one writer was the first to use"),

@@ -170,14 +170,14 @@ var signs = []sign{
 	},
 	{
 		"RevokdFull",
-		"Records or memory are at 95 % of the limit. Writes will soon be rejected",
+		"Records are at 95 % of the limit. At 100 % logouts fail",
 		"Raise `--max-memory` with a rolling restart. The audit log shows who writes most",
 		true,
 		func(_ *states, m *nodeState) string { return m.when(m.full() > 0.95, "%s is nearly full") },
 	},
 	{
 		"RevokdFillingUp",
-		"Records or memory are at 80 % of the limit",
+		"Records are at 80 % of the limit",
 		"Raise `--max-memory`, or find the busiest writer in the audit log",
 		false,
 		func(_ *states, m *nodeState) string {
@@ -303,14 +303,9 @@ func (m *nodeState) silent(voter bool) string {
 	return fmt.Sprintf("%s does not answer: %s", m.Name, why)
 }
 
-// full returns the used fraction of the record limit or of the memory limit, whichever is higher.
+// full returns the used fraction of the record limit.
 func (m *nodeState) full() float64 {
-	part := func(used, limit int64) float64 { return float64(used) / float64(max(limit, 1)) }
-	s := m.Status
-	if s.GetMemoryLimitBytes() == 0 { // a node of an earlier release
-		return part(s.GetRecords(), s.GetRecordsLimit())
-	}
-	return max(part(s.GetRecords(), s.GetRecordsLimit()), part(s.GetMemoryBytes(), s.GetMemoryLimitBytes()))
+	return float64(m.Status.GetRecords()) / float64(max(m.Status.GetRecordsLimit(), 1))
 }
 
 // problem is a fault of the cluster, with its meaning and remedy. Means and Helps are Markdown.

@@ -137,11 +137,9 @@ func TestProblems(t *testing.T) {
 		"full": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
 			n.Nodes[1].Status.Records = 9600
 		}, "n2 is nearly full", "", "--max-memory"},
-		"full memory": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-			n.Nodes[1].Status.MemoryBytes, n.Nodes[1].Status.MemoryLimitBytes = 96, 100
-		}, "n2 is nearly full", "", "--max-memory"},
-		"filling up": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
+		"filling up, in memory that was full before an eviction": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
 			n.Nodes[1].Status.Records = 8100
+			n.Nodes[1].Status.MemoryBytes, n.Nodes[1].Status.MemoryLimitBytes = 96, 100
 		}, "n2 is filling up", "", ""},
 		"the certificate": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
 			n.Nodes[1].Status.CertificateEnds = timestamppb.New(now.Add(72 * time.Hour))

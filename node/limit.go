@@ -1,0 +1,30 @@
+package node
+
+import (
+	"cmp"
+
+	"github.com/revokd/revokd/revocation"
+)
+
+// reserve returns how many records an admin's blocks may add to a node that is full at limit.
+func reserve(limit int) int { return max(limit/10, 1000) }
+
+// newTable returns the node's table, and the number of records at which the node is full. The limit counts records and
+// not bytes, so that it is the same on all nodes, and an eviction makes room at once.
+//
+// The table itself takes more: the blocks in the reserve, and the records that peers have admitted at the same time.
+// Refusing those would make this node stale.
+func newTable(cfg *Config) (_ *revocation.Table, limit int, err error) {
+	store := cfg.Store
+	if store.MaxItems > 0 {
+		store.MaxItems += 2 * reserve(store.MaxItems)
+	}
+	table, err := revocation.NewTable(revocation.TableConfig{
+		Key: cfg.Key, Slack: cfg.Slack, Store: store, Policy: cfg.Policy,
+	})
+	if err != nil {
+		return nil, 0, err
+	}
+	asked := cmp.Or(cfg.Store.MaxItems, table.Stats(0).Limit) - cfg.Store.Reserve
+	return table, min(asked, table.Capacity()/11*10), nil // Capacity includes the reserve
+}

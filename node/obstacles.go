@@ -1,0 +1,33 @@
+package node
+
+import (
+	"errors"
+
+	"github.com/revokd/revokd/internal/settings"
+)
+
+// Obstacles returns the states in which logouts fail although the node may be ready. Each cause has an entry: a message
+// with the remedy, or "" if all is well. The messages name no node and no value, because the readiness endpoint is
+// unauthenticated. For revokd's own packages only.
+func (n *Node) Obstacles() map[string]string {
+	found := map[string]string{"full": "", "clock": "", "quorum": "", "claims": ""}
+	if !n.complete.Load() { // Ready says why
+		return found
+	}
+	if err := n.gate.Full(); err != nil {
+		found["full"] = "the " + err.Error()
+	}
+	if errors.Is(n.writable(), ErrClock) || !n.datesCutoffs(n.tick()) {
+		found["clock"] = "the wall clock has jumped, or has not agreed with those of the other nodes: check NTP"
+	}
+	// A view gets as old as ProbeEvery between two probes.
+	if f := n.fresh.Load(); n.members != nil && f != nil &&
+		f.Age(n.elapsed.Mono(), false) > n.cfg.AckTimeout+2*n.cfg.ProbeEvery {
+		found["quorum"] = "there is no quorum: start the voters that revokd members shows as down, " +
+			"or run revokd voters accept-loss if they are lost"
+	}
+	if list := n.members.peerDifferences().roles(); len(list) > 0 {
+		found["claims"] = "some nodes log out by the wrong claim: give all the same " + settings.Names(list)
+	}
+	return found
+}

@@ -5,7 +5,7 @@
 // A line is a JSON object of at most [MaxLine] bytes, in one of four forms:
 //
 //	{"jti":"...","iss":"...","exp":1767225600}
-//	{"user":"...","iss":"..."}, or with session, client or tenant
+//	{"user":"...","iss":"...","issued_before":"2026-01-31T12:00:00Z"}, or with session, client or tenant
 //	{"match":{"iss":"...","sub":"..."},"expires_at":"2026-01-31T12:00:00Z","issued_before":...,"below":{...}}
 //	{"token":"...","scope":"session"}
 //

@@ -28,6 +28,14 @@ var keys = map[string]string{
 	"reason": "reason", "scope": "scope",
 }
 
+// cutoff is the key of the time beside a user, client or tenant. Only tokens that were issued before it are revoked.
+const cutoff = "issued_before"
+
+// cutoffNames are the column names that mean cutoff. Others, such as created_at, may be too early.
+var cutoffNames = []string{
+	"issuedbefore", "time", "timestamp", "loggedoutat", "logoutat", "logouttime", "revokedat", "passwordchangedat",
+}
+
 // Pseudo-keys for columns whose values are not sent to the node.
 const (
 	unnamed = "-"          // a column without a header, as spreadsheets export them; must be empty
@@ -93,12 +101,14 @@ func readColumns(field string, names []string, as string) (*columns, error) {
 		switch {
 		case bare[i] == "" && i > 0:
 			c.keys[i] = unnamed
+		case one == "" && slices.Contains(cutoffNames, bare[i]) && !slices.Contains(c.keys, cutoff):
+			c.keys[i] = cutoff
 		case key == "" && one != "" && bookkeeping[bare[i]] != "":
 			c.keys[i], c.export = bookkeeping[bare[i]], true
 		case key == "" || key != ignored && slices.Contains(stated[:i], key):
 			return nil, &revocation.FieldError{Field: field, Kind: "not_allowed", ValueKind: "header", Limit: fmt.Sprintf(
 				"column %d is unknown or occurs twice. Remove columns that do not say whose tokens are revoked. "+
-					"Known are user, session, client, tenant, jti, token, iss, exp, scope and reason", i+1)}
+					"Known are user, session, client, tenant, jti, token, iss, exp, issued_before, scope and reason", i+1)}
 		case one == "" || key == one:
 		case key == as:
 			return nil, &revocation.FieldError{Field: field, Kind: "conflict", ValueKind: "header", Limit: fmt.Sprintf(
@@ -131,7 +141,7 @@ func (c *columns) object(cells []string) (*object, error) {
 		blank = blank && cell == ""
 		switch {
 		case cell == "" || isNull(cell):
-			lacking = lacking || slices.Contains(Roles, key) || key == "iss" || key == flagged
+			lacking = lacking || slices.Contains(Roles, key) || key == "iss" || key == flagged || key == cutoff
 			undated = undated || key == dated
 		case key == unnamed:
 			return nil, malformed("line", "text", "no more values than the header has names")
@@ -212,7 +222,7 @@ func seconds(cell string) (string, error) {
 // exported treats a JSON object with a database's column names as a table row, and converts it. Other objects are
 // returned unchanged.
 func exported(o *object, as string) (*object, error) {
-	own := func(m member) bool { return keys[m.key] == m.key }
+	own := func(m member) bool { return keys[m.key] == m.key || m.key == cutoff }
 	if o.has("match") || !slices.ContainsFunc(o.members, func(m member) bool { return !own(m) }) {
 		return o, nil
 	}
@@ -239,7 +249,7 @@ func exported(o *object, as string) (*object, error) {
 		}
 	}
 	c, err := readColumns("line", names, as)
-	if err != nil || !slices.Contains(c.keys, "jti") && !slices.Contains(c.keys, "token") {
+	if err != nil || c.jti < 0 && c.token < 0 && !slices.Contains(c.keys, cutoff) {
 		return o, nil // o.request will reject the unknown key by name
 	}
 	return c.object(cells)

@@ -257,7 +257,36 @@ func (o *object) who(req *revokdv1.RevokeRequest) error {
 		who.Issuer = &iss
 	}
 	req.Target = &revokdv1.RevokeRequest_Who{Who: who}
+	if raw, ok := o.take(cutoff); ok {
+		if who.Session != "" { // a cutoff would spare the tokens that the session has got since
+			return &revocation.FieldError{
+				Field: cutoff, Kind: "conflict", ValueKind: "key", Limit: "no time beside a session, which ends as a whole",
+			}
+		}
+		if req.IssuedBefore, err = parseCutoff(raw); err != nil {
+			return err
+		}
+	}
 	return o.reason(req)
+}
+
+// parseCutoff reads the time of a logout as logs and databases have it. It does not guess a time zone: too early a
+// cutoff would leave tokens valid, and too late a one would end later logins.
+func parseCutoff(raw string) (*timestamppb.Timestamp, error) {
+	text := raw
+	_ = json.Unmarshal([]byte(raw), &text) // unquotes a string, and leaves a number as it is
+	at, err := textfile.Time(text)
+	switch n, _ := strconv.ParseFloat(text, 64); {
+	case err != nil && strings.Trim(text, "0123456789.") != "": // also 1.76986E+09, which has lost digits
+		return nil, malformed(cutoff, kindOf(raw), err.Error())
+	case n >= longAgo && n < 10*longAgo:
+		at = time.UnixMilli(int64(math.Ceil(n * 1000)))
+	case n >= 1000*longAgo && n < 10_000*longAgo:
+		at = time.UnixMilli(int64(math.Ceil(n)))
+	case err != nil:
+		return nil, malformed(cutoff, kindOf(raw), "a time such as 2026-01-31T12:00:00Z, or Unix seconds or milliseconds")
+	}
+	return timestamppb.New(at), nil
 }
 
 func (o *object) jti(req *revokdv1.RevokeRequest) error {

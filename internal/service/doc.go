@@ -11,7 +11,7 @@
 //     fresh reads), replica.go, sync.go (for libraries that cache verdicts) and sample.go.
 //   - Writes: write.go, order.go, resolve.go (from an order to a request), queue.go (group commit), logout*.go
 //     (logouts of applications), rotate.go (refresh tokens) and unauthenticated.go.
-//   - Records of writes: audit.go and tracing.go.
+//   - Records of writes: audit.go, tracing.go and failing.go (why logouts fail).
 //   - For single protocols: attachments.go (Redis values) and console.go.
 //
 // # What it promises

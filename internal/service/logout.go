@@ -39,7 +39,8 @@ type LogoutRequest struct {
 // Unlike [Writer.Write], it returns an error if the logout may miss tokens, or may reject the user's next login by
 // mistake. The revocations that could be made are stored even with such an error. For a user with a standing block, the
 // result has a note and no UsableAfter.
-func (w *Writer) Logout(ctx context.Context, by Call, l LogoutRequest, o Options) (Result, Receipt, error) {
+func (w *Writer) Logout(ctx context.Context, by Call, l LogoutRequest, o Options) (_ Result, _ Receipt, err error) {
+	defer func() { w.failedLogouts.note(err) }()
 	ctx, cancel := context.WithTimeout(ctx, w.cfg.Deadline)
 	defer cancel()
 	p := w.planLogout(ctx, by.Caller, &l)

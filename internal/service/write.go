@@ -57,6 +57,8 @@ type Writer struct {
 	strangers strangers
 	rotations rotations
 	voidLines *rate.Limiter // limits the warnings of logVoid, so that a bulk load cannot flood the log
+
+	overLimit, failedLogouts streak
 }
 
 // NewWriter returns a Writer for the node of a Checker.
@@ -186,6 +188,7 @@ func (w *Writer) commit(ctx context.Context, j *job) error {
 			r.Err = w.toConfirm(r.Err, list)
 		}
 		j.results[index[i]] = r
+		w.noteWrite(r.Err)
 		w.logVoid(j.by, r.Notes())
 	}
 	j.receipt = receipt

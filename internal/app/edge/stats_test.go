@@ -85,7 +85,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 		}
 	}
 	for name := range documented {
-		if !shown[name] && !strings.HasPrefix(name, "revokd_journal_") {
+		if !shown[name] && !strings.HasPrefix(name, "revokd_journal_") && !strings.HasPrefix(name, "revokd_sidecar_") {
 			t.Errorf("docs/operations/metrics.md knows %s, which is not there", name)
 		}
 	}

@@ -35,12 +35,21 @@ func (f *Front) Routes() []server.Route {
 	}
 }
 
+// revokes has the methods whose failure leaves tokens valid. A stream is not among them: its caller resumes it.
+var revokes = map[string]bool{
+	rpc.RevocationServiceLogoutProcedure: true, rpc.RevocationServiceRevokeProcedure: true,
+	rpc.RevocationServiceBlockProcedure: true, rpc.RevocationServiceRevokeBatchProcedure: true,
+}
+
 // requestHeaders are the request headers that are copied from the caller to the node. Authorization is not among them.
 var requestHeaders = []string{server.HeaderAfter, "Traceparent"}
 
 // unary returns the route of a forwarded unary method. The node authorizes it by the sidecar's credential.
 func unary[Q, A any](f *Front, procedure string, how strategy) server.Route {
-	pass := func(ctx context.Context, r *connect.Request[Q]) (*connect.Response[A], error) {
+	pass := func(ctx context.Context, r *connect.Request[Q]) (_ *connect.Response[A], err error) {
+		if revokes[procedure] {
+			defer func() { f.noteWrite(procedure, err) }()
+		}
 		o := f.ask(ctx, how, func(ctx context.Context, n inside.Node, _ func()) (any, error) {
 			on := connect.NewRequest(r.Msg)
 			copyHeaders(on.Header(), r.Header(), requestHeaders)
@@ -53,6 +62,11 @@ func unary[Q, A any](f *Front, procedure string, how strategy) server.Route {
 		if m, ok := theirs.Any().(interface{ GetReceipt() *pb.Receipt }); ok && !f.awaitReuse(ctx, &o, m) {
 			if err := f.awaitReplica(ctx, &o, m.GetReceipt()); err != nil {
 				return nil, err
+			}
+		}
+		if m, ok := theirs.Any().(*pb.RevokeBatchResponse); ok {
+			for _, r := range m.GetResults() {
+				f.noteItem(procedure, r.GetError())
 			}
 		}
 		delay(theirs.Any(), o.Later)

@@ -6,9 +6,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/revocation"
 )
@@ -102,7 +105,8 @@ func TestUnencodedValuesAreRefused(t *testing.T) {
 	}
 	var o service.Options
 	o.IdempotencyKey = "x"
-	if _, _, err := new(Front).Write(t.Context(), service.Call{}, nil, o); !errors.Is(err, errNotEncoded) {
+	f := New(&server.Server{Config: server.Config{Logger: hclog.NewNullLogger()}}, nil, time.Now)
+	if _, _, err := f.Write(t.Context(), service.Call{}, nil, o); !errors.Is(err, errNotEncoded) {
 		t.Errorf("an option: %v", err)
 	}
 }

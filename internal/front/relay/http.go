@@ -2,10 +2,12 @@ package relay
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"net/http"
+	"strconv"
 	"sync/atomic"
 
 	"connectrpc.com/connect"
@@ -20,6 +22,18 @@ type reply struct {
 	status int
 	header http.Header
 	body   []byte
+}
+
+// failure returns an error unless r is nil or a success. These protocols have no kinds, so the status stands for one.
+func (r *reply) failure() error {
+	if r == nil || r.status < http.StatusBadRequest {
+		return nil
+	}
+	code := refusal.InvalidArgument
+	if r.status >= http.StatusTooManyRequests {
+		code = refusal.Unavailable
+	}
+	return refusal.Passed(refusal.Refusal{Code: code, Kind: strconv.Itoa(r.status)})
 }
 
 var errLater = connect.NewError(connect.CodeUnavailable, errors.New("the node has answered 503"))
@@ -38,6 +52,7 @@ func (f *Front) Pass(route server.Route, credential bool) server.Route {
 			return
 		}
 		answer, err := f.post(ctx, r, body, credential, route.ProofHeaders)
+		f.noteWrite(route.Path, cmp.Or(err, answer.failure()))
 		if req.Done(err) != nil {
 			if credential { // allow CORS, as a node does
 				w.Header().Set("Access-Control-Allow-Origin", "*")

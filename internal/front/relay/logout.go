@@ -15,6 +15,7 @@ import (
 func (f *Front) Logout(
 	ctx context.Context, _ service.Call, l service.LogoutRequest, options service.Options,
 ) (none service.Result, receipt service.Receipt, err error) {
+	defer func() { f.noteWrite(redisMethod, err) }()
 	if err := leftover(options); err != nil {
 		return none, receipt, err
 	}

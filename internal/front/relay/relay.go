@@ -7,6 +7,7 @@
 //   - A write succeeds only when the sidecar's own replica holds it, so the next check sees it.
 //   - No administrative call is forwarded, whatever role the credential has. Nor does a caller get a key.
 //   - No field of a write is dropped on the way; see encode.go.
+//   - A revocation that fails is counted and logged; see failures.go. It is not queued.
 //
 // # Goroutines
 //
@@ -38,11 +39,17 @@ type Front struct {
 	now     func() time.Time // for the deadlines of connections
 	streams server.Slots
 	samples samples
+
+	failed, invalid failures
 }
 
 // New returns a Front. The function nodes returns nil until the sidecar has reached a node.
 func New(s *server.Server, nodes func() inside.Nodes, now func() time.Time) *Front {
-	return &Front{server: s, nodes: nodes, now: now, streams: make(server.Slots, s.Limits.Streams), samples: newSamples()}
+	return &Front{
+		server: s, nodes: nodes, now: now, streams: make(server.Slots, s.Limits.Streams), samples: newSamples(),
+		failed:  newFailures("revokd_sidecar_writes_failed_total", "Logouts and other revocations that failed."),
+		invalid: newFailures("revokd_sidecar_writes_invalid_total", "Revocations with a bad token or request."),
+	}
 }
 
 // maxAnswer is the largest answer of a node, in bytes.

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/bearer"
@@ -104,7 +105,8 @@ type sidecar struct {
 	*apitest.Fixture
 	node  *apitest.Fixture // the node behind the sidecar, called as an admin
 	up    *upstream
-	redis string      // the address of the sidecar's Redis protocol
+	redis string // the address of the sidecar's Redis protocol
+	log   apitest.Buffer
 	alone atomic.Bool // no node has answered the sidecar yet
 }
 
@@ -126,6 +128,7 @@ func sidecarOf(t *testing.T, role string, node *apitest.Fixture) *sidecar {
 	e, err := edge.NewSidecar(edge.SidecarConfig{
 		Replica: service.OnNode(replica.Node, replica.Clock).(service.Follower), Verifier: replica.Config.Verifier,
 		Ready: replica.Node.Ready, Status: func() metrics.Replica { return metrics.Replica{} },
+		Logger: hclog.New(&hclog.LoggerOptions{Output: &s.log}),
 		Nodes: func() inside.Nodes {
 			if s.alone.Load() {
 				return nil

@@ -16,10 +16,19 @@ import (
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
+// redisMethod stands for all commands of the Redis protocol in the log.
+const redisMethod = "redis"
+
 // Write is [service.Writer.Write] for the Redis protocol. A result has only the fields that this protocol shows.
 func (f *Front) Write(
 	ctx context.Context, _ service.Call, orders []service.Order, o service.Options,
 ) (results []service.Result, receipt service.Receipt, err error) {
+	defer func() {
+		f.noteWrite(redisMethod, err)
+		for i := range results {
+			f.noteWrite(redisMethod, results[i].Err)
+		}
+	}()
 	if err := checkOptions(o); err != nil {
 		return nil, receipt, err
 	}

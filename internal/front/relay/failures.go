@@ -1,0 +1,49 @@
+package relay
+
+import (
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/revokd/revokd/internal/meter"
+	"github.com/revokd/revokd/internal/refusal"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// failures is the trace that failed revocations leave. Nothing retries them, many applications ignore the error, and a
+// node that was not reached has no line in its audit log.
+type failures struct {
+	*meter.Counter
+	lines *rate.Limiter
+}
+
+func newFailures(name, help string) failures {
+	return failures{meter.NewCounter(name, help), rate.NewLimiter(rate.Every(time.Second), 10)}
+}
+
+// Collect implements [meter.Collector].
+func (f *Front) Collect(p *meter.Page) { meter.Group{f.failed, f.invalid}.Collect(p) }
+
+// noteWrite counts and logs the failure of a revocation, unless err is nil.
+func (f *Front) noteWrite(method string, err error) {
+	if err == nil {
+		return
+	}
+	r, trace := refusal.Of(asRefusal(err)), f.failed
+	// Any visitor can cause these with a bad token, so they must neither page nor crowd the others out of the log.
+	if r.Code == refusal.InvalidArgument || r.Kind == "expired" || r.Kind == "not_yet_valid" {
+		trace = f.invalid
+	}
+	trace.Inc()
+	if trace.lines.AllowN(f.now(), 1) {
+		f.server.Logger.Warn("a logout or other write has failed, so its tokens may still be accepted",
+			"method", method, "code", string(r.Code), "kind", r.Kind)
+	}
+}
+
+// noteItem is noteWrite for an item of a batch. e may be nil.
+func (f *Front) noteItem(method string, e *pb.ItemError) {
+	if e != nil {
+		f.noteWrite(method, refusal.Passed(refusalOf(e.GetCode(), e.GetMessage(), e.GetDetail())))
+	}
+}

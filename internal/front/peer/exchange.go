@@ -122,7 +122,11 @@ func (f *Front) serve(ctx context.Context, stream exchange.Stream, limits deadli
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	s := &session{call: call, stream: stream, limits: limits}
-	go func() { cancel(f.awaitEnd(ctx, s, peer.Client)) }() // the deferred cancel ends it when the handler returns
+	var shed <-chan struct{}
+	if peer.Client {
+		shed = server.Shed(ctx)
+	}
+	go func() { cancel(s.awaitEnd(ctx, f.server.Stopping(), shed)) }() // the deferred cancel ends it
 	_ = limits.SetReadDeadline(time.Time{})
 	_ = limits.SetWriteDeadline(time.Time{})
 	// This sends the headers, so that the other side knows that the session has begun.
@@ -137,31 +141,6 @@ func (f *Front) serve(ctx context.Context, stream exchange.Stream, limits deadli
 	return err
 }
 
-// awaitEnd waits until the server wants a session to end, and returns the reason. It returns nil if ctx ends first.
-func (f *Front) awaitEnd(ctx context.Context, s *session, client bool) error {
-	var shed <-chan struct{}
-	if client {
-		shed = server.Shed(ctx)
-	}
-	var quiet <-chan time.Time
-	for {
-		select {
-		case <-f.server.Stopping():
-			return refusal.ErrStopping
-		case <-ctx.Done():
-			return nil
-		case <-shed:
-		case <-quiet:
-		}
-		// A replica that copies the table would have to begin again, and might never finish while all nodes lag.
-		left := time.Until(time.UnixMilli(s.copied.Load()).Add(copyPause))
-		if left <= 0 {
-			return connect.NewError(connect.CodeUnavailable, errLagging)
-		}
-		shed, quiet = nil, time.After(min(left, copyPause))
-	}
-}
-
 // session adapts the server's side of an Exchange stream for [node.Node.Session].
 type session struct {
 	call   *server.Request
@@ -171,6 +150,27 @@ type session struct {
 	renew  time.Time    // when to extend the write deadline next; owned by Send
 	copied atomic.Int64 // when Send last had copyBytes, in Unix milliseconds
 	statedAge
+}
+
+// awaitEnd waits until the server wants a session to end, and returns the reason. It returns nil if ctx ends first.
+func (e *session) awaitEnd(ctx context.Context, stopping, shed <-chan struct{}) error {
+	var quiet <-chan time.Time
+	for {
+		select {
+		case <-stopping:
+			return refusal.ErrStopping
+		case <-ctx.Done():
+			return nil
+		case <-shed:
+		case <-quiet:
+		}
+		// A replica that copies the table would have to begin again, and might never finish while all nodes lag.
+		left := time.Until(time.UnixMilli(e.copied.Load()).Add(copyPause))
+		if left <= 0 {
+			return connect.NewError(connect.CodeUnavailable, errLagging)
+		}
+		shed, quiet = nil, time.After(min(left, copyPause))
+	}
 }
 
 func (e *session) Send(message []byte) error {

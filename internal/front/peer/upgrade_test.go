@@ -132,3 +132,62 @@ func TestFallbackToGRPC(t *testing.T) {
 		}
 	}
 }
+
+// Caddy marks a node as down if it cannot forward an upgrade over HTTP/2. A proxy that speaks HTTP/1.1 needs the upgrade.
+func TestUpgradeOnlyOverHTTP1(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	target, err := url.Parse(f.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, upstream := range map[string]http.RoundTripper{"HTTP/2": f.H2C().Transport, "HTTP/1.1": f.HTTP.Transport} {
+		proxy := &httputil.ReverseProxy{
+			Transport: upstream, FlushInterval: -1, Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) },
+			ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
+				t.Errorf("%s: the proxy sees a failure: %v", name, err)
+				w.WriteHeader(http.StatusBadGateway)
+			},
+			ModifyResponse: func(res *http.Response) error {
+				if res.StatusCode >= 500 {
+					t.Errorf("%s: the proxy sees %s", name, res.Status)
+				}
+				return nil
+			},
+		}
+		s := httptest.NewUnstartedServer(proxy)
+		s.Config.Protocols = new(http.Protocols)
+		s.Config.Protocols.SetUnencryptedHTTP2(true)
+		s.Config.Protocols.SetHTTP1(true)
+		s.Start()
+		t.Cleanup(s.Close)
+		stream, err := dial(t, transport.New(nil, nil), s.URL, peer.HeaderClient, "shop")
+		if _, upgraded := stream.(*exchange.Framed); err != nil || upgraded != (name == "HTTP/1.1") {
+			t.Errorf("%s: upgraded %v: %v", name, upgraded, err)
+		}
+	}
+}
+
+// Other nodes keep their streams, because a lagging node needs them to catch up.
+func TestShedEndsStreamsOfClients(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	other, err := dial(t, transport.New(nil, nil), f.URL, peer.HeaderNode, "n2")
+	if err != nil {
+		t.Fatal(err)
+	}
+	client, err := dial(t, transport.New(nil, nil), f.URL, peer.HeaderClient, "shop")
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.Server.Shed()
+	if err := end(client); connect.CodeOf(err) != connect.CodeUnavailable || !strings.Contains(err.Error(), "lags") {
+		t.Errorf("a client: %v", err)
+	}
+	if err := f.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	if err := end(other); !strings.Contains(err.Error(), "stopping") {
+		t.Errorf("a node: %v", err)
+	}
+}

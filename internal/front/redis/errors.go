@@ -9,7 +9,6 @@ import (
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/revocation"
 )
 
 // codes maps kinds of refusals to Redis error codes, the first word of an error, by which client libraries decide what
@@ -66,7 +65,7 @@ func (c *conn) check(q service.Question) (a service.Answer, err error) {
 	switch {
 	case a.Status == service.Unknown:
 		// Some clients fail a command on a closed connection, so it ends only when the commands fail anyway.
-		c.leaving = server.IsShed(c.marking) && a.Verdict.Cause == revocation.CauseStale
+		c.leaving = server.IsShed(c.marking)
 		hint := c.server.cfg.Checker.Hint(new(a)) // a copy, so that a stays on the stack
 		why := strings.TrimSuffix(a.Cause+": "+hint, ": ")
 		return a, denylist.Error("LOADING revokd cannot judge: " + why)

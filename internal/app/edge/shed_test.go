@@ -1,0 +1,159 @@
+package edge_test
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptrace"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/node"
+)
+
+const checkPath = "/revokd.v1.RevocationService/Check"
+
+// connOf posts JSON, and returns the response and the connection that has carried it.
+func connOf(f *apitest.Fixture, c *http.Client, path, body string) (used net.Conn, text string) {
+	f.Helper()
+	trace := &httptrace.ClientTrace{GotConn: func(i httptrace.GotConnInfo) { used = i.Conn }}
+	ctx := httptrace.WithClientTrace(f.Context(), trace)
+	r, _ := http.NewRequestWithContext(ctx, http.MethodPost, f.URL+path, strings.NewReader(body))
+	r.Header.Set("Content-Type", "application/json")
+	r.Header["Idempotency-Key"] = nil // net/http may then repeat a request on a connection that was closed while idle
+	res, err := c.Do(r)
+	if err != nil {
+		f.Fatal(err)
+	}
+	defer res.Body.Close()
+	b, err := io.ReadAll(res.Body)
+	if err != nil || res.StatusCode != http.StatusOK {
+		f.Fatalf("%s: %s: %v", res.Status, b, err)
+	}
+	return used, string(b)
+}
+
+func TestShedMovesCallers(t *testing.T) {
+	t.Parallel()
+	const claims, anyAge = `"claims":{"jti":"a"}`, `,"freshness":"FRESHNESS_ANY"`
+	for _, test := range []struct {
+		name, path, body string
+		http2            bool
+		// stays is how many further calls may use the connection.
+		stays int
+	}{
+		{"fast path", checkPath, claims, false, 1},
+		{"library", "/v1/sync", "", false, 1},
+		{"net/http", "/revokd.v1.RevocationService/Status", "", false, 1},
+		{"HTTP/2", checkPath, claims, true, 2}, // GOAWAY may arrive after the response
+		{"fails open", checkPath, claims + anyAge, false, 5},
+		{"fails open in HTTP/2", checkPath, claims + anyAge, true, 5},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			t.Parallel()
+			f := apitest.Start(t)
+			c := f.HTTP
+			if test.http2 {
+				c = f.H2C()
+			}
+			call := func() net.Conn {
+				used, _ := connOf(f, c, test.path, "{"+test.body+"}")
+				return used
+			}
+			first := call()
+			if call() != first {
+				t.Fatal("a healthy node does not keep the connection")
+			}
+			f.Server.Shed()
+			stayed := 0
+			for range 5 {
+				if call() == first {
+					stayed++
+				}
+			}
+			if stayed > test.stays || test.stays == 5 && stayed < 5 {
+				t.Errorf("%d of 5 calls have stayed, want %d", stayed, test.stays)
+			}
+			if next := call(); call() != next {
+				t.Error("the new connection is not kept")
+			}
+		})
+	}
+}
+
+// A pool may use an idle connection long after the others have moved.
+func TestShedClosesIdleConnections(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	c, err := net.Dial("tcp", strings.TrimPrefix(f.URL, "http://"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	fmt.Fprint(c, "POST /v1/sync HTTP/1.1\r\nHost: localhost\r\n"+
+		"Content-Type: application/json\r\nContent-Length: 2\r\n\r\n{}")
+	closed := make(chan struct{})
+	go func() {
+		_, _ = io.Copy(io.Discard, c)
+		close(closed)
+	}()
+	apitest.Eventually(t, "the connection ends", func() bool {
+		f.Server.Shed()
+		select {
+		case <-closed:
+			return true
+		default:
+			return false
+		}
+	})
+}
+
+func TestShedEndsLongPolls(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	_, text := connOf(f, f.HTTP, "/v1/sync", "{}")
+	_, run, _ := strings.Cut(text, `"run":`)
+	run, _, _ = strings.Cut(run, ",")
+	impatient := &http.Client{Transport: f.HTTP.Transport, Timeout: 9 * time.Second}
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		body := strings.NewReader(`{"wait_ms":10000,"run":` + run + "}")
+		res, err := impatient.Post(f.URL+"/v1/sync", "application/json", body)
+		if err != nil || res.Body.Close() != nil || res.StatusCode != http.StatusOK {
+			t.Errorf("%+v: %v", res, err)
+		}
+	}()
+	apitest.Eventually(t, "the call waits", func() bool {
+		_, page := f.Get("/metrics")
+		return strings.Contains(page, "\nrevokd_sync_waiting 1\n")
+	})
+	f.Server.Shed()
+	<-ended
+}
+
+// A Redis client is sent on only after an error, because some fail a command on a closed connection.
+func TestShedRedis(t *testing.T) {
+	t.Parallel()
+	healthy := apitest.Start(t, apitest.SingleKey)
+	c := apitest.DialRedis(t, healthy.ServeRedis())
+	c.Do("PING")
+	healthy.Server.Shed()
+	for range 2 {
+		if got := c.Do("EXISTS", "revoked:a"); got != "0" {
+			t.Fatalf("with a verdict: %s", got)
+		}
+	}
+	lonely := apitest.Start(t, apitest.SingleKey, func(c *apitest.Setup) {
+		c.NoRun, c.Node.Cluster = true, &node.ClusterConfig{}
+	})
+	c = apitest.DialRedis(t, lonely.ServeRedis())
+	c.Do("PING")
+	lonely.Server.Shed()
+	if got := c.Do("EXISTS", "revoked:a"); !strings.Contains(got, "LOADING") || c.Answer() != "closed" {
+		t.Fatalf("without a verdict: %s, and the connection stays", got)
+	}
+}

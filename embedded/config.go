@@ -21,7 +21,7 @@ import (
 // Config of a [Node]. It can be the same in all instances. Zero fields mean the defaults.
 type Config struct {
 	// ClusterSecretFile is the file from "revokd secret new", the same on all instances. A changed file is read again
-	// within 10 s. Required.
+	// within 5 s. Required.
 	ClusterSecretFile string
 	// DataDir holds the revocations, in a subdirectory with the node's name. It must outlive the instance. Required.
 	DataDir string

@@ -3,14 +3,15 @@
 // It owns the order of startup and shutdown, and the checks that refuse a start. [Agent] returns only after everything
 // that it started has ended. Package edge mounts the protocols. The files:
 //
-//   - agent.go, validate.go, reload.go: a node's lifecycle, its dry run, and SIGHUP
+//   - agent.go, validate.go: a node's lifecycle and its dry run
+//   - reloader.go, reload.go: when files are read again, and which
 //   - name.go, identity.go, data.go, audit.go: the data directory, its keys, and offline access to it
 //   - domain.go, issuers.go: token issuers, from flags or from a file
 //   - listen.go, apps.go, tls.go, peers.go: listeners, who may reach them, and connections to other nodes
 //   - voters.go: which nodes form a new cluster
 //   - secret.go, address.go: the keys from a cluster secret, and the addresses that a node with one finds by itself
 //   - address_watch.go: the warning that the machine has lost the gossip address
-//   - callers.go, expiry.go: rereading the cluster secret and the credentials, and warnings of what expires
+//   - callers.go, expiry.go: the cluster secret and the credentials, and warnings of what expires
 //   - dev.go: advice for a dev node whose former cluster is gone
 //   - gateway.go, sidecar.go, follower_settings.go: the servers that hold only a replica
 //   - supervisor.go, pprof.go: systemd, and the port for profiles
@@ -19,8 +20,8 @@
 //
 // Besides the Run goroutines of the components, these last until the agent ends:
 //
-//   - The reloader rereads settings, issuers, credentials and TLS files on SIGHUP, and applies all or none.
-//   - The watcher rereads the cluster secret and the credentials every 10 s, and warns of what expires soon.
+//   - The reloader applies files that have changed, and all files on SIGHUP. A gateway or sidecar has one too.
+//   - The expiry watch warns of certificates and tokens that expire soon.
 //   - The address watch checks every 5 s that the machine still has the gossip address.
 //   - The systemd notifier stops its watchdog pings if the node's clock stalls or its locks are stuck.
 //   - The pprof server runs if --pprof-addr is set.
@@ -45,7 +46,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -112,7 +112,8 @@ type AgentConfig struct {
 	Profiles  http.Handler
 	PprofAddr string // loopback address for Profiles; empty: none
 
-	Reload <-chan os.Signal // each signal makes the agent reload its files; nil: never
+	Reload     <-chan os.Signal // each signal makes the agent reload all its files at once; may be nil
+	ConfigFile string           // the file that Reread reads; may be empty
 	// Reread reads the settings again during a reload. The agent adopts the returned rate limits, and calls apply to
 	// change the log levels, only if the whole reload succeeds. Nil: the settings do not change.
 	Reread     func() (rates edge.Rates, apply func(), err error)
@@ -223,10 +224,9 @@ type agent struct {
 	identityAnswer *revokdv1.IdentityResponse // template for the responses of tellIdentity
 	left           chan struct{}              // closed when the node was told to leave its cluster
 
-	callersMu        sync.Mutex
-	callers          callers                // guarded by callersMu once the node runs
-	unusable         atomic.Pointer[string] // why a changed file of callers was refused
-	formerGossipKeys [][]byte               // of a cluster that moves to a cluster secret
+	files            *reloader
+	callers          callers  // owned by files once the node runs
+	formerGossipKeys [][]byte // of a cluster that moves to a cluster secret
 
 	tls       *pki.Source // nil without TLS
 	clientTLS *pki.Source // for AgentConfig.ClientTLS; may be nil
@@ -254,6 +254,7 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 		defer lock.Close()
 	}
 	a := &agent{cfg: cfg, dir: filepath.Join(cfg.DataDir, cfg.NodeName), left: make(chan struct{})}
+	a.files = a.newReloader()
 	// Check everything that can be checked before the first write, so that a failed start leaves no files behind.
 	if err := a.readSecret(&a.callers); err != nil {
 		return err
@@ -367,8 +368,8 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 	}
 	c := a.cfg.Edge
 	c.Node, c.Verifier, c.Dev, c.Audit = a.node, a.verifier, a.dev, a.audit
-	c.Version, c.Logger = a.cfg.Version, a.cfg.Logger
 	c.Alone = members == nil && (a.beyond() || a.cfg.KeyFile != "") // else it cannot be mistaken for a member
+	c.Version, c.Logger, c.Warnings = a.cfg.Version, a.cfg.Logger, a.files.warnings
 	c.RedisValues, c.Apps, c.Credentials = filepath.Join(a.dir, redisValuesFile), a.cfg.Apps.contain(), a.callers.all()
 	c.Notes = func(add func(kind, format string, args ...any)) {
 		a.accessNotes(add)
@@ -488,17 +489,14 @@ func (a *agent) run(ctx context.Context) error {
 	g.Go(func() error { return a.verifier.Run(below) })
 	g.Go(func() error { return a.audit.Run(below) })
 	g.Go(func() error { a.watchAddress(below); return nil })
-	if a.tls != nil {
-		g.Go(func() error { return a.tls.Run(below) })
-	}
 	if a.tls != nil || a.cfg.CredentialsFile != "" {
-		g.Go(func() error { a.watchCallers(below); return nil })
+		g.Go(func() error { a.watchExpiry(below); return nil })
 	}
 	if a.profiles != nil {
 		g.Go(func() error { return a.profiles.serve(below) })
 	}
 	g.Go(func() error {
-		reloads(below, a.cfg.Reload, a.cfg.Logger, a.reload, func() []any { return []any{"issuers", len(a.verifier.Keys()), "tls", a.tls != nil} })
+		a.files.run(below, a.cfg.Reload, func() []any { return []any{"issuers", len(a.verifier.Keys()), "tls", a.tls != nil} })
 		return nil
 	})
 	if a.cfg.Dev && len(a.seeds) == 0 {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"time"
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/clock"
@@ -25,10 +24,6 @@ type callers struct {
 }
 
 func (c *callers) all() *access.Credentials { return c.credentials.WithSecret(c.secret) }
-
-func (c *callers) equal(o *callers) bool {
-	return bytes.Equal(c.secretText, o.secretText) && bytes.Equal(c.credentialsText, o.credentialsText)
-}
 
 // readSecret reads the cluster secret into c, if there is one. After an error c is unchanged.
 func (a *agent) readSecret(c *callers) error {
@@ -75,8 +70,7 @@ func (a *agent) readCredentials(c *callers) error {
 	return nil
 }
 
-// setCallers puts new callers in force, and closes the connections that rest on a removed secret or line. callersMu is
-// held.
+// setCallers puts new callers in force, and closes the connections that rest on a removed secret or line.
 func (a *agent) setCallers(next callers) error {
 	before := a.callers.secret
 	changed := next.secret != before
@@ -120,68 +114,27 @@ func (a *agent) distrustPeers() {
 	a.node.Reauthenticate()
 }
 
-const (
-	// rereadEvery is the interval at which the cluster secret and the credentials are read again.
-	rereadEvery = 10 * time.Second
-	// settleTime is how long a changed file must stay the same. scp and editors write in place, and half of a file
-	// would lock out the callers in the other half.
-	settleTime = 200 * time.Millisecond
-)
-
-// watchCallers follows the cluster secret and the credentials until ctx ends. It also logs what expires soon.
-func (a *agent) watchCallers(ctx context.Context) {
-	tick := time.NewTicker(rereadEvery)
-	defer tick.Stop()
-	for warned := map[string]bool{}; ; {
-		warned = a.logExpiring(warned)
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			a.rereadCallers(ctx, settleTime)
-		}
-	}
+func (a *agent) loadSecret(bool) (change, error) {
+	next := a.callers
+	err := a.readSecret(&next)
+	return func(context.Context) error { return a.setCallers(next) }, err
 }
 
-// rereadCallers applies the files that have changed. A mistake in one of them does not hold up the other.
-func (a *agent) rereadCallers(ctx context.Context, settle time.Duration) {
-	a.callersMu.Lock()
-	defer a.callersMu.Unlock()
-	read := func() (c callers, err error) {
-		c = a.callers
-		err = errors.Join(a.readSecret(&c), a.readCredentials(&c))
-		// A program that writes the file may stall or fail halfway, and what is missing then may be a caller's limits.
-		if old := a.callers; c.credentials != old.credentials &&
-			(len(bytes.TrimSpace(c.credentialsText)) == 0 || c.credentials.DropsLimits(old.credentials)) {
-			c.credentials, c.credentialsText = old.credentials, old.credentialsText
-			err = errors.Join(err, errors.New("--credentials: the file is empty or lifts the limits of a caller, "+
-				"so it may be incomplete: send SIGHUP to use it"))
-		}
-		return c, err
+func (a *agent) loadCredentials(signaled bool) (change, error) {
+	next := a.callers
+	if err := a.readCredentials(&next); err != nil {
+		return nil, err
 	}
-	next, err := read()
-	if !next.equal(&a.callers) {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(settle):
-		}
-		if again, _ := read(); !again.equal(&next) {
-			return
-		}
-		before := a.callers.credentials
-		err = errors.Join(err, a.setCallers(next))
-		if a.callers.credentials != before {
-			a.cfg.Logger.Info("a changed credentials file is in use")
-		}
+	// A program that writes the file may stall or fail halfway, and what is missing then may be a caller's limits.
+	if old := a.callers.credentials; !signaled && next.credentials != old &&
+		(len(bytes.TrimSpace(next.credentialsText)) == 0 || next.credentials.DropsLimits(old)) {
+		return nil, errors.New("--credentials: the file is empty or lifts the limits of a caller, " +
+			"so it may be incomplete: send SIGHUP to use it")
 	}
-	if err == nil {
-		a.unusable.Store(nil)
-		return
-	}
-	if last := a.unusable.Swap(new(err.Error())); last == nil || *last != err.Error() { // log each reason once
-		a.cfg.Logger.Error("a changed file cannot be used; its former content stays in use", "error", err)
-	}
+	return func(context.Context) error {
+		next.secret, next.secretText = a.callers.secret, a.callers.secretText // the same signal may have changed it
+		return a.setCallers(next)
+	}, nil
 }
 
 // isPipe reports whether path is something that can be read only once, such as a shell's <(command).

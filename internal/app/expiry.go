@@ -1,6 +1,7 @@
 package app
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"time"
@@ -8,6 +9,8 @@ import (
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/clock"
 )
+
+const expiryEvery = 10 * time.Second
 
 // expiring describes the certificates and tokens that expire within [access.EndsSoon]. A description has the days that
 // are left, so it changes once a day.
@@ -45,12 +48,27 @@ func (a *agent) logExpiring(warned map[string]bool) map[string]bool {
 	return now
 }
 
-// accessNotes adds the warnings about certificates, tokens and their files to the status.
+// watchExpiry logs what expires soon, until ctx ends.
+func (a *agent) watchExpiry(ctx context.Context) {
+	for warned := a.logExpiring(nil); sleep(ctx, expiryEvery); {
+		warned = a.logExpiring(warned)
+	}
+}
+
+// accessNotes adds the warnings about certificates, tokens and files to the status.
 func (a *agent) accessNotes(add func(kind, format string, args ...any)) {
 	for _, text := range a.expiring(clock.System().Now()) {
 		add("expiry", "%s", text)
 	}
-	if why := a.unusable.Load(); why != nil {
-		add("access_file", "a changed file cannot be used, so its former content stays in use: %s", *why)
+	a.files.notes(add)
+}
+
+// sleep waits for d. It returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
 	}
 }

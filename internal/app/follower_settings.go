@@ -39,23 +39,17 @@ func (f *follower) differences() []settings.Difference {
 }
 
 func (f *follower) warnings() []string {
+	warnings := f.files.warnings()
 	if list := f.differences(); len(list) > 0 {
-		return []string{"settings differ from those of the nodes, which decide: " + settings.Names(list)}
+		return append(warnings, "settings differ from those of the nodes, which decide: "+settings.Names(list))
 	}
-	return nil
+	return warnings
 }
 
 // logDifferences logs each difference from the nodes when it arises, until ctx ends.
 func (f *follower) logDifferences(ctx context.Context) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
 	var compared [2]*revocation.Policy
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for sleep(ctx, time.Second) {
 		if now := [2]*revocation.Policy{f.own.Load(), f.Policy()}; now != compared {
 			compared = now
 			for _, d := range f.differences() {

@@ -24,6 +24,7 @@ import (
 	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/metrics"
 	"github.com/revokd/revokd/internal/nodeurl"
+	"github.com/revokd/revokd/internal/pki"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/revocation"
@@ -45,7 +46,7 @@ type GatewayConfig struct {
 	Gateway     gateway.Settings
 
 	ShutdownDelay time.Duration    // how long to keep serving, while not ready, after ctx ends
-	Reload        <-chan os.Signal // each signal reloads the issuers; nil: never
+	Reload        <-chan os.Signal // each signal reloads the issuers and the TLS files at once; may be nil
 	Supervisor    Supervisor
 	Process       meter.Collector // the metrics of the process; nil: none
 	Logger        hclog.Logger    // nil: no log
@@ -79,6 +80,8 @@ func (c *GatewayConfig) validate() error {
 type follower struct {
 	cfg      GatewayConfig
 	replica  atomic.Pointer[client.Client] // nil until a node has answered
+	files    *reloader
+	tls      *pki.Source // nil without TLS files
 	verifier *token.Verifier
 	own      atomic.Pointer[revocation.Policy] // of verifier
 }
@@ -87,14 +90,20 @@ type follower struct {
 func newFollower(cfg GatewayConfig) (f *follower, err error) {
 	f = &follower{cfg: cfg}
 	f.cfg.Client.Logger = cfg.Logger
+	f.files = newReloader(cfg.Logger,
+		issuerFiles(&cfg.Domain, cfg.IssuersFile, f.loadIssuers), tlsFiles(cfg.TLS, func() *pki.Source { return f.tls }))
 	if f.verifier, err = newVerifier(&cfg.Domain, cfg.IssuersFile, "", cfg.Logger); err != nil {
 		return nil, err
 	}
 	f.setPolicy(f.verifier)
-	if cfg.TLS.enabled() {
-		if f.cfg.Client.TLS, err = client.LoadTLS(cfg.TLS.Cert, cfg.TLS.Key, cfg.TLS.CA); err != nil {
+	if c := cfg.TLS; c.enabled() {
+		f.tls, err = pki.Load(pki.Config{
+			CA: c.CA, Cert: c.Cert, Key: c.Key, Clock: clock.System(), Logger: cfg.Logger.Named("tls"),
+		})
+		if err != nil {
 			return nil, fmt.Errorf("--tls-cert, --tls-key, --tls-ca: %w", err)
 		}
+		f.cfg.Client.TLS = f.tls.ClientConfig("")
 	}
 	return f, nil
 }
@@ -147,7 +156,7 @@ func (f *follower) run(ctx context.Context, s *server.Server, serve func(context
 	g.Go(func() error { return f.verifier.Run(below) })
 	g.Go(func() error { f.logDifferences(below); return nil })
 	g.Go(func() error {
-		reloads(below, cfg.Reload, cfg.Logger, f.reload, func() []any { return []any{"issuers", len(f.verifier.Keys())} })
+		f.files.run(below, cfg.Reload, func() []any { return []any{"issuers", len(f.verifier.Keys())} })
 		return nil
 	})
 	g.Go(func() error {
@@ -230,13 +239,13 @@ func (f *follower) status() metrics.Replica {
 	return metrics.Replica{Records: st.Records, Bytes: st.Bytes, QuorumAge: st.QuorumAge, AllAge: st.AllAge}
 }
 
-func (f *follower) reload(context.Context) error {
+func (f *follower) loadIssuers(bool) (change, error) {
 	next, err := newVerifier(&f.cfg.Domain, f.cfg.IssuersFile, "", f.cfg.Logger)
-	if err == nil {
+	return func(context.Context) error {
 		f.setPolicy(next) // before Replace empties the cache of tokens, which holds their users
 		f.verifier.Replace(next)
-	}
-	return err
+		return nil
+	}, err
 }
 
 // Timing for replacing a replica after the cluster's fingerprint key has changed.

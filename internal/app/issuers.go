@@ -129,22 +129,27 @@ func FilesOfIssuers(path string) ([]string, error) {
 		return nil, fmt.Errorf("--issuers: %w", err)
 	}
 	var names []string
+	for _, file := range namedFiles(list) {
+		name, err := filepath.Rel(filepath.Dir(path), file)
+		if file != "" && err == nil && filepath.IsLocal(name) && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names, nil
+}
+
+// namedFiles returns the paths of the issuers' keys and secrets. Some may be empty.
+func namedFiles(list []token.Issuer) (files []string) {
 	for _, i := range list {
-		files := append([]string{i.KeysFile}, i.SecretFiles...)
+		files = append(append(files, i.KeysFile), i.SecretFiles...)
 		if i.Webhook != nil {
 			files = append(files, i.Webhook.SecretFiles...)
 		}
 		if i.Keycloak != nil {
 			files = append(files, i.Keycloak.SecretFile)
 		}
-		for _, file := range files {
-			name, err := filepath.Rel(filepath.Dir(path), file)
-			if file != "" && err == nil && filepath.IsLocal(name) && !slices.Contains(names, name) {
-				names = append(names, name)
-			}
-		}
 	}
-	return names, nil
+	return files
 }
 
 // parseIssuers parses b, the content of the --issuers file at path. File names in it are relative to that file.

@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,61 +13,87 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/front/provider"
+	"github.com/revokd/revokd/internal/pki"
 	"github.com/revokd/revokd/token"
 )
 
-// reloadTimeout limits a reload, which waits for the disk when it journals changed issuer settings.
-const reloadTimeout = 30 * time.Second
+// policyTimeout limits the wait for the disk when changed issuer settings are journaled.
+const policyTimeout = 30 * time.Second
 
 // verifiedTokens is the size in bytes of the cache of tokens with a verified signature, enough for about 800 000
 // tokens in use. It grows on demand.
 const verifiedTokens = 64 << 20
 
-// reload reads the settings, the issuers, the cluster secret, the credentials and the TLS files again. It applies all
-// of them or none. Of the settings only the rates and the log levels can change.
-func (a *agent) reload(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, reloadTimeout)
-	defer cancel()
-	rates, apply := a.cfg.Edge.Rates, func() {}
-	if a.cfg.Reread != nil {
-		var err error
-		if rates, apply, err = a.cfg.Reread(); err != nil {
-			return err
-		}
-		if err := rates.Validate(); err != nil {
-			return err
-		}
+// newReloader returns the reloader of all files that may change while the node runs. The issuers come first, because
+// the node may still refuse them when they are applied.
+func (a *agent) newReloader() *reloader {
+	c := &a.cfg
+	return newReloader(c.Logger,
+		issuerFiles(&c.Domain, c.IssuersFile, a.loadIssuers),
+		&fileGroup{flag: "--config", paths: paths(c.ConfigFile), load: a.loadSettings},
+		&fileGroup{flag: "--cluster-secret-file", paths: paths(c.ClusterSecretFile), load: a.loadSecret},
+		&fileGroup{flag: "--credentials", paths: paths(c.CredentialsFile), load: a.loadCredentials},
+		tlsFiles(c.TLS, func() *pki.Source { return a.tls }),
+	)
+}
+
+func unchanged(context.Context) error { return nil }
+
+// issuerFiles returns the group of the --issuers file and the files that it or the flags name.
+func issuerFiles(d *DomainConfig, issuersFile string, load func(bool) (change, error)) *fileGroup {
+	if issuersFile == "" {
+		return &fileGroup{flag: "--jwt-secret-file", paths: paths(d.SecretFiles...), load: load}
 	}
+	return &fileGroup{flag: "--issuers", load: load, paths: func() []string {
+		var list []token.Issuer
+		if !isPipe(issuersFile) {
+			list, _ = readIssuers(issuersFile) // load reports the error
+		}
+		return append(namedFiles(list), issuersFile)
+	}}
+}
+
+// tlsFiles returns the group of the TLS files. source returns what was loaded from them.
+func tlsFiles(c TLSConfig, source func() *pki.Source) *fileGroup {
+	const flags = "--tls-cert, --tls-key, --tls-ca"
+	return &fileGroup{flag: flags, paths: paths(c.Cert, c.Key, c.CA), load: func(bool) (change, error) {
+		if !c.enabled() {
+			return unchanged, nil
+		}
+		if err := source().Check(); err != nil {
+			return nil, fmt.Errorf("%s: %w", flags, err)
+		}
+		return func(context.Context) error { return source().Reload() }, nil
+	}}
+}
+
+func (a *agent) loadIssuers(bool) (change, error) {
 	next, err := a.issuers()
-	if err != nil {
-		return err
-	}
-	if a.tls != nil {
-		if err := a.tls.Check(); err != nil {
-			return fmt.Errorf("--tls-cert, --tls-key, --tls-ca: %w", err)
+	return func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, policyTimeout)
+		defer cancel()
+		if err := a.node.SetPolicy(ctx, next.Policy()); err != nil {
+			return fmt.Errorf("the settings of the issuers: %w", err)
 		}
+		a.verifier.Replace(next)
+		return nil
+	}, err
+}
+
+// loadSettings reads the --config file, of which only the rates and the log levels can change.
+func (a *agent) loadSettings(signaled bool) (change, error) {
+	if a.cfg.Reread == nil {
+		return unchanged, nil
 	}
-	a.callersMu.Lock()
-	defer a.callersMu.Unlock()
-	known := a.callers
-	if err := errors.Join(a.readSecret(&known), a.readCredentials(&known)); err != nil {
-		return err
+	if info, err := os.Stat(a.cfg.ConfigFile); err == nil && info.Size() == 0 && !signaled {
+		return nil, errors.New("--config: the file is empty, so it may be incomplete: send SIGHUP to use it")
 	}
-	if err := a.node.SetPolicy(ctx, next.Policy()); err != nil {
-		return fmt.Errorf("the settings of the issuers: %w", err)
-	}
-	a.verifier.Replace(next)
-	rates.Apply(a.node)
-	apply()
-	if err := a.setCallers(known); err != nil {
-		return err
-	}
-	a.unusable.Store(nil)
-	if a.tls != nil {
-		// The files passed Check above. If they have changed since, Source.Run logs the error and retries.
-		return a.tls.Reload()
-	}
-	return nil
+	rates, apply, err := a.cfg.Reread()
+	return func(context.Context) error {
+		rates.Apply(a.node)
+		apply()
+		return nil
+	}, cmp.Or(err, rates.Validate())
 }
 
 // issuers builds a verifier for the issuer from the flags or those in the --issuers file, plus the dev issuer if there
@@ -117,21 +144,4 @@ func keyLines(v *token.Verifier) string {
 		fmt.Fprintf(&lines, "  keys         %s\n", kinds)
 	}
 	return lines.String()
-}
-
-// reloads calls reload for each signal until ctx ends. loaded returns the key-value pairs for the log line of a
-// success.
-func reloads(ctx context.Context, signals <-chan os.Signal, log hclog.Logger, reload func(context.Context) error, loaded func() []any) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-signals:
-		}
-		if err := reload(ctx); err != nil {
-			log.Error("nothing was reloaded; the former settings stay in use", "error", err)
-			continue
-		}
-		log.Info("reloaded", loaded()...)
-	}
 }

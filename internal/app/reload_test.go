@@ -8,12 +8,14 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
 	"connectrpc.com/connect"
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/revokd/revokd/internal/app/edge"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -63,9 +65,11 @@ func TestReload(t *testing.T) {
 	issuers("https://a.example")
 	signals := make(chan os.Signal)
 	logged := new(lockedBuffer)
+	var applied atomic.Int32 // without a ConfigFile only a signal applies the settings, whereas polls apply the issuers too
 	r := run(t, AgentConfig{
 		NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), TLS: files,
 		KeyFile: filepath.Join(dir, "key"), IssuersFile: filepath.Join(dir, "issuers.json"),
+		Reread: func() (edge.Rates, func(), error) { return edge.Rates{}, func() { applied.Add(1) }, nil },
 		Reload: signals, Logger: hclog.New(&hclog.LoggerOptions{Output: logged}),
 	})
 	service := revokdv1connect.NewRevocationServiceClient(r.client(files), r.url)
@@ -94,13 +98,13 @@ func TestReload(t *testing.T) {
 	}
 	put(files.Cert, "half a certificate")
 	reload("nothing was reloaded")
-	if got := known(); !slices.Equal(got, []string{"https://a.example"}) {
-		t.Errorf("half of a reload: %q", got)
+	if applied.Load() != 0 {
+		t.Error("half of a reload")
 	}
 	put(files.Cert, string(certificate))
 	reload("reloaded: issuers=2 tls=true")
-	if got := known(); !slices.Equal(got, []string{"https://a.example", "https://b.example"}) {
-		t.Errorf("issuers: %q", got)
+	if got := known(); !slices.Equal(got, []string{"https://a.example", "https://b.example"}) || applied.Load() == 0 {
+		t.Errorf("issuers: %q; the settings were applied %d times", got, applied.Load())
 	}
 	put(filepath.Join(dir, "issuers.json"), `{"issuers":[{"issuer":"https://c.example"}]}`)
 	reload("nothing was reloaded")

@@ -290,6 +290,7 @@ func TestRereadAndExpiry(t *testing.T) {
 		NodeName: "n1", CredentialsFile: path, TLS: certificates(t, "prod", "n1")["n1"],
 		Logger: hclog.New(&hclog.LoggerOptions{Output: logged}),
 	}}
+	a.files = a.newReloader()
 	if err := errors.Join(a.loadTLS(), a.readCredentials(&a.callers)); err != nil {
 		t.Fatal(err)
 	}
@@ -317,7 +318,8 @@ func TestRereadAndExpiry(t *testing.T) {
 		{"tokens:\n" + entry("a", "shop", 90), "access_file:", 0},
 	} {
 		save(t, path, c.file)
-		a.rereadCallers(t.Context(), 0)
+		a.files.poll(t.Context())
+		a.files.poll(t.Context())
 		notes := ""
 		a.accessNotes(func(kind, format string, args ...any) { notes += kind + ": " + fmt.Sprintf(format, args...) })
 		got := a.edge.Guard.Credentials().Tokens(now)

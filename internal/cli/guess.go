@@ -20,7 +20,7 @@ var guesses = []struct {
 }{
 	{words: "serve server start run up daemon node", command: "agent"},
 	{words: "stop down shutdown kill quit exit restart", advice: "stop a node with Ctrl-C or SIGTERM"},
-	{words: "reload", advice: "send the node SIGHUP"},
+	{words: "reload", advice: "a node reloads changed files by itself, and at once on SIGHUP"},
 	{words: "logs log", advice: "a node logs to its stderr"},
 	{words: "console ui dashboard web", advice: "open /console at the node's API address"},
 	{words: "login signin token jwt mint sign", command: "dev token"},

@@ -28,12 +28,10 @@
 //
 // # Concurrency
 //
-// The methods of a Source may be called concurrently, but [Source.Run] only once. An Authority may be used concurrently
-// too. The package does not read the clock. The zero Source and the zero Authority are not usable. The zero Identity is
-// nobody.
+// A Source and an Authority may be used concurrently. The package does not read the clock. The zero Source and the zero
+// Authority are not usable. The zero Identity is nobody.
 //
 // # Goroutines
 //
-// The package starts no goroutine. [Source.Run] watches the TLS files in the goroutine of its caller, until the context
-// ends. It replaces the configuration for new connections, with all changed files or none.
+// The package starts no goroutine.
 package pki

@@ -2,7 +2,6 @@ package pki
 
 import (
 	"bytes"
-	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -754,7 +753,6 @@ func TestConfigIsChecked(t *testing.T) {
 		"no authority":   {Cert: out.Cert, Key: out.Key, Clock: now},
 		"no key":         {CA: out.Root, Cert: out.Cert, Clock: now},
 		"no certificate": {CA: out.Root, Key: out.Key, Clock: now},
-		"interval":       {CA: out.Root, Clock: now, Interval: -1},
 	} {
 		if _, err := Load(c); !errors.Is(err, ErrInvalid) {
 			t.Errorf("%s: %v", name, err)
@@ -762,72 +760,28 @@ func TestConfigIsChecked(t *testing.T) {
 	}
 }
 
-type syncBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (b *syncBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.b.Write(p)
-}
-
-func (b *syncBuffer) count(text string) int {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return strings.Count(b.b.String(), text)
-}
-
-// Run follows the files and says each thing once.
-func TestRun(t *testing.T) {
-	dir, now, log := t.TempDir(), clocktest.New(noon), new(syncBuffer)
+// Reload says once that it has taken new files.
+func TestReloadLogs(t *testing.T) {
+	dir, now, log := t.TempDir(), clocktest.New(noon), new(bytes.Buffer)
 	a := authority(t, dir, "prod")
 	out := issue(t, a, dir, Request{Role: RoleNode, Name: "n1"})
 	s, err := Load(Config{
-		CA: out.Root, Cert: out.Cert, Key: out.Key, Clock: now, Interval: time.Millisecond,
-		Logger: hclog.New(&hclog.LoggerOptions{Output: log}),
+		CA: out.Root, Cert: out.Cert, Key: out.Key, Clock: now, Logger: hclog.New(&hclog.LoggerOptions{Output: log}),
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithCancel(t.Context())
-	var running sync.WaitGroup
-	running.Go(func() {
-		if err := s.Run(ctx); err != nil {
-			t.Error(err)
-		}
-	})
-	defer running.Wait()
-	defer cancel()
-	eventually := func(what string, ok func() bool) {
-		t.Helper()
-		for deadline := time.Now().Add(20 * time.Second); !ok(); time.Sleep(time.Millisecond) { // between polls
-			if time.Now().After(deadline) {
-				t.Fatalf("never came true: %s", what)
-			}
-		}
-	}
-	cert := read(t, out.Cert)
-	if err := os.WriteFile(out.Cert, []byte("hello"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	eventually("the refusal is logged", func() bool { return log.count("cannot be used") == 1 })
 	now.Advance(CertificateLifetime - 10*24*time.Hour)
-	if log.count("cannot be used") != 1 {
-		t.Error("the same refusal is logged twice")
-	}
-	if err := os.WriteFile(out.Cert, []byte(cert), 0o600); err != nil {
-		t.Fatal(err)
-	}
 	old := s.NotAfter()
 	if _, err := a.Issue(dir, Request{Role: RoleNode, Name: "n1"}, true, now.Now()); err != nil {
 		t.Fatal(err)
 	}
-	eventually("the new certificate is taken", func() bool { return s.NotAfter().After(old) })
-	eventually("and it is logged", func() bool { return log.count("new TLS files") >= 1 })
-	if log.count("BEGIN")+log.count("MIG") != 0 {
-		t.Error("the log quotes a key")
+	if err := errors.Join(s.Reload(), s.Reload()); err != nil || !s.NotAfter().After(old) {
+		t.Errorf("the new certificate is not taken: %v", err)
+	}
+	text := log.String()
+	if strings.Count(text, "new TLS files") != 1 || strings.Contains(text, "BEGIN") || strings.Contains(text, "MIG") {
+		t.Errorf("want one line, without a key:\n%s", text)
 	}
 }
 

@@ -2,7 +2,6 @@ package pki
 
 import (
 	"bytes"
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -35,12 +34,11 @@ type Config struct {
 	// Removed, unless nil, is called after a reload has removed a certificate from CA.
 	Removed func()
 
-	Clock    clock.Clock   // required: decides whether certificates are valid
-	Interval time.Duration // interval at which Run checks the files; default 10 s
-	Logger   hclog.Logger  // nil: no log
+	Clock  clock.Clock  // required: decides whether certificates are valid
+	Logger hclog.Logger // nil: no log
 }
 
-// Source makes TLS configurations from files, and reloads the files when they change.
+// Source makes TLS configurations from files, which [Source.Reload] reads again.
 type Source struct {
 	cfg     Config
 	mu      sync.Mutex // held while the files are read
@@ -69,11 +67,6 @@ func Load(cfg Config) (*Source, error) {
 		return nil, fmt.Errorf("CA file: %w: required", ErrInvalid)
 	case (cfg.Cert == "") != (cfg.Key == ""):
 		return nil, fmt.Errorf("certificate and key: %w: both or none", ErrInvalid)
-	case cfg.Interval < 0:
-		return nil, fmt.Errorf("interval: %w: must not be negative", ErrInvalid)
-	}
-	if cfg.Interval == 0 {
-		cfg.Interval = 10 * time.Second
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = hclog.NewNullLogger()
@@ -102,11 +95,15 @@ func (s *Source) Reload() error {
 		s.current.Store(m)
 	}
 	s.mu.Unlock()
+	if m == nil || old == nil {
+		return err
+	}
+	s.cfg.Logger.Info("new TLS files are in use", "not_after", m.end.UTC().Format(time.RFC3339))
 	gone := func(c *x509.Certificate) bool { return !slices.ContainsFunc(m.listed, c.Equal) }
-	if m != nil && old != nil && s.cfg.Removed != nil && slices.ContainsFunc(old.listed, gone) {
+	if s.cfg.Removed != nil && slices.ContainsFunc(old.listed, gone) {
 		s.cfg.Removed()
 	}
-	return err
+	return nil
 }
 
 // Check reports whether [Source.Reload] would accept the current files. It changes nothing.
@@ -245,32 +242,6 @@ func (m *material) verify(list []*x509.Certificate, use x509.ExtKeyUsage, now ti
 		return nil, fmt.Errorf("%w: %w", ErrUntrusted, err)
 	}
 	return chains, nil
-}
-
-// Run polls the files for changes until ctx ends. It logs which files it has loaded or refused.
-func (s *Source) Run(ctx context.Context) error {
-	tick := time.NewTicker(s.cfg.Interval)
-	defer tick.Stop()
-	refused := ""
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
-		before := s.current.Load()
-		err := s.Reload()
-		switch {
-		case err != nil && err.Error() != refused: // log each reason once
-			refused = err.Error()
-			s.cfg.Logger.Error("the TLS files cannot be used; the former ones stay in use", "error", err)
-		case err == nil:
-			refused = ""
-			if !before.sameFiles(s.current.Load().files) {
-				s.cfg.Logger.Info("new TLS files are in use", "not_after", s.NotAfter().UTC().Format(time.RFC3339))
-			}
-		}
-	}
 }
 
 // httpProtocols are the protocols that a server offers. The transport of a client adds its own.

@@ -75,6 +75,7 @@ type Config struct {
 	RedisValues string            // see [redis.Config.ValuesFile]
 	IssuerDir   string            // see [provider.Front.StateDir]
 	Warning     string            // unless empty, the readiness and the status show it for the whole run
+	Warnings    func() []string   // further warnings for the readiness; may be nil
 	// Notes, unless nil, adds the agent's warnings to the status.
 	Notes func(add func(kind, format string, args ...any))
 
@@ -136,10 +137,14 @@ func New(cfg Config) (_ *Edge, err error) {
 		Draining: cfg.Node.Draining, Alone: cfg.Alone,
 		Refused: func(ctx context.Context, by access.Call, err error) { e.writer.Refused(ctx, by, err) },
 		Warnings: func() []string {
+			list := cfg.Node.Warnings()
 			if cfg.Warning != "" {
-				return append(cfg.Node.Warnings(), cfg.Warning)
+				list = append(list, cfg.Warning)
 			}
-			return cfg.Node.Warnings()
+			if cfg.Warnings != nil {
+				list = append(list, cfg.Warnings()...)
+			}
+			return list
 		},
 		Ready: func() []string {
 			waiting := append(cfg.Node.Ready(), WaitingForKeys(cfg.Verifier)...)

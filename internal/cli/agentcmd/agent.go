@@ -36,8 +36,9 @@ func agentCommand(c *cmdutil.Env) *cobra.Command {
 		Long: `Run a node until SIGINT or SIGTERM. The node then stops being ready, finishes the requests that it
 has accepted, writes everything to disk and leaves the cluster. A second signal ends it at once.
 
-SIGHUP makes the node reload --issuers, --jwt-secret-file, --cluster-secret-file, --credentials, the
-TLS files, and the log level and rates in the file of --config. If one of them is wrong, none changes.
+The node reloads these within 5 s of a change: --issuers, --jwt-secret-file, --cluster-secret-file,
+--credentials, the TLS files, and the log level and rates in the file of --config. If a file is wrong,
+its former content stays in use and "revokd health" warns. SIGHUP reloads all at once, or none.
 
 One flag says who signs the tokens: --jwt-secret-file, --issuer or --jwks-url. For several issuers,
 --issuers names a file. With --dev nothing needs to be configured: the node has its own issuer, and
@@ -95,8 +96,7 @@ func agentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 	a.cfg.FitMemory, a.cfg.Edge.Process = process.FitMemory, process.Metrics()
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	var path string
-	cmdutil.FileVar(flags, &path, "config", "", "YAML file with values for these flags, by their names; flags and the environment win over it")
+	cmdutil.FileVar(flags, &a.cfg.ConfigFile, "config", "", "YAML file with values for these flags, by their names; flags and the environment win over it")
 	flags.BoolVar(&a.cfg.Dev, "dev", false, "run a development node that needs no configuration and makes tokens")
 	flags.StringVar(&a.cfg.APIAddr, "api-addr", app.DefaultAPIAddr, "address of the API; other addresses than loopback need TLS. Port 0 takes a free port, and so does --dev if the port is taken")
 	cmdutil.FileVar(flags, &a.cfg.DataDir, "data-dir", "",
@@ -228,7 +228,7 @@ func (a *agentSettings) config(cmd *cobra.Command, c *cmdutil.Env) (cfg app.Agen
 	return cfg, nil
 }
 
-// reloadable are the settings in the file of --config that SIGHUP can change.
+// reloadable are the settings in the file of --config that a reload can change.
 var reloadable = []string{"log-level", "writer-rate", "bulk-rate", "issuer-rate"}
 
 // reread implements [app.AgentConfig.Reread]: it resolves the original command line against the environment and the

@@ -23,7 +23,8 @@ func gatewayCommand(c *cmdutil.Env) *cobra.Command {
 		Short: "Answer a gateway on this machine from a local replica",
 		Long: `Answer a gateway such as nginx or Envoy at /gateway/check, like a node. The program holds a replica
 of all revocations, so an answer needs no network round trip. If no node is reachable, it
-continues for --max-staleness and then fails closed with 503. SIGHUP reloads the issuers.
+continues for --max-staleness and then fails closed with 503. It takes claim names and lifetimes
+from the nodes, and reloads the issuers and the TLS files when they change.
 
 Settings work as for "revokd agent": use flags, the environment, or the file that --config names.`,
 		Example: `  revokd gateway --follow 10.0.0.1:7950 --tls-ca ca.crt --tls-cert web1.crt --tls-key web1.key --issuer https://id.example`,
@@ -90,7 +91,7 @@ func sidecarCommand(c *cmdutil.Env) *cobra.Command {
 		Long: `Answer an application as a single node does, without TLS and without a credential. The program holds
 a replica of all revocations and answers checks from it. It forwards writes to a healthy node, with
 the permissions of its own credential, which needs the roles subscriber and writer. Give it the same
-issuers and keys as the nodes. SIGHUP makes it read them again. It takes claim names and lifetimes
+issuers and keys as the nodes. It reloads them when they change. It takes claim names and lifetimes
 from the nodes, and warns if its own flags say otherwise.
 
 Settings work as for "revokd agent": use flags, the environment, or the file that --config names.`,

@@ -40,7 +40,7 @@ func applicationFiles(authorityDir string, addrs []string, now time.Time) (url, 
 		return nil, nil, err
 	}
 	entry, err := e.YAML()
-	const head = "# The same on every node. To add a token: revokd credentials new ... >>FILE, then SIGHUP.\ntokens:\n"
+	const head = "# The same on every node. To add a token: revokd credentials new ... >>FILE\ntokens:\n"
 	return []byte(u.Secret() + "\n"), append([]byte(head), entry...), err
 }
 

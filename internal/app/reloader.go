@@ -1,0 +1,166 @@
+package app
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/node"
+)
+
+const (
+	// pollEvery is the interval at which files are compared. A change counts once two polls in a row have seen it,
+	// because scp and editors write in place, and half of a file may be valid.
+	pollEvery = 2 * time.Second
+	// retryPolls is the number of polls after which refused files are tried again although they have not changed: the
+	// cause may be a full disk, or a certificate that is not valid yet.
+	retryPolls = 30
+	// maxPolledFile is more than any of the files may have.
+	maxPolledFile = 4 << 20
+)
+
+// change puts files in force that have been read and checked.
+type change func(context.Context) error
+
+// fileGroup is a set of files that only make sense together, such as a certificate and its key.
+type fileGroup struct {
+	flag  string          // names the group in messages
+	paths func() []string // empty ones are ignored
+	// load reads and checks the files, and changes nothing. signaled says that an operator has asked for it, and so
+	// vouches that they are complete.
+	load func(signaled bool) (change, error)
+
+	seen, tried string                 // digests of the files at the last poll, and at the last load
+	refused     atomic.Pointer[string] // why the last load failed; nil if it did not
+}
+
+func paths(list ...string) func() []string { return func() []string { return list } }
+
+// digest identifies the content of the files. Size and mtime would miss a change of the same length whose time was
+// preserved. Pipes are left out, because they can be read only once.
+func (g *fileGroup) digest() string {
+	var sums []byte
+	for _, path := range g.paths() {
+		var text []byte
+		info, err := os.Stat(path)
+		if err == nil && info.Mode().IsRegular() && info.Size() <= maxPolledFile {
+			text, err = os.ReadFile(path)
+		}
+		sums = fmt.Appendf(sums, "%x %v\n", sha256.Sum256(text), err)
+	}
+	return string(sums)
+}
+
+// reloader keeps a server in step with its files.
+type reloader struct {
+	log    hclog.Logger
+	groups []*fileGroup
+	polls  int
+}
+
+// newReloader must be called before the server first reads the files, so that it misses no change.
+func newReloader(log hclog.Logger, groups ...*fileGroup) *reloader {
+	for _, g := range groups {
+		g.tried = g.digest()
+	}
+	return &reloader{log: log, groups: groups}
+}
+
+// run polls the files, and reloads all of them at each signal, until ctx ends. loaded returns the key-value pairs for
+// the log line that answers a signal.
+func (r *reloader) run(ctx context.Context, signals <-chan os.Signal, loaded func() []any) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(pollEvery):
+			r.poll(ctx)
+		case <-signals:
+			if err := r.reloadAll(ctx); err != nil {
+				r.log.Error("nothing was reloaded; the former settings stay in use", "error", err)
+			} else {
+				r.log.Info("reloaded", loaded()...)
+			}
+		}
+	}
+}
+
+// poll applies the groups that have changed. A mistake in one does not hold up the others, which may remove a leaked
+// key or token.
+func (r *reloader) poll(ctx context.Context) {
+	r.polls++
+	for _, g := range r.groups {
+		before := g.seen
+		g.seen = g.digest()
+		retry := g.refused.Load() != nil && r.polls%retryPolls == 0
+		if g.seen != before || g.seen == g.tried && !retry {
+			continue
+		}
+		apply, err := g.load(false)
+		if g.digest() != g.seen { // load may have read half of the next version
+			continue
+		}
+		if err == nil {
+			err = apply(ctx)
+		}
+		if errors.Is(err, node.ErrNotReady) || ctx.Err() != nil { // the node is starting or stopping
+			continue
+		}
+		g.tried = g.seen
+		if err == nil {
+			g.refused.Store(nil)
+			r.log.Info("changed files are in use", "flag", g.flag)
+			continue
+		}
+		last := g.refused.Swap(new(err.Error()))
+		if last == nil || *last != err.Error() {
+			r.log.Error(fileRefused, "error", err)
+		}
+	}
+}
+
+// reloadAll applies all groups, changed or not, or none if one cannot be loaded.
+func (r *reloader) reloadAll(ctx context.Context) (err error) {
+	changes := make([]change, len(r.groups))
+	for i, g := range r.groups {
+		g.seen = g.digest()
+		if changes[i], err = g.load(true); err != nil {
+			return err
+		}
+	}
+	for i, g := range r.groups {
+		if err := changes[i](ctx); err != nil {
+			return err
+		}
+		g.tried = g.seen
+		g.refused.Store(nil)
+	}
+	return nil
+}
+
+const fileRefused = "a changed file cannot be used, so its former content stays in use"
+
+// warnings names the groups that were refused. It leaves out the reasons, because anybody may ask for the readiness.
+func (r *reloader) warnings() (list []string) {
+	for _, g := range r.groups {
+		if g.refused.Load() != nil {
+			list = append(list, fileRefused+": "+g.flag+": the log says why")
+		}
+	}
+	return list
+}
+
+// notes adds the reasons to the status.
+func (r *reloader) notes(add func(kind, format string, args ...any)) {
+	for _, g := range r.groups {
+		if why := g.refused.Load(); why != nil {
+			add("access_file", "%s: %s", fileRefused, *why)
+		}
+	}
+}

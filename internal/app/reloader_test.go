@@ -1,0 +1,216 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/golang-jwt/jwt/v5"
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/internal/app/edge"
+	"github.com/revokd/revokd/node"
+)
+
+// watched is a file under a reloader. Its content is invalid if it starts with "bad".
+type watched struct {
+	fileGroup
+	path    string
+	applied []string
+	refuse  error  // the result of applying it
+	during  func() // runs while it is loaded
+}
+
+func watch(t *testing.T, flag string) *watched {
+	w := &watched{path: save(t, filepath.Join(t.TempDir(), "file"), "one"), during: func() {}}
+	w.flag, w.paths = flag, paths(w.path, "")
+	w.load = func(bool) (change, error) {
+		w.during()
+		text, err := os.ReadFile(w.path)
+		if strings.HasPrefix(string(text), "bad") {
+			err = errors.New(string(text))
+		}
+		return func(context.Context) error {
+			if w.refuse == nil {
+				w.applied = append(w.applied, string(text))
+			}
+			return w.refuse
+		}, err
+	}
+	return w
+}
+
+func TestReloader(t *testing.T) {
+	t.Parallel()
+	a, b, logged := watch(t, "--a"), watch(t, "--b"), new(lockedBuffer)
+	r := newReloader(hclog.New(&hclog.LoggerOptions{Output: logged}), &a.fileGroup, &b.fileGroup)
+	step := func(what string, polls int, applied string, warnings, errorLines int) {
+		t.Helper()
+		for range polls {
+			r.poll(t.Context())
+		}
+		got, lines := strings.Join(slices.Concat(a.applied, b.applied), " "), strings.Count(logged.String(), "[ERROR]")
+		if got != applied || len(r.warnings()) != warnings || lines != errorLines {
+			t.Fatalf("%s: applied %q, warnings %q, log:\n%s", what, got, r.warnings(), logged)
+		}
+		a.applied, b.applied = nil, nil
+	}
+	step("no change", 2*retryPolls, "", 0, 0)
+
+	written := must(os.Stat(a.path)).ModTime()
+	if err := os.Chtimes(save(t, a.path, "two"), written, written); err != nil {
+		t.Fatal(err)
+	}
+	step("same size and mtime", 5, "two", 0, 0)
+
+	for _, half := range []string{"", "th"} {
+		save(t, a.path, half)
+		step("half written", 1, "", 0, 0)
+	}
+	save(t, a.path, "three")
+	step("complete", 2, "three", 0, 0)
+
+	save(t, a.path, "four")
+	a.during = func() { save(t, a.path, "fi") }
+	step("written while it is loaded", 2, "", 0, 0)
+	a.during = func() {}
+
+	save(t, a.path, "bad")
+	save(t, b.path, "five")
+	step("a broken file beside a good one", 2*retryPolls, "five", 1, 1)
+	if err := os.Remove(a.path); err != nil {
+		t.Fatal(err)
+	}
+	step("missing", 2*retryPolls, "", 1, 2)
+	save(t, a.path, "three")
+	step("restored", 2, "three", 0, 2)
+
+	save(t, a.path, "six")
+	a.refuse = node.ErrNotReady
+	step("the journal is being read", 3, "", 0, 2)
+	a.refuse = errors.New("the disk is full")
+	step("cannot be applied", 1, "", 1, 3)
+	a.refuse = nil
+	step("tried again", retryPolls, "six", 0, 3)
+
+	save(t, a.path, "seven")
+	save(t, b.path, "bad")
+	if r.reloadAll(t.Context()) == nil {
+		t.Error("a signal accepts a broken file")
+	}
+	step("a signal applies all or none", 0, "", 0, 3)
+	step("polls go on after it", 2, "seven", 1, 4)
+	save(t, b.path, "eight")
+	if err := r.reloadAll(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	step("polls do not repeat a signal's work", 3, "seven eight", 0, 4)
+}
+
+// A truncated configuration file is valid, and would reset the rates.
+func TestEmptyConfigNeedsSignal(t *testing.T) {
+	t.Parallel()
+	a := &agent{cfg: AgentConfig{ConfigFile: save(t, filepath.Join(t.TempDir(), "config.yaml"), "")}}
+	a.cfg.Reread = func() (edge.Rates, func(), error) { return edge.Rates{}, nil, nil }
+	for _, signaled := range []bool{false, true} {
+		if _, err := a.loadSettings(signaled); (err == nil) != signaled {
+			t.Errorf("signaled %v: %v", signaled, err)
+		}
+	}
+}
+
+// Nodes, gateways and sidecars follow a Kubernetes Secret, whose link ..data the kubelet swaps.
+func TestIssuersFollowSecretVolume(t *testing.T) {
+	t.Parallel()
+	if runtime.GOOS == "windows" {
+		t.Skip("symbolic links need a privilege")
+	}
+	dir := t.TempDir()
+	keys := map[string]string{"old": oneSecret, "new": strings.ToUpper(oneSecret)}
+	publish := func(issuers string) {
+		t.Helper()
+		version := must(os.MkdirTemp(dir, ".."))
+		save(t, filepath.Join(version, "issuers.json"), issuers)
+		for name, key := range keys {
+			save(t, filepath.Join(version, name), key)
+		}
+		next := filepath.Join(dir, "..data_tmp")
+		if err := errors.Join(os.Symlink(version, next), os.Rename(next, filepath.Join(dir, "..data"))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	publish(`{"issuers":[{"issuer":"","secret_file":"old"}]}`)
+	for _, name := range []string{"issuers.json", "old", "new"} {
+		if err := os.Symlink(filepath.Join("..data", name), filepath.Join(dir, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	file := filepath.Join(dir, "issuers.json")
+	n := run(t, AgentConfig{NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), IssuersFile: file})
+	urls := map[string]string{"node": n.url}
+	for kind := range followers {
+		urls[kind], _ = runFollower(t, kind, n.url, GatewayConfig{IssuersFile: file})
+	}
+	claims := jwt.MapClaims{"sub": "ann", "iat": time.Now().Unix(), "exp": time.Now().Add(time.Hour).Unix()}
+	get := func(url, key string) (int, string) {
+		req := must(http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil))
+		if key != "" {
+			raw := must(jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString([]byte(keys[key])))
+			req.Header.Set("Authorization", "Bearer "+raw)
+		}
+		res := must(http.DefaultClient.Do(req))
+		defer res.Body.Close()
+		return res.StatusCode, string(must(io.ReadAll(res.Body)))
+	}
+	expect := func(what, accepted, rejected string, warns bool) {
+		t.Helper()
+		for kind, url := range urls {
+			eventually(t, kind+": "+what, func() bool {
+				_, readiness := get(url+"/readyz", "")
+				good, _ := get(url+"/gateway/check", accepted)
+				bad, _ := get(url+"/gateway/check", rejected)
+				return good == http.StatusOK && bad == http.StatusUnauthorized &&
+					strings.Contains(readiness, "stays in use: --issuers") == warns
+			})
+		}
+	}
+	expect("the first file", "old", "new", false)
+	publish(`{"issuers":[{"issuer":"","secret_file":"missing"}]}`)
+	expect("a broken file keeps the old key, and warns", "old", "new", true)
+	publish(`{"issuers":[{"issuer":"","secret_file":"new"}]}`)
+	expect("the removed key is rejected", "new", "old", false)
+}
+
+// Each file that a server is given belongs to a group, and so does each file that the issuers file names.
+func TestEveryFileIsWatched(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	file := func(name string) string { return save(t, filepath.Join(dir, name), "one") }
+	issuers := save(t, filepath.Join(dir, "issuers.json"), `{"issuers":[
+		{"issuer":"a","keys_file":"keys","webhook":{"secret_file":"webhook"}},
+		{"issuer":"b","secret_file":["s1","s2"],"keycloak":{"secret_file":"keycloak"}}]}`)
+	for names, cfg := range map[string]AgentConfig{
+		"keys webhook s1 s2 keycloak issuers.json": {IssuersFile: issuers},
+		"jwt config secret credentials cert key ca": {
+			Domain: DomainConfig{SecretFiles: []string{file("jwt")}}, ConfigFile: file("config"),
+			ClusterSecretFile: file("secret"), CredentialsFile: file("credentials"),
+			TLS: TLSConfig{Cert: file("cert"), Key: file("key"), CA: file("ca")},
+		},
+	} {
+		for name := range strings.FieldsSeq(names) {
+			r := (&agent{cfg: cfg}).newReloader()
+			save(t, filepath.Join(dir, name), "two")
+			if !slices.ContainsFunc(r.groups, func(g *fileGroup) bool { return g.digest() != g.tried }) {
+				t.Errorf("a change of %s goes unnoticed", name)
+			}
+		}
+	}
+}

@@ -58,6 +58,9 @@ type Node struct {
 
 // Start starts a node and its client. It returns before the instances have found each other, and checks are Unknown
 // until they have: see [Node.Ready]. ctx limits only the start. Errors name the field of cfg that is at fault.
+//
+// A new instance on a machine with several addresses waits in Start until a name in Join resolves, unless GossipAddr
+// says which address is its own.
 func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("embedded: %w: %w", client.ErrConfig, err)

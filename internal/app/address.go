@@ -41,8 +41,8 @@ func (c *AgentConfig) secretDefaults() {
 }
 
 // locate completes the addresses at which other nodes reach this one. Gossip listens where the API does. If that is all
-// interfaces, the node advertises the address from [ownAddr].
-func (a *agent) locate(ctx context.Context, resolve lookup) error {
+// interfaces, the node advertises found, the result of [agent.awaitAddr].
+func (a *agent) locate(ctx context.Context, found netip.Addr, resolve lookup) error {
 	c, g := &a.cfg.Cluster, &a.cfg.Cluster.Gossip
 	api, err := netip.ParseAddrPort(a.apiAddr)
 	if !a.cfg.hasSecret() || !c.enabled() || err != nil {
@@ -54,10 +54,11 @@ func (a *agent) locate(ctx context.Context, resolve lookup) error {
 			g.Bind = "0.0.0.0:" + gossipPort
 		}
 	}
-	seeds, complete := resolveSeeds(ctx, g.Seeds, resolve)
-	if api.Addr().IsLoopback() && c.APIAddr == "" && slices.ContainsFunc(seeds, isRemote) {
-		return errors.New("--api-addr: conflict: the nodes of --join cannot reach a loopback address. " +
-			"Leave the flag out: with a cluster secret the API has TLS, and listens on all interfaces")
+	if api.Addr().IsLoopback() && c.APIAddr == "" {
+		if seeds, _ := resolveSeeds(ctx, g.Seeds, resolve); slices.ContainsFunc(seeds, isRemote) {
+			return errors.New("--api-addr: conflict: the nodes of --join cannot reach a loopback address. " +
+				"Leave the flag out: with a cluster secret the API has TLS, and listens on all interfaces")
+		}
 	}
 	own, err := netip.ParseAddrPort(withoutIPv4Brackets(g.Bind))
 	if err != nil {
@@ -69,7 +70,7 @@ func (a *agent) locate(ctx context.Context, resolve lookup) error {
 	case own.Addr().IsUnspecified():
 		ip := api.Addr()
 		if ip.IsUnspecified() {
-			ip = ownAddr(seeds, complete, interfaceAddrs(), routeSource)
+			ip = found
 		}
 		own = netip.AddrPortFrom(ip, own.Port())
 		if own.IsValid() && own.Port() != 0 {
@@ -96,7 +97,7 @@ func isRemote(ip netip.Addr) bool { return !ip.IsLoopback() }
 
 // ownAddr returns this machine's address among the seeds, or else the one from which it reaches them. Loopback counts
 // only if the whole cluster is on it, because many systems resolve their own host name to 127.0.1.1. The result is
-// invalid if the machine has no address.
+// invalid if the seeds do not tell.
 func ownAddr(seeds []netip.Addr, complete bool, own []netip.Addr, route func(netip.Addr) netip.Addr) netip.Addr {
 	remote := slices.DeleteFunc(slices.Clone(seeds), netip.Addr.IsLoopback)
 	if complete && len(seeds) > 0 && len(remote) == 0 {
@@ -109,9 +110,6 @@ func ownAddr(seeds []netip.Addr, complete bool, own []netip.Addr, route func(net
 		if ip := route(seed); ip.IsValid() {
 			return ip
 		}
-	}
-	if i := slices.IndexFunc(own, netip.Addr.IsGlobalUnicast); i >= 0 { // includes private addresses
-		return own[i]
 	}
 	return netip.Addr{}
 }

@@ -10,7 +10,7 @@
 //   - listen.go, apps.go, tls.go, peers.go: listeners, who may reach them, and connections to other nodes
 //   - voters.go: which nodes form a new cluster
 //   - secret.go, address.go: the keys from a cluster secret, and the addresses that a node with one finds by itself
-//   - address_watch.go: the warning that the machine has lost the gossip address
+//   - address_wait.go, address_watch.go: waiting until that address is known, and the warning that it is lost
 //   - callers.go, expiry.go: the cluster secret and the credentials, and warnings of what expires
 //   - dev.go: advice for a dev node whose former cluster is gone
 //   - gateway.go, sidecar.go, follower_settings.go: the servers that hold only a replica
@@ -42,6 +42,7 @@ import (
 	"io/fs"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -88,6 +89,9 @@ type AgentConfig struct {
 	// While a cluster moves to it, TLS and Cluster.GossipKeyFile may be set too.
 	ClusterSecretFile string
 	TLSHosts          []string // further host names for the certificate that the node issues itself from the secret
+	// Impatient makes a node wait for the names of its seeds only if nothing else tells its address. A service may have
+	// to be up before its name is published.
+	Impatient bool
 	// ClientTLS, unless nil, is called before Listening with the TLS configuration for a client in this process. It has
 	// a certificate that follows the secret, and that all nodes limit like an application. It needs ClusterSecretFile.
 	ClientTLS func(*tls.Config)
@@ -268,12 +272,19 @@ func Agent(ctx context.Context, cfg AgentConfig) (err error) {
 	if err := a.readCredentials(&a.callers); err != nil {
 		return err
 	}
+	var own netip.Addr
+	if cfg.mustFindAddr() { // before listening, so that callers are refused meanwhile and try another node
+		own = a.awaitAddr(ctx, network{net.DefaultResolver.LookupNetIP, interfaceAddrs, routeSource})
+		if ctx.Err() != nil {
+			return nil
+		}
+	}
 	if a.listener, err = listen(ctx, apiFlag, cfg.APIAddr, cfg.Dev, a.beyond(), net.DefaultResolver.LookupNetIP); err != nil {
 		return err
 	}
 	defer a.listener.Close()
 	a.apiAddr = a.listener.Addr().String()
-	if err := a.locate(ctx, net.DefaultResolver.LookupNetIP); err != nil {
+	if err := a.locate(ctx, own, net.DefaultResolver.LookupNetIP); err != nil {
 		return err
 	}
 	defer a.closePeers()

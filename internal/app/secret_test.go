@@ -343,12 +343,6 @@ func TestRereadAndExpiry(t *testing.T) {
 
 func TestOwnAddr(t *testing.T) {
 	t.Parallel()
-	ips := func(text string) (list []netip.Addr) {
-		for word := range strings.FieldsSeq(text) {
-			list = append(list, netip.MustParseAddr(word))
-		}
-		return list
-	}
 	route := func(netip.Addr) netip.Addr { return netip.MustParseAddr("10.0.0.9") }
 	for _, c := range []struct {
 		name, seeds string
@@ -357,10 +351,10 @@ func TestOwnAddr(t *testing.T) {
 	}{
 		{"listed", "10.0.0.2 10.0.0.1", true, "10.0.0.1"},
 		{"own name on loopback", "127.0.1.1 10.0.0.2", true, "10.0.0.9"},
-		{"others not in DNS yet", "127.0.1.1", false, "172.17.0.1"},
+		{"others not in DNS yet", "127.0.1.1", false, "invalid IP"},
 		{"all on loopback", "127.0.0.1", true, "127.0.0.1"},
 	} {
-		got := ownAddr(ips(c.seeds), c.complete, ips("127.0.0.1 172.17.0.1 10.0.0.9 10.0.0.1"), route)
+		got := ownAddr(parseIPs(c.seeds), c.complete, parseIPs("127.0.0.1 172.17.0.1 10.0.0.9 10.0.0.1"), route)
 		if got.String() != c.want {
 			t.Errorf("%s: got %s, want %s", c.name, got, c.want)
 		}

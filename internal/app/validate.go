@@ -68,7 +68,7 @@ func (a *agent) rehearse(ctx context.Context) error {
 	}
 	// A real start would replace port 0 with a free port.
 	a.apiAddr = netip.AddrPortFrom(at.Addr(), max(at.Port(), 1)).String()
-	if err := a.locate(ctx, unasked); err != nil {
+	if err := a.locate(ctx, netip.AddrFrom4([4]byte{127, 0, 0, 1}), unasked); err != nil {
 		return err
 	}
 	if addr := a.cfg.PprofAddr; addr != "" {

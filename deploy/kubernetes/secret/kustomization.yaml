@@ -13,8 +13,8 @@ images:
 replicas:
   - {name: revokd, count: 3}
 generatorOptions:
-  # The name stays when the cluster secret changes: the nodes see the new file in their volume and
-  # take it without a restart.
+  # The name stays when the cluster secret or the issuers change: the nodes see the new files in
+  # their volume and take them without a restart.
   disableNameSuffixHash: true
 # To keep secrets in another way, put a Secret of the same name and keys in the place of the generator.
 secretGenerator:

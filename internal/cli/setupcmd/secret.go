@@ -22,7 +22,7 @@ func secretCommand(c *cmdutil.Env) *cobra.Command {
 TLS, the gossip key and the bearer tokens of callers from it, and nothing expires. Whoever reads the
 file is an administrator. These commands print text, and neither change the file nor talk to a node.
 
-Nodes read the file again every 10 s. To lock a caller out, delete its line on every node.
+Nodes take a changed file within 5 s. To lock a caller out, delete its line on every node.
 
 To change the secret, let each step reach all nodes before the next:
 

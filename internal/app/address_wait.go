@@ -1,0 +1,90 @@
+package app
+
+import (
+	"context"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+)
+
+const (
+	nameRetry = time.Second
+	// namePatience is how long a node waits for the names of --join although it could tell its address without them.
+	// After a power cut, the interface that it should use may be as late as they are. It is shorter than the time
+	// after which a liveness probe of Kubernetes restarts a pod by default.
+	namePatience = 15 * time.Second
+)
+
+// network is what a node asks about the machine and its surroundings.
+type network struct {
+	resolve lookup
+	addrs   func() []netip.Addr
+	route   func(to netip.Addr) netip.Addr
+}
+
+// mustFindAddr reports whether the node is a member of a cluster that listens on all interfaces, and was not told which
+// address to advertise.
+func (c *AgentConfig) mustFindAddr() bool {
+	anywhere := func(addr string) bool {
+		host := strings.TrimSpace(seedHost(addr))
+		ip, _ := netip.ParseAddr(host)
+		return host == "" || ip.Unmap().IsUnspecified()
+	}
+	g := &c.Cluster.Gossip
+	return c.hasSecret() && c.Cluster.enabled() && g.Advertise == "" && anywhere(c.APIAddr) && anywhere(g.Bind)
+}
+
+// awaitAddr returns the address to advertise. Gossip keeps it until the next start, so a wrong guess would leave the
+// node cut off: awaitAddr waits until it is known. One name of --join that resolves is enough, so a machine that is
+// gone holds up nobody. The result is invalid if ctx has ended, or if the machine has no address and there is no name
+// to wait for.
+func (a *agent) awaitAddr(ctx context.Context, n network) netip.Addr {
+	join, log := a.cfg.Cluster.Gossip.Seeds, a.cfg.Logger
+	named := slices.ContainsFunc(join, func(seed string) bool { return seedHost(seed) != "" })
+	for began, warned := time.Now(), false; ; warned = true {
+		seeds, complete := resolveSeeds(ctx, join, n.resolve)
+		own := slices.DeleteFunc(n.addrs(), func(ip netip.Addr) bool { return !ip.IsGlobalUnicast() })
+		if ip := ownAddr(seeds, complete, own, n.route); ip.IsValid() {
+			return ip
+		}
+		// DNS may be down for long, and Kubernetes may publish a pod's name only once it is ready. The first
+		// node of a cluster may start before any other machine exists.
+		ip := ownAddr(a.formerPeers(), true, own, n.route)
+		if !ip.IsValid() && len(own) > 0 && (!named || a.cfg.Cluster.BootstrapExpect == 1 || isSole(own)) {
+			ip = own[0]
+		}
+		if !named || ip.IsValid() && (a.cfg.Impatient || time.Since(began) >= namePatience) {
+			log.Info("--join does not tell this node's address, so it takes the likely one", "address", ip.String())
+			return ip
+		}
+		if !warned {
+			log.Warn(awaitingNames, "join", strings.Join(join, ","))
+			a.notify("STATUS=" + awaitingNames)
+		}
+		if !sleep(ctx, nameRetry) {
+			return netip.Addr{}
+		}
+	}
+}
+
+const awaitingNames = "waiting until a name of --join resolves to an address with a route, which tells this node its " +
+	"own address. With --gossip-addr IP:PORT it starts at once"
+
+// isSole reports whether the first address is the only one of its family.
+func isSole(ips []netip.Addr) bool {
+	return !slices.ContainsFunc(ips[1:], func(ip netip.Addr) bool { return ip.Is4() == ips[0].Is4() })
+}
+
+// formerPeers returns the addresses that the other members had during the last run.
+func (a *agent) formerPeers() (ips []netip.Addr) {
+	text, _ := os.ReadFile(filepath.Join(a.dir, peersFile)) // a new node has none
+	for word := range strings.FieldsSeq(string(text)) {
+		if at, err := netip.ParseAddrPort(word); err == nil {
+			ips = append(ips, at.Addr())
+		}
+	}
+	return ips
+}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/revokd/revokd/internal/clock"
 )
 
 const (
@@ -44,7 +46,7 @@ func (c *AgentConfig) mustFindAddr() bool {
 func (a *agent) awaitAddr(ctx context.Context, n network) netip.Addr {
 	join, log := a.cfg.Cluster.Gossip.Seeds, a.cfg.Logger
 	named := slices.ContainsFunc(join, func(seed string) bool { return seedHost(seed) != "" })
-	for began, warned := time.Now(), false; ; warned = true {
+	for began, warned := clock.System().Now(), false; ; warned = true {
 		seeds, complete := resolveSeeds(ctx, join, n.resolve)
 		own := slices.DeleteFunc(n.addrs(), func(ip netip.Addr) bool { return !ip.IsGlobalUnicast() })
 		if ip := ownAddr(seeds, complete, own, n.route); ip.IsValid() {
@@ -56,7 +58,7 @@ func (a *agent) awaitAddr(ctx context.Context, n network) netip.Addr {
 		if !ip.IsValid() && len(own) > 0 && (!named || a.cfg.Cluster.BootstrapExpect == 1 || isSole(own)) {
 			ip = own[0]
 		}
-		if !named || ip.IsValid() && (a.cfg.Impatient || time.Since(began) >= namePatience) {
+		if !named || ip.IsValid() && (a.cfg.Impatient || clock.System().Now().Sub(began) >= namePatience) {
 			log.Info("--join does not tell this node's address, so it takes the likely one", "address", ip.String())
 			return ip
 		}

@@ -40,17 +40,35 @@ func TestAwaitAddr(t *testing.T) {
 		want          string
 		took          time.Duration
 	}{
-		"all names":          {before: state{"m1 m2 m3", both}, want: own},
-		"only its own name":  {before: state{"m1", both}, want: own},
-		"a machine is gone":  {before: state{"m1 m2", both}, want: own},
-		"only another name":  {before: state{"m3", both}, want: own},
-		"not listed":         {join: "m2 m3", before: state{"m2 m3", both}, want: own},
-		"late names":         {before: state{"", both}, after: state{"m2", both}, change: 5 * time.Second, want: own, took: 5 * time.Second},
-		"very late names":    {before: state{"", both}, after: state{"m2", both}, change: time.Minute, want: own, took: time.Minute},
-		"late lookup":        {join: "dns+m2", before: state{"", both}, after: state{"m2", both}, change: time.Minute, want: own, took: time.Minute},
-		"late interface too": {peers: peers, before: state{"", other}, after: state{"m2", both}, change: 5 * time.Second, want: own, took: 5 * time.Second},
-		"no network yet":     {join: "10.77.0.2", after: state{"", both}, change: time.Minute, want: own, took: time.Minute},
-		"own on loopback":    {join: "127.0.1.1 m2", before: state{"", both}, after: state{"m2", both}, change: time.Minute, want: own, took: time.Minute},
+		"all names":         {before: state{"m1 m2 m3", both}, want: own},
+		"only its own name": {before: state{"m1", both}, want: own},
+		"a machine is gone": {before: state{"m1 m2", both}, want: own},
+		"only another name": {before: state{"m3", both}, want: own},
+		"not listed":        {join: "m2 m3", before: state{"m2 m3", both}, want: own},
+		"late names": {
+			before: state{"", both}, after: state{"m2", both},
+			change: 5 * time.Second, want: own, took: 5 * time.Second,
+		},
+		"very late names": {
+			before: state{"", both}, after: state{"m2", both},
+			change: time.Minute, want: own, took: time.Minute,
+		},
+		"late lookup": {
+			join: "dns+m2", before: state{"", both}, after: state{"m2", both},
+			change: time.Minute, want: own, took: time.Minute,
+		},
+		"late interface too": {
+			peers: peers, before: state{"", other}, after: state{"m2", both},
+			change: 5 * time.Second, want: own, took: 5 * time.Second,
+		},
+		"no network yet": {
+			join: "10.77.0.2", after: state{"", both},
+			change: time.Minute, want: own, took: time.Minute,
+		},
+		"own on loopback": {
+			join: "127.0.1.1 m2", before: state{"", both}, after: state{"m2", both},
+			change: time.Minute, want: own, took: time.Minute,
+		},
 		"DNS stays down":     {peers: peers, before: state{"", both}, want: own, took: namePatience},
 		"a pod":              {before: state{"", own + " fd00::1"}, want: own, took: namePatience},
 		"embedded in a pod":  {impatient: true, before: state{"", own}, want: own},

@@ -507,7 +507,8 @@ func (a *agent) run(ctx context.Context) error {
 		g.Go(func() error { return a.profiles.serve(below) })
 	}
 	g.Go(func() error {
-		a.files.run(below, a.cfg.Reload, func() []any { return []any{"issuers", len(a.verifier.Keys()), "tls", a.tls != nil} })
+		loaded := func() []any { return []any{"issuers", len(a.verifier.Keys()), "tls", a.tls != nil} }
+		a.files.run(below, a.cfg.Reload, loaded)
 		return nil
 	})
 	if a.cfg.Dev && len(a.seeds) == 0 {

@@ -65,7 +65,7 @@ func TestReload(t *testing.T) {
 	issuers("https://a.example")
 	signals := make(chan os.Signal)
 	logged := new(lockedBuffer)
-	var applied atomic.Int32 // without a ConfigFile only a signal applies the settings, whereas polls apply the issuers too
+	var applied atomic.Int32 // counts only signals, because there is no ConfigFile to poll
 	r := run(t, AgentConfig{
 		NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), TLS: files,
 		KeyFile: filepath.Join(dir, "key"), IssuersFile: filepath.Join(dir, "issuers.json"),

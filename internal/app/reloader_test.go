@@ -2,6 +2,7 @@ package app
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"io"
 	"net/http"
@@ -212,5 +213,28 @@ func TestEveryFileIsWatched(t *testing.T) {
 				t.Errorf("a change of %s goes unnoticed", name)
 			}
 		}
+	}
+}
+
+// A gateway or sidecar presents a new certificate once its key has arrived too.
+func TestFollowerReloadsTLS(t *testing.T) {
+	t.Parallel()
+	files, next := certificates(t, "prod", "n1")["n1"], certificates(t, "prod", "n1")["n1"]
+	f := must(newFollower(GatewayConfig{TLS: files, Domain: DomainConfig{NoIssuer: true}, Logger: hclog.NewNullLogger()}))
+	presented := func() *x509.Certificate { return must(f.cfg.Client.TLS.GetClientCertificate(nil)).Leaf }
+	first := presented()
+	replace := func(path, from string) {
+		save(t, path, string(must(os.ReadFile(from))))
+		f.files.poll(t.Context())
+		f.files.poll(t.Context())
+	}
+	replace(files.CA, next.CA)
+	replace(files.Cert, next.Cert)
+	if !presented().Equal(first) || len(f.files.warnings()) != 1 {
+		t.Errorf("without its key: want the first certificate and a warning, got %q", f.files.warnings())
+	}
+	replace(files.Key, next.Key)
+	if presented().Equal(first) || len(f.files.warnings()) != 0 {
+		t.Errorf("with its key: want the new certificate and no warning, got %q", f.files.warnings())
 	}
 }

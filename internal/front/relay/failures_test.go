@@ -38,7 +38,7 @@ func (s *sidecar) revokeEverywhere() int {
 	s.Send(http.MethodPost, oauth.RevokePath, apitest.FormType, "token="+mint())
 	redis := apitest.DialRedis(s, s.redis)
 	redis.Do("SETEX", "blacklist:canary", "60", "1")
-	redis.Do("REVOKD.LOGOUT", mint())
+	redis.Do("REVOKD.REVOKE", "TOKEN", mint(), "LOGOUT", "SESSION")
 	return 7
 }
 

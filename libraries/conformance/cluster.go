@@ -40,6 +40,7 @@ type node struct {
 	api, gossip string
 	advertise   string             // address that other nodes dial, if it differs from api
 	gossipProxy string             // likewise for gossip
+	alone       bool               // a single node, with the cluster's credentials but without --join
 	process     *agentproc.Process // nil while the node is down
 }
 
@@ -65,13 +66,11 @@ func startCluster(h *oracle.History, wires *wiring, flags ...string) (c *cluster
 		return c, err
 	}
 	for i := 1; i <= 3; i++ {
-		// A loopback address of its own, so that no other program takes a port while the node is down.
-		host := fmt.Sprintf("127.33.%d.%d", os.Getpid()%256, i)
-		n := &node{name: fmt.Sprint("n", i), host: host, api: host + ":0", gossip: host + ":0"}
-		c.nodes = append(c.nodes, n)
-		if _, err := c.run("ca", "issue", "node", n.name, "--ca", "ca", "--out", n.name, "--host", host); err != nil {
+		n, err := c.newNode(i)
+		if err != nil {
 			return c, err
 		}
+		c.nodes = append(c.nodes, n)
 		wire := func(string) {}
 		if wires != nil {
 			if n.advertise, wire, err = wires.listen(n); err != nil {
@@ -87,6 +86,20 @@ func startCluster(h *oracle.History, wires *wiring, flags ...string) (c *cluster
 		wire(n.api)
 	}
 	return c, c.ready()
+}
+
+// balancerHost is the number of the host that the certificates of all nodes have.
+const balancerHost = 100
+
+// hostOf returns a loopback address for one node, so that no other program takes a port while the node is down.
+func hostOf(number int) string { return fmt.Sprintf("127.33.%d.%d", os.Getpid()%256, number) }
+
+// newNode issues the certificate of a node, and does not start it.
+func (c *cluster) newNode(number int) (*node, error) {
+	name, host := fmt.Sprint("n", number), hostOf(number)
+	_, err := c.run("ca", "issue", "node", name, "--ca", "ca", "--out", name, "--host", host,
+		"--host", hostOf(balancerHost))
+	return &node{name: name, host: host, api: host + ":0", gossip: host + ":0"}, err
 }
 
 func (c *cluster) close() {
@@ -170,14 +183,17 @@ func (c *cluster) start(n *node) (err error) {
 	files := n.name + "/" + n.name
 	args := append([]string{
 		*program, "agent", "--node-name", n.name, "--data-dir", "data", "--key-file", "fingerprint.key",
-		"--bootstrap-expect", "3", "--credentials", "credentials.json", "--api-addr", n.api, "--gossip-addr", n.gossip,
+		"--credentials", "credentials.json", "--api-addr", n.api,
 		"--tls-ca", "ca/ca.crt", "--tls-cert", files + ".crt", "--tls-key", files + ".key",
 	}, c.flags...)
 	if n.advertise != "" {
 		args = append(args, "--api-advertise", n.advertise, "--gossip-advertise", n.gossipProxy)
 	}
-	for _, other := range c.running() {
-		args = append(args, "--join", cmp.Or(other.gossipProxy, other.gossip))
+	if !n.alone {
+		args = append(args, "--bootstrap-expect", "3", "--gossip-addr", n.gossip)
+		for _, other := range c.running() {
+			args = append(args, "--join", cmp.Or(other.gossipProxy, other.gossip))
+		}
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
@@ -192,7 +208,7 @@ func (c *cluster) start(n *node) (err error) {
 		return err
 	}
 	n.api = strings.TrimPrefix(n.process.URL, "https://")
-	if n.gossipProxy != "" {
+	if n.alone || n.gossipProxy != "" {
 		return nil
 	}
 	return until(func() error {
@@ -303,6 +319,15 @@ func (c *cluster) check(n *node, token, after string) (string, error) {
 	var answer struct{ Verdict string }
 	_, err := c.call(n, oracle.Admin, "RevocationService/Check", after, object{"token": token}, &answer)
 	return strings.ToLower(strings.TrimPrefix(answer.Verdict, "VERDICT_")), err
+}
+
+// expect compares a node's verdict on a token.
+func (c *cluster) expect(n *node, t *oracle.Token, after, want string) error {
+	verdict, err := c.check(n, t.Text, after)
+	if err == nil && verdict != want {
+		return fmt.Errorf("the verdict of %s is %s, want %s", n.name, verdict, want)
+	}
+	return err
 }
 
 // spread waits until all running nodes have the write with the consistency token after. It checks an unrelated token,

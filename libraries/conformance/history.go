@@ -61,7 +61,8 @@ func (s *suite) history(seed uint64, count *counts) error {
 	h := &history{cluster: c, suite: s, random: rand.New(rand.NewPCG(seed, 33)), count: count}
 	var addresses []string
 	for _, n := range c.nodes {
-		p, err := startProxy(n)
+		api := n.api
+		p, err := startProxy(n.host, func() string { return api })
 		if err != nil {
 			return err
 		}

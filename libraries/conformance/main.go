@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -12,10 +13,12 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/revokd/revokd/internal/testkit/oracle"
 )
 
 var (
-	parts        = flag.String("parts", "scripts,bugs,vectors,nodes", "what to run; also majority, delay, failover")
+	parts        = flag.String("parts", "scripts,bugs,vectors,nodes,stray", "also majority, balancer, delay, failover")
 	vectorsFile  = flag.String("vectors", "revocation/testdata/vectors.txt", "the test vectors")
 	program      = flag.String("revokd", os.Getenv("REVOKD_BIN"), "absolute path of the program for real nodes")
 	firstSeed    = flag.Uint64("seed", 1, "the first history on real nodes")
@@ -74,7 +77,7 @@ func run(command []string) (err error) {
 	}
 	known := map[string]func() (string, error){
 		"scripts": s.scripts, "bugs": s.bugs, "vectors": s.vectors, "nodes": s.histories, "majority": s.majority,
-		"delay": s.delay, "failover": s.failover,
+		"stray": s.stray, "balancer": s.balancer, "delay": s.delay, "failover": s.failover,
 	}
 	for name := range strings.SplitSeq(*parts, ",") {
 		if known[name] == nil {
@@ -111,6 +114,22 @@ func (s *suite) leaveOpen() error {
 }
 
 func (s *suite) follows() bool { return slices.Contains(s.can, "follower") }
+
+// create replaces the library's client by one with real clocks.
+func (s *suite) create(url string) error {
+	create := object{"url": url, "frozen": false, "follower": s.follows(), "timeout_ms": 20000}
+	if *ruleOff != "" {
+		create["off"] = *ruleOff
+	}
+	_, err := s.library.do("create", create)
+	return err
+}
+
+// expect compares the library's verdict on a token, and looks for a word in its message.
+func (s *suite) expect(t *oracle.Token, verdicts, says string) error {
+	r, err := s.library.do("check", object{"token": t.Text})
+	return cmp.Or(err, expect(r, verdicts, says))
+}
 
 // playable returns the scripts that match -script and need only features that the library has.
 func (s *suite) playable() []*script {

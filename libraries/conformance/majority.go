@@ -34,21 +34,14 @@ func (s *suite) majority() (string, error) {
 // partition partitions the first node. final is the verdict on the revoked token that the library must reach during the
 // partition.
 func (s *suite) partition(c *cluster, wires *wiring, final string, addresses ...string) (err error) {
-	create := object{"url": c.url(addresses), "frozen": false, "follower": s.follows(), "timeout_ms": 20000}
-	if *ruleOff != "" {
-		create["off"] = *ruleOff
-	}
-	if _, err := s.library.do("create", create); err != nil {
+	if err := s.create(c.url(addresses)); err != nil {
 		return err
 	}
 	defer func() {
 		_, closing := s.library.do("close", nil)
 		err = cmp.Or(err, closing)
 	}()
-	check := func(t *oracle.Token, verdicts string) error {
-		r, err := s.library.do("check", object{"token": t.Text})
-		return cmp.Or(err, expect(r, verdicts, ""))
-	}
+	check := func(t *oracle.Token, verdicts string) error { return s.expect(t, verdicts, "") }
 	await := func(t *oracle.Token, verdict string) error { return until(func() error { return check(t, verdict) }) }
 	revoked, spared := c.newToken("ann", "s"), c.newToken("bob", "t")
 	if err := cmp.Or(c.ready(), await(revoked, "active"), await(spared, "active")); err != nil {

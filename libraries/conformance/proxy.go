@@ -11,20 +11,21 @@ import (
 // proxy is a TCP proxy between the library and a real node. It delays and splits the data, and can cut connections.
 type proxy struct {
 	listener net.Listener
-	target   string
-	busy     atomic.Int64 // time of the latest traffic, in Unix nanoseconds
+	target   func() string // chooses the address for a new connection
+	busy     atomic.Int64  // time of the latest traffic, in Unix nanoseconds
 
 	mu    sync.Mutex
 	shut  bool
 	conns []net.Conn
 }
 
-func startProxy(n *node) (*proxy, error) {
-	listener, err := net.Listen("tcp", n.host+":0") // the certificate of the node has that host
+// startProxy listens on a host that the certificates of the targets must have.
+func startProxy(host string, target func() string) (*proxy, error) {
+	listener, err := net.Listen("tcp", host+":0")
 	if err != nil {
 		return nil, err
 	}
-	p := &proxy{listener: listener, target: n.api}
+	p := &proxy{listener: listener, target: target}
 	go func() {
 		for {
 			conn, err := listener.Accept()
@@ -39,7 +40,7 @@ func startProxy(n *node) (*proxy, error) {
 
 func (p *proxy) serve(library net.Conn) {
 	defer library.Close()
-	node, err := net.Dial("tcp", p.target)
+	node, err := net.Dial("tcp", p.target())
 	if err != nil {
 		return
 	}

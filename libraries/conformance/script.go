@@ -366,6 +366,8 @@ func (p *player) direct(s step) (err error) {
 				n.run, n.first, n.ring = n.run+"f", number(s.word(1)), nil
 			case "fault":
 				n.fault = s.word(1)
+			case "stop":
+				n.server.Close()
 			case "set":
 				for name, value := range s.options {
 					n.settings[name] = number(value)

@@ -27,7 +27,7 @@ type stage struct {
 	mu         sync.Mutex
 	nodes      []*scriptedNode
 	asked      *scriptedNode // the node that got the latest call with tokens
-	calls      int           // number of calls of /v1/sync
+	calls      int           // number of calls of /v1/sync, and of those that a single node has refused
 	writes     int           // number of writes
 	sent       string        // the body of the latest call with tokens, or of the latest write
 	complaints []string      // the library's protocol violations
@@ -136,6 +136,17 @@ func (n *scriptedNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodPost || r.Header.Get("Authorization") != "Bearer "+scriptedBearer ||
 		!strings.HasPrefix(r.Header.Get("Content-Type"), "application/json") {
 		n.complaints = append(n.complaints, "a call is no POST of JSON with the bearer token of the URL")
+	}
+	demands, alone := r.Header.Get("Revokd-Cluster") == "1", n.settings["alone"]
+	if alone == 0 && demands != (len(n.nodes) > 1) {
+		n.complaints = append(n.complaints, "Revokd-Cluster belongs in all calls with several addresses, and no others")
+	}
+	if alone != 0 && demands {
+		n.calls++
+		n.mu.Unlock()
+		w.Header().Set("Revokd-Alone", strconv.Itoa(alone))
+		http.Error(w, fmt.Sprint("words-of-single-node-", alone), http.StatusMisdirectedRequest)
+		return
 	}
 	var answer object
 	var hold *held

@@ -1,5 +1,6 @@
 import { Checker } from './checker.js';
 import { backoff } from './clock.js';
+import { Cluster } from './cluster.js';
 import { Nodes, type Transport } from './nodes.js';
 import type { Settings } from './settings.js';
 import { sleep, timeout } from './timers.js';
@@ -17,7 +18,10 @@ export class Core {
     readonly transport: Transport,
     settings: Settings,
   ) {
-    this.nodes = new Nodes(transport);
+    const cluster = new Cluster(transport, settings.warn, () => {
+      this.checker.begin();
+    });
+    this.nodes = new Nodes(transport, cluster);
     this.checker = new Checker(this.nodes, settings);
     this.writer = new Writer(this.nodes, this.checker, settings);
   }

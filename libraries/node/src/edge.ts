@@ -79,7 +79,8 @@ class Fetcher implements Transport {
     const abort = new AbortController();
     this.send(address, post, abort.signal).then(done, (error: unknown) => {
       abort.abort();
-      done(new Error(messageOf(causeOf(error))));
+      const cause = causeOf(error);
+      done(new Error(messageOf(cause), { cause }));
     });
     return () => {
       abort.abort();
@@ -90,13 +91,14 @@ class Fetcher implements Transport {
     // The runtime owns the connections.
   }
 
-  private async send(address: Address, { path, body, limitMs }: Post, signal: AbortSignal): Promise<Reply> {
+  private async send(address: Address, { path, body, limitMs, cluster }: Post, signal: AbortSignal): Promise<Reply> {
     const { url } = this;
     const { fetch = globalThis.fetch } = this.options;
     const headers = {
       'Content-Type': 'application/json',
       ...(url?.token && { Authorization: `Bearer ${url.token}` }),
       ...(limitMs && { 'Connect-Timeout-Ms': String(limitMs) }),
+      ...(cluster && { 'Revokd-Cluster': '1' }),
     };
     const to = `${url?.tls ? 'https' : 'http'}://${address.text}${path}`;
     const init: RequestInit = { method: 'POST', headers, body, signal, redirect: 'manual' };

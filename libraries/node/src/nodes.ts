@@ -1,4 +1,5 @@
 import { now, since, type Time } from './clock.js';
+import type { Cluster } from './cluster.js';
 import { isNotImitated } from './stand-in.js';
 import { type Cancel, timeout } from './timers.js';
 import type { Address } from './url.js';
@@ -21,6 +22,8 @@ export interface Post {
   readonly body: string;
   /** Tells the node how long the caller waits. */
   readonly limitMs?: number | undefined;
+  /** Sends the header Revokd-Cluster, which a single node refuses. */
+  readonly cluster?: boolean;
   /** The call does not keep the process alive. */
   readonly background?: boolean;
 }
@@ -64,7 +67,10 @@ export class Nodes {
   private current = 0;
   private closed = false;
 
-  constructor(private readonly transport: Transport) {}
+  constructor(
+    private readonly transport: Transport,
+    private readonly cluster: Cluster,
+  ) {}
 
   /** It throws if the URL cannot be had. */
   addresses(): readonly Address[] {
@@ -89,7 +95,7 @@ export class Nodes {
       const first = tour.only ? 0 : this.current;
       const began = now();
       const running = new Map<Address, Cancel>();
-      const failures: string[] = [];
+      const failures = new Set<string>();
       let begun = 0;
       let patience: Cancel | undefined;
 
@@ -102,14 +108,15 @@ export class Nodes {
         if (!tour.only && this.current === first) this.move(nextIndex % addresses.length);
       };
       const fail = (): void => {
-        for (const { text } of running.keys()) failures.push(`${text}: no answer within ${timeoutMs} ms`);
-        reject(new (running.size > 0 ? Silence : Error)(failures.join('; ')));
+        for (const { text } of running.keys()) failures.add(`${text}: no answer within ${timeoutMs} ms`);
+        reject(new (running.size > 0 ? Silence : Error)([...failures].join('; ')));
         const resume = tour.resume?.();
         end(resume === 'next' ? first + 1 : resume ? addresses.indexOf(resume) : first + begun);
       };
       const mayCall = (at: Time): boolean => !this.closed && since(began, at) < withinMs;
       const post = (address: Address, index: number, sent: Time): void => {
-        const cancel = this.transport.post(address, tour, (reply) => {
+        const note = (failure: string): void => void failures.add(`${address.text}: ${failure}`);
+        const cancel = this.cluster.post(address, tour, note, (reply) => {
           if (!running.delete(address)) return;
           if (reply instanceof Error && since(sent, now()) > timeoutMs && mayCall(now())) {
             // Only a stall lets a call outlive its timeout. A node closes a connection on which nothing comes.
@@ -121,7 +128,7 @@ export class Nodes {
             resolve(tour.read(reply, sent, address, index === first));
             end(index);
           } catch (error) {
-            failures.push(`${address.text}: ${messageOf(error)}`);
+            note(messageOf(error));
             if (isNotImitated(error)) reject(error);
             next();
           }
@@ -139,7 +146,7 @@ export class Nodes {
         for (const [silent, cancel] of tour.alone ? running : []) {
           running.delete(silent);
           cancel();
-          failures.push(`${silent.text}: no answer within ${tour.patienceMs} ms`);
+          failures.add(`${silent.text}: no answer within ${tour.patienceMs} ms`);
         }
         const patienceMs = tour.patienceMs + (begun === 0 ? waitMs : 0);
         begun++;

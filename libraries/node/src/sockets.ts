@@ -72,12 +72,13 @@ export class Sockets implements Transport {
     return url.addresses;
   }
 
-  post(address: Address, { path, body, limitMs }: Post, done: (reply: Reply | Error) => void): () => void {
+  post(address: Address, { path, body, limitMs, cluster }: Post, done: (reply: Reply | Error) => void): () => void {
     const token = this.current?.token;
     const request =
       `POST ${path} HTTP/1.1\r\nHost: ${address.text}\r\nContent-Type: application/json\r\n` +
       (token ? `Authorization: Bearer ${token}\r\n` : '') +
       (limitMs ? `Connect-Timeout-Ms: ${limitMs}\r\n` : '') +
+      (cluster ? 'Revokd-Cluster: 1\r\n' : '') +
       `Content-Length: ${Buffer.byteLength(body)}\r\n\r\n${body}`;
     let active: Connection | undefined;
 
@@ -97,7 +98,7 @@ export class Sockets implements Transport {
           cancel();
           // The node may have closed an idle connection just now.
           if (reused && bytes.length === 0 && !this.closed) send(undefined);
-          else done(new Error(messageOf(error)));
+          else done(new Error(messageOf(error), { cause: error }));
           return;
         }
         if (!response) return;

@@ -4,7 +4,8 @@ import time
 from abc import ABC, abstractmethod
 from typing import Any, Protocol
 
-from ._http import Response
+from ._cluster import MISDIRECTED, demanding, is_absent
+from ._http import Response, refusal
 from ._nodes import Nodes
 from ._protocol import Key
 from ._results import Verdict
@@ -69,6 +70,44 @@ class Driver(ABC):
     async def post(self, node: int, request: bytes, timeout: float) -> tuple[Response, Connection]:
         """Returns the answer, or raises OSError. The caller releases the connection."""
         deadline = self.clock.now() + timeout
+        addresses, cluster = self.nodes.addresses, self.nodes.cluster
+        if len(addresses) == 1:
+            return await self._send(node, request, deadline)
+        while True:
+            trusted = cluster.trusts(node)
+            response, connection = await (self._send if trusted else self._demand)(node, request, deadline)
+            if response.status != MISDIRECTED:
+                return response, connection
+            self.release(node, connection, response.reusable)
+            cluster.warn(f"alone {node}", f"{addresses[node]}: {refusal(response)}")
+            if trusted or cluster.seen or not await self._is_alone(node, response.body, deadline):
+                raise ConnectionError(refusal(response))
+            cluster.trust(node)
+
+    async def _is_alone(self, node: int, body: bytes, deadline: float) -> bool:
+        """Reports whether each other address has nothing behind it, or the node that has answered with this body."""
+        for other in range(len(self.nodes.addresses)):
+            if other == node:
+                continue
+            request = self.nodes.request(other, b"/v1/sync", b"{}")
+            try:
+                response, connection = await self._demand(other, request, deadline)
+            except OSError as error:
+                if not is_absent(error):
+                    return False
+            else:
+                self.release(other, connection, response.reusable)
+                if (response.status, response.body) != (MISDIRECTED, body):
+                    return False
+        return True
+
+    async def _demand(self, node: int, request: bytes, deadline: float) -> tuple[Response, Connection]:
+        response, connection = await self._send(node, demanding(request), deadline)
+        if response.status == 200:
+            self.nodes.cluster.see()
+        return response, connection
+
+    async def _send(self, node: int, request: bytes, deadline: float) -> tuple[Response, Connection]:
         idle = self._take(node, time.monotonic() - _IDLE)
         while True:
             connection, response = idle or await self.connect(node, deadline), Response()

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from . import _clock, _url
+from ._cluster import Cluster
 from ._results import log
 
 if TYPE_CHECKING:
@@ -46,8 +47,9 @@ class Settings:
 class Nodes:
     """The addresses, which are known by their index, and the credentials."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: Settings, cluster: Cluster) -> None:
         self.addresses = settings.url.addresses
+        self.cluster = cluster
         self.current = 0
         self._settings = settings
         self._context: ssl.SSLContext | None = None

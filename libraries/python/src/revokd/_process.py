@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from . import _clock, _protocol
+from ._cluster import Cluster
 from ._driver import Driver
 from ._http import Response, refusal
 from ._memory import NEVER, Memory
@@ -38,7 +39,7 @@ class Process:
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
-        self.nodes = Nodes(settings)
+        self.nodes = Nodes(settings, Cluster(self.warn, self._forget))
         self.threads = Threads(self.nodes)
         self.lock = threading.Lock()  # never held during I/O
         self.memory = Memory(settings.memory)
@@ -84,6 +85,10 @@ class Process:
         if self.writes:
             return None
         return self.memory.recall(key, _clock.now(), math.inf, self.settings.grace)
+
+    def _forget(self) -> None:
+        with self.lock:
+            self.memory = Memory(self.settings.memory)
 
     def wrote(self, node: int, after: str, repeat: Callable[[], object] | None, blocks: object = None) -> None:
         """Takes note of a write. The node that has stored it is sure to have it, so checks go there."""

@@ -19,6 +19,7 @@ class Fake(ThreadingHTTPServer):
         self.run = "r"
         self.fresh_ms = 300000
         self.connections = 0
+        self.alone = False
         self.write = (200, {"outcome": "OUTCOME_REVOKED"})  # the answer to writes
         self.open = threading.Event()
         self.open.set()
@@ -39,6 +40,9 @@ class Handler(BaseHTTPRequestHandler):
         question = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         self.server.requests.append((self.headers, question))
         self.server.open.wait()
+        if self.server.alone and self.headers["Revokd-Cluster"]:
+            self.wfile.write(b"HTTP/1.1 421 X\r\nContent-Length: 5\r\n\r\nalone")
+            return
         if self.path != "/v1/sync":
             status, body = self.server.write[0], json.dumps(self.server.write[1]).encode()
             self.wfile.write(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%b" % (status, len(body), body))

@@ -21,6 +21,7 @@ final class Nodes {
     private final Settings settings;
     private final Log log;
     private final List<Node> all;
+    private final Cluster cluster;
     private final Map<Node, List<Node>> tours = new HashMap<>();
     private final AtomicReference<Node> current;
     private volatile String token;
@@ -28,11 +29,13 @@ final class Nodes {
     private volatile boolean closed;
     private long searched = Clock.NEVER;
 
-    Nodes(Settings settings, Log log) {
+    /** forget voids what a single node has said, when the other addresses turn out to have a cluster. */
+    Nodes(Settings settings, Log log, Runnable forget) {
         this.settings = settings;
         this.log = log;
         token = settings.url().token();
         all = settings.url().addresses().stream().map(Node::new).toList();
+        cluster = new Cluster(all, settings.clock(), log, forget);
         for (int first = 0; first < all.size(); first++) {
             List<Node> tour = new ArrayList<>(all);
             Collections.rotate(tour, -first);
@@ -109,6 +112,12 @@ final class Nodes {
             if (settings.standIn() != null) {
                 return settings.standIn().post(path, json);
             }
+            return all.size() == 1
+                    ? send(path, headers, json, deadline) : cluster.post(this, path, headers, json, deadline);
+        }
+
+        /** Is post without the rules of {@link Cluster}. */
+        Response send(String path, String headers, String json, Deadline deadline) throws IOException {
             String bearer = token();
             byte[] request = ("POST " + path + " HTTP/1.1\r\nHost: " + address.host() + ":" + address.port()
                     + (bearer.isEmpty() ? "" : "\r\nAuthorization: Bearer ") + bearer + headers

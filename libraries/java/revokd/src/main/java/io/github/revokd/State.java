@@ -47,7 +47,7 @@ final class State {
     State(Settings settings, Consumer<Pending.Entry> onLost) {
         this.settings = settings;
         clock = settings.clock();
-        nodes = new Nodes(settings, log);
+        nodes = new Nodes(settings, log, this::forget);
         pending = new Pending(clock, onLost);
         memory = new Memory(settings.memory(), "");
     }
@@ -72,6 +72,10 @@ final class State {
     synchronized void moveTo(Nodes.Node node) {
         memory.left |= node != nodes.current() || home != null && node != home;
         node.use();
+    }
+
+    private synchronized void forget() {
+        memory = new Memory(settings.memory(), "");
     }
 
     void rest() {

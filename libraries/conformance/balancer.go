@@ -1,0 +1,71 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/revokd/revokd/internal/testkit/oracle"
+)
+
+// leaveWithin is far below the 30 s for which a partitioned node stays fresh. It lags after 4 s, a library without a
+// follower asks after max_lag, and the rest is for a slow machine.
+const leaveWithin = 12 * time.Second
+
+// balancer tests a cluster behind one address. The library cannot choose a node there, so a partitioned one has to send
+// it away. New connections go to the first node that passes the health check.
+func (s *suite) balancer() (string, error) {
+	wires := &wiring{wires: map[net.Conn]*node{}}
+	defer wires.close()
+	c, err := startCluster(oracle.NewHistory(2, 0), wires)
+	defer c.close()
+	if err != nil {
+		return "", err
+	}
+	p, err := startProxy(hostOf(balancerHost), func() string {
+		for _, n := range c.nodes {
+			if n.process.Ready(context.Background()) {
+				return n.api
+			}
+		}
+		return ""
+	})
+	if err != nil {
+		return "", err
+	}
+	defer p.close()
+	revoked, spared := c.newToken("ann", "s"), c.newToken("bob", "t")
+	if err := cmp.Or(s.create(c.url([]string{p.listener.Addr().String()})), s.expect(revoked, "active", "")); err != nil {
+		return "", err
+	}
+
+	wires.isolate(c.nodes[0])
+	parted := time.Now()
+	if _, err := c.write(c.nodes[1], oracle.Admin, &oracle.Request{Action: oracle.Revoke, Token: revoked}); err != nil {
+		return "", err
+	}
+	if err := s.expect(revoked, "active", ""); err != nil {
+		return "", fmt.Errorf("the library is not on the partitioned node: %w", err)
+	}
+	// The checks go on through the node's next rounds of closing connections. The pause only limits their number.
+	var left time.Duration
+	for ; left == 0 || time.Since(parted) < left+2*time.Second; time.Sleep(50 * time.Millisecond) {
+		alone, right := time.Since(parted), "revoked"
+		if left == 0 && alone < leaveWithin {
+			right += "|active"
+		}
+		r, err := s.library.do("check", object{"token": revoked.Text})
+		unseen := c.newToken("cem", "u")
+		err = cmp.Or(err, expect(r, right, ""), s.expect(spared, "active", ""), s.expect(unseen, "active", ""))
+		if err != nil {
+			return "", fmt.Errorf("the node has been alone for %v: %w", alone, err)
+		}
+		if left == 0 && r.Verdict == "revoked" {
+			left = alone
+		}
+	}
+	_, err = s.library.do("close", nil)
+	return fmt.Sprintf("revoked %.1f s after the partition, and no good token rejected", left.Seconds()), err
+}

@@ -56,15 +56,24 @@ func (s *site) suffer(b setback, victims []*harness.Member) {
 	s.answer()
 }
 
+// followers returns the number of followers of each node, by its name.
+func (s *site) followers() map[string]int {
+	s.T.Helper()
+	res, err := s.Nodes[0].Admin.Nodes(s.T.Context(), connect.NewRequest(&revokdv1.NodesRequest{Followers: true}))
+	if err != nil {
+		s.T.Fatal(err)
+	}
+	counts := map[string]int{}
+	for _, n := range res.Msg.GetNodes() {
+		counts[n.GetName()] = len(n.GetFollowers().GetList())
+	}
+	return counts
+}
+
 // busiest returns the largest minority with the most followers.
 func (s *site) busiest() []*harness.Member {
-	followers := map[string]int{}
-	for _, a := range s.apps {
-		if f, ok := a.endpoint.(goFollower); ok {
-			followers[f.Status().Node]++
-		}
-	}
-	of := func(m *harness.Member) int { return followers[s.hosts[m].At(7950)] }
+	followers := s.followers()
+	of := func(m *harness.Member) int { return followers[m.Name] }
 	nodes := slices.SortedStableFunc(slices.Values(s.Nodes), func(a, b *harness.Member) int { return of(b) - of(a) })
 	s.T.Logf("%s has %d followers", nodes[0].Name, of(nodes[0]))
 	return nodes[:(len(nodes)-1)/2]
@@ -233,7 +242,6 @@ func (s *site) renewKeys(victims []*harness.Member) bool {
 		return serial
 	}
 	before := shows("")
-	s.run("ca", "issue", "node", m.Name, "--host", s.hosts[m].Addr.String(),
-		"--ca", s.path("ca"), "--out", s.path("tls"), "--force")
+	s.certify(m.Name, s.hosts[m])
 	return m.Proc.Signal(syscall.SIGHUP) == nil && shows(before) != before
 }

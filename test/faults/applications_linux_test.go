@@ -48,10 +48,15 @@ type endpoint interface {
 // goFollower is an application with the Go client.
 type goFollower struct{ *replica.Client }
 
-func (f goFollower) check(_ context.Context, id string) (revocation.Status, error) {
+// appClaims returns the claims of a token that has the id in each of them.
+func appClaims(id string) *revocation.Claims {
 	c := tokenNamed(harness.ClaimsOf("", firstLogin), id)
 	c.SetExpiresAt(firstLogin.Add(23 * time.Hour).UnixMilli())
-	v := f.Check(c)
+	return c
+}
+
+func (f goFollower) check(_ context.Context, id string) (revocation.Status, error) {
+	v := f.Check(appClaims(id))
 	if v.Status == revocation.Unknown {
 		s := f.Status()
 		return v.Status, fmt.Errorf("%s; node %q, view %s old, last error %v", v.Cause, s.Node, s.QuorumAge, s.LastError)
@@ -89,6 +94,8 @@ type site struct {
 	apps         []*caller
 	near, remote *netlab.Host    // of the applications
 	spare        *harness.Member // all applications know its address, but its machine is silent until it replaces a node
+	balancer     *balancer       // nil: applications have the address of each node
+	maxStaleness time.Duration
 	rekeyed      bool
 	// outlast is the length of a fault that ends no connection. A follower that stays with its node is stale by then.
 	outlast time.Duration
@@ -99,6 +106,7 @@ func formSite(w *network, seed uint64, maxStaleness time.Duration) *site {
 	w.T.Helper()
 	w.Args = append(w.Args, "--max-staleness", maxStaleness.String())
 	s := &site{spare: w.add("spare"), near: w.lab.Add(), remote: w.lab.Add(), outlast: maxStaleness + 2*time.Second}
+	s.maxStaleness = maxStaleness
 	s.trial = &trial{
 		network: w, seed: seed, starts: map[*harness.Member]*generation{},
 		judge: history.New(history.Config{MaxStaleness: maxStaleness, Slack: slack, Behind: afterStart}),
@@ -109,6 +117,13 @@ func formSite(w *network, seed uint64, maxStaleness time.Duration) *site {
 	}
 	w.file("jwt.secret", appSecret)
 	w.file("issuers.json", fmt.Sprintf(`{"issuers":[{"issuer":%q,"secret_file":"jwt.secret"}]}`, harness.Issuer))
+	// The applications have a certificate and a bearer token, both with the name "sub".
+	w.run("ca", "issue", "client", "sub", "--role", "subscriber,writer", "--ca", w.path("ca"), "--out", w.path("tls"))
+	entry := w.run("credentials", "new", "--name", "sub", "--role", "writer,subscriber", "--issuer", harness.Issuer,
+		"--out", w.path("app.token"))
+	w.file("credentials.yaml", "tokens:\n"+string(entry))
+	w.Args = append(w.Args, "--credentials", w.path("credentials.yaml"))
+	s.useBalancer()
 	w.form()
 	s.hosts[s.spare].Drop(everything)
 	return s
@@ -117,9 +132,7 @@ func formSite(w *network, seed uint64, maxStaleness time.Duration) *site {
 func newSite(t *testing.T, nodes int, seed uint64) *site {
 	t.Helper()
 	next := harness.Program(t, nextTags)
-	w := newNetworkOf(t, nodes, harness.Program(t, "faults"), true)
-	w.run("ca", "issue", "client", "sub", "--role", "subscriber,writer", "--ca", w.path("ca"), "--out", w.path("tls"))
-	s := formSite(w, seed, appStaleness)
+	s := formSite(newNetworkOf(t, nodes, harness.Program(t, "faults"), true), seed, appStaleness)
 	s.next = next
 	for i := range followerCount {
 		mode := replica.Full
@@ -134,12 +147,25 @@ func newSite(t *testing.T, nodes int, seed uint64) *site {
 	return s
 }
 
+// token returns the bearer token of the applications.
+func (s *site) token() string { return strings.TrimSpace(harness.ReadFile(s.T, s.path("app.token"))) }
+
+// clientConfig returns the configuration of an application with the Go client.
+func (s *site) clientConfig(h *netlab.Host, name string, mode replica.Mode) replica.Config {
+	s.T.Helper()
+	cfg := s.config(h, name, mode)
+	cfg.Addrs = s.addresses(h)
+	cfg.MaxStaleness, cfg.ProbeEvery, cfg.AskTimeout = s.maxStaleness, 0, callDeadline
+	if s.byToken() {
+		cfg.TokenFile = s.path("app.token")
+	}
+	return cfg
+}
+
 // follow adds an application with the Go client.
 func (s *site) follow(name string, h *netlab.Host, mode replica.Mode) {
 	s.T.Helper()
-	cfg := s.config(h, name, mode)
-	cfg.Addrs = append(cfg.Addrs, s.hosts[s.spare].At(7950))
-	cfg.MaxStaleness, cfg.ProbeEvery, cfg.AskTimeout = appStaleness, 0, callDeadline
+	cfg := s.clientConfig(h, name, mode)
 	s.apps = append(s.apps, &caller{endpoint: goFollower{harness.OpenReplica(s.T, cfg)}, name: name, remote: h == s.remote})
 }
 
@@ -373,6 +399,7 @@ func (s *site) endure(
 //
 // A round has each fault once. REVOKD_NEMESIS_ROUNDS is the number of rounds (default 1), and REVOKD_NEMESIS_NODES that
 // of the nodes (3). REVOKD_NEMESIS_SEED repeats the order of the faults, and REVOKD_NEMESIS_ONLY picks some of them.
+// With REVOKD_NEMESIS_BALANCER=haproxy or caddy, the applications have only the address of that proxy.
 func TestApplications(t *testing.T) {
 	p := newProgramme(t, setbacks)
 	s := newSite(t, p.nodes, p.seed)

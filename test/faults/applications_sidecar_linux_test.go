@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"strings"
 	"time"
 
 	"connectrpc.com/connect"
@@ -32,9 +33,9 @@ func (s *site) startSidecar() besideSidecar {
 	t.Helper()
 	args := append(s.near.Command(), s.Program, "sidecar", "--api-addr", "127.0.0.1:0", "--issuers", s.path("issuers.json"),
 		"--tls-cert", s.path("tls/sub.crt"), "--tls-key", s.path("tls/sub.key"), "--tls-ca", s.path("tls/ca.crt"),
-		"--max-staleness", appStaleness.String())
-	for _, h := range s.hosts {
-		args = append(args, "--follow", h.At(7950))
+		"--max-staleness", s.maxStaleness.String(), "--follow", strings.Join(s.addresses(s.near), ","))
+	if s.byToken() {
+		args = append(args, "--token-file", s.path("app.token"))
 	}
 	web := &http.Client{Transport: &http.Transport{DialContext: s.near.Dial}}
 	t.Cleanup(web.CloseIdleConnections)

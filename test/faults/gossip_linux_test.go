@@ -49,7 +49,7 @@ func withoutStreams(t *testing.T, libraries []string) {
 	}
 	for _, command := range libraries {
 		p := s.launch(command, "reader", host)
-		s.must(p.open(regexp.MustCompile(`,[^?]*`).ReplaceAllString(s.url(third), "")))
+		s.must(p.open(regexp.MustCompile(`,[^?]*`).ReplaceAllString(s.url(s.near, third), "")))
 		apps[p.name] = p
 	}
 	await := func(id string, want revocation.Status) {

@@ -117,28 +117,21 @@ func newLibrarySiteOf(t *testing.T, commands []string, nodes int, seed uint64, s
 	if program == "" {
 		program = harness.Program(t, "")
 	}
-	w := newNetworkOf(t, nodes, program, false)
-	entry := w.run("credentials", "new", "--name", "app", "--role", "writer,subscriber", "--issuer", harness.Issuer,
-		"--out", w.path("app.token"))
-	w.run("ca", "issue", "client", "sub", "--role", "subscriber", "--ca", w.path("ca"), "--out", w.path("tls"))
-	w.file("credentials.yaml", "tokens:\n"+string(entry))
-	w.Args = append(w.Args, "--credentials", w.path("credentials.yaml"))
-	s.site = formSite(w, seed, staleness)
+	s.site = formSite(newNetworkOf(t, nodes, program, false), seed, staleness)
 	s.whole()
 	return s
 }
 
-// url returns a REVOKD_URL that begins with the given node. The others follow in random order, with the spare machine.
-func (s *librarySite) url(first *harness.Member) string {
-	var addrs []string
-	for m, h := range s.hosts {
-		if m != first {
-			addrs = append(addrs, h.At(7950))
-		}
+// url returns a REVOKD_URL for an application on a host. Without a balancer it begins with the given node, and the other
+// addresses follow in random order.
+func (s *librarySite) url(from *netlab.Host, first *harness.Member) string {
+	addrs := s.addresses(from)
+	if i := slices.Index(addrs, s.hosts[first].At(7950)); i > 0 {
+		addrs[0], addrs[i] = addrs[i], addrs[0]
 	}
 	authority, _ := pem.Decode([]byte(harness.ReadFile(s.T, s.path("tls/ca.crt"))))
-	return fmt.Sprintf("https://%s@%s,%s?ca=%s", strings.TrimSpace(harness.ReadFile(s.T, s.path("app.token"))),
-		s.hosts[first].At(7950), strings.Join(addrs, ","), base64.RawURLEncoding.EncodeToString(authority.Bytes))
+	return fmt.Sprintf("https://%s@%s?ca=%s",
+		s.token(), strings.Join(addrs, ","), base64.RawURLEncoding.EncodeToString(authority.Bytes))
 }
 
 // launch starts a process whose client has made no call yet. Its log is shown if the test fails.
@@ -157,7 +150,7 @@ func (s *librarySite) launch(command, role string, h *netlab.Host) *libraryProce
 		_ = log.Close() // only the process has written to it
 	})
 	p := &libraryProcess{libraryService: startLibrary(t, h, command, log), name: name}
-	s.must(p.open(s.url(s.Nodes[0])))
+	s.must(p.open(s.url(h, s.Nodes[0])))
 	return p
 }
 
@@ -318,7 +311,7 @@ func TestNightlyLibraries(t *testing.T) {
 		nodes := slices.Clone(s.Nodes)
 		rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 		for _, p := range s.moving {
-			s.must(p.open(s.url(nodes[0])))
+			s.must(p.open(s.url(s.near, nodes[0])))
 		}
 		time.Sleep(time.Second) // in which they fill their caches
 		return nodes[:(len(nodes)-1)/2]

@@ -209,11 +209,16 @@ func (h *Host) Sent() int {
 }
 
 // Retransmitted returns how many TCP segments the host has retransmitted.
-func (h *Host) Retransmitted() (n int) {
+func (h *Host) Retransmitted() int { return h.counter("TcpRetransSegs") }
+
+// Accepted returns how many TCP connections the host has accepted.
+func (h *Host) Accepted() int { return h.counter("TcpPassiveOpens") }
+
+func (h *Host) counter(name string) (n int) {
 	h.T.Helper()
-	out, err := exec.Command("ip", "netns", "exec", h.NS, "nstat", "-asz", "TcpRetransSegs").Output()
+	out, err := exec.Command("ip", "netns", "exec", h.NS, "nstat", "-asz", name).Output()
 	if err == nil {
-		_, err = fmt.Sscanf(string(out), "#kernel\nTcpRetransSegs %d", &n)
+		_, err = fmt.Sscanf(string(out), "#kernel\n"+name+" %d", &n)
 	}
 	if err != nil {
 		h.T.Fatalf("nstat: %v: %s", err, out)

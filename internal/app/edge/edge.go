@@ -137,7 +137,7 @@ func New(cfg Config) (_ *Edge, err error) {
 		Draining: cfg.Node.Draining, Alone: cfg.Alone,
 		Refused: func(ctx context.Context, by access.Call, err error) { e.writer.Refused(ctx, by, err) },
 		Warnings: func() []string {
-			list := cfg.Node.Warnings()
+			list := append(cfg.Node.Warnings(), e.writer.Warnings()...)
 			if cfg.Warning != "" {
 				list = append(list, cfg.Warning)
 			}
@@ -149,7 +149,8 @@ func New(cfg Config) (_ *Edge, err error) {
 		Ready: func() []string {
 			waiting := append(cfg.Node.Ready(), WaitingForKeys(cfg.Verifier)...)
 			if e.writer.Ready() != nil {
-				return append(waiting, "the audit log cannot be written, so changes are refused: the log says why")
+				return append(waiting, "the audit log cannot be written, so changes are refused: the log says why; "+
+					"free space in --audit-dir, or set --audit-on-failure continue")
 			}
 			return waiting
 		},
@@ -221,7 +222,7 @@ func (e *Edge) addFronts(cfg *Config) error {
 		oauth.New(s.Guard, c, w),
 		library.New(s, c),
 		pages,
-	}, c, w.Rotations(), e.Redis, metrics.Node(n), metrics.Audit(cfg.Audit),
+	}, c, w, w.Rotations(), e.Redis, metrics.Node(n), metrics.Audit(cfg.Audit),
 		metrics.Access(s.Guard, cfg.Insecure, cfg.CertificateEnds), cfg.Process)
 	return err
 }

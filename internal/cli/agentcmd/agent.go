@@ -152,12 +152,12 @@ func agentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 		"live records that all writers together may have on this node for one issuer; admins have no limit "+
 			"(default: only the limits of the node)")
 	flags.IntVar(&a.cfg.Node.NodeRecords, "max-node-records", 0,
-		"live records that one node of the cluster may have written; use the same value on all nodes (default: as "+
-			"many as writers may write)")
+		"live records that one node of the cluster may have written; use the same value on all nodes (default: no "+
+			"limit of its own)")
 	flags.IntVar(&a.cfg.Node.NodeRate, "max-node-rate", 0,
 		"records per second that one node of the cluster may write, on average over ten seconds (default 250000)")
 	flags.IntVar(&a.cfg.Node.Store.MaxItems, "max-records", 0,
-		"largest number of records; a full node refuses writes (default 100 million)")
+		"number of records at which the node is full (default: as many as --max-memory holds, at most 90 million)")
 	flags.Var((*cmdutil.SizeFlag)(&a.cfg.Node.Store.MaxBytes), "max-memory",
 		"largest amount of memory for records, such as 512MiB; a full node refuses writes (default 8GiB, or three "+
 			"quarters of the container's memory limit)")

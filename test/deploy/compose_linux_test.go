@@ -225,7 +225,7 @@ func (c *composed) renew() {
 	}
 	before := ends()
 	c.runOnce("setup", "ca", "renew", "/secrets/all")
-	for deadline := time.Now().Add(harness.Patience); ends() == before; time.Sleep(time.Second) { // a node looks at its files every 10 s
+	for deadline := time.Now().Add(harness.Patience); ends() == before; time.Sleep(time.Second) { // between polls
 		if time.Now().After(deadline) {
 			c.Fatalf("n2 has not taken its new certificate: %s", before)
 		}

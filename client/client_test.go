@@ -287,12 +287,12 @@ func TestCloseLeavesNoConnection(t *testing.T) {
 	}
 }
 
-// A client keeps connections only to its node, also after it has moved to another one: one for the stream and one for
-// calls, or a single one in Filter mode.
+// A client keeps connections only to its node, also after it has moved to another one. Until it makes a call, that is
+// the one of its stream.
 func TestConnections(t *testing.T) {
 	t.Parallel()
 	addrs := []string{newServer(t, "127.0.0.1:0").addr, newServer(t, "127.0.0.1:0").addr}
-	for mode, each := range map[Mode]struct{ dialed, kept int64 }{Full: {3, 2}, Filter: {1, 1}} {
+	for mode, each := range map[Mode]struct{ dialed, kept int64 }{Full: {2, 1}, Filter: {1, 1}} {
 		var d dialer
 		cfg := Config{Addrs: addrs, Mode: mode, Dial: d.dial}
 		cfg.MinBackoff, cfg.MaxBackoff = time.Millisecond, time.Millisecond

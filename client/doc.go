@@ -79,7 +79,7 @@
 //   - Writes: write.go, bulk.go (RevokeAll), rehearse.go (dry runs) and rotate.go (refresh tokens). logout.go has the
 //     logouts, and ids.go the ids of any type. report.go tells the nodes which claims the tokens have, so that they can
 //     judge writes.
-//   - Replication: session.go (the stream from one node, with its keys, policy and time).
+//   - Replication: session.go (the stream from one node, with its keys and time), policy.go.
 //   - Choice of nodes: addresses.go (DNS and preference), failover.go (health surveys) and retry.go (hedged calls).
 //   - Built on checks: watch.go (OnRevoked) and rows.go (the cache for API keys).
 //   - Diagnostics: status.go (Status and the log).

@@ -78,13 +78,13 @@ func (c *Client) runReports(ctx context.Context) {
 			return
 		case <-t.C:
 		}
-		addr := ""
+		addr, now := "", c.cfg.clock.Mono()
 		c.mu.Lock()
-		if c.stream != nil {
+		// A report needs a second connection. After a failover the node first has to serve all that arrive with it.
+		if c.stream != nil && (c.sessions == 1 || now-c.attempt.began > stableSession) {
 			addr = c.node
 		}
 		c.mu.Unlock()
-		now := c.cfg.clock.Mono()
 		c.report(ctx, addr, now >= due)
 		if now >= due {
 			due = now + jitter(reportEvery)

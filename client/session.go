@@ -1,7 +1,6 @@
 package client
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -10,12 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/clock"
 	"github.com/revokd/revokd/internal/exchange"
-	"github.com/revokd/revokd/internal/transport"
 	"github.com/revokd/revokd/internal/version"
 	"github.com/revokd/revokd/internal/view"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
@@ -164,10 +160,15 @@ func (c *Client) session(ctx context.Context, addr string) error {
 		dial = exchange.DialGRPC
 	}
 	hurry := time.AfterFunc(idleTimeout, cancel) // limits dialing and the first answer
-	ex, err := dial(ctx, c.http, c.url(addr), http.Header{
+	asked := c.askPolicy()
+	ex, first, err := dial(ctx, c.http, c.url(addr), http.Header{
 		headerClient: {c.cfg.Name}, headerFinds: {"1"}, headerVersion: {version.Module()},
 	})
-	if err == nil { // refresh the policy before the session makes the replica fresh: it may have changed
+	switch { // refresh the policy before the session makes the replica fresh: it may have changed
+	case err != nil:
+	case len(first.GetPolicy()) > 0:
+		c.takePolicy(asked, revocation.KeyID(first.GetKeyId()), first.GetPolicy())
+	default:
 		err = c.readPolicy(ctx, addr)
 	}
 	if !hurry.Stop() || err != nil {
@@ -383,74 +384,6 @@ func (c *Client) tick(ctx context.Context) {
 		}
 		t.Reset(min(max(next, 5*time.Millisecond), 100*time.Millisecond))
 	}
-}
-
-// policyEvery is the interval between two fetches of the policy, which replication does not carry. With an outdated
-// policy the client might assume shorter token lifetimes, and call a token active after its revocation was evicted.
-const policyEvery = time.Minute
-
-// renewPolicy polls the current node for the policy until ctx ends.
-func (c *Client) renewPolicy(ctx context.Context) {
-	for {
-		wait := c.cfg.policyEvery
-		if c.members.UsesAlone() { // the call also looks for a cluster
-			wait = min(wait, transport.AloneFor)
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(wait - time.Duration(random()%uint64(wait/4+1))): // jitter spreads the replicas out
-		}
-		addrs := c.addresses(ctx)
-		if len(addrs) == 0 { // no DNS name resolves
-			continue
-		}
-		callCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
-		err := c.readPolicy(callCtx, addrs[0]) // addrs[0] is the current node
-		cancel()
-		c.mu.Lock()
-		if errors.Is(err, transport.ErrAlone) && c.stream != nil && c.node == addrs[0] {
-			c.stream.cancel()
-		}
-		c.mu.Unlock()
-		if err != nil {
-			c.log.Debug("the policy cannot be read from the node", "node", addrs[0], "error", err)
-		}
-	}
-}
-
-// readPolicy fetches the policy of a node and puts it in force.
-func (c *Client) readPolicy(ctx context.Context, addr string) error {
-	c.mu.Lock()
-	c.policyAsked++
-	number := c.policyAsked
-	c.mu.Unlock()
-	res, err := c.clusterService(addr).Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{}))
-	if err != nil {
-		return err
-	}
-	var first revocation.Key
-	copy(first[:], res.Msg.GetFingerprintKey())
-	policy, err := revocation.ParsePolicy(res.Msg.GetPolicy())
-	if err != nil { // keep the old policy and the session, so that revocations still arrive
-		c.log.Warn("the node sent a policy that cannot be read", "error", err)
-		return nil
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if number < c.policyTaken || first.ID() != c.ring { // a late answer, or a node of another cluster
-		return nil
-	}
-	c.policyTaken = number
-	if bytes.Equal(res.Msg.GetPolicy(), c.policy) {
-		return nil
-	}
-	c.policy, c.tableConfig.Policy = res.Msg.GetPolicy(), policy
-	c.data.Load().table.SetPolicy(&policy)
-	if c.store.next != nil {
-		c.store.next.Table.SetPolicy(&policy)
-	}
-	return nil
 }
 
 // headerVersion carries the version of this module, which nodes show in their list of replicas.

@@ -208,3 +208,10 @@ func (n *Node) clearBlank(b *journal.Batch) {
 		b.Put(metaBlank, nil)
 	}
 }
+
+// PolicyJSON returns the policy in force as replicas and other nodes get it. For revokd's own packages only.
+func (n *Node) PolicyJSON() ([]byte, error) {
+	inForce := *n.Policy()
+	inForce.Unused = n.Unused()
+	return json.Marshal(inForce)
+}

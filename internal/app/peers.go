@@ -152,7 +152,7 @@ func (a *agent) dial(ctx context.Context, name, addr string) (node.Stream, error
 	// ctx bounds only the dial. The stream must outlive it.
 	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, cancel)
-	stream, err := exchange.Dial(life, client, scheme+"://"+addr, http.Header{peer.HeaderNode: {a.cfg.NodeName}})
+	stream, _, err := exchange.Dial(life, client, scheme+"://"+addr, http.Header{peer.HeaderNode: {a.cfg.NodeName}})
 	if err != nil || !stop() {
 		cancel()
 		return nil, fmt.Errorf("dial node %s: %w", name, errors.Join(err, ctx.Err()))

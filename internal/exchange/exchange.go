@@ -31,12 +31,14 @@ type Stream interface {
 	Receive() (*pb.ExchangeMessage, error)
 }
 
-// Dial opens a stream to the node at baseURL, and returns once the node has accepted it. The stream ends with ctx,
-// which the caller must cancel in any case. The client's transport must be of package transport.
-func Dial(ctx context.Context, client *http.Client, baseURL string, header http.Header) (Stream, error) {
+// Dial opens a stream to the node at baseURL, and returns it with the message by which the node accepts it. The stream
+// ends with ctx, which the caller must cancel in any case. The client's transport must be of package transport.
+func Dial(
+	ctx context.Context, client *http.Client, baseURL string, header http.Header,
+) (Stream, *pb.ExchangeMessage, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, baseURL+rpc.ReplicationServiceExchangeProcedure, nil)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	maps.Copy(r.Header, header)
 	r.Header.Set("Connection", "Upgrade")
@@ -44,7 +46,7 @@ func Dial(ctx context.Context, client *http.Client, baseURL string, header http.
 	res, err := client.Do(r)
 	if err != nil {
 		if op, _ := errors.AsType[*net.OpError](err); ctx.Err() != nil || op != nil && op.Op == "dial" {
-			return nil, connect.NewError(connect.CodeUnavailable, errors.Unwrap(err)) // without the URL, as in Connect
+			return nil, nil, connect.NewError(connect.CodeUnavailable, errors.Unwrap(err)) // no URL, as in Connect
 		}
 		return DialGRPC(ctx, client, baseURL, header) // a proxy may speak only HTTP/2
 	}
@@ -58,20 +60,23 @@ func Dial(ctx context.Context, client *http.Client, baseURL string, header http.
 }
 
 // DialGRPC is [Dial] without the upgrade. The stream shares an HTTP/2 connection with the client's other calls.
-func DialGRPC(ctx context.Context, client *http.Client, baseURL string, header http.Header) (Stream, error) {
+func DialGRPC(
+	ctx context.Context, client *http.Client, baseURL string, header http.Header,
+) (Stream, *pb.ExchangeMessage, error) {
 	limit := connect.WithReadMaxBytes(maxMessage)
 	stream := rpc.NewReplicationServiceClient(client, baseURL, connect.WithGRPC(), limit).Exchange(ctx)
 	maps.Copy(stream.RequestHeader(), header)
 	if err := stream.Send(nil); err != nil { // sends the headers
-		return nil, err
+		return nil, nil, err
 	}
 	return accepted(stream)
 }
 
-// accepted waits for the empty message with which a node accepts a stream.
-func accepted(s Stream) (Stream, error) {
-	if _, err := s.Receive(); err != nil {
-		return nil, err
+// accepted waits for the message without frames by which a node accepts a stream.
+func accepted(s Stream) (Stream, *pb.ExchangeMessage, error) {
+	first, err := s.Receive()
+	if err != nil {
+		return nil, nil, err
 	}
-	return s, nil
+	return s, first, nil
 }

@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"encoding/base64"
-	"encoding/json"
 	"fmt"
 	"math"
 	"slices"
@@ -259,9 +258,7 @@ func (f *Front) identity(_ context.Context, r *server.Request, _ *pb.IdentityReq
 		return nil, refusal.ErrNoIdentity
 	}
 	m := f.cfg.Identity()
-	inForce := *f.node.Policy()
-	inForce.Unused = f.node.Unused()
-	policy, err := json.Marshal(inForce)
+	policy, err := f.node.PolicyJSON()
 	if err != nil {
 		return nil, err
 	}

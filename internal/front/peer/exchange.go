@@ -130,7 +130,7 @@ func (f *Front) serve(ctx context.Context, stream exchange.Stream, limits deadli
 	_ = limits.SetReadDeadline(time.Time{})
 	_ = limits.SetWriteDeadline(time.Time{})
 	// This sends the headers, so that the other side knows that the session has begun.
-	if err := stream.Send(&pb.ExchangeMessage{}); err != nil {
+	if err := stream.Send(f.greeting(peer)); err != nil {
 		return err
 	}
 	err := f.node.Session(ctx, s, peer)
@@ -139,6 +139,16 @@ func (f *Front) serve(ctx context.Context, stream exchange.Stream, limits deadli
 		return cause
 	}
 	return err
+}
+
+// greeting returns the first message of a session. It saves a client the call for the policy, which would need a second
+// connection, and behind a load balancer might reach another node.
+func (f *Front) greeting(peer node.SessionPeer) *pb.ExchangeMessage {
+	policy, err := f.node.PolicyJSON()
+	if !peer.Client || err != nil || len(policy) > replication.MaxMessage {
+		return &pb.ExchangeMessage{} // a client then makes the call
+	}
+	return &pb.ExchangeMessage{Policy: policy, KeyId: uint64(f.node.Ring().Name())}
 }
 
 // session adapts the server's side of an Exchange stream for [node.Node.Session].

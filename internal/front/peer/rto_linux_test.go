@@ -15,6 +15,7 @@ import (
 	"github.com/revokd/revokd/internal/pki"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/internal/transport"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
 // minRTO returns TCP_RTO_MIN_US of this process's socket between two addresses, or 0 if the kernel lacks the option.
@@ -44,7 +45,7 @@ func minRTO(t *testing.T, local, remote net.Addr) int {
 func TestRTOIsLoweredOnlyForNodes(t *testing.T) {
 	t.Parallel()
 	f := apitest.StartTLS(t)
-	type opener func(context.Context, *http.Client, string, http.Header) (exchange.Stream, error)
+	type opener func(context.Context, *http.Client, string, http.Header) (exchange.Stream, *pb.ExchangeMessage, error)
 	for name, open := range map[string]opener{"upgrade": exchange.Dial, "grpc": exchange.DialGRPC} {
 		for _, header := range []string{peer.HeaderNode, peer.HeaderClient} {
 			t.Run(name+"/"+header, func(t *testing.T) {
@@ -59,7 +60,7 @@ func TestRTOIsLoweredOnlyForNodes(t *testing.T) {
 				}
 				tr := transport.New(f.Source(t, pki.RoleNode, name+header).ClientConfig("n1"), keep)
 				defer tr.Close()
-				_, err := open(t.Context(), &http.Client{Transport: tr}, f.URL, http.Header{header: {name + header}})
+				_, _, err := open(t.Context(), &http.Client{Transport: tr}, f.URL, http.Header{header: {name + header}})
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -26,7 +26,8 @@ func dial(t *testing.T, conn *transport.Transport, base, header, name string) (e
 		cancel()
 		_ = conn.Close()
 	})
-	return exchange.Dial(ctx, &http.Client{Transport: conn}, base, http.Header{header: {name}})
+	stream, _, err := exchange.Dial(ctx, &http.Client{Transport: conn}, base, http.Header{header: {name}})
+	return stream, err
 }
 
 // end returns the error with which a stream ends.

@@ -1,0 +1,92 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/internal/transport"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+)
+
+// policyEvery is the interval between two fetches of the policy, which replication does not carry. With an outdated
+// policy the client might assume shorter token lifetimes, and call a token active after its revocation was evicted.
+const policyEvery = time.Minute
+
+// renewPolicy polls the current node for the policy until ctx ends.
+func (c *Client) renewPolicy(ctx context.Context) {
+	for {
+		wait := c.cfg.policyEvery
+		if c.members.UsesAlone() { // the call also looks for a cluster
+			wait = min(wait, transport.AloneFor)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(wait - time.Duration(random()%uint64(wait/4+1))): // jitter spreads the replicas out
+		}
+		addrs := c.addresses(ctx)
+		if len(addrs) == 0 { // no DNS name resolves
+			continue
+		}
+		callCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
+		err := c.readPolicy(callCtx, addrs[0]) // addrs[0] is the current node
+		cancel()
+		c.mu.Lock()
+		if errors.Is(err, transport.ErrAlone) && c.stream != nil && c.node == addrs[0] {
+			c.stream.cancel()
+		}
+		c.mu.Unlock()
+		if err != nil {
+			c.log.Debug("the policy cannot be read from the node", "node", addrs[0], "error", err)
+		}
+	}
+}
+
+// readPolicy fetches the policy of a node and puts it in force.
+func (c *Client) readPolicy(ctx context.Context, addr string) error {
+	asked := c.askPolicy()
+	res, err := c.clusterService(addr).Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{}))
+	if err != nil {
+		return err
+	}
+	var first revocation.Key
+	copy(first[:], res.Msg.GetFingerprintKey())
+	c.takePolicy(asked, first.ID(), res.Msg.GetPolicy())
+	return nil
+}
+
+// askPolicy numbers a request for the policy, so that a late answer cannot replace a newer one.
+func (c *Client) askPolicy() uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.policyAsked++
+	return c.policyAsked
+}
+
+// takePolicy puts the answer to a request in force. ring names the cluster of the node that has sent it.
+func (c *Client) takePolicy(asked uint64, ring revocation.KeyID, text []byte) {
+	policy, err := revocation.ParsePolicy(text)
+	if err != nil { // keep the old policy and the session, so that revocations still arrive
+		c.log.Warn("the node sent a policy that cannot be read", "error", err)
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if asked < c.policyTaken || ring != c.ring {
+		return
+	}
+	c.policyTaken = asked
+	if bytes.Equal(text, c.policy) {
+		return
+	}
+	c.policy, c.tableConfig.Policy = text, policy
+	c.data.Load().table.SetPolicy(&policy)
+	if c.store.next != nil {
+		c.store.next.Table.SetPolicy(&policy)
+	}
+}

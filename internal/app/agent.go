@@ -347,6 +347,14 @@ func (a *agent) nodeConfig(key revocation.Key, members *node.ClusterConfig) node
 	return c
 }
 
+// warnings returns what the readiness shows besides the warnings of the node.
+func (a *agent) warnings() []string {
+	if a.cfg.aloneWithSecret() {
+		return append(a.files.warnings(), aloneWarning)
+	}
+	return a.files.warnings()
+}
+
 // beyond reports whether the API may listen on non-loopback addresses.
 func (a *agent) beyond() bool { return a.tls != nil || a.cfg.Edge.Insecure || len(a.cfg.Apps) > 0 }
 
@@ -380,7 +388,7 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 	c := a.cfg.Edge
 	c.Node, c.Verifier, c.Dev, c.Audit = a.node, a.verifier, a.dev, a.audit
 	c.Alone = members == nil && (a.beyond() || a.cfg.KeyFile != "") // else it cannot be mistaken for a member
-	c.Version, c.Logger, c.Warnings = a.cfg.Version, a.cfg.Logger, a.files.warnings
+	c.Version, c.Logger, c.Warnings = a.cfg.Version, a.cfg.Logger, a.warnings
 	c.RedisValues, c.Apps, c.Credentials = filepath.Join(a.dir, redisValuesFile), a.cfg.Apps.contain(), a.callers.all()
 	c.Notes = func(add func(kind, format string, args ...any)) {
 		a.accessNotes(add)
@@ -572,8 +580,8 @@ func (a *agent) banner(out io.Writer) {
 		fmt.Fprintf(w, "  Redis        %s\n", a.redis.Addr())
 	}
 	fmt.Fprintf(w, "  revocations  %s\n%s", durability, keyLines(a.verifier))
-	if a.cfg.hasSecret() && !a.cfg.Cluster.enabled() {
-		fmt.Fprintln(w, "  cluster      none: this node is alone. To replace a node of a cluster, it needs --join")
+	if a.cfg.aloneWithSecret() {
+		fmt.Fprintf(w, "  cluster      none: %s\n", aloneWarning)
 	}
 	flag := a.flags()
 	if !a.cfg.Dev {

@@ -15,6 +15,12 @@ import (
 
 func (c *AgentConfig) hasSecret() bool { return c.ClusterSecretFile != "" }
 
+// aloneWithSecret reports whether the node may have been meant for a cluster: a replacement needs nothing but the secret
+// to look like a member.
+func (c *AgentConfig) aloneWithSecret() bool { return c.hasSecret() && !c.Cluster.enabled() }
+
+const aloneWarning = "this node is alone. If it replaces a node of a cluster, restart it with --join"
+
 // hasTLS reports whether the node's ports speak TLS.
 func (c *AgentConfig) hasTLS() bool { return c.hasSecret() || c.TLS.enabled() }
 

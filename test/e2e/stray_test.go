@@ -1,0 +1,81 @@
+//go:build unix
+
+package e2e_test
+
+import (
+	"crypto/tls"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/revokd/revokd/internal/testkit/agentproc"
+	"github.com/revokd/revokd/test/internal/harness"
+)
+
+// A replacement machine has the cluster secret and a place in the URL, but was started without --join.
+func TestCommandsAvoidStrayNode(t *testing.T) {
+	t.Parallel()
+	program, dir, url := harness.Program(t, ""), t.TempDir(), ""
+	run := func(wantCode int, args ...string) string {
+		t.Helper()
+		cmd := exec.CommandContext(t.Context(), program, args...)
+		cmd.Dir, cmd.Env = dir, []string{"HOME=" + dir, "REVOKD_API_ADDR=127.0.0.1:0", "REVOKD_URL=" + url}
+		out, _ := cmd.CombinedOutput()
+		if code := cmd.ProcessState.ExitCode(); code != wantCode {
+			t.Fatalf("%s: exit code %d, want %d: %s", args[0], code, wantCode, out)
+		}
+		return strings.TrimSpace(string(out))
+	}
+	for name, text := range map[string]string{"secret": run(0, "secret", "new"), "jwt": strings.Repeat("not-a-key", 5)} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	start := func(name string, flags ...string) (*agentproc.Process, string) {
+		p, err := agentproc.Start(t.Context(), agentproc.Config{
+			Dir: dir, Env: []string{"HOME=" + dir},
+			HTTP: &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}},
+			Args: append([]string{
+				program, "agent", "--node-name", name, "--data-dir", name, "--api-addr", "127.0.0.1:0",
+				"--cluster-secret-file", "secret", "--jwt-secret-file", "jwt",
+			}, flags...),
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(p.Kill)
+		return p, strings.TrimPrefix(p.URL, "https://")
+	}
+	use := func(addrs ...string) {
+		url = "" // or the command would take the nodes from it
+		url = run(0, "url", "--cluster-secret-file", "secret", "--nodes", strings.Join(addrs, ","))
+	}
+	member, memberAddr := start("member", "--bootstrap-expect", "1", "--gossip-addr", "127.0.0.1:0")
+	stray, strayAddr := start("stray")
+	if !strings.Contains(stray.Stdout()+stray.Stderr(), "this node is alone") {
+		t.Errorf("the node does not say that it is alone:\n%s", stray.Stdout())
+	}
+	token := run(0, "dev", "token", "--jwt-secret-file", "jwt", "--sub", "ann")
+
+	use(strayAddr, memberAddr)
+	run(0, "logout", token)
+	run(3, "check", token)
+	if said := run(0, "health"); !strings.Contains(said, strayAddr+": stray node") || strings.Contains(said, memberAddr) {
+		t.Errorf("health does not name the stray node: %s", said)
+	}
+	use(memberAddr)
+	run(3, "check", token)
+
+	// A first single node works, also with the addresses of future nodes.
+	member.Kill()
+	for _, addrs := range [][]string{{strayAddr}, {memberAddr, strayAddr}} {
+		use(addrs...)
+		run(0, "check", token)
+		if said := run(0, "health"); !strings.Contains(said, "this node is alone") || strings.Contains(said, "stray") {
+			t.Errorf("health of a single node: %s", said)
+		}
+	}
+}

@@ -32,6 +32,16 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations: {summary: "revocations fail on {{ $labels.instance }}"}
+      - alert: RevokdLogoutsFailing
+        expr: revokd_logouts_failing == 1
+        for: 2m
+        labels: {severity: page}
+        annotations: {summary: "logouts fail on {{ $labels.instance }} ({{ $labels.cause }}): revokd health says what helps"}
+      - alert: RevokdLogoutsLost
+        # The second half is for a sidecar that failed before its first scrape.
+        expr: increase(revokd_sidecar_writes_failed_total[15m]) > 0 or (revokd_sidecar_writes_failed_total > 0 unless last_over_time(revokd_sidecar_writes_failed_total[1d] offset 15m))
+        labels: {severity: page}
+        annotations: {summary: "logouts have failed at the sidecar {{ $labels.instance }}, and their tokens may still be accepted: replay them"}
       - alert: RevokdLogoutsRefused
         expr: sum by (instance) (increase(revokd_provider_logouts_total{outcome=~"refused|failed"}[1h])) > 0
         labels: {severity: info}
@@ -50,10 +60,10 @@ groups:
         labels: {severity: page}
         annotations: {summary: "the audit log of {{ $labels.instance }} cannot be written: changes are refused, or continue without a record"}
       - alert: RevokdFull
-        expr: revokd_memory_bytes / revokd_memory_limit_bytes > 0.95 or revokd_records / revokd_records_limit > 0.95
+        expr: revokd_records / revokd_records_limit > 0.95
         for: 1m
         labels: {severity: page}
-        annotations: {summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of its limit: at 100 % revocations are refused"}
+        annotations: {summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of its limit: at 100 % logouts fail, so raise --max-memory"}
       - alert: RevokdClockWrong
         expr: revokd_clock_ok == 0 or abs(revokd_clock_offset_seconds) > 2
         for: 2m
@@ -70,7 +80,7 @@ groups:
         labels: {severity: ticket}
         annotations: {summary: "{{ $labels.instance }} finds {{ $value | humanizePercentage }} of the tokens invalid: revokd check says why"}
       - alert: RevokdFillingUp
-        expr: revokd_memory_bytes / revokd_memory_limit_bytes > 0.8 or revokd_records / revokd_records_limit > 0.8
+        expr: revokd_records / revokd_records_limit > 0.8
         for: 10m
         labels: {severity: ticket}
         annotations: {summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of its limit"}

@@ -15,7 +15,12 @@ tests:
       - {series: 'revokd_voters{instance="n2"}', values: "3x100"}
       - {series: 'revokd_gossip_members{instance="n2",status="alive"}', values: "3x100"}
       - {series: 'revokd_clock_offset_seconds{instance="n1"}', values: "-1x100"}
-      - {series: 'revokd_memory_bytes{instance="n1"}', values: "79x100"}
+      - {series: 'revokd_records{instance="n1"}', values: "79x100"}
+      - {series: 'revokd_records_limit{instance="n1"}', values: "100x100"}
+      - {series: 'revokd_logouts_failing{instance="n1",cause="full"}', values: "0x100"}
+      - {series: 'revokd_sidecar_writes_failed_total{instance="s1"}', values: "0x100"}
+      - {series: 'revokd_sidecar_writes_invalid_total{instance="s1"}', values: "0+1x100"}
+      - {series: 'revokd_memory_bytes{instance="n1"}', values: "100x100"} # kept after an eviction
       - {series: 'revokd_memory_limit_bytes{instance="n1"}', values: "100x100"}
       - {series: 'revokd_checks_total{instance="n1",verdict="active",cause=""}', values: "0+1000x100"}
       - {series: 'revokd_checks_total{instance="n1",verdict="unknown",cause="lifetime"}', values: "0+1x100"}
@@ -59,6 +64,8 @@ tests:
       - {eval_time: 15m, alertname: RevokdUnknownVerdicts}
       - {eval_time: 15m, alertname: RevokdJournalFailed}
       - {eval_time: 15m, alertname: RevokdWritesFailing}
+      - {eval_time: 15m, alertname: RevokdLogoutsFailing}
+      - {eval_time: 15m, alertname: RevokdLogoutsLost}
       - {eval_time: 15m, alertname: RevokdLogoutsRefused}
       - {eval_time: 15m, alertname: RevokdProviderEventsMissed}
       - {eval_time: 15m, alertname: RevokdRedisRefused}
@@ -133,8 +140,12 @@ tests:
       - {series: 'revokd_redis_refusals_total{instance="n1",kind="key"}', values: "0x200 1x100"}
       - {series: 'revokd_audit_log_failed{instance="n1"}', values: "1x300"}
       - {series: 'revokd_audit_log_lost_total{instance="n2"}', values: "0+1x300"}
-      - {series: 'revokd_memory_bytes{instance="n1"}', values: "96x300"}
-      - {series: 'revokd_memory_limit_bytes{instance="n1"}', values: "100x300"}
+      - {series: 'revokd_logouts_failing{instance="n1",cause="clock"}', values: "1x300"}
+      - {series: 'revokd_sidecar_writes_failed_total{instance="s1"}', values: "0x200 1x100"}
+      - {series: 'revokd_sidecar_writes_failed_total{instance="s2"}', values: "_x200 1x100"} # before its first scrape
+      - {series: 'revokd_sidecar_writes_failed_total{instance="s3"}', values: "1x300"} # long ago
+      - {series: 'revokd_records{instance="n1"}', values: "96x300"}
+      - {series: 'revokd_records_limit{instance="n1"}', values: "100x300"}
       - {series: 'revokd_records{instance="n2"}', values: "96x300"}
       - {series: 'revokd_records_limit{instance="n2"}', values: "100x300"}
       - {series: 'revokd_clock_ok{instance="n2"}', values: "0x300"}
@@ -200,6 +211,18 @@ tests:
           - exp_labels: {severity: ticket, instance: n1}
             exp_annotations: {summary: "n1 misses events of Keycloak, so revoked tokens may be accepted: revokd status says why"}
       - eval_time: 40m
+        alertname: RevokdLogoutsFailing
+        exp_alerts:
+          - exp_labels: {severity: page, instance: n1, cause: clock}
+            exp_annotations: {summary: "logouts fail on n1 (clock): revokd health says what helps"}
+      - eval_time: 40m
+        alertname: RevokdLogoutsLost
+        exp_alerts:
+          - exp_labels: {severity: page, instance: s1}
+            exp_annotations: {summary: "logouts have failed at the sidecar s1, and their tokens may still be accepted: replay them"}
+          - exp_labels: {severity: page, instance: s2}
+            exp_annotations: {summary: "logouts have failed at the sidecar s2, and their tokens may still be accepted: replay them"}
+      - eval_time: 40m
         alertname: RevokdLogoutsRefused
         exp_alerts:
           - exp_labels: {severity: info, instance: n1}
@@ -215,9 +238,9 @@ tests:
         alertname: RevokdFull
         exp_alerts:
           - exp_labels: {severity: page, instance: n1}
-            exp_annotations: {summary: "n1 is at 96% of its limit: at 100 % revocations are refused"}
+            exp_annotations: {summary: "n1 is at 96% of its limit: at 100 % logouts fail, so raise --max-memory"}
           - exp_labels: {severity: page, instance: n2}
-            exp_annotations: {summary: "n2 is at 96% of its limit: at 100 % revocations are refused"}
+            exp_annotations: {summary: "n2 is at 96% of its limit: at 100 % logouts fail, so raise --max-memory"}
       - eval_time: 40m
         alertname: RevokdClockWrong
         exp_alerts:

@@ -3712,7 +3712,7 @@ type StatusResponse struct {
 	Notes           []*Note  `protobuf:"bytes,23,rep,name=notes,proto3" json:"notes,omitempty"` // what an operator should know
 	// When the node's certificate ends, or the authority's if that is sooner; absent without TLS.
 	CertificateEnds  *timestamppb.Timestamp `protobuf:"bytes,24,opt,name=certificate_ends,json=certificateEnds,proto3" json:"certificate_ends,omitempty"`
-	MemoryLimitBytes int64                  `protobuf:"varint,25,opt,name=memory_limit_bytes,json=memoryLimitBytes,proto3" json:"memory_limit_bytes,omitempty"` // for records: beyond it writes are refused
+	MemoryLimitBytes int64                  `protobuf:"varint,25,opt,name=memory_limit_bytes,json=memoryLimitBytes,proto3" json:"memory_limit_bytes,omitempty"` // for records: records_limit is derived from it
 	Store            *StoreStatus           `protobuf:"bytes,26,opt,name=store,proto3" json:"store,omitempty"`
 	// The kinds of the keys that verify tokens, for people: one line for each issuer.
 	SigningKeys   []string `protobuf:"bytes,27,rep,name=signing_keys,json=signingKeys,proto3" json:"signing_keys,omitempty"`

@@ -98,7 +98,7 @@ func TestClientLeavesLonelyNodeAtOneAddress(t *testing.T) {
 	want(t, c, "old0", revocation.Revoked)
 }
 
-func alone(c *edge.Config) { c.Alone = true }
+func alone(c *edge.Config) { c.Alone = c.Node.Alone }
 
 func TestClientAvoidsStrayNode(t *testing.T) {
 	t.Parallel()

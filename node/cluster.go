@@ -188,6 +188,16 @@ func (n *Node) Gossip() *cluster.Members {
 	return n.members.gossip
 }
 
+// Alone reports whether the node is a single node, or has bootstrapped a cluster that no other node has joined. A node
+// that was restored, or has lost its peers, is not alone. For revokd's own packages only.
+func (n *Node) Alone() bool {
+	if n.members == nil {
+		return true
+	}
+	c, gossip := n.members.status.Load().Config, n.Gossip()
+	return c.Number == 1 && c.Losses == 0 && len(c.Voters) == 1 && gossip != nil && len(gossip.Members()) == 1
+}
+
 // reportRefused logs why records from peers were refused. While that goes on, this node grows more and more stale.
 func (m *membership) reportRefused() {
 	s := m.n.Status().Replication

@@ -349,7 +349,7 @@ func (a *agent) nodeConfig(key revocation.Key, members *node.ClusterConfig) node
 
 // warnings returns what the readiness shows besides the warnings of the node.
 func (a *agent) warnings() []string {
-	if a.cfg.aloneWithSecret() {
+	if a.cfg.hasSecret() && a.node.Alone() {
 		return append(a.files.warnings(), aloneWarning)
 	}
 	return a.files.warnings()
@@ -387,7 +387,9 @@ func (a *agent) assemble(ctx context.Context) (err error) {
 	}
 	c := a.cfg.Edge
 	c.Node, c.Verifier, c.Dev, c.Audit = a.node, a.verifier, a.dev, a.audit
-	c.Alone = members == nil && (a.beyond() || a.cfg.KeyFile != "") // else it cannot be mistaken for a member
+	if a.beyond() || a.cfg.KeyFile != "" { // else the node cannot be mistaken for a member
+		c.Alone = a.node.Alone
+	}
 	c.Version, c.Logger, c.Warnings = a.cfg.Version, a.cfg.Logger, a.warnings
 	c.RedisValues, c.Apps, c.Credentials = filepath.Join(a.dir, redisValuesFile), a.cfg.Apps.contain(), a.callers.all()
 	c.Notes = func(add func(kind, format string, args ...any)) {
@@ -580,7 +582,7 @@ func (a *agent) banner(out io.Writer) {
 		fmt.Fprintf(w, "  Redis        %s\n", a.redis.Addr())
 	}
 	fmt.Fprintf(w, "  revocations  %s\n%s", durability, keyLines(a.verifier))
-	if a.cfg.aloneWithSecret() {
+	if a.cfg.hasSecret() && !a.cfg.Cluster.enabled() {
 		fmt.Fprintf(w, "  cluster      none: %s\n", aloneWarning)
 	}
 	flag := a.flags()

@@ -15,10 +15,7 @@ import (
 
 func (c *AgentConfig) hasSecret() bool { return c.ClusterSecretFile != "" }
 
-// aloneWithSecret reports whether the node may have been meant for a cluster: a replacement needs nothing but the secret
-// to look like a member.
-func (c *AgentConfig) aloneWithSecret() bool { return c.hasSecret() && !c.Cluster.enabled() }
-
+// aloneWarning is for a node with a cluster secret, because a replacement needs nothing else to look like a member.
 const aloneWarning = "this node is alone. If it replaces a node of a cluster, restart it with --join"
 
 // hasTLS reports whether the node's ports speak TLS.

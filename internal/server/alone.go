@@ -10,7 +10,7 @@ import (
 // refuseAlone answers a caller that has the addresses of a cluster, if this node belongs to none. It reports whether it
 // has done so. [transport.Members] is the caller's side.
 func (s *Server) refuseAlone(w http.ResponseWriter, r *http.Request) bool {
-	if !s.Alone || r.Header[transport.HeaderCluster] == nil {
+	if r.Header[transport.HeaderCluster] == nil || s.Alone == nil || !s.Alone() {
 		return false
 	}
 	w.Header().Set(transport.HeaderAlone, s.run)

@@ -56,8 +56,8 @@ type Config struct {
 	Warnings func() []string
 	// Draining reports whether health checks should fail although the process is ready. It may be nil.
 	Draining func() bool
-	// Alone makes the server refuse callers that have the addresses of several nodes.
-	Alone bool
+	// Alone reports whether to refuse callers that have the addresses of several nodes. It may be nil.
+	Alone func() bool
 	// Refused writes the audit entry for a request that is refused before its handler can read it. It may be nil.
 	Refused func(context.Context, access.Call, error)
 

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -15,7 +16,8 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// A replacement machine has the cluster secret and a place in the URL, but was started without --join.
+// A replacement machine has the cluster secret and a place in the URL, but was started without --join, or with
+// a cluster of its own.
 func TestCommandsAvoidStrayNode(t *testing.T) {
 	t.Parallel()
 	program, dir, url := harness.Program(t, ""), t.TempDir(), ""
@@ -53,18 +55,29 @@ func TestCommandsAvoidStrayNode(t *testing.T) {
 		url = "" // or the command would take the nodes from it
 		url = run(0, "url", "--cluster-secret-file", "secret", "--nodes", strings.Join(addrs, ","))
 	}
-	member, memberAddr := start("member", "--bootstrap-expect", "1", "--gossip-addr", "127.0.0.1:0")
+	ownCluster := []string{"--bootstrap-expect", "1", "--gossip-addr", "127.0.0.1:0"}
+	member, memberAddr := start("member", ownCluster...)
+	listed := run(0, "members", "--cluster-secret-file", "secret", "--addr", memberAddr, "--json")
+	gossip := regexp.MustCompile(`"gossipAddr":\s*"([^"]+)"`).FindStringSubmatch(listed)
+	if gossip == nil {
+		t.Fatalf("no gossip address in %s", listed)
+	}
+	start("second", "--join", gossip[1], "--gossip-addr", "127.0.0.1:0")
+	_, bootstrapped := start("bootstrapped", ownCluster...)
 	stray, strayAddr := start("stray")
-	if !strings.Contains(stray.Stdout()+stray.Stderr(), "this node is alone") {
+	if !strings.Contains(stray.Stdout(), "this node is alone") {
 		t.Errorf("the node does not say that it is alone:\n%s", stray.Stdout())
 	}
 	token := run(0, "dev", "token", "--jwt-secret-file", "jwt", "--sub", "ann")
 
-	use(strayAddr, memberAddr)
+	use(strayAddr, bootstrapped, memberAddr)
 	run(0, "logout", token)
 	run(3, "check", token)
-	if said := run(0, "health"); !strings.Contains(said, strayAddr+": stray node") || strings.Contains(said, memberAddr) {
-		t.Errorf("health does not name the stray node: %s", said)
+	said := run(0, "health")
+	for addr, want := range map[string]bool{strayAddr: true, bootstrapped: true, memberAddr: false} {
+		if strings.Contains(said, addr+": stray node") != want {
+			t.Errorf("is %s a stray node? want %v: %s", addr, want, said)
+		}
 	}
 	use(memberAddr)
 	run(3, "check", token)

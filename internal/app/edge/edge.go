@@ -83,7 +83,7 @@ type Config struct {
 	Credentials   *access.Credentials
 	Apps          func(local, remote netip.Addr) bool
 	Insecure      bool // serving beyond loopback without TLS; any Host header is accepted
-	Alone         bool
+	Alone         func() bool
 	Hosts         []string
 	Limits        server.Limits
 	Linger, Drain time.Duration

@@ -108,7 +108,8 @@ func readColumns(field string, names []string, as string) (*columns, error) {
 		case key == "" || key != ignored && slices.Contains(stated[:i], key):
 			return nil, &revocation.FieldError{Field: field, Kind: "not_allowed", ValueKind: "header", Limit: fmt.Sprintf(
 				"column %d is unknown or occurs twice. Remove columns that do not say whose tokens are revoked. "+
-					"Known are user, session, client, tenant, jti, token, iss, exp, issued_before, scope and reason", i+1)}
+					"Known are user, session, client, tenant, jti, token, iss, exp, issued_before, scope and reason",
+				i+1)}
 		case one == "" || key == one:
 		case key == as:
 			return nil, &revocation.FieldError{Field: field, Kind: "conflict", ValueKind: "header", Limit: fmt.Sprintf(

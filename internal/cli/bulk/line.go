@@ -260,7 +260,8 @@ func (o *object) who(req *revokdv1.RevokeRequest) error {
 	if raw, ok := o.take(cutoff); ok {
 		if who.Session != "" { // a cutoff would spare the tokens that the session has got since
 			return &revocation.FieldError{
-				Field: cutoff, Kind: "conflict", ValueKind: "key", Limit: "no time beside a session, which ends as a whole",
+				Field: cutoff, Kind: "conflict", ValueKind: "key",
+				Limit: "no time beside a session, which ends as a whole",
 			}
 		}
 		if req.IssuedBefore, err = parseCutoff(raw); err != nil {
@@ -284,7 +285,7 @@ func parseCutoff(raw string) (*timestamppb.Timestamp, error) {
 	case n >= 1000*longAgo && n < 10_000*longAgo:
 		at = time.UnixMilli(int64(math.Ceil(n)))
 	case err != nil:
-		return nil, malformed(cutoff, kindOf(raw), "a time such as 2026-01-31T12:00:00Z, or Unix seconds or milliseconds")
+		return nil, malformed(cutoff, kindOf(raw), "Unix seconds or milliseconds, or RFC 3339")
 	}
 	return timestamppb.New(at), nil
 }

@@ -1,6 +1,7 @@
 package edge_test
 
 import (
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -57,6 +58,10 @@ func TestHealthShowsRefusedLogouts(t *testing.T) {
 	wantFailing(f, "refused", "")
 	logOut(1, forged)
 	wantFailing(f, "refused", "--jwt-secret-file")
+	_, status := f.Send(http.MethodPost, "/revokd.v1.RevocationService/Status", "application/json", "{}")
+	if !strings.Contains(status, `"logouts_failing"`) {
+		t.Errorf("the status has no note: %s", status)
+	}
 	logOut(1, good)
 	wantFailing(f, "refused", "")
 }

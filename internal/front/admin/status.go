@@ -99,6 +99,9 @@ func (f *Front) notes(st node.Status) []*pb.Note {
 	for _, text := range f.node.Differences() {
 		add("settings", "%s", text)
 	}
+	for _, text := range f.cfg.Writer.Warnings() {
+		add("logouts_failing", "%s", text)
+	}
 	f.cfg.Notes(add)
 	if list := f.forAllIssuers(st); len(list) > 0 {
 		add("all_issuers", "revocations without an issuer apply to all issuers. There are some for these claims: %s",

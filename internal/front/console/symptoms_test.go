@@ -20,6 +20,7 @@ var unseen = map[string]string{
 	"RevokdGossipKeys": "an increase", "RevokdGossipKeyWornOut": "a count since the key is in use", "RevokdClientCertificateEnding": "only metrics name clients",
 	"RevokdInsecure": "the setting is no state of the node, and the log repeats it", "RevokdPanic": "an increase",
 	"RevokdTokensInvalid": "a share over time", "RevokdTokenReused": "an increase",
+	"RevokdLogoutsFailing": "a note of the node says so", "RevokdLogoutsLost": "only a sidecar sees it",
 	"RevokdRedisRefused": "a note of the node says so", "RevokdProviderEventsMissed": "a note of the node says so",
 }
 

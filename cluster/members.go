@@ -143,6 +143,7 @@ type Members struct {
 	list      *memberlist.Memberlist // set before started is closed
 	transport *transport             // set before started is closed
 
+	hadPeers    bool
 	remembered  []peer        // most recently alive first; owned by the rejoin loop
 	counts      string        // the keys' message counters, as last written to the peers file
 	warnedRival time.Duration // monotonic time of the last duplicate-name warning; owned by the rejoin loop
@@ -184,6 +185,7 @@ func New(cfg Config) (*Members, error) {
 	if m.remembered, err = readPeers(cfg.PeersFile, keys); err != nil {
 		return nil, err
 	}
+	m.hadPeers = len(m.remembered) > 0
 	return m, nil
 }
 
@@ -349,6 +351,9 @@ func (m *Members) Looked() bool { return m.looked.Load() }
 
 // Members returns the members sorted by name, including this node and members that have recently died or left.
 func (m *Members) Members() []Member { return m.table.list() }
+
+// HadPeers reports whether [Config.PeersFile] listed another member when m was made.
+func (m *Members) HadPeers() bool { return m.hadPeers }
 
 // Local returns this node's own entry. Its address is set once [Members.Started] is closed.
 func (m *Members) Local() Member { return m.table.local() }

@@ -97,6 +97,8 @@ type membership struct {
 	clockJumped   atomic.Bool            // the wall clock has jumped and has not agreed with a peer's since
 	policiesKnown atomic.Bool            // all connected peers have sent their policies, or policyWait has passed
 
+	joined atomic.Bool // another node has had the same list of voters, or was a member during the last run
+
 	differences atomic.Pointer[differences] // written by policiesLoop
 	newcomer    atomic.Bool                 // the data directory is new, and no voter has had its claim names yet
 
@@ -129,6 +131,7 @@ func newMembership(n *Node) (*membership, error) {
 	g.OnChange = func([]cluster.Member) { m.signal() }
 	var err error
 	m.gossip, err = cluster.New(g)
+	m.joined.Store(err == nil && m.gossip.HadPeers())
 	return m, err
 }
 
@@ -191,11 +194,13 @@ func (n *Node) Gossip() *cluster.Members {
 // Alone reports whether the node is a single node, or has bootstrapped a cluster that no other node has joined. A node
 // that was restored, or has lost its peers, is not alone. For revokd's own packages only.
 func (n *Node) Alone() bool {
-	if n.members == nil {
+	m := n.members
+	if m == nil {
 		return true
 	}
-	c, gossip := n.members.status.Load().Config, n.Gossip()
-	return c.Number == 1 && c.Losses == 0 && len(c.Voters) == 1 && gossip != nil && len(gossip.Members()) == 1
+	// Before there is a list, a caller must not take the node for a member either: it would remember that.
+	c := m.status.Load().Config
+	return m.cfg.BootstrapExpect == 1 && c.Number <= 1 && c.Losses == 0 && len(c.Voters) <= 1 && !m.joined.Load()
 }
 
 // reportRefused logs why records from peers were refused. While that goes on, this node grows more and more stale.

@@ -114,6 +114,7 @@ func (m *membership) votersLoop(ctx context.Context) error {
 // also proposes the first list of voters, and new voters if AutoVoters is set.
 func (m *membership) observePeers(ctx context.Context) error {
 	for _, c := range m.n.replica.takeCaughtUp() {
+		m.joined.Store(true)
 		e := voters.CaughtUp{
 			Name: m.n.cfg.Name, Incarnation: voters.Incarnation(m.n.replica.incarnation), Hash: c.Hash,
 			With: []voters.Voter{{Name: c.Name, Incarnation: voters.Incarnation(c.Incarnation)}},

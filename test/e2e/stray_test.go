@@ -4,6 +4,7 @@ package e2e_test
 
 import (
 	"crypto/tls"
+	"errors"
 	"net/http"
 	"os"
 	"os/exec"
@@ -63,6 +64,13 @@ func TestCommandsAvoidStrayNode(t *testing.T) {
 		t.Fatalf("no gossip address in %s", listed)
 	}
 	start("second", "--join", gossip[1], "--gossip-addr", "127.0.0.1:0")
+	harness.WaitFor(t, "the first node is no longer alone", func() error {
+		said := run(0, "health", "--cluster-secret-file", "secret", "--addr", memberAddr)
+		if strings.Contains(said, "alone") {
+			return errors.New(said)
+		}
+		return nil
+	})
 	_, bootstrapped := start("bootstrapped", ownCluster...)
 	stray, strayAddr := start("stray")
 	if !strings.Contains(stray.Stdout(), "this node is alone") {

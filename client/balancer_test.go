@@ -76,6 +76,46 @@ func TestWriteLeavesDeadConnection(t *testing.T) {
 	}
 }
 
+// The balancer picks a silent node for several calls in a row.
+func TestWriteOutlastsBadPicks(t *testing.T) {
+	t.Parallel()
+	c := open(t, Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}, balanced: true})
+	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
+	defer cancel()
+	var calls atomic.Int32
+	o := callNodes(ctx, c, writing, func(ctx context.Context, _ string, _ func()) (any, error) {
+		if calls.Add(1) <= 4 {
+			<-ctx.Done()
+		}
+		return nil, ctx.Err()
+	})
+	if o.err != nil {
+		t.Errorf("after %d calls: %v", calls.Load(), o.err)
+	}
+}
+
+// The balancer picks a node that lacks a write for several sessions in a row.
+func TestReplicaFindsWriteAtOneAddress(t *testing.T) {
+	t.Parallel()
+	lacks, has := newServer(t, "127.0.0.1:0"), newServer(t, "127.0.0.1:0")
+	r, err := open(t, Config{Addrs: []string{has.addr}}).RevokeSubject(t.Context(), "i", "alice")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var dialed atomic.Int32
+	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
+		if dialed.Add(1) <= 8 {
+			return new(net.Dialer).DialContext(ctx, network, lacks.addr)
+		}
+		return new(net.Dialer).DialContext(ctx, network, has.addr)
+	}
+	c := open(t, Config{Addrs: oneAddress, Dial: dial, balanced: true})
+	r.Confirmed = nil // both nodes have the same name
+	if err := c.awaitWrite(t.Context(), r, oneAddress[0]); err != nil {
+		t.Errorf("after %d connections: %v", dialed.Load(), err)
+	}
+}
+
 // The balancer has not noticed at first that its node reaches no other one.
 func TestClientLeavesLonelyNodeAtOneAddress(t *testing.T) {
 	t.Parallel()

@@ -101,6 +101,7 @@ type Config struct {
 	policyEvery  time.Duration
 	balanceFirst time.Duration
 	quietOpen    time.Duration
+	balanced     bool // treats a single node as a cluster behind one address
 }
 
 // maxProbeEvery is short enough that neither side times out a healthy session; see idleTimeout.

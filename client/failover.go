@@ -106,6 +106,20 @@ func (c *Client) responsive(mono time.Duration) bool {
 	return c.attempt != nil && mono-c.attempt.began <= c.grace()
 }
 
+// mayBeBalanced reports whether a new connection to the only address may lead to another node; mu is held.
+func (c *Client) mayBeBalanced() bool {
+	return c.nodes.count == 1 && (len(c.core.Voters().Names) > 1 || c.cfg.balanced)
+}
+
+// silentAtOnlyAddress reports whether a session, or the attempt to begin one, should give way to another at the same
+// address; mu is held. A survey cannot tell, because behind a load balancer another node may answer it.
+func (c *Client) silentAtOnlyAddress(mono time.Duration) bool {
+	if !c.mayBeBalanced() || c.attempt == nil || !c.ready.Load() {
+		return false
+	}
+	return mono-c.attempt.began > nodeAge && (c.stream == nil || mono-c.stream.heard > nodeAge)
+}
+
 func (c *Client) grace() time.Duration { return min(surveyGrace, c.failoverAge()/8) }
 
 // runSurveys surveys the nodes when planSurvey asks for it, and moves the session to a better node if there is one,

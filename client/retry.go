@@ -26,7 +26,10 @@ const (
 	// spareCalls is how often a silent call is hedged if there is only one address. That may be a load balancer, or the
 	// connection may be dead, so a new connection takes the place of another node.
 	spareCalls = 2
-	// minSpareDelay keeps a short deadline from tripling the load on a node that is only slow.
+	// balancedCalls replaces spareCalls in a cluster. A balancer may pick the same node several times, and a node that
+	// has lost its peers passes its health check for seconds.
+	balancedCalls = 8
+	// minSpareDelay keeps a short deadline from multiplying the load on a node that is only slow.
 	minSpareDelay = 250 * time.Millisecond
 )
 
@@ -174,7 +177,13 @@ func (c *Client) newRetryState(ctx context.Context, m retryPolicy) *retryState {
 	}
 	t.hedgeDelay = c.timeShare(ctx, m.hedgeDelay, 2*(len(list)-1)) // leaves half of the time for the last node
 	if len(list) == 1 && !m.long {
-		t.spare, t.hedgeDelay = spareCalls, max(c.timeShare(ctx, m.hedgeDelay, 2*spareCalls), minSpareDelay)
+		t.spare = spareCalls
+		c.mu.Lock()
+		if c.mayBeBalanced() {
+			t.spare = balancedCalls
+		}
+		c.mu.Unlock()
+		t.hedgeDelay = max(c.timeShare(ctx, m.hedgeDelay, 2*t.spare), minSpareDelay)
 	}
 	return t
 }

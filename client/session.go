@@ -374,6 +374,9 @@ func (c *Client) tick(ctx context.Context) {
 		if s := c.stream; s != nil && mono-s.heard > idleTimeout {
 			s.cancel()
 		}
+		if c.silentAtOnlyAddress(mono) {
+			c.attempt.cancel()
+		}
 		c.planSurvey(mono)
 		next := c.core.Deadline() - c.elapsed.Mono()
 		c.mu.Unlock()

@@ -303,6 +303,8 @@ const (
 	awaitTimeout = 5 * time.Second
 	// switchDelay is how long the current node has to deliver a write that another node took.
 	switchDelay = 250 * time.Millisecond
+	// minSession limits how fast the client tries the nodes behind one address for a write.
+	minSession = 50 * time.Millisecond
 )
 
 // awaitWrite waits until this replica holds a write, so that the next check sees it. If the current node does not
@@ -316,8 +318,8 @@ func (c *Client) awaitWrite(ctx context.Context, r Receipt, addr string) error {
 		})
 	}
 	delay := c.timeShare(ctx, switchDelay, 4)
-	for moved := false; ; {
-		step, cancel := context.WithTimeout(ctx, max(delay, time.Millisecond))
+	for moved, pause := false, delay; ; {
+		step, cancel := context.WithTimeout(ctx, max(pause, time.Millisecond))
 		err := c.wait(step, holds)
 		cancel()
 		if err == nil {
@@ -332,12 +334,27 @@ func (c *Client) awaitWrite(ctx context.Context, r Receipt, addr string) error {
 		v, mono, mayMove := c.attempt, c.cfg.clock.Mono(), !moved || c.stream == nil
 		// The only address may be a load balancer. A silent session is then with another node than the write was.
 		silent := c.nodes.count == 1 && c.ready.Load() && (c.stream == nil || mono-c.stream.heard >= delay)
-		if v == nil && mayMove || v != nil && mono-v.began >= delay && (silent || mayMove && v.addr != addr) {
+		switch {
+		case c.mayBeBalanced() && v != nil && c.nodeLacks(r):
+			// The balancer may pick this node again and again, so try often.
+			pause = minSession
+			if mono-v.began >= minSession {
+				c.switchTo(addr)
+			}
+		case v == nil && mayMove || v != nil && mono-v.began >= delay && (silent || mayMove && v.addr != addr):
 			moved, delay = true, 2*delay // a distant node must get the time for its handshake
+			pause = delay
 			c.switchTo(addr)
 		}
 		c.mu.Unlock()
 	}
+}
+
+// nodeLacks reports whether the current node has not confirmed a write, and has nothing more to deliver; mu is held.
+func (c *Client) nodeLacks(r Receipt) bool {
+	return slices.ContainsFunc(c.core.Peers(), func(p replication.PeerStats) bool {
+		return p.Timed && p.Ahead == 0 && !slices.Contains(r.Confirmed, p.Name)
+	})
 }
 
 func receiptOf(m *revokdv1.Receipt) Receipt {

@@ -108,13 +108,13 @@ func (c *Client) responsive(mono time.Duration) bool {
 
 // mayBeBalanced reports whether a new connection to the only address may lead to another node; mu is held.
 func (c *Client) mayBeBalanced() bool {
-	return c.nodes.count == 1 && (len(c.core.Voters().Names) > 1 || c.cfg.balanced)
+	return c.nodes.count == 1 && (c.ready.Load() && len(c.core.Voters().Names) > 1 || c.cfg.balanced)
 }
 
 // silentAtOnlyAddress reports whether a session, or the attempt to begin one, should give way to another at the same
 // address; mu is held. A survey cannot tell, because behind a load balancer another node may answer it.
 func (c *Client) silentAtOnlyAddress(mono time.Duration) bool {
-	if !c.mayBeBalanced() || c.attempt == nil || !c.ready.Load() {
+	if !c.mayBeBalanced() || c.attempt == nil {
 		return false
 	}
 	return mono-c.attempt.began > nodeAge && (c.stream == nil || mono-c.stream.heard > nodeAge)

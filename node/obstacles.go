@@ -15,7 +15,7 @@ func (n *Node) Obstacles() map[string]string {
 		return found
 	}
 	if err := n.gate.Full(); err != nil {
-		found["full"] = "the " + err.Error()
+		found["full"] = "the " + err.Error() + ". An admin can still block users"
 	}
 	if errors.Is(n.writable(), ErrClock) || !n.datesCutoffs(n.tick()) {
 		found["clock"] = "the wall clock has jumped, or has not agreed with those of the other nodes: check NTP"

@@ -60,14 +60,21 @@ type Sidecar struct {
 func NewSidecar(cfg SidecarConfig) (*Sidecar, error) {
 	log, now := cmp.Or(cfg.Logger, hclog.NewNullLogger()), time.Now
 	began := now()
+	e := new(Sidecar)
 	s, err := server.New(server.Config{
 		Guard: access.NewGuard(access.Config{Apps: cfg.Apps, Now: now}),
-		Ready: cfg.Ready, Warnings: cfg.Warnings, Linger: cfg.Linger, Logger: log.Named("api"),
+		Ready: cfg.Ready, Linger: cfg.Linger, Logger: log.Named("api"),
+		Warnings: func() []string {
+			if cfg.Warnings == nil {
+				return e.relay.Warnings()
+			}
+			return append(cfg.Warnings(), e.relay.Warnings()...)
+		},
 	})
 	if err != nil {
 		return nil, err
 	}
-	e := &Sidecar{Server: s, relay: relay.New(s, cfg.Nodes, now)}
+	e.Server, e.relay = s, relay.New(s, cfg.Nodes, now)
 	c := service.NewChecker(cfg.Replica, cfg.Verifier, log.Named("gateway"))
 	c.Sampled, c.UserClaim = e.relay.Sample, cfg.UserClaim
 	e.Redis, err = redis.New(redis.Config{

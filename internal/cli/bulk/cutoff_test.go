@@ -32,6 +32,7 @@ func TestTimeBesideUser(t *testing.T) {
 		"user,time\na,":                                              "line: missing",
 		`{"user":"a","issued_before":null}`:                          "issued_before: malformed",
 		`{"user":"a","issued_before":0}`:                             "issued_before: malformed",
+		"username,logged_out_at\na,1769860800":                       "column 1 is unknown",
 		"user,created_at\na,1769860800":                              "column 2 is unknown",
 		"user,time,issued_before\na,1769860800,1769860800":           "column 3 is unknown or occurs twice",
 		`{"session":"s","issued_before":1769860800}`:                 "no time beside a session",

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/revokd/revokd/internal/textfile"
@@ -109,7 +110,7 @@ func (f *Form) csvHeader(line string) (names []string, comma rune) {
 	for _, comma := range ",;\t|" {
 		names := strings.Split(line, string(comma))
 		for _, name := range names {
-			if len(names) > 1 && keys[bareName(name)] != "" {
+			if len(names) > 1 && (keys[bareName(name)] != "" || slices.Contains(cutoffNames, bareName(name))) {
 				return names, comma
 			}
 		}

@@ -24,15 +24,26 @@ func newFailures(name, help string) failures {
 // Collect implements [meter.Collector].
 func (f *Front) Collect(p *meter.Page) { meter.Group{f.failed, f.invalid}.Collect(p) }
 
+// Warnings says whether the last revocation has failed.
+func (f *Front) Warnings() []string {
+	if kind := f.lastFailure.Load(); kind != nil {
+		return []string{"the last logout or other write has failed with " + *kind + ": see the health of the nodes"}
+	}
+	return nil
+}
+
 // noteWrite counts and logs the failure of a revocation, unless err is nil.
 func (f *Front) noteWrite(method string, err error) {
 	if err == nil {
+		f.lastFailure.Store(nil)
 		return
 	}
 	r, trace := refusal.Of(asRefusal(err)), f.failed
 	// Any visitor can cause these with a bad token, so they must neither page nor crowd the others out of the log.
 	if r.Code == refusal.InvalidArgument || r.Kind == "expired" || r.Kind == "not_yet_valid" {
 		trace = f.invalid
+	} else {
+		f.lastFailure.Store(&r.Kind)
 	}
 	trace.Inc()
 	if trace.lines.AllowN(f.now(), 1) {

@@ -60,6 +60,10 @@ func TestFailedWritesLeaveATrace(t *testing.T) {
 			want = 0
 		}
 		s.Post("Status", `{}`) // a read is no lost logout
+		_, health := s.Get("/readyz")
+		if strings.Contains(health, "has failed with "+kind) != (kind != "") {
+			t.Errorf("%s: the health is %s", kind, health)
+		}
 		log := s.log.String()
 		if got := s.counter(failedWrites); got != want || strings.Count(log, failureLine) != want {
 			t.Errorf("%s: %v failures, want %d, and the log is\n%s", kind, got, want, log)

@@ -16,6 +16,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strconv"
@@ -41,6 +42,7 @@ type Front struct {
 	samples samples
 
 	failed, invalid failures
+	lastFailure     atomic.Pointer[string] // the kind of its refusal; nil after a success
 }
 
 // New returns a Front. The function nodes returns nil until the sidecar has reached a node.
@@ -171,8 +173,12 @@ func (f *Front) awaitReplica(ctx context.Context, o *inside.Outcome, r *pb.Recei
 	if o.Err != nil {
 		r = detailIn[*pb.Receipt](o.Err)
 	}
-	if at := r.GetPositions(); len(at) > 0 && f.nodes().Await(ctx, o.Node, at, nil) != nil && o.Err == nil {
-		return refusal.ErrNotHere
+	if at := r.GetPositions(); len(at) == 0 || f.nodes().Await(ctx, o.Node, at, nil) == nil {
+		return o.Err
 	}
-	return o.Err
+	if failed, ok := errors.AsType[*connect.Error](o.Err); ok {
+		// A library would send the consistency token with all checks, and get no verdict until the write arrives.
+		failed.Meta().Del(server.HeaderAfter)
+	}
+	return cmp.Or(o.Err, refusal.ErrNotHere)
 }

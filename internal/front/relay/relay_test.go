@@ -40,11 +40,12 @@ type upstream struct {
 	node inside.Node
 	base http.RoundTripper
 
-	down    atomic.Bool  // requests fail before they reach the node
-	earlier atomic.Bool  // the node lacks the method Logout
-	lagging atomic.Bool  // the sidecar's replica does not catch up with a write
-	later   atomic.Int64 // [inside.Outcome.Later]
-	awaited atomic.Int64 // the number of waits for the replica
+	down     atomic.Bool  // requests fail before they reach the node
+	earlier  atomic.Bool  // the node lacks the method Logout
+	lagging  atomic.Bool  // the sidecar's replica does not catch up with a write
+	noQuorum atomic.Bool  // the node has the write, but too few others confirm it
+	later    atomic.Int64 // [inside.Outcome.Later]
+	awaited  atomic.Int64 // the number of waits for the replica
 
 	mu       sync.Mutex
 	requests []*http.Request
@@ -74,6 +75,13 @@ func (u *upstream) Write(ctx context.Context, call inside.Call) inside.Outcome {
 	v, err := call(ctx, u.node, func() {})
 	if err != nil && (!connect.IsWireError(err) || connect.CodeOf(err) == connect.CodeUnavailable) {
 		return inside.Outcome{Err: err}
+	}
+	if res, ok := v.(*connect.Response[pb.RevokeResponse]); ok && u.noQuorum.Load() {
+		unconfirmed := connect.NewWireError(connect.CodeDeadlineExceeded, errors.New("no quorum"))
+		receipt, _ := connect.NewErrorDetail(res.Msg.GetReceipt())
+		unconfirmed.AddDetail(receipt)
+		unconfirmed.Meta().Set(server.HeaderAfter, res.Header().Get(server.HeaderAfter))
+		err = unconfirmed
 	}
 	return inside.Outcome{Value: v, Err: err, Node: u.node, Later: time.Duration(u.later.Load())}
 }
@@ -478,6 +486,21 @@ func TestReplicaLags(t *testing.T) {
 	s.up.awaited.Store(0)
 	if r := s.Post("Rotate", refresh); r.Field("outcome") != "ROTATION_REUSED" || s.up.awaited.Load() != 1 {
 		t.Errorf("%+v, after %d waits for the replica", r, s.up.awaited.Load())
+	}
+}
+
+// A library sends the consistency token of its write with every check. So that of a failed write which the sidecar
+// lacks would lock all of the process's users out.
+func TestUnconfirmedWriteLocksNobodyOut(t *testing.T) {
+	t.Parallel()
+	s := startSidecar(t, "writer")
+	s.up.noQuorum.Store(true)
+	for _, lacks := range []bool{false, true} {
+		s.up.lagging.Store(lacks)
+		res, body := s.Send(http.MethodPost, rpc.RevocationServiceRevokeProcedure, "application/json", ann)
+		if res.StatusCode != http.StatusGatewayTimeout || (res.Header.Get(server.HeaderAfter) == "") != lacks {
+			t.Errorf("the replica lacks the write: %v: %s %v %s", lacks, res.Status, res.Header, body)
+		}
 	}
 }
 

@@ -83,6 +83,7 @@ type Synced struct {
 	Changed  []revocation.Slot
 	FreshFor time.Duration
 	Lagging  bool     // the replica is staler than a healthy one, so the caller should look for another node
+	Cluster  bool     // the node has peers, so the caller's only address may lead to another one
 	Holds    bool     // the replica has the writes that the caller's consistency tokens name
 	Answers  []Leased // one for each token
 }
@@ -111,6 +112,9 @@ func (c *Checker) Sync(ctx context.Context, from Cursor, after []string, tokens 
 	s.FreshFor, s.Run = feed.FreshFor(), changes.Run()
 	limit := feed.MaxStaleness()
 	s.Lagging = limit-s.FreshFor > min(view.MaxHealthyStaleness, limit/2)
+	if n, ok := feed.(interface{ Alone() bool }); ok {
+		s.Cluster = !n.Alone()
+	}
 	s.Position, s.Changed = changes.Since(from.Run, from.Position)
 	if s.Holds {
 		after = nil

@@ -144,6 +144,9 @@ func (f *Front) encode(s *service.Synced, pause time.Duration) []byte {
 	if s.Lagging {
 		b = append(b, `,"lagging":true`...)
 	}
+	if s.Cluster {
+		b = append(b, `,"cluster":true`...)
+	}
 	b = append(b, `,"features":[],"answers":[`...)
 	for i := range s.Answers {
 		if i > 0 {

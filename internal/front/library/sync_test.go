@@ -22,6 +22,7 @@ type synced struct {
 	FreshMS  int `json:"fresh_ms"`
 	Holds    bool
 	Lagging  bool
+	Cluster  bool
 	PauseMS  int `json:"pause_ms"`
 	Features []string
 	Answers  []struct {
@@ -50,13 +51,19 @@ func hasMetric(f *apitest.Fixture, line string) bool {
 	return strings.Contains(page, "\n"+line+"\n")
 }
 
+func TestSyncInCluster(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t, func(c *apitest.Setup) { c.Paired = true })
+	apitest.Eventually(t, "the node says that it has peers", func() bool { return callSync(f, t, synced{}, "").Cluster })
+}
+
 func TestSync(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
 	alice, bob := f.Mint(devissuer.Params{Sub: "alice"}), f.Mint(devissuer.Params{Sub: "bob"})
 	first := callSync(f, t, synced{}, apitest.SyncTokens(alice))
 	if a := first.Answers[0]; !slices.Equal(first.Changed, []int{0}) || first.FreshMS != 30_000 || !first.Holds ||
-		first.Lagging ||
+		first.Lagging || first.Cluster ||
 		a.Verdict != "active" || a.KeepMS != 300_000 {
 		t.Fatalf("the first call: %+v", first)
 	}

@@ -58,7 +58,7 @@ export class Checker {
   private searched = NEVER;
   private failed = NEVER;
   /** The address at which the state's run has answered last. */
-  private home = '';
+  private home: Address | undefined;
   private returns = 0;
   private strayed = false;
 
@@ -112,7 +112,7 @@ export class Checker {
   /** Makes a node the current one. Its first healthy answer then replaces the state. */
   moveTo(address: Address): void {
     this.nodes.moveTo(address);
-    if (address.text !== this.home) this.state.left = true;
+    if (address !== this.home) this.state.left = true;
   }
 
   /** Makes one call, at as many nodes as it takes. With `waitMs` it is a call of the follower. */
@@ -144,6 +144,7 @@ export class Checker {
       if (call.lagging) return call.lagging.outcome;
       this.lastError = messageOf(error);
       if (call.lacking) return call.lacking;
+      if (questions.length > 0) this.nodes.clustered = false; // An outage must not multiply the connections.
       if (!call.stale) throw error;
       // A stale node beside silent ones makes each check wait too.
       if (error instanceof Silence && questions.length > 0) this.failed = now();
@@ -167,19 +168,22 @@ export class Checker {
     const lacks = !sync.holds && call.own.length > 0 && !call.after;
     const verdicts = this.takeVerdicts(call, state, sync, ours, sent, at);
     if (ours) {
-      this.home = address.text;
+      this.home = address;
       state.apply(sync, sent, at);
       state.behind = sync.lagging || lacks;
       if (state.left && this.nodes.isCurrent(address)) state.left = false;
       if (sync.holds && state === this.state) for (const write of call.own) this.pending.delete(write);
     } else {
       // At the same address a new connection may lead back to the state's run. At another it only costs.
-      if (address.text === this.home) reply.hangUp();
+      if (address === this.home) reply.hangUp();
       if (state === this.state && since(state.heardFresh, at) >= this.settings.maxLagMs) this.begin();
     }
-    if (address.text === this.home) this.watchBalancer(ours);
+    if (address === this.home) this.watchBalancer(ours);
     if (lacks && isHealthy(sync)) this.onLost?.(this.pending.lost(sent));
-    if (sync.freshMs > 0) this.failed = NEVER;
+    if (sync.freshMs > 0) {
+      this.failed = NEVER;
+      this.nodes.clustered = sync.cluster;
+    }
     this.onAnswer?.();
 
     if (sync.freshMs === 0) {
@@ -227,7 +231,7 @@ export class Checker {
 
   /** Reports whether this call is the one that looks for a healthy node. */
   private beginSearch(at: Time): boolean {
-    if (this.nodes.addresses().length === 1 || since(this.searched, at) < SEARCH_MS) return false;
+    if (!this.nodes.hasOthers() || since(this.searched, at) < SEARCH_MS) return false;
     this.searched = at;
     return true;
   }

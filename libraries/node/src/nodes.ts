@@ -55,6 +55,9 @@ export interface Tour<T> extends Post {
   resume?(): Address | 'next' | undefined;
 }
 
+/** How often a call may try the only address of a cluster. */
+const LANES = 4;
+
 export const CLOSED = 'the client is closed';
 
 /** A call has failed, and has waited for its whole time. */
@@ -64,6 +67,9 @@ export class Silence extends Error {}
 export class Nodes {
   /** Called when another node becomes the current one. */
   onMove: (() => void) | undefined;
+  /** A node has said that it has peers, and no call has failed for good since. */
+  clustered = false;
+  private lanes: readonly Address[] | undefined;
   private current = 0;
   private closed = false;
 
@@ -77,22 +83,28 @@ export class Nodes {
     return this.transport.addresses();
   }
 
+  /** Reports whether a call can go on to another node. */
+  hasOthers(): boolean {
+    return this.addresses().length > 1 || this.clustered;
+  }
+
   isCurrent(address: Address): boolean {
-    return this.addresses()[this.current] === address;
+    return this.all()[this.current] === address;
   }
 
   moveTo(address: Address): void {
-    this.move(this.addresses().indexOf(address));
+    this.move(this.all().indexOf(address));
   }
 
   /** Calls the nodes in turn. A silent call goes on beside the next one, because its node may only be slow. */
   call<T>(tour: Tour<T>): Promise<T> {
     return new Promise((resolve, reject) => {
       if (this.closed) throw new Error(CLOSED);
-      const addresses = tour.only ? [tour.only] : this.addresses();
+      const only = tour.only ?? (this.hasOthers() ? undefined : this.all()[this.current]);
+      const addresses = only ? [only] : this.all();
       const { waitMs = 0, withinMs = Infinity, background } = tour;
       const timeoutMs = waitMs + tour.timeoutMs;
-      const first = tour.only ? 0 : this.current;
+      const first = only ? 0 : this.current;
       const began = now();
       const running = new Map<Address, Cancel>();
       const failures = new Set<string>();
@@ -105,7 +117,7 @@ export class Nodes {
         for (const cancel of running.values()) cancel();
         running.clear();
         // A call from before a move must not undo it.
-        if (!tour.only && this.current === first) this.move(nextIndex % addresses.length);
+        if (!only && this.current === first) this.move(nextIndex % addresses.length);
       };
       const fail = (): void => {
         for (const { text } of running.keys()) failures.add(`${text}: no answer within ${timeoutMs} ms`);
@@ -162,6 +174,14 @@ export class Nodes {
   close(): void {
     this.closed = true;
     this.transport.close();
+  }
+
+  /** The only address of a cluster may be a load balancer. It counts as several, each with connections of its own. */
+  private all(): readonly Address[] {
+    const addresses = this.addresses();
+    const [address] = addresses;
+    if (!address || addresses.length > 1) return addresses;
+    return (this.lanes ??= Array.from({ length: LANES }, () => ({ ...address })));
   }
 
   private move(index: number): void {

@@ -32,6 +32,8 @@ export interface Sync {
   readonly holds: boolean;
   /** The node's view is valid, but so old that another node may know more. */
   readonly lagging: boolean;
+  /** The node has peers. */
+  readonly cluster: boolean;
   readonly pauseMs: number;
   readonly answers: readonly Answer[];
 }
@@ -76,6 +78,7 @@ export function readSync(reply: Reply, questions: number): Sync {
     freshMs: count(body.fresh_ms),
     holds: body.holds === true,
     lagging: body.lagging === true,
+    cluster: body.cluster === true,
     pauseMs: count(body.pause_ms ?? 0),
     answers: answers.map(readAnswer),
   };

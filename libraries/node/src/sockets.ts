@@ -49,7 +49,7 @@ class Connection {
 }
 
 export class Sockets implements Transport {
-  private readonly idle = new Map<string, Connection[]>();
+  private readonly idle = new Map<Address, Connection[]>();
   private readonly open = new Set<Socket>();
   private context: SecureContext | undefined;
   private current: NodeUrl | undefined;
@@ -129,7 +129,7 @@ export class Sockets implements Transport {
   }
 
   private take(address: Address): Connection | undefined {
-    const idle = this.idle.get(address.text);
+    const idle = this.idle.get(address);
     for (let connection = idle?.pop(); connection; connection = idle?.pop()) {
       if (!connection.socket.destroyed && Math.abs(Date.now() - connection.idleSince) < IDLE_MS) return connection;
       connection.socket.destroy();
@@ -138,8 +138,8 @@ export class Sockets implements Transport {
   }
 
   private keep(address: Address, connection: Connection): void {
-    let idle = this.idle.get(address.text);
-    if (!idle) this.idle.set(address.text, (idle = []));
+    let idle = this.idle.get(address);
+    if (!idle) this.idle.set(address, (idle = []));
     connection.idleSince = Date.now();
     if (idle.push(connection) > MAX_IDLE) idle.shift()?.socket.destroy();
   }

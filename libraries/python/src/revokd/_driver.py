@@ -71,7 +71,7 @@ class Driver(ABC):
         """Returns the answer, or raises OSError. The caller releases the connection."""
         deadline = self.clock.now() + timeout
         addresses, cluster = self.nodes.addresses, self.nodes.cluster
-        if len(addresses) == 1:
+        if self.nodes.single:
             return await self._send(node, request, deadline)
         while True:
             trusted = cluster.trusts(node)

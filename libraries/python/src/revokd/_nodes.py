@@ -15,6 +15,7 @@ File = str | os.PathLike[str]
 
 _REREAD = 5.0  # seconds until a new token in the URL's file counts
 _SEARCH = 2.0  # seconds between searches for a node that is not lagging
+_LANES = 4  # how often a call may try the only address of a cluster
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,10 +46,15 @@ class Settings:
 
 
 class Nodes:
-    """The addresses, which are known by their index, and the credentials."""
+    """The addresses, which are known by their index, and the credentials.
+
+    The only address of a cluster may be a load balancer. It then counts as several, each with connections of its own.
+    """
 
     def __init__(self, settings: Settings, cluster: Cluster) -> None:
-        self.addresses = settings.url.addresses
+        self.single = len(settings.url.addresses) == 1
+        self.addresses = settings.url.addresses * (_LANES if self.single else 1)
+        self.clustered = False  # A node has said that it has peers, and no call has failed for good since.
         self.cluster = cluster
         self.current = 0
         self._settings = settings
@@ -58,11 +64,13 @@ class Nodes:
 
     def tour(self) -> list[int]:
         """Returns all nodes, beginning with the one in use."""
+        if self.single and not self.clustered:
+            return [self.current]
         return [*range(self.current, len(self.addresses)), *range(self.current)]
 
     def leave(self, node: int) -> None:
         """Turns to the next node, unless another call has done so."""
-        if self.current == node:
+        if self.current == node and (self.clustered or not self.single):
             self.current = (node + 1) % len(self.addresses)
 
     def begin_search(self) -> bool:

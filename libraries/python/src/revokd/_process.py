@@ -161,6 +161,7 @@ class Process:
         # A stale node beside silent ones makes each check wait too. The follower keeps nobody waiting.
         if keys and (silent or not stale):
             self.rest_until = _clock.now() + _REST
+            nodes.clustered = False  # An outage must not multiply the connections.
         return stale
 
     def _served(self, answer: Answer, errors: list[str]) -> Answer:
@@ -170,7 +171,7 @@ class Process:
         return answer
 
     def failed(self, errors: list[str]) -> None:
-        self.last_error = "; ".join(errors)
+        self.last_error = "; ".join(dict.fromkeys(errors))
         self.warn("nodes", self.last_error)
 
     async def _ask(self, driver: Driver, node: int, keys: list[Key], timeout: float, after: str, wait: float) -> Answer:
@@ -216,6 +217,8 @@ class Process:
         reuse = False
         try:
             answer = read_answer(response, len(keys), run, position)
+            if answer.fresh:
+                self.nodes.clustered = answer.cluster
             own = self._take(memory, node, answer, sent, keys, bool(texts), writes)
             lacks = bool(texts) and not after and not answer.holds  # A request's token could be the missing one.
             if own:

@@ -56,7 +56,7 @@ def _token(key: Key) -> str:
 class Answer:
     """An answer of a node, with times in seconds. One that is not as the protocol says raises ValueError."""
 
-    __slots__ = ("changed", "fresh", "healthy", "holds", "pause", "position", "run", "terms", "verdicts")
+    __slots__ = ("changed", "cluster", "fresh", "healthy", "holds", "pause", "position", "run", "terms", "verdicts")
 
     def __init__(self, body: dict[str, Any], asked: int) -> None:
         run, answers = body.get("run"), body.get("answers") or []
@@ -67,6 +67,7 @@ class Answer:
         self.changed = _slots(body.get("changed"))
         self.fresh = _number(body.get("fresh_ms")) / 1000
         self.healthy = self.fresh > 0 and body.get("lagging") is not True
+        self.cluster = body.get("cluster") is True
         self.holds = body.get("holds") is True
         self.pause = _number(body.get("pause_ms", 0)) / 1000
         self.verdicts: list[Verdict] = []

@@ -15,7 +15,7 @@ _NEAR = 0.005  # A node is near if its round trip is at most twice the shortest 
 class Spread:
     def __init__(self, process: Process) -> None:
         self._process = process
-        count = len(process.nodes.addresses)
+        count = len(process.settings.url.addresses)
         self._random = random.SystemRandom()  # Forked workers and seeded applications must differ too.
         self._order = self._random.sample(range(count), count)
         self._node: int | None = None

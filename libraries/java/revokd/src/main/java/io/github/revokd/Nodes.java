@@ -12,13 +12,20 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.atomic.AtomicReference;
 
-/** The nodes, the one in use, and the credential. */
+/**
+ * The nodes, the one in use, and the credential. The only address of a cluster may be a load balancer. It then counts
+ * as several nodes, each with connections of its own.
+ */
 final class Nodes {
+    private static final int LANES = 4; // how often a call may try the only address of a cluster
     private static final int MAX_IDLE = 32; // connections to one node
     private static final long REREAD = 5000; // milliseconds until a new token in the URL's file counts
     private static final long SEARCH_PAUSE = 2000; // milliseconds between two searches for a node that does not lag
 
+    volatile boolean clustered; // A node has said that it has peers, and no call has failed for good since.
+
     private final Settings settings;
+    private final boolean single;
     private final Log log;
     private final List<Node> all;
     private final Cluster cluster;
@@ -34,7 +41,9 @@ final class Nodes {
         this.settings = settings;
         this.log = log;
         token = settings.url().token();
-        all = settings.url().addresses().stream().map(Node::new).toList();
+        List<Url.Address> addresses = settings.url().addresses();
+        single = addresses.size() == 1;
+        all = (single ? Collections.nCopies(LANES, addresses.get(0)) : addresses).stream().map(Node::new).toList();
         cluster = new Cluster(all, settings.clock(), log, forget);
         for (int first = 0; first < all.size(); first++) {
             List<Node> tour = new ArrayList<>(all);
@@ -46,7 +55,16 @@ final class Nodes {
 
     /** Returns all nodes, beginning with the one in use. */
     List<Node> tour() {
-        return tours.get(current.get());
+        return hasOthers() ? tours.get(current.get()) : List.of(current.get());
+    }
+
+    /** Returns one node for each address. */
+    List<Node> distinct() {
+        return single ? all.subList(0, 1) : all;
+    }
+
+    private boolean hasOthers() {
+        return !single || clustered;
     }
 
     Node current() {
@@ -56,7 +74,7 @@ final class Nodes {
     /** Reports whether the caller is to look for a node that does not lag. If all lag, few calls pay for that. */
     synchronized boolean beginSearch() {
         long now = settings.clock().now();
-        boolean due = all.size() > 1 && now - searched >= SEARCH_PAUSE;
+        boolean due = hasOthers() && now - searched >= SEARCH_PAUSE;
         searched = due ? now : searched;
         return due;
     }
@@ -99,7 +117,9 @@ final class Nodes {
 
         /** Turns to the next node, unless another call has done so. */
         void leave() {
-            current.compareAndSet(this, all.get((all.indexOf(this) + 1) % all.size()));
+            if (hasOthers()) {
+                current.compareAndSet(this, all.get((all.indexOf(this) + 1) % all.size()));
+            }
         }
 
         /** Sends JSON that has only ASCII. */
@@ -112,8 +132,7 @@ final class Nodes {
             if (settings.standIn() != null) {
                 return settings.standIn().post(path, json);
             }
-            return all.size() == 1
-                    ? send(path, headers, json, deadline) : cluster.post(this, path, headers, json, deadline);
+            return single ? send(path, headers, json, deadline) : cluster.post(this, path, headers, json, deadline);
         }
 
         /** Is post without the rules of {@link Cluster}. */

@@ -139,6 +139,9 @@ final class State {
         calls.increment();
         Call call = new Call(node, asked, clock.now(), question.keys, writes);
         Answer answer = Answer.read(node.post("/v1/sync", body, deadline), question.keys.size(), run, position);
+        if (answer.fresh() > 0) {
+            nodes.clustered = answer.cluster();
+        }
         boolean behind = !after.isEmpty() && !answer.holds();
         Reply reply = new Reply(answer, behind && question.after.isEmpty());
         if (take(call, reply, behind)) {

@@ -23,7 +23,7 @@ final class Survey {
 
     Survey(State state) {
         this.state = state;
-        order = new ArrayList<>(state.nodes.tour());
+        order = new ArrayList<>(state.nodes.distinct());
         Collections.shuffle(order);
     }
 

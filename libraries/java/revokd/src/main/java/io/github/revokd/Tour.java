@@ -110,6 +110,7 @@ final class Tour {
         // A stale node beside silent ones makes each check wait too. The follower's calls make no check wait.
         if (failed && !lacked && !question.keys().isEmpty()) {
             state.rest();
+            state.nodes.clustered = false; // An outage must not multiply the connections.
         }
         return unfit;
     }

@@ -226,8 +226,10 @@ func (n *scriptedNode) sync(r *http.Request, body []byte) (answer object, hold *
 		"holds": holds, "pause_ms": n.settings["pause_ms"], "features": []string{"of-a-later-version"}, "answers": answers,
 		"later": object{"list": []any{1.5e-7, nil, true, "}\"\\ ë\u2028"}},
 	}
-	if n.settings["lagging"] == 1 {
-		answer["lagging"] = true
+	for _, name := range []string{"lagging", "cluster"} {
+		if n.settings[name] == 1 {
+			answer[name] = true
+		}
 	}
 	return answer, hold
 }

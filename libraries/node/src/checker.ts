@@ -30,6 +30,8 @@ interface Call {
   readonly state: State;
   readonly questions: readonly Question[];
   readonly own: readonly PendingWrite[];
+  /** Whether it names a write of this process. */
+  readonly named: boolean;
   /** Revokd-After of a request. */
   readonly after: string;
   /** How many writes had been noted when it began. */
@@ -119,8 +121,12 @@ export class Checker {
   async sync(questions: readonly Question[], after: string, waitMs: number): Promise<Outcome> {
     const { state } = this;
     const { timeoutMs } = this.settings;
-    const call: Call = { state, questions, own: this.pending.oldest(), after, writes: this.writes };
-    const texts = new Set(call.own.map((write) => write.after));
+    const own = this.pending.oldest();
+    const texts = new Set(own.map((write) => write.after));
+    // A balancer may pick another node than the one that has been seen to hold the write.
+    const recent = questions.length > 0 && this.nodes.mayBeBalanced() ? this.pending.recent() : '';
+    if (recent && texts.size === 0 && !after) texts.add(recent);
+    const call: Call = { state, questions, own, named: texts.size > 0, after, writes: this.writes };
     if (after) texts.add(after);
     let body = `{"run":${JSON.stringify(state.run)},"position":${state.position}`;
     if (waitMs > 0) body += `,"wait_ms":${waitMs}`;
@@ -165,7 +171,7 @@ export class Checker {
     const state = this.stateFor(call, sync);
     const ours = state.takes(sync);
     // With Revokd-After of a request, the missing write may be that one.
-    const lacks = !sync.holds && call.own.length > 0 && !call.after;
+    const lacks = !sync.holds && call.named && !call.after;
     const verdicts = this.takeVerdicts(call, state, sync, ours, sent, at);
     if (ours) {
       this.home = address;
@@ -215,7 +221,7 @@ export class Checker {
   /** Returns the verdicts of an answer, and remembers those that may be remembered. */
   private takeVerdicts(call: Call, state: State, sync: Sync, ours: boolean, sent: Time, at: Time): Verdict[] {
     const { questions } = call;
-    const missing = !sync.holds && (call.own.length > 0 || call.after !== '');
+    const missing = !sync.holds && (call.named || call.after !== '');
     return sync.answers.map((answer, i) => {
       const text = questions[i]?.text ?? '';
       let { verdict } = answer;

@@ -88,6 +88,10 @@ export class Nodes {
     return this.addresses().length > 1 || this.clustered;
   }
 
+  mayBeBalanced(): boolean {
+    return this.clustered && this.addresses().length === 1;
+  }
+
   isCurrent(address: Address): boolean {
     return this.all()[this.current] === address;
   }

@@ -20,8 +20,17 @@ export interface PendingWrite {
 
 /** Pending has the writes of this process that the state may not have seen, oldest first. */
 export class Pending extends Set<PendingWrite> {
+  private latest: { readonly after: string; readonly noted: Time } | undefined;
+
   note(after: string, method: string, body: string | undefined): void {
-    this.add({ after, method, body, noted: now() });
+    const noted = now();
+    this.add({ after, method, body, noted });
+    if (after) this.latest = { after, noted };
+  }
+
+  /** Returns the consistency token of the latest write while a node that seems healthy may still lack it. */
+  recent(): string {
+    return this.latest && since(this.latest.noted, now()) < LOST_MS ? this.latest.after : '';
   }
 
   /** Returns as many writes as one call can name. */

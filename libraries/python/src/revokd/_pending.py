@@ -27,6 +27,7 @@ class Pending(dict[int, Write]):
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._numbers = itertools.count()
+        self._latest = ("", 0.0)  # a consistency token, and its time
 
     def add(self, after: str, repeat: Callable[[], object] | None, blocks: object) -> None:
         now = _clock.now()
@@ -34,6 +35,13 @@ class Pending(dict[int, Write]):
             while self and self[oldest := next(iter(self))].at < now - _AFTER_LIFE:
                 del self[oldest]
             self[next(self._numbers)] = Write(after, now, repeat, blocks)
+            if after:
+                self._latest = (after, now)
+
+    def recent(self) -> str:
+        """Returns the consistency token of the latest write while a node that seems healthy may still lack it."""
+        after, at = self._latest
+        return after if _clock.now() - at < _LOST_AFTER else ""
 
     def listed(self) -> list[tuple[int, str]]:
         """Returns the number and the consistency token of each write."""

@@ -207,6 +207,8 @@ class Process:
         texts = [text for _, text in writes if text] if writes else []
         if after:
             texts.append(after)
+        elif keys and not texts and self.nodes.single and self.nodes.clustered and (recent := self.writes.recent()):
+            texts.append(recent)  # A balancer may pick another node than the one that has been seen to hold it.
         memory = self.memory  # A late answer goes to the memory that has asked.
         run, position = memory.run, memory.position
         body = _protocol.question(run, position, wait, texts, keys)

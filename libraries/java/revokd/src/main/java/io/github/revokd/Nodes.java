@@ -63,6 +63,10 @@ final class Nodes {
         return single ? all.subList(0, 1) : all;
     }
 
+    boolean mayBeBalanced() {
+        return single && clustered;
+    }
+
     private boolean hasOthers() {
         return !single || clustered;
     }

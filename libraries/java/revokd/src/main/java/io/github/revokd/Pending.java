@@ -20,6 +20,8 @@ final class Pending {
     private final Clock clock;
     private final Consumer<Entry> onLost;
     private final Deque<Entry> entries = new ArrayDeque<>();
+    private String latest = ""; // a text of Revokd-After
+    private long latestTime;
 
     /** A write. Its body holds tokens and ids, so it is never logged. */
     static final class Entry {
@@ -51,6 +53,15 @@ final class Pending {
         }
         entries.add(new Entry(after, method, body, now));
         count = entries.size();
+        if (!after.isEmpty()) {
+            latest = after;
+            latestTime = now;
+        }
+    }
+
+    /** Returns the text of the latest write while a node that seems healthy may still lack it. */
+    synchronized String recent() {
+        return clock.now() - latestTime < LOST_AFTER ? latest : "";
     }
 
     synchronized List<Entry> all() {

@@ -131,6 +131,9 @@ final class State {
         List<String> after = new ArrayList<>();
         writes.forEach(write -> after.add(write.after));
         after.add(question.after);
+        if (writes.isEmpty() && question.after.isEmpty() && !question.keys.isEmpty() && nodes.mayBeBalanced()) {
+            after.add(pending.recent()); // A balancer may pick another node than the one that was seen to hold it.
+        }
         after.removeIf(String::isEmpty);
         Memory asked = memory;
         String run = asked.run;

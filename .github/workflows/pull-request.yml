@@ -36,6 +36,7 @@ jobs:
           - rotation oracle troubleshooting resize-and-rotate
           - network-faults client-failover crash-loop
           - hostile-input cluster-faults applications
+          - balancers
           - bench
     steps:
       - uses: actions/checkout@v4

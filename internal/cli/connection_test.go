@@ -102,8 +102,9 @@ func TestConnectionFlags(t *testing.T) {
 	}
 
 	arguments := map[string][]string{ // of the commands that need any, one for each mode
-		"backup": {"DIR/backup"}, "block": {"--user ann"}, "unblock": {"--user ann"}, "blocks lift": {"00112233445566778899aabbccddeeff"},
-		"check": {"JWT"}, "explain": {"JWT"}, "rotate": {"JWT"}, "logout": {"JWT", "--user ann"},
+		"backup": {"DIR/backup"}, "block": {"--user ann"}, "unblock": {"--user ann"},
+		"blocks lift": {"00112233445566778899aabbccddeeff"},
+		"check":       {"JWT"}, "explain": {"JWT"}, "rotate": {"JWT"}, "logout": {"JWT", "--user ann"},
 		"revoke":   {"JWT", "--user ann --dry-run", "--from-file DIR/list"},
 		"import":   {"REDIS", "REDIS --dry-run", "REDIS --check --watch 0"},
 		"withdraw": {"--issuer i --kid k"}, "health": {"", "--live"}, "join": {"127.0.0.1:1"}, "members forget": {"n2"},

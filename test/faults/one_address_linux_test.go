@@ -157,7 +157,7 @@ func (s *librarySite) loseQuorum() {
 		}
 		return lenient.Allow(appClaims("good"))
 	})
-	if !s.byToken() { // a proxy that picks a node for each request has none once all are unready
+	if !s.byToken() { // an HTTP proxy forwards no request once all nodes are unready
 		repeat("a caller with FRESHNESS_ANY", anyAge)
 	}
 	checking.Wait()

@@ -175,5 +175,7 @@ func TestClientLeavesSingleNodeForCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	up.Store(true)
-	until(t, c, "the cluster's revocation", func() bool { return c.Check(claims(t, "old0")).Status == revocation.Revoked })
+	until(t, c, "the cluster's revocation", func() bool {
+		return c.Check(claims(t, "old0")).Status == revocation.Revoked
+	})
 }

@@ -305,13 +305,15 @@ func TestOpenWithURL(t *testing.T) {
 	want(t, open(t, Config{Addrs: []string{s.addr}, TLS: onlyCA}), "a", revocation.Active)
 
 	// A program that has all it needs works whatever the URL is.
-	files, err = authority.Issue(dir, pki.Request{Role: pki.RoleSubscriber, Name: "web", Lifetime: time.Hour}, false, now)
+	subscriber := pki.Request{Role: pki.RoleSubscriber, Name: "web", Lifetime: time.Hour}
+	files, err = authority.Issue(dir, subscriber, false, now)
 	must(err)
 	certified, err := LoadTLS(files.Cert, files.Key, ca)
 	must(err)
 	plain := newServer(t, "127.0.0.1:0")
 	elsewhere.Token = bearer.New()
-	for _, other := range []string{elsewhere.Secret(), "http://" + elsewhere.Token + "@127.0.0.1:1", "https://a", "junk"} {
+	plaintext := "http://" + elsewhere.Token + "@127.0.0.1:1"
+	for _, other := range []string{elsewhere.Secret(), plaintext, "https://a", "junk"} {
 		t.Setenv(nodeurl.Variable, other)
 		want(t, open(t, Config{Addrs: []string{s.addr}, TLS: certified}), "a", revocation.Active)
 		want(t, open(t, Config{Addrs: []string{plain.addr}}), "a", revocation.Active)

@@ -104,7 +104,8 @@ func TestLogoutAtEarlierNodeWithCredentials(t *testing.T) {
 		defer earlier.Close()
 		c := open(t, Config{Addrs: []string{s.addr}, MaxBackoff: time.Millisecond, MinBackoff: time.Millisecond})
 		o := callLogout(t.Context(), c, func(ctx context.Context, _ string) (any, error) {
-			return c.service(earlier.Listener.Addr().String()).Logout(ctx, connect.NewRequest(&revokdv1.LogoutRequest{}))
+			api := c.service(earlier.Listener.Addr().String())
+			return api.Logout(ctx, connect.NewRequest(&revokdv1.LogoutRequest{}))
 		})
 		if errors.Is(o.err, inside.ErrNoLogout) != lacks || (kindOf(o.err) == "not_allowed") == lacks {
 			t.Errorf("%s: %v", limit, o.err)

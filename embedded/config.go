@@ -88,7 +88,8 @@ func (c *Config) logger() hclog.Logger { return slogbridge.New(cmp.Or(c.Slog, sl
 func (c *Config) agent() app.AgentConfig {
 	a := app.AgentConfig{
 		Version: version.Module(), Logger: c.logger().Named("revokd"),
-		ClusterSecretFile: c.ClusterSecretFile, DataDir: c.DataDir, NodeName: c.Name, APIAddr: c.APIAddr, Impatient: true,
+		ClusterSecretFile: c.ClusterSecretFile, DataDir: c.DataDir, NodeName: c.Name, APIAddr: c.APIAddr,
+		Impatient: true,
 		Domain: app.DomainConfig{
 			Secret: c.JWTSecret, PublicKey: c.JWTPublicKey, JWKSURL: c.JWKSURL, Issuer: c.Issuer,
 			TokenLifetime: c.TokenLifetime, UserClaim: c.UserClaim, SessionClaim: c.SessionClaim,

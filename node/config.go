@@ -43,8 +43,8 @@ type Config struct {
 	RingFile string
 	Policy   revocation.Policy
 	Slack    time.Duration // see revocation.TableConfig; fixed for the life of Dir: see ErrSlack
-	// Store limits the memory. The node is full at MaxItems-Reserve records, or earlier if MaxBytes requires it. It then
-	// refuses writes, except for an admin's blocks, and still accepts its peers' records.
+	// Store limits the memory. The node is full at MaxItems-Reserve records, or earlier if MaxBytes requires it. It
+	// then refuses writes, except for an admin's blocks, and still accepts its peers' records.
 	Store ttlstore.Config
 	// Digests is token.Verifier.Digests. If it is set, the node compares them and Policy with the settings of its data
 	// and of its peers: see [Node.Warnings]. It then refuses a policy that leaves out a claim name of its data. For

@@ -88,7 +88,8 @@ func TestAwaitAddr(t *testing.T) {
 					return c.before
 				}
 				a := &agent{dir: t.TempDir(), cfg: AgentConfig{
-					ClusterSecretFile: "secret", Impatient: c.impatient, Logger: hclog.New(&hclog.LoggerOptions{Output: logged}),
+					ClusterSecretFile: "secret", Impatient: c.impatient,
+					Logger: hclog.New(&hclog.LoggerOptions{Output: logged}),
 				}}
 				a.cfg.Cluster.Gossip.Seeds = strings.Fields(cmp.Or(c.join, "m1 m2 m3"))
 				a.cfg.Cluster.BootstrapExpect = c.expect

@@ -91,7 +91,8 @@ func newFollower(cfg GatewayConfig) (f *follower, err error) {
 	f = &follower{cfg: cfg}
 	f.cfg.Client.Logger = cfg.Logger
 	f.files = newReloader(cfg.Logger,
-		issuerFiles(&cfg.Domain, cfg.IssuersFile, f.loadIssuers), tlsFiles(cfg.TLS, func() *pki.Source { return f.tls }))
+		issuerFiles(&cfg.Domain, cfg.IssuersFile, f.loadIssuers),
+		tlsFiles(cfg.TLS, func() *pki.Source { return f.tls }))
 	if f.verifier, err = newVerifier(&cfg.Domain, cfg.IssuersFile, "", cfg.Logger); err != nil {
 		return nil, err
 	}

@@ -220,7 +220,8 @@ func TestEveryFileIsWatched(t *testing.T) {
 func TestFollowerReloadsTLS(t *testing.T) {
 	t.Parallel()
 	files, next := certificates(t, "prod", "n1")["n1"], certificates(t, "prod", "n1")["n1"]
-	f := must(newFollower(GatewayConfig{TLS: files, Domain: DomainConfig{NoIssuer: true}, Logger: hclog.NewNullLogger()}))
+	anyIssuer := DomainConfig{NoIssuer: true}
+	f := must(newFollower(GatewayConfig{TLS: files, Domain: anyIssuer, Logger: hclog.NewNullLogger()}))
 	presented := func() *x509.Certificate { return must(f.cfg.Client.TLS.GetClientCertificate(nil)).Leaf }
 	first := presented()
 	replace := func(path, from string) {

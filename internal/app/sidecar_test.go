@@ -17,7 +17,9 @@ import (
 // followers are the servers that hold only a replica.
 var followers = map[string]func(context.Context, GatewayConfig) error{
 	"gateway": Gateway,
-	"sidecar": func(ctx context.Context, c GatewayConfig) error { return Sidecar(ctx, SidecarConfig{GatewayConfig: c}) },
+	"sidecar": func(ctx context.Context, c GatewayConfig) error {
+		return Sidecar(ctx, SidecarConfig{GatewayConfig: c})
+	},
 }
 
 // runFollower runs one of followers until the test ends, and returns its URL and its answer of /readyz.

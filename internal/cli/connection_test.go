@@ -135,7 +135,8 @@ func TestConnectionFlags(t *testing.T) {
 
 	// This command calls no node, but needs their CA.
 	code, _, stderr := run("credentials new --name shop --role writer --url --out DIR/url " + flagsOf["admin"])
-	if u, err := nodeurl.ReadFile(filepath.Join(dir, "url")); code != cmdutil.ExitOK || err != nil || u.Authorities == nil {
+	if u, err := nodeurl.ReadFile(filepath.Join(dir, "url")); code != cmdutil.ExitOK || err != nil ||
+		u.Authorities == nil {
 		t.Errorf("credentials new: %v, %s", err, stderr)
 	}
 }

@@ -86,7 +86,8 @@ func TestMembersUseASingleNodeOnlyIfThereIsNoOther(t *testing.T) {
 
 func TestMembersRememberACluster(t *testing.T) {
 	h, now := &hosts{at: map[string]string{"a": "alone 1", "b": "refuses"}}, time.Duration(0)
-	m := &Members{Base: h, Addrs: func() []string { return []string{"a", "b"} }, Mono: func() time.Duration { return now }}
+	addrs := func() []string { return []string{"a", "b"} }
+	m := &Members{Base: h, Addrs: addrs, Mono: func() time.Duration { return now }}
 	if !h.uses(t, m) || !m.UsesAlone() {
 		t.Fatal("the first node is not used")
 	}

@@ -66,16 +66,19 @@ func (t *Transport) upgrade(r *http.Request) (*http.Response, error) {
 	return res, nil
 }
 
-// askUpgrade sends r, which has no body, first without its Upgrade header. A proxy that speaks HTTP/2 to the node cannot
-// forward an upgrade, and Caddy counts that as a failure of the node. So the header follows only if the node says that
-// it was reached over HTTP/1.1: with 426, or up to release 0.4 with 505.
+// askUpgrade sends r, which has no body, first without its Upgrade header. A proxy that speaks HTTP/2 to the node
+// cannot forward an upgrade, and Caddy counts that as a failure of the node. So the header follows only if the node
+// says that it was reached over HTTP/1.1: with 426, or up to release 0.4 with 505.
 func (u *upgraded) askUpgrade(r *http.Request) (*http.Response, error) {
 	plain := r.Clone(r.Context())
 	plain.Header.Del("Connection")
 	plain.Header.Del("Upgrade")
 	res, err := u.http1.Transport.RoundTrip(plain)
-	if err != nil || res.StatusCode != http.StatusUpgradeRequired && res.StatusCode != http.StatusHTTPVersionNotSupported {
-		return res, err
+	if err != nil {
+		return nil, err
+	}
+	if s := res.StatusCode; s != http.StatusUpgradeRequired && s != http.StatusHTTPVersionNotSupported {
+		return res, nil
 	}
 	_ = res.Body.Close() // it is empty, so the connection is used again
 	return u.http1.Transport.RoundTrip(r)

@@ -37,7 +37,8 @@ func (s *suite) balancer() (string, error) {
 	}
 	defer p.close()
 	revoked, spared := c.newToken("ann", "s"), c.newToken("bob", "t")
-	if err := cmp.Or(s.create(c.url([]string{p.listener.Addr().String()})), s.expect(revoked, "active", "")); err != nil {
+	balanced := c.url([]string{p.listener.Addr().String()})
+	if err := cmp.Or(s.create(balanced), s.expect(revoked, "active", "")); err != nil {
 		return "", err
 	}
 

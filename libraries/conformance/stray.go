@@ -85,7 +85,8 @@ func (s *suite) stray() (string, error) {
 					return err
 				}
 			}
-			return cmp.Or(c.ready(), until(func() error { return s.expect(revoked, "revoked", "") }), logout(first, single))
+			rejects := func() error { return s.expect(revoked, "revoked", "") }
+			return cmp.Or(c.ready(), until(rejects), logout(first, single))
 		}},
 	}
 	for _, step := range steps {

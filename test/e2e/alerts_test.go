@@ -85,7 +85,8 @@ func (w *watched) call(method, body string) string {
 
 func newUserToken(secret string) string {
 	now := time.Now()
-	return harness.SignHS256(secret, fmt.Sprintf(`{"sub":"u%d","iat":%d,"exp":%d}`, now.UnixNano(), now.Unix()-5, now.Unix()+600))
+	payload := fmt.Sprintf(`{"sub":"u%d","iat":%d,"exp":%d}`, now.UnixNano(), now.Unix()-5, now.Unix()+600)
+	return harness.SignHS256(secret, payload)
 }
 
 // logOut logs a new user out everywhere, with a token that is signed with secret.
@@ -141,7 +142,8 @@ func (w *watched) scrape() map[string]string {
 	return values
 }
 
-// awaitStale waits until the staleness is beyond the threshold of RevokdViewStale, so that the set of alerts is settled.
+// awaitStale waits until the staleness is beyond the threshold of RevokdViewStale, so that the set of alerts is
+// settled.
 func (w *watched) awaitStale() {
 	w.Helper()
 	harness.WaitFor(w.T, "the view is stale", func() error {
@@ -261,7 +263,8 @@ func TestAlertsOfRealNodes(t *testing.T) {
 			var join []string
 			var w *watched
 			for _, name := range []string{"n1", "n2", "n3"} {
-				w = watch(t, nil, append([]string{"agent", "--dev", "--data-dir", "data", "--node-name", name}, join...)...)
+				command := []string{"agent", "--dev", "--data-dir", "data", "--node-name", name}
+				w = watch(t, nil, append(command, join...)...)
 				join = append(join, "--join", strings.TrimPrefix(w.URL, "http://"))
 			}
 			w.await("/metrics", "revokd_voters 3", `revokd_replication_sessions{kind="node"} 2`)

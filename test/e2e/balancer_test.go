@@ -33,7 +33,8 @@ func TestLaggingNodeDrains(t *testing.T) {
 			activeAt := func(age time.Duration) func() error {
 				return func() error {
 					res, err := f.Check(n, "a")
-					if err != nil || res.GetVerdict() != revokdv1.Verdict_VERDICT_ACTIVE || res.GetAge().AsDuration() < age {
+					if err != nil || res.GetVerdict() != revokdv1.Verdict_VERDICT_ACTIVE ||
+						res.GetAge().AsDuration() < age {
 						return fmt.Errorf("%v: %w", res, err)
 					}
 					return nil

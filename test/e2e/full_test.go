@@ -49,7 +49,8 @@ func TestBlockInFullCluster(t *testing.T) {
 			fillNode(t, f.Nodes[0].API)
 			block := func(m *harness.Member, user string) {
 				t.Helper()
-				request := &pb.BlockRequest{Who: &pb.Who{User: user}, Options: &pb.WriteOptions{Ack: pb.AckLevel_ACK_LEVEL_ALL}}
+				onAll := &pb.WriteOptions{Ack: pb.AckLevel_ACK_LEVEL_ALL}
+				request := &pb.BlockRequest{Who: &pb.Who{User: user}, Options: onAll}
 				if _, err := m.API.Block(t.Context(), connect.NewRequest(request)); err != nil {
 					t.Fatal(err)
 				}

@@ -32,7 +32,8 @@ func TestCommandsAvoidStrayNode(t *testing.T) {
 		}
 		return strings.TrimSpace(string(out))
 	}
-	for name, text := range map[string]string{"secret": run(0, "secret", "new"), "jwt": strings.Repeat("not-a-key", 5)} {
+	files := map[string]string{"secret": run(0, "secret", "new"), "jwt": strings.Repeat("not-a-key", 5)}
+	for name, text := range files {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}

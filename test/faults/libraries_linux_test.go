@@ -122,8 +122,8 @@ func newLibrarySiteOf(t *testing.T, commands []string, nodes int, seed uint64, s
 	return s
 }
 
-// url returns a REVOKD_URL for an application on a host. Without a balancer it begins with the given node, and the other
-// addresses follow in random order.
+// url returns a REVOKD_URL for an application on a host. Without a balancer it begins with the given node, and the
+// other addresses follow in random order.
 func (s *librarySite) url(from *netlab.Host, first *harness.Member) string {
 	addrs := s.addresses(from)
 	if i := slices.Index(addrs, s.hosts[first].At(7950)); i > 0 {

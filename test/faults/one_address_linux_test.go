@@ -96,7 +96,8 @@ func (s *librarySite) loseNode(_ *site, victims []*harness.Member) bool {
 			for began := revoked; ; began = time.Now() {
 				v, err := s.verdict(a, id)
 				if v == revocation.Revoked {
-					s.T.Logf("one address: %s has rejected the token after %s", a.name, time.Since(revoked).Round(time.Millisecond))
+					took := time.Since(revoked).Round(time.Millisecond)
+					s.T.Logf("one address: %s has rejected the token after %s", a.name, took)
 					return
 				}
 				if began.Sub(revoked) > libraryBound {
@@ -178,7 +179,8 @@ func (s *librarySite) loseQuorum() {
 
 // callerOfAnyAge returns a function that checks a good token by the API, and accepts a verdict of any staleness.
 func (s *site) callerOfAnyAge(cfg replica.Config) func() error {
-	web := &http.Client{Transport: &http.Transport{DialContext: cfg.Dial, TLSClientConfig: cfg.TLS}, Timeout: callDeadline}
+	pool := &http.Transport{DialContext: cfg.Dial, TLSClientConfig: cfg.TLS}
+	web := &http.Client{Transport: pool, Timeout: callDeadline}
 	s.T.Cleanup(web.CloseIdleConnections)
 	addr := s.hosts[s.Nodes[0]].At(7950)
 	if s.balancer != nil {

@@ -75,11 +75,12 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          # Clients of revokd-api leave a partitioned node only once this has failed.
           readinessProbe:
             httpGet: {path: /readyz, port: api, scheme: HTTPS}
-            periodSeconds: 2
+            periodSeconds: 1
             timeoutSeconds: 2
-            failureThreshold: 2
+            failureThreshold: 1
           # REVOKD_MAX_MEMORY is for records; docs/operations/sizing.md has the rest of the sum.
           resources:
             requests: {cpu: 500m, memory: 2Gi}

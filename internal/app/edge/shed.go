@@ -7,8 +7,8 @@ import (
 
 const (
 	lagEvery = 100 * time.Millisecond
-	// A caller comes back until its load balancer has noticed, and for as long as all nodes lag. So the pause between two
-	// rounds of shedding is half of the time for which the node has lagged, within these limits.
+	// A caller comes back until its load balancer has noticed, and for as long as all nodes lag. So the pause between
+	// two rounds of shedding is half of the time for which the node has lagged, within these limits.
 	minShedPause = time.Second
 	maxShedPause = 30 * time.Second
 )

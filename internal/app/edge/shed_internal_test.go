@@ -14,7 +14,9 @@ func roundsOf(t *testing.T, length time.Duration, lags func(time.Duration) bool)
 		ctx, cancel := context.WithTimeout(t.Context(), length)
 		defer cancel()
 		began := time.Now()
-		shedWhile(ctx, func() bool { return lags(time.Since(began)) }, func() { rounds = append(rounds, time.Since(began)) })
+		shedWhile(ctx, func() bool { return lags(time.Since(began)) }, func() {
+			rounds = append(rounds, time.Since(began))
+		})
 	})
 	return rounds
 }

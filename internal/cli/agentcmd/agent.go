@@ -96,7 +96,8 @@ func agentFlags(c *cmdutil.Env, cmd *cobra.Command) *agentSettings {
 	a.cfg.FitMemory, a.cfg.Edge.Process = process.FitMemory, process.Metrics()
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	cmdutil.FileVar(flags, &a.cfg.ConfigFile, "config", "", "YAML file with values for these flags, by their names; flags and the environment win over it")
+	cmdutil.FileVar(flags, &a.cfg.ConfigFile, "config", "",
+		"YAML file with values for these flags, by their names; flags and the environment win over it")
 	flags.BoolVar(&a.cfg.Dev, "dev", false, "run a development node that needs no configuration and makes tokens")
 	flags.StringVar(&a.cfg.APIAddr, "api-addr", app.DefaultAPIAddr, "address of the API; other addresses than loopback need TLS. Port 0 takes a free port, and so does --dev if the port is taken")
 	cmdutil.FileVar(flags, &a.cfg.DataDir, "data-dir", "",

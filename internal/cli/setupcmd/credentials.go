@@ -39,11 +39,11 @@ limit writers to actions, issuers and tenants, whether they use a token or a cer
       records: 200000                     # live revocations under each grant
 
 A revocation must contain all claims of one of the writer's grants. A writer without grants may
-revoke for every issuer. SIGHUP makes the node read the file again. If the file has an error,
+revoke for every issuer. The node takes a changed file within 5 s. If the file has an error,
 nothing changes.
 
-To replace a token, add the new one under the same name and reload. Then give it to the callers,
-remove the old one and reload again.`,
+To replace a token, add the new one under the same name. Then give it to the callers, and remove
+the old one.`,
 		Example: `  revokd credentials new --name login --role subscriber,writer --actions logout,block,unblock --out login.token >>credentials.yaml`,
 		Args:    cmdutil.NoArguments,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },

@@ -138,7 +138,7 @@ func TestProblems(t *testing.T) {
 		"full": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
 			n.Nodes[1].Status.Records = 9600
 		}, "n2 is nearly full", "", "--max-memory"},
-		"filling up, in memory that was full before an eviction": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
+		"filling up, after an eviction": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
 			n.Nodes[1].Status.Records = 8100
 			n.Nodes[1].Status.MemoryBytes, n.Nodes[1].Status.MemoryLimitBytes = 96, 100
 		}, "n2 is filling up", "", ""},

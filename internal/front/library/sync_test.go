@@ -54,7 +54,7 @@ func hasMetric(f *apitest.Fixture, line string) bool {
 func TestSyncInCluster(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t, func(c *apitest.Setup) { c.Paired = true })
-	apitest.Eventually(t, "the node says that it has peers", func() bool { return callSync(f, t, synced{}, "").Cluster })
+	apitest.Eventually(t, "the node has peers", func() bool { return callSync(f, t, synced{}, "").Cluster })
 }
 
 func TestSync(t *testing.T) {

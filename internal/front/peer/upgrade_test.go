@@ -134,7 +134,8 @@ func TestFallbackToGRPC(t *testing.T) {
 	}
 }
 
-// Caddy marks a node as down if it cannot forward an upgrade over HTTP/2. A proxy that speaks HTTP/1.1 needs the upgrade.
+// Caddy marks a node as down if it cannot forward an upgrade over HTTP/2. A proxy that speaks HTTP/1.1 needs the
+// upgrade.
 func TestUpgradeOnlyOverHTTP1(t *testing.T) {
 	t.Parallel()
 	f := apitest.Start(t)
@@ -142,7 +143,8 @@ func TestUpgradeOnlyOverHTTP1(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, upstream := range map[string]http.RoundTripper{"HTTP/2": f.H2C().Transport, "HTTP/1.1": f.HTTP.Transport} {
+	upstreams := map[string]http.RoundTripper{"HTTP/2": f.H2C().Transport, "HTTP/1.1": f.HTTP.Transport}
+	for name, upstream := range upstreams {
 		proxy := &httputil.ReverseProxy{
 			Transport: upstream, FlushInterval: -1, Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) },
 			ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {

@@ -68,7 +68,8 @@ func TestFailedWritesLeaveATrace(t *testing.T) {
 		if got := s.counter(failedWrites); got != want || strings.Count(log, failureLine) != want {
 			t.Errorf("%s: %v failures, want %d, and the log is\n%s", kind, got, want, log)
 		}
-		if kind != "" && !strings.Contains(log, "kind="+kind) || strings.Contains(log, "canary") || strings.Contains(log, "eyJ") {
+		if kind != "" && !strings.Contains(log, "kind="+kind) || strings.Contains(log, "canary") ||
+			strings.Contains(log, "eyJ") {
 			t.Errorf("%s: the log is\n%s", kind, log)
 		}
 	}

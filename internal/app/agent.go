@@ -3,7 +3,7 @@
 // It owns the order of startup and shutdown, and the checks that refuse a start. [Agent] returns only after everything
 // that it started has ended. Package edge mounts the protocols. The files:
 //
-//   - agent.go, validate.go: a node's lifecycle and its dry run
+//   - agent.go, validate.go, banner.go: a node's lifecycle, its dry run, and what it prints at the start
 //   - reloader.go, reload.go: when files are read again, and which
 //   - name.go, identity.go, data.go, audit.go: the data directory, its keys, and offline access to it
 //   - domain.go, issuers.go: token issuers, from flags or from a file
@@ -33,7 +33,6 @@
 package app
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -562,40 +561,4 @@ func (a *agent) run(ctx context.Context) error {
 		return nil
 	}
 	return err
-}
-
-// banner prints the node's addresses and commands to try. It uses a single write, so that log lines cannot interleave
-// with it.
-func (a *agent) banner(out io.Writer) {
-	w := new(bytes.Buffer)
-	defer func() { _, _ = w.WriteTo(out) }()
-	url := "http://" + a.listener.Addr().String()
-	if a.tls != nil {
-		url = "https://" + a.listener.Addr().String()
-	}
-	durability := "kept in " + a.dir
-	if a.cfg.Node.Durability == node.DurabilityMemory {
-		durability = "in memory only, and lost when this process exits"
-	}
-	fmt.Fprintf(w, "revokd %[1]s, node %[2]s\n  API          %[3]s\n  console      %[3]s/console\n", a.cfg.Version, a.cfg.NodeName, url)
-	if a.redis != nil {
-		fmt.Fprintf(w, "  Redis        %s\n", a.redis.Addr())
-	}
-	fmt.Fprintf(w, "  revocations  %s\n%s", durability, keyLines(a.verifier))
-	if a.cfg.hasSecret() && !a.cfg.Cluster.enabled() {
-		fmt.Fprintf(w, "  cluster      none: %s\n", aloneWarning)
-	}
-	flag := a.flags()
-	if !a.cfg.Dev {
-		fmt.Fprintf(w, "\n  %s status%s\n", a.cfg.Command, flag)
-		return
-	}
-	fmt.Fprintf(w, `
-A development node. Anybody who reaches it can make and revoke tokens. In another terminal:
-
-  T=$(%[1]s dev token%[2]s --sub alice)
-  %[1]s revoke%[2]s --token "$T"
-  %[1]s check%[2]s --token "$T"
-
-`, a.cfg.Command, flag)
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"net"
 
 	"github.com/revokd/revokd/node"
 )
@@ -13,15 +14,16 @@ import (
 func (a *agent) banner(out io.Writer) {
 	w := new(bytes.Buffer)
 	defer func() { _, _ = w.WriteTo(out) }()
-	url := "http://" + a.listener.Addr().String()
+	scheme := "http://"
 	if a.tls != nil {
-		url = "https://" + a.listener.Addr().String()
+		scheme = "https://"
 	}
 	durability := "kept in " + a.dir
 	if a.cfg.Node.Durability == node.DurabilityMemory {
 		durability = "in memory only, and lost when this process exits"
 	}
-	fmt.Fprintf(w, "revokd %[1]s, node %[2]s\n  API          %[3]s\n  console      %[3]s/console\n", a.cfg.Version, a.cfg.NodeName, url)
+	fmt.Fprintf(w, "revokd %s, node %s\n  API          %s\n  console      %s/console\n",
+		a.cfg.Version, a.cfg.NodeName, scheme+a.listener.Addr().String(), scheme+a.localAddr())
 	if a.redis != nil {
 		fmt.Fprintf(w, "  Redis        %s\n", a.redis.Addr())
 	}
@@ -42,4 +44,13 @@ A development node. Anybody who reaches it can make and revoke tokens. In anothe
   %[1]s check%[2]s --token "$T"
 
 `, a.cfg.Command, flag)
+}
+
+// localAddr returns the address at which a program on this machine reaches the API. Browsers refuse a wildcard address.
+func (a *agent) localAddr() string {
+	addr := a.listener.Addr().String()
+	if host, port, err := net.SplitHostPort(addr); err == nil && net.ParseIP(host).IsUnspecified() {
+		return net.JoinHostPort("127.0.0.1", port)
+	}
+	return addr
 }

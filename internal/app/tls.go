@@ -4,7 +4,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"strings"
 	"time"
@@ -120,22 +119,19 @@ func (a *agent) peerTransport(name string) (client *http.Client, scheme string) 
 
 // flags returns the --addr and TLS flags that the commands in the banner need to reach this node.
 func (a *agent) flags() string {
-	addr, scheme := a.listener.Addr().String(), "http"
-	if host, port, err := net.SplitHostPort(addr); err == nil && net.ParseIP(host).IsUnspecified() {
-		addr = net.JoinHostPort("127.0.0.1", port)
-	}
+	addr := a.localAddr()
 	if a.tls == nil {
 		if addr == DefaultAPIAddr {
 			return ""
 		}
 		return " --addr http://" + addr
 	}
-	scheme = "https"
 	c := a.cfg.TLS
 	if c.Cert == "" {
-		return fmt.Sprintf(" --addr %s://%s --cluster-secret-file %s", scheme, addr, shellWord(a.cfg.ClusterSecretFile))
+		return fmt.Sprintf(" --addr https://%s --cluster-secret-file %s", addr, shellWord(a.cfg.ClusterSecretFile))
 	}
-	return fmt.Sprintf(" --addr %s://%s --tls-ca %s --tls-cert %s --tls-key %s", scheme, addr, shellWord(c.CA), shellWord(c.Cert), shellWord(c.Key))
+	return fmt.Sprintf(" --addr https://%s --tls-ca %s --tls-cert %s --tls-key %s",
+		addr, shellWord(c.CA), shellWord(c.Cert), shellWord(c.Key))
 }
 
 // shellWord quotes a word for a shell, if necessary.

@@ -80,10 +80,13 @@ type ExitCode int
 func (c ExitCode) Error() string { return fmt.Sprintf("exit code %d", int(c)) }
 
 // Getenv returns an environment variable without surrounding white space and quotes, or "" if it is not set.
-func (c *Env) Getenv(name string) string {
+func (c *Env) Getenv(name string) string { return textfile.Value(c.RawEnv(name)) }
+
+// RawEnv returns an environment variable exactly as it is, or "" if it is not set.
+func (c *Env) RawEnv(name string) string {
 	for _, kv := range c.Environ {
 		if k, v, _ := strings.Cut(kv, "="); k == name {
-			return textfile.Value(v)
+			return v
 		}
 	}
 	return ""

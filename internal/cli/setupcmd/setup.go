@@ -71,19 +71,19 @@ type newCluster struct {
 
 // nodeConfig is the configuration file that setup writes.
 type nodeConfig struct {
-	NodeName        string         `yaml:"node-name"`
-	APIAddr         string         `yaml:"api-addr"`
-	APIAdvertise    string         `yaml:"api-advertise,omitempty"`
-	GossipAddr      string         `yaml:"gossip-addr"`
-	Join            []string       `yaml:"join,flow"`
-	BootstrapExpect int            `yaml:"bootstrap-expect,omitempty"`
-	TLSCert         string         `yaml:"tls-cert"`
-	TLSKey          string         `yaml:"tls-key"`
-	TLSCA           string         `yaml:"tls-ca"`
-	GossipKeyFile   string         `yaml:"gossip-key-file"`
-	KeyFile         string         `yaml:"key-file"`
-	Credentials     string         `yaml:"credentials,omitempty"`
-	Rest            map[string]any `yaml:",inline"` // the issuer settings
+	NodeName      string         `yaml:"node-name"`
+	APIAddr       string         `yaml:"api-addr"`
+	APIAdvertise  string         `yaml:"api-advertise,omitempty"`
+	GossipAddr    string         `yaml:"gossip-addr"`
+	Join          []string       `yaml:"join,flow"`
+	FirstVoters   any            `yaml:"first-voters,flow,omitempty"` // a list, or in an edited file a string
+	TLSCert       string         `yaml:"tls-cert"`
+	TLSKey        string         `yaml:"tls-key"`
+	TLSCA         string         `yaml:"tls-ca"`
+	GossipKeyFile string         `yaml:"gossip-key-file"`
+	KeyFile       string         `yaml:"key-file"`
+	Credentials   string         `yaml:"credentials,omitempty"`
+	Rest          map[string]any `yaml:",inline"` // the issuer settings
 }
 
 func setupCommand(c *cmdutil.Env) *cobra.Command {
@@ -184,6 +184,7 @@ If OUT exists already, the command adds nodes to that cluster. They join it, and
 	cmd.Flags().BoolVar(&addApp, "add-app", false,
 		"with --if-missing: add OUT/app and the credentials of the nodes, if an earlier release has made the directory")
 	c.AddOutputFlag(cmd)
+	cmd.AddCommand(composeCommand(c))
 	return cmd
 }
 
@@ -212,14 +213,15 @@ func (n *newCluster) make(out string, now time.Time) (names []string, err error)
 	if err != nil {
 		return nil, err
 	}
-	template := nodeConfig{BootstrapExpect: len(n.nodes), GossipKeyFile: setupGossipKey, KeyFile: setupFingerprintKey, Rest: settings}
-	var addrs []string
+	template := nodeConfig{GossipKeyFile: setupGossipKey, KeyFile: setupFingerprintKey, Rest: settings}
+	var addrs, voters []string
 	for _, text := range n.nodes {
-		_, hosts := nameAndHosts(text)
+		name, hosts := nameAndHosts(text)
+		voters = append(voters, name)
 		template.Join = append(template.Join, net.JoinHostPort(hosts[0], setupGossipPort))
 		addrs = append(addrs, net.JoinHostPort(hosts[0], setupAPIPort))
 	}
-	template.Credentials = setupCredentials
+	template.FirstVoters, template.Credentials = voters, setupCredentials
 	if names, err = n.makeNodes(aside, authority, template, files, now); err != nil {
 		return nil, err
 	}
@@ -272,7 +274,8 @@ func (n *newCluster) add(out string, now time.Time) (names []string, err error) 
 	if err := yaml.Unmarshal(text, &template); err != nil {
 		return nil, fmt.Errorf("%s: %w", model, err)
 	}
-	template.BootstrapExpect = 0
+	template.FirstVoters = nil
+	delete(template.Rest, "bootstrap-expect") // what earlier releases wrote instead
 	files, err := sharedWith(filepath.Dir(model), template.NodeName)
 	if err != nil {
 		return nil, err
@@ -395,10 +398,7 @@ func (n *newCluster) shared() (files map[string][]byte, settings map[string]any,
 		files[setupIssuers] = fmt.Appendf(nil, "{\"issuers\":[{\"issuer\":%q,\"keys_file\":%q}]}\n", example.TokenIssuer().Name, setupJWKS)
 		return files, map[string]any{"issuers": setupIssuers}, nil
 	}
-	// Validate the issuer flags and their files as a single node would.
-	single := app.AgentConfig{NodeName: "setup", DataDir: ".", IssuersFile: n.issuers, Domain: n.domain}
-	single.Node.Durability = node.DurabilityMemory
-	if _, err := app.ValidateConfig(single); err != nil {
+	if err := validateIssuers(n.issuers, n.domain); err != nil {
 		return nil, nil, err
 	}
 	copied := func(flag, from, as string) error {
@@ -455,6 +455,14 @@ func (n *newCluster) shared() (files map[string][]byte, settings map[string]any,
 		settings["token-lifetime"] = n.domain.TokenLifetime.String()
 	}
 	return files, settings, nil
+}
+
+// validateIssuers checks the issuer flags and their files as a single node would.
+func validateIssuers(file string, domain app.DomainConfig) error {
+	single := app.AgentConfig{NodeName: "setup", DataDir: ".", IssuersFile: file, Domain: domain}
+	single.Node.Durability = node.DurabilityMemory
+	_, err := app.ValidateConfig(single)
+	return err
 }
 
 // keepsName returns an error if --key-file lies in the data directory of an existing node whose name is not among the

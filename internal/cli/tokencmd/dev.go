@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"strconv"
 	"strings"
 	"time"
@@ -18,6 +19,7 @@ import (
 	"github.com/revokd/revokd/internal/devissuer"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+	"github.com/revokd/revokd/revocation"
 )
 
 func devCommand(c *cmdutil.Env) *cobra.Command {
@@ -30,6 +32,9 @@ func devCommand(c *cmdutil.Env) *cobra.Command {
 	cmd.AddCommand(tokenCommand(c))
 	return cmd
 }
+
+const needsSecret = "A trial token needs the HMAC secret of the nodes. " +
+	"If they have a public key or an issuer instead, log in at your application and use that token"
 
 func tokenCommand(c *cmdutil.Env) *cobra.Command {
 	var sub, sid, secretFile string
@@ -53,11 +58,17 @@ func tokenCommand(c *cmdutil.Env) *cobra.Command {
 			}
 			if secretFile != "" {
 				secret, err := c.ReadInput("jwt-secret-file", "@"+secretFile)
+				if errors.Is(err, fs.ErrNotExist) {
+					return fmt.Errorf("%w. %s", err, needsSecret)
+				}
 				if err != nil {
 					return err
 				}
 				p := devissuer.Params{Sub: sub, Sid: sid, TTL: ttl.Value, IssuedAt: iat.At, Alg: algorithms[alg.Value], Claims: extra.AsMap()}
 				signed, err := devissuer.MintWith([]byte(secret), p, time.Now())
+				if field, ok := errors.AsType[*revocation.FieldError](err); ok && field.Field == "secret" {
+					return fmt.Errorf("%w. %s", err, needsSecret)
+				}
 				if err != nil {
 					return err
 				}

@@ -1,0 +1,100 @@
+package setupcmd
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/revokd/revokd/internal/app"
+	"github.com/revokd/revokd/internal/atomicfile"
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/clustersecret"
+	"github.com/revokd/revokd/internal/pki"
+)
+
+// Names in the volume that the nodes of docker-compose.yml share. They are a stored format.
+const (
+	composeSecret = "cluster.secret"
+	composeConfig = "agent.yaml"
+	composeKey    = "jwt.key"
+	composeToken  = "prometheus.token"
+	// formerNodes has a directory for each node if deploy/compose/certificates.yml has used the volume. It is only
+	// read, so that a cluster can go back to that file.
+	formerNodes = "all/nodes"
+)
+
+// volume is the directory that the nodes of docker-compose.yml share.
+type volume string
+
+func (v volume) path(elem ...string) string { return filepath.Join(string(v), filepath.Join(elem...)) }
+
+func composeCommand(c *cmdutil.Env) *cobra.Command {
+	return &cobra.Command{
+		Use:   "compose DIR",
+		Short: "Prepare the volume that the nodes of docker-compose.yml share",
+		Long: `Write the cluster secret, the token settings and the credential of Prometheus to a directory. The
+service "setup" of docker-compose.yml runs this before the nodes start.
+
+One variable says who signs the tokens: JWT_KEY (the secret or public key itself), JWT_ISSUER,
+JWT_JWKS_URL or REVOKD_ISSUERS. REVOKD_USER_CLAIM, REVOKD_SESSION_CLAIM and REVOKD_TOKEN_LIFETIME
+are those of "revokd agent". A variable that is not set keeps its last value, and an invalid one
+changes nothing. A new directory without a key gets a random secret for trials.`,
+		Example: `  revokd setup compose /secrets
+  JWT_KEY="$(cat secret.txt)" revokd setup compose /secrets`,
+		Args: cmdutil.Arguments(1, 1, "a directory"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			dir, err := filepath.Abs(args[0]) // relative paths in the settings would be resolved twice
+			if err != nil {
+				return err
+			}
+			keys, err := volume(dir).writeTokenSettings(c)
+			if err != nil {
+				return err
+			}
+			cluster, err := volume(dir).writeCredentials()
+			if err != nil {
+				return err
+			}
+			return c.Write(fmt.Appendf(nil, "cluster  %s\nkeys     %s\n", cluster, keys))
+		},
+	}
+}
+
+// writeCredentials creates the cluster secret unless it exists, and says which cluster this is. It derives the files
+// of Prometheus every time, because the secret may have been rotated.
+func (v volume) writeCredentials() (cluster string, err error) {
+	cluster = "the existing one"
+	if !exists(v.path(composeSecret)) {
+		if cluster, err = v.createSecret(); err != nil {
+			return "", err
+		}
+	}
+	secret, err := clustersecret.Read(v.path(composeSecret))
+	if err != nil {
+		return "", err
+	}
+	token, _ := secret.Token("prometheus") // empty if an admin has locked it out, which must not stop the nodes
+	return cluster, errors.Join(
+		atomicfile.Write(v.path(pki.AuthorityCert), secret.AuthoritiesPEM()),
+		atomicfile.Write(v.path(composeToken), []byte(token)),
+	)
+}
+
+func (v volume) createSecret() (cluster string, err error) {
+	var key [16]byte
+	cluster = "new, without revocations"
+	if exists(v.path(formerNodes)) {
+		cluster = "moved from certificates to a cluster secret: give applications the new REVOKD_URL"
+		if key, err = app.ReadKey(v.path(formerNodes, "n1", setupFingerprintKey)); err != nil {
+			return "", err
+		}
+	}
+	text := clustersecret.New(key)
+	// None of these can fail for a new file.
+	secret, _ := clustersecret.Parse([]byte(text))
+	admin, _ := secret.Add(clustersecret.Admin, "admin")
+	reader, _ := secret.Add(clustersecret.Reader, "prometheus")
+	return cluster, atomicfile.Create(v.path(composeSecret), []byte(text+admin+reader))
+}

@@ -1,0 +1,190 @@
+package setupcmd
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/url"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/revokd/revokd/internal/app"
+	"github.com/revokd/revokd/internal/atomicfile"
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+)
+
+// trialPrefix marks a generated JWT secret, so that every start can say that it is still in use.
+const trialPrefix = "revokd-trial-"
+
+// tokenSettings is the configuration file of the nodes of docker-compose.yml.
+type tokenSettings struct {
+	Signer       signer         `yaml:",inline"`
+	UserClaim    string         `yaml:"user-claim,omitempty"`
+	SessionClaim string         `yaml:"session-claim,omitempty"`
+	Lifetime     string         `yaml:"token-lifetime,omitempty"`
+	Rest         map[string]any `yaml:",inline"` // what an operator has added
+}
+
+// signer says who signs the tokens. One field is set.
+type signer struct {
+	KeyFile string `yaml:"jwt-secret-file,omitempty"`
+	Issuer  string `yaml:"issuer,omitempty"`
+	JWKSURL string `yaml:"jwks-url,omitempty"`
+	Issuers string `yaml:"issuers,omitempty"`
+}
+
+// writeTokenSettings applies the environment to the stored settings, if the result is valid, and describes the keys.
+// What the environment lacks is kept, so that a start from another shell changes no verdict.
+func (v volume) writeTokenSettings(c *cmdutil.Env) (keys string, err error) {
+	var s tokenSettings
+	text, err := os.ReadFile(v.path(composeConfig))
+	if err := cmp.Or(err, yaml.Unmarshal(text, &s)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return "", fmt.Errorf("%s: %w", composeConfig, err)
+	}
+	given, key, err := signerFromEnv(c)
+	switch {
+	case given.Issuers != "": // that file has its own claim names and lifetimes
+		s = tokenSettings{Signer: given, Rest: s.Rest}
+	case given != signer{} || key != "":
+		s.Signer = given
+	case s.Signer != signer{}:
+	case exists(v.path(formerNodes)):
+		s.Signer.Issuers, err = v.formerIssuers()
+	default:
+		key = trialPrefix + rand.Text() + rand.Text()
+	}
+	if err != nil {
+		return "", err
+	}
+	s.UserClaim = cmp.Or(c.Getenv("REVOKD_USER_CLAIM"), s.UserClaim)
+	s.SessionClaim = cmp.Or(c.Getenv("REVOKD_SESSION_CLAIM"), s.SessionClaim)
+	s.Lifetime = cmp.Or(c.Getenv("REVOKD_TOKEN_LIFETIME"), s.Lifetime)
+	return v.store(s, key)
+}
+
+// store validates and writes the settings, with key as the new JWT key unless it is empty, and describes the keys.
+func (v volume) store(s tokenSettings, key string) (keys string, err error) {
+	staged := v.path(composeKey + ".new") // running nodes reload the real file
+	if key != "" {
+		defer os.Remove(staged)
+		if err := atomicfile.Write(staged, []byte(key)); err != nil {
+			return "", err
+		}
+		s.Signer.KeyFile = staged
+	}
+	if keys, err = s.validate(); err != nil {
+		return "", errors.New(asVariables.Replace(err.Error()))
+	}
+	if key != "" {
+		s.Signer.KeyFile = v.path(composeKey)
+		if err := atomicfile.Write(s.Signer.KeyFile, []byte(key)); err != nil {
+			return "", err
+		}
+	}
+	text, err := yaml.Marshal(s)
+	if err == nil {
+		err = atomicfile.Write(v.path(composeConfig), text)
+	}
+	if err == nil && cmp.Or(s.Signer.Issuer, s.Signer.JWKSURL) != "" { // an issuers file may name the key
+		err = os.RemoveAll(v.path(composeKey))
+	}
+	return keys, err
+}
+
+// asVariables turns the flags in an agent's messages into what a user of docker-compose.yml sets.
+var asVariables = strings.NewReplacer(
+	"--jwt-secret-file", "JWT_KEY", "--issuers", "REVOKD_ISSUERS", "--issuer", "JWT_ISSUER",
+	"--jwks-url", "JWT_JWKS_URL", "--user-claim", "REVOKD_USER_CLAIM", "--session-claim", "REVOKD_SESSION_CLAIM",
+	"--token-lifetime", "REVOKD_TOKEN_LIFETIME",
+)
+
+// validate checks the settings as a node would, and describes the keys.
+func (s tokenSettings) validate() (keys string, err error) {
+	d := app.DomainConfig{
+		Issuer: s.Signer.Issuer, JWKSURL: s.Signer.JWKSURL, UserClaim: s.UserClaim, SessionClaim: s.SessionClaim,
+	}
+	if s.Signer.KeyFile != "" {
+		d.SecretFiles = []string{s.Signer.KeyFile}
+	}
+	lifetime := cmdutil.DurationFlag{To: &d.TokenLifetime}
+	if err := lifetime.Set(cmp.Or(s.Lifetime, "0s")); err != nil {
+		return "", fmt.Errorf("--token-lifetime: %w", err)
+	}
+	if err := validateIssuers(s.Signer.Issuers, d); err != nil || d.SecretFiles == nil {
+		return "those of " + cmp.Or(d.Issuer, d.JWKSURL, s.Signer.Issuers), err
+	}
+	verifier, err := d.Verifier()
+	if err != nil {
+		return "", err
+	}
+	keys = strings.Join(verifier.KeyKinds(), ", ")
+	key, err := os.ReadFile(s.Signer.KeyFile)
+	if bytes.HasPrefix(key, []byte(trialPrefix)) {
+		keys += ", generated for trials: set JWT_KEY for your own tokens"
+	}
+	return keys, err
+}
+
+// keyLocation matches a value that says where a key is. As an HMAC secret, anybody could guess it. Random base64 may
+// begin with a slash too, so that alone does not count.
+var keyLocation = regexp.MustCompile(`^(` + strings.Join([]string{
+	`(\.\.?|~|[A-Z]:|/[a-z]{3,}|/Users)[/\\][\pL\d_ ./\\-]+`,       // a path
+	`.*\.(?i:txt|pem|key|pub|crt|cer|der|json|jwks?|env|secret)`,   // a file name
+	`\w+://\S+|(?i:https?):?/\S+`,                                  // a URL, even a mistyped one
+	`\$\((cat |<).*\)|\x60cat .*\x60|\$\{\w+\}|\$[A-Z]+(_[A-Z]+)+`, // what only a shell would have expanded
+}, "|") + `)$`)
+
+// signerFromEnv returns the signer or the key that the environment names, if any.
+func signerFromEnv(c *cmdutil.Env) (s signer, key string, err error) {
+	s = signer{Issuer: c.Getenv("JWT_ISSUER"), JWKSURL: c.Getenv("JWT_JWKS_URL"), Issuers: c.Getenv("REVOKD_ISSUERS")}
+	set := slices.DeleteFunc([]string{"JWT_KEY", "JWT_ISSUER", "JWT_JWKS_URL", "REVOKD_ISSUERS"},
+		func(name string) bool { return c.Getenv(name) == "" })
+	switch {
+	case len(set) > 1:
+		err = fmt.Errorf("%s: conflict: set only one of them, in the shell or in .env", strings.Join(set, ", "))
+	case keyLocation.MatchString(c.Getenv("JWT_KEY")):
+		err = errors.New(`JWT_KEY: malformed: want the key itself, not a file name, a URL or a command. ` +
+			`In a shell, use JWT_KEY="$(cat FILE)", and for a URL JWT_ISSUER or JWT_JWKS_URL. ` +
+			`If this really is the secret, give it in base64`)
+	case onLoopback(cmp.Or(s.Issuer, s.JWKSURL)):
+		err = fmt.Errorf("%s: not allowed: in a container, this address is the container itself. For a provider on "+
+			"this machine, set only JWT_JWKS_URL: its jwks_uri, with host.docker.internal as the host", set[0])
+	case c.Getenv("JWT_KEY") != "":
+		key = c.RawEnv("JWT_KEY") // quotes and spaces may be part of a secret
+	}
+	return s, key, err
+}
+
+func onLoopback(rawURL string) bool {
+	u, err := url.Parse(strings.ToLower(rawURL))
+	if err != nil {
+		return false
+	}
+	ip := net.ParseIP(u.Hostname())
+	return ip.IsLoopback() || ip.IsUnspecified() || strings.HasSuffix("."+u.Hostname(), ".localhost")
+}
+
+// formerIssuers returns the issuers file of a cluster that ran with certificates, where each node had its own copy.
+func (v volume) formerIssuers() (string, error) {
+	path := v.path(formerNodes, "n1", setupIssuers)
+	first, err := os.ReadFile(path)
+	for _, node := range []string{"n2", "n3"} {
+		other, _ := os.ReadFile(v.path(formerNodes, node, setupIssuers)) // an unreadable file differs
+		if err == nil && !bytes.Equal(first, other) {
+			err = fmt.Errorf("%s: conflict: it differs from the file of %s", path, node)
+		}
+	}
+	if err != nil {
+		return "", fmt.Errorf("the issuers of the existing cluster: %w. "+
+			"Name the right file with REVOKD_ISSUERS, or set JWT_KEY, JWT_ISSUER or JWT_JWKS_URL", err)
+	}
+	return path, nil
+}

@@ -1,12 +1,13 @@
 # Two ways to the same image. Without pulling anything, from a binary that is there:
 #
-#   make build && docker build --target prebuilt -t revokd .
+#   GOOS=linux make build && docker build --target prebuilt -t revokd .
 #
 # and from the sources, with the Go image:
 #
 #   docker build -t revokd .
 FROM scratch AS prebuilt
-COPY bin/revokd /revokd
+# A pattern, because the classic builder runs this stage also for a build from source, where bin is missing.
+COPY LICENSE bin/revok[d] /
 # Directories that belong to the user, so that new volumes do too.
 COPY --chown=65532:65532 deploy/docker/empty /var/lib/revokd
 COPY --chown=65532:65532 deploy/docker/empty /data
@@ -26,7 +27,8 @@ COPY . .
 ARG VERSION=
 RUN CGO_ENABLED=0 go build -trimpath -ldflags "-X main.version=$VERSION" -o /revokd ./cmd/revokd
 
-FROM scratch
+FROM scratch AS source
+COPY LICENSE /
 COPY --from=build /revokd /revokd
 COPY --chown=65532:65532 deploy/docker/empty /var/lib/revokd
 COPY --chown=65532:65532 deploy/docker/empty /data

@@ -1,126 +1,72 @@
-# A cluster of three nodes with TLS, encrypted gossip, volumes and health checks:
+# A cluster of three nodes with TLS. It needs only Docker. The manual: docs/operations/compose.md
 #
-#   make build && docker-compose up --build          (or: docker compose up --build)
+#   docker compose up --build --wait
 #
-# An archive of a release has the program; there `make build` is not needed.
+#   # Make a trial token, log it out, and ask another node
+#   TOKEN=$(docker compose exec -T n1 revokd dev token --sub alice --jwt-secret-file /secrets/jwt.key)
+#   docker compose exec n1 revokd logout "$TOKEN"
+#   docker compose exec n3 revokd check "$TOKEN"
+#   # Print REVOKD_URL for an application in a container, or on the host
+#   docker compose exec -T n1 revokd url --nodes n1,n2,n3
+#   docker compose exec -T n1 revokd url --nodes 127.0.0.1:7950,127.0.0.1:7960,127.0.0.1:7970
+#   # Print the token that signs in at https://127.0.0.1:7950/console
+#   docker compose exec -T n1 revokd secret token admin
 #
-# "setup" makes the secrets once, in a volume. Commands in a container of a node need no flags:
-#
-#   docker-compose exec n1 revokd members
-#
-# An application or a sidecar on the network "cluster" needs only this file, as REVOKD_URL_FILE. It is a secret, and
-# lasts a year. Do not give them the volume, which has the key of the authority.
-#
-#   docker cp "$(docker-compose ps -q n1)":/secrets/all/app/revokd.url .
-#
-# Once a year, new certificates for all, which the nodes take without a restart:
-#
-#   docker-compose run --rm setup ca renew /secrets/all
-version: "3.8"
+# For your own tokens, set one of the first four variables for "up", in the shell or in .env. The cluster remembers
+# these settings. "docker compose logs setup" says which key is in use, or why a setting was refused.
+x-tokens: &tokens
+  JWT_KEY: ${JWT_KEY:-} # a secret or a public key: JWT_KEY="$(cat secret.txt)" docker compose up --build --wait
+  JWT_ISSUER: ${JWT_ISSUER:-} # https://id.example
+  JWT_JWKS_URL: ${JWT_JWKS_URL:-} # also for a provider on this machine: http://host.docker.internal:8080/...
+  REVOKD_ISSUERS: ${REVOKD_ISSUERS:-} # the path of an issuers file in the containers
+  REVOKD_USER_CLAIM: ${REVOKD_USER_CLAIM:-}
+  REVOKD_SESSION_CLAIM: ${REVOKD_SESSION_CLAIM:-}
+  REVOKD_TOKEN_LIFETIME: ${REVOKD_TOKEN_LIFETIME:-}
 
 x-node: &node
   image: ${REVOKD_IMAGE:-revokd}
+  pull_policy: never # setup builds it
+  depends_on: {setup: {condition: service_completed_successfully}}
+  environment:
+    <<: *tokens # so that a change restarts the nodes
+    REVOKD_CLUSTER_SECRET_FILE: /secrets/cluster.secret
+    REVOKD_JOIN: n1,n2,n3
+    REVOKD_FIRST_VOTERS: n1,n2,n3
+    REVOKD_DATA_DIR: /data
+  extra_hosts: ["host.docker.internal:host-gateway"]
+  healthcheck: {test: [CMD, /revokd, health], interval: 2s, timeout: 5s, retries: 30}
   restart: unless-stopped
   stop_grace_period: 20s
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  # For commands, which are an admin's. The agent has its own certificate by its flags.
-  environment:
-    REVOKD_ADDR: https://127.0.0.1:7950
-    REVOKD_TLS_CA: /secrets/all/admin/ca.crt
-    REVOKD_TLS_CERT: /secrets/all/admin/admin.crt
-    REVOKD_TLS_KEY: /secrets/all/admin/admin.key
 
 services:
   setup:
     image: ${REVOKD_IMAGE:-revokd}
-    build: {context: ., target: prebuilt}
-    command: [setup, --if-missing, --add-app, --out, /secrets/all, --cluster, compose, --node, n1, --node, n2, --node, n3]
+    build: {context: ., target: "${REVOKD_TARGET:-source}"}
+    command: [setup, compose, /secrets]
+    environment: *tokens
     volumes: ["secrets:/secrets"]
     network_mode: none
 
   n1:
     <<: *node
-    depends_on: {setup: {condition: service_completed_successfully}}
-    command:
-      - agent
-      - --node-name=n1
-      - --data-dir=/data
-      - --api-addr=0.0.0.0:7950
-      - --api-advertise=n1:7950
-      - --gossip-addr=${REVOKD_NET:-172.29.79}.11:7956
-      - --join=${REVOKD_NET:-172.29.79}.11:7956
-      - --join=${REVOKD_NET:-172.29.79}.12:7956
-      - --join=${REVOKD_NET:-172.29.79}.13:7956
-      - --bootstrap-expect=3
-      - --tls-cert=/secrets/all/nodes/n1/n1.crt
-      - --tls-key=/secrets/all/nodes/n1/n1.key
-      - --tls-ca=/secrets/all/nodes/n1/ca.crt
-      - --gossip-key-file=/secrets/all/nodes/n1/gossip.key
-      - --key-file=/secrets/all/nodes/n1/fingerprint.key
-      - --issuers=/secrets/all/nodes/n1/issuers.json
-      - --credentials=/secrets/all/nodes/n1/credentials.yaml
+    command: [agent, --config=/secrets/agent.yaml, --node-name=n1]
     volumes: ["secrets:/secrets:ro", "n1:/data"]
     ports: ["127.0.0.1:${REVOKD_PORT-7950}:7950"]
-    networks: {cluster: {ipv4_address: "${REVOKD_NET:-172.29.79}.11"}}
-    healthcheck: &health
-      test: ["CMD", "/revokd", "health"]
-      interval: 2s
-      timeout: 5s
-      retries: 30
-
   n2:
     <<: *node
-    depends_on: {setup: {condition: service_completed_successfully}}
-    command:
-      - agent
-      - --node-name=n2
-      - --data-dir=/data
-      - --api-addr=0.0.0.0:7950
-      - --api-advertise=n2:7950
-      - --gossip-addr=${REVOKD_NET:-172.29.79}.12:7956
-      - --join=${REVOKD_NET:-172.29.79}.11:7956
-      - --join=${REVOKD_NET:-172.29.79}.12:7956
-      - --join=${REVOKD_NET:-172.29.79}.13:7956
-      - --bootstrap-expect=3
-      - --tls-cert=/secrets/all/nodes/n2/n2.crt
-      - --tls-key=/secrets/all/nodes/n2/n2.key
-      - --tls-ca=/secrets/all/nodes/n2/ca.crt
-      - --gossip-key-file=/secrets/all/nodes/n2/gossip.key
-      - --key-file=/secrets/all/nodes/n2/fingerprint.key
-      - --issuers=/secrets/all/nodes/n2/issuers.json
-      - --credentials=/secrets/all/nodes/n2/credentials.yaml
+    command: [agent, --config=/secrets/agent.yaml, --node-name=n2]
     volumes: ["secrets:/secrets:ro", "n2:/data"]
-    networks: {cluster: {ipv4_address: "${REVOKD_NET:-172.29.79}.12"}}
-    healthcheck: *health
-
+    ports: ["127.0.0.1:${REVOKD_PORT2-7960}:7950"]
   n3:
     <<: *node
-    depends_on: {setup: {condition: service_completed_successfully}}
-    command:
-      - agent
-      - --node-name=n3
-      - --data-dir=/data
-      - --api-addr=0.0.0.0:7950
-      - --api-advertise=n3:7950
-      - --gossip-addr=${REVOKD_NET:-172.29.79}.13:7956
-      - --join=${REVOKD_NET:-172.29.79}.11:7956
-      - --join=${REVOKD_NET:-172.29.79}.12:7956
-      - --join=${REVOKD_NET:-172.29.79}.13:7956
-      - --bootstrap-expect=3
-      - --tls-cert=/secrets/all/nodes/n3/n3.crt
-      - --tls-key=/secrets/all/nodes/n3/n3.key
-      - --tls-ca=/secrets/all/nodes/n3/ca.crt
-      - --gossip-key-file=/secrets/all/nodes/n3/gossip.key
-      - --key-file=/secrets/all/nodes/n3/fingerprint.key
-      - --issuers=/secrets/all/nodes/n3/issuers.json
-      - --credentials=/secrets/all/nodes/n3/credentials.yaml
+    command: [agent, --config=/secrets/agent.yaml, --node-name=n3]
     volumes: ["secrets:/secrets:ro", "n3:/data"]
-    networks: {cluster: {ipv4_address: "${REVOKD_NET:-172.29.79}.13"}}
-    healthcheck: *health
+    ports: ["127.0.0.1:${REVOKD_PORT3-7970}:7950"]
 
-  # docker-compose --profile monitoring up: these two images are pulled.
+  # docker compose --profile monitoring up --wait
   prometheus:
     image: prom/prometheus:v3.5.0
     profiles: [monitoring]
@@ -128,23 +74,14 @@ services:
     user: "65532:65532" # who may read the secrets
     volumes: ["./deploy/prometheus:/etc/prometheus:ro", "secrets:/secrets:ro"]
     command: [--config.file=/etc/prometheus/prometheus.yml, --storage.tsdb.path=/tmp/prometheus]
-    networks: [cluster]
-
   grafana:
     image: grafana/grafana:12.1.0
     profiles: [monitoring]
     depends_on: [prometheus]
     environment: {GF_AUTH_ANONYMOUS_ENABLED: "true", GF_AUTH_DISABLE_LOGIN_FORM: "true"}
-    volumes: ["./deploy/grafana/provisioning:/etc/grafana/provisioning:ro", "./deploy/grafana/revokd.json:/var/lib/grafana/dashboards/revokd.json:ro"]
+    volumes:
+      - ./deploy/grafana/provisioning:/etc/grafana/provisioning:ro
+      - ./deploy/grafana/revokd.json:/var/lib/grafana/dashboards/revokd.json:ro
     ports: ["127.0.0.1:${REVOKD_GRAFANA_PORT-3000}:3000"]
-    networks: [cluster]
 
-networks:
-  cluster:
-    ipam: {config: [{subnet: "${REVOKD_NET:-172.29.79}.0/24"}]}
-
-volumes:
-  secrets:
-  n1:
-  n2:
-  n3:
+volumes: {secrets: {}, n1: {}, n2: {}, n3: {}}

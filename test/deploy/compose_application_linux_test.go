@@ -23,16 +23,17 @@ func TestComposeBesideApplicationInNamespaces(t *testing.T) {
 	composeBesideApplication(t, newComposed(t, newNamespaceEngine))
 }
 
-// composeBesideApplication follows docs/operations/deploy.md: an application in another
+// composeBesideApplication follows docs/operations/compose.md: an application in another
 // container checks and revokes over their network and gets no keys, and a container that is made
 // anew on the same volume remembers.
 func composeBesideApplication(t *testing.T, c *composed) {
 	const secret = "a secret of an ordinary application"
-	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "operations", "deploy.md"))
+	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "operations", "compose.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, file, _ := strings.Cut(string(page), "```yaml\n")
+	_, file, _ := strings.Cut(string(page), "## A single node")
+	_, file, _ = strings.Cut(file, "```yaml\n")
 	file, _, _ = strings.Cut(file, "```")
 	file = strings.NewReplacer("image: revokd\n", "image: "+c.project+"\n    mem_limit: 256m\n    build: {context: ., target: prebuilt}\n", "image: your-application", "build: app").Replace(file)
 	app := filepath.Join(c.dir, "app")
@@ -52,7 +53,9 @@ func composeBesideApplication(t *testing.T, c *composed) {
 	}
 	gobuild.Build(t, filepath.Join(app, "ask"), ".", "-trimpath", "./testdata/ask")
 
-	c.buildAndUp()
+	c.addBinary()
+	c.build()
+	c.must(c.up())
 	c.healthy("revokd")
 	must := func(service string, args ...string) string {
 		t.Helper()
@@ -86,7 +89,7 @@ func composeBesideApplication(t *testing.T, c *composed) {
 
 	before := c.hostname("revokd")
 	c.down()
-	c.up()
+	c.must(c.up())
 	c.healthy("revokd")
 	if again := c.hostname("revokd"); again == before {
 		t.Errorf("the host name is still %s: this shows nothing", again)

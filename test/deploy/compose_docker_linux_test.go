@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,44 +19,46 @@ import (
 // dockerEngine runs a project with Docker Compose.
 type dockerEngine struct {
 	*testing.T
+	*composeCLI
 	project string
-	dir     string
-	env     []string          // of docker-compose
-	compose []string          // the command
+	rebuild bool
 	ids     map[string]string // of the containers, by service
 }
 
 // newDockerEngine gives the project a network of its own. REVOKD_NET, the first three bytes of the addresses, chooses
 // another network. A machine without an engine is the only reason to skip. The end of the test removes containers,
 // network, volumes and image.
-func newDockerEngine(t *testing.T, project, dir string) engine {
+func newDockerEngine(t *testing.T, cli *composeCLI) engine {
 	t.Helper()
-	c := &dockerEngine{T: t, project: project, dir: dir, ids: map[string]string{}}
+	c := &dockerEngine{T: t, composeCLI: cli, project: filepath.Base(cli.dir), ids: map[string]string{}}
 	if out, err := exec.Command("docker", "info", "--format", "{{.ServerVersion}}").CombinedOutput(); err != nil {
 		t.Skipf("no Docker Engine answers: %v: %s", err, out)
-	}
-	for _, command := range [][]string{{"docker-compose"}, {"docker", "compose"}} {
-		if exec.Command(command[0], append(command[1:], "version")...).Run() == nil {
-			c.compose = command
-			break
-		}
-	}
-	if c.compose == nil {
-		t.Skip("a Docker Engine answers, but there is neither docker-compose nor docker compose")
 	}
 	c.sweep()
 	network := os.Getenv("REVOKD_NET")
 	if network == "" {
 		network = fmt.Sprintf("172.29.%d", 80+os.Getpid()%160)
 	}
-	c.env = append(os.Environ(), "REVOKD_NET="+network, "REVOKD_PORT=", "REVOKD_IMAGE="+c.project)
+	c.fixed = append(c.fixed, "REVOKD_NET="+network)
 	t.Cleanup(c.remove)
 	return c
 }
 
-func (c *dockerEngine) buildAndUp() { c.run("up", "-d", "--build") }
+func (c *dockerEngine) build() { c.rebuild = true }
 
-func (c *dockerEngine) up() { c.run("up", "-d") }
+func (c *dockerEngine) up() error {
+	args := []string{"up", "--wait"}
+	if strings.HasPrefix(c.try("version", "--short"), "1.") { // it has no --wait
+		args[1] = "-d"
+	}
+	if c.rebuild {
+		args = append(args, "--build")
+	}
+	c.rebuild = false
+	clear(c.ids)
+	out, err := c.command(args...).CombinedOutput()
+	return wrapOutput(string(out), err)
+}
 
 func (c *dockerEngine) stop() { c.run("stop") }
 
@@ -106,16 +109,18 @@ func (c *dockerEngine) logs(service string) string { return c.try("logs", "--no-
 
 func (c *dockerEngine) copyOut(service, from, to string) { c.docker("cp", c.id(service)+":"+from, to) }
 
+func (c *dockerEngine) copyIn(service, from, to string) { c.docker("cp", from, c.id(service)+":"+to) }
+
 func (c *dockerEngine) published(service, port string) string {
 	_, port, _ = strings.Cut(c.docker("port", c.id(service), port+"/tcp"), ":")
 	return "127.0.0.1:" + port
 }
 
 func (c *dockerEngine) disconnect(service string) (connect func()) {
-	network := c.project + "_cluster"
-	addr := c.inspect(service, "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}")
+	network := c.project + "_default"
 	c.docker("network", "disconnect", network, c.id(service))
-	return func() { c.docker("network", "connect", "--ip", addr, "--alias", service, network, c.id(service)) }
+	// The default network takes no --ip. The container gets the lowest free address, which is the one that it had.
+	return func() { c.docker("network", "connect", "--alias", service, network, c.id(service)) }
 }
 
 func (c *dockerEngine) inspect(service, format string) string {
@@ -151,6 +156,8 @@ func (c *dockerEngine) remove() {
 	}
 	c.run("down", "--rmi", "local", "--volumes", "--remove-orphans", "--timeout", "5")
 	c.docker("rmi", c.project)
+	// After an upgrade, down leaves the network of the other compose file.
+	c.docker("network", "prune", "--force", "--filter", "label=com.docker.compose.project="+c.project)
 	for _, list := range [][]string{
 		{"ps", "-aq", "--filter", "label=com.docker.compose.project=" + c.project},
 		{"volume", "ls", "-q", "--filter", "name=" + c.project + "_"},
@@ -160,12 +167,6 @@ func (c *dockerEngine) remove() {
 			c.Errorf("docker %s: there is still %s", strings.Join(list, " "), left)
 		}
 	}
-}
-
-func (c *dockerEngine) command(args ...string) *exec.Cmd {
-	cmd := exec.Command(c.compose[0], slices.Concat(c.compose[1:], []string{"-p", c.project}, args)...)
-	cmd.Dir, cmd.Env = c.dir, c.env
-	return cmd
 }
 
 // run runs docker-compose.

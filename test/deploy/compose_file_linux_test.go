@@ -4,47 +4,113 @@ package deploy_test
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"go.yaml.in/yaml/v3"
-
-	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// composeFile is the part of the format of Compose that [namespaceEngine] follows.
+// composeCLI is how a user calls Compose.
+type composeCLI struct {
+	program []string
+	dir     string   // its name is that of the project
+	fixed   []string // variables that keep the project apart from others on the machine
+	env     []string // variables of the user's shell
+	flags   []string
+}
+
+// certificateFlags select the compose file of earlier releases.
+var certificateFlags = []string{"--project-directory", ".", "-f", "deploy/compose/certificates.yml"}
+
+func newComposeCLI(t *testing.T, dir string) *composeCLI {
+	t.Helper()
+	fixed := []string{"REVOKD_IMAGE=" + filepath.Base(dir), "REVOKD_PORT=", "REVOKD_PORT2=", "REVOKD_PORT3="}
+	for _, program := range [][]string{{"docker", "compose"}, {"docker-compose"}} {
+		c := &composeCLI{program: program, dir: dir, fixed: fixed}
+		if c.command("version").Run() == nil {
+			return c
+		}
+	}
+	t.Skip("there is neither docker compose nor docker-compose; .ci/run compose installs it")
+	return nil
+}
+
+func (c *composeCLI) command(args ...string) *exec.Cmd {
+	cmd := exec.Command(c.program[0], slices.Concat(c.program[1:], c.flags, args)...)
+	// COMPOSE_PROJECT_NAME would point the test at the caller's own volumes.
+	inherited := slices.DeleteFunc(os.Environ(), func(v string) bool {
+		return strings.HasPrefix(v, "COMPOSE_") || strings.HasPrefix(v, "JWT_")
+	})
+	cmd.Dir, cmd.Env = c.dir, slices.Concat(inherited, c.fixed, c.env)
+	return cmd
+}
+
+// resolve returns the project as Compose 2 or later resolves it, which needs no engine. A key that composeFile lacks is
+// an error, so that no setting is ignored in silence.
+func (c *composeCLI) resolve() (file composeFile, err error) {
+	var stderr bytes.Buffer
+	cmd := c.command("config")
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return file, fmt.Errorf("%w: %s", err, &stderr)
+	}
+	strict := yaml.NewDecoder(strings.NewReader(strings.ReplaceAll(string(out), "$$", "$")))
+	strict.KnownFields(true)
+	err = strict.Decode(&file)
+	file.warnings = stderr.String()
+	return file, err
+}
+
+// composeFile is the part of the output of "docker compose config" that [namespaceEngine] follows.
 type composeFile struct {
-	Version  string
+	Name     string
 	Services map[string]composeService
 	Networks map[string]struct {
+		Name string
 		IPAM struct{ Config []struct{ Subnet string } }
 	}
-	Volumes map[string]struct{}
-	Secrets map[string]struct{ File string }
+	Volumes map[string]struct{ Name string }
+	Secrets map[string]struct{ Name, File string }
+	XNode   any `yaml:"x-node"`
+	XTokens any `yaml:"x-tokens"`
+
+	warnings string
 }
 
 type composeService struct {
 	Image       string
-	Build       struct{ Context, Target string }
+	Build       struct{ Context, Dockerfile, Target string }
 	Command     []string
+	User        string
 	Environment map[string]string
-	Volumes     []string
-	Secrets     []string
-	Ports       []string
-	NetworkMode string `yaml:"network_mode"`
+	Volumes     []struct {
+		Type, Source, Target string
+		ReadOnly             bool `yaml:"read_only"`
+		Volume               struct{}
+		Bind                 any
+	}
+	Secrets []struct{ Source, Target string }
+	Ports   []struct {
+		Mode, Target, Published, Protocol string
+		HostIP                            string `yaml:"host_ip"`
+	}
+	ExtraHosts  []string `yaml:"extra_hosts"`
+	NetworkMode string   `yaml:"network_mode"`
 	Networks    map[string]struct {
 		Addr string `yaml:"ipv4_address"`
 	}
-	DependsOn   map[string]struct{ Condition string } `yaml:"depends_on"`
+	DependsOn map[string]struct {
+		Condition string
+		Required  bool
+	} `yaml:"depends_on"`
 	Healthcheck struct {
 		Test              []string
 		Interval, Timeout time.Duration
@@ -53,148 +119,53 @@ type composeService struct {
 	StopGracePeriod time.Duration `yaml:"stop_grace_period"`
 	ReadOnly        bool          `yaml:"read_only"`
 	MemLimit        string        `yaml:"mem_limit"` // shown to the program, but not enforced
+	Profiles        []string
 
 	// These are not followed. Programs always run without capabilities and new privileges, and are never restarted.
 	CapDrop     []string `yaml:"cap_drop"`
 	SecurityOpt []string `yaml:"security_opt"`
+	PullPolicy  string   `yaml:"pull_policy"`
 	Restart     string
 }
 
-var composeVariable = regexp.MustCompile(`\$\{(\w+)(:?-)?([^}]*)\}`)
-
-// parseCompose reads the services that start without a profile. A key that composeFile lacks is an error, so that no
-// setting is ignored in silence.
-func parseCompose(text string, env map[string]string) (file composeFile, err error) {
-	text = composeVariable.ReplaceAllStringFunc(text, func(variable string) string {
-		m := composeVariable.FindStringSubmatch(variable)
-		if value, set := env[m[1]]; value != "" || set && m[2] == "-" {
-			return value
+// TestComposeFiles checks what Compose makes of the two files with their defaults.
+func TestComposeFiles(t *testing.T) {
+	cli := newComposeCLI(t, clone(t))
+	cli.fixed = []string{"COMPOSE_PROFILES=monitoring", "REVOKD_TARGET="}
+	resolve := func() composeFile {
+		file, err := cli.resolve()
+		if err != nil || file.warnings != "" || file.Services["setup"].Build.Target != "source" {
+			t.Fatalf("%s: %v %s; it builds %+v", cli.flags, err, file.warnings, file.Services["setup"].Build)
 		}
-		return m[3]
-	})
-	var all map[string]any
-	if err := yaml.Unmarshal([]byte(text), &all); err != nil {
-		return file, err
-	}
-	maps.DeleteFunc(all, func(key string, _ any) bool { return strings.HasPrefix(key, "x-") })
-	services, _ := all["services"].(map[string]any)
-	for name, s := range services {
-		service, _ := s.(map[string]any)
-		if context, short := service["build"].(string); short {
-			service["build"] = map[string]string{"context": context}
+		for _, mount := range slices.Concat(file.Services["prometheus"].Volumes, file.Services["grafana"].Volumes) {
+			if _, err := os.Stat(mount.Source); mount.Type == "bind" && err != nil {
+				t.Error(err)
+			}
 		}
-		if service["profiles"] != nil {
-			delete(services, name)
+		return file
+	}
+	file := resolve()
+	var ports []string
+	for _, name := range composeNodes {
+		node := file.Services[name]
+		ports = append(ports, node.Ports[0].HostIP+":"+node.Ports[0].Published)
+		if node.Environment["REVOKD_FIRST_VOTERS"] != "n1,n2,n3" || node.Networks["default"].Addr != "" {
+			t.Errorf("%s has no named voters, or a fixed address", name)
 		}
-	}
-	rest, err := yaml.Marshal(all)
-	if err != nil {
-		return file, err
-	}
-	strict := yaml.NewDecoder(bytes.NewReader(rest))
-	strict.KnownFields(true)
-	err = strict.Decode(&file)
-	return file, err
-}
-
-func TestParseCompose(t *testing.T) {
-	const text = `
-x-base: &base {image: "${EMPTY:-a} ${EMPTY-b} ${UNSET-c} ${SET:-d} ${UNSET}."}
-services:
-  one: {<<: *base, build: dir}
-  two: {profiles: [more], privileged: true}
-`
-	file, err := parseCompose(text, map[string]string{"EMPTY": "", "SET": "set"})
-	one := file.Services["one"]
-	if err != nil || len(file.Services) != 1 || one.Image != "a  c set ." || one.Build.Context != "dir" {
-		t.Errorf("%+v, %v", file, err)
-	}
-	_, err = parseCompose("services: {one: {privileged: true}}", nil)
-	if err == nil || !strings.Contains(err.Error(), "privileged") {
-		t.Errorf("an unknown key: %v", err)
-	}
-}
-
-// image is what a stage of a Dockerfile makes.
-type image struct {
-	root            string
-	env, volumes    []string
-	entrypoint, cmd []string
-	uid, gid        uint32
-}
-
-// buildImage makes root the file system of a stage that begins FROM scratch. Without a target that is the last stage.
-func buildImage(t *testing.T, context, target, root string) *image {
-	t.Helper()
-	stages := strings.Split("\n"+harness.ReadFile(t, filepath.Join(context, "Dockerfile")), "\nFROM ")[1:]
-	if target != "" {
-		stages = slices.DeleteFunc(stages, func(stage string) bool {
-			return !strings.HasPrefix(stage, "scratch AS "+target+"\n")
-		})
-	}
-	if len(stages) == 0 || !strings.HasPrefix(stages[len(stages)-1], "scratch") {
-		t.Fatalf("the Dockerfile in %s has no stage %q that begins FROM scratch", context, target)
-	}
-	mustRun(t, "install", "-d", root)
-	img := &image{root: root}
-	for _, line := range strings.Split(stages[len(stages)-1], "\n")[1:] {
-		if err := img.follow(t, context, line); err != nil {
-			t.Fatalf("Dockerfile: %s: %v", line, err)
+		for variable := range file.Services["setup"].Environment {
+			if _, ok := node.Environment[variable]; !ok {
+				t.Errorf("a change of %s does not restart %s", variable, name)
+			}
 		}
 	}
-	return img
-}
+	headerCommand(t, "url --nodes "+strings.Join(ports, ","))
 
-// follow does what a line of a Dockerfile says.
-func (img *image) follow(t *testing.T, context, line string) (err error) {
-	if line == "" || line[0] == '#' {
-		return nil
+	cli.flags = certificateFlags
+	if former := resolve(); !reflect.DeepEqual(former.Volumes, file.Volumes) {
+		t.Errorf("the two files have different volumes: %v, %v", former.Volumes, file.Volumes)
 	}
-	instruction, rest, _ := strings.Cut(line, " ")
-	words := strings.Fields(rest)
-	switch instruction {
-	case "COPY":
-		owner, named := strings.CutPrefix(words[0], "--chown=")
-		if named {
-			words = words[1:]
-		} else {
-			owner = "0:0"
-		}
-		if len(words) != 2 {
-			return fmt.Errorf("want a source and a destination, not %q", words)
-		}
-		to := filepath.Join(img.root, words[1])
-		mustRun(t, "install", "-d", filepath.Dir(to))
-		mustRun(t, "cp", "-aT", filepath.Join(context, words[0]), to)
-		mustRun(t, "chown", "-R", owner, to)
-	case "ENV":
-		img.env = append(img.env, words...)
-	case "VOLUME":
-		img.volumes = append(img.volumes, words...)
-	case "USER":
-		_, err = fmt.Sscanf(rest, "%d:%d", &img.uid, &img.gid)
-	case "ENTRYPOINT":
-		err = json.Unmarshal([]byte(rest), &img.entrypoint)
-	case "CMD":
-		err = json.Unmarshal([]byte(rest), &img.cmd)
-	default:
-		err = fmt.Errorf("the test does not know %s", instruction)
-	}
-	return err
-}
-
-func mustRun(t *testing.T, args ...string) {
-	t.Helper()
-	if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v: %s", strings.Join(args, " "), err, out)
-	}
-}
-
-// writePublic writes a file that every user can reach and read, whatever the umask is.
-func writePublic(t *testing.T, path, text string) {
-	t.Helper()
-	mustRun(t, "install", "-D", "-m", "644", os.DevNull, path)
-	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
-		t.Fatal(err)
+	cli.flags = certificateFlags[2:]
+	if _, err := cli.resolve(); err == nil || !strings.Contains(err.Error(), "--project-directory") {
+		t.Errorf("without --project-directory, the cluster would start on empty volumes: %v", err)
 	}
 }

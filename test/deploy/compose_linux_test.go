@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,10 +18,10 @@ import (
 )
 
 // engine runs the services of the docker-compose.yml in a directory. Its methods do what Docker's commands of the same
-// names do. Any error ends the test.
+// names do. Any other error than that of up ends the test.
 type engine interface {
-	buildAndUp()
-	up()
+	build() // makes the next up one with --build
+	up() error
 	stop()
 	down() // keeps named volumes
 	start(service string)
@@ -31,6 +32,7 @@ type engine interface {
 	runOnce(service string, args ...string)
 	exec(service string, args ...string) (code int, out string)
 	copyOut(service, from, to string)
+	copyIn(service, from, to string)
 
 	state(service string) string // runningHealthy, or what the container is instead
 	exitCode(service string) int
@@ -46,37 +48,57 @@ type composed struct {
 	*testing.T
 	engine
 	project string // also the name of its image
-	dir     string // what an archive of a release has, with a binary built now
-	binary  string
+	dir     string
+	cli     *composeCLI
+	binary  string // for commands on the host
 }
 
 // composeNodes are the services of docker-compose.yml that are nodes.
 var composeNodes = []string{"n1", "n2", "n3"}
 
 // newComposed prepares a project with a name and an image of its own.
-func newComposed(t *testing.T, newEngine func(t *testing.T, project, dir string) engine) *composed {
+func newComposed(t *testing.T, newEngine func(*testing.T, *composeCLI) engine) *composed {
 	t.Helper()
-	c := &composed{T: t, project: fmt.Sprintf("revokdtest%d", os.Getpid()), dir: t.TempDir()}
-	c.engine = newEngine(t, c.project, c.dir)
-	root := filepath.Join("..", "..")
-	c.unpack(root)
-	gobuild.Build(t, c.binary, root, "-trimpath", "./cmd/revokd")
+	c := &composed{T: t, dir: clone(t), binary: filepath.Join(t.TempDir(), "revokd")}
+	c.project, c.cli = filepath.Base(c.dir), newComposeCLI(t, c.dir)
+	c.engine = newEngine(t, c.cli)
+	gobuild.Build(t, c.binary, gobuild.Root(t), "-trimpath", "./cmd/revokd")
+	if slices.Contains(c.cli.command().Env, prebuilt) {
+		c.addBinary()
+	}
 	return c
 }
 
-// unpack makes the directory what an archive of a release for Linux is, but for the program.
-func (c *composed) unpack(root string) {
+// prebuilt makes Compose pull nothing. Without it in the environment, the tests with Docker build from source.
+const prebuilt = "REVOKD_TARGET=prebuilt"
+
+// addBinary does what make build does.
+func (c *composed) addBinary() {
+	mustRun(c.T, "install", "-D", c.binary, filepath.Join(c.dir, "bin", "revokd"))
+}
+
+// clone returns a copy of the work tree, without what git ignores.
+func clone(t *testing.T) string {
+	t.Helper()
+	dir := filepath.Join(t.TempDir(), fmt.Sprint("revokdtest", os.Getpid()))
+	mustRun(t, "bash", "-o", "pipefail", "-c", `cd ../.. && mkdir "$0" &&
+		git ls-files -zco --exclude-standard | tar --null -T - --mode a+rX -c | tar -xp -C "$0"`, dir)
+	return dir
+}
+
+func (c *composed) must(err error) {
 	c.Helper()
-	files, err := os.ReadFile(filepath.Join(root, "deploy", "package", "archive.txt"))
 	if err != nil {
 		c.Fatal(err)
 	}
-	c.binary = filepath.Join(c.dir, "bin", "revokd")
-	for file := range strings.FieldsSeq(string(files)) {
-		if out, err := exec.Command("cp", "-r", filepath.Join(root, file), c.dir).CombinedOutput(); err != nil {
-			c.Fatalf("%v: %s", err, out)
-		}
-	}
+}
+
+// upWith starts the cluster from a shell that has these variables, and waits for the nodes.
+func (c *composed) upWith(env ...string) {
+	c.Helper()
+	c.cli.env = env
+	c.must(c.up())
+	c.healthy(composeNodes...)
 }
 
 // call runs a command of revokd in the container of a node, without flags that say where the node
@@ -88,9 +110,7 @@ func (c *composed) call(node string, args ...string) (code int, out string) {
 
 func (c *composed) revoke(node, session string) {
 	c.Helper()
-	if code, out := c.call(node, "revoke", "--issuer", harness.Issuer, "--match", "sid="+session); code != 0 {
-		c.Fatalf("revoke %s on %s: exit code %d: %s", session, node, code, out)
-	}
+	c.do(node, "revoke", "--match", "sid="+session)
 }
 
 // claims are those of a young token of a session.
@@ -101,15 +121,27 @@ func claims(session string) string {
 
 func (c *composed) check(node, session string, want int) {
 	c.Helper()
-	var code int
-	var out string
+	c.await(node, want, "check", "--claims", claims(session))
+}
+
+// do runs a command of revokd once, which must succeed.
+func (c *composed) do(node string, args ...string) {
+	c.Helper()
+	if code, out := c.call(node, args...); code != 0 {
+		c.Fatalf("%s on %s: exit code %d: %s", args, node, code, out)
+	}
+}
+
+// await repeats a command of revokd until it has an exit code.
+func (c *composed) await(node string, want int, args ...string) {
+	c.Helper()
 	for deadline := time.Now().Add(2 * harness.Patience); ; {
-		code, out = c.call(node, "check", "--claims", claims(session))
+		code, out := c.call(node, args...)
 		if code == want {
 			return
 		}
 		if time.Now().After(deadline) {
-			c.Fatalf("check %s on %s: exit code %d, want %d: %s", session, node, code, want, out)
+			c.Fatalf("%s on %s: exit code %d, want %d: %s", args, node, code, want, out)
 		}
 		time.Sleep(100 * time.Millisecond) // between polls, each of which is a process in a container
 	}
@@ -136,19 +168,18 @@ func TestCompose(t *testing.T) { composeCluster(newComposed(t, newDockerEngine))
 
 func TestComposeInNamespaces(t *testing.T) { composeCluster(newComposed(t, newNamespaceEngine)) }
 
-// composeCluster starts the cluster of docker-compose.yml as a user does, with an image made of a binary built now and
-// nothing pulled. Then it takes one container after the other away, each in a different way.
+// composeCluster starts the cluster of docker-compose.yml as a user does. Then it takes one container after the other
+// away, each in a different way.
 func composeCluster(c *composed) {
-	c.buildAndUp()
-	c.healthy(composeNodes...)
+	c.build()
+	c.upWith()
 
 	c.revoke("n1", "first")
 	for _, node := range composeNodes {
 		c.check(node, "first", harness.ExitRevoked)
 		c.check(node, "other", harness.ExitActive)
 	}
-	c.fromOutside()
-	c.renew()
+	c.revokedOnHost("REVOKD_URL="+c.hostURL(), "--claims", claims("first"))
 	if code, out := c.call("n1", "keys", "fingerprint", "list"); code != 0 { // for admins only
 		c.Errorf("keys fingerprint list: exit code %d: %s", code, out)
 	}
@@ -178,8 +209,7 @@ func composeCluster(c *composed) {
 		}
 	}
 	c.down()
-	c.up()
-	c.healthy(composeNodes...)
+	c.upWith()
 	for _, node := range composeNodes {
 		for _, session := range sessions {
 			c.check(node, session, harness.ExitRevoked)
@@ -188,47 +218,31 @@ func composeCluster(c *composed) {
 	}
 }
 
-// fromOutside calls the port that is published on the machine, with the certificate of the admin and with the URL
-// of applications.
-func (c *composed) fromOutside() {
+// revokedOnHost runs revokd check on the machine, with one variable as its environment.
+func (c *composed) revokedOnHost(env string, args ...string) {
 	c.Helper()
-	dir := c.TempDir()
-	args := []string{"check", "--claims", claims("first")}
-	for flag, file := range map[string]string{"--tls-ca": "ca.crt", "--tls-cert": "admin.crt", "--tls-key": "admin.key"} {
-		c.copyOut("n1", "/secrets/all/admin/"+file, filepath.Join(dir, file))
-		args = append(args, flag, filepath.Join(dir, file))
-	}
-	addr, url := "--addr=https://"+c.published("n1", "7950"), filepath.Join(dir, "revokd.url")
-	c.copyOut("n1", "/secrets/all/app/revokd.url", url)
-	app := exec.Command(c.binary, "check", "--claims", claims("first"), addr)
-	app.Env = []string{"REVOKD_URL_FILE=" + url}
-	for name, cmd := range map[string]*exec.Cmd{"admin": exec.Command(c.binary, append(args, addr)...), "app": app} {
-		out, err := cmd.CombinedOutput()
-		var exit *exec.ExitError
-		if !errors.As(err, &exit) || exit.ExitCode() != harness.ExitRevoked {
-			c.Fatalf("check from outside as %s: %v: %s", name, err, out)
-		}
+	cmd := exec.Command(c.binary, append([]string{"check"}, args...)...)
+	cmd.Env = []string{env}
+	if out, err := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != harness.ExitRevoked {
+		c.Fatalf("check on the host: %v: %s", err, out)
 	}
 }
 
-// renew makes new certificates in the volume, as the file says. The nodes take them.
-func (c *composed) renew() {
-	c.Helper()
-	ends := func() string {
-		code, out := c.call("n2", "status")
-		if code != 0 {
-			c.Fatalf("status: exit code %d: %s", code, out)
-		}
-		_, line, _ := strings.Cut(out, "\ncertificate ")
-		line, _, _ = strings.Cut(line, ",")
-		return line
-	}
-	before := ends()
-	c.runOnce("setup", "ca", "renew", "/secrets/all")
-	for deadline := time.Now().Add(harness.Patience); ends() == before; time.Sleep(time.Second) { // between polls
-		if time.Now().After(deadline) {
-			c.Fatalf("n2 has not taken its new certificate: %s", before)
-		}
+// A real Prometheus scrapes the nodes of both files, with the user, volumes and command of the profile.
+func TestComposeMonitoringInNamespaces(t *testing.T) {
+	c := newComposed(t, newNamespaceEngine)
+	c.build()
+	for _, flags := range [][]string{certificateFlags, nil} {
+		c.cli.flags = flags
+		c.upWith("COMPOSE_PROFILES=monitoring")
+		harness.WaitFor(t, "Prometheus sees three ready nodes", func() error {
+			_, out := c.exec("prometheus",
+				"/usr/bin/promtool", "query", "instant", "http://127.0.0.1:9090", "sum(revokd_ready)")
+			if !strings.Contains(out, "=> 3 ") {
+				return errors.New(out)
+			}
+			return nil
+		})
 	}
 }
 
@@ -239,7 +253,7 @@ func (c *composed) cutOff() {
 	connect := c.disconnect("n1")
 	c.revoke("n2", "while-n1-is-cut-off")
 	c.check("n3", "while-n1-is-cut-off", harness.ExitRevoked)
-	if code, out := c.call("n1", "revoke", "--issuer", harness.Issuer, "--match", "sid=nobody-confirms"); code != 1 {
+	if code, out := c.call("n1", "revoke", "--match", "sid=nobody-confirms"); code != 1 {
 		c.Fatalf("revoke on n1, which is cut off: exit code %d: %s", code, out)
 	}
 	c.check("n1", "other", harness.ExitUnknown)

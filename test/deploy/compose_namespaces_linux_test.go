@@ -13,7 +13,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -25,16 +24,16 @@ import (
 )
 
 // namespaceEngine runs a project without Docker. It builds the images from the Dockerfiles, and runs each service in a
-// [container] with the command, environment, volumes, secrets, address and health check of docker-compose.yml.
+// [container] with the command, environment, volumes, secrets, address and health check that Compose resolves.
 //
-// It does not show that Docker accepts these files. It pulls no image, restarts nothing and enforces no memory limit.
+// It does not show that Docker accepts the Dockerfile. It pulls no image, restarts nothing and enforces no memory limit.
 // The names of the services are in /etc/hosts, not in DNS.
 type namespaceEngine struct {
 	t          *testing.T
 	lab        *netlab.Lab
-	dir        string // of the project
+	cli        *composeCLI
 	store      string // of images, containers and volumes
-	env        map[string]string
+	ups        int
 	file       composeFile
 	machine    *netlab.Host            // where connections to published ports come from
 	images     map[string]*image       // by name
@@ -42,11 +41,11 @@ type namespaceEngine struct {
 	containers map[string]*container
 }
 
-func newNamespaceEngine(t *testing.T, project, dir string) engine {
+func newNamespaceEngine(t *testing.T, cli *composeCLI) engine {
 	t.Helper()
+	cli.fixed = append(cli.fixed, prebuilt)
 	e := &namespaceEngine{
-		t: t, lab: netlab.New(t), dir: dir, store: t.TempDir(),
-		env:    map[string]string{"REVOKD_PORT": "", "REVOKD_IMAGE": project},
+		t: t, lab: netlab.New(t), cli: cli, store: t.TempDir(),
 		images: map[string]*image{}, hosts: map[string]*netlab.Host{}, containers: map[string]*container{},
 	}
 	t.Cleanup(func() {
@@ -72,69 +71,87 @@ func (e *namespaceEngine) must(err error) {
 
 func (e *namespaceEngine) services() []string { return slices.Sorted(maps.Keys(e.file.Services)) }
 
-func (e *namespaceEngine) buildAndUp() {
-	var err error
-	e.file, err = parseCompose(harness.ReadFile(e.t, filepath.Join(e.dir, "docker-compose.yml")), e.env)
-	e.must(err)
-	for service, s := range e.file.Services {
-		if s.Build.Context != "" {
-			context, root := filepath.Join(e.dir, s.Build.Context), filepath.Join(e.store, "images", service)
-			e.images[cmp.Or(s.Image, service)] = buildImage(e.t, context, s.Build.Target, root)
-		}
-	}
-	e.makeNetwork()
-	e.up()
-}
+func (e *namespaceEngine) build() { clear(e.images) }
 
-// makeNetwork gives each service a host on the one network of the project.
+// defaultSubnet is that of a network for which the file names none.
+var defaultSubnet = netip.MustParsePrefix("172.18.0.0/24")
+
+// makeNetwork gives each service a host on the one network of the project. Services without a fixed address get another
+// one each time, mostly that of a neighbour, as they may under Docker.
 func (e *namespaceEngine) makeNetwork() {
-	subnet := netip.MustParsePrefix("172.18.0.0/24") // if the file names none
-	var err error
+	subnet := defaultSubnet
 	for _, network := range e.file.Networks {
-		subnet, err = netip.ParsePrefix(network.IPAM.Config[0].Subnet)
-		e.must(err)
+		for _, config := range network.IPAM.Config {
+			subnet = netip.MustParsePrefix(config.Subnet)
+		}
 	}
 	if len(e.file.Networks) > 1 || subnet.Bits() != 24 {
 		e.t.Fatalf("the test knows one network of 24 bits, not %+v", e.file.Networks)
 	}
 	free := subnet.Addr().Next()
-	e.machine = e.lab.AddAt(free)
-	for _, service := range e.services() {
+	e.machine = e.hostAt(free)
+	clear(e.hosts)
+	services := e.services()
+	for i := range services {
+		service := services[(i+e.ups)%len(services)]
 		s := e.file.Services[service]
-		free = free.Next()
-		addr := free
-		for name, network := range s.Networks {
-			addr, err = netip.ParseAddr(network.Addr)
-			if _, declared := e.file.Networks[name]; err != nil || !declared || !subnet.Contains(addr) {
-				e.t.Fatalf("%s: %q is no address of the network %s", service, network.Addr, name)
-			}
-		}
-		e.hosts[service] = e.lab.AddAt(addr)
-		switch {
-		case s.NetworkMode == "none":
+		if s.NetworkMode == "none" {
+			e.hosts[service] = e.lab.Add()
 			e.disconnect(service)
-		case s.NetworkMode != "" || len(s.Networks) != len(e.file.Networks):
+			continue
+		}
+		free = free.Next()
+		for _, network := range s.Networks {
+			e.hosts[service] = e.hostAt(netip.MustParseAddr(cmp.Or(network.Addr, free.String())))
+		}
+		if h := e.hosts[service]; h == nil || !subnet.Contains(h.Addr) {
 			e.t.Fatalf("%s is not on the network of the project", service)
 		}
 	}
 }
 
-func (e *namespaceEngine) up() {
-	for _, service := range e.services() {
-		e.upService(service)
+func (e *namespaceEngine) hostAt(addr netip.Addr) *netlab.Host {
+	if i := slices.IndexFunc(e.lab.Hosts, func(h *netlab.Host) bool { return h.Addr == addr }); i >= 0 {
+		return e.lab.Hosts[i]
 	}
+	return e.lab.AddAt(addr)
 }
 
-func (e *namespaceEngine) upService(service string) {
+// up makes all containers anew, where Compose keeps those that have not changed.
+func (e *namespaceEngine) up() (err error) {
+	e.down()
+	e.file, err = e.cli.resolve()
+	e.must(err)
+	delete(e.file.Services, "grafana") // neither Debian nor conda-forge has it
+	e.ups++
+	for service, s := range e.file.Services {
+		if name := cmp.Or(s.Image, service); s.Build.Context != "" && e.images[name] == nil {
+			root := filepath.Join(e.store, "images", fmt.Sprint(service, e.ups))
+			e.images[name] = buildImage(e.t, s.Build.Context, s.Build.Target, root)
+		}
+	}
+	e.makeNetwork()
+	for _, service := range e.services() {
+		if err := e.upService(service); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (e *namespaceEngine) upService(service string) error {
 	if e.containers[service] != nil {
-		return
+		return nil
 	}
 	for other, need := range e.file.Services[service].DependsOn {
-		e.upService(other)
+		if err := e.upService(other); err != nil {
+			return err
+		}
 		switch need.Condition {
+		case "service_started":
 		case "service_completed_successfully":
 			if code := e.containers[other].main.wait(harness.Patience); code != 0 {
-				e.t.Fatalf("%s: exit code %d", other, code)
+				return fmt.Errorf("%s: exit code %d", other, code)
 			}
 		case "service_healthy":
 			check := e.file.Services[other].Healthcheck
@@ -150,18 +167,26 @@ func (e *namespaceEngine) upService(service string) {
 	}
 	e.containers[service] = e.create(service)
 	e.start(service)
+	return nil
 }
 
 // create makes a container of a service, with the files that Docker adds to an image.
 func (e *namespaceEngine) create(service string) *container {
 	s := e.file.Services[service]
 	img := e.images[cmp.Or(s.Image, service)]
+	if strings.HasPrefix(s.Image, "prom/prometheus:") {
+		img = prometheusImage(e.t)
+	}
 	if img == nil {
 		e.t.Fatalf("%s: no service builds the image %q", service, s.Image)
 	}
+	if s.User != "" {
+		img = new(*img)
+		e.must(img.follow(e.t, "", "USER "+s.User))
+	}
 	name := strings.ToLower(rand.Text()[:12])
 	c := &container{
-		image: img, host: e.hosts[service], name: name, readOnly: s.ReadOnly,
+		image: img, host: e.hosts[service], name: name, readOnly: s.ReadOnly, mounts: slices.Clone(img.mounts),
 		root: filepath.Join(e.store, name), log: filepath.Join(e.store, name+".log"),
 		env:  append([]string{"HOME=/", "HOSTNAME=" + name}, img.env...),
 		args: slices.Concat(img.entrypoint, img.cmd),
@@ -178,26 +203,29 @@ func (e *namespaceEngine) create(service string) *container {
 	for other, h := range e.hosts {
 		files["etc/hosts"] += fmt.Sprintln(h.Addr, other)
 	}
+	for _, entry := range s.ExtraHosts {
+		host, addr, _ := strings.Cut(strings.Replace(entry, "host-gateway", e.machine.Addr.String(), 1), "=")
+		files["etc/hosts"] += fmt.Sprintln(addr, host)
+	}
 	if s.MemLimit != "" {
-		mib, err := strconv.Atoi(strings.TrimSuffix(s.MemLimit, "m"))
-		e.must(err)
-		files["sys/fs/cgroup/memory.max"] = fmt.Sprintln(mib << 20)
-		files["sys/fs/cgroup/memory/memory.limit_in_bytes"] = fmt.Sprintln(mib << 20)
+		files["sys/fs/cgroup/memory.max"] = s.MemLimit + "\n"
+		files["sys/fs/cgroup/memory/memory.limit_in_bytes"] = s.MemLimit + "\n"
 	}
 	for _, secret := range s.Secrets {
-		at := "/run/secrets/" + secret
+		at := "/run/secrets/" + filepath.Base(cmp.Or(secret.Target, secret.Source))
 		files[at] = ""
-		c.mounts = append(c.mounts, bindMount{filepath.Join(e.dir, e.file.Secrets[secret].File), at, true})
+		c.mounts = append(c.mounts, bindMount{e.file.Secrets[secret.Source].File, at, true})
 	}
 	for path, text := range files {
 		writePublic(e.t, filepath.Join(c.root, path), text)
 	}
-	for _, volume := range s.Volumes {
-		parts := strings.Split(volume, ":")
-		if _, declared := e.file.Volumes[parts[0]]; !declared || len(parts) < 2 {
-			e.t.Fatalf("%s: %s is no volume of the project", service, volume)
+	for _, v := range s.Volumes {
+		if v.Type == "bind" {
+			mustRun(e.t, "install", "-d", filepath.Join(c.root, v.Target))
+			c.mounts = append(c.mounts, bindMount{v.Source, v.Target, v.ReadOnly})
+		} else {
+			e.mountVolume(c, e.file.Volumes[v.Source].Name, v.Target, v.ReadOnly)
 		}
-		e.mountVolume(c, parts[0], parts[1], slices.Contains(parts[2:], "ro"))
 	}
 	for i, at := range img.volumes {
 		if !slices.ContainsFunc(c.mounts, func(m bindMount) bool { return m.to == at }) {
@@ -276,14 +304,12 @@ func (e *namespaceEngine) exec(service string, args ...string) (code int, out st
 }
 
 func (e *namespaceEngine) copyOut(service, from, to string) {
-	c := e.containers[service]
-	path := filepath.Join(c.root, from)
-	for _, m := range c.mounts {
-		if rest, ok := strings.CutPrefix(from, m.to+"/"); ok {
-			path = filepath.Join(m.from, rest)
-		}
-	}
-	mustRun(e.t, "cp", path, to)
+	mustRun(e.t, "cp", e.containers[service].onMachine(from), to)
+}
+
+// copyIn makes root the owner of the file, as Docker does.
+func (e *namespaceEngine) copyIn(service, from, to string) {
+	mustRun(e.t, "cp", "--remove-destination", "--preserve=mode", from, e.containers[service].onMachine(to))
 }
 
 func (e *namespaceEngine) state(service string) string {
@@ -313,12 +339,13 @@ func (e *namespaceEngine) logs(service string) string {
 
 // published forwards a port on loopback to the container, as Docker's proxy does, if the file publishes the port there.
 func (e *namespaceEngine) published(service, port string) string {
-	if ports := e.file.Services[service].Ports; !slices.Contains(ports, "127.0.0.1::"+port) {
+	ports := e.file.Services[service].Ports
+	if len(ports) != 1 || ports[0].HostIP+":"+ports[0].Target != "127.0.0.1:"+port {
 		e.t.Fatalf("%s publishes %q, and not %s on loopback", service, ports, port)
 	}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	e.must(err)
-	to := net.JoinHostPort(e.hosts[service].Addr.String(), port)
+	machine, to := e.machine, net.JoinHostPort(e.hosts[service].Addr.String(), port)
 	var forwarding sync.WaitGroup
 	e.t.Cleanup(func() {
 		ln.Close()
@@ -334,7 +361,7 @@ func (e *namespaceEngine) published(service, port string) string {
 			if err != nil {
 				return
 			}
-			inner, err := e.machine.Dial(e.t.Context(), "tcp", to)
+			inner, err := machine.Dial(e.t.Context(), "tcp", to)
 			if err != nil {
 				outer.Close()
 				continue

@@ -98,6 +98,16 @@ func (c *container) enter() error {
 	return errors.Join(unix.Sethostname([]byte(c.name)), unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0))
 }
 
+// onMachine returns where a file of the container is stored.
+func (c *container) onMachine(path string) string {
+	for _, m := range c.mounts {
+		if rest, ok := strings.CutPrefix(path, m.to+"/"); ok {
+			return filepath.Join(m.from, rest)
+		}
+	}
+	return filepath.Join(c.root, path)
+}
+
 // lookPath finds a program by the PATH of the container.
 func (c *container) lookPath(program string) string {
 	if filepath.IsAbs(program) {

@@ -281,9 +281,9 @@ func TestKubernetes(t *testing.T) {
 	}
 }
 
-// TestComposeFile: so does docker-compose.yml.
+// TestComposeFile: so does the compose file with certificates.
 func TestComposeFile(t *testing.T) {
-	text, err := os.ReadFile("../../docker-compose.yml")
+	text, err := os.ReadFile(filepath.Join(deployDir, "compose", "certificates.yml"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -62,22 +62,7 @@ func promised(t *testing.T, tags string) string {
 // programOf builds the program of a commit. With -trimpath the build cache serves a tree wherever the tree is.
 func programOf(t *testing.T, commit, tags string) string {
 	t.Helper()
-	return gobuild.Shared(t, treeOf(t, commit), "-trimpath", "-tags", tags, "./cmd/revokd")
-}
-
-// treeOf returns a copy of the tree of a commit.
-func treeOf(t *testing.T, commit string) string {
-	t.Helper()
-	tree := filepath.Join(gobuild.SharedDir(t), commit)
-	if err := os.Mkdir(tree, 0o700); err == nil {
-		unpack := exec.Command("bash", "-o", "pipefail", "-c", `git -C ../.. archive "$0" | tar -x -C "$1"`, commit, tree)
-		if out, err := unpack.CombinedOutput(); err != nil {
-			t.Fatalf("the tree of %s (git fetch --unshallow, if this clone lacks its history): %v\n%s", commit, err, out)
-		}
-	} else if !errors.Is(err, os.ErrExist) {
-		t.Fatal(err)
-	}
-	return tree
+	return gobuild.Shared(t, harness.TreeOf(t, commit), "-trimpath", "-tags", tags, "./cmd/revokd")
 }
 
 // event is what people do to tokens, by commands.
@@ -232,7 +217,7 @@ func TestPromisedClient(t *testing.T) {
 func servesClientOf(t *testing.T, commit string) {
 	n := harness.NewNode(t, "")
 	p, api := n.Start(t)
-	tree := treeOf(t, commit)
+	tree := harness.TreeOf(t, commit)
 	main := filepath.Join(tree, "cmd", "service", "main.go")
 	if err := errors.Join(os.MkdirAll(filepath.Dir(main), 0o700), os.WriteFile(main, []byte(harness.ReadFile(t, "testdata/service/main.go")), 0o600)); err != nil {
 		t.Fatal(err)

@@ -3,6 +3,10 @@
 package harness
 
 import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"testing"
 
 	"github.com/revokd/revokd/internal/testkit/gobuild"
@@ -23,4 +27,19 @@ func Mutant(t *testing.T, name, tags string) string {
 		t.Fatal(err)
 	}
 	return gobuild.Shared(t, gobuild.Root(t), "-overlay", overlay, "-tags", tags, "./cmd/revokd")
+}
+
+// TreeOf returns a copy of the tree of a commit.
+func TreeOf(t *testing.T, commit string) string {
+	t.Helper()
+	tree := filepath.Join(gobuild.SharedDir(t), commit)
+	if err := os.Mkdir(tree, 0o700); err == nil {
+		unpack := exec.Command("bash", "-o", "pipefail", "-c", `git -C ../.. archive "$0" | tar -x -C "$1"`, commit, tree)
+		if out, err := unpack.CombinedOutput(); err != nil {
+			t.Fatalf("the tree of %s (git fetch --unshallow, if this clone lacks its history): %v\n%s", commit, err, out)
+		}
+	} else if !errors.Is(err, os.ErrExist) {
+		t.Fatal(err)
+	}
+	return tree
 }

@@ -25,6 +25,7 @@ build: ## bin/revokd, static
 	CGO_ENABLED=0 go build -trimpath -ldflags "$(STAMP)" -o bin/revokd ./cmd/revokd
 
 .PHONY: image
+image: export GOOS = linux
 image: build ## the image revokd from bin/revokd, nothing pulled
 	docker build --target prebuilt -t revokd .
 
@@ -45,12 +46,16 @@ packages: ## only the Linux archive, deb and rpm, for this machine or ARCHS="amd
 # A tag of an image cannot have a plus.
 IMAGE = revokd:$(subst +,-,$(VERSION))
 .PHONY: dist-image
-dist-image: ## after make dist: the container image for linux/amd64, saved in bin/dist
+dist-image: ## after make dist: the container images for amd64 and arm64, saved in bin/dist
+	$(MAKE) -j1 dist-image-amd64 dist-image-arm64
+
+# One at a time, because they have the same tag. The prebuilt target runs nothing, so it needs no emulator.
+dist-image-%:
 	context=$$(mktemp -d); trap 'rm -rf "$$context"' EXIT; \
-	  tar -C "$$context" --strip-components 1 -xzf bin/dist/revokd_$(VERSION)_linux_amd64.tar.gz; \
-	  docker build --target prebuilt -t $(IMAGE) "$$context"
-	docker save $(IMAGE) | gzip >bin/dist/revokd_$(VERSION)_image_amd64.tar.gz
-	cd bin/dist && sha256sum revokd_$(VERSION)_image_amd64.tar.gz >>SHA256SUMS
+	  tar -C "$$context" --strip-components 1 -xzf bin/dist/revokd_$(VERSION)_linux_$*.tar.gz; \
+	  docker build --platform linux/$* --target prebuilt -t $(IMAGE) "$$context"
+	docker save $(IMAGE) | gzip >bin/dist/revokd_$(VERSION)_image_$*.tar.gz
+	cd bin/dist && sha256sum revokd_$(VERSION)_image_$*.tar.gz >>SHA256SUMS
 
 .PHONY: release
 release: ## after make dist, at a pushed tag: a draft release on GitHub with bin/dist; needs gh

@@ -28,9 +28,4 @@ jobs:
       - uses: ./.github/actions/setup
         with:
           cache: ${{ matrix.command }}
-      - uses: mamba-org/setup-micromamba@v2 # for newer proxies and a newer JDK than Debian has
-        if: matrix.command == 'make nightly'
-        with:
-          micromamba-binary-path: /usr/local/bin/micromamba
-          init-shell: none
       - run: ${{ matrix.command }}

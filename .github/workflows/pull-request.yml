@@ -29,7 +29,8 @@ jobs:
           - known-bugs
           - simulation fuzz
           - last-release upgrade first-day manual privileged
-          - packages compose kubernetes alerts
+          - packages kubernetes alerts
+          - compose
           - library-python library-node frameworks
           - library-java jjwt http-clients
           - gateways oauth redis console
@@ -51,11 +52,13 @@ jobs:
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the tests build an earlier release
       - uses: actions/setup-go@v5
         with:
           go-version-file: go.mod
       - run: make source-image
-      - run: .ci/run compose-docker
+      - run: .ci/run compose-docker # builds from source
   macos:
     runs-on: macos-15
     timeout-minutes: 40

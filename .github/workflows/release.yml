@@ -1,4 +1,4 @@
-# A tag vX.Y.Z makes a draft release with the artefacts of make dist and the container image.
+# A tag vX.Y.Z makes a draft release with the artefacts of make dist and the container images for amd64 and arm64.
 name: release
 on:
   push:

@@ -1,5 +1,5 @@
 name: setup
-description: Node.js and the Go caches. The stages of .ci/run install everything else.
+description: Node.js, micromamba and the Go caches. The stages of .ci/run install everything else.
 inputs:
   cache:
     description: Name of this job's build cache
@@ -12,6 +12,10 @@ runs:
     - uses: actions/setup-node@v4
       with:
         node-version: 20
+    - uses: mamba-org/setup-micromamba@v2 # for programs that Debian lacks
+      with:
+        micromamba-binary-path: /usr/local/bin/micromamba
+        init-shell: none
     - uses: actions/cache@v4
       with:
         path: |

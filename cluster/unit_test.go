@@ -178,6 +178,7 @@ func TestKeyFileThatIsRefused(t *testing.T) {
 		want    error
 	}{
 		"readable": {"AQEBAQEBAQEBAQEBAQEBAQ==\n", 0o644, ErrKeyFile},
+		"writable": {"AQEBAQEBAQEBAQEBAQEBAQ==\n", 0o662, ErrKeyFile},
 		"empty":    {"", 0o600, ErrKeyFile},
 		"garbage":  {"AQEBAQEBAQEBAQEBAQEBAQ==\n!\n", 0o600, ErrKeyFile},
 		"short":    {"AQEB\n", 0o600, ErrKeySize},
@@ -191,6 +192,20 @@ func TestKeyFileThatIsRefused(t *testing.T) {
 		}
 		if _, err := openRing(path, nil); !errors.Is(err, test.want) || strings.Contains(err.Error(), "AQEB") {
 			t.Errorf("%s: error %v, want %v without the key", name, err, test.want)
+		}
+	}
+}
+
+// Kubernetes opens every file of a volume to the pod's fsGroup.
+func TestKeyFileOpenToItsGroup(t *testing.T) {
+	for _, mode := range []os.FileMode{0o660, 0o640, 0o440} {
+		path := filepath.Join(t.TempDir(), "keys")
+		err := errors.Join(os.WriteFile(path, []byte("AQEBAQEBAQEBAQEBAQEBAQ==\n"), 0o600), os.Chmod(path, mode))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if keys, err := readKeys(path); err != nil || len(keys) != 1 {
+			t.Errorf("mode %04o: %d keys, error %v", mode, len(keys), err)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"runtime"
 )
 
-// OpenToOthers reports whether a file's mode gives access to anybody but its owner. It is false on Windows, where
-// access control lists decide that, and every writable file shows the mode 0666.
-func OpenToOthers(mode fs.FileMode) bool { return runtime.GOOS != "windows" && mode.Perm()&0o077 != 0 }
+// OpenToOthers reports whether a file's mode gives access to anybody but its owner and its group. The group is
+// trusted because Kubernetes opens every file of a volume to the pod's fsGroup. The result is false on Windows, where
+// access control lists decide, and every writable file shows the mode 0666.
+func OpenToOthers(mode fs.FileMode) bool { return runtime.GOOS != "windows" && mode.Perm()&0o007 != 0 }

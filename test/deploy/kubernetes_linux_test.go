@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"maps"
 	"net/http"
 	"os"
@@ -18,6 +19,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -25,6 +27,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/revokd/revokd/internal/nodeurl"
 	"github.com/revokd/revokd/internal/testkit/agentproc"
 	"github.com/revokd/revokd/test/internal/harness"
 	"github.com/revokd/revokd/test/internal/netlab"
@@ -110,6 +113,9 @@ type execProbe struct {
 type podTemplate struct {
 	Metadata struct{ Labels map[string]any }
 	Spec     struct {
+		Security struct {
+			FSGroup int `yaml:"fsGroup"`
+		} `yaml:"securityContext"`
 		Containers []podContainer
 		Sidecars   []podContainer `yaml:"initContainers"`
 		Volumes    []struct {
@@ -138,7 +144,8 @@ func TestKubernetesBase(t *testing.T) {
 		k.render("monitoring")
 		k.scrape()
 
-		k.prepare(k.block("A sidecar", 0))
+		k.prepare(k.block("Connect applications", 0) + k.block("A sidecar", 0))
+		k.checkURL("../sidecar/revokd.url")
 		k.render("../sidecar")
 		app := k.objects["Deployment/app"].Spec.Template
 		probes := k.startSidecar(app)
@@ -146,6 +153,9 @@ func TestKubernetesBase(t *testing.T) {
 		if err := probes.block(); err != nil {
 			t.Errorf("a write at the sidecar: %v", err)
 		}
+		k.procs["revokd-0"].Kill() // the Service still leads there
+		harness.WaitFor(t, "the sidecar fails over", probes.block)
+		k.start(0, 1)
 
 		k.edit("kustomization.yaml", "count: 3", "count: 5")
 		k.render("")
@@ -154,6 +164,9 @@ func TestKubernetesBase(t *testing.T) {
 		if out := k.sh("revokd voters"); !strings.Contains(out, "revokd-4") {
 			t.Errorf("the cluster has not grown: %s", out)
 		}
+		k.procs["revokd-0"].Kill()
+		k.procs["revokd-1"].Kill()
+		harness.WaitFor(t, "the URL of three pods works with two of five down", probes.block)
 
 		k.loseAll(5)
 		probes = k.startSidecar(app)
@@ -169,6 +182,19 @@ func TestKubernetesBase(t *testing.T) {
 		k.sh(k.block(withCertificates, 2))
 		k.render("monitoring")
 		k.scrape()
+		k.checkURL("cluster/app/revokd.url")
+
+		// Rotations leave key files in the data directory, whose modes the next mount changes.
+		k.sh("revokd keys install && revokd keys fingerprint add")
+		k.procs["revokd-0"].Kill()
+		k.start(0, 1)
+		for _, name := range []string{"gossip.keys", "fingerprint.ring"} {
+			info, err := os.Stat(filepath.Join(k.volumes, "data-revokd-0", "revokd-0", name))
+			if err != nil || info.Mode() != 0o660 {
+				t.Errorf("the node has not started on a %s of mode 0660: %v, %v", name, info, err)
+			}
+		}
+
 		k.loseAll(3)
 		k.restore(3)
 	})
@@ -184,6 +210,9 @@ func newCertificatesKube(t *testing.T, lab *netlab.Lab) *kube {
 	return k
 }
 
+// migrationEdits are the guide's three changes to kustomization.yaml, as sed scripts.
+var migrationEdits = []string{`/step 1$/s/# - /- /`, `/step 2$/d`, `/step 3$/d`}
+
 // TestNightlyKubernetesMigration moves a cluster from certificates to the secret, as the guide says. It restarts one
 // pod at a time, and the others must take writes meanwhile.
 func TestNightlyKubernetesMigration(t *testing.T) {
@@ -191,24 +220,31 @@ func TestNightlyKubernetesMigration(t *testing.T) {
 	k.prepare(k.block("From certificates to the secret", 0))
 	k.prepare("cp issuers.json sidecar/")
 	k.render("sidecar")
-	var probes *sidecarProbes
-	for step, edit := range []string{`/step 1$/s/# - /- /`, `/step 2$/d`, `/step 3$/d`} {
+	apps := []podTemplate{k.objects["Deployment/app"].Spec.Template}
+	k.prepare("cp sidecar/revokd.url pods.url")
+	k.edit("sidecar/revokd.url", strings.Join(podAddrs, ","), serviceAddr) // as applications may still have it
+	k.render("sidecar")
+	apps = append(apps, k.objects["Deployment/app"].Spec.Template)
+	var sidecars []*sidecarProbes
+	for step, edit := range migrationEdits {
 		k.prepare("sed -i '" + edit + "' kustomization.yaml")
 		k.render("")
 		for i := 2; i >= 0; i-- {
 			k.procs[fmt.Sprint("revokd-", i)].Kill()
-			if step > 0 {
-				// The application already has the new URL. The name of the Service leads to a pod that runs.
-				k.name(3, (i+1)%3)
+			k.name(3, (i+1)%3) // the Service leads to a pod that runs
+			for _, probes := range sidecars {
 				harness.WaitFor(t, "a write at the sidecar", probes.block)
 			}
 			k.start(i, i+1)
 		}
 		if step == 0 {
-			probes = k.startSidecar(k.objects["Deployment/app"].Spec.Template)
+			sidecars = []*sidecarProbes{k.startSidecar(apps[0]), k.startSidecar(apps[1])}
 		}
-		probes.await()
+		for _, probes := range sidecars {
+			probes.await()
+		}
 	}
+	k.checkURL("pods.url")
 	before := k.objects["StatefulSet/revokd"]
 	k.dir, k.admin = filepath.Join(k.base, "secret"), k.block("Commands", 0)
 	k.render("")
@@ -218,6 +254,31 @@ func TestNightlyKubernetesMigration(t *testing.T) {
 	k.job("backup", k.objects["CronJob/revokd-backup"].Spec.JobTemplate.Spec.Template)
 	if out := k.sh("revokd voters"); !strings.Contains(out, "list 1: revokd-0, revokd-1, revokd-2") {
 		t.Errorf("voters: %s", out)
+	}
+}
+
+const serviceAddr = "revokd-api.revokd.svc:7950"
+
+var podAddrs = []string{
+	"revokd-0.revokd.revokd.svc:7950", "revokd-1.revokd.revokd.svc:7950", "revokd-2.revokd.revokd.svc:7950",
+}
+
+// checkURL checks that the URL in a file names the three pods, and that its CA and token work with each of them and
+// with the Service, which older URLs name.
+func (k *kube) checkURL(file string) {
+	k.Helper()
+	u, err := nodeurl.ReadFile(filepath.Join(k.dir, file))
+	if err != nil {
+		k.Fatal(err)
+	}
+	if !slices.Equal(u.Addrs, podAddrs) {
+		k.Errorf("%s names %q, want %q", file, u.Addrs, podAddrs)
+	}
+	for _, addr := range append([]string{serviceAddr}, podAddrs...) {
+		u.Addrs = []string{addr}
+		if out, err := k.try(k.desk, "revokd block --user carol", "REVOKD_URL="+u.Secret()); err != nil {
+			k.Errorf("a write at %s: %v: %s", addr, err, out)
+		}
 	}
 }
 
@@ -418,7 +479,8 @@ func (k *kube) read(text []byte) {
 		for name, text := range o.Data {
 			content, err := base64.StdEncoding.DecodeString(text)
 			path := filepath.Join(k.volumes, o.Metadata.Name, name)
-			if err := errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, content, 0o600)); err != nil {
+			err = errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, content, 0o440))
+			if err != nil {
 				k.Fatal(err)
 			}
 		}
@@ -457,11 +519,11 @@ func (k *kube) agree(set manifest) {
 // container returns what runs in a pod, with directories in the place of its volumes, and its environment.
 func (k *kube) container(name string, pod podTemplate, ip string) (args, env []string) {
 	k.Helper()
-	dirs := map[string]string{}
+	dirs, secrets := map[string]string{}, map[string]bool{}
 	for _, v := range pod.Spec.Volumes {
 		object := "PersistentVolumeClaim/" + v.Claim.Name
 		if v.Secret.Name != "" {
-			object = "Secret/" + v.Secret.Name
+			object, secrets[v.Name] = "Secret/"+v.Secret.Name, true
 		}
 		if k.objects[object].Kind == "" {
 			k.Fatalf("%s: there is no %s", name, object)
@@ -480,6 +542,9 @@ func (k *kube) container(name string, pod podTemplate, ip string) (args, env []s
 				dir = filepath.Join(k.volumes, m.Name+"-"+name)
 			}
 			if err := os.MkdirAll(dir, 0o700); err != nil {
+				k.Fatal(err)
+			}
+			if err := applyFSGroup(dir, pod.Spec.Security.FSGroup, secrets[m.Name]); err != nil {
 				k.Fatal(err)
 			}
 			return dir + rest
@@ -505,6 +570,23 @@ func (k *kube) container(name string, pod podTemplate, ip string) (args, env []s
 		args[i] = strings.NewReplacer(expand...).Replace(a)
 	}
 	return args, env
+}
+
+// applyFSGroup changes a volume as the kubelet does before it starts a pod.
+func applyFSGroup(dir string, group int, readOnly bool) error {
+	return filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
+		if err != nil {
+			return err
+		}
+		mode := info.Mode() | 0o440
+		if !readOnly {
+			mode |= 0o220
+		}
+		if info.IsDir() {
+			mode |= fs.ModeSetgid | 0o110
+		}
+		return errors.Join(os.Chown(path, -1, group), os.Chmod(path, mode))
+	})
 }
 
 // inside is a command on a host, with the names of the services.

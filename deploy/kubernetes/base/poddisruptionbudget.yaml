@@ -1,4 +1,4 @@
-# One at a time: two of three are a quorum.
+# One eviction at a time: two of three are a quorum. A rollout ignores this budget.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata: {name: revokd}

@@ -1,5 +1,5 @@
-# The name under which nodes find each other. It has nodes that are not ready yet too: they become
-# ready only by finding each other.
+# The names under which nodes find each other, and clients each pod. It has nodes that are not ready
+# yet too: they become ready only by finding each other.
 apiVersion: v1
 kind: Service
 metadata: {name: revokd, labels: {app.kubernetes.io/name: revokd}} # the label is for monitoring
@@ -12,7 +12,7 @@ spec:
     - {name: gossip, port: 7956, targetPort: gossip}
     - {name: gossip-udp, port: 7956, targetPort: gossip-udp, protocol: UDP}
 ---
-# The name for clients: nodes that are ready.
+# For clients that take only one address: nodes that are ready.
 apiVersion: v1
 kind: Service
 metadata: {name: revokd-api}

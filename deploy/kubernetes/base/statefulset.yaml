@@ -7,6 +7,9 @@ spec:
   # another to become ready.
   podManagementPolicy: Parallel
   updateStrategy: {type: RollingUpdate}
+  # A new pod has a new address, and DNS caches may keep the old one for 30 s. A faster rollout could
+  # leave clients with three stale addresses.
+  minReadySeconds: 30
   selector: {matchLabels: {app.kubernetes.io/name: revokd}}
   template:
     metadata: {labels: {app.kubernetes.io/name: revokd}}

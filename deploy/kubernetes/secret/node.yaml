@@ -1,4 +1,4 @@
-# The nodes issue their own certificates. These also get the name under which applications call.
+# The nodes issue their own certificates. These also get the name of the Service revokd-api.
 - op: add
   path: /spec/template/spec/containers/0/env/-
   value: {name: REVOKD_CLUSTER_SECRET_FILE, value: "/secrets/cluster.secret"}

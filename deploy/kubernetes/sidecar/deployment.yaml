@@ -62,6 +62,13 @@ spec:
         # Your application. It finds revokd at http://127.0.0.1:7950, and needs no credential.
         - name: app
           image: app
+          # What the Pod Security level restricted requires.
+          securityContext:
+            runAsNonRoot: true
+            runAsUser: 65532 # or the user of your image
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
+            seccompProfile: {type: RuntimeDefault}
       volumes:
         - name: revokd
           secret: {secretName: revokd-sidecar, defaultMode: 0440}

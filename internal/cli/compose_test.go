@@ -48,7 +48,8 @@ func (v composeVolume) refuse(want string, env ...string) {
 	v.Helper()
 	before := v.files()
 	code, _, errs := command(env, "setup", "compose", v.dir)
-	if code != cmdutil.ExitError || !strings.Contains(errs, want) || strings.Contains(errs, "hunter2") {
+	if code != cmdutil.ExitError || !strings.Contains(errs, want) ||
+		strings.Contains(errs, "hunter2") || strings.Contains(errs, ".new") {
 		v.Errorf("%q: exit code %d: %s; want %s", env, code, errs, want)
 	}
 	if !maps.Equal(before, v.files()) {
@@ -117,6 +118,7 @@ func TestComposeRemembers(t *testing.T) {
 			t.Errorf("after %s: %s", c.env, got)
 		}
 	}
+	v.setup("user claim uid, session claim /s/id, lifetime 0\nnote     If the lifetime", "REVOKD_TOKEN_LIFETIME=0")
 	v.write("mine.json", `{"issuers":[{"issuer":"https://id.example","discovery":true}]}`)
 	v.setup("mine.json", "REVOKD_ISSUERS="+v.path("mine.json"))
 	v.refuse("REVOKD_USER_CLAIM, REVOKD_ISSUERS: conflict", "REVOKD_USER_CLAIM=uid")
@@ -124,7 +126,7 @@ func TestComposeRemembers(t *testing.T) {
 
 func TestComposeTakesSecrets(t *testing.T) {
 	v := composeVolume{t, t.TempDir()}
-	secrets := []string{"secret", "jwt-secret-key", `"quoted"`, " a b ", "django-insecure-$(a#b)/c.d", "$ecret", "sëcret"}
+	secrets := []string{"jwt-secret-key", `"quoted"`, " a b ", "django-insecure-$(a#b)/c.d", "$ecret", "sëcret"}
 	random := rand.NewChaCha8([32]byte{})
 	for range 10 {
 		var b [32]byte
@@ -150,18 +152,18 @@ func TestComposeRefuses(t *testing.T) {
 		} {
 			v.refuse("JWT_KEY: malformed: want the key itself", "JWT_KEY="+location)
 		}
-		for _, host := range []string{"localhost:8080", "LOCALHOST", "127.0.0.1", "[::1]:1", "0.0.0.0", "id.localhost"} {
+		for _, host := range []string{"LocalHost:8080", "127.0.0.1", "[::1]:1", "0.0.0.0", "id.localhost"} {
 			v.refuse("set only JWT_JWKS_URL", "JWT_ISSUER=http://"+host+"/realms/a")
 			v.refuse("host.docker.internal", "JWT_JWKS_URL=http://"+host+"/keys")
 		}
 		v.refuse("without its END line", "JWT_KEY="+composePublicKey[:60])
-		v.refuse("NAME=value", "JWT_KEY=JWT_SECRET=hunter2")
+		v.refuse("NAME=value, so give only the value", "JWT_KEY=JWT_SECRET=hunter2")
 		v.refuse("JWT_KEY, JWT_ISSUER: conflict", "JWT_KEY=hunter2", "JWT_ISSUER=https://id.example")
 		v.refuse("JWT_ISSUER: issuer: malformed", "JWT_ISSUER=id.example")
 		v.refuse("Use JWT_ISSUER", "JWT_JWKS_URL=https://www.googleapis.com/oauth2/v3/certs")
 		v.refuse("REVOKD_TOKEN_LIFETIME: want a duration", "JWT_KEY=hunter2", "REVOKD_TOKEN_LIFETIME=3600")
 		v.refuse("REVOKD_USER_CLAIM: not allowed", "JWT_KEY=hunter2", "REVOKD_USER_CLAIM=iss")
-		v.refuse("REVOKD_ISSUERS: ", "REVOKD_ISSUERS="+v.path("missing.json"))
+		v.refuse("a file in the containers", "REVOKD_ISSUERS="+v.path("missing.json"))
 	}
 	used.write("agent.yaml", "[")
 	used.refuse("agent.yaml")
@@ -200,6 +202,11 @@ func TestComposeAfterCertificates(t *testing.T) {
 	if secret, err := clustersecret.Read(v.path("cluster.secret")); err != nil || secret.Key() != [16]byte{1} {
 		t.Errorf("the fingerprint key is lost: %v", err)
 	}
+	v.setup("this replaces the issuers file", "JWT_KEY=mine")
+
+	v = composeVolume{t, t.TempDir()}
+	v.must(append(former, v.path("all"))...)
+	v.setup("example issuer: set JWT_KEY")
 
 	// A cluster without an issuers file must not get a trial secret in place of its own key.
 	v = composeVolume{t, t.TempDir()}

@@ -49,7 +49,7 @@ changes nothing. A new directory without a key gets a random secret for trials.`
 			if err != nil {
 				return err
 			}
-			keys, err := volume(dir).writeTokenSettings(c)
+			report, err := volume(dir).writeTokenSettings(c)
 			if err != nil {
 				return err
 			}
@@ -57,7 +57,7 @@ changes nothing. A new directory without a key gets a random secret for trials.`
 			if err != nil {
 				return err
 			}
-			return c.Write(fmt.Appendf(nil, "cluster  %s\nkeys     %s\n", cluster, keys))
+			return c.Write(fmt.Appendf(nil, "cluster  %s\nkeys     %s\n", cluster, report))
 		},
 	}
 }

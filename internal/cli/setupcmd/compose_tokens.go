@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/url"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -19,10 +20,14 @@ import (
 	"github.com/revokd/revokd/internal/app"
 	"github.com/revokd/revokd/internal/atomicfile"
 	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/devissuer"
 )
 
 // trialPrefix marks a generated JWT secret, so that every start can say that it is still in use.
 const trialPrefix = "revokd-trial-"
+
+const raisedLifetime = "If the lifetime has grown, tokens issued until an hour from now may still expire by the " +
+	"former one, and their users have to log in again"
 
 // tokenSettings is the configuration file of the nodes of docker-compose.yml.
 type tokenSettings struct {
@@ -41,14 +46,15 @@ type signer struct {
 	Issuers string `yaml:"issuers,omitempty"`
 }
 
-// writeTokenSettings applies the environment to the stored settings, if the result is valid, and describes the keys.
+// writeTokenSettings applies the environment to the stored settings, if the result is valid, and describes them.
 // What the environment lacks is kept, so that a start from another shell changes no verdict.
-func (v volume) writeTokenSettings(c *cmdutil.Env) (keys string, err error) {
+func (v volume) writeTokenSettings(c *cmdutil.Env) (report string, err error) {
 	var s tokenSettings
 	text, err := os.ReadFile(v.path(composeConfig))
 	if err := cmp.Or(err, yaml.Unmarshal(text, &s)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", fmt.Errorf("%s: %w", composeConfig, err)
 	}
+	before := s
 	given, key, err := signerFromEnv(c)
 	switch {
 	case given.Issuers != "": // that file has its own claim names and lifetimes
@@ -67,7 +73,19 @@ func (v volume) writeTokenSettings(c *cmdutil.Env) (keys string, err error) {
 	s.UserClaim = cmp.Or(c.Getenv("REVOKD_USER_CLAIM"), s.UserClaim)
 	s.SessionClaim = cmp.Or(c.Getenv("REVOKD_SESSION_CLAIM"), s.SessionClaim)
 	s.Lifetime = cmp.Or(c.Getenv("REVOKD_TOKEN_LIFETIME"), s.Lifetime)
-	return v.store(s, key)
+	report, err = v.store(s, key)
+	if s.Signer.Issuers != "" {
+		return report, err
+	}
+	report += fmt.Sprintf("\ntokens   user claim %s, session claim %s, lifetime %s",
+		cmp.Or(s.UserClaim, "by default"), cmp.Or(s.SessionClaim, "by default"), cmp.Or(s.Lifetime, "by default"))
+	switch {
+	case before.Signer.Issuers != "", text == nil && exists(v.path(formerNodes)):
+		report += "\nnote     this replaces the issuers file, with its webhooks and lifetimes. " + raisedLifetime
+	case text != nil && before.Lifetime != s.Lifetime:
+		report += "\nnote     " + raisedLifetime
+	}
+	return report, err
 }
 
 // store validates and writes the settings, with key as the new JWT key unless it is empty, and describes the keys.
@@ -81,7 +99,7 @@ func (v volume) store(s tokenSettings, key string) (keys string, err error) {
 		s.Signer.KeyFile = staged
 	}
 	if keys, err = s.validate(); err != nil {
-		return "", errors.New(asVariables.Replace(err.Error()))
+		return "", errors.New(asVariables.Replace(strings.ReplaceAll(err.Error(), staged+": ", "")))
 	}
 	if key != "" {
 		s.Signer.KeyFile = v.path(composeKey)
@@ -103,7 +121,7 @@ func (v volume) store(s tokenSettings, key string) (keys string, err error) {
 var asVariables = strings.NewReplacer(
 	"--jwt-secret-file", "JWT_KEY", "--issuers", "REVOKD_ISSUERS", "--issuer", "JWT_ISSUER",
 	"--jwks-url", "JWT_JWKS_URL", "--user-claim", "REVOKD_USER_CLAIM", "--session-claim", "REVOKD_SESSION_CLAIM",
-	"--token-lifetime", "REVOKD_TOKEN_LIFETIME",
+	"--token-lifetime", "REVOKD_TOKEN_LIFETIME", "put the value into its own file", "give only the value",
 )
 
 // validate checks the settings as a node would, and describes the keys.
@@ -118,7 +136,11 @@ func (s tokenSettings) validate() (keys string, err error) {
 	if err := lifetime.Set(cmp.Or(s.Lifetime, "0s")); err != nil {
 		return "", fmt.Errorf("--token-lifetime: %w", err)
 	}
-	if err := validateIssuers(s.Signer.Issuers, d); err != nil || d.SecretFiles == nil {
+	issuers, err := validateIssuers(s.Signer.Issuers, d)
+	if slices.Equal(issuers, []string{devissuer.Name}) {
+		return "only those of the example issuer: set JWT_KEY for your own tokens", err
+	}
+	if err != nil || d.SecretFiles == nil {
 		return "those of " + cmp.Or(d.Issuer, d.JWKSURL, s.Signer.Issuers), err
 	}
 	verifier, err := d.Verifier()
@@ -154,6 +176,9 @@ func signerFromEnv(c *cmdutil.Env) (s signer, key string, err error) {
 		err = errors.New(`JWT_KEY: malformed: want the key itself, not a file name, a URL or a command. ` +
 			`In a shell, use JWT_KEY="$(cat FILE)", and for a URL JWT_ISSUER or JWT_JWKS_URL. ` +
 			`If this really is the secret, give it in base64`)
+	case s.Issuers != "" && !(filepath.IsAbs(s.Issuers) && exists(s.Issuers)):
+		err = errors.New("REVOKD_ISSUERS: missing: want the absolute path of a file in the containers, " +
+			"such as /secrets/issuers.json")
 	case onLoopback(cmp.Or(s.Issuer, s.JWKSURL)):
 		err = fmt.Errorf("%s: not allowed: in a container, this address is the container itself. For a provider on "+
 			"this machine, set only JWT_JWKS_URL: its jwks_uri, with host.docker.internal as the host", set[0])

@@ -398,7 +398,7 @@ func (n *newCluster) shared() (files map[string][]byte, settings map[string]any,
 		files[setupIssuers] = fmt.Appendf(nil, "{\"issuers\":[{\"issuer\":%q,\"keys_file\":%q}]}\n", example.TokenIssuer().Name, setupJWKS)
 		return files, map[string]any{"issuers": setupIssuers}, nil
 	}
-	if err := validateIssuers(n.issuers, n.domain); err != nil {
+	if _, err := validateIssuers(n.issuers, n.domain); err != nil {
 		return nil, nil, err
 	}
 	copied := func(flag, from, as string) error {
@@ -457,12 +457,11 @@ func (n *newCluster) shared() (files map[string][]byte, settings map[string]any,
 	return files, settings, nil
 }
 
-// validateIssuers checks the issuer flags and their files as a single node would.
-func validateIssuers(file string, domain app.DomainConfig) error {
+// validateIssuers checks the issuer flags and their files as a single node would, and returns the issuers in file.
+func validateIssuers(file string, domain app.DomainConfig) ([]string, error) {
 	single := app.AgentConfig{NodeName: "setup", DataDir: ".", IssuersFile: file, Domain: domain}
 	single.Node.Durability = node.DurabilityMemory
-	_, err := app.ValidateConfig(single)
-	return err
+	return app.ValidateConfig(single)
 }
 
 // keepsName returns an error if --key-file lies in the data directory of an existing node whose name is not among the

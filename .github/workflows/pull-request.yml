@@ -30,7 +30,7 @@ jobs:
           - simulation fuzz
           - last-release upgrade first-day manual privileged
           - packages kubernetes alerts
-          - compose
+          - compose kubernetes-api
           - library-python library-node frameworks
           - library-java jjwt http-clients
           - gateways oauth redis console

@@ -26,8 +26,8 @@ import (
 // namespaceEngine runs a project without Docker. It builds the images from the Dockerfiles, and runs each service in a
 // [container] with the command, environment, volumes, secrets, address and health check that Compose resolves.
 //
-// It does not show that Docker accepts the Dockerfile. It pulls no image, restarts nothing and enforces no memory limit.
-// The names of the services are in /etc/hosts, not in DNS.
+// It does not show that Docker accepts the Dockerfile. It pulls no image, restarts nothing and enforces no memory
+// limit. The names of the services are in /etc/hosts, not in DNS.
 type namespaceEngine struct {
 	t          *testing.T
 	lab        *netlab.Lab

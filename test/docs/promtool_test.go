@@ -20,6 +20,7 @@ func TestPromtool(t *testing.T) {
 		{"check", "rules", filepath.Join(dir, "alerts.yml")},
 		{"test", "rules", filepath.Join(dir, "alerts_test.yml")},
 		{"check", "config", "--syntax-only", filepath.Join(dir, "prometheus.yml")},
+		{"check", "config", "--syntax-only", filepath.Join(dir, "certificates.yml")},
 	} {
 		if out, err := exec.Command(tool, args...).CombinedOutput(); err != nil {
 			t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)

@@ -34,9 +34,11 @@ func TreeOf(t *testing.T, commit string) string {
 	t.Helper()
 	tree := filepath.Join(gobuild.SharedDir(t), commit)
 	if err := os.Mkdir(tree, 0o700); err == nil {
-		unpack := exec.Command("bash", "-o", "pipefail", "-c", `git -C ../.. archive "$0" | tar -x -C "$1"`, commit, tree)
+		unpack := exec.Command("bash", "-o", "pipefail", "-c",
+			`git -C ../.. archive "$0" | tar -x -C "$1"`, commit, tree)
 		if out, err := unpack.CombinedOutput(); err != nil {
-			t.Fatalf("the tree of %s (git fetch --unshallow, if this clone lacks its history): %v\n%s", commit, err, out)
+			t.Fatalf("the tree of %s (git fetch --unshallow, if this clone lacks its history): %v\n%s",
+				commit, err, out)
 		}
 	} else if !errors.Is(err, os.ErrExist) {
 		t.Fatal(err)

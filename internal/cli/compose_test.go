@@ -144,7 +144,9 @@ func TestComposeTakesSecrets(t *testing.T) {
 func TestComposeRefuses(t *testing.T) {
 	fresh, used := composeVolume{t, t.TempDir()}, composeVolume{t, t.TempDir()}
 	used.setup("HMAC", "JWT_KEY=the good one")
-	for _, v := range []composeVolume{fresh, used} {
+	former := composeVolume{t, t.TempDir()}
+	former.must("setup", "--node=n1", "--node=n2", "--node=n3", "--out", former.path("all"))
+	for _, v := range []composeVolume{fresh, used, former} {
 		for _, location := range []string{
 			"./hunter2.txt", "secret.txt\r", `"keys/public.PEM"`, "../secret", "~/secret", "/run/secrets/jwt",
 			"/Users/Zoë B/key", `C:\keys\jwt`, `.\secret`, "@secret.txt", "https://id.example", "https//id.example",

@@ -51,11 +51,17 @@ type signer struct {
 func (v volume) writeTokenSettings(c *cmdutil.Env) (report string, err error) {
 	var s tokenSettings
 	text, err := os.ReadFile(v.path(composeConfig))
-	if err := cmp.Or(err, yaml.Unmarshal(text, &s)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err == nil {
+		err = yaml.Unmarshal(text, &s)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", fmt.Errorf("%s: %w", composeConfig, err)
 	}
 	before := s
 	given, key, err := signerFromEnv(c)
+	if err != nil {
+		return "", err
+	}
 	switch {
 	case given.Issuers != "": // that file has its own claim names and lifetimes
 		s = tokenSettings{Signer: given, Rest: s.Rest}

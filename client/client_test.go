@@ -239,7 +239,10 @@ func TestStoppedMachine(t *testing.T) {
 }
 
 // dialer counts connections.
-type dialer struct{ open, opened atomic.Int64 }
+type dialer struct {
+	open, opened atomic.Int64
+	latency      time.Duration // of the first read of each connection
+}
 
 func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	c, err := new(net.Dialer).DialContext(ctx, network, addr)
@@ -248,14 +251,20 @@ func (d *dialer) dial(ctx context.Context, network, addr string) (net.Conn, erro
 	}
 	d.open.Add(1)
 	d.opened.Add(1)
-	return &counted{Conn: c, open: &d.open}, nil
+	return &counted{Conn: c, open: &d.open, readable: time.Now().Add(d.latency)}, nil
 }
 
 // counted is a connection that is counted while it is open.
 type counted struct {
 	net.Conn
-	once sync.Once
-	open *atomic.Int64
+	once     sync.Once
+	open     *atomic.Int64
+	readable time.Time
+}
+
+func (c *counted) Read(p []byte) (int, error) {
+	time.Sleep(time.Until(c.readable)) // see dialer.latency
+	return c.Conn.Read(p)
 }
 
 func (c *counted) Close() error {
@@ -293,7 +302,9 @@ func TestConnections(t *testing.T) {
 	t.Parallel()
 	addrs := []string{newServer(t, "127.0.0.1:0").addr, newServer(t, "127.0.0.1:0").addr}
 	for mode, each := range map[Mode]struct{ dialed, kept int64 }{Full: {2, 1}, Filter: {1, 1}} {
-		var d dialer
+		// net/http pools a new HTTP/2 connection only after handing it to the first call. Without latency that call
+		// can end first, and the next one dials again.
+		d := dialer{latency: 50 * time.Millisecond}
 		cfg := Config{Addrs: addrs, Mode: mode, Dial: d.dial}
 		cfg.MinBackoff, cfg.MaxBackoff = time.Millisecond, time.Millisecond
 		var c *Client

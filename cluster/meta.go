@@ -52,6 +52,9 @@ type Meta struct {
 	Joins bool
 	// Withdraws is true if the node's release supports withdrawing (undoing) a revocation rule.
 	Withdraws bool
+	// RepeatedIDs is true if the node's release has the rules for token and session ids that are not unique: it knows
+	// the claim token.nouser, and that the deny of an id can be withdrawn.
+	RepeatedIDs bool
 }
 
 // Maximum lengths of the strings in a [Meta], in bytes.
@@ -94,6 +97,9 @@ func (m *Meta) encode() ([]byte, error) {
 	if m.Withdraws {
 		flags |= 2
 	}
+	if m.RepeatedIDs {
+		flags |= 4
+	}
 	return append(b, flags), nil
 }
 
@@ -128,6 +134,7 @@ func decodeMeta(b []byte) (Meta, error) {
 	}
 	m.Joins = len(b) > 0 && b[0]&1 != 0
 	m.Withdraws = len(b) > 0 && b[0]&2 != 0
+	m.RepeatedIDs = len(b) > 0 && b[0]&4 != 0
 	return m, nil
 }
 

@@ -158,6 +158,8 @@ func (n *Node) Run(ctx context.Context) error {
 		return n.every(ctx, tickEvery, func() {
 			n.tick()
 			n.rehearsals.tick()
+			n.seen.kinds.Reset()
+			n.seen.rotated.Reset()
 		})
 	})
 	g.Go(func() error {

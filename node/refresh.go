@@ -107,6 +107,9 @@ func (n *Node) Rotate(ctx context.Context, list []Renewal, by *Writer) ([]Rotati
 // the Unix second in which the call began. Concurrent calls may both write the same generation; the merge then keeps
 // the earlier time.
 func (w *pendingWrite) rotate(r *Renewal, asked int64) (a Rotation) {
+	if w.node.seen.rotated.First(r.Claims) {
+		w.node.SawAs(r.Claims, true)
+	}
 	table, now := w.node.table, w.now()
 	held, dot := table.HeldMark(&r.Refresh, now)
 	mark, grace := revocation.MarkOf(held.Value), int64((r.Grace+time.Second-1)/time.Second)
@@ -138,6 +141,11 @@ func (w *pendingWrite) rotate(r *Renewal, asked int64) (a Rotation) {
 	}
 	a.Next = Next{r.Session, mark.Generation, authTime}
 	return a
+}
+
+// EndSuccessors is [revocation.Table.EndSuccessors]. For revokd's own packages only.
+func (n *Node) EndSuccessors(c *revocation.Claims, payload func() []byte, refresh bool) (revocation.Request, bool) {
+	return n.table.EndSuccessors(c, payload, refresh, n.Now())
 }
 
 // stageMark applies the quotas to a session's rotation record and stages it. first says that the session has none yet.

@@ -526,10 +526,12 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 	if r.Action == revocation.Withdraw {
 		return plan, n.canWithdraw()
 	}
-	if note, ok := n.seen.all.Unmatched(n.Policy(), plan.Main().Match); ok {
-		plan.Notes = append(plan.Notes, note)
-	}
 	r.Match = plan.Main().Match // planning may have corrected the issuer's trailing slash
+	if note, ok := n.seen.all.Unmatched(n.Policy(), r.Match); ok {
+		plan.Notes = append(plan.Notes, note)
+	} else if r.Action != revocation.Unblock {
+		plan.Notes = append(plan.Notes, n.seen.all.Survivors(n.Policy(), &r, plan.Main().Class, wall.UnixMilli())...)
+	}
 	plan.Notes = append(plan.Notes, n.void(&r, by)...)
 	if n.replica.earlier.Load() > 0 {
 		plan.Notes = append(plan.Notes, revocation.Note{Kind: revocation.NoteEarlierClient, Message: "a Go service with a client of an earlier release is connected, which may not apply this revocation"})

@@ -23,7 +23,8 @@ const (
 type evidence struct {
 	trusted *revocation.Seen // without the reports of limited credentials; only this is stored in the journal
 	all     *revocation.Seen
-	kinds   revocation.Variety
+	// The kinds of tokens that checks and rotations have brought since the last tick.
+	kinds, rotated revocation.Variety
 
 	mu        sync.Mutex
 	reporters []reporter // one per limited credential, the most recently heard last
@@ -63,10 +64,13 @@ func (e *evidence) confirms(by *Writer, finding func(*revocation.Seen) bool) boo
 
 // Saw shows the node the claims of a token with a valid signature, so that it can warn of revocations that would match
 // no real token. Sampled checks do the same. For revokd's own packages only.
-func (n *Node) Saw(c *revocation.Claims) {
-	policy, now := n.Policy(), n.Now()
-	n.seen.trusted.Add(policy, c, now)
-	n.seen.all.Add(policy, c, now)
+func (n *Node) Saw(c *revocation.Claims) { n.SawAs(c, false) }
+
+// SawAs is [Node.Saw]. refresh says that c was presented as a refresh token. For revokd's own packages only.
+func (n *Node) SawAs(c *revocation.Claims, refresh bool) {
+	policy, now := n.Policy(), n.cfg.Clock.Now().UnixMilli() // by guarded time, which may lag, tokens would seem ahead
+	n.seen.trusted.AddAs(policy, c, refresh, now)
+	n.seen.all.AddAs(policy, c, refresh, now)
 }
 
 // Report describes the tokens that a node or a client replica has seen: see [revocation.Seen.Report]. For revokd's own

@@ -69,7 +69,7 @@ func TestSummaryIsVoid(t *testing.T) {
 		"a new policy":     func(s *summarized) { s.SetPolicy(policy(t, Policy{})) },
 		"another table":    func(s *summarized) { s.Table = summarize(t, withShapes(t, "sub"), "", time.Hour).Table },
 		"the zero summary": func(s *summarized) { s.summary = Summary{} },
-		"a sample is due":  func(s *summarized) { s.sampled.reset() },
+		"a sample is due":  func(s *summarized) { s.sampled.Reset() },
 	} {
 		s := summarize(t, withShapes(t, "sub"), "", time.Hour)
 		before := s.clears(0)

@@ -220,7 +220,8 @@ var (
 // NodeClaim reports whether name is a reserved claim that only nodes write, such as token.times. For revokd's own
 // packages only.
 func NodeClaim(name string) bool {
-	return name == tokenTimes || name == tokenMaybe || name == tokenNoKID || name == tokenFamily
+	return name == tokenTimes || name == tokenMaybe || name == tokenNoKID || name == tokenFamily ||
+		name == tokenNoUser || name == tokenGiven
 }
 
 // plainName returns the canonical name of a payload claim at the top level.

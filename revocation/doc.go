@@ -54,7 +54,7 @@
 // The files of one job share a prefix:
 //
 //	claims*       a token's claims: values and names, the JSON parser
-//	identity_*    whom a token names: roles, fallback claims, actors, matches for them, cleaning of pasted ids
+//	identity_*    whom a token names: roles, fallback claims, actors, matches for them, repeated and pasted ids
 //	policy*       the settings of issuers, and the token lifetimes that follow from them
 //	record*       the stored form: records and their join, matches, shapes
 //	fingerprint*  the keyed hash of a match: SipHash, the key ring, searches by fingerprint

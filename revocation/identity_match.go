@@ -205,23 +205,6 @@ func (p *Policy) Token(c *Claims) (Place, error) {
 	return Place{Match: with(map[string]Value{TokenSHA256: text}), Also: []Match{byClaims}}, nil
 }
 
-// Keep returns the matches that exempt a token from a cutoff: its session if it has one, else the token itself. Errors
-// are *FieldError.
-func (p *Policy) Keep(c *Claims) ([]Match, error) {
-	session, noSession := p.Session(c)
-	if _, byPlace := session.Get(DefaultSessionClaim); noSession == nil && (!byPlace || c.namesEarly(placeSession)) {
-		return []Match{session}, nil
-	}
-	token, err := p.Token(c)
-	switch {
-	case noSession != nil:
-		return append(token.Also, token.Match), err
-	case err != nil:
-		return []Match{session}, nil
-	}
-	return []Match{token.Match, session}, nil // the token too: some replicas ignore this fallback session claim
-}
-
 // KnownIssuer returns the name under which the policy knows an issuer. That can be the same name with or without a
 // slash at its end. ok is false if the issuer is unknown.
 func (p *Policy) KnownIssuer(written string) (name string, ok bool) {

@@ -22,12 +22,15 @@ const (
 	placeTimes
 	placeMaybe
 	placeNoKey
+	placeNoUser
+	placeGiven
 	knownNames
 )
 
 // knownClaims are the names of the claims in Claims.known.
 var knownClaims = [knownNames]string{
 	"iss", "sub", "jti", DefaultSessionClaim, "client_id", "tenant_id", "azp", "aud", HeaderKID, TokenSHA256, tokenTimes, tokenMaybe, tokenNoKID,
+	tokenNoUser, tokenGiven,
 }
 
 func knownIndex(name string) int {
@@ -58,6 +61,10 @@ func knownIndex(name string) int {
 		return placeMaybe
 	case tokenNoKID:
 		return placeNoKey
+	case tokenNoUser:
+		return placeNoUser
+	case tokenGiven:
+		return placeGiven
 	}
 	return -1
 }
@@ -125,7 +132,34 @@ const (
 	tokenMaybe = "token.maybe"
 	// tokenNoKID is true for a check that does not know the key id of its token.
 	tokenNoKID = "token.nokid"
+	// tokenNoUser is true for a check that has neither sub nor a fallback for it.
+	tokenNoUser = "token.nouser"
+	// tokenGiven says what a check has in place of the raw token. A check with the raw token lacks this claim.
+	tokenGiven = "token.given"
 )
+
+// The values of tokenGiven.
+var (
+	givenIDs    = String("ids")    // a lookup by jti or session id
+	givenSome   = String("some")   // claims without a user or without exp
+	givenClaims = String("claims") // other claims
+)
+
+// SetLookup marks c as a lookup by ids, whose times are not those of a real token. For revokd's own packages only.
+func (c *Claims) SetLookup() { c.known[placeGiven] = givenIDs }
+
+// given returns the value of tokenGiven for a check of c by its claims.
+func (c *Claims) given() *Value {
+	user := !c.known[placeUser].vacant()
+	other := func(o claim) bool { return !slices.Contains(timeClaims, o.name) }
+	switch {
+	case user && c.hasExp:
+		return &givenClaims
+	case user, !c.known[placeClient].vacant(), slices.ContainsFunc(c.others, other):
+		return &givenSome
+	}
+	return &givenIDs
+}
 
 // ambiguous reports whether a match with these names can hit the wrong token.
 func ambiguous(names []string) bool {
@@ -140,6 +174,7 @@ const (
 var (
 	noIssuer = String("") // the issuer of a token without iss
 	noKey    = Bool(true)
+	noUser   = Bool(true)
 )
 
 // at returns c.known[place], or the result of [Claims.implied] if that is missing.
@@ -171,6 +206,14 @@ func (c *Claims) implied(place int8) *Value {
 	case placeNoKey:
 		if c.known[placeKey].kind == KindMissing {
 			return &noKey
+		}
+	case placeNoUser:
+		if c.known[placeUser].vacant() {
+			return &noUser
+		}
+	case placeGiven:
+		if c.known[placeSHA256].kind == KindMissing {
+			return c.given()
 		}
 	}
 	return &missing

@@ -4,7 +4,9 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"math"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -45,6 +47,19 @@ func (m Mark) Value() int64 { return int64(m.Generation)<<32 | int64(^m.Second) 
 
 // MarkOf is the reverse of [Mark.Value]. For revokd's own packages only.
 func MarkOf(value int64) Mark { return Mark{int32(value >> 32), ^uint32(value)} }
+
+// IsRefresh reports whether the token calls itself a refresh token, as those of common libraries and providers do, in a
+// claim that is not among except. For revokd's own packages only.
+func (c *Claims) IsRefresh(except ...string) bool {
+	const mark = "refresh"
+	for _, name := range [...]string{"typ", "type", "token_type", "tokenType", "token_use"} {
+		kind, _ := c.Lookup(name).AsString()
+		if strings.EqualFold(kind[:min(len(kind), len(mark))], mark) && !slices.Contains(except, name) {
+			return true
+		}
+	}
+	return false
+}
 
 // Refresh is a refresh token that is to be exchanged. [Policy.Refresh] makes it. For revokd's own packages only.
 type Refresh struct {
@@ -147,6 +162,25 @@ func (p *Policy) EndSession(r *Refresh) Request {
 		end.Also = []Match{by(name)}
 	}
 	return end
+}
+
+// EndSuccessors returns the request that revokes the successors of c, a token without a session. ok is false if it can
+// have none. refresh says that c is known to be a refresh token: it then counts as spent, because its [Mark] may be on
+// its way or evicted. For revokd's own packages only.
+func (t *Table) EndSuccessors(c *Claims, payload func() []byte, refresh bool, now int64) (end Request, ok bool) {
+	p := t.Policy()
+	r, err := p.Refresh(c, payload)
+	if err != nil || !r.nameless {
+		return end, false
+	}
+	mark, _ := t.HeldMark(&r, now)
+	end = p.EndSession(&r)
+	user, nameless := p.User(c)
+	if id := c.known[placeID]; id.names() && p.uniqueness(c, id) == idRepeated && nameless == nil {
+		// The family is derived from the jti, so other users and later logins have it too.
+		return Request{Match: end.Match.with(user), Cutoff: true}, mark.Class != 0
+	}
+	return end, refresh || mark.Class != 0
 }
 
 // inSession returns a copy of the token's claims with r.Session in sid and in the issuer's configured session claim, so

@@ -39,6 +39,12 @@ const (
 	// NoteFormNotSeen: a value has another format than in all tokens that the node has seen, such as an e-mail address
 	// in place of a number.
 	NoteFormNotSeen = "form_not_seen"
+	// NoteMayMiss: the write does not reach every kind of token in use, so tokens of the user may stay valid.
+	NoteMayMiss = "may_miss"
+	// NoteNeedsRefreshToken: a session was revoked, but some refresh tokens in use name no session.
+	NoteNeedsRefreshToken = "needs_refresh_token"
+	// NoteRepeatedSession: other logins have the same session id, so the logout could not single out the session.
+	NoteRepeatedSession = "repeated_session"
 	// NoteNumberRounded: an id looks like a long integer that was rounded to a float64.
 	NoteNumberRounded = "number_rounded"
 	// NoteActorNotSeen: the match names a user or client by a claim that no actor (party in the act claim) has had.

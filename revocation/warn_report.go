@@ -25,7 +25,7 @@ type reported struct {
 }
 
 // Report returns s for [Seen.Merge] in another process, or nil if s is empty. It has the names of claims and of
-// configured issuers, the formats of ids, counts, and how long tokens without iat live. It has no value of a claim.
+// configured issuers, the formats of ids, counts, and roughly how long tokens live. It has no value of a claim.
 func (s *Seen) Report() []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -85,7 +85,11 @@ func (t *seenTokens) version() uint64 {
 			n++
 		}
 	}
-	return uint64(n) + uint64(t.Undated) + uint64(t.UndatedUntil) + t.Actors.version()
+	var until uint64
+	for _, k := range t.Kinds {
+		until += uint64(k.Until)
+	}
+	return uint64(n) + until + uint64(t.Undated) + uint64(t.UndatedUntil) + t.Actors.version()
 }
 
 // Merge adds a report to s. A repeated report changes nothing, so nodes can pass reports on. The sender is not trusted:
@@ -107,6 +111,7 @@ func (s *Seen) Merge(p *Policy, report []byte, now int64) {
 		}
 		s.mergeNames(t, r)
 		s.mergeRoles(t, r)
+		s.mergeKinds(t, r, now)
 		s.mergeTimes(t, r, p.settings(name).LifetimeWithoutIAT, now)
 		t.mergeVersions(r)
 		if r.Actors != nil {

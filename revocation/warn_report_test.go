@@ -99,7 +99,7 @@ func TestSampler(t *testing.T) {
 	machine, user := reportClaims(t, `{"scope":"x","act":{"client_id":"y"}}`), reportClaims(t, `{"tid":1,"a":2}`)
 	allocs := testing.AllocsPerRun(100, func() {
 		s.held, s.used = 0, 0
-		s.kinds.reset()
+		s.kinds.Reset()
 		for range 1000 {
 			s.Offer(machine)
 		}

@@ -27,13 +27,17 @@ func kindOf(c *Claims) int {
 		return 0
 	}
 	has := func(place int) int { return bit(c.known[place].kind != KindMissing) }
+	// The user's claim and the first byte of the id cheaply tell most formats apart.
+	user := &c.known[placeUser]
+	format := 7*int(c.ranks[placeUser]) + 11*bit(len(user.s) == 36) + 3*bit(user.s == "" || user.s[0] <= '9')
 	// The claim count and the issuer's length cheaply tell most issuers apart, and most tokens with an extra claim.
-	kind := (len(c.others)+5*len(c.known[placeIssuer].s))<<5 | bit(c.hasIAT)<<4 |
+	kind := (format+len(c.others)+5*len(c.known[placeIssuer].s))<<5 | bit(c.hasIAT)<<4 |
 		has(placeUser)<<3 | has(placeSession)<<2 | has(placeClient)<<1 | has(placeTenant)
 	return kind & (tokenKinds - 1)
 }
 
-func (v *Variety) reset() {
+// Reset forgets the kinds, so that those still in use are sampled again.
+func (v *Variety) Reset() {
 	for i := range v.met {
 		if v.met[i].Load() {
 			v.met[i].Store(false)
@@ -91,5 +95,5 @@ func (s *Sampler) Drain(seen *Seen, p *Policy, now int64) {
 	clear(s.chains[:s.held])
 	clear(s.others[:s.used])
 	s.held, s.used = 0, 0
-	s.kinds.reset()
+	s.kinds.Reset()
 }

@@ -40,6 +40,8 @@ type seenTokens struct {
 	Rounded   bool // some users are floats from 2^53 on
 	Unrounded bool // some users are not
 
+	Kinds []tokenKind `json:",omitempty"` // the one that expires first comes first
+
 	Roles        [len(rolePlaces)]seenRole
 	UndatedUntil int64 // by this time the tokens without iat have expired, in Unix milliseconds
 
@@ -80,14 +82,18 @@ func (s *Seen) Marshal() (b []byte, changed bool) {
 	return b, err == nil
 }
 
-// Add records a token with a valid signature, and its actors. now is in Unix milliseconds.
-func (s *Seen) Add(p *Policy, c *Claims, now int64) {
+// Add records a token with a valid signature, and its actors. now is the wall clock in Unix milliseconds.
+func (s *Seen) Add(p *Policy, c *Claims, now int64) { s.AddAs(p, c, false, now) }
+
+// AddAs is [Seen.Add]. If refresh is set, c counts as a refresh token even if it does not say so.
+func (s *Seen) AddAs(p *Policy, c *Claims, refresh bool, now int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if t := s.add(p, c); t != nil {
 		s.describeRoles(t, c)
 		s.describeTimes(t, c, p.settings(c.Issuer()).LifetimeWithoutIAT, now)
 		s.describeVersions(t, c)
+		s.describeKind(t, p, c, refresh || c.IsRefresh(), now)
 	}
 	for _, a := range c.actors() {
 		if t := s.add(p, a.under(p.settings(a.Issuer()))); t != nil {
@@ -276,7 +282,7 @@ func formMismatch(seen []*seenTokens, c claim) (Note, bool) {
 		forms |= t.Forms[c.name]
 	}
 	f := formOf(c.value)
-	if f.among(forms) {
+	if f.among(forms) || c.name != "sub" && f == formNumber && forms&formText != 0 { // a hex id can be all digits
 		return Note{}, false
 	}
 	what := formed[c.name]
@@ -303,9 +309,7 @@ const (
 )
 
 // among reports whether an id of the format f could occur among ids that have the formats in forms.
-func (f form) among(forms form) bool {
-	return forms == 0 || f == 0 || forms&f != 0 || f == formNumber && forms&formText != 0
-}
+func (f form) among(forms form) bool { return forms == 0 || f == 0 || forms&f != 0 }
 
 // claims returns the claims that typically hold a user id of this format.
 func (f form) claims() []string {

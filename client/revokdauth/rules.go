@@ -3,8 +3,6 @@ package revokdauth
 import (
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"sync"
 
 	"github.com/revokd/revokd/internal/inside"
@@ -15,15 +13,13 @@ import (
 // can be cached.
 type rules struct {
 	require       map[string]string // by canonical name
+	required      []string          // the keys of require
 	refuseKID     bool              // the id of the key is unknown, so a kid cannot be believed
 	allowNoExpiry bool
 
 	host                 inside.Host // for its log
 	kidAdvice, expAdvice sync.Once
 }
-
-// kindClaims are the claims in which common libraries and providers mark refresh tokens.
-var kindClaims = []string{"typ", "type", "token_type", "tokenType", "token_use"}
 
 var (
 	errKID      = errors.New("the token has a kid, and neither Config.KeyID nor Config.NoKeyID is set")
@@ -43,7 +39,7 @@ func newRules(cfg *Config, host inside.Host) (*rules, error) {
 		if text == "" || revocation.String(text).Kind() != revocation.KindString {
 			return nil, fmt.Errorf("Config.Require: the value of %s must have 1 to 512 bytes of UTF-8", name)
 		}
-		r.require[name] = text
+		r.require[name], r.required = text, append(r.required, name)
 	}
 	return r, nil
 }
@@ -58,7 +54,7 @@ func (r *rules) check(c *revocation.Claims) error {
 			return fmt.Errorf("the claim %s lacks the value of Config.Require", name)
 		}
 	}
-	if slices.ContainsFunc(kindClaims, func(name string) bool { return r.marksRefresh(c, name) }) {
+	if c.IsRefresh(r.required...) {
 		return errRefresh
 	}
 	_, expires := c.ExpiresAt()
@@ -67,17 +63,6 @@ func (r *rules) check(c *revocation.Claims) error {
 		return r.advise(&r.expAdvice, errNoExpiry)
 	}
 	return nil
-}
-
-// marksRefresh reports whether a claim says "refresh" although Config.Require does not ask for that.
-func (r *rules) marksRefresh(c *revocation.Claims, name string) bool {
-	const mark = "refresh"
-	kind := textOf(c, name)
-	if len(kind) < len(mark) || !strings.EqualFold(kind[:len(mark)], mark) {
-		return false
-	}
-	_, required := r.require[name]
-	return !required
 }
 
 // advise logs the first refusal of a kind that usually means a missing setting, which a 401 does not reveal.

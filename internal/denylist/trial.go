@@ -66,19 +66,20 @@ type TokenKind struct {
 func readToken(name *Name) Token {
 	var header struct{ Alg string }
 	var claims struct {
-		Iss, Jti, Typ, Type any
-		TokenType           any `json:"token_type"`
-		Iat, Exp            float64
+		Iss, Jti any
+		Iat, Exp float64
 	}
 	parts := strings.Split(string(name.ID), ".")
+	var b []byte // the payload, after the loop
 	for i, to := range []any{&header, &claims} {
-		b, _ := base64.RawURLEncoding.DecodeString(parts[i])
+		b, _ = base64.RawURLEncoding.DecodeString(parts[i])
 		_ = json.Unmarshal(b, to) // what cannot be read stays unknown
 	}
 	text := func(v any) string { s, _ := v.(string); return s }
 	t := Token{Raw: string(name.ID), jti: text(claims.Jti), expires: int64(claims.Exp * 1000)}
-	words := string(name.Prefix) + text(claims.Typ) + text(claims.Type) + text(claims.TokenType)
-	t.Kind = TokenKind{strings.Contains(strings.ToLower(words), "refresh"), header.Alg, text(claims.Iss), 0}
+	parsed, err := revocation.ParseClaims(b)
+	refresh := err == nil && parsed.IsRefresh() || strings.Contains(strings.ToLower(string(name.Prefix)), "refresh")
+	t.Kind = TokenKind{refresh, header.Alg, text(claims.Iss), 0}
 	if claims.Iat > 0 && claims.Exp > 0 {
 		t.Kind.minutes = int64(claims.Exp-claims.Iat+30) / 60
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"math"
 	"slices"
-	"time"
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/admission"
@@ -31,6 +30,10 @@ type logoutPlan struct {
 	// distinctAfter is the time, in Unix milliseconds, from which a login yields a token that differs from those
 	// revoked by their hash. It is 0 if no token was revoked by hash.
 	distinctAfter int64
+
+	hasRefresh bool                 // the request has a refresh token
+	session    revocation.Match     // of the token that endSession has handled last
+	sessionEnd []revocation.Request // what ends that session
 }
 
 func (w *Writer) planLogout(ctx context.Context, by *access.Caller, l *LogoutRequest) *logoutPlan {
@@ -45,11 +48,11 @@ func (w *Writer) planLogout(ctx context.Context, by *access.Caller, l *LogoutReq
 			p.endSession(p.refreshToken(ctx, l))
 		}
 	case l.Scope == LogoutSession:
-		c, err := p.verify(ctx, "token", l.Token)
+		t, err := p.verify(ctx, "token", l.Token, false)
 		if err != nil {
 			p.orders = []Order{{Target: ByToken, Err: err}}
 		}
-		p.endSession(c)
+		p.endSession(t)
 		p.endSession(p.refreshToken(ctx, l))
 	default:
 		if err := p.endUser(ctx, l); err != nil {
@@ -69,78 +72,45 @@ func (w *Writer) planLogout(ctx context.Context, by *access.Caller, l *LogoutReq
 	return p
 }
 
-// verify returns the claims of a token with a valid signature. It may have expired.
-func (p *logoutPlan) verify(ctx context.Context, field, raw string) (*revocation.Claims, error) {
+// presented is a token of the request. Its signature is valid, but it may have expired.
+type presented struct {
+	*revocation.Claims
+	raw     string
+	refresh bool // the caller or the token says that it is a refresh token
+}
+
+func (p *logoutPlan) verify(ctx context.Context, field, raw string, refresh bool) (*presented, error) {
 	t, err := p.writer.checker.verify(ctx, field, raw)
 	if t == nil {
 		return nil, err
 	}
-	p.writer.node.Saw(t.Claims)
-	return t.Claims, nil
+	refresh = refresh || t.Claims.IsRefresh()
+	p.hasRefresh = p.hasRefresh || refresh
+	p.writer.node.SawAs(t.Claims, refresh)
+	return &presented{t.Claims, raw, refresh}, nil
 }
 
-// refreshToken returns the claims of the request's refresh token, or nil. One that cannot be verified fails the call,
-// but does not stop the rest of the logout.
-func (p *logoutPlan) refreshToken(ctx context.Context, l *LogoutRequest) *revocation.Claims {
+// refreshToken returns the request's refresh token, or nil. One that cannot be verified fails the call, but does not
+// stop the rest of the logout.
+func (p *logoutPlan) refreshToken(ctx context.Context, l *LogoutRequest) *presented {
 	if l.RefreshToken == "" {
 		return nil
 	}
-	c, err := p.verify(ctx, "refresh_token", l.RefreshToken)
+	t, err := p.verify(ctx, "refresh_token", l.RefreshToken, true)
 	if err != nil {
 		p.err = refusal.Because(err, "this concerns the refresh token, and the rest of the logout was stored. Pass a "+
 			"refresh token only if it is a JWT that the node can verify")
 	}
-	return c
-}
-
-// endSession revokes the session of a token, or the token if it names none. c may be nil.
-func (p *logoutPlan) endSession(c *revocation.Claims) {
-	if c == nil {
-		return
-	}
-	p.revoke(c, ScopeRefresh)
-	if _, err := p.policy.Session(c); err == nil {
-		return
-	}
-	for _, name := range []string{p.policy.Settings(c.Issuer()).SessionClaim, revocation.DefaultSessionClaim} {
-		if v := c.Find(name); v.Kind() != revocation.KindMissing && v != revocation.String("") {
-			p.err = refusal.Because(refusal.ErrIncomplete, "the session claim "+name+" has no single id, so the "+
-				"token was revoked without its session: name another claim, or a member as in /sid/id, with "+
-				"--session-claim (session_claim in an issuers file)")
-		}
-	}
-}
-
-// revoke adds the order for a token or its session, unless the plan has it already.
-func (p *logoutPlan) revoke(c *revocation.Claims, scope Scope) {
-	o := Order{Target: ByLogout, Scope: scope}
-	o.Err = p.writer.byClaims(p.by, c, &o, &o.Request)
-	p.revoked = append(p.revoked, c)
-	same := slices.IndexFunc(p.orders, func(other Order) bool {
-		return other.Err == nil && other.ExpiresAt == o.ExpiresAt && sameMatch(other.Match, o.Match)
-	})
-	if o.Err == nil && same >= 0 {
-		outlast(&p.orders[same].Request, c)
-		return
-	}
-	p.orders = append(p.orders, o)
-	if _, byHash := o.Match.Get(revocation.TokenSHA256); byHash {
-		// The token has no jti, so a login within the same second would yield an identical, and thus revoked, token.
-		issued, _ := p.writer.checker.replica.Wall()
-		if _, ok := c.IssuedAt(); ok {
-			at, _ := p.policy.IssuedAt(c)
-			issued = min(issued, at)
-		}
-		p.distinctAfter = max(p.distinctAfter, revocation.UsableAfter(issued+1))
-	}
+	return t
 }
 
 // endUser plans the cutoff for the user of the request's token. After an error nothing is to be revoked.
 func (p *logoutPlan) endUser(ctx context.Context, l *LogoutRequest) error {
-	c, err := p.verify(ctx, "token", l.Token)
+	t, err := p.verify(ctx, "token", l.Token, false)
 	if err != nil {
 		return err
 	}
+	c := t.Claims
 	user, err := userOf(p.policy, c, l.UserClaim)
 	if err != nil {
 		return err
@@ -152,10 +122,10 @@ func (p *logoutPlan) endUser(ctx context.Context, l *LogoutRequest) error {
 	p.orders = []Order{o}
 	tokens := []*revocation.Claims{c}
 	if refresh := p.refreshToken(ctx, l); refresh != nil {
-		if its, err := userOf(p.policy, refresh, l.UserClaim); err == nil && sameMatch(its, user) {
-			tokens = append(tokens, refresh)
+		if its, err := userOf(p.policy, refresh.Claims, l.UserClaim); err == nil && sameMatch(its, user) {
+			tokens = append(tokens, refresh.Claims)
 		} else {
-			p.foreign(refresh, l.Scope)
+			p.foreign(c, refresh, l.Scope)
 		}
 	}
 	for _, c := range tokens {
@@ -168,15 +138,17 @@ func (p *logoutPlan) endUser(ctx context.Context, l *LogoutRequest) error {
 		} else {
 			p.revoked = append(p.revoked, c)
 		}
-		p.reach(c, l.Scope)
+		p.reach(0, c, l.Scope)
 	}
 	return nil
 }
 
-// foreign handles a refresh token that does not name the same user as the request's token. The logout reports an error,
-// and writes no cutoff for the refresh token's user, who may be somebody else.
-func (p *logoutPlan) foreign(refresh *revocation.Claims, scope LogoutScope) {
+// foreign handles a refresh token that does not name the same user as c, the request's token. The logout reports an
+// error, and writes no cutoff for the refresh token's user, who may be somebody else.
+func (p *logoutPlan) foreign(c *revocation.Claims, refresh *presented, scope LogoutScope) {
 	if scope == LogoutEverywhere {
+		p.session, _ = p.policy.Session(c) // zero without a session
+		p.sessionEnd = p.policy.LogoutSession(c, false)
 		p.endSession(refresh)
 	}
 	p.err = refusal.InField("refresh_token", refusal.Because(refusal.ErrIncomplete, "the refresh token does not name "+
@@ -193,6 +165,9 @@ func (p *logoutPlan) exempt(c *revocation.Claims) {
 	case p.writer.revoked(Keep{Kind: KeepToken}, c):
 		p.notes = append(p.notes, keepIgnored(alreadyRevoked))
 	default:
+		if p.policy.SessionRepeats(c) {
+			p.noteRepeated("only the tokens of the request were exempted")
+		}
 		cutoff := &p.orders[0]
 		for _, m := range kept {
 			if !slices.ContainsFunc(cutoff.Keep, func(k revocation.Match) bool { return sameMatch(k, m) }) {
@@ -202,22 +177,18 @@ func (p *logoutPlan) exempt(c *revocation.Claims) {
 	}
 }
 
-// maxRounding is how far the iat of a new token may be ahead with a correct clock, in milliseconds: some issuers round
-// it up.
-const maxRounding = int64(time.Second / time.Millisecond)
-
-// reach moves the logout's cutoff past c's iat, if the default cutoff would miss c. If the iat is too far ahead to be
+// reach moves the cutoff of order i past c's iat, if the default cutoff would miss c. If the iat is too far ahead to be
 // due to rounding, the issuer's clock is fast and other tokens may escape too, so the logout reports an error instead.
-func (p *logoutPlan) reach(c *revocation.Claims, scope LogoutScope) {
+func (p *logoutPlan) reach(i int, c *revocation.Claims, scope LogoutScope) {
 	wall, believed := p.writer.checker.replica.Wall()
 	issued, _ := p.policy.IssuedAt(c)
 	switch ahead := issued - wall - p.policy.Settings(c.Issuer()).Skew.Milliseconds(); {
 	case ahead < 0, !believed: // without a trusted clock the node refuses the cutoff
-	case ahead <= maxRounding && issued < wall+revocation.MaxAhead.Milliseconds():
-		p.orders[0].IssuedBefore = max(p.orders[0].IssuedBefore, issued+1)
+	case ahead <= revocation.MaxRounding.Milliseconds() && issued < wall+revocation.MaxAhead.Milliseconds():
+		p.orders[i].IssuedBefore = max(p.orders[i].IssuedBefore, issued+1)
 	default:
-		if scope == LogoutEverywhere {
-			p.revoke(c, ScopeToken)
+		if scope != LogoutOtherDevices {
+			p.endToken(c)
 		}
 		p.err = refusal.Because(refusal.ErrIncomplete, "a token of the request is dated ahead of the node's clock, so "+
 			"the user's newest tokens may stay valid: correct the clocks, or set skew in an issuers file; for tokens "+

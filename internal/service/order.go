@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
@@ -47,19 +46,7 @@ const (
 	ScopeToken
 	ScopeSession
 	ScopeUser
-	ScopeRefresh // the token is a refresh token: its session if it has one, and otherwise the token
-	ScopeByType  // ScopeRefresh if the token calls itself a refresh token, and otherwise the token
 )
-
-// IsRefresh recognises the refresh tokens of Keycloak, SimpleJWT and Flask-JWT-Extended.
-func IsRefresh(c *revocation.Claims) bool {
-	for _, name := range []string{"typ", "token_type", "type"} {
-		if text, _ := c.Lookup(name).AsString(); strings.EqualFold(text, "refresh") {
-			return true
-		}
-	}
-	return false
-}
 
 // Keep is an exemption: a token or a session that a cutoff does not revoke.
 type Keep struct {

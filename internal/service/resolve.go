@@ -20,8 +20,7 @@ import (
 // MaxComment is the largest size of a comment in bytes.
 const MaxComment = 256
 
-// Resolve validates an order and converts it into a request for the node, within the caller's grants. It replaces
-// ScopeRefresh and ScopeByType in o with the scope that the token implies.
+// Resolve validates an order and converts it into a request for the node, within the caller's grants.
 func (w *Writer) Resolve(ctx context.Context, by *access.Caller, o *Order) (r revocation.Request, err error) {
 	r = o.Request
 	switch {
@@ -115,7 +114,7 @@ func (w *Writer) onlyIssuer(by *access.Caller) (revocation.Value, error) {
 // token itself is to be revoked, the node answers already_expired.
 func (w *Writer) byToken(ctx context.Context, by *access.Caller, o *Order, r *revocation.Request) error {
 	t, err := w.checker.verify(ctx, "token", o.Token)
-	if errors.Is(err, token.ErrKind) && o.Scope < ScopeRefresh {
+	if errors.Is(err, token.ErrKind) {
 		return w.byLogoutToken(ctx, by, o, r)
 	}
 	if t == nil {
@@ -129,13 +128,6 @@ func (w *Writer) byToken(ctx context.Context, by *access.Caller, o *Order, r *re
 func (w *Writer) byClaims(by *access.Caller, claims *revocation.Claims, o *Order, r *revocation.Request) (err error) {
 	policy := w.node.Policy()
 	r.Token = claims
-	if o.Scope >= ScopeRefresh {
-		refresh := o.Scope == ScopeRefresh || IsRefresh(claims)
-		o.Scope = ScopeToken
-		if _, err := policy.Session(claims); err == nil && refresh {
-			o.Scope = ScopeSession
-		}
-	}
 	switch o.Scope {
 	case ScopeSession:
 		r.Match, err = policy.Session(claims)

@@ -90,27 +90,17 @@ func (f *Front) revoke(w http.ResponseWriter, r *http.Request) {
 		server.JSON(w, http.StatusUnauthorized, map[string]any{"error": "invalid_client"})
 		return
 	}
-	orders := []service.Order{order(form, unreadable)}
-	results, receipt, err := f.writer.WriteSigned(r.Context(), req.Call, orders, service.Options{})
+	raw, err := server.OnlyValue(form, "token")
+	hinted := form.Get("token_type_hint") == "refresh_token"
+	receipt, err := f.writer.RevokeToken(r.Context(), req.Call, raw, hinted, cmp.Or(unreadable, err))
 	if receipt.After != "" {
 		h.Set(server.HeaderAfter, receipt.After)
 	}
-	err = cmp.Or(err, results[0].Err)
 	if req.Done(err) != nil {
-		refuseRevocation(w, refusal.Of(err), isRefresh(form))
+		refuseRevocation(w, refusal.Of(err), hinted || isRefresh(raw))
 		return
 	}
 	server.MarkAuthenticated(r.Context())
-}
-
-func order(form url.Values, unreadable error) service.Order {
-	raw, err := server.OnlyValue(form, "token")
-	o := service.Order{Target: service.ByToken, Token: raw, Scope: service.ScopeByType, Err: cmp.Or(unreadable, err)}
-	o.Reason = revocation.ReasonLogout
-	if form.Get("token_type_hint") == "refresh_token" {
-		o.Scope = service.ScopeRefresh
-	}
-	return o
 }
 
 func refuseRevocation(w http.ResponseWriter, r refusal.Refusal, refresh bool) {
@@ -135,11 +125,11 @@ var deadKinds = strings.Fields("expired signature unsigned duplicate_claim")
 // example, Keycloak does not publish the key of its refresh tokens.
 var foreignKinds = strings.Fields("unknown_issuer unknown_key algorithm type audience")
 
-// isRefresh reports whether the client or the token itself says that it is a refresh token.
-func isRefresh(form url.Values) bool {
-	raw, _ := revocation.Clean("token", form.Get("token")) // on error, parsing fails below
+// isRefresh reports whether a token that may be unverifiable says that it is a refresh token.
+func isRefresh(raw string) bool {
+	raw, _ = revocation.Clean("token", raw) // on error, parsing fails below
 	claims, err := token.ParseUnverified(raw)
-	return form.Get("token_type_hint") == "refresh_token" || err == nil && service.IsRefresh(claims)
+	return err == nil && claims.IsRefresh()
 }
 
 // refuse responds with 400 and the OAuth error code if a retry cannot succeed, and otherwise with 503.

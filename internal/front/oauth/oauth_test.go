@@ -67,7 +67,7 @@ func TestOAuthRevoke(t *testing.T) {
 		{"a public client", "token=" + access, []string{"Authorization", apitest.BasicAuth("web", "")}, 200, "", ""},
 		{"a wrong password", "token=" + other, []string{"Authorization", apitest.BasicAuth("web", "secret")}, 401, "invalid_client", ""},
 		{"a wrong secret", "client_secret=secret&token=" + other, nil, 401, "invalid_client", ""},
-		{"a refresh token", "token=" + refresh, nil, 200, "", "revoked|session|deny|[iss sid]|network:203.0.113.9"},
+		{"a refresh token", "token=" + refresh, nil, 200, "", "revoked|session|deny|[iss sid sub]|network:203.0.113.9"},
 		{"one by its hint", "token_type_hint=refresh_token&token=" + hinted, nil, 200, "", ""},
 	} {
 		before := len(f.AuditOf("write"))

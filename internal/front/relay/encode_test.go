@@ -93,7 +93,7 @@ func TestUnencodedValuesAreRefused(t *testing.T) {
 		"no target":       {},
 		"logout":          {Target: service.ByLogout},
 		"records":         {Target: service.ByRecords},
-		"scope":           {Target: service.ByToken, Scope: service.ScopeRefresh},
+		"scope":           {Target: service.ByToken, Scope: service.ScopeUser + 1},
 		"number in match": {Target: service.ByMatch, Request: revocation.Request{Match: number}},
 		"number in who":   {Target: service.ByWho, Who: &revocation.Who{Match: number}},
 		"number as id":    {Target: service.ByWho, Who: &revocation.Who{User: revocation.Int(7)}},

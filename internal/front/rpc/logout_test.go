@@ -248,7 +248,7 @@ func TestLogoutAndTheNextLogin(t *testing.T) {
 		usable, kind, note   string
 	}{
 		{name: "cutoff", scope: everywhere, usable: nextSecond},
-		{name: "jti"},
+		{name: "jti", claims: `,"jti":"7c9e6679-7425-40de-944b-e07fc1f90ae7"`},
 		{
 			name: "the same token again", claims: fmt.Sprintf(`,"jti":null,"iat":%d`, apitest.Noon.Unix()),
 			usable: nextSecond,

@@ -1,0 +1,175 @@
+package revocation
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Many applications put the user's id, or a constant, into jti or sid. A deny of such an id alone would hit other users
+// and later logins, and an exemption would cover other devices. This file decides how far a logout relies on an id. It
+// looks only at the token, so that every node decides alike.
+
+// uniqueness is what the value of a token's or session's id suggests.
+type uniqueness uint8
+
+const (
+	idUnique   uniqueness = iota // long enough to be random
+	idShort                      // may be a row number, but also the user's or a constant
+	idRepeated                   // a word, a placeholder, or the id of the token's user, client or tenant
+)
+
+const minUniqueBytes = 16
+
+var (
+	// placeholder matches words, zeros and 12345, as in "web", "mySessionID", "abc123" and the nil UUID.
+	placeholder = regexp.MustCompile(`^(?:[A-Z]?[a-z]{2,}|ID|JWT|[-_.:/@ 0]|123(?:45?6?7?8?9?)?)*$`)
+	// phrase tells a long placeholder from random letters.
+	phrase = regexp.MustCompile(`(?i)[-_.:@ ]|token|session|unique|00000000|12345678`)
+)
+
+func (p *Policy) uniqueness(c *Claims, id Value) uniqueness {
+	text, settings := textOf(id), p.settings(c.Issuer())
+	owners := []Value{c.id("sub", settings)}
+	for role, name := range settings.roles() {
+		if rolePlaces[role] != placeSession {
+			owners = append(owners, c.id(name, settings))
+		}
+	}
+	for _, o := range c.others {
+		place, ok := roleOf(o.name)
+		if o.name != settings.SessionClaim && (ok && place == placeUser || personalID.MatchString(o.name)) {
+			owners = append(owners, o.value)
+		}
+	}
+	constant := func(s string) bool {
+		return placeholder.MatchString(s) && (len(s) < minUniqueBytes || phrase.MatchString(s))
+	}
+	derived := func(owner Value) bool { // such as "41" or "user-41" for the user 41, but not "410"
+		before, after, found := strings.Cut(text, textOf(owner))
+		return owner.names() && found && !digits(before+after) && constant(before+after)
+	}
+	switch {
+	case text == "1", constant(text), slices.ContainsFunc(owners, derived):
+		return idRepeated
+	case len(text) < minUniqueBytes:
+		return idShort
+	}
+	return idUnique
+}
+
+// plus returns m with one more claim, whose value must be a scalar.
+func (m Match) plus(name string, v Value) Match { return m.with(Match{claims: []claim{{name, v}}}) }
+
+// sessionOf is [Policy.Session], and also says how unique the id is.
+func (p *Policy) sessionOf(c *Claims) (Match, uniqueness, error) {
+	m, err := p.Session(c)
+	if err != nil {
+		return m, 0, err
+	}
+	return m, p.uniqueness(c, idIn(m)), nil
+}
+
+// idIn returns the id in a match that has at most iss besides.
+func idIn(m Match) Value {
+	return m.claims[max(0, slices.IndexFunc(m.claims, func(c claim) bool { return c.name != "iss" }))].value
+}
+
+// SessionRepeats reports whether other logins evidently have the same session id as c. For revokd's own packages only.
+func (p *Policy) SessionRepeats(c *Claims) bool {
+	_, id, _ := p.sessionOf(c)
+	return id == idRepeated
+}
+
+// LogoutSession returns the requests that end the session of c, and hit no other user. It returns none if c has no
+// session, or one that nothing tells from those of other users and later logins. refresh says that c is a refresh
+// token. For revokd's own packages only.
+func (p *Policy) LogoutSession(c *Claims, refresh bool) []Request {
+	session, id, err := p.sessionOf(c)
+	user, nameless := p.User(c)
+	_, dated := p.IssuedAt(c)
+	// Where a token names no user, a short session id is often the user's. Only refresh tokens commonly lack the user.
+	repeats := id == idRepeated || nameless != nil && dated && !refresh
+	switch {
+	case err != nil, id == idRepeated && (!dated || nameless != nil && formOf(idIn(session)) == formText):
+		return nil
+	case id == idUnique:
+		return []Request{{Match: session}}
+	}
+	r, anonymous := Request{Match: session.with(user), Cutoff: repeats}, session.plus(tokenNoUser, noUser)
+	// If the user is in a configured claim, anonymous matches all tokens, and so those of other users if the id repeats.
+	if nameless == nil && (!repeats || !c.known[placeUser].vacant()) {
+		r.Also = []Match{anonymous}
+	}
+	if !repeats {
+		return []Request{r}
+	}
+	return []Request{r, {Match: anonymous.plus(tokenGiven, givenIDs)}} // a lookup by id counts as issued now
+}
+
+// withTime returns m with the first of the named time claims that c has, or false.
+func (p *Policy) withTime(m Match, c *Claims, names ...string) (Match, bool) {
+	for _, name := range names {
+		if v := c.id(name, p.settings(c.Issuer())); v.names() {
+			return m.plus(name, v), true
+		}
+	}
+	return m, false
+}
+
+// byHash returns two matches for a token whose jti is not evidently unique: by its hash, and by its jti and time. byID
+// is the match of [Policy.Token]. ok is false if that one must do.
+func (p *Policy) byHash(c *Claims, byID Match) (hash, timed Match, ok bool) {
+	id, sum := c.known[placeID], c.known[placeSHA256]
+	if !id.names() || !sum.names() || p.uniqueness(c, id) == idUnique {
+		return hash, timed, false
+	}
+	issuer, err := NewMatch(p.issuer(c))
+	timed, ok = p.withTime(byID, c, "exp", IAT)
+	return issuer.plus(TokenSHA256, sum), timed, ok && err == nil
+}
+
+// LogoutToken narrows place, the result of [Policy.Token], so that it hits no other token with the same jti. For
+// revokd's own packages only.
+func (p *Policy) LogoutToken(c *Claims, place Place) Place {
+	hash, timed, ok := p.byHash(c, place.Match)
+	if !ok {
+		return place
+	}
+	byClaims, given := timed.plus(tokenGiven, *c.given()), *c.given()
+	if user, err := p.User(c); err == nil { // no reserved claim, so that replicas of earlier releases find it
+		byClaims = timed.with(user)
+	}
+	also := []Match{byClaims, place.Match.plus(tokenGiven, givenIDs)}
+	if given == givenClaims && p.uniqueness(c, c.known[placeID]) == idShort {
+		also = append(also, place.Match.plus(tokenGiven, givenSome))
+	}
+	return Place{Match: hash, Also: also}
+}
+
+// Keep returns the matches that exempt a token from a cutoff: its session if it has one, else the token itself. Other
+// devices may share an id that is not evidently unique. So a short session id exempts only the tokens that were issued
+// together with c, and a repeated one is ignored. Errors are *FieldError.
+func (p *Policy) Keep(c *Claims) ([]Match, error) {
+	session, id, noSession := p.sessionOf(c)
+	usable := noSession == nil && id != idRepeated
+	if id == idShort {
+		session, usable = p.withTime(session, c, IAT, origIAT, "exp")
+		float := func(m claim) bool { return c.Find(m.name).float() } // exemptions do not compare floats
+		usable = usable && !slices.ContainsFunc(session.claims, float)
+	}
+	if _, byPlace := session.Get(DefaultSessionClaim); usable && (!byPlace || c.namesEarly(placeSession)) {
+		return []Match{session}, nil
+	}
+	token, err := p.Token(c)
+	if hash, timed, ok := p.byHash(c, token.Match); ok {
+		token = Place{Match: hash, Also: []Match{timed.plus(tokenGiven, *c.given())}}
+	}
+	switch {
+	case !usable:
+		return append(token.Also, token.Match), err
+	case err != nil:
+		return []Match{session}, nil
+	}
+	return []Match{token.Match, session}, nil // the token too: some replicas ignore this fallback session claim
+}

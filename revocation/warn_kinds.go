@@ -1,0 +1,201 @@
+package revocation
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+)
+
+// A write that matches some tokens of a user can still miss others: those from before the application changed its
+// format, or refresh tokens with fewer claims. So Seen also lists the kinds of people's tokens that are in use.
+
+const (
+	seenKinds = 32 // for each issuer; a further kind replaces the one that expires first
+	// aheadFor is how long, in milliseconds, a token from the future counts as evidence of a fast clock.
+	aheadFor = int64(10 * time.Minute / time.Millisecond)
+)
+
+// MaxRounding is how far the iat of a new token may be ahead with a correct clock: some issuers round it up. For
+// revokd's own packages only.
+const MaxRounding = time.Second
+
+// tokenKind describes tokens that the same writes reach.
+type tokenKind struct {
+	IDs     map[string]form // by each name under which a match finds a user, session, client or tenant
+	User    string          `json:",omitempty"` // the claim that a match on sub compares
+	Refresh bool            `json:",omitempty"`
+	Ahead   bool            `json:",omitempty"` // dated so far ahead that a cutoff misses the newest
+	Until   int64           // by this time all that were seen have expired, in Unix milliseconds
+}
+
+const people = `user|account|member|customer|person|login|mail|profile|employee|owner`
+
+// Patterns for the names of claims.
+var (
+	personal   = regexp.MustCompile(`(?i)` + people)
+	personalID = regexp.MustCompile(`(?i)(?:` + people + `)[/_]*(?:id)?$`)
+	mechanical = regexp.MustCompile(`(?i)^/?(?:service|svc|app|client|machine|gty|grant|job|worker|system|api_?key)`)
+	generic    = regexp.MustCompile(`(?i)^(?:exp|iat|nbf|scopes?|scp|roles?|permissions|ver|(?:token_?)?(?:type?|use))$`)
+)
+
+// machine reports whether c is evidently not the token of a person. In doubt it is a person's, which costs a warning.
+func (s *Settings) machine(c *Claims) bool {
+	user, stated, client := c.known[placeUser], c.Find(s.roles()[0]), c.known[placeClient]
+	if !user.vacant() || !stated.vacant() {
+		return client.s != "" && !digits(client.s) && strings.TrimSuffix(user.s, "@clients") == client.s // RFC 9068, Auth0
+	}
+	has := func(names *regexp.Regexp, matching bool) bool {
+		return slices.ContainsFunc(c.others, func(o claim) bool { return names.MatchString(o.name) == matching })
+	}
+	return !s.hasSession(c) && !has(personal, true) &&
+		(client.names() || has(mechanical, true) || !has(generic, false))
+}
+
+// describeKind records the kind of c. The caller holds s.mu.
+func (s *Seen) describeKind(t *seenTokens, p *Policy, c *Claims, refresh bool, now int64) {
+	settings := p.settings(c.Issuer())
+	left := min(settings.lastActive(c)-now, tooLong)
+	if left <= 0 || !refresh && settings.machine(c) {
+		return
+	}
+	k, ids := tokenKind{User: c.namedBy(placeUser), Refresh: refresh}, map[string]form{}
+	for role, place := range rolePlaces {
+		for _, name := range [...]string{knownClaims[place], settings.roles()[role]} {
+			if v := c.id(name, settings); !v.vacant() && place == placeUser {
+				ids[name] = formOf(v)
+			} else if !v.vacant() {
+				ids[name] = 0 // fits any id
+			}
+		}
+	}
+	for _, o := range c.others {
+		if place, ok := roleOf(o.name); ok && place == placeUser && !o.value.vacant() {
+			ids[o.name] = formOf(o.value)
+		}
+	}
+	s.addKind(t, k, ids, now+left, left/8)
+	if settings.issued(c) > now+(settings.Skew+MaxRounding).Milliseconds() {
+		k.Ahead = true
+		s.addKind(t, k, ids, now+aheadFor, aheadFor/8)
+	}
+}
+
+// addKind records that tokens of kind k, with these ids, are valid until then. It adds margin, so that s changes less
+// often, and allocates only if s changes. The caller holds s.mu.
+func (s *Seen) addKind(t *seenTokens, k tokenKind, ids map[string]form, until, margin int64) {
+	i := slices.IndexFunc(t.Kinds, func(o tokenKind) bool {
+		return o.User == k.User && o.Refresh == k.Refresh && o.Ahead == k.Ahead && maps.Equal(o.IDs, ids)
+	})
+	if i < 0 && len(t.Kinds) < seenKinds {
+		t.Kinds = slices.Insert(t.Kinds, 0, tokenKind{})
+	}
+	if t.Kinds[max(i, 0)].Until >= until {
+		return
+	}
+	k.IDs, k.Until = make(map[string]form, len(ids)), until+margin
+	for name, f := range ids {
+		k.IDs[strings.Clone(name)] = f
+	}
+	t.Kinds[max(i, 0)] = k
+	slices.SortStableFunc(t.Kinds, func(a, b tokenKind) int { return cmp.Compare(a.Until, b.Until) })
+	s.changed = true
+}
+
+func (s *Seen) mergeKinds(t *seenTokens, r *reported, now int64) {
+	for _, k := range r.Kinds[:min(len(r.Kinds), seenKinds)] {
+		maps.DeleteFunc(k.IDs, func(name string, f form) bool { return !printable(name) || f > formText })
+		if printable(k.User) && len(k.IDs) <= seenNames && k.Until > now && k.Until < now+2*tooLong {
+			s.addKind(t, k, k.IDs, k.Until, 0)
+		}
+	}
+}
+
+// Survivors returns warnings if r, a write for a user or a session, may miss a kind of token that is in use. class is
+// its rule, and now is in Unix milliseconds.
+func (s *Seen) Survivors(p *Policy, r *Request, class Class, now int64) (notes []Note) {
+	if slices.ContainsFunc(r.Match.claims, func(c claim) bool { return namesToken(c.name) || NodeClaim(c.name) }) {
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var missed, elsewhere []string
+	reached, session := false, p.OneSession(r.Match)
+	for issuer, t := range s.of(p, r.Match) {
+		var causes []string
+		here, settings := false, p.settings(issuer)
+		for i := range t.Kinds {
+			k := &t.Kinds[i]
+			switch {
+			case k.Until < now:
+				continue
+			case session && !k.has(DefaultSessionClaim) && !k.has(settings.SessionClaim):
+				if k.Refresh {
+					notes = []Note{{NoteNeedsRefreshToken, "some refresh tokens in use name no session, and may stay " +
+						"valid: pass the refresh token to the logout, or add " + settings.SessionClaim + " to it"}}
+				}
+				continue
+			}
+			cause := t.escapes(k, p, r.Match, r)
+			if cause == "" || slices.ContainsFunc(r.Also, func(m Match) bool { return t.escapes(k, p, m, r) == "" }) {
+				here, cause = true, ""
+			}
+			if k.Ahead && class == ClassIssuedBefore {
+				cause = "are dated ahead of this node's clock (correct the clocks, or set skew in an issuers file; " +
+					"without iat, correct --token-lifetime)"
+			}
+			if cause != "" && k.Refresh {
+				causes = append(causes, "some refresh tokens "+cause)
+			} else if cause != "" {
+				causes = append(causes, "some tokens "+cause)
+			}
+		}
+		if here {
+			missed, reached = append(missed, causes...), true
+		} else { // the user is most likely another issuer's
+			elsewhere = append(elsewhere, causes...)
+		}
+	}
+	if !reached {
+		missed = elsewhere
+	}
+	if len(missed) == 0 {
+		return notes
+	}
+	slices.Sort(missed)
+	missed = slices.Compact(missed)
+	return append(notes, Note{NoteMayMiss, "tokens of this user may stay valid: " +
+		strings.Join(missed[:min(len(missed), 4)], "; ")})
+}
+
+func (k *tokenKind) has(name string) bool {
+	_, ok := k.IDs[name]
+	return ok
+}
+
+// escapes says why m, one of the matches of r, may miss its user's tokens of kind k. It returns "" if m reaches them.
+func (t *seenTokens) escapes(k *tokenKind, p *Policy, m Match, r *Request) string {
+	const advice = " (revoke those by the claim and id that they have, as in revoke --match NAME=ID)"
+	for _, c := range m.claims {
+		place, known := roleOf(c.name)
+		role := p.roleNamed(m, c.name)
+		_, scope := r.Within.Get(c.name)
+		switch user := role == 0 || role < 0 && known && place == placeUser; {
+		case c.name == tokenNoUser && k.has("sub"):
+			return "name a user"
+		case !user && scope && role > 0 && !k.has(c.name):
+			return "lack " + c.name + ", to which the credential is limited"
+		case !user:
+		case !k.has(c.name):
+			return "name no user in " + c.name + advice
+		case !formOf(c.value).among(k.IDs[c.name]):
+			return fmt.Sprintf("name the user by %s, and this id is %s%s", k.IDs[c.name], formOf(c.value), advice)
+		case c.name == "sub" && slices.Contains(t.Roles[0].Beside, k.User):
+			return "name the user in " + k.User + ", and others by a different id" + advice
+		}
+	}
+	return ""
+}

@@ -89,8 +89,9 @@ var resourceID = regexp.MustCompile(`^(users|sessions|clients|components|organiz
 	`/(?:consents|members|groups|role-mappings/clients|(?:default|optional)-client-scopes)/(.+))?$`)
 
 // route returns what an admin event does, as in "ACTION USER users/*/consents/*", and the two ids that * stands for.
+// Keycloak saves the path decoded and normalized, except that it keeps a trailing slash.
 func (e *realmEvent) route() (route, id, inner string) {
-	path := strings.Replace(e.ResourcePath, "scim/v2/Users/", "users/", 1)
+	path := strings.Replace(strings.TrimSuffix(e.ResourcePath, "/"), "scim/v2/Users/", "users/", 1)
 	if m := resourceID.FindStringSubmatch(path); m != nil {
 		path, id, inner = m[1]+"/*"+m[3], m[2], m[4]
 	}
@@ -99,6 +100,10 @@ func (e *realmEvent) route() (route, id, inner string) {
 	}
 	return e.OperationType + " " + e.ResourceType + " " + path, id, inner
 }
+
+// harmlessPath finds the admin events about a user that are known to end no token.
+var harmlessPath = regexp.MustCompile(`^users/.+/((credentials|federated-identity|vc)/.+|` +
+	`(execute-actions|reset-password|send-verify)-email/?)$`)
 
 // target selects the tokens of a realm that were issued up to a time. Empty fields match all tokens.
 type target struct {
@@ -117,6 +122,9 @@ var (
 	errWhichOffline = refusal.Bad("user", "missing", "",
 		"a role, a group or a client scope was taken away, and Keycloak does not say whose offline tokens it now "+
 			"rejects: if that has granted offline_access, set Not before of the client or the realm")
+	errUnknownEvent = refusal.Bad("resourcePath", "not_allowed", "",
+		"an admin event of Keycloak about a user or a session is not understood: look it up in Keycloak, and if it "+
+			"should end tokens, log the user out")
 	errWhichBrokered = refusal.Bad("user", "missing", "",
 		"an identity provider was deleted, and only its sessions among the latest saved logins are revoked: "+
 			"if it had earlier ones, set Not before of the realm")
@@ -132,6 +140,10 @@ func (r *realm) targets(ctx context.Context, e *realmEvent) ([]target, error) {
 	}
 	route, id, inner := e.route()
 	sent, user := &e.Representation, []target{{until: e.Time, user: id}}
+	// The id of a federated user and the name of a client may end in a slash, so a trailing one has two readings.
+	if strings.HasPrefix(id, "f:") && strings.HasSuffix(e.ResourcePath, id+"/") {
+		user = append(user, target{until: e.Time, user: id + "/"})
+	}
 	switch route {
 	case "DELETE USER_SESSION sessions/*":
 		return []target{{until: e.Time, session: id}}, nil
@@ -146,7 +158,11 @@ func (r *realm) targets(ctx context.Context, e *realmEvent) ([]target, error) {
 			return user, nil
 		}
 	case "ACTION USER users/*/consents/*":
-		return []target{{until: e.Time, user: id, client: inner}}, nil
+		list := []target{{until: e.Time, user: id, client: inner}}
+		if strings.HasSuffix(e.ResourcePath, "/") {
+			list = append(list, target{until: e.Time, user: id, client: inner + "/"})
+		}
+		return list, nil
 	case "DELETE ORGANIZATION_MEMBERSHIP organizations/*/members/*": // this deletes a managed member
 		return []target{{until: e.Time, user: inner}}, nil
 	case "UPDATE REALM users/*": // a partial import has replaced the user, and the event has only the new id
@@ -176,6 +192,10 @@ func (r *realm) targets(ctx context.Context, e *realmEvent) ([]target, error) {
 			return nil, errWhichUsers
 		}
 	default:
+		aboutUser := e.ResourceType == "USER" || e.ResourceType == "USER_SESSION"
+		if aboutUser && e.OperationType != "CREATE" && !harmlessPath.MatchString(e.ResourcePath) {
+			return nil, errUnknownEvent
+		}
 		return r.offlineTargets(ctx, e)
 	}
 	return nil, nil

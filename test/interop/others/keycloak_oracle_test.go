@@ -73,6 +73,16 @@ var ways = []way{
 	}},
 	{name: "a user is disabled", do: onAnn("PUT", "", `{"enabled":false}`)},
 	{name: "a user is deleted", do: onAnn("DELETE", "", "")},
+	{name: "a user is disabled, with a trailing slash", do: onAnn("PUT", "/", `{"enabled":false}`)},
+	{name: "a user is deleted, with a trailing slash", do: onAnn("DELETE", "/", "")},
+	{name: "a user is signed out, with a trailing slash", do: onAnn("POST", "/logout/", "")},
+	{name: "a consent is withdrawn, with a trailing slash", do: func(s *scene) {
+		onAnn("DELETE", "/consents/"+s.client+"/", "")(s)
+	}},
+	{name: "SCIM deletes a user, with a trailing slash", do: func(s *scene) {
+		s.user += "/"
+		s.scim("DELETE", "")
+	}},
 	{
 		name: "a password is reset", harmless: true, stricter: annsTokens,
 		do: onAnn("PUT", "/reset-password", newPassword),

@@ -10,8 +10,8 @@ import (
 )
 
 // Spell is [Table.Plan] for all spellings (equivalent representations) of a request's values: the number 1 and the
-// string "1" are the same user, and a UUID can be in upper case. Spell also plans Request.Also, and adds the parts
-// (auxiliary records). The last revocation in the plan is the requested one.
+// string "1" are the same user, a UUID can be in upper case, and an issuer can have several names. Spell also plans
+// Request.Also, and adds the parts (auxiliary records). The last revocation in the plan is the requested one.
 func (t *Table) Spell(r Request, wall, guarded int64) (Plan, error) {
 	return t.SpellFor(nil, r, wall, guarded)
 }
@@ -44,9 +44,19 @@ func (t *Table) SpellFor(seen *Seen, r Request, wall, guarded int64) (Plan, erro
 	if r.Attachment != nil && r.IssuedBefore != 0 {
 		r.ExpiresAt = p.outlast(&r, now)
 	}
+	iss, _ := r.Match.Get("iss")
+	if scope := r.Within; len(scope.claims) > 0 && iss.kind == KindString {
+		for _, name := range p.OtherNames(iss.s) { // markers go by the names of the scope's claims
+			r.Within = r.Within.with(p.renamed(scope, iss.s, name))
+		}
+	}
 	var all Plan
 	kept := make([]bool, len(r.Keep))
 	add := func(m Match, cutoff bool) error {
+		its, _ := m.Get("iss")
+		if _, byID := m.Get("jti"); byID && r.Token != nil && its != iss {
+			return nil // a token at hand has only one iss
+		}
 		one := r
 		one.Match, one.Keep = m, nil
 		// A token.nokid record, for checks without a key id, is shared by all signing keys. It gets no exemptions.
@@ -68,8 +78,10 @@ func (t *Table) SpellFor(seen *Seen, r Request, wall, guarded int64) (Plan, erro
 		return nil
 	}
 	if withoutKey, ok := p.withoutKey(r); ok {
-		if err := add(withoutKey, r.Action == Revoke && r.Below == nil); err != nil {
-			return Plan{}, err
+		for _, m := range append(p.underOtherNames(withoutKey), withoutKey) {
+			if err := add(m, r.Action == Revoke && r.Below == nil); err != nil {
+				return Plan{}, err
+			}
 		}
 		all.UsableAfter = 0 // later tokens of a revoked key are rejected too
 	}
@@ -163,8 +175,8 @@ func (p *Policy) keepsOf(cutoff Match, keeps []Match, fits []bool) (out []Match)
 	return out
 }
 
-// spellings returns m with every combination of the equivalent representations of its values. m itself comes last. list
-// is a buffer for the result, and may be nil.
+// spellings returns m with every combination of the equivalent representations of its values, under each name of its
+// issuer. m itself comes last. list is a buffer for the result, and may be nil.
 func (p *Policy) spellings(list []Match, m Match) []Match {
 	list = append(list[:0], m)
 	for i, c := range m.claims {
@@ -179,6 +191,9 @@ func (p *Policy) spellings(list []Match, m Match) []Match {
 				list = append(list, Match{claims: claims})
 			}
 		}
+	}
+	for _, spelled := range list {
+		list = append(list, p.underOtherNames(spelled)...)
 	}
 	slices.Reverse(list)
 	return list

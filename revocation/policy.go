@@ -34,6 +34,10 @@ type Settings struct {
 	UserClaim, ClientClaim, TenantClaim string
 	// ActorClaim names a claim, besides act, that lists a token's actors as an array of strings. Default: none.
 	ActorClaim string
+	// UserPool is a label. Issuers with the same one are names of one issuer: an id means the same under all of them,
+	// and a write for one applies to all. Patterns pair the issuers for which their * stands for the same text. The
+	// names of Microsoft Entra, Google and Firebase belong together unless they have different labels.
+	UserPool string `json:",omitempty"`
 	// LifetimeWithoutIAT is the lifetime of tokens without iat. They count as issued that long before their exp. 0:
 	// unknown. At most MaxTokenLifetime.
 	LifetimeWithoutIAT time.Duration
@@ -102,6 +106,7 @@ type Policy struct {
 
 	byName   map[string]*Settings // Issuers by pointer, because checks must not copy them
 	patterns []string             // the patterns among Issuers, longest first
+	groups   [][]string           // the names and patterns that belong to one issuer each; see [Policy.OtherNames]
 }
 
 // ParsePolicy decodes a policy from JSON, validates it and fills in defaults. Errors match [ErrInvalid].
@@ -136,7 +141,7 @@ func (p *Policy) Validate() error {
 	}
 	p.Issuers = issuers
 	p.index()
-	return nil
+	return p.groupNames()
 }
 
 func (p *Policy) index() {
@@ -312,12 +317,16 @@ func succeed(was, is Settings, at int64) (Settings, bool) {
 	return is, len(limits) > 0
 }
 
-// maxTokenLifetime returns the longest lifetime of a token that m can match.
+// maxTokenLifetime returns the longest lifetime of a token that m can match, under any name of its issuer. The records
+// for all names thus expire together, and a late write is not dropped while one of them still needs it.
 func (p *Policy) maxTokenLifetime(m Match) time.Duration {
 	if iss, ok := m.Get("iss"); ok {
-		d := p.Settings(iss.s).MaxTokenLifetime
-		if _, listed := p.Issuers[iss.s]; !listed { // clients of earlier releases ignore patterns and use the default
-			d = max(d, p.Default.MaxTokenLifetime)
+		var d time.Duration
+		for _, name := range append([]string{iss.s}, p.OtherNames(iss.s)...) {
+			d = max(d, p.Settings(name).MaxTokenLifetime)
+			if _, listed := p.Issuers[name]; !listed { // clients of earlier releases ignore patterns and use the default
+				d = max(d, p.Default.MaxTokenLifetime)
+			}
 		}
 		return d
 	}

@@ -78,6 +78,7 @@ type Issuer struct {
 	// These fields have the meaning and the defaults of revocation.Settings.
 	MaxTokenLifetime, MaxSessionLifetime, Skew, LifetimeWithoutIAT time.Duration
 	SessionClaim, UserClaim, ClientClaim, TenantClaim, ActorClaim  string
+	UserPool                                                       string
 
 	// LogoutUser makes a logout token that names a session and its user revoke all tokens of the user. It is for
 	// issuers whose access tokens name no session.
@@ -185,6 +186,9 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 	p := v.Policy()
 	if err := p.Validate(); err != nil {
 		return nil, err
+	}
+	for _, i := range list {
+		i.namesKnown = p.NamesKnown(i.Name)
 	}
 	return v, nil
 }

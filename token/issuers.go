@@ -54,14 +54,23 @@ func (s *issuers) of(c *revocation.Claims) (*issuer, error) {
 	if s.together {
 		return s.amongAll(name, without)
 	}
-	if name != "" {
-		for _, i := range s.patterns {
-			if revocation.MatchIssuer(i.Name, name) {
-				return i, nil
-			}
-		}
+	if i := s.entry(name); i != nil && name != "" {
+		return i, nil
 	}
 	return nil, unknown(without)
+}
+
+// entry returns the issuer with this name or else the longest pattern that fits it, or nil.
+func (s *issuers) entry(name string) *issuer {
+	if i := s.byName[name]; i != nil {
+		return i
+	}
+	for _, i := range s.patterns {
+		if revocation.MatchIssuer(i.Name, name) {
+			return i
+		}
+	}
+	return nil
 }
 
 // amongAll is the fallback of [issuers.of] under Config.Together. without says that the token has no iss.
@@ -147,6 +156,7 @@ func (i *Issuer) settings() revocation.Settings {
 	s := revocation.Settings{
 		MaxTokenLifetime: i.MaxTokenLifetime, MaxSessionLifetime: i.MaxSessionLifetime, Skew: i.Skew, SessionClaim: i.SessionClaim,
 		UserClaim: i.UserClaim, ClientClaim: i.ClientClaim, TenantClaim: i.TenantClaim, ActorClaim: i.ActorClaim, LifetimeWithoutIAT: i.LifetimeWithoutIAT, OneDate: true,
+		UserPool: i.UserPool,
 	}
 	if s.MaxTokenLifetime == 0 {
 		s.MaxTokenLifetime = max(revocation.DefaultMaxTokenLifetime, s.LifetimeWithoutIAT)

@@ -46,23 +46,25 @@ type issuer struct {
 	log    hclog.Logger
 	forget func() // empties the verifier's cache; called after the keys or the exact name have changed
 
-	userClaim string // from the settings; empty: sub
+	userClaim  string // from the settings; empty: sub
+	namesKnown bool   // see [revocation.Policy.NamesKnown]
 
 	any      bool                   // tokens with any iss are accepted
 	keys     atomic.Pointer[[]key]  // the last good set; nil before the first one
 	anySlash bool                   // ignore a trailing slash; discovery supplies the exact name
 	named    atomic.Pointer[string] // the exact name, from the discovery document
 
-	reading chan struct{} // semaphore held during a read of the key set; waiters share the result
-	renewal *rate.Limiter // limits reads that are caused by tokens with an unknown key
-	wanted  chan struct{} // asks keepFresh for an early read; capacity 1
-	seen    []os.FileInfo // state of the files at the last read; guarded by reading
-	noted   string        // the last warning about the set; guarded by reading
-	err     atomic.Pointer[string]
-	short   atomic.Bool            // a secret is shorter than minSecret
-	host    atomic.Pointer[string] // host of the first iss that was a URL, if any iss is accepted
-	hosts   atomic.Bool            // another iss had a different host
-	lastIss atomic.Pointer[string] // the last iss that seeHost has parsed
+	reading  chan struct{} // semaphore held during a read of the key set; waiters share the result
+	renewal  *rate.Limiter // limits reads that are caused by tokens with an unknown key
+	wanted   chan struct{} // asks keepFresh for an early read; capacity 1
+	seen     []os.FileInfo // state of the files at the last read; guarded by reading
+	noted    string        // the last warning about the set; guarded by reading
+	compared *[]key        // the set that warnSameKeys has seen last; guarded by reading
+	err      atomic.Pointer[string]
+	short    atomic.Bool            // a secret is shorter than minSecret
+	host     atomic.Pointer[string] // host of the first iss that was a URL, if any iss is accepted
+	hosts    atomic.Bool            // another iss had a different host
+	lastIss  atomic.Pointer[string] // the last iss that seeHost has parsed
 
 	unknownKeyTokens unknownKeyTokens
 	stored           keyFile
@@ -433,6 +435,7 @@ func (v *Verifier) keepFresh(ctx context.Context, i *issuer) {
 	for sleep(ctx, pause, nil) && sleep(ctx, wait, i.wanted) {
 		i.reading <- struct{}{} // waits at most as long as a fetch takes
 		err := i.read(ctx)
+		v.warnSameKeys(i)
 		<-i.reading
 		switch {
 		case err == nil:

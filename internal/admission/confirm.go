@@ -126,10 +126,13 @@ func (g *Gate) ask(id string, r *revocation.Request, asked *ConfirmError) (err e
 		return err
 	}
 	iss, one := r.Match.Get("iss")
-	for _, name := range g.cfg.Table.Policy().IssuerNames() {
-		if text, _ := iss.AsString(); !one || text == name {
-			asked.Issuers = append(asked.Issuers, name)
-		}
+	text, _ := iss.AsString()
+	policy := g.cfg.Table.Policy()
+	asked.Issuers = policy.IssuerNames()
+	if others := policy.OtherNames(text); one && (len(others) > 0 || slices.Contains(asked.Issuers, text)) {
+		asked.Issuers = append([]string{text}, others...)
+	} else if one {
+		asked.Issuers = nil
 	}
 	return asked
 }

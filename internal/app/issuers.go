@@ -45,6 +45,7 @@ type issuerJSON struct {
 	ClientClaim        string       `json:"client_claim"`
 	TenantClaim        string       `json:"tenant_claim"`
 	ActorClaim         string       `json:"actor_claim"`
+	UserPool           string       `json:"user_pool"`
 	Logout             string       `json:"logout"`
 	LogoutAddress      string       `json:"logout_address"`
 	LogoutFor          stringList   `json:"logout_for"`
@@ -201,7 +202,7 @@ func parseIssuers(b []byte, path string) ([]token.Issuer, error) {
 			LifetimeWithoutIAT: time.Duration(e.LifetimeWithoutIAT),
 			UserClaim:          e.UserClaim, SessionClaim: e.SessionClaim, ClientClaim: e.ClientClaim, TenantClaim: e.TenantClaim, ActorClaim: e.ActorClaim,
 			LogoutUser: e.Logout == "user", LogoutAddress: e.LogoutAddress, LogoutFor: e.LogoutFor,
-			Webhook: webhook, Keycloak: e.Keycloak,
+			UserPool: e.UserPool, Webhook: webhook, Keycloak: e.Keycloak,
 		})
 	}
 	return out, nil

@@ -98,6 +98,7 @@ func TestCompareSettings(t *testing.T) {
 			"client_claim, tenant_claim, actor_claim", false,
 		},
 		{entry(""), entry(`,"max_token_lifetime":"2h","skew":"1s"`), "max_token_lifetime, skew", false},
+		{entry(""), entry(`,"user_pool":"shop"`), "user_pool", false},
 		{entry(""), entry(`,"audiences":"x","leeway":"1s"`), "audiences in --issuers, leeway in --issuers", true},
 	} {
 		set := func(s tokenSettings) settings.Set {

@@ -59,9 +59,11 @@ func (w *Writer) Resolve(ctx context.Context, by *access.Caller, o *Order) (r re
 			err = confine(o, &r)
 		}
 	}
-	if note, ok := w.checker.unknownKey(r.Match); ok &&
-		(r.Action == revocation.Revoke || r.Action == revocation.Block) {
-		r.Notes = append(r.Notes, note)
+	if r.Action == revocation.Revoke || r.Action == revocation.Block {
+		if note, ok := w.checker.unknownKey(r.Match); ok {
+			r.Notes = append(r.Notes, note)
+		}
+		r.Notes = append(r.Notes, w.checker.otherIssuer(o, &r)...)
 	}
 	return r, err
 }
@@ -90,7 +92,7 @@ func (w *Writer) byWho(by *access.Caller, who revocation.Who, r *revocation.Requ
 
 // onlyIssuer returns the issuer for an order that names none. That is the issuer to which the caller's grants are
 // limited, if there is one. Otherwise it is the zero Value if the policy treats all issuers as one or the caller may
-// write for every issuer. Otherwise it is the only configured issuer; several are an error.
+// write for every issuer. Otherwise it is the only configured issuer, by one of its names; several are an error.
 func (w *Writer) onlyIssuer(by *access.Caller) (revocation.Value, error) {
 	policy := w.node.Policy()
 	admin := by != nil && by.Role == pki.RoleAdmin
@@ -101,7 +103,7 @@ func (w *Writer) onlyIssuer(by *access.Caller) (revocation.Value, error) {
 		return revocation.Value{}, nil
 	}
 	names := policy.IssuerNames()
-	if len(names) == 1 && !isPattern(names[0]) {
+	if len(names) > 0 && !slices.ContainsFunc(names, isPattern) && len(policy.OtherNames(names[0])) == len(names)-1 {
 		return revocation.String(names[0]), nil
 	}
 	for i, name := range names {

@@ -54,10 +54,12 @@ func (c *Checker) keyIssuers(m revocation.Match) (names []string) {
 	if iss, ok := m.Get("iss"); ok {
 		written, _ := iss.AsString()
 		written, _ = policy.KnownIssuer(written)
-		if slices.Contains(names, written) { // an exact name wins over patterns
-			return []string{written}
-		}
-		return slices.DeleteFunc(names, func(name string) bool { return !revocation.MatchIssuer(name, written) })
+		reached := append(policy.OtherNames(written), written)
+		return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+			return !slices.ContainsFunc(reached, func(iss string) bool { // an exact name wins over patterns
+				return name == iss || revocation.MatchIssuer(name, iss) && !slices.Contains(names, iss)
+			})
+		})
 	}
 	return names
 }

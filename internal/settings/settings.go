@@ -67,6 +67,7 @@ var fields = []field{
 	{"client_claim", "", true, "client_id", func(s *revocation.Settings) string { return s.ClientClaim }},
 	{"tenant_claim", "", true, "tenant_id", func(s *revocation.Settings) string { return s.TenantClaim }},
 	{"actor_claim", "", false, "unset", func(s *revocation.Settings) string { return s.ActorClaim }},
+	{"user_pool", "", false, "unset", func(s *revocation.Settings) string { return s.UserPool }},
 	{lifetime, "--token-lifetime", false, "", func(s *revocation.Settings) string {
 		return duration(s.MaxTokenLifetime)
 	}},

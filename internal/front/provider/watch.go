@@ -71,7 +71,11 @@ func (f *Front) watch(ctx context.Context, i *token.Issuer) {
 	for ctx.Err() == nil {
 		now, _ := f.checker.Clocks()
 		before := r.Gap
-		err := r.poll(ctx, now, f.checker.Policy().Settings(i.Name).MaxTokenLifetime+maxAge)
+		policy, lifetime := f.checker.Policy(), time.Duration(0)
+		for _, name := range append(policy.OtherNames(i.Name), i.Name) {
+			lifetime = max(lifetime, policy.Settings(name).MaxTokenLifetime)
+		}
+		err := r.poll(ctx, now, lifetime+maxAge)
 		more := r.apply(ctx, func(list []target, err error) bool { return f.applyEvent(ctx, i, list, err) })
 		if ctx.Err() != nil {
 			return

@@ -1,0 +1,54 @@
+package revocation
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestOtherNames(t *testing.T) {
+	const v1, v2 = "https://sts.windows.net/", "https://login.microsoftonline.com/"
+	p := Policy{Issuers: map[string]Settings{
+		v1 + "*/": {}, v2 + "*/v2.0": {}, v2 + "own/v2.0": {UserPool: "own"}, "own": {UserPool: "own"},
+		v1 + "split/": {UserPool: "one"}, v2 + "split/v2.0": {UserPool: "two"},
+		"https://accounts.google.com": {},
+		"*.example":                   {UserPool: "shop"}, "*.eu.example": {UserPool: "shop"}, "staff.example": {UserPool: "staff"},
+		"": {UserPool: "app"}, "app": {UserPool: "app"},
+	}}
+	if err := p.Validate(); err != nil {
+		t.Fatal(err)
+	}
+	for _, names := range [][]string{
+		{v1 + "t/", v2 + "t/v2.0"},
+		{v1 + "own/", v2 + "own/v2.0", "own"},
+		{v1 + "split/"},
+		{"https://accounts.google.com"},
+		{"t.example", "t.eu.example"},
+		{"staff.example"},
+		{"staff.eu.example"},
+		{"", "app"},
+		{"unknown"},
+	} {
+		slices.Sort(names)
+		for _, name := range names {
+			if got := slices.Sorted(slices.Values(append(p.OtherNames(name), name))); !slices.Equal(got, names) {
+				t.Errorf("%q has the names %q, want %q", name, got, names)
+			}
+		}
+	}
+}
+
+func TestUserPoolRefused(t *testing.T) {
+	pool := Settings{UserPool: "shop"}
+	for _, issuers := range []map[string]Settings{
+		{"a": pool, "b/*": pool},
+		{"a/*/*": pool, "b/*/*": pool},
+		{"a": pool, "b": {UserPool: "shop", ActorClaim: "agents"}},
+	} {
+		p := Policy{Issuers: issuers}
+		if err := p.Validate(); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "user_pool") {
+			t.Errorf("%q: %v", p.IssuerNames(), err)
+		}
+	}
+}

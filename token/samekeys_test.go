@@ -1,0 +1,50 @@
+package token
+
+import (
+	"bytes"
+	"context"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+)
+
+func TestSameKeysAreLogged(t *testing.T) {
+	file := func(letter string) []string {
+		path := filepath.Join(t.TempDir(), "secret")
+		if err := os.WriteFile(path, []byte(strings.Repeat(letter, 64)), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return []string{path}
+	}
+	for _, c := range []struct {
+		a, b   Issuer
+		secret string // of b
+		lines  int
+	}{
+		{Issuer{Name: "a"}, Issuer{Name: "b"}, "x", 2},
+		{Issuer{Name: "a"}, Issuer{Name: "b"}, "y", 0},
+		{Issuer{Name: "a/*"}, Issuer{Name: "a/b"}, "x", 0},
+		{Issuer{Name: "a", UserPool: "shop"}, Issuer{Name: "b", UserPool: "shop"}, "x", 0},
+		{Issuer{Name: "a", UserPool: "shop"}, Issuer{Name: "b", UserPool: "staff"}, "x", 0},
+		{Issuer{Name: "https://sts.windows.net/t/"}, Issuer{Name: "https://sts.windows.net/u/"}, "x", 0},
+	} {
+		c.a.SecretFiles, c.b.SecretFiles = file("x"), file(c.secret)
+		synctest.Test(t, func(t *testing.T) {
+			var log bytes.Buffer
+			v, err := NewVerifier(Config{Issuers: []Issuer{c.a, c.b}, Logger: hclog.New(&hclog.LoggerOptions{Output: &log})})
+			if err != nil {
+				t.Fatal(err)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			if err := v.Run(ctx); err != nil || strings.Count(log.String(), "same key") != c.lines {
+				t.Errorf("%s and %s: %v: want %d warnings:\n%s", c.a.Name, c.b.Name, err, c.lines, &log)
+			}
+		})
+	}
+}

@@ -1,0 +1,213 @@
+package rpc_test
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/token"
+)
+
+// app signs tokens and asks a node about them.
+type app struct {
+	*apitest.Fixture
+	t *testing.T
+}
+
+func newApp(t *testing.T) app {
+	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer})
+	lateInTheSecond(f)
+	return app{f, t}
+}
+
+// sign returns a token without jti, unless claims has one, that is issued this many seconds from the start.
+func (a app) sign(seconds int64, claims string) string {
+	iat := apitest.Noon.Unix() + seconds
+	return apitest.Sign(a.t, fmt.Sprintf(`{"jti":null,"iat":%d,"exp":%d,%s}`, iat, iat+3600, claims))
+}
+
+// want checks a token as it is, and by its payload.
+func (a app) want(verdict, what, raw string) {
+	a.t.Helper()
+	for field, value := range map[string]string{"token": raw, "payload": strings.Split(raw, ".")[1]} {
+		if r := a.Post("Check", fmt.Sprintf(`{%q:%q}`, field, value)); r.Field("verdict") != "VERDICT_"+verdict {
+			a.t.Errorf("%s, by its %s: %+v, want %s", what, field, r, verdict)
+		}
+	}
+}
+
+func (a app) logout(raw, more string) (notes string) {
+	a.t.Helper()
+	r := a.Post("Logout", `{"token":"`+raw+`"`+more+`}`)
+	if r.Code != "ok" {
+		a.t.Errorf("%+v", r)
+	}
+	return noteKinds(r)
+}
+
+func (a app) oauthRevoke(raw string) int {
+	res, _ := a.SendForm("/oauth2/revoke", url.Values{"token": {raw}})
+	return res.StatusCode
+}
+
+func TestLogoutWithRepeatedIDs(t *testing.T) {
+	t.Parallel()
+	const uuid = "7c9e6679-7425-40de-944b-e07fc1f90a$"
+	for _, claims := range []string{ // $ is the user's number
+		`"sub":"$","sid":"$"`, `"sub":$,"sid":"user-$","jti":"$"`, `"sub":"$","sid":"web"`, `"sub":"$","sid":1`,
+		`"sub":"` + uuid + `","sid":"` + uuid + `"`, `"sub":"u$@shop.test","userId":$,"sessionId":$`,
+		`"sub":"$","jti":"$"`, `"sub":"$","jti":"4f1g23a12aa"`, `"sub":"$","jti":"unique-token-id-here"`,
+	} {
+		for _, scope := range []string{"SESSION", "OTHER_DEVICES", "EVERYWHERE"} {
+			t.Run(scope+claims, func(t *testing.T) {
+				t.Parallel()
+				a, ann := newApp(t), strings.ReplaceAll(claims, "$", "41")
+				session := strings.Contains(claims, `"sid"`) || strings.Contains(claims, "session")
+				notes := a.logout(a.sign(-60, ann), `,"scope":"LOGOUT_SCOPE_`+scope+`"`)
+				if strings.Contains(notes, "repeated_session") != (session && scope != "EVERYWHERE") {
+					t.Errorf("notes: %s", notes)
+				}
+				here, there := "REVOKED", "REVOKED"
+				if scope == "OTHER_DEVICES" {
+					here = "ACTIVE"
+				} else if scope == "SESSION" && !session {
+					there = "ACTIVE"
+				}
+				a.want(here, "this device", a.sign(-60, ann))
+				a.want(there, "an older device", a.sign(-90, ann))
+				a.want(there, "a newer device", a.sign(-30, ann))
+				a.want("ACTIVE", "another user", a.sign(-60, strings.ReplaceAll(claims, "$", "42")))
+				a.want("ACTIVE", "the next login", a.sign(1, ann))
+			})
+		}
+	}
+}
+
+func TestLogoutWithShortIDs(t *testing.T) {
+	t.Parallel()
+	a := newApp(t)
+	const row = `"sub":"ann","sid":17`
+	refresh := a.sign(-900, `"sid":17,"type":"refresh"`)
+	float := fmt.Sprintf(`"sub":"ann","jti":"29","exp":%d.25`, apitest.Noon.Unix()+600)
+	notes := a.logout(a.sign(-60, row), `,"refreshToken":"`+refresh+`"`) +
+		a.logout(a.sign(-60, `"sub":"ann","jti":"28"`), "") + a.logout(a.sign(-60, float), "")
+	if notes != "" {
+		t.Errorf("notes: %s", notes)
+	}
+	a.want("REVOKED", "an earlier token", a.sign(-900, row))
+	a.want("REVOKED", "a later token", a.sign(1, row))
+	a.want("REVOKED", "a token without the user", refresh)
+	a.want("REVOKED", "a token with a fraction in exp", a.sign(-60, float))
+	a.want("ACTIVE", "another user", a.sign(-60, `"sub":"bob","sid":17`))
+	a.logout(a.sign(-60, `"sub":"5","sid":5`), "") // a row number may equal the user's by chance
+	a.Advance(time.Minute)
+	redis := apitest.DialRedis(t, a.ServeRedis())
+	for _, ids := range []string{"SESSION 17", "SESSION 17 USER ann", "SESSION 5", "ID 28", "ID 28 USER ann"} {
+		if got := redis.Do(strings.Fields("REVOKD.CHECK " + ids)...); !strings.Contains(got, "revoked") {
+			t.Errorf("%s: %s", ids, got)
+		}
+	}
+	for _, some := range []string{`"jti":"28"`, `"jti":"28","sub":"ann"`, `"jti":"28","azp":"web"`, `"sid":"17"`} {
+		r := a.Post("Check", fmt.Sprintf(`{"claims":{"iss":%q,"iat":%d,%s}}`, apitest.AppIssuer, apitest.Noon.Unix(), some))
+		if r.Field("verdict") != "VERDICT_REVOKED" {
+			t.Errorf("%s: %+v", some, r)
+		}
+	}
+}
+
+// Nothing tells this sid from a row number, so it must not exempt the other devices.
+func TestOtherDevicesWithShortSession(t *testing.T) {
+	t.Parallel()
+	a := newApp(t)
+	const ann = `"sub":"ann","sid":41`
+	a.logout(a.sign(-60, ann), `,"scope":"LOGOUT_SCOPE_OTHER_DEVICES"`)
+	a.want("ACTIVE", "this token", a.sign(-60, ann))
+	a.want("ACTIVE", "its refresh token", a.sign(-60, ann+`,"type":"refresh"`))
+	a.want("REVOKED", "another device", a.sign(-30, ann))
+}
+
+func TestReplayedLogoutEndsNoLaterLogin(t *testing.T) {
+	t.Parallel()
+	a := newApp(t)
+	const ann = `"sub":"41","sid":"41","type":"refresh"`
+	for range 2 {
+		if status := a.oauthRevoke(a.sign(-60, ann)); status != http.StatusOK {
+			t.Error(status)
+		}
+		a.Advance(time.Minute)
+	}
+	a.want("REVOKED", "the token", a.sign(-60, ann))
+	a.want("ACTIVE", "the login in between", a.sign(30, ann))
+}
+
+func TestLogoutEndsSuccessors(t *testing.T) {
+	t.Parallel()
+	for way, logout := range map[string]func(a app, spent string){
+		"beside the token": func(a app, spent string) { a.logout(a.sign(-9, `"sub":"ann"`), `,"refreshToken":"`+spent+`"`) },
+		"as the token":     func(a app, spent string) { a.logout(spent, "") },
+		"OAuth":            func(a app, spent string) { a.oauthRevoke(spent) },
+	} {
+		for _, jti := range []string{`null`, `"r7"`, `"ann"`, `"7c9e6679-7425-40de-944b-e07fc1f90ae7"`} {
+			t.Run(way+jti, func(t *testing.T) {
+				t.Parallel()
+				a := newApp(t)
+				spent := a.sign(-60, `"sub":"ann","jti":`+jti)
+				sid := a.Post("Rotate", `{"token":"`+spent+`"}`).Field("next.sid")
+				next := a.sign(0, `"sub":"ann","gen":1,"sid":"`+sid+`"`)
+				a.want("ACTIVE", "the successor", next)
+				logout(a, spent)
+				a.want("REVOKED", "the successor", next)
+			})
+		}
+	}
+}
+
+func TestOAuthKnowsEveryRefreshToken(t *testing.T) {
+	t.Parallel()
+	a := newApp(t)
+	for i, mark := range []string{
+		`"typ":"Refresh"`, `"token_use":"refresh"`, `"tokenType":"refresh"`, `"type":"refresh_token"`,
+	} {
+		session := fmt.Sprintf(`"sub":"ann","sid":"s%d"`, i)
+		raw := a.sign(-60, session+","+mark)
+		if good, bad := a.oauthRevoke(raw), a.oauthRevoke(raw[:len(raw)-8]+"AAAAAAAA"); good != 200 || bad != 400 {
+			t.Errorf("%s: %d, and %d with another signature", mark, good, bad)
+		}
+		a.want("REVOKED", mark, a.sign(-60, session))
+	}
+}
+
+func TestLogoutSaysWhatMaySurvive(t *testing.T) {
+	t.Parallel()
+	const (
+		byID    = `{"who":{"user":"7"},"scope":"LOGOUT_SCOPE_EVERYWHERE"}`
+		ann     = `"sub":"7","sid":"s7"`
+		session = `{"token":"$A"}`
+	)
+	for _, c := range []struct{ name, access, method, other, request, notes string }{
+		{"careful", ann, "Rotate", ann + `,"type":"refresh"`, byID, ""},
+		{"machine", ann, "Check", `"client_id":"cron"`, byID, ""},
+		{"number among names", `"sub":"User:7"`, "Check", `"sub":"ann8"`, byID, "form_not_seen "},
+		{"before sub", ann, "Check", `"account":{"id":7}`, byID, "may_miss "},
+		{"by token", ann, "Check", `"account":{"id":7}`, `{"token":"$A","scope":"LOGOUT_SCOPE_EVERYWHERE"}`, "may_miss "},
+		{"rotated without user", ann, "Rotate", `"jti":"r7"`, byID, "may_miss "},
+		{"rotated without session", ann, "Rotate", `"sub":"7"`, session, "needs_refresh_token "},
+		{"refresh token passed", ann, "Rotate", `"sub":"7"`, `{"token":"$A","refreshToken":"$R"}`, ""},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			a := newApp(t)
+			access, other := a.sign(-60, c.access), a.sign(-60, c.other)
+			a.want("ACTIVE", "the token", access)
+			a.Post(c.method, `{"token":"`+other+`"}`)
+			r := a.Post("Logout", strings.NewReplacer("$A", access, "$R", other).Replace(c.request))
+			if r.Code != "ok" || noteKinds(r) != c.notes {
+				t.Errorf("%+v", r)
+			}
+		})
+	}
+}

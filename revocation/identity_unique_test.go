@@ -1,0 +1,48 @@
+package revocation
+
+import (
+	"encoding/base32"
+	"encoding/base64"
+	"encoding/hex"
+	"fmt"
+	"math/rand/v2"
+	"testing"
+)
+
+func TestUniqueness(t *testing.T) {
+	const user = "7c9e6679-7425-40de-944b-e07fc1f90ae7"
+	p := newTable(t, Policy{}).Policy()
+	c := claims(t, `{"sub":41,"oid":"`+user+`","email":"ann7@shop.test","account":{"id":77},"tid":"t9","ver":2}`)
+	for want, ids := range map[uniqueness][]string{
+		idRepeated: {
+			"41", "user-41", "77", "t9", user, "user:" + user, "ann7@shop.test", "0", "1", "12345", "abc123", "web",
+			"softtekJWT", "unique-token-id-123", "JWTServiceAccessToken", "00000000-0000-0000-0000-000000000000",
+		},
+		idShort:  {"2", "17", "410", "141", "s1", "4f1g23a12aa", "1793620800123"},
+		idUnique: {"6f1c2a9e-1b7d-4c3a-9e21-5b0c7d3e8f41", "41-6f1c2a9e1b7d4c3a", "1541815603606036480", "qzkvhwpxmtrbndlc"},
+	} {
+		for _, id := range ids {
+			if got := p.uniqueness(c, String(id)); got != want {
+				t.Errorf("%s: %d, want %d", id, got, want)
+			}
+		}
+	}
+}
+
+// A careful issuer must never look careless.
+func TestRandomIDsAreUnique(t *testing.T) {
+	p, c := newTable(t, Policy{}).Policy(), claims(t, `{"sub":"7"}`)
+	random, b := rand.NewChaCha8([32]byte{}), make([]byte, 16)
+	for range 10_000 {
+		_, _ = random.Read(b)
+		for _, id := range []string{
+			hex.EncodeToString(b[:12]), base32.StdEncoding.EncodeToString(b[:15]),
+			"sess_" + base64.RawURLEncoding.EncodeToString(b),
+			fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:]),
+		} {
+			if p.uniqueness(c, String(id)) != idUnique {
+				t.Error(id)
+			}
+		}
+	}
+}

@@ -1,0 +1,89 @@
+package revocation
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestSurvivors(t *testing.T) {
+	const ann = `"sub":"7"`
+	for name, c := range map[string]struct{ first, second, match, within, want string }{
+		"one kind":             {second: `"sub":8,"role":"admin"`},
+		"renamed claim":        {second: `"user_id":8`},
+		"before sub":           {second: `"account":{"id":7}`, want: "name no user in sub"},
+		"before sub, obscure":  {second: `"data":{"n":7},"scope":"read"`, want: "name no user in sub"},
+		"before sub, a client": {second: `"memberNo":7,"azp":"web"`, want: "name no user in sub"},
+		"expired":              {second: fmt.Sprintf(`"account":7,"exp":%d`, t0/1000-1)},
+		"another format":       {second: `"sub":"ann@shop.test"`, want: "by an e-mail address"},
+		"another id":           {first: `,"uid":9`, second: `"uid":9`, want: "in uid"},
+		"stated claim":         {first: `,"uid":7`, second: ann, match: "uid=7", want: "name no user in uid"},
+		"bare refresh token":   {second: `"type":"refresh","jti":"r"`, want: "some refresh tokens name no user"},
+		"machine":              {second: `"client_id":"cron","scope":"read"`},
+		"machine by name":      {second: `"service":"billing"`},
+		"machine by scope":     {second: `"scope":"read","jti":"j"`},
+		"machine in sub":       {second: `"sub":"cron@clients","azp":"cron"`},
+		"fast clock":           {second: fmt.Sprintf(`"sub":"8","iat":%d`, t0/1000+30), want: "dated ahead"},
+		"rounded iat":          {second: fmt.Sprintf(`"sub":"8","iat":%d`, t0/1000+1)},
+		"tenant asked for":     {first: `,"tid":"t"`, second: ann, match: "sub=7,tenant_id=t"},
+		"tenant of the credential": {
+			first: `,"tid":"t"`, second: ann, match: "sub=7,tenant_id=t", within: "tenant_id=t", want: "lack tenant_id",
+		},
+		"refresh without session": {
+			first: `,"sid":"s"`, second: ann + `,"typ":"Refresh"`, match: "sid=s", want: "name no session",
+		},
+		"other token without session": {first: `,"sid":"s"`, second: ann, match: "sid=s"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p, seen := newTable(t, Policy{Together: true}).Policy(), NewSeen()
+			seen.Add(p, claims(t, payloadOf(ann+c.first)), t0)
+			seen.Add(p, claims(t, payloadOf(c.second)), t0)
+			peer, restarted := NewSeen(), NewSeen()
+			peer.Merge(p, seen.Report(), t0)
+			stored, _ := seen.Marshal()
+			restarted.Unmarshal(stored)
+			if c.match == "" {
+				c.match = "sub=7"
+			}
+			r := &Request{Match: match(t, c.match), Within: match(t, c.within)}
+			for _, s := range []*Seen{seen, peer, restarted} {
+				notes := s.Survivors(p, r, ClassIssuedBefore, t0)
+				if (len(notes) == 0) != (c.want == "") || !strings.Contains(fmt.Sprint(notes), c.want) {
+					t.Errorf("%v, want %q", notes, c.want)
+				}
+				if notes := s.Survivors(p, r, ClassIssuedBefore, 2*ends*1000-t0); notes != nil {
+					t.Errorf("after the tokens have expired: %v", notes)
+				}
+			}
+			before := seen.Version()
+			seen.Merge(p, peer.Report(), t0)
+			if seen.Version() != before {
+				t.Error("a report that comes back changes the version, so nodes would share it for ever")
+			}
+		})
+	}
+}
+
+// Issuers have their own users, so their formats may differ.
+func TestSurvivorsOfAnotherIssuer(t *testing.T) {
+	p, seen := newTable(t, Policy{Issuers: map[string]Settings{"a": {}, "b": {}}}).Policy(), NewSeen()
+	seen.Add(p, claims(t, payloadOf(`"iss":"a","sub":"7"`)), t0)
+	seen.Add(p, claims(t, payloadOf(`"iss":"b","sub":"ann"`)), t0)
+	for m, warns := range map[string]bool{"sub=7": false, "sub=bob": false, "iss=b,sub=7": true, "sub=a@b": true} {
+		if notes := seen.Survivors(p, &Request{Match: match(t, m)}, ClassIssuedBefore, t0); (notes != nil) != warns {
+			t.Errorf("%s: %v", m, notes)
+		}
+	}
+}
+
+func TestKindsAreBounded(t *testing.T) {
+	p, seen := newTable(t, Policy{Together: true}).Policy(), NewSeen()
+	for i, name := range fallbacks[placeUser].early {
+		for _, id := range []string{`7`, `"ann"`, `"a@b"`, `7,"sid":"s"`} {
+			seen.Add(p, claims(t, payloadOf(fmt.Sprintf(`%q:%s,"exp":%d`, name, id, ends+int64(i)*1000))), t0)
+		}
+	}
+	if n := len(seen.issuers[""].Kinds); n != seenKinds {
+		t.Errorf("%d kinds", n)
+	}
+}

@@ -147,13 +147,18 @@ func (p *Policy) LogoutToken(c *Claims, place Place) Place {
 	return Place{Match: hash, Also: also}
 }
 
-// Keep returns the matches that exempt a token from a cutoff: its session if it has one, else the token itself. Other
-// devices may share an id that is not evidently unique. So a short session id exempts only the tokens that were issued
-// together with c, and a repeated one is ignored. Errors are *FieldError.
-func (p *Policy) Keep(c *Claims) ([]Match, error) {
+// Keep returns the matches that exempt a token from a cutoff: its session if it has one, else the token itself. It
+// ignores a session id that other logins evidently share. Errors are *FieldError.
+func (p *Policy) Keep(c *Claims) ([]Match, error) { return p.exemption(c, false) }
+
+// LogoutKeep is like [Policy.Keep], but a short session id, which may be the user's, exempts only the tokens that were
+// issued together with c. For revokd's own packages only.
+func (p *Policy) LogoutKeep(c *Claims) ([]Match, error) { return p.exemption(c, true) }
+
+func (p *Policy) exemption(c *Claims, strict bool) ([]Match, error) {
 	session, id, noSession := p.sessionOf(c)
 	usable := noSession == nil && id != idRepeated
-	if id == idShort {
+	if id == idShort && strict {
 		session, usable = p.withTime(session, c, IAT, origIAT, "exp")
 		float := func(m claim) bool { return c.Find(m.name).float() } // exemptions do not compare floats
 		usable = usable && !slices.ContainsFunc(session.claims, float)

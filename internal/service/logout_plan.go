@@ -158,7 +158,7 @@ func (p *logoutPlan) foreign(c *revocation.Claims, refresh *presented, scope Log
 
 // exempt exempts a token's session, or the token, from the cutoff.
 func (p *logoutPlan) exempt(c *revocation.Claims) {
-	kept, err := p.policy.Keep(c)
+	kept, err := p.policy.LogoutKeep(c)
 	switch {
 	case err != nil:
 		p.notes = append(p.notes, keepIgnored(refusal.Of(err).Message))

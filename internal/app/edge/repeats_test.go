@@ -50,7 +50,7 @@ func TestRepeatsAreSummedUp(t *testing.T) {
 	}
 	okta := "Bearer " + apitest.Sign(t, fmt.Sprintf(
 		`{"header":{"typ":"global-token-revocation+jwt"},"sub":"client","aud":%q,"iat":%d}`, address, apitest.Noon.Unix()))
-	session := f.Mint(devissuer.Params{Sub: "canary-ann", Sid: "canary-old", IssuedAt: old})
+	session := f.Mint(devissuer.Params{Sub: "canary-ann", Sid: "canary-9", IssuedAt: old})
 	requests := []struct {
 		path, body, authorization string
 		status                    int

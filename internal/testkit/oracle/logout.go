@@ -1,6 +1,7 @@
 package oracle
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"math/rand/v2"
 	"time"
@@ -115,12 +116,17 @@ func (p *Person) issue(name string, device int, at time.Time, refresh bool) Held
 		c.put(a.claim, value)
 	}
 	if a.sid {
-		c["sid"] = fmt.Sprintf("s-%d-%d", p.number, device)
+		c["sid"] = randomID(a.seed, p.number, device)
 	}
 	if a.jti {
-		c["jti"] = fmt.Sprintf("j-%d-%d-%d-%t", p.number, device, at.Unix(), refresh)
+		c["jti"] = randomID(a.seed, p.number, device, at.Unix(), refresh)
 	}
 	return Held{Name: name, Claims: c, Text: Sign("JWT", c), device: device}
+}
+
+// randomID returns an id that looks random, and is the same for the same parts.
+func randomID(parts ...any) string {
+	return fmt.Sprintf("%.16x", sha256.Sum256(fmt.Appendln(nil, parts...)))
 }
 
 // MayFail reports whether the person's logout may report a failure.

@@ -57,6 +57,11 @@ func (t *Table) SpellFor(seen *Seen, r Request, wall, guarded int64) (Plan, erro
 		if _, byID := m.Get("jti"); byID && r.Token != nil && its != iss {
 			return nil // a token at hand has only one iss
 		}
+		_, anonymous := m.Get(tokenNoUser)
+		theirs := p.settings(its.s).UserClaim
+		if anonymous && r.Cutoff && theirs != "" && theirs != p.settings(iss.s).UserClaim {
+			return nil // all tokens of this name may lack sub, so a repeated session id would match those of other users
+		}
 		one := r
 		one.Match, one.Keep = m, nil
 		// A token.nokid record, for checks without a key id, is shared by all signing keys. It gets no exemptions.

@@ -58,10 +58,10 @@ func TestSeveralNames(t *testing.T) {
 			"session":       {{"Logout", `"token":"TOKEN"`, "-++"}},
 			"everywhere":    {{"Logout", `"token":"TOKEN","scope":"LOGOUT_SCOPE_EVERYWHERE"`, "--+"}},
 			"other devices": {{"Logout", `"token":"TOKEN","scope":"LOGOUT_SCOPE_OTHER_DEVICES"`, "+-+"}},
-			"by id":         {{"Revoke", `WHO,"keep":{"session":"second-session-of-ann"}`, "-++"}},
+			"by id":         {{"Revoke", `WHO,"keep":{"session":"second-9f3b7c1e58d2-ann"}`, "-++"}},
 			"token": {
 				{"Revoke", `"token":"TOKEN"`, "+++"},
-				{"Revoke", `"match":{"claims":{"iss":ISS,"jti":"in-first-session-of-ann"}}`, "-++"},
+				{"Revoke", `"match":{"claims":{"iss":ISS,"jti":"in-first-9f3b7c1e58d2-ann"}}`, "-++"},
 			},
 			"block": {{"Block", "WHO", "--+"}, {"Unblock", "WHO", "+++"}},
 			"threshold": {
@@ -78,7 +78,7 @@ func TestSeveralNames(t *testing.T) {
 				sign := func(iss, user, session string) string {
 					s := f.Node.Policy().Settings(iss)
 					return apitest.Sign(t, fmt.Sprintf(`{"header":{"kid":"k"},"ver":1,"iss":%q,%q:%q,%q:%q,"jti":"in-%[5]s",%s}`,
-						iss, cmp.Or(s.UserClaim, "sub"), user, s.SessionClaim, session+"-session-of-"+user,
+						iss, cmp.Or(s.UserClaim, "sub"), user, s.SessionClaim, session+"-9f3b7c1e58d2-"+user,
 						issuedAt(-time.Hour)))
 				}
 				fill := strings.NewReplacer("TOKEN", sign(c.a, "ann", "first"), "ISS", `"`+c.a+`"`,
@@ -153,7 +153,7 @@ func TestOtherIssuerLeftOut(t *testing.T) {
 	} {
 		f := apitest.WithIssuers(t, entries...)
 		iss := entries[0].Name
-		raw := `"token":"` + apitest.Sign(t, `{"iss":"`+iss+`","sub":"ann","sid":"first-session-of-ann"}`) + `"`
+		raw := `"token":"` + apitest.Sign(t, `{"iss":"`+iss+`","sub":"ann","sid":"first-9f3b7c1e58d2-ann"}`) + `"`
 		for request, want := range map[[2]string]bool{
 			{"Logout", raw + `,"scope":"LOGOUT_SCOPE_EVERYWHERE"`}:    true,
 			{"Revoke", `"who":{"issuer":"` + iss + `","user":"ann"}`}: true,
@@ -165,6 +165,19 @@ func TestOtherIssuerLeftOut(t *testing.T) {
 			if strings.Contains(answer, "other_issuer") != want || want && !strings.Contains(answer, why) {
 				t.Errorf("%s: %s: %s", why, request[0], answer)
 			}
+		}
+	}
+}
+
+// Tokens that have their user in a configured claim are not taken for tokens without a user.
+func TestNamesWithRepeatedSession(t *testing.T) {
+	t.Parallel()
+	f := apitest.WithIssuers(t, token.Issuer{Name: "a", UserPool: "shop"},
+		token.Issuer{Name: "b", UserPool: "shop", UserClaim: "person"})
+	write(f, "Logout", `"token":"`+apitest.Sign(t, `{"iss":"a","sub":"ann","sid":"web"}`)+`"`)
+	for user, want := range map[string]bool{"ann": false, "bob": true} {
+		if gatewayAllows(f, apitest.Sign(t, `{"iss":"b","sid":"web","person":"`+user+`"}`)) != want {
+			t.Errorf("%s is accepted: %t", user, !want)
 		}
 	}
 }

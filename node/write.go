@@ -526,8 +526,9 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 	if r.Action == revocation.Withdraw {
 		return plan, n.canWithdraw()
 	}
-	r.Match = plan.Main().Match // planning may have corrected the issuer's trailing slash
-	if note, ok := n.seen.all.Unmatched(n.Policy(), r.Match); ok {
+	r.Match = plan.Main().Match                                    // planning may have corrected the issuer's trailing slash
+	ownSession := r.Token != nil && n.Policy().OneSession(r.Match) // may be a token family that no token names yet
+	if note, ok := n.seen.all.Unmatched(n.Policy(), r.Match); ok && !ownSession {
 		plan.Notes = append(plan.Notes, note)
 	} else if r.Action != revocation.Unblock {
 		plan.Notes = append(plan.Notes, n.seen.all.Survivors(n.Policy(), &r, plan.Main().Class, wall.UnixMilli())...)

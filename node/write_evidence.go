@@ -73,6 +73,11 @@ func (n *Node) SawAs(c *revocation.Claims, refresh bool) {
 	n.seen.all.AddAs(policy, c, refresh, now)
 }
 
+// RefreshSurvives is [revocation.Seen.RefreshSurvives]. For revokd's own packages only.
+func (n *Node) RefreshSurvives(c *revocation.Claims) bool {
+	return n.seen.all.RefreshSurvives(n.Policy(), c, n.Now())
+}
+
 // Report describes the tokens that a node or a client replica has seen: see [revocation.Seen.Report]. For revokd's own
 // packages only.
 type Report struct {

@@ -16,8 +16,11 @@ type uniqueness uint8
 const (
 	idUnique   uniqueness = iota // long enough to be random
 	idShort                      // may be a row number, but also the user's or a constant
-	idRepeated                   // a word, a placeholder, or the id of the token's user, client or tenant
+	idConstant                   // a word, a placeholder, or the id of the token's client or tenant
+	idOfUser                     // the id of the token's user
 )
+
+func (u uniqueness) repeats() bool { return u >= idConstant }
 
 const minUniqueBytes = 16
 
@@ -30,12 +33,8 @@ var (
 
 func (p *Policy) uniqueness(c *Claims, id Value) uniqueness {
 	text, settings := textOf(id), p.settings(c.Issuer())
-	owners := []Value{c.id("sub", settings)}
-	for role, name := range settings.roles() {
-		if rolePlaces[role] != placeSession {
-			owners = append(owners, c.id(name, settings))
-		}
-	}
+	roles := settings.roles()
+	owners := []Value{c.id("sub", settings), c.id(roles[0], settings)}
 	for _, o := range c.others {
 		place, ok := roleOf(o.name)
 		if o.name != settings.SessionClaim && (ok && place == placeUser || personalID.MatchString(o.name)) {
@@ -50,8 +49,12 @@ func (p *Policy) uniqueness(c *Claims, id Value) uniqueness {
 		return owner.names() && found && !digits(before+after) && constant(before+after)
 	}
 	switch {
-	case text == "1", constant(text), slices.ContainsFunc(owners, derived):
-		return idRepeated
+	case text == "1":
+		return idConstant
+	case slices.ContainsFunc(owners, derived):
+		return idOfUser
+	case constant(text), derived(c.id(roles[2], settings)), derived(c.id(roles[3], settings)):
+		return idConstant
 	case len(text) < minUniqueBytes:
 		return idShort
 	}
@@ -67,18 +70,14 @@ func (p *Policy) sessionOf(c *Claims) (Match, uniqueness, error) {
 	if err != nil {
 		return m, 0, err
 	}
-	return m, p.uniqueness(c, idIn(m)), nil
-}
-
-// idIn returns the id in a match that has at most iss besides.
-func idIn(m Match) Value {
-	return m.claims[max(0, slices.IndexFunc(m.claims, func(c claim) bool { return c.name != "iss" }))].value
+	i := slices.IndexFunc(m.claims, func(c claim) bool { return c.name != "iss" })
+	return m, p.uniqueness(c, m.claims[max(i, 0)].value), nil
 }
 
 // SessionRepeats reports whether other logins evidently have the same session id as c. For revokd's own packages only.
 func (p *Policy) SessionRepeats(c *Claims) bool {
 	_, id, _ := p.sessionOf(c)
-	return id == idRepeated
+	return id.repeats()
 }
 
 // LogoutSession returns the requests that end the session of c, and hit no other user. It returns none if c has no
@@ -89,16 +88,15 @@ func (p *Policy) LogoutSession(c *Claims, refresh bool) []Request {
 	user, nameless := p.User(c)
 	_, dated := p.IssuedAt(c)
 	// Where a token names no user, a short session id is often the user's. Only refresh tokens commonly lack the user.
-	repeats := id == idRepeated || nameless != nil && dated && !refresh
+	repeats := id.repeats() || nameless != nil && dated && !refresh
 	switch {
-	case err != nil, id == idRepeated && (!dated || nameless != nil && formOf(idIn(session)) == formText):
+	case err != nil, id.repeats() && !dated, id == idConstant && nameless != nil:
 		return nil
 	case id == idUnique:
 		return []Request{{Match: session}}
 	}
 	r, anonymous := Request{Match: session.with(user), Cutoff: repeats}, session.plus(tokenNoUser, noUser)
-	// If the user is in a configured claim, anonymous matches all tokens, and so those of other users if the id repeats.
-	if nameless == nil && (!repeats || !c.known[placeUser].vacant()) {
+	if nameless == nil && id != idConstant { // with a constant, the tokens without a user may be anybody's
 		r.Also = []Match{anonymous}
 	}
 	if !repeats {
@@ -136,12 +134,21 @@ func (p *Policy) LogoutToken(c *Claims, place Place) Place {
 	if !ok {
 		return place
 	}
-	byClaims, given := timed.plus(tokenGiven, *c.given()), *c.given()
-	if user, err := p.User(c); err == nil { // no reserved claim, so that replicas of earlier releases find it
-		byClaims = timed.with(user)
+	id, given := c.known[placeID], *c.given()
+	also := []Match{place.Match.plus(tokenGiven, givenIDs)}
+	if id.kind == KindInt { // lookups have strings
+		also = append(also, also[0].plus("jti", String(textOf(id))))
 	}
-	also := []Match{byClaims, place.Match.plus(tokenGiven, givenIDs)}
-	if given == givenClaims && p.uniqueness(c, c.known[placeID]) == idShort {
+	user, nameless := p.User(c)
+	if nameless != nil {
+		return Place{Match: hash, Also: append(also, timed.plus(tokenGiven, given))}
+	}
+	// The rest is for checks by claims: those with the user and exp, and those that lack one of them.
+	also = append(also, timed.with(user))
+	if issued, ok := p.withTime(place.Match, c, IAT); ok && c.hasExp {
+		also = append(also, issued.with(user))
+	}
+	if given == givenClaims && p.uniqueness(c, id) == idShort {
 		also = append(also, place.Match.plus(tokenGiven, givenSome))
 	}
 	return Place{Match: hash, Also: also}
@@ -157,7 +164,7 @@ func (p *Policy) LogoutKeep(c *Claims) ([]Match, error) { return p.exemption(c, 
 
 func (p *Policy) exemption(c *Claims, strict bool) ([]Match, error) {
 	session, id, noSession := p.sessionOf(c)
-	usable := noSession == nil && id != idRepeated
+	usable := noSession == nil && !id.repeats()
 	if id == idShort && strict {
 		session, usable = p.withTime(session, c, IAT, origIAT, "exp")
 		float := func(m claim) bool { return c.Find(m.name).float() } // exemptions do not compare floats

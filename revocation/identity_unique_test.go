@@ -14,8 +14,9 @@ func TestUniqueness(t *testing.T) {
 	p := newTable(t, Policy{}).Policy()
 	c := claims(t, `{"sub":41,"oid":"`+user+`","email":"ann7@shop.test","account":{"id":77},"tid":"t9","ver":2}`)
 	for want, ids := range map[uniqueness][]string{
-		idRepeated: {
-			"41", "user-41", "77", "t9", user, "user:" + user, "ann7@shop.test", "0", "1", "12345", "abc123", "web",
+		idOfUser: {"41", "user-41", "77", user, "user:" + user, "ann7@shop.test"},
+		idConstant: {
+			"t9", "0", "1", "12345", "abc123", "web",
 			"softtekJWT", "unique-token-id-123", "JWTServiceAccessToken", "00000000-0000-0000-0000-000000000000",
 		},
 		idShort:  {"2", "17", "410", "141", "s1", "4f1g23a12aa", "1793620800123"},

@@ -57,11 +57,6 @@ func (t *Table) SpellFor(seen *Seen, r Request, wall, guarded int64) (Plan, erro
 		if _, byID := m.Get("jti"); byID && r.Token != nil && its != iss {
 			return nil // a token at hand has only one iss
 		}
-		_, anonymous := m.Get(tokenNoUser)
-		theirs := p.settings(its.s).UserClaim
-		if anonymous && r.Cutoff && theirs != "" && theirs != p.settings(iss.s).UserClaim {
-			return nil // all tokens of this name may lack sub, so a repeated session id would match those of other users
-		}
 		one := r
 		one.Match, one.Keep = m, nil
 		// A token.nokid record, for checks without a key id, is shared by all signing keys. It gets no exemptions.
@@ -234,7 +229,7 @@ func spellValue(name string, v Value, somebody bool) []Value {
 			return []Value{String(strings.ToLower(v.s))}
 		}
 		return nil
-	case i == placeIssuer || i == placeID || i >= placeKey:
+	case i == placeIssuer || i == placeID || i >= placeKey, v.kind == KindInt && (name == IAT || name == "exp"):
 		return nil
 	case v.kind == KindInt:
 		return []Value{String(strconv.FormatInt(v.n, 10))}

@@ -176,7 +176,7 @@ func (t *Table) EndSuccessors(c *Claims, payload func() []byte, refresh bool, no
 	mark, _ := t.HeldMark(&r, now)
 	end = p.EndSession(&r)
 	user, nameless := p.User(c)
-	if id := c.known[placeID]; id.names() && p.uniqueness(c, id) == idRepeated && nameless == nil {
+	if id := c.known[placeID]; id.names() && p.uniqueness(c, id).repeats() && nameless == nil {
 		// The family is derived from the jti, so other users and later logins have it too.
 		return Request{Match: end.Match.with(user), Cutoff: true}, mark.Class != 0
 	}

@@ -41,7 +41,7 @@ const (
 	NoteFormNotSeen = "form_not_seen"
 	// NoteMayMiss: the write does not reach every kind of token in use, so tokens of the user may stay valid.
 	NoteMayMiss = "may_miss"
-	// NoteNeedsRefreshToken: a session was revoked, but some refresh tokens in use name no session.
+	// NoteNeedsRefreshToken: a logout lacks the refresh token, and no session id leads to it.
 	NoteNeedsRefreshToken = "needs_refresh_token"
 	// NoteRepeatedSession: other logins have the same session id, so the logout could not single out the session.
 	NoteRepeatedSession = "repeated_session"

@@ -114,33 +114,39 @@ func (s *Seen) mergeKinds(t *seenTokens, r *reported, now int64) {
 	}
 }
 
-// Survivors returns warnings if r, a write for a user or a session, may miss a kind of token that is in use. class is
+// Survivors returns a warning if r, a write for a user or a session, may miss a kind of token that is in use. class is
 // its rule, and now is in Unix milliseconds.
-func (s *Seen) Survivors(p *Policy, r *Request, class Class, now int64) (notes []Note) {
+func (s *Seen) Survivors(p *Policy, r *Request, class Class, now int64) []Note {
 	if slices.ContainsFunc(r.Match.claims, func(c claim) bool { return namesToken(c.name) || NodeClaim(c.name) }) {
 		return nil
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var missed, elsewhere []string
-	reached, session := false, p.OneSession(r.Match)
-	for issuer, t := range s.of(p, r.Match) {
+	missed := s.missed(p, r.Match, r, class, now)
+	for _, m := range p.underOtherNames(r.Match) {
+		missed = append(missed, s.missed(p, m, r, class, now)...)
+	}
+	if len(missed) == 0 {
+		return nil
+	}
+	slices.Sort(missed)
+	missed = slices.Compact(missed)
+	return []Note{{NoteMayMiss, "tokens of this user may stay valid: " + strings.Join(missed[:min(len(missed), 4)], "; ")}}
+}
+
+// missed describes the kinds of tokens that neither m nor r.Also reaches. The caller holds s.mu.
+func (s *Seen) missed(p *Policy, m Match, r *Request, class Class, now int64) (missed []string) {
+	var elsewhere []string
+	reached, session := false, p.OneSession(m)
+	for issuer, t := range s.of(p, m) {
 		var causes []string
-		here, settings := false, p.settings(issuer)
-		for i := range t.Kinds {
-			k := &t.Kinds[i]
-			switch {
-			case k.Until < now:
-				continue
-			case session && !k.has(DefaultSessionClaim) && !k.has(settings.SessionClaim):
-				if k.Refresh {
-					notes = []Note{{NoteNeedsRefreshToken, "some refresh tokens in use name no session, and may stay " +
-						"valid: pass the refresh token to the logout, or add " + settings.SessionClaim + " to it"}}
-				}
+		here := false
+		for _, k := range t.Kinds {
+			if k.Until < now || session && !k.hasSession(p.settings(issuer)) {
 				continue
 			}
-			cause := t.escapes(k, p, r.Match, r)
-			if cause == "" || slices.ContainsFunc(r.Also, func(m Match) bool { return t.escapes(k, p, m, r) == "" }) {
+			cause := t.escapes(&k, p, m, r)
+			if cause == "" || slices.ContainsFunc(r.Also, func(m Match) bool { return t.escapes(&k, p, m, r) == "" }) {
 				here, cause = true, ""
 			}
 			if k.Ahead && class == ClassIssuedBefore {
@@ -160,15 +166,25 @@ func (s *Seen) Survivors(p *Policy, r *Request, class Class, now int64) (notes [
 		}
 	}
 	if !reached {
-		missed = elsewhere
+		return elsewhere
 	}
-	if len(missed) == 0 {
-		return notes
-	}
-	slices.Sort(missed)
-	missed = slices.Compact(missed)
-	return append(notes, Note{NoteMayMiss, "tokens of this user may stay valid: " +
-		strings.Join(missed[:min(len(missed), 4)], "; ")})
+	return missed
+}
+
+// RefreshSurvives reports whether refresh tokens are in use that the end of c's session does not reach, because they
+// or c name none. now is in Unix milliseconds.
+func (s *Seen) RefreshSurvives(p *Policy, c *Claims, now int64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	name, _ := p.entry(c.Issuer())
+	t, settings := s.issuers[name], p.settings(c.Issuer())
+	return t != nil && !settings.machine(c) && slices.ContainsFunc(t.Kinds, func(k tokenKind) bool {
+		return k.Refresh && k.Until >= now && (!k.hasSession(settings) || !settings.hasSession(c))
+	})
+}
+
+func (k *tokenKind) hasSession(s *Settings) bool {
+	return k.has(DefaultSessionClaim) || k.has(s.SessionClaim)
 }
 
 func (k *tokenKind) has(name string) bool {

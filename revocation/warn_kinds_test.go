@@ -29,9 +29,6 @@ func TestSurvivors(t *testing.T) {
 		"tenant of the credential": {
 			first: `,"tid":"t"`, second: ann, match: "sub=7,tenant_id=t", within: "tenant_id=t", want: "lack tenant_id",
 		},
-		"refresh without session": {
-			first: `,"sid":"s"`, second: ann + `,"typ":"Refresh"`, match: "sid=s", want: "name no session",
-		},
 		"other token without session": {first: `,"sid":"s"`, second: ann, match: "sid=s"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -73,6 +70,16 @@ func TestSurvivorsOfAnotherIssuer(t *testing.T) {
 		if notes := seen.Survivors(p, &Request{Match: match(t, m)}, ClassIssuedBefore, t0); (notes != nil) != warns {
 			t.Errorf("%s: %v", m, notes)
 		}
+	}
+}
+
+func TestSurvivorsUnderAnotherName(t *testing.T) {
+	pool := Settings{UserPool: "shop"}
+	p, seen := newTable(t, Policy{Issuers: map[string]Settings{"a": pool, "b": pool}}).Policy(), NewSeen()
+	seen.Add(p, claims(t, payloadOf(`"iss":"a","sub":"7"`)), t0)
+	seen.Add(p, claims(t, payloadOf(`"iss":"b","sub":"ann"`)), t0)
+	if seen.Survivors(p, &Request{Match: match(t, "iss=a,sub=7")}, ClassIssuedBefore, t0) == nil {
+		t.Error("no note")
 	}
 }
 

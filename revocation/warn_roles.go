@@ -100,8 +100,9 @@ func (s *Seen) claimsOf(p *Policy, m Match, role int) (matched, others []string)
 		if _, named := m.Get(stated); named && stated != place && t.has(stated) {
 			matched = append(matched, stated)
 			others = append(append(others, seen.Used...), seen.Beside...)
-		} else if _, named := m.Get(place); named && len(seen.Beside) > 0 {
-			matched, others = append(matched, seen.Used...), append(others, seen.Beside...)
+		} else if id, named := m.Get(place); named && len(seen.Beside) > 0 {
+			beside := slices.DeleteFunc(slices.Clone(seen.Beside), func(name string) bool { return t.rulesOut(name, id) })
+			matched, others = append(matched, seen.Used...), append(others, beside...)
 		}
 	}
 	slices.Sort(matched)
@@ -111,6 +112,14 @@ func (s *Seen) claimsOf(p *Policy, m Match, role int) (matched, others []string)
 		others = slices.DeleteFunc(others, func(name string) bool { return name == matched[0] })
 	}
 	return matched, slices.Compact(others)
+}
+
+// rulesOut reports whether name is a claim of the user's profile, such as email, that the caller cannot have meant by
+// id. A word proves nothing, because it may be a constant in sub.
+func (t *seenTokens) rulesOut(name string, id Value) bool {
+	fits := func(k tokenKind) bool { return k.has(name) && formOf(id).among(k.IDs[name]) }
+	return slices.Contains(formEmail.claims(), name) && len(t.Kinds) > 0 && !slices.ContainsFunc(t.Kinds, fits) &&
+		(formOf(id) != formText || strings.ContainsAny(id.s, "0123456789"))
 }
 
 // compareRanks sorts first the claims that are most likely to hold an id.

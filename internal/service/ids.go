@@ -176,7 +176,9 @@ func (c *Checker) tokensOf(ids *IDs) (tokens []revocation.Claims, err error) {
 		}
 		for _, form := range forms {
 			var t revocation.Claims
-			t.SetLookup()
+			if ids.Issued == 0 || who.User.Kind() == revocation.KindMissing { // else it tells tokens with one jti apart
+				t.SetLookup()
+			}
 			err := errors.Join(t.Set("iss", who.Issuer), t.Set("jti", revocation.String(jti)))
 			for _, m := range form {
 				err = cmp.Or(err, setClaims(&t, m, issued, now))

@@ -70,7 +70,7 @@ func (p *logoutPlan) summarize(results []Result) Result {
 	notes := p.notes
 	for i := range results {
 		for _, n := range results[i].Notes() {
-			if !slices.Contains(notes, n) && (n.Kind != revocation.NoteNeedsRefreshToken || !p.hasRefresh) {
+			if !slices.Contains(notes, n) {
 				notes = append(notes, n)
 			}
 		}

@@ -31,7 +31,6 @@ type logoutPlan struct {
 	// revoked by their hash. It is 0 if no token was revoked by hash.
 	distinctAfter int64
 
-	hasRefresh bool                 // the request has a refresh token
 	session    revocation.Match     // of the token that endSession has handled last
 	sessionEnd []revocation.Request // what ends that session
 }
@@ -53,6 +52,13 @@ func (w *Writer) planLogout(ctx context.Context, by *access.Caller, l *LogoutReq
 			p.orders = []Order{{Target: ByToken, Err: err}}
 		}
 		p.endSession(t)
+		if t != nil && !t.refresh && l.RefreshToken == "" && w.node.RefreshSurvives(t.Claims) {
+			p.notes = append(p.notes, revocation.Note{
+				Kind: revocation.NoteNeedsRefreshToken,
+				Message: "the refresh token of this login may stay valid: pass it to the logout, " +
+					"or give all tokens of a login the same random session id",
+			})
+		}
 		p.endSession(p.refreshToken(ctx, l))
 	default:
 		if err := p.endUser(ctx, l); err != nil {
@@ -85,7 +91,6 @@ func (p *logoutPlan) verify(ctx context.Context, field, raw string, refresh bool
 		return nil, err
 	}
 	refresh = refresh || t.Claims.IsRefresh()
-	p.hasRefresh = p.hasRefresh || refresh
 	p.writer.node.SawAs(t.Claims, refresh)
 	return &presented{t.Claims, raw, refresh}, nil
 }

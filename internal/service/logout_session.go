@@ -95,6 +95,7 @@ func (p *logoutPlan) addSession(r revocation.Request, c *revocation.Claims) {
 // endSuccessors revokes the family that a rotation of t has started or would start.
 func (p *logoutPlan) endSuccessors(t *presented) {
 	if r, ok := p.writer.node.EndSuccessors(t.Claims, func() []byte { return payloadOf(t.raw) }, t.refresh); ok {
+		t.refresh = true // it has been rotated, if it does not say so
 		p.addSession(r, t.Claims)
 	}
 }
@@ -147,9 +148,13 @@ func (p *logoutPlan) noteUnreadableSession(c *revocation.Claims) {
 }
 
 func (p *logoutPlan) noteRepeated(effect string) {
-	p.notes = slices.Compact(append(p.notes, revocation.Note{
+	p.notes = slices.Compact(append(p.notes, repeatedSession(effect)))
+}
+
+func repeatedSession(effect string) revocation.Note {
+	return revocation.Note{
 		Kind: revocation.NoteRepeatedSession,
 		Message: "the session id may be a constant or the user's id, so " + effect +
 			": give each login a random session id",
-	}))
+	}
 }

@@ -122,17 +122,15 @@ func (w *Writer) byToken(ctx context.Context, by *access.Caller, o *Order, r *re
 	if t == nil {
 		return err
 	}
-	w.node.Saw(t.Claims)
-	return w.byClaims(by, t.Claims, o, r)
-}
-
-// byClaims fills in the request for a token that has been verified.
-func (w *Writer) byClaims(by *access.Caller, claims *revocation.Claims, o *Order, r *revocation.Request) (err error) {
-	policy := w.node.Policy()
+	claims, policy := t.Claims, w.node.Policy()
+	w.node.Saw(claims)
 	r.Token = claims
 	switch o.Scope {
 	case ScopeSession:
 		r.Match, err = policy.Session(claims)
+		if policy.SessionRepeats(claims) {
+			r.Notes = append(r.Notes, repeatedSession("this may reject later logins too, until revokd withdraw"))
+		}
 	case ScopeUser:
 		if _, dated := policy.IssuedAt(claims); !dated && r.Below == nil {
 			return &node.LockoutError{}

@@ -93,8 +93,8 @@ func TestLogoutWithShortIDs(t *testing.T) {
 	const row = `"sub":"ann","sid":17`
 	refresh := a.sign(-900, `"sid":17,"type":"refresh"`)
 	float := fmt.Sprintf(`"sub":"ann","jti":"29","exp":%d.25`, apitest.Noon.Unix()+600)
-	notes := a.logout(a.sign(-60, row), `,"refreshToken":"`+refresh+`"`) +
-		a.logout(a.sign(-60, `"sub":"ann","jti":"28"`), "") + a.logout(a.sign(-60, float), "")
+	notes := a.logout(a.sign(-60, `"sub":"ann","jti":"28"`), "") + a.logout(a.sign(-60, float), "") +
+		a.logout(a.sign(-60, row), `,"refreshToken":"`+refresh+`"`)
 	if notes != "" {
 		t.Errorf("notes: %s", notes)
 	}
@@ -104,9 +104,10 @@ func TestLogoutWithShortIDs(t *testing.T) {
 	a.want("REVOKED", "a token with a fraction in exp", a.sign(-60, float))
 	a.want("ACTIVE", "another user", a.sign(-60, `"sub":"bob","sid":17`))
 	a.logout(a.sign(-60, `"sub":"5","sid":5`), "") // a row number may equal the user's by chance
+	a.logout(a.sign(-60, `"sub":"ann","jti":30`), "")
 	a.Advance(time.Minute)
 	redis := apitest.DialRedis(t, a.ServeRedis())
-	for _, ids := range []string{"SESSION 17", "SESSION 17 USER ann", "SESSION 5", "ID 28", "ID 28 USER ann"} {
+	for _, ids := range []string{"SESSION 17", "SESSION 17 USER ann", "SESSION 5", "ID 28", "ID 28 USER ann", "ID 30"} {
 		if got := redis.Do(strings.Fields("REVOKD.CHECK " + ids)...); !strings.Contains(got, "revoked") {
 			t.Errorf("%s: %s", ids, got)
 		}
@@ -190,6 +191,10 @@ func TestLogoutSaysWhatMaySurvive(t *testing.T) {
 	)
 	for _, c := range []struct{ name, access, method, other, request, notes string }{
 		{"careful", ann, "Rotate", ann + `,"type":"refresh"`, byID, ""},
+		{"profile", ann + `,"email":"ann@shop.test","preferred_username":"ann"`, "Check", ann, byID, ""},
+		{"no sessions", `"sub":"7"`, "Check", `"sub":"7","typ":"Refresh"`, session, "needs_refresh_token "},
+		{"no sessions, both", `"sub":"7"`, "Check", `"sub":"7","typ":"Refresh"`, `{"token":"$A","refreshToken":"$R"}`, ""},
+		{"constant", `"sub":"7","sid":"web"`, "Rotate", `"sid":"web"`, session, "repeated_session may_miss "},
 		{"machine", ann, "Check", `"client_id":"cron"`, byID, ""},
 		{"number among names", `"sub":"User:7"`, "Check", `"sub":"ann8"`, byID, "form_not_seen "},
 		{"before sub", ann, "Check", `"account":{"id":7}`, byID, "may_miss "},

@@ -18,6 +18,7 @@ import (
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/server"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
+	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
 // Method handles a unary call. It returns ordinary Go errors, which package refusal maps to status codes.
@@ -35,7 +36,15 @@ func Unary[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Me
 		return answer, nil
 	}
 	handler := connect.NewUnaryHandler(procedure, unary, Options(s)...)
-	return server.Route{Path: procedure, Roles: roles, MaxBody: s.Limits.Message, Handler: handler.ServeHTTP}
+	return server.Route{
+		Path: procedure, Roles: roles, MaxBody: s.Limits.Message, Revokes: Revokes[procedure], Handler: handler.ServeHTTP,
+	}
+}
+
+// Revokes has the methods whose failure leaves tokens valid. A stream is not among them: its caller resumes it.
+var Revokes = map[string]bool{
+	rpc.RevocationServiceLogoutProcedure: true, rpc.RevocationServiceRevokeProcedure: true,
+	rpc.RevocationServiceBlockProcedure: true, rpc.RevocationServiceRevokeBatchProcedure: true,
 }
 
 // setAfter copies the consistency token of a write's answer to the headers.

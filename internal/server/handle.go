@@ -13,6 +13,7 @@ import (
 	"github.com/revokd/revokd/internal/audit"
 	"github.com/revokd/revokd/internal/bearer"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/transport"
 )
 
 // Headers that several protocols use.
@@ -33,6 +34,7 @@ type Request struct {
 	route    *Route
 	response http.Header
 	began    time.Time
+	gone     <-chan struct{} // closed when the caller of a detached call has left; nil for other calls
 }
 
 type requestKey struct{}
@@ -198,6 +200,11 @@ func (s *Server) screen(r *http.Request, zone access.Zone) error {
 // call runs the handler within the limits of its route.
 func (s *Server) call(w http.ResponseWriter, r *http.Request, req *Request) {
 	route, ctx, done := req.route, context.WithValue(r.Context(), requestKey{}, req), func() {}
+	detach := route.Revokes && r.Header[transport.HeaderHedged] == nil && s.detached.Take()
+	if detach {
+		defer s.detached.Free()
+		req.gone, ctx = ctx.Done(), detached{s.halted, ctx}
+	}
 	limit := int64(route.MaxBody)
 	switch {
 	case route.Stream:

@@ -100,6 +100,7 @@ func (r *Request) Done(err error) (coded *connect.Error) {
 	if err != nil {
 		coded = s.Error(err, path, r.ID)
 		code = coded.Code().String()
+		r.logUnheard(code)
 	}
 	s.stats.calls.WithLabelValues(path, code).Inc()
 	s.stats.seconds.WithLabelValues(path, code).Observe(took.Seconds())

@@ -55,6 +55,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	select {
 	case err = <-failed:
 		close(s.stopping)
+		s.halt()
 	case <-ctx.Done():
 		close(s.stopping)
 		linger := time.NewTimer(s.Linger)
@@ -66,6 +67,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 		}
 		drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.Drain)
 		defer cancel()
+		context.AfterFunc(drain, s.halt) // Shutdown does not wait for a call whose HTTP/2 connection has ended
 		defer time.AfterFunc(unauthenticatedGrace, accept.dismiss).Stop()
 		if late := srv.Shutdown(drain) != nil; fast.drain(drain) || late {
 			s.Logger.Warn("some calls were interrupted at the end", "drain", s.Drain.String())

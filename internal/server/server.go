@@ -139,6 +139,10 @@ type Server struct {
 	identified  identified
 	pending     atomic.Int64 // bytes of all requests in progress
 
+	detached Slots           // for the calls of routes with Revokes
+	halted   context.Context // ends those calls, when Drain has passed
+	halt     context.CancelFunc
+
 	stopping chan struct{} // closed when the context of Serve has ended
 	mu       sync.RWMutex  // guards ended; held for reading during running.Add
 	ended    bool          // no further handler may begin
@@ -153,6 +157,8 @@ func New(cfg Config) (*Server, error) {
 	s := &Server{Config: cfg, routes: map[string]*Route{}, refuser: connect.NewErrorWriter()}
 	s.stopping, s.run = make(chan struct{}), rand.Text()[:8]
 	s.shed.Store(new(make(chan struct{})))
+	s.detached = make(Slots, cfg.Limits.Connections)
+	s.halted, s.halt = context.WithCancel(context.Background())
 	s.stats.init()
 	s.identified.conns = map[*conn][]*access.Caller{}
 	return s, s.Add(

@@ -98,7 +98,7 @@ func (w *Writer) SignOut(ctx context.Context, by Call, id string, left time.Dura
 	}
 	var options Options
 	options.Ack, options.AckTimeout = node.AckAll, signOutPatience
-	results, receipt, err := w.Write(ctx, by, []Order{o}, options)
+	results, receipt, err := w.Write(context.WithoutCancel(ctx), by, []Order{o}, options) // the tab may close at once
 	if err == nil {
 		err = results[0].Err
 	}

@@ -35,19 +35,13 @@ func (f *Front) Routes() []server.Route {
 	}
 }
 
-// revokes has the methods whose failure leaves tokens valid. A stream is not among them: its caller resumes it.
-var revokes = map[string]bool{
-	rpc.RevocationServiceLogoutProcedure: true, rpc.RevocationServiceRevokeProcedure: true,
-	rpc.RevocationServiceBlockProcedure: true, rpc.RevocationServiceRevokeBatchProcedure: true,
-}
-
 // requestHeaders are the request headers that are copied from the caller to the node. Authorization is not among them.
 var requestHeaders = []string{server.HeaderAfter, "Traceparent"}
 
 // unary returns the route of a forwarded unary method. The node authorizes it by the sidecar's credential.
 func unary[Q, A any](f *Front, procedure string, how strategy) server.Route {
 	pass := func(ctx context.Context, r *connect.Request[Q]) (_ *connect.Response[A], err error) {
-		if revokes[procedure] {
+		if connectapi.Revokes[procedure] {
 			defer func() { f.noteWrite(procedure, err) }()
 		}
 		o := f.ask(ctx, how, func(ctx context.Context, n inside.Node, _ func()) (any, error) {
@@ -77,6 +71,7 @@ func unary[Q, A any](f *Front, procedure string, how strategy) server.Route {
 	handler := connect.NewUnaryHandler(procedure, pass, connectapi.Options(f.server)...)
 	return server.Route{
 		Path: procedure, Roles: access.Writers, MaxBody: f.server.Limits.Message, Handler: handler.ServeHTTP,
+		Revokes: connectapi.Revokes[procedure],
 	}
 }
 

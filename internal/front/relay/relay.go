@@ -7,6 +7,7 @@
 //   - A write succeeds only when the sidecar's own replica holds it, so the next check sees it.
 //   - No administrative call is forwarded, whatever role the credential has. Nor does a caller get a key.
 //   - No field of a write is dropped on the way; see encode.go.
+//   - A revocation goes on if its caller hangs up.
 //   - A revocation that fails is counted and logged; see failures.go. It is not queued.
 //
 // # Goroutines

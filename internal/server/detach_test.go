@@ -1,0 +1,57 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/internal/access"
+	"github.com/revokd/revokd/internal/transport"
+)
+
+// A revoking call outlives its caller, but not the drain. A hedged one, and one over the limit, end with the caller.
+func TestDetachedCalls(t *testing.T) {
+	t.Parallel()
+	var log bytes.Buffer
+	s, err := New(Config{
+		Guard: access.NewGuard(access.Config{}), Logger: hclog.New(&hclog.LoggerOptions{Output: &log}),
+		Drain: time.Millisecond, Limits: Limits{Connections: 1, Deadline: time.Hour},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	alive := make(chan bool)
+	handler := func(_ http.ResponseWriter, r *http.Request) {
+		ctx := r.Context()
+		alive <- ctx.Err() == nil
+		<-ctx.Done()
+		_ = RequestOf(ctx).Done(ctx.Err())
+	}
+	if err := s.Add(Route{Path: "/out", Roles: access.Writers, MaxBody: 1, Revokes: true, Handler: handler}); err != nil {
+		t.Fatal(err)
+	}
+	gone, cancel := context.WithCancel(t.Context())
+	cancel()
+	for i, header := range []http.Header{{transport.HeaderHedged: {"1"}}, {}, {}} {
+		r := httptest.NewRequestWithContext(gone, http.MethodPost, "http://localhost/out", nil)
+		r.Header, r.RemoteAddr = header, "127.0.0.1:1"
+		go s.counted(httptest.NewRecorder(), r)
+		if got := <-alive; got != (i == 1) {
+			t.Errorf("call %d goes on: %v", i, got)
+		}
+	}
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := s.Serve(gone, ln); err != nil || strings.Count(log.String(), "after its caller left") != 1 {
+		t.Errorf("%v, and the log is\n%s", err, &log)
+	}
+}

@@ -84,6 +84,9 @@ export class Writer {
       async (error: unknown) => {
         if (error instanceof WriteError && typeof error.cause === 'string') {
           warn('write', `${error.message}: ${error.cause}`);
+        } else if (error instanceof WriteError) {
+          // The handler's response may go to a closed connection. The node's message may quote the body.
+          warn(`refused ${error.kind}`, `a write was refused: ${error.kind}`);
         }
         for (const after of stored) await checker.wrote(after, method, kept);
         throw error;

@@ -237,6 +237,13 @@ test('a refusal has its kind and its confirmation, and is not repeated', async (
   assert.equal(calls.length, 1);
 });
 
+test('a refusal is logged, because the user may have left', async (t) => {
+  const details = [{ debug: { kind: 'signature' } }];
+  const { revokd, log } = await setUp(t, () => [400, { code: 'invalid_argument', message: 'why', details }]);
+  await assert.rejects(revokd.logout('a.b.c'));
+  assert.match(log.join(), /a write was refused: signature/);
+});
+
 test('many writes in a row are all confirmed, in calls that a node reads', async (t) => {
   const { revokd, calls } = await setUp(t);
   const receipts = await Promise.all(Array.from({ length: 60 }, (_, i) => revokd.revokeUser(i)));

@@ -287,7 +287,10 @@ class Revokd:
 
 
 class AsyncRevokd:
-    """The methods of Revokd for asyncio, as revokd.aio has them. They may be used from several loops."""
+    """The methods of Revokd for asyncio, as revokd.aio has them. They may be used from several loops.
+
+    A logout, a revocation or a block goes on if its caller is cancelled, as long as the loop runs.
+    """
 
     def __init__(self, revokd: Revokd) -> None:
         self._revokd = revokd
@@ -432,7 +435,9 @@ class AsyncRevokd:
 
     async def _write(self, method: str, bodies: list[Body], wait: bool = False) -> Receipt:
         process = self._revokd._follower().process
-        return await _writes.write(process, process.tasks(), method, bodies, wait)
+        driver = process.tasks()
+        write = _writes.write(process, driver, method, bodies, wait)
+        return await (write if method == "Unblock" else driver.shield(write, method))
 
 
 class _Local:

@@ -2,13 +2,14 @@
 
 import time
 from abc import ABC, abstractmethod
+from collections.abc import Coroutine
 from typing import Any, Protocol
 
 from ._cluster import MISDIRECTED, demanding, is_absent
 from ._http import Response, refusal
 from ._nodes import Nodes
 from ._protocol import Key
-from ._results import Verdict
+from ._results import Receipt, Verdict
 from ._running import RunningClock
 
 _MAX_IDLE = 16  # connections to each node
@@ -48,6 +49,7 @@ class Driver(ABC):
         self.nodes = nodes
         self.clock = RunningClock()
         self.writing: set[object] = set()  # the writes under way
+        self.blocks: set[object] = set()  # those of them that are shielded blocks
         self.flights: dict[Key, Flight] = {}
         self.flying: list[Flight] = []
         self.boarding: Flight | None = None
@@ -63,6 +65,10 @@ class Driver(ABC):
 
     @abstractmethod
     async def connect(self, node: int, deadline: float) -> Connection: ...
+
+    async def shield(self, write: Coroutine[Any, Any, Receipt], method: str) -> Receipt:
+        """Runs a write that must not end with a cancelled caller. Nothing cancels a thread."""
+        return await write
 
     async def sleep(self, seconds: float) -> None:
         await self.wait(self.signal(), seconds)

@@ -4,14 +4,17 @@ import asyncio
 import contextlib
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from types import BuiltinFunctionType
 from typing import Any, cast
 
 from ._driver import Driver
 from ._http import Response
 from ._nodes import Nodes
+from ._results import Receipt, log
 from ._running import SLICE, RunningClock
+
+_MAX_SHIELDED = 4096  # writes of a loop. Further ones end with their callers.
 
 
 class _Alarm:
@@ -100,6 +103,26 @@ class Tasks(Driver):
     def __init__(self, nodes: Nodes, loop: asyncio.AbstractEventLoop) -> None:
         super().__init__(nodes)
         self._loop = loop
+        self._shielded = 0
+
+    async def shield(self, write: Coroutine[Any, Any, Receipt], method: str) -> Receipt:
+        task = self._loop.create_task(write)
+        self._shielded += 1
+        self.writing.add(task)  # at once, for close. It also keeps the task alive.
+        if method == "Block":
+            self.blocks.add(task)
+        task.add_done_callback(self._ended)
+        return await (asyncio.shield(task) if self._shielded <= _MAX_SHIELDED else task)
+
+    def _ended(self, task: asyncio.Task[Receipt]) -> None:
+        """The write has logged any other failure itself."""
+        self._shielded -= 1
+        self.writing.discard(task)
+        self.blocks.discard(task)
+        if task.cancelled():
+            log.error("a write was cancelled, so its tokens may still be accepted: await aio.close() at shutdown")
+        else:
+            task.exception()  # or asyncio would log it again
 
     def signal(self) -> asyncio.Event:
         return asyncio.Event()

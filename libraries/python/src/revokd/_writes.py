@@ -155,6 +155,9 @@ async def write(process: Process, driver: Driver, method: str, bodies: list[Body
     receipts: list[Receipt] = []
     refused: Refused | None = None
     with under_way(driver):
+        earlier = set(driver.blocks) if method == "Unblock" else set()
+        while earlier & driver.blocks:  # A block whose caller has left must not overtake its unblock.
+            await driver.sleep(0.01)
         for body in bodies:
             try:
                 receipts.append(await _send(process, driver, method, body))

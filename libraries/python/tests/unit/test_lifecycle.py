@@ -60,3 +60,52 @@ def test_close_waits_for_the_logout_of_another_task(fake, monkeypatch):
         assert logout.result().outcome == "revoked"
 
     asyncio.run(main())
+
+
+async def cancel_at_once(call):
+    """Cancels a handler at its first suspension, as a server does whose client has disconnected."""
+    handler = asyncio.create_task(call)
+    await asyncio.sleep(0)
+    handler.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await handler
+
+
+@pytest.mark.parametrize("method", ["Logout", "Revoke", "Block", "Unblock"])
+def test_only_an_unblock_ends_with_its_caller(fake, method):
+    async def main():
+        client = Revokd(fake.url, timeout=PATIENCE, settle=0)
+        await cancel_at_once(client.aio.write(method, {}))
+        await client.aio.close()
+
+    asyncio.run(main())
+    assert len(fake.requests) == (method != "Unblock")
+
+
+def test_a_failure_after_the_caller_has_left_is_logged(fake, caplog):
+    async def main():
+        client = Revokd(fake.url, timeout=PATIENCE, settle=0)
+        await cancel_at_once(client.aio.logout("a.b.c"))
+        await client.aio.close()
+
+    fake.write = (400, {"code": "invalid_argument", "message": "bad signature"})
+    asyncio.run(main())
+    assert "bad signature" in caplog.text
+
+
+def test_a_logout_that_ends_with_its_loop_is_logged(fake, caplog):
+    fake.open.clear()
+    asyncio.run(cancel_at_once(Revokd(fake.url, timeout=PATIENCE).aio.logout("a.b.c")))
+    assert "a write was cancelled" in caplog.text
+
+
+def test_an_unblock_waits_for_a_block_whose_caller_has_left(fake, monkeypatch):
+    async def main():
+        client = Revokd(fake.url, timeout=PATIENCE, settle=0)
+        answer_once_close_waits(fake, client._follower().process.tasks(), monkeypatch)
+        await cancel_at_once(client.aio.block(user=7, reason="user_suspended"))
+        await asyncio.wait_for(client.aio.unblock(user=7), PATIENCE)
+        await client.aio.close()
+
+    asyncio.run(main())
+    assert ["reason" in body for _, body in fake.requests] == [True, False]

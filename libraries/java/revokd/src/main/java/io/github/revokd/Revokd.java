@@ -217,7 +217,10 @@ public final class Revokd implements AutoCloseable {
         return write(Write.unblock(Who.user(user)));
     }
 
-    /** Carries out a write. Every write throws Refused or Unavailable of {@link RevokdException} if it fails. */
+    /**
+     * Carries out a write. Every write throws Refused or Unavailable of {@link RevokdException} if it fails. An
+     * interrupt stays set, and ends no write but an unblock. Cancelling a future ends none.
+     */
     public Receipt write(Write write) {
         Core core = core();
         return core.running.call(() -> core.writes.write(write));

@@ -12,6 +12,7 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.LongAdder;
 import java.util.function.Consumer;
 
@@ -119,18 +120,28 @@ final class Writes {
         }
         // A node that is cut off keeps its copy to itself. Checks that waited for that would fail on all other nodes.
         List<String> unconfirmed = new ArrayList<>();
+        AtomicBoolean interrupted = new AtomicBoolean();
         try {
-            Response response = attempt(method, Json.write(request), unconfirmed::add);
+            Response response = attempt(method, Json.write(request), unconfirmed::add, interrupted);
             state.wrote(response.receiptAfter(), method, request);
             return response;
         } catch (RevokdException error) {
             unconfirmed.forEach(after -> state.wrote(after, method, request));
             throw error;
+        } finally {
+            if (interrupted.get()) {
+                Thread.currentThread().interrupt();
+            }
         }
     }
 
-    /** Repeats a request unchanged, so that the later cutoff counts. Each node has its turn before any has a second. */
-    private Response attempt(String method, String body, Consumer<String> unconfirmed) {
+    /**
+     * Repeats a request unchanged, so that the later cutoff counts. Each node has its turn before any has a second.
+     * An interrupt ends only an Unblock. Other writes clear it, because it would close each socket of a virtual thread,
+     * and note it in interrupted.
+     */
+    private Response attempt(String method, String body, Consumer<String> unconfirmed, AtomicBoolean interrupted) {
+        boolean revokes = !method.equals("Unblock");
         List<Nodes.Node> tour = state.nodes.tour();
         Map<Nodes.Node, String> errors = new LinkedHashMap<>();
         Set<Nodes.Node> earlier = new HashSet<>(); // of a release without Logout
@@ -139,6 +150,8 @@ final class Writes {
         Deadline deadline = Deadline.in(TIMEOUTS * state.settings.timeout());
         int attempts = state.settings.standIn() == null ? Math.max(tour.size(), ATTEMPTS) : 1;
         for (int attempt = 1; attempt <= attempts && !deadline.passed(); attempt++) {
+            boolean cleared = revokes && Thread.interrupted();
+            interrupted.compareAndSet(false, cleared);
             Nodes.Node node = tour.get((attempt - 1) % tour.size());
             Deadline until = (attempt < tour.size() ? deadline.share(0.3) : deadline).plus(wait);
             // A node that would have to wait longer says so at once, and the logout is not repeated.
@@ -171,6 +184,10 @@ final class Writes {
             } catch (IOException error) {
                 errors.put(node, node.failure(error));
                 if (Thread.currentThread().isInterrupted()) {
+                    if (revokes) {
+                        attempts++; // This says nothing about the node.
+                        continue;
+                    }
                     break;
                 }
                 node.leave();
@@ -181,6 +198,7 @@ final class Writes {
             }
         }
         state.report(List.copyOf(errors.values()));
+        state.log.warn("write", "no node has confirmed a write (" + method + ")"); // Its future may be cancelled.
         throw new RevokdException.Unavailable("no node has confirmed the write, which may have been carried out: "
                 + String.join("; ", errors.values()));
     }

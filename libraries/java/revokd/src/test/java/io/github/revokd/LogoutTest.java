@@ -81,6 +81,37 @@ class LogoutTest {
         assertTrue(text.toString(UTF_8).contains("bad signature"), text.toString(UTF_8));
     }
 
+    /** An interrupt closes the socket of a virtual thread. Here the first node cuts the call instead. */
+    @ParameterizedTest
+    @CsvSource({"true", "false"})
+    void anInterruptEndsNoLogout(boolean before) throws IOException {
+        Thread caller = Thread.currentThread();
+        String cutting = stub(200, DONE, 0);
+        stubs.get(0).createContext(Writes.SERVICE, call -> {
+            if (!before) {
+                caller.interrupt();
+            }
+            call.close();
+        });
+        Revokd revokd = client(120_000, cutting, stub(200, DONE, 0));
+        if (before) {
+            caller.interrupt();
+        }
+        try {
+            assertEquals("revoked", revokd.logout("a.b.c").outcome());
+        } finally {
+            assertTrue(Thread.interrupted());
+        }
+    }
+
+    @Test
+    void aCancelledFutureEndsNoLogout() throws IOException {
+        try (Revokd revokd = client(120_000, stub(503, "{}", 50), stub(200, DONE, 0))) {
+            revokd.writeAsync(Write.logout("a.b.c", null)).cancel(true);
+        }
+        assertEquals(2, requests.size());
+    }
+
     private Revokd client(long timeout, String... nodes) {
         return Revokd.builder().url("http://" + String.join(",", nodes)).timeout(Duration.ofMillis(timeout)).build();
     }

@@ -23,7 +23,7 @@ type Policy struct {
 func Deny() Policy { return Policy{} }
 
 // Allow fails open: it accepts the token. A revoked token may then be accepted while no node can be reached. With this
-// policy [Open] succeeds without a node.
+// policy [Open] succeeds without a node. No policy accepts a token that the filter matches: see [Filter].
 func Allow() Policy { return Policy{allow: true} }
 
 // DenyAfter accepts the token until the replica's staleness exceeds MaxStaleness by d, and refuses it after that. With
@@ -87,7 +87,7 @@ func (c *Client) applyFreshness(v *revocation.Verdict, f *view.Freshness, want F
 
 // notReady replaces Active by Unknown while the replica is incomplete.
 func notReady(v revocation.Verdict) revocation.Verdict {
-	if v.Status == revocation.Active || v.Cause == revocation.CauseUnanswered {
+	if v.Status == revocation.Active {
 		return revocation.Verdict{Cause: revocation.CauseNotReady}
 	}
 	return v
@@ -107,14 +107,15 @@ func (c *Client) checkFiltered(
 		return v
 	}
 	v, asOf := c.ask(h, claims, o.Freshness == All, limit, o.after)
-	f.Judge(&v, c.elapsed, o.Freshness == All, o.Freshness == Any, limit)
 	age := view.Oldest
 	if asOf > math.MinInt64 {
 		age = max(0, c.elapsed.Mono()-asOf)
 	}
 	if v.Status == revocation.Active && age > limit && o.Freshness != Any {
-		return revocation.Verdict{Cause: revocation.CauseStale, Age: age}
+		// Not CauseStale, which a Policy may accept: a stale node may lack the record that the filter has.
+		return revocation.Verdict{Cause: revocation.CauseUnanswered, Age: age}
 	}
+	f.Judge(&v, c.elapsed, o.Freshness == All, o.Freshness == Any, limit)
 	v.Age = max(v.Age, age)
 	return v
 }
@@ -124,7 +125,7 @@ func (c *Client) checkFiltered(
 func (c *Client) Allow(claims *revocation.Claims) error { return c.Decide(c.Check(claims)) }
 
 // Decide applies [Config.OnUnknown] to a verdict. The policy can accept an Unknown token only if the replica is stale
-// or incomplete, or if no node answered a lookup. A token that is Unknown for another reason is refused.
+// or incomplete. A token that is Unknown for another reason, such as an unanswered hit in [Filter] mode, is refused.
 func (c *Client) Decide(v revocation.Verdict) error {
 	switch v.Status {
 	case revocation.Active:
@@ -133,9 +134,6 @@ func (c *Client) Decide(v revocation.Verdict) error {
 		return fmt.Errorf("%w: rule %s", ErrRevoked, v.Rule.Class)
 	}
 	p := c.cfg.OnUnknown
-	if p.allow && v.Cause == revocation.CauseUnanswered {
-		return nil // no node can be reached
-	}
 	if staleOrNotReady(v) && (p.allow || p.after > 0 && v.Age > 0 && v.Age <= c.cfg.MaxStaleness+p.after) {
 		return nil
 	}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -358,7 +359,7 @@ func TestFilterAnswerAge(t *testing.T) {
 		h.filtered.answers[q.missing[0]] = a
 		h.filtered.mu.Unlock()
 		v := c.Check(token)
-		if v.Status != tt.status || v.Age < tt.age || tt.status == revocation.Unknown && v.Cause != revocation.CauseStale {
+		if v.Status != tt.status || v.Age < tt.age || tt.status == revocation.Unknown && v.Cause != revocation.CauseUnanswered {
 			t.Errorf("a view of %s: %s (%s), %s old", tt.age, v.Status, v.Cause, v.Age)
 		}
 		if v := c.CheckFresh(token, CheckOptions{Freshness: All}); v.Status == revocation.Active {
@@ -387,5 +388,57 @@ func TestFilterKeepsPolicy(t *testing.T) {
 	}
 	if got := c.data.Load().table.Policy().Default.MaxTokenLifetime; got != time.Minute {
 		t.Errorf("tokens live for %s", got)
+	}
+}
+
+// Failing open accepts no token that the filter matches. That includes the later logins of a user with a cutoff.
+func TestFilterMatchNeverFailsOpen(t *testing.T) {
+	t.Parallel()
+	for name, fault := range map[string]func(*Client, *server){
+		"the node is down":      func(_ *Client, s *server) { s.stop() },
+		"before the first sync": func(c *Client, s *server) { s.stop(); c.ready.Store(false) },
+		"a stale node lacks the records": func(c *Client, s *server) {
+			s.stop()
+			h := c.data.Load()
+			q := &query{filtered: h.filtered}
+			h.table.CheckWith(session(t, "ann", "old1"), c.now.Load(), q)
+			h.table.CheckWith(session(t, "bob", "new"), c.now.Load(), q)
+			h.filtered.mu.Lock()
+			defer h.filtered.mu.Unlock()
+			for _, f := range q.missing {
+				now := c.elapsed.Mono()
+				h.filtered.answers[f] = answer{asked: now + time.Hour, quorum: now - time.Minute}
+			}
+		},
+	} {
+		for _, policy := range []Policy{Allow(), DenyAfter(time.Hour)} {
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				s := newServer(t, "127.0.0.1:0")
+				cutoff := time.Now().Add(-time.Minute).UnixMilli()
+				s.revoke(t, append(logouts(t, 0, 100), revocation.Request{Match: match(t, "iss=i,sub=bob"), IssuedBefore: cutoff})...)
+				later := session(t, "bob", "new")
+				if v := s.node.Check(later); v.Status != revocation.Active {
+					t.Fatalf("the later login is %s at the node", v.Status)
+				}
+				c := open(t, Config{Addrs: []string{s.addr}, Mode: Filter, OnUnknown: policy})
+				fault(c, s)
+				for _, matched := range []*revocation.Claims{session(t, "ann", "old1"), later} {
+					for api, err := range map[string]error{
+						"Allow":        c.Allow(matched),
+						"AllowContext": c.AllowContext(t.Context(), matched),
+						"CheckBatch":   c.Decide(c.CheckBatch(nil, []*revocation.Claims{matched})[0]),
+						"CheckFresh":   c.Decide(c.CheckFresh(matched, CheckOptions{MaxStaleness: time.Nanosecond})),
+					} {
+						if !errors.Is(err, ErrUnknown) {
+							t.Errorf("%s: %v", api, err)
+						}
+					}
+				}
+				if err := c.Allow(session(t, "ann", "valid")); err != nil && policy == Allow() {
+					t.Errorf("a token that the filter excludes: %v", err)
+				}
+			})
+		}
 	}
 }

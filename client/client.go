@@ -85,6 +85,7 @@ type Client struct {
 	watch       watch
 	reports     reports
 	coalescer   coalescer
+	detached    detachedWrites
 	lastService atomic.Pointer[nodeService]
 
 	switched chan struct{} // signals that target is set, which cuts a backoff short
@@ -163,7 +164,7 @@ func newClient(cfg Config) *Client {
 		cfg: cfg, elapsed: clock.NewElapsed(cfg.clock), log: cfg.Logger.Named("revokd"), http: &http.Client{Transport: conn}, conn: conn, asking: make(chan struct{}, maxAsking),
 	}
 	c.members = &transport.Members{Base: conn, Addrs: c.distinct, Mono: cfg.clock.Mono}
-	c.http.Transport = cfg.withToken(c.members)
+	c.http.Transport = cfg.withToken(transport.Hedged{RoundTripper: c.members})
 	c.reached = sync.NewCond(&c.mu)
 	c.switched = make(chan struct{}, 1)
 	c.nodes = nodes{
@@ -174,6 +175,7 @@ func newClient(cfg Config) *Client {
 	mono := cfg.clock.Mono()
 	c.logged = statusLog{opened: mono, due: mono + startingTime, refusals: make(map[string]refusal)}
 	c.coalescer.init()
+	c.detached.running = make(map[*detachedWrite]struct{})
 	c.watch.init()
 	c.reports.seen = revocation.NewSeen()
 	c.fresh.Store(&view.Freshness{})
@@ -182,7 +184,10 @@ func newClient(cfg Config) *Client {
 
 // Close ends the replica. It returns when all goroutines that Open has started have ended. Checks may still be under
 // way, because services close while requests run. After Close a check answers Unknown.
+//
+// Close first waits up to 15 s for the logouts, revocations and blocks that have begun.
 func (c *Client) Close() error {
+	c.detached.drain()
 	c.mu.Lock()
 	if c.closed {
 		c.mu.Unlock()
@@ -208,7 +213,7 @@ func (c *Client) releaseTable() error {
 		return err
 	}
 	c.mu.Lock()
-	old := c.data.Swap(&replicaData{table: empty})
+	old := c.data.Swap(&replicaData{table: empty, placeholder: !c.initialized.Load()})
 	c.mu.Unlock()
 	_, bytes := old.table.Size()
 	runtime.AddCleanup(old, func(t *revocation.Table) { _ = t.Close() }, old.table)

@@ -150,7 +150,7 @@ func TestBatchGivesEachItsOwnResult(t *testing.T) {
 func TestInvalidUTF8(t *testing.T) {
 	t.Parallel()
 	c, release := busyClient(t, new(tap))
-	bad := enqueue(t.Context(), t, c, tokenID("a\xff"), inAnHour)
+	_, bad := c.Revoke(t.Context(), tokenID("a\xff"), inAnHour)
 	good := enqueue(t.Context(), t, c, tokenID("b"), inAnHour)
 	release()
 	if r := <-good; r.err != nil {
@@ -158,7 +158,7 @@ func TestInvalidUTF8(t *testing.T) {
 	}
 	failure := func(_ Receipt, err error) error { return err }
 	for name, err := range map[string]error{
-		"Revoke":      (<-bad).err,
+		"Revoke":      bad,
 		"RevokeToken": failure(c.RevokeToken(t.Context(), "a\xff")),
 		"RevokeWho":   failure(c.RevokeWho(t.Context(), User("a\xff"))),
 		"BlockWho":    failure(c.BlockWho(t.Context(), User("a\xff"))),
@@ -227,13 +227,18 @@ func TestFailedBatch(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			contexts := []context.Context{t.Context(), t.Context(), t.Context()}
+			senderLeft := make(chan struct{})
 			switch fault {
 			case "fails":
 				p.onBatch = func(*http.Request) error { return io.ErrUnexpectedEOF }
 			case "is silent":
 				p.onBatch, c.coalescer.timeout = silent, time.Millisecond
 			case "loses its sender":
-				contexts[0], p.onBatch = ctx, func(r *http.Request) error { cancel(); return silent(r) }
+				contexts[0], p.onBatch = ctx, func(r *http.Request) error {
+					cancel()
+					<-senderLeft
+					return io.ErrUnexpectedEOF
+				}
 			case "loses a caller":
 				contexts[1] = ctx
 			}
@@ -248,12 +253,19 @@ func TestFailedBatch(t *testing.T) {
 			release()
 			for i, done := range results {
 				r := <-done
+				if i == 0 {
+					close(senderLeft)
+				}
 				switch {
 				case contexts[i] != ctx && r.err == nil:
 					want(t, c, fmt.Sprint(i), revocation.Revoked)
 				case contexts[i] != ctx, !errors.Is(r.err, context.Canceled), !errors.Is(r.err, ErrUnavailable):
 					t.Errorf("caller %d: %+v", i, r)
 				}
+			}
+			c.detached.drain()
+			for i := range results {
+				want(t, c, fmt.Sprint(i), revocation.Revoked)
 			}
 		})
 	}

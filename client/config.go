@@ -23,6 +23,7 @@ import (
 	"github.com/revokd/revokd/internal/pki"
 	"github.com/revokd/revokd/internal/slogbridge"
 	"github.com/revokd/revokd/internal/transport"
+	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/ttlstore"
 )
 
@@ -44,8 +45,9 @@ const (
 	// Full holds every record, so no check leaves the process. The package comment compares the memory of both modes.
 	Full Mode = iota
 	// Filter holds a Bloom filter of about 2 bytes per record, and the records received since the filter was built. A
-	// check that hits the filter asks a node: about one check in a thousand for tokens that are not revoked, and every
-	// check for tokens whose revocation is older than the filter.
+	// check that hits the filter asks a node. That is about one check in a thousand by chance, and every check for which
+	// the filter has a record: of a revoked token, but also of a later login of a user, client or tenant with a cutoff.
+	// Without the answer of a node that is not stale, these tokens are refused, whatever [Config.OnUnknown] says.
 	Filter
 )
 
@@ -75,6 +77,9 @@ type Config struct {
 	Freshness    Freshness
 	MaxStaleness time.Duration // default 30 s
 	OnUnknown    Policy        // default Deny
+	// UserClaim is the nodes' --user-claim, or "sub" if they have none. It counts only until a node has answered, so
+	// only with [Allow]. Without it, package revokdauth meanwhile refuses tokens in which several claims may be the user.
+	UserClaim string
 	// ProbeEvery is how often the client probes the node for freshness; default 1 s, at most 2 s and MaxStaleness/3.
 	ProbeEvery time.Duration
 
@@ -86,7 +91,8 @@ type Config struct {
 
 	// Slog gets one line, with the cause, when [Open] has to wait, when a node refuses the client, when checks become
 	// Unknown, and when they recover. Without Slog and Logger only the first is logged, to [slog.Default], and so are
-	// an ignored REVOKD_URL and the advice of package revokdauth about a missing setting.
+	// an ignored REVOKD_URL, a write that fails after its caller has left, and the advice of package revokdauth about a
+	// missing setting.
 	Slog *slog.Logger
 	// Logger is Slog for services that use hclog. Set at most one of them.
 	Logger hclog.Logger
@@ -155,6 +161,12 @@ func (c *Config) validate() error {
 	}
 	if len(c.Name) > 64 {
 		return fmt.Errorf("%w: Name: must have 1 to 64 bytes", ErrConfig)
+	}
+	if c.UserClaim != "" {
+		var err error
+		if c.UserClaim, err = revocation.CanonicalName(c.UserClaim); err != nil {
+			return fmt.Errorf("%w: UserClaim: %w", ErrConfig, err)
+		}
 	}
 	if c.clock == nil {
 		c.clock = clock.System()

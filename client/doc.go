@@ -51,6 +51,13 @@
 //   - When a write through the client returns, checks of the same client see it. Checks in other services do if they
 //     get the receipt's consistency token: see [WithAfter] and [Client.AllowContext].
 //
+// # Cancellation
+//
+// The context of a logout, a revocation or a block limits only how long the caller waits. If it ends, or has ended
+// before the call, the error matches both [ErrUnavailable] and the context's error, and the write goes on for up to
+// 15 s. If it then fails, that is logged. [Client.Close] waits for it. Beyond 4096 concurrent writes, and once Close has
+// begun, a new write ends with its context. Unblocks, [Client.Rotate] and [Client.RevokeAll] always do.
+//
 // # Memory
 //
 // The memory per record, for 1 million and for 10 million records:
@@ -65,9 +72,10 @@
 //
 // The filter has a false positive rate of 1 in 3 000 lookups. With three kinds of revocations that is about 1 in 1 000
 // checks, whatever the number of records. On a hit the client asks a node about the fingerprint, so it also asks about
-// each token whose revocation is older than the filter. It caches an answer for 5 seconds or half of MaxStaleness,
-// whichever is shorter, and invalidates it when a record with that fingerprint arrives. The verdict is as stale as the
-// client or the node, whichever is worse. If no node answers within AskTimeout, the verdict is Unknown.
+// each token whose revocation is older than the filter, and about all later tokens of a user with such a cutoff. It
+// caches an answer for 5 seconds or half of MaxStaleness, whichever is shorter, and invalidates it when a record with
+// that fingerprint arrives. The verdict is as stale as the client or the node, whichever is worse. If no node answers
+// within AskTimeout, or a stale one, the verdict is Unknown, and the token is refused even if the client fails open.
 //
 // A registration with [Client.OnRevoked] takes about 500 bytes, without its claims.
 //
@@ -78,7 +86,7 @@
 //   - Checks: check.go, consistency.go (consistency tokens and fresh reads) and filter.go (Filter mode).
 //   - Writes: write.go, bulk.go (RevokeAll), rehearse.go (dry runs) and rotate.go (refresh tokens). logout.go has the
 //     logouts, and ids.go the ids of any type. report.go tells the nodes which claims the tokens have, so that they can
-//     judge writes.
+//     judge writes. detach.go lets a write outlive its caller.
 //   - Replication: session.go (the stream from one node, with its keys and time), policy.go.
 //   - Choice of nodes: addresses.go (DNS and preference), failover.go (health surveys) and retry.go (hedged calls).
 //   - Built on checks: watch.go (OnRevoked) and rows.go (the cache for API keys).
@@ -105,6 +113,7 @@
 //   - runWatcher checks the tokens that were registered with [Client.OnRevoked]. It must not take Client.mu while it
 //     holds watch.mu. It starts up to 16 goroutines for the callbacks, and Close waits for running callbacks.
 //
+// A logout, a revocation or a block runs in a goroutine that may outlive the call. Close waits for it.
 // A call to the nodes starts a goroutine for each attempt, and waits for their end before it returns.
 // [Client.RevokeAll] starts a sender for each stream, and waits for its end before it goes on.
 //

@@ -24,6 +24,8 @@ func RefreshToken(token string) Option { return func(w *write) { w.refreshToken 
 // Logout waits for that, for up to a second plus the issuer's clock skew. If it may have missed tokens or locked the
 // user out, the error names the cause and the setting that helps. Part of the logout may be in force even then.
 //
+// If ctx ends, the call returns and the logout goes on: see Cancellation in the package comment.
+//
 // The new login needs a new session id, and an issuer whose clock is not behind the node's. Tokens without iat must
 // live exactly as long as the node's --token-lifetime says. If they live shorter, a logout of the user may return nil,
 // with the note needs_iat in the receipt, although new logins are rejected for the difference.
@@ -65,9 +67,11 @@ func (c *Client) logout(ctx context.Context, req *revokdv1.LogoutRequest, o []Op
 	req.RefreshToken, req.Comment, req.Options = validUTF8(w.refreshToken), w.comment, opts
 	req.Reason = revokdv1.Reason(wire.LogoutReason(w.reason))
 	return w.confirmed(opts, func() (Receipt, error) {
-		return c.finishWrite(ctx, callLogout(ctx, c, func(ctx context.Context, addr string) (*writeResponse, error) {
-			return c.service(addr).Logout(ctx, connect.NewRequest(req))
-		}))
+		return detach(ctx, c, req, func(ctx context.Context, req *revokdv1.LogoutRequest) (Receipt, error) {
+			return c.finishWrite(ctx, callLogout(ctx, c, func(ctx context.Context, addr string) (*writeResponse, error) {
+				return c.service(addr).Logout(ctx, connect.NewRequest(req))
+			}))
+		})
 	})
 }
 

@@ -46,6 +46,13 @@ func (in host) Freshness() inside.Freshness {
 
 func (in host) Policy() *revocation.Policy { return in.c.data.Load().table.Policy() }
 
+func (in host) UserClaim(issuer string) (claim string, known bool) {
+	if in.c.data.Load().placeholder {
+		return in.c.cfg.UserClaim, in.c.cfg.UserClaim != ""
+	}
+	return in.Policy().Settings(issuer).UserClaim, true
+}
+
 func (in host) Logger() hclog.Logger { return in.c.log }
 
 func (in host) AdviceLogger() hclog.Logger { return in.c.cfg.adviceLog.Named("revokd") }

@@ -77,7 +77,7 @@ func IdempotencyKey(key string) Option { return func(w *write) { w.key = key } }
 
 // Confirm lets a call revoke every token, every token of an issuer, or the tokens of later logins too. The node first
 // describes the effect, and carries out the call if ask returns true. Without Confirm such a call fails with the code
-// FailedPrecondition, and nothing is revoked.
+// FailedPrecondition, and nothing is revoked. ask is never called after the call has returned.
 func Confirm(ask func(Confirmation) bool) Option { return func(w *write) { w.confirm = ask } }
 
 // Confirmation describes the effect of a call that would revoke a large number of tokens.
@@ -204,17 +204,22 @@ func (c *Client) revoke(ctx context.Context, req *revokdv1.RevokeRequest, o []Op
 	}
 	req.Reason, req.Comment = reason, w.comment
 	req.IssuedBefore, req.ExpiresAt, req.Keeps = stamp(w.issuedBefore), stamp(w.expiresAt), w.keeps
-	alone := func() (Receipt, error) {
-		req.Options = opts
-		return c.do(ctx, func(ctx context.Context, addr string) (*writeResponse, error) {
-			return c.service(addr).Revoke(ctx, connect.NewRequest(req))
-		})
-	}
+	req.Options = opts
 	return w.confirmed(opts, func() (Receipt, error) {
-		if opts.Confirmation != "" || !c.mayCoalesce(ctx, &w) {
-			return alone()
-		}
-		return c.coalesce(ctx, req, w.ack, alone)
+		return detach(ctx, c, req, func(ctx context.Context, req *revokdv1.RevokeRequest) (Receipt, error) {
+			opts := req.Options
+			alone := func() (Receipt, error) {
+				req.Options = opts
+				return c.do(ctx, func(ctx context.Context, addr string) (*writeResponse, error) {
+					return c.service(addr).Revoke(ctx, connect.NewRequest(req))
+				})
+			}
+			if opts.Confirmation != "" || !c.mayCoalesce(ctx, &w) {
+				return alone()
+			}
+			req.Options = nil
+			return c.coalesce(ctx, req, w.ack, alone)
+		})
 	})
 }
 
@@ -492,8 +497,10 @@ func (c *Client) block(ctx context.Context, req *revokdv1.BlockRequest, o []Opti
 	}
 	req.Reason, req.Comment, req.Options, req.ExpiresAt = reason, w.comment, opts, stamp(w.expiresAt)
 	return w.confirmed(opts, func() (Receipt, error) {
-		return c.do(ctx, func(ctx context.Context, addr string) (*writeResponse, error) {
-			return c.service(addr).Block(ctx, connect.NewRequest(req))
+		return detach(ctx, c, req, func(ctx context.Context, req *revokdv1.BlockRequest) (Receipt, error) {
+			return c.do(ctx, func(ctx context.Context, addr string) (*writeResponse, error) {
+				return c.service(addr).Block(ctx, connect.NewRequest(req))
+			})
 		})
 	})
 }
@@ -504,6 +511,7 @@ func (c *Client) unblock(ctx context.Context, req *revokdv1.UnblockRequest, o []
 		return Receipt{}, err
 	}
 	req.Reason, req.Comment, req.Options = reason, w.comment, opts
+	c.detached.awaitBlocks(ctx) // a block whose caller has left must not overtake its unblock
 	return c.do(ctx, func(ctx context.Context, addr string) (*writeResponse, error) {
 		// Ping the node first. A frozen node would carry out the unblock when it resumes, and might lift a later block.
 		if _, err := c.clusterService(addr).Identity(ctx, connect.NewRequest(&revokdv1.IdentityRequest{})); err != nil {

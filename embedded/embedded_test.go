@@ -236,3 +236,19 @@ func TestProcessIsLeftAlone(t *testing.T) {
 		t.Errorf("Close: %v; %d exports of spans", err, spans.Load())
 	}
 }
+
+// A logout survives the end of its request, and the shutdown of the service right after it.
+func TestCloseWaitsForLogouts(t *testing.T) {
+	cfg, token := alone(t), sign("ann")
+	n, _ := start(t, cfg)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	_, _ = n.Logout(ctx, token)
+	if err := n.Close(); err != nil {
+		t.Fatal(err)
+	}
+	_, verify := start(t, cfg)
+	if err := verify(token); !errors.Is(err, client.ErrRevoked) {
+		t.Errorf("after a restart: %v", err)
+	}
+}

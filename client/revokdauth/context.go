@@ -67,8 +67,11 @@ func tokenOf(ctx context.Context) (*token.Token, error) {
 }
 
 // User returns the id of the request's user, with an integer in decimal. It comes from the claim by which the nodes
-// name users: sub or a fallback such as user_id, unless they have --user-claim. It is empty if the token names nobody,
-// or if ctx is not that of an accepted request.
+// name users: sub or a fallback such as user_id, unless they have --user-claim. It is empty if the token lacks that
+// claim, or if ctx is not that of an accepted request.
+//
+// The id is the one that checks read, such as 5 for 5.0 or {"id":5}. If the claim has no single id, as in {"no":5},
+// User returns the text of its value. That tells users apart, but is no id for [client.Client.LogoutUser].
 func User(ctx context.Context) string {
 	r := requestOf(ctx)
 	if r == nil {

@@ -97,7 +97,9 @@ func (v *Verifier) Verify(ctx context.Context, raw string, after ...string) (con
 	}
 	// The summary is made before the policy is read, so that a change of the user claim in between makes it void.
 	e.Summary = v.host.Summarize(t.Claims, e.Summary)
-	t.User = userOf(v.host, t)
+	if err := setUser(v.host, t); err != nil {
+		return ctx, err
+	}
 	e.Keep(t)
 	if !found && !waits && v.clears(&e) { // nobody has seen the claims, and most handlers do not ask for them
 		r.cached = e.Cached()
@@ -126,14 +128,31 @@ func Check(ctx context.Context, c *client.Client, raw string, after ...string) (
 	if err != nil {
 		return ctx, invalid(err)
 	}
-	t.User = userOf(client.InsideHost(c), t)
+	if err := setUser(client.InsideHost(c), t); err != nil {
+		return ctx, err
+	}
 	r := &request{Context: client.WithAfter(ctx, after...), client: c}
 	return r.check(raw, t)
 }
 
-// userOf returns the user whom a logout of the token would mean.
-func userOf(host inside.Host, t *token.Token) string {
-	return token.UserOf(t.Claims, host.Policy().Settings(t.Issuer).UserClaim)
+var (
+	errUser      = errors.New("the user claim has no value that can be read")
+	errUserClaim = fmt.Errorf("%w: no node has said yet which claim is the user, and client.Config.UserClaim is not set",
+		client.ErrUnknown)
+)
+
+// setUser sets t.User, or returns an error if a handler might take the token for another user's.
+func setUser(host inside.Host, t *token.Token) error {
+	claim, known := host.UserClaim(t.Issuer)
+	user, ok := t.Claims.UserID(claim)
+	switch {
+	case !ok:
+		return invalid(errUser)
+	case !known && !t.Claims.OnlyUser(user):
+		return errUserClaim
+	}
+	t.User = user
+	return nil
 }
 
 // invalid classifies an error of package token.

@@ -15,6 +15,8 @@ type Host interface {
 	Clears(s revocation.Summary, f Freshness) revocation.Verdict
 	// Freshness returns the level that the client is configured with.
 	Freshness() Freshness
+	// UserClaim returns the claim that names the users of an issuer. It may not be known until a node has answered.
+	UserClaim(issuer string) (claim string, known bool)
 	Policy() *revocation.Policy
 	Logger() hclog.Logger
 	// AdviceLogger is Logger, or slog.Default if the client has no log. It is for what a developer must not miss.

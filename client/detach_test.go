@@ -1,0 +1,150 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"path"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+	"unsafe"
+
+	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/internal/inside"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+)
+
+// gate holds the revoking calls of a client back until open is closed.
+type gate struct {
+	http.RoundTripper
+	open chan struct{}
+}
+
+func (g gate) RoundTrip(r *http.Request) (*http.Response, error) {
+	if slices.Contains([]string{"Logout", "Revoke", "Block"}, path.Base(r.URL.Path)) {
+		select {
+		case <-g.open:
+		case <-r.Context().Done():
+			return nil, r.Context().Err()
+		}
+	}
+	return g.RoundTripper.RoundTrip(r)
+}
+
+func gatedClient(t *testing.T, s *server, log *logbook) (c *Client, release func()) {
+	t.Helper()
+	open := make(chan struct{})
+	hooks := inside.Hooks{Clock: clock.System(), Transport: func(next http.RoundTripper) http.RoundTripper {
+		return gate{next, open}
+	}}
+	c, err := Open(inside.WithHooks(t.Context(), hooks), Config{Addrs: []string{s.addr}, Logger: log.logger()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close() })
+	if err := c.Ready(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return c, func() { close(open) }
+}
+
+func cancelled() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}
+
+const unheard = "after its caller left"
+
+func TestRevocationOutlivesItsCaller(t *testing.T) {
+	t.Parallel()
+	for name, write := range map[string]func(*Client, context.Context, Who, ...Option) (Receipt, error){
+		"logout": (*Client).LogoutUser, "revoke": (*Client).RevokeWho, "block": (*Client).BlockWho,
+	} {
+		for _, end := range []string{"cancelled before", "cancelled", "expired before", "expired"} {
+			t.Run(name+" "+end, func(t *testing.T) {
+				t.Parallel()
+				s, log := newServer(t, "127.0.0.1:0"), new(logbook)
+				c, release := gatedClient(t, s, log)
+				limits := map[string]time.Duration{"cancelled": time.Hour, "expired": 20 * time.Millisecond}
+				ctx, cancel := context.WithTimeout(t.Context(), limits[end])
+				defer cancel()
+				switch end {
+				case "cancelled before":
+					ctx = cancelled()
+				case "cancelled":
+					time.AfterFunc(20*time.Millisecond, cancel)
+				}
+				token, user := claims(t, "a"), []byte("alice")
+				_, err := write(c, ctx, Who{Issuer: "i", User: unsafe.String(&user[0], len(user))})
+				<-ctx.Done()
+				if !errors.Is(err, errGoesOn) || !errors.Is(err, ErrUnavailable) || !errors.Is(err, ctx.Err()) {
+					t.Errorf("the caller gets %v", err)
+				}
+				copy(user, "carol") // as fiber reuses the memory of a request
+				release()
+				_ = c.Close()
+				if v := s.node.Check(token); v.Status != revocation.Revoked || log.count(unheard) > 0 {
+					t.Errorf("after Close the token is %s, and the log is\n%s", v.Status, log)
+				}
+			})
+		}
+	}
+}
+
+func TestOnlyUnheardFailuresAreLogged(t *testing.T) {
+	t.Parallel()
+	var log logbook
+	c, release := gatedClient(t, newServer(t, "127.0.0.1:0"), &log)
+	_, _ = c.Logout(cancelled(), "canary")
+	release()
+	_, err := c.Logout(t.Context(), "canary")
+	_ = c.Close()
+	if err == nil || log.count(unheard) != 1 || log.count("canary") > 0 {
+		t.Errorf("%v, and the log is\n%s", err, &log)
+	}
+}
+
+func TestUnblockStaysCancellableAndInOrder(t *testing.T) {
+	t.Parallel()
+	s, alice := newServer(t, "127.0.0.1:0"), Who{Issuer: "i", User: "alice"}
+	c, release := gatedClient(t, s, new(logbook))
+	_, _ = c.BlockWho(cancelled(), alice)
+	if _, err := c.UnblockWho(cancelled(), alice); !errors.Is(err, context.Canceled) || errors.Is(err, errGoesOn) {
+		t.Errorf("a cancelled unblock: %v", err)
+	}
+	time.AfterFunc(100*time.Millisecond, release)
+	r, err := c.UnblockWho(t.Context(), alice)
+	_ = c.Close()
+	if v := s.node.Check(claims(t, "a")); err != nil || v.Rule.Class == revocation.ClassBlock {
+		t.Errorf("%s, %v, and the token is %s", r.Outcome, err, v.Status)
+	}
+}
+
+func TestDetachedWritesAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log logbook
+		c := unopened(t, Config{Logger: log.logger()})
+		silent := func(ctx context.Context, _ *revokdv1.LogoutRequest) (Receipt, error) {
+			<-ctx.Done()
+			return Receipt{}, ctx.Err()
+		}
+		for i := range maxDetached + 1 {
+			_, err := detach(cancelled(), c, new(revokdv1.LogoutRequest), silent)
+			if errors.Is(err, errGoesOn) != (i < maxDetached) {
+				t.Fatalf("write %d: %v", i, err)
+			}
+		}
+		time.Sleep(detachedTimeout)
+		synctest.Wait()
+		if n := log.count(unheard); n != maxDetached+1 {
+			t.Errorf("%d failures are logged", n)
+		}
+		go func() { _, _ = detach(t.Context(), c, new(revokdv1.LogoutRequest), silent) }()
+		synctest.Wait()
+		c.detached.drain() // ends although that caller would wait for ever
+	})
+}

@@ -21,8 +21,9 @@ func (f *follower) Policy() *revocation.Policy {
 }
 
 // userClaim returns the claim that the user header of a gateway is filled from: the follower's own, or else the nodes'.
-func (f *follower) userClaim(issuer string) string {
-	return cmp.Or(f.own.Load().Settings(issuer).UserClaim, f.Policy().Settings(issuer).UserClaim)
+func (f *follower) userClaim(issuer string) (claim string, known bool) {
+	own, connected := f.own.Load().Settings(issuer).UserClaim, f.replica.Load() != nil
+	return cmp.Or(own, f.Policy().Settings(issuer).UserClaim), connected || own != ""
 }
 
 // differences returns the claim names and lifetimes that the follower was given and the nodes do not have. Logouts and

@@ -95,7 +95,7 @@ type Checker struct {
 	// UserClaim returns the claim that names the users of an issuer, in place of the verifier's setting. Its result may
 	// change only with the replica's policy, because cached tokens keep their user until then. It may be nil, and must
 	// be set before any check.
-	UserClaim func(issuer string) string
+	UserClaim func(issuer string) (claim string, known bool)
 
 	replica   Replica
 	node      *node.Node // nil in a sidecar, where [Checker.Explain] is not available

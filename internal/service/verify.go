@@ -58,8 +58,13 @@ func (c *Checker) verifyByBothClocks(ctx context.Context, raw string, s *shortcu
 }
 
 func (c *Checker) setUser(t *token.Token) {
-	if t != nil && c.UserClaim != nil {
-		t.User = token.UserOf(t.Claims, c.UserClaim(t.Issuer))
+	if t == nil || c.UserClaim == nil {
+		return
+	}
+	claim, known := c.UserClaim(t.Issuer)
+	t.User = token.UserOf(t.Claims, claim)
+	if !known && !t.Claims.OnlyUser(t.User) {
+		t.User = "" // a guess might be another user's id
 	}
 }
 

@@ -43,8 +43,8 @@ type SidecarConfig struct {
 	Process meter.Collector // the metrics of the process; nil: none
 	Logger  hclog.Logger
 
-	Warnings  func() []string            // see [server.Config]
-	UserClaim func(issuer string) string // see [service.Checker]
+	Warnings  func() []string                                // see [server.Config]
+	UserClaim func(issuer string) (claim string, known bool) // see [service.Checker]
 }
 
 // Sidecar offers applications the API of a node. It answers checks from its own replica, and forwards writes and other

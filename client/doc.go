@@ -55,8 +55,8 @@
 //
 // The context of a logout, a revocation or a block limits only how long the caller waits. If it ends, or has ended
 // before the call, the error matches both [ErrUnavailable] and the context's error, and the write goes on for up to
-// 15 s. If it then fails, that is logged. [Client.Close] waits for it. Beyond 4096 concurrent writes, and once Close has
-// begun, a new write ends with its context. Unblocks, [Client.Rotate] and [Client.RevokeAll] always do.
+// 15 s. If it then fails, that is logged. [Client.Close] waits for it. Beyond 4096 concurrent writes, and once Close
+// has begun, a new write ends with its context. Unblocks, [Client.Rotate] and [Client.RevokeAll] always do.
 //
 // # Memory
 //

@@ -52,8 +52,7 @@ type Meta struct {
 	Joins bool
 	// Withdraws is true if the node's release supports withdrawing (undoing) a revocation rule.
 	Withdraws bool
-	// RepeatedIDs is true if the node's release has the rules for token and session ids that are not unique: it knows
-	// the claim token.nouser, and that the deny of an id can be withdrawn.
+	// RepeatedIDs is true if the node's release has the rules for ids that are not unique, including their withdrawal.
 	RepeatedIDs bool
 }
 

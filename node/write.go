@@ -524,7 +524,7 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 		return plan, err
 	}
 	if r.Action == revocation.Withdraw {
-		return plan, n.canWithdraw()
+		return plan, n.canWithdraw(&r, &plan)
 	}
 	r.Match = plan.Main().Match                                    // planning may have corrected the issuer's trailing slash
 	ownSession := r.Token != nil && n.Policy().OneSession(r.Match) // may be a token family that no token names yet

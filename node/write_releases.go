@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/revokd/revokd/cluster"
+	"github.com/revokd/revokd/revocation"
 )
 
 // ErrEarlierNode: a withdrawal was refused, because a node of the cluster may run a release that does not support
@@ -23,24 +24,36 @@ func (e *EarlierNodeError) Error() string {
 
 func (e *EarlierNodeError) Unwrap() error { return ErrEarlierNode }
 
-// canWithdraw returns an error unless all nodes support withdrawals.
-func (n *Node) canWithdraw() error {
+// canWithdraw returns an error unless all nodes support this withdrawal, and it would let the next login in.
+func (n *Node) canWithdraw(r *revocation.Request, plan *revocation.Plan) error {
+	ofID := plan.UsableAfter != 0 // only the withdrawal of a session or jti leaves a cutoff
+	if ofID && r.Token == nil {
+		cutoff := revocation.Revocation{Match: plan.Main().Match, Class: revocation.ClassIssuedBefore}
+		next := n.seen.all.Outlook(n.Policy(), cutoff, n.Now())
+		if next.Lockout != "" {
+			return &revocation.FieldError{Field: "match", Kind: "not_allowed", Limit: next.Note.Message}
+		}
+		if next.Note.Kind != "" {
+			plan.Notes = append(plan.Notes, next.Note)
+		}
+	}
 	gossip := n.Gossip()
 	if gossip == nil {
 		return nil
 	}
 	voters, _ := n.voterNames()
-	return allWithdraw(voters, gossip.Members())
+	return allWithdraw(voters, gossip.Members(), ofID)
 }
 
 // allWithdraw returns an error unless the other voters and all live members have announced support for withdrawals
-// through gossip. For a dead voter its last announcement counts.
-func allWithdraw(voters []string, members []cluster.Member) error {
+// through gossip. For a dead voter its last announcement counts. ofID asks for those of a session or a jti.
+func allWithdraw(voters []string, members []cluster.Member, ofID bool) error {
 	for _, m := range members {
+		can := m.Meta.Withdraws && (!ofID || m.Meta.RepeatedIDs)
 		switch i := slices.Index(voters, m.Name); {
-		case m.Meta.Withdraws && i >= 0:
+		case can && i >= 0:
 			voters = slices.Delete(voters, i, i+1)
-		case !m.Meta.Withdraws && i < 0 && (m.Status == cluster.Alive || m.Status == cluster.Suspect):
+		case !can && i < 0 && (m.Status == cluster.Alive || m.Status == cluster.Suspect):
 			voters = append(voters, m.Name)
 		}
 	}

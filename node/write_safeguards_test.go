@@ -294,14 +294,17 @@ func TestWithdrawBesideEarlierNodes(t *testing.T) {
 		member("new and dead", cluster.Dead, true), member("old", cluster.Alive, false),
 		member("old and dead", cluster.Dead, false), member("old without a vote", cluster.Suspect, false),
 		member("old and gone", cluster.Left, false),
-	})
+	}, false)
 	e, ok := errors.AsType[*EarlierNodeError](err)
 	if want := []string{"old", "old and dead", "never seen", "old without a vote"}; !errors.Is(err, ErrEarlierNode) ||
 		!ok || !slices.Equal(e.Names, want) {
 		t.Errorf("%v", err)
 	}
-	if err := allWithdraw([]string{"new"}, []cluster.Member{member("new", cluster.Dead, true)}); err != nil {
+	if err := allWithdraw([]string{"new"}, []cluster.Member{member("new", cluster.Dead, true)}, false); err != nil {
 		t.Error(err)
+	}
+	if err := allWithdraw(nil, []cluster.Member{member("0.4", cluster.Alive, true)}, true); !errors.Is(err, ErrEarlierNode) {
+		t.Errorf("the withdrawal of a session: %v", err)
 	}
 }
 

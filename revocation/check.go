@@ -226,7 +226,7 @@ func (p *Pending) lookup(i int, v *Verdict) bool {
 		return false
 	}
 	// fast path: a plain deny always revokes
-	if class := Class(it.Data[2] >> 24); class == ClassDeny && !s.shape.slowDeny {
+	if class := Class(it.Data[2] >> 24); class == ClassDeny && !s.shape.slowDeny && it.Data[2]&flagReopened == 0 {
 		v.revoked(s.shape, class, Reason(it.Data[2]>>16), it.Deadline-p.table.slack, int64(it.Data[0]))
 		v.Rule.Tagged = it.Data[2]&flagTagged != 0
 		return true

@@ -33,6 +33,9 @@ func (p *Pending) evaluate(r *Record, holding Holding, q *probe) result {
 		p.doubt = p.doubt || holding == Doubtful
 		return miss
 	}
+	if r.Class == ClassDeny && r.Flags&flagReopened != 0 {
+		return p.evaluateReopened(r, holding, q)
+	}
 	does := effect(r, s, p.claims, p.issued, p.now)
 	switch does {
 	case unknownClass:

@@ -74,6 +74,8 @@ const (
 	// pathWithdrawn has the record's expiry at the time of a withdrawal, if that exceeds all expiries in pathStamps.
 	// See [partReader.unstamped].
 	pathWithdrawn
+	// pathReopened is the withdrawal of the deny of a session or jti, or of its marker: see parts_reopen.go.
+	pathReopened
 )
 
 func (p path) to(step uint64) path { return path(mix(mix(uint64(p)) + step)) }
@@ -324,6 +326,7 @@ func (r *partReader) allLifted(of *parents, slot uint8) (all bool) {
 // addParts prepends the parts (auxiliary records) that the plan's revocations need. wall and now are the two clocks of
 // [Table.Plan].
 func (t *Table) addParts(plan *Plan, r *Request, wall, now int64) error {
+	t.denyAgain(plan, r.Token, now)
 	together := t.Policy().Together
 	if !slices.ContainsFunc(plan.Revocations, func(rev Revocation) bool { return rev.needsParts(r, together) }) {
 		return nil

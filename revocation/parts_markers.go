@@ -104,6 +104,7 @@ func (r *partReader) appendNarrowed(list []Revocation, rev *Revocation, set uint
 		return open.appendNumber(list, pathStamps, 0, rev.Value)
 	case ClassBlock, ClassUnblock:
 	default:
+		r.outliveWithdrawal(open)
 		return open.appendNumber(list, pathStamps, 0, 0)
 	}
 	of, id, stamp := r.check.view.parents(open), idOf(rev.Match), int64(noPart)
@@ -199,7 +200,11 @@ func (t *Table) Narrowed(c *Claims, now int64) bool {
 				return true
 			}
 		default:
-			if reader.time(of[s.slot], pathStamps.to(0)) != noPart {
+			time, expires := reader.part(of[s.slot], pathStamps.to(0))
+			if time == noPart {
+				continue
+			}
+			if cutoff, ok := reader.reopened(of[s.slot], expires); !ok || v.policy.settings(c.Issuer()).issued(c) < cutoff {
 				return true
 			}
 		}

@@ -43,7 +43,7 @@ func (r *replica) try(t testing_, q Request, now int64) (Plan, error) {
 	var records []Record
 	for _, rev := range plan.Revocations {
 		records = append(records, r.Record(rev))
-		if ring := r.Ring(); q.Records == nil && ring.Record(rev) != r.Record(rev) {
+		if ring := r.Ring(); rev.stored == nil && ring.Record(rev) != r.Record(rev) {
 			t.Fatalf("the ring and the table make different records of %+v", rev)
 		}
 	}
@@ -334,7 +334,7 @@ func TestWithdrawKeyBesideOneWithoutParts(t *testing.T) {
 
 func TestWithdrawOnlyRulesForLaterTokens(t *testing.T) {
 	n := &replica{Table: newTable(t, Policy{})}
-	for _, text := range []string{"iss=i,sub=u", "iss=i,jti=1", "iss=i,sid=s", "iss=i,jti=1,header.kid=k"} {
+	for _, text := range []string{"iss=i,sub=u", "iss=i,jti=1,exp:=1", "iss=i,token.sha256=" + strings.Repeat("a", 64)} {
 		n.do(t, Request{Match: match(t, text)}, t0)
 		_, err := n.try(t, Request{Action: Withdraw, Match: match(t, text)}, t0)
 		wantField(t, err, "match", "not_allowed")

@@ -18,6 +18,8 @@ import (
 //
 // Releases without parts write no stamp. Their write shows only in the record's ExpiresAt, which is then later than
 // that of all stamps, and their threshold is lost in the merge. In that case the whole record counts again.
+//
+// The deny of a session or a jti is withdrawn in another way: see parts_reopen.go.
 
 // NoThreshold is the value of [Below] in a withdrawal after which no threshold remains.
 const NoThreshold = math.MinInt64
@@ -25,7 +27,7 @@ const NoThreshold = math.MinInt64
 // ErrNoRule is returned for a withdrawal that names no rule in force.
 var ErrNoRule = errors.New("there is no such rule to withdraw")
 
-// Withdrawable reports whether the rule also refuses later tokens, so that [Withdraw] applies to it.
+// Withdrawable reports whether the rule is the deny of a signing key or a threshold, which [Withdraw] undoes in full.
 func (r Rule) Withdrawable() bool { return r.Shape != nil && withdrawable(r.Shape, r.Class) }
 
 func (r *Revocation) withdrawable() bool { return withdrawable(&r.Shape, r.Class) }
@@ -196,8 +198,13 @@ func (p *Pending) withdrawn(r *Record, q *probe) (passes, sure bool) {
 // planWithdrawal turns the plan of a revocation into that of its withdrawal. The plan repeats the stored records
 // unchanged, so that the response and the audit log can name them.
 func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
-	if !plan.Revocations[len(plan.Revocations)-1].withdrawable() {
-		return &FieldError{Field: "match", Kind: "not_allowed", Limit: "a signing key (header.kid), or a match with below"}
+	switch main := plan.Main(); {
+	case main.withdrawable():
+	case r.Token != nil, reopenable(&main.Shape, main.Class):
+		return t.planReopening(plan, r, wall, now)
+	default:
+		const limit = "a session, a jti, a signing key (header.kid), or a match with below"
+		return &FieldError{Field: "match", Kind: "not_allowed", Limit: limit}
 	}
 	reader := t.reader(now)
 	latest, lifted := reader.stamps(plan.Revocations)

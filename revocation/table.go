@@ -33,6 +33,8 @@ type Table struct {
 
 	changes atomic.Pointer[Changes] // nil until the first call of Changes
 
+	reopened atomic.Bool // a record with flagReopened was merged; until then, writes need not look for withdrawals
+
 	sharedCandidates sharedCandidates
 	lastShared       atomic.Pointer[lastShared]
 
@@ -300,6 +302,9 @@ func (t *Table) Merge(r Record, dot uint64, now int64, limited bool) (Delta, err
 	s, err := t.activate(r, deadline)
 	if err != nil {
 		return Delta{}, err
+	}
+	if r.Class == ClassDeny && r.Flags&flagReopened != 0 {
+		t.reopened.Store(true)
 	}
 	var d Delta
 	var refused error

@@ -48,24 +48,24 @@ func (r *Revocation) Stands() bool { return stands(&r.Shape, r.Class) }
 
 // stored identifies an existing record by its hash, for a revocation whose claim values are not known.
 type stored struct {
-	base Fingerprint // the hash of the match
-	key  uint8
+	base  Fingerprint // the hash of the match
+	flags uint16      // as in [Record]: the number of the key, and flags to set
 }
 
 // parents returns the [parents] of the record with this shape and class. The entry for the other fingerprint key stays
 // zero, because the values cannot be hashed again.
 func (s *stored) parents(of Shape, class Class) (list parents) {
-	list[s.key&1] = parent{s.base, tweak(of, class.group()).Hi}
+	list[s.flags&1] = parent{s.base, tweak(of, class.group()).Hi}
 	return list
 }
 
 func (s *stored) record(r *Revocation) Record {
 	if r.IsPart() {
-		return partRecord(r, s.parents(r.part.of, r.part.class)[s.key&1], s.key)
+		return partRecord(r, s.parents(r.part.of, r.part.class)[s.flags&1], uint8(s.flags))
 	}
 	return Record{
 		Fingerprint: s.base.xor(r.Shape.Tweak(r.Class)), Value: r.Value, Shape: r.Shape.ID(), ExpiresAt: r.ExpiresAt,
-		Class: r.Class, Reason: r.Reason, Flags: r.flags() | uint16(s.key),
+		Class: r.Class, Reason: r.Reason, Flags: r.flags() | s.flags,
 	}
 }
 
@@ -160,7 +160,7 @@ func (t *Table) planRecords(r *Request, wall, now int64) (plan Plan, err error) 
 		}
 		rev := Revocation{
 			Shape: *s.Shape, Class: s.Class, Reason: r.Reason,
-			stored: &stored{f.xor(s.Shape.Tweak(s.Class)), held.KeyNumber()},
+			stored: &stored{f.xor(s.Shape.Tweak(s.Class)), uint16(held.KeyNumber())},
 		}
 		switch {
 		case r.Action == Unblock && s.Class == ClassBlock:

@@ -57,7 +57,7 @@ func rule(r revocation.Rule) *pb.Rule {
 // Explanation converts an explanation to its protobuf response.
 func Explanation(c *service.Checker, e *service.Explanation) *pb.ExplainResponse {
 	m := &pb.ExplainResponse{Verdict: Verdict(c, &e.Answer)}
-	m.Verdict.Hint = cmp.Or(e.WayOut(), m.Verdict.Hint)
+	m.Verdict.Hint = cmp.Or(c.Advice(e), m.Verdict.Hint)
 	for _, s := range e.Steps {
 		step := &pb.ExplainResponse_Step{
 			Kind: ruleKinds[s.Class], Result: s.Result, ComparedClaim: s.ComparedClaim, Actor: int32(s.Actor),

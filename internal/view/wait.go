@@ -50,7 +50,8 @@ func Lacking(v *revocation.Verdict, readable bool) {
 }
 
 // mayChange reports whether a missing write could change the verdict. That includes Revoked, because a consistency
-// token does not say what was written, and some writes lift a revocation. Only the denial of a single JWT is final.
+// token does not say what was written, and some writes lift a revocation. Only the denial of a single JWT counts as
+// final: its withdrawal accepts no token that was issued before.
 func mayChange(v *revocation.Verdict) bool {
 	switch v.Status {
 	case revocation.Active:

@@ -33,7 +33,7 @@ func revokeCommand(c *cmdutil.Env) *cobra.Command {
 		Long: `Deny one token (--token), its session or all tokens of its user (--scope), or every token with
 certain claims.
 
-If the claims name a token, a session or a signing key, it is denied permanently. Anything wider denies
+If the claims name a token, a session or a signing key, later tokens are denied too. Anything wider denies
 the tokens that were issued before now, or before --issued-before, or whose integer claim is --below
 a value. The answer says what a later login needs to be accepted.
 
@@ -253,7 +253,8 @@ func unblockCommand(c *cmdutil.Env) *cobra.Command {
 		Use:   "unblock",
 		Short: "Lift a block",
 		Long: `Lift the block of exactly these claims. Other revocations stay: cutoffs and denied tokens cannot be
-lifted. After a revocation, issue a new token. "revokd withdraw" takes back a --kid or a --below.`,
+lifted. After a revocation, issue a new token. "revokd withdraw" takes back other rules that
+reject new logins.`,
 		Example: `  revokd unblock --user mallory --reason reinstated`,
 		Args:    namedByFlag,
 		RunE: func(cmd *cobra.Command, _ []string) error {

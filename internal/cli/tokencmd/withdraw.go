@@ -12,26 +12,39 @@ import (
 func withdrawCommand(c *cmdutil.Env) *cobra.Command {
 	var match matchFlags
 	var write writeFlags
-	var below string
+	var below, token string
 	cmd := &cobra.Command{
-		Use:   "withdraw",
-		Short: "Take back a mistaken revocation of a signing key, or a threshold",
+		Use:   "withdraw [TOKEN]",
+		Short: "Take back a revocation that also rejects new logins",
 		Long: `Take back a rule that also refuses new logins: "revoke --kid" or "revoke --below". Name the rule with
 the flags that it was made with. For a threshold, --below states the threshold that remains, or none.
+
+The revocation of a session or a jti refuses new logins if the application repeats that id. Pass a
+rejected token, or --session or --jti. Tokens that were issued before the withdrawal stay revoked.
 
 The command first shows which tokens would be accepted again. At a terminal it waits for "yes".
 Elsewhere it exits with 1 and prints a code. Repeat it within two minutes with --confirm CODE.
 
 Tokens that another rule covers stay revoked. A later revocation of the same match counts again.
 The command is for administrators, and every node must run a release that has it.`,
-		Example: `  revokd withdraw --issuer https://id.example --kid k1
+		Example: `  revokd withdraw "$T"                                # every login gets this session or jti
+  revokd withdraw --session 41 --user 41
+  revokd withdraw --issuer https://id.example --kid k1
   revokd withdraw --user 1 --below token_version=7    # 7000 was typed; tokens below 7 stay revoked
   revokd withdraw --user 1 --below token_verison=none # no token has this claim`,
-		Args: namedByFlag,
+		Args: oneToken,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			req := &revokdv1.WithdrawRequest{Comment: write.comment, Options: write.options()}
 			var err error
-			if req.Match, req.Who, err = match.parse(cmd); err != nil {
+			switch {
+			case !cmd.Flags().Changed("token"):
+				req.Match, req.Who, err = match.parse(cmd)
+			case match.given(cmd):
+				err = cmdutil.Usagef("--token: conflict: either a token or claims")
+			default:
+				req.Token, err = readToken(c, "token", token)
+			}
+			if err != nil {
 				return err
 			}
 			if claim, none := strings.CutSuffix(below, "=none"); none && claim != "" {
@@ -58,6 +71,8 @@ The command is for administrators, and every node must run a release that has it
 			return sendWrite(cmd.Context(), c, svc.Withdraw, req, req.Options)
 		},
 	}
+	cmd.Flags().StringVar(&token, "token", "",
+		"a signed token whose session or jti is denied; @file reads it from a file, - from stdin")
 	match.add(cmd)
 	cmd.Flags().StringVar(&below, "below", "",
 		"the claim of the threshold, and the threshold that remains: token_version=7 or token_version=none")

@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"cmp"
+	"context"
 
 	"github.com/revokd/revokd/internal/connectapi"
 	"github.com/revokd/revokd/internal/refusal"
@@ -107,8 +108,15 @@ func unblockOrder(m *pb.UnblockRequest) service.Order {
 	return o
 }
 
-func withdrawOrder(m *pb.WithdrawRequest) service.Order {
+func (f *Front) withdrawOrder(ctx context.Context, m *pb.WithdrawRequest) service.Order {
 	o := connectapi.Undone(m)
+	switch {
+	case m.GetToken() == "":
+	case m.GetMatch() != nil, m.GetWho() != nil, len(m.GetRecords()) > 0, m.GetRemains() != nil:
+		o.Err = refusal.Bad("token", "conflict", "", "a token takes no match, who, records or threshold")
+	default:
+		o = f.writer.Withdrawal(ctx, m.GetToken())
+	}
 	o.Action, o.Comment = revocation.Withdraw, m.GetComment()
 	switch r := m.GetRemains().(type) {
 	case *pb.WithdrawRequest_Below:
@@ -119,7 +127,7 @@ func withdrawOrder(m *pb.WithdrawRequest) service.Order {
 	return o
 }
 
-func rehearsedOrder(m *pb.RehearseRequest) service.Order {
+func (f *Front) rehearsedOrder(ctx context.Context, m *pb.RehearseRequest) service.Order {
 	switch r := m.GetRequest().(type) {
 	case *pb.RehearseRequest_Revoke:
 		return revokeOrder(r.Revoke)
@@ -128,7 +136,7 @@ func rehearsedOrder(m *pb.RehearseRequest) service.Order {
 	case *pb.RehearseRequest_Unblock:
 		return unblockOrder(r.Unblock)
 	case *pb.RehearseRequest_Withdraw:
-		return withdrawOrder(r.Withdraw)
+		return f.withdrawOrder(ctx, r.Withdraw)
 	}
 	return service.Order{Err: refusal.Bad("request", "missing", "", "a revoke, a block, an unblock or a withdraw")}
 }

@@ -135,7 +135,7 @@ func (f *Front) unblock(ctx context.Context, r *server.Request, m *pb.UnblockReq
 }
 
 func (f *Front) withdraw(ctx context.Context, r *server.Request, m *pb.WithdrawRequest) (*pb.RevokeResponse, error) {
-	return f.writeOne(ctx, r.Call, withdrawOrder(m), m.GetOptions())
+	return f.writeOne(ctx, r.Call, f.withdrawOrder(ctx, m), m.GetOptions())
 }
 
 func (f *Front) writeOne(
@@ -181,7 +181,7 @@ func (f *Front) revokeBatch(
 }
 
 func (f *Front) rehearse(ctx context.Context, r *server.Request, m *pb.RehearseRequest) (*pb.RehearseResponse, error) {
-	would, err := f.writer.Rehearse(ctx, r.Call, rehearsedOrder(m))
+	would, err := f.writer.Rehearse(ctx, r.Call, f.rehearsedOrder(ctx, m))
 	if err != nil {
 		return nil, err
 	}

@@ -70,3 +70,23 @@ func TestWritersCannotRehearseAWithdrawal(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 }
+
+// Nothing tells a new token without iat from an old one, so a withdrawal would change nothing.
+func TestWithdrawWithoutIAT(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	issuer := f.Node.Policy().IssuerNames()[0]
+	f.Post("Revoke", `{"who":{"session":"s"}}`)
+	f.Post("Revoke", `{"who":{"user":"ann"}}`)
+	for _, id := range []string{`"sid":"s"`, `"sub":"ann"`} {
+		claims := fmt.Sprintf(`{"claims":{"iss":%q,%s,"exp":%d}}`, issuer, id, f.Node.Now()/1000+600)
+		f.Post("Check", claims)
+		if r := f.Post("Explain", claims); !strings.Contains(r.Field("verdict.hint"), "--token-lifetime") {
+			t.Errorf("%s: %+v", id, r)
+		}
+	}
+	r := f.Post("Withdraw", `{"who":{"session":"s"}}`)
+	if r.Confirm != "" || !strings.Contains(fmt.Sprintf("%+v", r), "--token-lifetime") {
+		t.Errorf("%+v", r)
+	}
+}

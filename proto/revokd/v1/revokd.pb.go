@@ -2160,6 +2160,7 @@ type WithdrawRequest struct {
 	Comment       string                    `protobuf:"bytes,5,opt,name=comment,proto3" json:"comment,omitempty"`
 	Options       *WriteOptions             `protobuf:"bytes,6,opt,name=options,proto3" json:"options,omitempty"`
 	Records       []string                  `protobuf:"bytes,7,rep,name=records,proto3" json:"records,omitempty"` // instead of match and who: those of a BlockEntry
+	Token         string                    `protobuf:"bytes,8,opt,name=token,proto3" json:"token,omitempty"`     // instead of all these: a signed token whose session or jti is denied
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2252,6 +2253,13 @@ func (x *WithdrawRequest) GetRecords() []string {
 		return x.Records
 	}
 	return nil
+}
+
+func (x *WithdrawRequest) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
 }
 
 type isWithdrawRequest_Remains interface {
@@ -4650,7 +4658,7 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\acomment\x18\x03 \x01(\tR\acomment\x121\n" +
 	"\aoptions\x18\x04 \x01(\v2\x17.revokd.v1.WriteOptionsR\aoptions\x12 \n" +
 	"\x03who\x18\x05 \x01(\v2\x0e.revokd.v1.WhoR\x03who\x12\x18\n" +
-	"\arecords\x18\x06 \x03(\tR\arecords\"\x9c\x02\n" +
+	"\arecords\x18\x06 \x03(\tR\arecords\"\xb2\x02\n" +
 	"\x0fWithdrawRequest\x12&\n" +
 	"\x05match\x18\x01 \x01(\v2\x10.revokd.v1.MatchR\x05match\x12 \n" +
 	"\x03who\x18\x02 \x01(\v2\x0e.revokd.v1.WhoR\x03who\x12(\n" +
@@ -4658,7 +4666,8 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\fno_threshold\x18\x04 \x01(\tH\x00R\vnoThreshold\x12\x18\n" +
 	"\acomment\x18\x05 \x01(\tR\acomment\x121\n" +
 	"\aoptions\x18\x06 \x01(\v2\x17.revokd.v1.WriteOptionsR\aoptions\x12\x18\n" +
-	"\arecords\x18\a \x03(\tR\arecordsB\t\n" +
+	"\arecords\x18\a \x03(\tR\arecords\x12\x14\n" +
+	"\x05token\x18\b \x01(\tR\x05tokenB\t\n" +
 	"\aremains\"w\n" +
 	"\x12RevokeBatchRequest\x12.\n" +
 	"\x05items\x18\x01 \x03(\v2\x18.revokd.v1.RevokeRequestR\x05items\x121\n" +

@@ -106,7 +106,8 @@ type RevocationServiceClient interface {
 	Block(context.Context, *connect.Request[v1.BlockRequest]) (*connect.Response[v1.RevokeResponse], error)
 	// Unblock lifts a block. It lifts nothing else: cutoffs and denied tokens stay.
 	Unblock(context.Context, *connect.Request[v1.UnblockRequest]) (*connect.Response[v1.RevokeResponse], error)
-	// Withdraw takes back the revocation of a signing key, or a threshold. It is for administrators, and takes two
+	// Withdraw takes back the revocation of a signing key, or a threshold. For a session or a jti it accepts new tokens
+	// again, and older ones stay revoked. It is for administrators, and takes two
 	// steps: see Confirmation. It is refused until every node of the cluster knows the method.
 	Withdraw(context.Context, *connect.Request[v1.WithdrawRequest]) (*connect.Response[v1.RevokeResponse], error)
 	// Rehearse tells what a Revoke, Block, Unblock or Withdraw would do now: it is checked, and refused, like the request itself, and nothing
@@ -336,7 +337,8 @@ type RevocationServiceHandler interface {
 	Block(context.Context, *connect.Request[v1.BlockRequest]) (*connect.Response[v1.RevokeResponse], error)
 	// Unblock lifts a block. It lifts nothing else: cutoffs and denied tokens stay.
 	Unblock(context.Context, *connect.Request[v1.UnblockRequest]) (*connect.Response[v1.RevokeResponse], error)
-	// Withdraw takes back the revocation of a signing key, or a threshold. It is for administrators, and takes two
+	// Withdraw takes back the revocation of a signing key, or a threshold. For a session or a jti it accepts new tokens
+	// again, and older ones stay revoked. It is for administrators, and takes two
 	// steps: see Confirmation. It is refused until every node of the cluster knows the method.
 	Withdraw(context.Context, *connect.Request[v1.WithdrawRequest]) (*connect.Response[v1.RevokeResponse], error)
 	// Rehearse tells what a Revoke, Block, Unblock or Withdraw would do now: it is checked, and refused, like the request itself, and nothing

@@ -1,0 +1,61 @@
+//go:build long
+
+package faults_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/revokd/revokd/test/internal/harness"
+)
+
+// TestPromisedWithdrawal: release 0.4 has locked a user out by a session id that repeats. The withdrawal waits for the
+// upgrade and survives a restart. A downgraded node rejects the new login, and its own revocation counts.
+func TestPromisedWithdrawal(t *testing.T) {
+	old := programOf(t, "6e5ca4b", "")
+	f, cli := harness.NewFleetOf(t, []string{old, "", ""}), harness.NewNode(t, "")
+	a, b := f.Nodes[0], f.Nodes[1]
+	run := func(m *harness.Member, want string, args ...string) (out string) {
+		t.Helper()
+		f.Until(args[0]+" at "+m.Name+" says "+want, func() error {
+			_, out = cli.Try(t, append(args, "--addr", m.Proc.URL)...)
+			if !strings.Contains(out, want) {
+				return fmt.Errorf("%s", out)
+			}
+			return nil
+		})
+		return out
+	}
+	login := func() string {
+		return strings.TrimSpace(cli.Must(t, "dev", "token", "--sub", "41", "--sid", "41", "--addr", b.Proc.URL))
+	}
+	restart := func(program string) {
+		f.Kill(a)
+		a.Program = program
+		f.Start(a)
+	}
+	o := outcome{name: "the withdrawal", denied: login()}
+	run(a, "rule deny", "revoke", o.denied, "--scope", "session", "--ack", "all")
+	run(b, "not every node", "withdraw", o.denied)
+
+	restart("")
+	code := confirmation.FindStringSubmatch(run(b, "--confirm", "withdraw", o.denied))[1]
+	run(b, "withdrawn  rule", "withdraw", o.denied, "--confirm", code)
+	f.Until("a new login is accepted", func() error {
+		o.spared = login()
+		if code, out := cli.Try(t, "check", o.spared, "--addr", a.Proc.URL); code != harness.ExitActive {
+			return fmt.Errorf("%s", out)
+		}
+		return nil
+	})
+	restart("")
+	for _, m := range f.Nodes {
+		agrees(t, m.API, []outcome{o})
+	}
+
+	restart(old)
+	run(a, "rule deny", "check", o.spared)
+	run(a, "rule deny", "revoke", o.spared, "--scope", "session")
+	run(b, "rule deny", "check", o.spared)
+}

@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
 	"errors"
 	"html/template"
@@ -512,7 +513,7 @@ func achieved(name string, now *finding) string {
 	return cmp.Or(map[string]string{actBlock: "Blocked", actKey: "The key is revoked"}[name], "Logged out")
 }
 
-// write executes the request that m wraps.
+// write executes the request that m wraps. Closing the tab cancels no revocation.
 func (v *visit) write(m *revokdv1.RehearseRequest, o *revokdv1.WriteOptions) (*revokdv1.RevokeResponse, error) {
 	ctx, api := v.r.Context(), v.revocations()
 	var res *connect.Response[revokdv1.RevokeResponse]
@@ -520,10 +521,10 @@ func (v *visit) write(m *revokdv1.RehearseRequest, o *revokdv1.WriteOptions) (*r
 	switch r := m.GetRequest().(type) {
 	case *revokdv1.RehearseRequest_Revoke:
 		r.Revoke.Options = o
-		res, err = api.Revoke(ctx, connect.NewRequest(r.Revoke))
+		res, err = api.Revoke(context.WithoutCancel(ctx), connect.NewRequest(r.Revoke))
 	case *revokdv1.RehearseRequest_Block:
 		r.Block.Options = o
-		res, err = api.Block(ctx, connect.NewRequest(r.Block))
+		res, err = api.Block(context.WithoutCancel(ctx), connect.NewRequest(r.Block))
 	case *revokdv1.RehearseRequest_Unblock:
 		r.Unblock.Options = o
 		res, err = api.Unblock(ctx, connect.NewRequest(r.Unblock))

@@ -328,7 +328,8 @@ func TestUser(t *testing.T) {
 		{`{"iss":"` + iss + `","sub":"ann","exp":9999999999}`, "", "ann"},
 		{`{"iss":"` + iss + `","user_id":7,"exp":9999999999}`, "", "7"},
 		{`{"iss":"` + iss + `","sub":"p","oid":"ann","exp":9999999999}`, "oid", "ann"},
-		{`{"iss":"` + iss + `","sub":"p","exp":9999999999}`, "oid", "p"},
+		{`{"iss":"` + iss + `","sub":"p","exp":9999999999}`, "oid", ""}, // p may be the oid of another user
+		{`{"iss":"` + iss + `","sub":"p","oid":9223372036854775813,"exp":9999999999}`, "oid", "9223372036854775813"},
 		{`{"iss":"` + iss + `","exp":9999999999}`, "", ""},
 	} {
 		tok, err := newVerifier(t, func(i *Issuer) { i.UserClaim = c.claim }).Verify(t.Context(), ed.sign(ed.header(), c.claims), now.UnixMilli())

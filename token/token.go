@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"hash/maphash"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -150,22 +149,10 @@ func (v *Verifier) verify(ctx context.Context, e *Entry, begin func(*revocation.
 	}
 }
 
-// UserOf returns [Token.User]: the id in the named claim, or else in sub or its fallbacks, or "". For revokd's own
-// packages only.
+// UserOf returns [Token.User]: see [revocation.Claims.UserID]. For revokd's own packages only.
 func UserOf(c *revocation.Claims, claim string) string {
-	for _, name := range []string{claim, "sub"} {
-		if name == "" {
-			continue
-		}
-		v := c.Find(name)
-		if text, ok := v.AsString(); ok && text != "" {
-			return text
-		}
-		if n, ok := v.AsInt(); ok {
-			return strconv.FormatInt(n, 10)
-		}
-	}
-	return ""
+	id, _ := c.UserID(claim)
+	return id
 }
 
 // parsed is a decoded token that is not verified.

@@ -86,6 +86,7 @@ type Client struct {
 	reports     reports
 	coalescer   coalescer
 	detached    detachedWrites
+	missLogged  sync.Map // see logMiss
 	lastService atomic.Pointer[nodeService]
 
 	switched chan struct{} // signals that target is set, which cuts a backoff short

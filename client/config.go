@@ -91,8 +91,8 @@ type Config struct {
 
 	// Slog gets one line, with the cause, when [Open] has to wait, when a node refuses the client, when checks become
 	// Unknown, and when they recover. Without Slog and Logger only the first is logged, to [slog.Default], and so are
-	// an ignored REVOKD_URL, a write that fails after its caller has left, and the advice of package revokdauth about a
-	// missing setting.
+	// an ignored REVOKD_URL, a write that may miss tokens or fails after its caller has left, and the advice of package
+	// revokdauth about a missing setting.
 	Slog *slog.Logger
 	// Logger is Slog for services that use hclog. Set at most one of them.
 	Logger hclog.Logger

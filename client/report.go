@@ -35,8 +35,8 @@ type told struct{ session, version uint64 }
 // has. Errors are only logged: without the report the node merely gives fewer warnings about writes.
 func (c *Client) report(ctx context.Context, addr string, again bool) {
 	r := &c.reports
-	if now := c.now.Load(); now > 0 { // 0 until the first sync, when the policy and the time become known
-		r.sampler.Drain(r.seen, c.data.Load().table.Policy(), now)
+	if c.now.Load() > 0 { // 0 until the first sync, when the policy becomes known
+		r.sampler.Drain(r.seen, c.data.Load().table.Policy(), c.cfg.clock.Now().UnixMilli())
 	}
 	state := told{version: r.seen.Version()}
 	if state.version == 0 || addr == "" {

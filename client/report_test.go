@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/revokd/revokd/internal/inside"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
@@ -75,6 +77,19 @@ func TestFirstCheckInformsTheNode(t *testing.T) {
 				t.Errorf("notes %q, want %q", got, c.notes)
 			}
 		})
+	}
+}
+
+func TestPossibleMissIsLogged(t *testing.T) {
+	t.Parallel()
+	s, log := newServerWith(t, "127.0.0.1:0", oneIssuer(24*time.Hour)), new(strings.Builder)
+	c := open(t, Config{Addrs: []string{s.addr}, Logger: hclog.New(&hclog.LoggerOptions{Output: log})})
+	c.Check(tokenWith(t, `"sub":"7","account":7,"iat":$NOW`))
+	c.Check(tokenWith(t, `"account":7,"iat":$NOW`))
+	r, err := c.RevokeWho(t.Context(), User(7))
+	_ = c.Close() // nothing writes to the log afterwards
+	if err != nil || !slices.Equal(noteKinds(r), []string{"may_miss"}) || !strings.Contains(log.String(), "may_miss") {
+		t.Errorf("%+v, %v, and the log:\n%s", r, err, log)
 	}
 }
 

@@ -294,9 +294,20 @@ func (c *Client) receiptFor(m *revokdv1.RevokeResponse, hedged bool, took time.D
 		r.Notes = append(r.Notes, Note{n.GetKind(), n.GetMessage()})
 		if (revocation.Note{Kind: n.GetKind()}).Void() {
 			c.log.Warn("the write is stored, but matches no token", "note", n.GetKind(), "cause", n.GetMessage())
+		} else if (revocation.Note{Kind: n.GetKind()}).MayMiss() {
+			c.logMiss(n)
 		}
 	}
 	return r
+}
+
+// logMiss logs each kind of note once a minute, because few handlers read the receipt.
+func (c *Client) logMiss(n *revokdv1.Note) {
+	minute := c.cfg.clock.Mono() / time.Minute
+	last, _ := c.missLogged.Swap(n.GetKind(), minute)
+	if last != minute {
+		c.cfg.adviceLog.Named("revokd").Warn("a write may miss tokens", "note", n.GetKind(), "cause", n.GetMessage())
+	}
 }
 
 func notConfirmed(r Receipt) error {

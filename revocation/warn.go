@@ -1,6 +1,9 @@
 package revocation
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // Note is advice or a warning about a write. It contains no values of claims except names of configured issuers.
 type Note struct{ Kind, Message string }
@@ -8,6 +11,14 @@ type Note struct{ Kind, Message string }
 // Void reports whether the note says that the write, although stored, matches no token. The kinds of such notes begin
 // with "void_", so that a caller also recognizes those of later releases.
 func (n Note) Void() bool { return strings.HasPrefix(n.Kind, "void_") }
+
+// MayMiss reports whether the note says that tokens which the write was meant to revoke may stay valid. For revokd's
+// own packages only.
+func (n Note) MayMiss() bool {
+	return slices.Contains([]string{
+		NoteMayMiss, NoteFormNotSeen, NoteClaimNotSeen, NoteNeedsRefreshToken, NoteRepeatedSession, NoteOtherIssuer,
+	}, n.Kind)
+}
 
 // The kinds of notes for which [Note.Void] is true.
 const (
@@ -45,6 +56,8 @@ const (
 	NoteNeedsRefreshToken = "needs_refresh_token"
 	// NoteRepeatedSession: other logins have the same session id, so the logout could not single out the session.
 	NoteRepeatedSession = "repeated_session"
+	// NoteOtherIssuer: another issuer may have the same users, and the write does not reach their tokens there.
+	NoteOtherIssuer = "other_issuer"
 	// NoteNumberRounded: an id looks like a long integer that was rounded to a float64.
 	NoteNumberRounded = "number_rounded"
 	// NoteActorNotSeen: the match names a user or client by a claim that no actor (party in the act claim) has had.

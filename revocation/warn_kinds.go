@@ -150,8 +150,8 @@ func (s *Seen) missed(p *Policy, m Match, r *Request, class Class, now int64) (m
 				here, cause = true, ""
 			}
 			if k.Ahead && class == ClassIssuedBefore {
-				cause = "are dated ahead of this node's clock (correct the clocks, or set skew in an issuers file; " +
-					"without iat, correct --token-lifetime)"
+				cause = "are dated ahead of a node's or replica's clock (correct the clocks, or set skew in an " +
+					"issuers file; without iat, correct --token-lifetime)"
 			}
 			if cause != "" && k.Refresh {
 				causes = append(causes, "some refresh tokens "+cause)

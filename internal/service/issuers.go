@@ -7,9 +7,6 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// noteOtherIssuer is the kind of the note which says that the user's tokens with another iss may stay valid.
-const noteOtherIssuer = "other_issuer"
-
 // otherIssuer returns a note if r, the request for o, logs out or blocks a user and may miss a name of the issuer.
 func (c *Checker) otherIssuer(o *Order, r *revocation.Request) []revocation.Note {
 	policy := c.replica.Policy()
@@ -21,7 +18,7 @@ func (c *Checker) otherIssuer(o *Order, r *revocation.Request) []revocation.Note
 	name, _ = policy.KnownIssuer(name)
 	note := func(other, why string) []revocation.Note {
 		text := fmt.Sprintf("the user's tokens of the other issuer %q may stay valid. %s", other, why)
-		return []revocation.Note{{Kind: noteOtherIssuer, Message: text}}
+		return []revocation.Note{{Kind: revocation.NoteOtherIssuer, Message: text}}
 	}
 	if others := c.verifier.SameKeys(name); len(others) > 0 {
 		return note(others[0], "It has the same key: in the issuers file, give both entries the same user_pool if "+

@@ -33,6 +33,7 @@ func (w *Writer) RevokeToken(ctx context.Context, by Call, raw string, refresh b
 	for i := range results {
 		err = cmp.Or(err, results[i].Err)
 	}
+	w.logVoid(&by, p.notes)
 	return receipt, err
 }
 

@@ -57,6 +57,7 @@ type Writer struct {
 	strangers strangers
 	rotations rotations
 	voidLines *rate.Limiter // limits the warnings of logVoid, so that a bulk load cannot flood the log
+	missLines rate.Sometimes
 
 	overLimit, failedLogouts streak
 }
@@ -65,6 +66,7 @@ type Writer struct {
 func NewWriter(c *Checker, cfg WriterConfig) *Writer {
 	w := &Writer{cfg: cfg, checker: c, node: c.node, rotations: newRotations()}
 	w.cfg.Logger, w.voidLines = cmp.Or(cfg.Logger, hclog.NewNullLogger()), rate.NewLimiter(rate.Every(time.Second), 10)
+	w.missLines.Interval = time.Minute
 	w.queue.writer, w.strangers.lines = w, rate.NewLimiter(strangersPerSecond, strangersAtOnce)
 	return w
 }
@@ -195,11 +197,17 @@ func (w *Writer) commit(ctx context.Context, j *job) error {
 	return err
 }
 
-// logVoid warns of a write that matches no token, because few callers read the notes of a successful call.
+// logVoid warns of a write that matches no token, or may miss some. Few callers read the notes of a successful call,
+// and OAuth and identity providers get none.
 func (w *Writer) logVoid(by *Call, notes []revocation.Note) {
 	if i := slices.IndexFunc(notes, revocation.Note.Void); i >= 0 && w.voidLines.Allow() {
 		w.cfg.Logger.Warn("a write was stored, but matches no token",
 			"method", by.Method, "request", by.ID, "kind", notes[i].Kind, "hint", notes[i].Message)
+	} else if j := slices.IndexFunc(notes, revocation.Note.MayMiss); i < 0 && j >= 0 {
+		w.missLines.Do(func() {
+			w.cfg.Logger.Warn("a write was stored, but may miss tokens",
+				"method", by.Method, "request", by.ID, "kind", notes[j].Kind, "hint", notes[j].Message)
+		})
 	}
 }
 

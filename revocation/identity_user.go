@@ -47,13 +47,16 @@ func (c *Claims) idText(v Value) string {
 }
 
 // namelessClaims are usual claims that name no user.
-var namelessClaims = strings.Fields("exp iat nbf auth_time orig_iat scope scp role roles typ type token_type token_use")
+var namelessClaims = strings.Fields("exp iat nbf auth_time orig_iat gen ver scope scp role roles permissions groups " +
+	"typ type token_type token_use")
 
 // OnlyUser reports whether the token has no claim that could name another user than id, so that a replica need not know
 // [Settings.UserClaim]. For revokd's own packages only.
 func (c *Claims) OnlyUser(id string) bool {
 	for _, o := range c.others {
-		if !slices.Contains(namelessClaims, o.name) && c.idText(o.value) != id {
+		place, role := roleOf(o.name)
+		nameless := role && place != placeUser || o.value.kind == KindBool || slices.Contains(namelessClaims, o.name)
+		if !nameless && c.idText(o.value) != id {
 			return false
 		}
 	}

@@ -116,6 +116,9 @@ func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
 	plan.Revocations, plan.UsableAfter = append(parts, rules...), UsableAfter(cutoff)
 	plan.Effect = "new tokens with this " + strings.Join(slices.Compact(shapes), " or ") + " are accepted again, " +
 		"unless another rule refuses them. Older tokens stay revoked, but a lookup by id alone counts as a new token"
+	if slices.ContainsFunc(rules, func(r Revocation) bool { return r.Reason == ReasonTokenReused }) { // the Mark stays
+		plan.Effect += ". Rotate takes a new login with the same id for a reuse and revokes it again: make the ids unique"
+	}
 	plan.Notes = append(plan.Notes, Note{NoteWithdrawn, plan.Effect})
 	return nil
 }

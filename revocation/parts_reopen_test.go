@@ -2,6 +2,7 @@ package revocation
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -107,7 +108,10 @@ func TestReopenFindsEveryDeny(t *testing.T) {
 			if !byToken {
 				r.Match, r.Token = match(t, c.ids), nil
 			}
-			n.do(t, r, t0+1000)
+			effect := n.do(t, r, t0+1000).Effect
+			if strings.Contains(effect, "Rotate") != strings.HasPrefix(name, "family") {
+				t.Errorf("%s: %s", name, effect)
+			}
 			for _, w := range written {
 				held, _ := n.Get(w.Fingerprint, t0)
 				if w.Class == ClassDeny && (held.Flags&flagReopened == 0 || held.ExpiresAt != w.ExpiresAt) {

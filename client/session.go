@@ -22,7 +22,7 @@ import (
 const headerClient = "Revokd-Client"
 
 // headerFinds tells the node that this replica also looks for the user id in fallback claims other than sub. Replicas
-// of earlier releases do not, and nodes warn about them.
+// of earlier releases do not, and nodes warn about them. The value 2 adds the rules for ids that are not unique.
 const headerFinds = "Revokd-Finds"
 
 const (
@@ -162,7 +162,7 @@ func (c *Client) session(ctx context.Context, addr string) error {
 	hurry := time.AfterFunc(idleTimeout, cancel) // limits dialing and the first answer
 	asked := c.askPolicy()
 	ex, first, err := dial(ctx, c.http, c.url(addr), http.Header{
-		headerClient: {c.cfg.Name}, headerFinds: {"1"}, headerVersion: {version.Module()},
+		headerClient: {c.cfg.Name}, headerFinds: {"2"}, headerVersion: {version.Module()},
 	})
 	switch { // refresh the policy before the session makes the replica fresh: it may have changed
 	case err != nil:

@@ -19,6 +19,7 @@ import (
 // journal and the waiting calls.
 type replica struct {
 	earlier     atomic.Int32 // number of sessions with clients of an earlier release
+	uniqueOnly  atomic.Int32 // number of sessions with [SessionPeer.UniqueIDsOnly]
 	n           *Node
 	incarnation replication.Incarnation // of the data directory
 	epoch       uint64                  // identifies this run; random, so a copied directory gets another

@@ -31,7 +31,9 @@ type SessionPeer struct {
 	// Earlier is set for a client of an earlier release, which matches tokens only by sub, sid, client_id, tenant_id
 	// and jti.
 	Earlier bool
-	Dialed  bool // this node opened the connection
+	// UniqueIDsOnly is set for a client of a release without the rules for ids that repeat: see [Node.Upgraded].
+	UniqueIDsOnly bool
+	Dialed        bool // this node opened the connection
 	// These describe a client in [Node.Followers].
 	Version, Address, Credential string
 }
@@ -136,6 +138,9 @@ func (r *replica) open(stream Stream, peer SessionPeer) (*session, error) {
 	if !peer.Client {
 		r.byName[peer.Name] = s
 	}
+	if peer.UniqueIDsOnly {
+		r.uniqueOnly.Add(1)
+	}
 	if peer.Earlier && r.earlier.Add(1) == 1 {
 		r.n.log.Warn("a client of an earlier release is connected: it may accept revoked tokens that have no sub, no jti or no iss; upgrade it", "client", peer.Name)
 	}
@@ -155,6 +160,9 @@ func (r *replica) forget(s *session) {
 		return
 	}
 	delete(r.sessions, s.id)
+	if s.peer.UniqueIDsOnly {
+		r.uniqueOnly.Add(-1)
+	}
 	if s.peer.Earlier {
 		r.earlier.Add(-1)
 	}

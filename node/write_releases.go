@@ -64,8 +64,11 @@ func allWithdraw(voters []string, members []cluster.Member, ofID bool) error {
 }
 
 // Upgraded reports whether a write may rely on the rules that [cluster.Meta.RepeatedIDs] announces. It is true unless a
-// voter or a live member is known to run an earlier release. For revokd's own packages only.
+// voter, a live member or a client of this node is known to run an earlier release. For revokd's own packages only.
 func (n *Node) Upgraded() bool {
+	if n.replica.uniqueOnly.Load() > 0 {
+		return false
+	}
 	gossip := n.Gossip()
 	return gossip == nil || !slices.ContainsFunc(gossip.Members(), func(m cluster.Member) bool {
 		if m.Meta.RepeatedIDs || m.Meta.State == 0 {

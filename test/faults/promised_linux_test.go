@@ -271,6 +271,12 @@ func servesClientOf(t *testing.T, commit string) {
 		}
 		agrees(t, api, []outcome{{o.name + " and by the service", o.spared, strings.TrimSpace(n.Must(t, "dev", "token", "--addr", p.URL))}})
 	}
+	// Up to release 0.4, a client finds the session's tokens without a user only by a deny of the id alone.
+	short := strings.TrimSpace(n.Must(t, "dev", "token", "--sub", "ann", "--sid", "77", "--addr", p.URL))
+	n.Must(t, "logout", short, "--addr", p.URL)
+	if _, out := n.Try(t, "check", short, "--addr", p.URL); !strings.Contains(out, "deny {iss, sid}") {
+		t.Errorf("the logout of a short session id: %s", out)
+	}
 	if err := errors.Join(in.Close(), service.Wait()); err != nil {
 		t.Errorf("%v\n%s", err, &stderr)
 	}

@@ -37,6 +37,9 @@ func TestPromisedWithdrawal(t *testing.T) {
 	}
 	o := outcome{name: "the withdrawal", denied: login()}
 	run(a, "rule deny", "revoke", o.denied, "--scope", "session", "--ack", "all")
+	short := strings.TrimSpace(cli.Must(t, "dev", "token", "--sub", "ann", "--sid", "77", "--addr", b.Proc.URL))
+	cli.Must(t, "logout", short, "--addr", b.Proc.URL)
+	run(a, "deny {iss, sid}", "check", short) // the new node writes what the old one understands
 	run(b, "not every node", "withdraw", o.denied)
 
 	restart("")

@@ -22,6 +22,7 @@ func follower(name string, call *server.Request) node.SessionPeer {
 	peer := node.SessionPeer{
 		Name: name, Client: true, Earlier: call.Header.Get(headerFinds) == "",
 		Version: version[:min(len(version), maxVersion)], Address: call.From,
+		UniqueIDsOnly: call.Header.Get(headerFinds) < "2",
 	}
 	if call.Caller != nil {
 		peer.Credential = call.Caller.Name

@@ -22,7 +22,8 @@ const (
 	Block
 	Unblock
 	// Withdraw takes back the deny of a signing key, or a threshold. Below then has the threshold that remains, or
-	// [NoThreshold]. Only [Table.Spell] plans it.
+	// [NoThreshold]. It turns the denies of a session or a jti, or those of Token, into cutoffs. Only [Table.Spell]
+	// plans it.
 	Withdraw
 )
 

@@ -54,6 +54,8 @@ type Meta struct {
 	Withdraws bool
 	// RepeatedIDs is true if the node's release has the rules for ids that are not unique, including their withdrawal.
 	RepeatedIDs bool
+	// EarlierClients is true while the node has a client whose release lacks those rules.
+	EarlierClients bool
 }
 
 // Maximum lengths of the strings in a [Meta], in bytes.
@@ -99,6 +101,9 @@ func (m *Meta) encode() ([]byte, error) {
 	if m.RepeatedIDs {
 		flags |= 4
 	}
+	if m.EarlierClients {
+		flags |= 8
+	}
 	return append(b, flags), nil
 }
 
@@ -134,6 +139,7 @@ func decodeMeta(b []byte) (Meta, error) {
 	m.Joins = len(b) > 0 && b[0]&1 != 0
 	m.Withdraws = len(b) > 0 && b[0]&2 != 0
 	m.RepeatedIDs = len(b) > 0 && b[0]&4 != 0
+	m.EarlierClients = len(b) > 0 && b[0]&8 != 0
 	return m, nil
 }
 

@@ -282,7 +282,7 @@ func TestMeta(t *testing.T) {
 	full := Meta{
 		State: Leaving, APIAddr: strings.Repeat("a", MaxAPIAddr), Version: strings.Repeat("v", MaxVersion), Epoch: 1<<64 - 1,
 		Incarnation: [16]byte{1, 15: 2}, Cluster: [16]byte{3, 15: 4}, Voters: 1<<64 - 2, Certificate: [32]byte{5, 31: 6}, Joins: true,
-		Withdraws: true, RepeatedIDs: true,
+		Withdraws: true, RepeatedIDs: true, EarlierClients: true,
 	}
 	for _, m := range []Meta{{State: Starting}, full} {
 		b := metaBytes(t, m)
@@ -295,7 +295,7 @@ func TestMeta(t *testing.T) {
 			}
 		}
 		earlier := m
-		earlier.Joins, earlier.Withdraws, earlier.RepeatedIDs = false, false, false
+		earlier.Joins, earlier.Withdraws, earlier.RepeatedIDs, earlier.EarlierClients = false, false, false, false
 		if got, err := decodeMeta(b[:len(b)-1]); err != nil || got != earlier {
 			t.Errorf("of an earlier release: %+v, %v; want %+v", got, err, earlier)
 		}

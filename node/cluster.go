@@ -148,6 +148,7 @@ func (n *Node) meta() cluster.Meta {
 		State: cluster.Starting, APIAddr: n.cfg.Cluster.APIAddr, Version: n.cfg.Version, Epoch: n.replica.epoch, Incarnation: n.replica.incarnation,
 		Certificate: n.cfg.Cluster.Certificate, Voters: n.members.status.Load().Config.Number,
 		Joins: n.members.cfg.BootstrapExpect == 0, Withdraws: true, RepeatedIDs: true,
+		EarlierClients: n.replica.uniqueOnly.Load() > 0,
 	}
 	id := sha256.Sum256(append([]byte("revokd cluster\x00"), n.cfg.Key[:]...))
 	copy(m.Cluster[:], id[:])

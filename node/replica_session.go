@@ -139,7 +139,7 @@ func (r *replica) open(stream Stream, peer SessionPeer) (*session, error) {
 		r.byName[peer.Name] = s
 	}
 	if peer.UniqueIDsOnly {
-		r.uniqueOnly.Add(1)
+		r.countUniqueOnly(1)
 	}
 	if peer.Earlier && r.earlier.Add(1) == 1 {
 		r.n.log.Warn("a client of an earlier release is connected: it may accept revoked tokens that have no sub, no jti or no iss; upgrade it", "client", peer.Name)
@@ -161,7 +161,7 @@ func (r *replica) forget(s *session) {
 	}
 	delete(r.sessions, s.id)
 	if s.peer.UniqueIDsOnly {
-		r.uniqueOnly.Add(-1)
+		r.countUniqueOnly(-1)
 	}
 	if s.peer.Earlier {
 		r.earlier.Add(-1)

@@ -63,18 +63,27 @@ func allWithdraw(voters []string, members []cluster.Member, ofID bool) error {
 	return nil
 }
 
+// countUniqueOnly counts the start or end of a session with [SessionPeer.UniqueIDsOnly], and tells the other nodes.
+func (r *replica) countUniqueOnly(delta int32) {
+	count := r.uniqueOnly.Add(delta)
+	if gossip := r.n.Gossip(); gossip != nil && count <= 1 {
+		gossip.UpdateMeta()
+	}
+}
+
 // Upgraded reports whether a write may rely on the rules that [cluster.Meta.RepeatedIDs] announces. It is true unless a
-// voter, a live member or a client of this node is known to run an earlier release. For revokd's own packages only.
+// voter, a live member or a client of either is known to run an earlier release. For revokd's own packages only.
 func (n *Node) Upgraded() bool {
 	if n.replica.uniqueOnly.Load() > 0 {
 		return false
 	}
 	gossip := n.Gossip()
 	return gossip == nil || !slices.ContainsFunc(gossip.Members(), func(m cluster.Member) bool {
+		live := m.Status == cluster.Alive || m.Status == cluster.Suspect
 		if m.Meta.RepeatedIDs || m.Meta.State == 0 {
-			return false
+			return live && m.Meta.EarlierClients
 		}
 		voters, _ := n.voterNames()
-		return m.Status == cluster.Alive || m.Status == cluster.Suspect || slices.Contains(voters, m.Name)
+		return live || slices.Contains(voters, m.Name)
 	})
 }

@@ -136,20 +136,22 @@ func (p *Policy) LogoutToken(c *Claims, place Place) Place {
 	}
 	id, given := c.known[placeID], *c.given()
 	also := []Match{place.Match.plus(tokenGiven, givenIDs)}
-	if id.kind == KindInt { // lookups have strings
-		also = append(also, also[0].plus("jti", String(textOf(id))))
-	}
+	// The rest is for checks by claims: those with the user and exp, and those that lack one of them.
 	user, nameless := p.User(c)
 	if nameless != nil {
-		return Place{Match: hash, Also: append(also, timed.plus(tokenGiven, given))}
+		timed = timed.plus(tokenGiven, given)
 	}
-	// The rest is for checks by claims: those with the user and exp, and those that lack one of them.
 	also = append(also, timed.with(user))
-	if issued, ok := p.withTime(place.Match, c, IAT); ok && c.hasExp {
+	if issued, ok := p.withTime(place.Match, c, IAT); ok && c.hasExp && nameless == nil {
 		also = append(also, issued.with(user))
 	}
 	if given == givenClaims && p.uniqueness(c, id) == idShort {
 		also = append(also, place.Match.plus(tokenGiven, givenSome))
+	}
+	if id.kind == KindInt { // lookups have strings
+		for _, m := range also {
+			also = append(also, m.plus("jti", String(textOf(id))))
+		}
 	}
 	return Place{Match: hash, Also: also}
 }

@@ -55,6 +55,9 @@ func (p *logoutPlan) endSession(t *presented) {
 	switch {
 	case !p.writer.node.Upgraded(): // earlier releases would miss the session's tokens without a user
 		requests = []revocation.Request{{Match: session}}
+		if p.policy.SessionRepeats(c) {
+			p.noteRepeated("later logins may be rejected too, because a node or replica runs an earlier release")
+		}
 	case nameless != nil && len(p.sessionEnd) > 0 && sameMatch(session, p.session):
 		// Without the user, only the id could be revoked. The other token of the request has said whose it is.
 		requests = p.sessionEnd

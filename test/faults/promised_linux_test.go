@@ -214,15 +214,21 @@ func TestPromisedClient(t *testing.T) {
 	forEachRelease(t, servesClientOf, promisedCommit(t), thirdRelease, secondRelease, firstRelease)
 }
 
-func servesClientOf(t *testing.T, commit string) {
-	n := harness.NewNode(t, "")
-	p, api := n.Start(t)
+// serviceOf returns a service that is built with the Go client of a commit, and follows the node at url.
+func serviceOf(t *testing.T, commit, url string) *exec.Cmd {
 	tree := harness.TreeOf(t, commit)
 	main := filepath.Join(tree, "cmd", "service", "main.go")
 	if err := errors.Join(os.MkdirAll(filepath.Dir(main), 0o700), os.WriteFile(main, []byte(harness.ReadFile(t, "testdata/service/main.go")), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	service := exec.CommandContext(t.Context(), gobuild.Shared(t, tree, "-trimpath", "./cmd/service"), strings.TrimPrefix(p.URL, "http://"))
+	program := gobuild.Shared(t, tree, "-trimpath", "./cmd/service")
+	return exec.CommandContext(t.Context(), program, strings.TrimPrefix(url, "http://"))
+}
+
+func servesClientOf(t *testing.T, commit string) {
+	n := harness.NewNode(t, "")
+	p, api := n.Start(t)
+	service := serviceOf(t, commit, p.URL)
 	var stderr bytes.Buffer
 	service.Stderr = &stderr
 	in, err := service.StdinPipe()

@@ -3,6 +3,7 @@
 package faults_test
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"testing"
@@ -61,4 +62,30 @@ func TestPromisedWithdrawal(t *testing.T) {
 	run(a, "rule deny", "check", o.spared)
 	run(a, "rule deny", "revoke", o.spared, "--scope", "session")
 	run(b, "rule deny", "check", o.spared)
+}
+
+// While a replica of 0.4 follows any node, all nodes write what it understands.
+func TestPromisedShortSession(t *testing.T) {
+	f, cli := harness.NewFleetOf(t, []string{"", "", ""}), harness.NewNode(t, "")
+	at, session := f.Nodes[1].Proc.URL, 1
+	writes := func(rule string) {
+		f.Until("a logout writes "+rule, func() error {
+			session++
+			raw := cli.Must(t, "dev", "token", "--sub", "ann", "--sid", fmt.Sprint(session), "--addr", at)
+			if out := cli.Must(t, "logout", strings.TrimSpace(raw), "--addr", at); !strings.Contains(out, rule) {
+				return fmt.Errorf("%s", out)
+			}
+			return nil
+		})
+	}
+	service := serviceOf(t, "6e5ca4b", f.Nodes[0].Proc.URL)
+	in, err := service.StdinPipe()
+	if err = cmp.Or(err, service.Start()); err != nil {
+		t.Fatal(err)
+	}
+	writes("deny {iss, sid}")
+	if err := cmp.Or(in.Close(), service.Wait()); err != nil {
+		t.Fatal(err)
+	}
+	writes("deny {iss, sid, sub}")
 }

@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"os"
 	"os/exec"
@@ -31,11 +32,12 @@ import (
 	"github.com/revokd/revokd/test/internal/harness"
 )
 
-// oracleCluster is three nodes with all fronts, "revokd gateway", and a Go client of each mode.
+// oracleCluster is nodes with all fronts, "revokd gateway", and a Go client of each mode.
 type oracleCluster struct {
 	t             *testing.T
 	program, home string
 	tokens        []string // the flags that say whose tokens the nodes take
+	size          int
 	nodes         []*oracleNode
 	gateway       *agentproc.Process
 	full, filter  *replica.Client
@@ -60,9 +62,9 @@ const oracleReader, oracleService = "reader", "service"
 
 func oracleSecret(name string) string { return fmt.Sprintf("rvk_%x", sha256.Sum256([]byte(name))) }
 
-func newOracleCluster(t *testing.T, program string, h *oracle.History) *oracleCluster {
+func newOracleCluster(t *testing.T, program string, h *oracle.History, size int) *oracleCluster {
 	t.Helper()
-	c := &oracleCluster{t: t, program: program, home: t.TempDir()}
+	c := &oracleCluster{t: t, program: program, home: t.TempDir(), size: size}
 	c.configure(h)
 	c.run("ca", "init", "--cluster", "oracle", "--out", "ca")
 	c.tls = &tls.Config{RootCAs: x509.NewCertPool()}
@@ -71,7 +73,7 @@ func newOracleCluster(t *testing.T, program string, h *oracle.History) *oracleCl
 	c.web = &http.Client{Transport: &http.Transport{TLSClientConfig: c.tls, DisableCompression: true}, Timeout: harness.Patience}
 	t.Cleanup(c.web.CloseIdleConnections)
 	number := oracleClusters.Add(1) % 256
-	for i := 1; i <= 3; i++ {
+	for i := 1; i <= size; i++ {
 		host := fmt.Sprintf("127.31.%d.%d", number, i)
 		n := &oracleNode{name: fmt.Sprint("n", i), api: host + ":0", gossip: host + ":0", redis: host + ":0", tls: c.tls}
 		c.run("ca", "issue", "node", n.name, "--ca", "ca", "--out", n.name, "--host", host)
@@ -81,8 +83,7 @@ func newOracleCluster(t *testing.T, program string, h *oracle.History) *oracleCl
 	for _, n := range c.nodes {
 		c.awaitReady(n)
 	}
-	c.gateway = c.launch("gateway", "--api-addr", "127.0.0.1:0", "--token-file", "service.token",
-		"--tls-ca", "ca/ca.crt", "--follow", strings.Join(c.addresses(), ","))
+	c.gateway = c.follow("gateway")
 	c.openClients()
 	t.Cleanup(c.closeClients)
 	return c
@@ -168,6 +169,13 @@ func (c *oracleCluster) launch(args ...string) *agentproc.Process {
 	return p
 }
 
+// follow starts a gateway or a sidecar.
+func (c *oracleCluster) follow(command string) *agentproc.Process {
+	c.t.Helper()
+	return c.launch(command, "--api-addr", "127.0.0.1:0", "--token-file", "service.token",
+		"--tls-ca", "ca/ca.crt", "--follow", strings.Join(c.addresses(), ","))
+}
+
 // until waits for a condition, and ends the test without it.
 func (c *oracleCluster) until(what string, ok func() error) {
 	c.t.Helper()
@@ -191,7 +199,8 @@ var oracleRedisAddress = regexp.MustCompile(`redis: listening: address=(\S+)`)
 func (c *oracleCluster) start(n *oracleNode) {
 	c.t.Helper()
 	args := []string{
-		"agent", "--node-name", n.name, "--data-dir", "data", "--key-file", "fingerprint.key", "--bootstrap-expect", "3",
+		"agent", "--node-name", n.name, "--data-dir", "data", "--key-file", "fingerprint.key",
+		"--bootstrap-expect", fmt.Sprint(c.size),
 		"--credentials", "credentials.json", "--api-addr", n.api, "--gossip-addr", n.gossip, "--redis-addr", n.redis,
 		"--tls-ca", "ca/ca.crt", "--tls-cert", n.name + "/" + n.name + ".crt", "--tls-key", n.name + "/" + n.name + ".key",
 	}
@@ -222,7 +231,7 @@ func (c *oracleCluster) members(n *oracleNode) (*revokdv1.MembersResponse, error
 	return res.Msg, nil
 }
 
-// awaitReady waits until a node is ready, and has both others as voters and peers.
+// awaitReady waits until a node is ready, and has all others as voters and peers.
 func (c *oracleCluster) awaitReady(n *oracleNode) {
 	c.t.Helper()
 	c.until(n.name+" is ready", func() error {
@@ -233,7 +242,7 @@ func (c *oracleCluster) awaitReady(n *oracleNode) {
 				peers++
 			}
 		}
-		if peers != 2 || !n.proc.Ready(c.t.Context()) {
+		if peers != c.size-1 || !n.proc.Ready(c.t.Context()) {
 			return fmt.Errorf("members %v, error %v", members, err)
 		}
 		return nil
@@ -280,6 +289,7 @@ func (c *oracleCluster) openClients() {
 	for mode, place := range map[replica.Mode]**replica.Client{replica.Full: &c.full, replica.Filter: &c.filter} {
 		client, err := replica.Open(c.t.Context(), replica.Config{
 			Addrs: c.addresses(), TLS: trust, TokenFile: filepath.Join(c.home, "service.token"), Mode: mode,
+			Slog: slog.New(slog.DiscardHandler), // the notes of careless issuers would bury a failure
 		})
 		if err == nil {
 			*place, err = client, client.Ready(ctx)

@@ -86,7 +86,7 @@ func newOracleRun(t *testing.T, program string, seed uint64, stories int) *oracl
 	t.Helper()
 	h := oracle.NewHistory(seed, stories)
 	return &oracleRun{
-		oracleCluster: newOracleCluster(t, program, h), history: h, model: h.Model,
+		oracleCluster: newOracleCluster(t, program, h, 3), history: h, model: h.Model,
 		random: rand.New(rand.NewPCG(seed, seed)), sent: map[*oracle.Request]*oracleWriting{},
 		found: map[string]*oracleFinding{}, count: map[string]int{},
 	}

@@ -45,7 +45,7 @@ const (
 	// Full holds every record, so no check leaves the process. The package comment compares the memory of both modes.
 	Full Mode = iota
 	// Filter holds a Bloom filter of about 2 bytes per record, and the records received since the filter was built. A
-	// check that hits the filter asks a node. That is about one check in a thousand by chance, and every check for which
+	// check that hits the filter asks a node. That is one check in a thousand by chance, and every check for which
 	// the filter has a record: of a revoked token, but also of a later login of a user, client or tenant with a cutoff.
 	// Without the answer of a node that is not stale, these tokens are refused, whatever [Config.OnUnknown] says.
 	Filter
@@ -78,7 +78,7 @@ type Config struct {
 	MaxStaleness time.Duration // default 30 s
 	OnUnknown    Policy        // default Deny
 	// UserClaim is the nodes' --user-claim, or "sub" if they have none. It counts only until a node has answered, so
-	// only with [Allow]. Without it, package revokdauth meanwhile refuses tokens in which several claims may be the user.
+	// only with [Allow]. Without it, revokdauth meanwhile refuses tokens in which several claims may be the user.
 	UserClaim string
 	// ProbeEvery is how often the client probes the node for freshness; default 1 s, at most 2 s and MaxStaleness/3.
 	ProbeEvery time.Duration

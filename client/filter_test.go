@@ -359,7 +359,8 @@ func TestFilterAnswerAge(t *testing.T) {
 		h.filtered.answers[q.missing[0]] = a
 		h.filtered.mu.Unlock()
 		v := c.Check(token)
-		if v.Status != tt.status || v.Age < tt.age || tt.status == revocation.Unknown && v.Cause != revocation.CauseUnanswered {
+		if v.Status != tt.status || v.Age < tt.age ||
+			tt.status == revocation.Unknown && v.Cause != revocation.CauseUnanswered {
 			t.Errorf("a view of %s: %s (%s), %s old", tt.age, v.Status, v.Cause, v.Age)
 		}
 		if v := c.CheckFresh(token, CheckOptions{Freshness: All}); v.Status == revocation.Active {
@@ -416,7 +417,8 @@ func TestFilterMatchNeverFailsOpen(t *testing.T) {
 				t.Parallel()
 				s := newServer(t, "127.0.0.1:0")
 				cutoff := time.Now().Add(-time.Minute).UnixMilli()
-				s.revoke(t, append(logouts(t, 0, 100), revocation.Request{Match: match(t, "iss=i,sub=bob"), IssuedBefore: cutoff})...)
+				s.revoke(t, append(logouts(t, 0, 100),
+					revocation.Request{Match: match(t, "iss=i,sub=bob"), IssuedBefore: cutoff})...)
 				later := session(t, "bob", "new")
 				if v := s.node.Check(later); v.Status != revocation.Active {
 					t.Fatalf("the later login is %s at the node", v.Status)

@@ -68,9 +68,10 @@ func (c *Client) logout(ctx context.Context, req *revokdv1.LogoutRequest, o []Op
 	req.Reason = revokdv1.Reason(wire.LogoutReason(w.reason))
 	return w.confirmed(opts, func() (Receipt, error) {
 		return detach(ctx, c, req, func(ctx context.Context, req *revokdv1.LogoutRequest) (Receipt, error) {
-			return c.finishWrite(ctx, callLogout(ctx, c, func(ctx context.Context, addr string) (*writeResponse, error) {
+			o := callLogout(ctx, c, func(ctx context.Context, addr string) (*writeResponse, error) {
 				return c.service(addr).Logout(ctx, connect.NewRequest(req))
-			}))
+			})
+			return c.finishWrite(ctx, o)
 		})
 	})
 }

@@ -201,7 +201,7 @@ func (n *Node) runJournal(ctx context.Context, g *errgroup.Group) error {
 	})
 	g.Go(func() error {
 		return n.every(ctx, diskRetryEvery, func() {
-			if !n.policyKept.Load() || n.replica.origins.waits() {
+			if !n.policyKept.Load() || n.replica.origins.waits() || n.seen.trusted.Urgent() {
 				_ = n.runHousekeeping(ctx) // Ready reports a failure, and the next tick retries
 			}
 			n.replica.startBackfill()

@@ -526,7 +526,8 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 	if r.Action == revocation.Withdraw {
 		return plan, n.canWithdraw(&r, &plan)
 	}
-	r.Match = plan.Main().Match                                    // planning may have corrected the issuer's trailing slash
+	r.Match = plan.Main().Match // planning may have corrected the issuer's trailing slash
+
 	ownSession := r.Token != nil && n.Policy().OneSession(r.Match) // may be a token family that no token names yet
 	if note, ok := n.seen.all.Unmatched(n.Policy(), r.Match); ok && !ownSession {
 		plan.Notes = append(plan.Notes, note)
@@ -537,7 +538,7 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 	if n.replica.earlier.Load() > 0 {
 		plan.Notes = append(plan.Notes, revocation.Note{Kind: revocation.NoteEarlierClient, Message: "a Go service with a client of an earlier release is connected, which may not apply this revocation"})
 	}
-	return plan, n.advise(&plan, by)
+	return plan, n.advise(&r, &plan, by)
 }
 
 // datesCutoffs reports whether the wall clock is trusted to say what "now" means in a request.

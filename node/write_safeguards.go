@@ -56,9 +56,9 @@ func (n *Node) void(r *revocation.Request, by *Writer) (notes []revocation.Note)
 
 // advise adds notes to a plan, based on the tokens that the node has seen. If the next login would be refused too, it
 // returns a [*LockoutError]; the plan stays valid for a caller that confirms the lockout.
-func (n *Node) advise(plan *revocation.Plan, by *Writer) error {
+func (n *Node) advise(r *revocation.Request, plan *revocation.Plan, by *Writer) error {
 	policy, main, now := n.Policy(), plan.Main(), n.Now()
-	if note, ok := n.seen.all.Several(policy, main.Match); ok {
+	if note, ok := n.seen.all.SeveralFor(policy, r); ok {
 		plan.Notes = append(plan.Notes, note)
 	}
 	next := n.seen.all.Outlook(policy, main, now)

@@ -303,7 +303,8 @@ func TestWithdrawBesideEarlierNodes(t *testing.T) {
 	if err := allWithdraw([]string{"new"}, []cluster.Member{member("new", cluster.Dead, true)}, false); err != nil {
 		t.Error(err)
 	}
-	if err := allWithdraw(nil, []cluster.Member{member("0.4", cluster.Alive, true)}, true); !errors.Is(err, ErrEarlierNode) {
+	earlier := []cluster.Member{member("0.4", cluster.Alive, true)}
+	if err := allWithdraw(nil, earlier, true); !errors.Is(err, ErrEarlierNode) {
 		t.Errorf("the withdrawal of a session: %v", err)
 	}
 }

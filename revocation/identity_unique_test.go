@@ -19,8 +19,10 @@ func TestUniqueness(t *testing.T) {
 			"t9", "0", "1", "12345", "abc123", "web",
 			"softtekJWT", "unique-token-id-123", "JWTServiceAccessToken", "00000000-0000-0000-0000-000000000000",
 		},
-		idShort:  {"2", "17", "410", "141", "s1", "4f1g23a12aa", "1793620800123"},
-		idUnique: {"6f1c2a9e-1b7d-4c3a-9e21-5b0c7d3e8f41", "41-6f1c2a9e1b7d4c3a", "1541815603606036480", "qzkvhwpxmtrbndlc"},
+		idShort: {"2", "17", "410", "141", "s1", "4f1g23a12aa", "1793620800123"},
+		idUnique: {
+			"6f1c2a9e-1b7d-4c3a-9e21-5b0c7d3e8f41", "41-6f1c2a9e1b7d4c3a", "1541815603606036480", "qzkvhwpxmtrbndlc",
+		},
 	} {
 		for _, id := range ids {
 			if got := p.uniqueness(c, String(id)); got != want {

@@ -204,7 +204,8 @@ func (t *Table) Narrowed(c *Claims, now int64) bool {
 			if time == noPart {
 				continue
 			}
-			if cutoff, ok := reader.reopened(of[s.slot], expires); !ok || v.policy.settings(c.Issuer()).issued(c) < cutoff {
+			cutoff, ok := reader.reopened(of[s.slot], expires)
+			if !ok || v.policy.settings(c.Issuer()).issued(c) < cutoff {
 				return true
 			}
 		}

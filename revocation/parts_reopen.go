@@ -83,7 +83,7 @@ func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
 	if r.Token != nil {
 		issued, dated := p.IssuedAt(r.Token)
 		if !dated || issued > max(cutoff, wall+MaxAhead.Milliseconds()) {
-			return &FieldError{Field: "token", Kind: "not_allowed", Limit: "one with an iat that is not in the future, " +
+			return &FieldError{Field: "token", Kind: "not_allowed", Limit: "one with an iat in the past, " +
 				"or new logins cannot be told from old ones. If the tokens have no iat, " + stateLifetime}
 		}
 		cutoff = max(cutoff, issued+1)
@@ -91,7 +91,9 @@ func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
 	var parts, rules []Revocation
 	var shapes []string
 	for _, s := range reader.check.view.shapes {
-		denies := func(e shapeClass) bool { return reopenable(&s.Shape, e.class) && e.horizon.Load() >= unixSeconds(now) }
+		denies := func(e shapeClass) bool {
+			return reopenable(&s.Shape, e.class) && e.horizon.Load() >= unixSeconds(now)
+		}
 		if !slices.ContainsFunc(s.classes, denies) {
 			continue
 		}
@@ -117,7 +119,7 @@ func (t *Table) planReopening(plan *Plan, r *Request, wall, now int64) error {
 	plan.Effect = "new tokens with this " + strings.Join(slices.Compact(shapes), " or ") + " are accepted again, " +
 		"unless another rule refuses them. Older tokens stay revoked, but a lookup by id alone counts as a new token"
 	if slices.ContainsFunc(rules, func(r Revocation) bool { return r.Reason == ReasonTokenReused }) { // the Mark stays
-		plan.Effect += ". Rotate takes a new login with the same id for a reuse and revokes it again: make the ids unique"
+		plan.Effect += ". Rotate takes a new login with the same id for a reuse and revokes it again: use unique ids"
 	}
 	plan.Notes = append(plan.Notes, Note{NoteWithdrawn, plan.Effect})
 	return nil

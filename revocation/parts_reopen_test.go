@@ -79,11 +79,13 @@ func TestReopenFindsEveryDeny(t *testing.T) {
 		writes       func(*Policy, *Claims) []Request
 		ids          string
 	}{
-		"short id":        {"", map[string]any{"sid": 77}, logout, "iss=a,sid=77,sub=ann"},
-		"repeated id":     {"", map[string]any{"sid": "ann"}, logout, "iss=a,sid=ann"},
-		"all issuers":     {"", map[string]any{"sid": "s"}, deny("sid=s"), "iss=a,sid=s"},
-		"literal copy":    {"", map[string]any{"sessionId": "s"}, deny("iss=a,sid=s"), "iss=a,sid=s"},
-		"audience":        {"", map[string]any{"jti": "j", "aud": []string{"x", "y"}}, deny("aud=y,jti=j"), "aud=y,jti=j"},
+		"short id":     {"", map[string]any{"sid": 77}, logout, "iss=a,sid=77,sub=ann"},
+		"repeated id":  {"", map[string]any{"sid": "ann"}, logout, "iss=a,sid=ann"},
+		"all issuers":  {"", map[string]any{"sid": "s"}, deny("sid=s"), "iss=a,sid=s"},
+		"literal copy": {"", map[string]any{"sessionId": "s"}, deny("iss=a,sid=s"), "iss=a,sid=s"},
+		"audience": {
+			"", map[string]any{"jti": "j", "aud": []string{"x", "y"}}, deny("aud=y,jti=j"), "aud=y,jti=j",
+		},
 		"family":          {"fam", map[string]any{"fam": "f"}, reuse, "iss=a,fam=f"},
 		"family of a jti": {"", map[string]any{"jti": "j"}, reuse, none},
 	} {

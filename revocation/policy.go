@@ -324,7 +324,7 @@ func (p *Policy) maxTokenLifetime(m Match) time.Duration {
 		var d time.Duration
 		for _, name := range append([]string{iss.s}, p.OtherNames(iss.s)...) {
 			d = max(d, p.Settings(name).MaxTokenLifetime)
-			if _, listed := p.Issuers[name]; !listed { // clients of earlier releases ignore patterns and use the default
+			if _, listed := p.Issuers[name]; !listed { // earlier clients ignore patterns and use the default
 				d = max(d, p.Default.MaxTokenLifetime)
 			}
 		}

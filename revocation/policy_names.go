@@ -26,7 +26,8 @@ func (p *Policy) groupNames() error {
 		}
 		pools[s.UserPool] = append(pools[s.UserPool], name)
 		first, stars := pools[s.UserPool][0], strings.Count(name, "*")
-		if name != first && (stars > 1 || stars != strings.Count(first, "*") || s.ActorClaim != p.Issuers[first].ActorClaim) {
+		if name != first &&
+			(stars > 1 || stars != strings.Count(first, "*") || s.ActorClaim != p.Issuers[first].ActorClaim) {
 			const limit = "the issuers of a pool are all exact names or have one * each, and have the same actor_claim"
 			return &FieldError{Field: "user_pool", Kind: "conflict", Limit: limit}
 		}

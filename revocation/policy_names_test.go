@@ -13,8 +13,10 @@ func TestOtherNames(t *testing.T) {
 		v1 + "*/": {}, v2 + "*/v2.0": {}, v2 + "own/v2.0": {UserPool: "own"}, "own": {UserPool: "own"},
 		v1 + "split/": {UserPool: "one"}, v2 + "split/v2.0": {UserPool: "two"},
 		"https://accounts.google.com": {},
-		"*.example":                   {UserPool: "shop"}, "*.eu.example": {UserPool: "shop"}, "staff.example": {UserPool: "staff"},
-		"": {UserPool: "app"}, "app": {UserPool: "app"},
+		"*.example":                   {UserPool: "shop"},
+		"*.eu.example":                {UserPool: "shop"},
+		"staff.example":               {UserPool: "staff"},
+		"":                            {UserPool: "app"}, "app": {UserPool: "app"},
 	}}
 	if err := p.Validate(); err != nil {
 		t.Fatal(err)

@@ -34,32 +34,41 @@ type tokenKind struct {
 
 const people = `user|account|member|customer|person|login|mail|profile|employee|owner`
 
-// Patterns for the names of claims.
+// Patterns for the names of claims, and for the names of services.
 var (
-	personal   = regexp.MustCompile(`(?i)` + people)
+	personal   = regexp.MustCompile(`(?i)^name$|` + people)
 	personalID = regexp.MustCompile(`(?i)(?:` + people + `)[/_]*(?:id)?$`)
 	mechanical = regexp.MustCompile(`(?i)^/?(?:service|svc|app|client|machine|gty|grant|job|worker|system|api_?key)`)
-	generic    = regexp.MustCompile(`(?i)^(?:exp|iat|nbf|scopes?|scp|roles?|permissions|ver|(?:token_?)?(?:type?|use))$`)
+	generic    = regexp.MustCompile(`(?i)^(?:exp|iat|nbf|scopes?|scp|roles?|permissions|ver|(token_?)?(type?|use))$`)
+	scopes     = regexp.MustCompile(`^(?:scopes?|scp)$`)
+	service    = regexp.MustCompile(`(?i)^(?:service|svc|machine|m2m|system)(?:[-_:|]|$)`)
 )
 
 // machine reports whether c is evidently not the token of a person. In doubt it is a person's, which costs a warning.
 func (s *Settings) machine(c *Claims) bool {
 	user, stated, client := c.known[placeUser], c.Find(s.roles()[0]), c.known[placeClient]
 	if !user.vacant() || !stated.vacant() {
-		return client.s != "" && !digits(client.s) && strings.TrimSuffix(user.s, "@clients") == client.s // RFC 9068, Auth0
+		return service.MatchString(user.s) ||
+			client.s != "" && !digits(client.s) && strings.TrimSuffix(user.s, "@clients") == client.s // RFC 9068, Auth0
 	}
 	has := func(names *regexp.Regexp, matching bool) bool {
 		return slices.ContainsFunc(c.others, func(o claim) bool { return names.MatchString(o.name) == matching })
 	}
-	return !s.hasSession(c) && !has(personal, true) &&
-		(client.names() || has(mechanical, true) || !has(generic, false))
+	switch {
+	case s.hasSession(c), has(personal, true), !formOf(c.known[placeIssuer]).among(formText): // iss may be the user
+		return false
+	case client.names(), has(mechanical, true),
+		slices.ContainsFunc(c.others, func(o claim) bool { return service.MatchString(o.value.s) }):
+		return true
+	}
+	return !has(generic, false) && (has(scopes, true) || len(c.known[placeID].s) >= minUniqueBytes) // so may jti
 }
 
 // describeKind records the kind of c. The caller holds s.mu.
 func (s *Seen) describeKind(t *seenTokens, p *Policy, c *Claims, refresh bool, now int64) {
 	settings := p.settings(c.Issuer())
 	left := min(settings.lastActive(c)-now, tooLong)
-	if left <= 0 || !refresh && settings.machine(c) {
+	if left <= 0 || !refresh && (settings.machine(c) || *c.at(placeGiven) == givenIDs) {
 		return
 	}
 	k, ids := tokenKind{User: c.namedBy(placeUser), Refresh: refresh}, map[string]form{}
@@ -92,6 +101,7 @@ func (s *Seen) addKind(t *seenTokens, k tokenKind, ids map[string]form, until, m
 	})
 	if i < 0 && len(t.Kinds) < seenKinds {
 		t.Kinds = slices.Insert(t.Kinds, 0, tokenKind{})
+		s.mixed = s.mixed || len(t.Kinds) > 1
 	}
 	if t.Kinds[max(i, 0)].Until >= until {
 		return
@@ -103,6 +113,14 @@ func (s *Seen) addKind(t *seenTokens, k tokenKind, ids map[string]form, until, m
 	t.Kinds[max(i, 0)] = k
 	slices.SortStableFunc(t.Kinds, func(a, b tokenKind) int { return cmp.Compare(a.Until, b.Until) })
 	s.changed = true
+}
+
+// Urgent reports whether s has learned of a further kind of token since the last [Seen.Marshal]. That kind may be rare,
+// so a restart should not forget it.
+func (s *Seen) Urgent() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mixed
 }
 
 func (s *Seen) mergeKinds(t *seenTokens, r *reported, now int64) {
@@ -131,7 +149,8 @@ func (s *Seen) Survivors(p *Policy, r *Request, class Class, now int64) []Note {
 	}
 	slices.Sort(missed)
 	missed = slices.Compact(missed)
-	return []Note{{NoteMayMiss, "tokens of this user may stay valid: " + strings.Join(missed[:min(len(missed), 4)], "; ")}}
+	which := strings.Join(missed[:min(len(missed), 4)], "; ")
+	return []Note{{NoteMayMiss, "tokens of this user may stay valid: " + which}}
 }
 
 // missed describes the kinds of tokens that neither m nor r.Also reaches. The caller holds s.mu.
@@ -194,7 +213,7 @@ func (k *tokenKind) has(name string) bool {
 
 // escapes says why m, one of the matches of r, may miss its user's tokens of kind k. It returns "" if m reaches them.
 func (t *seenTokens) escapes(k *tokenKind, p *Policy, m Match, r *Request) string {
-	const advice = " (revoke those by the claim and id that they have, as in revoke --match NAME=ID)"
+	const advice = " (set --user-claim to a claim that all tokens have, or revoke those by the id that they have)"
 	for _, c := range m.claims {
 		place, known := roleOf(c.name)
 		role := p.roleNamed(m, c.name)

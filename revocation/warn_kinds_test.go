@@ -14,6 +14,12 @@ func TestSurvivors(t *testing.T) {
 		"before sub":           {second: `"account":{"id":7}`, want: "name no user in sub"},
 		"before sub, obscure":  {second: `"data":{"n":7},"scope":"read"`, want: "name no user in sub"},
 		"before sub, a client": {second: `"memberNo":7,"azp":"web"`, want: "name no user in sub"},
+		"user in jti":          {second: `"jti":"7","role":"admin"`, want: "name no user in sub"},
+		"user in iss":          {second: `"iss":"7","scope":"read"`, want: "name no user in sub"},
+		"name and client":      {second: `"name":"ann","client_id":"web"`, want: "name no user in sub"},
+		"lookup by id":         {second: `"jti":"7"`},
+		"machine by role":      {second: `"role":"service"`},
+		"service in sub":       {second: `"sub":"service:billing"`},
 		"expired":              {second: fmt.Sprintf(`"account":7,"exp":%d`, t0/1000-1)},
 		"another format":       {second: `"sub":"ann@shop.test"`, want: "by an e-mail address"},
 		"another id":           {first: `,"uid":9`, second: `"uid":9`, want: "in uid"},
@@ -37,7 +43,11 @@ func TestSurvivors(t *testing.T) {
 			seen.Add(p, claims(t, payloadOf(c.second)), t0)
 			peer, restarted := NewSeen(), NewSeen()
 			peer.Merge(p, seen.Report(), t0)
+			urgent := seen.Urgent()
 			stored, _ := seen.Marshal()
+			if c.want != "" && !urgent || seen.Urgent() {
+				t.Error("a second kind must be saved at once, and only once")
+			}
 			restarted.Unmarshal(stored)
 			if c.match == "" {
 				c.match = "sub=7"

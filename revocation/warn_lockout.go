@@ -252,6 +252,7 @@ func (t *Table) Passes(plan *Plan, now int64) {
 	for _, c := range m.claims {
 		login.set(c.name, c.value)
 	}
+	login.known[placeGiven] = givenClaims // not a lookup by id
 	login.iat, login.hasIAT = plan.UsableAfter, true
 	issuers := []string{login.Issuer()}
 	if _, named := m.Get("iss"); !named && !policy.Together {

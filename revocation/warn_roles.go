@@ -1,6 +1,7 @@
 package revocation
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -100,9 +101,8 @@ func (s *Seen) claimsOf(p *Policy, m Match, role int) (matched, others []string)
 		if _, named := m.Get(stated); named && stated != place && t.has(stated) {
 			matched = append(matched, stated)
 			others = append(append(others, seen.Used...), seen.Beside...)
-		} else if id, named := m.Get(place); named && len(seen.Beside) > 0 {
-			beside := slices.DeleteFunc(slices.Clone(seen.Beside), func(name string) bool { return t.rulesOut(name, id) })
-			matched, others = append(matched, seen.Used...), append(others, beside...)
+		} else if id, named := m.Get(place); named && t.mayMean(seen.Beside, id) {
+			matched, others = append(matched, seen.Used...), append(others, seen.Beside...)
 		}
 	}
 	slices.Sort(matched)
@@ -114,12 +114,32 @@ func (s *Seen) claimsOf(p *Policy, m Match, role int) (matched, others []string)
 	return matched, slices.Compact(others)
 }
 
-// rulesOut reports whether name is a claim of the user's profile, such as email, that the caller cannot have meant by
-// id. A word proves nothing, because it may be a constant in sub.
-func (t *seenTokens) rulesOut(name string, id Value) bool {
-	fits := func(k tokenKind) bool { return k.has(name) && formOf(id).among(k.IDs[name]) }
-	return slices.Contains(formEmail.claims(), name) && len(t.Kinds) > 0 && !slices.ContainsFunc(t.Kinds, fits) &&
-		(formOf(id) != formText || strings.ContainsAny(id.s, "0123456789"))
+var (
+	profileClaim = regexp.MustCompile(`(?i)(?:email|upn|name)$`)
+	// purpose matches what applications put into sub in place of a user, such as "login" or "JWTServiceAccessToken".
+	purpose = regexp.MustCompile(`(?i)^[a-z _-]*(?:login|access|auth|token|user|subject|jwt|api)[a-z _-]*$`)
+)
+
+// mayMean reports whether the caller may have meant one of the named claims by id. It cannot have meant a claim of the
+// user's profile, such as email, whose values have another format.
+func (t *seenTokens) mayMean(names []string, id Value) bool {
+	return slices.ContainsFunc(names, func(name string) bool {
+		fits := func(k tokenKind) bool { return k.has(name) && formOf(id).among(k.IDs[name]) }
+		return !profileClaim.MatchString(name) || len(t.Kinds) == 0 || slices.ContainsFunc(t.Kinds, fits) ||
+			purpose.MatchString(id.s)
+	})
+}
+
+// SeveralFor is [Seen.Several] for a request. An id from a token cannot have been meant for another claim, so that
+// gets the warning only if its sub looks like a constant.
+func (s *Seen) SeveralFor(p *Policy, r *Request) (Note, bool) {
+	note, ok := s.Several(p, r.Match)
+	if r.Token == nil {
+		return note, ok
+	}
+	user, _ := r.Match.Get("sub")
+	note.Message = "sub looks like a constant, so this may hit all users: " + note.Message
+	return note, ok && purpose.MatchString(user.s)
 }
 
 // compareRanks sorts first the claims that are most likely to hold an id.

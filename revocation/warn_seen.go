@@ -24,6 +24,7 @@ type Seen struct {
 	mu      sync.Mutex
 	issuers map[string]*seenTokens // by name in the policy
 	changed bool
+	mixed   bool // see Urgent
 }
 
 // seenTokens describes the tokens of one issuer.
@@ -77,7 +78,7 @@ func (s *Seen) Marshal() (b []byte, changed bool) {
 	if !s.changed {
 		return nil, false
 	}
-	s.changed = false
+	s.changed, s.mixed = false, false
 	b, err := json.Marshal(s.issuers)
 	return b, err == nil
 }

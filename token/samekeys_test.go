@@ -36,7 +36,8 @@ func TestSameKeysAreLogged(t *testing.T) {
 		c.a.SecretFiles, c.b.SecretFiles = file("x"), file(c.secret)
 		synctest.Test(t, func(t *testing.T) {
 			var log bytes.Buffer
-			v, err := NewVerifier(Config{Issuers: []Issuer{c.a, c.b}, Logger: hclog.New(&hclog.LoggerOptions{Output: &log})})
+			logger := hclog.New(&hclog.LoggerOptions{Output: &log})
+			v, err := NewVerifier(Config{Issuers: []Issuer{c.a, c.b}, Logger: logger})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -137,7 +137,7 @@ func Check(ctx context.Context, c *client.Client, raw string, after ...string) (
 
 var (
 	errUser      = errors.New("the user claim has no value that can be read")
-	errUserClaim = fmt.Errorf("%w: no node has said yet which claim is the user, and client.Config.UserClaim is not set",
+	errUserClaim = fmt.Errorf("%w: no node has named the user claim yet, and client.Config.UserClaim is not set",
 		client.ErrUnknown)
 )
 

@@ -113,7 +113,7 @@ func validClaim(role, name string, domain bool, issuersFile string) error {
 	case strings.ContainsAny(name, "=,\"' \t\r\n"):
 		return fmt.Errorf("%s: malformed: want the name of one claim, such as %sId, or a path such as /%[2]s/id", flag, role)
 	case slices.Contains([]string{"iss", "iat", "exp", "nbf"}, name):
-		return fmt.Errorf("%s: not allowed: %s names no %s", flag, name, role)
+		return fmt.Errorf("%s: not allowed: %s names no %s: give the tokens a claim that does", flag, name, role)
 	}
 	return nil
 }

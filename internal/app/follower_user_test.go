@@ -18,7 +18,8 @@ func TestUserHeaderWithoutANode(t *testing.T) {
 	for kind, follow := range followers {
 		for claim, want := range map[string]string{"": "", "uid": "42", "sub": "7"} {
 			t.Run(kind+claim, func(t *testing.T) {
-				out, cfg := new(output), GatewayConfig{Domain: DomainConfig{Secret: []byte(oneSecret), UserClaim: claim}}
+				out := new(output)
+				cfg := GatewayConfig{Domain: DomainConfig{Secret: []byte(oneSecret), UserClaim: claim}}
 				cfg.APIAddr, cfg.Stdout, cfg.Gateway.UserHeader = "127.0.0.1:0", out, "X-User"
 				cfg.Client.Addrs = []string{"127.0.0.1:1"}
 				cfg.Client.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }

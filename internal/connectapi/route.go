@@ -37,7 +37,8 @@ func Unary[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Me
 	}
 	handler := connect.NewUnaryHandler(procedure, unary, Options(s)...)
 	return server.Route{
-		Path: procedure, Roles: roles, MaxBody: s.Limits.Message, Revokes: Revokes[procedure], Handler: handler.ServeHTTP,
+		Path: procedure, Roles: roles, MaxBody: s.Limits.Message, Revokes: Revokes[procedure],
+		Handler: handler.ServeHTTP,
 	}
 }
 

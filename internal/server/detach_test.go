@@ -34,7 +34,8 @@ func TestDetachedCalls(t *testing.T) {
 		<-ctx.Done()
 		_ = RequestOf(ctx).Done(ctx.Err())
 	}
-	if err := s.Add(Route{Path: "/out", Roles: access.Writers, MaxBody: 1, Revokes: true, Handler: handler}); err != nil {
+	err := s.Add(Route{Path: "/out", Roles: access.Writers, MaxBody: 1, Revokes: true, Handler: handler})
+	if err != nil {
 		t.Fatal(err)
 	}
 	gone, cancel := context.WithCancel(t.Context())

@@ -158,7 +158,7 @@ func (p *logoutPlan) foreign(c *revocation.Claims, refresh *presented, scope Log
 	}
 	p.err = refusal.InField("refresh_token", refusal.Because(refusal.ErrIncomplete, "the refresh token does not name "+
 		"the same user and issuer as the token, so the refresh tokens of other devices may stay valid: name a claim "+
-		"that both have with --user-claim (user_claim in an issuers file)"))
+		"that both have with --user-claim (user_claim in an issuers file), or add sub to both"))
 }
 
 // exempt exempts a token's session, or the token, from the cutoff.

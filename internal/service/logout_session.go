@@ -11,7 +11,9 @@ import (
 
 // RevokeToken revokes a token as RFC 7009 asks: a refresh token with its session, and any other alone. refresh is the
 // caller's hint, and unreadable says why the protocol could not parse the request.
-func (w *Writer) RevokeToken(ctx context.Context, by Call, raw string, refresh bool, unreadable error) (Receipt, error) {
+func (w *Writer) RevokeToken(
+	ctx context.Context, by Call, raw string, refresh bool, unreadable error,
+) (Receipt, error) {
 	p := &logoutPlan{writer: w, by: by.Caller, policy: w.node.Policy()}
 	t, err := (*presented)(nil), unreadable
 	if err == nil {

@@ -250,6 +250,9 @@ func (f writeFront) records(row writeRow) (frontAuditLine, map[string]int) {
 	line := frontAuditLine{Event: "write", Method: f.method, Target: row.target, Outcome: "refused", Error: row.want}
 	access := line
 	access.Event, access.Method, access.Target = "access", cmp.Or(f.accessMethod, f.method), ""
+	if f.name == "OAuth" && (row.want == "grant" || row.want == "already_expired") { // a logout plans first
+		line.Claims = []string{"iss", "jti"}
+	}
 	switch row.want {
 	case "unauthenticated":
 		return access, refused
@@ -286,7 +289,7 @@ type frontCell struct {
 	*frontNode
 	t      *testing.T
 	in     rowInput
-	id     string // the jti, sid and sub of the token
+	id     string // the jti and sid of the token, and the end of its sub
 	text   string // the token as it is sent
 	secret string // the caller's credential
 	kind   string // of a check: see checkRow
@@ -299,12 +302,12 @@ type frontCell struct {
 }
 
 func (n *frontNode) cell(t *testing.T, name string, in rowInput) *frontCell {
-	c := &frontCell{frontNode: n, t: t, in: in, id: n.column + strings.ReplaceAll(name, " ", "-")}
+	c := &frontCell{frontNode: n, t: t, in: in, id: n.column + strings.ReplaceAll(name, " ", "-") + "-7c9e6679742540de"}
 	c.url, c.redisAddr = n.url, n.redisAddr
 	if s, ok := n.sidecars[cmp.Or(in.credential, "writer")]; ok {
 		c.url, c.redisAddr = s.URL, s.redisAddr
 	}
-	claims := jwt.MapClaims{"jti": c.id, "sid": c.id, "sub": c.id, "exp": fromStart(30 * time.Minute)}
+	claims := jwt.MapClaims{"jti": c.id, "sid": c.id, "sub": "user-" + c.id, "exp": fromStart(30 * time.Minute)}
 	claims["iat"] = fromStart(-time.Minute)
 	maps.Copy(claims, in.claims)
 	c.text, c.secret = c.sign("JWT", claims), n.secrets[cmp.Or(in.credential, "writer")]

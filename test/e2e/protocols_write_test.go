@@ -151,7 +151,7 @@ func revokeByConsole(c *frontCell) harness.Meanings {
 
 func revokeByBackChannel(c *frontCell) harness.Meanings {
 	claims := jwt.MapClaims{
-		"jti": "message", "sub": c.id,
+		"jti": "message", "sub": "user-" + c.id,
 		"events": map[string]any{"http://schemas.openid.net/event/backchannel-logout": struct{}{}},
 	}
 	if c.target == "session" {
@@ -164,7 +164,7 @@ func revokeByBackChannel(c *frontCell) harness.Meanings {
 
 func revokeByUniversal(c *frontCell) harness.Meanings {
 	header := c.asHeader(c.sign("global-token-revocation+jwt", jwt.MapClaims{"aud": harness.LogoutAddress}))
-	body := fmt.Sprintf(`{"sub_id":{"format":"opaque","id":%q}}`, c.id)
+	body := fmt.Sprintf(`{"sub_id":{"format":"opaque","id":%q}}`, "user-"+c.id)
 	res, _ := frontRequest(c.t, http.MethodPost, c.url+"/global-token-revocation", "application/json", body, header)
 	return harness.AnswerTable{"204": anyDone, "401": anyBadMessage}.Read(res.StatusCode)
 }
@@ -175,7 +175,7 @@ func revokeBySignal(c *frontCell) harness.Meanings {
 		"sub_id": map[string]map[string]string{
 			"token":   {"format": "jwt_id", "iss": harness.ProtocolIssuer, "jti": c.id},
 			"session": {"format": "opaque", "id": c.id},
-			"subject": {"format": "iss_sub", "iss": harness.ProtocolIssuer, "sub": c.id},
+			"subject": {"format": "iss_sub", "iss": harness.ProtocolIssuer, "sub": "user-" + c.id},
 		}[c.target],
 	})
 	res, _ := frontRequest(c.t, http.MethodPost, c.url+"/ssf/push", "application/secevent+jwt", message, "")

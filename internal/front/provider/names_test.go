@@ -45,7 +45,9 @@ func TestSeveralNames(t *testing.T) {
 		"Google": {"accounts.google.com", "https://accounts.google.com", cookie, entries{
 			{Name: "accounts.google.com"}, {Name: "https://accounts.google.com"}, {Name: cookie},
 		}},
-		"Firebase": {idTokens, cookie, idTokens + "2", entries{{Name: idTokens}, {Name: cookie}, {Name: idTokens + "2"}}},
+		"Firebase": {idTokens, cookie, idTokens + "2", entries{
+			{Name: idTokens}, {Name: cookie}, {Name: idTokens + "2"},
+		}},
 		"pool": {"a", "b", "c", entries{
 			{Name: "a", UserPool: "shop"},
 			{Name: "b", UserPool: "shop", UserClaim: "person", SessionClaim: "visit"},
@@ -77,7 +79,8 @@ func TestSeveralNames(t *testing.T) {
 				f := apitest.WithIssuers(t, c.entries...)
 				sign := func(iss, user, session string) string {
 					s := f.Node.Policy().Settings(iss)
-					return apitest.Sign(t, fmt.Sprintf(`{"header":{"kid":"k"},"ver":1,"iss":%q,%q:%q,%q:%q,"jti":"in-%[5]s",%s}`,
+					return apitest.Sign(t, fmt.Sprintf(
+						`{"header":{"kid":"k"},"ver":1,"iss":%q,%q:%q,%q:%q,"jti":"in-%[5]s",%s}`,
 						iss, cmp.Or(s.UserClaim, "sub"), user, s.SessionClaim, session+"-9f3b7c1e58d2-"+user,
 						issuedAt(-time.Hour)))
 				}

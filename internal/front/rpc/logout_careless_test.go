@@ -113,7 +113,8 @@ func TestLogoutWithShortIDs(t *testing.T) {
 		}
 	}
 	for _, some := range []string{`"jti":"28"`, `"jti":"28","sub":"ann"`, `"jti":"28","azp":"web"`, `"sid":"17"`} {
-		r := a.Post("Check", fmt.Sprintf(`{"claims":{"iss":%q,"iat":%d,%s}}`, apitest.AppIssuer, apitest.Noon.Unix(), some))
+		r := a.Post("Check", fmt.Sprintf(`{"claims":{"iss":%q,"iat":%d,%s}}`,
+			apitest.AppIssuer, apitest.Noon.Unix(), some))
 		if r.Field("verdict") != "VERDICT_REVOKED" {
 			t.Errorf("%s: %+v", some, r)
 		}
@@ -148,9 +149,11 @@ func TestReplayedLogoutEndsNoLaterLogin(t *testing.T) {
 func TestLogoutEndsSuccessors(t *testing.T) {
 	t.Parallel()
 	for way, logout := range map[string]func(a app, spent string){
-		"beside the token": func(a app, spent string) { a.logout(a.sign(-9, `"sub":"ann"`), `,"refreshToken":"`+spent+`"`) },
-		"as the token":     func(a app, spent string) { a.logout(spent, "") },
-		"OAuth":            func(a app, spent string) { a.oauthRevoke(spent) },
+		"beside the token": func(a app, spent string) {
+			a.logout(a.sign(-9, `"sub":"ann"`), `,"refreshToken":"`+spent+`"`)
+		},
+		"as the token": func(a app, spent string) { a.logout(spent, "") },
+		"OAuth":        func(a app, spent string) { a.oauthRevoke(spent) },
 	} {
 		for _, jti := range []string{`null`, `"r7"`, `"ann"`, `"7c9e6679-7425-40de-944b-e07fc1f90ae7"`} {
 			t.Run(way+jti, func(t *testing.T) {
@@ -188,17 +191,21 @@ func TestLogoutSaysWhatMaySurvive(t *testing.T) {
 		byID    = `{"who":{"user":"7"},"scope":"LOGOUT_SCOPE_EVERYWHERE"}`
 		ann     = `"sub":"7","sid":"s7"`
 		session = `{"token":"$A"}`
+		byToken = `{"token":"$A","scope":"LOGOUT_SCOPE_EVERYWHERE"}`
 	)
 	for _, c := range []struct{ name, access, method, other, request, notes string }{
 		{"careful", ann, "Rotate", ann + `,"type":"refresh"`, byID, ""},
-		{"profile", ann + `,"email":"ann@shop.test","preferred_username":"ann"`, "Check", ann, byID, ""},
+		{"profile", ann + `,"email":"ann@shop.test","username":"ann"`, "Check", ann, byID, ""},
 		{"no sessions", `"sub":"7"`, "Check", `"sub":"7","typ":"Refresh"`, session, "needs_refresh_token "},
-		{"no sessions, both", `"sub":"7"`, "Check", `"sub":"7","typ":"Refresh"`, `{"token":"$A","refreshToken":"$R"}`, ""},
+		{"both passed", `"sub":"7"`, "Check", `"sub":"7","typ":"Refresh"`, `{"token":"$A","refreshToken":"$R"}`, ""},
 		{"constant", `"sub":"7","sid":"web"`, "Rotate", `"sid":"web"`, session, "repeated_session may_miss "},
+		{"two ids, by token", `"sub":"ann","uid":7`, "Check", `"sub":"bob","uid":8`, byToken, ""},
+		{"constant sub", `"sub":"login","username":"ann"`, "Check", `"sub":"login"`, byToken, "several_claims "},
+		{"user in jti", ann, "Check", `"jti":"7"`, byID, "may_miss "},
 		{"machine", ann, "Check", `"client_id":"cron"`, byID, ""},
 		{"number among names", `"sub":"User:7"`, "Check", `"sub":"ann8"`, byID, "form_not_seen "},
 		{"before sub", ann, "Check", `"account":{"id":7}`, byID, "may_miss "},
-		{"by token", ann, "Check", `"account":{"id":7}`, `{"token":"$A","scope":"LOGOUT_SCOPE_EVERYWHERE"}`, "may_miss "},
+		{"by token", ann, "Check", `"account":{"id":7}`, byToken, "may_miss "},
 		{"rotated without user", ann, "Rotate", `"jti":"r7"`, byID, "may_miss "},
 		{"rotated without session", ann, "Rotate", `"sub":"7"`, session, "needs_refresh_token "},
 		{"refresh token passed", ann, "Rotate", `"sub":"7"`, `{"token":"$A","refreshToken":"$R"}`, ""},

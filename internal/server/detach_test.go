@@ -34,7 +34,7 @@ func TestDetachedCalls(t *testing.T) {
 		<-ctx.Done()
 		_ = RequestOf(ctx).Done(ctx.Err())
 	}
-	err := s.Add(Route{Path: "/out", Roles: access.Writers, MaxBody: 1, Revokes: true, Handler: handler})
+	err = s.Add(Route{Path: "/out", Roles: access.Writers, MaxBody: 1, Revokes: true, Handler: handler})
 	if err != nil {
 		t.Fatal(err)
 	}

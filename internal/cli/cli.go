@@ -6,6 +6,7 @@
 //   - clustercmd: status, health, members, followers, join, leave, voters, keys
 //   - datacmd: backup, restore, journal, audit
 //   - democmd: demo
+//   - doctorcmd: doctor
 //   - setupcmd: setup, ca, credentials
 //
 // Three files list commands by name: help.go groups them for --help, guess.go suggests one for an unknown word, and

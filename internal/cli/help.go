@@ -16,7 +16,7 @@ type group struct {
 }
 
 var commandGroups = []group{
-	{"Get started", "demo agent dev status"},
+	{"Get started", "demo agent dev doctor status"},
 	{"Revoke and check tokens", "logout revoke check explain block blocks unblock withdraw rotate import"},
 	{"Set up a cluster", "secret url setup config validate ca credentials keys"},
 	{"Operate a cluster", "members health followers voters join leave bench"},

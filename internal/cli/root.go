@@ -20,6 +20,7 @@ import (
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 	"github.com/revokd/revokd/internal/cli/datacmd"
 	"github.com/revokd/revokd/internal/cli/democmd"
+	"github.com/revokd/revokd/internal/cli/doctorcmd"
 	"github.com/revokd/revokd/internal/cli/setupcmd"
 	"github.com/revokd/revokd/internal/cli/tokencmd"
 )
@@ -155,7 +156,7 @@ Exit codes: 0 done, or the token is active; 1 error; 2 wrong usage; 3 the token 
 	root.Flags().BoolP("version", "v", false, "print the version") // see versionFlagToCommand
 	root.AddCommand(slices.Concat(
 		agentcmd.Commands(c), tokencmd.Commands(c), clustercmd.Commands(c), datacmd.Commands(c), setupcmd.Commands(c),
-		democmd.Commands(c),
+		democmd.Commands(c), doctorcmd.Commands(c),
 	)...)
 	root.AddCommand(versionCommand(c))
 	root.InitDefaultCompletionCmd()

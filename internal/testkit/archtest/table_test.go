@@ -22,6 +22,7 @@ var imports = map[string]string{
 	"internal/cli/datacmd": "internal/app internal/atomicfile internal/audit internal/cli/cmdutil node",
 	"internal/cli/democmd": "client internal/app internal/process internal/cli/cmdutil internal/devissuer " +
 		"internal/clock internal/inside proto/ revocation token",
+	"internal/cli/doctorcmd":   "internal/cli/cmdutil proto/ revocation",
 	"internal/cli/redisimport": "internal/connectapi internal/denylist proto/ revocation",
 	"internal/cli/setupcmd": "internal/access internal/admission internal/app internal/atomicfile internal/bearer " +
 		"internal/cli/agentcmd internal/cli/cmdutil internal/devissuer internal/nodeurl internal/pki " +

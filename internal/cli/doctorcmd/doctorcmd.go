@@ -1,0 +1,81 @@
+// Package doctorcmd has the command doctor, which tests whether logout works for an application's tokens:
+//
+//   - doctorcmd.go: the command, and the call of the node's dry run
+//   - report.go: the result, as text and as JSON
+//   - app.go: the test of a running application
+package doctorcmd
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/revocation"
+)
+
+// exitProblems is the exit code for a test that ran and found problems. Like that of check, it means "no".
+const exitProblems = cmdutil.ExitCode(cmdutil.ExitRevoked)
+
+// Commands returns the command doctor.
+func Commands(c *cmdutil.Env) []*cobra.Command {
+	var tokens []string
+	var refresh string
+	var app appTest
+	cmd := &cobra.Command{
+		Use:   "doctor TOKEN...",
+		Short: "Test whether logout works for your tokens",
+		Long: `Test whether logout works for your tokens. Log in twice as one user, and pass both access tokens and
+the refresh token of the first login. One token is enough to start with. The node plans each kind of
+logout of the first token in a dry run, which changes nothing, and says which tokens it would revoke.
+
+Exit codes: 0 no problem; 1 the test could not run; 2 wrong usage; 3 problems were found.` + appHelp,
+		Example: `  revokd doctor "$T"
+  revokd doctor "$LAPTOP" "$PHONE" --refresh-token "$REFRESH"
+  revokd doctor @laptop.jwt @phone.jwt --json` + appExamples,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			r, err := newReport(c, append(tokens, args...), refresh)
+			if err != nil {
+				return err
+			}
+			if err := app.run(cmd.Context(), c, r); err != nil {
+				return err
+			}
+			if err := c.PrintValue(r, r.print); err != nil || len(r.Problems) == 0 {
+				return err
+			}
+			return exitProblems
+		},
+	}
+	cmd.Flags().StringArrayVar(&tokens, "token", nil, "same as an argument; @file reads it from a file, - from stdin")
+	cmd.Flags().StringVar(&refresh, "refresh-token", "", "the refresh token of the first login; also @file or -")
+	app.addFlags(cmd)
+	c.AddClientFlags(cmd)
+	return []*cobra.Command{cmd}
+}
+
+// newReport reads the tokens.
+func newReport(c *cmdutil.Env, args []string, refresh string) (*report, error) {
+	args = slices.DeleteFunc(args, func(s string) bool { return strings.EqualFold(s, "Bearer") })
+	if len(args) == 0 {
+		return nil, cmdutil.Usagef("missing argument: a token")
+	}
+	r := &report{Problems: []problem{}}
+	for _, arg := range args {
+		raw, err := c.ReadInput("token", arg)
+		if err != nil {
+			return nil, err
+		}
+		if raw, err = revocation.Clean("token", raw); err != nil {
+			return nil, &cmdutil.UsageError{Err: err}
+		}
+		r.Tokens = append(r.Tokens, tokenReport{raw: raw})
+	}
+	if refresh == "" {
+		return r, nil
+	}
+	raw, err := c.ReadInput("refresh-token", refresh)
+	r.Tokens = append(r.Tokens, tokenReport{raw: raw, Refresh: true})
+	return r, err
+}

@@ -23,7 +23,8 @@ import (
 func TestSyncOnSidecar(t *testing.T) {
 	t.Parallel()
 	n := startFrontNode(t, newFrontCallers(t))
-	c, writer := n.cell(t, "ann", rowInput{claims: jwt.MapClaims{"sid": nil}}), "Bearer "+n.secrets["writer"]
+	c := n.cell(t, "ann", rowInput{claims: jwt.MapClaims{"sub": "ann", "sid": nil}})
+	writer := "Bearer " + n.secrets["writer"]
 	c.url = n.startSidecar(t, "writer").URL
 	var s struct {
 		Run      string

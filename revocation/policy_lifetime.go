@@ -199,3 +199,13 @@ func (p *Policy) IssuedAt(c *Claims) (ms int64, ok bool) {
 	ms = p.settings(c.Issuer()).issued(c)
 	return ms, ms != unknownTime
 }
+
+// End returns the last time at which a token can be Active, in Unix milliseconds, or math.MaxInt64 if it never ends. If
+// a setting ends the token before its exp, hint names it. For revokd's own packages only.
+func (p *Policy) End(c *Claims) (ms int64, hint string) {
+	ms = p.settings(c.Issuer()).lastActive(c)
+	if ms == 0 || c.hasExp && ms >= c.exp {
+		return ms, ""
+	}
+	return ms, "raise --token-lifetime (max_token_lifetime in an issuers file)"
+}

@@ -157,7 +157,7 @@ func strict(m proto.Message) bool {
 	switch m.(type) {
 	case *pb.RevokeRequest, *pb.RevokeBatchRequest, *pb.RevokeStreamRequest, *pb.BlockRequest, *pb.UnblockRequest,
 		*pb.RehearseRequest, *pb.RotateRequest, *pb.RotateBatchRequest, *pb.CheckRequest, *pb.CheckBatchRequest,
-		*pb.LogoutRequest:
+		*pb.LogoutRequest, *pb.DiagnoseRequest:
 		return true
 	}
 	return false

@@ -10,7 +10,7 @@
 //   - Checks: check.go, verify.go (signatures), ids.go (lookups by jti or user id), consistency.go (Revokd-After and
 //     fresh reads), replica.go, sync.go (for libraries that cache verdicts) and sample.go.
 //   - Writes: write.go, order.go, resolve.go (from an order to a request), queue.go (group commit), logout*.go
-//     (logouts of applications), rotate.go (refresh tokens) and unauthenticated.go.
+//     (logouts of applications), diagnose*.go (their dry run), rotate.go (refresh tokens) and unauthenticated.go.
 //   - Records of writes: audit.go, tracing.go and failing.go (why logouts fail).
 //   - For single protocols: attachments.go (Redis values) and console.go.
 //

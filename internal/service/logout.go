@@ -53,7 +53,7 @@ func (w *Writer) Logout(ctx context.Context, by Call, l LogoutRequest, o Options
 		return Result{}, receipt, refusal.Verbose(err)
 	}
 	result := p.summarize(results)
-	failure := cmp.Or(w.missed(p, results), lockedOut(&results[0], o))
+	failure := w.failure(p, results, o)
 	// The write is finished, so this wait does not block other writes.
 	err = w.awaitLogin(ctx, max(result.UsableAfter, afterCutoff(&result)))
 	return result, receipt, refusal.Verbose(cmp.Or(failure, err))
@@ -76,6 +76,11 @@ func (p *logoutPlan) summarize(results []Result) Result {
 		}
 	}
 	return r.WithNotes(notes)
+}
+
+// failure returns the error of a logout whose orders have these results.
+func (w *Writer) failure(p *logoutPlan, results []Result, o Options) error {
+	return cmp.Or(w.missed(p, results), lockedOut(&results[0], o))
 }
 
 // missed returns an error if a logout that was stored may leave tokens valid that it was meant to revoke.

@@ -46,6 +46,7 @@ var matrix = map[string]string{
 	"POST /revokd.v1.RevocationService/Rotate":       writes,
 	"POST /revokd.v1.RevocationService/RotateBatch":  writes,
 	"POST /revokd.v1.RevocationService/Rehearse":     writes,
+	"POST /revokd.v1.RevocationService/Diagnose":     writes,
 	"POST /revokd.v1.ReplicationService/Exchange":    follows,
 	"POST /revokd.v1.ReplicationService/Lookup":      follows,
 	"POST /revokd.v1.ReplicationService/Report":      follows,

@@ -302,7 +302,7 @@ func (t toNodeInUse) CloseIdleConnections() { (&http.Client{Transport: t.base}).
 func isReadOnly(req any) bool {
 	switch req.(type) {
 	case *revokdv1.CheckRequest, *revokdv1.StatusRequest, *revokdv1.RehearseRequest, *revokdv1.MembersRequest,
-		*revokdv1.NodesRequest:
+		*revokdv1.NodesRequest, *revokdv1.DiagnoseRequest:
 		return true
 	}
 	return false

@@ -6,12 +6,18 @@
 package doctorcmd
 
 import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
+	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -20,7 +26,7 @@ const exitProblems = cmdutil.ExitCode(cmdutil.ExitRevoked)
 
 // Commands returns the command doctor.
 func Commands(c *cmdutil.Env) []*cobra.Command {
-	var tokens []string
+	var tokens, ignored []string
 	var refresh string
 	var app appTest
 	cmd := &cobra.Command{
@@ -39,9 +45,13 @@ Exit codes: 0 no problem; 1 the test could not run; 2 wrong usage; 3 problems we
 			if err != nil {
 				return err
 			}
+			if err := r.dryRun(cmd.Context(), c); err != nil {
+				return err
+			}
 			if err := app.run(cmd.Context(), c, r); err != nil {
 				return err
 			}
+			r.ignore(ignored)
 			if err := c.PrintValue(r, r.print); err != nil || len(r.Problems) == 0 {
 				return err
 			}
@@ -50,6 +60,7 @@ Exit codes: 0 no problem; 1 the test could not run; 2 wrong usage; 3 problems we
 	}
 	cmd.Flags().StringArrayVar(&tokens, "token", nil, "same as an argument; @file reads it from a file, - from stdin")
 	cmd.Flags().StringVar(&refresh, "refresh-token", "", "the refresh token of the first login; also @file or -")
+	cmd.Flags().StringSliceVar(&ignored, "ignore", nil, "kinds of problems that you accept; they are shown as notes")
 	app.addFlags(cmd)
 	c.AddClientFlags(cmd)
 	return []*cobra.Command{cmd}
@@ -61,7 +72,7 @@ func newReport(c *cmdutil.Env, args []string, refresh string) (*report, error) {
 	if len(args) == 0 {
 		return nil, cmdutil.Usagef("missing argument: a token")
 	}
-	r := &report{Problems: []problem{}}
+	r := new(report)
 	for _, arg := range args {
 		raw, err := c.ReadInput("token", arg)
 		if err != nil {
@@ -78,4 +89,30 @@ func newReport(c *cmdutil.Env, args []string, refresh string) (*report, error) {
 	raw, err := c.ReadInput("refresh-token", refresh)
 	r.Tokens = append(r.Tokens, tokenReport{raw: raw, Refresh: true})
 	return r, err
+}
+
+// dryRun fills r with the node's diagnosis of its tokens.
+func (r *report) dryRun(ctx context.Context, c *cmdutil.Env) error {
+	svc, err := c.RevocationService()
+	if err != nil {
+		return err
+	}
+	req := &revokdv1.DiagnoseRequest{Tokens: r.raw(false), RefreshToken: strings.Join(r.raw(true), "")}
+	res, err := cmdutil.Call(ctx, c, svc.Diagnose, req)
+	if errors.Is(err, cmdutil.ErrNoMethod) || connect.CodeOf(err) == connect.CodeUnimplemented {
+		return fmt.Errorf("doctor needs nodes and sidecars of release 0.5 or later: %v", err)
+	}
+	if err != nil {
+		return err
+	}
+	b, err := cmdutil.CompactJSON(res)
+	if err != nil {
+		return err
+	}
+	given := slices.Clone(r.Tokens)
+	err = json.Unmarshal(b, r)
+	for i := range min(len(given), len(r.Tokens)) {
+		r.Tokens[i].raw = given[i].raw
+	}
+	return err
 }

@@ -1,32 +1,56 @@
 package doctorcmd
 
 import (
+	"cmp"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
+	"time"
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 )
 
-// report is the result of the command. Its JSON is the output of --json.
+// report is the result of the command. Its JSON, the output of --json, extends that of DiagnoseResponse.
 type report struct {
-	Tokens   []tokenReport `json:"tokens"` // in the order of the command line, with --refresh-token last
-	App      *appReport    `json:"application,omitempty"`
-	Problems []problem     `json:"problems"`
+	Tokens   []tokenReport  `json:"tokens"` // in the order of the command line, with --refresh-token last
+	Logouts  []logoutReport `json:"logouts"`
+	App      *appReport     `json:"application,omitempty"`
+	Problems []problem      `json:"problems"`
+	Notes    []problem      `json:"notes"` // do not change the exit code
 }
 
 // tokenReport describes one of the given tokens.
 type tokenReport struct {
 	raw string // never printed
 
-	Refresh bool   `json:"refresh"` // --refresh-token or the token says so
-	Key     string `json:"key"`     // empty if the node cannot verify the token
+	Refresh bool   `json:"refresh"`
+	Key     string `json:"key"`   // empty if the node cannot verify the token
+	Login   int    `json:"login"` // counted from 1; 0 if the token has no part in the logouts
+
+	UserClaim      string    `json:"userClaim"`
+	SessionClaim   string    `json:"sessionClaim"`
+	SessionRepeats bool      `json:"sessionRepeats"`
+	IDClaim        string    `json:"idClaim"`
+	IDRepeats      bool      `json:"idRepeats"`
+	EndsAt         time.Time `json:"endsAt,omitzero"`
+	Endless        bool      `json:"endless"`
+}
+
+// logoutReport says what a logout of the first login would do.
+type logoutReport struct {
+	Name     string   `json:"name"`
+	Fails    bool     `json:"fails"`
+	Claims   []string `json:"claims"`
+	Revokes  []int    `json:"revokes"` // tokens, counted from 1
+	LocksOut bool     `json:"locksOut"`
 }
 
 // A problem is a reason why logout does not work as it should.
 type problem struct {
 	Kind    string `json:"kind"` // stable, for scripts
 	Message string `json:"message"`
-	Fix     string `json:"fix"`
+	Fix     string `json:"fix,omitempty"`
 }
 
 func (r *report) add(kind, message, fix string) {
@@ -43,12 +67,61 @@ func (r *report) raw(refresh bool) (tokens []string) {
 	return tokens
 }
 
+// ignore turns the problems of these kinds into notes.
+func (r *report) ignore(kinds []string) {
+	ignored := func(p problem) bool { return slices.Contains(kinds, p.Kind) }
+	for _, p := range r.Problems {
+		if ignored(p) {
+			r.Notes = append(r.Notes, p)
+		}
+	}
+	r.Problems = slices.DeleteFunc(r.Problems, ignored)
+}
+
 func (r *report) print(w io.Writer) {
+	rows := [][]string{{"TOKEN", "LOGIN", "VERIFIED BY", "USER", "SESSION", "ID", "ENDS"}}
+	head := []string{"DRY RUN OF A LOGOUT", "MATCHES"}
+	for i, t := range r.Tokens {
+		rows = append(rows, []string{
+			fmt.Sprint(i+1, choose(t.Refresh, " refresh", " access")), choose(t.Login > 0, fmt.Sprint(t.Login), "-"),
+			cmp.Or(cmdutil.OneLine(t.Key), "no key"), cmdutil.OrDash(t.UserClaim),
+			cmdutil.OrDash(t.SessionClaim) + choose(t.SessionRepeats, " (repeats)", ""),
+			cmdutil.OrDash(t.IDClaim) + choose(t.IDRepeats, " (repeats)", ""),
+			choose(t.EndsAt.IsZero(), choose(t.Endless, "never", "-"), t.EndsAt.Format(time.RFC3339)),
+		})
+		head = append(head, fmt.Sprint("TOKEN ", i+1))
+	}
+	cmdutil.Table(w, rows)
+	rows = [][]string{nil, append(head, "NEXT LOGIN")}
+	for _, l := range r.Logouts {
+		row := []string{
+			strings.ReplaceAll(l.Name, "_", " ") + choose(l.Fails, " (fails)", ""),
+			cmdutil.OrDash(strings.Join(l.Claims, ", ")),
+		}
+		for i, t := range r.Tokens {
+			row = append(row, choose(slices.Contains(l.Revokes, i+1), "revoked", choose(t.Login > 0, "active", "-")))
+		}
+		rows = append(rows, append(row, choose(l.LocksOut, "revoked", "active")))
+	}
+	if len(r.Logouts) > 0 {
+		cmdutil.Table(w, rows)
+	}
 	if r.App != nil {
 		r.App.print(w)
 	}
-	fmt.Fprintf(w, "\n%s found\n", cmdutil.Count(len(r.Problems), "problem"))
+	fmt.Fprintln(w)
+	for _, n := range r.Notes {
+		fmt.Fprintf(w, "note %s: %s\n", n.Kind, cmdutil.OneLine(n.Message))
+	}
+	fmt.Fprintf(w, "%s found\n", cmdutil.Count(len(r.Problems), "problem"))
 	for _, p := range r.Problems {
 		fmt.Fprintf(w, "  %s: %s\n    fix: %s\n", p.Kind, cmdutil.OneLine(p.Message), cmdutil.OneLine(p.Fix))
 	}
+}
+
+func choose(cond bool, yes, no string) string {
+	if cond {
+		return yes
+	}
+	return no
 }

@@ -29,6 +29,7 @@ func (f *Front) Routes() []server.Route {
 		unary[pb.BlockRequest, pb.RevokeResponse](f, rpc.RevocationServiceBlockProcedure, write),
 		unary[pb.UnblockRequest, pb.RevokeResponse](f, rpc.RevocationServiceUnblockProcedure, writeIfAwake),
 		unary[pb.RehearseRequest, pb.RehearseResponse](f, rpc.RevocationServiceRehearseProcedure, read),
+		unary[pb.DiagnoseRequest, pb.DiagnoseResponse](f, rpc.RevocationServiceDiagnoseProcedure, read),
 		unary[pb.CheckRequest, pb.ExplainResponse](f, rpc.RevocationServiceExplainProcedure, read),
 		unary[pb.StatusRequest, pb.StatusResponse](f, rpc.RevocationServiceStatusProcedure, read),
 		connectapi.Stream(f.server, rpc.RevocationServiceRevokeStreamProcedure, access.Writers, f.revokeStream),

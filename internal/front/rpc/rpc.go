@@ -63,6 +63,7 @@ func (f *Front) Routes() []server.Route {
 		connectapi.Audited(s, rpc.RevocationServiceUnblockProcedure, access.Writers, f.unblock),
 		connectapi.Audited(s, rpc.RevocationServiceWithdrawProcedure, access.Admins, f.withdraw),
 		connectapi.Audited(s, rpc.RevocationServiceRehearseProcedure, access.Writers, f.rehearse),
+		connectapi.Audited(s, rpc.RevocationServiceDiagnoseProcedure, access.Writers, f.diagnose),
 	)
 }
 

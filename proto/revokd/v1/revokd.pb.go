@@ -4414,6 +4414,380 @@ func (x *ErrorDetail) GetValueKind() string {
 	return ""
 }
 
+type DiagnoseRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tokens        []string               `protobuf:"bytes,1,rep,name=tokens,proto3" json:"tokens,omitempty"`                                 // 1 to 8 tokens of one user; each access token stands for a login
+	RefreshToken  string                 `protobuf:"bytes,2,opt,name=refresh_token,json=refreshToken,proto3" json:"refresh_token,omitempty"` // of the first login; optional
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiagnoseRequest) Reset() {
+	*x = DiagnoseRequest{}
+	mi := &file_revokd_v1_revokd_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiagnoseRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiagnoseRequest) ProtoMessage() {}
+
+func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_revokd_v1_revokd_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiagnoseRequest.ProtoReflect.Descriptor instead.
+func (*DiagnoseRequest) Descriptor() ([]byte, []int) {
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *DiagnoseRequest) GetTokens() []string {
+	if x != nil {
+		return x.Tokens
+	}
+	return nil
+}
+
+func (x *DiagnoseRequest) GetRefreshToken() string {
+	if x != nil {
+		return x.RefreshToken
+	}
+	return ""
+}
+
+// DiagnoseResponse contains no token and no value of a claim.
+type DiagnoseResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tokens        []*DiagnosedToken      `protobuf:"bytes,1,rep,name=tokens,proto3" json:"tokens,omitempty"`   // in the order of the request, with `refresh_token` last
+	Logouts       []*DiagnosedLogout     `protobuf:"bytes,2,rep,name=logouts,proto3" json:"logouts,omitempty"` // of the first login; empty unless the first token is active
+	Problems      []*Problem             `protobuf:"bytes,3,rep,name=problems,proto3" json:"problems,omitempty"`
+	Notes         []*Note                `protobuf:"bytes,4,rep,name=notes,proto3" json:"notes,omitempty"` // advice that need not mean a problem
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiagnoseResponse) Reset() {
+	*x = DiagnoseResponse{}
+	mi := &file_revokd_v1_revokd_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiagnoseResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiagnoseResponse) ProtoMessage() {}
+
+func (x *DiagnoseResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_revokd_v1_revokd_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiagnoseResponse.ProtoReflect.Descriptor instead.
+func (*DiagnoseResponse) Descriptor() ([]byte, []int) {
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *DiagnoseResponse) GetTokens() []*DiagnosedToken {
+	if x != nil {
+		return x.Tokens
+	}
+	return nil
+}
+
+func (x *DiagnoseResponse) GetLogouts() []*DiagnosedLogout {
+	if x != nil {
+		return x.Logouts
+	}
+	return nil
+}
+
+func (x *DiagnoseResponse) GetProblems() []*Problem {
+	if x != nil {
+		return x.Problems
+	}
+	return nil
+}
+
+func (x *DiagnoseResponse) GetNotes() []*Note {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
+}
+
+type DiagnosedToken struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Refresh        bool                   `protobuf:"varint,1,opt,name=refresh,proto3" json:"refresh,omitempty"`
+	Login          int32                  `protobuf:"varint,2,opt,name=login,proto3" json:"login,omitempty"`                         // counted from 1; 0 if the token has no part in the logouts
+	Key            string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`                              // the key that verifies it, in words; empty if none does
+	UserClaim      string                 `protobuf:"bytes,4,opt,name=user_claim,json=userClaim,proto3" json:"user_claim,omitempty"` // the names of claims are empty if the token has no such id
+	SessionClaim   string                 `protobuf:"bytes,5,opt,name=session_claim,json=sessionClaim,proto3" json:"session_claim,omitempty"`
+	SessionRepeats bool                   `protobuf:"varint,6,opt,name=session_repeats,json=sessionRepeats,proto3" json:"session_repeats,omitempty"`
+	IdClaim        string                 `protobuf:"bytes,7,opt,name=id_claim,json=idClaim,proto3" json:"id_claim,omitempty"`
+	IdRepeats      bool                   `protobuf:"varint,8,opt,name=id_repeats,json=idRepeats,proto3" json:"id_repeats,omitempty"`
+	EndsAt         *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=ends_at,json=endsAt,proto3" json:"ends_at,omitempty"` // the last time at which the node accepts it, which may be before its exp
+	Endless        bool                   `protobuf:"varint,10,opt,name=endless,proto3" json:"endless,omitempty"`           // it is valid until it is revoked
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *DiagnosedToken) Reset() {
+	*x = DiagnosedToken{}
+	mi := &file_revokd_v1_revokd_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiagnosedToken) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiagnosedToken) ProtoMessage() {}
+
+func (x *DiagnosedToken) ProtoReflect() protoreflect.Message {
+	mi := &file_revokd_v1_revokd_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiagnosedToken.ProtoReflect.Descriptor instead.
+func (*DiagnosedToken) Descriptor() ([]byte, []int) {
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *DiagnosedToken) GetRefresh() bool {
+	if x != nil {
+		return x.Refresh
+	}
+	return false
+}
+
+func (x *DiagnosedToken) GetLogin() int32 {
+	if x != nil {
+		return x.Login
+	}
+	return 0
+}
+
+func (x *DiagnosedToken) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *DiagnosedToken) GetUserClaim() string {
+	if x != nil {
+		return x.UserClaim
+	}
+	return ""
+}
+
+func (x *DiagnosedToken) GetSessionClaim() string {
+	if x != nil {
+		return x.SessionClaim
+	}
+	return ""
+}
+
+func (x *DiagnosedToken) GetSessionRepeats() bool {
+	if x != nil {
+		return x.SessionRepeats
+	}
+	return false
+}
+
+func (x *DiagnosedToken) GetIdClaim() string {
+	if x != nil {
+		return x.IdClaim
+	}
+	return ""
+}
+
+func (x *DiagnosedToken) GetIdRepeats() bool {
+	if x != nil {
+		return x.IdRepeats
+	}
+	return false
+}
+
+func (x *DiagnosedToken) GetEndsAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.EndsAt
+	}
+	return nil
+}
+
+func (x *DiagnosedToken) GetEndless() bool {
+	if x != nil {
+		return x.Endless
+	}
+	return false
+}
+
+type DiagnosedLogout struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                          // session, other_devices, everywhere or by_id
+	Fails         bool                   `protobuf:"varint,2,opt,name=fails,proto3" json:"fails,omitempty"`                       // Logout would return an error
+	Claims        []string               `protobuf:"bytes,3,rep,name=claims,proto3" json:"claims,omitempty"`                      // that its main revocation matches
+	Revokes       []int32                `protobuf:"varint,4,rep,packed,name=revokes,proto3" json:"revokes,omitempty"`            // the tokens that would be rejected afterwards, counted from 1
+	LocksOut      bool                   `protobuf:"varint,5,opt,name=locks_out,json=locksOut,proto3" json:"locks_out,omitempty"` // the user's next login would be rejected too
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiagnosedLogout) Reset() {
+	*x = DiagnosedLogout{}
+	mi := &file_revokd_v1_revokd_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiagnosedLogout) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiagnosedLogout) ProtoMessage() {}
+
+func (x *DiagnosedLogout) ProtoReflect() protoreflect.Message {
+	mi := &file_revokd_v1_revokd_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiagnosedLogout.ProtoReflect.Descriptor instead.
+func (*DiagnosedLogout) Descriptor() ([]byte, []int) {
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *DiagnosedLogout) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *DiagnosedLogout) GetFails() bool {
+	if x != nil {
+		return x.Fails
+	}
+	return false
+}
+
+func (x *DiagnosedLogout) GetClaims() []string {
+	if x != nil {
+		return x.Claims
+	}
+	return nil
+}
+
+func (x *DiagnosedLogout) GetRevokes() []int32 {
+	if x != nil {
+		return x.Revokes
+	}
+	return nil
+}
+
+func (x *DiagnosedLogout) GetLocksOut() bool {
+	if x != nil {
+		return x.LocksOut
+	}
+	return false
+}
+
+// Problem is a reason why logout does not work as it should.
+type Problem struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Message       string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	Fix           string                 `protobuf:"bytes,3,opt,name=fix,proto3" json:"fix,omitempty"` // the flag or claim that mends it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Problem) Reset() {
+	*x = Problem{}
+	mi := &file_revokd_v1_revokd_proto_msgTypes[51]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Problem) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Problem) ProtoMessage() {}
+
+func (x *Problem) ProtoReflect() protoreflect.Message {
+	mi := &file_revokd_v1_revokd_proto_msgTypes[51]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Problem.ProtoReflect.Descriptor instead.
+func (*Problem) Descriptor() ([]byte, []int) {
+	return file_revokd_v1_revokd_proto_rawDescGZIP(), []int{51}
+}
+
+func (x *Problem) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Problem) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *Problem) GetFix() string {
+	if x != nil {
+		return x.Fix
+	}
+	return ""
+}
+
 // One thing that was tried.
 type ExplainResponse_Step struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -4435,7 +4809,7 @@ type ExplainResponse_Step struct {
 
 func (x *ExplainResponse_Step) Reset() {
 	*x = ExplainResponse_Step{}
-	mi := &file_revokd_v1_revokd_proto_msgTypes[50]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4447,7 +4821,7 @@ func (x *ExplainResponse_Step) String() string {
 func (*ExplainResponse_Step) ProtoMessage() {}
 
 func (x *ExplainResponse_Step) ProtoReflect() protoreflect.Message {
-	mi := &file_revokd_v1_revokd_proto_msgTypes[50]
+	mi := &file_revokd_v1_revokd_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4845,7 +5219,39 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x05field\x18\x02 \x01(\tR\x05field\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\tR\x05limit\x12\x1d\n" +
 	"\n" +
-	"value_kind\x18\x04 \x01(\tR\tvalueKind*U\n" +
+	"value_kind\x18\x04 \x01(\tR\tvalueKind\"N\n" +
+	"\x0fDiagnoseRequest\x12\x16\n" +
+	"\x06tokens\x18\x01 \x03(\tR\x06tokens\x12#\n" +
+	"\rrefresh_token\x18\x02 \x01(\tR\frefreshToken\"\xd2\x01\n" +
+	"\x10DiagnoseResponse\x121\n" +
+	"\x06tokens\x18\x01 \x03(\v2\x19.revokd.v1.DiagnosedTokenR\x06tokens\x124\n" +
+	"\alogouts\x18\x02 \x03(\v2\x1a.revokd.v1.DiagnosedLogoutR\alogouts\x12.\n" +
+	"\bproblems\x18\x03 \x03(\v2\x12.revokd.v1.ProblemR\bproblems\x12%\n" +
+	"\x05notes\x18\x04 \x03(\v2\x0f.revokd.v1.NoteR\x05notes\"\xc8\x02\n" +
+	"\x0eDiagnosedToken\x12\x18\n" +
+	"\arefresh\x18\x01 \x01(\bR\arefresh\x12\x14\n" +
+	"\x05login\x18\x02 \x01(\x05R\x05login\x12\x10\n" +
+	"\x03key\x18\x03 \x01(\tR\x03key\x12\x1d\n" +
+	"\n" +
+	"user_claim\x18\x04 \x01(\tR\tuserClaim\x12#\n" +
+	"\rsession_claim\x18\x05 \x01(\tR\fsessionClaim\x12'\n" +
+	"\x0fsession_repeats\x18\x06 \x01(\bR\x0esessionRepeats\x12\x19\n" +
+	"\bid_claim\x18\a \x01(\tR\aidClaim\x12\x1d\n" +
+	"\n" +
+	"id_repeats\x18\b \x01(\bR\tidRepeats\x123\n" +
+	"\aends_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x06endsAt\x12\x18\n" +
+	"\aendless\x18\n" +
+	" \x01(\bR\aendless\"\x8a\x01\n" +
+	"\x0fDiagnosedLogout\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05fails\x18\x02 \x01(\bR\x05fails\x12\x16\n" +
+	"\x06claims\x18\x03 \x03(\tR\x06claims\x12\x18\n" +
+	"\arevokes\x18\x04 \x03(\x05R\arevokes\x12\x1b\n" +
+	"\tlocks_out\x18\x05 \x01(\bR\blocksOut\"I\n" +
+	"\aProblem\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\x12\x10\n" +
+	"\x03fix\x18\x03 \x01(\tR\x03fix*U\n" +
 	"\x05Scope\x12\x15\n" +
 	"\x11SCOPE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vSCOPE_TOKEN\x10\x01\x12\x11\n" +
@@ -4914,7 +5320,7 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x0fRULE_KIND_BELOW\x10\x03\x12\x13\n" +
 	"\x0fRULE_KIND_BLOCK\x10\x04\x12\x15\n" +
 	"\x11RULE_KIND_UNBLOCK\x10\x05\x12\x12\n" +
-	"\x0eRULE_KIND_KEEP\x10\x062\xe6\a\n" +
+	"\x0eRULE_KIND_KEEP\x10\x062\xab\b\n" +
 	"\x11RevocationService\x12=\n" +
 	"\x06Logout\x12\x18.revokd.v1.LogoutRequest\x1a\x19.revokd.v1.RevokeResponse\x12=\n" +
 	"\x06Revoke\x12\x18.revokd.v1.RevokeRequest\x1a\x19.revokd.v1.RevokeResponse\x12L\n" +
@@ -4923,7 +5329,8 @@ const file_revokd_v1_revokd_proto_rawDesc = "" +
 	"\x05Block\x12\x17.revokd.v1.BlockRequest\x1a\x19.revokd.v1.RevokeResponse\x12?\n" +
 	"\aUnblock\x12\x19.revokd.v1.UnblockRequest\x1a\x19.revokd.v1.RevokeResponse\x12A\n" +
 	"\bWithdraw\x12\x1a.revokd.v1.WithdrawRequest\x1a\x19.revokd.v1.RevokeResponse\x12H\n" +
-	"\bRehearse\x12\x1a.revokd.v1.RehearseRequest\x1a\x1b.revokd.v1.RehearseResponse\"\x03\x90\x02\x01\x12=\n" +
+	"\bRehearse\x12\x1a.revokd.v1.RehearseRequest\x1a\x1b.revokd.v1.RehearseResponse\"\x03\x90\x02\x01\x12C\n" +
+	"\bDiagnose\x12\x1a.revokd.v1.DiagnoseRequest\x1a\x1b.revokd.v1.DiagnoseResponse\x12=\n" +
 	"\x06Rotate\x12\x18.revokd.v1.RotateRequest\x1a\x19.revokd.v1.RotateResponse\x12L\n" +
 	"\vRotateBatch\x12\x1d.revokd.v1.RotateBatchRequest\x1a\x1e.revokd.v1.RotateBatchResponse\x12?\n" +
 	"\x05Check\x12\x17.revokd.v1.CheckRequest\x1a\x18.revokd.v1.CheckResponse\"\x03\x90\x02\x01\x12N\n" +
@@ -4948,7 +5355,7 @@ func file_revokd_v1_revokd_proto_rawDescGZIP() []byte {
 }
 
 var file_revokd_v1_revokd_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_revokd_v1_revokd_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
+var file_revokd_v1_revokd_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
 var file_revokd_v1_revokd_proto_goTypes = []any{
 	(Scope)(0),                    // 0: revokd.v1.Scope
 	(Reason)(0),                   // 1: revokd.v1.Reason
@@ -5007,18 +5414,23 @@ var file_revokd_v1_revokd_proto_goTypes = []any{
 	(*MintTokenRequest)(nil),      // 54: revokd.v1.MintTokenRequest
 	(*MintTokenResponse)(nil),     // 55: revokd.v1.MintTokenResponse
 	(*ErrorDetail)(nil),           // 56: revokd.v1.ErrorDetail
-	nil,                           // 57: revokd.v1.Match.ClaimsEntry
-	nil,                           // 58: revokd.v1.Match.IntegersEntry
-	nil,                           // 59: revokd.v1.Match.BooleansEntry
-	(*ExplainResponse_Step)(nil),  // 60: revokd.v1.ExplainResponse.Step
-	(*timestamppb.Timestamp)(nil), // 61: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 62: google.protobuf.Duration
-	(*structpb.Struct)(nil),       // 63: google.protobuf.Struct
+	(*DiagnoseRequest)(nil),       // 57: revokd.v1.DiagnoseRequest
+	(*DiagnoseResponse)(nil),      // 58: revokd.v1.DiagnoseResponse
+	(*DiagnosedToken)(nil),        // 59: revokd.v1.DiagnosedToken
+	(*DiagnosedLogout)(nil),       // 60: revokd.v1.DiagnosedLogout
+	(*Problem)(nil),               // 61: revokd.v1.Problem
+	nil,                           // 62: revokd.v1.Match.ClaimsEntry
+	nil,                           // 63: revokd.v1.Match.IntegersEntry
+	nil,                           // 64: revokd.v1.Match.BooleansEntry
+	(*ExplainResponse_Step)(nil),  // 65: revokd.v1.ExplainResponse.Step
+	(*timestamppb.Timestamp)(nil), // 66: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 67: google.protobuf.Duration
+	(*structpb.Struct)(nil),       // 68: google.protobuf.Struct
 }
 var file_revokd_v1_revokd_proto_depIdxs = []int32{
-	57,  // 0: revokd.v1.Match.claims:type_name -> revokd.v1.Match.ClaimsEntry
-	58,  // 1: revokd.v1.Match.integers:type_name -> revokd.v1.Match.IntegersEntry
-	59,  // 2: revokd.v1.Match.booleans:type_name -> revokd.v1.Match.BooleansEntry
+	62,  // 0: revokd.v1.Match.claims:type_name -> revokd.v1.Match.ClaimsEntry
+	63,  // 1: revokd.v1.Match.integers:type_name -> revokd.v1.Match.IntegersEntry
+	64,  // 2: revokd.v1.Match.booleans:type_name -> revokd.v1.Match.BooleansEntry
 	10,  // 3: revokd.v1.Who.match:type_name -> revokd.v1.Match
 	11,  // 4: revokd.v1.LogoutRequest.who:type_name -> revokd.v1.Who
 	4,   // 5: revokd.v1.LogoutRequest.scope:type_name -> revokd.v1.LogoutScope
@@ -5028,20 +5440,20 @@ var file_revokd_v1_revokd_proto_depIdxs = []int32{
 	11,  // 9: revokd.v1.RevokeRequest.who:type_name -> revokd.v1.Who
 	0,   // 10: revokd.v1.RevokeRequest.scope:type_name -> revokd.v1.Scope
 	13,  // 11: revokd.v1.RevokeRequest.below:type_name -> revokd.v1.Below
-	61,  // 12: revokd.v1.RevokeRequest.issued_before:type_name -> google.protobuf.Timestamp
-	61,  // 13: revokd.v1.RevokeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	66,  // 12: revokd.v1.RevokeRequest.issued_before:type_name -> google.protobuf.Timestamp
+	66,  // 13: revokd.v1.RevokeRequest.expires_at:type_name -> google.protobuf.Timestamp
 	14,  // 14: revokd.v1.RevokeRequest.keep:type_name -> revokd.v1.Keep
 	1,   // 15: revokd.v1.RevokeRequest.reason:type_name -> revokd.v1.Reason
 	18,  // 16: revokd.v1.RevokeRequest.options:type_name -> revokd.v1.WriteOptions
 	14,  // 17: revokd.v1.RevokeRequest.keeps:type_name -> revokd.v1.Keep
 	17,  // 18: revokd.v1.RevokeRequest.attachment:type_name -> revokd.v1.Attachment
-	61,  // 19: revokd.v1.Attachment.until:type_name -> google.protobuf.Timestamp
+	66,  // 19: revokd.v1.Attachment.until:type_name -> google.protobuf.Timestamp
 	2,   // 20: revokd.v1.WriteOptions.ack:type_name -> revokd.v1.AckLevel
-	62,  // 21: revokd.v1.WriteOptions.ack_timeout:type_name -> google.protobuf.Duration
-	61,  // 22: revokd.v1.Confirmation.expires_at:type_name -> google.protobuf.Timestamp
+	67,  // 21: revokd.v1.WriteOptions.ack_timeout:type_name -> google.protobuf.Duration
+	66,  // 22: revokd.v1.Confirmation.expires_at:type_name -> google.protobuf.Timestamp
 	5,   // 23: revokd.v1.RevokeResponse.outcome:type_name -> revokd.v1.Outcome
 	47,  // 24: revokd.v1.RevokeResponse.rule:type_name -> revokd.v1.Rule
-	61,  // 25: revokd.v1.RevokeResponse.usable_after:type_name -> google.protobuf.Timestamp
+	66,  // 25: revokd.v1.RevokeResponse.usable_after:type_name -> google.protobuf.Timestamp
 	23,  // 26: revokd.v1.RevokeResponse.receipt:type_name -> revokd.v1.Receipt
 	12,  // 27: revokd.v1.RevokeResponse.notes:type_name -> revokd.v1.Note
 	16,  // 28: revokd.v1.RehearseRequest.revoke:type_name -> revokd.v1.RevokeRequest
@@ -5049,12 +5461,12 @@ var file_revokd_v1_revokd_proto_depIdxs = []int32{
 	26,  // 30: revokd.v1.RehearseRequest.unblock:type_name -> revokd.v1.UnblockRequest
 	27,  // 31: revokd.v1.RehearseRequest.withdraw:type_name -> revokd.v1.WithdrawRequest
 	20,  // 32: revokd.v1.RehearseResponse.result:type_name -> revokd.v1.RevokeResponse
-	61,  // 33: revokd.v1.RehearseResponse.checks_since:type_name -> google.protobuf.Timestamp
+	66,  // 33: revokd.v1.RehearseResponse.checks_since:type_name -> google.protobuf.Timestamp
 	6,   // 34: revokd.v1.Receipt.durability:type_name -> revokd.v1.Durability
 	2,   // 35: revokd.v1.Receipt.ack:type_name -> revokd.v1.AckLevel
 	24,  // 36: revokd.v1.Receipt.positions:type_name -> revokd.v1.Position
 	10,  // 37: revokd.v1.BlockRequest.match:type_name -> revokd.v1.Match
-	61,  // 38: revokd.v1.BlockRequest.expires_at:type_name -> google.protobuf.Timestamp
+	66,  // 38: revokd.v1.BlockRequest.expires_at:type_name -> google.protobuf.Timestamp
 	1,   // 39: revokd.v1.BlockRequest.reason:type_name -> revokd.v1.Reason
 	18,  // 40: revokd.v1.BlockRequest.options:type_name -> revokd.v1.WriteOptions
 	11,  // 41: revokd.v1.BlockRequest.who:type_name -> revokd.v1.Who
@@ -5080,8 +5492,8 @@ var file_revokd_v1_revokd_proto_depIdxs = []int32{
 	34,  // 61: revokd.v1.RevokeStreamResponse.notes:type_name -> revokd.v1.CountedNote
 	12,  // 62: revokd.v1.CountedNote.note:type_name -> revokd.v1.Note
 	31,  // 63: revokd.v1.IndexedError.error:type_name -> revokd.v1.ItemError
-	63,  // 64: revokd.v1.RotateRequest.claims:type_name -> google.protobuf.Struct
-	62,  // 65: revokd.v1.RotateRequest.grace:type_name -> google.protobuf.Duration
+	68,  // 64: revokd.v1.RotateRequest.claims:type_name -> google.protobuf.Struct
+	67,  // 65: revokd.v1.RotateRequest.grace:type_name -> google.protobuf.Duration
 	7,   // 66: revokd.v1.RotateResponse.outcome:type_name -> revokd.v1.Rotation
 	37,  // 67: revokd.v1.RotateResponse.next:type_name -> revokd.v1.Next
 	47,  // 68: revokd.v1.RotateResponse.rule:type_name -> revokd.v1.Rule
@@ -5091,76 +5503,83 @@ var file_revokd_v1_revokd_proto_depIdxs = []int32{
 	23,  // 72: revokd.v1.RotateBatchResponse.receipt:type_name -> revokd.v1.Receipt
 	38,  // 73: revokd.v1.RotateResult.response:type_name -> revokd.v1.RotateResponse
 	31,  // 74: revokd.v1.RotateResult.error:type_name -> revokd.v1.ItemError
-	63,  // 75: revokd.v1.CheckRequest.claims:type_name -> google.protobuf.Struct
+	68,  // 75: revokd.v1.CheckRequest.claims:type_name -> google.protobuf.Struct
 	3,   // 76: revokd.v1.CheckRequest.freshness:type_name -> revokd.v1.Freshness
-	62,  // 77: revokd.v1.CheckRequest.max_staleness:type_name -> google.protobuf.Duration
+	67,  // 77: revokd.v1.CheckRequest.max_staleness:type_name -> google.protobuf.Duration
 	42,  // 78: revokd.v1.CheckBatchRequest.items:type_name -> revokd.v1.CheckRequest
 	45,  // 79: revokd.v1.CheckBatchResponse.results:type_name -> revokd.v1.CheckResult
 	46,  // 80: revokd.v1.CheckResult.response:type_name -> revokd.v1.CheckResponse
 	31,  // 81: revokd.v1.CheckResult.error:type_name -> revokd.v1.ItemError
 	8,   // 82: revokd.v1.CheckResponse.verdict:type_name -> revokd.v1.Verdict
 	47,  // 83: revokd.v1.CheckResponse.rule:type_name -> revokd.v1.Rule
-	62,  // 84: revokd.v1.CheckResponse.age:type_name -> google.protobuf.Duration
+	67,  // 84: revokd.v1.CheckResponse.age:type_name -> google.protobuf.Duration
 	9,   // 85: revokd.v1.Rule.kind:type_name -> revokd.v1.RuleKind
-	61,  // 86: revokd.v1.Rule.issued_before:type_name -> google.protobuf.Timestamp
-	61,  // 87: revokd.v1.Rule.since:type_name -> google.protobuf.Timestamp
-	61,  // 88: revokd.v1.Rule.expires_at:type_name -> google.protobuf.Timestamp
+	66,  // 86: revokd.v1.Rule.issued_before:type_name -> google.protobuf.Timestamp
+	66,  // 87: revokd.v1.Rule.since:type_name -> google.protobuf.Timestamp
+	66,  // 88: revokd.v1.Rule.expires_at:type_name -> google.protobuf.Timestamp
 	1,   // 89: revokd.v1.Rule.reason:type_name -> revokd.v1.Reason
 	46,  // 90: revokd.v1.ExplainResponse.verdict:type_name -> revokd.v1.CheckResponse
-	60,  // 91: revokd.v1.ExplainResponse.steps:type_name -> revokd.v1.ExplainResponse.Step
+	65,  // 91: revokd.v1.ExplainResponse.steps:type_name -> revokd.v1.ExplainResponse.Step
 	6,   // 92: revokd.v1.StatusResponse.durability:type_name -> revokd.v1.Durability
-	61,  // 93: revokd.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
-	61,  // 94: revokd.v1.StatusResponse.guarded:type_name -> google.protobuf.Timestamp
-	62,  // 95: revokd.v1.StatusResponse.uptime:type_name -> google.protobuf.Duration
+	66,  // 93: revokd.v1.StatusResponse.now:type_name -> google.protobuf.Timestamp
+	66,  // 94: revokd.v1.StatusResponse.guarded:type_name -> google.protobuf.Timestamp
+	67,  // 95: revokd.v1.StatusResponse.uptime:type_name -> google.protobuf.Duration
 	53,  // 96: revokd.v1.StatusResponse.journal:type_name -> revokd.v1.JournalStatus
 	52,  // 97: revokd.v1.StatusResponse.replication:type_name -> revokd.v1.ReplicationStatus
 	12,  // 98: revokd.v1.StatusResponse.notes:type_name -> revokd.v1.Note
-	61,  // 99: revokd.v1.StatusResponse.certificate_ends:type_name -> google.protobuf.Timestamp
+	66,  // 99: revokd.v1.StatusResponse.certificate_ends:type_name -> google.protobuf.Timestamp
 	51,  // 100: revokd.v1.StatusResponse.store:type_name -> revokd.v1.StoreStatus
-	61,  // 101: revokd.v1.StoreStatus.next_eviction:type_name -> google.protobuf.Timestamp
-	62,  // 102: revokd.v1.ReplicationStatus.quorum_age:type_name -> google.protobuf.Duration
-	62,  // 103: revokd.v1.ReplicationStatus.all_age:type_name -> google.protobuf.Duration
-	62,  // 104: revokd.v1.MintTokenRequest.ttl:type_name -> google.protobuf.Duration
-	61,  // 105: revokd.v1.MintTokenRequest.iat:type_name -> google.protobuf.Timestamp
-	63,  // 106: revokd.v1.MintTokenRequest.claims:type_name -> google.protobuf.Struct
-	9,   // 107: revokd.v1.ExplainResponse.Step.kind:type_name -> revokd.v1.RuleKind
-	47,  // 108: revokd.v1.ExplainResponse.Step.found:type_name -> revokd.v1.Rule
-	23,  // 109: revokd.v1.ExplainResponse.Step.held:type_name -> revokd.v1.Receipt
-	15,  // 110: revokd.v1.RevocationService.Logout:input_type -> revokd.v1.LogoutRequest
-	16,  // 111: revokd.v1.RevocationService.Revoke:input_type -> revokd.v1.RevokeRequest
-	28,  // 112: revokd.v1.RevocationService.RevokeBatch:input_type -> revokd.v1.RevokeBatchRequest
-	32,  // 113: revokd.v1.RevocationService.RevokeStream:input_type -> revokd.v1.RevokeStreamRequest
-	25,  // 114: revokd.v1.RevocationService.Block:input_type -> revokd.v1.BlockRequest
-	26,  // 115: revokd.v1.RevocationService.Unblock:input_type -> revokd.v1.UnblockRequest
-	27,  // 116: revokd.v1.RevocationService.Withdraw:input_type -> revokd.v1.WithdrawRequest
-	21,  // 117: revokd.v1.RevocationService.Rehearse:input_type -> revokd.v1.RehearseRequest
-	36,  // 118: revokd.v1.RevocationService.Rotate:input_type -> revokd.v1.RotateRequest
-	39,  // 119: revokd.v1.RevocationService.RotateBatch:input_type -> revokd.v1.RotateBatchRequest
-	42,  // 120: revokd.v1.RevocationService.Check:input_type -> revokd.v1.CheckRequest
-	43,  // 121: revokd.v1.RevocationService.CheckBatch:input_type -> revokd.v1.CheckBatchRequest
-	42,  // 122: revokd.v1.RevocationService.Explain:input_type -> revokd.v1.CheckRequest
-	49,  // 123: revokd.v1.RevocationService.Status:input_type -> revokd.v1.StatusRequest
-	54,  // 124: revokd.v1.DevService.MintToken:input_type -> revokd.v1.MintTokenRequest
-	20,  // 125: revokd.v1.RevocationService.Logout:output_type -> revokd.v1.RevokeResponse
-	20,  // 126: revokd.v1.RevocationService.Revoke:output_type -> revokd.v1.RevokeResponse
-	29,  // 127: revokd.v1.RevocationService.RevokeBatch:output_type -> revokd.v1.RevokeBatchResponse
-	33,  // 128: revokd.v1.RevocationService.RevokeStream:output_type -> revokd.v1.RevokeStreamResponse
-	20,  // 129: revokd.v1.RevocationService.Block:output_type -> revokd.v1.RevokeResponse
-	20,  // 130: revokd.v1.RevocationService.Unblock:output_type -> revokd.v1.RevokeResponse
-	20,  // 131: revokd.v1.RevocationService.Withdraw:output_type -> revokd.v1.RevokeResponse
-	22,  // 132: revokd.v1.RevocationService.Rehearse:output_type -> revokd.v1.RehearseResponse
-	38,  // 133: revokd.v1.RevocationService.Rotate:output_type -> revokd.v1.RotateResponse
-	40,  // 134: revokd.v1.RevocationService.RotateBatch:output_type -> revokd.v1.RotateBatchResponse
-	46,  // 135: revokd.v1.RevocationService.Check:output_type -> revokd.v1.CheckResponse
-	44,  // 136: revokd.v1.RevocationService.CheckBatch:output_type -> revokd.v1.CheckBatchResponse
-	48,  // 137: revokd.v1.RevocationService.Explain:output_type -> revokd.v1.ExplainResponse
-	50,  // 138: revokd.v1.RevocationService.Status:output_type -> revokd.v1.StatusResponse
-	55,  // 139: revokd.v1.DevService.MintToken:output_type -> revokd.v1.MintTokenResponse
-	125, // [125:140] is the sub-list for method output_type
-	110, // [110:125] is the sub-list for method input_type
-	110, // [110:110] is the sub-list for extension type_name
-	110, // [110:110] is the sub-list for extension extendee
-	0,   // [0:110] is the sub-list for field type_name
+	66,  // 101: revokd.v1.StoreStatus.next_eviction:type_name -> google.protobuf.Timestamp
+	67,  // 102: revokd.v1.ReplicationStatus.quorum_age:type_name -> google.protobuf.Duration
+	67,  // 103: revokd.v1.ReplicationStatus.all_age:type_name -> google.protobuf.Duration
+	67,  // 104: revokd.v1.MintTokenRequest.ttl:type_name -> google.protobuf.Duration
+	66,  // 105: revokd.v1.MintTokenRequest.iat:type_name -> google.protobuf.Timestamp
+	68,  // 106: revokd.v1.MintTokenRequest.claims:type_name -> google.protobuf.Struct
+	59,  // 107: revokd.v1.DiagnoseResponse.tokens:type_name -> revokd.v1.DiagnosedToken
+	60,  // 108: revokd.v1.DiagnoseResponse.logouts:type_name -> revokd.v1.DiagnosedLogout
+	61,  // 109: revokd.v1.DiagnoseResponse.problems:type_name -> revokd.v1.Problem
+	12,  // 110: revokd.v1.DiagnoseResponse.notes:type_name -> revokd.v1.Note
+	66,  // 111: revokd.v1.DiagnosedToken.ends_at:type_name -> google.protobuf.Timestamp
+	9,   // 112: revokd.v1.ExplainResponse.Step.kind:type_name -> revokd.v1.RuleKind
+	47,  // 113: revokd.v1.ExplainResponse.Step.found:type_name -> revokd.v1.Rule
+	23,  // 114: revokd.v1.ExplainResponse.Step.held:type_name -> revokd.v1.Receipt
+	15,  // 115: revokd.v1.RevocationService.Logout:input_type -> revokd.v1.LogoutRequest
+	16,  // 116: revokd.v1.RevocationService.Revoke:input_type -> revokd.v1.RevokeRequest
+	28,  // 117: revokd.v1.RevocationService.RevokeBatch:input_type -> revokd.v1.RevokeBatchRequest
+	32,  // 118: revokd.v1.RevocationService.RevokeStream:input_type -> revokd.v1.RevokeStreamRequest
+	25,  // 119: revokd.v1.RevocationService.Block:input_type -> revokd.v1.BlockRequest
+	26,  // 120: revokd.v1.RevocationService.Unblock:input_type -> revokd.v1.UnblockRequest
+	27,  // 121: revokd.v1.RevocationService.Withdraw:input_type -> revokd.v1.WithdrawRequest
+	21,  // 122: revokd.v1.RevocationService.Rehearse:input_type -> revokd.v1.RehearseRequest
+	57,  // 123: revokd.v1.RevocationService.Diagnose:input_type -> revokd.v1.DiagnoseRequest
+	36,  // 124: revokd.v1.RevocationService.Rotate:input_type -> revokd.v1.RotateRequest
+	39,  // 125: revokd.v1.RevocationService.RotateBatch:input_type -> revokd.v1.RotateBatchRequest
+	42,  // 126: revokd.v1.RevocationService.Check:input_type -> revokd.v1.CheckRequest
+	43,  // 127: revokd.v1.RevocationService.CheckBatch:input_type -> revokd.v1.CheckBatchRequest
+	42,  // 128: revokd.v1.RevocationService.Explain:input_type -> revokd.v1.CheckRequest
+	49,  // 129: revokd.v1.RevocationService.Status:input_type -> revokd.v1.StatusRequest
+	54,  // 130: revokd.v1.DevService.MintToken:input_type -> revokd.v1.MintTokenRequest
+	20,  // 131: revokd.v1.RevocationService.Logout:output_type -> revokd.v1.RevokeResponse
+	20,  // 132: revokd.v1.RevocationService.Revoke:output_type -> revokd.v1.RevokeResponse
+	29,  // 133: revokd.v1.RevocationService.RevokeBatch:output_type -> revokd.v1.RevokeBatchResponse
+	33,  // 134: revokd.v1.RevocationService.RevokeStream:output_type -> revokd.v1.RevokeStreamResponse
+	20,  // 135: revokd.v1.RevocationService.Block:output_type -> revokd.v1.RevokeResponse
+	20,  // 136: revokd.v1.RevocationService.Unblock:output_type -> revokd.v1.RevokeResponse
+	20,  // 137: revokd.v1.RevocationService.Withdraw:output_type -> revokd.v1.RevokeResponse
+	22,  // 138: revokd.v1.RevocationService.Rehearse:output_type -> revokd.v1.RehearseResponse
+	58,  // 139: revokd.v1.RevocationService.Diagnose:output_type -> revokd.v1.DiagnoseResponse
+	38,  // 140: revokd.v1.RevocationService.Rotate:output_type -> revokd.v1.RotateResponse
+	40,  // 141: revokd.v1.RevocationService.RotateBatch:output_type -> revokd.v1.RotateBatchResponse
+	46,  // 142: revokd.v1.RevocationService.Check:output_type -> revokd.v1.CheckResponse
+	44,  // 143: revokd.v1.RevocationService.CheckBatch:output_type -> revokd.v1.CheckBatchResponse
+	48,  // 144: revokd.v1.RevocationService.Explain:output_type -> revokd.v1.ExplainResponse
+	50,  // 145: revokd.v1.RevocationService.Status:output_type -> revokd.v1.StatusResponse
+	55,  // 146: revokd.v1.DevService.MintToken:output_type -> revokd.v1.MintTokenResponse
+	131, // [131:147] is the sub-list for method output_type
+	115, // [115:131] is the sub-list for method input_type
+	115, // [115:115] is the sub-list for extension type_name
+	115, // [115:115] is the sub-list for extension extendee
+	0,   // [0:115] is the sub-list for field type_name
 }
 
 func init() { file_revokd_v1_revokd_proto_init() }
@@ -5210,7 +5629,7 @@ func file_revokd_v1_revokd_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_revokd_v1_revokd_proto_rawDesc), len(file_revokd_v1_revokd_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   51,
+			NumMessages:   56,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -14,13 +14,12 @@
 package revokdv1connect
 
 import (
+	connect "connectrpc.com/connect"
 	context "context"
 	errors "errors"
+	v1 "github.com/revokd/revokd/proto/revokd/v1"
 	http "net/http"
 	strings "strings"
-
-	connect "connectrpc.com/connect"
-	v1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
 // This is a compile-time assertion to ensure that this generated file and the connect package are
@@ -68,6 +67,9 @@ const (
 	// RevocationServiceRehearseProcedure is the fully-qualified name of the RevocationService's
 	// Rehearse RPC.
 	RevocationServiceRehearseProcedure = "/revokd.v1.RevocationService/Rehearse"
+	// RevocationServiceDiagnoseProcedure is the fully-qualified name of the RevocationService's
+	// Diagnose RPC.
+	RevocationServiceDiagnoseProcedure = "/revokd.v1.RevocationService/Diagnose"
 	// RevocationServiceRotateProcedure is the fully-qualified name of the RevocationService's Rotate
 	// RPC.
 	RevocationServiceRotateProcedure = "/revokd.v1.RevocationService/Rotate"
@@ -114,6 +116,8 @@ type RevocationServiceClient interface {
 	// Rehearse tells what a Revoke, Block, Unblock or Withdraw would do now: it is checked, and refused, like the request itself, and nothing
 	// is written. A method of its own, because a node that did not know of it must not carry the request out.
 	Rehearse(context.Context, *connect.Request[v1.RehearseRequest]) (*connect.Response[v1.RehearseResponse], error)
+	// Diagnose is a dry run of each kind of Logout for the tokens of one user. It changes nothing.
+	Diagnose(context.Context, *connect.Request[v1.DiagnoseRequest]) (*connect.Response[v1.DiagnoseResponse], error)
 	// Rotate takes the place of Check when a refresh token is exchanged. It spends the token, and says what goes into
 	// the next one. A node without a majority of the voters answers unavailable and spends nothing.
 	Rotate(context.Context, *connect.Request[v1.RotateRequest]) (*connect.Response[v1.RotateResponse], error)
@@ -189,6 +193,12 @@ func NewRevocationServiceClient(httpClient connect.HTTPClient, baseURL string, o
 			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 			connect.WithClientOptions(opts...),
 		),
+		diagnose: connect.NewClient[v1.DiagnoseRequest, v1.DiagnoseResponse](
+			httpClient,
+			baseURL+RevocationServiceDiagnoseProcedure,
+			connect.WithSchema(revocationServiceMethods.ByName("Diagnose")),
+			connect.WithClientOptions(opts...),
+		),
 		rotate: connect.NewClient[v1.RotateRequest, v1.RotateResponse](
 			httpClient,
 			baseURL+RevocationServiceRotateProcedure,
@@ -242,6 +252,7 @@ type revocationServiceClient struct {
 	unblock      *connect.Client[v1.UnblockRequest, v1.RevokeResponse]
 	withdraw     *connect.Client[v1.WithdrawRequest, v1.RevokeResponse]
 	rehearse     *connect.Client[v1.RehearseRequest, v1.RehearseResponse]
+	diagnose     *connect.Client[v1.DiagnoseRequest, v1.DiagnoseResponse]
 	rotate       *connect.Client[v1.RotateRequest, v1.RotateResponse]
 	rotateBatch  *connect.Client[v1.RotateBatchRequest, v1.RotateBatchResponse]
 	check        *connect.Client[v1.CheckRequest, v1.CheckResponse]
@@ -288,6 +299,11 @@ func (c *revocationServiceClient) Withdraw(ctx context.Context, req *connect.Req
 // Rehearse calls revokd.v1.RevocationService.Rehearse.
 func (c *revocationServiceClient) Rehearse(ctx context.Context, req *connect.Request[v1.RehearseRequest]) (*connect.Response[v1.RehearseResponse], error) {
 	return c.rehearse.CallUnary(ctx, req)
+}
+
+// Diagnose calls revokd.v1.RevocationService.Diagnose.
+func (c *revocationServiceClient) Diagnose(ctx context.Context, req *connect.Request[v1.DiagnoseRequest]) (*connect.Response[v1.DiagnoseResponse], error) {
+	return c.diagnose.CallUnary(ctx, req)
 }
 
 // Rotate calls revokd.v1.RevocationService.Rotate.
@@ -345,6 +361,8 @@ type RevocationServiceHandler interface {
 	// Rehearse tells what a Revoke, Block, Unblock or Withdraw would do now: it is checked, and refused, like the request itself, and nothing
 	// is written. A method of its own, because a node that did not know of it must not carry the request out.
 	Rehearse(context.Context, *connect.Request[v1.RehearseRequest]) (*connect.Response[v1.RehearseResponse], error)
+	// Diagnose is a dry run of each kind of Logout for the tokens of one user. It changes nothing.
+	Diagnose(context.Context, *connect.Request[v1.DiagnoseRequest]) (*connect.Response[v1.DiagnoseResponse], error)
 	// Rotate takes the place of Check when a refresh token is exchanged. It spends the token, and says what goes into
 	// the next one. A node without a majority of the voters answers unavailable and spends nothing.
 	Rotate(context.Context, *connect.Request[v1.RotateRequest]) (*connect.Response[v1.RotateResponse], error)
@@ -416,6 +434,12 @@ func NewRevocationServiceHandler(svc RevocationServiceHandler, opts ...connect.H
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
+	revocationServiceDiagnoseHandler := connect.NewUnaryHandler(
+		RevocationServiceDiagnoseProcedure,
+		svc.Diagnose,
+		connect.WithSchema(revocationServiceMethods.ByName("Diagnose")),
+		connect.WithHandlerOptions(opts...),
+	)
 	revocationServiceRotateHandler := connect.NewUnaryHandler(
 		RevocationServiceRotateProcedure,
 		svc.Rotate,
@@ -474,6 +498,8 @@ func NewRevocationServiceHandler(svc RevocationServiceHandler, opts ...connect.H
 			revocationServiceWithdrawHandler.ServeHTTP(w, r)
 		case RevocationServiceRehearseProcedure:
 			revocationServiceRehearseHandler.ServeHTTP(w, r)
+		case RevocationServiceDiagnoseProcedure:
+			revocationServiceDiagnoseHandler.ServeHTTP(w, r)
 		case RevocationServiceRotateProcedure:
 			revocationServiceRotateHandler.ServeHTTP(w, r)
 		case RevocationServiceRotateBatchProcedure:
@@ -525,6 +551,10 @@ func (UnimplementedRevocationServiceHandler) Withdraw(context.Context, *connect.
 
 func (UnimplementedRevocationServiceHandler) Rehearse(context.Context, *connect.Request[v1.RehearseRequest]) (*connect.Response[v1.RehearseResponse], error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("revokd.v1.RevocationService.Rehearse is not implemented"))
+}
+
+func (UnimplementedRevocationServiceHandler) Diagnose(context.Context, *connect.Request[v1.DiagnoseRequest]) (*connect.Response[v1.DiagnoseResponse], error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("revokd.v1.RevocationService.Diagnose is not implemented"))
 }
 
 func (UnimplementedRevocationServiceHandler) Rotate(context.Context, *connect.Request[v1.RotateRequest]) (*connect.Response[v1.RotateResponse], error) {

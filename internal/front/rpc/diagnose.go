@@ -1,0 +1,44 @@
+package rpc
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/revokd/revokd/internal/server"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// lastTimestamp is the latest time that a Timestamp can hold, in Unix milliseconds.
+const lastTimestamp = 253402300799999
+
+func (f *Front) diagnose(ctx context.Context, r *server.Request, m *pb.DiagnoseRequest) (*pb.DiagnoseResponse, error) {
+	d, err := f.writer.Diagnose(ctx, r.Call, m.GetTokens(), m.GetRefreshToken())
+	if err != nil {
+		return nil, err
+	}
+	answer := new(pb.DiagnoseResponse)
+	for i, t := range d.Tokens {
+		answer.Tokens = append(answer.Tokens, &pb.DiagnosedToken{
+			Refresh: t.Refresh, Login: int32(t.Login), Key: t.Key, UserClaim: t.User.Claim, SessionClaim: t.Session.Claim,
+			SessionRepeats: t.Session.Repeats, IdClaim: t.Token.Claim, IdRepeats: t.Token.Repeats,
+			Endless: t.End > lastTimestamp,
+		})
+		if t.End > 0 && t.End <= lastTimestamp {
+			answer.Tokens[i].EndsAt = timestamppb.New(time.UnixMilli(t.End))
+		}
+	}
+	for _, l := range d.Logouts {
+		answer.Logouts = append(answer.Logouts, &pb.DiagnosedLogout{
+			Name: l.Name, Fails: l.Fails, Claims: l.Claims, Revokes: l.Revokes, LocksOut: l.LocksOut,
+		})
+	}
+	for _, p := range d.Problems {
+		answer.Problems = append(answer.Problems, &pb.Problem{Kind: p.Kind, Message: p.Message, Fix: p.Fix})
+	}
+	for _, n := range d.Notes {
+		answer.Notes = append(answer.Notes, &pb.Note{Kind: n.Kind, Message: n.Message})
+	}
+	return answer, nil
+}

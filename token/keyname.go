@@ -1,0 +1,30 @@
+package token
+
+import (
+	"fmt"
+	"slices"
+)
+
+// KeyName describes the key that verifies a token: by its id, or else by its position among the keys of the issuer. It
+// is empty if there is none. For revokd's own packages only.
+func (v *Verifier) KeyName(raw string) string {
+	p, err := parse(raw)
+	if err != nil {
+		return ""
+	}
+	iss, err := v.issuers.Load().of(p.claims)
+	if err != nil || iss.keys.Load() == nil {
+		return ""
+	}
+	keys := *iss.keys.Load()
+	k, err := p.signer(keys)
+	switch {
+	case err != nil:
+		return ""
+	case k.kid != "":
+		return fmt.Sprintf("%s kid %s", p.alg, k.kid)
+	}
+	// The other decodings of a secret follow it.
+	keys = slices.DeleteFunc(slices.Clone(keys[:slices.IndexFunc(keys, k.same)+1]), func(k key) bool { return k.variant })
+	return fmt.Sprintf("%s key %d", p.alg, len(keys))
+}

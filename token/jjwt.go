@@ -2,6 +2,7 @@ package token
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 	"unicode/utf8"
 )
@@ -88,17 +89,29 @@ func jjwtKeys(text []byte) (keys [3]jjwtKey) {
 	return keys
 }
 
-// addJJWT adds secret, a key that jjwt derives from a text. size counts the text's characters, and letters those that
-// jjwt used. The node accepts that key even if the application does not use jjwt, so it must keep at least half of the
-// secret or be long enough by itself. Otherwise a strong secret of mostly punctuation would yield a guessable key of a
-// few bytes.
-func (s *keyring) addJJWT(secret []byte, letters, size int) {
+// The least that a padded secret must have.
+const (
+	minLetters  = 6
+	minDistinct = 5 // different bytes in its key: the four that minLetters fill, and the padding
+)
+
+// addJJWT adds secret, a key that jjwt derives from text. letters counts the characters that jjwt used. The node
+// accepts that key even if the application does not use jjwt, so it must keep at least half of the secret or be long
+// enough by itself. Otherwise a strong secret of mostly punctuation would yield a guessable key of a few bytes.
+//
+// Spring tutorials pad a few words with =, which adds nothing to guess. The key of such a text must keep three quarters
+// of the other characters, and must not be nearly constant, as one of zeros is.
+func (s *keyring) addJJWT(secret []byte, letters int, text []byte) {
+	unpadded := len(text) - bytes.Count(text, []byte("="))
+	distinct := len(slices.Compact(slices.Sorted(slices.Values(secret))))
 	switch {
 	case len(secret) == 0 || s.holds(secret):
-	case 2*letters < size && letters*3/4 < minSecret:
-		s.skip("the secret as jjwt reads it, which is less than half of it. " +
-			"If the application uses jjwt, put only the letters, digits, +, / and = of the secret into the file")
-	default:
+	case 2*letters >= len(text) || letters*3/4 >= minSecret:
 		s.keys = append(s.keys, key{key: secret, variant: true, cut: len(secret) < minSecret})
+	case 4*letters >= 3*unpadded && letters >= minLetters && distinct >= minDistinct:
+		s.keys = append(s.keys, key{key: secret, variant: true, cut: true})
+	default:
+		s.skip("the secret as jjwt reads it, which is less than half of it. " +
+			"If the application uses jjwt, save the bytes that jjwt decodes from the secret, as base64")
 	}
 }

@@ -50,6 +50,20 @@ func TestRealJJWT(t *testing.T) {
 		}
 	}
 
+	var padded []string
+	for n := range 16 { // each word at each alignment
+		word := []string{"Spring", "ShopOf=Flowers", "my-shop=Spring", "Flowers2024=Spring=Boot"}[n/4]
+		text := strings.Repeat("=", 20+n%4) + word + strings.Repeat("=", 64)
+		padded = append(padded, text[:64+strings.Count(word, "-")])
+	}
+	for program, jars := range map[string][]string{"Old": old, "Base64Text": current} {
+		for i, token := range sign(program, padded, jars...) {
+			if _, err := must(together(t, padded[i]+"\n")).Verify(t.Context(), token, now.UnixMilli()); err != nil {
+				t.Errorf("%s, %q: %v", program, padded[i], err)
+			}
+		}
+	}
+
 	random := rand.New(rand.NewPCG(1, 2))
 	secrets := make([]string, 1000)
 	for i := range secrets {

@@ -95,3 +95,32 @@ func TestJJWTReadsNoPublicKey(t *testing.T) {
 		t.Error("a public key in quotes is a secret")
 	}
 }
+
+// Spring tutorials pad a few words with = to the length that jjwt demands.
+func TestJJWTPaddedSecret(t *testing.T) {
+	const secret = "====================ShopOf=Flowers=============================="
+	v, log := logged(t, secret)
+	err := verifySigned(t, v, must(base64.StdEncoding.DecodeString(strings.ReplaceAll(secret, "=", "A")))[:46])
+	if err != nil || !v.Keys()[0].ShortSecret || strings.Contains(log.String(), "cannot be used") {
+		t.Errorf("%v, log %q", err, log)
+	}
+}
+
+// Padding admits no key that is nearly constant, or that lacks much of the secret.
+func TestJJWTPaddingIsNoKey(t *testing.T) {
+	pad := strings.Repeat("=", 32)
+	for _, secret := range []string{
+		pad + pad, pad + "abcd" + pad, pad + "AAAAAAAAAAAAA" + pad, "!@#$%^&*" + pad + "abcdefgh" + pad,
+	} {
+		v, log := logged(t, secret)
+		for _, k := range jjwtKeys([]byte(secret)) {
+			if err := verifySigned(t, v, k.secret); !errors.Is(err, ErrSignature) || !strings.Contains(log.String(), "base64") {
+				t.Errorf("%s: %v, log %q", secret, err, log)
+			}
+			// The way out that the log names.
+			if err := verifySigned(t, must(together(t, inBase64(string(k.secret)))), k.secret); err != nil {
+				t.Errorf("%s, saved as base64: %v", secret, err)
+			}
+		}
+	}
+}

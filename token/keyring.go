@@ -7,7 +7,9 @@ import (
 	"crypto/ed25519"
 	"crypto/rsa"
 	"encoding/json"
+	"encoding/pem"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -29,9 +31,11 @@ const (
 type key struct {
 	kid, alg string // alg is empty if the set does not name one
 	key      any    // *rsa.PublicKey, *ecdsa.PublicKey, ed25519.PublicKey, []byte
-	cut      bool   // the secret as the Java library jjwt decodes it, and shorter than minSecret
+	cut      bool   // the secret as the Java library jjwt decodes it, and shorter than minSecret without its padding
 	variant  bool   // another decoding of a secret that the set already has
 	macs     *macs  // for a secret in a set that is in use
+
+	wrapped *wrappedError // for a secret that looks wrapped
 }
 
 // signed reports whether k, which fits the token's algorithm, has made its signature.
@@ -82,6 +86,7 @@ type keyring struct {
 	skipped []string // why keys were skipped, without any values
 	short   bool     // a secret is shorter than minSecret
 	shared  bool     // the provider uses a key of the set for many issuers
+	mapped  bool     // the source is a certificate map
 }
 
 // add adds a key, or records in s.skipped why it is unusable.
@@ -162,6 +167,8 @@ func (j *jwk) read(raw json.RawMessage) error {
 
 // parseKeySet reads a JWK set and skips keys that cannot be used (RFC 7517, section 5). It limits the number of keys
 // before it decodes them, because the three bytes "{}," decode to about 400 bytes of memory.
+//
+// It also reads a certificate map, as Firebase publishes: an object with a certificate in PEM for each key id.
 func parseKeySet(b []byte) (s keyring, err error) {
 	var set struct {
 		Keys    []json.RawMessage `json:"keys"`
@@ -173,11 +180,24 @@ func parseKeySet(b []byte) (s keyring, err error) {
 	if set.Keys == nil && set.JWKSURI != "" {
 		return s, invalid("keys", "malformed", "a JWK set (RFC 7517): this is the discovery document of an issuer, whose jwks_uri is the URL of the set")
 	}
-	if len(set.Keys) > maxKeys {
+	var certificates map[string]string
+	if set.Keys == nil {
+		s.mapped = true
+		_ = json.Unmarshal(b, &certificates) // a member of another type becomes "", and is skipped below
+	}
+	if len(set.Keys)+len(certificates) > maxKeys {
 		return s, invalid("keys", "too_large", fmt.Sprintf("at most %d keys", maxKeys))
 	}
 	for _, raw := range set.Keys {
 		s.addJWK(raw)
+	}
+	for _, kid := range slices.Sorted(maps.Keys(certificates)) {
+		// Only the first block counts: the others of a chain belong to CAs.
+		if first, _ := pem.Decode([]byte(certificates[kid])); first != nil {
+			s.add(key{kid: kid, key: keyformat.ParseDER(first.Bytes)})
+		} else {
+			s.skip("a member that is neither a list of JWKs nor a certificate in PEM")
+		}
 	}
 	return s, nil
 }

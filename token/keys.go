@@ -83,13 +83,23 @@ func (v *Verifier) newIssuer(c Issuer) *issuer {
 	return i
 }
 
-// signer is [issuer.findSigner], and also warns once if tokens are signed with a weak key that jjwt has derived.
+// signer is [issuer.findSigner], and also warns once if tokens are signed with a weak key that jjwt has derived, or
+// fail with a secret that looks wrapped.
 func (i *issuer) signer(ctx context.Context, p *parsed, patient bool) (key, error) {
 	k, err := i.findSigner(ctx, p, patient)
 	// Warn here and not when the key is loaded: only a token signed with it shows that the application uses jjwt.
 	if k.cut && !i.short.Load() && !i.short.Swap(true) {
 		i.log.Warn("tokens are signed with fewer than 32 bytes, because jjwt reads the secret as base64: "+
 			"anybody who has a token can try to guess them, and could then forge tokens", "issuer", i.Name)
+	}
+	if k.wrapped.suspect() {
+		k.wrapped.proven.Store(true)
+	}
+	if errors.Is(err, ErrSignature) && slices.Contains(symmetric, p.alg) {
+		if e := suspectSecret(*i.keys.Load()); e != nil {
+			e.logged.Do(func() { i.log.Warn("a token's signature is wrong", "issuer", i.Name, "hint", e.SecretHint()) })
+			return k, e
+		}
 	}
 	return k, err
 }
@@ -221,6 +231,8 @@ func (i *issuer) load(ctx context.Context) (set keyring, changed bool, err error
 		return set, false, err
 	}
 	set, err = parseKeySet(b)
+	// Google serves the certificates of all Firebase projects from several hosts.
+	set.shared = set.shared || set.mapped && strings.Contains(strings.ToLower(i.JWKSURL), ".googleapis.com")
 	return set, true, err
 }
 

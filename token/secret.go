@@ -52,7 +52,11 @@ func parseSecret(b []byte) (s keyring, err error) {
 	}
 	s.short = len(line) < minSecret
 	for _, k := range jjwtKeys(text) {
-		s.addJJWT(k.secret, k.letters, len(text))
+		s.addJJWT(k.secret, k.letters, text)
+	}
+	wrapped := wrappingOf(text)
+	for n := range s.keys {
+		s.keys[n].wrapped = wrapped
 	}
 	return s, nil
 }
@@ -63,7 +67,7 @@ func bareKeys(secret []byte, public any) (s keyring, err error) {
 		if err := keyformat.CheckSecret(secret); err != nil {
 			return s, invalid("secret", "malformed", "a secret: "+err.Error())
 		}
-		s.add(key{key: bytes.Clone(secret)})
+		s.add(key{key: bytes.Clone(secret), wrapped: wrappingOf(secret)})
 		return s, nil
 	}
 	switch k := public.(type) {

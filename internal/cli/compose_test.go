@@ -134,7 +134,11 @@ func TestComposeTakesSecrets(t *testing.T) {
 		secrets = append(secrets, "/"+base64.StdEncoding.EncodeToString(b[:])[1:])
 	}
 	for _, secret := range secrets {
-		v.setup("1 HMAC secret\n", "JWT_KEY="+secret)
+		want := "1 HMAC secret\n"
+		if secret == `"quoted"` {
+			want = "1 HMAC secret, but a secret looks wrapped (quotes) and is used as it is\n"
+		}
+		v.setup(want, "JWT_KEY="+secret)
 		if got := v.files()["jwt.key"]; got != secret {
 			t.Errorf("%q is stored as %q", secret, got)
 		}

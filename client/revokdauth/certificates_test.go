@@ -1,0 +1,45 @@
+package revokdauth_test
+
+import (
+	"bytes"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/golang-jwt/jwt/v5"
+
+	"github.com/revokd/revokd/client/revokdauth"
+	"github.com/revokd/revokd/revokdtest"
+)
+
+// Firebase publishes a certificate for each key id, in place of JWKs.
+func TestCertificateMap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, set := revokdtest.New(t), new(keySet)
+		publish := func(kid string) (raw string) {
+			key, template := ed25519.NewKeyFromSeed(bytes.Repeat([]byte(kid), 32)), new(x509.Certificate)
+			der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+			if err != nil {
+				t.Fatal(err)
+			}
+			text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
+			set.body.Store(new(fmt.Sprintf(`{%q:%q}`, kid, text)))
+			return signed(jwt.SigningMethodEdDSA, key, kid)
+		}
+		first := publish("a")
+		c := protections["http"](n.Client, revokdauth.Config{
+			JWKSURL: "https://id.example/keys", Issuer: "i", AnyAudience: true, HTTPClient: &http.Client{Transport: set},
+		})
+		c.expect(t, "the first key", first, 200)
+		synctest.Wait()
+		c.expect(t, "the new key", publish("b"), 200)
+		time.Sleep(10 * time.Second) // virtual: the key set may be fetched again
+		c.expect(t, "a removed key", first, 401)
+	})
+}

@@ -136,7 +136,8 @@ evict each entry when its TTL ends.
 "revokd demo" shows all of that, and "revokd agent" runs a node. Most other commands talk to the node
 that --addr or REVOKD_ADDR names, or to one of the nodes in REVOKD_URL or REVOKD_URL_FILE.
 
-Exit codes: 0 done, or the token is active; 1 error; 2 wrong usage; 3 the token is revoked; 4 unknown.`,
+Exit codes: 0 done, or the token is active; 1 error; 2 wrong usage; 3 the token is revoked, or doctor
+found problems; 4 unknown.`,
 		Example: `  revokd demo
   revokd agent --dev
   T=$(revokd dev token --sub alice)

@@ -56,6 +56,9 @@ func (w *Writer) record(ctx context.Context, j *job, event string) error {
 			}
 		}
 		if len(j.orders) == 0 {
+			if event == "rehearsal" {
+				e.Outcome = "done"
+			}
 			failed(e, j.err)
 			return
 		}

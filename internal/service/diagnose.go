@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/node"
@@ -71,9 +72,11 @@ func (w *Writer) Diagnose(ctx context.Context, by Call, tokens []string, refresh
 // examine adds a token to d, with its claims if it is active. An error means that the node cannot tell at the moment.
 func (w *Writer) examine(ctx context.Context, d *Diagnosis, raw string, refresh bool) error {
 	t := &DiagnosedToken{name: fmt.Sprint("token ", len(d.Tokens)+1), raw: raw, Refresh: refresh}
+	twice := slices.ContainsFunc(d.Tokens, func(o *DiagnosedToken) bool { return o.raw == raw })
 	d.Tokens = append(d.Tokens, t)
 	verified, err := w.checker.verify(ctx, "token", raw)
-	policy, refused := w.node.Policy(), refusal.Of(refusal.Verbose(err))
+	policy, refused := w.node.Policy(), refusal.Of(err)
+	fix := strings.Trim(refused.Limit+"; "+fixes[refused.Kind], "; ")
 	var v revocation.Verdict
 	var hint string
 	if verified != nil {
@@ -87,12 +90,15 @@ func (w *Writer) examine(ctx context.Context, d *Diagnosis, raw string, refresh 
 	switch {
 	case err != nil && !refused.Final() && !errors.Is(err, token.ErrKeysUnavailable):
 		return err
+	case twice && refresh: // some applications renew an access token with itself
+	case twice:
+		d.problem("same_token", t.name+" was given before", "if two logins got it, give each token a random jti")
 	case refresh && errors.Is(err, token.ErrMalformed) && strings.Count(raw, ".") != 2:
 		d.note(revocation.Note{Kind: "opaque_refresh", Message: t.name + " is no JWT, so its issuer must revoke it"})
 	case refresh && verified == nil:
-		d.problem("unverified_refresh", t.name+": "+refused.Message, fixes[refused.Kind])
+		d.problem("unverified_refresh", t.name+": "+refused.Message, fix)
 	case err != nil:
-		d.problem(refused.Kind, t.name+": "+refused.Message, fixes[refused.Kind])
+		d.problem(refused.Kind, t.name+": "+refused.Message, fix)
 	case v.Status == revocation.Revoked:
 		d.problem("revoked", t.name+" is revoked already", "log in again; if it is new, see revokd explain")
 	case v.Cause == revocation.CauseNotReady, v.Cause == revocation.CauseStale:
@@ -103,6 +109,13 @@ func (w *Writer) examine(ctx context.Context, d *Diagnosis, raw string, refresh 
 		t.claims = verified.Claims
 		if hint != "" {
 			d.problem("cut_short", t.name+" will be rejected before it expires", hint)
+		}
+		// Only the caller knows the token's age, and so whether the stated lifetime is right.
+		issued, dated := policy.IssuedAt(t.claims)
+		if _, own := t.claims.IssuedAt(); dated && !own {
+			age := time.Duration(w.node.Now()-issued) * time.Millisecond
+			d.note(revocation.Note{Kind: revocation.NoteNeedsIAT, Message: fmt.Sprintf("%s has no iat, and counts as %s "+
+				"old. If it is newer, logouts reject the next login too: correct --token-lifetime", t.name, age.Round(time.Second))})
 		}
 	}
 	return nil
@@ -121,7 +134,8 @@ func groupLogins(tokens []*DiagnosedToken, ofFirst string, now int64) *Diagnosed
 	for _, t := range tokens {
 		// Many refresh tokens do not say what they are. They must not pass for a login that repeats a session id.
 		t.Refresh = t.Refresh || slices.ContainsFunc(tokens, func(o *DiagnosedToken) bool {
-			return o != t && (t.Session.Text == "" || t.Session.Text == o.Session.Text) && lifetime(t)/2 >= lifetime(o)
+			return o != t && !o.Refresh && (t.Session.Text == "" || same(t.Session, o.Session)) &&
+				lifetime(t)/2 >= lifetime(o)
 		})
 		if t.Refresh {
 			refresh = append(refresh, t)
@@ -192,7 +206,7 @@ func (d *Diagnosis) problemOnce(kind, message, fix string) {
 }
 
 func (d *Diagnosis) note(n revocation.Note) {
-	if !slices.Contains(d.Notes, n) {
+	if !slices.ContainsFunc(d.Notes, func(o revocation.Note) bool { return o.Kind == n.Kind }) {
 		d.Notes = append(d.Notes, n)
 	}
 }

@@ -66,10 +66,16 @@ func (w *Writer) tryLogout(
 	if result.Rule.Shape != nil {
 		out.Claims = result.Rule.Shape.Names
 	}
-	if refused := refusal.Of(refusal.Verbose(failure)); refused.Code == refusal.Unavailable || refused.Unexpected() {
+	switch refused := refusal.Of(refusal.Verbose(failure)); {
+	case failure == nil:
+	case refused.Code == refusal.Unavailable, refused.Unexpected():
 		return failure
-	} else if out.Fails {
-		d.advice(refused.Kind, k.words+" fails: ", refused.Message)
+	case refused.Code == refusal.PermissionDenied:
+		d.problemOnce(refused.Kind, k.words+" would fail: "+refused.Message, "use a credential that may log this user out")
+	case first.User.Claim == "" && k.others:
+		d.advice("no_user", k.words+" would fail: ", refused.Limit)
+	default: // the message may say that the logout was stored
+		d.advice(refused.Kind, k.words+" would fail: ", cmp.Or(refused.Limit, refused.Message))
 	}
 	wall, _ := w.checker.replica.Wall()
 	next := max(result.UsableAfter, revocation.UsableAfter(wall+1))
@@ -83,15 +89,15 @@ func (w *Writer) tryLogout(
 		}
 		v, _ = w.node.Explain(w.node.Policy().NextLogin(t.claims, t.Identity, next))
 		out.LocksOut = out.LocksOut || v.Status == revocation.Revoked
-	}
-	if out.LocksOut && k.scope != LogoutSession { // else an id repeats, which is a problem already
-		d.problemOnce("lockout", k.words+" rejects the next login too", revocation.UndatedAdvice(0))
+		if v.Status == revocation.Revoked && (k.others || !t.repeats()) {
+			d.problemOnce("lockout", k.words+" would reject the next login too", revocation.UndatedAdvice(0))
+		}
 	}
 	for _, n := range result.Notes() {
 		// For a token, the node warns of several claims only if sub looks like a constant.
 		if n.MayMiss() || n.Kind == revocation.NoteOutlived || n.Kind == revocation.NoteEarlierClient ||
 			n.Kind == revocation.NoteSeveralClaims && !k.byID {
-			d.advice(n.Kind, "after "+k.words+", ", n.Message)
+			d.advice(n.Kind, k.words+" would warn: ", n.Message)
 		} else if !out.Fails && n.Kind != revocation.NoteSeveralClaims { // the diagnosis names the claim anyway
 			d.note(n)
 		}
@@ -115,23 +121,27 @@ func whoOf(p *revocation.Policy, by *access.Caller, t *DiagnosedToken) (*revocat
 	return who, err
 }
 
+// repeats reports whether an id of t repeats. That is a problem already, whose effects need no further ones.
+func (t *DiagnosedToken) repeats() bool { return t.Session.Repeats || t.Token.Repeats }
+
 // compare reports a token that a logout has not treated as it is meant to.
 func (d *Diagnosis) compare(k logoutKind, t *DiagnosedToken, revoked bool) {
-	message := k.words + " leaves " + t.name + " valid"
+	message := k.words + " would leave " + t.name + " valid"
 	if revoked {
-		message = k.words + " also revokes " + t.name
+		message = k.words + " would also revoke " + t.name
 	}
 	own, everywhere := t.Login == 1, k.own && k.others
 	switch {
 	case revoked == (own && k.own || !own && k.others):
 	case own && t.Refresh && !everywhere:
 		d.problemOnce(revocation.NoteNeedsRefreshToken, message+", the refresh token of this login",
-			"give all tokens of a login the same random sid, or pass the refresh token to each logout")
-	case !everywhere && (t.Session.Repeats || t.Token.Repeats): // a problem already
+			"give all tokens of a login the same random sid; or pass the refresh token to each logout, "+
+				"and run doctor with --ignore "+revocation.NoteNeedsRefreshToken)
+	case !everywhere && t.repeats():
 	case revoked:
 		d.problemOnce("revokes_too_much", message, fixSession)
 	default:
-		d.problemOnce("survives", message, "pass distinct tokens of one user, name the claim that has the user's id "+
+		d.problemOnce("survives", message, "pass tokens of one user, name the claim that has the user's id "+
 			"in all of them with --user-claim, and compare their iat with the node's clock")
 	}
 }

@@ -237,6 +237,7 @@ func TestForwardsCalls(t *testing.T) {
 		waits                     int64  // for the replica
 	}{
 		{"Rehearse", `{"revoke":` + ann + `}`, "result.outcome", "OUTCOME_REVOKED", "ACTIVE", 0},
+		{"Diagnose", `{"tokens":["` + raw + `"]}`, "logouts.0.name", "session", "ACTIVE", 0},
 		{"Block", ann, "outcome", "OUTCOME_REVOKED", "REVOKED", 1},
 		{"Explain", `{"token":"` + raw + `"}`, "verdict.verdict", "VERDICT_REVOKED", "REVOKED", 0},
 		{"Unblock", ann, "outcome", "OUTCOME_UNBLOCKED", "ACTIVE", 1},

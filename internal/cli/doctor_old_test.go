@@ -1,0 +1,24 @@
+package cli
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+)
+
+func TestDoctorWithEarlierNode(t *testing.T) {
+	t.Parallel()
+	node := httptest.NewUnstartedServer(http.NotFoundHandler())
+	node.Config.Protocols = new(http.Protocols)
+	node.Config.Protocols.SetUnencryptedHTTP2(true)
+	node.Start()
+	defer node.Close()
+	var out strings.Builder
+	code := Run([]string{"doctor", "a.b.c", "--addr", node.URL}, &cmdutil.Env{Stdout: &out, Stderr: &out})
+	if code != cmdutil.ExitError || !strings.Contains(out.String(), "release 0.5") {
+		t.Errorf("exit code %d: %s", code, &out)
+	}
+}

@@ -1,0 +1,195 @@
+package rpc_test
+
+import (
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/internal/testkit/sweep"
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/token"
+)
+
+// signAll signs a token of the user 7 for each list of claims. $1 and $2 stand for random ids.
+func signAll(t *testing.T, claims ...string) (tokens []string) {
+	ids := strings.NewReplacer("$1", `"canary-5f1c9a7e20b84d63"`, "$2", `"canary-c04e7b19d6a2f358"`)
+	for _, c := range claims {
+		body := strings.TrimSuffix(`{"sub":"7","jti":"`+rand.Text()+`",`+ids.Replace(c), ",")
+		tokens = append(tokens, apitest.Sign(t, body+"}"))
+	}
+	return tokens
+}
+
+func diagnose(t *testing.T, f *apitest.Fixture, tokens []string, refresh string) (d *pb.DiagnoseResponse, kinds string) {
+	t.Helper()
+	req := connect.NewRequest(&pb.DiagnoseRequest{Tokens: tokens, RefreshToken: refresh})
+	res, err := f.Client().Diagnose(t.Context(), req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.NoSecrets("the diagnosis", res.Msg.String())
+	for _, p := range res.Msg.GetProblems() {
+		kinds += " " + p.GetKind()
+		if p.GetFix() == "" || strings.HasPrefix(p.GetFix(), "see ") {
+			t.Errorf("no remedy: %v", p)
+		}
+	}
+	return res.Msg, strings.TrimSpace(kinds)
+}
+
+func TestDiagnose(t *testing.T) {
+	t.Parallel()
+	at := func(claim string, d time.Duration) string {
+		return fmt.Sprintf(`%q:%d`, claim, apitest.Noon.Add(d).Unix())
+	}
+	const one, two, refresh = `"sid":$1`, `"sid":$2`, `,"typ":"Refresh"`
+	shared := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer}) // no case leaves a trace
+	type list = []string
+	for _, c := range []struct {
+		name     string
+		issuer   token.Issuer
+		claims   list
+		problems string
+		locksOut string
+	}{
+		{name: "careful", claims: list{one, two, one + refresh, two + refresh}},
+		{name: "one token", claims: list{one}},
+		{name: "only a refresh token", claims: list{one + refresh}},
+		{name: "refresh token of the second login", claims: list{one, two, two + refresh}},
+		{name: "unmarked refresh token", claims: list{one, one + "," + at("exp", 20*time.Hour), two}},
+		{name: "a longer login", claims: list{one, two + "," + at("exp", 20*time.Hour)}},
+		{name: "one jti in a login", claims: list{one + `,"jti":$2`, one + `,"jti":$2` + refresh}},
+		{name: "no session", claims: list{"", ""}},
+		{name: "no ids", claims: list{`"jti":null`, `"jti":null,` + at("iat", -2*time.Second)}},
+		{name: "row numbers", claims: list{`"sid":41,"jti":51`, `"sid":42,"jti":52`}},
+		{name: "fallbacks", claims: list{`"sub":null,"user_id":7,"session_id":$1`, `"session_id":$2`}},
+		{name: "object as session", claims: list{`"sid":{"id":$1}`, `"sid":{"id":$2}`}},
+		{name: "further claims", claims: list{one + `,"email":"canary@example.com","username":"canary"`}},
+		{
+			name: "configured claims", issuer: token.Issuer{UserClaim: "/u/id", SessionClaim: "/u/login"},
+			claims: list{`"sub":null,"u":{"id":7,"login":$1}`, `"sub":null,"u":{"id":7,"login":$2}`},
+		},
+		{
+			name: "stated lifetime", issuer: token.Issuer{LifetimeWithoutIAT: time.Hour},
+			claims: list{one + `,"iat":null,` + at("exp", time.Hour)},
+		},
+
+		{name: "constant UUID in sid", claims: list{one, one}, problems: "repeated_session", locksOut: "session"},
+		{name: "constant UUID in jti", claims: list{`"jti":$1`, `"jti":$1,"n":2`}, problems: "repeated_jti", locksOut: "session"},
+		{name: "word in sid", claims: list{`"sid":"web"`}, problems: "repeated_session"},
+		{name: "user in jti", claims: list{`"jti":"7"`}, problems: "repeated_jti"},
+		{name: "identical tokens", claims: list{`"jti":null`, `"jti":null`}, problems: "same_token"},
+		{name: "refresh without session", claims: list{one, refresh[1:]}, problems: "needs_refresh_token"},
+		{name: "refresh with its own session", claims: list{one, two + refresh}, problems: "needs_refresh_token"},
+		{name: "refresh without user", claims: list{one, one + `,"sub":null` + refresh}, problems: "may_miss survives"},
+		{
+			name: "refresh without iat", claims: list{one, one + `,"iat":null` + refresh}, problems: "lockout",
+			locksOut: "other_devices everywhere by_id",
+		},
+		{name: "no iat", claims: list{one + `,"iat":null`}, problems: "lockout"},
+		{name: "no user", claims: list{one + `,"sub":null,"who":7`}, problems: "no_user"},
+		{name: "another user", claims: list{one, two + `,"sub":"8"`}, problems: "survives"},
+		{name: "constant user", claims: list{one + `,"sub":"login","username":"canary"`}, problems: "several_claims"},
+		{name: "list as session", claims: list{`"sid":["a"]`}, problems: "incomplete"},
+		{name: "clock ahead", claims: list{one + "," + at("iat", time.Minute)}, problems: "incomplete may_miss survives"},
+		{name: "no exp", claims: list{one + `,"exp":null`}, problems: "cut_short"},
+		{name: "too long", claims: list{at("exp", 48*time.Hour)}, problems: "lifetime"},
+		{name: "expired", claims: list{at("exp", -time.Second)}, problems: "expired"},
+		{name: "early", claims: list{at("nbf", time.Hour)}, problems: "not_yet_valid"},
+		{name: "unknown issuer", claims: list{one, `"iss":"canary"`}, problems: "unknown_issuer"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			c.issuer.Name = apitest.AppIssuer
+			f, tokens := shared, signAll(t, c.claims...)
+			if c.issuer.UserClaim != "" || c.issuer.LifetimeWithoutIAT != 0 {
+				f = apitest.WithIssuers(t, c.issuer)
+			}
+			d, problems := diagnose(t, f, tokens, "")
+			var locksOut []string
+			for _, l := range d.GetLogouts() {
+				if l.GetLocksOut() {
+					locksOut = append(locksOut, l.GetName())
+				}
+				known := l.GetName() != "by_id" || !strings.HasSuffix(c.name, " user") // the user's id is 7
+				if known && (sweep.Full(t) || c.name == "careful") {
+					agrees(t, apitest.WithIssuers(t, c.issuer), l, slices.Compact(slices.Clone(tokens))) // a token counts once
+				}
+			}
+			if problems != c.problems || strings.Join(locksOut, " ") != c.locksOut {
+				t.Errorf("problems %q, want %q; locks out %q, want %q", problems, c.problems, locksOut, c.locksOut)
+			}
+		})
+	}
+}
+
+// agrees compares the dry run of a logout with the real one.
+func agrees(t *testing.T, f *apitest.Fixture, l *pb.DiagnosedLogout, tokens []string) {
+	t.Helper()
+	revoked := func() (list []int32) {
+		for i, raw := range tokens {
+			if f.Post("Check", `{"token":"`+raw+`"}`).Field("verdict") == "VERDICT_REVOKED" {
+				list = append(list, int32(i+1))
+			}
+		}
+		return list
+	}
+	lateInTheSecond(f)
+	revoked() // shows the tokens to the node
+	r := f.Post("Logout", map[string]string{
+		"session":       `{"token":"` + tokens[0] + `"}`,
+		"other_devices": `{"token":"` + tokens[0] + `","scope":"LOGOUT_SCOPE_OTHER_DEVICES"}`,
+		"everywhere":    `{"token":"` + tokens[0] + `","scope":"LOGOUT_SCOPE_EVERYWHERE"}`,
+		"by_id":         `{"who":{"user":"7"},"scope":"LOGOUT_SCOPE_EVERYWHERE"}`,
+	}[l.GetName()])
+	if got := revoked(); !slices.Equal(got, l.GetRevokes()) || l.GetFails() != (r.Detail != nil) {
+		t.Errorf("the dry run says %v, but the logout revokes %v with the error %v", l, got, r.Detail)
+	}
+}
+
+func TestDiagnoseChangesNothing(t *testing.T) {
+	t.Parallel()
+	f := apitest.WithIssuers(t, token.Issuer{Name: apitest.AppIssuer})
+	f.Post("Check", `{"token":"`+signAll(t, `"sub":null,"account":7`)[0]+`"}`)
+	state := func() string {
+		table, sample := f.Node.Status().Table, f.Post("Rehearse", `{"revoke":{"who":{"user":"7"}}}`)
+		return fmt.Sprintf("%s %d %d %v", f.Node.Report(), table.Items, table.LiveShapes, sample.Message)
+	}
+	before, tokens := state(), signAll(t, `"sid":$1`, `"sid":$2`, `"sid":$1,"more":1`)
+	if _, problems := diagnose(t, f, tokens[:2], tokens[2]); problems != "may_miss" {
+		t.Errorf("problems %q, want that of the token in use", problems)
+	}
+	if after := state(); after != before {
+		t.Errorf("before: %s\nafter: %s", before, after)
+	}
+	if lines := f.AuditOf("write", "rehearsal"); len(lines) != 3 || lines[1]["outcome"] != "done" {
+		t.Errorf("audit: %v", lines)
+	}
+}
+
+func TestDiagnoseWithScopedCredential(t *testing.T) {
+	t.Parallel()
+	const iss = `iss: "https://dev.revokd.test"`
+	for limits, allowed := range map[string]bool{
+		", actions: [logout]":                     true,
+		", actions: [block]":                      false,
+		", grants: [{" + iss + ", tenant_id: a}]": true,
+		", grants: [{" + iss + ", tenant_id: b}]": false,
+	} {
+		f := apitest.LimitedTo(t, limits)
+		f.UseToken(apitest.TokenOf("writer"))
+		raw := f.Mint(devissuer.Params{Sub: "canary", Sid: rand.Text(), Claims: map[string]any{"tenant_id": "a"}})
+		d, problems := diagnose(t, f, []string{raw}, "")
+		wrong := func(l *pb.DiagnosedLogout) bool { return l.GetFails() == allowed }
+		if (problems == "") != allowed || len(d.GetLogouts()) != 4 || slices.ContainsFunc(d.GetLogouts(), wrong) {
+			t.Errorf("%s: %v", limits, d)
+		}
+	}
+}

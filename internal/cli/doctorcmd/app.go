@@ -1,30 +1,343 @@
 package doctorcmd
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
+	"fmt"
 	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
+	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
+	"github.com/revokd/revokd/revocation"
 )
 
 // These continue the command's help and examples.
 const (
-	appHelp     = ""
-	appExamples = ""
+	appHelp = `
+
+With --url it then tests your running application, and REVOKES the first token: use a test account.
+Each URL must accept the token first, and refuse it within --timeout of the logout. The other tokens
+must stay valid, or with --everywhere be refused too. Each URL is called 30 times or more.
+
+A route is "[METHOD] URL [BODY]", where the body is JSON or a form. In a route or a header, {token}
+and {refresh} stand for the tokens. No redirect is followed, and no proxy is used.`
+	appExamples = `
+  revokd doctor "$T" --url http://127.0.0.1:8080/me
+  revokd doctor "$LAPTOP" "$PHONE" --url "$APP/me" --logout-url "DELETE $APP/session" --cookie session
+  revokd doctor "$T" --refresh-token "$REFRESH" --url "$APP/me" --refresh-url "$APP/token refresh_token={refresh}"`
+)
+
+const (
+	// A URL must give this many answers in a row, because a load balancer may hide an instance that differs. The sum
+	// stays below the usual rate limits.
+	acceptances, refusals = 10, 20
+
+	// clockSkew is how far the application's clock may be ahead before an expiry could pass for a revocation.
+	clockSkew = 30 * time.Second
 )
 
 // appTest tests a running application from outside.
-type appTest struct{}
+type appTest struct {
+	urlFlags, headers, cookies []string
+	logoutFlag, refreshFlag    string
+	everywhere                 bool
+
+	env             *cmdutil.Env
+	report          *report
+	node            revokdv1connect.RevocationServiceClient
+	urls            []*route
+	logout, renewal *route   // nil without their flags
+	first, latest   login    // the login that is logged out: as given, and after its renewals
+	others          []string // the access tokens of other devices
+}
+
+// A login has the tokens of one device.
+type login struct{ access, refresh string }
 
 // appReport is the result of an [appTest].
-type appReport struct{}
+type appReport struct {
+	LogoutSent bool   `json:"logoutSent"`
+	Steps      []step `json:"steps"`
+}
 
-func (a *appTest) addFlags(*cobra.Command) {}
+// A step is the logout, or what a route said to a token after it.
+type step struct {
+	Route  string `json:"route"`
+	Token  string `json:"token"`
+	Result string `json:"result"`
+	Status int    `json:"status,omitempty"`
+	Millis int64  `json:"ms,omitempty"` // how long the logout took, or from its end to the lasting refusal
+}
+
+func (a *appTest) addFlags(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringArrayVar(&a.urlFlags, "url", nil, "a `route` of your application that needs a login (GET); repeatable")
+	f.StringVar(&a.logoutFlag, "logout-url", "", "log out through this `route` (POST) instead of at the node")
+	f.StringVar(&a.refreshFlag, "refresh-url", "",
+		"the `route` that renews tokens (POST); without {refresh}, the refresh token takes the access token's place")
+	f.BoolVar(&a.everywhere, "everywhere", false, "test a logout of all devices")
+	f.StringSliceVar(&a.cookies, "cookie", nil,
+		"send the token in the cookie of this `name` instead of Authorization; a second name is for the refresh token")
+	f.StringArrayVar(&a.headers, "header", nil, "another `header` for all routes, as \"Name: value\"; repeatable")
+}
 
 // run is called after the dry run. It sets r.App and adds problems. An error means that the test could not run.
-func (a *appTest) run(context.Context, *cmdutil.Env, *report) error { return nil }
+func (a *appTest) run(ctx context.Context, c *cmdutil.Env, r *report) (err error) {
+	access := r.raw(false)
+	switch {
+	case len(a.urlFlags)+len(a.headers)+len(a.cookies) == 0 && a.logoutFlag+a.refreshFlag == "" && !a.everywhere:
+		return nil
+	case len(a.urlFlags) == 0 || len(access) == 0:
+		return cmdutil.Usagef("missing argument: --url or an access token")
+	case a.everywhere && len(access) == 1:
+		return cmdutil.Usagef("missing argument: the token of a second login, for --everywhere")
+	}
+	a.env, a.report, r.App = c, r, &appReport{Steps: []step{}}
+	a.first.access, a.others = access[0], access[1:]
+	for _, t := range r.Tokens {
+		if t.Refresh && t.Login <= 1 { // an opaque one has no login
+			a.first.refresh = t.raw
+		}
+	}
+	a.latest = a.first
+	if err := a.parseRoutes(); err != nil {
+		return err
+	}
+	if a.node, err = c.RevocationService(); err != nil {
+		return err
+	}
+	if a.logout != nil && a.renewal != nil { // these show whether the application passes it, which a dry run cannot
+		r.ignore([]string{revocation.NoteNeedsRefreshToken})
+	}
+	for _, stage := range []func(context.Context) error{a.checkExpiry, a.before, a.renew, a.logOut} {
+		if err == nil && !slices.ContainsFunc(r.Problems, stopsTest) {
+			err = stage(ctx)
+		}
+	}
+	return cmp.Or(ctx.Err(), err)
+}
+
+// stopsTest reports whether a logout would prove nothing, or could hit real users as it does with a constant id.
+func stopsTest(p problem) bool {
+	return !slices.Contains([]string{revocation.NoteNeedsRefreshToken, revocation.NoteMayMiss, "cut_short"}, p.Kind)
+}
+
+// checkExpiry reports tokens that the application might refuse without any logout.
+func (a *appTest) checkExpiry(context.Context) error {
+	soon := func(t tokenReport) bool { return !t.EndsAt.IsZero() && time.Until(t.EndsAt) < clockSkew }
+	if slices.ContainsFunc(a.report.Tokens, soon) {
+		a.report.add("unproven", fmt.Sprintf("a token expires within %v, so its refusal proves nothing", clockSkew),
+			"log in again, and pass the new tokens")
+	}
+	return nil
+}
+
+// before requires that each URL accepts all tokens, and no forged one.
+func (a *appTest) before(ctx context.Context) error {
+urls:
+	for _, u := range a.urls {
+		for _, access := range append(slices.Repeat([]string{a.latest.access}, acceptances), a.others...) {
+			if got := a.ask(ctx, u, login{access: access}); got.result != accepted {
+				a.report.add("not_accepted", fmt.Sprintf("%s gives a valid token %v before the logout", u.name, got),
+					"check the URL and its method; if the token belongs elsewhere, add --cookie or --header")
+				continue urls
+			}
+		}
+		a.tryForged(ctx, u)
+	}
+	return nil
+}
+
+// tryForged learns how a route refuses a token.
+func (a *appTest) tryForged(ctx context.Context, u *route) {
+	u.forged = a.ask(ctx, u, login{forge(a.latest.access), forge(a.latest.refresh)})
+	if u.forged.result == accepted {
+		a.report.add("unprotected", fmt.Sprintf("%s gives a forged token %v", u.name, u.forged),
+			"verify the signature there, or name a route that needs a login")
+	}
+}
+
+// renew proves that the refresh route understands the request. That may spend the token, so it goes on with the
+// successor as a client would, and a second renewal proves that it has picked the right one.
+func (a *appTest) renew(ctx context.Context) error {
+	if a.renewal == nil {
+		return nil
+	}
+	fmt.Fprintf(a.env.Stderr, "Renewing twice with %s, which may spend the token.\n", a.renewal.name)
+	a.tryForged(ctx, a.renewal)
+	for _, fix := range []string{
+		`pass an unspent --refresh-token, and say where it goes: --refresh-url 'URL {"refresh":"{refresh}"}'`,
+		`the first renewal worked: return the next token in a JSON field or cookie with "refresh" in its name`,
+	} {
+		got := a.ask(ctx, a.renewal, a.latest)
+		if got.result != accepted {
+			a.report.add("not_accepted", fmt.Sprintf("%s gives %v before the logout", a.renewal.name, got), fix)
+			return nil
+		}
+		a.latest.refresh = a.nextRefresh(got)
+		if a.latest.refresh == "" || a.ask(ctx, a.urls[0], a.latest).result == refused {
+			a.latest.access = a.nextAccess(got) // it renews itself, or a renewal ends it
+		}
+	}
+	return a.before(ctx) // a later refusal must come from the logout, not from these renewals
+}
+
+// logOut logs the first login out, and tests the effect.
+func (a *appTest) logOut(ctx context.Context) error {
+	what, scope := "the first token, its session and its refresh token", revokdv1.LogoutScope_LOGOUT_SCOPE_UNSPECIFIED
+	if a.everywhere {
+		what, scope = "all tokens of the first token's user", revokdv1.LogoutScope_LOGOUT_SCOPE_EVERYWHERE
+	}
+	through := cmp.Or(a.logout, &route{name: "revokd logout"})
+	fmt.Fprintf(a.env.Stderr, "Revoking %s with %s.\n", what, through.name)
+	a.report.App.LogoutSent = true
+	began, got := time.Now(), answer{}
+	if a.logout == nil {
+		_, err := cmdutil.Call(ctx, a.env, a.node.Logout, &revokdv1.LogoutRequest{
+			Target: &revokdv1.LogoutRequest_Token{Token: a.latest.access}, RefreshToken: a.latest.refresh, Scope: scope,
+			Comment: "revokd doctor", Options: &revokdv1.WriteOptions{IdempotencyKey: rand.Text()},
+		})
+		if err != nil {
+			return fmt.Errorf("logout: %w", err)
+		}
+	} else {
+		got = a.ask(ctx, a.logout, a.latest)
+	}
+	if got.failure != "" || got.status >= http.StatusBadRequest {
+		a.report.add("logout_failed", fmt.Sprintf("%s gives %v", through.name, got),
+			"see the application's log; --logout-url takes 'METHOD URL BODY', and --header a CSRF token")
+		return nil
+	}
+	a.record(through, "first token", answer{result: "logout", status: got.status}, time.Since(began))
+	return a.after(ctx, time.Now())
+}
+
+// after tests all routes after a logout that returned at the time out.
+func (a *appTest) after(ctx context.Context, out time.Time) error {
+	// Each URL is asked once at first, so that its time does not include the repeated calls of the others.
+	answers := make([]answer, len(a.urls))
+	for i, u := range a.urls {
+		answers[i] = a.ask(ctx, u, a.latest)
+	}
+	for i, u := range a.urls {
+		answers[i] = a.awaitRefusal(ctx, u, a.latest, answers[i], out)
+		a.record(u, "first token", answers[i], answers[i].at.Sub(out))
+	}
+	res, err := cmdutil.Call(ctx, a.env, a.node.Check, &revokdv1.CheckRequest{
+		Subject: &revokdv1.CheckRequest_Token{Token: a.latest.access}, Freshness: revokdv1.Freshness_FRESHNESS_NOW,
+	})
+	switch {
+	case err != nil:
+		return fmt.Errorf("check after the logout: %w", err)
+	case res.GetVerdict() == revokdv1.Verdict_VERDICT_ACTIVE:
+		a.report.add("not_revoked", "the token is still active at the node after the logout",
+			"call revokd's logout in that route, do not hide its errors, and give the application these nodes")
+		return nil
+	case res.GetVerdict() != revokdv1.Verdict_VERDICT_REVOKED:
+		return fmt.Errorf("check after the logout: the verdict is unknown: %s", res.GetUnknownCause())
+	}
+	for i, u := range a.urls {
+		if a.expect(refused, answers[i], u, "the revoked token", "still_accepted",
+			"check tokens with revokd on this route, in every instance, against these nodes, and before any cache") {
+			a.otherDevices(ctx, u, out)
+		}
+	}
+	a.renewAfter(ctx)
+	return a.checkExpiry(ctx)
+}
+
+// awaitRefusal returns the first of enough refusals in a row, or another answer once the time is up. got is the latest
+// answer. The pauses grow, because each new attempt is a chance to miss an instance that accepts the token.
+func (a *appTest) awaitRefusal(ctx context.Context, u *route, l login, got answer, out time.Time) answer {
+	for {
+		first := got
+		for n := 1; n < refusals && got.result == refused; n++ {
+			got = a.ask(ctx, u, l)
+		}
+		if got.result == refused {
+			return first
+		}
+		waited := time.Since(out)
+		if waited >= a.env.Timeout || ctx.Err() != nil {
+			return got
+		}
+		select {
+		case <-time.After(min(max(waited/2, 10*time.Millisecond), a.env.Timeout-waited)):
+		case <-ctx.Done():
+		}
+		got = a.ask(ctx, u, l)
+	}
+}
+
+func (a *appTest) otherDevices(ctx context.Context, u *route, out time.Time) {
+	for _, access := range a.others {
+		got := a.ask(ctx, u, login{access: access})
+		if a.everywhere {
+			got = a.awaitRefusal(ctx, u, login{access: access}, got, out)
+			a.expect(refused, got, u, "the other device", "other_device_accepted",
+				"log out everywhere in that route, and pass tokens of one user")
+		} else {
+			a.expect(accepted, got, u, "the other device", "other_device_refused",
+				"log out only the session, or add --everywhere if the route is meant to end all")
+		}
+		a.record(u, "other device", got, 0)
+	}
+}
+
+// renewAfter requires that the refresh route refuses. It does not wait for that: one renewal revives the session, and
+// spends the token. It runs last and ends with the oldest token, because reuse detection would hide a failed logout.
+func (a *appTest) renewAfter(ctx context.Context) {
+	if a.renewal == nil {
+		return
+	}
+	var got answer
+	for _, l := range append(slices.Repeat([]login{a.latest}, refusals), a.first) {
+		got = a.ask(ctx, a.renewal, l)
+		if !a.expect(refused, got, a.renewal, "the refresh token", "refresh_accepted",
+			"call rotate or a fresh check there, and revoke the refresh token at logout or give both tokens one sid") {
+			break
+		}
+	}
+	a.record(a.renewal, "refresh token", got, 0)
+}
+
+// expect reports whether an answer has the wanted result. The opposite result is a problem of the given kind.
+func (a *appTest) expect(want string, got answer, u *route, whom, kind, fix string) bool {
+	if got.result == unclear {
+		kind, fix = "unproven", "answer a revoked token with 401; after an outage or a rate limit, test a new login"
+	}
+	if got.result != want {
+		a.report.add(kind, fmt.Sprintf("%s gives %s %v after the logout", u.name, whom, got), fix)
+	}
+	return got.result == want
+}
+
+func (a *appTest) record(u *route, whose string, got answer, took time.Duration) {
+	millis := (took + time.Millisecond - 1).Milliseconds()
+	a.report.App.Steps = append(a.report.App.Steps, step{u.name, whose, got.result, got.status, millis})
+}
 
 // print writes the part of the report between the dry run and the problems.
-func (a *appReport) print(io.Writer) {}
+func (a *appReport) print(w io.Writer) {
+	fmt.Fprintln(w)
+	if len(a.Steps) == 0 {
+		fmt.Fprintln(w, "The application's logout is untested: fix the problems first.")
+		return
+	}
+	rows := [][]string{{"ROUTE", "WITH", "RESULT"}}
+	for _, s := range a.Steps {
+		result := fmt.Sprintf("%s (%d) after %d ms", s.Result, s.Status, s.Millis)
+		rows = append(rows, []string{s.Route, s.Token, withoutZeros.Replace(result)})
+	}
+	cmdutil.Table(w, rows)
+}
+
+var withoutZeros = strings.NewReplacer(" (0)", "", " after 0 ms", "")

@@ -1,0 +1,200 @@
+package doctorcmd
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/revokd/revokd/internal/cli/cmdutil"
+)
+
+// maxAnswer limits the header and the body of a response.
+const maxAnswer = 256 << 10
+
+// direct uses no proxy, and as a bare transport follows no redirect. Each request has a new connection, so that a load
+// balancer picks an instance again.
+var direct = &http.Transport{DisableKeepAlives: true, MaxResponseHeaderBytes: maxAnswer}
+
+var (
+	routeSyntax  = regexp.MustCompile(`(?s)^(?:([A-Z]+) +)?(https?://\S+)\s*(.*)$`)
+	headerSyntax = regexp.MustCompile(`^[\w-]+:[^\x00-\x1f]*$`)
+	// namedToken finds a JSON field or a cookie whose value could be a token, unlike a number or a date.
+	namedToken = regexp.MustCompile(`([\w.-]+)(?:"\s*:\s*"(?:Bearer )?|="?)([\w.~+/=%|-]{12,})[";]`)
+)
+
+// A route is a request to the application. Its URL and body may have placeholders for tokens.
+type route struct {
+	name              string // for the report: without password, query and body
+	method, url, body string
+	forged            answer // to a forged token
+}
+
+// What an answer says about a token.
+const accepted, refused, unclear = "accepted", "refused", "unclear"
+
+// An answer is a response, or the lack of one. An application may echo tokens, so nothing that it wrote is printed.
+type answer struct {
+	result   string
+	status   int
+	failure  string // why there is no status
+	location string // without the query
+	content  string // the cookies and the body of a renewal
+	at       time.Time
+}
+
+func (a answer) String() string { return cmp.Or(a.failure, fmt.Sprint("status ", a.status)) }
+
+// parseRoutes validates the flags. Its errors quote no value, which may hold a token.
+func (a *appTest) parseRoutes() (err error) {
+	parse := func(flag, method, text string) *route {
+		if m := routeSyntax.FindStringSubmatch(text); m != nil {
+			if u, err := url.Parse(m[2]); err == nil && u.Hostname() != "" {
+				method = cmp.Or(m[1], method)
+				path := strings.ReplaceAll(u.Path, cmp.Or(a.first.refresh, a.first.access), "(a token)")
+				name := cmdutil.WithoutTokens(method + " " + u.Host + path)
+				return &route{name: name, method: method, url: m[2], body: m[3]}
+			}
+		}
+		if text != "" || flag == "url" {
+			err = cmdutil.Usagef(`--%s: want "[METHOD] URL [BODY]", with http:// or https://`, flag)
+		}
+		return nil
+	}
+	for _, text := range a.urlFlags {
+		a.urls = append(a.urls, parse("url", http.MethodGet, text))
+	}
+	a.logout = parse("logout-url", http.MethodPost, a.logoutFlag)
+	a.renewal = parse("refresh-url", http.MethodPost, a.refreshFlag)
+	a.cookies = append(a.cookies, "", "") // both names are optional
+	switch {
+	case slices.ContainsFunc(a.headers, func(h string) bool { return !headerSyntax.MatchString(h) }):
+		return cmdutil.Usagef(`--header: want "Name: value"`)
+	case a.first.refresh == "" && strings.Contains(fmt.Sprint(a.logoutFlag, a.refreshFlag, a.headers), "{refresh}"):
+		return cmdutil.Usagef("missing argument: --refresh-token, for {refresh}")
+	}
+	return err
+}
+
+// request puts the tokens where the flags say, and by default into Authorization.
+func (a *appTest) request(ctx context.Context, u *route, l login) (*http.Request, error) {
+	// The refresh route gets no access token by default: refusing that would hide an unchecked refresh token.
+	credential, placeholder, cookie := l.access, "{token}", a.cookies[0]
+	if u == a.renewal && l.refresh != "" {
+		credential, placeholder, cookie = l.refresh, "{refresh}", cmp.Or(a.cookies[1], cookie)
+	} else if u != a.logout {
+		l.refresh = "" // some applications would renew with it on any route
+	}
+	plain := strings.NewReplacer("{token}", l.access, "{refresh}", l.refresh)
+	escaped := strings.NewReplacer("{token}", url.QueryEscape(l.access), "{refresh}", url.QueryEscape(l.refresh))
+	body, contentType := escaped.Replace(u.body), "application/x-www-form-urlencoded"
+	if strings.IndexAny(u.body, "{[") == 0 {
+		body, contentType = plain.Replace(u.body), "application/json"
+	}
+	req, err := http.NewRequestWithContext(ctx, u.method, escaped.Replace(u.url), strings.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	if body != "" {
+		req.Header.Set("Content-Type", contentType)
+	}
+	for _, header := range a.headers {
+		name, value, _ := strings.Cut(plain.Replace(header), ":")
+		req.Header.Set(name, strings.TrimSpace(value))
+	}
+	req.Host = req.Header.Get("Host")
+	switch {
+	case strings.Contains(fmt.Sprint(u.url, u.body, a.headers), placeholder):
+	case cookie != "":
+		req.AddCookie(&http.Cookie{Name: cookie, Value: credential})
+	default:
+		req.Header.Set("Authorization", "Bearer "+credential)
+	}
+	if u == a.logout && a.cookies[1] != "" {
+		req.AddCookie(&http.Cookie{Name: a.cookies[1], Value: l.refresh})
+	}
+	return req, nil
+}
+
+// ask calls a route once.
+func (a *appTest) ask(ctx context.Context, u *route, l login) answer {
+	ctx, cancel := context.WithTimeout(ctx, a.env.Timeout)
+	defer cancel()
+	var res *http.Response
+	req, err := a.request(ctx, u, l)
+	if err == nil {
+		res, err = direct.RoundTrip(req)
+	}
+	if err != nil {
+		return answer{result: unclear, failure: fmt.Sprintf("no answer (%v)", printable(ctx, err)), at: time.Now()}
+	}
+	defer res.Body.Close()
+	got := answer{result: unclear, status: res.StatusCode, at: time.Now()}
+	got.location, _, _ = strings.Cut(res.Header.Get("Location"), "?")
+	if u == a.renewal || u == a.logout { // closing early could cancel the handler
+		body, _ := io.ReadAll(io.LimitReader(res.Body, maxAnswer)) // a lost successor fails the next renewal
+		got.content = strings.Join(append(res.Header["Set-Cookie"], strings.ReplaceAll(string(body), `\/`, "/")), ";")
+	}
+	switch s := got.status; {
+	case s/100 == 2:
+		got.result = accepted
+	case s == http.StatusUnauthorized, s == http.StatusForbidden,
+		// A redirect to a login page, or OAuth's invalid_grant.
+		(s/100 == 3 || s == http.StatusBadRequest) && s == u.forged.status && got.location == u.forged.location:
+		got.result = refused
+	}
+	return got
+}
+
+// printable returns the cause of a failed request. Other errors of net/http quote the URL or the response.
+func printable(ctx context.Context, err error) error {
+	if cause, ok := errors.AsType[*net.OpError](err); ok {
+		return cause
+	}
+	if cause, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return cause
+	}
+	return cmp.Or(ctx.Err(), errors.New("malformed response"))
+}
+
+// nextRefresh returns the refresh token to use after a renewal. The longest candidate wins over a CSRF token.
+func (a *appTest) nextRefresh(got answer) (next string) {
+	for _, m := range namedToken.FindAllStringSubmatch(got.content, -1) {
+		named := m[1] == a.cookies[1] || strings.Contains(strings.ToLower(m[1]), "refresh")
+		if named && a.latest.refresh != "" && len(m[2]) > len(next) {
+			next = m[2]
+		}
+	}
+	return cmp.Or(next, a.latest.refresh)
+}
+
+// nextAccess returns the first JWT in a renewal that is not its refresh token.
+func (a *appTest) nextAccess(got answer) string {
+	for _, m := range namedToken.FindAllStringSubmatch(got.content, -1) {
+		if strings.HasPrefix(m[2], "ey") && m[2] != a.latest.refresh {
+			return m[2]
+		}
+	}
+	return a.latest.access
+}
+
+// forge changes one character of a token's signature, but not the last, which has bits that decoders ignore.
+func forge(raw string) string {
+	i := len(raw) - 5
+	switch {
+	case i < 0:
+		return raw + raw
+	case raw[i] == '0':
+		return raw[:i] + "1" + raw[i+1:]
+	}
+	return raw[:i] + "0" + raw[i+1:]
+}

@@ -31,7 +31,7 @@ jobs:
           - last-release upgrade first-day manual privileged
           - packages kubernetes alerts
           - compose kubernetes-api
-          - library-python library-node frameworks
+          - library-python library-node frameworks doctor
           - library-java jjwt http-clients
           - gateways oauth redis console
           - rotation oracle troubleshooting resize-and-rotate

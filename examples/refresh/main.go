@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/subtle"
@@ -135,7 +136,8 @@ func run(addr string) error {
 	if err := revoked.Ready(ctx); err != nil {
 		return err
 	}
-	s := &site{revoked: revoked, key: []byte(rand.Text() + rand.Text())}
+	key := cmp.Or(os.Getenv("JWT_SECRET"), rand.Text()+rand.Text()) // for a logout by token, the node needs it too
+	s := &site{revoked: revoked, key: []byte(key)}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(page) })
 	mux.Handle("POST /login", handler(s.login))

@@ -158,7 +158,9 @@ func (s *shop) examine(t *testing.T, args string, found ...problem) (*report, er
 		t.Fatal(err)
 	}
 	r := &report{
-		Tokens:   []tokenReport{{raw: s.laptop, EndsAt: s.ends}, {raw: s.phone}, {raw: s.refreshToken(), Refresh: true}},
+		Tokens: []tokenReport{
+			{raw: s.laptop, EndsAt: s.ends}, {raw: s.phone}, {raw: s.refreshToken(), Refresh: true},
+		},
 		Problems: found,
 	}
 	env := &cmdutil.Env{Stdout: io.Discard, Stderr: &out, Addr: server.URL, Timeout: 3 * time.Second}

@@ -160,6 +160,7 @@ func (c *Client) initReplica(ctx context.Context, identity *revokdv1.IdentityRes
 		return unusable("its policy", err)
 	}
 	cfg := revocation.TableConfig{Ring: ring, Slack: identity.GetSlack().AsDuration(), Store: c.cfg.Store, Policy: policy}
+	cfg.Wall = func() int64 { return c.cfg.clock.Now().UnixMilli() }
 	c.mu.Lock()
 	c.ring, c.after, c.tableConfig, c.policy = ring.Name(), view.NewAfter(first), cfg, identity.GetPolicy()
 	c.mu.Unlock()

@@ -26,7 +26,10 @@ import (
 
 type expired struct{}
 
-func (expired) Error() string { return "client: the token has expired" }
+func (expired) Error() string {
+	return "client: the token has expired, by its exp or by the nodes' --token-lifetime or max_token_lifetime"
+}
+
 func (expired) Unwrap() error { return ErrRevoked }
 
 // The errors of this package. Each calls for a different reaction from the caller.

@@ -53,6 +53,10 @@ func (in host) UserClaim(issuer string) (claim string, known bool) {
 	return in.Policy().Settings(issuer).UserClaim, true
 }
 
+func (in host) Limited(issuer string) bool {
+	return !in.c.data.Load().placeholder && in.Policy().Settings(issuer).MaxTokenLifetime != revocation.Unlimited
+}
+
 func (in host) Logger() hclog.Logger { return in.c.log }
 
 func (in host) AdviceLogger() hclog.Logger { return in.c.cfg.adviceLog.Named("revokd") }

@@ -126,3 +126,6 @@ func (c *Config) validate() error {
 	}
 	return nil
 }
+
+// wall returns the wall clock in Unix milliseconds.
+func (c *Config) wall() int64 { return c.Clock.Now().UnixMilli() }

@@ -20,7 +20,7 @@ func newTable(cfg *Config) (_ *revocation.Table, limit int, err error) {
 		store.MaxItems += 2 * reserve(store.MaxItems)
 	}
 	table, err := revocation.NewTable(revocation.TableConfig{
-		Key: cfg.Key, Slack: cfg.Slack, Store: store, Policy: cfg.Policy,
+		Key: cfg.Key, Slack: cfg.Slack, Store: store, Policy: cfg.Policy, Wall: cfg.wall,
 	})
 	if err != nil {
 		return nil, 0, err

@@ -125,6 +125,7 @@ func New(cfg Config) (*Node, error) {
 	n.ring = newRingState()
 	n.rehearsals.recent = revocation.NewSample(sampledChecks)
 	n.seen.trusted, n.seen.all = revocation.NewSeen(), revocation.NewSeen()
+	n.seen.all.OnCutShort = func(warning string) { n.log.Warn("some " + warning) }
 	n.rehearsals.due.Store(sampledAtOnce)
 	n.replica = newReplica(n)
 	n.setGuard(time.Time{})
@@ -183,7 +184,9 @@ func (n *Node) Run(ctx context.Context) error {
 		g.Go(func() error { return n.replica.run(ctx) })
 		g.Go(func() error { return n.replica.reissues(ctx) })
 		g.Go(func() error { return n.ringLoop(ctx) })
+		warned := n.logLongWarnings("")
 		return n.every(ctx, n.cfg.SweepEvery, func() {
+			warned = n.logLongWarnings(warned)
 			if held, _ := n.table.Size(); held > 0 {
 				n.blank.Store(false)
 			}

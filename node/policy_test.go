@@ -82,7 +82,7 @@ func TestLimitsOfOthers(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if v := b.table.Check(week, b.Now()); v.Status != c.want {
+				if v := b.table.Check(week, b.Now()+day.Milliseconds()); v.Status != c.want {
 					t.Errorf("b says %s (%s), want %s", v.Status, v.Cause, c.want)
 				}
 			})
@@ -145,7 +145,7 @@ func TestPolicyAcrossRestart(t *testing.T) {
 	clk.Advance(11 * time.Minute)
 	n.tick()
 	n.table.Sweep(n.Now()) // the cutoff has gone
-	if v := n.Check(long(start.Add(-time.Minute))); v.Status != revocation.Unknown || v.Cause != revocation.CauseLifetime {
+	if v := n.Check(long(start.Add(-time.Minute))); v.Status != revocation.Unknown || v.Cause != revocation.CauseExpired {
 		t.Fatalf("token from before: %s (%s)", v.Status, v.Cause)
 	}
 	wantStatus(t, n, long(clk.Now()), revocation.Active)
@@ -265,7 +265,13 @@ func TestFirstCorrection(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	wantStatus(t, n, week, revocation.Active) // until a revocation could have been evicted
+	clk.Advance(25 * time.Hour)
+	n.tick()
 	wantStatus(t, n, week, revocation.Unknown)
+	if err := n.runHousekeeping(t.Context()); err != nil { // saves the time
+		t.Fatal(err)
+	}
 	stop()
 	n, stop = runNode(t, Config{Dir: dir, Clock: clk, Policy: lifetime(8 * 24 * time.Hour)})
 	defer stop()

@@ -150,6 +150,9 @@ func (n *Node) EndSuccessors(c *revocation.Claims, payload func() []byte, refres
 
 // stageMark applies the quotas to a session's rotation record and stages it. first says that the session has none yet.
 func (w *pendingWrite) stageMark(plan revocation.Plan, r *Renewal, first bool) error {
+	if err := w.node.canHold(&plan, w.now()); err != nil {
+		return err
+	}
 	rev := &plan.Revocations[0]
 	record := w.node.table.Record(*rev)
 	err := w.ticket.AdmitMark(rev, record, r.Claims, first, w.now())

@@ -523,6 +523,9 @@ func (n *Node) plan(r revocation.Request, by *Writer, reading clock.Reading) (re
 	if err != nil || plan.AlreadyExpired {
 		return plan, err
 	}
+	if err := n.canHold(&plan, wall.UnixMilli()); err != nil {
+		return plan, err
+	}
 	if r.Action == revocation.Withdraw {
 		return plan, n.canWithdraw(&r, &plan)
 	}

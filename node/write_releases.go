@@ -12,10 +12,10 @@ import (
 
 // ErrEarlierNode: a withdrawal was refused, because a node of the cluster may run a release that does not support
 // withdrawals. That node would keep rejecting the withdrawn rule's tokens, and if it wrote the rule again, would not
-// mark it as newer than the withdrawal. Nothing was written.
-var ErrEarlierNode = errors.New("not every node is known to run a release with withdrawals")
+// mark it as newer than the withdrawal. The same goes for a revocation of more than 400 days. Nothing was written.
+var ErrEarlierNode = errors.New("not every node is known to run a release that supports this write")
 
-// EarlierNodeError names the nodes that may not support withdrawals. It matches [ErrEarlierNode].
+// EarlierNodeError names the nodes that may not support a write. It matches [ErrEarlierNode].
 type EarlierNodeError struct{ Names []string }
 
 func (e *EarlierNodeError) Error() string {
@@ -74,16 +74,47 @@ func (r *replica) countUniqueOnly(delta int32) {
 // Upgraded reports whether a write may rely on the rules that [cluster.Meta.RepeatedIDs] announces. It is true unless a
 // voter, a live member or a client of either is known to run an earlier release. For revokd's own packages only.
 func (n *Node) Upgraded() bool {
+	nodes, replicas := n.earlierReleases()
+	return len(nodes)+len(replicas) == 0
+}
+
+// earlierReleases names the voters and live members, and the replicas, that are known to run a release before 0.5.
+func (n *Node) earlierReleases() (nodes, replicas []string) {
+	const of = "the Go services and sidecars that follow "
 	if n.replica.uniqueOnly.Load() > 0 {
-		return false
+		replicas = append(replicas, of+n.cfg.Name)
 	}
 	gossip := n.Gossip()
-	return gossip == nil || !slices.ContainsFunc(gossip.Members(), func(m cluster.Member) bool {
+	if gossip == nil {
+		return nil, replicas
+	}
+	for _, m := range gossip.Members() {
 		live := m.Status == cluster.Alive || m.Status == cluster.Suspect
-		if m.Meta.RepeatedIDs || m.Meta.State == 0 {
-			return live && m.Meta.EarlierClients
+		if !m.Meta.RepeatedIDs && m.Meta.State != 0 {
+			if voters, _ := n.voterNames(); live || slices.Contains(voters, m.Name) {
+				nodes = append(nodes, m.Name)
+			}
+		} else if live && m.Meta.EarlierClients && m.Name != n.cfg.Name {
+			replicas = append(replicas, of+m.Name)
 		}
-		voters, _ := n.voterNames()
-		return live || slices.Contains(voters, m.Name)
-	})
+	}
+	return nodes, replicas
+}
+
+// canHold returns an error if a node or replica is known that would refuse a record of plan for its distant expiry. It
+// would accept the tokens until it counts as stale. Replicas of earlier releases refuse only blocks.
+func (n *Node) canHold(plan *revocation.Plan, wall int64) error {
+	limit := wall + (revocation.MaxCeiling + revocation.MaxAheadAbsolute).Milliseconds()
+	long := func(r revocation.Revocation) bool { return int64(r.ExpiresAt-1)*1000 >= limit }
+	if !n.table.Long() || !slices.ContainsFunc(plan.Revocations, long) {
+		return nil
+	}
+	names, replicas := n.earlierReleases()
+	if plan.Main().Class == revocation.ClassBlock {
+		names = append(names, replicas...)
+	}
+	if len(names) > 0 {
+		return &EarlierNodeError{names}
+	}
+	return nil
 }

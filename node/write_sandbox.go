@@ -20,6 +20,7 @@ type Sandbox struct {
 func (n *Node) Sandbox() (*Sandbox, error) {
 	table, err := revocation.NewTable(revocation.TableConfig{
 		Ring: n.table.Ring(), Policy: *n.Policy(), Store: ttlstore.Config{MaxItems: maxStaged, Shards: 1, Heap: true},
+		Wall: n.cfg.wall,
 	})
 	if err != nil {
 		return nil, err

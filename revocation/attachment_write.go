@@ -314,7 +314,7 @@ func (a *attacher) shares(value string, tag int64) bool {
 // rounded rounds the expiry of a shared part up to the next hour, so that few revocations have to rewrite the part.
 func (a *attacher) rounded(until uint32) uint32 {
 	const hour = 3600
-	return max(until, min(until-until%hour+hour, seconds(a.wall+MaxCeiling.Milliseconds())))
+	return max(until, min(until-until%hour+hour, seconds(a.wall+ceiling(a.table.flags()).Milliseconds())))
 }
 
 func (a *attacher) addShared(value string, tag int64, until uint32) {

@@ -77,7 +77,7 @@ func (t *Table) Begin(c *Claims, now int64, p *Pending) {
 	v := t.view.Load()
 	r := v.route(c)
 	p.table, p.view, p.filter, p.route, p.claims, p.now = t, v, t.store.Filter(), r, c, unixSeconds(now)
-	p.issued, p.cause = r.checkLifetime(v, c, now, int64(t.slack)*1000)
+	p.issued, p.cause = r.checkLifetime(v, c, now, int64(t.slack)*1000, t.wall)
 	p.aged, p.doubt, p.plain, p.next, p.elem = p.cause, false, p.explained == nil, 0, 0
 	p.fill()
 }

@@ -102,7 +102,7 @@ func newRoute(v *view, issuer string) *route {
 }
 
 // checkLifetime is [Settings.checkLifetime] with a fast path for ordinary tokens.
-func (r *route) checkLifetime(v *view, c *Claims, now, slack int64) (issued int64, cause Cause) {
+func (r *route) checkLifetime(v *view, c *Claims, now, slack int64, wall func() int64) (issued int64, cause Cause) {
 	if c.hasIAT && c.hasExp && c.exp+slack >= now && c.exp-c.iat <= r.plain {
 		return c.iat, CauseNone
 	}
@@ -110,7 +110,7 @@ func (r *route) checkLifetime(v *view, c *Claims, now, slack int64) (issued int6
 	if settings == nil {
 		settings = v.policy.settings(c.Issuer())
 	}
-	return settings.checkLifetime(c, now, slack)
+	return settings.checkLifetime(c, now, slack, wall)
 }
 
 // hashCache caches the hashes of claim values that many tokens share, such as a client id. It is direct-mapped and

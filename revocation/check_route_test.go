@@ -119,8 +119,8 @@ func TestPlainSettings(t *testing.T) {
 				if exp > 0 {
 					claims.SetExpiresAt(exp)
 				}
-				issued, cause := r.checkLifetime(nil, claims, t0, 10*minute)
-				wantIssued, want := s.checkLifetime(claims, t0, 10*minute)
+				issued, cause := r.checkLifetime(nil, claims, t0, 10*minute, nil)
+				wantIssued, want := s.checkLifetime(claims, t0, 10*minute, nil)
 				if issued != wantIssued || cause != want {
 					t.Errorf("%s, from %d to %d: %d %s, want %d %s", name, iat-t0, exp-t0, issued, cause, wantIssued, want)
 				}

@@ -102,7 +102,7 @@ func (t *Table) Summarize(c *Claims, now int64, s *Summary) {
 		return
 	}
 	r := v.route(c)
-	window, ok := r.window(v, c, now, int64(t.slack)*1000)
+	window, ok := r.window(v, c, now, int64(t.slack)*1000, t.wall)
 	if !ok {
 		return
 	}
@@ -121,15 +121,15 @@ func (t *Table) Summarize(c *Claims, now int64, s *Summary) {
 	}
 }
 
-// window returns a time window from now on in which the token's times allow Active, as a [Summary] encodes it. The
-// times at which they do are an interval, so it is enough to test both ends.
-func (r *route) window(v *view, c *Claims, now, slack int64) (window uint64, ok bool) {
+// window returns a time window from now on in which the token's times allow Active, as a [Summary] encodes it. It is
+// enough to test both ends, because a gap between them needs a former limit and a token without iat.
+func (r *route) window(v *view, c *Claims, now, slack int64, wall func() int64) (window uint64, ok bool) {
 	allows := func(at int64) bool {
-		_, cause := r.checkLifetime(v, c, at, slack)
+		_, cause := r.checkLifetime(v, c, at, slack, wall)
 		return cause == CauseNone
 	}
 	start := int64(unixSeconds(now))
-	if !allows(start * 1000) {
+	if s := v.policy.settings(c.Issuer()); !allows(start*1000) || len(s.Earlier) > 0 && !s.dated(c) && !s.ageless(c) {
 		return 0, false
 	}
 	for log := maxWindow; log >= 0; log-- {

@@ -205,7 +205,11 @@ func (p *Pending) nextActor() bool {
 func (p *Pending) actorRetained(token *Claims, s *Settings) bool {
 	issued := p.issued
 	if issued == unknownTime {
-		issued = p.view.policy.settings(token.Issuer()).earliest(token)
+		own := p.view.policy.settings(token.Issuer())
+		if own.ageless(token) {
+			return s.keepsForever(p.claims)
+		}
+		issued = own.earliest(token)
 	}
 	return int64(p.now)*1000-issued <= s.retention(p.claims, issued)+int64(p.table.slack)*1000
 }

@@ -233,8 +233,8 @@ func TestHintWithActors(t *testing.T) {
 		`"iss":"day","exp":1800003600,"act":{"iss":"sessions","sub":"a","sid":"s"}`:                    actor,
 		`"iss":"sessions","exp":1800003600,"sid":"s","act":{"iss":"hour","sub":"a"}`:                   "max_session_lifetime of the issuer",
 		`"iss":"short","exp":1800003600,"sid":"s","act":{"iss":"hour","sub":"a"}`:                      actor,
-		`"iss":"day","exp":1800003600,"act":{"iss":"day","sub":"a"}`:                                   "was raised",
-		`"iss":"day","exp":1800003600,"act":{"sub":"a"}`:                                               "was raised",
+		`"iss":"day","exp":1800003600,"act":{"iss":"day","sub":"a"}`:                                   "raise --token-lifetime",
+		`"iss":"day","exp":1800003600,"act":{"sub":"a"}`:                                               "raise --token-lifetime",
 		`"iss":"day","exp":1800003600,"act":{"iss":"day","sub":"a","act":{"sub":"b","iss":"hour"}}`:    actor,
 		`"iss":"hour","exp":1800007200,"act":{"iss":"sessions","sub":"a","sid":"s","act":{"sub":"b"}}`: "raise max_token_lifetime of the issuer",
 	} {

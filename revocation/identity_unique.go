@@ -80,6 +80,17 @@ func (p *Policy) SessionRepeats(c *Claims) bool {
 	return id.repeats()
 }
 
+// TokenRepeats reports whether c is accepted although nothing tells it from the token of the user's next login: no time,
+// and no id of its own. For revokd's own packages only.
+func (p *Policy) TokenRepeats(c *Claims) bool {
+	if c.hasExp || !p.settings(c.Issuer()).ageless(c) {
+		return false
+	}
+	_, session, err := p.sessionOf(c)
+	id := c.known[placeID]
+	return (err != nil || session.repeats()) && (!id.names() || p.uniqueness(c, id).repeats())
+}
+
 // LogoutSession returns the requests that end the session of c, and hit no other user. It returns none if c has no
 // session, or one that nothing tells from those of other users and later logins. refresh says that c is a refresh
 // token. For revokd's own packages only.

@@ -118,7 +118,7 @@ func (r *partReader) appendNarrowed(list []Revocation, rev *Revocation, set uint
 		list = append(list, open.partAt(pathBlock.to(id).to(uint64(stamp)), stamp, false))
 		return open.appendNumber(list, pathStamps, id, stamp)
 	case stamp != noPart:
-		return append(list, open.lift(id, stamp+1, wall))
+		return append(list, open.lift(r.check.table, id, stamp+1, wall))
 	}
 	return list
 }

@@ -555,7 +555,7 @@ func TestWithdrawalOfThePromisedRelease(t *testing.T) {
 	tok := token(t, t0-minute, map[string]any{"iss": "i"})
 	tok.SetHeaderKID("k")
 	rule := write(t, n.Table, key, t0-3*second).Main()
-	put(t, n.Table, rule.lift(0, 0, t0-2*second), t0)
+	put(t, n.Table, rule.lift(n.Table, 0, 0, t0-2*second), t0)
 	wantStatus(t, "withdrawn", n.Check(tok, t0), Active)
 	write(t, n.Table, key, t0-second)
 	wantStatus(t, "revoked again", n.Check(tok, t0), Revoked)

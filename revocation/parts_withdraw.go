@@ -90,7 +90,7 @@ func (r *partReader) appendStamp(list []Revocation, rule *Revocation, stamp int6
 	of := r.check.view.parents(rule)
 	// This write extends the TTL of the merged record, so extend that of any earlier withdrawal too.
 	if lifted := r.lifted(&of, 0); lifted != noPart {
-		list = append(list, rule.lift(0, lifted, stamp))
+		list = append(list, rule.lift(r.check.table, 0, lifted, stamp))
 		if earlier, ok := r.heldUnstamped(rule); ok { // an older release's write, which this one would hide
 			list = earlier.appendNumber(list, pathStamps, earlier.number(), stamp)
 		}
@@ -110,11 +110,11 @@ func (r *partReader) appendShadow(list []Revocation, rule *Revocation, of *Reque
 	return rule.appendNumber(list, pathStamps, keyNumber(of.Match), stamp)
 }
 
-// lift returns the tombstone part that withdraws the writes of number before stamp. It lasts for MaxCeiling, to outlive
-// them.
-func (r *Revocation) lift(number uint64, stamp, wall int64) Revocation {
+// lift returns the tombstone part that withdraws the writes of number before stamp. It lasts as long as any record of t
+// can, to outlive them.
+func (r *Revocation) lift(t *Table, number uint64, stamp, wall int64) Revocation {
 	p := r.partAt(pathLifted.to(number), stamp, false)
-	p.ExpiresAt = seconds(wall + MaxCeiling.Milliseconds())
+	p.ExpiresAt = seconds(wall + ceiling(t.flags()).Milliseconds())
 	return p
 }
 
@@ -140,7 +140,7 @@ func (r *partReader) unstamped(rec *Record, of *parents, slot uint8) bool {
 		// expiry minus MaxCeiling, and a record written before then expires at most one token lifetime later.
 		_, first := r.part(of[0], pathLifted.to(0))
 		_, second := r.part(of[1], pathLifted.to(0))
-		until = max(first, second) - uint32((MaxCeiling-r.check.view.policy.shortestLifetime())/time.Second)
+		until = max(first, second) - uint32(max(0, MaxCeiling-r.check.view.policy.shortestLifetime())/time.Second)
 	}
 	return rec.ExpiresAt > until
 }
@@ -217,7 +217,7 @@ func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 	for _, rule := range plan.Revocations {
 		if rule.shadow() {
 			if r.Below == nil || r.Below.Value == NoThreshold {
-				parts = append(parts, rule.lift(keyNumber(r.Match), stamp, wall))
+				parts = append(parts, rule.lift(t, keyNumber(r.Match), stamp, wall))
 			}
 			continue
 		}
@@ -239,7 +239,7 @@ func (t *Table) planWithdrawal(plan *Plan, r *Request, wall, now int64) error {
 			parts = reader.appendMarkers(parts, &rule, Match{}, wall)
 			rules = append(rules, rule)
 		}
-		parts = append(parts, rule.lift(0, stamp, wall))
+		parts = append(parts, rule.lift(t, 0, stamp, wall))
 	}
 	if r.Below != nil {
 		thresholds = slices.DeleteFunc(thresholds, func(n int64) bool { return n <= r.Below.Value })

@@ -7,8 +7,10 @@ const (
 	MaxAhead         = 5 * time.Second  // how far in the future a writer may set an issued-before cutoff
 	MaxAheadAbsolute = 60 * time.Second // hard limit for any cutoff or block timestamp, after skew is added
 	MaxAheadReported = 55 * time.Second // MaxAhead for a token issuer's own requests; see [Request.Reported]
-	MaxCeiling       = 400 * 24 * time.Hour
 )
+
+// MaxCeiling is how long a revocation may last, unless an issuer's lifetime is longer.
+const MaxCeiling = 400 * 24 * time.Hour
 
 // earliest is 2000-01-01 in Unix milliseconds. A smaller time was most likely given in seconds by mistake.
 const earliest = 946_684_800_000
@@ -88,6 +90,9 @@ func (r *Revocation) flags() uint16 {
 	if r.tagged {
 		flags |= flagTagged
 	}
+	if r.Class == ClassBlock && r.ExpiresAt > unblockExpiry(r.Value) {
+		flags |= flagLong
+	}
 	return flags
 }
 
@@ -166,7 +171,7 @@ func (p *Policy) planAll(r Request, now clocks) (Plan, error) {
 	switch _, family := r.Match.Get(tokenFamily); {
 	case family:
 		return Plan{}, &FieldError{Field: "match." + tokenFamily, Kind: "not_allowed", Limit: "only Rotate writes this claim"}
-	case min(now.wall, now.guarded) < 0 || now.from(MaxCeiling+2*MaxAheadAbsolute) > int64(maxExpiresAt)*1000:
+	case min(now.wall, now.guarded) < 0 || now.from(max(MaxCeiling, p.Ceiling)+2*MaxAheadAbsolute) > int64(maxExpiresAt)*1000:
 		return Plan{}, &FieldError{Field: "now", Kind: "out_of_range", ValueKind: "time", Limit: "1970 to 2104: the clock of this node is wrong"}
 	case r.Reason >= reasonCount:
 		return Plan{}, &FieldError{Field: "reason", Kind: "out_of_range", ValueKind: "integer", Limit: "a reason of the closed list"}
@@ -345,7 +350,7 @@ func (p *Policy) planBlock(r Request, now clocks) (Plan, error) {
 		rev.Class = ClassUnblock
 		rev.ExpiresAt = unblockExpiry(now.wall)
 	case r.ExpiresAt == 0:
-		rev.ExpiresAt = seconds(now.wall + p.Ceiling.Milliseconds())
+		rev.ExpiresAt = seconds(now.wall + max(min(p.Ceiling, MaxCeiling), p.maxTokenLifetime(r.Match)).Milliseconds())
 	case now.expired(r.ExpiresAt):
 		return Plan{AlreadyExpired: true}, nil
 	default:
@@ -354,8 +359,8 @@ func (p *Policy) planBlock(r Request, now clocks) (Plan, error) {
 	return Plan{Revocations: []Revocation{rev}}, nil
 }
 
-// longestBlock is the longest time between the timestamp of a block and its expiry, in milliseconds, under any ceiling.
+// longestBlock is the longest time between the timestamp of a block and its expiry, in milliseconds, without flagLong.
 const longestBlock = int64((MaxCeiling + MaxAheadAbsolute) / time.Millisecond)
 
-// unblockExpiry returns a Unix second by which every block that is older than stamp has expired.
+// unblockExpiry returns a Unix second by which every block without flagLong that is older than stamp has expired.
 func unblockExpiry(stamp int64) uint32 { return seconds(stamp + longestBlock) }

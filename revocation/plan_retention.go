@@ -44,7 +44,15 @@ func (p *Policy) retainFor(plan *Plan, r *Request, now clocks) bool {
 			"will count as a later login and be accepted near its exp. Revoke the token itself too. " + stopOutliving})
 		return false
 	}
+	if !c.hasIAT && !c.hasExp && c.expKind == "" && !s.ageless(c) {
+		plan.Notes = append(plan.Notes, Note{NoteOutlived, "the token has neither iat nor exp, and outlives this " +
+			"revocation: if you set " + lifetimeSetting + " to unlimited, revoke it again"})
+		return false
+	}
 	last, until := s.lastActive(c), int64(main.ExpiresAt)*1000
+	if s.MaxTokenLifetime == Unlimited {
+		last = min(last, now.wall+Unlimited.Milliseconds())
+	}
 	if r.ExpiresAt == 0 && last > until+now.slack/2 { // a deadline that the caller has stated is never changed
 		until = max(until, min(last, now.wall+p.Ceiling.Milliseconds()))
 		for i := range plan.Revocations {
@@ -71,7 +79,7 @@ func (s *Settings) lastActive(c *Claims) int64 {
 	switch {
 	case s.dated(c):
 		return min(last, s.issued(c)+s.retention(c, s.issued(c)))
-	case !c.hasExp:
+	case !c.hasExp && !s.ageless(c):
 		return 0
 	}
 	return last
@@ -83,9 +91,10 @@ func (s *Seen) undatedOutlive(p *Policy, m Match, until, now int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for name, t := range s.of(p, m) {
-		tooFar := t.Undated.Milliseconds() > p.settings(name).MaxTokenLifetime.Milliseconds()+earlyExp
-		// Seen caps lifetimes at MaxCeiling, so a token at that cap may really outlive any record.
-		if tooFar && (t.UndatedUntil > until || t.Undated >= MaxCeiling && t.UndatedUntil > now) {
+		limit := p.settings(name).MaxTokenLifetime
+		tooFar := limit != Unlimited && t.Undated.Milliseconds() > limit.Milliseconds()+earlyExp
+		// Seen caps lifetimes, so a token at that cap may really outlive any record.
+		if tooFar && (t.UndatedUntil > until || t.Undated >= p.longestSeen() && t.UndatedUntil > now) {
 			return true
 		}
 	}

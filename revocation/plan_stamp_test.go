@@ -127,3 +127,6 @@ func TestRefusedBlocks(t *testing.T) {
 		t.Errorf("a later one: %v", err)
 	}
 }
+
+// maxStamp is the largest timestamp of a block or unblock without flagLong.
+const maxStamp = int64(maxExpiresAt)*1000 - longestBlock

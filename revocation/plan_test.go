@@ -343,7 +343,7 @@ func TestPolicyBounds(t *testing.T) {
 		"negative ceiling":   {"ceiling", Policy{Ceiling: -1}},
 		"lifetime":           {"max_token_lifetime", Policy{Ceiling: time.Hour, Default: Settings{MaxTokenLifetime: time.Hour + 1}}},
 		"negative lifetime":  {"max_token_lifetime", Policy{Default: Settings{MaxTokenLifetime: -1}}},
-		"session":            {"max_session_lifetime", Policy{Default: Settings{MaxSessionLifetime: MaxCeiling + 1}}},
+		"session":            {"max_session_lifetime", Policy{Default: Settings{MaxSessionLifetime: Unlimited + 1}}},
 		"skew":               {"issuer_skew", Policy{Default: Settings{Skew: 55*time.Second + 1}}},
 		"negative skew":      {"issuer_skew", Policy{Default: Settings{Skew: -1}}},
 		"session claim":      {"claim name", Policy{Default: Settings{SessionClaim: "/a~"}}},

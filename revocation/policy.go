@@ -20,7 +20,7 @@ const (
 // Settings are the settings of an issuer. Zero fields mean the defaults.
 type Settings struct {
 	// MaxTokenLifetime is the longest lifetime of the issuer's tokens, exp - iat. A cutoff is kept that long. A token
-	// with a longer or unknown lifetime is Unknown. Default 24 h.
+	// with a longer or unknown lifetime is Unknown. Default 24 h; at most [Unlimited].
 	MaxTokenLifetime time.Duration
 	// MaxSessionLifetime is how long a session stays revoked if the request has no ExpiresAt. Default 30 days.
 	MaxSessionLifetime time.Duration
@@ -94,8 +94,10 @@ func (s Settings) withDefaults() Settings {
 // Policy configures how requests become revocations and how long tokens may live: the TTL ceiling, and the settings of
 // each issuer.
 type Policy struct {
-	Ceiling time.Duration // how far ahead ExpiresAt may be; default and maximum 400 days
-	Default Settings      // for issuers that are not listed
+	// Ceiling is how far ahead ExpiresAt may be. The default and maximum is 400 days. If it is not set and a lifetime is
+	// longer, it is 50 years.
+	Ceiling time.Duration
+	Default Settings // for issuers that are not listed
 	// Issuers maps exact names of issuers, and patterns, to settings; see [MatchIssuer]. "" stands for tokens without
 	// iss.
 	Issuers map[string]Settings
@@ -125,8 +127,11 @@ func ParsePolicy(b []byte) (Policy, error) {
 func (p *Policy) Validate() error {
 	if p.Ceiling == 0 {
 		p.Ceiling = MaxCeiling
+		if max(p.maxTokenLifetime(Match{}), p.maxSessionLifetime(Match{})) > MaxCeiling {
+			p.Ceiling = longCeiling
+		}
 	}
-	if p.Ceiling < time.Second || p.Ceiling > MaxCeiling {
+	if p.Ceiling < time.Second || p.Ceiling > MaxCeiling && p.Ceiling != longCeiling {
 		return &FieldError{Field: "ceiling", Kind: "out_of_range", ValueKind: "duration", Limit: "1 s to 400 days"}
 	}
 	var err error
@@ -191,14 +196,14 @@ func (p *Policy) check(s Settings) (Settings, error) {
 		return s, &FieldError{Field: field, Kind: "out_of_range", ValueKind: "duration", Limit: limit}
 	}
 	switch {
-	case s.MaxTokenLifetime < time.Second || s.MaxTokenLifetime > p.Ceiling:
+	case s.MaxTokenLifetime < time.Second || s.MaxTokenLifetime > min(p.Ceiling, Unlimited):
 		return bad("max_token_lifetime", "1 s to the ceiling")
-	case s.MaxSessionLifetime < time.Second || s.MaxSessionLifetime > p.Ceiling:
+	case s.MaxSessionLifetime < time.Second || s.MaxSessionLifetime > min(p.Ceiling, Unlimited):
 		return bad("max_session_lifetime", "1 s to the ceiling")
 	case s.Skew < 0 || s.Skew > MaxAheadAbsolute-MaxAhead:
 		return bad("issuer_skew", "0 to 55 s")
-	case s.LifetimeWithoutIAT < 0 || s.LifetimeWithoutIAT > s.MaxTokenLifetime:
-		return bad("lifetime_without_iat", "at most max_token_lifetime")
+	case s.LifetimeWithoutIAT < 0 || s.LifetimeWithoutIAT > s.MaxTokenLifetime || s.LifetimeWithoutIAT == Unlimited:
+		return bad("lifetime_without_iat", "at most max_token_lifetime, and not unlimited")
 	case s.Backdated < 0 || s.Backdated > maxBackdated:
 		return bad("backdated", "0 to 1 h")
 	}
@@ -263,7 +268,7 @@ func (p *Policy) IssuerNames() []string {
 //
 // Succeed matters when MaxTokenLifetime was raised. Cutoffs from before the change are evicted after the old lifetime,
 // and some are gone already. Tokens issued before the change therefore stay under the old limit: a token that lives
-// longer is Unknown, as it was before. The same holds for tokens issued up to [MaxAheadAbsolute] after the change,
+// longer expires at that age. The same holds for tokens issued up to [MaxAheadAbsolute] after the change,
 // because cutoffs can be that far ahead. Old cutoffs cannot concern later tokens, which may live as long as the new
 // limit allows. Succeed changes no records, and other replicas need only p itself.
 //

@@ -1,6 +1,7 @@
 package revocation
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -10,7 +11,7 @@ import (
 // unknownTime is less than every cutoff, so every cutoff revokes a token whose time of issue is unknown.
 const unknownTime = math.MinInt64
 
-// tooLong is the lifetime, in milliseconds, above which a token counts as having no exp. No revocation is kept longer.
+// tooLong is the lifetime, in milliseconds, above which a token counts as having no exp.
 const tooLong = int64(MaxCeiling / time.Millisecond)
 
 // earlyExp is the clock skew, in milliseconds, by which the exp of a token without iat may exceed now plus the longest
@@ -18,47 +19,79 @@ const tooLong = int64(MaxCeiling / time.Millisecond)
 const earlyExp = int64(time.Minute / time.Millisecond)
 
 // checkLifetime returns the token's time of issue, and a cause if the token cannot be Active because its revocation may
-// already have been evicted. slack is the table's grace period. All times are in milliseconds.
-func (s *Settings) checkLifetime(c *Claims, now, slack int64) (issued int64, cause Cause) {
+// already have been evicted. slack is the table's grace period, and wall is [TableConfig.Wall]. All times are in
+// milliseconds.
+func (s *Settings) checkLifetime(c *Claims, now, slack int64, wall func() int64) (issued int64, cause Cause) {
 	issued = s.issued(c)
-	dated := s.dated(c)
+	dated, oneDate := s.dated(c), s.OneDate || s.AgesOut || s.MaxTokenLifetime == Unlimited
 	if c.hasExp && c.exp+slack < now {
-		if dated || s.OneDate || s.AgesOut {
+		if dated || oneDate {
 			return issued, CauseExpired
 		}
 		return issued, CauseLifetime
 	}
+	oldest, life := issued, s.lifetime(issued) // the earliest possible time of issue, and the longest possible lifetime
 	switch {
-	case dated && c.hasExp, s.OneDate, s.AgesOut:
-	default:
+	case !oneDate && (!dated || !c.hasExp):
 		return issued, CauseLifetime
-	}
-	oldest, life := issued, int64(0) // the earliest possible time of issue, and the longest possible lifetime
-	switch ends := c.hasExp && c.exp-c.iat <= tooLong; {
+	case s.ageless(c):
+		if c.expKind != "" || !s.keepsForever(c) {
+			cause = CauseLifetime
+		}
+		return issued, cause
 	case !dated:
-		life = s.lifetime(c.exp - s.MaxTokenLifetime.Milliseconds())
-		if stated := s.LifetimeWithoutIAT.Milliseconds(); stated > 0 {
-			life = min(life, stated)
+		longest := s.longestUndated()
+		if !c.hasExp || inFuture(c.exp-longest, now, wall) {
+			return issued, CauseLifetime
 		}
+		life = min(longest, s.lifetime(c.exp-longest))
 		oldest = c.exp - life
-		if !c.hasExp || oldest > now+earlyExp {
+		if life < longest && inFuture(oldest, now, wall) { // it outlives a former limit
+			oldest = c.exp - longest
+			if now-oldest > life {
+				return issued, CauseExpired
+			}
+		}
+	case !oneDate, !s.AgesOut && c.hasExp && c.exp-c.iat <= tooLong:
+		if c.exp-c.iat > s.MaxTokenLifetime.Milliseconds() {
 			return issued, CauseLifetime
 		}
-	case ends && !s.AgesOut, !s.OneDate && !s.AgesOut:
-		life = s.lifetime(issued)
-		if c.exp-c.iat > life {
-			return issued, CauseLifetime
-		}
-	default:
-		life = s.lifetime(issued)
-		if now-issued > life {
+		if c.exp-c.iat > life && now-issued > life { // up to that age, a former limit has lost no revocation
 			return issued, CauseExpired
 		}
+	case now-issued > life:
+		return issued, CauseExpired
 	}
-	if session := s.sessionLifetime(oldest); session < life && now-oldest > session && s.hasSession(c) {
-		return issued, CauseLifetime // the session may have been revoked so long ago that the record is gone
+	// The session may have been revoked so long ago that the record is gone.
+	switch session := s.sessionLifetime(oldest); {
+	case session >= life || now-oldest <= session || !s.hasSession(c):
+		return issued, CauseNone
+	case session < s.MaxSessionLifetime.Milliseconds(): // a former limit, so no setting can help any more
+		return issued, CauseExpired
 	}
-	return issued, CauseNone
+	return issued, CauseLifetime
+}
+
+// inFuture reports whether no token can have been issued at this time yet. Guarded time, now, cannot tell that alone,
+// because it lags after a pause.
+func inFuture(issued, now int64, wall func() int64) bool {
+	return issued > now+earlyExp && (wall == nil || issued > wall()+earlyExp)
+}
+
+// longestUndated returns the longest lifetime, in milliseconds, of a token without iat.
+func (s *Settings) longestUndated() int64 {
+	return cmp.Or(s.LifetimeWithoutIAT, s.MaxTokenLifetime).Milliseconds()
+}
+
+// ageless reports whether c is accepted although nothing bounds its age. Former limits do not apply to it, because they
+// would reject new tokens too, for ever.
+func (s *Settings) ageless(c *Claims) bool {
+	return s.MaxTokenLifetime == Unlimited && s.issued(c) == unknownTime
+}
+
+// keepsForever reports whether no revocation that concerns c is evicted because of its age.
+func (s *Settings) keepsForever(c *Claims) bool {
+	return s.MaxTokenLifetime == Unlimited && (s.MaxSessionLifetime == Unlimited || !s.hasSession(c))
 }
 
 // dated reports whether c.iat is the token's time of issue. Some frameworks keep orig_iat through all renewals, so it
@@ -100,6 +133,8 @@ func (p *Policy) Hint(c *Claims, cause Cause) string {
 		return "a live revocation may mean this token: it names a claim that is an object or a rounded number here"
 	case cause == CauseAfter:
 		return "the request names a revocation, in Revokd-After, that this node does not have yet: ask again"
+	case cause == CauseExpired:
+		return p.expiredHint(c)
 	case cause != CauseLifetime:
 		return ""
 	case p.forgetsActor(c, s) && c.hasIAT:
@@ -110,16 +145,18 @@ func (p *Policy) Hint(c *Claims, cause Cause) string {
 		return "the token's exp is in milliseconds, but JWTs use seconds"
 	case c.expKind != "":
 		return "the token's exp is not a number: write it as a number of seconds"
+	case s.ageless(c):
+		return "the token has no iat, and revoked sessions are evicted: add iat, or set max_session_lifetime to unlimited"
 	case !c.hasIAT && !c.hasExp:
-		return "the token has neither iat nor exp: add exp to your tokens"
+		return "the token has neither iat nor exp: add exp to your tokens, or set " + lifetimeSetting + " to unlimited"
 	case c.hasIAT && c.hasExp && c.exp-c.iat > longest.Milliseconds(), !c.hasIAT && !oldSession:
 		return fmt.Sprintf("the token may live longer than the %s set for its issuer: raise %s of the issuer, or --token-lifetime", longest, setting)
-	case !c.hasExp:
+	case !c.hasExp && !oldSession:
 		return "the token has no exp: add exp to your tokens"
 	case oldSession:
 		return fmt.Sprintf("the session may be older than the %s for which revoked sessions are kept: raise max_session_lifetime of the issuer", s.MaxSessionLifetime)
 	}
-	return "max_token_lifetime was raised after the token was issued, or is lower on another node: renew the token, and use the same value on all nodes"
+	return "the token may live longer than its issuer's tokens may: raise " + lifetimeSetting
 }
 
 // forgetsActor reports whether revocations of one of the token's actors are evicted while the token could still be
@@ -129,13 +166,14 @@ func (p *Policy) forgetsActor(c *Claims, s *Settings) bool {
 	if c.hasIAT {
 		youngest = c.iat
 	}
-	if _, cause := s.checkLifetime(c, youngest, 0); cause == CauseLifetime { // the token is never Active
+	if _, cause := s.checkLifetime(c, youngest, 0, nil); cause == CauseLifetime { // the token is never Active
 		return false
 	}
 	issued := s.earliest(c)
 	own := s.retention(c, issued)
 	return slices.ContainsFunc(c.actors(), func(a *Claims) bool {
-		return p.settings(a.Issuer()).retention(a, issued) < own
+		its := p.settings(a.Issuer())
+		return its.retention(a, issued) < own || s.ageless(c) && !its.keepsForever(a)
 	})
 }
 
@@ -198,14 +236,4 @@ func (s *Settings) hasSession(c *Claims) bool {
 func (p *Policy) IssuedAt(c *Claims) (ms int64, ok bool) {
 	ms = p.settings(c.Issuer()).issued(c)
 	return ms, ms != unknownTime
-}
-
-// End returns the last time at which a token can be Active, in Unix milliseconds, or math.MaxInt64 if it never ends. If
-// a setting ends the token before its exp, hint names it. For revokd's own packages only.
-func (p *Policy) End(c *Claims) (ms int64, hint string) {
-	ms = p.settings(c.Issuer()).lastActive(c)
-	if ms == 0 || c.hasExp && ms >= c.exp {
-		return ms, ""
-	}
-	return ms, "raise --token-lifetime (max_token_lifetime in an issuers file)"
 }

@@ -13,8 +13,6 @@ const RecordSize = 40
 const (
 	maxSlack     = 24 * time.Hour
 	maxExpiresAt = ^uint32(0) - uint32(maxSlack/time.Second)
-	// maxStamp is the largest timestamp of a block or unblock, such that the blocks it lifts expire by maxExpiresAt.
-	maxStamp = int64(maxExpiresAt)*1000 - longestBlock
 )
 
 // Class is the rule of a record. Numbers may be added but never changed. A node stores and forwards classes that it
@@ -166,7 +164,7 @@ func (r Record) Plausible(wall int64) error {
 	switch {
 	case r.Class.known() && r.Class != ClassBelow && r.Value > ahead:
 		return &FieldError{Field: "value", Kind: "out_of_range", ValueKind: "time", Limit: "at most 60 s ahead"}
-	case int64(r.ExpiresAt)*1000 > ahead+(MaxCeiling+MaxAheadAbsolute).Milliseconds():
+	case int64(r.ExpiresAt)*1000 > ahead+(ceiling(r.Flags)+MaxAheadAbsolute).Milliseconds():
 		return &FieldError{Field: "expires_at", Kind: "out_of_range", ValueKind: "time", Limit: "at most 400 days ahead"}
 	}
 	return nil
@@ -177,7 +175,7 @@ func (r Record) Plausible(wall int64) error {
 // be compared with them.
 func (r Record) RetainUntil() uint32 {
 	if r.Class.group() == ClassBlock {
-		return unblockExpiry(r.Value)
+		return seconds(r.Value + r.blockRetention())
 	}
 	return r.ExpiresAt
 }
@@ -197,7 +195,7 @@ func (r Record) valid() error {
 		return fmt.Errorf("%w: ExpiresAt is out of range", ErrRecord)
 	case r.Class.known() && r.Class != ClassBelow && !inTimeRange(r.Value):
 		return fmt.Errorf("%w: the value of a %s is not a time", ErrRecord, r.Class)
-	case r.Class.group() == ClassBlock && (r.Value > maxStamp || r.ExpiresAt > r.RetainUntil()):
+	case r.Stamped() && (r.Value+r.blockRetention() > int64(maxExpiresAt)*1000 || r.ExpiresAt > r.RetainUntil()):
 		return fmt.Errorf("%w: the stamp and ExpiresAt of a %s do not fit together", ErrRecord, r.Class)
 	}
 	return nil

@@ -263,7 +263,7 @@ func (t *Table) HeldMark(r *Refresh, now int64) (held Record, dot uint64) {
 // PlanMark returns the plan that stores m in place of held, the family's current record. The new record lasts until the
 // token expires, plus grace. For revokd's own packages only.
 func (t *Table) PlanMark(r *Refresh, m Mark, held Record, grace time.Duration, now int64) Plan {
-	c, latest := r.Claims, now+MaxCeiling.Milliseconds()
+	c, latest := r.Claims, now+ceiling(t.flags()).Milliseconds()
 	end := c.exp
 	if !c.hasExp || end > latest { // without a usable exp, MaxTokenLifetime ends the token
 		end = now + t.Policy().settings(c.Issuer()).MaxTokenLifetime.Milliseconds()

@@ -23,17 +23,22 @@ type TableConfig struct {
 	Slack  time.Duration   // default 10 min
 	Store  ttlstore.Config // limits and memory
 	Policy Policy
+	// Wall returns the wall clock in Unix milliseconds. It decides whether the exp of a token without iat is too far
+	// ahead, because the time of a check may lag. If it is nil, that time decides.
+	Wall func() int64
 }
 
 // Table holds the live records of a replica and answers checks. Create it with [NewTable].
 type Table struct {
 	slack uint32 // seconds
+	wall  func() int64
 	store *ttlstore.Store
 	view  atomic.Pointer[view]
 
 	changes atomic.Pointer[Changes] // nil until the first call of Changes
 
 	reopened atomic.Bool // a record with flagReopened was merged; until then, writes need not look for withdrawals
+	long     atomic.Bool // a record with flagLong was merged
 
 	sharedCandidates sharedCandidates
 	lastShared       atomic.Pointer[lastShared]
@@ -63,7 +68,7 @@ func NewTable(cfg TableConfig) (*Table, error) {
 	if cfg.Ring == (Ring{}) {
 		cfg.Ring = NewRing(cfg.Key)
 	}
-	t := &Table{slack: uint32((cfg.Slack + time.Second - 1) / time.Second), store: store}
+	t := &Table{slack: uint32((cfg.Slack + time.Second - 1) / time.Second), store: store, wall: cfg.Wall}
 	t.view.Store((&view{policy: &cfg.Policy}).next(cfg.Ring, nil))
 	return t, nil
 }
@@ -171,6 +176,12 @@ func addSat(a, b uint32) uint32 {
 
 // Record is [Ring.Record] for the ring in force. It is faster if the table knows the shape.
 func (t *Table) Record(r Revocation) Record {
+	rec := t.record(r)
+	rec.Flags |= t.flags()
+	return rec
+}
+
+func (t *Table) record(r Revocation) Record {
 	if r.stored != nil {
 		return r.stored.record(&r)
 	}
@@ -306,6 +317,9 @@ func (t *Table) Merge(r Record, dot uint64, now int64, limited bool) (Delta, err
 	if r.Class == ClassDeny && r.Flags&flagReopened != 0 {
 		t.reopened.Store(true)
 	}
+	if r.Flags&flagLong != 0 && !t.long.Load() {
+		t.long.Store(true)
+	}
 	var d Delta
 	var refused error
 	key := ttlstore.Key{Hi: r.Fingerprint.Hi, Lo: r.Fingerprint.Lo}
@@ -397,7 +411,7 @@ func (t *Table) unpack(it *ttlstore.Item, s *shape) Record {
 		ExpiresAt: it.Deadline - t.slack, Class: Class(meta >> 24), Reason: Reason(meta >> 16), Flags: uint16(meta),
 	}
 	if r.Class.group() == ClassBlock {
-		latest := int64(r.ExpiresAt)*1000 - longestBlock // the block's timestamp, rounded up to a second
+		latest := int64(r.ExpiresAt)*1000 - r.blockRetention() // the block's timestamp, rounded up to a second
 		r.Value = latest - int64(uint32(latest)-uint32(it.Data[0]))
 		r.ExpiresAt = uint32(it.Data[0] >> 32)
 	}

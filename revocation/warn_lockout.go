@@ -74,11 +74,18 @@ func (a *ages) skewed(stated time.Duration) bool {
 	return a.Stated == stated && a.Short > 0 && 2*a.Short >= a.Long
 }
 
+// longestSeen is the cap of the lifetimes in a [Seen].
+func (p *Policy) longestSeen() time.Duration { return max(p.Ceiling, MaxCeiling) }
+
 // describeTimes records whether a token has iat and, if not, its remaining lifetime. The caller holds s.mu.
-func (s *Seen) describeTimes(t *seenTokens, c *Claims, stated time.Duration, now int64) {
-	left := time.Duration(min(c.exp-now, tooLong)) * time.Millisecond
+func (s *Seen) describeTimes(t *seenTokens, p *Policy, c *Claims, now int64) {
+	settings := p.settings(c.Issuer())
+	if settings.cutShort(c) {
+		s.noteCut(t, settings, settings.retention(c, settings.issued(c)), now)
+	}
+	left := time.Duration(min(settings.lastActive(c)-now, p.longestSeen().Milliseconds())) * time.Millisecond
 	s.set(&t.Dated, c.hasIAT)
-	if c.hasIAT || !c.hasExp || left <= 0 {
+	if c.hasIAT || left <= 0 || settings.ageless(c) && settings.machine(c) {
 		return
 	}
 	if left > t.Undated+t.Undated/8 {
@@ -87,7 +94,7 @@ func (s *Seen) describeTimes(t *seenTokens, c *Claims, stated time.Duration, now
 	if until := now + left.Milliseconds(); until > t.UndatedUntil { // rounded up, so that s is saved less often
 		t.UndatedUntil, s.changed = until+left.Milliseconds()/8, true
 	}
-	if stated > 0 {
+	if stated := settings.LifetimeWithoutIAT; stated > 0 && c.hasExp {
 		t.ages.add(stated, left, c.exp)
 	}
 }
@@ -145,7 +152,7 @@ func onlyIfStated(stated time.Duration) string {
 // remaining lifetime that was seen, or 0. For revokd's own packages only.
 func UndatedAdvice(left time.Duration) string {
 	advice := "the tokens have no iat in seconds: add it, or " + stateLifetime + " when you start the node"
-	if left > 0 {
+	if left > 0 && left < Unlimited {
 		advice += fmt.Sprintf("; the longest remaining lifetime so far was %s", left.Round(time.Second))
 	}
 	return advice

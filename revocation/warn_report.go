@@ -6,7 +6,6 @@ import (
 	"math/bits"
 	"slices"
 	"strings"
-	"time"
 	"unicode"
 )
 
@@ -89,7 +88,7 @@ func (t *seenTokens) version() uint64 {
 	for _, k := range t.Kinds {
 		until += uint64(k.Until)
 	}
-	return uint64(n) + until + uint64(t.Undated) + uint64(t.UndatedUntil) + t.Actors.version()
+	return uint64(n) + until + uint64(t.Undated) + uint64(t.UndatedUntil+t.CutSeen) + t.Actors.version()
 }
 
 // Merge adds a report to s. A repeated report changes nothing, so nodes can pass reports on. The sender is not trusted:
@@ -112,7 +111,7 @@ func (s *Seen) Merge(p *Policy, report []byte, now int64) {
 		s.mergeNames(t, r)
 		s.mergeRoles(t, r)
 		s.mergeKinds(t, r, now)
-		s.mergeTimes(t, r, p.settings(name).LifetimeWithoutIAT, now)
+		s.mergeTimes(t, r, p, name, now)
 		t.mergeVersions(r)
 		if r.Actors != nil {
 			if t.Actors == nil {
@@ -158,12 +157,16 @@ func (s *Seen) mergeRoles(t *seenTokens, r *reported) {
 	}
 }
 
-func (s *Seen) mergeTimes(t *seenTokens, r *reported, stated time.Duration, now int64) {
+func (s *Seen) mergeTimes(t *seenTokens, r *reported, p *Policy, issuer string, now int64) {
+	stated, longest := p.settings(issuer).LifetimeWithoutIAT, p.longestSeen()
+	if r.CutAge > 0 && r.CutSeen > now-cutShown && r.CutSeen < now+cutShown {
+		s.noteCut(t, p.settings(issuer), r.CutAge, r.CutSeen)
+	}
 	s.set(&t.Dated, r.Dated)
-	if left := min(r.Undated, MaxCeiling); left > t.Undated {
+	if left := min(r.Undated, longest); left > t.Undated {
 		t.Undated, s.changed = left, true
 	}
-	if until := r.UndatedUntil; until > t.UndatedUntil && until < now+2*tooLong {
+	if until := r.UndatedUntil; until > t.UndatedUntil && until < now+2*longest.Milliseconds() {
 		t.UndatedUntil, s.changed = until, true
 	}
 	// Reports repeat, so adding their counts would count tokens twice. Take the newer counts, unless they are too few.

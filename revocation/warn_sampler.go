@@ -1,6 +1,7 @@
 package revocation
 
 import (
+	"math/bits"
 	"sync"
 	"sync/atomic"
 )
@@ -30,6 +31,7 @@ func kindOf(c *Claims) int {
 	// The user's claim and the first byte of the id cheaply tell most formats apart.
 	user := &c.known[placeUser]
 	format := 7*int(c.ranks[placeUser]) + 11*bit(len(user.s) == 36) + 3*bit(user.s == "" || user.s[0] <= '9')
+	format += bits.Len64(uint64(c.exp-c.iat) >> 26) // and so does the magnitude of a lifetime of days or more
 	// The claim count and the issuer's length cheaply tell most issuers apart, and most tokens with an extra claim.
 	kind := (format+len(c.others)+5*len(c.known[placeIssuer].s))<<5 | bit(c.hasIAT)<<4 |
 		has(placeUser)<<3 | has(placeSession)<<2 | has(placeClient)<<1 | has(placeTenant)

@@ -21,6 +21,10 @@ const (
 // claim that no token has would succeed without any effect. Methods may be called concurrently. For revokd's own
 // packages only.
 type Seen struct {
+	// OnCutShort gets the warning about tokens that end before their exp, at most twice a day for each issuer. It must
+	// be set before the first use, and must not call s. It may be nil.
+	OnCutShort func(warning string)
+
 	mu      sync.Mutex
 	issuers map[string]*seenTokens // by name in the policy
 	changed bool
@@ -46,6 +50,8 @@ type seenTokens struct {
 	Roles        [len(rolePlaces)]seenRole
 	UndatedUntil int64 // by this time the tokens without iat have expired, in Unix milliseconds
 
+	CutAge, CutSeen int64 `json:",omitempty"` // a token that ends at this age, before its exp, was seen at this time
+
 	// These fields cover only the tokens since the process started.
 	tokens   uint64
 	versions map[string]*uint64 // by claim: how many tokens had a whole number in it
@@ -66,6 +72,7 @@ func (s *Seen) Unmarshal(b []byte) {
 	defer s.mu.Unlock()
 	for name, t := range issuers {
 		if t != nil && s.issuers[name] == nil {
+			t.CutSeen = 0 // the lifetime may have been raised
 			s.issuers[name] = t
 		}
 	}
@@ -92,7 +99,7 @@ func (s *Seen) AddAs(p *Policy, c *Claims, refresh bool, now int64) {
 	defer s.mu.Unlock()
 	if t := s.add(p, c); t != nil {
 		s.describeRoles(t, c)
-		s.describeTimes(t, c, p.settings(c.Issuer()).LifetimeWithoutIAT, now)
+		s.describeTimes(t, p, c, now)
 		s.describeVersions(t, c)
 		s.describeKind(t, p, c, refresh || c.IsRefresh(), now)
 	}

@@ -297,7 +297,7 @@ func TestConfig(t *testing.T) {
 		"algorithm":           {Name: iss, KeysJSON: keys, Algorithms: []string{"none"}},
 		"leeway":              {Name: iss, KeysJSON: keys, Leeway: time.Hour},
 		"negative leeway":     {Name: iss, KeysJSON: keys, Leeway: -1},
-		"lifetime":            {Name: iss, KeysJSON: keys, MaxTokenLifetime: 401 * 24 * time.Hour},
+		"lifetime":            {Name: iss, KeysJSON: keys, MaxTokenLifetime: revocation.Unlimited + 1},
 		"keys are no JSON":    {Name: iss, KeysJSON: []byte("x")},
 		"no usable key":       {Name: iss, KeysJSON: []byte(`{"keys":[]}`)},
 		"encryption key":      {Name: iss, KeysJSON: []byte(strings.ReplaceAll(string(keys), `"sig"`, `"enc"`))},

@@ -50,7 +50,8 @@ type Config struct {
 	Require map[string]string
 	// Types lists the accepted values of typ in the header, such as at+jwt. Default: any, or none.
 	Types []string
-	// AllowNoExpiry accepts tokens that have iat and no exp, until they reach the longest lifetime that the nodes allow.
+	// AllowNoExpiry accepts tokens without exp, until they reach the longest lifetime that the nodes allow. They need
+	// iat unless that lifetime is unlimited.
 	AllowNoExpiry bool
 	// Algorithms lists the accepted algorithms, such as ES256. Default: all that fit the type of the key.
 	Algorithms []string

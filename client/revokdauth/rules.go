@@ -23,7 +23,7 @@ type rules struct {
 
 var (
 	errKID      = errors.New("the token has a kid, and neither Config.KeyID nor Config.NoKeyID is set")
-	errNoExpiry = errors.New("the token has no exp, which needs iat and Config.AllowNoExpiry")
+	errNoExpiry = errors.New("the token has no exp, which needs Config.AllowNoExpiry, and iat or an unlimited lifetime")
 	errRefresh  = errors.New("the token is a refresh token")
 )
 
@@ -58,8 +58,8 @@ func (r *rules) check(c *revocation.Claims) error {
 		return errRefresh
 	}
 	_, expires := c.ExpiresAt()
-	_, dated := c.IssuedAt() // with neither, no check could ever say that the token is active
-	if !expires && (!r.allowNoExpiry || !dated) {
+	_, dated := c.IssuedAt()
+	if !expires && (!r.allowNoExpiry || !dated && r.host.Limited(c.Issuer())) {
 		return r.advise(&r.expAdvice, errNoExpiry)
 	}
 	return nil

@@ -75,8 +75,8 @@ func (d *DomainConfig) validate(issuersFile string, dev bool) error {
 		return errors.New("--jwt-secret-file, --issuer, --jwks-url or --issuers: missing: a node needs to know who signs the tokens. " +
 			"Name a file with the secret or public key of your application, the URL of your identity provider or of its key set, or a file with several issuers. To try revokd without configuration, use --dev. " +
 			"A node for API keys only takes --no-issuer")
-	case d.TokenLifetime != 0 && (d.TokenLifetime < time.Second || d.TokenLifetime > revocation.MaxCeiling):
-		return errors.New("--token-lifetime: out of range: 1s to 400d")
+	case d.TokenLifetime != 0 && (d.TokenLifetime < time.Second || d.TokenLifetime > revocation.Unlimited):
+		return errors.New("--token-lifetime: out of range: 1s to 49y, or unlimited")
 	}
 	for _, c := range [][2]string{{"user", d.UserClaim}, {"session", d.SessionClaim}} {
 		if err := validClaim(c[0], c[1], len(given) > 0, issuersFile); err != nil {
@@ -132,15 +132,18 @@ func (d *DomainConfig) Verifier() (*token.Verifier, error) {
 
 // issuer converts d for the token verifier. ok is false if no flag configures an issuer.
 func (d *DomainConfig) issuer() (i token.Issuer, ok bool) {
-	lifetime := d.TokenLifetime
-	if lifetime == 0 {
+	lifetime, withoutIAT := d.TokenLifetime, d.TokenLifetime
+	switch lifetime {
+	case 0:
 		lifetime = defaultTokenLifetime
+	case revocation.Unlimited:
+		withoutIAT = 0
 	}
 	name := strings.TrimSuffix(d.Issuer, "/.well-known/openid-configuration") // users often paste the discovery URL
 	return token.Issuer{
 		Name: name, Discovery: d.Issuer != "", JWKSURL: d.JWKSURL, SecretFiles: d.SecretFiles, NoKeys: d.NoIssuer,
 		Secret: d.Secret, PublicKey: d.PublicKey,
-		MaxTokenLifetime: lifetime, LifetimeWithoutIAT: d.TokenLifetime,
+		MaxTokenLifetime: lifetime, LifetimeWithoutIAT: withoutIAT,
 		UserClaim: d.UserClaim, SessionClaim: d.SessionClaim,
 	}, len(d.given()) > 0
 }

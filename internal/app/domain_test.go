@@ -91,7 +91,7 @@ func TestDomainConflicts(t *testing.T) {
 		{DomainConfig{SecretFiles: []string{"a"}, Issuer: "https://id.example"}, "", false, "use a file with --issuers"},
 		{DomainConfig{TokenLifetime: time.Hour}, file, false, "max_token_lifetime"},
 		{DomainConfig{TokenLifetime: time.Hour}, "", true, "it needs --jwt-secret-file"},
-		{DomainConfig{Issuer: "https://id.example", TokenLifetime: 401 * 24 * time.Hour}, "", false, "out of range"},
+		{DomainConfig{Issuer: "https://id.example", TokenLifetime: 51 * year}, "", false, "out of range"},
 		{DomainConfig{JWKSURL: "https://login.microsoftonline.com/common/discovery/v2.0/keys"}, "", false, "Use --issuer"},
 		{DomainConfig{Issuer: "https://login.microsoftonline.com/common/v2.0"}, "", false, "Put the id of your tenant into it"},
 		{DomainConfig{Issuer: "https://login.microsoftonline.com/9188040d-6c67-4c5b-b112-36a304b66dad/v2.0"}, "", false, ""},

@@ -37,9 +37,9 @@ type issuerJSON struct {
 	Audiences          stringList   `json:"audiences"`
 	Leeway             jsonDuration `json:"leeway"`
 	Skew               jsonDuration `json:"skew"`
-	MaxTokenLifetime   jsonDuration `json:"max_token_lifetime"`
+	MaxTokenLifetime   Lifetime     `json:"max_token_lifetime"`
 	LifetimeWithoutIAT jsonDuration `json:"lifetime_without_iat"`
-	MaxSessionLifetime jsonDuration `json:"max_session_lifetime"`
+	MaxSessionLifetime Lifetime     `json:"max_session_lifetime"`
 	UserClaim          string       `json:"user_claim"`
 	SessionClaim       string       `json:"session_claim"`
 	ClientClaim        string       `json:"client_claim"`

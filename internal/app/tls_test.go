@@ -180,8 +180,8 @@ func TestNodesReplicateOverTLS(t *testing.T) {
 	n2 := start("n2", files["n2"], n1.url)
 	c2 := revokdv1connect.NewRevocationServiceClient(n2.client(files["n1"]), n2.url)
 	eventually(t, "n2 is ready", ready(c2))
-	week := fmt.Appendf(nil, `{"iss":"x","iat":%d,"exp":%d}`, time.Now().Add(-time.Hour).Unix(), time.Now().Add(6*24*time.Hour).Unix())
-	if res, err := c2.Check(t.Context(), connect.NewRequest(&revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Payload{Payload: week}})); err != nil || res.Msg.GetUnknownCause() != "lifetime" {
+	week := fmt.Appendf(nil, `{"iss":"x","iat":%d,"exp":%d}`, time.Now().Add(-25*time.Hour).Unix(), time.Now().Add(5*24*time.Hour).Unix())
+	if res, err := c2.Check(t.Context(), connect.NewRequest(&revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Payload{Payload: week}})); err != nil || res.Msg.GetUnknownCause() != "expired" {
 		t.Errorf("a token that lives longer than n1 keeps cutoffs: %v %v", res, err)
 	}
 	revoke("s1")

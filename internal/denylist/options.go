@@ -10,7 +10,10 @@ import (
 )
 
 // Now is the time by a node's two clocks, in Unix milliseconds. They differ after the wall clock has jumped.
-type Now struct{ Wall, Guarded int64 }
+type Now struct {
+	Wall, Guarded int64
+	Ceiling       time.Duration // of the node's policy, which may raise [Longest]
+}
 
 // Options are the conditions and the expiry of SET, GETEX, EXPIRE and their variants.
 type Options struct {
@@ -123,7 +126,7 @@ func (c *Command) expireOptions(args [][]byte, now Now) (o Options, err error) {
 }
 
 // Longest caps the TTL of a revocation, in milliseconds. Some applications state ten years and mean for ever, and no
-// token that revokd accepts lives longer than this.
+// token that revokd accepts lives longer than this, unless [Now.Ceiling] is higher.
 const Longest = int64((revocation.MaxCeiling - time.Hour) / time.Millisecond)
 
 // Deadline converts an expiry argument into Unix milliseconds. unit is EX, PX, EXAT or PXAT, as in SET.
@@ -142,7 +145,7 @@ func (c *Command) Deadline(text []byte, unit string, now Now) (ms int64, err err
 			ms += max(now.Wall, now.Guarded)
 		}
 		if ms >= Year2000 { // a smaller number means that the client has used the wrong unit
-			return min(ms, min(now.Wall, now.Guarded)+Longest), nil
+			return min(ms, min(now.Wall, now.Guarded)+max(Longest, (now.Ceiling-time.Hour).Milliseconds())), nil
 		}
 	}
 	return 0, Error("ERR invalid expire time in '" + strings.ToLower(c.Name) + "' command")

@@ -106,7 +106,7 @@ func (t *Trial) Try(args [][]byte, now int64) (r Result) {
 		return r
 	}
 	r.Key = args[1]
-	o, err := cmd.Options(args, Now{now, now})
+	o, err := cmd.Options(args, Now{Wall: now, Guarded: now})
 	s := step{Trial: t, Result: &r, cmd: cmd, Options: o, now: now}
 	for at := 1; at == 1 || cmd.keyStep > 0 && at+cmd.valueOffset < len(args); at += max(cmd.keyStep, 1) {
 		s.key = args[at]

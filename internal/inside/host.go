@@ -17,6 +17,8 @@ type Host interface {
 	Freshness() Freshness
 	// UserClaim returns the claim that names the users of an issuer. It may not be known until a node has answered.
 	UserClaim(issuer string) (claim string, known bool)
+	// Limited reports whether the tokens of an issuer are known to have a limited lifetime.
+	Limited(issuer string) bool
 	Policy() *revocation.Policy
 	Logger() hclog.Logger
 	// AdviceLogger is Logger, or slog.Default if the client has no log. It is for what a developer must not miss.

@@ -217,7 +217,7 @@ var table = []row{
 	is(revocation.ErrNoRule, FailedPrecondition, "no_rule", "match", "nothing was taken back: no such rule is in force").
 		limit("the match that the rule was made with, and the threshold that is to remain, not the wrong one"),
 	is(node.ErrEarlierNode, FailedPrecondition, "earlier_node", "",
-		"nothing was withdrawn: not every node is known to run a release with withdrawals"),
+		"nothing was written: not every node is known to run a release with withdrawals and lifetimes above 400 days"),
 	is(ErrTooLarge, InvalidArgument, "too_large", "body", "the request's message is too large"),
 	is(ErrSlow, DeadlineExceeded, "timeout", "body", "the request did not arrive in time"),
 	is(ErrBody, Canceled, "canceled", "body", "the request could not be read to its end"),

@@ -229,9 +229,10 @@ func (a *Answer) settle() {
 	}
 }
 
-// Hint says which setting or claim would let the token of an Unknown answer be checked. It is empty if none would.
+// Hint says which setting or claim would let the token of an Unknown answer be checked, or has made it expire. It is
+// empty if there is none.
 func (c *Checker) Hint(a *Answer) string {
-	if a.Status != Unknown || a.claims == nil {
+	if a.Status != Unknown && a.Status != Expired || a.claims == nil {
 		return ""
 	}
 	return c.replica.Policy().Hint(a.claims, a.Verdict.Cause)

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -110,6 +111,10 @@ func (p *logoutPlan) endSuccessors(t *presented) {
 func (p *logoutPlan) endToken(c *revocation.Claims) {
 	o := Order{Target: ByLogout, Scope: ScopeToken, Request: revocation.Request{Token: c}}
 	o.Err = p.writer.oneToken(c, &o, &o.Request)
+	if p.policy.TokenRepeats(c) {
+		o.Err = refusal.Because(&node.LockoutError{}, "the token has no iat, exp or unique jti, so the next login may "+
+			"get the same one: add iat to the tokens. To reject this token for good, revoke it")
+	}
 	if o.Err == nil && p.writer.node.Upgraded() { // earlier releases would miss it in a lookup by jti
 		place := p.policy.LogoutToken(c, revocation.Place{Match: o.Match, Also: o.Also})
 		o.Match, o.Also = place.Match, place.Also

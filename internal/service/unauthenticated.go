@@ -71,7 +71,7 @@ func (w *Writer) fullHour(seconds uint32) int64 {
 	switch up, ceiling := (int64(seconds)*1000+hour-1)/hour*hour, w.node.Policy().Ceiling; {
 	case up <= wall+ceiling.Milliseconds():
 		return up
-	case ceiling == revocation.MaxCeiling: // the session has no known end, so rounding down is as good
+	case ceiling >= revocation.MaxCeiling: // the session has no known end, so rounding down is as good
 		return up - hour
 	}
 	return 0

@@ -49,7 +49,9 @@ func (c *Checker) verifyByBothClocks(ctx context.Context, raw string, s *shortcu
 	}
 	t, err := c.verifier.Verify(ctx, raw, wall)
 	if !believed {
-		if _, guarded := c.verifier.Verify(ctx, raw, c.replica.Now()); timely(err) != timely(guarded) {
+		_, guarded := c.verifier.Verify(ctx, raw, c.replica.Now())
+		// Guarded time lags after a pause, so it does not judge whether a token is from the future.
+		if timely(err) != timely(guarded) && !errors.Is(guarded, token.ErrNotYetValid) {
 			return nil, node.ErrClock
 		}
 	}

@@ -58,7 +58,7 @@ func duration(d time.Duration) string {
 	if d == 0 {
 		return ""
 	}
-	return d.String()
+	return revocation.FormatLifetime(d)
 }
 
 var fields = []field{
@@ -88,7 +88,7 @@ func (f *field) unset(s *revocation.Settings, flags bool) bool {
 	case f.key != lifetime:
 		return f.get(s) == ""
 	case flags: // the verifier has filled in the default lifetime, and --token-lifetime sets both fields
-		return s.LifetimeWithoutIAT == 0
+		return s.LifetimeWithoutIAT == 0 && s.MaxTokenLifetime != revocation.Unlimited
 	}
 	return s.MaxTokenLifetime == revocation.DefaultMaxTokenLifetime
 }

@@ -38,6 +38,7 @@ func Encode(r revocation.Record) (out replication.Record) {
 func RetainUntil(rec *replication.Record) uint32 {
 	return revocation.Record{
 		Value: int64(binary.BigEndian.Uint64(rec[16:])), ExpiresAt: binary.BigEndian.Uint32(rec[32:]), Class: revocation.Class(rec[36]),
+		Flags: binary.BigEndian.Uint16(rec[38:]),
 	}.RetainUntil()
 }
 

@@ -197,8 +197,8 @@ func DomainFlags(flags *pflag.FlagSet, d *app.DomainConfig, issuers *string) {
 	flags.Var(&cmdutil.ListFlag{To: &d.SecretFiles, Files: true}, "jwt-secret-file", "file with the secret or the public key for your application's tokens; may be repeated, and then each key is accepted")
 	flags.StringVar(&d.Issuer, "issuer", "", "URL of the identity provider that issues the tokens (their iss); discovery finds its keys")
 	flags.StringVar(&d.JWKSURL, "jwks-url", "", "URL of the JWKS for the tokens, whatever their iss is")
-	flags.Var(&cmdutil.DurationFlag{To: &d.TokenLifetime}, "token-lifetime",
-		"lifetime of the tokens, such as 30m or 30d; needed for tokens without iat (default 90d)")
+	flags.Var((*app.Lifetime)(&d.TokenLifetime), "token-lifetime",
+		"lifetime of the tokens, such as 30m, 30d, 10y or unlimited; needed for tokens without iat (default 90d)")
 	flags.StringVar(&d.UserClaim, "user-claim", "", "claim that names the user in the tokens, such as userId or /user/id (default: sub, or what frameworks use in its place)")
 	flags.StringVar(&d.SessionClaim, "session-claim", "", "claim that names the session in the tokens (default: sid, or what frameworks use in its place)")
 	cmdutil.FileVar(flags, issuers, "issuers", "", `JSON file with several issuers: {"issuers":[{"issuer":"https://id.example","discovery":true}]}`)

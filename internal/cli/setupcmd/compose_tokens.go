@@ -138,7 +138,7 @@ func (s tokenSettings) validate() (keys string, err error) {
 	if s.Signer.KeyFile != "" {
 		d.SecretFiles = []string{s.Signer.KeyFile}
 	}
-	lifetime := cmdutil.DurationFlag{To: &d.TokenLifetime}
+	lifetime := (*app.Lifetime)(&d.TokenLifetime)
 	if err := lifetime.Set(cmp.Or(s.Lifetime, "0s")); err != nil {
 		return "", fmt.Errorf("--token-lifetime: %w", err)
 	}

@@ -28,6 +28,7 @@ import (
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/pki"
 	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/revocation"
 )
 
 // Names of the files that setup makes for each node, beside its certificate.
@@ -452,7 +453,7 @@ func (n *newCluster) shared() (files map[string][]byte, settings map[string]any,
 		settings["session-claim"] = n.domain.SessionClaim
 	}
 	if n.domain.TokenLifetime != 0 {
-		settings["token-lifetime"] = n.domain.TokenLifetime.String()
+		settings["token-lifetime"] = revocation.FormatLifetime(n.domain.TokenLifetime)
 	}
 	return files, settings, nil
 }

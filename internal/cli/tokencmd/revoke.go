@@ -212,7 +212,7 @@ func blockCommand(c *cmdutil.Env) *cobra.Command {
 		Short: "Deny every matching token, old or new, until unblock",
 		Long: `Deny every matching token, whenever it was issued, until "revokd unblock" or the deadline. Use it
 for a suspended user, or for a client application that must not come back. By default a block expires
-after the longest time that the node allows (400 days).`,
+after 400 days, or after the token lifetime if that is longer.`,
 		Example: `  revokd block --user mallory --reason user-suspended
   revokd block --issuer https://id.example --client web --ttl 30d`,
 		Args: namedByFlag,
@@ -240,7 +240,7 @@ after the longest time that the node allows (400 days).`,
 		},
 	}
 	match.add(cmd)
-	expiry.add(cmd, "when the block expires (default: after 400 days, or the ceiling of the node)")
+	expiry.add(cmd, "when the block expires (default: after 400 days, or a longer token lifetime)")
 	write.add(cmd)
 	c.AddClientFlags(cmd)
 	return cmd

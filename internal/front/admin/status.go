@@ -99,6 +99,9 @@ func (f *Front) notes(st node.Status) []*pb.Note {
 	for _, text := range f.node.Differences() {
 		add("settings", "%s", text)
 	}
+	for _, text := range f.node.LifetimeWarnings() {
+		add("lifetime", "%s", text)
+	}
 	for _, text := range f.cfg.Writer.Warnings() {
 		add("logouts_failing", "%s", text)
 	}

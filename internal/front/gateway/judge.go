@@ -16,6 +16,7 @@ import (
 type decision struct {
 	answer     service.Status // may also be one of the gateway's own values, required and unchecked
 	cause      string         // why the answer is Unknown
+	agedOut    bool           // a lifetime setting has ended a token before its exp
 	user       string
 	deadCookie string   // the name of a cookie that the browser should remove
 	origin     []string // the request's Origin if --gateway-origins lists it; for the CORS headers
@@ -162,6 +163,8 @@ func (e *evaluation) check(ctx context.Context, text service.Text) service.Statu
 		return e.note(unchecked) // fail open only for these causes, which a client cannot provoke
 	case a.Status == service.Unknown:
 		e.cause = a.Cause
+	case cause == revocation.CauseExpired:
+		e.agedOut = e.agedOut || e.checker.Hint(&a) != ""
 	}
 	return e.note(a.Status)
 }

@@ -32,6 +32,9 @@ var forms = [unchecked + 1]form{
 	service.Unknown: newForm(http.StatusServiceUnavailable, "unknown", ""),
 }
 
+var agedOut = newForm(http.StatusUnauthorized, "expired",
+	"The access token has expired: it is older than the server's --token-lifetime or max_token_lifetime")
+
 func newForm(status int, word, why string) form {
 	challenge := "Bearer" // RFC 6750, section 3
 	if why != "" {
@@ -70,10 +73,13 @@ func (g *Gateway) headers(d decision, set func(name string, value []string)) {
 // refusalHeaders sets the headers of a rejection, which a proxy forwards to the client. None echoes arbitrary client
 // input, because a proxy treats an oversized response as an outage.
 func refusalHeaders(d decision, set func(name string, value []string)) {
-	if d.answer == service.Unknown {
+	switch {
+	case d.answer == service.Unknown:
 		set("Retry-After", soon)
 		set("X-Revokd-Cause", []string{d.cause})
-	} else {
+	case d.answer == service.Expired && d.agedOut:
+		set("Www-Authenticate", agedOut.challenge)
+	default:
 		set("Www-Authenticate", forms[d.answer].challenge)
 	}
 	// CORS: without these headers a browser hides the response from pages of other origins. For a request with cookies

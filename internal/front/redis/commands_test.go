@@ -45,6 +45,7 @@ func (m moody) fails() error {
 func (moody) Attached(*service.Wanted) revocation.Attached { return revocation.Attached{} }
 func (moody) Issuers() []string                            { return nil }
 func (moody) Hint(*service.Answer) string                  { return "no\r\n+OK" }
+func (moody) Policy() *revocation.Policy                   { return new(revocation.Policy) }
 func (moody) Clocks() (wall, guarded int64)                { return 2 * denylist.Year2000, 2 * denylist.Year2000 }
 
 func (moody) Logout(

@@ -26,6 +26,7 @@ type Checker interface {
 	Attached(*service.Wanted) revocation.Attached
 	Clocks() (wall, guarded int64)
 	Issuers() []string
+	Policy() *revocation.Policy
 }
 
 // Writer is the part of [service.Writer] that a Server uses.

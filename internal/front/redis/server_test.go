@@ -27,6 +27,7 @@ type fake struct{ revoke func([]service.Order) }
 func (fake) Attached(*service.Wanted) revocation.Attached { return revocation.Attached{} }
 func (fake) Issuers() []string                            { return nil }
 func (fake) Hint(*service.Answer) string                  { return "" }
+func (fake) Policy() *revocation.Policy                   { return new(revocation.Policy) }
 func (fake) Clocks() (wall, guarded int64)                { return denylist.Year2000, denylist.Year2000 }
 
 func (fake) Logout(

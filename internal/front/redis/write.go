@@ -162,6 +162,7 @@ func reuse[T any](s []T) []T {
 // now returns the time for the expiries in a command.
 func (c *conn) now() (now denylist.Now) {
 	now.Wall, now.Guarded = c.server.cfg.Checker.Clocks()
+	now.Ceiling = c.server.cfg.Checker.Policy().Ceiling
 	return now
 }
 

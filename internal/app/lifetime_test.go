@@ -1,0 +1,26 @@
+package app
+
+import (
+	"encoding/json"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/revocation"
+)
+
+func TestLifetime(t *testing.T) {
+	for text, want := range map[string]time.Duration{
+		"30m": 30 * time.Minute, "3660d": 10 * year, "10y": 10 * year, "10 Years": 10 * year, "P1Y": year,
+		"1.5y": year * 3 / 2, "unlimited": revocation.Unlimited, " 'Unlimited' ": revocation.Unlimited,
+		"50y": 0, "99999999999y": 0, "forever": 0, "y": 0, "-1y": 0, "": 0, "3600": 0,
+	} {
+		var flag, field, again Lifetime
+		errs := []error{flag.Set(text), json.Unmarshal([]byte(strconv.Quote(text)), &field), again.Set(flag.String())}
+		for i, got := range []Lifetime{flag, field, again} {
+			if got != Lifetime(want) || (errs[i] != nil) != (want == 0) {
+				t.Errorf("%q, way %d: %d, %v", text, i, got, errs[i])
+			}
+		}
+	}
+}

@@ -48,10 +48,10 @@ Exit codes: 0 no problem; 1 the test could not run; 2 wrong usage; 3 problems we
 			if err := r.dryRun(cmd.Context(), c); err != nil {
 				return err
 			}
+			r.ignore(ignored) // not later: a problem stops the test of the application, which must not pass then
 			if err := app.run(cmd.Context(), c, r); err != nil {
 				return err
 			}
-			r.ignore(ignored)
 			if err := c.PrintValue(r, r.print); err != nil || len(r.Problems) == 0 {
 				return err
 			}
@@ -60,7 +60,7 @@ Exit codes: 0 no problem; 1 the test could not run; 2 wrong usage; 3 problems we
 	}
 	cmd.Flags().StringArrayVar(&tokens, "token", nil, "same as an argument; @file reads it from a file, - from stdin")
 	cmd.Flags().StringVar(&refresh, "refresh-token", "", "the refresh token of the first login; also @file or -")
-	cmd.Flags().StringSliceVar(&ignored, "ignore", nil, "kinds of problems that you accept; they are shown as notes")
+	cmd.Flags().StringSliceVar(&ignored, "ignore", nil, "kinds of problems of the dry run to accept as notes")
 	app.addFlags(cmd)
 	c.AddClientFlags(cmd)
 	return []*cobra.Command{cmd}

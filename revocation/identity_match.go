@@ -188,13 +188,13 @@ func (p *Policy) Token(c *Claims) (Place, error) {
 	if id := c.known[placeID]; id.names() {
 		return Place{Match: with(map[string]Value{"jti": id})}, nil
 	}
-	if c.times.kind == KindMissing {
+	if c.times.kind == KindMissing && !p.settings(c.Issuer()).ageless(c) {
 		return Place{}, &FieldError{Field: "token", Kind: "not_allowed", Limit: "the token has neither jti, iat nor exp, so the next login gets the same token: add exp to your tokens"}
 	}
-	claims := map[string]Value{tokenMaybe: c.times}
+	claims := map[string]Value{tokenMaybe: *c.bothTimes()}
 	for _, place := range []int{placeSession, placeUser} {
 		if v := c.known[place]; v.names() {
-			claims = map[string]Value{knownClaims[place]: v, tokenTimes: c.times}
+			claims = map[string]Value{knownClaims[place]: v, tokenTimes: *c.bothTimes()}
 		}
 	}
 	byClaims := with(claims)

@@ -196,12 +196,12 @@ func (c *Claims) implied(place int8) *Value {
 		return &noIssuer
 	case placeTimes:
 		if !c.identified() {
-			return &c.times
+			return c.bothTimes()
 		}
 	case placeMaybe:
 		// Earlier releases know fewer fallback claims, so they may have revoked this token as one without a user.
 		if !c.identified() && !c.namesEarly(placeUser) && !c.namesEarly(placeSession) {
-			return &c.times
+			return c.bothTimes()
 		}
 	case placeNoKey:
 		if c.known[placeKey].kind == KindMissing {
@@ -222,6 +222,16 @@ func (c *Claims) implied(place int8) *Value {
 // identified reports whether the claims identify the token exactly: by jti, or by token.sha256.
 func (c *Claims) identified() bool {
 	return c.known[placeID].names() || c.known[placeSHA256].kind != KindMissing
+}
+
+// noTimes is the value of tokenTimes for a token with neither iat nor exp.
+var noTimes = Int(0)
+
+func (c *Claims) bothTimes() *Value {
+	if !c.hasIAT && !c.hasExp {
+		return &noTimes
+	}
+	return &c.times
 }
 
 // setTimes computes c.times, the value of tokenTimes, from iat and exp. It ignores orig_iat, as stored records do.

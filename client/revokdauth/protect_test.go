@@ -279,6 +279,18 @@ func TestClaimRules(t *testing.T) {
 	})
 }
 
+func TestUnlimitedLifetime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := revokdtest.New(t, revokdtest.WithTokenLifetime(revocation.Unlimited))
+		key := n.Token("alice", revokdtest.Claims{"exp": nil, "iat": nil})
+		protections["http"](n.Client, revokdauth.Config{Secret: n.Secret}).expect(t, "by default", key, 401)
+		p := protections["http"](n.Client, revokdauth.Config{Secret: n.Secret, AllowNoExpiry: true})
+		p.expect(t, "allowed", key, 200)
+		must(n.Client.RevokeToken(t.Context(), key))
+		p.expect(t, "revoked", key, 401)
+	})
+}
+
 // Behind middleware for another credential, FromContext gives the claims of the JWT.
 func TestInnerClaimsWin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -103,6 +103,7 @@ func TestConnectionFlags(t *testing.T) {
 
 	arguments := map[string][]string{ // of the commands that need any, one for each mode
 		"backup": {"DIR/backup"}, "block": {"--user ann"}, "unblock": {"--user ann"},
+		"doctor":      {"JWT"},
 		"blocks lift": {"00112233445566778899aabbccddeeff"},
 		"check":       {"JWT"}, "explain": {"JWT"}, "rotate": {"JWT"}, "logout": {"JWT", "--user ann"},
 		"revoke":   {"JWT", "--user ann --dry-run", "--from-file DIR/list"},

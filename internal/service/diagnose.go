@@ -59,7 +59,7 @@ func (w *Writer) Diagnose(ctx context.Context, by Call, tokens []string, refresh
 		if err != nil || d.Tokens[0].claims == nil {
 			return err
 		}
-		first := groupLogins(active, refresh, w.node.Now())
+		first := groupLogins(active, refresh, max(w.checker.Clocks()))
 		d.findRepeats(active)
 		for _, kind := range logoutKinds {
 			err = cmp.Or(err, w.tryLogout(ctx, by.Caller, d, kind, first, active))
@@ -113,7 +113,7 @@ func (w *Writer) examine(ctx context.Context, d *Diagnosis, raw string, refresh 
 		// Only the caller knows the token's age, and so whether the stated lifetime is right.
 		issued, dated := policy.IssuedAt(t.claims)
 		if _, own := t.claims.IssuedAt(); dated && !own {
-			age := time.Duration(w.node.Now()-issued) * time.Millisecond
+			age := time.Duration(max(w.checker.Clocks())-issued) * time.Millisecond
 			d.note(revocation.Note{Kind: revocation.NoteNeedsIAT, Message: fmt.Sprintf("%s has no iat, and counts as %s "+
 				"old. If it is newer, logouts reject the next login too: correct --token-lifetime", t.name, age.Round(time.Second))})
 		}

@@ -73,7 +73,7 @@ func TestUntilRevoked(t *testing.T) {
 	says("active", "check", key(91))
 	says("expires "+in(3650), "revoke", key(91))
 	says("never", "doctor", bob)
-	says("revoked", "logout", bob)
+	says("rule deny", "logout", bob)
 	says("the next login may get the same one", "logout", ann)
 	says("active", "check", ann)
 	says("rule block", "block", "--user", "ann")
@@ -84,7 +84,7 @@ func TestUntilRevoked(t *testing.T) {
 	}
 	start("--token-lifetime=unlimited", "--redis-addr", redis)
 	for _, raw := range []string{key(91), ann, bob} {
-		says("revoked", "check", raw)
+		says("revoked  rule", "check", raw)
 	}
 	says("unblocked", "unblock", "--user", "ann")
 	says("active", "check", ann)
@@ -104,4 +104,8 @@ func TestUntilRevoked(t *testing.T) {
 	says("repeat it", "status")
 	says("issue them again after", "check", key(92))
 	says("active", "check", ann)
+	says("rule deny", "revoke", ann)
+	says("revoked  rule", "check", ann)
+	says("revoked  rule", "check", "--claims", `{"sub":"ann"}`)
+	says("active", "check", sign(`{"sub":"ann","key":2}`))
 }

@@ -43,6 +43,9 @@ func TestTokensAfterDowntime(t *testing.T) {
 
 	// After a jump it is open which clock is right, where they differ.
 	now.Jump(time.Hour)
+	if r := ask(devissuer.Params{Claims: map[string]any{"nbf": now.Now().Unix()}}, now.Now()); !active(r) {
+		t.Errorf("a new login after a sleep: %s %s", r.Code, r.Text)
+	}
 	if r := ask(devissuer.Params{TTL: time.Minute}, now.Now().Add(-time.Hour)); r.Detail.GetKind() != "clock" || r.Retry == "" {
 		t.Errorf("a token that has expired by one clock only: %s %s", r.Code, r.Text)
 	}

@@ -131,7 +131,7 @@ func (n *Node) follow(ctx context.Context, name string, theirs *revocation.Polic
 	if same(held, next) || same(held, succeeded(held, theirs, soon)) {
 		return nil
 	}
-	n.log.Warn("another node has or had a lower max_token_lifetime, so older tokens that live longer expire by it here too", "node", name)
+	n.log.Warn("another node has or had a lower max_token_lifetime, so older tokens expire by it here too", "node", name)
 	if n.journal == nil {
 		n.blank.Store(false)
 		n.table.SetPolicy(next)

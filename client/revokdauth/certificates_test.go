@@ -34,7 +34,8 @@ func TestCertificateMap(t *testing.T) {
 		}
 		first := publish("a")
 		c := protections["http"](n.Client, revokdauth.Config{
-			JWKSURL: "https://id.example/keys", Issuer: "i", AnyAudience: true, HTTPClient: &http.Client{Transport: set},
+			JWKSURL: "https://id.example/keys", Issuer: "i", AnyAudience: true,
+			HTTPClient: &http.Client{Transport: set},
 		})
 		c.expect(t, "the first key", first, 200)
 		synctest.Wait()

@@ -554,7 +554,8 @@ func TestKeySet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, set := revokdtest.New(t), new(keySet)
 		cfg := revokdauth.Config{
-			JWKSURL: "https://id.example/keys", Issuer: "i", AnyAudience: true, HTTPClient: &http.Client{Transport: set},
+			JWKSURL: "https://id.example/keys", Issuer: "i", AnyAudience: true,
+			HTTPClient: &http.Client{Transport: set},
 		}
 		if _, err := revokdauth.New(n.Client, cfg); !errors.Is(err, token.ErrKeysUnavailable) {
 			t.Fatalf("without a key set: %v", err)

@@ -114,8 +114,9 @@ func (w *Writer) examine(ctx context.Context, d *Diagnosis, raw string, refresh 
 		issued, dated := policy.IssuedAt(t.claims)
 		if _, own := t.claims.IssuedAt(); dated && !own {
 			age := time.Duration(max(w.checker.Clocks())-issued) * time.Millisecond
-			d.note(revocation.Note{Kind: revocation.NoteNeedsIAT, Message: fmt.Sprintf("%s has no iat, and counts as %s "+
-				"old. If it is newer, logouts reject the next login too: correct --token-lifetime", t.name, age.Round(time.Second))})
+			d.note(revocation.Note{Kind: revocation.NoteNeedsIAT, Message: fmt.Sprintf(
+				"%s has no iat, and counts as %s old. If it is newer, logouts reject the next login too: "+
+					"correct --token-lifetime", t.name, age.Round(time.Second))})
 		}
 	}
 	return nil
@@ -148,7 +149,8 @@ func groupLogins(tokens []*DiagnosedToken, ofFirst string, now int64) *Diagnosed
 		if t.raw == ofFirst {
 			i = 0
 		}
-		t.Login = cmp.Or(1+slices.IndexFunc(access, func(a *DiagnosedToken) bool { return same(t.Session, a.Session) }), 1+i)
+		bySession := slices.IndexFunc(access, func(a *DiagnosedToken) bool { return same(t.Session, a.Session) })
+		t.Login = cmp.Or(1+bySession, 1+i)
 	}
 	return append(access, refresh...)[0]
 }

@@ -71,7 +71,8 @@ func (w *Writer) tryLogout(
 	case refused.Code == refusal.Unavailable, refused.Unexpected():
 		return failure
 	case refused.Code == refusal.PermissionDenied:
-		d.problemOnce(refused.Kind, k.words+" would fail: "+refused.Message, "use a credential that may log this user out")
+		d.problemOnce(refused.Kind, k.words+" would fail: "+refused.Message,
+			"use a credential that may log this user out")
 	case first.User.Claim == "" && k.others:
 		d.advice("no_user", k.words+" would fail: ", refused.Limit)
 	default: // the message may say that the logout was stored

@@ -21,7 +21,8 @@ func (f *Front) diagnose(ctx context.Context, r *server.Request, m *pb.DiagnoseR
 	answer := new(pb.DiagnoseResponse)
 	for i, t := range d.Tokens {
 		answer.Tokens = append(answer.Tokens, &pb.DiagnosedToken{
-			Refresh: t.Refresh, Login: int32(t.Login), Key: t.Key, UserClaim: t.User.Claim, SessionClaim: t.Session.Claim,
+			Refresh: t.Refresh, Login: int32(t.Login), Key: t.Key,
+			UserClaim: t.User.Claim, SessionClaim: t.Session.Claim,
 			SessionRepeats: t.Session.Repeats, IdClaim: t.Token.Claim, IdRepeats: t.Token.Repeats,
 			Endless: t.End > lastTimestamp,
 		})

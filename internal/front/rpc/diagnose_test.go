@@ -27,7 +27,9 @@ func signAll(t *testing.T, claims ...string) (tokens []string) {
 	return tokens
 }
 
-func diagnose(t *testing.T, f *apitest.Fixture, tokens []string, refresh string) (d *pb.DiagnoseResponse, kinds string) {
+func diagnose(
+	t *testing.T, f *apitest.Fixture, tokens []string, refresh string,
+) (d *pb.DiagnoseResponse, kinds string) {
 	t.Helper()
 	req := connect.NewRequest(&pb.DiagnoseRequest{Tokens: tokens, RefreshToken: refresh})
 	res, err := f.Client().Diagnose(t.Context(), req)
@@ -82,7 +84,10 @@ func TestDiagnose(t *testing.T) {
 		},
 
 		{name: "constant UUID in sid", claims: list{one, one}, problems: "repeated_session", locksOut: "session"},
-		{name: "constant UUID in jti", claims: list{`"jti":$1`, `"jti":$1,"n":2`}, problems: "repeated_jti", locksOut: "session"},
+		{
+			name: "constant UUID in jti", claims: list{`"jti":$1`, `"jti":$1,"n":2`},
+			problems: "repeated_jti", locksOut: "session",
+		},
 		{name: "word in sid", claims: list{`"sid":"web"`}, problems: "repeated_session"},
 		{name: "user in jti", claims: list{`"jti":"7"`}, problems: "repeated_jti"},
 		{name: "identical tokens", claims: list{`"jti":null`, `"jti":null`}, problems: "same_token"},
@@ -98,7 +103,10 @@ func TestDiagnose(t *testing.T) {
 		{name: "another user", claims: list{one, two + `,"sub":"8"`}, problems: "survives"},
 		{name: "constant user", claims: list{one + `,"sub":"login","username":"canary"`}, problems: "several_claims"},
 		{name: "list as session", claims: list{`"sid":["a"]`}, problems: "incomplete"},
-		{name: "clock ahead", claims: list{one + "," + at("iat", time.Minute)}, problems: "incomplete may_miss survives"},
+		{
+			name: "clock ahead", claims: list{one + "," + at("iat", time.Minute)},
+			problems: "incomplete may_miss survives",
+		},
 		{name: "no exp", claims: list{one + `,"exp":null`}, problems: "cut_short"},
 		{name: "too long", claims: list{at("exp", 48*time.Hour)}, problems: "lifetime"},
 		{name: "expired", claims: list{at("exp", -time.Second)}, problems: "expired"},
@@ -120,7 +128,7 @@ func TestDiagnose(t *testing.T) {
 				}
 				known := l.GetName() != "by_id" || !strings.HasSuffix(c.name, " user") // the user's id is 7
 				if known && (sweep.Full(t) || c.name == "careful") {
-					agrees(t, apitest.WithIssuers(t, c.issuer), l, slices.Compact(slices.Clone(tokens))) // a token counts once
+					agrees(t, apitest.WithIssuers(t, c.issuer), l, slices.Compact(slices.Clone(tokens)))
 				}
 			}
 			if problems != c.problems || strings.Join(locksOut, " ") != c.locksOut {

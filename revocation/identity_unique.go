@@ -80,8 +80,8 @@ func (p *Policy) SessionRepeats(c *Claims) bool {
 	return id.repeats()
 }
 
-// TokenRepeats reports whether c is accepted although nothing tells it from the token of the user's next login: no time,
-// and no id of its own. For revokd's own packages only.
+// TokenRepeats reports whether c is accepted although nothing tells it from the token of the user's next login: no
+// time, and no id of its own. For revokd's own packages only.
 func (p *Policy) TokenRepeats(c *Claims) bool {
 	if c.hasExp || !p.settings(c.Issuer()).ageless(c) {
 		return false

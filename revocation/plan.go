@@ -171,7 +171,8 @@ func (p *Policy) planAll(r Request, now clocks) (Plan, error) {
 	switch _, family := r.Match.Get(tokenFamily); {
 	case family:
 		return Plan{}, &FieldError{Field: "match." + tokenFamily, Kind: "not_allowed", Limit: "only Rotate writes this claim"}
-	case min(now.wall, now.guarded) < 0 || now.from(max(MaxCeiling, p.Ceiling)+2*MaxAheadAbsolute) > int64(maxExpiresAt)*1000:
+	case min(now.wall, now.guarded) < 0,
+		now.from(max(MaxCeiling, p.Ceiling)+2*MaxAheadAbsolute) > int64(maxExpiresAt)*1000:
 		return Plan{}, &FieldError{Field: "now", Kind: "out_of_range", ValueKind: "time", Limit: "1970 to 2104: the clock of this node is wrong"}
 	case r.Reason >= reasonCount:
 		return Plan{}, &FieldError{Field: "reason", Kind: "out_of_range", ValueKind: "integer", Limit: "a reason of the closed list"}

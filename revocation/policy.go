@@ -94,8 +94,8 @@ func (s Settings) withDefaults() Settings {
 // Policy configures how requests become revocations and how long tokens may live: the TTL ceiling, and the settings of
 // each issuer.
 type Policy struct {
-	// Ceiling is how far ahead ExpiresAt may be. The default and maximum is 400 days. If it is not set and a lifetime is
-	// longer, it is 50 years.
+	// Ceiling is how far ahead ExpiresAt may be. The default and maximum is 400 days. If it is not set and a lifetime
+	// is longer, it is 50 years.
 	Ceiling time.Duration
 	Default Settings // for issuers that are not listed
 	// Issuers maps exact names of issuers, and patterns, to settings; see [MatchIssuer]. "" stands for tokens without

@@ -146,11 +146,12 @@ func (p *Policy) Hint(c *Claims, cause Cause) string {
 	case c.expKind != "":
 		return "the token's exp is not a number: write it as a number of seconds"
 	case s.ageless(c):
-		return "the token has no iat, and revoked sessions are evicted: add iat, or set max_session_lifetime to unlimited"
+		return "the token has no iat, and revoked sessions are evicted: add iat, or make max_session_lifetime unlimited"
 	case !c.hasIAT && !c.hasExp:
-		return "the token has neither iat nor exp: add exp to your tokens, or set " + lifetimeSetting + " to unlimited"
+		return "the token has neither iat nor exp: add both to your tokens. For keys that are valid until revoked, " +
+			"set " + lifetimeSetting + " to unlimited"
 	case c.hasIAT && c.hasExp && c.exp-c.iat > longest.Milliseconds(), !c.hasIAT && !oldSession:
-		return fmt.Sprintf("the token may live longer than the %s set for its issuer: raise %s of the issuer, or --token-lifetime", longest, setting)
+		return fmt.Sprintf("the token may live longer than the %s set for its issuer: raise %s of the issuer, or --token-lifetime", FormatLifetime(longest), setting)
 	case !c.hasExp && !oldSession:
 		return "the token has no exp: add exp to your tokens"
 	case oldSession:

@@ -1,10 +1,17 @@
 package revocation
 
-import "time"
+import (
+	"fmt"
+	"time"
+)
+
+// Year is an upper bound for a year, however an issuer counts it: with a leap day and a change of daylight saving time.
+// A multiple of it is thus a limit, and never the exact lifetime of a token. For revokd's own packages only.
+const Year = (366*24 + 1) * time.Hour
 
 // Unlimited is the MaxTokenLifetime of tokens that are valid until they are revoked. They need neither exp nor iat. It
 // is 50 years, because the expiry of a record has 32 bits, and withdrawals rely on later writes expiring later.
-const Unlimited = 50 * 366 * 24 * time.Hour
+const Unlimited = 50 * Year
 
 // longCeiling is the ceiling of a policy with a lifetime above MaxCeiling.
 const longCeiling = Unlimited + 24*time.Hour
@@ -38,8 +45,11 @@ func (t *Table) flags() uint16 {
 
 // FormatLifetime returns a lifetime as an operator writes it. For revokd's own packages only.
 func FormatLifetime(d time.Duration) string {
-	if d == Unlimited {
+	switch {
+	case d == Unlimited:
 		return "unlimited"
+	case d > 0 && d%Year == 0:
+		return fmt.Sprintf("%dy", d/Year)
 	}
 	return d.String()
 }

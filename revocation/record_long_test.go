@@ -14,7 +14,8 @@ import (
 const leapYear = 366 * day
 
 func lifetimeOf(ms int64) Policy {
-	return Policy{Together: true, Default: Settings{MaxTokenLifetime: time.Duration(ms) * time.Millisecond, AgesOut: true}}
+	d := time.Duration(ms) * time.Millisecond
+	return Policy{Together: true, Default: Settings{MaxTokenLifetime: d, AgesOut: true}}
 }
 
 // writeAll writes a request, and passes each record through the checks of a peer.

@@ -51,7 +51,7 @@ const lifetimeSetting = "--token-lifetime (max_token_lifetime in an issuers file
 func (s *Settings) explainLimit(age int64) string {
 	const day = 24 * time.Hour
 	limit := time.Duration(age) * time.Millisecond
-	text := limit.String()
+	text := FormatLifetime(limit)
 	if limit%day == 0 {
 		text = fmt.Sprintf("%dd", limit/day)
 	}
@@ -108,8 +108,8 @@ func (p *Policy) Revivals(now int64) []string {
 	evicting := func(l Limit) bool { return now < l.IssuedBefore+l.MaxTokenLifetime.Milliseconds() }
 	for _, s := range append(slices.Collect(maps.Values(p.Issuers)), p.Default) {
 		if s.MaxTokenLifetime == Unlimited && slices.ContainsFunc(s.Earlier, evicting) {
-			return []string{"revocations made under a lower lifetime than unlimited keep their expiry: if any was for " +
-				"tokens without iat that live longer, repeat it"}
+			return []string{"revocations made under a lower lifetime than unlimited keep their expiry: " +
+				"if any was for tokens without iat that live longer, repeat it"}
 		}
 	}
 	return nil

@@ -83,9 +83,12 @@ func (s *Seen) describeTimes(t *seenTokens, p *Policy, c *Claims, now int64) {
 	if settings.cutShort(c) {
 		s.noteCut(t, settings, settings.retention(c, settings.issued(c)), now)
 	}
+	if long := c.hasIAT && (!c.hasExp || c.exp-c.iat > tooLong); (long || settings.ageless(c)) && settings.machine(c) {
+		return // a service key says nothing about the next login
+	}
 	left := time.Duration(min(settings.lastActive(c)-now, p.longestSeen().Milliseconds())) * time.Millisecond
 	s.set(&t.Dated, c.hasIAT)
-	if c.hasIAT || left <= 0 || settings.ageless(c) && settings.machine(c) {
+	if c.hasIAT || left <= 0 {
 		return
 	}
 	if left > t.Undated+t.Undated/8 {
@@ -99,7 +102,8 @@ func (s *Seen) describeTimes(t *seenTokens, p *Policy, c *Claims, now int64) {
 	}
 }
 
-const stateLifetime = "set their lifetime with --token-lifetime (lifetime_without_iat in an issuers file)"
+const stateLifetime = "set their exact lifetime, not in years, with " +
+	"--token-lifetime (lifetime_without_iat in an issuers file)"
 
 func (s *Seen) cutoffOutlook(p *Policy, m Match, now int64) (o Outlook) {
 	s.mu.Lock()

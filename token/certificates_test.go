@@ -35,7 +35,8 @@ func TestCertificateMapRotates(t *testing.T) {
 		v := runningWith(t, m, Issuer{Name: iss, JWKSURL: iss + "/keys"})
 		expect := func(what string, s signer, want error) {
 			t.Helper()
-			if _, err := v.Verify(t.Context(), s.sign(s.header(), payload("")), now.UnixMilli()); !errors.Is(err, want) {
+			_, err := v.Verify(t.Context(), s.sign(s.header(), payload("")), now.UnixMilli())
+			if !errors.Is(err, want) {
 				t.Errorf("%s: got %v, want %v", what, err, want)
 			}
 			time.Sleep(unknownEvery)

@@ -114,7 +114,8 @@ func TestJJWTPaddingIsNoKey(t *testing.T) {
 	} {
 		v, log := logged(t, secret)
 		for _, k := range jjwtKeys([]byte(secret)) {
-			if err := verifySigned(t, v, k.secret); !errors.Is(err, ErrSignature) || !strings.Contains(log.String(), "base64") {
+			if err := verifySigned(t, v, k.secret); !errors.Is(err, ErrSignature) ||
+				!strings.Contains(log.String(), "base64") {
 				t.Errorf("%s: %v, log %q", secret, err, log)
 			}
 			// The way out that the log names.

@@ -25,6 +25,7 @@ func (v *Verifier) KeyName(raw string) string {
 		return fmt.Sprintf("%s kid %s", p.alg, k.kid)
 	}
 	// The other decodings of a secret follow it.
-	keys = slices.DeleteFunc(slices.Clone(keys[:slices.IndexFunc(keys, k.same)+1]), func(k key) bool { return k.variant })
+	keys = slices.Clone(keys[:slices.IndexFunc(keys, k.same)+1])
+	keys = slices.DeleteFunc(keys, func(k key) bool { return k.variant })
 	return fmt.Sprintf("%s key %d", p.alg, len(keys))
 }

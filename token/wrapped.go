@@ -15,7 +15,8 @@ var wrappings = []struct {
 	{"JSON", regexp.MustCompile(`(?s)^[{\[][{\s]*".*[}\]]$|^"[\w.-]+"\s*:`)},
 	{"quotes", regexp.MustCompile("(?s)^b?[\"'`“‘].*[\"'`”’][,;]?$")},
 	{"the prefix base64:", regexp.MustCompile(`^(?i:base64):`)},
-	{"name=value", regexp.MustCompile(`(?m)^\s*(export +)?[A-Za-z_][\w.-]{2,} *(=|: ).*[^=\s]`)},
+	{"a comment after #", regexp.MustCompile(` # `)},
+	{"name=value", regexp.MustCompile(`(?m)^\s*((export|const|let|var) +)*[A-Za-z_][\w.-]{2,} *(=|: ).*[^=\s]`)},
 }
 
 // wrappedError is the [ErrSignature] of a secret that looks wrapped. All decodings of that secret share it. The

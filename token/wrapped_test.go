@@ -19,6 +19,7 @@ func TestWrappedSecret(t *testing.T) {
 	for form, want := range map[string]string{
 		`"@"`: "quotes", `'@'`: "quotes", "`@`": "quotes", `“@”`: "quotes", `"@",`: "quotes", `b'@'`: "quotes",
 		`name=@`: "name=value", `export name="@"`: "name=value", `shop.jwt-secret = @`: "name=value",
+		`const key = '@'`: "name=value", `@ # for tokens`: "a comment after #",
 		`secret: @`: "name=value", "# login\nport=80\nsecret=@": "name=value", `app.secret=====@==`: "name=value",
 		`base64:@`: "base64:", `{"secret":"@"}`: "JSON", "{\n  \"a\": \"@\"\n}": "JSON", `["@"]`: "JSON",
 		`"secret": "@",`: "JSON",

@@ -133,10 +133,10 @@ func (d *DomainConfig) Verifier() (*token.Verifier, error) {
 // issuer converts d for the token verifier. ok is false if no flag configures an issuer.
 func (d *DomainConfig) issuer() (i token.Issuer, ok bool) {
 	lifetime, withoutIAT := d.TokenLifetime, d.TokenLifetime
-	switch lifetime {
-	case 0:
+	switch {
+	case lifetime == 0:
 		lifetime = defaultTokenLifetime
-	case revocation.Unlimited:
+	case lifetime%revocation.Year == 0: // too vague to date a token by
 		withoutIAT = 0
 	}
 	name := strings.TrimSuffix(d.Issuer, "/.well-known/openid-configuration") // users often paste the discovery URL

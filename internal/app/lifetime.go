@@ -12,10 +12,7 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// year is a leap year, so that a limit in years admits a token of as many years however its issuer counts them.
-const year = 366 * 24 * time.Hour
-
-var years = regexp.MustCompile(`^p?(\d+(?:\.\d+)?)\s*y(?:ears?|rs?)?$`)
+var years = regexp.MustCompile(`^p?(\d{1,2})\s*y(?:ears?|rs?)?$`)
 
 // Lifetime is a token lifetime as a flag or a field of the issuers file: a duration, years, or "unlimited".
 type Lifetime time.Duration
@@ -25,9 +22,8 @@ func (l *Lifetime) Set(s string) error {
 	word := strings.ToLower(strings.Trim(s, " \t\r\n\"'"))
 	d, err := textfile.Duration(s)
 	if m := years.FindStringSubmatch(word); m != nil {
-		var n float64
-		n, err = strconv.ParseFloat(m[1], 64)
-		d = time.Duration(min(n, 100) * float64(year)) // capped against overflow
+		n, _ := strconv.Atoi(m[1]) // two digits
+		d, err = time.Duration(n)*revocation.Year, nil
 	}
 	switch {
 	case word == "unlimited":

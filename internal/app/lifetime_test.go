@@ -9,10 +9,12 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
+const year = revocation.Year
+
 func TestLifetime(t *testing.T) {
 	for text, want := range map[string]time.Duration{
-		"30m": 30 * time.Minute, "3660d": 10 * year, "10y": 10 * year, "10 Years": 10 * year, "P1Y": year,
-		"1.5y": year * 3 / 2, "unlimited": revocation.Unlimited, " 'Unlimited' ": revocation.Unlimited,
+		"30m": 30 * time.Minute, "3650d": 87600 * time.Hour, "10y": 10 * year, "10 Years": 10 * year, "P1Y": year,
+		"1.5y": 0, "unlimited": revocation.Unlimited, " 'Unlimited' ": revocation.Unlimited,
 		"50y": 0, "99999999999y": 0, "forever": 0, "y": 0, "-1y": 0, "": 0, "3600": 0,
 	} {
 		var flag, field, again Lifetime

@@ -18,6 +18,9 @@ import (
 // maxDiagnosed is the largest number of tokens for [Writer.Diagnose], besides the refresh token.
 const maxDiagnosed = 8
 
+// newLogin is the age up to which a token counts as that of a new login.
+const newLogin = 2 * time.Minute
+
 // Diagnosis is the result of [Writer.Diagnose]. Its texts count the tokens from 1, and contain no value of a claim.
 type Diagnosis struct {
 	Tokens   []*DiagnosedToken
@@ -110,13 +113,13 @@ func (w *Writer) examine(ctx context.Context, d *Diagnosis, raw string, refresh 
 		if hint != "" {
 			d.problem("cut_short", t.name+" will be rejected before it expires", hint)
 		}
-		// Only the caller knows the token's age, and so whether the stated lifetime is right.
+		// The tokens come from new logins, so an older one suggests that the stated lifetime is too long.
 		issued, dated := policy.IssuedAt(t.claims)
-		if _, own := t.claims.IssuedAt(); dated && !own {
-			age := time.Duration(max(w.checker.Clocks())-issued) * time.Millisecond
-			d.note(revocation.Note{Kind: revocation.NoteNeedsIAT, Message: fmt.Sprintf(
-				"%s has no iat, and counts as %s old. If it is newer, logouts reject the next login too: "+
-					"correct --token-lifetime", t.name, age.Round(time.Second))})
+		age := time.Duration(max(w.checker.Clocks())-issued) * time.Millisecond
+		if _, own := t.claims.IssuedAt(); dated && !own && age > newLogin {
+			d.problemOnce(revocation.NoteNeedsIAT, fmt.Sprintf("%s has no iat, and counts as %s old. If it is newer, "+
+				"a logout everywhere rejects the next login too", t.name, age.Round(time.Second)),
+				"add iat, or set --token-lifetime to the exact lifetime; if it is that old, pass a new token")
 		}
 	}
 	return nil
@@ -178,7 +181,7 @@ func (d *Diagnosis) findRepeats(tokens []*DiagnosedToken) {
 }
 
 const (
-	fixKey     = "start the node with the key that signs these tokens: --jwt-secret-file, --jwks-url or --issuers"
+	fixKey     = "give the node all signing keys: one --jwt-secret-file for each, --jwks-url or --issuers"
 	fixSession = "give each login a random sid, or name a claim that has one with --session-claim"
 )
 

@@ -64,7 +64,10 @@ func (w *Writer) tryLogout(
 	result, failure := p.summarize(results), w.failure(p, results, Options{})
 	out := DiagnosedLogout{Name: k.name, Fails: failure != nil}
 	if result.Rule.Shape != nil {
-		out.Claims = result.Rule.Shape.Names
+		inToken := map[string]string{"sub": first.User.Claim, "sid": first.Session.Claim} // these may be fallbacks
+		for _, name := range result.Rule.Shape.Names {
+			out.Claims = append(out.Claims, cmp.Or(inToken[name], name))
+		}
 	}
 	switch refused := refusal.Of(refusal.Verbose(failure)); {
 	case failure == nil:
@@ -147,10 +150,14 @@ func (d *Diagnosis) compare(k logoutKind, t *DiagnosedToken, revoked bool) {
 	}
 }
 
-// advice adds a problem from a note or a refusal. These end with the remedy, after a colon.
+// advice adds a problem from a note or a refusal. These end with the remedy, after a colon or a full stop.
 func (d *Diagnosis) advice(kind, prefix, text string) {
 	fix := ""
-	if i := strings.LastIndex(text, ": "); i >= 0 {
+	i := strings.LastIndex(text, ": ")
+	if i < 0 {
+		i = strings.LastIndex(text, ". ")
+	}
+	if i >= 0 {
 		text, fix = text[:i], text[i+2:]
 	}
 	d.problemOnce(kind, prefix+text, fix)

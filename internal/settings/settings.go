@@ -88,7 +88,7 @@ func (f *field) unset(s *revocation.Settings, flags bool) bool {
 	case f.key != lifetime:
 		return f.get(s) == ""
 	case flags: // the verifier has filled in the default lifetime, and --token-lifetime sets both fields
-		return s.LifetimeWithoutIAT == 0 && s.MaxTokenLifetime != revocation.Unlimited
+		return s.LifetimeWithoutIAT == 0 && s.MaxTokenLifetime%revocation.Year != 0
 	}
 	return s.MaxTokenLifetime == revocation.DefaultMaxTokenLifetime
 }

@@ -33,7 +33,8 @@ func TestUntilRevoked(t *testing.T) {
 		}
 		args := []string{cli.Program, "agent", "--data-dir=d", "--api-addr=127.0.0.1:0", "--jwt-secret-file=secret"}
 		var err error
-		p, err = agentproc.Start(t.Context(), agentproc.Config{Args: append(args, flags...), Env: cli.Env, Dir: cli.Home})
+		args = append(args, flags...)
+		p, err = agentproc.Start(t.Context(), agentproc.Config{Args: args, Env: cli.Env, Dir: cli.Home})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -69,6 +70,9 @@ func TestUntilRevoked(t *testing.T) {
 		t.Errorf("the gateway says %d, %s", res.StatusCode, why)
 	}
 
+	start("--token-lifetime=10y", "--data-dir=years")
+	says("have no iat", "logout", "--everywhere", sign(`{"sub":"eve","exp":%d}`, now.Unix()+3650*day))
+
 	start("--token-lifetime=unlimited")
 	says("active", "check", key(91))
 	says("expires "+in(3650), "revoke", key(91))
@@ -76,6 +80,7 @@ func TestUntilRevoked(t *testing.T) {
 	says("rule deny", "logout", bob)
 	says("the next login may get the same one", "logout", ann)
 	says("active", "check", ann)
+	says("have no iat", "logout", "--user", "ann") // although the service key has iat
 	says("rule block", "block", "--user", "ann")
 
 	redis, err := agentproc.FreeAddr()

@@ -56,6 +56,7 @@ type appTest struct {
 	urls            []*route
 	logout, renewal *route   // nil without their flags
 	first, latest   login    // the login that is logged out: as given, and after its renewals
+	sibling         string   // another access token of that login, if it was renewed
 	others          []string // the access tokens of other devices
 }
 
@@ -115,7 +116,8 @@ func (a *appTest) run(ctx context.Context, c *cmdutil.Env, r *report) (err error
 		return err
 	}
 	if a.logout != nil && a.renewal != nil { // these show whether the application passes it, which a dry run cannot
-		r.ignore([]string{revocation.NoteNeedsRefreshToken})
+		tested := func(p problem) bool { return p.Kind == revocation.NoteNeedsRefreshToken }
+		r.Problems = slices.DeleteFunc(r.Problems, tested)
 	}
 	for _, stage := range []func(context.Context) error{a.checkExpiry, a.before, a.renew, a.logOut} {
 		if err == nil && !slices.ContainsFunc(r.Problems, stopsTest) {
@@ -135,7 +137,7 @@ func (a *appTest) checkExpiry(context.Context) error {
 	soon := func(t tokenReport) bool { return !t.EndsAt.IsZero() && time.Until(t.EndsAt) < clockSkew }
 	if slices.ContainsFunc(a.report.Tokens, soon) {
 		a.report.add("unproven", fmt.Sprintf("a token expires within %v, so its refusal proves nothing", clockSkew),
-			"log in again, and pass the new tokens")
+			"pass new tokens, and for this test let them live a minute or more")
 	}
 	return nil
 }
@@ -174,7 +176,8 @@ func (a *appTest) renew(ctx context.Context) error {
 	fmt.Fprintf(a.env.Stderr, "Renewing twice with %s, which may spend the token.\n", a.renewal.name)
 	a.tryForged(ctx, a.renewal)
 	for _, fix := range []string{
-		`pass an unspent --refresh-token, and say where it goes: --refresh-url 'URL {"refresh":"{refresh}"}'`,
+		`pass an unspent --refresh-token, and say where it goes: --refresh-url 'URL {"refresh":"{refresh}"}'. ` +
+			"The route must renew a token of any age",
 		`the first renewal worked: return the next token in a JSON field or cookie with "refresh" in its name`,
 	} {
 		got := a.ask(ctx, a.renewal, a.latest)
@@ -183,8 +186,9 @@ func (a *appTest) renew(ctx context.Context) error {
 			return nil
 		}
 		a.latest.refresh = a.nextRefresh(got)
+		a.sibling = a.nextAccess(got)
 		if a.latest.refresh == "" || a.ask(ctx, a.urls[0], a.latest).result == refused {
-			a.latest.access = a.nextAccess(got) // it renews itself, or a renewal ends it
+			a.latest.access, a.sibling = a.sibling, a.first.access // it renews itself, or a renewal ends it
 		}
 	}
 	return a.before(ctx) // a later refusal must come from the logout, not from these renewals
@@ -216,7 +220,7 @@ func (a *appTest) logOut(ctx context.Context) error {
 			"see the application's log; --logout-url takes 'METHOD URL BODY', and --header a CSRF token")
 		return nil
 	}
-	a.record(through, "first token", answer{result: "logout", status: got.status}, time.Since(began))
+	a.record(through, a.loggedOut(), answer{result: "logout", status: got.status}, time.Since(began))
 	return a.after(ctx, time.Now())
 }
 
@@ -229,7 +233,7 @@ func (a *appTest) after(ctx context.Context, out time.Time) error {
 	}
 	for i, u := range a.urls {
 		answers[i] = a.awaitRefusal(ctx, u, a.latest, answers[i], out)
-		a.record(u, "first token", answers[i], answers[i].at.Sub(out))
+		a.record(u, a.loggedOut(), answers[i], answers[i].at.Sub(out))
 	}
 	res, err := cmdutil.Call(ctx, a.env, a.node.Check, &revokdv1.CheckRequest{
 		Subject: &revokdv1.CheckRequest_Token{Token: a.latest.access}, Freshness: revokdv1.Freshness_FRESHNESS_NOW,
@@ -250,6 +254,7 @@ func (a *appTest) after(ctx context.Context, out time.Time) error {
 			a.otherDevices(ctx, u, out)
 		}
 	}
+	a.sameLogin(ctx, out)
 	a.renewAfter(ctx)
 	return a.checkExpiry(ctx)
 }
@@ -290,6 +295,31 @@ func (a *appTest) otherDevices(ctx context.Context, u *route, out time.Time) {
 		}
 		a.record(u, "other device", got, 0)
 	}
+}
+
+// loggedOut names the access token that the logout gets.
+func (a *appTest) loggedOut() string {
+	return choose(a.latest.access == a.first.access, "first token", "renewed token")
+}
+
+// sameLogin tries an access token of the login that the logout did not get. Without a session id nothing can revoke it.
+// Many applications live with that, because it expires soon.
+func (a *appTest) sameLogin(ctx context.Context, out time.Time) {
+	unchecked := func(p problem) bool { return p.Kind == "still_accepted" } // that explains this token too
+	if a.sibling == "" || a.sibling == a.latest.access || slices.ContainsFunc(a.report.Problems, unchecked) {
+		return
+	}
+	const fix = "give all tokens of a login the same random sid, also when they are renewed"
+	u, l := a.urls[0], login{access: a.sibling}
+	got := a.ask(ctx, u, l)
+	if a.everywhere || a.report.Tokens[0].SessionClaim != "" {
+		got = a.awaitRefusal(ctx, u, l, got, out)
+		a.expect(refused, got, u, "another token of this login", "survives", fix)
+	} else if got.result == accepted {
+		a.report.Notes = append(a.report.Notes,
+			problem{Kind: "no_session", Message: "this login's other tokens stay valid until they expire: " + fix})
+	}
+	a.record(u, "same login", got, 0)
 }
 
 // renewAfter requires that the refresh route refuses. It does not wait for that: one renewal revives the session, and

@@ -33,6 +33,8 @@ type shop struct {
 	ends          time.Time // of the laptop's token
 	generation    int       // of the valid refresh token
 	out, allOut   bool      // the laptop, or both devices, are logged out
+	renewed       string    // an access token from renewals, which no logout reaches
+	sessionClaim  string
 	connections   int
 	sinceOut      int // requests
 }
@@ -72,6 +74,7 @@ func (s *shop) serve(t *testing.T, w http.ResponseWriter, r *http.Request) {
 	ok, refusal := token == s.laptop && !s.out || token == s.phone && !s.allOut, http.StatusUnauthorized
 	switch path {
 	case "/me":
+		ok = ok || token != "" && token == s.renewed
 	case "/public", "/idle":
 		ok = true
 	case "/unchecked":
@@ -116,6 +119,7 @@ func (s *shop) serve(t *testing.T, w http.ResponseWriter, r *http.Request) {
 		if inCookies {
 			http.SetCookie(w, &http.Cookie{Name: "rt", Value: s.refreshToken()})
 		} else if path != "/refresh-hidden" {
+			w.Header().Set("Set-Cookie", "at="+s.renewed)
 			fmt.Fprintf(w, `{"data":{"refreshToken": %q,"refreshUntil":"2030-01-01T00:00:00Z"}}`, s.refreshToken())
 		}
 	default:
@@ -159,7 +163,9 @@ func (s *shop) examine(t *testing.T, args string, found ...problem) (*report, er
 	}
 	r := &report{
 		Tokens: []tokenReport{
-			{raw: s.laptop, EndsAt: s.ends}, {raw: s.phone}, {raw: s.refreshToken(), Refresh: true},
+			{raw: s.laptop, EndsAt: s.ends, SessionClaim: s.sessionClaim},
+			{raw: s.phone},
+			{raw: s.refreshToken(), Refresh: true},
 		},
 		Problems: found,
 	}
@@ -226,6 +232,18 @@ func TestApplication(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestRenewedTokenSurvives(t *testing.T) {
+	t.Parallel()
+	for claim, want := range map[string]string{"": "[] [{no_session", "sid": "[{survives"} {
+		s := newShop()
+		s.renewed, s.sessionClaim = "eyJ.canary.signature", claim
+		r, err := s.examine(t, "--url=@/me|--refresh-url=@/refresh r={refresh}")
+		if got := fmt.Sprint(r.Problems, r.Notes); err != nil || !strings.HasPrefix(got, want) {
+			t.Errorf("session claim %q: %s, %v", claim, got, err)
+		}
 	}
 }
 

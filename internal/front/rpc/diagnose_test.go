@@ -98,6 +98,10 @@ func TestDiagnose(t *testing.T) {
 			name: "refresh without iat", claims: list{one, one + `,"iat":null` + refresh}, problems: "lockout",
 			locksOut: "other_devices everywhere by_id",
 		},
+		{
+			name: "stated lifetime too long", issuer: token.Issuer{LifetimeWithoutIAT: 2 * time.Hour},
+			claims: list{one + `,"iat":null,` + at("exp", time.Hour)}, problems: "needs_iat",
+		},
 		{name: "no iat", claims: list{one + `,"iat":null`}, problems: "lockout"},
 		{name: "no user", claims: list{one + `,"sub":null,"who":7`}, problems: "no_user"},
 		{name: "another user", claims: list{one, two + `,"sub":"8"`}, problems: "survives"},

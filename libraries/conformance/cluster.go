@@ -52,9 +52,8 @@ var started struct {
 
 func secretOf(w oracle.Writer) string { return fmt.Sprintf("rvk_%x", sha256.Sum256([]byte(w.Name))) }
 
-// startCluster starts the nodes for a history. If wires is not nil, their traffic passes through it and can be
-// cut. The caller must close the cluster, even after an error.
-func startCluster(h *oracle.History, wires *wiring, flags ...string) (c *cluster, err error) {
+// newCluster writes the files that the nodes of a history share. The caller must close it, even after an error.
+func newCluster(h *oracle.History, flags ...string) (c *cluster, err error) {
 	c = &cluster{model: h.Model, flags: flags}
 	if *program == "" {
 		return c, errors.New("real nodes need -revokd or REVOKD_BIN")
@@ -62,7 +61,14 @@ func startCluster(h *oracle.History, wires *wiring, flags ...string) (c *cluster
 	if c.home, err = os.MkdirTemp("", "conformance"); err != nil {
 		return c, err
 	}
-	if err := c.configure(h.Writers); err != nil {
+	return c, c.configure(h.Writers)
+}
+
+// startCluster starts the nodes for a history. If wires is not nil, their traffic passes through it and can be
+// cut. The caller must close the cluster, even after an error.
+func startCluster(h *oracle.History, wires *wiring, flags ...string) (*cluster, error) {
+	c, err := newCluster(h, flags...)
+	if err != nil {
 		return c, err
 	}
 	for i := 1; i <= 3; i++ {

@@ -89,6 +89,7 @@ type player struct {
 	chosen  []*scriptedNode
 	open    map[string]<-chan reply
 	holds   map[string]*held
+	crowded []<-chan reply
 }
 
 // play plays the script. If off is not empty, that safety rule of the library is turned off.
@@ -106,6 +107,10 @@ func (s *script) play(library *service, off string) (err error) {
 		create[name] = number(value)
 	}
 	delete(create, "nodes")
+	if create["timeout_ms"] == 0 {
+		delete(create, "timeout_ms")
+	}
+	create["wait"] = create["wait"] == 1
 	if off != "" {
 		create["off"] = off
 	}
@@ -147,17 +152,21 @@ func (p *player) step(s step) error {
 		return p.many(number(s.word(1)), s.word(2))
 	case "begin":
 		return p.begin(s)
-	case "start", "watch":
-		do := map[string]string{"start": "check", "watch": "watch"}[s.word(0)]
-		p.open[s.word(1)] = p.service.send(do, object{"token": tokenOf(s.word(2))})
-		return p.moment()
+	case "start", "watch", "rotate", "logout":
+		return p.start(s)
+	case "crowd":
+		return p.crowd(number(s.word(1)), number(s.word(2)))
+	case "served":
+		return p.served(number(s.word(1)))
+	case "probes":
+		return p.probes(number(s.word(1)))
 	case "finish":
 		return p.finish(s)
 	case "open":
 		if err := p.moment(); err != nil || len(p.open[s.word(1)]) == 0 {
 			return err
 		}
-		return differs("the library has called back")
+		return differs("the library has answered")
 	case "write":
 		return p.write(s)
 	case "sent", "unsent":
@@ -213,7 +222,8 @@ func (p *player) check(s step) error {
 	}
 	after, _ := p.seen()
 	want, orMore := strings.CutSuffix(cmp.Or(s.word(3), "0+"), "+")
-	if calls := after - before; calls < number(want) || calls > number(want) && !orMore {
+	calls, most := after-before, s.options["most"]
+	if calls < number(want) || calls > number(want) && !orMore || most != "" && calls > number(most) {
 		return differs("the library made %d calls", calls)
 	}
 	return nil
@@ -247,6 +257,21 @@ func (p *player) many(n int, size string) error {
 		}
 	}
 	return nil
+}
+
+func (p *player) start(s step) error {
+	do, command := s.word(0), object{"token": tokenOf(s.word(2))}
+	switch do {
+	case "start":
+		do = "check"
+	case "logout":
+		do, command["kind"] = "write", "logout"
+	}
+	if after := s.options["after"]; after != "" {
+		command["after"] = after
+	}
+	p.open[s.word(1)] = p.service.send(do, command)
+	return p.moment()
 }
 
 func (p *player) begin(s step) error {

@@ -163,12 +163,17 @@ func (n *scriptedNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			"outcome": "OUTCOME_REVOKED", "receipt": object{"after": scriptedAfter},
 			"notes": []object{{"kind": "needs_iat", "message": "words-of-the-note"}},
 		}
+		if strings.HasSuffix(r.URL.Path, "/Rotate") {
+			answer = object{"outcome": "ROTATION_ROTATED", "next": object{"sid": "s", "gen": 1, "auth_time": 1}}
+		}
 	}
 	fault, once := strings.CutSuffix(n.fault, "-once")
 	if once {
 		n.fault = ""
 	}
-	if r.URL.Path != "/v1/sync" && n.settings["refuses_writes"] == 1 {
+	answers, _ := answer["answers"].([]object)
+	if r.URL.Path != "/v1/sync" && n.settings["refuses_writes"] == 1 ||
+		len(answers) > 0 && n.settings["refuses_tokens"] == 1 {
 		fault = "400"
 	}
 	n.mu.Unlock()

@@ -74,7 +74,7 @@ class Service:
     def serve(self):
         for line in sys.stdin:
             command = json.loads(line)
-            if command["do"] in ("check", "write", "watch"):
+            if command["do"] in ("check", "rotate", "write", "watch"):
                 threading.Thread(target=self.run, args=(command,), daemon=True).start()
             else:
                 self.run(command)
@@ -110,11 +110,15 @@ class Service:
         if "memory" in command:
             settings["memory"] = command["memory"]
         self.client = self.package.Revokd(command["url"], follow=bool(command.get("follower")), **settings)
+        if not command.get("wait"):
+            self.client._follower().process.outage.window = 0
         return {"can": ["follower", "fork"]}
 
     def check(self, command):
         try:
-            if "claims" in command:
+            if command["do"] == "rotate":
+                self.call("rotate", command["token"])
+            elif "claims" in command:
                 self.call("allow_claims", command["claims"], key_id=command.get("key_id"), after=command.get("after"))
             else:
                 self.call("allow", command["token"], after=command.get("after"))
@@ -126,10 +130,14 @@ class Service:
             return {"verdict": "unknown", "message": str(error)}
         return {"verdict": "active"}
 
+    rotate = check
+
     def write(self, command):
         kind, issuer = command["kind"], command.get("issuer")
         if kind == "token":
             receipt = self.call("revoke", command["token"])
+        elif kind == "logout":
+            receipt = self.call("logout", command["token"])
         elif kind == "session":
             receipt = self.call("revoke_session", id=command["session"], issuer=issuer)
         elif kind == "user":

@@ -1,11 +1,12 @@
 """A check that the memory cannot answer."""
 
-from . import _clock
+from . import _clock, _unchecked
 from ._driver import Driver, Flight
 from ._memory import length
+from ._outage import Retries
 from ._process import Process
 from ._protocol import MAX_AFTER, MAX_TOKENS, Key
-from ._results import Unavailable, Verdict
+from ._results import OUTAGE, Unavailable, Verdict
 
 _MAX_TOKEN = 64 << 10
 _MAX_FLYING = 8  # Further checks gather, and share a call.
@@ -26,14 +27,21 @@ def unfit(key: Key) -> Verdict | None:
 
 
 async def check(process: Process, driver: Driver, key: Key, after: str) -> Verdict:
+    _unchecked.note_check()
     verdict = unfit(key)
-    if verdict is None:
-        deadline = driver.clock.now() + process.settings.timeout
+    if verdict is not None:
+        return tell(process, verdict)
+    end = driver.clock.now() + process.settings.total_timeout
+    retries = Retries(process, driver, end)
+    while True:
+        deadline = min(driver.clock.now() + process.settings.timeout, end)
         if after:
             verdict = await _ask_after(process, driver, key, after, deadline)
         else:
             verdict = await _ask(process, driver, key, deadline)
-    return tell(process, verdict)
+        again = verdict.cause in OUTAGE and await retries.wait()
+        if not again:
+            return tell(process, verdict)
 
 
 async def ready(process: Process, driver: Driver, timeout: float) -> None:
@@ -129,4 +137,4 @@ async def _wait(process: Process, driver: Driver, flight: Flight, seconds: float
 
 
 def _unanswered(process: Process) -> Verdict:
-    return Verdict("unknown", "unanswered", process.last_error or "timed out")
+    return Verdict("unknown", "unanswered", process.last_error or "timed out", process.outage.permanent)

@@ -9,7 +9,7 @@ from datetime import datetime
 from os import getpid
 from typing import TYPE_CHECKING, Any
 
-from . import _checks, _clock, _renewal, _url, _writes
+from . import _checks, _clock, _renewal, _unchecked, _url, _writes
 from ._follower import Follower
 from ._memory import NEVER
 from ._nodes import File, Settings
@@ -44,6 +44,7 @@ class Revokd:
         grace: how much longer than otherwise remembered active verdicts count while no node answers.
         memory: bytes for remembered verdicts.
         timeout: how long a check waits for the nodes. A write waits ten times as long.
+            The default is 1, but up to 5 for a check at the start of an outage, so that a restart fails none.
         settle: how long a write waits before it returns, so that other processes hear of it.
         follow: whether a thread listens for changes. Without it, other processes may need max_lag for a revocation.
     """
@@ -59,7 +60,7 @@ class Revokd:
         max_lag: float = 2.5,
         grace: float = 0.0,
         memory: int = 16 << 20,
-        timeout: float = 1.0,
+        timeout: float | None = None,
         settle: float = 0.02,
         follow: bool = True,
     ) -> None:
@@ -193,6 +194,7 @@ class Revokd:
         key = token_text(token).rpartition(".")[0]
         if (verdict := _checks.unfit(key)) is not None:
             raise verdict.error()
+        _unchecked.note_check()
         return self._follower().watch(key, callback)
 
     def status(self) -> Status:
@@ -236,6 +238,7 @@ class Revokd:
 
     def _configure(self, url: str | None = None, url_file: File | None = None, **changes: Any) -> None:
         """Takes arguments of the constructor from a framework whose configuration is loaded after the import."""
+        changes["given_timeout"] = changes.pop("timeout", self._settings.given_timeout)
         settings = replace(self._settings, url=_url.find_early(url, url_file), **changes)
         if self._local.pid and settings != self._settings:
             raise ValueError("conflict: the client is in use already, so its settings cannot change")

@@ -53,6 +53,7 @@ class Driver(ABC):
         self.flights: dict[Key, Flight] = {}
         self.flying: list[Flight] = []
         self.boarding: Flight | None = None
+        self.probing = False  # A call that waits in an outage asks whether it is over.
         self._idle: list[list[tuple[Connection, float]]] = [[] for _ in nodes.addresses]
         self._closed = False
 

@@ -15,6 +15,8 @@ File = str | os.PathLike[str]
 
 _REREAD = 5.0  # seconds until a new token in the URL's file counts
 _SEARCH = 2.0  # seconds between searches for a node that is not lagging
+_TIMEOUT = 1.0  # seconds for one attempt of a check, by default
+_RESTART = 5.0  # seconds for which an outage may be a restart
 _LANES = 4  # how often a call may try the only address of a cluster
 
 
@@ -27,7 +29,7 @@ class Settings:
     max_lag: float
     grace: float
     memory: int
-    timeout: float
+    given_timeout: float | None
     settle: float
     follow: bool
 
@@ -43,6 +45,20 @@ class Settings:
             raise ValueError("conflict: http has no TLS, so it takes no ca_file and no cert_file")
         if self.key_file and not self.cert_file:
             raise ValueError("key_file: only with cert_file")
+
+    @property
+    def timeout(self) -> float:
+        """The time for one attempt of a check."""
+        return _TIMEOUT if self.given_timeout is None else self.given_timeout
+
+    @property
+    def total_timeout(self) -> float:
+        """The time for a check with its retries."""
+        return self.given_timeout or _RESTART
+
+    @property
+    def outage_window(self) -> float:
+        return max(self.timeout, _RESTART)
 
 
 class Nodes:

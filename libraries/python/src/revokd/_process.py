@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING
 from . import _clock, _protocol
 from ._cluster import Cluster
 from ._driver import Driver
-from ._http import Response, refusal
+from ._http import Response
 from ._memory import NEVER, Memory
 from ._nodes import Nodes, Settings
+from ._outage import Outage, failure, is_permanent
 from ._pending import Pending
 from ._protocol import Answer, Key
 from ._results import ACTIVE, Verdict, log
@@ -44,6 +45,7 @@ class Process:
         self.lock = threading.Lock()  # never held during I/O
         self.memory = Memory(settings.memory)
         self.writes = Pending()
+        self.outage = Outage(settings.outage_window)
         self.hits = self.calls = 0
         self.last_error: str | None = None
         self.rest_until = NEVER
@@ -69,6 +71,7 @@ class Process:
         return driver
 
     def close(self) -> None:
+        self.outage.window = 0
         self.threads.close()
         for driver in self._loops.values():
             driver.close_soon()
@@ -96,6 +99,11 @@ class Process:
         self.move(node)
         self.rest_until = NEVER
 
+    async def confirm(self, driver: Driver) -> None:
+        """Fetches what the writes have changed. Otherwise no cached verdict would count in an outage that follows."""
+        if self.writes:
+            await self.sync(driver, [], driver.clock.now() + self.settings.timeout)
+
     def move(self, node: int) -> None:
         if node != self.nodes.current or node != self._home:
             self.nodes.current = self._moved_to = node
@@ -121,7 +129,8 @@ class Process:
         errors: list[str] = []
         lagging: Answer | None = None  # valid, but its node may be partitioned
         stale: Answer | None = None
-        silent = False
+        silent = fresh = False
+        refusals = 0
         nodes, clock = self.nodes, driver.clock
         tour = nodes.tour()
         for node in tour:
@@ -138,9 +147,11 @@ class Process:
             except OSError as error:
                 errors.append(f"{nodes.addresses[node]}: {str(error) or 'timed out'}")
                 silent |= isinstance(error, TimeoutError)
+                refusals += is_permanent(error)
                 driver.drop(node)
                 nodes.leave(node)
             else:
+                fresh |= bool(answer.fresh)
                 if answer.fresh and (answer.holds or after):
                     if answer.healthy or not lagging:
                         if node != tour[0]:  # Otherwise a long poll would undo a move that happened meanwhile.
@@ -158,6 +169,10 @@ class Process:
         if lagging:
             return self._served(lagging, errors)
         self.failed(errors or ["timed out"])
+        if fresh:
+            self.outage.end()
+        else:
+            self.outage.fail(refusals == len(tour))
         # A stale node beside silent ones makes each check wait too. The follower keeps nobody waiting.
         if keys and (silent or not stale):
             self.rest_until = _clock.now() + _REST
@@ -166,6 +181,7 @@ class Process:
 
     def _served(self, answer: Answer, errors: list[str]) -> Answer:
         self.rest_until = NEVER
+        self.outage.end()
         if errors:
             self.failed(errors)
         return answer
@@ -289,7 +305,7 @@ class Process:
 
 def read_answer(response: Response, asked: int, run: str, position: int) -> Answer:
     if response.status != 200:
-        raise ConnectionError(refusal(response))
+        raise failure(response)
     try:
         answer = Answer(response.json(), asked)
         if answer.run != run or answer.position >= position:

@@ -7,9 +7,11 @@ import time
 from collections.abc import Mapping
 from typing import Any, TypedDict
 
+from . import _unchecked
 from ._checks import tell, unfit
 from ._driver import Driver
 from ._http import Response
+from ._outage import Retries, failure, is_permanent
 from ._process import Process
 from ._protocol import claims_key
 from ._results import ACTIVE, EXPIRED, REVOKED, Reused, Unknown, Verdict
@@ -36,6 +38,7 @@ class Next(TypedDict):
 
 
 async def check(process: Process, driver: Driver, subject: Subject, key_id: str | None) -> Verdict:
+    _unchecked.note_check()
     body = _request(subject, key_id)
     if isinstance(body, Verdict):
         return tell(process, body)
@@ -56,6 +59,7 @@ async def rotate(process: Process, driver: Driver, subject: Subject, key_id: str
     if answer.get("outcome") == "ROTATION_REUSED":
         again = {**body, "scope": "SCOPE_SESSION"}
         process.wrote(node, after_of(response), repeater(process, "Revoke", again) if "token" in body else None)
+        await process.confirm(driver)
         await driver.sleep(process.settings.settle)
         raise Reused("the refresh token was used before, so its session has ended")
     if verdict is not ACTIVE:
@@ -81,11 +85,24 @@ def _request(subject: Subject, key_id: str | None) -> Body | Verdict:
 async def _ask(
     process: Process, driver: Driver, method: bytes, body: Body, most: float
 ) -> tuple[Verdict, int, Response]:
-    """Asks each node at most once, until one has a majority. No node is asked after most seconds, stalls included."""
-    nodes = process.nodes
-    errors: list[str] = []
+    """No node is asked after most seconds, stalls included."""
     latest = time.monotonic() + most
     deadline = driver.clock.now() + min(TIMEOUTS * process.settings.timeout, most)
+    retries = Retries(process, driver, deadline)
+    while True:
+        verdict, node, response = await _ask_each(process, driver, method, body, deadline, latest)
+        again = verdict.cause == "unanswered" and await retries.wait()
+        if not again or time.monotonic() > latest:
+            return verdict, node, response
+
+
+async def _ask_each(
+    process: Process, driver: Driver, method: bytes, body: Body, deadline: float, latest: float
+) -> tuple[Verdict, int, Response]:
+    """Asks each node at most once, until one has a majority."""
+    nodes = process.nodes
+    errors: list[str] = []
+    permanent = True
     tour = nodes.tour()
     for node in tour:
         if errors and time.monotonic() > latest:
@@ -95,12 +112,17 @@ async def _ask(
         try:
             response, connection = await driver.post(node, request, left if node == tour[-1] else left / 3)
             driver.release(node, connection, response.reusable)
-            return _verdict(response, "outcome" if method == b"Rotate" else "verdict"), node, response
+            verdict = _verdict(response, "outcome" if method == b"Rotate" else "verdict")
         except OSError as error:
             errors.append(f"{nodes.addresses[node]}: {str(error) or 'timed out'}")
+            permanent &= is_permanent(error)
             nodes.leave(node)
+        else:
+            process.outage.end()
+            return verdict, node, response
     process.failed(errors)
-    return Verdict("unknown", "unanswered", "; ".join(errors)), tour[0], Response()
+    process.outage.fail(permanent)
+    return Verdict("unknown", "unanswered", "; ".join(errors), permanent), tour[0], Response()
 
 
 def _verdict(response: Response, member: str) -> Verdict:
@@ -108,7 +130,7 @@ def _verdict(response: Response, member: str) -> Verdict:
     if response.status != 200:
         refused = refusal_of(response)
         if refused.code not in ("invalid_argument", "failed_precondition"):
-            raise ConnectionError(str(refused))
+            raise failure(response, str(refused))
         # The application has verified the token. If the node cannot, a setting is wrong, and that must log nobody out.
         return EXPIRED if refused.kind == "expired" else Verdict("unknown", refused.kind, str(refused))
     answer = response.json()

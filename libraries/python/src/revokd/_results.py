@@ -2,11 +2,14 @@
 
 import logging
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Literal, NoReturn
 
 log = logging.getLogger("revokd")
+
+OUTAGE = ("unanswered", "not_ready", "stale")  # the causes of unknown verdicts in an outage
+PERMANENT = "Logins cannot be checked or changed. The server's log says why."
 
 
 class RevokdError(Exception):
@@ -46,6 +49,8 @@ class Unknown(RevokdError):
     def __init__(self, message: str, cause: str = "") -> None:
         super().__init__(message)
         self.cause = cause
+        if cause not in (*OUTAGE, "after", ""):
+            self.public = PERMANENT
 
 
 class Unavailable(RevokdError):
@@ -54,6 +59,8 @@ class Unavailable(RevokdError):
 
 class Refused(RevokdError):
     """A node has refused a write. docs/api/refusals.md lists the kinds."""
+
+    public = PERMANENT
 
     def __init__(self, message: str, code: str = "", kind: str = "", details: tuple[Any, ...] = ()) -> None:
         super().__init__(message)
@@ -73,6 +80,7 @@ class Verdict:
     cause: str = ""
     """Why the verdict is unknown: a cause of the node, or "unanswered"."""
     hint: str = ""
+    _permanent: bool = field(default=False, repr=False, compare=False)
 
     def __bool__(self) -> NoReturn:
         raise TypeError('a verdict is no boolean: compare its kind with "active", or call allow')
@@ -83,7 +91,10 @@ class Verdict:
             return Revoked("the token is revoked")
         if self.kind == "expired":
             return Expired("the token has expired")
-        return Unknown(": ".join(filter(None, ["the token cannot be judged", self.cause, self.hint])), self.cause)
+        error = Unknown(": ".join(filter(None, ["the token cannot be judged", self.cause, self.hint])), self.cause)
+        if self._permanent:
+            error.public = PERMANENT
+        return error
 
 
 # Every active verdict is this object, so that the fast path compares identities.

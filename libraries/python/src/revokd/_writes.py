@@ -10,10 +10,12 @@ from dataclasses import replace
 from datetime import datetime, timezone
 from typing import Any, Literal, TypedDict, get_args
 
+from . import _unchecked
 from ._driver import Driver
 from ._http import Response, refusal
+from ._outage import Retries, is_permanent
 from ._process import Process
-from ._results import Note, Receipt, Refused, Unavailable, log
+from ._results import PERMANENT, Note, Receipt, Refused, Unavailable, log
 from ._threads import run
 
 Id = str | int | uuid.UUID
@@ -39,7 +41,6 @@ _ATTEMPTS = 5  # unless there are more nodes
 _START_ATTEMPTS = 20  # once a node has said that it is not ready, because that passes
 TIMEOUTS = 10  # A write waits for disks and for other nodes, so it has this many times the timeout of a check.
 _LOGOUT_WAIT = 2.0  # seconds more for each node, which answers a logout only when a new login works
-_MAX_UNCONFIRMED = 16
 _RETRY = {"unavailable", "resource_exhausted", "aborted", "internal", "unknown", "canceled", "deadline_exceeded"}
 
 
@@ -152,6 +153,8 @@ async def write(process: Process, driver: Driver, method: str, bodies: list[Body
     """Carries out the writes. One that is refused does not stop the others, and is raised at the end."""
     if method not in ("Logout", "Revoke", "Block", "Unblock"):
         raise ValueError("method: must be one of Logout, Revoke, Block and Unblock")
+    if any("token" in body for body in bodies):
+        _unchecked.note_logout()
     receipts: list[Receipt] = []
     refused: Refused | None = None
     with under_way(driver):
@@ -164,8 +167,7 @@ async def write(process: Process, driver: Driver, method: str, bodies: list[Body
             except Refused as error:
                 process.warn(f"refused {error.kind}", f"a write is refused: {error}")  # Adapters hide this text.
                 refused = refused or error
-    if len(process.writes) > _MAX_UNCONFIRMED:  # In a process that only writes, no check takes them away.
-        await process.sync(driver, [], driver.clock.now() + process.settings.timeout)
+    await process.confirm(driver)
     if receipts and process.settings.settle:
         await driver.sleep(process.settings.settle)
     if refused:
@@ -232,6 +234,7 @@ async def _try_nodes(
     path, wait = SERVICE + method.encode(), _LOGOUT_WAIT if method == "Logout" else 0
     errors: dict[int, str] = {}
     earlier: set[int] = set()  # nodes of a release without Logout
+    retries, permanent = Retries(process, driver, deadline), True
     attempt, attempts = 0, max(len(tour), _ATTEMPTS)
     while attempt < attempts and (left := deadline - driver.clock.now()) > 0:
         node = tour[attempt % len(tour)]
@@ -243,6 +246,7 @@ async def _try_nodes(
             response, connection = await driver.post(node, request, timeout)
         except OSError as error:
             errors[node] = str(error) or "timed out"
+            permanent &= is_permanent(error)
             nodes.leave(node)
             deadline += wait  # A silent node must not use up the time of the next one.
         else:
@@ -252,7 +256,7 @@ async def _try_nodes(
                 receipt = _receipt(answer, response)
                 stored.append((node, receipt.after))
                 return receipt
-            errors[node] = refusal(response)
+            errors[node], permanent = refusal(response), False
             refused = refusal_of(response, f"{nodes.addresses[node]}: ")
             if (after := after_of(response)) or refused.kind == "ack":  # The write is in force on this node.
                 stored.append((node, after))
@@ -266,11 +270,20 @@ async def _try_nodes(
                 attempts = max(attempts, _START_ATTEMPTS)
             elif refused.kind == "ack":  # Only another node can do better.
                 attempts = len(tour)
+        if attempt >= len(tour) and not stored:
+            process.outage.fail(permanent)
+            again = attempt == attempts and await retries.wait()
+            if again:
+                attempts += len(tour)
+                continue
         if len(tour) <= attempt < attempts:
             await driver.sleep(random.uniform(0.5, 1) * 0.1 * 2 ** min(attempt - len(tour), 3))
     process.last_error = "; ".join(f"{nodes.addresses[node]}: {text}" for node, text in errors.items())
     log.warning("a write has failed: %s", process.last_error)
-    raise Unavailable(f"no node has confirmed the write, which may have been carried out: {process.last_error}")
+    failed = Unavailable(f"no node has confirmed the write, which may have been carried out: {process.last_error}")
+    if permanent:
+        failed.public = PERMANENT
+    raise failed
 
 
 def after_of(response: Response) -> str:

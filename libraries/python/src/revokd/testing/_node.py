@@ -28,7 +28,8 @@ _LOCKOUT = "the tokens have no iat, so the next login would be rejected too: add
 class Node:
     def __init__(self, user_claim: str = "", session_claim: str = "", token_lifetime: float | None = None) -> None:
         self._table = Table(user_claim or "sub", session_claim or "sid", token_lifetime and token_lifetime * 1000)
-        self._generations: dict[tuple[str, str], tuple[int, int]] = {}  # of each session, with the second it began
+        # The newest generation of each session, the second in which it began, and when it may be evicted.
+        self._generations: dict[tuple[str, str], tuple[int, int, float]] = {}
         self._dated: set[bool] = set()  # whether the tokens so far have had a known age
         self._now = 0
 
@@ -40,6 +41,7 @@ class Node:
         if len(request.keys() & {"token", "payload", "who", "match"}) > 1:
             raise NotImitated(f"a call of {method} with several targets")
         self._now = now
+        self._table.evict(now)
         try:
             return 200, getattr(self, "_" + method.lower())(request)
         except Refusal as refusal:
@@ -95,13 +97,14 @@ class Node:
             return _unknown("outcome", "ROTATION", verdict) or {"outcome": "ROTATION_REVOKED"}
 
         key, second = (str(claims.get("iss", "")), sid), self._now // 1000
-        newest, since = self._generations.get(key, (0, 0))
+        newest, since, end = self._generations.get(key, (0, 0, 0))
         grace = math.ceil(float(request.get("grace", "30s").removesuffix("s")))
-        if generation >= newest:
+        if generation >= newest or end + SLACK < self._now:
             outcome, (newest, since) = "ROTATION_ROTATED", (generation + 1, second)
-            self._generations[key] = (newest, since)
+            self._generations[key] = (newest, since, max(end, self._end(claims) + grace * 1000))
         elif generation < newest - 1 or second - since > grace:
-            table.denied += [{"sid": sid}, {table.session_claim: sid}]
+            self._deny({"sid": sid})
+            self._deny({table.session_claim: sid})
             return {"outcome": "ROTATION_REUSED"}
         else:
             outcome = "ROTATION_REPEATED"
@@ -219,11 +222,14 @@ class Node:
     def _deny_token(self, claims: Claims) -> Body:
         if claims.get("exp", math.inf) * 1000 + SLACK < self._now:
             return {"outcome": "OUTCOME_ALREADY_EXPIRED"}
-        return self._deny(self._table.token(claims))
+        return self._deny(self._table.token(claims), self._end(claims))
 
-    def _deny(self, match: Match) -> Body:
-        covered = match in self._table.denied
-        self._table.denied.append(match)
+    def _end(self, claims: Claims) -> float:
+        """Returns when a token expires. Without exp, that is the whole second in which any token of today has."""
+        return float(claims.get("exp", math.ceil((self._now + self._table.longest_life) / 1000)) * 1000)
+
+    def _deny(self, match: Match, end: float | None = None) -> Body:
+        covered = self._table.deny(match, self._end({}) if end is None else end)
         return _stored("OUTCOME_COVERED" if covered else "OUTCOME_REVOKED", match)
 
     def _cut_off(self, match: Match, kept: list[Claims], newest: float = 0) -> Body:
@@ -232,7 +238,8 @@ class Node:
         table = self._table
         valid = [claims for claims in kept if not table.revokes(claims, self._now, table.issued(claims))]
         before = max(self._now, newest) + 1  # so that it includes the tokens of a frozen clock
-        table.cutoffs.append(Cutoff(match, before, [table.session(one) or table.token(one) for one in valid]))
+        exempt = [table.session(one) or table.token(one) for one in valid]
+        table.cutoffs.append(Cutoff(match, before, exempt, self._end({})))
         return {**_stored("OUTCOME_REVOKED", match), "usableAfter": _whole_second(before)}
 
     def _block(self, request: Body) -> Body:

@@ -15,21 +15,33 @@ class Cutoff:
     match: Match
     before: float
     exempt: list[Match]
+    end: float
 
 
 class Table:
-    """Nothing is evicted: a token outlives its revocation only where a real node calls it expired."""
+    """A deny or a cutoff is evicted SLACK after its end."""
 
     def __init__(self, user_claim: str, session_claim: str, lifetime: float | None) -> None:
         self.user_claim, self.session_claim = user_claim, session_claim
-        self.denied: list[Match] = []
+        self._denied: list[tuple[Match, float]] = []
         self.cutoffs: list[Cutoff] = []
         self._blocks: list[tuple[Match, float]] = []
         self._lifetime = lifetime
+        self.longest_life = lifetime or 90 * DAY
+
+    def evict(self, now: int) -> None:
+        self._denied = [(match, end) for match, end in self._denied if now <= end + SLACK]
+        self.cutoffs = [cutoff for cutoff in self.cutoffs if now <= cutoff.end + SLACK]
+
+    def deny(self, match: Match, end: float) -> bool:
+        """Reports whether an earlier deny covers this one."""
+        covered = any(match == held and end <= until for held, until in self._denied)
+        self._denied.append((match, end))
+        return covered
 
     def verdict(self, claims: Claims, now: int) -> str:
         """Returns "active", "revoked", "expired" or "unknown"."""
-        life, expires = self._lifetime or 90 * DAY, claims.get("exp", math.inf) * 1000
+        life, expires = self.longest_life, claims.get("exp", math.inf) * 1000
         if expires + SLACK < now or now - claims.get("iat", math.inf) * 1000 > life:
             return "expired"
         if self.revokes(claims, now, self.issued(claims)):
@@ -37,7 +49,7 @@ class Table:
         return "active" if "iat" in claims or expires - life <= now + 60_000 else "unknown"
 
     def revokes(self, claims: Claims, now: int, issued: float) -> bool:
-        matches = self.denied + [match for match, end in self._blocks if now <= end]
+        matches = [match for match, _ in self._denied] + [match for match, end in self._blocks if now <= end]
         return any(self.fits(match, claims) for match in matches) or issued < self.cutoff(claims)
 
     def cutoff(self, claims: Claims) -> float:

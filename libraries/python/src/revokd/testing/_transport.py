@@ -54,6 +54,7 @@ class FakeProcess(Process):
         files = {"ca_file": None, "cert_file": None, "key_file": None}
         super().__init__(replace(settings, url=_URL, max_lag=0, settle=0, **files))  # type: ignore[arg-type]
         self.threads = Transport(self.nodes, call, down)
+        self.outage.window = 0
 
     def tasks(self) -> Any:
         return self.threads

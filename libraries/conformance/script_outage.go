@@ -1,0 +1,49 @@
+package main
+
+import "fmt"
+
+// crowd begins n checks of new tokens, and waits until all but the given number have ended.
+func (p *player) crowd(n, waiting int) error {
+	for i := range n {
+		p.crowded = append(p.crowded, p.service.send("check", object{"token": tokenOf(fmt.Sprint("M", i))}))
+	}
+	return until(func() error {
+		open := 0
+		for _, answer := range p.crowded {
+			open += 1 - len(answer)
+		}
+		if open > waiting {
+			return differs("%d checks wait", open)
+		}
+		return nil
+	})
+}
+
+// served waits for the checks of crowd, and compares the number of those that are active.
+func (p *player) served(want int) error {
+	active := 0
+	for _, answer := range p.crowded {
+		r, err := p.service.await(answer)
+		if err != nil {
+			return err
+		}
+		if r.Verdict == "active" {
+			active++
+		}
+	}
+	if active != want {
+		return differs("%d checks are active", active)
+	}
+	return nil
+}
+
+// probes waits until the nodes have got n more calls of /v1/sync.
+func (p *player) probes(n int) error {
+	before, _ := p.seen()
+	return until(func() error {
+		if now, _ := p.seen(); now < before+n {
+			return differs("the library made %d calls", now-before)
+		}
+		return nil
+	})
+}

@@ -1,0 +1,96 @@
+"""Calls wait while an outage is young, so that a restart of the only node fails none. See docs/contributing/sync.md."""
+
+from typing import TYPE_CHECKING
+
+from . import _clock
+from ._driver import Driver
+from ._http import Response, refusal
+from ._memory import NEVER
+
+if TYPE_CHECKING:
+    from ._process import Process
+
+_PROBE = 0.1  # seconds between probes
+_MAX_WAITING = 1024
+_MAX_RETRIES = 3  # A call can fail although probes succeed, for example for lack of a quorum.
+_IDLE = 60.0  # seconds without a failure after which the node may have been back unnoticed
+
+
+class _Unauthorized(ConnectionError):
+    """A node does not accept the credential."""
+
+
+def failure(response: Response, text: str = "") -> ConnectionError:
+    """Returns the error for a status other than 200."""
+    return (_Unauthorized if response.status in (401, 403) else ConnectionError)(text or refusal(response))
+
+
+def is_permanent(error: OSError) -> bool:
+    # Naming SSLCertVerificationError would import ssl before gevent has patched it.
+    return isinstance(error, _Unauthorized) or hasattr(error, "verify_code")
+
+
+class Outage:
+    """The one window of a process, so that calls fail at once in a long outage."""
+
+    def __init__(self, window: float) -> None:
+        self.window = window  # seconds. With 0, no call waits or retries.
+        self.began: float | None = None
+        self.permanent = False  # Every address has refused the credential, or shown a wrong certificate.
+        self.waiting = 0
+        self._latest = NEVER
+
+    def fail(self, permanent: bool) -> None:
+        """Notes that a call has failed at all addresses."""
+        now = _clock.now()
+        if self.began is None or now - self._latest > _IDLE:
+            self.began = now
+        self._latest, self.permanent = now, permanent
+
+    def end(self) -> None:
+        self.began, self.permanent = None, False
+
+    def worth_waiting(self) -> bool:
+        began = self.began
+        return not self.permanent and (0 if began is None else _clock.now() - began) < self.window
+
+
+class Retries:
+    """The retries of one call. The deadline is a time of the driver's clock."""
+
+    def __init__(self, process: "Process", driver: Driver, deadline: float) -> None:
+        self._process, self._driver, self._deadline = process, driver, deadline
+        self._left = _MAX_RETRIES
+
+    async def wait(self) -> bool:
+        """Waits for the end of a young outage. Reports whether the call should be made again."""
+        process, outage = self._process, self._process.outage
+        with process.lock:
+            if not self._left or outage.waiting >= _MAX_WAITING:
+                return False
+            self._left -= 1
+            outage.waiting += 1
+        try:
+            while outage.worth_waiting() and self._driver.clock.now() < self._deadline:
+                if outage.began is None:
+                    process.rest_until = NEVER
+                    return True
+                await self._pause()
+            return False
+        finally:
+            with process.lock:
+                outage.waiting -= 1
+
+    async def _pause(self) -> None:
+        """One waiting call probes for all of its driver."""
+        process, driver = self._process, self._driver
+        with process.lock:
+            probes, driver.probing = not driver.probing, True
+        try:
+            await driver.sleep(min(_PROBE, self._deadline - driver.clock.now()))
+            now = driver.clock.now()
+            if probes and now < self._deadline:
+                await process.sync(driver, [], min(now + process.settings.timeout, self._deadline))
+        finally:
+            if probes:
+                driver.probing = False

@@ -31,10 +31,11 @@ async def check(process: Process, driver: Driver, key: Key, after: str) -> Verdi
     verdict = unfit(key)
     if verdict is not None:
         return tell(process, verdict)
-    end = driver.clock.now() + process.settings.total_timeout
+    settings = process.settings
+    end = driver.clock.now() + (settings.given_timeout or settings.outage_window)
     retries = Retries(process, driver, end)
     while True:
-        deadline = min(driver.clock.now() + process.settings.timeout, end)
+        deadline = end if settings.given_timeout else driver.clock.now() + settings.timeout
         if after:
             verdict = await _ask_after(process, driver, key, after, deadline)
         else:

@@ -1,5 +1,6 @@
 """Checks and writes are coroutines, so they exist once. A driver does their I/O, with threads or with asyncio."""
 
+import threading
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Coroutine
@@ -53,7 +54,7 @@ class Driver(ABC):
         self.flights: dict[Key, Flight] = {}
         self.flying: list[Flight] = []
         self.boarding: Flight | None = None
-        self.probing = False  # A call that waits in an outage asks whether it is over.
+        self.probing = threading.Lock()  # held by the call that probes in an outage. Nobody waits for it.
         self._idle: list[list[tuple[Connection, float]]] = [[] for _ in nodes.addresses]
         self._closed = False
 

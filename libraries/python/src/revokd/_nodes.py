@@ -52,11 +52,6 @@ class Settings:
         return _TIMEOUT if self.given_timeout is None else self.given_timeout
 
     @property
-    def total_timeout(self) -> float:
-        """The time for a check with its retries."""
-        return self.given_timeout or _RESTART
-
-    @property
     def outage_window(self) -> float:
         return max(self.timeout, _RESTART)
 

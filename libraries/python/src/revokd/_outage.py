@@ -84,8 +84,7 @@ class Retries:
     async def _pause(self) -> None:
         """One waiting call probes for all of its driver."""
         process, driver = self._process, self._driver
-        with process.lock:
-            probes, driver.probing = not driver.probing, True
+        probes = driver.probing.acquire(blocking=False)
         try:
             await driver.sleep(min(_PROBE, self._deadline - driver.clock.now()))
             now = driver.clock.now()
@@ -93,4 +92,4 @@ class Retries:
                 await process.sync(driver, [], min(now + process.settings.timeout, self._deadline))
         finally:
             if probes:
-                driver.probing = False
+                driver.probing.release()

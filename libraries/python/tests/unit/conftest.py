@@ -16,6 +16,8 @@ class Fake(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), Handler)
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.requests = []
+        self.writes = []  # those requests that are writes
+        self.status = 200  # of /v1/sync
         self.run = "r"
         self.fresh_ms = 300000
         self.connections = 0
@@ -39,6 +41,8 @@ class Handler(BaseHTTPRequestHandler):
     def do_POST(self):
         question = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         self.server.requests.append((self.headers, question))
+        if self.path != "/v1/sync":
+            self.server.writes.append((self.headers, question))
         self.server.open.wait()
         if self.server.alone and self.headers["Revokd-Cluster"]:
             self.wfile.write(b"HTTP/1.1 421 X\r\nContent-Length: 5\r\n\r\nalone")
@@ -47,14 +51,14 @@ class Handler(BaseHTTPRequestHandler):
             status, body = self.server.write[0], json.dumps(self.server.write[1]).encode()
             self.wfile.write(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%b" % (status, len(body), body))
             return
-        if not question["tokens"]:  # The follower always fails.
+        if not question["tokens"] and not self.server.writes:  # The follower fails, but not the sync of a write.
             self.close_connection = True
             return
         verdicts = ["revoked" if token["signed"][0] == "r" else "active" for token in question["tokens"]]
         answers = [{"verdict": verdict, "keep_ms": 300000, "slots": [1]} for verdict in verdicts]
         answer = {"position": 1, "changed": [], "fresh_ms": self.server.fresh_ms, "holds": True}
         body = json.dumps({"run": self.server.run, "answers": answers, **answer}).encode()
-        self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body))
+        self.wfile.write(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%b" % (self.server.status, len(body), body))
 
 
 def serve():

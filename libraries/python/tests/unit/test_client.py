@@ -107,6 +107,7 @@ def test_checks_rest_if_one_node_is_stale_and_the_others_are_silent(fake, clock,
 
         monkeypatch.setattr(driver, "connect", only_the_first)
         fake.fresh_ms = 0
+        client._follower().process.outage.window = 0  # The outage is old.
         assert [client.check(f"a.{number}.s").kind for number in range(3)] == ["unknown"] * 3
         assert len(fake.requests) == 1
 

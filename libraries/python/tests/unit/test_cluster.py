@@ -28,6 +28,7 @@ def test_a_single_node_counts_if_the_name_of_its_peer_leads_nowhere(fake, monkey
     monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
     fake.alone = True
     with Revokd(fake.url + ",peer.test", follow=False, timeout=PATIENCE) as client:
+        client._follower().process.outage.window = 0
         verdict = client.check("a.b.c") if style == "threads" else asyncio.run(client.aio.check("a.b.c"))
     assert verdict.kind == kind
     assert f"127.0.0.1:{fake.server_port}: status 421: alone" in caplog.messages

@@ -47,7 +47,8 @@ def test_close_waits_for_the_logout_of_another_thread(fake, monkeypatch):
     threading.Thread(target=client.logout, args=["a.b.c"], daemon=True).start()
     until(lambda: fake.requests)
     client.close()
-    assert len(process.writes) == 1
+    assert fake.open.is_set()
+    assert not process.threads.writing
 
 
 def test_close_waits_for_the_logout_of_another_task(fake, monkeypatch):
@@ -79,7 +80,7 @@ def test_only_an_unblock_ends_with_its_caller(fake, method):
         await client.aio.close()
 
     asyncio.run(main())
-    assert len(fake.requests) == (method != "Unblock")
+    assert len(fake.writes) == (method != "Unblock")
 
 
 def test_a_failure_after_the_caller_has_left_is_logged(fake, caplog):
@@ -108,4 +109,4 @@ def test_an_unblock_waits_for_a_block_whose_caller_has_left(fake, monkeypatch):
         await client.aio.close()
 
     asyncio.run(main())
-    assert ["reason" in body for _, body in fake.requests] == [True, False]
+    assert ["reason" in body for _, body in fake.writes] == [True, False]

@@ -8,7 +8,7 @@ from typing import get_args
 import pytest
 from rig import PATIENCE
 
-from revokd import Reason, Refused, Revokd, _writes
+from revokd import Reason, Refused, Revokd, _unchecked, _writes
 
 
 def client(*nodes, timeout=PATIENCE):
@@ -24,7 +24,7 @@ def test_the_reasons_are_those_of_the_api():
 def test_a_misspelled_reason_stops_no_write(fake, caplog, method):
     for reason in "password_changed", "REASON_LOGOUT", "pasword", 7:
         getattr(client(fake), method)("a.b.c", reason=reason)
-    assert [body.get("reason") for _, body in fake.requests] == ["REASON_PASSWORD_CHANGED", "REASON_LOGOUT", None, None]
+    assert [body.get("reason") for _, body in fake.writes] == ["REASON_PASSWORD_CHANGED", "REASON_LOGOUT", None, None]
     assert "'pasword' is left out" in caplog.text
 
 
@@ -43,7 +43,7 @@ def test_a_node_without_logout_is_passed_over(fake, second, answer):
     second.write = answer
     with pytest.raises(Refused, match="no node has the method Logout") as refusal:
         client(fake, second).logout("a.b.c")
-    assert (refusal.value.kind, len(fake.requests), len(second.requests)) == ("earlier_node", 2, 2)
+    assert (refusal.value.kind, len(fake.writes), len(second.writes)) == ("earlier_node", 2, 2)
 
 
 def test_a_node_that_waits_is_not_taken_for_silent(fake, second, monkeypatch):
@@ -52,11 +52,29 @@ def test_a_node_that_waits_is_not_taken_for_silent(fake, second, monkeypatch):
     threading.Timer(0.5, fake.open.set).start()
     client(fake, second, timeout=0.1).logout_everywhere("a.b.c", "d.e.f")
     sent = {"token": "a.b.c", "refreshToken": "d.e.f", "scope": "LOGOUT_SCOPE_EVERYWHERE"}
-    assert ([body for _, body in fake.requests], second.requests) == ([sent], [])
-    assert int(fake.requests[0][0]["Connect-Timeout-Ms"]) >= 1000 * PATIENCE
+    assert ([body for _, body in fake.writes], second.writes) == ([sent], [])
+    assert int(fake.writes[0][0]["Connect-Timeout-Ms"]) >= 1000 * PATIENCE
 
 
 def test_a_void_revocation_returns_and_warns(fake, caplog):
     fake.write = (200, {"outcome": "OUTCOME_REVOKED", "notes": [{"kind": "void_claim", "message": "names no user"}]})
     assert client(fake).revoke_user(7).notes[0].kind == "void_claim"
     assert [(line.levelname, line.message) for line in caplog.records] == [("WARNING", "void_claim: names no user")]
+
+
+@pytest.mark.parametrize(
+    ("calls", "warnings"),
+    [
+        (["logout", "logout"], 1),
+        (["revoke", "logout_everywhere"], 1),
+        (["logout_user", "revoke_user"], 0),
+        (["check", "logout"], 0),
+        (["check_now", "logout"], 0),
+    ],
+)
+def test_a_process_that_logs_tokens_out_and_checks_none_warns_once(fake, caplog, monkeypatch, calls, warnings):
+    monkeypatch.setattr(_unchecked, "_due", True)
+    for call in calls:
+        with client(fake) as revokd:
+            getattr(revokd, call)("a.b.c")
+    assert caplog.text.count("has never checked one") == warnings

@@ -1,0 +1,58 @@
+"""What the conformance suite cannot see of an outage: close, cancellation, and the text for the user."""
+
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from rig import PATIENCE, until
+
+from revokd import Revokd, RevokdError, Unknown, Verdict
+
+
+def test_close_ends_the_wait_of_a_check(fake, clock):
+    fake.status = 503
+    with ThreadPoolExecutor() as pool:
+        with Revokd(fake.url, follow=False, timeout=300) as client:
+            verdict = pool.submit(client.check, "a.b.c")
+            until(lambda: client._follower().process.outage.waiting)
+        assert verdict.result(PATIENCE).cause == "unanswered"
+
+
+def test_another_check_probes_when_the_first_is_cancelled(fake, clock):
+    async def main(client):
+        await client.aio.logout_user(7)  # From now on this node answers probes.
+        fake.status, checks = 503, []
+        for token in "a.1.s", "r.2.s":
+            checks.append(asyncio.create_task(client.aio.check(token)))
+            await asyncio.to_thread(until, lambda: client._follower().process.outage.waiting == len(checks))
+        checks[0].cancel()
+        fake.status = 200
+        return await checks[1]
+
+    with Revokd(fake.url, follow=False, timeout=PATIENCE) as client:
+        assert asyncio.run(main(client)).kind == "revoked"
+
+
+def test_a_rotation_gives_up_within_its_grace_period(fake, clock):
+    fake.write = (503, {})
+    with Revokd(fake.url, timeout=300) as client:
+        fake.status = 503
+        with pytest.raises(Unknown):
+            client.rotate("a.b.c", grace=1)
+    assert len(fake.writes) <= 1
+
+
+@pytest.mark.parametrize("call", ["allow", "allow_now", "rotate", "logout"])
+@pytest.mark.parametrize(("status", "passes"), [(401, False), (403, False), (503, True)])
+def test_only_a_failure_that_can_pass_says_try_again(fake, caplog, call, status, passes):
+    fake.status, fake.write = status, (status, {})
+    with Revokd(fake.url, follow=False, timeout=PATIENCE) as client, pytest.raises(RevokdError) as failure:
+        client._follower().process.outage.window = 0
+        getattr(client, call)("a.b.c")
+    assert (failure.value.status, "Try again later" in failure.value.public) == (503, passes)
+    assert f"status {status}" in caplog.text
+
+
+def test_only_a_cause_that_can_pass_says_try_again():
+    causes = ["not_ready", "stale", "after", "lifetime", "claim", "malformed", "signature"]
+    assert [cause for cause in causes if "Try again" in Verdict("unknown", cause).error().public] == causes[:3]

@@ -10,6 +10,10 @@ export function accept(request: object, token: string): void {
   (request as Record<symbol, string>)[TOKEN] = token;
 }
 
+export function isAccepted(request: object): boolean {
+  return TOKEN in request;
+}
+
 /** Returns the text of a token, or the token that an adapter has accepted for a request. */
 export function acceptedToken(tokenOrRequest: unknown): string {
   if (typeof tokenOrRequest !== 'object' || tokenOrRequest === null) return tokenOf('token', tokenOrRequest);

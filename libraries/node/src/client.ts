@@ -6,6 +6,7 @@ import { aboutClaims, aboutToken, MAX_AFTER, type Question } from './protocol.js
 import { checkNow, type Next, type NowOptions, type RotateOptions } from './renewal.js';
 import { DAY, inRange, type Settings } from './settings.js';
 import { seat, type StandIn } from './stand-in.js';
+import { noteCheck, noteLogout, usage } from './usage.js';
 import { demand, messageOf, ReusedError, unknown, UnknownError, type Verdict } from './verdict.js';
 import { common, idOf, keepOf, tokenOf } from './writes.js';
 import type { Id, Keep, LogoutOptions, Receipt, WhoOptions, WriteOptions } from './writes.js';
@@ -65,6 +66,7 @@ export abstract class Client {
 
   /** Resolves for an active token. Otherwise it rejects with RevokedError, ExpiredError or UnknownError. */
   allow(token: string, options?: CheckOptions): Promise<void> {
+    noteCheck(token);
     const verdict = this.judgeToken(token, options);
     if (verdict instanceof Promise) return verdict.then(demand);
     return verdict.verdict === 'active' ? Promise.resolve() : Promise.resolve(verdict).then(demand);
@@ -72,6 +74,7 @@ export abstract class Client {
 
   /** Returns the verdict about a token that the caller has verified. */
   check(token: string, options?: CheckOptions): Promise<Verdict> {
+    noteCheck(token);
     return Promise.resolve(this.judgeToken(token, options));
   }
 
@@ -82,6 +85,7 @@ export abstract class Client {
 
   /** Like `check`, where the token's text cannot be had. */
   async checkClaims(claims: object, options?: ClaimsOptions): Promise<Verdict> {
+    noteCheck(claims);
     return this.judge(aboutClaims(claims, options?.keyId), afterOf(options));
   }
 
@@ -92,6 +96,7 @@ export abstract class Client {
 
   /** Like `check`, for a renewal without rotation. It always asks a node, and that node asks the voters. */
   async checkNow(tokenOrClaims: string | object, options: NowOptions = {}): Promise<Verdict> {
+    noteCheck(tokenOrClaims);
     return this.tell(await checkNow(this.core.nodes, tokenOrClaims, options, this.settings.timeoutMs));
   }
 
@@ -100,6 +105,7 @@ export abstract class Client {
    * ReusedError for a token that was spent before the grace period.
    */
   async rotate(tokenOrClaims: string | object, options: RotateOptions = {}): Promise<Next> {
+    usage.onAsk?.(tokenOrClaims);
     const { verdict, next, reused } = await this.core.writer.rotate(tokenOrClaims, options);
     if (reused) throw new ReusedError();
     demand(this.tell(verdict));
@@ -186,6 +192,7 @@ export abstract class Client {
 
   /** Makes any write. `request` is the JSON of the API. */
   async write(method: 'Logout' | 'Revoke' | 'Block' | 'Unblock', request: object): Promise<Receipt> {
+    if ('token' in request && request.token) noteLogout(this.settings.log);
     return this.core.writer.write(method, request);
   }
 
@@ -205,6 +212,7 @@ export abstract class Client {
    * ends the watch. While no node answers nothing is called.
    */
   onRevoked(token: string, callback: () => unknown): () => void {
+    usage.checks = true;
     const question = aboutToken(token);
     if ('verdict' in question) throw new TypeError('revokd: onRevoked wants a signed JWT');
     const call = async (): Promise<void> => {
@@ -241,7 +249,13 @@ export abstract class Client {
     });
   }
 
-  private judgeToken(token: string, options: CheckOptions | undefined): Verdict | Promise<Verdict> {
+  /** @internal For adapters. */
+  warn(kind: string, message: string): void {
+    this.settings.warn(kind, message);
+  }
+
+  /** @internal Returns a cached verdict without a promise, which a synchronous verifier needs. */
+  judgeToken(token: string, options: CheckOptions | undefined): Verdict | Promise<Verdict> {
     const { checker } = this.core;
     const after = afterOf(options);
     const entry = !after && typeof token === 'string' ? checker.state.find(token) : undefined;

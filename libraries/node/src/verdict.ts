@@ -6,14 +6,28 @@ export type Verdict =
       /** One word. `unanswered` means that no node has answered. */
       readonly cause: string;
       readonly message: string;
+      /** With `unanswered`: a setting is wrong, such as the credential or the CA. */
+      readonly permanent?: true;
     };
 
 export const ACTIVE: Verdict = Object.freeze({ verdict: 'active' });
 export const REVOKED: Verdict = Object.freeze({ verdict: 'revoked' });
 export const EXPIRED: Verdict = Object.freeze({ verdict: 'expired' });
 
-export function unknown(cause: string, hint: string): Verdict {
-  return { verdict: 'unknown', cause, message: `the token cannot be judged (${cause})${hint && ': '}${hint}` };
+export function unknown(cause: string, hint: string, permanent = false): Verdict {
+  const message = `the token cannot be judged (${cause})${hint && ': '}${hint}`;
+  return { verdict: 'unknown', cause, message, ...(permanent && { permanent }) };
+}
+
+/** Whether the verdict is unknown for a reason that can pass by itself. */
+export function isTransient(verdict: Verdict): boolean {
+  if (verdict.verdict !== 'unknown' || verdict.permanent) return false;
+  return ['unanswered', 'not_ready', 'stale', 'after'].includes(verdict.cause);
+}
+
+/** The global type of this name needs the target es2022 in the application. */
+interface ErrorOptions {
+  cause?: unknown;
 }
 
 /** The errors of this package. Express, Fastify and NestJS answer with their status. */

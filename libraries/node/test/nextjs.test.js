@@ -1,9 +1,11 @@
 // The recipe of the guide in a production build of Next.js, with the URL of a cluster and real OAuth logins.
 import assert from 'node:assert/strict';
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
 import { dirname, resolve } from 'node:path';
 import { test } from 'node:test';
 import { Revokd } from 'revokd';
+import { protectWithAuth } from 'revokd/authjs';
 import { Browser, startProvider } from './browser.js';
 import { freePort, SECRET, setUpCluster, sign, start, stop, until } from './cluster.js';
 
@@ -93,3 +95,27 @@ for (const [name, version] of Object.entries(versions)) {
     assert.notEqual(await status(bob), 302);
   });
 }
+
+test('every form of withAuth', async (t) => {
+  const require = createRequire(import.meta.url);
+  const { NextRequest } = require('next/server');
+  process.env.NEXTAUTH_SECRET = SECRET;
+  t.after(() => delete process.env.NEXTAUTH_SECRET);
+  const token = await require('next-auth/jwt').encode({ token: { sub: 'ann' }, secret: SECRET });
+  const headers = { cookie: `next-auth.session-token=${token}` };
+  const inner = ({ nextauth }) => new Response('', { status: nextauth.token ? 200 : 307 });
+  for (const [verdict, status] of Object.entries({ active: 200, revoked: 307, unknown: 503 })) {
+    const client = { checkClaims: async () => ({ verdict, cause: 'stale' }) };
+    const withAuth = protectWithAuth(client, require('next-auth/middleware').withAuth);
+    for (const middleware of [
+      withAuth,
+      (request) => withAuth(request, { secret: SECRET }),
+      withAuth({ callbacks: { authorized: ({ token }) => token?.sub === 'ann' } }),
+      withAuth(inner),
+      withAuth(inner, { callbacks: { authorized: () => true } }),
+    ]) {
+      const response = await middleware(new NextRequest('http://localhost/private', { headers }), {});
+      assert.equal(response?.status ?? 200, status);
+    }
+  }
+});

@@ -5,16 +5,18 @@ import { createRequire } from 'node:module';
 import { test } from 'node:test';
 import { inspect } from 'node:util';
 import { Auth } from '@auth/core';
-import { getToken } from '@auth/core/jwt';
+import { decode, getToken } from '@auth/core/jwt';
 import { getRequestListener } from '@hono/node-server';
 import express from 'express';
 import { Revokd } from 'revokd';
 import { checkSession, logoutOtherDevices, protect, unavailable } from 'revokd/authjs';
+import { protectGetServerSession, protectGetToken } from 'revokd/authjs';
 import { Browser, startProvider } from './browser.js';
 import { SECRET, singleNode, stop } from './cluster.js';
 
 const require = createRequire(import.meta.url);
 const { default: NextAuth, getServerSession } = require('next-auth/next');
+const jwt4 = require('next-auth/jwt');
 
 const client = { clientId: 'app', clientSecret: 'secret', checks: ['state', 'pkce'] };
 
@@ -25,7 +27,9 @@ const versions = {
       getRequestListener((request) => Auth(request, { ...config, trustHost: true, basePath: '/api/auth' }), {
         overrideGlobalObjects: false,
       }),
-    token: ({ cookie }) => getToken({ req: { headers: { cookie } }, secret: SECRET }),
+    token: ({ cookie }, get = getToken, raw) => get({ req: { headers: { cookie } }, secret: SECRET, raw }),
+    jwt: { decode, getToken },
+    decodeParams: ({ cookies }, salt = 'authjs.session-token') => ({ token: cookies[salt], secret: SECRET, salt }),
     sub: (user) => `local:${user}`,
   },
   'next-auth 4': {
@@ -47,7 +51,9 @@ const versions = {
         const nextauth = path.split('/').slice(3);
         return NextAuth({ method, headers, body, cookies, query: { ...query, nextauth } }, res, config);
       }),
-    token: ({ cookies }) => require('next-auth/jwt').getToken({ req: { cookies, headers: {} }, secret: SECRET }),
+    token: ({ cookies }, get = jwt4.getToken, raw) => get({ req: { cookies, headers: {} }, secret: SECRET, raw }),
+    jwt: jwt4,
+    decodeParams: ({ cookies }) => ({ token: cookies['next-auth.session-token'], secret: SECRET }),
     sub: (user) => user,
   },
 };
@@ -116,6 +122,44 @@ test('OAuth logins', async (t) => {
       assert.equal(await browser.user(), undefined);
     });
 
+    await t.test(`${name}: the replacements for getToken and decode`, async (t) => {
+      const browser = await (await serve(t, version)).login('hal');
+      const down = { checkClaims: async () => ({ verdict: 'unknown', cause: 'unanswered', message: '' }) };
+      const ways = [
+        (client) => version.token(browser, protectGetToken(client, version.jwt.getToken)),
+        (client) => protectGetToken(client, version.jwt.decode)(version.decodeParams(browser)),
+      ];
+      for (const read of ways) assert.equal((await read(revokd)).name, 'hal');
+      for (const read of ways) await assert.rejects(read(down), { status: 503 });
+      await browser.copy().submit('/api/auth/signout');
+      for (const read of ways) assert.equal(await read(revokd), null);
+      assert.equal(typeof (await version.token(browser, protectGetToken(down, version.jwt.getToken), true)), 'string');
+    });
+
+    await t.test(`${name}: with a database, a revoked cookie links no account to its user`, async (t) => {
+      const links = {};
+      const adapter = {
+        createUser: (user) => ({ ...user, id: `${name}/${user.name}` }),
+        getUser: (id) => ({ id, name: id }),
+        getUserByAccount: () => null,
+        getUserByEmail: () => null,
+        linkAccount: ({ providerAccountId, userId }) => void (links[providerAccountId] = userId.split('/')[1]),
+      };
+      const own = { adapter, session: { strategy: 'jwt' } };
+      const log = [];
+      await serve(t, version, own, new Revokd({ url: node.url, log: (line) => log.push(line) }));
+      assert.match(log.join(), /can link another account/);
+
+      const browser = await (await serve(t, version, { ...own, jwt: { decode: version.jwt.decode } })).login('ida');
+      await browser.copy().login(provider, 'before', 'second');
+      await revokd.blockUser(`${name}/ida`);
+      assert.equal(await browser.copy().user(), undefined);
+      await browser.copy().submit('/api/auth/signout'); // counts although the user is blocked
+      await revokd.unblockUser(`${name}/ida`);
+      await browser.login(provider, 'after', 'second');
+      assert.deepEqual(links, { ida: 'ida', before: 'ida', after: 'after' });
+    });
+
     await t.test(`${name}: an id from the application stays`, async (t) => {
       for (const callbacks of [
         { signIn: ({ user }) => Boolean((user.id = 'row-7')) },
@@ -137,10 +181,16 @@ test('OAuth logins', async (t) => {
   await t.test('next-auth 4: getServerSession', async (t) => {
     const { login, config } = await serve(t, versions['next-auth 4']);
     const { cookies } = await login('fay');
-    const read = () => getServerSession({ headers: {}, cookies }, { getHeader() {}, setHeader() {} }, config);
-    assert.equal((await read()).user.name, 'fay');
+    const args = [{ headers: {}, cookies }, { getHeader() {}, setHeader() {} }];
+    const replacement = protectGetServerSession(revokd, getServerSession);
+    const ways = [
+      () => getServerSession(...args, config),
+      () => replacement(...args, config),
+      () => replacement(...args, { secret: SECRET, logger: config.logger }),
+    ];
+    for (const read of ways) assert.equal((await read()).user.name, 'fay');
     await revokd.blockUser('fay');
-    assert.equal(await read(), null);
+    for (const read of ways) assert.equal(await read(), null);
   });
 
   const authjs = versions['Auth.js'];

@@ -2,14 +2,16 @@
 import { Auth } from '@auth/core';
 import { getToken } from '@auth/core/jwt';
 import '@fastify/jwt';
+import { JwtService } from '@nestjs/jwt';
 import { PassportStrategy } from '@nestjs/passport';
 import express, { type Request } from 'express';
 import { expressjwt } from 'express-jwt';
 import fastify from 'fastify';
 import { Hono } from 'hono';
 import { jwk } from 'hono/jwk';
-import { jwt } from 'hono/jwt';
-import type { AuthOptions } from 'next-auth';
+import { jwt, verify } from 'hono/jwt';
+import { type AuthOptions, getServerSession } from 'next-auth';
+import { withAuth } from 'next-auth/middleware';
 import passport from 'passport';
 import { ExtractJwt, Strategy } from 'passport-jwt';
 import { Revokd } from 'revokd';
@@ -58,6 +60,12 @@ export const handle = async (req: globalThis.Request) =>
   Auth(req, forAuth.protect(revokd, { providers: [] }));
 
 export const four = forAuth.protect<AuthOptions>(revokd, { providers: [], callbacks: { jwt: ({ token }) => token } });
+
+forAuth.protectGetToken(revokd, getToken) satisfies typeof getToken;
+forAuth.protectGetServerSession(revokd, getServerSession) satisfies typeof getServerSession;
+forAuth.protectWithAuth(revokd, withAuth) satisfies typeof withAuth;
+forHono.protectVerify(revokd, verify) satisfies typeof verify;
+forPassport.protectJwtService(revokd, new JwtService()) satisfies JwtService;
 
 forSockets.protect(revokd, new Server(), String, (socket) => socket.handshake.query.token);
 forSockets.protect(revokd, new Server().of('/chat'), String);

@@ -1,11 +1,15 @@
 import type { Client } from '../client.js';
-import { text } from '../protocol.js';
+import { isObject, text } from '../protocol.js';
 import { sleep } from '../timers.js';
-import { EXPIRED, RevokedError, type Verdict, WriteError } from '../verdict.js';
+import { RevokedError, WriteError } from '../verdict.js';
 import type { Receipt } from '../writes.js';
-import { demandInPublic, UNAVAILABLE } from './request.js';
+import { activeToken, checkSession, loginOf, type Token, withoutUser, withUser } from './authjs/session.js';
+import { publicMessage, warn } from './request.js';
 
-type Token = Record<string, unknown>;
+export { protectWithAuth } from './authjs/with-auth.js';
+export { checkSession };
+
+type Decode = (params: { req?: Request }) => Token | null | Promise<Token | null>;
 
 interface SignIn {
   user: { id?: unknown };
@@ -16,6 +20,8 @@ interface SignIn {
 /** The part of the configuration of Auth.js or next-auth 4 that the adapter reads. */
 interface Config {
   adapter?: unknown;
+  providers?: readonly { type?: string }[];
+  jwt?: { decode?: Decode };
   session?: { strategy?: string; maxAge?: number };
   callbacks?: {
     signIn?: (params: SignIn) => unknown;
@@ -64,12 +70,11 @@ export function protect<C extends object>(revokd: Pick<Client, 'checkClaims' | '
       return { ...token, sub, sid: crypto.randomUUID(), login_at: at, login_end: at + maxAge };
     }
     const login = loginOf(params.token);
-    const verdict = await checkSession(revokd, params.token);
     // Auth.js deletes the cookie after an error. `unavailable` refuses such a request before it gets here.
-    if (verdict.verdict === 'unknown') demandInPublic(verdict);
-    if (verdict.verdict !== 'active') return null;
-    const token = await own({ ...params, token: { ...params.token, ...login } });
-    return token && { sub: params.token.sub, ...token, ...login };
+    const active = await activeToken(revokd, params.token);
+    if (!active) return null;
+    const token = await own({ ...params, token: { ...active, ...login } });
+    return token && { sub: active.sub, ...token, ...login };
   };
   // next-auth 4 does not end the session when `jwt` returns null. It builds one from the cookie, unless this throws.
   const readSession: Required<Config>['callbacks']['session'] = (params) => {
@@ -78,22 +83,52 @@ export function protect<C extends object>(revokd: Pick<Client, 'checkClaims' | '
   };
   const signOut = async (message: { token?: Token | null }): Promise<void> => {
     if (message.token) await revokd.revokeSession(text(loginOf(message.token).sid), { reason: 'logout' });
-    await events?.signOut?.(message);
+    await events?.signOut?.(message.token ? { ...message, token: withUser(message.token) } : message);
   };
   const wrapped = { ...callbacks, signIn, jwt, session: readSession };
-  return { ...config, callbacks: wrapped, events: { ...events, signOut } };
+  return { ...config, ...protectLinking(revokd, config), callbacks: wrapped, events: { ...events, signOut } };
 }
 
-/** Takes the result of `getToken`, which checks no revocation, and returns the verdict about its session. */
-export async function checkSession(
+/** With a database, a login links its account or passkey to the user of the cookie. Only `decode` sees that cookie. */
+function protectLinking(revokd: Pick<Client, 'checkClaims'>, { adapter, providers, jwt }: Config): Config {
+  if (!adapter || providers?.every(({ type }) => type === 'credentials' || type === 'email')) return {};
+  const own = jwt?.decode;
+  if (!own) {
+    warn(revokd, 'linking', 'a revoked cookie can link another account to its user: give protect jwt: { decode }');
+    return {};
+  }
+  const decode: Decode = async (params) => {
+    const token = await own(params);
+    if (!token?.sub) return token; // the cookies for state and PKCE
+    return (await checkSession(revokd, token)).verdict === 'active' ? token : withoutUser(token);
+  };
+  return { jwt: { ...jwt, decode } };
+}
+
+/** Returns a replacement for `getToken` or `decode`: null for a revoked session, and UnknownError in an outage. */
+export function protectGetToken<F extends (params: never) => unknown>(
   revokd: Pick<Client, 'checkClaims'>,
-  token: Token,
-  request?: Request,
-): Promise<Verdict> {
-  const { sid, login_at: iat, login_end: exp } = loginOf(token);
-  // A session that was renewed without end would outlive its revocation.
-  if (!(Number(exp) * 1000 > Date.now())) return EXPIRED;
-  return revokd.checkClaims({ sub: token.sub, sid, iat, exp }, { after: request?.headers.get('Revokd-After') });
+  getToken: F,
+): F {
+  const replacement = async (params: { req?: Request }): Promise<unknown> => {
+    const token = await getToken(params as never);
+    // With `raw` the result is the cookie's text, which nobody has verified.
+    return isObject(token) ? activeToken(revokd, token, params.req) : token;
+  };
+  return replacement as unknown as F;
+}
+
+/** Returns a replacement for `getServerSession` of next-auth 4, which checks the session whatever options it gets. */
+export function protectGetServerSession<F extends (...args: never[]) => unknown>(
+  revokd: Pick<Client, 'checkClaims' | 'revokeSession'>,
+  getServerSession: F,
+): F {
+  const replacement = (...args: (object | undefined)[]): unknown => {
+    const at = args.length < 2 ? 0 : 2;
+    args[at] = protect(revokd, args[at] ?? {});
+    return getServerSession(...(args as never[]));
+  };
+  return replacement as unknown as F;
 }
 
 /**
@@ -106,7 +141,7 @@ export async function unavailable(
   request?: Request,
 ): Promise<Response | undefined> {
   const verdict = token && (await checkSession(revokd, token, request));
-  return verdict?.verdict === 'unknown' ? new Response(UNAVAILABLE, { status: 503 }) : undefined;
+  return verdict?.verdict === 'unknown' ? new Response(publicMessage(verdict), { status: 503 }) : undefined;
 }
 
 /**
@@ -123,12 +158,6 @@ export async function logoutOtherDevices(revokd: Pick<Client, 'revokeUser'>, tok
   if (waitMs > MAX_WAIT_MS) throw new WriteError(503, 'next_login', `a new login works only in ${waitMs} ms`);
   if (waitMs > 0) await sleep(waitMs + 2);
   return receipt;
-}
-
-/** A cookie from before the adapter counts as a login at its last renewal. */
-function loginOf(token: Token): Token {
-  if (token.login_at === undefined) return { sid: token.jti, login_at: token.iat, login_end: token.exp };
-  return { sid: token.sid, login_at: token.login_at, login_end: token.login_end };
 }
 
 /** next-auth 4 keeps the provider's id. */

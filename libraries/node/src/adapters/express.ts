@@ -1,5 +1,5 @@
 import { accept } from '../accepted.js';
-import { UnknownError } from '../verdict.js';
+import { unknown, UnknownError, type Verdict } from '../verdict.js';
 import { type OnceOptions, Verified } from '../verified.js';
 import { answerUnavailable, canAnswer, checkRequest, demandInPublic } from './request.js';
 import type { Checks, UnknownOptions, WithHeaders } from './request.js';
@@ -33,13 +33,19 @@ export function protect<P extends object, M>(
     return token;
   };
 
+  const unknowns = new WeakMap<WithHeaders, Verdict>();
+  const fail = (request: WithHeaders, verdict: Verdict): void => {
+    unknowns.set(request, verdict);
+    demandInPublic(verdict);
+  };
+
   const hook: Params['isRevoked'] = async (request, decoded) => {
     if (isRevoked && (await isRevoked(request, decoded))) return true;
     // Express gives each request a shape of its own, so each of its members is slow to read.
     const plain = { headers: request.headers };
     const token = (getToken ? found.get(request) : bearer(plain)) ?? '';
     const verdict = await checkRequest(revokd, plain, token);
-    if (verdict.verdict === 'unknown') demandInPublic(verdict);
+    if (verdict.verdict === 'unknown') fail(request, verdict);
     if (verdict.verdict !== 'active') return true;
     accept(request, token);
     verified?.put(token, decoded.payload);
@@ -52,14 +58,16 @@ export function protect<P extends object, M>(
     const claims = verified?.get(token);
     if (claims === undefined) return undefined;
     const verdict = await checkRequest(revokd, request, token);
-    if (verdict.verdict === 'unknown') demandInPublic(verdict);
+    if (verdict.verdict === 'unknown') fail(request, verdict);
     if (verdict.verdict !== 'active') return undefined; // express-jwt words the refusal
     accept(request, token);
     return claims;
   };
   const middleware: Middleware = (request, response, next) => {
     const done = (error?: unknown): void => {
-      if (error instanceof UnknownError && !throwUnknown && canAnswer(response)) answerUnavailable(response);
+      // The application's own isRevoked may have thrown it too.
+      const verdict = error instanceof UnknownError && (unknowns.get(request) ?? unknown(error.kind, ''));
+      if (verdict && !throwUnknown && canAnswer(response)) answerUnavailable(response, verdict);
       else next(withoutTrace(error));
     };
     if (!verified) return inner(request, response, done);

@@ -1,51 +1,55 @@
 import { accept } from '../accepted.js';
 import { refuseOthers } from '../settings.js';
 import { type OnceOptions, Verified } from '../verified.js';
-import { checkRequest, demandInPublic, UNAVAILABLE_BODY, UNAVAILABLE_HEADERS } from './request.js';
-import type { Checks, UnknownOptions, WithHeaders } from './request.js';
-
-interface Request extends WithHeaders {
-  readonly server: { readonly jwt: { lookupToken(request: never): string } };
-  readonly routeOptions: { readonly url?: string | undefined };
-  jwtVerify(): Promise<unknown>;
-}
-
-interface Reply {
-  code(status: number): { headers(values: object): { send(body: string): unknown } };
-}
+import { current, protectJwt } from './fastify/app-verify.js';
+import { protectRequests, verifySignature, visits } from './fastify/request-verify.js';
+import { enforce, jwtsOf, type Reply, type Request } from './fastify/visit.js';
+import { checkRequest, type Checks, type UnknownOptions } from './request.js';
 
 export interface Options extends OnceOptions, UnknownOptions {
   /** Routes that need no token, as they are declared. */
   except?: readonly string[] | undefined;
+  /** With false no route needs a token, and routes call `jwtVerify` themselves. Default: true. */
+  required?: boolean | undefined;
   /** As given to @fastify/jwt. Only verifyOnceMs needs it. Default: `user`. */
   decoratorName?: string | undefined;
 }
 
-/** Returns an `onRequest` hook that calls `jwtVerify` of @fastify/jwt, and then refuses revoked tokens. */
+/**
+ * Returns an `onRequest` hook that demands an active token. From its first call on, the application's own calls of the
+ * verifiers of @fastify/jwt refuse revoked tokens too.
+ */
 export function protect(revokd: Checks, options: Options = {}): (request: Request, reply?: Reply) => Promise<void> {
-  refuseOthers(options, ['verifyOnceMs', 'except', 'decoratorName', 'throwUnknown']);
+  refuseOthers(options, ['verifyOnceMs', 'except', 'required', 'decoratorName', 'throwUnknown']);
   const verified = Verified.for<unknown>(options.verifyOnceMs);
   const open = new Set<string | undefined>(options.except);
-  const { decoratorName = 'user' } = options;
+  const { decoratorName = 'user', required = true, throwUnknown } = options;
+  const servers = new WeakSet();
   return async (request, reply) => {
-    if (open.has(request.routeOptions.url)) return;
+    if (!servers.has(request.server)) {
+      protectRequests(revokd, request);
+      for (const jwt of jwtsOf(request)) protectJwt(revokd, jwt);
+      servers.add(request.server);
+    }
+    const visit = { revokd, request, reply, throwUnknown };
+    if (reply) {
+      visits.set(request, visit);
+      current.enterWith(visit); // before the first await, or the handler would not inherit it
+    }
+    if (!required || open.has(request.routeOptions.url)) return;
     const token = request.server.jwt.lookupToken(request as never);
     const members = request as unknown as Record<string, unknown>;
     let user = verified?.get(token);
     let name = decoratorName;
     if (user === undefined) {
-      user = await request.jwtVerify();
+      user = await verifySignature(request);
       verified?.put(token, user);
       // jwtVerify has set the user already, and a route with an optional login goes on after a refusal.
       if (members[name] !== user) name = Object.keys(members).find((key) => members[key] === user) ?? name;
       members[name] = null;
     }
     const verdict = await checkRequest(revokd, request, token);
-    if (verdict.verdict === 'unknown' && !options.throwUnknown) {
-      await reply?.code(503).headers(UNAVAILABLE_HEADERS).send(UNAVAILABLE_BODY);
-    }
-    // Also after the 503: Fastify then ignores the error, and code that awaits this hook must not go on.
-    demandInPublic(verdict);
+    if (verdict.verdict !== 'active') await enforce(visit, verdict);
     members[name] = user;
     accept(request, token);
   };

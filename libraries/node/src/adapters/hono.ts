@@ -2,8 +2,9 @@ import type { Context, MiddlewareHandler } from 'hono';
 import { getCookie, getSignedCookie } from 'hono/cookie';
 import { HTTPException } from 'hono/http-exception';
 import { accept } from '../accepted.js';
+import type { Verdict } from '../verdict.js';
 import { type OnceOptions, Verified } from '../verified.js';
-import { type Checks, UNAVAILABLE } from './request.js';
+import { type Checks, publicMessage, unlessExpiryIgnored } from './request.js';
 
 /** The options of `jwt` and `jwk` that say where the token is. */
 interface Place {
@@ -23,15 +24,8 @@ export function protect<O extends object>(
   const verified = Verified.for<unknown>(verifyOnceMs);
 
   const allow = async (c: Context, token: string): Promise<void> => {
-    const { verdict } = await revokd.check(token, { after: c.req.header('Revokd-After') });
-    if (verdict === 'active') {
-      accept(c, token);
-      return;
-    }
-    if (verdict === 'unknown') throw new HTTPException(503, { message: UNAVAILABLE });
-    const headers = { 'WWW-Authenticate': `Bearer error="invalid_token",error_description="the token is ${verdict}"` };
-    const res = new Response('Unauthorized', { status: 401, headers });
-    throw new HTTPException(401, { message: `the token is ${verdict}`, res });
+    enforce(await revokd.check(token, { after: c.req.header('Revokd-After') }));
+    accept(c, token);
   };
 
   return async (c, next) => {
@@ -55,6 +49,26 @@ export function protect<O extends object>(
       await next();
     });
   };
+}
+
+/** Returns a replacement for `verify` or `verifyWithJwks` of Hono, which also refuses revoked tokens. */
+export function protectVerify<A extends unknown[], T>(
+  revokd: Checks,
+  verify: (token: string, ...rest: A) => Promise<T>,
+): (token: string, ...rest: A) => Promise<T> {
+  return async (token, ...rest) => {
+    const claims = await verify(token, ...rest);
+    enforce(unlessExpiryIgnored(await revokd.check(token), token));
+    return claims;
+  };
+}
+
+function enforce(verdict: Verdict): void {
+  if (verdict.verdict === 'active') return;
+  const message = publicMessage(verdict);
+  if (verdict.verdict === 'unknown') throw new HTTPException(503, { message });
+  const headers = { 'WWW-Authenticate': `Bearer error="invalid_token",error_description="${message}"` };
+  throw new HTTPException(401, { message, res: new Response('Unauthorized', { status: 401, headers }) });
 }
 
 /** Hono does not hand the token's text on, so this looks where Hono does: in the header, and else in the cookie. */

@@ -1,6 +1,9 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { accept } from '../accepted.js';
-import { checkRequest, UNAVAILABLE, type Watches } from './request.js';
+import type { Client } from '../client.js';
+import { aboutToken } from '../protocol.js';
+import { isTransient } from '../verdict.js';
+import { checkRequest, publicMessage, type Watches } from './request.js';
 import { watch } from './watch.js';
 
 export interface Options {
@@ -22,8 +25,8 @@ export function protect(
       next(new TypeError('revokd: this middleware belongs behind requireBearerAuth'));
       return;
     }
-    checkRequest(revokd, request, token).then(({ verdict }) => {
-      if (verdict === 'active') {
+    checkRequest(revokd, request, token).then((verdict) => {
+      if (verdict.verdict === 'active') {
         // A response that has closed during the check would never end the watch.
         if (response.closed) return;
         response.once(
@@ -36,16 +39,28 @@ export function protect(
         next();
         return;
       }
-      const [status, error, description] =
-        verdict === 'unknown'
-          ? [503, 'temporarily_unavailable', UNAVAILABLE]
-          : [401, 'invalid_token', `the token is ${verdict}`];
+      const fault = isTransient(verdict) ? 'temporarily_unavailable' : 'server_error';
+      const [status, error] = verdict.verdict === 'unknown' ? [503, fault] : [401, 'invalid_token'];
       const metadata = resourceMetadataUrl ? `, resource_metadata="${resourceMetadataUrl}"` : '';
       if (status === 401) response.setHeader('WWW-Authenticate', `Bearer error="${error}"${metadata}`);
       response.writeHead(status, { 'Content-Type': 'application/json' });
-      response.end(JSON.stringify({ error, error_description: description }));
+      response.end(JSON.stringify({ error, error_description: publicMessage(verdict) }));
     }, next);
   };
+}
+
+interface Provider {
+  revokeToken?(client: unknown, request: { token: string }): Promise<void>;
+}
+
+/** Changes the provider of `mcpAuthRouter`, so that the SDK's revocation endpoint logs a JWT out. */
+export function protectProvider<P extends object>(revokd: Pick<Client, 'logout'>, provider: P): P {
+  const own = (provider as Provider).revokeToken?.bind(provider);
+  (provider as Provider).revokeToken = async (client, request) => {
+    await own?.(client, request); // first, because it may refuse this client
+    if ('text' in aboutToken(request.token)) await revokd.logout(request.token);
+  };
+  return provider;
 }
 
 /** Cuts a response once it is a stream. A plain one may finish: it may be the answer to the logout itself. */

@@ -1,7 +1,8 @@
 import { accept } from '../accepted.js';
+import type { Client } from '../client.js';
 import { refuseOthers } from '../settings.js';
 import { type OnceOptions, Verified } from '../verified.js';
-import { answerUnavailable, canAnswer, checkRequest, demandInPublic } from './request.js';
+import { answerUnavailable, canAnswer, checkRequest, demandInPublic, unlessExpiryIgnored, warn } from './request.js';
 import type { Checks, UnknownOptions, WithHeaders } from './request.js';
 
 type Done = (error: unknown, user?: unknown, info?: unknown) => void;
@@ -63,12 +64,13 @@ function extend(client: Checks | undefined, Strategy: Class, settings: Settings 
           .then((verdict) => {
             if (verdict.verdict === 'active') {
               accept(request, token);
+              protectLogout(revokd, request, token);
               return options.passReqToCallback ? verify(request, claims, done) : verify(claims, done);
             }
             // Passport gives a strategy no response, but Express links it to the request.
             const { res } = request as { res?: unknown };
             if (verdict.verdict !== 'unknown') done(null, false, { message: `the token is ${verdict.verdict}` });
-            else if (!settings.throwUnknown && canAnswer(res)) answerUnavailable(res);
+            else if (!settings.throwUnknown && canAnswer(res)) answerUnavailable(res, verdict);
             else demandInPublic(verdict);
             return undefined;
           })
@@ -97,4 +99,48 @@ function extend(client: Checks | undefined, Strategy: Class, settings: Settings 
       if (!known) super.authenticate(request, options);
     }
   };
+}
+
+type Logout = (options?: unknown, done?: Done) => void;
+
+/** Passport's `req.logout` only forgets the user, so the token would log in again with the next request. */
+function protectLogout(revokd: Partial<Client>, request: object, token: string): void {
+  const members = request as { logout?: Logout; logOut?: Logout };
+  const own = members.logOut;
+  if (!own) return;
+  const logout: Logout = (options, done) => {
+    if (typeof options === 'function') {
+      logout({}, options as Done);
+      return;
+    }
+    // The client logs a failure, so one without a callback is not lost.
+    const failure = Promise.resolve(revokd.logout?.(token)).then(
+      () => undefined,
+      (error: unknown) => error,
+    );
+    const finish: Done = (error) => void failure.then((failed) => done?.(error ?? failed));
+    own.call(request, options, done && finish);
+  };
+  members.logout = members.logOut = logout;
+}
+
+interface JwtService {
+  verify(token: string, options?: never): unknown;
+  verifyAsync(token: string, options?: never): Promise<unknown>;
+}
+
+/** Changes a JwtService of NestJS: `verifyAsync` refuses revoked tokens, and `verify`, which cannot wait, throws. */
+export function protectJwtService<S extends JwtService>(revokd: Checks, service: S): S {
+  const verify = service.verifyAsync.bind(service);
+  service.verifyAsync = async (token, options) => {
+    const claims = await verify(token, options);
+    demandInPublic(unlessExpiryIgnored(await revokd.check(token), token));
+    return claims;
+  };
+  service.verify = () => {
+    const message = 'JwtService.verify cannot wait for a node: use verifyAsync';
+    warn(revokd, 'JwtService.verify', message); // guards turn every error into 401
+    throw new TypeError(`revokd: ${message}`);
+  };
+  return service;
 }

@@ -2,7 +2,8 @@
 
 import type { ServerResponse } from 'node:http';
 import type { Client } from '../client.js';
-import { demand, UnknownError, type Verdict } from '../verdict.js';
+import { ACTIVE, demand, isTransient, UnknownError, type Verdict } from '../verdict.js';
+import { expiryOf } from '../verified.js';
 
 /** The part of a client that adapters need. */
 export type Checks = Pick<Client, 'check'>;
@@ -18,11 +19,34 @@ export interface UnknownOptions {
   throwUnknown?: boolean | undefined;
 }
 
-export const UNAVAILABLE = 'the token cannot be judged now';
+/** Returns what the end user reads about a refusal. */
+export function publicMessage(verdict: Verdict): string {
+  if (verdict.verdict !== 'unknown') return `the token is ${verdict.verdict}`;
+  if (isTransient(verdict)) return 'the token cannot be judged now';
+  return "Logins cannot be checked or changed. The server's log says why.";
+}
 
-/** The 503 of the adapters, in the shape that Fastify and NestJS give their errors. */
-export const UNAVAILABLE_BODY = JSON.stringify({ statusCode: 503, error: 'Service Unavailable', message: UNAVAILABLE });
-export const UNAVAILABLE_HEADERS = { 'Content-Type': 'application/json; charset=utf-8', 'Retry-After': '1' };
+/** Returns the response to a refusal, in the shape that Fastify and NestJS give their errors. */
+export function refusalOf(verdict: Verdict): { status: number; headers: Record<string, string>; body: string } {
+  const [status, error] = verdict.verdict === 'unknown' ? [503, 'Service Unavailable'] : [401, 'Unauthorized'];
+  return {
+    status,
+    headers: { 'Content-Type': 'application/json; charset=utf-8', ...(isTransient(verdict) && { 'Retry-After': '1' }) },
+    body: JSON.stringify({ statusCode: status, error, message: publicMessage(verdict) }),
+  };
+}
+
+/** A verifier that has accepted a token after its `exp` was told to, as on a logout route. */
+export function unlessExpiryIgnored(verdict: Verdict, token: string): Verdict {
+  if (verdict.verdict !== 'expired') return verdict;
+  const expiry = expiryOf(token);
+  return expiry > 0 && expiry <= Date.now() ? ACTIVE : verdict;
+}
+
+/** Logs through the client. An application's own stub of it has no log. */
+export function warn(revokd: Partial<Client>, kind: string, message: string): void {
+  revokd.warn?.(kind, message);
+}
 
 export function checkRequest(revokd: Checks, request: WithHeaders, token: string): Promise<Verdict> {
   return revokd.check(token, { after: request.headers['revokd-after'] });
@@ -30,7 +54,7 @@ export function checkRequest(revokd: Checks, request: WithHeaders, token: string
 
 /** Like `demand`, for errors whose message a framework shows to the caller. The reason is in the log. */
 export function demandInPublic(verdict: Verdict): void {
-  if (verdict.verdict === 'unknown') throw new UnknownError(verdict.cause, UNAVAILABLE);
+  if (verdict.verdict === 'unknown') throw new UnknownError(verdict.cause, publicMessage(verdict));
   demand(verdict);
 }
 
@@ -40,7 +64,8 @@ export function canAnswer(response: unknown): response is ServerResponse {
 }
 
 /** Skips the error handlers, which often turn an unknown error into 500, or into a 401 that logs the user out. */
-export function answerUnavailable(response: ServerResponse): void {
-  response.writeHead(503, UNAVAILABLE_HEADERS);
-  response.end(UNAVAILABLE_BODY);
+export function answerUnavailable(response: ServerResponse, verdict: Verdict): void {
+  const { status, headers, body } = refusalOf(verdict);
+  response.writeHead(status, headers);
+  response.end(body);
 }

@@ -1,7 +1,7 @@
 import { accept } from '../accepted.js';
 import { isObject, text } from '../protocol.js';
 import { expiryOf } from '../verified.js';
-import { checkRequest, UNAVAILABLE, type Watches, type WithHeaders } from './request.js';
+import { checkRequest, publicMessage, type Watches, type WithHeaders } from './request.js';
 import { watch } from './watch.js';
 
 interface Socket {
@@ -45,9 +45,8 @@ export function protect<S extends Socket>(
     } catch {
       return refusal(401, 'the token is not valid');
     }
-    const { verdict } = await checkRequest(revokd, socket.handshake, token);
-    if (verdict === 'unknown') return refusal(503, UNAVAILABLE);
-    if (verdict !== 'active') return refusal(401, `the token is ${verdict}`);
+    const verdict = await checkRequest(revokd, socket.handshake, token);
+    if (verdict.verdict !== 'active') return refusal(verdict.verdict === 'unknown' ? 503 : 401, publicMessage(verdict));
     admitted.set(socket, token);
     accept(socket, token);
     return undefined;

@@ -1,0 +1,120 @@
+// Puts the check into `app.jwt.verify`. That is synchronous, so without a cached verdict the reply waits in its place.
+
+import { AsyncLocalStorage } from 'node:async_hooks';
+import type { OutgoingHttpHeaders } from 'node:http';
+import type { Client } from '../../client.js';
+import { usage } from '../../usage.js';
+import { messageOf, unknown, type Verdict } from '../../verdict.js';
+import { type Checks, demandInPublic, refusalOf, unlessExpiryIgnored, warn } from '../request.js';
+import { enforce, type Jwt, type Visit, type WholeReply } from './visit.js';
+
+/** A token whose claims the application has got before its verdict. */
+interface Unchecked {
+  readonly token: string;
+  readonly claims: unknown;
+  readonly verdict: Promise<Verdict>;
+}
+
+/** `app.jwt.verify` gets no request. */
+export const current = new AsyncLocalStorage<Visit>();
+
+const held = new WeakMap<object, Set<Unchecked>>();
+const done = new WeakSet<Jwt>();
+
+export function protectJwt(revokd: Checks, jwt: Jwt): void {
+  if (done.has(jwt)) return;
+  done.add(jwt);
+  const { verify } = jwt;
+  jwt.verify = (raw, ...rest) => {
+    const token = String(raw);
+    const visit = current.getStore() ?? { revokd, request: { headers: {} } };
+    const callback = rest.find((one) => typeof one === 'function') as ((...args: unknown[]) => void) | undefined;
+    const claims = verify(raw, rest[0] === callback ? undefined : rest[0]);
+    // With a key function the verifier is asynchronous anyway.
+    const result = claims instanceof Promise ? admitLater(visit, token, claims) : admit(visit, token, claims);
+    if (!callback) return result;
+    if (result instanceof Promise) result.then(callback.bind(undefined, null), callback);
+    else callback(null, result);
+    return undefined;
+  };
+}
+
+function judge({ revokd, request }: Visit, token: string): Verdict | Promise<Verdict> {
+  usage.checks = true;
+  const options = { after: request.headers['revokd-after'] };
+  return (revokd as Partial<Client>).judgeToken?.(token, options) ?? revokd.check(token, options);
+}
+
+async function admitLater(visit: Visit, token: string, claims: Promise<unknown>): Promise<unknown> {
+  await claims;
+  await enforce(visit, unlessExpiryIgnored(await judge(visit, token), token));
+  return claims;
+}
+
+function admit(visit: Visit, token: string, claims: unknown): unknown {
+  const judged = judge(visit, token);
+  if (!(judged instanceof Promise)) {
+    demandInPublic(judged);
+    return claims;
+  }
+  const verdict = judged.then(
+    (found) => unlessExpiryIgnored(found, token),
+    (error: unknown) => unknown('verdict', messageOf(error)),
+  );
+  const reply = visit.reply as WholeReply | undefined;
+  const unchecked = { token, claims, verdict };
+  const waiting = reply && !reply.sent ? (held.get(reply) ?? hold(reply)).add(unchecked) : undefined;
+  void verdict.then((found) => {
+    if (found.verdict === 'active' || waiting?.has(unchecked) === false) return;
+    const what = `jwt.verify cannot wait for a node, and has returned the claims of a token that is ${found.verdict}`;
+    warn(visit.revokd, 'jwt.verify', `${what}: await revokd.allow(token) before you act on them`);
+  });
+  return claims;
+}
+
+/** An application that asks about the token itself also decides what to answer. */
+function release(subject: unknown): void {
+  const reply = current.getStore()?.reply;
+  const waiting = reply && held.get(reply);
+  for (const one of waiting ?? []) if (subject === one.token || subject === one.claims) waiting?.delete(one);
+}
+
+/** Makes `send` wait for the verdicts in the returned set. A running application takes no new `onSend` hook. */
+function hold(reply: WholeReply): Set<Unchecked> {
+  const waiting = new Set<Unchecked>();
+  const headers = structuredClone(reply.getHeaders());
+  const send = reply.send.bind(reply);
+  const finish = async (payload: unknown): Promise<void> => {
+    const verdicts = await Promise.all([...waiting].map(({ verdict }) => verdict));
+    const refused = verdicts.find(({ verdict }) => verdict !== 'active');
+    waiting.clear();
+    Reflect.deleteProperty(reply, 'sent');
+    if (refused) replace(reply, headers, refused);
+    else send(payload);
+  };
+  reply.send = (payload) => {
+    if (waiting.size === 0 || reply.sent) return send(payload);
+    // Fastify goes on to the next hook or the handler unless the reply counts as sent.
+    Object.defineProperty(reply, 'sent', { value: true, configurable: true });
+    finish(payload).catch(send);
+    return reply;
+  };
+  held.set(reply, waiting);
+  usage.onAsk = release;
+  return waiting;
+}
+
+/** Skips later headers and the `onSend` hooks, which may carry a cookie with a new token. */
+function replace(reply: WholeReply, earlier: OutgoingHttpHeaders, verdict: Verdict): void {
+  const { raw } = reply;
+  reply.hijack();
+  if (raw.headersSent) {
+    raw.destroy();
+    return;
+  }
+  const { status, headers, body } = refusalOf(verdict);
+  for (const name of raw.getHeaderNames()) raw.removeHeader(name);
+  for (const [name, value] of Object.entries({ ...earlier, ...headers })) if (value) raw.setHeader(name, value);
+  raw.writeHead(status);
+  raw.end(body);
+}

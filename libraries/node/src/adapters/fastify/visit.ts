@@ -1,0 +1,52 @@
+import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
+import type { Verdict } from '../../verdict.js';
+import { type Checks, demandInPublic, refusalOf, type WithHeaders } from '../request.js';
+
+export interface Request extends WithHeaders {
+  readonly server: { readonly jwt: { lookupToken(request: never): string } };
+  readonly routeOptions: { readonly url?: string | undefined };
+  jwtVerify(): Promise<unknown>;
+}
+
+export interface Reply {
+  code(status: number): { headers(values: object): { send(body: string): unknown } };
+}
+
+/** What only the holding of a reply needs. */
+export interface WholeReply extends Reply {
+  readonly raw: ServerResponse;
+  readonly sent: boolean;
+  getHeaders(): OutgoingHttpHeaders;
+  hijack(): unknown;
+  send(payload: unknown): unknown;
+}
+
+/** `app.jwt`, or one of its namespaces. */
+export interface Jwt {
+  readonly options: { readonly decoratorName: string };
+  lookupToken(request: Request, options: unknown): string;
+  verify: (token: unknown, ...rest: unknown[]) => unknown;
+}
+
+/** A request as the hook has seen it. */
+export interface Visit {
+  readonly revokd: Checks;
+  readonly request: WithHeaders;
+  readonly reply?: Reply | undefined;
+  readonly throwUnknown?: boolean | undefined;
+}
+
+/** Rejects unless the verdict is Active. */
+export async function enforce({ reply, throwUnknown }: Visit, verdict: Verdict): Promise<void> {
+  if (verdict.verdict === 'unknown' && !throwUnknown) {
+    const { status, headers, body } = refusalOf(verdict);
+    await reply?.code(status).headers(headers).send(body);
+  }
+  // Also after the 503: Fastify then ignores the error, and code that awaits the verifier must not go on.
+  demandInPublic(verdict);
+}
+
+export function jwtsOf({ server }: Request): Jwt[] {
+  const all: unknown[] = [server.jwt, ...Object.values({ ...server.jwt })];
+  return all.filter((one): one is Jwt => typeof (one as Partial<Jwt> | undefined)?.lookupToken === 'function');
+}

@@ -1,5 +1,6 @@
 import { NEVER, now, since, type Time } from './clock.js';
-import { type Nodes, type Reply, Silence } from './nodes.js';
+import { Failure, isMisconfigured, type Nodes, type Reply } from './nodes.js';
+import type { Outage } from './outage.js';
 import { Pending, type PendingWrite } from './pending.js';
 import { isHealthy, type Question, readRefusal, readSync, type Sync } from './protocol.js';
 import type { Settings } from './settings.js';
@@ -59,6 +60,7 @@ export class Checker {
   private writes = 0;
   private searched = NEVER;
   private failed = NEVER;
+  private misconfigured = false;
   /** The address at which the state's run has answered last. */
   private home: Address | undefined;
   private returns = 0;
@@ -66,6 +68,7 @@ export class Checker {
 
   constructor(
     private readonly nodes: Nodes,
+    private readonly outage: Outage,
     private readonly settings: Settings,
   ) {
     this.state = new State(settings.memory);
@@ -80,7 +83,7 @@ export class Checker {
 
   /** Asks a node, unless one has just failed. Only the test double makes it reject. */
   async ask(questions: readonly Question[], after: string): Promise<readonly Verdict[]> {
-    if (since(this.failed, now()) >= REST_MS) {
+    if (!this.outage.active || since(this.failed, now()) >= REST_MS) {
       try {
         if (this.pending.size > 0 && !(await this.catchUp())) return questions.map(() => unknown('after', LACKS));
         const { verdicts, fresh } = await this.sync(questions, after, 0);
@@ -95,7 +98,7 @@ export class Checker {
     return questions.map(({ text }) => {
       const entry = after ? undefined : this.state.entries.get(text);
       if (!entry || !this.counts(entry, at, entry.verdict === ACTIVE ? this.settings.graceMs : 0)) {
-        return unknown('unanswered', this.lastError ?? '');
+        return unknown('unanswered', this.lastError ?? '', this.misconfigured);
       }
       this.hits++;
       return entry.verdict;
@@ -109,6 +112,11 @@ export class Checker {
     this.failed = NEVER;
     // A process that only writes must not collect them without end. If this fails, the next check tries again.
     await this.catchUp().catch(() => undefined);
+  }
+
+  /** Lets the state see the own writes now, or an outage would find the whole cache void. */
+  async seeWrites(): Promise<void> {
+    if (this.pending.size > 0) await this.sync([], '', 0).catch(() => undefined);
   }
 
   /** Makes a node the current one. Its first healthy answer then replaces the state. */
@@ -150,10 +158,12 @@ export class Checker {
       if (call.lagging) return call.lagging.outcome;
       this.lastError = messageOf(error);
       if (call.lacking) return call.lacking;
+      this.misconfigured = isMisconfigured(error);
+      this.outage.fail(error);
       if (questions.length > 0) this.nodes.clustered = false; // An outage must not multiply the connections.
       if (!call.stale) throw error;
       // A stale node beside silent ones makes each check wait too.
-      if (error instanceof Silence && questions.length > 0) this.failed = now();
+      if (error instanceof Failure && error.silent && questions.length > 0) this.failed = now();
       return call.stale;
     }
   }
@@ -188,6 +198,7 @@ export class Checker {
     if (lacks && isHealthy(sync)) this.onLost?.(this.pending.lost(sent));
     if (sync.freshMs > 0) {
       this.failed = NEVER;
+      this.outage.end();
       this.nodes.clustered = sync.cluster;
     }
     this.onAnswer?.();

@@ -50,7 +50,10 @@ export abstract class Client {
   private get core(): Core {
     const { node } = seat;
     if (!node) return this.real;
-    if (this.double?.transport !== node) this.double = new Core(node, { ...this.settings, settleMs: 0 });
+    if (this.double?.transport !== node) {
+      this.double = new Core(node, { ...this.settings, settleMs: 0 });
+      this.double.outage.waits = false;
+    }
     return this.double;
   }
 
@@ -97,7 +100,7 @@ export abstract class Client {
   /** Like `check`, for a renewal without rotation. It always asks a node, and that node asks the voters. */
   async checkNow(tokenOrClaims: string | object, options: NowOptions = {}): Promise<Verdict> {
     noteCheck(tokenOrClaims);
-    return this.tell(await checkNow(this.core.nodes, tokenOrClaims, options, this.settings.timeoutMs));
+    return this.tell(await checkNow(this.core, tokenOrClaims, options, this.settings.timeoutMs));
   }
 
   /**
@@ -271,11 +274,11 @@ export abstract class Client {
     if (after.length > MAX_AFTER)
       return this.tell(unknown('after', `Revokd-After has at most ${MAX_AFTER} characters`));
     if (seat.node) return this.tell(await askOnce(this.core, question, after));
-    const { checker } = this.real;
+    const { checker, outage } = this.real;
     checker.used = now();
     let verdict = after ? undefined : checker.recall(checker.state.entries.get(question.text), checker.used);
     if (verdict) checker.hits++;
-    else verdict = await this.ask(question, after);
+    else verdict = await outage.check(() => this.ask(question, after));
     const entry = checker.state.entries.get(question.text);
     if (entry && token) checker.state.entries.point(token, entry);
     this.used();

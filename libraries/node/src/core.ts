@@ -2,6 +2,7 @@ import { Checker } from './checker.js';
 import { backoff } from './clock.js';
 import { Cluster } from './cluster.js';
 import { Nodes, type Transport } from './nodes.js';
+import { Outage } from './outage.js';
 import type { Settings } from './settings.js';
 import { sleep, timeout } from './timers.js';
 import { UnknownError } from './verdict.js';
@@ -10,6 +11,7 @@ import { Writer } from './writer.js';
 /** Core has all that a client knows about one set of nodes. A client gets another one for each test with the double. */
 export class Core {
   readonly nodes: Nodes;
+  readonly outage: Outage;
   readonly checker: Checker;
   readonly writer: Writer;
   closed = false;
@@ -22,8 +24,9 @@ export class Core {
       this.checker.begin();
     });
     this.nodes = new Nodes(transport, cluster);
-    this.checker = new Checker(this.nodes, settings);
-    this.writer = new Writer(this.nodes, this.checker, settings);
+    this.outage = new Outage(settings, () => this.checker.sync([], '', 0));
+    this.checker = new Checker(this.nodes, this.outage, settings);
+    this.writer = new Writer(this, this.checker, settings);
   }
 
   /** Asks until a node gives a fresh answer. With 0 it asks once. */
@@ -54,6 +57,7 @@ export class Core {
     const running = this.writer.close();
     if (running.length > 0) await Promise.allSettled(running);
     this.closed = true;
+    this.outage.waits = false;
     this.nodes.close();
     this.checker.begin();
   }

@@ -6,7 +6,7 @@ import { isObject, type Question } from './protocol.js';
 import { type Options, settingsOf } from './settings.js';
 import { type Cancel, sleep, timer } from './timers.js';
 import { type Address, type NodeUrl, parseUrl } from './url.js';
-import { messageOf, type Verdict } from './verdict.js';
+import { messageOf, NO_URL, type Verdict } from './verdict.js';
 
 export * from './api.js';
 
@@ -71,7 +71,7 @@ class Fetcher implements Transport {
 
   addresses(): readonly Address[] {
     this.url ??= findUrl(this.options);
-    if (!this.url) throw new Error('set the option url, or REVOKD_URL');
+    if (!this.url) throw new Error(`${NO_URL}: set the option url, or that variable`);
     return this.url.addresses;
   }
 

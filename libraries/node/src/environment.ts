@@ -18,7 +18,7 @@ export function findUrl(url: string | undefined, urlFile: string | undefined): (
     // An application may load its .env after it has imported the client.
     let late: (() => NodeUrl) | undefined;
     const set = (): boolean => Boolean(unquote(process.env.REVOKD_URL) || unquote(process.env.REVOKD_URL_FILE));
-    return () => (late ??= findUrl(set() ? undefined : DEFAULT_URL, undefined))();
+    return () => (late ??= set() ? findUrl(undefined, undefined) : assumeUrl())();
   }
   if (!path) {
     const parsed = parseUrl(text);
@@ -39,6 +39,12 @@ export function findUrl(url: string | undefined, urlFile: string | undefined): (
     }
     return known;
   };
+}
+
+function assumeUrl(): () => NodeUrl {
+  const parsed = parseUrl(DEFAULT_URL);
+  const url = { ...parsed, addresses: parsed.addresses.map((address) => ({ ...address, assumed: true })) };
+  return () => url;
 }
 
 /** PowerShell writes UTF-16. */

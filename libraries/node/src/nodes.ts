@@ -1,9 +1,10 @@
 import { now, since, type Time } from './clock.js';
 import type { Cluster } from './cluster.js';
+import { isObject, text } from './protocol.js';
 import { isNotImitated } from './stand-in.js';
 import { type Cancel, timeout } from './timers.js';
 import type { Address } from './url.js';
-import { messageOf } from './verdict.js';
+import { CLOSED, messageOf, NO_URL } from './verdict.js';
 
 /** The largest answer that is read. */
 export const MAX_ANSWER = 4 << 20;
@@ -58,10 +59,28 @@ export interface Tour<T> extends Post {
 /** How often a call may try the only address of a cluster. */
 const LANES = 4;
 
-export const CLOSED = 'the client is closed';
+/** The codes of OpenSSL and Node.js for a certificate that fails verification. */
+const CERTIFICATE_CODE = /CERT|UNABLE_TO_VERIFY|INVALID_CA|INVALID_PURPOSE|PATH_LENGTH/;
 
-/** A call has failed, and has waited for its whole time. */
-export class Silence extends Error {}
+/** A call has failed at all addresses. Any other error of a call means that there are no addresses. */
+export class Failure extends Error {
+  /** It has waited for its whole time. */
+  silent = false;
+  /** Each address has refused the credential, or has a certificate that fails verification. */
+  denied = false;
+  /** No URL is set, and no node has ever answered at the default address. */
+  unset = false;
+}
+
+/** Whether a call has failed because of a setting. */
+export function isMisconfigured(error: unknown): boolean {
+  return !(error instanceof Failure) || error.denied || error.unset;
+}
+
+function isDenial(reply: Reply | Error): boolean {
+  if (reply instanceof Error) return isObject(reply.cause) && CERTIFICATE_CODE.test(text(reply.cause.code));
+  return reply.status === 401 || reply.status === 403;
+}
 
 /** Nodes takes a call from node to node, beginning with the current one. */
 export class Nodes {
@@ -71,6 +90,7 @@ export class Nodes {
   clustered = false;
   private lanes: readonly Address[] | undefined;
   private current = 0;
+  private reached = false;
   private closed = false;
 
   constructor(
@@ -103,7 +123,7 @@ export class Nodes {
   /** Calls the nodes in turn. A silent call goes on beside the next one, because its node may only be slow. */
   call<T>(tour: Tour<T>): Promise<T> {
     return new Promise((resolve, reject) => {
-      if (this.closed) throw new Error(CLOSED);
+      if (this.closed) throw new Failure(CLOSED);
       const only = tour.only ?? (this.hasOthers() ? undefined : this.all()[this.current]);
       const addresses = only ? [only] : this.all();
       const { waitMs = 0, withinMs = Infinity, background } = tour;
@@ -113,6 +133,7 @@ export class Nodes {
       const running = new Map<Address, Cancel>();
       const failures = new Set<string>();
       let begun = 0;
+      let denials = 0;
       let patience: Cancel | undefined;
 
       const end = (nextIndex: number): void => {
@@ -125,7 +146,10 @@ export class Nodes {
       };
       const fail = (): void => {
         for (const { text } of running.keys()) failures.add(`${text}: no answer within ${timeoutMs} ms`);
-        reject(new (running.size > 0 ? Silence : Error)([...failures].join('; ')));
+        const unset = !this.reached && addresses[0]?.assumed === true;
+        if (unset) failures.add(`that is the default address, because ${NO_URL}`);
+        const facts = { silent: running.size > 0, denied: denials === addresses.length, unset };
+        reject(Object.assign(new Failure([...failures].join('; ')), facts));
         const resume = tour.resume?.();
         end(resume === 'next' ? first + 1 : resume ? addresses.indexOf(resume) : first + begun);
       };
@@ -141,10 +165,12 @@ export class Nodes {
           }
           try {
             if (reply instanceof Error) throw reply;
+            if (reply.status === 200) this.reached = true;
             resolve(tour.read(reply, sent, address, index === first));
             end(index);
           } catch (error) {
             note(messageOf(error));
+            if (isDenial(reply)) denials++;
             if (isNotImitated(error)) reject(error);
             next();
           }

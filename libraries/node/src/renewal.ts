@@ -1,12 +1,13 @@
 // The calls for a renewal: a check that asks the voters first, and Rotate. See docs/guide/refresh.md.
 
-import type { Nodes, Reply } from './nodes.js';
+import { now, since } from './clock.js';
+import { isMisconfigured, type Reply } from './nodes.js';
 import { aboutClaims, aboutToken, isObject, readObject, readRefusal, text } from './protocol.js';
 import { inRange, refuseOthers } from './settings.js';
 import { isNotImitated } from './stand-in.js';
 import type { Address } from './url.js';
 import { ACTIVE, EXPIRED, messageOf, REVOKED, unknown, type Verdict } from './verdict.js';
-import { WRITE_MS } from './writes.js';
+import { type Link, WRITE_MS } from './writes.js';
 
 export interface NowOptions {
   /** With claims: `kid` of the token's header. */
@@ -34,20 +35,20 @@ export interface Judged {
   readonly reused?: { readonly after: string; readonly address: Address };
 }
 
-export async function checkNow(nodes: Nodes, token: unknown, options: NowOptions, timeoutMs: number): Promise<Verdict> {
+export async function checkNow(link: Link, token: unknown, options: NowOptions, timeoutMs: number): Promise<Verdict> {
   refuseOthers(options, ['keyId']);
   const subject = subjectOf(token, options.keyId);
   if ('verdict' in subject) return subject;
-  return (await ask(nodes, 'Check', { ...subject, freshness: 'FRESHNESS_NOW' }, timeoutMs, Infinity)).verdict;
+  return (await ask(link, 'Check', { ...subject, freshness: 'FRESHNESS_NOW' }, timeoutMs, Infinity)).verdict;
 }
 
-export async function rotate(nodes: Nodes, token: unknown, options: RotateOptions, timeoutMs: number): Promise<Judged> {
+export async function rotate(link: Link, token: unknown, options: RotateOptions, timeoutMs: number): Promise<Judged> {
   refuseOthers(options, ['keyId', 'graceMs']);
   const graceMs = inRange('graceMs', options.graceMs ?? 30_000, 1000, 300_000);
   const subject = subjectOf(token, options.keyId);
   if ('verdict' in subject) return { verdict: subject };
   // A silent node may have spent the token. A call to the next one after the grace period would look like theft.
-  return ask(nodes, 'Rotate', { ...subject, grace: `${(graceMs / 1000).toFixed(3)}s` }, timeoutMs, graceMs / 2);
+  return ask(link, 'Rotate', { ...subject, grace: `${(graceMs / 1000).toFixed(3)}s` }, timeoutMs, graceMs / 2);
 }
 
 /** The whole token travels, because claims alone miss a revocation by the hash of its text. */
@@ -57,22 +58,34 @@ function subjectOf(token: unknown, keyId: string | undefined): Subject | Verdict
   return isObject(token) ? { claims: token, keyId } : { token: text(token) };
 }
 
-/** Asks each node at most once, until one has a majority. Only the test double makes it reject. */
-async function ask(nodes: Nodes, method: string, request: object, timeoutMs: number, mostMs: number): Promise<Judged> {
+/** Asks until a node has a majority, and again after a short outage. Only the test double makes it reject. */
+async function ask(link: Link, method: string, request: object, timeoutMs: number, mostMs: number): Promise<Judged> {
   const allMs = Math.min(Math.max(WRITE_MS, timeoutMs), mostMs);
-  try {
-    return await nodes.call({
-      path: `/revokd.v1.RevocationService/${method}`,
-      body: JSON.stringify(request),
-      timeoutMs: allMs,
-      patienceMs: Math.min(timeoutMs, allMs / 3),
-      withinMs: mostMs,
-      read: (reply, _, address) => read(reply, method === 'Rotate' ? 'outcome' : 'verdict', address),
-    });
-  } catch (error) {
-    if (isNotImitated(error)) throw error;
-    return { verdict: unknown('unanswered', messageOf(error)) };
-  }
+  const { nodes, outage } = link;
+  const began = now();
+  return outage.within(allMs, async (patience) => {
+    for (let spentMs = 0; ; ) {
+      try {
+        const judged = await nodes.call({
+          path: `/revokd.v1.RevocationService/${method}`,
+          body: JSON.stringify(request),
+          timeoutMs: allMs - spentMs,
+          patienceMs: Math.min(timeoutMs, allMs / 3),
+          withinMs: mostMs - spentMs,
+          read: (reply, _, address) => read(reply, method === 'Rotate' ? 'outcome' : 'verdict', address),
+        });
+        if (judged.next ?? judged.reused) outage.end();
+        return judged;
+      } catch (error) {
+        if (isNotImitated(error)) throw error;
+        outage.fail(error);
+        const recovered = await patience.wait();
+        spentMs = since(began, now());
+        if (recovered && spentMs < allMs) continue;
+        return { verdict: unknown('unanswered', messageOf(error), isMisconfigured(error)) };
+      }
+    }
+  });
 }
 
 function read(reply: Reply, member: 'outcome' | 'verdict', address: Address): Judged {

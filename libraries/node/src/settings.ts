@@ -5,7 +5,7 @@ export interface Options {
   maxLagMs?: number | undefined;
   /** How much longer remembered Active verdicts count while no node answers. Default: 0. */
   graceMs?: number | undefined;
-  /** How long a check waits for a node. Default: 1000. */
+  /** How long a check may take in all. Default: 1000 for each attempt, and up to 5 s while a node restarts. */
   timeoutMs?: number | undefined;
   /** How long a write waits before it returns, so that other workers learn of it. Default: 20. */
   settleMs?: number | undefined;
@@ -19,6 +19,8 @@ export interface Settings {
   readonly maxLagMs: number;
   readonly graceMs: number;
   readonly timeoutMs: number;
+  /** `timeoutMs`, if the application has set it. */
+  readonly deadlineMs: number | undefined;
   readonly settleMs: number;
   readonly memory: number;
   readonly log: (message: string) => void;
@@ -43,6 +45,7 @@ export function settingsOf(options: Options, more: readonly string[]): Settings 
     maxLagMs: inRange('maxLagMs', options.maxLagMs ?? 2500, 0, DAY),
     graceMs: inRange('graceMs', options.graceMs ?? 0, 0, DAY),
     timeoutMs: inRange('timeoutMs', options.timeoutMs ?? 1000, 1, DAY),
+    deadlineMs: options.timeoutMs ?? undefined,
     settleMs: inRange('settleMs', options.settleMs ?? 20, 0, DAY),
     memory: inRange('memory', options.memory ?? 16 << 20, 0, 2 ** 32),
     log,

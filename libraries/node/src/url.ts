@@ -9,6 +9,8 @@ export interface Address {
   readonly port: number;
   /** As in a URL. */
   readonly text: string;
+  /** It is the default, because no URL is set. */
+  readonly assumed?: boolean;
 }
 
 export interface NodeUrl {

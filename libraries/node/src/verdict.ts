@@ -19,10 +19,14 @@ export function unknown(cause: string, hint: string, permanent = false): Verdict
   return { verdict: 'unknown', cause, message, ...(permanent && { permanent }) };
 }
 
+/** Whether the verdict is unknown for want of a node that is up to date. */
+export function needsNode(verdict: Verdict): boolean {
+  return verdict.verdict === 'unknown' && ['unanswered', 'not_ready', 'stale', 'after'].includes(verdict.cause);
+}
+
 /** Whether the verdict is unknown for a reason that can pass by itself. */
 export function isTransient(verdict: Verdict): boolean {
-  if (verdict.verdict !== 'unknown' || verdict.permanent) return false;
-  return ['unanswered', 'not_ready', 'stale', 'after'].includes(verdict.cause);
+  return needsNode(verdict) && !('permanent' in verdict);
 }
 
 /** The global type of this name needs the target es2022 in the application. */
@@ -118,8 +122,19 @@ export function demand(verdict: Verdict): void {
     case 'unknown':
       if (verdict.cause !== 'unanswered') throw new UnknownError(verdict.cause, verdict.message);
       // Error handlers show the message to the caller, and this one has the addresses of the nodes.
-      throw new UnknownError(verdict.cause, 'the token cannot be judged (unanswered)', { cause: verdict.message });
+      throw new UnknownError(verdict.cause, `the token cannot be judged (unanswered)${ownFault(verdict.message)}`, {
+        cause: verdict.message,
+      });
   }
+}
+
+export const NO_URL = 'REVOKD_URL is not set';
+export const CLOSED = 'the client is closed';
+
+/** Returns the part of a failure that names a mistake of the application, and no address. */
+export function ownFault(failure: string): string {
+  const fault = [NO_URL, CLOSED].find((words) => failure.includes(words));
+  return fault ? `: ${fault}` : '';
 }
 
 export function messageOf(error: unknown): string {

@@ -1,13 +1,12 @@
 import type { Checker } from './checker.js';
 import { now, since } from './clock.js';
-import { CLOSED, type Nodes } from './nodes.js';
 import type { PendingWrite } from './pending.js';
 import { isObject, readObject } from './protocol.js';
 import { type Judged, rotate, type RotateOptions } from './renewal.js';
 import type { Settings } from './settings.js';
 import { sleep } from './timers.js';
-import { unknown, WriteError } from './verdict.js';
-import { type Receipt, withKnownReason, write } from './writes.js';
+import { CLOSED, unknown, WriteError } from './verdict.js';
+import { type Link, type Receipt, withKnownReason, write } from './writes.js';
 
 /** An edge runtime may cancel a repeat together with its request. One that has not ended by now is given up. */
 const ABANDONED_MS = 30_000;
@@ -18,7 +17,7 @@ export class Writer {
   private closing = false;
 
   constructor(
-    private readonly nodes: Nodes,
+    private readonly link: Link,
     private readonly checker: Checker,
     private readonly settings: Settings,
   ) {
@@ -46,7 +45,7 @@ export class Writer {
   async rotate(token: unknown, options: RotateOptions): Promise<Judged> {
     if (this.closing) return { verdict: unknown('unanswered', CLOSED) };
     return this.track(async () => {
-      const judged = await rotate(this.nodes, token, options, this.settings.timeoutMs);
+      const judged = await rotate(this.link, token, options, this.settings.timeoutMs);
       if (!judged.reused) return judged;
       const { after, address } = judged.reused;
       // Revoke takes no claims, so the end of their session cannot be repeated.
@@ -75,12 +74,12 @@ export class Writer {
   }
 
   private async send(method: string, body: string): Promise<Receipt> {
-    const { checker, nodes } = this;
+    const { checker, link } = this;
     const { timeoutMs, warn } = this.settings;
     // A repeated Unblock could undo a later block.
     const kept = method === 'Unblock' ? undefined : body;
     const stored = new Set<string>();
-    const { receipt, address } = await write(nodes, method, body, timeoutMs, (after) => stored.add(after)).catch(
+    const { receipt, address } = await write(link, method, body, timeoutMs, (after) => stored.add(after)).catch(
       async (error: unknown) => {
         if (error instanceof WriteError && typeof error.cause === 'string') {
           warn('write', `${error.message}: ${error.cause}`);
@@ -98,9 +97,10 @@ export class Writer {
     return receipt;
   }
 
-  /** Gives the other processes a moment to hear of a write. */
+  /** Lets this process see a write, and gives the others a moment to hear of it. */
   private async settle(): Promise<void> {
-    if (this.settings.settleMs > 0) await sleep(this.settings.settleMs);
+    const { settleMs } = this.settings;
+    await Promise.all([this.checker.seeWrites(), settleMs > 0 && sleep(settleMs)]);
   }
 
   /** Keeps a repeat of a pending Block from undoing this Unblock. */

@@ -1,11 +1,12 @@
 import { backoff, type Time } from './clock.js';
 import type { Nodes, Reply } from './nodes.js';
+import type { Outage } from './outage.js';
 import { isObject, list, readObject, readRefusal, text } from './protocol.js';
 import { refuseOthers, type Settings } from './settings.js';
 import { isNotImitated } from './stand-in.js';
-import { sleep, timeout } from './timers.js';
+import { sleep } from './timers.js';
 import type { Address } from './url.js';
-import { messageOf, WriteError } from './verdict.js';
+import { messageOf, ownFault, WriteError } from './verdict.js';
 
 /** The id of a user or a session. */
 export type Id = string | number | bigint;
@@ -76,6 +77,12 @@ export interface Confirmed {
   readonly address: Address;
 }
 
+/** The nodes, and what is known of their outage. */
+export interface Link {
+  readonly nodes: Nodes;
+  readonly outage: Outage;
+}
+
 const ROUNDS = 5;
 /** A node that is not ready gets about ten seconds. */
 const START_ROUNDS = 14;
@@ -130,7 +137,7 @@ export function keepOf(keep: unknown): object {
  * the Revokd-After of each refusal whose write is in force nevertheless.
  */
 export async function write(
-  nodes: Nodes,
+  { nodes, outage }: Link,
   method: string,
   body: string,
   checkMs: number,
@@ -144,6 +151,7 @@ export async function write(
   const limitMs = alone ? Math.ceil(patienceMs) : undefined;
   const post = { path: `/revokd.v1.RevocationService/${method}`, body, limitMs };
   const earlier = new Set<string>(); // nodes of a release without Logout
+  let held = false; // a node has the write, so this is no outage
   let rounds = ROUNDS;
   let kind = 'unanswered';
 
@@ -152,6 +160,7 @@ export async function write(
     const refusal = readRefusal(reply);
     kind = refusal.kind;
     if (reply.after) stored(reply.after);
+    held ||= reply.after !== '' || kind === 'ack';
     // With TLS or credentials, releases up to 0.4 answer that no role may call a method that they lack.
     const lacks = reply.status === 403 ? reply.body.includes('"no role"') : [404, 501].includes(reply.status);
     if (method === 'Logout' && (lacks || kind === 'earlier_node')) {
@@ -166,25 +175,27 @@ export async function write(
     return new WriteError(refusal.code === 'invalid_argument' ? 400 : 503, kind, refusal.message, refusal.confirmation);
   };
 
-  const time = { over: false };
-  const cancel = timeout(timeoutMs, () => (time.over = true), true);
-  try {
+  return outage.within(timeoutMs, async (patience) => {
     for (let round = 1; ; round++) {
       const result = await nodes.call({ ...post, timeoutMs, patienceMs, alone, read }).catch((error: unknown) => {
         if (isNotImitated(error)) throw error;
+        if (!held) outage.fail(error);
         return messageOf(error);
       });
       if (result instanceof WriteError) throw result;
-      if (typeof result !== 'string') return result;
-      if (round >= rounds || time.over) {
-        const message = `the write is not confirmed (${kind}), but may have been carried out`;
+      if (typeof result !== 'string') {
+        outage.end();
+        return result;
+      }
+      const recovered = !held && (await patience.wait());
+      if (recovered) continue;
+      if (round >= rounds || patience.over) {
+        const message = `the write is not confirmed (${kind}), but may have been carried out${ownFault(result)}`;
         throw new WriteError(503, kind, message, undefined, { cause: result });
       }
       await sleep(backoff(Math.min(round - 1, 5)));
     }
-  } finally {
-    cancel();
-  }
+  });
 }
 
 function readReceipt(reply: Reply): Receipt {

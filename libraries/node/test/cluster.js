@@ -67,6 +67,16 @@ export function sign(claims, secret = SECRET) {
   return `${signed}.${createHmac('sha256', secret).update(signed).digest('base64url')}`;
 }
 
+/** Makes a client fail at once in an outage. It would wait for its timeout, which is long for slow machines. */
+export function withoutWaiting(client) {
+  client.real.outage.waits = false;
+  return client;
+}
+
+/** Gives the client in the guide's code such a timeout. */
+export const patient = (code) =>
+  code.replace('new Revokd()', `(${withoutWaiting})(new Revokd({ timeoutMs: 60_000 }))`);
+
 function directory() {
   const dir = mkdtempSync(join(tmpdir(), 'revokd-node-'));
   process.on('exit', () => rmSync(dir, { recursive: true, force: true, maxRetries: 5 }));

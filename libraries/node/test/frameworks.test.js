@@ -5,7 +5,7 @@ import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { Revokd } from 'revokd';
 import { testAdapters } from './adapters.js';
-import { freePort, SECRET, setUpCluster, sign, start, stop, until } from './cluster.js';
+import { freePort, patient, SECRET, setUpCluster, sign, start, stop, until } from './cluster.js';
 import { testRefusals } from './refusals.js';
 import { testRenewals } from './renewals.js';
 import { BearerUser, CookieUser, McpUser, SocketUser } from './users.js';
@@ -20,9 +20,6 @@ const kinds = {
   'socket.io': SocketUser,
   mcp: McpUser,
 };
-
-/** The machine may be slow. */
-const patient = (code) => code.replace('new Revokd()', 'new Revokd({ timeoutMs: 60_000 })');
 
 /** Copies the applications to the directory "run", with the blocks and the table rows of the guide in them. */
 function writeApplications() {

@@ -133,7 +133,8 @@ test('workerd runs the edge variant, without the compatibility for Node.js', asy
   await new Revokd({ url }).revokeUser('bob');
   await until('the refusal', async () => (await get('/me', bob)).status === 401);
   await stop(child);
-  assert.equal((await get('/me', sign({ sub: 'carol' }))).status, 503);
+  const waiting = await Promise.all([1, 2, 3].map(() => get('/me', sign({ sub: 'carol' }))));
+  assert.deepEqual(waiting.map(({ status }) => status), [503, 503, 503]);
   assert.doesNotMatch(runtime.log, /different request|cross.request/i);
 });
 

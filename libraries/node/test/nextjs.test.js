@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import { Revokd } from 'revokd';
 import { protectWithAuth } from 'revokd/authjs';
 import { Browser, startProvider } from './browser.js';
-import { freePort, SECRET, setUpCluster, sign, start, stop, until } from './cluster.js';
+import { freePort, patient, SECRET, setUpCluster, sign, start, stop, until } from './cluster.js';
 
 const next = resolve('node_modules/next/dist/bin/next');
 
@@ -40,8 +40,7 @@ function writeApplication(name, { provider, route }) {
   rmSync(name, { recursive: true, force: true });
   for (const [file, code] of Object.entries(files)) {
     mkdirSync(dirname(`${name}/${file}`), { recursive: true });
-    const patient = code.replace('new Revokd()', 'new Revokd({ timeoutMs: 60_000 })'); // the machine may be slow
-    writeFileSync(`${name}/${file}`, patient.replaceAll("from 'next-auth", `from '${name}`));
+    writeFileSync(`${name}/${file}`, patient(code).replaceAll("from 'next-auth", `from '${name}`));
   }
   writeFileSync(`${name}/package.json`, '{"private":true}');
 }

@@ -71,6 +71,8 @@ let frozen;
 performance.now = () => frozen?.mono ?? real.mono();
 Date.now = () => frozen?.wall ?? real.wall();
 
+const verdicts = { RevokedError: 'revoked', ReusedError: 'revoked', ExpiredError: 'expired', UnknownError: 'unknown' };
+
 let client;
 
 const commands = {
@@ -87,6 +89,7 @@ const commands = {
       log() {},
       ...(edge ? { fetch: fetchFor(c.url) } : { follower: c.follower }),
     });
+    client.real.outage.waits = c.wait === true;
     return { can: edge ? [] : ['follower'] };
   },
   check: ({ token, claims, key_id: keyId, after }) =>
@@ -94,6 +97,7 @@ const commands = {
   async write({ kind, token, session, user, keep, issuer }) {
     const { after, notes } = await {
       token: () => client.revoke(token),
+      logout: () => client.logout(token),
       session: () => client.revokeSession(session, { issuer }),
       user: () => client.revokeUser(user, { issuer, keep }),
       block: () => client.blockUser(user, { issuer }),
@@ -101,6 +105,14 @@ const commands = {
     }[kind]();
     return { after, notes: notes.map(({ message }) => message) };
   },
+  rotate: ({ token }) =>
+    client.rotate(token).then(
+      () => ({ verdict: 'active' }),
+      (error) => {
+        if (!Object.hasOwn(verdicts, error.name)) throw error;
+        return { verdict: verdicts[error.name], message: error.cause ?? error.message };
+      },
+    ),
   watch: ({ token }) => new Promise((done) => client.onRevoked(token, done)),
   clock(c) {
     frozen.mono += c.monotonic_ms ?? 0;

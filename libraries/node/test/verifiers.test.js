@@ -60,10 +60,11 @@ const inPassport = (middleware) =>
 
 /** The route is one that the hook leaves open. With `inBody` the header has another, good token. */
 const inFastify =
-  (route, { plugins = [{}], options = { except: ['/'] }, inBody } = {}) =>
+  (route, { plugins = [{}], options = { except: ['/'] }, inBody, earlier } = {}) =>
   async (revokd, t) => {
     const app = fastify();
     for (const plugin of plugins) await app.register(fastifyJwt, { secret: SECRET, ...plugin });
+    if (earlier) app.addHook('onRequest', earlier);
     app.addHook('onRequest', forFastify.protect(revokd, options));
     await app.register(async (child) => child.post('/', route)).ready();
     const url = await listen(t, app.server);
@@ -114,6 +115,7 @@ const ways = {
   'Fastify: jwtVerify of a namespace': inFastify((r) => r.bJwtVerify(), second()),
   'Fastify: a renamed jwtVerify': inFastify((r) => r.renew(), second({ jwtVerify: 'renew', jwtDecode: 'read' })),
   'Fastify: jwt.verify(token)': inFastify(async ({ server, body }) => server.jwt.verify(body)),
+  'Fastify: jwt.verify behind another hook': inFastify((r) => r.server.jwt.verify(r.body), { earlier: async () => {} }),
   'Fastify: jwt.verify(token, {}, callback)': inFastify(({ server, body }) => promisify(server.jwt.verify)(body, {})),
   'Fastify: jwt.verify of a namespace': inFastify(async ({ server, body }) => server.jwt.b.verify(body), second()),
   'Fastify: jwt.verify with a key function': inFastify((r) => r.server.jwt.verify(r.body, { key: async () => SECRET })),

@@ -29,6 +29,7 @@ export class MemoryNode {
 
   /** `method` is `sync`, or one of RevocationService. */
   answer(method: string, request: unknown, now: number): Answered {
+    this.table.evict(now);
     const answer = attempt(() => this.call(method, request, now));
     return answer instanceof Refused ? refusal(400, answer.code, answer.kind, answer.message) : answer;
   }

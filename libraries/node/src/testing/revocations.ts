@@ -64,9 +64,9 @@ export class Revocations {
       const exempt = keeps.flatMap((keep) => this.keepOf(keep, now));
       return this.cutOff(match, now + 1, exempt, now);
     };
-    const deny = (whom: Selector): Written => {
+    const deny = (whom: Selector, token?: Token): Written => {
       if (keeps.length > 0) throw new NotImitatedError('keeps beside a token or a session');
-      return this.deny(whom);
+      return this.deny(whom, now, token);
     };
     if (request.token === undefined) {
       if (request.scope !== undefined) throw new Refused('conflict', 'scope: only with a token');
@@ -77,7 +77,7 @@ export class Revocations {
     const token = this.see(Token.ofText(request.token));
     switch (request.scope ?? 'SCOPE_TOKEN') {
       case 'SCOPE_TOKEN':
-        return longExpired(token, now) ? { outcome: 'OUTCOME_ALREADY_EXPIRED' } : deny(table.one(token));
+        return longExpired(token, now) ? { outcome: 'OUTCOME_ALREADY_EXPIRED' } : deny(table.one(token), token);
       case 'SCOPE_SESSION':
         return deny(select(table.sessionOf(token) ?? missing('the token has no session to revoke by')));
       case 'SCOPE_SUBJECT':
@@ -113,9 +113,9 @@ export class Revocations {
     let distinct: number | undefined;
     for (const token of tokens) {
       const session = this.table.sessionOf(token);
-      if (session) outcomes.push(this.deny(select(session)).outcome);
+      if (session) outcomes.push(this.deny(select(session), now).outcome);
       else if (longExpired(token, now)) outcomes.push('OUTCOME_ALREADY_EXPIRED');
-      else outcomes.push(this.deny(this.table.one(token)).outcome);
+      else outcomes.push(this.deny(this.table.one(token), now, token).outcome);
       // A login in the same second would get the same token.
       if (!session && !token.by('jti')) distinct = Math.max(distinct ?? 0, Math.min(now, token.iat ?? now) + 1);
     }
@@ -138,15 +138,14 @@ export class Revocations {
     throw new Refused('incomplete', 'refresh_token: it does not name the same user as the token');
   }
 
-  private deny(whom: Selector): Written {
-    const covered = this.table.denied.has(whom.key);
-    this.table.denied.set(whom.key, whom);
+  private deny(whom: Selector, now: number, token?: Token): Written {
+    const covered = this.table.deny(whom, this.table.endOf(now, token));
     return { outcome: covered ? 'OUTCOME_COVERED' : 'OUTCOME_REVOKED' };
   }
 
   private cutOff(match: Match, before: number, keeps: readonly Selector[], now: number): Written {
     if (this.dated.has(false) && !this.dated.has(true)) throw new Refused('lockout', LOCKOUT);
-    this.table.cutoffs.push({ whom: select(match), before, keeps });
+    this.table.cutoffs.push({ whom: select(match), before, keeps, end: this.table.endOf(now) });
     const blocked = this.table.blocked(new Token(match), now);
     return { outcome: 'OUTCOME_REVOKED', usableAfter: blocked ? undefined : usableAfter(before) };
   }

@@ -1,11 +1,11 @@
 import { Refused } from './refusals.js';
-import { select, type Table, usableAfter } from './table.js';
+import { select, SLACK_MS, type Table, usableAfter } from './table.js';
 import { Token } from './tokens.js';
 
 /** Rotation spends the refresh tokens of the double. */
 export class Rotation {
-  /** For each issuer and session: the newest generation, and the second in which it was first issued. */
-  private readonly marks = new Map<string, { readonly gen: number; readonly second: number }>();
+  /** For each issuer and session: the newest generation, the second in which it was first issued, and its end. */
+  private readonly marks = new Map<string, { readonly gen: number; readonly second: number; readonly end: number }>();
   private readonly families = new Map<string, string>();
 
   constructor(private readonly table: Table) {}
@@ -25,12 +25,10 @@ export class Rotation {
     const key = JSON.stringify([token.id('iss'), sid]);
     const second = Math.floor(now / 1000);
     const held = this.marks.get(key);
-    const mark = held && gen < held.gen ? held : { gen: gen + 1, second };
+    const end = Math.max(held?.end ?? 0, table.endOf(now, token) + graceMs);
+    const mark = held && gen < held.gen && now <= held.end + SLACK_MS ? held : { gen: gen + 1, second, end };
     if (gen < mark.gen - 1 || second - mark.second > Math.ceil(graceMs / 1000)) {
-      for (const name of Object.keys(session)) {
-        const whom = select({ [name]: sid });
-        table.denied.set(whom.key, whom);
-      }
+      for (const name of Object.keys(session)) table.deny(select({ [name]: sid }), table.endOf(now));
       return { outcome: 'ROTATION_REUSED' };
     }
     this.marks.set(key, mark);

@@ -25,6 +25,7 @@ interface Cutoff {
   readonly whom: Selector;
   readonly before: number;
   readonly keeps: readonly Selector[];
+  readonly end: number;
 }
 
 export interface Judgement {
@@ -37,8 +38,8 @@ export interface Judgement {
 export class Table {
   readonly userClaim: string;
   readonly sessionClaim: string;
-  readonly cutoffs: Cutoff[] = [];
-  readonly denied = new Map<string, Selector>();
+  cutoffs: Cutoff[] = [];
+  private readonly denied = new Map<string, { readonly whom: Selector; readonly end: number }>();
   readonly blocks = new Map<string, { readonly whom: Selector; readonly until: number }>();
   readonly lifetimeMs: number | undefined;
 
@@ -46,6 +47,27 @@ export class Table {
     this.userClaim = options.userClaim || 'sub';
     this.sessionClaim = options.sessionClaim || 'sid';
     this.lifetimeMs = options.tokenLifetimeMs;
+  }
+
+  private get longestMs(): number {
+    return this.lifetimeMs ?? 90 * DAY;
+  }
+
+  /** Returns when a token expires. Without `exp`, that is the whole second in which any token of today has. */
+  endOf(now: number, token?: Token): number {
+    return token?.exp ?? usableAfter(now + this.longestMs);
+  }
+
+  /** Reports whether an earlier entry covers this one. */
+  deny(whom: Selector, end: number): boolean {
+    const covered = end <= (this.denied.get(whom.key)?.end ?? -Infinity);
+    if (!covered) this.denied.set(whom.key, { whom, end });
+    return covered;
+  }
+
+  evict(now: number): void {
+    for (const [key, { end }] of this.denied) if (end + SLACK_MS < now) this.denied.delete(key);
+    this.cutoffs = this.cutoffs.filter(({ end }) => now <= end + SLACK_MS);
   }
 
   userOf(token: Token): Match | undefined {
@@ -81,7 +103,7 @@ export class Table {
   /** With `login`, a cutoff after that time revokes the token too. */
   judge(token: Token, now: number, login = Infinity): Judgement {
     const { iat, exp } = token;
-    const lifetimeMs = this.lifetimeMs ?? 90 * DAY;
+    const lifetimeMs = this.longestMs;
     if (exp !== undefined && exp + SLACK_MS < now) return { verdict: 'expired' };
     if (this.revokes(token, now, login)) return { verdict: 'revoked' };
     if (iat !== undefined) return { verdict: now - iat > lifetimeMs ? 'expired' : 'active' };
@@ -92,7 +114,7 @@ export class Table {
   revokes(token: Token, now: number, login = Infinity): boolean {
     const issued = Math.min(this.issued(token) ?? -Infinity, login);
     return (
-      [...this.denied.values()].some((whom) => whom.fits(token)) ||
+      [...this.denied.values()].some(({ whom }) => whom.fits(token)) ||
       this.blocked(token, now) ||
       this.cutoffFor(token) > issued
     );

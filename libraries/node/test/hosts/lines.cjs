@@ -2,6 +2,7 @@
 const { Revokd } = require('revokd');
 
 const revokd = new Revokd({ timeoutMs: Number(process.env.TIMEOUT), log() {} });
+revokd.real.outage.waits = false; // or a dead node would cost the whole timeout
 revokd.onRevoked(process.env.TOKEN, () => {});
 require('node:readline')
   .createInterface({ input: process.stdin })

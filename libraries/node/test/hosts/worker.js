@@ -4,7 +4,7 @@ import { jwt } from 'hono/jwt';
 import { Revokd } from 'revokd';
 import { protect } from 'revokd/hono';
 
-const revokd = new Revokd({ url: process.env.NODE_URL, timeoutMs: 60_000 });
+const revokd = new Revokd({ url: process.env.NODE_URL, timeoutMs: 10_000 });
 const app = new Hono().use(protect(revokd, jwt, { secret: process.env.SECRET, alg: 'HS256', verifyOnceMs: 30_000 }));
 app.get('/me', (c) => c.json(revokd.status()));
 app.get('/logout', async (c) => c.json(await revokd.revoke(c.req.header('authorization').slice('Bearer '.length))));

@@ -8,7 +8,7 @@ import { json } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { ExpiredError, Revokd, RevokedError, Rows, UnknownError, verifyOnce } from 'revokd';
 import { Revokd as Edge } from 'revokd/edge';
-import { sign } from '../cluster.js';
+import { sign, withoutWaiting } from '../cluster.js';
 
 // The clocks stand still, so that a slow machine changes no count of calls.
 const frozen = Date.now();
@@ -135,6 +135,7 @@ test('checks rest if one node is stale and the others are silent', async () => {
   const stale = { run: 'r', position: 1, changed: [], fresh_ms: 0, answers: [{ verdict: 'unknown', cause: 'stale' }] };
   const fetch = (to) => (to.includes(':1/') ? (calls++, Promise.resolve(Response.json(stale))) : new Promise(() => {}));
   const edge = new Edge({ url: 'http://127.0.0.1:1,127.0.0.1:2', fetch, timeoutMs: 100, log() {} });
+  withoutWaiting(edge);
   for (let i = 0; i < 3; i++) await assert.rejects(edge.allow(`a${i}.b.sig`), UnknownError);
   assert.equal(calls, 1);
 });
@@ -145,8 +146,8 @@ test('with a pending write, each silent call begins at another node', async () =
   const fetch = async (to) => (to.endsWith('/sync') ? new Promise(() => ports.push(new URL(to).port)) : done());
   const edge = new Edge({ url: 'http://127.0.0.1:1,127.0.0.1:2', fetch, timeoutMs: 100, settleMs: 0 });
   await edge.revoke('a.b.c');
-  const firsts = [];
-  for (let i = 0; i < 3; i++) {
+  const firsts = [ports.splice(0)[0]]; // the write's own sync
+  for (let i = 0; i < 2; i++) {
     await assert.rejects(edge.ready(0), UnknownError);
     firsts.push(ports.splice(0)[0]);
   }
@@ -164,6 +165,7 @@ test('writes say what was meant', async (t) => {
       reason: 'REASON_PASSWORD_CHANGED',
       options: { ack: 'ACK_LEVEL_ALL' },
     },
+    { run: '', position: 0, after: [receipt.after] },
   ]);
   assert.deepEqual([receipt.outcome, receipt.notes], ['revoked', [{ kind: 'odd', message: 'a note' }]]);
   assert.deepEqual(log, ['revokd: odd: a note']);
@@ -270,6 +272,7 @@ test('a renewal goes on to a node with a majority, and fails closed', async (t) 
     { token: 'a.b.c', freshness: 'FRESHNESS_NOW' },
   ]);
   for (const { revokd } of [cutOff, odd]) {
+    withoutWaiting(revokd);
     for (const method of ['rotate', 'allowNow']) await assert.rejects(revokd[method]('a.b.c'), UnknownError);
   }
   await assert.rejects(well.revokd.rotate('a.b.c', { grace: 5 }), /no option grace,/);
@@ -306,7 +309,7 @@ test('a closed client lets nothing pass', async (t) => {
   const { revokd } = await setUp(t);
   await revokd.allow('a.active.sig');
   revokd.close();
-  await assert.rejects(revokd.allow('a.active.sig'), ({ cause }) => /closed/.test(cause));
+  await assert.rejects(revokd.allow('a.active.sig'), { message: /closed/, cause: /closed/ });
 });
 
 test('close waits for a running write, and refuses a new one', async (t) => {
@@ -317,7 +320,7 @@ test('close waits for a running write, and refuses a new one', async (t) => {
   await assert.rejects(revokd.logout('d.e.f'), /closed/);
   await closed;
   await new Promise(setImmediate);
-  assert.deepEqual([outcome, calls.length], ['revoked', 1]);
+  assert.deepEqual([outcome, calls.length], ['revoked', 2]);
 });
 
 test('ready waits for a fresh answer, or rejects with the cause', async (t) => {
@@ -333,7 +336,7 @@ test('ready waits for a fresh answer, or rejects with the cause', async (t) => {
 
 test('a refusal has no stack frames and no address, and a missing URL fails at the first use', async () => {
   const dead = new Edge({ url: 'http://127.0.0.1:1', fetch: () => Promise.reject(new Error('no')), log() {} });
-  const error = await dead.allow('a.b.c').catch((error) => error);
+  const error = await withoutWaiting(dead).allow('a.b.c').catch((error) => error);
   assert.equal(error.stack, 'UnknownError: the token cannot be judged (unanswered)');
   assert.match(error.cause, /127.0.0.1:1: no/);
   assert.match((await new Edge({ log() {} }).check('a.b.c')).message, /set the option url/);

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Revokd } from 'revokd/edge';
+import { withoutWaiting } from '../cluster.js';
 
 test('a single node counts if the name of its peer does not exist, but not if the resolver fails', async () => {
   for (const [code, want] of [
@@ -17,7 +18,7 @@ test('a single node counts if the name of its peer does not exist, but not if th
     const log = [];
     const url = 'http://single.test,peer.test';
     const revokd = new Revokd({ url, fetch, timeoutMs: 600_000, log: (line) => log.push(line) });
-    assert.equal((await revokd.check('a.b.c')).verdict, want);
+    assert.equal((await withoutWaiting(revokd).check('a.b.c')).verdict, want);
     assert.equal(log[0], 'revokd: single.test:7950: status 421: alone');
   }
 });

@@ -5,7 +5,7 @@ import { type Checks, checkRequest, unlessExpiryIgnored } from '../request.js';
 import { enforce, type Jwt, jwtsOf, type Request, type Visit, type WholeReply } from './visit.js';
 
 type Options = { readonly verify?: unknown } | undefined;
-type Callback = (error: unknown, user?: unknown) => void;
+type Callback = (error: Error | null, user?: unknown) => void;
 type Verify = (this: Request, options?: Options | Callback, callback?: Callback) => unknown;
 type Decode = (this: Request, options: object) => Promise<{ input: string; signature: string }>;
 
@@ -75,7 +75,7 @@ function withCheck(revokd: Checks, name: string, verify: Verify, decode: Decode)
 function call(verify: Verify, request: Request, options: Options): Promise<unknown> {
   return new Promise((resolve, reject) => {
     verify.call(request, options, (error, user) => {
-      if (error) reject(error as Error);
+      if (error) reject(error);
       else resolve(user);
     });
   });

@@ -45,7 +45,7 @@ type libraryProcess struct {
 func (p *libraryProcess) open(url string) error {
 	p.reopened.Lock()
 	defer p.reopened.Unlock()
-	return p.do(map[string]any{"do": "create", "url": url, "follower": true, "frozen": false})
+	return p.do(map[string]any{"do": "create", "url": url, "follower": true, "frozen": false, "wait": true})
 }
 
 // beginCheck sends a check, and returns a function that waits for its verdict.

@@ -91,6 +91,8 @@ abstract class ServletCases {
             own(path, token).andExpectAll(status().isServiceUnavailable(), header().string("Retry-After", "1"), CORS);
         }
         login(token, "tulip").andExpect(status().isOk());
+        login(token, "weed").andExpectAll(status().isServiceUnavailable(), // The body of a 401 does not fit a 503.
+                content().string("{\"detail\":\"Logins cannot be checked or changed now. Try again later.\"}"));
         mvc.perform(get("/own/me")).andExpect(status().isForbidden());
         mvc.perform(get("/own/me").header("X-Token", token).header("Origin", "https://other.example"))
                 .andExpectAll(status().isServiceUnavailable(), header().doesNotExist(ALLOW_ORIGIN));

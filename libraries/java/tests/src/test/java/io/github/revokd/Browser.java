@@ -26,11 +26,7 @@ record Browser(int port) {
     }
 
     CompletableFuture<HttpResponse<String>> send(String route, String token, Map<String, ?> body, String after) {
-        String[] words = route.split(" ");
-        HttpRequest.Builder request = HttpRequest.newBuilder(URI.create("http://127.0.0.1:" + port + words[1]))
-                .timeout(Duration.ofMillis(Program.PATIENCE)).header("Content-Type", "application/json")
-                .header("Origin", ORIGIN)
-                .method(words[0], HttpRequest.BodyPublishers.ofString(body == null ? "" : Json.write(body)));
+        HttpRequest.Builder request = request(route, body == null ? "" : Json.write(body));
         if (token != null) {
             request.header("Authorization", "Bearer " + token);
         }
@@ -42,6 +38,12 @@ record Browser(int port) {
 
     HttpResponse<String> call(String route, String token) {
         return send(route, token, null, null).join();
+    }
+
+    /** The headers are names and values in turn. */
+    int status(String route, String... headers) {
+        return HTTP.sendAsync(request(route, "").headers(headers).build(), HttpResponse.BodyHandlers.discarding())
+                .join().statusCode();
     }
 
     int me(String token) {
@@ -58,5 +60,12 @@ record Browser(int port) {
 
     HttpResponse<String> renew(Login login) {
         return send("POST /refresh", null, Map.of("refresh", login.refresh), null).join();
+    }
+
+    private HttpRequest.Builder request(String route, String body) {
+        String[] words = route.split(" ");
+        return HttpRequest.newBuilder(URI.create("http://127.0.0.1:" + port + words[1]))
+                .timeout(Duration.ofMillis(Program.PATIENCE)).header("Content-Type", "application/json")
+                .header("Origin", ORIGIN).method(words[0], HttpRequest.BodyPublishers.ofString(body));
     }
 }

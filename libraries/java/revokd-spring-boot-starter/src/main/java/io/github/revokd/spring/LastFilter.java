@@ -6,12 +6,12 @@ import jakarta.servlet.ServletException;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
+import java.util.Objects;
 import org.springframework.core.Ordered;
 import org.springframework.security.core.context.SecurityContextHolder;
-import org.springframework.security.oauth2.jwt.Jwt;
 import org.springframework.web.filter.OncePerRequestFilter;
 
-/** Checks the token of a decoder that is no bean. Otherwise such an application would accept revoked tokens. */
+/** Checks the token that a filter of the application's own has authenticated. */
 final class LastFilter extends OncePerRequestFilter implements Ordered {
     private final Revokd revokd;
 
@@ -27,12 +27,11 @@ final class LastFilter extends OncePerRequestFilter implements Ordered {
     @Override
     protected void doFilterInternal(HttpServletRequest request, HttpServletResponse response, FilterChain chain)
             throws IOException, ServletException {
-        Request shared = Request.OF_THREAD.get();
-        Jwt jwt = Jwts.unchecked(SecurityContextHolder.getContext().getAuthentication(),
-                request.getHeader("Authorization"), shared);
-        if (jwt != null) {
-            Jwts.allow(revokd, jwt, shared);
+        Request shared = Objects.requireNonNullElseGet(Request.OF_THREAD.get(), () -> RevokdFilter.read(request));
+        for (Token token : Logins.unchecked(SecurityContextHolder.getContext().getAuthentication(), shared)) {
+            token.allow(revokd, shared, denied -> denied);
         }
+        shared.authenticated(shared.allowed);
         chain.doFilter(request, response);
     }
 }

@@ -23,11 +23,9 @@ final class LastWebFilter implements WebFilter, Ordered {
 
     @Override
     public Mono<Void> filter(ServerWebExchange exchange, WebFilterChain chain) {
-        String authorization = exchange.getRequest().getHeaders().getFirst("Authorization");
-        return Mono.deferContextual(context -> ReactiveSecurityContextHolder.getContext()
-                .mapNotNull(security -> Jwts.unchecked(
-                        security.getAuthentication(), authorization, context.getOrDefault(Request.class, null)))
-                .flatMap(jwt -> RevokdReactiveJwtDecoder.allow(revokd, jwt))
+        return Monos.inRequest(request -> ReactiveSecurityContextHolder.getContext()
+                .flatMapIterable(security -> Logins.unchecked(security.getAuthentication(), request))
+                .concatMap(token -> Monos.allow(revokd, token, denied -> denied))
                 .then(Mono.defer(() -> chain.filter(exchange))));
     }
 }

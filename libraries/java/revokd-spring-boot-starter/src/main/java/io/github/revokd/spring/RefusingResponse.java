@@ -1,14 +1,22 @@
 package io.github.revokd.spring;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import io.github.revokd.RevokdException;
+import jakarta.servlet.ServletOutputStream;
+import jakarta.servlet.WriteListener;
 import jakarta.servlet.http.HttpServletResponse;
 import jakarta.servlet.http.HttpServletResponseWrapper;
 import java.io.IOException;
+import java.io.PrintWriter;
+import java.io.UncheckedIOException;
+import java.io.Writer;
 
 /** Writes the library's refusals, and amends the application's own 401 and 403 after a token was rejected. */
 final class RefusingResponse extends HttpServletResponseWrapper {
     private final Request request;
     private final Runnable addCors;
+    private volatile boolean replaced; // The application goes on to write the body of its 401, which is discarded.
 
     RefusingResponse(HttpServletResponse response, Request request, Runnable addCors) {
         super(response);
@@ -19,15 +27,32 @@ final class RefusingResponse extends HttpServletResponseWrapper {
     /** Does not use sendError, which leads to the error page, where Spring Security turns 503 into 401. */
     void refuse(Refusal refusal) throws IOException {
         resetBuffer();
-        begin(refusal);
+        addCors.run();
+        super.setStatus(refusal.status());
+        refusal.headers().forEach(this::setHeader);
         setContentType("application/json");
-        getOutputStream().write(refusal.body());
+        setContentLength(refusal.body().length); // It also ends the body for a stream that the application holds.
+        try {
+            getOutputStream().write(refusal.body());
+        } catch (IllegalStateException writerInUse) {
+            getWriter().append(new String(refusal.body(), UTF_8)).close();
+        }
+    }
+
+    @Override
+    public ServletOutputStream getOutputStream() throws IOException {
+        return replaced ? new Discard() : super.getOutputStream();
+    }
+
+    @Override
+    public PrintWriter getWriter() throws IOException {
+        return replaced ? new PrintWriter(Writer.nullWriter()) : super.getWriter();
     }
 
     @Override
     public void setStatus(int status) {
         if (hidesOutage(status)) {
-            begin(Refusal.of(request.rejected)); // The body stays the application's, which is about to write it.
+            refuseAndCommit();
         } else {
             addCorsIfRejected(status);
             super.setStatus(status);
@@ -55,15 +80,17 @@ final class RefusingResponse extends HttpServletResponseWrapper {
     }
 
     /** Callers of sendError rely on a committed response. */
-    private void refuseAndCommit() throws IOException {
-        refuse(Refusal.of(request.rejected));
-        flushBuffer();
-    }
-
-    private void begin(Refusal refusal) {
-        addCors.run();
-        super.setStatus(refusal.status());
-        refusal.headers().forEach(this::setHeader);
+    private void refuseAndCommit() {
+        if (isCommitted()) {
+            return;
+        }
+        try {
+            refuse(Refusal.of(request.rejected));
+            replaced = true;
+            flushBuffer();
+        } catch (IOException error) {
+            throw new UncheckedIOException(error);
+        }
     }
 
     private void addCorsIfRejected(int status) {
@@ -78,5 +105,18 @@ final class RefusingResponse extends HttpServletResponseWrapper {
 
     private static boolean denies(int status) {
         return status == SC_UNAUTHORIZED || status == SC_FORBIDDEN;
+    }
+
+    private static final class Discard extends ServletOutputStream {
+        @Override
+        public void write(int data) { }
+
+        @Override
+        public boolean isReady() {
+            return true;
+        }
+
+        @Override
+        public void setWriteListener(WriteListener listener) { }
     }
 }

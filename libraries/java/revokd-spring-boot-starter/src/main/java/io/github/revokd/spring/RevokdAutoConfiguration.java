@@ -5,20 +5,25 @@ import java.time.Duration;
 import java.util.function.UnaryOperator;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.beans.factory.config.BeanPostProcessor;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplication;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplication.Type;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
+import org.springframework.context.ApplicationListener;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Import;
+import org.springframework.security.authentication.event.LogoutSuccessEvent;
+import org.springframework.security.core.Authentication;
 import org.springframework.security.oauth2.jwt.JwtDecoder;
 import org.springframework.security.oauth2.jwt.ReactiveJwtDecoder;
+import org.springframework.security.web.authentication.logout.LogoutHandler;
 import reactor.core.publisher.Mono;
 
-/** Adds the bean Revokd, and makes every decoder of Spring Security ask it. Without a URL the start fails. */
+/** Adds the bean Revokd, and makes every verifier of Spring Security ask it. Without a URL the start fails. */
 @AutoConfiguration
 @EnableConfigurationProperties(RevokdProperties.class)
 @Import(Monitoring.class)
@@ -41,6 +46,23 @@ public class RevokdAutoConfiguration {
 
     private static Duration remember(BeanFactory beans) {
         return beans.getBean(RevokdProperties.class).remember();
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(Authentication.class)
+    static class Security {
+        @Bean
+        static Hooks revokdHooks(ConfigurableListableBeanFactory beans) {
+            return new Hooks(beans);
+        }
+
+        @Bean
+        @ConditionalOnWebApplication(type = Type.SERVLET)
+        @ConditionalOnClass(LogoutHandler.class)
+        ApplicationListener<LogoutSuccessEvent> revokdLogoutListener(Revokd revokd) {
+            // HttpServletRequest.logout() does not pass the logout filter.
+            return event -> Logout.revoke(revokd, Logins.tokens(event.getAuthentication(), Request.current()));
+        }
     }
 
     @Configuration(proxyBeanMethods = false)
@@ -74,7 +96,7 @@ public class RevokdAutoConfiguration {
         }
 
         @Bean
-        @ConditionalOnClass(JwtDecoder.class)
+        @ConditionalOnClass(Authentication.class)
         LastFilter revokdLastFilter(Revokd revokd) {
             return new LastFilter(revokd);
         }
@@ -90,7 +112,7 @@ public class RevokdAutoConfiguration {
         }
 
         @Bean
-        @ConditionalOnClass(JwtDecoder.class)
+        @ConditionalOnClass(Authentication.class)
         LastWebFilter revokdLastWebFilter(Revokd revokd) {
             return new LastWebFilter(revokd);
         }

@@ -8,6 +8,7 @@ import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
 import java.util.Collections;
+import java.util.stream.Stream;
 import org.springframework.context.ApplicationContext;
 import org.springframework.context.ApplicationContextAware;
 import org.springframework.core.Ordered;
@@ -27,18 +28,25 @@ public final class RevokdFilter extends OncePerRequestFilter implements Ordered,
      * @throws RevokdException.Unknown only in a request that has not passed this filter
      */
     public static boolean accepts(Revokd revokd, String token) {
-        Request request = Request.OF_THREAD.get();
+        Request request = Request.current();
         try {
-            revokd.allow(token, request == null ? null : request.after);
+            Token verified = new Token(token);
+            verified.allow(revokd, request, denied -> denied);
+            request.authenticated(verified);
             return true;
         } catch (RevokdException rejected) {
-            if (request != null) {
-                request.rejected = rejected;
-            } else if (rejected instanceof RevokdException.Unknown) {
+            if (rejected instanceof RevokdException.Unknown && Request.OF_THREAD.get() == null) {
                 throw rejected;
             }
             return false;
         }
+    }
+
+    static Request read(HttpServletRequest request) {
+        return new Request(Collections.list(request.getHeaders(Revokd.AFTER)), request.getHeader("Authorization"),
+                () -> Stream.concat(Stream.ofNullable(request.getQueryString()),
+                        Collections.list(request.getHeaderNames()).stream()
+                                .flatMap(name -> Collections.list(request.getHeaders(name)).stream())));
     }
 
     @Override
@@ -59,7 +67,7 @@ public final class RevokdFilter extends OncePerRequestFilter implements Ordered,
     @Override
     protected void doFilterInternal(HttpServletRequest request, HttpServletResponse response, FilterChain chain)
             throws IOException, ServletException {
-        Request shared = new Request(Collections.list(request.getHeaders(Revokd.AFTER)));
+        Request shared = read(request);
         RefusingResponse refusing = new RefusingResponse(response, shared, () -> Cors.add(context, request, response));
         Request.OF_THREAD.set(shared);
         try {

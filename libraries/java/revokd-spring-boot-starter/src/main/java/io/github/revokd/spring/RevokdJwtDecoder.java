@@ -9,7 +9,7 @@ import org.springframework.security.oauth2.jwt.JwtDecoder;
  * Asks revokd about each token that another decoder has verified. A revoked token is a BadJwtException. A token that
  * cannot be judged is a RevokdException.Unknown, which {@link RevokdFilter} answers with 503.
  */
-public final class RevokdJwtDecoder implements JwtDecoder {
+public final class RevokdJwtDecoder implements JwtDecoder, Checked {
     private final Revokd revokd;
     private final JwtDecoder verifier;
     private final Verified verified;
@@ -29,7 +29,7 @@ public final class RevokdJwtDecoder implements JwtDecoder {
     public Jwt decode(String token) {
         Jwt known = verified.get(token);
         Jwt jwt = known == null ? verified.put(token, verifier.decode(token)) : known;
-        Jwts.allow(revokd, jwt, Request.OF_THREAD.get());
+        Jwts.token(jwt).allow(revokd, Request.current(), Jwts::denial);
         return jwt;
     }
 }

@@ -1,8 +1,12 @@
 package io.github.revokd.spring;
 
 import io.github.revokd.Revokd;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.stream.Stream;
 import org.springframework.core.Ordered;
 import org.springframework.http.MediaType;
+import org.springframework.http.server.reactive.ServerHttpRequest;
 import org.springframework.http.server.reactive.ServerHttpResponse;
 import org.springframework.web.server.ServerWebExchange;
 import org.springframework.web.server.WebFilter;
@@ -18,11 +22,19 @@ public final class RevokdWebFilter implements WebFilter, Ordered {
 
     @Override
     public Mono<Void> filter(ServerWebExchange exchange, WebFilterChain chain) {
+        ServerHttpRequest http = exchange.getRequest();
         // The method get has another signature in Spring 6 than in Spring 7.
-        Request request = new Request(exchange.getRequest().getHeaders().getValuesAsList(Revokd.AFTER));
+        Request request = new Request(http.getHeaders().getValuesAsList(Revokd.AFTER),
+                http.getHeaders().getFirst("Authorization"), () -> sent(http));
         return chain.filter(exchange)
                 .onErrorResume(error -> answer(exchange.getResponse(), error))
                 .contextWrite(context -> context.put(Request.class, request));
+    }
+
+    private static Stream<String> sent(ServerHttpRequest http) {
+        List<String> values = new ArrayList<>();
+        http.getHeaders().forEach((name, ofName) -> values.addAll(ofName));
+        return Stream.concat(values.stream(), Stream.ofNullable(http.getURI().getQuery()));
     }
 
     private static Mono<Void> answer(ServerHttpResponse response, Throwable error) {

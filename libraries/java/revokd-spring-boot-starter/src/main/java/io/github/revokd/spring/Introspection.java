@@ -1,0 +1,71 @@
+package io.github.revokd.spring;
+
+import io.github.revokd.Revokd;
+import io.github.revokd.RevokdException;
+import java.lang.reflect.Modifier;
+import java.util.stream.Stream;
+import org.aopalliance.intercept.MethodInterceptor;
+import org.aopalliance.intercept.MethodInvocation;
+import org.springframework.aop.framework.Advised;
+import org.springframework.aop.framework.ProxyFactory;
+import org.springframework.security.oauth2.core.OAuth2AuthenticatedPrincipal;
+import org.springframework.security.oauth2.server.resource.introspection.BadOpaqueTokenException;
+import reactor.core.publisher.Mono;
+
+/** Checks a signed JWT that an introspector has accepted. Only its issuer can read or revoke any other token. */
+record Introspection(Hooks hooks) implements MethodInterceptor {
+    /** Returns a proxy that can be injected wherever the bean can. */
+    static Object ofBean(Hooks hooks, Object bean, String name, Class<?> declared) {
+        boolean extensible = !Modifier.isFinal(bean.getClass().getModifiers());
+        if (extensible || declared != bean.getClass() || declared.isSynthetic()) {
+            return proxy(hooks, bean, extensible);
+        }
+        System.getLogger("revokd").log(System.Logger.Level.WARNING, "your own calls of the bean " + name
+                + " accept revoked tokens, because its class is final: declare the bean by its interface");
+        return bean;
+    }
+
+    static Object proxy(Hooks hooks, Object introspector, boolean subclass) {
+        Introspection check = new Introspection(hooks);
+        if (introspector instanceof Advised proxy
+                && Stream.of(proxy.getAdvisors()).anyMatch(advisor -> check.equals(advisor.getAdvice()))) {
+            return introspector;
+        }
+        ProxyFactory factory = new ProxyFactory(introspector);
+        factory.setProxyTargetClass(subclass);
+        factory.addAdvice(check);
+        return factory.getProxy();
+    }
+
+    @Override
+    public Object invoke(MethodInvocation call) throws Throwable {
+        Object result = call.proceed();
+        boolean introspects = call.getMethod().getName().equals("introspect") && call.getArguments().length == 1;
+        Token token = introspects && result != null ? Token.parse(call.getArguments()[0]) : null;
+        if (token == null) {
+            return result;
+        }
+        if (!(result instanceof OAuth2AuthenticatedPrincipal)) {
+            return Reactive.allow(hooks.revokd(), token, result);
+        }
+        if (token.signed()) {
+            token.allow(hooks.revokd(), Request.current(), Introspection::denial);
+        } else {
+            Request.current().allowed = token;
+        }
+        return result;
+    }
+
+    private static RuntimeException denial(RevokdException denied) {
+        return new BadOpaqueTokenException(denied.publicMessage(), denied);
+    }
+
+    /** A class of its own, because not every application has Reactor. */
+    private static final class Reactive {
+        static Object allow(Revokd revokd, Token token, Object principal) {
+            Mono<Void> check = token.signed() ? Monos.allow(revokd, token, Introspection::denial)
+                    : Monos.inRequest(request -> Mono.fromRunnable(() -> request.allowed = token));
+            return ((Mono<?>) principal).delayUntil(accepted -> check);
+        }
+    }
+}

@@ -1,0 +1,135 @@
+package io.github.revokd;
+
+import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.context.support.GenericApplicationContext;
+import org.springframework.security.authentication.AbstractAuthenticationToken;
+import org.springframework.security.authentication.DelegatingReactiveAuthenticationManager;
+import org.springframework.security.authentication.ReactiveAuthenticationManager;
+import org.springframework.security.authentication.ReactiveAuthenticationManagerResolver;
+import org.springframework.security.config.web.server.SecurityWebFiltersOrder;
+import org.springframework.security.config.web.server.ServerHttpSecurity;
+import org.springframework.security.core.Authentication;
+import org.springframework.security.core.context.ReactiveSecurityContextHolder;
+import org.springframework.security.oauth2.core.OAuth2AuthenticatedPrincipal;
+import org.springframework.security.oauth2.jwt.Jwt;
+import org.springframework.security.oauth2.jwt.ReactiveJwtDecoder;
+import org.springframework.security.oauth2.server.resource.authentication.BearerTokenAuthenticationToken;
+import org.springframework.security.oauth2.server.resource.authentication.JwtIssuerReactiveAuthenticationManagerResolver;
+import org.springframework.security.oauth2.server.resource.authentication.JwtReactiveAuthenticationManager;
+import org.springframework.security.oauth2.server.resource.authentication.OpaqueTokenReactiveAuthenticationManager;
+import org.springframework.security.oauth2.server.resource.introspection.ReactiveOpaqueTokenIntrospector;
+import org.springframework.security.web.server.SecurityWebFilterChain;
+import org.springframework.security.web.server.authentication.AuthenticationWebFilter;
+import org.springframework.security.web.server.util.matcher.ServerWebExchangeMatchers;
+import org.springframework.web.bind.annotation.GetMapping;
+import org.springframework.web.bind.annotation.RestController;
+import org.springframework.web.server.ServerWebExchange;
+import org.springframework.web.server.WebFilter;
+import reactor.core.publisher.Mono;
+
+/** Is {@link ServletWays} for WebFlux. */
+@EnableAutoConfiguration
+@RestController
+class ReactiveWays {
+    static class Introspector implements ReactiveOpaqueTokenIntrospector {
+        @Override
+        public Mono<OAuth2AuthenticatedPrincipal> introspect(String token) {
+            return Mono.just(Ways.introspect(token));
+        }
+    }
+
+    @GetMapping("/*/me")
+    void me() { }
+
+    static void register(GenericApplicationContext app) {
+        app.registerBean("decoder", ReactiveJwtDecoder.class, () -> ReactiveWays::decode);
+        app.registerBean("introspector", ReactiveOpaqueTokenIntrospector.class, () -> new Introspector()::introspect);
+        app.registerBean("introspector class", Introspector.class, Introspector::new);
+        app.registerBean("provider", ReactiveAuthenticationManager.class, ReactiveWays::provider);
+        app.registerBean("opaque provider", ReactiveAuthenticationManager.class,
+                () -> new OpaqueTokenReactiveAuthenticationManager(new Introspector()));
+        app.registerBean("manager", ReactiveAuthenticationManager.class,
+                () -> new DelegatingReactiveAuthenticationManager(provider()), bean -> bean.setPrimary(true));
+        app.registerBean("lambda", ReactiveAuthenticationManager.class, ReactiveWays::lambda);
+        app.registerBean("resolver", ReactiveAuthenticationManagerResolver.class, () -> any -> Mono.just(lambda()));
+        app.registerBean("issuers", JwtIssuerReactiveAuthenticationManagerResolver.class, ReactiveWays::issuers);
+        for (String way : WaysTest.ROUTES) {
+            app.registerBean("/" + way, SecurityWebFilterChain.class,
+                    () -> chain(way, app.getBean(ServerHttpSecurity.class)));
+        }
+    }
+
+    static Object call(Object bean, String name, String token) {
+        Authentication bearer = new BearerTokenAuthenticationToken(token);
+        Mono<?> result = switch (name) {
+            case "decoder" -> ((ReactiveJwtDecoder) bean).decode(token);
+            case "introspector" -> ((ReactiveOpaqueTokenIntrospector) bean).introspect(token);
+            case "introspector class" -> ((Introspector) bean).introspect(token);
+            case "resolver", "issuers" -> ((ReactiveAuthenticationManagerResolver<?>) bean).resolve(null)
+                    .flatMap(manager -> manager.authenticate(bearer));
+            default -> ((ReactiveAuthenticationManager) bean).authenticate(bearer);
+        };
+        return result.block();
+    }
+
+    private static SecurityWebFilterChain chain(String way, ServerHttpSecurity http) {
+        http.securityMatcher(ServerWebExchangeMatchers.pathMatchers("/" + way + "/*"))
+                .csrf(csrf -> csrf.disable()).authorizeExchange(all -> all.anyExchange().authenticated())
+                .logout(logout -> logout.logoutUrl("/" + way + "/logout"));
+        if (way.endsWith("filter")) {
+            return http.addFilterAt(filter(way), SecurityWebFiltersOrder.AUTHENTICATION).build();
+        }
+        return http.oauth2ResourceServer(server -> {
+            server.bearerTokenConverter(ReactiveWays::bearer);
+            switch (way) {
+                case "bean" -> server.jwt(jwt -> jwt.jwtAuthenticationConverter(ReactiveWays::drop));
+                case "decoder" -> server.jwt(
+                        jwt -> jwt.jwtDecoder(ReactiveWays::decode).jwtAuthenticationConverter(ReactiveWays::drop));
+                case "manager" -> server.jwt(jwt -> jwt.authenticationManager(provider()));
+                case "resolver" -> server.authenticationManagerResolver(exchange -> Mono.just(lambda()));
+                case "issuers" -> server.authenticationManagerResolver(issuers());
+                default -> server.opaqueToken(opaque -> opaque.introspector(new Introspector()));
+            }
+        }).build();
+    }
+
+    private static WebFilter filter(String way) {
+        if (way.equals("generic-filter")) {
+            AuthenticationWebFilter filter = new AuthenticationWebFilter(lambda());
+            filter.setServerAuthenticationConverter(ReactiveWays::bearer);
+            return filter;
+        }
+        return (exchange, chain) -> chain.filter(exchange)
+                .contextWrite(ReactiveSecurityContextHolder.withAuthentication(Ways.user(token(exchange))));
+    }
+
+    private static JwtIssuerReactiveAuthenticationManagerResolver issuers() {
+        return new JwtIssuerReactiveAuthenticationManagerResolver(issuer -> Mono.just(lambda()));
+    }
+
+    private static ReactiveAuthenticationManager lambda() {
+        return provider()::authenticate;
+    }
+
+    private static ReactiveAuthenticationManager provider() {
+        JwtReactiveAuthenticationManager manager = new JwtReactiveAuthenticationManager(ReactiveWays::decode);
+        manager.setJwtAuthenticationConverter(ReactiveWays::drop);
+        return manager;
+    }
+
+    private static Mono<Jwt> decode(String token) {
+        return Mono.just(token).map(Ways::decode);
+    }
+
+    private static Mono<AbstractAuthenticationToken> drop(Jwt jwt) {
+        return Mono.just(Ways.drop(jwt));
+    }
+
+    private static Mono<Authentication> bearer(ServerWebExchange exchange) {
+        return Mono.justOrEmpty(token(exchange)).map(BearerTokenAuthenticationToken::new);
+    }
+
+    private static String token(ServerWebExchange exchange) {
+        return exchange.getRequest().getHeaders().getFirst(Ways.HEADER);
+    }
+}

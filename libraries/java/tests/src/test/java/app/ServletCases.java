@@ -98,6 +98,13 @@ abstract class ServletCases {
                 .andExpectAll(status().isServiceUnavailable(), header().doesNotExist(ALLOW_ORIGIN));
     }
 
+    @Test
+    void aFaultThatDoesNotPassHasNoRetryAfter() throws Exception {
+        String undated = sign(JwtClaimsSet.builder().subject("ann").build());
+        own("/own/me", undated).andExpectAll(status().isServiceUnavailable(), header().doesNotExist("Retry-After"),
+                content().string("{\"detail\":\"Logins cannot be checked or changed. The server's log says why.\"}"));
+    }
+
     private ResultActions own(String path, String token) throws Exception {
         return mvc.perform(get(path).header("X-Token", token).header("Origin", Shop.ORIGIN));
     }
@@ -107,8 +114,11 @@ abstract class ServletCases {
     }
 
     private static String sign() {
-        JwtClaimsSet claims = JwtClaimsSet.builder().subject("ann").id(UUID.randomUUID().toString())
-                .issuedAt(Instant.now()).expiresAt(Instant.now().plusSeconds(3600)).build();
+        return sign(JwtClaimsSet.builder().subject("ann").id(UUID.randomUUID().toString())
+                .issuedAt(Instant.now()).expiresAt(Instant.now().plusSeconds(3600)).build());
+    }
+
+    private static String sign(JwtClaimsSet claims) {
         return new NimbusJwtEncoder(new ImmutableSecret<>(Shop.KEY))
                 .encode(JwtEncoderParameters.from(JwsHeader.with(MacAlgorithm.HS256).build(), claims)).getTokenValue();
     }

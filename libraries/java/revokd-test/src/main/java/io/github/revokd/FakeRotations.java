@@ -18,8 +18,8 @@ final class FakeRotations {
     private final FakeRules rules;
     private final Map<List<Object>, Newest> families = new HashMap<>(); // by issuer and session
 
-    /** The newest generation of a family, and the Unix second in which it was first issued. */
-    private record Newest(long generation, long second) { }
+    /** The newest generation of a family, the Unix second of its first issue, and the millisecond of its eviction. */
+    private record Newest(long generation, long second, long end) { }
 
     FakeRotations(FakeRules rules) {
         this.rules = rules;
@@ -42,9 +42,11 @@ final class FakeRotations {
         }
         List<Object> family = List.of(token.value("iss"), sid);
         Newest newest = families.get(family);
-        boolean unspent = newest == null || generation >= newest.generation;
+        boolean unspent = newest == null || generation >= newest.generation || now > newest.end;
         if (unspent) {
-            newest = new Newest(generation + 1, now / 1000);
+            long expires = token.time("exp") == null ? now + token.settings().maxAge() : token.time("exp");
+            long end = expires + grace * 1000 + FakeSettings.SLACK;
+            newest = new Newest(generation + 1, now / 1000, newest == null ? end : Math.max(end, newest.end));
             families.put(family, newest);
         } else if (generation < newest.generation - 1 || now / 1000 - newest.second > grace) {
             rules.deny(Map.of("sid", sid), now + token.settings().maxSessionAge());

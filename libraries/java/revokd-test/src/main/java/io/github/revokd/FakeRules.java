@@ -25,8 +25,8 @@ final class FakeRules {
     }
 
     /** Revokes the tokens that were issued before the cutoff, and reports whether that is news. */
-    boolean cut(Map<String, Object> match, long cutoff, List<Map<String, Object>> keeps) {
-        return add(new Rule(match, cutoff, keeps, ALL));
+    boolean cut(Map<String, Object> match, long cutoff, List<Map<String, Object>> keeps, long end) {
+        return add(new Rule(match, cutoff, keeps, wholeSecond(end) + FakeSettings.SLACK));
     }
 
     /** The latest call decides, also if it asks for less. */

@@ -211,7 +211,7 @@ final class FakeWrite {
         if (tokens.lockout()) {
             throw lockout();
         }
-        stored(rules.cut(match, cutoff, keeps));
+        stored(rules.cut(match, cutoff, keeps, cutoff + settings.maxAge()));
         usableAfter = FakeRules.wholeSecond(cutoff);
         stillBlocked = rules.blocked(match, now, settings);
         if (stillBlocked) {

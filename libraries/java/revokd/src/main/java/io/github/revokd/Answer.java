@@ -34,7 +34,8 @@ record Answer(
     /** Reads the answer to a question with so many tokens, that run and that position. */
     static Answer read(Response response, int asked, String askedRun, long askedPosition) throws IOException {
         if (response.status() != 200) {
-            throw new IOException(response.refusal());
+            String why = response.refusal();
+            throw response.unauthorized() ? new Outage.Permanent(why) : new IOException(why);
         }
         Map<?, ?> body = response.json();
         String run = Json.text(body.get("run"));

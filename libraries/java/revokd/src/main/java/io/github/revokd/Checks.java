@@ -16,6 +16,7 @@ final class Checks {
     private static final int MAX_PASSENGER = 4 << 10; // A shared call stays below 1 MiB if JSON doubles each character.
     private static final long BOARDING = 20; // milliseconds for which they gather at most
     private static final long READY_PAUSE = 100;
+    private static final Verdict INTERRUPTED = Verdict.unanswered("the thread was interrupted", false);
     private static final Verdict BAD_AFTER =
             Verdict.unknown("after", "Revokd-After has at most " + Answer.MAX_AFTER + " characters, all of them ASCII");
 
@@ -39,8 +40,15 @@ final class Checks {
         clock = state.settings.clock();
     }
 
-    /** Begins a check. If it needs a call of its own, the pilot makes it. */
+    /** Is attempt, but waits while an outage is young. No thread is occupied meanwhile. */
     CompletableFuture<Verdict> check(Key key, String after, Executor pilot) {
+        Unchecked.noteCheck();
+        long end = Clock.steady() + state.settings.patience();
+        return attempt(key, after, pilot).thenCompose(verdict -> retry(key, after, verdict, end, Outage.MAX_RETRIES));
+    }
+
+    /** Begins a check. If it needs a call of its own, the pilot makes it. */
+    CompletableFuture<Verdict> attempt(Key key, String after, Executor pilot) {
         Verdict unfit = key.unfit();
         if (unfit != null) {
             return completedFuture(logged(unfit));
@@ -66,7 +74,7 @@ final class Checks {
             }
             deadline.sleep(READY_PAUSE);
         } while (deadline.left() > READY_PAUSE && !Thread.currentThread().isInterrupted());
-        throw new RevokdException.Unavailable("no node is ready: " + unanswered().hint());
+        throw new RevokdException.Unavailable("no node is ready: " + unanswered().hint(), state.outage.permanent());
     }
 
     Verdict logged(Verdict verdict) {
@@ -75,6 +83,22 @@ final class Checks {
             state.log.warn(verdict.cause(), verdict.whyUnknown());
         }
         return verdict;
+    }
+
+    private CompletableFuture<Verdict> retry(Key key, String after, Verdict verdict, long end, int retries) {
+        if (!verdict.ofOutage() || verdict == INTERRUPTED || retries == 0) {
+            return completedFuture(verdict);
+        }
+        CompletableFuture<Boolean> over = state.outage.over(end - Clock.steady());
+        // What follows a wait must not run in the JDK's only timer thread, or in the call that has ended the outage.
+        return over.thenComposeAsync(again -> {
+            if (!again) {
+                return completedFuture(state.outage.permanent() ? unanswered() : verdict);
+            }
+            state.restUntil = Clock.NEVER;
+            return attempt(key, after, pool).completeOnTimeout(verdict, end - Clock.steady(), TimeUnit.MILLISECONDS)
+                    .thenComposeAsync(next -> retry(key, after, next, end, retries - 1), pool);
+        }, over.isDone() ? Runnable::run : pool);
     }
 
     private Verdict askAfter(Key key, String after) {
@@ -169,13 +193,13 @@ final class Checks {
 
     private Verdict withoutNodes(Key key) {
         if (Thread.currentThread().isInterrupted() && !resting()) { // The nodes may be well, so maxLag still holds.
-            return Verdict.unknown("unanswered", "the thread was interrupted");
+            return INTERRUPTED;
         }
         Verdict verdict = state.recallUnanswered(key);
         return verdict == null ? unanswered() : verdict;
     }
 
     private Verdict unanswered() {
-        return Verdict.unknown("unanswered", state.lastError == null ? "timed out" : state.lastError);
+        return Verdict.unanswered(state.lastError == null ? "timed out" : state.lastError, state.outage.permanent());
     }
 }

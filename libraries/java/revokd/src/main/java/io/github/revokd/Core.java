@@ -37,6 +37,10 @@ final class Core {
         }
     }
 
+    Executor pilot(boolean blocks) {
+        return blocks ? Runnable::run : checkPool;
+    }
+
     Verdict counted(Verdict verdict) {
         verdicts.get(verdict.kind()).increment();
         return verdict;
@@ -44,6 +48,7 @@ final class Core {
 
     void close() {
         running.await();
+        state.outage.close();
         follower.close();
         state.nodes.close();
         List.of(checkPool, writePool, renewalPool).forEach(Threads::retire);

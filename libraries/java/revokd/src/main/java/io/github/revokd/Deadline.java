@@ -2,6 +2,7 @@ package io.github.revokd;
 
 import java.io.IOException;
 import java.net.SocketTimeoutException;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 
 /**
@@ -88,6 +89,14 @@ final class Deadline {
         long nominal = Math.min(millis, left());
         Clock.sleep(nominal);
         count(began, nominal);
+    }
+
+    /** Waits for a future that completes by this deadline. */
+    <T> T join(CompletableFuture<T> future) {
+        long began = System.nanoTime();
+        T result = future.join();
+        count(began, left());
+        return result;
     }
 
     private void count(long began, long nominal) {

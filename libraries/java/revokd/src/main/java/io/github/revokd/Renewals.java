@@ -9,6 +9,7 @@ import java.util.Base64;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.function.BooleanSupplier;
 
 /** The calls for a renewal: a check that asks the voters first, and Rotate. See docs/guide/refresh.md. */
 final class Renewals {
@@ -31,6 +32,7 @@ final class Renewals {
     }
 
     Verdict check(Key key) {
+        Unchecked.noteCheck();
         return checks.logged(ask("Check", key, Map.of("freshness", "FRESHNESS_NOW"), Long.MAX_VALUE).verdict);
     }
 
@@ -53,10 +55,11 @@ final class Renewals {
         if (next.get("sid") instanceof String sid && next.get("gen") instanceof Long gen) {
             return new Next(sid, gen, next.get("auth_time") instanceof Long time ? time : 0);
         }
-        throw new RevokdException.Unknown(Verdict.unknown("verdict", "the answer lacks the next claims"));
+        throw new RevokdException.Unknown(
+                checks.logged(Verdict.unknown("verdict", "the answer lacks the next claims")));
     }
 
-    /** Asks each node at most once, until one has a majority. */
+    /** No node is asked later than most milliseconds after the first. */
     private Result ask(String method, Key key, Map<String, String> options, long most) {
         if (key.unfit() != null) {
             return new Result(key.unfit(), null, null);
@@ -64,10 +67,26 @@ final class Renewals {
         String body = request(key, options);
         Deadline deadline = Deadline.in(Math.min(Writes.TIMEOUTS * state.settings.timeout(), most));
         long began = state.settings.clock().now();
+        BooleanSupplier late = () -> state.settings.clock().now() - began >= most; // Stalls count at the nodes too.
+        for (int retries = Outage.MAX_RETRIES; true; retries--) {
+            Result result = askEach(method, body, deadline, late);
+            if (result.node != null || retries == 0 || Thread.currentThread().isInterrupted()) {
+                return result;
+            }
+            boolean again = state.outage.await(deadline);
+            if (!again || late.getAsBoolean()) {
+                return result;
+            }
+        }
+    }
+
+    /** Asks each node at most once, until one has a majority. */
+    private Result askEach(String method, String body, Deadline deadline, BooleanSupplier late) {
         List<Nodes.Node> tour = state.nodes.tour();
         List<String> errors = new ArrayList<>();
+        boolean permanent = true;
         for (Nodes.Node node : tour) {
-            if (!errors.isEmpty() && state.settings.clock().now() - began >= most) { // Stalls count at the nodes too.
+            if (!errors.isEmpty() && late.getAsBoolean()) {
                 break;
             }
             try {
@@ -75,11 +94,14 @@ final class Renewals {
                 Response response = node.post(Writes.SERVICE + method, body, until);
                 Verdict verdict = verdict(node, response, method.equals("Rotate") ? "outcome" : "verdict");
                 if (verdict != null) {
+                    state.recovered();
                     return new Result(verdict, node, response);
                 }
+                permanent &= response.unauthorized();
                 errors.add(node + ": " + (response.status() == 200 ? "it reaches no majority" : response.refusal()));
             } catch (IOException error) {
                 errors.add(node.failure(error));
+                permanent &= Outage.isPermanent(error);
                 if (Thread.currentThread().isInterrupted()) {
                     break;
                 }
@@ -87,7 +109,10 @@ final class Renewals {
             }
         }
         state.report(errors);
-        return new Result(Verdict.unknown("unanswered", String.join("; ", errors)), null, null);
+        if (!Thread.currentThread().isInterrupted()) {
+            state.outage.fail(permanent);
+        }
+        return new Result(Verdict.unanswered(String.join("; ", errors), permanent), null, null);
     }
 
     /** The whole token travels, because claims alone miss a revocation by the hash of its text. */

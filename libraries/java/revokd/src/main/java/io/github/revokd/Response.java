@@ -14,6 +14,10 @@ record Response(int status, String after, String body) {
         return status == 404 || status == 501 || (status == 403 && body.contains("\"no role\""));
     }
 
+    boolean unauthorized() {
+        return status == 401 || status == 403;
+    }
+
     /** Says in words why the status is not 200. */
     String refusal() {
         if (status == 404) {

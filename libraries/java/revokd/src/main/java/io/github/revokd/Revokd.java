@@ -235,6 +235,7 @@ public final class Revokd implements AutoCloseable {
      * It is not called while no node answers.
      */
     public Watch onRevoked(String token, Runnable callback) {
+        Unchecked.noteCheck();
         Key key = Key.ofToken(token);
         if (key.unfit() != null) {
             throw new RevokdException.Unknown(key.unfit());
@@ -313,7 +314,15 @@ public final class Revokd implements AutoCloseable {
         return check(key, after, blocks);
     }
 
-    CompletableFuture<Verdict> check(Key key, String after, boolean blocks) {
+    /** Does not wait for the end of an outage, because {@link Rows} can read the database instead. */
+    CompletableFuture<Verdict> checkRow(Key key, String after, boolean blocks) {
+        Core core = core();
+        Verdict verdict = recall(key, after);
+        return verdict != null ? CompletableFuture.completedFuture(verdict)
+                : core.checks.attempt(key, after == null ? "" : after, core.pilot(blocks)).thenApply(core::counted);
+    }
+
+    private CompletableFuture<Verdict> check(Key key, String after, boolean blocks) {
         Verdict verdict = recall(key, after);
         return verdict == null ? ask(key, after, blocks) : CompletableFuture.completedFuture(verdict);
     }
@@ -334,8 +343,7 @@ public final class Revokd implements AutoCloseable {
 
     private CompletableFuture<Verdict> ask(Key key, String after, boolean blocks) {
         Core core = core();
-        return core.checks.check(key, after == null ? "" : after, blocks ? Runnable::run : core.checkPool)
-                .thenApply(core::counted);
+        return core.checks.check(key, after == null ? "" : after, core.pilot(blocks)).thenApply(core::counted);
     }
 
     /** The settings. Without url and urlFile, the variable REVOKD_URL or REVOKD_URL_FILE counts. */
@@ -348,6 +356,7 @@ public final class Revokd implements AutoCloseable {
         private long grace;
         private long memory = 16 << 20;
         private long timeout = 1000;
+        private long patience = Outage.YOUNG;
         private long settle = 20;
         private boolean follow = true;
 
@@ -398,9 +407,13 @@ public final class Revokd implements AutoCloseable {
             return this;
         }
 
-        /** Sets how long a check waits for the nodes. A write waits ten times as long. */
+        /**
+         * Sets how long a check waits for the nodes. A write waits ten times as long. The default is 1 second, but up
+         * to 5 for a check at the start of an outage, so that a restart fails none.
+         */
         public Builder timeout(Duration time) {
             timeout = millis("timeout", time, 1, 300);
+            patience = timeout;
             return this;
         }
 
@@ -418,7 +431,8 @@ public final class Revokd implements AutoCloseable {
 
         /** Reads the files that the settings name. A wrong setting is an IllegalArgumentException. */
         public Revokd build() {
-            return build(new Clock());
+            // The library's own tests of whole applications set this property, so that they sit out no outage.
+            return build(new Clock(), !Boolean.getBoolean("io.github.revokd.internal.failFast"));
         }
 
         /** Returns a client that asks only the stand-in, unless there is one for all clients. */
@@ -426,9 +440,14 @@ public final class Revokd implements AutoCloseable {
             return new Revokd(Settings.of(standIn));
         }
 
+        /** Returns a client that waits for no outage, since none grows old while a test's clock stands still. */
         Revokd build(Clock clock) {
+            return build(clock, false);
+        }
+
+        Revokd build(Clock clock, boolean waits) {
             try {
-                return new Revokd(settings(clock));
+                return new Revokd(settings(clock, waits));
             } catch (IllegalArgumentException unusable) {
                 if (StandIn.all == null) {
                     throw unusable;
@@ -437,14 +456,14 @@ public final class Revokd implements AutoCloseable {
             }
         }
 
-        private Settings settings(Clock clock) {
+        private Settings settings(Clock clock, boolean waits) {
             String name = "REVOKD_URL";
             boolean given = url != null || urlFile != null;
             String text = given ? url : System.getenv(name);
             String file = given ? urlFile : System.getenv(name + "_FILE");
             Url found = given ? Url.find(text, file, "url", "urlFile") : Url.find(text, file, name, name + "_FILE");
-            return new Settings(found, Tls.sockets(found, caFile, keys), maxLag, grace, memory, timeout, settle, follow,
-                    clock, null);
+            return new Settings(found, Tls.sockets(found, caFile, keys), maxLag, grace, memory, timeout,
+                    waits ? patience : 0, settle, follow, clock, null);
         }
 
         static long millis(String name, Duration time, long leastMillis, long mostSeconds) {

@@ -4,6 +4,7 @@ package io.github.revokd;
 public abstract sealed class RevokdException extends RuntimeException {
     private static final long serialVersionUID = 1;
     private static final String LATER = "Logins cannot be checked or changed now. Try again later.";
+    private static final String PERMANENT = "Logins cannot be checked or changed. The server's log says why.";
 
     private final int status;
     private final String publicMessage;
@@ -22,6 +23,11 @@ public abstract sealed class RevokdException extends RuntimeException {
     /** Returns a text for the application's user. */
     public String publicMessage() {
         return publicMessage;
+    }
+
+    /** Reports whether the fault can pass by itself, so that the answer should have Retry-After. */
+    public boolean temporary() {
+        return publicMessage.equals(LATER);
     }
 
     /** The token is revoked. The user has to log in again. */
@@ -58,7 +64,7 @@ public abstract sealed class RevokdException extends RuntimeException {
         private final String kind;
 
         Unknown(Verdict verdict) {
-            super(verdict.whyUnknown(), 503, LATER);
+            super(verdict.whyUnknown(), 503, verdict.ofOutage() || verdict.cause().equals("after") ? LATER : PERMANENT);
             kind = verdict.cause();
         }
 
@@ -72,8 +78,8 @@ public abstract sealed class RevokdException extends RuntimeException {
     public static final class Unavailable extends RevokdException {
         private static final long serialVersionUID = 1;
 
-        Unavailable(String message) {
-            super(message, 503, LATER);
+        Unavailable(String message, boolean permanent) {
+            super(message, 503, permanent ? PERMANENT : LATER);
         }
     }
 
@@ -87,7 +93,7 @@ public abstract sealed class RevokdException extends RuntimeException {
 
         Refused(String message, String code, String kind) {
             super(message, code.equals(INVALID) ? 400 : 503,
-                    code.equals(INVALID) ? "The request names no valid token or user." : LATER);
+                    code.equals(INVALID) ? "The request names no valid token or user." : PERMANENT);
             this.code = code;
             this.kind = kind;
         }

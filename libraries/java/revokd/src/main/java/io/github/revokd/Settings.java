@@ -4,14 +4,19 @@ import java.io.IOException;
 import java.util.List;
 import javax.net.ssl.SSLSocketFactory;
 
-/** What {@link Revokd.Builder} has checked. Times are in milliseconds. standIn is null except in tests. */
+/**
+ * What {@link Revokd.Builder} has checked. Times are in milliseconds. standIn is null except in tests.
+ *
+ * @param timeout for one attempt of a check
+ * @param patience for a check with all its attempts. With 0, no call waits for the end of an outage
+ */
 record Settings(
-        Url url, SSLSocketFactory tls, long maxLag, long grace, long memory, long timeout, long settle, boolean follow,
-        Clock clock, StandIn standIn) {
+        Url url, SSLSocketFactory tls, long maxLag, long grace, long memory, long timeout, long patience, long settle,
+        boolean follow, Clock clock, StandIn standIn) {
     static Settings of(StandIn standIn) {
         Url url = new Url(false, List.of(new Url.Address("test-double", 0)), "", List.of(), null);
         Clock clock = new Clock(standIn::millis, standIn::millis);
-        return new Settings(url, null, 0, 0, 0, 300_000, 0, false, clock, standIn);
+        return new Settings(url, null, 0, 0, 0, 300_000, 0, 0, false, clock, standIn);
     }
 
     /** Returns the settings of a client that a test built without a usable URL, for the time after the test. */
@@ -19,7 +24,7 @@ record Settings(
         return of(new StandIn() {
             @Override
             Response post(String path, String json) throws IOException {
-                throw new IOException("the client has no URL, and no test double is on");
+                throw new Outage.Permanent("the client has no URL, and no test double is on");
             }
 
             @Override

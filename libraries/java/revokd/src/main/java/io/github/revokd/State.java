@@ -20,6 +20,7 @@ final class State {
     final Log log = new Log();
     final Nodes nodes;
     final Pending pending;
+    final Outage outage;
     final LongAdder calls = new LongAdder();
     volatile Memory memory;
     volatile String lastError;
@@ -49,6 +50,7 @@ final class State {
         clock = settings.clock();
         nodes = new Nodes(settings, log, this::forget);
         pending = new Pending(clock, onLost);
+        outage = new Outage(settings, () -> sync(List.of()));
         memory = new Memory(settings.memory(), "");
     }
 
@@ -76,6 +78,12 @@ final class State {
 
     private synchronized void forget() {
         memory = new Memory(settings.memory(), "");
+    }
+
+    /** Notes that a node is up to date. */
+    void recovered() {
+        restUntil = Clock.NEVER;
+        outage.end();
     }
 
     void rest() {

@@ -16,6 +16,7 @@ final class Tour {
     private Answer unfit; // It is stale or lacks a write, so it calls no token active.
     private boolean failed;
     private boolean lacked;
+    private int permanentFailures;
 
     Tour(State state) {
         this.state = state;
@@ -43,6 +44,7 @@ final class Tour {
                 }
                 errors.add(node.failure(error));
                 failed = true;
+                permanentFailures += Outage.isPermanent(error) ? 1 : 0;
                 node.disconnect();
                 node.leave();
             }
@@ -96,13 +98,18 @@ final class Tour {
     }
 
     private Answer serve(Answer answer) {
-        state.restUntil = Clock.NEVER;
+        state.recovered();
         state.report(errors);
         return answer;
     }
 
     private Answer giveUp(State.Question question) {
         state.report(errors.isEmpty() ? List.of("timed out") : errors);
+        if (lacked) {
+            state.recovered();
+        } else {
+            state.outage.fail(permanentFailures == nodes.size());
+        }
         // A node takes half a second to say that it lacks a write, and only the first of a tour has that much time.
         if (lacked || unfit == null && state.pending.count > 0) {
             nodes.get(1 % nodes.size()).use();

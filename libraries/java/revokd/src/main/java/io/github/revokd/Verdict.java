@@ -12,11 +12,18 @@ public record Verdict(Kind kind, String cause, String hint) {
     static final Verdict REVOKED = new Verdict(Kind.REVOKED, "", "");
     static final Verdict EXPIRED = new Verdict(Kind.EXPIRED, "", "");
 
+    /** Ends the hint after a permanent failure. Another component would break the record's constructor. */
+    private static final String PERMANENT = " (this does not pass by itself)";
+
     /** Answer 401 for REVOKED and EXPIRED, and 503 for UNKNOWN. */
     public enum Kind { ACTIVE, REVOKED, EXPIRED, UNKNOWN }
 
     static Verdict unknown(String cause, String hint) {
         return new Verdict(Kind.UNKNOWN, cause, hint);
+    }
+
+    static Verdict unanswered(String errors, boolean permanent) {
+        return unknown("unanswered", permanent ? errors + PERMANENT : errors);
     }
 
     /** Returns if the verdict is active. Otherwise throws Revoked, Expired or Unknown of {@link RevokdException}. */
@@ -28,6 +35,12 @@ public record Verdict(Kind kind, String cause, String hint) {
                 default -> new RevokdException.Unknown(this);
             };
         }
+    }
+
+    /** Reports whether the verdict is unknown because of an outage that may end by itself. */
+    boolean ofOutage() {
+        return cause.equals("not_ready") || cause.equals("stale")
+                || cause.equals("unanswered") && !hint.endsWith(PERMANENT);
     }
 
     String whyUnknown() {

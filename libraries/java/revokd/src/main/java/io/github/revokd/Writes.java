@@ -14,7 +14,6 @@ import java.util.Set;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.LongAdder;
-import java.util.function.Consumer;
 
 /** Logout, Revoke, Block and Unblock. */
 final class Writes {
@@ -22,7 +21,6 @@ final class Writes {
     static final int TIMEOUTS = 10; // A write waits for disks and other nodes, so it has so many of a check's.
 
     private static final long LOGOUT_WAIT = 2000; // more for each node, which answers only when a new login works
-    private static final int MAX_UNCONFIRMED = 16;
     private static final int ATTEMPTS = 5; // unless there are more nodes
     private static final int START_ATTEMPTS = 20; // once a node has said that it is not ready, because that passes
     private static final Set<String> RETRY = Set.of(
@@ -38,6 +36,9 @@ final class Writes {
 
     /** Carries out the requests. One that is refused does not stop the others, and is thrown at the end. */
     Receipt write(Write write) {
+        if (write.bodies.get(0).containsKey("token")) {
+            Unchecked.noteLogout(state.log);
+        }
         List<String> after = new ArrayList<>();
         Set<Receipt.Note> notes = new LinkedHashSet<>();
         Map<?, ?> last = null;
@@ -54,7 +55,7 @@ final class Writes {
                 refused = refused == null ? error : refused;
             }
         }
-        if (last != null) {
+        if (last != null || state.pending.count > 0) { // A refused logout may have been stored in part.
             settle();
         }
         if (refused != null) {
@@ -70,9 +71,9 @@ final class Writes {
         return new Receipt(outcome, String.join(",", after), usable, List.copyOf(notes));
     }
 
-    /** Gives other processes the time to hear of a write. */
+    /** Fetches what a write has changed, and gives other processes the time to hear of it. */
     void settle() {
-        if (state.pending.count > MAX_UNCONFIRMED) { // In a process that only writes, no check takes them away.
+        if (state.pending.count > 0) { // Otherwise no cached verdict would count in an outage that follows.
             state.sync(List.of());
         }
         if (state.settings.standIn() == null) {
@@ -122,7 +123,7 @@ final class Writes {
         List<String> unconfirmed = new ArrayList<>();
         AtomicBoolean interrupted = new AtomicBoolean();
         try {
-            Response response = attempt(method, Json.write(request), unconfirmed::add, interrupted);
+            Response response = attempt(method, Json.write(request), unconfirmed, interrupted);
             state.wrote(response.receiptAfter(), method, request);
             return response;
         } catch (RevokdException error) {
@@ -140,7 +141,7 @@ final class Writes {
      * An interrupt ends only an Unblock. Other writes clear it, because it would close each socket of a virtual thread,
      * and note it in interrupted.
      */
-    private Response attempt(String method, String body, Consumer<String> unconfirmed, AtomicBoolean interrupted) {
+    private Response attempt(String method, String body, List<String> unconfirmed, AtomicBoolean interrupted) {
         boolean revokes = !method.equals("Unblock");
         List<Nodes.Node> tour = state.nodes.tour();
         Map<Nodes.Node, String> errors = new LinkedHashMap<>();
@@ -149,6 +150,8 @@ final class Writes {
         long wait = logout ? LOGOUT_WAIT : 0;
         Deadline deadline = Deadline.in(TIMEOUTS * state.settings.timeout());
         int attempts = state.settings.standIn() == null ? Math.max(tour.size(), ATTEMPTS) : 1;
+        int retries = Outage.MAX_RETRIES;
+        boolean permanent = true;
         for (int attempt = 1; attempt <= attempts && !deadline.passed(); attempt++) {
             boolean cleared = revokes && Thread.interrupted();
             interrupted.compareAndSet(false, cleared);
@@ -160,13 +163,15 @@ final class Writes {
                 Response response = node.post(SERVICE + method, headers, body, until);
                 if (response.status() == 200 && response.json().get("outcome") instanceof String) {
                     state.moveTo(node);
+                    state.recovered();
                     return response;
                 }
                 RevokdException.Refused refused = response.refused(node);
                 errors.put(node, refused.getMessage());
+                permanent = false;
                 int status = response.status();
                 if (!response.receiptAfter().isEmpty() || refused.kind().equals("ack")) { // The write is in force here.
-                    unconfirmed.accept(response.receiptAfter());
+                    unconfirmed.add(response.receiptAfter());
                 }
                 if (logout && (response.lacksMethod() || refused.kind().equals("earlier_node"))) {
                     earlier.add(node);
@@ -183,6 +188,7 @@ final class Writes {
                 }
             } catch (IOException error) {
                 errors.put(node, node.failure(error));
+                permanent &= Outage.isPermanent(error);
                 if (Thread.currentThread().isInterrupted()) {
                     if (revokes) {
                         attempts++; // This says nothing about the node.
@@ -193,13 +199,21 @@ final class Writes {
                 node.leave();
                 deadline = deadline.plus(wait); // A silent node must not use up the time of the next one.
             }
+            boolean outage = attempt >= tour.size() && unconfirmed.isEmpty();
+            if (outage) {
+                state.outage.fail(permanent);
+            }
             if (attempt >= tour.size() && attempt < attempts) {
                 deadline.sleep(ThreadLocalRandom.current().nextLong(50, 100) << Math.min(attempt - tour.size(), 3));
+            } else if (outage && retries > 0) {
+                retries--;
+                boolean again = state.outage.await(deadline);
+                attempts += again ? tour.size() : 0;
             }
         }
         state.report(List.copyOf(errors.values()));
         state.log.warn("write", "no node has confirmed a write (" + method + ")"); // Its future may be cancelled.
         throw new RevokdException.Unavailable("no node has confirmed the write, which may have been carried out: "
-                + String.join("; ", errors.values()));
+                + String.join("; ", errors.values()), permanent);
     }
 }

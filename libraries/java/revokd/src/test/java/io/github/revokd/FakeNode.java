@@ -23,6 +23,7 @@ final class FakeNode implements AutoCloseable {
     volatile int fresh = 30_000;
     volatile boolean lagging;
     volatile boolean confirms = true;
+    volatile boolean keeps = true;
     volatile CompletableFuture<Void> writeGate = CompletableFuture.completedFuture(null);
     volatile Runnable onSync = () -> { };
 
@@ -59,7 +60,9 @@ final class FakeNode implements AutoCloseable {
         writes.add(method + " " + new String(call.getRequestBody().readAllBytes(), UTF_8));
         writeGate.join();
         String after = UUID.randomUUID().toString().repeat(10); // Six of them do not fit into one call.
-        held.add(after);
+        if (keeps) {
+            held.add(after);
+        }
         call.getResponseHeaders().set(Revokd.AFTER, after);
         if (confirms) {
             send(call, 200, Map.of("outcome", method.equals("Rotate") ? "ROTATION_REUSED" : "OUTCOME_REVOKED"));

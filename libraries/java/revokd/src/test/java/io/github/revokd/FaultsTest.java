@@ -126,6 +126,7 @@ class FaultsTest {
 
     @Test
     void lostWritesThatDoNotFitIntoOneCallAreRepeated() {
+        first.keeps = false;
         Revokd revokd = client(first);
         IntStream.range(0, 14).forEach(i -> revokd.revokeUser("user" + i));
         Set<String> lost = Set.copyOf(first.writes);
@@ -137,6 +138,7 @@ class FaultsTest {
 
     @Test
     void aLostReuseRevokesTheSessionAgain() {
+        first.keeps = false;
         Revokd revokd = client(first);
         assertThrows(RevokdException.Reused.class, () -> revokd.rotate("a.b.c"));
         assertThrows(RevokdException.Reused.class,
@@ -150,6 +152,7 @@ class FaultsTest {
 
     @Test
     void anUnblockSparesOnlyItsOwnBlockTheRepeat() {
+        first.keeps = false;
         Revokd revokd = client(first);
         revokd.blockUser("ann");
         revokd.blockUser("bob");
@@ -164,6 +167,7 @@ class FaultsTest {
 
     @Test
     void anUnblockWaitsForTheRepeatOfItsBlock() {
+        first.keeps = false;
         Revokd revokd = client(first);
         revokd.blockUser("ann");
         first.writeGate = new CompletableFuture<>();
@@ -245,9 +249,9 @@ class FaultsTest {
         assertEquals(70, first.held.size());
     }
 
-    /** Loses all writes, and returns the first verdict after that. */
+    /** Returns the first verdict after the writes so far count as lost. */
     private Verdict restore(Revokd revokd) {
-        first.held.clear();
+        first.keeps = true;
         first.writes.clear();
         time.addAndGet(5000);
         return revokd.check("a.b.c");
@@ -263,7 +267,7 @@ class FaultsTest {
     }
 
     private static Settings settings(Clock clock, FakeNode... nodes) {
-        return new Settings(Url.parse(url(nodes), null), null, 2500, 0, 1 << 20, 120_000, 0, false, clock, null);
+        return new Settings(Url.parse(url(nodes), null), null, 2500, 0, 1 << 20, 120_000, 0, 0, false, clock, null);
     }
 
     private static String url(FakeNode... nodes) {

@@ -2,6 +2,7 @@ package io.github.revokd;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -14,6 +15,8 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.function.Consumer;
+import java.util.function.Predicate;
 import java.util.logging.Logger;
 import java.util.logging.SimpleFormatter;
 import java.util.logging.StreamHandler;
@@ -68,17 +71,26 @@ class LogoutTest {
     @Test
     void aRefusalIsLogged() throws IOException {
         Revokd revokd = client(120_000, stub(400, "{\"code\":\"invalid_argument\",\"message\":\"bad signature\"}", 0));
-        var text = new ByteArrayOutputStream();
-        var handler = new StreamHandler(text, new SimpleFormatter());
-        Logger logger = Logger.getLogger("revokd");
-        logger.addHandler(handler);
-        try {
-            assertThrows(RevokdException.Refused.class, () -> revokd.logout("a.b.c"));
-        } finally {
-            logger.removeHandler(handler);
-            handler.close();
+        String log = log(() -> assertThrows(RevokdException.Refused.class, () -> revokd.logout("a.b.c")));
+        assertTrue(log.contains("bad signature"), log);
+    }
+
+    @Test
+    void aProcessThatHasNeverCheckedWarnsOnce() throws IOException {
+        try (FakeNode node = new FakeNode()) {
+            Predicate<Consumer<Revokd>> warns = call -> {
+                try (Revokd revokd = client(120_000, node.address())) {
+                    return log(() -> call.accept(revokd)).contains("has never checked one");
+                }
+            };
+            Unchecked.QUIET.set(false);
+            assertFalse(warns.test(revokd -> revokd.logoutUser("ann")));
+            assertTrue(warns.test(revokd -> revokd.logout("a.b.c")));
+            assertFalse(warns.test(revokd -> revokd.logout("a.b.c")));
+            Unchecked.QUIET.set(false);
+            assertFalse(warns.test(revokd -> revokd.allow("a.b.c")));
+            assertFalse(warns.test(revokd -> revokd.logout("a.b.c")));
         }
-        assertTrue(text.toString(UTF_8).contains("bad signature"), text.toString(UTF_8));
     }
 
     /** An interrupt closes the socket of a virtual thread. Here the first node cuts the call instead. */
@@ -87,7 +99,7 @@ class LogoutTest {
     void anInterruptEndsNoLogout(boolean before) throws IOException {
         Thread caller = Thread.currentThread();
         String cutting = stub(200, DONE, 0);
-        stubs.get(0).createContext(Writes.SERVICE, call -> {
+        stubs.get(0).createContext(Writes.SERVICE + "Logout", call -> {
             if (!before) {
                 caller.interrupt();
             }
@@ -112,13 +124,27 @@ class LogoutTest {
         assertEquals(2, requests.size());
     }
 
+    private static String log(Runnable call) {
+        var text = new ByteArrayOutputStream();
+        var handler = new StreamHandler(text, new SimpleFormatter());
+        Logger logger = Logger.getLogger("revokd");
+        logger.addHandler(handler);
+        try {
+            call.run();
+        } finally {
+            logger.removeHandler(handler);
+            handler.close();
+        }
+        return text.toString(UTF_8);
+    }
+
     private Revokd client(long timeout, String... nodes) {
         return Revokd.builder().url("http://" + String.join(",", nodes)).timeout(Duration.ofMillis(timeout)).build();
     }
 
     private String stub(int status, String answer, long delay) throws IOException {
         HttpServer stub = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 1);
-        stub.createContext("/", call -> {
+        stub.createContext(Writes.SERVICE, call -> {
             requests.add(Json.object(new String(call.getRequestBody().readAllBytes(), UTF_8)));
             Clock.sleep(delay);
             call.sendResponseHeaders(status, answer.length());

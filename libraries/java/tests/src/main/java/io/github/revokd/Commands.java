@@ -27,6 +27,10 @@ public final class Commands implements UnaryOperator<Map<?, ?>> {
             case "check" -> {
                 return check(command);
             }
+            case "rotate" -> {
+                String token = (String) command.get("token");
+                return verdict(async ? () -> Threads.join(revokd.rotateAsync(token)) : () -> revokd.rotate(token));
+            }
             case "write" -> {
                 Receipt receipt = async ? revokd.writeAsync(write(command)).join() : revokd.write(write(command));
                 List<String> notes = receipt.notes().stream().map(Receipt.Note::message).toList();
@@ -59,7 +63,8 @@ public final class Commands implements UnaryOperator<Map<?, ?>> {
             builder.memory(bytes);
         }
         boolean frozen = Boolean.TRUE.equals(command.get("frozen"));
-        revokd = frozen ? builder.build(new Clock(() -> clocks[0], () -> clocks[1])) : builder.build();
+        Clock clock = frozen ? new Clock(() -> clocks[0], () -> clocks[1]) : new Clock();
+        revokd = builder.build(clock, Boolean.TRUE.equals(command.get("wait")));
     }
 
     @SuppressWarnings("unchecked") // The names of a JSON object are texts.
@@ -75,8 +80,12 @@ public final class Commands implements UnaryOperator<Map<?, ?>> {
             verdict = async ? revokd.checkClaimsAsync(claims, keyId, after).join()
                     : revokd.checkClaims(claims, keyId, after);
         }
+        return verdict(verdict::allow);
+    }
+
+    private static Map<?, ?> verdict(Runnable call) {
         try {
-            verdict.allow();
+            call.run();
             return Map.of("verdict", "active");
         } catch (RevokdException.Revoked revoked) {
             return Map.of("verdict", "revoked");
@@ -91,6 +100,9 @@ public final class Commands implements UnaryOperator<Map<?, ?>> {
         String kind = (String) command.get("kind");
         if (kind.equals("token")) {
             return Write.tokens((String) command.get("token"));
+        }
+        if (kind.equals("logout")) {
+            return Write.logout((String) command.get("token"), null);
         }
         Who who = kind.equals("session") ? Who.session((String) command.get(kind))
                 : Who.user((String) command.get("user"));

@@ -32,7 +32,7 @@ public final class Service {
         BufferedReader in = new BufferedReader(new InputStreamReader(System.in, UTF_8));
         for (String line = in.readLine(); line != null; line = in.readLine()) {
             Map<?, ?> command = Json.object(line);
-            if (List.of("check", "write", "watch").contains(Json.text(command.get("do")))) {
+            if (List.of("check", "write", "rotate", "watch").contains(Json.text(command.get("do")))) {
                 threads.execute(() -> service.run(command));
             } else {
                 service.run(command);

@@ -159,6 +159,7 @@ class ExamplesTest {
                 Path.of(virtual == null ? System.getProperty("java.home") : virtual, "bin", "java").toString(),
                 "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dreactor.netty.ioWorkerCount=1",
                 "-Djdk.virtualThreadScheduler.parallelism=1", "-Djdk.virtualThreadScheduler.maxPoolSize=1",
+                "-Dio.github.revokd.internal.failFast=true", // Each outage would be young for the long timeout.
                 "-jar", Path.of(System.getProperty("examples"), name, "target", "app.jar").toString(),
                 "--server.address=127.0.0.1", "--server.port=" + port,
                 "--spring.threads.virtual.enabled=" + (virtual != null),

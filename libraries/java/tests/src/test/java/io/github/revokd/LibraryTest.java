@@ -222,7 +222,9 @@ class LibraryTest {
 
     private static String hint(Revokd.Builder settings) {
         try (Revokd client = settings.follow(false).build()) {
-            return client.check(Node.sign()).hint();
+            Verdict verdict = client.check(Node.sign());
+            assertFalse(verdict.ofOutage(), "a wrong certificate or credential does not pass by itself");
+            return verdict.hint();
         }
     }
 

@@ -53,13 +53,13 @@ final class Hooks implements BeanPostProcessor {
             case "JwtDecoder" -> new Checked.Decoder(this, (JwtDecoder) verifier);
             case "AuthenticationManager" -> new Checked.Manager(this, (AuthenticationManager) verifier);
             case "AuthenticationManagerResolver" ->
-                    new Checked.Resolver<>(this, (AuthenticationManagerResolver<?>) verifier);
+                new Checked.Resolver<>(this, (AuthenticationManagerResolver<?>) verifier);
             case "ReactiveJwtDecoder" -> new Monos.Decoder(this, (ReactiveJwtDecoder) verifier);
             case "ReactiveAuthenticationManager" -> new Monos.Manager(this, (ReactiveAuthenticationManager) verifier);
             case "ReactiveAuthenticationManagerResolver" ->
-                    new Monos.Resolver<>(this, (ReactiveAuthenticationManagerResolver<?>) verifier);
+                new Monos.Resolver<>(this, (ReactiveAuthenticationManagerResolver<?>) verifier);
             case "OpaqueTokenIntrospector", "ReactiveOpaqueTokenIntrospector" ->
-                    Introspection.proxy(this, verifier, false);
+                Introspection.proxy(this, verifier, false);
             case "ServerLogoutHandler" -> new WebLogout(this, (ServerLogoutHandler) verifier);
             default -> verifier;
         };
@@ -71,11 +71,11 @@ final class Hooks implements BeanPostProcessor {
             switch (kind) {
                 case "JwtAuthenticationProvider", "JwtReactiveAuthenticationManager" -> wrap(part, "jwtDecoder");
                 case "OpaqueTokenAuthenticationProvider", "OpaqueTokenReactiveAuthenticationManager" ->
-                        wrap(part, "introspector");
+                    wrap(part, "introspector");
                 case "JwtIssuerAuthenticationManagerResolver", "JwtIssuerReactiveAuthenticationManagerResolver",
                         "ReactiveAuthenticationManagerAdapter" -> wrap(part, "authenticationManager");
                 case "BearerTokenAuthenticationFilter", "AuthenticationFilter", "AuthenticationWebFilter" ->
-                        wrap(part, "authenticationManagerResolver");
+                    wrap(part, "authenticationManagerResolver");
                 case "LogoutWebFilter" -> wrap(part, "logoutHandler");
                 case "ProviderManager" -> {
                     list(part, "providers").forEach(this::install);

@@ -27,7 +27,7 @@ record Refusal(int status, Map<String, String> headers, byte[] body) {
         }
         Map<String, String> headers = switch (status) {
             case 401 -> Map.of("WWW-Authenticate", "Bearer error=\"invalid_token\"");
-            case 503 -> Map.of("Retry-After", "1");
+            case 503 -> error.temporary() ? Map.of("Retry-After", "1") : Map.of();
             default -> Map.of();
         };
         return new Refusal(status, headers, ("{\"detail\":\"" + message + "\"}").getBytes(UTF_8));

@@ -96,8 +96,12 @@ final class Checks {
                 return completedFuture(state.outage.permanent() ? unanswered() : verdict);
             }
             state.restUntil = Clock.NEVER;
-            return attempt(key, after, pool).completeOnTimeout(verdict, end - Clock.steady(), TimeUnit.MILLISECONDS)
-                    .thenComposeAsync(next -> retry(key, after, next, end, retries - 1), pool);
+            CompletableFuture<Verdict> attempt = attempt(key, after, pool);
+            // Only a timeout that was set cuts an attempt short. After a restart, all connect at once, which is slow.
+            if (state.settings.patience() == state.settings.timeout()) {
+                attempt.completeOnTimeout(verdict, end - Clock.steady(), TimeUnit.MILLISECONDS);
+            }
+            return attempt.thenComposeAsync(next -> retry(key, after, next, end, retries - 1), pool);
         }, over.isDone() ? Runnable::run : pool);
     }
 

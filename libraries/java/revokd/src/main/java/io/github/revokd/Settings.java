@@ -8,7 +8,7 @@ import javax.net.ssl.SSLSocketFactory;
  * What {@link Revokd.Builder} has checked. Times are in milliseconds. standIn is null except in tests.
  *
  * @param timeout for one attempt of a check
- * @param patience for a check with all its attempts. With 0, no call waits for the end of an outage
+ * @param patience after which a check starts no attempt. With 0, no call waits for the end of an outage
  */
 record Settings(
         Url url, SSLSocketFactory tls, long maxLag, long grace, long memory, long timeout, long patience, long settle,

@@ -7,8 +7,8 @@ import java.net.URLClassLoader;
 import java.util.List;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
-import org.junit.jupiter.params.ParameterizedTest;
-import org.junit.jupiter.params.provider.ValueSource;
+import org.junit.jupiter.api.Tag;
+import org.junit.jupiter.api.Test;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.annotation.Bean;
@@ -30,9 +30,18 @@ import reactor.core.publisher.Mono;
 
 /** An application with a filter of its own, without accepts, and without the jars of a resource server. */
 class OwnFilterTest {
-    @ParameterizedTest
-    @ValueSource(booleans = {false, true})
-    void aRevokedTokenIsRejected(boolean reactive) throws Exception {
+    @Test
+    void onServlets() throws Exception {
+        aRevokedTokenIsRejected(false);
+    }
+
+    @Test
+    @Tag("slow")
+    void onWebFlux() throws Exception {
+        aRevokedTokenIsRejected(true);
+    }
+
+    private static void aRevokedTokenIsRejected(boolean reactive) throws Exception {
         Thread thread = Thread.currentThread();
         URLClassLoader all = (URLClassLoader) thread.getContextClassLoader();
         Pattern absent = Pattern.compile("oauth2|nimbus|actuator|micrometer-(core|metrics)|"

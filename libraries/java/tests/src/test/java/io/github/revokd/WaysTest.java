@@ -108,6 +108,7 @@ class WaysTest {
         assertEquals(302, inOutage(() -> browser.status("POST /opaque/logout", Ways.HEADER, "opaque")));
         assertEquals(302, inOutage(() -> browser.call("POST /bean/logout", null).statusCode()));
         assertEquals(503, browser.status("GET /resolver/me", Ways.HEADER, Ways.encrypt(sign())), "no claims to check");
+        assertEquals(200, browser.status("GET /decoder/me", Ways.HEADER, "mock"));
         String ofProxy = sign();
         String[] both = {Ways.HEADER, sign(), "Authorization", "Bearer " + ofProxy};
         assertEquals(302, browser.status("POST /resolver/logout", both));

@@ -1,5 +1,6 @@
 """The adapter for Flask-JWT-Extended."""
 
+import contextlib
 import inspect
 import uuid
 from collections.abc import Callable
@@ -9,10 +10,11 @@ from typing import Any
 import flask_jwt_extended
 from flask import Flask, current_app, g, has_app_context, has_request_context, jsonify, request
 from flask.wrappers import Response
+from flask_jwt_extended.exceptions import RevokedTokenError
 
 from . import _blocks
 from ._client import Revokd, Token
-from ._results import Denied, Receipt, RevokdError
+from ._results import Denied, Expired, Receipt, RevokdError
 from ._verified import Verified
 from ._writes import Reason
 
@@ -20,9 +22,18 @@ __all__ = ["JWTManager"]
 
 _Claims = dict[str, Any]
 
+_DECODE_TOKEN = flask_jwt_extended.decode_token.__code__
+_OWN_CALLERS = {
+    # It calls _is_revoked next, unless the route has skip_revocation_check.
+    ("flask_jwt_extended.view_decorators", "_decode_jwt_from_request"),
+    # These only read a claim, mostly of a new token. A login must work in an outage.
+    ("flask_jwt_extended.utils", "get_jti"),
+    ("flask_jwt_extended.utils", "get_csrf_token"),
+}
+
 
 class JWTManager(flask_jwt_extended.JWTManager):
-    """Takes the place of the framework's JWTManager, so that every jwt_required asks revokd.
+    """Takes the place of the framework's JWTManager, so that jwt_required and decode_token ask revokd.
 
     Args:
         revokd: the client. The default takes each argument of Revokd from app.config, as in REVOKD_URL and
@@ -141,25 +152,52 @@ class JWTManager(flask_jwt_extended.JWTManager):
             if once:
                 self._verified.put(encoded_token, claims, context)
         g._revokd_decoded = (claims, encoded_token)
+        if not _called_by_framework():
+            self._allow_decoded(claims, encoded_token, allow_expired)
         return claims
 
+    def _allow_decoded(self, claims: _Claims, text: str, allow_expired: bool) -> None:
+        header = flask_jwt_extended.get_unverified_jwt_headers(text)
+        try:
+            try:
+                self._allow(header, claims, text)
+            except Expired:
+                if not allow_expired:
+                    raise
+                with contextlib.suppress(Expired):  # Unlike a fresh read, this tells if an expired token is revoked.
+                    self.revokd.allow(text)
+        except Denied as error:
+            raise RevokedTokenError(header, claims) from error
+
     def _is_revoked(self, header: _Claims, claims: _Claims) -> bool:
-        after = request.environ.get("HTTP_REVOKD_AFTER") if has_request_context() else None
         decoded, text = g.get("_revokd_decoded", (None, None))
         text = text if decoded is claims else None
-        renewal = claims.get("type") == "refresh"
         try:
-            if renewal:  # A token from a node that has missed a logout would be younger than the cutoff, and live on.
-                self.revokd.allow_now(text or claims, key_id=header.get("kid"))
-            if after or not renewal:
-                if text:
-                    self.revokd.allow(text, after=after)
-                else:
-                    self.revokd.allow_claims(claims, key_id=header.get("kid"), after=after)
+            self._allow(header, claims, text)
         except Denied:
             return True
         g._revokd_token = text
         return bool(self._own_blocklist and self._own_blocklist(header, claims))
+
+    def _allow(self, header: _Claims, claims: _Claims, text: str | None) -> None:
+        after = request.environ.get("HTTP_REVOKD_AFTER") if has_request_context() else None
+        renewal = claims.get("type") == "refresh"
+        if renewal:  # A token from a node that has missed a logout would be younger than the cutoff, and live on.
+            self.revokd.allow_now(text or claims, key_id=header.get("kid"))
+        if after or not renewal:
+            if text:
+                self.revokd.allow(text, after=after)
+            else:
+                self.revokd.allow_claims(claims, key_id=header.get("kid"), after=after)
+
+
+def _called_by_framework() -> bool:
+    """Reports whether decode_token runs for one of _OWN_CALLERS. They pass the same arguments as an application."""
+    frame = inspect.currentframe()
+    while frame and frame.f_code is not _DECODE_TOKEN:
+        frame = frame.f_back
+    caller = frame.f_back if frame else None
+    return caller is not None and (caller.f_globals.get("__name__"), caller.f_code.co_name) in _OWN_CALLERS
 
 
 def _answer(error: RevokdError) -> tuple[Response, int]:

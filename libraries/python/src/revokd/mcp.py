@@ -2,9 +2,17 @@
 
 from collections.abc import Callable
 from contextvars import ContextVar
+from typing import Any
 
 import anyio
-from mcp.server.auth.provider import AccessToken, TokenVerifier
+from mcp.server.auth.provider import (
+    AccessToken,
+    OAuthAuthorizationServerProvider,
+    ProviderTokenVerifier,
+    RefreshToken,
+    TokenVerifier,
+)
+from mcp.shared.auth import OAuthClientInformationFull
 from starlette.applications import Starlette
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
@@ -13,7 +21,7 @@ from ._client import Revokd
 from ._results import Denied, RevokdError
 from ._verified import Verified
 
-__all__ = ["Verifier"]
+__all__ = ["Provider", "Verifier"]
 
 
 class Verifier:
@@ -51,6 +59,36 @@ class Verifier:
         """Makes the server's app answer 503 for Unknown, heed Revokd-After, and end the streams of revoked tokens."""
         app.add_middleware(_Middleware, revokd=self._revokd)
         return app
+
+
+class Provider(Verifier):
+    """Wraps the auth_server_provider of a server that issues its own JWTs. The SDK takes no verifier beside one."""
+
+    def __init__(
+        self, revokd: Revokd, provider: OAuthAuthorizationServerProvider[Any, Any, Any], *, remember: float = 0
+    ) -> None:
+        super().__init__(revokd, ProviderTokenVerifier(provider), remember=remember)
+        self._provider = provider
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(super().__getattribute__("_provider"), name)
+
+    async def load_access_token(self, token: str) -> AccessToken | None:
+        return await self.verify_token(token)
+
+    async def load_refresh_token(self, client: OAuthClientInformationFull, refresh_token: str) -> RefreshToken | None:
+        loaded: RefreshToken | None = await self._provider.load_refresh_token(client, refresh_token)
+        if loaded is None:
+            return None
+        try:
+            await self._revokd.aio.allow_now(refresh_token)
+        except Denied:
+            return None
+        return loaded
+
+    async def revoke_token(self, token: AccessToken | RefreshToken) -> None:
+        await self._revokd.aio.logout(token.token)  # first, because a retry needs a token that the provider still loads
+        await self._provider.revoke_token(token)
 
 
 class _Exchange:

@@ -17,7 +17,7 @@ INSTALLED_APPS += ["revokd.django"]
 settings.configure(
     SIMPLE_JWT={"ROTATE_REFRESH_TOKENS": True},
     MIDDLEWARE=["django.middleware.security.SecurityMiddleware"],
-    REVOKD={"remember": 10},
+    REVOKD={"remember": 10, "logout_on_password_change": False},  # change_password keeps its own device logged in
     REST_FRAMEWORK={
         "DEFAULT_AUTHENTICATION_CLASSES": ["rest_framework_simplejwt.authentication.JWTAuthentication"],
         "DEFAULT_PERMISSION_CLASSES": ["rest_framework.permissions.IsAuthenticated"],

@@ -3,15 +3,14 @@
 "revokd.django" in INSTALLED_APPS turns it on. The classes here are for projects that name them in SIMPLE_JWT instead,
 and for serializers of your own.
 
-The setting REVOKD may hold the arguments of Revokd, and two more. "remember" is the seconds for which a verified token
-is not verified again. "rotation_grace" is the grace of Revokd.rotate.
+The setting REVOKD may hold the arguments of Revokd, and three more. "remember" is the seconds for which a verified
+token is not verified again. "rotation_grace" is the grace of Revokd.rotate. "logout_on_password_change" needs the app.
 """
 
 import contextlib
 import functools
 import uuid
 from collections.abc import Awaitable, Callable, Iterator
-from contextvars import ContextVar
 from datetime import datetime
 from typing import Any, cast
 
@@ -30,6 +29,7 @@ from ._renewal import Next
 from ._results import Denied, Receipt, RevokdError, log
 from ._verified import Verified
 from ._writes import Id, Reason, token_text
+from .django import _request
 
 __all__ = [
     "AccessToken",
@@ -50,16 +50,16 @@ __all__ = [
     "unblock_user",
 ]
 
-_after: ContextVar[str | None] = ContextVar("revokd_after", default=None)
+_OWN_SETTINGS = ("remember", "rotation_grace", "logout_on_password_change")
 
 
 @functools.cache
 def client() -> Revokd:
     """Returns the client of the project. It is made late, so that commands such as migrate need no REVOKD_URL."""
-    made = Revokd(**{name: value for name, value in _settings().items() if name not in ("remember", "rotation_grace")})
+    made = Revokd(**{name: value for name, value in _settings().items() if name not in _OWN_SETTINGS})
     made._user_claim = lambda: _token_setting("USER_ID_CLAIM")
-    if apps.apps_ready and apps.is_installed("dj_rest_auth") and not apps.is_installed("revokd.django"):
-        log.warning('the refresh and logout of dj-rest-auth bypass revokd: add "revokd.django" to INSTALLED_APPS')
+    if apps.apps_ready and not apps.is_installed("revokd.django"):
+        log.warning('dj-rest-auth and the classes of SimpleJWT bypass revokd: add "revokd.django" to INSTALLED_APPS')
     return made
 
 
@@ -148,12 +148,12 @@ setting_changed.connect(_forget_settings)
 
 
 @contextlib.contextmanager
-def _api_errors() -> Iterator[None]:
+def _api_errors(denied: type[Exception] = TokenError) -> Iterator[None]:
     """SimpleJWT answers a TokenError with 401, which would end the login of a user whose token is only unknown."""
     try:
         yield
     except Denied as error:
-        raise TokenError(error.public) from error
+        raise denied(error.public) from error
     except RevokdError as error:
         refusal = APIException(error.public, "revokd")
         refusal.status_code = error.status
@@ -182,18 +182,26 @@ class _Backend:
         return claims
 
 
-def _check(token: tokens.Token) -> None:
-    client().allow(_text(token), after=_after.get())
-
-
-def _check_now(token: tokens.Token) -> None:
-    if _after.get():
-        _check(token)
-    client().allow_now(_text(token))
+def _check(text: Token, *, renewal: bool = False) -> None:
+    after = _request.current().after
+    if after or not renewal:
+        client().allow(text, after=after)
+    if renewal:
+        client().allow_now(text)
 
 
 def _rotate(token: tokens.Token) -> Next:
     return client().rotate(_text(token), grace=_settings().get("rotation_grace", 30))
+
+
+def _note_spent(token: tokens.Token) -> None:
+    if jti := token.get(_token_setting("JTI_CLAIM")):
+        _request.current().spent.add(jti)
+
+
+def _is_blank(token: tokens.Token) -> bool:
+    """For a logout without a refresh token, dj-rest-auth blacklists a blank one. Anybody can cause that."""
+    return _token_setting("USER_ID_CLAIM") not in token.payload
 
 
 def _begin_session(token: tokens.Token) -> None:
@@ -205,6 +213,7 @@ def _end_session(token: tokens.Token) -> None:
     """The whole session ends, because rotation may have given a refresh token a twin or a successor."""
     if "sid" in token.payload:
         client().revoke_session(_text(token))
+        _request.current().ended.add(token["sid"])
         return
     try:
         _end_successors(token)
@@ -233,7 +242,7 @@ class _Checked(tokens.Token):
             self._ask_revokd()
 
     def _ask_revokd(self) -> None:
-        _check(self)
+        _check(_text(self))
 
 
 class AccessToken(_Checked, tokens.AccessToken):
@@ -266,7 +275,7 @@ class RefreshToken(_Refresh):
         return token
 
     def _ask_revokd(self) -> None:
-        _check_now(self)
+        _check(_text(self), renewal=True)
 
 
 class RenewedToken(RefreshToken):
@@ -278,6 +287,7 @@ class RenewedToken(RefreshToken):
     def _ask_revokd(self) -> None:
         if _rotates():
             self.payload.update(_rotate(self))
+            _note_spent(self)
         else:
             super()._ask_revokd()
 
@@ -322,18 +332,18 @@ class Middleware:
     def __call__(self, request: HttpRequest) -> Any:
         if self._async:
             return self._call_async(request, self._next)
-        earlier = _after.set(request.META.get("HTTP_REVOKD_AFTER"))
+        earlier = _request.state.set(_request.State(request.META.get("HTTP_REVOKD_AFTER")))
         try:
             return self._next(request)
         finally:
-            _after.reset(earlier)
+            _request.state.reset(earlier)
 
     async def _call_async(self, request: HttpRequest, get_response: Callable[[HttpRequest], Awaitable[Any]]) -> Any:
-        earlier = _after.set(request.META.get("HTTP_REVOKD_AFTER"))
+        earlier = _request.state.set(_request.State(request.META.get("HTTP_REVOKD_AFTER")))
         try:
             return await get_response(request)
         finally:
-            _after.reset(earlier)
+            _request.state.reset(earlier)
 
     def process_exception(self, _: HttpRequest, error: Exception) -> JsonResponse | None:
         # A view outside REST framework does not handle the APIException of a token that it has parsed.

@@ -15,9 +15,9 @@ from rest_framework.authentication import SessionAuthentication
 from rest_framework.settings import api_settings as rest_settings
 from rest_framework_simplejwt import settings as jwt_settings
 from rest_framework_simplejwt import tokens
-from rest_framework_simplejwt.backends import TokenBackend
 
 from .. import _url, simplejwt
+from . import _passwords
 from ._wrap import is_wrapped
 
 _JWT_LIBRARIES = {"jwt", "jose", "joserfc", "authlib", "jwcrypto"}
@@ -29,8 +29,15 @@ def coverage(**_: object) -> list[Any]:
     routed = set(_views(get_resolver().url_patterns)) if getattr(settings, "ROOT_URLCONF", None) else set()
     classes = {view for view, _ in routed}
     authenticators = {*rest_settings.DEFAULT_AUTHENTICATION_CLASSES, *(one for _, its in routed for one in its)}
-    found = [*_own_verifiers(authenticators), *_sliding(classes), *_logouts(classes), *_sessions(authenticators)]
+    found = [*_own_verifiers(authenticators), *_logouts(classes), *_sessions(authenticators)]
     return sorted(found, key=str)
+
+
+def passwords(**_: object) -> list[Any]:
+    if _passwords.wanted() is not None:
+        return []
+    hint = 'Set REVOKD["logout_on_password_change"] to True, or to False if your own code logs the user out.'
+    return [checks.Warning("A password change or reset leaves the user's tokens valid.", hint, id="revokd.W006")]
 
 
 def url(**_: object) -> list[Any]:
@@ -87,17 +94,8 @@ def _is_decoder(value: Any) -> bool:
     elif kind in (FunctionType, MethodType):
         source = value.__module__ or ""
     else:
-        return value is TokenBackend or issubclass(kind, TokenBackend)
+        return False
     return source.partition(".")[0] in _JWT_LIBRARIES
-
-
-def _sliding(classes: set[type]) -> Iterator[Any]:
-    from rest_framework_simplejwt import views  # late, because it imports the project's authentication classes
-
-    for view in classes:
-        if issubclass(view, views.TokenObtainSlidingView | views.TokenRefreshSlidingView):
-            text = "revokd checks sliding tokens, but blacklist() does not reach it, and a renewal can outrun a logout."
-            yield checks.Warning(text, hint="Use access and refresh tokens.", obj=_name(view), id="revokd.W002")
 
 
 def _logouts(classes: set[type]) -> Iterator[Any]:

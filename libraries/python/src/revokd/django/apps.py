@@ -10,9 +10,14 @@ class RevokdConfig(AppConfig):  # type: ignore[misc]  # Django has no types
     label = "revokd"
 
     def ready(self) -> None:
-        from . import _checks, _simplejwt  # late, because SimpleJWT needs the loaded models
+        from . import _checks, _passwords, _simplejwt  # late, because SimpleJWT needs the loaded models
 
         _simplejwt.install()
+        _passwords.install()
+        if apps.is_installed("rest_framework_simplejwt.token_blacklist"):
+            from . import _blacklist
+
+            _blacklist.install()
         if apps.is_installed("dj_rest_auth"):
             from . import _dj_rest_auth
 
@@ -20,4 +25,5 @@ class RevokdConfig(AppConfig):  # type: ignore[misc]  # Django has no types
         if _MIDDLEWARE not in settings.MIDDLEWARE:  # first, because other middleware may check tokens too
             settings.MIDDLEWARE = [_MIDDLEWARE, *settings.MIDDLEWARE]
         checks.register(_checks.coverage, checks.Tags.security)
+        checks.register(_checks.passwords, checks.Tags.security)
         checks.register(_checks.url, checks.Tags.security, deploy=True)

@@ -8,6 +8,8 @@ USE_TZ = True
 DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}}
 PASSWORD_HASHERS = ["django.contrib.auth.hashers.MD5PasswordHasher"]
 INSTALLED_APPS = ["revokd.django", "django.contrib.auth", "django.contrib.contenttypes", "dj_rest_auth"]
+MIDDLEWARE = ["django.contrib.sessions.middleware.SessionMiddleware"]  # for the password view of dj-rest-auth
+SESSION_ENGINE = "django.contrib.sessions.backends.cache"
 REST_FRAMEWORK = {"DEFAULT_AUTHENTICATION_CLASSES": ["dj_rest_auth.jwt_auth.JWTCookieAuthentication"]}
 REST_AUTH = {
     "USE_JWT": True,
@@ -17,7 +19,7 @@ REST_AUTH = {
     "JWT_AUTH_REFRESH_COOKIE": "refresh",
 }
 SIMPLE_JWT = {"ROTATE_REFRESH_TOKENS": True, "BLACKLIST_AFTER_ROTATION": True}
-REVOKD = {"timeout": 60, "remember": 10}
+REVOKD = {"timeout": 60, "remember": 10, "logout_on_password_change": True}
 
 if "BLACKLIST" in os.environ:
     INSTALLED_APPS += ["rest_framework_simplejwt.token_blacklist"]

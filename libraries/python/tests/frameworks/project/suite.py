@@ -9,7 +9,7 @@ from dj_rest_auth.app_settings import api_settings as rest_auth
 from django.contrib.auth.models import User
 from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
-from django.test import Client, SimpleTestCase, TestCase, override_settings
+from django.test import Client, RequestFactory, SimpleTestCase, TestCase, override_settings
 from rest_framework_simplejwt import serializers, tokens
 from rest_framework_simplejwt.exceptions import TokenError
 
@@ -17,6 +17,14 @@ from revokd import simplejwt
 from revokd.testing import FakeNode, FakeNodeMixin
 
 ids = itertools.count(1)  # A real node keeps the revocations of earlier tests.
+
+
+def active(*texts):
+    return [{"active": True, "revoked": False}[simplejwt.client().check(str(text)).kind] for text in texts]
+
+
+def in_request(view):
+    return simplejwt.Middleware(lambda _: view())(RequestFactory().get("/"))
 
 
 class Browser(Client):
@@ -177,12 +185,17 @@ class Checks(SimpleTestCase):
             found = self.found()
         wanted = {
             ("revokd.W001", "uncovered.OwnAuthentication"),
-            ("revokd.W002", "rest_framework_simplejwt.views.TokenRefreshSlidingView"),
             ("revokd.W003", "uncovered.OwnLogout"),
             ("revokd.W004", None),
         }
         self.assertEqual(found, wanted)
 
-    @override_settings(REVOKD={"url": ""})
+    def test_a_project_must_decide_about_password_changes(self):
+        with override_settings(REVOKD={}):
+            self.assertEqual(self.found(), {("revokd.W006", None)})
+            with mock.patch.object(rest_auth, "LOGOUT_ON_PASSWORD_CHANGE", True):
+                self.assertEqual(self.found(), set())
+
+    @override_settings(REVOKD={"url": "", "logout_on_password_change": False})
     def test_a_deployment_needs_a_url(self):
         self.assertEqual(self.found(include_deployment_checks=True), {("revokd.W005", None)})

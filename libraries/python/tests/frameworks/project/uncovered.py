@@ -5,7 +5,6 @@ from django.urls import include, path
 from jwt import decode
 from rest_framework.authentication import BaseAuthentication, SessionAuthentication
 from rest_framework.response import Response
-from rest_framework_simplejwt.views import TokenRefreshSlidingView
 
 
 class OwnAuthentication(BaseAuthentication):
@@ -26,5 +25,4 @@ class GoodLogout(LogoutView):
 urlpatterns = [
     path("a/", include([path("b", GoodLogout.as_view(authentication_classes=[OwnAuthentication]))])),
     path("c", OwnLogout.as_view(authentication_classes=[SessionAuthentication])),
-    path("d", TokenRefreshSlidingView.as_view()),
 ]

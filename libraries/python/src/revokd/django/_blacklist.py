@@ -1,0 +1,75 @@
+"""A row in BlacklistedToken ends the session of its token, as blacklist() does.
+
+The revocation comes first. A row that an outage had left without one would make get_or_create skip the retry.
+"""
+
+import functools
+import math
+import time
+from collections.abc import Callable, Iterable
+from typing import Any
+
+from django.db import router
+from django.db.models import QuerySet, signals
+from rest_framework_simplejwt import tokens
+from rest_framework_simplejwt.exceptions import TokenError
+from rest_framework_simplejwt.token_blacklist.models import BlacklistedToken, OutstandingToken
+
+from .. import simplejwt
+from .._results import Refused
+from . import _request
+from ._wrap import wrap
+
+
+@functools.cache
+def install() -> None:
+    signals.pre_save.connect(_before_save)  # without a sender, which would miss proxy models
+    wrap(QuerySet, "bulk_create")(_bulk_create)  # It sends no signal.
+
+
+def _before_save(instance: Any, raw: bool, using: str, **_: object) -> None:
+    if isinstance(instance, BlacklistedToken) and not raw:  # loaddata restores rows, and logs nobody out.
+        _revoke_rows([instance], using)
+
+
+def _bulk_create(original: Callable[..., Any], rows: Any, objs: Iterable[Any], *args: Any, **kwargs: Any) -> Any:
+    if issubclass(rows.model, BlacklistedToken):
+        objs = list(objs)
+        _revoke_rows(objs, rows._db or router.db_for_write(rows.model))
+    return original(rows, objs, *args, **kwargs)
+
+
+def _revoke_rows(rows: list[Any], database: str) -> None:
+    request = _request.current()
+    keys = [row.token_id or row.token.pk for row in rows]
+    for row in OutstandingToken.objects.using(database).in_bulk(keys).values():
+        if row.jti not in request.spent:  # Such a row records a rotation, and the session goes on.
+            _revoke(row, request.ended)
+
+
+def _revoke(row: Any, ended: set[str]) -> None:
+    try:
+        token = tokens.UntypedToken(row.token, verify=False)
+    except TokenError:  # Some projects do not store the token.
+        _revoke_jti(row)
+        return
+    sid = token.get("sid")
+    if sid is None:
+        _revoke_without_session(row, token)
+    elif sid not in ended:  # Each rotation has left a row.
+        # By its id, because a session can outlive this token and its signing key.
+        simplejwt.client().revoke_session(id=sid, issuer=token.get("iss"))
+        ended.add(sid)
+
+
+def _revoke_without_session(row: Any, token: tokens.Token) -> None:
+    if token.get("exp", math.inf) <= time.time() or simplejwt._is_blank(token):
+        return
+    try:
+        simplejwt._end_session(token)
+    except Refused:  # Its signing key may be gone.
+        _revoke_jti(row)
+
+
+def _revoke_jti(row: Any) -> None:
+    simplejwt.client().write("Revoke", {"match": {"claims": {simplejwt._token_setting("JTI_CLAIM"): row.jti}}})

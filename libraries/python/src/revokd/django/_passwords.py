@@ -1,0 +1,147 @@
+"""A password change logs the user out everywhere.
+
+The first logout comes before the commit, so that no password changes while old tokens stay valid. The second comes
+after it, for logins with the old password in between.
+"""
+
+import contextlib
+import functools
+import inspect
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any
+
+from django.apps import apps
+from django.conf import settings
+from django.contrib.auth import get_user_model
+from django.contrib.auth.base_user import AbstractBaseUser
+from django.db import router, transaction
+from django.db.models import QuerySet, signals
+from rest_framework_simplejwt import tokens
+
+from .. import simplejwt
+from .._writes import Id
+from . import _request
+from ._wrap import wrap
+
+
+@functools.cache
+def install() -> None:
+    signals.pre_save.connect(_before_save)  # without a sender, which would miss proxy and child models
+    signals.post_save.connect(_after_save)
+    wrap(AbstractBaseUser, "set_password")(_set_password)
+    wrap(QuerySet, "update")(_update)  # It sends no signal, and serves bulk_update too.
+    wrap(QuerySet, "bulk_create")(_bulk_create)
+
+
+def wanted() -> bool | None:
+    """Returns None if no setting decides."""
+    own = simplejwt._settings().get("logout_on_password_change")
+    return (_framework_wants_it() or None) if own is None else bool(own)
+
+
+def _framework_wants_it() -> bool:
+    if apps.is_installed("dj_rest_auth"):
+        from dj_rest_auth.app_settings import api_settings
+
+        if api_settings.LOGOUT_ON_PASSWORD_CHANGE:
+            return True
+    return bool(
+        getattr(tokens.api_settings, "CHECK_REVOKE_TOKEN", False)  # type: ignore[attr-defined]  # as in for_user
+        or getattr(settings, "DJOSER", {}).get("LOGOUT_ON_PASSWORD_CHANGE")
+        or getattr(settings, "ACCOUNT_LOGOUT_ON_PASSWORD_CHANGE", False)  # allauth
+    )
+
+
+def _watched(model: type) -> bool:
+    return issubclass(model, AbstractBaseUser) and issubclass(model, get_user_model()) and bool(wanted())
+
+
+def _set_password(original: Callable[..., Any], user: Any, raw_password: str | None) -> None:
+    original(user, raw_password)
+    user._revokd_hash = user.password
+
+
+def _before_save(sender: type, instance: Any, raw: bool, using: str, update_fields: Any, **_: object) -> None:
+    if raw or not _watched(sender):
+        return
+    # Django marks the upgrade of a hash by clearing _password between set_password and save.
+    hashed = vars(instance).pop("_revokd_hash", None)
+    upgrade = update_fields == {"password"} and instance._password is None and instance.password == hashed
+    instance._revokd_changed = []
+    if (upgrade and instance.has_usable_password()) or (update_fields and "password" not in update_fields):
+        return
+    stored = _stored([instance.pk], using).values()
+    instance._revokd_changed = [simplejwt._id_of(user) for user in stored if _differs(user, instance)]
+    _log_out(instance._revokd_changed)
+
+
+def _after_save(sender: type, instance: Any, created: bool, using: str, **_: object) -> None:
+    if not _watched(sender):
+        return
+    if created and instance._meta.concrete_model is get_user_model():  # A child row may be new for an old user.
+        _request.current().new_users.add(instance.pk)
+    _log_out_on_commit(vars(instance).pop("_revokd_changed", []), using)
+
+
+def _update(original: Callable[..., Any], users: Any, /, **values: Any) -> Any:
+    if "password" not in values or not _watched(users.model):
+        return original(users, **values)
+    with _comparing(users):
+        return original(users, **values)
+
+
+def _bulk_create(original: Callable[..., Any], users: Any, *args: Any, **kwargs: Any) -> Any:
+    if _watched(users.model):
+        fields = inspect.signature(original).bind(users, *args, **kwargs).arguments.get("update_fields")
+        if "password" in (fields or ()):
+            with _comparing(users.model._base_manager.using(users._db)):  # An upsert can hit any user.
+                return original(users, *args, **kwargs)
+    return original(users, *args, **kwargs)
+
+
+@contextlib.contextmanager
+def _comparing(users: Any) -> Iterator[None]:
+    """The new value may be an expression, so only the result tells whose password has changed."""
+    database = users._db or router.db_for_write(users.model)
+    with transaction.atomic(database):
+        keys = list(users.using(database).values_list("pk", flat=True))
+        before = _stored(keys, database)
+        yield
+        after = _stored(keys, database)
+        changed = [simplejwt._id_of(user) for key, user in before.items() if _differs(user, after.get(key, user))]
+        _log_out(changed)
+        _log_out_on_commit(changed, database)
+
+
+def _stored(keys: list[Any], database: str) -> dict[Any, Any]:
+    """Leaves out the users whom this request has created: a registration often sets the password in a second step."""
+    older = set(keys) - _request.current().new_users - {None}
+    return dict(get_user_model()._base_manager.using(database).in_bulk(older))
+
+
+def _differs(old: Any, new: Any) -> bool:
+    """Backends for single sign-on may set another unusable password at each login."""
+    return bool(old.password != new.password and (old.has_usable_password() or new.has_usable_password()))
+
+
+def _log_out_on_commit(users: list[Id], database: str) -> None:
+    if not users:
+        return
+    if not transaction.get_connection(database).in_atomic_block:  # on_commit would raise with AUTOCOMMIT off.
+        _log_out(users)
+        return
+    # With ATOMIC_REQUESTS, a view that answers the change with new tokens makes them before the commit.
+    made = _request.current().new_tokens
+    earlier = len(made)
+    transaction.on_commit(lambda: _log_out(users, made[earlier:]), database)
+
+
+def _log_out(users: list[Id], spared: Sequence[tokens.Token] = ()) -> None:
+    claim = simplejwt._token_setting("USER_ID_CLAIM")
+    for user in users:
+        keep = [str(token) for token in spared if str(token.get(claim)) == user]
+        last = user == users[-1]  # One wait until new logins work is enough for all.
+        if last and not keep:
+            simplejwt.client().logout_user(user, reason="password_changed")
+        else:
+            simplejwt.client().revoke_user(user, keep=keep, reason="password_changed", wait=last)

@@ -1,0 +1,159 @@
+"""The logout after a password change."""
+
+import os
+import time
+import uuid
+from unittest import mock
+
+import time_machine
+from asgiref.sync import async_to_sync
+from dj_rest_auth.app_settings import api_settings as rest_auth
+from django.conf import settings
+from django.contrib.auth.forms import AdminPasswordChangeForm
+from django.contrib.auth.hashers import make_password
+from django.contrib.auth.models import User
+from django.contrib.auth.tokens import default_token_generator
+from django.db import transaction
+from django.test import Client, TransactionTestCase, override_settings
+from django.utils.http import urlsafe_base64_encode
+from rest_framework_simplejwt import tokens
+from suite import Browser, active, ids, in_request
+
+from revokd import Unavailable
+from revokd.testing import FakeNode
+
+NEW = {"new_password1": "rose", "new_password2": "rose"}
+
+
+def setting(value):
+    return override_settings(REVOKD={**settings.REVOKD, "logout_on_password_change": value})
+
+
+def change(user):
+    user.set_password("rose")
+    user.save()
+
+
+def reset(user):
+    link = {"uid": urlsafe_base64_encode(str(user.pk).encode()), "token": default_token_generator.make_token(user)}
+    Client().post("/password/reset/confirm/", {**link, **NEW})
+
+
+def in_admin(user):
+    form = AdminPasswordChangeForm(user, {"password1": "rose", "password2": "rose"})
+    assert form.is_valid()
+    form.save()
+
+
+def upsert(user):
+    row = User(username=user.username, password=make_password("rose"))
+    User.objects.bulk_create([row], update_conflicts=True, update_fields=["password"], unique_fields=["username"])
+
+
+IN_CODE = {
+    "save": change,
+    "asave": lambda user: (user.set_password("rose"), async_to_sync(user.asave)()),
+    "update_fields": lambda user: (user.set_password("rose"), user.save(update_fields=["password"])),
+    "unusable": lambda user: (user.set_unusable_password(), user.save(update_fields=["password"])),
+    "assignment": lambda user: (setattr(user, "password", make_password("rose")), user.save()),
+    "update": lambda user: User.objects.filter(password=user.password).update(password=make_password("rose")),
+    "bulk_update": lambda user: (user.set_password("rose"), User.objects.bulk_update([user], ["password"])),
+    "upsert": upsert,
+    "admin": in_admin,
+}
+IN_VIEWS = {"change": lambda user: Browser(user).post("/password/change/", NEW), "reset": reset}
+
+
+def new_user():
+    return User.objects.create_user(uuid.uuid4().hex, password="tulip", id=next(ids))
+
+
+login = tokens.RefreshToken.for_user
+
+
+@setting(True)
+class Passwords(TransactionTestCase):
+    def setUp(self):
+        if "REVOKD_URL" not in os.environ:  # Each logout waits for the next second.
+            travel = time_machine.travel(time.time())
+            sleep = mock.patch("time.sleep", travel.start().shift)
+            sleep.start()
+            self.addCleanup(travel.stop)
+            self.addCleanup(sleep.stop)
+
+    def test_every_change_logs_the_user_out_and_the_next_login_works(self):
+        other = Browser(new_user())
+        for name, way in {**IN_CODE, **IN_VIEWS}.items():
+            with self.subTest(name):
+                phone = Browser(new_user())
+                way(phone.user)
+                self.assertEqual(active(login(phone.user)), [True])
+                self.assertEqual((phone.me(), phone.renew(), other.me()), (401, 401, 200))
+
+    def test_an_update_logs_out_each_user_whose_password_differs(self):
+        users = [new_user() for _ in range(3)]
+        logins = [*map(login, users)]
+        self.assertEqual(User.objects.update(password=users[0].password), 3)
+        self.assertEqual(active(*logins), [True, False, False])
+
+    def test_the_default_follows_the_settings_of_the_frameworks(self):
+        for own, theirs, stays in [
+            (None, override_settings(), True),
+            (None, mock.patch.object(rest_auth, "LOGOUT_ON_PASSWORD_CHANGE", True), False),
+            (None, mock.patch.object(tokens.api_settings, "CHECK_REVOKE_TOKEN", True), False),
+            (None, override_settings(DJOSER={"LOGOUT_ON_PASSWORD_CHANGE": True}), False),
+            (None, override_settings(ACCOUNT_LOGOUT_ON_PASSWORD_CHANGE=True), False),
+            (False, mock.patch.object(rest_auth, "LOGOUT_ON_PASSWORD_CHANGE", True), True),
+        ]:
+            with setting(own), theirs:
+                phone = Browser(new_user())
+                IN_VIEWS["change"](phone.user)
+                self.assertEqual(phone.renew(), 200 if stays else 401)
+
+    def test_what_is_no_change_needs_no_node(self):
+        with FakeNode() as node, node.outage():
+            user = new_user()
+            user.save()
+            User.objects.only("email").get(pk=user.pk).save()
+            user.set_password("rose")
+            user.save(update_fields=["email"])
+            in_request(lambda: change(User.objects.create(username="registers", id=next(ids))))
+            IN_CODE["unusable"](User.objects.create_user("has none", id=next(ids)))
+
+    def test_a_hash_upgrade_is_no_change(self):
+        checks = [Browser]
+        if hasattr(User, "acheck_password"):  # since Django 5.0
+            checks.append(lambda user: async_to_sync(user.acheck_password)("tulip"))
+        for check in checks:
+            weak = make_password("tulip", salt="short")
+            user = User.objects.create(username=uuid.uuid4().hex, password=weak, id=next(ids))
+            earlier = login(user)
+            check(user)
+            self.assertNotEqual(User.objects.get(pk=user.pk).password, weak)
+            self.assertEqual(active(earlier), [True])
+
+    def test_in_an_outage_the_password_stays(self):
+        for name, way in IN_CODE.items():
+            with self.subTest(name), FakeNode() as node, node.outage():
+                user = new_user()
+                self.assertRaises(Unavailable, way, user)
+                self.assertTrue(User.objects.get(pk=user.pk).check_password("tulip"))
+
+    def test_a_commit_ends_the_logins_of_other_requests_but_not_the_new_one(self):
+        @transaction.atomic
+        def view():
+            before = login(user)
+            change(user)
+            with_old_password = in_request(lambda: login(user))
+            new = login(User.objects.get(pk=user.pk))
+            return before, with_old_password, new, new.access_token, tokens.AccessToken.for_user(user)
+
+        user = new_user()
+        self.assertEqual(active(*in_request(view)), [False, False, True, True, True])
+
+    def test_the_former_id_is_logged_out(self):
+        with mock.patch.object(tokens.api_settings, "USER_ID_FIELD", "username"):
+            user = new_user()
+            earlier, user.username = login(user), "renamed"
+            change(user)
+        self.assertEqual(active(earlier), [False])

@@ -33,6 +33,10 @@ func (s *suite) onlyNode() (string, error) {
 	if _, err := s.library.do("create", create); err != nil {
 		return "", err
 	}
+	// The application is running when its node restarts. A JVM's first call loads classes for seconds.
+	if err := s.expect(c.newToken("ann", "s"), "active", ""); err != nil {
+		return "", err
+	}
 	var away []time.Duration
 	calls := 0
 	for _, signal := range []os.Signal{syscall.SIGTERM, os.Kill} {

@@ -94,15 +94,17 @@ export class Checker {
         this.failed = now();
       }
     }
-    const at = now();
     return questions.map(({ text }) => {
-      const entry = after ? undefined : this.state.entries.get(text);
-      if (!entry || !this.counts(entry, at, entry.verdict === ACTIVE ? this.settings.graceMs : 0)) {
-        return unknown('unanswered', this.lastError ?? '', this.misconfigured);
-      }
-      this.hits++;
-      return entry.verdict;
+      const verdict = this.unanswered(after ? undefined : this.state.entries.get(text));
+      if (verdict.verdict !== 'unknown') this.hits++;
+      return verdict;
     });
+  }
+
+  /** Returns the verdict of an entry while no node answers. */
+  unanswered(entry: Entry | undefined): Verdict {
+    if (entry && this.counts(entry, now(), entry.verdict === ACTIVE ? this.settings.graceMs : 0)) return entry.verdict;
+    return unknown('unanswered', this.lastError ?? '', this.misconfigured);
   }
 
   /** Notes an own write. No remembered verdict counts until a node has said that it holds the write. */

@@ -269,6 +269,12 @@ export abstract class Client {
     return verdict;
   }
 
+  /** @internal Returns the verdict to expect in a long outage, and nothing at other times. */
+  judgeInOutage(token: string): Verdict | undefined {
+    const { checker, outage } = this.core;
+    return outage.old ? checker.unanswered(checker.state.find(token)) : undefined;
+  }
+
   protected async judge(question: Question | Verdict, after: string, token?: string): Promise<Verdict> {
     if ('verdict' in question) return this.tell(question);
     if (after.length > MAX_AFTER)

@@ -53,6 +53,12 @@ export class Outage {
     return this.window !== undefined;
   }
 
+  /** Whether calls have given up waiting, and one has failed lately. */
+  get old(): boolean {
+    const { window } = this;
+    return window !== undefined && !this.isYoung(window) && since(window.failed, now()) <= IDLE_MS;
+  }
+
   /** Notes a call that has failed at all addresses. */
   fail(error: unknown): void {
     const at = now();

@@ -85,7 +85,7 @@ export class Writer {
           warn('write', `${error.message}: ${error.cause}`);
         } else if (error instanceof WriteError) {
           // The handler's response may go to a closed connection. The node's message may quote the body.
-          warn(`refused ${error.kind}`, `a write was refused: ${error.kind}`);
+          warn(`refused ${error.kind}`, `a write was refused: ${error.kind}. For a token, revokd doctor says why`);
         }
         for (const after of stored) await checker.wrote(after, method, kept);
         throw error;

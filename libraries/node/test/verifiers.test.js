@@ -223,6 +223,26 @@ test('verifiers', async (t) => {
     ]) {
       assert.equal((await (await inFastify(route)(revokd, t))(token)).status, 200, String(route));
     }
+    assert.match(log.join(), /a verifier ignores exp/);
+  });
+
+  await t.test('Fastify: an outage behind jwt.verify gives 503, and a long one stops the handler', async (t) => {
+    // A wrong credential makes an outage old at once.
+    const url = await listen(t, createServer((_, response) => response.writeHead(401).end()));
+    const denied = new Revokd({ url, timeoutMs: 60_000, log: () => {} });
+    t.after(() => denied.close());
+    let runs = 0;
+    const send = await inFastify(async ({ server, body }, reply) => {
+      try {
+        server.jwt.verify(body);
+        runs++;
+        await denied.allowNow(body);
+      } catch {
+        reply.code(401);
+      }
+      return '';
+    })(denied, t);
+    assert.deepEqual([(await send(login())).status, (await send(login())).status, runs], [503, 503, 1]);
   });
 
   await t.test('Fastify: a second token does not replace the one that a request logs out', async (t) => {

@@ -58,7 +58,7 @@ export function protectVerify<A extends unknown[], T>(
 ): (token: string, ...rest: A) => Promise<T> {
   return async (token, ...rest) => {
     const claims = await verify(token, ...rest);
-    enforce(unlessExpiryIgnored(await revokd.check(token), token));
+    enforce(unlessExpiryIgnored(revokd, await revokd.check(token), token));
     return claims;
   };
 }

@@ -134,7 +134,7 @@ export function protectJwtService<S extends JwtService>(revokd: Checks, service:
   const verify = service.verifyAsync.bind(service);
   service.verifyAsync = async (token, options) => {
     const claims = await verify(token, options);
-    demandInPublic(unlessExpiryIgnored(await revokd.check(token), token));
+    demandInPublic(unlessExpiryIgnored(revokd, await revokd.check(token), token));
     return claims;
   };
   service.verify = () => {

@@ -37,10 +37,12 @@ export function refusalOf(verdict: Verdict): { status: number; headers: Record<s
 }
 
 /** A verifier that has accepted a token after its `exp` was told to, as on a logout route. */
-export function unlessExpiryIgnored(verdict: Verdict, token: string): Verdict {
+export function unlessExpiryIgnored(revokd: Checks, verdict: Verdict, token: string): Verdict {
   if (verdict.verdict !== 'expired') return verdict;
   const expiry = expiryOf(token);
-  return expiry > 0 && expiry <= Date.now() ? ACTIVE : verdict;
+  if (!(expiry > 0 && expiry <= Date.now())) return verdict;
+  warn(revokd, 'ignoreExpiration', 'a verifier ignores exp, and has accepted a token whose revocation may be evicted');
+  return ACTIVE;
 }
 
 /** Logs through the client. An application's own stub of it has no log. */

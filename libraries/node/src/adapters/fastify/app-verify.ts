@@ -13,6 +13,8 @@ interface Unchecked {
   readonly token: string;
   readonly claims: unknown;
   readonly verdict: Promise<Verdict>;
+  /** The application has asked about the token itself. */
+  asked?: boolean;
 }
 
 /** `app.jwt.verify` gets no request. */
@@ -47,7 +49,7 @@ function judge({ revokd, request }: Visit, token: string): Verdict | Promise<Ver
 
 async function admitLater(visit: Visit, token: string, claims: Promise<unknown>): Promise<unknown> {
   await claims;
-  await enforce(visit, unlessExpiryIgnored(await judge(visit, token), token));
+  await enforce(visit, unlessExpiryIgnored(visit.revokd, await judge(visit, token), token));
   return claims;
 }
 
@@ -58,25 +60,28 @@ function admit(visit: Visit, token: string, claims: unknown): unknown {
     return claims;
   }
   const verdict = judged.then(
-    (found) => unlessExpiryIgnored(found, token),
+    (found) => unlessExpiryIgnored(visit.revokd, found, token),
     (error: unknown) => unknown('verdict', messageOf(error)),
   );
   const reply = visit.reply as WholeReply | undefined;
-  const unchecked = { token, claims, verdict };
-  const waiting = reply && !reply.sent ? (held.get(reply) ?? hold(reply)).add(unchecked) : undefined;
+  const expected = (visit.revokd as Partial<Client>).judgeInOutage?.(token);
+  const failing = expected && expected.verdict !== 'active';
+  const unchecked: Unchecked = { token, claims, verdict: failing ? Promise.resolve(expected) : verdict };
+  if (reply && !reply.sent) (held.get(reply) ?? hold(reply)).add(unchecked);
+  // A handler that ran on could spend a refresh token, whose successor the 503 would drop.
+  if (failing) demandInPublic(expected);
   void verdict.then((found) => {
-    if (found.verdict === 'active' || waiting?.has(unchecked) === false) return;
+    if (found.verdict === 'active' || unchecked.asked) return;
     const what = `jwt.verify cannot wait for a node, and has returned the claims of a token that is ${found.verdict}`;
     warn(visit.revokd, 'jwt.verify', `${what}: await revokd.allow(token) before you act on them`);
   });
   return claims;
 }
 
-/** An application that asks about the token itself also decides what to answer. */
-function release(subject: unknown): void {
+function noteAsk(subject: unknown): void {
   const reply = current.getStore()?.reply;
   const waiting = reply && held.get(reply);
-  for (const one of waiting ?? []) if (subject === one.token || subject === one.claims) waiting?.delete(one);
+  for (const one of waiting ?? []) if (subject === one.token || subject === one.claims) one.asked = true;
 }
 
 /** Makes `send` wait for the verdicts in the returned set. A running application takes no new `onSend` hook. */
@@ -85,8 +90,8 @@ function hold(reply: WholeReply): Set<Unchecked> {
   const headers = structuredClone(reply.getHeaders());
   const send = reply.send.bind(reply);
   const finish = async (payload: unknown): Promise<void> => {
-    const verdicts = await Promise.all([...waiting].map(({ verdict }) => verdict));
-    const refused = verdicts.find(({ verdict }) => verdict !== 'active');
+    const refusals = await Promise.all([...waiting].map((one) => overruling(one, reply.raw.statusCode)));
+    const refused = refusals.find(Boolean);
     waiting.clear();
     Reflect.deleteProperty(reply, 'sent');
     if (refused) replace(reply, headers, refused);
@@ -100,8 +105,15 @@ function hold(reply: WholeReply): Set<Unchecked> {
     return reply;
   };
   held.set(reply, waiting);
-  usage.onAsk = release;
+  usage.onAsk = noteAsk;
   return waiting;
+}
+
+/** An application that has asked decides what to answer, but a 401 in an outage would log its user out. */
+async function overruling({ verdict, asked }: Unchecked, status: number): Promise<Verdict | undefined> {
+  if (asked && status !== 401) return undefined;
+  const found = await verdict;
+  return (asked ? found.verdict === 'unknown' : found.verdict !== 'active') ? found : undefined;
 }
 
 /** Skips later headers and the `onSend` hooks, which may carry a cookie with a new token. */

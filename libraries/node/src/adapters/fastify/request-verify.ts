@@ -50,7 +50,8 @@ function withCheck(revokd: Checks, name: string, verify: Verify, decode: Decode)
     const after = usersOf(request);
     Object.assign(request, before); // a route with an optional login goes on after a refusal
     const token = await tokenOf(request, options?.verify ?? options);
-    await enforce(visit, unlessExpiryIgnored(await checkRequest(visit.revokd, request, token), token));
+    const verdict = await checkRequest(visit.revokd, request, token);
+    await enforce(visit, unlessExpiryIgnored(visit.revokd, verdict, token));
     Object.assign(request, after);
     if (!isAccepted(request)) accept(request, token);
     return user;

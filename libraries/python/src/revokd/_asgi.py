@@ -3,7 +3,7 @@
 from starlette.responses import JSONResponse
 from starlette.types import Scope
 
-from ._results import RevokdError
+from ._results import PERMANENT, RevokdError
 
 
 def after(scope: Scope) -> str:
@@ -14,7 +14,7 @@ def after(scope: Scope) -> str:
 def headers(error: RevokdError) -> dict[str, str]:
     if error.status == 401:
         return {"WWW-Authenticate": 'Bearer error="invalid_token"'}
-    return {"Retry-After": "1"} if error.status == 503 else {}
+    return {"Retry-After": "1"} if error.status == 503 and error.public != PERMANENT else {}
 
 
 def response(error: RevokdError) -> JSONResponse:

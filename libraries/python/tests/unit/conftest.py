@@ -17,6 +17,7 @@ class Fake(ThreadingHTTPServer):
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.requests = []
         self.writes = []  # those requests that are writes
+        self.syncs = False  # whether it answers calls without tokens, such as those of the follower
         self.status = 200  # of /v1/sync
         self.run = "r"
         self.fresh_ms = 300000
@@ -51,7 +52,7 @@ class Handler(BaseHTTPRequestHandler):
             status, body = self.server.write[0], json.dumps(self.server.write[1]).encode()
             self.wfile.write(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%b" % (status, len(body), body))
             return
-        if not question["tokens"] and not self.server.writes:  # The follower fails, but not the sync of a write.
+        if not question["tokens"] and not self.server.syncs:
             self.close_connection = True
             return
         verdicts = ["revoked" if token["signed"][0] == "r" else "active" for token in question["tokens"]]

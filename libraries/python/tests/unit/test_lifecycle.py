@@ -47,8 +47,7 @@ def test_close_waits_for_the_logout_of_another_thread(fake, monkeypatch):
     threading.Thread(target=client.logout, args=["a.b.c"], daemon=True).start()
     until(lambda: fake.requests)
     client.close()
-    assert fake.open.is_set()
-    assert not process.threads.writing
+    assert len(process.writes) == 1
 
 
 def test_close_waits_for_the_logout_of_another_task(fake, monkeypatch):

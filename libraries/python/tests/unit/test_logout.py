@@ -57,6 +57,7 @@ def test_a_node_that_waits_is_not_taken_for_silent(fake, second, monkeypatch):
 
 
 def test_a_void_revocation_returns_and_warns(fake, caplog):
+    fake.syncs = True
     fake.write = (200, {"outcome": "OUTCOME_REVOKED", "notes": [{"kind": "void_claim", "message": "names no user"}]})
     assert client(fake).revoke_user(7).notes[0].kind == "void_claim"
     assert [(line.levelname, line.message) for line in caplog.records] == [("WARNING", "void_claim: names no user")]

@@ -20,8 +20,7 @@ def test_close_ends_the_wait_of_a_check(fake, clock):
 
 def test_another_check_probes_when_the_first_is_cancelled(fake, clock):
     async def main(client):
-        await client.aio.logout_user(7)  # From now on this node answers probes.
-        fake.status, checks = 503, []
+        fake.syncs, fake.status, checks = True, 503, []
         for token in "a.1.s", "r.2.s":
             checks.append(asyncio.create_task(client.aio.check(token)))
             await asyncio.to_thread(until, lambda: client._follower().process.outage.waiting == len(checks))

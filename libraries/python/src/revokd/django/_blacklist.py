@@ -41,8 +41,10 @@ def _bulk_create(original: Callable[..., Any], rows: Any, objs: Iterable[Any], *
 
 def _revoke_rows(rows: list[Any], database: str) -> None:
     request = _request.current()
-    keys = [row.token_id or row.token.pk for row in rows]
-    for row in OutstandingToken.objects.using(database).in_bulk(keys).values():
+    # On SQLite, a read inside the transaction of get_or_create makes concurrent logouts fail with "database is locked".
+    loaded = [row.token for row in rows if BlacklistedToken.token.is_cached(row) and row.token.jti]
+    keys = {row.token_id or row.token.pk for row in rows} - {token.pk for token in loaded}
+    for row in [*loaded, *OutstandingToken.objects.using(database).in_bulk(keys).values()]:
         if row.jti not in request.spent:  # Such a row records a rotation, and the session goes on.
             _revoke(row, request.ended)
 

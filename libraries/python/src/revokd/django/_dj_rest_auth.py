@@ -42,11 +42,25 @@ def _revoke(request: Any) -> bool:
         if revoked:
             with simplejwt._api_errors():
                 simplejwt.logout(request)
+        else:
+            revoked = _revoke_unused(request)
     finally:
         for text in _refresh_tokens(request):
             with contextlib.suppress(TokenError):  # It is invalid, expired or revoked already.
                 simplejwt._Refresh(text).blacklist()
                 revoked = True
+    return revoked
+
+
+def _revoke_unused(request: Any) -> bool:
+    """Ends the session of an access token that nothing has read, as when a Django session authenticates first."""
+    in_header = request.headers.get("Authorization", "").rpartition(" ")[2]
+    revoked = False
+    for text in filter(None, (in_header, request.COOKIES.get(api_settings.JWT_AUTH_COOKIE))):
+        with contextlib.suppress(TokenError), simplejwt._api_errors():  # It is invalid, expired or revoked already.
+            tokens.UntypedToken(text)
+            simplejwt.client().logout(text)
+            revoked = True
     return revoked
 
 

@@ -71,6 +71,11 @@ class Rows(WithUser):
         rows.create(token=outstanding(refresh))
         self.assertEqual(active(refresh.access_token), [False])
 
+    def test_a_row_reads_no_token_that_is_loaded(self):
+        token = outstanding(tokens.RefreshToken.for_user(self.user))
+        with self.assertNumQueries(1):
+            rows.create(token=token)
+
     def test_a_request_ends_each_session_once(self):
         browser, client = Browser(self.user), simplejwt.client()
         self.assertEqual([browser.renew() for _ in range(3)], [200] * 3)

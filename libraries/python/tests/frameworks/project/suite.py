@@ -95,6 +95,14 @@ class RestAuth(WithUser):
         self.assertEqual(browser.post("/token/verify/", {"token": token}).status_code, 401)
         self.assertEqual((browser.log_in(), browser.me()), (200, 200))
 
+    def test_a_logout_revokes_the_cookie_that_has_not_authenticated_it(self):
+        browser = Browser(self.user)
+        thief = browser.stolen()
+        del browser.cookies["refresh"]
+        with mock.patch("dj_rest_auth.views.LogoutView.authentication_classes", []):
+            browser.post("/logout/")
+        self.assertEqual((thief.me(), thief.renew()), (401, 401))
+
     def test_a_reused_refresh_token_ends_its_session(self):
         owner = Browser(self.user)
         tab, thief = owner.stolen(), owner.stolen()

@@ -32,7 +32,7 @@ jobs:
           - packages kubernetes alerts
           - compose kubernetes-api
           - library-python library-node frameworks doctor
-          - library-java jjwt http-clients
+          - library-java libraries-full jjwt http-clients
           - gateways oauth redis console
           - rotation oracle troubleshooting resize-and-rotate
           - network-faults client-failover crash-loop

@@ -2,6 +2,7 @@ package io.github.revokd;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
+import io.github.revokd.spring.RevokdFilter;
 import java.net.URL;
 import java.net.URLClassLoader;
 import java.util.List;
@@ -28,7 +29,7 @@ import org.springframework.web.bind.annotation.GetMapping;
 import org.springframework.web.bind.annotation.RestController;
 import reactor.core.publisher.Mono;
 
-/** An application with a filter of its own, without accepts, and without the jars of a resource server. */
+/** An application with a filter of its own that does not check its token, and without the jars of a resource server. */
 class OwnFilterTest {
     @Test
     void onServlets() throws Exception {
@@ -74,6 +75,8 @@ class OwnFilterTest {
                 assertEquals(200, browser.me(token));
                 assertEquals(302, browser.call("POST /logout", token).statusCode());
                 assertEquals(401, browser.me(token));
+                assertEquals(401, browser.call("GET /me?other=" + Node.sign(), token).statusCode());
+                assertEquals(200, browser.call("GET /me?other=" + Node.sign(), Node.sign()).statusCode());
                 fake.outage();
                 assertEquals(503, browser.me(token));
                 assertEquals(200, browser.me("eye.of.tiger"), "what is no JWT stays in the process");
@@ -88,8 +91,11 @@ class OwnFilterTest {
         }
 
         @Bean
-        SecurityFilterChain security(HttpSecurity http) throws Exception {
+        SecurityFilterChain security(HttpSecurity http, Revokd revokd) throws Exception {
             return http.csrf(csrf -> csrf.disable()).addFilterBefore((request, response, chain) -> {
+                if (request.getParameter("other") != null) {
+                    RevokdFilter.accepts(revokd, request.getParameter("other"));
+                }
                 SecurityContextHolder.getContext().setAuthentication(ANN);
                 chain.doFilter(request, response);
             }, UsernamePasswordAuthenticationFilter.class).build();

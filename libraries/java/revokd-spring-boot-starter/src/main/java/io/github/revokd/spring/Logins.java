@@ -21,7 +21,11 @@ final class Logins {
     /** Returns the tokens of a request's user that no verifier has checked. */
     static List<Token> unchecked(Authentication user, Request request) {
         Token allowed = request.allowed;
-        return tokens(user, request).stream().filter(token -> token.signed() || token.claims() != null)
+        List<Token> tokens = tokens(user, request);
+        // A token that was given to accepts may be a device's, while the header has authenticated the user.
+        boolean doubtful = allowed != null && allowed == request.accepted && !tokens.isEmpty() && jwt(user) == null;
+        return (doubtful ? Stream.concat(tokens.stream(), inHeader(request).stream()) : tokens.stream())
+                .filter(token -> token.signed() || token.claims() != null)
                 .filter(token -> token != request.login() && !token.equals(allowed)).toList();
     }
 

@@ -18,6 +18,8 @@ final class Request {
     final Supplier<Stream<String>> sent;
     /** The token that has passed last, or null. */
     volatile Token allowed;
+    /** The token that has passed {@link RevokdFilter#accepts} last, or null. */
+    volatile Token accepted;
     /** Why a token was rejected in a check whose request went on, or null. */
     volatile RevokdException rejected;
     /** The tokens that Spring Security's logout has revoked. */

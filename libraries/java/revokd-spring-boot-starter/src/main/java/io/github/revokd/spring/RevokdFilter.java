@@ -32,6 +32,7 @@ public final class RevokdFilter extends OncePerRequestFilter implements Ordered,
         try {
             Token verified = new Token(token);
             verified.allow(revokd, request, denied -> denied);
+            request.accepted = verified;
             request.authenticated(verified);
             return true;
         } catch (RevokdException rejected) {

@@ -60,7 +60,7 @@ func (s *suite) onlyNode() (string, error) {
 func (c *cluster) bounce(n *node, signal os.Signal) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	time.Sleep(1500 * time.Millisecond)
+	time.Sleep(1500 * time.Millisecond) // so that calls are in flight and verdicts cached
 	stopped := time.Now()
 	if err := n.process.Signal(signal); err != nil {
 		return 0, err
@@ -68,10 +68,10 @@ func (c *cluster) bounce(n *node, signal os.Signal) (time.Duration, error) {
 	if _, err := n.process.Wait(ctx); err != nil {
 		return 0, err
 	}
-	time.Sleep(downtime - time.Since(stopped))
+	time.Sleep(downtime - time.Since(stopped)) // the outage itself
 	err := c.start(n)
 	away := time.Since(stopped)
-	time.Sleep(time.Second)
+	time.Sleep(time.Second) // so that new calls compete with those that have waited
 	return away, err
 }
 
@@ -80,7 +80,7 @@ func (s *suite) load(c *cluster, done func() bool) (int, error) {
 	var verdicts, receipts []<-chan reply
 	var loggedOut []*oracle.Token
 	login := func() *oracle.Token { return c.newToken(fmt.Sprint("u", tokensMade), fmt.Sprint("s", tokensMade)) }
-	for cached := login(); !done(); time.Sleep(50 * time.Millisecond) {
+	for cached := login(); !done(); time.Sleep(50 * time.Millisecond) { // 80 calls a second
 		verdicts = append(verdicts,
 			s.library.send("check", object{"token": cached.Text}),
 			s.library.send("check", object{"token": login().Text}),

@@ -2,11 +2,12 @@
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import pytest
 from rig import PATIENCE, until
 
-from revokd import Revokd, RevokdError, Unknown, Verdict
+from revokd import Revokd, RevokdError, Unknown, Verdict, _renewal
 
 
 def test_close_ends_the_wait_of_a_check(fake, clock):
@@ -32,13 +33,13 @@ def test_another_check_probes_when_the_first_is_cancelled(fake, clock):
         assert asyncio.run(main(client)).kind == "revoked"
 
 
-def test_a_rotation_gives_up_within_its_grace_period(fake, clock):
-    fake.write = (503, {})
-    with Revokd(fake.url, timeout=300) as client:
-        fake.status = 503
-        with pytest.raises(Unknown):
-            client.rotate("a.b.c", grace=1)
-    assert len(fake.writes) <= 1
+@pytest.mark.parametrize(("stall", "attempts"), [(149, 4), (151, 1)])
+def test_a_rotation_is_not_repeated_after_half_its_grace_period(fake, clock, monkeypatch, stall, attempts):
+    fake.syncs, fake.write = True, (503, {})
+    monkeypatch.setattr(_renewal, "time", SimpleNamespace(monotonic=lambda: stall if fake.writes else 0))
+    with Revokd(fake.url, timeout=PATIENCE) as client, pytest.raises(Unknown):
+        client.rotate("a.b.c", grace=300)
+    assert len(fake.writes) == attempts
 
 
 @pytest.mark.parametrize("call", ["allow", "allow_now", "rotate", "logout"])

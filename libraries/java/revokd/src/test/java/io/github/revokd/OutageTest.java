@@ -40,7 +40,7 @@ class OutageTest {
     void closeEndsAWaitingCheck() {
         CompletableFuture<Verdict> check = revokd.checkAsync("a.b.c", null);
         while (revokd.status().calls() < 2) {
-            Clock.sleep(5);
+            Clock.sleep(5); // between polls
         }
         assertFalse(check.isDone());
         revokd.close();

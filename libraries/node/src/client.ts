@@ -19,6 +19,8 @@ export interface CheckOptions {
 export interface ClaimsOptions extends CheckOptions {
   /** `kid` of the token's header. */
   keyId?: string | undefined;
+  /** @internal With false the check does not wait for the end of a young outage. */
+  wait?: boolean;
 }
 
 export interface Status {
@@ -89,7 +91,7 @@ export abstract class Client {
   /** Like `check`, where the token's text cannot be had. */
   async checkClaims(claims: object, options?: ClaimsOptions): Promise<Verdict> {
     noteCheck(claims);
-    return this.judge(aboutClaims(claims, options?.keyId), afterOf(options));
+    return this.judge(aboutClaims(claims, options?.keyId), afterOf(options), undefined, options?.wait);
   }
 
   /** Like `allow`, for a renewal without rotation. The verdict has seen every write that a majority has confirmed. */
@@ -275,7 +277,7 @@ export abstract class Client {
     return outage.old ? checker.unanswered(checker.state.find(token)) : undefined;
   }
 
-  protected async judge(question: Question | Verdict, after: string, token?: string): Promise<Verdict> {
+  protected async judge(question: Question | Verdict, after: string, token?: string, wait = true): Promise<Verdict> {
     if ('verdict' in question) return this.tell(question);
     if (after.length > MAX_AFTER)
       return this.tell(unknown('after', `Revokd-After has at most ${MAX_AFTER} characters`));
@@ -284,7 +286,7 @@ export abstract class Client {
     checker.used = now();
     let verdict = after ? undefined : checker.recall(checker.state.entries.get(question.text), checker.used);
     if (verdict) checker.hits++;
-    else verdict = await outage.check(() => this.ask(question, after));
+    else verdict = await (wait ? outage.check(() => this.ask(question, after)) : this.ask(question, after));
     const entry = checker.state.entries.get(question.text);
     if (entry && token) checker.state.entries.point(token, entry);
     this.used();

@@ -60,7 +60,9 @@ export class Rows<Row> {
     const hash = createHash('sha256').update(key, 'utf16le').digest('base64');
     const held = this.held.get(hash);
     if (held && since(held.read, now()) < this.maxAgeMs) {
-      if ((await this.revokd.checkClaims(held.claims, options)).verdict === 'active') return held.row;
+      // In an outage the database can answer at once.
+      const { verdict } = await this.revokd.checkClaims(held.claims, { ...options, wait: false });
+      if (verdict === 'active') return held.row;
     }
     this.held.delete(hash);
 

@@ -305,6 +305,14 @@ test('rows have limits, and need an active verdict', async (t) => {
   }
 });
 
+test('rows are read at once in a young outage', async (t) => {
+  // A check that waited would find the node back, and keep the first row.
+  const { revokd, calls } = await setUp(t, () => (calls.length === 1 ? [503, {}] : undefined));
+  let reads = 0;
+  const rows = new Rows(revokd, (key) => ({ row: ++reads, claims: { api_key_id: key } }));
+  assert.deepEqual([await rows.get('a'), await rows.get('a'), calls.length], [1, 2, 1]);
+});
+
 test('a closed client lets nothing pass', async (t) => {
   const { revokd } = await setUp(t);
   await revokd.allow('a.active.sig');

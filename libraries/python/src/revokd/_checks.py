@@ -26,7 +26,7 @@ def unfit(key: Key) -> Verdict | None:
     return _TOO_LARGE if length(key) > _MAX_TOKEN else None
 
 
-async def check(process: Process, driver: Driver, key: Key, after: str) -> Verdict:
+async def check(process: Process, driver: Driver, key: Key, after: str, wait: bool) -> Verdict:
     _unchecked.note_check()
     verdict = unfit(key)
     if verdict is not None:
@@ -40,7 +40,7 @@ async def check(process: Process, driver: Driver, key: Key, after: str) -> Verdi
             verdict = await _ask_after(process, driver, key, after, deadline)
         else:
             verdict = await _ask(process, driver, key, deadline)
-        again = verdict.cause in OUTAGE and await retries.wait()
+        again = wait and verdict.cause in OUTAGE and await retries.wait()
         if not again:
             return tell(process, verdict)
 

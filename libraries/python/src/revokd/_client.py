@@ -92,14 +92,14 @@ class Revokd:
         _raise(self.check_claims(claims, key_id=key_id, after=after))
 
     def check_claims(
-        self, claims: Mapping[str, Any], *, key_id: str | None = None, after: str | None = None
+        self, claims: Mapping[str, Any], *, key_id: str | None = None, after: str | None = None, _wait: bool = True
     ) -> Verdict:
         """Is check for the claims of a token whose text cannot be had. key_id is the kid of its header."""
         key = claims_key(claims, key_id)
         if isinstance(key, Verdict):
             return key
         verdict = self._recall(key, after)
-        return self._ask(key, after) if verdict is None else verdict
+        return self._ask(key, after, _wait) if verdict is None else verdict
 
     def allow_now(self, token_or_claims: Subject, *, key_id: str | None = None) -> None:
         """Is allow for a renewal without rotation. The verdict has seen every write that a majority has confirmed."""
@@ -276,10 +276,10 @@ class Revokd:
                 follower.start()
         return verdict
 
-    def _ask(self, key: Key, after: str | None) -> Verdict:
+    def _ask(self, key: Key, after: str | None, wait: bool = True) -> Verdict:
         follower = self._follower()
         process = follower.process
-        verdict = run(_checks.check(process, process.threads, key, after or ""))
+        verdict = run(_checks.check(process, process.threads, key, after or "", wait))
         if not follower.running and self._follows:
             follower.start()
         return verdict
@@ -316,13 +316,13 @@ class AsyncRevokd:
         _raise(await self.check_claims(claims, key_id=key_id, after=after))
 
     async def check_claims(
-        self, claims: Mapping[str, Any], *, key_id: str | None = None, after: str | None = None
+        self, claims: Mapping[str, Any], *, key_id: str | None = None, after: str | None = None, _wait: bool = True
     ) -> Verdict:
         key = claims_key(claims, key_id)
         if isinstance(key, Verdict):
             return key
         verdict = self._revokd._recall(key, after)
-        return await self._ask(key, after) if verdict is None else verdict
+        return await self._ask(key, after, _wait) if verdict is None else verdict
 
     async def allow_now(self, token_or_claims: Subject, *, key_id: str | None = None) -> None:
         _raise(await self.check_now(token_or_claims, key_id=key_id))
@@ -429,9 +429,9 @@ class AsyncRevokd:
             follower.close()
             follower.process.close()
 
-    async def _ask(self, key: Key, after: str | None) -> Verdict:
+    async def _ask(self, key: Key, after: str | None, wait: bool = True) -> Verdict:
         follower = self._revokd._follower()
-        verdict = await _checks.check(follower.process, follower.process.tasks(), key, after or "")
+        verdict = await _checks.check(follower.process, follower.process.tasks(), key, after or "", wait)
         if not follower.running and self._revokd._follows:
             follower.start()
         return verdict

@@ -84,7 +84,8 @@ class Rows(_Cache[Row, tuple[Row, Names] | None]):
         if not key:
             return None
         digest, held = self._find(key)
-        if held and self._revokd.check_claims(held.claims, after=after) is ACTIVE:
+        # In an outage the database can answer at once.
+        if held and self._revokd.check_claims(held.claims, after=after, _wait=False) is ACTIVE:
             row: Row = held.row
             return row
         keep = self._begin_read(digest)
@@ -102,7 +103,7 @@ class AsyncRows(_Cache[Row, Awaitable[tuple[Row, Names] | None]]):
         if not key:
             return None
         digest, held = self._find(key)
-        if held and await self._revokd.aio.check_claims(held.claims, after=after) is ACTIVE:
+        if held and await self._revokd.aio.check_claims(held.claims, after=after, _wait=False) is ACTIVE:
             row: Row = held.row
             return row
         keep = self._begin_read(digest)

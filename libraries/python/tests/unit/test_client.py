@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from rig import EXAMPLES, PATIENCE, sign, until
 
-from revokd import Revokd, Rows, _driver, _verified
+from revokd import AsyncRows, Revokd, Rows, _driver, _outage, _verified
 from revokd._memory import Memory
 from revokd._results import ACTIVE, Verdict
 
@@ -125,6 +125,19 @@ def test_rows_have_limits_and_need_an_active_verdict(client, clock, monkeypatch)
     for claims in {}, {"iat": 1}, {"sub": None}, {"sub": ""}:
         with pytest.raises((TypeError, ValueError)):
             Rows(client, lambda _, claims=claims: ("row", claims)).get("key")
+
+
+def test_rows_are_read_at_once_in_a_young_outage(client, fake, monkeypatch):
+    monkeypatch.setattr(_outage.Retries, "wait", lambda _: pytest.fail("it waits for the node"))
+    fake.RequestHandlerClass = lambda *_: None  # It hangs up.
+    versions = iter(range(4))
+
+    def load(key):
+        return next(versions), {"api_key_id": key}
+
+    rows, async_rows = Rows(client, load), AsyncRows(client, lambda key: asyncio.to_thread(load, key))
+    assert [rows.get("a") for _ in range(2)] == [0, 1]
+    assert [asyncio.run(async_rows.get("a")) for _ in range(2)] == [2, 3]
 
 
 def test_a_failed_follower_does_not_keep_checks_from_asking(fake, clock):

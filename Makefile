@@ -152,7 +152,7 @@ bench: ## all benchmarks, beside Redis, NATS and others: about 25 minutes on an 
 	go run -C bench . $(ARGS)
 
 .PHONY: bench-lookup
-bench-lookup: ## lookup latency beside a map, otter and Redis if it is installed: under a minute, with only Go
+bench-lookup: ## lookup latency beside a map, otter and Redis if it is installed: about a minute, with only Go
 	go run -C bench . -scenario lookup -runs 1 -out bin/bench-lookup
 
 .PHONY: bench-quick

@@ -87,8 +87,13 @@ func (r *rig) startNode(ctx context.Context, flags ...string) (*node, error) {
 }
 
 // startCluster returns when all nodes are voters.
-func (r *rig) startCluster(ctx context.Context, count int) (nodes []*node, err error) {
-	for i := range count {
+func (r *rig) startCluster(ctx context.Context, count int) ([]*node, error) {
+	return r.growCluster(ctx, nil, count)
+}
+
+// growCluster adds nodes until there are count voters.
+func (r *rig) growCluster(ctx context.Context, nodes []*node, count int) ([]*node, error) {
+	for i := len(nodes); i < count; i++ {
 		n, err := r.newNode(fmt.Sprint("n", i+1))
 		if err != nil {
 			return nil, err

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/journal"
@@ -29,6 +28,19 @@ func (r *rig) filledNode(ctx context.Context, count, kinds int) (*node, error) {
 	return n, n.holds(count)
 }
 
+// filledCluster lets further nodes join a filled one, and returns when all are voters and have its revocations.
+func (r *rig) filledCluster(ctx context.Context, voters, count, kinds int) ([]*node, error) {
+	first, err := r.filledNode(ctx, count, kinds)
+	if err != nil {
+		return nil, err
+	}
+	nodes, err := r.growCluster(ctx, []*node{first}, voters)
+	for i := 0; i < len(nodes) && err == nil; i++ {
+		err = until(ctx, func() error { return nodes[i].holds(count) })
+	}
+	return nodes, err
+}
+
 func (n *node) holds(count int) error {
 	var status struct {
 		Records int `json:"records,string"`
@@ -48,7 +60,11 @@ func (r *rig) fillAndStop(ctx context.Context, n *node, count, kinds int) error 
 	err := r.scope(func(r *rig) error {
 		c, err := r.openClient(ctx, n)
 		for i := 0; i < kinds && err == nil; i++ {
-			_, err = c.Revoke(ctx, client.Match{"iss": issuer, shapes[i]: id(i)})
+			var options []client.Option
+			if i == userShape {
+				options = append(options, client.IssuedBefore(cutoff))
+			}
+			_, err = c.Revoke(ctx, client.Match{"iss": issuer, shapes[i]: id(i)}, options...)
 		}
 		return err
 	})
@@ -113,12 +129,12 @@ func fillJournal(ctx context.Context, dir string, key revocation.Key, count, kin
 // recordMaker returns a function that revokes a value of a claim as a node does: a cutoff for a user, else a deny.
 func recordMaker(key revocation.Key, claim string) func(value string) (revocation.Record, error) {
 	shape, class := revocation.Shape{Names: []string{"iss", claim}}, revocation.ClassDeny
-	if claim == "sub" {
+	if claim == shapes[userShape] {
 		shape.Compared, class = revocation.IAT, revocation.ClassIssuedBefore
 	}
 	names, _ := revocation.NewRing(key).Names(shape, 0) // the ring has the key
 	record := revocation.Record{
-		Shape: shape.ID(), Class: class, Value: time.Now().UnixMilli(), ExpiresAt: uint32(started.Add(lifetime).Unix()),
+		Shape: shape.ID(), Class: class, Value: cutoff.UnixMilli(), ExpiresAt: uint32(started.Add(lifetime).Unix()),
 	}
 	tweak := shape.Tweak(class)
 	var claims revocation.Claims

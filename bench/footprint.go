@@ -50,7 +50,7 @@ func (r *rig) redisFootprint(ctx context.Context, table string, count int) error
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(s.fill(ctx, count), s.Save(ctx).Err()); err != nil {
+	if err := errors.Join(s.fill(ctx, count, 1), s.Save(ctx).Err()); err != nil {
 		return err
 	}
 	s.kill()
@@ -79,7 +79,7 @@ var growthSizes = []int{10_000, 100_000, 1_000_000, 10_000_000}
 func growthTable(count int) string { return fmt.Sprintf("Growth: %s revoked tokens", size(count)) }
 
 func measureGrowth(ctx context.Context, r *rig) error {
-	probes, err := newProbes()
+	probes, err := newProbes(smallStore) // the size only chooses their users, and none is revoked here
 	if err != nil {
 		return err
 	}
@@ -90,11 +90,11 @@ func measureGrowth(ctx context.Context, r *rig) error {
 			if err != nil {
 				return err
 			}
-			stores, err := r.storesInMemory(ctx, n, count, 1)
+			stores, err := r.storesInMemory(ctx, []*node{n}, count, 1)
 			if err != nil {
 				return err
 			}
-			return r.compareLookups(ctx, table, stores, probes, count, 1)
+			return lookups{table, probes, count, 1}.compare(ctx, r, inLoop, stores)
 		}); err != nil {
 			return err
 		}

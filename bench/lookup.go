@@ -6,22 +6,15 @@ import (
 	"fmt"
 	"runtime"
 	"runtime/debug"
-	"sync"
-	"sync/atomic"
+	"slices"
 	"time"
-
-	"github.com/maypok86/otter/v2"
-
-	"github.com/revokd/revokd/revocation"
 )
 
-const (
-	mapName   = "map"
-	otterName = "otter"
-)
+// The numbers of revocations. They are of tokens alone, or spread evenly over all shapes.
+const largeStore, smallStore = 1_000_000, 10_000
 
-// The numbers of revocations, and of the shapes that they are spread over evenly.
-var lookupSizes, lookupShapes = []int{1_000_000, 10_000}, []int{len(shapes), 1}
+// lookupVoters is the size of the cluster that the client follows.
+const lookupVoters = 3
 
 func lookupTable(count, kinds int) string {
 	what := "token, session and user"
@@ -31,246 +24,108 @@ func lookupTable(count, kinds int) string {
 	return fmt.Sprintf("Lookup of %s, %s revocations", what, size(count))
 }
 
+// workload is how the stores of a table are read, in turns of a span.
+type workload struct {
+	suffix string // of the table's title
+	turn   func(*reader, context.Context, time.Duration) (sample, error)
+	span   time.Duration
+}
+
+var (
+	inLoop     = workload{"", (*reader).inLoop, 20 * time.Millisecond}
+	withWriter = workload{", 2 readers and a writer", (*reader).withWriter, 60 * time.Millisecond}
+	withPauses = workload{", checks 1 ms apart", (*reader).withPauses, 125 * time.Millisecond}
+	afterSleep = workload{", after 1 ms of sleep", (*reader).afterSleep, 50 * time.Millisecond}
+)
+
 func measureLookups(ctx context.Context, r *rig) error {
-	probes, err := newProbes()
-	if err != nil {
-		return err
-	}
-	for _, nominal := range lookupSizes {
-		if err := r.scope(func(r *rig) error { return measureLookupsAt(ctx, r, nominal, probes) }); err != nil {
+	for _, nominal := range []int{largeStore, smallStore} {
+		if err := r.scope(func(r *rig) error { return measureLookupsAt(ctx, r, nominal) }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func measureLookupsAt(ctx context.Context, r *rig, nominal int, probes []probe) error {
+func measureLookupsAt(ctx context.Context, r *rig, nominal int) error {
 	count := r.scaled(nominal)
+	probes, err := newProbes(count)
+	if err != nil {
+		return err
+	}
 	redis, err := r.filledRedis(ctx, count)
 	if err != nil && !errors.Is(err, errMissing) {
 		return err
 	}
-	for _, kinds := range lookupShapes {
-		if err := r.scope(func(r *rig) error {
-			n, err := r.filledNode(ctx, count, kinds)
-			if err != nil {
-				return err
-			}
-			stores, err := r.storesInMemory(ctx, n, count, kinds)
-			if err != nil {
-				return err
-			}
-			if redis != nil {
-				stores = append(stores, redisStore(ctx, redis, kinds))
-			}
-			return r.compareLookups(ctx, lookupTable(nominal, kinds), stores, probes, count, kinds)
-		}); err != nil {
+	for _, kinds := range []int{len(shapes), 1} {
+		l := lookups{table: lookupTable(nominal, kinds), probes: probes, count: count, kinds: kinds}
+		if err := r.scope(func(r *rig) error { return l.measureOnCluster(ctx, r, redis) }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// probe is a verified token, in the form that each store takes.
-type probe struct {
-	ids    login
-	claims *revocation.Claims
+// lookups are checks of the probes in stores with count revocations of so many shapes.
+type lookups struct {
+	table        string
+	probes       []probe
+	count, kinds int
 }
 
-func newProbe(l login) (probe, error) {
-	claims, err := revocation.ParseClaims(l.payload())
-	return probe{l, claims}, err
-}
-
-// probeCount is so large that the CPU cache cannot hold the parts of a large store that the probes hit.
-const probeCount = 1 << 17
-
-// newProbes returns tokens that are not revoked, as nearly all are that a service sees.
-func newProbes() (probes []probe, err error) {
-	probes = make([]probe, probeCount)
-	for i := 0; i < len(probes) && err == nil; i++ {
-		probes[i], err = newProbe(newLogin())
-	}
-	return probes, err
-}
-
-// touch reads the token into the CPU cache, where it is when a service has just parsed it.
-func (p *probe) touch() (sum byte) {
-	for i, claim := range shapes {
-		value, _ := p.claims.Lookup(claim).AsString()
-		sum += value[0] + value[len(value)-1] + p.ids[i][0] + p.ids[i][len(value)-1]
-	}
-	iss, _ := p.claims.Lookup("iss").AsString()
-	return sum + iss[0]
-}
-
-// store gives the verdict for a token.
-type store struct {
-	name  string
-	check func(*probe) revocation.Status
-}
-
-func statusOf(revoked bool) revocation.Status {
-	if revoked {
-		return revocation.Revoked
-	}
-	return revocation.Active
-}
-
-// storesInMemory returns a Go client of a filled node, and maps and caches with the same revocations.
-func (r *rig) storesInMemory(ctx context.Context, n *node, count, kinds int) ([]store, error) {
-	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // filling makes little garbage, and collections double its time
-	maps := make(chan store, 1)
-	go func() { maps <- mapStore(count, kinds) }()
-	caches, err := r.otterStore(count, kinds)
+// measureOnCluster leaves Redis out if it is nil.
+func (l lookups) measureOnCluster(ctx context.Context, r *rig, redis *redisServer) error {
+	nodes, err := r.filledCluster(ctx, lookupVoters, l.count, l.kinds)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	c, err := r.openClient(ctx, n)
+	stores, err := r.storesInMemory(ctx, nodes, l.count, l.kinds)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	replica := store{revokdName, func(p *probe) revocation.Status { return c.Check(p.claims).Status }}
-	return []store{replica, <-maps, caches}, nil
+	all := slices.Clone(stores)
+	if redis != nil {
+		all = append(all, redisStore(ctx, redis, l.kinds))
+	}
+	if err := l.compare(ctx, r, inLoop, all); err != nil {
+		return err
+	}
+	switch l.table {
+	case lookupTable(largeStore, len(shapes)):
+		return l.compare(ctx, r, withWriter, stores)
+	case lookupTable(smallStore, len(shapes)): // the cache misses of a large store would hide the staleness clock
+		return r.scope(func(r *rig) error { return l.compareWithSingleNode(ctx, r, stores) })
+	}
+	return nil
 }
 
-// mapStore has a map from id to expiry for each shape, under one RWMutex.
-func mapStore(count, kinds int) store {
-	var mu sync.RWMutex
-	maps, now := make([]map[string]int64, kinds), started.Unix()
-	for k := range maps {
-		maps[k] = make(map[string]int64, count/kinds)
+func (l lookups) compareWithSingleNode(ctx context.Context, r *rig, stores []store) error {
+	n, err := r.filledNode(ctx, l.count, l.kinds)
+	if err != nil {
+		return err
 	}
-	for i := range count {
-		maps[i%kinds][id(i)] = started.Add(lifetime).Unix()
+	single, err := r.replicaStore(ctx, singleName, []*node{n})
+	if err != nil {
+		return err
 	}
-	return store{mapName, func(p *probe) revocation.Status {
-		revoked := false
-		mu.RLock()
-		for k, m := range maps {
-			revoked = revoked || m[p.ids[k]] >= now
-		}
-		mu.RUnlock()
-		return statusOf(revoked)
-	}}
+	stores = append(stores, single)
+	if err := l.compare(ctx, r, withPauses, stores); err != nil {
+		return err
+	}
+	return l.compare(ctx, r, afterSleep, stores)
 }
 
-// otterStore has a cache for each shape, with the fastest settings: the coarse clock, and no maximum size.
-func (r *rig) otterStore(count, kinds int) (store, error) {
-	var caches []*otter.Cache[string, struct{}]
-	for range kinds {
-		c, err := otter.New(&otter.Options[string, struct{}]{
-			InitialCapacity: count / kinds, Clock: otter.NewCoarseClock(time.Second),
-			ExpiryCalculator: otter.ExpiryWriting[string, struct{}](lifetime),
-		})
-		if err != nil {
-			return store{}, err
-		}
-		r.onExit(func() { c.StopAllGoroutines() })
-		caches = append(caches, c)
-	}
-	for i := range count {
-		caches[i%kinds].Set(id(i), struct{}{})
-	}
-	return store{otterName, func(p *probe) revocation.Status {
-		for k, c := range caches {
-			if _, revoked := c.GetIfPresent(p.ids[k]); revoked {
-				return revocation.Revoked
-			}
-		}
-		return revocation.Active
-	}}, nil
-}
-
-// redisStore asks for all shapes in one EXISTS.
-func redisStore(ctx context.Context, s *redisServer, kinds int) store {
-	return store{redisName, func(p *probe) revocation.Status {
-		found, err := s.Exists(ctx, p.ids[:kinds]...).Result()
-		if err != nil {
-			return revocation.Unknown
-		}
-		return statusOf(found > 0)
-	}}
-}
-
-// compareLookups times the stores while the garbage collector is off, which favours those that are full of pointers.
-func (r *rig) compareLookups(ctx context.Context, table string, all []store, probes []probe, count, kinds int) error {
+// compare times the stores while the garbage collector is off, which favours those that are full of pointers.
+func (l lookups) compare(ctx context.Context, r *rig, w workload, stores []store) error {
 	var list []contender
-	for _, s := range all {
-		if err := s.findsRevoked(count, kinds); err != nil {
+	for _, s := range stores {
+		if err := s.findsRevoked(l.count, l.kinds); err != nil {
 			return err
 		}
-		list = append(list, contender{s.name, s.turns(probes)})
+		own := &reader{store: s, probes: l.probes}
+		list = append(list, contender{s.name, func(d time.Duration) (sample, error) { return w.turn(own, ctx, d) }})
 	}
 	runtime.GC()
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
-	return r.takeTurns(ctx, table, 9, 20*time.Millisecond, list...)
-}
-
-// findsRevoked makes sure that a store is not fast because it is empty.
-func (s store) findsRevoked(count, kinds int) error {
-	for k := range kinds {
-		for _, i := range []int{k, count/2 + k, count - 1 - k} {
-			p, err := newProbe(revokedLogin(i, kinds))
-			if err != nil {
-				return err
-			}
-			if got := s.check(&p); got != revocation.Revoked {
-				return fmt.Errorf("%s answers %v for revocation %d", s.name, got, i)
-			}
-		}
-	}
-	return nil
-}
-
-// clockCost is the median time between two readings of the clock. It is subtracted from each lookup.
-var clockCost = sync.OnceValue(func() time.Duration {
-	costs := make([]time.Duration, 100_000)
-	for i := range costs {
-		costs[i] = time.Since(time.Now())
-	}
-	return quantile(costs, 50)
-})
-
-var errNotActive = errors.New("a token that was not revoked is not active")
-
-// turns returns a turn that times single lookups, and then counts lookups in a loop on all cores.
-func (s store) turns(probes []probe) func(time.Duration) (sample, error) {
-	next := 0
-	return func(span time.Duration) (sample, error) {
-		latencies, cost := make([]time.Duration, 0, probeCount), clockCost()
-		for end := time.Now().Add(span); len(latencies) == 0 || time.Now().Before(end); next++ {
-			p := &probes[next%probeCount]
-			runtime.KeepAlive(p.touch()) // or the compiler may drop the reads
-			began := time.Now()
-			status := s.check(p)
-			latencies = append(latencies, max(1, time.Since(began)-cost))
-			if status != revocation.Active {
-				return sample{}, errNotActive
-			}
-		}
-		rate, err := s.onAllCores(probes, next, span)
-		return sample{latencies, map[metric]float64{throughput: rate}}, err
-	}
-}
-
-func (s store) onAllCores(probes []probe, first int, span time.Duration) (perSecond float64, err error) {
-	var wg sync.WaitGroup
-	var total atomic.Int64
-	var failure firstError
-	cores, began := runtime.GOMAXPROCS(0), time.Now()
-	for core := range cores {
-		wg.Go(func() {
-			from, n := first+core*probeCount/cores, 0 // far apart, so that no core fills the cache for another
-			for ; n == 0 || n%32 != 0 || time.Since(began) < span; n++ {
-				if s.check(&probes[(from+n)%probeCount]) != revocation.Active {
-					failure.set(errNotActive)
-					return
-				}
-			}
-			total.Add(int64(n))
-		})
-	}
-	wg.Wait()
-	return float64(total.Load()) / time.Since(began).Seconds(), failure.get()
+	return r.takeTurns(ctx, l.table+w.suffix, 9, w.span, list...)
 }

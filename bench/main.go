@@ -24,7 +24,7 @@ type scenario struct {
 }
 
 var scenarios = []scenario{
-	{"lookup", measureLookups, 20, false},
+	{"lookup", measureLookups, 50, false},
 	{"bloom", measureBloom, 3, false},
 	{"go", goApplication.measure, 12, false},
 	{"python", pythonApplication.measure, 12, false},

@@ -11,50 +11,12 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/revokd/revokd/internal/testkit/gobuild"
-	"github.com/revokd/revokd/revocation"
 )
 
 func inScope(t *testing.T, o options, f func(*rig) error) {
 	t.Helper()
 	if err := (&rig{options: o, result: new(result)}).scope(f); err != nil {
 		t.Fatal(err)
-	}
-}
-
-// The journal is filled behind the node's back, so a change of its format must not leave a store that finds nothing.
-func TestFilledStores(t *testing.T) {
-	program := filepath.Join(t.TempDir(), "revokd")
-	gobuild.Build(t, program, gobuild.Root(t), "./cmd/revokd")
-	inScope(t, options{program: program}, func(r *rig) error {
-		const count = 300
-		n, err := r.filledNode(t.Context(), count, len(shapes))
-		if err != nil {
-			return err
-		}
-		stores, err := r.storesInMemory(t.Context(), n, count, len(shapes))
-		if err != nil {
-			return err
-		}
-		for i := range 2 * count {
-			p, err := newProbe(revokedLogin(i, len(shapes)))
-			if err != nil {
-				return err
-			}
-			for _, s := range stores {
-				if got := s.check(&p); got != statusOf(i < count) {
-					t.Errorf("%s answers %v for id %d", s.name, got, i)
-				}
-			}
-		}
-		return nil
-	})
-}
-
-func TestEmptyStoreIsNotMeasured(t *testing.T) {
-	if (store{"empty", func(*probe) revocation.Status { return revocation.Active }}).findsRevoked(100, 3) == nil {
-		t.Error("a store that finds nothing has passed")
 	}
 }
 

@@ -12,8 +12,8 @@ import (
 func plotOf(scenario string, all results) string {
 	switch scenario {
 	case "lookup":
-		if p, ok := lookupBesideMaps.median(all); ok {
-			return lookupPlot(p.run)
+		if run, ok := plottedRun(all); ok {
+			return lookupPlot(run)
 		}
 	case "growth":
 		return growthPlot(all[scenario][0])
@@ -59,6 +59,11 @@ func (s *svg) dot(x, y float64, colour string) {
 	fmt.Fprintf(s, `<circle cx="%.1f" cy="%.1f" r="4.5" fill="%s"/>`+"\n", x, y, colour)
 }
 
+// band tints the whole width.
+func (s *svg) band(y, height float64, colour string) {
+	fmt.Fprintf(s, `<rect y="%.1f" width="100%%" height="%.1f" fill="%s" opacity="0.1"/>`+"\n", y, height, colour)
+}
+
 func (s *svg) end() string { return s.String() + "</svg>\n" }
 
 const (
@@ -66,35 +71,43 @@ const (
 	alignMiddle = `text-anchor="middle"`
 )
 
-// lookupPlot draws a line from p50 to p99 for each store, on a logarithmic axis from 10 ns to 1 ms.
+// lookupPlot draws the p50 of each store in plottedTable, with a line to its p99. The axis spans whole powers of ten.
 func lookupPlot(r result) string {
-	const left, right, top, step = 150.0, plotWidth - 30.0, 44.0, 18.0
-	x := func(seconds float64) float64 { return left + (right-left)*min(max(math.Log10(seconds)+8, 0), 5)/5 }
-	stores := distinct(r.Figures, func(f figure) string { return f.Subject })
-	tables := distinct(r.Figures, func(f figure) string { return f.Table })
-	bottom := top + step*float64(len(tables))*(float64(len(stores))+1.5)
-	s := newSVG(int(bottom)+28, "Lookup latency in Go, from p50 to p99", r)
-	for exponent := -8; exponent <= -3; exponent++ {
-		at := math.Pow10(exponent)
+	const left, right, top, step = 250.0, plotWidth - 40.0, 62.0, 34.0
+	times := slices.DeleteFunc(slices.Clone(r.Figures), func(f figure) bool {
+		return f.Table != plottedTable || f.Metric == throughput
+	})
+	low, high := math.Inf(1), math.Inf(-1)
+	for _, f := range times {
+		exponent := math.Floor(math.Log10(f.Value))
+		low, high = min(low, exponent), max(high, exponent+1)
+	}
+	x := func(seconds float64) float64 { return left + (right-left)*(math.Log10(seconds)-low)/(high-low) }
+	stores := distinct(times, func(f figure) string { return f.Subject })
+	bottom := top + step*float64(len(stores))
+	s := newSVG(int(bottom)+52, plottedTable, r)
+	s.text(16, 44, `fill="#555"`, "The dot and the figure are p50, and the line ends at p99. "+r.Machine.Hardware+".")
+	for exponent := low; exponent <= high; exponent++ {
+		at := math.Pow(10, exponent)
 		s.line(x(at), top, x(at), bottom, gridGrey, 1)
 		s.text(x(at), bottom+16, alignMiddle, p50.format(at))
 	}
-	y := top - step/2
-	for _, table := range tables {
-		y += 1.5 * step
-		s.text(16, y, `font-weight="bold"`, table)
-		for i, store := range stores {
-			y += step
-			median, ok := r.value(table, store, p50)
-			if !ok {
-				continue
-			}
-			tail, _ := r.value(table, store, p99) // a short run has too few calls for one
-			s.text(32, y, "", store)
-			s.text(left-8, y, alignEnd, p50.format(median))
-			s.line(x(median), y-4, x(max(median, tail)), y-4, colours[i], 3)
-			s.dot(x(median), y-4, colours[i])
+	s.text((left+right)/2, bottom+38, alignMiddle, "Latency on a logarithmic scale: lower is better")
+	labels := map[string]string{
+		revokdName: "revokd, Go client", mapName: "three Go maps", otterName: "otter", redisName: "Redis on loopback",
+	}
+	for i, store := range stores {
+		y, colour, font := top+step*(float64(i)+0.5), "#888", `font-size="14"`
+		if store == revokdName {
+			colour, font = colours[0], fmt.Sprintf(`%s font-weight="bold" fill="%s"`, font, colours[0])
+			s.band(y-step/2, step, colour)
 		}
+		median, _ := r.value(plottedTable, store, p50)
+		tail, _ := r.value(plottedTable, store, p99) // a short run has too few calls for one
+		s.text(16, y+5, font, labels[store])
+		s.text(left-16, y+5, font+" "+alignEnd, p50.format(median))
+		s.line(x(median), y, x(max(median, tail)), y, colour, 2)
+		s.dot(x(median), y, colour)
 	}
 	return s.end()
 }

@@ -46,6 +46,5 @@ func withFigures(page string, rows []row, all results) (string, error) {
 	if !ok1 || !ok2 {
 		return "", fmt.Errorf("the lines %s and %s are missing", figuresBegin, figuresEnd)
 	}
-	figures := pageProvenance(rows, all) + "\n" + rowsTable(rows, all).markdown()
-	return before + figuresBegin + "\n\n" + figures + "\n" + figuresEnd + after, nil
+	return before + figuresBegin + "\n\n" + pageFigures(rows, all) + "\n" + figuresEnd + after, nil
 }

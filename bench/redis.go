@@ -64,17 +64,17 @@ func ping(c net.Conn) error {
 	return nil
 }
 
-// filledRedis starts Redis with a denylist of count ids.
+// filledRedis starts Redis with count revocations of all shapes. The value of a user's id is the cutoff.
 func (r *rig) filledRedis(ctx context.Context, count int) (*redisServer, error) {
 	s, err := r.startRedis(ctx, "redis")
 	if err != nil {
 		return nil, err
 	}
-	return s, s.fill(ctx, count)
+	return s, s.fill(ctx, count, len(shapes))
 }
 
 // fill streams the commands without their replies, which is several times faster than go-redis.
-func (s *redisServer) fill(ctx context.Context, count int) error {
+func (s *redisServer) fill(ctx context.Context, count, kinds int) error {
 	c, err := net.Dial("tcp", s.addr)
 	if err != nil {
 		return err
@@ -83,7 +83,11 @@ func (s *redisServer) fill(ctx context.Context, count int) error {
 	w := bufio.NewWriterSize(c, 64<<10)
 	fmt.Fprint(w, "CLIENT REPLY OFF\r\n")
 	for i := range count {
-		fmt.Fprintf(w, "SET %s 1 EX %d\r\n", id(i), int(lifetime.Seconds()))
+		value := int64(1)
+		if i%kinds == userShape {
+			value = cutoff.Unix()
+		}
+		fmt.Fprintf(w, "SET %s %d EX %d\r\n", id(i), value, int(lifetime.Seconds()))
 	}
 	if err := w.Flush(); err != nil {
 		return err

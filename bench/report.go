@@ -17,9 +17,6 @@ func reportFiles(all results) map[string]string {
 	files := map[string]string{}
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Benchmark report\n\n%s\n", provenance(all))
-	if runs := all.inOrder(); len(runs) > 0 {
-		fmt.Fprintf(&b, "Software: %s.\n\n", runs[0].Machine.Software)
-	}
 	fmt.Fprintf(&b, "## Summary\n\n%s\n", rowsTable(pageRows, all).markdown())
 	fmt.Fprintf(&b, "## Goals\n\n%s\n", goalsTable(all).markdown())
 	b.WriteString("The sections below have all figures of each scenario. A cell lists the runs in their order.\n")
@@ -27,7 +24,8 @@ func reportFiles(all results) map[string]string {
 		if len(all[s.name]) == 0 {
 			continue
 		}
-		fmt.Fprintf(&b, "\n## %s\n", s.name)
+		first := all[s.name][0]
+		fmt.Fprintf(&b, "\n## %s\n\nSource: %s. Software: %s.\n", s.name, first.source(), first.Machine.Software)
 		if svg := plotOf(s.name, all); svg != "" {
 			files[s.name+".svg"] = svg
 			fmt.Fprintf(&b, "\n![A plot of the figures below](%s.svg)\n", s.name)
@@ -81,24 +79,22 @@ func (all results) inOrder() (runs []result) {
 // provenance says where the figures come from, and warns unless that is a whole benchmark on a quiet machine.
 func provenance(all results) string { return provenanceOf(all, gaps(all, true)) }
 
-// pageProvenance leaves out the scenarios that give the page no figure.
-func pageProvenance(rows []row, all results) string {
+// pageFigures returns the rows below their provenance, which leaves out the scenarios that give the page no figure.
+func pageFigures(rows []row, all results) string {
 	shown := results{}
 	for name, runs := range all {
 		if slices.ContainsFunc(rows, func(w row) bool { return len(w.pairs(results{name: runs})) > 0 }) {
 			shown[name] = runs
 		}
 	}
-	return provenanceOf(shown, gaps(shown, false))
+	return provenanceOf(shown, gaps(shown, false)) + "\n" + rowsTable(rows, shown).markdown()
 }
 
 func provenanceOf(all results, gaps []string) string {
-	runs := all.inOrder()
-	if len(runs) == 0 {
+	if len(all.inOrder()) == 0 {
 		return "Nothing was measured.\n"
 	}
-	text := fmt.Sprintf("`make bench` measured commit %s on %s, on %s. Callers and servers share the cores.\n",
-		runs[0].Machine.Commit, runs[0].Date, runs[0].Machine.Hardware)
+	text := sourcesText(all)
 	if list := append(doubts(all), gaps...); len(list) > 0 {
 		text += "\n> **Warning.** " + strings.Join(list, " ") + "\n"
 	}
@@ -121,10 +117,9 @@ func doubts(all results) (list []string) {
 			return slices.ContainsFunc(all[s.name], d.applies)
 		})...)
 	}
-	sources := distinct(all.inOrder(), func(r result) string { return r.Machine.Commit + " on " + r.Machine.Hardware })
-	if len(sources) > 1 {
-		list = append(list, "The figures are of several commits or machines: "+strings.Join(sources, "; ")+".")
-	}
+	list = append(list, naming("The runs are of several commits or machines", func(s scenario) bool {
+		return len(distinct(all[s.name], result.source)) > 1
+	})...)
 	return list
 }
 

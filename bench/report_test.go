@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -39,7 +40,11 @@ func TestPublishedFiguresAgree(t *testing.T) {
 		}
 	}
 	for name, want := range reportFiles(all) {
-		if strings.HasSuffix(name, ".md") && readFile(t, "..", published, name) != want {
+		got := readFile(t, "..", published, name)
+		if strings.HasSuffix(name, ".svg") { // the rounding of coordinates may depend on the processor
+			got, want = textsOf(t, got), textsOf(t, want)
+		}
+		if got != want {
 			t.Errorf("%s differs from the results: run make readme-figures", name)
 		}
 	}
@@ -60,7 +65,7 @@ func TestEveryRowHasFigures(t *testing.T) {
 
 func TestPlots(t *testing.T) {
 	files := reportFiles(publishedResults(t))
-	for _, name := range []string{"lookup.svg", "growth.svg", "regions.svg"} {
+	for name, dots := range map[string]int{"lookup.svg": 4, "growth.svg": 15, "regions.svg": 32} {
 		var plot struct {
 			Dots []struct {
 				X float64 `xml:"cx,attr"`
@@ -68,13 +73,72 @@ func TestPlots(t *testing.T) {
 			} `xml:"circle"`
 			Height float64 `xml:"height,attr"`
 		}
-		if err := xml.Unmarshal([]byte(files[name]), &plot); err != nil || len(plot.Dots) < 12 {
+		if err := xml.Unmarshal([]byte(files[name]), &plot); err != nil || len(plot.Dots) != dots {
 			t.Fatalf("%s has %d dots: %v", name, len(plot.Dots), err)
 		}
 		for _, d := range plot.Dots {
 			if !(d.X > 0 && d.X < plotWidth && d.Y > 0 && d.Y < plot.Height) {
 				t.Errorf("%s: the dot %v is outside", name, d)
 			}
+		}
+	}
+}
+
+// textsOf returns the texts of a plot, each on a line.
+func textsOf(t *testing.T, svg string) string {
+	t.Helper()
+	var plot struct {
+		Texts []string `xml:"text"`
+	}
+	if err := xml.Unmarshal([]byte(svg), &plot); err != nil {
+		t.Fatal(err)
+	}
+	return strings.Join(plot.Texts, "\n") + "\n"
+}
+
+func TestPlotAndTableAreOfOneRun(t *testing.T) {
+	all := results{}
+	// Each peer has its median ratio in another run.
+	for _, times := range [][]float64{{11, 20, 41, 62}, {12, 40, 61, 22}, {13, 60, 21, 42}} {
+		var r result
+		for i, name := range []string{revokdName, mapName, otterName, redisName} {
+			r.add(plottedTable, name, p50, times[i])
+		}
+		all["lookup"] = append(all["lookup"], r)
+	}
+	plot := textsOf(t, plotOf("lookup", all))
+	for name, rows := range pages {
+		var cells []string
+		for _, line := range rowsTable(rows, all).lines[1:] {
+			if line[4] != notMeasured {
+				cells = append(cells, line[2:4]...)
+			}
+		}
+		absent := func(cell string) bool { return !strings.Contains(plot, "\n"+cell+"\n") }
+		if len(cells) == 0 || slices.ContainsFunc(cells, absent) {
+			t.Errorf("%s has %q, and the plot %q", name, cells, plot)
+		}
+	}
+}
+
+func TestRepeatedScenarioHasItsOwnSource(t *testing.T) {
+	all := publishedResults(t)
+	for name, runs := range all {
+		for i := range runs {
+			runs[i].Date, runs[i].Machine = "Monday", machine{Commit: "old", Hardware: "AMD", Software: "Go 1"}
+			if name == "go" {
+				runs[i].Date, runs[i].Machine = "Friday", machine{Commit: "new", Hardware: "Intel", Software: "Go 2"}
+			}
+		}
+	}
+	page := pageFigures([]row{requestRow(goApplication, true), lookupBesideMaps, rotationRow}, all)
+	for text, want := range map[string]string{
+		page: `1\. commit old on Monday, on AMD: lookup, rotate\.\n2\. commit new on Friday, on Intel: go\.\n(?s:.*)` +
+			`A request.*\| 2 \|\n\| Lookup.*\| 1 \|\n\| Refresh.*\| 1 \|\n`,
+		reportFiles(all)["report.md"]: `## go\n\nSource: commit new on Friday, on Intel\. Software: Go 2\.`,
+	} {
+		if !regexp.MustCompile(want).MatchString(text) {
+			t.Errorf("want %s in\n%s", want, text)
 		}
 	}
 }
@@ -169,7 +233,7 @@ func TestPageWarnsOfItsOwnFigures(t *testing.T) {
 	all := runsOf(w, 1, 2)
 	all["writes"][0].Quick = true
 	all["java"] = []result{{Quick: true, Machine: machine{Commit: "another"}}}
-	got := pageProvenance([]row{w}, all)
+	got, _, _ := strings.Cut(pageFigures([]row{w}, all), "\n| What")
 	if !strings.HasSuffix(got, "mean nothing: writes. Runs are missing: writes.\n") {
 		t.Errorf("the page says %q", got)
 	}

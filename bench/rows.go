@@ -29,14 +29,18 @@ func (p pair) formatRatio() string {
 	return digits(p.ratio(), 3)
 }
 
+func (w row) in(r result) (pair, bool) {
+	own, ok1 := r.value(w.table, cmp.Or(w.own, revokdName), w.metric)
+	other, ok2 := r.value(w.table, w.other, w.metric)
+	return pair{own, other, r}, ok1 && ok2
+}
+
 // pairs returns the runs that have both numbers of the row, ordered by their ratio.
 func (w row) pairs(all results) (list []pair) {
 	for _, runs := range all {
 		for _, r := range runs {
-			own, ok1 := r.value(w.table, cmp.Or(w.own, revokdName), w.metric)
-			other, ok2 := r.value(w.table, w.other, w.metric)
-			if ok1 && ok2 {
-				list = append(list, pair{own, other, r})
+			if p, ok := w.in(r); ok {
+				list = append(list, p)
 			}
 		}
 	}
@@ -54,6 +58,24 @@ func (w row) median(all results) (pair, bool) {
 		slices.Reverse(list)
 	}
 	return list[len(list)/2], true
+}
+
+// plottedTable is the one that the README shows as a plot too.
+var plottedTable = lookupBesideMaps.table
+
+// plottedRun is the run of that plot, and of all rows of its table.
+func plottedRun(all results) (result, bool) {
+	p, ok := lookupBesideMaps.median(all)
+	return p.run, ok
+}
+
+// shown returns the numbers that a page shows for the row.
+func (w row) shown(all results) (pair, bool) {
+	if w.table != plottedTable {
+		return w.median(all)
+	}
+	run, _ := plottedRun(all) // an empty run has no pair
+	return w.in(run)
 }
 
 const (
@@ -90,7 +112,7 @@ func remoteRow(callers int, m metric) row {
 var (
 	lookupBesideRedis = lookupRow(1_000_000, 3, redisName, "Redis `EXISTS` on loopback")
 	lookupBesideMaps  = lookupRow(1_000_000, 3, mapName, "three Go maps")
-	lookupBesideOtter = lookupRow(1_000_000, 1, otterName, "otter, an in-process cache")
+	lookupBesideOtter = lookupRow(1_000_000, 3, otterName, "otter, an in-process cache")
 	rotationRow       = row{
 		what: rotationTable, beside: "a Lua script in Redis",
 		table: rotationTable, metric: throughput, own: rotateByRedis, other: redisName,
@@ -148,7 +170,7 @@ func (g goal) within(ratio, bound float64) bool {
 
 var goals = []goal{
 	{lookupBesideMaps, 0.55, 0.35},
-	{lookupBesideOtter, 1.3, 1},
+	{lookupRow(1_000_000, 1, otterName, "otter"), 1.3, 1},
 	{lookupRow(10_000, 1, mapName, "a Go map"), 3.2, 2.3},
 	{requestRow(goApplication, false), 0.9, 0.67},
 	{requestRow(pythonApplication, false), 0.9, 0.67},

@@ -55,15 +55,17 @@ const notMeasured = "not measured"
 func rowsTable(rows []row, all results) table {
 	t := table{firstNumber: 2}
 	t.add("What", "Compared with", "revokd", "Peer", "revokd is")
+	var runs []result
 	for _, w := range rows {
-		p, ok := w.median(all)
+		p, ok := w.shown(all)
+		runs = append(runs, p.run)
 		if !ok {
 			t.add(w.what, w.beside, "", "", notMeasured)
 			continue
 		}
 		t.add(w.what, w.beside, w.metric.format(p.own), w.metric.format(p.other), verdict(w.metric, p))
 	}
-	return t
+	return t.withSources(all, runs)
 }
 
 // verdict says by which factor revokd wins or loses. Within 5 % it is a tie.
@@ -86,6 +88,7 @@ func verdict(m metric, p pair) string {
 func goalsTable(all results) table {
 	t := table{firstNumber: 2}
 	t.add("Goal: revokd divided by the peer", "Compared with", "Required", "Aim", "Median", "All runs", "Result")
+	var runs []result
 	for _, g := range goals {
 		p, ok := g.median(all)
 		if !ok {
@@ -107,8 +110,9 @@ func goalsTable(all results) table {
 		}
 		t.add(g.what, g.beside, sign+digits(g.required, 3), sign+digits(g.aim, 3),
 			p.formatRatio(), strings.Join(ratios, ", "), outcome)
+		runs = append(runs, p.run)
 	}
-	return t
+	return t.withSources(all, runs)
 }
 
 // figureTables returns the tables of a scenario. A cell has the values of all runs, in their order.

@@ -18,11 +18,22 @@ const (
 	lifetime = 24 * time.Hour
 )
 
-var started = time.Now()
+var (
+	started = time.Now()
+	// cutoff is when the revoked users of a filled store logged out everywhere.
+	cutoff       = started.Add(-30 * time.Second)
+	beforeCutoff = started.Add(-time.Minute)
+)
 
 // shapes are the claims by which a token, a session and a user are revoked. A store with n revocations of k shapes
 // holds id(0) to id(n-1), and id(i) is a value of the claim shapes[i%k].
-var shapes = [...]string{"jti", "sid", "sub"}
+var shapes = [...]string{tokenShape: "jti", sessionShape: "sid", userShape: "sub"}
+
+const (
+	tokenShape = iota
+	sessionShape
+	userShape
+)
 
 // id returns a distinct UUID for each number.
 func id(i int) string {
@@ -57,10 +68,12 @@ func revokedLogin(i, shapes int) login {
 	return l
 }
 
-func (l login) payload() []byte {
+func (l login) payload() []byte { return l.payloadAt(beforeCutoff) }
+
+func (l login) payloadAt(issued time.Time) []byte {
 	return fmt.Appendf(nil, `{"iss":"%s","jti":"%s","sid":"%s","sub":"%s","client_id":"web","tenant_id":"acme",`+
 		`"scope":"openid profile orders","iat":%d,"exp":%d}`,
-		issuer, l[0], l[1], l[2], started.Unix()-60, started.Unix()+3600)
+		issuer, l[0], l[1], l[2], issued.Unix(), started.Unix()+3600)
 }
 
 // token has about 450 bytes.

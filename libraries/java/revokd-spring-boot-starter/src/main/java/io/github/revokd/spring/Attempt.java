@@ -36,6 +36,14 @@ record Attempt(Token token, boolean bearer, Request request, Token earlier) {
         request.authenticated(token);
     }
 
+    /** Voids the run of the application's filter that has called the manager, if any, for a rejected token. */
+    void failed(Throwable error, OwnLogin login) {
+        if (login != null && !bearer && error.getCause() instanceof RevokdException rejection
+                && request.hidden.shows(token.value())) {
+            login.reject(token, rejection);
+        }
+    }
+
     RuntimeException denial(RevokdException denied) {
         return bearer ? ResourceServer.denial(denied) : new BadCredentialsException(denied.publicMessage(), denied);
     }

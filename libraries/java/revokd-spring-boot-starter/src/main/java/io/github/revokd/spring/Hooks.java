@@ -1,7 +1,10 @@
 package io.github.revokd.spring;
 
 import io.github.revokd.Revokd;
+import jakarta.servlet.Filter;
+import java.util.ArrayList;
 import java.util.List;
+import java.util.Set;
 import java.util.function.Supplier;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
@@ -11,11 +14,16 @@ import org.springframework.security.authentication.ReactiveAuthenticationManager
 import org.springframework.security.authentication.ReactiveAuthenticationManagerResolver;
 import org.springframework.security.oauth2.jwt.JwtDecoder;
 import org.springframework.security.oauth2.jwt.ReactiveJwtDecoder;
+import org.springframework.security.web.server.authentication.ServerAuthenticationFailureHandler;
 import org.springframework.security.web.server.authentication.logout.ServerLogoutHandler;
 import org.springframework.util.function.SingletonSupplier;
+import org.springframework.web.server.WebFilter;
 
 /** Puts the check into each verifier of Spring Security that a bean leads to, and the revocation into its logouts. */
 final class Hooks implements BeanPostProcessor {
+    private static final Set<String> EXTENDED = Set.of("BasicAuthenticationFilter", "AuthenticationFilter",
+            "AbstractAuthenticationProcessingFilter", "AbstractPreAuthenticatedProcessingFilter");
+
     private final ConfigurableListableBeanFactory beans;
     private final Supplier<Revokd> revokd; // looked up late, so that it is not made before the other post-processors
 
@@ -61,6 +69,10 @@ final class Hooks implements BeanPostProcessor {
             case "OpaqueTokenIntrospector", "ReactiveOpaqueTokenIntrospector" ->
                 Introspection.proxy(this, verifier, false);
             case "ServerLogoutHandler" -> new WebLogout(this, (ServerLogoutHandler) verifier);
+            case "Filter" -> new OwnFilter(this, (Filter) verifier);
+            case "WebFilter" -> new OwnWebFilter(this, (WebFilter) verifier);
+            case "ServerAuthenticationFailureHandler" ->
+                new OwnWebFilter.Failure((ServerAuthenticationFailureHandler) verifier);
             default -> verifier;
         };
     }
@@ -74,22 +86,46 @@ final class Hooks implements BeanPostProcessor {
                     wrap(part, "introspector");
                 case "JwtIssuerAuthenticationManagerResolver", "JwtIssuerReactiveAuthenticationManagerResolver",
                         "ReactiveAuthenticationManagerAdapter" -> wrap(part, "authenticationManager");
-                case "BearerTokenAuthenticationFilter", "AuthenticationFilter", "AuthenticationWebFilter" ->
+                case "BearerTokenAuthenticationFilter", "AuthenticationFilter" ->
                     wrap(part, "authenticationManagerResolver");
+                case "AuthenticationWebFilter" -> {
+                    wrap(part, "authenticationManagerResolver");
+                    wrap(part, "authenticationFailureHandler");
+                }
                 case "LogoutWebFilter" -> wrap(part, "logoutHandler");
                 case "ProviderManager" -> {
                     list(part, "providers").forEach(this::install);
                     install(Internals.get(part, "parent"));
                 }
                 case "DelegatingReactiveAuthenticationManager" -> list(part, "delegates").forEach(this::install);
-                case "MatcherSecurityWebFilterChain" -> list(part, "filters").forEach(this::install);
+                case "MatcherSecurityWebFilterChain" -> wrapFilters(part, "WebFilter");
                 case "DefaultSecurityFilterChain" -> {
-                    list(part, "filters").forEach(this::install);
+                    wrapFilters(part, "Filter");
                     Logout.install(this, list(part, "filters"));
                 }
                 default -> { }
             }
         }
+    }
+
+    private void wrapFilters(Object chain, String kind) {
+        List<Object> filters = new ArrayList<>(list(chain, "filters"));
+        filters.forEach(this::install);
+        filters.replaceAll(filter -> isOwn(filter) ? checked(kind, filter) : filter);
+        Internals.replace(chain, "filters", (type, old) -> filters);
+    }
+
+    /** Reports whether code of the application may read a token in this filter. Spring finds others by their class. */
+    private static boolean isOwn(Object filter) {
+        List<String> kinds = Internals.kinds(filter);
+        if (kinds.contains("AuthenticationWebFilter") || kinds.contains("ReactorContextWebFilter")) {
+            return !ofSpring(filter) || !ofSpring(Internals.get(filter, "authenticationConverter", "repository"));
+        }
+        return !ofSpring(filter) && (kinds.isEmpty() || kinds.stream().anyMatch(EXTENDED::contains));
+    }
+
+    private static boolean ofSpring(Object part) {
+        return part.getClass().getName().startsWith("org.springframework.");
     }
 
     private void wrap(Object part, String field) {

@@ -8,10 +8,11 @@ import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
 import java.util.Objects;
 import org.springframework.core.Ordered;
+import org.springframework.security.core.Authentication;
 import org.springframework.security.core.context.SecurityContextHolder;
 import org.springframework.web.filter.OncePerRequestFilter;
 
-/** Checks the token that a filter of the application's own has authenticated. */
+/** Checks the user's token if nothing else has, as for a filter outside the chains of Spring Security. */
 final class LastFilter extends OncePerRequestFilter implements Ordered {
     private final Revokd revokd;
 
@@ -28,10 +29,17 @@ final class LastFilter extends OncePerRequestFilter implements Ordered {
     protected void doFilterInternal(HttpServletRequest request, HttpServletResponse response, FilterChain chain)
             throws IOException, ServletException {
         Request shared = Objects.requireNonNullElseGet(Request.OF_THREAD.get(), () -> RevokdFilter.read(request));
-        for (Token token : Logins.unchecked(SecurityContextHolder.getContext().getAuthentication(), shared)) {
+        Authentication user = SecurityContextHolder.getContext().getAuthentication();
+        Logins.warn(user, shared);
+        for (Token token : Logins.unchecked(user, shared)) {
             token.allow(revokd, shared, denied -> denied);
         }
         shared.authenticated(shared.allowed);
-        chain.doFilter(request, response);
+        shared.handling = true;
+        try {
+            chain.doFilter(request, response);
+        } finally {
+            shared.handling = false;
+        }
     }
 }

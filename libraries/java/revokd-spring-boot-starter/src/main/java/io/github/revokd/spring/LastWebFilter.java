@@ -24,6 +24,7 @@ final class LastWebFilter implements WebFilter, Ordered {
     @Override
     public Mono<Void> filter(ServerWebExchange exchange, WebFilterChain chain) {
         return Monos.inRequest(request -> ReactiveSecurityContextHolder.getContext()
+                .doOnNext(security -> Logins.warn(security.getAuthentication(), request))
                 .flatMapIterable(security -> Logins.unchecked(security.getAuthentication(), request))
                 .concatMap(token -> Monos.allow(revokd, token, denied -> denied))
                 .then(Mono.defer(() -> chain.filter(exchange))));

@@ -1,6 +1,7 @@
 package io.github.revokd.spring;
 
 import io.github.revokd.Revokd;
+import io.github.revokd.RevokdException;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import java.util.List;
@@ -26,11 +27,19 @@ record Logout(Hooks hooks, LogoutHandler handlers, List<?> filters) implements L
     }
 
     /** The filter and its event may both lead here. */
-    static void revoke(Revokd revokd, List<Token> tokens) {
+    static void revoke(Revokd revokd, List<Token> found, boolean required) {
         Request request = Request.current();
-        tokens.stream().filter(token -> Token.parse(token.value()) != null && !request.loggedOut.contains(token))
-                .forEach(token -> revokd.logout(token.value()));
-        request.loggedOut = tokens;
+        List<Token> tokens = found.stream()
+                .filter(token -> Token.parse(token.value()) != null && !request.loggedOut.contains(token)).toList();
+        Revocations revocations = new Revocations(tokens, required);
+        for (Token token : tokens) {
+            try {
+                revokd.logout(token.value());
+            } catch (RevokdException.Refused refusal) {
+                revocations.refused(refusal);
+            }
+        }
+        request.loggedOut = found;
     }
 
     @Override
@@ -41,13 +50,24 @@ record Logout(Hooks hooks, LogoutHandler handlers, List<?> filters) implements L
                 .filter(Objects::nonNull).distinct().toList();
         boolean resourceServer = filters.stream().anyMatch(filter -> Internals.kinds(filter).contains(BEARER));
         if (tokens.isEmpty() && !resourceServer) {
-            tokens = user == null ? Logins.inHeader(request) : Logins.tokens(user, request);
+            tokens = Logins.toLogOut(user, request);
         }
-        revoke(hooks.revokd(), tokens);
+        boolean required = user == null || !tokens.isEmpty(); // Otherwise an HTTP session has ended.
+        if (tokens.isEmpty()) {
+            List<Token> sent = Logins.sent(request).toList();
+            if (!resourceServer) {
+                tokens = filters.stream().anyMatch(OwnFilter.class::isInstance) ? Logins.preferHeader(sent, request)
+                        : Logins.inHeader(request);
+            }
+            boolean missed = !tokens.containsAll(sent);
+            Doubt.LOGOUT.warnIf(() -> missed);
+        }
+        revoke(hooks.revokd(), tokens, required);
     }
 
     /** Returns what a filter would authenticate, or null. */
-    private static Object credentials(Object filter, HttpServletRequest http) {
+    private static Object credentials(Object any, HttpServletRequest http) {
+        Object filter = any instanceof OwnFilter own ? own.filter() : any;
         if (!(filter instanceof AuthenticationFilter generic ? generic.getRequestMatcher().matches(http)
                 : Internals.kinds(filter).contains(BEARER))) {
             return null;

@@ -47,6 +47,8 @@ final class Monos {
                 return attempt == null ? verifier.authenticate(sent) : verifier.authenticate(sent)
                         .delayUntil(user -> Mono.justOrEmpty(attempt.unchecked(user))
                                 .flatMap(token -> allow(hooks.revokd(), token, attempt::denial)))
+                        .transformDeferredContextual((user, context) -> user.doOnError(
+                                error -> attempt.failed(error, context.getOrDefault(OwnLogin.class, null))))
                         .doOnNext(user -> attempt.succeeded())
                         .contextWrite(context -> context.put(Request.class, request));
             });

@@ -11,9 +11,13 @@ import java.io.IOException;
 import java.io.PrintWriter;
 import java.io.UncheckedIOException;
 import java.io.Writer;
+import java.util.Set;
 
-/** Writes the library's refusals, and amends the application's own 401 and 403 after a token was rejected. */
+/** Writes the library's refusals, and amends the application's own errors after a token was rejected. */
 final class RefusingResponse extends HttpServletResponseWrapper {
+    /** What handlers answer that count on a token. */
+    private static final Set<Integer> WITHOUT_TOKEN = Set.of(SC_BAD_REQUEST, SC_NOT_FOUND, SC_INTERNAL_SERVER_ERROR);
+
     private final Request request;
     private final Runnable addCors;
     private volatile boolean replaced; // The application goes on to write the body of its 401, which is discarded.
@@ -51,7 +55,7 @@ final class RefusingResponse extends HttpServletResponseWrapper {
 
     @Override
     public void setStatus(int status) {
-        if (hidesOutage(status)) {
+        if (hidesCause(status)) {
             refuseAndCommit();
         } else {
             addCorsIfRejected(status);
@@ -61,7 +65,7 @@ final class RefusingResponse extends HttpServletResponseWrapper {
 
     @Override
     public void sendError(int status) throws IOException {
-        if (hidesOutage(status)) {
+        if (hidesCause(status)) {
             refuseAndCommit();
         } else {
             addCorsIfRejected(status);
@@ -71,7 +75,7 @@ final class RefusingResponse extends HttpServletResponseWrapper {
 
     @Override
     public void sendError(int status, String message) throws IOException {
-        if (hidesOutage(status)) {
+        if (hidesCause(status)) {
             refuseAndCommit();
         } else {
             addCorsIfRejected(status);
@@ -85,7 +89,7 @@ final class RefusingResponse extends HttpServletResponseWrapper {
             return;
         }
         try {
-            refuse(Refusal.of(request.rejected));
+            refuse(Refusal.of(request.missed == null ? request.rejected : request.missed));
             replaced = true;
             flushBuffer();
         } catch (IOException error) {
@@ -99,8 +103,9 @@ final class RefusingResponse extends HttpServletResponseWrapper {
         }
     }
 
-    private boolean hidesOutage(int status) {
-        return denies(status) && request.rejected instanceof RevokdException.Unknown;
+    private boolean hidesCause(int status) {
+        return denies(status) ? request.rejected instanceof RevokdException.Unknown
+                : request.missed != null && WITHOUT_TOKEN.contains(status);
     }
 
     private static boolean denies(int status) {

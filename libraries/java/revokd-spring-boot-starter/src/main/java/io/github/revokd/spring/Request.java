@@ -14,8 +14,17 @@ final class Request {
     final String after;
     /** The header Authorization, or null. */
     final String authorization;
-    /** Returns the values of all headers, and the query. */
+    /** Returns the values of all headers but Referer, and the query. */
     final Supplier<Stream<String>> sent;
+    final Hidden hidden = new Hidden();
+    /** Whether a filter of the application's own has set the user. */
+    volatile boolean ownLogin;
+    /** The tokens that have passed behind that filter. It may have verified any of them. */
+    volatile List<Token> active = List.of();
+    /** Whether the request is behind the last filter. */
+    volatile boolean handling;
+    /** Why a token is hidden that the handler has asked for, or null. It explains a failure of that handler. */
+    volatile RevokdException missed;
     /** The token that has passed last, or null. */
     volatile Token allowed;
     /** The token that has passed {@link RevokdFilter#accepts} last, or null. */
@@ -45,6 +54,18 @@ final class Request {
     /** Returns the first token that has authenticated a user, or null. A controller may verify others later. */
     Token login() {
         return login;
+    }
+
+    /** Notes that the application asks for a text that may be hidden. A logout must not find none in an outage. */
+    void miss(String text) {
+        RevokdException reason = handling ? hidden.reason(text) : null;
+        if (reason == null) {
+            return;
+        }
+        missed = ownLogin ? null : reason;
+        if (reason.temporary()) {
+            throw reason;
+        }
     }
 
     void authenticated(Token token) {

@@ -61,7 +61,7 @@ public class RevokdAutoConfiguration {
         @ConditionalOnClass(LogoutHandler.class)
         ApplicationListener<LogoutSuccessEvent> revokdLogoutListener(Revokd revokd) {
             // HttpServletRequest.logout() does not pass the logout filter.
-            return event -> Logout.revoke(revokd, Logins.tokens(event.getAuthentication(), Request.current()));
+            return event -> Logout.revoke(revokd, Logins.toLogOut(event.getAuthentication(), Request.current()), true);
         }
     }
 

@@ -22,8 +22,9 @@ public final class RevokdFilter extends OncePerRequestFilter implements Ordered,
 
     /**
      * Reports whether a verified token is active, for an authentication filter of the application's own. If not, let
-     * the request go on without a user, so that public routes such as the sign-in page still work. If the verdict was
-     * unknown and the application then answers 401 or 403, the status becomes 503: an outage logs nobody out.
+     * the request go on without a user, so that public routes such as the sign-in page still work. They do not see
+     * the token. If the verdict was unknown and the application then answers 401 or 403, the status becomes 503: an
+     * outage logs nobody out.
      *
      * @throws RevokdException.Unknown only in a request that has not passed this filter
      */
@@ -39,6 +40,7 @@ public final class RevokdFilter extends OncePerRequestFilter implements Ordered,
             if (rejected instanceof RevokdException.Unknown && Request.OF_THREAD.get() == null) {
                 throw rejected;
             }
+            request.hidden.add(new Token(token), rejected);
             return false;
         }
     }
@@ -47,6 +49,7 @@ public final class RevokdFilter extends OncePerRequestFilter implements Ordered,
         return new Request(Collections.list(request.getHeaders(Revokd.AFTER)), request.getHeader("Authorization"),
                 () -> Stream.concat(Stream.ofNullable(request.getQueryString()),
                         Collections.list(request.getHeaderNames()).stream()
+                                .filter(name -> !name.equalsIgnoreCase("Referer"))
                                 .flatMap(name -> Collections.list(request.getHeaders(name)).stream())));
     }
 
@@ -72,9 +75,9 @@ public final class RevokdFilter extends OncePerRequestFilter implements Ordered,
         RefusingResponse refusing = new RefusingResponse(response, shared, () -> Cors.add(context, request, response));
         Request.OF_THREAD.set(shared);
         try {
-            chain.doFilter(request, refusing);
+            chain.doFilter(new HidingRequest(request, shared), refusing);
         } catch (ServletException | RuntimeException error) {
-            Refusal refusal = response.isCommitted() ? null : Refusal.of(error);
+            Refusal refusal = response.isCommitted() ? null : Refusal.of(shared.missed == null ? error : shared.missed);
             if (refusal == null) {
                 throw error;
             }

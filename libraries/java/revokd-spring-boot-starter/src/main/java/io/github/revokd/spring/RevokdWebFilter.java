@@ -33,7 +33,7 @@ public final class RevokdWebFilter implements WebFilter, Ordered {
 
     private static Stream<String> sent(ServerHttpRequest http) {
         List<String> values = new ArrayList<>();
-        http.getHeaders().forEach((name, ofName) -> values.addAll(ofName));
+        http.getHeaders().forEach((name, all) -> values.addAll(name.equalsIgnoreCase("Referer") ? List.of() : all));
         return Stream.concat(values.stream(), Stream.ofNullable(http.getURI().getQuery()));
     }
 

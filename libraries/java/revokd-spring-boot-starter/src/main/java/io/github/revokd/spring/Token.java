@@ -9,10 +9,17 @@ import java.util.Base64;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+import java.util.stream.Stream;
 import org.springframework.util.StringUtils;
 
 /** A verified token. It has claims only if a node cannot read its value. This class needs no jar of Spring Security. */
 record Token(String value, Map<String, Object> claims, String keyId) {
+    private static final Pattern ESCAPE = Pattern.compile("%([2-7]\\p{XDigit})");
+    /** Begins as a JSON object does in Base64. */
+    private static final Pattern WORD = Pattern.compile("e(?:y[JA]|w[ok0])[\\w.-]+");
+
     Token(String value) {
         this(value, null, null);
     }
@@ -29,6 +36,18 @@ record Token(String value, Map<String, Object> claims, String keyId) {
         } catch (IllegalArgumentException notBase64) {
             return null;
         }
+    }
+
+    /** Finds the signed JWTs in a header or a query. Nobody has verified them. */
+    static Stream<Token> findAll(String text) {
+        return WORD.matcher(unescape(text)).results().map(word -> parse(word.group()))
+                .filter(token -> token != null && token.signed());
+    }
+
+    /** Unlike URLDecoder, it takes any text. */
+    static String unescape(String text) {
+        return ESCAPE.matcher(text).replaceAll(
+                escape -> Matcher.quoteReplacement(Character.toString(Integer.parseInt(escape.group(1), 16))));
     }
 
     /** Reports whether the value is a JWS. Spring's Jwt cannot tell: it has the inner header of a nested token. */

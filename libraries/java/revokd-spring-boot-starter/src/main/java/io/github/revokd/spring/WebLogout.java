@@ -1,5 +1,7 @@
 package io.github.revokd.spring;
 
+import io.github.revokd.RevokdException;
+import java.util.List;
 import org.springframework.security.core.Authentication;
 import org.springframework.security.web.server.WebFilterExchange;
 import org.springframework.security.web.server.authentication.logout.ServerLogoutHandler;
@@ -11,9 +13,17 @@ record WebLogout(Hooks hooks, ServerLogoutHandler handlers) implements ServerLog
     @Override
     public Mono<Void> logout(WebFilterExchange exchange, Authentication user) {
         return Monos.inRequest(request -> {
-            Flux<Token> tokens = Flux.fromIterable(Logins.tokens(user, request));
-            return handlers.logout(exchange, user).thenMany(tokens).filter(token -> Token.parse(token.value()) != null)
-                    .flatMap(token -> Monos.of(hooks.revokd().logoutAsync(token.value()))).then();
+            List<Token> tokens = Logins.toLogOut(user, request).stream()
+                    .filter(token -> Token.parse(token.value()) != null).toList();
+            if (tokens.isEmpty() && request.rejected instanceof RevokdException.Unknown unknown) {
+                return Mono.error(unknown);
+            }
+            Doubt.LOGOUT.warnIf(() -> tokens.isEmpty() && !Logins.sent(request).allMatch(request.hidden::rejected));
+            Revocations revocations = new Revocations(tokens, true);
+            return handlers.logout(exchange, user).thenMany(Flux.fromIterable(tokens))
+                    .concatMap(token -> Monos.of(hooks.revokd().logoutAsync(token.value())).onErrorResume(
+                            RevokdException.Refused.class, why -> Mono.fromRunnable(() -> revocations.refused(why))))
+                    .then();
         });
     }
 }

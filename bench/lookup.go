@@ -94,17 +94,13 @@ func (l lookups) measureOnCluster(ctx context.Context, r *rig, redis *redisServe
 	case lookupTable(largeStore, len(shapes)):
 		return l.compare(ctx, r, withWriter, stores)
 	case lookupTable(smallStore, len(shapes)): // the cache misses of a large store would hide the staleness clock
-		return r.scope(func(r *rig) error { return l.compareWithSingleNode(ctx, r, stores) })
+		return l.compareWithSingleNode(ctx, r, stores)
 	}
 	return nil
 }
 
 func (l lookups) compareWithSingleNode(ctx context.Context, r *rig, stores []store) error {
-	n, err := r.filledNode(ctx, l.count, l.kinds)
-	if err != nil {
-		return err
-	}
-	single, err := r.replicaStore(ctx, singleName, []*node{n})
+	single, err := r.singleNodeStore(ctx, l.count, l.kinds)
 	if err != nil {
 		return err
 	}

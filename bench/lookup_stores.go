@@ -15,16 +15,15 @@ import (
 )
 
 const (
-	mapName    = "map"
-	otterName  = "otter"
-	singleName = "revokd on a single node"
+	mapName   = "map"
+	otterName = "otter"
 )
 
 // store gives the verdict for a token, and revokes a token by its id.
 type store struct {
 	name   string
 	check  func(*probe) revocation.Status
-	revoke func(id string) error // nil for Redis, which is measured without a writer
+	revoke func(id string) error // nil if the store is measured without a writer
 }
 
 func statusOf(revoked bool) revocation.Status {
@@ -43,12 +42,12 @@ func (r *rig) storesInMemory(ctx context.Context, nodes []*node, count, kinds in
 	if err != nil {
 		return nil, err
 	}
-	replica, err := r.replicaStore(ctx, revokdName, nodes)
+	replica, err := r.replicaStore(ctx, nodes)
 	return []store{replica, <-maps, caches}, err
 }
 
-// replicaStore is a Go client that knows all nodes as voters. With a single voter, checks skip the staleness clock.
-func (r *rig) replicaStore(ctx context.Context, name string, nodes []*node) (store, error) {
+// replicaStore is a Go client that knows all nodes as voters.
+func (r *rig) replicaStore(ctx context.Context, nodes []*node) (store, error) {
 	c, err := r.openClient(ctx, nodes[0])
 	if err != nil {
 		return store{}, err
@@ -57,7 +56,7 @@ func (r *rig) replicaStore(ctx context.Context, name string, nodes []*node) (sto
 		return store{}, fmt.Errorf("the client knows %d voters of %d", got, len(nodes))
 	}
 	return store{
-		name:   name,
+		name:   revokdName,
 		check:  func(p *probe) revocation.Status { return c.Check(p.claims).Status },
 		revoke: func(id string) error { return revokeByID(ctx, c, id) },
 	}, nil

@@ -31,6 +31,11 @@ func TestFilledStores(t *testing.T) {
 		case !errors.Is(err, errMissing):
 			return err
 		}
+		single, err := r.singleNodeStore(t.Context(), count, len(shapes))
+		if err != nil {
+			return err
+		}
+		testVerdicts(t, single, count)
 		for _, s := range stores {
 			testVerdicts(t, s, count)
 			if err := s.writeFor(t.Context(), 3*time.Millisecond); err != nil {

@@ -110,7 +110,7 @@ func (r *reader) inLoop(_ context.Context, span time.Duration) (sample, error) {
 	return sample{latencies, map[metric]float64{throughput: float64(perSecond.Load())}}, err
 }
 
-// withPauses is a turn that spins for a millisecond between checks. The CPU caches stay warm, but not the vector units.
+// withPauses is a turn that spins for a millisecond between checks, as a service does that is busy with other work.
 func (r *reader) withPauses(_ context.Context, span time.Duration) (sample, error) {
 	began := time.Now()
 	latencies, err := r.timeWhile(func() bool {

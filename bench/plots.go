@@ -86,7 +86,7 @@ func lookupPlot(r result) string {
 	stores := distinct(times, func(f figure) string { return f.Subject })
 	bottom := top + step*float64(len(stores))
 	s := newSVG(int(bottom)+52, plottedTable, r)
-	s.text(16, 44, `fill="#555"`, "The dot and the figure are p50, and the line ends at p99. "+r.Machine.Hardware+".")
+	s.text(16, 44, `fill="#555"`, "p50, with a line to p99. On "+r.Machine.Hardware+".")
 	for exponent := low; exponent <= high; exponent++ {
 		at := math.Pow(10, exponent)
 		s.line(x(at), top, x(at), bottom, gridGrey, 1)

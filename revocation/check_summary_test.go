@@ -2,6 +2,7 @@ package revocation
 
 import (
 	"fmt"
+	"math"
 	"testing"
 	"time"
 )
@@ -57,6 +58,47 @@ func TestSummary(t *testing.T) {
 		if v := table.Check(s.claims, summaryNow+2000); s.clears(2*time.Second) || v.Status != Revoked {
 			t.Errorf("after the revocation of %s the token is cleared, or %s", revoked, v.Status)
 		}
+	}
+}
+
+// A summary clears a token beside an older cutoff of its user, by the time of issue that the settings give it.
+func TestSummaryPassesCutoff(t *testing.T) {
+	const issued = summaryNow - 600_000
+	for name, tt := range map[string]struct {
+		settings Settings
+		iat      string
+		passes   int64 // the latest cutoff at which the summary clears, relative to issued
+	}{
+		"plain":            {Settings{}, `,"iat":1799999400`, 0},
+		"ages out":         {Settings{AgesOut: true}, `,"iat":1799999400`, 0},
+		"fraction":         {Settings{}, `,"iat":1799999400.5`, 0},
+		"backdated":        {Settings{Backdated: time.Second}, `,"iat":1799999400`, 1000},
+		"dated by its exp": {Settings{OneDate: true, LifetimeWithoutIAT: time.Hour}, "", 0},
+		"undated":          {Settings{OneDate: true}, "", math.MinInt64},
+	} {
+		table := newTable(t, Policy{Together: true, Default: tt.settings})
+		write(t, table, Request{Action: Unblock, Match: match(t, "sub=u")}, summaryNow)
+		s := summarized{Table: table, claims: claims(t, `{"sub":"u","exp":1800003000`+tt.iat+"}")}
+		s.sampled.First(s.claims)
+		for _, after := range []int64{-60_000, -1, 0, 1, 501, 1000, 1001, 60_000} {
+			write(t, table, Request{Match: match(t, "sub=u"), IssuedBefore: issued + after}, summaryNow)
+			table.Summarize(s.claims, summaryNow, &s.summary)
+			v := table.Check(s.claims, summaryNow)
+			if got := s.clears(0); got != (after <= tt.passes) || got && v.Status != Active {
+				t.Errorf("%s, cutoff at %d ms: cleared: %v, and %s", name, after, got, v.Status)
+			}
+		}
+	}
+}
+
+// A token that comes before its iat gets a summary with its time of issue as soon as that has passed.
+func TestSummaryOfEarlyToken(t *testing.T) {
+	s := summarize(t, withShapes(t), "", time.Hour)
+	write(t, s.Table, Request{Match: match(t, "sub=u"), IssuedBefore: summaryNow}, summaryNow)
+	s.Summarize(s.claims, summaryNow-50, &s.summary)
+	s.Summarize(s.claims, summaryNow, &s.summary)
+	if !s.clears(0) {
+		t.Error("not cleared")
 	}
 }
 

@@ -208,10 +208,17 @@ func immutable(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(
 // strict is base64url (RFC 7515, section 2) that accepts only the canonical encoding of each value.
 var strict = base64.RawURLEncoding.Strict()
 
+// unverifiedHeaders is apart from the caches of the verifiers, from which forged tokens must not evict anything.
+var unverifiedHeaders = headers{seed: maphash.MakeSeed()}
+
 func parse(raw string) (*parsed, error) {
-	p := &parsed{memory: new(memory)}
+	known := unverifiedHeaders.slot(raw)
+	p := &parsed{header: known.Load(), memory: new(memory)}
 	if err := p.read(raw); err != nil {
 		return nil, err
+	}
+	if known.Load() != p.header {
+		known.Store(p.header)
 	}
 	return p, nil
 }

@@ -56,6 +56,7 @@ func TestCacheChangesNothing(t *testing.T) {
 			for _, want := range []string{
 				"service cleared", "service active", "service revoked", "service unknown", "service invalid",
 				"node cleared", "node active", "node revoked", "node unknown", "node expired",
+				"check cleared", "check active", "check revoked", "check unknown",
 			} {
 				if _, ok := w.seen.Load(want); !ok {
 					t.Errorf("no answer was %q", want)
@@ -126,9 +127,19 @@ func newWorld(t *testing.T, seed uint64) *world {
 		}))
 		v.now = w.clock.Now
 		w.verifiers = append(w.verifiers, v.tokens)
-		return askService(v)
+		return askService(v.Verify)
 	}
-	w.ways = []way{{"node", onNode(w.verifiers[0]), onNode(w.verifiers[1])}, {"service", inService(0), inService(-1)}}
+	byCheck := func(bytes int64) ask {
+		cache := token.NewSummaries(bytes)
+		return askService(func(ctx context.Context, raw string, after ...string) (context.Context, error) {
+			return check(ctx, w.client, cache, raw, after)
+		})
+	}
+	w.ways = []way{
+		{"check", byCheck(1 << 20), byCheck(0)},
+		{"node", onNode(w.verifiers[0]), onNode(w.verifiers[1])},
+		{"service", inService(0), inService(-1)},
+	}
 	w.fetchKeys()
 	for i := range w.tokens {
 		w.issue(i)
@@ -149,9 +160,9 @@ func askNode(c *service.Checker) ask {
 	}
 }
 
-func askService(v *Verifier) ask {
+func askService(verify func(context.Context, string, ...string) (context.Context, error)) ask {
 	return func(ctx context.Context, raw string, after []string) (string, bool) {
-		ctx, err := v.Verify(ctx, raw, after...)
+		ctx, err := verify(ctx, raw, after...)
 		switch {
 		case lacksKey(err):
 			return "no key", false
@@ -163,7 +174,11 @@ func askService(v *Verifier) ask {
 			return "invalid " + err.Error(), false
 		}
 		cleared, user := requestOf(ctx).parsed.Load() == nil, User(ctx)
-		return fmt.Sprint("active ", user, Claims(ctx).Lookup(revocation.HeaderKID), Claims(ctx).Lookup("jti")), cleared
+		var payload json.RawMessage
+		err = Decode(ctx, &payload) // before Claims, which parses the token
+		c := Claims(ctx)
+		return fmt.Sprint("active ", user, string(payload), err,
+			c.Lookup(revocation.HeaderKID), c.Lookup("token.sha256"), c.Lookup("jti")), cleared
 	}
 }
 
@@ -235,6 +250,15 @@ func (w *world) story() {
 			w.write(revocation.Request{Match: matchOf("jti", w.tokens[i].Load().claims["jti"]), ExpiresAt: soon()})
 		})
 	}
+	// Cutoffs move up to the time of issue of cached tokens, and then past it.
+	for _, after := range []int64{-60_000, 0, 1} {
+		w.change(func() {
+			for i := len(w.tokens) / 2; i < len(w.tokens); i++ {
+				cutoff := w.clock.Now().Truncate(time.Minute).UnixMilli() + after
+				w.write(revocation.Request{Match: matchOf("sub", w.tokens[i].Load().claims["sub"]), IssuedBefore: cutoff})
+			}
+		})
+	}
 	w.change(func() { w.toggleKey(0) })
 	w.change(func() { w.toggleKey(0) })
 	// The clock goes back to before the nbf of cached tokens.
@@ -282,6 +306,8 @@ func (w *world) issue(i int) {
 	kid := fmt.Sprint("k", key)
 	header := fmt.Sprintf(`{"alg":"HS256","kid":%q}`, kid)
 	switch w.serial % 24 {
+	case 3:
+		c["iat"] = float64(now) + 0.5
 	case 5:
 		header = `{"alg":"HS256"}`
 	case 7:
@@ -407,5 +433,25 @@ func TestCachedTokenOnNode(t *testing.T) {
 	q.Parse = true
 	if a := c.Check(t.Context(), q); a.Token == nil || a.Token.Payload != claims {
 		t.Errorf("the token was not parsed: %+v", a.Token)
+	}
+}
+
+// Check believes its caller about the signature. A verifier must not believe Check.
+func TestCheckVerifiesNothing(t *testing.T) {
+	w := newWorld(t, 0)
+	now := time.Now().Unix()
+	claims := fmt.Sprintf(`{"sub":"alice","iat":%d,"exp":%d}`, now-60, now+600)
+	forged := sign(jwt.SigningMethodHS256, secretOf(1), `{"alg":"HS256"}`, claims)
+	v := must(New(w.client, Config{Secret: secretOf(2)}))
+	for cleared := false; !cleared; { // the client first takes a sample
+		cleared = requestOf(must(Check(t.Context(), w.client, forged))).parsed.Load() == nil
+		if _, err := v.Verify(t.Context(), forged); !errors.Is(err, token.ErrSignature) {
+			t.Fatalf("after Check: %v", err)
+		}
+	}
+	other := newWorld(t, 0)
+	other.write(revocation.Request{Match: matchOf("sub", "alice")})
+	if _, err := Check(t.Context(), other.client, forged); !errors.Is(err, client.ErrRevoked) {
+		t.Errorf("the client of a cluster that has revoked the token: %v", err)
 	}
 }

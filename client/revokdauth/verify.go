@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/revokd/revokd/client"
@@ -82,7 +81,7 @@ func (v *Verifier) Verify(ctx context.Context, raw string, after ...string) (con
 		ctx = client.WithAfter(ctx, after...)
 	}
 	r := &request{Context: ctx, client: v.client}
-	waits := client.After(ctx) != "" // only the full check waits for the writes that consistency tokens name
+	waits := r.waits()
 	found := e.Find(v.now().UnixMilli())
 	if found && !waits && v.clears(&e) {
 		r.cached = e.Cached()
@@ -111,28 +110,6 @@ func (v *Verifier) Verify(ctx context.Context, raw string, after ...string) (con
 
 func (v *Verifier) clears(e *token.Entry) bool {
 	return v.host.Clears(e.Summary, v.freshness).Status == revocation.Active
-}
-
-// Check is [Verifier.Verify] for a service whose own middleware has verified the token. It does not look at the
-// signature, the issuer or the audience, so raw must be exactly the string that was verified. In golang-jwt that is
-// Token.Raw.
-//
-// The middleware must also require exp, refuse refresh tokens, and accept each key only under its own kid. Check
-// believes the kid, and whoever has stolen a revoked key can write another one, or none.
-func Check(ctx context.Context, c *client.Client, raw string, after ...string) (context.Context, error) {
-	if raw == "" {
-		return ctx, ErrNoToken
-	}
-	raw = strings.Clone(raw) // some servers reuse the memory of a header
-	t, err := token.ReadUnverified(raw)
-	if err != nil {
-		return ctx, invalid(err)
-	}
-	if err := setUser(client.InsideHost(c), t); err != nil {
-		return ctx, err
-	}
-	r := &request{Context: client.WithAfter(ctx, after...), client: c}
-	return r.check(raw, t)
 }
 
 var (

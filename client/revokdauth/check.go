@@ -1,0 +1,54 @@
+package revokdauth
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/revocation"
+	"github.com/revokd/revokd/token"
+)
+
+// summaries is the cache of [Check]. All clients can share it, because a summary is void for any other replica.
+var summaries = sync.OnceValue(func() token.Summaries { return token.NewSummaries(defaultCacheBytes) })
+
+// Check is [Verifier.Verify] for a service whose own middleware has verified the token. It does not look at the
+// signature, the issuer or the audience, so raw must be exactly the string that was verified. In golang-jwt that is
+// Token.Raw.
+//
+// The middleware must also require exp, refuse refresh tokens, and accept each key only under its own kid. Check
+// believes the kid, and whoever has stolen a revoked key can write another one, or none.
+//
+// Check caches the hashes of the tokens in use, in at most 32 MiB for the process. It caches no verdict.
+func Check(ctx context.Context, c *client.Client, raw string, after ...string) (context.Context, error) {
+	return check(ctx, c, summaries(), raw, after)
+}
+
+func check(
+	ctx context.Context, c *client.Client, cache token.Summaries, raw string, after []string,
+) (context.Context, error) {
+	if raw == "" {
+		return ctx, ErrNoToken
+	}
+	raw = strings.Clone(raw) // some servers reuse the memory of a header
+	host, now := client.InsideHost(c), time.Now().UnixMilli()
+	summary, cached := cache.Find(raw, now)
+	r := &request{Context: client.WithAfter(ctx, after...), client: c, cached: cached}
+	if !r.waits() && host.Clears(summary, host.Freshness()).Status == revocation.Active {
+		return r, nil
+	}
+	t, err := token.ReadUnverified(raw)
+	if err != nil {
+		return ctx, invalid(err)
+	}
+	renewed := host.Summarize(t.Claims, summary) // before setUser, for the reason given in Verify
+	if err := setUser(host, t); err != nil {
+		return ctx, err
+	}
+	if renewed != summary {
+		cache.Keep(raw, now, t, renewed)
+	}
+	return r.check(raw, t)
+}

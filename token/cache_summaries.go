@@ -1,0 +1,29 @@
+package token
+
+import (
+	"github.com/revokd/revokd/revocation"
+)
+
+// Summaries caches what a check needs of tokens that somebody else verifies. No [Verifier] can read it, and it hands
+// out no [Entry], so nothing in it can count as a verified signature. For revokd's own packages only.
+type Summaries struct{ cache *cache }
+
+// NewSummaries returns a cache that grows on demand up to the given size. For revokd's own packages only.
+func NewSummaries(bytes int64) Summaries { return Summaries{newCache(bytes)} }
+
+// Find returns what Keep has stored for exactly this token, or a void summary. now is in Unix milliseconds.
+func (s Summaries) Find(raw string, now int64) (revocation.Summary, Cached) {
+	var e Entry
+	e.locate(s.cache, raw)
+	e.Find(now)
+	return e.Summary, e.Cached()
+}
+
+// Keep stores the summary and t.User until the token expires. t is the result of [ReadUnverified] for raw.
+func (s Summaries) Keep(raw string, now int64, t *Token, summary revocation.Summary) {
+	var e Entry
+	e.locate(s.cache, raw)
+	e.Find(now)
+	e.Summary, e.record.ends = summary, endOf(t.Claims, 0)
+	e.Keep(t)
+}

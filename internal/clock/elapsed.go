@@ -19,12 +19,22 @@ type Elapsed struct {
 	until atomic.Int64 // monotonic time at which the wall clock is read again
 
 	// The cached result of Recent, and the CPU's cycle counter when it was computed.
-	shown  atomic.Int64
-	read   atomic.Uint64
-	counts bool // clock is the system clock, so Recent can use the cycle counter
+	shown   atomic.Int64
+	read    atomic.Uint64
+	skew    atomic.Int64 // a result of machine.glance from before both clocks were last compared
+	machine machine      // clock, if that is the system clock
 
 	mu   sync.Mutex
 	high time.Duration // wall-minus-monotonic offset that is already accounted for; guarded by mu
+}
+
+// machine is what the system clock offers beyond [Clock].
+type machine interface {
+	// glance makes no system call. It returns Mono without the suspends that nobody has noticed yet, and the offset of
+	// the wall clock from a clock that stops during them.
+	glance() (mono, skew time.Duration)
+	// noticeSuspends makes glance and Mono include all suspends so far.
+	noticeSuspends()
 }
 
 const (
@@ -37,9 +47,7 @@ const (
 // NewElapsed returns an Elapsed that reads c.
 func NewElapsed(c Clock) *Elapsed {
 	e := &Elapsed{clock: c}
-	if _, ok := c.(interface{ system() }); ok {
-		e.counts = fewCycles > 0
-	}
+	e.machine, _ = c.(machine)
 	e.high, _ = e.readClocks()
 	e.shown.Store(int64(e.Mono()))
 	e.read.Store(cycles())
@@ -60,6 +68,11 @@ func (e *Elapsed) Mono() time.Duration {
 	if int64(mono) < e.until.Load() {
 		return mono + time.Duration(e.extra.Load())
 	}
+	return e.compare()
+}
+
+// compare adds to e.extra what the wall clock has gained on the monotonic one, and returns the result of Mono.
+func (e *Elapsed) compare() time.Duration {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	ahead, now := e.readClocks()
@@ -78,17 +91,31 @@ func (e *Elapsed) Mono() time.Duration {
 // Recent is like [Elapsed.Mono], but may return a value cached up to a millisecond ago, by the CPU's cycle counter.
 // Reading a clock costs as much as the rest of a token check; reading the counter costs a fraction of that.
 func (e *Elapsed) Recent() time.Duration {
-	if !e.counts {
+	if e.machine == nil {
 		return e.Mono()
 	}
 	now := cycles()
 	if now-e.read.Load() < fewCycles {
 		return time.Duration(e.shown.Load())
 	}
-	mono := e.Mono()
+	mono := e.glance()
 	// Only ever raise the cached value, so that a caller preempted since its read does not publish an old time.
 	for shown := e.shown.Load(); shown < int64(mono) && !e.shown.CompareAndSwap(shown, int64(mono)); shown = e.shown.Load() {
 	}
 	e.read.Store(now)
+	return mono
+}
+
+// glance is Mono without its system call and its lock, which a caller pays each time if it comes once a millisecond. A
+// suspend or a pause moves the wall clock alone, so there is none to account for while the skew stays the same.
+func (e *Elapsed) glance() time.Duration {
+	known := time.Duration(e.skew.Load()) // first, so that the offsets below include what it stands for
+	mono, skew := e.machine.glance()
+	if (skew - known).Abs() < lookEvery {
+		return mono + time.Duration(e.extra.Load())
+	}
+	e.machine.noticeSuspends()
+	mono = e.compare()
+	e.skew.Store(int64(skew))
 	return mono
 }

@@ -9,12 +9,9 @@ import (
 // to count short-lived records on a machine of any speed. It can only make records live longer; deadlines and
 // staleness go on as usual. The zero Holder holds nothing. It is safe for concurrent use.
 type Holder struct {
-	systemClock
+	system
 	at atomic.Pointer[time.Time]
 }
-
-// systemClock is an alias, because a field called system would hide the marker method of that name.
-type systemClock = system
 
 // Hold keeps the time by which records expire from passing at, until Release.
 func (h *Holder) Hold(at time.Time) { h.at.Store(new(at.Round(0))) }

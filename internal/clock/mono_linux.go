@@ -9,9 +9,6 @@ import (
 
 type system struct{}
 
-// system is a marker method by which NewElapsed recognizes the system clock and types that embed it.
-func (system) system() {}
-
 func (system) Now() time.Time { return time.Now() }
 
 // suspendEvery is how often Mono checks whether the machine was suspended. Checking more often would gain nothing,
@@ -35,6 +32,14 @@ func (system) Mono() time.Duration {
 	}
 	return time.Duration(now + suspended.offset.Load())
 }
+
+func (system) glance() (mono, skew time.Duration) {
+	now := time.Now()
+	run := now.Sub(started)
+	return run + time.Duration(suspended.offset.Load()), time.Duration(now.UnixNano()) - run
+}
+
+func (system) noticeSuspends() { lookSuspended() }
 
 // lookSuspended updates the offset and returns the time of the runtime's clock.
 func lookSuspended() (now int64) {

@@ -6,11 +6,16 @@ import "time"
 
 type system struct{}
 
-// system is a marker method by which NewElapsed recognizes the system clock and types that embed it.
-func (system) system() {}
-
 func (system) Now() time.Time { return time.Now() }
 
 func (system) Mono() time.Duration { return time.Since(started) }
+
+func (system) glance() (mono, skew time.Duration) {
+	now := time.Now()
+	mono = now.Sub(started)
+	return mono, time.Duration(now.UnixNano()) - mono
+}
+
+func (system) noticeSuspends() {}
 
 var started = time.Now()

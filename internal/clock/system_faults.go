@@ -14,14 +14,21 @@ func System() Clock { return shifted{} }
 
 type shifted struct{ system }
 
-func (s shifted) Now() time.Time {
-	shift := faults.Value("clock")
-	if shift == "" {
-		return s.system.Now()
+func (s shifted) Now() time.Time { return s.system.Now().Add(shift()) }
+
+func (s shifted) glance() (mono, skew time.Duration) {
+	mono, skew = s.system.glance()
+	return mono, skew + shift()
+}
+
+func shift() time.Duration {
+	text := faults.Value("clock")
+	if text == "" {
+		return 0
 	}
-	by, err := time.ParseDuration(shift)
+	by, err := time.ParseDuration(text)
 	if err != nil {
 		panic("clock: the fault clock is " + err.Error()) // package faults has validated the value
 	}
-	return s.system.Now().Add(by)
+	return by
 }

@@ -27,12 +27,13 @@ type Claims struct {
 	origin bool // iat is missing, and orig_iat stands in for it
 	shared bool // others is shared with the original of this copy; clone it before a write
 
-	known   [knownNames]Value
-	ranks   [placeTenant + 1]uint8 // preference rank of the fallback claim (user_id for sub, say) in known; 0: none
-	times   Value                  // iat and exp in one number: see tokenTimes
-	others  []claim                // sorted by name once parsed or set
-	elems   []Value                // the elements of all array claims
-	expKind string                 // why exp could not be read, for errors
+	ranks  [placeTenant + 1]uint8 // preference rank of the fallback claim (user_id for sub, say) in known; 0: none
+	others []claim                // sorted by name once parsed or set
+	known  [knownNames]Value
+
+	times   Value   // iat and exp in one number: see tokenTimes
+	elems   []Value // the elements of all array claims
+	expKind string  // why exp could not be read, for errors
 }
 
 type claim struct {

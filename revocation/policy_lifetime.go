@@ -106,7 +106,7 @@ func (s *Settings) dated(c *Claims) bool {
 // plain returns the largest exp - iat, in milliseconds, for the fast path of [route.checkLifetime]. It returns
 // math.MinInt64, which disables that path, if other settings matter too.
 func (s *Settings) plain() int64 {
-	if s.AgesOut || s.Backdated != 0 || len(s.Earlier) > 0 || s.MaxSessionLifetime < s.MaxTokenLifetime {
+	if s.Backdated != 0 || len(s.Earlier) > 0 || s.MaxSessionLifetime < s.MaxTokenLifetime {
 		return math.MinInt64
 	}
 	return s.MaxTokenLifetime.Milliseconds()

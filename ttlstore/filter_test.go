@@ -1,8 +1,10 @@
 package ttlstore
 
 import (
+	"math/rand/v2"
 	"sync"
 	"testing"
+	"unsafe"
 )
 
 // Neighbouring shards write to the line between them at the same time, each under its own lock. A wrong owner rarely loses a key, but the race detector
@@ -63,5 +65,54 @@ func TestWritersRenewFilter(t *testing.T) {
 		if s.renewals.Load() == 0 {
 			t.Errorf("%d shards: %d renewals", shards, s.renewals.Load())
 		}
+	}
+}
+
+// MayHaveEach agrees with MayHave, in a filter so full that many keys lack only one bit.
+func TestMayHaveEach(t *testing.T) {
+	words := make([]uint64, 37*lineWords)
+	f, r := &Filter{base: unsafe.Pointer(&words[0]), lines: 37}, rand.New(rand.NewPCG(1, 2))
+	for range 150 * f.lines {
+		f.add(r.Uint64())
+	}
+	seen := map[uint8]bool{}
+	for round := range 50_000 {
+		keys, n := [4]uint64{r.Uint64(), r.Uint64(), r.Uint64(), r.Uint64()}, round%5
+		var want uint8
+		for i, hi := range keys[:n] {
+			if f.MayHave(hi) {
+				want |= 1 << i
+			}
+		}
+		if got := f.MayHaveEach(&keys, n); got != want {
+			t.Fatalf("%x: %04b, want %04b", keys[:n], got, want)
+		}
+		seen[want] = true
+	}
+	if len(seen) != 16 {
+		t.Errorf("only %d of 16 results occurred", len(seen))
+	}
+}
+
+// HasHiFunc asks about every item with the high half, and believes none during a write.
+func TestHasHiFunc(t *testing.T) {
+	s := newStore(t, Config{Shards: 1})
+	const hi, items = 7, 3 * perBucket
+	for lo := range uint64(items) {
+		if err := put(s, Key{hi, lo}, 10, 1, false, 0); err != nil {
+			t.Fatal(err)
+		}
+	}
+	asked := 0
+	none := func([3]uint64) bool { asked++; return false }
+	if s.HasHiFunc(hi, none) || asked != items {
+		t.Errorf("found an item, or asked about %d of %d", asked, items)
+	}
+	seq := &s.tables[0].Load().seq
+	seq.Add(1)
+	during := s.HasHiFunc(hi, none)
+	seq.Add(1)
+	if between := s.HasHiFunc(hi, func([3]uint64) bool { seq.Add(2); return false }); !during || !between {
+		t.Errorf("during a write: %v; with a write between two reads: %v", during, between)
 	}
 }

@@ -30,7 +30,7 @@
 //
 // A Verifier caches the tokens that it has accepted, so that their next requests need neither parsing nor a signature
 // check. It caches no verdict. Revocations, expiry, staleness, consistency tokens and removed keys count for each
-// request, exactly as without the cache.
+// request, exactly as without the cache. [Check] has a separate cache, which only saves the parsing.
 //
 // # Goroutines
 //

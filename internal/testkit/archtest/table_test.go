@@ -222,8 +222,8 @@ var libraries = []library{
 		"internal/audit node internal/app token internal/cli/ cluster revokdtest",
 	},
 	{
-		"golang.org/x/sys", "BSD-3-Clause", "CLOCK_BOOTTIME, memory outside the heap, TCP_INQ, statx, and Windows",
-		"internal/clock journal ttlstore internal/platform internal/rawsock",
+		"golang.org/x/sys", "BSD-3-Clause", "CLOCK_BOOTTIME, memory outside the heap, AVX2, TCP_INQ, statx, and Windows",
+		"internal/clock journal revocation ttlstore internal/platform internal/rawsock",
 	},
 	{"golang.org/x/text", "BSD-3-Clause", "accents in one piece and in two", "revocation"},
 	{"golang.org/x/time", "BSD-3-Clause", "how often an issuer is asked for its keys, what one writer may write, and how many strangers are recorded", "token internal/admission internal/service internal/front/"},

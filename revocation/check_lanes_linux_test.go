@@ -1,0 +1,21 @@
+package revocation
+
+import (
+	"os"
+	"syscall"
+	"testing"
+)
+
+// No kernel reads beyond a string: here the pages before and after it cannot be read.
+func TestLanesAtPageEnds(t *testing.T) {
+	size := os.Getpagesize()
+	all, err := syscall.Mmap(-1, 0, 3*size, syscall.PROT_NONE, syscall.MAP_ANON|syscall.MAP_PRIVATE)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer syscall.Munmap(all)
+	if err := syscall.Mprotect(all[size:2*size], syscall.PROT_READ|syscall.PROT_WRITE); err != nil {
+		t.Fatal(err)
+	}
+	compareKernels(t, all[size:2*size])
+}

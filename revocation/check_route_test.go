@@ -96,7 +96,7 @@ func TestPlainSettings(t *testing.T) {
 	}{
 		"defaults":        {func(*Settings) {}, true},
 		"one date":        {func(s *Settings) { s.OneDate = true }, true},
-		"ages out":        {func(s *Settings) { s.AgesOut = true }, false},
+		"ages out":        {func(s *Settings) { s.AgesOut = true }, true},
 		"backdated":       {func(s *Settings) { s.Backdated = time.Minute }, false},
 		"short sessions":  {func(s *Settings) { s.MaxSessionLifetime = time.Hour }, false},
 		"earlier limits":  {func(s *Settings) { s.Earlier = []Limit{{t0, time.Hour, time.Hour}} }, false},
@@ -110,6 +110,7 @@ func TestPlainSettings(t *testing.T) {
 			t.Errorf("%s: plain is %v", name, got)
 		}
 		times := []int64{0, t0 - 25*hour, t0 - 24*hour, t0 - 2*hour, t0 - minute, t0, t0 + minute, t0 + 23*hour, t0 + 24*hour, t0 + 1000*24*hour}
+		times = append(times, t0-24*hour-1, t0-1) // a token that ages out gets no slack
 		for _, iat := range times {
 			for _, exp := range times {
 				claims := new(Claims)

@@ -94,7 +94,7 @@ func lookupPlot(r result) string {
 	}
 	s.text((left+right)/2, bottom+38, alignMiddle, "Latency on a logarithmic scale: lower is better")
 	labels := map[string]string{
-		revokdName: "revokd, Go client", mapName: "three Go maps", otterName: "otter", redisName: "Redis on loopback",
+		revokdName: "revokd, Go client", mapName: "3 Go maps", otterName: "otter", redisName: "Redis on loopback",
 	}
 	for i, store := range stores {
 		y, colour, font := top+step*(float64(i)+0.5), "#888", `font-size="14"`

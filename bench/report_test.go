@@ -53,8 +53,8 @@ func TestPublishedFiguresAgree(t *testing.T) {
 // A row whose names no scenario writes would never be measured.
 func TestEveryRowHasFigures(t *testing.T) {
 	all, rows := publishedResults(t), slices.Clone(pageRows)
-	for _, g := range goals {
-		rows = append(rows, g.row)
+	for _, b := range slices.Concat(goals...) {
+		rows = append(rows, b.row)
 	}
 	for _, w := range rows {
 		if len(w.pairs(all)) == 0 {
@@ -190,7 +190,8 @@ func TestGoals(t *testing.T) {
 	}{
 		{rate, 0.59, "**missed**"},
 		{rate, 0.6, "reached"},
-		{rate, 0.95, "aim reached"},
+		{rate, 0.95, "reached"},
+		{rate, 1, "aim reached"},
 		{latency, 1.71, "**missed**"},
 		{latency, 1.7, "reached"},
 		{latency, 1, "aim reached"},
@@ -199,6 +200,15 @@ func TestGoals(t *testing.T) {
 		if len(lines) != 2 || lines[1][len(lines[1])-1] != c.want {
 			t.Errorf("%s at %g: %q, want %s", c.row.what, c.ratio, lines[1:], c.want)
 		}
+	}
+}
+
+func TestGoalBesideTwoPeers(t *testing.T) {
+	all := runsOf(lookupBesideMaps, 1, 2)
+	all["writes"][0].add(lookupBesideOtter.table, otterName, p50, 1)
+	got, want := goalsTable(all).lines[1][4:], []string{"0.5; 1", "0.5; 1", "reached; **missed**"}
+	if !slices.Equal(got, want) {
+		t.Errorf("%q, want %q", got, want)
 	}
 }
 

@@ -83,8 +83,12 @@ const (
 	besideFsync    = "Redis, `appendfsync always`"
 )
 
-func lookupRow(count, kinds int, other, beside string) row {
-	table := lookupTable(count, kinds)
+func lookupRow(count, kinds int, w workload, other string) row {
+	table := lookupTable(count, kinds) + w.suffix
+	beside := map[string]string{
+		mapName: counted(kinds, "Go map"), otterName: "otter, an in-process cache",
+		redisName: "Redis `MGET` on loopback", singleName: singleName,
+	}[other]
 	return row{what: table + ", p50", beside: beside, table: table, metric: p50, other: other}
 }
 
@@ -110,10 +114,11 @@ func remoteRow(callers int, m metric) row {
 }
 
 var (
-	lookupBesideRedis = lookupRow(1_000_000, 3, redisName, "Redis `EXISTS` on loopback")
-	lookupBesideMaps  = lookupRow(1_000_000, 3, mapName, "three Go maps")
-	lookupBesideOtter = lookupRow(1_000_000, 3, otterName, "otter, an in-process cache")
-	rotationRow       = row{
+	lookupBesideRedis  = lookupRow(largeStore, 3, inLoop, redisName)
+	lookupBesideMaps   = lookupRow(largeStore, 3, inLoop, mapName)
+	lookupBesideOtter  = lookupRow(largeStore, 3, inLoop, otterName)
+	lookupBesideSingle = lookupRow(smallStore, 3, withPauses, singleName)
+	rotationRow        = row{
 		what: rotationTable, beside: "a Lua script in Redis",
 		table: rotationTable, metric: throughput, own: rotateByRedis, other: redisName,
 	}
@@ -124,6 +129,13 @@ var pageRows = []row{
 	lookupBesideRedis,
 	lookupBesideMaps,
 	lookupBesideOtter,
+	lookupRow(largeStore, 3, withWriter, mapName),
+	lookupRow(smallStore, 3, inLoop, mapName),
+	lookupRow(smallStore, 3, withPauses, mapName),
+	lookupBesideSingle,
+	lookupRow(smallStore, 3, afterSleep, mapName),
+	lookupRow(largeStore, 1, inLoop, otterName),
+	lookupRow(smallStore, 1, inLoop, mapName),
 	{
 		what: bloomTable + ", " + blockedName, beside: libraryName + ", which `Filter` clients use",
 		table: bloomTable, metric: mean, own: blockedName, other: libraryName,
@@ -150,47 +162,51 @@ var pageRows = []row{
 // readmeRows are those that the README repeats.
 var readmeRows = []row{
 	lookupBesideRedis,
-	lookupBesideOtter,
+	lookupBesideMaps,
 	requestRow(goApplication, true),
 	propagationRow(fastPropagation, p50, redisName),
 }
 
-// goal bounds the ratio of revokd's number to the other one: from below for throughput, else from above.
-type goal struct {
+// bound limits the ratio of revokd's number to the other one: from below for throughput, else from above.
+type bound struct {
 	row
 	required, aim float64
 }
 
-func (g goal) within(ratio, bound float64) bool {
-	if g.metric == throughput {
-		return ratio >= bound
+func (b bound) within(ratio, limit float64) bool {
+	if b.metric == throughput {
+		return ratio >= limit
 	}
-	return ratio <= bound
+	return ratio <= limit
 }
 
+// goal bounds one figure of revokd, beside one or more peers.
+type goal []bound
+
 var goals = []goal{
-	{lookupBesideMaps, 0.55, 0.35},
-	{lookupRow(1_000_000, 1, otterName, "otter"), 1.3, 1},
-	{lookupRow(10_000, 1, mapName, "a Go map"), 3.2, 2.3},
-	{requestRow(goApplication, false), 0.9, 0.67},
-	{requestRow(pythonApplication, false), 0.9, 0.67},
-	{requestRow(nodeApplication, false), 0.9, 0.67},
-	{requestRow(javaApplication, false), 0.9, 0.67},
-	{remoteRow(1, p50), 2.5, 1.3},
-	{remoteRow(manyCallers, throughput), 0.6, 0.9},
-	{propagationRow(slowPropagation, p50, redisName), 1.25, 1},
-	{propagationRow(slowPropagation, p50, natsName), 1.1, 0.9},
-	{propagationRow(fastPropagation, p50, redisName), 1.7, 1.1},
-	{propagationRow(fastPropagation, p50, natsName), 1.55, 0.95},
-	{propagationRow(fastPropagation, cpu, redisName), 2.3, 1.7},
-	{propagationRow(fastPropagation, cpu, natsName), 0.95, 0.7},
-	{propagationRow(lossTable(5), p99, redisName), 0.12, 0.03},
-	{propagationRow(lossTable(20), p99, redisName), 0.08, 0.02},
-	{propagationRow(blockedTable, slowest, limitName), 1, 1},
-	{propagationRow(slowRelease, p50, previousName), 1.15, 1},
-	{propagationRow(fastRelease, cpu, previousName), 1.05, 1},
-	{writesRow(1, 1), 0.4, 0.6},
-	{writesRow(1, manyCallers), 0.55, 0.8},
-	{writesRow(3, manyCallers), 0.6, 0.9},
-	{rotationRow, 1, 1},
+	{{lookupBesideMaps, 0.75, 0.4}, {lookupBesideOtter, 0.75, 0.4}},
+	{{lookupRow(smallStore, 3, inLoop, mapName), 0.85, 0.6}, {lookupRow(smallStore, 3, inLoop, otterName), 1.25, 0.9}},
+	{{lookupRow(largeStore, 1, inLoop, mapName), 0.9, 0.7}, {lookupRow(largeStore, 1, inLoop, otterName), 1.1, 0.9}},
+	{{lookupBesideSingle, 1.3, 1.3}},
+	{{requestRow(goApplication, false), 0.9, 0.67}},
+	{{requestRow(pythonApplication, false), 0.9, 0.67}},
+	{{requestRow(nodeApplication, false), 0.9, 0.67}},
+	{{requestRow(javaApplication, false), 0.9, 0.67}},
+	{{remoteRow(1, p50), 2.5, 1.3}},
+	{{remoteRow(manyCallers, throughput), 0.6, 0.9}},
+	{{propagationRow(slowPropagation, p50, redisName), 1.25, 1}},
+	{{propagationRow(slowPropagation, p50, natsName), 1.1, 0.9}},
+	{{propagationRow(fastPropagation, p50, redisName), 1.7, 1}},
+	{{propagationRow(fastPropagation, p50, natsName), 1.55, 0.95}},
+	{{propagationRow(fastPropagation, cpu, redisName), 2.3, 1.7}},
+	{{propagationRow(fastPropagation, cpu, natsName), 0.95, 0.7}},
+	{{propagationRow(lossTable(5), p99, redisName), 0.12, 0.03}},
+	{{propagationRow(lossTable(20), p99, redisName), 0.08, 0.02}},
+	{{propagationRow(blockedTable, slowest, limitName), 1, 1}},
+	{{propagationRow(slowRelease, p50, previousName), 1.15, 1}},
+	{{propagationRow(fastRelease, cpu, previousName), 1.05, 1}},
+	{{writesRow(1, 1), 0.4, 0.6}},
+	{{writesRow(1, manyCallers), 0.55, 1}},
+	{{writesRow(3, manyCallers), 0.6, 1}},
+	{{rotationRow, 1, 1}},
 }

@@ -90,29 +90,46 @@ func goalsTable(all results) table {
 	t.add("Goal: revokd divided by the peer", "Compared with", "Required", "Aim", "Median", "All runs", "Result")
 	var runs []result
 	for _, g := range goals {
-		p, ok := g.median(all)
+		p, ok := g[0].median(all)
 		if !ok {
 			continue
 		}
-		sign, outcome := "≤ ", "**missed**"
-		if g.metric == throughput {
-			sign = "≥ "
+		cells := g[0].cells(all)
+		for _, b := range g[1:] {
+			for i, cell := range b.cells(all) {
+				cells[i] += "; " + cell
+			}
 		}
-		switch {
-		case g.within(p.ratio(), g.aim):
-			outcome = "aim reached"
-		case g.within(p.ratio(), g.required):
-			outcome = "reached"
-		}
-		var ratios []string
-		for _, p := range g.pairs(all) {
-			ratios = append(ratios, p.formatRatio())
-		}
-		t.add(g.what, g.beside, sign+digits(g.required, 3), sign+digits(g.aim, 3),
-			p.formatRatio(), strings.Join(ratios, ", "), outcome)
+		t.add(append([]string{g[0].what}, cells...)...)
 		runs = append(runs, p.run)
 	}
 	return t.withSources(all, runs)
+}
+
+// cells are those of goalsTable after the first, or none without figures.
+func (b bound) cells(all results) []string {
+	p, ok := b.median(all)
+	if !ok {
+		return nil
+	}
+	sign, outcome := "≤ ", "**missed**"
+	if b.metric == throughput {
+		sign = "≥ "
+	}
+	switch {
+	case b.within(p.ratio(), b.aim):
+		outcome = "aim reached"
+	case b.within(p.ratio(), b.required):
+		outcome = "reached"
+	}
+	var ratios []string
+	for _, p := range b.pairs(all) {
+		ratios = append(ratios, p.formatRatio())
+	}
+	return []string{
+		b.beside, sign + digits(b.required, 3), sign + digits(b.aim, 3),
+		p.formatRatio(), strings.Join(ratios, ", "), outcome,
+	}
 }
 
 // figureTables returns the tables of a scenario. A cell has the values of all runs, in their order.

@@ -2,6 +2,7 @@ package io.github.revokd;
 
 import static org.junit.jupiter.api.Assertions.assertAll;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertLinesMatch;
 
 import io.github.revokd.spring.RevokdFilter;
 import jakarta.servlet.Filter;
@@ -13,7 +14,9 @@ import java.net.URLClassLoader;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.function.ObjIntConsumer;
+import java.util.logging.Logger;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Tag;
@@ -37,6 +40,7 @@ import org.springframework.security.core.context.SecurityContextHolder;
 import org.springframework.security.core.context.SecurityContextImpl;
 import org.springframework.security.web.SecurityFilterChain;
 import org.springframework.security.web.authentication.UsernamePasswordAuthenticationFilter;
+import org.springframework.security.web.context.HttpSessionSecurityContextRepository;
 import org.springframework.security.web.server.SecurityWebFilterChain;
 import org.springframework.security.web.server.authentication.AuthenticationWebFilter;
 import org.springframework.security.web.server.context.ServerSecurityContextRepository;
@@ -99,7 +103,7 @@ class OwnFilterTest {
                     .map(place -> place.replace("Bearer ", ""));
         }
 
-        @GetMapping({"/me", "/public/login"})
+        @GetMapping({"/me", "/public/login", "/public/signOut", "/public/log-out"})
         void me() { }
 
         @GetMapping("/public/refresh")
@@ -125,6 +129,9 @@ class OwnFilterTest {
                 browser = new Browser(app.getEnvironment().getProperty("local.server.port", Integer.class));
                 assertAll(filters.stream().flatMap(by -> Stream.of("Authorization", "X-Auth-Token", "Cookie", "query")
                         .map(place -> () -> logOut(by, place))));
+                if (filters.contains("accepts")) {
+                    warnings();
+                }
                 besideOtherTokens();
                 fake.outage();
                 assertEquals(200, browser.me("eye.of.tiger"), "what is no JWT stays in the process");
@@ -144,6 +151,8 @@ class OwnFilterTest {
             FakeRevokd.Outage outage = fake.outage();
             try (outage) {
                 List.of("GET /me", "GET /public/refresh", "POST /logout").forEach(route -> expect.accept(route, 503));
+                List.of("GET /public/signOut", "GET /public/log-out", "DELETE /public/login")
+                        .forEach(route -> expect.accept(route, 503));
             }
             expect.accept("POST /logout", 302);
             expect.accept("GET /me", 401);
@@ -154,6 +163,16 @@ class OwnFilterTest {
             if (by.equals("accepts") && place.equals("X-Auth-Token")) {
                 expect.accept("GET /public/read", 401);
             }
+        }
+
+        private void warnings() {
+            List<String> log = new CopyOnWriteArrayList<>();
+            Logger logger = Logger.getLogger("revokd");
+            logger.setFilter(line -> log.add(line.getMessage()));
+            assertEquals(200, browser.call("GET /me?session=1", Node.sign()).statusCode());
+            assertEquals(302, browser.status("POST /logout", "Cookie", "theme=dark"));
+            logger.setFilter(null);
+            assertLinesMatch(List.of(".*STATELESS.*", ".*Path.*"), log);
         }
 
         private void besideOtherTokens() {
@@ -209,6 +228,10 @@ class OwnFilterTest {
                         .ifPresent(token -> SecurityContextHolder.getContext().setAuthentication(ANN));
                 if (SecurityContextHolder.getContext().getAuthentication() == ANN) {
                     ((HttpServletResponse) response).setHeader("Renewed", "a new token");
+                }
+                if (request.getParameter("session") != null) {
+                    new HttpSessionSecurityContextRepository()
+                            .saveContext(SecurityContextHolder.getContext(), request, (HttpServletResponse) response);
                 }
                 chain.doFilter(request, response);
             };

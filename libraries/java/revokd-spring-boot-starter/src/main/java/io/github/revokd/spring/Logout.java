@@ -61,6 +61,7 @@ record Logout(Hooks hooks, LogoutHandler handlers, List<?> filters) implements L
             }
             boolean missed = !tokens.containsAll(sent);
             Doubt.LOGOUT.warnIf(() -> missed);
+            Doubt.EMPTY_LOGOUT.warnIf(() -> user == null && sent.isEmpty());
         }
         revoke(hooks.revokd(), tokens, required);
     }

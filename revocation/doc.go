@@ -59,7 +59,7 @@
 //	record*       the stored form: records and their join, matches, shapes
 //	fingerprint*  the keyed hash of a match: SipHash, the key ring, searches by fingerprint
 //	table*        the live records: merging, the copy-on-write view of the shapes, scans and listings
-//	check*        the read path: probes, SIMD lanes, the effect of each rule, verdicts, Explain, partial tables, summaries
+//	check*        the read path: probes, lanes, the effect of each rule, verdicts, Explain, partial tables, summaries
 //	plan*         the write path: from a request to revocations, their spellings and timestamps
 //	parts*        auxiliary records: tries, exemptions, wildcard markers, withdrawals; start with parts.go
 //	warn*         warnings about a write, from the tokens seen so far; dry runs

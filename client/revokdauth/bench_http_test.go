@@ -98,7 +98,8 @@ func golangJWT(secret []byte, c *client.Client, next http.Handler) http.Handler 
 	parser := jwt.NewParser(jwt.WithValidMethods([]string{"HS256"}))
 	key := func(*jwt.Token) (any, error) { return secret, nil }
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		t, err := parser.ParseWithClaims(strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "), &userClaims{}, key)
+		raw := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
+		t, err := parser.ParseWithClaims(raw, &userClaims{}, key)
 		if err != nil {
 			w.WriteHeader(http.StatusUnauthorized)
 			return

@@ -255,7 +255,8 @@ func (w *world) story() {
 		w.change(func() {
 			for i := len(w.tokens) / 2; i < len(w.tokens); i++ {
 				cutoff := w.clock.Now().Truncate(time.Minute).UnixMilli() + after
-				w.write(revocation.Request{Match: matchOf("sub", w.tokens[i].Load().claims["sub"]), IssuedBefore: cutoff})
+				user := w.tokens[i].Load().claims["sub"]
+				w.write(revocation.Request{Match: matchOf("sub", user), IssuedBefore: cutoff})
 			}
 		})
 	}

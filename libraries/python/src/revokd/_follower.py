@@ -1,6 +1,7 @@
 """The thread that hears of changes at once, and calls the watchers back. No verdict is wrong without it."""
 
 import random
+import sys
 import threading
 import time
 from collections.abc import Callable
@@ -17,6 +18,12 @@ _IDLE = 60.0  # seconds without checks and watchers after which the thread ends
 _MIN_PAUSE, _MAX_PAUSE = 0.05, 2.0
 
 
+def _before_uwsgi_forks() -> bool:
+    """uWSGI forks without Python's hooks. Its workers may hang if another thread is running then."""
+    uwsgi = sys.modules.get("uwsgi")
+    return uwsgi is not None and hasattr(uwsgi, "mule_id") and uwsgi.worker_id() == uwsgi.mule_id() == 0
+
+
 class Follower:
     def __init__(self, process: Process) -> None:
         self.process = process
@@ -30,7 +37,7 @@ class Follower:
 
     def start(self) -> None:
         with self.process.lock:
-            if self.running or self._closed or _clock.now() < self._retry_at:
+            if self.running or self._closed or _clock.now() < self._retry_at or _before_uwsgi_forks():
                 return
             self.running = True
         try:

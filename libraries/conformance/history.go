@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"regexp"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -183,9 +184,10 @@ func (h *history) judgeLater(tokens []*oracle.Token) error {
 // judge compares the library's verdicts with the model's. A wrong verdict fails at once; Unknown is retried.
 func (h *history) judge(tokens []*oracle.Token) error {
 	for _, i := range h.random.Perm(len(tokens)) {
-		question := oracle.Question{Token: tokens[i]}
+		// A library sends no signature, so a node cannot tell the key of a token without kid.
+		question := oracle.Question{Token: tokens[i], NoKey: tokens[i].Claims[oracle.KeyClaim] == nil}
 		want := h.model.Ask(question)
-		got, err := h.verdict(tokens[i])
+		got, err := h.verdict(tokens[i], want.Unknown)
 		switch {
 		case err != nil:
 			return err
@@ -193,6 +195,7 @@ func (h *history) judge(tokens []*oracle.Token) error {
 			h.count.active++
 		case got.Verdict == "revoked" && want.Revoked:
 			h.count.revoked++
+		case got.Verdict == "unknown" && want.Unknown:
 		default:
 			direct, _ := h.check(h.running()[0], tokens[i].Text, h.after) // only for the report
 			text := fmt.Sprintf("the library says %s, the model %v and Check %s\ntoken %v", got.Verdict, want, direct, tokens[i])
@@ -205,11 +208,11 @@ func (h *history) judge(tokens []*oracle.Token) error {
 	return nil
 }
 
-// verdict repeats a check until the verdict is not Unknown.
-func (h *history) verdict(t *oracle.Token) (r reply, err error) {
+// verdict repeats a check until the verdict is not Unknown, or with needsKey until only the key id is missing.
+func (h *history) verdict(t *oracle.Token, needsKey bool) (r reply, err error) {
 	never := until(func() error {
 		r, err = h.library.do("check", object{"token": t.Text})
-		if err != nil || r.Verdict != "unknown" {
+		if err != nil || r.Verdict != "unknown" || needsKey && strings.Contains(r.Message, "key_id") {
 			return nil
 		}
 		return cmp.Or(h.library.pass(retry), fmt.Errorf("the verdict stays unknown: %s\ntoken %v", r.Message, t))

@@ -118,7 +118,7 @@ export class Checker {
 
   /** Lets the state see the own writes now, or an outage would find the whole cache void. */
   async seeWrites(): Promise<void> {
-    if (this.pending.size > 0) await this.sync([], '', 0).catch(() => undefined);
+    if (this.pending.size > 0 && this.state.entries.size > 0) await this.sync([], '', 0).catch(() => undefined);
   }
 
   /** Makes a node the current one. Its first healthy answer then replaces the state. */

@@ -146,8 +146,8 @@ test('with a pending write, each silent call begins at another node', async () =
   const fetch = async (to) => (to.endsWith('/sync') ? new Promise(() => ports.push(new URL(to).port)) : done());
   const edge = new Edge({ url: 'http://127.0.0.1:1,127.0.0.1:2', fetch, timeoutMs: 100, settleMs: 0 });
   await edge.revoke('a.b.c');
-  const firsts = [ports.splice(0)[0]]; // the write's own sync
-  for (let i = 0; i < 2; i++) {
+  const firsts = [];
+  for (let i = 0; i < 3; i++) {
     await assert.rejects(edge.ready(0), UnknownError);
     firsts.push(ports.splice(0)[0]);
   }
@@ -165,7 +165,6 @@ test('writes say what was meant', async (t) => {
       reason: 'REASON_PASSWORD_CHANGED',
       options: { ack: 'ACK_LEVEL_ALL' },
     },
-    { run: '', position: 0, after: [receipt.after] },
   ]);
   assert.deepEqual([receipt.outcome, receipt.notes], ['revoked', [{ kind: 'odd', message: 'a note' }]]);
   assert.deepEqual(log, ['revokd: odd: a note']);
@@ -328,7 +327,7 @@ test('close waits for a running write, and refuses a new one', async (t) => {
   await assert.rejects(revokd.logout('d.e.f'), /closed/);
   await closed;
   await new Promise(setImmediate);
-  assert.deepEqual([outcome, calls.length], ['revoked', 2]);
+  assert.deepEqual([outcome, calls.length], ['revoked', 1]);
 });
 
 test('ready waits for a fresh answer, or rejects with the cause', async (t) => {

@@ -101,7 +101,7 @@ class Process:
 
     async def confirm(self, driver: Driver) -> None:
         """Fetches what the writes have changed. Otherwise no cached verdict would count in an outage that follows."""
-        if self.writes:
+        if self.writes and self.memory.entries:
             await self.sync(driver, [], driver.clock.now() + self.settings.timeout)
 
     def move(self, node: int) -> None:

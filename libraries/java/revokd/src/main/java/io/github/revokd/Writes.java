@@ -73,7 +73,8 @@ final class Writes {
 
     /** Fetches what a write has changed, and gives other processes the time to hear of it. */
     void settle() {
-        if (state.pending.count > 0) { // Otherwise no cached verdict would count in an outage that follows.
+        // Otherwise no cached verdict would count in an outage that follows.
+        if (state.pending.count > 0 && state.memory.count() > 0) {
             state.sync(List.of());
         }
         if (state.settings.standIn() == null) {

@@ -20,7 +20,7 @@ const (
 // measureBloom gives both filters the same keys, and each the size that a node gives it.
 func measureBloom(ctx context.Context, r *rig) error {
 	count := uint64(r.scaled(1_000_000))
-	library, err := bloom.FromSize(16*count, 11) // as in internal/view
+	library, err := bloom.FromSize(16*count, 11) // as in internal/shared/view
 	if err != nil {
 		return err
 	}

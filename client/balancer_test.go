@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/app/edge"
-	"github.com/revokd/revokd/internal/platform"
-	"github.com/revokd/revokd/internal/transport"
+	"github.com/revokd/revokd/internal/shared/platform"
+	"github.com/revokd/revokd/internal/shared/transport"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )

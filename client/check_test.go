@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/revocation"
 )
 

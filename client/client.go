@@ -16,10 +16,10 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/clock"
-	"github.com/revokd/revokd/internal/inside"
-	"github.com/revokd/revokd/internal/transport"
-	"github.com/revokd/revokd/internal/view"
+	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/transport"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 	"github.com/revokd/revokd/revocation"
 )
@@ -129,7 +129,7 @@ type Client struct {
 // If [Config.OnUnknown] is [Allow] or [DenyAfter], Open also succeeds while no node can be reached, after at most 2 s.
 // The client then connects when it can. Open still fails if a node refuses the client.
 func Open(ctx context.Context, cfg Config) (*Client, error) {
-	hooks, hooked := inside.HooksOf(ctx)
+	hooks, hooked := clientapi.HooksOf(ctx)
 	if hooked {
 		cfg.clock = hooks.Clock
 	}

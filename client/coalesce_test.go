@@ -15,8 +15,8 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/revokd/revokd/internal/clock"
-	"github.com/revokd/revokd/internal/inside"
+	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/shared/clock"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
@@ -60,12 +60,12 @@ func (p *tap) RoundTrip(r *http.Request) (*http.Response, error) {
 // busyClient returns a client whose revocations all join a batch, which waits until release is called or it is full.
 func busyClient(t *testing.T, p *tap) (c *Client, release func()) {
 	t.Helper()
-	hooks := inside.Hooks{Clock: clock.System(), Transport: func(next http.RoundTripper) http.RoundTripper {
+	hooks := clientapi.Hooks{Clock: clock.System(), Transport: func(next http.RoundTripper) http.RoundTripper {
 		p.RoundTripper = next
 		return p
 	}}
 	cfg := Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}}
-	c, err := Open(inside.WithHooks(t.Context(), hooks), cfg)
+	c, err := Open(clientapi.WithHooks(t.Context(), hooks), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,11 +20,11 @@ import (
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/app/edge"
-	"github.com/revokd/revokd/internal/bearer"
-	"github.com/revokd/revokd/internal/clock"
-	"github.com/revokd/revokd/internal/clock/clocktest"
-	"github.com/revokd/revokd/internal/nodeurl"
-	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/clock/clocktest"
+	"github.com/revokd/revokd/internal/shared/pki"
+	"github.com/revokd/revokd/internal/shared/transport/bearer"
+	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
 	"github.com/revokd/revokd/revocation"
 )
 

@@ -11,8 +11,8 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/revokd/revokd/internal/clock"
-	"github.com/revokd/revokd/internal/inside"
+	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/shared/clock"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
@@ -37,10 +37,10 @@ func (g gate) RoundTrip(r *http.Request) (*http.Response, error) {
 func gatedClient(t *testing.T, s *server, log *logbook) (c *Client, release func()) {
 	t.Helper()
 	open := make(chan struct{})
-	hooks := inside.Hooks{Clock: clock.System(), Transport: func(next http.RoundTripper) http.RoundTripper {
+	hooks := clientapi.Hooks{Clock: clock.System(), Transport: func(next http.RoundTripper) http.RoundTripper {
 		return gate{next, open}
 	}}
-	c, err := Open(inside.WithHooks(t.Context(), hooks), Config{Addrs: []string{s.addr}, Logger: log.logger()})
+	c, err := Open(clientapi.WithHooks(t.Context(), hooks), Config{Addrs: []string{s.addr}, Logger: log.logger()})
 	if err != nil {
 		t.Fatal(err)
 	}

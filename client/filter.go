@@ -16,7 +16,7 @@ import (
 
 	"github.com/revokd/revokd/bloom"
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/view"
+	"github.com/revokd/revokd/internal/shared/view"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )

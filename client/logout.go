@@ -9,8 +9,8 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/revokd/revokd/internal/inside"
-	"github.com/revokd/revokd/internal/wire"
+	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -93,13 +93,13 @@ func callLogout[T any](ctx context.Context, c *Client, call func(context.Context
 		}
 		value, err = call(ctx, addr)
 		if connect.CodeOf(err) == connect.CodeUnimplemented {
-			err = connect.NewError(connect.CodeUnavailable, inside.ErrNoLogout)
+			err = connect.NewError(connect.CodeUnavailable, clientapi.ErrNoLogout)
 		}
 		return value, err
 	})
 	if refused, ok := errors.AsType[*connect.Error](o.err); ok && o.addr != "" && isPartial(refused) {
 		// Wait until this replica has the stored part of the logout. The caller gets the node's error in any case.
-		_ = sidecarClient{c}.Await(ctx, inside.Node{Addr: o.addr}, nil, refused.Meta().Values(HeaderAfter))
+		_ = sidecarClient{c}.Await(ctx, clientapi.Node{Addr: o.addr}, nil, refused.Meta().Values(HeaderAfter))
 	}
 	o.hedged = o.hedged && overlapped.Load()
 	if o.err == nil && o.hedged { // the other node may have set a later cutoff
@@ -128,11 +128,11 @@ func (c *Client) loginDelay() time.Duration {
 	return skew + time.Second
 }
 
-func (in sidecarClient) Logout(ctx context.Context, call inside.Call) inside.Outcome {
+func (in sidecarClient) Logout(ctx context.Context, call clientapi.Call) clientapi.Outcome {
 	o := callLogout(ctx, in.c, func(ctx context.Context, addr string) (any, error) {
 		return call(ctx, in.node(addr), func() {})
 	})
-	end := inside.Outcome{Value: o.value, Err: o.err} // Later stays 0: callLogout has waited out any later cutoff
+	end := clientapi.Outcome{Value: o.value, Err: o.err} // Later stays 0: callLogout has waited out any later cutoff
 	if o.addr != "" {
 		end.Node = in.node(o.addr)
 	}

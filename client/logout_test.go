@@ -14,7 +14,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/revokd/revokd/internal/inside"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
@@ -107,7 +107,7 @@ func TestLogoutAtEarlierNodeWithCredentials(t *testing.T) {
 			api := c.service(earlier.Listener.Addr().String())
 			return api.Logout(ctx, connect.NewRequest(&revokdv1.LogoutRequest{}))
 		})
-		if errors.Is(o.err, inside.ErrNoLogout) != lacks || (kindOf(o.err) == "not_allowed") == lacks {
+		if errors.Is(o.err, clientapi.ErrNoLogout) != lacks || (kindOf(o.err) == "not_allowed") == lacks {
 			t.Errorf("%s: %v", limit, o.err)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/revokd/revokd/internal/inside"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
@@ -172,7 +172,7 @@ func TestSyntheticClaimsAreNotReported(t *testing.T) {
 	s := newServerWith(t, "127.0.0.1:0", oneIssuer(24*time.Hour))
 	c := open(t, Config{Addrs: []string{s.addr}})
 	for _, synthetic := range []bool{true, false} {
-		Inside(c).CheckAfter(t.Context(), tokenWith(t, `"jti":"7"`), inside.Freshness{Synthetic: synthetic}, nil)
+		Inside(c).CheckAfter(t.Context(), tokenWith(t, `"jti":"7"`), clientapi.Freshness{Synthetic: synthetic}, nil)
 		c.report(t.Context(), s.addr, false)
 		if report := s.node.Report().Seen; (report == nil) != synthetic {
 			t.Errorf("synthetic %v: %s", synthetic, report)

@@ -11,7 +11,7 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/revokd/revokd/internal/transport"
+	"github.com/revokd/revokd/internal/shared/transport"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 

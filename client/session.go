@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/clock"
-	"github.com/revokd/revokd/internal/exchange"
-	"github.com/revokd/revokd/internal/version"
-	"github.com/revokd/revokd/internal/view"
+	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/transport/exchange"
+	"github.com/revokd/revokd/internal/shared/version"
+	"github.com/revokd/revokd/internal/shared/view"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )

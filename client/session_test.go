@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/internal/version"
+	"github.com/revokd/revokd/internal/shared/version"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )

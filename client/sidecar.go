@@ -5,19 +5,19 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/revokd/revokd/internal/clock"
-	"github.com/revokd/revokd/internal/inside"
+	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/shared/clock"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
 
 // Inside exposes the client's internals to revokd sidecar, which answers in place of a node. It is only for revokd's
 // own packages, and its result may change with every release. The client must be in [Full] mode.
-func Inside(c *Client) inside.Client { return sidecarClient{c} }
+func Inside(c *Client) clientapi.Client { return sidecarClient{c} }
 
 type sidecarClient struct{ c *Client }
 
-func levelOf(f inside.Freshness) Freshness {
+func levelOf(f clientapi.Freshness) Freshness {
 	switch {
 	case f.All:
 		return All
@@ -28,7 +28,7 @@ func levelOf(f inside.Freshness) Freshness {
 }
 
 func (in sidecarClient) CheckAfter(
-	ctx context.Context, claims *revocation.Claims, f inside.Freshness, after []string,
+	ctx context.Context, claims *revocation.Claims, f clientapi.Freshness, after []string,
 ) revocation.Verdict {
 	c, o := in.c, CheckOptions{Freshness: levelOf(f), MaxStaleness: f.MaxStaleness, synthetic: f.Synthetic}
 	if len(after) == 0 || !c.initialized.Load() {
@@ -74,19 +74,19 @@ func (in sidecarClient) Attached(l *revocation.Lookup) revocation.Attached {
 
 func (in sidecarClient) Policy() *revocation.Policy { return in.c.data.Load().table.Policy() }
 
-func (in sidecarClient) Write(ctx context.Context, call inside.Call) inside.Outcome {
+func (in sidecarClient) Write(ctx context.Context, call clientapi.Call) clientapi.Outcome {
 	return in.callNodes(ctx, writing, call)
 }
 
-func (in sidecarClient) Read(ctx context.Context, call inside.Call) inside.Outcome {
+func (in sidecarClient) Read(ctx context.Context, call clientapi.Call) clientapi.Outcome {
 	return in.callNodes(ctx, reading, call)
 }
 
-func (in sidecarClient) callNodes(ctx context.Context, m retryPolicy, call inside.Call) inside.Outcome {
+func (in sidecarClient) callNodes(ctx context.Context, m retryPolicy, call clientapi.Call) clientapi.Outcome {
 	o := callNodes(ctx, in.c, m, func(ctx context.Context, addr string, alive func()) (any, error) {
 		return call(ctx, in.node(addr), alive)
 	})
-	end := inside.Outcome{Value: o.value, Err: o.err}
+	end := clientapi.Outcome{Value: o.value, Err: o.err}
 	if o.addr != "" {
 		end.Node = in.node(o.addr)
 	}
@@ -96,18 +96,18 @@ func (in sidecarClient) callNodes(ctx context.Context, m retryPolicy, call insid
 	return end
 }
 
-func (in sidecarClient) node(addr string) inside.Node {
-	return inside.Node{Addr: addr, URL: in.c.url(addr), HTTP: in.c.http, Bare: in.c.members}
+func (in sidecarClient) node(addr string) clientapi.Node {
+	return clientapi.Node{Addr: addr, URL: in.c.url(addr), HTTP: in.c.http, Bare: in.c.members}
 }
 
-func (in sidecarClient) All(ctx context.Context) (all []inside.Node) {
+func (in sidecarClient) All(ctx context.Context) (all []clientapi.Node) {
 	for _, addr := range in.c.cachedAddresses(ctx) {
 		all = append(all, in.node(addr))
 	}
 	return all
 }
 
-func (in sidecarClient) Await(ctx context.Context, from inside.Node, at []*revokdv1.Position, after []string) error {
+func (in sidecarClient) Await(ctx context.Context, from clientapi.Node, at []*revokdv1.Position, after []string) error {
 	c := in.c
 	if len(at) == 0 && c.initialized.Load() {
 		needs, _ := c.after.Read(after, c.now.Load()) // the tokens come from a node, so they are readable
@@ -129,7 +129,7 @@ func (in sidecarClient) ReadNow(ctx context.Context) error {
 
 // InsideFeed returns the replica's change feed, from which a sidecar tells libraries which cached verdicts to
 // invalidate. Like [Inside], it is only for revokd's own packages.
-func InsideFeed(c *Client) inside.Feed { return feed{c, c.data.Load()} }
+func InsideFeed(c *Client) clientapi.Feed { return feed{c, c.data.Load()} }
 
 // feed is the change feed of one table. Once the client has replaced that table, the feed reports itself stale.
 type feed struct {

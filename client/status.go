@@ -15,8 +15,8 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/revokd/revokd/internal/pki"
-	"github.com/revokd/revokd/internal/view"
+	"github.com/revokd/revokd/internal/shared/pki"
+	"github.com/revokd/revokd/internal/shared/view"
 )
 
 // Status describes a replica.

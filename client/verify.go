@@ -7,13 +7,13 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/revokd/revokd/internal/inside"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/revocation"
 )
 
 // InsideHost returns what a verifier with a cache of tokens needs of a client. Like [Inside], it is only for revokd's
 // own packages.
-func InsideHost(c *Client) inside.Host { return host{c} }
+func InsideHost(c *Client) clientapi.Host { return host{c} }
 
 type host struct{ c *Client }
 
@@ -26,7 +26,7 @@ func (in host) Summarize(claims *revocation.Claims, s revocation.Summary) revoca
 	return s
 }
 
-func (in host) Clears(s revocation.Summary, want inside.Freshness) (v revocation.Verdict) {
+func (in host) Clears(s revocation.Summary, want clientapi.Freshness) (v revocation.Verdict) {
 	c := in.c
 	f := c.fresh.Load() // load before the records, for the reason given in check
 	h := c.data.Load()
@@ -40,8 +40,8 @@ func (in host) Clears(s revocation.Summary, want inside.Freshness) (v revocation
 	return v
 }
 
-func (in host) Freshness() inside.Freshness {
-	return inside.Freshness{All: in.c.cfg.Freshness == All, Any: in.c.cfg.Freshness == Any}
+func (in host) Freshness() clientapi.Freshness {
+	return clientapi.Freshness{All: in.c.cfg.Freshness == All, Any: in.c.cfg.Freshness == Any}
 }
 
 func (in host) Policy() *revocation.Policy { return in.c.data.Load().table.Policy() }

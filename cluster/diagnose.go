@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/revokd/revokd/internal/platform"
+	"github.com/revokd/revokd/internal/shared/platform"
 )
 
 // errOther means that the peer answered in HTTP or TLS instead of gossip.

@@ -17,8 +17,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/revokd/revokd/internal/atomicfile"
-	"github.com/revokd/revokd/internal/platform"
+	"github.com/revokd/revokd/internal/shared/atomicfile"
+	"github.com/revokd/revokd/internal/shared/platform"
 )
 
 // MaxKeys is the maximum number of gossip keys in a node's keyring.

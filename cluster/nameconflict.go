@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/revokd/revokd/internal/platform"
+	"github.com/revokd/revokd/internal/shared/platform"
 )
 
 // ErrName is matched by the error of [Members.Run] if another running node has the same name.

@@ -19,7 +19,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/revokd/revokd/internal/atomicfile"
+	"github.com/revokd/revokd/internal/shared/atomicfile"
 )
 
 // Limits and intervals of the rejoin loop.

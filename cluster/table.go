@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/internal/shared/clock"
 )
 
 // MaxMembers is the largest number of nodes in a cluster. Further nodes are not admitted.

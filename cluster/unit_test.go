@@ -19,7 +19,7 @@ import (
 	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/memberlist"
 
-	"github.com/revokd/revokd/internal/clock/clocktest"
+	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/internal/testkit/alloctest"
 	"github.com/revokd/revokd/internal/testkit/modetest"
 )

@@ -14,8 +14,8 @@ import (
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/app"
-	"github.com/revokd/revokd/internal/slogbridge"
-	"github.com/revokd/revokd/internal/version"
+	"github.com/revokd/revokd/internal/shared/slogbridge"
+	"github.com/revokd/revokd/internal/shared/version"
 )
 
 // Config of a [Node]. It can be the same in all instances. Zero fields mean the defaults.

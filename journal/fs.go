@@ -7,7 +7,7 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/revokd/revokd/internal/platform"
+	"github.com/revokd/revokd/internal/shared/platform"
 )
 
 // FS has the operations that the journal needs from a file system. Names are paths with slashes, as in [Config.Dir].

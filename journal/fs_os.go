@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"github.com/revokd/revokd/internal/atomicfile"
-	"github.com/revokd/revokd/internal/faults"
+	"github.com/revokd/revokd/internal/shared/atomicfile"
+	"github.com/revokd/revokd/internal/shared/faults"
 )
 
 type osFS struct{}

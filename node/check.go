@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/clock"
-	"github.com/revokd/revokd/internal/view"
+	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/revocation"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/revokd/revokd/internal/view"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/revocation"
 )
 

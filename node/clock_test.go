@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/revocation"
 )
 

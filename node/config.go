@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/ttlstore"

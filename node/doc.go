@@ -47,7 +47,7 @@
 //   - A check never waits for a writer, a disk or a sweep. While the journal is read after a start, a check answers
 //     Revoked or Unknown, but never Active.
 //   - When memory or disk is full, writes fail and checks continue. Live revocations are never dropped to make room.
-//   - Records expire by guarded time (package internal/clock), so a jump of the wall clock does not make the node
+//   - Records expire by guarded time (package internal/shared/clock), so a jump of the wall clock does not make the node
 //     forget them.
 //
 // # The order of a write

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/internal/clock/clocktest"
+	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/internal/testkit/sweep"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster"
-	"github.com/revokd/revokd/internal/view"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/revocation"
 )
 

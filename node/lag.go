@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/revokd/revokd/cluster"
-	"github.com/revokd/revokd/internal/platform"
-	"github.com/revokd/revokd/internal/view"
+	"github.com/revokd/revokd/internal/shared/platform"
+	"github.com/revokd/revokd/internal/shared/view"
 )
 
 // Lagging reports whether the node is staler than a healthy one, so that its callers are better off elsewhere. For

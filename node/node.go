@@ -16,9 +16,9 @@ import (
 
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/admission"
-	"github.com/revokd/revokd/internal/clock"
 	"github.com/revokd/revokd/internal/settings"
-	"github.com/revokd/revokd/internal/view"
+	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/revocation"
 )

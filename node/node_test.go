@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/internal/clock"
-	"github.com/revokd/revokd/internal/clock/clocktest"
+	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/internal/testkit/leaktest"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/ttlstore"

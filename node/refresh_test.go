@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/admission"
-	"github.com/revokd/revokd/internal/clock/clocktest"
+	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/ttlstore"
 )

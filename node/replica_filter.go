@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/view"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/revocation"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/view"
+	"github.com/revokd/revokd/internal/shared/view"
 )
 
 // ErrSession: the session cannot begin, or a newer session with the same node has replaced it.

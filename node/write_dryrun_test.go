@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/revokd/revokd/internal/clock/clocktest"
+	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/revocation"
 )
 

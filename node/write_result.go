@@ -6,7 +6,7 @@ import (
 
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/admission"
-	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/revocation"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/internal/admission"
-	"github.com/revokd/revokd/internal/clock/clocktest"
+	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/ttlstore"
 )

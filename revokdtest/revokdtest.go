@@ -34,7 +34,7 @@ import (
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/app/edge"
-	"github.com/revokd/revokd/internal/inside"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
@@ -131,7 +131,7 @@ func (n *Node) openClient() (err error) {
 	cfg.Store.Heap, cfg.Store.Shards = true, 1
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	ctx = inside.WithHooks(ctx, inside.Hooks{Clock: n.clock, Transport: withLatency})
+	ctx = clientapi.WithHooks(ctx, clientapi.Hooks{Clock: n.clock, Transport: withLatency})
 	if n.Client, err = client.Open(ctx, cfg); err != nil {
 		return err
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/MicahParks/jwkset"
 	"github.com/golang-jwt/jwt/v5"
 
-	"github.com/revokd/revokd/internal/keyformat"
+	"github.com/revokd/revokd/internal/shared/keyformat"
 )
 
 // Limits of keys.

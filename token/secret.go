@@ -11,8 +11,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/revokd/revokd/internal/keyformat"
-	"github.com/revokd/revokd/internal/textfile"
+	"github.com/revokd/revokd/internal/shared/keyformat"
+	"github.com/revokd/revokd/internal/shared/textfile"
 )
 
 // parseSecret parses a secret file. The file may contain text, bytes, base64 or hex, and does not say how the

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/revokd/revokd/internal/atomicfile"
+	"github.com/revokd/revokd/internal/shared/atomicfile"
 )
 
 const (

@@ -79,5 +79,5 @@ jobs:
           go-version-file: go.mod
       - run: go run ./cmd/revokd demo
       # The tests of other packages assume Unix: signals, file modes, or removing a locked file.
-      - run: go test ./embedded ./revokdtest ./internal/audit ./internal/atomicfile ./internal/clock ./internal/platform
+      - run: go test ./embedded ./revokdtest ./internal/audit ./internal/shared/atomicfile ./internal/shared/clock ./internal/shared/platform
       - run: go test ./journal -run TestOS

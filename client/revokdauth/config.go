@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/revokd/revokd/internal/inside"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/token"
 )
 
@@ -95,7 +95,7 @@ func exactlyOne(a, b, c bool) bool { return a != b != c && !(a && b) }
 func (c *Config) unknownKeyID() bool { return c.JWKSURL == "" && c.KeyID == "" && !c.NoKeyID }
 
 // tokens returns the configuration for package token.
-func (c *Config) tokens(host inside.Host) token.Config {
+func (c *Config) tokens(host clientapi.Host) token.Config {
 	return token.Config{
 		Issuers: []token.Issuer{{
 			Name: c.Issuer, Secret: c.Secret, PublicKey: c.PublicKey, JWKSURL: c.JWKSURL,

@@ -18,10 +18,10 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/client"
-	"github.com/revokd/revokd/internal/clock/clocktest"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/clock/clocktest"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/internal/testkit/sweep"
-	"github.com/revokd/revokd/internal/view"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"

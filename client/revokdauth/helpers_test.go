@@ -13,7 +13,7 @@ import (
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/app/edge"
-	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/testkit/leaktest"
 	"github.com/revokd/revokd/node"
 	pb "github.com/revokd/revokd/proto/revokd/v1"

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/revokd/revokd/internal/inside"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -17,7 +17,7 @@ type rules struct {
 	refuseKID     bool              // the id of the key is unknown, so a kid cannot be believed
 	allowNoExpiry bool
 
-	host                 inside.Host // for its log
+	host                 clientapi.Host // for its log
 	kidAdvice, expAdvice sync.Once
 }
 
@@ -27,7 +27,7 @@ var (
 	errRefresh  = errors.New("the token is a refresh token")
 )
 
-func newRules(cfg *Config, host inside.Host) (*rules, error) {
+func newRules(cfg *Config, host clientapi.Host) (*rules, error) {
 	r := &rules{
 		require: map[string]string{}, refuseKID: cfg.unknownKeyID(), allowNoExpiry: cfg.AllowNoExpiry, host: host,
 	}

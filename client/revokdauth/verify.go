@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/client"
-	"github.com/revokd/revokd/internal/inside"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
@@ -26,8 +26,8 @@ var (
 // Verifier verifies tokens and checks them. The zero Verifier is not usable.
 type Verifier struct {
 	client    *client.Client
-	host      inside.Host
-	freshness inside.Freshness
+	host      clientapi.Host
+	freshness clientapi.Freshness
 	tokens    *token.Verifier
 	rules     *rules
 	now       func() time.Time // replaced in tests
@@ -119,7 +119,7 @@ var (
 )
 
 // setUser sets t.User, or returns an error if a handler might take the token for another user's.
-func setUser(host inside.Host, t *token.Token) error {
+func setUser(host clientapi.Host, t *token.Token) error {
 	claim, known := host.UserClaim(t.Issuer)
 	user, ok := t.Claims.UserID(claim)
 	switch {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
-	"github.com/revokd/revokd/internal/recent"
+	"github.com/revokd/revokd/client/revokdjwt/internal/recent"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )

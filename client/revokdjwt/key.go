@@ -15,7 +15,7 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
-	"github.com/revokd/revokd/internal/keyformat"
+	"github.com/revokd/revokd/internal/shared/keyformat"
 )
 
 // signerOf verifies the signature of a token with keys, the key or key set that Config.Keys returned. It returns the

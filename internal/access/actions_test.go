@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/revokd/revokd/internal/admission"
-	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/shared/pki"
 )
 
 // A field that was meant as a limit never gives all rights.

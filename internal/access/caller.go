@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/admission"
-	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/revocation"
 )
 

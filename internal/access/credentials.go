@@ -17,9 +17,9 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/revokd/revokd/internal/admission"
-	"github.com/revokd/revokd/internal/bearer"
-	"github.com/revokd/revokd/internal/pki"
-	"github.com/revokd/revokd/internal/textfile"
+	"github.com/revokd/revokd/internal/shared/pki"
+	"github.com/revokd/revokd/internal/shared/textfile"
+	"github.com/revokd/revokd/internal/shared/transport/bearer"
 	"github.com/revokd/revokd/revocation"
 )
 

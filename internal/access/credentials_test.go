@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/internal/bearer"
-	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/shared/pki"
+	"github.com/revokd/revokd/internal/shared/transport/bearer"
 	"github.com/revokd/revokd/internal/testkit/alloctest"
 	"github.com/revokd/revokd/revocation"
 )

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/shared/pki"
 )
 
 // EndsSoon is how long before the expiry of a certificate or token the warnings begin.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/internal/bearer"
-	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/shared/pki"
+	"github.com/revokd/revokd/internal/shared/transport/bearer"
 )
 
 // The token that setup makes ends after a year. That must not come without a warning.

@@ -18,9 +18,9 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/admission"
-	"github.com/revokd/revokd/internal/bearer"
-	"github.com/revokd/revokd/internal/pki"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/shared/pki"
+	"github.com/revokd/revokd/internal/shared/transport/bearer"
 )
 
 // The sets of roles that API routes can require. Package admission further limits what writers may write.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/revokd/revokd/internal/admission"
 	"github.com/revokd/revokd/internal/clustersecret"
-	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/shared/pki"
 )
 
 // WithSecret returns s together with the credentials that derive from a cluster secret: the tokens of its callers,

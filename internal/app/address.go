@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/shared/pki"
 )
 
 // With a cluster secret all machines run the same command, so each node finds out its own addresses.

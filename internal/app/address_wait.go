@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/internal/shared/clock"
 )
 
 const (

@@ -56,7 +56,7 @@ import (
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/audit"
 	"github.com/revokd/revokd/internal/devissuer"
-	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"

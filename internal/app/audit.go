@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"github.com/revokd/revokd/internal/audit"
-	"github.com/revokd/revokd/internal/keyformat"
-	"github.com/revokd/revokd/internal/textfile"
+	"github.com/revokd/revokd/internal/shared/keyformat"
+	"github.com/revokd/revokd/internal/shared/textfile"
 )
 
 // AuditConfig configures the audit log. Zero fields mean the defaults. Dir defaults to audit in the node's directory.

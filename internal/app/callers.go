@@ -9,10 +9,10 @@ import (
 	"slices"
 
 	"github.com/revokd/revokd/internal/access"
-	"github.com/revokd/revokd/internal/clock"
 	"github.com/revokd/revokd/internal/clustersecret"
-	"github.com/revokd/revokd/internal/pki"
-	"github.com/revokd/revokd/internal/textfile"
+	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/pki"
+	"github.com/revokd/revokd/internal/shared/textfile"
 )
 
 // callers is the content of the two files that say who may call: --cluster-secret-file and --credentials.

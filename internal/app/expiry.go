@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/access"
-	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/internal/shared/clock"
 )
 
 const expiryEvery = 10 * time.Second

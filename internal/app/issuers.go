@@ -14,7 +14,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/cluster"
-	"github.com/revokd/revokd/internal/textfile"
+	"github.com/revokd/revokd/internal/shared/textfile"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/token"
 )

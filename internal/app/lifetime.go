@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/revokd/revokd/internal/textfile"
+	"github.com/revokd/revokd/internal/shared/textfile"
 	"github.com/revokd/revokd/revocation"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/revokd/revokd/internal/platform"
+	"github.com/revokd/revokd/internal/shared/platform"
 )
 
 // Names of the flags for listen addresses, for error messages.

@@ -18,10 +18,10 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/cluster"
-	"github.com/revokd/revokd/internal/exchange"
 	"github.com/revokd/revokd/internal/front/peer"
-	"github.com/revokd/revokd/internal/textfile"
-	"github.com/revokd/revokd/internal/transport"
+	"github.com/revokd/revokd/internal/shared/textfile"
+	"github.com/revokd/revokd/internal/shared/transport"
+	"github.com/revokd/revokd/internal/shared/transport/exchange"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"

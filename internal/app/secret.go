@@ -9,7 +9,7 @@ import (
 
 	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/internal/clustersecret"
-	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/revocation"
 )
 

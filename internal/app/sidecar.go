@@ -12,8 +12,8 @@ import (
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/front/redis"
-	"github.com/revokd/revokd/internal/inside"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
@@ -103,14 +103,14 @@ func Sidecar(ctx context.Context, cfg SidecarConfig) error {
 type sidecarReplica struct{ *follower }
 
 // client returns the replica's internal API, or nil until a node has been reached.
-func (r sidecarReplica) client() inside.Client {
+func (r sidecarReplica) client() clientapi.Client {
 	if replica := r.replica.Load(); replica != nil {
 		return client.Inside(replica)
 	}
 	return nil
 }
 
-func (r sidecarReplica) nodes() inside.Nodes { return r.client() }
+func (r sidecarReplica) nodes() clientapi.Nodes { return r.client() }
 
 var notReady = revocation.Verdict{Cause: revocation.CauseNotReady}
 
@@ -124,8 +124,8 @@ func (r sidecarReplica) CheckAfter(
 	return in.CheckAfter(ctx, c, insideFreshness(f), after)
 }
 
-func insideFreshness(f service.Freshness) inside.Freshness {
-	return inside.Freshness{
+func insideFreshness(f service.Freshness) clientapi.Freshness {
+	return clientapi.Freshness{
 		All: f.Freshness == node.FreshnessAll, Any: f.Freshness == node.FreshnessAny, MaxStaleness: f.MaxStaleness,
 		Synthetic: f.Synthetic,
 	}

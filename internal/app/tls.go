@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/revokd/revokd/internal/clock"
-	"github.com/revokd/revokd/internal/faults"
-	"github.com/revokd/revokd/internal/pki"
-	"github.com/revokd/revokd/internal/transport"
+	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/faults"
+	"github.com/revokd/revokd/internal/shared/pki"
+	"github.com/revokd/revokd/internal/shared/transport"
 )
 
 // TLSConfig holds the paths of a certificate, its key and the CA certificate. A node needs all three or none, and its

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/revokd/revokd/internal/clock"
+	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/journal"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/internal/clock/clocktest"
+	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 )
 
 // searched returns the numbers of events that a query finds, page after page.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/revokd/revokd/internal/clock/clocktest"
+	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/internal/testkit/alloctest"
 )
 

@@ -14,12 +14,12 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/revokd/revokd/internal/bearer"
 	"github.com/revokd/revokd/internal/cli/cmdutil"
-	"github.com/revokd/revokd/internal/clock"
 	"github.com/revokd/revokd/internal/clustersecret"
-	"github.com/revokd/revokd/internal/nodeurl"
-	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/pki"
+	"github.com/revokd/revokd/internal/shared/transport/bearer"
+	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 

@@ -27,9 +27,9 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
-	"github.com/revokd/revokd/internal/clock"
 	"github.com/revokd/revokd/internal/devissuer"
-	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/testkit/agentproc"
 	"github.com/revokd/revokd/internal/testkit/sweep"
 )

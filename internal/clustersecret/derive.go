@@ -12,8 +12,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/revokd/revokd/internal/bearer"
-	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/shared/pki"
+	"github.com/revokd/revokd/internal/shared/transport/bearer"
 )
 
 // derive returns 32 bytes of HKDF-SHA-256 (RFC 5869) of the seed, without a salt. The info is "revokd cluster secret 1"

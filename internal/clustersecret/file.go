@@ -29,8 +29,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/revokd/revokd/internal/pki"
-	"github.com/revokd/revokd/internal/textfile"
+	"github.com/revokd/revokd/internal/shared/pki"
+	"github.com/revokd/revokd/internal/shared/textfile"
 )
 
 // Limits of a file.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/revokd/revokd/internal/transport"
+	"github.com/revokd/revokd/internal/shared/transport"
 )
 
 // refuseAlone answers a caller that has the addresses of a cluster, if this node belongs to none. It reports whether it

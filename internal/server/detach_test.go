@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/access"
-	"github.com/revokd/revokd/internal/transport"
+	"github.com/revokd/revokd/internal/shared/transport"
 )
 
 // A revoking call outlives its caller, but not the drain. A hedged one, and one over the limit, end with the caller.

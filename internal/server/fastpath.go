@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/revokd/revokd/internal/rawsock"
+	"github.com/revokd/revokd/internal/shared/transport/rawsock"
 )
 
 // The HTTP/1.1 fast path parses requests and writes responses in place of net/http, whose overhead is several times the

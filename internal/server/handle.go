@@ -11,9 +11,9 @@ import (
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/audit"
-	"github.com/revokd/revokd/internal/bearer"
 	"github.com/revokd/revokd/internal/refusal"
-	"github.com/revokd/revokd/internal/transport"
+	"github.com/revokd/revokd/internal/shared/transport"
+	"github.com/revokd/revokd/internal/shared/transport/bearer"
 )
 
 // Headers that several protocols use.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/access"
-	"github.com/revokd/revokd/internal/rawsock"
+	"github.com/revokd/revokd/internal/shared/transport/rawsock"
 )
 
 // listener limits the connections of a port. Unauthenticated connections have a lower limit of their own, so that a

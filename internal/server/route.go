@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/revokd/revokd/internal/access"
-	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/shared/pki"
 )
 
 // Route describes an HTTP endpoint: its path, its handler, who may call it, and its limits.

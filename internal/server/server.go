@@ -44,7 +44,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/access"
-	"github.com/revokd/revokd/internal/bearer"
+	"github.com/revokd/revokd/internal/shared/transport/bearer"
 	"github.com/revokd/revokd/revocation"
 )
 

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/revokd/revokd/internal/rawsock"
+	"github.com/revokd/revokd/internal/shared/transport/rawsock"
 )
 
 // WantsUpgrade reports whether r asks to switch its connection to a protocol.

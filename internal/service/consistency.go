@@ -3,7 +3,7 @@ package service
 import (
 	"context"
 
-	"github.com/revokd/revokd/internal/view"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )

@@ -9,7 +9,7 @@ import (
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/refusal"
-	"github.com/revokd/revokd/internal/wire"
+	"github.com/revokd/revokd/internal/shared/wire"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )

@@ -13,9 +13,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/revokd/revokd/internal/audit"
-	"github.com/revokd/revokd/internal/clock"
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/journal"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"

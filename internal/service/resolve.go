@@ -10,8 +10,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/revokd/revokd/internal/access"
-	"github.com/revokd/revokd/internal/pki"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"

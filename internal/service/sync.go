@@ -5,14 +5,14 @@ import (
 	"strings"
 	"time"
 
-	"github.com/revokd/revokd/internal/inside"
-	"github.com/revokd/revokd/internal/view"
+	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
 
 // Feed is the change feed of one table, for callers that cache verdicts.
-type Feed = inside.Feed
+type Feed = clientapi.Feed
 
 // Feeder is a [Replica] with a Feed.
 type Feeder interface {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/app/edge/edgetest"
-	"github.com/revokd/revokd/internal/clock/clocktest"
+	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	revokd "github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )

@@ -77,7 +77,7 @@ func TestNightlyCachedPass(t *testing.T) {
 		}
 	}
 	rerunsOnce("at the start")
-	for _, name := range []string{"go.mod", "internal/faults/on.go", "internal/front/console/style.css"} {
+	for _, name := range []string{"go.mod", "internal/shared/faults/on.go", "internal/front/console/style.css"} {
 		write(name, harness.ReadFile(t, filepath.Join(tree, name))+"\n")
 		rerunsOnce("after a change to " + name)
 	}

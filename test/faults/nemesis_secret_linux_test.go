@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/clustersecret"
-	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/shared/pki"
 )
 
 // sharedSecret is the cluster secret of a network that has no certificate files.

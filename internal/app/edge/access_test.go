@@ -19,7 +19,7 @@ import (
 	"google.golang.org/grpc"
 	grpccreds "google.golang.org/grpc/credentials"
 
-	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revokd/revokd/internal/clock/clocktest"
 	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"

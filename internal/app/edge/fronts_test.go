@@ -18,9 +18,9 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/revokd/revokd/internal/app/edge"
-	"github.com/revokd/revokd/internal/clock/clocktest"
-	"github.com/revokd/revokd/internal/connectapi"
+	"github.com/revokd/revokd/internal/server/connectapi"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/clock/clocktest"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/node"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"

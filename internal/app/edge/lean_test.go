@@ -18,7 +18,7 @@ import (
 	"github.com/revokd/revokd/internal/front/gateway"
 	"github.com/revokd/revokd/internal/front/library"
 	"github.com/revokd/revokd/internal/meter"
-	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 )
 

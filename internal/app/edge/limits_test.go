@@ -20,10 +20,10 @@ import (
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/admission"
 	"github.com/revokd/revokd/internal/app/edge"
-	"github.com/revokd/revokd/internal/bearer"
-	"github.com/revokd/revokd/internal/connectapi"
 	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/server/connectapi"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/transport/bearer"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
@@ -77,7 +77,7 @@ func published(l server.Limits) []struct {
 		{"issuers and grants with separate quotas", admission.MaxAccounts, 1024, "internal/admission TestManyQuotas"},
 		{"addresses, writers and issuers with separate rate limits", admission.MaxBuckets, 4096, "internal/admission TestRates"},
 		{"confirmation code lifetime", admission.ConfirmTime, 2 * time.Minute, "internal/admission TestCodes"},
-		{"bearer token length", []int{bearer.MinBytes, bearer.MaxBytes}, []int{22, 256}, "internal/bearer TestFormat"},
+		{"bearer token length", []int{bearer.MinBytes, bearer.MaxBytes}, []int{22, 256}, "internal/shared/transport/bearer TestFormat"},
 		{"credentials of each kind", access.MaxEntries, 1000, "internal/access TestRefused"},
 		{"bearer token lifetime", access.MaxLifetime, 400 * 24 * time.Hour, "internal/access TestRefused"},
 	}

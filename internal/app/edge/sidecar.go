@@ -19,18 +19,18 @@ import (
 	"github.com/revokd/revokd/internal/front/redis"
 	"github.com/revokd/revokd/internal/front/relay"
 	"github.com/revokd/revokd/internal/front/rpc"
-	"github.com/revokd/revokd/internal/inside"
 	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/metrics"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/token"
 )
 
 // SidecarConfig configures a [Sidecar]. The first group of fields is required.
 type SidecarConfig struct {
 	Replica  service.Follower
-	Nodes    func() inside.Nodes // returns nil until a node has answered
+	Nodes    func() clientapi.Nodes // returns nil until a node has answered
 	Ready    func() []string
 	Status   func() metrics.Replica
 	Verifier *token.Verifier

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/revokd/revokd/internal/textfile"
+	"github.com/revokd/revokd/internal/shared/textfile"
 )
 
 // Form is the format of a list, as detected by [Open]. The zero Form is one JSON object per line.

@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
-	"github.com/revokd/revokd/internal/platform"
+	"github.com/revokd/revokd/internal/shared/platform"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 

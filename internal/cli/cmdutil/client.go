@@ -16,11 +16,11 @@ import (
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
-	"github.com/revokd/revokd/internal/bearer"
-	"github.com/revokd/revokd/internal/clock"
-	"github.com/revokd/revokd/internal/pki"
-	"github.com/revokd/revokd/internal/platform"
-	"github.com/revokd/revokd/internal/transport"
+	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/pki"
+	"github.com/revokd/revokd/internal/shared/platform"
+	"github.com/revokd/revokd/internal/shared/transport"
+	"github.com/revokd/revokd/internal/shared/transport/bearer"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 

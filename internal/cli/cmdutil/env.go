@@ -18,7 +18,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/revokd/revokd/internal/textfile"
+	"github.com/revokd/revokd/internal/shared/textfile"
 )
 
 // Exit codes of the program. ExitRevoked and ExitUnknown report the verdict on a token.

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/revokd/revokd/internal/textfile"
+	"github.com/revokd/revokd/internal/shared/textfile"
 )
 
 // MaxInput is the size limit in bytes of [Env.ReadInput]. It is twice the size of the largest token.

@@ -17,11 +17,11 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/revokd/revokd/internal/clock"
-	"github.com/revokd/revokd/internal/nodeurl"
-	"github.com/revokd/revokd/internal/pki"
-	"github.com/revokd/revokd/internal/textfile"
-	"github.com/revokd/revokd/internal/transport"
+	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/shared/pki"
+	"github.com/revokd/revokd/internal/shared/textfile"
+	"github.com/revokd/revokd/internal/shared/transport"
+	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 

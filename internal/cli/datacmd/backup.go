@@ -15,8 +15,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/revokd/revokd/internal/atomicfile"
 	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/shared/atomicfile"
 	"github.com/revokd/revokd/node"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/app"
-	"github.com/revokd/revokd/internal/clock"
 	"github.com/revokd/revokd/internal/process"
+	"github.com/revokd/revokd/internal/shared/clock"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/revokd/revokd/client"
-	"github.com/revokd/revokd/internal/inside"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
@@ -42,7 +42,7 @@ func (d *demo) startCluster(ctx context.Context) (err error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	ctx = inside.WithHooks(ctx, inside.Hooks{Clock: &d.clock})
+	ctx = clientapi.WithHooks(ctx, clientapi.Hooks{Clock: &d.clock})
 	// The client follows node 2, so a revocation on node 1 has to travel two hops.
 	d.client, err = client.Open(ctx, client.Config{Addrs: []string{d.nodes[1].addr}, Name: "demo"})
 	if err != nil {

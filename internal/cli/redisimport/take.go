@@ -16,8 +16,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/revokd/revokd/internal/connectapi"
 	"github.com/revokd/revokd/internal/denylist"
+	"github.com/revokd/revokd/internal/server/connectapi"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
-	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/shared/pki"
 )
 
 func caCommand(c *cmdutil.Env) *cobra.Command {

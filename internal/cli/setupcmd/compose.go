@@ -8,10 +8,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/revokd/revokd/internal/app"
-	"github.com/revokd/revokd/internal/atomicfile"
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 	"github.com/revokd/revokd/internal/clustersecret"
-	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/shared/atomicfile"
+	"github.com/revokd/revokd/internal/shared/pki"
 )
 
 // Names in the volume that the nodes of docker-compose.yml share. They are a stored format.

@@ -18,9 +18,9 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/revokd/revokd/internal/app"
-	"github.com/revokd/revokd/internal/atomicfile"
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/shared/atomicfile"
 )
 
 // trialPrefix marks a generated JWT secret, so that every start can say that it is still in use.

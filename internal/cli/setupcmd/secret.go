@@ -11,7 +11,7 @@ import (
 	"github.com/revokd/revokd/internal/app"
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 	"github.com/revokd/revokd/internal/clustersecret"
-	"github.com/revokd/revokd/internal/nodeurl"
+	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
 )
 
 func secretCommand(c *cmdutil.Env) *cobra.Command {

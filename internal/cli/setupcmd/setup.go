@@ -22,11 +22,11 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/revokd/revokd/internal/app"
-	"github.com/revokd/revokd/internal/atomicfile"
 	"github.com/revokd/revokd/internal/cli/agentcmd"
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 	"github.com/revokd/revokd/internal/devissuer"
-	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/shared/atomicfile"
+	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )

@@ -12,12 +12,12 @@ import (
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/admission"
-	"github.com/revokd/revokd/internal/atomicfile"
-	"github.com/revokd/revokd/internal/bearer"
 	"github.com/revokd/revokd/internal/cli/cmdutil"
-	"github.com/revokd/revokd/internal/nodeurl"
-	"github.com/revokd/revokd/internal/pki"
-	"github.com/revokd/revokd/internal/textfile"
+	"github.com/revokd/revokd/internal/shared/atomicfile"
+	"github.com/revokd/revokd/internal/shared/pki"
+	"github.com/revokd/revokd/internal/shared/textfile"
+	"github.com/revokd/revokd/internal/shared/transport/bearer"
+	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
 )
 
 // applicationLifetime is the lifetime of the applications' bearer token. It equals that of the certificates.

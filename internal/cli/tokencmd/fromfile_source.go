@@ -11,10 +11,10 @@ import (
 	"os"
 	"time"
 
-	"github.com/revokd/revokd/internal/atomicfile"
 	"github.com/revokd/revokd/internal/cli/bulk"
 	"github.com/revokd/revokd/internal/cli/cmdutil"
-	"github.com/revokd/revokd/internal/textfile"
+	"github.com/revokd/revokd/internal/shared/atomicfile"
+	"github.com/revokd/revokd/internal/shared/textfile"
 )
 
 // source is the input of revoke --from-file, with the checkpoint from which an interrupted run resumes.

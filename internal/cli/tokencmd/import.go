@@ -17,8 +17,8 @@ import (
 	"github.com/revokd/revokd/internal/cli/bulk"
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 	"github.com/revokd/revokd/internal/cli/redisimport"
-	"github.com/revokd/revokd/internal/connectapi"
 	"github.com/revokd/revokd/internal/denylist"
+	"github.com/revokd/revokd/internal/server/connectapi"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )

@@ -14,10 +14,10 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/revokd/revokd/internal/audit"
-	"github.com/revokd/revokd/internal/connectapi"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/server"
-	"github.com/revokd/revokd/internal/wire"
+	"github.com/revokd/revokd/internal/server/connectapi"
+	"github.com/revokd/revokd/internal/shared/wire"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )

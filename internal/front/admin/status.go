@@ -10,8 +10,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/revokd/revokd/internal/connectapi"
 	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/server/connectapi"
 	"github.com/revokd/revokd/node"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"

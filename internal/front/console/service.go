@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/access"
-	"github.com/revokd/revokd/internal/connectapi"
 	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/server/connectapi"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/internal/wire"
+	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/revokd/revokd/internal/connectapi"
+	"github.com/revokd/revokd/internal/server/connectapi"
 	"github.com/revokd/revokd/internal/service"
 	envoy "github.com/revokd/revokd/proto/revokd/envoy/v1"
 )

@@ -9,9 +9,9 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/revokd/revokd/internal/quickjson"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/server/quickjson"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/revocation"
 )

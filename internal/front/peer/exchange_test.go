@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/revokd/revokd/internal/access"
-	"github.com/revokd/revokd/internal/pki"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/node"
 )
 

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/shared/view"
 	"github.com/revokd/revokd/internal/testkit/apitest"
-	"github.com/revokd/revokd/internal/view"
 )
 
 func getFilter(f *apitest.Fixture, query string) (*http.Response, string) {

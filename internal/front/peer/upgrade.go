@@ -10,8 +10,8 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/cluster/replication"
-	"github.com/revokd/revokd/internal/exchange"
 	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/shared/transport/exchange"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 

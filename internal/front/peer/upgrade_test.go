@@ -11,11 +11,11 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/revokd/revokd/internal/exchange"
 	"github.com/revokd/revokd/internal/front/peer"
-	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/shared/pki"
+	"github.com/revokd/revokd/internal/shared/transport"
+	"github.com/revokd/revokd/internal/shared/transport/exchange"
 	"github.com/revokd/revokd/internal/testkit/apitest"
-	"github.com/revokd/revokd/internal/transport"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 

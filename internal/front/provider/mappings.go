@@ -13,7 +13,7 @@ import (
 
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/internal/textfile"
+	"github.com/revokd/revokd/internal/shared/textfile"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/revokd/revokd/internal/atomicfile"
+	"github.com/revokd/revokd/internal/shared/atomicfile"
 )
 
 // realmState is what a node saves about a realm, so that it can tell after a restart whether events were lost.

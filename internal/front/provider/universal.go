@@ -7,9 +7,9 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/revokd/revokd/internal/bearer"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/transport/bearer"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )

@@ -12,11 +12,11 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/revokd/revokd/internal/bearer"
-	"github.com/revokd/revokd/internal/keyformat"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/internal/textfile"
+	"github.com/revokd/revokd/internal/shared/keyformat"
+	"github.com/revokd/revokd/internal/shared/textfile"
+	"github.com/revokd/revokd/internal/shared/transport/bearer"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )

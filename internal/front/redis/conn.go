@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/revokd/revokd/internal/denylist"
-	"github.com/revokd/revokd/internal/rawsock"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/transport/rawsock"
 	"github.com/revokd/revokd/revocation"
 )
 

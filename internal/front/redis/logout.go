@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/internal/wire"
+	"github.com/revokd/revokd/internal/shared/wire"
 )
 
 var logoutScopes = map[string]service.LogoutScope{

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/devissuer"
-	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/shared/pki"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"

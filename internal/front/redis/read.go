@@ -5,7 +5,7 @@ import (
 
 	"github.com/revokd/revokd/internal/denylist"
 	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/internal/wire"
+	"github.com/revokd/revokd/internal/shared/wire"
 	"github.com/revokd/revokd/revocation"
 )
 

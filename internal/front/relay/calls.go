@@ -8,22 +8,22 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/revokd/revokd/internal/access"
-	"github.com/revokd/revokd/internal/connectapi"
-	"github.com/revokd/revokd/internal/inside"
 	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/server/connectapi"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 
 // Routes implements [server.Front]. It returns the API methods that are forwarded.
 func (f *Front) Routes() []server.Route {
-	read, write := inside.Nodes.Read, inside.Nodes.Write
+	read, write := clientapi.Nodes.Read, clientapi.Nodes.Write
 	batch := unary[pb.RevokeBatchRequest, pb.RevokeBatchResponse](f, rpc.RevocationServiceRevokeBatchProcedure, write)
 	rotations := unary[pb.RotateBatchRequest, pb.RotateBatchResponse](f, rpc.RevocationServiceRotateBatchProcedure, write)
 	batch.MaxBody, rotations.MaxBody = f.server.Limits.Batch, f.server.Limits.Batch
 	return []server.Route{
 		batch, rotations,
-		unary[pb.LogoutRequest, pb.RevokeResponse](f, rpc.RevocationServiceLogoutProcedure, inside.Nodes.Logout),
+		unary[pb.LogoutRequest, pb.RevokeResponse](f, rpc.RevocationServiceLogoutProcedure, clientapi.Nodes.Logout),
 		unary[pb.RotateRequest, pb.RotateResponse](f, rpc.RevocationServiceRotateProcedure, write),
 		unary[pb.RevokeRequest, pb.RevokeResponse](f, rpc.RevocationServiceRevokeProcedure, write),
 		unary[pb.BlockRequest, pb.RevokeResponse](f, rpc.RevocationServiceBlockProcedure, write),
@@ -45,7 +45,7 @@ func unary[Q, A any](f *Front, procedure string, how strategy) server.Route {
 		if connectapi.Revokes[procedure] {
 			defer func() { f.noteWrite(procedure, err) }()
 		}
-		o := f.ask(ctx, how, func(ctx context.Context, n inside.Node, _ func()) (any, error) {
+		o := f.ask(ctx, how, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
 			on := connect.NewRequest(r.Msg)
 			copyHeaders(on.Header(), r.Header(), requestHeaders)
 			return connect.NewClient[Q, A](n.HTTP, n.URL+procedure, connect.WithReadMaxBytes(maxAnswer)).CallUnary(ctx, on)
@@ -93,8 +93,8 @@ func delay(answer any, by time.Duration) {
 
 // writeIfAwake sends a write only to a node that has just answered a status call. Unblocks need that: a paused node
 // would apply one when it resumes, and might lift a newer block.
-func writeIfAwake(nodes inside.Nodes, ctx context.Context, call inside.Call) inside.Outcome {
-	return nodes.Write(ctx, func(ctx context.Context, n inside.Node, alive func()) (any, error) {
+func writeIfAwake(nodes clientapi.Nodes, ctx context.Context, call clientapi.Call) clientapi.Outcome {
+	return nodes.Write(ctx, func(ctx context.Context, n clientapi.Node, alive func()) (any, error) {
 		if _, err := status(ctx, n); err != nil {
 			return nil, err
 		}
@@ -102,6 +102,6 @@ func writeIfAwake(nodes inside.Nodes, ctx context.Context, call inside.Call) ins
 	})
 }
 
-func status(ctx context.Context, n inside.Node) (*connect.Response[pb.StatusResponse], error) {
+func status(ctx context.Context, n clientapi.Node) (*connect.Response[pb.StatusResponse], error) {
 	return api(n).Status(ctx, connect.NewRequest(&pb.StatusRequest{}))
 }

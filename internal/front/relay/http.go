@@ -12,9 +12,9 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/revokd/revokd/internal/inside"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 )
 
 // reply is a node's response to a plain HTTP request.
@@ -74,7 +74,7 @@ func (f *Front) post(
 	ctx context.Context, r *http.Request, body []byte, credential bool, proof []string,
 ) (*reply, error) {
 	var later atomic.Pointer[reply]
-	o := f.ask(ctx, inside.Nodes.Write, func(ctx context.Context, n inside.Node, _ func()) (any, error) {
+	o := f.ask(ctx, clientapi.Nodes.Write, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
 		answer, err := postTo(ctx, n, r, body, credential, proof)
 		if err == nil && answer.status == http.StatusServiceUnavailable {
 			later.Store(answer)
@@ -99,7 +99,7 @@ func (f *Front) post(
 }
 
 func postTo(
-	ctx context.Context, n inside.Node, r *http.Request, body []byte, credential bool, proof []string,
+	ctx context.Context, n clientapi.Node, r *http.Request, body []byte, credential bool, proof []string,
 ) (*reply, error) {
 	on, err := http.NewRequestWithContext(ctx, r.Method, n.URL+r.URL.Path, bytes.NewReader(body))
 	if err != nil {

@@ -5,9 +5,9 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/revokd/revokd/internal/connectapi"
-	"github.com/revokd/revokd/internal/inside"
+	"github.com/revokd/revokd/internal/server/connectapi"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -25,7 +25,7 @@ func (f *Front) Logout(
 	}
 	ctx, cancel := context.WithTimeout(ctx, f.server.Limits.Deadline)
 	defer cancel()
-	o := f.ask(ctx, inside.Nodes.Logout, func(ctx context.Context, n inside.Node, _ func()) (any, error) {
+	o := f.ask(ctx, clientapi.Nodes.Logout, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
 		res, err := api(n).Logout(ctx, connect.NewRequest(request))
 		if err != nil {
 			return nil, err

@@ -6,7 +6,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/revokd/revokd/internal/inside"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 )
 
 // headerRecorder is a transport that keeps the headers of the last request.
@@ -20,7 +20,7 @@ func (h *headerRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
 func TestProofHeadersAreForwarded(t *testing.T) {
 	r, node := httptest.NewRequest(http.MethodPost, "/logout/webhook", nil), new(headerRecorder)
 	r.Header = http.Header{"New-Signature": {"a", "b"}, "Cookie": {"c"}}
-	n := inside.Node{URL: "http://127.0.0.1", HTTP: new(http.Client), Bare: node}
+	n := clientapi.Node{URL: "http://127.0.0.1", HTTP: new(http.Client), Bare: node}
 	if _, err := postTo(t.Context(), n, r, nil, false, []string{"New-Signature"}); err != nil {
 		t.Fatal(err)
 	}

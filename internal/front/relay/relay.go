@@ -27,9 +27,9 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/revokd/revokd/internal/inside"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -37,7 +37,7 @@ import (
 // Front forwards requests to the nodes.
 type Front struct {
 	server  *server.Server
-	nodes   func() inside.Nodes
+	nodes   func() clientapi.Nodes
 	now     func() time.Time // for the deadlines of connections
 	streams server.Slots
 	samples samples
@@ -47,7 +47,7 @@ type Front struct {
 }
 
 // New returns a Front. The function nodes returns nil until the sidecar has reached a node.
-func New(s *server.Server, nodes func() inside.Nodes, now func() time.Time) *Front {
+func New(s *server.Server, nodes func() clientapi.Nodes, now func() time.Time) *Front {
 	return &Front{
 		server: s, nodes: nodes, now: now, streams: make(server.Slots, s.Limits.Streams), samples: newSamples(),
 		failed:  newFailures("revokd_sidecar_writes_failed_total", "Logouts and other revocations that failed."),
@@ -58,22 +58,22 @@ func New(s *server.Server, nodes func() inside.Nodes, now func() time.Time) *Fro
 // maxAnswer is the largest answer of a node, in bytes.
 const maxAnswer = 16 << 20
 
-func api(n inside.Node) rpc.RevocationServiceClient {
+func api(n clientapi.Node) rpc.RevocationServiceClient {
 	return rpc.NewRevocationServiceClient(n.HTTP, n.URL, connect.WithReadMaxBytes(maxAnswer))
 }
 
-// strategy chooses the nodes for a call, as [inside.Nodes.Write] and [inside.Nodes.Read] do.
-type strategy func(inside.Nodes, context.Context, inside.Call) inside.Outcome
+// strategy chooses the nodes for a call, as [clientapi.Nodes.Write] and [clientapi.Nodes.Read] do.
+type strategy func(clientapi.Nodes, context.Context, clientapi.Call) clientapi.Outcome
 
 // ask runs call against the nodes. The outcome's error is ready for the sidecar's caller: it is a node's refusal, or
 // the sidecar's own.
-func (f *Front) ask(ctx context.Context, how strategy, call inside.Call) inside.Outcome {
+func (f *Front) ask(ctx context.Context, how strategy, call clientapi.Call) clientapi.Outcome {
 	nodes := f.nodes()
 	if nodes == nil {
-		return inside.Outcome{Err: refusal.ErrNoNode}
+		return clientapi.Outcome{Err: refusal.ErrNoNode}
 	}
 	var last atomic.Pointer[connect.Error]
-	o := how(nodes, ctx, func(ctx context.Context, n inside.Node, alive func()) (any, error) {
+	o := how(nodes, ctx, func(ctx context.Context, n clientapi.Node, alive func()) (any, error) {
 		v, err := call(ctx, n, alive)
 		if refused := ofNode(err); refused != nil {
 			last.Store(refused)
@@ -88,7 +88,7 @@ func (f *Front) ask(ctx context.Context, how strategy, call inside.Call) inside.
 		o.Err = ctx.Err()
 	case last.Load() != nil: // such as a rate limit or a full disk, which the caller must see
 		o.Err = forCaller(last.Load())
-	case errors.Is(o.Err, inside.ErrNoLogout):
+	case errors.Is(o.Err, clientapi.ErrNoLogout):
 		o.Err = refusal.ErrNoLogout
 	default:
 		o.Err = refusal.ErrNoNode
@@ -170,7 +170,7 @@ func refusalOf(code, message string, d *pb.ErrorDetail) refusal.Refusal {
 
 // awaitReplica waits until the sidecar's replica holds a write that a node has accepted, and returns the error for the
 // caller. r is the receipt of a successful write. A write that missed its quorum has its receipt in o.Err.
-func (f *Front) awaitReplica(ctx context.Context, o *inside.Outcome, r *pb.Receipt) error {
+func (f *Front) awaitReplica(ctx context.Context, o *clientapi.Outcome, r *pb.Receipt) error {
 	if o.Err != nil {
 		r = detailIn[*pb.Receipt](o.Err)
 	}

@@ -18,14 +18,14 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/app/edge"
-	"github.com/revokd/revokd/internal/bearer"
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/front/oauth"
 	"github.com/revokd/revokd/internal/front/provider"
-	"github.com/revokd/revokd/internal/inside"
 	"github.com/revokd/revokd/internal/metrics"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/shared/transport/bearer"
 	"github.com/revokd/revokd/internal/testkit/apitest"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
@@ -37,14 +37,14 @@ const ann = `{"who":{"user":"canary-ann"}}`
 // upstream stands in for the Go client between a sidecar and one real node. It records the requests, and injects the
 // faults that a test sets.
 type upstream struct {
-	node inside.Node
+	node clientapi.Node
 	base http.RoundTripper
 
 	down     atomic.Bool  // requests fail before they reach the node
 	earlier  atomic.Bool  // the node lacks the method Logout
 	lagging  atomic.Bool  // the sidecar's replica does not catch up with a write
 	noQuorum atomic.Bool  // the node has the write, but too few others confirm it
-	later    atomic.Int64 // [inside.Outcome.Later]
+	later    atomic.Int64 // [clientapi.Outcome.Later]
 	awaited  atomic.Int64 // the number of waits for the replica
 
 	mu       sync.Mutex
@@ -71,10 +71,10 @@ func (u *upstream) sent() []*http.Request {
 }
 
 // Write makes one attempt. As in the Go client, a node that is unavailable has decided nothing.
-func (u *upstream) Write(ctx context.Context, call inside.Call) inside.Outcome {
+func (u *upstream) Write(ctx context.Context, call clientapi.Call) clientapi.Outcome {
 	v, err := call(ctx, u.node, func() {})
 	if err != nil && (!connect.IsWireError(err) || connect.CodeOf(err) == connect.CodeUnavailable) {
-		return inside.Outcome{Err: err}
+		return clientapi.Outcome{Err: err}
 	}
 	if res, ok := v.(*connect.Response[pb.RevokeResponse]); ok && u.noQuorum.Load() {
 		unconfirmed := connect.NewWireError(connect.CodeDeadlineExceeded, errors.New("no quorum"))
@@ -83,23 +83,23 @@ func (u *upstream) Write(ctx context.Context, call inside.Call) inside.Outcome {
 		unconfirmed.Meta().Set(server.HeaderAfter, res.Header().Get(server.HeaderAfter))
 		err = unconfirmed
 	}
-	return inside.Outcome{Value: v, Err: err, Node: u.node, Later: time.Duration(u.later.Load())}
+	return clientapi.Outcome{Value: v, Err: err, Node: u.node, Later: time.Duration(u.later.Load())}
 }
 
-func (u *upstream) Logout(ctx context.Context, call inside.Call) inside.Outcome {
+func (u *upstream) Logout(ctx context.Context, call clientapi.Call) clientapi.Outcome {
 	if u.earlier.Load() {
-		return inside.Outcome{Err: inside.ErrNoLogout}
+		return clientapi.Outcome{Err: clientapi.ErrNoLogout}
 	}
 	return u.Write(ctx, call)
 }
 
-func (u *upstream) Read(ctx context.Context, call inside.Call) inside.Outcome {
+func (u *upstream) Read(ctx context.Context, call clientapi.Call) clientapi.Outcome {
 	return u.Write(ctx, call)
 }
 
-func (u *upstream) All(context.Context) []inside.Node { return []inside.Node{u.node} }
+func (u *upstream) All(context.Context) []clientapi.Node { return []clientapi.Node{u.node} }
 
-func (u *upstream) Await(context.Context, inside.Node, []*pb.Position, []string) error {
+func (u *upstream) Await(context.Context, clientapi.Node, []*pb.Position, []string) error {
 	u.awaited.Add(1)
 	if u.lagging.Load() {
 		return context.DeadlineExceeded
@@ -132,12 +132,12 @@ func sidecarOf(t *testing.T, role string, node *apitest.Fixture) *sidecar {
 	replica := *apitest.Start(t)
 	s := &sidecar{Fixture: &replica, node: node, up: &upstream{base: node.H2C().Transport}}
 	credential := &http.Client{Transport: &bearer.Transport{Base: s.up, Token: apitest.TokenOf(role)}}
-	s.up.node = inside.Node{Addr: "n1", URL: node.URL, HTTP: credential, Bare: s.up}
+	s.up.node = clientapi.Node{Addr: "n1", URL: node.URL, HTTP: credential, Bare: s.up}
 	e, err := edge.NewSidecar(edge.SidecarConfig{
 		Replica: service.OnNode(replica.Node, replica.Clock).(service.Follower), Verifier: replica.Config.Verifier,
 		Ready: replica.Node.Ready, Status: func() metrics.Replica { return metrics.Replica{} },
 		Logger: hclog.New(&hclog.LoggerOptions{Output: &s.log}),
-		Nodes: func() inside.Nodes {
+		Nodes: func() clientapi.Nodes {
 			if s.alone.Load() {
 				return nil
 			}

@@ -6,10 +6,10 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/revokd/revokd/internal/connectapi"
-	"github.com/revokd/revokd/internal/inside"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/server/connectapi"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -27,7 +27,7 @@ func (f *Front) Rotate(
 		}
 		request.Items = append(request.Items, item)
 	}
-	o := f.ask(ctx, inside.Nodes.Write, func(ctx context.Context, n inside.Node, _ func()) (any, error) {
+	o := f.ask(ctx, clientapi.Nodes.Write, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
 		return api(n).RotateBatch(ctx, connect.NewRequest(request))
 	})
 	if o.Err != nil {
@@ -48,7 +48,7 @@ func (f *Front) Rotate(
 // awaitReuse reports whether answer is the response to a refresh token rotation. If the node has detected reuse and
 // revoked the session, it first waits until the replica holds that revocation. A failed wait is ignored, because the
 // tokens are already spent and the caller needs the response.
-func (f *Front) awaitReuse(ctx context.Context, o *inside.Outcome, answer any) (rotation bool) {
+func (f *Front) awaitReuse(ctx context.Context, o *clientapi.Outcome, answer any) (rotation bool) {
 	reused := func(m *pb.RotateResponse) bool { return m.GetOutcome() == pb.Rotation_ROTATION_REUSED }
 	switch m := answer.(type) {
 	case *pb.RotateResponse:

@@ -8,10 +8,10 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/revokd/revokd/internal/connectapi"
-	"github.com/revokd/revokd/internal/inside"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/server/connectapi"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -29,7 +29,7 @@ func (f *Front) revokeStream(ctx context.Context, caller *fromCaller) error {
 		return refusal.ErrStreams
 	}
 	defer f.streams.Free()
-	o := f.ask(ctx, inside.Nodes.Read, func(ctx context.Context, n inside.Node, _ func()) (any, error) {
+	o := f.ask(ctx, clientapi.Nodes.Read, func(ctx context.Context, n clientapi.Node, _ func()) (any, error) {
 		st, err := status(ctx, n)
 		if err == nil && !st.Msg.GetReady() {
 			err = errNotReady

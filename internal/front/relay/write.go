@@ -9,10 +9,10 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/revokd/revokd/internal/connectapi"
-	"github.com/revokd/revokd/internal/inside"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/server/connectapi"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -83,7 +83,7 @@ func (f *Front) fitting(items []*pb.RevokeRequest) int {
 // batch sends items to a node as one batch. If that exceeds the sidecar's rate limit and patient is true, they are sent
 // again as a stream, which has a higher limit and applies backpressure. The results then carry only errors.
 func (f *Front) batch(ctx context.Context, items []*pb.RevokeRequest, patient bool) (*pb.RevokeBatchResponse, error) {
-	o := f.ask(ctx, inside.Nodes.Write, func(ctx context.Context, n inside.Node, alive func()) (any, error) {
+	o := f.ask(ctx, clientapi.Nodes.Write, func(ctx context.Context, n clientapi.Node, alive func()) (any, error) {
 		items := items // a copy, because attempts on several nodes may run concurrently
 		res, err := api(n).RevokeBatch(ctx, connect.NewRequest(&pb.RevokeBatchRequest{Items: items}))
 		if connectapi.TooNew(err) {
@@ -130,7 +130,7 @@ func tooFast(res *connect.Response[pb.RevokeBatchResponse], err error) bool {
 	})
 }
 
-func streamTo(ctx context.Context, n inside.Node, items []*pb.RevokeRequest, alive func()) (any, error) {
+func streamTo(ctx context.Context, n clientapi.Node, items []*pb.RevokeRequest, alive func()) (any, error) {
 	stream := api(n).RevokeStream(ctx)
 	defer stream.CloseResponse()
 	_ = stream.Send(&pb.RevokeStreamRequest{Items: items}) // Receive reports any error

@@ -5,8 +5,8 @@ import (
 	"context"
 	"math"
 
-	"github.com/revokd/revokd/internal/connectapi"
 	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/server/connectapi"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 

@@ -11,8 +11,8 @@ import (
 	"connectrpc.com/grpcreflect"
 
 	"github.com/revokd/revokd/internal/access"
-	"github.com/revokd/revokd/internal/connectapi"
 	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/server/connectapi"
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
 

@@ -17,10 +17,10 @@ import (
 	"context"
 
 	"github.com/revokd/revokd/internal/access"
-	"github.com/revokd/revokd/internal/connectapi"
 	"github.com/revokd/revokd/internal/devissuer"
 	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/server/connectapi"
 	"github.com/revokd/revokd/internal/service"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"

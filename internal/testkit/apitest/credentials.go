@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/revokd/revokd/internal/access"
-	"github.com/revokd/revokd/internal/bearer"
-	"github.com/revokd/revokd/internal/clock/clocktest"
-	"github.com/revokd/revokd/internal/pki"
+	"github.com/revokd/revokd/internal/shared/clock/clocktest"
+	"github.com/revokd/revokd/internal/shared/pki"
+	"github.com/revokd/revokd/internal/shared/transport/bearer"
 )
 
 // TLSFixture is a [Fixture] with TLS, and with a CA that issues client certificates.

@@ -234,7 +234,7 @@ func checkClockReaders(files []file, allowed map[string]string) []string {
 			}
 			p.use(row)
 			if allowed[row] == "" {
-				p.add("%s: time.%s: the time is given, see internal/clock", f.name, name)
+				p.add("%s: time.%s: the time is given, see internal/shared/clock", f.name, name)
 			}
 		})
 	}
@@ -379,28 +379,28 @@ func isLogger(x ast.Expr) bool {
 	return name == "log" || name == "logger" || name == "Logger"
 }
 
-// checkFaults compares the arguments of faults.Value with the names that internal/faults knows.
+// checkFaults compares the arguments of faults.Value with the names that internal/shared/faults knows.
 func checkFaults(files []file) []string {
 	var p problems
 	known := map[string]bool{}
 	for _, f := range files {
-		if f.name == "internal/faults/faults.go" {
+		if f.name == "internal/shared/faults/faults.go" {
 			keys(f.ast, "names", known)
 		}
 	}
 	for _, f := range files {
-		f.calls(modulePath+"/internal/faults", func(name string, call *ast.CallExpr) {
+		f.calls(modulePath+"/internal/shared/faults", func(name string, call *ast.CallExpr) {
 			if f.test || name != "Value" {
 				return
 			}
 			fault, _ := strconv.Unquote(types.ExprString(call.Args[0]))
 			p.use(fault)
 			if !known[fault] {
-				p.add("%s: internal/faults knows no %q", f.name, fault)
+				p.add("%s: internal/shared/faults knows no %q", f.name, fault)
 			}
 		})
 	}
-	stale(&p, "values in internal/faults", known)
+	stale(&p, "values in internal/shared/faults", known)
 	return p.found
 }
 

@@ -93,7 +93,7 @@ func TestChecksFind(t *testing.T) {
 		},
 		"unknown fault": {
 			checkFaults,
-			"a/a.go", "package a\nimport \"github.com/revokd/revokd/internal/faults\"\nvar x = faults.Value(\"y\")", `knows no "y"`,
+			"a/a.go", "package a\nimport \"github.com/revokd/revokd/internal/shared/faults\"\nvar x = faults.Value(\"y\")", `knows no "y"`,
 		},
 		"increment in an if":     {checkHeaders, "a/a.go", "package a\nfunc f(n int) { if n++; n > 1 {} }", "a/a.go:2"},
 		"assignment in a switch": {checkHeaders, "a/a.go", "package a\nfunc f(n int) { switch n = 1; n {} }", "a/a.go:2"},
@@ -107,7 +107,7 @@ func TestChecksFind(t *testing.T) {
 		},
 		"fault that nobody uses": {
 			checkFaults,
-			"internal/faults/faults.go", "package faults\nvar names = map[string]string{\"y\": \"\"}", "y is in the table of values",
+			"internal/shared/faults/faults.go", "package faults\nvar names = map[string]string{\"y\": \"\"}", "y is in the table of values",
 		},
 	} {
 		f, err := parse(test.name, test.source)

@@ -2,7 +2,7 @@ package archtest
 
 // edge has the packages whose imports follow the rules of checkEdge. A name with a slash stands for all below it.
 var edge = []string{
-	"internal/front/", "internal/access", "internal/app", "internal/app/edge", "internal/connectapi", "internal/metrics",
+	"internal/front/", "internal/access", "internal/app", "internal/app/edge", "internal/server/connectapi", "internal/metrics",
 	"internal/refusal", "internal/server", "internal/service",
 }
 
@@ -15,69 +15,69 @@ var imports = map[string]string{
 	"cmd/revokd":              "internal/cli",
 	"internal/cli":            "internal/cli/",
 	"internal/cli/agentcmd":   "internal/app internal/app/edge internal/process internal/cli/cmdutil node",
-	"internal/cli/bulk":       "internal/textfile proto/ revocation",
-	"internal/cli/clustercmd": "cluster internal/cli/cmdutil internal/platform proto/",
-	"internal/cli/cmdutil": "internal/bearer internal/clock internal/nodeurl internal/pki internal/textfile " +
-		"internal/clustersecret internal/platform internal/transport proto/",
-	"internal/cli/datacmd": "internal/app internal/atomicfile internal/audit internal/cli/cmdutil node",
+	"internal/cli/bulk":       "internal/shared/textfile proto/ revocation",
+	"internal/cli/clustercmd": "cluster internal/cli/cmdutil internal/shared/platform proto/",
+	"internal/cli/cmdutil": "internal/shared/transport/bearer internal/shared/clock internal/shared/transport/nodeurl internal/shared/pki internal/shared/textfile " +
+		"internal/clustersecret internal/shared/platform internal/shared/transport proto/",
+	"internal/cli/datacmd": "internal/app internal/shared/atomicfile internal/audit internal/cli/cmdutil node",
 	"internal/cli/democmd": "client internal/app internal/process internal/cli/cmdutil internal/devissuer " +
-		"internal/clock internal/inside proto/ revocation token",
+		"internal/shared/clock internal/shared/clientapi proto/ revocation token",
 	"internal/cli/doctorcmd":   "internal/cli/cmdutil proto/ revocation",
-	"internal/cli/redisimport": "internal/connectapi internal/denylist proto/ revocation",
-	"internal/cli/setupcmd": "internal/access internal/admission internal/app internal/atomicfile internal/bearer " +
-		"internal/cli/agentcmd internal/cli/cmdutil internal/devissuer internal/nodeurl internal/pki " +
-		"internal/clustersecret internal/textfile node revocation",
-	"internal/cli/tokencmd": "internal/atomicfile internal/cli/bulk internal/cli/cmdutil internal/cli/redisimport " +
-		"internal/connectapi internal/denylist internal/devissuer internal/textfile internal/wire proto/ revocation",
+	"internal/cli/redisimport": "internal/server/connectapi internal/denylist proto/ revocation",
+	"internal/cli/setupcmd": "internal/access internal/admission internal/app internal/shared/atomicfile internal/shared/transport/bearer " +
+		"internal/cli/agentcmd internal/cli/cmdutil internal/devissuer internal/shared/transport/nodeurl internal/shared/pki " +
+		"internal/clustersecret internal/shared/textfile node revocation",
+	"internal/cli/tokencmd": "internal/shared/atomicfile internal/cli/bulk internal/cli/cmdutil internal/cli/redisimport " +
+		"internal/server/connectapi internal/denylist internal/devissuer internal/shared/textfile internal/shared/wire proto/ revocation",
 
-	"internal/denylist":  "revocation",
-	"internal/rawsock":   "",
-	"internal/wire":      "proto/revokd/v1 revocation",
-	"internal/devissuer": "internal/keyformat token revocation",
-	"internal/pki":       "internal/atomicfile internal/clock internal/textfile",
-	"internal/bearer":    "internal/textfile",
-	"internal/nodeurl":   "internal/bearer internal/textfile",
-	"internal/inside":    "internal/clock proto/revokd/v1 revocation",
-	"internal/transport": "internal/platform internal/rawsock",
-	"internal/exchange":  "cluster/replication proto/",
+	"internal/denylist":                  "revocation",
+	"internal/shared/transport/rawsock":  "",
+	"internal/shared/wire":               "proto/revokd/v1 revocation",
+	"internal/devissuer":                 "internal/shared/keyformat token revocation",
+	"internal/shared/pki":                "internal/shared/atomicfile internal/shared/clock internal/shared/textfile",
+	"internal/shared/transport/bearer":   "internal/shared/textfile",
+	"internal/shared/transport/nodeurl":  "internal/shared/transport/bearer internal/shared/textfile",
+	"internal/shared/clientapi":          "internal/shared/clock proto/revokd/v1 revocation",
+	"internal/shared/transport":          "internal/shared/platform internal/shared/transport/rawsock",
+	"internal/shared/transport/exchange": "cluster/replication proto/",
 
-	"internal/clustersecret": "internal/bearer internal/pki internal/textfile",
+	"internal/clustersecret": "internal/shared/transport/bearer internal/shared/pki internal/shared/textfile",
 
-	"internal/audit": "internal/clock journal",
+	"internal/audit": "internal/shared/clock journal",
 
-	"internal/meter":      "",
-	"internal/process":    "internal/clock internal/meter",
-	"internal/slogbridge": "",
-	"internal/version":    "",
+	"internal/meter":             "",
+	"internal/process":           "internal/shared/clock internal/meter",
+	"internal/shared/slogbridge": "",
+	"internal/shared/version":    "",
 
 	// In other programs
-	"client": "bloom cluster/replication internal/bearer internal/clock internal/exchange internal/inside " +
-		"internal/nodeurl internal/pki internal/slogbridge internal/transport internal/version internal/view " +
-		"internal/wire proto/revokd/v1 proto/revokd/v1/revokdv1connect revocation ttlstore",
+	"client": "bloom cluster/replication internal/shared/transport/bearer internal/shared/clock internal/shared/transport/exchange internal/shared/clientapi " +
+		"internal/shared/transport/nodeurl internal/shared/pki internal/shared/slogbridge internal/shared/transport internal/shared/version internal/shared/view " +
+		"internal/shared/wire proto/revokd/v1 proto/revokd/v1/revokdv1connect revocation ttlstore",
 
-	"client/revokdauth": "client internal/inside revocation token",
+	"client/revokdauth": "client internal/shared/clientapi revocation token",
 	"client/revokdgrpc": "client client/revokdauth revocation token",
 	"client/revokdhttp": "client client/revokdauth revocation token",
-	"client/revokdjwt":  "internal/keyformat internal/recent revocation token",
+	"client/revokdjwt":  "internal/shared/keyformat client/revokdjwt/internal/recent revocation token",
 
 	// A whole node in another program
-	"embedded": "client internal/app internal/app/edge internal/meter internal/slogbridge internal/version",
-	"revokdtest": "client internal/app internal/app/edge internal/clock internal/inside node proto/ revocation " +
+	"embedded": "client internal/app internal/app/edge internal/meter internal/shared/slogbridge internal/shared/version",
+	"revokdtest": "client internal/app internal/app/edge internal/shared/clock internal/shared/clientapi node proto/ revocation " +
 		"ttlstore",
 
 	// Process
-	"node": "cluster cluster/replication cluster/voters internal/admission internal/atomicfile internal/clock " +
-		"internal/platform internal/settings internal/view journal revocation ttlstore",
+	"node": "cluster cluster/replication cluster/voters internal/admission internal/shared/atomicfile internal/shared/clock " +
+		"internal/shared/platform internal/settings internal/shared/view journal revocation ttlstore",
 
 	"internal/admission": "revocation",
 
 	// Meaning: the only packages that know what a token is
 	"revocation": "ttlstore",
-	"token":      "internal/atomicfile internal/keyformat internal/textfile revocation ttlstore",
+	"token":      "internal/shared/atomicfile internal/shared/keyformat internal/shared/textfile revocation ttlstore",
 
 	// Movement
-	"journal":                             "internal/atomicfile internal/faults internal/platform",
-	"cluster":                             "internal/atomicfile internal/clock internal/platform",
+	"journal":                             "internal/shared/atomicfile internal/shared/faults internal/shared/platform",
+	"cluster":                             "internal/shared/atomicfile internal/shared/clock internal/shared/platform",
 	"cluster/replication":                 "cluster/replication/internal/next",
 	"cluster/replication/internal/next":   "",
 	"cluster/replication/internal/sim":    "cluster/replication cluster/replication/internal/next cluster/voters revocation",
@@ -85,14 +85,14 @@ var imports = map[string]string{
 	"cluster/voters":                      "",
 
 	// Mechanism: keys, bits, deadlines
-	"ttlstore":            "bloom",
-	"bloom":               "",
-	"internal/atomicfile": "",
-	"internal/platform":   "",
-	"internal/textfile":   "",
-	"internal/keyformat":  "internal/textfile",
-	"internal/quickjson":  "",
-	"internal/recent":     "",
+	"ttlstore":                         "bloom",
+	"bloom":                            "",
+	"internal/shared/atomicfile":       "",
+	"internal/shared/platform":         "",
+	"internal/shared/textfile":         "",
+	"internal/shared/keyformat":        "internal/shared/textfile",
+	"internal/server/quickjson":        "",
+	"client/revokdjwt/internal/recent": "",
 
 	// The public API, generated
 	"proto":                           "",
@@ -101,15 +101,15 @@ var imports = map[string]string{
 	"proto/revokd/v1/revokdv1connect": "proto/revokd/v1",
 
 	// Seams for tests
-	"internal/clock":                  "internal/faults",
-	"internal/clock/clocktest":        "internal/clock",
+	"internal/shared/clock":           "internal/shared/faults",
+	"internal/shared/clock/clocktest": "internal/shared/clock",
 	"internal/settings":               "revocation",
-	"internal/view":                   "bloom cluster/replication internal/clock revocation",
-	"internal/faults":                 "",
+	"internal/shared/view":            "bloom cluster/replication internal/shared/clock revocation",
+	"internal/shared/faults":          "",
 	"internal/testkit/alloctest":      "",
 	"internal/testkit/archtest":       "",
 	"internal/testkit/agentproc":      "",
-	"internal/testkit/history":        "internal/clock revocation",
+	"internal/testkit/history":        "internal/shared/clock revocation",
 	"internal/testkit/history/totals": "internal/testkit/history",
 	"internal/testkit/gobuild":        "",
 	"internal/testkit/leaktest":       "",
@@ -119,9 +119,9 @@ var imports = map[string]string{
 	"internal/testkit/sweep":          "",
 
 	// Tests of the libraries in other languages
-	"libraries/conformance": "internal/app/edge/edgetest internal/clock/clocktest internal/testkit/agentproc " +
+	"libraries/conformance": "internal/app/edge/edgetest internal/shared/clock/clocktest internal/testkit/agentproc " +
 		"internal/testkit/oracle node revocation",
-	"internal/app/edge/edgetest": "internal/access internal/clock internal/front/library internal/server " +
+	"internal/app/edge/edgetest": "internal/access internal/shared/clock internal/front/library internal/server " +
 		"internal/service node revocation ttlstore",
 }
 
@@ -130,11 +130,11 @@ var wordless = []string{"bloom", "ttlstore", "journal", "cluster", "cluster/vote
 
 // clockReaders read the clock of the system, each for a reason. Everybody else is given the time.
 var clockReaders = map[string]string{
-	"internal/clock":    "the seam itself",
-	"internal/faults":   "looks at its control file at most every 10 ms, in test builds",
-	"internal/server":   "deadlines of connections and durations in metrics, which no verdict depends on",
-	"internal/service":  "deadlines of calls and times of spans; verdicts get the time from the replica",
-	"client/revokdauth": "exp and nbf follow the wall clock, as in other verifiers",
+	"internal/shared/clock":  "the seam itself",
+	"internal/shared/faults": "looks at its control file at most every 10 ms, in test builds",
+	"internal/server":        "deadlines of connections and durations in metrics, which no verdict depends on",
+	"internal/service":       "deadlines of calls and times of spans; verdicts get the time from the replica",
+	"client/revokdauth":      "exp and nbf follow the wall clock, as in other verifiers",
 	"token": "the age of a saved key set; tokens are checked at the time that the " +
 		"caller gives",
 	"client/revokdjwt":                    "the default of Config.Now, as in golang-jwt",
@@ -152,13 +152,13 @@ var clockReaders = map[string]string{
 
 // panics may stop the process or a request, each for a reason. In commands and tests anything may.
 var panics = map[string]string{
-	"internal/faults/on.go":           "a test whose fault is not there would prove nothing; test builds only",
-	"internal/clock/system_faults.go": "the same",
-	"internal/server/refuse.go":       "passes on http.ErrAbortHandler, which net/http wants",
-	"internal/server/serve.go":        "http.ErrAbortHandler closes a connection without an answer",
-	"internal/server/body.go":         "the same: the part of a file that was sent cannot be taken back",
-	"journal/layout.go":               "the end of a table whose last row takes all",
-	"cluster/replication/durable.go":  "numbers that do not follow each other are a bug of the host, and going on would lose records",
+	"internal/shared/faults/on.go":           "a test whose fault is not there would prove nothing; test builds only",
+	"internal/shared/clock/system_faults.go": "the same",
+	"internal/server/refuse.go":              "passes on http.ErrAbortHandler, which net/http wants",
+	"internal/server/serve.go":               "http.ErrAbortHandler closes a connection without an answer",
+	"internal/server/body.go":                "the same: the part of a file that was sent cannot be taken back",
+	"journal/layout.go":                      "the end of a table whose last row takes all",
+	"cluster/replication/durable.go":         "numbers that do not follow each other are a bug of the host, and going on would lose records",
 }
 
 // library is a module that this one imports by name.
@@ -171,7 +171,7 @@ type library struct {
 
 // libraries are the direct dependencies. An entry is a decision: its code runs in front of a login.
 var libraries = []library{
-	{"connectrpc.com/connect", "Apache-2.0", "the API as gRPC and JSON on one port", "client internal/app internal/cli internal/cli/ proto/revokd/v1/revokdv1connect internal/connectapi internal/exchange internal/server internal/front/"},
+	{"connectrpc.com/connect", "Apache-2.0", "the API as gRPC and JSON on one port", "client internal/app internal/cli internal/cli/ proto/revokd/v1/revokdv1connect internal/server/connectapi internal/shared/transport/exchange internal/server internal/front/"},
 	{"connectrpc.com/grpchealth", "Apache-2.0", "the health service that gRPC clients ask", "internal/front/rpc"},
 	{"connectrpc.com/grpcreflect", "Apache-2.0", "lets grpcurl list the API", "internal/front/rpc"},
 	{"github.com/MicahParks/jwkset", "Apache-2.0", "JSON web keys", "token internal/devissuer"},
@@ -185,9 +185,9 @@ var libraries = []library{
 	{"github.com/gomodule/redigo", "Apache-2.0", "reads a denylist in Redis, to take it over", "internal/cli/redisimport"},
 	{
 		"github.com/hashicorp/go-hclog", "MIT", "logs",
-		"client internal/inside internal/cli internal/cli/ internal/app internal/audit internal/pki token node " +
+		"client internal/shared/clientapi internal/cli internal/cli/ internal/app internal/audit internal/shared/pki token node " +
 			"journal cluster internal/app/edge internal/app/edge/edgetest internal/server internal/service " +
-			"internal/front/ embedded internal/process internal/slogbridge",
+			"internal/front/ embedded internal/process internal/shared/slogbridge",
 	},
 	{"github.com/hashicorp/go-msgpack/v2", "MIT", "decodes memberlist's messages as memberlist does, to see what may pass", "cluster"},
 	{"github.com/hashicorp/memberlist", "MPL-2.0", "membership and failure detection", "cluster"},
@@ -223,12 +223,12 @@ var libraries = []library{
 	},
 	{
 		"golang.org/x/sys", "BSD-3-Clause", "CLOCK_BOOTTIME, memory outside the heap, AVX2, TCP_INQ, statx, and Windows",
-		"internal/clock journal revocation ttlstore internal/platform internal/rawsock",
+		"internal/shared/clock journal revocation ttlstore internal/shared/platform internal/shared/transport/rawsock",
 	},
 	{"golang.org/x/text", "BSD-3-Clause", "accents in one piece and in two", "revocation"},
 	{"golang.org/x/time", "BSD-3-Clause", "how often an issuer is asked for its keys, what one writer may write, and how many strangers are recorded", "token internal/admission internal/service internal/front/"},
 	{"google.golang.org/genproto/googleapis/rpc", "Apache-2.0", "details of gRPC errors", "client/revokdgrpc"},
 	{"google.golang.org/grpc", "Apache-2.0", "interceptors for the servers that most programs use; in tests the client", "client/revokdgrpc"},
-	{"google.golang.org/protobuf", "BSD-3-Clause", "messages of the API", "client client/revokdgrpc internal/app internal/cli internal/cli/ proto/revokd/v1 proto/revokd/envoy/v1 internal/connectapi internal/exchange internal/server internal/front/"},
+	{"google.golang.org/protobuf", "BSD-3-Clause", "messages of the API", "client client/revokdgrpc internal/app internal/cli internal/cli/ proto/revokd/v1 proto/revokd/envoy/v1 internal/server/connectapi internal/shared/transport/exchange internal/server internal/front/"},
 	{"pgregory.net/rapid", "MPL-2.0", "property tests", ""},
 }

@@ -13,10 +13,10 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/revokd/revokd/internal/access"
-	"github.com/revokd/revokd/internal/clock"
 	"github.com/revokd/revokd/internal/front/library"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/ttlstore"

@@ -1,0 +1,101 @@
+package connectapi
+
+import (
+	"context"
+	"net/http"
+	"path"
+	"strconv"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/revokd/revokd/internal/server"
+	"github.com/revokd/revokd/internal/shared/pki"
+)
+
+// Lean is [Unary] for a hot method. A plain call in JSON or Protobuf bypasses Connect, and may take the server's
+// HTTP/1.1 fast path.
+func Lean[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Method[Q, A]) server.Route {
+	route, refuser := Unary(s, procedure, roles, fn), connect.NewErrorWriter()
+	general := route.Handler
+	route.Lean, route.Handler = http.MethodPost, func(w http.ResponseWriter, r *http.Request) {
+		timeout, ok := plainCall(r)
+		if !ok {
+			general(w, r)
+			return
+		}
+		ctx, h := r.Context(), w.Header()
+		if timeout > 0 {
+			var done func()
+			ctx, done = server.WithTimeout(ctx, timeout)
+			defer done()
+		}
+		h["Content-Type"], h["Accept-Encoding"] = r.Header["Content-Type"], noCompression
+		answer, err := call(ctx, s, r.ContentLength, h, fn)
+		if err != nil {
+			_ = refuser.Write(w, r, err) // fails only if the caller has gone
+			return
+		}
+		h["Content-Length"] = []string{strconv.Itoa(len(answer))}
+		_, _ = w.Write(answer) // fails only if the caller has gone
+	}
+	return route
+}
+
+// LeanAudited is [Lean] for a method that is [Audited].
+func LeanAudited[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Method[Q, A]) server.Route {
+	r := Lean(s, procedure, roles, fn)
+	r.Audit = path.Base(procedure)
+	return r
+}
+
+// noCompression is the Accept-Encoding value with which Connect says that it supports no compression.
+var noCompression = []string{""}
+
+// plainCall reports whether r is a POST in JSON or Protobuf without any header that Connect would reject or act on,
+// apart from a timeout, which it returns.
+func plainCall(r *http.Request) (timeout time.Duration, ok bool) {
+	h := r.Header
+	version := h["Connect-Protocol-Version"]
+	if r.Method != http.MethodPost || r.ContentLength <= 0 || !server.IsJSON(h) && !server.IsProto(h) ||
+		h["Content-Encoding"] != nil || version != nil && version[0] != "1" {
+		return 0, false
+	}
+	text := h["Connect-Timeout-Ms"]
+	if text == nil {
+		return 0, true
+	}
+	ms, err := strconv.ParseUint(text[0], 10, 32)
+	return time.Duration(ms) * time.Millisecond, err == nil && ms > 0 && len(text[0]) <= 10
+}
+
+// call decodes a request of size bytes, calls fn, and returns the encoded answer, whose headers it adds to h.
+func call[Q, A any](ctx context.Context, s *server.Server, size int64, h http.Header, fn Method[Q, A]) ([]byte, error) {
+	r, question := server.RequestOf(ctx), new(Q)
+	var codec connect.Codec = jsonCodec{}
+	if server.IsProto(r.Header) {
+		codec = protoCodec{}
+	}
+	text, err := r.Body.All(size)
+	if err != nil {
+		return nil, err
+	}
+	_ = codec.Unmarshal(text, question) // errors are stored in the message; see Decoded
+	var answer *A
+	err = interceptor{s}.unary(r, question, func() (err error) {
+		err = ctx.Err()
+		if err == nil {
+			answer, err = fn(ctx, r, question)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	text, err = codec.Marshal(answer)
+	if err != nil {
+		return nil, connect.NewError(connect.CodeInternal, err)
+	}
+	setAfter(h, answer)
+	return text, nil
+}

@@ -1,0 +1,87 @@
+// Package clientapi declares the interfaces through which the command "revokd sidecar" uses the Go client beyond its
+// public API: the replica's table, and calls to nodes with failover. The types are internal so that other modules
+// cannot depend on them.
+package clientapi
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+	"github.com/revokd/revokd/revocation"
+)
+
+// Table is a client's local replica of all records. Its methods are documented on node.Node, which has the same ones.
+type Table interface {
+	CheckAfter(ctx context.Context, c *revocation.Claims, f Freshness, after []string) revocation.Verdict
+	ReadNow(ctx context.Context) error
+	Holds(ctx context.Context, after []string) bool
+	Explain(c *revocation.Claims) (revocation.Verdict, []revocation.Step)
+	Narrowed(c *revocation.Claims) bool
+	Attached(l *revocation.Lookup) revocation.Attached
+	Policy() *revocation.Policy
+}
+
+// Freshness limits the staleness that a check accepts. The zero Freshness means a quorum, within the client's
+// configured MaxStaleness.
+type Freshness struct {
+	All, Any     bool
+	MaxStaleness time.Duration
+	Synthetic    bool // the claims are made up, so they are not reported to the nodes
+}
+
+// Nodes calls the nodes with the client's retries and failover.
+type Nodes interface {
+	// Write calls nodes until one succeeds, or returns a Connect error that a retry on another node cannot fix.
+	Write(ctx context.Context, call Call) Outcome
+	// Logout is Write for the method Logout, whose answer comes late on purpose. If a node lacks the method and no
+	// other succeeds, the error matches [ErrNoLogout].
+	Logout(ctx context.Context, call Call) Outcome
+	// Read is Write with one attempt for each node.
+	Read(ctx context.Context, call Call) Outcome
+	// All returns every node that the client knows.
+	All(ctx context.Context) []Node
+	// Await waits until the client's replica holds a write that was accepted by from. The write is identified by the
+	// log positions in at or, if at is empty, by the consistency tokens in after.
+	Await(ctx context.Context, from Node, at []*pb.Position, after []string) error
+}
+
+// ErrNoLogout is the error of a node that does not know the method Logout.
+var ErrNoLogout = errors.New("the node runs a release without the method Logout: upgrade it")
+
+// Client combines Table and Nodes.
+type Client interface {
+	Table
+	Nodes
+}
+
+// Node holds the address of one node and the HTTP clients to call it.
+type Node struct {
+	Addr, URL string
+	HTTP      *http.Client      // sends the client's credential
+	Bare      http.RoundTripper // adds no bearer token
+}
+
+// Call makes one attempt on node n. Several may run at the same time. A slow Call calls alive to report progress.
+type Call func(ctx context.Context, n Node, alive func()) (any, error)
+
+// Outcome is the final result of a call after all attempts.
+type Outcome struct {
+	Value any
+	Err   error
+	Node  Node // the node that returned Value or Err; zero if no node gave a final answer
+	// Later is nonzero if the write was also sent to another node (hedging). That node may have revoked the tokens
+	// issued before a later time than Value says, and Later bounds the difference.
+	Later time.Duration
+}
+
+// Feed is the change feed of one table, for callers that cache verdicts. The methods are those of node.Node.
+type Feed interface {
+	Changes() *revocation.Changes
+	Holds(ctx context.Context, after []string) bool
+	FreshFor() time.Duration
+	MaxStaleness() time.Duration
+	Lease(c *revocation.Claims, verdict revocation.Status) revocation.Lease
+}

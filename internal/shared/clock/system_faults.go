@@ -1,0 +1,34 @@
+//go:build faults
+
+package clock
+
+import (
+	"time"
+
+	"github.com/revokd/revokd/internal/shared/faults"
+)
+
+// System returns the clocks of the operating system. The fault "clock" shifts the wall clock and may change while the
+// process runs. The monotonic clock is never shifted.
+func System() Clock { return shifted{} }
+
+type shifted struct{ system }
+
+func (s shifted) Now() time.Time { return s.system.Now().Add(shift()) }
+
+func (s shifted) glance() (mono, skew time.Duration) {
+	mono, skew = s.system.glance()
+	return mono, skew + shift()
+}
+
+func shift() time.Duration {
+	text := faults.Value("clock")
+	if text == "" {
+		return 0
+	}
+	by, err := time.ParseDuration(text)
+	if err != nil {
+		panic("clock: the fault clock is " + err.Error()) // package faults has validated the value
+	}
+	return by
+}

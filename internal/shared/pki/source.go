@@ -1,0 +1,348 @@
+package pki
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/internal/shared/clock"
+)
+
+// Config configures a [Source]. Zero fields mean the defaults.
+type Config struct {
+	// CA is the file with the trusted CA certificates in PEM. There can be several while one CA replaces another.
+	// Required without Derived.
+	CA string
+	// CAText, if set, holds the CA certificates in PEM. No CA file is read then, and CA is only a name for errors.
+	CAText []byte
+	// Cert is the file with our certificate, followed by any intermediates, and Key the file with its key. Set both or
+	// none. Without them the Source is only for clients, which then send no certificate.
+	Cert, Key string
+
+	// Derived are further trusted CAs, from [Derive]. If there is no Cert, the first one issues our certificate, and
+	// the Source renews it by itself.
+	Derived []*Authority
+	// Self describes that certificate. It is required with Derived, and is called for each renewal.
+	Self func() Request
+	// Removed, unless nil, is called after a reload has removed a certificate from CA.
+	Removed func()
+
+	Clock  clock.Clock  // required: decides whether certificates are valid
+	Logger hclog.Logger // nil: no log
+}
+
+// Source makes TLS configurations from files, which [Source.Reload] reads again.
+type Source struct {
+	cfg     Config
+	mu      sync.Mutex // held while the files are read
+	current atomic.Pointer[material]
+}
+
+// material is one consistent, parsed version of the files.
+type material struct {
+	files   [3][]byte // CA, Cert and Key as read
+	derived []*Authority
+	listed  []*x509.Certificate // the certificates in CA
+	roots   *x509.CertPool
+	cert    *tls.Certificate // may be nil
+	id      Identity
+	server  *tls.Config
+	issued  time.Time // when we issued our own certificate; zero if it is from a file
+	end     time.Time // the earliest NotAfter in our certificate's chain
+}
+
+// Load reads the files and checks them like [Source.Reload]. It starts no goroutine.
+func Load(cfg Config) (*Source, error) {
+	switch {
+	case cfg.Clock == nil:
+		return nil, fmt.Errorf("clock: %w: required", ErrInvalid)
+	case cfg.CA == "" && (len(cfg.Derived) == 0 || cfg.Cert != ""):
+		return nil, fmt.Errorf("CA file: %w: required", ErrInvalid)
+	case (cfg.Cert == "") != (cfg.Key == ""):
+		return nil, fmt.Errorf("certificate and key: %w: both or none", ErrInvalid)
+	}
+	if cfg.Logger == nil {
+		cfg.Logger = hclog.NewNullLogger()
+	}
+	s := &Source{cfg: cfg}
+	if err := s.Reload(); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// Identity returns the identity in our certificate. It is zero without a certificate.
+func (s *Source) Identity() Identity { return s.current.Load().id }
+
+// NotAfter returns the earliest expiry in our certificate's chain. It is zero without a certificate.
+func (s *Source) NotAfter() time.Time { return s.renewed().end }
+
+// Reload reads the files again and uses all of them or none. The error says why they were refused. Our certificate must
+// match the key, be issued by a trusted CA, be valid now, and have the same identity as before. Existing connections do
+// not change.
+func (s *Source) Reload() error {
+	s.mu.Lock()
+	old := s.current.Load()
+	m, err := s.read()
+	if m != nil {
+		s.current.Store(m)
+	}
+	s.mu.Unlock()
+	if m == nil || old == nil {
+		return err
+	}
+	s.cfg.Logger.Info("new TLS files are in use", "not_after", m.end.UTC().Format(time.RFC3339))
+	gone := func(c *x509.Certificate) bool { return !slices.ContainsFunc(m.listed, c.Equal) }
+	if s.cfg.Removed != nil && slices.ContainsFunc(old.listed, gone) {
+		s.cfg.Removed()
+	}
+	return nil
+}
+
+// Check reports whether [Source.Reload] would accept the current files. It changes nothing.
+func (s *Source) Check() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, err := s.read()
+	return err
+}
+
+// read returns the content of the files, or nil if it has not changed.
+func (s *Source) read() (*material, error) {
+	files := [3][]byte{s.cfg.CAText}
+	for i, path := range []string{s.cfg.CA, s.cfg.Cert, s.cfg.Key} {
+		if path == "" || files[i] != nil {
+			continue
+		}
+		b, err := readFile(path)
+		if err != nil {
+			return nil, err
+		}
+		files[i] = b
+	}
+	old := s.current.Load()
+	if old != nil && old.sameFiles(files) {
+		return nil, nil
+	}
+	derived := s.cfg.Derived
+	if old != nil {
+		derived = old.derived
+	}
+	m, err := s.parse(files, derived)
+	if err != nil {
+		return nil, err
+	}
+	if old != nil && old.id != m.id {
+		return nil, fmt.Errorf("%s: %w: the identity has changed from %s to %s, which needs a restart", s.cfg.Cert, ErrWrongPeer, old.id, m.id)
+	}
+	return m, nil
+}
+
+func (m *material) sameFiles(files [3][]byte) bool {
+	return slices.EqualFunc(m.files[:], files[:], bytes.Equal)
+}
+
+func (s *Source) parse(files [3][]byte, derived []*Authority) (*material, error) {
+	m := &material{files: files, derived: derived, roots: x509.NewCertPool()}
+	for _, a := range derived {
+		m.roots.AddCert(a.cert)
+	}
+	var authorities, chain []*x509.Certificate
+	var pair tls.Certificate
+	var err error
+	if s.cfg.CA != "" {
+		if authorities, err = parseCerts(files[0]); err != nil {
+			return nil, fmt.Errorf("%s: %w", s.cfg.CA, err)
+		}
+	}
+	for _, c := range authorities {
+		// A root certificate is trusted without a check of its signature, so it must be a CA certificate.
+		if !c.BasicConstraintsValid || !c.IsCA {
+			return nil, fmt.Errorf("%s: %w: the file has a certificate that is not a CA certificate", s.cfg.CA, ErrFile)
+		}
+		m.roots.AddCert(c)
+	}
+	m.listed = authorities
+	name := s.cfg.Cert
+	switch {
+	case s.cfg.Cert != "":
+		if chain, err = parseCerts(files[1]); err != nil {
+			return nil, fmt.Errorf("%s: %w", name, err)
+		}
+		if pair, err = tls.X509KeyPair(files[1], files[2]); err != nil {
+			return nil, fmt.Errorf("%s and %s: %w: %w", name, s.cfg.Key, ErrFile, err)
+		}
+	case len(derived) > 0:
+		name, m.issued = "own certificate", s.cfg.Clock.Now().Round(0) // certificates expire by the wall clock
+		if pair, err = derived[0].issueSelf(s.cfg.Self(), m.issued); err != nil {
+			return nil, fmt.Errorf("%s: %w", name, err)
+		}
+		chain = []*x509.Certificate{pair.Leaf}
+	default:
+		return m, nil
+	}
+	m.cert = &pair
+	if m.id, err = identityOf(chain[0]); err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	for _, c := range authorities {
+		if cluster := m.clusterOf(c); len(derived) > 0 && m.id.Role == RoleNode && !m.isDerived(c) &&
+			(cluster == "" || cluster == DerivedCluster) {
+			return nil, fmt.Errorf("%s: %w: beside a cluster secret, a CA needs the name of its own cluster "+
+				"as its only organization (O)", s.cfg.CA, ErrFile)
+		}
+	}
+	uses := []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
+	if m.id.Role == RoleNode {
+		uses = append(uses, x509.ExtKeyUsageServerAuth)
+	}
+	for _, use := range uses { // one at a time: given a list, Verify accepts a certificate that has any of them
+		verified, err := m.verify(chain, use, s.cfg.Clock.Now())
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", name, err)
+		}
+		m.end = firstEnd(verified[0])
+	}
+	m.server = s.config()
+	m.server.NextProtos = httpProtocols
+	m.server.Certificates = []tls.Certificate{pair}
+	m.server.ClientAuth = tls.VerifyClientCertIfGiven
+	m.server.ClientCAs = m.roots
+	m.server.VerifyConnection = m.acceptClient
+	return m, nil
+}
+
+func firstEnd(chain []*x509.Certificate) time.Time {
+	end := chain[0].NotAfter
+	for _, c := range chain[1:] {
+		if c.NotAfter.Before(end) {
+			end = c.NotAfter
+		}
+	}
+	return end
+}
+
+// verify checks that the first certificate in a list chains to a trusted CA.
+func (m *material) verify(list []*x509.Certificate, use x509.ExtKeyUsage, now time.Time) ([][]*x509.Certificate, error) {
+	between := x509.NewCertPool()
+	for _, c := range list[1:] {
+		between.AddCert(c)
+	}
+	chains, err := list[0].Verify(x509.VerifyOptions{
+		Roots: m.roots, Intermediates: between, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{use},
+	})
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrUntrusted, err)
+	}
+	return chains, nil
+}
+
+// httpProtocols are the protocols that a server offers. The transport of a client adds its own.
+var httpProtocols = []string{"h2", "http/1.1"}
+
+// config returns the settings that servers and clients share.
+func (s *Source) config() *tls.Config {
+	return &tls.Config{MinVersion: tls.VersionTLS13, Time: s.cfg.Clock.Now, SessionTicketsDisabled: true}
+}
+
+// ServerConfig returns the TLS configuration of an HTTP server, and requires a certificate. Client certificates are
+// optional, but one from outside our cluster fails the handshake. New connections use the latest reloaded files.
+func (s *Source) ServerConfig() *tls.Config {
+	c := s.config()
+	c.NextProtos = httpProtocols
+	c.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		m := s.renewed()
+		if m.server == nil {
+			return nil, fmt.Errorf("certificate: %w: a server needs one", ErrInvalid)
+		}
+		return m.server, nil
+	}
+	return c
+}
+
+// acceptClient checks the identity in a certificate whose chain has been verified.
+func (m *material) acceptClient(cs tls.ConnectionState) error {
+	if len(cs.PeerCertificates) == 0 {
+		return nil
+	}
+	id, err := PeerIdentity(cs)
+	if err != nil {
+		return err
+	}
+	return m.acceptCluster(id, rootOf(cs.VerifiedChains))
+}
+
+// acceptCluster checks that an identity which root vouches for is of our cluster.
+func (m *material) acceptCluster(id Identity, root *x509.Certificate) error {
+	if want := m.clusterOf(root); want != "" && id.Cluster != want {
+		return fmt.Errorf("%w: of cluster %s, want %s", ErrWrongPeer, id.Cluster, want)
+	}
+	return nil
+}
+
+// clusterOf returns the name that our cluster has in the certificates of a trusted CA. A CA from a file may also serve
+// other clusters. The result is empty if we cannot know the name, which parse allows only for clients.
+func (m *material) clusterOf(root *x509.Certificate) string {
+	switch names := root.Subject.Organization; {
+	case m.isDerived(root):
+		return DerivedCluster
+	case m.issued.IsZero():
+		return m.id.Cluster
+	case m.id.Role == RoleNode && len(names) == 1 && validCluster.MatchString(names[0]):
+		return names[0] // the CA of a cluster that is moving to a cluster secret
+	}
+	return ""
+}
+
+func (m *material) isDerived(root *x509.Certificate) bool {
+	return slices.ContainsFunc(m.derived, func(a *Authority) bool { return a.cert.Equal(root) })
+}
+
+// ClientConfig returns the configuration for calls to the node with this name, or to any node if the name is empty. It
+// uses the latest reloaded files, and sends our certificate if there is one. The node is recognised by the identity in
+// its certificate, so its address does not matter.
+func (s *Source) ClientConfig(node string) *tls.Config {
+	c := s.config()
+	c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		if m := s.renewed(); m.cert != nil {
+			return m.cert, nil
+		}
+		return new(tls.Certificate), nil
+	}
+	// crypto/tls would verify the chain and a host name. acceptNode verifies the chain and the identity instead, for
+	// every connection.
+	c.InsecureSkipVerify = true
+	c.VerifyConnection = func(cs tls.ConnectionState) error {
+		return s.current.Load().acceptNode(cs, node, s.cfg.Clock.Now())
+	}
+	return c
+}
+
+func (m *material) acceptNode(cs tls.ConnectionState, node string, now time.Time) error {
+	if len(cs.PeerCertificates) == 0 {
+		return fmt.Errorf("%w: there is no certificate", ErrNoIdentity)
+	}
+	chains, err := m.verify(cs.PeerCertificates, x509.ExtKeyUsageServerAuth, now)
+	if err != nil {
+		return err
+	}
+	id, err := PeerIdentity(cs)
+	switch {
+	case err != nil:
+		return err
+	case id.Role != RoleNode:
+		return fmt.Errorf("%w: its role is %s, want node", ErrWrongPeer, id.Role)
+	case m.acceptCluster(id, rootOf(chains)) != nil:
+		return m.acceptCluster(id, rootOf(chains))
+	case node != "" && id.Name != node:
+		return fmt.Errorf("%w: of node %s, want %s", ErrWrongPeer, id.Name, node)
+	}
+	return nil
+}

@@ -1,0 +1,129 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/revokd/revokd/internal/shared/platform"
+)
+
+const (
+	// HeaderCluster says that the caller has the addresses of several nodes.
+	HeaderCluster = "Revokd-Cluster"
+	// HeaderAlone is in the response with which a single node refuses such a caller. Its value identifies the process.
+	HeaderAlone = "Revokd-Alone"
+	// AloneFor is how long [Members] uses a single node before it asks the other addresses again.
+	AloneFor = 5 * time.Second
+)
+
+// ErrAlone means that an address leads to a single node, and the caller's other addresses may lead to a cluster.
+var ErrAlone = errors.New("stray node")
+
+// Members is a transport that keeps a caller with several addresses away from a node that was started without --join.
+// Such a node is ready and empty: it would accept revoked tokens, and confirm writes that reach no other node. A
+// request for it fails with [ErrAlone], and has not been carried out.
+//
+// A single node is used only if no address has ever led to a cluster, and nothing else runs at the other addresses, as
+// when a URL lists the future nodes too.
+type Members struct {
+	Base http.RoundTripper
+	// Addrs returns the addresses of the caller's nodes, as host:port.
+	Addrs func() []string
+	Mono  func() time.Duration
+
+	clustered atomic.Bool
+	accepted  atomic.Pointer[singleNode] // the latest; nil if there has been none
+}
+
+// singleNode is a single node that may be used for a time.
+type singleNode struct {
+	addrs []string
+	until time.Duration
+}
+
+// RoundTrip implements [http.RoundTripper].
+func (m *Members) RoundTrip(r *http.Request) (*http.Response, error) {
+	addrs := m.Addrs()
+	if len(addrs) < 2 || !m.clustered.Load() && m.acceptsAlone(r, addrs) {
+		return m.Base.RoundTrip(r)
+	}
+	res, err := m.expectCluster(r.Clone(r.Context()))
+	if err != nil || res.Header[HeaderAlone] == nil {
+		return res, err
+	}
+	defer res.Body.Close()
+	text, _ := io.ReadAll(io.LimitReader(res.Body, 512)) // only for the message
+	return nil, fmt.Errorf("%w: %s", ErrAlone, strings.TrimSpace(string(text)))
+}
+
+// UsesAlone reports whether requests have gone to a single node, and no cluster has been seen yet.
+func (m *Members) UsesAlone() bool { return m.accepted.Load() != nil && !m.clustered.Load() }
+
+// expectCluster sends a request, which it changes, so that a single node refuses it.
+func (m *Members) expectCluster(r *http.Request) (*http.Response, error) {
+	r.Header.Set(HeaderCluster, "1")
+	res, err := m.Base.RoundTrip(r)
+	if err == nil && res.StatusCode == http.StatusOK {
+		m.clustered.Store(true)
+	}
+	return res, err
+}
+
+// acceptsAlone reports whether r is for a single node, and each other address leads to that node too or has no server.
+// A silent address may be a node beyond a partition.
+func (m *Members) acceptsAlone(r *http.Request, addrs []string) bool {
+	if n := m.accepted.Load(); n != nil && m.Mono() < n.until {
+		return slices.Contains(n.addrs, r.URL.Host)
+	}
+	own, _ := m.probe(r, r.URL.Host) // r will report an error too
+	if own == "" {
+		return false
+	}
+	n := &singleNode{addrs: []string{r.URL.Host}}
+	for _, addr := range addrs {
+		switch run, err := m.probe(r, addr); {
+		case run == own:
+			n.addrs = append(n.addrs, addr)
+		case !noServer(err):
+			return false
+		}
+	}
+	n.until = m.Mono() + AloneFor
+	m.accepted.Store(n)
+	return true
+}
+
+// probe returns the [HeaderAlone] of the server at addr, with the scheme and the context of r.
+func (m *Members) probe(r *http.Request, addr string) (run string, err error) {
+	ctx, cancel := context.WithTimeout(r.Context(), dialTimeout)
+	defer cancel()
+	probe, err := http.NewRequestWithContext(ctx, http.MethodGet, r.URL.Scheme+"://"+addr+"/healthz", nil)
+	if err != nil {
+		return "", err
+	}
+	res, err := m.expectCluster(probe)
+	if err != nil {
+		return "", err
+	}
+	_ = res.Body.Close() // only the header matters
+	return res.Header.Get(HeaderAlone), nil
+}
+
+// noServer reports whether a failed request proves that nothing listens at its address.
+func noServer(err error) bool {
+	if dns, ok := errors.AsType[*net.DNSError](err); ok {
+		return dns.IsNotFound
+	}
+	return errors.Is(err, platform.ErrConnRefused)
+}
+
+// CloseIdleConnections forwards [http.Client.CloseIdleConnections] to the base transport.
+func (m *Members) CloseIdleConnections() { (&http.Client{Transport: m.Base}).CloseIdleConnections() }

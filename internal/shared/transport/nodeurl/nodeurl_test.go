@@ -1,0 +1,104 @@
+package nodeurl
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/internal/shared/pki"
+)
+
+const token = "rvk_canary-0123456789abcdef"
+
+func authority(t *testing.T) []byte {
+	t.Helper()
+	dir := t.TempDir()
+	if _, err := pki.Create(dir, "test", time.Hour, false, time.Now()); err != nil {
+		t.Fatal(err)
+	}
+	b, err := os.ReadFile(filepath.Join(dir, pki.AuthorityCert))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+func TestRoundTrip(t *testing.T) {
+	want := URL{
+		TLS: true, Addrs: []string{"10.0.0.1:7950", "[::1]:1", "n3.example:443"}, Name: "shop", Token: token + "+/=",
+		Authorities: append(authority(t), authority(t)...),
+	}
+	text := want.Secret()
+	if got, err := Parse(text); err != nil || !reflect.DeepEqual(*got, want) {
+		t.Errorf("%v, %v", got, err)
+	}
+	if strings.ContainsAny(text, "&;$#'\" ") {
+		t.Error("the URL needs quotes in a file of variables")
+	}
+	if shown := fmt.Sprintf("%v %+v %#v %s", want, &want, want, &want); strings.Contains(shown, "canary") {
+		t.Errorf("printed: %s", shown)
+	}
+	// A URL that was cut off is refused, unless the cut leaves a shorter list. No cut makes a host of the token.
+	for n := range len(text) {
+		u, err := Parse(text[:n])
+		if err == nil && (strings.Contains(u.String(), "canary") || !bytes.HasPrefix(want.Authorities, u.Authorities)) ||
+			err != nil && strings.Contains(err.Error(), "canary") {
+			t.Errorf("%d bytes: %v, %v", n, u, err)
+		}
+	}
+}
+
+func TestParse(t *testing.T) {
+	for text, want := range map[string]string{
+		"http://127.0.0.1:7950":                    "http://127.0.0.1:7950",
+		" \"HTTP://localhost/\"\r\n":               "http://localhost:7950",
+		"https://a,b:1,[::1],a:7950":               "https://a:7950,b:1,[::1]:7950",
+		"https://" + token + "@a":                  "https://:" + token + "@a:7950",
+		"127.0.0.1:7950":                           "must begin with http",
+		token:                                      "must begin with http",
+		"https://" + token:                         "address 1: malformed",
+		"https://a,":                               "address 2: malformed",
+		"https://a,https://b":                      "address 2: malformed",
+		"https://a:70000":                          "address 1: malformed",
+		"https://a/canary":                         "address 1: malformed",
+		"https://shop:canary@a":                    "the token before the @",
+		"https://a\nb":                             "one line",
+		"https://a?token=" + token:                 "the only parameter is ca",
+		"https://a?ca=canary":                      "ca: malformed",
+		"http://a?ca=canary":                       "http has no TLS",
+		"http://" + strings.Repeat("a,", 64) + "a": "1 to 64 addresses",
+		strings.Repeat("a", MaxBytes+1):            "too large",
+	} {
+		u, err := Parse(text)
+		if err == nil && u.Secret() != want ||
+			err != nil && (!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "canary")) {
+			t.Errorf("%.40q: %v, %v; want %s", text, u, err, want)
+		}
+	}
+}
+
+func TestFromEnv(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "revokd.url")
+	if err := os.WriteFile(path, []byte("\ufeffhttp://file\r\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct{ url, file, want string }{
+		{"", "", "<nil> <nil>"},
+		{"http://text", "", "http://text:7950 <nil>"},
+		{"", path, "http://file:7950 <nil>"},
+		{"http://text", path, "set only one"},
+		{"", path + "x", "REVOKD_URL_FILE: "},
+		{"", "https://" + token + "@a", "the URL itself belongs in REVOKD_URL"},
+	} {
+		env := map[string]string{Variable: c.url, FileVariable: c.file}
+		got := fmt.Sprintln(FromEnv(func(name string) string { return env[name] }))
+		if !strings.Contains(got, c.want) || strings.Contains(got, "canary") {
+			t.Errorf("%q, %q: %s", c.url, c.file, got)
+		}
+	}
+}

@@ -1,0 +1,83 @@
+package transport
+
+import (
+	"context"
+	"net"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/revokd/revokd/internal/shared/transport/rawsock"
+)
+
+const (
+	// hedgeEvery is how often an unanswered dial is repeated. The kernel repeats a lost SYN only after a second.
+	hedgeEvery = 200 * time.Millisecond
+	// hedgeTimeout limits the sockets of one dial. A longer round trip is left to the first attempt.
+	hedgeTimeout = time.Second
+)
+
+// DialPeer is the dial function for connections between nodes, which must recover quickly from packet loss and
+// partitions. It does not suit clients: thousands of them would flood a node that is slow to accept.
+func DialPeer(ctx context.Context, network, addr string) (net.Conn, error) {
+	// Only the first attempt resolves the name. The others go to the address that it has tried last.
+	var resolved atomic.Pointer[string]
+	first := net.Dialer{Timeout: dialTimeout, Control: func(_, address string, _ syscall.RawConn) error {
+		resolved.Store(&address)
+		return nil
+	}}
+	c, err := hedge(ctx, func(ctx context.Context) (net.Conn, error) {
+		return first.DialContext(ctx, network, addr)
+	}, func(ctx context.Context) (c net.Conn) {
+		if address := resolved.Load(); address != nil {
+			c, _ = (&net.Dialer{Timeout: hedgeTimeout}).DialContext(ctx, network, *address)
+		}
+		return c
+	})
+	if err != nil {
+		return nil, err
+	}
+	rawsock.LowerRTO(c)
+	return c, nil
+}
+
+// hedge calls first, and until that returns starts a call of again every hedgeEvery. When all have ended it returns
+// the earliest connection, or else the error of first. again returns nil if it fails.
+func hedge(
+	ctx context.Context, first func(context.Context) (net.Conn, error), again func(context.Context) net.Conn,
+) (net.Conn, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	won := make(chan net.Conn, 1)
+	offer := func(c net.Conn) {
+		if c == nil {
+			return
+		}
+		select {
+		case won <- c:
+			cancel()
+		default:
+			_ = c.Close() // nothing has been sent
+		}
+	}
+	var attempts sync.WaitGroup
+	attempts.Go(func() {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(hedgeEvery):
+				attempts.Go(func() { offer(again(ctx)) })
+			}
+		}
+	})
+	c, err := first(ctx)
+	offer(c)
+	cancel()
+	attempts.Wait()
+	if len(won) == 0 {
+		return nil, err
+	}
+	return <-won, nil
+}

@@ -1,0 +1,158 @@
+package transport
+
+import (
+	"context"
+	"io"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/revokd/revokd/internal/shared/transport/rawsock"
+)
+
+// A unary call is much cheaper over HTTP/1.1 than over HTTP/2, above all on the node's fast path. But a proxy may speak
+// only HTTP/2, and HTTP/1.1 has no pings to detect a frozen node. An upgraded replication stream proves that HTTP/1.1
+// gets through, and it ends when its node falls silent. So unary calls use HTTP/1.1 only while such a stream to their
+// host is open. Behind a load balancer they may reach another node than the stream, so they have a timeout too.
+
+const (
+	// http1Calls is how many calls to a host use HTTP/1.1 at a time. Each needs a connection, so the rest use HTTP/2.
+	http1Calls = 4
+	// http1Grace is how long those calls may continue after the stream has ended.
+	http1Grace = 5 * time.Second
+	// http1Timeout ends a call on a dead connection. A node answers within 30 s.
+	http1Timeout = 35 * time.Second
+)
+
+// upgraded is a connection that has switched protocols, and the HTTP/1.1 connections that depend on it.
+type upgraded struct {
+	io.ReadWriteCloser
+	parent *Transport
+	host   string
+	http1  *Transport
+	calls  chan struct{} // a semaphore
+	once   sync.Once
+}
+
+// upgrade sends a request with an Upgrade header. If the server accepts, the body of the response is the connection.
+// Any other response has no body.
+func (t *Transport) upgrade(r *http.Request) (*http.Response, error) {
+	u := &upgraded{parent: t, host: r.URL.Host, http1: t.newHTTP1(), calls: make(chan struct{}, http1Calls)}
+	t.mu.Lock()
+	closed := t.closed
+	t.children[u] = struct{}{}
+	t.mu.Unlock()
+	if closed {
+		u.release()
+		return nil, net.ErrClosed
+	}
+	res, err := u.askUpgrade(r)
+	if err != nil {
+		u.release()
+		return nil, err
+	}
+	conn, ok := res.Body.(io.ReadWriteCloser)
+	if !ok {
+		_ = res.Body.Close()
+		res.Body = http.NoBody
+		u.release()
+		return res, nil
+	}
+	u.ReadWriteCloser, res.Body = conn, u
+	t.mu.Lock()
+	t.upgraded[u.host] = u
+	t.mu.Unlock()
+	return res, nil
+}
+
+// askUpgrade sends r, which has no body, first without its Upgrade header. A proxy that speaks HTTP/2 to the node
+// cannot forward an upgrade, and Caddy counts that as a failure of the node. So the header follows only if the node
+// says that it was reached over HTTP/1.1: with 426, or up to release 0.4 with 505.
+func (u *upgraded) askUpgrade(r *http.Request) (*http.Response, error) {
+	plain := r.Clone(r.Context())
+	plain.Header.Del("Connection")
+	plain.Header.Del("Upgrade")
+	res, err := u.http1.Transport.RoundTrip(plain)
+	if err != nil {
+		return nil, err
+	}
+	if s := res.StatusCode; s != http.StatusUpgradeRequired && s != http.StatusHTTPVersionNotSupported {
+		return res, nil
+	}
+	_ = res.Body.Close() // it is empty, so the connection is used again
+	return u.http1.Transport.RoundTrip(r)
+}
+
+// newHTTP1 returns a transport like t that speaks only HTTP/1.1, over raw sockets where the system has them.
+func (t *Transport) newHTTP1() *Transport {
+	h := New(t.config, func(ctx context.Context, network, addr string) (net.Conn, error) {
+		c, err := t.dial(ctx, network, addr)
+		if err != nil {
+			return nil, err
+		}
+		if raw := rawsock.New(c); raw != nil {
+			return &serialWriter{Conn: raw}, nil
+		}
+		return c, nil
+	})
+	h.Protocols = new(http.Protocols)
+	h.Protocols.SetHTTP1(true)
+	if h.TLSClientConfig != nil {
+		h.TLSClientConfig.NextProtos = []string{"http/1.1"}
+	}
+	h.MaxConnsPerHost, h.MaxIdleConnsPerHost, h.ResponseHeaderTimeout = http1Calls, http1Calls, http1Timeout
+	return h
+}
+
+// serialWriter allows one write at a time, as rawsock demands. The first write after an upgrade can begin before
+// net/http's write of the request has returned.
+type serialWriter struct {
+	net.Conn
+	mu sync.Mutex
+}
+
+func (w *serialWriter) Write(p []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.Conn.Write(p)
+}
+
+// unary sends a unary Connect call, over HTTP/1.1 if it can.
+func (t *Transport) unary(r *http.Request) (*http.Response, error) {
+	t.mu.Lock()
+	u := t.upgraded[r.URL.Host]
+	t.mu.Unlock()
+	if u != nil {
+		select {
+		case u.calls <- struct{}{}:
+			defer func() { <-u.calls }()
+			return u.http1.Transport.RoundTrip(r)
+		default:
+		}
+	}
+	return t.pool.Load().RoundTrip(r)
+}
+
+// Close ends the stream now, and the running calls after http1Grace.
+func (u *upgraded) Close() error {
+	u.once.Do(func() {
+		t := u.parent
+		t.mu.Lock()
+		if t.upgraded[u.host] == u {
+			delete(t.upgraded, u.host)
+		}
+		t.mu.Unlock()
+		u.http1.CloseIdleConnections()
+		time.AfterFunc(http1Grace, u.release)
+	})
+	return u.ReadWriteCloser.Close()
+}
+
+// release closes all connections of u.
+func (u *upgraded) release() {
+	_ = u.http1.Close() // never fails
+	u.parent.mu.Lock()
+	defer u.parent.mu.Unlock()
+	delete(u.parent.children, u)
+}

@@ -1,0 +1,213 @@
+// Package view holds the code that nodes and client replicas share. [Store] adapts a table of revocations to the state
+// machine of cluster/replication. [Freshness] tracks a replica's staleness. [After] handles the consistency tokens of
+// the header Revokd-After, and waits for the writes that they name.
+//
+// A replica that is staler than the caller allows never gives an Active verdict. The package starts no goroutine. A
+// Store may be used only under the lock of the state machine, and its zero value is not usable. A Freshness is
+// immutable, and its zero value means that the replica has never caught up.
+package view
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/revocation"
+)
+
+// Store implements [replication.Store] on a table of revocations.
+type Store struct {
+	Table *revocation.Table
+	// Trusted reports whether the wall clock is reliable enough to validate the times in records. Nil means never.
+	Trusted func() bool
+}
+
+var _ replication.Store = (*Store)(nil)
+
+// Encode returns a record in its encoded form.
+func Encode(r revocation.Record) (out replication.Record) {
+	_, _ = r.AppendBinary(out[:0])
+	return out
+}
+
+// RetainUntil returns [revocation.Record.RetainUntil] of an encoded record.
+func RetainUntil(rec *replication.Record) uint32 {
+	return revocation.Record{
+		Value: int64(binary.BigEndian.Uint64(rec[16:])), ExpiresAt: binary.BigEndian.Uint32(rec[32:]), Class: revocation.Class(rec[36]),
+		Flags: binary.BigEndian.Uint16(rec[38:]),
+	}.RetainUntil()
+}
+
+// relayed is how much further in the future a record's times may be if it comes from a node other than its writer. The
+// relaying node accepted the record by its own clock, which may be a little ahead of this node's.
+const relayed = 10 * time.Minute
+
+// Merge validates a record and merges it into the table. If the clock is trusted, it also rejects times too far in the
+// future. That check only loosens as time passes, so a node with a correct clock never rejects a record that another
+// node rightly accepted.
+func (s *Store) Merge(rec *replication.Record, d replication.Dot, now replication.Now, direct bool) (replication.Merged, error) {
+	r, err := revocation.ParseRecord(rec[:])
+	if err != nil {
+		return replication.Merged{}, err
+	}
+	if s.Trusted != nil && s.Trusted() {
+		wall := now.Wall
+		if !direct {
+			wall += relayed.Milliseconds()
+		}
+		if err := r.Plausible(wall); err != nil {
+			return replication.Merged{}, err
+		}
+	}
+	delta, err := s.Table.Merge(r, uint64(d), now.Guarded, false)
+	if errors.Is(err, revocation.ErrUnknownShape) {
+		err = fmt.Errorf("%w: %w", replication.ErrDefinition, err)
+	}
+	return replication.Merged{Changed: delta.Changed, Unnamed: delta.Changed && delta.Dot == 0, Loose: delta.Loose}, err
+}
+
+// Ahead prefetches the cache lines that merging records with these keys will touch.
+func (s *Store) Ahead(keys []replication.Key) {
+	var list [replication.MaxRun]revocation.Fingerprint
+	n := min(len(keys), len(list))
+	for i, k := range keys[:n] {
+		list[i] = revocation.Fingerprint(k)
+	}
+	s.Table.Ahead(list[:n])
+}
+
+// Held returns the record that the table holds under the same key as rec, and that record's version.
+func (s *Store) Held(rec *replication.Record, now replication.Now) (replication.Record, replication.Dot, bool) {
+	r, err := revocation.ParseRecord(rec[:])
+	if err != nil {
+		return replication.Record{}, 0, false
+	}
+	held, dot, ok := s.Table.Held(r, now.Guarded)
+	return Encode(held), replication.Dot(dot), ok
+}
+
+// Scan returns live records in key order.
+func (s *Store) Scan(from replication.Key, budget int, now replication.Now, keep func(replication.Dot) bool, fn func(*replication.Record, replication.Dot) bool) (replication.Key, bool) {
+	var rec replication.Record // reused for all records, because fn does not retain it
+	next, more := s.Table.Select(revocation.Fingerprint(from), budget, now.Guarded,
+		func(dot uint64) bool { return keep(replication.Dot(dot)) },
+		func(r revocation.Record, dot uint64) bool {
+			rec = Encode(r)
+			return fn(&rec, replication.Dot(dot))
+		})
+	return replication.Key(next), more
+}
+
+// Each returns live records in any order.
+func (s *Store) Each(from replication.Key, budget int, now replication.Now, fn func(*replication.Record, replication.Dot)) (replication.Key, bool) {
+	var rec replication.Record
+	next, more := s.Table.Each(revocation.Fingerprint(from), budget, now.Guarded, func(r revocation.Record, dot uint64) {
+		rec = Encode(r)
+		fn(&rec, replication.Dot(dot))
+	})
+	return replication.Key(next), more
+}
+
+// Size returns the number of records in the table.
+func (s *Store) Size() int {
+	records, _ := s.Table.Size()
+	return records
+}
+
+// Early returns a predicate for the records that a scan must send first, or nil if there are none. These exempt a
+// session from a logout of all sessions; if the logout arrived first, the session would be revoked in between.
+func (s *Store) Early(now replication.Now) func(*replication.Record) bool {
+	if !s.Table.Keeps(now.Guarded) {
+		return nil
+	}
+	return func(rec *replication.Record) bool { return revocation.Class(rec[36]) == revocation.ClassKeep }
+}
+
+// Definition returns the encoding of the shape (the claim names of a record) with this id, or nil if it is unknown.
+func (s *Store) Definition(id uint64) []byte {
+	shape, ok := s.Table.Shape(revocation.ShapeID(id))
+	if !ok {
+		return nil
+	}
+	b, _ := shape.AppendBinary(nil)
+	return b
+}
+
+// Define registers an encoded shape (a set of claim names), and retains it until its first record has time to arrive.
+func (s *Store) Define(definition []byte, now replication.Now) error {
+	shape, err := revocation.ParseShape(definition)
+	if err != nil {
+		return err
+	}
+	_, err = s.Table.Define(shape, uint32(now.Guarded/1000), now.Guarded, revocation.Unbound)
+	return err
+}
+
+// MaxHealthyStaleness is twice the longest default interval of a node's probes. The libraries count on this value: a
+// node that is not lagging has every write that a quorum confirmed 5 s ago.
+const MaxHealthyStaleness = 4 * time.Second
+
+// Oldest is the staleness reported for a replica that has never caught up.
+const Oldest = time.Duration(math.MaxInt64)
+
+// Freshness says how up to date a replica is. At the monotonic time quorum, a majority of the voters had no record that
+// the replica lacks now. all is the same for all voters.
+type Freshness struct {
+	quorum, all time.Duration
+	known       bool
+	alone       bool // this replica is a majority by itself
+}
+
+// NewFreshness converts the result of [replication.Replica.FreshSince].
+func NewFreshness(quorum, all time.Duration) *Freshness {
+	return &Freshness{quorum: quorum, all: all, known: true, alone: quorum == math.MaxInt64}
+}
+
+// Age returns the replica's staleness at the monotonic time now, relative to a majority of the voters or to all.
+func (f *Freshness) Age(now time.Duration, all bool) time.Duration {
+	since := f.quorum
+	if all {
+		since = f.all
+	}
+	switch {
+	case !f.known || since == math.MinInt64:
+		return Oldest
+	case since > now: // this replica is the only voter
+		return 0
+	}
+	return now - since
+}
+
+// Judge sets v.Age to the replica's staleness, and turns Active into Unknown if that exceeds limit. Revoked stays. If
+// all is set, staleness is measured against all voters instead of a majority. If any is set, limit is ignored.
+func (f *Freshness) Judge(v *revocation.Verdict, elapsed *clock.Elapsed, all, any bool, limit time.Duration) {
+	if f.alone && !all { // a single voter is never stale, so the clock need not be read
+		return
+	}
+	v.Age = f.Age(elapsed.Recent(), all)
+	if v.Status == revocation.Active && v.Age > limit && !any {
+		v.Status, v.Cause = revocation.Unknown, revocation.CauseStale
+	}
+}
+
+// Left returns the time until the staleness relative to a majority of the voters exceeds limit.
+func (f *Freshness) Left(now, limit time.Duration) time.Duration {
+	return max(0, limit-f.Age(now, false))
+}
+
+// AfterRead adjusts a verdict that was computed, with no staleness limit, after the replica tried to catch up with a
+// majority (a quorum read). If it succeeded (complete), the verdict's Age is 0. Otherwise Active becomes Unknown, while
+// Revoked stays, as on any stale replica.
+func AfterRead(v revocation.Verdict, complete bool) revocation.Verdict {
+	switch {
+	case complete:
+		v.Age = 0
+	case v.Status == revocation.Active:
+		v.Status, v.Cause = revocation.Unknown, revocation.CauseStale
+	}
+	return v
+}

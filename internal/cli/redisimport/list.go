@@ -34,7 +34,6 @@ type Config struct {
 	Keys     *denylist.Keys // finds the token or user id in a key
 	Issuer   string         // iss for keys that hold an id and not a whole token; may be empty
 	Trial    bool           // for import --check: read all keys and fill Report.Findings
-	NoValues bool           // the node's version is too old to store the values of keys
 
 	// Verify is for a trial. It returns why the node does not accept a whole token, or "". nil: there is no node.
 	Verify func(token string) (refusal string)

@@ -109,7 +109,7 @@ func (l *List) takeString(key, value []byte, ends *endings, end int64, out io.Wr
 			e.Attachment.Group = "" // a second key for this id stores its own value: only one per id can be shared
 		}
 		l.recent[id] = true
-		return l.write(out, &e, err == nil && !l.cfg.NoValues, l.until(ends, end))
+		return l.write(out, &e, err == nil, l.until(ends, end))
 	}
 	return nil
 }

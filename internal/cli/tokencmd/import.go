@@ -18,7 +18,6 @@ import (
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 	"github.com/revokd/revokd/internal/cli/redisimport"
 	"github.com/revokd/revokd/internal/denylist"
-	"github.com/revokd/revokd/internal/server/connectapi"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -124,10 +123,6 @@ func runImport(ctx context.Context, c *cmdutil.Env, f *importFlags, text string)
 	var meter *cmdutil.Meter
 	source.Lasting, source.Now = defaultExpiry(ctx, c, svc, f.issuer), func() time.Time { return time.Now().Add(ahead) }
 	source.Scanned = func(keys, total int64) { meter.Update(keys, keys, time.Now()) }
-	source.NoValues = storesNoValues(ctx, c, svc)
-	if source.NoValues {
-		fmt.Fprintln(c.Stderr, "note: this node is of an earlier release, and stores no values. Import again after its upgrade")
-	}
 	list, err := redisimport.Open(ctx, source)
 	if errors.Is(err, redisimport.ErrAddress) {
 		return &cmdutil.UsageError{Err: err}
@@ -183,17 +178,6 @@ func defaultExpiry(ctx context.Context, c *cmdutil.Env, svc revokdv1connect.Revo
 		return end.AsTime()
 	}
 	return time.Time{}
-}
-
-// storesNoValues reports whether the node runs an earlier release that cannot store the Redis values attached to
-// revocations.
-func storesNoValues(ctx context.Context, c *cmdutil.Env, svc revokdv1connect.RevocationServiceClient) bool {
-	probe := &revokdv1.RehearseRequest_Revoke{Revoke: &revokdv1.RevokeRequest{
-		Target:     &revokdv1.RevokeRequest_Match{Match: &revokdv1.Match{Claims: map[string]string{"jti": "import"}}},
-		Attachment: &revokdv1.Attachment{Name: []byte("import")},
-	}}
-	_, err := cmdutil.Call(ctx, c, svc.Rehearse, &revokdv1.RehearseRequest{Request: probe})
-	return connectapi.TooNew(err)
 }
 
 // importError returns the error to show for a failed import: an interrupt, a Redis error or a node error.

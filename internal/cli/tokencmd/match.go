@@ -22,7 +22,6 @@ type matchFlags struct {
 	// claims and roles hold the values of claimFlags and roleFlags, by flag name.
 	claims map[string]*string
 	roles  map[string]*string
-	legacy *revokdv1.Match // for nodes of an earlier release; set by parse, see legacyMatch
 }
 
 // claimFlags are the flags that each match one fixed claim or header.
@@ -108,7 +107,6 @@ func (f *matchFlags) parse(cmd *cobra.Command) (*revokdv1.Match, *revokdv1.Who, 
 	case len(values) > 0:
 		who.Match = bulk.ProtoMatch(m)
 	}
-	f.legacy = legacyMatch(who, cmd.Flags().Changed("user"))
 	return nil, who, nil
 }
 

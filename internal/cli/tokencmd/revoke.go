@@ -87,12 +87,7 @@ soon as possible.`,
 			if f.write.dryRun {
 				return rehearse(cmd.Context(), c, svc, &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Revoke{Revoke: req}})
 			}
-			revoke := svc.Revoke
-			// An earlier release would ignore the list of exemptions and revoke those tokens too.
-			if len(req.Keeps) == 0 {
-				revoke = withLegacyFallback(revoke, f.match.legacy, func(r *revokdv1.RevokeRequest, m *revokdv1.Match) { r.Target = &revokdv1.RevokeRequest_Match{Match: m} })
-			}
-			return sendWrite(cmd.Context(), c, revoke, req, req.Options)
+			return sendWrite(cmd.Context(), c, svc.Revoke, req, req.Options)
 		},
 	}
 	cmd.Flags().StringVar(&f.token, "token", "", "a signed token, which the node verifies; @file reads it from a file, - from stdin")
@@ -236,7 +231,7 @@ after 400 days, or after the token lifetime if that is longer.`,
 			if write.dryRun {
 				return rehearse(cmd.Context(), c, svc, &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Block{Block: req}})
 			}
-			return sendWrite(cmd.Context(), c, withLegacyFallback(svc.Block, match.legacy, func(r *revokdv1.BlockRequest, m *revokdv1.Match) { r.Match, r.Who = m, nil }), req, req.Options)
+			return sendWrite(cmd.Context(), c, svc.Block, req, req.Options)
 		},
 	}
 	match.add(cmd)
@@ -273,7 +268,7 @@ reject new logins.`,
 			if write.dryRun {
 				return rehearse(cmd.Context(), c, svc, &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Unblock{Unblock: req}})
 			}
-			return sendWrite(cmd.Context(), c, withLegacyFallback(svc.Unblock, match.legacy, func(r *revokdv1.UnblockRequest, m *revokdv1.Match) { r.Match, r.Who = m, nil }), req, req.Options)
+			return sendWrite(cmd.Context(), c, svc.Unblock, req, req.Options)
 		},
 	}
 	match.add(cmd)

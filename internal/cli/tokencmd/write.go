@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/mattn/go-isatty"
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -174,46 +173,4 @@ func askConfirmation(c *cmdutil.Env, asked *revokdv1.Confirmation, err error) er
 		return errors.New("not confirmed: nothing was done")
 	}
 	return nil
-}
-
-// legacyMatch translates w for earlier releases, in which --subject, --session, --client and --tenant each meant one
-// fixed claim. It returns nil for --user (byUser), which has no such equivalent.
-func legacyMatch(w *revokdv1.Who, byUser bool) *revokdv1.Match {
-	if w == nil || byUser {
-		return nil
-	}
-	m := &revokdv1.Match{Claims: map[string]string{}}
-	if w.GetMatch() != nil {
-		m.Integers, m.Booleans = w.GetMatch().GetIntegers(), w.GetMatch().GetBooleans()
-		for name, value := range w.GetMatch().GetClaims() {
-			m.Claims[name] = value
-		}
-	}
-	if w.GetIssuer() != "" {
-		m.Claims["iss"] = w.GetIssuer()
-	}
-	for name, value := range map[string]string{"sub": w.GetUser(), "sid": w.GetSession(), "client_id": w.GetClient(), "tenant_id": w.GetTenant()} {
-		if value != "" {
-			m.Claims[name] = value
-		}
-	}
-	return m
-}
-
-// withLegacyFallback wraps m for rolling upgrades. A node of an earlier release ignores the Who field and rejects the
-// request as naming no tokens, without writing anything. The wrapper then calls the function with to put the match
-// earlier into the request, and retries.
-func withLegacyFallback[Req any](m cmdutil.Method[Req, revokdv1.RevokeResponse], earlier *revokdv1.Match, with func(*Req, *revokdv1.Match)) cmdutil.Method[Req, revokdv1.RevokeResponse] {
-	if earlier == nil {
-		return m
-	}
-	return func(ctx context.Context, req *connect.Request[Req]) (*connect.Response[revokdv1.RevokeResponse], error) {
-		res, err := m(ctx, req)
-		detail, ok := cmdutil.DetailOf[*revokdv1.ErrorDetail](err)
-		if !ok || detail.GetKind() != "missing" || detail.GetField() != "token" && detail.GetField() != "match" {
-			return res, err
-		}
-		with(req.Msg, earlier)
-		return m(ctx, connect.NewRequest(req.Msg))
-	}
 }

@@ -140,37 +140,9 @@ func printable(text string) string {
 func statusOf(followers bool) memberCall[*pb.NodeStatus] {
 	return func(ctx context.Context, _ string, api rpc.ClusterServiceClient) (*pb.NodeStatus, error) {
 		res, err := api.Nodes(ctx, connect.NewRequest(&pb.NodesRequest{Local: true, Followers: followers}))
-		if connect.CodeOf(err) == connect.CodeUnimplemented {
-			return byMembers(ctx, api)
-		}
 		if err != nil || len(res.Msg.GetNodes()) != 1 {
 			return nil, errors.Join(refusal.ErrSilent, err)
 		}
 		return res.Msg.GetNodes()[0], nil
 	}
-}
-
-// byMembers is the fallback for a node of an earlier release that lacks the method Nodes. It builds the status from
-// that node's own entry in its member list.
-func byMembers(ctx context.Context, api rpc.ClusterServiceClient) (*pb.NodeStatus, error) {
-	res, err := api.Members(ctx, connect.NewRequest(&pb.MembersRequest{}))
-	if err != nil {
-		return nil, err
-	}
-	for _, m := range res.Msg.GetMembers() {
-		if !m.GetSelf() {
-			continue
-		}
-		voters := res.Msg.GetVoters()
-		st := &pb.StatusResponse{
-			Node: m.GetName(), Version: m.GetVersion(), Epoch: m.GetEpoch(), Records: int64(m.GetRecords()),
-			Ready:       m.GetState() == cluster.Ready.String(),
-			Replication: &pb.ReplicationStatus{VotersNumber: voters.GetNumber(), Voters: voters.GetNames()},
-		}
-		if !st.GetReady() {
-			st.WaitingFor = []string{"it is " + m.GetState()}
-		}
-		return &pb.NodeStatus{Status: st}, nil
-	}
-	return nil, refusal.ErrSilent
 }

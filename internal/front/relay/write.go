@@ -84,12 +84,7 @@ func (f *Front) fitting(items []*pb.RevokeRequest) int {
 // again as a stream, which has a higher limit and applies backpressure. The results then carry only errors.
 func (f *Front) batch(ctx context.Context, items []*pb.RevokeRequest, patient bool) (*pb.RevokeBatchResponse, error) {
 	o := f.ask(ctx, clientapi.Nodes.Write, func(ctx context.Context, n clientapi.Node, alive func()) (any, error) {
-		items := items // a copy, because attempts on several nodes may run concurrently
 		res, err := api(n).RevokeBatch(ctx, connect.NewRequest(&pb.RevokeBatchRequest{Items: items}))
-		if connectapi.TooNew(err) {
-			items = withoutConstants(items)
-			res, err = api(n).RevokeBatch(ctx, connect.NewRequest(&pb.RevokeBatchRequest{Items: items}))
-		}
 		switch {
 		case patient && tooFast(res, err):
 			return streamTo(ctx, n, items, alive)
@@ -103,20 +98,6 @@ func (f *Front) batch(ctx context.Context, items []*pb.RevokeRequest, patient bo
 	answer, _ := o.Value.(*pb.RevokeBatchResponse)
 	delay(answer, o.Later)
 	return answer, f.awaitReplica(ctx, &o, answer.GetReceipt())
-}
-
-// withoutConstants adapts items for a node of an older release, which cannot store Redis values. It drops the values
-// that only say "revoked", such as true, because reads fall back on --redis-value. It also drops requests to extend a
-// value's TTL. The node refuses the items that still have a value.
-func withoutConstants(items []*pb.RevokeRequest) []*pb.RevokeRequest {
-	items = slices.Clone(items)
-	for i, m := range items {
-		if a := m.GetAttachment(); a.GetExtend() || len(a.GetUsual()) > 0 {
-			items[i] = proto.CloneOf(m)
-			items[i].Attachment = nil
-		}
-	}
-	return items
 }
 
 var errCount = errors.New("the node has not answered for every item")

@@ -1,8 +1,6 @@
 package connectapi
 
 import (
-	"strings"
-
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
@@ -17,11 +15,6 @@ func AttachmentOf(m *pb.Attachment) (*revocation.Attachment, error) {
 		Name: string(m.GetName()), Value: string(m.GetValue()), Group: string(m.GetGroup()), Usual: string(m.GetUsual()),
 		Extend: m.GetExtend(), Until: until,
 	}, err
-}
-
-// TooNew reports whether a node of an older release has rejected a request because of an unknown field.
-func TooNew(err error) bool {
-	return err != nil && strings.Contains(err.Error(), "is unknown to this node")
 }
 
 // Attachment is the reverse of [AttachmentOf].

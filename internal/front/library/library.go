@@ -1,6 +1,6 @@
 // Package library serves POST /v1/sync, the long-polling endpoint of the libraries for other languages. A library
 // checks each token once and caches the verdict. Every response says which cached verdicts to invalidate.
-// docs/api/sync.md specifies the protocol.
+// docs/contributing/sync.md specifies the protocol.
 //
 // The server keeps no per-client state between calls.
 package library

@@ -41,7 +41,7 @@
 //   - broadcast.go: sending and relaying the messages of the program.
 //   - rejoin.go, nameconflict.go, diagnose.go: the rejoin loop, duplicate node names, and explanations of failed joins.
 //   - transport.go, seal.go, filter.go, advertise.go: encryption, validation of messages, and the advertised address.
-//   - keyring.go, council.go: gossip keys, and changes that involve all members.
+//   - keyring.go, coordinator.go: gossip keys, and changes that involve all members.
 //   - log.go: the rate limit for memberlist's log.
 //
 // # Concurrency

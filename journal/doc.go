@@ -76,7 +76,7 @@
 //	journal.go, append.go                   opening, closing, and the queue of batches
 //	commit.go, reserve.go                   group commit, failure handling, preallocation
 //	inspect.go, replay.go, scan.go          recovery at startup
-//	expire.go, squeeze.go                   expiry and compaction
+//	expire.go, compact.go                   expiry and compaction
 //	frame.go, layout.go                     the formats of frames, file names and the manifest
 //	backup.go, reading.go, repair.go        the offline tools; bulk.go writes their segments
 //	fs*.go, sync_*.go                       the file system interface and its implementation

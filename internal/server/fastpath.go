@@ -18,8 +18,8 @@ import (
 // its route.
 //
 // net/http accepts every connection, does the TLS handshake and answers the first request. The fast path hijacks an
-// HTTP/1.1 connection after an authenticated caller has got a response from a route with [Route.Lean]. It hands the
-// connection back, with all unprocessed bytes, at the first request that it does not fully understand.
+// HTTP/1.1 connection after an authenticated caller has got a response from a route with [Route.FastPathMethod]. It
+// hands the connection back, with all unprocessed bytes, at the first request that it does not fully understand.
 
 const (
 	maxFastRequest = MaxHeaderBytes // bytes of a request, including its body
@@ -114,7 +114,7 @@ func (s *Server) takeOver(w http.ResponseWriter, r *http.Request) {
 // suitsFastPath reports whether the fast path may serve a request.
 func (s *Server) suitsFastPath(r *http.Request) bool {
 	switch {
-	case s.route(r.URL.Path).Lean != r.Method:
+	case s.route(r.URL.Path).FastPathMethod != r.Method:
 		return false
 	case r.Method == http.MethodGet:
 		return r.ContentLength == 0

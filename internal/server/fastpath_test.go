@@ -39,7 +39,7 @@ func startEcho(t testing.TB, lean bool, cfg Config) *echo {
 	for path, method := range map[string]string{"/get": http.MethodGet, "/post": http.MethodPost, "/other": ""} {
 		route := Route{Path: path, Roles: access.Readers, MaxBody: 30_000, Handler: e.answer}
 		if lean {
-			route.Lean = method
+			route.FastPathMethod = method
 		}
 		err = errors.Join(err, s.Add(route))
 	}

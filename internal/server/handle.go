@@ -212,7 +212,7 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request, req *Request) {
 		ctx, done = s.Guard.StreamContext(ctx, req.Caller)
 	case route.Detached:
 		ctx, done = context.WithTimeout(context.WithoutCancel(ctx), s.Drain)
-	case route.Lean != "" && (IsJSON(r.Header) || IsProto(r.Header)):
+	case route.FastPathMethod != "" && (IsJSON(r.Header) || IsProto(r.Header)):
 		ctx, done = WithTimeout(ctx, s.Limits.Deadline)
 	case limit > 0:
 		ctx, done = context.WithTimeout(ctx, s.Limits.Deadline)

@@ -101,7 +101,7 @@ func (l *listener) admit(raw net.Conn) *conn {
 	c := &conn{Conn: raw, socket: raw, listener: l, from: network(raw.RemoteAddr()), shed: *l.server.shed.Load()}
 	l.mu.Lock()
 	var evicted *conn
-	if limits := &l.server.Limits; l.open >= limits.Connections || l.waiting.Len() >= limits.Strangers {
+	if limits := &l.server.Limits; l.open >= limits.Connections || l.waiting.Len() >= limits.Untrusted {
 		evicted = l.victim(c.from)
 		if evicted == nil {
 			l.mu.Unlock()

@@ -33,7 +33,7 @@ func come(d *listener, from string) (*conn, *visitor) {
 }
 
 func newTestListener(connections, strangers int) (*listener, *stats) {
-	s := &Server{Config: Config{Limits: Limits{Connections: connections, Strangers: strangers}}}
+	s := &Server{Config: Config{Limits: Limits{Connections: connections, Untrusted: strangers}}}
 	s.shed.Store(new(make(chan struct{})))
 	s.stats.init()
 	return s.newListener(nil), &s.stats
@@ -156,7 +156,7 @@ func TestListenerHolds(t *testing.T) {
 				}
 				waiting += l.Len()
 			}
-			if strangers > min(d.server.Limits.Strangers, connections) || strangers != d.waiting.Len() || strangers != waiting || len(here) > connections ||
+			if strangers > min(d.server.Limits.Untrusted, connections) || strangers != d.waiting.Len() || strangers != waiting || len(here) > connections ||
 				len(here) != d.open || d.open != valueOf(m.open) {
 				t.Fatalf("%d here, %d strangers; counted %d, %d, %d", len(here), strangers, d.open, d.waiting.Len(), waiting)
 			}

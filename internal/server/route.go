@@ -40,10 +40,10 @@ type Route struct {
 	// Audit is the route's name in the audit log. It is set if the route changes anything, and the server then also
 	// audits the requests that it refuses itself.
 	Audit string
-	// Lean is the method with which requests may take the HTTP/1.1 fast path: GET without a body, or POST with JSON or
-	// Protobuf. The handler must set Content-Length in its usual response. It must not stream, use Request.Control, or
-	// keep or change the request.
-	Lean string
+	// FastPathMethod is the method with which requests may take the HTTP/1.1 fast path: GET without a body, or POST
+	// with JSON or Protobuf. The handler must set Content-Length in its usual response. It must not stream, use
+	// Request.Control, or keep or change the request.
+	FastPathMethod string
 }
 
 // Openness says why a route needs no credential.

@@ -19,7 +19,7 @@
 //   - refuse.go, stats.go: error responses and metrics.
 //   - upgrade.go: switching a connection to another protocol.
 //   - fast*.go: the HTTP/1.1 fast path, which serves the most frequent requests with the same handlers but without
-//     net/http; see [Route.Lean].
+//     net/http; see [Route.FastPathMethod].
 //
 // # Goroutines
 //
@@ -78,7 +78,7 @@ type Config struct {
 // Limits of a [Server]. Zero fields mean the defaults.
 type Limits struct {
 	Connections int           // open connections on a port; further ones are closed. Default 10 000
-	Strangers   int           // unauthenticated connections; beyond that an old one is evicted. Default 1000
+	Untrusted   int           // unauthenticated connections; beyond that an old one is evicted. Default 1000
 	Streams     int           // open calls of RevokeStream. Default 64
 	Message     int           // bytes of a request. Default 1 MiB
 	Batch       int           // bytes of a batch, and of one message in a stream. Default 8 MiB
@@ -91,7 +91,7 @@ type Limits struct {
 
 // Share returns how many unauthenticated connections one client network may hold before its new connections evict its
 // own old ones, rather than those of other networks.
-func (l Limits) Share() int { return max(1, l.Strangers/10) }
+func (l Limits) Share() int { return max(1, l.Untrusted/10) }
 
 // Fixed limits.
 const (
@@ -108,7 +108,7 @@ const (
 func (c *Config) validate() error {
 	l, negative := &c.Limits, false
 	for v, usual := range map[*int]int{
-		&l.Connections: 10_000, &l.Strangers: 1000, &l.Streams: 64, &l.Message: 1 << 20, &l.Batch: 8 << 20,
+		&l.Connections: 10_000, &l.Untrusted: 1000, &l.Streams: 64, &l.Message: 1 << 20, &l.Batch: 8 << 20,
 	} {
 		*v, negative = cmp.Or(*v, usual), negative || *v < 0
 	}

@@ -65,8 +65,8 @@ func (w *Writer) record(ctx context.Context, j *job, event string) error {
 		describe(e, &j.orders[i])
 		j.describeResult(e, i)
 	}
-	if j.by.Stranger && len(j.orders) > 0 {
-		return w.recordForStranger(ctx, j, line)
+	if j.by.Untrusted && len(j.orders) > 0 {
+		return w.recordForUntrusted(ctx, j, line)
 	}
 	return w.append(ctx, max(1, len(j.orders)), line)
 }

@@ -52,9 +52,9 @@ func (s Status) String() string {
 
 // The causes of Unknown besides those of [revocation.Cause].
 const (
-	CauseKeys     = "keys"     // the keys of the issuer cannot be loaded
-	CauseClock    = "clock"    // the wall clock may have jumped, and the token's validity depends on it
-	CauseStranger = "stranger" // an untrusted caller sent an unverified token; see [Text.Stranger]
+	CauseKeys      = "keys"     // the keys of the issuer cannot be loaded
+	CauseClock     = "clock"    // the wall clock may have jumped, and the token's validity depends on it
+	CauseUntrusted = "stranger" // an untrusted caller sent an unverified token; see [Text.Untrusted]
 )
 
 // Answer is the answer to a [Question].
@@ -122,7 +122,7 @@ func NewChecker(r Replica, v *token.Verifier, log hclog.Logger) *Checker {
 	for cause := revocation.CauseNotReady; cause.String() != ""; cause++ {
 		c.WithLabelValues(Unknown.String(), cause.String())
 	}
-	for _, cause := range []string{CauseKeys, CauseClock, CauseStranger} {
+	for _, cause := range []string{CauseKeys, CauseClock, CauseUntrusted} {
 		c.WithLabelValues(Unknown.String(), cause)
 	}
 	return c
@@ -219,8 +219,8 @@ func (a *Answer) settle() {
 		a.Status = Expired
 	case errors.Is(err, node.ErrClock):
 		a.Cause = CauseClock
-	case errors.Is(err, errStranger):
-		a.Cause = CauseStranger
+	case errors.Is(err, errUntrusted):
+		a.Cause = CauseUntrusted
 	case errors.Is(err, token.ErrKeysUnavailable), errors.Is(err, context.Canceled),
 		errors.Is(err, context.DeadlineExceeded):
 		a.Cause = CauseKeys

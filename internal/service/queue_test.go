@@ -129,7 +129,7 @@ func TestStrangersAfterTimeout(t *testing.T) {
 	w := start(t, journal.OS(), journal.OS())
 	const calls = 20 * strangersAtOnce
 	for range calls {
-		if _, _, err := w.Write(ended, Call{Stranger: true}, []Order{{Err: refusal.ErrSlow}}, Options{}); err == nil {
+		if _, _, err := w.Write(ended, Call{Untrusted: true}, []Order{{Err: refusal.ErrSlow}}, Options{}); err == nil {
 			t.Fatal("no error")
 		}
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/revokd/revokd/token"
 )
 
-// An unauthenticated caller ([access.Call.Stranger]) presents no credential, only a signed token or message. Anybody
+// An unauthenticated caller ([access.Call.Untrusted]) presents no credential, only a signed token or message. Anybody
 // who has seen that message can replay it without end. So only a request that changes something may cost an audit line
 // of its own, or use up a rate limit that others need.
 
@@ -28,7 +28,7 @@ import (
 // nothing are not charged to a rate limit. They still take the write path, because the answer promises that enough
 // nodes hold them.
 func (w *Writer) WriteSigned(ctx context.Context, by Call, orders []Order, o Options) ([]Result, Receipt, error) {
-	if !by.Stranger {
+	if !by.Untrusted {
 		return w.Write(ctx, by, orders, o)
 	}
 	caller := *by.Caller
@@ -120,9 +120,9 @@ func (s *strangers) count(by *Call, outcome string) {
 	s.idle[kind] = idleSum{sum.count + 1, from}
 }
 
-// recordForStranger is [Writer.record] for an unauthenticated caller. Only orders that changed something are sure to
+// recordForUntrusted is [Writer.record] for an unauthenticated caller. Only orders that changed something are sure to
 // get an audit line; the others are counted or rate limited.
-func (w *Writer) recordForStranger(ctx context.Context, j *job, line func(int, *audit.Event)) error {
+func (w *Writer) recordForUntrusted(ctx context.Context, j *job, line func(int, *audit.Event)) error {
 	var changes []int
 	for i, r := range j.results {
 		var e audit.Event

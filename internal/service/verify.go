@@ -101,12 +101,12 @@ type Text struct {
 	Found        bool
 	OtherIssuers bool // a token of an issuer that is not configured counts as no token
 	Verified     bool // the caller has verified the token
-	Stranger     bool // with Verified: the caller is not trusted, and could forge claims about any user
+	Untrusted    bool // with Verified: the caller is not trusted, and could forge claims about any user
 }
 
 var (
-	errNoToken  = errors.New("the string contains no token")
-	errStranger = errors.New("an untrusted proxy vouches for a token")
+	errNoToken   = errors.New("the string contains no token")
+	errUntrusted = errors.New("an untrusted proxy vouches for a token")
 )
 
 // longestScheme is the length of the longest HTTP auth scheme, with some margin. Any token is longer.
@@ -140,8 +140,8 @@ func (t *Text) parse() (*revocation.Claims, error) {
 	switch {
 	case !t.Found:
 		return nil, errNoToken
-	case t.Stranger:
-		return nil, errStranger
+	case t.Untrusted:
+		return nil, errUntrusted
 	}
 	return token.ParseUnverified(t.Value)
 }

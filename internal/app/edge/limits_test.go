@@ -42,7 +42,7 @@ func published(l server.Limits) []struct {
 		test     string
 	}{
 		{"connections", l.Connections, 10_000, "internal/app/edge TestConnectionLimit"},
-		{"unauthenticated connections (the oldest is closed)", l.Strangers, 1000, "internal/server TestListener"},
+		{"unauthenticated connections (the oldest is closed)", l.Untrusted, 1000, "internal/server TestListener"},
 		{"of these, from one address or IPv6 /64, while over that limit", l.Share(), 100, "internal/server TestListener"},
 		{"concurrent calls on a connection", server.HTTP2Streams, 250, "internal/app/edge TestStreamsOfAConnection"},
 		{"revocation streams", l.Streams, 64, "internal/front/rpc TestStreamLimit"},

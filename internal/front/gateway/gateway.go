@@ -58,7 +58,7 @@ func (g *Gateway) Routes() []server.Route {
 	var list []server.Route
 	for m, path := range paths {
 		list = append(list, server.Route{
-			Path: path, Subtree: true, Open: server.Proxy, Lean: http.MethodGet, Handler: g.handler(mode(m)),
+			Path: path, Subtree: true, Open: server.Proxy, FastPathMethod: http.MethodGet, Handler: g.handler(mode(m)),
 		})
 	}
 	return append(list, server.Route{

@@ -48,7 +48,7 @@ func New(s *server.Server, c *service.Checker) *Front {
 func (f *Front) Routes() []server.Route {
 	return []server.Route{{
 		Path: Path, Method: http.MethodPost, Roles: access.Readers, MaxBody: f.server.Limits.Message, Handler: f.sync,
-		Lean: http.MethodPost,
+		FastPathMethod: http.MethodPost,
 	}}
 }
 

@@ -83,7 +83,7 @@ func (f *Front) revoke(w http.ResponseWriter, r *http.Request) {
 		sender.Secret, sender.HasSecret = secret, true
 	}
 	var err error
-	if req.Caller, req.Stranger, err = f.guard.IdentifyAny(sender); err != nil {
+	if req.Caller, req.Untrusted, err = f.guard.IdentifyAny(sender); err != nil {
 		req.Refuse(r.Context(), err)
 		req.Done(err)
 		h.Set("WWW-Authenticate", `Basic realm="revokd"`)

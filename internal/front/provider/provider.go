@@ -107,7 +107,7 @@ func (f *Front) Routes() (routes []server.Route) {
 func (f *Front) handler(kind receiver) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, req := r.Context(), server.RequestOf(r.Context())
-		req.Stranger = true // treat the sender as unauthenticated: anybody can replay a message
+		req.Untrusted = true // treat the sender as unauthenticated: anybody can replay a message
 		var l service.Logout
 		body, err := req.Body.Text(r.ContentLength)
 		if err == nil {

@@ -108,9 +108,9 @@ func (f *Front) applyEvent(ctx context.Context, i *token.Issuer, list []target, 
 		return l, nil
 	})
 	if err == nil && len(l.Orders) > 0 {
-		// Every node reads the event, and reads it again after a restart. Setting Stranger keeps those repeated writes,
-		// which change nothing, out of the audit log.
-		by := service.Call{Caller: access.Issuer(i.Name), Stranger: true, Method: "keycloak-events"}
+		// Every node reads the event, and reads it again after a restart. Setting Untrusted keeps those repeated
+		// writes, which change nothing, out of the audit log.
+		by := service.Call{Caller: access.Issuer(i.Name), Untrusted: true, Method: "keycloak-events"}
 		err = f.applyLogout(ctx, by, l, http.Header{})
 	}
 	err = cmp.Or(err, unclear)

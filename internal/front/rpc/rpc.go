@@ -51,13 +51,13 @@ func (f *Front) Routes() []server.Route {
 	stream := connectapi.Stream(s, rpc.RevocationServiceRevokeStreamProcedure, access.Writers, f.revokeStream)
 	stream.Audit = "RevokeStream"
 	return append(f.pages(), stream,
-		connectapi.Lean(s, rpc.RevocationServiceCheckProcedure, access.Readers, f.check),
+		connectapi.FastPath(s, rpc.RevocationServiceCheckProcedure, access.Readers, f.check),
 		large(connectapi.Unary(s, rpc.RevocationServiceCheckBatchProcedure, access.Readers, f.checkBatch)),
 		connectapi.Unary(s, rpc.RevocationServiceExplainProcedure, access.Readers, f.explain),
-		connectapi.LeanAudited(s, rpc.RevocationServiceLogoutProcedure, access.Writers, f.logout),
-		connectapi.LeanAudited(s, rpc.RevocationServiceRevokeProcedure, access.Writers, f.revoke),
-		large(connectapi.LeanAudited(s, rpc.RevocationServiceRevokeBatchProcedure, access.Writers, f.revokeBatch)),
-		connectapi.LeanAudited(s, rpc.RevocationServiceRotateProcedure, access.Writers, f.rotate),
+		connectapi.FastPathAudited(s, rpc.RevocationServiceLogoutProcedure, access.Writers, f.logout),
+		connectapi.FastPathAudited(s, rpc.RevocationServiceRevokeProcedure, access.Writers, f.revoke),
+		large(connectapi.FastPathAudited(s, rpc.RevocationServiceRevokeBatchProcedure, access.Writers, f.revokeBatch)),
+		connectapi.FastPathAudited(s, rpc.RevocationServiceRotateProcedure, access.Writers, f.rotate),
 		large(connectapi.Audited(s, rpc.RevocationServiceRotateBatchProcedure, access.Writers, f.rotateBatch)),
 		connectapi.Audited(s, rpc.RevocationServiceBlockProcedure, access.Writers, f.block),
 		connectapi.Audited(s, rpc.RevocationServiceUnblockProcedure, access.Writers, f.unblock),

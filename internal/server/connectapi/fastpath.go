@@ -13,12 +13,12 @@ import (
 	"github.com/revokd/revokd/internal/shared/pki"
 )
 
-// Lean is [Unary] for a hot method. A plain call in JSON or Protobuf bypasses Connect, and may take the server's
+// FastPath is [Unary] for a hot method. A plain call in JSON or Protobuf bypasses Connect, and may take the server's
 // HTTP/1.1 fast path.
-func Lean[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Method[Q, A]) server.Route {
+func FastPath[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Method[Q, A]) server.Route {
 	route, refuser := Unary(s, procedure, roles, fn), connect.NewErrorWriter()
 	general := route.Handler
-	route.Lean, route.Handler = http.MethodPost, func(w http.ResponseWriter, r *http.Request) {
+	route.FastPathMethod, route.Handler = http.MethodPost, func(w http.ResponseWriter, r *http.Request) {
 		timeout, ok := plainCall(r)
 		if !ok {
 			general(w, r)
@@ -42,9 +42,9 @@ func Lean[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Met
 	return route
 }
 
-// LeanAudited is [Lean] for a method that is [Audited].
-func LeanAudited[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Method[Q, A]) server.Route {
-	r := Lean(s, procedure, roles, fn)
+// FastPathAudited is [FastPath] for a method that is [Audited].
+func FastPathAudited[Q, A any](s *server.Server, procedure string, roles []pki.Role, fn Method[Q, A]) server.Route {
+	r := FastPath(s, procedure, roles, fn)
 	r.Audit = path.Base(procedure)
 	return r
 }

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/revokd/revokd/internal/shared/jwtpart"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -59,14 +59,10 @@ var errNoJWT = fmt.Errorf("%w: it is no signed JWT in compact form", ErrInvalid)
 // RotateVerified is [Client.Rotate] for a token that the caller has verified. It sends only the payload and the key
 // id, so the node needs no key of the issuer.
 func (c *Client) RotateVerified(ctx context.Context, token string, o ...Option) (Rotation, error) {
-	parts := strings.Split(token, ".")
-	if len(parts) != 3 {
-		return Rotation{}, errNoJWT
-	}
-	header, errHeader := base64.RawURLEncoding.DecodeString(strings.TrimRight(parts[0], "="))
-	payload, errPayload := base64.RawURLEncoding.DecodeString(strings.TrimRight(parts[1], "="))
+	payload := jwtpart.Payload(token)
 	var fields map[string]any // not a struct, whose field would match "KID" as well as "kid"
-	if errors.Join(errHeader, errPayload, json.Unmarshal(header, &fields)) != nil {
+	err := json.Unmarshal(jwtpart.Header(token), &fields)
+	if err != nil || len(payload) == 0 || strings.Count(token, ".") != 2 {
 		return Rotation{}, errNoJWT
 	}
 	req := &revokdv1.RotateRequest{Subject: &revokdv1.RotateRequest_Payload{Payload: payload}}

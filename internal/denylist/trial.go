@@ -2,13 +2,13 @@ package denylist
 
 import (
 	"cmp"
-	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"hash/maphash"
 	"slices"
 	"strings"
 
+	"github.com/revokd/revokd/internal/shared/jwtpart"
 	"github.com/revokd/revokd/revocation"
 )
 
@@ -69,15 +69,12 @@ func readToken(name *Name) Token {
 		Iss, Jti any
 		Iat, Exp float64
 	}
-	parts := strings.Split(string(name.ID), ".")
-	var b []byte // the payload, after the loop
-	for i, to := range []any{&header, &claims} {
-		b, _ = base64.RawURLEncoding.DecodeString(parts[i])
-		_ = json.Unmarshal(b, to) // what cannot be read stays unknown
-	}
+	payload := jwtpart.Payload(string(name.ID))
+	_ = json.Unmarshal(payload, &claims) // what cannot be read stays unknown
+	_ = json.Unmarshal(jwtpart.Header(string(name.ID)), &header)
 	text := func(v any) string { s, _ := v.(string); return s }
 	t := Token{Raw: string(name.ID), jti: text(claims.Jti), expires: int64(claims.Exp * 1000)}
-	parsed, err := revocation.ParseClaims(b)
+	parsed, err := revocation.ParseClaims(payload)
 	refresh := err == nil && parsed.IsRefresh() || strings.Contains(strings.ToLower(string(name.Prefix)), "refresh")
 	t.Kind = TokenKind{refresh, header.Alg, text(claims.Iss), 0}
 	if claims.Iat > 0 && claims.Exp > 0 {

@@ -3,14 +3,13 @@ package service
 import (
 	"cmp"
 	"context"
-	"encoding/base64"
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/revokd/revokd/internal/access"
 	"github.com/revokd/revokd/internal/meter"
 	"github.com/revokd/revokd/internal/refusal"
+	"github.com/revokd/revokd/internal/shared/jwtpart"
 	"github.com/revokd/revokd/node"
 	"github.com/revokd/revokd/revocation"
 )
@@ -171,13 +170,7 @@ func payloadOf(text string) []byte {
 	if clean, err := revocation.Clean("token", text); err == nil {
 		text = clean
 	}
-	_, rest, _ := strings.Cut(text, ".")
-	middle, _, _ := strings.Cut(rest, ".")
-	payload, err := base64.RawURLEncoding.DecodeString(strings.TrimRight(middle, "="))
-	if err != nil {
-		return nil
-	}
-	return payload
+	return jwtpart.Payload(text)
 }
 
 // endOf returns the request with which a caller ends the session of a token.

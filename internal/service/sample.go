@@ -1,9 +1,9 @@
 package service
 
 import (
-	"encoding/base64"
 	"strings"
 
+	"github.com/revokd/revokd/internal/shared/jwtpart"
 	"github.com/revokd/revokd/revocation"
 	"github.com/revokd/revokd/token"
 )
@@ -43,10 +43,8 @@ func (s Sample) Token() (payload []byte, kid string) {
 	}
 	kid, _ = s.claims.Lookup(revocation.HeaderKID).AsString()
 	payload = []byte(s.payload)
-	if s.text != "" { // the checker has parsed this token, so decoding cannot fail
-		_, rest, _ := strings.Cut(s.text, ".")
-		encoded, _, _ := strings.Cut(rest, ".")
-		payload, _ = base64.RawURLEncoding.DecodeString(encoded)
+	if s.text != "" {
+		payload = jwtpart.Payload(s.text)
 	}
 	return payload, strings.Clone(kid)
 }

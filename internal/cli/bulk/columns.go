@@ -1,7 +1,6 @@
 package bulk
 
 import (
-	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/revokd/revokd/internal/shared/jwtpart"
 	"github.com/revokd/revokd/internal/shared/textfile"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
@@ -192,11 +192,8 @@ func differ(jti, token string) bool {
 	if jti == "" || token == "" || isNull(jti) || isNull(token) {
 		return false
 	}
-	_, payload, _ := strings.Cut(token, ".")
-	payload, _, _ = strings.Cut(payload, ".")
-	b, err := base64.RawURLEncoding.DecodeString(payload)
 	var claims struct{ JTI string }
-	return err != nil || json.Unmarshal(b, &claims) != nil || claims.JTI != jti
+	return json.Unmarshal(jwtpart.Payload(token), &claims) != nil || claims.JTI != jti
 }
 
 // seconds converts a cell with Unix seconds or a date to the value of exp.

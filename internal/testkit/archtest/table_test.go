@@ -15,22 +15,20 @@ var imports = map[string]string{
 	"cmd/revokd":              "internal/cli",
 	"internal/cli":            "internal/cli/",
 	"internal/cli/agentcmd":   "internal/app internal/app/edge internal/process internal/cli/cmdutil node",
-	"internal/cli/bulk":       "internal/shared/textfile proto/ revocation",
-	"internal/cli/clustercmd": "cluster internal/cli/cmdutil internal/shared/platform proto/",
-	"internal/cli/cmdutil": "internal/shared/transport/bearer internal/shared/clock internal/shared/transport/nodeurl internal/shared/pki internal/shared/textfile " +
-		"internal/clustersecret internal/shared/platform internal/shared/transport proto/",
-	"internal/cli/datacmd": "internal/app internal/shared/atomicfile internal/audit internal/cli/cmdutil node",
+	"internal/cli/bulk":       "internal/shared/ proto/ revocation",
+	"internal/cli/clustercmd": "cluster internal/cli/cmdutil internal/shared/ proto/",
+	"internal/cli/cmdutil":    "internal/shared/ internal/clustersecret proto/",
+	"internal/cli/datacmd":    "internal/app internal/shared/ internal/audit internal/cli/cmdutil node",
 	"internal/cli/democmd": "client internal/app internal/process internal/cli/cmdutil internal/devissuer " +
-		"internal/shared/clock internal/shared/clientapi proto/ revocation token",
+		"internal/shared/ proto/ revocation token",
 	"internal/cli/doctorcmd":   "internal/cli/cmdutil proto/ revocation",
 	"internal/cli/redisimport": "internal/server/connectapi internal/denylist proto/ revocation",
-	"internal/cli/setupcmd": "internal/access internal/admission internal/app internal/shared/atomicfile internal/shared/transport/bearer " +
-		"internal/cli/agentcmd internal/cli/cmdutil internal/devissuer internal/shared/transport/nodeurl internal/shared/pki " +
-		"internal/clustersecret internal/shared/textfile node revocation",
-	"internal/cli/tokencmd": "internal/shared/atomicfile internal/cli/bulk internal/cli/cmdutil internal/cli/redisimport " +
-		"internal/server/connectapi internal/denylist internal/devissuer internal/shared/textfile internal/shared/wire proto/ revocation",
+	"internal/cli/setupcmd": "internal/access internal/admission internal/app internal/shared/ " +
+		"internal/cli/agentcmd internal/cli/cmdutil internal/devissuer internal/clustersecret node revocation",
+	"internal/cli/tokencmd": "internal/shared/ internal/cli/bulk internal/cli/cmdutil internal/cli/redisimport " +
+		"internal/server/connectapi internal/denylist internal/devissuer proto/ revocation",
 
-	"internal/denylist":                  "revocation",
+	"internal/denylist":                  "internal/shared/jwtpart revocation",
 	"internal/shared/transport/rawsock":  "",
 	"internal/shared/wire":               "proto/revokd/v1 revocation",
 	"internal/devissuer":                 "internal/shared/keyformat token revocation",
@@ -51,9 +49,8 @@ var imports = map[string]string{
 	"internal/shared/version":    "",
 
 	// In other programs
-	"client": "bloom cluster/replication internal/shared/transport/bearer internal/shared/clock internal/shared/transport/exchange internal/shared/clientapi " +
-		"internal/shared/transport/nodeurl internal/shared/pki internal/shared/slogbridge internal/shared/transport internal/shared/version internal/shared/view " +
-		"internal/shared/wire proto/revokd/v1 proto/revokd/v1/revokdv1connect revocation ttlstore",
+	"client": "bloom cluster/replication internal/shared/ proto/revokd/v1 proto/revokd/v1/revokdv1connect " +
+		"revocation ttlstore",
 
 	"client/revokdauth": "client internal/shared/clientapi revocation token",
 	"client/revokdgrpc": "client client/revokdauth revocation token",
@@ -61,13 +58,15 @@ var imports = map[string]string{
 	"client/revokdjwt":  "internal/shared/keyformat client/revokdjwt/internal/recent revocation token",
 
 	// A whole node in another program
-	"embedded": "client internal/app internal/app/edge internal/meter internal/shared/slogbridge internal/shared/version",
-	"revokdtest": "client internal/app internal/app/edge internal/shared/clock internal/shared/clientapi node proto/ revocation " +
-		"ttlstore",
+	"embedded": "client internal/app internal/app/edge internal/meter internal/shared/slogbridge " +
+		"internal/shared/version",
+	"revokdtest": "client internal/app internal/app/edge internal/shared/clock internal/shared/clientapi node " +
+		"proto/ revocation ttlstore",
 
 	// Process
-	"node": "cluster cluster/replication cluster/voters internal/admission internal/shared/atomicfile internal/shared/clock " +
-		"internal/shared/platform internal/settings internal/shared/view journal revocation ttlstore",
+	"node": "cluster cluster/replication cluster/voters internal/admission internal/shared/atomicfile " +
+		"internal/shared/clock internal/shared/platform internal/settings internal/shared/view journal revocation " +
+		"ttlstore",
 
 	"internal/admission": "revocation",
 
@@ -76,11 +75,12 @@ var imports = map[string]string{
 	"token":      "internal/shared/atomicfile internal/shared/keyformat internal/shared/textfile revocation ttlstore",
 
 	// Movement
-	"journal":                             "internal/shared/atomicfile internal/shared/faults internal/shared/platform",
-	"cluster":                             "internal/shared/atomicfile internal/shared/clock internal/shared/platform",
-	"cluster/replication":                 "cluster/replication/internal/next",
-	"cluster/replication/internal/next":   "",
-	"cluster/replication/internal/sim":    "cluster/replication cluster/replication/internal/next cluster/voters revocation",
+	"journal":                           "internal/shared/atomicfile internal/shared/faults internal/shared/platform",
+	"cluster":                           "internal/shared/atomicfile internal/shared/clock internal/shared/platform",
+	"cluster/replication":               "cluster/replication/internal/next",
+	"cluster/replication/internal/next": "",
+	"cluster/replication/internal/sim": "cluster/replication cluster/replication/internal/next cluster/voters " +
+		"revocation",
 	"cluster/replication/internal/simrun": "cluster/replication/internal/sim internal/testkit/history",
 	"cluster/voters":                      "",
 
@@ -89,6 +89,7 @@ var imports = map[string]string{
 	"bloom":                            "",
 	"internal/shared/atomicfile":       "",
 	"internal/shared/platform":         "",
+	"internal/shared/jwtpart":          "",
 	"internal/shared/textfile":         "",
 	"internal/shared/keyformat":        "internal/shared/textfile",
 	"internal/server/quickjson":        "",
@@ -119,8 +120,8 @@ var imports = map[string]string{
 	"internal/testkit/sweep":          "",
 
 	// Tests of the libraries in other languages
-	"libraries/conformance": "internal/app/edge/edgetest internal/shared/clock/clocktest internal/testkit/agentproc " +
-		"internal/testkit/oracle node revocation",
+	"libraries/conformance": "internal/app/edge/edgetest internal/shared/clock/clocktest " +
+		"internal/testkit/agentproc internal/testkit/oracle node revocation",
 	"internal/app/edge/edgetest": "internal/access internal/shared/clock internal/front/library internal/server " +
 		"internal/service node revocation ttlstore",
 }

@@ -1,11 +1,9 @@
 // Package ttlstore is an in-memory hash table of fixed-size items with 128-bit keys and a TTL each. It never evicts a
-// live item to make room. When the store is full, [Store.Update] returns [ErrFull] for new keys, and everything else
+// live item to make room. When the store is full, [Store.Put] returns [ErrFull] for new keys, and everything else
 // works as before.
 //
 //	s, err := ttlstore.New(ttlstore.Config{})
-//	err = s.Update(key, now, false, func(old ttlstore.Item, ok bool) (ttlstore.Item, bool) {
-//		return ttlstore.Item{Key: key, Deadline: now + 3600}, true
-//	})
+//	err = s.Put(ttlstore.Item{Key: key, Deadline: now + 3600}, now)
 //	s.Has(key, now+3600) // true; false a second later
 //
 // # Items
@@ -16,8 +14,8 @@
 //
 // # Guarantees
 //
-//   - When Update has returned, every lookup that begins later finds the item until its deadline. Writes, sweeps,
-//     growth and rebuilds never hide it.
+//   - When Put or Update has returned, every lookup that begins later finds the item until its deadline. Writes,
+//     sweeps, growth and rebuilds never hide it.
 //   - A lookup succeeds only after it has compared all 128 bits of the key. The filter can only reject.
 //   - A miss is wait-free: it takes no lock and never retries. A hit is validated by a seqlock: it retries if the shard
 //     is being written, and takes the shard's lock after [maxTries] attempts. No lookup allocates or returns a torn

@@ -728,6 +728,27 @@ func FuzzOperations(f *testing.F) {
 	})
 }
 
+func TestPut(t *testing.T) {
+	s := newStore(t, Config{MaxItems: 2, Reserve: 1})
+	for _, step := range []struct {
+		name string
+		item Item
+		want error
+	}{
+		{"inserts", Item{key(1), 100, [3]uint64{1}}, nil},
+		{"uses the reserve", Item{key(2), 100, [3]uint64{2}}, nil},
+		{"replaces in a full store", Item{key(1), 50, [3]uint64{3}}, nil},
+		{"refuses a new key in a full store", Item{key(3), 100, [3]uint64{4}}, ErrFull},
+	} {
+		if err := s.Put(step.item, 10); !errors.Is(err, step.want) {
+			t.Fatalf("%s: got %v, want %v", step.name, err, step.want)
+		}
+		if got, ok := s.Lookup(step.item.Key, 10); ok != (step.want == nil) || ok && got != step.item {
+			t.Errorf("%s: Lookup = %v, %t after Put(%v)", step.name, got, ok, step.item)
+		}
+	}
+}
+
 func Example() {
 	s, err := New(Config{MaxItems: 1000})
 	if err != nil {
@@ -736,10 +757,7 @@ func Example() {
 	defer s.Close()
 	k := Key{Hi: 0x1234567890abcdef, Lo: 42} // the output of a keyed hash
 	now := uint32(1_800_000_000)
-	if err := s.Update(k, now, true, func(old Item, ok bool) (Item, bool) {
-		old.Deadline = max(old.Deadline, now+60)
-		return old, true
-	}); err != nil {
+	if err := s.Put(Item{Key: k, Deadline: now + 60}, now); err != nil {
 		panic(err)
 	}
 	fmt.Println(s.Has(k, now+60), s.Has(k, now+61))

@@ -48,8 +48,9 @@ func After(ctx context.Context) string {
 	return strings.Join(texts, ", ")
 }
 
-// CheckContext is Check with read-your-writes consistency. If ctx carries consistency tokens (see [WithAfter]), the
-// verdict reflects the writes that they name, including unblocks and exemptions.
+// CheckContext is for a caller that needs the verdict itself instead of the error of [Client.AllowContext]. It is
+// [Client.Check] with read-your-writes consistency. If ctx carries consistency tokens (see [WithAfter]), the verdict
+// reflects the writes that they name, including unblocks and exemptions.
 //
 // CheckContext waits for those writes to arrive: half a second, or half of the time that ctx has left if that is less.
 // After that the verdict is Unknown with the cause [revocation.CauseAfter], which no [Policy] accepts. A token that is
@@ -82,7 +83,8 @@ func (c *Client) checkAfter(ctx context.Context, claims *revocation.Claims, afte
 	return v
 }
 
-// AllowContext is Allow with the verdict of [Client.CheckContext].
+// AllowContext is the usual check of verified claims. It applies [Config.OnUnknown] to the verdict of
+// [Client.CheckContext], and returns nil, or an error that matches [ErrRevoked] or [ErrUnknown].
 func (c *Client) AllowContext(ctx context.Context, claims *revocation.Claims) error {
 	return c.Decide(c.CheckContext(ctx, claims))
 }
@@ -108,9 +110,10 @@ func (r afterReplica) holdsLocked(needs []view.Position) bool {
 // readTimeout limits a fresh read. Nodes use the same limit.
 const readTimeout = 2500 * time.Millisecond
 
-// CheckNow is Check with a fresh read, for use when a token is renewed. The verdict reflects every write that a
-// majority of the voters had confirmed before the call. That takes a round trip to the node, and one from there to the
-// voters. Concurrent calls share these round trips.
+// CheckNow is for a caller that needs the verdict itself instead of the error of [Client.AllowNow]. It is
+// [Client.Check] with a fresh read. The verdict reflects every write that a majority of the voters had confirmed before
+// the call. That takes a round trip to the node, and one from there to the voters. Concurrent calls share these round
+// trips.
 //
 // CheckNow waits 2.5 s, or half of the time that ctx has left if that is less. After that a token that would be Active
 // is Unknown with the cause [revocation.CauseStale]. The same happens with a node of an older release that does not
@@ -127,8 +130,8 @@ func (c *Client) CheckNow(ctx context.Context, claims *revocation.Claims) revoca
 	}
 }
 
-// AllowNow is Allow with the verdict of [Client.CheckNow]. It ignores [Config.OnUnknown], because a token that is
-// issued by mistake outlives the outage.
+// AllowNow is the check to make before a token is renewed: [Client.Allow] with the fresh read of [Client.CheckNow]. It
+// ignores [Config.OnUnknown], because a token that is issued by mistake outlives the outage.
 func (c *Client) AllowNow(ctx context.Context, claims *revocation.Claims) error {
 	v := c.CheckNow(ctx, claims)
 	if v.Status == revocation.Unknown {

@@ -1,6 +1,22 @@
 // Package client lets a Go service reject revoked JWTs and log users out. It keeps a live replica of all revocations in
 // the service's memory, so a check needs no network.
 //
+//	Task                                      Call
+//	verify and check every request            revokdhttp.Protect, revokdgrpc.Protect
+//	check behind your own JWT middleware      revokdhttp.Check
+//	check verified claims                     Client.AllowContext
+//	check before you issue a new token        Client.AllowNow
+//	exchange a single-use refresh token       Client.Rotate
+//	close a WebSocket on revocation           Client.OnRevoked
+//	log out this device                       Client.Logout
+//	log out all devices                       Client.LogoutEverywhere
+//	log out all devices but this one          Client.LogoutOtherDevices
+//	log out a user whose token you lack       Client.LogoutUser
+//	suspend a user, and lift that             Client.BlockWho, Client.UnblockWho
+//	revoke a long list                        Client.RevokeAll
+//
+// The other ways to check and to revoke are rarely needed. Each says when to prefer it.
+//
 // # Protect
 //
 // Open one client for each process, and put the middleware of package revokdhttp or revokdgrpc in front of the
@@ -30,9 +46,8 @@
 //	service := newService(node.Client, node.Secret)
 //	token := node.Token("alice")
 //
-// That is all most services need. [Client.Allow] checks claims without middleware, [Client.OnRevoked] closes long-lived
-// connections, [Client.Rotate] rotates refresh tokens, and [Rows] caches API keys. Package embedded runs the nodes
-// inside the service. The rest of this comment describes how the client works.
+// That is all most services need. [Rows] caches API keys, and package embedded runs the nodes inside the service. The
+// rest of this comment describes how the client works.
 //
 // # What it knows
 //
@@ -79,6 +94,13 @@
 //
 // A registration with [Client.OnRevoked] takes about 500 bytes, without its claims.
 //
+// # Concurrency
+//
+// All methods of [Client] may be called concurrently. The zero Client is not usable.
+package client
+
+// The rest is for contributors, so go doc does not show it.
+//
 // # Files
 //
 //   - Setup: client.go (Client, Open, Close, errors), config.go (Config, TLS, REVOKD_URL) and bootstrap.go (the first
@@ -92,10 +114,6 @@
 //   - Built on checks: watch.go (OnRevoked) and rows.go (the cache for API keys).
 //   - Diagnostics: status.go (Status and the log).
 //   - For revokd's own packages only: sidecar.go and verify.go.
-//
-// # Concurrency
-//
-// All methods of [Client] may be called concurrently. The zero Client is not usable.
 //
 // # Goroutines
 //
@@ -119,4 +137,3 @@
 //
 // The table of the replica can start a garbage collection of the whole process in a goroutine, when much of its memory
 // has been replaced. Close runs one itself if the table is large.
-package client

@@ -54,6 +54,8 @@ func Because(reason revocation.Reason) Option { return Reason(reason.String()) }
 
 // Reason gives the reason by its name: one of [revocation.Reasons], such as "logout". With an unknown name,
 // [Client.Logout] and its variants succeed with a note, and other calls fail.
+//
+// Deprecated: Use [Because], whose argument the compiler checks. [revocation.ParseReason] converts a name.
 func Reason(name string) Option { return func(w *write) { w.reason = name } }
 
 // Comment adds free text to the node's audit log, at most 256 bytes.
@@ -125,12 +127,14 @@ type Receipt struct {
 // Note is advice or a warning; docs/api/refusals.md lists the kinds.
 type Note struct{ Kind, Message string }
 
-// RevokeToken revokes a signed token. The node verifies it first.
+// RevokeToken is for revoking one signed token, such as a leaked one, without ending its session as [Client.Logout]
+// would. The node verifies the token first.
 func (c *Client) RevokeToken(ctx context.Context, token string, o ...Option) (Receipt, error) {
 	return c.revoke(ctx, &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Token{Token: token}}, o)
 }
 
-// RevokeSession revokes the session of a signed token.
+// RevokeSession is for revoking a signed token's session and nothing else. It fails if the token names no session,
+// where [Client.Logout] would revoke the token.
 func (c *Client) RevokeSession(ctx context.Context, token string, o ...Option) (Receipt, error) {
 	return c.revoke(ctx, &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Token{Token: token}, Scope: revokdv1.Scope_SCOPE_SESSION}, o)
 }
@@ -157,8 +161,9 @@ func (c *Client) LogoutOthers(ctx context.Context, issuer, subject, keepToken st
 	}, o)
 }
 
-// Revoke revokes the tokens that have the claims of m. If m names a token, a session or a signing key, that is denied
-// for good. Otherwise the tokens issued before now are revoked.
+// Revoke is for tokens that you know only by claims, such as a jti, a role or a signing key: it revokes those that have
+// the claims of m. If m names a token, a session or a signing key, that is denied for good. Otherwise the tokens issued
+// before now are revoked.
 func (c *Client) Revoke(ctx context.Context, m Match, o ...Option) (Receipt, error) {
 	match, err := m.proto()
 	if err != nil {
@@ -167,8 +172,8 @@ func (c *Client) Revoke(ctx context.Context, m Match, o ...Option) (Receipt, err
 	return c.revoke(ctx, &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Match{Match: match}}, o)
 }
 
-// RevokeBelow revokes the tokens that have the claims of m and whose integer claim, such as a token version, is missing
-// or less than value.
+// RevokeBelow is for applications that number their tokens instead of dating them. It revokes the tokens that have the
+// claims of m and whose integer claim, such as a token version, is missing or less than value.
 func (c *Client) RevokeBelow(ctx context.Context, m Match, claim string, value int64, o ...Option) (Receipt, error) {
 	match, err := m.proto()
 	if err != nil {
@@ -179,7 +184,8 @@ func (c *Client) RevokeBelow(ctx context.Context, m Match, claim string, value i
 	}, o)
 }
 
-// Block denies every token that has the claims of m, whenever it was issued, until [Client.Unblock] or [ExpiresAt].
+// Block is for blocking by claims that a [Who] cannot name; otherwise use [Client.BlockWho]. It denies every token that
+// has the claims of m, whenever it was issued, until [Client.Unblock] or [ExpiresAt].
 func (c *Client) Block(ctx context.Context, m Match, o ...Option) (Receipt, error) {
 	match, err := m.proto()
 	if err != nil {
@@ -188,7 +194,7 @@ func (c *Client) Block(ctx context.Context, m Match, o ...Option) (Receipt, erro
 	return c.block(ctx, &revokdv1.BlockRequest{Match: match}, o)
 }
 
-// Unblock ends a block. Other revocations stay.
+// Unblock lifts a block of [Client.Block]. Other revocations stay.
 func (c *Client) Unblock(ctx context.Context, m Match, o ...Option) (Receipt, error) {
 	match, err := m.proto()
 	if err != nil {
@@ -485,13 +491,15 @@ func Keep(tokens ...string) Option {
 	}
 }
 
-// RevokeWho revokes all tokens of a user, client or tenant that were issued before now, or before [IssuedBefore]. If
-// Who names a session, the session is revoked for good. To log a user out, prefer [Client.LogoutUser].
+// RevokeWho is for revoking a client, a tenant or a session by its id, or a user up to a time of your choice. It
+// revokes all their tokens that were issued before now, or before [IssuedBefore]. If Who names a session, the session
+// is revoked for good. To log a user out, prefer [Client.LogoutUser].
 func (c *Client) RevokeWho(ctx context.Context, who Who, o ...Option) (Receipt, error) {
 	return c.revoke(ctx, &revokdv1.RevokeRequest{Target: &revokdv1.RevokeRequest_Who{Who: who.proto()}}, o)
 }
 
-// BlockWho is [Client.Block] for a user, such as one that was suspended or deleted.
+// BlockWho denies every token of a user, such as one that was suspended or deleted, whenever it was issued, until
+// [Client.UnblockWho] or [ExpiresAt].
 func (c *Client) BlockWho(ctx context.Context, who Who, o ...Option) (Receipt, error) {
 	return c.block(ctx, &revokdv1.BlockRequest{Who: who.proto()}, o)
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/examples/internal/devnode"
+	"github.com/revokd/revokd/revocation"
 )
 
 // browser is one device of a user.
@@ -165,7 +166,8 @@ func TestWebapp(t *testing.T) {
 	}
 
 	// An administrator elsewhere.
-	if _, err := clients[0].Block(t.Context(), client.Match{"iss": issuer, "sub": "bob"}, client.Reason("user-suspended")); err != nil {
+	suspended := client.Because(revocation.ReasonUserSuspended)
+	if _, err := clients[0].Block(t.Context(), client.Match{"iss": issuer, "sub": "bob"}, suspended); err != nil {
 		t.Fatal(err)
 	}
 	kicked(bobs)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/shared/view"
+	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -347,20 +348,10 @@ func (b *bulk) read(stream *revokeStream, alive func()) (Bulk, error) {
 				Index: b.chunk.index[e.GetIndex()], Code: e.GetError().GetCode(),
 				Field: e.GetError().GetDetail().GetField(), Limit: e.GetError().GetDetail().GetLimit(),
 			}
-			if !permanentRefusal(refusal.Code) {
+			if !wire.Permanent(e.GetError()) {
 				return step, connect.NewError(connect.CodeUnavailable, refusal)
 			}
 			step.Refusals = append(step.Refusals, refusal)
 		}
 	}
-}
-
-// permanentRefusal reports whether an error code blames the item itself, so that sending it again is useless. Other
-// errors, such as a full table, are worth a retry.
-func permanentRefusal(code string) bool {
-	switch code {
-	case "invalid_argument", "not_found", "already_exists", "permission_denied", "unauthenticated", "failed_precondition", "out_of_range":
-		return true
-	}
-	return false
 }

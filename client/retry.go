@@ -12,6 +12,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/internal/shared/transport"
+	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -272,8 +273,7 @@ func signal(wake chan<- struct{}) {
 
 // kindOf returns the kind of a node's refusal; docs/api/refusals.md lists them.
 func kindOf(err error) string {
-	detail, _ := detailIn[*revokdv1.ErrorDetail](err)
-	return detail.GetKind()
+	return wire.Detail[revokdv1.ErrorDetail](err).GetKind()
 }
 
 // asInvalidArgument blames the caller for a request with invalid UTF-8, and returns other errors unchanged. Connect

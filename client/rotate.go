@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/revokd/revokd/internal/shared/jwtpart"
+	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -104,7 +105,7 @@ func (c *Client) rotate(ctx context.Context, req *revokdv1.RotateRequest, option
 // refusedToken wraps a failed rotation's error in the matching error of this package. A fault of the caller or of the
 // node must not look like an invalid token, because that would log users out.
 func refusedToken(err error) error {
-	detail, _ := detailIn[*revokdv1.ErrorDetail](err)
+	detail := wire.Detail[revokdv1.ErrorDetail](err)
 	switch code := connect.CodeOf(err); {
 	case errors.Is(err, ErrUnavailable):
 	case detail.GetKind() == "expired":

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/revokd/revokd/cluster/replication"
+	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
@@ -96,8 +96,8 @@ func (w *write) confirmed(o *revokdv1.WriteOptions, call func() (Receipt, error)
 	if w.confirm == nil {
 		return r, err
 	}
-	asked, ok := detailIn[*revokdv1.Confirmation](err)
-	if !ok || !w.confirm(Confirmation{Effect: asked.GetEffect(), Issuers: asked.GetIssuers(), Held: int(asked.GetLiveRecords())}) {
+	asked := wire.Detail[revokdv1.Confirmation](err)
+	if asked == nil || !w.confirm(Confirmation{Effect: asked.GetEffect(), Issuers: asked.GetIssuers(), Held: int(asked.GetLiveRecords())}) {
 		return r, err
 	}
 	o.Confirmation = asked.GetCode()
@@ -389,29 +389,13 @@ func receiptOf(m *revokdv1.Receipt) Receipt {
 
 // receiptIn returns the receipt inside an error for a write that too few nodes confirmed.
 func receiptIn(err error) (Receipt, bool) {
-	m, ok := detailIn[*revokdv1.Receipt](err)
-	if !ok {
+	m := wire.Detail[revokdv1.Receipt](err)
+	if m == nil {
 		return Receipt{}, false
 	}
 	r := receiptOf(m)
 	r.Outcome = "revoked"
 	return r, true
-}
-
-// detailIn returns the first detail of type T in an error from a node.
-func detailIn[T proto.Message](err error) (found T, ok bool) {
-	var coded *connect.Error
-	if errors.As(err, &coded) {
-		for _, d := range coded.Details() {
-			if v, err := d.Value(); err == nil {
-				found, ok = v.(T)
-				if ok {
-					return found, true
-				}
-			}
-		}
-	}
-	return found, false
 }
 
 func outcomeOf(o revokdv1.Outcome) string {

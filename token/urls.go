@@ -5,15 +5,12 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+
+	"github.com/revokd/revokd/internal/shared/transport/bearer"
 )
 
 // privateSuffixes are domain suffixes that the public DNS does not resolve. Kubernetes uses .svc and .local.
 var privateSuffixes = []string{".internal", ".local", ".localhost", ".home.arpa", ".svc"}
-
-func loopback(host string) bool {
-	ip, _ := netip.ParseAddr(host) // a host name yields the zero Addr, which is not loopback
-	return host == "localhost" || ip.IsLoopback()
-}
 
 // private reports whether a host is in a private network, as the services of a compose file are.
 func private(host string) bool {
@@ -30,7 +27,7 @@ func private(host string) bool {
 // plaintext reports whether requests to a URL leave the host without TLS.
 func plaintext(raw string) bool {
 	u, err := url.Parse(raw)
-	return err == nil && u.Scheme == "http" && !loopback(u.Hostname())
+	return err == nil && u.Scheme == "http" && !bearer.Loopback(u.Hostname())
 }
 
 // safeURL accepts https, and http on loopback or in a private network. Anybody who can change a key set in transit can
@@ -40,7 +37,7 @@ func safeURL(field, raw string) error {
 	if err != nil || u.Host == "" || strings.Contains(u.Host, ",") || u.User != nil || u.Fragment != "" {
 		return invalid(field, "malformed", "an absolute URL such as https://id.example, without user and fragment")
 	}
-	if u.Scheme != "https" && (u.Scheme != "http" || !loopback(u.Hostname()) && !private(u.Hostname())) {
+	if u.Scheme != "https" && (u.Scheme != "http" || !bearer.Loopback(u.Hostname()) && !private(u.Hostname())) {
 		return invalid(field, "not_allowed", "https, or http on loopback or in a private network: a private address, "+
 			"a name without a dot, or one that ends in "+strings.Join(privateSuffixes, ", "))
 	}

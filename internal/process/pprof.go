@@ -4,6 +4,8 @@ import (
 	"net"
 	"net/http"
 	"net/http/pprof"
+
+	"github.com/revokd/revokd/internal/shared/transport/bearer"
 )
 
 // maxProfiles limits the profiles that are made at once.
@@ -23,7 +25,7 @@ func Profiles() http.Handler {
 		// browser.
 		host, _, err := net.SplitHostPort(r.Host)
 		site := r.Header.Get("Sec-Fetch-Site")
-		if ip := net.ParseIP(host); err != nil || host != "localhost" && !ip.IsLoopback() || site != "" && site != "none" && site != "same-origin" {
+		if err != nil || !bearer.Loopback(host) || site != "" && site != "none" && site != "same-origin" {
 			http.Error(w, "profiles are for programs on this machine that use a loopback address", http.StatusForbidden)
 			return
 		}

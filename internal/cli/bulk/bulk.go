@@ -40,6 +40,7 @@ import (
 	"connectrpc.com/connect"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -420,7 +421,7 @@ func (r *run) broken(errs map[int64]*revokdv1.ItemError) error {
 			continue
 		}
 		i++
-		if item := errs[i]; item != nil && !linesFault(item) {
+		if item := errs[i]; item != nil && !wire.Permanent(item) {
 			return connect.NewError(connect.CodeUnavailable, fmt.Errorf("line %d: %s", e.line, item.GetMessage()))
 		}
 	}
@@ -461,15 +462,6 @@ func (r *run) settle(n int64, errs map[int64]*revokdv1.ItemError) error {
 		r.bytes -= e.size
 	}
 	return nil
-}
-
-// linesFault reports whether a rejection is permanent: the line itself is wrong, and a retry would fail again.
-func linesFault(e *revokdv1.ItemError) bool {
-	switch e.GetCode() {
-	case "invalid_argument", "not_found", "already_exists", "permission_denied", "unauthenticated", "failed_precondition", "out_of_range":
-		return true
-	}
-	return false
 }
 
 type lineReader struct {

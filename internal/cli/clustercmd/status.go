@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/shared/textfile"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -57,7 +58,7 @@ func statusText(w io.Writer, s *revokdv1.StatusResponse) {
 		{"uptime", cmdutil.AgeText(s.GetUptime().AsDuration())},
 		{"durability", cmdutil.EnumName(s.GetDurability().String(), "DURABILITY_")},
 		{"records", fmt.Sprintf("%d%s", s.GetRecords(), limit(s.GetRecordsLimit()))},
-		{"memory", cmdutil.SizeText(s.GetMemoryBytes())},
+		{"memory", textfile.FormatSize(s.GetMemoryBytes())},
 	}
 	rows = append(rows, storeRows(s)...)
 	rows = append(rows, [][]string{
@@ -81,7 +82,7 @@ func statusText(w io.Writer, s *revokdv1.StatusResponse) {
 		rows = append(rows, []string{"dev", "yes: tokens can be minted here"})
 	}
 	if j := s.GetJournal(); j != nil {
-		rows = append(rows, []string{"journal", fmt.Sprintf("%s, %s in %s", cmdutil.SizeText(j.GetBytes()), cmdutil.Count(j.GetFiles(), "file"), j.GetDir())})
+		rows = append(rows, []string{"journal", fmt.Sprintf("%s, %s in %s", textfile.FormatSize(j.GetBytes()), cmdutil.Count(j.GetFiles(), "file"), j.GetDir())})
 		if j.GetCut() > 0 {
 			rows = append(rows, []string{"journal cut", "the start of the node has removed " + cmdutil.Count(j.GetCut(), "torn or damaged byte") + " at its end"})
 		}
@@ -113,7 +114,7 @@ func storeRows(s *revokdv1.StatusResponse) [][]string {
 	}
 	return [][]string{
 		{"bloom filter", fmt.Sprintf("%s, %.2f%% false positives",
-			cmdutil.SizeText(store.GetFilterBytes()), 100*store.GetFilterFalsePositiveRate())},
+			textfile.FormatSize(store.GetFilterBytes()), 100*store.GetFilterFalsePositiveRate())},
 		{"evicted", cmdutil.Count(store.GetEvicted(), "record") + " since the start"},
 		{"next eviction", next},
 	}

@@ -8,15 +8,15 @@ import (
 	"strings"
 
 	"connectrpc.com/connect"
-	"google.golang.org/protobuf/proto"
 
+	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
 // PrintError writes an error to stderr, as text or as one JSON object.
 func (c *Env) PrintError(err error) {
 	code, message, detail := Describe(err)
-	receipt := ReceiptOf(err)
+	receipt := wire.Detail[revokdv1.Receipt](err)
 	var short *UnderReplicatedError
 	errors.As(err, &short)
 	if c.Output != "json" {
@@ -76,29 +76,6 @@ func (c *Env) PrintError(err error) {
 	}
 }
 
-// ReceiptOf returns the receipt (which nodes confirmed a write) attached to an under-replicated write's error, or nil.
-func ReceiptOf(err error) *revokdv1.Receipt {
-	r, _ := DetailOf[*revokdv1.Receipt](err)
-	return r
-}
-
-// DetailOf returns the first detail of type T in an error from a node.
-func DetailOf[T proto.Message](err error) (found T, ok bool) {
-	var remote *connect.Error
-	if !errors.As(err, &remote) {
-		return found, false
-	}
-	for _, d := range remote.Details() {
-		if v, err := d.Value(); err == nil {
-			found, ok = v.(T)
-			if ok {
-				return found, true
-			}
-		}
-	}
-	return found, false
-}
-
 // Describe splits an error into the node's error code, a one-line message and the node's error detail. code and detail
 // are empty if err is not an RPC error.
 func Describe(err error) (code, message string, detail *revokdv1.ErrorDetail) {
@@ -106,7 +83,7 @@ func Describe(err error) (code, message string, detail *revokdv1.ErrorDetail) {
 	if !errors.As(err, &remote) {
 		return "", OneLine(err.Error()), nil
 	}
-	detail, _ = DetailOf[*revokdv1.ErrorDetail](err)
+	detail = wire.Detail[revokdv1.ErrorDetail](err)
 	message = remote.Message()
 	if message == "" {
 		message = remote.Code().String()
@@ -146,7 +123,7 @@ func WithoutTokens(message string) string { return typedToken.ReplaceAllString(m
 // ConfirmText describes the effect of a write that needs the user's confirmation. asked is the node's request for that
 // confirmation, and err is the error in which it arrived.
 func ConfirmText(asked *revokdv1.Confirmation, err error) string {
-	if detail, _ := DetailOf[*revokdv1.ErrorDetail](err); detail.GetKind() == "withdrawal" {
+	if wire.Detail[revokdv1.ErrorDetail](err).GetKind() == "withdrawal" {
 		return "After the withdrawal, " + asked.GetEffect() + "."
 	}
 	whose := ""

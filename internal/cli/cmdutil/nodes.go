@@ -22,6 +22,7 @@ import (
 	"github.com/revokd/revokd/internal/shared/textfile"
 	"github.com/revokd/revokd/internal/shared/transport"
 	"github.com/revokd/revokd/internal/shared/transport/nodeurl"
+	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -310,7 +311,7 @@ func isReadOnly(req any) bool {
 
 // rejectedUnstarted reports whether err is a node's response that guarantees that the request was not executed.
 func rejectedUnstarted(err error) bool {
-	detail, _ := DetailOf[*revokdv1.ErrorDetail](err)
+	detail := wire.Detail[revokdv1.ErrorDetail](err)
 	kinds := []string{"not_ready", "clock", "keys_unavailable"}
 	return connect.IsWireError(err) && slices.Contains(kinds, detail.GetKind())
 }

@@ -127,22 +127,6 @@ func Count[N int | int32 | int64 | uint64](n N, noun string) string {
 	return fmt.Sprintf("%d %s", n, noun)
 }
 
-// SizeText formats a number of bytes.
-func SizeText(n int64) string {
-	const unit = 1024
-	if n < unit {
-		return fmt.Sprintf("%d B", n)
-	}
-	value, suffix := float64(n)/unit, "KiB"
-	for _, s := range []string{"MiB", "GiB", "TiB"} {
-		if value < unit {
-			break
-		}
-		value, suffix = value/unit, s
-	}
-	return fmt.Sprintf("%.1f %s", value, suffix)
-}
-
 // AgeText formats a duration, rounded to seconds if it exceeds one second and otherwise to milliseconds.
 func AgeText(d time.Duration) string {
 	if d > time.Second {

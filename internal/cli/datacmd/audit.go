@@ -10,6 +10,7 @@ import (
 	"github.com/revokd/revokd/internal/app"
 	"github.com/revokd/revokd/internal/audit"
 	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/shared/textfile"
 )
 
 func auditCommand(c *cmdutil.Env) *cobra.Command {
@@ -147,7 +148,8 @@ func auditText(w io.Writer, r *audit.Report) {
 		fmt.Fprintf(w, "open    %s at the end, not a whole line: a write is under way, or a crash has interrupted it\n", cmdutil.Count(r.Open, "byte"))
 	}
 	if r.Lines > 0 {
-		fmt.Fprintf(w, "lines   %d to %d, in %s, %s\nhead    %s\n", r.First.N, r.Last.N, cmdutil.Count(r.Files, "file"), cmdutil.SizeText(r.Bytes), r.Last)
+		fmt.Fprintf(w, "lines   %d to %d, in %s, %s\nhead    %s\n",
+			r.First.N, r.Last.N, cmdutil.Count(r.Files, "file"), textfile.FormatSize(r.Bytes), r.Last)
 	}
 	switch {
 	case r.Break != nil:

@@ -17,6 +17,7 @@ import (
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 	"github.com/revokd/revokd/internal/shared/atomicfile"
+	"github.com/revokd/revokd/internal/shared/textfile"
 	"github.com/revokd/revokd/node"
 )
 
@@ -90,7 +91,8 @@ argument is a directory, the name of the file contains the time.
 					where = fmt.Sprintf(", %s on the node, in another place", cmdutil.OneLine(keyFile))
 				}
 				fmt.Fprintf(w, "backed up  %s, %s, %s to %s\nkey id %s: keep that key%s: without it the backup is useless\n",
-					cmdutil.Count(info.Records, "record"), cmdutil.Count(info.Shapes, "shape"), cmdutil.SizeText(info.Bytes), file, info.KeyID, where)
+					cmdutil.Count(info.Records, "record"), cmdutil.Count(info.Shapes, "shape"),
+					textfile.FormatSize(info.Bytes), file, info.KeyID, where)
 			})
 		},
 	}

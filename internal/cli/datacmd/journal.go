@@ -12,6 +12,7 @@ import (
 
 	"github.com/revokd/revokd/internal/app"
 	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/shared/textfile"
 	"github.com/revokd/revokd/node"
 )
 
@@ -153,7 +154,8 @@ write was never acknowledged, and the next start removes them.`,
 			if !r.Whole() {
 				word = "damaged"
 			}
-			fmt.Fprintf(w, "%s  %s in %s, %s\n", word, cmdutil.Count(r.Records, "record"), cmdutil.Count(r.Files, "file"), cmdutil.SizeText(r.Bytes))
+			fmt.Fprintf(w, "%s  %s in %s, %s\n",
+				word, cmdutil.Count(r.Records, "record"), cmdutil.Count(r.Files, "file"), textfile.FormatSize(r.Bytes))
 			if !r.Whole() {
 				fmt.Fprintf(w, "restore the files or a backup (revokd restore), or keep the readable records with: revokd journal repair %s\n", r.Dir)
 			}

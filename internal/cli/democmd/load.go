@@ -11,6 +11,7 @@ import (
 	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/cli/cmdutil"
 	"github.com/revokd/revokd/internal/devissuer"
+	"github.com/revokd/revokd/internal/shared/textfile"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
@@ -25,7 +26,7 @@ const (
 type usage struct{ entries, bytes int64 }
 
 func (u usage) String() string {
-	return fmt.Sprintf("%s entries in %s", grouped(u.entries), cmdutil.SizeText(u.bytes))
+	return fmt.Sprintf("%s entries in %s", grouped(u.entries), textfile.FormatSize(u.bytes))
 }
 
 func tokenID(i int) string { return fmt.Sprintf("00000000-0000-4000-8000-%012d", i) }
@@ -95,7 +96,7 @@ func (d *demo) load(ctx context.Context) error {
 	d.report("lookup latency in the client: p50 %d ns, p99 %d ns, timer included",
 		times[len(times)/2].Nanoseconds(), times[len(times)*99/100].Nanoseconds())
 	d.report("the Bloom filter (%s) alone answers %.2f%% of lookups for absent keys",
-		cmdutil.SizeText(s.GetStore().GetFilterBytes()), 100*(1-s.GetStore().GetFilterFalsePositiveRate()))
+		textfile.FormatSize(s.GetStore().GetFilterBytes()), 100*(1-s.GetStore().GetFilterFalsePositiveRate()))
 	return nil
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/revokd/revokd/internal/cli/bulk"
 	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -129,7 +130,7 @@ func revokeFile(c *cmdutil.Env, cmd *cobra.Command, f *revokeFlags) error {
 // underReplicated returns the error of a bulk write that too few nodes have confirmed. If the node sent no receipt, it
 // adds the connection error as the cause.
 func underReplicated(c *cmdutil.Env, err error) error {
-	if cmdutil.ReceiptOf(err) != nil {
+	if wire.Detail[revokdv1.Receipt](err) != nil {
 		return err
 	}
 	_, cause, _ := cmdutil.Describe(c.ExplainFailure(err))

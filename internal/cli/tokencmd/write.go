@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/revokd/revokd/internal/cli/cmdutil"
+	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -136,8 +137,8 @@ func sendWrite[Req any](ctx context.Context, c *cmdutil.Env, m cmdutil.Method[Re
 	key := o.GetIdempotencyKey()
 	res, err := cmdutil.Call(ctx, c, m, req)
 	for range 2 { // a write may need two confirmations: for denying every token, and for denying future logins
-		asked, ok := cmdutil.DetailOf[*revokdv1.Confirmation](err)
-		if !ok {
+		asked := wire.Detail[revokdv1.Confirmation](err)
+		if asked == nil {
 			break
 		}
 		if err = askConfirmation(c, asked, err); err != nil {
@@ -151,7 +152,7 @@ func sendWrite[Req any](ctx context.Context, c *cmdutil.Env, m cmdutil.Method[Re
 		if errors.As(err, &lost) {
 			return fmt.Errorf("%w; it may have been carried out: repeat the command with --idempotency-key %s", err, key)
 		}
-		if cmdutil.ReceiptOf(err) != nil {
+		if wire.Detail[revokdv1.Receipt](err) != nil {
 			return &cmdutil.UnderReplicatedError{Err: err, Key: key}
 		}
 		return err

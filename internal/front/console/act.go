@@ -338,7 +338,7 @@ func (v *visit) rehearse(s *subject, m *revokdv1.RehearseRequest, p *plan) error
 	}
 	if refused, ok := errors.AsType[*connect.Error](err); ok && s.Kind != aToken {
 		// Show the preview anyway: the real write asks for a confirmation.
-		if d := detail[*revokdv1.ErrorDetail](refused); d.GetKind() == "lockout" {
+		if d := wire.Detail[revokdv1.ErrorDetail](refused); d.GetKind() == "lockout" {
 			p.Subject, p.Notes = v.sealed("subject", *s), []string{sentence("the next login would be refused too: " + d.GetLimit())}
 			return v.showPlan(p)
 		}
@@ -446,8 +446,8 @@ func (v *visit) carryOut(s *subject, m *revokdv1.RehearseRequest, p *plan) error
 	d := &done{Act: p.act, Whom: p.Whom, Ends: p.Ends, Notes: notesIn(res), Void: voidIn(res)}
 	v.advise(d.Notes, d.Void)
 	if refused, ok := errors.AsType[*connect.Error](err); ok {
-		p.Confirm = detail[*revokdv1.Confirmation](refused)
-		receipt := detail[*revokdv1.Receipt](refused)
+		p.Confirm = wire.Detail[revokdv1.Confirmation](refused)
+		receipt := wire.Detail[revokdv1.Receipt](refused)
 		if p.Confirm == nil && receipt == nil {
 			p.refusal = v.refuse(err)
 		}

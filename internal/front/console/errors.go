@@ -8,6 +8,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -65,20 +66,10 @@ func (v *visit) refuse(err error) (r refusal) {
 }
 
 // fieldIn returns the field of a request that the API has refused, or "".
-func fieldIn(err error) string {
-	if refused, ok := errors.AsType[*connect.Error](err); ok {
-		return detail[*revokdv1.ErrorDetail](refused).GetField()
-	}
-	return ""
-}
+func fieldIn(err error) string { return wire.Detail[revokdv1.ErrorDetail](err).GetField() }
 
 // kindIn returns the kind of a refusal of the API, or "".
-func kindIn(err error) string {
-	if refused, ok := errors.AsType[*connect.Error](err); ok {
-		return detail[*revokdv1.ErrorDetail](refused).GetKind()
-	}
-	return ""
-}
+func kindIn(err error) string { return wire.Detail[revokdv1.ErrorDetail](err).GetKind() }
 
 // fail shows an error on a page of its own.
 func (v *visit) fail(err error) {
@@ -115,7 +106,7 @@ func words(err error) (text string, status int) {
 	case !errors.As(err, &refused):
 		return "The node could not make this page.", http.StatusInternalServerError
 	}
-	message, why := refused.Message(), detail[*revokdv1.ErrorDetail](refused)
+	message, why := refused.Message(), wire.Detail[revokdv1.ErrorDetail](refused)
 	// Rewrite a message that starts with "field: kind" as "field: limit", because the kind is meant for programs.
 	if why.GetLimit() != "" && strings.HasPrefix(message, why.GetField()+": "+why.GetKind()) {
 		message = strings.ReplaceAll(why.GetField(), "_", " ") + ": " + why.GetLimit()
@@ -137,16 +128,4 @@ func words(err error) (text string, status int) {
 		status = http.StatusInternalServerError
 	}
 	return text, status
-}
-
-// detail returns the detail of an error that has the type T, or nil.
-func detail[T any](err *connect.Error) (none T) {
-	for _, d := range err.Details() {
-		if m, err := d.Value(); err == nil {
-			if found, ok := m.(T); ok {
-				return found
-			}
-		}
-	}
-	return none
 }

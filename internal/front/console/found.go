@@ -2,7 +2,6 @@ package console
 
 import (
 	"cmp"
-	"errors"
 	"html/template"
 	"slices"
 	"strconv"
@@ -157,8 +156,7 @@ func (v *visit) doubts(s subject) (texts []string, void bool) {
 // findToken explains the verdict on a token.
 func (v *visit) findToken(f *finding, s subject) error {
 	res, err := v.revocations().Explain(v.r.Context(), connect.NewRequest(&revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: s.Text}}))
-	refused, _ := errors.AsType[*connect.Error](err)
-	late := refused != nil && detail[*revokdv1.ErrorDetail](refused).GetKind() == "expired"
+	late := kindIn(err) == "expired"
 	if err != nil && !late {
 		return err
 	}

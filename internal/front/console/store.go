@@ -1,8 +1,7 @@
 package console
 
 import (
-	"fmt"
-
+	"github.com/revokd/revokd/internal/shared/textfile"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -12,8 +11,9 @@ type storeRow struct{ Name, Records, Memory, Filter, Evicted, Next string }
 func storeRowOf(s *revokdv1.StatusResponse) storeRow {
 	store := s.GetStore()
 	r := storeRow{
-		Name: s.GetNode(), Records: grouped(s.GetRecords()), Memory: byteSize(s.GetMemoryBytes()),
-		Filter: byteSize(store.GetFilterBytes()), Evicted: grouped(int64(store.GetEvicted())), Next: "none",
+		Name: s.GetNode(), Records: grouped(s.GetRecords()), Memory: textfile.FormatSize(s.GetMemoryBytes()),
+		Filter:  textfile.FormatSize(store.GetFilterBytes()),
+		Evicted: grouped(int64(store.GetEvicted())), Next: "none",
 	}
 	if at, now := store.GetNextEviction(), s.GetGuarded().AsTime(); at != nil {
 		r.Next = "due"
@@ -22,11 +22,4 @@ func storeRowOf(s *revokdv1.StatusResponse) storeRow {
 		}
 	}
 	return r
-}
-
-func byteSize(n int64) string {
-	if n < 1<<20 {
-		return fmt.Sprintf("%.1f KiB", float64(n)/(1<<10))
-	}
-	return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20))
 }

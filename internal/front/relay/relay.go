@@ -25,11 +25,11 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/shared/wire"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 	rpc "github.com/revokd/revokd/proto/revokd/v1/revokdv1connect"
 )
@@ -137,26 +137,13 @@ func copyHeaders(to, from map[string][]string, names []string) {
 	}
 }
 
-// detailIn returns the first detail of type T in an error, or nil.
-func detailIn[T proto.Message](err error) (none T) {
-	if coded, ok := errors.AsType[*connect.Error](err); ok {
-		for _, d := range coded.Details() {
-			v, _ := d.Value()
-			if found, ok := v.(T); ok {
-				return found
-			}
-		}
-	}
-	return none
-}
-
 // asRefusal converts a Connect error for a caller that uses another protocol, such as Redis.
 func asRefusal(err error) error {
 	coded, ok := errors.AsType[*connect.Error](err)
 	if !ok {
 		return err
 	}
-	r := refusalOf(coded.Code().String(), coded.Message(), detailIn[*pb.ErrorDetail](err))
+	r := refusalOf(coded.Code().String(), coded.Message(), wire.Detail[pb.ErrorDetail](err))
 	r.RetryAfter, _ = strconv.Atoi(coded.Meta().Get("Retry-After"))
 	return refusal.Passed(r)
 }
@@ -172,7 +159,7 @@ func refusalOf(code, message string, d *pb.ErrorDetail) refusal.Refusal {
 // caller. r is the receipt of a successful write. A write that missed its quorum has its receipt in o.Err.
 func (f *Front) awaitReplica(ctx context.Context, o *clientapi.Outcome, r *pb.Receipt) error {
 	if o.Err != nil {
-		r = detailIn[*pb.Receipt](o.Err)
+		r = wire.Detail[pb.Receipt](o.Err)
 	}
 	if at := r.GetPositions(); len(at) == 0 || f.nodes().Await(ctx, o.Node, at, nil) == nil {
 		return o.Err

@@ -13,6 +13,7 @@ import (
 	"github.com/revokd/revokd/internal/server/connectapi"
 	"github.com/revokd/revokd/internal/service"
 	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/shared/wire"
 	pb "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -104,7 +105,7 @@ var errCount = errors.New("the node has not answered for every item")
 
 func tooFast(res *connect.Response[pb.RevokeBatchResponse], err error) bool {
 	if err != nil {
-		return detailIn[*pb.ErrorDetail](err).GetKind() == "rate"
+		return wire.Detail[pb.ErrorDetail](err).GetKind() == "rate"
 	}
 	return slices.ContainsFunc(res.Msg.GetResults(), func(r *pb.RevokeResult) bool {
 		return r.GetError().GetDetail().GetKind() == "rate"

@@ -1,5 +1,5 @@
-// Package wire converts the claims and ids in protobuf requests to the types of package revocation. The protocols and
-// the CLI share it, so they agree on what a request means.
+// Package wire converts the claims and ids in protobuf requests to the types of package revocation, and reads the
+// errors of a node. The protocols, the Go client and the CLI share it, so they agree on what a message means.
 package wire
 
 import (

@@ -44,7 +44,7 @@ var imports = map[string]string{
 	"internal/audit": "internal/shared/clock journal",
 
 	"internal/meter":             "",
-	"internal/process":           "internal/shared/clock internal/meter",
+	"internal/process":           "internal/shared/clock internal/meter internal/shared/transport/bearer",
 	"internal/shared/slogbridge": "",
 	"internal/shared/version":    "",
 
@@ -72,7 +72,8 @@ var imports = map[string]string{
 
 	// Meaning: the only packages that know what a token is
 	"revocation": "ttlstore",
-	"token":      "internal/shared/atomicfile internal/shared/keyformat internal/shared/textfile revocation ttlstore",
+	"token": "internal/shared/atomicfile internal/shared/keyformat internal/shared/textfile revocation ttlstore " +
+		"internal/shared/transport/bearer",
 
 	// Movement
 	"journal":                           "internal/shared/atomicfile internal/shared/faults internal/shared/platform",
@@ -172,7 +173,7 @@ type library struct {
 
 // libraries are the direct dependencies. An entry is a decision: its code runs in front of a login.
 var libraries = []library{
-	{"connectrpc.com/connect", "Apache-2.0", "the API as gRPC and JSON on one port", "client internal/app internal/cli internal/cli/ proto/revokd/v1/revokdv1connect internal/server/connectapi internal/shared/transport/exchange internal/server internal/front/"},
+	{"connectrpc.com/connect", "Apache-2.0", "the API as gRPC and JSON on one port", "client internal/shared/wire internal/app internal/cli internal/cli/ proto/revokd/v1/revokdv1connect internal/server/connectapi internal/shared/transport/exchange internal/server internal/front/"},
 	{"connectrpc.com/grpchealth", "Apache-2.0", "the health service that gRPC clients ask", "internal/front/rpc"},
 	{"connectrpc.com/grpcreflect", "Apache-2.0", "lets grpcurl list the API", "internal/front/rpc"},
 	{"github.com/MicahParks/jwkset", "Apache-2.0", "JSON web keys", "token internal/devissuer"},

@@ -1,0 +1,33 @@
+package wire
+
+import (
+	"errors"
+
+	"connectrpc.com/connect"
+
+	pb "github.com/revokd/revokd/proto/revokd/v1"
+)
+
+// Detail returns the first detail of the message type T in an error from a node, or nil.
+func Detail[T any](err error) *T {
+	if coded, ok := errors.AsType[*connect.Error](err); ok {
+		for _, d := range coded.Details() {
+			m, _ := d.Value() // nil for a type that only a later release knows
+			if found, ok := any(m).(*T); ok {
+				return found
+			}
+		}
+	}
+	return nil
+}
+
+// Permanent reports whether e blames the item of a bulk write itself, so that sending it again is useless. Other
+// errors, such as a full table, are worth a retry.
+func Permanent(e *pb.ItemError) bool {
+	switch e.GetCode() {
+	case "invalid_argument", "not_found", "already_exists", "permission_denied", "unauthenticated",
+		"failed_precondition", "out_of_range":
+		return true
+	}
+	return false
+}

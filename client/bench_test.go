@@ -292,12 +292,12 @@ func BenchmarkCheck(b *testing.B) {
 	}
 }
 
-// BenchmarkDoubts is how many of 1 M checks of tokens that no record concerns need a node, with three shapes of live records.
-func BenchmarkDoubts(b *testing.B) {
+// BenchmarkFilterHits counts how many of 1 M checks of unrevoked tokens need a node, with three shapes of live records.
+func BenchmarkFilterHits(b *testing.B) {
 	sizes(b, func(b *testing.B, n int) {
 		c, _, _ := offline(b, Filter, n)
 		h := c.data.Load()
-		doubts, checks := 0, 0
+		filterHits, checks := 0, 0
 		random := revocation.Claims{}
 		_ = random.Set("iss", revocation.String("i"))
 		random.SetIssuedAt(c.now.Load() - 1000)
@@ -309,11 +309,11 @@ func BenchmarkDoubts(b *testing.B) {
 				}
 				checks++
 				if h.table.CheckWith(&random, c.now.Load(), h.filtered).Cause == revocation.CauseUnanswered {
-					doubts++
+					filterHits++
 				}
 			}
 		}
-		b.ReportMetric(float64(doubts)/float64(checks)*1000, "asks/1000-checks")
+		b.ReportMetric(float64(filterHits)/float64(checks)*1000, "asks/1000-checks")
 		b.ReportMetric(h.filtered.filter.FalsePositiveRate()*1000, "false-positives/1000-probes")
 	})
 }

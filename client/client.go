@@ -79,11 +79,11 @@ type Client struct {
 	ready       atomic.Bool  // whether the replica has caught up with a node since Open
 
 	// For Filter mode.
-	asking   chan struct{} // semaphore that limits concurrent lookups
-	askAfter atomic.Int64  // no node is asked before this time on the monotonic clock
-	doubts   atomic.Uint64 // checks that the filter could not answer
-	asks     atomic.Uint64 // calls to nodes
-	filters  atomic.Uint64 // filters that replaced an older one
+	asking     chan struct{} // semaphore that limits concurrent lookups
+	askAfter   atomic.Int64  // no node is asked before this time on the monotonic clock
+	filterHits atomic.Uint64 // checks that the filter could not answer
+	asks       atomic.Uint64 // calls to nodes
+	filters    atomic.Uint64 // filters that replaced an older one
 
 	watch       watch
 	reports     reports

@@ -58,29 +58,34 @@ func After(ctx context.Context) string {
 // ignored.
 func (c *Client) CheckContext(ctx context.Context, claims *revocation.Claims) revocation.Verdict {
 	if after, _ := ctx.Value(afterKey{}).([]string); len(after) > 0 {
-		return c.checkAfter(ctx, claims, after)
+		v, held := c.checkAfter(ctx, claims, CheckOptions{Freshness: c.cfg.Freshness}, after)
+		if !held && staleOrNotReady(v) { // a fail-open Policy accepts these causes, but a named write may be missing
+			v.Cause = revocation.CauseAfter
+		}
+		return v
 	}
 	return c.Check(claims)
 }
 
-func (c *Client) checkAfter(ctx context.Context, claims *revocation.Claims, after []string) revocation.Verdict {
+// checkAfter is CheckFresh with consistency tokens. held reports whether the replica has the writes that they name.
+func (c *Client) checkAfter(
+	ctx context.Context, claims *revocation.Claims, o CheckOptions, after []string,
+) (v revocation.Verdict, held bool) {
 	if !c.initialized.Load() { // consistency tokens cannot be decrypted without the cluster's key
-		return revocation.Verdict{Cause: revocation.CauseAfter}
+		return revocation.Verdict{Cause: revocation.CauseNotReady}, false
 	}
 	needs, readable := c.after.Read(after, c.now.Load())
 	if readable && len(needs) == 0 {
-		return c.Check(claims)
+		return c.CheckFresh(claims, o), true
 	}
-	o := CheckOptions{Freshness: c.cfg.Freshness, after: &after}
-	v, held := c.after.Check(ctx, afterReplica{c}, needs, readable, func() revocation.Verdict {
+	o.after = &after
+	v, held = c.after.Check(ctx, afterReplica{c}, needs, readable, func() revocation.Verdict {
 		return c.CheckFresh(claims, o)
 	})
-	// A fail-open Policy accepts the causes below, but must not accept a token when a named write may be missing. That
-	// includes a failed lookup in Filter mode, which may mean that no node has the write.
-	if !held && staleOrNotReady(v) || v.Cause == revocation.CauseUnanswered {
-		v.Status, v.Cause = revocation.Unknown, revocation.CauseAfter
+	if v.Cause == revocation.CauseUnanswered { // in Filter mode, this may mean that no node has the write
+		v.Cause = revocation.CauseAfter
 	}
-	return v
+	return v, held
 }
 
 // AllowContext is the usual check of verified claims. It applies [Config.OnUnknown] to the verdict of
@@ -95,16 +100,11 @@ type afterReplica struct{ c *Client }
 func (r afterReplica) Holds(needs []view.Position) bool {
 	r.c.mu.Lock()
 	defer r.c.mu.Unlock()
-	return r.holdsLocked(needs)
+	return view.Reached(r.c.core, needs)
 }
 
 func (r afterReplica) Reach(ctx context.Context, needs []view.Position) bool {
-	return r.c.wait(ctx, func() bool { return r.holdsLocked(needs) }) == nil
-}
-
-func (r afterReplica) holdsLocked(needs []view.Position) bool {
-	missing := func(p view.Position) bool { return !r.c.core.ReachedOrigin(p.Origin, p.Number) }
-	return !slices.ContainsFunc(needs, missing)
+	return r.c.wait(ctx, func() bool { return view.Reached(r.c.core, needs) }) == nil
 }
 
 // readTimeout limits a fresh read. Nodes use the same limit.

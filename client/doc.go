@@ -106,7 +106,7 @@ package client
 //   - Setup: client.go (Client, Open, Close, errors), config.go (Config, TLS, REVOKD_URL) and bootstrap.go (the first
 //     contact with a node).
 //   - Checks: check.go, consistency.go (consistency tokens and fresh reads) and filter.go (Filter mode).
-//   - Writes: write.go, bulk.go (RevokeAll), rehearse.go (dry runs) and rotate.go (refresh tokens). logout.go has the
+//   - Writes: write.go, bulk.go (RevokeAll), dryrun.go and rotate.go (refresh tokens). logout.go has the
 //     logouts, and ids.go the ids of any type. report.go tells the nodes which claims the tokens have, so that they can
 //     judge writes. detach.go lets a write outlive its caller.
 //   - Replication: session.go (the stream from one node, with its keys and time), policy.go.

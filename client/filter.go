@@ -155,7 +155,7 @@ func (q *query) know(f revocation.Fingerprint, a answer) {
 func (c *Client) ask(
 	h *replicaData, claims *revocation.Claims, all bool, limit time.Duration, after *[]string,
 ) (v revocation.Verdict, asOf time.Duration) {
-	c.doubts.Add(1)
+	c.filterHits.Add(1)
 	q := &query{
 		filtered: h.filtered, notBefore: c.elapsed.Mono() - min(answerTTL, limit/2),
 		known:  make(map[revocation.Fingerprint]answer),

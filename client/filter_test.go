@@ -297,7 +297,7 @@ func TestFilterCoalesces(t *testing.T) {
 			}
 		})
 	}
-	for c.doubts.Load() < 20 {
+	for c.filterHits.Load() < 20 {
 		time.Sleep(time.Millisecond) // between polls
 	}
 	gate.Store(false)

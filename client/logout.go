@@ -99,7 +99,7 @@ func callLogout[T any](ctx context.Context, c *Client, call func(context.Context
 	})
 	if refused, ok := errors.AsType[*connect.Error](o.err); ok && o.addr != "" && isPartial(refused) {
 		// Wait until this replica has the stored part of the logout. The caller gets the node's error in any case.
-		_ = sidecarClient{c}.Await(ctx, clientapi.Node{Addr: o.addr}, nil, refused.Meta().Values(HeaderAfter))
+		_ = internals{c}.Await(ctx, clientapi.Node{Addr: o.addr}, nil, refused.Meta().Values(HeaderAfter))
 	}
 	o.hedged = o.hedged && overlapped.Load()
 	if o.err == nil && o.hedged { // the other node may have set a later cutoff
@@ -128,7 +128,7 @@ func (c *Client) loginDelay() time.Duration {
 	return skew + time.Second
 }
 
-func (in sidecarClient) Logout(ctx context.Context, call clientapi.Call) clientapi.Outcome {
+func (in internals) Logout(ctx context.Context, call clientapi.Call) clientapi.Outcome {
 	o := callLogout(ctx, in.c, func(ctx context.Context, addr string) (any, error) {
 		return call(ctx, in.node(addr), func() {})
 	})

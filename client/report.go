@@ -24,12 +24,12 @@ type reports struct {
 	sampler revocation.Sampler
 	seen    *revocation.Seen
 
-	mu   sync.Mutex
-	told told // the last report delivered to the current node
+	mu         sync.Mutex
+	lastReport reportID // the last report delivered to the current node
 }
 
-// told identifies a delivered report: the replication session at the time, and the version of reports.seen.
-type told struct{ session, version uint64 }
+// reportID identifies a delivered report: the replication session at the time, and the version of reports.seen.
+type reportID struct{ session, version uint64 }
 
 // report describes the sampled tokens to the node at addr. Unless again is set, it skips a report that the node already
 // has. Errors are only logged: without the report the node merely gives fewer warnings about writes.
@@ -38,7 +38,7 @@ func (c *Client) report(ctx context.Context, addr string, again bool) {
 	if c.now.Load() > 0 { // 0 until the first sync, when the policy becomes known
 		r.sampler.Drain(r.seen, c.data.Load().table.Policy(), c.cfg.clock.Now().UnixMilli())
 	}
-	state := told{version: r.seen.Version()}
+	state := reportID{version: r.seen.Version()}
 	if state.version == 0 || addr == "" {
 		return
 	}
@@ -48,7 +48,7 @@ func (c *Client) report(ctx context.Context, addr string, again bool) {
 	}
 	c.mu.Unlock()
 	r.mu.Lock()
-	known := r.told == state
+	known := r.lastReport == state
 	r.mu.Unlock()
 	if known && !again {
 		return
@@ -62,7 +62,7 @@ func (c *Client) report(ctx context.Context, addr string, again bool) {
 	}
 	if state.session != 0 && (err == nil || !retriable(err)) {
 		r.mu.Lock()
-		r.told = state
+		r.lastReport = state
 		r.mu.Unlock()
 	}
 }

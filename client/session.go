@@ -263,8 +263,8 @@ func (c *Client) step(e replication.Event) (err error) {
 		}
 	}
 	for _, m := range out.Keys {
-		if told, err := view.ParseKeys(m.Keys); err == nil && told.Ring.Name() == c.ring {
-			c.offer(told.Ring)
+		if announced, err := view.ParseKeys(m.Keys); err == nil && announced.Ring.Name() == c.ring {
+			c.offer(announced.Ring)
 		}
 	}
 	if out.Views {

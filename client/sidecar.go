@@ -11,11 +11,12 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Inside exposes the client's internals to revokd sidecar, which answers in place of a node. It is only for revokd's
-// own packages, and its result may change with every release. The client must be in [Full] mode.
-func Inside(c *Client) clientapi.Client { return sidecarClient{c} }
+// Inside exposes the client's internals to a gateway or sidecar, which answers in place of a node. It is only for
+// revokd's own packages, and its result may change with every release. The client must be in [Full] mode.
+func Inside(c *Client) clientapi.Client { return internals{c} }
 
-type sidecarClient struct{ c *Client }
+// internals implements [clientapi.Client], which keeps those methods out of the API of Client.
+type internals struct{ c *Client }
 
 func levelOf(f clientapi.Freshness) Freshness {
 	switch {
@@ -27,30 +28,22 @@ func levelOf(f clientapi.Freshness) Freshness {
 	return Quorum
 }
 
-func (in sidecarClient) CheckAfter(
+func (in internals) CheckAfter(
 	ctx context.Context, claims *revocation.Claims, f clientapi.Freshness, after []string,
 ) revocation.Verdict {
 	c, o := in.c, CheckOptions{Freshness: levelOf(f), MaxStaleness: f.MaxStaleness, synthetic: f.Synthetic}
-	if len(after) == 0 || !c.initialized.Load() {
+	if len(after) == 0 {
 		return c.CheckFresh(claims, o)
 	}
-	needs, readable := c.after.Read(after, c.now.Load())
-	v, _ := c.after.Check(ctx, afterReplica(in), needs, readable, func() revocation.Verdict {
-		return c.CheckFresh(claims, o)
-	})
+	v, _ := c.checkAfter(ctx, claims, o, after)
 	return v
 }
 
-func (in sidecarClient) Holds(ctx context.Context, after []string) bool {
-	c, r := in.c, afterReplica(in)
-	if !c.initialized.Load() {
-		return false
-	}
-	needs, readable := c.after.Read(after, c.now.Load())
-	return readable && (r.Holds(needs) || c.after.Wait(ctx, r, needs))
+func (in internals) Holds(ctx context.Context, after []string) bool {
+	return in.c.initialized.Load() && in.c.after.Holds(ctx, afterReplica(in), after, in.c.now.Load())
 }
 
-func (in sidecarClient) Explain(claims *revocation.Claims) (revocation.Verdict, []revocation.Step) {
+func (in internals) Explain(claims *revocation.Claims) (revocation.Verdict, []revocation.Step) {
 	c := in.c
 	f := c.fresh.Load() // load before the records, for the reason given in check
 	h := c.data.Load()
@@ -60,29 +53,27 @@ func (in sidecarClient) Explain(claims *revocation.Claims) (revocation.Verdict, 
 	return v, steps
 }
 
-func (in sidecarClient) Narrowed(claims *revocation.Claims) bool {
+func (in internals) Narrowed(claims *revocation.Claims) bool {
 	h := in.c.data.Load()
 	defer runtime.KeepAlive(h)
 	return h.table.Narrowed(claims, in.c.now.Load())
 }
 
-func (in sidecarClient) Attached(l *revocation.Lookup) revocation.Attached {
+func (in internals) Attached(l *revocation.Lookup) revocation.Attached {
 	h := in.c.data.Load()
 	defer runtime.KeepAlive(h)
 	return h.table.Attached(l, in.c.now.Load())
 }
 
-func (in sidecarClient) Policy() *revocation.Policy { return in.c.data.Load().table.Policy() }
-
-func (in sidecarClient) Write(ctx context.Context, call clientapi.Call) clientapi.Outcome {
+func (in internals) Write(ctx context.Context, call clientapi.Call) clientapi.Outcome {
 	return in.callNodes(ctx, writing, call)
 }
 
-func (in sidecarClient) Read(ctx context.Context, call clientapi.Call) clientapi.Outcome {
+func (in internals) Read(ctx context.Context, call clientapi.Call) clientapi.Outcome {
 	return in.callNodes(ctx, reading, call)
 }
 
-func (in sidecarClient) callNodes(ctx context.Context, m retryPolicy, call clientapi.Call) clientapi.Outcome {
+func (in internals) callNodes(ctx context.Context, m retryPolicy, call clientapi.Call) clientapi.Outcome {
 	o := callNodes(ctx, in.c, m, func(ctx context.Context, addr string, alive func()) (any, error) {
 		return call(ctx, in.node(addr), alive)
 	})
@@ -96,18 +87,18 @@ func (in sidecarClient) callNodes(ctx context.Context, m retryPolicy, call clien
 	return end
 }
 
-func (in sidecarClient) node(addr string) clientapi.Node {
+func (in internals) node(addr string) clientapi.Node {
 	return clientapi.Node{Addr: addr, URL: in.c.url(addr), HTTP: in.c.http, Bare: in.c.members}
 }
 
-func (in sidecarClient) All(ctx context.Context) (all []clientapi.Node) {
+func (in internals) All(ctx context.Context) (all []clientapi.Node) {
 	for _, addr := range in.c.cachedAddresses(ctx) {
 		all = append(all, in.node(addr))
 	}
 	return all
 }
 
-func (in sidecarClient) Await(ctx context.Context, from clientapi.Node, at []*revokdv1.Position, after []string) error {
+func (in internals) Await(ctx context.Context, from clientapi.Node, at []*revokdv1.Position, after []string) error {
 	c := in.c
 	if len(at) == 0 && c.initialized.Load() {
 		needs, _ := c.after.Read(after, c.now.Load()) // the tokens come from a node, so they are readable
@@ -118,7 +109,7 @@ func (in sidecarClient) Await(ctx context.Context, from clientapi.Node, at []*re
 	return c.awaitWrite(ctx, Receipt{positions: at}, from.Addr)
 }
 
-func (in sidecarClient) ReadNow(ctx context.Context) error {
+func (in internals) ReadNow(ctx context.Context) error {
 	ctx, cancel := clock.Within(ctx, readTimeout)
 	defer cancel()
 	if !in.c.readNow(ctx) {
@@ -140,7 +131,7 @@ type feed struct {
 func (f feed) Changes() *revocation.Changes { return f.h.table.Changes() }
 
 func (f feed) Holds(ctx context.Context, after []string) bool {
-	return sidecarClient{f.c}.Holds(ctx, after) && f.c.data.Load() == f.h
+	return internals{f.c}.Holds(ctx, after) && f.c.data.Load() == f.h
 }
 
 func (f feed) FreshFor() time.Duration {

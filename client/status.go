@@ -72,7 +72,8 @@ func (c *Client) Status() Status {
 	if h.filtered != nil {
 		meta := h.filtered.filter.Meta()
 		s.Filter = &FilterStatus{
-			Filtered: meta.Count, Recent: items, AsOf: time.UnixMilli(meta.AsOf), Refreshed: c.filters.Load(), Doubts: c.doubts.Load(), Asks: c.asks.Load(),
+			Filtered: meta.Count, Recent: items, AsOf: time.UnixMilli(meta.AsOf), Refreshed: c.filters.Load(),
+			Doubts: c.filterHits.Load(), Asks: c.asks.Load(),
 		}
 		s.Records += int(meta.Count)
 		s.Bytes += int64(h.filtered.filter.M() / 8)

@@ -13,11 +13,9 @@ import (
 
 // InsideHost returns what a verifier with a cache of tokens needs of a client. Like [Inside], it is only for revokd's
 // own packages.
-func InsideHost(c *Client) clientapi.Host { return host{c} }
+func InsideHost(c *Client) clientapi.Host { return internals{c} }
 
-type host struct{ c *Client }
-
-func (in host) Summarize(claims *revocation.Claims, s revocation.Summary) revocation.Summary {
+func (in internals) Summarize(claims *revocation.Claims, s revocation.Summary) revocation.Summary {
 	// In Filter mode the table lacks most records, so its Bloom filter cannot clear a token.
 	if h := in.c.data.Load(); h.filtered == nil && !h.placeholder {
 		h.table.Summarize(claims, in.c.now.Load(), &s)
@@ -26,7 +24,7 @@ func (in host) Summarize(claims *revocation.Claims, s revocation.Summary) revoca
 	return s
 }
 
-func (in host) Clears(s revocation.Summary, want clientapi.Freshness) (v revocation.Verdict) {
+func (in internals) Clears(s revocation.Summary, want clientapi.Freshness) (v revocation.Verdict) {
 	c := in.c
 	f := c.fresh.Load() // load before the records, for the reason given in check
 	h := c.data.Load()
@@ -40,28 +38,28 @@ func (in host) Clears(s revocation.Summary, want clientapi.Freshness) (v revocat
 	return v
 }
 
-func (in host) Freshness() clientapi.Freshness {
+func (in internals) Freshness() clientapi.Freshness {
 	return clientapi.Freshness{All: in.c.cfg.Freshness == All, Any: in.c.cfg.Freshness == Any}
 }
 
-func (in host) Policy() *revocation.Policy { return in.c.data.Load().table.Policy() }
+func (in internals) Policy() *revocation.Policy { return in.c.data.Load().table.Policy() }
 
-func (in host) UserClaim(issuer string) (claim string, known bool) {
+func (in internals) UserClaim(issuer string) (claim string, known bool) {
 	if in.c.data.Load().placeholder {
 		return in.c.cfg.UserClaim, in.c.cfg.UserClaim != ""
 	}
 	return in.Policy().Settings(issuer).UserClaim, true
 }
 
-func (in host) Limited(issuer string) bool {
+func (in internals) Limited(issuer string) bool {
 	return !in.c.data.Load().placeholder && in.Policy().Settings(issuer).MaxTokenLifetime != revocation.Unlimited
 }
 
-func (in host) Logger() hclog.Logger { return in.c.log }
+func (in internals) Logger() hclog.Logger { return in.c.log }
 
-func (in host) AdviceLogger() hclog.Logger { return in.c.cfg.adviceLog.Named("revokd") }
+func (in internals) AdviceLogger() hclog.Logger { return in.c.cfg.adviceLog.Named("revokd") }
 
-func (in host) Go(run func(context.Context)) error {
+func (in internals) Go(run func(context.Context)) error {
 	c := in.c
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -82,19 +82,14 @@ func (n *Node) Explain(c *revocation.Claims) (revocation.Verdict, []revocation.S
 // applyStaleness turns Active into Unknown if the table is incomplete or too stale. Revoked stays Revoked.
 func (n *Node) applyStaleness(v *revocation.Verdict, f *view.Freshness, o CheckOptions) {
 	if !n.complete.Load() {
-		if v.Status == revocation.Active {
-			v.Status, v.Cause = revocation.Unknown, revocation.CauseNotReady
+		view.NotReady(v)
+	} else if f != nil { // a single node is never stale
+		limit := o.MaxStaleness
+		if limit == 0 {
+			limit = n.cfg.MaxStaleness
 		}
-		return
+		f.Judge(v, n.elapsed, o.Freshness == FreshnessAll, o.Freshness == FreshnessAny, limit)
 	}
-	if f == nil { // a single node is never stale
-		return
-	}
-	limit := o.MaxStaleness
-	if limit == 0 {
-		limit = n.cfg.MaxStaleness
-	}
-	f.Judge(v, n.elapsed, o.Freshness == FreshnessAll, o.Freshness == FreshnessAny, limit)
 }
 
 // ErrNoMajority: too few voters have answered a quorum read in time. Nothing was written. Ask another node.

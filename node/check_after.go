@@ -31,8 +31,7 @@ func (n *Node) CheckAfter(ctx context.Context, c *revocation.Claims, o CheckOpti
 // Holds reports whether this node has the writes that the consistency tokens name. It waits as [Node.CheckAfter] does.
 // For revokd's own packages only.
 func (n *Node) Holds(ctx context.Context, after []string) bool {
-	needs, readable := n.after.Read(after, n.Now())
-	return readable && (n.replica.Holds(needs) || n.after.Wait(ctx, n.replica, needs))
+	return n.after.Holds(ctx, n.replica, after, n.Now())
 }
 
 // consistencyToken encodes the positions of a write as a value for the header Revokd-After.
@@ -58,23 +57,14 @@ func (r *replica) Holds(needs []view.Position) bool {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.holdsLocked(needs)
-}
-
-func (r *replica) holdsLocked(needs []view.Position) bool {
-	for _, p := range needs {
-		if r.core == nil || !r.core.ReachedOrigin(p.Origin, p.Number) {
-			return false
-		}
-	}
-	return true
+	return view.Reached(r.core, needs)
 }
 
 // Reach waits until this node has every record up to these positions, or ctx ends. It reports whether they arrived.
 func (r *replica) Reach(ctx context.Context, needs []view.Position) bool {
 	w := &afterWaiter{needs, make(chan struct{})}
 	r.mu.Lock()
-	if r.holdsLocked(needs) {
+	if view.Reached(r.core, needs) {
 		r.mu.Unlock()
 		return true
 	}
@@ -92,13 +82,13 @@ func (r *replica) Reach(ctx context.Context, needs []view.Position) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.afterWaiters = slices.DeleteFunc(r.afterWaiters, func(x *afterWaiter) bool { return x == w })
-	return r.holdsLocked(needs)
+	return view.Reached(r.core, needs)
 }
 
 // release wakes the checks whose awaited records have arrived. r.mu must be held.
 func (r *replica) release() {
 	r.afterWaiters = slices.DeleteFunc(r.afterWaiters, func(w *afterWaiter) bool {
-		ok := r.holdsLocked(w.needs)
+		ok := view.Reached(r.core, w.needs)
 		if ok {
 			close(w.done)
 		}

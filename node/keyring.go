@@ -154,8 +154,8 @@ func (n *Node) adoptLocked(ring revocation.Ring) error {
 
 // announceRing sends the ring in force to the peers.
 func (n *Node) announceRing() {
-	told := view.KeysOf(n.table)
-	n.replica.step(replication.SetKeys{Keys: told.Append(nil), Several: !told.Ring.Single()})
+	announced := view.KeysOf(n.table)
+	n.replica.step(replication.SetKeys{Keys: announced.Append(nil), Several: !announced.Ring.Single()})
 	n.ring.signal()
 }
 
@@ -199,15 +199,15 @@ func (n *Node) ringLoop(ctx context.Context) error {
 	k := &n.ring
 	t := time.NewTicker(ringEvery)
 	defer t.Stop()
-	told := view.KeysOf(n.table)
+	announced := view.KeysOf(n.table)
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-k.wake:
 		case <-t.C:
-			if now := view.KeysOf(n.table); now != told {
-				told = now
+			if now := view.KeysOf(n.table); now != announced {
+				announced = now
 				n.announceRing()
 			}
 		}
@@ -241,24 +241,24 @@ func (r *replica) receivedRing(m replication.Keys) {
 	if s == nil || s.peer.Client {
 		return
 	}
-	told, err := view.ParseKeys(m.Keys)
+	announced, err := view.ParseKeys(m.Keys)
 	// Ignore a ring of a later release or another cluster. That is safe: the table refuses records under unknown keys.
-	if err != nil || told.Ring.Name() != r.n.cfg.Key.ID() {
+	if err != nil || announced.Ring.Name() != r.n.cfg.Key.ID() {
 		return
 	}
-	s.keys = &told
-	r.n.ring.offer(told.Ring)
+	s.keys = &announced
+	r.n.ring.offer(announced.Ring)
 }
 
 // peerRings returns the key ring that each connected node has sent, or nil for a node that has sent none.
 func (r *replica) peerRings() map[string]*view.Keys {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	told := make(map[string]*view.Keys, len(r.byName))
+	announced := make(map[string]*view.Keys, len(r.byName))
 	for name, s := range r.byName {
-		told[name] = s.keys
+		announced[name] = s.keys
 	}
-	return told
+	return announced
 }
 
 // metaKey is the prefix of the metadata entries "key/<number>/<id>", which list the fingerprint keys that records on

@@ -121,10 +121,10 @@ func (n *Node) voterNames() (others []string, ok bool) {
 
 // withoutRing returns the other voters that have not reported having this ring.
 func (n *Node) withoutRing(ring revocation.Ring) (names []string) {
-	told := n.replica.peerRings()
+	announced := n.replica.peerRings()
 	others, _ := n.voterNames()
 	for _, name := range others {
-		if t := told[name]; t == nil || t.Ring != ring {
+		if t := announced[name]; t == nil || t.Ring != ring {
 			names = append(names, name)
 		}
 	}
@@ -138,9 +138,9 @@ func (n *Node) ringWaits(base revocation.Ring, drop bool) (waits []string, err e
 	if !votes {
 		return nil, &KeysError{"this node is not a voter: ask one"}
 	}
-	told := n.replica.peerRings()
+	announced := n.replica.peerRings()
 	needed := slices.Clone(others)
-	for name := range told {
+	for name := range announced {
 		needed = append(needed, name)
 	}
 	if drop && n.members != nil && n.members.gossip != nil {
@@ -153,7 +153,7 @@ func (n *Node) ringWaits(base revocation.Ring, drop bool) (waits []string, err e
 	slices.Sort(needed)
 	live := map[string]uint32{n.cfg.Name: view.KeysOf(n.table).LiveUntil}
 	for _, name := range slices.Compact(needed) {
-		if t := told[name]; t == nil || t.Ring != base {
+		if t := announced[name]; t == nil || t.Ring != base {
 			waits = append(waits, name)
 		} else {
 			live[name] = t.LiveUntil

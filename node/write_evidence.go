@@ -108,22 +108,22 @@ func (m *membership) shareLoop(ctx context.Context) error {
 		session      replication.PeerID
 		trusted, all uint64
 	}
-	var told map[string]state
+	var lastReport map[string]state
 	return m.n.every(ctx, tickEvery, func() {
 		trusted, all := m.n.seen.trusted.Version(), m.n.seen.all.Version()
 		if all == 0 {
 			return
 		}
-		next := make(map[string]state, len(told))
+		next := make(map[string]state, len(lastReport))
 		var calls sync.WaitGroup
 		for name, id := range m.n.replica.peerSessions() {
 			next[name] = state{id, trusted, all}
-			if next[name] != told[name] {
+			if next[name] != lastReport[name] {
 				calls.Go(func() { m.share(ctx, name) })
 			}
 		}
 		calls.Wait()
-		told = next
+		lastReport = next
 	})
 }
 

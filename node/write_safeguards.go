@@ -65,8 +65,8 @@ func (n *Node) advise(r *revocation.Request, plan *revocation.Plan, by *Writer) 
 	if next.Note.Kind != "" {
 		plan.Notes = append(plan.Notes, next.Note)
 	}
-	doubts := func(s *revocation.Seen) bool { return s.Outlook(policy, main, now).Doubtful }
-	if next.Doubtful && n.seen.confirms(by, doubts) {
+	doubtful := func(s *revocation.Seen) bool { return s.Outlook(policy, main, now).Doubtful }
+	if next.Doubtful && n.seen.confirms(by, doubtful) {
 		plan.UsableAfter = 0
 	}
 	n.table.Passes(plan, now)

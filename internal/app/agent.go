@@ -430,12 +430,12 @@ func (a *agent) identity(ctx context.Context) (key revocation.Key, err error) {
 	}
 	var join func() (*identity, error)
 	if addrs := a.cfg.Cluster.Gossip.Seeds; len(addrs) > 0 {
-		told, err := a.devJoin(ctx, addrs)
+		answer, err := a.devJoin(ctx, addrs)
 		if err != nil {
 			return key, err
 		}
-		a.seeds = []string{told.GetGossipAddr()}
-		join = func() (*identity, error) { return joinedIdentity(told) }
+		a.seeds = []string{answer.GetGossipAddr()}
+		join = func() (*identity, error) { return joinedIdentity(answer) }
 	}
 	id, err := devIdentity(a.dir, join)
 	if err != nil {

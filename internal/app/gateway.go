@@ -194,37 +194,6 @@ func (f *follower) Ready() []string {
 	return edge.WaitingForKeys(f.verifier)
 }
 
-// CheckAfter implements [service.Replica]. It ignores the requested freshness and applies the replica's own
-// MaxStaleness.
-func (f *follower) CheckAfter(
-	ctx context.Context, c *revocation.Claims, _ service.Freshness, after []string,
-) revocation.Verdict {
-	replica := f.replica.Load()
-	if replica == nil {
-		return revocation.Verdict{Cause: revocation.CauseNotReady}
-	}
-	return replica.CheckContext(client.WithAfter(ctx, after...), c)
-}
-
-// Summarize implements [service.Summarizer].
-func (f *follower) Summarize(c *revocation.Claims, s revocation.Summary) revocation.Summary {
-	if replica := f.replica.Load(); replica != nil {
-		return client.InsideHost(replica).Summarize(c, s)
-	}
-	return s
-}
-
-// Clears implements [service.Summarizer], for a sidecar too. A gateway always asks for the default freshness.
-func (f *follower) Clears(s revocation.Summary, want service.Freshness) (v revocation.Verdict) {
-	if replica := f.replica.Load(); replica != nil {
-		return client.InsideHost(replica).Clears(s, insideFreshness(want))
-	}
-	return v
-}
-
-func (f *follower) Wall() (ms int64, believed bool) { return f.Now(), true }
-func (*follower) Now() int64                        { return clock.System().Now().UnixMilli() }
-
 func (f *follower) setPolicy(v *token.Verifier) {
 	p := v.Policy()
 	_ = p.Validate() // fills in the defaults; token.NewVerifier has rejected an invalid policy

@@ -127,13 +127,13 @@ func makeIdentity() (*identity, error) {
 }
 
 // joinedIdentity decodes the identity sent by the dev node that this one is joining.
-func joinedIdentity(told *revokdv1.IdentityResponse) (*identity, error) {
+func joinedIdentity(answer *revokdv1.IdentityResponse) (*identity, error) {
 	id := &identity{}
-	if copy(id.key[:], told.GetFingerprintKey()) != len(id.key) || id.key == (revocation.Key{}) {
+	if copy(id.key[:], answer.GetFingerprintKey()) != len(id.key) || id.key == (revocation.Key{}) {
 		return nil, errors.New("the joined node sent no fingerprint key")
 	}
 	var err error
-	if id.issuer, err = devissuer.Unmarshal(told.GetDevIssuer()); err != nil {
+	if id.issuer, err = devissuer.Unmarshal(answer.GetDevIssuer()); err != nil {
 		return nil, errors.New("the joined node sent no issuer")
 	}
 	return id, nil

@@ -255,10 +255,10 @@ func (a *agent) devJoin(ctx context.Context, addrs []string) (*revokdv1.Identity
 		client, scheme := a.peerTransport("")
 		service := revokdv1connect.NewClusterServiceClient(client, scheme+"://"+addr)
 		callCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
-		told, err := awaitIdentity(callCtx, service)
+		answer, err := awaitIdentity(callCtx, service)
 		cancel()
 		if err == nil {
-			return told, nil
+			return answer, nil
 		}
 		if errors.Is(err, errNotDev) {
 			errs = errors.Join(errs, fmt.Errorf("--join %s: %w", addr, err))

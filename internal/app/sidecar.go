@@ -9,13 +9,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/revokd/revokd/client"
 	"github.com/revokd/revokd/internal/app/edge"
 	"github.com/revokd/revokd/internal/front/redis"
-	"github.com/revokd/revokd/internal/service"
-	"github.com/revokd/revokd/internal/shared/clientapi"
-	"github.com/revokd/revokd/node"
-	"github.com/revokd/revokd/revocation"
 )
 
 // SidecarConfig configures [Sidecar]. Zero fields mean the defaults.
@@ -61,9 +56,8 @@ func Sidecar(ctx context.Context, cfg SidecarConfig) error {
 	if err != nil {
 		return err
 	}
-	r := sidecarReplica{f}
 	e, err := edge.NewSidecar(edge.SidecarConfig{
-		Replica: r, Nodes: r.nodes, Ready: f.Ready, Status: f.status, Verifier: f.verifier,
+		Replica: f, Nodes: f.nodes, Ready: f.Ready, Status: f.status, Verifier: f.verifier,
 		Gateway: cfg.Gateway, Redis: cfg.Redis, Apps: cfg.Apps.contain(),
 		Linger: cfg.ShutdownDelay, Version: cfg.Version, Logger: cfg.Logger, Process: cfg.Process,
 		Warnings: f.warnings, UserClaim: f.userClaim,
@@ -96,76 +90,4 @@ func Sidecar(ctx context.Context, cfg SidecarConfig) error {
 		}
 		return g.Wait()
 	})
-}
-
-// sidecarReplica implements [service.Follower]. Unlike a gateway, it honors the freshness that each caller asks for, as
-// a node does.
-type sidecarReplica struct{ *follower }
-
-// client returns the replica's internal API, or nil until a node has been reached.
-func (r sidecarReplica) client() clientapi.Client {
-	if replica := r.replica.Load(); replica != nil {
-		return client.Inside(replica)
-	}
-	return nil
-}
-
-func (r sidecarReplica) nodes() clientapi.Nodes { return r.client() }
-
-var notReady = revocation.Verdict{Cause: revocation.CauseNotReady}
-
-func (r sidecarReplica) CheckAfter(
-	ctx context.Context, c *revocation.Claims, f service.Freshness, after []string,
-) revocation.Verdict {
-	in := r.client()
-	if in == nil {
-		return notReady
-	}
-	return in.CheckAfter(ctx, c, insideFreshness(f), after)
-}
-
-func insideFreshness(f service.Freshness) clientapi.Freshness {
-	return clientapi.Freshness{
-		All: f.Freshness == node.FreshnessAll, Any: f.Freshness == node.FreshnessAny, MaxStaleness: f.MaxStaleness,
-		Synthetic: f.Synthetic,
-	}
-}
-
-func (r sidecarReplica) ReadNow(ctx context.Context) error {
-	if in := r.client(); in != nil {
-		return in.ReadNow(ctx)
-	}
-	return node.ErrNotReady
-}
-
-func (r sidecarReplica) Holds(ctx context.Context, after []string) bool {
-	in := r.client()
-	return in != nil && in.Holds(ctx, after)
-}
-
-func (r sidecarReplica) Explain(c *revocation.Claims) (revocation.Verdict, []revocation.Step) {
-	if in := r.client(); in != nil {
-		return in.Explain(c)
-	}
-	return notReady, nil
-}
-
-func (r sidecarReplica) Narrowed(c *revocation.Claims) bool {
-	in := r.client()
-	return in == nil || in.Narrowed(c)
-}
-
-func (r sidecarReplica) Attached(l *revocation.Lookup) (a revocation.Attached) {
-	if in := r.client(); in != nil {
-		a = in.Attached(l)
-	}
-	return a
-}
-
-// Feed implements [service.Feeder].
-func (r sidecarReplica) Feed() service.Feed {
-	if replica := r.replica.Load(); replica != nil {
-		return client.InsideFeed(replica)
-	}
-	return nil
 }

@@ -104,3 +104,41 @@ func TestFollowersTakeSettingsFromNodes(t *testing.T) {
 		}
 	}
 }
+
+// A gateway and a sidecar answer a proxy as their node does, also for a cached token.
+func TestFollowersAnswerAsTheirNode(t *testing.T) {
+	t.Parallel()
+	domain := DomainConfig{Secret: []byte(oneSecret)}
+	node := run(t, AgentConfig{NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), Domain: domain})
+	urls := map[string]string{"node": node.url}
+	for kind := range followers {
+		urls[kind], _ = runFollower(t, kind, node.url, GatewayConfig{Domain: domain})
+	}
+	claims := jwt.MapClaims{"sub": "ann", "iat": time.Now().Unix(), "exp": time.Now().Unix() + 600}
+	raw := must(jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString([]byte(oneSecret)))
+	foreign, tooLong := strings.Repeat("1", 60), strings.Repeat("1", 3000)
+	for _, c := range []struct {
+		name, mode, after string
+		status            int
+		cause             string
+	}{
+		{"no Revokd-After", "check", "", http.StatusOK, ""},
+		{"that of another cluster", "check", foreign, http.StatusOK, ""},
+		{"too long", "check", tooLong, http.StatusServiceUnavailable, "after"},
+		{"too long by repetition", "check", strings.Repeat(foreign+",", 50), http.StatusServiceUnavailable, "after"},
+		{"too long, on a route that fails open", "open", tooLong, http.StatusOK, ""},
+	} {
+		for kind, url := range urls {
+			req := must(http.NewRequestWithContext(t.Context(), http.MethodGet, url+"/gateway/"+c.mode, nil))
+			req.Header.Set("Authorization", "Bearer "+raw)
+			if c.after != "" {
+				req.Header.Set("Revokd-After", c.after)
+			}
+			res := must(http.DefaultClient.Do(req))
+			res.Body.Close()
+			if cause := res.Header.Get("X-Revokd-Cause"); res.StatusCode != c.status || cause != c.cause {
+				t.Errorf("%s, %s: got %d %q, want %d %q", c.name, kind, res.StatusCode, cause, c.status, c.cause)
+			}
+		}
+	}
+}

@@ -22,7 +22,7 @@ type Wanted struct {
 	one    [1]string
 }
 
-// Attached returns the value that was stored with a revocation. The Checker's replica must implement [Table].
+// Attached returns the value that was stored with a revocation.
 func (c *Checker) Attached(w *Wanted) revocation.Attached {
 	policy := c.replica.Policy()
 	granted, limited := w.Caller.GrantedIssuer()
@@ -42,14 +42,14 @@ func (c *Checker) Attached(w *Wanted) revocation.Attached {
 		}
 		w.Issuers = w.names
 	}
-	a := c.table.Attached(&w.Lookup)
+	a := c.replica.Attached(&w.Lookup)
 	if a.Found && !a.Usual || w.Token == nil || w.Rule.Tagged {
 		return a
 	}
-	_, steps := c.table.Explain(w.Token) // a cutoff may have matched before the rule that has the value
+	_, steps := c.replica.Explain(w.Token) // a cutoff may have matched before the rule that has the value
 	if i := slices.IndexFunc(steps, func(s revocation.Step) bool { return s.Found != nil && s.Found.Tagged }); i >= 0 {
 		w.Rule = *steps[i].Found
-		return c.table.Attached(&w.Lookup)
+		return c.replica.Attached(&w.Lookup)
 	}
 	return a
 }

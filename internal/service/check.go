@@ -97,21 +97,17 @@ type Checker struct {
 	// be set before any check.
 	UserClaim func(issuer string) (claim string, known bool)
 
-	replica   Replica
-	node      *node.Node // nil in a sidecar, where [Checker.Explain] is not available
-	table     Table      // nil if the replica does not support lookups by IDs
-	summaries Summarizer // nil if every check needs the claims
-	verifier  *token.Verifier
-	log       hclog.Logger
-	loggedAt  atomic.Int64 // when logHint last logged, Unix milliseconds
+	replica  Replica
+	node     *node.Node // nil in a gateway or sidecar, where [Checker.Explain] is not available
+	verifier *token.Verifier
+	log      hclog.Logger
+	loggedAt atomic.Int64 // when logHint last logged, Unix milliseconds
 }
 
 // NewChecker returns a Checker. Hints on how to avoid Unknown verdicts go to log, because a gateway cannot show them.
 func NewChecker(r Replica, v *token.Verifier, log hclog.Logger) *Checker {
 	c := &Checker{replica: r, verifier: v, log: log, CounterVec: meter.NewCounterVec("revokd_checks_total",
 		"Checks over all protocols, by verdict and the cause of unknown.", "verdict", "cause")}
-	c.table, _ = r.(Table)
-	c.summaries, _ = r.(Summarizer)
 	if on, ok := r.(*nodeReplica); ok {
 		c.node = on.Node
 	}
@@ -180,7 +176,7 @@ func (c *Checker) read(ctx context.Context, q *Question, a *Answer) {
 	var t *token.Token
 	var s *shortcut
 	// Only a check of the claims waits for writes.
-	if c.summaries != nil && !q.Parse && len(q.After) == 0 && q.Freshness.Freshness != node.FreshnessNow {
+	if !q.Parse && len(q.After) == 0 && q.Freshness.Freshness != node.FreshnessNow {
 		s = &shortcut{q.Freshness, a}
 	}
 	switch {
@@ -275,9 +271,9 @@ type Explanation struct {
 	Steps []Step
 }
 
-// WayOut returns advice on how to withdraw a rule that rejects both this token and the tokens of future logins, such as
+// Remedy returns advice on how to withdraw a rule that rejects both this token and the tokens of future logins, such as
 // the revocation of a signing key. It is empty if there is no such rule.
-func (e *Explanation) WayOut() string {
+func (e *Explanation) Remedy() string {
 	for _, s := range e.Steps {
 		if s.Result == "may_revoke" && slices.Contains(s.Shape.Names, "token.nokid") {
 			return "a signing key is revoked, and this check does not know the key id of its token: send it. If the " +

@@ -22,7 +22,7 @@ func (c *Checker) readNow(ctx context.Context, q *Question) (asked, complete boo
 	if q.Read != nil && q.Read.made {
 		return true, q.Read.complete
 	}
-	complete = c.table != nil && c.table.ReadNow(ctx) == nil
+	complete = c.replica.ReadNow(ctx) == nil
 	if q.Read != nil {
 		*q.Read = Read{true, complete}
 	}
@@ -32,7 +32,7 @@ func (c *Checker) readNow(ctx context.Context, q *Question) (asked, complete boo
 // Await waits briefly for the writes that the consistency tokens in after name, and reports whether the replica has
 // them.
 func (c *Checker) Await(ctx context.Context, after []string) bool {
-	return len(after) == 0 || c.table != nil && c.table.Holds(ctx, after)
+	return len(after) == 0 || c.replica.Holds(ctx, after)
 }
 
 // barrier enforces the Revokd-After header (read-your-writes) for checks that bypass [Replica.CheckAfter].

@@ -36,10 +36,6 @@ type Scratch struct {
 }
 
 func (c *Checker) checkIDs(ctx context.Context, q *Question, a *Answer) {
-	if c.table == nil {
-		a.Verdict.Cause = revocation.CauseUnanswered
-		return
-	}
 	ids := q.IDs
 	after := c.awaitBarrier(ctx, q.After)
 	var tokens []revocation.Claims
@@ -91,7 +87,7 @@ func (c *Checker) checkAll(tokens []revocation.Claims, p *revocation.Pending) (v
 // unlessNarrowed changes a synthetic token's verdict from Active to Unknown if a credential limited to, say, one tenant
 // may have revoked the real token. That revocation also names the tenant, so a lookup without the tenant misses it.
 func (c *Checker) unlessNarrowed(v *revocation.Verdict, synthetic *revocation.Claims) {
-	if v.Status == revocation.Active && c.table.Narrowed(synthetic) {
+	if v.Status == revocation.Active && c.replica.Narrowed(synthetic) {
 		v.Status, v.Cause = revocation.Unknown, revocation.CauseText
 	}
 }
@@ -99,7 +95,7 @@ func (c *Checker) unlessNarrowed(v *revocation.Verdict, synthetic *revocation.Cl
 // checkOnTime is like checkAll, but ignores revocations of the jti whose TTL has ended by now.
 func (c *Checker) checkOnTime(tokens []revocation.Claims, now int64, p *revocation.Pending) revocation.Verdict {
 	for i := range tokens {
-		_, steps := c.table.Explain(&tokens[i])
+		_, steps := c.replica.Explain(&tokens[i])
 		for _, s := range steps {
 			if s.Result == "revokes" && slices.Contains(s.Shape.Names, "jti") && int64(s.Found.ExpiresAt)*1000 > now {
 				return revocation.Verdict{Status: revocation.Revoked, Rule: *s.Found}

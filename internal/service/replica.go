@@ -18,32 +18,19 @@ type Replica interface {
 	Wall() (ms int64, believed bool)
 	// Now returns guarded time, the clock that is protected against jumps, in Unix milliseconds.
 	Now() int64
-	Policy() *revocation.Policy
-}
+	// Feed returns the change feed, or [NoFeed]. A Feed stays bound to its table if the replica replaces the table.
+	Feed() Feed
 
-// Table has the methods that lookups by [IDs] and quorum reads need from a replica. [node.Node] documents them.
-type Table interface {
+	// [node.Node] documents the remaining methods.
+
+	Policy() *revocation.Policy
 	ReadNow(ctx context.Context) error
 	Holds(ctx context.Context, after []string) bool
 	Explain(c *revocation.Claims) (revocation.Verdict, []revocation.Step)
 	Narrowed(c *revocation.Claims) bool
 	Attached(l *revocation.Lookup) revocation.Attached
-}
-
-var _ Table = (*node.Node)(nil)
-
-// Summarizer is a Replica that can check a cached token without its claims. [node.Node] documents the methods.
-type Summarizer interface {
 	Summarize(c *revocation.Claims, s revocation.Summary) revocation.Summary
 	Clears(s revocation.Summary, f Freshness) revocation.Verdict
-}
-
-var _ Summarizer = (*node.Node)(nil)
-
-// Follower is a Replica that is not a node but supports lookups by [IDs], such as that of a sidecar.
-type Follower interface {
-	Replica
-	Table
 }
 
 // checkSynthetic checks a synthetic token. It bypasses the node's Check, which samples its input to learn what real

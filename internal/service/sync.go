@@ -14,34 +14,19 @@ import (
 // Feed is the change feed of one table, for callers that cache verdicts.
 type Feed = clientapi.Feed
 
-// Feeder is a [Replica] with a Feed.
-type Feeder interface {
-	// Feed returns nil while there is no table. A Feed stays bound to its table if the replica replaces the table.
-	Feed() Feed
-}
-
 func (r *nodeReplica) Feed() Feed { return r.Node }
 
-// noFeed stands in for a table that does not exist yet.
-type noFeed struct{}
+// NoFeed stands in for a table that does not exist yet.
+type NoFeed struct{}
 
 var noChanges = revocation.NewChanges()
 
-func (noFeed) Changes() *revocation.Changes         { return noChanges }
-func (noFeed) Holds(context.Context, []string) bool { return false }
-func (noFeed) FreshFor() time.Duration              { return 0 }
-func (noFeed) MaxStaleness() time.Duration          { return 0 }
-func (noFeed) Lease(*revocation.Claims, revocation.Status) revocation.Lease {
+func (NoFeed) Changes() *revocation.Changes         { return noChanges }
+func (NoFeed) Holds(context.Context, []string) bool { return false }
+func (NoFeed) FreshFor() time.Duration              { return 0 }
+func (NoFeed) MaxStaleness() time.Duration          { return 0 }
+func (NoFeed) Lease(*revocation.Claims, revocation.Status) revocation.Lease {
 	return revocation.Lease{}
-}
-
-func (c *Checker) feed() Feed {
-	if r, ok := c.replica.(Feeder); ok {
-		if f := r.Feed(); f != nil {
-			return f
-		}
-	}
-	return noFeed{}
 }
 
 // Cursor is a position in the change feed of a replica; see [revocation.Changes].
@@ -97,7 +82,7 @@ type Leased struct {
 // NextChange returns a channel that is closed at the first change after a cursor. It returns nil if there already is
 // such a change.
 func (c *Checker) NextChange(at Cursor) <-chan struct{} {
-	return c.feed().Changes().Next(at.Run, at.Position)
+	return c.replica.Feed().Changes().Next(at.Run, at.Position)
 }
 
 // Sync reports which cached verdicts have been invalidated since a cursor, and checks tokens. ctx limits the wait for
@@ -106,15 +91,13 @@ func (c *Checker) NextChange(at Cursor) <-chan struct{} {
 // The order of the steps matters. The feed position is read after Holds and FreshFor, so it includes every write that
 // those two results vouch for. The tokens are checked last, so their verdicts reflect all changes up to that position.
 func (c *Checker) Sync(ctx context.Context, from Cursor, after []string, tokens []Vouched) (s Synced) {
-	feed := c.feed()
+	feed := c.replica.Feed()
 	changes := feed.Changes()
 	s.Holds = len(after) == 0 || feed.Holds(ctx, after)
 	s.FreshFor, s.Run = feed.FreshFor(), changes.Run()
 	limit := feed.MaxStaleness()
 	s.Lagging = limit-s.FreshFor > min(view.MaxHealthyStaleness, limit/2)
-	if n, ok := feed.(interface{ Alone() bool }); ok {
-		s.Cluster = !n.Alone()
-	}
+	s.Cluster = c.node != nil && !c.node.Alone()
 	s.Position, s.Changed = changes.Since(from.Run, from.Position)
 	if s.Holds {
 		after = nil

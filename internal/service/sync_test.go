@@ -18,6 +18,7 @@ const syncNow = 1_800_000_000_000
 // after each question to the replica. The view is fresh, and holds the caller's write, from then on.
 type racing struct {
 	*testing.T
+	Replica
 	table   *revocation.Table
 	moments int // left until the revocation arrives
 	arrived bool
@@ -117,21 +118,27 @@ func TestSyncOrder(t *testing.T) {
 
 // A sidecar that no node has answered yet promises nothing, and its followers wait.
 func TestSyncWithoutTable(t *testing.T) {
-	c := NewChecker(struct{ Replica }{}, nil, hclog.NewNullLogger())
+	c := NewChecker(fed{feed: NoFeed{}}, nil, hclog.NewNullLogger())
 	s := c.Sync(t.Context(), Cursor{}, []string{"a write"}, nil)
 	if s.Run == "" || s.Holds || s.FreshFor != 0 || c.NextChange(s.Cursor) == nil {
 		t.Errorf("%+v", s)
 	}
 }
 
-// aged is a replica of a given staleness.
-type aged struct {
+// fed is a replica that has only a feed.
+type fed struct {
 	Replica
-	noFeed
+	feed Feed
+}
+
+func (r fed) Feed() Feed { return r.feed }
+
+// aged is a feed of a given staleness.
+type aged struct {
+	NoFeed
 	age, limit time.Duration
 }
 
-func (r aged) Feed() Feed                  { return r }
 func (r aged) FreshFor() time.Duration     { return max(0, r.limit-r.age) }
 func (r aged) MaxStaleness() time.Duration { return r.limit }
 
@@ -147,7 +154,7 @@ func TestSyncLagging(t *testing.T) {
 		{time.Second, 2 * time.Second, false},
 		{1001 * time.Millisecond, 2 * time.Second, true},
 	} {
-		c := &Checker{replica: aged{age: test.age, limit: test.limit}}
+		c := &Checker{replica: fed{feed: aged{age: test.age, limit: test.limit}}}
 		if got := c.Sync(t.Context(), Cursor{}, nil, nil).Lagging; got != test.want {
 			t.Errorf("staleness %v of %v: Lagging is %v", test.age, test.limit, got)
 		}

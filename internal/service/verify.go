@@ -74,14 +74,14 @@ func (c *Checker) setUser(t *token.Token) {
 func (c *Checker) verifyOrClear(ctx context.Context, raw string, now int64, s *shortcut) (*token.Token, error) {
 	var e token.Entry
 	if c.verifier.Find(raw, now, &e) {
-		if v := c.summaries.Clears(e.Summary, s.freshness); v.Status == revocation.Active {
+		if v := c.replica.Clears(e.Summary, s.freshness); v.Status == revocation.Active {
 			s.answer.cached, s.answer.Verdict = e.Cached(), v
 			return nil, nil
 		}
 	}
 	t, err := c.verifier.VerifyEntry(ctx, &e)
 	if err == nil {
-		e.Summary = c.summaries.Summarize(t.Claims, e.Summary)
+		e.Summary = c.replica.Summarize(t.Claims, e.Summary)
 		c.setUser(t) // after the summary, so that a change of the policy in between makes that void
 		e.Keep(t)
 	}

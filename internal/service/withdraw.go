@@ -28,7 +28,7 @@ func (w *Writer) Withdrawal(ctx context.Context, raw string) Order {
 
 // Advice says how to let new logins in, if a rule that rejects this token may reject them too. Otherwise it is empty.
 func (c *Checker) Advice(e *Explanation) string {
-	if advice := e.WayOut(); advice != "" {
+	if advice := e.Remedy(); advice != "" {
 		return advice
 	}
 	for _, s := range e.Steps {

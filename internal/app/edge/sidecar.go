@@ -29,7 +29,7 @@ import (
 
 // SidecarConfig configures a [Sidecar]. The first group of fields is required.
 type SidecarConfig struct {
-	Replica  service.Follower
+	Replica  service.Replica
 	Nodes    func() clientapi.Nodes // returns nil until a node has answered
 	Ready    func() []string
 	Status   func() metrics.Replica

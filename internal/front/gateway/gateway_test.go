@@ -38,6 +38,7 @@ var issuer = sync.OnceValues(devissuer.New)
 type fixture struct {
 	testing.TB
 	*Gateway
+	service.Replica
 	server        *server.Server
 	policy        revocation.Policy
 	issuer        *devissuer.Issuer
@@ -87,6 +88,11 @@ func (f *fixture) CheckAfter(_ context.Context, c *revocation.Claims, _ service.
 	}
 	return revocation.Verdict{Status: revocation.Active}
 }
+
+// No summary clears a token, so each check reaches CheckAfter.
+func (*fixture) Clears(revocation.Summary, service.Freshness) (v revocation.Verdict) { return v }
+
+func (*fixture) Summarize(_ *revocation.Claims, s revocation.Summary) revocation.Summary { return s }
 
 func (f *fixture) Wall() (int64, bool)        { return f.wall.UnixMilli(), f.wall.Equal(f.guarded) }
 func (f *fixture) Now() int64                 { return f.guarded.UnixMilli() }

@@ -31,7 +31,7 @@ func TestWaiting(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := New(s, service.NewChecker(struct{ service.Replica }{}, nil, log)) // nothing ever changes
+	f := New(s, service.NewChecker(idle{}, nil, log))
 	f.waiting = make(server.Slots, 3)
 	if err := s.Mount(f); err != nil {
 		t.Fatal(err)
@@ -79,3 +79,8 @@ func TestWaiting(t *testing.T) {
 		want("at the end", "[]", stoppingPause)
 	}
 }
+
+// idle is a replica in which nothing ever changes.
+type idle struct{ service.Replica }
+
+func (idle) Feed() service.Feed { return service.NoFeed{} }

@@ -93,7 +93,7 @@ const migrateEvery = 500 * time.Millisecond
 // Migrate moves the values file of an earlier release into the records, and removes it. It returns when that is done or
 // ctx ends. It does not depend on [Server.Serve], because other nodes may serve Redis clients while this one does not.
 func (s *Server) Migrate(ctx context.Context) {
-	for told := false; s.legacy.Load() != nil; {
+	for warned := false; s.legacy.Load() != nil; {
 		if s.cfg.Info().Ready {
 			err := s.store(ctx, s.legacy.Load())
 			if err == nil {
@@ -104,15 +104,15 @@ func (s *Server) Migrate(ctx context.Context) {
 				}
 				return
 			}
-			if !told && ctx.Err() == nil {
+			if !warned && ctx.Err() == nil {
 				s.cfg.Logger.Warn("the values of an earlier release stay in their file for now", "error", err)
 			}
-			told = true
+			warned = true
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(migrateEvery << (4 * b2i(told))):
+		case <-time.After(migrateEvery << (4 * b2i(warned))):
 		}
 	}
 }

@@ -13,15 +13,16 @@ import (
 	"github.com/revokd/revokd/revocation"
 )
 
-// Table is a client's local replica of all records. Its methods are documented on node.Node, which has the same ones.
-type Table interface {
+// Client is a client with a replica of all records. The methods listed here are documented on node.Node.
+type Client interface {
+	Host
+	Nodes
 	CheckAfter(ctx context.Context, c *revocation.Claims, f Freshness, after []string) revocation.Verdict
 	ReadNow(ctx context.Context) error
 	Holds(ctx context.Context, after []string) bool
 	Explain(c *revocation.Claims) (revocation.Verdict, []revocation.Step)
 	Narrowed(c *revocation.Claims) bool
 	Attached(l *revocation.Lookup) revocation.Attached
-	Policy() *revocation.Policy
 }
 
 // Freshness limits the staleness that a check accepts. The zero Freshness means a quorum, within the client's
@@ -50,12 +51,6 @@ type Nodes interface {
 
 // ErrNoLogout is the error of a node that does not know the method Logout.
 var ErrNoLogout = errors.New("the node runs a release without the method Logout: upgrade it")
-
-// Client combines Table and Nodes.
-type Client interface {
-	Table
-	Nodes
-}
 
 // Node holds the address of one node and the HTTP clients to call it.
 type Node struct {

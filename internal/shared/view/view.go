@@ -194,6 +194,13 @@ func (f *Freshness) Judge(v *revocation.Verdict, elapsed *clock.Elapsed, all, an
 	}
 }
 
+// NotReady takes the place of [Freshness.Judge] while a replica is incomplete: Active becomes Unknown, Revoked stays.
+func NotReady(v *revocation.Verdict) {
+	if v.Status == revocation.Active {
+		*v = revocation.Verdict{Cause: revocation.CauseNotReady}
+	}
+}
+
 // Left returns the time until the staleness relative to a majority of the voters exceeds limit.
 func (f *Freshness) Left(now, limit time.Duration) time.Duration {
 	return max(0, limit-f.Age(now, false))

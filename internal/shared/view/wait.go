@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/revocation"
 )
@@ -14,6 +15,18 @@ type Replica interface {
 	Holds(needs []Position) bool
 	// Reach waits until Holds is true, ctx ends or the replica stops. It reports whether Holds is true.
 	Reach(ctx context.Context, needs []Position) bool
+}
+
+// Reached reports whether a state machine, which may be nil, has everything up to these positions.
+func Reached(core *replication.Replica, needs []Position) bool {
+	missing := func(p Position) bool { return core == nil || !core.ReachedOrigin(p.Origin, p.Number) }
+	return !slices.ContainsFunc(needs, missing)
+}
+
+// Holds reports whether r has the writes that the values of a Revokd-After header name. It waits for missing ones.
+func (a *After) Holds(ctx context.Context, r Replica, values []string, now int64) bool {
+	needs, readable := a.Read(values, now)
+	return readable && (r.Holds(needs) || a.wait(ctx, r, needs))
 }
 
 // Check runs check for a caller that sent consistency tokens, and also reports whether r holds the writes that they
@@ -28,7 +41,7 @@ func (a *After) Check(
 	held = readable && r.Holds(needs)
 	v = check()
 	// A stale replica has lost contact with the voters, so it would wait for the writes in vain.
-	if !held && readable && mayChange(&v) && v.Cause != revocation.CauseStale && a.Wait(ctx, r, needs) {
+	if !held && readable && mayChange(&v) && v.Cause != revocation.CauseStale && a.wait(ctx, r, needs) {
 		held, v = true, check()
 	}
 	if !held {
@@ -65,9 +78,9 @@ func mayChange(v *revocation.Verdict) bool {
 
 func namesOneToken(claim string) bool { return claim == "jti" || claim == revocation.TokenSHA256 }
 
-// Wait waits until r has everything up to these positions, and reports whether it has. The limits are [AfterWait] and
+// wait waits until r has everything up to these positions, and reports whether it has. The limits are [AfterWait] and
 // [MaxWaiting].
-func (a *After) Wait(ctx context.Context, r Replica, needs []Position) bool {
+func (a *After) wait(ctx context.Context, r Replica, needs []Position) bool {
 	defer a.waiting.Add(-1)
 	if a.waiting.Add(1) > MaxWaiting {
 		return false

@@ -109,13 +109,13 @@ func TestManyWait(t *testing.T) {
 			var waiting sync.WaitGroup
 			for range MaxWaiting {
 				waiting.Go(func() {
-					if !a.Wait(t.Context(), r, needs) {
+					if !a.wait(t.Context(), r, needs) {
 						t.Error("a check within the limit did not wait")
 					}
 				})
 			}
 			synctest.Wait()
-			if a.Wait(t.Context(), r, needs) || time.Since(began) > 0 {
+			if a.wait(t.Context(), r, needs) || time.Since(began) > 0 {
 				t.Error("a check beyond the limit waited")
 			}
 			waiting.Wait()

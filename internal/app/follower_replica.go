@@ -1,0 +1,96 @@
+package app
+
+import (
+	"context"
+
+	"github.com/revokd/revokd/client"
+	"github.com/revokd/revokd/internal/service"
+	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/node"
+	"github.com/revokd/revokd/revocation"
+)
+
+// A gateway or sidecar checks as a node does. It has no replica until a node has answered, and no token is Active then.
+var _ service.Replica = (*follower)(nil)
+
+var notReady = revocation.Verdict{Cause: revocation.CauseNotReady}
+
+func (f *follower) Wall() (ms int64, believed bool) { return f.Now(), true }
+func (*follower) Now() int64                        { return clock.System().Now().UnixMilli() }
+
+func (f *follower) CheckAfter(
+	ctx context.Context, c *revocation.Claims, want service.Freshness, after []string,
+) revocation.Verdict {
+	if r := f.replica.Load(); r != nil {
+		return client.Inside(r).CheckAfter(ctx, c, clientFreshness(want), after)
+	}
+	return notReady
+}
+
+func (f *follower) Summarize(c *revocation.Claims, s revocation.Summary) revocation.Summary {
+	if r := f.replica.Load(); r != nil {
+		return client.Inside(r).Summarize(c, s)
+	}
+	return s
+}
+
+func (f *follower) Clears(s revocation.Summary, want service.Freshness) revocation.Verdict {
+	if r := f.replica.Load(); r != nil {
+		return client.Inside(r).Clears(s, clientFreshness(want))
+	}
+	return notReady
+}
+
+func (f *follower) ReadNow(ctx context.Context) error {
+	if r := f.replica.Load(); r != nil {
+		return client.Inside(r).ReadNow(ctx)
+	}
+	return node.ErrNotReady
+}
+
+func (f *follower) Holds(ctx context.Context, after []string) bool {
+	r := f.replica.Load()
+	return r != nil && client.Inside(r).Holds(ctx, after)
+}
+
+func (f *follower) Narrowed(c *revocation.Claims) bool {
+	r := f.replica.Load()
+	return r == nil || client.Inside(r).Narrowed(c)
+}
+
+func (f *follower) Explain(c *revocation.Claims) (revocation.Verdict, []revocation.Step) {
+	if r := f.replica.Load(); r != nil {
+		return client.Inside(r).Explain(c)
+	}
+	return notReady, nil
+}
+
+func (f *follower) Attached(l *revocation.Lookup) revocation.Attached {
+	if r := f.replica.Load(); r != nil {
+		return client.Inside(r).Attached(l)
+	}
+	return revocation.Attached{}
+}
+
+func (f *follower) Feed() service.Feed {
+	if r := f.replica.Load(); r != nil {
+		return client.InsideFeed(r)
+	}
+	return service.NoFeed{}
+}
+
+// nodes returns what a sidecar forwards its writes to, or nil until a node has answered.
+func (f *follower) nodes() clientapi.Nodes {
+	if r := f.replica.Load(); r != nil {
+		return client.Inside(r)
+	}
+	return nil
+}
+
+func clientFreshness(f service.Freshness) clientapi.Freshness {
+	return clientapi.Freshness{
+		All: f.Freshness == node.FreshnessAll, Any: f.Freshness == node.FreshnessAny, MaxStaleness: f.MaxStaleness,
+		Synthetic: f.Synthetic,
+	}
+}

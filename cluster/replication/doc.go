@@ -3,6 +3,8 @@
 // the time to [Replica.Step] and carries out the result. [Replica.Fill] writes the next message for a peer. So a test
 // can run a thousand replicas from one seed and get the same trace each time.
 //
+// To see the protocol at work, read the five traces in testdata/traces.
+//
 // # Terms
 //
 //   - A record has [RecordSize] bytes, with a key, an expiry deadline and the id of a definition (a schema that a

@@ -213,14 +213,14 @@ func (v *visit) act() error {
 	if n, err := strconv.ParseInt(v.form.Get("reason"), 10, 32); err == nil {
 		p.Reason = revokdv1.Reason(n)
 	}
-	request, err := v.request(&s, p)
+	m, err := v.apiRequest(&s, p)
 	if err != nil {
 		return v.back(s, err)
 	}
 	if p.Once != "" {
-		return v.carryOut(&s, request, p)
+		return v.carryOut(&s, m, p)
 	}
-	return v.rehearse(&s, request, p)
+	return v.rehearse(&s, m, p)
 }
 
 // back returns to the page on which an action was chosen, and shows why the action is not possible.
@@ -236,9 +236,9 @@ func (v *visit) back(s subject, problem error) error {
 	return v.find(s, problem)
 }
 
-// request builds the API request for an action. It is wrapped in a RehearseRequest (a dry run), which can hold every
+// apiRequest builds the API request for an action. It is wrapped in a RehearseRequest (a dry run), which can hold every
 // kind of write.
-func (v *visit) request(s *subject, p *plan) (_ *revokdv1.RehearseRequest, err error) {
+func (v *visit) apiRequest(s *subject, p *plan) (_ *revokdv1.RehearseRequest, err error) {
 	if s.Undo != nil {
 		return v.undoRequest(s.Undo, p)
 	}

@@ -11,9 +11,9 @@ import (
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// saying is a reason that a node gives for not being ready, with its cause and remedy. The wording is that of
+// notReadyReason is a reason that a node gives for not being ready, with its cause and remedy. The wording is that of
 // docs/operations/monitor.md, and a test compares the two.
-type saying struct {
+type notReadyReason struct {
 	says, cause, helps string
 	// find matches the reason in a node's status. example is the placeholder in helps that is replaced by the names
 	// that find captures or, if it captures none, by the names of the missing voters.
@@ -21,14 +21,14 @@ type saying struct {
 	example string
 }
 
-var noMajority = saying{
+var noMajority = notReadyReason{
 	says: "no view of a majority of the voters: n2 is dead, n3 is dead", find: regexp.MustCompile(`no view of a majority of the voters`), example: "n2 n3",
 	cause: "There is no quorum: too many voters are unreachable",
 	helps: "Start them. If they are permanently lost: `revokd voters accept-loss n2 n3`, which says what may " +
 		"be lost",
 }
 
-var sayings = []saying{
+var notReadyReasons = []notReadyReason{
 	{
 		says: "nobody gossips at 10.0.0.1", find: regexp.MustCompile(`nobody gossips at ([^\s;,:]+)`), example: "10.0.0.1",
 		cause: "That node is down, or `--join` names another port than its `--gossip-addr`",
@@ -98,16 +98,16 @@ var sayings = []saying{
 	},
 }
 
-// sign is a symptom that can be detected in the status of the nodes. It is named after the corresponding alert, and its
+// alertRule is a symptom that can be detected in the status of the nodes. It is named after the corresponding alert, and its
 // wording is that of docs/operations/monitor.md. sees describes the problem of a node, or returns "".
-type sign struct {
+type alertRule struct {
 	alert, means, helps string
 	urgent              bool
 	sees                func(c *states, m *nodeState) string
 }
 
-// signs are in the order in which people should look at them.
-var signs = []sign{
+// alertRules are in the order in which people should look at them.
+var alertRules = []alertRule{
 	{
 		"RevokdNotReady",
 		"`/readyz` is 503: the node is replaying its journal, waiting for a peer, or cannot write its " +
@@ -320,8 +320,8 @@ func (c *states) problems() (found []problem) {
 	if lost != nil {
 		found = append(found, problem{"No majority of the voters is there. No answer from " + list(lost), noMajority.cause, noMajority.advice(lost), true})
 	}
-	for i := range signs {
-		s := &signs[i]
+	for i := range alertRules {
+		s := &alertRules[i]
 		for _, m := range c.machines {
 			if slices.Contains(lost, m.Name) { // already reported above, and the usual advice needs a quorum
 				continue
@@ -343,16 +343,16 @@ func (c *states) problems() (found []problem) {
 }
 
 // waits explains why a node is not ready.
-func (c *states) waits(m *nodeState, unready *sign, lost bool) (list []problem) {
+func (c *states) waits(m *nodeState, unready *alertRule, lost bool) (list []problem) {
 	for _, why := range m.Status.GetWaitingFor() {
 		if lost && noMajority.find.MatchString(why) {
 			continue // already reported as the lost quorum
 		}
 		p := problem{What: fmt.Sprintf("%s is not ready: %s", m.Name, why), Means: unready.means, Helps: unready.helps, Urgent: true}
-		for i := range sayings {
-			s := &sayings[i]
+		for i := range notReadyReasons {
+			s := &notReadyReasons[i]
 			found := s.find.FindAllStringSubmatch(why, -1)
-			if found == nil { // after a match the loop goes on: later sayings are more specific
+			if found == nil { // after a match the loop goes on: later notReadyReasons are more specific
 				continue
 			}
 			var actual []string
@@ -372,7 +372,7 @@ func (c *states) waits(m *nodeState, unready *sign, lost bool) (list []problem) 
 }
 
 // advice returns the remedy, with the actual names in place of the example.
-func (s *saying) advice(names []string) string {
+func (s *notReadyReason) advice(names []string) string {
 	if s.example == "" || len(names) == 0 {
 		return s.helps
 	}

@@ -49,7 +49,7 @@ func handbook(t *testing.T, page, section string) map[string][2]string {
 // The page and the handbook say the same.
 func TestSymptomsAreThoseOfTheHandbook(t *testing.T) {
 	rows := handbook(t, "monitor.md", "A node is not ready")
-	for _, s := range sayings {
+	for _, s := range notReadyReasons {
 		if rows[s.says] != [2]string{s.cause, s.helps} {
 			t.Errorf("%q: %q, %q\nin the handbook %q", s.says, s.cause, s.helps, rows[s.says])
 		}
@@ -65,7 +65,7 @@ func TestSymptomsAreThoseOfTheHandbook(t *testing.T) {
 		t.Errorf("the page does not know %q", says)
 	}
 	rows = handbook(t, "monitor.md", "Alerts")
-	for _, s := range signs {
+	for _, s := range alertRules {
 		if rows[s.alert] != [2]string{s.means, s.helps} {
 			t.Errorf("%s: %q, %q\nin the handbook %q", s.alert, s.means, s.helps, rows[s.alert])
 		}

@@ -88,6 +88,9 @@ func (h Head) String() string {
 	return strconv.FormatUint(h.N, 10) + ":" + hex.EncodeToString(h.Hash[:])
 }
 
+// MarshalText returns the text of [Head.String].
+func (h Head) MarshalText() ([]byte, error) { return []byte(h.String()), nil }
+
 // ParseHead parses the form that [Head.String] returns. Errors match [ErrInvalid].
 func ParseHead(text string) (h Head, err error) {
 	number, digest, _ := strings.Cut(text, ":")

@@ -3,6 +3,7 @@ package audit
 import (
 	"crypto/rand"
 	"encoding/hex"
+	"encoding/json"
 	"strconv"
 	"time"
 	"unicode/utf8"
@@ -44,6 +45,16 @@ type Event struct {
 	Ack        string
 	Confirmed  []string // names of nodes
 	Count      uint64   // number of operations that the line stands for
+}
+
+// Line is a line of the log as encoding/json decodes it. It has those fields of [Event] that readers use.
+type Line struct {
+	Event, Method, Who, From, Target, Match, Rule, Compared string
+	Change, Name, Reason, Comment, Outcome, Error           string
+	Also, Claims                                            []string
+	Values                                                  json.RawMessage
+	Time, Expires                                           time.Time
+	Count                                                   int64
 }
 
 // maxField is the maximum size of a string in bytes, and maxList the maximum length of a list. Longer strings and lists

@@ -36,11 +36,35 @@ type Report struct {
 // Whole reports whether the chain is intact and contains the anchor line that was passed to [Verify], if any.
 func (r *Report) Whole() bool { return r.Break == nil && r.Missing == nil }
 
+// JSON returns the value that "revokd audit verify" encodes for scripts. Its lists are never null.
+func (r *Report) JSON() any {
+	return struct {
+		Whole   bool      `json:"whole"`
+		Files   int       `json:"files"`
+		Lines   uint64    `json:"lines"`
+		Bytes   int64     `json:"bytes"`
+		Nodes   []string  `json:"nodes"`
+		First   uint64    `json:"firstLine"`
+		Last    uint64    `json:"lastLine"`
+		Head    Head      `json:"head,omitzero"`
+		From    time.Time `json:"from,omitzero"`
+		Until   time.Time `json:"until,omitzero"`
+		Lost    uint64    `json:"lostLines"`
+		Open    int64     `json:"openBytes"`
+		Torn    []Place   `json:"torn"`
+		Break   *Place    `json:"break,omitempty"`
+		Missing *Head     `json:"missingHead,omitempty"`
+	}{
+		r.Whole(), r.Files, r.Lines, r.Bytes, append([]string{}, r.Nodes...), r.First.N, r.Last.N, r.Last,
+		r.From, r.Until, r.Lost, r.Open, append([]Place{}, r.Torn...), r.Break, r.Missing,
+	}
+}
+
 // Place is a line in a file. Lines are counted from 1.
 type Place struct {
-	File   string
-	Line   int
-	Reason string
+	File   string `json:"file"`
+	Line   int    `json:"line"`
+	Reason string `json:"reason"`
 }
 
 func (p Place) String() string { return fmt.Sprintf("%s:%d: %s", p.File, p.Line, p.Reason) }

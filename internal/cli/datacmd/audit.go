@@ -3,7 +3,6 @@ package datacmd
 import (
 	"fmt"
 	"io"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -25,13 +24,6 @@ DATA/NAME/audit. Each line has a hash of itself and of the line before.`,
 	}
 	cmd.AddCommand(auditVerifyCommand(c))
 	return cmd
-}
-
-// damagedLine is the JSON form of an audit line that is incomplete or breaks the hash chain.
-type damagedLine struct {
-	File   string `json:"file"`
-	Line   int    `json:"line"`
-	Reason string `json:"reason"`
 }
 
 func auditVerifyCommand(c *cmdutil.Env) *cobra.Command {
@@ -86,7 +78,7 @@ rewrite a chain, and this command needs --key-file.`,
 		if err != nil {
 			return err
 		}
-		if err := c.PrintValue(auditReportOf(&r), func(w io.Writer) { auditText(w, &r) }); err != nil {
+		if err := c.PrintValue(r.JSON(), func(w io.Writer) { auditText(w, &r) }); err != nil {
 			return err
 		}
 		if !r.Whole() {
@@ -96,45 +88,6 @@ rewrite a chain, and this command needs --key-file.`,
 	}
 	c.AddOutputFlag(cmd)
 	return cmd
-}
-
-// auditReport is the output of verify.
-type auditReport struct {
-	Whole   bool          `json:"whole"`
-	Files   int           `json:"files"`
-	Lines   uint64        `json:"lines"`
-	Bytes   int64         `json:"bytes"`
-	Nodes   []string      `json:"nodes"`
-	First   uint64        `json:"firstLine"`
-	Last    uint64        `json:"lastLine"`
-	Head    string        `json:"head,omitempty"`
-	From    *time.Time    `json:"from,omitempty"`
-	Until   *time.Time    `json:"until,omitempty"`
-	Lost    uint64        `json:"lostLines"`
-	Open    int64         `json:"openBytes"`
-	Torn    []damagedLine `json:"torn"`
-	Break   *damagedLine  `json:"break,omitempty"`
-	Missing string        `json:"missingHead,omitempty"`
-}
-
-func auditReportOf(r *audit.Report) auditReport {
-	out := auditReport{
-		Whole: r.Whole(), Files: r.Files, Lines: r.Lines, Bytes: r.Bytes, Nodes: append([]string{}, r.Nodes...), First: r.First.N, Last: r.Last.N,
-		From: timeOrNil(r.From), Until: timeOrNil(r.Until), Lost: r.Lost, Open: r.Open, Torn: []damagedLine{},
-	}
-	for _, t := range r.Torn {
-		out.Torn = append(out.Torn, damagedLine(t))
-	}
-	if r.Last.N > 0 {
-		out.Head = r.Last.String()
-	}
-	if r.Break != nil {
-		out.Break = (*damagedLine)(r.Break)
-	}
-	if r.Missing != nil {
-		out.Missing = r.Missing.String()
-	}
-	return out
 }
 
 func auditText(w io.Writer, r *audit.Report) {

@@ -151,19 +151,11 @@ func (f *Front) standing(ctx context.Context, m *pb.BlocksRequest) (page []revoc
 	return page, next, ctx.Err()
 }
 
-// line holds the JSON fields of an audit log line that listBlocks needs.
-type line struct {
-	Event, Who, Comment, Match, Rule string
-	Also                             []string
-	Values                           json.RawMessage
-	Time                             time.Time
-}
-
 // linesOf returns the audit lines of the writes that created the rules, newest first. It records in list which nodes
 // did not answer, and whether the search was cut short.
 func (f *Front) linesOf(
 	ctx context.Context, r *server.Request, rules []revocation.Standing, list *pb.BlocksResponse,
-) (lines []line, _ error) {
+) (lines []audit.Line, _ error) {
 	if len(rules) == 0 {
 		return nil, nil
 	}
@@ -183,7 +175,7 @@ func (f *Front) linesOf(
 			return nil, err
 		}
 		for _, text := range found.GetLines() {
-			var l line
+			var l audit.Line
 			if json.Unmarshal([]byte(text.GetLine()), &l) == nil && l.Event == "write" && l.Rule != "unblock" {
 				lines = append(lines, l)
 			}
@@ -200,13 +192,13 @@ func (f *Front) linesOf(
 type entry struct {
 	revocation.Standing
 	records []string
-	latest  *line             // the audit line of the latest write; nil if it is gone
+	latest  *audit.Line       // the audit line of the latest write; nil if it is gone
 	match   *revocation.Match // the claim values; nil if no audit line has them
 }
 
 // entriesOf groups the rules that one audit line has written. A record without an audit line is an entry of its own,
 // because two users can be blocked in the same millisecond.
-func entriesOf(rules []revocation.Standing, lines []line) (entries []entry) {
+func entriesOf(rules []revocation.Standing, lines []audit.Line) (entries []entry) {
 	byID, of := map[string]revocation.Standing{}, map[string]*entry{}
 	for _, s := range rules {
 		byID[s.Fingerprint.Hex()] = s

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/revokd/revokd/internal/audit"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
@@ -23,16 +24,6 @@ type historyRow struct {
 	Expires         time.Time // when the block expires, if the entry is a block
 	Asked           bool      // the request was a dry run
 	FirstStep       bool      // the node asked for a confirmation, which the audit log records as a refusal
-}
-
-// auditLine has the fields of an audit log entry that the console shows: see docs/operations/monitor.md.
-type auditLine struct {
-	Event, Method, Who, From, Target, Rule, Compared string
-	Change, Name, Reason, Comment, Outcome, Error    string
-	Claims                                           []string
-	Values                                           json.RawMessage
-	Expires                                          time.Time
-	Count                                            int64
 }
 
 // refusalWords explains the usual kinds of refusals.
@@ -51,14 +42,14 @@ var refusalWords = map[string]string{
 
 func (v *visit) historyRowOf(m *revokdv1.AuditLine) historyRow {
 	d := historyRow{At: m.GetTime().AsTime(), Node: m.GetNode()}
-	var l auditLine
+	var l audit.Line
 	if json.Unmarshal([]byte(m.GetLine()), &l) != nil {
 		d.What, d.Outcome, d.Class = "This line cannot be read: revokd audit verify says why", "unknown", "doubt"
 		return d
 	}
 	d.Who, d.From, d.Comment, d.Asked = callerName(l.Who), l.From, l.Comment, l.Event == "rehearsal"
 	d.Reason = strings.ReplaceAll(l.Reason, "-", " ")
-	d.What, d.Error = l.what(), cmp.Or(refusalWords[l.Error], strings.ReplaceAll(l.Error, "_", " "))
+	d.What, d.Error = describeLine(&l), cmp.Or(refusalWords[l.Error], strings.ReplaceAll(l.Error, "_", " "))
 	var match revocation.Match
 	if l.Values != nil && l.Method != signOutMethod && match.UnmarshalJSON(l.Values) == nil {
 		d.Whom = v.subjectOf(match).Whom()
@@ -89,8 +80,8 @@ func (v *visit) historyRowOf(m *revokdv1.AuditLine) historyRow {
 	return d
 }
 
-// what returns a sentence on the action that the entry records, or on the attempt or dry run.
-func (l *auditLine) what() string {
+// describeLine returns a sentence on the action that the entry records, or on the attempt or dry run.
+func describeLine(l *audit.Line) string {
 	switch {
 	case l.Event == "lost":
 		return grouped(l.Count) + " lines could not be written"
@@ -106,7 +97,7 @@ func (l *auditLine) what() string {
 			"Withdraw": "take a rule back", "Rehearse": "ask what an act would do", Path + "/act": "act in the console",
 		}[l.Method], "call "+l.Method)
 	}
-	done, wanted, rest := l.verb()
+	done, wanted, rest := verbOf(l)
 	switch {
 	case l.Event == "rehearsal":
 		return "Asked what it would do to " + wanted + rest
@@ -116,8 +107,8 @@ func (l *auditLine) what() string {
 	return done + rest
 }
 
-// verb returns the entry's verb in the past tense and in the infinitive, and the rest of the sentence.
-func (l *auditLine) verb() (done, wanted, rest string) {
+// verbOf returns the entry's verb in the past tense and in the infinitive, and the rest of the sentence.
+func verbOf(l *audit.Line) (done, wanted, rest string) {
 	whom := " " + somebody(l.Claims)
 	// An entry without these fields is of a request that was refused before parsing, so its target is unknown.
 	if len(l.Claims) == 0 && l.Expires.IsZero() && l.Error != "confirm" {

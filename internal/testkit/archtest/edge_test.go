@@ -33,8 +33,8 @@ func brokenRule(pkg, imp string) string {
 		return "only app imports fronts"
 	case front && !among(path.Base(pkg), "admin", "peer") && among(imp, "node", "cluster", "cluster/", "journal"):
 		return "among the fronts only admin and peer know the node"
-	case front && path.Base(pkg) != "admin" && imp == "internal/audit":
-		return "only the service writes the audit, and only admin searches it"
+	case front && !among(path.Base(pkg), "admin", "console") && imp == "internal/audit":
+		return "only the service writes the audit, only admin searches it, and only the console shows its lines"
 	case among(pkg, "internal/service", "internal/access", "internal/refusal") &&
 		among(imp, "net/http", "connectrpc.com/", "proto/", "google.golang.org/"):
 		return "service, access and refusal know no protocol"

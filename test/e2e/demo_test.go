@@ -76,7 +76,7 @@ func (d *runningDemo) ends(code int, stderr string) {
 	}
 }
 
-// The demo prints what the README shows, apart from the figures. With --keep its console answers afterwards.
+// The demo prints what the README shows, apart from the figures. With --keep it links to a page with its results.
 func TestDemo(t *testing.T) {
 	t.Parallel()
 	d := startDemo(t, harness.Program(t, ""), "--keep")
@@ -91,7 +91,7 @@ func TestDemo(t *testing.T) {
 		t.Error("the output is no plain text that fits a screen of 80 by 24")
 	}
 	_, console, _ := strings.Cut(d.readUntil("Console: "), "Console: ")
-	res, err := http.Get(strings.TrimSpace(console) + "/cluster")
+	res, err := http.Get(strings.TrimSpace(console))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,7 +21,7 @@ type livePage struct {
 	Since time.Time // when the node went down; zero if that is not known
 }
 
-// live shows the last hour of a node.
+// live shows the load of a node, for up to the last hour.
 func (v *visit) live() error {
 	p := livePage{Node: v.r.URL.Query().Get("node")}
 	members, err := v.cluster().Members(v.r.Context(), connect.NewRequest(&revokdv1.MembersRequest{}))
@@ -98,11 +98,11 @@ func plots(samples []*revokdv1.LoadSample) []plot {
 		newPlot("checks", "Checks a second", now, short, of("checks", rate((*revokdv1.LoadSample).GetChecks))),
 		newPlot("refused", "Refused and unknown checks", now, percent,
 			of("refused", share((*revokdv1.LoadSample).GetRefused)), of("unknown", share((*revokdv1.LoadSample).GetUnknown))),
-		newPlot("check-time", "Time of a check", now, seconds,
-			of("99 in 100", took((*revokdv1.LoadSample).GetCheckP99)), of("half", took((*revokdv1.LoadSample).GetCheckP50))),
+		newPlot("check-time", "Check latency", now, seconds,
+			of("p99", took((*revokdv1.LoadSample).GetCheckP99)), of("p50", took((*revokdv1.LoadSample).GetCheckP50))),
 		newPlot("revocations", "Revocations a second", now, short, of("revocations", rate((*revokdv1.LoadSample).GetRevocations))),
-		newPlot("revocation-time", "Time of a revocation", now, seconds,
-			of("99 in 100", took((*revokdv1.LoadSample).GetRevocationP99)), of("half", took((*revokdv1.LoadSample).GetRevocationP50))),
+		newPlot("revocation-time", "Revocation latency", now, seconds,
+			of("p99", took((*revokdv1.LoadSample).GetRevocationP99)), of("p50", took((*revokdv1.LoadSample).GetRevocationP50))),
 		newPlot("records", "Records", now, short, of("records", func(s *revokdv1.LoadSample) float64 { return float64(s.GetRecords()) })),
 		newPlot("memory", "Memory of the process", now, func(v float64) string { return short(v) + " MiB" },
 			of("memory", func(s *revokdv1.LoadSample) float64 { return float64(s.GetMemoryBytes()) / (1 << 20) })),

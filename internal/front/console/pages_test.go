@@ -273,10 +273,17 @@ func TestLivePage(t *testing.T) {
 		a.load = append(a.load, s)
 	}
 	_, page, _ = get("/console/live?node=n2", nil)
-	has(t, page, "now <strong>2,000</strong>", "refused: now <strong>0.5 %</strong>", "99 in 100: now <strong>1 ms</strong>", "now <strong>64 MiB</strong>", "60 min ago", "revocations")
+	has(t, page, "now <strong>2,000</strong>", "refused: now <strong>0.5 %</strong>", "p99: now <strong>1 ms</strong>", "now <strong>64 MiB</strong>", "60 min ago", "revocations")
 	if n := strings.Count(page, "<figure"); n != 7 {
 		t.Errorf("%d plots", n)
 	}
+	has(t, page, "p50: now <strong>25", "The last 60 min of node")
+
+	// A node that has just started, and whose checks have stopped.
+	a.load = a.load[:2]
+	a.load[0].Checks, a.load[0].Refused = 5, 2
+	_, page, _ = get("/console/live?node=n2", nil)
+	has(t, page, "The last 5 min of node", "5 min ago", "refused: none now, at most 40 %")
 }
 
 // A plot leaves out what it does not know, and stays within its area.
@@ -287,7 +294,7 @@ func TestPlot(t *testing.T) {
 		s.times, s.values = append(s.times, noon.Add(time.Duration(i-3)*100*time.Second)), append(s.values, v)
 	}
 	p := newPlot("x", "X", noon, short, s)
-	if want := "M0.0 24.0L0.0 24.0M396.0 48.0L400.0 48.0L600.0 96.0"; p.Lines[0].Path != want || p.Top != "5" || p.Lines[0].Last != "1" || p.Lines[0].Most != "4" || p.Since != "5 min ago" {
+	if want := "M0.0 24.0L0.0 24.0M396.0 48.0L400.0 48.0L600.0 96.0"; p.Lines[0].Path != want || p.Top != "5" || p.Lines[0].Last != "1" || p.Lines[0].Most != "4" || p.Span != "5 min" {
 		t.Errorf("%+v, want %s", p, want)
 	}
 	for in, want := range map[float64]float64{0: 1, 0.03: 0.05, 1: 1, 1.1: 2, 2000: 2000, 5001: 10_000} {

@@ -26,13 +26,13 @@ type plot struct {
 	ID, Title string
 	Lines     []plotLine
 	Top       string // label of the upper edge; the lower edge is 0
-	Since     string // label of the left edge
+	Span      string // the time between the left and the right edge
 }
 
 // plotLine is one line of a plot. Path has the format of SVG.
 type plotLine struct {
 	Name, Class, Path string
-	Last, Most        string // the latest and the highest value; empty if there is none
+	Last, Most        string // the value of the latest period, and the highest; empty if there is none
 }
 
 // series is the data of one line. NaN leaves a gap.
@@ -45,21 +45,18 @@ type series struct {
 // newPlot draws the series with now at the right edge. text formats a value with its unit.
 func newPlot(id, title string, now time.Time, text func(float64) string, all ...series) plot {
 	p := plot{ID: id, Title: title}
-	top := 0.0
+	top, past := 0.0, shortestPlot
 	for _, s := range all {
 		for _, v := range s.values {
 			if !math.IsNaN(v) {
 				top = max(top, v)
 			}
 		}
-	}
-	past := shortestPlot
-	for _, s := range all {
 		if len(s.times) > 0 {
 			past = min(max(past, now.Sub(s.times[0])), longestPlot)
 		}
 	}
-	p.Since = span(past) + " ago"
+	p.Span = span(past)
 	edge := roundUp(top)
 	p.Top = text(edge)
 	for i, s := range all {
@@ -69,7 +66,7 @@ func newPlot(id, title string, now time.Time, text func(float64) string, all ...
 		for j, v := range s.values {
 			x := plotWidth * (1 - float64(now.Sub(s.times[j]))/float64(past))
 			if math.IsNaN(v) || x < 0 {
-				pen = 'M'
+				pen, line.Last = 'M', ""
 				continue
 			}
 			y := plotHeight * (1 - v/edge)

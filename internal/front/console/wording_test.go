@@ -82,3 +82,9 @@ func TestConsoleAndTheNextLogin(t *testing.T) {
 		t.Errorf("a page promises a new login:\n%s", first+question+done)
 	}
 }
+
+func TestConsoleLabelsTheKindOfID(t *testing.T) {
+	t.Parallel()
+	d := startDesk(t, acmeGrant)
+	d.admin.Says(d.admin.Visit("/"))(200, "<legend>Kind of id</legend>")
+}

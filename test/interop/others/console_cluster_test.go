@@ -36,11 +36,11 @@ func TestConsoleCluster(t *testing.T) {
 		}
 		b.dark(true)
 		b.open(n1 + "/console/live")
-		b.says("The last hour of node n1", "refused: now 25 %") // the page fetches new numbers by itself
+		b.says("The last 5 min of node n1", "at most 25 %") // the page fetches new numbers by itself
 		b.shot("live")
 		b.dark(false)
 		b.open(n2 + "/console/live?node=n1") // the session and the numbers are there on each node
-		b.says("The last hour of node n1")
+		b.says("The last 5 min of node n1")
 	})
 
 	t.Run("who has changed what", func(t *testing.T) {
@@ -72,11 +72,25 @@ func TestConsoleCluster(t *testing.T) {
 		}
 	})
 
+	t.Run("no table is cut off on a phone", func(t *testing.T) {
+		b := b.in(t)
+		for _, width := range []int64{390, 500} {
+			b.size(width, 800)
+			for _, page := range []string{"cluster", "blocks", "history"} {
+				b.open(n1 + "/console/" + page)
+				const hidden = `Math.max(...[...document.querySelectorAll(".wide")].map(e => e.scrollWidth - e.clientWidth))`
+				if got := value[int](b, hidden); got != 0 {
+					t.Errorf("%s at %d px: %d px of a table are hidden", page, width, got)
+				}
+			}
+		}
+	})
+
 	t.Run("a node is killed", func(t *testing.T) {
 		b := b.in(t)
 		b.open(n1 + "/console/cluster")
 		b.says("Nothing is wrong")
-		b.size(390, 800)
+		b.size(560, 800) // wide enough for columns, but not for all of them
 		const table = `document.querySelector("#cluster [tabindex]")`
 		value[bool](b, table+`.focus(), `+table+`.scrollLeft = 50, true`)
 		began := time.Now()

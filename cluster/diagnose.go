@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/revokd/revokd/internal/notready"
 	"github.com/revokd/revokd/internal/shared/platform"
 )
 
@@ -20,22 +21,25 @@ var errOther = errors.New("cluster: the address speaks HTTP or TLS")
 
 // explainJoinError tells an operator why joining the address failed. It matches error strings, because memberlist does
 // not wrap errors.
-func (m *Members) explainJoinError(at netip.AddrPort, err error) string {
+func (m *Members) explainJoinError(at netip.AddrPort, err error) notready.Reason {
 	text := strings.TrimSpace(err.Error())
 	says := func(what ...error) bool {
 		return slices.ContainsFunc(what, func(w error) bool { return strings.HasSuffix(text, w.Error()) })
 	}
+	host := strings.TrimSuffix(at.String(), fmt.Sprint(":", at.Port())) // keeps the brackets of IPv6
 	switch {
 	case says(platform.ErrConnRefused):
-		return fmt.Sprintf("nobody gossips at %s", at)
+		return notready.New(notready.NoGossip, fmt.Sprintf("nobody gossips at %s", at), host)
 	case says(errOther), says(os.ErrDeadlineExceeded) && m.speaksHTTP(at):
-		return fmt.Sprintf("%s is an API address: --join needs the --gossip-addr of that node", at)
+		return notready.New(notready.APIAddress,
+			fmt.Sprintf("%s is an API address: --join needs the --gossip-addr of that node", at), host)
 	case says(io.EOF, platform.ErrConnReset, errSealed):
-		return fmt.Sprintf("%s does not accept the gossip key of this node (revokd keys list)", at)
+		return notready.New(notready.GossipKey,
+			fmt.Sprintf("%s does not accept the gossip key of this node (revokd keys list)", at))
 	case says(os.ErrDeadlineExceeded):
-		return fmt.Sprintf("%s does not answer", at)
+		return notready.Plain(fmt.Sprintf("%s does not answer", at))
 	}
-	return fmt.Sprintf("%s: %s", at, text)
+	return notready.Plain(fmt.Sprintf("%s: %s", at, text))
 }
 
 // speaksHTTP reports whether an HTTP server listens at the address. Such a server lets a join time out, because it
@@ -60,7 +64,11 @@ const maxTroubles = 3
 
 // Trouble returns the reasons why this node has not joined any other. It returns nil if it has joined one or has not
 // tried yet.
-func (m *Members) Trouble() []string {
+func (m *Members) Trouble() []string { return notready.Messages(m.trouble()) }
+
+func init() { notready.OfGossip = func(m any) []notready.Reason { return m.(*Members).trouble() } }
+
+func (m *Members) trouble() []notready.Reason {
 	if t := m.troubles.Load(); t != nil {
 		return *t
 	}
@@ -69,20 +77,26 @@ func (m *Members) Trouble() []string {
 
 // refusal describes a node that was not admitted.
 type refusal struct {
-	why string
+	why notready.Reason
 	at  time.Duration
 }
 
 func (t *table) refuse(n *memberlist.Node, err error) {
 	t.refused.Add(1)
 	at, _ := addrPort(n.Addr, n.Port)
-	name := "a node"
+	name, code := "a node", ""
+	if errors.Is(err, errCluster) {
+		code = notready.FingerprintKey
+	}
 	if validName(n.Name) {
 		name = n.Name
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.refusal = refusal{fmt.Sprintf("%s at %s is not admitted: %s", name, at, err), max(t.clock.Mono(), 1)}
+	t.refusal = refusal{
+		why: notready.New(code, fmt.Sprintf("%s at %s is not admitted: %s", name, at, err)),
+		at:  max(t.clock.Mono(), 1),
+	}
 }
 
 func (t *table) lastRefusal() refusal {

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/revokd/revokd/internal/notready"
 	"github.com/revokd/revokd/internal/shared/clock"
 )
 
@@ -132,13 +133,13 @@ type Members struct {
 	ended    chan struct{}
 	leave    chan struct{} // closed by Leave
 	leaving  sync.Once
-	poke     chan struct{}            // triggers a join round
-	publish  chan struct{}            // triggers an announcement of changed metadata
-	looked   atomic.Bool              // the first join round has ended
-	named    atomic.Bool              // see Named
-	troubles atomic.Pointer[[]string] // see Trouble
-	taken    chan error               // receives the error if another node has this node's name
-	going    atomic.Bool              // announce the state Leaving, whatever Config.Meta returns
+	poke     chan struct{}                     // triggers a join round
+	publish  chan struct{}                     // triggers an announcement of changed metadata
+	looked   atomic.Bool                       // the first join round has ended
+	named    atomic.Bool                       // see Named
+	troubles atomic.Pointer[[]notready.Reason] // see Trouble
+	taken    chan error                        // receives the error if another node has this node's name
+	going    atomic.Bool                       // announce the state Leaving, whatever Config.Meta returns
 
 	list      *memberlist.Memberlist // set before started is closed
 	transport *transport             // set before started is closed

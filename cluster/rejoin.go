@@ -19,6 +19,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/revokd/revokd/internal/notready"
 	"github.com/revokd/revokd/internal/shared/atomicfile"
 )
 
@@ -166,7 +167,7 @@ func (m *Members) round(ctx context.Context) (met bool) {
 	}
 	began := max(m.cfg.Clock.Mono(), 1)
 	failed := make(chan error, len(targets))
-	reasons := make([]string, len(targets))
+	reasons := make([]notready.Reason, len(targets))
 	var wg sync.WaitGroup
 	for i, target := range targets {
 		if ctx.Err() != nil {
@@ -195,9 +196,9 @@ func (m *Members) round(ctx context.Context) (met bool) {
 		m.joins.alone = 0
 		return len(targets) > len(failed)
 	}
-	reasons = slices.DeleteFunc(reasons, func(s string) bool { return s == "" })
+	reasons = slices.DeleteFunc(reasons, func(r notready.Reason) bool { return r.Message == "" })
 	if r := m.table.lastRefusal(); r.at >= began {
-		reasons = append([]string{r.why}, reasons...)
+		reasons = append([]notready.Reason{r.why}, reasons...)
 	}
 	if len(reasons) == 0 || ctx.Err() != nil {
 		return false
@@ -210,7 +211,8 @@ func (m *Members) round(ctx context.Context) (met bool) {
 	}
 	if now-m.joins.alone >= aloneAfter && (m.joins.warned == 0 || now-m.joins.warned >= aloneEvery) {
 		m.joins.warned = now
-		m.log.Warn("alone: no other node has let this one join", "tried", len(targets), "because", strings.Join(reasons, "; "))
+		m.log.Warn("alone: no other node has let this one join", "tried", len(targets),
+			"because", strings.Join(notready.Messages(reasons), "; "))
 	}
 	return false
 }

@@ -9,29 +9,33 @@ import (
 	"github.com/revokd/revokd/cluster"
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/cluster/voters"
+	"github.com/revokd/revokd/internal/notready"
 	"github.com/revokd/revokd/internal/settings"
 )
 
 // Ready returns the reasons why the node is not ready, or nothing if it is. On a ready node, checks with default
 // options can answer Active. Known revocations are reported as Revoked even before that.
-func (n *Node) Ready() []string {
-	var waiting []string
+func (n *Node) Ready() []string { return notready.Messages(n.notReady()) }
+
+func init() { notready.OfNode = func(n any) []notready.Reason { return n.(*Node).notReady() } }
+
+func (n *Node) notReady() (waiting []notready.Reason) {
 	switch {
 	case !n.replayed.Load():
 		n.mu.Lock()
-		waiting = append(waiting, "the journal is being read: "+n.replay.String())
+		waiting = append(waiting, notready.Plain("the journal is being read: "+n.replay.String()))
 		n.mu.Unlock()
 	case !n.available():
 		waiting = append(waiting, n.members.waitingFor())
 	}
 	if why := n.members.heldBack(); why != "" {
-		waiting = append(waiting, why)
+		waiting = append(waiting, notready.New(notready.NewNodeClaimNames, why))
 	}
 	if err := n.diskError(); err != nil {
-		waiting = append(waiting, "the disk refuses writes: "+err.Error()+
-			"; free space in --data-dir, or repair the disk and restart")
+		waiting = append(waiting, notready.Plain("the disk refuses writes: "+err.Error()+
+			"; free space in --data-dir, or repair the disk and restart"))
 	} else if n.journal != nil && n.replayed.Load() && !n.policyKept.Load() {
-		waiting = append(waiting, "the policy in force is not on disk yet")
+		waiting = append(waiting, notready.Plain("the policy in force is not on disk yet"))
 	}
 	return waiting
 }
@@ -47,20 +51,21 @@ func (n *Node) available() bool {
 
 // waitingFor explains why this node is not available: the first obstacle, with its cause. The message stays the same as
 // long as the cause does.
-func (m *membership) waitingFor() string {
+func (m *membership) waitingFor() notready.Reason {
 	if m == nil {
-		return "the node is starting"
+		return notready.Plain("the node is starting")
 	}
 	st := m.status.Load()
 	connected, behind := m.n.replica.others()
 	first, _ := m.firstVoters()
-	var why []string
+	var why []notready.Reason
 	if m.gossip == nil && len(connected) == 0 {
-		why = append(why, "no other node is connected")
+		why = append(why, notready.Plain("no other node is connected"))
 	}
 	if m.gossip != nil {
 		if at, waits := m.gossip.Rival(); waits {
-			return fmt.Sprintf("the members know %s at %s, where nobody answers: this node waits until they have given that address up", m.n.cfg.Name, at)
+			return notready.New(notready.OldAddress, fmt.Sprintf("the members know %s at %s, where nobody answers: "+
+				"this node waits until they have given that address up", m.n.cfg.Name, at))
 		}
 		why = m.unmet(connected, st)
 		if len(why) > 0 && !st.Config.IsZero() {
@@ -68,56 +73,64 @@ func (m *membership) waitingFor() string {
 		}
 	}
 	if awaited := m.awaitedFirst(connected); awaited != "" && st.Config.IsZero() {
-		why = append(why, awaited)
+		why = append(why, notready.New(notready.FirstVoterMissing, awaited))
 	}
 	claims := m.peerDifferences().roles()
 	switch {
 	case st.Config.IsZero() && len(claims) > 0:
-		why = append(why, "no voters yet: the nodes have different claim names: "+settings.Names(claims))
+		why = append(why, notready.New(notready.ClaimNames,
+			"no voters yet: the nodes have different claim names: "+settings.Names(claims)))
+	case st.Config.IsZero() && len(st.Waits) > 0 && strings.HasPrefix(st.Waits[0], notready.KnownVoters):
+		why = append(why, notready.New(notready.Restored, "no voters yet: "+strings.Join(st.Waits, "; ")))
 	case st.Config.IsZero() && len(st.Waits) > 0:
-		why = append(why, "no voters yet: "+strings.Join(st.Waits, "; "))
+		why = append(why, notready.Plain("no voters yet: "+strings.Join(st.Waits, "; ")))
 	case st.Config.IsZero() && m.cfg.named() && !slices.Contains(first, m.n.cfg.Name):
-		why = append(why, "no voters yet, and this node is not one of the first voters, so it only joins")
+		why = append(why, notready.Plain(
+			"no voters yet, and this node is not one of the first voters, so it only joins"))
 	case st.Config.IsZero() && m.cfg.BootstrapExpect > 0 && behind > 0:
-		why = append(why, fmt.Sprintf("no voters yet: this node must first have the records of the others: about %d are missing", behind))
+		why = append(why, notready.Plain(
+			fmt.Sprintf("no voters yet: this node must first have the records of the others: about %d are missing", behind)))
 	case st.Config.IsZero() && m.cfg.BootstrapExpect > 0 && len(connected) > 0:
-		why = append(why, "no voters yet: the others have not reported yet what they hold")
+		why = append(why, notready.Plain("no voters yet: the others have not reported yet what they hold"))
 	case st.Config.IsZero() && len(connected) > 0:
-		why = append(why, "no voters yet, and this node was not told to form the first list: "+
-			"the nodes of a new cluster need --first-voters with their names")
+		why = append(why, notready.New(notready.NoFirstVoters,
+			"no voters yet, and this node was not told to form the first list: "+
+				"the nodes of a new cluster need --first-voters with their names"))
 	case st.Config.IsZero():
 	case !m.n.complete.Load() && behind == 0:
-		why = append(why, "this node must catch up with another one")
+		why = append(why, notready.Plain("this node must catch up with another one"))
 	case !m.n.complete.Load():
-		why = append(why, fmt.Sprintf("this node must catch up with another one: about %d records are missing", behind))
+		why = append(why, notready.Plain(
+			fmt.Sprintf("this node must catch up with another one: about %d records are missing", behind)))
 	default:
-		why = append(why, "no view of a majority of the voters: "+strings.Join(m.absent(connected, st), ", "))
+		why = append(why, notready.New(notready.NoQuorum, "no view of a majority of the voters: ").
+			Because(m.absent(connected, st), ", "))
 	}
-	return strings.Join(why, "; ")
+	return notready.Reason{}.Because(why, "; ")
 }
 
 // unmet explains why no peer is connected. It returns nil if one is.
-func (m *membership) unmet(connected []string, st *voters.Status) []string {
+func (m *membership) unmet(connected []string, st *voters.Status) []notready.Reason {
 	if len(connected) > 0 {
 		return nil
 	}
-	members := slices.DeleteFunc(m.gossip.Members(), func(p cluster.Member) bool {
-		return p.Name == m.n.cfg.Name || p.Status == cluster.Left || p.Status == cluster.Dead
-	})
-	trouble := m.gossip.Trouble()
-	switch {
-	case len(members) > 0:
-		var list []string
-		for _, p := range members {
-			list = append(list, m.noSession(p.Name, p.Meta.APIAddr))
+	var causes []notready.Reason
+	for _, p := range m.gossip.Members() {
+		if p.Name != m.n.cfg.Name && p.Status != cluster.Left && p.Status != cluster.Dead {
+			causes = append(causes, notready.Plain(m.noSession(p.Name, p.Meta.APIAddr)))
 		}
-		return []string{"no other node is connected: " + strings.Join(list, "; ")}
-	case len(trouble) > 0:
-		return []string{"no other node is connected: " + strings.Join(trouble, "; ")}
-	case st.Config.IsZero() && st.Before.IsZero() && m.cfg.BootstrapExpect == 0 && len(m.cfg.Gossip.Seeds) == 0:
-		return []string{"no other node is known: name one with --join, or use --bootstrap-expect 1 to start a cluster with only this node"}
 	}
-	return []string{"no other node is connected: none has been found yet"}
+	if len(causes) == 0 {
+		causes = notready.OfGossip(m.gossip)
+	}
+	switch {
+	case len(causes) > 0:
+		return []notready.Reason{notready.Plain("no other node is connected: ").Because(causes, "; ")}
+	case st.Config.IsZero() && st.Before.IsZero() && m.cfg.BootstrapExpect == 0 && len(m.cfg.Gossip.Seeds) == 0:
+		return []notready.Reason{notready.Plain("no other node is known: name one with --join, " +
+			"or use --bootstrap-expect 1 to start a cluster with only this node")}
+	}
+	return []notready.Reason{notready.Plain("no other node is connected: none has been found yet")}
 }
 
 // noSession returns the reason why there is no session with a member.
@@ -131,7 +144,7 @@ func (m *membership) noSession(name, addr string) string {
 }
 
 // absent explains, for each voter that does not count towards a quorum, why it does not.
-func (m *membership) absent(connected []string, st *voters.Status) (list []string) {
+func (m *membership) absent(connected []string, st *voters.Status) (list []notready.Reason) {
 	status := map[string]cluster.Member{}
 	if m.gossip != nil {
 		for _, p := range m.gossip.Members() {
@@ -143,20 +156,20 @@ func (m *membership) absent(connected []string, st *voters.Status) (list []strin
 		switch {
 		case v.Name == m.n.cfg.Name && v.Incarnation == voters.Incarnation(m.n.replica.incarnation) && !v.Silent:
 		case v.Name == m.n.cfg.Name:
-			list = append(list, "this node has other data than before and has to catch up")
+			list = append(list, notready.Plain("this node has other data than before and has to catch up"))
 		case slices.Contains(st.Changed, v.Name):
-			list = append(list, v.Name+" has lost the data that it voted with")
+			list = append(list, notready.New(notready.DataLost, v.Name+" has lost the data that it voted with", v.Name))
 		case slices.Contains(connected, v.Name):
 		case !met:
-			list = append(list, v.Name+" has not been seen")
+			list = append(list, notready.Plain(v.Name+" has not been seen"))
 		case p.Status == cluster.Alive || p.Status == cluster.Suspect:
-			list = append(list, m.noSession(v.Name, p.Meta.APIAddr))
+			list = append(list, notready.Plain(m.noSession(v.Name, p.Meta.APIAddr)))
 		default:
-			list = append(list, v.Name+" is "+p.Status.String())
+			list = append(list, notready.Plain(v.Name+" is "+p.Status.String()))
 		}
 	}
 	if len(list) == 0 {
-		list = append(list, "all are connected, but have not reported yet what they hold")
+		list = append(list, notready.Plain("all are connected, but have not reported yet what they hold"))
 	}
 	return list
 }
@@ -204,7 +217,8 @@ func (n *Node) logAvailability(a *availabilityLog) {
 		n.log.Info("checks get real answers again", "after", (now - a.since).Round(time.Second).String())
 		a.lost = false
 	case !answers && !a.lost && (a.before || now >= n.started+startupGrace):
-		n.log.Warn("checks are answered Unknown, except for known revocations", "because", n.members.waitingFor())
+		n.log.Warn("checks are answered Unknown, except for known revocations",
+			"because", n.members.waitingFor().Message)
 		a.lost, a.since = true, now
 	}
 	a.before = a.before || answers

@@ -3,6 +3,8 @@ package voters
 import (
 	"fmt"
 	"slices"
+
+	"github.com/revokd/revokd/internal/notready"
 )
 
 // This file handles voter lists that may be unrelated to this node's own. Numbers order only the lists of one cluster,
@@ -70,7 +72,7 @@ func (m *Machine) known() Config {
 
 // unproven returns the text that tells an operator what this node waits for while it knows a list but has adopted none.
 func (m *Machine) unproven() string {
-	return "a majority of the voters that are known: " + m.known().names()
+	return notready.KnownVoters + m.known().names()
 }
 
 // shares reports whether c and d have a voter in common, by name and incarnation.

@@ -182,6 +182,10 @@ func TestReadyAnswers(t *testing.T) {
 	}
 	m.Kill("n2", "n3")
 	becomes("n1", false, "nobody gossips at "+m.At("n2"))
+	status := m.Must("status", "--addr", m.APIAddr("n1"), "--output", "json")
+	if !strings.Contains(status, `"no_gossip"`) {
+		t.Errorf("the reason has no code:\n%s", status)
+	}
 	m.Until("the log says why, once", func() error { return hasLogged(m, "n1", "checks are answered Unknown", 1) })
 	m.Kill("n1")
 	m.Start("n1", flags...)

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/revokd/revokd/internal/notready"
 	"github.com/revokd/revokd/internal/server"
 	"github.com/revokd/revokd/internal/server/connectapi"
 	"github.com/revokd/revokd/node"
@@ -37,6 +38,10 @@ func (f *Front) ownStatus() *pb.StatusResponse {
 			Behind: int64(st.Replication.Behind), Repaired: st.Replication.Repaired, Refused: st.Replication.Refused,
 			Gossiped: new(st.Replication.Gossiped),
 		},
+	}
+	for _, r := range notready.OfNode(f.node) {
+		m.NotReadyReasons = append(m.NotReadyReasons,
+			&pb.NotReadyReason{Message: r.Message, Code: r.Code, Names: r.Names})
 	}
 	m.Store = &pb.StoreStatus{
 		FilterBytes: st.Table.FilterBits / 8, FilterFalsePositiveRate: f.node.FilterWrong(), Evicted: st.Table.Expired,

@@ -44,7 +44,6 @@ type series struct {
 
 // newPlot draws the series with now at the right edge. text formats a value with its unit.
 func newPlot(id, title string, now time.Time, text func(float64) string, all ...series) plot {
-	p := plot{ID: id, Title: title}
 	top, past := 0.0, shortestPlot
 	for _, s := range all {
 		for _, v := range s.values {
@@ -56,9 +55,8 @@ func newPlot(id, title string, now time.Time, text func(float64) string, all ...
 			past = min(max(past, now.Sub(s.times[0])), longestPlot)
 		}
 	}
-	p.Span = span(past)
 	edge := roundUp(top)
-	p.Top = text(edge)
+	p := plot{ID: id, Title: title, Top: text(edge), Span: span(past)}
 	for i, s := range all {
 		line := plotLine{Name: s.name, Class: fmt.Sprintf("line-%d", i+1)}
 		var path strings.Builder

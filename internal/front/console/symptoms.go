@@ -3,110 +3,99 @@ package console
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/revokd/revokd/internal/notready"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
-// notReadyReason is a reason that a node gives for not being ready, with its cause and remedy. The wording is that of
-// docs/operations/monitor.md, and a test compares the two.
+// notReadyReason is a reason that a node gives for not being ready, with its cause and remedy. The wording is that
+// of docs/operations/monitor.md, and a test compares the two.
 type notReadyReason struct {
 	says, cause, helps string
-	// find matches the reason in a node's status. example is the placeholder in helps that is replaced by the names
-	// that find captures or, if it captures none, by the names of the missing voters.
-	find    *regexp.Regexp
+	// example is the placeholder in helps for the names that the node sends, or else for the missing voters.
 	example string
 }
 
-var noMajority = notReadyReason{
-	says: "no view of a majority of the voters: n2 is dead, n3 is dead", find: regexp.MustCompile(`no view of a majority of the voters`), example: "n2 n3",
-	cause: "There is no quorum: too many voters are unreachable",
-	helps: "Start them. If they are permanently lost: `revokd voters accept-loss n2 n3`, which says what may " +
-		"be lost",
-}
-
-var notReadyReasons = []notReadyReason{
-	{
-		says: "nobody gossips at 10.0.0.1", find: regexp.MustCompile(`nobody gossips at ([^\s;,:]+)`), example: "10.0.0.1",
+// notReadyReasons has the reasons by their codes.
+var notReadyReasons = map[string]notReadyReason{
+	notready.NoGossip: {
+		says: "nobody gossips at 10.0.0.1", example: "10.0.0.1",
 		cause: "That node is down, or `--join` names another port than its `--gossip-addr`",
 		helps: "`revokd join 10.0.0.1:7956`, and correct `--join`",
 	},
-	{
-		says: "is an API address", find: regexp.MustCompile(`([^\s;,:]+):\d+ is an API address`), example: "10.0.0.1",
+	notready.APIAddress: {
+		says: "is an API address", example: "10.0.0.1",
 		cause: "`--join` names the API port instead of the gossip port",
 		helps: "`revokd join 10.0.0.1:7956`, and correct `--join`",
 	},
-	{
-		says: "does not accept the gossip key of this node", find: regexp.MustCompile(`does not accept the gossip key of this node`),
+	notready.GossipKey: {
+		says:  "does not accept the gossip key of this node",
 		cause: "The other nodes have a different gossip key, or none",
 		helps: "`systemctl restart revokd`, with a copy of their `--gossip-key-file`, or of a node's " +
 			"`gossip.keys` if keys were rotated",
 	},
-	{
-		says: "with another fingerprint key", find: regexp.MustCompile(`with another fingerprint key`),
+	notready.FingerprintKey: {
+		says:  "with another fingerprint key",
 		cause: "`--key-file` belongs to another cluster",
 		helps: "`systemctl restart revokd`, with a copy of their key and an empty data directory",
 	},
-	{
-		says: "a node called n2 runs at", find: regexp.MustCompile(`a node called \S+ runs at`),
-		cause: "Two nodes have the same name. This one has exited",
-		helps: "`systemctl restart revokd`, with a unique `--node-name`",
-	},
-	{
-		says: "the members know n2 at", find: regexp.MustCompile(`the members know \S+ at`),
+	notready.OldAddress: {
+		says:  "the members know n2 at",
 		cause: "The node has moved, or was cloned while the original is partitioned",
 		helps: "nothing: it continues once the old address is declared dead, within 30 s",
 	},
-	{
-		says: "this node was not told to form the first list", find: regexp.MustCompile(`this node was not told to form the first list`),
+	notready.NoFirstVoters: {
+		says:  "this node was not told to form the first list",
 		cause: "A new cluster was started without `--first-voters`",
 		helps: "`systemctl restart revokd`, with `--first-voters` on all of its nodes",
 	},
-	{
+	notready.FirstVoterMissing: {
 		says: "all first voters are needed, and these are missing: n3",
-		find: regexp.MustCompile(`all first voters are needed`),
 		cause: "A first voter is down or has another name. If the cluster has run before, that node may have the " +
 			"only copy of the revocations",
 		helps: "`systemctl restart revokd` there, or correct `--first-voters`",
 	},
-	{
+	notready.ClaimNames: {
 		says: "the nodes have different claim names",
-		find: regexp.MustCompile(`the nodes have different claim names`),
 		cause: "The nodes of a new cluster differ in `--user-claim` or another claim name, so logouts would " +
 			"revoke nobody on some",
 		helps: "`systemctl restart revokd`, with the same claim names on all nodes",
 	},
-	{
+	notready.NewNodeClaimNames: {
 		says:  "this new node has other claim names than the voters",
-		find:  regexp.MustCompile(`this new node has other claim names than the voters`),
 		cause: "The node was started without the `--user-claim` of the others, or with another claim name",
 		helps: "`systemctl restart revokd`, with the claim names that `revokd status` shows for the voters",
 	},
-	noMajority,
-	{
-		says: "a majority of the voters that are known: n1, n2, n3", find: regexp.MustCompile(`a majority of the voters that are known`), example: "n2 n3",
+	notready.NoQuorum: {
+		says: "no view of a majority of the voters: n2 is dead, n3 is dead", example: "n2 n3",
+		cause: "There is no quorum: too many voters are unreachable",
+		helps: "Start them. If they are permanently lost: `revokd voters accept-loss n2 n3`, which says what may " +
+			"be lost",
+	},
+	notready.Restored: {
+		says: "a majority of the voters that are known: n1, n2, n3", example: "n2 n3",
 		cause: "This node was restored or repaired, and the others are unreachable",
 		helps: "Start them. If they are permanently lost: `revokd voters accept-loss n2 n3`",
 	},
-	{
-		says: "n2 has lost the data that it voted with", find: regexp.MustCompile(`(\S+) has lost the data that it voted with`), example: "n2 n3",
+	notready.DataLost: {
+		says: "n2 has lost the data that it voted with", example: "n2 n3",
 		cause: "This node comes from a cluster that was lost, and the others have formed a new one",
 		helps: "`revokd voters accept-loss n2 n3`. It then joins them, and they receive its revocations",
 	},
 }
 
-// alertRule is a symptom that can be detected in the status of the nodes. It is named after the corresponding alert, and its
-// wording is that of docs/operations/monitor.md. sees describes the problem of a node, or returns "".
+// alertRule is a symptom that can be detected in the status of the nodes. It is named after the corresponding alert,
+// and its wording is that of docs/operations/monitor.md. sees describes the problem of a node, or returns "".
 type alertRule struct {
 	alert, means, helps string
 	urgent              bool
 	sees                func(c *states, m *nodeState) string
 }
 
-// alertRules are in the order in which people should look at them.
+// alertRules are in the order in which people should look at them, so the urgent ones come first.
 var alertRules = []alertRule{
 	{
 		"RevokdNotReady",
@@ -318,55 +307,40 @@ type problem struct {
 func (c *states) problems() (found []problem) {
 	lost := c.lost()
 	if lost != nil {
-		found = append(found, problem{"No majority of the voters is there. No answer from " + list(lost), noMajority.cause, noMajority.advice(lost), true})
+		r, what := notReadyReasons[notready.NoQuorum], "No majority of the voters is there. No answer from "+list(lost)
+		found = append(found, problem{what, r.cause, r.advice(lost), true})
 	}
-	for i := range alertRules {
-		s := &alertRules[i]
+	for _, s := range alertRules {
 		for _, m := range c.machines {
 			if slices.Contains(lost, m.Name) { // already reported above, and the usual advice needs a quorum
 				continue
 			}
 			if s.sees == nil {
-				found = append(found, c.waits(m, s, lost != nil)...)
+				found = append(found, c.waits(m, &s, lost != nil)...)
 			} else if what := s.sees(c, m); what != "" {
 				found = append(found, problem{what, s.means, strings.ReplaceAll(s.helps, "n3", m.Name), s.urgent})
 			}
 		}
 	}
-	slices.SortStableFunc(found, func(a, b problem) int {
-		if a.Urgent == b.Urgent {
-			return 0
-		}
-		return map[bool]int{true: -1, false: 1}[a.Urgent]
-	})
 	return found
 }
 
-// waits explains why a node is not ready.
+// waits explains why a node is not ready. A message without a known code, as from another release, gets general advice.
 func (c *states) waits(m *nodeState, unready *alertRule, lost bool) (list []problem) {
+	coded := map[string]*revokdv1.NotReadyReason{}
+	for _, r := range m.Status.GetNotReadyReasons() {
+		coded[r.GetMessage()] = r
+	}
 	for _, why := range m.Status.GetWaitingFor() {
-		if lost && noMajority.find.MatchString(why) {
+		code, names := coded[why].GetCode(), coded[why].GetNames()
+		if lost && (code == notready.NoQuorum || code == notready.DataLost) {
 			continue // already reported as the lost quorum
 		}
-		p := problem{What: fmt.Sprintf("%s is not ready: %s", m.Name, why), Means: unready.means, Helps: unready.helps, Urgent: true}
-		for i := range notReadyReasons {
-			s := &notReadyReasons[i]
-			found := s.find.FindAllStringSubmatch(why, -1)
-			if found == nil { // after a match the loop goes on: later notReadyReasons are more specific
-				continue
-			}
-			var actual []string
-			for _, f := range found {
-				if len(f) > 1 && !slices.Contains(actual, f[1]) {
-					actual = append(actual, f[1])
-				}
-			}
-			if actual == nil {
-				actual = c.absent(m.Name)
-			}
-			p.Means, p.Helps = s.cause, s.advice(actual)
+		if len(names) == 0 {
+			names = c.absent(m.Name)
 		}
-		list = append(list, p)
+		r := cmp.Or(notReadyReasons[code], notReadyReason{cause: unready.means, helps: unready.helps})
+		list = append(list, problem{m.Name + " is not ready: " + why, r.cause, r.advice(names), true})
 	}
 	return list
 }

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/revokd/revokd/internal/notready"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
 
@@ -49,12 +50,14 @@ func handbook(t *testing.T, page, section string) map[string][2]string {
 // The page and the handbook say the same.
 func TestSymptomsAreThoseOfTheHandbook(t *testing.T) {
 	rows := handbook(t, "monitor.md", "A node is not ready")
-	for _, s := range notReadyReasons {
+	delete(rows, "a node called n2 runs at") // such a node exits, so no status has this message
+	for _, code := range notready.Codes {
+		s, ok := notReadyReasons[code]
+		if !ok {
+			t.Errorf("the page does not know the code %s", code)
+		}
 		if rows[s.says] != [2]string{s.cause, s.helps} {
 			t.Errorf("%q: %q, %q\nin the handbook %q", s.says, s.cause, s.helps, rows[s.says])
-		}
-		if !s.find.MatchString(s.says) && !s.find.MatchString("10.0.0.1:7950 "+s.says) {
-			t.Errorf("%q is not found in what a node says", s.says)
 		}
 		if s.example != "" && !strings.Contains(s.helps, s.example) {
 			t.Errorf("%q: there is no %q to replace", s.says, s.example)
@@ -65,7 +68,10 @@ func TestSymptomsAreThoseOfTheHandbook(t *testing.T) {
 		t.Errorf("the page does not know %q", says)
 	}
 	rows = handbook(t, "monitor.md", "Alerts")
-	for _, s := range alertRules {
+	for i, s := range alertRules {
+		if i > 0 && s.urgent && !alertRules[i-1].urgent {
+			t.Errorf("%s is urgent, but follows a rule that is not", s.alert)
+		}
 		if rows[s.alert] != [2]string{s.means, s.helps} {
 			t.Errorf("%s: %q, %q\nin the handbook %q", s.alert, s.means, s.helps, rows[s.alert])
 		}
@@ -95,6 +101,11 @@ func threeNodes(now time.Time) (*revokdv1.NodesResponse, *revokdv1.MembersRespon
 	return nodes, members
 }
 
+func setNotReady(n *revokdv1.NodeStatus, code, message string, names ...string) {
+	n.Status.Ready, n.Status.WaitingFor = false, []string{message}
+	n.Status.NotReadyReasons = []*revokdv1.NotReadyReason{{Message: message, Code: code, Names: names}}
+}
+
 func TestProblems(t *testing.T) {
 	now := time.Date(2026, 11, 2, 12, 0, 0, 0, time.UTC)
 	for name, c := range map[string]struct {
@@ -117,15 +128,20 @@ func TestProblems(t *testing.T) {
 		}, "n3 does not answer: this node has not met it", "A voter does not answer", "`revokd members forget n3`"},
 		"a majority is away": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
 			n.Nodes[1], n.Nodes[2] = &revokdv1.NodeStatus{Name: "n2"}, &revokdv1.NodeStatus{Name: "n3"}
-			n.Nodes[0].Status.Ready, n.Nodes[0].Status.WaitingFor = false, []string{"no view of a majority of the voters: n2 is dead, n3 is dead"}
+			setNotReady(n.Nodes[0], notready.NoQuorum, "no view of a majority of the voters: n2 is dead, n3 is dead")
 		}, "No majority of the voters is there. No answer from n2 and n3", "too many voters are unreachable", "`revokd voters accept-loss n2 n3`"},
 		"a wrong address": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-			n.Nodes[1].Status.Ready, n.Nodes[1].Status.WaitingFor = false, []string{"no other node is connected: nobody gossips at 192.0.2.9:7957"}
+			setNotReady(n.Nodes[1], notready.NoGossip, "no other node is connected", "192.0.2.9")
 		}, "n2 is not ready: no other node", "names another port", "`revokd join 192.0.2.9:7956`"},
 		"lost data": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
-			n.Nodes[0].Status.Ready = false
-			n.Nodes[0].Status.WaitingFor = []string{"no view of a majority of the voters: b has lost the data that it voted with, c has lost the data that it voted with"}
+			setNotReady(n.Nodes[0], notready.DataLost, "in any words", "b", "c")
 		}, "n1 is not ready", "comes from a cluster that was lost", "`revokd voters accept-loss b c`"},
+		"a node of 0.4 sends no codes": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
+			n.Nodes[1].Status.Ready, n.Nodes[1].Status.WaitingFor = false, []string{"nobody gossips at 192.0.2.9:7957"}
+		}, "n2 is not ready: nobody gossips at 192.0.2.9:7957", "waiting for a peer", "`revokd status` says which"},
+		"a code of a later release": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
+			setNotReady(n.Nodes[1], "new", "something new")
+		}, "n2 is not ready: something new", "waiting for a peer", "`revokd status` says which"},
 		"it reads its journal": {func(n *revokdv1.NodesResponse, _ *revokdv1.MembersResponse) {
 			n.Nodes[1].Status.Ready, n.Nodes[1].Status.WaitingFor = false, []string{"the journal is being read: 12 %"}
 		}, "n2 is not ready: the journal is being read: 12 %", "replaying its journal", "Journal: wait"},

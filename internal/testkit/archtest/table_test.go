@@ -66,7 +66,7 @@ var imports = map[string]string{
 	// Process
 	"node": "cluster cluster/replication cluster/voters internal/admission internal/shared/atomicfile " +
 		"internal/shared/clock internal/shared/platform internal/settings internal/shared/view journal revocation " +
-		"ttlstore",
+		"internal/notready ttlstore",
 
 	"internal/admission": "revocation",
 
@@ -76,14 +76,15 @@ var imports = map[string]string{
 		"internal/shared/transport/bearer",
 
 	// Movement
-	"journal":                           "internal/shared/atomicfile internal/shared/faults internal/shared/platform",
-	"cluster":                           "internal/shared/atomicfile internal/shared/clock internal/shared/platform",
+	"journal": "internal/shared/atomicfile internal/shared/faults internal/shared/platform",
+	"cluster": "internal/notready internal/shared/atomicfile internal/shared/clock internal/shared/platform",
+
 	"cluster/replication":               "cluster/replication/internal/next",
 	"cluster/replication/internal/next": "",
 	"cluster/replication/internal/sim": "cluster/replication cluster/replication/internal/next cluster/voters " +
 		"revocation",
 	"cluster/replication/internal/simrun": "cluster/replication/internal/sim internal/testkit/history",
-	"cluster/voters":                      "",
+	"cluster/voters":                      "internal/notready",
 
 	// Mechanism: keys, bits, deadlines
 	"ttlstore":                         "bloom",
@@ -105,6 +106,7 @@ var imports = map[string]string{
 	// Seams for tests
 	"internal/shared/clock":           "internal/shared/faults",
 	"internal/shared/clock/clocktest": "internal/shared/clock",
+	"internal/notready":               "",
 	"internal/settings":               "revocation",
 	"internal/shared/view":            "bloom cluster/replication internal/shared/clock revocation",
 	"internal/shared/faults":          "",

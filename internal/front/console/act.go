@@ -121,7 +121,7 @@ type offer struct {
 	First, Last, Day string // the earliest, latest and preset last day of a block
 }
 
-func (v *visit) offer(f *finding) *offer {
+func (v *request) offer(f *finding) *offer {
 	s, o := &subject{Kind: f.Kind}, new(offer)
 	add := func(name string, fits bool) {
 		if a, ok := describe(s, name); ok && fits && v.mayDo(name, s) {
@@ -148,9 +148,9 @@ func (v *visit) offer(f *finding) *offer {
 }
 
 // day returns the date n days from now, in the format of a date input.
-func (v *visit) day(n int) string { return v.cfg.Now().UTC().AddDate(0, 0, n).Format(time.DateOnly) }
+func (v *request) day(n int) string { return v.cfg.Now().UTC().AddDate(0, 0, n).Format(time.DateOnly) }
 
-func (v *visit) wrongDay() error {
+func (v *request) wrongDay() error {
 	days := v.day(0) + " to " + v.day(longestBlock)
 	return fieldError{"until", "Choose the last day of the block, from " + days + "."}
 }
@@ -165,7 +165,7 @@ type plan struct {
 	Stays   *facts // the token that is exempt from the logout
 	Listed  bool   // the person came from the page Blocks
 	Until   string // the last day of a block, as typed
-	Offset  string // the time zone of Until; see [visit.offset]
+	Offset  string // the time zone of Until; see [request.offset]
 	Remains string // the minimum version that remains after a withdrawal, as typed
 	Ends    time.Time
 	Longer  time.Time // the expiry of an existing block that outlasts Ends; zero if none
@@ -189,7 +189,7 @@ type reason struct {
 }
 
 // act previews an action, or executes it if the form comes from the preview page.
-func (v *visit) act() error {
+func (v *request) act() error {
 	s, err := v.subject()
 	if err != nil {
 		return v.searchAgain(err)
@@ -224,7 +224,7 @@ func (v *visit) act() error {
 }
 
 // back returns to the page on which an action was chosen, and shows why the action is not possible.
-func (v *visit) back(s subject, problem error) error {
+func (v *request) back(s subject, problem error) error {
 	switch {
 	case s.Listed:
 		return v.blocksWith(problem)
@@ -238,7 +238,7 @@ func (v *visit) back(s subject, problem error) error {
 
 // apiRequest builds the API request for an action. It is wrapped in a RehearseRequest (a dry run), which can hold every
 // kind of write.
-func (v *visit) apiRequest(s *subject, p *plan) (_ *revokdv1.RehearseRequest, err error) {
+func (v *request) apiRequest(s *subject, p *plan) (_ *revokdv1.RehearseRequest, err error) {
 	if s.Undo != nil {
 		return v.undoRequest(s.Undo, p)
 	}
@@ -287,7 +287,7 @@ func (v *visit) apiRequest(s *subject, p *plan) (_ *revokdv1.RehearseRequest, er
 
 // ownerOf returns the match or the ids for the user of a token, narrowed to the scope of the person's credential, and
 // sets p.Whom. It does not verify the token: the node does that in the lookup.
-func (v *visit) ownerOf(raw string, p *plan) (*revokdv1.Match, *revokdv1.Who, error) {
+func (v *request) ownerOf(raw string, p *plan) (*revokdv1.Match, *revokdv1.Who, error) {
 	claims, err := token.ParseUnverified(raw)
 	if err != nil {
 		return nil, nil, userError("This is no token.")
@@ -307,7 +307,7 @@ func (v *visit) ownerOf(raw string, p *plan) (*revokdv1.Match, *revokdv1.Who, er
 
 // kept validates the token that "log out all other devices" exempts. The form asks for a token and not a session id,
 // because a mistyped id would exempt nothing.
-func (v *visit) kept(s *subject) (*facts, error) {
+func (v *request) kept(s *subject) (*facts, error) {
 	if s.Kind == aToken {
 		s.Keep = s.Text
 	}
@@ -331,7 +331,7 @@ func (v *visit) kept(s *subject) (*facts, error) {
 }
 
 // rehearse runs an action as a dry run, and shows the preview.
-func (v *visit) rehearse(s *subject, m *revokdv1.RehearseRequest, p *plan) error {
+func (v *request) rehearse(s *subject, m *revokdv1.RehearseRequest, p *plan) error {
 	res, err := v.revocations().Rehearse(v.r.Context(), connect.NewRequest(m))
 	if p.Name == actBlock && (fieldIn(err) == "expires_at" || err == nil && res.Msg.GetResult().GetOutcome() == revokdv1.Outcome_OUTCOME_ALREADY_EXPIRED) {
 		err = v.wrongDay()
@@ -363,7 +363,7 @@ func (v *visit) rehearse(s *subject, m *revokdv1.RehearseRequest, p *plan) error
 	return v.showPlan(p)
 }
 
-func (v *visit) showPlan(p *plan) error {
+func (v *request) showPlan(p *plan) error {
 	p.Comment = v.typed("comment")
 	v.advise(p.Notes, p.Void)
 	if p.Once == "" {
@@ -405,7 +405,7 @@ func notesIn(r *revokdv1.RevokeResponse) (notes []string) {
 }
 
 // longerBlock returns the expiry of an existing block of the subject that lasts beyond ends, or the zero time.
-func (v *visit) longerBlock(s *subject, ends time.Time) (longest time.Time) {
+func (v *request) longerBlock(s *subject, ends time.Time) (longest time.Time) {
 	f, err := v.look(*s)
 	if err != nil {
 		return longest
@@ -435,7 +435,7 @@ type done struct {
 }
 
 // carryOut sends the request and shows the receipt.
-func (v *visit) carryOut(s *subject, m *revokdv1.RehearseRequest, p *plan) error {
+func (v *request) carryOut(s *subject, m *revokdv1.RehearseRequest, p *plan) error {
 	p.Subject = v.sealed("subject", *s)
 	if p.Wide && v.form.Get("sure") == "" {
 		const advice = "Nothing was done. This concerns many people: tick the box if you mean it."
@@ -485,7 +485,7 @@ func (v *visit) carryOut(s *subject, m *revokdv1.RehearseRequest, p *plan) error
 }
 
 // lookAgain looks the subject up after an action. After "log out all other devices" it looks up the exempt token.
-func (v *visit) lookAgain(s *subject, d *done) {
+func (v *request) lookAgain(s *subject, d *done) {
 	asked := *s
 	if d.Act.Name == actOthers {
 		asked = subject{Kind: aToken, Text: s.Keep}
@@ -514,7 +514,7 @@ func achieved(name string, now *finding) string {
 }
 
 // write executes the request that m wraps. Closing the tab cancels no revocation.
-func (v *visit) write(m *revokdv1.RehearseRequest, o *revokdv1.WriteOptions) (*revokdv1.RevokeResponse, error) {
+func (v *request) write(m *revokdv1.RehearseRequest, o *revokdv1.WriteOptions) (*revokdv1.RevokeResponse, error) {
 	ctx, api := v.r.Context(), v.revocations()
 	var res *connect.Response[revokdv1.RevokeResponse]
 	var err error

@@ -40,7 +40,7 @@ var refusalWords = map[string]string{
 	"signature":   "the token could not be verified",
 }
 
-func (v *visit) historyRowOf(m *revokdv1.AuditLine) historyRow {
+func (v *request) historyRowOf(m *revokdv1.AuditLine) historyRow {
 	d := historyRow{At: m.GetTime().AsTime(), Node: m.GetNode()}
 	var l audit.Line
 	if json.Unmarshal([]byte(m.GetLine()), &l) != nil {

@@ -53,10 +53,10 @@ type entry struct {
 }
 
 // blocks lists the rules that also reject new logins: blocks, revoked signing keys and minimum versions.
-func (v *visit) blocks() error { return v.blocksWith(nil) }
+func (v *request) blocks() error { return v.blocksWith(nil) }
 
 // blocksWith is blocks with the error of a failed attempt to remove an entry. problem may be nil.
-func (v *visit) blocksWith(problem error) error {
+func (v *request) blocksWith(problem error) error {
 	query := v.r.URL.Query()
 	p := blocksPage{refusal: v.refuse(problem), Kinds: blockKinds, Admin: v.caller.Admin}
 	m := &revokdv1.BlocksRequest{Before: query.Get("before")}
@@ -85,7 +85,7 @@ func (v *visit) blocksWith(problem error) error {
 	return v.show("blocks", p)
 }
 
-func (v *visit) entryOf(m *revokdv1.BlockEntry) entry {
+func (v *request) entryOf(m *revokdv1.BlockEntry) entry {
 	r := m.GetRule()
 	u := &undo{
 		Kind: r.GetKind(), Records: m.GetRecords(), Of: somebody(r.GetClaims()), Compared: r.GetCompared(),

@@ -43,7 +43,7 @@ type clusterRow struct {
 }
 
 // nodes shows the page Cluster: the problems first, then all nodes.
-func (v *visit) nodes() error {
+func (v *request) nodes() error {
 	c, err := v.states()
 	if err != nil {
 		return err
@@ -68,7 +68,7 @@ type peerCache struct {
 
 // get returns the status of the other nodes. Concurrent callers wait for a single request, which the API limits to a
 // few seconds.
-func (o *peerCache) get(v *visit, followers bool) ([]*revokdv1.NodeStatus, error) {
+func (o *peerCache) get(v *request, followers bool) ([]*revokdv1.NodeStatus, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	now := v.cfg.Now()
@@ -87,7 +87,7 @@ func (o *peerCache) get(v *visit, followers bool) ([]*revokdv1.NodeStatus, error
 
 // allNodes returns the status of all nodes. The call to this node is never cached, so it also checks the person's
 // permission.
-func (v *visit) allNodes(followers bool) (*revokdv1.NodesResponse, error) {
+func (v *request) allNodes(followers bool) (*revokdv1.NodesResponse, error) {
 	req := connect.NewRequest(&revokdv1.NodesRequest{Local: true, Followers: followers})
 	res, err := v.cluster().Nodes(v.r.Context(), req)
 	if err != nil {
@@ -103,7 +103,7 @@ func (v *visit) allNodes(followers bool) (*revokdv1.NodesResponse, error) {
 }
 
 // states returns the status and the membership of all nodes.
-func (v *visit) states() (*states, error) {
+func (v *request) states() (*states, error) {
 	nodes, err := v.allNodes(false)
 	if err != nil {
 		return nil, err

@@ -8,7 +8,7 @@
 //
 // # Files
 //
-//   - console.go, visit.go, session.go, errors.go, templates.go: routing, sign-in, error messages and rendering.
+//   - console.go, request.go, session.go, errors.go, templates.go: routing, sign-in, error messages and rendering.
 //   - lookup.go, found.go, questions.go, rule.go, subjects.go: looking up a token or an id.
 //   - act.go, undo.go, receipt.go: previewing, executing and undoing writes.
 //   - rights.go: which buttons and which advice a person gets.
@@ -19,7 +19,7 @@
 //
 //  1. Add a file in pages/, such as pages/live.html, that defines the templates "title" and "main". Both get the data
 //     of the page, and can call [Console.functions].
-//  2. Add a method of [visit] that collects the data and ends with v.show("live", data). An error that it returns is
+//  2. Add a method of [request] that collects the data and ends with v.show("live", data). An error that it returns is
 //     shown to the person. v.revocations and v.cluster call the API, and v.form has the fields of a POST. A page with a
 //     form embeds a [refusal] in its data, beside the submitted values. It includes the template "problem", and calls
 //     Mark for each field.
@@ -84,23 +84,23 @@ type page struct {
 	// outage marks a page that has no data about users. It is therefore shown even while the node is too stale to know
 	// whether the visitor's session was revoked by a sign-out.
 	outage bool
-	get    func(*visit) error
-	post   func(*visit) error
+	get    func(*request) error
+	post   func(*request) error
 }
 
 // table returns all pages, in the order of the navigation.
 func (c *Console) table() []*page {
 	return []*page{
-		{path: "/", menu: "Look up", get: (*visit).lookup, post: (*visit).found},
-		{path: blocksPath, menu: "Blocks", blocks: true, get: (*visit).blocks},
-		{path: "/cluster", menu: "Cluster", outage: true, get: (*visit).nodes},
-		{path: "/followers", menu: "Replicas", outage: true, get: (*visit).followers},
-		{path: "/live", menu: "Live", outage: true, get: (*visit).live},
-		{path: historyPath, menu: "History", audit: true, get: (*visit).history, post: (*visit).search},
-		{path: "/act", get: (*visit).home, post: (*visit).act},
-		{path: "/receipt", outage: true, get: (*visit).receipt},
-		{path: signInPath, get: (*visit).home, post: (*visit).signIn},
-		{path: signOutPath, outage: true, get: (*visit).home, post: (*visit).signOut},
+		{path: "/", menu: "Look up", get: (*request).lookup, post: (*request).found},
+		{path: blocksPath, menu: "Blocks", blocks: true, get: (*request).blocks},
+		{path: "/cluster", menu: "Cluster", outage: true, get: (*request).nodes},
+		{path: "/followers", menu: "Replicas", outage: true, get: (*request).followers},
+		{path: "/live", menu: "Live", outage: true, get: (*request).live},
+		{path: historyPath, menu: "History", audit: true, get: (*request).history, post: (*request).search},
+		{path: "/act", get: (*request).home, post: (*request).act},
+		{path: "/receipt", outage: true, get: (*request).receipt},
+		{path: signInPath, get: (*request).home, post: (*request).signIn},
+		{path: signOutPath, outage: true, get: (*request).home, post: (*request).signOut},
 	}
 }
 
@@ -146,6 +146,6 @@ func (c *Console) serve(w http.ResponseWriter, r *http.Request) {
 		http.Redirect(w, r, Path+"/", http.StatusSeeOther)
 		return
 	}
-	v := &visit{Console: c, w: w, r: r, page: c.pages[path]}
+	v := &request{Console: c, w: w, r: r, page: c.pages[path]}
 	v.answer()
 }

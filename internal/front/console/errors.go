@@ -45,7 +45,7 @@ func (r refusal) Mark(id string, help ...string) template.HTMLAttr {
 var fieldOf = map[string]string{"comment": "comment", "token": "text", "caller": "caller"}
 
 // refuse turns an error into the message for a form, and sets the HTTP status. For nil it returns the zero value.
-func (v *visit) refuse(err error) (r refusal) {
+func (v *request) refuse(err error) (r refusal) {
 	if err == nil {
 		return r
 	}
@@ -72,7 +72,7 @@ func fieldIn(err error) string { return wire.Detail[revokdv1.ErrorDetail](err).G
 func kindIn(err error) string { return wire.Detail[revokdv1.ErrorDetail](err).GetKind() }
 
 // fail shows an error on a page of its own.
-func (v *visit) fail(err error) {
+func (v *request) fail(err error) {
 	text := v.refuse(err).Problem
 	if v.show("error", text) != nil { // the template is at fault
 		http.Error(v.w, text, http.StatusInternalServerError)
@@ -81,7 +81,7 @@ func (v *visit) fail(err error) {
 
 // typed returns the submitted value of a field, to fill the form in again. It returns "" if the value may contain a
 // token or a credential, which must not appear in any page.
-func (v *visit) typed(name string) string {
+func (v *request) typed(name string) string {
 	text := v.form.Get(name)
 	if strings.Contains(text, "eyJ") || strings.Contains(text, credential) {
 		return ""

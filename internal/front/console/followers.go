@@ -33,7 +33,7 @@ type followerRow struct {
 // healthyStaleness is the highest staleness that is normal for a replica.
 const healthyStaleness = 5 * time.Second
 
-func (v *visit) followers() error {
+func (v *request) followers() error {
 	nodes, err := v.allNodes(true)
 	if err != nil {
 		return err

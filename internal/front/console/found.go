@@ -73,7 +73,7 @@ func (f *facts) of(s *subject) bool {
 const uuidLength = 36
 
 // found looks up the subject of a form and shows the result.
-func (v *visit) found() error {
+func (v *request) found() error {
 	s, err := v.subject()
 	if err != nil {
 		return v.searchAgain(err)
@@ -83,7 +83,7 @@ func (v *visit) found() error {
 }
 
 // find looks up a subject and shows the result, with the error of a failed action. problem may be nil.
-func (v *visit) find(s subject, problem error) error {
+func (v *request) find(s subject, problem error) error {
 	f, err := v.look(s)
 	if err != nil {
 		return v.retype(s, err)
@@ -98,7 +98,7 @@ func (v *visit) find(s subject, problem error) error {
 }
 
 // look looks up a subject: its verdict, and the rules that concern it.
-func (v *visit) look(s subject) (f *finding, err error) {
+func (v *request) look(s subject) (f *finding, err error) {
 	s.Undo, s.Keep, s.Listed = nil, "", false
 	f = &finding{Kind: s.Kind, Subject: v.sealed("subject", s), known: s.Known}
 	switch s.Kind {
@@ -128,7 +128,7 @@ func (v *visit) look(s subject) (f *finding, err error) {
 
 // doubts returns the node's warnings about the id of a subject. Without them, a mistyped id would look like that of a
 // user whom nothing refuses.
-func (v *visit) doubts(s subject) (texts []string, void bool) {
+func (v *request) doubts(s subject) (texts []string, void bool) {
 	var place revocation.Place
 	var err error
 	if m := s.who(); m != nil {
@@ -154,7 +154,7 @@ func (v *visit) doubts(s subject) (texts []string, void bool) {
 }
 
 // findToken explains the verdict on a token.
-func (v *visit) findToken(f *finding, s subject) error {
+func (v *request) findToken(f *finding, s subject) error {
 	res, err := v.revocations().Explain(v.r.Context(), connect.NewRequest(&revokdv1.CheckRequest{Subject: &revokdv1.CheckRequest_Token{Token: s.Text}}))
 	late := kindIn(err) == "expired"
 	if err != nil && !late {
@@ -174,7 +174,7 @@ func (v *visit) findToken(f *finding, s subject) error {
 	return nil
 }
 
-func (v *visit) factsOf(claims *revocation.Claims) *facts {
+func (v *request) factsOf(claims *revocation.Claims) *facts {
 	policy := v.cfg.Checker.Policy()
 	f := &facts{Issuer: claims.Issuer()}
 	if m, err := policy.User(claims); err == nil {
@@ -220,7 +220,7 @@ type explained struct {
 }
 
 // findWho looks up a subject that is given by an id. If the subject names no issuer, it asks for each known issuer.
-func (v *visit) findWho(f *finding, s subject) error {
+func (v *request) findWho(f *finding, s subject) error {
 	issuers, all := []*string{s.Issuer}, true
 	if policy := v.cfg.Checker.Policy(); s.Issuer == nil && !policy.Together {
 		names := policy.IssuerNames()

@@ -59,7 +59,7 @@ const historyPath = "/history"
 const searchFor = 4 * time.Second
 
 // history shows the newest changes, or those that a filter selects.
-func (v *visit) history() error {
+func (v *request) history() error {
 	p := historyPage{Outcomes: outcomes, Whose: whose}
 	if sealed := v.r.URL.Query().Get("q"); sealed != "" && !v.opened("history", sealed, &p.filter) {
 		return userError("This address is incomplete, or of another cluster. Search again.")
@@ -105,7 +105,7 @@ func (v *visit) history() error {
 }
 
 // search redirects to the page History with the form's filter in the URL.
-func (v *visit) search() error {
+func (v *request) search() error {
 	f, err := v.filter()
 	if err != nil {
 		p := historyPage{refusal: v.refuse(err), Outcomes: outcomes, Whose: whose, Searched: true}
@@ -118,7 +118,7 @@ func (v *visit) search() error {
 }
 
 // filter parses and validates the submitted search form.
-func (v *visit) filter() (f filter, err error) {
+func (v *request) filter() (f filter, err error) {
 	text := func(name string) string { return strings.TrimSpace(v.form.Get(name)) }
 	f = filter{From: text("from"), Until: text("until"), Outcome: text("outcome")}
 	f.FromOffset, f.UntilOffset = v.offset("from"), v.offset("until")
@@ -139,7 +139,7 @@ func (v *visit) filter() (f filter, err error) {
 	return f, nil
 }
 
-func (v *visit) addressOf(f filter) string {
+func (v *request) addressOf(f filter) string {
 	if f == (filter{}) {
 		return Path + historyPath
 	}
@@ -190,7 +190,7 @@ func (f *filter) request() (*revokdv1.AuditRequest, error) {
 }
 
 // offset returns the UTC offset of the time in a form field. script.js sends it; without JavaScript, times are in UTC.
-func (v *visit) offset(field string) time.Duration {
+func (v *request) offset(field string) time.Duration {
 	minutes, _ := strconv.ParseInt(v.form.Get(field+"-offset"), 10, 16)
 	return time.Duration(minutes) * time.Minute
 }

@@ -22,7 +22,7 @@ type livePage struct {
 }
 
 // live shows the load of a node, for up to the last hour.
-func (v *visit) live() error {
+func (v *request) live() error {
 	p := livePage{Node: v.r.URL.Query().Get("node")}
 	members, err := v.cluster().Members(v.r.Context(), connect.NewRequest(&revokdv1.MembersRequest{}))
 	if err != nil { // a node without a cluster

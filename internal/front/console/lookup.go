@@ -47,7 +47,7 @@ type subject struct {
 const noIssuer = "(none)"
 
 // subject returns the subject of a form: from its encrypted hidden field if there is one, or else from what was typed.
-func (v *visit) subject() (s subject, err error) {
+func (v *request) subject() (s subject, err error) {
 	if text := v.form.Get("subject"); text != "" {
 		if !v.opened("subject", text, &s) {
 			return s, userError("This page is too old. Look it up again.")
@@ -161,10 +161,10 @@ type search struct {
 	Writes     bool
 }
 
-func (v *visit) lookup() error { return v.searchAgain(nil) }
+func (v *request) lookup() error { return v.searchAgain(nil) }
 
 // searchAgain shows the form with the problem of the last attempt.
-func (v *visit) searchAgain(problem error) error {
+func (v *request) searchAgain(problem error) error {
 	res, err := v.revocations().Status(v.r.Context(), connect.NewRequest(&revokdv1.StatusRequest{}))
 	if err != nil {
 		return err
@@ -204,7 +204,7 @@ func (v *visit) searchAgain(problem error) error {
 }
 
 // retype shows the lookup form again with an error, filled in with the subject from an earlier page.
-func (v *visit) retype(s subject, problem error) error {
+func (v *request) retype(s subject, problem error) error {
 	if v.form.Get("subject") != "" && s.Kind != aToken && s.Kind != anEntry {
 		v.form = url.Values{"kind": {s.Kind}, "text": {s.Text}, "tenant": {s.Tenant}}
 		if s.Issuer != nil {

@@ -25,7 +25,7 @@ func labelOf(claim string, roles map[string]string) string {
 }
 
 // told summarizes the person's earlier answers, so that a typo in one is noticed.
-func (v *visit) told(s subject) string {
+func (v *request) told(s subject) string {
 	var all []string
 	for _, claim := range slices.Sorted(maps.Keys(s.Known)) {
 		label := labelOf(claim, v.roles(*cmp.Or(s.Issuer, new(string))))
@@ -54,7 +54,7 @@ func (f *finding) open() string {
 const maxAnswers = 32
 
 // answers copies the claim values from the form into s.Known.
-func (v *visit) answers(s *subject) (err error) {
+func (v *request) answers(s *subject) (err error) {
 	for _, claim := range v.form["claim"] {
 		text, none := strings.TrimSpace(v.form.Get("value-"+claim)), v.form.Get("none-"+claim) != ""
 		switch {
@@ -142,7 +142,7 @@ func (f *finding) askNarrowed(in explained) {
 }
 
 // askUnseen asks for the missing claims of the rules in force that the lookup had to skip.
-func (v *visit) askUnseen(f *finding, answers []explained) {
+func (v *request) askUnseen(f *finding, answers []explained) {
 	name := func(claims []string, compared string, block bool) string {
 		return strings.Join(claims, "\x00") + "\x01" + compared + map[bool]string{true: "\x01"}[block]
 	}

@@ -55,7 +55,7 @@ func positionsIn(text string) (all []*revokdv1.Position, ok bool) {
 }
 
 // receipt shows which nodes hold a write. Its URL has only record positions, and no claim values.
-func (v *visit) receipt() error {
+func (v *request) receipt() error {
 	positions, ok := positionsIn(v.r.URL.Query().Get("at"))
 	if !ok {
 		v.status = http.StatusNotFound

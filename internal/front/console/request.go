@@ -23,8 +23,8 @@ const (
 	maxSignIn = 4 << 10
 )
 
-// visit is the state of one request for a page.
-type visit struct {
+// request is the state of one HTTP request for a page.
+type request struct {
 	*Console
 	w http.ResponseWriter
 	r *http.Request
@@ -42,7 +42,7 @@ type visit struct {
 }
 
 // answer authenticates the visitor and runs the page's handler.
-func (v *visit) answer() {
+func (v *request) answer() {
 	limit := int64(maxForm)
 	if v.page != nil && v.page.path == signInPath && v.r.Method == http.MethodPost {
 		limit = maxSignIn
@@ -76,7 +76,7 @@ func (v *visit) answer() {
 }
 
 // readForm returns the fields of a POST. They never come from the URL, which ends up in logs and the browser's history.
-func (v *visit) readForm(limit int64) (url.Values, error) {
+func (v *request) readForm(limit int64) (url.Values, error) {
 	req := server.RequestOf(v.r.Context())
 	req.Body.ReadCloser = http.MaxBytesReader(v.w, req.Body.ReadCloser, limit)
 	form, err := req.Body.Form()
@@ -91,7 +91,7 @@ func (v *visit) readForm(limit int64) (url.Values, error) {
 }
 
 // home sends the browser to the first page.
-func (v *visit) home() error {
+func (v *request) home() error {
 	http.Redirect(v.w, v.r, Path+"/", http.StatusSeeOther)
 	return nil
 }
@@ -112,7 +112,7 @@ type item struct {
 }
 
 // show answers with a page. The name is that of its file.
-func (v *visit) show(name string, data any) error {
+func (v *request) show(name string, data any) error {
 	f := frame{
 		Caller: v.caller, Known: v.known, Leaves: v.session, Node: v.cfg.Node, Version: v.cfg.Version, Data: data,
 		Style: v.assets["/style.css"].address, Script: v.assets["/script.js"].address,
@@ -140,27 +140,27 @@ func (v *visit) show(name string, data any) error {
 }
 
 // revocations returns a client of the revocation API that acts as the person.
-func (v *visit) revocations() revokdv1connect.RevocationServiceClient {
+func (v *request) revocations() revokdv1connect.RevocationServiceClient {
 	return revokdv1connect.NewRevocationServiceClient(localClient{v}, "http://node")
 }
 
 // cluster returns a client of the cluster API that acts as the person.
-func (v *visit) cluster() revokdv1connect.ClusterServiceClient {
+func (v *request) cluster() revokdv1connect.ClusterServiceClient {
 	return revokdv1connect.NewClusterServiceClient(localClient{v}, "http://node")
 }
 
 // localClient is an HTTP client that calls the API in this process. Its requests look as if the browser had sent them,
 // with the session's token.
-type localClient struct{ visit *visit }
+type localClient struct{ request *request }
 
 func (i localClient) Do(r *http.Request) (*http.Response, error) {
-	from := i.visit.r
+	from := i.request.r
 	r.TLS, r.RemoteAddr, r.Host, r.RequestURI = from.TLS, from.RemoteAddr, from.Host, r.URL.RequestURI()
 	if credential, ok := from.Header["Authorization"]; ok {
 		r.Header["Authorization"] = credential
 	}
 	a := recorder{header: http.Header{}, status: http.StatusOK}
-	i.visit.cfg.Server.ServeHTTP(&a, r)
+	i.request.cfg.Server.ServeHTTP(&a, r)
 	return a.response(r), nil
 }
 

@@ -14,12 +14,12 @@ import (
 // The API decides what a person may do. This file predicts it, so that a page offers nothing that would be refused.
 
 // may reports whether the person's credential has all these actions.
-func (v *visit) may(needs admission.Actions) bool {
+func (v *request) may(needs admission.Actions) bool {
 	return v.caller.Writes && (v.credential == nil || v.credential.Actions.Has(needs))
 }
 
 // mayDo reports whether the person's credential has the actions that an act on s needs.
-func (v *visit) mayDo(name string, s *subject) bool {
+func (v *request) mayDo(name string, s *subject) bool {
 	needs := admission.Logout
 	if name == actBlock {
 		needs = admission.Block
@@ -31,7 +31,7 @@ func (v *visit) mayDo(name string, s *subject) bool {
 }
 
 // reaches reports whether a subject is within the grants of the person's credential.
-func (v *visit) reaches(s subject) bool {
+func (v *request) reaches(s subject) bool {
 	if v.credential == nil || len(v.credential.Grants) == 0 {
 		return true
 	}
@@ -56,7 +56,7 @@ func (v *visit) reaches(s subject) bool {
 }
 
 // onlyFor returns a sentence that names the grants of the person's credential.
-func (v *visit) onlyFor() string {
+func (v *request) onlyFor() string {
 	var yours []string
 	for _, g := range v.grants() {
 		yours = append(yours, g.words())
@@ -65,7 +65,7 @@ func (v *visit) onlyFor() string {
 }
 
 // needs reports whether the person's grants leave a field, tenant or issuer, open in the id s, so it must be named.
-func (v *visit) needs(field string, s subject) bool {
+func (v *request) needs(field string, s subject) bool {
 	_, err := v.narrow(s)
 	missing, _ := errors.AsType[fieldError](err)
 	return missing.field == field
@@ -79,7 +79,7 @@ var (
 
 // advice returns a message of the node for the person. Only an administrator can change a node's settings, so others
 // get it up to the first clause about a flag.
-func (v *visit) advice(text string) string {
+func (v *request) advice(text string) string {
 	text = strings.ReplaceAll(text, " as --kid", " here") // the console has a field for it
 	if v.caller.Admin || !setting.MatchString(text) {
 		return text
@@ -99,8 +99,8 @@ func (v *visit) advice(text string) string {
 	return kept.String() + "An administrator can help."
 }
 
-// advise applies [visit.advice] to the messages in lists.
-func (v *visit) advise(lists ...[]string) {
+// advise applies [request.advice] to the messages in lists.
+func (v *request) advise(lists ...[]string) {
 	for _, list := range lists {
 		for i := range list {
 			list[i] = v.advice(list[i])

@@ -36,7 +36,7 @@ func (r rule) same(o rule) bool {
 }
 
 // roles maps the claim names of an issuer to the kinds of subject that they identify, such as sub to "user".
-func (v *visit) roles(issuer string) map[string]string {
+func (v *request) roles(issuer string) map[string]string {
 	s := v.cfg.Checker.Policy().Settings(issuer)
 	names := map[string]string{"sub": aUser, "sid": aSession, "client_id": aClient, "tenant_id": aTenant, revocation.HeaderKID: aKey}
 	for _, claim := range []string{"jti", revocation.TokenSHA256, "token.times", "token.maybe"} {

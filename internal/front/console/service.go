@@ -16,7 +16,7 @@ import (
 var audited = map[string]string{Path + signInPath: "sign-in", Path + "/act": Path + "/act"}
 
 // person authenticates the request. The message of its error may be shown.
-func (v *visit) person() (Caller, error) {
+func (v *request) person() (Caller, error) {
 	ctx, s := v.r.Context(), v.cfg.Server
 	var caller *access.Caller
 	if req := server.RequestOf(ctx); !s.Guard.Open() {
@@ -46,7 +46,7 @@ const signOutMethod = "sign-out"
 
 // revokeSession revokes the console session on all nodes. If that fails or is not confirmed, it returns a message for
 // the person.
-func (v *visit) revokeSession() (problem string) {
+func (v *request) revokeSession() (problem string) {
 	ctx := v.r.Context()
 	by := service.Call{Caller: v.credential, From: server.RequestOf(ctx).From, Method: signOutMethod}
 	left := time.Unix(v.sealedIn.Began, 0).Add(sessionMost + time.Second).Sub(v.cfg.Now())
@@ -63,7 +63,7 @@ func (v *visit) revokeSession() (problem string) {
 
 // about simulates a token that issuer would give the subject now, and returns the node's explanations of its verdict:
 // one for each claim that may hold the subject's id.
-func (v *visit) about(s subject, issuer *string) (answers []explained, err error) {
+func (v *request) about(s subject, issuer *string) (answers []explained, err error) {
 	ids := &service.IDs{JTI: "a-new-token"}
 	if who := s.who(); who != nil {
 		ids = &service.IDs{Roles: wire.RolesOf(who)}
@@ -87,7 +87,7 @@ func (v *visit) about(s subject, issuer *string) (answers []explained, err error
 }
 
 // confirmed says which nodes hold an earlier write. It returns nil if the write has not arrived at this node.
-func (v *visit) confirmed(positions []*revokdv1.Position) (*revokdv1.Receipt, error) {
+func (v *request) confirmed(positions []*revokdv1.Position) (*revokdv1.Receipt, error) {
 	receipt, err := v.cfg.Writer.Holders(v.r.Context(), connectapi.Positions(positions))
 	switch {
 	case err != nil:

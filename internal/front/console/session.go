@@ -72,7 +72,7 @@ func cookieName(secret [32]byte) string {
 }
 
 // identify authenticates the visitor. If ok is false, why may have an explanation for the sign-in page.
-func (v *visit) identify() (why string, ok bool) {
+func (v *request) identify() (why string, ok bool) {
 	now := v.cfg.Now().Unix()
 	var s session
 	if held, err := v.r.Cookie(v.cookie); err == nil && v.opened("session", held.Value, &s) {
@@ -105,27 +105,27 @@ func (v *visit) identify() (why string, ok bool) {
 }
 
 // present adds a bearer token to the request, as if the browser had sent it. API calls then carry that token.
-func (v *visit) present(token string) {
+func (v *request) present(token string) {
 	v.r = v.r.Clone(v.r.Context())
 	v.r.Header.Set("Authorization", "Bearer "+token)
 	v.session = true
 }
 
-func (v *visit) remember(s session) { v.setCookie(v.sealed("session", s), 0) }
+func (v *request) remember(s session) { v.setCookie(v.sealed("session", s), 0) }
 
-func (v *visit) forget() {
+func (v *request) forget() {
 	v.session = false
 	v.setCookie("", -1)
 }
 
-func (v *visit) setCookie(value string, age int) {
+func (v *request) setCookie(value string, age int) {
 	http.SetCookie(v.w, &http.Cookie{
 		Name: v.cookie, Value: value, Path: Path, MaxAge: age, Secure: v.r.TLS != nil, HttpOnly: true, SameSite: http.SameSiteStrictMode,
 	})
 }
 
 // askToSignIn shows the sign-in page.
-func (v *visit) askToSignIn(problem refusal) {
+func (v *request) askToSignIn(problem refusal) {
 	// Browsers omit a SameSite=Strict cookie when they follow a link from another site. A reload from this page sends
 	// it.
 	if v.r.Method == http.MethodGet && v.r.Header.Get("Sec-Fetch-Site") == "cross-site" {
@@ -149,7 +149,7 @@ func (v *visit) askToSignIn(problem refusal) {
 }
 
 // signIn starts a session for a bearer token. Wrong tokens count towards the API's limit on failed attempts.
-func (v *visit) signIn() error {
+func (v *request) signIn() error {
 	token := strings.TrimSpace(v.form.Get("token"))
 	if token == "" {
 		v.askToSignIn(refusal{"Paste your token.", "token"})
@@ -177,7 +177,7 @@ func (v *visit) signIn() error {
 }
 
 // signOut revokes the session, so that a copy of the cookie is worthless on every node.
-func (v *visit) signOut() error {
+func (v *request) signOut() error {
 	var problem string
 	if v.session {
 		problem = v.revokeSession()

@@ -12,7 +12,7 @@ import (
 )
 
 // claimOf returns the name of the claim that holds an issuer's user, session or other id. issuer may be nil.
-func (v *visit) claimOf(role string, issuer *string) string {
+func (v *request) claimOf(role string, issuer *string) string {
 	s := v.cfg.Checker.Policy().Settings(*cmp.Or(issuer, new(string)))
 	return map[string]string{
 		aUser: cmp.Or(s.UserClaim, "sub"), aSession: cmp.Or(s.SessionClaim, "sid"), aKey: revocation.HeaderKID,
@@ -21,7 +21,7 @@ func (v *visit) claimOf(role string, issuer *string) string {
 }
 
 // subjectOf returns the subject that a match stands for.
-func (v *visit) subjectOf(m revocation.Match) subject {
+func (v *request) subjectOf(m revocation.Match) subject {
 	s, rest := subject{Kind: everybody}, valuesOf(m)
 	if iss, ok := rest["iss"]; ok {
 		s.Issuer = new(admission.Text(iss))
@@ -56,7 +56,7 @@ func valuesOf(m revocation.Match) map[string]revocation.Value {
 
 // target converts a match into the target of a request; one result is nil. It prefers a Who (ids by role, not by claim
 // name), because the node then also covers the other claims in which the issuer puts the same id.
-func (v *visit) target(m revocation.Match) (*revokdv1.Match, *revokdv1.Who) {
+func (v *request) target(m revocation.Match) (*revokdv1.Match, *revokdv1.Who) {
 	s := v.subjectOf(m)
 	if w := s.who(); w != nil {
 		who, err := wire.Who(w)
@@ -99,7 +99,7 @@ func (s subject) name(id func(before, id string) string) string {
 }
 
 // grants returns the scopes that the person's credential is limited to.
-func (v *visit) grants() (all []subject) {
+func (v *request) grants() (all []subject) {
 	if v.credential != nil {
 		for _, g := range v.credential.Grants {
 			all = append(all, v.subjectOf(g))
@@ -109,7 +109,7 @@ func (v *visit) grants() (all []subject) {
 }
 
 // within narrows a subject to one scope of the credential. ok is false if the two contradict each other.
-func (v *visit) within(s subject, grant revocation.Match) (_ subject, ok bool) {
+func (v *request) within(s subject, grant revocation.Match) (_ subject, ok bool) {
 	rest := valuesOf(grant)
 	if iss, named := rest["iss"]; named {
 		if s.Issuer != nil {
@@ -140,7 +140,7 @@ func (v *visit) within(s subject, grant revocation.Match) (_ subject, ok bool) {
 
 // narrow restricts a typed id to the one scope of the person's credential that fits it. All pages then name the tenant,
 // so nobody assumes that an action reaches the user in other tenants. An id that no scope fits can only be looked up.
-func (v *visit) narrow(s subject) (subject, error) {
+func (v *request) narrow(s subject) (subject, error) {
 	if v.credential == nil || !v.caller.Writes {
 		return s, nil
 	}

@@ -82,7 +82,7 @@ func (u *undo) act() act {
 
 // button returns the form that undoes a rule. If the person may write but may not undo this rule, b is nil and instead
 // says who may.
-func (v *visit) button(s subject, u *undo) (b *button, instead string) {
+func (v *request) button(s subject, u *undo) (b *button, instead string) {
 	a := u.act()
 	switch {
 	case !v.caller.Writes:
@@ -98,13 +98,13 @@ func (v *visit) button(s subject, u *undo) (b *button, instead string) {
 
 // forAllIssuers reports whether a match applies to all issuers. Only an administrator can undo such a rule, because the
 // node adds an issuer to the requests of other writers.
-func (v *visit) forAllIssuers(m revocation.Match) bool {
+func (v *request) forAllIssuers(m revocation.Match) bool {
 	_, named := m.Get("iss")
 	return !named && !v.cfg.Checker.Policy().Together
 }
 
 // onlyBlock sets s.Undo to the subject's only block, for a form that does not say which block to lift.
-func (v *visit) onlyBlock(s *subject) error {
+func (v *request) onlyBlock(s *subject) error {
 	f, err := v.look(*s)
 	if err != nil {
 		return err
@@ -119,7 +119,7 @@ func (v *visit) onlyBlock(s *subject) error {
 
 // undoRequest builds the request that undoes a rule. It prefers claim values to record fingerprints: with the values,
 // the node also removes the auxiliary records for checks that have only some of the claims.
-func (v *visit) undoRequest(u *undo, p *plan) (*revokdv1.RehearseRequest, error) {
+func (v *request) undoRequest(u *undo, p *plan) (*revokdv1.RehearseRequest, error) {
 	var match *revokdv1.Match
 	var who *revokdv1.Who
 	records := u.Records
@@ -154,7 +154,7 @@ func (v *visit) undoRequest(u *undo, p *plan) (*revokdv1.RehearseRequest, error)
 
 // undone returns the page heading after a rule was undone. now is the result of looking the subject up after the write,
 // or nil if that lookup failed.
-func (v *visit) undone(u *undo, now *finding) string {
+func (v *request) undone(u *undo, now *finding) string {
 	stands := func(id string) bool {
 		f, err := revocation.ParseFingerprint(id)
 		return err == nil && v.cfg.Checker.Stands(f)

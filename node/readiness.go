@@ -88,8 +88,8 @@ func (m *membership) waitingFor() notready.Reason {
 		why = append(why, notready.Plain(
 			"no voters yet, and this node is not one of the first voters, so it only joins"))
 	case st.Config.IsZero() && m.cfg.BootstrapExpect > 0 && behind > 0:
-		why = append(why, notready.Plain(
-			fmt.Sprintf("no voters yet: this node must first have the records of the others: about %d are missing", behind)))
+		why = append(why, notready.Plain(fmt.Sprintf(
+			"no voters yet: this node must first have the records of the others: about %d are missing", behind)))
 	case st.Config.IsZero() && m.cfg.BootstrapExpect > 0 && len(connected) > 0:
 		why = append(why, notready.Plain("no voters yet: the others have not reported yet what they hold"))
 	case st.Config.IsZero() && len(connected) > 0:

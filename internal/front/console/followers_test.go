@@ -28,8 +28,11 @@ func TestFollowers(t *testing.T) {
 	}}}
 	status, text, _ := a.pages(t)(Path+"/followers", nil)
 	want := regexp.MustCompile(`(?s)n3 are missing: it cannot be reached.*n4 are missing: [^<]* counts them: 7.*` +
-		`shop</th><td>v2</td><td>60 s</td><td>n2</td><td>1 s<.*` +
-		`&lt;old&gt;</th><td>earlier</td><td>-</td><td>n1</td><td>1 s</td><td>10.0.0.9<.*app-0<.*There are 2 more`)
+		`shop</th><td data-label="Version">v2</td><td data-label="Staleness">60 s</td>` +
+		`<td data-label="Node">n2</td><td data-label="Connected">1 s<.*` +
+		`&lt;old&gt;</th><td data-label="Version">earlier</td><td data-label="Staleness">-</td>` +
+		`<td data-label="Node">n1</td><td data-label="Connected">1 s</td><td data-label="Address">10.0.0.9<.*` +
+		`app-0<.*There are 2 more`)
 	if status != http.StatusOK || !want.MatchString(text) {
 		t.Errorf("%d: %.3000s", status, text)
 	}

@@ -78,7 +78,8 @@ func TestConsoleCluster(t *testing.T) {
 			b.size(width, 800)
 			for _, page := range []string{"cluster", "blocks", "history"} {
 				b.open(n1 + "/console/" + page)
-				const hidden = `Math.max(...[...document.querySelectorAll(".wide")].map(e => e.scrollWidth - e.clientWidth))`
+				const hidden = `Math.max(...[...document.querySelectorAll(".wide")]
+					.map(e => e.scrollWidth - e.clientWidth))`
 				if got := value[int](b, hidden); got != 0 {
 					t.Errorf("%s at %d px: %d px of a table are hidden", page, width, got)
 				}

@@ -36,7 +36,7 @@ const startSecretAgent = `: >agent.log
 trap 'kill $(cat agent.pid)' EXIT
 until REVOKD_ADDR=$(grep -o -m1 'http://127[0-9.:]*' agent.log) && revokd health; do sleep 0.02; done`
 
-// script turns examples into one bash script. What is wrong goes to file descriptor 3.
+// script turns examples into one bash script. What is wrong goes to file descriptor 3, their output to stdout.
 //
 //	# -> text   must occur in what the block has written so far
 //	# exit N    is the exit code of the command before; without it, that must be 0
@@ -56,6 +56,7 @@ begin() { failed=0; out=$(mktemp); exec >"$out" 2>&1; }
 end() { # line
   exec >&4 2>&4
   if [ $failed -gt 0 ]; then echo "block at line $1: a command failed:" >&3; cat "$out" >&3; fi
+  cat "$out"
   rm "$out"
 }
 `)
@@ -114,15 +115,16 @@ func TestDocs(t *testing.T) {
 		}
 		t.Run(page, func(t *testing.T) {
 			t.Parallel()
-			for _, complaint := range runExamples(t, root, blocks) {
+			complaints, _ := runExamples(t, root, blocks)
+			for _, complaint := range complaints {
 				t.Errorf("%s: %s", page, complaint)
 			}
 		})
 	}
 }
 
-// runExamples returns what was not as the examples say.
-func runExamples(t *testing.T, root string, blocks []example) []string {
+// runExamples returns what was not as the examples say, and all that the commands and the dev agent have printed.
+func runExamples(t *testing.T, root string, blocks []example) (found []string, printed string) {
 	t.Helper()
 	program, err := exec.LookPath("revokd")
 	if err != nil {
@@ -183,14 +185,13 @@ func runExamples(t *testing.T, root string, blocks []example) []string {
 		t.Fatal(err)
 	}
 	writer.Close()
-	var found []string
 	for lines := bufio.NewScanner(complaints); lines.Scan(); {
 		found = append(found, lines.Text())
 	}
 	if err := shell.Wait(); err != nil {
 		found = append(found, fmt.Sprintf("bash: %v: %s", err, output.String()))
 	}
-	return found
+	return found, output.String() + agent.Stderr()
 }
 
 // TestScriptOfExamples: the runner finds what is wrong, and nothing in what is right.
@@ -211,7 +212,7 @@ func TestScriptOfExamples(t *testing.T) {
 		{[]string{"if false; then echo no; fi", "! false", "false || true"}, ""},
 	} {
 		shell := exec.Command("bash", "-s")
-		shell.Stdin = strings.NewReader("exec 3>&1\n" + script([]example{{line: 9, lines: tc.lines}}))
+		shell.Stdin = strings.NewReader("exec 3>&1 >/dev/null\n" + script([]example{{line: 9, lines: tc.lines}}))
 		out, err := shell.CombinedOutput()
 		if err != nil || (tc.want == "") != (len(out) == 0) || !strings.Contains(string(out), tc.want) {
 			t.Errorf("%q: %v, %s; want %q", tc.lines, err, out, tc.want)

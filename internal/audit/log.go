@@ -116,7 +116,7 @@ type Log struct {
 	// which guards its replacement.
 	chain    chain
 	file     *file
-	told     uint64 // number of lost lines that a "lost" line has already reported
+	reported uint64 // number of lost lines that a "lost" line has already reported
 	renew    bool   // an fsync has failed, so the log must start a new file
 	retry    bool   // after a failure: a second has passed, so writing may be tried again
 	torn     bool   // a warning about a torn line has been logged since the last complete one
@@ -326,7 +326,7 @@ func (l *Log) write(ctx context.Context) {
 func (l *Log) flush() {
 	l.mu.Lock()
 	g := l.queue
-	if len(g.ends) == 0 && l.Failed() == nil && l.told == l.lost.Load() {
+	if len(g.ends) == 0 && l.Failed() == nil && l.reported == l.lost.Load() {
 		l.mu.Unlock()
 		return
 	}
@@ -367,8 +367,8 @@ func (l *Log) append(g *group) error {
 	}
 	next, lost := l.chain, l.lost.Load()
 	b := slices.Grow(l.out[:0], len(g.contents)+len(g.ends)*(tailBytes+16))
-	if lost > l.told {
-		e := Event{Kind: "lost", Time: l.cfg.Clock.Now(), Count: lost - l.told}
+	if lost > l.reported {
+		e := Event{Kind: "lost", Time: l.cfg.Clock.Now(), Count: lost - l.reported}
 		b = next.sealed(b, e.appendContent(nil))
 	}
 	from := 0
@@ -386,7 +386,7 @@ func (l *Log) append(g *group) error {
 	}
 	l.file.size += int64(len(b))
 	l.lines.Add(next.n - l.chain.n)
-	l.chain, l.told = next, lost
+	l.chain, l.reported = next, lost
 	l.unsynced.Store(true)
 	l.head.Store(&Head{next.n, next.sum})
 	l.recovered()

@@ -147,78 +147,122 @@ func TestClusterByCommand(t *testing.T) {
 	o := newOperator(t)
 	o.three()
 
-	revoke := func(id string, args ...string) []string {
-		return append([]string{"revoke", "--issuer", "https://id.example", "--jti", id, "--ttl", "1h"}, args...)
+	again := []string{
+		"revoke", "--issuer", "https://id.example", "--jti", "b2", "--ack", "all", "--idempotency-key", "k1",
+		"--expires-at", fmt.Sprint((time.Now().Unix() + 3600) * 1000),
 	}
-	o.until("n1", 0, ` ack all confirmed n1, n2, n3$`, revoke("all", "--ack", "all")...)
+
+	// Each step starts from the cluster that the one before has left.
+	o.revokeOnAll()
+	o.checkOnAnotherNode()
+	o.readClusterMetrics()
+	o.rotate()
+	o.freezeOneVoter(again)
+	o.revokeFileWithoutOneVoter()
+	o.freezeMajority()
+	o.resumeVoters(again)
+	o.decommissionVoter()
+	o.acceptLossOfVoter()
+}
+
+func revokeArgs(jti string, flags ...string) []string {
+	return append([]string{"revoke", "--issuer", "https://id.example", "--jti", jti, "--ttl", "1h"}, flags...)
+}
+
+func checkArgs(jti string, flags ...string) []string {
+	now := time.Now().Unix()
+	claims := fmt.Sprintf(`{"iss":"https://id.example","jti":%q,"iat":%d,"exp":%d}`, jti, now, now+3600)
+	return append([]string{"check", "--claims", claims}, flags...)
+}
+
+// revokeOnAll writes to all three nodes, and finds that in members and status.
+func (o *operator) revokeOnAll() {
+	o.until("n1", 0, ` ack all confirmed n1, n2, n3$`, revokeArgs("all", "--ack", "all")...)
 	o.until("n1", 0, `^n2 .*[a-zµ]s +[0-9.]+(ms|µs|s)$`, "members")                   // its lag has been measured
 	o.until("n1", 0, `^n2 +alive +ready +yes +yes +\S+ +[0-9a-f]{16} +1 `, "members") // and so has what it holds been counted
 	o.says("n1", 0, `^voters +n1, n2, n3 \(list \d+, this node votes\)$`, "status")
 	o.says("n1", 0, `^connected +2 nodes, 0 client replicas$`, "status")
+}
 
-	now := time.Now().Unix()
-	claims := func(id string, args ...string) []string {
-		return append([]string{"check", "--claims", fmt.Sprintf(`{"iss":"https://id.example","jti":%q,"iat":%d,"exp":%d}`, id, now, now+3600)}, args...)
-	}
-	o.until("n3", 0, `^active  by a view [0-9.]+(ms|µs|s) old$`, claims("other", "--freshness", "all", "--max-staleness", "10s")...)
-	o.says("n3", 3, `^revoked  rule deny \{iss, jti\}`, claims("all")...)
+// checkOnAnotherNode finds the revocation of revokeOnAll, and no other.
+func (o *operator) checkOnAnotherNode() {
+	o.until("n3", 0, `^active  synced [0-9.]+(ms|µs|s) ago$`, checkArgs("other", "--freshness", "all", "--max-staleness", "10s")...)
+	o.says("n3", 3, `^revoked  rule deny \{iss, jti\}`, checkArgs("all")...)
+}
 
+// readClusterMetrics finds the members, the voters and the lag in the metrics.
+func (o *operator) readClusterMetrics() {
 	for _, want := range []string{
 		`revokd_gossip_members{status="alive"} 3`, `revokd_replication_sessions{kind="node"} 2`, "revokd_voters 3", "revokd_votes 1",
 		`revokd_peer_lag_seconds_bucket{peer="n2",le="30"} `, `revokd_peer_clock_offset_seconds{peer="n3"} `,
 	} {
 		if text := o.metrics("n1"); !strings.Contains(text, want) {
-			t.Errorf("no %s in\n%s", want, text)
+			o.Errorf("no %s in\n%s", want, text)
 		}
 	}
+}
 
-	o.rotate()
-
-	// Fewer than asked for: the command fails, and says who has confirmed.
+// freezeOneVoter leaves a quorum. A write that asks for all nodes fails, and says who has confirmed.
+func (o *operator) freezeOneVoter(again []string) {
 	harness.Freeze(o.T, o.nodes["n3"])
-	o.says("n1", 1, `^receipt: durability disk ack quorum confirmed n1, n2 unconfirmed n3$`, revoke("b", "--ack", "all", "--ack-timeout", "2s")...)
+	o.says("n1", 1, `^receipt: durability disk ack quorum confirmed n1, n2 unconfirmed n3$`, revokeArgs("b", "--ack", "all", "--ack-timeout", "2s")...)
 	o.says("n1", 1, `^{"error":{"code":"deadline_exceeded",.*"receipt":{"durability":"DURABILITY_DISK","ack":"ACK_LEVEL_QUORUM","confirmed":\["n1","n2"\],"unconfirmed":\["n3"\]`,
-		revoke("c", "--ack", "all", "--ack-timeout", "2s", "-o", "json")...)
-	again := []string{"revoke", "--issuer", "https://id.example", "--jti", "b2", "--expires-at", fmt.Sprint((now + 3600) * 1000), "--ack", "all", "--idempotency-key", "k1"}
+		revokeArgs("c", "--ack", "all", "--ack-timeout", "2s", "-o", "json")...)
 	o.says("n1", 1, `^To wait for the others again, repeat the command with --idempotency-key k1\.$`, append(again, "--ack-timeout", "300ms")...)
-	o.says("n1", 0, ` ack quorum confirmed n1, n2 unconfirmed n3$`, revoke("d")...)
-	if err := os.WriteFile(filepath.Join(o.dir, "ids"), []byte(`{"iss":"https://id.example","jti":"e","exp":`+fmt.Sprint(now+3600)+"}\n"), 0o600); err != nil {
-		t.Fatal(err)
+	o.says("n1", 0, ` ack quorum confirmed n1, n2 unconfirmed n3$`, revokeArgs("d")...)
+}
+
+// revokeFileWithoutOneVoter expects the same receipts for a file as for a single write.
+func (o *operator) revokeFileWithoutOneVoter() {
+	if err := os.WriteFile(filepath.Join(o.dir, "ids"), []byte(`{"iss":"https://id.example","jti":"e","exp":`+fmt.Sprint(time.Now().Unix()+3600)+"}\n"), 0o600); err != nil {
+		o.Fatal(err)
 	}
 	stdout, stderr, code := o.run("n1", "", "revoke", "--from-file", "ids", "--ack", "all", "--ack-timeout", "2s")
 	if code != 1 || stdout != "1 line: 1 revoked, 0 covered, 0 already expired, 0 refused\n" || !strings.Contains(stderr, "receipt: durability disk ack quorum confirmed n1, n2 unconfirmed n3\n") {
-		t.Errorf("exit code %d, %q %q", code, stdout, stderr)
+		o.Errorf("got exit code %d, stdout %q, stderr %q; want 1, the summary and a receipt without n3",
+			code, stdout, stderr)
 	}
 	o.says("n1", 0, "^durability disk ack quorum confirmed n1, n2 unconfirmed n3$", "revoke", "--from-file", "ids", "--ack", "quorum")
+}
 
-	// A minority: nothing is acknowledged at quorum, and checks turn unknown.
+// freezeMajority leaves no quorum: writes are not acknowledged, and checks turn unknown.
+func (o *operator) freezeMajority() {
 	harness.Freeze(o.T, o.nodes["n2"])
-	o.says("n1", 1, `^receipt: durability disk ack local confirmed n1 unconfirmed n2, n3$`, revoke("f", "--ack-timeout", "300ms")...)
-	o.until("n1", 4, `^unknown  cause stale  by a view [0-9.]+(ms|s) old$`, claims("other", "--max-staleness", "300ms")...)
-	o.says("n1", 0, `^active  by a view `, claims("other", "--freshness", "any")...)
-	o.signal(syscall.SIGCONT, "n2", "n3")
-	o.until("n1", 0, ` ack all confirmed n1, n2, n3$`, revoke("g", "--ack", "all")...)
-	o.says("n1", 0, `^revoked .* ack all confirmed n1, n2, n3$`, again...) // as the first call: not covered
+	o.says("n1", 1, `^receipt: durability disk ack local confirmed n1 unconfirmed n2, n3$`, revokeArgs("f", "--ack-timeout", "300ms")...)
+	o.until("n1", 4, `^unknown  cause stale  synced [0-9.]+(ms|s) ago$`, checkArgs("other", "--max-staleness", "300ms")...)
+	o.says("n1", 0, `^active  synced `, checkArgs("other", "--freshness", "any")...)
+}
 
-	// One leaves, for good.
+// resumeVoters ends the outage. The write that failed in freezeOneVoter can now be repeated.
+func (o *operator) resumeVoters(again []string) {
+	o.signal(syscall.SIGCONT, "n2", "n3")
+	o.until("n1", 0, ` ack all confirmed n1, n2, n3$`, revokeArgs("g", "--ack", "all")...)
+	o.says("n1", 0, `^revoked .* ack all confirmed n1, n2, n3$`, again...) // as the first call: not covered
+}
+
+// decommissionVoter lets n3 leave for good.
+func (o *operator) decommissionVoter() {
 	o.says("n3", 0, `^it is still a voter. If it does not come back, ask another node to remove it: revokd voters remove n3$`, "leave")
-	ctx, cancel := context.WithTimeout(t.Context(), harness.Patience)
+	ctx, cancel := context.WithTimeout(o.Context(), harness.Patience)
 	defer cancel()
 	if code, err := o.nodes["n3"].Wait(ctx); err != nil || code != 0 {
-		t.Errorf("n3 ended with %d, %v:\n%s", code, err, o.nodes["n3"].Stderr())
+		o.Errorf("n3 ended with %d, %v:\n%s", code, err, o.nodes["n3"].Stderr())
 	}
 	o.until("n1", 0, `^n3 +left +`, "members")
 	o.says("n1", 0, `: n1, n2; 2 of them are a quorum$`, "voters", "remove", "n3")
+}
 
-	// The last other one is lost: nobody is left to agree, and the operator says that he knows.
+// acceptLossOfVoter kills n2. No quorum is left to remove it, so the operator must accept the loss.
+func (o *operator) acceptLossOfVoter() {
 	o.nodes["n2"].Kill()
 	o.says("n1", 1, `^revokd: the voters were not changed in time; .*: it waits for `, "voters", "remove", "n2", "--timeout", "2s")
-	stdout, stderr, code = o.run("n1", "n2\n", "voters", "accept-loss", "n2")
+	stdout, stderr, code := o.run("n1", "n2\n", "voters", "accept-loss", "n2")
 	if code != 0 || !strings.Contains(stdout, ": n1; 1 of them are a quorum") || !strings.Contains(stderr, "What is lost: revocations that only n2 has stored") {
-		t.Errorf("exit code %d, %q %q", code, stdout, stderr)
+		o.Errorf("got exit code %d, stdout %q, stderr %q; want 0, n1 as the only voter and what is lost",
+			code, stdout, stderr)
 	}
 	o.audited("n1", `"method":"ChangeVoters",.*"change":"accept_loss","name":"n2","outcome":"done"`)
-	o.says("n1", 0, "^revoked ", revoke("h", "--ack", "quorum")...)
+	o.says("n1", 0, "^revoked ", revokeArgs("h", "--ack", "quorum")...)
 }
 
 // A machine is destroyed. Until the operator says that it is gone for good the keys are changed nowhere; then they are, and the others go on seeing each other.

@@ -20,7 +20,7 @@ func followersCommand(c *cmdutil.Env) *cobra.Command {
 		Long: `List the replicas that are connected to any node of the cluster: Go services, gateways and sidecars.
 
   VERSION     of revokd in the replica. An earlier release reports neither version nor staleness.
-  VIEW        its staleness: the time since it heard from a quorum. At its limit, checks answer unknown.
+  STALENESS   the time since it heard from a quorum. At its limit, checks answer unknown.
   NODE        the node that it replicates from.
   CONNECTED   the age of its session with that node.
   CREDENTIAL  the name of its certificate or bearer token.
@@ -30,11 +30,8 @@ The exit code is 1 if a node could not report its replicas.`,
   revokd followers --output json | jq -r '.followers[].version' | sort | uniq -c`,
 		Args: cmdutil.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			svc, err := c.ClusterService()
-			if err != nil {
-				return err
-			}
-			res, err := cmdutil.Call(cmd.Context(), c, svc.Nodes, &revokdv1.NodesRequest{Followers: true})
+			res, err := cmdutil.DialAndCall(cmd.Context(), c, c.ClusterService, cmdutil.ClusterAPI.Nodes,
+				&revokdv1.NodesRequest{Followers: true})
 			if err != nil {
 				return err
 			}
@@ -100,7 +97,7 @@ func listFollowers(res *revokdv1.NodesResponse) followerList {
 }
 
 func (l followerList) text(w io.Writer) {
-	rows := [][]string{{"NAME", "VERSION", "VIEW", "NODE", "CONNECTED", "ADDRESS", "CREDENTIAL"}}
+	rows := [][]string{{"NAME", "VERSION", "STALENESS", "NODE", "CONNECTED", "ADDRESS", "CREDENTIAL"}}
 	for _, f := range l.Followers {
 		rows = append(rows, []string{
 			f.Name, f.Version, cmdutil.PreciseText(f.view), f.Node, cmdutil.PreciseText(f.connected), f.Address, cmdutil.OrDash(f.Credential),

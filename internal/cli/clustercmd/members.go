@@ -30,10 +30,10 @@ func membersCommand(c *cmdutil.Env) *cobra.Command {
   CLOCK      how far the other node's clock is ahead.
   BEHIND     records of this node that the other one lacks.
   AHEAD      records of the other node that this one lacks.
-  VIEW       staleness: how old this node's information about the other one is.
+  STALENESS  how old this node's information about the other one is.
   COMPARED   the time since anti-entropy, which compares all records, last found no difference.
   LAG        replication lag, p50 and p99: the time until the other node acknowledges a revocation
-             made here. Without new revocations there is no LAG; look at RTT and VIEW.`,
+             made here. Without new revocations there is no LAG; look at RTT and STALENESS.`,
 		Example: `  revokd members
   revokd members forget n3             # it is permanently lost
   revokd members --output json | jq '.members[] | select(.status != "alive") | .name'`,
@@ -67,11 +67,8 @@ directory and the current gossip key.`,
 		Args:              cmdutil.Arguments(1, 1, "the name of one node, as revokd members lists it"),
 		ValidArgsFunction: completeMembers(c),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			svc, err := c.ClusterService()
-			if err != nil {
-				return err
-			}
-			res, err := cmdutil.Call(cmd.Context(), c, svc.Forget, &revokdv1.ForgetRequest{Name: args[0]})
+			res, err := cmdutil.DialAndCall(cmd.Context(), c, c.ClusterService, cmdutil.ClusterAPI.Forget,
+				&revokdv1.ForgetRequest{Name: args[0]})
 			if err != nil {
 				return err
 			}
@@ -86,20 +83,17 @@ directory and the current gossip key.`,
 }
 
 func fetchMembers(c *cmdutil.Env, cmd *cobra.Command) (*revokdv1.MembersResponse, error) {
-	svc, err := c.ClusterService()
-	if err != nil {
-		return nil, err
-	}
-	return cmdutil.Call(cmd.Context(), c, svc.Members, &revokdv1.MembersRequest{})
+	return cmdutil.DialAndCall(cmd.Context(), c, c.ClusterService, cmdutil.ClusterAPI.Members,
+		&revokdv1.MembersRequest{})
 }
 
 func membersText(w io.Writer, m *revokdv1.MembersResponse) {
-	rows := [][]string{{"NAME", "STATUS", "STATE", "VOTER", "CONNECTED", "VERSION", "EPOCH", "RECORDS", "RTT", "CLOCK", "BEHIND", "AHEAD", "VIEW", "COMPARED", "LAG P50", "LAG P99"}}
+	rows := [][]string{{"NAME", "STATUS", "STATE", "VOTER", "CONNECTED", "VERSION", "EPOCH", "RECORDS", "RTT", "CLOCK", "BEHIND", "AHEAD", "STALENESS", "COMPARED", "LAG P50", "LAG P99"}}
 	for _, p := range m.GetMembers() {
 		row := []string{p.GetName(), p.GetStatus(), p.GetState(), yesNo(p.GetVoter())}
 		connected := yesNo(p.GetConnected())
 		if p.GetSelf() {
-			connected = "asked here"
+			connected = "this node"
 		}
 		records := "-"
 		if p.Records != nil {
@@ -166,11 +160,8 @@ The nodes must have the same fingerprint key and a common gossip key. A new node
 		Args:              cmdutil.Arguments(1, 64, "the gossip addresses of other nodes"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			svc, err := c.ClusterService()
-			if err != nil {
-				return err
-			}
-			res, err := cmdutil.Call(cmd.Context(), c, svc.Join, &revokdv1.JoinRequest{Addresses: args})
+			res, err := cmdutil.DialAndCall(cmd.Context(), c, c.ClusterService, cmdutil.ClusterAPI.Join,
+				&revokdv1.JoinRequest{Addresses: args})
 			if err != nil {
 				return err
 			}
@@ -200,11 +191,8 @@ node, first remove it from the voters.`,
 			if err != nil {
 				return err
 			}
-			svc, err := c.ClusterService()
-			if err != nil {
-				return err
-			}
-			res, err := cmdutil.Call(cmd.Context(), c, svc.Leave, &revokdv1.LeaveRequest{})
+			res, err := cmdutil.DialAndCall(cmd.Context(), c, c.ClusterService, cmdutil.ClusterAPI.Leave,
+				&revokdv1.LeaveRequest{})
 			if err != nil {
 				return err
 			}

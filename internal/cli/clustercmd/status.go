@@ -3,6 +3,7 @@ package clustercmd
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -19,16 +20,20 @@ func statusCommand(c *cmdutil.Env) *cobra.Command {
 		Short: "Describe the node: readiness, clock, records, memory, journal, cluster",
 		Long: `Describe the node and its connection to the voters of its cluster. "revokd members" lists the other
 nodes. The exit code is 0 if the node has answered. To find out whether it is ready, use "revokd
-health".`,
+health".
+
+The first lines say whether the node works and what needs attention. Details follow.
+
+  synced        the staleness: how long ago the node last knew that it had the voters' revocations.
+  epoch         a number that changes with each start of the node.
+  expiry clock  the time by which records expire. It ignores jumps of the system clock.
+  claim sets    the combinations of claim names that revocations match on, such as iss and sub.`,
 		Example: `  revokd status
   revokd status --output json`,
 		Args: cmdutil.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			svc, err := c.RevocationService()
-			if err != nil {
-				return err
-			}
-			res, err := cmdutil.Call(cmd.Context(), c, svc.Status, &revokdv1.StatusRequest{})
+			res, err := cmdutil.DialAndCall(cmd.Context(), c, c.RevocationService, cmdutil.RevocationAPI.Status,
+				&revokdv1.StatusRequest{})
 			if err != nil {
 				return err
 			}
@@ -40,63 +45,76 @@ health".`,
 }
 
 func statusText(w io.Writer, s *revokdv1.StatusResponse) {
+	cluster, replication := replicationRows(s.GetReplication())
+	for _, row := range slices.Concat(summaryRows(s, cluster), [][]string{{"", ""}}, detailRows(s), replication) {
+		fmt.Fprintln(w, strings.TrimSpace(fmt.Sprintf("%-13s  %s", row[0], row[1])))
+	}
+}
+
+// summaryRows says whether the node works, how full it is, and what needs attention.
+func summaryRows(s *revokdv1.StatusResponse, cluster [][]string) [][]string {
 	ready := "yes"
 	if !s.GetReady() {
 		ready = "no: " + strings.Join(s.GetWaitingFor(), "; ")
 	}
-	limit := func(n int64) string {
-		if n == 0 {
-			return ""
-		}
-		return fmt.Sprintf(" of %d", n)
-	}
-	rows := [][]string{
+	rows := append([][]string{
 		{"node", s.GetNode()},
-		{"version", s.GetVersion()},
-		{"epoch", cmdutil.OrDash(s.GetEpoch())},
 		{"ready", ready},
-		{"uptime", cmdutil.AgeText(s.GetUptime().AsDuration())},
-		{"durability", cmdutil.EnumName(s.GetDurability().String(), "DURABILITY_")},
-		{"records", fmt.Sprintf("%d%s", s.GetRecords(), limit(s.GetRecordsLimit()))},
+		{"records", usageText(s.GetRecords(), s.GetRecordsLimit())},
 		{"memory", textfile.FormatSize(s.GetMemoryBytes())},
-	}
-	rows = append(rows, storeRows(s)...)
-	rows = append(rows, [][]string{
-		{"shapes", fmt.Sprintf("%d%s", s.GetLiveShapes(), limit(int64(s.GetLiveShapesLimit())))},
 		{"clock", s.GetClock()},
+	}, cluster...)
+	if n := s.GetBlocksEndingSoon(); n > 0 {
+		rows = append(rows, []string{"blocks", fmt.Sprintf("%d ending within 7 days", n)})
+	}
+	if n := s.GetJournal().GetCut(); n > 0 {
+		cut := cmdutil.Count(n, "torn or damaged byte") + " removed from its end at start-up"
+		rows = append(rows, []string{"journal cut", cut})
+	}
+	if failure := s.GetJournal().GetError(); failure != "" {
+		rows = append(rows, []string{"journal error", failure})
+	}
+	for _, n := range s.GetNotes() {
+		rows = append(rows, []string{"note", cmdutil.OneLine(n.GetMessage())})
+	}
+	return rows
+}
+
+// usageText formats a count and its limit, if there is one.
+func usageText(n, limit int64) string {
+	if limit == 0 {
+		return fmt.Sprint(n)
+	}
+	return fmt.Sprintf("%d of %d", n, limit)
+}
+
+func detailRows(s *revokdv1.StatusResponse) [][]string {
+	rows := slices.Concat([][]string{
+		{"version", s.GetVersion()},
+		{"uptime", cmdutil.AgeText(s.GetUptime().AsDuration())},
+		{"epoch", cmdutil.OrDash(s.GetEpoch())},
 		{"now", cmdutil.FormatTime(s.GetNow())},
-		{"guarded time", cmdutil.FormatTime(s.GetGuarded())},
+		{"expiry clock", cmdutil.FormatTime(s.GetGuarded())},
+		{"durability", cmdutil.EnumName(s.GetDurability().String(), "DURABILITY_")},
+	}, storeRows(s), [][]string{
+		{"claim sets", usageText(int64(s.GetLiveShapes()), int64(s.GetLiveShapesLimit()))},
 		{"key id", keyText(s)},
 		{"issuers", cmdutil.IssuersText(s.GetIssuers())},
-	}...)
+	})
 	for _, line := range s.GetSigningKeys() {
 		rows = append(rows, []string{"signing keys", cmdutil.OneLine(line)})
 	}
 	if end := s.GetCertificateEnds(); end != nil {
 		rows = append(rows, []string{"certificate", cmdutil.ValidUntil(end.AsTime(), s.GetNow().AsTime())})
 	}
-	if n := s.GetBlocksEndingSoon(); n > 0 {
-		rows = append(rows, []string{"blocks", fmt.Sprintf("%d ending within 7 days", n)})
-	}
 	if s.GetDev() {
 		rows = append(rows, []string{"dev", "yes: tokens can be minted here"})
 	}
 	if j := s.GetJournal(); j != nil {
-		rows = append(rows, []string{"journal", fmt.Sprintf("%s, %s in %s", textfile.FormatSize(j.GetBytes()), cmdutil.Count(j.GetFiles(), "file"), j.GetDir())})
-		if j.GetCut() > 0 {
-			rows = append(rows, []string{"journal cut", "the start of the node has removed " + cmdutil.Count(j.GetCut(), "torn or damaged byte") + " at its end"})
-		}
-		if j.GetError() != "" {
-			rows = append(rows, []string{"journal error", j.GetError()})
-		}
+		rows = append(rows, []string{"journal", fmt.Sprintf("%s, %s in %s",
+			textfile.FormatSize(j.GetBytes()), cmdutil.Count(j.GetFiles(), "file"), j.GetDir())})
 	}
-	if r := s.GetReplication(); r.GetVotersNumber() > 0 || r.GetPeers() > 0 || r.GetClients() > 0 {
-		rows = append(rows, replicationRows(r)...)
-	}
-	for _, n := range s.GetNotes() {
-		rows = append(rows, []string{"note", cmdutil.OneLine(n.GetMessage())})
-	}
-	cmdutil.Table(w, rows)
+	return rows
 }
 
 // storeRows describes the Bloom filter and eviction. A node of an earlier release reports neither.
@@ -120,7 +138,11 @@ func storeRows(s *revokdv1.StatusResponse) [][]string {
 	}
 }
 
-func replicationRows(r *revokdv1.ReplicationStatus) [][]string {
+// replicationRows describes the node's place in its cluster, if it has one.
+func replicationRows(r *revokdv1.ReplicationStatus) (summary, details [][]string) {
+	if r.GetVotersNumber() == 0 && r.GetPeers() == 0 && r.GetClients() == 0 {
+		return nil, nil
+	}
 	voters := "none yet"
 	if r.GetVotersNumber() > 0 {
 		role := "this node is not one of them"
@@ -129,23 +151,30 @@ func replicationRows(r *revokdv1.ReplicationStatus) [][]string {
 		}
 		voters = fmt.Sprintf("%s (list %d, %s)", strings.Join(r.GetVoters(), ", "), r.GetVotersNumber(), role)
 	}
-	age := func(d *durationpb.Duration) string {
-		if d == nil {
-			return "none"
+	synced := func(with string, age *durationpb.Duration) string {
+		if age == nil {
+			return "not with " + with
 		}
-		return cmdutil.PreciseText(d) + " old"
+		return "with " + with + " " + cmdutil.PreciseText(age) + " ago"
 	}
-	rows := [][]string{
-		{"voters", voters},
-		{"connected", cmdutil.Count(r.GetPeers(), "node") + ", " + cmdutil.Count(r.GetClients(), "client replica")},
-		{"view", fmt.Sprintf("of a majority of the voters %s, of all %s", age(r.GetQuorumAge()), age(r.GetAllAge()))},
-		{"behind", "in " + cmdutil.Count(r.GetBehind(), "origin") + " of records"},
-		{"from peers", fmt.Sprintf("%s refused, %d repaired by comparisons", cmdutil.Count(r.GetRefused(), "record"), r.GetRepaired())},
+	behind := "no"
+	if r.GetBehind() > 0 {
+		behind = "yes: other nodes have records that this one lacks"
+	}
+	details = [][]string{
+		{"behind", behind},
+		{"from peers", fmt.Sprintf("%s refused, %d repaired by anti-entropy",
+			cmdutil.Count(r.GetRefused(), "record"), r.GetRepaired())},
 	}
 	if r.Gossiped != nil {
-		rows = append(rows, []string{"gossip", "delivered " + cmdutil.Count(r.GetGossiped(), "record") + " first"})
+		first := cmdutil.Count(r.GetGossiped(), "record") + " arrived sooner by gossip than over TCP"
+		details = append(details, []string{"gossip", first})
 	}
-	return rows
+	return [][]string{
+		{"voters", voters},
+		{"connected", cmdutil.Count(r.GetPeers(), "node") + ", " + cmdutil.Count(r.GetClients(), "client replica")},
+		{"synced", synced("a quorum", r.GetQuorumAge()) + ", " + synced("all voters", r.GetAllAge())},
+	}, details
 }
 
 // keyText formats the id of the cluster's first fingerprint key and, after a key rotation, the ids of the current keys.

@@ -59,14 +59,14 @@ func votersText(w io.Writer, m *revokdv1.MembersResponse) {
 		return
 	}
 	fmt.Fprintln(w)
-	rows := [][]string{{"VOTER", "STATUS", "STATE", "VIEW"}}
+	rows := [][]string{{"VOTER", "STATUS", "STATE", "STALENESS"}}
 	for _, name := range v.GetNames() {
 		row := []string{name, "-", "-", "-"}
 		if i := slices.IndexFunc(m.GetMembers(), func(p *revokdv1.Member) bool { return p.GetName() == name }); i >= 0 {
 			p := m.GetMembers()[i]
 			row = []string{name, p.GetStatus(), p.GetState(), cmdutil.PreciseText(p.GetViewAge())}
 			if p.GetSelf() {
-				row[3] = "asked here"
+				row[3] = "this node"
 			}
 		}
 		rows = append(rows, row)
@@ -162,13 +162,9 @@ func voterChange(c *cmdutil.Env, cmd *cobra.Command, request func(name string) *
 	cmd.Args = cmdutil.Arguments(1, 1, "the name of one node, as revokd members lists it")
 	cmd.ValidArgsFunction = completeMembers(c)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		svc, err := c.ClusterService()
-		if err != nil {
-			return err
-		}
 		req := request(args[0])
 		req.Timeout = durationpb.New(nodeTimeout(c.Timeout))
-		res, err := cmdutil.Call(cmd.Context(), c, svc.ChangeVoters, req)
+		res, err := cmdutil.DialAndCall(cmd.Context(), c, c.ClusterService, cmdutil.ClusterAPI.ChangeVoters, req)
 		if err != nil {
 			return err
 		}

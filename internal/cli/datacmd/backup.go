@@ -91,7 +91,7 @@ argument is a directory, the name of the file contains the time.
 					where = fmt.Sprintf(", %s on the node, in another place", cmdutil.OneLine(keyFile))
 				}
 				fmt.Fprintf(w, "backed up  %s, %s, %s to %s\nkey id %s: keep that key%s: without it the backup is useless\n",
-					cmdutil.Count(info.Records, "record"), cmdutil.Count(info.Shapes, "shape"),
+					cmdutil.Count(info.Records, "record"), cmdutil.Count(info.Shapes, "claim set"),
 					textfile.FormatSize(info.Bytes), file, info.KeyID, where)
 			})
 		},
@@ -181,13 +181,13 @@ func (r *idleTimeoutReader) Read(b []byte) (int, error) {
 
 // refusedBackup converts a response other than 200 to an error, with the node's message if there is one.
 func refusedBackup(base string, res *http.Response) error {
-	var told struct {
+	var refusal struct {
 		Code    string `json:"code"`
 		Message string `json:"message"`
 	}
 	b, err := io.ReadAll(io.LimitReader(res.Body, 64<<10))
-	if err == nil && json.Unmarshal(b, &told) == nil && told.Message != "" {
-		return fmt.Errorf("%s: %s", base, cmdutil.OneLine(told.Message))
+	if err == nil && json.Unmarshal(b, &refusal) == nil && refusal.Message != "" {
+		return fmt.Errorf("%s: %s", base, cmdutil.OneLine(refusal.Message))
 	}
 	if res.StatusCode == http.StatusForbidden || res.StatusCode == http.StatusUnauthorized {
 		return fmt.Errorf("%s: %s", base, cmdutil.OneLine(strings.TrimSpace(string(b))))
@@ -259,7 +259,8 @@ node has caught up.`,
 			return err
 		}
 		return c.PrintValue(backupResult{file, dir, info.Records, info.Shapes, info.Bytes, info.KeyID.String(), ""}, func(w io.Writer) {
-			fmt.Fprintf(w, "restored  %s, %s from %s to %s\n", cmdutil.Count(info.Records, "record"), cmdutil.Count(info.Shapes, "shape"), file, dir)
+			fmt.Fprintf(w, "restored  %s, %s from %s to %s\n",
+				cmdutil.Count(info.Records, "record"), cmdutil.Count(info.Shapes, "claim set"), file, dir)
 			if keyFile != "" {
 				fmt.Fprintf(w, "the node needs the same key: start it with --key-file %s\n", keyFile)
 			}

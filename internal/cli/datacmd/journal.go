@@ -221,7 +221,7 @@ func statText(w io.Writer, r *node.JournalReport) {
 		{"live", fmt.Sprint(r.Live)},
 		{"expired", fmt.Sprint(r.Expired)},
 		{"bytes", fmt.Sprintf("%d in %s", r.Bytes, cmdutil.Count(r.Files, "file"))},
-		{"shapes", fmt.Sprint(r.Shapes)},
+		{"claim sets", fmt.Sprint(r.Shapes)},
 		{"oldest", instant(r.Oldest)},
 		{"newest", instant(r.Newest)},
 		{"first expires", instant(r.Earliest)},

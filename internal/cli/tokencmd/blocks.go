@@ -165,7 +165,7 @@ Only an administrator withdraws, or lifts an entry without a name. A withdrawal 
 			case err != nil:
 				return err
 			case write.dryRun:
-				return rehearse(ctx, c, svc, req)
+				return dryRun(ctx, c, svc, req)
 			case req.GetUnblock() != nil:
 				if err := sendWrite(ctx, c, svc.Unblock, req.GetUnblock(), req.GetUnblock().GetOptions()); err != nil {
 					return err

@@ -41,11 +41,7 @@ answer.`,
 			if grace.Given {
 				req.Grace = durationpb.New(grace.Value)
 			}
-			svc, err := c.RevocationService()
-			if err != nil {
-				return err
-			}
-			res, err := cmdutil.Call(cmd.Context(), c, svc.Rotate, req)
+			res, err := cmdutil.DialAndCall(cmd.Context(), c, c.RevocationService, cmdutil.RevocationAPI.Rotate, req)
 			if err != nil {
 				return err
 			}

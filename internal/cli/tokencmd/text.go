@@ -67,9 +67,9 @@ func verdictLine(v *revokdv1.CheckResponse) string {
 	}
 	switch age := v.GetAge().AsDuration(); {
 	case age == math.MaxInt64:
-		s += "  by a view without a majority of the voters"
+		s += "  not synced with a quorum"
 	case age > 0: // the staleness is zero on a node that is a quorum by itself
-		s += "  by a view " + cmdutil.PreciseText(v.GetAge()) + " old"
+		s += "  synced " + cmdutil.PreciseText(v.GetAge()) + " ago"
 	}
 	return s
 }
@@ -127,8 +127,8 @@ func noteLabel(n *revokdv1.Note) string {
 	return "note:"
 }
 
-// rehearsalText prints the result of --dry-run.
-func rehearsalText(w io.Writer, m *revokdv1.RehearseResponse) {
+// dryRunText prints the result of --dry-run.
+func dryRunText(w io.Writer, m *revokdv1.RehearseResponse) {
 	fmt.Fprint(w, "nothing was written. The result would be\n  ")
 	writeText(w, m.GetResult())
 	if m.GetResult().GetRule() != nil {

@@ -65,8 +65,8 @@ The command is for administrators, and every node must run a release that has it
 				return err
 			}
 			if write.dryRun {
-				rehearsed := &revokdv1.RehearseRequest_Withdraw{Withdraw: req}
-				return rehearse(cmd.Context(), c, svc, &revokdv1.RehearseRequest{Request: rehearsed})
+				withdrawal := &revokdv1.RehearseRequest_Withdraw{Withdraw: req}
+				return dryRun(cmd.Context(), c, svc, &revokdv1.RehearseRequest{Request: withdrawal})
 			}
 			return sendWrite(cmd.Context(), c, svc.Withdraw, req, req.Options)
 		},

@@ -121,14 +121,14 @@ func (f *expiryFlags) proto(cmd *cobra.Command) (*timestamppb.Timestamp, error) 
 	return timestamppb.New(time.Now().Add(f.ttl.Value)), nil
 }
 
-// rehearse implements --dry-run: it asks the node what a write would do, and prints the result.
-func rehearse(ctx context.Context, c *cmdutil.Env, svc revokdv1connect.RevocationServiceClient, req *revokdv1.RehearseRequest) error {
+// dryRun implements --dry-run: it asks the node what a write would do, and prints the result.
+func dryRun(ctx context.Context, c *cmdutil.Env, svc revokdv1connect.RevocationServiceClient, req *revokdv1.RehearseRequest) error {
 	res, err := cmdutil.Call(ctx, c, svc.Rehearse, req)
 	if err != nil {
 		return err
 	}
 	printNotes(c, res.GetResult())
-	return c.Print(res, func(w io.Writer) { rehearsalText(w, res) })
+	return c.Print(res, func(w io.Writer) { dryRunText(w, res) })
 }
 
 // sendWrite sends a write and prints the result. If the node demands a confirmation, it asks the user and sends the

@@ -104,7 +104,7 @@ func TestConsoleCluster(t *testing.T) {
 			t.Error("the names of the nodes move out of sight")
 		}
 		t.Logf("the page named the killed node after %s", time.Since(began).Round(100*time.Millisecond))
-		value[bool](b, table+`.scrollLeft = 0, true`)
+		b.size(1040, 800)
 		b.shot("killed")
 		b.open(n1 + "/console/live?node=n3")
 		b.says("Node n3 has been unreachable since", "Choose another node above")

@@ -145,7 +145,7 @@ func (s *site) cutFromAll(victims []*harness.Member) bool {
 		a.unknown.Store(0)
 	}
 	minority, majority := s.sides(victims)
-	dropped := s.cutOff(apart(append(minority, s.remote), append(majority, s.near)), s.outlast)
+	dropped := s.cutOff(apart(append(minority, s.remote), append(majority, s.near)), s.outlast+s.outageWait)
 	return dropped && slices.ContainsFunc(s.apps, func(a *caller) bool { return a.remote && a.unknown.Load() > 0 })
 }
 

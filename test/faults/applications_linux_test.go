@@ -99,6 +99,8 @@ type site struct {
 	rekeyed      bool
 	// outlast is the length of a fault that ends no connection. A follower that stays with its node is stale by then.
 	outlast time.Duration
+	// outageWait is how long a check waits for a restart, before it answers Unknown.
+	outageWait time.Duration
 }
 
 // formSite starts the nodes of a network, with this MaxStaleness. The site has no applications yet.

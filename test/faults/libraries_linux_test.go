@@ -118,6 +118,7 @@ func newLibrarySiteOf(t *testing.T, commands []string, nodes int, seed uint64, s
 		program = harness.Program(t, "")
 	}
 	s.site = formSite(newNetworkOf(t, nodes, program, false), seed, staleness)
+	s.outageWait = 5 * time.Second
 	s.whole()
 	return s
 }

@@ -91,11 +91,15 @@ func fingerprintCall(c *cmdutil.Env, cmd *cobra.Command, request func(id string)
 		cmd.Flags().DurationVar(&limit, "wait", 10*time.Second, "how long to wait until all voters have the change, at most 1m")
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		svc, err := c.ClusterService()
+		if err != nil {
+			return err
+		}
 		req := request(strings.Join(args, ""))
 		if limit != 0 {
 			req.Timeout = durationpb.New(limit)
 		}
-		res, err := cmdutil.DialAndCall(cmd.Context(), c, c.ClusterService, cmdutil.ClusterAPI.FingerprintKeys, req)
+		res, err := cmdutil.Call(cmd.Context(), c, svc.FingerprintKeys, req)
 		if err != nil {
 			return err
 		}

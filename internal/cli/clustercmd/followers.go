@@ -30,8 +30,11 @@ The exit code is 1 if a node could not report its replicas.`,
   revokd followers --output json | jq -r '.followers[].version' | sort | uniq -c`,
 		Args: cmdutil.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			res, err := cmdutil.DialAndCall(cmd.Context(), c, c.ClusterService, cmdutil.ClusterAPI.Nodes,
-				&revokdv1.NodesRequest{Followers: true})
+			svc, err := c.ClusterService()
+			if err != nil {
+				return err
+			}
+			res, err := cmdutil.Call(cmd.Context(), c, svc.Nodes, &revokdv1.NodesRequest{Followers: true})
 			if err != nil {
 				return err
 			}

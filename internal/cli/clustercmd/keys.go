@@ -190,7 +190,11 @@ func keysCall(c *cmdutil.Env, cmd *cobra.Command, change string, request func(id
 }
 
 func gossipKeys(c *cmdutil.Env, cmd *cobra.Command, req *revokdv1.GossipKeysRequest) (*revokdv1.GossipKeysResponse, error) {
-	res, err := cmdutil.DialAndCall(cmd.Context(), c, c.ClusterService, cmdutil.ClusterAPI.GossipKeys, req)
+	svc, err := c.ClusterService()
+	if err != nil {
+		return nil, err
+	}
+	res, err := cmdutil.Call(cmd.Context(), c, svc.GossipKeys, req)
 	if err != nil {
 		return nil, err
 	}

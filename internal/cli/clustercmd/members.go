@@ -67,8 +67,11 @@ directory and the current gossip key.`,
 		Args:              cmdutil.Arguments(1, 1, "the name of one node, as revokd members lists it"),
 		ValidArgsFunction: completeMembers(c),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			res, err := cmdutil.DialAndCall(cmd.Context(), c, c.ClusterService, cmdutil.ClusterAPI.Forget,
-				&revokdv1.ForgetRequest{Name: args[0]})
+			svc, err := c.ClusterService()
+			if err != nil {
+				return err
+			}
+			res, err := cmdutil.Call(cmd.Context(), c, svc.Forget, &revokdv1.ForgetRequest{Name: args[0]})
 			if err != nil {
 				return err
 			}
@@ -83,8 +86,11 @@ directory and the current gossip key.`,
 }
 
 func fetchMembers(c *cmdutil.Env, cmd *cobra.Command) (*revokdv1.MembersResponse, error) {
-	return cmdutil.DialAndCall(cmd.Context(), c, c.ClusterService, cmdutil.ClusterAPI.Members,
-		&revokdv1.MembersRequest{})
+	svc, err := c.ClusterService()
+	if err != nil {
+		return nil, err
+	}
+	return cmdutil.Call(cmd.Context(), c, svc.Members, &revokdv1.MembersRequest{})
 }
 
 func membersText(w io.Writer, m *revokdv1.MembersResponse) {
@@ -160,8 +166,11 @@ The nodes must have the same fingerprint key and a common gossip key. A new node
 		Args:              cmdutil.Arguments(1, 64, "the gossip addresses of other nodes"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			res, err := cmdutil.DialAndCall(cmd.Context(), c, c.ClusterService, cmdutil.ClusterAPI.Join,
-				&revokdv1.JoinRequest{Addresses: args})
+			svc, err := c.ClusterService()
+			if err != nil {
+				return err
+			}
+			res, err := cmdutil.Call(cmd.Context(), c, svc.Join, &revokdv1.JoinRequest{Addresses: args})
 			if err != nil {
 				return err
 			}
@@ -191,8 +200,11 @@ node, first remove it from the voters.`,
 			if err != nil {
 				return err
 			}
-			res, err := cmdutil.DialAndCall(cmd.Context(), c, c.ClusterService, cmdutil.ClusterAPI.Leave,
-				&revokdv1.LeaveRequest{})
+			svc, err := c.ClusterService()
+			if err != nil {
+				return err
+			}
+			res, err := cmdutil.Call(cmd.Context(), c, svc.Leave, &revokdv1.LeaveRequest{})
 			if err != nil {
 				return err
 			}

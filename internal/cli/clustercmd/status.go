@@ -32,8 +32,11 @@ The first lines say whether the node works and what needs attention. Details fol
   revokd status --output json`,
 		Args: cmdutil.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			res, err := cmdutil.DialAndCall(cmd.Context(), c, c.RevocationService, cmdutil.RevocationAPI.Status,
-				&revokdv1.StatusRequest{})
+			svc, err := c.RevocationService()
+			if err != nil {
+				return err
+			}
+			res, err := cmdutil.Call(cmd.Context(), c, svc.Status, &revokdv1.StatusRequest{})
 			if err != nil {
 				return err
 			}

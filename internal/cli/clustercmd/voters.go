@@ -164,7 +164,11 @@ func voterChange(c *cmdutil.Env, cmd *cobra.Command, request func(name string) *
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		req := request(args[0])
 		req.Timeout = durationpb.New(nodeTimeout(c.Timeout))
-		res, err := cmdutil.DialAndCall(cmd.Context(), c, c.ClusterService, cmdutil.ClusterAPI.ChangeVoters, req)
+		svc, err := c.ClusterService()
+		if err != nil {
+			return err
+		}
+		res, err := cmdutil.Call(cmd.Context(), c, svc.ChangeVoters, req)
 		if err != nil {
 			return err
 		}

@@ -173,28 +173,6 @@ func Call[Req, Res any](ctx context.Context, c *Env, m Method[Req, Res], req *Re
 	}
 }
 
-// The services of a node, whose methods [DialAndCall] takes.
-type (
-	RevocationAPI = revokdv1connect.RevocationServiceClient
-	ClusterAPI    = revokdv1connect.ClusterServiceClient
-)
-
-// DialAndCall is [Call] for a command that needs its connection only once:
-//
-//	DialAndCall(ctx, c, c.ClusterService, ClusterAPI.Join, req)
-func DialAndCall[API, Req, Res any](
-	ctx context.Context, c *Env, dial func() (API, error),
-	method func(API, context.Context, *connect.Request[Req]) (*connect.Response[Res], error), req *Req,
-) (*Res, error) {
-	api, err := dial()
-	if err != nil {
-		return nil, err
-	}
-	return Call(ctx, c, func(ctx context.Context, r *connect.Request[Req]) (*connect.Response[Res], error) {
-		return method(api, ctx, r)
-	}, req)
-}
-
 // notDialed reports whether a call has failed before there was a connection.
 func notDialed(err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)

@@ -76,7 +76,11 @@ revocation that it knows. With --freshness any, staleness is ignored.`,
 			if err != nil {
 				return err
 			}
-			res, err := cmdutil.DialAndCall(cmd.Context(), c, c.RevocationService, cmdutil.RevocationAPI.Check, req)
+			svc, err := c.RevocationService()
+			if err != nil {
+				return err
+			}
+			res, err := cmdutil.Call(cmd.Context(), c, svc.Check, req)
 			if err != nil {
 				return err
 			}
@@ -106,7 +110,11 @@ that has live records, the claims that it compares, and the result for this toke
 			if err != nil {
 				return err
 			}
-			res, err := cmdutil.DialAndCall(cmd.Context(), c, c.RevocationService, cmdutil.RevocationAPI.Explain, req)
+			svc, err := c.RevocationService()
+			if err != nil {
+				return err
+			}
+			res, err := cmdutil.Call(cmd.Context(), c, svc.Explain, req)
 			if err != nil {
 				return err
 			}

@@ -41,7 +41,11 @@ answer.`,
 			if grace.Given {
 				req.Grace = durationpb.New(grace.Value)
 			}
-			res, err := cmdutil.DialAndCall(cmd.Context(), c, c.RevocationService, cmdutil.RevocationAPI.Rotate, req)
+			svc, err := c.RevocationService()
+			if err != nil {
+				return err
+			}
+			res, err := cmdutil.Call(cmd.Context(), c, svc.Rotate, req)
 			if err != nil {
 				return err
 			}

@@ -72,7 +72,8 @@ func parseObject(line []byte) (*object, error) {
 	if s[0] != '{' {
 		return nil, malformed("line", "JSON", "one JSON object")
 	}
-	// The text is valid JSON, so the members are found by counting brackets outside strings.
+	// The text is valid JSON, so the members are found by counting brackets outside strings. With json.Decoder
+	// the whole command takes almost twice the CPU time.
 	o := &object{members: make([]member, 0, 4)}
 	for s = skipSpace(s[1:]); s[0] != '}'; s = skipSpace(s) {
 		if s[0] == ',' {

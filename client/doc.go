@@ -15,7 +15,8 @@
 //	suspend a user, and lift that             Client.BlockWho, Client.UnblockWho
 //	revoke a long list                        Client.RevokeAll
 //
-// The other ways to check and to revoke are rarely needed. Each says when to prefer it.
+// In a protected handler, revokdauth.Claims returns the claims that the checks take. The other ways to check and to
+// revoke are rarely needed. Each says when to prefer it.
 //
 // # Protect
 //

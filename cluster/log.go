@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"net"
 	"strings"
 	"sync"
 	"time"
@@ -40,6 +41,8 @@ func (l *logLimiter) Write(p []byte) (int, error) {
 	switch {
 	case strings.HasPrefix(text, "Binding to public address without encryption"):
 		return len(p), nil // a false alarm: our transport encrypts, unknown to memberlist
+	case strings.HasPrefix(text, "Refuting an alive message"), strings.HasSuffix(text, net.ErrClosed.Error()):
+		severity = hclog.Debug // expected when the node has restarted at the same address, or is stopping
 	case severity == hclog.Debug:
 		severity = hclog.Trace
 	case severity == hclog.Error:

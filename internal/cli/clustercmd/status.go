@@ -173,11 +173,27 @@ func replicationRows(r *revokdv1.ReplicationStatus) (summary, details [][]string
 		first := cmdutil.Count(r.GetGossiped(), "record") + " arrived sooner by gossip than over TCP"
 		details = append(details, []string{"gossip", first})
 	}
-	return [][]string{
+	return append([][]string{
 		{"voters", voters},
 		{"connected", cmdutil.Count(r.GetPeers(), "node") + ", " + cmdutil.Count(r.GetClients(), "client replica")},
 		{"synced", synced("a quorum", r.GetQuorumAge()) + ", " + synced("all voters", r.GetAllAge())},
-	}, details
+	}, unreachableRows(r)...), details
+}
+
+// unreachableRows warns of voters without a session. It knows only a lower bound, because some peers may not vote.
+func unreachableRows(r *revokdv1.ReplicationStatus) [][]string {
+	missing := len(r.GetVoters()) - int(r.GetPeers())
+	if r.GetVotes() {
+		missing--
+	}
+	if missing <= 0 {
+		return nil
+	}
+	text := "at least " + cmdutil.Count(missing, "voter") + " (see revokd members)"
+	if 2*missing >= len(r.GetVoters()) {
+		text += ": no quorum, so logouts fail"
+	}
+	return [][]string{{"unreachable", text}}
 }
 
 // keyText formats the id of the cluster's first fingerprint key and, after a key rotation, the ids of the current keys.

@@ -32,7 +32,7 @@ type row struct {
 var (
 	rowLine   = regexp.MustCompile("(?m)^\\| `([a-z_]+)` \\| ([^|]+) \\| ([^|]+) \\|$")
 	tokenLine = regexp.MustCompile(`^([A-Z]) = (mint|sign) (.*)$`)
-	testLine  = regexp.MustCompile(`^([a-z/0-9]+) (Test\w+) ?(.*)$`)
+	testLine  = regexp.MustCompile(`^([a-z/0-9]+) (Test\w+|[a-z]+[A-Z]\w+) ?(.*)$`)
 	callLine  = regexp.MustCompile(`^(first )?([a-z]+ )?([\w/]+) (\{.*\})$`)
 	secondsIn = regexp.MustCompile(`\$([+-]\d+[hms])`)
 )
@@ -221,6 +221,7 @@ func (p *producer) play(line string) {
 // sourceOf returns the text of a test.
 func sourceOf(t *testing.T, dir, name string) string {
 	t.Helper()
+	declaration := regexp.MustCompile(`(?s)\nfunc (?:\([^)]*\) )?` + name + `\((.*?)\n}\n`) // a test, or a step of one
 	files, err := filepath.Glob(filepath.Join("../../..", dir, "*_test.go"))
 	if err != nil {
 		t.Fatal(err)
@@ -230,9 +231,8 @@ func sourceOf(t *testing.T, dir, name string) string {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, test, ok := strings.Cut(string(text), "\nfunc "+name+"("); ok {
-			test, _, _ = strings.Cut(test, "\n}\n")
-			return test
+		if m := declaration.FindSubmatch(text); m != nil {
+			return string(m[1])
 		}
 	}
 	t.Errorf("%s has no %s", dir, name)

@@ -298,8 +298,9 @@ func TestCloseLeavesNoConnection(t *testing.T) {
 
 // A client keeps connections only to its node, also after it has moved to another one. Until it makes a call, that is
 // the one of its stream.
+//
+// It is not parallel: tests that keep the scheduler busy delay the client, which then rightly dials again.
 func TestConnections(t *testing.T) {
-	t.Parallel()
 	addrs := []string{newServer(t, "127.0.0.1:0").addr, newServer(t, "127.0.0.1:0").addr}
 	for mode, each := range map[Mode]struct{ dialed, kept int64 }{Full: {2, 1}, Filter: {1, 1}} {
 		// net/http pools a new HTTP/2 connection only after handing it to the first call. Without latency that call

@@ -28,8 +28,8 @@ type Origin struct {
 // doubtful reports whether records that this node has written may be missing here.
 func (o *Origin) doubtful() bool { return o.Partial || o.Fenced }
 
-// told is the state of an origin as last sent to a peer.
-type told struct {
+// definition is the state of an origin as last sent to a peer.
+type definition struct {
 	id      OriginID
 	sealed  uint64
 	expires uint32
@@ -58,7 +58,7 @@ type origin struct {
 	awaited   awaited
 }
 
-func (o *origin) told() told { return told{o.ID, o.Sealed, o.expires()} }
+func (o *origin) definition() definition { return definition{o.ID, o.Sealed, o.expires()} }
 
 // expires returns the origin's expiry as sent to peers, in Unix seconds, or 0 while records are missing. It is never
 // earlier than the deadline of a record held here, because peers ignore the records of an expired origin.
@@ -347,7 +347,8 @@ func (r *Replica) drop(o *origin) {
 		numbers = append(numbers, r.served.cut)
 	}
 	for _, p := range r.order {
-		numbers = append(numbers, p.applied, p.durable, p.cursor, p.told, p.below, p.catchUpTo, p.awaits, p.awaited)
+		numbers = append(numbers,
+			p.applied, p.durable, p.cursor, p.sentOldest, p.below, p.catchUpTo, p.awaits, p.awaited)
 		for i := range p.probes {
 			numbers = append(numbers, p.probes[i].need)
 		}
@@ -363,7 +364,7 @@ func (r *Replica) drop(o *origin) {
 			p.asked[o.Index] = false
 		}
 		if int(o.Index) < len(p.defined) {
-			p.defined[o.Index] = told{}
+			p.defined[o.Index] = definition{}
 		}
 		p.todo = slices.DeleteFunc(p.todo, func(i uint32) bool { return i == o.Index })
 		p.pulls = slices.DeleteFunc(p.pulls, func(q pull) bool { return q.index == o.Index })

@@ -41,7 +41,7 @@ type pacing struct {
 type peerPace struct {
 	stated            bool // the peer has sent a framePace, which older releases never do
 	patient           bool // the peer accepts batched vectors
-	told, toldPatient bool
+	sent, sentPatient bool
 	taken             int // records that the peer has sent since it last got a vector
 }
 
@@ -122,12 +122,12 @@ func (r *Replica) took(p *peer, records int) {
 }
 
 func (r *Replica) owesPace(p *peer) bool {
-	return !r.cfg.Client && !p.client && (!p.pace.told || p.pace.toldPatient != r.pacing.patient)
+	return !r.cfg.Client && !p.client && (!p.pace.sent || p.pace.sentPatient != r.pacing.patient)
 }
 
 func (r *Replica) fillPace(w *writer, p *peer) {
 	if r.owesPace(p) {
-		p.pace.told, p.pace.toldPatient = true, r.pacing.patient
+		p.pace.sent, p.pace.sentPatient = true, r.pacing.patient
 		w.frame(framePace)
 		w.flag(r.pacing.patient)
 		w.end()

@@ -19,18 +19,18 @@ type peer struct {
 	heard       bool        // the peer's first version vector has arrived
 	signer      *signer     // nil until the peer has announced a key for its datagrams
 
-	refs    []uint32            // maps the peer's origin indices to ours; 0: unknown here
-	unknown map[uint64]OriginID // origins that a client named but are unknown here, by the client's index
-	applied []uint64            // the peer's version vector, by index
-	durable []uint64
-	cursor  []uint64 // by index: last sequence number sent
-	asked   []bool   // by index: we have pulled this origin from the peer
-	told    []uint64 // by index: oldest number in our log, as last told to the peer
-	below   []uint64 // by index: oldest number in the peer's log, as it last told us
-	defined []told   // by index: the origin's state as last sent
-	defs    map[uint64]bool
-	pushed  uint64   // for a client: todo reflects all changes up to this Replica.version
-	todo    []uint32 // for a client: origins that may have more records to send
+	refs       []uint32            // maps the peer's origin indices to ours; 0: unknown here
+	unknown    map[uint64]OriginID // origins that a client named but are unknown here, by the client's index
+	applied    []uint64            // the peer's version vector, by index
+	durable    []uint64
+	cursor     []uint64     // by index: last sequence number sent
+	asked      []bool       // by index: we have pulled this origin from the peer
+	sentOldest []uint64     // by index: oldest number in our log, as last sent to the peer
+	below      []uint64     // by index: oldest number in the peer's log, as it last told us
+	defined    []definition // by index: the origin's state as last sent
+	defs       map[uint64]bool
+	pushed     uint64   // for a client: todo reflects all changes up to this Replica.version
+	todo       []uint32 // for a client: origins that may have more records to send
 
 	names    []byte // encoded origin definitions, which go first in the next message
 	out      []byte // small frames that wait for the next message
@@ -48,12 +48,12 @@ type peer struct {
 	confirmedAt time.Duration // when the peer last acknowledged records that we waited for
 	lateUntil   time.Duration // until then other voters are asked first, because the peer was slow
 
-	// hash and votes are the peer's voter configuration and whether it votes; toldHash and toldVotes are ours, as sent.
-	hash, toldHash   uint64
-	votes, toldVotes bool
+	// hash and votes are the peer's voter configuration and whether it votes; sentHash and sentVotes are ours, as sent.
+	hash, sentHash   uint64
+	votes, sentVotes bool
 	voters           Voters // the peer's full voter list; only a client stores it
 
-	toldKeys  uint64 // Replica.keysVersion as last sent
+	sentKeys  uint64 // Replica.keysVersion as last sent
 	knowsKeys bool   // the peer understands frameKeys
 
 	reads  peerReads

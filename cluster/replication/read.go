@@ -29,8 +29,8 @@ type peerReads struct {
 	theirs, ours uint64
 
 	// On a client: the read that the node has completed, and the node's version vector at that time.
-	told uint64
-	need []uint64
+	completed uint64
+	need      []uint64
 }
 
 // Reads returns the number of the latest read that has begun, and the number up to which all reads are complete.
@@ -83,8 +83,8 @@ func (r *Replica) endReads(upTo uint64) {
 // readFrom drives quorum reads on a client: it asks the node p for one, and completes it once caught up with p.
 func (r *Replica) readFrom(p *peer) {
 	s := &p.reads
-	if s.told > r.reads.done && !p.overflows && r.holds(s.need) {
-		r.endReads(s.told)
+	if s.completed > r.reads.done && !p.overflows && r.holds(s.need) {
+		r.endReads(s.completed)
 	}
 	if p.hello && p.hash == r.voters.Hash && s.asked <= r.reads.done && r.reads.done < r.reads.begun {
 		s.asked = r.reads.begun
@@ -113,11 +113,11 @@ func (r *Replica) fillRead(w *writer, p *peer) {
 }
 
 func (r *Replica) receiveRead(p *peer, f *reader) {
-	switch s, told := &p.reads, f.uint(); {
-	case f.err != nil || !r.cfg.Client || told != s.asked:
+	switch s, completed := &p.reads, f.uint(); {
+	case f.err != nil || !r.cfg.Client || completed != s.asked:
 	case p.hash != r.voters.Hash: // the node used another voter configuration, so ask again
 		s.asked = 0
 	default:
-		s.told, s.need = told, slices.Clone(p.applied)
+		s.completed, s.need = completed, slices.Clone(p.applied)
 	}
 }

@@ -25,8 +25,8 @@ func (r *Replica) Fill(now Now, id PeerID, b []byte) []byte {
 	start := len(b)
 	// The order matters, because later frames depend on earlier ones: fingerprint keys, origin definitions, voters, the
 	// version vector, and then answers to probes.
-	if p.toldKeys != r.keysVersion {
-		p.toldKeys = r.keysVersion
+	if p.sentKeys != r.keysVersion {
+		p.sentKeys = r.keysVersion
 		w.frame(frameKeys)
 		w.string(string(r.keys))
 		w.end()
@@ -62,21 +62,21 @@ func (r *Replica) Fill(now Now, id PeerID, b []byte) []byte {
 // other queued frames.
 func (r *Replica) define(p *peer, o *origin) {
 	p.defined = grow(p.defined, o.Index)
-	if p.defined[o.Index] == o.told() {
+	if p.defined[o.Index] == o.definition() {
 		return
 	}
 	w := writer{b: p.names}
 	w.origin(o)
 	p.names = w.b
-	p.defined[o.Index] = o.told()
+	p.defined[o.Index] = o.definition()
 }
 
 // defineIn is like define, but writes into the current message.
 func (r *Replica) defineIn(w *writer, p *peer, o *origin) {
 	p.defined = grow(p.defined, o.Index)
-	if p.defined[o.Index] != o.told() {
+	if p.defined[o.Index] != o.definition() {
 		w.origin(o)
-		p.defined[o.Index] = o.told()
+		p.defined[o.Index] = o.definition()
 	}
 }
 
@@ -94,10 +94,10 @@ func (w *writer) origin(o *origin) {
 // fillVoters writes the voter configuration under which this replica acknowledges from now on, if it has changed.
 func (r *Replica) fillVoters(w *writer, p *peer) {
 	votes := r.votes && !r.renaming
-	if r.cfg.Client || p.toldHash == r.voters.Hash && p.toldVotes == votes {
+	if r.cfg.Client || p.sentHash == r.voters.Hash && p.sentVotes == votes {
 		return
 	}
-	p.toldHash, p.toldVotes = r.voters.Hash, votes
+	p.sentHash, p.sentVotes = r.voters.Hash, votes
 	w.frame(frameVoters)
 	w.fixed(r.voters.Hash)
 	w.flag(votes)
@@ -234,9 +234,9 @@ func (r *Replica) fillPush(w *writer, p *peer, o *origin) bool {
 		return false
 	}
 	if cursor < o.floor {
-		p.told = grow(p.told, o.Index)
-		if p.told[o.Index] != o.floor+1 && cursor < p.told[o.Index] || p.told[o.Index] == 0 {
-			p.told[o.Index] = o.floor + 1
+		p.sentOldest = grow(p.sentOldest, o.Index)
+		if p.sentOldest[o.Index] != o.floor+1 && cursor < p.sentOldest[o.Index] || p.sentOldest[o.Index] == 0 {
+			p.sentOldest[o.Index] = o.floor + 1
 			r.defineIn(w, p, o)
 			w.below(o)
 			return true

@@ -32,6 +32,9 @@ const (
 	idleTimeout = 5 * time.Second
 	// stableSession is how long a session must last to reset the reconnect backoff.
 	stableSession = time.Second
+	// shedSession is enough for that if the node accepted the session. A lagging node sheds its sessions once a second,
+	// and a growing backoff would delay the revocations that it still gets by gossip.
+	shedSession = stableSession / 2
 )
 
 // stream is an open replication session with a node.
@@ -46,6 +49,7 @@ type stream struct {
 type connAttempt struct {
 	addr   string
 	chosen bool          // the client picked this node with switchTo, rather than as the next in the list
+	opened bool          // the node accepted the session
 	began  time.Duration // on the monotonic clock
 	cancel context.CancelFunc
 }
@@ -61,7 +65,8 @@ func (c *Client) follow(ctx context.Context) {
 		if v.addr != "" {
 			err = c.session(sessionCtx, v.addr)
 		}
-		lasted := c.cfg.clock.Mono()-v.began > stableSession
+		took := c.cfg.clock.Mono() - v.began
+		lasted := took > stableSession
 		if sessionCtx.Err() == nil && v.addr != "" && !lasted {
 			err = c.explainFailure(sessionCtx, v.addr, err)
 		}
@@ -69,7 +74,7 @@ func (c *Client) follow(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		if lasted {
+		if lasted || v.opened && took > shedSession {
 			attempt = 0
 		}
 		if len(c.distinct()) == 1 { // an HTTP/2 connection would lead to the same node behind a load balancer
@@ -198,6 +203,7 @@ func (c *Client) openStream(addr string, cancel context.CancelFunc) *stream {
 	c.lastPeer++
 	s := &stream{id: c.lastPeer, cancel: cancel, wake: make(chan struct{}, 1), heard: c.cfg.clock.Mono()}
 	c.stream, c.node, c.connected = s, addr, c.cfg.clock.Now()
+	c.attempt.opened = true
 	c.sessions++
 	_ = c.step(replication.Connected{Peer: s.id})
 	return s

@@ -118,7 +118,12 @@ func withoutStreams(t *testing.T, libraries []string) {
 		}
 		return nil
 	})
-	arrives(token, "late")
+	// The node lags now, and sheds its connections again and again. Its clients must not back off further each time.
+	pace := time.Tick(100 * time.Millisecond)
+	for i, began := 0, time.Now(); time.Since(began) < 7*time.Second; i++ {
+		arrives(token, fmt.Sprint("late-", i))
+		<-pace
+	}
 	host.Drop(allTCP, "ip saddr "+s.hosts[first].Addr.String())
 	arrives(user, "relayed")
 

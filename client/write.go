@@ -97,7 +97,12 @@ func (w *write) confirmed(o *revokdv1.WriteOptions, call func() (Receipt, error)
 		return r, err
 	}
 	asked := wire.Detail[revokdv1.Confirmation](err)
-	if asked == nil || !w.confirm(Confirmation{Effect: asked.GetEffect(), Issuers: asked.GetIssuers(), Held: int(asked.GetLiveRecords())}) {
+	if asked == nil {
+		return r, err
+	}
+	question := Confirmation{Effect: asked.GetEffect(), Issuers: asked.GetIssuers(), Held: int(asked.GetLiveRecords())}
+	agreed := w.confirm(question)
+	if !agreed {
 		return r, err
 	}
 	o.Confirmation = asked.GetCode()

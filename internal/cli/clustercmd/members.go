@@ -94,7 +94,10 @@ func fetchMembers(c *cmdutil.Env, cmd *cobra.Command) (*revokdv1.MembersResponse
 }
 
 func membersText(w io.Writer, m *revokdv1.MembersResponse) {
-	rows := [][]string{{"NAME", "STATUS", "STATE", "VOTER", "CONNECTED", "VERSION", "EPOCH", "RECORDS", "RTT", "CLOCK", "BEHIND", "AHEAD", "STALENESS", "COMPARED", "LAG P50", "LAG P99"}}
+	rows := [][]string{{
+		"NAME", "STATUS", "STATE", "VOTER", "CONNECTED", "VERSION", "EPOCH", "RECORDS", "RTT", "CLOCK",
+		"BEHIND", "AHEAD", "STALENESS", "COMPARED", "LAG P50", "LAG P99",
+	}}
 	for _, p := range m.GetMembers() {
 		row := []string{p.GetName(), p.GetStatus(), p.GetState(), yesNo(p.GetVoter())}
 		connected := yesNo(p.GetConnected())

@@ -85,7 +85,8 @@ soon as possible.`,
 				return err
 			}
 			if f.write.dryRun {
-				return dryRun(cmd.Context(), c, svc, &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Revoke{Revoke: req}})
+				write := &revokdv1.RehearseRequest_Revoke{Revoke: req}
+				return dryRun(cmd.Context(), c, svc, &revokdv1.RehearseRequest{Request: write})
 			}
 			return sendWrite(cmd.Context(), c, svc.Revoke, req, req.Options)
 		},
@@ -229,7 +230,8 @@ after 400 days, or after the token lifetime if that is longer.`,
 			}
 			req := &revokdv1.BlockRequest{Match: m, Who: who, ExpiresAt: until, Reason: write.reasonValue(), Comment: write.comment, Options: write.options()}
 			if write.dryRun {
-				return dryRun(cmd.Context(), c, svc, &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Block{Block: req}})
+				write := &revokdv1.RehearseRequest_Block{Block: req}
+				return dryRun(cmd.Context(), c, svc, &revokdv1.RehearseRequest{Request: write})
 			}
 			return sendWrite(cmd.Context(), c, svc.Block, req, req.Options)
 		},
@@ -266,7 +268,8 @@ reject new logins.`,
 			}
 			req := &revokdv1.UnblockRequest{Match: m, Who: who, Reason: write.reasonValue(), Comment: write.comment, Options: write.options()}
 			if write.dryRun {
-				return dryRun(cmd.Context(), c, svc, &revokdv1.RehearseRequest{Request: &revokdv1.RehearseRequest_Unblock{Unblock: req}})
+				write := &revokdv1.RehearseRequest_Unblock{Unblock: req}
+				return dryRun(cmd.Context(), c, svc, &revokdv1.RehearseRequest{Request: write})
 			}
 			return sendWrite(cmd.Context(), c, svc.Unblock, req, req.Options)
 		},

@@ -122,7 +122,9 @@ func (f *expiryFlags) proto(cmd *cobra.Command) (*timestamppb.Timestamp, error) 
 }
 
 // dryRun implements --dry-run: it asks the node what a write would do, and prints the result.
-func dryRun(ctx context.Context, c *cmdutil.Env, svc revokdv1connect.RevocationServiceClient, req *revokdv1.RehearseRequest) error {
+func dryRun(
+	ctx context.Context, c *cmdutil.Env, svc revokdv1connect.RevocationServiceClient, req *revokdv1.RehearseRequest,
+) error {
 	res, err := cmdutil.Call(ctx, c, svc.Rehearse, req)
 	if err != nil {
 		return err

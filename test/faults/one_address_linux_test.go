@@ -125,6 +125,7 @@ func (s *librarySite) loseQuorum() {
 	t.Helper()
 	cfg := s.clientConfig(s.near, "fails-open", replica.Full)
 	cfg.OnUnknown = replica.Allow()
+	cfg.Addrs = cfg.Addrs[:1] // a replica that goes from node to node reaches a quorum by itself, and needs no policy
 	lenient, anyAge := harness.OpenReplica(t, cfg), s.callerOfAnyAge(cfg)
 	s.must(anyAge())
 

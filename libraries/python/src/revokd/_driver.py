@@ -3,6 +3,7 @@
 import threading
 import time
 from abc import ABC, abstractmethod
+from collections import deque
 from collections.abc import Coroutine
 from typing import Any, Protocol
 
@@ -15,6 +16,8 @@ from ._running import RunningClock
 
 _MAX_IDLE = 16  # connections to each node
 _IDLE = 30.0  # seconds after which a connection is not used again, because a firewall may have forgotten it
+_MAX_OPENING = 4  # connections to a node that are opened at once
+_URGENT = 2.0  # A call with at most this many seconds left, such as a check, is exempt from that limit.
 
 
 class Signal(Protocol):
@@ -56,6 +59,7 @@ class Driver(ABC):
         self.boarding: Flight | None = None
         self.probing = threading.Lock()  # held by the call that probes in an outage. Nobody waits for it.
         self._idle: list[list[tuple[Connection, float]]] = [[] for _ in nodes.addresses]
+        self._opening: list[deque[Signal]] = [deque(maxlen=_MAX_OPENING) for _ in nodes.addresses]
         self._closed = False
 
     @abstractmethod
@@ -118,7 +122,7 @@ class Driver(ABC):
     async def _send(self, node: int, request: bytes, deadline: float) -> tuple[Response, Connection]:
         idle = self._take(node, time.monotonic() - _IDLE)
         while True:
-            connection, response = idle or await self.connect(node, deadline), Response()
+            connection, response = idle or await self._connect_queued(node, deadline), Response()
             try:
                 await connection.exchange(request, response, deadline)
             except BaseException as error:
@@ -128,6 +132,21 @@ class Driver(ABC):
                 idle = None  # The node has closed the connection while it was idle.
             else:
                 return response, connection
+
+    async def _connect_queued(self, node: int, deadline: float) -> Connection:
+        """Queues for up to half of the time, because a burst of TLS handshakes would make checks time out."""
+        left = deadline - self.clock.now()
+        if left <= _URGENT:
+            return await self.connect(node, deadline)
+        latest, done = self._opening[node], self.signal()
+        ahead = latest[0] if len(latest) == _MAX_OPENING else None
+        latest.append(done)  # A race of threads only lets one more connect.
+        try:
+            if ahead:
+                await self.wait(ahead, left / 2)
+            return await self.connect(node, deadline)
+        finally:
+            done.set()
 
     def release(self, node: int, connection: Connection, reuse: bool) -> None:
         if reuse and not self._closed and len(self._idle[node]) < _MAX_IDLE:

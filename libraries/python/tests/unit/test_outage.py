@@ -33,6 +33,29 @@ def test_another_check_probes_when_the_first_is_cancelled(fake, clock):
         assert asyncio.run(main(client)).kind == "revoked"
 
 
+def test_a_check_overtakes_a_burst_of_connections(fake):
+    async def main(client):
+        driver, refuse, opening = client._follower().process.tasks(), asyncio.Event(), []
+
+        async def create_connection(*args, **kwargs):
+            opening.append(args)
+            await refuse.wait()
+            raise ConnectionRefusedError
+
+        asyncio.get_running_loop().create_connection = create_connection
+        calls = [asyncio.create_task(driver.post(0, b"", left)) for left in [300] * 20 + [2]]
+        for _ in range(10):
+            await asyncio.sleep(0)
+        assert len(opening) == 4 + 1
+        calls.pop(10).cancel()  # Those behind it must go on.
+        refuse.set()
+        errors = await asyncio.wait_for(asyncio.gather(*calls, return_exceptions=True), PATIENCE)
+        assert [type(error) for error in errors] == [ConnectionRefusedError] * 20
+
+    with Revokd(fake.url, follow=False) as client:
+        asyncio.run(main(client))
+
+
 @pytest.mark.parametrize(("stall", "attempts"), [(149, 4), (151, 1)])
 def test_a_rotation_is_not_repeated_after_half_its_grace_period(fake, clock, monkeypatch, stall, attempts):
     fake.syncs, fake.write = True, (503, {})

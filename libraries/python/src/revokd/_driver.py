@@ -12,7 +12,7 @@ from ._http import Response, refusal
 from ._nodes import Nodes
 from ._protocol import Key
 from ._results import Receipt, Verdict
-from ._running import RunningClock
+from ._running import SLICE, RunningClock
 
 _MAX_IDLE = 16  # connections to each node
 _IDLE = 30.0  # seconds after which a connection is not used again, because a firewall may have forgotten it
@@ -58,6 +58,7 @@ class Driver(ABC):
         self.flying: list[Flight] = []
         self.boarding: Flight | None = None
         self.probing = threading.Lock()  # held by the call that probes in an outage. Nobody waits for it.
+        self.waiters: dict[object, Signal] = {}  # the calls that wait in an outage, oldest first
         self._idle: list[list[tuple[Connection, float]]] = [[] for _ in nodes.addresses]
         self._opening: list[deque[Signal]] = [deque(maxlen=_MAX_OPENING) for _ in nodes.addresses]
         self._closed = False
@@ -66,8 +67,8 @@ class Driver(ABC):
     def signal(self) -> Signal: ...
 
     @abstractmethod
-    async def wait(self, signal: Any, seconds: float) -> None:
-        """Waits until a signal of this driver is set, or for the time."""
+    async def wait(self, signal: Any, seconds: float, step: float = SLICE) -> None:
+        """Waits for a signal of this driver, or for the time. With a longer step, another call must read the clock."""
 
     @abstractmethod
     async def connect(self, node: int, deadline: float) -> Connection: ...

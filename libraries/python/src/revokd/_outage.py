@@ -1,5 +1,7 @@
 """Calls wait while an outage is young, so that a restart of the only node fails none. See docs/contributing/sync.md."""
 
+import math
+from itertools import islice
 from typing import TYPE_CHECKING
 
 from . import _clock
@@ -11,6 +13,7 @@ if TYPE_CHECKING:
     from ._process import Process
 
 _PROBE = 0.1  # seconds between probes
+_POLLERS = 2  # While one of them probes a silent node, the other watches the outage and keeps the clock running.
 _MAX_WAITING = 1024
 _MAX_RETRIES = 3  # A call can fail although probes succeed, for example for lack of a quorum.
 _IDLE = 60.0  # seconds without a failure after which the node may have been back unnoticed
@@ -78,10 +81,34 @@ class Retries:
                 await self._pause()
             return False
         finally:
-            with process.lock:
-                outage.waiting -= 1
+            self._leave()
+
+    def _leave(self) -> None:
+        """Wakes the calls that poll from now on, or all if the wait is over."""
+        outage, waiters = self._process.outage, self._driver.waiters
+        over = outage.began is None or not outage.worth_waiting()
+        with self._process.lock:
+            outage.waiting -= 1
+            waiters.pop(self, None)
+            signals = list(islice(waiters.values(), None if over else _POLLERS))
+            if over:
+                waiters.clear()
+        for signal in signals:
+            signal.set()
 
     async def _pause(self) -> None:
+        """Only the oldest calls poll, because a thousand that did would occupy the interpreter."""
+        driver = self._driver
+        signal = driver.signal()
+        with self._process.lock:
+            driver.waiters[self] = signal
+            polls = self in islice(driver.waiters, _POLLERS)
+        if polls:
+            await self._poll()
+        else:
+            await driver.wait(signal, self._deadline - driver.clock.now(), step=math.inf)
+
+    async def _poll(self) -> None:
         """One waiting call probes for all of its driver."""
         process, driver = self._process, self._driver
         probes = driver.probing.acquire(blocking=False)

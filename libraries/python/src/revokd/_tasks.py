@@ -18,11 +18,12 @@ _MAX_SHIELDED = 4096  # writes of a loop. Further ones end with their callers.
 
 
 class _Alarm:
-    """Calls back in the running loop at a deadline of the running clock, which it reads in every slice."""
+    """Calls back in the running loop at a deadline of the running clock, which it reads in every step."""
 
-    def __init__(self, clock: RunningClock, deadline: float, ring: Callable[[], object]) -> None:
+    def __init__(self, clock: RunningClock, deadline: float, ring: Callable[[], object], step: float = SLICE) -> None:
         self._loop, self._clock, self._deadline, self._ring = asyncio.get_running_loop(), clock, deadline, ring
         self._timer: asyncio.TimerHandle | threading.Timer | None = None
+        self._step = step
         self._set(clock.now())
 
     def cancel(self) -> None:
@@ -31,7 +32,7 @@ class _Alarm:
         self._timer = None
 
     def _set(self, now: float) -> None:
-        seconds = min(self._deadline - now, SLICE)
+        seconds = min(self._deadline - now, self._step)
         if isinstance(time.monotonic, BuiltinFunctionType):
             self._timer = self._loop.call_later(seconds, self._tick)
         else:  # freezegun has stopped the loop's clock, and its timers with it.
@@ -127,8 +128,8 @@ class Tasks(Driver):
     def signal(self) -> asyncio.Event:
         return asyncio.Event()
 
-    async def wait(self, signal: asyncio.Event, seconds: float) -> None:
-        await self._run_until(self._loop.create_task(signal.wait()), self.clock.now() + seconds)
+    async def wait(self, signal: asyncio.Event, seconds: float, step: float = SLICE) -> None:
+        await self._run_until(self._loop.create_task(signal.wait()), self.clock.now() + seconds, step)
 
     async def connect(self, node: int, deadline: float) -> _Connection:
         address, context = self.nodes.addresses[node], self.nodes.tls()
@@ -145,9 +146,9 @@ class Tasks(Driver):
             raise TimeoutError
         return opening.result()[1]
 
-    async def _run_until(self, task: asyncio.Task[Any], deadline: float) -> None:
+    async def _run_until(self, task: asyncio.Task[Any], deadline: float, step: float = SLICE) -> None:
         """Waits for a task, and cancels it at the deadline."""
-        alarm = _Alarm(self.clock, deadline, task.cancel)
+        alarm = _Alarm(self.clock, deadline, task.cancel, step)
         try:
             await asyncio.wait([task])
         finally:

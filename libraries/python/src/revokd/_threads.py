@@ -55,10 +55,10 @@ class Threads(Driver):
     def signal(self) -> threading.Event:
         return threading.Event()
 
-    async def wait(self, signal: threading.Event, seconds: float) -> None:
+    async def wait(self, signal: threading.Event, seconds: float, step: float = SLICE) -> None:
         now = self.clock.now()
         deadline = now + seconds
-        while now < deadline and not signal.wait(min(deadline - now, SLICE)):
+        while now < deadline and not signal.wait(min(deadline - now, step)):
             self.clock.reach(min(deadline, now + SLICE))
             now = self.clock.now()
 

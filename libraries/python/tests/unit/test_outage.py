@@ -1,13 +1,72 @@
 """What the conformance suite cannot see of an outage: close, cancellation, and the text for the user."""
 
 import asyncio
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import pytest
 from rig import PATIENCE, until
 
-from revokd import Revokd, RevokdError, Unknown, Verdict, _renewal
+from revokd import Revokd, RevokdError, Unknown, Verdict, _outage, _renewal, _threads
+
+CROWD = 200
+
+
+@pytest.fixture(params=["threads", "asyncio"])
+def crowd(request, fake, clock):
+    """Calls that wait in an outage. Its function wait adds one with a deadline of its own."""
+
+    async def tasks():
+        return process.tasks()
+
+    def wait(seconds):
+        work = _outage.Retries(process, driver, driver.clock.now() + seconds).wait()
+        return pool.submit(_threads.run, work) if threads else asyncio.run_coroutine_threadsafe(work, loop)
+
+    fake.syncs, fake.status = True, 503
+    threads, loop = request.param == "threads", asyncio.new_event_loop()
+    runner = threading.Thread(target=loop.run_forever, daemon=True)
+    runner.start()
+    with ThreadPoolExecutor(CROWD + 1) as pool, Revokd(fake.url, follow=False, timeout=300) as client:
+        process = client._follower().process
+        driver = process.threads if threads else asyncio.run_coroutine_threadsafe(tasks(), loop).result()
+        process.outage.fail(False)
+        calls = [wait(300) for _ in range(CROWD)]
+        until(lambda: process.outage.waiting == CROWD)
+        yield SimpleNamespace(client=client, outage=process.outage, driver=driver, calls=calls, wait=wait)
+        fake.open.set()
+    until(lambda: all(call.done() for call in calls))
+    loop.call_soon_threadsafe(loop.stop)
+    runner.join()
+    loop.close()
+
+
+def test_waiting_calls_do_not_each_poll(crowd, fake):
+    now, readings = crowd.driver.clock.now, []
+    crowd.driver.clock.now = lambda: readings.append(None) or now()
+    fake.requests.clear()
+    until(lambda: len(fake.requests) >= 20)
+    assert len(readings) / len(fake.requests) < CROWD  # A call that wakes reads the clock.
+    fake.status = 200
+    assert all(call.result(PATIENCE) for call in crowd.calls)
+    assert not crowd.driver.waiters
+
+
+@pytest.mark.parametrize("event", ["recovery", "old", "close"])
+def test_a_silent_probe_holds_up_no_other_call(crowd, fake, clock, event):
+    held, release = threading.Event(), threading.Event()
+    fake.open = SimpleNamespace(wait=lambda: held.set() or release.wait(), set=release.set)
+    assert held.wait(PATIENCE)
+    assert crowd.wait(0.3).result(PATIENCE) is False
+    if event == "recovery":
+        crowd.outage.end()
+    elif event == "old":
+        clock[0] += 301
+    else:
+        crowd.client.close()
+    until(lambda: sum(call.done() for call in crowd.calls) == CROWD - 1)
+    assert {call.result() for call in crowd.calls if call.done()} == {event == "recovery"}
 
 
 def test_close_ends_the_wait_of_a_check(fake, clock):
@@ -19,15 +78,16 @@ def test_close_ends_the_wait_of_a_check(fake, clock):
         assert verdict.result(PATIENCE).cause == "unanswered"
 
 
-def test_another_check_probes_when_the_first_is_cancelled(fake, clock):
+def test_another_check_probes_when_the_first_ones_are_cancelled(fake, clock):
     async def main(client):
         fake.syncs, fake.status, checks = True, 503, []
-        for token in "a.1.s", "r.2.s":
+        for token in "a.1.s", "a.2.s", "a.3.s", "r.4.s":
             checks.append(asyncio.create_task(client.aio.check(token)))
             await asyncio.to_thread(until, lambda: client._follower().process.outage.waiting == len(checks))
-        checks[0].cancel()
+        for check in checks[:-1]:
+            check.cancel()
         fake.status = 200
-        return await checks[1]
+        return await checks[-1]
 
     with Revokd(fake.url, follow=False, timeout=PATIENCE) as client:
         assert asyncio.run(main(client)).kind == "revoked"

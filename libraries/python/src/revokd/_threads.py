@@ -58,7 +58,11 @@ class Threads(Driver):
     async def wait(self, signal: threading.Event, seconds: float, step: float = SLICE) -> None:
         now = self.clock.now()
         deadline = now + seconds
-        while now < deadline and not signal.wait(min(deadline - now, step)):
+        # In gevent, a wait for an event that is already set has no timeout, and can miss its wake-up.
+        while now < deadline and not signal.is_set():
+            woken = signal.wait(min(deadline - now, step))
+            if woken:
+                return
             self.clock.reach(min(deadline, now + SLICE))
             now = self.clock.now()
 

@@ -125,7 +125,10 @@ func (s *librarySite) loseQuorum() {
 	t.Helper()
 	cfg := s.clientConfig(s.near, "fails-open", replica.Full)
 	cfg.OnUnknown = replica.Allow()
-	cfg.Addrs = cfg.Addrs[:1] // a replica that goes from node to node reaches a quorum by itself, and needs no policy
+	if s.balancer == nil {
+		// A replica that goes from node to node reaches a quorum by itself, and needs no policy.
+		cfg.Addrs = []string{s.hosts[s.Nodes[0]].At(7950)}
+	}
 	lenient, anyAge := harness.OpenReplica(t, cfg), s.callerOfAnyAge(cfg)
 	s.must(anyAge())
 
@@ -183,11 +186,7 @@ func (s *site) callerOfAnyAge(cfg replica.Config) func() error {
 	pool := &http.Transport{DialContext: cfg.Dial, TLSClientConfig: cfg.TLS}
 	web := &http.Client{Transport: pool, Timeout: callDeadline}
 	s.T.Cleanup(web.CloseIdleConnections)
-	addr := s.hosts[s.Nodes[0]].At(7950)
-	if s.balancer != nil {
-		addr = cfg.Addrs[0]
-	}
-	api := revokdv1connect.NewRevocationServiceClient(web, "https://"+addr, connect.WithProtoJSON())
+	api := revokdv1connect.NewRevocationServiceClient(web, "https://"+cfg.Addrs[0], connect.WithProtoJSON())
 	return func() error {
 		req := connect.NewRequest(harness.CheckRequest("good"))
 		req.Msg.Freshness = revokdv1.Freshness_FRESHNESS_ANY

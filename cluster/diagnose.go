@@ -42,6 +42,9 @@ func (m *Members) explainJoinError(at netip.AddrPort, err error) notready.Reason
 	return notready.Plain(fmt.Sprintf("%s: %s", at, text))
 }
 
+// httpProbe is the request of speaksHTTP. It also reaches good peers, when a partition or a pause has just ended.
+const httpProbe = "GET /healthz HTTP/1.0\r\n\r\n"
+
 // speaksHTTP reports whether an HTTP server listens at the address. Such a server lets a join time out, because it
 // waits for the end of a request line.
 func (m *Members) speaksHTTP(at netip.AddrPort) bool {
@@ -52,7 +55,7 @@ func (m *Members) speaksHTTP(at netip.AddrPort) bool {
 	defer conn.Close()
 	answer := make([]byte, 5)
 	_ = conn.SetDeadline(m.cfg.Clock.Now().Add(time.Second))
-	_, err = io.WriteString(conn, "GET /healthz HTTP/1.0\r\n\r\n")
+	_, err = io.WriteString(conn, httpProbe)
 	if err == nil {
 		_, err = io.ReadFull(conn, answer)
 	}

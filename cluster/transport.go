@@ -289,9 +289,18 @@ func (s *stream) Read(p []byte) (int, error) {
 }
 
 func (s *stream) message() ([]byte, error) {
+	from := bufio.NewReader(s.Conn)
+	first, err := from.Peek(1)
+	if err == nil && s.dialed && (first[0] == 'H' || first[0] == 0x15) { // the answer is HTTP or a TLS alert
+		return nil, errOther
+	}
+	arrived, _ := from.Peek(from.Buffered())
+	if string(arrived) == httpProbe {
+		return nil, io.EOF // no sign of a wrong key, so neither logged nor counted
+	}
 	if !s.dialed && s.transport.label != "" {
 		header := make([]byte, 2+len(s.transport.label))
-		if n, err := io.ReadFull(s.Conn, header); err != nil {
+		if n, err := io.ReadFull(from, header); err != nil {
 			if n == 0 {
 				return nil, io.EOF
 			}
@@ -302,10 +311,6 @@ func (s *stream) message() ([]byte, error) {
 			s.transport.filter.refused.key.Add(1)
 			return nil, errSealed
 		}
-	}
-	from := bufio.NewReader(s.Conn)
-	if first, err := from.Peek(1); err == nil && s.dialed && (first[0] == 'H' || first[0] == 0x15) { // the answer is HTTP or a TLS alert
-		return nil, errOther
 	}
 	if len(s.transport.ring.all()) == 0 {
 		return s.transport.filter.stream(from)

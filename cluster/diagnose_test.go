@@ -1,6 +1,9 @@
 package cluster
 
-import "testing"
+import (
+	"net"
+	"testing"
+)
 
 // A join times out in a partition or while the peer is paused. The HTTP probe that follows may then reach the peer.
 func TestHTTPProbeIsNotCountedAsRefusedGossip(t *testing.T) {
@@ -21,5 +24,20 @@ func TestHTTPProbeIsNotCountedAsRefusedGossip(t *testing.T) {
 				t.Errorf("refused for the key: %d, for the kind: %d; want none", st.RefusedKey, st.RefusedKind)
 			}
 		})
+	}
+}
+
+func TestPausedPeerIsNotReportedAsWrongKey(t *testing.T) {
+	t.Parallel()
+	paused, err := net.Listen("tcp", "127.0.0.1:0") // the kernel accepts connections, and nobody reads them
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer paused.Close()
+	at := paused.Addr().String()
+	m := run(t, "a", []string{at}, func(c *Config) { c.Keys = [][]byte{newKey(t)} })
+	eventually(t, "the join has failed", func() bool { return len(m.Trouble()) > 0 })
+	if got, want := m.Trouble()[0], at+" does not answer"; got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

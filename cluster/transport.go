@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -291,6 +292,9 @@ func (s *stream) Read(p []byte) (int, error) {
 func (s *stream) message() ([]byte, error) {
 	from := bufio.NewReader(s.Conn)
 	first, err := from.Peek(1)
+	if s.dialed && errors.Is(err, os.ErrDeadlineExceeded) {
+		return nil, err // not io.EOF, which is how a peer refuses a key
+	}
 	if err == nil && s.dialed && (first[0] == 'H' || first[0] == 0x15) { // the answer is HTTP or a TLS alert
 		return nil, errOther
 	}

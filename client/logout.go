@@ -85,7 +85,11 @@ func callLogout[T any](ctx context.Context, c *Client, call func(context.Context
 	o := callNodes(ctx, c, writing, func(ctx context.Context, addr string, _ func()) (value T, err error) {
 		select {
 		case turn <- struct{}{}:
-			defer func() { <-turn }()
+			defer func() {
+				if err != nil { // after a success, a waiting attempt could reach its node before it is cancelled
+					<-turn
+				}
+			}()
 		case <-time.After(wait):
 			overlapped.Store(true)
 		case <-ctx.Done():

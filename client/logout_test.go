@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"connectrpc.com/connect"
@@ -133,5 +134,28 @@ func TestLogoutSkipsEarlierNodes(t *testing.T) {
 			!failed && o.err != nil {
 			t.Errorf("%d earlier nodes: %v", earlier, o.err)
 		}
+	}
+}
+
+// A second logout would move the cutoff past the login that follows the first.
+func TestWaitingHedgeIsNotSentAfterLogout(t *testing.T) {
+	for _, addrs := range [][]string{{"127.0.0.1:1"}, {"127.0.0.1:1", "127.0.0.1:2"}} {
+		synctest.Test(t, func(t *testing.T) {
+			c := unopened(t, Config{})
+			c.cfg.Addrs = addrs
+			if err := c.initPlaceholder(); err != nil {
+				t.Fatal(err)
+			}
+			defer c.data.Load().table.Close()
+			var sent atomic.Int32
+			o := callLogout(t.Context(), c, func(context.Context, string) (any, error) {
+				sent.Add(1)
+				time.Sleep(writing.hedgeDelay + time.Millisecond)
+				return nil, nil
+			})
+			if o.err != nil || sent.Load() != 1 {
+				t.Errorf("%d addresses: %d logouts were sent, want 1; error: %v", len(addrs), sent.Load(), o.err)
+			}
+		})
 	}
 }

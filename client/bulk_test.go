@@ -137,6 +137,11 @@ type lossy struct {
 	lost func() // called after each loss, unless nil
 }
 
+func (l *lossy) wrap(next http.RoundTripper) http.RoundTripper {
+	l.RoundTripper = next
+	return l
+}
+
 func (l *lossy) RoundTrip(r *http.Request) (*http.Response, error) {
 	res, err := l.RoundTripper.RoundTrip(r)
 	if err != nil || !strings.HasSuffix(r.URL.Path, l.path) || l.lose.Add(-1) < 0 {
@@ -173,15 +178,15 @@ func TestAnswerLost(t *testing.T) {
 		{"own cutoff", "/Revoke", subject(IssuedBefore(time.Now())), revocation.Active},
 		{"own key", "/Revoke", subject(IdempotencyKey("k")), revocation.Active},
 	} {
-		c := open(t, Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}, MinBackoff: time.Millisecond})
+		s := newServer(t, "127.0.0.1:0")
 		old, renewed := claims(t, "old"), claims(t, "renewed")
-		l := &lossy{RoundTripper: c.http.Transport, path: test.path, lost: func() {
+		l := &lossy{path: test.path, lost: func() {
 			at := time.Now().UnixMilli() + 1
 			renewed.SetIssuedAt(at)
 			time.Sleep(time.Until(time.UnixMilli(at + 2))) // cutoffs have milliseconds
 		}}
 		l.lose.Store(1)
-		c.http.Transport = l
+		c := openWrapped(t, Config{Addrs: []string{s.addr}, MinBackoff: time.Millisecond}, l.wrap)
 		if err := test.revoke(c); err != nil {
 			t.Fatalf("%s: %v", test.name, err)
 		}
@@ -195,9 +200,8 @@ func TestAnswerLost(t *testing.T) {
 func TestRevokeAllAnswerLost(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
-	c := open(t, Config{Addrs: []string{s.addr}})
-	l := &lossy{RoundTripper: c.http.Transport, path: "/RevokeStream"}
-	c.http.Transport = l
+	l := &lossy{path: "/RevokeStream"}
+	c := openWrapped(t, Config{Addrs: []string{s.addr}}, l.wrap)
 	for _, lost := range []int32{1, attempts - 1} {
 		l.lose.Store(lost)
 		got, err := c.RevokeAll(t.Context(), ids(0, 3000), nil)

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"runtime"
 	"sync"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/revokd/revokd/cluster/replication"
 	"github.com/revokd/revokd/internal/app/edge"
+	"github.com/revokd/revokd/internal/shared/clientapi"
 	"github.com/revokd/revokd/internal/shared/clock"
 	"github.com/revokd/revokd/internal/testkit/leaktest"
 	"github.com/revokd/revokd/internal/testkit/sweep"
@@ -114,9 +116,15 @@ func claims(t testing.TB, jti string) *revocation.Claims {
 
 func open(t testing.TB, cfg Config) *Client {
 	t.Helper()
+	return openWrapped(t, cfg, nil)
+}
+
+// openWrapped wraps the transport before the client starts. Replacing it later would race with the client's goroutines.
+func openWrapped(t testing.TB, cfg Config, wrap func(http.RoundTripper) http.RoundTripper) *Client {
+	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	c, err := Open(ctx, cfg)
+	c, err := Open(clientapi.WithHooks(ctx, clientapi.Hooks{Clock: cfg.clock, Transport: wrap}), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,8 +15,6 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/revokd/revokd/internal/shared/clientapi"
-	"github.com/revokd/revokd/internal/shared/clock"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
@@ -60,19 +58,11 @@ func (p *tap) RoundTrip(r *http.Request) (*http.Response, error) {
 // busyClient returns a client whose revocations all join a batch, which waits until release is called or it is full.
 func busyClient(t *testing.T, p *tap) (c *Client, release func()) {
 	t.Helper()
-	hooks := clientapi.Hooks{Clock: clock.System(), Transport: func(next http.RoundTripper) http.RoundTripper {
+	cfg := Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}}
+	c = openWrapped(t, cfg, func(next http.RoundTripper) http.RoundTripper {
 		p.RoundTripper = next
 		return p
-	}}
-	cfg := Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}}
-	c, err := Open(clientapi.WithHooks(t.Context(), hooks), cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = c.Close() })
-	if err := c.Ready(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	})
 	c.coalescer.delay, c.coalescer.timeout = time.Hour, time.Hour
 	for range coalesceAfter {
 		c.coalescer.inFlight <- struct{}{}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -113,10 +114,11 @@ func TestAllowContextOffline(t *testing.T) {
 type elsewhere struct {
 	http.RoundTripper
 	addr string
+	on   *atomic.Bool
 }
 
 func (e elsewhere) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.URL.Path == "/revokd.v1.ReplicationService/Lookup" {
+	if e.on.Load() && r.URL.Path == "/revokd.v1.ReplicationService/Lookup" {
 		r = r.Clone(r.Context())
 		r.URL.Host = e.addr
 	}
@@ -133,14 +135,16 @@ func TestCheckContextFilter(t *testing.T) {
 	s, behind := newServer(t, "127.0.0.1:0"), newServer(t, "127.0.0.1:0")
 	behind.revoke(t, logouts(t, 1000, 1)...)
 	after := WithAfter(t.Context(), s.revoke(t, logouts(t, 0, 10)...))
-	c := open(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second})
+	var redirect atomic.Bool
+	c := openWrapped(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second},
+		func(next http.RoundTripper) http.RoundTripper { return elsewhere{next, behind.addr, &redirect} })
 	if v := c.CheckContext(after, claims(t, "old1")); v.Status != revocation.Revoked {
 		t.Errorf("%s (%s)", v.Status, v.Cause)
 	}
 	if v := c.CheckContext(after, claims(t, "valid")); v.Status != revocation.Active {
 		t.Errorf("%s (%s)", v.Status, v.Cause)
 	}
-	c.http.Transport = elsewhere{c.http.Transport, behind.addr}
+	redirect.Store(true)
 	if v := c.Check(claims(t, "old2")); v.Status != revocation.Active {
 		t.Fatalf("the other node knows of the write: %s (%s)", v.Status, v.Cause)
 	}

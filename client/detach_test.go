@@ -11,8 +11,6 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/revokd/revokd/internal/shared/clientapi"
-	"github.com/revokd/revokd/internal/shared/clock"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 	"github.com/revokd/revokd/revocation"
 )
@@ -37,17 +35,8 @@ func (g gate) RoundTrip(r *http.Request) (*http.Response, error) {
 func gatedClient(t *testing.T, s *server, log *logbook) (c *Client, release func()) {
 	t.Helper()
 	open := make(chan struct{})
-	hooks := clientapi.Hooks{Clock: clock.System(), Transport: func(next http.RoundTripper) http.RoundTripper {
-		return gate{next, open}
-	}}
-	c, err := Open(clientapi.WithHooks(t.Context(), hooks), Config{Addrs: []string{s.addr}, Logger: log.logger()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = c.Close() })
-	if err := c.Ready(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	c = openWrapped(t, Config{Addrs: []string{s.addr}, Logger: log.logger()},
+		func(next http.RoundTripper) http.RoundTripper { return gate{next, open} })
 	return c, func() { close(open) }
 }
 

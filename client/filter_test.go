@@ -154,8 +154,8 @@ func TestFilterNodeSilent(t *testing.T) {
 	var deaf atomic.Bool
 	s := newServer(t, "127.0.0.1:0")
 	s.revoke(t, logouts(t, 0, 100)...)
-	c := open(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 200 * time.Millisecond})
-	c.http.Transport = deafTo{c.http.Transport, &deaf}
+	c := openWrapped(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 200 * time.Millisecond},
+		func(next http.RoundTripper) http.RoundTripper { return deafTo{next, &deaf} })
 	deaf.Store(true)
 	if v := c.Check(claims(t, "old1")); v.Cause != revocation.CauseUnanswered || v.Status != revocation.Unknown {
 		t.Errorf("%s (%s)", v.Status, v.Cause)
@@ -284,10 +284,10 @@ func TestFilterCoalesces(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
 	s.revoke(t, logouts(t, 0, 10)...)
-	c := open(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second})
 	var gate atomic.Bool
+	c := openWrapped(t, Config{Addrs: []string{s.addr}, Mode: Filter, AskTimeout: 10 * time.Second},
+		func(next http.RoundTripper) http.RoundTripper { return slowTo{next, &gate} })
 	gate.Store(true)
-	c.http.Transport = slowTo{c.http.Transport, &gate}
 	token := claims(t, "old1")
 	var wg sync.WaitGroup
 	for range 20 {

@@ -116,10 +116,14 @@ type dropping struct {
 	drop atomic.Bool
 }
 
-func dropWrite(c *Client, op string) *dropping {
-	d := &dropping{RoundTripper: c.http.Transport, op: op}
+func dropWrite(op string) *dropping {
+	d := &dropping{op: op}
 	d.drop.Store(true)
-	c.http.Transport = d
+	return d
+}
+
+func (d *dropping) wrap(next http.RoundTripper) http.RoundTripper {
+	d.RoundTripper = next
 	return d
 }
 
@@ -177,8 +181,8 @@ func TestSecondAttemptRevokesNoLess(t *testing.T) {
 				if err := s.node.SetPolicy(t.Context(), policy); err != nil {
 					t.Fatal(err)
 				}
-				c := open(t, Config{Addrs: []string{s.addr}, MinBackoff: time.Millisecond})
-				transport := dropWrite(c, "read")
+				transport := dropWrite("read")
+				c := openWrapped(t, Config{Addrs: []string{s.addr}, MinBackoff: time.Millisecond}, transport.wrap)
 
 				iat := time.Now().Add(test.issued).Unix()
 				if err := test.revoke(c, written); err != nil || transport.drop.Load() {
@@ -199,8 +203,7 @@ func TestSecondAttemptRevokesNoLess(t *testing.T) {
 // Items may come slowly. The cutoff of each covers the tokens from before it came.
 func TestSecondAttemptOfALateItem(t *testing.T) {
 	t.Parallel()
-	c := open(t, Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}})
-	dropWrite(c, "read")
+	c := openWrapped(t, Config{Addrs: []string{newServer(t, "127.0.0.1:0").addr}}, dropWrite("read").wrap)
 	token := claims(t, "t")
 	_, err := c.RevokeAll(t.Context(), func(yield func(Item) bool) {
 		if yield(Item{Match: Match{"iss": "i", "sub": "bob"}}) {
@@ -218,11 +221,10 @@ func TestSecondAttemptOfALateItem(t *testing.T) {
 func TestAttemptAfterADeadNode(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, "127.0.0.1:0")
-	c := open(t, Config{Addrs: []string{s.addr}})
+	c := openWrapped(t, Config{Addrs: []string{s.addr}}, dropWrite("dial").wrap)
 	if err := s.node.SetPolicy(t.Context(), revocation.Policy{Default: revocation.Settings{SessionClaim: "family"}}); err != nil {
 		t.Fatal(err)
 	}
-	dropWrite(c, "dial")
 	if r, err := c.Revoke(t.Context(), Match{"iss": "i", "family": "7"}); err != nil || !r.UsableAfter.IsZero() {
 		t.Errorf("the session is usable after %s: %v", r.UsableAfter, err)
 	}

@@ -150,7 +150,7 @@ func TestWaitingHedgeIsNotSentAfterLogout(t *testing.T) {
 			var sent atomic.Int32
 			o := callLogout(t.Context(), c, func(context.Context, string) (any, error) {
 				sent.Add(1)
-				time.Sleep(writing.hedgeDelay + time.Millisecond)
+				time.Sleep(writing.hedgeDelay + time.Millisecond) // virtual time, until a hedge waits for its turn
 				return nil, nil
 			})
 			if o.err != nil || sent.Load() != 1 {

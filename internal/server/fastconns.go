@@ -67,23 +67,16 @@ func (l *fastConns) Accept() (net.Conn, error) {
 // Close ends the idle connections. A busy one ends after its response.
 func (l *fastConns) Close() error {
 	l.mu.Lock()
+	defer l.mu.Unlock()
 	if !l.closing.Swap(true) {
 		close(l.closed)
 	}
-	l.mu.Unlock()
-	l.dismissIdle(func(*conn) bool { return true })
-	return nil
-}
-
-// dismissIdle ends the idle connections that match.
-func (l *fastConns) dismissIdle(match func(*conn) bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	for c := range l.all {
-		if match(c.own) && c.state.CompareAndSwap(idle, dismissed) {
+		if c.state.CompareAndSwap(idle, dismissed) {
 			_ = c.stream.SetReadDeadline(longAgo) // wakes the connection's goroutine, which closes it
 		}
 	}
+	return nil
 }
 
 // drain waits for the running requests, and interrupts them when ctx ends. It reports whether it had to interrupt any.

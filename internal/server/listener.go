@@ -80,7 +80,6 @@ type conn struct {
 	from     netip.Prefix
 	shed     chan struct{} // see [Shed]
 
-	failsOpen     atomic.Bool                   // see [FailOpen]
 	authenticated atomic.Bool                   // atomic, so that the client's requests need no lock
 	caller        atomic.Pointer[access.Caller] // the last one that [MarkCaller] has recorded
 	certified     sync.Once                     // runs [Server.markCertificate]

@@ -9,14 +9,9 @@ import (
 // check. So only the node can move the callers that it should no longer serve, by making them connect again.
 
 // Shed asks the callers on all open connections to reconnect, and fails no request. A connection ends after its next
-// response, or with GOAWAY in HTTP/2. Idle ones on the fast path end now: a pool might use them much later.
-// Shed must not be called concurrently.
-func (s *Server) Shed() {
-	close(*s.shed.Swap(new(make(chan struct{}))))
-	if fast := s.fastConns.Load(); fast != nil {
-		fast.dismissIdle(func(c *conn) bool { return !c.failsOpen.Load() })
-	}
-}
+// response, or with GOAWAY in HTTP/2. An idle one stays open, because its next request may be on the way, and few HTTP
+// clients repeat a POST. Shed must not be called concurrently.
+func (s *Server) Shed() { close(*s.shed.Swap(new(make(chan struct{})))) }
 
 // Shed returns a channel that [Server.Shed] closes if the connection of ctx was open then. A caller's stream or long
 // poll should end with it.
@@ -46,9 +41,4 @@ func closeIfShed(w http.ResponseWriter, r *http.Request) {
 
 // FailOpen keeps the connection of a caller that accepts verdicts of any staleness. If all nodes lag, its load balancer
 // would have no node for a new connection.
-func FailOpen(ctx context.Context) {
-	if c, ok := ctx.Value(connKey{}).(*conn); ok {
-		c.failsOpen.Store(true)
-		RequestOf(ctx).response.Del("Connection")
-	}
-}
+func FailOpen(ctx context.Context) { RequestOf(ctx).response.Del("Connection") }

@@ -1,6 +1,7 @@
 package edge_test
 
 import (
+	"bufio"
 	"fmt"
 	"io"
 	"net"
@@ -84,31 +85,40 @@ func TestShedMovesCallers(t *testing.T) {
 	}
 }
 
-// A pool may use an idle connection long after the others have moved.
-func TestShedClosesIdleConnections(t *testing.T) {
+// A request may be on its way when the node sheds, so a connection ends only after a response that announces that.
+func TestShedAnswersIdleConnections(t *testing.T) {
 	t.Parallel()
-	f := apitest.Start(t)
-	c, err := net.Dial("tcp", strings.TrimPrefix(f.URL, "http://"))
-	if err != nil {
-		t.Fatal(err)
+	for name, path := range map[string]string{
+		"fast path": "/v1/sync", "net/http": "/revokd.v1.RevocationService/Status",
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := apitest.Start(t)
+			for round := range 100 {
+				c, err := net.Dial("tcp", strings.TrimPrefix(f.URL, "http://"))
+				if err != nil {
+					t.Fatal(err)
+				}
+				in := bufio.NewReader(c)
+				for _, last := range []bool{false, false, true} {
+					if last {
+						f.Server.Shed()
+					}
+					fmt.Fprintf(c, "POST %s HTTP/1.1\r\nHost: localhost\r\n"+
+						"Content-Type: application/json\r\nContent-Length: 2\r\n\r\n{}", path)
+					res, err := http.ReadResponse(in, nil)
+					if err != nil || res.StatusCode != http.StatusOK || res.Close != last {
+						t.Fatalf("round %d, shed %v: %+v, %v", round, last, res, err)
+					}
+					_, _ = io.Copy(io.Discard, res.Body)
+				}
+				if _, err := in.ReadByte(); err != io.EOF {
+					t.Fatalf("after the last response: %v", err)
+				}
+				c.Close()
+			}
+		})
 	}
-	defer c.Close()
-	fmt.Fprint(c, "POST /v1/sync HTTP/1.1\r\nHost: localhost\r\n"+
-		"Content-Type: application/json\r\nContent-Length: 2\r\n\r\n{}")
-	closed := make(chan struct{})
-	go func() {
-		_, _ = io.Copy(io.Discard, c)
-		close(closed)
-	}()
-	apitest.Eventually(t, "the connection ends", func() bool {
-		f.Server.Shed()
-		select {
-		case <-closed:
-			return true
-		default:
-			return false
-		}
-	})
 }
 
 func TestShedEndsLongPolls(t *testing.T) {

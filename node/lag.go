@@ -1,11 +1,9 @@
 package node
 
 import (
-	"errors"
 	"slices"
 
 	"github.com/revokd/revokd/cluster"
-	"github.com/revokd/revokd/internal/shared/platform"
 	"github.com/revokd/revokd/internal/shared/view"
 )
 
@@ -19,30 +17,27 @@ func (n *Node) Lagging() bool {
 // Draining reports whether a load balancer should avoid the node, although it may still be ready. For revokd's own
 // packages only.
 //
-// If all nodes drain, callers lose the time up to MaxStaleness in which they would still get verdicts. So a node does
-// not drain if it knows that no other is healthy, or if its operator has raised MaxStaleness to ride out outages.
+// If all nodes drain, a balancer without a fallback loses the time up to MaxStaleness in which they would still give
+// verdicts. So a node does not drain if too many voters have left, or if its operator has raised MaxStaleness to ride
+// out outages.
 func (n *Node) Draining() bool {
 	return n.Lagging() && n.cfg.MaxStaleness <= defaultStaleness && n.members.quorumElsewhere()
 }
 
-// quorumElsewhere reports whether the other voters may form a quorum without this node. A silent voter may be healthy
-// beyond a partition. One that has left or refuses connections is not.
+// quorumElsewhere reports whether the other voters may form a quorum without this node. Only a voter that has announced
+// its leave is known to be down. A failed dial proves nothing, because a firewall can refuse connections too.
 func (m *membership) quorumElsewhere() bool {
 	var members []cluster.Member
 	if m.gossip != nil {
 		members = m.gossip.Members()
 	}
+
 	config, running := m.status.Load().Config, 0
-	connected, _ := m.n.replica.others()
-	m.mu.Lock()
-	defer m.mu.Unlock()
 	for _, v := range config.Voters {
 		left := slices.ContainsFunc(members, func(p cluster.Member) bool {
 			return p.Name == v.Name && p.Status == cluster.Left
 		})
-		d := m.dials[v.Name]
-		down := left || d != nil && errors.Is(d.err, platform.ErrConnRefused)
-		if v.Name != m.n.cfg.Name && (!down || slices.Contains(connected, v.Name)) {
+		if v.Name != m.n.cfg.Name && !left {
 			running++
 		}
 	}

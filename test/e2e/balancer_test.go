@@ -22,7 +22,7 @@ func TestLaggingNodeDrains(t *testing.T) {
 		drains bool
 	}{
 		{"the others are silent", syscall.SIGSTOP, nil, true},
-		{"the others have crashed", syscall.SIGKILL, nil, false},
+		{"the others refuse connections, as a firewall can", syscall.SIGKILL, nil, true},
 		{"the others have stopped", syscall.SIGTERM, nil, false},
 		{"it fails open", syscall.SIGSTOP, []string{"--max-staleness", "5m"}, false},
 	} {
@@ -49,6 +49,9 @@ func TestLaggingNodeDrains(t *testing.T) {
 			f.Until("the node lags, and still has verdicts", activeAt(5*time.Second))
 			if ready := n.Proc.Ready(t.Context()); ready == test.drains {
 				t.Errorf("/readyz says %v:\n%s", ready, n.Proc.Stderr())
+			}
+			if !n.Proc.Passes(t.Context(), "/readyz?exclude=lag") {
+				t.Error("a balancer cannot fall back to the node")
 			}
 		})
 	}

@@ -35,7 +35,7 @@ var balancers = map[string]*balancer{
 	},
 	"caddy": {
 		file: "caddy/Caddyfile", command: []string{"caddy", "run", "--adapter", "caddyfile", "--config"},
-		upstream: "\t\tto %s\n", examples: regexp.MustCompile(`(?m)^\t+to .*\n`), endsTLS: true,
+		upstream: "\tto %s\n", examples: regexp.MustCompile(`(?m)^\t+to .*\n`), endsTLS: true,
 	},
 }
 

@@ -24,7 +24,8 @@ import (
 )
 
 // TestOneAddress: the Go client, a sidecar and the libraries leave a node that has lost its peers as soon behind a
-// balancer as with the address of each node. When all nodes lag they stay calm, and can fail open.
+// balancer as with the address of each node. When all nodes lag they stay calm, get verdicts until the nodes are
+// stale, and can fail open.
 func TestOneAddress(t *testing.T) {
 	for _, name := range []string{"", "haproxy", "caddy"} {
 		t.Run("balancer="+name, func(t *testing.T) {
@@ -129,8 +130,9 @@ func (s *librarySite) loseQuorum() {
 		// A replica that goes from node to node reaches a quorum by itself, and needs no policy.
 		cfg.Addrs = []string{s.hosts[s.Nodes[0]].At(7950)}
 	}
-	lenient, anyAge := harness.OpenReplica(t, cfg), s.callerOfAnyAge(cfg)
-	s.must(anyAge())
+	lenient, anyAge := harness.OpenReplica(t, cfg), s.plainCaller(cfg, revokdv1.Freshness_FRESHNESS_ANY)
+	plain := s.plainCaller(cfg, revokdv1.Freshness_FRESHNESS_UNSPECIFIED)
+	s.must(errors.Join(anyAge(), plain()))
 
 	rules := map[*netlab.Host][]string{}
 	for _, m := range s.Nodes {
@@ -162,6 +164,12 @@ func (s *librarySite) loseQuorum() {
 		}
 		return lenient.Allow(appClaims("good"))
 	})
+	repeat("a caller without retries", func() error {
+		if length-time.Until(end) > libraryStaleness-3*time.Second { // a view is older than the partition
+			return nil
+		}
+		return plain()
+	})
 	if !s.byToken() { // an HTTP proxy forwards no request once all nodes are unready
 		repeat("a caller with FRESHNESS_ANY", anyAge)
 	}
@@ -181,15 +189,15 @@ func (s *librarySite) loseQuorum() {
 	s.answer()
 }
 
-// callerOfAnyAge returns a function that checks a good token by the API, and accepts a verdict of any staleness.
-func (s *site) callerOfAnyAge(cfg replica.Config) func() error {
+// plainCaller returns a function that checks a good token by the API.
+func (s *site) plainCaller(cfg replica.Config, freshness revokdv1.Freshness) func() error {
 	pool := &http.Transport{DialContext: cfg.Dial, TLSClientConfig: cfg.TLS}
 	web := &http.Client{Transport: pool, Timeout: callDeadline}
 	s.T.Cleanup(web.CloseIdleConnections)
 	api := revokdv1connect.NewRevocationServiceClient(web, "https://"+cfg.Addrs[0], connect.WithProtoJSON())
 	return func() error {
 		req := connect.NewRequest(harness.CheckRequest("good"))
-		req.Msg.Freshness = revokdv1.Freshness_FRESHNESS_ANY
+		req.Msg.Freshness = freshness
 		req.Header().Set("Authorization", "Bearer "+s.token())
 		res, err := api.Check(s.T.Context(), req)
 		if err == nil && res.Msg.GetVerdict() != revokdv1.Verdict_VERDICT_ACTIVE {

@@ -21,6 +21,7 @@ func (n *Node) setGuard(highWater time.Time) {
 }
 
 // tick reads the clocks, updates the time that [Node.Now] returns, and logs when the wall clock loses or regains trust.
+// A wall clock that is behind those of the peers is corrected in the result.
 func (n *Node) tick() clock.Reading {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -38,17 +39,28 @@ func (n *Node) tick() clock.Reading {
 		}
 		n.log.Log(level, "clock", "state", n.reading.String())
 	}
-	return n.reading
+
+	r := n.reading
+	if n.members != nil {
+		r.Wall = r.Wall.Add(time.Duration(n.members.lead.Load()))
+	}
+	return r
 }
 
 // clockProblem describes what is wrong with the wall clock, going by a reading and by the peers' clocks. It returns
 // "ok" if nothing is.
 func (n *Node) clockProblem(r clock.Reading) string {
-	apart := n.members != nil && n.members.jumpUnconfirmed()
-	if s := r.String(); s != "ok" || r.Trusted && !apart {
-		return s
+	switch offset := n.ClockOffset().Round(100 * time.Millisecond); {
+	case r.String() != "ok":
+		return r.String()
+	case !r.Trusted || n.members != nil && n.members.jumpUnconfirmed():
+		return "has jumped, and seems right again, but no other clock has confirmed that"
+	case offset > warnOffset:
+		return "is " + offset.String() + " behind the other nodes"
+	case offset < -warnOffset:
+		return "is " + offset.Abs().String() + " ahead of the other nodes"
 	}
-	return "has jumped, and seems right again, but no other clock has confirmed that"
+	return "ok"
 }
 
 // clockState describes the current problem of the wall clock, or returns "ok".
@@ -63,7 +75,8 @@ func (n *Node) clockState() string {
 func (n *Node) Now() int64 { return n.now.Load() }
 
 // Wall returns the wall clock in Unix milliseconds, against which exp and nbf are checked, as in other verifiers. If
-// believed is false, the wall clock is in doubt and [Node.Now] may be right instead.
+// believed is false, the wall clock is in doubt and [Node.Now] may be right instead. A clock that is up to 30 s behind
+// those of the peers is corrected.
 func (n *Node) Wall() (ms int64, believed bool) {
 	r := n.tick()
 	return r.Wall.UnixMilli(), n.clockOK.Load() && (n.members == nil || !n.members.jumpUnconfirmed())
@@ -75,6 +88,10 @@ func (m *membership) compareClocks() {
 	if !m.n.complete.Load() {
 		m.n.replica.refreshView()
 	}
+	m.n.replica.mu.Lock()
+	m.measureLead()
+	m.n.replica.mu.Unlock()
+
 	offsets := []time.Duration{0}
 	for _, p := range m.n.Peers() {
 		if p.Timed && !p.Client {
@@ -108,6 +125,32 @@ func (m *membership) compareClocks() {
 		m.n.guard.Confirm()
 		m.n.mu.Unlock()
 	}
+}
+
+// measureLead finds out how far the cluster's clocks are at least ahead of this node's. A cutoff by a slow clock would
+// miss the latest tokens in silence, while one that is too late only delays a login. So of two clocks the later counts,
+// and a clock is never put back. Without peers the last result stays, because a partition does not fix the clock.
+// The replica's mu must be held.
+func (m *membership) measureLead() {
+	r, leads := m.n.replica, []time.Duration{0}
+	if r.core == nil {
+		return
+	}
+	for _, p := range r.core.Peers() {
+		if p.Timed && !p.Client {
+			leads = append(leads, p.Offset-p.RTT/2-time.Millisecond) // less the error of the measurement
+		}
+	}
+	if len(leads) == 1 && !r.alone() {
+		return
+	}
+
+	slices.Sort(leads)
+	lead := leads[len(leads)/2]
+	if lead < 0 || lead > stopOffset { // peers would refuse records from so far in their future
+		lead = 0
+	}
+	m.lead.Store(int64(lead))
 }
 
 // clockVerdict is the result of comparing this node's wall clock with those of its peers.

@@ -258,6 +258,74 @@ func TestWrongClockRefusesWrites(t *testing.T) {
 	})
 }
 
+// A node whose clock is behind dates its cutoffs by those of its peers, from its first write on.
+func TestCutoffOfSlowClock(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name   string
+		by     time.Duration
+		cut    []string // links
+		status string
+	}{
+		{"25 s behind", -25 * time.Second, nil, "is 25s behind the other nodes"},
+		{"within the tolerance", -1900 * time.Millisecond, nil, "ok"},
+		{"one other clock", -25 * time.Second, []string{"b"}, "is 25s behind the other nodes"},
+		{"partitioned", -25 * time.Second, []string{"b", "c"}, "is 25s behind the other nodes"},
+		{"right", 0, nil, "ok"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			inVirtualTime(t, func(t *testing.T) {
+				slow := &stepped{Clock: newRuntimeClock()}
+				slow.by.Store(int64(c.by))
+				m := withStepped(t, slow)
+				a := m.nodes["a"]
+				logout := func(user string) {
+					t.Helper()
+					request := []revocation.Request{{Match: match(t, "iss=i,sub="+user)}}
+					results, _, err := a.Write(t.Context(), request, WriteOptions{Ack: AckLocal})
+					if err != nil || results[0].Err != nil {
+						t.Fatal(results, err)
+					}
+					if early := time.Now().UnixMilli() - results[0].Rule.Value; early < 0 || early > 10 {
+						t.Errorf("the cutoff of %s is %d ms early", user, early)
+					}
+				}
+
+				m.until("a takes writes", func() bool { return a.writable() == nil })
+				logout("first")
+
+				a.members.compareClocks()
+				for _, other := range c.cut {
+					m.links["a"+other]()
+					m.until(other+" is gone", func() bool { return !a.replica.connected(other) })
+				}
+				a.members.compareClocks()
+				logout("later")
+				if got := a.Status().Clock; got != c.status {
+					t.Errorf("the clock %s", got)
+				}
+			})
+		})
+	}
+}
+
+// One clock that is ahead does not move the cutoffs of the others, which would reject new logins.
+func TestFastClockIsOutvoted(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		fast := &stepped{Clock: newRuntimeClock()}
+		fast.by.Store(int64(25 * time.Second))
+		m := withStepped(t, fast)
+		time.Sleep(3 * offsetsEvery)
+		if wall, _ := m.nodes["b"].Wall(); wall != time.Now().UnixMilli() {
+			t.Errorf("b is %d ms ahead", wall-time.Now().UnixMilli())
+		}
+		if got := m.nodes["a"].Status().Clock; got != "is 25s ahead of the other nodes" {
+			t.Errorf("the clock %s", got)
+		}
+	})
+}
+
 // movedClock is a clock whose wall hand is moved by hand.
 type movedClock struct {
 	clock.Clock

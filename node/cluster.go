@@ -91,6 +91,7 @@ type membership struct {
 	status        atomic.Pointer[voters.Status]
 	seeds         atomic.Pointer[[]seed] // nil unless SeedsVote is set and the seeds were resolved
 	offset        atomic.Int64           // time.Duration; see Node.ClockOffset
+	lead          atomic.Int64           // time.Duration that Node.tick adds to the wall clock; see measureLead
 	clockSkewed   atomic.Bool            // offset exceeds stopOffset, so writes are refused
 	refused       uint64                 // count of refused peer records at the last log; owned by reportRefused
 	clockAgreed   atomic.Bool            // the wall clock has agreed with a peer's since the start

@@ -274,6 +274,7 @@ func (r *replica) connected(name string) bool {
 func (r *replica) publish() {
 	// Compare clocks at once: writes wait for that, and the peer may soon be gone.
 	if m := r.n.members; m != nil && (!m.clockAgreed.Load() || m.clockJumped.Load()) {
+		m.measureLead()
 		for _, p := range r.core.Peers() {
 			m.compare(p)
 		}

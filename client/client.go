@@ -63,6 +63,7 @@ type Client struct {
 	http    *http.Client         // for calls to nodes
 	conn    *transport.Transport // the transport below http; closed with the client
 	members *transport.Members   // between the two
+	bare    http.RoundTripper    // that of http, without the bearer token
 
 	tableConfig revocation.TableConfig
 	data        atomic.Pointer[replicaData] // replaced under mu
@@ -168,7 +169,8 @@ func newClient(cfg Config) *Client {
 		cfg: cfg, elapsed: clock.NewElapsed(cfg.clock), log: cfg.Logger.Named("revokd"), http: &http.Client{Transport: conn}, conn: conn, asking: make(chan struct{}, maxAsking),
 	}
 	c.members = &transport.Members{Base: conn, Addrs: c.distinct, Mono: cfg.clock.Mono}
-	c.http.Transport = cfg.withToken(transport.Hedged{RoundTripper: c.members})
+	c.bare = &transport.Deadlines{Base: c.members, Hedged: true}
+	c.http.Transport = cfg.withToken(c.bare)
 	c.reached = sync.NewCond(&c.mu)
 	c.switched = make(chan struct{}, 1)
 	c.nodes = nodes{

@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/revokd/revokd/internal/shared/clientapi"
+	"github.com/revokd/revokd/internal/shared/transport"
 	"github.com/revokd/revokd/internal/shared/wire"
 	revokdv1 "github.com/revokd/revokd/proto/revokd/v1"
 )
@@ -106,9 +107,9 @@ func callLogout[T any](ctx context.Context, c *Client, call func(context.Context
 		_ = internals{c}.Await(ctx, clientapi.Node{Addr: o.addr}, nil, refused.Meta().Values(HeaderAfter))
 	}
 	o.hedged = o.hedged && overlapped.Load()
-	if o.err == nil && o.hedged { // the other node may have set a later cutoff
+	if o.err == nil && o.hedged { // the other node may have set a later cutoff, or may still do so
 		select {
-		case <-time.After(wait):
+		case <-time.After(transport.WriteWindow + wait):
 		case <-ctx.Done():
 			o.err = errors.Join(errors.New("the logout is done, but a new login may not work yet"), ctx.Err())
 		}

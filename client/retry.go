@@ -42,7 +42,8 @@ type retryPolicy struct {
 	once bool
 	// long marks a stream, which is too costly to repeat at the same address. The pings of HTTP/2 end it.
 	long bool
-	// judged sends [Client.report] before the call, so that the node can warn if a write would match no real token.
+	// judged marks a write. It gets a deadline, and [Client.report] is sent before it, so that the node can warn if it
+	// would match no real token.
 	judged bool
 }
 
@@ -61,6 +62,12 @@ type outcome[T any] struct {
 	call  int // its number among the calls that were begun
 	// hedged reports that another node was called after this one, and may have carried out the call too.
 	hedged bool
+}
+
+// laterCutoff returns how much later than a write that took so long its hedged attempt may have set a cutoff, in whole
+// seconds.
+func laterCutoff(took time.Duration) time.Duration {
+	return (took + transport.WriteWindow).Truncate(time.Second) + time.Second
 }
 
 // callNodes calls nodes until one succeeds, starting with the current node. It calls the next node when one has failed,
@@ -104,6 +111,7 @@ func callNodes[T any](
 					began := c.cfg.clock.Mono()
 					if m.judged {
 						c.report(callCtx, addr, false)
+						ownCtx = transport.WithWrite(ownCtx)
 					}
 					o.value, o.err = call(ownCtx, addr, alive)
 					o.err, o.took = asInvalidArgument(o.err), c.cfg.clock.Mono()-began

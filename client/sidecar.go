@@ -82,13 +82,13 @@ func (in internals) callNodes(ctx context.Context, m retryPolicy, call clientapi
 		end.Node = in.node(o.addr)
 	}
 	if o.hedged {
-		end.Later = o.took.Truncate(time.Second) + time.Second
+		end.Later = laterCutoff(o.took)
 	}
 	return end
 }
 
 func (in internals) node(addr string) clientapi.Node {
-	return clientapi.Node{Addr: addr, URL: in.c.url(addr), HTTP: in.c.http, Bare: in.c.members}
+	return clientapi.Node{Addr: addr, URL: in.c.url(addr), HTTP: in.c.http, Bare: in.c.bare}
 }
 
 func (in internals) All(ctx context.Context) (all []clientapi.Node) {

@@ -297,8 +297,8 @@ func (c *Client) receiptFor(m *revokdv1.RevokeResponse, hedged bool, took time.D
 	r.Outcome = outcomeOf(m.GetOutcome())
 	if u := m.GetUsableAfter(); u != nil {
 		r.UsableAfter = u.AsTime()
-		if hedged { // the later attempt may have written a later cutoff
-			r.UsableAfter = r.UsableAfter.Add(took.Truncate(time.Second) + time.Second)
+		if hedged {
+			r.UsableAfter = r.UsableAfter.Add(laterCutoff(took))
 		}
 	}
 	for _, n := range m.GetNotes() {

@@ -161,13 +161,20 @@ func (w *pendingWrite) commit(ctx context.Context) error {
 	if len(w.staged) == 0 {
 		return nil
 	}
+	// Only now, because the process may have been frozen at any point before it read the clock for the cutoffs.
+	if !w.done.again && admission.Late(ctx) {
+		return admission.ErrLate
+	}
+
 	w.sent = true
-	if err := w.node.commits.commit(ctx, w); err != nil {
+	if err := w.node.commits.commit(ctx, w); err != nil && w.failed.Load() {
 		return err
+	} else if err != nil {
+		return fmt.Errorf("%w: %w", err, admission.ErrPending)
 	}
 	for i := range w.staged {
 		if err := w.staged[i].err; err != nil {
-			return err // on disk but not in the table, so not acknowledged
+			return fmt.Errorf("%w: %w", err, admission.ErrPending) // on disk but not in the table
 		}
 	}
 	w.done.needs = append(w.done.needs, replication.Dot(w.staged[len(w.staged)-1].dot)) // acks are cumulative
@@ -269,8 +276,9 @@ type pendingWrite struct {
 	origins batchOrigins // changes of origins in the same batch
 	renames bool         // the records are in the table already, and only get new sequence numbers
 
-	holdsRing bool // holds the read lock ringState.writes
-	sent      bool // handed to the committing goroutine, which will call release
+	holdsRing bool        // holds the read lock ringState.writes
+	sent      bool        // handed to the committing goroutine, which will call release
+	failed    atomic.Bool // released without being merged
 
 	// one is inline storage for the common call with one request and one record, which saves allocations.
 	one struct {
@@ -323,6 +331,7 @@ func (w *pendingWrite) holdRing() {
 
 // release ends a write's reservations and unlocks the key ring, once its records are in the table or have failed.
 func (w *pendingWrite) release(failed bool) {
+	w.failed.Store(failed)
 	w.ticket.Close(failed)
 	if failed {
 		for i := range w.staged {

@@ -88,7 +88,7 @@ func (c *idempotencyCache) do(
 		select {
 		case <-held.done:
 		case <-ctx.Done():
-			return writeProgress{}, ctx.Err()
+			return writeProgress{}, fmt.Errorf("%w: %w", ctx.Err(), admission.ErrPending)
 		}
 		if held.err == nil {
 			return held.results, nil

@@ -124,6 +124,8 @@ var table = []row{
 			"time, see the receipt"),
 	is(node.ErrSuperseded, Aborted, "superseded", "",
 		"opposite calls for the same match have won each time: this one is not in force"),
+	is(admission.ErrLate, Aborted, "late", "",
+		"the deadline of Revokd-Deadline has passed, and nothing was written; Revokd-Time has the node's time"),
 	is(node.ErrNoCluster, FailedPrecondition, "no_cluster", "", "the node does not belong to a cluster"),
 	is(voters.ErrNoConfig, FailedPrecondition, "voters", "", "there are no voters yet"),
 	is(voters.ErrPresent, FailedPrecondition, "voters", "add",

@@ -199,7 +199,12 @@ func (s *Server) screen(r *http.Request, zone access.Zone) error {
 
 // call runs the handler within the limits of its route.
 func (s *Server) call(w http.ResponseWriter, r *http.Request, req *Request) {
-	route, ctx, done := req.route, context.WithValue(r.Context(), requestKey{}, req), func() {}
+	ctx, inTime := s.withDeadline(context.WithValue(r.Context(), requestKey{}, req), w, r)
+	if !inTime {
+		return
+	}
+
+	route, done := req.route, func() {}
 	detach := route.Revokes && r.Header[transport.HeaderHedged] == nil && s.detached.Take()
 	if detach {
 		defer s.detached.Free()

@@ -46,6 +46,15 @@ func (s *Server) Error(err error, method, id string) *connect.Error {
 	}
 	logged := cmp.Or(id, audit.NewRequestID())
 	r := s.Refusal(err, method, logged)
+	coded := connectError(r, err)
+	if r.Unexpected() && id == "" {
+		coded.Meta().Set(HeaderRequestID, logged)
+	}
+	return coded
+}
+
+// connectError converts r, the refusal for err.
+func connectError(r refusal.Refusal, err error) *connect.Error {
 	code := connect.CodeInternal
 	_ = code.UnmarshalText([]byte(r.Code)) // refusal codes have the names of Connect's codes
 	coded := connect.NewError(code, &publicError{r.Message, err})
@@ -63,9 +72,6 @@ func (s *Server) Error(err error, method, id string) *connect.Error {
 	}
 	if r.RetryAfter > 0 {
 		coded.Meta().Set("Retry-After", strconv.Itoa(r.RetryAfter))
-	}
-	if r.Unexpected() && id == "" {
-		coded.Meta().Set(HeaderRequestID, logged)
 	}
 	return coded
 }
@@ -129,6 +135,7 @@ func (s *Server) refuse(w http.ResponseWriter, r *http.Request, err error) {
 	status := map[connect.Code]int{
 		connect.CodePermissionDenied:  http.StatusForbidden,
 		connect.CodeUnauthenticated:   http.StatusUnauthorized,
+		connect.CodeAborted:           http.StatusConflict,
 		connect.CodeResourceExhausted: http.StatusTooManyRequests,
 	}[coded.Code()]
 	http.Error(w, coded.Message(), cmp.Or(status, http.StatusBadRequest))

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/revokd/revokd/internal/admission"
 	"github.com/revokd/revokd/internal/audit"
 	"github.com/revokd/revokd/internal/refusal"
 	"github.com/revokd/revokd/node"
@@ -172,7 +173,7 @@ func held(e *audit.Event, r *Receipt) {
 }
 
 // failed records err, unless it is nil, and sets the outcome. "refused" means that nothing has changed, "unconfirmed"
-// that the write is in force here but too few nodes confirmed it, and "failed" that it may or may not have happened.
+// that the write is in force here or on its way to the disk, and "failed" that a fault has stopped it.
 func failed(e *audit.Event, err error) {
 	if err == nil {
 		return
@@ -180,7 +181,7 @@ func failed(e *audit.Event, err error) {
 	r := refusal.Of(err)
 	e.Outcome, e.Error, e.Field = "refused", r.Kind, r.Field
 	switch {
-	case errors.Is(err, node.ErrAck):
+	case errors.Is(err, node.ErrAck), errors.Is(err, admission.ErrPending):
 		e.Outcome = "unconfirmed"
 	case errors.Is(err, refusal.ErrAudit), e.Kind == "access":
 	case r.Code == refusal.Internal, r.Code == refusal.Unavailable,

@@ -78,6 +78,7 @@ func run(command []string) (err error) {
 	known := map[string]func() (string, error){
 		"scripts": s.scripts, "bugs": s.bugs, "vectors": s.vectors, "nodes": s.histories, "majority": s.majority,
 		"stray": s.stray, "balancer": s.balancer, "delay": s.delay, "failover": s.failover, "restart": s.onlyNode,
+		"late": s.late,
 	}
 	for name := range strings.SplitSeq(*parts, ",") {
 		if known[name] == nil {

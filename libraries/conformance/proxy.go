@@ -13,10 +13,17 @@ type proxy struct {
 	listener net.Listener
 	target   func() string // chooses the address for a new connection
 	busy     atomic.Int64  // time of the latest traffic, in Unix nanoseconds
+	delay    atomic.Pointer[delay]
 
 	mu    sync.Mutex
 	shut  bool
 	conns []net.Conn
+}
+
+// delay holds back the library's requests, as packet loss does. They arrive even if the library has hung up since.
+type delay struct {
+	passing atomic.Int64 // how many go through first
+	release chan struct{}
 }
 
 // startProxy listens on a host that the certificates of the targets must have.
@@ -52,18 +59,21 @@ func (p *proxy) serve(library net.Conn) {
 		_ = node.Close()
 		return
 	}
-	go p.relay(node, library)
-	p.relay(library, node)
+	go p.relay(node, library, true)
+	p.relay(library, node, false)
 }
 
 // relay copies data, and delays the second half of some reads, so that responses arrive in fragments and out of order.
-func (p *proxy) relay(to, from net.Conn) {
+func (p *proxy) relay(to, from net.Conn, requests bool) {
 	defer to.Close()
 	for buffer := make([]byte, 16<<10); ; {
 		n, err := from.Read(buffer)
 		piece := buffer[:n]
 		if n > 0 {
 			p.busy.Store(time.Now().UnixNano())
+		}
+		if d := p.delay.Load(); d != nil && requests && n > 0 && d.passing.Add(-1) < 0 {
+			<-d.release
 		}
 		if n > 1 && rand.IntN(8) == 0 {
 			_, _ = to.Write(piece[:n/2]) // the next write reports a failure

@@ -75,7 +75,8 @@ func (c *Env) HTTPClient() (client *http.Client, base string, err error) {
 	members := &transport.Members{Base: certDiagnoser{conn}, Addrs: n.addrs, Mono: clock.System().Mono}
 	n.begin(members, c.Timeout)
 	base, err = c.BaseURL()
-	return &http.Client{Transport: toNodeInUse{&bearer.Transport{Base: members, Token: token}, n}}, base, err
+	calls := &bearer.Transport{Base: &transport.Deadlines{Base: members}, Token: token}
+	return &http.Client{Transport: toNodeInUse{calls, n}}, base, err
 }
 
 // probableCause is an error that was diagnosed by a separate probe after a call had failed. It does not prove that the
@@ -133,6 +134,9 @@ func Call[Req, Res any](ctx context.Context, c *Env, m Method[Req, Res], req *Re
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
+	if !isReadOnly(req) {
+		ctx = transport.WithWrite(ctx)
+	}
 	arrived := false  // an attempt may have reached a node without a response coming back
 	begun := false    // an attempt may have been executed, so a write must not fail over
 	var lastErr error // last error before the timeout; more informative than the timeout itself

@@ -65,7 +65,7 @@ var imports = map[string]string{
 
 	// Process
 	"node": "cluster cluster/replication cluster/voters internal/admission internal/shared/atomicfile " +
-		"internal/shared/clock internal/shared/platform internal/settings internal/shared/view journal revocation " +
+		"internal/shared/clock internal/settings internal/shared/view journal revocation " +
 		"internal/notready ttlstore",
 
 	"internal/admission": "revocation",
@@ -134,11 +134,12 @@ var wordless = []string{"bloom", "ttlstore", "journal", "cluster", "cluster/vote
 
 // clockReaders read the clock of the system, each for a reason. Everybody else is given the time.
 var clockReaders = map[string]string{
-	"internal/shared/clock":  "the seam itself",
-	"internal/shared/faults": "looks at its control file at most every 10 ms, in test builds",
-	"internal/server":        "deadlines of connections and durations in metrics, which no verdict depends on",
-	"internal/service":       "deadlines of calls and times of spans; verdicts get the time from the replica",
-	"client/revokdauth":      "exp and nbf follow the wall clock, as in other verifiers",
+	"internal/shared/clock":     "the seam itself",
+	"internal/shared/faults":    "looks at its control file at most every 10 ms, in test builds",
+	"internal/server":           "deadlines of connections and durations in metrics, which no verdict depends on",
+	"internal/shared/transport": "deadlines of writes",
+	"internal/service":          "deadlines of calls and times of spans; verdicts get the time from the replica",
+	"client/revokdauth":         "exp and nbf follow the wall clock, as in other verifiers",
 	"token": "the age of a saved key set; tokens are checked at the time that the " +
 		"caller gives",
 	"client/revokdjwt":                    "the default of Config.Now, as in golang-jwt",

@@ -91,13 +91,15 @@ class Fetcher implements Transport {
     // The runtime owns the connections.
   }
 
-  private async send(address: Address, { path, body, limitMs, cluster }: Post, signal: AbortSignal): Promise<Reply> {
+  private async send(address: Address, post: Post, signal: AbortSignal): Promise<Reply> {
+    const { path, body, limitMs, cluster, deadline } = post;
     const { url } = this;
     const { fetch = globalThis.fetch } = this.options;
     const headers = {
       'Content-Type': 'application/json',
       ...(url?.token && { Authorization: `Bearer ${url.token}` }),
       ...(limitMs && { 'Connect-Timeout-Ms': String(limitMs) }),
+      ...(deadline !== undefined && { 'Revokd-Deadline': String(deadline) }),
       ...(cluster && { 'Revokd-Cluster': '1' }),
     };
     const to = `${url?.tls ? 'https' : 'http'}://${address.text}${path}`;
@@ -116,7 +118,8 @@ class Fetcher implements Transport {
       if (text.length > MAX_ANSWER) throw new Error('the answer is too large');
     }
     const after = response.headers.get('revokd-after') ?? '';
-    return { status: response.status, body: text, after, hangUp: () => undefined };
+    const time = response.headers.get('revokd-time') ?? undefined;
+    return { status: response.status, body: text, after, time, hangUp: () => undefined };
   }
 }
 

@@ -6,6 +6,7 @@ export interface Response {
   readonly status: number;
   readonly body: string;
   readonly after: string;
+  readonly time: string | undefined;
   readonly reusable: boolean;
 }
 
@@ -42,7 +43,7 @@ export function readResponse(bytes: Buffer, ended: boolean): Response | undefine
     [body, end] = [bytes.toString('utf8', start), -1];
   }
   const reusable = end === bytes.length && head[7] === '1' && !/close/i.test(header('\r\nconnection:') ?? '');
-  return { status, body, after: header('\r\nrevokd-after:') ?? '', reusable };
+  return { status, body, after: header('\r\nrevokd-after:') ?? '', time: header('\r\nrevokd-time:'), reusable };
 }
 
 /** Returns the body and where the response ends. */

@@ -14,6 +14,8 @@ export interface Reply {
   readonly body: string;
   /** The header Revokd-After. */
   readonly after: string;
+  /** The header Revokd-Time: the node's clock, if it has refused a write as late. */
+  readonly time?: string | undefined;
   /** Closes the connection, so that a load balancer chooses again. */
   readonly hangUp: () => void;
 }
@@ -23,6 +25,11 @@ export interface Post {
   readonly body: string;
   /** Tells the node how long the caller waits. */
   readonly limitMs?: number | undefined;
+  /**
+   * The time after which the node must not begin this write, by its own clock. A late cutoff would end the user's next
+   * login. A tour has 0, which the node refuses with its time. The write then goes out again with the end of its turn.
+   */
+  readonly deadline?: number | undefined;
   /** Sends the header Revokd-Cluster, which a single node refuses. */
   readonly cluster?: boolean;
   /** The call does not keep the process alive. */
@@ -154,10 +161,16 @@ export class Nodes {
         end(resume === 'next' ? first + 1 : resume ? addresses.indexOf(resume) : first + begun);
       };
       const mayCall = (at: Time): boolean => !this.closed && since(began, at) < withinMs;
-      const post = (address: Address, index: number, sent: Time): void => {
+      const post = (address: Address, index: number, sent: Time, request: Post = tour): void => {
         const note = (failure: string): void => void failures.add(`${address.text}: ${failure}`);
-        const cancel = this.cluster.post(address, tour, note, (reply) => {
+        const isLast = begun === addresses.length;
+        const cancel = this.cluster.post(address, request, note, (reply) => {
           if (!running.delete(address)) return;
+          if (!(reply instanceof Error) && request.deadline === 0 && Number(reply.time) > 0) {
+            const leftMs = isLast ? timeoutMs - since(began, now()) : tour.patienceMs - since(sent, now());
+            post(address, index, sent, { ...tour, deadline: Math.round(Number(reply.time) + leftMs) });
+            return;
+          }
           if (reply instanceof Error && since(sent, now()) > timeoutMs && mayCall(now())) {
             // Only a stall lets a call outlive its timeout. A node closes a connection on which nothing comes.
             post(address, index, now());

@@ -69,6 +69,7 @@ async function ask(link: Link, method: string, request: object, timeoutMs: numbe
         const judged = await nodes.call({
           path: `/revokd.v1.RevocationService/${method}`,
           body: JSON.stringify(request),
+          deadline: method === 'Rotate' ? 0 : undefined,
           timeoutMs: allMs - spentMs,
           patienceMs: Math.min(timeoutMs, allMs / 3),
           withinMs: mostMs - spentMs,

@@ -72,12 +72,14 @@ export class Sockets implements Transport {
     return url.addresses;
   }
 
-  post(address: Address, { path, body, limitMs, cluster }: Post, done: (reply: Reply | Error) => void): () => void {
+  post(address: Address, post: Post, done: (reply: Reply | Error) => void): () => void {
+    const { path, body, limitMs, cluster, deadline } = post;
     const token = this.current?.token;
     const request =
       `POST ${path} HTTP/1.1\r\nHost: ${address.text}\r\nContent-Type: application/json\r\n` +
       (token ? `Authorization: Bearer ${token}\r\n` : '') +
       (limitMs ? `Connect-Timeout-Ms: ${limitMs}\r\n` : '') +
+      (deadline === undefined ? '' : `Revokd-Deadline: ${deadline}\r\n`) +
       (cluster ? 'Revokd-Cluster: 1\r\n' : '') +
       `Content-Length: ${Buffer.byteLength(body)}\r\n\r\n${body}`;
     let active: Connection | undefined;
@@ -107,7 +109,7 @@ export class Sockets implements Transport {
         const hangUp = (): void => void connection.socket.destroy();
         if (response.reusable) this.keep(address, connection);
         else hangUp();
-        done({ status: response.status, body: response.body, after: response.after, hangUp });
+        done({ status: response.status, body: response.body, after: response.after, time: response.time, hangUp });
       };
       connection.socket.write(request);
     };

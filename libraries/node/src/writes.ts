@@ -149,7 +149,7 @@ export async function write(
   const timeoutMs = Math.max(WRITE_MS, alone ? 3 * patienceMs : patienceMs);
   // A node that would have to wait longer says so at once, and the logout is not repeated.
   const limitMs = alone ? Math.ceil(patienceMs) : undefined;
-  const post = { path: `/revokd.v1.RevocationService/${method}`, body, limitMs };
+  const post = { path: `/revokd.v1.RevocationService/${method}`, body, limitMs, deadline: 0 };
   const earlier = new Set<string>(); // nodes of a release without Logout
   let held = false; // a node has the write, so this is no outage
   let rounds = ROUNDS;
@@ -171,7 +171,7 @@ export async function write(
     }
     if (kind === 'not_ready') rounds = START_ROUNDS;
     if (kind === 'ack') rounds = 1; // this node has the write, and only another node can do better
-    if (reply.status >= 500 || kind === 'busy' || kind === 'rate') throw new Error(refusal.message);
+    if (reply.status >= 500 || reply.time || kind === 'busy' || kind === 'rate') throw new Error(refusal.message);
     return new WriteError(refusal.code === 'invalid_argument' ? 400 : 503, kind, refusal.message, refusal.confirmation);
   };
 

@@ -33,11 +33,6 @@ class Cluster:
         return not self.seen and node in self._trusted and _clock.now() < self._trusted[node]
 
 
-def demanding(request: bytes) -> bytes:
-    """Returns a request with the header that a single node refuses."""
-    return request.replace(b"\r\n", b"\r\nRevokd-Cluster: 1\r\n", 1)
-
-
 def is_absent(error: OSError) -> bool:
     """Reports whether nothing runs at an address. A resolver that fails says nothing."""
     if isinstance(error, socket.gaierror):

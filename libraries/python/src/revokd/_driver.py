@@ -7,8 +7,8 @@ from collections import deque
 from collections.abc import Coroutine
 from typing import Any, Protocol
 
-from ._cluster import MISDIRECTED, demanding, is_absent
-from ._http import Response, refusal
+from ._cluster import MISDIRECTED, is_absent
+from ._http import Response, refusal, with_header
 from ._nodes import Nodes
 from ._protocol import Key
 from ._results import Receipt, Verdict
@@ -97,6 +97,22 @@ class Driver(ABC):
                 raise ConnectionError(refusal(response))
             cluster.trust(node)
 
+    async def write(self, node: int, request: bytes, timeout: float) -> tuple[Response, Connection]:
+        """Is post for a write, which the node must not begin after the timeout.
+
+        A late cutoff would end the user's next login. The deadline is in the node's time, which it reports when it
+        refuses the deadline 0.
+        """
+        end = self.clock.now() + timeout
+        response, connection = await self.post(node, with_header(request, b"Revokd-Deadline: 0"), timeout)
+        node_time = response.header(b"revokd-time")
+        if not node_time.isdigit():
+            return response, connection
+        self.release(node, connection, response.reusable)
+        left = end - self.clock.now()
+        deadline = b"Revokd-Deadline: %d" % (int(node_time[:18]) + int(left * 1000))
+        return await self.post(node, with_header(request, deadline), left)
+
     async def _is_alone(self, node: int, body: bytes, deadline: float) -> bool:
         """Reports whether each other address has nothing behind it, or the node that has answered with this body."""
         for other in range(len(self.nodes.addresses)):
@@ -115,7 +131,7 @@ class Driver(ABC):
         return True
 
     async def _demand(self, node: int, request: bytes, deadline: float) -> tuple[Response, Connection]:
-        response, connection = await self._send(node, demanding(request), deadline)
+        response, connection = await self._send(node, with_header(request, b"Revokd-Cluster: 1"), deadline)
         if response.status == 200:
             self.nodes.cluster.see()
         return response, connection

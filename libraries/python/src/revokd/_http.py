@@ -109,6 +109,10 @@ class Response:
         return False
 
 
+def with_header(request: bytes, line: bytes) -> bytes:
+    return request.replace(b"\r\n", b"\r\n%b\r\n" % line, 1)
+
+
 def refusal(response: Response) -> str:
     """Says in words why an answer does not have the status 200."""
     if response.status == 404:

@@ -104,13 +104,14 @@ async def _ask_each(
     errors: list[str] = []
     permanent = True
     tour = nodes.tour()
+    send = driver.write if method == b"Rotate" else driver.post
     for node in tour:
         if errors and time.monotonic() > latest:
             break
         left = deadline - driver.clock.now()
         request = nodes.request(node, SERVICE + method, json.dumps(body).encode())
         try:
-            response, connection = await driver.post(node, request, left if node == tour[-1] else left / 3)
+            response, connection = await send(node, request, left if node == tour[-1] else left / 3)
             driver.release(node, connection, response.reusable)
             verdict = _verdict(response, "outcome" if method == b"Rotate" else "verdict")
         except OSError as error:

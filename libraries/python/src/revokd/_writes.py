@@ -243,7 +243,7 @@ async def _try_nodes(
         # A node that would have to wait longer says so at once, and the logout is not repeated.
         request = nodes.request(node, path, body, timeout if wait else 0)
         try:
-            response, connection = await driver.post(node, request, timeout)
+            response, connection = await driver.write(node, request, timeout)
         except OSError as error:
             errors[node] = str(error) or "timed out"
             permanent &= is_permanent(error)

@@ -139,6 +139,19 @@ final class Nodes {
             return single ? send(path, headers, json, deadline) : cluster.post(this, path, headers, json, deadline);
         }
 
+        /**
+         * Is post for a write, which the node must not begin after the deadline. A late cutoff would end the user's
+         * next login. The deadline is sent in the node's time, which it reports when it refuses the deadline 0.
+         */
+        Response write(String path, String headers, String json, Deadline deadline) throws IOException {
+            String head = headers + "\r\nRevokd-Deadline: ";
+            Response response = post(path, head + 0, json, deadline);
+            if (!response.time().matches("[0-9]{1,18}")) {
+                return response;
+            }
+            return post(path, head + (Long.parseLong(response.time()) + deadline.left()), json, deadline);
+        }
+
         /** Is post without the rules of {@link Cluster}. */
         Response send(String path, String headers, String json, Deadline deadline) throws IOException {
             String bearer = token();

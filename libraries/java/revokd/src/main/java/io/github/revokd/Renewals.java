@@ -91,8 +91,10 @@ final class Renewals {
             }
             try {
                 Deadline until = node == tour.get(tour.size() - 1) ? deadline : deadline.share(1.0 / 3);
-                Response response = node.post(Writes.SERVICE + method, body, until);
-                Verdict verdict = verdict(node, response, method.equals("Rotate") ? "outcome" : "verdict");
+                String path = Writes.SERVICE + method;
+                boolean rotates = method.equals("Rotate");
+                Response response = rotates ? node.write(path, "", body, until) : node.post(path, body, until);
+                Verdict verdict = verdict(node, response, rotates ? "outcome" : "verdict");
                 if (verdict != null) {
                     state.recovered();
                     return new Result(verdict, node, response);

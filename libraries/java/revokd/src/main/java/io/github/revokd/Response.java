@@ -3,8 +3,12 @@ package io.github.revokd;
 import java.util.List;
 import java.util.Map;
 
-/** An answer over HTTP. after is its header Revokd-After, or empty. */
-record Response(int status, String after, String body) {
+/** An answer over HTTP. after and time are its headers Revokd-After and Revokd-Time, or empty. */
+record Response(int status, String after, String time, String body) {
+    Response(int status, String after, String body) {
+        this(status, after, "", body);
+    }
+
     Map<?, ?> json() {
         return Json.object(body);
     }

@@ -54,6 +54,7 @@ final class ResponseReader {
         boolean chunked = false;
         int length = -1;
         String after = "";
+        String time = "";
         for (String line = line(); !line.isEmpty(); line = line()) {
             if (is(line, "Content-Length:")) {
                 length = number(value(line), 10);
@@ -63,6 +64,8 @@ final class ResponseReader {
                 open &= !line.toLowerCase(Locale.ROOT).contains("close");
             } else if (is(line, "Revokd-After:")) {
                 after = value(line);
+            } else if (is(line, "Revokd-Time:")) {
+                time = value(line);
             }
         }
         if (status < 200) {
@@ -70,7 +73,7 @@ final class ResponseReader {
         }
         if (!chunked && length == end - start) { // The usual answer arrives at once.
             reusable = open;
-            return new Response(status, after, new String(buffer, start, length, UTF_8));
+            return new Response(status, after, time, new String(buffer, start, length, UTF_8));
         }
         ByteArrayOutputStream body = new ByteArrayOutputStream(512);
         if (chunked) {
@@ -84,7 +87,7 @@ final class ResponseReader {
             } while (fill());
         }
         reusable = open && start == end;
-        return new Response(status, after, body.toString(UTF_8));
+        return new Response(status, after, time, body.toString(UTF_8));
     }
 
     private void copyChunks(ByteArrayOutputStream body) throws IOException {

@@ -161,7 +161,7 @@ final class Writes {
             // A node that would have to wait longer says so at once, and the logout is not repeated.
             String headers = logout ? "\r\nConnect-Timeout-Ms: " + until.left() : "";
             try {
-                Response response = node.post(SERVICE + method, headers, body, until);
+                Response response = node.write(SERVICE + method, headers, body, until);
                 if (response.status() == 200 && response.json().get("outcome") instanceof String) {
                     state.moveTo(node);
                     state.recovered();

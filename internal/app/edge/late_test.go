@@ -1,0 +1,119 @@
+package edge_test
+
+import (
+	"bufio"
+	"fmt"
+	"net"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/revokd/revokd/internal/shared/transport"
+	"github.com/revokd/revokd/internal/testkit/apitest"
+	"github.com/revokd/revokd/journal"
+	"github.com/revokd/revokd/node"
+)
+
+const lateUser = `{"who":{"user":"canary"}}`
+
+func records(f *apitest.Fixture) int { return f.Node.Status().Table.Items }
+
+// A write after its deadline changes nothing, and its caller learns the node's time.
+func TestLateWrite(t *testing.T) {
+	t.Parallel()
+	for _, method := range []string{"Revoke", "Block", "Unblock"} {
+		f := apitest.Start(t)
+		send := func(deadline string) (*http.Response, string) {
+			return f.Send("POST", "/revokd.v1.RevocationService/"+method, "application/json", lateUser,
+				transport.HeaderDeadline, deadline)
+		}
+
+		res, body := send("0")
+		now, err := strconv.ParseInt(res.Header.Get(transport.HeaderTime), 10, 64)
+		if res.StatusCode != http.StatusConflict || !strings.Contains(body, `"late"`) || err != nil || res.Close {
+			t.Fatalf("%s: %+v: %s", method, res, body)
+		}
+		if res, body := send("soon"); res.StatusCode != http.StatusBadRequest || !strings.Contains(body, "Deadline") {
+			t.Errorf("%s with a malformed deadline: %d: %s", method, res.StatusCode, body)
+		}
+		if lines, _ := f.AuditLines(); records(f) != 0 || len(lines) != 0 {
+			t.Errorf("%s: %d records, and the audit log has %q", method, records(f), lines)
+		}
+
+		res, body = send(fmt.Sprint(now + time.Hour.Milliseconds()))
+		if res.StatusCode != http.StatusOK || res.Header[transport.HeaderTime] != nil || records(f) == 0 {
+			t.Errorf("%s in time: %+v: %s", method, res, body)
+		}
+	}
+}
+
+// The deadline holds until the write begins, not only until its headers have arrived.
+func TestLateBody(t *testing.T) {
+	t.Parallel()
+	f := apitest.Start(t)
+	c, err := net.Dial("tcp", strings.TrimPrefix(f.URL, "http://"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+
+	deadline := time.Now().Add(time.Second)
+	fmt.Fprintf(c, "POST /revokd.v1.RevocationService/Revoke HTTP/1.1\r\nHost: localhost\r\n"+
+		"Content-Type: application/json\r\nRevokd-Deadline: %d\r\nContent-Length: %d\r\n\r\n",
+		deadline.UnixMilli(), len(lateUser))
+	time.Sleep(time.Until(deadline) + 10*time.Millisecond) // the body is lost for so long
+	fmt.Fprint(c, lateUser)
+
+	res, err := http.ReadResponse(bufio.NewReader(c), nil)
+	if err != nil || res.StatusCode != http.StatusConflict || res.Header[transport.HeaderTime] == nil || records(f) != 0 {
+		t.Errorf("%+v, %v, %d records", res, err, records(f))
+	}
+}
+
+// gatedFS is a disk whose fsync waits for a lock.
+type gatedFS struct {
+	journal.FS
+	gate *sync.RWMutex
+}
+
+type gatedFile struct {
+	journal.File
+	gate *sync.RWMutex
+}
+
+func (g gatedFS) Create(name string) (journal.File, error) {
+	file, err := g.FS.Create(name)
+	return gatedFile{file, g.gate}, err
+}
+
+func (g gatedFS) Open(name string, write bool) (journal.File, error) {
+	file, err := g.FS.Open(name, write)
+	return gatedFile{file, g.gate}, err
+}
+
+func (g gatedFile) Sync() error {
+	g.gate.RLock()
+	defer g.gate.RUnlock()
+	return g.File.Sync()
+}
+
+// A write whose call ends during the fsync takes effect all the same, so the audit log must not call it failed.
+func TestAuditOfInterruptedWrite(t *testing.T) {
+	t.Parallel()
+	disk := gatedFS{journal.OS(), new(sync.RWMutex)}
+	f := apitest.Start(t, func(c *apitest.Setup) {
+		c.Node.Durability, c.Node.Dir, c.Node.FS = node.DurabilityDisk, t.TempDir(), disk
+	})
+
+	disk.gate.Lock()
+	f.Send("POST", "/revokd.v1.RevocationService/Revoke", "application/json", lateUser, "Connect-Timeout-Ms", "1000")
+	disk.gate.Unlock()
+
+	apitest.Eventually(t, "the write is in force", func() bool { return records(f) > 0 })
+	if lines := f.AuditOf("write"); len(lines) != 1 || lines[0]["outcome"] != "unconfirmed" {
+		t.Errorf("the audit log has %v", lines)
+	}
+}

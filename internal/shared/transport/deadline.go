@@ -1,0 +1,108 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"strconv"
+	"sync"
+	"time"
+)
+
+const (
+	// HeaderDeadline is the time after which a node must not begin a write, in Unix milliseconds of the node's clock.
+	HeaderDeadline = "Revokd-Deadline"
+	// HeaderTime is the node's clock, in the response that refuses a write as late. Nothing has been written then.
+	HeaderTime = "Revokd-Time"
+	// HeaderHedged lets a node drop a write that its caller has canceled. It is what release 0.5 has in place of
+	// HeaderDeadline.
+	HeaderHedged = "Revokd-Hedged"
+
+	// WriteWindow is how long a write may take to begin, unless its node has proved slower.
+	WriteWindow = time.Second
+
+	// offsetLife is how long a node's time is extrapolated. Clocks drift by a few milliseconds in that time.
+	offsetLife = time.Minute
+	// maxSends limits the requests for one attempt: one to learn the time, one to find that the node is slow, and one
+	// with a longer window.
+	maxSends = 3
+)
+
+var errLate = errors.New("the node is too slow: it keeps refusing the write as late")
+
+// Deadlines is a transport that gives writes a deadline. Packet loss or a frozen node can delay a request until its
+// caller has succeeded elsewhere. Its cutoff would then end the user's next login.
+//
+// The deadline is in the node's time, so the caller's wall clock does not matter. A node reports its time when it
+// refuses a write as late, and the write is then sent again.
+type Deadlines struct {
+	Base http.RoundTripper
+	// Hedged says that the caller retries its writes until they succeed: see [HeaderHedged].
+	Hedged bool
+
+	clocks sync.Map // a nodeClock for each host
+}
+
+// nodeClock is a node's time, and when that arrived. The node has read it earlier, so deadlines err on the early side.
+type nodeClock struct {
+	ms      int64
+	arrived time.Time
+}
+
+type writeKey struct{}
+
+// WithWrite returns a context whose unary calls get a deadline from [Deadlines].
+func WithWrite(ctx context.Context) context.Context { return context.WithValue(ctx, writeKey{}, true) }
+
+// RoundTrip implements [http.RoundTripper].
+func (d *Deadlines) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.GetBody == nil || r.Context().Value(writeKey{}) == nil {
+		return d.Base.RoundTrip(r)
+	}
+
+	body, window := r.Body, WriteWindow
+	for sends := 1; ; sends++ {
+		sent := time.Now()
+		res, err := d.Base.RoundTrip(d.request(r, body, window))
+		if err != nil || res.Header[HeaderTime] == nil {
+			return res, err
+		}
+
+		ms, _ := strconv.ParseInt(res.Header.Get(HeaderTime), 10, 64) // without a time, the next request is late too
+		d.clocks.Store(r.URL.Host, nodeClock{ms, time.Now()})
+		_, _ = io.CopyN(io.Discard, res.Body, 4<<10) // so that the connection is used again
+		_ = res.Body.Close()
+		if sends == maxSends {
+			return nil, errLate
+		}
+
+		window = max(window, 2*time.Since(sent))
+		if body, err = r.GetBody(); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// request returns a copy of r that must begin within window, and before its caller gives up. If the node's time is
+// unknown, the deadline is 0.
+func (d *Deadlines) request(r *http.Request, body io.ReadCloser, window time.Duration) *http.Request {
+	r = r.Clone(r.Context())
+	r.Body = body
+	if end, ok := r.Context().Deadline(); ok {
+		window = min(window, time.Until(end))
+	}
+
+	var deadline int64
+	stored, _ := d.clocks.Load(r.URL.Host)
+	if c, ok := stored.(nodeClock); ok && time.Since(c.arrived) < offsetLife {
+		deadline = c.ms + (time.Since(c.arrived) + window).Milliseconds()
+	} else if d.Hedged {
+		r.Header.Set(HeaderHedged, "1")
+	}
+	r.Header.Set(HeaderDeadline, strconv.FormatInt(deadline, 10))
+	return r
+}
+
+// CloseIdleConnections forwards [http.Client.CloseIdleConnections] to the base transport.
+func (d *Deadlines) CloseIdleConnections() { (&http.Client{Transport: d.Base}).CloseIdleConnections() }

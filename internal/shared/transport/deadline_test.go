@@ -1,0 +1,101 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// timedNode applies deadlines as a node does.
+type timedNode struct {
+	offset, delay time.Duration // of its clock; of a request on its way
+	old           bool          // it is of release 0.5
+
+	sends  int
+	hedged bool          // of the last request
+	left   time.Duration // from sending the last request until its deadline
+}
+
+func (n *timedNode) RoundTrip(r *http.Request) (*http.Response, error) {
+	deadline, err := strconv.ParseInt(r.Header.Get(HeaderDeadline), 10, 64)
+	n.sends, n.hedged = n.sends+1, r.Header[HeaderHedged] != nil
+	n.left = time.UnixMilli(deadline).Sub(time.Now().Add(n.offset))
+	time.Sleep(n.delay)
+
+	res := &http.Response{StatusCode: http.StatusOK, Header: http.Header{}, Body: r.Body}
+	if now := time.Now().Add(n.offset).UnixMilli(); err == nil && !n.old && now > deadline {
+		res.StatusCode = http.StatusConflict
+		res.Header.Set(HeaderTime, strconv.FormatInt(now, 10))
+	}
+	return res, nil
+}
+
+func TestDeadlines(t *testing.T) {
+	const s = time.Second
+	type step struct {
+		name          string
+		idle          time.Duration
+		offset, delay time.Duration
+		timeout       time.Duration
+		sends         int
+		left          time.Duration
+	}
+	synctest.Test(t, func(t *testing.T) {
+		n := new(timedNode)
+		d := &Deadlines{Base: n, Hedged: true}
+		for _, c := range []step{
+			{name: "the first write learns the time", offset: -time.Hour, sends: 2, left: s},
+			{name: "the next one knows it", idle: 30 * s, offset: -time.Hour, sends: 1, left: s},
+			{name: "the caller gives up early", offset: -time.Hour, timeout: s / 4, sends: 1, left: s / 4},
+			{name: "the node's clock jumps ahead", offset: time.Hour, sends: 2, left: s},
+			{name: "an old reading is not used", idle: offsetLife, sends: 2, left: s},
+			{name: "the node is slow", delay: 3 * s, sends: 2, left: 6 * s},
+		} {
+			time.Sleep(c.idle)
+			*n = timedNode{offset: c.offset, delay: c.delay}
+			ctx := WithWrite(t.Context())
+			if c.timeout > 0 {
+				var cancel func()
+				ctx, cancel = context.WithTimeout(ctx, c.timeout)
+				defer cancel()
+			}
+			if err := echo(ctx, d); err != nil || n.sends != c.sends || n.left != c.left || n.hedged {
+				t.Errorf("%s: %v, %+v", c.name, err, n)
+			}
+		}
+
+		*n = timedNode{old: true}
+		if err := echo(WithWrite(t.Context()), &Deadlines{Base: n, Hedged: true}); err != nil || !n.hedged {
+			t.Errorf("a node of 0.5: %v, %+v", err, n)
+		}
+		*n = timedNode{}
+		if err := echo(t.Context(), &Deadlines{Base: n}); err != nil || n.sends != 1 {
+			t.Errorf("a read: %v, %+v", err, n)
+		}
+		*n = timedNode{delay: s}
+		hurried, cancel := context.WithTimeout(WithWrite(t.Context()), s/2)
+		defer cancel()
+		if err := echo(hurried, d); !errors.Is(err, errLate) || n.sends != maxSends {
+			t.Errorf("a write that is always late: %v, %+v", err, n)
+		}
+	})
+}
+
+// echo posts a body, and fails unless it comes back.
+func echo(ctx context.Context, d *Deadlines) error {
+	r, _ := http.NewRequestWithContext(ctx, http.MethodPost, "http://node", strings.NewReader("body"))
+	res, err := d.RoundTrip(r)
+	if err != nil {
+		return err
+	}
+	if body, _ := io.ReadAll(res.Body); res.StatusCode != http.StatusOK || string(body) != "body" {
+		return errors.New("wrong answer: " + string(body))
+	}
+	return nil
+}

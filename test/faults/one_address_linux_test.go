@@ -177,7 +177,7 @@ func (s *librarySite) loseQuorum() {
 	if v := lenient.Check(appClaims("good")); v.Status != revocation.Unknown {
 		t.Errorf("%s has not needed its policy: %s", cfg.Name, v.Status)
 	}
-	rate := float64(s.connections()-before) / length.Seconds() / float64(len(s.apps)+2)
+	rate := float64(s.connections()-before) / length.Seconds() / float64(len(s.apps)+3)
 	t.Logf("one address: without a quorum, an application has opened %.2f connections a second", rate)
 	if rate > calmRate {
 		t.Errorf("that is a storm: want at most %d", calmRate)

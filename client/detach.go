@@ -104,6 +104,7 @@ func detach[M proto.Message](
 		_ = proto.Unmarshal(encoded, m) // Marshal has written it
 		return send(ctx, m)
 	}
+	deadline, limited := ctx.Deadline() // before add: if a nil ctx panicked after it, Close would wait for ever
 	own, cancel := context.WithCancel(context.Background())
 	_, block := any(req).(*revokdv1.BlockRequest)
 	w := &detachedWrite{block, cancel, make(chan struct{})}
@@ -116,7 +117,7 @@ func detach[M proto.Message](
 		return r, err
 	}
 	first, endFirst := own, cancel
-	if deadline, ok := ctx.Deadline(); ok {
+	if limited {
 		first, endFirst = context.WithDeadline(own, deadline)
 	}
 	type result struct {

@@ -119,7 +119,7 @@ type Client struct {
 	guarded     int64         // the node's jump-filtered clock as last reported, Unix milliseconds
 	guardedAt   time.Duration // when guarded was received, on cfg.clock
 	guardedSeen time.Duration // when guarded was received, on Client.elapsed
-	reached     *sync.Cond    // on mu; broadcast when the replicated records or the session change
+	reached     sync.Cond     // on mu; broadcast when the replicated records or the session change
 	closed      bool
 }
 
@@ -171,7 +171,7 @@ func newClient(cfg Config) *Client {
 	c.members = &transport.Members{Base: conn, Addrs: c.distinct, Mono: cfg.clock.Mono}
 	c.bare = &transport.Deadlines{Base: c.members, Hedged: true}
 	c.http.Transport = cfg.withToken(c.bare)
-	c.reached = sync.NewCond(&c.mu)
+	c.reached.L = &c.mu
 	c.switched = make(chan struct{}, 1)
 	c.nodes = nodes{
 		seed: maphash.MakeSeed(), resolved: make(map[string][]string), far: make(map[string]bool),

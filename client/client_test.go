@@ -32,6 +32,10 @@ func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", "8"); err != nil {
 		panic(err)
 	}
+	// A Config without addresses must not reach the developer's own cluster.
+	if err := errors.Join(os.Unsetenv("REVOKD_URL"), os.Unsetenv("REVOKD_URL_FILE")); err != nil {
+		panic(err)
+	}
 	os.Exit(leaktest.Run(m))
 }
 

@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
@@ -91,8 +92,8 @@ type Config struct {
 
 	// Slog gets one line, with the cause, when [Open] has to wait, when a node refuses the client, when checks become
 	// Unknown, and when they recover. Without Slog and Logger only the first is logged, to [slog.Default], and so are
-	// an ignored REVOKD_URL, a write that may miss tokens or fails after its caller has left, and the advice of package
-	// revokdauth about a missing setting.
+	// an ignored REVOKD_URL, a write that may miss tokens or fails after its caller has left, a callback that panics,
+	// and advice about a missing setting or nil claims.
 	Slog *slog.Logger
 	// Logger is Slog for services that use hclog. Set at most one of them.
 	Logger hclog.Logger
@@ -116,6 +117,9 @@ const maxProbeEvery = 2 * time.Second
 func (c *Config) validate() error {
 	if err := c.chooseLogger(); err != nil {
 		return err
+	}
+	if c.Dial != nil {
+		c.Dial = c.recovering(c.Dial)
 	}
 	if err := c.useURL(); err != nil {
 		return err
@@ -183,6 +187,9 @@ func (c *Config) chooseLogger() error {
 	if c.Slog != nil && c.Logger != nil {
 		return fmt.Errorf("%w: Slog, Logger: conflict: set only one of them", ErrConfig)
 	}
+	if c.Slog != nil && c.Slog.Handler() == nil { // it would panic at the first outage
+		return fmt.Errorf("%w: Slog: must come from slog.New", ErrConfig)
+	}
 	if c.Slog != nil {
 		c.Logger, c.Slog = slogbridge.New(c.Slog), nil
 	}
@@ -191,6 +198,29 @@ func (c *Config) chooseLogger() error {
 		c.Logger, c.adviceLog = hclog.NewNullLogger(), slogbridge.New(slog.Default())
 	}
 	return nil
+}
+
+// logPanic logs that a function of the application has panicked, unless p, the result of recover, is nil. It omits the
+// value, which may quote a token.
+func (c *Config) logPanic(function string, p any) {
+	if p != nil {
+		c.adviceLog.Named("revokd").Error("recovered from a panic", "in", function, "stack", string(debug.Stack()))
+	}
+}
+
+type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
+
+// recovering turns a panic of dial, or a missing connection, into an error. net/http dials in goroutines of its own.
+func (c *Config) recovering(dial dialFunc) dialFunc {
+	return func(ctx context.Context, network, addr string) (conn net.Conn, err error) {
+		defer func() {
+			c.logPanic("Config.Dial", recover())
+			if conn == nil && err == nil {
+				err = errors.New("Config.Dial has returned no connection")
+			}
+		}()
+		return dial(ctx, network, addr)
+	}
 }
 
 // useURL fills in what the configuration lacks from REVOKD_URL or REVOKD_URL_FILE. A program that names its nodes must

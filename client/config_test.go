@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"os"
@@ -370,5 +371,13 @@ func TestReplacedURLFile(t *testing.T) {
 		if res, err := sender.RoundTrip(req); err != nil || res.Status != "Bearer "+token {
 			t.Errorf("the token of the file is not sent: %v", err)
 		}
+	}
+}
+
+// A zero slog.Logger panics at its first line, which a background goroutine would write in an outage.
+func TestSlogWithoutHandler(t *testing.T) {
+	cfg := Config{Addrs: []string{"127.0.0.1:1"}, Slog: new(slog.Logger)}
+	if err := cfg.validate(); !errors.Is(err, ErrConfig) {
+		t.Errorf("got %v, want ErrConfig", err)
 	}
 }

@@ -98,6 +98,10 @@
 // # Concurrency
 //
 // All methods of [Client] may be called concurrently. The zero Client is not usable.
+//
+// A call with a nil context or nil claims may panic, but only in its caller: the replica goes on. A panic in
+// [Config.Dial] or in a callback of [Client.OnRevoked] is logged. Loggers, connections, transports and the callbacks of
+// a tls.Config also run in the background, and must not panic.
 package client
 
 // The rest is for contributors, so go doc does not show it.

@@ -30,6 +30,8 @@ type watch struct {
 	count atomic.Int64 // number of registrations; while it is 0, arriving records skip the watch
 	wake  chan struct{}
 
+	nilAdvice sync.Once
+
 	mu      sync.Mutex // guards the fields below
 	kinds   map[kindID]kind
 	last    kindID // last and latest cache one entry of kinds: consecutive records are mostly of one kind
@@ -97,15 +99,46 @@ func (w *watch) init() {
 // already leads to a call at once. OnRevoked is for connections that outlive the check at their start, such as a
 // WebSocket.
 //
-// Few callbacks run at the same time, so fn should be brief. It must not call Close, which waits for it. stop ends the
-// registration, but a callback may be under way at that moment. The claims must not change after the call.
+// Nil claims count as revoked, because they may stand for a token that the caller has lost track of, as by passing the
+// wrong context to revokdauth.Claims. Do not register a connection that may stay open without a token.
+//
+// Few callbacks run at the same time, so fn should be brief. It must not call Close, which waits for it. If it panics,
+// that is logged. stop ends the registration, but a callback may be under way at that moment. The claims must not
+// change after the call.
 func (c *Client) OnRevoked(claims *revocation.Claims, fn func(revocation.Verdict)) (stop func()) {
 	w := &c.watch
 	r := &registration{claims: claims, fn: fn}
+	if claims == nil {
+		w.nilAdvice.Do(func() {
+			c.cfg.adviceLog.Named("revokd").Warn("OnRevoked got nil claims, which count as revoked")
+		})
+		r.claims = new(revocation.Claims)
+	}
+	c.register(r)
+
+	v := revocation.Verdict{Status: revocation.Revoked}
+	if claims != nil {
+		v = c.Check(claims) // records that arrive from here on find the registration; this covers the earlier ones
+	}
+	w.handleVerdict(r, v)
+	signal(w.wake)
+
+	return func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.drop(r)
+	}
+}
+
+// register indexes r under the claim names of all present records.
+func (c *Client) register(r *registration) {
+	w := &c.watch
 	h := c.data.Load()
 	shapes, ring := h.table.Shapes(), h.table.Ring()
 	runtime.KeepAlive(h)
+
 	w.mu.Lock()
+	defer w.mu.Unlock()
 	for i := range shapes {
 		for _, k := range ring.Keys() {
 			w.listOf(ring, k.Number, &shapes[i])
@@ -115,15 +148,6 @@ func (c *Client) OnRevoked(claims *revocation.Claims, fn func(revocation.Verdict
 	r.index = len(w.all)
 	w.all = append(w.all, r)
 	w.count.Add(1)
-	w.mu.Unlock()
-	// Records that arrive from here on find the registration. This check covers the earlier ones.
-	w.handleVerdict(r, c.Check(claims))
-	signal(w.wake)
-	return func() {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.drop(r)
-	}
 }
 
 // changed queues a recheck of the registrations that these records may revoke; Client.mu is held.
@@ -346,9 +370,17 @@ func (c *Client) checkAll(ctx context.Context, list []*registration) {
 	}
 }
 
-// callBack runs the callbacks of the registrations in watch.fired until none is left.
+// callBack runs the callbacks of the registrations in watch.fired until none is left, or one ends the goroutine.
 func (c *Client) callBack(ctx context.Context) {
 	w := &c.watch
+	defer func() {
+		c.cfg.logPanic("the callback of OnRevoked", recover())
+		w.mu.Lock()
+		w.busy--
+		w.mu.Unlock()
+		signal(w.wake) // another goroutine takes what is left, or has come meanwhile
+	}()
+
 	for {
 		w.mu.Lock()
 		var r *registration
@@ -362,7 +394,6 @@ func (c *Client) callBack(ctx context.Context) {
 			w.fired = w.fired[:last]
 		}
 		if r == nil {
-			w.busy--
 			w.mu.Unlock()
 			return
 		}

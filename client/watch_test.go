@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -205,4 +206,45 @@ func TestOnRevokedAfterALateLogout(t *testing.T) {
 	k.until(t, 1)
 	s.revoke(t, revocation.Request{Match: ann, IssuedBefore: time.Now().UnixMilli() - 5000})
 	k.until(t, 2)
+}
+
+// Nil claims may stand for a token that the caller has lost track of, so its connection must not stay open.
+func TestOnRevokedWithoutClaims(t *testing.T) {
+	t.Parallel()
+	s, log, k := newServer(t, "127.0.0.1:0"), new(logbook), newCalls()
+	c := open(t, Config{Addrs: []string{s.addr}, Logger: log.logger()})
+
+	c.OnRevoked(nil, k.of("first"))
+	c.OnRevoked(nil, k.of("second"))
+	k.until(t, 2)
+	if k.count("first") != 1 || k.count("second") != 1 || log.count("nil claims") != 1 || c.watch.count.Load() != 0 {
+		t.Errorf("calls %v, %d warnings, %d registrations", k.by, log.count("nil claims"), c.watch.count.Load())
+	}
+}
+
+// Callbacks that end their goroutines, and more of them than may run at once, hold up no other.
+func TestOnRevokedSurvivesCallbacks(t *testing.T) {
+	t.Parallel()
+	s, log, k := newServer(t, "127.0.0.1:0"), new(logbook), newCalls()
+	c := open(t, Config{Addrs: []string{s.addr}, Logger: log.logger()})
+	const n = 2 * maxCallbacks
+	for i := range n {
+		for how, end := range map[string]func(){"panic": func() { panic("canary") }, "exit": runtime.Goexit} {
+			c.OnRevoked(claims(t, "one"), func(v revocation.Verdict) {
+				k.of(fmt.Sprint(how, i))(v)
+				end()
+			})
+		}
+	}
+
+	if _, err := c.Revoke(t.Context(), Match{"iss": "i", "jti": "one"}); err != nil {
+		t.Fatal(err)
+	}
+	k.until(t, 2*n)
+	if err := c.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if got := log.count("recovered from a panic"); got != n || log.count("canary") != 0 {
+		t.Errorf("%d of %d panics are logged, %d with their value", got, n, log.count("canary"))
+	}
 }

@@ -82,6 +82,9 @@ func (a *Answer) User() string {
 	return a.Token.User
 }
 
+// IsRefresh reports whether the token calls itself a refresh token. It is false if Err is set.
+func (a *Answer) IsRefresh() bool { return a.claims != nil && a.claims.IsRefresh() }
+
 func (a *Answer) cleared() bool { return a.cached.Raw != "" }
 
 // Checker answers questions. It is also the collector of revokd_checks_total.

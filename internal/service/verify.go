@@ -81,7 +81,9 @@ func (c *Checker) verifyOrClear(ctx context.Context, raw string, now int64, s *s
 	}
 	t, err := c.verifier.VerifyEntry(ctx, &e)
 	if err == nil {
-		e.Summary = c.replica.Summarize(t.Claims, e.Summary)
+		if !t.Claims.IsRefresh() { // the shortcut has no claims, which [Answer.IsRefresh] needs
+			e.Summary = c.replica.Summarize(t.Claims, e.Summary)
+		}
 		c.setUser(t) // after the summary, so that a change of the policy in between makes that void
 		e.Keep(t)
 	}

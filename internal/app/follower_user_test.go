@@ -2,6 +2,7 @@ package app
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"net/http"
 	"testing"
@@ -39,6 +40,35 @@ func TestUserHeaderWithoutANode(t *testing.T) {
 					t.Errorf("%s, user %q", res.Status, user)
 				}
 			})
+		}
+	}
+}
+
+// A replica has a token cache of its own, which must not forget that a token is a refresh token.
+func TestFollowersTakeNoRefreshTokenAsLogin(t *testing.T) {
+	t.Parallel()
+	domain := DomainConfig{Secret: []byte(oneSecret)}
+	node := run(t, AgentConfig{NodeName: "n1", APIAddr: "127.0.0.1:0", DataDir: t.TempDir(), Domain: domain})
+	for kind := range followers {
+		url, _ := runFollower(t, kind, node.url, GatewayConfig{Domain: domain})
+		for _, c := range []struct{ tokenType, mode, want string }{
+			{"access", "require", "200 ann"}, {"refresh", "check", "200 "}, {"refresh", "require", "401 "},
+		} {
+			now := time.Now().Unix()
+			claims := jwt.MapClaims{"sub": "ann", "type": c.tokenType, "iat": now - 10, "exp": now + 600}
+			raw, _ := jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString(domain.Secret) // HMAC cannot fail
+			for range 4 {
+				req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, url+"/gateway/"+c.mode, nil)
+				req.Header.Set("Authorization", "Bearer "+raw)
+				res, err := http.DefaultClient.Do(req)
+				if err != nil {
+					t.Fatal(err)
+				}
+				res.Body.Close()
+				if got := fmt.Sprint(res.StatusCode, " ", res.Header.Get("X-User")); got != c.want {
+					t.Errorf("%s, %s token at %s: %q, want %q", kind, c.tokenType, c.mode, got, c.want)
+				}
+			}
 		}
 	}
 }

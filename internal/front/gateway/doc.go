@@ -14,6 +14,8 @@
 //   - 200 means that every token in these values has a valid signature and is active, unless the mode or its issuer
 //     exempts it. A JWT counts anywhere in a value, because applications differ in where they look. A damaged JWT is
 //     rejected.
+//   - A refresh token is no login: it names no user and does not satisfy the mode require, which also rejects it in
+//     Authorization. Otherwise it passes unless it is revoked or has expired, because the application renews with it.
 //   - A token with an unknown verdict gets 503, never 401, because clients discard a token after 401.
 //   - In the mode open nothing waits, and no client input can count as an outage.
 //   - No credential is needed. A validly signed token reveals only its own status.

@@ -14,7 +14,7 @@ import (
 
 // decision is the result of checking a request.
 type decision struct {
-	answer     service.Status // may also be one of the gateway's own values, required and unchecked
+	answer     service.Status // may also be one of the gateway's own values, such as required
 	cause      string         // why the answer is Unknown
 	agedOut    bool           // a lifetime setting has ended a token before its exp
 	user       string
@@ -25,8 +25,8 @@ type decision struct {
 // weight ranks the answers by severity. A request with several tokens gets the most severe one, because the application
 // may use any of them. So a token with an unknown verdict does not hide a revoked one.
 var weight = [len(forms)]uint8{
-	service.NoToken: 0, service.Active: 1, unchecked: 2, service.Unknown: 3, service.Expired: 4, service.Invalid: 5,
-	service.Revoked: 6,
+	service.NoToken: 0, refresh: 0, service.Active: 1, unchecked: 2, service.Unknown: 3, service.Expired: 4,
+	service.Invalid: 5, service.Revoked: 6,
 }
 
 type evaluation struct {
@@ -35,7 +35,8 @@ type evaluation struct {
 	checker  *service.Checker
 	settings *Settings
 	search   search
-	count    int // number of tokens checked so far
+	count    int  // number of tokens checked so far
+	named    bool // an access token has set user, if only to ""
 }
 
 // ended is a canceled context, for checks that must not wait.
@@ -113,7 +114,7 @@ func (e *evaluation) examine(ctx context.Context, text string, header bool) serv
 	if text == "" || e.search.refused {
 		return service.NoToken
 	}
-	answer := e.check(ctx, service.Text{Value: text})
+	answer := e.check(ctx, service.Text{Value: text}, header)
 	if answer != service.NoToken {
 		return answer
 	}
@@ -128,13 +129,13 @@ func (e *evaluation) examine(ctx context.Context, text string, header bool) serv
 		// that word reads a different payload, and so perhaps a configured issuer.
 		doubtful := strings.Contains(strings.ToLower(f.raw), "bearer")
 		others := (!header || f.wrapped || e.settings.OtherIssuers) && !doubtful
-		answer = heavier(answer, e.check(ctx, service.Text{Value: f.raw, Found: true, OtherIssuers: others}))
+		answer = heavier(answer, e.check(ctx, service.Text{Value: f.raw, Found: true, OtherIssuers: others}, header))
 	}
 	return answer
 }
 
 // check runs one check on the service, applies the mode, and merges the answer into the decision.
-func (e *evaluation) check(ctx context.Context, text service.Text) service.Status {
+func (e *evaluation) check(ctx context.Context, text service.Text, header bool) service.Status {
 	text.Verified, text.Untrusted = e.settings.Verified, e.question.untrusted
 	q, waits := service.Question{Text: text, After: e.question.after, NoWait: e.count > 0}, ctx
 	if e.question.mode == modeOpen { // never wait: a client could provoke a timeout and so fail open
@@ -149,15 +150,24 @@ func (e *evaluation) check(ctx context.Context, text service.Text) service.Statu
 		e.search.refused = true
 		return e.note(service.Invalid)
 	}
+
+	isRefresh := a.IsRefresh()
 	if a.Verified() {
 		server.MarkAuthenticated(ctx)
-		if e.answer == service.NoToken && e.settings.UserHeader != "" {
-			e.user = a.User()
+		if !isRefresh && !e.named && e.settings.UserHeader != "" {
+			e.user, e.named = a.User(), true
 		}
 	}
+
 	switch cause := a.Verdict.Cause; {
 	case e.question.mode == modeRenew && errors.Is(a.Err, token.ErrExpired):
 		return service.NoToken
+	case isRefresh && header && e.question.mode == modeRequire:
+		// The application would take this token, whatever others come with it. In a cookie it does not count against
+		// the request, because browsers send it beside the access token.
+		return e.note(heavier(a.Status, service.Invalid))
+	case isRefresh && a.Status == service.Active: // also a spent one, whose reuse only the application's Rotate detects
+		return refresh
 	case e.question.mode == modeOpen && a.Status == service.Unknown &&
 		(cause == revocation.CauseNotReady || cause == revocation.CauseStale):
 		return e.note(unchecked) // fail open only for these causes, which a client cannot provoke

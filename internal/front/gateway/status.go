@@ -10,6 +10,7 @@ import (
 // The gateway's own answers, which extend [service.Status].
 const (
 	required  = service.NoToken + 1 + iota // the request has no JWT and needs one
+	refresh                                // an active refresh token, which counts as no JWT
 	unchecked                              // modeOpen let a validly signed token pass without a revocation check
 )
 
@@ -28,6 +29,7 @@ var forms = [unchecked + 1]form{
 	service.Expired: newForm(http.StatusUnauthorized, "expired", "The access token has expired"),
 	service.Invalid: newForm(http.StatusUnauthorized, "invalid", "The access token is not valid"),
 	required:        newForm(http.StatusUnauthorized, "required", ""),
+	refresh:         newForm(http.StatusOK, "none", ""),
 	unchecked:       newForm(http.StatusOK, "unchecked", ""),
 	service.Unknown: newForm(http.StatusServiceUnavailable, "unknown", ""),
 }

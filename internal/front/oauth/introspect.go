@@ -63,6 +63,9 @@ func describe(t *token.Token) map[string]any {
 	if json.Unmarshal(claims["cnf"], &bound) == nil && bound.JKT != "" { // RFC 9449, section 6.2
 		answer["token_type"] = "DPoP"
 	}
+	if t.Claims.IsRefresh() { // only access tokens have a type (RFC 6749, section 7.1)
+		delete(answer, "token_type")
+	}
 	return answer
 }
 

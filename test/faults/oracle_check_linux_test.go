@@ -149,7 +149,11 @@ func (a *oracleAsking) asGateway(address, body string) string {
 		return err.Error()
 	}
 	cause := res.Header.Get("X-Revokd-Cause")
-	return harness.AnswerTable{"200 active": {"active"}, "401 revoked": {"revoked"}, "503 unknown": {"unknown " + cause}}.
+	passes := "200 active"
+	if claims, err := revocation.ParseClaims(a.payload()); err == nil && claims.IsRefresh() {
+		passes = "200 none" // it is no login
+	}
+	return harness.AnswerTable{passes: {"active"}, "401 revoked": {"revoked"}, "503 unknown": {"unknown " + cause}}.
 		Read(res.StatusCode, res.Header.Get("X-Revokd-Status"))[0]
 }
 

@@ -79,6 +79,8 @@ func (c *Config) validate() error {
 		return errors.New("JWKSURL needs Audience, or AnyAudience if the issuer signs no tokens for other applications")
 	case set && (c.KeyID != "" || c.NoKeyID):
 		return errors.New("KeyID and NoKeyID are not for JWKSURL: a key set has the ids of its keys")
+	case set && c.HTTPClient != nil && c.HTTPClient.Transport == (*http.Transport)(nil):
+		return errors.New("the Transport of HTTPClient is a nil pointer")
 	case c.KeyID != "" && c.NoKeyID:
 		return errors.New("set at most one of KeyID and NoKeyID")
 	case len(c.Audience) > 0 && c.AnyAudience:

@@ -90,8 +90,8 @@ func TestRefreshTokens(t *testing.T) {
 		{"in the URL", []string{"X-Forwarded-Uri", "/?token=" + refresh}, "200 none", "401 required"},
 		{"as subprotocol", []string{"Sec-WebSocket-Protocol", "chat, " + refresh}, "200 none", "401 required"},
 		{"in a cookie, which stays", cookies("first=" + refresh), "200 none", "401 required"},
-		{"before an access token", cookies("first=" + refresh + "; second=" + access), "200 active ann", "200 active ann"},
-		{"after one", cookies("first=" + access + "; second=" + refresh), "200 active ann", "200 active ann"},
+		{"before a login", cookies("first=" + refresh + "; second=" + access), "200 active ann", "200 active ann"},
+		{"after a login", cookies("first=" + access + "; second=" + refresh), "200 active ann", "200 active ann"},
 		{"in one cookie", cookies(`first=["` + refresh + `","` + access + `"]`), "200 active ann", "200 active ann"},
 		{
 			"revoked, beside an access token", cookies("first=" + access + "; second=" + revoked),

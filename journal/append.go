@@ -17,6 +17,8 @@ type Batch struct {
 	Records []byte // a whole number of records
 	Meta    []Meta
 	User    any // the caller's own data, for use in Config.Assign and Config.Committed
+	// FailFast lets Append return [ErrDisk] as soon as the disk hangs. The batch may still be written afterwards.
+	FailFast bool
 
 	size    int
 	taken   bool
@@ -29,7 +31,7 @@ type Batch struct {
 func (b *Batch) Put(key string, value []byte) { b.Meta = append(b.Meta, Meta{key, value}) }
 
 // Taken reports whether Append has queued the batch. Only then is Config.Committed called for it, possibly after Append
-// has returned because its context ended.
+// has returned because its context ended or the disk hung.
 func (b *Batch) Taken() bool { return b.taken }
 
 // control is the content of a batch that the journal submits itself, to change its files.
@@ -68,11 +70,20 @@ func (b *Batch) check(recordSize int) error {
 // Append writes a batch and returns when it is durable. It does not wait for room in the queue: [ErrBusy] tells the
 // caller to slow down. After [ErrBusy], [ErrInvalid] and [ErrClosed] nothing was written. After [ErrFull] and [ErrDisk]
 // the batch is not acknowledged, and a later Replay may or may not find it. If ctx ends first, Append returns its error
-// and the batch is still written. Append may be called concurrently, also before Run.
+// and the batch is still written. While the disk hangs, Append queues nothing and returns [ErrDisk]. It may be called
+// concurrently, also before Run.
 func (j *Journal) Append(ctx context.Context, b *Batch) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+	if j.stall.Stalled() {
+		return errOverdue
+	}
+	var overdue <-chan struct{}
+	if b.FailFast {
+		overdue = j.stall.Overdue()
+	}
+
 	done := make(chan error, 1)
 	if err := j.AppendAsync(b, func(err error) { done <- err }); err != nil {
 		return err
@@ -80,6 +91,8 @@ func (j *Journal) Append(ctx context.Context, b *Batch) error {
 	select {
 	case err := <-done:
 		return err
+	case <-overdue:
+		return errOverdue
 	case <-ctx.Done():
 		return ctx.Err()
 	}

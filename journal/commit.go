@@ -148,11 +148,11 @@ func (j *Journal) Run(ctx context.Context) error {
 		case <-j.wake:
 			runtime.Gosched() // yield, so that callers that are about to append join this commit
 		case <-probe.C:
-			j.committer.heal()
+			j.stall.Do(j.committer.heal)
 		}
 		for group := j.take(); len(group) > 0; group = j.take() {
 			for len(group) > 0 {
-				group = group[j.committer.commit(group):]
+				j.stall.Do(func() { group = group[j.committer.commit(group):] })
 			}
 		}
 	}
@@ -469,6 +469,16 @@ func (c *committer) fail(err error, latch bool) {
 	if first {
 		j.log.Error("the journal refuses writes", "error", err, "for_good", latch)
 	}
+}
+
+// stalled reports the start or the end of a hang. The commit itself goes on, so its result decides about its batches.
+func (c *committer) stalled(hangs bool) {
+	if !hangs {
+		c.j.log.Info("the journal's disk answers again")
+		return
+	}
+	c.note(errOverdue)
+	c.j.log.Error("the journal refuses writes", "error", errOverdue, "for_good", false)
 }
 
 func (c *committer) note(err error) {

@@ -19,6 +19,7 @@
 //   - After a failed write or fsync the file is never written again, and the batch is never acknowledged. The journal
 //     then tries a new file, and continues if the disk accepts it. Otherwise it refuses writes: on a full disk until
 //     space returns, else until it is reopened. [Journal.Err] and [Stats] report that. Reads still work.
+//   - A commit that hangs for five seconds is reported in the same way, until it ends.
 //   - Recovered metadata includes every acknowledged change, and no change without the records written before it.
 //   - [Journal.Expire] removes no record before its deadline, unless Config.Live says that another record replaces it.
 //     It keeps disk usage proportional to the live records, and runs concurrently with writes.
@@ -95,7 +96,7 @@
 //
 // The package starts no goroutine. The goroutine that calls [Journal.Run] is the committer, which appends to the open
 // segment. Run returns when its context has ended and every queued batch has its result. The committer must not
-// acknowledge a batch before its fsync has succeeded.
+// acknowledge a batch before its fsync has succeeded. A timer watches each commit.
 //
 // [Journal.Expire] works on closed segments and expiry files, in its caller's goroutine. It must not delay an append.
 package journal

@@ -3,6 +3,8 @@ package journal
 import (
 	"errors"
 	"fmt"
+
+	"github.com/revokd/revokd/internal/stall"
 )
 
 // Errors of [Open] and of the offline tools: [OpenReading], [Repair], [ReadBackup] and [RestoreBackup].
@@ -38,6 +40,9 @@ var (
 	// ErrNotReplayed: Replay must be called exactly once, before Run.
 	ErrNotReplayed = errors.New("the journal must be replayed once, before it runs")
 )
+
+// errOverdue is the journal's failure while a commit hangs.
+var errOverdue = diskError("write the journal", stall.ErrOverdue)
 
 // Damage is an unreadable part of a file, or a missing file.
 type Damage struct {

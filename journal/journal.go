@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/revokd/revokd/internal/stall"
 )
 
 // Size limits. Some are part of the file format, and the others bound memory use.
@@ -108,6 +110,7 @@ type Journal struct {
 
 	committer committer // owned by the goroutine of Replay, and later by that of Run
 	wake      chan struct{}
+	stall     *stall.Detector // watches the committer
 
 	// maintenance is held by Expire, by Backup while it opens the files, and by Close. It is locked before mu.
 	maintenance sync.Mutex
@@ -146,6 +149,7 @@ func Open(cfg Config) (*Journal, error) {
 	}
 	j := &Journal{cfg: cfg, dir: newDirectory(cfg.FS, cfg.Dir), log: cfg.Logger, wake: make(chan struct{}, 1), started: make(chan struct{})}
 	j.committer.init(j)
+	j.stall = stall.New(j.committer.stalled)
 	if err := j.open(); err != nil {
 		if j.lock != nil {
 			j.lock.Close()
@@ -303,8 +307,11 @@ func isOwn(key string) bool { return strings.HasPrefix(key, "\x00") }
 
 // Err returns the reason why writes are refused at the moment, or nil. If the error matches [ErrFull], it disappears
 // when space returns. If it matches [ErrDisk], it stays until the journal is opened again, unless the cause is a lack
-// of memory or of open files.
+// of memory or of open files, or a commit that has hung for five seconds and then ends.
 func (j *Journal) Err() error {
+	if j.stall.Stalled() {
+		return errOverdue
+	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.failure

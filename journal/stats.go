@@ -20,7 +20,7 @@ type Stats struct {
 	Written uint64 // bytes written to files, including those of Expire
 	Busy    uint64 // batches refused because the queue was full
 
-	Failures  uint64 // writes, syncs and new files that failed
+	Failures  uint64 // writes, syncs and new files that failed or hung
 	LastError error  // the latest failure, even if the journal has continued since
 	Failed    error  // the result of Err
 	Latched   bool   // writes are refused until the journal is opened again
@@ -94,12 +94,13 @@ func (c *counters) segment(bytes int, took time.Duration) {
 
 // Stats returns the current state. It may be called at any time.
 func (j *Journal) Stats() Stats {
+	failed := j.Err()
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	c := &j.stats
 	s := Stats{
 		Cut: j.cut, MetaBytes: j.meta.size, Commits: c.commits, Batches: c.batches, Records: c.records, Written: c.written, Busy: c.busy,
-		Failures: c.failures, LastError: c.lastError, Failed: j.failure, Latched: j.latched, QueueBatches: j.waiting, QueueBytes: j.queued, Commit: c.latency,
+		Failures: c.failures, LastError: c.lastError, Failed: failed, Latched: j.latched, QueueBatches: j.waiting, QueueBytes: j.queued, Commit: c.latency,
 		Partitioned: c.partitioned, Kept: c.kept, Compacted: c.compacted, Released: c.released,
 		Segments: len(j.sealed), ExpiryFiles: len(j.files), Bytes: j.active.end,
 	}

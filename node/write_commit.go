@@ -18,7 +18,7 @@ type disk Node
 
 func (d *disk) commit(ctx context.Context, w *pendingWrite) error {
 	b := &w.batch
-	b.User = w
+	b.User, b.FailFast = w, true // the caller is better off at another node
 	b.Records = w.one.bytes[:0]
 	if len(w.staged) > 1 {
 		b.Records = make([]byte, 0, len(w.staged)*entrySize)

@@ -22,6 +22,8 @@
 //   - Files are never truncated. A crash or a full disk can leave a torn line at the end of a file. It stays there, and
 //     the next line states its size and its SHA-256. Lines that could not be written are counted, and a "lost" line
 //     states their number as soon as the file is writable again.
+//   - A write that hangs for five seconds counts as a failure until it ends. Lines are queued meanwhile, and nobody
+//     waits for them.
 //   - [Verify] finds the first line that was changed, removed, inserted or moved. An attacker who can write the files,
 //     and has the key if there is one, can still truncate the log or rewrite the whole chain. To detect that, store a
 //     recent [Head] elsewhere.

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/revokd/revokd/internal/shared/clock"
+	"github.com/revokd/revokd/internal/stall"
 	"github.com/revokd/revokd/journal"
 )
 
@@ -26,6 +27,8 @@ var (
 	ErrFailed = errors.New("the audit log cannot be written")
 	// ErrClosed means that Run has returned.
 	ErrClosed = errors.New("the audit log is closed")
+
+	errOverdue = fmt.Errorf("%w: %w", ErrFailed, stall.ErrOverdue)
 )
 
 // Limits and defaults of [Config].
@@ -106,6 +109,7 @@ type Log struct {
 	closed bool
 	kick   chan struct{} // signals that the queue has lines
 
+	stall  *stall.Detector       // watches the writer
 	failed atomic.Pointer[error] // nil if the last write succeeded
 	lines  atomic.Uint64
 	lost   atomic.Uint64 // lines that could not be written
@@ -143,7 +147,7 @@ func Open(cfg Config) (*Log, error) {
 		return nil, err
 	}
 	l := &Log{cfg: cfg, log: cfg.Logger.Named("audit"), queue: newGroup(), kick: make(chan struct{}, 1), unsure: make(chan error, 1)}
-	l.chain.seal = newSeal(cfg.Key)
+	l.chain.seal, l.stall = newSeal(cfg.Key), stall.New(l.stalled)
 	if err := cfg.FS.Mkdir(cfg.Dir); err != nil && !exists(err) {
 		return nil, fmt.Errorf("audit: %w", err)
 	}
@@ -162,8 +166,8 @@ func Open(cfg Config) (*Log, error) {
 func newGroup() *group { return &group{done: make(chan struct{})} }
 
 // Append writes one line per event, in order, and returns when the lines are in the file. It sets zero times to now,
-// and blocks while the queue is full. If ctx is done first, the lines may still be written. Errors match [ErrFailed] or
-// [ErrClosed], or come from ctx.
+// and blocks while the queue is full. If ctx is done first or the disk hangs, the lines may still be written. Errors
+// match [ErrFailed] or [ErrClosed], or come from ctx.
 func (l *Log) Append(ctx context.Context, events ...Event) error {
 	return l.AppendEach(ctx, len(events), func(i int, e *Event) { *e = events[i] })
 }
@@ -199,12 +203,16 @@ var buffers = sync.Pool{New: func() any { return new(group) }}
 
 // enqueue adds lines to the queue and waits until they are written.
 func (l *Log) enqueue(ctx context.Context, b *group) error {
+	overdue := l.stall.Overdue()
 	l.mu.Lock()
 	for !l.closed && len(l.queue.contents) > queueBytes {
 		g := l.queue
 		l.mu.Unlock()
 		select {
 		case <-g.done:
+		case <-overdue:
+			l.lost.Add(uint64(len(b.ends)))
+			return errOverdue
 		case <-ctx.Done():
 			l.lost.Add(uint64(len(b.ends)))
 			return ctx.Err()
@@ -230,6 +238,8 @@ func (l *Log) enqueue(ctx context.Context, b *group) error {
 	select {
 	case <-g.done:
 		return g.err
+	case <-overdue:
+		return errOverdue
 	case <-ctx.Done():
 		// If the write has finished too, prefer its result to ctx's error.
 		select {
@@ -243,6 +253,9 @@ func (l *Log) enqueue(ctx context.Context, b *group) error {
 
 // Failed returns the error that currently prevents writing, or nil. The error matches [ErrFailed].
 func (l *Log) Failed() error {
+	if l.stall.Stalled() {
+		return errOverdue
+	}
 	if err := l.failed.Load(); err != nil {
 		return *err
 	}
@@ -296,17 +309,19 @@ func (l *Log) write(ctx context.Context) {
 		select {
 		case <-l.kick:
 			runtime.Gosched() // yield, so that callers about to append share this write
-			l.flush()
+			l.stall.Do(l.flush)
 		case err := <-l.unsure:
 			l.renew = true
 			l.fail(err)
 		case <-t.C:
 			l.retry = true
-			l.flush()
+			l.stall.Do(l.flush)
 			if l.file != nil && l.Failed() == nil && l.due(0) {
-				if err := l.rotate(); err != nil {
-					l.fail(err)
-				}
+				l.stall.Do(func() {
+					if err := l.rotate(); err != nil {
+						l.fail(err)
+					}
+				})
 			}
 			seconds++
 			if seconds%headEvery == 0 {
@@ -400,6 +415,15 @@ func (l *Log) fail(err error) error {
 		l.log.Error("the audit log cannot be written", "error", err)
 	}
 	return err
+}
+
+// stalled logs the start or the end of a hang.
+func (l *Log) stalled(hangs bool) {
+	if hangs {
+		l.log.Error("the audit log cannot be written", "error", errOverdue)
+	} else {
+		l.log.Info("the audit log's disk answers again")
+	}
 }
 
 func (l *Log) recovered() {

@@ -41,7 +41,7 @@ var imports = map[string]string{
 
 	"internal/clustersecret": "internal/shared/transport/bearer internal/shared/pki internal/shared/textfile",
 
-	"internal/audit": "internal/shared/clock journal",
+	"internal/audit": "internal/shared/clock internal/stall journal",
 
 	"internal/meter":             "",
 	"internal/process":           "internal/shared/clock internal/meter internal/shared/transport/bearer",
@@ -76,7 +76,7 @@ var imports = map[string]string{
 		"internal/shared/transport/bearer",
 
 	// Movement
-	"journal": "internal/shared/atomicfile internal/shared/faults internal/shared/platform",
+	"journal": "internal/shared/atomicfile internal/shared/faults internal/shared/platform internal/stall",
 	"cluster": "internal/notready internal/shared/atomicfile internal/shared/clock internal/shared/platform",
 
 	"cluster/replication":               "cluster/replication/internal/next",
@@ -93,6 +93,7 @@ var imports = map[string]string{
 	"internal/shared/platform":         "",
 	"internal/shared/jwtpart":          "",
 	"internal/shared/textfile":         "",
+	"internal/stall":                   "",
 	"internal/shared/keyformat":        "internal/shared/textfile",
 	"internal/server/quickjson":        "",
 	"client/revokdjwt/internal/recent": "",

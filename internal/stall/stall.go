@@ -1,0 +1,91 @@
+// Package stall detects disk operations that neither end nor fail, as on a network volume that has lost its server.
+package stall
+
+import (
+	"errors"
+	"sync"
+	"time"
+)
+
+// limit is the number of seconds after which an operation is overdue. A busy disk stays well below it, and a caller
+// that allows ten seconds still has time for another node.
+const limit = 5
+
+// ErrOverdue describes an operation that has exceeded the limit.
+var ErrOverdue = errors.New("a write or fsync has hung for 5 s")
+
+// Detector watches the operations of one goroutine. Any goroutine may call Overdue and Stalled.
+//
+// It counts the firings of a timer instead of reading a clock. A process that was frozen during an operation then loses
+// one second at most, and does not blame its disk when it resumes.
+type Detector struct {
+	changed func(stalled bool)
+
+	mu      sync.Mutex
+	timer   *time.Timer
+	left    int           // seconds until the operation is overdue; 0 if there is none, or if it is overdue
+	overdue chan struct{} // closed while the operation is overdue
+}
+
+// New returns a Detector that calls changed when an operation becomes overdue, and when that operation ends. It holds
+// no lock then, because a log may hang on the same disk.
+func New(changed func(stalled bool)) *Detector {
+	return &Detector{changed: changed, overdue: make(chan struct{})}
+}
+
+// Do runs op and watches it. Calls must not overlap.
+func (d *Detector) Do(op func()) {
+	d.mu.Lock()
+	d.left = limit
+	if d.timer == nil {
+		d.timer = time.AfterFunc(time.Second, d.tick)
+	}
+	d.timer.Reset(time.Second)
+	d.mu.Unlock()
+
+	op()
+
+	d.mu.Lock()
+	d.timer.Stop()
+	late := d.left == 0
+	if late {
+		d.overdue = make(chan struct{})
+	}
+	d.left = 0
+	d.mu.Unlock()
+	if late {
+		d.changed(false)
+	}
+}
+
+func (d *Detector) tick() {
+	d.mu.Lock()
+	late := d.left == 1
+	d.left = max(d.left-1, 0)
+	if late {
+		close(d.overdue)
+	} else if d.left > 0 {
+		d.timer.Reset(time.Second)
+	}
+	d.mu.Unlock()
+	if late {
+		d.changed(true)
+	}
+}
+
+// Overdue returns a channel that is closed as soon as an operation is overdue.
+func (d *Detector) Overdue() <-chan struct{} {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.overdue
+}
+
+// Stalled reports whether an operation is overdue now.
+func (d *Detector) Stalled() bool {
+	select {
+	case <-d.Overdue():
+		return true
+	default:
+		return false
+	}
+}
